@@ -335,7 +335,7 @@ func awaitMoved(t *testing.T, c *cluster.Cluster, names ...string) {
 		return !slices.ContainsFunc(names, func(name string) bool {
 			return !slices.ContainsFunc(slices.Collect(maps.Values(now.values[name])), func(value float64) bool { return value > 0 })
 		})
-	}, patience, 100*time.Millisecond, "%v", names)
+	}, testTimeout, 100*time.Millisecond, "%v", names)
 }
 
 // TestMetricsOfRaft: Raft exports some of the documented metrics, and they change.

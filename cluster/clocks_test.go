@@ -25,5 +25,5 @@ func testCoordinatorsCompareClocks(t *testing.T) {
 			}
 		}
 		return heard == 3
-	}, patience, 100*time.Millisecond)
+	}, testTimeout, 100*time.Millisecond)
 }

@@ -45,12 +45,12 @@ func startCluster(t *testing.T, options cluster.Options) *cluster.Cluster {
 	return clustertest.Start(t, options)
 }
 
-// patience is the timeout for operations that normally take much less time.
-const patience = 2 * time.Minute
+// testTimeout is the timeout for operations that normally take much less time.
+const testTimeout = 2 * time.Minute
 
 func within(t *testing.T) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }

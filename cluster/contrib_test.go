@@ -109,7 +109,7 @@ func awaitReady(t *testing.T, address string, want int, why string) {
 	require.Eventually(t, func() bool {
 		code, _ := ask(t, address, "/readyz")
 		return code == want
-	}, patience, 20*time.Millisecond, why)
+	}, testTimeout, 20*time.Millisecond, why)
 }
 
 // ask gets a page of an admin port. The code is 0 if there is no response.

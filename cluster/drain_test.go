@@ -61,7 +61,7 @@ func startLoad(t *testing.T, connected *clerk.Clerk, callers int) *load {
 // advanceBoth changes two keys from n-1 to n. If the reported outcome of an attempt was wrong, they have another
 // value.
 func advanceBoth(ctx context.Context, connected *clerk.Clerk, oids []string, n int) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, testTimeout)
 	defer cancel()
 	return connected.Update(ctx, func(tx *clerk.Txn) error {
 		values, err := tx.GetMulti(ctx, oids...)

@@ -49,7 +49,7 @@ func testTwoLearners(t *testing.T) {
 			}
 		}
 		return false
-	}, patience, 10*time.Millisecond)
+	}, testTimeout, 10*time.Millisecond)
 }
 
 func contains(err error, parts ...string) bool {

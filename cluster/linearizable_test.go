@@ -34,9 +34,9 @@ func testObjectsAreLinearizable(t *testing.T, backend string) {
 		primary, err := c.Primary(within(t), group)
 		require.NoError(t, err)
 		mend := fault(group, primary)
-		goOn(t, h, 150)
+		awaitProgress(t, h, 150)
 		mend()
-		goOn(t, h, 50)
+		awaitProgress(t, h, 50)
 		require.NoError(t, c.AwaitHealthy(within(t)))
 	}
 	require.NoError(t, driver.Finish())
@@ -44,8 +44,8 @@ func testObjectsAreLinearizable(t *testing.T, backend string) {
 	require.NoError(t, h.Check(t.Context(), clerks[0]))
 }
 
-// goOn waits until this many more puts and gets are answered.
-func goOn(t *testing.T, h *registers.History, more int) {
+// awaitProgress waits until this many more puts and gets are answered.
+func awaitProgress(t *testing.T, h *registers.History, more int) {
 	t.Helper()
 	answered := func() int { return min(h.Counts().Puts, h.Counts().Gets) }
 	until := answered() + more

@@ -38,7 +38,7 @@ func awaitFailure(t *testing.T, c *cluster.Cluster, shard, replica uint32, why s
 			}
 		}
 		return false
-	}, patience, 50*time.Millisecond)
+	}, testTimeout, 50*time.Millisecond)
 }
 
 // An old copy of a replica's directory is restored. While the other replicas are running, they exclude it. While the only other

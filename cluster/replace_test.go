@@ -23,14 +23,14 @@ func TestEveryMemberIsReplaced(t *testing.T) { onBackendsInFull(t, testEveryMemb
 func testEveryMemberIsReplaced(t *testing.T, backend string) {
 	const accounts = 30
 	c := startOn(t, backend, cluster.Options{})
-	ctx, cancel := context.WithTimeout(t.Context(), 8*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 8*testTimeout)
 	defer cancel()
 	first := c.Endpoints()
 	connected := clustertest.Clerk(t, c)
 	ledger := bank.NewLedger(accounts)
 	require.NoError(t, ledger.Setup(ctx, connected))
 	driver := workload.NewDriver(t.Context())
-	driver.Start(ledger.Step, workload.Options{Clerks: []*clerk.Clerk{connected}, Clients: 4, Pause: 50 * time.Millisecond, Timeout: 8 * patience})
+	driver.Start(ledger.Step, workload.Options{Clerks: []*clerk.Clerk{connected}, Clients: 4, Pause: 50 * time.Millisecond, Timeout: 8 * testTimeout})
 	replace := func(group uint32, gone ...uint32) {
 		t.Helper()
 		var newcomers []uint32
@@ -40,14 +40,14 @@ func testEveryMemberIsReplaced(t *testing.T, backend string) {
 			newcomers = append(newcomers, replica)
 		}
 		require.NoError(t, c.ChangeMembers(ctx, group, newcomers, gone))
-		moreMoney(t, ledger, 20)
+		awaitTransfers(t, ledger, 20)
 	}
 	for _, group := range []uint32{1, cluster.CoordinatorGroup} {
 		replace(group, 1)
 		require.NoError(t, c.Kill(group, 1))
 		replace(group, 2, 3)
 		require.NoError(t, c.Kill(group, 2))
-		moreMoney(t, ledger, 20)
+		awaitTransfers(t, ledger, 20)
 	}
 	require.NoError(t, c.Kill(1, 3))
 	require.NoError(t, c.AwaitHealthy(ctx))
@@ -65,7 +65,7 @@ func testEveryMemberIsReplaced(t *testing.T, backend string) {
 		require.NoError(t, c.Kill(2, replica))
 		require.NoError(t, c.Restart(2, replica))
 	}
-	moreMoney(t, ledger, 20)
+	awaitTransfers(t, ledger, 20)
 	require.NoError(t, c.AwaitHealthy(ctx))
 	require.NoError(t, driver.Finish())
 	require.Empty(t, ledger.Failures())
@@ -76,9 +76,9 @@ func testEveryMemberIsReplaced(t *testing.T, backend string) {
 	t.Logf("%+v", audit)
 }
 
-// moreMoney waits until this many more transfers are committed.
-func moreMoney(t *testing.T, ledger *bank.Ledger, more int) {
+// awaitTransfers waits until this many more transfers are committed.
+func awaitTransfers(t *testing.T, ledger *bank.Ledger, more int) {
 	t.Helper()
 	until := ledger.Counts().Committed + more
-	require.Eventually(t, func() bool { return ledger.Counts().Committed >= until }, 2*patience, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return ledger.Counts().Committed >= until }, 2*testTimeout, 10*time.Millisecond)
 }

@@ -177,7 +177,7 @@ func testWitnessRedirectsClients(t *testing.T) {
 			{Id: 1, Body: &pb.Request_Read{Read: &pb.ReadRequest{Oids: [][]byte{[]byte("a")}}}},
 			{Id: 2, Body: &pb.Request_Timestamps{Timestamps: &pb.TimestampsRequest{Count: 1}}},
 		} {
-			refusal := askOnce(t, connection, group, request).GetError()
+			refusal := sendOnce(t, connection, group, request).GetError()
 			require.Equal(t, pb.Code_CODE_NOT_PRIMARY, refusal.GetCode())
 			require.Equal(t, addresses[primary], refusal.GetPrimaryAddress())
 			require.NotZero(t, refusal.GetView())
@@ -201,8 +201,8 @@ func testWitnessRedirectsClients(t *testing.T) {
 	require.NotContains(t, string(text), "viewline_shard_")
 }
 
-// askOnce sends one request on a session of its own.
-func askOnce(t *testing.T, connection *grpc.ClientConn, group uint32, request *pb.Request) *pb.Response {
+// sendOnce sends one request on a session of its own.
+func sendOnce(t *testing.T, connection *grpc.ClientConn, group uint32, request *pb.Request) *pb.Response {
 	t.Helper()
 	ctx, cancel := context.WithCancel(within(t))
 	defer cancel()

@@ -41,16 +41,16 @@ func open(t *testing.T, directory string) *Source {
 	return source
 }
 
-// heard is a server that records the identity of its last client.
-type heard struct {
+// recordingServer is a server that records the identity of its last client.
+type recordingServer struct {
 	address string
 	mu      sync.Mutex
 	who     access.Identity
 }
 
-func serve(t *testing.T, listener net.Listener, options ...grpc.ServerOption) *heard {
+func serve(t *testing.T, listener net.Listener, options ...grpc.ServerOption) *recordingServer {
 	t.Helper()
-	h := &heard{address: listener.Addr().String()}
+	h := &recordingServer{address: listener.Addr().String()}
 	server := grpc.NewServer(append(options, grpc.UnaryInterceptor(
 		func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 			h.mu.Lock()

@@ -20,16 +20,16 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// still is a replicator that only has a status and, if measures is set, measures.
-type still struct {
+// fakeReplicator is a replicator that only has a status and, if measures is set, measures.
+type fakeReplicator struct {
 	replication.Replicator
 	status replication.Status
 }
 
-func (s still) Status() replication.Status { return s.status }
+func (s fakeReplicator) Status() replication.Status { return s.status }
 
 type measuring struct {
-	still
+	fakeReplicator
 	measures replication.Measures
 }
 
@@ -64,7 +64,7 @@ func TestExportedValues(t *testing.T) {
 	shard := metrics.Replica{
 		Group: 4, Replica: 2,
 		Replicator: measuring{
-			still{status: replication.Status{View: 9, Commit: 7, Members: []replication.ReplicaID{1, 2, 3}, Failure: errors.New("disk")}},
+			fakeReplicator{status: replication.Status{View: 9, Commit: 7, Members: []replication.ReplicaID{1, 2, 3}, Failure: errors.New("disk")}},
 			replication.Measures{
 				Values: map[string]uint64{"lag": 6, "view_changes": 3, "view_changes.restart": 1, "view_changes.higher_view": 2},
 				Histograms: map[string]replication.Histogram{
@@ -80,7 +80,7 @@ func TestExportedValues(t *testing.T) {
 		},
 	}
 	coordinator := metrics.Replica{
-		Group: 0, Replica: 1, Replicator: still{status: replication.Status{Counters: map[string]uint64{"fsyncs": 11}}},
+		Group: 0, Replica: 1, Replicator: fakeReplicator{status: replication.Status{Counters: map[string]uint64{"fsyncs": 11}}},
 		Describe: func(s *pb.ReplicaStatus, _ bool) { s.Counters["timestamps"], s.Counters["prepared"] = 12, 13 },
 	}
 	admin := open(t, metrics.Options{Replicas: func() []metrics.Replica { return []metrics.Replica{shard, coordinator} }})

@@ -53,7 +53,7 @@ func TestProbes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			replica := metrics.Replica{
 				Group: 4, Replica: 2, Describe: func(s *pb.ReplicaStatus, _ bool) { s.Serving = test.serving },
-				Replicator: measuring{still{status: test.status}, replication.Measures{Values: map[string]uint64{"lag": test.lag, "state_age_milliseconds": test.age}}},
+				Replicator: measuring{fakeReplicator{status: test.status}, replication.Measures{Values: map[string]uint64{"lag": test.lag, "state_age_milliseconds": test.age}}},
 			}
 			admin := open(t, metrics.Options{Replicas: func() []metrics.Replica { return []metrics.Replica{replica} }})
 			for path, want := range map[string]string{"/healthz": test.healthy, "/readyz": test.ready} {

@@ -11,14 +11,14 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// offClock is a node whose clock is wrong by this much. A node of an older version reports no clock.
-type offClock struct {
+// skewedNode is a node whose clock is wrong by this much. A node of an older version reports no clock.
+type skewedNode struct {
 	pb.UnimplementedAdminServiceServer
 	status *pb.ReplicaStatus
 	ahead  *time.Duration
 }
 
-func (o *offClock) NodeStatus(context.Context, *pb.NodeStatusRequest) (*pb.NodeStatusResponse, error) {
+func (o *skewedNode) NodeStatus(context.Context, *pb.NodeStatusRequest) (*pb.NodeStatusResponse, error) {
 	response := &pb.NodeStatusResponse{Replicas: []*pb.ReplicaStatus{o.status}}
 	if o.ahead != nil {
 		response.Clock = time.Now().Add(*o.ahead).UnixMicro()
@@ -45,7 +45,7 @@ func TestAssessReportsClockSkew(t *testing.T) {
 			group := Group{}
 			for i, clock := range c.clocks {
 				status := &pb.ReplicaStatus{Replica: uint32(i + 1), Status: "normal", Serving: i == 0}
-				group.Members = append(group.Members, Member{Replica: status.Replica, Address: serveAdmin(t, &offClock{status: status, ahead: clock})})
+				group.Members = append(group.Members, Member{Replica: status.Replica, Address: serveAdmin(t, &skewedNode{status: status, ahead: clock})})
 			}
 			require.Equal(t, "Every group can lose 1 replica and go on."+c.sentence, Assess(Survey(t.Context(), []Group{group}, onNetwork...)).Sentence)
 		})

@@ -11,18 +11,18 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// conflicting is a node that supports UndecidedTxns and HotObjects.
-type conflicting struct {
+// transactionsNode is a node that supports UndecidedTxns and HotObjects.
+type transactionsNode struct {
 	admin
 	undecided *pb.UndecidedTxnsResponse
 	hot       *pb.HotObjectsResponse
 }
 
-func (c *conflicting) UndecidedTxns(context.Context, *pb.UndecidedTxnsRequest) (*pb.UndecidedTxnsResponse, error) {
+func (c *transactionsNode) UndecidedTxns(context.Context, *pb.UndecidedTxnsRequest) (*pb.UndecidedTxnsResponse, error) {
 	return c.undecided, nil
 }
 
-func (c *conflicting) HotObjects(context.Context, *pb.HotObjectsRequest) (*pb.HotObjectsResponse, error) {
+func (c *transactionsNode) HotObjects(context.Context, *pb.HotObjectsRequest) (*pb.HotObjectsResponse, error) {
 	return c.hot, nil
 }
 
@@ -38,7 +38,7 @@ func testTransactionsOfAllShards(t *testing.T) {
 	refuses := &pb.Error{Message: "it is a backup now"}
 	addresses := []string{
 		serve(t, &pb.ReplicaStatus{Replica: 1, Status: "normal", Serving: true}),
-		serveAdmin(t, &conflicting{
+		serveAdmin(t, &transactionsNode{
 			admin: admin{replicas: serving(1)},
 			undecided: &pb.UndecidedTxnsResponse{Count: 7, Txns: []*pb.UndecidedTxn{
 				{Id: "first", Attempt: 2, Timestamp: 10, AgeMillis: 1500, Participants: []uint32{1, 2}, Writes: 4, Oids: [][]byte{{0xff}}, WaitsFor: []uint32{2}},
@@ -46,14 +46,14 @@ func testTransactionsOfAllShards(t *testing.T) {
 			}},
 			hot: &pb.HotObjectsResponse{Millis: 10_000, Objects: []*pb.HotObject{{Oid: []byte("a"), Refusals: 5, Waits: 20}}},
 		}),
-		serveAdmin(t, &conflicting{
+		serveAdmin(t, &transactionsNode{
 			admin:     admin{replicas: serving(2)},
 			undecided: &pb.UndecidedTxnsResponse{Count: 1, Txns: []*pb.UndecidedTxn{{Id: "second", Timestamp: 20}}},
 			hot:       &pb.HotObjectsResponse{Millis: 10, Objects: []*pb.HotObject{{Oid: []byte("b"), Refusals: 3}}},
 		}),
 		old,
 		unused(t),
-		serveAdmin(t, &conflicting{
+		serveAdmin(t, &transactionsNode{
 			admin: admin{replicas: serving(5)}, undecided: &pb.UndecidedTxnsResponse{Error: refuses}, hot: &pb.HotObjectsResponse{Error: refuses},
 		}),
 	}

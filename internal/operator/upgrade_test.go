@@ -11,8 +11,8 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// upgrading is a cluster of three shards with one node each, and a coordinator, whose responses a test sets.
-type upgrading struct {
+// upgradeCluster is a cluster of three shards with one node each, and a coordinator, whose responses a test sets.
+type upgradeCluster struct {
 	mu     sync.Mutex
 	groups []Group
 	format map[uint32]uint32 // of each shard's log
@@ -22,13 +22,13 @@ type upgrading struct {
 	raised []uint32
 }
 
-type upgradingNode struct {
+type upgradeNode struct {
 	admin
-	of    *upgrading
+	of    *upgradeCluster
 	group uint32
 }
 
-func (n *upgradingNode) NodeStatus(context.Context, *pb.NodeStatusRequest) (*pb.NodeStatusResponse, error) {
+func (n *upgradeNode) NodeStatus(context.Context, *pb.NodeStatusRequest) (*pb.NodeStatusResponse, error) {
 	n.of.mu.Lock()
 	defer n.of.mu.Unlock()
 	return &pb.NodeStatusResponse{Version: "1.2", NewestFormat: n.of.knows[n.group], Replicas: []*pb.ReplicaStatus{
@@ -36,7 +36,7 @@ func (n *upgradingNode) NodeStatus(context.Context, *pb.NodeStatusRequest) (*pb.
 	}}, nil
 }
 
-func (n *upgradingNode) RaiseFormat(_ context.Context, request *pb.RaiseFormatRequest) (*pb.RaiseFormatResponse, error) {
+func (n *upgradeNode) RaiseFormat(_ context.Context, request *pb.RaiseFormatRequest) (*pb.RaiseFormatResponse, error) {
 	n.of.mu.Lock()
 	defer n.of.mu.Unlock()
 	if len(n.of.refuse) > 0 {
@@ -49,10 +49,10 @@ func (n *upgradingNode) RaiseFormat(_ context.Context, request *pb.RaiseFormatRe
 	return &pb.RaiseFormatResponse{}, nil
 }
 
-func newUpgrading(t *testing.T) *upgrading {
-	u := &upgrading{format: map[uint32]uint32{1: 1, 2: 1, 3: 1}, knows: map[uint32]uint32{0: 2, 1: 2, 2: 2, 3: 2}}
+func newUpgradeCluster(t *testing.T) *upgradeCluster {
+	u := &upgradeCluster{format: map[uint32]uint32{1: 1, 2: 1, 3: 1}, knows: map[uint32]uint32{0: 2, 1: 2, 2: 2, 3: 2}}
 	for group := range uint32(4) {
-		address := serveAdmin(t, &upgradingNode{of: u, group: group})
+		address := serveAdmin(t, &upgradeNode{of: u, group: group})
 		u.groups = append(u.groups, Group{ID: group, Members: []Member{{Replica: 1, Address: address}}})
 	}
 	return u
@@ -61,7 +61,7 @@ func newUpgrading(t *testing.T) *upgrading {
 func TestUpgrade(t *testing.T) { synctest.Test(t, testUpgrade) }
 
 func testUpgrade(t *testing.T) {
-	u := newUpgrading(t)
+	u := newUpgradeCluster(t)
 	u.format[2] = 2
 	rehearsed, err := Upgrade(t.Context(), u.groups, UpgradeOptions{Dial: onNetwork, DryRun: true})
 	require.NoError(t, err)
@@ -92,7 +92,7 @@ func testUpgrade(t *testing.T) {
 func TestUpgradeNeedsEveryReplica(t *testing.T) { synctest.Test(t, testUpgradeNeedsEveryReplica) }
 
 func testUpgradeNeedsEveryReplica(t *testing.T) {
-	u := newUpgrading(t)
+	u := newUpgradeCluster(t)
 	u.knows[2] = 0
 	u.groups[3].Members = append(u.groups[3].Members, Member{Replica: 2, Address: unused(t)})
 	done, err := Upgrade(t.Context(), u.groups, UpgradeOptions{Dial: onNetwork})
@@ -129,7 +129,7 @@ func TestPartialUpgrade(t *testing.T) { synctest.Test(t, testPartialUpgrade) }
 
 func testPartialUpgrade(t *testing.T) {
 	for _, code := range []pb.Code{pb.Code_CODE_INVALID_ARGUMENT, pb.Code_CODE_UNAVAILABLE} {
-		u := newUpgrading(t)
+		u := newUpgradeCluster(t)
 		ctx, cancel := context.WithCancel(t.Context())
 		done, err := Upgrade(ctx, u.groups, UpgradeOptions{Dial: onNetwork, Progress: func(group GroupFormat, why error) {
 			if group.Group == 2 && why == nil {

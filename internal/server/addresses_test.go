@@ -8,14 +8,14 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// members is a fake group with the methods that addressBook uses.
-type members struct {
+// fakeMembership is a fake group with the methods that addressBook uses.
+type fakeMembership struct {
 	replication.Replicator
 	replication.Reconfigurer
 	of replication.Membership
 }
 
-func (m *members) Membership() replication.Membership { return m.of }
+func (m *fakeMembership) Membership() replication.Membership { return m.of }
 
 func TestAddressBookFollowsMembership(t *testing.T) {
 	a := addressBook{configured: map[uint32]string{1: "one", 2: "two", 3: "three"}}
@@ -23,7 +23,7 @@ func TestAddressBookFollowsMembership(t *testing.T) {
 	a.attach(struct{ replication.Replicator }{})
 	require.Equal(t, "one", a.lookup(1), "a backend without changes")
 
-	group := &members{of: replication.Membership{Members: []replication.Member{{ID: 1}, {ID: 2}, {ID: 3}}}}
+	group := &fakeMembership{of: replication.Membership{Members: []replication.Member{{ID: 1}, {ID: 2}, {ID: 3}}}}
 	a.attach(group)
 	require.Equal(t, "one", a.lookup(1), "of those whom the group began with, only the configuration knows")
 

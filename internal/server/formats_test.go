@@ -18,8 +18,8 @@ import (
 
 var oneCluster = [16]byte{1, 15: 1}
 
-// agreeing is a fake replica whose status, members and reconfiguration results are set by the test.
-type agreeing struct {
+// fakeReplica is a fake replica whose status, members and reconfiguration results are set by the test.
+type fakeReplica struct {
 	replication.Replicator
 	mu      sync.Mutex
 	status  replication.Status
@@ -30,27 +30,27 @@ type agreeing struct {
 	unsettled bool
 }
 
-func (a *agreeing) Settled() bool { return !a.unsettled }
+func (a *fakeReplica) Settled() bool { return !a.unsettled }
 
-func (a *agreeing) Status() replication.Status {
+func (a *fakeReplica) Status() replication.Status {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.status
 }
 
-func (a *agreeing) Membership() replication.Membership {
+func (a *fakeReplica) Membership() replication.Membership {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.members
 }
 
-func (a *agreeing) set(epoch uint64, view replication.ViewNumber, leading bool) {
+func (a *fakeReplica) set(epoch uint64, view replication.ViewNumber, leading bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.status.Epoch, a.status.View, a.status.Leading, a.members.Epoch = epoch, view, leading, epoch
 }
 
-func (a *agreeing) Reconfigure(context.Context, replication.Change) (replication.Report, error) {
+func (a *fakeReplica) Reconfigure(context.Context, replication.Change) (replication.Report, error) {
 	a.changes++
 	if a.change == nil {
 		return replication.Report{}, nil
@@ -58,10 +58,10 @@ func (a *agreeing) Reconfigure(context.Context, replication.Change) (replication
 	return replication.Report{}, a.change()
 }
 
-// upgradable is a group with real directories and nodes, whose first replica is the primary.
-type upgradable struct {
+// upgradeGroup is a group with real directories and nodes, whose first replica is the primary.
+type upgradeGroup struct {
 	t       *testing.T
-	agreed  *agreeing
+	agreed  *fakeReplica
 	hosted  map[replication.ReplicaID]*formatUpgrader
 	nodes   map[replication.ReplicaID]*rpc.Node
 	serving bool
@@ -71,9 +71,9 @@ type upgradable struct {
 	asked func()
 }
 
-func newUpgradable(t *testing.T, members int) *upgradable {
-	g := &upgradable{
-		t: t, agreed: &agreeing{}, hosted: map[replication.ReplicaID]*formatUpgrader{}, nodes: map[replication.ReplicaID]*rpc.Node{}, serving: true, format: 1,
+func newUpgradeGroup(t *testing.T, members int) *upgradeGroup {
+	g := &upgradeGroup{
+		t: t, agreed: &fakeReplica{}, hosted: map[replication.ReplicaID]*formatUpgrader{}, nodes: map[replication.ReplicaID]*rpc.Node{}, serving: true, format: 1,
 	}
 	for id := 1; id <= members; id++ {
 		g.agreed.members.Members = append(g.agreed.members.Members, g.host(replication.ReplicaID(id), 1))
@@ -83,7 +83,7 @@ func newUpgradable(t *testing.T, members int) *upgradable {
 }
 
 // host starts the node of a replica whose directory has a format, and describes it as a member.
-func (g *upgradable) host(id replication.ReplicaID, format uint32) replication.Member {
+func (g *upgradeGroup) host(id replication.ReplicaID, format uint32) replication.Member {
 	path := filepath.Join(g.t.TempDir(), "data")
 	identity := datadir.Identity{Format: format, Cluster: oneCluster, Group: 1, Replica: uint32(id), Incarnation: 1}
 	require.NoError(g.t, datadir.Create(path, identity))
@@ -118,7 +118,7 @@ func (g *upgradable) host(id replication.ReplicaID, format uint32) replication.M
 }
 
 // directories returns the formats of all directories.
-func (g *upgradable) directories() (formats []uint32) {
+func (g *upgradeGroup) directories() (formats []uint32) {
 	for id := 1; id <= len(g.hosted); id++ {
 		identity, err := datadir.ReadIdentity(g.hosted[replication.ReplicaID(id)].directory.Path())
 		require.NoError(g.t, err)
@@ -129,7 +129,7 @@ func (g *upgradable) directories() (formats []uint32) {
 
 // The log is upgraded only after every member's directory has the format, and in the view in which they confirmed it.
 func TestRaiseFormat(t *testing.T) {
-	g := newUpgradable(t, 3)
+	g := newUpgradeGroup(t, 3)
 	require.ErrorIs(t, g.hosted[1].Raise(t.Context(), datadir.FormatNewest+1), rpc.ErrFormat)
 	require.Equal(t, []uint32{1, 1, 1}, g.directories())
 	for range 2 {
@@ -140,17 +140,17 @@ func TestRaiseFormat(t *testing.T) {
 }
 
 func TestRaiseFormatNeedsEveryMember(t *testing.T) {
-	for name, spoil := range map[string]func(g *upgradable){
-		"one is down":                func(g *upgradable) { require.NoError(t, g.nodes[3].Close()) },
-		"another life of it answers": func(g *upgradable) { g.agreed.members.Members[2].Incarnation = 5 },
-		"another replica answers":    func(g *upgradable) { g.nodes[3] = g.nodes[2] },
-		"its disk is full": func(g *upgradable) {
+	for name, spoil := range map[string]func(g *upgradeGroup){
+		"one is down":                func(g *upgradeGroup) { require.NoError(t, g.nodes[3].Close()) },
+		"another life of it answers": func(g *upgradeGroup) { g.agreed.members.Members[2].Incarnation = 5 },
+		"another replica answers":    func(g *upgradeGroup) { g.nodes[3] = g.nodes[2] },
+		"its disk is full": func(g *upgradeGroup) {
 			require.NoError(t, os.Mkdir(filepath.Join(g.hosted[3].directory.Path(), "IDENTITY.new"), 0o700))
 		},
-		"it is changing members itself": func(g *upgradable) { g.hosted[3].changeMu.RLock() },
+		"it is changing members itself": func(g *upgradeGroup) { g.hosted[3].changeMu.RLock() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			g := newUpgradable(t, 3)
+			g := newUpgradeGroup(t, 3)
 			spoil(g)
 			err := g.hosted[1].Raise(t.Context(), 2)
 			require.ErrorIs(t, err, rpc.ErrUnconfirmed)
@@ -162,7 +162,7 @@ func TestRaiseFormatNeedsEveryMember(t *testing.T) {
 
 // Only a serving primary upgrades its group, and only if the members and the view are unchanged since the confirmations.
 func TestRaiseFormatAbortsOnViewOrEpochChange(t *testing.T) {
-	g := newUpgradable(t, 3)
+	g := newUpgradeGroup(t, 3)
 	g.serving = false
 	require.ErrorIs(t, g.hosted[1].Raise(t.Context(), 2), replication.ErrNotPrimary)
 	g.serving = true
@@ -185,7 +185,7 @@ func TestRaiseFormatAbortsOnViewOrEpochChange(t *testing.T) {
 
 // Once a primary has confirmed a format, it accepts only new members whose directories have it.
 func TestNewMembersMustHaveTheFormat(t *testing.T) {
-	g := newUpgradable(t, 2)
+	g := newUpgradeGroup(t, 2)
 	older, newer := g.host(3, 1), g.host(4, 2)
 	first := g.agreed.members.Members
 	join := func(newcomer replication.Member) error {
@@ -213,7 +213,7 @@ func TestNewMembersMustHaveTheFormat(t *testing.T) {
 
 // An upgrade cannot overtake a membership change that was checked against the old format.
 func TestUpgradeAndReconfigurationExcludeEachOther(t *testing.T) {
-	g := newUpgradable(t, 2)
+	g := newUpgradeGroup(t, 2)
 	change := func(ends error) error {
 		g.agreed.change = func() error {
 			require.ErrorIs(t, g.hosted[1].Raise(t.Context(), 2), replication.ErrReconfiguring)

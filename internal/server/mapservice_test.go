@@ -11,13 +11,13 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// stuckMaps is a coordinator whose watcher does not read.
-type stuckMaps struct {
+// stalledMapServer is a coordinator whose watcher does not read.
+type stalledMapServer struct {
 	pb.UnimplementedMapServiceServer
 	watched, released chan struct{}
 }
 
-func (s *stuckMaps) WatchMap(*pb.WatchMapRequest, grpc.ServerStreamingServer[pb.WatchMapResponse]) error {
+func (s *stalledMapServer) WatchMap(*pb.WatchMapRequest, grpc.ServerStreamingServer[pb.WatchMapResponse]) error {
 	close(s.watched)
 	<-s.released
 	return nil
@@ -27,7 +27,7 @@ func (s *stuckMaps) WatchMap(*pb.WatchMapRequest, grpc.ServerStreamingServer[pb.
 func TestStalledMapWatcherDoesNotBlockClose(t *testing.T) {
 	var maps mapService
 	require.Equal(t, codes.Unavailable, status.Code(maps.WatchMap(nil, nil)), "nothing is open yet")
-	stuck := &stuckMaps{watched: make(chan struct{}), released: make(chan struct{})}
+	stuck := &stalledMapServer{watched: make(chan struct{}), released: make(chan struct{})}
 	pb.RegisterMapServiceServer(&maps, stuck)
 	ended := make(chan error, 1)
 	go func() { ended <- maps.WatchMap(nil, nil) }()

@@ -195,7 +195,7 @@ func (n *RunningNode) openRPC() (err error) {
 		return err
 	}
 	n.guard = rpc.NewGuard(config.Administrators(n.process.TLS), nil)
-	wanted := rpc.Options{
+	options := rpc.Options{
 		Guard:    n.guard,
 		Listener: n.options.Listener, Advertise: n.process.Address, Cluster: id, Logger: n.options.Logger, Insecure: n.options.Insecure,
 		Version: n.options.Version, SessionsMax: n.process.SessionsMax,
@@ -207,18 +207,18 @@ func (n *RunningNode) openRPC() (err error) {
 		if n.audit, err = openAudit(n.process.Audit, auditBytesMax, n.options.Logger); err != nil {
 			return err
 		}
-		wanted.Audit = slog.New(slog.NewJSONHandler(n.audit, nil))
+		options.Audit = slog.New(slog.NewJSONHandler(n.audit, nil))
 	}
 	switch {
-	case wanted.Listener != nil:
+	case options.Listener != nil:
 	case n.options.Network == nil:
-		wanted.Listen = n.process.Listen
+		options.Listen = n.process.Listen
 	default:
-		if wanted.Listener, err = n.options.Network.Listen(n.process.Listen); err != nil {
+		if options.Listener, err = n.options.Network.Listen(n.process.Listen); err != nil {
 			return fmt.Errorf("cluster: %w", err)
 		}
 	}
-	if n.rpc, err = rpc.Open(wanted); err != nil {
+	if n.rpc, err = rpc.Open(options); err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
 	if slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return r.config.Group == config.CoordinatorGroup }) {

@@ -46,11 +46,11 @@ type replicaServer interface {
 	Close() error
 }
 
-func newLocalReplica(of *RunningNode, cfg *config.NodeConfig) *localReplica {
-	r := &localReplica{node: of, config: cfg, options: of.options}
+func newLocalReplica(node *RunningNode, cfg *config.NodeConfig) *localReplica {
+	r := &localReplica{node: node, config: cfg, options: node.options}
 	r.options.Tuning.VersionHorizonLag = cmp.Or(r.options.Tuning.VersionHorizonLag, cfg.History)
 	applyTimeouts(cfg.Timeouts, &r.options.Tuning)
-	r.options.Logger = of.options.Logger.With("node", config.NodeName(cfg.Group, cfg.Replica))
+	r.options.Logger = node.options.Logger.With("node", config.NodeName(cfg.Group, cfg.Replica))
 	r.addresses.configured = addressesOf(cfg.Members)
 	return r
 }

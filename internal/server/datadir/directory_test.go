@@ -14,18 +14,18 @@ import (
 func formatted(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "data")
-	require.NoError(t, Create(path, someone()))
+	require.NoError(t, Create(path, testIdentity()))
 	return path
 }
 
 func TestCreateAndOpen(t *testing.T) {
 	path := formatted(t)
-	require.NoError(t, Create(path, someone()), "the same again")
-	d, err := Open(path, someone())
+	require.NoError(t, Create(path, testIdentity()), "the same again")
+	d, err := Open(path, testIdentity())
 	require.NoError(t, err)
-	require.Equal(t, someone(), d.Identity())
+	require.Equal(t, testIdentity(), d.Identity())
 	require.Equal(t, path, d.Path())
-	require.NoError(t, Create(path, someone()), "the same again, while it is in use")
+	require.NoError(t, Create(path, testIdentity()), "the same again, while it is in use")
 	require.NoError(t, d.Close())
 	require.NoError(t, d.Close())
 	for name, mode := range map[string]os.FileMode{"": 0o700, identityFile: 0o600, lockFile: 0o600} {
@@ -37,7 +37,7 @@ func TestCreateAndOpen(t *testing.T) {
 }
 
 func TestOpenReturnsStoredIncarnation(t *testing.T) {
-	want := someone()
+	want := testIdentity()
 	want.Incarnation = 0
 	d, err := Open(formatted(t), want)
 	require.NoError(t, err)
@@ -57,7 +57,7 @@ func TestDirectoryOfAnotherReplica(t *testing.T) {
 		{"incarnation", "10", "9", func(i *Identity) { i.Incarnation = 10 }},
 	} {
 		t.Run(test.field, func(t *testing.T) {
-			other := someone()
+			other := testIdentity()
 			test.change(&other)
 			expected := &IdentityError{Directory: path, Field: test.field, Want: test.want, Have: test.have}
 			var refusal *IdentityError
@@ -68,16 +68,16 @@ func TestDirectoryOfAnotherReplica(t *testing.T) {
 			require.Equal(t, expected, refusal)
 		})
 	}
-	d, err := Open(path, someone())
+	d, err := Open(path, testIdentity())
 	require.NoError(t, err, "a refusal gives the lock back")
 	require.NoError(t, d.Close())
 }
 
 func TestOpenRejectsUninitializedDirectory(t *testing.T) {
 	empty := t.TempDir()
-	_, err := Open(empty, someone())
+	_, err := Open(empty, testIdentity())
 	require.ErrorIs(t, err, ErrNotInitialized)
-	_, err = Open(filepath.Join(empty, "none"), someone())
+	_, err = Open(filepath.Join(empty, "none"), testIdentity())
 	require.ErrorIs(t, err, ErrNotInitialized)
 	entries, err := os.ReadDir(empty)
 	require.NoError(t, err)
@@ -87,8 +87,8 @@ func TestOpenRejectsUninitializedDirectory(t *testing.T) {
 func TestCreateRejectsNonEmptyDirectory(t *testing.T) {
 	path := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(path, "replica.db"), []byte("precious"), 0o600))
-	require.ErrorIs(t, Create(path, someone()), ErrNotEmpty)
-	_, err := Open(path, someone())
+	require.ErrorIs(t, Create(path, testIdentity()), ErrNotEmpty)
+	_, err := Open(path, testIdentity())
 	require.ErrorIs(t, err, ErrNotInitialized)
 }
 
@@ -96,8 +96,8 @@ func TestCreateResumesAfterInterruption(t *testing.T) {
 	path := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(path, temporaryFile), []byte("viewline iden"), 0o600))
 	require.NoError(t, os.Mkdir(filepath.Join(path, lostAndFound), 0o700))
-	require.NoError(t, Create(path, someone()))
-	d, err := Open(path, someone())
+	require.NoError(t, Create(path, testIdentity()))
+	d, err := Open(path, testIdentity())
 	require.NoError(t, err)
 	require.NoError(t, d.Close())
 }
@@ -105,10 +105,10 @@ func TestCreateResumesAfterInterruption(t *testing.T) {
 func TestDamagedIdentityIsNeverReplaced(t *testing.T) {
 	path := formatted(t)
 	require.NoError(t, os.WriteFile(filepath.Join(path, identityFile), []byte("nonsense"), 0o600))
-	_, err := Open(path, someone())
+	_, err := Open(path, testIdentity())
 	require.ErrorIs(t, err, ErrIdentity)
 	require.ErrorContains(t, err, filepath.Join(path, identityFile))
-	require.ErrorIs(t, Create(path, someone()), ErrIdentity)
+	require.ErrorIs(t, Create(path, testIdentity()), ErrIdentity)
 }
 
 func TestCreateRejectsInvalidIdentity(t *testing.T) {
@@ -121,9 +121,9 @@ func TestCreateRejectsInvalidIdentity(t *testing.T) {
 
 func TestLockIsExclusive(t *testing.T) {
 	path := formatted(t)
-	d, err := Open(path, someone())
+	d, err := Open(path, testIdentity())
 	require.NoError(t, err)
-	_, err = Open(path, someone())
+	_, err = Open(path, testIdentity())
 	require.ErrorIs(t, err, ErrInUse)
 	// A child process does not inherit the lock.
 	child := exec.Command("cat")
@@ -131,7 +131,7 @@ func TestLockIsExclusive(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, child.Start())
 	require.NoError(t, d.Close())
-	d, err = Open(path, someone())
+	d, err = Open(path, testIdentity())
 	require.NoError(t, err)
 	require.NoError(t, d.Close())
 	require.NoError(t, input.Close())
@@ -144,7 +144,7 @@ func TestConcurrentCreate(t *testing.T) {
 	won := make([]error, 8)
 	for i := range won {
 		all.Go(func() {
-			identity := someone()
+			identity := testIdentity()
 			identity.Replica = uint32(i + 1)
 			won[i] = Create(path, identity)
 		})
@@ -154,7 +154,7 @@ func TestConcurrentCreate(t *testing.T) {
 	for i, err := range won {
 		if err == nil {
 			winners++
-			identity := someone()
+			identity := testIdentity()
 			identity.Replica = uint32(i + 1)
 			d, err := Open(path, identity)
 			require.NoError(t, err)
@@ -167,7 +167,7 @@ func TestConcurrentCreate(t *testing.T) {
 // RaiseFormat is durable when it returns, never lowers the format, and does not change a closed directory.
 func TestFormatNeverDecreases(t *testing.T) {
 	path := formatted(t)
-	d, err := Open(path, someone())
+	d, err := Open(path, testIdentity())
 	require.NoError(t, err)
 	formatOf := func() uint32 {
 		identity, err := ReadIdentity(path)
@@ -182,16 +182,16 @@ func TestFormatNeverDecreases(t *testing.T) {
 		require.EqualValues(t, 2, formatOf())
 	}
 	require.NoError(t, d.RaiseFormat(1))
-	require.NoError(t, Create(path, someone()), "it keeps its format")
+	require.NoError(t, Create(path, testIdentity()), "it keeps its format")
 	require.EqualValues(t, 2, formatOf())
 	require.NoError(t, d.Close())
-	d, err = Open(path, someone())
+	d, err = Open(path, testIdentity())
 	require.NoError(t, err)
 	require.EqualValues(t, 2, formatOf())
 	require.NoError(t, d.Close())
 
 	path = formatted(t)
-	d, err = Open(path, someone())
+	d, err = Open(path, testIdentity())
 	require.NoError(t, err)
 	require.NoError(t, os.Mkdir(filepath.Join(path, temporaryFile), 0o700)) // nothing can be written
 	require.Error(t, d.RaiseFormat(2))

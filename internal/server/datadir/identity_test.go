@@ -11,13 +11,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func someone() Identity {
+func testIdentity() Identity {
 	return Identity{Format: 1, Cluster: [16]byte{1, 2, 3, 15: 255}, Group: 3, Replica: 2, Incarnation: 9}
 }
 
 func TestIdentityRoundTrip(t *testing.T) {
 	for _, identity := range []Identity{
-		someone(),
+		testIdentity(),
 		{Format: 1, Cluster: [16]byte{1}, Replica: 1},
 		{Format: 2, Cluster: [16]byte{1}, Group: 1, Replica: 1, Incarnation: 1},
 		{Format: 1, Cluster: [16]byte{15: 1}, Group: math.MaxUint32, Replica: math.MaxUint32, Incarnation: math.MaxUint64},
@@ -30,7 +30,7 @@ func TestIdentityRoundTrip(t *testing.T) {
 
 func TestIdentityIsReadable(t *testing.T) {
 	require.Equal(t, "viewline identity\nformat 1\ncluster 010203000000000000000000000000ff\ngroup 3\nreplica 2\nincarnation 9\nchecksum a24f9538\n",
-		string(someone().encode()))
+		string(testIdentity().encode()))
 }
 
 // signed adds a valid checksum to a text, so that a test reaches the checks after the checksum.
@@ -39,7 +39,7 @@ func signed(text string) []byte {
 }
 
 func TestDecodeIdentityDetectsCorruption(t *testing.T) {
-	whole := someone().encode()
+	whole := testIdentity().encode()
 	for at := range whole {
 		for bit := range 8 {
 			damaged := bytes.Clone(whole)
@@ -53,7 +53,7 @@ func TestDecodeIdentityDetectsCorruption(t *testing.T) {
 }
 
 func TestDecodeIdentityRejectsMalformedText(t *testing.T) {
-	text, _, _ := strings.Cut(string(someone().encode()), "checksum")
+	text, _, _ := strings.Cut(string(testIdentity().encode()), "checksum")
 	for _, test := range []struct{ name, old, new string }{
 		{"a later format", "format 1", "format 5"},
 		{"format 0", "format 1", "format 0"},
@@ -82,7 +82,7 @@ func TestDecodeIdentityRejectsMalformedText(t *testing.T) {
 
 // FuzzIdentity: any bytes are either refused, or exactly what encode writes.
 func FuzzIdentity(f *testing.F) {
-	whole := someone().encode()
+	whole := testIdentity().encode()
 	f.Add(whole)
 	f.Add(whole[:40])
 	f.Add(bytes.Replace(whole, []byte("format 1"), []byte("format 3"), 1))

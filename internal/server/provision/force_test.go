@@ -23,14 +23,14 @@ import (
 	"github.com/viewline/viewline/replication/vr/vrtest"
 )
 
-// tally is a state machine that counts its operations.
-type tally struct {
+// counterMachine is a state machine that counts its operations.
+type counterMachine struct {
 	mu    sync.Mutex
 	count uint64
 }
 
 // Apply counts the operations.
-func (m *tally) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
+func (m *counterMachine) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.count += uint64(len(operations))
@@ -38,10 +38,12 @@ func (m *tally) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
 }
 
 // Snapshot captures the count.
-func (m *tally) Snapshot() (replication.Snapshot, error) { return tallied(m.applied()), nil }
+func (m *counterMachine) Snapshot() (replication.Snapshot, error) {
+	return counterSnapshot(m.applied()), nil
+}
 
 // Restore reads the count.
-func (m *tally) Restore(from io.Reader) error {
+func (m *counterMachine) Restore(from io.Reader) error {
 	data, err := io.ReadAll(from)
 	if err != nil || len(data) != 8 {
 		return fmt.Errorf("%d bytes: %w", len(data), err)
@@ -52,28 +54,28 @@ func (m *tally) Restore(from io.Reader) error {
 	return nil
 }
 
-func (m *tally) applied() uint64 {
+func (m *counterMachine) applied() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.count
 }
 
-type tallied uint64
+type counterSnapshot uint64
 
 // WriteTo writes the count.
-func (s tallied) WriteTo(to io.Writer) (int64, error) {
+func (s counterSnapshot) WriteTo(to io.Writer) (int64, error) {
 	n, err := to.Write(binary.BigEndian.AppendUint64(nil, uint64(s)))
 	return int64(n), err
 }
 
 // Release does nothing.
-func (tallied) Release() {}
+func (counterSnapshot) Release() {}
 
-// crashing is a storage whose replica stops as in a crash.
-type crashing struct{ vr.Storage }
+// crashingStorage is a storage whose replica stops as in a crash.
+type crashingStorage struct{ vr.Storage }
 
 // MarkClean does nothing, as after a crash.
-func (crashing) MarkClean() error { return nil }
+func (crashingStorage) MarkClean() error { return nil }
 
 // storedGroup is a group of replicas that use the directories of nodes.
 type storedGroup struct {
@@ -81,7 +83,7 @@ type storedGroup struct {
 	layout   *config.Layout
 	network  *vrtest.Network
 	replicas map[uint32]*vr.Replica // the running ones
-	machines map[uint32]*tally
+	machines map[uint32]*counterMachine
 }
 
 // newStoredGroup returns the first shard of a layout, running.
@@ -94,7 +96,7 @@ func newStoredGroup(t *testing.T, durability string, witness bool) *storedGroup 
 	}
 	_, err = Initialise(layout)
 	require.NoError(t, err)
-	g := &storedGroup{t: t, layout: layout, network: vrtest.NewNetwork(), replicas: map[uint32]*vr.Replica{}, machines: map[uint32]*tally{}}
+	g := &storedGroup{t: t, layout: layout, network: vrtest.NewNetwork(), replicas: map[uint32]*vr.Replica{}, machines: map[uint32]*counterMachine{}}
 	t.Cleanup(g.stop)
 	g.start(true, 1, 2, 3)
 	return g
@@ -123,10 +125,10 @@ func (g *storedGroup) start(clean bool, replicas ...uint32) {
 			Witness: replication.ReplicaID(config.WitnessOf(g.layout.Shards[0].Replicas)), CheckpointEvery: 10,
 		}
 		if !clean {
-			options.Storage = crashing{disk}
+			options.Storage = crashingStorage{disk}
 		}
 		if !config.IsWitness(cfg) {
-			g.machines[replica] = &tally{}
+			g.machines[replica] = &counterMachine{}
 			options.StateMachine = g.machines[replica]
 		}
 		g.replicas[replica], err = vr.Open(options)

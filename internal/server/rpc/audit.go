@@ -142,13 +142,13 @@ func (s *session) auditDenial(request *pb.Request, rejection *pb.Error) {
 	}
 }
 
-func (s *session) auditUser(body *pb.ChangeUserRequest, rejection *pb.Error) {
+func (s *session) auditUser(request *pb.ChangeUserRequest, rejection *pb.Error) {
 	if rejection.GetCode() == pb.Code_CODE_NOT_PRIMARY {
 		return // the primary records it
 	}
-	user, _ := wire.ParseUser(body.GetUser())
+	user, _ := wire.ParseUser(request.GetUser())
 	what := "user"
-	if body.GetRemove() {
+	if request.GetRemove() {
 		what = "remove-user"
 	}
 	s.node.audit(s.stream.Context(), s.caller, what, rejection, "user", validUTF8(user.Name), "grants", grantTexts(user.Grants), "tokens", len(user.Tokens))

@@ -56,7 +56,7 @@ func cpu(b *testing.B) time.Duration {
 }
 
 // echoer answers a read with its oid as the value.
-type echoer struct{ *keeper }
+type echoer struct{ *holdingHandler }
 
 func (echoer) Handle(request *pb.Request, _ time.Time, respond func(*pb.Response)) {
 	values := []*pb.Value{{Present: true, Value: request.GetRead().GetOids()[0], Version: 1}}

@@ -40,13 +40,13 @@ func testDrainCompletesRequestsInFlightAndRejectsNewOnes(t *testing.T) {
 	require.Eventually(t, func() bool {
 		response, err := health.Check(t.Context(), &grpc_health_v1.HealthCheckRequest{})
 		return err == nil && response.GetStatus() == grpc_health_v1.HealthCheckResponse_NOT_SERVING
-	}, patience, time.Millisecond)
+	}, testTimeout, time.Millisecond)
 	c.send(bound(3))
 	require.Equal(t, pb.Code_CODE_UNAVAILABLE, c.refused(3))
-	requests[0].respond(boundAnswer(1))
+	requests[0].respond(boundResponse(1))
 	require.EqualValues(t, 1, c.next().GetId())
 	require.Empty(t, drained, "a request is still under way")
-	requests[1].respond(boundAnswer(2))
+	requests[1].respond(boundResponse(2))
 	require.EqualValues(t, 2, c.next().GetId())
 	require.NoError(t, <-drained)
 	_, err := c.Recv()
@@ -90,7 +90,7 @@ func testDrainEndsWithItsContext(t *testing.T) {
 	require.ErrorIs(t, h.Drain(ctx), cause)
 	_, err := c.Recv()
 	require.Error(t, err)
-	request.respond(boundAnswer(1)) // late, but harmless
+	request.respond(boundResponse(1)) // late, but harmless
 }
 
 func TestDrainIdleNode(t *testing.T) { synctest.Test(t, testDrainIdleNode) }
@@ -114,7 +114,7 @@ func testCloseDoesNotWaitForResponses(t *testing.T) {
 	require.NoError(t, h.Close())
 	_, err := c.Recv()
 	require.Error(t, err)
-	request.respond(boundAnswer(1))
+	request.respond(boundResponse(1))
 	require.ErrorIs(t, h.AddReplica(rpc.Replica{Group: 5, Replica: 1, Handler: h.handler, Replicator: h.replicator}), rpc.ErrDuplicate)
 }
 
@@ -135,12 +135,12 @@ func testCloseWhileAClientDoesNotRead(t *testing.T) {
 	require.NoError(t, h.Close())
 }
 
-// endless is a service whose streams never end by themselves, like those of the map service.
-type endless struct {
+// endlessService is a service whose streams never end by themselves, like those of the map service.
+type endlessService struct {
 	pb.UnimplementedMapServiceServer
 }
 
-func (endless) WatchMap(_ *pb.WatchMapRequest, stream pb.MapService_WatchMapServer) error {
+func (endlessService) WatchMap(_ *pb.WatchMapRequest, stream pb.MapService_WatchMapServer) error {
 	if err := stream.Send(&pb.WatchMapResponse{Bound: 1}); err != nil {
 		return err
 	}
@@ -151,7 +151,7 @@ func (endless) WatchMap(_ *pb.WatchMapRequest, stream pb.MapService_WatchMapServ
 func TestStreamsOfOtherServicesEndWithTheNode(t *testing.T) {
 	n, err := rpc.Open(rpc.Options{Listen: "127.0.0.1:0", Cluster: clusterOne})
 	require.NoError(t, err)
-	pb.RegisterMapServiceServer(n.Registrar(), endless{})
+	pb.RegisterMapServiceServer(n.Registrar(), endlessService{})
 	served := make(chan error, 1)
 	go func() { served <- n.Serve() }()
 	watch, err := pb.NewMapServiceClient(connect(t, n.Addr())).WatchMap(t.Context(), &pb.WatchMapRequest{})

@@ -14,24 +14,24 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// raiser is a replica's Formats whose results are set by a test.
-type raiser struct {
+// fakeFormats is a replica's Formats whose results are set by a test.
+type fakeFormats struct {
 	format uint32
 	err    error
 }
 
-func (r *raiser) Directory() uint32 { return r.format }
+func (r *fakeFormats) Directory() uint32 { return r.format }
 
-func (r *raiser) Confirm(format uint32) error {
+func (r *fakeFormats) Confirm(format uint32) error {
 	if r.err == nil {
 		r.format = format
 	}
 	return r.err
 }
 
-func (r *raiser) Raise(_ context.Context, format uint32) error { return r.Confirm(format) }
+func (r *fakeFormats) Raise(_ context.Context, format uint32) error { return r.Confirm(format) }
 
-func (r *raiser) Reconfigure(context.Context, replication.Change) (replication.Report, error) {
+func (r *fakeFormats) Reconfigure(context.Context, replication.Change) (replication.Report, error) {
 	return replication.Report{Epoch: 77}, r.err
 }
 
@@ -39,7 +39,7 @@ func TestFormatResponses(t *testing.T) { synctest.Test(t, testFormatResponses) }
 
 func testFormatResponses(t *testing.T) {
 	h := start(t, nil)
-	formats, replica := &raiser{format: 1}, &changer{}
+	formats, replica := &fakeFormats{format: 1}, &fakeReconfigurer{}
 	replica.set(replication.Status{View: 7, Primary: 2})
 	require.NoError(t, h.AddReplica(rpc.Replica{
 		Group: 6, Replica: 1, Incarnation: 3, Handler: h.handler, Replicator: replica, Formats: formats,

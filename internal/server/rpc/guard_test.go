@@ -20,19 +20,19 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// shown is a credentials.AuthInfo with a given identity.
-type shown struct {
+// fakeAuthInfo is a credentials.AuthInfo with a given identity.
+type fakeAuthInfo struct {
 	credentials.CommonAuthInfo
 	identity access.Identity
 }
 
-func (shown) AuthType() string { return "test" }
+func (fakeAuthInfo) AuthType() string { return "test" }
 
-func (s shown) Identity() access.Identity { return s.identity }
+func (s fakeAuthInfo) Identity() access.Identity { return s.identity }
 
 // calls returns the context of a call over a connection with this identity.
 func calls(identity access.Identity, level credentials.SecurityLevel, token string) context.Context {
-	ctx := peer.NewContext(context.Background(), &peer.Peer{AuthInfo: shown{credentials.CommonAuthInfo{SecurityLevel: level}, identity}})
+	ctx := peer.NewContext(context.Background(), &peer.Peer{AuthInfo: fakeAuthInfo{credentials.CommonAuthInfo{SecurityLevel: level}, identity}})
 	if token != "" {
 		ctx = metadata.NewIncomingContext(ctx, metadata.Pairs("authorization", "Bearer "+token))
 	}

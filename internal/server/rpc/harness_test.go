@@ -25,7 +25,7 @@ var network = memnet.NewHybrid()
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-const patience = 20 * time.Second
+const testTimeout = 20 * time.Second
 
 var clusterOne = [16]byte{1, 15: 1}
 
@@ -64,53 +64,53 @@ func (r *replicator) Checkpoint(ctx context.Context) error {
 	return r.checkpoint(ctx)
 }
 
-// handed is one request that a handler received.
-type handed struct {
+// heldRequest is one request that a handler received.
+type heldRequest struct {
 	request  *pb.Request
 	deadline time.Time
 	respond  func(*pb.Response)
 }
 
-// keeper is a handler that holds requests until the test responds. With an echo function, it responds immediately.
-type keeper struct {
+// holdingHandler is a handler that holds requests until the test responds. With an echo function, it responds immediately.
+type holdingHandler struct {
 	mu      sync.Mutex
 	echo    func(*pb.Request) *pb.Response
 	arrived sync.Cond
-	kept    []handed
+	kept    []heldRequest
 }
 
-func newKeeper() *keeper {
-	k := &keeper{}
+func newHoldingHandler() *holdingHandler {
+	k := &holdingHandler{}
 	k.arrived.L = &k.mu
 	return k
 }
 
-func (k *keeper) Handle(request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
+func (k *holdingHandler) Handle(request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.echo != nil {
 		respond(k.echo(request))
 		return
 	}
-	k.kept = append(k.kept, handed{request, deadline, respond})
+	k.kept = append(k.kept, heldRequest{request, deadline, respond})
 	k.arrived.Broadcast()
 }
 
-func (k *keeper) Describe(status *pb.ReplicaStatus, _ bool) {
+func (k *holdingHandler) Describe(status *pb.ReplicaStatus, _ bool) {
 	status.Serving = true
 	status.Counters["handled"] = 7
 	status.StateHash = []byte{1, 2, 3}
 }
 
 // answer makes the handler answer all further requests immediately.
-func (k *keeper) answer(echo func(*pb.Request) *pb.Response) {
+func (k *holdingHandler) answer(echo func(*pb.Request) *pb.Response) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.echo = echo
 }
 
 // take waits for this many requests and returns them.
-func (k *keeper) take(count int) []handed {
+func (k *holdingHandler) take(count int) []heldRequest {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for len(k.kept) < count {
@@ -124,7 +124,7 @@ func (k *keeper) take(count int) []handed {
 // host is a test node with one replica, of group 5.
 type host struct {
 	*rpc.Node
-	handler    *keeper
+	handler    *holdingHandler
 	replicator *replicator
 	served     chan error
 }
@@ -148,7 +148,7 @@ func start(t *testing.T, change func(*rpc.Options)) *host {
 	options.Transport.Dial = append(options.Transport.Dial, network.DialOption())
 	n, err := rpc.Open(options)
 	require.NoError(t, err)
-	h := &host{Node: n, handler: newKeeper(), replicator: &replicator{}, served: make(chan error, 1)}
+	h := &host{Node: n, handler: newHoldingHandler(), replicator: &replicator{}, served: make(chan error, 1)}
 	require.NoError(t, n.AddReplica(rpc.Replica{
 		Group: 5, Replica: 1, Handler: h.handler, Replicator: h.replicator,
 		AddressOf: known(map[replication.ReplicaID]string{1: n.Addr(), 2: "other:1"}),
@@ -235,7 +235,7 @@ func bound(id uint64) *pb.Request {
 	return &pb.Request{Id: id, Group: 5, Body: &pb.Request_Bound{Bound: &pb.BoundRequest{}}}
 }
 
-func boundAnswer(value uint64) *pb.Response {
+func boundResponse(value uint64) *pb.Response {
 	return &pb.Response{Body: &pb.Response_Bound{Bound: &pb.BoundResponse{Bound: value}}}
 }
 

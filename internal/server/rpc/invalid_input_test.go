@@ -25,7 +25,7 @@ import (
 // stillServes sends a request over a session that was opened before.
 func stillServes(t *testing.T, h *host, c *client) {
 	t.Helper()
-	h.handler.answer(func(*pb.Request) *pb.Response { return boundAnswer(1) })
+	h.handler.answer(func(*pb.Request) *pb.Response { return boundResponse(1) })
 	c.send(bound(1))
 	require.NotNil(t, c.next().GetBound())
 	fresh := h.session(t)
@@ -68,7 +68,7 @@ func testRandomBytesOnThePort(t *testing.T) {
 		require.NoError(t, connection.Close())
 	}
 	stillServes(t, h, c)
-	require.Eventually(t, func() bool { return h.counter("connections_open") <= 3 }, patience, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return h.counter("connections_open") <= 3 }, testTimeout, 10*time.Millisecond)
 	require.LessOrEqual(t, log.lines(), 5, "garbage does not fill the log")
 }
 
@@ -84,7 +84,7 @@ func testSilentConnectionsDoNotDelayClose(t *testing.T) {
 		require.NoError(t, err)
 		defer connection.Close()
 	}
-	require.Eventually(t, func() bool { return h.counter("connections_open") >= 3 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return h.counter("connections_open") >= 3 }, testTimeout, time.Millisecond)
 	before := time.Now()
 	require.NoError(t, h.Close())
 	require.Less(t, time.Since(before), 5*time.Second)
@@ -97,8 +97,8 @@ func testConnectionsWithoutAStream(t *testing.T) {
 	h := start(t, func(o *rpc.Options) { o.IdleTimeout = 50 * time.Millisecond })
 	c, idle := h.session(t), connect(t, h.Addr())
 	idle.Connect()
-	require.Eventually(t, func() bool { return idle.GetState() == connectivity.Ready }, patience, time.Millisecond)
-	require.Eventually(t, func() bool { return h.counter("connections_open") == 1 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return idle.GetState() == connectivity.Ready }, testTimeout, time.Millisecond)
+	require.Eventually(t, func() bool { return h.counter("connections_open") == 1 }, testTimeout, time.Millisecond)
 	stillServes(t, h, c)
 }
 
@@ -106,7 +106,7 @@ func TestTooManyConnections(t *testing.T) { synctest.Test(t, testTooManyConnecti
 
 func testTooManyConnections(t *testing.T) {
 	h := start(t, func(o *rpc.Options) { o.ConnectionsMax = 2 })
-	h.handler.answer(func(*pb.Request) *pb.Response { return boundAnswer(1) })
+	h.handler.answer(func(*pb.Request) *pb.Response { return boundResponse(1) })
 	c := h.session(t)
 	c.send(bound(1))
 	require.NotNil(t, c.next().GetBound())
@@ -120,9 +120,9 @@ func testTooManyConnections(t *testing.T) {
 		n, err := connection.Read(make([]byte, 1))
 		return n == 0 && errors.Is(err, io.EOF)
 	}
-	require.Eventually(t, refused, patience, time.Millisecond)
+	require.Eventually(t, refused, testTimeout, time.Millisecond)
 	require.NoError(t, idle.Close())
-	require.Eventually(t, func() bool { return !refused() }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return !refused() }, testTimeout, time.Millisecond)
 	c.send(bound(2))
 	require.NotNil(t, c.next().GetBound())
 }

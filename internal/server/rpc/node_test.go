@@ -202,6 +202,6 @@ func testTransportBetweenNodes(t *testing.T) {
 	require.Eventually(t, func() bool {
 		one.Send(2, []byte("hello"))
 		return len(arrived) > 0
-	}, patience, time.Millisecond)
+	}, testTimeout, time.Millisecond)
 	require.Equal(t, "hello", <-arrived)
 }

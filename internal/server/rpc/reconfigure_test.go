@@ -15,8 +15,8 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// changer is a replica whose reconfigurations are completed by a test.
-type changer struct {
+// fakeReconfigurer is a replica whose reconfigurations are completed by a test.
+type fakeReconfigurer struct {
 	replicator
 	membership replication.Membership
 	report     replication.Report
@@ -24,9 +24,9 @@ type changer struct {
 	ends       chan error
 }
 
-func (r *changer) Membership() replication.Membership { return r.membership }
+func (r *fakeReconfigurer) Membership() replication.Membership { return r.membership }
 
-func (r *changer) Reconfigure(ctx context.Context, change replication.Change) (replication.Report, error) {
+func (r *fakeReconfigurer) Reconfigure(ctx context.Context, change replication.Change) (replication.Report, error) {
 	r.asked <- change
 	select {
 	case err := <-r.ends:
@@ -39,11 +39,11 @@ func (r *changer) Reconfigure(ctx context.Context, change replication.Change) (r
 // errTooMany is the cluster's error for more than three members in these tests.
 var errTooMany = errors.New("too many")
 
-// changing starts a node with such a replica as group 6, in addition to group 5, whose members cannot be changed.
-func changing(t *testing.T) (pb.AdminServiceClient, *changer, *host) {
+// startReconfigurable starts a node with such a replica as group 6, in addition to group 5, whose members cannot be changed.
+func startReconfigurable(t *testing.T) (pb.AdminServiceClient, *fakeReconfigurer, *host) {
 	t.Helper()
 	h := start(t, nil)
-	r := &changer{
+	r := &fakeReconfigurer{
 		asked: make(chan replication.Change, 10), ends: make(chan error, 10),
 		membership: replication.Membership{
 			Epoch: 4, LargestID: 7, Members: []replication.Member{{ID: 1}, {ID: 2}, {ID: 7, Incarnation: 9, Address: "seven:1", Witness: true}},
@@ -64,7 +64,7 @@ func changing(t *testing.T) (pb.AdminServiceClient, *changer, *host) {
 func TestMembership(t *testing.T) { synctest.Test(t, testMembership) }
 
 func testMembership(t *testing.T) {
-	admin, r, h := changing(t)
+	admin, r, h := startReconfigurable(t)
 	r.set(replication.Status{Backend: "vr", Durability: "async", Log: "wal"})
 	response, err := admin.Membership(t.Context(), &pb.MembershipRequest{Group: 6})
 	require.NoError(t, err)
@@ -96,7 +96,7 @@ func testMembership(t *testing.T) {
 func TestReconfigureResponses(t *testing.T) { synctest.Test(t, testReconfigureResponses) }
 
 func testReconfigureResponses(t *testing.T) {
-	admin, r, _ := changing(t)
+	admin, r, _ := startReconfigurable(t)
 	notPrimary := replication.NotPrimaryError{View: 7, Primary: 7}
 	r.report = replication.Report{Epoch: 5, Replicas: []replication.ReplicaReport{
 		{Member: replication.Member{ID: 2}, Was: true, Heard: true, Op: 90, Lag: 10, Ready: true},
@@ -147,7 +147,7 @@ func TestReconfigureRejectsInvalidRequests(t *testing.T) {
 }
 
 func testReconfigureRejectsInvalidRequests(t *testing.T) {
-	admin, r, _ := changing(t)
+	admin, r, _ := startReconfigurable(t)
 	member := func(replica uint32) *pb.GroupMember { return &pb.GroupMember{Replica: replica, Incarnation: 1} }
 	crowd := make([]*pb.GroupMember, 100)
 	for i := range crowd {
@@ -170,7 +170,7 @@ func TestReconfigureIsCanceledWithItsCall(t *testing.T) {
 }
 
 func testReconfigureIsCanceledWithItsCall(t *testing.T) {
-	admin, r, _ := changing(t)
+	admin, r, _ := startReconfigurable(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	answered := make(chan error, 1)
 	go func() {

@@ -14,17 +14,17 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// scripted is a session's stream that delivers given frames and records the responses. Its other methods are never
+// scriptedStream is a session's stream that delivers given frames and records the responses. Its other methods are never
 // called.
-type scripted struct {
+type scriptedStream struct {
 	grpc.ServerStream
 	frames  []*pb.SessionRequest
 	answers []*pb.Response
 }
 
-func (*scripted) Context() context.Context { return context.Background() }
+func (*scriptedStream) Context() context.Context { return context.Background() }
 
-func (s *scripted) Recv() (*pb.SessionRequest, error) {
+func (s *scriptedStream) Recv() (*pb.SessionRequest, error) {
 	if len(s.frames) == 0 {
 		return nil, io.EOF
 	}
@@ -33,19 +33,19 @@ func (s *scripted) Recv() (*pb.SessionRequest, error) {
 	return next, nil
 }
 
-func (s *scripted) Send(frame *pb.SessionResponse) error {
+func (s *scriptedStream) Send(frame *pb.SessionResponse) error {
 	s.answers = append(s.answers, frame.GetResponses()...)
 	return nil
 }
 
-// atOnce answers every request immediately, and those with an odd id with nil.
-type atOnce struct{ replication.Replicator }
+// immediateHandler answers every request immediately, and those with an odd id with nil.
+type immediateHandler struct{ replication.Replicator }
 
-func (atOnce) Status() replication.Status { return replication.Status{} }
+func (immediateHandler) Status() replication.Status { return replication.Status{} }
 
-func (atOnce) Describe(*pb.ReplicaStatus, bool) {}
+func (immediateHandler) Describe(*pb.ReplicaStatus, bool) {}
 
-func (atOnce) Handle(r *pb.Request, _ time.Time, respond func(*pb.Response)) {
+func (immediateHandler) Handle(r *pb.Request, _ time.Time, respond func(*pb.Response)) {
 	if r.GetId()%2 == 1 {
 		respond(nil)
 		return
@@ -59,7 +59,7 @@ func FuzzSession(f *testing.F) {
 	n, err := Open(Options{Listen: "127.0.0.1:0", Cluster: [16]byte{1}, RequestsMax: 4})
 	require.NoError(f, err)
 	f.Cleanup(func() { require.NoError(f, n.Close()) })
-	require.NoError(f, n.AddReplica(Replica{Group: 5, Replica: 1, Handler: atOnce{}, Replicator: atOnce{}}))
+	require.NoError(f, n.AddReplica(Replica{Group: 5, Replica: 1, Handler: immediateHandler{}, Replicator: immediateHandler{}}))
 	request := &pb.Request{Id: 1, Group: 5, Body: &pb.Request_Bound{Bound: &pb.BoundRequest{}}}
 	for _, frame := range []*pb.SessionRequest{
 		{Version: SessionVersion, Requests: []*pb.Request{request, request, {Id: 2, Group: 5}, {Id: 3, Group: 6, Body: request.GetBody()}}},
@@ -76,7 +76,7 @@ func FuzzSession(f *testing.F) {
 		if proto.Unmarshal(data, first) != nil || proto.Unmarshal(data, second) != nil {
 			return
 		}
-		stream := &scripted{frames: []*pb.SessionRequest{first, second}}
+		stream := &scriptedStream{frames: []*pb.SessionRequest{first, second}}
 		owed := map[uint64]int{}
 		taken := []*pb.SessionRequest{first, second}
 		if n.checkHandshake(first) != nil {

@@ -34,7 +34,7 @@ func testRequestsAreOrderedAndResponsesAreNot(t *testing.T) {
 		require.True(t, r.deadline.IsZero())
 	}
 	for _, i := range []int{2, 0, 3, 1} {
-		requests[i].respond(boundAnswer(uint64(i)))
+		requests[i].respond(boundResponse(uint64(i)))
 		response := c.next()
 		require.EqualValues(t, 10+i, response.GetId())
 		require.EqualValues(t, i, response.GetBound().GetBound())
@@ -47,7 +47,7 @@ func TestFirstFrameIsServerHandshake(t *testing.T) { synctest.Test(t, testFirstF
 
 func testFirstFrameIsServerHandshake(t *testing.T) {
 	h := start(t, nil)
-	h.handler.answer(func(*pb.Request) *pb.Response { return boundAnswer(1) })
+	h.handler.answer(func(*pb.Request) *pb.Response { return boundResponse(1) })
 	c := h.session(t)
 	for i := range uint64(3) {
 		c.send(bound(i))
@@ -80,7 +80,7 @@ func TestRequestIDIsReusableAfterResponse(t *testing.T) {
 
 func testRequestIDIsReusableAfterResponse(t *testing.T) {
 	h := start(t, nil)
-	h.handler.answer(func(*pb.Request) *pb.Response { return boundAnswer(1) })
+	h.handler.answer(func(*pb.Request) *pb.Response { return boundResponse(1) })
 	c := h.session(t)
 	for range 1000 {
 		c.send(bound(7))
@@ -101,7 +101,7 @@ func testInvalidRequestsAreRejected(t *testing.T) {
 	require.Equal(t, pb.Code_CODE_UNKNOWN_GROUP, c.refused(2))
 	c.send(bound(3), bound(3))
 	require.Equal(t, pb.Code_CODE_INVALID_ARGUMENT, c.refused(3))
-	h.handler.take(1)[0].respond(boundAnswer(1))
+	h.handler.take(1)[0].respond(boundResponse(1))
 	require.NotNil(t, c.next().GetBound(), "the first of the two is answered all the same")
 	require.EqualValues(t, 2, h.counter("refused_invalid_argument"))
 	require.EqualValues(t, 1, h.counter("refused_unknown_group"))
@@ -118,7 +118,7 @@ func testTooManyRequestsInFlight(t *testing.T) {
 	require.Equal(t, pb.Code_CODE_OVERLOADED, c.refused(4))
 	require.Equal(t, pb.Code_CODE_OVERLOADED, c.refused(5))
 	requests := h.handler.take(4)
-	requests[2].respond(boundAnswer(2))
+	requests[2].respond(boundResponse(2))
 	require.EqualValues(t, 2, c.next().GetId())
 	c.send(bound(8))
 	require.EqualValues(t, 8, h.handler.take(1)[0].request.GetId(), "there is room again")
@@ -153,10 +153,10 @@ func testBackpressureOnNonReadingClient(t *testing.T) {
 		before := last
 		last = sent.Load()
 		return last > 0 && last == before
-	}, patience, 100*time.Millisecond, "the client is never stopped")
+	}, testTimeout, 100*time.Millisecond, "the client is never stopped")
 	require.Less(t, h.counter("refused_overloaded"), last)
 	other := h.session(t)
-	h.handler.answer(func(*pb.Request) *pb.Response { return boundAnswer(1) })
+	h.handler.answer(func(*pb.Request) *pb.Response { return boundResponse(1) })
 	other.send(bound(1))
 	require.NotNil(t, other.next().GetBound())
 	select {
@@ -177,13 +177,13 @@ func testDuplicateResponseIsIgnored(t *testing.T) {
 	request := h.handler.take(1)[0]
 	var all sync.WaitGroup
 	for i := range 16 {
-		all.Go(func() { request.respond(boundAnswer(uint64(i))) })
+		all.Go(func() { request.respond(boundResponse(uint64(i))) })
 	}
 	all.Wait()
 	require.EqualValues(t, 1, c.next().GetId())
 	require.EqualValues(t, 15, h.counter("answers_repeated"))
 	c.send(bound(2))
-	h.handler.take(1)[0].respond(boundAnswer(2))
+	h.handler.take(1)[0].respond(boundResponse(2))
 	require.EqualValues(t, 2, c.next().GetId(), "no second answer came")
 }
 
@@ -211,9 +211,9 @@ func testResponsesToEndedSessionAreDropped(t *testing.T) {
 	require.NoError(t, stream.Send(&pb.SessionRequest{Version: 1, Requests: []*pb.Request{bound(1), bound(2)}}))
 	requests := h.handler.take(2)
 	cancel()
-	require.Eventually(t, func() bool { return h.counter("sessions_open") == 0 }, patience, time.Millisecond)
-	requests[0].respond(boundAnswer(1))
-	requests[1].respond(boundAnswer(1))
+	require.Eventually(t, func() bool { return h.counter("sessions_open") == 0 }, testTimeout, time.Millisecond)
+	requests[0].respond(boundResponse(1))
+	requests[1].respond(boundResponse(1))
 	require.EqualValues(t, 2, h.counter("answers_lost"))
 }
 
@@ -226,7 +226,7 @@ func testHalfClosedSessionGetsItsResponses(t *testing.T) {
 	c := h.session(t)
 	c.send(bound(1))
 	require.NoError(t, c.CloseSend())
-	h.handler.take(1)[0].respond(boundAnswer(1))
+	h.handler.take(1)[0].respond(boundResponse(1))
 	require.EqualValues(t, 1, c.next().GetId())
 	_, err := c.Recv()
 	require.ErrorIs(t, err, io.EOF)
@@ -269,7 +269,7 @@ func TestHandshakeWithoutClusterID(t *testing.T) {
 
 func testHandshakeWithoutClusterID(t *testing.T) {
 	h := start(t, nil)
-	h.handler.answer(func(*pb.Request) *pb.Response { return boundAnswer(1) })
+	h.handler.answer(func(*pb.Request) *pb.Response { return boundResponse(1) })
 	c := h.bare(t)
 	require.NoError(t, c.Send(&pb.SessionRequest{Version: 1, Requests: []*pb.Request{bound(1)}}))
 	c.greeted()
@@ -281,11 +281,11 @@ func TestSilentSessionsTimeOut(t *testing.T) { synctest.Test(t, testSilentSessio
 
 func testSilentSessionsTimeOut(t *testing.T) {
 	h := start(t, func(o *rpc.Options) { o.SessionsMax = 2; o.HandshakeTimeout = 50 * time.Millisecond })
-	h.handler.answer(func(*pb.Request) *pb.Response { return boundAnswer(1) })
+	h.handler.answer(func(*pb.Request) *pb.Response { return boundResponse(1) })
 	c, mute := h.session(t), h.bare(t)
 	_, err := mute.Recv()
 	require.Equal(t, codes.DeadlineExceeded, status.Code(err))
-	require.Eventually(t, func() bool { return h.counter("sessions_open") == 1 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return h.counter("sessions_open") == 1 }, testTimeout, time.Millisecond)
 	other := h.session(t)
 	for _, greeted := range []*client{c, other} {
 		greeted.send(bound(1)) // although there was no request for longer than that

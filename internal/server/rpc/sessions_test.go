@@ -23,7 +23,7 @@ func simulate(t *testing.T, seed uint64) (hash uint64) {
 	server, p := w.Machine("server", virtual.Clock{}).Start(), w.Machine("client", virtual.Clock{}).Start()
 	sessions, err := rpc.NewSessions(rpc.Options{Cluster: clusterOne, Env: server})
 	require.NoError(t, err)
-	handler := newKeeper()
+	handler := newHoldingHandler()
 	handler.answer(func(*pb.Request) *pb.Response { return reading(1 << 20) })
 	require.NoError(t, sessions.AddReplica(rpc.Replica{Group: 5, Replica: 1, Handler: handler, Replicator: &replicator{}}))
 	sessions.RegisterSessionService(server)

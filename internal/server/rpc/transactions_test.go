@@ -11,17 +11,17 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// conflicting is a fake Transactions of a shard that may or may not be serving.
-type conflicting struct{ serves bool }
+// fakeTransactions is a fake Transactions of a shard that may or may not be serving.
+type fakeTransactions struct{ serves bool }
 
-func (c conflicting) UndecidedTxns() *pb.UndecidedTxnsResponse {
+func (c fakeTransactions) UndecidedTxns() *pb.UndecidedTxnsResponse {
 	if !c.serves {
 		return nil
 	}
 	return &pb.UndecidedTxnsResponse{Count: 1, Txns: []*pb.UndecidedTxn{{Id: "one", Oids: [][]byte{{0xff}}}}}
 }
 
-func (c conflicting) HotObjects() *pb.HotObjectsResponse {
+func (c fakeTransactions) HotObjects() *pb.HotObjectsResponse {
 	if !c.serves {
 		return nil
 	}
@@ -36,7 +36,7 @@ func testUndecidedTxnsAndHotObjects(t *testing.T) {
 		backup := &replicator{}
 		backup.set(replication.Status{Primary: 2, View: 9})
 		require.NoError(t, h.AddReplica(rpc.Replica{
-			Group: group, Replica: 1, Handler: h.handler, Replicator: backup, Transactions: conflicting{serves},
+			Group: group, Replica: 1, Handler: h.handler, Replicator: backup, Transactions: fakeTransactions{serves},
 			AddressOf: known(map[replication.ReplicaID]string{2: "other:1"}),
 		}))
 	}

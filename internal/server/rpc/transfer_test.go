@@ -14,18 +14,18 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// giver is a replica whose transfers are completed by a test.
-type giver struct {
+// fakeTransferer is a replica whose transfers are completed by a test.
+type fakeTransferer struct {
 	replicator
 	asked chan replication.ReplicaID
 	ends  chan error
 }
 
-func newGiver() *giver {
-	return &giver{asked: make(chan replication.ReplicaID, 10), ends: make(chan error, 10)}
+func newFakeTransferer() *fakeTransferer {
+	return &fakeTransferer{asked: make(chan replication.ReplicaID, 10), ends: make(chan error, 10)}
 }
 
-func (r *giver) TransferPrimary(ctx context.Context, to replication.ReplicaID) error {
+func (r *fakeTransferer) TransferPrimary(ctx context.Context, to replication.ReplicaID) error {
 	r.asked <- to
 	select {
 	case err := <-r.ends:
@@ -35,11 +35,11 @@ func (r *giver) TransferPrimary(ctx context.Context, to replication.ReplicaID) e
 	}
 }
 
-// transferring starts a node with such a replica as group 6, in addition to group 5, which does not support
+// startTransferable starts a node with such a replica as group 6, in addition to group 5, which does not support
 // transfers.
-func transferring(t *testing.T) (*host, *giver) {
+func startTransferable(t *testing.T) (*host, *fakeTransferer) {
 	t.Helper()
-	h, r := start(t, nil), newGiver()
+	h, r := start(t, nil), newFakeTransferer()
 	require.NoError(t, h.AddReplica(rpc.Replica{
 		Group: 6, Replica: 1, Handler: h.handler, Replicator: r, AddressOf: known(map[replication.ReplicaID]string{1: h.Addr(), 2: "two:1"}),
 	}))
@@ -49,7 +49,7 @@ func transferring(t *testing.T) (*host, *giver) {
 func TestTransferPrimaryResponses(t *testing.T) { synctest.Test(t, testTransferPrimaryResponses) }
 
 func testTransferPrimaryResponses(t *testing.T) {
-	h, r := transferring(t)
+	h, r := startTransferable(t)
 	admin := pb.NewAdminServiceClient(connect(t, h.Addr()))
 	for _, test := range []struct {
 		err  error
@@ -88,14 +88,14 @@ func testTransferPrimaryResponses(t *testing.T) {
 func TestDrainHandsOverFirst(t *testing.T) { synctest.Test(t, testDrainHandsOverFirst) }
 
 func testDrainHandsOverFirst(t *testing.T) {
-	h, r := transferring(t)
+	h, r := startTransferable(t)
 	r.set(replication.Status{View: 7, Primary: 1, Leading: true})
 	c := h.session(t)
 	drained := make(chan error, 1)
 	go func() { drained <- h.Drain(t.Context()) }()
 	require.Equal(t, replication.ReplicaID(0), <-r.asked)
 	c.send(bound(1))
-	h.handler.take(1)[0].respond(boundAnswer(1))
+	h.handler.take(1)[0].respond(boundResponse(1))
 	require.EqualValues(t, 1, c.next().GetId())
 	require.Empty(t, drained)
 	r.ends <- nil
@@ -108,12 +108,12 @@ func TestDrainContinuesIfHandoverFails(t *testing.T) {
 }
 
 func testDrainContinuesIfHandoverFails(t *testing.T) {
-	h, r := transferring(t)
+	h, r := startTransferable(t)
 	r.set(replication.Status{Leading: true})
 	r.ends <- replication.ErrBehind
 	require.NoError(t, h.Drain(t.Context()))
 
-	h, r = transferring(t)
+	h, r = startTransferable(t)
 	r.set(replication.Status{Leading: true})
 	ctx, cancel := context.WithCancel(t.Context())
 	drained := make(chan error, 1)
@@ -122,7 +122,7 @@ func testDrainContinuesIfHandoverFails(t *testing.T) {
 	cancel()
 	require.NoError(t, <-drained, "nothing else was under way")
 
-	h, r = transferring(t)
+	h, r = startTransferable(t)
 	require.NoError(t, h.Drain(t.Context()))
 	require.Empty(t, r.asked, "who does not lead has nothing to hand over")
 }
