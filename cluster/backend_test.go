@@ -198,7 +198,7 @@ func TestRaftRejectsUnsupportedSettings(t *testing.T) {
 		{"wal", func(l *cluster.Layout) { l.Log = "wal" }, "remove the log key"},
 		{"leases", func(l *cluster.Layout) { l.Leases = &yes }, "remove the leases key"},
 		{"a witness", func(l *cluster.Layout) { l.Shards[0].Replicas[1].Witness = true }, "remove the witness key"},
-		{"hope", func(l *cluster.Layout) { l.Durability = "hope" }, "sync and memory"},
+		{"hope", func(l *cluster.Layout) { l.Durability = "hope" }, `durability "hope"`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			layout, err := config.LayoutOn(network, filepath.Join(t.TempDir(), "cluster"), 3, 1, 3)
