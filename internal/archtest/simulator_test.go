@@ -29,7 +29,7 @@ var replaced = []string{
 
 // passing lists the types of the simulator that stand before the code that ships, as a network does, and pass everything
 // on to it.
-var passing = []string{"sim/cluster.delayed"}
+var passing = []string{"sim/cluster.delayingHandler"}
 
 // TestTheSimulatorReplacesNothingElse: no type of the simulator implements another exported interface of viewline.
 func TestTheSimulatorReplacesNothingElse(t *testing.T) {
