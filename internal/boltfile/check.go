@@ -1,9 +1,10 @@
 // Package boltfile checks a bbolt file before bbolt opens it.
 //
-// Except for the two meta pages, bbolt's pages have no checksums. If a page number or a length is damaged, bbolt
-// follows it anyway and panics in a goroutine of its own. If the newer meta page is damaged, bbolt silently uses
-// the state of the previous transaction. If a file was truncated, the process is killed by a signal. This package
-// therefore checks the whole tree first. It does not check the values; their owner must do that.
+// bbolt's pages have no checksums, except for the two meta pages. If a page number or a length is damaged, bbolt
+// follows it and panics on its own goroutine. If the newer meta page is damaged, bbolt silently falls back to the
+// previous transaction. If the file was truncated, a signal kills the process. This package therefore verifies the
+// whole tree first. The caller must verify the values. The package also detects a database that was replaced by an
+// older copy (generation.go).
 package boltfile
 
 import (
@@ -34,7 +35,7 @@ const (
 var (
 	errShort    = errors.New("too short")
 	errChecksum = errors.New("checksum does not match")
-	errMagic    = errors.New("not a file of bbolt")
+	errMagic    = errors.New("not a bbolt file")
 )
 
 // meta is the content of a meta page.
@@ -42,7 +43,7 @@ type meta struct {
 	pageBytes   int64
 	root        uint64
 	highWater   uint64
-	freeList    uint64 // the page of the list of free pages
+	freeList    uint64 // the page of the freelist
 	transaction uint64
 }
 
@@ -54,8 +55,8 @@ type element struct {
 	page   uint64
 }
 
-// structure is the state of the check of one bbolt file.
-type structure struct {
+// checker holds the state of one Check.
+type checker struct {
 	file  io.ReaderAt
 	bytes int64
 	meta  meta
@@ -70,11 +71,11 @@ type Contents struct {
 	Pages map[uint64]bool
 }
 
-// Check checks that bbolt can read the whole file and that neither meta page is damaged. A meta page is one sector
-// long and is written last, so both remain readable after a crash. The file must have no list of free pages
-// (NoFreelistSync) and no nested buckets. It must not be written to during the check.
+// Check verifies that bbolt can read the whole file and that neither meta page is damaged. A meta page is one sector
+// long and is written last, so both remain readable after a crash. The file must have no freelist (NoFreelistSync) and
+// no nested buckets, and must not be written during the check.
 func Check(file io.ReaderAt, size int64) (Contents, error) {
-	s := structure{file: file, bytes: size, seen: map[uint64]bool{0: true, 1: true}}
+	s := checker{file: file, bytes: size, seen: map[uint64]bool{0: true, 1: true}}
 	if err := s.readMetas(); err != nil {
 		return Contents{}, err
 	}
@@ -84,7 +85,7 @@ func Check(file io.ReaderAt, size int64) (Contents, error) {
 	return Contents{Transaction: s.meta.transaction, Pages: s.seen}, nil
 }
 
-func (s *structure) readMetas() error {
+func (s *checker) readMetas() error {
 	first, err := s.readMeta(0)
 	if err != nil {
 		return fmt.Errorf("meta page 0: %w", err)
@@ -94,18 +95,18 @@ func (s *structure) readMetas() error {
 		return fmt.Errorf("meta page 1: %w", err)
 	}
 	if first.pageBytes != second.pageBytes || first.transaction%2 != 0 || second.transaction%2 != 1 {
-		return errors.New("the meta pages do not belong together")
+		return errors.New("the meta pages are inconsistent")
 	}
 	older := first
 	if s.meta = second; first.transaction > second.transaction {
 		s.meta, older = first, second
 	}
 	if s.meta.transaction != older.transaction+1 {
-		return errors.New("a meta page is of an older transaction than the last but one")
+		return errors.New("the meta pages are more than one transaction apart")
 	}
 	if s.meta.freeList != math.MaxUint64 {
-		// The list is never stored: bbolt finds the free pages by reading the tree.
-		return errors.New("it has a list of free pages")
+		// The freelist is never stored: bbolt rebuilds it from the tree.
+		return errors.New("unexpected freelist")
 	}
 	if s.meta.highWater > uint64(s.bytes/s.meta.pageBytes) {
 		return fmt.Errorf("%d pages in a file of %d bytes", s.meta.highWater, s.bytes)
@@ -113,7 +114,7 @@ func (s *structure) readMetas() error {
 	return nil
 }
 
-func (s *structure) readMeta(offset int64) (meta, error) {
+func (s *checker) readMeta(offset int64) (meta, error) {
 	page := make([]byte, pageHeaderBytes+metaBytes)
 	if _, err := s.file.ReadAt(page, offset); err != nil {
 		return meta{}, err
@@ -138,7 +139,7 @@ func (s *structure) readMeta(offset int64) (meta, error) {
 
 // walk checks a page and everything below it. All keys must be at or above least and, unless limit is nil, below
 // limit. The root contains only buckets, and these are not nested.
-func (s *structure) walk(number uint64, least, limit []byte, root bool) error {
+func (s *checker) walk(number uint64, least, limit []byte, root bool) error {
 	page, err := s.readPage(number)
 	if err != nil {
 		return fmt.Errorf("page %d: %w", number, err)
@@ -162,9 +163,9 @@ func (s *structure) walk(number uint64, least, limit []byte, root bool) error {
 		case element.bucket && root:
 			err = s.walkBucket(element.value)
 		case element.bucket:
-			err = errors.New("a bucket within a bucket")
+			err = errors.New("nested bucket")
 		case root:
-			err = fmt.Errorf("%q among the buckets", element.key)
+			err = fmt.Errorf("root key %q is not a bucket", element.key)
 		}
 		if err != nil {
 			return fmt.Errorf("page %d: %w", number, err)
@@ -174,7 +175,7 @@ func (s *structure) walk(number uint64, least, limit []byte, root bool) error {
 }
 
 // walkBucket checks a bucket, which has its own page or, if it is small, is stored inline.
-func (s *structure) walkBucket(value []byte) error {
+func (s *checker) walkBucket(value []byte) error {
 	if len(value) < bucketBytes {
 		return errShort
 	}
@@ -187,7 +188,7 @@ func (s *structure) walkBucket(value []byte) error {
 	}
 	flags := binary.NativeEndian.Uint16(page[8:])
 	if flags != leafPage {
-		return fmt.Errorf("inline page of kind %#x", flags)
+		return fmt.Errorf("inline page has invalid flags %#x", flags)
 	}
 	elements, err := pageElements(page, flags)
 	if err != nil {
@@ -195,14 +196,14 @@ func (s *structure) walkBucket(value []byte) error {
 	}
 	for _, element := range elements {
 		if element.bucket {
-			return errors.New("a bucket within a bucket")
+			return errors.New("nested bucket")
 		}
 	}
 	return checkOrder(elements, nil, nil)
 }
 
 // readPage reads a page with its overflow pages and marks them as used. No page may be used twice.
-func (s *structure) readPage(number uint64) ([]byte, error) {
+func (s *checker) readPage(number uint64) ([]byte, error) {
 	if number >= s.meta.highWater {
 		return nil, fmt.Errorf("above the high-water mark %d", s.meta.highWater)
 	}
@@ -211,15 +212,15 @@ func (s *structure) readPage(number uint64) ([]byte, error) {
 		return nil, err
 	}
 	if found := binary.NativeEndian.Uint64(header); found != number {
-		return nil, fmt.Errorf("it says it is page %d", found)
+		return nil, fmt.Errorf("the header has page id %d", found)
 	}
 	count := uint64(binary.NativeEndian.Uint32(header[12:])) + 1
 	if number+count > s.meta.highWater {
-		return nil, fmt.Errorf("its overflow passes the high-water mark %d", s.meta.highWater)
+		return nil, fmt.Errorf("overflow pages exceed the high-water mark %d", s.meta.highWater)
 	}
 	for i := number; i < number+count; i++ {
 		if s.seen[i] {
-			return nil, fmt.Errorf("page %d has two owners", i)
+			return nil, fmt.Errorf("page %d is referenced twice", i)
 		}
 		s.seen[i] = true
 	}
@@ -231,14 +232,14 @@ func (s *structure) readPage(number uint64) ([]byte, error) {
 // pageElements parses the elements of a branch or leaf page.
 func pageElements(page []byte, flags uint16) ([]element, error) {
 	if flags != branchPage && flags != leafPage {
-		return nil, fmt.Errorf("of kind %#x", flags)
+		return nil, fmt.Errorf("invalid flags %#x", flags)
 	}
 	count := int(binary.NativeEndian.Uint16(page[10:]))
 	if pageHeaderBytes+count*elementBytes > len(page) {
 		return nil, fmt.Errorf("%d elements in %d bytes", count, len(page))
 	}
 	if flags == branchPage && count == 0 {
-		return nil, errors.New("a branch without elements")
+		return nil, errors.New("empty branch page")
 	}
 	elements := make([]element, count)
 	for i := range elements {
@@ -260,7 +261,7 @@ func pageElement(page []byte, at int, flags uint16) (element, error) {
 	}
 	mark := order.Uint32(head)
 	if mark > bucketElement {
-		return element{}, fmt.Errorf("of kind %#x", mark)
+		return element{}, fmt.Errorf("invalid flags %#x", mark)
 	}
 	position, keyBytes, valueBytes := order.Uint32(head[4:]), order.Uint32(head[8:]), order.Uint32(head[12:])
 	key, err := slice(page, at, position, keyBytes)

@@ -86,7 +86,7 @@ func TestBrokenStructures(t *testing.T) {
 	page := os.Getpagesize()
 	order := binary.NativeEndian
 	good := smallDatabase(t)
-	s := structure{file: bytes.NewReader(good), bytes: int64(len(good)), seen: map[uint64]bool{}}
+	s := checker{file: bytes.NewReader(good), bytes: int64(len(good)), seen: map[uint64]bool{}}
 	require.NoError(t, s.readMetas())
 	root := int(s.meta.root) * page
 	newest := int(s.meta.transaction%2)*page + pageHeaderBytes
@@ -100,21 +100,21 @@ func TestBrokenStructures(t *testing.T) {
 		says   string
 	}{
 		"meta checksum":       {func(data []byte) { data[newest+20] ^= 1 }, "checksum"},
-		"meta magic":          {func(data []byte) { data[newest] ^= 1 }, "not a file of bbolt"},
-		"transaction numbers": {func(data []byte) { order.PutUint64(data[newest+48:], s.meta.transaction+2); resum(data) }, "older transaction"},
-		"parity":              {func(data []byte) { order.PutUint64(data[newest+48:], s.meta.transaction+1); resum(data) }, "belong together"},
+		"meta magic":          {func(data []byte) { data[newest] ^= 1 }, "not a bbolt file"},
+		"transaction numbers": {func(data []byte) { order.PutUint64(data[newest+48:], s.meta.transaction+2); resum(data) }, "more than one transaction apart"},
+		"parity":              {func(data []byte) { order.PutUint64(data[newest+48:], s.meta.transaction+1); resum(data) }, "inconsistent"},
 		"page size":           {func(data []byte) { order.PutUint32(data[newest+8:], 100); resum(data) }, "pages of 100 bytes"},
-		"list of free pages":  {func(data []byte) { order.PutUint64(data[newest+32:], 2); resum(data) }, "list of free pages"},
+		"list of free pages":  {func(data []byte) { order.PutUint64(data[newest+32:], 2); resum(data) }, "unexpected freelist"},
 		"high-water mark":     {func(data []byte) { order.PutUint64(data[newest+40:], 1<<40); resum(data) }, "pages in a file"},
 		"root of another":     {func(data []byte) { order.PutUint64(data[newest+16:], 0); resum(data) }, "page 0"},
-		"page number":         {func(data []byte) { data[root] ^= 0x80 }, "it says it is page"},
-		"page kind":           {func(data []byte) { data[root+8] = 0x10 }, "of kind"},
+		"page number":         {func(data []byte) { data[root] ^= 0x80 }, "the header has page id"},
+		"page kind":           {func(data []byte) { data[root+8] = 0x10 }, "invalid flags"},
 		"count":               {func(data []byte) { order.PutUint16(data[root+10:], 60000) }, "60000 elements"},
-		"overflow":            {func(data []byte) { order.PutUint32(data[root+12:], 1<<30) }, "overflow passes"},
+		"overflow":            {func(data []byte) { order.PutUint32(data[root+12:], 1<<30) }, "overflow pages exceed"},
 		"position":            {func(data []byte) { order.PutUint32(data[root+16+4:], 1<<20) }, "too short"},
 		"key length":          {func(data []byte) { order.PutUint32(data[root+16+8:], 0) }, "empty key"},
 		"value length":        {func(data []byte) { order.PutUint32(data[root+16+12:], 1<<31) }, "too short"},
-		"bucket in plain":     {func(data []byte) { data[root+16] = 4 }, "of kind 0x4"},
+		"bucket in plain":     {func(data []byte) { data[root+16] = 4 }, "invalid flags 0x4"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			data := bytes.Clone(good)
@@ -124,11 +124,11 @@ func TestBrokenStructures(t *testing.T) {
 	}
 }
 
-// TestPageWithTwoOwners: a tree with a loop, in which bbolt would run until the stack overflows.
-func TestPageWithTwoOwners(t *testing.T) {
+// TestPageReferencedTwice: a tree with a loop, in which bbolt would run until the stack overflows.
+func TestPageReferencedTwice(t *testing.T) {
 	good := smallDatabase(t)
 	page := os.Getpagesize()
-	s := structure{file: bytes.NewReader(good), bytes: int64(len(good)), seen: map[uint64]bool{}}
+	s := checker{file: bytes.NewReader(good), bytes: int64(len(good)), seen: map[uint64]bool{}}
 	require.NoError(t, s.readMetas())
 	// The first element of the root page is the bucket of the log. Its value begins with the number of the log's
 	// root page.
@@ -140,7 +140,7 @@ func TestPageWithTwoOwners(t *testing.T) {
 	require.Equal(t, uint16(branchPage), binary.NativeEndian.Uint16(good[log+8:]), "the log has branches")
 	loop := bytes.Clone(good)
 	binary.NativeEndian.PutUint64(loop[log+16+8:], uint64(log/page))
-	require.ErrorContains(t, check(loop), "two owners")
+	require.ErrorContains(t, check(loop), "referenced twice")
 }
 
 func FuzzCheck(f *testing.F) {

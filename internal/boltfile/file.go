@@ -9,10 +9,9 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 )
 
-// CheckFile checks a file under a shared lock, so that no other process writes to it. broken says what is wrong
-// with the file. err says why it could not be checked; it is bbolt's errors.ErrTimeout if another process kept the
-// file open for the whole timeout. The check also runs if bbolt cannot open the file for reading, because it gives
-// a better description of the damage.
+// CheckFile runs Check under a shared lock, so that no other process writes to the file. broken describes any damage.
+// err means that the file could not be checked, and is bbolt's errors.ErrTimeout if another process held the lock for
+// the whole timeout. The check runs even if bbolt cannot open the file, because it describes the damage better.
 func CheckFile(path string, timeout time.Duration) (broken, err error) {
 	holder, err := bbolt.Open(path, 0o600, &bbolt.Options{Timeout: max(timeout, 1), ReadOnly: true, NoStatistics: true}) // 0: no timeout
 	if errors.Is(err, bolterrors.ErrTimeout) {

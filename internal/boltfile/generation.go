@@ -50,7 +50,7 @@ func CheckGeneration(path string) error {
 		return err
 	}
 	if current < recorded {
-		return fmt.Errorf("%w: it ends at transaction %d, and this directory has had transaction %d", ErrOldCopy, current, recorded)
+		return fmt.Errorf("%w: it ends at transaction %d, but this directory has recorded transaction %d", ErrOldCopy, current, recorded)
 	}
 	return nil
 }
@@ -82,7 +82,7 @@ func lastTransaction(path string) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	s := structure{file: file, bytes: status.Size()}
+	s := checker{file: file, bytes: status.Size()}
 	err = s.readMetas()
 	return s.meta.transaction, err
 }

@@ -53,7 +53,7 @@ func (c *conn) Read(into []byte) (int, error) {
 		if err := c.failure("read", c.readDeadline, now); err != nil || len(into) == 0 {
 			return 0, err
 		}
-		if len(c.inbox) > 0 && !c.held() {
+		if len(c.inbox) > 0 && !c.blocked() {
 			switch next := c.inbox[0]; {
 			case !next.arrives.After(now) && next.data == nil:
 				return 0, io.EOF
@@ -67,8 +67,8 @@ func (c *conn) Read(into []byte) (int, error) {
 	}
 }
 
-// held reports whether a fault keeps the peer's data from arriving.
-func (c *conn) held() bool {
+// blocked reports whether a partition or pause blocks the peer's data.
+func (c *conn) blocked() bool {
 	n := c.network
 	return n.paused[c.endpoint] || n.paused[c.peer.endpoint] || n.cut[[2]string{c.peer.endpoint, c.endpoint}]
 }
@@ -105,7 +105,7 @@ func (c *conn) Write(data []byte) (written int, err error) {
 		if err := c.failure("write", c.writeDeadline, now); err != nil {
 			return written, err
 		}
-		if c.peer.closed && !c.held() && !c.peer.closeArrives.After(now) {
+		if c.peer.closed && !c.blocked() && !c.peer.closeArrives.After(now) {
 			return written, opError("write", c.peer.addr, syscall.EPIPE)
 		}
 		if size := min(len(data)-written, windowBytes-c.peer.unread); size > 0 {

@@ -1,5 +1,5 @@
-// Package spec states what docs/TRANSACTIONS.md promises about each kind of write, for checkers and models. It shares no logic with
-// the store, so that a mistake there is not repeated in the expected result.
+// Package spec is the reference semantics of each kind of write, as docs/TRANSACTIONS.md specifies them, for checkers
+// and models. It shares no logic with the store, so that a bug there is not repeated in the expected result.
 package spec
 
 import (
@@ -13,8 +13,8 @@ import (
 // valueBytesMax is the documented limit of a value.
 const valueBytesMax = 1 << 20
 
-// Apply returns the value after a write, which is nil for an absent key, as is the value before it. It reports false if the write does
-// not fit, so that its transaction must not commit.
+// Apply returns the value after a write. A nil value, before or after, is an absent key. It reports false if the write
+// cannot be applied to the value, in which case its transaction must not commit.
 func Apply(before []byte, e *txn.WriteEntry) (after []byte, fits bool) {
 	operand := e.Value
 	if operand == nil {
