@@ -7,22 +7,21 @@ import (
 
 // Backend is a backend under test.
 type Backend struct {
-	// Name names the backend and the durability. A process started by the suite finds its backend by this name.
+	// Name identifies the backend and its durability mode. A child process looks up its backend by this name.
 	Name string
-	// Create makes the empty storage of a replica in an empty directory.
+	// Create initializes a replica's storage in an empty directory.
 	Create func(directory string) error
-	// Open starts a replica with the storage in its directory. After a call of crash, Close writes no more than a
-	// killed process would. Open must wait for file locks: while another case starts a process, that process has
-	// copies of all open files of this one for a moment.
+	// Open starts a replica on the storage in directory. After crash is called, Close must write no more than a killed
+	// process would. Open must wait for file locks, because a child process that another case starts briefly inherits
+	// this process's open files.
 	Open func(directory string, o Options) (replica replication.Replicator, crash func(), err error)
-	// Volatile: acknowledged operations survive the crash of a minority at a time, but not that of all replicas at
-	// once.
+	// Volatile means that acknowledged operations survive the crash of a minority, but not of all replicas at once.
 	Volatile bool
-	// Lacks names the optional interfaces that no replica has; their cases are not run. The suite fails if a replica
-	// has one of them anyway, or lacks one that is not named here.
+	// Lacks lists the optional interfaces that the backend does not implement, whose cases are skipped. The suite fails
+	// if the list is wrong.
 	Lacks []Interface
 
-	batchMax int // for running a case with single operations or in batches
+	batchMax int // 1 in the unbatched variant of a case
 }
 
 // Interface is an optional interface of the contract.
@@ -34,26 +33,25 @@ const (
 	StaleReader  Interface = "StaleReader"
 )
 
-// Options are for one start of a replica. Zero means the backend's default.
+// Options configure one start of a replica. Zero values select the backend's defaults.
 type Options struct {
 	Self    replication.ReplicaID
 	Members []replication.ReplicaID
-	// Joining: the group exists, Self is to become a member of it, and Members are the replicas to ask.
+	// Joining starts Self as a learner of an existing group. Members are then the replicas to contact.
 	Joining bool
-	// Incarnation is above 0 after the replica has lost its storage; it is a member again once its group has
-	// committed that.
+	// Incarnation is above 0 after the replica has lost its storage. The replica is a member again once its group has
+	// committed the new incarnation.
 	Incarnation uint64
-	// Transport connects this replica to the others. It is nil in a separate process, which has Streams.
-	Transport       *End                     `json:"-"`
+	// Transport connects this replica to the others. In a child process it is nil, and Streams is set instead.
+	Transport       *Endpoint                `json:"-"`
 	Streams         *transport.Group         `json:"-"`
 	StateMachine    replication.StateMachine `json:"-"`
 	CheckpointEvery uint64
 	QueueMax        int
-	// OperationBytesMax is the largest operation.
+	// OperationBytesMax limits the size of an operation.
 	OperationBytesMax int
-	// BatchMax bounds the operations of one message; with 1 each operation has its own.
+	// BatchMax limits the operations per message. 1 disables batching.
 	BatchMax int
-	// Patient: a primary is given up only after several seconds of silence, so that it keeps its view during a test
-	// on a busy machine.
+	// Patient requests a view-change timeout of several seconds, so that the primary keeps its view on a busy machine.
 	Patient bool
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// journal returns a replica's state machine, in a group of this process.
+// journal returns the state machine of an in-process replica.
 func (g *group) journal(i int) *journal { return g.machines[i].(*journal) }
 
 // checkpointAll makes all running replicas write a checkpoint.
@@ -20,9 +20,9 @@ func (g *group) checkpointAll() {
 	}
 }
 
-// leaveBehind makes the running replicas execute so many operations after last that a replica which lacks these needs
-// a checkpoint. It returns the last operation.
-func (g *group) leaveBehind(last int, except ...int) int {
+// advancePastLog commits enough operations after last that a replica which lacks them needs a checkpoint. It returns
+// the last operation.
+func (g *group) advancePastLog(last int, except ...int) int {
 	g.t.Helper()
 	for range 3 { // the log is kept back to the previous checkpoint
 		g.mustCommit(last+1, last+10, except...)
@@ -36,11 +36,11 @@ func (g *group) leaveBehind(last int, except ...int) int {
 	return last
 }
 
-// checkpointNow: the state is durable, and a restarted replica has it.
+// checkpointNow checks that Checkpoint makes the state durable across a restart.
 func checkpointNow(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 20)
-	g.converged(20)
+	g.awaitConverged(20)
 	for i, replica := range g.replicas {
 		require.NoError(t, replica.Checkpoint(g.ctx))
 		require.NotZero(t, replica.Status().Checkpoint)
@@ -50,15 +50,15 @@ func checkpointNow(t T, b Backend) {
 		require.NotZero(t, g.replicas[i].Status().Checkpoint)
 	}
 	g.mustCommit(21, 25)
-	g.finished(25)
+	g.verify(25)
 }
 
-// restartFromACheckpoint: the log before the checkpoint is gone, and no operation is missing.
+// restartFromACheckpoint checks that no operation is missing after a restart with a truncated log.
 func restartFromACheckpoint(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
-	last := g.leaveBehind(0)
+	last := g.advancePastLog(0)
 	g.mustCommit(last+1, last+5)
-	g.converged(last + 5)
+	g.awaitConverged(last + 5)
 	for i := range g.replicas {
 		g.stop(i)
 	}
@@ -67,36 +67,35 @@ func restartFromACheckpoint(t T, b Backend) {
 		require.NotZero(t, g.journal(i).restored(), "replica %d", g.id(i))
 	}
 	g.mustCommit(last+6, last+10)
-	g.finished(last + 10)
+	g.verify(last + 10)
 }
 
-// checkpointsUnderLoad: all replicas write checkpoints one after the other while clients propose, and restart from
-// the newest.
+// checkpointsUnderLoad checkpoints each replica in turn under load, and restarts them from their newest checkpoints.
 func checkpointsUnderLoad(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{CheckpointEvery: 30})
 	l := g.underLoad(4)
 	for range 5 {
-		l.more(20)
+		l.awaitMore(20)
 		g.checkpointAll()
 	}
-	all := g.account(l)
+	all := g.verifyLoad(l)
 	for i := range g.replicas {
 		g.stop(i)
 	}
 	g.startAll()
 	reader := g.read()
-	require.NotZero(t, g.judge(reader, all))
+	require.NotZero(t, g.checkOutcomes(reader, all))
 	require.NotZero(t, g.journal(reader).restored())
 	g.mustCommit(1, 5)
-	g.finished(5)
+	g.verify(5)
 }
 
-// megabytes is the size of a state whose fetch takes some time.
-const megabytes = 3 << 20
+// largeStateBytes is the size of a state that takes a while to fetch.
+const largeStateBytes = 3 << 20
 
-// behindMegabytes returns a group in which one replica is down and needs a checkpoint of megabytes, and the group's
-// last operation.
-func behindMegabytes(t T, b Backend) (g *group, late, last int) {
+// groupWithLaggingReplica returns a group in which one replica is down and needs a large checkpoint, that replica, and
+// the group's last operation.
+func groupWithLaggingReplica(t T, b Backend) (g *group, late, last int) {
 	t.Helper()
 	g = newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 5)
@@ -104,37 +103,37 @@ func behindMegabytes(t T, b Backend) (g *group, late, last int) {
 	late = g.backups(primary)[0]
 	g.stop(late)
 	for i := range g.machines {
-		g.journal(i).pad(megabytes)
+		g.journal(i).pad(largeStateBytes)
 	}
-	return g, late, g.leaveBehind(5)
+	return g, late, g.advancePastLog(5)
 }
 
-// fetchUnderLoad: a state of megabytes is fetched while the group works.
+// fetchUnderLoad fetches a large state while the group is under load.
 func fetchUnderLoad(t T, b Backend) {
-	g, late, last := behindMegabytes(t, b)
+	g, late, last := groupWithLaggingReplica(t, b)
 	l := g.underLoad(4)
-	l.more(20)
+	l.awaitMore(20)
 	g.start(late)
-	g.whole(late)
-	l.more(20)
-	g.account(l)
-	g.holds(late, last)
+	g.awaitRecovered(late)
+	l.awaitMore(20)
+	g.verifyLoad(l)
+	g.requireApplied(late, last)
 	require.NotZero(t, g.replicas[late].Status().Counters["checkpoint_fetches"])
 	require.NotZero(t, g.journal(late).restored())
 	g.mustCommit(last+1, last+5)
-	g.finished(last + 5)
+	g.verify(last + 5)
 }
 
-// breaking is a connection that breaks after this many chunks, counted over all fetches.
-type breaking struct {
+// failingReader fails after a number of chunks, counted across all fetches.
+type failingReader struct {
 	replication.ChunkReader
 	left, broken *atomic.Int64
 }
 
-var errBroken = errors.New("replicationtest: the way is broken")
+var errBroken = errors.New("replicationtest: injected connection failure")
 
 // Next returns the inner reader's chunk, or an error.
-func (b *breaking) Next() (replication.Chunk, error) {
+func (b *failingReader) Next() (replication.Chunk, error) {
 	if b.left.Add(-1) < 0 {
 		b.broken.Add(1)
 		return replication.Chunk{}, errBroken
@@ -142,32 +141,34 @@ func (b *breaking) Next() (replication.Chunk, error) {
 	return b.ChunkReader.Next()
 }
 
-// fetchThatBreaks is repeated, several times, and after a restart.
-func fetchThatBreaks(t T, b Backend) {
-	g, late, last := behindMegabytes(t, b)
+// interruptedFetch checks that a failed fetch is retried, repeatedly and after a restart.
+func interruptedFetch(t T, b Backend) {
+	g, late, last := groupWithLaggingReplica(t, b)
 	var left, broken atomic.Int64
-	left.Store(5) // of a dozen
-	g.network.alter(func(chunks replication.ChunkReader) replication.ChunkReader { return &breaking{chunks, &left, &broken} })
+	left.Store(5) // of about 12 chunks
+	g.network.setChunkWrapper(func(chunks replication.ChunkReader) replication.ChunkReader {
+		return &failingReader{chunks, &left, &broken}
+	})
 	g.start(late)
-	g.eventually("it has broken twice", func() bool { return broken.Load() >= 2 })
-	require.Zero(t, g.journal(late).restored(), "nothing half is restored")
+	g.eventually("the fetch has failed twice", func() bool { return broken.Load() >= 2 })
+	require.Zero(t, g.journal(late).restored(), "a partial checkpoint was restored")
 	g.stop(late)
 	g.start(late)
 	before := broken.Load()
-	g.eventually("it breaks again", func() bool { return broken.Load() > before })
-	require.Zero(t, g.journal(late).restored(), "nothing half is restored")
-	g.network.alter(nil)
-	g.whole(late)
+	g.eventually("the fetch fails again", func() bool { return broken.Load() > before })
+	require.Zero(t, g.journal(late).restored(), "a partial checkpoint was restored")
+	g.network.setChunkWrapper(nil)
+	g.awaitRecovered(late)
 	g.mustCommit(last+1, last+5)
-	g.finished(last + 5)
+	g.verify(last + 5)
 	require.NotZero(t, g.journal(late).restored())
 }
 
-// tailAboveTheCheckpoint: a replica has operations that no other replica has, with op-numbers above the checkpoint
-// that it is sent.
+// tailAboveTheCheckpoint sends a checkpoint to a replica that has uncommitted operations above it, which no other
+// replica has.
 func tailAboveTheCheckpoint(t T, b Backend) { tailAbove(t, b, func(*group, int) {}, (*group).heal) }
 
-// tailAboveTheCheckpointAfterACrash: the same, with a crash in between.
+// tailAboveTheCheckpointAfterACrash is tailAboveTheCheckpoint with a crash of that replica.
 func tailAboveTheCheckpointAfterACrash(t T, b Backend) {
 	tailAbove(t, b, (*group).crash, func(g *group, old int) {
 		g.heal(old)
@@ -175,31 +176,31 @@ func tailAboveTheCheckpointAfterACrash(t T, b Backend) {
 	})
 }
 
-// heal undoes every cut.
+// heal ends all partitions.
 func (g *group) heal(int) { g.network.heal() }
 
 func tailAbove(t T, b Backend, away, back func(g *group, old int)) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 5)
-	g.converged(5)
+	g.awaitConverged(5)
 	old, view := g.primary()
 	g.network.isolate(g.id(old))
-	answers, op := g.newAnswers(500), g.replicas[old].Status().Op
+	results, op := g.newOutcomes(500), g.replicas[old].Status().Op
 	for i := range 500 {
-		answers.submit(old, view, operationOf("tail", 0, i))
+		results.submit(old, view, operationOf("tail", 0, i))
 	}
-	g.eventually("they are in its log", func() bool {
+	g.eventually("the operations are in the old primary's log", func() bool {
 		status := g.replicas[old].Status()
 		return status.Op >= op+500 || !status.Leading
 	})
 	away(g, old)
-	last := g.leaveBehind(5, old)
+	last := g.advancePastLog(5, old)
 	back(g, old)
-	g.whole(old)
+	g.awaitRecovered(old)
 	g.mustCommit(last+1, last+5)
-	g.finished(last + 5)
-	for _, p := range answers.wait() {
-		require.Error(t, p.result.Err, "nobody else had it")
+	g.verify(last + 5)
+	for _, p := range results.wait() {
+		require.Error(t, p.result.Err, "no other replica had the operation")
 		require.Zero(t, g.machines[old].times(p.operation))
 	}
 	require.NotZero(t, g.journal(old).restored())

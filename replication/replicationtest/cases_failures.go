@@ -6,7 +6,7 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// failedReplica: the group continues without one backup, which catches up when it is back.
+// failedReplica checks that the group continues without one backup, which catches up after its restart.
 func failedReplica(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 10)
@@ -16,10 +16,10 @@ func failedReplica(t T, b Backend) {
 	g.mustCommit(11, 20)
 	g.start(failed)
 	g.mustCommit(21, 25)
-	g.finished(25)
+	g.verify(25)
 }
 
-// catchingUpByEntries: a replica that lacks only entries that are still in the log is sent no checkpoint.
+// catchingUpByEntries checks that a replica is sent no checkpoint if the log still has the entries that it lacks.
 func catchingUpByEntries(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 10)
@@ -28,12 +28,12 @@ func catchingUpByEntries(t T, b Backend) {
 	g.stop(late)
 	g.mustCommit(11, 150)
 	g.start(late)
-	g.finished(150)
+	g.verify(150)
 	require.Zero(t, g.replicas[late].Status().Counters["checkpoint_fetches"])
 	require.Zero(t, g.journal(late).restored())
 }
 
-// stateTransfer: a backup that could not be reached for a while catches up.
+// stateTransfer checks that a backup catches up after a partition.
 func stateTransfer(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 5)
@@ -43,7 +43,7 @@ func stateTransfer(t T, b Backend) {
 	g.mustCommit(6, 60, lost)
 	g.network.heal()
 	g.mustCommit(61, 65)
-	g.finished(65)
+	g.verify(65)
 }
 
 func catchingUpByCheckpoint(t T, b Backend) {
@@ -62,8 +62,8 @@ func catchingUpByCheckpoint(t T, b Backend) {
 	}
 	g.start(lost)
 	g.mustCommit(106, 110)
-	g.finished(110)
-	require.NotZero(t, g.replicas[lost].Status().Counters["checkpoint_fetches"], "it lacked more than any log has")
+	g.verify(110)
+	require.NotZero(t, g.replicas[lost].Status().Counters["checkpoint_fetches"], "the replica lagged beyond every log")
 }
 
 func failedPrimary(t T, b Backend) {
@@ -76,7 +76,7 @@ func failedPrimary(t T, b Backend) {
 	require.Greater(t, later, view)
 	g.start(primary)
 	g.mustCommit(21, 25)
-	g.finished(25)
+	g.verify(25)
 }
 
 func consecutivePrimaryFailures(t T, b Backend) {
@@ -96,10 +96,10 @@ func consecutivePrimaryFailures(t T, b Backend) {
 		}
 	}
 	g.mustCommit(last+1, last+5)
-	g.finished(last + 5)
+	g.verify(last + 5)
 }
 
-// smallestQuorum: of five replicas, three can continue, and two cannot.
+// smallestQuorum checks that three of five replicas can continue, and two cannot.
 func smallestQuorum(t T, b Backend) {
 	g := newGroup(t, b, 5, Options{})
 	g.mustCommit(1, 5)
@@ -111,58 +111,58 @@ func smallestQuorum(t T, b Backend) {
 	primary, view := g.primary()
 	third := g.backups(primary)[0]
 	g.stop(third)
-	g.nobodyLeads() // of two of five
+	g.awaitNoPrimary() // only two of five are up
 	result := replication.Propose(g.ctx, g.replicas[primary], view, []byte("nobody has this"))
 	require.ErrorIs(t, result.Err, replication.ErrNotPrimary)
 	g.start(third)
 	g.mustCommit(11, 15)
 	g.start(backups[0])
 	g.start(backups[1])
-	g.finished(15)
+	g.verify(15)
 }
 
-// partitionedPrimary acknowledges nothing. Each operation that it accepted is either lost or done, and no caller got
-// a wrong answer.
+// partitionedPrimary checks that a partitioned primary acknowledges nothing, and that no caller gets a wrong outcome,
+// whether its operation is lost or commits later.
 func partitionedPrimary(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 5)
 	old, view := g.primary()
 	g.network.isolate(g.id(old))
-	answers := g.newAnswers(10)
+	results := g.newOutcomes(10)
 	for range 10 {
-		answers.submit(old, view, []byte("lost"))
+		results.submit(old, view, []byte("lost"))
 	}
 	g.mustCommit(6, 10, old)
-	for _, p := range answers.wait() {
+	for _, p := range results.wait() {
 		require.Error(t, p.result.Err, "nothing commits without a quorum")
 	}
 	require.Error(t, replication.AwaitReadBarrier(g.ctx, g.replicas[old], view))
 	g.network.heal()
 	g.mustCommit(11, 15)
-	g.finished(15)
+	g.verify(15)
 	for i := range g.replicas {
 		require.Zero(t, g.machines[i].times([]byte("lost")))
 	}
 }
 
-// deafPrimary: messages to the primary do not arrive, so it cannot commit, and another replica becomes primary.
-func deafPrimary(t T, b Backend) {
+// primaryReceivesNothing drops all messages to the primary, and checks that another replica takes over.
+func primaryReceivesNothing(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 5)
 	old, view := g.primary()
 	for _, i := range g.backups(old) {
 		g.network.cut(g.id(i), g.id(old))
 	}
-	g.eventually("it does not lead any more", func() bool { return !g.replicas[old].Status().Leading })
+	g.eventually("the old primary steps down", func() bool { return !g.replicas[old].Status().Leading })
 	g.mustCommit(6, 10, old)
 	_, later := g.primary(old)
 	require.Greater(t, later, view)
 	g.network.heal()
 	g.mustCommit(11, 15)
-	g.finished(15)
+	g.verify(15)
 }
 
-// droppedReply: a backup's acknowledgements do not arrive for a while. The operation is executed at most once.
+// droppedReply drops a backup's acknowledgements for a while, and checks that the operation is executed at most once.
 func droppedReply(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 5)
@@ -173,11 +173,11 @@ func droppedReply(t T, b Backend) {
 		g.network.heal()
 	}
 	g.read()
-	g.converged(9)
+	g.awaitConverged(9)
 }
 
-// droppedReplyThenFailedPrimary: an operation is in every log when its primary fails, before it gets the
-// acknowledgements. The next primary has it, once.
+// droppedReplyThenFailedPrimary fails the primary when an operation is in every log but not yet acknowledged. The next
+// primary must execute it once.
 func droppedReplyThenFailedPrimary(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 5)
@@ -185,23 +185,23 @@ func droppedReplyThenFailedPrimary(t T, b Backend) {
 	for _, i := range g.backups(primary) {
 		g.network.cut(g.id(i), g.id(primary))
 	}
-	answers := g.newAnswers(1)
-	answers.submit(primary, view, operation(6))
+	results := g.newOutcomes(1)
+	results.submit(primary, view, operation(6))
 	g.crash(primary)
-	outcomes := answers.wait()
+	outcomes := results.wait()
 	require.Error(t, outcomes[0].result.Err)
 	g.network.heal()
 	reader := g.read()
-	g.judge(reader, outcomes)
+	g.checkOutcomes(reader, outcomes)
 	if g.machines[reader].times(operation(6)) == 0 {
 		g.mustCommit(6, 6)
 	}
 	g.start(primary)
 	g.mustCommit(7, 10)
-	g.finished(10)
+	g.verify(10)
 }
 
-// restartOfAll after a clean end: nothing is missing, in a group of one too.
+// restartOfAll checks that a clean restart of all replicas loses nothing, also in a group of one.
 func restartOfAll(t T, b Backend) {
 	for _, n := range []int{1, 3} {
 		g := newGroup(t, b, n, Options{CheckpointEvery: 15})
@@ -215,26 +215,26 @@ func restartOfAll(t T, b Backend) {
 			g.startAll()
 		}
 		g.mustCommit(last+1, last+5)
-		g.finished(last + 5)
+		g.verify(last + 5)
 	}
 }
 
-// closeWithOperationsWaiting: all waiting operations and reads are answered.
+// closeWithOperationsWaiting checks that Close completes all pending operations and reads.
 func closeWithOperationsWaiting(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 3)
 	primary, view := g.primary()
 	g.network.isolate(g.id(primary))
-	answers, reads := g.newAnswers(100), make(chan struct{}, 20) // under a lease some may succeed
+	results, reads := g.newOutcomes(100), make(chan struct{}, 20) // under a lease some may succeed
 	for i := range 100 {
-		answers.submit(primary, view, operationOf("waiting", 0, i))
+		results.submit(primary, view, operationOf("waiting", 0, i))
 	}
 	replica := g.replicas[primary]
 	for range 20 {
 		replica.ReadBarrier(view, func(error) { reads <- struct{}{} })
 	}
 	g.stop(primary)
-	outcomes := answers.wait()
+	outcomes := results.wait()
 	for _, p := range outcomes {
 		require.Error(t, p.result.Err)
 	}
@@ -245,12 +245,12 @@ func closeWithOperationsWaiting(t T, b Backend) {
 	g.network.heal()
 	g.start(primary)
 	g.mustCommit(4, 6)
-	g.finished(6)
-	g.judge(g.read(), outcomes)
+	g.verify(6)
+	g.checkOutcomes(g.read(), outcomes)
 }
 
-// crashOfEach: each replica, the primary included, is killed in turn and restarted. No acknowledged operation is
-// lost, although it was only in memory.
+// crashOfEach kills and restarts each replica in turn, including the primary. No acknowledged operation may be lost,
+// even with a volatile backend.
 func crashOfEach(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{CheckpointEvery: 15})
 	last := 0
@@ -262,35 +262,35 @@ func crashOfEach(t T, b Backend) {
 			g.mustCommit(last+1, last+10)
 			last += 10
 			g.start(i)
-			g.whole(i)
+			g.awaitRecovered(i)
 		}
 	}
-	g.finished(last)
+	g.verify(last)
 }
 
-// crashOfAll at the same time: acknowledged operations survive if the durability promises that; otherwise the group
-// does not serve from what is left.
+// crashOfAll crashes all replicas at once. Acknowledged operations must survive, or, with a volatile backend, the group
+// must stay unavailable.
 func crashOfAll(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{CheckpointEvery: 15})
 	g.mustCommit(1, 5)
 	primary, view := g.primary()
-	answers := g.newAnswers(50)
+	results := g.newOutcomes(50)
 	for i := range 50 {
-		answers.submit(primary, view, operationOf("before the crash", 0, i))
+		results.submit(primary, view, operationOf("before the crash", 0, i))
 	}
 	g.mustCommit(6, 40)
 	for i := range g.replicas {
 		g.crash(i)
 	}
-	outcomes := answers.wait()
+	outcomes := results.wait()
 	g.startAll()
 	if b.Volatile {
-		g.staysStopped()
+		g.requireUnavailable()
 		return
 	}
 	g.mustCommit(41, 45)
 	reader := g.read()
-	g.judge(reader, outcomes)
-	g.holds(reader, 45)
-	g.finished(45)
+	g.checkOutcomes(reader, outcomes)
+	g.requireApplied(reader, 45)
+	g.verify(45)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// addAMember: the new member first learns everything, and then counts in quorums.
+// addAMember checks that a new member catches up, and then counts in quorums.
 func addAMember(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 20)
@@ -25,15 +25,15 @@ func addAMember(t T, b Backend) {
 	}
 	require.True(t, report.Replicas[fresh].Ready)
 	g.awaitEpoch(1, 0, 1, 2, fresh)
-	require.EqualValues(t, 4, g.changes(fresh).Membership().LargestID)
+	require.EqualValues(t, 4, g.reconfigurer(fresh).Membership().LargestID)
 	g.mustCommit(21, 30)
 	primary, _ := g.primary()
 	g.stop(without(g.backups(primary), fresh)[0]) // three of four are left, so the new member is needed
 	g.mustCommit(31, 40)
-	g.finished(40)
+	g.verify(40)
 }
 
-// removeABackup: the removed member leaves, refuses requests, and is no longer needed.
+// removeABackup checks that a removed member leaves, rejects requests, and is not needed for a quorum.
 func removeABackup(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 10)
@@ -42,12 +42,12 @@ func removeABackup(t T, b Backend) {
 	stay := without([]int{0, 1, 2}, leaves)
 	g.reconfigure(stay...)
 	g.awaitEpoch(1, stay...)
-	g.left(leaves, 1, stay...)
+	g.awaitLeft(leaves, 1, stay...)
 	g.mustCommit(11, 20)
-	g.finished(20)
+	g.verify(20)
 }
 
-// replaceABackup that is dead: a new member replaces it in one change, and the group survives another failure.
+// replaceABackup replaces a dead backup in one change, and checks that the group survives another failure.
 func replaceABackup(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 20)
@@ -63,15 +63,15 @@ func replaceABackup(t T, b Backend) {
 	second := without(g.backups(primary), fresh)[0]
 	g.stop(second)
 	g.mustCommit(41, 60)
-	// The dead one comes back, is told that it is no longer a member, and leaves.
+	// The dead backup restarts, learns that it was removed, and leaves.
 	g.start(second)
 	g.start(dead)
-	g.left(dead, 1, next...)
+	g.awaitLeft(dead, 1, next...)
 	g.awaitEpoch(1, next...)
-	g.finished(60)
+	g.verify(60)
 }
 
-// replaceThePrimary: another replica leads a later view, and the old primary refuses requests.
+// replaceThePrimary checks that another replica leads a later view, and that the old primary rejects requests.
 func replaceThePrimary(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 20)
@@ -88,41 +88,43 @@ func replaceThePrimary(t T, b Backend) {
 		now, later := g.primary()
 		require.NotEqual(t, old, now)
 		require.Greater(t, later, view)
-		g.left(old, epoch, stay...)
+		g.awaitLeft(old, epoch, stay...)
 		g.mustCommit(21*int(epoch), 21*int(epoch)+9)
 	}
-	g.converged(40)
+	g.awaitConverged(40)
 }
 
-// reconfigureFrom removes the present primary, and keeps its present members: the view may change before.
-func (g *group) reconfigureFrom(old *int, view *replication.ViewNumber, stay *[]int, newcomers ...int) {
+// reconfigureFrom removes the current primary and keeps the other members. It retries, because the view may change
+// meanwhile.
+func (g *group) reconfigureFrom(old *int, view *replication.ViewNumber, stay *[]int, learners ...int) {
 	g.t.Helper()
-	g.eventually("a primary takes its leave", func() bool {
+	g.eventually("the primary removes itself", func() bool {
 		*old, *view = g.primary()
-		present := g.changes(*old).Membership()
-		*stay = slices.Clone(newcomers)
+		present := g.reconfigurer(*old).Membership()
+		*stay = slices.Clone(learners)
 		for _, member := range present.Members {
 			if member.ID != g.id(*old) {
 				*stay = append(*stay, int(member.ID)-1)
 			}
 		}
 		slices.Sort(*stay)
-		_, err := g.changes(*old).Reconfigure(g.ctx, replication.Change{Epoch: present.Epoch + 1, Members: members(*stay...)})
-		require.True(g.t, err == nil || again(err), "%v", err)
+		_, err := g.reconfigurer(*old).Reconfigure(g.ctx, replication.Change{Epoch: present.Epoch + 1, Members: members(*stay...)})
+		require.True(g.t, err == nil || isRetryable(err), "%v", err)
 		return err == nil
 	})
 }
 
-// threeToFiveAndBack under load, finally without the primary and another member. No outcome is unknown.
+// threeToFiveAndBack grows the group under load, and then removes the primary and another member. No outcome may be
+// unknown.
 func threeToFiveAndBack(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{Patient: true})
 	l := g.underLoad(4)
-	l.more(20)
+	l.awaitMore(20)
 	g.join()
 	g.join()
 	g.reconfigure(0, 1, 2, 3, 4)
 	g.awaitEpoch(1, 0, 1, 2, 3, 4)
-	l.more(20)
+	l.awaitMore(20)
 	primary, view := g.primary()
 	rest := g.backups(primary)
 	stay := rest[1:]
@@ -130,19 +132,19 @@ func threeToFiveAndBack(t T, b Backend) {
 	g.awaitEpoch(2, stay...)
 	_, later := g.primary()
 	require.Greater(t, later, view)
-	l.more(20)
-	g.left(primary, 2, stay...)
-	g.left(rest[0], 2, stay...)
-	require.Zero(t, unknown(g.account(l)), "what was taken is finished in the old epoch")
+	l.awaitMore(20)
+	g.awaitLeft(primary, 2, stay...)
+	g.awaitLeft(rest[0], 2, stay...)
+	require.Zero(t, countUnknown(g.verifyLoad(l)), "accepted operations must complete in the old epoch")
 }
 
-// fiveToThreeToOne under load, each time without the primary and another member.
+// fiveToThreeToOne shrinks the group twice under load, each time removing the primary and another member.
 func fiveToThreeToOne(t T, b Backend) {
 	g := newGroup(t, b, 5, Options{Patient: true})
 	l := g.underLoad(4)
 	stay := []int{0, 1, 2, 3, 4}
 	for epoch := uint64(1); len(stay) > 1; epoch++ {
-		l.more(20)
+		l.awaitMore(20)
 		primary, view := g.primary()
 		leave := []int{primary, without(stay, primary)[0]}
 		stay = without(without(stay, leave[0]), leave[1])
@@ -151,56 +153,56 @@ func fiveToThreeToOne(t T, b Backend) {
 		_, later := g.primary()
 		require.Greater(t, later, view)
 		for _, i := range leave {
-			g.left(i, epoch, stay...)
+			g.awaitLeft(i, epoch, stay...)
 		}
 	}
-	l.more(20)
-	require.Zero(t, unknown(g.account(l)), "what was taken is finished in the old epoch")
+	l.awaitMore(20)
+	require.Zero(t, countUnknown(g.verifyLoad(l)), "accepted operations must complete in the old epoch")
 }
 
-// growingFromOne to three and five under load, while one replica after the other is down.
+// growingFromOne grows a group to three and then five members under load, while each replica is down in turn.
 func growingFromOne(t T, b Backend) {
 	g := newGroup(t, b, 1, Options{Patient: true})
 	l := g.underLoad(4)
-	l.more(20)
+	l.awaitMore(20)
 	g.join()
 	g.join()
 	g.reconfigure(0, 1, 2)
 	g.awaitEpoch(1, 0, 1, 2)
-	l.more(20)
+	l.awaitMore(20)
 	primary, _ := g.primary()
 	dead := g.backups(primary)[0]
 	g.stop(dead)
 	g.join()
 	g.join()
 	g.reconfigure(0, 1, 2, 3, 4)
-	l.more(20)
+	l.awaitMore(20)
 	g.start(dead)
 	g.awaitEpoch(2, 0, 1, 2, 3, 4)
-	require.Zero(t, unknown(g.account(l)), "what was taken is finished in the old epoch")
+	require.Zero(t, countUnknown(g.verifyLoad(l)), "accepted operations must complete in the old epoch")
 }
 
-// everybodyIsReplaced, one by one, under load: no acknowledged operation is lost, and no member of the first group is
-// left.
-func everybodyIsReplaced(t T, b Backend) {
+// replaceAllMembers replaces every original member, one at a time and under load, without losing an acknowledged
+// operation.
+func replaceAllMembers(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{Patient: true, CheckpointEvery: 50})
 	l := g.underLoad(4)
 	present := []int{0, 1, 2}
 	for epoch := uint64(1); epoch <= 3; epoch++ {
-		l.more(20)
+		l.awaitMore(20)
 		leaves := int(epoch) - 1
 		present = append(without(present, leaves), g.join())
 		g.reconfigure(present...)
 		g.awaitEpoch(epoch, present...)
-		g.left(leaves, epoch, present...)
+		g.awaitLeft(leaves, epoch, present...)
 	}
-	l.more(20)
-	g.account(l)
+	l.awaitMore(20)
+	g.verifyLoad(l)
 	require.Equal(t, []int{3, 4, 5}, present)
 }
 
-// restartsFindTheNewestEpoch although the options are still those of the first start, when all replicas restart
-// together, and when each restarts alone.
+// restartsFindTheNewestEpoch checks that replicas restart in the newest epoch despite their original options, both
+// together and one at a time.
 func restartsFindTheNewestEpoch(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 10)
@@ -209,7 +211,7 @@ func restartsFindTheNewestEpoch(t T, b Backend) {
 	g.reconfigure(stay...)
 	g.awaitEpoch(1, stay...)
 	g.mustCommit(11, 20)
-	g.left(primary, 1, stay...)
+	g.awaitLeft(primary, 1, stay...)
 	for _, i := range stay {
 		g.stop(i)
 	}
@@ -223,14 +225,14 @@ func restartsFindTheNewestEpoch(t T, b Backend) {
 		g.mustCommit(last+1, last+10)
 		last += 10
 		g.start(i)
-		g.whole(i)
+		g.awaitRecovered(i)
 	}
 	g.awaitEpoch(1, stay...)
-	g.finished(last)
+	g.verify(last)
 }
 
-// aMemberThatWasAway for two epochs is told about them, and enters the newest.
-func aMemberThatWasAway(t T, b Backend) {
+// memberMissesEpochs checks that a member that missed two epochs enters the newest one.
+func memberMissesEpochs(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 10)
 	primary, _ := g.primary()
@@ -246,16 +248,16 @@ func aMemberThatWasAway(t T, b Backend) {
 		g.awaitEpochWithout(away, epoch+1)
 	}
 	g.mustCommit(11, 20, away)
-	require.Zero(t, g.changes(away).Membership().Epoch)
+	require.Zero(t, g.reconfigurer(away).Membership().Epoch)
 	g.network.heal()
 	g.awaitEpoch(2, 0, 1, 2, 3, 4)
 	g.mustCommit(21, 25)
-	g.finished(25)
+	g.verify(25)
 }
 
-// laterLifeOfAMember that has lost its storage: the new incarnation takes no part until the group has committed it,
-// and then counts. The old incarnation does not count when it is started again.
-func laterLifeOfAMember(t T, b Backend) {
+// newIncarnation restarts a member without its storage. The new incarnation counts in quorums only after the group has
+// committed it, and the old incarnation no longer counts if it is restarted.
+func newIncarnation(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 20)
 	primary, _ := g.primary()
@@ -263,10 +265,10 @@ func laterLifeOfAMember(t T, b Backend) {
 	earlier := g.directories[lost]
 	next := members(0, 1, 2)
 	next[lost].Incarnation = 1
-	g.eventually("it is heard in its first life", func() bool {
+	g.eventually("the first incarnation is reachable", func() bool {
 		primary, _ = g.primary()
-		_, err := g.changes(primary).Reconfigure(g.ctx, replication.Change{Members: next, DryRun: true})
-		require.True(t, again(err), "%v", err)
+		_, err := g.reconfigurer(primary).Reconfigure(g.ctx, replication.Change{Members: next, DryRun: true})
+		require.True(t, isRetryable(err), "%v", err)
 		return errors.Is(err, replication.ErrNewcomer)
 	})
 	g.stop(lost)
@@ -274,31 +276,31 @@ func laterLifeOfAMember(t T, b Backend) {
 	g.start(lost)
 	g.mustCommit(21, 25)
 	require.Equal(t, "transitioning", g.replicas[lost].Status().Protocol)
-	g.becomes(next...)
-	g.eventually("it is a member again", func() bool { return g.replicas[lost].Status().Protocol == "normal" })
-	require.Equal(t, next, g.changes(lost).Membership().Members)
+	g.reconfigureTo(next...)
+	g.eventually("the new incarnation is a member", func() bool { return g.replicas[lost].Status().Protocol == "normal" })
+	require.Equal(t, next, g.reconfigurer(lost).Membership().Members)
 	primary, _ = g.primary()
 	for _, i := range without([]int{0, 1, 2}, lost) {
 		if i != primary {
-			g.stop(i) // so that it is needed
+			g.stop(i) // so that the quorum needs the new incarnation
 			g.mustCommit(26, 35)
 			g.start(i)
 			break
 		}
 	}
 	g.mustCommit(36, 40)
-	g.finished(40)
+	g.verify(40)
 	g.stop(lost)
 	later := g.directories[lost]
-	g.directories[lost], g.lost[lost] = earlier, 0
+	g.directories[lost], g.incarnations[lost] = earlier, 0
 	g.start(lost)
 	g.mustCommit(41, 45)
-	g.eventually("the earlier life has left", func() bool { return g.replicas[lost].Status().Protocol == "left" })
+	g.eventually("the old incarnation has left", func() bool { return g.replicas[lost].Status().Protocol == "left" })
 	g.stop(lost)
-	g.directories[lost], g.lost[lost] = later, 1
+	g.directories[lost], g.incarnations[lost] = later, 1
 	g.start(lost)
-	g.whole(lost)
-	g.finished(45)
+	g.awaitRecovered(lost)
+	g.verify(45)
 }
 
 // awaitEpochWithout waits until all replicas except one are in an epoch.

@@ -15,22 +15,22 @@ import (
 func oneOperation(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 1)
-	g.finished(1)
+	g.verify(1)
 }
 
-// unloggedRead: a read barrier takes no log entry, and is answered at the primary.
+// unloggedRead checks that the primary serves a read barrier without a log entry.
 func unloggedRead(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 3)
 	for range 20 {
-		g.holds(g.read(), 3)
+		g.requireApplied(g.read(), 3)
 	}
-	g.finished(3)
+	g.verify(3)
 	applied, _ := g.machines[0].state()
 	require.EqualValues(t, 3, applied)
 }
 
-// unloggedReadTimesOut: without a quorum no read barrier succeeds.
+// unloggedReadTimesOut checks that no read barrier succeeds without a quorum.
 func unloggedReadTimesOut(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 3)
@@ -38,13 +38,13 @@ func unloggedReadTimesOut(t T, b Backend) {
 	for _, i := range g.backups(primary) {
 		g.stop(i)
 	}
-	// A lease may still be valid for a little, during which no other replica can lead.
+	// A lease may briefly remain valid, but no other replica can lead during it.
 	g.eventually("reads end", func() bool {
 		ctx, cancel := context.WithTimeout(g.ctx, 50*time.Millisecond)
 		defer cancel()
 		return replication.AwaitReadBarrier(ctx, g.replicas[primary], view) != nil
 	})
-	g.eventually("the primary does not lead any more", func() bool { return !g.replicas[primary].Status().Leading })
+	g.eventually("the primary steps down", func() bool { return !g.replicas[primary].Status().Leading })
 	err := replication.AwaitReadBarrier(g.ctx, g.replicas[primary], view)
 	require.ErrorIs(t, err, replication.ErrNotPrimary)
 }
@@ -52,34 +52,34 @@ func unloggedReadTimesOut(t T, b Backend) {
 func manyOperations(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{CheckpointEvery: 40})
 	g.mustCommit(1, 200)
-	g.finished(200)
+	g.verify(200)
 }
 
-// manyClients propose at the same time: each operation has an outcome, and those that happened did so once, in the
-// same order on all replicas. Without batches, each operation takes at least one message.
+// manyClients checks that concurrent operations each have an outcome, and that the executed ones ran once, in the same
+// order on all replicas. Without batching, each operation takes at least one message.
 func manyClients(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	var all []proposal
 	done, round := 0, 0
-	g.eventually("something happens", func() bool { // the view may change now
+	g.eventually("an operation commits", func() bool { // the view may change now
 		before := g.network.count()
-		outcomes := clients(g, round)
+		outcomes := proposeConcurrently(g, round)
 		messages := g.network.count() - before
-		now := g.judge(g.read(), outcomes)
+		now := g.checkOutcomes(g.read(), outcomes)
 		if b.batchMax == 1 {
 			require.GreaterOrEqual(t, messages, uint64(now))
 		}
 		all, done, round = append(all, outcomes...), done+now, round+1
 		return now > 0
 	})
-	g.converged(done)
+	g.awaitConverged(done)
 	for i := range g.replicas {
-		g.judge(i, all)
+		g.checkOutcomes(i, all)
 	}
 }
 
-// clients lets many clients propose in the present view, and returns the outcomes.
-func clients(g *group, round int) (all []proposal) {
+// proposeConcurrently proposes from many clients in the current view, and returns the outcomes.
+func proposeConcurrently(g *group, round int) (all []proposal) {
 	g.t.Helper()
 	primary, view := g.primary()
 	var mu sync.Mutex
@@ -103,7 +103,7 @@ func groupsOfEverySize(t T, b Backend) {
 	for _, n := range []int{1, 2, 3, 5} {
 		g := newGroup(t, b, n, Options{})
 		g.mustCommit(1, 10)
-		g.finished(10)
+		g.verify(10)
 	}
 }
 
@@ -140,7 +140,7 @@ func tooLarge(t T, b Backend) {
 	require.NoError(t, replication.Propose(g.ctx, g.replicas[primary], view, make([]byte, 100)).Err)
 }
 
-// overload: operations above the limit for unanswered ones certainly do not happen; the others have an outcome once
+// overload checks that operations beyond the queue limit are definitely rejected, and that the others complete once
 // there is a quorum again.
 func overload(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{QueueMax: 8})
@@ -151,7 +151,7 @@ func overload(t T, b Backend) {
 		overloaded, other = overloaded+o, other+r
 	}
 	g.mustCommit(2, 5)
-	g.finished(5)
+	g.verify(5)
 }
 
 func overloadOnce(g *group, operations int) (overloaded, other int) {
@@ -160,12 +160,12 @@ func overloadOnce(g *group, operations int) (overloaded, other int) {
 	for _, i := range g.backups(primary) {
 		g.network.cut(g.id(i), g.id(primary)) // their acknowledgements do not arrive
 	}
-	answers := g.newAnswers(operations)
+	results := g.newOutcomes(operations)
 	for i := range operations {
-		answers.submit(primary, view, fmt.Appendf(nil, "overload %d", i))
+		results.submit(primary, view, fmt.Appendf(nil, "overload %d", i))
 	}
 	g.network.heal()
-	for _, p := range answers.wait() {
+	for _, p := range results.wait() {
 		if errors.Is(p.result.Err, replication.ErrOverloaded) {
 			require.True(g.t, replication.DidNotHappen(p.result.Err))
 			overloaded++
@@ -182,7 +182,7 @@ func afterClose(t T, b Backend) {
 	primary, view := g.primary()
 	replica := g.replicas[primary]
 	g.stop(primary)
-	require.NoError(t, replica.Close(), "twice is harmless")
+	require.NoError(t, replica.Close(), "Close must be idempotent")
 	result := replication.Propose(g.ctx, replica, view, []byte("late"))
 	require.ErrorIs(t, result.Err, replication.ErrClosed)
 	require.True(t, replication.DidNotHappen(result.Err))

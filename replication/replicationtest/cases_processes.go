@@ -6,121 +6,121 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// stoppedPrimary: a primary's process is paused until another replica leads. When it continues, it has lost its view,
-// and every request that it got meanwhile.
-func stoppedPrimary(t T, b Backend) {
+// pausedPrimary pauses the primary's process until another replica leads. After it resumes, it must have lost its view,
+// and must fail every request that it received meanwhile.
+func pausedPrimary(t T, b Backend) {
 	g := newProcesses(t, b, 3, Options{})
 	g.mustCommit(1, 5)
 	for round, last := 0, 5; round < 2; round++ {
 		old, view := g.primary()
-		answers := g.newAnswers(20)
+		results := g.newOutcomes(20)
 		for i := range 10 {
-			answers.submit(old, view, operationOf("before it stood still", round, i))
+			results.submit(old, view, operationOf("before it stood still", round, i))
 		}
-		g.halt(old)
+		g.pause(old)
 		for i := range 10 {
-			answers.submit(old, view, operationOf("while it stood still", round, i))
+			results.submit(old, view, operationOf("while it stood still", round, i))
 		}
 		read := make(chan error, 1)
 		g.replicas[old].ReadBarrier(view, func(err error) { read <- err })
 		g.mustCommit(last+1, last+10, old)
 		_, later := g.primary(old)
 		require.Greater(t, later, view)
-		g.goOn(old)
-		outcomes := answers.wait()
-		require.Error(t, <-read, "operations were acknowledged that it does not have")
+		g.resume(old)
+		outcomes := results.wait()
+		require.Error(t, <-read, "the replica lacks acknowledged operations")
 		require.Error(t, replication.AwaitReadBarrier(g.ctx, g.replicas[old], view))
 		last += 10
 		g.mustCommit(last+1, last+5)
 		last += 5
-		g.finished(last)
-		g.judge(g.read(), outcomes)
+		g.verify(last)
+		g.checkOutcomes(g.read(), outcomes)
 	}
 }
 
-// stoppedBackup: the group does not wait for it, and it catches up after it continues.
-func stoppedBackup(t T, b Backend) {
+// pausedBackup checks that the group does not wait for a paused backup, which catches up after it resumes.
+func pausedBackup(t T, b Backend) {
 	g := newProcesses(t, b, 3, Options{CheckpointEvery: 20})
 	g.mustCommit(1, 5)
 	primary, _ := g.primary()
 	still := g.backups(primary)[0]
-	g.halt(still)
+	g.pause(still)
 	g.mustCommit(6, 80, still)
-	g.goOn(still)
+	g.resume(still)
 	g.mustCommit(81, 85)
-	g.finished(85)
+	g.verify(85)
 }
 
-// stoppedMajority: no request is served meanwhile, and each one has an outcome afterwards.
-func stoppedMajority(t T, b Backend) {
+// pausedMajority checks that no request is served while a majority is paused, and that each has an outcome afterwards.
+func pausedMajority(t T, b Backend) {
 	g := newProcesses(t, b, 3, Options{})
 	g.mustCommit(1, 5)
 	primary, view := g.primary()
 	backups := g.backups(primary)
-	g.halt(backups...)
-	answers := g.newAnswers(10)
+	g.pause(backups...)
+	results := g.newOutcomes(10)
 	for i := range 10 {
-		answers.submit(primary, view, operationOf("without a majority", 0, i))
+		results.submit(primary, view, operationOf("without a majority", 0, i))
 	}
-	g.nobodyLeads()
+	g.awaitNoPrimary()
 	require.Error(t, replication.AwaitReadBarrier(g.ctx, g.replicas[primary], view))
-	g.goOn(backups...)
-	outcomes := answers.wait()
+	g.resume(backups...)
+	outcomes := results.wait()
 	g.mustCommit(6, 10)
-	g.finished(10)
-	g.judge(g.read(), outcomes)
+	g.verify(10)
+	g.checkOutcomes(g.read(), outcomes)
 }
 
-// killedUnderLoad: each replica's process is killed in turn while clients propose, and restarted.
+// killedUnderLoad kills and restarts each replica's process in turn, under load.
 func killedUnderLoad(t T, b Backend) {
 	g := newProcesses(t, b, 3, Options{CheckpointEvery: 50})
 	l := g.underLoad(4)
 	for i := range g.replicas {
-		l.more(20)
+		l.awaitMore(20)
 		g.crash(i)
-		l.more(20)
+		l.awaitMore(20)
 		g.start(i)
-		g.whole(i)
+		g.awaitRecovered(i)
 	}
-	g.account(l)
+	g.verifyLoad(l)
 }
 
-// killedPrimaries: the present primary is killed, three times.
+// killedPrimaries kills the current primary three times.
 func killedPrimaries(t T, b Backend) {
 	g := newProcesses(t, b, 3, Options{})
 	l := g.underLoad(4)
 	for range 3 {
-		l.more(20)
+		l.awaitMore(20)
 		primary, view := g.primary()
 		g.crash(primary)
-		l.more(20)
+		l.awaitMore(20)
 		_, later := g.primary()
 		require.Greater(t, later, view)
 		g.start(primary)
-		g.whole(primary)
+		g.awaitRecovered(primary)
 	}
-	g.account(l)
+	g.verifyLoad(l)
 }
 
-// killedAll: all processes are killed at the same time. After the restart, acknowledged operations are there if the
-// durability promises that; otherwise the group does not serve from what is left.
+// killedAll kills all processes at once. Acknowledged operations must survive, or, with a volatile backend, the group
+// must stay unavailable.
 func killedAll(t T, b Backend) {
 	g := newProcesses(t, b, 3, Options{CheckpointEvery: 50})
 	l := g.underLoad(4)
-	l.more(60)
+	l.awaitMore(60)
 	for i := range g.replicas {
-		g.lives[i].crash()
+		g.instances[i].crash()
 	}
-	all := l.end()
+	all := l.finish()
 	for i := range g.replicas {
 		g.stop(i)
 	}
 	g.startAll()
 	if b.Volatile {
-		g.staysStopped()
+		g.requireUnavailable()
 		return
 	}
 	g.mustCommit(1, 5)
-	g.finished(5)
-	require.NotZero(t, g.judge(g.read(), all))
+	g.verify(5)
+	require.NotZero(t, g.checkOutcomes(g.read(), all))
 }

@@ -25,19 +25,19 @@ func (g *group) reads(i int, view replication.ViewNumber, many int) []error {
 		select {
 		case errs[n] = <-ends:
 		case <-g.ctx.Done():
-			g.show()
-			require.FailNow(g.t, "a read barrier has no end")
+			g.logStatus()
+			require.FailNow(g.t, "a read barrier did not complete")
 		}
 	}
 	return errs
 }
 
-// readsShareARound: many concurrent reads do not cost a message each.
+// readsShareARound checks that concurrent reads do not cost a message each.
 func readsShareARound(t T, b Backend) {
 	const many = 5000
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 3)
-	g.eventually("all are answered", func() bool { // the view may change now
+	g.eventually("all reads succeed", func() bool { // the view may change now
 		primary, view := g.primary()
 		before := g.network.count()
 		errs := g.reads(primary, view, many)
@@ -46,8 +46,8 @@ func readsShareARound(t T, b Backend) {
 	})
 }
 
-// readsDuringAPartition: a primary on the smaller side answers no read barrier once the other side has a new primary,
-// however many reads wait and whenever they were requested; each read ends.
+// readsDuringAPartition checks that a primary in the minority fails all read barriers once the majority has a new
+// primary, whenever they were requested, and that none hangs.
 func readsDuringAPartition(t T, b Backend) {
 	g := newGroup(t, b, 5, Options{})
 	g.mustCommit(1, 5)
@@ -57,34 +57,34 @@ func readsDuringAPartition(t T, b Backend) {
 	for range 50 {
 		g.replicas[old].ReadBarrier(view, func(error) { waiting <- struct{}{} })
 	}
-	g.eventually("another one leads", func() bool { other, _ := g.primary(); return other != old })
+	g.eventually("another replica leads", func() bool { other, _ := g.primary(); return other != old })
 	g.mustCommit(6, 10, old)
 	for _, err := range g.reads(old, view, 50) {
-		require.Error(t, err, "operations were acknowledged that it does not have")
+		require.Error(t, err, "the replica lacks acknowledged operations")
 	}
 	for range 50 {
 		<-waiting
 	}
 	_, now := g.primary()
 	for _, err := range g.reads(old, now, 10) {
-		require.ErrorIs(t, err, replication.ErrNotPrimary, "it is not the primary of that view either")
+		require.ErrorIs(t, err, replication.ErrNotPrimary, "the replica is not the primary of that view either")
 	}
 	g.network.heal()
 	g.mustCommit(11, 15)
-	g.holds(g.read(), 15)
-	g.finished(15)
+	g.requireApplied(g.read(), 15)
+	g.verify(15)
 }
 
 // staleReader returns a replica as a StaleReader.
 func (g *group) staleReader(i int) replication.StaleReader {
 	g.t.Helper()
 	reader, ok := g.replicas[i].(replication.StaleReader)
-	require.True(g.t, ok, "it is no replication.StaleReader")
+	require.True(g.t, ok, "the replica does not implement replication.StaleReader")
 	return reader
 }
 
-// staleReadsOfNoAge: with a bound of zero, a read at any replica is linearizable.
-func staleReadsOfNoAge(t T, b Backend) {
+// staleReadsWithZeroBound checks that a read with a bound of zero is linearizable at any replica.
+func staleReadsWithZeroBound(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	for n := 1; n <= 30; n++ {
 		g.mustCommit(n, n)
@@ -92,13 +92,13 @@ func staleReadsOfNoAge(t T, b Backend) {
 			staleness, err := g.staleReader(i).ReadStale(g.ctx, 0)
 			require.NoError(t, err)
 			require.Zero(t, staleness.Age)
-			require.Equal(t, 1, g.machines[i].times(operation(n)), "replica %d has not %d", g.id(i), n)
+			require.Equal(t, 1, g.machines[i].times(operation(n)), "replica %d lacks operation %d", g.id(i), n)
 		}
 	}
 }
 
-// staleReadsAreRefused at a replica that is cut off, once its state is too old, with the right error. They succeed
-// again later.
+// staleReadsAreRefused checks that a partitioned replica rejects reads with the right error once its state is too old,
+// and serves them again after the partition.
 func staleReadsAreRefused(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 5)
@@ -116,7 +116,7 @@ func staleReadsAreRefused(t T, b Backend) {
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.Positive(t, tooStale.Age)
 	staleness, err := g.staleReader(backup).ReadStale(short, time.Hour)
-	require.NoError(t, err, "old, and new enough, and nobody waits")
+	require.NoError(t, err, "a read within the bound must succeed without waiting")
 	require.GreaterOrEqual(t, staleness.Age, 50*time.Millisecond)
 	g.mustCommit(6, 10, backup)
 	waited, reader := make(chan error, 1), g.staleReader(backup)
@@ -132,15 +132,15 @@ func staleReadsAreRefused(t T, b Backend) {
 	require.ErrorIs(t, err, replication.ErrClosed)
 }
 
-// acknowledgement is how many operations had been acknowledged at a certain time.
+// acknowledgement records how many operations had been acknowledged at a given time.
 type acknowledgement struct {
 	at    time.Time
 	count int
 }
 
-// staleReadsSee everything that they must, at every replica and with every bound, while one primary after the other
-// is cut off. All replicas here use the same clock, so the reported age of each read can be checked.
-func staleReadsSee(t T, b Backend) {
+// staleReadsMeetBound checks the staleness bound at every replica, while successive primaries are partitioned. All
+// replicas share one clock, so the reported age of each read can be verified.
+func staleReadsMeetBound(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 1)
 	var told atomic.Pointer[[]acknowledgement]
@@ -173,12 +173,12 @@ func staleReadsSee(t T, b Backend) {
 		g.eventually("another leads", func() bool { _, later := g.primary(leader); return later > view })
 		g.network.heal()
 	}
-	g.eventually("reads of every kind were answered", func() bool {
+	g.eventually("reads with every bound succeed", func() bool {
 		return !slices.ContainsFunc([]int{0, 1, 2, 3}, func(kind int) bool { return answered[kind].Load() < 50 })
 	})
 }
 
-// staleRead reads once, and returns 1 if it was answered.
+// staleRead reads once, and returns 1 if the read succeeded.
 func staleRead(ctx context.Context, t T, reader replication.StaleReader, state machine, atMost time.Duration, told *atomic.Pointer[[]acknowledgement]) int64 {
 	short, done := context.WithTimeout(ctx, 50*time.Millisecond)
 	defer done()
@@ -186,7 +186,7 @@ func staleRead(ctx context.Context, t T, reader replication.StaleReader, state m
 	staleness, err := reader.ReadStale(short, atMost)
 	if err != nil {
 		if !errors.Is(err, replication.ErrTooStale) {
-			t.Errorf("a stale read ends with %v", err)
+			t.Errorf("a stale read failed: %v", err)
 		}
 		return 0
 	}
@@ -197,10 +197,10 @@ func staleRead(ctx context.Context, t T, reader replication.StaleReader, state m
 		}
 	}
 	if newest > 0 && state.times(operation(newest)) != 1 {
-		t.Errorf("operation %d was acknowledged more than %v before, and is not there", newest, staleness.Age)
+		t.Errorf("operation %d was acknowledged more than %v ago, but is missing", newest, staleness.Age)
 	}
 	if staleness.Age > max(atMost, 0) {
-		t.Errorf("a stale read within %v is of age %v", atMost, staleness.Age)
+		t.Errorf("a stale read with bound %v has age %v", atMost, staleness.Age)
 	}
 	return 1
 }

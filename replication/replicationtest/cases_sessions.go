@@ -12,8 +12,8 @@ import (
 	"github.com/viewline/viewline/replication/sessions"
 )
 
-// behindSessions wraps each replica's state machine in a client-table.
-func behindSessions(b Backend, options sessions.Options) Backend {
+// withSessions wraps each replica's state machine in a client table.
+func withSessions(b Backend, options sessions.Options) Backend {
 	inner := b.Open
 	b.Open = func(directory string, o Options) (replication.Replicator, func(), error) {
 		machine, err := sessions.New(o.StateMachine, options)
@@ -26,8 +26,8 @@ func behindSessions(b Backend, options sessions.Options) Backend {
 	return b
 }
 
-// caller is a client with sessions, and the requests that it has sent.
-type caller struct {
+// sessionClient is a sessions client that records the requests that it sends.
+type sessionClient struct {
 	*sessions.Client
 	g *group
 
@@ -35,17 +35,17 @@ type caller struct {
 	sent [][]byte
 }
 
-func (g *group) newCaller() *caller {
+func (g *group) newSessionClient() *sessionClient {
 	g.t.Helper()
-	c := &caller{g: g}
+	c := &sessionClient{g: g}
 	client, err := sessions.NewClient(c.propose, sessions.ClientOptions{})
 	require.NoError(g.t, err)
 	c.Client = client
 	return c
 }
 
-// propose makes one attempt at the leading replica.
-func (c *caller) propose(ctx context.Context, operation []byte) replication.Result {
+// propose makes one attempt at the primary.
+func (c *sessionClient) propose(ctx context.Context, operation []byte) replication.Result {
 	c.mu.Lock()
 	c.sent = append(c.sent, operation)
 	c.mu.Unlock()
@@ -58,8 +58,8 @@ func (c *caller) propose(ctx context.Context, operation []byte) replication.Resu
 	return replication.Propose(attempt, replica, view, operation)
 }
 
-// mustDo has operations executed one after the other.
-func (c *caller) mustDo(first, last int) {
+// mustDo executes operations sequentially.
+func (c *sessionClient) mustDo(first, last int) {
 	c.g.t.Helper()
 	for i := first; i <= last; i++ {
 		reply, err := c.Do(c.g.ctx, operation(i))
@@ -69,7 +69,7 @@ func (c *caller) mustDo(first, last int) {
 }
 
 // copies returns all requests that were sent for an operation.
-func (c *caller) copies(operation []byte) (copies [][]byte) {
+func (c *sessionClient) copies(operation []byte) (copies [][]byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, each := range c.sent {
@@ -80,16 +80,16 @@ func (c *caller) copies(operation []byte) (copies [][]byte) {
 	return copies
 }
 
-// ask asks for the outcome of an earlier request.
-func (c *caller) ask(request []byte) (sessions.Reply, error) {
+// resend resends an earlier request, and returns its outcome.
+func (c *sessionClient) resend(request []byte) (sessions.Reply, error) {
 	return c.Ask(c.g.ctx, &sessions.UnknownError{Operation: request})
 }
 
-// requestsOnce: with the client-table every request is executed exactly once, although primaries die and outcomes are
-// unknown.
+// requestsOnce checks that the client table executes every request exactly once, despite primary crashes and unknown
+// outcomes.
 func requestsOnce(t T, b Backend) {
-	g := newGroup(t, behindSessions(b, sessions.Options{}), 3, Options{CheckpointEvery: 30})
-	c, last := g.newCaller(), 0
+	g := newGroup(t, withSessions(b, sessions.Options{}), 3, Options{CheckpointEvery: 30})
+	c, last := g.newSessionClient(), 0
 	for range 3 {
 		c.mustDo(last+1, last+10)
 		primary, _ := g.primary()
@@ -97,20 +97,19 @@ func requestsOnce(t T, b Backend) {
 		c.mustDo(last+11, last+20)
 		last += 20
 		g.start(primary)
-		g.eventually("it takes part again", func() bool {
+		g.eventually("the replica has recovered", func() bool {
 			_, err := c.Do(g.ctx, []byte("keeps the group busy"))
 			return err == nil && g.replicas[primary].Status().Protocol == "normal"
 		})
 	}
-	g.finished(last)
+	g.verify(last)
 }
 
-// requestsOnceAcrossCheckpoints: a replica that got its state from a checkpoint, and later all replicas after a
-// restart, still know every request: late copies have no effect, and the newest request is answered with its first
-// reply.
+// requestsOnceAcrossCheckpoints checks that the client table survives a checkpoint fetch and a restart of all replicas.
+// Late duplicates have no effect, and the newest request gets its original reply.
 func requestsOnceAcrossCheckpoints(t T, b Backend) {
-	g := newGroup(t, behindSessions(b, sessions.Options{}), 3, Options{})
-	c := g.newCaller()
+	g := newGroup(t, withSessions(b, sessions.Options{}), 3, Options{})
+	c := g.newSessionClient()
 	c.mustDo(1, 5)
 	primary, _ := g.primary()
 	late := g.backups(primary)[0]
@@ -122,40 +121,40 @@ func requestsOnceAcrossCheckpoints(t T, b Backend) {
 		g.checkpointAll()
 	}
 	g.start(late)
-	g.converged(last)
+	g.awaitConverged(last)
 	require.NotZero(t, g.journal(late).restored())
 	g.transfer(late)
-	c.repeats(last)
+	c.resendAll(last)
 	for i := range g.replicas {
 		g.stop(i)
 	}
 	g.startAll()
-	c.repeats(last)
+	c.resendAll(last)
 	c.mustDo(last+1, last+5)
-	g.finished(last + 5)
+	g.verify(last + 5)
 }
 
-// repeats proposes all requests again.
-func (c *caller) repeats(last int) {
+// resendAll resends all requests.
+func (c *sessionClient) resendAll(last int) {
 	c.g.t.Helper()
 	for i := 1; i <= last; i++ {
 		copies := c.copies(operation(i))
 		require.NotEmpty(c.g.t, copies)
-		reply, err := c.ask(copies[0])
+		reply, err := c.resend(copies[0])
 		if i == last {
 			require.NoError(c.g.t, err)
 			require.Equal(c.g.t, operation(i), reply.Value)
 		} else {
-			require.ErrorIs(c.g.t, err, sessions.ErrBelowWindow, "a later one has said that its reply is there")
+			require.ErrorIs(c.g.t, err, sessions.ErrBelowWindow, "a later request has acknowledged its reply")
 		}
 	}
-	c.g.holds(c.g.read(), last)
+	c.g.requireApplied(c.g.read(), last)
 }
 
-// windowOfASession: the concurrent requests of a session never exceed its window, and each is executed once.
+// windowOfASession checks that a session's concurrent requests never exceed its window, and that each is executed once.
 func windowOfASession(t T, b Backend) {
-	g := newGroup(t, behindSessions(b, sessions.Options{WindowMax: 4}), 3, Options{})
-	c := g.newCaller()
+	g := newGroup(t, withSessions(b, sessions.Options{WindowMax: 4}), 3, Options{})
+	c := g.newSessionClient()
 	var callers sync.WaitGroup
 	errs := make(chan error, 160)
 	for each := range 16 {
@@ -176,24 +175,24 @@ func windowOfASession(t T, b Backend) {
 			require.Equal(t, 1, g.machines[reader].times(operationOf("of a caller", each, i)))
 		}
 	}
-	g.converged(160)
+	g.awaitConverged(160)
 }
 
-// droppedSession: the outcome of its requests can no longer be determined, the client is told so, and no copy is
-// executed.
+// droppedSession checks that the client of an evicted session is told that its outcome is unknown, and that no
+// duplicate is executed.
 func droppedSession(t T, b Backend) {
-	g := newGroup(t, behindSessions(b, sessions.Options{SessionsMax: 2}), 3, Options{})
-	first := g.newCaller()
+	g := newGroup(t, withSessions(b, sessions.Options{SessionsMax: 2}), 3, Options{})
+	first := g.newSessionClient()
 	first.mustDo(1, 1)
 	for i := range 3 {
-		_, err := g.newCaller().Do(g.ctx, operationOf("of another", 0, i))
+		_, err := g.newSessionClient().Do(g.ctx, operationOf("of another", 0, i))
 		require.NoError(t, err)
 	}
-	_, err := first.ask(first.copies(operation(1))[0])
+	_, err := first.resend(first.copies(operation(1))[0])
 	var unknown *sessions.UnknownError
 	require.ErrorAs(t, err, &unknown)
 	require.ErrorIs(t, err, sessions.ErrSessionDropped)
 	require.ErrorIs(t, err, replication.ErrOutcomeUnknown)
 	first.mustDo(2, 5) // in a new session
-	g.finished(5)
+	g.verify(5)
 }

@@ -12,21 +12,21 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// electionThatFails: for a while no replica has a quorum; then one can become primary.
-func electionThatFails(t T, b Backend) {
+// failedElection checks that a primary is elected after a period without a quorum.
+func failedElection(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 5)
 	for i := range g.replicas {
 		g.network.isolate(g.id(i))
 	}
-	g.nobodyLeads()
+	g.awaitNoPrimary()
 	g.network.heal()
 	g.mustCommit(6, 10)
-	g.finished(10)
+	g.verify(10)
 }
 
-// severalCandidates at the same time: the messages that replicas send when they miss the primary are held back, and
-// then delivered at once. One of the replicas becomes primary, then or in a later attempt; no view is led twice.
+// severalCandidates delays all election messages, and then delivers them at once. One replica must eventually become
+// primary, and no view may have two.
 func severalCandidates(t T, b Backend) {
 	g := newGroup(t, b, 5, Options{})
 	last := 0
@@ -37,10 +37,10 @@ func severalCandidates(t T, b Backend) {
 		candidates := g.backups(primary)
 		g.network.isolate(g.id(primary))
 		for _, i := range candidates {
-			g.network.hold(g.id(i))
+			g.network.delay(g.id(i))
 		}
-		g.eventually("each has spoken", func() bool {
-			return !slices.ContainsFunc(candidates, func(i int) bool { return g.network.heldFrom(g.id(i)) == 0 })
+		g.eventually("each candidate has sent a message", func() bool {
+			return !slices.ContainsFunc(candidates, func(i int) bool { return g.network.delayedFrom(g.id(i)) == 0 })
 		})
 		for _, i := range candidates {
 			g.network.release(g.id(i))
@@ -51,67 +51,67 @@ func severalCandidates(t T, b Backend) {
 		require.Greater(t, later, view)
 		g.network.heal()
 	}
-	g.finished(last)
+	g.verify(last)
 }
 
-// electionsThatFail one after the other, because the candidate's messages are lost. When they arrive again, it
-// becomes primary.
-func electionsThatFail(t T, b Backend) {
+// repeatedFailedElections drops a candidate's messages for several elections, and checks that it becomes primary once
+// they arrive again.
+func repeatedFailedElections(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 5)
 	primary, view := g.primary()
 	for i := range g.replicas {
 		g.network.isolate(g.id(i))
 	}
-	g.nobodyLeads()
+	g.awaitNoPrimary()
 	for _, i := range g.backups(primary) {
 		before := g.network.attempts(g.id(i))
-		g.eventually("it tries again and again", func() bool { return g.network.attempts(g.id(i)) >= before+10 })
+		g.eventually("the candidate keeps retrying", func() bool { return g.network.attempts(g.id(i)) >= before+10 })
 		require.False(t, g.replicas[i].Status().Leading)
 	}
 	g.network.heal()
 	g.mustCommit(6, 10)
 	_, later := g.primary()
 	require.Greater(t, later, view)
-	g.finished(10)
+	g.verify(10)
 }
 
-// sleepingMember: all messages to and from a backup are delayed.
-func sleepingMember(t T, b Backend) {
+// delayedBackup delays all messages to and from a backup.
+func delayedBackup(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 5)
 	primary, _ := g.primary()
 	asleep := g.backups(primary)[0]
-	g.network.hold(g.id(asleep))
+	g.network.delay(g.id(asleep))
 	g.mustCommit(6, 40, asleep)
 	g.network.release(g.id(asleep))
 	g.mustCommit(41, 45)
-	g.finished(45)
+	g.verify(45)
 }
 
-// sleepingPrimary: another replica becomes primary. When the old one gets the delayed messages, no client gets an
-// outdated answer.
-func sleepingPrimary(t T, b Backend) {
+// delayedPrimary delays the primary's messages until another replica takes over. When they are delivered, no client may
+// get a stale response.
+func delayedPrimary(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 5)
 	old, view := g.primary()
-	g.network.hold(g.id(old))
-	answers := g.newAnswers(1)
-	answers.submit(old, view, []byte("while asleep"))
+	g.network.delay(g.id(old))
+	results := g.newOutcomes(1)
+	results.submit(old, view, []byte("while asleep"))
 	g.mustCommit(6, 10, old)
 	read := make(chan error, 1)
 	g.replicas[old].ReadBarrier(view, func(err error) { read <- err })
 	g.network.release(g.id(old))
-	require.Error(t, <-read, "operations were acknowledged that it does not have")
-	outcomes := answers.wait()
+	require.Error(t, <-read, "the replica lacks acknowledged operations")
+	outcomes := results.wait()
 	g.mustCommit(11, 15)
-	g.finished(15)
-	g.judge(g.read(), outcomes)
+	g.verify(15)
+	g.checkOutcomes(g.read(), outcomes)
 }
 
-// viewsOnlyRise: no view is led twice, and each later primary has a larger view, after restarts too. (The harness
-// checks that for every group of the suite.)
-func viewsOnlyRise(t T, b Backend) {
+// viewsIncrease checks that each new primary has a larger view, also after restarts. The harness checks this in every
+// case.
+func viewsIncrease(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	previous := replication.ViewNumber(0)
 	for round := range 3 {
@@ -123,12 +123,12 @@ func viewsOnlyRise(t T, b Backend) {
 		g.start(primary)
 		g.eventually("a later view", func() bool { _, later := g.primary(); return later > view })
 	}
-	g.finished(3)
+	g.verify(3)
 	g.closeAll()
 	require.GreaterOrEqual(t, g.views.count(), 3)
 }
 
-// boundToTheirView: operations proposed for an earlier view are refused, even if the same replica leads again.
+// boundToTheirView checks that operations for an earlier view are rejected, even if the same replica leads again.
 func boundToTheirView(t T, b Backend) {
 	g := newGroup(t, b, 1, Options{})
 	g.mustCommit(1, 1)
@@ -143,13 +143,13 @@ func boundToTheirView(t T, b Backend) {
 		require.ErrorIs(t, replication.AwaitReadBarrier(g.ctx, g.replicas[0], wrong), replication.ErrNotPrimary)
 	}
 	g.mustCommit(2, 3)
-	g.finished(3)
+	g.verify(3)
 	require.Zero(t, g.machines[0].times([]byte("of another view")))
 }
 
-// readBarrierSees: reads at replicas that believe to lead see everything that was acknowledged before, while
-// primaries change.
-func readBarrierSees(t T, b Backend) {
+// readBarrierIsLinearizable checks, across failovers, that a read at any replica that considers itself primary sees all
+// acknowledged operations.
+func readBarrierIsLinearizable(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 1)
 	var mu sync.Mutex
@@ -170,7 +170,7 @@ func readBarrierSees(t T, b Backend) {
 					continue
 				}
 				if g.machines[i].times(operation(before)) != 1 {
-					t.Errorf("operation %d was acknowledged and is not there", before)
+					t.Errorf("operation %d was acknowledged, but is missing", before)
 				}
 				mu.Lock()
 				reads++
@@ -186,7 +186,7 @@ func readBarrierSees(t T, b Backend) {
 		if last%10 == 0 {
 			primary, _ := g.primary()
 			g.network.isolate(g.id(primary))
-			g.eventually("another one leads", func() bool { other, _ := g.primary(primary); return other != primary })
+			g.eventually("another replica leads", func() bool { other, _ := g.primary(primary); return other != primary })
 			g.mustCommit(last+100, last+100, primary)
 			g.network.heal()
 		}
@@ -194,33 +194,33 @@ func readBarrierSees(t T, b Backend) {
 	stop()
 	readers.Wait()
 	require.NotZero(t, reads)
-	g.converged(31)
+	g.awaitConverged(31)
 }
 
-// stress: clients propose while replicas die, one at a time. Acknowledged operations were executed once; refused ones
-// were not.
+// stress crashes one replica at a time under load. Acknowledged operations must be executed once, and rejected ones
+// never.
 func stress(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{CheckpointEvery: 25})
 	g.mustCommit(1, 1)
 	for round := range 3 {
 		primary, view := g.primary()
-		answers := g.newAnswers(200)
+		results := g.newOutcomes(200)
 		for i := range 200 {
-			answers.submit(primary, view, fmt.Appendf(nil, "round %d, operation %d", round, i))
+			results.submit(primary, view, fmt.Appendf(nil, "round %d, operation %d", round, i))
 		}
 		if round%2 == 0 {
 			g.crash(primary)
 		} else {
 			g.crash(g.backups(primary)[0])
 		}
-		g.judge(g.read(), answers.wait())
+		g.checkOutcomes(g.read(), results.wait())
 		for i, replica := range g.replicas {
 			if replica == nil {
 				g.start(i)
-				g.whole(i)
+				g.awaitRecovered(i)
 			}
 		}
 	}
 	g.read()
-	g.converged(1)
+	g.awaitConverged(1)
 }

@@ -1,5 +1,5 @@
-// Package replicationtest is a test suite for every implementation of replication.Replicator: all backends must
-// acknowledge and refuse the same things.
+// Package replicationtest is a conformance suite for implementations of replication.Replicator. It checks that all
+// backends acknowledge and reject the same requests.
 //
 //	func TestMain(m *testing.M) {
 //		replicationtest.Main(backends()...) // one for each durability
@@ -14,25 +14,25 @@
 //
 // Run uses real time. RunVirtual and RunProcesses together run the same cases, the first in virtual time.
 //
-// The backend supplies replicas and their storage. The suite supplies the state machine, and the network between the
-// replicas, in which it cuts, delays and counts messages. The suite does not depend on any backend. No case is
-// skipped silently: optional interfaces that a backend lacks are named in Backend.Lacks, and the case
-// OptionalInterfaces fails if that is wrong.
-// Most cases are named after the tests that they follow: those of Viewstamped Replication in TAPIR's sources, each with
-// batches and with a message for every operation; those of Go-VR; and those listed in a report on Raft at Duke. The
-// others test the rest of the contract: read barriers, transfers, checkpoints, sessions, changes of the members, stale
-// reads. The harness checks every group of the suite for the following: each view is led by one replica only, and later
-// primaries have larger views; a state machine gets increasing op-numbers; an operation has one outcome; two replicas that
-// have applied the same number of operations have applied the same ones.
+// The backend supplies replicas and their storage. The suite supplies the state machine and the network, which drops,
+// delays and counts messages. The suite depends on no backend. No case is skipped silently: Backend.Lacks lists the
+// optional interfaces that a backend lacks, and the case OptionalInterfaces verifies that list.
 //
-// In the cases that begin with Process, each replica is a separate process, connected over loopback: the test's own binary,
-// in which Main recognises the environment variable with its orders. These processes are paused (SIGSTOP, SIGCONT) and
-// killed (SIGKILL). The suite does not simulate power cuts, because unsynced data in real files cannot be discarded; the
-// backends test that themselves, with storages in memory.
+// Most cases are modelled on existing tests: TAPIR's tests of Viewstamped Replication (each with and without batching),
+// those of Go-VR, and those listed in a Duke report on Raft. The others cover the rest of the contract: read barriers,
+// handovers, checkpoints, sessions, membership changes and stale reads. run.go lists them all. In every case, the
+// harness (group.go) also checks that each view has one primary, that views increase, that a state machine receives
+// increasing op-numbers, that an operation has one outcome, and that replicas that have applied equally many operations
+// have applied the same ones.
 //
-// Try runs a case that is expected to fail. The backends' own tests use it to check that the suite notices mistakes.
+// In the cases whose names begin with Process, each replica is a child process, connected over loopback. The child is
+// the test binary, in which Main finds its configuration in an environment variable. The cases pause (SIGSTOP, SIGCONT)
+// and kill (SIGKILL) these processes. The suite does not simulate power loss, because it cannot discard unsynced data
+// in real files. The backends test that with in-memory storage.
 //
-// The terms are those of the contract. The backends' own terms are:
+// Try runs a case that is expected to fail. The backends' tests use it to check that the suite detects bugs.
+//
+// The suite uses the terms of the contract, which map to those of the backends as follows:
 //
 //	contract            Viewstamped Replication              Raft
 //	view                view-number                          term
@@ -41,9 +41,9 @@
 //	                    the members                          take one too, so op-numbers have gaps
 //	view change         STARTVIEWCHANGE ... STARTVIEW        election; the next primary is the one that gets the votes
 //	checkpoint          checkpoint, fetched when needed      snapshot, which the leader offers
-//	recovering          recovery (4.3)                       in memory only: no vote until a later term's entry is there
+//	recovering          recovery (4.3)                       in memory only: no vote until it has a later term's entry
 //	epoch               epoch (7), begun by a                begun by a command, which the library's configuration
 //	                    RECONFIGURATION                      follows, one server at a time
-//	newcomer            learns by GETCOMMITTED               a server that does not vote
+//	learner             catches up by GETCOMMITTED           a non-voter
 //	ReadBarrier         a lease, or a round                  a round
 package replicationtest

@@ -11,10 +11,10 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// patience is how long a test waits without any progress, on a machine that may be busy.
-const patience = 30 * time.Second
+// progressTimeout is how long a test waits without any progress. It allows for a busy machine.
+const progressTimeout = 30 * time.Second
 
-// group is a whole group. Replica i has the id i+1.
+// group is the test harness for one replication group. Replica i has the id i+1.
 type group struct {
 	t       T
 	ctx     context.Context
@@ -22,36 +22,36 @@ type group struct {
 	network *Network
 	options Options
 	// launch opens a replica, in this process or in a separate one.
-	launch func(i int, o Options) (life, error)
-	first  int                             // the number of first members; later replicas join
-	asked  map[int][]replication.ReplicaID // the replicas that joining ones ask
-	lost   map[int]uint64                  // how often a replica has lost its storage
+	launch       func(i int, o Options) (instance, error)
+	first        int                             // the number of initial members; later replicas join
+	contacts     map[int][]replication.ReplicaID // the replicas that each learner contacts
+	incarnations map[int]uint64                  // how often a replica has lost its storage
 
 	directories []string
-	lives       []life // the present run of each replica, or the last one
+	instances   []instance // the current or last run of each replica
 	machines    []machine
 
 	mu       sync.Mutex               // for clients, which run while replicas are started and stopped
-	replicas []replication.Replicator // nil: it does not run
+	replicas []replication.Replicator // nil if stopped
 
-	views views
+	views viewChecker
 }
 
-// machine is how tests see a replica's state machine.
+// machine is the tests' view of a replica's state machine.
 type machine interface {
 	state() (applied, hash uint64)
 	times(operation []byte) int
 	all() []string
 }
 
-// life is one run of a replica.
-type life struct {
+// instance is one run of a replica.
+type instance struct {
 	replica replication.Replicator
 	machine machine
 	crash   func()
 }
 
-// newGroup makes and starts a group. The group itself sets the options that differ between replicas.
+// newGroup creates and starts a group. It sets the per-replica options itself.
 func newGroup(t T, b Backend, n int, options Options) *group {
 	t.Helper()
 	g := makeGroup(t, b, n, options)
@@ -63,9 +63,9 @@ func newGroup(t T, b Backend, n int, options Options) *group {
 // makeGroup makes a group without starting a replica.
 func makeGroup(t T, b Backend, n int, options Options) *group {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*progressTimeout)
 	t.Cleanup(cancel)
-	g := &group{t: t, ctx: ctx, backend: b, network: newNetwork(), options: options, first: n, asked: map[int][]replication.ReplicaID{}, lost: map[int]uint64{}}
+	g := &group{t: t, ctx: ctx, backend: b, network: newNetwork(), options: options, first: n, contacts: map[int][]replication.ReplicaID{}, incarnations: map[int]uint64{}}
 	for range n {
 		g.grow()
 	}
@@ -80,7 +80,7 @@ func (g *group) grow() int {
 	require.NoError(g.t, g.backend.Create(directory))
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.directories, g.lives, g.machines = append(g.directories, directory), append(g.lives, life{}), append(g.machines, nil)
+	g.directories, g.instances, g.machines = append(g.directories, directory), append(g.instances, instance{}), append(g.machines, nil)
 	g.replicas = append(g.replicas, nil)
 	return len(g.replicas) - 1
 }
@@ -96,11 +96,11 @@ func (g *group) optionsOf(i int) Options {
 		options.BatchMax = g.backend.batchMax
 	}
 	if i >= g.first {
-		options.Joining, options.Members = true, g.asked[i]
+		options.Joining, options.Members = true, g.contacts[i]
 		return options
 	}
-	options.Incarnation = g.lost[i]
-	options.Joining = g.lost[i] > 0
+	options.Incarnation = g.incarnations[i]
+	options.Joining = g.incarnations[i] > 0
 	for member := range g.first {
 		options.Members = append(options.Members, g.id(member))
 	}
@@ -108,11 +108,11 @@ func (g *group) optionsOf(i int) Options {
 }
 
 // open opens a replica in this process.
-func (g *group) open(i int, options Options) (life, error) {
+func (g *group) open(i int, options Options) (instance, error) {
 	journal := newJournal(g.t.Errorf)
 	options.StateMachine, options.Transport = journal, g.network.join(g.id(i), options.Members)
 	replica, crash, err := g.backend.Open(g.directories[i], options)
-	return life{replica: replica, machine: journal, crash: crash}, err
+	return instance{replica: replica, machine: journal, crash: crash}, err
 }
 
 // start starts a replica from what it has stored.
@@ -123,7 +123,7 @@ func (g *group) start(i int) {
 	g.views.watch(g.t, g.id(i), opened.replica)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.lives[i], g.machines[i], g.replicas[i] = opened, opened.machine, opened.replica
+	g.instances[i], g.machines[i], g.replicas[i] = opened, opened.machine, opened.replica
 }
 
 func (g *group) startAll() {
@@ -139,14 +139,14 @@ func (g *group) stop(i int) {
 	g.mu.Lock()
 	g.replicas[i] = nil
 	g.mu.Unlock()
-	require.NoError(g.t, g.lives[i].replica.Close())
+	require.NoError(g.t, g.instances[i].replica.Close())
 }
 
 // crash stops a replica as if its process were killed.
 func (g *group) crash(i int) {
 	g.t.Helper()
 	g.network.leave(g.id(i))
-	g.lives[i].crash()
+	g.instances[i].crash()
 	g.stop(i)
 }
 
@@ -174,29 +174,29 @@ func (g *group) running() []replication.Replicator {
 	return running
 }
 
-// eventually waits for a condition, which is evaluated on the test's own goroutine. It fails if there is no progress
-// for the time of patience, or when the group's context ends.
+// eventually waits for a condition, which it evaluates on the test's goroutine. It fails after progressTimeout without
+// progress, or when the group's context ends.
 func (g *group) eventually(what string, condition func() bool) {
 	g.t.Helper()
 	pause := time.NewTicker(2 * time.Millisecond)
 	defer pause.Stop()
-	limit, moved := time.Now().Add(patience), g.movement()
+	limit, moved := time.Now().Add(progressTimeout), g.progress()
 	for ; !condition(); <-pause.C {
 		given := g.ctx.Err() != nil || g.t.Failed()
 		if !given && time.Now().After(limit) {
 			before := moved
-			limit, moved = time.Now().Add(patience), g.movement()
+			limit, moved = time.Now().Add(progressTimeout), g.progress()
 			given = moved == before
 		}
 		if given {
-			g.show()
-			require.FailNow(g.t, "this did not come about: "+what)
+			g.logStatus()
+			require.FailNow(g.t, "timed out waiting until: "+what)
 		}
 	}
 }
 
-// movement returns a number that changes with every progress of a replica, including a new view.
-func (g *group) movement() (sum uint64) {
+// progress returns a number that changes whenever a replica makes progress or changes its view.
+func (g *group) progress() (sum uint64) {
 	for _, replica := range g.running() {
 		status := replica.Status()
 		sum += uint64(status.View) + uint64(status.Op) + uint64(status.Applied) + status.Counters["checkpoint_fetch_done_bytes"]
@@ -204,8 +204,8 @@ func (g *group) movement() (sum uint64) {
 	return sum
 }
 
-// show logs the state of every replica.
-func (g *group) show() {
+// logStatus logs the state of every replica.
+func (g *group) logStatus() {
 	g.t.Helper()
 	for i, replica := range g.replicas {
 		if replica != nil {
@@ -246,8 +246,8 @@ func (g *group) backups(primary int) []int {
 	return backups
 }
 
-// nobodyLeads waits until no running replica leads.
-func (g *group) nobodyLeads() {
+// awaitNoPrimary waits until no running replica leads.
+func (g *group) awaitNoPrimary() {
 	g.t.Helper()
 	g.eventually("nobody leads", func() bool {
 		for _, replica := range g.replicas {
@@ -259,18 +259,18 @@ func (g *group) nobodyLeads() {
 	})
 }
 
-// whole waits until a replica takes part again, while the group works.
-func (g *group) whole(i int) {
+// awaitRecovered commits operations until a replica has recovered.
+func (g *group) awaitRecovered(i int) {
 	g.t.Helper()
-	g.eventually("it takes part again", func() bool {
+	g.eventually("the replica has recovered", func() bool {
 		g.commit(fmt.Appendf(nil, "keeps the group busy"))
 		status := g.replicas[i].Status()
 		return status.Protocol == "normal" && status.Reason == ""
 	})
 }
 
-// staysStopped checks that no replica serves, for several times as long as a working group would need.
-func (g *group) staysStopped() {
+// requireUnavailable checks that no replica serves, for several times as long as a healthy group needs to start.
+func (g *group) requireUnavailable() {
 	g.t.Helper()
 	pause := time.NewTicker(20 * time.Millisecond)
 	defer pause.Stop()

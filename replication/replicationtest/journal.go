@@ -12,10 +12,10 @@ import (
 
 // journal is a state machine that records its operations in order.
 type journal struct {
-	// complain is called if op-numbers do not rise.
-	complain func(format string, arguments ...any)
+	// errorf is called if op-numbers do not increase.
+	errorf func(format string, arguments ...any)
 
-	mu         sync.Mutex // guards what follows: tests read it
+	mu         sync.Mutex // guards the fields below, which tests read
 	operations []string
 	counts     map[string]int
 	hash       uint64               // of the operations in order
@@ -24,8 +24,8 @@ type journal struct {
 	restores   int
 }
 
-func newJournal(complain func(format string, arguments ...any)) *journal {
-	return &journal{complain: complain, counts: map[string]int{}}
+func newJournal(errorf func(format string, arguments ...any)) *journal {
+	return &journal{errorf: errorf, counts: map[string]int{}}
 }
 
 // Apply records operations, and returns each one as its result.
@@ -33,18 +33,18 @@ func (j *journal) Apply(first replication.OpNumber, operations [][]byte) [][]byt
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if first <= j.last || len(operations) == 0 {
-		j.complain("the state machine gets %d operations from %d after %d", len(operations), first, j.last)
+		j.errorf("the state machine got %d operations starting at %d, after %d", len(operations), first, j.last)
 	}
 	j.last = first + replication.OpNumber(len(operations)) - 1
 	results := make([][]byte, len(operations))
 	for i, operation := range operations {
-		j.note(string(operation))
+		j.record(string(operation))
 		results[i] = operation
 	}
 	return results
 }
 
-func (j *journal) note(operation string) {
+func (j *journal) record(operation string) {
 	j.operations = append(j.operations, operation)
 	j.counts[operation]++
 	sum := fnv.New64a()
@@ -88,8 +88,8 @@ func (j *journal) pad(bytes int) {
 	j.padding = bytes
 }
 
-// written is the padding, followed by the operations, each preceded by its length.
-type written []byte
+// journalSnapshot is the padding, followed by the length-prefixed operations.
+type journalSnapshot []byte
 
 // Snapshot captures the operations.
 func (j *journal) Snapshot() (replication.Snapshot, error) {
@@ -99,17 +99,17 @@ func (j *journal) Snapshot() (replication.Snapshot, error) {
 	for _, operation := range j.operations {
 		data = append(binary.AppendUvarint(data, uint64(len(operation))), operation...)
 	}
-	return written(data), nil
+	return journalSnapshot(data), nil
 }
 
-// WriteTo writes them.
-func (s written) WriteTo(w io.Writer) (int64, error) {
+// WriteTo writes the snapshot.
+func (s journalSnapshot) WriteTo(w io.Writer) (int64, error) {
 	n, err := w.Write(s)
 	return int64(n), err
 }
 
 // Release does nothing.
-func (written) Release() {}
+func (journalSnapshot) Release() {}
 
 // Restore replaces the operations.
 func (j *journal) Restore(r io.Reader) error {
@@ -132,7 +132,7 @@ func (j *journal) Restore(r io.Reader) error {
 	defer j.mu.Unlock()
 	j.padding, j.operations, j.counts, j.hash, j.last = len(parts[0]), nil, map[string]int{}, 0, 0
 	for _, operation := range parts[1:] {
-		j.note(operation)
+		j.record(operation)
 	}
 	j.restores++
 	return nil

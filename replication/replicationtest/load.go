@@ -10,13 +10,13 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// load has clients that propose one operation after the other to the leading replica.
+// load is a set of clients that each propose operations sequentially to the primary.
 type load struct {
 	g       *group
 	stop    context.CancelFunc
 	callers sync.WaitGroup
 
-	mu   sync.Mutex // guards what follows
+	mu   sync.Mutex // guards the fields below
 	all  []proposal
 	done int
 }
@@ -25,15 +25,15 @@ type load struct {
 func (g *group) underLoad(callers int) *load {
 	ctx, cancel := context.WithCancel(g.ctx)
 	l := &load{g: g, stop: cancel}
-	g.t.Cleanup(func() { l.end() })
+	g.t.Cleanup(func() { l.finish() })
 	for caller := range callers {
-		l.callers.Go(func() { l.call(ctx, caller) })
+		l.callers.Go(func() { l.runClient(ctx, caller) })
 	}
 	return l
 }
 
-// call proposes a new operation each time, until it is stopped.
-func (l *load) call(ctx context.Context, caller int) {
+// runClient proposes distinct operations until it is stopped.
+func (l *load) runClient(ctx context.Context, caller int) {
 	pause := time.NewTicker(5 * time.Millisecond)
 	defer pause.Stop()
 	for n := 0; ctx.Err() == nil; <-pause.C {
@@ -42,8 +42,8 @@ func (l *load) call(ctx context.Context, caller int) {
 			continue
 		}
 		operation := fmt.Appendf(nil, "caller %d, operation %d", caller, n)
-		// Wait for the outcome even when stopped: after giving up it would be unknown.
-		l.note(proposal{operation, replication.Propose(l.g.ctx, replica, view, operation)})
+		// Wait for the outcome even after a stop, because canceling would make it unknown.
+		l.record(proposal{operation, replication.Propose(l.g.ctx, replica, view, operation)})
 		n++
 	}
 }
@@ -58,7 +58,7 @@ func (g *group) leading() (leader replication.Replicator, view replication.ViewN
 	return leader, view
 }
 
-func (l *load) note(p proposal) {
+func (l *load) record(p proposal) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.all = append(l.all, p)
@@ -73,22 +73,22 @@ func (l *load) count() int {
 	return l.done
 }
 
-// more waits until this many more operations have been executed.
-func (l *load) more(operations int) {
+// awaitMore waits until this many more operations have been executed.
+func (l *load) awaitMore(operations int) {
 	l.g.t.Helper()
 	before := l.count()
-	l.g.eventually("callers get on", func() bool { return l.count() >= before+operations })
+	l.g.eventually("clients make progress", func() bool { return l.count() >= before+operations })
 }
 
-// end stops the clients and returns their proposals.
-func (l *load) end() []proposal {
+// finish stops the clients and returns their proposals.
+func (l *load) finish() []proposal {
 	l.stop()
 	l.callers.Wait()
 	return l.all
 }
 
-// unknown returns the number of unknown outcomes.
-func unknown(all []proposal) (n int) {
+// countUnknown returns the number of unknown outcomes.
+func countUnknown(all []proposal) (n int) {
 	for _, p := range all {
 		if errors.Is(p.result.Err, replication.ErrOutcomeUnknown) {
 			n++
@@ -97,16 +97,16 @@ func unknown(all []proposal) (n int) {
 	return n
 }
 
-// account stops the clients, waits until all replicas have the same operations, and checks the clients' results
-// against each replica. It returns the proposals.
-func (g *group) account(l *load) []proposal {
+// verifyLoad stops the clients, waits for the replicas to converge, and checks the clients' results against each
+// replica. It returns the proposals.
+func (g *group) verifyLoad(l *load) []proposal {
 	g.t.Helper()
-	all := l.end()
+	all := l.finish()
 	g.read()
-	g.converged(l.count())
+	g.awaitConverged(l.count())
 	for i, replica := range g.replicas {
 		if replica != nil {
-			g.judge(i, all)
+			g.checkOutcomes(i, all)
 		}
 	}
 	return all

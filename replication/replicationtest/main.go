@@ -16,45 +16,44 @@ import (
 	"github.com/viewline/viewline/replication/transport"
 )
 
-// ordersVariable is the environment variable with the orders for a process of the suite.
-const ordersVariable = "VIEWLINE_REPLICATIONTEST"
+// childConfigVariable is the environment variable that holds a childConfig.
+const childConfigVariable = "VIEWLINE_REPLICATIONTEST"
 
-// casesAtOnce is how many cases run concurrently, unless -parallel is given: most of the time they wait for
-// time-outs.
-const casesAtOnce = "12"
+// defaultParallel is the number of concurrent cases unless -parallel is given. Cases mostly wait for timeouts.
+const defaultParallel = "12"
 
-// orders tell a process of the suite to run one replica. Its file 3 is the listener.
-type orders struct {
+// childConfig configures a child process that runs one replica. File descriptor 3 is its listener.
+type childConfig struct {
 	Backend   string
 	Directory string
 	Options   Options
 	Addresses map[uint32]string
 }
 
-// Main must be called first in a backend's TestMain. In a process that the suite has started for one replica it does
-// not return.
+// Main must be called first in a backend's TestMain. In a child process of the suite, it runs a replica and does not
+// return.
 func Main(backends ...Backend) {
-	text := os.Getenv(ordersVariable)
+	text := os.Getenv(childConfigVariable)
 	if text == "" {
-		_ = flag.Set("test.parallel", casesAtOnce) // the command line is parsed later, and takes precedence
+		_ = flag.Set("test.parallel", defaultParallel) // the command line is parsed later, and takes precedence
 		return
 	}
-	if err := beReplica(text, backends); err != nil {
+	if err := runChild(text, backends); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 	os.Exit(0)
 }
 
-// beReplica runs a replica until the parent closes it or has ended.
-func beReplica(text string, backends []Backend) error {
-	var o orders
+// runChild runs a replica until the parent closes it or exits.
+func runChild(text string, backends []Backend) error {
+	var o childConfig
 	if err := json.Unmarshal([]byte(text), &o); err != nil {
-		return fmt.Errorf("replicationtest: %s: %w", ordersVariable, err)
+		return fmt.Errorf("replicationtest: %s: %w", childConfigVariable, err)
 	}
 	at := slices.IndexFunc(backends, func(b Backend) bool { return b.Name == o.Backend })
 	if at < 0 {
-		return fmt.Errorf("replicationtest: Main was not told of the backend %q", o.Backend)
+		return fmt.Errorf("replicationtest: backend %q was not passed to Main", o.Backend)
 	}
 	listener, err := net.FileListener(os.NewFile(3, "listener"))
 	if err != nil {
@@ -71,8 +70,8 @@ func beReplica(text string, backends []Backend) error {
 	if err != nil {
 		return err
 	}
-	s := &served{}
-	s.journal = newJournal(s.complain)
+	s := &replicaService{}
+	s.journal = newJournal(s.errorf)
 	o.Options.Streams, o.Options.StateMachine = group, s.journal
 	if s.replica, _, err = backends[at].Open(o.Directory, o.Options); err != nil {
 		return err

@@ -12,24 +12,24 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// changes returns a replica as a Reconfigurer.
-func (g *group) changes(i int) replication.Reconfigurer {
+// reconfigurer returns a replica as a Reconfigurer.
+func (g *group) reconfigurer(i int) replication.Reconfigurer {
 	g.t.Helper()
 	changes, ok := g.replicas[i].(replication.Reconfigurer)
-	require.True(g.t, ok, "it is no replication.Reconfigurer")
+	require.True(g.t, ok, "the replica does not implement replication.Reconfigurer")
 	return changes
 }
 
 // members returns the members for these replicas, all with addresses.
-func members(places ...int) []replication.Member {
-	next := make([]replication.Member, len(places))
-	for i, place := range places {
-		next[i] = replication.Member{ID: replication.ReplicaID(place + 1), Address: fmt.Sprintf("host-%d:1", place+1)}
+func members(indexes ...int) []replication.Member {
+	next := make([]replication.Member, len(indexes))
+	for i, index := range indexes {
+		next[i] = replication.Member{ID: replication.ReplicaID(index + 1), Address: fmt.Sprintf("host-%d:1", index+1)}
 	}
 	return next
 }
 
-// join starts a new replica, which is not a member yet, and returns its index.
+// join starts a learner and returns its index.
 func (g *group) join() int {
 	g.t.Helper()
 	i := g.grow()
@@ -37,73 +37,73 @@ func (g *group) join() int {
 	return i
 }
 
-// joinAt starts a new replica whose index has been assigned already.
+// joinAt starts a learner whose index is already assigned.
 func (g *group) joinAt(i int) {
 	g.t.Helper()
 	leader, _ := g.primary()
-	g.asked[i] = g.replicas[leader].Status().Members
+	g.contacts[i] = g.replicas[leader].Status().Members
 	g.start(i)
 }
 
-// wipe makes a stopped replica lose its storage. It may come back with a larger incarnation.
+// wipe deletes a stopped replica's storage. The replica may rejoin with a larger incarnation.
 func (g *group) wipe(i int) {
 	g.t.Helper()
 	g.directories[i] = g.t.TempDir()
 	require.NoError(g.t, g.backend.Create(g.directories[i]))
-	g.lost[i]++
+	g.incarnations[i]++
 }
 
-// again reports whether a refused change may succeed a little later.
-func again(err error) bool {
+// isRetryable reports whether a rejected change may succeed later.
+func isRetryable(err error) bool {
 	return errors.Is(err, replication.ErrNewcomer) || errors.Is(err, replication.ErrQuorum) ||
 		errors.Is(err, replication.ErrNotPrimary) || errors.Is(err, replication.ErrReconfiguring)
 }
 
-// reconfigure changes the members to these replicas, waiting for new ones and for a primary, and returns the report
-// of the primary that did it.
-func (g *group) reconfigure(places ...int) replication.Report {
+// reconfigure changes the membership to these replicas, waiting for learners and for a primary, and returns the
+// primary's report.
+func (g *group) reconfigure(indexes ...int) replication.Report {
 	g.t.Helper()
-	return g.becomes(members(places...)...)
+	return g.reconfigureTo(members(indexes...)...)
 }
 
-// becomes changes the members to these.
-func (g *group) becomes(next ...replication.Member) replication.Report {
+// reconfigureTo changes the membership to next.
+func (g *group) reconfigureTo(next ...replication.Member) replication.Report {
 	g.t.Helper()
 	pause := time.NewTicker(10 * time.Millisecond)
 	defer pause.Stop()
-	ctx, cancel := context.WithTimeout(g.ctx, 2*patience)
+	ctx, cancel := context.WithTimeout(g.ctx, 2*progressTimeout)
 	defer cancel()
 	for {
 		leader, _ := g.primary()
-		before := g.changes(leader).Membership()
+		before := g.reconfigurer(leader).Membership()
 		change := replication.Change{Epoch: before.Epoch + 1, Members: next}
-		report, err := g.changes(leader).Reconfigure(ctx, change)
+		report, err := g.reconfigurer(leader).Reconfigure(ctx, change)
 		if err == nil {
 			require.Equal(g.t, change.Epoch, report.Epoch)
 			return report
 		}
-		if ctx.Err() != nil || !again(err) {
-			g.show()
+		if ctx.Err() != nil || !isRetryable(err) {
+			g.logStatus()
 			require.NoError(g.t, err)
 		}
 		<-pause.C
 	}
 }
 
-// awaitEpoch waits until exactly these are members, in this epoch, one of them leads, and all that run know it.
-func (g *group) awaitEpoch(epoch uint64, places ...int) {
+// awaitEpoch waits until all running members are in this epoch with exactly this membership, and one of them leads.
+func (g *group) awaitEpoch(epoch uint64, indexes ...int) {
 	g.t.Helper()
 	var ids []replication.ReplicaID
-	for _, place := range slices.Sorted(slices.Values(places)) {
-		ids = append(ids, g.id(place))
+	for _, index := range slices.Sorted(slices.Values(indexes)) {
+		ids = append(ids, g.id(index))
 	}
 	g.eventually(fmt.Sprintf("epoch %d of %v", epoch, ids), func() bool {
 		leading := false
-		for _, place := range places {
-			if g.replicas[place] == nil {
+		for _, index := range indexes {
+			if g.replicas[index] == nil {
 				continue
 			}
-			status := g.replicas[place].Status()
+			status := g.replicas[index].Status()
 			if status.Epoch != epoch || status.Protocol != "normal" || !slices.Equal(status.Members, ids) {
 				return false
 			}
@@ -111,21 +111,21 @@ func (g *group) awaitEpoch(epoch uint64, places ...int) {
 		}
 		return leading
 	})
-	for _, place := range places {
-		if g.replicas[place] == nil {
+	for _, index := range indexes {
+		if g.replicas[index] == nil {
 			continue
 		}
-		membership := g.changes(place).Membership()
+		membership := g.reconfigurer(index).Membership()
 		require.Equal(g.t, epoch, membership.Epoch)
-		require.Equal(g.t, members(slices.Sorted(slices.Values(places))...), membership.Members)
+		require.Equal(g.t, members(slices.Sorted(slices.Values(indexes))...), membership.Members)
 	}
 }
 
-// left waits until a replica has left, checks that it refuses everything, and closes it.
-func (g *group) left(place int, epoch uint64, next ...int) {
+// awaitLeft waits until a replica has left, checks that it rejects all requests, and closes it.
+func (g *group) awaitLeft(index int, epoch uint64, next ...int) {
 	g.t.Helper()
-	g.eventually("a replica has left", func() bool { return g.replicas[place].Status().Protocol == "left" })
-	replica, view := g.replicas[place], g.replicas[place].Status().View
+	g.eventually("a replica has left", func() bool { return g.replicas[index].Status().Protocol == "left" })
+	replica, view := g.replicas[index], g.replicas[index].Status().View
 	result := replication.Propose(g.ctx, replica, view, []byte("late"))
 	for _, err := range []error{result.Err, replication.AwaitReadBarrier(g.ctx, replica, view)} {
 		var refused *replication.NotMemberError
@@ -134,26 +134,26 @@ func (g *group) left(place int, epoch uint64, next ...int) {
 		require.ErrorIs(g.t, err, replication.ErrNotPrimary)
 		require.GreaterOrEqual(g.t, refused.Membership.Epoch, epoch)
 		if refused.Membership.Epoch == epoch {
-			require.Equal(g.t, members(slices.Sorted(slices.Values(next))...), refused.Membership.Members, "whoever is refused can go on")
+			require.Equal(g.t, members(slices.Sorted(slices.Values(next))...), refused.Membership.Members, "the error must list the new members")
 		}
 		var notPrimary *replication.NotPrimaryError
 		require.ErrorAs(g.t, err, &notPrimary)
-		require.NotEqual(g.t, g.id(place), notPrimary.Primary)
+		require.NotEqual(g.t, g.id(index), notPrimary.Primary)
 	}
-	g.stop(place)
+	g.stop(index)
 }
 
-// measured returns a value of a replica that is a replication.Measurer.
-func (g *group) measured(place int, name string) uint64 {
+// metric returns a metric of a replica, which must be a replication.Measurer.
+func (g *group) metric(index int, name string) uint64 {
 	g.t.Helper()
-	measurer, ok := g.replicas[place].(replication.Measurer)
-	require.True(g.t, ok, "it is no replication.Measurer")
+	measurer, ok := g.replicas[index].(replication.Measurer)
+	require.True(g.t, ok, "the replica does not implement replication.Measurer")
 	value, found := measurer.Measure().Values[name]
-	require.True(g.t, found, "it does not measure %s", name)
+	require.True(g.t, found, "the replica has no metric %s", name)
 	return value
 }
 
 // without returns the indexes except one.
-func without(places []int, one int) []int {
-	return slices.DeleteFunc(slices.Clone(places), func(place int) bool { return place == one })
+func without(indexes []int, one int) []int {
+	return slices.DeleteFunc(slices.Clone(indexes), func(index int) bool { return index == one })
 }

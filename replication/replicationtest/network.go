@@ -9,46 +9,46 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// errNoWay: a checkpoint cannot be fetched, because the other replica cannot be reached.
-var errNoWay = errors.New("replicationtest: no way there")
+// errUnreachable means that a checkpoint cannot be fetched, because the peer is unreachable.
+var errUnreachable = errors.New("replicationtest: replica unreachable")
 
-// heldMax bounds the delayed messages of one replica; later ones are lost.
-const heldMax = 1 << 14
+// delayedMax bounds the delayed messages of one replica. Further ones are dropped.
+const delayedMax = 1 << 14
 
 // OpenFunc opens a checkpoint for a peer.
 type OpenFunc = func(from replication.ReplicaID, request replication.CheckpointRequest) (header []byte, chunks replication.ChunkReader, err error)
 
-// Network connects the replicas of one group within a process. Sending a message delivers, loses or delays it.
+// Network connects the replicas of one group within a process. It delivers, drops or delays each message.
 type Network struct {
-	mu    sync.Mutex // guards what follows
-	ends  map[replication.ReplicaID]*End
+	mu    sync.Mutex // guards the fields below
+	ends  map[replication.ReplicaID]*Endpoint
 	cuts  map[[2]replication.ReplicaID]bool // from, to
-	holds map[replication.ReplicaID][]held
-	// tamper may change a checkpoint while it is transferred; nil: it does not.
-	tamper func(chunks replication.ChunkReader) replication.ChunkReader
-	sent   uint64 // messages that could be delivered
-	tried  map[replication.ReplicaID]uint64
+	holds map[replication.ReplicaID][]delayedMessage
+	// wrapChunks, if set, wraps the reader of each checkpoint transfer.
+	wrapChunks func(chunks replication.ChunkReader) replication.ChunkReader
+	sent       uint64 // messages that could be delivered
+	tried      map[replication.ReplicaID]uint64
 }
 
-// held is a delayed message.
-type held struct {
+// delayedMessage is a message that waits for release.
+type delayedMessage struct {
 	from, to replication.ReplicaID
 	payload  []byte
 }
 
 func newNetwork() *Network {
 	return &Network{
-		ends: map[replication.ReplicaID]*End{}, cuts: map[[2]replication.ReplicaID]bool{}, holds: map[replication.ReplicaID][]held{},
+		ends: map[replication.ReplicaID]*Endpoint{}, cuts: map[[2]replication.ReplicaID]bool{}, holds: map[replication.ReplicaID][]delayedMessage{},
 		tried: map[replication.ReplicaID]uint64{},
 	}
 }
 
-// join returns a replica's endpoint, a new one each time. It can reach the configured replicas until Reach is called,
-// and every replica that has reached it.
-func (n *Network) join(id replication.ReplicaID, configured []replication.ReplicaID) *End {
+// join returns a new endpoint for a replica. It can reach the configured replicas until Reach is called, and every
+// replica that has contacted it.
+func (n *Network) join(id replication.ReplicaID, configured []replication.ReplicaID) *Endpoint {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	e := &End{network: n, id: id, contacts: map[replication.ReplicaID]bool{}}
+	e := &Endpoint{network: n, id: id, contacts: map[replication.ReplicaID]bool{}}
 	for _, other := range configured {
 		e.contacts[other] = true
 	}
@@ -56,7 +56,7 @@ func (n *Network) join(id replication.ReplicaID, configured []replication.Replic
 	return e
 }
 
-// leave disconnects a replica's present endpoint.
+// leave disconnects a replica's current endpoint.
 func (n *Network) leave(id replication.ReplicaID) { n.join(id, nil) }
 
 // count returns the number of messages that could be delivered.
@@ -73,8 +73,8 @@ func (n *Network) attempts(id replication.ReplicaID) uint64 {
 	return n.tried[id]
 }
 
-// heldFrom returns the number of delayed messages from a replica.
-func (n *Network) heldFrom(id replication.ReplicaID) (count int) {
+// delayedFrom returns the number of delayed messages from a replica.
+func (n *Network) delayedFrom(id replication.ReplicaID) (count int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, messages := range n.holds {
@@ -87,14 +87,14 @@ func (n *Network) heldFrom(id replication.ReplicaID) (count int) {
 	return count
 }
 
-// alter sets a function that changes checkpoints while they are transferred.
-func (n *Network) alter(how func(chunks replication.ChunkReader) replication.ChunkReader) {
+// setChunkWrapper sets the function that wraps the reader of each checkpoint transfer.
+func (n *Network) setChunkWrapper(how func(chunks replication.ChunkReader) replication.ChunkReader) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.tamper = how
+	n.wrapChunks = how
 }
 
-// cut loses all messages from one replica to another from now on.
+// cut drops all further messages from one replica to another.
 func (n *Network) cut(from, to replication.ReplicaID) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -104,7 +104,7 @@ func (n *Network) cut(from, to replication.ReplicaID) {
 // idsMax is above every id in the suite.
 const idsMax = 64
 
-// isolate cuts replicas off from all others in both directions, including later ones, but not from each other.
+// isolate partitions the given replicas from all others, including future ones, in both directions.
 func (n *Network) isolate(ids ...replication.ReplicaID) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -118,18 +118,18 @@ func (n *Network) isolate(ids ...replication.ReplicaID) {
 	}
 }
 
-// heal undoes every cut.
+// heal ends all partitions.
 func (n *Network) heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	clear(n.cuts)
 }
 
-// hold delays all messages from and to a replica.
-func (n *Network) hold(id replication.ReplicaID) {
+// delay delays all messages from and to a replica.
+func (n *Network) delay(id replication.ReplicaID) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.holds[id] = []held{}
+	n.holds[id] = []delayedMessage{}
 }
 
 // release delivers the delayed messages in order.
@@ -137,7 +137,7 @@ func (n *Network) release(id replication.ReplicaID) {
 	n.mu.Lock()
 	messages := n.holds[id]
 	delete(n.holds, id)
-	ends := make([]*End, len(messages))
+	ends := make([]*Endpoint, len(messages))
 	for i, m := range messages {
 		ends[i] = n.ends[m.to]
 	}
@@ -147,8 +147,9 @@ func (n *Network) release(id replication.ReplicaID) {
 	}
 }
 
-// way returns the endpoint that a message reaches now, or nil. A replica can always answer one that has reached it.
-func (n *Network) way(from *End, to replication.ReplicaID) *End {
+// route returns the endpoint that a message would reach, or nil. A replica can always respond to one that has contacted
+// it.
+func (n *Network) route(from *Endpoint, to replication.ReplicaID) *Endpoint {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	other := n.ends[to]
@@ -161,9 +162,9 @@ func (n *Network) way(from *End, to replication.ReplicaID) *End {
 	return other
 }
 
-// fetches returns the endpoint from which a checkpoint is fetched, and the function that may change it.
-func (n *Network) fetches(to *End, from replication.ReplicaID) (*End, func(replication.ChunkReader) replication.ChunkReader) {
-	other := n.way(to, from)
+// fetchSource returns the endpoint from which a checkpoint is fetched, and the wrapper for its reader.
+func (n *Network) fetchSource(to *Endpoint, from replication.ReplicaID) (*Endpoint, func(replication.ChunkReader) replication.ChunkReader) {
+	other := n.route(to, from)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, id := range []replication.ReplicaID{from, to.id} {
@@ -171,17 +172,17 @@ func (n *Network) fetches(to *End, from replication.ReplicaID) (*End, func(repli
 			return nil, nil
 		}
 	}
-	return other, n.tamper
+	return other, n.wrapChunks
 }
 
-// holdsUp keeps a message if its sender or receiver is being delayed.
-func (n *Network) holdsUp(from, to replication.ReplicaID, payload []byte) bool {
+// queueIfDelayed queues a message if its sender or receiver is delayed, and reports whether it is.
+func (n *Network) queueIfDelayed(from, to replication.ReplicaID, payload []byte) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, id := range []replication.ReplicaID{from, to} {
 		if messages, is := n.holds[id]; is {
-			if len(messages) < heldMax {
-				n.holds[id] = append(messages, held{from: from, to: to, payload: payload})
+			if len(messages) < delayedMax {
+				n.holds[id] = append(messages, delayedMessage{from: from, to: to, payload: payload})
 			}
 			return true
 		}
@@ -189,8 +190,8 @@ func (n *Network) holdsUp(from, to replication.ReplicaID, payload []byte) bool {
 	return false
 }
 
-// End is one replica's endpoint, with the methods of every backend's transport.
-type End struct {
+// Endpoint is one replica's connection to a Network. It has the methods of every backend's transport.
+type Endpoint struct {
 	network  *Network
 	id       replication.ReplicaID
 	contacts map[replication.ReplicaID]bool // the replicas that it can reach; guarded by network.mu
@@ -201,13 +202,13 @@ type End struct {
 }
 
 // Send delivers a message at once, later, or never.
-func (e *End) Send(to replication.ReplicaID, payload []byte) {
-	if other := e.network.way(e, to); other != nil && !e.network.holdsUp(e.id, to, payload) {
+func (e *Endpoint) Send(to replication.ReplicaID, payload []byte) {
+	if other := e.network.route(e, to); other != nil && !e.network.queueIfDelayed(e.id, to, payload) {
 		other.deliver(e.id, payload)
 	}
 }
 
-func (e *End) deliver(from replication.ReplicaID, payload []byte) {
+func (e *Endpoint) deliver(from replication.ReplicaID, payload []byte) {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
 	if e.receiver != nil {
@@ -215,8 +216,8 @@ func (e *End) deliver(from replication.ReplicaID, payload []byte) {
 	}
 }
 
-// Reach sets the replicas that can be reached, in place of earlier ones and of the configuration.
-func (e *End) Reach(members map[replication.ReplicaID]string) {
+// Reach replaces the set of reachable replicas, including the configured ones.
+func (e *Endpoint) Reach(members map[replication.ReplicaID]string) {
 	e.network.mu.Lock()
 	defer e.network.mu.Unlock()
 	clear(e.contacts)
@@ -225,31 +226,31 @@ func (e *End) Reach(members map[replication.ReplicaID]string) {
 	}
 }
 
-// Receive sets the receiver; nil waits for running calls.
-func (e *End) Receive(deliver func(from replication.ReplicaID, payload []byte)) {
+// Receive sets the handler for incoming messages. Setting it to nil waits for running calls.
+func (e *Endpoint) Receive(deliver func(from replication.ReplicaID, payload []byte)) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.receiver = deliver
 }
 
 // ServeCheckpoints sets the function that opens checkpoints for others.
-func (e *End) ServeCheckpoints(open OpenFunc) {
+func (e *Endpoint) ServeCheckpoints(open OpenFunc) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.open = open
 }
 
 // FetchCheckpoint reads the checkpoint directly from the other replica.
-func (e *End) FetchCheckpoint(_ context.Context, from replication.ReplicaID, request replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
-	other, tamper := e.network.fetches(e, from)
+func (e *Endpoint) FetchCheckpoint(_ context.Context, from replication.ReplicaID, request replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
+	other, tamper := e.network.fetchSource(e, from)
 	if other == nil {
-		return nil, nil, errNoWay
+		return nil, nil, errUnreachable
 	}
 	other.mu.RLock()
 	open := other.open
 	other.mu.RUnlock()
 	if open == nil {
-		return nil, nil, errNoWay
+		return nil, nil, errUnreachable
 	}
 	header, chunks, err := open(e.id, request)
 	if err != nil || tamper == nil {

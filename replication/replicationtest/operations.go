@@ -15,7 +15,7 @@ import (
 // operation returns one of a series of operations.
 func operation(i int) []byte { return fmt.Appendf(nil, "operation %d", i) }
 
-// read waits until some replica answers a read barrier, and returns its index.
+// read waits until a read barrier succeeds at some replica, and returns its index.
 func (g *group) read(except ...int) int {
 	g.t.Helper()
 	for {
@@ -30,7 +30,7 @@ func (g *group) read(except ...int) int {
 	}
 }
 
-// commit executes an operation exactly once, at the present primary.
+// commit executes an operation exactly once, at the current primary.
 func (g *group) commit(operation []byte, except ...int) {
 	g.t.Helper()
 	for {
@@ -59,17 +59,17 @@ func (g *group) mustCommit(first, last int, except ...int) {
 	}
 }
 
-// converged waits until all running replicas have applied the same operations, at least this many.
-func (g *group) converged(atLeast int) {
+// awaitConverged waits until all running replicas have applied the same operations, at least this many.
+func (g *group) awaitConverged(atLeast int) {
 	g.t.Helper()
-	g.eventually("all replicas have applied the same", func() bool {
+	g.eventually("all replicas converge", func() bool {
 		var applied, hash uint64
 		for i, replica := range g.replicas {
 			if replica == nil {
 				continue
 			}
 			a, h := g.machines[i].state()
-			require.False(g.t, a == applied && h != hash, "two replicas have applied %d operations each, and not the same", a)
+			require.False(g.t, a == applied && h != hash, "two replicas have diverged after %d operations", a)
 			if a < uint64(atLeast) || applied != 0 && a != applied {
 				return false
 			}
@@ -79,8 +79,8 @@ func (g *group) converged(atLeast int) {
 	})
 }
 
-// holds checks that a replica has the operations from 1 to last, once each and in order.
-func (g *group) holds(i, last int) {
+// requireApplied checks that a replica has applied operations 1 to last, once each and in order.
+func (g *group) requireApplied(i, last int) {
 	g.t.Helper()
 	next := 1
 	for _, each := range g.machines[i].all() {
@@ -94,14 +94,13 @@ func (g *group) holds(i, last int) {
 	}
 }
 
-// finished waits until the replicas have converged, and checks that no acknowledged operation is lost or was executed
-// twice.
-func (g *group) finished(last int) {
+// verify waits until the replicas have converged, and checks that no acknowledged operation was lost or executed twice.
+func (g *group) verify(last int) {
 	g.t.Helper()
-	g.converged(last)
+	g.awaitConverged(last)
 	for i, replica := range g.replicas {
 		if replica != nil {
-			g.holds(i, last)
+			g.requireApplied(i, last)
 		}
 	}
 }
@@ -112,35 +111,37 @@ type proposal struct {
 	result    replication.Result
 }
 
-// answers collects the outcomes of operations.
-type answers struct {
+// outcomes collects the outcomes of operations.
+type outcomes struct {
 	g       *group
 	pending int
 	done    chan proposal
 }
 
-// newAnswers makes answers for at most this many operations.
-func (g *group) newAnswers(room int) *answers { return &answers{g: g, done: make(chan proposal, room)} }
+// newOutcomes returns a collector for at most capacity operations.
+func (g *group) newOutcomes(capacity int) *outcomes {
+	return &outcomes{g: g, done: make(chan proposal, capacity)}
+}
 
 // submit proposes an operation at a replica, and records its outcome.
-func (a *answers) submit(i int, view replication.ViewNumber, operation []byte) {
+func (a *outcomes) submit(i int, view replication.ViewNumber, operation []byte) {
 	a.pending++
 	var told atomic.Bool
-	complain := a.g.t.Errorf
+	errorf := a.g.t.Errorf
 	a.g.replicas[i].Submit(view, operation, func(result replication.Result) {
 		if told.Swap(true) {
-			complain("%q has two outcomes", operation)
+			errorf("%q has two outcomes", operation)
 			return
 		}
 		if (result.Err == nil) != (result.Op > 0) || errors.Is(result.Err, replication.ErrOutcomeUnknown) == replication.DidNotHappen(result.Err) && result.Err != nil {
-			complain("%q has no outcome that the contract knows: %+v", operation, result)
+			errorf("%q has an outcome outside the contract: %+v", operation, result)
 		}
 		a.done <- proposal{operation, result}
 	})
 }
 
 // wait returns all outcomes.
-func (a *answers) wait() []proposal {
+func (a *outcomes) wait() []proposal {
 	a.g.t.Helper()
 	var all []proposal
 	for ; a.pending > 0; a.pending-- {
@@ -148,16 +149,16 @@ func (a *answers) wait() []proposal {
 		case p := <-a.done:
 			all = append(all, p)
 		case <-a.g.ctx.Done():
-			a.g.show()
+			a.g.logStatus()
 			require.FailNow(a.g.t, "an operation has no outcome")
 		}
 	}
 	return all
 }
 
-// judge compares outcomes with what a replica has applied after a read barrier: successful operations must be there
-// once, refused ones must not, and the others at most once. It returns how many were executed.
-func (g *group) judge(reader int, all []proposal) (happened int) {
+// checkOutcomes compares outcomes with what a replica has applied after a read barrier. A successful operation must be
+// applied once, a rejected one never, and any other at most once. It returns how many were applied.
+func (g *group) checkOutcomes(reader int, all []proposal) (happened int) {
 	g.t.Helper()
 	for _, p := range all {
 		times := g.machines[reader].times(p.operation)

@@ -22,30 +22,30 @@ func newProcesses(t T, b Backend, n int, options Options) *group {
 		listeners[i], addresses[uint32(g.id(i))] = listener, listener.Addr().String()
 	}
 	logs := t.TempDir()
-	g.launch = func(i int, o Options) (life, error) {
+	g.launch = func(i int, o Options) (instance, error) {
 		log := filepath.Join(logs, strconv.Itoa(i))
-		process, err := launchProcess(orders{b.Name, g.directories[i], o, addresses}, listeners[i], log, t.Errorf)
+		process, err := launchProcess(childConfig{b.Name, g.directories[i], o, addresses}, listeners[i], log, t.Errorf)
 		if err != nil {
-			return life{}, err
+			return instance{}, err
 		}
-		return life{replica: process, machine: process, crash: process.crash}, nil
+		return instance{replica: process, machine: process, crash: process.crash}, nil
 	}
 	g.startAll()
 	return g
 }
 
-// halt pauses the processes of replicas.
-func (g *group) halt(replicas ...int) {
+// pause pauses the replicas' processes.
+func (g *group) pause(replicas ...int) {
 	g.t.Helper()
 	for _, i := range replicas {
-		require.NoError(g.t, g.replicas[i].(*remote).halt())
+		require.NoError(g.t, g.replicas[i].(*remote).pause())
 	}
 }
 
-// goOn lets them continue.
-func (g *group) goOn(replicas ...int) {
+// resume resumes the replicas' processes.
+func (g *group) resume(replicas ...int) {
 	g.t.Helper()
 	for _, i := range replicas {
-		require.NoError(g.t, g.replicas[i].(*remote).goOn())
+		require.NoError(g.t, g.replicas[i].(*remote).resume())
 	}
 }

@@ -21,25 +21,25 @@ import (
 // logTail is how many bytes of a process's log an error shows.
 const logTail = 16 << 10
 
-// remote is a replica in a separate process, with its state machine as tests see it. A paused process does not
-// answer: its status is that of a replica that does not lead.
+// remote is the parent's proxy for a replica in a child process, and for its state machine. A paused process does not
+// respond, and is reported as not leading.
 type remote struct {
-	id       replication.ReplicaID
-	complain func(format string, arguments ...any)
-	process  *proc.Process
-	client   *rpc.Client
-	calls    sync.WaitGroup
-	events   chan replication.Event
+	id      replication.ReplicaID
+	errorf  func(format string, arguments ...any)
+	process *proc.Process
+	client  *rpc.Client
+	calls   sync.WaitGroup
+	events  chan replication.Event
 
-	mu     sync.Mutex
-	halted chan struct{} // closed while the process is to be paused; guarded by mu
-	killed bool          // guarded by mu
-	heard  int           // complaints; guarded by mu
-	ended  bool          // guarded by mu
+	mu       sync.Mutex
+	paused   chan struct{} // closed while the process is to be paused; guarded by mu
+	killed   bool          // guarded by mu
+	reported int           // child errors reported so far; guarded by mu
+	ended    bool          // guarded by mu
 }
 
-// launchProcess starts this test's binary again as a replica with a listener.
-func launchProcess(o orders, listener *net.TCPListener, log string, complain func(format string, arguments ...any)) (*remote, error) {
+// launchProcess runs the test binary as a replica with the given listener.
+func launchProcess(o childConfig, listener *net.TCPListener, log string, errorf func(format string, arguments ...any)) (*remote, error) {
 	text, err := json.Marshal(o)
 	if err != nil {
 		return nil, fmt.Errorf("replicationtest: %w", err)
@@ -53,9 +53,9 @@ func launchProcess(o orders, listener *net.TCPListener, log string, complain fun
 	if err != nil {
 		return nil, fmt.Errorf("replicationtest: %w", err)
 	}
-	r := &remote{id: o.Options.Self, complain: complain, events: make(chan replication.Event), halted: make(chan struct{})}
+	r := &remote{id: o.Options.Self, errorf: errorf, events: make(chan replication.Event), paused: make(chan struct{})}
 	command := exec.Command(binary, "-test.run=^$") // a TestMain that does not call Main then runs no test
-	command.Env, command.ExtraFiles = append(os.Environ(), ordersVariable+"="+string(text)), []*os.File{file}
+	command.Env, command.ExtraFiles = append(os.Environ(), childConfigVariable+"="+string(text)), []*os.File{file}
 	if r.process, err = proc.Start(command, proc.Options{Log: log, Pipes: true}); err != nil {
 		return nil, fmt.Errorf("replicationtest: %w", err)
 	}
@@ -63,29 +63,29 @@ func launchProcess(o orders, listener *net.TCPListener, log string, complain fun
 		io.Reader
 		io.WriteCloser
 	}{r.process.Stdout, r.process.Stdin})
-	var report Reported
-	if err := r.client.Call("Replica.Report", Asked{}, &report); err != nil {
+	var report RPCReport
+	if err := r.client.Call("Replica.Report", RPCRequest{}, &report); err != nil {
 		r.crash()
 		return nil, errors.Join(fmt.Errorf("replicationtest: replica %d did not start: %w: %s", r.id, err, r.process.LogTail(logTail)), r.Close())
 	}
 	return r, nil
 }
 
-// call calls the process, and gives up if the process is to be paused. A later answer is dropped.
+// call makes an RPC, and abandons it if the process is paused. A late response is dropped.
 func (r *remote) call(method string, out any) error {
 	r.mu.Lock()
-	halted := r.halted
+	halted := r.paused
 	r.mu.Unlock()
-	call := r.client.Go("Replica."+method, Asked{}, out, make(chan *rpc.Call, 1))
+	call := r.client.Go("Replica."+method, RPCRequest{}, out, make(chan *rpc.Call, 1))
 	select {
 	case <-call.Done:
 		return call.Error
 	case <-halted:
-		return errors.New("replicationtest: the process stands still")
+		return errors.New("replicationtest: the process is paused")
 	}
 }
 
-// begin runs a call that Close waits for. It returns false if it is too late for that.
+// begin runs a call that Close waits for. It returns false if Close has already been called.
 func (r *remote) begin(call func()) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -96,11 +96,11 @@ func (r *remote) begin(call func()) bool {
 	return true
 }
 
-// Submit passes an operation on. If the process ends first, the outcome is unknown.
+// Submit forwards an operation. If the process exits first, the outcome is unknown.
 func (r *remote) Submit(view replication.ViewNumber, operation []byte, done func(replication.Result)) {
 	begun := r.begin(func() {
-		var out Answered
-		if err := r.client.Call("Replica.Propose", Asked{View: view, Operation: operation}, &out); err != nil {
+		var out RPCResponse
+		if err := r.client.Call("Replica.Propose", RPCRequest{View: view, Operation: operation}, &out); err != nil {
 			done(replication.Result{Err: fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, err)})
 			return
 		}
@@ -112,11 +112,11 @@ func (r *remote) Submit(view replication.ViewNumber, operation []byte, done func
 	}
 }
 
-// ReadBarrier passes the request on.
+// ReadBarrier forwards the request.
 func (r *remote) ReadBarrier(view replication.ViewNumber, done func(error)) {
 	begun := r.begin(func() {
-		var out Answered
-		err := r.client.Call("Replica.Barrier", Asked{View: view}, &out)
+		var out RPCResponse
+		err := r.client.Call("Replica.Barrier", RPCRequest{View: view}, &out)
 		done(errors.Join(err, out.Err.err()))
 	})
 	if !begun {
@@ -127,7 +127,7 @@ func (r *remote) ReadBarrier(view replication.ViewNumber, done func(error)) {
 // Events never reports anything.
 func (r *remote) Events() <-chan replication.Event { return r.events }
 
-// Status asks the process, and reports complaints of its state machine.
+// Status returns the child's status, and reports any errors of its state machine.
 func (r *remote) Status() replication.Status {
 	report, err := r.report()
 	if err != nil {
@@ -136,8 +136,8 @@ func (r *remote) Status() replication.Status {
 	return report.Status
 }
 
-func (r *remote) report() (report *Reported, err error) {
-	report = &Reported{}
+func (r *remote) report() (report *RPCReport, err error) {
+	report = &RPCReport{}
 	if err := r.call("Report", report); err != nil {
 		return nil, err
 	}
@@ -146,16 +146,16 @@ func (r *remote) report() (report *Reported, err error) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for ; r.heard < len(report.Complaints); r.heard++ {
-		r.complain("replica %d: %s", r.id, report.Complaints[r.heard])
+	for ; r.reported < len(report.Complaints); r.reported++ {
+		r.errorf("replica %d: %s", r.id, report.Complaints[r.reported])
 	}
 	return report, nil
 }
 
 // Checkpoint makes the process write a checkpoint.
 func (r *remote) Checkpoint(context.Context) error {
-	var out Answered
-	return errors.Join(r.client.Call("Replica.Checkpoint", Asked{}, &out), out.Err.err())
+	var out RPCResponse
+	return errors.Join(r.client.Call("Replica.Checkpoint", RPCRequest{}, &out), out.Err.err())
 }
 
 func (r *remote) state() (applied, hash uint64) {
@@ -183,20 +183,20 @@ func (r *remote) times(operation []byte) (n int) {
 	return n
 }
 
-// halt pauses the process (SIGSTOP), at whatever point it is.
-func (r *remote) halt() error {
+// pause pauses the process (SIGSTOP).
+func (r *remote) pause() error {
 	r.mu.Lock()
-	close(r.halted)
+	close(r.paused)
 	r.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), progressTimeout)
 	defer cancel()
 	return r.process.Suspend(ctx)
 }
 
-// goOn lets it continue (SIGCONT).
-func (r *remote) goOn() error {
+// resume resumes the process (SIGCONT).
+func (r *remote) resume() error {
 	r.mu.Lock()
-	r.halted = make(chan struct{})
+	r.paused = make(chan struct{})
 	r.mu.Unlock()
 	return r.process.Resume()
 }
@@ -209,12 +209,12 @@ func (r *remote) crash() {
 	_ = r.process.Signal(syscall.SIGKILL) // it may have ended by itself, which Close reports
 }
 
-// isHalted reports whether the process is to be paused.
-func (r *remote) isHalted() bool {
+// isPaused reports whether the process is paused, or about to be.
+func (r *remote) isPaused() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	select {
-	case <-r.halted:
+	case <-r.paused:
 		return true
 	default:
 		return false
@@ -231,8 +231,8 @@ func (r *remote) Close() error {
 		return nil
 	}
 	var closed error
-	if !killed && !r.isHalted() {
-		closed = r.closeInOrder()
+	if !killed && !r.isPaused() {
+		closed = r.closeGracefully()
 	} else {
 		r.crash()
 	}
@@ -249,15 +249,15 @@ func (r *remote) Close() error {
 	return nil
 }
 
-// closeInOrder makes the process close its replica, and kills it if that takes too long.
-func (r *remote) closeInOrder() error {
-	var out Answered
-	call := r.client.Go("Replica.Close", Asked{}, &out, make(chan *rpc.Call, 1))
+// closeGracefully asks the process to close its replica, and kills it after a timeout.
+func (r *remote) closeGracefully() error {
+	var out RPCResponse
+	call := r.client.Go("Replica.Close", RPCRequest{}, &out, make(chan *rpc.Call, 1))
 	select {
 	case <-call.Done:
 		return errors.Join(call.Error, out.Err.err())
-	case <-time.After(patience):
+	case <-time.After(progressTimeout):
 		_ = r.process.Signal(syscall.SIGKILL)
-		return errors.New("its replica does not close")
+		return errors.New("timed out closing the replica")
 	}
 }

@@ -18,12 +18,12 @@ type testCase struct {
 
 // cases returns all cases for a backend.
 func (b Backend) cases() []testCase {
-	return append(processes(), b.inProcess()...) // those that take longest begin first
+	return append(processes(), b.inProcess()...) // the slowest cases start first
 }
 
 // inProcess returns the cases that start no process.
 func (b Backend) inProcess() []testCase {
-	all := slices.Concat(inBothForms(tapir()), goVR(), duke(), contract())
+	all := slices.Concat(withAndWithoutBatching(tapir()), goVR(), duke(), contract())
 	if !b.lacks(Reconfigurer) {
 		all = append(all, reconfigurer()...)
 	}
@@ -34,7 +34,7 @@ func (b Backend) inProcess() []testCase {
 	return all
 }
 
-// tapir returns the cases after TAPIR's tests of Viewstamped Replication.
+// tapir returns the cases modelled on TAPIR's tests of Viewstamped Replication.
 func tapir() []testCase {
 	return []testCase{
 		{"OneOperation", oneOperation},
@@ -51,8 +51,8 @@ func tapir() []testCase {
 	}
 }
 
-// inBothForms doubles each case: once with the backend's own batches, once with a message for each operation.
-func inBothForms(cases []testCase) (both []testCase) {
+// withAndWithoutBatching returns each case twice: with the backend's batching, and with one message per operation.
+func withAndWithoutBatching(cases []testCase) (both []testCase) {
 	for _, c := range cases {
 		both = append(both, testCase{c.name + "/batched", c.run}, testCase{c.name + "/unbatched", func(t T, b Backend) {
 			b.batchMax = 1
@@ -62,7 +62,7 @@ func inBothForms(cases []testCase) (both []testCase) {
 	return both
 }
 
-// goVR returns the cases after Go-VR's tests.
+// goVR returns the cases modelled on Go-VR's tests.
 func goVR() []testCase {
 	return []testCase{
 		{"GroupsOfEverySize", groupsOfEverySize},
@@ -70,30 +70,30 @@ func goVR() []testCase {
 		{"ConsecutivePrimaryFailures", consecutivePrimaryFailures},
 		{"SmallestQuorum", smallestQuorum},
 		{"PartitionedPrimary", partitionedPrimary},
-		{"DeafPrimary", deafPrimary},
+		{"DeafPrimary", primaryReceivesNothing},
 		{"RestartOfAll", restartOfAll},
 		{"CatchingUpByEntries", catchingUpByEntries},
 		{"CatchingUpByCheckpoint", catchingUpByCheckpoint},
 	}
 }
 
-// duke returns the cases after the Duke report.
+// duke returns the cases modelled on the Duke report.
 func duke() []testCase {
 	return []testCase{
-		{"ElectionThatFailsAndTheNext", electionThatFails},
-		{"ElectionsThatFailAgainAndAgain", electionsThatFail},
+		{"ElectionThatFailsAndTheNext", failedElection},
+		{"ElectionsThatFailAgainAndAgain", repeatedFailedElections},
 		{"SeveralCandidatesAtOnce", severalCandidates},
-		{"SleepingMemberCatchesUp", sleepingMember},
-		{"SleepingPrimary", sleepingPrimary},
+		{"SleepingMemberCatchesUp", delayedBackup},
+		{"SleepingPrimary", delayedPrimary},
 	}
 }
 
 // contract returns the cases for the rest of the contract.
 func contract() []testCase {
 	return []testCase{
-		{"ViewsOnlyRise", viewsOnlyRise},
+		{"ViewsOnlyRise", viewsIncrease},
 		{"OperationsAreBoundToTheirView", boundToTheirView},
-		{"ReadBarrierSeesWhatWasAcknowledged", readBarrierSees},
+		{"ReadBarrierSeesWhatWasAcknowledged", readBarrierIsLinearizable},
 		{"CrashOfEach", crashOfEach},
 		{"CrashOfAll", crashOfAll},
 		{"TooLarge", tooLarge},
@@ -105,15 +105,15 @@ func contract() []testCase {
 		{"TransferPrimary", transferPrimary},
 		{"TransferPrimaryUnderLoad", transferUnderLoad},
 		{"TransferPrimaryIsRefused", transferIsRefused},
-		{"TransferPrimaryToOneThatIsCut", transferToOneThatIsCut},
-		{"TransferPrimaryToOneThatSleeps", transferToOneThatSleeps},
-		{"TransferPrimaryToOneThatLags", transferToOneThatLags},
-		{"TransferPrimaryIsGivenUp", transferIsGivenUp},
+		{"TransferPrimaryToOneThatIsCut", transferToPartitionedReplica},
+		{"TransferPrimaryToOneThatSleeps", transferToDelayedReplica},
+		{"TransferPrimaryToOneThatLags", transferToLaggingReplica},
+		{"TransferPrimaryIsGivenUp", canceledTransfer},
 		{"CheckpointNow", checkpointNow},
 		{"CheckpointsUnderLoad", checkpointsUnderLoad},
 		{"RestartFromACheckpoint", restartFromACheckpoint},
 		{"FetchOfMegabytesUnderLoad", fetchUnderLoad},
-		{"FetchThatBreaks", fetchThatBreaks},
+		{"FetchThatBreaks", interruptedFetch},
 		{"TailAboveTheCheckpoint", tailAboveTheCheckpoint},
 		{"TailAboveTheCheckpointAfterACrash", tailAboveTheCheckpointAfterACrash},
 		{"SessionsOverCrashes", requestsOnce},
@@ -126,9 +126,9 @@ func contract() []testCase {
 // processes returns the cases with separate processes, which are paused (SIGSTOP) and killed (SIGKILL).
 func processes() []testCase {
 	return []testCase{
-		{"ProcessOfThePrimaryStandsStill", stoppedPrimary},
-		{"ProcessOfABackupStandsStill", stoppedBackup},
-		{"ProcessesOfAMajorityStandStill", stoppedMajority},
+		{"ProcessOfThePrimaryStandsStill", pausedPrimary},
+		{"ProcessOfABackupStandsStill", pausedBackup},
+		{"ProcessesOfAMajorityStandStill", pausedMajority},
 		{"ProcessOfEachIsKilledUnderLoad", killedUnderLoad},
 		{"ProcessesOfPrimariesAreKilledUnderLoad", killedPrimaries},
 		{"ProcessesOfAllAreKilled", killedAll},
@@ -145,16 +145,16 @@ func reconfigurer() []testCase {
 		{"ThreeToFiveAndBack", threeToFiveAndBack},
 		{"FiveToThreeToOne", fiveToThreeToOne},
 		{"GrowingFromOne", growingFromOne},
-		{"EverybodyIsReplacedUnderLoad", everybodyIsReplaced},
+		{"EverybodyIsReplacedUnderLoad", replaceAllMembers},
 		{"RestartsFindTheNewestEpoch", restartsFindTheNewestEpoch},
-		{"MemberThatWasAway", aMemberThatWasAway},
-		{"LaterLifeOfAMember", laterLifeOfAMember},
-		{"NewcomerThatIsNotReady", newcomerThatIsNotReady},
-		{"ChangeThatWouldLoseTheQuorum", changeThatWouldLoseTheQuorum},
+		{"MemberThatWasAway", memberMissesEpochs},
+		{"LaterLifeOfAMember", newIncarnation},
+		{"NewcomerThatIsNotReady", learnerNotReady},
+		{"ChangeThatWouldLoseTheQuorum", changeWithoutQuorum},
 		{"MalformedChanges", malformedChanges},
-		{"TwoChangesAtOnce", twoChangesAtOnce},
-		{"ChangeThatIsUnderWay", changeThatIsUnderWay},
-		{"ChangeThatIsGivenUp", changeThatIsGivenUp},
+		{"TwoChangesAtOnce", concurrentChanges},
+		{"ChangeThatIsUnderWay", changeInProgress},
+		{"ChangeThatIsGivenUp", canceledChange},
 		{"DryRun", dryRun},
 		{"ChangeWithACrashOfThePrimary", changeWithACrash},
 	}
@@ -163,9 +163,9 @@ func reconfigurer() []testCase {
 // staleReader returns the cases for replication.StaleReader.
 func staleReader() []testCase {
 	return []testCase{
-		{"StaleReadsOfNoAge", staleReadsOfNoAge},
+		{"StaleReadsOfNoAge", staleReadsWithZeroBound},
 		{"StaleReadsAreRefused", staleReadsAreRefused},
-		{"StaleReadsSeeWhatWasAcknowledged", staleReadsSee},
+		{"StaleReadsSeeWhatWasAcknowledged", staleReadsMeetBound},
 	}
 }
 
@@ -192,14 +192,14 @@ func (b Backend) run(t *testing.T, cases []testCase, clock func(*testing.T, func
 
 func (b Backend) lacks(name Interface) bool { return slices.Contains(b.Lacks, name) }
 
-// optionalInterfaces: Backend.Lacks is correct.
+// optionalInterfaces checks that Backend.Lacks is correct.
 func optionalInterfaces(t T, b Backend) {
 	g := newGroup(t, b, 1, Options{})
 	_, reconfigures := g.replicas[0].(replication.Reconfigurer)
-	require.NotEqual(t, b.lacks(Reconfigurer), reconfigures, "Backend.Lacks is not true of Reconfigurer")
+	require.NotEqual(t, b.lacks(Reconfigurer), reconfigures, "Backend.Lacks is wrong about Reconfigurer")
 	_, reads := g.replicas[0].(replication.StaleReader)
-	require.NotEqual(t, b.lacks(StaleReader), reads, "Backend.Lacks is not true of StaleReader")
+	require.NotEqual(t, b.lacks(StaleReader), reads, "Backend.Lacks is wrong about StaleReader")
 	for _, each := range b.Lacks {
-		require.Contains(t, []Interface{Reconfigurer, StaleReader}, each, "Backend.Lacks names what no backend may lack")
+		require.Contains(t, []Interface{Reconfigurer, StaleReader}, each, "Backend.Lacks names an interface that is not optional")
 	}
 }

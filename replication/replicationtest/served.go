@@ -11,8 +11,8 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// served is a replica in a separate process, as an RPC service for its parent. Its methods are called concurrently.
-type served struct {
+// replicaService exposes a child process's replica to the parent by RPC. Its methods are called concurrently.
+type replicaService struct {
 	replica replication.Replicator
 	journal *journal
 	end     func() error
@@ -21,21 +21,21 @@ type served struct {
 	complaints []string
 }
 
-// The arguments and results of the calls to a process of the suite. They are exported because net/rpc requires it.
+// The RPC types between the suite and its child processes. They are exported only because net/rpc requires it.
 type (
-	// Asked is the argument of all calls.
-	Asked struct {
+	// RPCRequest is the argument of all calls.
+	RPCRequest struct {
 		View      replication.ViewNumber
 		Operation []byte
 		To        replication.ReplicaID
 	}
-	// Answered is an outcome.
-	Answered struct {
+	// RPCResponse is the outcome of a call.
+	RPCResponse struct {
 		Result replication.Result // without its Err
-		Err    refusal
+		Err    wireError
 	}
-	// Reported describes a replica and its state machine.
-	Reported struct {
+	// RPCReport describes a replica and its state machine.
+	RPCReport struct {
 		Status     replication.Status // without its Failure
 		Failure    string
 		Complaints []string
@@ -44,35 +44,35 @@ type (
 	}
 )
 
-func (s *served) complain(format string, arguments ...any) {
+func (s *replicaService) errorf(format string, arguments ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.complaints = append(s.complaints, fmt.Sprintf(format, arguments...))
 }
 
 // Propose proposes an operation and waits for its outcome.
-func (s *served) Propose(in Asked, out *Answered) error {
+func (s *replicaService) Propose(in RPCRequest, out *RPCResponse) error {
 	result := replication.Propose(context.Background(), s.replica, in.View, in.Operation)
-	out.Err = refuse(result.Err)
+	out.Err = toWireError(result.Err)
 	result.Err = nil
 	out.Result = result
 	return nil
 }
 
 // Barrier waits for a read barrier.
-func (s *served) Barrier(in Asked, out *Answered) error {
-	out.Err = refuse(replication.AwaitReadBarrier(context.Background(), s.replica, in.View))
+func (s *replicaService) Barrier(in RPCRequest, out *RPCResponse) error {
+	out.Err = toWireError(replication.AwaitReadBarrier(context.Background(), s.replica, in.View))
 	return nil
 }
 
 // Checkpoint writes a checkpoint.
-func (s *served) Checkpoint(_ Asked, out *Answered) error {
-	out.Err = refuse(s.replica.Checkpoint(context.Background()))
+func (s *replicaService) Checkpoint(_ RPCRequest, out *RPCResponse) error {
+	out.Err = toWireError(s.replica.Checkpoint(context.Background()))
 	return nil
 }
 
 // Report describes the replica and its state machine.
-func (s *served) Report(_ Asked, out *Reported) error {
+func (s *replicaService) Report(_ RPCRequest, out *RPCReport) error {
 	out.Status = s.replica.Status()
 	if failure := out.Status.Failure; failure != nil {
 		out.Failure, out.Status.Failure = failure.Error(), nil
@@ -85,32 +85,31 @@ func (s *served) Report(_ Asked, out *Reported) error {
 }
 
 // Operations returns all applied operations in order.
-func (s *served) Operations(_ Asked, out *[]string) error {
+func (s *replicaService) Operations(_ RPCRequest, out *[]string) error {
 	*out = s.journal.all()
 	return nil
 }
 
 // Close closes the replica.
-func (s *served) Close(_ Asked, out *Answered) error {
-	out.Err = refuse(s.end())
+func (s *replicaService) Close(_ RPCRequest, out *RPCResponse) error {
+	out.Err = toWireError(s.end())
 	return nil
 }
 
-// refusal is an error in a form that can be sent: its text, and which of the contract's errors it matches. Without a
-// text there is no error.
-type refusal struct {
+// wireError is a serializable error: its text, and the contract errors that it matches. An empty text means no error.
+type wireError struct {
 	Text string
 	Is   []int
 }
 
-// contractErrors are the errors that a refusal preserves.
+// contractErrors returns the errors that a wireError preserves.
 func contractErrors() []error {
 	return []error{
 		replication.ErrOutcomeUnknown, replication.ErrOverloaded, replication.ErrClosed, replication.ErrTooLarge, replication.ErrNotPrimary,
 	}
 }
 
-func refuse(err error) (r refusal) {
+func toWireError(err error) (r wireError) {
 	if err == nil {
 		return r
 	}
@@ -123,21 +122,21 @@ func refuse(err error) (r refusal) {
 	return r
 }
 
-func (r refusal) err() error {
+func (r wireError) err() error {
 	if r.Text == "" {
 		return nil
 	}
-	return &refusedThere{r}
+	return &remoteError{r}
 }
 
-// refusedThere is an error from another process.
-type refusedThere struct{ refusal }
+// remoteError is an error from a child process.
+type remoteError struct{ wireError }
 
 // Error returns its text.
-func (e *refusedThere) Error() string { return strings.TrimSpace("in its process: " + e.Text) }
+func (e *remoteError) Error() string { return strings.TrimSpace("child process: " + e.Text) }
 
-// Unwrap makes it match the same errors of the contract as in the other process.
-func (e *refusedThere) Unwrap() (is []error) {
+// Unwrap returns the contract errors that the original error matched.
+func (e *remoteError) Unwrap() (is []error) {
 	for _, i := range e.Is {
 		is = append(is, contractErrors()[i])
 	}

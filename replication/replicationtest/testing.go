@@ -22,19 +22,19 @@ type T interface {
 	TempDir() string
 }
 
-// attempt is a T that records a failure of the case, without failing the surrounding test.
-type attempt struct {
+// recordingT is a T that records a case's failure, without failing the enclosing test.
+type recordingT struct {
 	outer  *testing.T
 	ctx    context.Context
 	cancel context.CancelFunc
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the fields below
 	failures []string
 	cleanups []func()
 }
 
-// Try runs one case and returns its failure messages; empty: it has passed. It serves to check that the suite notices
-// mistakes.
+// Try runs one case and returns its failure messages, which are empty if it passed. Use it to check that the suite
+// detects a bug.
 func Try(t *testing.T, b Backend, name string) string {
 	t.Helper()
 	all := b.cases()
@@ -42,20 +42,20 @@ func Try(t *testing.T, b Backend, name string) string {
 	if at < 0 {
 		t.Fatalf("there is no case %q", name)
 	}
-	a := &attempt{outer: t}
+	a := &recordingT{outer: t}
 	a.ctx, a.cancel = context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() { // FailNow ends the goroutine
 		defer close(ended)
-		defer a.clean()
+		defer a.runCleanups()
 		all[at].run(a, b)
 	}()
 	<-ended
 	return strings.Join(a.failures, "\n")
 }
 
-// clean runs the cleanups in reverse order.
-func (a *attempt) clean() {
+// runCleanups runs the cleanups in reverse order.
+func (a *recordingT) runCleanups() {
 	a.cancel()
 	for {
 		a.mu.Lock()
@@ -72,37 +72,37 @@ func (a *attempt) clean() {
 }
 
 // Helper does nothing.
-func (*attempt) Helper() {}
+func (*recordingT) Helper() {}
 
 // Logf does nothing: the case is expected to fail.
-func (*attempt) Logf(string, ...any) {}
+func (*recordingT) Logf(string, ...any) {}
 
 // Errorf records the message.
-func (a *attempt) Errorf(format string, arguments ...any) {
+func (a *recordingT) Errorf(format string, arguments ...any) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.failures = append(a.failures, fmt.Sprintf(format, arguments...))
 }
 
 // FailNow ends the case.
-func (a *attempt) FailNow() { runtime.Goexit() }
+func (a *recordingT) FailNow() { runtime.Goexit() }
 
 // Failed reports whether the case has failed.
-func (a *attempt) Failed() bool {
+func (a *recordingT) Failed() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return len(a.failures) > 0
 }
 
 // Cleanup registers a function to run after the case.
-func (a *attempt) Cleanup(f func()) {
+func (a *recordingT) Cleanup(f func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.cleanups = append(a.cleanups, f)
 }
 
 // Context ends with the case, before the cleanups run.
-func (a *attempt) Context() context.Context { return a.ctx }
+func (a *recordingT) Context() context.Context { return a.ctx }
 
 // TempDir returns a directory of the surrounding test.
-func (a *attempt) TempDir() string { return a.outer.TempDir() }
+func (a *recordingT) TempDir() string { return a.outer.TempDir() }

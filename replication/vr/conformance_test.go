@@ -80,7 +80,7 @@ func openForSuite(directory string, durability vr.Durability, o replicationtest.
 }
 
 // suiteEnd adapts an endpoint of the suite's network to vr.Transport.
-type suiteEnd struct{ end *replicationtest.End }
+type suiteEnd struct{ end *replicationtest.Endpoint }
 
 func (e suiteEnd) Send(to core.ReplicaID, payload []byte) {
 	e.end.Send(replication.ReplicaID(to), payload)

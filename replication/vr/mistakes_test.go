@@ -173,8 +173,8 @@ func mistakesOfReplicas() []mistakeCase {
 		{"it answers a read barrier at once", withMistake(mistake{
 			barrier: func(_ *vr.Replica, _ replication.ViewNumber, done func(error)) { done(nil) },
 		}), map[string]string{
-			"SleepingPrimary":              "operations were acknowledged that it does not have",
-			"ReadBarriersDuringAPartition": "operations were acknowledged that it does not have",
+			"SleepingPrimary":              "the replica lacks acknowledged operations",
+			"ReadBarriersDuringAPartition": "the replica lacks acknowledged operations",
 		}},
 		{"it forgets which view an operation is bound to", withMistake(mistake{
 			submit: func(r *vr.Replica, _ replication.ViewNumber, operation []byte, done func(replication.Result)) {
@@ -207,20 +207,20 @@ func mistakesOfStates() []mistakeCase {
 	return []mistakeCase{
 		{"it applies an operation twice after a restart", withFaultyMachines(func(inner replication.StateMachine, _ replication.ReplicaID, lives int) replication.StateMachine {
 			return &doubleApplier{inner, min(lives-1, 1)}
-		}), map[string]string{"FailedReplica/batched": "the state machine gets", "RestartOfAll": "the state machine gets"}},
+		}), map[string]string{"FailedReplica/batched": "the state machine got", "RestartOfAll": "the state machine got"}},
 		{"one replica applies something else after a restart", withFaultyMachines(func(inner replication.StateMachine, self replication.ReplicaID, lives int) replication.StateMachine {
 			if lives == 1 || self != 1 {
 				return inner
 			}
 			return &wrongApplier{inner, 1}
-		}), map[string]string{"RestartFromACheckpoint": "and not the same|operations in order", "RestartOfAll": "and not the same|operations in order"}},
+		}), map[string]string{"RestartFromACheckpoint": "have diverged|operations in order", "RestartOfAll": "have diverged|operations in order"}},
 		{"a crash takes what it had synced", forgetful, map[string]string{"CrashOfAll": "was acknowledged|operations in order"}},
-		{"a dry run is none", withMistake(mistake{change: func(c *replication.Change) { c.DryRun = false }}), map[string]string{"DryRun": "Not equal|did not come about"}},
+		{"a dry run is none", withMistake(mistake{change: func(c *replication.Change) { c.DryRun = false }}), map[string]string{"DryRun": "Not equal|timed out waiting"}},
 		{"it does not look which epoch is the next", withMistake(mistake{change: func(c *replication.Change) { c.Epoch = 0 }}), map[string]string{
 			"MalformedChanges": "an epoch that is not the next",
 		}},
 		{"it says that it has handed over, and has not", withMistake(mistake{transfers: func(*vr.Replica) error { return nil }}), map[string]string{
-			"TransferPrimary": "is not greater than|what was taken is finished first",
+			"TransferPrimary": "is not greater than|must complete before the transfer",
 		}},
 		{"its stale reads are as old as they are", withMistake(mistake{
 			stale: func(*vr.Replica) (replication.Staleness, error) { return replication.Staleness{}, nil },
@@ -228,7 +228,7 @@ func mistakesOfStates() []mistakeCase {
 		{"it lacks what it has", func(b replicationtest.Backend) replicationtest.Backend {
 			b.Lacks = []replicationtest.Interface{replicationtest.StaleReader}
 			return b
-		}, map[string]string{"OptionalInterfaces": "Backend.Lacks is not true of StaleReader"}},
+		}, map[string]string{"OptionalInterfaces": "Backend.Lacks is wrong about StaleReader"}},
 	}
 }
 
