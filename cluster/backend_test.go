@@ -133,7 +133,7 @@ func TestStorageRejectsOtherBackendsDirectory(t *testing.T) {
 	for directory, want := range map[string][]bool{one: {true, false}, other: {false, true}} {
 		vr, err := storage.Exists(directory)
 		require.NoError(t, err)
-		raft, err := raft.Holds(directory)
+		raft, err := raft.HasStorage(directory)
 		require.NoError(t, err)
 		require.Equal(t, want, []bool{vr, raft})
 	}

@@ -81,7 +81,7 @@ func TestKilledReplicasRecover(t *testing.T) {
 	for _, r := range []struct{ backend, durability, says string }{
 		{cluster.BackendVR, "async", "msg=recovered"},
 		{cluster.BackendVR, "memory", "msg=recovered"},
-		{cluster.BackendRaft, "memory", "it waits for a later view"},
+		{cluster.BackendRaft, "memory", "waiting for a later view"},
 	} {
 		t.Run(r.backend+" "+r.durability, func(t *testing.T) {
 			t.Parallel()

@@ -2,7 +2,7 @@ package raft
 
 import hraft "github.com/hashicorp/raft"
 
-// entryCache holds the newest entries of a log, without a gap.
+// entryCache holds a contiguous suffix of the log.
 type entryCache struct {
 	bytesMax int
 	bytes    int
@@ -58,7 +58,7 @@ func (c *entryCache) remove(from, to uint64) {
 	}
 }
 
-// cut removes the entries at these indexes, at the beginning or at the end.
+// cut removes entries[from:to], which must be a prefix or a suffix.
 func (c *entryCache) cut(from, to int) {
 	for _, log := range c.entries[from:to] {
 		c.bytes -= cacheBytes(log)

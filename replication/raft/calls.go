@@ -5,32 +5,32 @@ import (
 	"io"
 )
 
-// call runs a function of the state machine on its own goroutine. A function that ends its goroutine (runtime.Goexit,
-// as t.FailNow and testify's require do) would otherwise end one of the library's, and everything would wait for that
-// for ever. Such a function stops the replica, with an error that names it.
-func (m *machine) call(name string, function func()) error {
-	returned, over := false, make(chan struct{})
+// call runs a state machine method on its own goroutine. A method that calls runtime.Goexit, as t.FailNow and testify's
+// require do, would otherwise kill one of the library's goroutines and hang the replica. Instead, the replica stops
+// with an error that names the method.
+func (m *fsm) call(name string, function func()) error {
+	returned, finished := false, make(chan struct{})
 	go func() {
-		defer close(over)
+		defer close(finished)
 		function()
 		returned = true
 	}()
-	<-over
+	<-finished
 	if returned {
 		return nil
 	}
-	return m.broken(fmt.Errorf("%w: %s did not return: it ended its goroutine, as t.FailNow does", errStateMachine, name))
+	return m.halt(fmt.Errorf("%w: %s did not return: it ended its goroutine, as t.FailNow does", errStateMachine, name))
 }
 
-// untilClose reads a state for Restore, and fails once the replica ends.
-type untilClose struct {
+// abortableReader feeds a snapshot to Restore, and fails once the replica is stopping.
+type abortableReader struct {
 	io.Reader
-	ended func() error
+	stopErr func() error
 }
 
-// Read reads, or returns the error with which the replica ends.
-func (u untilClose) Read(data []byte) (int, error) {
-	if err := u.ended(); err != nil {
+// Read implements io.Reader.
+func (u abortableReader) Read(data []byte) (int, error) {
+	if err := u.stopErr(); err != nil {
 		return 0, err
 	}
 	return u.Reader.Read(data)

@@ -14,39 +14,41 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// leaver is a state machine of which one function ends its goroutine, as one does that uses testify's require, or returns nothing.
-type leaver struct {
-	notes
+// exitingMachine is a state machine with one method that exits its goroutine, as testify's require does, or returns
+// nil.
+type exitingMachine struct {
+	recordingMachine
 	apply, snapshot, write, nothing bool
 }
 
-func (l *leaver) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
+func (l *exitingMachine) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
 	if l.apply {
 		runtime.Goexit()
 	}
-	return l.notes.Apply(first, operations)
+	return l.recordingMachine.Apply(first, operations)
 }
 
-func (l *leaver) Snapshot() (replication.Snapshot, error) {
+func (l *exitingMachine) Snapshot() (replication.Snapshot, error) {
 	switch {
 	case l.snapshot:
 		runtime.Goexit()
 	case l.write:
-		return leaving{}, nil
+		return exitingSnapshot{}, nil
 	case l.nothing:
-		return nil, nil //nolint:nilnil // this is the mistake
+		return nil, nil //nolint:nilnil // the bug under test
 	}
-	return l.notes.Snapshot()
+	return l.recordingMachine.Snapshot()
 }
 
-type leaving struct{}
+type exitingSnapshot struct{}
 
-func (leaving) WriteTo(io.Writer) (int64, error) { runtime.Goexit(); return 0, nil }
-func (leaving) Release()                         {}
+func (exitingSnapshot) WriteTo(io.Writer) (int64, error) { runtime.Goexit(); return 0, nil }
+func (exitingSnapshot) Release()                         {}
 
-// TestFunctionsThatDoNotReturn stop the replica with an error that names them; everybody has an answer, and Close returns.
-func TestFunctionsThatDoNotReturn(t *testing.T) {
-	for says, machine := range map[string]*leaver{
+// TestGoexitInStateMachineStopsReplica checks that a state machine method that exits its goroutine stops the replica
+// with an error that names the method. All callers get a result, and Close returns.
+func TestGoexitInStateMachineStopsReplica(t *testing.T) {
+	for says, machine := range map[string]*exitingMachine{
 		"Apply did not return":                              {apply: true},
 		"Snapshot did not return":                           {snapshot: true},
 		"WriteTo of a Snapshot did not return":              {write: true},
@@ -65,13 +67,13 @@ func TestFunctionsThatDoNotReturn(t *testing.T) {
 	}
 }
 
-// TestAnAnswerThatEndsItsGoroutine is the caller's own loss: the others have theirs, and Close returns.
-func TestAnAnswerThatEndsItsGoroutine(t *testing.T) {
+// TestGoexitInCallbackAffectsNoOtherCaller checks that other callers get their results, and Close returns.
+func TestGoexitInCallbackAffectsNoOtherCaller(t *testing.T) {
 	synctest.Test(t, testAnAnswerThatEndsItsGoroutine)
 }
 
 func testAnAnswerThatEndsItsGoroutine(t *testing.T) {
-	replica, view := lone(t, NewMemoryStorage(), &notes{}, nil)
+	replica, view := lone(t, NewMemoryStorage(), &recordingMachine{}, nil)
 	for range 3 {
 		replica.Submit(view, []byte("a"), func(replication.Result) { runtime.Goexit() })
 		mustPropose(t, replica, view, "b")
@@ -81,36 +83,36 @@ func testAnAnswerThatEndsItsGoroutine(t *testing.T) {
 	require.NoError(t, replica.Close())
 }
 
-// slow is a state machine that takes long for each operation, and for each piece that it restores.
-type slow struct {
-	notes
+// slowMachine is a state machine with slow Apply and Restore.
+type slowMachine struct {
+	recordingMachine
 	each    time.Duration
 	begun   sync.Once
-	started chan struct{} // closed when it has begun with one
+	started chan struct{} // closed when the first slow call starts
 }
 
-func (s *slow) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
+func (s *slowMachine) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
 	s.begun.Do(func() { close(s.started) })
 	time.Sleep(time.Duration(len(operations)) * s.each)
-	return s.notes.Apply(first, operations)
+	return s.recordingMachine.Apply(first, operations)
 }
 
-func (s *slow) Restore(r io.Reader) error {
+func (s *slowMachine) Restore(r io.Reader) error {
 	s.begun.Do(func() { close(s.started) })
 	for piece := make([]byte, 1); ; time.Sleep(s.each) {
 		if _, err := r.Read(piece); err != nil {
-			return err // the end too: no test comes that far
+			return err // also at EOF, which no test reaches
 		}
 	}
 }
 
-// TestCloseDoesNotWaitForAllThatIsCommitted: what waits has an unknown outcome, and is applied when the replica is opened again.
-func TestCloseDoesNotWaitForAllThatIsCommitted(t *testing.T) {
+// TestCloseDoesNotWaitForApply checks that pending operations have an unknown outcome, and are applied after a restart.
+func TestCloseDoesNotWaitForApply(t *testing.T) {
 	synctest.Test(t, testCloseDoesNotWaitForAllThatIsCommitted)
 }
 
 func testCloseDoesNotWaitForAllThatIsCommitted(t *testing.T) {
-	storage, machine := NewMemoryStorage(), &slow{each: 200 * time.Millisecond, started: make(chan struct{})}
+	storage, machine := NewMemoryStorage(), &slowMachine{each: 200 * time.Millisecond, started: make(chan struct{})}
 	replica, view := lone(t, storage, machine, func(o *Options) { o.BatchEntriesMax = 1 })
 	const count = 100 // 20 seconds
 	results := make(chan replication.Result, count)
@@ -118,23 +120,23 @@ func testCloseDoesNotWaitForAllThatIsCommitted(t *testing.T) {
 		replica.Submit(view, []byte("a"), func(result replication.Result) { results <- result })
 	}
 	<-machine.started
-	require.Eventually(t, func() bool { return replica.raft.CommitIndex() >= count }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return replica.raft.CommitIndex() >= count }, waitTimeout, time.Millisecond)
 	began := time.Now()
 	require.NoError(t, replica.Close())
 	require.Less(t, time.Since(began), 10*time.Second)
 	require.Len(t, results, count)
 	done := len(machine.all())
-	again := &notes{}
+	again := &recordingMachine{}
 	replica, _ = lone(t, storage, again, nil)
 	require.Greater(t, len(again.all()), done)
 	require.NoError(t, replica.Close())
 }
 
-// TestCloseDoesNotWaitForRestore: the state that it reads ends with an error.
+// TestCloseDoesNotWaitForRestore checks that Close makes the reader given to Restore fail.
 func TestCloseDoesNotWaitForRestore(t *testing.T) { synctest.Test(t, testCloseDoesNotWaitForRestore) }
 
 func testCloseDoesNotWaitForRestore(t *testing.T) {
-	machine, p := &slow{each: 20 * time.Millisecond, started: make(chan struct{})}, newPuppet(t)
+	machine, p := &slowMachine{each: 20 * time.Millisecond, started: make(chan struct{})}, newPuppet(t)
 	replica, err := Open(Options{
 		Self: 2, Members: three(), Storage: left(t), StateMachine: machine, Transport: p, ViewChangeTimeout: time.Hour,
 	})

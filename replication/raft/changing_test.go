@@ -19,15 +19,15 @@ import (
 	"github.com/viewline/viewline/replication/raft/rafttest"
 )
 
-const patience = 30 * time.Second
+const waitTimeout = 30 * time.Second
 
-// lines is a state machine that remembers its operations.
-type lines struct {
+// lineMachine is a state machine that remembers its operations.
+type lineMachine struct {
 	mu  sync.Mutex
 	all []string // guarded by mu
 }
 
-func (l *lines) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
+func (l *lineMachine) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, operation := range operations {
@@ -36,17 +36,17 @@ func (l *lines) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
 	return operations
 }
 
-func (l *lines) read() []string {
+func (l *lineMachine) read() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.all)
 }
 
-func (l *lines) Snapshot() (replication.Snapshot, error) {
-	return said(strings.Join(l.read(), "\n")), nil
+func (l *lineMachine) Snapshot() (replication.Snapshot, error) {
+	return byteSnapshot(strings.Join(l.read(), "\n")), nil
 }
 
-func (l *lines) Restore(r io.Reader) error {
+func (l *lineMachine) Restore(r io.Reader) error {
 	data, err := io.ReadAll(r)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -54,8 +54,8 @@ func (l *lines) Restore(r io.Reader) error {
 	return err
 }
 
-// changing is a group whose members change. Replica i is at place i-1.
-type changing struct {
+// changingGroup is a group whose membership changes. Replica i has index i-1.
+type changingGroup struct {
 	t       *testing.T
 	ctx     context.Context
 	network *rafttest.Network
@@ -65,15 +65,15 @@ type changing struct {
 	stores   []*raft.Storage
 	lives    []uint64
 	ask      [][]replication.ReplicaID // the first members that each replica was given
-	machines []*lines
-	replicas []*raft.Replica // nil: it does not run
+	machines []*lineMachine
+	replicas []*raft.Replica // nil: not running
 }
 
-func newChanging(t *testing.T, n int, options func(*raft.Options)) *changing {
+func newChanging(t *testing.T, n int, options func(*raft.Options)) *changingGroup {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 4*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 4*waitTimeout)
 	t.Cleanup(cancel)
-	g := &changing{t: t, ctx: ctx, network: rafttest.NewNetwork(), options: options}
+	g := &changingGroup{t: t, ctx: ctx, network: rafttest.NewNetwork(), options: options}
 	for i := range n {
 		g.first = append(g.first, replication.ReplicaID(i+1))
 	}
@@ -90,15 +90,15 @@ func newChanging(t *testing.T, n int, options func(*raft.Options)) *changing {
 	return g
 }
 
-// grow makes room for one more replica and returns its place.
-func (g *changing) grow() int {
+// grow adds a slot for one more replica and returns its index.
+func (g *changingGroup) grow() int {
 	g.stores, g.lives, g.ask = append(g.stores, raft.NewMemoryStorage()), append(g.lives, 0), append(g.ask, g.first)
 	g.machines, g.replicas = append(g.machines, nil), append(g.replicas, nil)
 	return len(g.replicas) - 1
 }
 
-// join starts a newcomer, which asks the present members.
-func (g *changing) join() int {
+// join starts a learner that contacts the current members.
+func (g *changingGroup) join() int {
 	i := g.grow()
 	leader, _ := g.primary()
 	g.ask[i] = g.replicas[leader].Status().Members
@@ -106,10 +106,10 @@ func (g *changing) join() int {
 	return i
 }
 
-func (g *changing) start(i int) {
+func (g *changingGroup) start(i int) {
 	g.t.Helper()
 	id := replication.ReplicaID(i + 1)
-	g.machines[i] = &lines{}
+	g.machines[i] = &lineMachine{}
 	options := raft.Options{
 		Self: id, Members: g.ask[i], Joining: i >= len(g.first), Incarnation: g.lives[i], Storage: g.stores[i], StateMachine: g.machines[i],
 		Transport: g.network.Join(id), ViewChangeTimeout: 300 * time.Millisecond, RequestTimeout: 300 * time.Millisecond, Logger: testLogger(),
@@ -122,23 +122,23 @@ func (g *changing) start(i int) {
 	g.replicas[i] = replica
 }
 
-func (g *changing) stop(i int) {
+func (g *changingGroup) stop(i int) {
 	g.t.Helper()
-	g.network.Join(replication.ReplicaID(i + 1)) // the old end is off the network
+	g.network.Join(replication.ReplicaID(i + 1)) // disconnects the old endpoint
 	require.NoError(g.t, g.replicas[i].Close())
 	g.replicas[i] = nil
 }
 
-// wipe has a replica begin its next life.
-func (g *changing) wipe(i int) {
+// wipe restarts a replica with an empty storage and its next incarnation.
+func (g *changingGroup) wipe(i int) {
 	leader, _ := g.primary()
 	g.ask[i] = g.replicas[leader].Status().Members
 	g.stores[i] = raft.NewMemoryStorage()
 	g.lives[i]++
 }
 
-// show tells what the replicas say, for a test that failed.
-func (g *changing) show() string {
+// show reports each replica's status, for a failed test.
+func (g *changingGroup) show() string {
 	var all strings.Builder
 	for i, replica := range g.replicas {
 		if replica != nil {
@@ -149,19 +149,19 @@ func (g *changing) show() string {
 	return all.String()
 }
 
-func (g *changing) eventually(what string, is func() bool) {
+func (g *changingGroup) eventually(what string, is func() bool) {
 	g.t.Helper()
-	for end := time.Now().Add(patience); !is(); {
+	for end := time.Now().Add(waitTimeout); !is(); {
 		if time.Now().After(end) {
 			require.Fail(g.t, what, g.show())
 			g.t.FailNow()
 		}
-		<-time.After(time.Millisecond) // it looks again
+		<-time.After(time.Millisecond) // retried
 	}
 }
 
-// primary waits until one leads.
-func (g *changing) primary() (place int, view replication.ViewNumber) {
+// primary waits until there is a primary.
+func (g *changingGroup) primary() (place int, view replication.ViewNumber) {
 	g.t.Helper()
 	g.eventually("one leads", func() bool {
 		for i, replica := range g.replicas {
@@ -178,7 +178,7 @@ func (g *changing) primary() (place int, view replication.ViewNumber) {
 }
 
 // commit executes an operation at the leading replica, and repeats it until it succeeds; it may be executed twice.
-func (g *changing) commit(operation string) {
+func (g *changingGroup) commit(operation string) {
 	g.t.Helper()
 	g.eventually(operation, func() bool {
 		leader, view := g.primary()
@@ -186,8 +186,8 @@ func (g *changing) commit(operation string) {
 	})
 }
 
-// at are the members at these places, with their addresses.
-func (g *changing) at(places ...int) []replication.Member {
+// at returns the members at these indexes, with their addresses.
+func (g *changingGroup) at(places ...int) []replication.Member {
 	members := make([]replication.Member, len(places))
 	for i, place := range places {
 		members[i] = replication.Member{ID: replication.ReplicaID(place + 1), Incarnation: g.lives[place], Address: fmt.Sprintf("host-%d:1", place+1)}
@@ -195,16 +195,16 @@ func (g *changing) at(places ...int) []replication.Member {
 	return members
 }
 
-// become changes the members to those at these places, and waits until all of them have settled in.
-func (g *changing) become(places ...int) replication.Report {
+// become reconfigures to the members at these indexes, and waits until they have settled.
+func (g *changingGroup) become(places ...int) replication.Report {
 	g.t.Helper()
 	report := g.change(places...)
 	g.awaitEpoch(report.Epoch, places...)
 	return report
 }
 
-// change changes the members, waiting for newcomers and for a primary.
-func (g *changing) change(places ...int) (report replication.Report) {
+// change reconfigures the group, waiting for learners and for a primary.
+func (g *changingGroup) change(places ...int) (report replication.Report) {
 	g.t.Helper()
 	var err error
 	g.eventually("the members change", func() bool {
@@ -218,8 +218,8 @@ func (g *changing) change(places ...int) (report replication.Report) {
 	return report
 }
 
-// awaitEpoch waits until exactly these are members, in this epoch, one of them leads, and all that run know it.
-func (g *changing) awaitEpoch(epoch uint64, places ...int) {
+// awaitEpoch waits until all running replicas know this epoch and its members, and one member is the primary.
+func (g *changingGroup) awaitEpoch(epoch uint64, places ...int) {
 	g.t.Helper()
 	var ids []replication.ReplicaID
 	for _, place := range places {
@@ -242,33 +242,33 @@ func (g *changing) awaitEpoch(epoch uint64, places ...int) {
 	})
 }
 
-// has waits until the replicas at these places have an operation.
-func (g *changing) has(operation string, places ...int) {
+// has waits until the replicas at these indexes have applied an operation.
+func (g *changingGroup) has(operation string, places ...int) {
 	g.t.Helper()
 	for _, place := range places {
 		g.eventually(fmt.Sprintf("%d has %q", place+1, operation), func() bool { return slices.Contains(g.machines[place].read(), operation) })
 	}
 }
 
-func (g *changing) protocol(place int, want string) {
+func (g *changingGroup) protocol(place int, want string) {
 	g.t.Helper()
 	g.eventually(fmt.Sprintf("%d is %s", place+1, want), func() bool { return g.replicas[place].Status().Protocol == want })
 }
 
-// load is callers who go on until they are stopped, and what became of what they asked.
+// load is a set of background clients, with the outcomes of their operations.
 type load struct {
 	name     string // no other has it
 	stop     atomic.Bool
 	done     atomic.Uint64
 	callers  sync.WaitGroup
 	mu       sync.Mutex
-	answered []string        // done, for certain; guarded by mu
+	answered []string        // acknowledged; guarded by mu
 	unknown  map[string]bool // guarded by mu
 	bad      []error         // guarded by mu
 }
 
-// underLoad has clients that propose to the leading replica.
-func (g *changing) underLoad(name string, callers int) *load {
+// underLoad starts clients that propose to the primary.
+func (g *changingGroup) underLoad(name string, callers int) *load {
 	l := &load{name: name, unknown: map[string]bool{}}
 	replicas := slices.DeleteFunc(slices.Clone(g.replicas), func(r *raft.Replica) bool { return r == nil })
 	for caller := range callers {
@@ -282,7 +282,7 @@ func (g *changing) underLoad(name string, callers int) *load {
 	return l
 }
 
-// one has one operation done, or not known.
+// one proposes one operation, until it is acknowledged or its outcome is unknown.
 func (l *load) one(ctx context.Context, replicas []*raft.Replica, operation string) {
 	for at := 0; ; at = (at + 1) % len(replicas) {
 		status := replicas[at].Status()
@@ -307,19 +307,19 @@ func (l *load) one(ctx context.Context, replicas []*raft.Replica, operation stri
 			l.mu.Unlock()
 			return
 		}
-		<-time.After(time.Millisecond) // it asks the next one
+		<-time.After(time.Millisecond) // try the next replica
 	}
 }
 
 // more waits until so many more operations are done.
-func (g *changing) more(l *load, operations uint64) {
+func (g *changingGroup) more(l *load, operations uint64) {
 	g.t.Helper()
 	before := l.done.Load()
 	g.eventually("callers get on", func() bool { return l.done.Load() >= before+operations })
 }
 
-// end stops the callers, and looks for what they were answered in the state of these: each is there once.
-func (g *changing) end(l *load, places ...int) {
+// end stops the clients, and checks that these replicas have applied each acknowledged operation once.
+func (g *changingGroup) end(l *load, places ...int) {
 	g.t.Helper()
 	l.stop.Store(true)
 	l.callers.Wait()

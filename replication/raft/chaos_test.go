@@ -18,10 +18,10 @@ import (
 	"github.com/viewline/viewline/replication/raft"
 )
 
-// TestMembersChangeWhileReplicasDie: members come, go and lose their disks, while one of those who stay is cut off, killed or
-// asked to hand over. Nothing that callers were answered is lost or there twice. VIEWLINE_SEED gives it another, and more
-// rounds.
-func TestMembersChangeWhileReplicasDie(t *testing.T) {
+// TestReconfigurationUnderFaults checks that no acknowledged operation is lost or duplicated while members join, leave
+// and lose their disks, and a remaining member is partitioned, killed or asked to transfer leadership. VIEWLINE_SEED
+// selects another seed, and more rounds.
+func TestReconfigurationUnderFaults(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, testMembersChangeWhileReplicasDie)
 }
@@ -31,7 +31,7 @@ func testMembersChangeWhileReplicasDie(t *testing.T) {
 	if given, err := strconv.ParseUint(os.Getenv("VIEWLINE_SEED"), 10, 64); err == nil {
 		rounds, seed = 15, given
 	}
-	c := &chaos{changing: newChanging(t, 3, func(o *raft.Options) { o.CheckpointEvery = 200 }), random: rand.New(rand.NewPCG(seed, 7)), members: []int{0, 1, 2}}
+	c := &chaos{changingGroup: newChanging(t, 3, func(o *raft.Options) { o.CheckpointEvery = 200 }), random: rand.New(rand.NewPCG(seed, 7)), members: []int{0, 1, 2}}
 	for round := range rounds {
 		c.round(fmt.Sprint("round ", round))
 	}
@@ -39,12 +39,12 @@ func testMembersChangeWhileReplicasDie(t *testing.T) {
 
 // chaos is a group whose members change at random.
 type chaos struct {
-	*changing
+	*changingGroup
 	random  *rand.Rand
-	members []int // their places
+	members []int // their indexes
 }
 
-// round changes the members once, and lets something happen to one of them.
+// round changes the membership once, and injects a fault into one member.
 func (c *chaos) round(name string) {
 	callers := c.underLoad(name, 3)
 	c.more(callers, 10)
@@ -55,7 +55,7 @@ func (c *chaos) round(name string) {
 	go func() { done <- c.insist(next) }()
 	leader, _ := c.primary()
 	switch {
-	case kind == 0 && slices.Contains(c.members, trouble) && !wiped: // that would be two
+	case kind == 0 && slices.Contains(c.members, trouble) && !wiped: // that would be two faults
 		c.network.Isolate(replication.ReplicaID(trouble + 1))
 		c.primaryBut(trouble)
 		c.network.Heal()
@@ -78,7 +78,7 @@ func (c *chaos) round(name string) {
 	}
 }
 
-// draw returns the next members and the removed ones; new replicas are running when it returns.
+// draw picks the next members and the removed ones, and starts the new replicas.
 func (c *chaos) draw() (next, goes []int, wiped bool) {
 	next = slices.Clone(c.members)
 	one := c.random.IntN(len(next))
@@ -104,19 +104,19 @@ func (c *chaos) draw() (next, goes []int, wiped bool) {
 	return append(next, c.join()), goes, false
 }
 
-// insist requests a change at the leading replica, until one has begun it.
+// insist retries a change at the primary until it has started.
 func (c *chaos) insist(places []int) (last error) {
-	for end := time.Now().Add(patience); time.Now().Before(end); {
+	for end := time.Now().Add(waitTimeout); time.Now().Before(end); {
 		for _, replica := range c.replicas {
 			if replica == nil || !replica.Status().Leading {
 				continue
 			}
 			_, last = replica.Reconfigure(c.ctx, replication.Change{Members: c.at(places...)})
 			if last == nil || errors.Is(last, replication.ErrMembership) {
-				return nil // they are the members already, as one that was unknown has ended
+				return nil // an earlier attempt with an unknown outcome succeeded
 			}
 		}
-		<-time.After(time.Millisecond) // it asks again
+		<-time.After(time.Millisecond) // retry
 	}
 	return fmt.Errorf("it cannot be changed: %w", last)
 }
@@ -135,7 +135,7 @@ func (c *chaos) became(places []int) {
 	c.awaitEpoch(epoch, places...)
 }
 
-// primaryBut waits until another one leads than the one at a place.
+// primaryBut waits for a primary other than the replica at an index.
 func (c *chaos) primaryBut(place int) {
 	c.t.Helper()
 	c.eventually("another one leads", func() bool {

@@ -13,33 +13,33 @@ import (
 )
 
 const (
-	// checkpointsMax bounds the waiting callers of Checkpoint.
-	checkpointsMax = 1024
-	// snapshotRetry is the pause before the next attempt if a snapshot could not be begun.
+	// checkpointWaitersMax bounds the waiting callers of Checkpoint.
+	checkpointWaitersMax = 1024
+	// snapshotRetry is the delay before retrying a snapshot that could not be started.
 	snapshotRetry = 10 * time.Millisecond
 )
 
-// callers are the callers that wait for the next checkpoint.
-type callers struct {
+// checkpointWaiters are the callers of Checkpoint that wait for the next snapshot.
+type checkpointWaiters struct {
 	mu      sync.Mutex
-	waiting []chan<- error // guarded by mu; each has room for its answer
+	waiting []chan<- error // guarded by mu; each channel has a buffer of one
 	closed  error          // guarded by mu
 }
 
-func (c *callers) add(done chan<- error) error {
+func (c *checkpointWaiters) add(done chan<- error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
 	case c.closed != nil:
 		return c.closed
-	case len(c.waiting) >= checkpointsMax:
+	case len(c.waiting) >= checkpointWaitersMax:
 		return replication.ErrOverloaded
 	}
 	c.waiting = append(c.waiting, done)
 	return nil
 }
 
-func (c *callers) take() []chan<- error {
+func (c *checkpointWaiters) take() []chan<- error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	waiting := c.waiting
@@ -47,23 +47,23 @@ func (c *callers) take() []chan<- error {
 	return waiting
 }
 
-func (c *callers) close(why error) {
+func (c *checkpointWaiters) close(cause error) {
 	c.mu.Lock()
 	waiting := c.waiting
-	c.closed, c.waiting = why, nil
+	c.closed, c.waiting = cause, nil
 	c.mu.Unlock()
 	for _, done := range waiting {
-		done <- why
+		done <- cause
 	}
 }
 
 // Checkpoint implements replication.Replicator. It returns at once if nothing was applied since the last checkpoint.
 func (r *Replica) Checkpoint(ctx context.Context) error {
 	done := make(chan error, 1)
-	if err := r.callers.add(done); err != nil {
+	if err := r.checkpointWaiters.add(done); err != nil {
 		return err
 	}
-	r.wantSnapshot()
+	r.requestSnapshot()
 	select {
 	case err := <-done:
 		return err
@@ -72,8 +72,8 @@ func (r *Replica) Checkpoint(ctx context.Context) error {
 	}
 }
 
-// wantSnapshot requests a snapshot; it does not block.
-func (r *Replica) wantSnapshot() {
+// requestSnapshot requests a snapshot; it does not block.
+func (r *Replica) requestSnapshot() {
 	select {
 	case r.snapshotDue <- struct{}{}:
 	default: // one is requested already
@@ -85,9 +85,9 @@ func (r *Replica) writeSnapshots() {
 	for {
 		select {
 		case <-r.snapshotDue:
-			callers := r.callers.take()
+			waiters := r.checkpointWaiters.take()
 			err := r.writeSnapshot()
-			for _, done := range callers {
+			for _, done := range waiters {
 				done <- err
 			}
 		case <-r.stopping:
@@ -96,10 +96,10 @@ func (r *Replica) writeSnapshots() {
 	}
 }
 
-// writeSnapshot makes the library write a snapshot and shorten the log (guard.DeleteRange).
+// writeSnapshot makes the library write a snapshot and truncate the log (guard.DeleteRange).
 func (r *Replica) writeSnapshot() error {
 	for {
-		if err := r.ended(); err != nil {
+		if err := r.stopErr(); err != nil {
 			return err
 		}
 		before := r.options.Storage.snapshots.newestIndex()
@@ -114,13 +114,13 @@ func (r *Replica) writeSnapshot() error {
 		case errors.Is(err, hraft.ErrNothingNewToSnapshot):
 			return nil
 		case r.options.Storage.snapshots.newestIndex() > before:
-			continue // a received one was installed meanwhile
-		case isNotNow(err):
+			continue // a snapshot from the leader was installed meanwhile
+		case isConfigurationPending(err):
 		default:
-			if ended := r.ended(); ended != nil {
-				return ended
+			if stopped := r.stopErr(); stopped != nil {
+				return stopped
 			}
-			r.options.Logger.Warn("no snapshot", "group", r.options.Group, "replica", r.options.Self, "error", err)
+			r.options.Logger.Warn("snapshot failed", "group", r.options.Group, "replica", r.options.Self, "error", err)
 			return err
 		}
 		select {
@@ -130,5 +130,7 @@ func (r *Replica) writeSnapshot() error {
 	}
 }
 
-// isNotNow reports whether the error only means that a change of the configuration is not applied yet.
-func isNotNow(err error) bool { return strings.HasPrefix(err.Error(), "cannot take snapshot now") }
+// isConfigurationPending reports whether a snapshot failed only because a configuration change is not applied yet.
+func isConfigurationPending(err error) bool {
+	return strings.HasPrefix(err.Error(), "cannot take snapshot now")
+}

@@ -8,37 +8,38 @@ import (
 	hraft "github.com/hashicorp/raft"
 )
 
-// cleanBatch is how many entries are written or read at a time when a replica with DurabilityMemory ends or starts.
+// cleanBatch is the number of entries per batch when a replica with DurabilityMemory saves or loads its log.
 const cleanBatch = 512
 
-// saveClean writes the complete data of a replica with DurabilityMemory when it ends, if nothing is missing.
+// saveClean writes the log and snapshot of a replica with DurabilityMemory to disk at a clean shutdown, unless they are
+// incomplete.
 func (s *Storage) saveClean() error {
-	if s.mark.durability != DurabilityMemory || s.lost || s.mark.life == lifeJoining {
+	if s.marker.durability != DurabilityMemory || s.crashed || s.marker.state == stateJoining {
 		return nil
 	}
-	disk := &fileKeeper{directory: s.directory, storage: s}
+	disk := &fileBackend{directory: s.directory, storage: s}
 	if err := errors.Join(s.clearDisk(disk), s.saveSnapshot(disk), s.saveLog()); err != nil {
-		return fmt.Errorf("raft: clean end: %w", err)
+		return fmt.Errorf("raft: save the log at shutdown: %w", err)
 	}
-	return s.setLife(lifeClean)
+	return s.setState(stateClean)
 }
 
-// clearDisk removes what an earlier clean end has written.
-func (s *Storage) clearDisk(disk *fileKeeper) error {
+// clearDisk removes the data of an earlier clean shutdown.
+func (s *Storage) clearDisk(disk *fileBackend) error {
 	last, err := s.bolt.LastIndex()
 	if err == nil && last > 0 {
 		err = s.bolt.DeleteRange(0, last)
 	}
-	whole, parts, err2 := disk.names()
-	return errors.Join(err, err2, disk.remove(append(whole, parts...), ""))
+	complete, partial, err2 := disk.names()
+	return errors.Join(err, err2, disk.remove(append(complete, partial...), ""))
 }
 
-func (s *Storage) saveSnapshot(disk *fileKeeper) (err error) {
+func (s *Storage) saveSnapshot(disk *fileBackend) (err error) {
 	meta := s.snapshots.newest
 	if meta == nil {
 		return nil
 	}
-	state, err := s.snapshots.keeper.open(*meta)
+	state, err := s.snapshots.backend.open(*meta)
 	if err != nil {
 		return err
 	}
@@ -48,7 +49,7 @@ func (s *Storage) saveSnapshot(disk *fileKeeper) (err error) {
 		return err
 	}
 	if _, err := io.Copy(d, state); err != nil {
-		d.drop()
+		d.abort()
 		return err
 	}
 	return d.commit()
@@ -65,7 +66,7 @@ func (s *Storage) saveLog() error {
 			return err
 		}
 		for i, log := range batch {
-			batch[i] = seal(log)
+			batch[i] = addChecksum(log)
 		}
 		if err := s.bolt.StoreLogs(batch); err != nil {
 			return err
@@ -76,13 +77,13 @@ func (s *Storage) saveLog() error {
 }
 
 // loadClean reads and verifies what saveClean wrote.
-func (s *Storage) loadClean(disk *fileKeeper) error {
+func (s *Storage) loadClean(disk *fileBackend) error {
 	if meta := s.snapshots.newest; meta != nil {
 		state, err := disk.open(*meta)
 		if err != nil {
 			return err
 		}
-		d, err := s.snapshots.keeper.create(*meta)
+		d, err := s.snapshots.backend.create(*meta)
 		if err == nil {
 			_, err = io.Copy(d, state)
 		}
@@ -103,8 +104,8 @@ func (s *Storage) loadClean(disk *fileKeeper) error {
 			return fmt.Errorf("%w: %w", ErrDamaged, err)
 		}
 		for i, log := range batch {
-			if !unseal(from+uint64(i), log) {
-				return fmt.Errorf("%w: entry %d of the log does not have its checksum", ErrDamaged, from+uint64(i))
+			if !stripChecksum(from+uint64(i), log) {
+				return fmt.Errorf("%w: checksum mismatch in log entry %d", ErrDamaged, from+uint64(i))
 			}
 		}
 		if err := s.logs.StoreLogs(batch); err != nil {

@@ -20,15 +20,15 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// TestConformance runs what every backend has to pass.
+// TestConformance checks that the backend passes the suite that all backends share.
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	for i, backend := range backends() {
 		if !testutil.Full() && i > 0 {
-			continue // what differs is tested by itself too
+			continue // the differences have their own tests
 		}
 		t.Run(durabilities()[i].String(), func(t *testing.T) {
-			t.Parallel() // so that nothing waits for the last case of another one
+			t.Parallel() // so that no backend waits for another's last case
 			replicationtest.RunVirtual(t, backend)
 		})
 	}
@@ -38,7 +38,7 @@ func durabilities() []raft.Durability {
 	return []raft.Durability{raft.DurabilitySync, raft.DurabilityMemory}
 }
 
-// backends are this one, in each durability.
+// backends returns this backend with each durability.
 func backends() (all []replicationtest.Backend) {
 	for _, durability := range durabilities() {
 		all = append(all, replicationtest.Backend{
@@ -65,7 +65,8 @@ func openForSuite(directory string, durability raft.Durability, o replicationtes
 		ViewChangeTimeout: 200 * time.Millisecond, RequestTimeout: 300 * time.Millisecond,
 	}
 	if o.BatchMax == 1 {
-		// The library sends one message when it is told of new entries, and what is left over when it tells of its commits.
+		// The library sends one message when new entries are appended, and any remainder with its next commit
+		// notification.
 		options.CommitInterval = 2 * time.Millisecond
 	}
 	if o.Patient {
@@ -84,7 +85,7 @@ func openForSuite(directory string, durability raft.Durability, o replicationtes
 	return replica, storage.Crash, nil
 }
 
-// testLogger shows what the replicas say when VIEWLINE_TEST_LOG is set.
+// testLogger prints the replicas' logs if VIEWLINE_TEST_LOG is set.
 func testLogger() *slog.Logger {
 	if os.Getenv("VIEWLINE_TEST_LOG") == "" {
 		return slog.New(slog.DiscardHandler)

@@ -16,7 +16,7 @@ import (
 
 func TestOptionsAreValidated(t *testing.T) {
 	good := Options{
-		Self: 2, Members: []replication.ReplicaID{3, 2, 1}, Storage: NewMemoryStorage(), StateMachine: &notes{}, Transport: alone{},
+		Self: 2, Members: []replication.ReplicaID{3, 2, 1}, Storage: NewMemoryStorage(), StateMachine: &recordingMachine{}, Transport: noTransport{},
 	}
 	require.NoError(t, good.Validate(), "members come in any order")
 	for says, spoil := range map[string]func(*Options){
@@ -24,14 +24,14 @@ func TestOptionsAreValidated(t *testing.T) {
 		"no StateMachine":            func(o *Options) { o.StateMachine = nil },
 		"no Transport":               func(o *Options) { o.Transport = nil },
 		"is not among the members":   func(o *Options) { o.Self = 9 },
-		"each is there once":         func(o *Options) { o.Members = []replication.ReplicaID{1, 2, 2} },
-		"ids begin at 1":             func(o *Options) { o.Members = []replication.ReplicaID{0, 2} },
+		"ids must be unique":         func(o *Options) { o.Members = []replication.ReplicaID{1, 2, 2} },
+		"at least 1":                 func(o *Options) { o.Members = []replication.ReplicaID{0, 2} },
 		"0 members":                  func(o *Options) { o.Members, o.Transport = nil, nil },
 		"QueueMax is negative":       func(o *Options) { o.QueueMax = -1 },
 		"QueueBytesMax 5":            func(o *Options) { o.QueueBytesMax = 5 },
 		"InFlightMax 1":              func(o *Options) { o.InFlightMax = 1 },
 		"BatchEntriesMax 2000":       func(o *Options) { o.BatchEntriesMax = 2000 },
-		"there is no durability 7":   func(o *Options) { o.Durability = 7 },
+		"unknown durability 7":       func(o *Options) { o.Durability = 7 },
 		"HeartbeatTimeout is too lo": func(o *Options) { o.ViewChangeTimeout = time.Millisecond },
 	} {
 		options := good
@@ -43,7 +43,7 @@ func TestOptionsAreValidated(t *testing.T) {
 	}
 }
 
-func TestDurabilitiesByName(t *testing.T) {
+func TestParseDurability(t *testing.T) {
 	for _, durability := range []Durability{DurabilitySync, DurabilityMemory} {
 		parsed, err := ParseDurability(durability.String())
 		require.NoError(t, err)
@@ -56,8 +56,8 @@ func TestDurabilitiesByName(t *testing.T) {
 	require.ErrorIs(t, err, ErrOptions)
 }
 
-func TestStateMachineThatBreaksItsContractStopsTheReplica(t *testing.T) {
-	for i, machine := range []*notes{{shortApply: true}, {failSnapshot: true}, {failWrite: true}} {
+func TestContractViolationStopsReplica(t *testing.T) {
+	for i, machine := range []*recordingMachine{{shortApply: true}, {failSnapshot: true}, {failWrite: true}} {
 		testutil.RunVirtual(t, fmt.Sprint(i), func(t *testing.T) {
 			replica, view := lone(t, NewMemoryStorage(), machine, nil)
 			result := replication.Propose(t.Context(), replica, view, []byte("x"))
@@ -75,33 +75,33 @@ func TestStateMachineThatBreaksItsContractStopsTheReplica(t *testing.T) {
 	}
 }
 
-func TestRestoreThatLeavesBytesFailsOpen(t *testing.T) {
+func TestOpenFailsIfRestoreLeavesBytesUnread(t *testing.T) {
 	synctest.Test(t, testRestoreThatLeavesBytesFailsOpen)
 }
 
 func testRestoreThatLeavesBytesFailsOpen(t *testing.T) {
 	storage := NewMemoryStorage()
-	replica, view := lone(t, storage, &notes{}, nil)
+	replica, view := lone(t, storage, &recordingMachine{}, nil)
 	mustPropose(t, replica, view, "xyz")
 	require.NoError(t, replica.Checkpoint(t.Context()))
 	require.NoError(t, replica.Close())
-	_, err := Open(Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &notes{leaveBytes: true}})
+	_, err := Open(Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &recordingMachine{leaveBytes: true}})
 	require.ErrorContains(t, err, "left 2 bytes")
 }
 
-// TestFailedWriteStopsTheReplica: an operation whose entry could not be written has no certain outcome, and the replica
-// says why it stopped; the process goes on.
+// TestFailedWriteStopsTheReplica checks that an operation whose entry cannot be written has an unknown outcome. The
+// replica reports why it stopped, and the process survives.
 func TestFailedWriteStopsTheReplica(t *testing.T) { synctest.Test(t, testFailedWriteStopsTheReplica) }
 
 func testFailedWriteStopsTheReplica(t *testing.T) {
 	storage := NewMemoryStorage()
 	logs := &failingLogs{LogStore: storage.logs}
 	storage.logs = logs
-	replica, view := lone(t, storage, &notes{}, nil)
+	replica, view := lone(t, storage, &recordingMachine{}, nil)
 	mustPropose(t, replica, view, "a")
 	broken := errors.New("the disk is gone")
 	logs.set(broken, nil)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	result := replication.Propose(ctx, replica, view, []byte("b"))
 	require.ErrorIs(t, result.Err, replication.ErrOutcomeUnknown)
@@ -111,71 +111,72 @@ func testFailedWriteStopsTheReplica(t *testing.T) {
 	require.True(t, replication.DidNotHappen(result.Err))
 	require.Eventually(t, func() bool {
 		return errors.Is(replication.AwaitReadBarrier(ctx, replica, view), replication.ErrClosed)
-	}, patience, time.Millisecond)
+	}, waitTimeout, time.Millisecond)
 	require.NoError(t, replica.Close())
 }
 
-// TestATermThatCannotBeKeptStopsTheReplica, and not the process.
-func TestATermThatCannotBeKeptStopsTheReplica(t *testing.T) {
+// TestFailedTermWriteStopsReplica checks that the failure stops the replica, not the process.
+func TestFailedTermWriteStopsReplica(t *testing.T) {
 	synctest.Test(t, testATermThatCannotBeKeptStopsTheReplica)
 }
 
 func testATermThatCannotBeKeptStopsTheReplica(t *testing.T) {
 	storage := NewMemoryStorage()
-	replica, _ := lone(t, storage, &notes{}, nil)
+	replica, _ := lone(t, storage, &recordingMachine{}, nil)
 	require.NoError(t, replica.Close())
 	broken := errors.New("the disk is gone")
 	stable := &failingStable{StableStore: storage.stable, fail: broken}
 	storage.stable = stable
-	options := Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &notes{}, ViewChangeTimeout: 50 * time.Millisecond}
+	options := Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &recordingMachine{}, ViewChangeTimeout: 50 * time.Millisecond}
 	_, err := Open(options)
 	require.ErrorIs(t, err, broken, "the library writes the term when it begins")
-	// The next is that of its election, and then that of its vote.
+	// The next write is the term of its election, followed by its vote.
 	for allow := 1; allow <= 2; allow++ {
 		stable.set(allow)
 		replica, err = Open(options)
 		require.NoError(t, err)
-		require.Eventually(t, func() bool { return replica.Status().Failure != nil }, patience, time.Millisecond)
+		require.Eventually(t, func() bool { return replica.Status().Failure != nil }, waitTimeout, time.Millisecond)
 		require.ErrorIs(t, replica.Status().Failure, broken)
 		require.False(t, replica.Status().Leading)
 		require.NoError(t, replica.Close())
 	}
 }
 
-// TestAnEntryThatCannotBeReadStopsTheReplica: a follower that has it, and does not get it back when it is committed.
-func TestAnEntryThatCannotBeReadStopsTheReplica(t *testing.T) {
+// TestFailedEntryReadStopsReplica checks that a follower stops if it cannot read back a stored entry once that is
+// committed.
+func TestFailedEntryReadStopsReplica(t *testing.T) {
 	synctest.Test(t, testAnEntryThatCannotBeReadStopsTheReplica)
 }
 
 func testAnEntryThatCannotBeReadStopsTheReplica(t *testing.T) {
 	storage := NewMemoryStorage()
-	replica, view := lone(t, storage, &notes{}, nil)
+	replica, view := lone(t, storage, &recordingMachine{}, nil)
 	mustPropose(t, replica, view, "a", "b")
 	require.NoError(t, replica.Close())
 	logs := &failingLogs{LogStore: storage.logs}
 	storage.logs = logs
 	broken := errors.New("bad sector")
 	logs.set(nil, broken)
-	_, err := Open(Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &notes{}})
+	_, err := Open(Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &recordingMachine{}})
 	require.ErrorIs(t, err, broken, "the library reads the log when it begins")
-	// One that is read well when it begins, and not when it is applied.
+	// This entry is readable at startup, but not when it is applied.
 	logs.set(nil, nil)
 	replica, err = Open(Options{
-		Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &notes{}, ViewChangeTimeout: 100 * time.Millisecond,
+		Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &recordingMachine{}, ViewChangeTimeout: 100 * time.Millisecond,
 	})
 	require.NoError(t, err)
 	logs.set(nil, broken)
-	require.Eventually(t, func() bool { return replica.Status().Failure != nil }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return replica.Status().Failure != nil }, waitTimeout, time.Millisecond)
 	require.ErrorIs(t, replica.Status().Failure, broken)
 	require.NoError(t, replica.Close())
 }
 
-// TestTheLogIsBounded: with each snapshot it goes back to the one before.
+// TestTheLogIsBounded checks that each snapshot truncates the log to the previous snapshot.
 func TestTheLogIsBounded(t *testing.T) { synctest.Test(t, testTheLogIsBounded) }
 
 func testTheLogIsBounded(t *testing.T) {
 	storage := NewMemoryStorage()
-	replica, view := lone(t, storage, &notes{}, nil)
+	replica, view := lone(t, storage, &recordingMachine{}, nil)
 	before, proposed := uint64(0), 0
 	for range 4 {
 		for range 20 {
@@ -189,25 +190,27 @@ func testTheLogIsBounded(t *testing.T) {
 		before = uint64(replica.Status().Checkpoint)
 	}
 	require.NoError(t, replica.Close())
-	machine := &notes{}
+	machine := &recordingMachine{}
 	lone(t, storage, machine, nil)
 	require.Len(t, machine.all(), proposed)
 }
 
-// TestOperationsMakeASnapshotDue, so many of them.
-func TestOperationsMakeASnapshotDue(t *testing.T) { synctest.Test(t, testOperationsMakeASnapshotDue) }
-
-func testOperationsMakeASnapshotDue(t *testing.T) {
-	replica, view := lone(t, NewMemoryStorage(), &notes{}, func(o *Options) { o.CheckpointEvery = 3 })
-	mustPropose(t, replica, view, "a", "b", "c")
-	require.Eventually(t, func() bool { return replica.Status().Checkpoint > 0 }, patience, time.Millisecond)
+// TestOperationCountTriggersSnapshot checks that a snapshot is written after CheckpointEvery operations.
+func TestOperationCountTriggersSnapshot(t *testing.T) {
+	synctest.Test(t, testOperationsMakeASnapshotDue)
 }
 
-// TestBytesMakeASnapshotDue, where operations are few and large.
-func TestBytesMakeASnapshotDue(t *testing.T) { synctest.Test(t, testBytesMakeASnapshotDue) }
+func testOperationsMakeASnapshotDue(t *testing.T) {
+	replica, view := lone(t, NewMemoryStorage(), &recordingMachine{}, func(o *Options) { o.CheckpointEvery = 3 })
+	mustPropose(t, replica, view, "a", "b", "c")
+	require.Eventually(t, func() bool { return replica.Status().Checkpoint > 0 }, waitTimeout, time.Millisecond)
+}
+
+// TestOperationBytesTriggerSnapshot checks that a few large operations trigger a snapshot.
+func TestOperationBytesTriggerSnapshot(t *testing.T) { synctest.Test(t, testBytesMakeASnapshotDue) }
 
 func testBytesMakeASnapshotDue(t *testing.T) {
-	replica, view := lone(t, NewMemoryStorage(), &notes{}, func(o *Options) { o.CheckpointBytes = 1000 })
+	replica, view := lone(t, NewMemoryStorage(), &recordingMachine{}, func(o *Options) { o.CheckpointBytes = 1000 })
 	mustPropose(t, replica, view, string(make([]byte, 2000)))
-	require.Eventually(t, func() bool { return replica.Status().Checkpoint > 0 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return replica.Status().Checkpoint > 0 }, waitTimeout, time.Millisecond)
 }

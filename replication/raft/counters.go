@@ -9,33 +9,33 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// counters are totals since Open, with the same names as in the other backend. The storage counts fsyncs. Counting
-// takes no lock and allocates nothing.
+// counters are totals since Open, named as in the VR backend. The storage counts fsyncs. Counting takes no lock and
+// allocates nothing.
 type counters struct {
-	sent, received                   kindCounts
-	refusedMalformed, refusedLife    atomic.Uint64
-	messagesDropped                  atomic.Uint64
-	viewChanges                      [viewChangeReasons]atomic.Uint64
-	entriesPersisted                 atomic.Uint64
-	durableWrites                    telemetry.Distribution
-	operationsApplied, overloads     atomic.Uint64
-	epochsEntered                    atomic.Uint64
-	reconfigurations                 [changeOutcomes]atomic.Uint64
-	handovers                        [outcomes]atomic.Uint64
-	checkpointsBegun, checkpoints    atomic.Uint64
-	checkpointBytes                  atomic.Uint64
-	serves, serveBytes               atomic.Uint64
-	fetchesBegun, fetches            atomic.Uint64
-	fetchesFailed, fetchBytes        atomic.Uint64
-	fetchDone, fetchTotal            atomic.Uint64 // of the present fetch; 0 of 0 without one
-	readsByRound                     atomic.Uint64
-	staleAtOnce, staleWaited         atomic.Uint64
-	staleTooOld                      atomic.Uint64
-	termHeard, commitHeard, lastTerm atomic.Uint64 // the largest ones
-	asked                            atomic.Bool   // the leader has asked for an election that has not begun yet
+	sent, received                       kindCounts
+	refusedMalformed, refusedIncarnation atomic.Uint64
+	messagesDropped                      atomic.Uint64
+	viewChanges                          [viewChangeReasons]atomic.Uint64
+	entriesPersisted                     atomic.Uint64
+	durableWrites                        telemetry.Distribution
+	operationsApplied, overloads         atomic.Uint64
+	epochsEntered                        atomic.Uint64
+	reconfigurations                     [changeOutcomes]atomic.Uint64
+	handovers                            [outcomes]atomic.Uint64
+	checkpointsBegun, checkpoints        atomic.Uint64
+	checkpointBytes                      atomic.Uint64
+	serves, serveBytes                   atomic.Uint64
+	fetchesBegun, fetches                atomic.Uint64
+	fetchesFailed, fetchBytes            atomic.Uint64
+	fetchDone, fetchTotal                atomic.Uint64 // of the current fetch; both 0 if there is none
+	readsByRound                         atomic.Uint64
+	staleAtOnce, staleWaited             atomic.Uint64
+	staleTooOld                          atomic.Uint64
+	termHeard, commitHeard, lastTerm     atomic.Uint64 // maximum values seen
+	timeoutNowPending                    atomic.Bool   // TimeoutNow was received, and the election has not started yet
 }
 
-// changeOutcome is the result of a requested change of the members, or of a requested handover.
+// changeOutcome is the result of a membership change or a leadership transfer.
 type changeOutcome uint8
 
 const (
@@ -75,8 +75,8 @@ func (r viewChangeReason) String() string {
 	return [viewChangeReasons]string{"primary_lost", "higher_view", "handover", "first_view"}[r]
 }
 
-// entersTerm is called with each term that the library stores.
-func (c *counters) entersTerm(term uint64) {
+// recordTerm counts a view change. It is called with each term that the library stores.
+func (c *counters) recordTerm(term uint64) {
 	before := c.lastTerm.Swap(term)
 	reason := primaryLost
 	switch {
@@ -86,27 +86,27 @@ func (c *counters) entersTerm(term uint64) {
 		reason = firstView
 	case term <= c.termHeard.Load():
 		reason = higherView
-	case c.asked.Load():
+	case c.timeoutNowPending.Load():
 		reason = handedOver
 	}
-	c.asked.Store(false)
+	c.timeoutNowPending.Store(false)
 	c.viewChanges[reason].Add(1)
 }
 
-// hears records terms and commit-indexes from messages. The term in a pre-vote does not count, since no replica is in
-// it.
-func (c *counters) hears(m *pb.RaftMessage) {
+// recordMessage records the term and commit index of a message. The term in a pre-vote is ignored, since no replica is
+// in that term.
+func (c *counters) recordMessage(m *pb.RaftMessage) {
 	switch m.GetKind() {
 	case pb.RaftKind_RAFT_KIND_PRE_VOTE, pb.RaftKind_RAFT_KIND_ASK, pb.RaftKind_RAFT_KIND_READ:
 	case pb.RaftKind_RAFT_KIND_TIMEOUT_NOW:
-		c.asked.Store(!m.GetAnswer())
+		c.timeoutNowPending.Store(!m.GetAnswer())
 	default:
-		raise(&c.termHeard, m.GetTerm())
-		raise(&c.commitHeard, m.GetCommit())
+		storeMax(&c.termHeard, m.GetTerm())
+		storeMax(&c.commitHeard, m.GetCommit())
 	}
 }
 
-func raise(largest *atomic.Uint64, value uint64) {
+func storeMax(largest *atomic.Uint64, value uint64) {
 	for before := largest.Load(); before < value && !largest.CompareAndSwap(before, value); before = largest.Load() {
 	}
 }
@@ -124,7 +124,7 @@ func (c *counters) all() map[string]uint64 {
 		"messages_received":            received,
 		"bytes_sent":                   bytesSent,
 		"bytes_received":               bytesReceived,
-		"messages_refused":             c.refusedMalformed.Load() + c.refusedLife.Load(),
+		"messages_refused":             c.refusedMalformed.Load() + c.refusedIncarnation.Load(),
 		"messages_dropped":             c.messagesDropped.Load(),
 		"view_changes":                 viewChanges,
 		"entries_persisted":            c.entriesPersisted.Load(),
@@ -144,7 +144,7 @@ func (c *counters) describe(values map[string]uint64) {
 		value *atomic.Uint64
 	}{
 		{"messages_refused.malformed", &c.refusedMalformed},
-		{"messages_refused.stale_incarnation", &c.refusedLife},
+		{"messages_refused.stale_incarnation", &c.refusedIncarnation},
 		{"checkpoints_begun", &c.checkpointsBegun},
 		{"checkpoint_bytes", &c.checkpointBytes},
 		{"checkpoint_serves", &c.serves},
@@ -180,11 +180,11 @@ func (r *Replica) Measure() replication.Measures {
 	c.describe(values)
 	values["fsyncs"], values["log_retained_bytes"] = r.options.Storage.Syncs(), r.retained()
 	values["queue_operations"], values["queue_operation_bytes"] = r.queue.load()
-	values["queue_reads"], values["queue_stale_reads"] = r.rounds.load(), r.stale.load()
+	values["queue_reads"], values["queue_stale_reads"] = r.reads.load(), r.stale.load()
 	messages, bytes := r.rpc.requests.load()
 	heartbeats, more := r.rpc.heartbeats.load()
 	values["queue_messages"], values["queue_message_bytes"] = messages+heartbeats, bytes+more
-	values["epoch"], values["learners"] = r.Membership().Epoch, r.rpc.hearing.askers()
+	values["epoch"], values["learners"] = r.Membership().Epoch, r.rpc.peers.learnerCount()
 	applied := r.raft.AppliedIndex()
 	heard := max(c.commitHeard.Load(), r.raft.CommitIndex(), applied)
 	values["commit_heard"], values["lag"] = heard, heard-applied
@@ -194,19 +194,19 @@ func (r *Replica) Measure() replication.Measures {
 // kinds is the number of kinds of messages; 0 is for unknown ones.
 const kinds = pb.RaftKind_RAFT_KIND_READ + 1
 
-// kindCounts count messages and their bytes by kind, separately for calls and answers.
-type kindCounts [kinds]struct{ calls, answers counted }
+// kindCounts counts messages and their bytes by kind, separately for requests and responses.
+type kindCounts [kinds]struct{ requests, responses trafficCount }
 
-type counted struct{ messages, bytes atomic.Uint64 }
+type trafficCount struct{ messages, bytes atomic.Uint64 }
 
 func (c *kindCounts) add(m *pb.RaftMessage, bytes int) {
 	kind := m.GetKind()
 	if kind < 0 || kind >= kinds {
 		kind = 0
 	}
-	of := &c[kind].calls
+	of := &c[kind].requests
 	if m.GetAnswer() {
-		of = &c[kind].answers
+		of = &c[kind].responses
 	}
 	of.messages.Add(1)
 	of.bytes.Add(uint64(bytes))
@@ -214,7 +214,7 @@ func (c *kindCounts) add(m *pb.RaftMessage, bytes int) {
 
 func (c *kindCounts) total() (messages, bytes uint64) {
 	for kind := range c {
-		for _, of := range []*counted{&c[kind].calls, &c[kind].answers} {
+		for _, of := range []*trafficCount{&c[kind].requests, &c[kind].responses} {
 			messages += of.messages.Load()
 			bytes += of.bytes.Load()
 		}
@@ -228,9 +228,9 @@ func (c *kindCounts) describe(values map[string]uint64, direction string) {
 		if kind > 0 {
 			name = strings.TrimPrefix(pb.RaftKind(kind).String(), "RAFT_KIND_")
 		}
-		values["messages_"+direction+"."+name] = c[kind].calls.messages.Load()
-		values["bytes_"+direction+"."+name] = c[kind].calls.bytes.Load()
-		values["messages_"+direction+"."+name+"_ANSWER"] = c[kind].answers.messages.Load()
-		values["bytes_"+direction+"."+name+"_ANSWER"] = c[kind].answers.bytes.Load()
+		values["messages_"+direction+"."+name] = c[kind].requests.messages.Load()
+		values["bytes_"+direction+"."+name] = c[kind].requests.bytes.Load()
+		values["messages_"+direction+"."+name+"_ANSWER"] = c[kind].responses.messages.Load()
+		values["bytes_"+direction+"."+name+"_ANSWER"] = c[kind].responses.bytes.Load()
 	}
 }

@@ -14,15 +14,15 @@ import (
 	"github.com/viewline/viewline/internal/testutil"
 )
 
-// metaAt is where a meta page of bbolt has the number of its transaction, and then its checksum.
+// metaAt is the offset of the transaction id in a bbolt meta page. The checksum follows it.
 const metaAt = 16 + 48
 
-// TestADamagedDatabase is refused with ErrDamaged and what to do: bbolt would end the process, or take the state before the last
-// write without a word.
-func TestADamagedDatabase(t *testing.T) {
+// TestCorruptDatabaseIsRejected checks that the error is ErrDamaged and has recovery instructions. bbolt alone would
+// panic, or silently roll back the last write.
+func TestCorruptDatabaseIsRejected(t *testing.T) {
 	for _, durability := range []Durability{DurabilitySync, DurabilityMemory} {
 		directory, storage := created(t, durability)
-		replica, view := lone(t, storage, &notes{}, nil)
+		replica, view := lone(t, storage, &recordingMachine{}, nil)
 		for i := range 40 {
 			mustPropose(t, replica, view, fmt.Sprintf("operation %d %s", i, bytes.Repeat([]byte("x"), 300)))
 		}

@@ -1,11 +1,11 @@
-// Package raft implements the contract of package replication with Raft: hashicorp/raft v1.7.3, with its log in
+// Package raft implements the interfaces of package replication with Raft: hashicorp/raft v1.7.3, with its log in
 // raft-boltdb v2.3.1. State machines and their clients see the same behaviour as with replication/vr; the tests of
 // replication/replicationtest check both. Use this package to compare the two, or if you prefer an implementation
 // with a longer history.
 //
 // A program implements a state machine, and in each of its processes opens a Replica with a Storage and a Transport:
 //
-//	err := raft.Create(directory, raft.DurabilitySync) // once in a replica's life
+//	err := raft.Create(directory, raft.DurabilitySync) // only before the replica's first start
 //	...
 //	disk, err := raft.OpenStorage(directory, raft.DurabilitySync)
 //	replica, err := raft.Open(raft.Options{
@@ -16,171 +16,170 @@
 //	defer replica.Close()
 //
 // Package rafttest runs a group in one process, for tests. replication/sessions works with this package unchanged.
-// The manual of replication/vr has the requirements for a state machine, which are the same here; Apply, Snapshot and
-// Restore run on one goroutine of the library, and heartbeats continue meanwhile. Measure and Status().Counters use
-// the names of the other backend, where the same thing exists here.
+// The requirements for a state machine are those in the documentation of replication/vr. Apply, Snapshot and Restore
+// are called serially, and do not block heartbeats. Measure and Status().Counters use the VR backend's names wherever
+// an equivalent exists.
+//
+// To read the code, start with replica.go, which connects the library to the adapters for its interfaces: fsm.go (the
+// state machine), guard.go (the log and stable stores), snapshots.go and rpc.go (the transport). The request paths are
+// in propose.go, reads.go and reconfigure.go.
 //
 // # Terms
 //
-//	contract              here
-//	view                  term: only its leader leads in it, and terms rise over all replicas
+//	package replication   Raft
+//	view                  term
 //	primary, backup       leader, follower
-//	op-number             index in the log. No-ops, barriers and configurations take one too, so they have gaps
+//	op-number             log index. No-ops, barriers and configurations use indexes too, so op-numbers have gaps
 //	Leading               elected, and a barrier of the term is committed and applied, with everything before it
 //	checkpoint            snapshot; the log is kept back to the previous one
-//	Applied (Status)      given to the state machine, which may still be executing it
-//	Epoch (Status)        changes of the members so far; the library's configuration follows them
-//	Members (Status)      those of the epoch, including those that do not vote yet
-//	recovering            with DurabilityMemory, after an end without Close (see below)
+//	Applied (Status)      passed to the state machine, which may still be executing it
+//	Epoch (Status)        number of membership changes; the library's configuration follows them
+//	Members (Status)      members of the epoch, including any that do not vote yet
+//	recovering            after a crash with DurabilityMemory (see below)
 //	view-change           the replica is a candidate, or knows no leader
 //
-// Outcomes and errors are those of the contract, with the same meaning:
+// The library's errors map to those of package replication:
 //
-//	hashicorp/raft                                     here
-//	ErrNotLeader                                       ErrNotPrimary: certainly did not happen
+//	hashicorp/raft                                     replication
+//	ErrNotLeader                                       ErrNotPrimary: certainly not executed
 //	ErrLeadershipLost, an error of the log store       ErrOutcomeUnknown
-//	committed under another term than proposed in      ErrNotPrimary: it is in the log, but has no effect
+//	committed in a later term than it was proposed     ErrNotPrimary: it is in the log, but has no effect
 //
-// The last case is specific to this package. The library accepts a command whenever it leads, even if it lost the
-// leadership after the command was proposed, and then regained it. So each command carries the term in which it was
-// proposed, and every replica ignores a command that is in the log under another term. A command that was proposed in
-// a view is therefore executed in that view or not at all.
+// The last case is specific to this package. The library accepts a command whenever it is the leader, even if it lost
+// and regained leadership after the command was proposed. So each command carries the term in which it was proposed,
+// and every replica ignores a command that was logged in another term. A command is therefore executed in the view in
+// which it was proposed, or not at all.
 //
-// # Reading
+// # Reads
 //
-// ReadBarrier writes nothing: it waits until a majority of the voters has answered a message that was sent after the
-// call, in the same term. All waiting callers share a round, which begins at once. There are no leases. VerifyLeader
-// of the library only triggers the messages; its result is not used, because it counts non-voters and answers to
-// earlier messages, which a leader may find after it was paused for a while. One Barrier at the beginning of a term
-// is enough, instead of one for each read: nothing of an earlier term is committed later, and everything acknowledged
-// in this term was applied here first.
+// ReadBarrier writes nothing: it waits until a majority of the voters has responded, in the same term, to a message
+// that was sent after the call. All waiting callers share a round, which starts immediately. There are no leases. The
+// library's VerifyLeader only triggers the messages. Its result is ignored, because it counts non-voters and responses
+// to earlier messages, which a leader may find after its process was paused. One Barrier at the start of a term
+// suffices for all reads: no entry of an earlier term is committed later, and the leader applies each entry of its own
+// term before acknowledging it.
 //
-// A follower's ReadStale asks the leader for its commit-index, which the leader returns after such a round, and waits
-// until that is applied; the state is then as of the time of the question. The commit-index is needed rather than the
-// leader's applied index, because another follower may have applied more than the leader, and a client may have read
-// it there. Ages are measured on the follower's clock alone, with a margin of 10 percent; a clock that stands still,
-// as a virtual machine's may, makes them too small. A bound of 0 does not depend on a clock.
+// On a follower, ReadStale requests the leader's commit index, which the leader returns after such a round, and waits
+// until that index is applied. The state is then as of the time of the request. The leader's applied index would not
+// suffice: another follower may have applied more than the leader, and a client may have read it there. Ages are
+// measured on the follower's clock alone, with a margin of 10 percent. A clock that stops, as a virtual machine's may,
+// underestimates them. A bound of 0 does not depend on a clock.
 //
-// # Members
+// # Membership
 //
-// Reconfigure begins the next epoch with any number of other members at once, the primary included, as in
-// replication/vr. Start new replicas first, with Joining, ids larger than that of any member ever, and the ids of
-// some members to ask. A replica that has lost its storage comes back with a new one and a larger Incarnation.
-// Errors, report and dry run are those of replication.Reconfigurer. The differences are:
+// Reconfigure starts the next epoch and can replace any number of members at once, including the primary, as in
+// replication/vr. Start new replicas first, with Joining, with ids larger than any that a member ever had, and with the
+// ids of some members to contact. A replica that has lost its storage rejoins with a new storage and a larger
+// Incarnation. Errors, report and dry run are as documented for replication.Reconfigurer. The differences are:
 //
-//   - The epoch begins with a command in the log, for all members in one step. hashicorp/raft changes one server at a
-//     time: whichever replica leads brings the library's configuration to the members step by step (steps.go). Once
-//     the epoch has begun, Reconfigure waits a little for that. Until then a new member says transitioning in Status,
-//     and a removed one says leaving. When all are normal or left, as many may fail as the new members allow; before
-//     that, more may be needed.
-//   - A primary that stays a member continues in its view, and accepts operations meanwhile. A primary that is
-//     removed refuses operations from the beginning of the epoch, and first makes another member lead.
-//   - A removed member that is dead leaves the configuration first; one that is alive leaves it when all new members
-//     have the log and vote. If a new member is lost meanwhile, another change can replace it.
-//   - A joining replica gets the log as a non-voting server. That takes an entry in the log, and another one if it
-//     has not asked for 10 ViewChangeTimeouts.
+//   - One command in the log starts the epoch for all members. hashicorp/raft changes one server at a time, so the
+//     current leader reconciles the library's configuration with the membership step by step (reconcile.go).
+//     Reconfigure waits briefly for that. Until it is done, Status reports a new member as transitioning and a removed
+//     one as leaving. The group has the fault tolerance of its new membership only when all replicas are normal or left.
+//   - A primary that remains a member keeps its view, and continues to accept operations. A primary that is removed
+//     rejects operations from the start of the epoch, and first transfers leadership to a member.
+//   - A removed member that is down leaves the configuration first; a live one leaves when all new members have the
+//     log and vote. If a new member is lost meanwhile, another change can replace it.
+//   - A joining replica receives the log as a non-voting server. Adding it takes one log entry, and so does removing
+//     it after it has sent no join request for 10 ViewChangeTimeouts.
 //   - There are no witnesses (Reconfigure returns an ErrMembership).
-//   - A replica with DurabilityMemory that was once the only member of the group, and did not end with Close, cannot
-//     be opened, even if the group has grown since (ErrForgotten): it comes back with a larger Incarnation.
+//   - A replica with DurabilityMemory that was once the only member of the group cannot be opened after a crash, even
+//     if the group has grown since (ErrLogLost). It must rejoin with a larger Incarnation.
 //
-// Each incarnation of a replica is a separate server to hashicorp/raft, so what one has acknowledged or promised does
-// not count for another. A replica also votes for candidates that are not in its configuration yet (electorate.go),
-// which the library refuses. Otherwise a replica that was away while the others were replaced could not help to elect
-// a leader.
+// Each incarnation of a replica is a separate server to hashicorp/raft, so the acknowledgements and votes of one do not
+// count for another. Unlike the library, a replica also votes for candidates that are not in its configuration yet
+// (election.go). Otherwise a replica that was down while the others were replaced could not help to elect a leader.
 //
 // # Durability
 //
-//	sync      term, vote and log in raft.db, two fsyncs for each write, on a majority before an operation is acknowledged.
-//	          bbolt's list of free pages is not written (NoFreelistSync), as in the log of the other backend
-//	memory    only term and vote are in raft.db; log and snapshots are in memory, and are written to disk by Close. A
-//	          replica that did not end like that has lost what it acknowledged. It neither votes nor leads until it has
-//	          an entry of a later term than it was ever in, and makes the others elect a leader for such a term (type
-//	          forgotten explains why that is enough). So each crash costs the group an election. With a majority in this
-//	          state the group stays stopped, and a group of one cannot be opened (ErrForgotten)
+//	sync      Term, vote and log are in raft.db, with two fsyncs per write. An operation is acknowledged when a majority
+//	          has synced it. bbolt's freelist is not written (NoFreelistSync), as in the VR backend's log.
+//	memory    Only term and vote are in raft.db. Log and snapshots are in memory, and Close writes them to disk. After a
+//	          crash, a replica has lost the entries that it acknowledged. It forces an election, and neither votes nor
+//	          leads until it has an entry of a later term than it was ever in (type lostLog explains why that is safe).
+//	          So each crash costs the group an election. If a majority is in this state the group stays unavailable,
+//	          and a group of one cannot be opened (ErrLogLost).
 //
 // There is no async: the library cannot acknowledge entries before its log store has them, and has no protocol to
-// recover lost ones. Each entry and each block of a snapshot has a CRC-32C, which the library's own stores lack;
-// docs/FORMATS.md describes the files. Damage is not repaired: a replica with a damaged log or snapshot cannot be
-// opened, or stops (ErrDamaged), and must stay out of the group. A full disk only fails a snapshot; any other disk
+// recover lost entries. Each entry and each block of a snapshot has a CRC-32C, which the library's own stores lack;
+// docs/FORMATS.md describes the files. Corruption is not repaired: a replica with a corrupt log or snapshot stops or
+// cannot be opened (ErrDamaged), and must stay out of the group. A full disk only fails a snapshot; any other disk
 // error stops the replica.
 //
 // # Failures
 //
-// hashicorp/raft ends the process when its stable store cannot store a term, when its log store cannot return a
-// committed entry, and when a message contains a configuration or an entry that it cannot decode. Here a process may
-// have replicas of many groups. So a guard around the stores reacts to errors: it cuts the replica off from the
-// others and from its state machine at once, and only then gives the library a harmless false answer, which can no
-// longer have any effect. Messages are checked before the library gets them. The replica stops: Status().Failure
-// gives the reason, and every call fails with ErrClosed.
+// hashicorp/raft panics when its stable store cannot store a term, when its log store cannot return a committed entry,
+// and when a message contains a configuration or an entry that it cannot decode. A process may host replicas of many
+// groups, so that is not acceptable. On a storage error, a guard around the stores first disconnects the replica from
+// its peers and its state machine. Only then does it give the library a fake result, which can no longer have any
+// effect. Messages are validated before the library sees them. After a failure, Status().Failure has the cause, and
+// every call fails with ErrClosed.
 //
 // # Known behaviour of hashicorp/raft v1.7.3
 //
-// These problems were found by comparing its code with the contract, and by tests. The countermeasure is in the named
-// file.
+// These problems were found by tests, and by comparing the library's code with the contract of package replication.
+// The workaround is in the named file.
 //
-//   - VerifyLeader counts answers to messages that were sent before the call, and answers of non-voting servers.
-//     After a pause, a leader could allow a read of an old state. This package counts answers for reads itself
-//     (rounds.go).
-//   - A command that was proposed under one leadership may be accepted under a later one of the same server. Each
-//     command carries the term in which it was proposed (entry.go).
-//   - Shutdown never answers futures of entries that are committed but not applied. So a replica that ends first
-//     loses its leadership, by means of a log that accepts nothing (Replica.end).
-//   - A transfer of the leadership to a server that is down may leave a flag set that a transfer is under way. All
-//     writes are then refused, in later terms too. This package hands over the leadership itself (handover.go).
-//   - A follower restores every snapshot that it is sent, even one older than its own state. This package answers
-//     such a snapshot without the library (rpc.prepare).
-//   - If a follower's log differs from the leader's at the end of a snapshot, the follower refuses the following
-//     entries and is sent the same snapshot again and again; it also keeps entries there that were never committed.
-//     Everything up to the end of a snapshot is committed, so this package does not compare it again, and removes
-//     differing entries (settled.go).
-//   - The log above a snapshot is not kept for the follower that restores it (retention.go).
-//   - A follower takes as committed the smaller one of the leader's commit-index and the end of its own log.
-//     According to Raft it must be the last entry that the message covers. Messages are adapted to that (decodeAppend
-//     in wire.go).
-//   - Heartbeats are handled outside the main loop. If one coincides with a time-out, the result is a candidate that
-//     believes in a leader and gives no votes; if one coincides with a vote, it may replace the term by an older one.
-//     Here the main loop gets all heartbeats (heartbeats.go).
-//   - A server does not vote for a candidate that is not in its own configuration. So a server that was away while
-//     the others were replaced cannot help to elect a leader (electorate.go).
-//   - A server that was away gets no entries for up to 10 seconds after its return. Here calls to it wait until it is
-//     heard from (awaitSign in rpc.go).
-//   - A call in a pipeline that times out counts as a sign of life, which prolongs the leader's lease. Here the
-//     pipeline breaks instead (pipeline.go).
-//   - Entries and snapshots have no checksum; here they do (entry.go, snapshotfile.go).
-//   - A function of the state machine that ends its goroutine, as t.FailNow does, ends one of the library's
-//     goroutines, and everything waits for that (calls.go).
-//   - At its start the library reads the log above the newest snapshot once, for configurations; committed entries
-//     are then read again to be applied. With operations of many megabytes that takes seconds; smaller
-//     CheckpointBytes make it shorter.
+//   - VerifyLeader counts responses to messages that were sent before the call, and responses of non-voting servers.
+//     After a pause, a leader could allow a stale read. This package counts the responses itself (reads.go).
+//   - A command that was proposed in one term may be accepted in a later term of the same leader. Each command
+//     carries the term in which it was proposed (entry.go).
+//   - Shutdown never completes the futures of entries that are committed but not applied. So a stopping replica first
+//     makes its log reject writes, which makes the library step down (Replica.shutdown).
+//   - A leadership transfer to a server that is down may leave the transfer-in-progress flag set. All writes are then
+//     rejected, in later terms too. This package transfers leadership itself (leadership.go).
+//   - A follower restores every snapshot that it is sent, even one older than its own state. This package responds to
+//     such a snapshot without restoring it (rpc.prepare).
+//   - If a follower's log differs from the leader's at a snapshot's last index, the follower rejects the following
+//     entries and is sent the same snapshot repeatedly. It also keeps entries there that were never committed.
+//     Everything in a snapshot is committed, so this package skips that consistency check, and removes conflicting
+//     entries (snapshots.go).
+//   - The log above a snapshot is not retained for the follower that restores it (type retention).
+//   - A follower's commit index becomes the minimum of the leader's commit index and its own last index. Raft requires
+//     the last index that the message covers instead. decodeAppend in wire.go corrects the messages.
+//   - Heartbeats are handled outside the main loop. A race with a timeout leaves a candidate that believes in a leader
+//     and grants no votes; a race with a vote may replace the term with an older one. Here the main loop handles all
+//     heartbeats (heartbeats.go).
+//   - A server does not vote for a candidate that is not in its own configuration. So a server that was down while the
+//     others were replaced cannot help to elect a leader (election.go).
+//   - Because of backoff, a server that was unreachable gets no entries for up to 10 seconds after it returns. Here
+//     calls to it block until it is heard from (rpc.awaitContact).
+//   - A pipelined call that times out counts as contact, which extends the leader's lease. Here a timeout closes the
+//     pipeline instead (type pipeline).
+//   - Entries and snapshots have no checksums. This package adds them (entry.go, snapshotfile.go).
+//   - A state machine method that exits its goroutine, as t.FailNow does, kills one of the library's goroutines and
+//     hangs the replica (fsm.call).
+//   - At startup the library reads the log above the newest snapshot once to find configurations, and then again to
+//     apply committed entries. With operations of many megabytes that takes seconds; a smaller CheckpointBytes helps.
 //
 // # Transport
 //
-// The transport sends calls and answers in frames of replication/transport; it does not use the library's own
-// NetworkTransport over a raft.StreamLayer. That has several advantages. The frames of all groups of a node share one
-// stream to each other node, and are flushed together. They have checksums. The handshake authenticates the sender,
-// and the receiver fills in the sender's identity in each message, so no replica can speak for another. Queues are
-// bounded in bytes. The same hook simulates network failures for both backends. Nothing has to be copied into a byte
-// stream and parsed from it again. A StreamLayer would need a separate connection within gRPC for every pair of
-// replicas and every pipeline, with deadlines, and a way to close those that the library's transport leaves open.
+// Requests and responses travel in frames of replication/transport, not through the library's NetworkTransport over a
+// raft.StreamLayer. The frames of all groups of a node share one stream to each other node, and are flushed together.
+// They have checksums. The handshake authenticates the sender, and the receiver fills in the sender's identity in each
+// message, so no replica can impersonate another. Queues are bounded in bytes. The same hook injects network faults for
+// both backends. Nothing is copied into a byte stream and parsed again. A StreamLayer would need a separate connection
+// within gRPC forevery pair of replicas and every pipeline, with deadlines, and a way to close the connections that
+// the library's transport leaks.
 //
-// A message of entries is limited to BatchBytesMax, which the library does not do. A snapshot is offered by a call,
-// and fetched in chunks with checksums like the other backend's checkpoints; an interrupted fetch starts again.
+// An AppendEntries message is limited to BatchBytesMax; the library has no such limit. A leader offers a snapshot with a
+// call, and the follower fetches it in checksummed chunks, like a VR checkpoint. An interrupted fetch starts over.
 // transport.Local.Backend is "raft": replicas of one group with different backends do not receive each other's
-// messages, and the log of the node says so.
+// messages, and the node logs a warning.
 //
 // # Limits
 //
-//	operation                     OperationBytesMax, 20 MiB by default
-//	operations not answered       QueueMax and QueueBytesMax, 65,536 and 64 MiB by default
-//	read barriers that wait       ReadsMax, 65,536 by default
+//	operation size                OperationBytesMax, 20 MiB by default
+//	pending operations            QueueMax and QueueBytesMax, 65,536 and 64 MiB by default
+//	waiting read barriers         ReadsMax, 65,536 by default
 //	callers of Checkpoint         1,024
-//	messages not handled          MessagesMax and MessagesBytesMax, 1,024 and 64 MiB by default; more are dropped
-//	log kept for a follower       RetainedBytesMax, 1 GiB by default, in addition to two snapshots' worth, which is always kept
-//	that restores a snapshot
+//	queued incoming messages      MessagesMax and MessagesBytesMax, 1,024 and 64 MiB by default; more are dropped
+//	log retained for a follower   RetainedBytesMax, 1 GiB by default, in addition to the two snapshot intervals that
+//	that restores a snapshot      are always kept
 //	members                       1 to 63
-//	entries in memory             EntryCacheBytesMax, 16 MiB by default; with DurabilityMemory the whole log: about
-//	                              two snapshots' worth
+//	entries in memory             EntryCacheBytesMax, 16 MiB by default; with DurabilityMemory the whole log, about
+//	                              two snapshot intervals
 //
-// If a follower lacks entries, the library reads up to BatchEntriesMax of them, before they are limited to one
-// message: with operations of several megabytes, set it lower.
+// For a lagging follower the library reads up to BatchEntriesMax entries before BatchBytesMax is applied. Lower
+// BatchEntriesMax if operations have several megabytes.
 package raft

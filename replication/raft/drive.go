@@ -10,28 +10,29 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// drivesPerTimeout is how often per ViewChangeTimeout a replica checks whether something has to be done about the
-// members. It also ensures that a replica that is not a member asks often enough to count as heard from.
-const drivesPerTimeout = 4
+// reconcilesPerTimeout is the number of reconciliations per ViewChangeTimeout. It also sets the rate of a non-member's
+// membership requests, which must be high enough for the leader to consider it live.
+const reconcilesPerTimeout = 4
 
-// newcomerPatience: a joining replica that no longer asks still gets the log for this many ViewChangeTimeouts.
-const newcomerPatience = 10
+// learnerExpiryTimeouts is the number of ViewChangeTimeouts after its last join request for which a learner still
+// receives the log.
+const learnerExpiryTimeouts = 10
 
-// lagPatience: the log is kept for this many ViewChangeTimeouts for a follower that restores a snapshot and is not
-// heard from.
-const lagPatience = 100
+// retentionExpiryTimeouts is the number of ViewChangeTimeouts for which the log is retained for a follower that
+// restores a snapshot and is not heard from.
+const retentionExpiryTimeouts = 100
 
-// drive makes hashicorp/raft's configuration follow the members, on the replica that is the library's leader, and
-// tells the transport which replicas to reach.
-func (r *Replica) drive() {
-	tick := time.NewTicker(r.options.ViewChangeTimeout / drivesPerTimeout)
+// reconcileLoop keeps the transport's peers up to date and, on the leader, reconciles hashicorp/raft's configuration
+// with the membership.
+func (r *Replica) reconcileLoop() {
+	tick := time.NewTicker(r.options.ViewChangeTimeout / reconcilesPerTimeout)
 	defer tick.Stop()
-	reached, lives := r.contacts(), map[replication.ReplicaID]uint64(nil)
+	reached, incarnations := r.contacts(), map[replication.ReplicaID]uint64(nil)
 	for {
 		select {
 		case <-tick.C:
-			r.askWho()
-		case <-r.looking:
+			r.requestMembership()
+		case <-r.reconcileDue:
 		case <-r.stopping:
 			return
 		}
@@ -39,35 +40,35 @@ func (r *Replica) drive() {
 			r.options.Transport.Reach(contacts)
 			reached = contacts
 		}
-		lives = r.tellLives(lives)
-		for r.ended() == nil && r.stepOn() {
+		incarnations = r.publishIncarnations(incarnations)
+		for r.stopErr() == nil && r.reconcileOnce() {
 		}
 	}
 }
 
-// tellLives lets the transport know in which lives the members are, when that has changed.
-func (r *Replica) tellLives(before map[replication.ReplicaID]uint64) map[replication.ReplicaID]uint64 {
-	teller, is := r.options.Transport.(LifeTeller)
+// publishIncarnations passes the members' incarnations to the transport if they have changed, and returns them.
+func (r *Replica) publishIncarnations(before map[replication.ReplicaID]uint64) map[replication.ReplicaID]uint64 {
+	tracker, is := r.options.Transport.(IncarnationTracker)
 	if !is {
 		return nil
 	}
-	lives := map[replication.ReplicaID]uint64{}
+	incarnations := map[replication.ReplicaID]uint64{}
 	for _, members := range []*membership{r.machine.members.Load(), r.newestMembers()} {
 		for _, member := range members.Members {
-			lives[member.ID] = member.Incarnation
+			incarnations[member.ID] = member.Incarnation
 		}
 	}
-	if !maps.Equal(lives, before) {
-		teller.Lives(lives)
+	if !maps.Equal(incarnations, before) {
+		tracker.Lives(incarnations)
 	}
-	return lives
+	return incarnations
 }
 
-// look wakes the driver; it does not block.
-func (r *Replica) look() {
+// triggerReconcile wakes reconcileLoop without blocking.
+func (r *Replica) triggerReconcile() {
 	select {
-	case r.looking <- struct{}{}:
-	default: // it has one
+	case r.reconcileDue <- struct{}{}:
+	default: // already signaled
 	}
 }
 
@@ -91,64 +92,64 @@ func (r *Replica) contacts() map[replication.ReplicaID]string {
 	return contacts
 }
 
-// stepOn takes the next step, and reports whether there was one.
-func (r *Replica) stepOn() bool {
+// reconcileOnce applies the next step, and reports whether it applied one.
+func (r *Replica) reconcileOnce() bool {
 	term := r.raft.CurrentTerm()
-	if r.raft.State() != hraft.Leader || r.settledTerm.Load() != term || r.handing.Load() {
+	if r.raft.State() != hraft.Leader || r.barrierTerm.Load() != term || r.transferring.Load() {
 		return false // during a handover the log does not grow
 	}
-	s := r.scene(term)
-	r.rpc.hearing.forgetBut(s.configuration.Servers)
+	s := r.reconcileState(term)
+	r.rpc.peers.retainOnly(s.configuration.Servers)
 	next := nextStep(s)
-	if next.deed == deedNone {
+	if next.kind == stepNone {
 		return false
 	}
-	err := r.do(next)
-	r.options.Logger.Info("configuration", "group", r.options.Group, "replica", r.options.Self, "deed", next.deed.String(),
+	err := r.applyStep(next)
+	r.options.Logger.Info("configuration", "group", r.options.Group, "replica", r.options.Self, "deed", next.kind.String(),
 		"server", string(next.server.server()), "error", err)
 	return err == nil
 }
 
-// scene returns the situation as the leader of a term sees it.
-func (r *Replica) scene(term uint64) *scene {
-	o, hearing := r.options, r.rpc.hearing
+// reconcileState returns the input of nextStep for the leader of a term.
+func (r *Replica) reconcileState(term uint64) *reconcileState {
+	o, peers := r.options, r.rpc.peers
 	members := r.machine.members.Load()
-	return &scene{
+	return &reconcileState{
 		self: o.self(), members: members, configuration: r.raft.GetConfiguration().Configuration(),
-		newcomers: hearing.newcomers(newcomerPatience*o.ViewChangeTimeout, members.admits),
-		heard:     func(p peer) bool { return hearing.within(p, o.ViewChangeTimeout) },
+		learners: peers.learners(learnerExpiryTimeouts*o.ViewChangeTimeout, members.admits),
+		heard:    func(p peer) bool { return peers.heardWithin(p, o.ViewChangeTimeout) },
 		caughtUp: func(p peer) bool {
-			return hearing.within(p, o.ViewChangeTimeout) && r.lacks(p, term) <= o.fewEntries() && hearing.match(p.server(), term) > 0
+			return peers.heardWithin(p, o.ViewChangeTimeout) && r.lag(p, term) <= o.inFlightEntriesMax() && peers.match(p.server(), term) > 0
 		},
 	}
 }
 
-// do takes a step, and waits until it is committed.
-func (r *Replica) do(next step) error {
+// applyStep applies a step, and waits until it is committed.
+func (r *Replica) applyStep(next step) error {
 	p, wait := next.server, r.options.RequestTimeout
-	switch next.deed {
-	case deedAdd:
+	switch next.kind {
+	case stepAdd:
 		return r.raft.AddNonvoter(p.server(), p.address(), 0, wait).Error()
-	case deedPromote:
+	case stepPromote:
 		return r.raft.AddVoter(p.server(), p.address(), 0, wait).Error()
-	case deedRemove:
+	case stepRemove:
 		return r.raft.RemoveServer(p.server(), 0, wait).Error()
 	default:
-		return r.giveWay(p)
+		return r.stepDownFor(p)
 	}
 }
 
-// giveWay hands the leadership to another member.
-func (r *Replica) giveWay(heir peer) error {
-	if !r.handing.CompareAndSwap(false, true) {
+// stepDownFor transfers leadership to another member.
+func (r *Replica) stepDownFor(successor peer) error {
+	if !r.transferring.CompareAndSwap(false, true) {
 		return replication.ErrTransferUnderWay
 	}
-	defer r.handing.Store(false)
-	_, err := r.handTo(context.Background(), func() peer { return heir })
+	defer r.transferring.Store(false)
+	_, err := r.handOverTo(context.Background(), func() peer { return successor })
 	return err
 }
 
 // String returns the step's name for the log.
-func (d deed) String() string {
+func (d stepKind) String() string {
 	return [...]string{"none", "hand over", "add", "promote", "remove"}[d]
 }

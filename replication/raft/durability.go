@@ -2,14 +2,15 @@ package raft
 
 import "fmt"
 
-// Durability says what a crash may destroy of a replica's log; all replicas of a group have the same.
+// Durability determines which crashes a group's log survives. All replicas of a group have the same durability.
 //
-//	sync      an operation is acknowledged when a majority has it on its disks: a power cut of all loses nothing
-//	memory    when a majority has it in memory, and on disk is only what Raft may never forget, term and vote: up to f
-//	          replicas may crash at a time; after Close everything is on disk
+//	sync      An operation is acknowledged when a majority has synced it to disk. A power loss on all replicas loses
+//	          nothing.
+//	memory    An operation is acknowledged when a majority has it in memory. Only term and vote are on disk, until Close
+//	          writes everything. Up to f replicas may crash at a time.
 //
-// There is no async as there is for Viewstamped Replication: hashicorp/raft acknowledges what it has handed to its log
-// store, and has no protocol for a replica that has forgotten the end of its log.
+// Unlike Viewstamped Replication, Raft has no async: hashicorp/raft acknowledges an entry once its log store has
+// accepted it, and has no protocol for a replica that has lost the tail of its log.
 type Durability uint8
 
 // The durabilities. The zero value is DurabilitySync.

@@ -6,54 +6,55 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// A server must vote for the candidate with the better log even if it does not know the candidate: the server itself
-// may be behind, and its vote may be the only one that makes a majority (Raft dissertation, 4.1). hashicorp/raft
-// refuses candidates that are not in its own configuration. So the library is given such a request without the name
-// by which it looks up the candidate, and a pre-vote, which promises nothing, is answered here. A candidate that was
-// removed while it was away is told so. It does not disturb the others: replicas that hear a leader grant no
+// A server must vote for a candidate with an up-to-date log even if it does not know the candidate: the server's own
+// configuration may be stale, and its vote may be needed for a majority (Raft dissertation, 4.1). hashicorp/raft
+// rejects candidates that are not in its configuration. So such a vote request is passed to the library without the ID
+// that the library would look up, and a pre-vote, which promises nothing, is decided here. A candidate that was removed
+// while it was unreachable is notified. It cannot disrupt the group, because replicas that hear from a leader grant no
 // pre-vote.
 
-// electorate is what a replica knows about possible candidates.
-type electorate interface {
+// electionState is the replica state that rpc needs to handle votes and heartbeats.
+type electionState interface {
 	// inConfiguration reports whether the library knows a peer.
 	inConfiguration(p peer) bool
-	// epoch is the newest one applied; outdated reports whether a candidate from an earlier epoch is no longer a
+	// epoch returns the newest applied epoch. outdated reports whether a candidate from an earlier epoch is no longer a
 	// member.
 	epoch() uint64
 	outdated(p peer, epoch uint64) bool
 	// follows reports whether this replica follows a leader in this term.
 	follows(p peer, term uint64) bool
-	// wouldVote answers a pre-vote request.
+	// wouldVote decides a pre-vote request.
 	wouldVote(m *pb.RaftMessage) (term uint64, granted bool)
 }
 
-// preVote answers a pre-vote request that the library would refuse; nil: the library has to answer.
-func (t *rpc) preVote(in incoming) *pb.RaftMessage {
+// handlePreVote responds to a pre-vote request from a candidate that the library does not know. It returns nil for any
+// other message, which the library must handle.
+func (t *rpc) handlePreVote(in incoming) *pb.RaftMessage {
 	m := in.message
-	if m.GetKind() != pb.RaftKind_RAFT_KIND_PRE_VOTE || t.forgotten.any() || t.electorate.inConfiguration(in.from) {
+	if m.GetKind() != pb.RaftKind_RAFT_KIND_PRE_VOTE || t.lostLog.recovering() || t.election.inConfiguration(in.from) {
 		return nil
 	}
-	t.inform(in)
-	term, granted := t.electorate.wouldVote(m)
+	t.notifyIfRemoved(in)
+	term, granted := t.election.wouldVote(m)
 	return encodeResponse(m, &hraft.RequestPreVoteResponse{Term: term, Granted: granted}, nil)
 }
 
-// admit keeps the library from looking up an unknown candidate in its configuration.
-func (t *rpc) admit(in incoming, command any) {
-	if vote, ok := command.(*hraft.RequestVoteRequest); ok && !t.electorate.inConfiguration(in.from) {
-		t.inform(in)
+// allowUnknownCandidate keeps the library from looking up an unknown candidate in its configuration.
+func (t *rpc) allowUnknownCandidate(in incoming, command any) {
+	if vote, ok := command.(*hraft.RequestVoteRequest); ok && !t.election.inConfiguration(in.from) {
+		t.notifyIfRemoved(in)
 		vote.ID = nil
 	}
 }
 
-// inform tells a candidate that it is no longer a member.
-func (t *rpc) inform(in incoming) {
-	if t.electorate.outdated(in.from, in.message.GetEpoch()) {
-		t.asked(in.from, in.message)
+// notifyIfRemoved tells a candidate that it is no longer a member.
+func (t *rpc) notifyIfRemoved(in incoming) {
+	if t.election.outdated(in.from, in.message.GetEpoch()) {
+		t.onAsk(in.from, in.message)
 	}
 }
 
-// inConfiguration implements electorate. As in the library, a replica without a configuration accepts every
+// inConfiguration implements electionState. As in the library, a replica without a configuration accepts every
 // candidate.
 func (r *Replica) inConfiguration(p peer) bool {
 	servers := r.raft.GetConfiguration().Configuration().Servers
@@ -78,6 +79,6 @@ func (r *Replica) wouldVote(m *pb.RaftMessage) (uint64, bool) {
 	if _, leader := r.raft.LeaderWithID(); leader != "" || m.GetTerm() < term {
 		return term, false
 	}
-	index, last := r.guard.end()
+	index, last := r.guard.lastEntry()
 	return term, m.GetIndexTerm() > last || m.GetIndexTerm() == last && m.GetIndex() >= index
 }

@@ -14,7 +14,7 @@ import (
 const (
 	// extensionOperation: the command is an operation.
 	extensionOperation = 1
-	// extensionMembers: it begins an epoch.
+	// extensionMembers: the command starts an epoch.
 	extensionMembers = 2
 )
 
@@ -26,17 +26,16 @@ func extensionOf(kind byte, view replication.ViewNumber) []byte {
 	return binary.LittleEndian.AppendUint64(append(make([]byte, 0, extensionBytes), kind), uint64(view))
 }
 
-// inItsView reports whether a command is in the log under the term in which it was proposed. hashicorp/raft accepts a
-// command whenever it leads, even if it has lost the leadership in between and regained it. A command that was
-// proposed under the first leadership must not be executed under the second. Every replica decides this in the same
-// way, because it depends only on the log.
-func inItsView(log *hraft.Log) bool {
+// proposedInTerm reports whether a command was logged in the term in which it was proposed. hashicorp/raft accepts a
+// command whenever it is the leader, even if it has lost and regained leadership since the proposal. Such a command
+// must not be executed. The decision depends only on the log, so it is the same on every replica.
+func proposedInTerm(log *hraft.Log) bool {
 	return len(log.Extensions) == extensionBytes && binary.LittleEndian.Uint64(log.Extensions[1:]) == log.Term
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-const sealBytes = 4
+const checksumBytes = 4
 
 // entryChecksum covers everything in an entry except its time, which is not used.
 func entryChecksum(log *hraft.Log, extensions []byte) uint32 {
@@ -50,17 +49,19 @@ func entryChecksum(log *hraft.Log, extensions []byte) uint32 {
 	return crc32.Update(sum, castagnoli, extensions)
 }
 
-// seal returns the entry as it is stored. hashicorp's stores have no checksum, so one is appended to the Extensions.
-func seal(log *hraft.Log) *hraft.Log {
+// addChecksum returns a copy of the entry for storage, with a checksum appended to its Extensions. hashicorp's stores
+// have no checksums.
+func addChecksum(log *hraft.Log) *hraft.Log {
 	sealed := *log
 	sum := entryChecksum(log, log.Extensions)
-	sealed.Extensions = binary.LittleEndian.AppendUint32(append(make([]byte, 0, len(log.Extensions)+sealBytes), log.Extensions...), sum)
+	sealed.Extensions = binary.LittleEndian.AppendUint32(append(make([]byte, 0, len(log.Extensions)+checksumBytes), log.Extensions...), sum)
 	return &sealed
 }
 
-// unseal removes the checksum, and reports whether the entry is what was stored at that index.
-func unseal(index uint64, log *hraft.Log) bool {
-	n := len(log.Extensions) - sealBytes
+// stripChecksum verifies the entry's checksum and index, and removes the checksum. It returns false if the entry is
+// corrupt.
+func stripChecksum(index uint64, log *hraft.Log) bool {
+	n := len(log.Extensions) - checksumBytes
 	if n < 0 || log.Index != index {
 		return false
 	}

@@ -1,7 +1,7 @@
 package raft
 
-// OpenUnsynced is OpenStorage without fsyncs, for tests that end replicas and cut no power: with all of them on one busy
-// disk an fsync may take a second, and an election takes four.
+// OpenUnsynced is OpenStorage without fsyncs, for tests that kill replicas but simulate no power loss. With all
+// replicas on one busy disk an fsync may take a second, and an election needs four.
 func OpenUnsynced(directory string, durability Durability) (*Storage, error) {
 	return openStorage(directory, durability, true)
 }

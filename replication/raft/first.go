@@ -9,11 +9,11 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// firstPoll is how often a replica that lets another one lead first checks whether there is a leader.
-const firstPoll = 10 * time.Millisecond
+// firstLeaderPoll is how often a replica that defers to FirstPrimary checks for a leader.
+const firstLeaderPoll = 10 * time.Millisecond
 
-// givesWay reports whether the group is new and another replica is to lead it first.
-func (r *Replica) givesWay() (bool, error) {
+// defersToFirstPrimary reports whether the group is new and its FirstPrimary is another replica.
+func (r *Replica) defersToFirstPrimary() (bool, error) {
 	first := r.options.FirstPrimary
 	if first == 0 || first == r.options.Self || r.options.joins() {
 		return false, nil
@@ -25,39 +25,39 @@ func (r *Replica) givesWay() (bool, error) {
 	return last <= 1 && r.options.Storage.snapshots.newest == nil, nil // the first entry is the configuration
 }
 
-// firstPatience is how many times longer a replica waits before it starts an election, when another one is to lead first. That one may take two
-// time-outs until it starts its own, so a whole one is left for the votes, or if its machine is slow.
-const firstPatience = 3
+// firstPrimaryTimeoutFactor multiplies the election timeout of a replica that defers to FirstPrimary. FirstPrimary may
+// take two timeouts to start its election, which leaves one for the votes, or for a slow machine.
+const firstPrimaryTimeoutFactor = 3
 
-func patient(config *hraft.Config) {
-	config.HeartbeatTimeout *= firstPatience
-	config.ElectionTimeout *= firstPatience
+func extendTimeouts(config *hraft.Config) {
+	config.HeartbeatTimeout *= firstPrimaryTimeoutFactor
+	config.ElectionTimeout *= firstPrimaryTimeoutFactor
 }
 
-// letFirst waits until there is a leader, and then uses the normal time-outs.
-func (r *Replica) letFirst() {
-	looks := time.NewTicker(firstPoll)
-	defer looks.Stop()
+// awaitFirstLeader waits until there is a leader, and then restores the normal timeouts.
+func (r *Replica) awaitFirstLeader() {
+	poll := time.NewTicker(firstLeaderPoll)
+	defer poll.Stop()
 	for {
 		select {
 		case <-r.stopping:
 			return
-		case <-looks.C:
+		case <-poll.C:
 		}
 		if _, leader := r.raft.LeaderWithID(); leader == "" {
 			continue
 		}
-		usual := r.raft.ReloadableConfig()
-		usual.HeartbeatTimeout, usual.ElectionTimeout = r.options.ViewChangeTimeout, r.options.ViewChangeTimeout
-		if err := r.raft.ReloadConfig(usual); err != nil {
-			r.options.Logger.Warn("the usual time-outs are not taken", "group", r.options.Group, "replica", r.options.Self, "error", err)
+		config := r.raft.ReloadableConfig()
+		config.HeartbeatTimeout, config.ElectionTimeout = r.options.ViewChangeTimeout, r.options.ViewChangeTimeout
+		if err := r.raft.ReloadConfig(config); err != nil {
+			r.options.Logger.Warn("cannot restore the election timeout", "group", r.options.Group, "replica", r.options.Self, "error", err)
 		}
 		return
 	}
 }
 
-// validateFirst checks that FirstPrimary is a member.
-func (o Options) validateFirst() error {
+// validateFirstPrimary checks that FirstPrimary is a member.
+func (o Options) validateFirstPrimary() error {
 	for _, member := range append([]replication.ReplicaID{0}, o.Members...) {
 		if member == o.FirstPrimary {
 			return nil

@@ -13,7 +13,7 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// TestFormats holds the bytes of docs/FORMATS.md.
+// TestFormats checks that the stored bytes match docs/FORMATS.md.
 func TestFormats(t *testing.T) {
 	require.Equal(t, "010700000000000000", hex.EncodeToString(extension(7)))
 	require.Equal(t, "020700000000000000", hex.EncodeToString(extensionOf(extensionMembers, 7)))
@@ -21,15 +21,15 @@ func TestFormats(t *testing.T) {
 	members.Epoch, members.LargestID = 2, 4
 	members.Members = []replication.Member{{ID: 1}, {ID: 4, Incarnation: 1, Address: "a:1"}}
 	require.Equal(t, "0802120208011209080410011a03613a31180420092807", hex.EncodeToString(members.encode()))
-	sealed := seal(&hraft.Log{Index: 3, Term: 7, Type: hraft.LogCommand, Data: []byte("data"), Extensions: extension(7)})
+	sealed := addChecksum(&hraft.Log{Index: 3, Term: 7, Type: hraft.LogCommand, Data: []byte("data"), Extensions: extension(7)})
 	require.Equal(t, "01070000000000000045d2b6f8", hex.EncodeToString(sealed.Extensions))
-	m := mark{durability: DurabilityMemory, life: lifeClean, cluster: [16]byte{1}, group: 7, replica: 2, incarnation: 1}
+	m := marker{durability: DurabilityMemory, state: stateClean, cluster: [16]byte{1}, group: 7, replica: 2, incarnation: 1}
 	require.Equal(t, "viewline raft\nformat 3\ndurability memory\nlife clean\ncluster 01000000000000000000000000000000\ngroup 7\nreplica 2\nincarnation 1\nchecksum 6629fa84\n", string(m.encode()))
 	require.Equal(t, uint32(0x839065f0), chunkChecksum(1, []byte("chunk")))
 	require.Equal(t, "0500000000000000", hex.EncodeToString(callToken(5)))
 
 	directory := t.TempDir()
-	k := &fileKeeper{directory: directory, storage: &Storage{}}
+	k := &fileBackend{directory: directory, storage: &Storage{}}
 	configuration := bootstrap([]replication.ReplicaID{1})
 	d, err := k.create(hraft.SnapshotMeta{ID: snapshotID(9, 2), Index: 9, Term: 2, Configuration: configuration, ConfigurationIndex: 1})
 	require.NoError(t, err)

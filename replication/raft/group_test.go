@@ -16,18 +16,18 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// patience is how long a test waits for what has to happen, on a machine that is busy with other things.
-const patience = 30 * time.Second
+// waitTimeout bounds each wait in a test. It allows for a busy machine.
+const waitTimeout = 30 * time.Second
 
-// notes is a state machine that remembers its operations. Its zero value keeps the contract.
-type notes struct {
+// recordingMachine is a state machine that remembers its operations. Its zero value keeps the contract.
+type recordingMachine struct {
 	mu         sync.Mutex
 	operations []string // guarded by mu
 
 	shortApply, failSnapshot, failWrite, leaveBytes bool
 }
 
-func (n *notes) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
+func (n *recordingMachine) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, operation := range operations {
@@ -39,13 +39,13 @@ func (n *notes) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
 	return operations
 }
 
-func (n *notes) all() []string {
+func (n *recordingMachine) all() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return append([]string(nil), n.operations...)
 }
 
-func (n *notes) Snapshot() (replication.Snapshot, error) {
+func (n *recordingMachine) Snapshot() (replication.Snapshot, error) {
 	if n.failSnapshot {
 		return nil, errors.New("no snapshot today")
 	}
@@ -53,24 +53,24 @@ func (n *notes) Snapshot() (replication.Snapshot, error) {
 	for _, operation := range n.all() {
 		fmt.Fprintln(&out, operation)
 	}
-	return noted{&out, n.failWrite}, nil
+	return recordingSnapshot{&out, n.failWrite}, nil
 }
 
-type noted struct {
+type recordingSnapshot struct {
 	*bytes.Buffer
 	fails bool
 }
 
-func (n noted) WriteTo(w io.Writer) (int64, error) {
+func (n recordingSnapshot) WriteTo(w io.Writer) (int64, error) {
 	if n.fails {
 		return 0, errors.New("cannot be written")
 	}
 	return n.Buffer.WriteTo(w)
 }
 
-func (noted) Release() {}
+func (recordingSnapshot) Release() {}
 
-func (n *notes) Restore(r io.Reader) error {
+func (n *recordingMachine) Restore(r io.Reader) error {
 	if n.leaveBytes {
 		_, err := io.ReadFull(r, make([]byte, 2))
 		return err
@@ -88,11 +88,11 @@ func (n *notes) Restore(r io.Reader) error {
 	return nil
 }
 
-// lone opens a group of one on a storage, and waits until it leads.
+// lone opens a group of one on a storage, and waits until the replica is the primary.
 func lone(t *testing.T, storage *Storage, machine replication.StateMachine, change func(*Options)) (*Replica, replication.ViewNumber) {
 	t.Helper()
 	options := Options{
-		Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: machine, Durability: storage.mark.durability,
+		Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: machine, Durability: storage.marker.durability,
 		ViewChangeTimeout: 50 * time.Millisecond,
 	}
 	if change != nil {
@@ -107,7 +107,7 @@ func lone(t *testing.T, storage *Storage, machine replication.StateMachine, chan
 			if event.Leading {
 				return replica, event.View
 			}
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			t.Fatal("it does not lead")
 		}
 	}
@@ -115,14 +115,14 @@ func lone(t *testing.T, storage *Storage, machine replication.StateMachine, chan
 
 func mustPropose(t *testing.T, r *Replica, view replication.ViewNumber, operations ...string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	for _, operation := range operations {
 		require.NoError(t, replication.Propose(ctx, r, view, []byte(operation)).Err)
 	}
 }
 
-// created is a new storage in a directory.
+// created returns a new storage in a directory.
 func created(t *testing.T, durability Durability) (string, *Storage) {
 	t.Helper()
 	directory := t.TempDir()
@@ -137,7 +137,7 @@ func reopened(t *testing.T, directory string, durability Durability) *Storage {
 	return storage
 }
 
-// failingLogs is a log store that fails when it is told to.
+// failingLogs is a log store that fails on demand.
 type failingLogs struct {
 	hraft.LogStore
 	mu         sync.Mutex
@@ -170,7 +170,7 @@ func (f *failingLogs) GetLog(index uint64, log *hraft.Log) error {
 	return f.LogStore.GetLog(index, log)
 }
 
-// failingStable is a stable store that fails after so many writes.
+// failingStable is a stable store that fails after a number of writes.
 type failingStable struct {
 	hraft.StableStore
 	fail error

@@ -10,16 +10,16 @@ import (
 	hraft "github.com/hashicorp/raft"
 )
 
-// guard is a layer between hashicorp/raft and the stores. The library ends the process when its stable store cannot
-// store the term, or its log store cannot return an entry that it should have. After such an error, nothing may
-// happen that depends on that data. So the guard stops the replica, which at once cuts it off from the others and
-// from its state machine, and only then lets the library continue, with an answer that it accepts. The guard also
-// verifies each entry that it reads, and keeps the newest ones in memory.
+// guard implements hraft.LogStore and hraft.StableStore on top of the Storage. The library panics if it cannot store
+// the term, or cannot read an entry that should exist. After such an error, nothing that depends on that data may
+// happen. So the guard first stops the replica, which disconnects it from its peers and its state machine, and only
+// then returns a result that the library accepts. The guard also verifies each entry that it reads, and caches the
+// newest entries.
 type guard struct {
-	stores    *Storage
-	fail      func(error) // stops the replica; does not block
-	forgotten *forgotten
-	counters  *counters
+	stores   *Storage
+	fail     func(error) // stops the replica; does not block
+	lostLog  *lostLog
+	counters *counters
 
 	halted atomic.Bool // nothing more is written
 
@@ -27,17 +27,17 @@ type guard struct {
 
 	retention retention
 
-	writing sync.Mutex // held while the log is changed: two goroutines change its beginning and its end
+	writing sync.Mutex // serializes log changes: one goroutine truncates the prefix, another changes the tail
 
-	mu          sync.RWMutex // guards what follows
+	mu          sync.RWMutex // guards the fields below
 	first, last uint64       // of the log; 0: it is empty
 	cache       entryCache
 }
 
-// newGuard makes a guard for stores that are used by nothing else any more.
-func newGuard(stores *Storage, cacheBytesMax int, forgotten *forgotten, counters *counters, fail func(error)) (*guard, error) {
-	g := &guard{stores: stores, fail: fail, forgotten: forgotten, counters: counters, cache: entryCache{bytesMax: cacheBytesMax}}
-	err := protect(func() (err error) {
+// newGuard returns a guard that has exclusive use of stores.
+func newGuard(stores *Storage, cacheBytesMax int, lostLog *lostLog, counters *counters, fail func(error)) (*guard, error) {
+	g := &guard{stores: stores, fail: fail, lostLog: lostLog, counters: counters, cache: entryCache{bytesMax: cacheBytesMax}}
+	err := catchPanic(func() (err error) {
 		if g.first, err = stores.logs.FirstIndex(); err == nil {
 			g.last, err = stores.logs.LastIndex()
 		}
@@ -52,18 +52,18 @@ func newGuard(stores *Storage, cacheBytesMax int, forgotten *forgotten, counters
 	return g, nil
 }
 
-// protect turns a panic of the database, caused by a damaged page, into an error.
-func protect(do func() error) (err error) {
+// catchPanic converts a bbolt panic, caused by a corrupt page, into an error.
+func catchPanic(do func() error) (err error) {
 	defer func() {
-		if why := recover(); why != nil {
-			err = fmt.Errorf("%w: %v", ErrDamaged, why)
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("%w: %v", ErrDamaged, cause)
 		}
 	}()
 	return do()
 }
 
-// failed stops the replica and returns the error.
-func (g *guard) failed(what string, err error) error {
+// stopReplica stops the replica and returns the error.
+func (g *guard) stopReplica(what string, err error) error {
 	err = fmt.Errorf("raft: %s: %w", what, err)
 	g.fail(err)
 	return err
@@ -83,9 +83,9 @@ func (g *guard) LastIndex() (uint64, error) {
 	return g.last, nil
 }
 
-// end returns index and term of the newest entry, in the log or in the newest snapshot.
-func (g *guard) end() (index, term uint64) {
-	index, term = g.stores.snapshots.end()
+// lastEntry returns index and term of the newest entry, in the log or in the newest snapshot.
+func (g *guard) lastEntry() (index, term uint64) {
+	index, term = g.stores.snapshots.lastEntry()
 	var entry hraft.Log
 	if _, last := g.bounds(); last >= index && last > 0 && g.GetLog(last, &entry) == nil {
 		return last, entry.Term
@@ -100,7 +100,7 @@ func (g *guard) bounds() (first, last uint64) {
 }
 
 // lookup returns an entry from the cache, and reports whether the log has an entry with that index.
-func (g *guard) lookup(index uint64) (cached *hraft.Log, there bool) {
+func (g *guard) lookup(index uint64) (cached *hraft.Log, found bool) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	if index == 0 || index < g.first || index > g.last {
@@ -112,28 +112,28 @@ func (g *guard) lookup(index uint64) (cached *hraft.Log, there bool) {
 // GetLog reads an entry. If the log has it but it cannot be read, the replica stops, and the library gets a no-op
 // instead, which has no effect any more.
 func (g *guard) GetLog(index uint64, log *hraft.Log) error {
-	cached, there := g.lookup(index)
-	if !there {
+	cached, found := g.lookup(index)
+	if !found {
 		return hraft.ErrLogNotFound
 	}
 	if cached != nil {
 		*log = *cached
 		return nil
 	}
-	err := protect(func() error { return g.stores.logs.GetLog(index, log) })
-	if err == nil && g.stores.sealed && !unseal(index, log) {
-		err = fmt.Errorf("%w: entry %d of the log does not have its checksum", ErrDamaged, index)
+	err := catchPanic(func() error { return g.stores.logs.GetLog(index, log) })
+	if err == nil && g.stores.checksummed && !stripChecksum(index, log) {
+		err = fmt.Errorf("%w: checksum mismatch in log entry %d", ErrDamaged, index)
 	}
 	if err == nil {
 		return nil
 	}
 	if errors.Is(err, hraft.ErrLogNotFound) {
-		if _, there := g.lookup(index); !there {
+		if _, found := g.lookup(index); !found {
 			return hraft.ErrLogNotFound // it was removed meanwhile
 		}
-		err = fmt.Errorf("%w: entry %d of the log is gone", ErrDamaged, index)
+		err = fmt.Errorf("%w: log entry %d is missing", ErrDamaged, index)
 	}
-	_ = g.failed("read the log", err)
+	_ = g.stopReplica("read the log", err)
 	*log = hraft.Log{Index: index, Type: hraft.LogNoop}
 	return nil
 }
@@ -152,32 +152,32 @@ func (g *guard) StoreLogs(logs []*hraft.Log) error {
 	first, last := g.bounds()
 	if next := logs[0].Index; last > 0 && next != last+1 {
 		if next <= last || next > g.stores.snapshots.newestIndex()+1 {
-			return g.failed("write the log", fmt.Errorf("%w: entry %d after %d", ErrDamaged, next, last))
+			return g.stopReplica("write the log", fmt.Errorf("%w: entry %d after %d", ErrDamaged, next, last))
 		}
 		if err := g.remove(first, last); err != nil {
 			return err
 		}
 	}
-	if err := g.stores.arrives(); err != nil {
-		return g.failed("mark the storage", err)
+	if err := g.stores.markJoined(); err != nil {
+		return g.stopReplica("write the marker file", err)
 	}
 	stored := logs
-	if g.stores.sealed {
+	if g.stores.checksummed {
 		stored = make([]*hraft.Log, len(logs))
 		for i, log := range logs {
-			stored[i] = seal(log)
+			stored[i] = addChecksum(log)
 		}
 	}
 	g.stores.countWrite(false)
 	begun := time.Now()
-	if err := protect(func() error { return g.stores.logs.StoreLogs(stored) }); err != nil {
-		return g.failed("write the log", err)
+	if err := catchPanic(func() error { return g.stores.logs.StoreLogs(stored) }); err != nil {
+		return g.stopReplica("write the log", err)
 	}
 	g.counters.entriesPersisted.Add(uint64(len(logs)))
-	if g.stores.sealed {
+	if g.stores.checksummed {
 		g.counters.durableWrites.Add(time.Since(begun))
 	}
-	g.retention.wrote(logs)
+	g.retention.recordWrite(logs)
 	newest := logs[len(logs)-1]
 	g.mu.Lock()
 	if g.first == 0 {
@@ -186,13 +186,13 @@ func (g *guard) StoreLogs(logs []*hraft.Log) error {
 	g.last = newest.Index
 	g.cache.add(logs)
 	g.mu.Unlock()
-	g.forgotten.learned(newest.Term)
+	g.lostLog.observeTerm(newest.Term)
 	return nil
 }
 
-// DeleteRange removes the beginning or the end of the log. From the beginning it keeps the entries above the snapshot
-// before the newest, so that a follower that is slightly behind can be sent entries. It also keeps what followers
-// need that restore a snapshot.
+// DeleteRange removes a prefix or a suffix of the log. Of a prefix it keeps the entries above the previous snapshot, so
+// that a slightly lagging follower can catch up from the log, and the entries needed by followers that are restoring a
+// snapshot.
 func (g *guard) DeleteRange(from, to uint64) error {
 	g.writing.Lock()
 	defer g.writing.Unlock()
@@ -202,9 +202,9 @@ func (g *guard) DeleteRange(from, to uint64) error {
 	first, last := g.bounds()
 	if newest, previous := g.stores.snapshots.indexes(); from <= newest {
 		if to > newest {
-			return g.failed("shorten the log", fmt.Errorf("%w: another leader has other entries from %d, and up to %d they are committed", ErrDamaged, from, newest))
+			return g.stopReplica("truncate the log", fmt.Errorf("%w: the leader's log conflicts from entry %d, but entries up to %d are committed", ErrDamaged, from, newest))
 		}
-		from, to = first, min(to, g.retention.upTo(previous))
+		from, to = first, min(to, g.retention.truncationLimit(previous))
 	}
 	if last == 0 || to < first {
 		return nil
@@ -228,7 +228,7 @@ func (g *guard) remove(from, to uint64) error {
 	g.cache.remove(from, to)
 	g.mu.Unlock()
 	g.stores.countWrite(false)
-	err := protect(func() error {
+	err := catchPanic(func() error {
 		if err := g.stores.logs.DeleteRange(from, to); err != nil {
 			return err
 		}
@@ -238,12 +238,12 @@ func (g *guard) remove(from, to uint64) error {
 			return err
 		}
 		if oldest != first || newest != last {
-			return fmt.Errorf("%w: entries %d to %d are there, not %d to %d", ErrDamaged, oldest, newest, first, last)
+			return fmt.Errorf("%w: the log has entries %d to %d, expected %d to %d", ErrDamaged, oldest, newest, first, last)
 		}
 		return nil
 	})
 	if err != nil {
-		return g.failed("shorten the log", err)
+		return g.stopReplica("truncate the log", err)
 	}
 	return nil
 }

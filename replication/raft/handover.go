@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// handoverPoll is how often a replica that has lost its leadership checks which replica leads now.
+// handoverPoll is the polling interval during a leadership transfer.
 const handoverPoll = 2 * time.Millisecond
 
 // TransferPrimary implements replication.PrimaryTransferer.
@@ -24,104 +24,105 @@ func (r *Replica) TransferPrimary(ctx context.Context, to replication.ReplicaID)
 
 func (r *Replica) transferPrimary(ctx context.Context, to replication.ReplicaID) (changeOutcome, error) {
 	view := replication.ViewNumber(r.leading.Load())
-	if err := r.leads(view); err != nil {
+	if err := r.checkLeading(view); err != nil {
 		return outcomeRefused, err
 	}
 	if to == r.options.Self {
 		return outcomeDone, nil // it leads already
 	}
-	if err := r.enter(); err != nil {
+	if err := r.beginCall(); err != nil {
 		return outcomeRefused, err
 	}
 	defer r.running.Done()
-	if !r.handing.CompareAndSwap(false, true) {
+	if !r.transferring.CompareAndSwap(false, true) {
 		return outcomeRefused, replication.ErrTransferUnderWay
 	}
-	defer r.handing.Store(false)
-	if r.changing.Load() {
+	defer r.transferring.Store(false)
+	if r.reconfiguring.Load() {
 		return outcomeRefused, replication.ErrReconfiguring
 	}
-	choose, err := r.heir(to)
+	choose, err := r.successorPicker(to)
 	if err != nil {
 		return outcomeRefused, err
 	}
-	heir, err := r.handTo(ctx, choose)
+	successor, err := r.handOverTo(ctx, choose)
 	switch {
 	case errors.Is(err, replication.ErrBehind):
 		return outcomeBehind, err
 	case err != nil && context.Cause(ctx) != nil:
 		return outcomeCancelled, err
 	case err == nil:
-		err = r.awaitHeir(ctx, view, heir.id)
+		err = r.awaitSuccessor(ctx, view, successor.id)
 	}
 	return outcomeOf(err), err
 }
 
-// handTo makes another server the leader, after every operation has its outcome. LeadershipTransfer of hashicorp/raft
-// is not used: after a transfer to a server that is down it may refuse all writes, in later terms too.
-func (r *Replica) handTo(ctx context.Context, choose func() peer) (peer, error) {
+// handOverTo transfers leadership to another server, after all pending operations have completed. It does not use
+// hashicorp/raft's LeadershipTransfer, which may reject all writes after a transfer to a server that is down, in later
+// terms too.
+func (r *Replica) handOverTo(ctx context.Context, choose func() peer) (peer, error) {
 	term := r.raft.CurrentTerm()
 	defer r.queue.resume()
-	heir, err := r.awaitReady(ctx, choose, term)
+	successor, err := r.awaitReady(ctx, choose, term)
 	if err != nil {
-		return heir, err
+		return successor, err
 	}
-	err = r.callUp(heir, term)
+	err = r.sendTimeoutNow(successor, term)
 	if errors.Is(err, replication.ErrBehind) && ctx.Err() != nil {
-		err = context.Cause(ctx) // it may have been a candidate until now
+		err = context.Cause(ctx) // the successor may have been a candidate until now
 	}
-	return heir, err
+	return successor, err
 }
 
-// awaitReady waits until a server has answered that has the whole log, and until every operation has its outcome. New
-// operations are refused from the moment when the server has answered and lacks only a few entries.
+// awaitReady waits until the successor has responded and has the whole log, and all pending operations have completed.
+// New operations are rejected as soon as the successor has responded and is nearly caught up.
 func (r *Replica) awaitReady(ctx context.Context, choose func() peer, term uint64) (peer, error) {
 	poll := time.NewTicker(handoverPoll)
 	defer poll.Stop()
-	patience := time.NewTimer(4 * r.options.ViewChangeTimeout)
-	defer patience.Stop()
-	r.raft.VerifyLeader() // it sends a message to all servers at once; its result is not used
+	deadline := time.NewTimer(4 * r.options.ViewChangeTimeout)
+	defer deadline.Stop()
+	r.raft.VerifyLeader() // sends heartbeats immediately; the result is ignored
 	for began := time.Now(); ; {
-		heir, passed := choose(), time.Since(began)
-		answered := r.rpc.hearing.within(heir, passed)
+		successor, passed := choose(), time.Since(began)
+		answered := r.rpc.peers.heardWithin(successor, passed)
 		switch {
 		case !r.rpc.leads(term):
-			return heir, r.notPrimary()
+			return successor, r.notPrimary()
 		case !answered && passed >= r.options.ViewChangeTimeout:
-			return heir, fmt.Errorf("%w: replica %d does not answer", replication.ErrBehind, heir.id)
-		case answered && r.lacks(heir, term) <= r.options.fewEntries() && r.queue.hold() && r.lacks(heir, term) == 0:
-			return heir, nil
+			return successor, fmt.Errorf("%w: replica %d does not respond", replication.ErrBehind, successor.id)
+		case answered && r.lag(successor, term) <= r.options.inFlightEntriesMax() && r.queue.pause() && r.lag(successor, term) == 0:
+			return successor, nil
 		}
 		select {
 		case <-poll.C:
-		case <-patience.C:
-			return heir, fmt.Errorf("%w: replica %d lacks %d operations, or some have no outcome yet", replication.ErrBehind, heir.id, r.lacks(heir, term))
+		case <-deadline.C:
+			return successor, fmt.Errorf("%w: replica %d lags by %d operations, or operations are still pending", replication.ErrBehind, successor.id, r.lag(successor, term))
 		case <-ctx.Done():
-			return heir, context.Cause(ctx)
+			return successor, context.Cause(ctx)
 		case <-r.stopping:
-			return heir, r.closedError()
+			return successor, r.closedError()
 		}
 	}
 }
 
-// lacks returns how many entries a server lacks, as far as the leader of a term knows.
-func (r *Replica) lacks(p peer, term uint64) uint64 {
-	last, match := r.raft.LastIndex(), r.rpc.hearing.match(p.server(), term)
+// lag returns how many entries a server lacks, as far as the leader of a term knows.
+func (r *Replica) lag(p peer, term uint64) uint64 {
+	last, match := r.raft.LastIndex(), r.rpc.peers.match(p.server(), term)
 	return last - min(last, match)
 }
 
-// lags reports whether a follower that is sent a snapshot in a term still lacks entries up to an index, and is still
+// needsRetainedLog reports whether a follower that is sent a snapshot in a term still lacks entries up to an index, and is still
 // reachable.
-func (r *Replica) lags(id hraft.ServerID, term, index uint64) bool {
-	hearing := r.rpc.hearing
-	return r.rpc.leads(term) && hearing.match(id, term) <= index && hearing.within(peerOf(id), lagPatience*r.options.ViewChangeTimeout)
+func (r *Replica) needsRetainedLog(id hraft.ServerID, term, index uint64) bool {
+	peers := r.rpc.peers
+	return r.rpc.leads(term) && peers.match(id, term) <= index && peers.heardWithin(peerOf(id), retentionExpiryTimeouts*r.options.ViewChangeTimeout)
 }
 
-// callUp asks a server to start an election, and waits until this replica no longer leads.
-func (r *Replica) callUp(heir peer, term uint64) error {
+// sendTimeoutNow asks a server to start an election, and waits until this replica is no longer the leader.
+func (r *Replica) sendTimeoutNow(successor peer, term uint64) error {
 	answered := make(chan error, 1)
 	r.running.Go(func() {
-		answered <- r.rpc.TimeoutNow(heir.server(), heir.address(), &hraft.TimeoutNowRequest{}, &hraft.TimeoutNowResponse{})
+		answered <- r.rpc.TimeoutNow(successor.server(), successor.address(), &hraft.TimeoutNowRequest{}, &hraft.TimeoutNowResponse{})
 	})
 	poll := time.NewTicker(handoverPoll)
 	defer poll.Stop()
@@ -130,11 +131,11 @@ func (r *Replica) callUp(heir peer, term uint64) error {
 		select {
 		case err := <-answered:
 			if err != nil {
-				return fmt.Errorf("%w: replica %d: %w", replication.ErrBehind, heir.id, err)
+				return fmt.Errorf("%w: replica %d: %w", replication.ErrBehind, successor.id, err)
 			}
 			elected = time.After(r.options.ViewChangeTimeout)
 		case <-elected:
-			return fmt.Errorf("%w: replica %d was not elected", replication.ErrBehind, heir.id)
+			return fmt.Errorf("%w: replica %d was not elected", replication.ErrBehind, successor.id)
 		case <-poll.C:
 		case <-r.stopping:
 			return r.closedError()
@@ -143,29 +144,29 @@ func (r *Replica) callUp(heir peer, term uint64) error {
 	return nil
 }
 
-// heir returns a function that selects the next leader: the one that the caller named, or the member that was heard
-// from last. A member that does not vote yet is never selected.
-func (r *Replica) heir(to replication.ReplicaID) (func() peer, error) {
+// successorPicker returns a function that selects the next leader: the replica to, or if that is 0, the member that was
+// heard from last. A member that does not vote yet is never selected.
+func (r *Replica) successorPicker(to replication.ReplicaID) (func() peer, error) {
 	members := r.machine.members.Load()
 	others := slices.DeleteFunc(voters(r.raft.GetConfiguration().Configuration()), func(id hraft.ServerID) bool {
 		return id == r.options.self().server() || !members.has(peerOf(id))
 	})
 	if to == 0 && len(others) > 0 {
-		return func() peer { return peerOf(r.rounds.heardLast(others)) }, nil
+		return func() peer { return peerOf(r.reads.heardLast(others)) }, nil
 	}
 	member, found := members.member(to)
-	switch heir := memberPeer(member); {
+	switch successor := memberPeer(member); {
 	case !found || to == r.options.Self:
 		return nil, fmt.Errorf("%w: %d", replication.ErrNoMember, to)
-	case !slices.Contains(others, heir.server()):
+	case !slices.Contains(others, successor.server()):
 		return nil, fmt.Errorf("%w: replica %d does not vote yet", replication.ErrBehind, to)
 	default:
-		return func() peer { return heir }, nil
+		return func() peer { return successor }, nil
 	}
 }
 
-// awaitHeir waits until there is a leader in a later view.
-func (r *Replica) awaitHeir(ctx context.Context, view replication.ViewNumber, to replication.ReplicaID) error {
+// awaitSuccessor waits until there is a leader in a later view.
+func (r *Replica) awaitSuccessor(ctx context.Context, view replication.ViewNumber, to replication.ReplicaID) error {
 	poll := time.NewTicker(handoverPoll)
 	defer poll.Stop()
 	for {

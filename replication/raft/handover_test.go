@@ -12,11 +12,11 @@ import (
 	"github.com/viewline/viewline/replication/raft/rafttest"
 )
 
-// TestTheHeirIsOneThatAnswers: a primary that ends hands its role over to a live replica within a second, although
-// another one has just died.
-func TestTheHeirIsOneThatAnswers(t *testing.T) {
+// TestHandoverSelectsLiveSuccessor checks that a stopping primary transfers leadership to a live replica within a
+// second, although another replica has just died.
+func TestHandoverSelectsLiveSuccessor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, err := rafttest.Start(3, func() replication.StateMachine { return &lines{} })
+		g, err := rafttest.Start(3, func() replication.StateMachine { return &lineMachine{} })
 		require.NoError(t, err)
 		defer func() { require.NoError(t, g.Close()) }()
 		for round := range replication.ReplicaID(12) {

@@ -6,16 +6,15 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// hashicorp/raft wants transports to pass heartbeats to it outside its main loop, because that may be busy with a
-// disk or a snapshot for long. But its handling is not safe concurrently with the main loop. A heartbeat that
-// coincides with a time-out leaves a candidate that believes in a leader, and so never gives a vote again. One that
-// coincides with a vote may store the heartbeat's term over the later one in which the vote was just given. So the
-// main loop gets every heartbeat here. While it is busy with a call, a heartbeat from the leader that this replica
-// follows is answered here. That does not need the library, since the answer only says that the leader's term is the
-// present one.
+// hashicorp/raft expects transports to deliver heartbeats outside its main loop, which may block on the disk or a
+// snapshot for a long time. But its heartbeat handler races with the main loop. A race with a timeout leaves a
+// candidate that believes in a leader, and so never votes again. A race with a vote may overwrite the vote's term with
+// the heartbeat's earlier one. So all heartbeats go through the main loop here. While the loop is busy with a request,
+// rpc itself responds to heartbeats from the current leader. That is safe, since the response only confirms that the
+// leader's term is current.
 
-// engage is called when the library begins to handle a call, and when it is done.
-func (t *rpc) engage(with *pb.RaftMessage, busy bool) {
+// setBusy records that the library has started or finished handling a request.
+func (t *rpc) setBusy(with *pb.RaftMessage, busy bool) {
 	switch with.GetKind() {
 	case pb.RaftKind_RAFT_KIND_APPEND_ENTRIES, pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT:
 	default:
@@ -24,13 +23,13 @@ func (t *rpc) engage(with *pb.RaftMessage, busy bool) {
 	t.busy.Store(busy)
 	if busy {
 		select {
-		case t.engaged <- struct{}{}:
-		default: // it has a token already
+		case t.becameBusy <- struct{}{}:
+		default: // already signaled
 		}
 	}
 }
 
-// handleHeartbeat lets the library answer a heartbeat, or answers it here while the library is busy.
+// handleHeartbeat passes a heartbeat to the library, or responds directly while the library is busy.
 func (t *rpc) handleHeartbeat(in incoming) {
 	command, err := command(in.from, in.message)
 	if err != nil {
@@ -38,34 +37,34 @@ func (t *rpc) handleHeartbeat(in incoming) {
 		return
 	}
 	for {
-		if t.busy.Load() && t.electorate.follows(in.from, in.message.GetTerm()) {
+		if t.busy.Load() && t.election.follows(in.from, in.message.GetTerm()) {
 			response := &hraft.AppendEntriesResponse{Term: in.message.GetTerm(), Success: true}
 			_ = t.send(in.from, encodeResponse(in.message, response, nil)) // the next heartbeat will follow
 			return
 		}
-		answers := make(chan hraft.RPCResponse, 1)
+		responses := make(chan hraft.RPCResponse, 1)
 		select {
-		case t.consumer <- hraft.RPC{Command: command, RespChan: answers}:
-			t.finish(in, answers)
+		case t.consumer <- hraft.RPC{Command: command, RespChan: responses}:
+			t.sendResponse(in, responses)
 			return
-		case <-t.engaged: // check again
+		case <-t.becameBusy: // check again
 		case <-t.ctx.Done():
 			return
 		}
 	}
 }
 
-// finish sends the library's answer.
-func (t *rpc) finish(in incoming, answers <-chan hraft.RPCResponse) {
+// sendResponse waits for the library's response and sends it.
+func (t *rpc) sendResponse(in incoming, responses <-chan hraft.RPCResponse) {
 	select {
-	case answer := <-answers:
-		_ = t.send(in.from, encodeResponse(in.message, answer.Response, answer.Error)) // the caller has a time-out
+	case response := <-responses:
+		_ = t.send(in.from, encodeResponse(in.message, response.Response, response.Error)) // the caller has a timeout
 	case <-t.ctx.Done():
 	}
 }
 
-// follows implements electorate. The term is read last, because a vote in a later term is given only after the term
-// has changed.
+// follows implements electionState. The term is read last, because a vote in a later term is granted only after the
+// term has changed.
 func (r *Replica) follows(p peer, term uint64) bool {
 	_, leader := r.raft.LeaderWithID()
 	return r.raft.State() == hraft.Follower && leader == p.server() && r.raft.CurrentTerm() == term

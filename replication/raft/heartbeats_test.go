@@ -13,7 +13,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// follower1 is an electorate that follows replica 1 in term 3.
+// follower1 is an electionState that follows replica 1 in term 3.
 type follower1 struct{}
 
 func (follower1) inConfiguration(peer) bool                { return true }
@@ -22,16 +22,16 @@ func (follower1) outdated(peer, uint64) bool               { return false }
 func (follower1) wouldVote(*pb.RaftMessage) (uint64, bool) { return 0, false }
 func (follower1) follows(p peer, term uint64) bool         { return p.id == 1 && term == 3 }
 
-// TestHeartbeatsAreTheMainLoops: the library's main loop handles heartbeats, in order with all other messages. Only
-// while it is busy, those of the present leader are answered without it, and change nothing. Handled concurrently,
-// they could leave a candidate that believes in a leader, or replace the term by an older one.
-func TestHeartbeatsAreTheMainLoops(t *testing.T) { synctest.Test(t, testHeartbeatsAreTheMainLoops) }
+// TestHeartbeatsGoThroughMainLoop checks that the library's main loop handles heartbeats, in order with all other
+// messages. Only while it is busy does rpc respond to the current leader's heartbeats itself, without changing any
+// state. See heartbeats.go for the races that this avoids.
+func TestHeartbeatsGoThroughMainLoop(t *testing.T) { synctest.Test(t, testHeartbeatsAreTheMainLoops) }
 
 func testHeartbeatsAreTheMainLoops(t *testing.T) {
 	p := newPuppet(t)
-	r := newRPC(Options{Self: 2, Members: three(), Transport: p, StateMachine: &notes{}, Storage: NewMemoryStorage()}.withDefaults(),
-		newRounds(1), &forgotten{}, telemetry.NewNotices(slog.New(slog.DiscardHandler)), &counters{})
-	r.electorate = follower1{}
+	r := newRPC(Options{Self: 2, Members: three(), Transport: p, StateMachine: &recordingMachine{}, Storage: NewMemoryStorage()}.withDefaults(),
+		newReadQuorum(1), &lostLog{}, telemetry.NewNotices(slog.New(slog.DiscardHandler)), &counters{})
+	r.election = follower1{}
 	r.start()
 	defer r.stop()
 	send := func(number, term, index uint64) {
@@ -41,7 +41,7 @@ func testHeartbeatsAreTheMainLoops(t *testing.T) {
 		select {
 		case call := <-r.Consumer():
 			return call
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			require.FailNow(t, "the library gets nothing")
 			return hraft.RPC{}
 		}
@@ -52,7 +52,7 @@ func testHeartbeatsAreTheMainLoops(t *testing.T) {
 			require.Equal(t, number, m.GetCall())
 			require.EqualValues(t, 3, m.GetTerm())
 			require.True(t, m.GetAgree())
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			require.FailNow(t, "no answer")
 		}
 	}

@@ -7,9 +7,9 @@ import (
 	"path/filepath"
 )
 
-// Holds reports whether Create of this package has made, or begun to make, a storage in the directory.
-func Holds(directory string) (bool, error) {
-	for _, name := range []string{markName, databaseName} {
+// HasStorage reports whether the directory contains a Raft storage, including one from an interrupted Create.
+func HasStorage(directory string) (bool, error) {
+	for _, name := range []string{markerName, databaseName} {
 		if _, err := os.Stat(filepath.Join(directory, name)); err == nil {
 			return true, nil
 		} else if !errors.Is(err, os.ErrNotExist) {

@@ -7,19 +7,19 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// incoming is a call from another replica.
+// incoming is a request from another replica.
 type incoming struct {
 	from    peer
 	message *pb.RaftMessage
 	bytes   int
 }
 
-// inbox is a bounded queue of calls with one reader.
+// inbox is a bounded queue of requests with one reader.
 type inbox struct {
 	max, bytesMax int
-	wake          chan struct{} // has a token when something waits
+	wake          chan struct{} // signaled when the queue is not empty
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	waiting []incoming
 	bytes   int
 }
@@ -28,7 +28,7 @@ func newInbox(maximum, bytesMax int) *inbox {
 	return &inbox{max: maximum, bytesMax: bytesMax, wake: make(chan struct{}, 1)}
 }
 
-// put adds a call, and reports whether there was room.
+// put adds a request. It returns false if the inbox is full.
 func (b *inbox) put(in incoming) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -39,19 +39,19 @@ func (b *inbox) put(in incoming) bool {
 	b.bytes += in.bytes
 	select {
 	case b.wake <- struct{}{}:
-	default: // there is one already
+	default: // already signaled
 	}
 	return true
 }
 
-// load returns the number of waiting calls, and their bytes.
+// load returns the number and total size of the queued requests.
 func (b *inbox) load() (calls, bytes uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return uint64(len(b.waiting)), uint64(b.bytes)
 }
 
-// take waits for the oldest call; false: ctx has ended.
+// take waits for the oldest request. It returns false if ctx is done.
 func (b *inbox) take(ctx context.Context) (incoming, bool) {
 	for {
 		if in, ok := b.pop(); ok {

@@ -16,7 +16,7 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// entries are commands of term 1 with so many bytes.
+// entries returns commands of term 1 with a given size.
 func entries(first, last uint64, bytes int) []*hraft.Log {
 	var logs []*hraft.Log
 	for index := first; index <= last; index++ {
@@ -25,15 +25,16 @@ func entries(first, last uint64, bytes int) []*hraft.Log {
 	return logs
 }
 
-func newTestMachine(inner replication.StateMachine) *machine {
-	m := &machine{inner: inner, counters: &counters{}, fail: func(error) {}, ended: func() error { return nil }, due: func() {}, every: 1000, bytes: 1 << 30, changed: func() {}}
+func newTestMachine(inner replication.StateMachine) *fsm {
+	m := &fsm{inner: inner, counters: &counters{}, fail: func(error) {}, stopErr: func() error { return nil }, requestSnapshot: func() {}, every: 1000, bytes: 1 << 30, changed: func() {}}
 	m.members.Store(firstMembership(three()))
 	return m
 }
 
-// TestACommandOfAnotherTermHasNoEffect: the library took it after it had lost its leadership and got it back.
+// TestACommandOfAnotherTermHasNoEffect checks that a command is ignored if the library accepted it after losing and
+// regaining leadership.
 func TestACommandOfAnotherTermHasNoEffect(t *testing.T) {
-	inner := &notes{}
+	inner := &recordingMachine{}
 	m := newTestMachine(inner)
 	command := func(index, term uint64, view replication.ViewNumber, data string) *hraft.Log {
 		return &hraft.Log{Index: index, Term: term, Type: hraft.LogCommand, Data: []byte(data), Extensions: extension(view)}
@@ -47,17 +48,17 @@ func TestACommandOfAnotherTermHasNoEffect(t *testing.T) {
 	})
 	require.Equal(t, []string{"a", "b", "c"}, inner.all())
 	require.Equal(t, []any{
-		outcome{value: []byte("a")},
-		outcome{stale: true},
-		outcome{value: []byte("b")},
+		applyResult{value: []byte("a")},
+		applyResult{stale: true},
+		applyResult{value: []byte("b")},
 		nil,
-		outcome{stale: true},
-		outcome{stale: true},
-		outcome{value: []byte("c")},
+		applyResult{stale: true},
+		applyResult{stale: true},
+		applyResult{value: []byte("c")},
 	}, results)
 }
 
-func TestRunsOfCommandsHaveNoGap(t *testing.T) {
+func TestApplyBatchesHaveNoGaps(t *testing.T) {
 	inner := &runs{}
 	m := newTestMachine(inner)
 	logs := append(entries(3, 5, 1), entries(7, 8, 1)...)
@@ -66,7 +67,7 @@ func TestRunsOfCommandsHaveNoGap(t *testing.T) {
 }
 
 type runs struct {
-	notes
+	recordingMachine
 	seen []string
 }
 
@@ -75,7 +76,7 @@ func (r *runs) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
 	return operations
 }
 
-func TestSealedEntries(t *testing.T) {
+func TestEntryChecksums(t *testing.T) {
 	log := &hraft.Log{Index: 9, Term: 3, Type: hraft.LogCommand, Data: []byte("data"), Extensions: extension(3)}
 	for _, change := range []func(*hraft.Log){
 		func(l *hraft.Log) { l.Term++ },
@@ -85,15 +86,15 @@ func TestSealedEntries(t *testing.T) {
 		func(l *hraft.Log) { l.Extensions = l.Extensions[:2] },
 		func(l *hraft.Log) { l.Index = 8 },
 	} {
-		sealed := seal(log)
+		sealed := addChecksum(log)
 		change(sealed)
-		require.False(t, unseal(9, sealed))
+		require.False(t, stripChecksum(9, sealed))
 	}
-	sealed := seal(log)
-	require.True(t, unseal(9, sealed))
+	sealed := addChecksum(log)
+	require.True(t, stripChecksum(9, sealed))
 	require.Equal(t, log, sealed)
-	noop := seal(&hraft.Log{Index: 1, Term: 1, Type: hraft.LogNoop})
-	require.True(t, unseal(1, noop))
+	noop := addChecksum(&hraft.Log{Index: 1, Term: 1, Type: hraft.LogNoop})
+	require.True(t, stripChecksum(1, noop))
 }
 
 func TestEntryCacheAgainstAMap(t *testing.T) {
@@ -111,7 +112,7 @@ func TestEntryCacheAgainstAMap(t *testing.T) {
 	require.Nil(t, c.get(22))
 	require.NotNil(t, c.get(23))
 	c.remove(40, 50)
-	c.add(entries(100, 101, 20)) // a gap: what was before is of no use
+	c.add(entries(100, 101, 20)) // a gap discards the earlier entries
 	require.Nil(t, c.get(23))
 	require.NotNil(t, c.get(101))
 	c.remove(1, 200)
@@ -121,11 +122,11 @@ func TestEntryCacheAgainstAMap(t *testing.T) {
 	require.Zero(t, c.bytes)
 }
 
-// TestAnswersToEarlierQuestionsAreNoNews: only answers to later messages, from a majority of the members, answer a
-// read.
-func TestAnswersToEarlierQuestionsAreNoNews(t *testing.T) {
+// TestReadsIgnoreResponsesToEarlierRequests checks that a read is confirmed only by a majority's responses to requests
+// sent after it.
+func TestReadsIgnoreResponsesToEarlierRequests(t *testing.T) {
 	members := []hraft.ServerID{"1", "2", "3", "4", "5"}
-	r := newRounds(2)
+	r := newReadQuorum(2)
 	before := r.now()
 	require.NoError(t, r.add(7, func(error) {}))
 	r.acknowledged("2", 7, before)
@@ -143,7 +144,7 @@ func TestAnswersToEarlierQuestionsAreNoNews(t *testing.T) {
 	reads := r.verified(members, "1")
 	require.Len(t, reads, 1)
 	require.EqualValues(t, 7, reads[0].view)
-	// A read that comes later needs another round, and one of another view is not answered by this one.
+	// A later read needs another round, and this round does not confirm a read of another view.
 	require.NoError(t, r.add(8, func(error) {}))
 	require.Empty(t, r.verified(members, "1"))
 	later := r.now()
@@ -158,7 +159,7 @@ func TestAnswersToEarlierQuestionsAreNoNews(t *testing.T) {
 	require.ErrorIs(t, r.add(9, nil), replication.ErrClosed)
 }
 
-func TestMessagesThatTheLibraryWouldNotSurvive(t *testing.T) {
+func TestMessagesThatWouldCrashLibraryAreRejected(t *testing.T) {
 	good := hraft.EncodeConfiguration(bootstrap([]replication.ReplicaID{1, 2}))
 	entry := func(change func(*pb.RaftEntry)) *pb.RaftMessage {
 		e := &pb.RaftEntry{Term: 2, Type: uint32(hraft.LogConfiguration), Data: good}
@@ -193,7 +194,7 @@ func mustMarshal(t testing.TB, m *pb.RaftMessage) []byte {
 	return data
 }
 
-// FuzzMessages: no bytes bring the decoder down, and what it lets pass is in order.
+// FuzzMessages checks that the decoder never panics, and accepts only valid messages.
 func FuzzMessages(f *testing.F) {
 	f.Add(mustMarshal(f, encodeAppend(&hraft.AppendEntriesRequest{Term: 3, PrevLogEntry: 7, PrevLogTerm: 2, Entries: entries(8, 10, 3)})))
 	f.Add(mustMarshal(f, &pb.RaftMessage{
@@ -219,23 +220,23 @@ func FuzzMessages(f *testing.F) {
 	})
 }
 
-// FuzzConfigurations: the library panics on bytes that are none.
+// FuzzConfigurations covers invalid configurations, on which the library panics.
 func FuzzConfigurations(f *testing.F) {
 	f.Add(hraft.EncodeConfiguration(bootstrap([]replication.ReplicaID{1, 2, 3})))
 	f.Fuzz(func(_ *testing.T, data []byte) { _, _ = decodeConfiguration(data) })
 }
 
-func TestFitLeavesOneEntryAtLeast(t *testing.T) {
+func TestLimitAppendKeepsOneEntry(t *testing.T) {
 	a := &hraft.AppendEntriesRequest{Entries: entries(1, 10, 1000)}
-	fit(a, 3500)
+	limitAppend(a, 3500)
 	require.Len(t, a.Entries, 3)
-	fit(a, 10)
+	limitAppend(a, 10)
 	require.Len(t, a.Entries, 1)
-	fit(a, 10)
+	limitAppend(a, 10)
 	require.Len(t, a.Entries, 1)
 }
 
-func TestWhatTheLibraryLogs(t *testing.T) {
+func TestLibraryLogAdapter(t *testing.T) {
 	var out bytes.Buffer
 	s := newSlogger(slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug})))
 	s.With("peer", hclog.Fmt("%d!", 3)).Info("hello", "n", 1)

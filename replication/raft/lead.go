@@ -6,9 +6,9 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// watch observes whether this replica leads. Leading begins when it has committed and applied an entry of its own
-// term, and so everything from earlier terms.
-func (r *Replica) watch() {
+// watchLeadership tracks whether this replica is the primary. A leader becomes the primary when it has committed and
+// applied an entry of its own term, and therefore all entries of earlier terms.
+func (r *Replica) watchLeadership() {
 	for {
 		select {
 		case leader := <-r.raft.LeaderCh():
@@ -16,7 +16,7 @@ func (r *Replica) watch() {
 			if leader {
 				r.beginLeading()
 			}
-		case <-r.deposed:
+		case <-r.maybeRemoved:
 			if !r.isMember() {
 				r.stopLeading()
 			}
@@ -27,27 +27,27 @@ func (r *Replica) watch() {
 	}
 }
 
-// beginLeading starts leading in the present term, if this replica is still its leader after a barrier. Terms only
-// rise, so if the term is the same before and after the barrier, it was that of the barrier. The library reports each
-// new term again.
+// beginLeading makes this replica the primary of the current term, if it is still the leader after a barrier. Terms
+// only increase, so if the term is the same before and after the barrier, the barrier was committed in that term. The
+// library signals each new term separately.
 func (r *Replica) beginLeading() {
 	term := r.raft.CurrentTerm()
 	if err := r.raft.Barrier(0).Error(); err != nil {
 		return
 	}
-	if r.raft.State() != hraft.Leader || r.raft.CurrentTerm() != term || r.machine.brokenBy() != nil {
+	if r.raft.State() != hraft.Leader || r.raft.CurrentTerm() != term || r.machine.haltReason() != nil {
 		return
 	}
-	r.settledTerm.Store(term)
-	r.look()
+	r.barrierTerm.Store(term)
+	r.triggerReconcile()
 	if !r.isMember() {
-		return // it hands the leadership to a member instead
+		return // reconcileLoop transfers leadership to a member instead
 	}
 	r.setLeading(replication.ViewNumber(term))
-	r.options.Logger.Info("replica leads", "group", r.options.Group, "replica", r.options.Self, "view", term)
+	r.options.Logger.Info("became primary", "group", r.options.Group, "replica", r.options.Self, "view", term)
 }
 
-// setLeading publishes a change; 0: it does not lead.
+// setLeading publishes the view in which this replica is the primary; 0 means none.
 func (r *Replica) setLeading(view replication.ViewNumber) {
 	before := replication.ViewNumber(r.leading.Swap(uint64(view)))
 	if before == view {
@@ -64,19 +64,19 @@ func (r *Replica) setLeading(view replication.ViewNumber) {
 	r.events <- event
 }
 
-// stopLeading reports that this replica no longer leads, and ends the waiting reads.
+// stopLeading publishes that this replica is no longer the primary, and fails the waiting reads.
 func (r *Replica) stopLeading() {
 	before := replication.ViewNumber(r.leading.Load())
 	r.setLeading(0)
-	r.endReads(r.rounds.take(before+1), r.leadsNoMore(before))
+	r.failReads(r.reads.take(before+1), r.lostLeadershipError(before))
 }
 
-// leads returns nil while this replica leads in a view, and otherwise the error for the caller.
-func (r *Replica) leads(view replication.ViewNumber) error {
+// checkLeading returns nil if this replica is the primary of view, and otherwise the error for the caller.
+func (r *Replica) checkLeading(view replication.ViewNumber) error {
 	if view != 0 && replication.ViewNumber(r.leading.Load()) == view {
 		return nil
 	}
-	if err := r.ended(); err != nil {
+	if err := r.stopErr(); err != nil {
 		return err
 	}
 	return r.notPrimary()
@@ -85,16 +85,16 @@ func (r *Replica) leads(view replication.ViewNumber) error {
 // notPrimary returns an error that names the primary, as far as it is known, or says that this replica is not a
 // member.
 func (r *Replica) notPrimary() error {
-	refusal := r.whoLeads()
+	refusal := r.leaderHint()
 	if r.isMember() {
 		return refusal
 	}
 	return &replication.NotMemberError{NotPrimaryError: *refusal, Membership: r.Membership()}
 }
 
-// whoLeads returns what this replica knows about the leader. If this replica is the library's leader but does not
-// lead yet, or not any longer, no primary is named.
-func (r *Replica) whoLeads() *replication.NotPrimaryError {
+// leaderHint returns the current view and primary, as far as they are known. It names no primary if this replica is the
+// library's leader but is not, or no longer, the primary.
+func (r *Replica) leaderHint() *replication.NotPrimaryError {
 	_, id := r.raft.LeaderWithID()
 	primary := replicaID(id)
 	if primary == r.options.Self {

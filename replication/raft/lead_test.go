@@ -16,19 +16,19 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// obedient is the Transport of replica 2 of three. Replica 1 agrees to everything, and answers a request to take over
-// when the test says so. Replica 3 is dead, or answers heartbeats only.
-type obedient struct {
-	*puppet
+// agreeingTransport is the Transport of replica 2 of three. Replica 1 accepts everything, and responds to TimeoutNow
+// when the test allows it. Replica 3 is dead, or responds only to heartbeats.
+type agreeingTransport struct {
+	*scriptedTransport
 	thirdBeats bool
 	mu         sync.Mutex
-	term       uint64          // of what was said last; guarded by mu
-	held       *pb.RaftMessage // the call to take over, guarded by mu
-	holding    bool            // answers to entries are late; guarded by mu
+	term       uint64          // of the last message; guarded by mu
+	held       *pb.RaftMessage // the TimeoutNow request; guarded by mu
+	holding    bool            // responses to AppendEntries are delayed; guarded by mu
 	late       []func()        // guarded by mu
 }
 
-func (o *obedient) Send(to replication.ReplicaID, payload []byte) {
+func (o *agreeingTransport) Send(to replication.ReplicaID, payload []byte) {
 	m, err := decode(payload)
 	if err != nil || m.GetAnswer() || to != 1 && !(o.thirdBeats && isHeartbeat(m)) {
 		return
@@ -48,31 +48,31 @@ func (o *obedient) Send(to replication.ReplicaID, payload []byte) {
 	go o.say(to, answer)
 }
 
-func (o *obedient) say(from replication.ReplicaID, m *pb.RaftMessage) {
+func (o *agreeingTransport) say(from replication.ReplicaID, m *pb.RaftMessage) {
 	payload, err := proto.Marshal(m)
 	require.NoError(o.t, err)
 	o.deliver(from, payload)
 }
 
-func (o *obedient) newest() (uint64, *pb.RaftMessage) {
+func (o *agreeingTransport) newest() (uint64, *pb.RaftMessage) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.term, o.held
 }
 
-// TestVainTransfersStopNothing: the primary's role is asked to go to a replica that cannot take it, again and again. Each time
-// that is refused, the primary goes on to take operations, and it can lead in a later view.
-func TestVainTransfersStopNothing(t *testing.T) {
+// TestFailedTransfersDoNotBlockWrites checks that repeated transfers to a replica that cannot take over are rejected,
+// that the primary continues to accept operations, and that it can lead in a later view.
+func TestFailedTransfersDoNotBlockWrites(t *testing.T) {
 	for name, beats := range map[string]bool{"to one that is down": false, "to one that answers heartbeats only": true} {
 		testutil.RunVirtual(t, name, func(t *testing.T) {
-			transport := &obedient{puppet: newPuppet(t), thirdBeats: beats}
+			transport := &agreeingTransport{scriptedTransport: newPuppet(t), thirdBeats: beats}
 			replica, err := Open(Options{
-				Self: 2, Members: three(), Storage: left(t), StateMachine: &notes{}, Transport: transport,
+				Self: 2, Members: three(), Storage: left(t), StateMachine: &recordingMachine{}, Transport: transport,
 				ViewChangeTimeout: 100 * time.Millisecond, RequestTimeout: 10 * time.Millisecond,
 			})
 			require.NoError(t, err)
 			t.Cleanup(func() { require.NoError(t, replica.Close()) })
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 			defer cancel()
 			propose := func() replication.ViewNumber {
 				for {
@@ -92,38 +92,38 @@ func TestVainTransfersStopNothing(t *testing.T) {
 				view = propose()
 			}
 			transport.say(3, &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_REQUEST_VOTE, Call: 1, Term: uint64(view) + 1, Transfer: true})
-			require.Eventually(t, func() bool { return replica.raft.CurrentTerm() > uint64(view) }, patience, time.Millisecond)
+			require.Eventually(t, func() bool { return replica.raft.CurrentTerm() > uint64(view) }, waitTimeout, time.Millisecond)
 			require.Greater(t, propose(), view)
 		})
 	}
 }
 
-// FetchCheckpoint gives the answers that are late, so that they come between the offer of a snapshot and its arrival.
-func (o *obedient) FetchCheckpoint(ctx context.Context, from replication.ReplicaID, request replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
+// FetchCheckpoint delivers the delayed responses, so that they arrive between a snapshot's offer and its data.
+func (o *agreeingTransport) FetchCheckpoint(ctx context.Context, from replication.ReplicaID, request replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
 	o.mu.Lock()
 	late := o.late
 	o.mu.Unlock()
 	for _, answer := range late {
 		answer()
 	}
-	time.Sleep(50 * time.Millisecond) // as long as the way of a snapshot takes
-	return o.puppet.FetchCheckpoint(ctx, from, request)
+	time.Sleep(50 * time.Millisecond) // the duration of the snapshot transfer
+	return o.scriptedTransport.FetchCheckpoint(ctx, from, request)
 }
 
-// TestALeaderThatIsSentASnapshotCommitsNoMore: it has lost its place, and does not know that yet. What it would commit until the
-// snapshot is there would be acknowledged, and then be gone from its state.
-func TestALeaderThatIsSentASnapshotCommitsNoMore(t *testing.T) {
+// TestDeposedLeaderStopsCommittingOnInstallSnapshot checks that a deposed leader steps down before it fetches a
+// snapshot. Operations that it committed during the fetch would be acknowledged, and then be missing from its state.
+func TestDeposedLeaderStopsCommittingOnInstallSnapshot(t *testing.T) {
 	synctest.Test(t, testALeaderThatIsSentASnapshotCommitsNoMore)
 }
 
 func testALeaderThatIsSentASnapshotCommitsNoMore(t *testing.T) {
-	transport, machine := &obedient{puppet: newPuppet(t)}, &notes{}
+	transport, machine := &agreeingTransport{scriptedTransport: newPuppet(t)}, &recordingMachine{}
 	replica, err := Open(Options{
 		Self: 2, Members: three(), Storage: left(t), StateMachine: machine, Transport: transport, ViewChangeTimeout: 100 * time.Millisecond,
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, replica.Close()) })
-	require.Eventually(t, func() bool { return replica.leading.Load() != 0 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return replica.leading.Load() != 0 }, waitTimeout, time.Millisecond)
 	view := replication.ViewNumber(replica.leading.Load())
 	mustPropose(t, replica, view, "a")
 	committed := replica.raft.LastIndex()
@@ -134,7 +134,7 @@ func testALeaderThatIsSentASnapshotCommitsNoMore(t *testing.T) {
 	for _, operation := range []string{"b", "c"} {
 		replica.Submit(view, []byte(operation), func(result replication.Result) { results <- result })
 	}
-	require.Eventually(t, func() bool { return replica.raft.LastIndex() == committed+2 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return replica.raft.LastIndex() == committed+2 }, waitTimeout, time.Millisecond)
 
 	transport.state = stateOf("a", "b")
 	transport.say(3, &pb.RaftMessage{
@@ -147,15 +147,16 @@ func testALeaderThatIsSentASnapshotCommitsNoMore(t *testing.T) {
 	requireNotes(t, machine, "a", "b")
 }
 
-// TestWhoIsToTakeOverMayAnswerLate: it may stand for election all the while, so that nothing is taken here meanwhile.
-func TestWhoIsToTakeOverMayAnswerLate(t *testing.T) {
+// TestTransferWaitsForLateTimeoutNowResponse checks that no operation is accepted while the successor may be a
+// candidate.
+func TestTransferWaitsForLateTimeoutNowResponse(t *testing.T) {
 	synctest.Test(t, testWhoIsToTakeOverMayAnswerLate)
 }
 
 func testWhoIsToTakeOverMayAnswerLate(t *testing.T) {
-	transport := &obedient{puppet: newPuppet(t)}
+	transport := &agreeingTransport{scriptedTransport: newPuppet(t)}
 	replica, err := Open(Options{
-		Self: 2, Members: three(), Storage: left(t), StateMachine: &notes{}, Transport: transport,
+		Self: 2, Members: three(), Storage: left(t), StateMachine: &recordingMachine{}, Transport: transport,
 		ViewChangeTimeout: time.Hour, RequestTimeout: time.Millisecond,
 	})
 	require.NoError(t, err)
@@ -165,7 +166,7 @@ func testWhoIsToTakeOverMayAnswerLate(t *testing.T) {
 		answered <- replica.rpc.TimeoutNow(peer{id: 1}.server(), "", &hraft.TimeoutNowRequest{}, &hraft.TimeoutNowResponse{})
 	}()
 	called := func() bool { _, held := transport.newest(); return held != nil }
-	require.Eventually(t, called, patience, time.Millisecond)
+	require.Eventually(t, called, waitTimeout, time.Millisecond)
 	require.Never(t, func() bool { return len(answered) > 0 }, 50*time.Millisecond, time.Millisecond)
 	_, held := transport.newest()
 	transport.say(1, &pb.RaftMessage{Kind: held.GetKind(), Answer: true, Call: held.GetCall()})

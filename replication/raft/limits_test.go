@@ -24,12 +24,12 @@ func TestLimitOfEntriesInAMessage(t *testing.T) {
 }
 
 func TestLimitOfASnapshotBlock(t *testing.T) {
-	k := &fileKeeper{directory: t.TempDir(), storage: &Storage{}}
+	k := &fileBackend{directory: t.TempDir(), storage: &Storage{}}
 	// write stores a snapshot with this content, and returns its file.
-	write := func(fill func(*fileDraft)) []byte {
+	write := func(fill func(*fileWriter)) []byte {
 		d, err := k.create(hraft.SnapshotMeta{ID: "id"})
 		require.NoError(t, err)
-		fill(d.(*fileDraft))
+		fill(d.(*fileWriter))
 		require.NoError(t, d.commit())
 		file, err := os.ReadFile(k.path("id"))
 		require.NoError(t, err)
@@ -42,7 +42,7 @@ func TestLimitOfASnapshotBlock(t *testing.T) {
 		return io.Copy(io.Discard, reader)
 	}
 
-	file := bytes.NewReader(write(func(d *fileDraft) { d.Write(make([]byte, 256<<10+1)) }))
+	file := bytes.NewReader(write(func(d *fileWriter) { d.Write(make([]byte, 256<<10+1)) }))
 	require.NoError(t, readHeader(file, &snapshotHeader{}))
 	var length uint32
 	require.NoError(t, binary.Read(file, binary.LittleEndian, &length))
@@ -51,7 +51,7 @@ func TestLimitOfASnapshotBlock(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, 256<<10+1, size)
 
-	write(func(d *fileDraft) { d.block = make([]byte, 256<<10+1) }) // one block, with a valid checksum
+	write(func(d *fileWriter) { d.block = make([]byte, 256<<10+1) }) // one block, with a valid checksum
 	_, err = read()
 	require.ErrorIs(t, err, ErrDamaged)
 }

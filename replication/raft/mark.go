@@ -13,42 +13,42 @@ import (
 )
 
 const (
-	markName   = "RAFT"
-	markFormat = 3
+	markerName   = "RAFT"
+	markerFormat = 3
 )
 
-// life is the state in which a storage was last left.
-type life uint8
+// storageState is the lifecycle state of a storage. The marker file calls it "life".
+type storageState uint8
 
 const (
-	// lifeFresh: it was never used by a replica.
-	lifeFresh life = iota
-	// lifeJoining: it is or was used by a replica that has not received anything of its group's log yet.
-	lifeJoining
-	// lifeRunning: it is in use by a replica, or was not ended cleanly.
-	lifeRunning
-	// lifeClean: the replica ended with Close and has written everything; with DurabilityMemory only.
-	lifeClean
+	// stateFresh: no replica has used the storage.
+	stateFresh storageState = iota
+	// stateJoining: the replica has not received any of its group's log yet.
+	stateJoining
+	// stateRunning: the storage is in use, or was not shut down cleanly.
+	stateRunning
+	// stateClean: Close has written everything to disk. Used only with DurabilityMemory.
+	stateClean
 )
 
-// String returns the name used in the mark.
-func (l life) String() string {
+// String returns the name used in the marker file.
+func (l storageState) String() string {
 	switch l {
-	case lifeFresh:
+	case stateFresh:
 		return "fresh"
-	case lifeJoining:
+	case stateJoining:
 		return "joining"
-	case lifeRunning:
+	case stateRunning:
 		return "running"
 	default:
 		return "clean"
 	}
 }
 
-// mark records the owner of a directory, and how its log is kept. It is a file of readable text.
-type mark struct {
+// marker is the content of a text file that records a directory's owner, durability and state.
+type marker struct {
 	durability Durability
-	life       life
+	state      storageState
 	cluster    [16]byte
 	group      replication.GroupID
 	replica    replication.ReplicaID // 0: no owner yet
@@ -56,56 +56,56 @@ type mark struct {
 	incarnation uint64
 }
 
-func (m mark) encode() []byte {
+func (m marker) encode() []byte {
 	text := fmt.Sprintf("viewline raft\nformat %d\ndurability %s\nlife %s\ncluster %s\ngroup %d\nreplica %d\nincarnation %d\n",
-		markFormat, m.durability, m.life, hex.EncodeToString(m.cluster[:]), m.group, m.replica, m.incarnation)
+		markerFormat, m.durability, m.state, hex.EncodeToString(m.cluster[:]), m.group, m.replica, m.incarnation)
 	return fmt.Appendf(nil, "%schecksum %08x\n", text, crc32.Checksum([]byte(text), castagnoli))
 }
 
-// decodeMark decodes exactly what encode writes, and refuses everything else.
-func decodeMark(data []byte) (mark, error) {
+// decodeMarker decodes exactly what encode writes, and refuses everything else.
+func decodeMarker(data []byte) (marker, error) {
 	var format, group, replica, sum uint32
 	var durability, was, cluster string
 	var incarnation uint64
 	_, err := fmt.Sscanf(string(data), "viewline raft\nformat %d\ndurability %s\nlife %s\ncluster %s\ngroup %d\nreplica %d\nincarnation %d\nchecksum %x\n",
 		&format, &durability, &was, &cluster, &group, &replica, &incarnation, &sum)
 	if err != nil {
-		return mark{}, errors.New("not a mark")
+		return marker{}, errors.New("not a marker file")
 	}
-	m := mark{group: replication.GroupID(group), replica: replication.ReplicaID(replica), incarnation: incarnation}
+	m := marker{group: replication.GroupID(group), replica: replication.ReplicaID(replica), incarnation: incarnation}
 	if m.durability, err = ParseDurability(durability); err != nil {
-		return mark{}, err
+		return marker{}, err
 	}
 	id, err := hex.DecodeString(cluster)
-	if err != nil || len(id) != len(m.cluster) || format != markFormat {
-		return mark{}, fmt.Errorf("format %d, cluster %q", format, cluster)
+	if err != nil || len(id) != len(m.cluster) || format != markerFormat {
+		return marker{}, fmt.Errorf("format %d, cluster %q", format, cluster)
 	}
 	copy(m.cluster[:], id)
-	for m.life < lifeClean && m.life.String() != was {
-		m.life++
+	for m.state < stateClean && m.state.String() != was {
+		m.state++
 	}
 	if string(m.encode()) != string(data) {
-		return mark{}, errors.New("it does not have its checksum")
+		return marker{}, errors.New("checksum mismatch")
 	}
 	return m, nil
 }
 
-// readMark reads a directory's mark; os.ErrNotExist if there is none.
-func readMark(directory string) (mark, error) {
-	path := filepath.Join(directory, markName)
+// readMarker reads a directory's marker file. It returns os.ErrNotExist if there is none.
+func readMarker(directory string) (marker, error) {
+	path := filepath.Join(directory, markerName)
 	data, err := os.ReadFile(path)
 	if err != nil {
-		return mark{}, err
+		return marker{}, err
 	}
-	m, err := decodeMark(data)
+	m, err := decodeMarker(data)
 	if err != nil {
-		return mark{}, fmt.Errorf("%w: %s: %w", ErrDamaged, path, err)
+		return marker{}, fmt.Errorf("%w: %s: %w", ErrDamaged, path, err)
 	}
 	return m, nil
 }
 
-// writeMark durably writes the mark, completely or not at all.
-func writeMark(directory string, m mark) error {
-	path := filepath.Join(directory, markName)
+// writeMarker replaces the marker file atomically and durably.
+func writeMarker(directory string, m marker) error {
+	path := filepath.Join(directory, markerName)
 	return fsutil.WriteFile(path, path+temporarySuffix, m.encode(), 0o600)
 }

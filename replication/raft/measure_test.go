@@ -11,7 +11,7 @@ import (
 	"github.com/viewline/viewline/replication/raft"
 )
 
-// TestMeasures: what replicas that work, checkpoint, catch up, lose their leader and hand over have measured.
+// TestMeasures checks that the metrics are right after writes, checkpoints, catch-up, a leader failure and a handover.
 func TestMeasures(t *testing.T) { synctest.Test(t, testMeasures) }
 
 func testMeasures(t *testing.T) {
@@ -82,8 +82,8 @@ func testMeasures(t *testing.T) {
 	})
 }
 
-// TestWhatWaitsIsMeasured, at a leader that gets no answers.
-func TestWhatWaitsIsMeasured(t *testing.T) { synctest.Test(t, testWhatWaitsIsMeasured) }
+// TestQueueLengthsAreMeasured checks that a leader that gets no responses reports its queue lengths.
+func TestQueueLengthsAreMeasured(t *testing.T) { synctest.Test(t, testWhatWaitsIsMeasured) }
 
 func testWhatWaitsIsMeasured(t *testing.T) {
 	g := newChanging(t, 3, nil)
@@ -100,7 +100,7 @@ func testWhatWaitsIsMeasured(t *testing.T) {
 		values := g.replicas[leader].Measure().Values
 		g.network.Heal()
 		if len(answered) > 0 {
-			return false // it had lost its place
+			return false // it was deposed
 		}
 		return values["queue_operations"] == 3 && values["queue_operation_bytes"] == 15
 	})

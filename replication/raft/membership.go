@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	// membersMax and addressBytesMax are the same as in the other backend.
+	// membersMax and addressBytesMax are the same as in the VR backend.
 	membersMax      = 63
 	addressBytesMax = 255
 	// membersBytesMax is more than any encoded membership needs.
 	membersBytesMax = 64 << 10
 )
 
-// membership has the members of an epoch. It is never changed. hashicorp/raft's configuration follows it (drive.go).
+// membership is the immutable member list of an epoch. hashicorp/raft's configuration follows it (reconcile.go).
 type membership struct {
 	replication.Membership
 	index, term uint64 // of the command that began the epoch; 0 for the first epoch
@@ -101,23 +101,23 @@ func (m *membership) next(change replication.Change) (*membership, error) {
 		return refuse("epoch %d cannot begin in epoch %d", change.Epoch, m.Epoch)
 	}
 	if n := len(next.Members); n < 1 || n > membersMax {
-		return refuse("%d members, from 1 to %d are possible", n, membersMax)
+		return refuse("%d members, must be 1 to %d", n, membersMax)
 	}
 	for i, member := range next.Members {
 		was, known := m.member(member.ID)
 		switch {
 		case member.ID == 0:
-			return refuse("ids begin at 1")
+			return refuse("replica ids must be at least 1")
 		case i > 0 && next.Members[i-1].ID == member.ID:
-			return refuse("replica %d is there twice", member.ID)
+			return refuse("replica %d is listed twice", member.ID)
 		case member.Witness:
-			return refuse("replica %d would be a witness, which Raft does not have", member.ID)
+			return refuse("replica %d is a witness, which Raft does not support", member.ID)
 		case len(member.Address) > addressBytesMax || !utf8.ValidString(member.Address):
-			return refuse("an address of %d bytes, or that is no text", len(member.Address))
+			return refuse("address of %d bytes is too long or not valid UTF-8", len(member.Address))
 		case member.Incarnation < was.Incarnation:
-			return refuse("replica %d is of incarnation %d, and goes back to %d", member.ID, was.Incarnation, member.Incarnation)
+			return refuse("the incarnation of replica %d cannot decrease from %d to %d", member.ID, was.Incarnation, member.Incarnation)
 		case !known && member.ID <= m.LargestID:
-			return refuse("id %d was used before, a new one is above %d", member.ID, m.LargestID)
+			return refuse("id %d was used before; new ids must be above %d", member.ID, m.LargestID)
 		}
 		next.LargestID = max(next.LargestID, member.ID)
 	}
@@ -139,7 +139,7 @@ func (m *membership) message() *pb.RaftMembership {
 func (m *membership) encode() []byte {
 	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(m.message())
 	if err != nil {
-		panic(err) // an address that is not valid text was refused before
+		panic(err) // addresses with invalid UTF-8 were rejected earlier
 	}
 	return data
 }
@@ -170,8 +170,8 @@ func membershipOf(message *pb.RaftMembership) (*membership, error) {
 	return m, nil
 }
 
-// firstOf returns the membership of epoch 0, from the configuration with which every log begins.
-func firstOf(configuration hraft.Configuration) *membership {
+// membershipFromConfiguration returns the membership of epoch 0, from the configuration with which every log begins.
+func membershipFromConfiguration(configuration hraft.Configuration) *membership {
 	var ids []replication.ReplicaID
 	for _, id := range voters(configuration) {
 		ids = append(ids, replicaID(id))

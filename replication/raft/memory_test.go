@@ -17,13 +17,13 @@ import (
 	"github.com/viewline/viewline/replication/raft/rafttest"
 )
 
-// words is a state machine that remembers what it was told, one byte each.
-type words struct {
+// byteMachine is a state machine that records one byte per operation.
+type byteMachine struct {
 	mu   sync.Mutex
 	told []byte // guarded by mu
 }
 
-func (w *words) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
+func (w *byteMachine) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, operation := range operations {
@@ -32,15 +32,15 @@ func (w *words) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
 	return operations
 }
 
-func (w *words) all() string {
+func (w *byteMachine) all() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return string(w.told)
 }
 
-func (w *words) Snapshot() (replication.Snapshot, error) { return said(w.all()), nil }
+func (w *byteMachine) Snapshot() (replication.Snapshot, error) { return byteSnapshot(w.all()), nil }
 
-func (w *words) Restore(r io.Reader) error {
+func (w *byteMachine) Restore(r io.Reader) error {
 	data, err := io.ReadAll(r)
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -48,34 +48,34 @@ func (w *words) Restore(r io.Reader) error {
 	return err
 }
 
-type said string
+type byteSnapshot string
 
-func (s said) WriteTo(w io.Writer) (int64, error) {
+func (s byteSnapshot) WriteTo(w io.Writer) (int64, error) {
 	n, err := io.WriteString(w, string(s))
 	return int64(n), err
 }
 
-func (said) Release() {}
+func (byteSnapshot) Release() {}
 
-// forgetful is a group of three in memory.
-type forgetful struct {
+// memoryGroup is a group of three in memory.
+type memoryGroup struct {
 	t           *testing.T
 	ctx         context.Context
 	network     *rafttest.Network
 	directories []string
 	stores      []*raft.Storage
-	machines    []*words
+	machines    []*byteMachine
 	replicas    []*raft.Replica
 }
 
 const forgetfulTimeout = 100 * time.Millisecond
 
-func newForgetful(t *testing.T) *forgetful {
+func newForgetful(t *testing.T) *memoryGroup {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	t.Cleanup(cancel)
-	g := &forgetful{
-		t: t, ctx: ctx, network: rafttest.NewNetwork(), stores: make([]*raft.Storage, 3), machines: make([]*words, 3), replicas: make([]*raft.Replica, 3),
+	g := &memoryGroup{
+		t: t, ctx: ctx, network: rafttest.NewNetwork(), stores: make([]*raft.Storage, 3), machines: make([]*byteMachine, 3), replicas: make([]*raft.Replica, 3),
 	}
 	for range 3 {
 		directory := t.TempDir()
@@ -95,12 +95,12 @@ func newForgetful(t *testing.T) *forgetful {
 	return g
 }
 
-func (g *forgetful) start(i int) {
+func (g *memoryGroup) start(i int) {
 	g.t.Helper()
 	storage, err := raft.OpenUnsynced(g.directories[i], raft.DurabilityMemory)
 	require.NoError(g.t, err)
 	id := replication.ReplicaID(i + 1)
-	g.machines[i] = &words{}
+	g.machines[i] = &byteMachine{}
 	replica, err := raft.Open(raft.Options{
 		Self: id, Members: []replication.ReplicaID{1, 2, 3}, Storage: storage, Durability: raft.DurabilityMemory, StateMachine: g.machines[i],
 		Transport: g.network.Join(id), ViewChangeTimeout: forgetfulTimeout, RequestTimeout: forgetfulTimeout, Logger: testLogger(),
@@ -109,7 +109,7 @@ func (g *forgetful) start(i int) {
 	g.stores[i], g.replicas[i] = storage, replica
 }
 
-func (g *forgetful) crash(i int) {
+func (g *memoryGroup) crash(i int) {
 	g.t.Helper()
 	g.stores[i].Crash()
 	require.NoError(g.t, g.replicas[i].Close())
@@ -117,7 +117,7 @@ func (g *forgetful) crash(i int) {
 }
 
 // commit executes an operation at the leading one of the given replicas.
-func (g *forgetful) commit(word byte, among ...int) int {
+func (g *memoryGroup) commit(word byte, among ...int) int {
 	g.t.Helper()
 	for {
 		require.NoError(g.t, g.ctx.Err())
@@ -130,28 +130,28 @@ func (g *forgetful) commit(word byte, among ...int) int {
 				return i
 			}
 		}
-		<-time.After(time.Millisecond) // it looks again
+		<-time.After(time.Millisecond) // retried
 	}
 }
 
-// TestWhoHasForgottenNeitherVotesNorLeads: an operation is acknowledged by two of three replicas; one of them forgets
-// it, the other is cut off. The third and the one that forgot are a majority, and must not continue without the
-// operation.
-func TestWhoHasForgottenNeitherVotesNorLeads(t *testing.T) {
+// TestReplicaWithLostLogNeitherVotesNorLeads checks that an acknowledged operation survives. Two of three replicas have
+// it; one of them loses its log, and the other is partitioned. The remaining two are a majority, but must not continue
+// without the operation.
+func TestReplicaWithLostLogNeitherVotesNorLeads(t *testing.T) {
 	synctest.Test(t, testWhoHasForgottenNeitherVotesNorLeads)
 }
 
 func testWhoHasForgottenNeitherVotesNorLeads(t *testing.T) {
 	g := newForgetful(t)
 	g.commit('a', 0, 1, 2)
-	require.Eventually(t, func() bool { // one that is cut off too early never begins
-		return !slices.ContainsFunc(g.machines, func(w *words) bool { return w.all() == "" })
+	require.Eventually(t, func() bool { // a replica that is partitioned too early never starts
+		return !slices.ContainsFunc(g.machines, func(w *byteMachine) bool { return w.all() == "" })
 	}, 30*time.Second, time.Millisecond)
 	leader := g.commit('b', 0, 1, 2)
 	away, forgets := (leader+1)%3, (leader+2)%3
 	g.network.Isolate(replication.ReplicaID(away + 1))
 	had := g.commit('x', leader, forgets)
-	if had != leader { // on a busy machine the other one has got the lead
+	if had != leader { // on a busy machine the other replica may have won the election
 		leader, forgets = forgets, leader
 	}
 	g.crash(forgets)
@@ -181,8 +181,10 @@ func testWhoHasForgottenNeitherVotesNorLeads(t *testing.T) {
 	}
 }
 
-// TestWhenAMajorityHasForgotten: there is no leader, and no replica starts a new log.
-func TestWhenAMajorityHasForgotten(t *testing.T) { synctest.Test(t, testWhenAMajorityHasForgotten) }
+// TestMajorityWithLostLogsElectsNoLeader checks that there is no leader, and no replica starts a new log.
+func TestMajorityWithLostLogsElectsNoLeader(t *testing.T) {
+	synctest.Test(t, testWhenAMajorityHasForgotten)
+}
 
 func testWhenAMajorityHasForgotten(t *testing.T) {
 	g := newForgetful(t)

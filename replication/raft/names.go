@@ -10,8 +10,8 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// peer is one incarnation of a replica. Each one is a separate server to hashicorp/raft, because it has not
-// acknowledged or voted for what another incarnation has.
+// peer identifies one incarnation of a replica. Each incarnation is a separate server to hashicorp/raft, because it
+// does not inherit the acknowledgements and votes of another.
 type peer struct {
 	id          replication.ReplicaID
 	incarnation uint64

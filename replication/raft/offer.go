@@ -19,31 +19,30 @@ import (
 // chunkBytes is the size of the chunks of a snapshot.
 const chunkBytes = 256 << 10
 
-// restoreTimeout is how long a replica that has fetched a snapshot may take to restore it without a sign that it is
-// busy.
+// restoreTimeout is how long a follower may take to restore a fetched snapshot without reporting that it is busy.
 const restoreTimeout = time.Minute
 
-// offer is a snapshot that another replica was told to fetch. It is identified by the number of that call, and can be
-// fetched once, to its end.
+// offer is a snapshot that a follower was told to fetch. It is identified by the number of the InstallSnapshot call,
+// and can be fetched only once.
 type offer struct {
-	to    peer
-	data  io.Reader
-	moved chan struct{} // has a token when it was opened or read
+	to         peer
+	data       io.Reader
+	progressed chan struct{} // signaled when the offer is opened or read
 
-	mu     sync.Mutex // guards what follows
-	opened bool
-	whole  bool // read to its end
-	over   bool // the reader of data belongs to the library again
+	mu       sync.Mutex // guards the fields below
+	opened   bool
+	complete bool // data was read to its end
+	closed   bool // the library owns data again
 }
 
 // InstallSnapshot makes a replica fetch and restore a snapshot.
 func (t *rpc) InstallSnapshot(id hraft.ServerID, _ hraft.ServerAddress, r *hraft.InstallSnapshotRequest, response *hraft.InstallSnapshotResponse, data io.Reader) error {
-	o := &offer{to: peerOf(id), data: data, moved: make(chan struct{}, 1)}
+	o := &offer{to: peerOf(id), data: data, progressed: make(chan struct{}, 1)}
 	t.mu.Lock()
 	t.last++
 	number := t.last
-	c := &call{number: number, to: o.to, kind: pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT, answer: make(chan *pb.RaftMessage, 1)}
-	c.opened = t.others[c.to]
+	c := &call{number: number, to: o.to, kind: pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT, response: make(chan *pb.RaftMessage, 1)}
+	c.runID = t.peerRunIDs[c.to]
 	t.calls[number], t.offers[number] = c, o
 	t.mu.Unlock()
 	defer func() {
@@ -54,7 +53,7 @@ func (t *rpc) InstallSnapshot(id hraft.ServerID, _ hraft.ServerAddress, r *hraft
 		o.close()
 	}()
 	t.counters.serves.Add(1)
-	t.sends(id, r.Term, r.LastLogIndex)
+	t.onSnapshot(id, r.Term, r.LastLogIndex)
 	err := t.send(o.to, &pb.RaftMessage{
 		Kind: pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT, Call: number, Term: r.Term, Index: r.LastLogIndex, IndexTerm: r.LastLogTerm,
 		Configuration: r.Configuration, ConfigurationIndex: r.ConfigurationIndex, Size: uint64(r.Size),
@@ -67,57 +66,57 @@ func (t *rpc) InstallSnapshot(id hraft.ServerID, _ hraft.ServerAddress, r *hraft
 		return err
 	}
 	if m.GetAgree() {
-		t.hearing.agreed(id, r.Term, r.LastLogIndex)
+		t.peers.recordMatch(id, r.Term, r.LastLogIndex)
 	}
 	*response = hraft.InstallSnapshotResponse{RPCHeader: header(o.to), Term: m.GetTerm(), Success: m.GetAgree()}
 	return nil
 }
 
-// awaitInstalled waits for the answer, as long as the fetch begins soon and makes progress.
+// awaitInstalled waits for the response. It times out if the fetch does not start or stops making progress.
 func (t *rpc) awaitInstalled(c *call, o *offer) (*pb.RaftMessage, error) {
-	patience := time.NewTimer(t.options.RequestTimeout)
-	defer patience.Stop()
+	deadline := time.NewTimer(t.options.RequestTimeout)
+	defer deadline.Stop()
 	for {
 		select {
-		case m := <-c.answer:
+		case m := <-c.response:
 			if m.GetError() != "" {
 				return nil, errors.New(m.GetError())
 			}
 			return m, nil
-		case <-o.moved:
-			if o.isWhole() {
-				patience.Reset(restoreTimeout)
+		case <-o.progressed:
+			if o.isComplete() {
+				deadline.Reset(restoreTimeout)
 			} else {
-				patience.Reset(t.options.FetchTimeout)
+				deadline.Reset(t.options.FetchTimeout)
 			}
-		case <-patience.C:
-			if !o.isWhole() || !t.hearing.busy(c.to.server(), t.options.RequestTimeout) {
-				return nil, errNoAnswer
+		case <-deadline.C:
+			if !o.isComplete() || !t.peers.busyWithin(c.to.server(), t.options.RequestTimeout) {
+				return nil, errTimeout
 			}
-			patience.Reset(t.options.RequestTimeout) // it is still being read
+			deadline.Reset(t.options.RequestTimeout) // the follower is still restoring
 		case <-t.ctx.Done():
-			return nil, errCut
+			return nil, errDisconnected
 		}
 	}
 }
 
-// close ends the readers of data; none is left when it returns.
+// close revokes the offer. No read of data is in progress when it returns.
 func (o *offer) close() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.over = true
+	o.closed = true
 }
 
-func (o *offer) isWhole() bool {
+func (o *offer) isComplete() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.whole
+	return o.complete
 }
 
-func (o *offer) move() {
+func (o *offer) signalProgress() {
 	select {
-	case o.moved <- struct{}{}:
-	default: // it has one already
+	case o.progressed <- struct{}{}:
+	default: // already signaled
 	}
 }
 
@@ -134,20 +133,20 @@ func (t *rpc) openOffer(from replication.ReplicaID, request replication.Checkpoi
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.opened || o.over {
+	if o.opened || o.closed {
 		return nil, nil, replication.ErrCheckpointGone
 	}
 	o.opened = true
-	o.move()
-	return request.Resume, &offerReader{rpc: t, offer: o, room: make([]byte, chunkBytes)}, nil
+	o.signalProgress()
+	return request.Resume, &offerReader{rpc: t, offer: o, buffer: make([]byte, chunkBytes)}, nil
 }
 
 // offerReader reads an offer in chunks.
 type offerReader struct {
-	rpc   *rpc
-	offer *offer
-	room  []byte
-	next  uint64
+	rpc    *rpc
+	offer  *offer
+	buffer []byte
+	next   uint64
 }
 
 // Next reads a chunk.
@@ -155,33 +154,33 @@ func (r *offerReader) Next() (replication.Chunk, error) {
 	o := r.offer
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.over || r.rpc.ctx.Err() != nil {
+	if o.closed || r.rpc.ctx.Err() != nil {
 		return replication.Chunk{}, replication.ErrCheckpointGone
 	}
-	n, err := io.ReadFull(o.data, r.room)
-	o.move()
+	n, err := io.ReadFull(o.data, r.buffer)
+	o.signalProgress()
 	if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, io.EOF) {
 		return replication.Chunk{}, fmt.Errorf("raft: read the snapshot: %w", err)
 	}
 	if n == 0 {
-		o.whole = true
+		o.complete = true
 		return replication.Chunk{}, io.EOF
 	}
-	chunk := replication.Chunk{Index: r.next, Checksum: chunkChecksum(r.next, r.room[:n]), Data: r.room[:n]}
+	chunk := replication.Chunk{Index: r.next, Checksum: chunkChecksum(r.next, r.buffer[:n]), Data: r.buffer[:n]}
 	r.next++
 	r.rpc.counters.serveBytes.Add(uint64(n))
 	return chunk, nil
 }
 
-// Close ends the reading.
+// Close does nothing: the library closes the snapshot.
 func (r *offerReader) Close() error { return nil }
 
 func chunkChecksum(index uint64, data []byte) uint32 {
 	return crc32.Update(crc32.Checksum(binary.LittleEndian.AppendUint64(nil, index), castagnoli), castagnoli, data)
 }
 
-// fetched is a snapshot that comes from another replica, as a reader for hashicorp/raft.
-type fetched struct {
+// snapshotFetch is the io.Reader from which hashicorp/raft reads a snapshot that is fetched from the leader.
+type snapshotFetch struct {
 	rpc    *rpc
 	cancel context.CancelFunc
 	idle   *time.Timer
@@ -192,7 +191,7 @@ type fetched struct {
 }
 
 // fetch opens the snapshot that a call offers.
-func (t *rpc) fetch(from replication.ReplicaID, m *pb.RaftMessage) (*fetched, error) {
+func (t *rpc) fetch(from replication.ReplicaID, m *pb.RaftMessage) (*snapshotFetch, error) {
 	ctx, cancel := context.WithCancel(t.ctx)
 	idle := time.AfterFunc(t.options.FetchTimeout, cancel)
 	token := callToken(m.GetCall())
@@ -207,13 +206,13 @@ func (t *rpc) fetch(from replication.ReplicaID, m *pb.RaftMessage) (*fetched, er
 		t.counters.fetchTotal.Store(0)
 		return nil, fmt.Errorf("raft: fetch a snapshot: %w", err)
 	}
-	return &fetched{rpc: t, cancel: cancel, idle: idle, chunks: chunks}, nil
+	return &snapshotFetch{rpc: t, cancel: cancel, idle: idle, chunks: chunks}, nil
 }
 
 // Read returns verified bytes only.
-func (f *fetched) Read(data []byte) (int, error) {
+func (f *snapshotFetch) Read(data []byte) (int, error) {
 	for len(f.rest) == 0 && f.err == nil {
-		f.chunk()
+		f.readChunk()
 	}
 	if len(f.rest) == 0 {
 		return 0, f.err
@@ -223,7 +222,7 @@ func (f *fetched) Read(data []byte) (int, error) {
 	return n, nil
 }
 
-func (f *fetched) chunk() {
+func (f *snapshotFetch) readChunk() {
 	f.idle.Reset(f.rpc.options.FetchTimeout)
 	chunk, err := f.chunks.Next()
 	f.idle.Stop()
@@ -236,7 +235,7 @@ func (f *fetched) chunk() {
 		f.err = fmt.Errorf("raft: fetch a snapshot: %w", err)
 	case chunk.Index != f.next || chunkChecksum(chunk.Index, chunk.Data) != chunk.Checksum:
 		f.rpc.counters.fetchesFailed.Add(1)
-		f.err = fmt.Errorf("%w: chunk %d of a snapshot that is fetched", ErrDamaged, f.next)
+		f.err = fmt.Errorf("%w: chunk %d of the fetched snapshot", ErrDamaged, f.next)
 	default:
 		f.next++
 		f.rest = chunk.Data
@@ -245,8 +244,8 @@ func (f *fetched) chunk() {
 	}
 }
 
-// end closes the connection to the other replica.
-func (f *fetched) end() {
+// close ends the fetch.
+func (f *snapshotFetch) close() {
 	f.rpc.counters.fetchDone.Store(0)
 	f.rpc.counters.fetchTotal.Store(0)
 	f.idle.Stop()

@@ -13,14 +13,14 @@ func TestOlderFilesCopiedOverADirectoryAreRefused(t *testing.T) {
 		durability Durability
 		files      []string
 	}{
-		{DurabilitySync, []string{databaseName, markName}},
-		{DurabilityMemory, []string{databaseName, markName}},
-		{DurabilityMemory, []string{markName}},
+		{DurabilitySync, []string{databaseName, markerName}},
+		{DurabilityMemory, []string{databaseName, markerName}},
+		{DurabilityMemory, []string{markerName}},
 	} {
 		directory, old := t.TempDir(), t.TempDir()
 		require.NoError(t, Create(directory, c.durability))
 		require.NoError(t, os.CopyFS(old, os.DirFS(directory)))
-		replica, view := lone(t, reopened(t, directory, c.durability), &notes{}, nil)
+		replica, view := lone(t, reopened(t, directory, c.durability), &recordingMachine{}, nil)
 		mustPropose(t, replica, view, "a")
 		require.NoError(t, replica.Close())
 		for _, name := range c.files {
@@ -35,7 +35,7 @@ func TestOlderFilesCopiedOverADirectoryAreRefused(t *testing.T) {
 func TestACopyFromTheLastRunIsRefused(t *testing.T) {
 	directory := t.TempDir()
 	require.NoError(t, Create(directory, DurabilitySync))
-	replica, view := lone(t, reopened(t, directory, DurabilitySync), &notes{}, nil)
+	replica, view := lone(t, reopened(t, directory, DurabilitySync), &recordingMachine{}, nil)
 	mustPropose(t, replica, view, "a")
 	old, err := os.ReadFile(filepath.Join(directory, databaseName))
 	require.NoError(t, err)

@@ -42,29 +42,29 @@ const (
 type Options struct {
 	// Group is used in log messages, and to identify the owner of the storage; the transport knows its group.
 	Group replication.GroupID
-	// Cluster distinguishes the storages of different clusters; all zero: they are not distinguished.
+	// Cluster keeps a storage from being opened in another cluster. All zero: clusters are not distinguished.
 	Cluster [16]byte
-	// Incarnation is 0 at first. A replica that has lost its storage, or has only an old copy of it, has forgotten
-	// what it promised. Open it on a new storage with a larger Incarnation than its group knows; it takes part once
-	// the group has committed a membership that names this Incarnation.
+	// Incarnation is 0 at first. A replica that has lost its storage, or has only an old copy of it, has lost its votes
+	// and acknowledgements. Open it on a new storage with a larger Incarnation than its group knows; it participates
+	// once the group has committed a membership with this Incarnation.
 	Incarnation uint64
 	// Self is this replica, one of Members. All initial replicas of a group have the same Members, 1 to 63. Leave
 	// them as they are when the members change: a replica uses the members in its log.
 	Self    replication.ReplicaID
 	Members []replication.ReplicaID
-	// Joining: the group exists, and this replica is to be added to it by Reconfigure. Self is larger than the id of
-	// any member ever. Members are the replicas to ask, from the present epoch or from an older one that can still be
-	// reached. Leave Joining set after the replica has become a member.
+	// Joining means that the group exists, and Reconfigure will add this replica. Self must be larger than the id of
+	// any current or former member. Members are the replicas to contact: members of the current epoch, or reachable
+	// members of an older one. Leave Joining set after the replica has become a member.
 	Joining bool
 
-	// FirstPrimary is the one of Members that is to lead a new group first, the same for all of them: the others wait
-	// three times their time-out before they start an election. Give groups on the same machines different values, so that
-	// one machine does not lead them all. 0: any member.
+	// FirstPrimary is the preferred first leader of a new group. It must be one of Members, and the same on all of
+	// them. The others triple their timeout for the first election. Give groups on the same machines different values
+	// to spread the leaders. 0 means no preference.
 	FirstPrimary replication.ReplicaID
 
 	// Transport carries messages to the other members. It may be nil in a group of one.
 	Transport Transport
-	// Storage is this replica's own. Close closes it; if Open fails, the caller has to.
+	// Storage is owned by this replica. Close closes it; if Open fails, the caller must close it.
 	Storage *Storage
 	// Durability must match the storage's; zero: DurabilitySync.
 	Durability Durability
@@ -75,13 +75,13 @@ type Options struct {
 	// each of its warnings at most once a minute. nil: nothing is logged.
 	Logger *slog.Logger
 
-	// ViewChangeTimeout: a follower that hears nothing for a random time between this and twice this starts an
-	// election, and repeats it after the same time. A leader that does not hear from a majority for this time steps
-	// down. Heartbeats are sent every tenth of it. An election needs two disk writes by the candidate, and then two
-	// by the voters: if these take longer than this time-out, no election succeeds. Make it several round trips, too:
-	// unlike those of replication/vr it does not adapt to slow links and disks. At least 10 ms.
+	// ViewChangeTimeout is the election timeout. A follower that hears nothing for a random time between one and two
+	// timeouts starts an election, and retries at the same interval. A leader that does not hear from a majority for
+	// one timeout steps down. Ten heartbeats are sent per timeout. An election needs two disk writes by the candidate,
+	// and then two by the voters: if these take longer than the timeout, no election succeeds. It should also cover
+	// several round trips: unlike in replication/vr, it does not adapt to slow links and disks. The minimum is 10 ms.
 	ViewChangeTimeout time.Duration
-	// CommitInterval is how soon an idle leader tells the others its commit-index.
+	// CommitInterval is how soon an idle leader sends its commit index to the followers.
 	CommitInterval time.Duration
 	// RequestTimeout is how long a call to another replica may take, plus one second for each MiB in it.
 	RequestTimeout time.Duration
@@ -92,31 +92,31 @@ type Options struct {
 	// first. The log is kept back to the snapshot before the newest.
 	CheckpointEvery uint64
 	CheckpointBytes int
-	// RetainedBytesMax bounds how much more of the log a leader keeps, on disk or in memory, for a follower that
-	// restores a snapshot, so that the follower need not be sent another snapshot afterwards. A follower that needs
-	// longer than it takes to write so much never catches up under that load. The counter log_retained_bytes in
-	// Status has the present amount.
+	// RetainedBytesMax bounds the extra log that a leader retains, on disk or in memory, so that a follower that
+	// restores a snapshot does not need another snapshot afterwards. If the group writes more than this during a
+	// restore, the follower never catches up under that load. The counter log_retained_bytes in Status has the current
+	// amount.
 	RetainedBytesMax int
 
 	// OperationBytesMax is the largest operation; larger ones are refused with replication.ErrTooLarge.
 	OperationBytesMax int
-	// QueueMax and QueueBytesMax bound the operations that are submitted and not answered; more are refused with
-	// replication.ErrOverloaded. QueueBytesMax is at least OperationBytesMax.
+	// QueueMax and QueueBytesMax bound the pending operations; more are rejected with replication.ErrOverloaded.
+	// QueueBytesMax is at least OperationBytesMax.
 	QueueMax, QueueBytesMax int
 	// ReadsMax bounds the waiting read barriers.
 	ReadsMax int
-	// MessagesMax and MessagesBytesMax bound the received messages that are not handled yet; more are dropped.
+	// MessagesMax and MessagesBytesMax bound the queue of incoming messages; more are dropped.
 	MessagesMax, MessagesBytesMax int
 	// BatchEntriesMax and BatchBytesMax bound the entries of one message, except that a single entry may be larger.
-	// InFlightMax, at least 2, bounds the messages with entries that a follower has not answered. BatchEntriesMax is
-	// at most 1,024. A leader writes up to BatchEntriesMax + 1 operations to its log at once, of any size;
-	// QueueBytesMax bounds them.
+	// InFlightMax, at least 2, bounds the AppendEntries requests in flight to one follower. BatchEntriesMax is at most
+	// 1,024. A leader writes up to BatchEntriesMax + 1 operations to its log at once; only QueueBytesMax bounds their
+	// size.
 	BatchEntriesMax, BatchBytesMax, InFlightMax int
 	// EntryCacheBytesMax bounds the newest entries that are also kept in memory, for sending and applying them.
 	EntryCacheBytesMax int
 }
 
-// Validate returns an ErrOptions that says what is wrong, or nil.
+// Validate returns an ErrOptions that names the invalid field, or nil.
 func (o Options) Validate() error {
 	members := slices.Sorted(slices.Values(o.Members))
 	switch {
@@ -125,20 +125,20 @@ func (o Options) Validate() error {
 	case o.StateMachine == nil:
 		return fmt.Errorf("%w: no StateMachine", ErrOptions)
 	case len(members) < 1 || len(members) > membersMax:
-		return fmt.Errorf("%w: %d members, from 1 to %d are possible", ErrOptions, len(members), membersMax)
+		return fmt.Errorf("%w: %d members, must be 1 to %d", ErrOptions, len(members), membersMax)
 	case members[0] == 0 || len(slices.Compact(slices.Clone(members))) < len(members):
-		return fmt.Errorf("%w: members %v: ids begin at 1 and each is there once", ErrOptions, members)
+		return fmt.Errorf("%w: members %v: ids must be unique and at least 1", ErrOptions, members)
 	case o.Self == 0 || !o.joins() && !slices.Contains(members, o.Self):
 		return fmt.Errorf("%w: %d is not among the members %v", ErrOptions, o.Self, members)
 	case o.Transport == nil && (len(members) > 1 || o.joins()):
 		return fmt.Errorf("%w: no Transport in a group of %d", ErrOptions, len(members))
 	case o.Durability >= durabilities:
-		return fmt.Errorf("%w: there is no %v", ErrOptions, o.Durability)
+		return fmt.Errorf("%w: unknown %v", ErrOptions, o.Durability)
 	}
 	if err := o.validateNumbers(); err != nil {
 		return err
 	}
-	if err := o.validateFirst(); err != nil {
+	if err := o.validateFirstPrimary(); err != nil {
 		return err
 	}
 	o = o.withDefaults()
@@ -159,8 +159,10 @@ func (o Options) Validate() error {
 // joins reports whether the group existed before this incarnation of the replica.
 func (o Options) joins() bool { return o.Joining || o.Incarnation > 0 }
 
-// fewEntries is how many entries may be in flight to a follower that is up to date.
-func (o Options) fewEntries() uint64 { return uint64(o.BatchEntriesMax) * uint64(o.InFlightMax) }
+// inFlightEntriesMax is how many entries may be in flight to a follower that is up to date.
+func (o Options) inFlightEntriesMax() uint64 {
+	return uint64(o.BatchEntriesMax) * uint64(o.InFlightMax)
+}
 
 func (o Options) self() peer { return peer{o.Self, o.Incarnation} }
 
@@ -215,7 +217,7 @@ func (o Options) withDefaults() Options {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	if o.Transport == nil {
-		o.Transport = alone{}
+		o.Transport = noTransport{}
 	}
 	return o
 }

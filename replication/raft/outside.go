@@ -7,20 +7,20 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// outside is what a replica that is not a member has been told: one that is to become a member, one that is being
-// removed, or one that was away when it was removed. Its own log may not show that, since it is no longer sent
-// entries.
-type outside struct {
+// reportedMembership is the membership that a peer has reported to a non-member: a learner, a replica that is being
+// removed, or one that was removed while it was unreachable. The non-member's own log may be stale, since it may no
+// longer receive entries.
+type reportedMembership struct {
 	members *membership
-	// gone: the configuration no longer has it either, so no replica waits for it.
-	gone bool
+	// removed: this replica is no longer in the library's configuration either, so no peer waits for it.
+	removed bool
 }
 
 // newestMembers returns the newest membership that this replica knows.
 func (r *Replica) newestMembers() *membership {
 	members := r.machine.members.Load()
-	if told := r.outside.Load(); told != nil && told.members.Epoch > members.Epoch || told != nil && !members.known() {
-		return told.members
+	if reported := r.reported.Load(); reported != nil && reported.members.Epoch > members.Epoch || reported != nil && !members.known() {
+		return reported.members
 	}
 	return members
 }
@@ -31,35 +31,36 @@ func (r *Replica) Membership() replication.Membership { return r.newestMembers()
 // isMember reports whether this incarnation of the replica is one of the newest members that it knows.
 func (r *Replica) isMember() bool { return r.newestMembers().has(r.options.self()) }
 
-// outsiderProtocol returns the state, for Status, of a replica that is not a member.
-func (r *Replica) outsiderProtocol() string {
+// nonMemberProtocol returns the state, for Status, of a replica that is not a member.
+func (r *Replica) nonMemberProtocol() string {
 	members := r.newestMembers()
-	told := r.outside.Load()
+	reported := r.reported.Load()
 	switch {
 	case !members.known(), members.admits(r.options.self()):
 		return "transitioning"
-	case told != nil && told.gone && told.members.Epoch >= members.Epoch:
+	case reported != nil && reported.removed && reported.members.Epoch >= members.Epoch:
 		return "left"
 	default:
 		return "leaving"
 	}
 }
 
-// votes reports whether this replica is a voter in the library's newest configuration.
-func (r *Replica) votes() bool {
+// isVoter reports whether this replica is a voter in the library's newest configuration.
+func (r *Replica) isVoter() bool {
 	return slices.Contains(voters(r.raft.GetConfiguration().Configuration()), r.options.self().server())
 }
 
-// Settled reports whether the voters are exactly the members. After a change of members this takes a while, and until then
-// others may vote, and lead for a moment.
+// Settled reports whether the voters are exactly the members. This takes a while after a membership change; until then
+// former members may vote, and briefly lead.
 func (r *Replica) Settled() bool {
 	return votersAre(r.machine.members.Load(), r.raft.GetConfiguration().Configuration())
 }
 
-// askWho asks other replicas for the members, if this replica is not a member, or does not vote according to its log.
-// The others answer, give it the log if it is to become a member, and tell it when it may be closed.
-func (r *Replica) askWho() {
-	if r.isMember() && r.votes() {
+// requestMembership requests the membership from other replicas, unless this replica is a voting member according to
+// its log. The request also serves as a learner's join request, and the response tells a removed replica when it may be
+// closed.
+func (r *Replica) requestMembership() {
+	if r.isMember() && r.isVoter() {
 		return
 	}
 	contacts := map[replication.ReplicaID]uint64{}
@@ -71,54 +72,54 @@ func (r *Replica) askWho() {
 	}
 	delete(contacts, r.options.Self)
 	for id, incarnation := range contacts {
-		_ = r.rpc.send(peer{id, incarnation}, &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_ASK}) // it will ask again
+		_ = r.rpc.send(peer{id, incarnation}, &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_ASK}) // the request is retried
 	}
 }
 
-// tell answers such a question, and records a replica that is to become a member. The answer says that the replica is
-// no longer in the configuration once that is committed, as far as applied here.
-func (r *Replica) tell(from peer, m *pb.RaftMessage) {
-	applied := r.machine.applied.Load() // read before the answer is made, so that the answer is at least as new
+// handleMembershipRequest responds with the membership, and records the join request of a learner. The response reports
+// the sender as removed if the newest applied configuration lacks it.
+func (r *Replica) handleMembershipRequest(from peer, m *pb.RaftMessage) {
+	applied := r.machine.applied.Load() // read first, so that the response is at least as new
 	members := r.machine.members.Load()
 	configuration := r.machine.configuration.Load()
 	if !members.known() || configuration == nil {
 		return
 	}
 	if m.GetKind() == pb.RaftKind_RAFT_KIND_ASK && members.admits(from) {
-		r.rpc.hearing.ask(from)
-		r.look()
+		r.rpc.peers.recordJoinRequest(from)
+		r.triggerReconcile()
 	}
-	gone := true
+	removed := true
 	for _, server := range configuration.Servers {
-		gone = gone && server.ID != from.server()
+		removed = removed && server.ID != from.server()
 	}
 	_ = r.rpc.send(from, &pb.RaftMessage{
-		Kind: pb.RaftKind_RAFT_KIND_ASK, Answer: true, Membership: members.message(), Agree: gone, Index: applied,
-	}) // it will ask again
+		Kind: pb.RaftKind_RAFT_KIND_ASK, Answer: true, Membership: members.message(), Agree: removed, Index: applied,
+	}) // the request is retried
 }
 
-// hear handles such an answer, unless its sender knows less than this replica's own log, which decides whether it
-// votes: the replica may have been admitted since.
-func (r *Replica) hear(from peer, m *pb.RaftMessage) {
+// handleMembershipResponse records a reported membership. A voter ignores a response from a peer that is not ahead of
+// the voter's own log: the voter may have been admitted since.
+func (r *Replica) handleMembershipResponse(from peer, m *pb.RaftMessage) {
 	members, err := membershipOf(m.GetMembership())
 	if err != nil {
 		r.rpc.refuse(from.id, err)
 		return
 	}
-	if m.GetIndex() <= r.raft.LastIndex() && r.votes() {
+	if m.GetIndex() <= r.raft.LastIndex() && r.isVoter() {
 		return
 	}
-	told := &outside{members: members, gone: m.GetAgree()}
+	reported := &reportedMembership{members: members, removed: m.GetAgree()}
 	for {
-		before := r.outside.Load()
+		before := r.reported.Load()
 		switch {
 		case !members.known(), members.Epoch < r.machine.members.Load().Epoch:
 			return
-		case before == nil, before.members.Epoch < members.Epoch, before.members.Epoch == members.Epoch && !before.gone:
+		case before == nil, before.members.Epoch < members.Epoch, before.members.Epoch == members.Epoch && !before.removed:
 		default:
 			return
 		}
-		if r.outside.CompareAndSwap(before, told) {
+		if r.reported.CompareAndSwap(before, reported) {
 			r.membersChanged()
 			return
 		}
@@ -127,9 +128,9 @@ func (r *Replica) hear(from peer, m *pb.RaftMessage) {
 
 // membersChanged is called when the members may have changed. It does not block.
 func (r *Replica) membersChanged() {
-	r.look()
+	r.triggerReconcile()
 	select {
-	case r.deposed <- struct{}{}:
-	default: // it has one already
+	case r.maybeRemoved <- struct{}{}:
+	default: // already signaled
 	}
 }

@@ -8,21 +8,21 @@ import (
 	hraft "github.com/hashicorp/raft"
 )
 
-// pipeline sends entries to one replica without waiting for earlier answers. It breaks if an answer does not come in
-// time; the library then sends one message at a time again. The library learns of the break from the next
-// AppendEntries. An answer with an error would not do, because the library takes it for a sign of life.
+// pipeline sends entries to one follower without waiting for earlier responses. It closes when a request times out. The
+// library learns that from the next AppendEntries, and falls back to one request at a time. Completing the future with
+// an error would be wrong, because the library counts that as contact with the follower.
 type pipeline struct {
-	rpc    *rpc
-	id     hraft.ServerID
-	ctx    context.Context
-	cancel context.CancelFunc
-	flying chan *flight
-	done   chan hraft.AppendFuture
-	ended  sync.WaitGroup
+	rpc      *rpc
+	id       hraft.ServerID
+	ctx      context.Context
+	cancel   context.CancelFunc
+	inFlight chan *appendFuture
+	done     chan hraft.AppendFuture
+	ended    sync.WaitGroup
 }
 
-// flight is a message with entries that has not been answered: the hraft.AppendFuture.
-type flight struct {
+// appendFuture implements hraft.AppendFuture for an in-flight request.
+type appendFuture struct {
 	call     *call
 	sent     uint64
 	start    time.Time
@@ -30,34 +30,34 @@ type flight struct {
 	response *hraft.AppendEntriesResponse
 }
 
-func (f *flight) Error() error                           { return nil }
-func (f *flight) Start() time.Time                       { return f.start }
-func (f *flight) Request() *hraft.AppendEntriesRequest   { return f.request }
-func (f *flight) Response() *hraft.AppendEntriesResponse { return f.response }
+func (f *appendFuture) Error() error                           { return nil }
+func (f *appendFuture) Start() time.Time                       { return f.start }
+func (f *appendFuture) Request() *hraft.AppendEntriesRequest   { return f.request }
+func (f *appendFuture) Response() *hraft.AppendEntriesResponse { return f.response }
 
 // AppendEntriesPipeline begins a pipeline.
 func (t *rpc) AppendEntriesPipeline(id hraft.ServerID, _ hraft.ServerAddress) (hraft.AppendPipeline, error) {
 	p := &pipeline{
-		rpc: t, id: id, flying: make(chan *flight, t.options.InFlightMax-2), done: make(chan hraft.AppendFuture, t.options.InFlightMax),
+		rpc: t, id: id, inFlight: make(chan *appendFuture, t.options.InFlightMax-2), done: make(chan hraft.AppendFuture, t.options.InFlightMax),
 	}
 	p.ctx, p.cancel = context.WithCancel(t.ctx)
-	p.ended.Go(p.land)
+	p.ended.Go(p.receiveResponses)
 	return p, nil
 }
 
-// AppendEntries sends entries, and waits while too many messages are unanswered.
+// AppendEntries sends entries. It blocks while too many requests are in flight.
 func (p *pipeline) AppendEntries(request *hraft.AppendEntriesRequest, response *hraft.AppendEntriesResponse) (hraft.AppendFuture, error) {
 	if p.ctx.Err() != nil {
 		return nil, hraft.ErrPipelineShutdown
 	}
-	fit(request, p.rpc.options.BatchBytesMax)
-	f := &flight{sent: p.rpc.rounds.now(), start: time.Now(), request: request, response: response}
+	limitAppend(request, p.rpc.options.BatchBytesMax)
+	f := &appendFuture{sent: p.rpc.reads.now(), start: time.Now(), request: request, response: response}
 	var err error
 	if f.call, err = p.rpc.begin(p.id, encodeAppend(request)); err != nil {
 		return nil, err
 	}
 	select {
-	case p.flying <- f:
+	case p.inFlight <- f:
 		return f, nil
 	case <-p.ctx.Done():
 		p.rpc.end(f.call)
@@ -65,17 +65,17 @@ func (p *pipeline) AppendEntries(request *hraft.AppendEntriesRequest, response *
 	}
 }
 
-// land handles answers in the order of the calls.
-func (p *pipeline) land() {
+// receiveResponses handles responses in request order.
+func (p *pipeline) receiveResponses() {
 	defer p.cancel()
 	for {
 		select {
-		case f := <-p.flying:
+		case f := <-p.inFlight:
 			m, err := p.rpc.await(p.ctx, f.call, p.rpc.options.RequestTimeout)
 			if err != nil {
 				return
 			}
-			p.rpc.appended(p.id, f.request, m, f.sent, f.response)
+			p.rpc.handleAppendResponse(p.id, f.request, m, f.sent, f.response)
 			select {
 			case p.done <- f:
 			case <-p.ctx.Done():
@@ -87,16 +87,16 @@ func (p *pipeline) land() {
 	}
 }
 
-// Consumer returns the answered calls.
+// Consumer returns the completed futures.
 func (p *pipeline) Consumer() <-chan hraft.AppendFuture { return p.done }
 
-// Close ends the pipeline. Unanswered calls are dropped.
+// Close closes the pipeline and abandons the requests in flight.
 func (p *pipeline) Close() error {
 	p.cancel()
 	p.ended.Wait()
 	for {
 		select {
-		case f := <-p.flying:
+		case f := <-p.inFlight:
 			p.rpc.end(f.call)
 		default:
 			return nil

@@ -5,53 +5,52 @@ import (
 	"fmt"
 )
 
-// The names under which hashicorp/raft stores its promises: its term, and the term and candidate of its last vote.
-// The last two are one promise, so they are stored in one write, under the last of these names: the term as 8 bytes
-// in little-endian order, and the candidate. The library writes them one after the other; if only the term arrives,
-// the vote was not given.
+// The keys under which hashicorp/raft stores its term, and the term and candidate of its last vote. A vote must be
+// stored atomically, so both of its parts are written under keyLastCandidate: the term as 8 bytes in little-endian
+// order, then the candidate. The library sets the term first; a term without a candidate is not a vote.
 const (
 	keyCurrentTerm   = "CurrentTerm"
 	keyLastVoteTerm  = "LastVoteTerm"
 	keyLastCandidate = "LastVoteCand"
 )
 
-// Set stores a vote: the candidate, with the term that was given before.
+// Set stores a vote: the candidate, together with the term from the preceding SetUint64.
 func (g *guard) Set(key, value []byte) error {
 	if string(key) == keyLastCandidate {
 		value = append(binary.LittleEndian.AppendUint64(nil, g.voteTerm.Load()), value...)
 	}
-	return g.keep(func() error { return g.stores.stable.Set(key, value) })
+	return g.writeStable(func() error { return g.stores.stable.Set(key, value) })
 }
 
-// SetUint64 stores the term, or remembers the term of a vote until its candidate arrives. The library must not learn
-// that the term could not be stored.
+// SetUint64 stores the current term, or buffers the term of a vote until Set provides the candidate. It hides a failure
+// to store the current term, on which the library would panic.
 func (g *guard) SetUint64(key []byte, value uint64) error {
 	if string(key) == keyLastVoteTerm {
 		g.voteTerm.Store(value)
 		return nil
 	}
-	err := g.keep(func() error { return g.stores.stable.SetUint64(key, value) })
+	err := g.writeStable(func() error { return g.stores.stable.SetUint64(key, value) })
 	if string(key) == keyCurrentTerm {
-		g.counters.entersTerm(value)
+		g.counters.recordTerm(value)
 		return nil
 	}
 	return err
 }
 
-func (g *guard) keep(write func() error) error {
+func (g *guard) writeStable(write func() error) error {
 	if g.halted.Load() {
 		return errHalted
 	}
 	g.stores.countWrite(true)
-	if err := protect(write); err != nil {
-		return g.failed("write term or vote", err)
+	if err := catchPanic(write); err != nil {
+		return g.stopReplica("write term or vote", err)
 	}
 	return nil
 }
 
 // Get reads the candidate of the last vote.
 func (g *guard) Get(key []byte) (value []byte, err error) {
-	err = protect(func() (err error) { value, err = g.stores.stable.Get(key); return err })
+	err = catchPanic(func() (err error) { value, err = g.stores.stable.Get(key); return err })
 	if err != nil || string(key) != keyLastCandidate {
 		return value, err
 	}
@@ -62,11 +61,11 @@ func (g *guard) Get(key []byte) (value []byte, err error) {
 // GetUint64 reads the term, or the term of the last vote.
 func (g *guard) GetUint64(key []byte) (value uint64, err error) {
 	if string(key) != keyLastVoteTerm {
-		err = protect(func() (err error) { value, err = g.stores.stable.GetUint64(key); return err })
+		err = catchPanic(func() (err error) { value, err = g.stores.stable.GetUint64(key); return err })
 		return value, err
 	}
 	var vote []byte
-	if err = protect(func() (err error) { vote, err = g.stores.stable.Get([]byte(keyLastCandidate)); return err }); err != nil {
+	if err = catchPanic(func() (err error) { vote, err = g.stores.stable.Get([]byte(keyLastCandidate)); return err }); err != nil {
 		return 0, err
 	}
 	value, _, err = decodeVote(vote)

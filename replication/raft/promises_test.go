@@ -7,11 +7,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestAVoteIsOneWrite, of term and candidate: what is kept of it is all or nothing.
-func TestAVoteIsOneWrite(t *testing.T) {
+// TestVoteIsWrittenAtomically checks that a vote's term and candidate are stored in one write.
+func TestVoteIsWrittenAtomically(t *testing.T) {
 	directory, storage := created(t, DurabilitySync)
 	open := func() *guard {
-		g, err := newGuard(storage, 1000, &forgotten{}, &counters{}, func(error) {})
+		g, err := newGuard(storage, 1000, &lostLog{}, &counters{}, func(error) {})
 		require.NoError(t, err)
 		return g
 	}
@@ -35,7 +35,7 @@ func TestAVoteIsOneWrite(t *testing.T) {
 	require.NoError(t, g.Set([]byte(keyLastCandidate), []byte("3.1")))
 	require.Equal(t, before+2, storage.Syncs(), "one transaction of bbolt")
 	require.NoError(t, g.SetUint64([]byte(keyCurrentTerm), 6))
-	require.NoError(t, g.SetUint64([]byte(keyLastVoteTerm), 6)) // and it ends before the candidate comes
+	require.NoError(t, g.SetUint64([]byte(keyLastVoteTerm), 6)) // crash before the candidate is stored
 	require.NoError(t, storage.Close())
 	storage = reopened(t, directory, DurabilitySync)
 	voted(5, "3.1")

@@ -9,11 +9,11 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// flightsMax is how many operations hashicorp/raft may have at a time.
-const flightsMax = 4096
+// pendingProposalsMax bounds the operations that are pending in hashicorp/raft.
+const pendingProposalsMax = 4096
 
-// taken is an operation that was given to hashicorp/raft, or refused before.
-type taken struct {
+// pendingProposal is an operation that was passed to hashicorp/raft, or rejected before that.
+type pendingProposal struct {
 	proposal proposal
 	future   hraft.ApplyFuture
 	refused  error
@@ -25,7 +25,7 @@ func (r *Replica) Submit(view replication.ViewNumber, operation []byte, done fun
 		done(replication.Result{Err: fmt.Errorf("%w: %d bytes, at most %d", replication.ErrTooLarge, len(operation), r.options.OperationBytesMax)})
 		return
 	}
-	if err := r.leads(view); err != nil {
+	if err := r.checkLeading(view); err != nil {
 		done(replication.Result{Err: err})
 		return
 	}
@@ -41,9 +41,9 @@ func (r *Replica) countRefusal(err error) {
 	}
 }
 
-// propose gives operations to the library, in the order of their arrival. It ends with the queue.
+// propose passes operations to the library in arrival order, until the queue is closed.
 func (r *Replica) propose() {
-	defer close(r.flights)
+	defer close(r.pending)
 	var batch []proposal
 	for {
 		var ok bool
@@ -51,33 +51,34 @@ func (r *Replica) propose() {
 			return
 		}
 		for _, p := range batch {
-			if err := r.leads(p.view); err != nil {
-				r.flights <- taken{proposal: p, refused: err}
+			if err := r.checkLeading(p.view); err != nil {
+				r.pending <- pendingProposal{proposal: p, refused: err}
 				continue
 			}
 			future := r.raft.ApplyLog(hraft.Log{Data: p.operation, Extensions: extension(p.view)}, 0)
-			r.flights <- taken{proposal: p, future: future}
+			r.pending <- pendingProposal{proposal: p, future: future}
 		}
 	}
 }
 
-// answer answers operations. The library answers in the order of its log, except those that it refuses.
-func (r *Replica) answer() {
-	over := false
+// completeProposals calls the callback of each operation. The library completes futures in log order, except for
+// operations that it rejects.
+func (r *Replica) completeProposals() {
+	finished := false
 	defer func() {
-		if !over { // as t.FailNow does
-			r.options.Logger.Error("a function that was given to Submit ended its goroutine", "group", r.options.Group, "replica", r.options.Self)
-			r.running.Go(r.answer)
+		if !finished { // a callback called runtime.Goexit, as t.FailNow does
+			r.options.Logger.Error("a Submit callback exited its goroutine", "group", r.options.Group, "replica", r.options.Self)
+			r.running.Go(r.completeProposals)
 		}
 	}()
-	for t := range r.flights {
-		r.queue.answer(t.proposal, r.result(t))
+	for t := range r.pending {
+		r.queue.complete(t.proposal, r.result(t))
 	}
-	over = true
+	finished = true
 }
 
 // result waits for the result of an operation.
-func (r *Replica) result(t taken) replication.Result {
+func (r *Replica) result(t pendingProposal) replication.Result {
 	if t.refused != nil {
 		return replication.Result{Err: t.refused}
 	}
@@ -91,7 +92,7 @@ func (r *Replica) result(t taken) replication.Result {
 	default:
 		return replication.Result{Err: fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, err)}
 	}
-	switch o, ok := t.future.Response().(outcome); {
+	switch o, ok := t.future.Response().(applyResult); {
 	case !ok:
 		return replication.Result{Err: fmt.Errorf("%w: not applied here", replication.ErrOutcomeUnknown)}
 	case o.failed != nil:

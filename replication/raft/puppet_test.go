@@ -16,21 +16,21 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// puppet is the Transport of replica 2 of three, where a test speaks for the others.
-type puppet struct {
+// scriptedTransport is the Transport of replica 2 of three. The test plays the other two.
+type scriptedTransport struct {
 	t       *testing.T
 	deliver func(from replication.ReplicaID, payload []byte)
 	answers chan *pb.RaftMessage
-	reads   chan *pb.RaftMessage // calls that ask how far everything goes
+	reads   chan *pb.RaftMessage // read index requests
 	calls   uint64
 	state   []byte // of the snapshot that is fetched next
 }
 
-func newPuppet(t *testing.T) *puppet {
-	return &puppet{t: t, answers: make(chan *pb.RaftMessage, 1000), reads: make(chan *pb.RaftMessage, 1000)}
+func newPuppet(t *testing.T) *scriptedTransport {
+	return &scriptedTransport{t: t, answers: make(chan *pb.RaftMessage, 1000), reads: make(chan *pb.RaftMessage, 1000)}
 }
 
-func (p *puppet) Send(_ replication.ReplicaID, payload []byte) {
+func (p *scriptedTransport) Send(_ replication.ReplicaID, payload []byte) {
 	switch m, err := decode(payload); {
 	case err != nil:
 	case m.GetAnswer():
@@ -40,20 +40,20 @@ func (p *puppet) Send(_ replication.ReplicaID, payload []byte) {
 	}
 }
 
-func (p *puppet) Reach(map[replication.ReplicaID]string) {}
+func (p *scriptedTransport) Reach(map[replication.ReplicaID]string) {}
 
-func (p *puppet) Receive(deliver func(replication.ReplicaID, []byte)) { p.deliver = deliver }
+func (p *scriptedTransport) Receive(deliver func(replication.ReplicaID, []byte)) { p.deliver = deliver }
 
-func (p *puppet) ServeCheckpoints(OpenFunc) {}
+func (p *scriptedTransport) ServeCheckpoints(OpenFunc) {}
 
-func (p *puppet) FetchCheckpoint(context.Context, replication.ReplicaID, replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
-	return nil, &onePiece{data: p.state}, nil
+func (p *scriptedTransport) FetchCheckpoint(context.Context, replication.ReplicaID, replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
+	return nil, &singleChunk{data: p.state}, nil
 }
 
-// onePiece is a snapshot in one chunk.
-type onePiece struct{ data []byte }
+// singleChunk is a snapshot in one chunk.
+type singleChunk struct{ data []byte }
 
-func (c *onePiece) Next() (replication.Chunk, error) {
+func (c *singleChunk) Next() (replication.Chunk, error) {
 	if c.data == nil {
 		return replication.Chunk{}, io.EOF
 	}
@@ -62,10 +62,10 @@ func (c *onePiece) Next() (replication.Chunk, error) {
 	return replication.Chunk{Checksum: chunkChecksum(0, data), Data: data}, nil
 }
 
-func (c *onePiece) Close() error { return nil }
+func (c *singleChunk) Close() error { return nil }
 
-// ask has replica 1 ask something.
-func (p *puppet) ask(m *pb.RaftMessage) {
+// ask sends a request from replica 1.
+func (p *scriptedTransport) ask(m *pb.RaftMessage) {
 	p.t.Helper()
 	p.calls++
 	m.Call = p.calls
@@ -74,8 +74,8 @@ func (p *puppet) ask(m *pb.RaftMessage) {
 	p.deliver(1, payload)
 }
 
-// call has replica 1 ask something, and returns the answer.
-func (p *puppet) call(m *pb.RaftMessage) *pb.RaftMessage {
+// call sends a request from replica 1, and returns the response.
+func (p *scriptedTransport) call(m *pb.RaftMessage) *pb.RaftMessage {
 	p.t.Helper()
 	p.ask(m)
 	for {
@@ -85,20 +85,20 @@ func (p *puppet) call(m *pb.RaftMessage) *pb.RaftMessage {
 				require.Empty(p.t, answer.GetError())
 				return answer
 			}
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			require.FailNow(p.t, "no answer")
 		}
 	}
 }
 
 // install has replica 1 send a snapshot, as the leader of term 3.
-func (p *puppet) install(index, term uint64, notes ...string) *pb.RaftMessage {
+func (p *scriptedTransport) install(index, term uint64, notes ...string) *pb.RaftMessage {
 	p.t.Helper()
 	return p.call(p.snapshot(index, term, notes...))
 }
 
-// snapshot makes one ready to be fetched, and is the message that offers it.
-func (p *puppet) snapshot(index, term uint64, notes ...string) *pb.RaftMessage {
+// snapshot prepares a snapshot for fetching, and returns the message that offers it.
+func (p *scriptedTransport) snapshot(index, term uint64, notes ...string) *pb.RaftMessage {
 	p.state = stateOf(notes...)
 	return &pb.RaftMessage{
 		Kind: pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT, Term: 3, Index: index, IndexTerm: term, Size: uint64(len(p.state)),
@@ -107,7 +107,7 @@ func (p *puppet) snapshot(index, term uint64, notes ...string) *pb.RaftMessage {
 }
 
 // extend has replica 1 send entries of term 3, as its leader.
-func (p *puppet) extend(index, term, commit uint64, notes ...string) *pb.RaftMessage {
+func (p *scriptedTransport) extend(index, term, commit uint64, notes ...string) *pb.RaftMessage {
 	p.t.Helper()
 	m := &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_APPEND_ENTRIES, Term: 3, Index: index, IndexTerm: term, Commit: commit}
 	for _, note := range notes {
@@ -116,7 +116,7 @@ func (p *puppet) extend(index, term, commit uint64, notes ...string) *pb.RaftMes
 	return p.call(m)
 }
 
-// stateOf is a snapshot's state, of the group's first members.
+// stateOf returns a snapshot's state with the group's initial membership.
 func stateOf(notes ...string) []byte {
 	members := firstMembership(three()).encode()
 	state := append(binary.LittleEndian.AppendUint32([]byte{stateVersion}, uint32(len(members))), members...)
@@ -125,10 +125,10 @@ func stateOf(notes ...string) []byte {
 
 func three() []replication.ReplicaID { return []replication.ReplicaID{1, 2, 3} }
 
-// follower opens replica 2 on a storage, for a test to lead.
-func follower(t *testing.T, storage *Storage) (*Replica, *puppet, *notes) {
+// follower opens replica 2 on a storage. The test acts as its leader.
+func follower(t *testing.T, storage *Storage) (*Replica, *scriptedTransport, *recordingMachine) {
 	t.Helper()
-	p, machine := newPuppet(t), &notes{}
+	p, machine := newPuppet(t), &recordingMachine{}
 	replica, err := Open(Options{
 		Self: 2, Members: three(), Storage: storage, StateMachine: machine, Transport: p, ViewChangeTimeout: time.Hour,
 	})
@@ -137,7 +137,7 @@ func follower(t *testing.T, storage *Storage) (*Replica, *puppet, *notes) {
 	return replica, p, machine
 }
 
-// left is a storage in term 2, with the configuration and then commands of these terms.
+// left returns a storage in term 2 whose log has the configuration, followed by commands of these terms.
 func left(t *testing.T, terms ...uint64) *Storage {
 	t.Helper()
 	storage := NewMemoryStorage()

@@ -6,43 +6,43 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// proposal is an unanswered operation.
+// proposal is a submitted operation with its callback.
 type proposal struct {
 	view      replication.ViewNumber
 	operation []byte
 	done      func(replication.Result)
 }
 
-// queue has the operations that hashicorp/raft has not been given yet, and bounds all unanswered ones. Adding never
+// proposalQueue holds the operations not yet passed to hashicorp/raft, and bounds all pending operations. Adding never
 // blocks.
-type queue struct {
+type proposalQueue struct {
 	max, bytesMax int
-	wake          chan struct{} // has a token when something waits, or after close
+	wake          chan struct{} // signaled by put and close
 
-	mu                sync.Mutex // guards what follows
-	waiting           []proposal
-	unanswered, bytes int
-	closed            error
-	held              bool // the leadership is being handed over
+	mu             sync.Mutex // guards the fields below
+	waiting        []proposal
+	pending, bytes int
+	closed         error
+	paused         bool // the leadership is being handed over
 }
 
-func newQueue(o Options) *queue {
-	return &queue{max: o.QueueMax, bytesMax: o.QueueBytesMax, wake: make(chan struct{}, 1)}
+func newProposalQueue(o Options) *proposalQueue {
+	return &proposalQueue{max: o.QueueMax, bytesMax: o.QueueBytesMax, wake: make(chan struct{}, 1)}
 }
 
 // put adds an operation. An error means that the operation did not happen.
-func (q *queue) put(p proposal) error {
+func (q *proposalQueue) put(p proposal) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch {
 	case q.closed != nil:
 		return q.closed
-	case q.held:
+	case q.paused:
 		return &replication.NotPrimaryError{View: p.view}
-	case q.unanswered >= q.max || q.bytes+len(p.operation) > q.bytesMax:
+	case q.pending >= q.max || q.bytes+len(p.operation) > q.bytesMax:
 		return replication.ErrOverloaded
 	}
-	q.unanswered++
+	q.pending++
 	q.bytes += len(p.operation)
 	q.waiting = append(q.waiting, p)
 	q.signal()
@@ -50,16 +50,16 @@ func (q *queue) put(p proposal) error {
 }
 
 // signal wakes the reader. The caller holds mu.
-func (q *queue) signal() {
+func (q *proposalQueue) signal() {
 	select {
 	case q.wake <- struct{}{}:
-	default: // there is one already
+	default: // already signaled
 	}
 }
 
-// take waits for operations and returns all of them, reusing the memory of the previous ones; false: there will be no
-// more.
-func (q *queue) take(before []proposal) ([]proposal, bool) {
+// take waits for operations and returns all of them, reusing the memory of the previous batch. It returns false when
+// the queue is closed and empty.
+func (q *proposalQueue) take(before []proposal) ([]proposal, bool) {
 	clear(before)
 	for {
 		q.mu.Lock()
@@ -69,54 +69,54 @@ func (q *queue) take(before []proposal) ([]proposal, bool) {
 			q.mu.Unlock()
 			return taken, true
 		}
-		over := q.closed != nil
+		finished := q.closed != nil
 		q.mu.Unlock()
-		if over {
+		if finished {
 			return nil, false
 		}
 		<-q.wake
 	}
 }
 
-// load returns the number of unanswered operations, and their bytes.
-func (q *queue) load() (operations, bytes uint64) {
+// load returns the number and total size of the pending operations.
+func (q *proposalQueue) load() (operations, bytes uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return uint64(q.unanswered), uint64(q.bytes)
+	return uint64(q.pending), uint64(q.bytes)
 }
 
-// answer answers an operation.
-func (q *queue) answer(p proposal, result replication.Result) {
+// complete calls an operation's callback and releases its capacity.
+func (q *proposalQueue) complete(p proposal, result replication.Result) {
 	defer func() {
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		q.unanswered--
+		q.pending--
 		q.bytes -= len(p.operation)
 	}()
 	p.done(result)
 }
 
-// hold makes the queue refuse operations, and reports whether all earlier ones are answered.
-func (q *queue) hold() bool {
+// pause makes the queue reject operations, and reports whether all earlier ones have completed.
+func (q *proposalQueue) pause() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.held = true
-	return q.unanswered == 0
+	q.paused = true
+	return q.pending == 0
 }
 
 // resume makes the queue accept operations again.
-func (q *queue) resume() {
+func (q *proposalQueue) resume() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.held = false
+	q.paused = false
 }
 
-// close makes the queue refuse operations with an error. take still returns those that wait.
-func (q *queue) close(why error) {
+// close makes the queue reject operations with an error. take still returns the queued ones.
+func (q *proposalQueue) close(cause error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed == nil {
-		q.closed = why
+		q.closed = cause
 	}
 	q.signal()
 }

@@ -6,86 +6,86 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// ReadBarrier implements replication.Replicator. Everything acknowledged in this view was applied here before its
-// acknowledgement, and everything earlier since the view's barrier (beginLeading). So it only waits for a majority
-// (rounds).
+// ReadBarrier implements replication.Replicator. Operations of this view were applied here before they were
+// acknowledged, and earlier ones before the view's barrier (beginLeading). So a read only has to wait for a quorum to
+// confirm leadership (readQuorum).
 func (r *Replica) ReadBarrier(view replication.ViewNumber, done func(error)) {
-	if err := r.leads(view); err != nil {
+	if err := r.checkLeading(view); err != nil {
 		done(err)
 		return
 	}
-	if err := r.rounds.add(view, done); err != nil {
+	if err := r.reads.add(view, done); err != nil {
 		r.countRefusal(err)
 		done(err)
 		return
 	}
-	// The replica may have stopped leading just before the read was added; then the read would never be answered.
-	if err := r.leads(view); err != nil {
-		r.endReads(r.rounds.take(view+1), err)
+	// If the replica lost leadership just before the read was added, nothing else would complete the read.
+	if err := r.checkLeading(view); err != nil {
+		r.failReads(r.reads.take(view+1), err)
 		return
 	}
 	select {
-	case r.asking <- struct{}{}:
-	default: // another read has asked already, and the messages are not sent yet
+	case r.readDue <- struct{}{}:
+	default: // already signaled, and the heartbeats are not sent yet
 	}
 }
 
-// ask makes the library send a message to all others at once, for all waiting reads, and again for later ones.
-func (r *Replica) ask() {
+// confirmReads triggers one round of heartbeats for all waiting reads, and another round for reads that arrive later.
+func (r *Replica) confirmReads() {
 	for {
 		select {
-		case <-r.asking:
-			r.answerReads() // alone, there is no other replica to ask
-			if r.rounds.isWaiting() {
-				_ = r.raft.VerifyLeader().Error() // its result is not used (rounds)
-				r.answerReads()
+		case <-r.readDue:
+			r.completeReads() // a single voter needs no round
+			if r.reads.isWaiting() {
+				_ = r.raft.VerifyLeader().Error() // the result is ignored; see readQuorum
+				r.completeReads()
 			}
-		case <-r.heard:
-			r.answerReads()
+		case <-r.readAcked:
+			r.completeReads()
 		case <-r.stopping:
 			return
 		}
 	}
 }
 
-// answerReads answers the reads that a majority has confirmed. The term is checked afterwards. Terms only rise, and
-// the term was at least the present one when the read was accepted, so it has not changed in between.
-func (r *Replica) answerReads() {
-	reads := r.rounds.verified(voters(r.raft.GetConfiguration().Configuration()), r.options.self().server())
+// completeReads completes the reads that a majority has confirmed. The term is checked afterwards. Terms only increase,
+// so if it still equals a read's view, it has not changed since the read was accepted.
+func (r *Replica) completeReads() {
+	reads := r.reads.verified(voters(r.raft.GetConfiguration().Configuration()), r.options.self().server())
 	if len(reads) == 0 {
 		return
 	}
 	term, leader := replication.ViewNumber(r.raft.CurrentTerm()), r.raft.State() == hraft.Leader
 	finishReads(reads, func(read waitingRead) {
-		if leader && read.view == term && r.machine.brokenBy() == nil {
+		if leader && read.view == term && r.machine.haltReason() == nil {
 			r.counters.readsByRound.Add(1)
 			read.done(nil)
 		} else {
-			read.done(r.leadsNoMore(read.view))
+			read.done(r.lostLeadershipError(read.view))
 		}
 	})
 }
 
-// finishReads answers reads on its own goroutine, and continues on another one if a caller's function ends that
-// (machine.call).
+// finishReads runs the callbacks of reads on a separate goroutine, and continues on a new one if a callback calls
+// runtime.Goexit (see fsm.call).
 func finishReads(reads []waitingRead, answer func(waitingRead)) {
 	for len(reads) > 0 {
-		next, over := 0, make(chan struct{})
+		next, finished := 0, make(chan struct{})
 		go func() {
-			defer close(over)
+			defer close(finished)
 			for next < len(reads) {
 				next++
 				answer(reads[next-1])
 			}
 		}()
-		<-over
+		<-finished
 		reads = reads[next:]
 	}
 }
 
-// leadsNoMore returns why a read of a view that was led is not answered.
-func (r *Replica) leadsNoMore(view replication.ViewNumber) error {
-	if err := r.ended(); err != nil {
+// lostLeadershipError returns the error for a read that was accepted in a view that this replica no longer leads.
+func (r *Replica) lostLeadershipError(view replication.ViewNumber) error {
+	if err := r.stopErr(); err != nil {
 		return err
 	}
 	if replication.ViewNumber(r.leading.Load()) != view {
@@ -94,6 +94,6 @@ func (r *Replica) leadsNoMore(view replication.ViewNumber) error {
 	return &replication.NotPrimaryError{View: replication.ViewNumber(r.raft.CurrentTerm())}
 }
 
-func (r *Replica) endReads(reads []waitingRead, err error) {
+func (r *Replica) failReads(reads []waitingRead, err error) {
 	finishReads(reads, func(read waitingRead) { read.done(err) })
 }

@@ -12,16 +12,15 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// fatePoll is how often the outcome of a proposed epoch is checked.
-const fatePoll = 2 * time.Millisecond
+// outcomePoll is how often the outcome of a proposed epoch is checked.
+const outcomePoll = 2 * time.Millisecond
 
-// configurationPatience: after a change is committed, Reconfigure waits for the configuration to follow for this many
-// ViewChangeTimeouts.
-const configurationPatience = 4
+// configurationWaitTimeouts is the number of ViewChangeTimeouts for which Reconfigure waits for the library's
+// configuration after a change is committed.
+const configurationWaitTimeouts = 4
 
-// Reconfigure implements replication.Reconfigurer. The epoch begins with a command in the log, for all members at
-// once. hashicorp/raft's configuration follows one server at a time (drive.go), and Reconfigure waits a little for
-// that.
+// Reconfigure implements replication.Reconfigurer. One command in the log starts the epoch for all members.
+// hashicorp/raft's configuration follows one server at a time (reconcile.go), and Reconfigure waits briefly for that.
 func (r *Replica) Reconfigure(ctx context.Context, change replication.Change) (replication.Report, error) {
 	report, outcome, err := r.reconfigure(ctx, change)
 	if !change.DryRun {
@@ -34,30 +33,30 @@ func (r *Replica) reconfigure(ctx context.Context, change replication.Change) (r
 	if err := context.Cause(ctx); err != nil {
 		return replication.Report{}, outcomeRefused, err
 	}
-	if err := r.enter(); err != nil {
+	if err := r.beginCall(); err != nil {
 		return replication.Report{}, outcomeRefused, err
 	}
 	defer r.running.Done()
 	view := replication.ViewNumber(r.leading.Load())
-	if err := r.leads(view); err != nil {
+	if err := r.checkLeading(view); err != nil {
 		return replication.Report{}, outcomeRefused, err
 	}
-	begun := !change.DryRun && r.changing.CompareAndSwap(false, true)
-	next, report, err := r.consider(change, begun)
+	begun := !change.DryRun && r.reconfiguring.CompareAndSwap(false, true)
+	next, report, err := r.checkChange(change, begun)
 	if err != nil || change.DryRun {
 		if begun {
-			r.changing.Store(false)
+			r.reconfiguring.Store(false)
 		}
 		return report, outcomeRefused, err
 	}
 	r.options.Logger.Info("reconfiguring", "group", r.options.Group, "replica", r.options.Self, "epoch", next.Epoch, "members", next.ids())
-	fate := make(chan error, 1)
+	result := make(chan error, 1)
 	r.running.Go(func() {
-		defer r.changing.Store(false)
-		fate <- r.begin(view, next)
+		defer r.reconfiguring.Store(false)
+		result <- r.proposeEpoch(view, next)
 	})
 	select {
-	case err := <-fate:
+	case err := <-result:
 		if err == nil {
 			r.awaitConfiguration(ctx, next)
 		}
@@ -67,7 +66,7 @@ func (r *Replica) reconfigure(ctx context.Context, change replication.Change) (r
 	}
 }
 
-// outcomeOf returns the outcome of something that was begun.
+// outcomeOf classifies the result of a change or transfer that was started.
 func outcomeOf(err error) changeOutcome {
 	switch {
 	case err == nil:
@@ -79,26 +78,26 @@ func outcomeOf(err error) changeOutcome {
 	}
 }
 
-// consider checks a change. begun: this call has reserved the right to propose one, so no other can.
-func (r *Replica) consider(change replication.Change, begun bool) (*membership, replication.Report, error) {
+// checkChange validates a change. begun means that this call has set reconfiguring, which excludes other changes.
+func (r *Replica) checkChange(change replication.Change, begun bool) (*membership, replication.Report, error) {
 	next, err := r.machine.members.Load().next(change)
 	if err != nil {
 		return nil, replication.Report{}, err
 	}
-	report := r.reportOn(next)
+	report := r.buildReport(next)
 	switch {
-	case r.handing.Load():
+	case r.transferring.Load():
 		err = replication.ErrTransferUnderWay
-	case !begun && (!change.DryRun || r.changing.Load()):
+	case !begun && (!change.DryRun || r.reconfiguring.Load()):
 		err = replication.ErrReconfiguring
 	default:
-		err = r.judge(next, report)
+		err = r.checkQuorum(next, report)
 	}
 	return next, report, err
 }
 
-// reportOn describes all present and next members, in ascending order.
-func (r *Replica) reportOn(next *membership) replication.Report {
+// buildReport describes all current and next members, in ascending order.
+func (r *Replica) buildReport(next *membership) replication.Report {
 	present, last := r.machine.members.Load(), r.raft.LastIndex()
 	checkpoint := r.options.Storage.snapshots.newestIndex()
 	report := replication.Report{Epoch: next.Epoch}
@@ -115,8 +114,8 @@ func (r *Replica) reportOn(next *membership) replication.Report {
 		op := last
 		row.Heard = id == r.options.Self
 		if p := memberPeer(row.Member); p != r.options.self() {
-			row.Heard = r.rpc.hearing.within(p, r.options.ViewChangeTimeout)
-			op = min(last, r.rpc.hearing.match(p.server(), r.raft.CurrentTerm()))
+			row.Heard = r.rpc.peers.heardWithin(p, r.options.ViewChangeTimeout)
+			op = min(last, r.rpc.peers.match(p.server(), r.raft.CurrentTerm()))
 		}
 		row.Op, row.Lag = replication.OpNumber(op), last-op
 		row.Ready = row.Heard && op >= checkpoint && (isMember && was.Incarnation == row.Incarnation || op > 0)
@@ -125,17 +124,17 @@ func (r *Replica) reportOn(next *membership) replication.Report {
 	return report
 }
 
-// judge refuses a change that would leave the group without a quorum that has the log.
-func (r *Replica) judge(next *membership, report replication.Report) error {
+// checkQuorum rejects a change that would leave the group without a caught-up quorum.
+func (r *Replica) checkQuorum(next *membership, report replication.Report) error {
 	present, ready := r.machine.members.Load(), 0
 	for _, row := range report.Replicas {
 		was, isMember := present.member(row.ID)
 		raised := isMember && row.Will && row.Incarnation > was.Incarnation
-		if raised && (memberPeer(was) == r.options.self() || r.rpc.hearing.within(memberPeer(was), r.options.ViewChangeTimeout)) {
-			return fmt.Errorf("%w: replica %d needs no new incarnation, this one was heard just now", replication.ErrNewcomer, row.ID)
+		if raised && (memberPeer(was) == r.options.self() || r.rpc.peers.heardWithin(memberPeer(was), r.options.ViewChangeTimeout)) {
+			return fmt.Errorf("%w: replica %d needs no new incarnation: its current incarnation is still running", replication.ErrNewcomer, row.ID)
 		}
 		if (!row.Was || raised) && !row.Ready {
-			return fmt.Errorf("%w: replica %d, heard %v, lacks %d operations", replication.ErrNewcomer, row.ID, row.Heard, row.Lag)
+			return fmt.Errorf("%w: replica %d (reachable: %v) lags by %d operations", replication.ErrNewcomer, row.ID, row.Heard, row.Lag)
 		}
 		if row.Will && row.Ready {
 			ready++
@@ -147,8 +146,8 @@ func (r *Replica) judge(next *membership, report replication.Report) error {
 	return nil
 }
 
-// begin proposes an epoch, and waits until it is certain whether it has begun.
-func (r *Replica) begin(view replication.ViewNumber, next *membership) error {
+// proposeEpoch proposes an epoch, and waits until it is certain whether it has begun.
+func (r *Replica) proposeEpoch(view replication.ViewNumber, next *membership) error {
 	future := r.raft.ApplyLog(hraft.Log{Data: next.encode(), Extensions: extensionOf(extensionMembers, view)}, 0)
 	err := future.Error()
 	switch {
@@ -160,9 +159,9 @@ func (r *Replica) begin(view replication.ViewNumber, next *membership) error {
 	case future.Index() == 0:
 		return fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, err)
 	default:
-		return r.awaitFate(future.Index(), uint64(view))
+		return r.awaitEpochOutcome(future.Index(), uint64(view))
 	}
-	switch o, ok := future.Response().(outcome); {
+	switch o, ok := future.Response().(applyResult); {
 	case !ok:
 		return fmt.Errorf("%w: not applied here", replication.ErrOutcomeUnknown)
 	case o.failed != nil:
@@ -174,10 +173,10 @@ func (r *Replica) begin(view replication.ViewNumber, next *membership) error {
 	}
 }
 
-// awaitFate waits for the committed entry at the index of a proposed epoch, after its leader has lost the leadership.
-// Only one entry is ever committed there, and each term has only one there.
-func (r *Replica) awaitFate(index, term uint64) error {
-	poll := time.NewTicker(fatePoll)
+// awaitEpochOutcome determines whether a proposed epoch was committed, after its proposer has lost leadership. Only one
+// entry is ever committed at an index, and its term identifies it.
+func (r *Replica) awaitEpochOutcome(index, term uint64) error {
+	poll := time.NewTicker(outcomePoll)
 	defer poll.Stop()
 	for {
 		applied := r.machine.applied.Load() // read before members, which then include what is applied
@@ -190,7 +189,7 @@ func (r *Replica) awaitFate(index, term uint64) error {
 		switch members := r.machine.members.Load(); {
 		case members.index == index && members.term == term:
 			return nil
-		case r.ended() != nil: // the guard may have returned false data
+		case r.stopErr() != nil: // the guard may have returned a fake entry
 		case other, members.index > index:
 			return r.notPrimary()
 		}
@@ -202,17 +201,17 @@ func (r *Replica) awaitFate(index, term uint64) error {
 	}
 }
 
-// awaitConfiguration waits a while until the library's configuration has followed: from then on as many of the new
-// members may fail as the new quorum allows.
+// awaitConfiguration waits, for a limited time, until the library's voters are the new members. From then on the group
+// has the fault tolerance of the new membership.
 func (r *Replica) awaitConfiguration(ctx context.Context, next *membership) {
-	poll := time.NewTicker(fatePoll)
+	poll := time.NewTicker(outcomePoll)
 	defer poll.Stop()
-	patience := time.NewTimer(configurationPatience * r.options.ViewChangeTimeout)
-	defer patience.Stop()
+	deadline := time.NewTimer(configurationWaitTimeouts * r.options.ViewChangeTimeout)
+	defer deadline.Stop()
 	for !votersAre(next, r.raft.GetConfiguration().Configuration()) && r.raft.State() == hraft.Leader {
 		select {
 		case <-poll.C:
-		case <-patience.C:
+		case <-deadline.C:
 			return
 		case <-ctx.Done():
 			return

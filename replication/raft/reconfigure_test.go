@@ -8,9 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestWhoRestarts knows its part again, by its log and by its snapshot: a member, a newcomer that is none yet, and one that
-// has left.
-func TestWhoRestarts(t *testing.T) { synctest.Test(t, testWhoRestarts) }
+// TestRestartRestoresMembership checks that a member, a learner and a removed replica recover their roles from the log
+// and from a snapshot.
+func TestRestartRestoresMembership(t *testing.T) { synctest.Test(t, testWhoRestarts) }
 
 func testWhoRestarts(t *testing.T) {
 	g := newChanging(t, 3, nil)
@@ -52,8 +52,9 @@ func testWhoRestarts(t *testing.T) {
 	g.has("c", waits)
 }
 
-// TestWhoIsBehindVotesForOneItDoesNotKnow: it was away while the others were replaced, and now its vote is needed.
-func TestWhoIsBehindVotesForOneItDoesNotKnow(t *testing.T) {
+// TestLaggingReplicaVotesForUnknownCandidate checks that a replica that was down while the others were replaced can
+// still help to elect a leader.
+func TestLaggingReplicaVotesForUnknownCandidate(t *testing.T) {
 	synctest.Test(t, testWhoIsBehindVotesForOneItDoesNotKnow)
 }
 

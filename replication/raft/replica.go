@@ -22,46 +22,46 @@ var (
 
 // Replica is one replica of a group. Its methods are safe for concurrent use.
 type Replica struct {
-	options   Options
-	raft      *hraft.Raft
-	rpc       *rpc
-	guard     *guard
-	machine   *machine
-	rounds    *rounds
-	stale     *staleReads
-	queue     *queue
-	callers   callers
-	forgotten forgotten
-	counters  counters
-	reason    string // why it may lack entries, if it may
+	options           Options
+	raft              *hraft.Raft
+	rpc               *rpc
+	guard             *guard
+	machine           *fsm
+	reads             *readQuorum
+	stale             *staleReads
+	queue             *proposalQueue
+	checkpointWaiters checkpointWaiters
+	lostLog           lostLog
+	counters          counters
+	reason            string // why the replica is recovering, if it is
 
-	leading     atomic.Uint64 // the view in which it leads; 0: none
-	settledTerm atomic.Uint64 // the last term in which it led with everything from earlier terms applied
-	handing     atomic.Bool   // the leadership is being handed over
-	changing    atomic.Bool   // an epoch is proposed whose outcome is not known
-	outside     atomic.Pointer[outside]
-	events      chan replication.Event
-	flights     chan taken
-	asking      chan struct{} // has a token when a read waits
-	heard       chan struct{} // has a token when a majority may have been heard
-	snapshotDue chan struct{} // has a token when a snapshot is to be written
-	looking     chan struct{} // has a token when members or configuration may have changed
-	deposed     chan struct{} // has a token when this replica may no longer be a member
+	leading       atomic.Uint64 // the view in which this replica is the primary; 0: none
+	barrierTerm   atomic.Uint64 // the last term in which this replica, as leader, applied a barrier
+	transferring  atomic.Bool   // the leadership is being handed over
+	reconfiguring atomic.Bool   // an epoch is proposed whose outcome is not known
+	reported      atomic.Pointer[reportedMembership]
+	events        chan replication.Event
+	pending       chan pendingProposal
+	readDue       chan struct{} // signaled when a read waits
+	readAcked     chan struct{} // signaled when a majority may have been heard
+	snapshotDue   chan struct{} // signaled when a snapshot is to be written
+	reconcileDue  chan struct{} // signaled when members or configuration may have changed
+	maybeRemoved  chan struct{} // signaled when this replica may no longer be a member
 
-	stopping chan struct{} // closed when the end begins
+	stopping chan struct{} // closed when shutdown begins
 	stopOnce sync.Once
 	stopped  chan struct{} // closed when the library has stopped
 	running  sync.WaitGroup
 	closing  sync.Once
-	outcome  error         // the result of Close; written before closed is closed
-	closed   chan struct{} // closed when everything has ended
+	closeErr error         // the result of Close; written before closed is closed
+	closed   chan struct{} // closed when Close has finished
 
 	mu      sync.Mutex
 	failure error // guarded by mu
 }
 
 // Open restores a replica from its storage and starts it. If it fails, nothing keeps running, and the caller still
-// has to close the storage. Errors are ErrOptions, ErrOwner, ErrDamaged, ErrForgotten, those of the disk, and those
+// has to close the storage. Errors are ErrOptions, ErrOwner, ErrDamaged, ErrLogLost, those of the disk, and those
 // of the state machine's Restore.
 func Open(options Options) (*Replica, error) {
 	if err := options.Validate(); err != nil {
@@ -73,18 +73,18 @@ func Open(options Options) (*Replica, error) {
 	}
 	lost, err := options.Storage.begin(options)
 	if err != nil {
-		return nil, advised(err)
+		return nil, withRecoveryHint(err)
 	}
 	r := &Replica{
-		options: options, rounds: newRounds(options.ReadsMax), stale: newStaleReads(options.ReadsMax), queue: newQueue(options),
-		events: make(chan replication.Event, 1), flights: make(chan taken, flightsMax),
-		asking: make(chan struct{}, 1), heard: make(chan struct{}, 1), snapshotDue: make(chan struct{}, 1),
-		looking: make(chan struct{}, 1), deposed: make(chan struct{}, 1),
+		options: options, reads: newReadQuorum(options.ReadsMax), stale: newStaleReads(options.ReadsMax), queue: newProposalQueue(options),
+		events: make(chan replication.Event, 1), pending: make(chan pendingProposal, pendingProposalsMax),
+		readDue: make(chan struct{}, 1), readAcked: make(chan struct{}, 1), snapshotDue: make(chan struct{}, 1),
+		reconcileDue: make(chan struct{}, 1), maybeRemoved: make(chan struct{}, 1),
 		stopping: make(chan struct{}), stopped: make(chan struct{}), closed: make(chan struct{}),
 	}
 	if lost > 0 {
-		r.forgotten.term.Store(lost)
-		r.reason = "it was in memory and did not end with Close: it waits for a later view, to have again what it acknowledged"
+		r.lostLog.term.Store(lost)
+		r.reason = "crashed with durability memory; waiting for a later view to recover the acknowledged entries"
 	}
 	if err := r.build(); err != nil {
 		return nil, err
@@ -92,38 +92,38 @@ func Open(options Options) (*Replica, error) {
 	return r, nil
 }
 
-// build puts the parts together and starts them.
+// build connects the components and starts them.
 func (r *Replica) build() error {
 	o := r.options
 	var err error
-	if r.guard, err = newGuard(o.Storage, o.EntryCacheBytesMax, &r.forgotten, &r.counters, r.fail); err != nil {
+	if r.guard, err = newGuard(o.Storage, o.EntryCacheBytesMax, &r.lostLog, &r.counters, r.fail); err != nil {
 		return err
 	}
 	store := o.Storage.snapshots
-	store.forgotten, store.fail, store.halted, store.align, store.arrives = &r.forgotten, r.fail, &r.guard.halted, r.guard.alignLog, o.Storage.arrives
-	r.machine = &machine{
-		inner: o.StateMachine, counters: &r.counters, fail: r.fail, ended: r.ended, due: r.wantSnapshot,
+	store.lostLog, store.fail, store.halted, store.align, store.markJoined = &r.lostLog, r.fail, &r.guard.halted, r.guard.alignLog, o.Storage.markJoined
+	r.machine = &fsm{
+		inner: o.StateMachine, counters: &r.counters, fail: r.fail, stopErr: r.stopErr, requestSnapshot: r.requestSnapshot,
 		every: o.CheckpointEvery, bytes: uint64(o.CheckpointBytes),
 		changed: r.membersChanged, restoring: store.newestState,
 	}
 	r.machine.members.Store(o.firstMembership())
-	r.rounds.tell = r.majorityHeard
-	r.rpc = newRPC(o, r.rounds, &r.forgotten, telemetry.NewNotices(o.Logger), &r.counters)
-	r.rpc.electorate, r.rpc.asked, r.rpc.told = r, r.tell, r.hear
+	r.reads.notify = r.signalReadAck
+	r.rpc = newRPC(o, r.reads, &r.lostLog, telemetry.NewNotices(o.Logger), &r.counters)
+	r.rpc.election, r.rpc.onAsk, r.rpc.onAskResponse = r, r.handleMembershipRequest, r.handleMembershipResponse
 	r.rpc.readIndex = r.readIndex
 	var library atomic.Pointer[hraft.Raft]
 	r.rpc.leads = func(term uint64) bool {
 		made := library.Load()
 		return made != nil && made.State() == hraft.Leader && made.CurrentTerm() == term
 	}
-	r.guard.retention.bytesMax, r.guard.retention.needed = uint64(o.RetainedBytesMax), r.lags
-	r.rpc.sends = r.guard.retention.sends
+	r.guard.retention.bytesMax, r.guard.retention.needed = uint64(o.RetainedBytesMax), r.needsRetainedLog
+	r.rpc.onSnapshot = r.guard.retention.recordSnapshot
 	r.rpc.appliedIndex = func() uint64 { return library.Load().AppliedIndex() }
 	config := o.config()
 	config.Logger = newSlogger(o.Logger)
-	gives, err := r.givesWay()
-	if gives {
-		patient(config)
+	defers, err := r.defersToFirstPrimary()
+	if defers {
+		extendTimeouts(config)
 	}
 	if err == nil {
 		err = store.alignToNewest()
@@ -134,65 +134,65 @@ func (r *Replica) build() error {
 	if err == nil {
 		library.Store(r.raft)
 	}
-	if why := r.failed(); why != nil || err != nil {
-		return r.abandon(errors.Join(why, err))
+	if cause := r.failed(); cause != nil || err != nil {
+		return r.abortOpen(errors.Join(cause, err))
 	}
-	r.announce()
-	if gives {
-		r.running.Go(r.letFirst)
+	r.logOpened()
+	if defers {
+		r.running.Go(r.awaitFirstLeader)
 	}
 	r.running.Go(r.propose)
-	r.running.Go(r.answer)
-	r.running.Go(r.watch)
-	r.running.Go(r.ask)
+	r.running.Go(r.completeProposals)
+	r.running.Go(r.watchLeadership)
+	r.running.Go(r.confirmReads)
 	r.running.Go(r.readStale)
 	r.running.Go(r.writeSnapshots)
 	o.Transport.Reach(r.contacts())
-	r.running.Go(r.drive)
+	r.running.Go(r.reconcileLoop)
 	r.rpc.start()
-	go r.end()
+	go r.shutdown()
 	return nil
 }
 
-// abandon cleans up after a replica that cannot be opened.
-func (r *Replica) abandon(err error) error {
-	r.rpc.cut()
+// abortOpen cleans up after a replica that cannot be opened.
+func (r *Replica) abortOpen(err error) error {
+	r.rpc.disconnect()
 	if r.raft != nil {
 		err = errors.Join(err, r.raft.Shutdown().Error())
 	}
 	return fmt.Errorf("raft: open: %w", err)
 }
 
-func (r *Replica) announce() {
+func (r *Replica) logOpened() {
 	o := r.options
 	r.options.Logger.Info("replica opened", "group", o.Group, "replica", o.Self, "backend", "raft", "view", r.raft.CurrentTerm(),
 		"checkpoint", o.Storage.snapshots.newestIndex(), "op", r.raft.LastIndex(), "durability", o.Durability.String(), "log", o.Storage.Log(),
 		"lacks", r.reason)
 }
 
-// majorityHeard is called by rounds for each acknowledgement while a read waits; it does not block.
-func (r *Replica) majorityHeard() {
+// signalReadAck is called by readQuorum for each acknowledgement while a read waits. It does not block.
+func (r *Replica) signalReadAck() {
 	select {
-	case r.heard <- struct{}{}:
-	default: // it has one already
+	case r.readAcked <- struct{}{}:
+	default: // already signaled
 	}
 }
 
-// fail stops the replica because it cannot continue safely, and cuts it off at once. It does not block, and may be
-// called from any goroutine of the library.
-func (r *Replica) fail(why error) {
+// fail stops and immediately disconnects a replica that cannot continue safely. It does not block, and may be called
+// from any goroutine of the library.
+func (r *Replica) fail(cause error) {
 	r.mu.Lock()
 	first := r.failure == nil
 	if first {
-		r.failure = why
+		r.failure = cause
 	}
 	r.mu.Unlock()
 	r.guard.halted.Store(true)
 	if r.rpc != nil {
-		r.rpc.cut()
+		r.rpc.disconnect()
 	}
 	if first {
-		r.options.Logger.Error("replica stops", "group", r.options.Group, "replica", r.options.Self, "error", why)
+		r.options.Logger.Error("replica stopped", "group", r.options.Group, "replica", r.options.Self, "error", cause)
 	}
 	r.stop()
 }
@@ -204,14 +204,14 @@ func (r *Replica) stop() {
 	r.stopOnce.Do(func() { close(r.stopping) })
 }
 
-// enter registers a caller that the end has to wait for; the caller must call running.Done. Once the end has begun,
-// it returns an error instead.
-func (r *Replica) enter() error {
+// beginCall registers a call that shutdown must wait for; the caller must call running.Done. It fails if the replica is
+// stopping.
+func (r *Replica) beginCall() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	select {
 	case <-r.stopping:
-		return closed(r.failure)
+		return newClosedError(r.failure)
 	default:
 		r.running.Add(1)
 		return nil
@@ -225,11 +225,11 @@ func (r *Replica) failed() error {
 	return r.failure
 }
 
-// closedError returns the error for all calls after the end has begun.
-func (r *Replica) closedError() error { return closed(r.failed()) }
+// closedError returns the error for calls to a stopping replica.
+func (r *Replica) closedError() error { return newClosedError(r.failed()) }
 
-// ended returns nil until the end begins.
-func (r *Replica) ended() error {
+// stopErr returns closedError if the replica is stopping, and otherwise nil.
+func (r *Replica) stopErr() error {
 	select {
 	case <-r.stopping:
 		return r.closedError()
@@ -238,41 +238,40 @@ func (r *Replica) ended() error {
 	}
 }
 
-// end waits until the replica is to stop, and answers all callers before it shuts the library down. A shutdown alone
-// would never answer futures of entries that are committed but not applied. So the replica first loses its
-// leadership, by means of a log that accepts nothing: the library then answers for everything that it has, and
-// applies what is committed.
-func (r *Replica) end() {
+// shutdown waits for stop, completes all pending calls, and then shuts the library down. The library's Shutdown alone
+// would never complete the futures of entries that are committed but not applied. So the log first rejects all writes,
+// which makes the library step down, fail its uncommitted futures and apply what is committed.
+func (r *Replica) shutdown() {
 	defer close(r.stopped)
 	<-r.stopping
-	why := r.closedError()
-	r.queue.close(why)
-	r.callers.close(why)
-	r.stale.close(why)
-	r.rpc.cut()
+	cause := r.closedError()
+	r.queue.close(cause)
+	r.checkpointWaiters.close(cause)
+	r.stale.close(cause)
+	r.rpc.disconnect()
 	r.guard.halted.Store(true)
-	_ = r.raft.Barrier(0).Error() // it cannot be written, and is answered after everything before it
+	_ = r.raft.Barrier(0).Error() // fails, but only after all earlier futures have completed
 	r.running.Wait()
-	r.endReads(r.rounds.close(why), why)
+	r.failReads(r.reads.close(cause), cause)
 	_ = r.raft.Shutdown().Error() // it waits, and returns no useful error
 	r.rpc.stop()
 }
 
-// Close implements replication.Replicator. It must not be called from a function that the replica calls.
+// Close implements replication.Replicator. It must not be called from a callback or from the state machine.
 func (r *Replica) Close() error {
 	r.closing.Do(func() {
 		r.stop()
 		<-r.stopped
 		var err error
-		if r.failed() == nil && !r.forgotten.any() {
+		if r.failed() == nil && !r.lostLog.recovering() {
 			err = r.options.Storage.saveClean()
 		}
-		r.outcome = errors.Join(err, r.options.Storage.Close())
+		r.closeErr = errors.Join(err, r.options.Storage.Close())
 		close(r.events)
 		close(r.closed)
 	})
 	<-r.closed
-	return r.outcome
+	return r.closeErr
 }
 
 // Events implements replication.Replicator.

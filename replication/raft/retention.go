@@ -6,16 +6,16 @@ import (
 	hraft "github.com/hashicorp/raft"
 )
 
-// retention keeps the log above the snapshots that followers are restoring. A leader keeps it until they have the
-// entries that follow, however many snapshots it writes meanwhile. Otherwise a follower that restores for long would
-// always come too late, and be sent another snapshot. The zero value keeps nothing.
+// retention keeps the log above the snapshots that followers are restoring. The leader retains those entries until the
+// followers have them, however many snapshots it writes meanwhile. Otherwise a follower with a slow restore would need
+// another snapshot every time. The zero value retains nothing.
 type retention struct {
 	// needed reports whether a follower still lacks entries at or below an index; set before the library runs.
 	needed func(id hraft.ServerID, term, index uint64) bool
-	// bytesMax is how much may be written before a follower is given up.
+	// bytesMax is how much may be written before the log is no longer retained for a follower.
 	bytesMax uint64
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	written uint64     // bytes of all entries so far
 	sent    map[hraft.ServerID]sentSnapshot
 }
@@ -23,8 +23,8 @@ type retention struct {
 // sentSnapshot is a snapshot that the leader of a term has sent to a follower.
 type sentSnapshot struct{ term, index, written uint64 }
 
-// wrote counts entries that were added to the log.
-func (r *retention) wrote(logs []*hraft.Log) {
+// recordWrite counts entries that were added to the log.
+func (r *retention) recordWrite(logs []*hraft.Log) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, log := range logs {
@@ -32,8 +32,8 @@ func (r *retention) wrote(logs []*hraft.Log) {
 	}
 }
 
-// sends records that a follower is sent a snapshot.
-func (r *retention) sends(id hraft.ServerID, term, index uint64) {
+// recordSnapshot records that a follower is sent a snapshot.
+func (r *retention) recordSnapshot(id hraft.ServerID, term, index uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.sent == nil {
@@ -42,9 +42,9 @@ func (r *retention) sends(id hraft.ServerID, term, index uint64) {
 	r.sent[id] = sentSnapshot{term: term, index: index, written: r.written}
 }
 
-// upTo returns how much of the log's beginning may be removed, at most up to index. The last entry of a snapshot is
-// kept with the entries above it, because a follower is asked for it.
-func (r *retention) upTo(index uint64) uint64 {
+// truncationLimit returns the last index that may be removed, at most index. A snapshot's last entry is retained too,
+// because the next AppendEntries needs it for the consistency check.
+func (r *retention) truncationLimit(index uint64) uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	may := index

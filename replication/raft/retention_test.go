@@ -14,16 +14,16 @@ import (
 	"github.com/viewline/viewline/replication/raft/rafttest"
 )
 
-// held is a state machine whose Restore waits until the test lets it go on.
-type held struct {
-	*lines
+// blockingMachine is a state machine whose Restore waits until the test lets it go on.
+type blockingMachine struct {
+	*lineMachine
 	begun, goOn chan struct{}
 }
 
-func (h *held) Restore(r io.Reader) error {
+func (h *blockingMachine) Restore(r io.Reader) error {
 	h.begun <- struct{}{}
 	<-h.goOn
-	return h.lines.Restore(r)
+	return h.lineMachine.Restore(r)
 }
 
 // catchUp has a replica fetch a snapshot while many more are written, and returns how many it fetched until it had everything.
@@ -31,7 +31,7 @@ func catchUp(t *testing.T, retained int) uint64 {
 	begun, goOn := make(chan struct{}, 100), make(chan struct{})
 	g := newChanging(t, 3, func(o *raft.Options) {
 		o.RetainedBytesMax = retained
-		o.StateMachine = &held{o.StateMachine.(*lines), begun, goOn}
+		o.StateMachine = &blockingMachine{o.StateMachine.(*lineMachine), begun, goOn}
 	})
 	g.commit("first")
 	leader, _ := g.primary()
@@ -59,9 +59,9 @@ func catchUp(t *testing.T, retained int) uint64 {
 	return g.replicas[late].Status().Counters["checkpoint_fetches"]
 }
 
-// TestAFollowerThatRestoresForLong gets the log above its snapshot, and not another snapshot that would be too old again when it is
-// restored: under load it would never catch up. There is a bound to that.
-func TestAFollowerThatRestoresForLong(t *testing.T) {
+// TestLogIsRetainedDuringSlowRestore checks that the follower gets the log above its snapshot, within the retention
+// limit. Another snapshot would be stale again once restored, so under load the follower would never catch up.
+func TestLogIsRetainedDuringSlowRestore(t *testing.T) {
 	synctest.Test(t, testAFollowerThatRestoresForLong)
 }
 
@@ -70,18 +70,18 @@ func testAFollowerThatRestoresForLong(t *testing.T) {
 	require.Greater(t, catchUp(t, 1), uint64(1), "the log was kept beyond the bound")
 }
 
-// sleeper is a state machine whose Restore takes three minutes.
-type sleeper struct{ lines }
+// slowRestoreMachine is a state machine whose Restore takes three minutes.
+type slowRestoreMachine struct{ lineMachine }
 
-func (s *sleeper) Restore(r io.Reader) error {
+func (s *slowRestoreMachine) Restore(r io.Reader) error {
 	time.Sleep(3 * time.Minute)
-	return s.lines.Restore(r)
+	return s.lineMachine.Restore(r)
 }
 
-// TestAFollowerMayRestoreForMinutes, as long as it is seen to be busy: it is not sent another snapshot meanwhile.
+// TestAFollowerMayRestoreForMinutes checks that a follower that reports being busy is not sent another snapshot.
 func TestAFollowerMayRestoreForMinutes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, err := rafttest.Start(3, func() replication.StateMachine { return &sleeper{} })
+		g, err := rafttest.Start(3, func() replication.StateMachine { return &slowRestoreMachine{} })
 		require.NoError(t, err)
 		defer func() { require.NoError(t, g.Close()) }()
 		write := func() {
@@ -105,7 +105,7 @@ func TestAFollowerMayRestoreForMinutes(t *testing.T) {
 			write()
 		}
 		time.Sleep(3 * time.Minute)
-		require.Len(t, g.StateMachine(late).(*sleeper).read(), 7)
+		require.Len(t, g.StateMachine(late).(*slowRestoreMachine).read(), 7)
 		require.EqualValues(t, 1, g.Replica(late).Status().Counters["checkpoint_fetches"])
 	})
 }

@@ -10,48 +10,48 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// rounds decides when a read may be answered: when, after the read was requested, a majority has acknowledged this
+// readQuorum decides when a read may proceed: when, after the read was requested, a majority has acknowledged this
 // replica as the leader of its term.
 //
-// The result of hashicorp/raft's VerifyLeader is not used for that. It counts every answer, those of non-voters too,
-// and answers to messages that were sent before the call: a leader that was paused for a while finds such answers
-// when it continues, and takes them for new ones. So VerifyLeader only makes the library ask the others at once, and
-// the answers are counted here. Each append request carries, in memory only, the time when it was sent; its answer
-// has the term of the answering server. If that is still the leader's own term, the server had given no vote in a
-// later one. If a majority answers like this after the read was requested, no later leader had been elected at that
-// time, and nothing had been acknowledged that is not applied here.
-type rounds struct {
-	mu      sync.Mutex // guards what follows
-	clock   uint64     // counts reads and sent messages
+// It does not use the result of hashicorp/raft's VerifyLeader, which counts responses of non-voters, and responses to
+// messages that were sent before the call. A leader whose process was paused finds such responses when it resumes, and
+// mistakes them for new ones. So VerifyLeader only triggers heartbeats, and the responses are counted here. Each
+// AppendEntries request is tagged, in memory only, with the logical time at which it was sent. If the response has the
+// leader's term, the follower had not voted in a later term. If a majority responds like this to requests sent after
+// the read, no later leader had been elected at the time of the read, and every acknowledged operation is applied here.
+type readQuorum struct {
+	mu      sync.Mutex // guards the fields below
+	clock   uint64     // logical clock; ticks for each read and each sent request
 	term    uint64
-	heard   map[hraft.ServerID]uint64 // by server: the latest clock for which it has acknowledged the leader of term
+	heard   map[hraft.ServerID]uint64 // by server: the send time of the latest request that it acknowledged in term
 	waiting []waitingRead             // oldest first
 	closed  error
 	max     int
-	tell    func() // called with mu held when a waiting read may be answerable; it does not block
+	notify  func() // called with mu held when a waiting read may be confirmed; must not block
 }
 
-// waitingRead is an unanswered read barrier.
+// waitingRead is a pending read barrier.
 type waitingRead struct {
-	asked uint64 // in units of clock
-	view  replication.ViewNumber
-	done  func(error)
+	requested uint64 // logical time
+	view      replication.ViewNumber
+	done      func(error)
 }
 
-func newRounds(maximum int) *rounds {
-	return &rounds{max: maximum, heard: map[hraft.ServerID]uint64{}, tell: func() {}}
+func newReadQuorum(maximum int) *readQuorum {
+	return &readQuorum{max: maximum, heard: map[hraft.ServerID]uint64{}, notify: func() {}}
 }
 
-// now returns the time of a message that is about to be sent.
-func (r *rounds) now() uint64 {
+// now returns the logical time for a request that is about to be sent.
+func (r *readQuorum) now() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.clock++
 	return r.clock
 }
 
-// acknowledged records that a server was in this term, as a follower of this leader, after that time.
-func (r *rounds) acknowledged(from hraft.ServerID, term, sent uint64) {
+// acknowledged records that a server accepted this replica as the leader of term, in response to a request sent at that
+// logical time.
+func (r *readQuorum) acknowledged(from hraft.ServerID, term, sent uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if term < r.term {
@@ -62,19 +62,19 @@ func (r *rounds) acknowledged(from hraft.ServerID, term, sent uint64) {
 		clear(r.heard)
 	}
 	if r.heard[from] = max(r.heard[from], sent); len(r.waiting) > 0 {
-		r.tell()
+		r.notify()
 	}
 }
 
 // heardLast returns the member that has acknowledged this replica last.
-func (r *rounds) heardLast(members []hraft.ServerID) hraft.ServerID {
+func (r *readQuorum) heardLast(members []hraft.ServerID) hraft.ServerID {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.MaxFunc(members, func(a, b hraft.ServerID) int { return cmp.Compare(r.heard[a], r.heard[b]) })
 }
 
 // add adds a read. If it returns an error, done is not called.
-func (r *rounds) add(view replication.ViewNumber, done func(error)) error {
+func (r *readQuorum) add(view replication.ViewNumber, done func(error)) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.closed != nil {
@@ -84,18 +84,18 @@ func (r *rounds) add(view replication.ViewNumber, done func(error)) error {
 		return replication.ErrOverloaded
 	}
 	r.clock++
-	r.waiting = append(r.waiting, waitingRead{asked: r.clock, view: view, done: done})
+	r.waiting = append(r.waiting, waitingRead{requested: r.clock, view: view, done: done})
 	return nil
 }
 
 // verified removes and returns the reads that a majority of these members has confirmed. The caller has to check that
 // this replica still leads their view.
-func (r *rounds) verified(members []hraft.ServerID, self hraft.ServerID) []waitingRead {
+func (r *readQuorum) verified(members []hraft.ServerID, self hraft.ServerID) []waitingRead {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	as := r.majority(members, self)
 	n := 0
-	for n < len(r.waiting) && r.waiting[n].asked < as && (uint64(r.waiting[n].view) == r.term || len(members) == 1) {
+	for n < len(r.waiting) && r.waiting[n].requested < as && (uint64(r.waiting[n].view) == r.term || len(members) == 1) {
 		n++
 	}
 	reads := slices.Clone(r.waiting[:n])
@@ -104,7 +104,7 @@ func (r *rounds) verified(members []hraft.ServerID, self hraft.ServerID) []waiti
 }
 
 // majority returns the latest time after which a majority has acknowledged this replica.
-func (r *rounds) majority(members []hraft.ServerID, self hraft.ServerID) uint64 {
+func (r *readQuorum) majority(members []hraft.ServerID, self hraft.ServerID) uint64 {
 	times := make([]uint64, 0, len(members))
 	for _, id := range members {
 		if id == self {
@@ -121,7 +121,7 @@ func (r *rounds) majority(members []hraft.ServerID, self hraft.ServerID) uint64 
 }
 
 // take removes and returns all reads of views below this one, because the leadership was lost.
-func (r *rounds) take(below replication.ViewNumber) []waitingRead {
+func (r *readQuorum) take(below replication.ViewNumber) []waitingRead {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var lost []waitingRead
@@ -135,19 +135,19 @@ func (r *rounds) take(below replication.ViewNumber) []waitingRead {
 }
 
 // close refuses new reads, and removes and returns the waiting ones.
-func (r *rounds) close(why error) []waitingRead {
+func (r *readQuorum) close(cause error) []waitingRead {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.closed = why
+	r.closed = cause
 	waiting := r.waiting
 	r.waiting = nil
 	return waiting
 }
 
-func (r *rounds) isWaiting() bool { return r.load() > 0 }
+func (r *readQuorum) isWaiting() bool { return r.load() > 0 }
 
 // load returns the number of waiting reads.
-func (r *rounds) load() uint64 {
+func (r *readQuorum) load() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return uint64(len(r.waiting))

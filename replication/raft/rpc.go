@@ -21,46 +21,45 @@ import (
 // heartbeatsMax bounds the waiting heartbeats; a dropped one is replaced by the next.
 const heartbeatsMax = 64
 
-// rpc is the hraft.Transport of a replica: it sends calls and answers as messages of a Transport. After cut it
-// carries nothing more.
+// rpc implements hraft.Transport. It sends requests and responses as messages of a Transport, and matches them by call
+// number. After disconnect, nothing is sent or received.
 type rpc struct {
-	options   Options
-	self      peer
-	rounds    *rounds
-	hearing   *hearing
-	forgotten *forgotten
-	notices   *telemetry.Notices
-	counters  *counters
+	options  Options
+	self     peer
+	reads    *readQuorum
+	peers    *peerTracker
+	lostLog  *lostLog
+	notices  *telemetry.Notices
+	counters *counters
 
-	ctx      context.Context // ends with cut
-	cutNow   context.CancelFunc
-	running  sync.WaitGroup
-	consumer chan hraft.RPC
-	busy     atomic.Bool   // the library is handling a call
-	engaged  chan struct{} // has a token when it has begun to handle one
+	ctx        context.Context // canceled by disconnect
+	cancel     context.CancelFunc
+	running    sync.WaitGroup
+	consumer   chan hraft.RPC
+	busy       atomic.Bool   // the library is handling a request
+	becameBusy chan struct{} // signaled when busy is set
 
 	// leads reports whether this replica is the leader of a term; set before the library runs.
 	leads func(term uint64) bool
 	// appliedIndex returns the index up to which everything is applied, or about to be.
 	appliedIndex func() uint64
-	// sends is called for each snapshot that a follower is sent.
-	sends func(id hraft.ServerID, term, index uint64)
-	// electorate is what this replica knows about possible candidates; asked and told handle an ASK and its answer,
-	// and do not block.
-	electorate  electorate
-	asked, told func(from peer, m *pb.RaftMessage)
+	// onSnapshot is called for each snapshot that is sent to a follower.
+	onSnapshot func(id hraft.ServerID, term, index uint64)
+	// onAsk and onAskResponse handle a membership request (ASK) and its response. They must not block.
+	election             electionState
+	onAsk, onAskResponse func(from peer, m *pb.RaftMessage)
 	// readIndex returns, on a leader, the index that a read needs; it does not block.
 	readIndex func(done func(index uint64, err error))
 
-	opened uint64 // identifies this run of the replica
+	runID uint64 // random; lets peers detect a restart of this replica
 
-	mu     sync.Mutex      // guards what follows
-	last   uint64          // the number of the last call
-	others map[peer]uint64 // their opened, as last heard
-	calls  map[uint64]*call
-	offers map[uint64]*offer
-	// missed has the peers that a call waits for, each with a channel that is closed when the peer is heard from.
-	missed map[peer]chan struct{}
+	mu         sync.Mutex      // guards the fields below
+	last       uint64          // the number of the last call
+	peerRunIDs map[peer]uint64 // the last runID seen from each peer
+	calls      map[uint64]*call
+	offers     map[uint64]*offer
+	// awaited has a channel for each unresponsive peer that a call waits for. It is closed when the peer is heard from.
+	awaited map[peer]chan struct{}
 
 	requests   *inbox
 	heartbeats *inbox
@@ -71,25 +70,25 @@ var (
 	_ hraft.WithPreVote = (*rpc)(nil)
 )
 
-// call is an unanswered call.
+// call is a request in flight.
 type call struct {
-	number uint64
-	to     peer
-	opened uint64 // of the peer, as last heard before the call; 0: not heard
-	kind   pb.RaftKind
-	longer time.Duration        // extra time because of its size
-	answer chan *pb.RaftMessage // has room for it
+	number       uint64
+	to           peer
+	runID        uint64 // the peer's last known runID when the request was sent; 0: unknown
+	kind         pb.RaftKind
+	extraTimeout time.Duration        // proportional to the size of the request
+	response     chan *pb.RaftMessage // has a buffer of one
 }
 
-func newRPC(o Options, r *rounds, f *forgotten, n *telemetry.Notices, c *counters) *rpc {
+func newRPC(o Options, r *readQuorum, f *lostLog, n *telemetry.Notices, c *counters) *rpc {
 	t := &rpc{
-		options: o, self: o.self(), rounds: r, hearing: newHearing(), opened: rand.Uint64(), engaged: make(chan struct{}, 1), others: map[peer]uint64{}, forgotten: f, notices: n, counters: c, consumer: make(chan hraft.RPC), last: rand.Uint64(),
-		calls: map[uint64]*call{}, offers: map[uint64]*offer{}, missed: map[peer]chan struct{}{},
+		options: o, self: o.self(), reads: r, peers: newPeerTracker(), runID: rand.Uint64(), becameBusy: make(chan struct{}, 1), peerRunIDs: map[peer]uint64{}, lostLog: f, notices: n, counters: c, consumer: make(chan hraft.RPC), last: rand.Uint64(),
+		calls: map[uint64]*call{}, offers: map[uint64]*offer{}, awaited: map[peer]chan struct{}{},
 		requests:   newInbox(o.MessagesMax, o.MessagesBytesMax),
 		heartbeats: newInbox(heartbeatsMax, o.MessagesBytesMax),
 	}
-	t.sends = func(hraft.ServerID, uint64, uint64) {}
-	t.ctx, t.cutNow = context.WithCancel(context.Background())
+	t.onSnapshot = func(hraft.ServerID, uint64, uint64) {}
+	t.ctx, t.cancel = context.WithCancel(context.Background())
 	return t
 }
 
@@ -101,18 +100,18 @@ func (t *rpc) start() {
 	t.options.Transport.Receive(t.receive)
 }
 
-// cut ends every call and every fetch; from now on nothing is sent or received. It does not wait.
-func (t *rpc) cut() { t.cutNow() }
+// disconnect cancels all calls and fetches, and stops sending and receiving. It does not wait.
+func (t *rpc) disconnect() { t.cancel() }
 
 // stop waits until all its goroutines have ended.
 func (t *rpc) stop() {
-	t.cut()
+	t.disconnect()
 	t.options.Transport.Receive(nil)
 	t.options.Transport.ServeCheckpoints(nil)
 	t.running.Wait()
 }
 
-// Consumer returns the calls from other replicas.
+// Consumer returns the requests from other replicas.
 func (t *rpc) Consumer() <-chan hraft.RPC { return t.consumer }
 
 // LocalAddr returns this replica's name.
@@ -127,16 +126,16 @@ func (t *rpc) DecodePeer(name []byte) hraft.ServerAddress { return hraft.ServerA
 // SetHeartbeatHandler ignores the handler, which would be called outside the library's main loop (heartbeats.go).
 func (t *rpc) SetHeartbeatHandler(func(hraft.RPC)) {}
 
-// begin sends a call.
+// begin registers a call and sends its request.
 func (t *rpc) begin(id hraft.ServerID, m *pb.RaftMessage) (*call, error) {
 	if t.ctx.Err() != nil {
-		return nil, errCut
+		return nil, errDisconnected
 	}
-	c := &call{to: peerOf(id), kind: m.GetKind(), answer: make(chan *pb.RaftMessage, 1)}
-	c.longer = time.Duration(proto.Size(m)) * time.Second >> 20
+	c := &call{to: peerOf(id), kind: m.GetKind(), response: make(chan *pb.RaftMessage, 1)}
+	c.extraTimeout = time.Duration(proto.Size(m)) * time.Second >> 20
 	t.mu.Lock()
 	t.last++
-	c.number, m.Call, c.opened = t.last, t.last, t.others[c.to]
+	c.number, m.Call, c.runID = t.last, t.last, t.peerRunIDs[c.to]
 	t.calls[c.number] = c
 	t.mu.Unlock()
 	if err := t.send(c.to, m); err != nil {
@@ -153,13 +152,13 @@ func (t *rpc) end(c *call) {
 }
 
 func (t *rpc) send(to peer, m *pb.RaftMessage) error {
-	m.Incarnation, m.ToIncarnation, m.Opened = t.self.incarnation, to.incarnation, t.opened
+	m.Incarnation, m.ToIncarnation, m.Opened = t.self.incarnation, to.incarnation, t.runID
 	payload, err := proto.Marshal(m)
 	if err != nil {
 		return fmt.Errorf("raft: encode: %w", err)
 	}
 	if t.ctx.Err() != nil {
-		return errCut
+		return errDisconnected
 	}
 	t.counters.sent.add(m, len(payload))
 	if ahead, is := t.options.Transport.(AheadSender); is && isHeartbeat(m) {
@@ -170,22 +169,22 @@ func (t *rpc) send(to peer, m *pb.RaftMessage) error {
 	return nil
 }
 
-// await waits for the answer to a call, at most for timeout plus one second for each MiB of the call. ctx ends with
-// the replica at the latest.
+// await waits for the response to a call, at most for timeout plus one second per MiB of the request. ctx must be t.ctx
+// or derived from it.
 func (t *rpc) await(ctx context.Context, c *call, timeout time.Duration) (*pb.RaftMessage, error) {
 	defer t.end(c)
-	late := time.NewTimer(timeout + c.longer)
-	defer late.Stop()
+	timer := time.NewTimer(timeout + c.extraTimeout)
+	defer timer.Stop()
 	select {
-	case m := <-c.answer:
+	case m := <-c.response:
 		if m.GetError() != "" {
 			return nil, errors.New(m.GetError())
 		}
 		return m, nil
-	case <-late.C:
-		return nil, errNoAnswer
+	case <-timer.C:
+		return nil, errTimeout
 	case <-ctx.Done():
-		return nil, errCut
+		return nil, errDisconnected
 	}
 }
 
@@ -201,107 +200,107 @@ func (t *rpc) callWithin(id hraft.ServerID, m *pb.RaftMessage, timeout time.Dura
 	return t.await(t.ctx, c, timeout)
 }
 
-// AppendEntries sends entries or a heartbeat, and records for waiting reads when it was sent and what was answered.
+// AppendEntries sends entries or a heartbeat. It records the send time and the response for waiting reads.
 func (t *rpc) AppendEntries(id hraft.ServerID, _ hraft.ServerAddress, a *hraft.AppendEntriesRequest, response *hraft.AppendEntriesResponse) error {
-	fit(a, t.options.BatchBytesMax)
-	sent := t.rounds.now()
+	limitAppend(a, t.options.BatchBytesMax)
+	sent := t.reads.now()
 	m, err := t.call(id, encodeAppend(a))
-	if errors.Is(err, errNoAnswer) && !isProbe(a) {
-		t.awaitSign(peerOf(id), a.Term)
+	if errors.Is(err, errTimeout) && !isHeartbeatRequest(a) {
+		t.awaitContact(peerOf(id), a.Term)
 	}
 	if err != nil {
 		return err
 	}
-	t.appended(id, a, m, sent, response)
+	t.handleAppendResponse(id, a, m, sent, response)
 	return nil
 }
 
-// isProbe reports whether it is a heartbeat, which is sent even to a replica that does not answer.
-func isProbe(a *hraft.AppendEntriesRequest) bool {
+// isHeartbeatRequest reports whether a is a heartbeat. Heartbeats are sent even to an unresponsive replica.
+func isHeartbeatRequest(a *hraft.AppendEntriesRequest) bool {
 	return a.PrevLogEntry == 0 && a.PrevLogTerm == 0 && len(a.Entries) == 0 && a.LeaderCommitIndex == 0
 }
 
-// awaitSign waits until a replica that has not answered is heard from again; heartbeats continue meanwhile. The
-// library alone tries less and less often: after a long absence, a replica would get no entries for 10 seconds.
-func (t *rpc) awaitSign(from peer, term uint64) {
+// awaitContact blocks until an unresponsive replica is heard from again; heartbeats continue meanwhile. This avoids the
+// library's exponential backoff, with which a replica would get no entries for 10 seconds after a long outage.
+func (t *rpc) awaitContact(from peer, term uint64) {
 	t.mu.Lock()
-	sign := t.missed[from]
-	if sign == nil {
-		sign = make(chan struct{})
-		t.missed[from] = sign
+	contact := t.awaited[from]
+	if contact == nil {
+		contact = make(chan struct{})
+		t.awaited[from] = contact
 	}
 	t.mu.Unlock()
-	look := time.NewTicker(t.options.ViewChangeTimeout)
-	defer look.Stop()
+	poll := time.NewTicker(t.options.ViewChangeTimeout)
+	defer poll.Stop()
 	for t.leads(term) {
 		select {
-		case <-sign:
+		case <-contact:
 			return
-		case <-look.C:
+		case <-poll.C:
 		case <-t.ctx.Done():
 			return
 		}
 	}
 }
 
-// heardFrom ends the waiting for a replica. It also ends the calls that the replica can no longer answer because it
-// was restarted.
-func (t *rpc) heardFrom(from peer, opened uint64) {
+// heardFrom wakes the calls that wait in awaitContact for a replica. If the replica has restarted, it also fails the
+// calls to its previous run.
+func (t *rpc) heardFrom(from peer, runID uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if before, known := t.others[from]; !known || before != opened {
-		t.reopened(from, opened)
+	if before, known := t.peerRunIDs[from]; !known || before != runID {
+		t.recordRestart(from, runID)
 	}
-	if sign := t.missed[from]; sign != nil {
-		close(sign)
-		delete(t.missed, from)
+	if contact := t.awaited[from]; contact != nil {
+		close(contact)
+		delete(t.awaited, from)
 	}
 }
 
-// reopened records a restart of a replica. The caller holds mu.
-func (t *rpc) reopened(from peer, opened uint64) {
-	if len(t.others) >= heardMax {
-		clear(t.others)
+// recordRestart records a restart of a replica. The caller holds mu.
+func (t *rpc) recordRestart(from peer, runID uint64) {
+	if len(t.peerRunIDs) >= trackedPeersMax {
+		clear(t.peerRunIDs)
 	}
-	t.others[from] = opened
+	t.peerRunIDs[from] = runID
 	for number, c := range t.calls {
 		switch {
 		case c.to != from:
-		case c.opened == 0:
-			c.opened = opened
-		case c.opened != opened:
+		case c.runID == 0:
+			c.runID = runID
+		case c.runID != runID:
 			delete(t.calls, number)
 			delete(t.offers, number)
-			c.answer <- &pb.RaftMessage{Error: "raft: it was opened again since"}
+			c.response <- &pb.RaftMessage{Error: "raft: peer restarted"}
 		}
 	}
 }
 
-func (t *rpc) appended(id hraft.ServerID, a *hraft.AppendEntriesRequest, m *pb.RaftMessage, sent uint64, response *hraft.AppendEntriesResponse) {
+func (t *rpc) handleAppendResponse(id hraft.ServerID, a *hraft.AppendEntriesRequest, m *pb.RaftMessage, sent uint64, response *hraft.AppendEntriesResponse) {
 	*response = hraft.AppendEntriesResponse{
 		RPCHeader: header(peerOf(id)), Term: m.GetTerm(), LastLog: m.GetIndex(), Success: m.GetAgree(), NoRetryBackoff: m.GetNoRetryBackoff(),
 	}
 	if m.GetTerm() == a.Term {
-		t.rounds.acknowledged(id, a.Term, sent)
+		t.reads.acknowledged(id, a.Term, sent)
 		switch {
-		case !isProbe(a):
+		case !isHeartbeatRequest(a):
 			if m.GetAgree() {
-				t.hearing.agreed(id, a.Term, a.PrevLogEntry+uint64(len(a.Entries)))
+				t.peers.recordMatch(id, a.Term, a.PrevLogEntry+uint64(len(a.Entries)))
 			}
-		case m.GetIndex() == 0: // answered here, not by the library (heartbeats.go)
-			t.hearing.isBusy(id)
+		case m.GetIndex() == 0: // the follower's rpc responded, not its library (heartbeats.go)
+			t.peers.recordBusy(id)
 		}
 	}
 }
 
-// RequestVote asks for a vote. A replica that may lack entries which it acknowledged does not ask.
+// RequestVote requests a vote. A replica that is recovering a lost log requests none.
 func (t *rpc) RequestVote(id hraft.ServerID, _ hraft.ServerAddress, v *hraft.RequestVoteRequest, response *hraft.RequestVoteResponse) error {
-	if t.forgotten.any() {
-		return ErrForgotten
+	if t.lostLog.recovering() {
+		return ErrLogLost
 	}
 	m, err := t.call(id, &pb.RaftMessage{
 		Kind: pb.RaftKind_RAFT_KIND_REQUEST_VOTE, Term: v.Term, Index: v.LastLogIndex, IndexTerm: v.LastLogTerm, Transfer: v.LeadershipTransfer,
-		Epoch: t.electorate.epoch(),
+		Epoch: t.election.epoch(),
 	})
 	if err == nil {
 		*response = hraft.RequestVoteResponse{RPCHeader: header(peerOf(id)), Term: m.GetTerm(), Granted: m.GetAgree()}
@@ -309,13 +308,13 @@ func (t *rpc) RequestVote(id hraft.ServerID, _ hraft.ServerAddress, v *hraft.Req
 	return err
 }
 
-// RequestPreVote asks whether a vote would be given.
+// RequestPreVote requests a pre-vote.
 func (t *rpc) RequestPreVote(id hraft.ServerID, _ hraft.ServerAddress, v *hraft.RequestPreVoteRequest, response *hraft.RequestPreVoteResponse) error {
-	if t.forgotten.any() {
-		return ErrForgotten
+	if t.lostLog.recovering() {
+		return ErrLogLost
 	}
 	m, err := t.call(id, &pb.RaftMessage{
-		Kind: pb.RaftKind_RAFT_KIND_PRE_VOTE, Term: v.Term, Index: v.LastLogIndex, IndexTerm: v.LastLogTerm, Epoch: t.electorate.epoch(),
+		Kind: pb.RaftKind_RAFT_KIND_PRE_VOTE, Term: v.Term, Index: v.LastLogIndex, IndexTerm: v.LastLogTerm, Epoch: t.election.epoch(),
 	})
 	if err == nil {
 		*response = hraft.RequestPreVoteResponse{RPCHeader: header(peerOf(id)), Term: m.GetTerm(), Granted: m.GetAgree()}
@@ -323,18 +322,18 @@ func (t *rpc) RequestPreVote(id hraft.ServerID, _ hraft.ServerAddress, v *hraft.
 	return err
 }
 
-// askIndex asks a leader for the index that a read needs. If there is no answer, the caller asks again, maybe another
+// requestReadIndex requests a read index from the leader. After a timeout the caller retries, possibly at another
 // replica.
-func (t *rpc) askIndex(leader hraft.ServerID) (uint64, error) {
+func (t *rpc) requestReadIndex(leader hraft.ServerID) (uint64, error) {
 	m, err := t.callWithin(leader, &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_READ}, t.options.ViewChangeTimeout)
 	return m.GetIndex(), err
 }
 
-// TimeoutNow asks a replica to start an election. If its answer is late, it may already be a candidate. Until then
-// the library accepts nothing whose outcome would remain unknown, so the answer may take as long as an election.
+// TimeoutNow asks a replica to start an election. If the response is late, the replica may already be a candidate. No
+// operations, whose outcome would become unknown, are accepted during the call, so it may take as long as an election.
 func (t *rpc) TimeoutNow(id hraft.ServerID, _ hraft.ServerAddress, _ *hraft.TimeoutNowRequest, response *hraft.TimeoutNowResponse) error {
-	patience := max(t.options.RequestTimeout, t.options.ViewChangeTimeout)
-	_, err := t.callWithin(id, &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_TIMEOUT_NOW}, patience)
+	timeout := max(t.options.RequestTimeout, t.options.ViewChangeTimeout)
+	_, err := t.callWithin(id, &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_TIMEOUT_NOW}, timeout)
 	if err == nil {
 		*response = hraft.TimeoutNowResponse{RPCHeader: header(peerOf(id))}
 	}
@@ -355,22 +354,22 @@ func (t *rpc) receive(from replication.ReplicaID, payload []byte) {
 	sender := peer{from, m.GetIncarnation()}
 	switch {
 	case m.GetKind() == pb.RaftKind_RAFT_KIND_ASK:
-		t.exchange(sender, m)
+		t.handleAsk(sender, m)
 		return
 	case m.GetToIncarnation() != t.self.incarnation:
 		t.refuse(from, errIncarnation)
 		return
 	}
 	t.heardFrom(sender, m.GetOpened())
-	t.hearing.note(sender)
-	t.counters.hears(m)
+	t.peers.recordContact(sender)
+	t.counters.recordMessage(m)
 	if m.GetAnswer() {
-		t.answered(sender, m)
+		t.deliverResponse(sender, m)
 		return
 	}
 	if m.GetKind() == pb.RaftKind_RAFT_KIND_READ {
 		t.readIndex(func(index uint64, err error) {
-			_ = t.send(sender, encodeResponse(m, index, err)) // the caller has a time-out
+			_ = t.send(sender, encodeResponse(m, index, err)) // the caller has a timeout
 		})
 		return
 	}
@@ -383,28 +382,28 @@ func (t *rpc) receive(from replication.ReplicaID, payload []byte) {
 	}
 }
 
-// exchange handles an ASK, or the answer to one.
-func (t *rpc) exchange(from peer, m *pb.RaftMessage) {
+// handleAsk dispatches a membership request (ASK) or its response.
+func (t *rpc) handleAsk(from peer, m *pb.RaftMessage) {
 	switch {
 	case !m.GetAnswer():
-		t.hearing.note(from)
-		t.asked(from, m)
+		t.peers.recordContact(from)
+		t.onAsk(from, m)
 	case m.GetToIncarnation() == t.self.incarnation:
-		t.told(from, m)
+		t.onAskResponse(from, m)
 	}
 }
 
 func (t *rpc) refuse(from replication.ReplicaID, err error) {
 	t.notices.Warn("message refused", fmt.Sprint(from), "from", from, "error", err)
 	if errors.Is(err, errIncarnation) {
-		t.counters.refusedLife.Add(1)
+		t.counters.refusedIncarnation.Add(1)
 	} else {
 		t.counters.refusedMalformed.Add(1)
 	}
 }
 
-// answered passes an answer to the waiting call; late ones are dropped.
-func (t *rpc) answered(from peer, m *pb.RaftMessage) {
+// deliverResponse passes a response to the waiting call. Late responses are dropped.
+func (t *rpc) deliverResponse(from peer, m *pb.RaftMessage) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := t.calls[m.GetCall()]
@@ -412,10 +411,10 @@ func (t *rpc) answered(from peer, m *pb.RaftMessage) {
 		return
 	}
 	delete(t.calls, c.number)
-	c.answer <- m
+	c.response <- m
 }
 
-// serve handles the calls in an inbox, one after the other.
+// serve handles the requests in an inbox serially.
 func (t *rpc) serve(box *inbox, handle func(incoming)) {
 	for {
 		in, ok := box.take(t.ctx)
@@ -426,31 +425,31 @@ func (t *rpc) serve(box *inbox, handle func(incoming)) {
 	}
 }
 
-// handle lets hashicorp/raft answer a call.
+// handle passes a request to hashicorp/raft and sends the response.
 func (t *rpc) handle(in incoming) {
-	if answer := t.preVote(in); answer != nil {
-		_ = t.send(in.from, answer) // another heartbeat will follow
+	if response := t.handlePreVote(in); response != nil {
+		_ = t.send(in.from, response) // the caller has a timeout
 		return
 	}
 	call, end, err := t.prepare(in)
 	if err != nil {
-		_ = t.send(in.from, encodeResponse(in.message, nil, err)) // the caller has a time-out
+		_ = t.send(in.from, encodeResponse(in.message, nil, err)) // the caller has a timeout
 		return
 	}
 	defer end()
-	answers := make(chan hraft.RPCResponse, 1)
-	call.RespChan = answers
+	responses := make(chan hraft.RPCResponse, 1)
+	call.RespChan = responses
 	select {
 	case t.consumer <- call:
 	case <-t.ctx.Done():
 		return
 	}
-	t.engage(in.message, true)
-	defer t.engage(in.message, false)
-	t.finish(in, answers)
+	t.setBusy(in.message, true)
+	defer t.setBusy(in.message, false)
+	t.sendResponse(in, responses)
 }
 
-// prepare decodes a message into a call; end releases the call's resources.
+// prepare converts a message to a request for the library. end releases the request's resources.
 func (t *rpc) prepare(in incoming) (call hraft.RPC, end func(), err error) {
 	if call.Command, err = command(in.from, in.message); err != nil {
 		t.refuse(in.from.id, err)
@@ -459,16 +458,16 @@ func (t *rpc) prepare(in incoming) (call hraft.RPC, end func(), err error) {
 	store := t.options.Storage.snapshots
 	switch in.message.GetKind() {
 	case pb.RaftKind_RAFT_KIND_APPEND_ENTRIES:
-		store.leaveOut(call.Command)
+		store.trimAppend(call.Command)
 	case pb.RaftKind_RAFT_KIND_REQUEST_VOTE, pb.RaftKind_RAFT_KIND_PRE_VOTE, pb.RaftKind_RAFT_KIND_TIMEOUT_NOW:
-		if t.forgotten.any() {
-			return call, nil, ErrForgotten
+		if t.lostLog.recovering() {
+			return call, nil, ErrLogLost
 		}
-		t.admit(in, call.Command)
+		t.allowUnknownCandidate(in, call.Command)
 	case pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT:
 		t.follow(in)
 		if in.message.GetIndex() <= max(store.newestIndex(), t.appliedIndex()) {
-			call.Command = haveIt(in.from, in.message)
+			call.Command = emptyAppend(in.from, in.message)
 			return call, func() {}, nil
 		}
 		fetch, err := t.fetch(in.from.id, in.message)
@@ -476,24 +475,23 @@ func (t *rpc) prepare(in incoming) (call hraft.RPC, end func(), err error) {
 			return call, nil, err
 		}
 		call.Reader = fetch
-		return call, fetch.end, nil
+		return call, fetch.close, nil
 	default:
 	}
 	return call, func() {}, nil
 }
 
-// follow makes the library follow the sender of a snapshot before the applied index is checked: a leader of an
-// earlier term may continue to commit until it learns that it no longer leads. The sender gets an answer like that to
-// a heartbeat: if it meant an earlier incarnation of this replica, it gives up the call before the snapshot is
-// fetched.
+// follow makes the library follow the sender of a snapshot before the applied index is checked, because a deposed
+// leader may continue to commit until it learns of the later term. The sender gets a heartbeat response. If it
+// addressed an earlier incarnation of this replica, it then abandons the call before the snapshot is fetched.
 func (t *rpc) follow(in incoming) {
-	answers := make(chan hraft.RPCResponse, 1)
+	responses := make(chan hraft.RPCResponse, 1)
 	select {
-	case t.consumer <- hraft.RPC{Command: haveIt(in.from, in.message), RespChan: answers}:
+	case t.consumer <- hraft.RPC{Command: emptyAppend(in.from, in.message), RespChan: responses}:
 	case <-t.ctx.Done():
 		return
 	}
-	t.finish(incoming{from: in.from, message: &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_APPEND_ENTRIES}}, answers)
+	t.sendResponse(incoming{from: in.from, message: &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_APPEND_ENTRIES}}, responses)
 }
 
 // callToken identifies a call when its snapshot is fetched.

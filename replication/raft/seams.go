@@ -17,15 +17,15 @@ type Transport interface {
 	// configuration. It does not block.
 	Reach(members map[replication.ReplicaID]string)
 
-	// Receive sets the function that gets every message for this replica, possibly from many goroutines; it must not
-	// block. nil stops the delivery, and returns when no call is running.
+	// Receive sets the callback for incoming messages. It may be called concurrently, and must not block. Receive(nil)
+	// stops delivery, and returns when no callback is running.
 	Receive(deliver func(from replication.ReplicaID, payload []byte))
 
 	// ServeCheckpoints sets the function that opens a snapshot for a peer. nil stops the service.
 	ServeCheckpoints(open OpenFunc)
 
-	// FetchCheckpoint requests a snapshot from a peer. The chunks end with io.EOF only if the peer says that it has
-	// sent the last one, and with an error when ctx ends.
+	// FetchCheckpoint requests a snapshot from a peer. chunks returns io.EOF only after the peer has confirmed the last
+	// chunk, and an error when ctx is done.
 	FetchCheckpoint(ctx context.Context, from replication.ReplicaID, request replication.CheckpointRequest) (header []byte, chunks replication.ChunkReader, err error)
 }
 
@@ -37,23 +37,25 @@ type AheadSender interface {
 	SendAhead(to replication.ReplicaID, payload []byte)
 }
 
-// LifeTeller is a Transport that tells the lives of a replica apart. One that has lost its disk may come back at another address: over
-// a Transport that is none, it is reached there only when the group has made it a member. streams.Of is one.
-type LifeTeller interface {
-	// Lives says, after Reach, in which lives the members are. Later ones are answered where they say they are.
+// IncarnationTracker is a Transport that distinguishes the incarnations of a replica. A replica that has lost its disk
+// may rejoin at another address; with any other Transport, it is reachable there only after the group has made it a
+// member. streams.Of returns an IncarnationTracker.
+type IncarnationTracker interface {
+	// Lives sets the members' incarnations. It is called after Reach. Messages are also sent to later incarnations, at
+	// the addresses that they advertise.
 	Lives(members map[replication.ReplicaID]uint64)
 }
 
 // OpenFunc opens a snapshot for a peer. Its error is replication.ErrCheckpointGone.
 type OpenFunc = func(from replication.ReplicaID, request replication.CheckpointRequest) (header []byte, chunks replication.ChunkReader, err error)
 
-// alone is the Transport of a group of one.
-type alone struct{}
+// noTransport is the Transport of a group of one.
+type noTransport struct{}
 
-func (alone) Send(replication.ReplicaID, []byte)          {}
-func (alone) Reach(map[replication.ReplicaID]string)      {}
-func (alone) Receive(func(replication.ReplicaID, []byte)) {}
-func (alone) ServeCheckpoints(OpenFunc)                   {}
-func (alone) FetchCheckpoint(context.Context, replication.ReplicaID, replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
+func (noTransport) Send(replication.ReplicaID, []byte)          {}
+func (noTransport) Reach(map[replication.ReplicaID]string)      {}
+func (noTransport) Receive(func(replication.ReplicaID, []byte)) {}
+func (noTransport) ServeCheckpoints(OpenFunc)                   {}
+func (noTransport) FetchCheckpoint(context.Context, replication.ReplicaID, replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
 	return nil, nil, replication.ErrCheckpointGone
 }

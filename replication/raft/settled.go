@@ -9,20 +9,19 @@ import (
 // The last entry of a snapshot is committed, and so is everything before it. Raft draws two conclusions from that (§7
 // of the paper, and §5.4.3), which hashicorp/raft does not draw for a follower whose log differs from its leader's.
 //
-// First, if the log does not have the snapshot's last entry at that index, it is not the log from which the snapshot
-// was made: it is removed up to there. Later entries stay, and the leader's entries replace them. The library keeps
-// everything, so the follower could later, as a leader, send entries to others that were never committed.
+// First, if the log does not contain the snapshot's last entry, it has diverged from the log that produced the
+// snapshot, and is removed up to that index. Later entries stay until the leader's entries replace them. The library
+// keeps everything, so the follower could later, as a leader, replicate entries that were never committed.
 //
-// Second, there is nothing to compare up to the end of the snapshot, since every leader of the follower's term or a
-// later one has everything that is committed. The library looks for the entry in the log, or in what it remembers
-// about the log's end. If that is no longer there, or belongs to a leader that never committed it, the library
-// refuses, and is sent the same snapshot again and again.
+// Second, no consistency check is needed up to the snapshot's last index, since every leader of the follower's term or
+// a later one has all committed entries. The library checks against the log, or against its cached last entry. If that
+// entry is gone, or was never committed, the library rejects the request and is sent the same snapshot repeatedly.
 //
-// A follower with its own entries above the snapshot must not consider them committed because the leader's
-// commit-index is higher: the library uses the smaller one of that index and the end of its own log, but the paper
-// uses the last entry that the message covers (Figure 2). decodeAppend corrects that.
+// Also, a follower must not treat its own entries above the snapshot as committed just because the leader's commit
+// index is higher. The library uses the minimum of that index and its last log index, but the paper uses the last entry
+// that the message covers (Figure 2). decodeAppend corrects that.
 
-// alignLog removes entries from the log that contradict a snapshot, written here or received.
+// alignLog removes the log entries that conflict with a local or received snapshot.
 func (g *guard) alignLog(index, term uint64) error {
 	g.writing.Lock()
 	defer g.writing.Unlock()
@@ -45,20 +44,20 @@ func (g *guard) alignLog(index, term uint64) error {
 	return g.remove(first, min(index, last))
 }
 
-// alignToNewest does that for the newest snapshot, in case the replica ended between writing a snapshot and alignLog.
-func (s *snapshots) alignToNewest() error {
-	index, term := s.end()
+// alignToNewest aligns the log with the newest snapshot, in case the replica crashed between writing it and alignLog.
+func (s *snapshotStore) alignToNewest() error {
+	index, term := s.lastEntry()
 	if index == 0 {
 		return nil
 	}
 	return s.align(index, term)
 }
 
-// leaveOut removes from a message of entries those that the newest snapshot has, and the comparison with the entry
-// before them.
-func (s *snapshots) leaveOut(command any) {
+// trimAppend removes the entries that the newest snapshot covers from an AppendEntries request, and disables the
+// request's consistency check.
+func (s *snapshotStore) trimAppend(command any) {
 	a, ok := command.(*hraft.AppendEntriesRequest)
-	index, term := s.end()
+	index, term := s.lastEntry()
 	if !ok || a.PrevLogEntry > index || a.PrevLogEntry == index && a.PrevLogTerm != term {
 		return
 	}
@@ -66,8 +65,8 @@ func (s *snapshots) leaveOut(command any) {
 	a.PrevLogEntry, a.PrevLogTerm = 0, 0
 }
 
-// haveIt is given to the library instead of a snapshot if this replica has that one or a later one: it only says that
-// there is a leader. Its answer is the answer to the snapshot.
-func haveIt(from peer, m *pb.RaftMessage) *hraft.AppendEntriesRequest {
+// emptyAppend returns the request that replaces an InstallSnapshot if this replica already has that state or a later
+// one. It only announces the leader. Its response serves as the response to InstallSnapshot.
+func emptyAppend(from peer, m *pb.RaftMessage) *hraft.AppendEntriesRequest {
 	return &hraft.AppendEntriesRequest{RPCHeader: header(from), Term: m.GetTerm()}
 }

@@ -12,8 +12,8 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// ends are logs of a follower that do not all agree with a snapshot which it is sent: of 4 entries that were committed and
-// some of its own, of term 2. Wrong are those at or below the snapshot's end.
+// ends returns follower logs with 4 committed entries and some uncommitted entries of term 2. Those at or below the
+// snapshot's last index conflict with the snapshot.
 func ends() map[string]struct {
 	terms       []uint64
 	index, term uint64
@@ -33,9 +33,9 @@ func ends() map[string]struct {
 	}
 }
 
-// TestAFollowerWithAnEndOfItsOwnGoesOn after a snapshot: it takes what comes next, at once and after a restart, applies
-// nothing of its own, and keeps nothing that the leader does not have.
-func TestAFollowerWithAnEndOfItsOwnGoesOn(t *testing.T) {
+// TestDivergentFollowerContinuesAfterSnapshot checks that the follower accepts the next entries, both immediately and
+// after a restart, and neither applies nor keeps its conflicting entries.
+func TestDivergentFollowerContinuesAfterSnapshot(t *testing.T) {
 	for name, end := range ends() {
 		for _, restarts := range []bool{false, true} {
 			testutil.RunVirtual(t, name, func(t *testing.T) {
@@ -61,13 +61,13 @@ func TestAFollowerWithAnEndOfItsOwnGoesOn(t *testing.T) {
 	}
 }
 
-func requireNotes(t *testing.T, machine *notes, want ...string) {
+func requireNotes(t *testing.T, machine *recordingMachine, want ...string) {
 	t.Helper()
-	require.Eventually(t, func() bool { return len(machine.all()) >= len(want) }, patience, patience/30000)
+	require.Eventually(t, func() bool { return len(machine.all()) >= len(want) }, waitTimeout, waitTimeout/30000)
 	require.Equal(t, want, machine.all())
 }
 
-// requireAligned looks for entries up to the snapshot's end that the leader does not have.
+// requireAligned checks that no entry up to the snapshot's last index conflicts with the leader's log.
 func requireAligned(t *testing.T, r *Replica, index uint64, wrong bool) {
 	t.Helper()
 	for i := uint64(1); i <= index && wrong; i++ {
@@ -75,8 +75,9 @@ func requireAligned(t *testing.T, r *Replica, index uint64, wrong bool) {
 	}
 }
 
-// TestAReplicaThatEndedBeforeItsLogFollowed the snapshot has it follow when it is opened.
-func TestAReplicaThatEndedBeforeItsLogFollowed(t *testing.T) {
+// TestOpenAlignsLogWithSnapshot checks that Open completes the work of a replica that crashed between installing a
+// snapshot and aligning its log.
+func TestOpenAlignsLogWithSnapshot(t *testing.T) {
 	for name, end := range ends() {
 		testutil.RunVirtual(t, name, func(t *testing.T) {
 			storage := left(t, end.terms...)
@@ -84,7 +85,7 @@ func TestAReplicaThatEndedBeforeItsLogFollowed(t *testing.T) {
 				ID: snapshotID(end.index, end.term), Index: end.index, Term: end.term, Configuration: bootstrap(three()), ConfigurationIndex: 1,
 				Version: hraft.SnapshotVersionMax,
 			}
-			storage.snapshots.keeper = &memoryKeeper{data: stateOf("a")}
+			storage.snapshots.backend = &memoryBackend{data: stateOf("a")}
 			replica, p, machine := follower(t, storage)
 			requireAligned(t, replica, end.index, end.wrong)
 			require.True(t, p.extend(end.index, end.term, end.index+1, "b").GetAgree())
@@ -93,9 +94,9 @@ func TestAReplicaThatEndedBeforeItsLogFollowed(t *testing.T) {
 	}
 }
 
-// TestWhatTheSnapshotHasIsNotCompared: entries in a message that the snapshot includes are skipped, and a message
-// with a different entry at the end of the snapshot is not believed.
-func TestWhatTheSnapshotHasIsNotCompared(t *testing.T) {
+// TestAppendSkipsEntriesCoveredBySnapshot checks that such entries are skipped, and that a message that conflicts with
+// the snapshot's last entry is rejected.
+func TestAppendSkipsEntriesCoveredBySnapshot(t *testing.T) {
 	synctest.Test(t, testWhatTheSnapshotHasIsNotCompared)
 }
 
@@ -109,8 +110,8 @@ func testWhatTheSnapshotHasIsNotCompared(t *testing.T) {
 	requireNotes(t, machine, "a", "b")
 }
 
-// TestASnapshotThatItHas is not fetched again, and the leader is told that it has it.
-func TestASnapshotThatItHas(t *testing.T) { synctest.Test(t, testASnapshotThatItHas) }
+// TestExistingSnapshotIsNotFetched checks that the follower reports success without fetching the snapshot again.
+func TestExistingSnapshotIsNotFetched(t *testing.T) { synctest.Test(t, testASnapshotThatItHas) }
 
 func testASnapshotThatItHas(t *testing.T) {
 	replica, p, machine := follower(t, left(t, 1, 2))
@@ -126,8 +127,9 @@ func testASnapshotThatItHas(t *testing.T) {
 	require.EqualValues(t, 3, late.GetTerm())
 }
 
-// TestAnOlderSnapshotIsNotRestored: a leader that has missed a follower's answers may send it a snapshot of what it has applied
-// already, with more after it. The state may not go back: ReadStale would answer from one that lacks what was acknowledged.
+// TestAnOlderSnapshotIsNotRestored checks that the state never moves back. A leader that has missed a follower's
+// responses may send a snapshot that is older than the follower's state. After restoring it, ReadStale would miss
+// acknowledged operations.
 func TestAnOlderSnapshotIsNotRestored(t *testing.T) {
 	synctest.Test(t, testAnOlderSnapshotIsNotRestored)
 }
@@ -144,15 +146,16 @@ func testAnOlderSnapshotIsNotRestored(t *testing.T) {
 	require.Zero(t, replica.Status().Counters["checkpoint_fetches"])
 }
 
-// TestALaterSnapshotStays: one that is written while a later one is installed takes nothing away, and is no failure.
-func TestALaterSnapshotStays(t *testing.T) { synctest.Test(t, testALaterSnapshotStays) }
+// TestLocalSnapshotDoesNotReplaceLaterOne checks that a snapshot that is written while a later one is installed is
+// discarded without an error.
+func TestLocalSnapshotDoesNotReplaceLaterOne(t *testing.T) { synctest.Test(t, testALaterSnapshotStays) }
 
 func testALaterSnapshotStays(t *testing.T) {
 	directory, storage := created(t, DurabilitySync)
-	g, err := newGuard(storage, 1000, &forgotten{}, &counters{}, func(err error) { t.Error(err) })
+	g, err := newGuard(storage, 1000, &lostLog{}, &counters{}, func(err error) { t.Error(err) })
 	require.NoError(t, err)
 	s := storage.snapshots
-	s.forgotten, s.fail, s.halted, s.align, s.arrives = g.forgotten, g.fail, &g.halted, g.alignLog, storage.arrives
+	s.lostLog, s.fail, s.halted, s.align, s.markJoined = g.lostLog, g.fail, &g.halted, g.alignLog, storage.markJoined
 	create := func(index, term uint64) hraft.SnapshotSink {
 		made, err := s.Create(hraft.SnapshotVersionMax, index, term, bootstrap(three()), 1, nil)
 		require.NoError(t, err)
@@ -168,7 +171,7 @@ func testALaterSnapshotStays(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{filepath.Join(directory, snapshotPrefix+snapshotID(9, 2))}, files)
 	require.EqualValues(t, 9, s.newestIndex())
-	create(12, 2) // what is not whole is gone after the next opening
+	create(12, 2) // an incomplete snapshot is removed at the next Open
 	require.NoError(t, storage.Close())
 	storage = reopened(t, directory, DurabilitySync)
 	require.EqualValues(t, 9, storage.snapshots.newestIndex())
@@ -178,16 +181,16 @@ func testALaterSnapshotStays(t *testing.T) {
 	require.NoError(t, storage.Close())
 }
 
-// TestTheLogIsKeptToTheSnapshotBefore, however much it grows while one is written; and of what is committed nothing is
-// given up for another leader's.
-func TestTheLogIsKeptToTheSnapshotBefore(t *testing.T) {
+// TestLogIsKeptBackToPreviousSnapshot checks that this holds however much the log grows during a snapshot, and that
+// another leader cannot truncate committed entries.
+func TestLogIsKeptBackToPreviousSnapshot(t *testing.T) {
 	synctest.Test(t, testTheLogIsKeptToTheSnapshotBefore)
 }
 
 func testTheLogIsKeptToTheSnapshotBefore(t *testing.T) {
 	storage := NewMemoryStorage()
 	var failure error
-	g, err := newGuard(storage, 1000, &forgotten{}, &counters{}, func(err error) { failure = err })
+	g, err := newGuard(storage, 1000, &lostLog{}, &counters{}, func(err error) { failure = err })
 	require.NoError(t, err)
 	require.NoError(t, g.StoreLogs(entries(1, 100, 1)))
 	bounds := func() [2]uint64 { first, last := g.bounds(); return [2]uint64{first, last} }
@@ -207,8 +210,9 @@ func testTheLogIsKeptToTheSnapshotBefore(t *testing.T) {
 	require.Equal(t, [2]uint64{51, 90}, bounds())
 }
 
-// TestCommitGoesNoFurtherThanTheMessage: what is above may be the follower's own.
-func TestCommitGoesNoFurtherThanTheMessage(t *testing.T) {
+// TestCommitIndexIsLimitedToMessage checks that a follower does not commit entries beyond the message, which may
+// conflict with the leader's.
+func TestCommitIndexIsLimitedToMessage(t *testing.T) {
 	synctest.Test(t, testCommitGoesNoFurtherThanTheMessage)
 }
 

@@ -16,33 +16,32 @@ import (
 	"github.com/viewline/viewline/replication/raft/rafttest"
 )
 
-// slowLine is a Transport whose messages go to each other replica one after the other, 6.3 MB a second.
-type slowLine struct {
+// slowTransport is a Transport that sends the messages to each peer in order, at 6.3 MB/s.
+type slowTransport struct {
 	raft.Transport
 	lines map[replication.ReplicaID]chan []byte
 }
 
-func (s *slowLine) Send(to replication.ReplicaID, payload []byte) {
+func (s *slowTransport) Send(to replication.ReplicaID, payload []byte) {
 	select {
 	case s.lines[to] <- payload:
 	default:
 	}
 }
 
-func (s *slowLine) SendAhead(to replication.ReplicaID, payload []byte) {
+func (s *slowTransport) SendAhead(to replication.ReplicaID, payload []byte) {
 	s.Transport.Send(to, payload)
 }
 
-func (s *slowLine) carry(to replication.ReplicaID) {
+func (s *slowTransport) carry(to replication.ReplicaID) {
 	for payload := range s.lines[to] {
 		time.Sleep(time.Duration(len(payload)) * time.Second / 6_300_000)
 		s.Transport.Send(to, payload)
 	}
 }
 
-// TestLargeOperationsKeepTheLeader: if the transmission of one operation takes longer than any time-out, operations
-// still succeed, one after the other, and the leader stays: heartbeats overtake them, and no replica gives up a
-// message that is still in flight.
+// TestLargeOperationsKeepTheLeader checks that operations succeed without an election even if transmitting one takes
+// longer than any timeout: heartbeats overtake them, and no request in flight is abandoned.
 func TestLargeOperationsKeepTheLeader(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -51,9 +50,9 @@ func TestLargeOperationsKeepTheLeader(t *testing.T) {
 		var leaders, done atomic.Int64
 		leading := make(chan func(context.Context) error, 1)
 		var replicas []*raft.Replica
-		var ways []*slowLine
+		var ways []*slowTransport
 		for _, id := range members {
-			line := &slowLine{network.Join(id), map[replication.ReplicaID]chan []byte{}}
+			line := &slowTransport{network.Join(id), map[replication.ReplicaID]chan []byte{}}
 			for _, to := range members {
 				line.lines[to] = make(chan []byte, 1000)
 			}
@@ -61,7 +60,7 @@ func TestLargeOperationsKeepTheLeader(t *testing.T) {
 				carrying.Go(func() { line.carry(to) })
 			}
 			replica, err := raft.Open(raft.Options{
-				Self: id, Members: members, Transport: line, Storage: raft.NewMemoryStorage(), StateMachine: &lines{},
+				Self: id, Members: members, Transport: line, Storage: raft.NewMemoryStorage(), StateMachine: &lineMachine{},
 			})
 			require.NoError(t, err)
 			replicas, ways = append(replicas, replica), append(ways, line)

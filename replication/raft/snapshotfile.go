@@ -29,7 +29,7 @@ const (
 	snapshotHeaderMax = 1 << 20
 )
 
-// snapshotHeader is the description of a snapshot in its file.
+// snapshotHeader is the metadata in a snapshot file.
 type snapshotHeader struct {
 	Index              uint64 `json:"index"`
 	Term               uint64 `json:"term"`
@@ -37,24 +37,24 @@ type snapshotHeader struct {
 	ConfigurationIndex uint64 `json:"configuration_index"`
 }
 
-// fileKeeper stores snapshots in a directory.
-type fileKeeper struct {
+// fileBackend stores snapshots in a directory.
+type fileBackend struct {
 	directory string
 	storage   *Storage
 }
 
-func (k *fileKeeper) path(id string) string { return filepath.Join(k.directory, snapshotPrefix+id) }
+func (k *fileBackend) path(id string) string { return filepath.Join(k.directory, snapshotPrefix+id) }
 
-type fileDraft struct {
-	keeper *fileKeeper
-	id     string
-	file   *os.File
-	out    *bufio.Writer
-	block  []byte
-	index  uint32
+type fileWriter struct {
+	backend *fileBackend
+	id      string
+	file    *os.File
+	out     *bufio.Writer
+	block   []byte
+	index   uint32
 }
 
-func (k *fileKeeper) create(meta hraft.SnapshotMeta) (draft, error) {
+func (k *fileBackend) create(meta hraft.SnapshotMeta) (snapshotWriter, error) {
 	header, err := json.Marshal(snapshotHeader{
 		Index: meta.Index, Term: meta.Term, Configuration: hraft.EncodeConfiguration(meta.Configuration), ConfigurationIndex: meta.ConfigurationIndex,
 	})
@@ -65,18 +65,18 @@ func (k *fileKeeper) create(meta hraft.SnapshotMeta) (draft, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &fileDraft{keeper: k, id: meta.ID, file: file, out: bufio.NewWriterSize(file, snapshotBlockMax)}
+	d := &fileWriter{backend: k, id: meta.ID, file: file, out: bufio.NewWriterSize(file, snapshotBlockMax)}
 	head := binary.LittleEndian.AppendUint32([]byte(snapshotMagic), uint32(len(header)))
 	head = binary.LittleEndian.AppendUint32(head, crc32.Checksum(header, castagnoli))
 	if _, err := d.out.Write(append(head, header...)); err != nil {
-		d.drop()
+		d.abort()
 		return nil, err
 	}
 	return d, nil
 }
 
-// Write collects data for the next block.
-func (d *fileDraft) Write(data []byte) (int, error) {
+// Write buffers data for the next block.
+func (d *fileWriter) Write(data []byte) (int, error) {
 	written := 0
 	for len(data) > 0 {
 		n := min(len(data), snapshotBlockMax-len(d.block))
@@ -91,7 +91,7 @@ func (d *fileDraft) Write(data []byte) (int, error) {
 }
 
 // flush writes the collected block.
-func (d *fileDraft) flush() error {
+func (d *fileWriter) flush() error {
 	head := blockHead(len(d.block), d.index)
 	sum := crc32.Update(crc32.Checksum(head, castagnoli), castagnoli, d.block)
 	_, err := d.out.Write(binary.LittleEndian.AppendUint32(head, sum))
@@ -107,7 +107,7 @@ func blockHead(length int, index uint32) []byte {
 }
 
 // commit makes the file the newest snapshot, and removes the older ones.
-func (d *fileDraft) commit() error {
+func (d *fileWriter) commit() error {
 	var err error
 	if len(d.block) > 0 {
 		err = d.flush()
@@ -122,27 +122,27 @@ func (d *fileDraft) commit() error {
 		err = d.file.Sync()
 	}
 	if err = errors.Join(err, d.file.Close()); err == nil {
-		err = os.Rename(d.file.Name(), d.keeper.path(d.id))
+		err = os.Rename(d.file.Name(), d.backend.path(d.id))
 	}
 	if err != nil {
 		_ = os.Remove(d.file.Name()) // if that fails, it is removed when the storage is opened
 		return err
 	}
-	d.keeper.storage.syncs.Add(2)
-	if err := fsutil.SyncDir(d.keeper.directory); err != nil {
+	d.backend.storage.syncs.Add(2)
+	if err := fsutil.SyncDir(d.backend.directory); err != nil {
 		return err
 	}
-	whole, _, err := d.keeper.names()
-	return errors.Join(err, d.keeper.remove(whole, d.id))
+	complete, _, err := d.backend.names()
+	return errors.Join(err, d.backend.remove(complete, d.id))
 }
 
-func (d *fileDraft) drop() {
+func (d *fileWriter) abort() {
 	_ = d.file.Close()
 	_ = os.Remove(d.file.Name()) // if that fails, it is removed when the storage is opened
 }
 
 // names returns the names of all snapshots, oldest first, and of unfinished files.
-func (k *fileKeeper) names() (whole, parts []string, err error) {
+func (k *fileBackend) names() (complete, partial []string, err error) {
 	entries, err := os.ReadDir(k.directory)
 	if err != nil {
 		return nil, nil, err
@@ -152,33 +152,33 @@ func (k *fileKeeper) names() (whole, parts []string, err error) {
 		switch {
 		case !ok:
 		case strings.HasSuffix(name, temporarySuffix):
-			parts = append(parts, name)
+			partial = append(partial, name)
 		default:
-			whole = append(whole, name)
+			complete = append(complete, name)
 		}
 	}
-	return whole, parts, nil
+	return complete, partial, nil
 }
 
 // remove removes snapshots by their names, except one.
-func (k *fileKeeper) remove(names []string, but string) error {
+func (k *fileBackend) remove(names []string, except string) error {
 	var err error
 	for _, name := range names {
-		if name != but {
+		if name != except {
 			err = errors.Join(err, os.Remove(k.path(name)))
 		}
 	}
 	return err
 }
 
-// newest reads the description of the newest snapshot; nil: there is none. It reads the whole file to count its
-// bytes, which also verifies it.
-func (k *fileKeeper) newest() (*hraft.SnapshotMeta, error) {
-	whole, _, err := k.names()
-	if err != nil || len(whole) == 0 {
+// newest returns the metadata of the newest snapshot, or nil if there is none. It reads the whole file to determine its
+// size, which also verifies it.
+func (k *fileBackend) newest() (*hraft.SnapshotMeta, error) {
+	complete, _, err := k.names()
+	if err != nil || len(complete) == 0 {
 		return nil, err
 	}
-	id := whole[len(whole)-1]
+	id := complete[len(complete)-1]
 	header, reader, err := k.read(id)
 	if err != nil {
 		return nil, err
@@ -188,7 +188,7 @@ func (k *fileKeeper) newest() (*hraft.SnapshotMeta, error) {
 		return nil, err
 	}
 	if snapshotID(header.Index, header.Term) != id {
-		return nil, fmt.Errorf("%w: %s is another snapshot", ErrDamaged, k.path(id))
+		return nil, fmt.Errorf("%w: %s does not match its header", ErrDamaged, k.path(id))
 	}
 	configuration, err := decodeConfiguration(header.Configuration)
 	if err != nil {
@@ -200,22 +200,22 @@ func (k *fileKeeper) newest() (*hraft.SnapshotMeta, error) {
 	}, nil
 }
 
-func (k *fileKeeper) open(meta hraft.SnapshotMeta) (io.ReadCloser, error) {
+func (k *fileBackend) open(meta hraft.SnapshotMeta) (io.ReadCloser, error) {
 	_, reader, err := k.read(meta.ID)
 	return reader, err
 }
 
 // snapshotReader reads and verifies the state in a file.
 type snapshotReader struct {
-	file  *os.File
-	in    *bufio.Reader
-	index uint32
-	block []byte // the unread rest of the present block
-	room  []byte
-	err   error
+	file   *os.File
+	in     *bufio.Reader
+	index  uint32
+	block  []byte // the unread rest of the current block
+	buffer []byte
+	err    error
 }
 
-func (k *fileKeeper) read(id string) (header snapshotHeader, reader io.ReadCloser, err error) {
+func (k *fileBackend) read(id string) (header snapshotHeader, reader io.ReadCloser, err error) {
 	file, err := os.Open(k.path(id))
 	if err != nil {
 		return header, nil, err
@@ -238,7 +238,7 @@ func readHeader(in io.Reader, header *snapshotHeader) error {
 	}
 	text := make([]byte, length)
 	if _, err := io.ReadFull(in, text); err != nil || crc32.Checksum(text, castagnoli) != sum {
-		return errors.New("header does not have its checksum")
+		return errors.New("header checksum mismatch")
 	}
 	return json.Unmarshal(text, header)
 }
@@ -262,31 +262,31 @@ func (r *snapshotReader) next() {
 		r.err = fmt.Errorf("%w: %s: block %d %s", ErrDamaged, r.file.Name(), r.index, what)
 	}
 	if _, err := io.ReadFull(r.in, head[:]); err != nil {
-		damaged("is cut off")
+		damaged("is truncated")
 		return
 	}
 	length, index, sum := binary.LittleEndian.Uint32(head[:]), binary.LittleEndian.Uint32(head[4:]), binary.LittleEndian.Uint32(head[8:])
 	if length > snapshotBlockMax || index != r.index {
-		damaged("is not it")
+		damaged("has a wrong length or index")
 		return
 	}
-	if r.room == nil {
-		r.room = make([]byte, snapshotBlockMax)
+	if r.buffer == nil {
+		r.buffer = make([]byte, snapshotBlockMax)
 	}
-	block := r.room[:length]
+	block := r.buffer[:length]
 	if _, err := io.ReadFull(r.in, block); err != nil {
-		damaged("is cut off")
+		damaged("is truncated")
 		return
 	}
 	if crc32.Update(crc32.Checksum(head[:8], castagnoli), castagnoli, block) != sum {
-		damaged("does not have its checksum")
+		damaged("has a checksum mismatch")
 		return
 	}
 	if r.block, r.index = block, r.index+1; length > 0 {
 		return
 	}
 	if _, err := r.in.ReadByte(); !errors.Is(err, io.EOF) {
-		damaged("is not the last one")
+		damaged("is followed by trailing data")
 		return
 	}
 	r.err = io.EOF

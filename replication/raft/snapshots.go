@@ -10,47 +10,47 @@ import (
 	hraft "github.com/hashicorp/raft"
 )
 
-// snapshots is the hraft.SnapshotStore of a replica: it stores the newest snapshot, in a file or in memory. A
-// snapshot that is being read can be read to its end even if a newer one replaces it.
-type snapshots struct {
-	keeper    keeper
-	forgotten *forgotten
-	fail      func(error)
-	halted    *atomic.Bool
+// snapshotStore implements hraft.SnapshotStore. It keeps only the newest snapshot, in a file or in memory. An open
+// snapshot stays readable even if a newer one replaces it.
+type snapshotStore struct {
+	backend snapshotBackend
+	lostLog *lostLog
+	fail    func(error)
+	halted  *atomic.Bool
 	// align is called with each new snapshot, and at the start with the newest one.
 	align func(index, term uint64) error
-	// arrives is called before anything is stored (Storage.arrives).
-	arrives func() error
+	// markJoined is called before a snapshot is committed; see Storage.markJoined.
+	markJoined func() error
 
-	mu       sync.Mutex          // guards what follows
+	mu       sync.Mutex          // guards the fields below
 	newest   *hraft.SnapshotMeta // nil: there is none
 	previous uint64              // the index of the previous one since the start; 0: none
 }
 
-// keeper is the place where snapshots are stored.
-type keeper interface {
+// snapshotBackend stores snapshots, in files or in memory.
+type snapshotBackend interface {
 	// create begins a snapshot; meta.Size is not known yet.
-	create(meta hraft.SnapshotMeta) (draft, error)
+	create(meta hraft.SnapshotMeta) (snapshotWriter, error)
 	// open opens the snapshot that was committed last.
 	open(meta hraft.SnapshotMeta) (io.ReadCloser, error)
 }
 
-// draft is a snapshot that is being written. It ends with either commit or drop.
-type draft interface {
+// snapshotWriter writes one snapshot. It must be finished with either commit or abort.
+type snapshotWriter interface {
 	io.Writer
 	// commit durably makes it the newest snapshot.
 	commit() error
-	drop()
+	abort()
 }
 
 // newestIndex returns the index of the newest snapshot's last entry; 0: there is none.
-func (s *snapshots) newestIndex() uint64 {
-	index, _ := s.end()
+func (s *snapshotStore) newestIndex() uint64 {
+	index, _ := s.lastEntry()
 	return index
 }
 
-// end returns index and term of the newest snapshot's last entry; 0: there is none.
-func (s *snapshots) end() (index, term uint64) {
+// lastEntry returns index and term of the newest snapshot's last entry; 0: there is none.
+func (s *snapshotStore) lastEntry() (index, term uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.newest == nil {
@@ -60,7 +60,7 @@ func (s *snapshots) end() (index, term uint64) {
 }
 
 // newestState returns the last index of the newest snapshot, and its configuration.
-func (s *snapshots) newestState() (uint64, *hraft.Configuration) {
+func (s *snapshotStore) newestState() (uint64, *hraft.Configuration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.newest == nil {
@@ -71,7 +71,7 @@ func (s *snapshots) newestState() (uint64, *hraft.Configuration) {
 }
 
 // indexes returns the indexes of the newest snapshot and of the previous one.
-func (s *snapshots) indexes() (newest, previous uint64) {
+func (s *snapshotStore) indexes() (newest, previous uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.newest == nil {
@@ -81,7 +81,7 @@ func (s *snapshots) indexes() (newest, previous uint64) {
 }
 
 // List returns the newest snapshot, if there is one.
-func (s *snapshots) List() ([]*hraft.SnapshotMeta, error) {
+func (s *snapshotStore) List() ([]*hraft.SnapshotMeta, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.newest == nil {
@@ -92,14 +92,14 @@ func (s *snapshots) List() ([]*hraft.SnapshotMeta, error) {
 }
 
 // Open opens the newest snapshot.
-func (s *snapshots) Open(id string) (*hraft.SnapshotMeta, io.ReadCloser, error) {
+func (s *snapshotStore) Open(id string) (*hraft.SnapshotMeta, io.ReadCloser, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.newest == nil || s.newest.ID != id {
-		return nil, nil, fmt.Errorf("raft: snapshot %q is not there any more", id)
+		return nil, nil, fmt.Errorf("raft: snapshot %q no longer exists", id)
 	}
 	meta := *s.newest
-	reader, err := s.keeper.open(meta)
+	reader, err := s.backend.open(meta)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -109,7 +109,7 @@ func (s *snapshots) Open(id string) (*hraft.SnapshotMeta, io.ReadCloser, error) 
 func snapshotID(index, term uint64) string { return fmt.Sprintf("%020d-%020d", index, term) }
 
 // Create begins a snapshot.
-func (s *snapshots) Create(version hraft.SnapshotVersion, index, term uint64, configuration hraft.Configuration, configurationIndex uint64, _ hraft.Transport) (hraft.SnapshotSink, error) {
+func (s *snapshotStore) Create(version hraft.SnapshotVersion, index, term uint64, configuration hraft.Configuration, configurationIndex uint64, _ hraft.Transport) (hraft.SnapshotSink, error) {
 	if s.halted.Load() {
 		return nil, errHalted
 	}
@@ -117,15 +117,15 @@ func (s *snapshots) Create(version hraft.SnapshotVersion, index, term uint64, co
 		Version: version, ID: snapshotID(index, term), Index: index, Term: term,
 		Configuration: configuration, ConfigurationIndex: configurationIndex,
 	}
-	d, err := s.keeper.create(meta)
+	d, err := s.backend.create(meta)
 	if err != nil {
 		return nil, s.failed(err)
 	}
-	return &sink{snapshots: s, draft: d, meta: meta}, nil
+	return &sink{snapshots: s, writer: d, meta: meta}, nil
 }
 
 // failed classifies a write error: a full disk only fails the snapshot, any other error stops the replica.
-func (s *snapshots) failed(err error) error {
+func (s *snapshotStore) failed(err error) error {
 	err = fmt.Errorf("raft: write a snapshot: %w", err)
 	if !isNoSpace(err) {
 		s.fail(err)
@@ -133,10 +133,10 @@ func (s *snapshots) failed(err error) error {
 	return err
 }
 
-// sink is the hraft.SnapshotSink of a draft. It must not be used by two goroutines.
+// sink implements hraft.SnapshotSink. It is not safe for concurrent use.
 type sink struct {
-	snapshots *snapshots
-	draft     draft
+	snapshots *snapshotStore
+	writer    snapshotWriter
 	meta      hraft.SnapshotMeta
 	ended     bool
 	broken    error // why a write failed
@@ -150,7 +150,7 @@ func (k *sink) Write(data []byte) (int, error) {
 		k.broken = errHalted
 		return 0, errHalted
 	}
-	n, err := k.draft.Write(data)
+	n, err := k.writer.Write(data)
 	if k.meta.Size += int64(n); err != nil {
 		k.broken = k.snapshots.failed(err)
 		return n, k.broken
@@ -158,7 +158,7 @@ func (k *sink) Write(data []byte) (int, error) {
 	return n, nil
 }
 
-// Close makes it the newest snapshot.
+// Close commits the snapshot.
 func (k *sink) Close() error {
 	if k.ended {
 		return nil
@@ -167,22 +167,22 @@ func (k *sink) Close() error {
 		return k.cancel(errHalted)
 	}
 	k.ended = true
-	if err := k.snapshots.take(k.draft, k.meta); err != nil {
+	if err := k.snapshots.install(k.writer, k.meta); err != nil {
 		return err
 	}
 	return k.snapshots.align(k.meta.Index, k.meta.Term)
 }
 
-// take makes a draft the newest snapshot, unless a later one was installed meanwhile.
-func (s *snapshots) take(d draft, meta hraft.SnapshotMeta) error {
+// install commits a snapshot, unless a later one was installed meanwhile.
+func (s *snapshotStore) install(d snapshotWriter, meta hraft.SnapshotMeta) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.newest != nil && s.newest.Index >= meta.Index {
-		d.drop()
+		d.abort()
 		return errSuperseded
 	}
-	if err := s.arrives(); err != nil {
-		d.drop()
+	if err := s.markJoined(); err != nil {
+		d.abort()
 		return s.failed(err)
 	}
 	if err := d.commit(); err != nil {
@@ -192,50 +192,52 @@ func (s *snapshots) take(d draft, meta hraft.SnapshotMeta) error {
 		s.previous = s.newest.Index
 	}
 	s.newest = &meta
-	s.forgotten.learned(meta.Term)
+	s.lostLog.observeTerm(meta.Term)
 	return nil
 }
 
-// Cancel discards the draft.
+// Cancel discards the snapshot.
 func (k *sink) Cancel() error { return k.cancel(nil) }
 
 func (k *sink) cancel(err error) error {
 	if !k.ended {
 		k.ended = true
-		k.draft.drop()
+		k.writer.abort()
 	}
 	return err
 }
 
-// memoryKeeper keeps a snapshot in memory.
-type memoryKeeper struct {
+// memoryBackend keeps a snapshot in memory.
+type memoryBackend struct {
 	mu   sync.Mutex
 	data []byte // of the newest one; guarded by mu, and never changed
 }
 
-type memoryDraft struct {
-	keeper *memoryKeeper
-	data   []byte
+type memoryWriter struct {
+	backend *memoryBackend
+	data    []byte
 }
 
-func (m *memoryKeeper) create(hraft.SnapshotMeta) (draft, error) { return &memoryDraft{keeper: m}, nil }
+func (m *memoryBackend) create(hraft.SnapshotMeta) (snapshotWriter, error) {
+	return &memoryWriter{backend: m}, nil
+}
 
-func (m *memoryKeeper) open(hraft.SnapshotMeta) (io.ReadCloser, error) {
+func (m *memoryBackend) open(hraft.SnapshotMeta) (io.ReadCloser, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return io.NopCloser(bytes.NewReader(m.data)), nil
 }
 
-func (d *memoryDraft) Write(data []byte) (int, error) {
+func (d *memoryWriter) Write(data []byte) (int, error) {
 	d.data = append(d.data, data...)
 	return len(data), nil
 }
 
-func (d *memoryDraft) commit() error {
-	d.keeper.mu.Lock()
-	defer d.keeper.mu.Unlock()
-	d.keeper.data = d.data
+func (d *memoryWriter) commit() error {
+	d.backend.mu.Lock()
+	defer d.backend.mu.Unlock()
+	d.backend.data = d.data
 	return nil
 }
 
-func (d *memoryDraft) drop() {}
+func (d *memoryWriter) abort() {}

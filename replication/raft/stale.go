@@ -15,25 +15,25 @@ import (
 // clockMarginPercent is by how much this replica's clock may be slower than another one.
 const clockMarginPercent = 10
 
-// staleReads has the waiting callers of ReadStale, and the age of the state. Times are on this replica's clock, since
-// Open.
+// staleReads tracks the age of the state and the waiting callers of ReadStale. Times are durations since Open on this
+// replica's clock.
 type staleReads struct {
 	opened time.Time
 	max    int
-	wake   chan struct{} // has a token when a read waits
+	wake   chan struct{} // signaled when a read waits
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	waiting []*staleRead
 	asOf    time.Duration // everything acknowledged, or read at any replica, before this time is applied
-	known   bool          // asOf is
+	known   bool          // asOf is valid
 	closed  error
 }
 
 // staleRead is a waiting call.
 type staleRead struct {
-	called time.Duration
-	enough time.Duration      // the state has to be as of this time
-	done   chan time.Duration // gets the age of the state; closed without a value when the replica ends
+	called  time.Duration
+	minAsOf time.Duration      // the state has to be as of this time
+	done    chan time.Duration // receives the age of the state; closed when the replica stops
 }
 
 func newStaleReads(maximum int) *staleReads {
@@ -56,7 +56,7 @@ func ageOf(asOf, at time.Duration) time.Duration {
 
 // add adds a read with a bound on the age at the time of the call.
 func (s *staleReads) add(called, atMost time.Duration) (*staleRead, error) {
-	read := &staleRead{called: called, enough: called - atMost/(100+clockMarginPercent)*100, done: make(chan time.Duration, 1)}
+	read := &staleRead{called: called, minAsOf: called - atMost/(100+clockMarginPercent)*100, done: make(chan time.Duration, 1)}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -68,7 +68,7 @@ func (s *staleReads) add(called, atMost time.Duration) (*staleRead, error) {
 	s.waiting = append(s.waiting, read)
 	select {
 	case s.wake <- struct{}{}:
-	default: // it has one already
+	default: // already signaled
 	}
 	return read, nil
 }
@@ -80,13 +80,13 @@ func (s *staleReads) remove(read *staleRead) {
 	s.waiting = slices.DeleteFunc(s.waiting, func(each *staleRead) bool { return each == read })
 }
 
-// reached records that the state is as of a time, and answers the reads for which that is enough.
-func (s *staleReads) reached(asOf time.Duration) {
+// advance records that the state is as of a time, and completes the reads that this satisfies.
+func (s *staleReads) advance(asOf time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.asOf, s.known = max(s.asOf, asOf), true
 	s.waiting = slices.DeleteFunc(s.waiting, func(read *staleRead) bool {
-		enough := read.enough <= s.asOf
+		enough := read.minAsOf <= s.asOf
 		if enough {
 			read.done <- ageOf(s.asOf, read.called)
 		}
@@ -101,21 +101,21 @@ func (s *staleReads) load() uint64 {
 	return uint64(len(s.waiting))
 }
 
-// close answers all waiting reads, and refuses new ones.
-func (s *staleReads) close(why error) {
+// close fails all waiting reads, and rejects new ones.
+func (s *staleReads) close(cause error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.closed = why
+	s.closed = cause
 	for _, read := range s.waiting {
 		close(read.done)
 	}
 	s.waiting = nil
 }
 
-// ReadStale implements replication.StaleReader. All waiting calls share one question to the leader; it is repeated
-// for later calls.
+// ReadStale implements replication.StaleReader. All waiting calls share one read index request to the leader; later
+// calls need another.
 func (r *Replica) ReadStale(ctx context.Context, atMost time.Duration) (replication.Staleness, error) {
-	if err := r.ended(); err != nil {
+	if err := r.stopErr(); err != nil {
 		return replication.Staleness{}, err
 	}
 	atMost = max(atMost, 0)
@@ -151,10 +151,10 @@ func (r *Replica) tooStale(ctx context.Context) error {
 	if !known {
 		age = 0
 	}
-	return fmt.Errorf("%w: %w", &replication.TooStaleError{Age: age, Primary: r.whoLeads().Primary}, context.Cause(ctx))
+	return fmt.Errorf("%w: %w", &replication.TooStaleError{Age: age, Primary: r.leaderHint().Primary}, context.Cause(ctx))
 }
 
-// readStale asks the leader as long as a read waits, one question after the other.
+// readStale requests read indexes, one at a time, while any stale read waits.
 func (r *Replica) readStale() {
 	poll := time.NewTicker(handoverPoll)
 	defer poll.Stop()
@@ -164,11 +164,11 @@ func (r *Replica) readStale() {
 		case <-r.stopping:
 			return
 		}
-		for r.stale.load() > 0 && r.ended() == nil {
+		for r.stale.load() > 0 && r.stopErr() == nil {
 			asked := r.stale.now()
-			index, err := r.askIndex()
+			index, err := r.requestReadIndex()
 			if err == nil && r.awaitHandled(index, poll.C) {
-				r.stale.reached(asked)
+				r.stale.advance(asked)
 				continue
 			}
 			select {
@@ -179,39 +179,39 @@ func (r *Replica) readStale() {
 	}
 }
 
-// askIndex asks the leader, which may be this replica, for the index up to which a read needs the state.
-func (r *Replica) askIndex() (uint64, error) {
+// requestReadIndex obtains a read index from the leader, which may be this replica.
+func (r *Replica) requestReadIndex() (uint64, error) {
 	_, leader := r.raft.LeaderWithID()
 	switch leader {
 	case "":
-		return 0, r.whoLeads()
+		return 0, r.leaderHint()
 	case r.options.self().server():
-		return r.ownIndex()
+		return r.localReadIndex()
 	default:
-		return r.rpc.askIndex(leader)
+		return r.rpc.requestReadIndex(leader)
 	}
 }
 
-func (r *Replica) ownIndex() (index uint64, err error) {
+func (r *Replica) localReadIndex() (index uint64, err error) {
 	answer := make(chan struct{})
-	r.readIndex(func(at uint64, why error) {
-		index, err = at, why
+	r.readIndex(func(at uint64, cause error) {
+		index, err = at, cause
 		close(answer)
 	})
-	<-answer // every barrier is answered, at the latest when the replica ends
+	<-answer // every barrier completes, at the latest at shutdown
 	return index, err
 }
 
-// readIndex returns, without blocking, an index that covers everything that was acknowledged, or may have been read
-// at any replica: the leader's commit-index at the time of the question, if a majority confirms the leader after
-// that. The applied index of the leader would be too low, because another replica may have applied more.
+// readIndex calls done with an index that covers everything that was acknowledged, or may have been read at any
+// replica. That is the leader's commit index at the time of the request, once a majority has confirmed the leader. The
+// leader's applied index would be too low, because a follower may have applied more. readIndex does not block.
 func (r *Replica) readIndex(done func(index uint64, err error)) {
 	view, index := replication.ViewNumber(r.leading.Load()), r.raft.CommitIndex()
 	r.ReadBarrier(view, func(err error) { done(index, err) })
 }
 
-// awaitHandled waits until the state machine has received everything up to a committed index; false: the replica
-// ends.
+// awaitHandled waits until the state machine has received everything up to a committed index. It returns false if the
+// replica stops.
 func (r *Replica) awaitHandled(index uint64, poll <-chan time.Time) bool {
 	for !r.handled(index) {
 		select {
@@ -226,21 +226,21 @@ func (r *Replica) awaitHandled(index uint64, poll <-chan time.Time) bool {
 // handled reports whether the state machine has received everything up to a committed index. It does not receive the
 // library's own entries, so the last index that it received may be lower.
 func (r *Replica) handled(index uint64) bool {
-	told := r.machine.applied.Load()
-	if told >= index {
+	reported := r.machine.applied.Load()
+	if reported >= index {
 		return true
 	}
 	if r.raft.AppliedIndex() < index {
 		return false
 	}
-	// Everything that the machine has to receive is on its way. What is no longer in the log is in a snapshot, and
-	// was received.
+	// The library has queued all entries up to index for the state machine. Entries that are no longer in the log are
+	// in a snapshot, and so were received.
 	var entry hraft.Log
-	for at := index; at > told && r.guard.GetLog(at, &entry) == nil; at-- {
+	for at := index; at > reported && r.guard.GetLog(at, &entry) == nil; at-- {
 		if entry.Type == hraft.LogCommand || entry.Type == hraft.LogConfiguration {
 			return false
 		}
 	}
-	raise(&r.machine.applied, index)
+	storeMax(&r.machine.applied, index)
 	return true
 }

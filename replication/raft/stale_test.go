@@ -15,14 +15,14 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// staleAsked is a ReadStale under way.
-type staleAsked chan error
+// pendingStaleRead is a ReadStale in flight.
+type pendingStaleRead chan error
 
-func askStale(t *testing.T, r *Replica, atMost time.Duration) staleAsked {
+func askStale(t *testing.T, r *Replica, atMost time.Duration) pendingStaleRead {
 	time.Sleep(time.Millisecond) // the virtual clock stands still otherwise, and an earlier response would have age 0
-	waiting, ended := r.stale.load(), make(staleAsked, 1)
+	waiting, ended := r.stale.load(), make(pendingStaleRead, 1)
 	go func() {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
 		staleness, err := r.ReadStale(ctx, atMost)
 		if err == nil && staleness.Age > atMost {
@@ -30,11 +30,11 @@ func askStale(t *testing.T, r *Replica, atMost time.Duration) staleAsked {
 		}
 		ended <- err
 	}()
-	require.Eventually(t, func() bool { return r.stale.load() > waiting }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return r.stale.load() > waiting }, waitTimeout, time.Millisecond)
 	return ended
 }
 
-func (a staleAsked) mustWait(t *testing.T) {
+func (a pendingStaleRead) mustWait(t *testing.T) {
 	t.Helper()
 	select {
 	case err := <-a:
@@ -43,20 +43,20 @@ func (a staleAsked) mustWait(t *testing.T) {
 	}
 }
 
-// question is the next one to the leader.
-func (p *puppet) question() *pb.RaftMessage {
+// question returns the next read index request to the leader.
+func (p *scriptedTransport) question() *pb.RaftMessage {
 	p.t.Helper()
 	select {
 	case m := <-p.reads:
 		return m
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		require.FailNow(p.t, "the leader is asked nothing")
 		return nil
 	}
 }
 
-// tell has replica 1 answer a question.
-func (p *puppet) tell(question *pb.RaftMessage, index uint64, refusal string) {
+// tell sends replica 1's response to a read index request.
+func (p *scriptedTransport) tell(question *pb.RaftMessage, index uint64, refusal string) {
 	p.t.Helper()
 	payload, err := proto.Marshal(&pb.RaftMessage{
 		Kind: pb.RaftKind_RAFT_KIND_READ, Answer: true, Call: question.GetCall(), Index: index, Error: refusal,
@@ -65,7 +65,8 @@ func (p *puppet) tell(question *pb.RaftMessage, index uint64, refusal string) {
 	p.deliver(1, payload)
 }
 
-// TestAStaleReadWaitsForItsStateMachine, and not for what that is never told of.
+// TestAStaleReadWaitsForItsStateMachine checks that a read waits for operations, but not for entries that the state
+// machine never receives.
 func TestAStaleReadWaitsForItsStateMachine(t *testing.T) {
 	synctest.Test(t, testAStaleReadWaitsForItsStateMachine)
 }
@@ -88,7 +89,8 @@ func testAStaleReadWaitsForItsStateMachine(t *testing.T) {
 	require.NoError(t, <-read)
 }
 
-// TestAStaleReadAfterASnapshot: its end may be an entry that no state machine is told of, and nothing need come after it.
+// TestAStaleReadAfterASnapshot checks that a read completes if the snapshot's last entry is internal to the library and
+// no entry follows.
 func TestAStaleReadAfterASnapshot(t *testing.T) { synctest.Test(t, testAStaleReadAfterASnapshot) }
 
 func testAStaleReadAfterASnapshot(t *testing.T) {
@@ -101,9 +103,9 @@ func testAStaleReadAfterASnapshot(t *testing.T) {
 	require.Equal(t, []string{"a", "b"}, machine.all())
 }
 
-// TestAnAnswerIsForThoseWhoWaitedBeforeItsQuestion: the leader's answer may be too old for reads that came after the
-// question.
-func TestAnAnswerIsForThoseWhoWaitedBeforeItsQuestion(t *testing.T) {
+// TestReadIndexServesOnlyEarlierReads checks that a read that arrives after the read index request does not use its
+// response, which may be too old.
+func TestReadIndexServesOnlyEarlierReads(t *testing.T) {
 	synctest.Test(t, testAnAnswerIsForThoseWhoWaitedBeforeItsQuestion)
 }
 
@@ -126,8 +128,8 @@ func testAnAnswerIsForThoseWhoWaitedBeforeItsQuestion(t *testing.T) {
 	require.Equal(t, []uint64{1, 2, 0}, []uint64{values["stale_reads.at_once"], values["stale_reads.waited"], values["stale_reads.too_old"]})
 }
 
-// TestAQuestionIsAskedAgain if the replica that was asked no longer leads.
-func TestAQuestionIsAskedAgain(t *testing.T) { synctest.Test(t, testAQuestionIsAskedAgain) }
+// TestReadIndexRequestIsRetried checks that the request is retried if its receiver is no longer the leader.
+func TestReadIndexRequestIsRetried(t *testing.T) { synctest.Test(t, testAQuestionIsAskedAgain) }
 
 func testAQuestionIsAskedAgain(t *testing.T) {
 	replica, p, _ := follower(t, left(t))
@@ -141,8 +143,9 @@ func testAQuestionIsAskedAgain(t *testing.T) {
 	require.NoError(t, <-read)
 }
 
-// TestStaleReadsThatWaitAreBounded, and a read that does not wait asks no other replica.
-func TestStaleReadsThatWaitAreBounded(t *testing.T) {
+// TestWaitingStaleReadsAreBounded checks that the limit is enforced, and that a read that does not wait sends no
+// request.
+func TestWaitingStaleReadsAreBounded(t *testing.T) {
 	synctest.Test(t, testStaleReadsThatWaitAreBounded)
 }
 
@@ -158,7 +161,7 @@ func testStaleReadsThatWaitAreBounded(t *testing.T) {
 	p.extend(1, 1, 2, "a")
 	require.Empty(t, p.reads)
 	replica.stale.max = 2
-	waiting := []staleAsked{askStale(t, replica, 0), askStale(t, replica, time.Nanosecond)}
+	waiting := []pendingStaleRead{askStale(t, replica, 0), askStale(t, replica, time.Nanosecond)}
 	_, err = replica.ReadStale(t.Context(), 0)
 	require.ErrorIs(t, err, replication.ErrOverloaded)
 	require.Equal(t, uint64(2), replica.Measure().Values["queue_stale_reads"])
@@ -170,30 +173,30 @@ func testStaleReadsThatWaitAreBounded(t *testing.T) {
 	require.ErrorIs(t, err, replication.ErrClosed)
 }
 
-// held is a state machine that waits before it applies.
-type held struct {
-	notes
+// blockingMachine is a state machine that waits before it applies.
+type blockingMachine struct {
+	recordingMachine
 	gate chan struct{}
 }
 
-func (h *held) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
+func (h *blockingMachine) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
 	<-h.gate
-	return h.notes.Apply(first, operations)
+	return h.recordingMachine.Apply(first, operations)
 }
 
-// TestALeaderTellsWhatIsCommitted, even before it has applied it: another replica may have applied it, and a client
-// may have read it there.
-func TestALeaderTellsWhatIsCommitted(t *testing.T) { synctest.Test(t, testALeaderTellsWhatIsCommitted) }
+// TestReadIndexIsCommitIndex checks that the read index covers entries that the leader has not applied yet: a client
+// may have read them at another replica.
+func TestReadIndexIsCommitIndex(t *testing.T) { synctest.Test(t, testALeaderTellsWhatIsCommitted) }
 
 func testALeaderTellsWhatIsCommitted(t *testing.T) {
-	machine := &held{gate: make(chan struct{})}
+	machine := &blockingMachine{gate: make(chan struct{})}
 	replica, view := lone(t, NewMemoryStorage(), machine, nil)
 	open := sync.OnceFunc(func() { close(machine.gate) })
 	t.Cleanup(open)
 	done := make(chan replication.Result, 1)
 	before := replica.raft.CommitIndex()
 	replica.Submit(view, []byte("a"), func(result replication.Result) { done <- result })
-	require.Eventually(t, func() bool { return replica.raft.CommitIndex() > before }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return replica.raft.CommitIndex() > before }, waitTimeout, time.Millisecond)
 	told := make(chan uint64, 1)
 	replica.readIndex(func(index uint64, err error) {
 		require.NoError(t, err)
@@ -209,8 +212,8 @@ func testALeaderTellsWhatIsCommitted(t *testing.T) {
 	require.Equal(t, []string{"a"}, machine.all())
 }
 
-// TestAgesAllowForClocksThatAreApart: this one may be the slowest of the group by the margin.
-func TestAgesAllowForClocksThatAreApart(t *testing.T) {
+// TestAgesAllowForClockDrift checks that ages are safe even if this replica's clock is slower by the whole margin.
+func TestAgesAllowForClockDrift(t *testing.T) {
 	synctest.Test(t, testAgesAllowForClocksThatAreApart)
 }
 
@@ -218,31 +221,32 @@ func testAgesAllowForClocksThatAreApart(t *testing.T) {
 	s := newStaleReads(1)
 	_, known := s.age(time.Hour)
 	require.False(t, known)
-	s.reached(time.Second)
-	s.reached(time.Millisecond) // it is no older for that
+	s.advance(time.Second)
+	s.advance(time.Millisecond) // that does not increase the age
 	age, known := s.age(time.Second + 100*time.Millisecond)
 	require.True(t, known)
 	require.Equal(t, 110*time.Millisecond, age)
 	read, err := s.add(2*time.Second, 110*time.Millisecond)
 	require.NoError(t, err)
-	s.reached(2*time.Second - 101*time.Millisecond)
+	s.advance(2*time.Second - 101*time.Millisecond)
 	require.Empty(t, read.done)
-	s.reached(2*time.Second - 100*time.Millisecond)
+	s.advance(2*time.Second - 100*time.Millisecond)
 	require.Equal(t, 110*time.Millisecond, <-read.done)
 }
 
-// TestAStaleReadAfterARestart from a snapshot: the log below it is still there, and is not told to the state machine again.
+// TestAStaleReadAfterARestart checks that a read does not wait for log entries below the restored snapshot, which are
+// not applied again.
 func TestAStaleReadAfterARestart(t *testing.T) { synctest.Test(t, testAStaleReadAfterARestart) }
 
 func testAStaleReadAfterARestart(t *testing.T) {
 	directory, storage := created(t, DurabilitySync)
-	replica, view := lone(t, storage, &notes{}, nil)
+	replica, view := lone(t, storage, &recordingMachine{}, nil)
 	mustPropose(t, replica, view, "a", "b")
 	require.NoError(t, replica.Checkpoint(t.Context()))
 	require.NoError(t, replica.Close())
-	machine := &notes{}
+	machine := &recordingMachine{}
 	replica, _ = lone(t, reopened(t, directory, DurabilitySync), machine, nil)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	_, err := replica.ReadStale(ctx, 0)
 	require.NoError(t, err)

@@ -25,7 +25,7 @@ func (r *Replica) Status() replication.Status {
 	if status.Primary == o.Self && status.Protocol != "stopped" {
 		status.Role = replication.RolePrimary
 	}
-	if r.forgotten.any() {
+	if r.lostLog.recovering() {
 		status.Reason = r.reason
 	}
 	status.Counters["fsyncs"] = o.Storage.Syncs()
@@ -42,15 +42,15 @@ func (r *Replica) retained() uint64 {
 // protocol returns the state of the replica, in the terms of the contract.
 func (r *Replica) protocol(leader replication.ReplicaID) string {
 	switch {
-	case r.ended() != nil:
+	case r.stopErr() != nil:
 		return "stopped"
 	case !r.isMember():
-		return r.outsiderProtocol() // a replica that has left does not recover
-	case r.forgotten.any():
+		return r.nonMemberProtocol() // a replica that has left does not recover
+	case r.lostLog.recovering():
 		return "recovering"
-	case !r.votes():
+	case !r.isVoter():
 		return "transitioning" // a member that does not vote yet
-	case r.handing.Load():
+	case r.transferring.Load():
 		return "transferring"
 	case r.raft.State() == hraft.Candidate || leader == 0:
 		return "view-change"

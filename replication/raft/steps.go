@@ -6,49 +6,49 @@ import (
 	hraft "github.com/hashicorp/raft"
 )
 
-// deed is a kind of step by which a leader brings hashicorp/raft's configuration closer to the members.
-type deed int
+// stepKind is a kind of change by which the leader moves hashicorp/raft's configuration towards the membership.
+type stepKind int
 
 const (
-	deedNone deed = iota
-	// deedHandOver: hand the leadership to a server, because the leader is no longer a member.
-	deedHandOver
-	deedAdd     // as a non-voting server
-	deedPromote // make it a voter
-	deedRemove
+	stepNone stepKind = iota
+	// stepHandOver transfers leadership, because the leader is no longer a member.
+	stepHandOver
+	stepAdd     // as a non-voting server
+	stepPromote // make it a voter
+	stepRemove
 )
 
-// step is a deed and the server that it concerns.
+// step is one change and the server that it affects.
 type step struct {
-	deed   deed
+	kind   stepKind
 	server peer
 }
 
-// scene is the situation that determines the next step.
-type scene struct {
+// reconcileState is the input of nextStep.
+type reconcileState struct {
 	self          peer
 	members       *membership
 	configuration hraft.Configuration
-	newcomers     []peer          // replicas that ask to become members, and are heard from
-	heard         func(peer) bool // heard from lately
-	caughtUp      func(peer) bool // it has almost the whole log, and is heard from
+	learners      []peer          // live replicas that request to join
+	heard         func(peer) bool // the peer was heard from recently
+	caughtUp      func(peer) bool // the peer is live and has almost the whole log
 }
 
-// nextStep has no side effects. Each step changes one server, and is safe by itself (Raft dissertation, 4.1 and
-// 4.2.1); the order of the steps keeps the group available. Voters that are dead or replaced by a later incarnation
-// are removed first, because then fewer servers make a majority. New members get the log before they vote. Removed
-// members go when all members vote. A leader that is no longer a member hands the leadership over as soon as a member
-// can take it.
-func nextStep(s *scene) step {
-	for _, next := range []func(*scene) step{removeLost, handOver, admitMembers, removeLeavers, tendNewcomers} {
-		if found := next(s); found.deed != deedNone {
+// nextStep is a pure function that selects the next step. Each step changes one server, and so is safe by itself (Raft
+// dissertation, 4.1 and 4.2.1); the order of the steps keeps the group available. Voters that are dead or replaced by a
+// later incarnation are removed first, which shrinks the quorum. New members catch up before they vote. Other former
+// members are removed when all members vote. A leader that is no longer a member transfers leadership as soon as a
+// member has caught up.
+func nextStep(s *reconcileState) step {
+	for _, next := range []func(*reconcileState) step{removeDeadVoter, handOver, admitMembers, removeFormerMembers, syncLearners} {
+		if found := next(s); found.kind != stepNone {
 			return found
 		}
 	}
 	return step{}
 }
 
-func (s *scene) server(p peer) (hraft.Server, bool) {
+func (s *reconcileState) server(p peer) (hraft.Server, bool) {
 	at := slices.IndexFunc(s.configuration.Servers, func(server hraft.Server) bool { return server.ID == p.server() })
 	if at < 0 {
 		return hraft.Server{}, false
@@ -56,8 +56,8 @@ func (s *scene) server(p peer) (hraft.Server, bool) {
 	return s.configuration.Servers[at], true
 }
 
-// leavers returns the servers that are not members.
-func (s *scene) leavers(suffrage hraft.ServerSuffrage) []peer {
+// nonMembers returns the servers that are not members.
+func (s *reconcileState) nonMembers(suffrage hraft.ServerSuffrage) []peer {
 	var found []peer
 	for _, server := range s.configuration.Servers {
 		if p := peerOf(server.ID); server.Suffrage == suffrage && !s.members.has(p) && p != s.self {
@@ -67,68 +67,69 @@ func (s *scene) leavers(suffrage hraft.ServerSuffrage) []peer {
 	return found
 }
 
-// removeLost removes a voter that was replaced by a later incarnation, or that is no longer a member and not heard
+// removeDeadVoter removes a voter that was replaced by a later incarnation, or that is no longer a member and not heard
 // from.
-func removeLost(s *scene) step {
-	for _, p := range s.leavers(hraft.Voter) {
+func removeDeadVoter(s *reconcileState) step {
+	for _, p := range s.nonMembers(hraft.Voter) {
 		if _, again := s.members.member(p.id); again || !s.heard(p) {
-			return step{deedRemove, p}
+			return step{stepRemove, p}
 		}
 	}
 	return step{}
 }
 
 // handOver hands the leadership to a member.
-func handOver(s *scene) step {
+func handOver(s *reconcileState) step {
 	if s.members.has(s.self) {
 		return step{}
 	}
 	for _, member := range s.members.Members {
 		p := memberPeer(member)
-		if server, there := s.server(p); there && server.Suffrage == hraft.Voter && s.caughtUp(p) {
-			return step{deedHandOver, p}
+		if server, found := s.server(p); found && server.Suffrage == hraft.Voter && s.caughtUp(p) {
+			return step{stepHandOver, p}
 		}
 	}
 	return step{}
 }
 
 // admitMembers adds and promotes members.
-func admitMembers(s *scene) step {
+func admitMembers(s *reconcileState) step {
 	for _, member := range s.members.Members {
 		p := memberPeer(member)
-		switch server, there := s.server(p); {
-		case !there:
-			return step{deedAdd, p}
+		switch server, found := s.server(p); {
+		case !found:
+			return step{stepAdd, p}
 		case server.Suffrage != hraft.Voter && s.caughtUp(p):
-			return step{deedPromote, p}
+			return step{stepPromote, p}
 		}
 	}
 	return step{}
 }
 
-// removeLeavers removes servers that are not members, once all members vote.
-func removeLeavers(s *scene) step {
+// removeFormerMembers removes servers that are not members, once all members vote.
+func removeFormerMembers(s *reconcileState) step {
 	for _, member := range s.members.Members {
-		if server, there := s.server(memberPeer(member)); !there || server.Suffrage != hraft.Voter {
+		if server, found := s.server(memberPeer(member)); !found || server.Suffrage != hraft.Voter {
 			return step{}
 		}
 	}
-	if leavers := s.leavers(hraft.Voter); len(leavers) > 0 {
-		return step{deedRemove, leavers[0]}
+	if leavers := s.nonMembers(hraft.Voter); len(leavers) > 0 {
+		return step{stepRemove, leavers[0]}
 	}
 	return step{}
 }
 
-// tendNewcomers adds replicas that ask to become members as non-voting servers, and removes those that no longer ask.
-func tendNewcomers(s *scene) step {
-	for _, p := range s.leavers(hraft.Nonvoter) {
-		if !slices.Contains(s.newcomers, p) {
-			return step{deedRemove, p}
+// syncLearners adds replicas that request to join as non-voting servers, and removes non-voters whose requests have
+// stopped.
+func syncLearners(s *reconcileState) step {
+	for _, p := range s.nonMembers(hraft.Nonvoter) {
+		if !slices.Contains(s.learners, p) {
+			return step{stepRemove, p}
 		}
 	}
-	for _, p := range s.newcomers {
-		if _, there := s.server(p); !there && s.members.admits(p) {
-			return step{deedAdd, p}
+	for _, p := range s.learners {
+		if _, found := s.server(p); !found && s.members.admits(p) {
+			return step{stepAdd, p}
 		}
 	}
 	return step{}

@@ -17,7 +17,7 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// configurationOf has voters, and those below 0 as non-voters.
+// configurationOf returns a configuration with these voters. A negative id is a non-voter.
 func configurationOf(ids ...int) hraft.Configuration {
 	var configuration hraft.Configuration
 	for _, id := range ids {
@@ -58,31 +58,31 @@ func TestNextStep(t *testing.T) {
 		is := func(ids []replication.ReplicaID) func(peer) bool {
 			return func(p peer) bool { return !slices.Contains(ids, p.id) }
 		}
-		s := &scene{
+		s := &reconcileState{
 			self: peer{id: test.self}, members: firstMembership(test.members), configuration: configurationOf(test.configuration...),
 			heard: is(test.silent), caughtUp: is(append(test.slow, test.silent...)),
 		}
 		for _, id := range test.newcomers {
-			s.newcomers = append(s.newcomers, peer{id: id})
+			s.learners = append(s.learners, peer{id: id})
 		}
 		got := nextStep(s)
-		text := got.deed.String()
-		if got.deed != deedNone {
+		text := got.kind.String()
+		if got.kind != stepNone {
 			text += " " + string(got.server.server())
 		}
 		require.Equal(t, test.want, text, test.name)
 	}
 	members := firstMembership(three())
 	members.Members[1].Incarnation = 3
-	s := &scene{self: peer{id: 1}, members: members, configuration: configurationOf(1, 2, 3), heard: func(peer) bool { return true }}
-	require.Equal(t, step{deedRemove, peer{id: 2}}, nextStep(s), "a life that is over goes before the next one comes")
+	s := &reconcileState{self: peer{id: 1}, members: members, configuration: configurationOf(1, 2, 3), heard: func(peer) bool { return true }}
+	require.Equal(t, step{stepRemove, peer{id: 2}}, nextStep(s), "a life that is over goes before the next one comes")
 	s.configuration = configurationOf(1, 3)
-	require.Equal(t, step{deedAdd, peer{2, 3}}, nextStep(s))
+	require.Equal(t, step{stepAdd, peer{2, 3}}, nextStep(s))
 }
 
-// TestStepsEnd: from any configuration, the steps lead to the members if all are up, and there are never fewer voters
-// than before and after.
-func TestStepsEnd(t *testing.T) {
+// TestStepsConverge checks that from any configuration the steps reach the membership if all members are up, and that
+// there are never fewer voters than both before and after.
+func TestStepsConverge(t *testing.T) {
 	sets := [][]int{{1}, {1, 2}, {1, 2, 3}, {4, 5, 6}, {1, 4}, {2, 3, 4}, {1, 2, 3, 4, 5}, {5}, {3, 6}}
 	for _, from := range sets {
 		for _, to := range sets {
@@ -91,7 +91,7 @@ func TestStepsEnd(t *testing.T) {
 				ids = append(ids, replication.ReplicaID(id))
 			}
 			all := func(peer) bool { return true }
-			s := &scene{self: peer{id: replication.ReplicaID(from[0])}, members: firstMembership(ids), configuration: configurationOf(from...), heard: all, caughtUp: all}
+			s := &reconcileState{self: peer{id: replication.ReplicaID(from[0])}, members: firstMembership(ids), configuration: configurationOf(from...), heard: all, caughtUp: all}
 			for n := 0; !votersAre(s.members, s.configuration); n++ {
 				require.Less(t, n, 30, "%v to %v", from, to)
 				s.take(t, nextStep(s))
@@ -102,19 +102,19 @@ func TestStepsEnd(t *testing.T) {
 	}
 }
 
-// take does a step as the library would.
-func (s *scene) take(t *testing.T, next step) {
+// take applies a step as the library would.
+func (s *reconcileState) take(t *testing.T, next step) {
 	t.Helper()
 	at := slices.IndexFunc(s.configuration.Servers, func(server hraft.Server) bool { return server.ID == next.server.server() })
-	switch next.deed {
-	case deedAdd:
+	switch next.kind {
+	case stepAdd:
 		s.configuration.Servers = append(s.configuration.Servers, hraft.Server{Suffrage: hraft.Nonvoter, ID: next.server.server()})
-	case deedPromote:
+	case stepPromote:
 		s.configuration.Servers[at].Suffrage = hraft.Voter
-	case deedRemove:
+	case stepRemove:
 		require.NotEqual(t, s.self, next.server, "nobody removes itself")
 		s.configuration.Servers = slices.Delete(s.configuration.Servers, at, at+1)
-	case deedHandOver:
+	case stepHandOver:
 		require.Equal(t, hraft.Voter, s.configuration.Servers[at].Suffrage)
 		s.self = next.server
 	default:
@@ -122,7 +122,7 @@ func (s *scene) take(t *testing.T, next step) {
 	}
 }
 
-func TestPeersByName(t *testing.T) {
+func TestPeerNamesRoundTrip(t *testing.T) {
 	for _, p := range []peer{{1, 0}, {3, 1}, {1 << 31, 1 << 62}} {
 		require.Equal(t, p, peerOf(p.server()))
 	}
@@ -132,7 +132,7 @@ func TestPeersByName(t *testing.T) {
 	}
 }
 
-// FuzzMemberships: no bytes bring the decoder down, and what it lets pass is the same again.
+// FuzzMemberships checks that the decoder never panics, and that accepted input round-trips.
 func FuzzMemberships(f *testing.F) {
 	f.Add(firstMembership(three()).encode())
 	f.Add([]byte{0x12, 0})
@@ -148,35 +148,35 @@ func FuzzMemberships(f *testing.F) {
 	})
 }
 
-// TestEpochsFollowEachOther: a command that begins another epoch than the next one has no effect, on any replica.
-func TestEpochsFollowEachOther(t *testing.T) {
-	m := newTestMachine(&notes{})
+// TestEpochsAreConsecutive checks that a command that starts any epoch but the next has no effect.
+func TestEpochsAreConsecutive(t *testing.T) {
+	m := newTestMachine(&recordingMachine{})
 	apply := func(index, term uint64, view replication.ViewNumber, epoch uint64, ids ...replication.ReplicaID) any {
 		next := firstMembership(ids)
 		next.Epoch = epoch
 		return m.ApplyBatch([]*hraft.Log{{Index: index, Term: term, Type: hraft.LogCommand, Data: next.encode(), Extensions: extensionOf(extensionMembers, view)}})[0]
 	}
-	require.Equal(t, outcome{stale: true}, apply(2, 3, 3, 2, 1, 2))
-	require.Equal(t, outcome{stale: true}, apply(3, 3, 2, 1, 1, 2), "of another view")
-	require.Equal(t, outcome{began: true}, apply(4, 3, 3, 1, 1, 2))
-	require.Equal(t, outcome{stale: true}, apply(5, 3, 3, 1, 1, 3), "it has begun already")
+	require.Equal(t, applyResult{stale: true}, apply(2, 3, 3, 2, 1, 2))
+	require.Equal(t, applyResult{stale: true}, apply(3, 3, 2, 1, 1, 2), "of another view")
+	require.Equal(t, applyResult{began: true}, apply(4, 3, 3, 1, 1, 2))
+	require.Equal(t, applyResult{stale: true}, apply(5, 3, 3, 1, 1, 3), "it has begun already")
 	require.Equal(t, []replication.ReplicaID{1, 2}, m.members.Load().ids())
 	require.EqualValues(t, 4, m.members.Load().index)
 	garbage := m.ApplyBatch([]*hraft.Log{{Index: 6, Term: 3, Type: hraft.LogCommand, Data: []byte{0xff}, Extensions: extensionOf(extensionMembers, 3)}})[0]
-	require.Equal(t, outcome{stale: true}, garbage)
+	require.Equal(t, applyResult{stale: true}, garbage)
 }
 
-// TestWhoWasOpenedAgainDoesNotAnswer: calls from before a restart are given up. Otherwise, if a follower died after
-// fetching a snapshot, the leader would send it nothing for a minute.
-func TestWhoWasOpenedAgainDoesNotAnswer(t *testing.T) {
+// TestPeerRestartFailsPendingCalls checks that calls from before a restart fail early. Otherwise, if a follower died
+// after fetching a snapshot, the leader would send it nothing for a minute.
+func TestPeerRestartFailsPendingCalls(t *testing.T) {
 	synctest.Test(t, testWhoWasOpenedAgainDoesNotAnswer)
 }
 
 func testWhoWasOpenedAgainDoesNotAnswer(t *testing.T) {
 	p := newPuppet(t)
 	o := Options{Self: 1, Members: three(), Transport: p}.withDefaults()
-	r := newRPC(o, newRounds(1), &forgotten{}, telemetry.NewNotices(slog.New(slog.DiscardHandler)), &counters{})
-	defer r.cut()
+	r := newRPC(o, newReadQuorum(1), &lostLog{}, telemetry.NewNotices(slog.New(slog.DiscardHandler)), &counters{})
+	defer r.disconnect()
 	r.receive(2, mustMarshal(t, &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_APPEND_ENTRIES, Answer: true, Opened: 1}))
 	ended := make(chan error, 1)
 	go func() {
@@ -191,7 +191,7 @@ func testWhoWasOpenedAgainDoesNotAnswer(t *testing.T) {
 		var err error
 		_, chunks, err = r.openOffer(2, replication.CheckpointRequest{Resume: callToken(number)})
 		return err == nil
-	}, patience, time.Millisecond)
+	}, waitTimeout, time.Millisecond)
 	_, err := chunks.Next()
 	require.NoError(t, err)
 	_, err = chunks.Next()
@@ -199,8 +199,8 @@ func testWhoWasOpenedAgainDoesNotAnswer(t *testing.T) {
 	r.receive(2, mustMarshal(t, &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_APPEND_ENTRIES, Answer: true, Opened: 2}))
 	select {
 	case err := <-ended:
-		require.ErrorContains(t, err, "opened again")
-	case <-time.After(patience):
+		require.ErrorContains(t, err, "peer restarted")
+	case <-time.After(waitTimeout):
 		require.Fail(t, "it waits")
 	}
 }

@@ -20,7 +20,7 @@ import (
 
 const (
 	databaseName = "raft.db"
-	// lockTimeout is how long to wait for a process that is just ending to release the database.
+	// lockTimeout is how long to wait for an exiting process to release the database.
 	lockTimeout = 2 * time.Second
 )
 
@@ -30,29 +30,29 @@ func otherBackendNames() []string { return []string{"replica.db", "OWNER"} }
 // Storage stores one replica's term, vote, log and snapshots. It belongs to one Replica at a time.
 type Storage struct {
 	directory string // empty: in memory only
-	mark      mark
+	marker    marker
 	bolt      *raftboltdb.BoltStore // nil without a directory
-	lost      bool                  // Crash was called
+	crashed   bool                  // Crash was called
 
-	logs      hraft.LogStore
-	stable    hraft.StableStore
-	snapshots *snapshots
-	sealed    bool // entries in logs have their checksum
-	inMemory  bool // logs and snapshots are in memory
-	syncs     atomic.Uint64
-	arriving  sync.Mutex // held while the mark may be changed concurrently
+	logs        hraft.LogStore
+	stable      hraft.StableStore
+	snapshots   *snapshotStore
+	checksummed bool // entries in logs have their checksum
+	inMemory    bool // logs and snapshots are in memory
+	syncs       atomic.Uint64
+	markerMu    sync.Mutex // serializes concurrent calls of markJoined
 }
 
-// boltOptions are those of raft.db. NoFreelistSync: the list of free pages is not written with each transaction, but
-// computed by reading the whole database when it is opened; the other backend's log does the same.
+// boltOptions returns the options of raft.db. With NoFreelistSync the freelist is not written with each transaction,
+// but rebuilt by scanning the database when it is opened. The VR backend's log does the same.
 func boltOptions() *bbolt.Options {
 	return &bbolt.Options{Timeout: lockTimeout, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType}
 }
 
-// openBolt opens raft.db. unsynced is for tests that only end processes, on machines with busy disks.
+// openBolt opens raft.db. unsynced disables fsync, for tests that only kill processes and run on busy disks.
 func openBolt(directory string, unsynced bool) (bolt *raftboltdb.BoltStore, err error) {
 	path := filepath.Join(directory, databaseName)
-	err = protect(func() error {
+	err = catchPanic(func() error {
 		bolt, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(), NoSync: unsynced})
 		return err
 	})
@@ -67,8 +67,8 @@ func openBolt(directory string, unsynced bool) (bolt *raftboltdb.BoltStore, err 
 	return bolt, nil
 }
 
-// examine verifies raft.db before bbolt opens it.
-func examine(path string) error {
+// checkDatabase verifies raft.db before bbolt opens it.
+func checkDatabase(path string) error {
 	broken, err := boltfile.CheckFile(path, lockTimeout)
 	switch {
 	case errors.Is(err, bbolterrors.ErrTimeout):
@@ -86,26 +86,26 @@ func examine(path string) error {
 	return nil
 }
 
-// Create makes an empty storage in an existing directory. This is the only way for a replica to start from nothing.
-// Call it when the replica gets its identity, and never again: a replica whose storage is lost has forgotten what it
-// acknowledged and for which candidate it voted. It returns ErrExists if the directory already has a replica's files,
-// of either backend.
+// Create initializes an empty storage in an existing directory. This is the only way for a replica to start without
+// state. Call it when the replica gets its identity, and never again: a replica that has lost its storage has lost its
+// acknowledgements and its vote. It returns ErrExists if the directory already has a replica's files, of either
+// backend.
 func Create(directory string, durability Durability) error {
 	if durability >= durabilities {
-		return fmt.Errorf("%w: there is no %v", ErrOptions, durability)
+		return fmt.Errorf("%w: unknown %v", ErrOptions, durability)
 	}
-	for _, name := range append([]string{markName}, otherBackendNames()...) {
+	for _, name := range append([]string{markerName}, otherBackendNames()...) {
 		if _, err := os.Stat(filepath.Join(directory, name)); err == nil {
-			return fmt.Errorf("%w: %s holds %s already", ErrExists, directory, name)
+			return fmt.Errorf("%w: %s already contains %s", ErrExists, directory, name)
 		} else if !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("raft: create: %w", err)
 		}
 	}
-	keeper := fileKeeper{directory: directory}
-	if whole, _, err := keeper.names(); err != nil {
+	backend := fileBackend{directory: directory}
+	if complete, _, err := backend.names(); err != nil {
 		return fmt.Errorf("raft: create: %w", err)
-	} else if len(whole) > 0 {
-		return fmt.Errorf("%w: %s holds a snapshot", ErrExists, directory)
+	} else if len(complete) > 0 {
+		return fmt.Errorf("%w: %s contains a snapshot", ErrExists, directory)
 	}
 	bolt, err := openBolt(directory, false)
 	if err != nil {
@@ -117,46 +117,46 @@ func Create(directory string, durability Durability) error {
 		return fmt.Errorf("raft: create: %w", err)
 	}
 	if used {
-		return fmt.Errorf("%w: %s holds a log, and its mark is gone", ErrExists, directory)
+		return fmt.Errorf("%w: %s contains a log but no marker file", ErrExists, directory)
 	}
-	if err := writeMark(directory, mark{durability: durability}); err != nil {
+	if err := writeMarker(directory, marker{durability: durability}); err != nil {
 		return fmt.Errorf("raft: create: %w", err)
 	}
 	return nil
 }
 
-// OpenStorage opens what Create made. Errors are ErrNoStorage, ErrLocked, ErrDamaged, and ErrOptions if it was made
-// with another durability.
+// OpenStorage opens a storage that Create initialized. Errors are ErrNoStorage, ErrLocked, ErrDamaged, and ErrOptions
+// if the storage has another durability.
 func OpenStorage(directory string, durability Durability) (*Storage, error) {
 	storage, err := openStorage(directory, durability, false)
-	return storage, advised(err)
+	return storage, withRecoveryHint(err)
 }
 
 func openStorage(directory string, durability Durability, unsynced bool) (*Storage, error) {
-	m, err := readMark(directory)
+	m, err := readMarker(directory)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, explainAbsence(directory)
+		return nil, noStorageError(directory)
 	} else if err != nil {
 		return nil, err
 	}
 	if m.durability != durability {
 		return nil, fmt.Errorf("%w: %s was made for durability %v, not %v", ErrOptions, directory, m.durability, durability)
 	}
-	if err := examine(filepath.Join(directory, databaseName)); err != nil {
+	if err := checkDatabase(filepath.Join(directory, databaseName)); err != nil {
 		return nil, err
 	}
-	s := &Storage{directory: directory, mark: m}
+	s := &Storage{directory: directory, marker: m}
 	if s.bolt, err = openBolt(directory, unsynced); err != nil {
 		return nil, err
 	}
 	s.stable = s.bolt
-	disk := &fileKeeper{directory: directory, storage: s}
+	disk := &fileBackend{directory: directory, storage: s}
 	if durability == DurabilitySync {
-		s.logs, s.sealed = s.bolt, true
-		s.snapshots = &snapshots{keeper: disk}
+		s.logs, s.checksummed = s.bolt, true
+		s.snapshots = &snapshotStore{backend: disk}
 	} else {
 		s.logs, s.inMemory = hraft.NewInmemStore(), true
-		s.snapshots = &snapshots{keeper: &memoryKeeper{}}
+		s.snapshots = &snapshotStore{backend: &memoryBackend{}}
 	}
 	if err := s.load(disk); err != nil {
 		return nil, errors.Join(err, s.bolt.Close())
@@ -164,26 +164,27 @@ func openStorage(directory string, durability Durability, unsynced bool) (*Stora
 	return s, nil
 }
 
-// explainAbsence says what a directory contains that is not a storage of this package.
-func explainAbsence(directory string) error {
+// noStorageError returns the ErrNoStorage for a directory without a marker file.
+func noStorageError(directory string) error {
 	for _, name := range otherBackendNames() {
 		if _, err := os.Stat(filepath.Join(directory, name)); err == nil {
-			return fmt.Errorf("%w: %s is the directory of a replica of Viewstamped Replication: a group keeps the backend it began with", ErrNoStorage, directory)
+			return fmt.Errorf("%w: %s is the directory of a replica of Viewstamped Replication: a group cannot change its backend", ErrNoStorage, directory)
 		}
 	}
-	return fmt.Errorf("%w in %s: Create makes one, once in a replica's life", ErrNoStorage, directory)
+	return fmt.Errorf("%w in %s: call Create before the replica's first start", ErrNoStorage, directory)
 }
 
-// load reads the description of the newest snapshot and, after a clean end with DurabilityMemory, everything else.
-func (s *Storage) load(disk *fileKeeper) error {
-	_, parts, err := disk.names()
-	if err = errors.Join(err, disk.remove(parts, "")); err != nil {
-		return fmt.Errorf("raft: snapshots that are not whole: %w", err)
+// load reads the newest snapshot's metadata and, after a clean shutdown with DurabilityMemory, the snapshot and the
+// log.
+func (s *Storage) load(disk *fileBackend) error {
+	_, partial, err := disk.names()
+	if err = errors.Join(err, disk.remove(partial, "")); err != nil {
+		return fmt.Errorf("raft: remove incomplete snapshots: %w", err)
 	}
-	if s.inMemory && s.mark.life == lifeFresh {
+	if s.inMemory && s.marker.state == stateFresh {
 		return s.checkUnused(disk)
 	}
-	if s.inMemory && s.mark.life != lifeClean {
+	if s.inMemory && s.marker.state != stateClean {
 		return nil
 	}
 	newest, err := disk.newest()
@@ -197,10 +198,10 @@ func (s *Storage) load(disk *fileKeeper) error {
 	return nil
 }
 
-// checkUnused returns an error if a storage with DurabilityMemory that is marked as fresh has the data of a clean end.
-// Then the mark is an old copy, and the next clean end would delete that data.
-func (s *Storage) checkUnused(disk *fileKeeper) error {
-	whole, _, err := disk.names()
+// checkUnused returns an error if a storage with DurabilityMemory is marked as fresh but has data from a clean
+// shutdown. The marker file is then an old copy, and the next clean shutdown would delete that data.
+func (s *Storage) checkUnused(disk *fileBackend) error {
+	complete, _, err := disk.names()
 	if err != nil {
 		return fmt.Errorf("raft: snapshots: %w", err)
 	}
@@ -208,8 +209,8 @@ func (s *Storage) checkUnused(disk *fileKeeper) error {
 	if err != nil {
 		return fmt.Errorf("raft: read the log: %w", err)
 	}
-	if last > 0 || len(whole) > 0 {
-		return fmt.Errorf("%w: %s is an old copy: it says that the log was never used", ErrDamaged, filepath.Join(s.directory, markName))
+	if last > 0 || len(complete) > 0 {
+		return fmt.Errorf("%w: %s is an old copy: it says that the log was never used", ErrDamaged, filepath.Join(s.directory, markerName))
 	}
 	return nil
 }
@@ -218,45 +219,44 @@ func (s *Storage) checkUnused(disk *fileKeeper) error {
 // process. Its durability is DurabilitySync.
 func NewMemoryStorage() *Storage {
 	store := hraft.NewInmemStore()
-	return &Storage{logs: store, stable: store, snapshots: &snapshots{keeper: &memoryKeeper{}}, inMemory: true}
+	return &Storage{logs: store, stable: store, snapshots: &snapshotStore{backend: &memoryBackend{}}, inMemory: true}
 }
 
 // claim writes the replica's id into a storage that has no owner, and otherwise checks the owner.
 func (s *Storage) claim(o Options) error {
-	if o.Durability != s.mark.durability {
-		return fmt.Errorf("%w: Durability is %v, the Storage is made for %v", ErrOptions, o.Durability, s.mark.durability)
+	if o.Durability != s.marker.durability {
+		return fmt.Errorf("%w: Durability is %v, the Storage is made for %v", ErrOptions, o.Durability, s.marker.durability)
 	}
-	want := s.mark
+	want := s.marker
 	want.cluster, want.group, want.replica, want.incarnation = o.Cluster, o.Group, o.Self, o.Incarnation
-	if s.mark.replica == 0 {
-		return s.setMark(want)
+	if s.marker.replica == 0 {
+		return s.setMarker(want)
 	}
-	if have := s.mark; have != want {
-		return fmt.Errorf("%w: it is that of replica %d (incarnation %d) of group %d in cluster %x, not of replica %d (incarnation %d) of group %d in cluster %x",
+	if have := s.marker; have != want {
+		return fmt.Errorf("%w: it belongs to replica %d (incarnation %d) of group %d in cluster %x, not to replica %d (incarnation %d) of group %d in cluster %x",
 			ErrOwner, have.replica, have.incarnation, have.group, have.cluster, o.Self, o.Incarnation, o.Group, o.Cluster)
 	}
 	return nil
 }
 
-func (s *Storage) setMark(m mark) error {
+func (s *Storage) setMarker(m marker) error {
 	if s.directory != "" {
-		if err := writeMark(s.directory, m); err != nil {
-			return fmt.Errorf("raft: mark the storage: %w", err)
+		if err := writeMarker(s.directory, m); err != nil {
+			return fmt.Errorf("raft: write the marker file: %w", err)
 		}
 		s.syncs.Add(2)
 	}
-	s.mark = m
+	s.marker = m
 	return nil
 }
 
-func (s *Storage) setLife(to life) error {
-	m := s.mark
-	m.life = to
-	return s.setMark(m)
+func (s *Storage) setState(to storageState) error {
+	m := s.marker
+	m.state = to
+	return s.setMarker(m)
 }
 
-// countWrite counts a transaction of bbolt, which takes two fsyncs: one for the pages, one for the page that makes
-// them valid.
+// countWrite counts the two fsyncs of a bbolt transaction: one for the data pages, one for the meta page.
 func (s *Storage) countWrite(stable bool) {
 	if s.bolt != nil && (stable || !s.inMemory) {
 		s.syncs.Add(2)
@@ -276,9 +276,9 @@ func (s *Storage) Log() string {
 	}
 }
 
-// Crash is for tests: call it before the replica's Close. A storage with DurabilityMemory then does not write what it
-// would at a clean end, as if the process had been killed.
-func (s *Storage) Crash() { s.lost = true }
+// Crash simulates a killed process in tests: the following Close of the replica does not write the log of a storage
+// with DurabilityMemory to disk.
+func (s *Storage) Crash() { s.crashed = true }
 
 // Close closes a storage that no replica uses. A replica closes its own.
 func (s *Storage) Close() error {
@@ -304,21 +304,21 @@ func (s *Storage) begin(o Options) (lost uint64, err error) {
 	}
 	blank := last == 0 && s.snapshots.newest == nil
 	switch {
-	case s.mark.life == lifeFresh && o.joins():
-		return 0, s.setLife(lifeJoining)
-	case s.mark.life == lifeJoining:
+	case s.marker.state == stateFresh && o.joins():
+		return 0, s.setState(stateJoining)
+	case s.marker.state == stateJoining:
 		return 0, nil
-	case s.mark.life == lifeFresh:
+	case s.marker.state == stateFresh:
 		if blank {
 			err = s.bootstrap(o.Members)
 		}
-		return 0, errors.Join(err, s.setLife(lifeRunning))
-	case s.mark.life == lifeClean:
-		return 0, s.setLife(lifeRunning)
-	case s.mark.durability == DurabilityMemory:
-		return s.beginForgotten(o)
+		return 0, errors.Join(err, s.setState(stateRunning))
+	case s.marker.state == stateClean:
+		return 0, s.setState(stateRunning)
+	case s.marker.durability == DurabilityMemory:
+		return s.beginRecovery(o)
 	case blank:
-		return 0, fmt.Errorf("%w: the log is empty, and was not", ErrDamaged)
+		return 0, fmt.Errorf("%w: the log is empty, but the storage was used before", ErrDamaged)
 	}
 	first, err := s.logs.FirstIndex()
 	if err != nil {
@@ -330,46 +330,45 @@ func (s *Storage) begin(o Options) (lost uint64, err error) {
 	return 0, nil
 }
 
-// arrives records, before the first part of the group's log is stored, that this replica no longer starts from
-// nothing.
-func (s *Storage) arrives() error {
-	s.arriving.Lock()
-	defer s.arriving.Unlock()
-	if s.mark.life != lifeJoining {
+// markJoined moves a joining storage to stateRunning. It must be called before the first entry or snapshot is stored.
+func (s *Storage) markJoined() error {
+	s.markerMu.Lock()
+	defer s.markerMu.Unlock()
+	if s.marker.state != stateJoining {
 		return nil
 	}
-	return s.setLife(lifeRunning)
+	return s.setState(stateRunning)
 }
 
 // bootstrap writes the first entry of every log, with the members. It may be repeated.
 func (s *Storage) bootstrap(members []replication.ReplicaID) error {
 	entry := &hraft.Log{Index: 1, Term: 1, Type: hraft.LogConfiguration, Data: hraft.EncodeConfiguration(bootstrap(members))}
-	if s.sealed {
-		entry = seal(entry)
+	if s.checksummed {
+		entry = addChecksum(entry)
 	}
 	err := s.stable.SetUint64([]byte(keyCurrentTerm), 1)
 	if err == nil {
 		err = s.logs.StoreLog(entry)
 	}
 	if err != nil {
-		return fmt.Errorf("raft: begin the log: %w", err)
+		return fmt.Errorf("raft: bootstrap the log: %w", err)
 	}
 	s.countWrite(true)
 	s.countWrite(false)
 	return nil
 }
 
-// beginForgotten makes a replica that has lost its log start with a larger term (forgotten).
-func (s *Storage) beginForgotten(o Options) (uint64, error) {
+// beginRecovery increments the term of a replica that has lost its log, and returns the old term; see lostLog.
+func (s *Storage) beginRecovery(o Options) (uint64, error) {
 	if len(o.Members) == 1 && !o.joins() {
-		return 0, fmt.Errorf("%w: a group of one of durability memory did not end with Close", ErrForgotten)
+		return 0, fmt.Errorf("%w: the only replica of the group crashed with durability memory", ErrLogLost)
 	}
 	term, err := s.stable.GetUint64([]byte(keyCurrentTerm))
 	if err == nil {
 		err = s.stable.SetUint64([]byte(keyCurrentTerm), term+1)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("raft: begin again: %w", err)
+		return 0, fmt.Errorf("raft: increment the term for recovery: %w", err)
 	}
 	s.countWrite(true)
 	return max(term, 1), nil

@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-func TestCreateMakesOneOnce(t *testing.T) {
+func TestCreateRejectsExistingStorage(t *testing.T) {
 	directory := t.TempDir()
 	_, err := OpenStorage(directory, DurabilitySync)
 	require.ErrorIs(t, err, ErrNoStorage)
@@ -24,13 +24,13 @@ func TestCreateMakesOneOnce(t *testing.T) {
 	_, err = OpenStorage(directory, DurabilityMemory)
 	require.ErrorIs(t, err, ErrOptions)
 	require.ErrorContains(t, err, "made for durability sync")
-	// One that did not come to its end may be done again.
-	require.NoError(t, os.Remove(filepath.Join(directory, markName)))
+	// An interrupted Create may be repeated.
+	require.NoError(t, os.Remove(filepath.Join(directory, markerName)))
 	require.NoError(t, Create(directory, DurabilitySync))
 }
 
-// TestADirectoryOfTheOtherBackend is refused, whichever of the two is asked, and the text says so.
-func TestADirectoryOfTheOtherBackend(t *testing.T) {
+// TestVRDirectoryIsRejected checks that the error names the other backend.
+func TestVRDirectoryIsRejected(t *testing.T) {
 	for _, name := range otherBackendNames() {
 		directory := t.TempDir()
 		require.NoError(t, os.WriteFile(filepath.Join(directory, name), []byte("x"), 0o600))
@@ -47,7 +47,7 @@ func testAStorageHasAnOwnerAndALock(t *testing.T) {
 	directory, storage := created(t, DurabilitySync)
 	_, err := OpenStorage(directory, DurabilitySync)
 	require.ErrorIs(t, err, ErrLocked)
-	replica, view := lone(t, storage, &notes{}, func(o *Options) { o.Group, o.Cluster = 5, [16]byte{1} })
+	replica, view := lone(t, storage, &recordingMachine{}, func(o *Options) { o.Group, o.Cluster = 5, [16]byte{1} })
 	mustPropose(t, replica, view, "a")
 	require.NoError(t, replica.Close())
 	for _, change := range []func(*Options){
@@ -57,7 +57,7 @@ func testAStorageHasAnOwnerAndALock(t *testing.T) {
 	} {
 		storage := reopened(t, directory, DurabilitySync)
 		options := Options{
-			Group: 5, Cluster: [16]byte{1}, Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &notes{},
+			Group: 5, Cluster: [16]byte{1}, Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &recordingMachine{},
 		}
 		change(&options)
 		_, err := Open(options)
@@ -66,39 +66,40 @@ func testAStorageHasAnOwnerAndALock(t *testing.T) {
 	}
 }
 
-func TestMarkIsReadToTheByte(t *testing.T) {
-	m := mark{durability: DurabilityMemory, life: lifeClean, cluster: [16]byte{7, 8}, group: 3, replica: 4}
+func TestMarkerIsParsedStrictly(t *testing.T) {
+	m := marker{durability: DurabilityMemory, state: stateClean, cluster: [16]byte{7, 8}, group: 3, replica: 4}
 	data := m.encode()
-	decoded, err := decodeMark(data)
+	decoded, err := decodeMarker(data)
 	require.NoError(t, err)
 	require.Equal(t, m, decoded)
 	for i := range data {
 		spoiled := bytes.Clone(data)
 		spoiled[i] ^= 4
-		_, err := decodeMark(spoiled)
+		_, err := decodeMarker(spoiled)
 		require.Error(t, err, "byte %d", i)
 	}
 	directory, storage := created(t, DurabilitySync)
 	require.NoError(t, storage.Close())
-	require.NoError(t, os.WriteFile(filepath.Join(directory, markName), data[:20], 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(directory, markerName), data[:20], 0o600))
 	_, err = OpenStorage(directory, DurabilitySync)
 	require.ErrorIs(t, err, ErrDamaged)
 }
 
-// TestALogThatIsGone is not begun anew: its replica has promised what was in it.
-func TestALogThatIsGone(t *testing.T) {
+// TestMissingLogIsNotBootstrapped checks that a replica does not start a new log after losing entries that it has
+// acknowledged.
+func TestMissingLogIsNotBootstrapped(t *testing.T) {
 	directory, storage := created(t, DurabilitySync)
-	replica, view := lone(t, storage, &notes{}, nil)
+	replica, view := lone(t, storage, &recordingMachine{}, nil)
 	mustPropose(t, replica, view, "a")
 	require.NoError(t, replica.Close())
 	require.NoError(t, os.Remove(filepath.Join(directory, databaseName)))
 	_, err := OpenStorage(directory, DurabilitySync)
 	require.ErrorIs(t, err, ErrDamaged)
-	require.ErrorContains(t, err, "in a larger incarnation", "what to do")
+	require.ErrorContains(t, err, "with a larger incarnation", "what to do")
 	require.NoError(t, os.WriteFile(filepath.Join(directory, databaseName), []byte("not a database"), 0o600))
 	_, err = OpenStorage(directory, DurabilitySync)
 	require.ErrorIs(t, err, ErrDamaged)
-	require.ErrorContains(t, err, "in a larger incarnation")
+	require.ErrorContains(t, err, "with a larger incarnation")
 	require.NoError(t, os.Remove(filepath.Join(directory, databaseName)))
 	generations, err := filepath.Glob(filepath.Join(directory, "GENERATION-*")) // with one, the new file is refused as an old copy
 	require.NoError(t, err)
@@ -107,16 +108,16 @@ func TestALogThatIsGone(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, empty.Close())
 	storage = reopened(t, directory, DurabilitySync)
-	_, err = Open(Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &notes{}})
+	_, err = Open(Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &recordingMachine{}})
 	require.ErrorIs(t, err, ErrDamaged)
-	require.ErrorContains(t, err, "in a larger incarnation", "what to do")
+	require.ErrorContains(t, err, "with a larger incarnation", "what to do")
 	require.NoError(t, storage.Close())
 }
 
-// TestDamagedEntries: an entry with another byte than was written is found, and the replica is not opened.
+// TestDamagedEntries checks that Open detects a corrupt entry, and fails.
 func TestDamagedEntries(t *testing.T) {
 	directory, storage := created(t, DurabilitySync)
-	replica, view := lone(t, storage, &notes{}, nil)
+	replica, view := lone(t, storage, &recordingMachine{}, nil)
 	mustPropose(t, replica, view, "the quick brown fox")
 	require.NoError(t, replica.Close())
 	spoiled := false
@@ -138,16 +139,16 @@ func TestDamagedEntries(t *testing.T) {
 	require.NoError(t, database.Close())
 	require.True(t, spoiled)
 	storage = reopened(t, directory, DurabilitySync)
-	_, err = Open(Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &notes{}})
+	_, err = Open(Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &recordingMachine{}})
 	require.ErrorIs(t, err, ErrDamaged)
 	require.ErrorContains(t, err, "checksum")
 	require.NoError(t, storage.Close())
 }
 
-// TestDamagedSnapshots: each byte of the file matters.
+// TestDamagedSnapshots checks that corruption of any byte of the file is detected.
 func TestDamagedSnapshots(t *testing.T) {
 	directory, storage := created(t, DurabilitySync)
-	replica, view := lone(t, storage, &notes{}, nil)
+	replica, view := lone(t, storage, &recordingMachine{}, nil)
 	mustPropose(t, replica, view, "a", "b", "c")
 	require.NoError(t, replica.Checkpoint(t.Context()))
 	require.NoError(t, replica.Close())
@@ -160,7 +161,7 @@ func TestDamagedSnapshots(t *testing.T) {
 		spoiled := bytes.Clone(data)
 		spoiled[i] ^= 0x20
 		require.NoError(t, os.WriteFile(files[0], spoiled, 0o600))
-		_, err := (&fileKeeper{directory: directory}).newest()
+		_, err := (&fileBackend{directory: directory}).newest()
 		require.ErrorIs(t, err, ErrDamaged, "byte %d", i)
 	}
 	for _, cut := range []int{0, 10, len(data) / 2, len(data) - 1} {
@@ -172,7 +173,7 @@ func TestDamagedSnapshots(t *testing.T) {
 	_, err = OpenStorage(directory, DurabilitySync)
 	require.ErrorIs(t, err, ErrDamaged)
 	require.NoError(t, os.WriteFile(files[0], data, 0o600))
-	machine := &notes{}
+	machine := &recordingMachine{}
 	replica, _ = lone(t, reopened(t, directory, DurabilitySync), machine, nil)
 	require.Equal(t, []string{"a", "b", "c"}, machine.all())
 	require.NoError(t, replica.Close())
@@ -180,24 +181,25 @@ func TestDamagedSnapshots(t *testing.T) {
 	require.NoError(t, os.Remove(files[0]))
 	storage = reopened(t, directory, DurabilitySync)
 	require.NoError(t, storage.bolt.DeleteRange(1, 2))
-	_, err = Open(Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &notes{}})
+	_, err = Open(Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &recordingMachine{}})
 	require.ErrorIs(t, err, ErrDamaged)
 	require.NoError(t, storage.Close())
 }
 
-// TestMemoryAfterCloseAndAfterACrash: everything is there after Close; a group of one that did not end so is not opened.
+// TestMemoryAfterCloseAndAfterACrash checks that all data survives Close, and that a group of one cannot be opened
+// after a crash.
 func TestMemoryAfterCloseAndAfterACrash(t *testing.T) {
 	synctest.Test(t, testMemoryAfterCloseAndAfterACrash)
 }
 
 func testMemoryAfterCloseAndAfterACrash(t *testing.T) {
 	directory, storage := created(t, DurabilityMemory)
-	replica, view := lone(t, storage, &notes{}, nil)
+	replica, view := lone(t, storage, &recordingMachine{}, nil)
 	mustPropose(t, replica, view, "a", "b")
 	require.NoError(t, replica.Checkpoint(t.Context()))
 	mustPropose(t, replica, view, "c")
 	require.NoError(t, replica.Close())
-	machine := &notes{}
+	machine := &recordingMachine{}
 	storage = reopened(t, directory, DurabilityMemory)
 	replica, view = lone(t, storage, machine, nil)
 	require.Equal(t, []string{"a", "b", "c"}, machine.all())
@@ -205,17 +207,17 @@ func testMemoryAfterCloseAndAfterACrash(t *testing.T) {
 	storage.Crash()
 	require.NoError(t, replica.Close())
 	storage = reopened(t, directory, DurabilityMemory)
-	_, err := Open(Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, Durability: DurabilityMemory, StateMachine: &notes{}})
-	require.ErrorIs(t, err, ErrForgotten)
+	_, err := Open(Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, Durability: DurabilityMemory, StateMachine: &recordingMachine{}})
+	require.ErrorIs(t, err, ErrLogLost)
 	require.NoError(t, storage.Close())
 }
 
-// TestBoltDeletesWhatItIsTold: a store that skipped an entry while it deletes would leave an old term's behind.
-func TestBoltDeletesWhatItIsTold(t *testing.T) {
+// TestBoltDeleteRangeSkipsNoEntry checks that DeleteRange is complete. A skipped entry would survive from an old term.
+func TestBoltDeleteRangeSkipsNoEntry(t *testing.T) {
 	directory := t.TempDir()
 	require.NoError(t, Create(directory, DurabilitySync))
 	storage := reopened(t, directory, DurabilitySync)
-	g, err := newGuard(storage, 1000, &forgotten{}, &counters{}, func(err error) { t.Error(err) })
+	g, err := newGuard(storage, 1000, &lostLog{}, &counters{}, func(err error) { t.Error(err) })
 	require.NoError(t, err)
 	for index := uint64(1); index <= 2000; index += 100 {
 		require.NoError(t, g.StoreLogs(entries(index, index+99, 300)))
@@ -233,8 +235,8 @@ func TestBoltDeletesWhatItIsTold(t *testing.T) {
 	require.NoError(t, storage.Close())
 }
 
-// TestADatabaseThatIsHeldIsWaitedFor a little, and not for ever.
-func TestADatabaseThatIsHeldIsWaitedFor(t *testing.T) {
+// TestDatabaseLockTimesOut checks that the wait for a locked database is bounded.
+func TestDatabaseLockTimesOut(t *testing.T) {
 	synctest.Test(t, testADatabaseThatIsHeldIsWaitedFor)
 }
 

@@ -16,13 +16,13 @@ const (
 	wireEntryBytes  = 64
 )
 
-// header returns the name of a replica for messages to hashicorp/raft. It is filled in where a message is received,
-// from what the transport knows, so that no replica can speak for another.
+// header returns the sender's identity for a message to hashicorp/raft. The receiver fills it in from the authenticated
+// transport, so that no replica can impersonate another.
 func header(from peer) hraft.RPCHeader {
 	return hraft.RPCHeader{ProtocolVersion: hraft.ProtocolVersionMax, ID: []byte(from.server()), Addr: []byte(from.address())}
 }
 
-// encodeAppend encodes a message of entries, or a heartbeat, which has none.
+// encodeAppend encodes an AppendEntries request.
 func encodeAppend(a *hraft.AppendEntriesRequest) *pb.RaftMessage {
 	m := &pb.RaftMessage{
 		Kind: pb.RaftKind_RAFT_KIND_APPEND_ENTRIES, Term: a.Term, Index: a.PrevLogEntry, IndexTerm: a.PrevLogTerm, Commit: a.LeaderCommitIndex,
@@ -36,9 +36,9 @@ func encodeAppend(a *hraft.AppendEntriesRequest) *pb.RaftMessage {
 	return m
 }
 
-// fit limits a message to the entries that fit into bytesMax, but at least one. hashicorp/raft uses the message after
-// it was sent, to see which entries were in it.
-func fit(a *hraft.AppendEntriesRequest, bytesMax int) {
+// limitAppend truncates a request to the entries that fit into bytesMax, but keeps at least one. It works in place,
+// because hashicorp/raft reads the request afterwards to see which entries were sent.
+func limitAppend(a *hraft.AppendEntriesRequest, bytesMax int) {
 	bytes := 0
 	for i, entry := range a.Entries {
 		bytes += len(entry.Data) + len(entry.Extensions) + wireEntryBytes
@@ -67,7 +67,7 @@ func decode(payload []byte) (*pb.RaftMessage, error) {
 	return m, nil
 }
 
-// command converts a call to the type of hashicorp/raft. It refuses messages that would crash the library.
+// command converts a request to its hashicorp/raft type. It rejects messages that would crash the library.
 func command(from peer, m *pb.RaftMessage) (any, error) {
 	switch m.GetKind() {
 	case pb.RaftKind_RAFT_KIND_APPEND_ENTRIES:
@@ -129,21 +129,21 @@ func decodeAppend(from peer, m *pb.RaftMessage) (any, error) {
 	return a, nil
 }
 
-// decodeConfiguration is the library's function, which panics on errors; this one returns them.
+// decodeConfiguration wraps hraft.DecodeConfiguration, and returns an error where that would panic.
 func decodeConfiguration(data []byte) (configuration hraft.Configuration, err error) {
 	defer func() {
-		if why := recover(); why != nil {
-			err = fmt.Errorf("%w: configuration: %v", errMalformed, why)
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("%w: configuration: %v", errMalformed, cause)
 		}
 	}()
 	return hraft.DecodeConfiguration(data), nil
 }
 
-// encodeResponse encodes the answer of hashicorp/raft to a call.
+// encodeResponse encodes hashicorp/raft's response to a request.
 func encodeResponse(call *pb.RaftMessage, response any, failure error) *pb.RaftMessage {
 	m := &pb.RaftMessage{Kind: call.GetKind(), Answer: true, Call: call.GetCall()}
 	if failure != nil {
-		m.Error = strings.ToValidUTF8(failure.Error(), "\uFFFD") // it may have the name of a file, which can have any bytes
+		m.Error = strings.ToValidUTF8(failure.Error(), "\uFFFD") // it may contain a file name that is not UTF-8
 		return m
 	}
 	switch r := response.(type) {

@@ -10,9 +10,9 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// TestErrorWithForeignBytesIsAnswered: the error of a call may name a file whose name is no UTF-8. The answer can be sent for all
-// that; otherwise the caller would wait until its time is up.
-func TestErrorWithForeignBytesIsAnswered(t *testing.T) {
+// TestErrorWithInvalidUTF8IsSent checks that a response can be encoded if its error contains a file name that is not
+// UTF-8. Otherwise the caller would time out.
+func TestErrorWithInvalidUTF8IsSent(t *testing.T) {
 	_, err := proto.Marshal(encodeResponse(&pb.RaftMessage{}, nil, errors.New("open /srv/m\xfcnchen/raft.db")))
 	require.NoError(t, err)
 }

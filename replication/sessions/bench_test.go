@@ -17,7 +17,7 @@ func (*echo) Apply(_ replication.OpNumber, operations [][]byte) [][]byte { retur
 
 const benchmarkSessions = 64
 
-// benchmarkBatches are batches of fresh requests of some sessions in turn, with answers acknowledged.
+// benchmarkBatches returns batches of new requests, round-robin over some sessions, that acknowledge earlier replies.
 func benchmarkBatches(size int) (operations [][]byte, next func(round uint64) [][]byte) {
 	operations = make([][]byte, size)
 	return operations, func(round uint64) [][]byte {

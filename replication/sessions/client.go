@@ -15,22 +15,22 @@ import (
 // is known or the context ends. A Client calls it concurrently, and calls it again with the same operation after
 // replication.ErrNotPrimary and replication.ErrOutcomeUnknown.
 //
-// It makes one attempt. Return an error that wraps replication.ErrOutcomeUnknown whenever this attempt or an earlier
-// copy may have reached the group: after a time-out, a broken connection, an unintelligible answer. Errors of net,
-// net/http and the context are treated like that without wrapping. Any other error means that the operation certainly
-// did not happen.
+// It makes one attempt. It must return an error that wraps replication.ErrOutcomeUnknown whenever this attempt or an
+// earlier one may have reached the group: after a timeout, a broken connection or a malformed response. Errors of net,
+// net/http and the context are treated like that without wrapping. Any other error means that the operation was
+// certainly not executed.
 type Proposer func(ctx context.Context, operation []byte) replication.Result
 
-// Client executes operations exactly once each. It registers a session when it first needs one, and a new one when
-// that was dropped or has become useless. It has no goroutine of its own and needs no closing.
+// Client executes each operation exactly once. It registers a session on first use, and a new one when the session was
+// evicted or its window is blocked by requests with unknown outcomes. It starts no goroutines and needs no Close.
 type Client struct {
-	propose Proposer
-	options ClientOptions
-	slots   chan struct{} // one element for each pending request
-	turn    chan struct{} // has an element while a goroutine registers a session
+	propose     Proposer
+	options     ClientOptions
+	slots       chan struct{} // semaphore for requests in flight
+	registering chan struct{} // semaphore held while registering a session
 
-	mu   sync.Mutex // guards line
-	line *line      // nil: there is none at present
+	mu     sync.Mutex     // guards active
+	active *clientSession // nil: no session is registered
 }
 
 // NewClient makes a client. Its error is an ErrOptions.
@@ -43,88 +43,88 @@ func NewClient(propose Proposer, options ClientOptions) (*Client, error) {
 	}
 	options = options.withDefaults()
 	return &Client{
-		propose: propose, options: options, slots: make(chan struct{}, options.InFlightMax), turn: make(chan struct{}, 1),
+		propose: propose, options: options, slots: make(chan struct{}, options.InFlightMax), registering: make(chan struct{}, 1),
 	}, nil
 }
 
-// Do executes an operation once. It proposes until the outcome is known or ctx ends; if ctx never ends, it tries for
-// ever. The operation is copied; the Reply's value must not be changed.
+// Do executes an operation once. It retries until the outcome is known or ctx is done. The operation is copied; the
+// Reply's value must not be modified.
 //
-// Without an error the operation happened. Otherwise the error is either an *UnknownError, which can be given to Ask,
-// or one for which replication.DidNotHappen is true: ErrNotSent, a refusal of the table, or the replicator's last
-// refusal.
+// If the error is nil, the operation was executed. Otherwise it is either an *UnknownError, which can be passed to Ask,
+// or an error for which replication.DidNotHappen is true: ErrNotSent, a rejection by the table, or the replicator's
+// last rejection.
 func (c *Client) Do(ctx context.Context, operation []byte) (Reply, error) {
-	if err := enter(ctx, c.slots); err != nil {
+	if err := acquire(ctx, c.slots); err != nil {
 		return Reply{}, err
 	}
-	defer leave(c.slots)
+	defer release(c.slots)
 	for failures := 0; ; failures++ {
-		r, err := c.take(ctx, operation)
+		r, err := c.newRequest(ctx, operation)
 		if err != nil {
 			return Reply{}, err
 		}
-		verdict, answer, err := c.attempt(ctx, &course{}, table.StatusExecuted, r.operation)
+		verdict, response, err := c.proposeWithRetry(ctx, &retryState{}, table.StatusExecuted, r.operation)
 		if verdict == verdictUnknown {
-			r.leave()
-			return Reply{}, r.unknown(err)
+			r.abandon()
+			return Reply{}, r.unknownError(err)
 		}
 		r.close()
-		if verdict == verdictHappened {
-			return replyOf(answer), nil
+		if verdict == verdictExecuted {
+			return replyOf(response), nil
 		}
 		if !errors.Is(err, ErrSessionDropped) {
 			return Reply{}, err
 		}
-		// No copy of it happened or will happen, so it may be repeated in another session.
-		c.retire(r.line)
-		if ended := c.rest(ctx, failures); ended != nil {
+		// No attempt was or will be executed, so the operation may be retried in a new session.
+		c.retire(r.session)
+		if ended := c.sleepBackoff(ctx, failures); ended != nil {
 			return Reply{}, fmt.Errorf("%w: %w", err, ended)
 		}
 	}
 }
 
-// Ask finds out the outcome of a request, and executes it if it has not been executed. It proposes until the outcome
-// is known or ctx ends. Its error is an *UnknownError.
+// Ask resolves an unknown outcome, and executes the request if it has not been executed. It retries until the outcome
+// is known or ctx is done. Its error is an *UnknownError.
 func (c *Client) Ask(ctx context.Context, unknown *UnknownError) (Reply, error) {
 	again := *unknown
-	if enter(ctx, c.slots) != nil {
+	if acquire(ctx, c.slots) != nil {
 		again.Err = context.Cause(ctx)
 		return Reply{}, &again
 	}
-	defer leave(c.slots)
-	verdict, answer, err := c.attempt(ctx, &course{unknown: true}, table.StatusExecuted, unknown.Operation)
-	if verdict == verdictHappened {
-		request{line: unknown.line, number: unknown.Request}.close()
-		return replyOf(answer), nil
+	defer release(c.slots)
+	verdict, response, err := c.proposeWithRetry(ctx, &retryState{unknown: true}, table.StatusExecuted, unknown.Operation)
+	if verdict == verdictExecuted {
+		request{session: unknown.session, number: unknown.Request}.close()
+		return replyOf(response), nil
 	}
 	again.Err = err
 	return Reply{}, &again
 }
 
-// attempt proposes an operation until the verdict is clear or ctx ends.
-func (c *Client) attempt(ctx context.Context, course *course, hoped table.Status, operation []byte) (verdict, table.Result, error) {
+// proposeWithRetry proposes an operation until the verdict is final or ctx is done.
+func (c *Client) proposeWithRetry(ctx context.Context, state *retryState, success table.Status, operation []byte) (verdict, table.Result, error) {
 	var last error
 	for failures := 0; ctx.Err() == nil; failures++ {
-		verdict, answer, err := course.judge(hoped, c.propose(ctx, operation))
-		if verdict != verdictAgain {
-			return verdict, answer, err
+		verdict, response, err := state.classify(success, c.propose(ctx, operation))
+		if verdict != verdictRetry {
+			return verdict, response, err
 		}
 		last = err
-		if c.rest(ctx, failures) != nil {
+		if c.sleepBackoff(ctx, failures) != nil {
 			break
 		}
 	}
 	err := context.Cause(ctx)
 	if last != nil {
 		err = fmt.Errorf("%w: %w", last, err)
-	} else if !course.unknown {
+	} else if !state.unknown {
 		err = notSent(ctx)
 	}
-	return course.ended(), table.Result{}, err
+	return state.finalVerdict(), table.Result{}, err
 }
 
-// take assigns an operation a number in the client's session. An error means that the operation did not happen.
-func (c *Client) take(ctx context.Context, operation []byte) (request, error) {
+// newRequest assigns an operation a number in the client's session. An error means that the operation was not executed.
+func (c *Client) newRequest(ctx context.Context, operation []byte) (request, error) {
 	for {
 		l, err := c.session(ctx)
 		if err != nil {
@@ -147,52 +147,52 @@ func (c *Client) take(ctx context.Context, operation []byte) (request, error) {
 }
 
 // session returns the client's session, and registers one if there is none. Only one goroutine at a time registers.
-func (c *Client) session(ctx context.Context) (*line, error) {
+func (c *Client) session(ctx context.Context) (*clientSession, error) {
 	if l := c.current(); l != nil {
 		return l, nil
 	}
-	if err := enter(ctx, c.turn); err != nil {
+	if err := acquire(ctx, c.registering); err != nil {
 		return nil, err
 	}
-	defer leave(c.turn)
+	defer release(c.registering)
 	if l := c.current(); l != nil {
 		return l, nil
 	}
 	nonce := c.options.Rand()
-	// If a copy is executed without an answer, it makes a session that is never used; the table drops it in time.
-	verdict, answer, err := c.attempt(ctx, &course{}, table.StatusRegistered, table.Register(nonce))
+	// An attempt whose response is lost creates a session that is never used. The table eventually evicts it.
+	verdict, response, err := c.proposeWithRetry(ctx, &retryState{}, table.StatusRegistered, table.Register(nonce))
 	switch {
-	case verdict == verdictHappened:
-		l := &line{session: answer.Session, nonce: nonce, numbers: newNumbers(answer.Window)}
+	case verdict == verdictExecuted:
+		l := &clientSession{id: response.Session, nonce: nonce, window: newRequestWindow(response.Window)}
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.line = l
+		c.active = l
 		return l, nil
 	case replication.DidNotHappen(err):
 		return nil, fmt.Errorf("%w: no session: %w", ErrNotSent, err)
 	}
-	// The session may have been made, but the request certainly did not happen.
+	// The session may have been created, but the request was certainly not executed.
 	return nil, fmt.Errorf("%w: no session: %s", notSent(ctx), err.Error())
 }
 
-func (c *Client) current() *line {
+func (c *Client) current() *clientSession {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.line
+	return c.active
 }
 
 // retire makes the next request register a new session, if this one is still in use.
-func (c *Client) retire(l *line) {
+func (c *Client) retire(l *clientSession) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.line == l {
-		c.line = nil
+	if c.active == l {
+		c.active = nil
 	}
 }
 
-// rest pauses after a failure. It returns the reason if ctx ends.
-func (c *Client) rest(ctx context.Context, failures int) error {
-	timer := time.NewTimer(c.options.pause(failures))
+// sleepBackoff waits before a retry. It returns the cause if ctx is done first.
+func (c *Client) sleepBackoff(ctx context.Context, failures int) error {
+	timer := time.NewTimer(c.options.backoff(failures))
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -202,22 +202,22 @@ func (c *Client) rest(ctx context.Context, failures int) error {
 	}
 }
 
-// enter takes one of the places of a channel.
-func enter(ctx context.Context, places chan<- struct{}) error {
+// acquire acquires a slot of a semaphore.
+func acquire(ctx context.Context, semaphore chan<- struct{}) error {
 	select {
-	case places <- struct{}{}:
+	case semaphore <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return notSent(ctx)
 	}
 }
 
-func leave(places <-chan struct{}) { <-places }
+func release(semaphore <-chan struct{}) { <-semaphore }
 
 func notSent(ctx context.Context) error { return fmt.Errorf("%w: %w", ErrNotSent, context.Cause(ctx)) }
 
-func replyOf(answer table.Result) Reply {
+func replyOf(response table.Result) Reply {
 	return Reply{
-		Op: replication.OpNumber(answer.Op), Value: answer.Reply, Dropped: answer.Status == table.StatusReplyDropped,
+		Op: replication.OpNumber(response.Op), Value: response.Reply, Dropped: response.Status == table.StatusReplyDropped,
 	}
 }

@@ -20,16 +20,16 @@ import (
 	"github.com/viewline/viewline/replication/sessions/table"
 )
 
-// outcome is what a caller was told of one request.
+// outcome is the result that a caller got for one request.
 type outcome struct {
 	id    uint64
 	reply Reply
 	err   error
 }
 
-// TestEveryOutcomeIsTrue: everything that a client reports about a request agrees with the state machine, with any
-// behaviour of the network, and even if sessions are dropped meanwhile.
-func TestEveryOutcomeIsTrue(t *testing.T) {
+// TestReportedOutcomesMatchStateMachine checks that this holds under any network faults, and even if sessions are
+// evicted meanwhile.
+func TestReportedOutcomesMatchStateMachine(t *testing.T) {
 	seeds := testutil.Size[uint64](10, 60)
 	all := map[string]int{}
 	for seed := range seeds {
@@ -55,8 +55,8 @@ func TestEveryOutcomeIsTrue(t *testing.T) {
 	}
 }
 
-// load has clients with some goroutines each ask so many requests each, with little patience.
-func (g *shaky) load(clients, goroutines, requests int) (outcomes []outcome) {
+// load runs clients with several goroutines each, whose requests have short timeouts.
+func (g *flakyGroup) load(clients, goroutines, requests int) (outcomes []outcome) {
 	var mu sync.Mutex
 	var working sync.WaitGroup
 	id := uint64(0)
@@ -74,7 +74,7 @@ func (g *shaky) load(clients, goroutines, requests int) (outcomes []outcome) {
 					stranger := g.random.IntN(50) == 0
 					g.mu.Unlock()
 					if stranger {
-						g.strangers(2)
+						g.evictSessions(2)
 					}
 					ctx, cancel := context.WithTimeout(g.t.Context(), patience)
 					o.reply, o.err = c.Do(ctx, named(o.id))
@@ -91,8 +91,8 @@ func (g *shaky) load(clients, goroutines, requests int) (outcomes []outcome) {
 	return outcomes
 }
 
-// askSometimes asks at once for what is not known, while the network is as it is.
-func (g *shaky) askSometimes(c *Client, o outcome) outcome {
+// askSometimes resolves some unknown outcomes immediately, while the network is still faulty.
+func (g *flakyGroup) askSometimes(c *Client, o outcome) outcome {
 	var unknown *UnknownError
 	g.mu.Lock()
 	ask := g.random.IntN(2) == 0
@@ -105,8 +105,8 @@ func (g *shaky) askSometimes(c *Client, o outcome) outcome {
 	return o
 }
 
-// check compares what callers were told with what the machine executed.
-func (g *shaky) check(outcomes []outcome) map[string]int {
+// check compares the reported outcomes with what the machine executed.
+func (g *flakyGroup) check(outcomes []outcome) map[string]int {
 	g.flush()
 	seen := g.seen
 	for id, times := range g.inner.times {
@@ -142,9 +142,9 @@ func (g *shaky) check(outcomes []outcome) map[string]int {
 	return seen
 }
 
-// scripted answers attempts one after the other; a nil function executes.
+// scripted is a Proposer with one function per attempt. A nil function executes the operation.
 type scripted struct {
-	*shaky
+	*flakyGroup
 	answers []func(operation []byte) replication.Result
 	asked   [][]byte
 }
@@ -169,7 +169,7 @@ func failing(err error) func([]byte) replication.Result {
 }
 
 func script(t *testing.T, options Options, answers ...func([]byte) replication.Result) (*scripted, *Client) {
-	s := &scripted{shaky: newShaky(t, 0, options), answers: answers}
+	s := &scripted{flakyGroup: newShaky(t, 0, options), answers: answers}
 	c, err := NewClient(s.propose, ClientOptions{})
 	require.NoError(t, err)
 	return s, c
@@ -188,7 +188,7 @@ func TestRetriesAreTheSameBytes(t *testing.T) {
 	})
 }
 
-func TestCertainRefusalsComeBackAtOnce(t *testing.T) {
+func TestDefiniteRejectionsAreNotRetried(t *testing.T) {
 	for _, refusal := range []error{replication.ErrOverloaded, replication.ErrClosed, replication.ErrTooLarge} {
 		_, c := script(t, Options{}, nil, failing(refusal))
 		_, err := c.Do(t.Context(), named(1))
@@ -202,8 +202,9 @@ func TestCertainRefusalsComeBackAtOnce(t *testing.T) {
 	}
 }
 
-// TestAnErrorOfTheWayProvesNothing: a Proposer that passes on what its HTTP client says does not have a request executed twice.
-func TestAnErrorOfTheWayProvesNothing(t *testing.T) {
+// TestTransportErrorMeansUnknownOutcome checks that a request is not executed twice if a Proposer returns the errors of
+// its HTTP client unwrapped.
+func TestTransportErrorMeansUnknownOutcome(t *testing.T) {
 	for _, way := range []error{
 		&url.Error{Op: "Post", URL: "http://replica/add", Err: io.EOF}, &net.OpError{Op: "read", Err: syscall.ECONNRESET},
 		context.DeadlineExceeded, context.Canceled, io.EOF, io.ErrUnexpectedEOF,
@@ -222,8 +223,8 @@ func TestAnErrorOfTheWayProvesNothing(t *testing.T) {
 	}
 }
 
-// TestARefusalAfterAnUnknownAttemptProvesNothing: the earlier copy may be in the log.
-func TestARefusalAfterAnUnknownAttemptProvesNothing(t *testing.T) {
+// TestRejectionAfterUnknownAttemptStaysUnknown checks that the client allows for an earlier attempt in the log.
+func TestRejectionAfterUnknownAttemptStaysUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := script(t, Options{})
 		s.answers = append(s.answers, nil, func(operation []byte) replication.Result {
@@ -238,7 +239,7 @@ func TestARefusalAfterAnUnknownAttemptProvesNothing(t *testing.T) {
 		require.Equal(t, uint64(1), unknown.Session)
 		require.Equal(t, uint64(1), unknown.Request)
 		require.Contains(t, err.Error(), "request 1 of session 1")
-		s.answers = append(s.answers, failing(replication.ErrOverloaded)) // Ask goes on: it says nothing of the first copy
+		s.answers = append(s.answers, failing(replication.ErrOverloaded)) // Ask retries: this says nothing about the first attempt
 		for range 2 {
 			reply, err := c.Ask(t.Context(), unknown)
 			require.NoError(t, err)
@@ -253,7 +254,7 @@ func TestDroppedSession(t *testing.T) {
 		s, c := script(t, Options{SessionsMax: 2})
 		_, err := c.Do(t.Context(), named(1))
 		require.NoError(t, err)
-		s.strangers(2)
+		s.evictSessions(2)
 		reply, err := c.Do(t.Context(), named(2))
 		require.NoError(t, err, "what certainly did not happen is asked in a new session")
 		require.True(t, valueIs(reply, 2))
@@ -278,14 +279,14 @@ func TestDroppedSession(t *testing.T) {
 		require.Equal(t, 1, s.times(3))
 		_, err = c.Do(t.Context(), named(4))
 		require.NoError(t, err, "the client goes on")
-		c.retire(&line{})
+		c.retire(&clientSession{})
 		require.NotNil(t, c.current(), "who is late with an older session does not take away the new one")
 	})
 }
 
-// TestUnknownRequestsKeepTheirPlace: requests with an unknown outcome are not acknowledged; when they fill the
-// window, the client continues with another session.
-func TestUnknownRequestsKeepTheirPlace(t *testing.T) {
+// TestUnknownRequestsStayInWindow checks that requests with an unknown outcome are not acknowledged. When they fill the
+// window, the client continues with a new session.
+func TestUnknownRequestsStayInWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := script(t, Options{WindowMax: 3})
 		s.answers = append(s.answers, nil)
@@ -314,7 +315,7 @@ func TestUnknownRequestsKeepTheirPlace(t *testing.T) {
 	})
 }
 
-func TestContextThatEndsBeforeAnythingIsSent(t *testing.T) {
+func TestContextDoneBeforeSend(t *testing.T) {
 	s, c := script(t, Options{})
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -327,8 +328,9 @@ func TestContextThatEndsBeforeAnythingIsSent(t *testing.T) {
 	require.Empty(t, s.asked)
 }
 
-// TestRegisterInDoubtLeavesNoDoubtAboutTheRequest.
-func TestRegisterInDoubtLeavesNoDoubtAboutTheRequest(t *testing.T) {
+// TestUnknownRegistrationMeansRequestNotSent checks that the request's outcome is definite even if that of the
+// session's registration is not.
+func TestUnknownRegistrationMeansRequestNotSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		propose := func(ctx context.Context, _ []byte) replication.Result {
 			<-ctx.Done()
@@ -339,7 +341,7 @@ func TestRegisterInDoubtLeavesNoDoubtAboutTheRequest(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		var waiting sync.WaitGroup
-		for range 3 { // one registers, the others wait for their turn
+		for range 3 { // one registers, the others wait
 			waiting.Go(func() {
 				_, err := c.Do(ctx, named(1))
 				require.ErrorIs(t, err, ErrNotSent)
@@ -357,7 +359,7 @@ func TestRegisterInDoubtLeavesNoDoubtAboutTheRequest(t *testing.T) {
 	})
 }
 
-// TestInFlightIsBounded by the client's own bound and by the window.
+// TestInFlightIsBounded checks that both InFlightMax and the window bound the requests in flight.
 func TestInFlightIsBounded(t *testing.T) {
 	for _, test := range []struct{ inFlight, window, most int }{{3, 8, 3}, {8, 3, 3}} {
 		synctest.Test(t, func(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// counter remembers what was executed how often; an operation is 8 bytes that name it. It can break its contract.
+// counter counts the executions of each operation, an 8-byte id. It can be made to violate its contract.
 type counter struct {
 	times                           map[uint64]int
 	calls                           int
@@ -34,7 +34,7 @@ func (c *counter) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
 	return results
 }
 
-// counterSnapshot is what was executed, ascending, each as often as it was.
+// counterSnapshot lists the executed ids in ascending order, once per execution.
 type counterSnapshot struct {
 	data     []byte
 	released *int

@@ -16,15 +16,15 @@ type Reply struct {
 	Op replication.OpNumber
 	// Value is the result of the state machine.
 	Value []byte
-	// Dropped: the request was executed once, but this answers a later copy, and the reply is no longer stored. Value
+	// Dropped means that this is the response to a retry, and the reply of the one execution is no longer cached. Value
 	// is nil.
 	Dropped bool
 }
 
-// course is what is known about one request after some attempts. It has no side effects.
-type course struct {
-	// unknown: after some attempt a copy may be in the log, or may still get there. From then on, the refusal of a
-	// later copy does not prove that the request did not happen.
+// retryState decides whether to retry a request, given the results of its attempts. It does no I/O.
+type retryState struct {
+	// unknown means that an earlier attempt may be in the log, or may still get there. From then on, the rejection of a
+	// retry does not prove that the request was not executed.
 	unknown bool
 }
 
@@ -32,77 +32,77 @@ type course struct {
 type verdict uint8
 
 const (
-	verdictHappened verdict = iota
-	// verdictAgain: another attempt may give the answer.
-	verdictAgain
-	// verdictDidNot: the request did not happen and will not.
-	verdictDidNot
-	// verdictUnknown: another attempt now is useless.
+	verdictExecuted verdict = iota
+	// verdictRetry: another attempt may determine the outcome.
+	verdictRetry
+	// verdictNotExecuted: the request was not and will not be executed.
+	verdictNotExecuted
+	// verdictUnknown: the outcome is unknown, and retrying now would not help.
 	verdictUnknown
 )
 
-// judge evaluates the result of one attempt; hoped is the status of a first copy that is executed. The error says why
-// the request did not happen, or why its outcome is not known.
-func (c *course) judge(hoped table.Status, result replication.Result) (verdict, table.Result, error) {
+// classify evaluates the result of one attempt. success is the status that a successful first attempt has. The error
+// says why the request was not executed, or why its outcome is unknown.
+func (c *retryState) classify(success table.Status, result replication.Result) (verdict, table.Result, error) {
 	if result.Err != nil {
-		return c.failed(result.Err), table.Result{}, result.Err
+		return c.classifyError(result.Err), table.Result{}, result.Err
 	}
-	answer, ok := table.ReadResult(result.Value)
-	happened := answer.Status == hoped || hoped == table.StatusExecuted && answer.Status == table.StatusReplyDropped
+	response, ok := table.ReadResult(result.Value)
+	happened := response.Status == success || success == table.StatusExecuted && response.Status == table.StatusReplyDropped
 	if ok && happened {
-		return verdictHappened, answer, nil
+		return verdictExecuted, response, nil
 	}
-	reason := refusal(answer)
+	reason := refusal(response)
 	if !ok || reason == nil {
-		c.unknown = true // the replica that answered may have executed it as something else
-		return verdictUnknown, answer, ErrNoTable
+		c.unknown = true // the replica may have executed the bytes as another operation
+		return verdictUnknown, response, ErrNoTable
 	}
-	return c.ended(), answer, reason
+	return c.finalVerdict(), response, reason
 }
 
-// failed evaluates an attempt that the replicator did not execute, or may not have executed.
-func (c *course) failed(err error) verdict {
+// classifyError evaluates an attempt that the replicator did not execute, or may not have executed.
+func (c *retryState) classifyError(err error) verdict {
 	switch {
-	case !replication.DidNotHappen(err), ofTheWay(err):
+	case !replication.DidNotHappen(err), isTransportError(err):
 		c.unknown = true
-		return verdictAgain
+		return verdictRetry
 	case errors.Is(err, replication.ErrNotPrimary), c.unknown && errors.Is(err, replication.ErrOverloaded):
-		return verdictAgain
+		return verdictRetry
 	case c.unknown:
 		return verdictUnknown
 	}
-	return verdictDidNot
+	return verdictNotExecuted
 }
 
-// ofTheWay reports whether an error comes from the connection to the group or from the context, and is not a refusal:
-// the operation may have arrived.
-func ofTheWay(err error) bool {
+// isTransportError reports whether an error comes from the network or the context, and not from a replica's rejection.
+// The operation may then have arrived.
+func isTransportError(err error) bool {
 	for _, refusal := range []error{replication.ErrNotPrimary, replication.ErrOverloaded, replication.ErrClosed, replication.ErrTooLarge} {
 		if errors.Is(err, refusal) {
-			return false // for whatever reason the replica has stopped
+			return false // a rejection may wrap a network error as its cause
 		}
 	}
 	var network interface{ Timeout() bool } // net.Error, and what net/http and the system return
 	return errors.As(err, &network) || errors.Is(err, context.Canceled) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
-// ended returns the verdict if this was the last attempt and had no effect.
-func (c *course) ended() verdict {
+// finalVerdict returns the verdict if the last attempt had no effect and there will be no other.
+func (c *retryState) finalVerdict() verdict {
 	if c.unknown {
 		return verdictUnknown
 	}
-	return verdictDidNot
+	return verdictNotExecuted
 }
 
-// refusal returns why the table refused a request; nil: it did not refuse.
-func refusal(answer table.Result) error {
-	switch answer.Status {
+// refusal returns the error for a request that the table rejected, and otherwise nil.
+func refusal(response table.Result) error {
+	switch response.Status {
 	case table.StatusSessionDropped:
 		return ErrSessionDropped
 	case table.StatusBelowWindow:
-		return fmt.Errorf("%w, which begins at %d", ErrBelowWindow, answer.Lowest)
+		return fmt.Errorf("%w, which begins at %d", ErrBelowWindow, response.Lowest)
 	case table.StatusAboveWindow:
-		return fmt.Errorf("%w, which begins at %d", ErrAboveWindow, answer.Lowest)
+		return fmt.Errorf("%w, which begins at %d", ErrAboveWindow, response.Lowest)
 	case table.StatusMalformed:
 		return ErrMalformed
 	default:

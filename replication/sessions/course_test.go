@@ -13,7 +13,7 @@ import (
 	"github.com/viewline/viewline/replication/sessions/table"
 )
 
-// answers returns real answers of a table for a request, by name.
+// answers returns real results of a table for a request, by name.
 func answers(t *testing.T) map[string][]byte {
 	tbl := table.New(table.Options{WindowMax: 4, SessionReplyBytesMax: 12})
 	r := func(session, number, acknowledged uint64, operation string) []byte {
@@ -29,7 +29,7 @@ func answers(t *testing.T) map[string][]byte {
 	}
 }
 
-func TestCourse(t *testing.T) {
+func TestRetryState(t *testing.T) {
 	answers := answers(t)
 	closed, overloaded := fmt.Errorf("here: %w", replication.ErrClosed), fmt.Errorf("here: %w", replication.ErrOverloaded)
 	for _, test := range []struct {
@@ -41,22 +41,22 @@ func TestCourse(t *testing.T) {
 		later    verdict // when an earlier one is unknown
 		reason   error
 	}{
-		{name: "executed", answer: "executed", first: verdictHappened, later: verdictHappened},
-		{name: "reply dropped", answer: "reply dropped", first: verdictHappened, later: verdictHappened},
-		{name: "registered", register: true, answer: "registered", first: verdictHappened, later: verdictHappened},
-		{name: "session dropped", answer: "session dropped", first: verdictDidNot, later: verdictUnknown, reason: ErrSessionDropped},
-		{name: "below", answer: "below", first: verdictDidNot, later: verdictUnknown, reason: ErrBelowWindow},
-		{name: "above", answer: "above", first: verdictDidNot, later: verdictUnknown, reason: ErrAboveWindow},
-		{name: "malformed", answer: "malformed", first: verdictDidNot, later: verdictUnknown, reason: ErrMalformed},
+		{name: "executed", answer: "executed", first: verdictExecuted, later: verdictExecuted},
+		{name: "reply dropped", answer: "reply dropped", first: verdictExecuted, later: verdictExecuted},
+		{name: "registered", register: true, answer: "registered", first: verdictExecuted, later: verdictExecuted},
+		{name: "session dropped", answer: "session dropped", first: verdictNotExecuted, later: verdictUnknown, reason: ErrSessionDropped},
+		{name: "below", answer: "below", first: verdictNotExecuted, later: verdictUnknown, reason: ErrBelowWindow},
+		{name: "above", answer: "above", first: verdictNotExecuted, later: verdictUnknown, reason: ErrAboveWindow},
+		{name: "malformed", answer: "malformed", first: verdictNotExecuted, later: verdictUnknown, reason: ErrMalformed},
 		{name: "no table", answer: "junk", first: verdictUnknown, later: verdictUnknown, reason: ErrNoTable},
 		{name: "nothing", answer: "nothing", first: verdictUnknown, later: verdictUnknown, reason: ErrNoTable},
 		{name: "a session for a request", answer: "registered", first: verdictUnknown, later: verdictUnknown, reason: ErrNoTable},
 		{name: "a reply for a Register", register: true, answer: "executed", first: verdictUnknown, later: verdictUnknown, reason: ErrNoTable},
-		{name: "unknown", err: replication.ErrOutcomeUnknown, first: verdictAgain, later: verdictAgain, reason: replication.ErrOutcomeUnknown},
-		{name: "not primary", err: &replication.NotPrimaryError{View: 3}, first: verdictAgain, later: verdictAgain, reason: replication.ErrNotPrimary},
-		{name: "overloaded", err: overloaded, first: verdictDidNot, later: verdictAgain, reason: replication.ErrOverloaded},
-		{name: "closed", err: closed, first: verdictDidNot, later: verdictUnknown, reason: replication.ErrClosed},
-		{name: "too large", err: replication.ErrTooLarge, first: verdictDidNot, later: verdictUnknown, reason: replication.ErrTooLarge},
+		{name: "unknown", err: replication.ErrOutcomeUnknown, first: verdictRetry, later: verdictRetry, reason: replication.ErrOutcomeUnknown},
+		{name: "not primary", err: &replication.NotPrimaryError{View: 3}, first: verdictRetry, later: verdictRetry, reason: replication.ErrNotPrimary},
+		{name: "overloaded", err: overloaded, first: verdictNotExecuted, later: verdictRetry, reason: replication.ErrOverloaded},
+		{name: "closed", err: closed, first: verdictNotExecuted, later: verdictUnknown, reason: replication.ErrClosed},
+		{name: "too large", err: replication.ErrTooLarge, first: verdictNotExecuted, later: verdictUnknown, reason: replication.ErrTooLarge},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			hoped := table.StatusExecuted
@@ -64,8 +64,8 @@ func TestCourse(t *testing.T) {
 				hoped = table.StatusRegistered
 			}
 			for _, unknown := range []bool{false, true} {
-				c := course{unknown: unknown}
-				verdict, _, err := c.judge(hoped, replication.Result{Value: answers[test.answer], Err: test.err})
+				c := retryState{unknown: unknown}
+				verdict, _, err := c.classify(hoped, replication.Result{Value: answers[test.answer], Err: test.err})
 				want := test.first
 				if unknown {
 					want = test.later
@@ -75,9 +75,9 @@ func TestCourse(t *testing.T) {
 				inDoubt := unknown || errorIsUnknown(test.err) || errors.Is(test.reason, ErrNoTable)
 				require.Equal(t, inDoubt, c.unknown)
 				if c.unknown {
-					require.Equal(t, verdictUnknown, c.ended())
+					require.Equal(t, verdictUnknown, c.finalVerdict())
 				} else {
-					require.Equal(t, verdictDidNot, c.ended())
+					require.Equal(t, verdictNotExecuted, c.finalVerdict())
 				}
 			}
 		})
@@ -86,8 +86,8 @@ func TestCourse(t *testing.T) {
 
 func errorIsUnknown(err error) bool { return err != nil && !replication.DidNotHappen(err) }
 
-func TestNumbers(t *testing.T) {
-	n := newNumbers(3)
+func TestRequestWindow(t *testing.T) {
+	n := newRequestWindow(3)
 	take := func(number, acknowledged uint64) {
 		t.Helper()
 		gotNumber, gotAcknowledged, ok := n.take()
@@ -110,14 +110,14 @@ func TestNumbers(t *testing.T) {
 	require.False(t, n.stuck())
 	take(4, 3)
 	take(5, 3)
-	n.leave(4)
+	n.abandon(4)
 	full(false) // 3 will be known
 	n.close(3)
 	take(6, 4)
 	full(true) // no caller waits for 4
 	n.close(1) // long done
 	n.close(9) // never taken
-	n.leave(9)
+	n.abandon(9)
 	full(true)
 	n.close(4) // its outcome was asked for
 	take(7, 5)
@@ -145,14 +145,14 @@ func TestClientOptionsAreValidated(t *testing.T) {
 	require.ErrorIs(t, err, ErrOptions)
 }
 
-func TestPausesGrowAndAreBounded(t *testing.T) {
+func TestBackoffGrowsAndIsBounded(t *testing.T) {
 	for _, random := range []uint64{0, 1<<64 - 1, 12345678901} {
 		o := ClientOptions{BackoffMin: 3 * time.Millisecond, BackoffMax: 40 * time.Millisecond, Rand: func() uint64 { return random }}.withDefaults()
 		for failures, most := range []time.Duration{3, 6, 12, 24, 40, 40, 40} {
-			pause := o.pause(failures)
+			pause := o.backoff(failures)
 			require.LessOrEqual(t, pause, most*time.Millisecond)
 			require.GreaterOrEqual(t, pause, most*time.Millisecond/2)
 		}
-		require.LessOrEqual(t, o.pause(1<<62), 40*time.Millisecond)
+		require.LessOrEqual(t, o.backoff(1<<62), 40*time.Millisecond)
 	}
 }

@@ -18,31 +18,31 @@ var (
 	ErrOtherOptions = table.ErrOtherOptions
 )
 
-// Reasons why the table refused a request. As the error itself they mean that the request certainly did not happen;
-// within an UnknownError, an earlier copy may have happened.
+// Reasons why the table rejected a request. Returned directly, they mean that the request was certainly not executed.
+// Wrapped in an UnknownError, an earlier attempt may have been executed.
 var (
-	// ErrSessionDropped: the table no longer has the session. No later copy of any of its requests will be executed.
+	// ErrSessionDropped: the session was evicted. No further attempt of any of its requests will be executed.
 	ErrSessionDropped = errors.New("sessions: session dropped")
 	// ErrBelowWindow: the client has acknowledged this number, and the table no longer knows whether the request was
-	// executed. No later copy of it will be executed.
+	// executed. No further attempt will be executed.
 	ErrBelowWindow = errors.New("sessions: request number below the window")
-	// ErrAboveWindow: the window had no room for the number.
+	// ErrAboveWindow: the request number is beyond the end of the window.
 	ErrAboveWindow = errors.New("sessions: request number above the window")
-	// ErrMalformed: the group cannot read the request; it may be of another version.
+	// ErrMalformed: the group cannot decode the request; the client may have another version.
 	ErrMalformed = errors.New("sessions: malformed request")
 )
 
 // Other errors of a Client.
 var (
-	// ErrNotSent: the context ended before the request was first proposed. It did not happen.
+	// ErrNotSent: the context was done before the request was first proposed. It was not executed.
 	ErrNotSent = errors.New("sessions: request was not sent")
-	// ErrNoTable: the answer is not one of a client-table: the group's state machine is not a Machine.
-	ErrNoTable = errors.New("sessions: not the answer of a client-table")
+	// ErrNoTable: the response is not from a client-table, so the group's state machine is not a Machine.
+	ErrNoTable = errors.New("sessions: response is not from a client-table")
 )
 
-// UnknownError means that a request may have happened or may happen later, but at most once. It matches
-// replication.ErrOutcomeUnknown. Client.Ask finds out the outcome, unless Err is ErrSessionDropped or ErrBelowWindow:
-// then the outcome can no longer be determined, and no later copy will be executed.
+// UnknownError means that a request may have been executed or may be executed later, but at most once. It matches
+// replication.ErrOutcomeUnknown. Client.Ask resolves the outcome, unless Err is ErrSessionDropped or ErrBelowWindow:
+// then the outcome can no longer be determined, and no further attempt will be executed.
 type UnknownError struct {
 	// Session and Request identify the request.
 	Session, Request uint64
@@ -51,7 +51,7 @@ type UnknownError struct {
 	// Err is the last error.
 	Err error
 
-	line *line // the session of the number; nil: not known
+	session *clientSession // the request's session; nil: unknown
 }
 
 // Error names the request.

@@ -20,7 +20,7 @@ func (s *sum) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
 	for i, operation := range operations {
 		if n, width := binary.Uvarint(operation); width > 0 {
 			s.total += n
-		} // what makes no sense adds nothing, on every replica alike
+		} // an invalid operation adds nothing, on every replica
 		results[i] = binary.AppendUvarint(nil, s.total)
 	}
 	return results
@@ -39,8 +39,8 @@ func (s summed) WriteTo(w io.Writer) (int64, error) {
 
 func (summed) Release() {}
 
-// A sum that a client adds to. The network loses the first answer: the client repeats its request, and the sum is
-// right.
+// A client adds to a replicated sum. The network loses the first response, so the client retries, and the request is
+// still executed only once.
 func Example() {
 	machine, err := sessions.New(&sum{}, sessions.Options{})
 	if err != nil {

@@ -6,30 +6,30 @@ import (
 	"github.com/viewline/viewline/replication/sessions/table"
 )
 
-// line is one session of a Client with its request numbers. It is safe for concurrent use.
-type line struct {
-	session, nonce uint64
+// clientSession is the client's state of one session. It is safe for concurrent use.
+type clientSession struct {
+	id, nonce uint64
 
-	mu      sync.Mutex // guards what follows
-	numbers numbers
-	changed chan struct{} // closed when a number is closed or left; nil: no goroutine waits for that
+	mu      sync.Mutex // guards the fields below
+	window  requestWindow
+	changed chan struct{} // closed when a number is closed or abandoned; nil if no goroutine waits
 }
 
 // request is a request with its number.
 type request struct {
-	line      *line
+	session   *clientSession
 	number    uint64
-	operation []byte // the encoding of every copy
+	operation []byte // the encoded request, identical forevery attempt
 }
 
-// take assigns an operation its number. If there is no room, it returns a channel that is closed when there may be
-// room, or nil when there never will be.
-func (l *line) take(operation []byte) (r request, wait <-chan struct{}, ok bool) {
+// take assigns an operation its number. If the window is full, it returns a channel that is closed when the window
+// changes, or nil if the window is stuck.
+func (l *clientSession) take(operation []byte) (r request, wait <-chan struct{}, ok bool) {
 	l.mu.Lock()
-	number, acknowledged, ok := l.numbers.take()
+	number, acknowledged, ok := l.window.take()
 	if !ok {
 		defer l.mu.Unlock()
-		if l.numbers.stuck() {
+		if l.window.stuck() {
 			return request{}, nil, false
 		}
 		if l.changed == nil {
@@ -38,31 +38,31 @@ func (l *line) take(operation []byte) (r request, wait <-chan struct{}, ok bool)
 		return request{}, l.changed, false
 	}
 	l.mu.Unlock()
-	encoded := table.Request{Session: l.session, Nonce: l.nonce, Number: number, Acknowledged: acknowledged, Operation: operation}.Encode()
-	return request{line: l, number: number, operation: encoded}, nil, true
+	encoded := table.Request{Session: l.id, Nonce: l.nonce, Number: number, Acknowledged: acknowledged, Operation: operation}.Encode()
+	return request{session: l, number: number, operation: encoded}, nil, true
 }
 
 // close closes the request's number, because its outcome is known.
 func (r request) close() {
-	if r.line != nil {
-		r.line.change(func(n *numbers) { n.close(r.number) })
+	if r.session != nil {
+		r.session.update(func(n *requestWindow) { n.close(r.number) })
 	}
 }
 
-// leave records that no caller waits for the request any more, although its outcome is not known.
-func (r request) leave() { r.line.change(func(n *numbers) { n.leave(r.number) }) }
+// abandon records that no caller waits for the request any more, although its outcome is not known.
+func (r request) abandon() { r.session.update(func(n *requestWindow) { n.abandon(r.number) }) }
 
-func (l *line) change(how func(*numbers)) {
+func (l *clientSession) update(how func(*requestWindow)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	how(&l.numbers)
+	how(&l.window)
 	if l.changed != nil {
 		close(l.changed)
 		l.changed = nil
 	}
 }
 
-// unknown returns the UnknownError for the request.
-func (r request) unknown(err error) *UnknownError {
-	return &UnknownError{Session: r.line.session, Request: r.number, Operation: r.operation, Err: err, line: r.line}
+// unknownError returns the UnknownError for the request.
+func (r request) unknownError(err error) *UnknownError {
+	return &UnknownError{Session: r.session.id, Request: r.number, Operation: r.operation, Err: err, session: r.session}
 }

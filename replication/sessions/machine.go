@@ -12,8 +12,8 @@ import (
 	"github.com/viewline/viewline/replication/sessions/table"
 )
 
-// Machine is a state machine that executes each request of a session once. It accepts only operations made by a
-// Client; any other operation has no effect, and a result that says so.
+// Machine is a state machine that executes each request of a session once. It accepts only operations encoded by a
+// Client; any other operation has no effect, and is reported as malformed.
 type Machine struct {
 	inner   replication.StateMachine
 	options Options
@@ -45,13 +45,13 @@ func New(inner replication.StateMachine, options Options) (*Machine, error) {
 	}, nil
 }
 
-// Apply executes the fresh requests among the operations, and answers the others. If a contract is broken (op-numbers
-// that do not rise, or a wrong number of results from the wrapped machine) it returns no results, now and in all
-// later calls, which stops the backend.
+// Apply executes the new requests among the operations, and responds to the others from the table. After a contract
+// violation (op-numbers that do not increase, or a wrong number of results from the wrapped machine) this and all later
+// calls return no results, which stops the backend.
 func (m *Machine) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
 	results, err := m.table.Apply(uint64(first), operations, m.execute)
 	if err != nil {
-		m.options.Logger.Error("the client-table stops", "first op", uint64(first), "operations", len(operations), "error", err)
+		m.options.Logger.Error("client-table failed", "first op", uint64(first), "operations", len(operations), "error", err)
 	}
 	m.publish()
 	return results
@@ -87,7 +87,7 @@ func (m *Machine) Restore(r io.Reader) error {
 	// The caller cannot see bytes that remain in the buffer.
 	switch _, err := buffered.ReadByte(); {
 	case err == nil:
-		return fmt.Errorf("%w: the machine left bytes of its own", ErrCheckpoint)
+		return fmt.Errorf("%w: the state machine left bytes unread", ErrCheckpoint)
 	case !errors.Is(err, io.EOF):
 		return fmt.Errorf("sessions: restore: %w", err)
 	}
@@ -96,7 +96,7 @@ func (m *Machine) Restore(r io.Reader) error {
 	return nil
 }
 
-// Counters returns totals since the machine was made or restored, and the present size of the table. It is safe for
+// Counters returns totals since the machine was made or restored, and the current size of the table. It is safe for
 // concurrent use.
 func (m *Machine) Counters() map[string]uint64 {
 	m.mu.Lock()

@@ -90,7 +90,7 @@ type failingWriter struct{}
 
 func (failingWriter) Write([]byte) (int, error) { return 0, io.ErrShortBuffer }
 
-func TestRestoreChecksAllOfIt(t *testing.T) {
+func TestRestoreValidatesWholeCheckpoint(t *testing.T) {
 	machine := newMachine(t, newCounter(), Options{})
 	machine.Apply(1, [][]byte{table.Register(0), requestOf(1, 1, 1, 100)})
 	data := snapshotBytes(t, machine)
@@ -110,7 +110,7 @@ func TestRestoreChecksAllOfIt(t *testing.T) {
 	require.ErrorIs(t, err, broken)
 }
 
-func TestBrokenContractsGiveNoResults(t *testing.T) {
+func TestContractViolationsReturnNoResults(t *testing.T) {
 	machine := newMachine(t, &counter{times: map[uint64]int{}, short: true}, Options{})
 	require.Empty(t, machine.Apply(1, [][]byte{table.Register(0), requestOf(1, 1, 1, 100)}))
 	require.Empty(t, machine.Apply(3, [][]byte{table.Register(0)}), "a backend sees that results are missing, and stops")

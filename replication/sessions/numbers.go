@@ -1,11 +1,10 @@
 package sessions
 
-// numbers assigns the request numbers of one session. It has no side effects. A number is open from its assignment
-// until its outcome is known; the client acknowledges all numbers below the lowest open one.
-type numbers struct {
+// requestWindow assigns the request numbers of one session. It does no I/O. A number is open from its assignment until
+// its outcome is known; the client acknowledges all numbers below the lowest open one.
+type requestWindow struct {
 	lowest, next uint64
-	// states has the state of number n, for numbers from lowest to next-1, at index n modulo the length, which is the
-	// size of the window.
+	// states is a ring buffer with the size of the window. It has the state of each number from lowest to next-1.
 	states []numberState
 }
 
@@ -15,18 +14,20 @@ const (
 	numberDone numberState = iota
 	// numberOpen: a caller waits for its outcome.
 	numberOpen
-	// numberAdrift: its outcome is not known and no caller waits for it, but Ask may be called for it.
-	numberAdrift
+	// numberAbandoned: its outcome is unknown and no caller waits for it, but Ask may still be called.
+	numberAbandoned
 )
 
-func newNumbers(window int) numbers {
-	return numbers{lowest: 1, next: 1, states: make([]numberState, window)}
+func newRequestWindow(window int) requestWindow {
+	return requestWindow{lowest: 1, next: 1, states: make([]numberState, window)}
 }
 
-func (n *numbers) at(number uint64) *numberState { return &n.states[number%uint64(len(n.states))] }
+func (n *requestWindow) at(number uint64) *numberState {
+	return &n.states[number%uint64(len(n.states))]
+}
 
-// take opens the next number; ok is false if the window has no room.
-func (n *numbers) take() (number, acknowledged uint64, ok bool) {
+// take opens the next number; ok is false if the window is full.
+func (n *requestWindow) take() (number, acknowledged uint64, ok bool) {
 	if n.next-n.lowest >= uint64(len(n.states)) {
 		return 0, 0, false
 	}
@@ -36,8 +37,8 @@ func (n *numbers) take() (number, acknowledged uint64, ok bool) {
 	return number, n.lowest, true
 }
 
-// close closes a number whose outcome is known. Closing it twice is harmless.
-func (n *numbers) close(number uint64) {
+// close closes a number whose outcome is known. It is idempotent.
+func (n *requestWindow) close(number uint64) {
 	if number < n.lowest || number >= n.next {
 		return
 	}
@@ -47,16 +48,16 @@ func (n *numbers) close(number uint64) {
 	}
 }
 
-// leave records that no caller waits for a number whose outcome is not known. The number stays open, because Ask does
+// abandon records that no caller waits for a number whose outcome is not known. The number stays open, because Ask does
 // not work for acknowledged numbers.
-func (n *numbers) leave(number uint64) {
+func (n *requestWindow) abandon(number uint64) {
 	if number >= n.lowest && number < n.next {
-		*n.at(number) = numberAdrift
+		*n.at(number) = numberAbandoned
 	}
 }
 
-// stuck reports whether the window has no room and waiting cannot make any: then the session is useful only for calls
-// of Ask.
-func (n *numbers) stuck() bool {
-	return n.next-n.lowest >= uint64(len(n.states)) && *n.at(n.lowest) == numberAdrift
+// stuck reports whether the window is full and starts with an abandoned number. The session is then useful only for
+// Ask.
+func (n *requestWindow) stuck() bool {
+	return n.next-n.lowest >= uint64(len(n.states)) && *n.at(n.lowest) == numberAbandoned
 }

@@ -23,19 +23,20 @@ const (
 // The table takes about 200 bytes for each session, 32 for each number of its window that was ever in use at the same
 // time, and the replies.
 type Options struct {
-	// SessionsMax is the maximum number of sessions, up to 2^20. One more drops the least recently used one.
+	// SessionsMax is the maximum number of sessions, up to 2^20. Registering another evicts the least recently used
+	// one.
 	SessionsMax int
 	// WindowMax is the maximum number of concurrent requests of one session, up to 1,024.
 	WindowMax int
-	// SessionReplyBytesMax and ReplyBytesMax bound the stored replies, each counted with 10 extra bytes: those of one
-	// session (up to 1 GiB) and all of them (up to 1 TiB). The first must not exceed the second.
+	// SessionReplyBytesMax bounds the cached replies of one session, up to 1 GiB, and ReplyBytesMax those of all
+	// sessions, up to 1 TiB. Each reply counts 10 extra bytes. The first limit must not exceed the second.
 	SessionReplyBytesMax, ReplyBytesMax int
 
 	// Logger logs when the wrapped machine or the backend breaks its contract. nil: nothing is logged.
 	Logger *slog.Logger
 }
 
-// Validate returns an ErrOptions that says what is wrong, or nil.
+// Validate returns an ErrOptions that names the invalid field, or nil.
 func (o Options) Validate() error { return o.table().Validate() }
 
 func (o Options) table() table.Options {
@@ -55,17 +56,17 @@ const backoffLimit = time.Hour
 
 // ClientOptions are the options of a Client.
 type ClientOptions struct {
-	// InFlightMax is how many requests are under way at once, up to 1,024; more wait. The window of the group's
+	// InFlightMax is how many requests are in flight at once, up to 1,024; more wait. The window of the group's
 	// table bounds it too.
 	InFlightMax int
-	// The pause after a failed attempt begins at BackoffMin and doubles up to BackoffMax, at most an hour; each pause
-	// is shortened at random by up to half.
+	// The backoff after a failed attempt starts at BackoffMin and doubles up to BackoffMax, at most an hour. Jitter
+	// shortens each delay by up to half.
 	BackoffMin, BackoffMax time.Duration
-	// Rand returns randomness for nonces and pauses; it must be safe for concurrent use. nil: math/rand/v2.
+	// Rand is the source of nonces and jitter; it must be safe for concurrent use. nil: math/rand/v2.
 	Rand func() uint64
 }
 
-// Validate returns an ErrOptions that says what is wrong, or nil.
+// Validate returns an ErrOptions that names the invalid field, or nil.
 func (o ClientOptions) Validate() error {
 	o = o.withDefaults()
 	switch {
@@ -95,8 +96,8 @@ func (o ClientOptions) withDefaults() ClientOptions {
 	return o
 }
 
-// pause returns how long to wait after this many earlier failures in a row.
-func (o ClientOptions) pause(failures int) time.Duration {
+// backoff returns the delay after this many earlier consecutive failures.
+func (o ClientOptions) backoff(failures int) time.Duration {
 	delay := o.BackoffMin
 	for ; failures > 0 && delay < o.BackoffMax; failures-- {
 		delay = min(2*delay, o.BackoffMax)

@@ -16,31 +16,31 @@ import (
 	"github.com/viewline/viewline/replication/sessions/table"
 )
 
-// shaky is a group of one machine behind a network that loses, delays and doubts. Every operation that reaches the
-// log is executed once: what happens more often was sent more often.
-type shaky struct {
+// flakyGroup is a group of one machine behind a network that loses and delays messages. It never duplicates them: an
+// operation is logged at most as often as it was sent.
+type flakyGroup struct {
 	t       *testing.T
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	random  *rand.Rand
 	inner   *counter
 	machine *Machine
 	op      replication.OpNumber
-	late    [][]byte // in the log some time
+	late    [][]byte // will reach the log later
 	options Options
 	seen    map[string]int
-	// calm: everything is executed and answered at once.
+	// calm disables all faults.
 	calm bool
 }
 
-func newShaky(t *testing.T, seed uint64, options Options) *shaky {
+func newShaky(t *testing.T, seed uint64, options Options) *flakyGroup {
 	inner := newCounter()
-	return &shaky{
+	return &flakyGroup{
 		t: t, random: rand.New(rand.NewPCG(seed, 2)), inner: inner, machine: newMachine(t, inner, options), options: options,
 		seen: map[string]int{},
 	}
 }
 
-func (g *shaky) propose(ctx context.Context, operation []byte) replication.Result {
+func (g *flakyGroup) propose(ctx context.Context, operation []byte) replication.Result {
 	g.mu.Lock()
 	pause := time.Duration(g.random.IntN(8)) * time.Millisecond
 	if g.calm {
@@ -55,8 +55,8 @@ func (g *shaky) propose(ctx context.Context, operation []byte) replication.Resul
 	return g.fate(operation, nil)
 }
 
-// fate decides what becomes of one attempt.
-func (g *shaky) fate(operation []byte, ended error) replication.Result {
+// fate picks the fault for one attempt.
+func (g *flakyGroup) fate(operation []byte, ended error) replication.Result {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.calm && ended == nil {
@@ -103,13 +103,13 @@ func (g *shaky) fate(operation []byte, ended error) replication.Result {
 
 var errDoubt = fmt.Errorf("the line went dead")
 
-func (g *shaky) log(operation []byte) replication.Result {
+func (g *flakyGroup) log(operation []byte) replication.Result {
 	g.op++
 	return replication.Result{Op: g.op, Value: g.machine.Apply(g.op, [][]byte{bytes.Clone(operation)})[0]}
 }
 
 // restart replaces the machine by one that was restored from its checkpoint.
-func (g *shaky) restart() {
+func (g *flakyGroup) restart() {
 	g.seen["restarts"]++
 	data := snapshotBytes(g.t, g.machine)
 	for name, n := range g.machine.Counters() {
@@ -122,8 +122,8 @@ func (g *shaky) restart() {
 	}
 }
 
-// flush brings all late copies into the log and the network into order.
-func (g *shaky) flush() {
+// flush logs all delayed attempts, and heals the network.
+func (g *flakyGroup) flush() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, operation := range g.late {
@@ -133,14 +133,14 @@ func (g *shaky) flush() {
 	g.restart()
 }
 
-func (g *shaky) times(id uint64) int {
+func (g *flakyGroup) times(id uint64) int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.inner.times[id]
 }
 
-// strangers registers sessions that push others out.
-func (g *shaky) strangers(n int) {
+// evictSessions registers sessions to evict others.
+func (g *flakyGroup) evictSessions(n int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for range n {
@@ -148,8 +148,8 @@ func (g *shaky) strangers(n int) {
 	}
 }
 
-// client makes one that draws from the group's own random numbers.
-func (g *shaky) client(options ClientOptions) *Client {
+// client returns a Client that uses the group's random source.
+func (g *flakyGroup) client(options ClientOptions) *Client {
 	options.Rand = func() uint64 {
 		g.mu.Lock()
 		defer g.mu.Unlock()
@@ -160,7 +160,7 @@ func (g *shaky) client(options ClientOptions) *Client {
 	return c
 }
 
-// valueIs says whether a reply is that of the request.
+// valueIs checks that a reply belongs to the request.
 func valueIs(reply Reply, id uint64) bool {
 	return reply.Op > 0 && (reply.Dropped && reply.Value == nil || !reply.Dropped && len(reply.Value) == 8 && binary.LittleEndian.Uint64(reply.Value) == id)
 }

@@ -23,10 +23,10 @@ import (
 	"github.com/viewline/viewline/replication/vr/vrtest"
 )
 
-// tally counts how often each operation was executed. Tests look on.
+// tally counts the executions of each operation, for tests to inspect.
 type tally struct {
 	mu    sync.Mutex
-	times []byte // by the number that the operation is
+	times []byte // by operation id
 }
 
 func (m *tally) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
@@ -48,7 +48,7 @@ func (m *tally) state() []byte {
 	return bytes.Clone(m.times)
 }
 
-func (m *tally) Snapshot() (replication.Snapshot, error) { return tallied(m.state()), nil }
+func (m *tally) Snapshot() (replication.Snapshot, error) { return tallySnapshot(m.state()), nil }
 
 func (m *tally) Restore(r io.Reader) error {
 	data, err := io.ReadAll(r)
@@ -58,23 +58,23 @@ func (m *tally) Restore(r io.Reader) error {
 	return err
 }
 
-type tallied []byte
+type tallySnapshot []byte
 
-func (s tallied) WriteTo(w io.Writer) (int64, error) {
+func (s tallySnapshot) WriteTo(w io.Writer) (int64, error) {
 	n, err := w.Write(s)
 	return int64(n), err
 }
 
-func (tallied) Release() {}
+func (tallySnapshot) Release() {}
 
 // group is three replicas whose machine is a tally behind a client-table.
 type group struct {
 	t          *testing.T
 	network    *vrtest.Network
 	durability vr.Durability
-	storages   [3]*mortal
+	storages   [3]*crashingStorage
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the fields below
 	tallies  [3]*tally
 	machines [3]*sessions.Machine
 	replicas [3]*vr.Replica
@@ -83,16 +83,16 @@ type group struct {
 	fetches  uint64
 }
 
-// mortal is a storage that loses, when its replica stops, what a crash takes from it in a durability.
-type mortal struct {
+// crashingStorage is a storage that, when its replica stops, loses what a crash would lose with its durability.
+type crashingStorage struct {
 	*storage.Memory
 	durability vr.Durability
 }
 
-// MarkClean does nothing: no end is clean.
-func (m *mortal) MarkClean() error { return nil }
+// MarkClean does nothing, so that every shutdown is a crash.
+func (m *crashingStorage) MarkClean() error { return nil }
 
-func (m *mortal) Close() error {
+func (m *crashingStorage) Close() error {
 	switch m.durability {
 	case vr.DurabilityMemory:
 		loaded, err := m.Load()
@@ -111,7 +111,7 @@ func (m *mortal) Close() error {
 func newGroup(t *testing.T, durability vr.Durability) *group {
 	g := &group{t: t, network: vrtest.NewNetwork(), durability: durability, views: map[replication.ViewNumber]bool{}}
 	for i := range g.replicas {
-		g.storages[i] = &mortal{Memory: storage.NewMemory(), durability: durability}
+		g.storages[i] = &crashingStorage{Memory: storage.NewMemory(), durability: durability}
 		g.start(i)
 	}
 	return g
@@ -158,8 +158,8 @@ func (g *group) primary() (i int, replica *vr.Replica, view replication.ViewNumb
 	return i, replica, view
 }
 
-// proposer is one client's way to the group. It believes its own idea of the primary until that fails, as clients
-// do, and waits a quarter of a second for an answer. One answer of 500 is lost, so that its request is repeated.
+// proposer returns one client's Proposer. It caches the primary until a request fails, as real clients do, and times
+// out after 250 ms. It drops one response in 500 to force retries.
 func (g *group) proposer() sessions.Proposer {
 	var answers atomic.Uint64
 	return func(ctx context.Context, operation []byte) replication.Result {
@@ -180,9 +180,8 @@ func (g *group) proposer() sessions.Proposer {
 	}
 }
 
-// TestEveryIncrementCountsOnceOverViewChanges: clients go on without end while one primary after the other is cut
-// off, or closed and started again with what a crash leaves in its storage, or left behind until only a checkpoint
-// helps it.
+// TestEveryIncrementCountsOnceOverViewChanges checks that each request is executed once while one primary after another
+// is partitioned, crashed and restarted, or made to lag until it needs a checkpoint.
 func TestEveryIncrementCountsOnceOverViewChanges(t *testing.T) {
 	for _, durability := range []vr.Durability{vr.DurabilitySync, vr.DurabilityAsync, vr.DurabilityMemory} {
 		t.Run(durability.String(), func(t *testing.T) { countEveryIncrement(t, durability) })
@@ -262,7 +261,7 @@ func (g *group) awaitRecovery() {
 	}
 }
 
-// verify waits until all replicas have the same state and holds it against what the clients know.
+// verify waits until all replicas have the same state, and compares that with the outcomes that the clients saw.
 func (g *group) verify(happened int) {
 	want := bytes.Repeat([]byte{1}, happened)
 	deadline := time.Now().Add(time.Minute)

@@ -1,15 +1,15 @@
-// Package statehash finds replicas whose states differ: because a state machine is not deterministic, because two versions of a program
-// execute an operation differently, or because memory was damaged.
+// Package statehash detects replicas whose states have diverged: because a state machine is not deterministic, because
+// two versions of a program execute an operation differently, or because of memory corruption.
 //
-// Give the backend a Machine around your own state machine, and compare what Newest returns on the replicas of a group: where the
-// op-numbers are equal, the hashes have to be.
+// Wrap your state machine in a Machine, and compare the results of Newest across the replicas of a group. Equal
+// op-numbers must have equal hashes.
 //
 //	machine := statehash.New(own, 0)
 //	defer machine.Close() // after the replica's Close
 //	options.StateMachine = machine
 //
-// Snapshots have to be the same bytes for the same state, so write maps in the order of their keys. Replicas whose programs write
-// snapshots in different formats cannot be compared.
+// Equal states must produce byte-identical snapshots, so write maps in key order. Replicas whose programs use different
+// snapshot formats cannot be compared.
 package statehash
 
 import (
@@ -27,13 +27,13 @@ const EveryDefault = 1 << 20
 
 var errClosed = errors.New("statehash: closed")
 
-// Machine is a state machine that hashes its state each time the group's log has grown by a number of operations: on every replica
-// at the same op-numbers. The hash is taken in the background, from a snapshot.
+// Machine wraps a state machine and hashes its state at a fixed interval of op-numbers, which is the same on every
+// replica. The hash is computed in the background, from a snapshot.
 type Machine struct {
 	replication.StateMachine
-	every uint64
-	past  uint64 // how many times every the log had grown at the last Apply; only Apply and Restore use it
-	known bool   // past is known: there was an Apply since the start, or since the last Restore
+	every         uint64
+	interval      uint64 // op-number / every at the last Apply; used only by Apply and Restore
+	intervalKnown bool   // Apply was called since New or the last Restore
 
 	mu      sync.Mutex
 	closed  chan struct{}
@@ -43,8 +43,8 @@ type Machine struct {
 	hash    uint64
 }
 
-// New returns a Machine around another one. Every is the number of operations between two hashes, the same on all replicas; 0 stands
-// for EveryDefault.
+// New wraps a state machine. every is the number of operations between two hashes, and must be the same on all
+// replicas; 0 means EveryDefault.
 func New(machine replication.StateMachine, every uint64) *Machine {
 	if every == 0 {
 		every = EveryDefault
@@ -52,14 +52,15 @@ func New(machine replication.StateMachine, every uint64) *Machine {
 	return &Machine{StateMachine: machine, every: every, closed: make(chan struct{})}
 }
 
-// Newest returns the hash of the state after the operation with that number, the last one that was taken; 0 and 0 before the first.
+// Newest returns the latest hash, and the op-number of the last operation that it covers. Both are 0 before the first
+// hash.
 func (m *Machine) Newest() (at replication.OpNumber, hash uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.newest, m.hash
 }
 
-// Close ends a hash that is being taken. Call it after the replica's Close.
+// Close cancels a hash in progress. Call it after the replica's Close.
 func (m *Machine) Close() error {
 	m.mu.Lock()
 	select {
@@ -72,11 +73,11 @@ func (m *Machine) Close() error {
 	return nil
 }
 
-// Apply executes the operations, and takes a hash between two of them when it is time.
+// Apply executes the operations. It splits the batch at interval boundaries to start a hash there.
 func (m *Machine) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
 	var results [][]byte
 	for {
-		m.look(uint64(first) - 1)
+		m.maybeHash(uint64(first) - 1)
 		left := m.every - (uint64(first)-1)%m.every
 		if uint64(len(operations)) <= left {
 			rest := m.StateMachine.Apply(first, operations)
@@ -90,44 +91,45 @@ func (m *Machine) Apply(first replication.OpNumber, operations [][]byte) [][]byt
 	}
 }
 
-// Restore replaces the state. It is not known how many operations are in it, so the next hash is taken one interval later.
+// Restore replaces the state. The op-number of the restored state is unknown, so hashing resumes at the next interval
+// boundary after an Apply.
 func (m *Machine) Restore(r io.Reader) error {
-	m.known = false
+	m.intervalKnown = false
 	return m.StateMachine.Restore(r)
 }
 
-// look takes a hash if the log has passed another multiple of every since the last Apply. The state is still as it was there: the
-// group's own operations, which Apply does not get, change nothing.
-func (m *Machine) look(grown uint64) {
-	past := grown / m.every
-	if m.known && past > m.past {
-		m.begin(replication.OpNumber(past * m.every))
+// maybeHash starts a hash if the log has passed a multiple of every since the last Apply. The state is still as of that
+// multiple, because the backend's internal entries, which Apply does not see, do not change it.
+func (m *Machine) maybeHash(applied uint64) {
+	interval := applied / m.every
+	if m.intervalKnown && interval > m.interval {
+		m.startHash(replication.OpNumber(interval * m.every))
 	}
-	m.past, m.known = past, true
+	m.interval, m.intervalKnown = interval, true
 }
 
-// begin takes a hash in the background, unless the last one is not done yet.
-func (m *Machine) begin(at replication.OpNumber) {
-	if !m.enter() {
+// startHash computes a hash in the background, unless the previous one is still in progress.
+func (m *Machine) startHash(at replication.OpNumber) {
+	if !m.tryStart() {
 		return
 	}
 	snapshot, err := m.Snapshot()
-	if err != nil || snapshot == nil { // the backend meets it at its next checkpoint, and reports it
-		m.leave(0, 0)
+	if err != nil || snapshot == nil { // the backend reports this error at its next checkpoint
+		m.finish(0, 0)
 		return
 	}
 	go func() {
 		defer snapshot.Release()
-		sum := writer{hash: crc64.New(crc64.MakeTable(crc64.ECMA)), closed: m.closed}
+		sum := hashWriter{hash: crc64.New(crc64.MakeTable(crc64.ECMA)), closed: m.closed}
 		if _, err := snapshot.WriteTo(&sum); err != nil {
 			at = 0
 		}
-		m.leave(at, sum.hash.Sum64())
+		m.finish(at, sum.hash.Sum64())
 	}()
 }
 
-// enter reports whether a hash may be taken now. If so, leave has to follow.
-func (m *Machine) enter() bool {
+// tryStart reports whether a hash may start now. If so, the caller must call finish.
+func (m *Machine) tryStart() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	select {
@@ -143,8 +145,8 @@ func (m *Machine) enter() bool {
 	return true
 }
 
-// leave notes a hash, or none if at is 0.
-func (m *Machine) leave(at replication.OpNumber, hash uint64) {
+// finish records a hash, unless at is 0.
+func (m *Machine) finish(at replication.OpNumber, hash uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	defer m.running.Done()
@@ -154,13 +156,13 @@ func (m *Machine) leave(at replication.OpNumber, hash uint64) {
 	}
 }
 
-// writer hashes what is written, and fails once the machine is closed.
-type writer struct {
+// hashWriter hashes what is written, and fails once the machine is closed.
+type hashWriter struct {
 	hash   hash.Hash64
 	closed <-chan struct{}
 }
 
-func (w *writer) Write(data []byte) (int, error) {
+func (w *hashWriter) Write(data []byte) (int, error) {
 	select {
 	case <-w.closed:
 		return 0, errClosed

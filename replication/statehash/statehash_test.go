@@ -18,7 +18,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // adder adds up the lengths of its operations. With odd set it is a machine that is not deterministic.
 type adder struct {
 	total, odd uint64
-	blocked    chan struct{} // closed when a snapshot is being written, which then goes on for ever
+	blocked    chan struct{} // closed when a snapshot is being written, which then goes on forever
 }
 
 func (a *adder) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
@@ -62,8 +62,9 @@ func operations(count int) [][]byte {
 	return all
 }
 
-// TestReplicasThatDiffer: however the operations are cut into batches, equal states have equal hashes and others have not.
-func TestReplicasThatDiffer(t *testing.T) {
+// TestHashesDetectDivergence checks that equal states have equal hashes and different states do not, however the
+// operations are batched.
+func TestHashesDetectDivergence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := operations(35)
 		hashOf := func(own *adder, batch int) uint64 {
@@ -88,8 +89,9 @@ func TestReplicasThatDiffer(t *testing.T) {
 	})
 }
 
-// TestAfterARestore the first hash is one of a whole interval later: how many operations are in the restored state is not known.
-func TestAfterARestore(t *testing.T) {
+// TestHashingResumesAfterRestore checks that the first hash is delayed by an interval, because the op-number of the
+// restored state is unknown.
+func TestHashingResumesAfterRestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		always, restored := statehash.New(&adder{}, 10), statehash.New(&adder{}, 10)
 		always.Apply(1, operations(8))
@@ -101,7 +103,7 @@ func TestAfterARestore(t *testing.T) {
 			writer.CloseWithError(err)
 		}()
 		require.NoError(t, restored.Restore(reader))
-		// Operations 9 to 12 are the group's own.
+		// Operations 9 to 12 are internal to the backend.
 		for _, machine := range []*statehash.Machine{always, restored} {
 			machine.Apply(13, operations(3))
 			synctest.Wait()
@@ -124,8 +126,8 @@ func TestAfterARestore(t *testing.T) {
 	})
 }
 
-// TestCloseEndsAHash of a state that is large, and no hash begins afterwards.
-func TestCloseEndsAHash(t *testing.T) {
+// TestCloseCancelsHash checks that Close cancels the hash of a large state, and that no hash starts afterwards.
+func TestCloseCancelsHash(t *testing.T) {
 	blocked := make(chan struct{})
 	machine := statehash.New(&adder{blocked: blocked}, 2)
 	machine.Apply(1, operations(3))

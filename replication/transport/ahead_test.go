@@ -15,16 +15,16 @@ import (
 	"github.com/viewline/viewline/replication/transport"
 )
 
-// slowLine is a connection that carries 4 MB a second.
-type slowLine struct{ net.Conn }
+// slowConn is a connection that carries 4 MB a second.
+type slowConn struct{ net.Conn }
 
-func (s slowLine) Write(data []byte) (int, error) {
+func (s slowConn) Write(data []byte) (int, error) {
 	time.Sleep(time.Duration(len(data)) * time.Second / 4_000_000)
 	return s.Conn.Write(data)
 }
 
-// TestASignOfLifeGoesPastLargeFrames: what SendAhead sends arrives while a frame is on its way that takes seconds.
-func TestASignOfLifeGoesPastLargeFrames(t *testing.T) {
+// TestSendAheadOvertakesLargeFrames checks that a heartbeat arrives while a frame that takes seconds is in flight.
+func TestSendAheadOvertakesLargeFrames(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, testASignOfLifeGoesPastLargeFrames)
 }
@@ -32,7 +32,7 @@ func TestASignOfLifeGoesPastLargeFrames(t *testing.T) {
 func testASignOfLifeGoesPastLargeFrames(t *testing.T) {
 	a, _, one, two := pair(t, transport.Options{Dial: []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 		connection, err := network.DialContext(ctx, "tcp", address)
-		return slowLine{connection}, err
+		return slowConn{connection}, err
 	})}})
 	in := &inbox{}
 	two.Receive(in.receive)
@@ -54,8 +54,8 @@ func testASignOfLifeGoesPastLargeFrames(t *testing.T) {
 	one.SendAhead(2, []byte("harmless"))
 }
 
-// TestASignOfLifeNeedsNoWayOfItsOwn: where a peer takes no second stream, all messages go by the first.
-func TestASignOfLifeNeedsNoWayOfItsOwn(t *testing.T) {
+// TestSendAheadFallsBackToOrdinaryStream checks that payloads arrive at a peer that accepts only one stream.
+func TestSendAheadFallsBackToOrdinaryStream(t *testing.T) {
 	synctest.Test(t, testASignOfLifeNeedsNoWayOfItsOwn)
 }
 

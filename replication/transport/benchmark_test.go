@@ -11,7 +11,7 @@ import (
 	"github.com/viewline/viewline/replication/transport"
 )
 
-// BenchmarkRoundTrip sends 192 bytes to a peer and back, with so many of them under way at a time.
+// BenchmarkRoundTrip sends 192 bytes to a peer and back, with varying numbers of frames in flight.
 func BenchmarkRoundTrip(b *testing.B) {
 	for _, window := range []int{1, 64, 1024} {
 		b.Run(fmt.Sprintf("window=%d", window), func(b *testing.B) { benchmarkRoundTrip(b, window) })
@@ -19,8 +19,8 @@ func BenchmarkRoundTrip(b *testing.B) {
 }
 
 func benchmarkRoundTrip(b *testing.B, window int) {
-	near, nearAddress := listening(b)
-	far, farAddress := listening(b)
+	near, nearAddress := streamActivity(b)
+	far, farAddress := streamActivity(b)
 	peers := map[uint32]string{1: nearAddress, 2: farAddress}
 	one, err := near.Group(transport.Local{Group: 5, Replica: 1}, peers)
 	require.NoError(b, err)
@@ -47,7 +47,7 @@ func benchmarkRoundTrip(b *testing.B, window int) {
 	b.ReportMetric(float64(b.N)/float64(near.Counters()["messages_sent"]), "frames/message")
 }
 
-func listening(b *testing.B) (*transport.Transport, string) {
+func streamActivity(b *testing.B) (*transport.Transport, string) {
 	t, err := transport.New(transport.Options{Cluster: cluster(1)})
 	require.NoError(b, err)
 	server := grpc.NewServer()

@@ -18,14 +18,14 @@ import (
 // headerBytesMax bounds the backend's header of a checkpoint.
 const headerBytesMax = 64 << 10
 
-// FetchCheckpoint requests a checkpoint from a member, and returns its header and chunks. The chunks end with io.EOF
-// only if the member has said that it has sent the last one, and everything has arrived unchanged and in order. Any
-// other error is never io.EOF: it is ErrDamaged if bytes are altered or missing, and replication.ErrCheckpointGone if
-// the checkpoint to resume has been removed. The chunks must be closed; they also end with ctx.
+// FetchCheckpoint requests a checkpoint from a member, and returns its header and chunks. chunks returns io.EOF only if
+// the member has confirmed the last chunk, and everything has arrived intact and in order. Otherwise the error is
+// ErrDamaged if bytes are corrupt or missing, replication.ErrCheckpointGone if the checkpoint to resume has been
+// removed, or another error that is not io.EOF. The caller must close chunks; ctx also cancels the transfer.
 func (g *Group) FetchCheckpoint(ctx context.Context, from uint32, request replication.CheckpointRequest) (
 	header []byte, chunks replication.ChunkReader, err error,
 ) {
-	t, p := g.transport, g.way(from)
+	t, p := g.transport, g.route(from)
 	if p == nil {
 		return nil, nil, fmt.Errorf("%w: replica %d of group %d", ErrUnknownPeer, from, g.local.Group)
 	}
@@ -48,7 +48,7 @@ func (g *Group) FetchCheckpoint(ctx context.Context, from uint32, request replic
 	return header, r, nil
 }
 
-// chunkReader reads a checkpoint while it arrives.
+// chunkReader streams a checkpoint from a peer.
 type chunkReader struct {
 	group  *Group
 	from   uint32
@@ -57,7 +57,7 @@ type chunkReader struct {
 
 	first    uint64                      // the requested chunk
 	next     uint64                      // the expected chunk
-	arrived  *pb.FetchCheckpointResponse // with the header, not returned yet
+	arrived  *pb.FetchCheckpointResponse // the message that carried the header; its chunk is not returned yet
 	checksum uint32                      // over the header and all chunks so far
 	err      error                       // returned by every further Next
 }
@@ -87,13 +87,13 @@ func (r *chunkReader) Next() (replication.Chunk, error) {
 	switch {
 	case r.err != nil:
 	case message.GetLast() && len(message.GetChunk()) > 0:
-		r.err = fmt.Errorf("%w: a chunk in the message that ends it", ErrDamaged)
+		r.err = fmt.Errorf("%w: the final message contains a chunk", ErrDamaged)
 	case message.GetLast():
 		r.err = r.finish()
 	case message.GetGone():
 		r.err = replication.ErrCheckpointGone
 	case message.GetIndex() != r.next:
-		r.err = fmt.Errorf("%w: chunk %d where chunk %d belongs", ErrDamaged, message.GetIndex(), r.next)
+		r.err = fmt.Errorf("%w: got chunk %d, expected %d", ErrDamaged, message.GetIndex(), r.next)
 	default:
 		r.next++
 		r.group.transport.counters.checkpointBytesFetched.Add(uint64(len(message.GetChunk())))
@@ -109,7 +109,7 @@ func (r *chunkReader) receive() (*pb.FetchCheckpointResponse, error) {
 	}
 	message, err := r.stream.Recv()
 	if errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%w: it ends before its last chunk", ErrDamaged)
+		return nil, fmt.Errorf("%w: the stream ends before the last chunk", ErrDamaged)
 	}
 	if err != nil {
 		return nil, err
@@ -132,7 +132,7 @@ func (r *chunkReader) finish() error {
 	} else if err != nil {
 		return fmt.Errorf("transport: after the last chunk of a checkpoint: %w", err)
 	}
-	return fmt.Errorf("%w: it goes on after its last chunk", ErrDamaged)
+	return fmt.Errorf("%w: the stream continues after the last chunk", ErrDamaged)
 }
 
 // Close ends the transfer.
@@ -141,12 +141,12 @@ func (r *chunkReader) Close() error {
 	return nil
 }
 
-// FetchCheckpoint sends a checkpoint of a local replica, for as long as the member continues to receive it.
+// FetchCheckpoint streams a local replica's checkpoint. It times out if the member stops reading.
 func (s *server) FetchCheckpoint(request *pb.FetchCheckpointRequest, stream pb.PeerService_FetchCheckpointServer) error {
 	t := s.transport
 	g, err := t.checkpointSource(request)
 	if err == nil {
-		err = g.mayFetch(stream.Context(), request.GetFrom())
+		err = g.authorizeFetch(stream.Context(), request.GetFrom())
 	}
 	if err != nil {
 		return err
@@ -156,9 +156,8 @@ func (s *server) FetchCheckpoint(request *pb.FetchCheckpointRequest, stream pb.P
 	default:
 		return status.Error(codes.ResourceExhausted, "too many checkpoints are being sent")
 	}
-	// Send returns only when the stream ends, and the stream ends only when this method returns. So that a member
-	// that receives nothing, although it answers pings, does not keep its place for ever, sending has its own
-	// goroutine.
+	// A blocked Send returns only when the stream ends, which requires this method to return. So sending runs on its
+	// own goroutine. Otherwise a member that responds to pings but stops reading would hold its slot forever.
 	stalled, stall := context.WithCancel(context.Background())
 	defer stall()
 	idle := time.AfterFunc(t.options.CheckpointTimeout, stall)
@@ -175,8 +174,8 @@ func (s *server) FetchCheckpoint(request *pb.FetchCheckpointRequest, stream pb.P
 	case err := <-ended:
 		return err
 	case <-stalled.Done():
-		t.notices.warn("a member does not take its checkpoint", "group", request.GetGroup(), "replica", request.GetFrom())
-		return status.Errorf(codes.DeadlineExceeded, "no piece of the checkpoint was taken for %v", t.options.CheckpointTimeout)
+		t.notices.warn("checkpoint transfer stalled", "group", request.GetGroup(), "replica", request.GetFrom())
+		return status.Errorf(codes.DeadlineExceeded, "no chunk of the checkpoint was read for %v", t.options.CheckpointTimeout)
 	case <-t.ctx.Done():
 		return status.Error(codes.Unavailable, "node is closing")
 	}
@@ -186,7 +185,7 @@ func (s *server) FetchCheckpoint(request *pb.FetchCheckpointRequest, stream pb.P
 func (t *Transport) serveCheckpoint(g *Group, request *pb.FetchCheckpointRequest, stream pb.PeerService_FetchCheckpointServer, idle *time.Timer) error {
 	open := g.opener()
 	if open == nil {
-		return status.Error(codes.Unavailable, "replica serves no checkpoints now")
+		return status.Error(codes.Unavailable, "replica is not serving checkpoints")
 	}
 	header, chunks, err := open(request.GetFrom(), replication.CheckpointRequest{
 		AtLeast: replication.OpNumber(request.GetOp()), Resume: request.GetResume(), First: request.GetFirst(),
@@ -198,7 +197,7 @@ func (t *Transport) serveCheckpoint(g *Group, request *pb.FetchCheckpointRequest
 	}
 	defer func() { _ = chunks.Close() }() // it was only read, so nothing can be lost
 	if len(header) > headerBytesMax {
-		return status.Errorf(codes.Internal, "a checkpoint's header of %d bytes", len(header))
+		return status.Errorf(codes.Internal, "checkpoint header of %d bytes is too large", len(header))
 	}
 	return t.sendCheckpoint(stream, header, chunks, idle, request.GetFirst() == 0)
 }
@@ -206,17 +205,17 @@ func (t *Transport) serveCheckpoint(g *Group, request *pb.FetchCheckpointRequest
 // checkpointSource checks a request, and returns the local replica that it is for.
 func (t *Transport) checkpointSource(request *pb.FetchCheckpointRequest) (*Group, error) {
 	if request.GetVersion() != Version {
-		return nil, status.Errorf(codes.FailedPrecondition, "wire version %d is not spoken here, only %d", request.GetVersion(), Version)
+		return nil, status.Errorf(codes.FailedPrecondition, "unsupported wire version %d, expected %d", request.GetVersion(), Version)
 	}
 	if string(request.GetCluster()) != string(t.options.Cluster[:]) {
 		return nil, status.Errorf(codes.FailedPrecondition, "this is cluster %x", t.options.Cluster)
 	}
-	g := t.registry.Load().groups[key{request.GetGroup(), request.GetTo()}]
+	g := t.registry.Load().groups[replicaKey{request.GetGroup(), request.GetTo()}]
 	if g == nil {
-		return nil, status.Errorf(codes.NotFound, "replica %d of group %d is not here", request.GetTo(), request.GetGroup())
+		return nil, status.Errorf(codes.NotFound, "replica %d of group %d is not on this node", request.GetTo(), request.GetGroup())
 	}
-	if !g.hears(request.GetFrom()) {
-		return nil, status.Errorf(codes.PermissionDenied, "replica %d is neither a member of group %d nor heard", request.GetFrom(), request.GetGroup())
+	if !g.isKnown(request.GetFrom()) {
+		return nil, status.Errorf(codes.PermissionDenied, "replica %d is neither a member of group %d nor connected", request.GetFrom(), request.GetGroup())
 	}
 	if !t.options.Pass(request.GetGroup(), request.GetFrom(), request.GetTo()) {
 		return nil, status.Error(codes.Unavailable, ErrCut.Error())
@@ -224,7 +223,7 @@ func (t *Transport) checkpointSource(request *pb.FetchCheckpointRequest) (*Group
 	return g, nil
 }
 
-// sendCheckpoint sends chunks, each with the checksum of everything so far. whole: all chunks were sent.
+// sendCheckpoint sends chunks, each with a running checksum. whole means that the transfer starts at the first chunk.
 func (t *Transport) sendCheckpoint(
 	stream pb.PeerService_FetchCheckpointServer, header []byte, chunks replication.ChunkReader, idle *time.Timer, whole bool,
 ) error {

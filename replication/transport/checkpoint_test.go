@@ -33,14 +33,14 @@ func state(size int) []byte {
 	return bytes
 }
 
-// pieces are a body's chunks. They count their closings.
-type pieces struct {
+// testChunks is a ChunkReader over a body. It counts calls of Close.
+type testChunks struct {
 	body   io.Reader
 	next   uint64
 	closed *atomic.Int32
 }
 
-func (p *pieces) Next() (replication.Chunk, error) {
+func (p *testChunks) Next() (replication.Chunk, error) {
 	data := make([]byte, 256<<10)
 	n, err := io.ReadFull(p.body, data)
 	if err != nil && n == 0 || err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
@@ -50,21 +50,21 @@ func (p *pieces) Next() (replication.Chunk, error) {
 	return replication.Chunk{Index: p.next - 1, Checksum: uint32(p.next) * 7, Data: data[:n]}, nil
 }
 
-func (p *pieces) Close() error {
+func (p *testChunks) Close() error {
 	if p.closed != nil {
 		p.closed.Add(1)
 	}
 	return nil
 }
 
-// serve is an opener of a body.
+// serve returns an OpenCheckpoint for a body.
 func serve(header string, body func() io.Reader) transport.OpenCheckpoint {
 	return func(uint32, replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
-		return []byte(header), &pieces{body: body()}, nil
+		return []byte(header), &testChunks{body: body()}, nil
 	}
 }
 
-// readAll is all that chunks have.
+// readAll returns the data of all chunks.
 func readAll(chunks replication.ChunkReader) (all []byte, err error) {
 	for {
 		chunk, err := chunks.Next()
@@ -80,7 +80,7 @@ func readAll(chunks replication.ChunkReader) (all []byte, err error) {
 
 var newest = replication.CheckpointRequest{}
 
-func TestCheckpointsArriveWhole(t *testing.T) { synctest.Test(t, testCheckpointsArriveWhole) }
+func TestCheckpointsArriveIntact(t *testing.T) { synctest.Test(t, testCheckpointsArriveWhole) }
 
 func testCheckpointsArriveWhole(t *testing.T) {
 	a, b, one, two := pair(t, transport.Options{})
@@ -90,7 +90,7 @@ func testCheckpointsArriveWhole(t *testing.T) {
 		two.ServeCheckpoints(func(from uint32, asked replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
 			require.EqualValues(t, 1, from)
 			require.Equal(t, request, asked)
-			return []byte("header"), &pieces{body: bytes.NewReader(state(size)), closed: &closed}, nil
+			return []byte("header"), &testChunks{body: bytes.NewReader(state(size)), closed: &closed}, nil
 		})
 		header, chunks, err := one.FetchCheckpoint(t.Context(), 2, request)
 		require.NoError(t, err)
@@ -108,8 +108,9 @@ func testCheckpointsArriveWhole(t *testing.T) {
 	require.Equal(t, a.Counters()["checkpoint_bytes_fetched"], b.Counters()["checkpoint_bytes_sent"])
 }
 
-// TestCheckpointsAreGoneOnWith from the chunk that is asked for, and say so when they are gone, at once or on the way.
-func TestCheckpointsAreGoneOnWith(t *testing.T) { synctest.Test(t, testCheckpointsAreGoneOnWith) }
+// TestCheckpointFetchResumes checks that a fetch resumes at the requested chunk, and reports a checkpoint that is
+// removed before or during the transfer.
+func TestCheckpointFetchResumes(t *testing.T) { synctest.Test(t, testCheckpointsAreGoneOnWith) }
 
 func testCheckpointsAreGoneOnWith(t *testing.T) {
 	a, b, one, two := pair(t, transport.Options{})
@@ -120,7 +121,7 @@ func testCheckpointsAreGoneOnWith(t *testing.T) {
 			return nil, nil, fmt.Errorf("of operation 5: %w", gone)
 		}
 		require.Equal(t, request, asked)
-		return []byte("header"), &pieces{body: io.MultiReader(bytes.NewReader(make([]byte, 300<<10)), iotest.ErrReader(gone)), next: 3}, nil
+		return []byte("header"), &testChunks{body: io.MultiReader(bytes.NewReader(make([]byte, 300<<10)), iotest.ErrReader(gone)), next: 3}, nil
 	})
 	_, chunks, err := one.FetchCheckpoint(t.Context(), 2, request)
 	require.NoError(t, err)
@@ -138,7 +139,7 @@ func testCheckpointsAreGoneOnWith(t *testing.T) {
 	require.Zero(t, a.Counters()["checkpoints_fetched"]+b.Counters()["checkpoints_sent"], "no whole one")
 }
 
-func TestCheckpointsThatAreNotServed(t *testing.T) { synctest.Test(t, testCheckpointsThatAreNotServed) }
+func TestUnavailableCheckpoints(t *testing.T) { synctest.Test(t, testCheckpointsThatAreNotServed) }
 
 func testCheckpointsThatAreNotServed(t *testing.T) {
 	a, _, one, two := pair(t, transport.Options{})
@@ -162,7 +163,7 @@ func testCheckpointsThatAreNotServed(t *testing.T) {
 	require.Error(t, fetch(2))
 }
 
-func TestCheckpointRequestsThatAreRefused(t *testing.T) {
+func TestInvalidCheckpointRequestsAreRefused(t *testing.T) {
 	synctest.Test(t, testCheckpointRequestsThatAreRefused)
 }
 
@@ -193,7 +194,7 @@ func testCheckpointRequestsThatAreRefused(t *testing.T) {
 	}
 }
 
-func TestACheckpointWhoseSourceFails(t *testing.T) { synctest.Test(t, testACheckpointWhoseSourceFails) }
+func TestCheckpointSourceFailure(t *testing.T) { synctest.Test(t, testACheckpointWhoseSourceFails) }
 
 func testACheckpointWhoseSourceFails(t *testing.T) {
 	_, _, one, two := pair(t, transport.Options{})
@@ -224,8 +225,9 @@ func testTooManyCheckpointsAtOnce(t *testing.T) {
 	require.Error(t, err, "a closed body does not end in order")
 }
 
-// TestAMemberThatStopsReadingItsCheckpoint keeps its connection and answers pings: it may not keep its place.
-func TestAMemberThatStopsReadingItsCheckpoint(t *testing.T) {
+// TestStalledCheckpointFetchTimesOut checks that a member that stops reading loses its slot, even though it responds to
+// pings.
+func TestStalledCheckpointFetchTimesOut(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, testAMemberThatStopsReadingItsCheckpoint)
 }
@@ -234,7 +236,7 @@ func testAMemberThatStopsReadingItsCheckpoint(t *testing.T) {
 	_, b, one, two := pair(t, transport.Options{CheckpointsMax: 1, CheckpointTimeout: 3 * time.Second})
 	var closed atomic.Int32
 	two.ServeCheckpoints(func(uint32, replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
-		return nil, &pieces{body: bytes.NewReader(make([]byte, 32<<20)), closed: &closed}, nil // more than the windows hold
+		return nil, &testChunks{body: bytes.NewReader(make([]byte, 32<<20)), closed: &closed}, nil // more than the windows hold
 	})
 	_, stopped, err := one.FetchCheckpoint(t.Context(), 2, newest)
 	require.NoError(t, err)
@@ -259,8 +261,8 @@ func testAMemberThatStopsReadingItsCheckpoint(t *testing.T) {
 	require.EqualValues(t, 1, b.Counters()["checkpoints_sent"])
 }
 
-// TestAMemberThatReadsItsCheckpointSlowly takes many times as long as it may pause.
-func TestAMemberThatReadsItsCheckpointSlowly(t *testing.T) {
+// TestSlowCheckpointFetchSucceeds checks that a fetch that makes progress may take many times CheckpointTimeout.
+func TestSlowCheckpointFetchSucceeds(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, testAMemberThatReadsItsCheckpointSlowly)
 }
@@ -287,7 +289,7 @@ func testAMemberThatReadsItsCheckpointSlowly(t *testing.T) {
 	require.Greater(t, time.Since(began), 12*pause)
 }
 
-func TestACheckpointIsCutByContextPartitionAndClose(t *testing.T) {
+func TestCheckpointFetchIsAbortedByContextPartitionAndClose(t *testing.T) {
 	synctest.Test(t, testACheckpointIsCutByContextPartitionAndClose)
 }
 
@@ -323,13 +325,13 @@ func testACheckpointIsCutByContextPartitionAndClose(t *testing.T) {
 	require.NoError(t, body.Close())
 }
 
-// forger serves a script of messages for every checkpoint.
-type forger struct {
+// scriptedServer serves a script of messages forevery checkpoint.
+type scriptedServer struct {
 	pb.UnimplementedPeerServiceServer
 	script []*pb.FetchCheckpointResponse
 }
 
-func (f *forger) FetchCheckpoint(_ *pb.FetchCheckpointRequest, stream pb.PeerService_FetchCheckpointServer) error {
+func (f *scriptedServer) FetchCheckpoint(_ *pb.FetchCheckpointRequest, stream pb.PeerService_FetchCheckpointServer) error {
 	for _, message := range f.script {
 		if err := stream.Send(message); err != nil {
 			return err
@@ -338,9 +340,9 @@ func (f *forger) FetchCheckpoint(_ *pb.FetchCheckpointRequest, stream pb.PeerSer
 	return nil
 }
 
-// TestCheckpointsThatAreAltered: if any part of a checkpoint is missing, altered or out of order, its body never ends
-// with io.EOF.
-func TestCheckpointsThatAreAltered(t *testing.T) { synctest.Test(t, testCheckpointsThatAreAltered) }
+// TestCorruptCheckpointsAreDetected checks that a fetch never ends with io.EOF if any part is missing, corrupt or out
+// of order.
+func TestCorruptCheckpointsAreDetected(t *testing.T) { synctest.Test(t, testCheckpointsThatAreAltered) }
 
 func testCheckpointsThatAreAltered(t *testing.T) {
 	whole := func() []*pb.FetchCheckpointResponse {
@@ -354,7 +356,7 @@ func testCheckpointsThatAreAltered(t *testing.T) {
 		}
 		return script
 	}
-	f := &forger{}
+	f := &scriptedServer{}
 	server := grpc.NewServer()
 	pb.RegisterPeerServiceServer(server, f)
 	listener, err := network.Listen("127.0.0.1:0")

@@ -10,8 +10,8 @@ import (
 	"github.com/viewline/viewline/replication/transport"
 )
 
-// A copy of a node's directory is started while the original runs: both speak for replica 2. A node that hears both
-// reports it, for as long as they run. A restarted node that speaks for the same replica is not a clone.
+// TestACloneIsReported checks that a node reports two processes that send as the same replica, for as long as both run.
+// A restarted node is not a clone.
 func TestACloneIsReported(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, testACloneIsReported)
@@ -27,7 +27,7 @@ func testACloneIsReported(t *testing.T) {
 			for _, from := range sites {
 				from.Send(1, []byte("here"))
 			}
-			time.Sleep(20 * time.Millisecond) // what is tested is what comes of time
+			time.Sleep(20 * time.Millisecond) // the behaviour under test depends on elapsed time
 		}
 	}
 	before := open(t, transport.Options{})
@@ -37,12 +37,12 @@ func testACloneIsReported(t *testing.T) {
 	original := open(t, transport.Options{}).join(t, 5, 2, peers)
 	speak(original)
 	require.Zero(t, hears.Counters()["clones.5.2"])
-	require.Zero(t, hears.log.count("two processes speak"))
+	require.Zero(t, hears.log.count("two processes send"))
 
 	clone := open(t, transport.Options{})
 	speak(original, clone.join(t, 5, 2, peers))
 	require.EqualValues(t, 1, hears.Counters()["clones.5.2"])
-	require.Equal(t, 1, hears.log.count("two processes speak for one replica"))
+	require.Equal(t, 1, hears.log.count("two processes send as the same replica"))
 	clone.stop(t)
 	speak(original)
 	require.Zero(t, hears.Counters()["clones.5.2"], "it is over")

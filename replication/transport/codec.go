@@ -23,15 +23,15 @@ const (
 )
 
 const (
-	// frameHeadBytesMax is room for all fields of a frame except its payload.
+	// frameHeadBytesMax bounds the encoded size of a frame without its payload.
 	frameHeadBytesMax = 64
-	// copiedBytesMax is the length up to which a payload is copied behind the other fields: for gRPC, a separate
-	// piece costs more than that copy.
+	// copiedBytesMax is the largest payload that is copied into the shared buffer. Up to this size, a separate buffer
+	// costs gRPC more than the copy.
 	copiedBytesMax = 1 << 10
 )
 
-// codec encodes the frames of a stream like the generated code, but without reflection, and without copying large
-// payloads, which do not change after they were sent. For all other messages it uses gRPC's own codec.
+// codec encodes frames exactly like the generated code, but without reflection, and without copying large payloads,
+// which are immutable once sent. It uses gRPC's own codec for all other messages.
 type codec struct{ encoding.CodecV2 }
 
 func newCodec() codec { return codec{encoding.GetCodecV2(proto.Name)} }
@@ -45,8 +45,8 @@ func (c codec) Marshal(message any) (mem.BufferSlice, error) {
 	return appendFrames(nil, request.GetFrames()), nil
 }
 
-// appendFrames appends the encoding of frames in pieces: long payloads are separate pieces and are not copied;
-// everything else is copied.
+// appendFrames appends the encoding of frames as a list of buffers. Large payloads are referenced; everything else is
+// copied.
 func appendFrames(pieces mem.BufferSlice, frames []*pb.PeerFrame) mem.BufferSlice {
 	size := 0
 	for _, f := range frames {
@@ -88,5 +88,3 @@ func appendFrameHead(data []byte, f *pb.PeerFrame) []byte {
 	}
 	return data
 }
-
-

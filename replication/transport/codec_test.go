@@ -10,8 +10,8 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// TestFramesAreWhatTheGeneratedCodeWrites: every message, to the byte.
-func TestFramesAreWhatTheGeneratedCodeWrites(t *testing.T) {
+// TestEncodingMatchesGeneratedCode checks that every message is encoded to identical bytes.
+func TestEncodingMatchesGeneratedCode(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	pieces := 0
 	for range 500 {
@@ -27,8 +27,9 @@ func TestFramesAreWhatTheGeneratedCodeWrites(t *testing.T) {
 	require.Greater(t, pieces, 4, "long payloads were never pieces of their own")
 }
 
-// TestEverythingElseIsGRPCs: what is no request is written by gRPC's own codec, and refused by it.
-func TestEverythingElseIsGRPCs(t *testing.T) {
+// TestOtherMessagesUseDefaultCodec checks that gRPC's own codec encodes or rejects everything that is not an
+// ExchangeRequest.
+func TestOtherMessagesUseDefaultCodec(t *testing.T) {
 	message := &pb.ExchangeResponse{Refused: "no"}
 	want, err := proto.Marshal(message)
 	require.NoError(t, err)

@@ -1,13 +1,17 @@
 // Package transport implements the streams between nodes: it carries the replication messages of all groups, for
 // every backend, and fetches checkpoints.
 //
-// A node has one Transport. It keeps one outgoing stream for each peer's address, shared by all groups; the peer
-// opens its own stream for the other direction. Waiting frames are sent together. A frame may be lost, delayed,
-// repeated or reordered, but altered ones are detected: nothing is stored for an unreachable peer, and a full queue
-// drops frames. Each stream begins with a handshake that names the cluster and the replicas that use it. A frame with
-// another sender or receiver, or with a wrong checksum, is dropped and counted, so that hostile or misconfigured
-// peers cost little and change nothing.
+// A node has one Transport, on which each local replica registers a Group. The Transport keeps one outgoing stream per
+// peer address, shared by all groups, and a second one for SendAhead; the peer opens its own streams for the other
+// direction. Queued frames are sent in batches.
 //
-// The package knows neither backends nor their messages. The packages that assemble a node import it. All its methods
-// are safe for concurrent use.
+// Delivery is best effort: a frame may be lost, delayed, duplicated or reordered. Nothing is buffered for an
+// unreachable peer, and a full queue drops frames. Corruption is detected by checksums. Each stream starts with a
+// handshake that names the cluster and the sending replicas. A frame with an unknown sender or receiver, or with a
+// wrong checksum, is dropped and counted, so that hostile or misconfigured peers cost little and have no effect.
+//
+// Payloads are opaque: the package depends on no backend. All methods are safe for concurrent use.
+//
+// Start reading at transport.go and group.go. peer.go is the sending side, server.go the receiving side, and routes.go
+// maps replicas to addresses.
 package transport

@@ -23,7 +23,7 @@ func identity(authority *certs.Authority, address string) (directory string, err
 	return directory, authority.Issue(directory, certs.Names{Cluster: authority.Cluster, Addresses: []string{address}}, false)
 }
 
-// Two nodes that speak TLS. Each wants a certificate of the other, and hears it only for the replicas at its own address.
+// Two nodes with mutual TLS. Each accepts the other's frames only for the replicas at the address in its certificate.
 func Example_tls() {
 	authority, err := certs.NewAuthority("01000000000000000000000000000000")
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// FuzzExchange takes any bytes for a peer's first message: nothing panics, every frame is delivered or counted
-// as dropped, and only what a named sender, a checksum, and a member or an address to answer at vouch for is delivered.
+// FuzzExchange uses arbitrary bytes as a peer's first message. Nothing panics, and every frame is delivered or counted
+// as dropped. A delivered frame has a sender named in the handshake, a valid checksum and a return address.
 func FuzzExchange(f *testing.F) {
 	t, err := New(Options{Cluster: [16]byte{1}, PayloadBytesMax: 100})
 	require.NoError(f, err)
@@ -53,18 +53,18 @@ func FuzzExchange(f *testing.F) {
 		if proto.Unmarshal(data, request) != nil {
 			return
 		}
-		known, err := t.admit(request.GetHello())
+		known, err := t.checkHandshake(request.GetHello())
 		if err != nil {
 			require.Nil(test, known)
 			return
 		}
 		stranger = request.GetHello().GetAddress() != ""
 		before, dropped := delivered, total(&t.counters)
-		from := &caller{host: "a fuzzer", replicas: known, address: request.GetHello().GetAddress(), met: map[meeting]bool{}, later: map[meeting]bool{}}
+		from := &inboundStream{host: "a fuzzer", replicas: known, address: request.GetHello().GetAddress(), unknownPeers: map[groupReplica]bool{}, rejoined: map[groupReplica]bool{}}
 		for _, frame := range request.GetFrames() {
 			t.deliver(from, frame)
 		}
-		from.part()
+		from.releasePeers()
 		require.Zero(test, wrongly)
 		require.EqualValues(test, len(request.GetFrames()), uint64(delivered-before)+total(&t.counters)-dropped)
 	})
@@ -95,7 +95,7 @@ func TestEveryRefusalReasonHasAName(t *testing.T) {
 	}
 }
 
-func TestPausesAreJitteredAndBounded(t *testing.T) {
+func TestBackoffIsJitteredAndBounded(t *testing.T) {
 	o := Options{Cluster: [16]byte{1}, BackoffMin: 10 * time.Millisecond, BackoffMax: time.Second}
 	tr, err := New(o)
 	require.NoError(t, err)
@@ -103,7 +103,7 @@ func TestPausesAreJitteredAndBounded(t *testing.T) {
 	for doublings := range 100 {
 		full := min(o.BackoffMax, o.BackoffMin<<min(doublings, 10))
 		before := time.Now()
-		p.pause(doublings)
+		p.backOff(doublings)
 		pause := p.retryAt.Sub(before)
 		require.GreaterOrEqual(t, pause, full/2)
 		require.LessOrEqual(t, pause, full+time.Second, "full %v", full)
@@ -111,11 +111,11 @@ func TestPausesAreJitteredAndBounded(t *testing.T) {
 	require.NoError(t, tr.Close())
 }
 
-func TestSumNumberIsTheChecksumOfItsBytes(t *testing.T) {
+func TestUpdateChecksumMatchesCRC32(t *testing.T) {
 	for _, value := range []uint64{0, 1, 0x1122334455667788, 1<<64 - 1} {
 		bytes := binary.LittleEndian.AppendUint64(nil, value)
-		require.Equal(t, crc32.Checksum(bytes, castagnoli), sumNumber(0, value, 8))
-		require.Equal(t, crc32.Update(7, castagnoli, bytes[:4]), sumNumber(7, value, 4))
+		require.Equal(t, crc32.Checksum(bytes, castagnoli), updateChecksum(0, value, 8))
+		require.Equal(t, crc32.Update(7, castagnoli, bytes[:4]), updateChecksum(7, value, 4))
 	}
 	frame := &pb.PeerFrame{Group: 1, From: 2, To: 3, Incarnation: 4, Payload: make([]byte, 1000)}
 	require.Zero(t, testing.AllocsPerRun(100, func() { frame.Checksum = checksum(frame) }))

@@ -12,20 +12,20 @@ import (
 // castagnoli is the table of CRC-32C; it is never changed.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// checksum covers the whole frame. If it covered only the payload, one altered byte could deliver an intact message
-// to another group, which may well have replicas with the same ids: for example a PREPAREOK for entries that no
-// replica there has.
+// checksum covers the whole frame. If it covered only the payload, one corrupt byte could deliver an intact message to
+// another group, which may well have replicas with the same ids: for example a PREPAREOK for entries that no replica
+// there has.
 func checksum(f *pb.PeerFrame) uint32 {
-	sum := sumNumber(0, uint64(f.GetGroup()), 4)
-	sum = sumNumber(sum, uint64(f.GetFrom()), 4)
-	sum = sumNumber(sum, uint64(f.GetTo()), 4)
-	sum = sumNumber(sum, f.GetIncarnation(), 8)
+	sum := updateChecksum(0, uint64(f.GetGroup()), 4)
+	sum = updateChecksum(sum, uint64(f.GetFrom()), 4)
+	sum = updateChecksum(sum, uint64(f.GetTo()), 4)
+	sum = updateChecksum(sum, f.GetIncarnation(), 8)
 	return crc32.Update(sum, castagnoli, f.GetPayload())
 }
 
-// sumNumber is crc32.Update for a number in little-endian order. crc32.Update itself would need the bytes in memory,
+// updateChecksum is crc32.Update for a number in little-endian order. crc32.Update itself would need the bytes in memory,
 // which costs an allocation for each frame.
-func sumNumber(sum uint32, value uint64, bytes int) uint32 {
+func updateChecksum(sum uint32, value uint64, bytes int) uint32 {
 	sum = ^sum
 	for range bytes {
 		sum = castagnoli[byte(sum)^byte(value)] ^ sum>>8
@@ -37,22 +37,22 @@ func sumNumber(sum uint32, value uint64, bytes int) uint32 {
 // OpenCheckpoint opens a checkpoint for the replica from, and returns the backend's header for it and its chunks.
 type OpenCheckpoint = func(from uint32, request replication.CheckpointRequest) (header []byte, chunks replication.ChunkReader, err error)
 
-// Group is a local replica's access to the transport.
+// Group is a local replica's handle on the transport.
 type Group struct {
 	transport *Transport
 	local     Local
 	// configured are the addresses with which the replica was registered; never changed.
 	configured map[uint32]string
 
-	// peers are the open connections. A map is never changed; a new one replaces it.
+	// peers are the open connections. The map is copy-on-write, as are members, incarnations and rejoined.
 	peers atomic.Pointer[map[uint32]*peer]
-	// members are the addresses of the contacts as their group knows them, without detours; as peers.
-	members atomic.Pointer[map[uint32]string]
-	waysMu  sync.Mutex // guards ways, and every change of peers and of what follows
-	ways    ways
-	// lives and returned are as peers; see lives.go.
-	lives    atomic.Pointer[map[uint32]uint64]
-	returned atomic.Pointer[map[uint32]*returned]
+	// members has the contacts' addresses as their group knows them, ignoring Local.Detours.
+	members  atomic.Pointer[map[uint32]string]
+	routesMu sync.Mutex // guards routes, and serializes updates of the copy-on-write maps
+	routes   routeTable
+	// incarnations has the contacts' incarnations, and rejoined their later ones; see rejoinedPeer.
+	incarnations atomic.Pointer[map[uint32]uint64]
+	rejoined     atomic.Pointer[map[uint32]*rejoinedPeer]
 
 	mu          sync.RWMutex                      // read-locked while receiver is called
 	receiver    func(from uint32, payload []byte) // guarded by mu
@@ -64,7 +64,7 @@ type Group struct {
 func (g *Group) Send(to uint32, payload []byte) { g.send(to, payload, false) }
 
 func (g *Group) send(to uint32, payload []byte, ahead bool) {
-	t, p := g.transport, g.way(to)
+	t, p := g.transport, g.route(to)
 	switch {
 	case p == nil:
 		t.counters.drop(dropNotMember, 1)
@@ -81,22 +81,22 @@ func (g *Group) send(to uint32, payload []byte, ahead bool) {
 		Group: g.local.Group, From: g.local.Replica, To: to, Incarnation: g.local.Incarnation, Payload: payload,
 	}
 	frame.Checksum = checksum(frame)
-	if later := (*g.returned.Load())[to]; later != nil && later.way != p && !later.way.writer.Put(frame) {
+	if later := (*g.rejoined.Load())[to]; later != nil && later.conn != p && !later.conn.writer.Put(frame) {
 		t.counters.drop(dropQueueFull, 1)
 	}
 	if ahead {
-		if first := p.ahead(); first != p && first.writer.Put(frame) && first.served.Load() != nil {
+		if first := p.priorityPeer(); first != p && first.writer.Put(frame) && first.accepted.Load() != nil {
 			return
 		}
-		// The second connection is not open, or the peer accepts only one stream: send it on the ordinary one too.
+		// The priority connection is not open, or the peer accepts only one stream: send on the ordinary one too.
 	}
 	if !p.writer.Put(frame) {
 		t.counters.drop(dropQueueFull, 1)
 	}
 }
 
-// Receive sets the function that gets every payload for this replica, possibly concurrently; it must not block and
-// must not call Receive. It may keep the payload. nil stops the delivery, and returns when no call is running.
+// Receive sets the callback for incoming payloads. It may be called concurrently and may keep the payload. It must not
+// block or call Receive. Receive(nil) stops delivery, and returns when no callback is running.
 func (g *Group) Receive(deliver func(from uint32, payload []byte)) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -128,8 +128,8 @@ func (g *Group) opener() OpenCheckpoint {
 	return g.checkpoints
 }
 
-// Close removes the replica from the transport. Peers learn this with the next handshake; frames for the replica are
-// dropped, and so are those that it still sends. Close returns when the receiver is not running. Closing twice is harmless.
+// Close removes the replica from the transport. Peers learn this from the next handshake. Frames to and from the
+// replica are dropped. Close returns when the receiver is not running. It is idempotent.
 func (g *Group) Close() {
 	g.transport.unregister(g)
 	g.Receive(nil)

@@ -27,28 +27,28 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const patience = 20 * time.Second
 
-// site is one node of a test: a transport and the server that carries it.
-type site struct {
+// testNode is one node of a test: a transport and the server that carries it.
+type testNode struct {
 	*transport.Transport
 	address string
-	log     *lines
+	log     *logBuffer
 	server  *grpc.Server
 }
 
-// lines is a log that can be read while it is written.
-type lines struct {
+// logBuffer is a log that can be read while it is written.
+type logBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 }
 
-func (l *lines) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(p)
 }
 
 // count returns how many lines contain a text.
-func (l *lines) count(text string) int {
+func (l *logBuffer) count(text string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := 0
@@ -60,7 +60,7 @@ func (l *lines) count(text string) int {
 	return n
 }
 
-func (l *lines) size() int {
+func (l *logBuffer) size() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Len()
@@ -68,13 +68,13 @@ func (l *lines) size() int {
 
 func cluster(b byte) [16]byte { return [16]byte{0: b, 15: b} }
 
-// open starts a site; options that are zero suit tests.
-func open(t *testing.T, options transport.Options) *site {
+// open starts a node. Zero options get defaults that suit tests.
+func open(t *testing.T, options transport.Options) *testNode {
 	t.Helper()
 	return openAt(t, options, "127.0.0.1:0")
 }
 
-func openAt(t *testing.T, options transport.Options, address string) *site {
+func openAt(t *testing.T, options transport.Options, address string) *testNode {
 	t.Helper()
 	if options.Cluster == [16]byte{} {
 		options.Cluster = cluster(1)
@@ -82,7 +82,7 @@ func openAt(t *testing.T, options transport.Options, address string) *site {
 	if options.BackoffMin == 0 {
 		options.BackoffMin, options.BackoffMax = time.Millisecond, 20*time.Millisecond
 	}
-	s := &site{log: &lines{}, server: grpc.NewServer(grpc.MaxRecvMsgSize(32<<20), grpc.WaitForHandlers(true))}
+	s := &testNode{log: &logBuffer{}, server: grpc.NewServer(grpc.MaxRecvMsgSize(32<<20), grpc.WaitForHandlers(true))}
 	options.Logger = slog.New(slog.NewTextHandler(s.log, nil))
 	var err error
 	options.Dial = append([]grpc.DialOption{network.DialOption()}, options.Dial...)
@@ -103,21 +103,21 @@ func openAt(t *testing.T, options transport.Options, address string) *site {
 	return s
 }
 
-func (s *site) stop(t *testing.T) {
+func (s *testNode) stop(t *testing.T) {
 	require.NoError(t, s.Close())
 	s.server.Stop()
 }
 
-// join registers a replica at a site.
-func (s *site) join(t *testing.T, group, replica uint32, peers map[uint32]string) *transport.Group {
+// join registers a replica on a node.
+func (s *testNode) join(t *testing.T, group, replica uint32, peers map[uint32]string) *transport.Group {
 	t.Helper()
 	g, err := s.Group(transport.Local{Group: group, Replica: replica, Incarnation: 7}, peers)
 	require.NoError(t, err)
 	return g
 }
 
-// pair opens two sites with replicas 1 and 2 of group 5.
-func pair(t *testing.T, options transport.Options) (a, b *site, one, two *transport.Group) {
+// pair starts two nodes with replicas 1 and 2 of group 5.
+func pair(t *testing.T, options transport.Options) (a, b *testNode, one, two *transport.Group) {
 	t.Helper()
 	a, b = open(t, options), open(t, options)
 	peers := map[uint32]string{1: a.address, 2: b.address}

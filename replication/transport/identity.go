@@ -16,7 +16,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// openIdentity opens the directory in Identity, and checks that it is that of this node.
+// openIdentity opens the Identity directory, and checks that its certificate is for this node.
 func (o Options) openIdentity() (*certs.Source, error) {
 	source, err := certs.Open(o.Identity, o.Logger)
 	if err == nil && o.Address != "" {
@@ -28,7 +28,8 @@ func (o Options) openIdentity() (*certs.Source, error) {
 	return source, nil
 }
 
-// credentials returns those of the server. If there are none, New says so, and no caller gets any further.
+// credentials returns the server's credentials. If Identity is invalid, they reject every connection, and New reports
+// the error.
 func (o Options) credentials() credentials.TransportCredentials {
 	source, err := o.openIdentity()
 	if err != nil {
@@ -49,49 +50,50 @@ func (o Options) dialIdentity() ([]grpc.DialOption, error) {
 	return []grpc.DialOption{source.DialNodes(o.Cluster, false)}, nil
 }
 
-// proof is what the certificate at the other end of a stream says.
-type proof struct {
-	checked   bool     // there had to be one
-	addresses []string // those of the node
+// peerIdentity is the identity in the certificate of a stream's client.
+type peerIdentity struct {
+	checked   bool     // certificates are required
+	addresses []string // the node's addresses in the certificate
 }
 
-// proofOf returns it, or an error if the caller is no node.
-func proofOf(ctx context.Context) (proof, error) {
+// peerIdentityOf returns the client's identity, or an error if the client is not a node.
+func peerIdentityOf(ctx context.Context) (peerIdentity, error) {
 	switch who := access.Of(ctx); who.Kind {
 	case access.Unchecked:
-		return proof{}, nil
+		return peerIdentity{}, nil
 	case access.Node:
-		return proof{checked: true, addresses: who.Addresses}, nil
+		return peerIdentity{checked: true, addresses: who.Addresses}, nil
 	case access.User:
-		return proof{}, refuse(refusedIdentity, "only nodes may replicate, and this is the certificate of user %s", who.Name)
+		return peerIdentity{}, refuse(refusedIdentity, "only nodes may replicate, and this is the certificate of user %s", who.Name)
 	default:
-		return proof{}, refuse(refusedIdentity, "%s", who.Refusal)
+		return peerIdentity{}, refuse(refusedIdentity, "%s", who.Refusal)
 	}
 }
 
 // covers reports whether the certificate is for an address.
-func (p proof) covers(address string) bool {
+func (p peerIdentity) covers(address string) bool {
 	return !p.checked || slices.ContainsFunc(p.addresses, func(own string) bool { return strings.EqualFold(own, address) })
 }
 
-// place returns the address at which a replica has to be, if it speaks in this incarnation: where its group knows it, or, for one that joins or
-// has lost its disk, where its own handshake says. Empty: there is none, so it may not speak.
-func (g *Group) place(replica uint32, incarnation uint64, own string) string {
-	life, told := (*g.lives.Load())[replica]
-	if member := (*g.members.Load())[replica]; member != "" && (!told || incarnation <= life) {
+// expectedAddress returns the address that a certificate must cover to send as an incarnation of a replica. That is the
+// member's address, or for a learner or a later incarnation the address in its own handshake. If it is empty, the
+// replica may not send.
+func (g *Group) expectedAddress(replica uint32, incarnation uint64, own string) string {
+	known, tracked := (*g.incarnations.Load())[replica]
+	if member := (*g.members.Load())[replica]; member != "" && (!tracked || incarnation <= known) {
 		return member
 	}
 	return own
 }
 
-// mayJoin refuses a handshake if the certificate is for none of the places that its replicas have. If it is for some of them, the others'
-// frames are dropped.
-func (t *Transport) mayJoin(from *caller, hello *pb.PeerHello) error {
-	if !from.proof.checked {
+// authorizeHandshake rejects a handshake if the certificate covers none of its replicas' addresses. If it covers only
+// some, the frames of the other replicas are dropped.
+func (t *Transport) authorizeHandshake(from *inboundStream, hello *pb.PeerHello) error {
+	if !from.identity.checked {
 		return nil
 	}
-	if address := hello.GetAddress(); address != "" && !from.proof.covers(address) {
-		return refuse(refusedIdentity, "the certificate is for %s, not for %s", strings.Join(from.proof.addresses, ", "), address)
+	if address := hello.GetAddress(); address != "" && !from.identity.covers(address) {
+		return refuse(refusedIdentity, "the certificate is for %s, not for %s", strings.Join(from.identity.addresses, ", "), address)
 	}
 	var problem error
 	for name, g := range t.registry.Load().groups {
@@ -99,44 +101,45 @@ func (t *Transport) mayJoin(from *caller, hello *pb.PeerHello) error {
 			if replica.GetGroup() != name.group {
 				continue
 			}
-			place := g.place(replica.GetReplica(), replica.GetIncarnation(), hello.GetAddress())
-			if place != "" && from.proof.covers(place) {
+			expected := g.expectedAddress(replica.GetReplica(), replica.GetIncarnation(), hello.GetAddress())
+			if expected != "" && from.identity.covers(expected) {
 				return nil
 			}
 			problem = refuse(refusedIdentity, "the certificate is for %s, but replica %d of group %d is at %q",
-				strings.Join(from.proof.addresses, ", "), replica.GetReplica(), name.group, place)
+				strings.Join(from.identity.addresses, ", "), replica.GetReplica(), name.group, expected)
 		}
 	}
 	return problem
 }
 
-// entitled reports whether the certificate of a stream lets it speak for a replica.
-func (g *Group) entitled(from *caller, replica uint32) bool {
-	if !from.proof.checked {
+// authorized reports whether a stream's certificate allows it to send as a replica.
+func (g *Group) authorized(from *inboundStream, replica uint32) bool {
+	if !from.identity.checked {
 		return true
 	}
-	place := g.place(replica, from.replicas[key{g.local.Group, replica}].incarnation, from.address)
-	return place != "" && from.proof.covers(place)
+	expected := g.expectedAddress(replica, from.replicas[replicaKey{g.local.Group, replica}].incarnation, from.address)
+	return expected != "" && from.identity.covers(expected)
 }
 
-// mayFetch refuses a checkpoint to a caller whose certificate is not for the replica's place, or for where it is heard from.
-func (g *Group) mayFetch(ctx context.Context, replica uint32) error {
-	proven, err := proofOf(ctx)
+// authorizeFetch rejects a checkpoint request unless the certificate covers the replica's address as a member, or the
+// address in its handshake.
+func (g *Group) authorizeFetch(ctx context.Context, replica uint32) error {
+	identity, err := peerIdentityOf(ctx)
 	if err != nil {
 		return status.Error(codes.PermissionDenied, err.Error())
 	}
-	places := []string{(*g.members.Load())[replica]}
-	if later := (*g.returned.Load())[replica]; later != nil {
-		places = append(places, later.address)
+	addresses := []string{(*g.members.Load())[replica]}
+	if later := (*g.rejoined.Load())[replica]; later != nil {
+		addresses = append(addresses, later.address)
 	}
-	g.waysMu.Lock()
-	if s := g.ways.strangers[replica]; s != nil {
-		places = append(places, s.address)
+	g.routesMu.Lock()
+	if s := g.routes.unknown[replica]; s != nil {
+		addresses = append(addresses, s.address)
 	}
-	g.waysMu.Unlock()
-	if !slices.ContainsFunc(places, proven.covers) {
+	g.routesMu.Unlock()
+	if !slices.ContainsFunc(addresses, identity.covers) {
 		return status.Errorf(codes.PermissionDenied, "the certificate is for %s, and not for replica %d of group %d",
-			strings.Join(proven.addresses, ", "), replica, g.local.Group)
+			strings.Join(identity.addresses, ", "), replica, g.local.Group)
 	}
 	return nil
 }

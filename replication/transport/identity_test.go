@@ -46,12 +46,12 @@ func (i identities) client(t testing.TB, names certs.Names) credentials.Transpor
 	return source.Client(certs.ClientOptions{})
 }
 
-// secured opens a site with a certificate for its address.
-func secured(t *testing.T, with identities) *site {
+// secured starts a node with a certificate for its address.
+func secured(t *testing.T, with identities) *testNode {
 	t.Helper()
 	listener, err := network.Listen("127.0.0.1:0")
 	require.NoError(t, err)
-	s := &site{log: &lines{}, address: listener.Addr().String()}
+	s := &testNode{log: &logBuffer{}, address: listener.Addr().String()}
 	options := transport.Options{
 		Cluster: cluster(1), Address: s.address, Identity: with.issue(t, certs.Names{Addresses: []string{s.address}}),
 		Logger: slog.New(slog.NewTextHandler(s.log, nil)),
@@ -66,7 +66,7 @@ func secured(t *testing.T, with identities) *site {
 	return s
 }
 
-func TestNodesWithIdentitiesSpeakForTheirOwnPlacesOnly(t *testing.T) {
+func TestCertificateAuthorizesOnlyItsAddresses(t *testing.T) {
 	synctest.Test(t, testNodesWithIdentitiesSpeakForTheirOwnPlacesOnly)
 }
 
@@ -86,7 +86,7 @@ func testNodesWithIdentitiesSpeakForTheirOwnPlacesOnly(t *testing.T) {
 		address string // in the handshake
 		replica uint32
 		life    uint64
-		want    string // nothing: it may speak
+		want    string // empty: the node is authorized
 	}{
 		{"plaintext", insecure.NewCredentials(), "", 1, 7, "this node requires TLS"},
 		{"a user", with.client(t, certs.Names{User: "ann"}), "", 1, 7, "only nodes may replicate, and this is the certificate of user ann"},
@@ -97,7 +97,7 @@ func testNodesWithIdentitiesSpeakForTheirOwnPlacesOnly(t *testing.T) {
 		{"one that has lost its disk", with.client(t, certs.Names{Addresses: []string{other}}), other, 1, 8, ""},
 	} {
 		testutil.Step(t, test.what, func(t *testing.T) {
-			two.Lives(map[uint32]uint64{1: 7, 2: 7})
+			two.SetIncarnations(map[uint32]uint64{1: 7, 2: 7})
 			connection, err := grpc.NewClient("passthrough:///"+b.address, network.DialOption(), grpc.WithTransportCredentials(test.with), grpc.WithNoProxy())
 			require.NoError(t, err)
 			defer func() { require.NoError(t, connection.Close()) }()
@@ -109,7 +109,7 @@ func testNodesWithIdentitiesSpeakForTheirOwnPlacesOnly(t *testing.T) {
 			greeting := hello()
 			greeting.Address, greeting.Replicas = test.address, []*pb.PeerReplica{{Group: 5, Replica: test.replica, Incarnation: test.life}}
 			f := seal(&pb.PeerFrame{Group: 5, From: test.replica, To: 2, Incarnation: test.life, Payload: []byte(test.what)})
-			_ = stream.Send(&pb.ExchangeRequest{Hello: greeting, Frames: []*pb.PeerFrame{f}}) // the answer says why it failed
+			_ = stream.Send(&pb.ExchangeRequest{Hello: greeting, Frames: []*pb.PeerFrame{f}}) // the response has the reason
 			if test.want == "" {
 				testutil.Eventually(t, "the frame arrives", func() bool { return in.has(test.what) })
 				return
@@ -128,8 +128,9 @@ func testNodesWithIdentitiesSpeakForTheirOwnPlacesOnly(t *testing.T) {
 	}
 }
 
-// TestAMemberThatWasReplacedIsNotHeardAnyMore: the stream was accepted before the group had another member in its place.
-func TestAMemberThatWasReplacedIsNotHeardAnyMore(t *testing.T) {
+// TestFramesOfReplacedMemberAreDropped checks that authorization also applies to a stream that was accepted before the
+// member was replaced.
+func TestFramesOfReplacedMemberAreDropped(t *testing.T) {
 	synctest.Test(t, testAMemberThatWasReplacedIsNotHeardAnyMore)
 }
 
@@ -149,7 +150,7 @@ func testAMemberThatWasReplacedIsNotHeardAnyMore(t *testing.T) {
 	require.False(t, in.has("late"))
 }
 
-func TestIdentityThatIsNotTheNodes(t *testing.T) {
+func TestIdentityOfAnotherNodeIsRejected(t *testing.T) {
 	with := newIdentities(t)
 	for directory, want := range map[string]string{
 		t.TempDir():                             "ca.crt: no such file",

@@ -9,15 +9,15 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// incoming is an ExchangeRequest that reads itself without reflection. It can do so with the codec of any server. One is
-// used for all messages of a stream. Make it with newIncoming.
+// incoming is an ExchangeRequest that decodes itself without reflection, whichever codec the server uses. One instance
+// is reused for all messages of a stream. Create it with newIncoming.
 type incoming struct {
 	pb.ExchangeRequest
 	reflection protoreflect.Message
-	room       []*pb.PeerFrame // the frames of this message or an earlier one, to be used again
+	framePool  []*pb.PeerFrame // reused across messages
 }
 
-// reflection is what package proto sees of an incoming message: the generated code, except for reading.
+// reflection wraps the generated protoreflect.Message to replace its Unmarshal method.
 type reflection struct {
 	protoreflect.Message
 	methods protoiface.Methods
@@ -37,10 +37,10 @@ func newIncoming() *incoming {
 // ProtoReflect is called by package proto.
 func (m *incoming) ProtoReflect() protoreflect.Message { return m.reflection }
 
-// ProtoMethods returns the method that reads a message.
+// ProtoMethods returns the custom Unmarshal method.
 func (r *reflection) ProtoMethods() *protoiface.Methods { return &r.methods }
 
-// read reads a message into an empty one. Each payload has its own memory, because a receiver may keep it.
+// read decodes data into an empty message. Each payload is copied, because a receiver may keep it.
 func (m *incoming) read(data []byte) error {
 	count := 0
 	for rest := data; len(rest) > 0; count++ {
@@ -48,33 +48,33 @@ func (m *incoming) read(data []byte) error {
 			return m.readGenerated(data)
 		}
 		encoded, n := protowire.ConsumeBytes(rest[1:])
-		if count == len(m.room) {
-			m.room = append(m.room, &pb.PeerFrame{})
+		if count == len(m.framePool) {
+			m.framePool = append(m.framePool, &pb.PeerFrame{})
 		}
-		if n < 0 || !readFrame(encoded, m.room[count]) {
+		if n < 0 || !readFrame(encoded, m.framePool[count]) {
 			return m.readGenerated(data)
 		}
 		rest = rest[1+n:]
 	}
-	m.Frames = m.room[:count]
+	m.Frames = m.framePool[:count]
 	return nil
 }
 
-// readGenerated leaves a handshake, and everything unusual, to the generated code.
+// readGenerated is the fallback to the generated code, for a handshake or an unexpected encoding.
 func (m *incoming) readGenerated(data []byte) error {
 	return proto.UnmarshalOptions{Merge: true}.Unmarshal(data, &m.ExchangeRequest)
 }
 
-// roomFramesMax bounds the frames that are kept for later messages.
-const roomFramesMax = 1024
+// framePoolMax bounds the frames that are kept for later messages.
+const framePoolMax = 1024
 
-// release lets the payloads be freed after they were delivered. They may be much larger than the rest.
+// release drops the references to delivered payloads, which may be large.
 func (m *incoming) release() {
 	for _, f := range m.Frames {
 		f.Payload = nil
 	}
-	if m.Reset(); len(m.room) > roomFramesMax {
-		m.room = nil
+	if m.Reset(); len(m.framePool) > framePoolMax {
+		m.framePool = nil
 	}
 }
 

@@ -43,8 +43,9 @@ func receiveInto(m *incoming, data []byte) error {
 	return encoding.GetCodecV2(grpcproto.Name).Unmarshal(mem.BufferSlice{mem.SliceBuffer(data)}, m)
 }
 
-// TestIncomingFramesAreWhatTheGeneratedCodeReads: one incoming reads many messages, and a receiver may keep each payload.
-func TestIncomingFramesAreWhatTheGeneratedCodeReads(t *testing.T) {
+// TestDecodingMatchesGeneratedCode checks that one incoming decodes many messages correctly, and that a receiver may
+// keep each payload.
+func TestDecodingMatchesGeneratedCode(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 3))
 	m := newIncoming()
 	var kept, want [][]byte
@@ -65,8 +66,9 @@ func TestIncomingFramesAreWhatTheGeneratedCodeReads(t *testing.T) {
 	}
 }
 
-// TestIncomingFramesNeedNoMemoryButForPayloads: the generated code needs some for each message and each frame.
-func TestIncomingFramesNeedNoMemoryButForPayloads(t *testing.T) {
+// TestDecodingAllocatesOnlyPayloads checks that decoding avoids the generated code's allocations per message and per
+// frame.
+func TestDecodingAllocatesOnlyPayloads(t *testing.T) {
 	frame := &pb.PeerFrame{Group: 1, From: 2, To: 3, Incarnation: 4, Checksum: 5, Payload: []byte("payload")}
 	data, err := proto.Marshal(&pb.ExchangeRequest{Frames: []*pb.PeerFrame{frame, frame, frame}})
 	require.NoError(t, err)
@@ -77,17 +79,17 @@ func TestIncomingFramesNeedNoMemoryButForPayloads(t *testing.T) {
 	}), 3.0)
 }
 
-func TestRoomForManyFramesIsNotKept(t *testing.T) {
-	data, err := proto.Marshal(&pb.ExchangeRequest{Frames: make([]*pb.PeerFrame, roomFramesMax+1)})
+func TestFramePoolIsBounded(t *testing.T) {
+	data, err := proto.Marshal(&pb.ExchangeRequest{Frames: make([]*pb.PeerFrame, framePoolMax+1)})
 	require.NoError(t, err)
 	m := newIncoming()
 	require.NoError(t, receiveInto(m, data))
-	require.Len(t, m.GetFrames(), roomFramesMax+1)
+	require.Len(t, m.GetFrames(), framePoolMax+1)
 	m.release()
-	require.Empty(t, m.room)
+	require.Empty(t, m.framePool)
 }
 
-// FuzzIncoming: any bytes have the meaning that the generated code finds in them, also after another message.
+// FuzzIncoming checks that any bytes are decoded as by the generated code, also after another message.
 func FuzzIncoming(f *testing.F) {
 	random := rand.New(rand.NewPCG(1, 4))
 	for range 10 {

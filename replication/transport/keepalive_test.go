@@ -14,9 +14,9 @@ import (
 	"github.com/viewline/viewline/replication/transport"
 )
 
-// TestIdleStreamsStay: two replicas that have nothing to tell each other for hours keep their streams, so that the next frame
-// arrives. A gRPC server ends connections whose clients ask too often whether it is there.
-func TestIdleStreamsStay(t *testing.T) {
+// TestIdleStreamsStayOpen checks that streams survive hours of idleness, so that the next frame arrives. A gRPC server
+// closes connections whose clients ping too often.
+func TestIdleStreamsStayOpen(t *testing.T) {
 	often := grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: time.Second})
 	for name, test := range map[string]struct {
 		server []grpc.ServerOption
@@ -32,7 +32,7 @@ func TestIdleStreamsStay(t *testing.T) {
 func idle(t *testing.T, serverOptions []grpc.ServerOption, dial []grpc.DialOption) {
 	addresses := map[uint32]string{1: "one:1", 2: "two:1"}
 	network := memnet.New()
-	log, in := &lines{}, &inbox{}
+	log, in := &logBuffer{}, &inbox{}
 	dial = append(dial, network.DialOption(""))
 	groups := map[uint32]*transport.Group{}
 	for id, address := range addresses {

@@ -2,84 +2,84 @@ package transport
 
 import "maps"
 
-// A replica that has lost its disk comes back with a larger incarnation, perhaps on another machine. It becomes a
-// member only when its group has committed that; until then the group knows the old address. So messages to the
-// replica are also sent to the new incarnation, at the address in its handshake. A process with the member's own
-// incarnation is answered at the member's address only: at another one it may be a clone (clones.go).
+// A replica that has lost its disk rejoins with a larger incarnation, perhaps on another machine. Until its group has
+// committed that change, the group knows only the old address. So messages to the replica are also sent to the new
+// incarnation, at the address in its handshake. Messages to the member's own incarnation go only to the member's
+// address: a process at another address may be a clone (clones.go).
 
-// returned is a later incarnation of a contact, for as long as it is heard from.
-type returned struct {
-	life    uint64
-	address string
-	way     *peer
-	callers map[*caller]struct{} // those with a stream that it uses
+// rejoinedPeer is a later incarnation of a contact. It is tracked while it has an open stream.
+type rejoinedPeer struct {
+	incarnation uint64
+	address     string
+	conn        *peer
+	streams     map[*inboundStream]struct{} // its open streams
 }
 
-// Lives sets the incarnations of the replicas given to Reach. Later incarnations of these are answered at their own
-// addresses; those of a replica that is missing here are not answered.
-func (g *Group) Lives(lives map[uint32]uint64) {
-	lives = maps.Clone(lives)
-	g.waysMu.Lock()
-	defer g.waysMu.Unlock()
-	g.lives.Store(&lives)
-	for replica, r := range *g.returned.Load() {
-		if known, told := lives[replica]; !told || known >= r.life {
-			g.setReturned(replica, nil)
+// SetIncarnations sets the incarnations of the replicas given to Reach. Messages to these replicas are also sent to any
+// later incarnation, at the address in its handshake. That does not apply to replicas that are missing from the map.
+func (g *Group) SetIncarnations(incarnations map[uint32]uint64) {
+	incarnations = maps.Clone(incarnations)
+	g.routesMu.Lock()
+	defer g.routesMu.Unlock()
+	g.incarnations.Store(&incarnations)
+	for replica, r := range *g.rejoined.Load() {
+		if known, tracked := incarnations[replica]; !tracked || known >= r.incarnation {
+			g.setRejoined(replica, nil)
 		}
 	}
 }
 
-// isLater reports whether a stream comes from a later incarnation than the contact's, and has its own address.
-func (g *Group) isLater(from *caller, replica uint32) bool {
-	known, told := (*g.lives.Load())[replica]
-	return told && from.address != "" && from.replicas[key{g.local.Group, replica}].incarnation > known
+// isLaterIncarnation reports whether a stream comes from a later incarnation of a contact, and advertises an address.
+func (g *Group) isLaterIncarnation(from *inboundStream, replica uint32) bool {
+	known, tracked := (*g.incarnations.Load())[replica]
+	return tracked && from.address != "" && from.replicas[replicaKey{g.local.Group, replica}].incarnation > known
 }
 
-// meetLater opens the connection to a later incarnation. Only the latest one has a connection.
-func (g *Group) meetLater(from *caller, replica uint32) {
-	if from.later[meeting{g, replica}] {
+// addRejoined opens the connection to a later incarnation. Only the latest one has a connection.
+func (g *Group) addRejoined(from *inboundStream, replica uint32) {
+	if from.rejoined[groupReplica{g, replica}] {
 		return
 	}
-	from.later[meeting{g, replica}] = true
-	g.waysMu.Lock()
-	defer g.waysMu.Unlock()
-	life, before := from.replicas[key{g.local.Group, replica}].incarnation, (*g.returned.Load())[replica]
+	from.rejoined[groupReplica{g, replica}] = true
+	g.routesMu.Lock()
+	defer g.routesMu.Unlock()
+	incarnation, before := from.replicas[replicaKey{g.local.Group, replica}].incarnation, (*g.rejoined.Load())[replica]
 	switch {
-	case !g.isLater(from, replica) || before != nil && before.life > life:
+	case !g.isLaterIncarnation(from, replica) || before != nil && before.incarnation > incarnation:
 		return
-	case before != nil && before.life == life && before.address == from.address:
-		before.callers[from] = struct{}{}
+	case before != nil && before.incarnation == incarnation && before.address == from.address:
+		before.streams[from] = struct{}{}
 		return
 	}
-	way, err := g.transport.acquire(g.detour(replica, from.address))
+	conn, err := g.transport.acquire(g.detour(replica, from.address))
 	if err != nil {
 		return // the transport is closed, or the address is invalid
 	}
-	g.setReturned(replica, &returned{life: life, address: from.address, way: way, callers: map[*caller]struct{}{from: {}}})
+	g.setRejoined(replica, &rejoinedPeer{incarnation: incarnation, address: from.address, conn: conn, streams: map[*inboundStream]struct{}{from: {}}})
 }
 
-// setReturned sets or, with nil, removes a later incarnation. The caller holds waysMu.
-func (g *Group) setReturned(replica uint32, now *returned) {
-	after := maps.Clone(*g.returned.Load())
+// setRejoined sets or, with nil, removes a later incarnation. The caller holds routesMu.
+func (g *Group) setRejoined(replica uint32, now *rejoinedPeer) {
+	after := maps.Clone(*g.rejoined.Load())
 	before := after[replica]
 	if after[replica] = now; now == nil {
 		delete(after, replica)
 	}
-	g.returned.Store(&after)
+	g.rejoined.Store(&after)
 	if before != nil {
-		g.transport.release(before.way)
+		g.transport.release(before.conn)
 	}
 }
 
-// partLater forgets a later incarnation after its last stream has ended.
-func (g *Group) partLater(from *caller, replica uint32) {
-	g.waysMu.Lock()
-	defer g.waysMu.Unlock()
-	r := (*g.returned.Load())[replica]
+// releaseRejoined forgets a later incarnation after its last stream has ended.
+func (g *Group) releaseRejoined(from *inboundStream, replica uint32) {
+	g.routesMu.Lock()
+	defer g.routesMu.Unlock()
+	r := (*g.rejoined.Load())[replica]
 	if r == nil {
 		return
 	}
-	if delete(r.callers, from); len(r.callers) == 0 {
-		g.setReturned(replica, nil)
+	if delete(r.streams, from); len(r.streams) == 0 {
+		g.setRejoined(replica, nil)
 	}
 }

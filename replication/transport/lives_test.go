@@ -10,10 +10,10 @@ import (
 	"github.com/viewline/viewline/replication/transport"
 )
 
-// TestALaterLifeIsAnsweredElsewhere: a replica that has lost its disk is answered at its new address, which its group
-// does not know, until that is the member's address. A process with the member's own incarnation is answered at the
-// member's address only: it may be a clone.
-func TestALaterLifeIsAnsweredElsewhere(t *testing.T) {
+// TestLaterIncarnationIsReachedAtNewAddress checks that a replica that has lost its disk is reached at its new address
+// before its group knows that address. The member's own incarnation is reached only at the member's address, because
+// another process may be a clone.
+func TestLaterIncarnationIsReachedAtNewAddress(t *testing.T) {
 	synctest.Test(t, testALaterLifeIsAnsweredElsewhere)
 }
 
@@ -33,7 +33,7 @@ func testALaterLifeIsAnsweredElsewhere(t *testing.T) {
 	sendUntil(t, one, 2, "so the member is answered", &atB)
 	require.Empty(t, atLater.all())
 
-	one.Lives(map[uint32]uint64{2: 7})
+	one.SetIncarnations(map[uint32]uint64{2: 7})
 	sendUntil(t, returns, 1, "a later life", &atOne)
 	sendUntil(t, copied, 1, "a clone", &atOne)
 	sendUntil(t, one, 2, "an answer", &atLater)
@@ -41,9 +41,9 @@ func testALaterLifeIsAnsweredElsewhere(t *testing.T) {
 	require.Empty(t, atClone.all())
 
 	ways := a.Counters()["ways"]
-	one.Lives(map[uint32]uint64{2: 8})
+	one.SetIncarnations(map[uint32]uint64{2: 8})
 	require.Equal(t, ways-1, a.Counters()["ways"], "it is the member, whom Reach names")
-	one.Lives(map[uint32]uint64{2: 7})
+	one.SetIncarnations(map[uint32]uint64{2: 7})
 	later.stop(t)
 	again := openNamed(t)
 	returns, err = again.Group(transport.Local{Group: 5, Replica: 2, Incarnation: 9}, map[uint32]string{1: a.address})

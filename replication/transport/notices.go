@@ -10,6 +10,6 @@ import (
 type notices struct{ *telemetry.Notices }
 
 // warn logs a warning about a subject, given by its name and value.
-func (n *notices) warn(complaint, subject string, value any, more ...any) {
-	n.Warn(complaint, fmt.Sprint(value), append([]any{subject, value}, more...)...)
+func (n *notices) warn(message, subject string, value any, more ...any) {
+	n.Warn(message, fmt.Sprint(value), append([]any{subject, value}, more...)...)
 }

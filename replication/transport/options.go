@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 )
 
-// Version is the version of the wire format that this package speaks.
+// Version is the version of the wire format.
 const Version = 2
 
 // Defaults for fields of Options that are 0.
@@ -30,16 +30,16 @@ const (
 	CheckpointsMaxDefault    = 4
 )
 
-// MessageOverhead is what the framing adds at most to a payload, in bytes: a server with the PeerService must accept
-// messages of PayloadBytesMax + MessageOverhead.
+// MessageOverhead is the maximum number of bytes that framing adds to a payload. A server with the PeerService must
+// accept messages of PayloadBytesMax + MessageOverhead.
 const MessageOverhead = 64 << 10
 
 // keepaliveMin is the shortest keepalive interval that a server with ServerOptions allows its peers.
 const keepaliveMin = 5 * time.Second
 
-// ServerOptions are the options that a gRPC server needs for the transport (RegisterServer): room for the largest
-// message, windows large enough for a fast local network, permission for keepalive pings every 5 seconds, and with an
-// Identity its credentials. Later options override them. Without an Identity, add credentials yourself:
+// ServerOptions returns the options that a gRPC server needs for the transport (RegisterServer): the maximum message
+// size, flow-control windows for a fast local network, a policy that allows keepalive pings every 5 seconds, and the
+// credentials from Identity, if it is set. Later options override them. Without an Identity, add credentials yourself:
 //
 //	server := grpc.NewServer(append(options.ServerOptions(), grpc.Creds(credentials))...)
 func (o Options) ServerOptions() []grpc.ServerOption {
@@ -61,21 +61,21 @@ func (o Options) ServerOptions() []grpc.ServerOption {
 type Options struct {
 	// Cluster is the cluster's id; not all zero. Streams from and to other clusters are refused.
 	Cluster [16]byte
-	// Address is where other nodes reach this one, HOST:PORT. It is sent in the handshake, so that nodes without this
-	// node's address can answer: members that a joining replica asks, and members that do not know this node's epoch
-	// yet. Empty: only nodes that have the address from elsewhere can reach it.
+	// Address is this node's advertised address, HOST:PORT. It is sent in the handshake, so that nodes that do not know
+	// this node can respond: members that a learner contacts, and members that are still in an earlier epoch. If it is
+	// empty, only nodes that have the address from elsewhere can reach this one.
 	Address string
-	// Identity is a directory with the files ca.crt, tls.crt and tls.key in PEM: the authorities that count, this node's
-	// certificate, and its key. With it the node speaks TLS, and only to nodes with a certificate of the same cluster, each
-	// of which may speak only for the replicas at its own address. `viewline cert` makes such directories; new files are
-	// used without a restart. The certificate names the addresses at which the node is reached, as Address or in Detours.
-	// Empty: see Dial.
+	// Identity is a directory with the PEM files ca.crt, tls.crt and tls.key: the trusted CAs, this node's certificate,
+	// and its key. With it the node uses mutual TLS, and accepts only nodes with a certificate of the same cluster.
+	// Each node may send only as the replicas at its own address. `viewline cert` creates such directories; changed
+	// files are reloaded without a restart. The certificate lists the addresses at which the node is reached, as
+	// Address or in Detours. If Identity is empty, see Dial.
 	Identity string
 	// Dial is added to the transport's own options for connections to peers. Without an Identity, and without credentials
 	// in it, everything is sent in plaintext, to any address. If all peers use ServerOptions,
 	// grpc.WithKeepaliveParams may send a ping every 10 seconds, to notice a peer whose process hangs sooner.
 	Dial []grpc.DialOption
-	// Logger logs what an operator should know, the same warning at most once a minute. nil: nothing is logged.
+	// Logger receives warnings for the operator, each at most once a minute. nil: nothing is logged.
 	Logger *slog.Logger
 	// QueueFramesMax and QueueBytesMax bound the queue for one peer address; more is dropped.
 	QueueFramesMax int
@@ -88,20 +88,20 @@ type Options struct {
 	HandshakeTimeout time.Duration
 	// CheckpointTimeout is how long a member may take to receive the next chunk (256 KiB) of a checkpoint.
 	CheckpointTimeout time.Duration
-	// BackoffMin and BackoffMax bound the time between two connection attempts; it doubles each time, and up to half
-	// of it is random.
+	// BackoffMin and BackoffMax bound the exponential backoff between connection attempts. Up to half of each delay is
+	// jitter.
 	BackoffMin time.Duration
 	BackoffMax time.Duration
 	// StreamsMax bounds the concurrent incoming streams of frames; more are refused.
 	StreamsMax int
 	// CheckpointsMax bounds the checkpoints that are being sent concurrently; more requests are refused.
 	CheckpointsMax int
-	// Pass is for tests: it reports whether anything may pass from one replica of a group to another. Both sides call
-	// it concurrently, for frames and for chunks of checkpoints. nil: everything may pass.
+	// Pass injects partitions in tests: it reports whether traffic may pass from one replica of a group to another.
+	// Both sides call it concurrently, for frames and for checkpoint chunks. nil allows all traffic.
 	Pass func(group, from, to uint32) bool
 }
 
-// Validate returns an ErrOptions that says what is invalid, or nil.
+// Validate returns an ErrOptions that names the invalid field, or nil.
 func (o Options) Validate() error {
 	if o.Cluster == [16]byte{} {
 		return fmt.Errorf("%w: Cluster is not set", ErrOptions)

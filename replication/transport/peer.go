@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// frameOverhead is more than a frame adds to its payload on the wire.
+	// frameOverhead is an upper bound on what a frame adds to its payload on the wire.
 	frameOverhead = 64
 	// flushBytesMax keeps a large burst from delaying later frames; a larger frame is sent alone.
 	flushBytesMax = 1 << 20
@@ -30,8 +30,8 @@ const (
 	// keepaliveTime is slightly more than the shortest ping interval that a gRPC server allows by default; the server
 	// closes the connection after the third ping that comes too early.
 	keepaliveTime = 5*time.Minute + 10*time.Second
-	// keepaliveTimeout is how long an answer to a ping may take. On Linux, gRPC also makes the kernel close a
-	// connection when sent data is not acknowledged for so long.
+	// keepaliveTimeout is the timeout of a ping. On Linux, gRPC also makes the kernel close a connection whose sent
+	// data is unacknowledged for this long.
 	keepaliveTimeout = 3 * time.Second
 )
 
@@ -42,33 +42,33 @@ type peer struct {
 	connection *grpc.ClientConn
 	client     pb.PeerServiceClient
 	writer     *frame.Writer[*pb.PeerFrame]
-	uses       int         // guarded by Transport.mu
-	ended      atomic.Bool // no longer in use
-	aheads     aheads
-	// served is the stream that the peer has accepted; nil: none is open.
-	served atomic.Pointer[outgoing]
+	refs       int         // guarded by Transport.mu
+	retired    atomic.Bool // no longer in use
+	priority   priorityConn
+	// accepted is the stream that the peer has accepted; nil: none is open.
+	accepted atomic.Pointer[outboundStream]
 
 	// The following fields belong to the writer's goroutine.
-	stream  *outgoing // nil: not connected
-	retryAt time.Time // no attempt before this time
-	failed  int       // consecutive short-lived streams
-	reached bool      // there has been a stream
-	made    time.Time
+	stream  *outboundStream // nil: not connected
+	retryAt time.Time       // no attempt before this time
+	failed  int             // number of consecutive short-lived streams
+	reached bool            // a stream was opened at least once
+	created time.Time
 }
 
-// startingTime is how long a peer that was never reached may be away before a warning: the nodes of a cluster are
-// started one after another.
-const startingTime = 3 * time.Second
+// startupGrace suppresses warnings about a peer that was never reached, because the nodes of a cluster start one after
+// another.
+const startupGrace = 3 * time.Second
 
-// outgoing is one stream of frames to a peer.
-type outgoing struct {
-	stream  pb.PeerService_ExchangeClient
-	cancel  context.CancelFunc
-	hello   *pb.PeerHello
-	opened  time.Time
-	greeted bool        // the handshake was sent; used only by the writer's goroutine
-	over    atomic.Bool // the peer ended it
-	left    atomic.Bool // this side ended it
+// outboundStream is one stream of frames to a peer.
+type outboundStream struct {
+	stream        pb.PeerService_ExchangeClient
+	cancel        context.CancelFunc
+	hello         *pb.PeerHello
+	opened        time.Time
+	helloSent     bool        // the handshake was sent; used only by the writer's goroutine
+	closedByPeer  atomic.Bool // the peer ended it
+	closedLocally atomic.Bool // this side ended it
 }
 
 func newPeer(t *Transport, address string) (*peer, error) {
@@ -76,7 +76,7 @@ func newPeer(t *Transport, address string) (*peer, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &peer{transport: t, address: address, connection: connection, client: pb.NewPeerServiceClient(connection), made: time.Now()}
+	p := &peer{transport: t, address: address, connection: connection, client: pb.NewPeerServiceClient(connection), created: time.Now()}
 	p.writer = frame.NewWriter(frame.Options[*pb.PeerFrame]{
 		ItemsMax: t.options.QueueFramesMax, BytesMax: t.options.QueueBytesMax,
 		FlushBytesMax: min(flushBytesMax, t.options.PayloadBytesMax),
@@ -110,8 +110,8 @@ func dialOptions(options Options, identity []grpc.DialOption) []grpc.DialOption 
 	}, identity, options.Dial)
 }
 
-// flush sends frames, or drops them if the peer cannot be reached: they would be outdated when the peer is back, and
-// the backend repeats what is still needed.
+// flush sends frames, or drops them if the peer is unreachable: they would be stale when the peer returns, and the
+// backend retransmits what is still needed.
 func (p *peer) flush(frames []*pb.PeerFrame) error {
 	c := &p.transport.counters
 	s := p.connected()
@@ -133,28 +133,28 @@ func (p *peer) flush(frames []*pb.PeerFrame) error {
 	return nil
 }
 
-// send sends frames, after the handshake the first time, and reports whether the stream accepted them. If not, watch
-// gets the reason from the stream and logs it.
-func (s *outgoing) send(frames []*pb.PeerFrame) bool {
+// send sends frames, with the handshake in the first message, and reports whether the stream accepted them. If not,
+// watch receives the error from the stream and logs it.
+func (s *outboundStream) send(frames []*pb.PeerFrame) bool {
 	request := &pb.ExchangeRequest{Frames: frames}
-	if !s.greeted {
-		s.greeted, request.Hello = true, s.hello
+	if !s.helloSent {
+		s.helloSent, request.Hello = true, s.hello
 	}
 	err := s.stream.Send(request)
 	if err != nil {
-		s.over.Store(true)
+		s.closedByPeer.Store(true)
 	}
 	return err == nil
 }
 
 // connected returns the stream, which it opens if necessary, or nil if the peer cannot be reached.
-func (p *peer) connected() *outgoing {
+func (p *peer) connected() *outboundStream {
 	hello := p.transport.registry.Load().hello
 	if s := p.stream; s != nil {
-		if !s.over.Load() && s.hello == hello {
+		if !s.closedByPeer.Load() && s.hello == hello {
 			return s
 		}
-		p.leave(s)
+		p.closeStream(s)
 	}
 	if time.Now().Before(p.retryAt) {
 		return nil
@@ -163,13 +163,13 @@ func (p *peer) connected() *outgoing {
 	return p.stream
 }
 
-// leave gives up a stream. If the peer has ended it, the next attempt waits, longer each time while streams are
-// short-lived. If only its handshake is out of date, there is no pause.
-func (p *peer) leave(s *outgoing) {
+// closeStream abandons a stream. If the peer has closed it, the next attempt backs off, exponentially while streams are
+// short-lived. If only its handshake is stale, there is no delay.
+func (p *peer) closeStream(s *outboundStream) {
 	p.stream = nil
-	if !s.over.Load() {
+	if !s.closedByPeer.Load() {
 		// Sent frames still arrive; the peer ends the stream after them.
-		s.left.Store(true)
+		s.closedLocally.Store(true)
 		_ = s.stream.CloseSend()
 		return
 	}
@@ -178,12 +178,12 @@ func (p *peer) leave(s *outgoing) {
 	if time.Since(s.opened) > 2*p.transport.options.BackoffMax {
 		p.failed = 0
 	}
-	p.pause(p.failed)
+	p.backOff(p.failed)
 	p.failed++
 }
 
-// pause delays the next attempt by the smallest back-off, doubled this many times, half of it random.
-func (p *peer) pause(doublings int) {
+// backOff delays the next attempt by BackoffMin<<doublings, at most BackoffMax. Half of the delay is jitter.
+func (p *peer) backOff(doublings int) {
 	o := p.transport.options
 	delay := o.BackoffMax
 	if doublings < 32 {
@@ -192,21 +192,21 @@ func (p *peer) pause(doublings int) {
 	p.retryAt = time.Now().Add(delay/2 + rand.N(delay/2+1))
 }
 
-// open opens a stream. gRPC's own back-off decides when to connect; between its attempts open fails at once.
-func (p *peer) open(hello *pb.PeerHello) *outgoing {
+// open opens a stream. gRPC's own backoff decides when to connect; between its attempts open fails at once.
+func (p *peer) open(hello *pb.PeerHello) *outboundStream {
 	t := p.transport
 	ctx, cancel := context.WithCancel(t.ctx)
-	late := time.AfterFunc(t.options.ConnectTimeout, cancel)
+	timer := time.AfterFunc(t.options.ConnectTimeout, cancel)
 	stream, err := p.client.Exchange(ctx, grpc.ForceCodecV2(newCodec()))
-	if !late.Stop() && err == nil {
+	if !timer.Stop() && err == nil {
 		err = context.DeadlineExceeded
 	}
-	s := &outgoing{stream: stream, cancel: cancel, hello: hello, opened: time.Now()}
+	s := &outboundStream{stream: stream, cancel: cancel, hello: hello, opened: time.Now()}
 	if err != nil || !t.start(func() { p.watch(s) }) {
 		cancel()
-		p.pause(0)
-		if err != nil && t.ctx.Err() == nil && !p.ended.Load() && (p.reached || time.Since(p.made) >= startingTime) {
-			t.notices.warn("peer not reached", "peer", p.address, "error", err)
+		p.backOff(0)
+		if err != nil && t.ctx.Err() == nil && !p.retired.Load() && (p.reached || time.Since(p.created) >= startupGrace) {
+			t.notices.warn("peer unreachable", "peer", p.address, "error", err)
 		}
 		return nil
 	}
@@ -217,19 +217,19 @@ func (p *peer) open(hello *pb.PeerHello) *outgoing {
 }
 
 // watch waits for the end of a stream and logs it. The peer sends nothing but the reason of a refusal.
-func (p *peer) watch(s *outgoing) {
+func (p *peer) watch(s *outboundStream) {
 	defer s.cancel()
 	t := p.transport
 	if header, err := s.stream.Header(); err == nil && header != nil {
-		p.served.Store(s)
-		defer p.served.CompareAndSwap(s, nil)
+		p.accepted.Store(s)
+		defer p.accepted.CompareAndSwap(s, nil)
 	}
 	response, err := s.stream.Recv()
-	if s.over.Store(true); s.left.Load() || t.ctx.Err() != nil || p.ended.Load() {
+	if s.closedByPeer.Store(true); s.closedLocally.Load() || t.ctx.Err() != nil || p.retired.Load() {
 		return
 	}
 	if err == nil {
-		t.notices.warn("peer refuses our frames", "peer", p.address, "reason", brief(response.GetRefused()))
+		t.notices.warn("peer refuses our frames", "peer", p.address, "reason", truncate(response.GetRefused()))
 		t.counters.refusedByPeer.Add(1)
 		return
 	}
@@ -239,7 +239,7 @@ func (p *peer) watch(s *outgoing) {
 // reasonBytesMax bounds how much of a reason from a peer is stored and logged.
 const reasonBytesMax = 256
 
-func brief(reason string) string {
+func truncate(reason string) string {
 	if len(reason) <= reasonBytesMax {
 		return reason
 	}
@@ -247,13 +247,13 @@ func brief(reason string) string {
 	return strings.Clone(reason[:reasonBytesMax]) + "..."
 }
 
-// end closes a connection that is no longer used. The connection is closed before the queue, so that no flush has to
+// retire closes a connection that is no longer used. The connection is closed before the queue, so that no flush has to
 // wait.
-func (p *peer) end() {
-	if ahead := p.takeAhead(); ahead != nil {
-		ahead.end()
+func (p *peer) retire() {
+	if ahead := p.detachPriority(); ahead != nil {
+		ahead.retire()
 	}
-	p.ended.Store(true)
+	p.retired.Store(true)
 	_ = p.connection.Close() // it is no longer in use
 	p.writer.Close()
 }
@@ -261,7 +261,7 @@ func (p *peer) end() {
 // close ends the writer and the connection. The transport's context has ended, so nothing more is sent.
 func (p *peer) close() error {
 	var first error
-	if ahead := p.takeAhead(); ahead != nil {
+	if ahead := p.detachPriority(); ahead != nil {
 		first = ahead.close()
 	}
 	p.writer.Close()

@@ -45,9 +45,9 @@ func peerFrame(change func(*pb.PeerFrame)) *pb.PeerFrame {
 	return f
 }
 
-// TestFramesThatAreDropped sends one bad frame and then a good one on the same stream: the bad one is counted
-// and the stream goes on.
-func TestFramesThatAreDropped(t *testing.T) { synctest.Test(t, testFramesThatAreDropped) }
+// TestInvalidFramesAreDropped checks that a bad frame is counted, and that a good frame after it on the same stream is
+// delivered.
+func TestInvalidFramesAreDropped(t *testing.T) { synctest.Test(t, testFramesThatAreDropped) }
 
 func testFramesThatAreDropped(t *testing.T) {
 	_, b, _, two := pair(t, transport.Options{PayloadBytesMax: 100, Pass: func(_, from, _ uint32) bool { return from != 3 }})
@@ -88,7 +88,7 @@ func testFramesThatAreDropped(t *testing.T) {
 	}
 }
 
-func TestTheFaultHookIsAskedByTheReceiverToo(t *testing.T) {
+func TestReceiverAlsoCallsFaultHook(t *testing.T) {
 	synctest.Test(t, testTheFaultHookIsAskedByTheReceiverToo)
 }
 
@@ -104,7 +104,7 @@ func testTheFaultHookIsAskedByTheReceiverToo(t *testing.T) {
 	require.Empty(t, in.all())
 }
 
-func TestHandshakesThatAreRefused(t *testing.T) { synctest.Test(t, testHandshakesThatAreRefused) }
+func TestInvalidHandshakesAreRefused(t *testing.T) { synctest.Test(t, testHandshakesThatAreRefused) }
 
 func testHandshakesThatAreRefused(t *testing.T) {
 	_, b, _, _ := pair(t, transport.Options{})
@@ -148,7 +148,7 @@ func testHandshakesThatAreRefused(t *testing.T) {
 	}
 }
 
-// TestAnotherClusterIsRefusedQuietly: both sides go on trying and refusing, and say so once.
+// TestAnotherClusterIsRefusedQuietly checks that both sides keep retrying and refusing, but log that only once.
 func TestAnotherClusterIsRefusedQuietly(t *testing.T) {
 	synctest.Test(t, testAnotherClusterIsRefusedQuietly)
 }
@@ -197,8 +197,8 @@ func (rawCodec) Marshal(v any) (mem.BufferSlice, error) {
 func (rawCodec) Unmarshal(mem.BufferSlice, any) error { return nil }
 func (rawCodec) Name() string                         { return "proto" }
 
-// TestMessagesThatCannotBeRead: the stream ends, others go on, and a flood of them is one line.
-func TestMessagesThatCannotBeRead(t *testing.T) { synctest.Test(t, testMessagesThatCannotBeRead) }
+// TestUndecodableMessageEndsStream checks that other streams continue, and that a flood of such messages logs one line.
+func TestUndecodableMessageEndsStream(t *testing.T) { synctest.Test(t, testMessagesThatCannotBeRead) }
 
 func testMessagesThatCannotBeRead(t *testing.T) {
 	_, b, one, two := pair(t, transport.Options{})
@@ -230,8 +230,11 @@ func testMessagesThatCannotBeRead(t *testing.T) {
 	sendUntil(t, one, 2, "still works", &in)
 }
 
-// TestAFloodOfBadFramesIsOneLine: and the next minute tells how many were held back.
-func TestAFloodOfBadFramesIsOneLine(t *testing.T) { synctest.Test(t, testAFloodOfBadFramesIsOneLine) }
+// TestBadFrameWarningsAreRateLimited checks that a flood logs one line, and that the next minute's line has the number
+// of suppressed warnings.
+func TestBadFrameWarningsAreRateLimited(t *testing.T) {
+	synctest.Test(t, testAFloodOfBadFramesIsOneLine)
+}
 
 func testAFloodOfBadFramesIsOneLine(t *testing.T) {
 	_, b, _, two := pair(t, transport.Options{})
@@ -251,9 +254,9 @@ func testAFloodOfBadFramesIsOneLine(t *testing.T) {
 	require.Equal(t, 1, b.log.count("peer=127.0.0.1"))
 }
 
-// TestAFrameForAnotherGroupIsNoticed: both nodes have a second group with the same replicas, so that nothing but
-// the checksum tells a frame whose group was altered on its way.
-func TestAFrameForAnotherGroupIsNoticed(t *testing.T) {
+// TestChecksumCoversGroup checks that a corrupt group number is detected. Both nodes have a second group with the same
+// replicas, so only the checksum can detect it.
+func TestChecksumCoversGroup(t *testing.T) {
 	synctest.Test(t, testAFrameForAnotherGroupIsNoticed)
 }
 
@@ -277,8 +280,8 @@ func testAFrameForAnotherGroupIsNoticed(t *testing.T) {
 	require.EqualValues(t, 1, b.Counters()["dropped_checksum"])
 }
 
-// TestAMuteStreamGivesItsPlaceBack: a stream without a handshake ends, and another takes its place.
-func TestAMuteStreamGivesItsPlaceBack(t *testing.T) {
+// TestHandshakeTimeoutFreesStreamSlot checks that a stream without a handshake is closed, and another can use its slot.
+func TestHandshakeTimeoutFreesStreamSlot(t *testing.T) {
 	synctest.Test(t, testAMuteStreamGivesItsPlaceBack)
 }
 
@@ -289,7 +292,7 @@ func testAMuteStreamGivesItsPlaceBack(t *testing.T) {
 	require.NoError(t, err)
 	response, err := mute.Recv()
 	require.NoError(t, err)
-	require.Contains(t, response.GetRefused(), "no handshake came")
+	require.Contains(t, response.GetRefused(), "handshake timed out")
 	require.EqualValues(t, 1, b.Counters()["refused_here.silent"])
 	_, err = mute.Recv()
 	require.ErrorIs(t, err, io.EOF)
@@ -304,23 +307,23 @@ func testAMuteStreamGivesItsPlaceBack(t *testing.T) {
 	})
 }
 
-// talker refuses every stream at length.
-type talker struct {
+// verboseRefuser refuses every stream at length.
+type verboseRefuser struct {
 	pb.UnimplementedPeerServiceServer
 }
 
-func (talker) Exchange(stream pb.PeerService_ExchangeServer) error {
+func (verboseRefuser) Exchange(stream pb.PeerService_ExchangeServer) error {
 	return stream.Send(&pb.ExchangeResponse{Refused: strings.Repeat("no ", 1<<20)})
 }
 
-// TestALongReasonIsCut: what a peer says of us is remembered for a minute, and so has a bound.
-func TestALongReasonIsCut(t *testing.T) { synctest.Test(t, testALongReasonIsCut) }
+// TestLongRefusalReasonIsTruncated checks that a peer's refusal text, which is kept for a minute, is bounded.
+func TestLongRefusalReasonIsTruncated(t *testing.T) { synctest.Test(t, testALongReasonIsCut) }
 
 func testALongReasonIsCut(t *testing.T) {
 	listener, err := network.Listen("127.0.0.1:0")
 	require.NoError(t, err)
 	server := grpc.NewServer()
-	pb.RegisterPeerServiceServer(server, talker{})
+	pb.RegisterPeerServiceServer(server, verboseRefuser{})
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(listener) }()
 	t.Cleanup(func() {
@@ -336,15 +339,15 @@ func testALongReasonIsCut(t *testing.T) {
 	require.Less(t, a.log.size(), 1<<10)
 }
 
-// TestReplicasOfAnotherBackendAreNotHeard: a group keeps the backend that it began with.
-func TestReplicasOfAnotherBackendAreNotHeard(t *testing.T) {
+// TestFramesOfAnotherBackendAreDropped checks that replicas with different backends cannot form a group.
+func TestFramesOfAnotherBackendAreDropped(t *testing.T) {
 	synctest.Test(t, testReplicasOfAnotherBackendAreNotHeard)
 }
 
 func testReplicasOfAnotherBackendAreNotHeard(t *testing.T) {
 	a, b := open(t, transport.Options{}), open(t, transport.Options{})
 	peers := map[uint32]string{1: a.address, 2: b.address}
-	join := func(s *site, replica uint32, backend string) *transport.Group {
+	join := func(s *testNode, replica uint32, backend string) *transport.Group {
 		g, err := s.Group(transport.Local{Group: 5, Replica: replica, Backend: backend}, peers)
 		require.NoError(t, err)
 		t.Cleanup(g.Close)

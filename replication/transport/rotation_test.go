@@ -51,11 +51,11 @@ func TestARejectedPeerIsVerifiedAgain(t *testing.T) {
 				trustCAOf(t, from, to)
 				listener := bufconn.Listen(1 << 16)
 				dial := grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return listener.DialContext(ctx) })
-				open := func(identity string) *site {
+				open := func(identity string) *testNode {
 					options := transport.Options{Cluster: cluster(1), Identity: identity, Dial: []grpc.DialOption{dial}}
 					opened, err := transport.New(options)
 					require.NoError(t, err)
-					s := &site{Transport: opened, server: grpc.NewServer(options.ServerOptions()...), log: &lines{}}
+					s := &testNode{Transport: opened, server: grpc.NewServer(options.ServerOptions()...), log: &logBuffer{}}
 					s.RegisterServer(s.server)
 					t.Cleanup(func() { s.stop(t) })
 					return s

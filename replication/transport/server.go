@@ -20,7 +20,7 @@ import (
 // helloReplicasMax bounds the replicas of one node that a handshake may name.
 const helloReplicasMax = 4096
 
-// server receives what peers send.
+// server implements the PeerService.
 type server struct {
 	pb.UnimplementedPeerServiceServer
 	transport *Transport
@@ -29,24 +29,24 @@ type server struct {
 // backendBytesMax bounds the name of a backend.
 const backendBytesMax = 255
 
-// speaker is one replica at the other end of a stream.
-type speaker struct {
+// remoteReplica is a replica named in a handshake.
+type remoteReplica struct {
 	incarnation uint64
 	backend     string
 }
 
-// caller is the other end of a stream.
-type caller struct {
-	host     string
-	replicas map[key]speaker // those that may send on it; nil before the handshake
-	address  string          // for all of them; empty: the handshake does not say
-	met      map[meeting]bool
-	later    map[meeting]bool // later lives that were met; see lives.go
-	proof    proof
-	listening
+// inboundStream is the state of an incoming stream of frames.
+type inboundStream struct {
+	host         string
+	replicas     map[replicaKey]remoteReplica // the replicas that may send on it; nil before the handshake
+	address      string                       // advertised in the handshake; may be empty
+	unknownPeers map[groupReplica]bool
+	rejoined     map[groupReplica]bool // later incarnations seen on this stream; see rejoinedPeer
+	identity     peerIdentity
+	streamActivity
 }
 
-// hostOf returns the address of a stream's other end without the port, which differs for every connection.
+// hostOf returns the address of a stream's other end without the port, which differs forevery connection.
 func hostOf(ctx context.Context) string {
 	other, ok := peers.FromContext(ctx)
 	if !ok {
@@ -74,28 +74,28 @@ func refuse(reason refusalReason, format string, arguments ...any) refusal {
 // Exchange receives one peer's frames until either side ends the stream.
 func (s *server) Exchange(stream pb.PeerService_ExchangeServer) error {
 	t := s.transport
-	from := &caller{host: hostOf(stream.Context()), met: map[meeting]bool{}, later: map[meeting]bool{}}
+	from := &inboundStream{host: hostOf(stream.Context()), unknownPeers: map[groupReplica]bool{}, rejoined: map[groupReplica]bool{}}
 	var err error
-	if from.proof, err = proofOf(stream.Context()); err != nil {
-		return t.turnAway(stream, from, err)
+	if from.identity, err = peerIdentityOf(stream.Context()); err != nil {
+		return t.endStream(stream, from, err)
 	}
 	select {
 	case t.streams <- struct{}{}:
 		defer func() { <-t.streams }()
 	default:
-		t.complain(from, refuse(refusedStreams, "too many streams of frames"))
+		t.recordRefusal(from, refuse(refusedStreams, "too many streams of frames"))
 		return status.Error(codes.ResourceExhausted, "too many streams of frames")
 	}
-	// Recv returns only when the stream ends, and the stream ends only when this method returns. So that Close can
-	// end both, receiving has its own goroutine.
+	// A blocked Recv returns only when the stream ends, which requires this method to return. So receiving runs on its
+	// own goroutine, and Close can end both.
 	ended := make(chan error, 2)
-	// Streams without a handshake must not take the places of others.
-	mute := time.AfterFunc(t.options.HandshakeTimeout, func() { ended <- refuse(refusedSilent, "no handshake came") })
-	defer mute.Stop()
+	// A stream without a handshake must not hold its slot forever.
+	handshakeTimer := time.AfterFunc(t.options.HandshakeTimeout, func() { ended <- refuse(refusedSilent, "handshake timed out") })
+	defer handshakeTimer.Stop()
 	if !t.start(func() {
-		err := t.receive(stream, from, mute)
-		from.part()
-		t.clones.end(from)
+		err := t.receive(stream, from, handshakeTimer)
+		from.releasePeers()
+		t.clones.unregister(from)
 		ended <- err
 	}) {
 		return status.Error(codes.Unavailable, "node is closing")
@@ -104,45 +104,46 @@ func (s *server) Exchange(stream pb.PeerService_ExchangeServer) error {
 	case <-t.ctx.Done():
 		return status.Error(codes.Unavailable, "node is closing")
 	case err := <-ended:
-		return t.turnAway(stream, from, err)
+		return t.endStream(stream, from, err)
 	}
 }
 
-// turnAway ends a stream. If the peer was refused, it gets the reason.
-func (t *Transport) turnAway(stream pb.PeerService_ExchangeServer, from *caller, err error) error {
+// endStream ends a stream. If err is a refusal, it sends the reason to the peer.
+func (t *Transport) endStream(stream pb.PeerService_ExchangeServer, from *inboundStream, err error) error {
 	var refused refusal
 	if errors.As(err, &refused) {
-		t.complain(from, refused)
+		t.recordRefusal(from, refused)
 		if refused.reason == refusedIdentity {
 			access.Reject(stream.Context())
 		}
 		return stream.Send(&pb.ExchangeResponse{Refused: refused.Error()})
 	}
-	t.complainOfMessage(from, err)
+	t.recordBadMessage(from, err)
 	return err
 }
 
-// complain logs and counts a refused stream. It logs first, so that the line is there when the counter has changed.
-func (t *Transport) complain(from *caller, why refusal) {
-	t.notices.Warn("peer refused", from.host+" "+why.reason.name(), "peer", from.host, "reason", why.reason.name(), "detail", brief(why.text))
-	t.counters.refused[why.reason].Add(1)
+// recordRefusal logs and counts a refused stream. It logs first, so that the log line exists once the counter has
+// changed.
+func (t *Transport) recordRefusal(from *inboundStream, cause refusal) {
+	t.notices.Warn("peer refused", from.host+" "+cause.reason.name(), "peer", from.host, "reason", cause.reason.name(), "detail", truncate(cause.text))
+	t.counters.refused[cause.reason].Add(1)
 }
 
-// complainOfMessage does the same for a stream that ended with a message that gRPC could not decode. All other
-// endings are caused by the network.
-func (t *Transport) complainOfMessage(from *caller, err error) {
+// recordBadMessage records a refusal if a stream ended with a message that gRPC could not decode. All other errors are
+// caused by the network.
+func (t *Transport) recordBadMessage(from *inboundStream, err error) {
 	switch status.Code(err) {
 	case codes.Internal:
-		t.complain(from, refuse(refusedMalformed, "%v", err))
+		t.recordRefusal(from, refuse(refusedMalformed, "%v", err))
 	case codes.ResourceExhausted:
-		t.complain(from, refuse(refusedOversized, "%v", err))
+		t.recordRefusal(from, refuse(refusedOversized, "%v", err))
 	default:
 	}
 }
 
 // receive handles the messages of a stream, and stops the timer after the handshake. It returns nil if the peer ended
 // the stream normally.
-func (t *Transport) receive(stream pb.PeerService_ExchangeServer, from *caller, mute *time.Timer) error {
+func (t *Transport) receive(stream pb.PeerService_ExchangeServer, from *inboundStream, handshakeTimer *time.Timer) error {
 	request := newIncoming()
 	for {
 		err := stream.RecvMsg(request)
@@ -153,15 +154,15 @@ func (t *Transport) receive(stream pb.PeerService_ExchangeServer, from *caller, 
 			return err
 		}
 		if from.replicas == nil {
-			if from.replicas, err = t.admit(request.GetHello()); err != nil {
+			if from.replicas, err = t.checkHandshake(request.GetHello()); err != nil {
 				return err
 			}
-			if err := t.mayJoin(from, request.GetHello()); err != nil {
+			if err := t.authorizeHandshake(from, request.GetHello()); err != nil {
 				return err
 			}
 			from.address = request.GetHello().GetAddress()
-			t.clones.listen(from, request.GetHello().GetProcess())
-			mute.Stop()
+			t.clones.register(from, request.GetHello().GetProcess())
+			handshakeTimer.Stop()
 			// The header tells the peer's gRPC that the stream is served, so that it no longer keeps messages for a
 			// retry.
 			if err := stream.SendHeader(metadata.MD{}); err != nil {
@@ -171,7 +172,7 @@ func (t *Transport) receive(stream pb.PeerService_ExchangeServer, from *caller, 
 			return refuse(refusedSecondHandshake, "a second handshake on one stream")
 		}
 		t.counters.messagesReceived.Add(1)
-		t.lookForClone(from)
+		t.checkForClone(from)
 		for _, f := range request.GetFrames() {
 			t.deliver(from, f)
 		}
@@ -179,13 +180,13 @@ func (t *Transport) receive(stream pb.PeerService_ExchangeServer, from *caller, 
 	}
 }
 
-// admit checks a handshake and returns the replicas that may send, or a refusal.
-func (t *Transport) admit(hello *pb.PeerHello) (map[key]speaker, error) {
+// checkHandshake checks a handshake and returns the replicas that may send, or a refusal.
+func (t *Transport) checkHandshake(hello *pb.PeerHello) (map[replicaKey]remoteReplica, error) {
 	switch {
 	case hello == nil:
 		return nil, refuse(refusedNoHandshake, "the first message carries no handshake")
 	case hello.GetVersion() != Version:
-		return nil, refuse(refusedVersion, "wire version %d is not spoken here, only %d", hello.GetVersion(), Version)
+		return nil, refuse(refusedVersion, "unsupported wire version %d, expected %d", hello.GetVersion(), Version)
 	case string(hello.GetCluster()) != string(t.options.Cluster[:]):
 		return nil, refuse(refusedCluster, "this is cluster %x, not %.32x", t.options.Cluster, hello.GetCluster())
 	case len(hello.GetReplicas()) > helloReplicasMax:
@@ -194,33 +195,33 @@ func (t *Transport) admit(hello *pb.PeerHello) (map[key]speaker, error) {
 	if address := hello.GetAddress(); address != "" && checkAddress(address) != nil {
 		return nil, refuse(refusedAddress, "the address %.64q is not HOST:PORT", address)
 	}
-	known := make(map[key]speaker, len(hello.GetReplicas()))
+	known := make(map[replicaKey]remoteReplica, len(hello.GetReplicas()))
 	for _, replica := range hello.GetReplicas() {
 		if len(replica.GetBackend()) > backendBytesMax {
-			return nil, refuse(refusedReplicas, "a backend's name of %d bytes", len(replica.GetBackend()))
+			return nil, refuse(refusedReplicas, "backend name of %d bytes is too long", len(replica.GetBackend()))
 		}
-		known[key{replica.GetGroup(), replica.GetReplica()}] = speaker{replica.GetIncarnation(), replica.GetBackend()}
+		known[replicaKey{replica.GetGroup(), replica.GetReplica()}] = remoteReplica{replica.GetIncarnation(), replica.GetBackend()}
 	}
 	return known, nil
 }
 
 // deliver passes a frame to its receiver, or drops and counts it.
-func (t *Transport) deliver(from *caller, f *pb.PeerFrame) {
-	who, named := from.replicas[key{f.GetGroup(), f.GetFrom()}]
+func (t *Transport) deliver(from *inboundStream, f *pb.PeerFrame) {
+	who, named := from.replicas[replicaKey{f.GetGroup(), f.GetFrom()}]
 	if !named || who.incarnation != f.GetIncarnation() {
 		t.drop(from, f, dropUnknownSender)
 		return
 	}
-	g := t.registry.Load().groups[key{f.GetGroup(), f.GetTo()}]
+	g := t.registry.Load().groups[replicaKey{f.GetGroup(), f.GetTo()}]
 	if g == nil {
 		t.drop(from, f, dropUnknownReceiver)
 		return
 	}
 	if who.backend != g.local.Backend {
-		t.mixed(f, who.backend, g.local.Backend)
+		t.dropOtherBackend(f, who.backend, g.local.Backend)
 		return
 	}
-	if reason, bad := g.fault(from, f); bad {
+	if reason, bad := g.checkFrame(from, f); bad {
 		t.drop(from, f, reason)
 		return
 	}
@@ -232,9 +233,9 @@ func (t *Transport) deliver(from *caller, f *pb.PeerFrame) {
 	t.counters.bytesReceived.Add(uint64(len(f.GetPayload())))
 }
 
-// mixed drops a frame from a replica whose group has another backend there than here.
-func (t *Transport) mixed(f *pb.PeerFrame, there, here string) {
-	t.notices.warn("a replica of this group has another backend: a group keeps the one it began with, so one of the two was not made for it",
+// dropOtherBackend drops a frame whose sender uses another backend than the receiver.
+func (t *Transport) dropOtherBackend(f *pb.PeerFrame, there, here string) {
+	t.notices.warn("a replica of this group has another backend: a group cannot change its backend, so one of the two replicas is misconfigured",
 		"group", f.GetGroup(), "from", f.GetFrom(), "to", f.GetTo(), "there", backendName(there), "here", backendName(here))
 	t.counters.drop(dropBackend, 1)
 }
@@ -243,12 +244,12 @@ func backendName(name string) string {
 	if name == "" {
 		return "vr"
 	}
-	return brief(name)
+	return truncate(name)
 }
 
 // drop counts a frame that is not delivered, and logs a warning if no correct peer would send it. A missing receiver
 // is normal while a replica starts or ends.
-func (t *Transport) drop(from *caller, f *pb.PeerFrame, reason dropReason) {
+func (t *Transport) drop(from *inboundStream, f *pb.PeerFrame, reason dropReason) {
 	defer t.counters.drop(reason, 1)
 	if reason == dropUnknownReceiver || reason == dropFault {
 		return
@@ -257,17 +258,17 @@ func (t *Transport) drop(from *caller, f *pb.PeerFrame, reason dropReason) {
 		"group", f.GetGroup(), "from", f.GetFrom(), "to", f.GetTo())
 }
 
-// fault returns what is wrong with a frame for this replica, if anything is.
-func (g *Group) fault(from *caller, f *pb.PeerFrame) (dropReason, bool) {
+// checkFrame reports whether a frame for this replica must be dropped, and why.
+func (g *Group) checkFrame(from *inboundStream, f *pb.PeerFrame) (dropReason, bool) {
 	o := g.transport.options
 	switch {
 	case len(f.GetPayload()) > o.PayloadBytesMax:
 		return dropOversized, true
 	case checksum(f) != f.GetChecksum():
 		return dropChecksum, true
-	case !g.entitled(from, f.GetFrom()):
+	case !g.authorized(from, f.GetFrom()):
 		return dropIdentity, true
-	case !g.knows(from, f.GetFrom()):
+	case !g.accepts(from, f.GetFrom()):
 		return dropNotMember, true
 	case !o.Pass(g.local.Group, f.GetFrom(), g.local.Replica):
 		return dropFault, true

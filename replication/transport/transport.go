@@ -21,26 +21,26 @@ type Local struct {
 	Replica uint32 // not 0
 	// Incarnation is sent in the handshake and in every frame.
 	Incarnation uint64
-	// Detours are addresses at which only this node reaches some replicas of the group, through a proxy or a separate
-	// network. They take precedence over Reach and over what the replicas say about themselves. Never changed.
+	// Detours overrides the addresses at which this node dials some replicas of the group, for example to use a proxy
+	// or a separate network. They take precedence over Reach and over advertised addresses. The map is copied.
 	Detours map[uint32]string
 	// Backend is the name of the group's backend; empty: Viewstamped Replication. It is sent in the handshake;
 	// replicas of a group with different backends do not receive each other's frames. At most 255 bytes.
 	Backend string
 }
 
-// key identifies a replica of any group.
-type key struct{ group, replica uint32 }
+// replicaKey identifies a replica of any group.
+type replicaKey struct{ group, replica uint32 }
 
 // registry is the set of local replicas. It is never changed; a new one replaces it.
 type registry struct {
-	groups map[key]*Group
+	groups map[replicaKey]*Group
 	// hello is the handshake that names them. The pointer serves as the registry's version: a stream with another
 	// handshake is replaced.
 	hello *pb.PeerHello
 }
 
-// Transport carries the frames of all local replicas. Make one with New and end it with Close.
+// Transport carries the frames of all local replicas. Create one with New, and Close it after use.
 type Transport struct {
 	options  Options
 	identity []grpc.DialOption // the credentials from Options.Identity, if it is set
@@ -49,10 +49,10 @@ type Transport struct {
 	registry atomic.Pointer[registry]
 	counters counters
 	notices  notices
-	// streams and checkpoints have one element for each open incoming stream.
+	// streams and checkpoints are semaphores that bound the incoming streams.
 	streams     chan struct{}
 	checkpoints chan struct{}
-	clones      clones
+	clones      cloneDetector
 
 	mu      sync.Mutex
 	peers   map[string]*peer // by address, all that are in use; guarded by mu, emptied by Close
@@ -77,10 +77,10 @@ func New(options Options) (*Transport, error) {
 		streams:     make(chan struct{}, options.StreamsMax),
 		checkpoints: make(chan struct{}, options.CheckpointsMax),
 		peers:       map[string]*peer{},
-		clones:      newClones(),
+		clones:      newCloneDetector(),
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
-	t.register(map[key]*Group{})
+	t.register(map[replicaKey]*Group{})
 	return t, nil
 }
 
@@ -90,20 +90,20 @@ func (t *Transport) RegisterServer(registrar grpc.ServiceRegistrar) {
 	pb.RegisterPeerServiceServer(registrar, &server{transport: t})
 }
 
-// Group registers a local replica and returns its access to the transport. peers has the address of every configured
-// member by replica id; it is used until Reach is called, and the replica's own entry is ignored. Errors are
-// ErrOptions, ErrDuplicate and ErrClosed.
+// Group registers a local replica and returns its handle. peers has the address of every configured member by replica
+// id; it is used until Reach is called, and the replica's own entry is ignored. Errors are ErrOptions, ErrDuplicate and
+// ErrClosed.
 func (t *Transport) Group(local Local, peers map[uint32]string) (*Group, error) {
 	if local.Replica == 0 {
 		return nil, fmt.Errorf("%w: replica 0 of group %d", ErrOptions, local.Group)
 	}
 	if len(local.Backend) > backendBytesMax {
-		return nil, fmt.Errorf("%w: a backend's name of %d bytes", ErrOptions, len(local.Backend))
+		return nil, fmt.Errorf("%w: backend name of %d bytes is too long", ErrOptions, len(local.Backend))
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	groups := maps.Clone(t.registry.Load().groups)
-	name := key{local.Group, local.Replica}
+	name := replicaKey{local.Group, local.Replica}
 	switch {
 	case t.closed:
 		return nil, ErrClosed
@@ -112,14 +112,14 @@ func (t *Transport) Group(local Local, peers map[uint32]string) (*Group, error) 
 	}
 	local.Detours = maps.Clone(local.Detours)
 	g := &Group{transport: t, local: local, configured: maps.Clone(peers)}
-	g.ways.contacts, g.ways.strangers = map[uint32]string{}, map[uint32]*stranger{}
+	g.routes.contacts, g.routes.unknown = map[uint32]string{}, map[uint32]*unknownPeer{}
 	for replica, address := range peers {
 		if replica != local.Replica {
-			g.ways.contacts[replica] = g.detour(replica, address)
+			g.routes.contacts[replica] = g.detour(replica, address)
 		}
 	}
 	open := map[uint32]*peer{}
-	for replica, address := range g.ways.contacts {
+	for replica, address := range g.routes.contacts {
 		p, err := t.peer(address)
 		if err != nil {
 			return nil, fmt.Errorf("%w: address %q of group %d, replica %d: %w", ErrOptions, address, local.Group, replica, err)
@@ -128,17 +128,17 @@ func (t *Transport) Group(local Local, peers map[uint32]string) (*Group, error) 
 	}
 	g.peers.Store(&open)
 	g.members.Store(&g.configured)
-	g.lives.Store(&map[uint32]uint64{})
-	g.returned.Store(&map[uint32]*returned{})
+	g.incarnations.Store(&map[uint32]uint64{})
+	g.rejoined.Store(&map[uint32]*rejoinedPeer{})
 	groups[name] = g
 	t.register(groups)
 	return g, nil
 }
 
 // register publishes a new set of local replicas.
-func (t *Transport) register(groups map[key]*Group) {
+func (t *Transport) register(groups map[replicaKey]*Group) {
 	hello := &pb.PeerHello{Version: Version, Cluster: t.options.Cluster[:], Address: t.options.Address, Process: t.clones.process}
-	names := slices.SortedFunc(maps.Keys(groups), func(a, b key) int {
+	names := slices.SortedFunc(maps.Keys(groups), func(a, b replicaKey) int {
 		return cmp.Or(cmp.Compare(a.group, b.group), cmp.Compare(a.replica, b.replica))
 	})
 	for _, name := range names {
@@ -154,14 +154,14 @@ func (t *Transport) unregister(g *Group) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	groups := maps.Clone(t.registry.Load().groups)
-	name := key{g.local.Group, g.local.Replica}
+	name := replicaKey{g.local.Group, g.local.Replica}
 	if groups[name] == g {
 		delete(groups, name)
 		t.register(groups)
 	}
 }
 
-// peer returns the connection to an address and counts one more use; the caller holds the lock.
+// peer returns the connection to an address and increments its reference count. The caller holds mu.
 func (t *Transport) peer(address string) (p *peer, err error) {
 	if p = t.peers[address]; p == nil {
 		if p, err = newPeer(t, address); err != nil {
@@ -169,7 +169,7 @@ func (t *Transport) peer(address string) (p *peer, err error) {
 		}
 		t.peers[address] = p
 	}
-	p.uses++
+	p.refs++
 	return p, nil
 }
 
@@ -183,17 +183,17 @@ func (t *Transport) acquire(address string) (*peer, error) {
 	return t.peer(address)
 }
 
-// release counts one use less. The last one closes the connection.
+// release decrements a connection's reference count, and closes the connection at zero.
 func (t *Transport) release(p *peer) {
 	t.mu.Lock()
-	p.uses--
-	last := p.uses == 0 && !t.closed
+	p.refs--
+	last := p.refs == 0 && !t.closed
 	if last {
 		delete(t.peers, p.address)
 	}
 	t.mu.Unlock()
-	if last && !t.start(p.end) {
-		p.end()
+	if last && !t.start(p.retire) {
+		p.retire()
 	}
 }
 
@@ -208,12 +208,12 @@ func (t *Transport) start(run func()) bool {
 	return true
 }
 
-// Counters returns totals since the start, by name: frames, bytes, streams, refusals, and dropped frames by reason.
-// It also returns for which replicas two processes speak, the number of connections to peers, and the present size of
-// all their queues.
+// Counters returns totals since the start, by name: frames, bytes, streams, refusals, and dropped frames by reason. It
+// also returns which replicas have a clone, the number of connections to peers ("ways"), and the current size of their
+// queues.
 func (t *Transport) Counters() map[string]uint64 {
 	values := t.counters.snapshot()
-	t.clones.tell(values)
+	t.clones.report(values)
 	frames, bytes := 0, 0
 	t.mu.Lock()
 	values["ways"] = uint64(len(t.peers))
@@ -226,8 +226,8 @@ func (t *Transport) Counters() map[string]uint64 {
 	return values
 }
 
-// Close ends every stream, drops waiting frames, and returns when all goroutines have ended. No receiver is called
-// afterwards. Closing twice is harmless.
+// Close closes all streams, drops queued frames, and waits for all goroutines. No receiver is called afterwards. Close
+// is idempotent.
 func (t *Transport) Close() error {
 	t.mu.Lock()
 	t.closed = true

@@ -63,8 +63,8 @@ func testGroupsShareOneStreamToAnAddress(t *testing.T) {
 	require.Zero(t, b.Counters()["streams_opened"], "who sends nothing opens nothing")
 }
 
-// TestAReplicaThatComesLaterIsAnnounced: peers know the replicas of a stream from its handshake.
-func TestAReplicaThatComesLaterIsAnnounced(t *testing.T) {
+// TestNewLocalReplicaIsAnnounced checks that peers learn of a newly registered replica from a new handshake.
+func TestNewLocalReplicaIsAnnounced(t *testing.T) {
 	synctest.Test(t, testAReplicaThatComesLaterIsAnnounced)
 }
 
@@ -81,7 +81,7 @@ func testAReplicaThatComesLaterIsAnnounced(t *testing.T) {
 	require.Zero(t, b.Counters()["dropped_unknown_sender"])
 }
 
-func TestAReplicaThatLeft(t *testing.T) { synctest.Test(t, testAReplicaThatLeft) }
+func TestClosedReplica(t *testing.T) { synctest.Test(t, testAReplicaThatLeft) }
 
 func testAReplicaThatLeft(t *testing.T) {
 	a, b, one, two := pair(t, transport.Options{})
@@ -101,7 +101,7 @@ func testAReplicaThatLeft(t *testing.T) {
 }
 
 // This test uses real time, because a goroutine that waits for a mutex stops the virtual clock.
-func TestReceiveNilWaitsForTheCallUnderWay(t *testing.T) {
+func TestReceiveNilWaitsForRunningCallback(t *testing.T) {
 	_, _, one, two := pair(t, transport.Options{})
 	entered, leave := make(chan struct{}), make(chan struct{})
 	var calls, finished atomic.Int32
@@ -136,7 +136,7 @@ func TestReceiveNilWaitsForTheCallUnderWay(t *testing.T) {
 	require.Equal(t, calls.Load(), finished.Load())
 }
 
-func TestSendToStrangers(t *testing.T) { synctest.Test(t, testSendToStrangers) }
+func TestSendToUnknownReplicas(t *testing.T) { synctest.Test(t, testSendToStrangers) }
 
 func testSendToStrangers(t *testing.T) {
 	a, _, one, _ := pair(t, transport.Options{PayloadBytesMax: 100})
@@ -174,7 +174,8 @@ func TestAFullQueueDrops(t *testing.T) {
 			two.Receive(func(uint32, []byte) { <-block })
 			payload := make([]byte, 1<<20)
 			sent := 0
-			// The receiver takes nothing: the windows fill, then the queue, then Send drops. It never blocks.
+			// The receiver reads nothing: the flow-control windows fill, then the queue, and then Send drops frames. It
+			// never blocks.
 			for a.Counters()["dropped_queue_full"] == 0 {
 				one.Send(2, payload)
 				sent++
@@ -188,8 +189,8 @@ func TestAFullQueueDrops(t *testing.T) {
 	}
 }
 
-// TestPeersThatStartLater: the nodes of a cluster are started one after another, and none complains of those that come after it.
-func TestPeersThatStartLater(t *testing.T) { synctest.Test(t, testPeersThatStartLater) }
+// TestNoWarningsDuringStartup checks that nodes that start one after another log no warnings about each other.
+func TestNoWarningsDuringStartup(t *testing.T) { synctest.Test(t, testPeersThatStartLater) }
 
 func testPeersThatStartLater(t *testing.T) {
 	a := open(t, transport.Options{})
@@ -198,10 +199,10 @@ func testPeersThatStartLater(t *testing.T) {
 		one.Send(2, []byte("early"))
 		return a.Counters()["dropped_not_connected"] > 20
 	})
-	require.Zero(t, a.log.count("peer not reached"))
+	require.Zero(t, a.log.count("peer unreachable"))
 }
 
-func TestNothingIsKeptForAPeerThatIsNotReached(t *testing.T) {
+func TestNothingIsBufferedForUnreachablePeer(t *testing.T) {
 	synctest.Test(t, testNothingIsKeptForAPeerThatIsNotReached)
 }
 
@@ -215,7 +216,7 @@ func testNothingIsKeptForAPeerThatIsNotReached(t *testing.T) {
 		one.Send(2, []byte("old"))
 		return a.Counters()["dropped_not_connected"] > 100
 	})
-	require.Equal(t, 1, a.log.count("peer not reached"), "it is said once a minute")
+	require.Equal(t, 1, a.log.count("peer unreachable"), "it is said once a minute")
 	back := openAt(t, transport.Options{}, b.address)
 	var in inbox
 	back.join(t, 5, 2, map[uint32]string{1: a.address}).Receive(in.receive)
@@ -223,7 +224,7 @@ func testNothingIsKeptForAPeerThatIsNotReached(t *testing.T) {
 	require.False(t, in.has("old"))
 }
 
-func TestStreamsComeBackAfterAPeersRestart(t *testing.T) {
+func TestStreamsReconnectAfterPeerRestart(t *testing.T) {
 	synctest.Test(t, testStreamsComeBackAfterAPeersRestart)
 }
 
@@ -315,7 +316,7 @@ func TestOptions(t *testing.T) {
 	}
 }
 
-func TestGroupRefusesWhatMakesNoSense(t *testing.T) {
+func TestGroupRejectsInvalidArguments(t *testing.T) {
 	synctest.Test(t, testGroupRefusesWhatMakesNoSense)
 }
 

@@ -11,22 +11,22 @@ import (
 // addressBytesMax bounds the address in a handshake.
 const addressBytesMax = 255
 
-// strangersMax bounds the unknown replicas of one group that may send: joining ones, and members of an epoch that
-// this node does not know yet.
-const strangersMax = 64
+// unknownPeersMax bounds the unknown replicas of one group that may send: learners, and members of an epoch that this
+// node does not know yet.
+const unknownPeersMax = 64
 
-// ways are the connections to the other replicas of a group. Frames are accepted from every replica that can be
-// answered: from those that Reach has named, and from strangers, whose handshake has an address, as long as the
-// stream with that handshake is open.
-type ways struct {
+// routeTable has the addresses of the other replicas of a group. Frames are accepted from every replica that has a
+// return address: from the contacts named by Reach, and from unknown peers that advertise an address in their
+// handshake, while that stream is open.
+type routeTable struct {
 	// contacts are the replicas from Reach, or at first from the configuration, with their addresses; empty where
 	// none is known.
-	contacts  map[uint32]string
-	strangers map[uint32]*stranger
+	contacts map[uint32]string
+	unknown  map[uint32]*unknownPeer
 }
 
-// stranger is a replica that sends to this one without being a contact.
-type stranger struct {
+// unknownPeer is a replica that sends to this one without being a contact.
+type unknownPeer struct {
 	address string // from the newest handshake
 	streams int    // open streams
 }
@@ -42,9 +42,9 @@ func checkAddress(address string) error {
 }
 
 // Reach sets the replicas that can be reached, with their addresses. It replaces the previous set and the
-// configuration. For an empty address, the configured one is used, or the one in the replica's own handshake; a
-// detour takes precedence over all. Connections to other replicas are closed; a stranger gets a new one when it is
-// answered.
+// configuration. For an empty address, the configured one is used, or the one in the replica's own handshake;
+// Local.Detours takes precedence over all. Connections to other replicas are closed. The next Send to an unknown peer
+// reopens its connection.
 func (g *Group) Reach(addresses map[uint32]string) {
 	contacts, members := make(map[uint32]string, len(addresses)), make(map[uint32]string, len(addresses))
 	for replica, address := range addresses {
@@ -56,9 +56,9 @@ func (g *Group) Reach(addresses map[uint32]string) {
 			contacts[replica] = g.detour(replica, address)
 		}
 	}
-	g.waysMu.Lock()
-	defer g.waysMu.Unlock()
-	g.ways.contacts = contacts
+	g.routesMu.Lock()
+	defer g.routesMu.Unlock()
+	g.routes.contacts = contacts
 	before, after := *g.peers.Load(), map[uint32]*peer{}
 	for replica, address := range contacts {
 		if address != "" {
@@ -81,27 +81,26 @@ func (g *Group) detour(replica uint32, address string) string {
 }
 
 // open adds the connection to a replica, if it has a usable address.
-func (g *Group) open(ways map[uint32]*peer, replica uint32, address string) {
+func (g *Group) open(conns map[uint32]*peer, replica uint32, address string) {
 	p, err := g.transport.acquire(address)
 	if errors.Is(err, ErrClosed) {
 		return
 	}
 	if err != nil {
-		g.transport.notices.warn("no way to a replica", "address", address, "group", g.local.Group, "replica", replica, "error", err)
+		g.transport.notices.warn("cannot connect to a replica", "address", address, "group", g.local.Group, "replica", replica, "error", err)
 		return
 	}
-	ways[replica] = p
+	conns[replica] = p
 }
 
-// way returns the connection to a replica; nil: there is none. For a stranger it is opened when there is something to
-// send.
-func (g *Group) way(replica uint32) *peer {
+// route returns the connection to a replica, or nil. The connection to an unknown peer is opened on first use.
+func (g *Group) route(replica uint32) *peer {
 	if p := (*g.peers.Load())[replica]; p != nil {
 		return p
 	}
-	g.waysMu.Lock()
-	defer g.waysMu.Unlock()
-	s := g.ways.strangers[replica]
+	g.routesMu.Lock()
+	defer g.routesMu.Unlock()
+	s := g.routes.unknown[replica]
 	if p := (*g.peers.Load())[replica]; p != nil || s == nil {
 		return p
 	}
@@ -111,69 +110,71 @@ func (g *Group) way(replica uint32) *peer {
 	return after[replica]
 }
 
-// knows reports whether frames from a replica on the caller's stream are accepted.
-func (g *Group) knows(from *caller, replica uint32) bool {
-	if g.isLater(from, replica) {
-		g.meetLater(from, replica)
+// accepts reports whether frames from a replica on this stream are accepted, and registers an unknown peer or a later
+// incarnation.
+func (g *Group) accepts(from *inboundStream, replica uint32) bool {
+	if g.isLaterIncarnation(from, replica) {
+		g.addRejoined(from, replica)
 	}
 	switch {
-	case (*g.peers.Load())[replica] != nil, from.met[meeting{g, replica}]:
+	case (*g.peers.Load())[replica] != nil, from.unknownPeers[groupReplica{g, replica}]:
 		return true
 	case from.address == "" || replica == g.local.Replica || replica == 0:
 		return false
 	}
-	g.waysMu.Lock()
-	defer g.waysMu.Unlock()
-	s := g.ways.strangers[replica]
+	g.routesMu.Lock()
+	defer g.routesMu.Unlock()
+	s := g.routes.unknown[replica]
 	if s == nil {
-		if len(g.ways.strangers) >= strangersMax {
+		if len(g.routes.unknown) >= unknownPeersMax {
 			return false
 		}
-		s = &stranger{}
-		g.ways.strangers[replica] = s
+		s = &unknownPeer{}
+		g.routes.unknown[replica] = s
 	}
 	s.address = from.address
 	s.streams++
-	from.met[meeting{g, replica}] = true
+	from.unknownPeers[groupReplica{g, replica}] = true
 	return true
 }
 
-// hears reports whether a replica is a contact with a connection, or a stranger with an open stream.
-func (g *Group) hears(replica uint32) bool {
+// isKnown reports whether a replica is a contact with a connection, or an unknown peer with an open stream.
+func (g *Group) isKnown(replica uint32) bool {
 	if (*g.peers.Load())[replica] != nil {
 		return true
 	}
-	g.waysMu.Lock()
-	defer g.waysMu.Unlock()
-	return g.ways.strangers[replica] != nil
+	g.routesMu.Lock()
+	defer g.routesMu.Unlock()
+	return g.routes.unknown[replica] != nil
 }
 
-// meeting is a stranger that was met on a stream.
-type meeting struct {
+// groupReplica identifies a remote replica as seen by one local Group.
+type groupReplica struct {
 	group   *Group
 	replica uint32
 }
 
-// part forgets the strangers of an ended stream, and closes the connections to them.
-func (from *caller) part() {
-	for m := range from.met {
-		m.group.forget(m.replica)
+// releasePeers unregisters the unknown peers and later incarnations of a closed stream, and closes the connections to
+// them.
+func (from *inboundStream) releasePeers() {
+	for m := range from.unknownPeers {
+		m.group.releaseUnknown(m.replica)
 	}
-	for m := range from.later {
-		m.group.partLater(from, m.replica)
+	for m := range from.rejoined {
+		m.group.releaseRejoined(from, m.replica)
 	}
 }
 
-func (g *Group) forget(replica uint32) {
-	g.waysMu.Lock()
-	defer g.waysMu.Unlock()
-	s := g.ways.strangers[replica]
+func (g *Group) releaseUnknown(replica uint32) {
+	g.routesMu.Lock()
+	defer g.routesMu.Unlock()
+	s := g.routes.unknown[replica]
 	if s.streams--; s.streams > 0 {
 		return
 	}
-	delete(g.ways.strangers, replica)
+	delete(g.routes.unknown, replica)
 	p := (*g.peers.Load())[replica]
-	if g.ways.contacts[replica] != "" || p == nil {
+	if g.routes.contacts[replica] != "" || p == nil {
 		return
 	}
 	after := maps.Clone(*g.peers.Load())

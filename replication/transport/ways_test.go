@@ -15,8 +15,8 @@ import (
 	"github.com/viewline/viewline/replication/transport"
 )
 
-// openNamed opens a site that says in its handshake where it is.
-func openNamed(t *testing.T) *site {
+// openNamed starts a node that advertises its address.
+func openNamed(t *testing.T) *testNode {
 	t.Helper()
 	listener, err := network.Listen("127.0.0.1:0")
 	require.NoError(t, err)
@@ -25,8 +25,8 @@ func openNamed(t *testing.T) *site {
 	return openAt(t, transport.Options{Address: address}, address)
 }
 
-// TestAStrangerIsAnswered, as long as it is heard; what it fetches it is given.
-func TestAStrangerIsAnswered(t *testing.T) { synctest.Test(t, testAStrangerIsAnswered) }
+// TestUnknownPeerIsReachable checks that an unknown peer gets responses and checkpoints while its stream is open.
+func TestUnknownPeerIsReachable(t *testing.T) { synctest.Test(t, testAStrangerIsAnswered) }
 
 func testAStrangerIsAnswered(t *testing.T) {
 	a, b := open(t, transport.Options{}), openNamed(t)
@@ -36,7 +36,7 @@ func testAStrangerIsAnswered(t *testing.T) {
 	one.Receive(atOne.receive)
 	nine.Receive(atNine.receive)
 	one.ServeCheckpoints(func(from uint32, _ replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
-		return []byte("for a stranger"), &chunks{}, nil
+		return []byte("for a stranger"), &emptyChunks{}, nil
 	})
 	_, _, err := nine.FetchCheckpoint(t.Context(), 1, replication.CheckpointRequest{})
 	require.Equal(t, codes.PermissionDenied, status.Code(errorsCause(err)), "it was never heard: %v", err)
@@ -72,11 +72,11 @@ func errorsCause(err error) error {
 	}
 }
 
-// chunks has none.
-type chunks struct{}
+// emptyChunks is a ChunkReader without chunks.
+type emptyChunks struct{}
 
-func (*chunks) Next() (replication.Chunk, error) { return replication.Chunk{}, io.EOF }
-func (*chunks) Close() error                     { return nil }
+func (*emptyChunks) Next() (replication.Chunk, error) { return replication.Chunk{}, io.EOF }
+func (*emptyChunks) Close() error                     { return nil }
 
 // TestReach: the connections follow the replicas given to Reach.
 func TestReach(t *testing.T) { synctest.Test(t, testReach) }
@@ -121,8 +121,8 @@ func testReach(t *testing.T) {
 	one.Send(2, []byte("harmless"))
 }
 
-// TestStrangersAreBounded: so many of a group are heard at one time.
-func TestStrangersAreBounded(t *testing.T) { synctest.Test(t, testStrangersAreBounded) }
+// TestUnknownPeersAreBounded checks that a group accepts at most unknownPeersMax unknown peers at a time.
+func TestUnknownPeersAreBounded(t *testing.T) { synctest.Test(t, testStrangersAreBounded) }
 
 func testStrangersAreBounded(t *testing.T) {
 	a := open(t, transport.Options{})
@@ -137,7 +137,7 @@ func testStrangersAreBounded(t *testing.T) {
 		greeting.Replicas = append(greeting.Replicas, &pb.PeerReplica{Group: 5, Replica: replica})
 		frames = append(frames, seal(&pb.PeerFrame{Group: 5, From: replica, To: 1, Payload: []byte("x")}))
 	}
-	for range 3 { // each time the places are free again
+	for range 3 { // each iteration frees the slots again
 		stream, err := dial(t, a.address).Exchange(t.Context())
 		require.NoError(t, err)
 		arrived, dropped := len(in.all()), a.Counters()["dropped_not_a_member"]
@@ -155,7 +155,7 @@ func testStrangersAreBounded(t *testing.T) {
 	}
 }
 
-func TestAddressesThatNobodyIsReachedAt(t *testing.T) {
+func TestInvalidAddressesAreRejected(t *testing.T) {
 	synctest.Test(t, testAddressesThatNobodyIsReachedAt)
 }
 
@@ -181,7 +181,7 @@ func testDetours(t *testing.T) {
 	require.NoError(t, err)
 	var wrong, atC, atD inbox
 	for _, at := range []struct {
-		node *site
+		node *testNode
 		id   uint32
 		in   *inbox
 	}{{b, 2, &wrong}, {c, 2, &atC}, {b, 3, &wrong}, {d, 3, &atD}, {b, 4, &wrong}, {d, 4, &atD}} {

@@ -20,7 +20,7 @@ func (raftBackend) CanForce() bool        { return false }
 func (raftBackend) DefaultLog() string    { return "" }
 func (raftBackend) JoinLog(string) string { return "" }
 
-func (raftBackend) HasStorage(directory string) (bool, error) { return raft.Holds(directory) }
+func (raftBackend) HasStorage(directory string) (bool, error) { return raft.HasStorage(directory) }
 
 func (raftBackend) Validate(group *Group) error {
 	unsupported := ""

@@ -84,7 +84,7 @@ func (a *adminServer) Reconfigure(ctx context.Context, request *pb.ReconfigureRe
 func (a *adminServer) duplicateLearnerError(group uint32, report *replication.Report) string {
 	for i := range report.Replicas {
 		row := &report.Replicas[i]
-		if addresses := a.node.transport.SpeakersOf(group, uint32(row.ID)); row.Will && !row.Ready && len(addresses) > 1 {
+		if addresses := a.node.transport.AddressesOf(group, uint32(row.ID)); row.Will && !row.Ready && len(addresses) > 1 {
 			return fmt.Sprintf("the nodes at %s were all created as replica %d: stop all but one, remove their directories, and create them "+
 				"again with distinct ids: viewline init --join GROUP --replica ID", strings.Join(addresses, " and "), row.ID)
 		}

@@ -25,25 +25,25 @@ import (
 const Backend = "raft"
 
 // Of returns a raft.Transport for a replica. You still have to close the group, after the replica.
-func Of(group *transport.Group) raft.Transport { return end{group} }
+func Of(group *transport.Group) raft.Transport { return adapter{group} }
 
-type end struct{ group *transport.Group }
+type adapter struct{ group *transport.Group }
 
 var (
-	_ raft.AheadSender = end{}
-	_ raft.LifeTeller  = end{}
+	_ raft.AheadSender        = adapter{}
+	_ raft.IncarnationTracker = adapter{}
 )
 
 // Send queues a message.
-func (e end) Send(to replication.ReplicaID, payload []byte) { e.group.Send(uint32(to), payload) }
+func (e adapter) Send(to replication.ReplicaID, payload []byte) { e.group.Send(uint32(to), payload) }
 
 // SendAhead sends a short message ahead of large ones.
-func (e end) SendAhead(to replication.ReplicaID, payload []byte) {
+func (e adapter) SendAhead(to replication.ReplicaID, payload []byte) {
 	e.group.SendAhead(uint32(to), payload)
 }
 
 // Reach sets the replicas to be reached, and their addresses.
-func (e end) Reach(members map[replication.ReplicaID]string) {
+func (e adapter) Reach(members map[replication.ReplicaID]string) {
 	addresses := make(map[uint32]string, len(members))
 	for id, address := range members {
 		addresses[uint32(id)] = address
@@ -51,17 +51,17 @@ func (e end) Reach(members map[replication.ReplicaID]string) {
 	e.group.Reach(addresses)
 }
 
-// Lives says in which lives they are.
-func (e end) Lives(members map[replication.ReplicaID]uint64) {
-	lives := make(map[uint32]uint64, len(members))
-	for id, life := range members {
-		lives[uint32(id)] = life
+// Lives sets the members' incarnations.
+func (e adapter) Lives(members map[replication.ReplicaID]uint64) {
+	incarnations := make(map[uint32]uint64, len(members))
+	for id, incarnation := range members {
+		incarnations[uint32(id)] = incarnation
 	}
-	e.group.Lives(lives)
+	e.group.SetIncarnations(incarnations)
 }
 
 // Receive sets the receiver.
-func (e end) Receive(deliver func(from replication.ReplicaID, payload []byte)) {
+func (e adapter) Receive(deliver func(from replication.ReplicaID, payload []byte)) {
 	if deliver == nil {
 		e.group.Receive(nil)
 		return
@@ -70,7 +70,7 @@ func (e end) Receive(deliver func(from replication.ReplicaID, payload []byte)) {
 }
 
 // ServeCheckpoints sets the function that opens snapshots for peers.
-func (e end) ServeCheckpoints(open raft.OpenFunc) {
+func (e adapter) ServeCheckpoints(open raft.OpenFunc) {
 	if open == nil {
 		e.group.ServeCheckpoints(nil)
 		return
@@ -81,6 +81,6 @@ func (e end) ServeCheckpoints(open raft.OpenFunc) {
 }
 
 // FetchCheckpoint asks a peer for a snapshot.
-func (e end) FetchCheckpoint(ctx context.Context, from replication.ReplicaID, request replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
+func (e adapter) FetchCheckpoint(ctx context.Context, from replication.ReplicaID, request replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
 	return e.group.FetchCheckpoint(ctx, uint32(from), request)
 }

@@ -29,8 +29,8 @@ var network = memnet.NewHybrid()
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// sums is a state machine that counts: an operation is the next number, and does nothing when it comes again. Its state
-// is large, so that it is fetched in many chunks.
+// sums is a counter: an operation is the next number, and a duplicate has no effect. Its state is large, so that it is
+// fetched in many chunks.
 type sums struct {
 	mu  sync.Mutex
 	sum uint64
@@ -77,7 +77,7 @@ func (h heavy) WriteTo(w io.Writer) (int64, error) {
 
 func (heavy) Release() {}
 
-// node is a process of its own, as far as gRPC can tell, with a replica in each of two groups.
+// node simulates a process with its own gRPC server, and a replica in each of two groups.
 type node struct {
 	id        replication.ReplicaID
 	address   string
@@ -91,8 +91,8 @@ type node struct {
 
 const groups = 2
 
-// patience is how long a test waits for what has to happen, on a machine that is busy with other things.
-const patience = 2 * time.Minute
+// waitTimeout bounds each wait in a test. It allows for a busy machine.
+const waitTimeout = 2 * time.Minute
 
 // newNodes boots three nodes that know each other.
 func newNodes(t *testing.T) []*node {
@@ -153,7 +153,7 @@ func (n *node) start(t *testing.T, group int) {
 	replica, err := raft.Open(raft.Options{
 		Group: replication.GroupID(group), Self: n.id, Members: []replication.ReplicaID{1, 2, 3}, Storage: n.storages[group],
 		Transport: streams.Of(n.groups[group]), StateMachine: n.machines[group], Joining: n.id > 3,
-		ViewChangeTimeout: 2 * time.Second, // no replica is given up on a busy machine
+		ViewChangeTimeout: 2 * time.Second, // avoids spurious elections on a busy machine
 	})
 	require.NoError(t, err)
 	n.replicas[group] = replica
@@ -183,17 +183,17 @@ func commit(ctx context.Context, t *testing.T, nodes []*node, group int, first, 
 				number++
 			}
 		}
-		<-time.After(time.Millisecond) // it looks again
+		<-time.After(time.Millisecond) // retried
 	}
 }
 
-// TestManyGroupsOverOneListener: two groups share the streams between three nodes; a replica that lacks more than any log
-// has fetches the state in chunks, while the other group goes on.
+// TestManyGroupsOverOneListener checks that two groups share the streams between three nodes. A replica that lags
+// behind all logs fetches a snapshot in chunks, while the other group continues.
 func TestManyGroupsOverOneListener(t *testing.T) { synctest.Test(t, testManyGroupsOverOneListener) }
 
 func testManyGroupsOverOneListener(t *testing.T) {
 	nodes := newNodes(t)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	commit(ctx, t, nodes, 0, 1, 20)
 	leader := commit(ctx, t, nodes, 1, 1, 20)
@@ -221,15 +221,15 @@ func testManyGroupsOverOneListener(t *testing.T) {
 	require.NotZero(t, away.transport.Counters()["checkpoints_fetched"])
 }
 
-// TestANewcomerThatNobodyWasToldOf is answered at the address that it names itself, gets the state, and becomes a member in
-// the place of another, who hears that it has left.
-func TestANewcomerThatNobodyWasToldOf(t *testing.T) {
+// TestLearnerJoinsFromAdvertisedAddress checks that a learner that no member is configured with is reached at its
+// advertised address, gets the state and replaces a member, which learns of its removal.
+func TestLearnerJoinsFromAdvertisedAddress(t *testing.T) {
 	synctest.Test(t, testANewcomerThatNobodyWasToldOf)
 }
 
 func testANewcomerThatNobodyWasToldOf(t *testing.T) {
 	nodes := newNodes(t)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	leader := commit(ctx, t, nodes, 0, 1, 20)
 	addresses := map[uint32]string{}

@@ -4,8 +4,8 @@ package table
 // each.
 type Execute func(first uint64, operations [][]byte) [][]byte
 
-// admitted is a fresh request that is about to be executed.
-type admitted struct {
+// admittedRequest is a new request that is about to be executed.
+type admittedRequest struct {
 	session              *session
 	op                   uint64
 	number, acknowledged uint64
@@ -17,15 +17,15 @@ type batch struct {
 	first    uint64
 	results  [][]byte
 	payloads [][]byte // for the state machine
-	settled  int      // how many of payloads have been executed
+	executed int      // how many of payloads have been executed
 	execute  Execute
 }
 
-// Apply applies operations first, first+1 ... of the log and returns an encoded Result for each. Fresh requests go to
-// the state machine, with as many consecutive ones as possible in one call. The machine sees op-numbers that only
-// rise, with gaps at every Register, copy or refused operation. The table keeps the results and does not change them.
+// Apply applies operations first, first+1 ... of the log and returns an encoded Result for each. Consecutive new
+// requests are passed to the state machine in one call. The machine sees increasing op-numbers, with a gap forevery
+// Register, duplicate or rejected operation. The table retains the results and does not modify them.
 //
-// The error is an ErrInvariant: op-numbers that do not rise, or a wrong number of results from the state machine.
+// The error is an ErrInvariant: op-numbers that do not increase, or a wrong number of results from the state machine.
 func (t *Table) Apply(first uint64, operations [][]byte, execute Execute) ([][]byte, error) {
 	if t.broken != nil {
 		return nil, t.broken
@@ -39,7 +39,7 @@ func (t *Table) Apply(first uint64, operations [][]byte, execute Execute) ([][]b
 	}
 	b := batch{first: first, results: make([][]byte, len(operations)), payloads: make([][]byte, 0, len(operations)), execute: execute}
 	for i, operation := range operations {
-		if err := t.take(&b, i, operation); err != nil {
+		if err := t.applyOne(&b, i, operation); err != nil {
 			return nil, err
 		}
 	}
@@ -50,13 +50,13 @@ func (t *Table) Apply(first uint64, operations [][]byte, execute Execute) ([][]b
 	return b.results, nil
 }
 
-// take admits one operation, or answers it after executing everything admitted before it.
-func (t *Table) take(b *batch, i int, operation []byte) error {
+// applyOne admits a new request, or responds to any other operation after executing the admitted requests.
+func (t *Table) applyOne(b *batch, i int, operation []byte) error {
 	op := b.first + uint64(i)
-	what, r := read(operation)
+	what, r := decodeOperation(operation)
 	if what == kindRequest {
-		if s := t.find(&r); s != nil && t.fresh(s, &r) {
-			return t.admit(b, s, admitted{session: s, op: op, number: r.Number, acknowledged: r.Acknowledged, at: i}, r.Operation)
+		if s := t.find(&r); s != nil && t.isNew(s, &r) {
+			return t.admit(b, s, admittedRequest{session: s, op: op, number: r.Number, acknowledged: r.Acknowledged, at: i}, r.Operation)
 		}
 	}
 	if err := t.executeAdmitted(b); err != nil { // rule: SettledFirst
@@ -66,17 +66,17 @@ func (t *Table) take(b *batch, i int, operation []byte) error {
 	case kindRegister:
 		b.results[i] = t.register(op, r.Nonce)
 	case kindRequest:
-		b.results[i] = t.answer(op, &r)
+		b.results[i] = t.respond(op, &r)
 	default:
-		b.results[i] = plain(StatusMalformed)
+		b.results[i] = encodeStatus(StatusMalformed)
 		t.counts.RefusedMalformed++
 	}
 	return nil
 }
 
-// fresh reports whether a request is to be executed, given all requests admitted before it: its number is in the
-// window, and it is the first copy (4.1, step 2).
-func (t *Table) fresh(s *session, r *Request) bool {
+// isNew reports whether a request must be executed, given all requests admitted before it: its number is in the window,
+// and it is not a duplicate (4.1, step 2).
+func (t *Table) isNew(s *session, r *Request) bool {
 	low := max(s.low, r.Acknowledged) // rule: Acknowledged
 	switch {
 	case r.Number < low:
@@ -88,11 +88,11 @@ func (t *Table) fresh(s *session, r *Request) bool {
 }
 
 // admit records that a request is about to be executed. Nothing else in the table changes before executeAdmitted, so
-// each step happens at its own op-number, however the log is divided into batches.
-func (t *Table) admit(b *batch, s *session, a admitted, payload []byte) error {
+// each change takes effect at its own op-number, however the log is divided into batches.
+func (t *Table) admit(b *batch, s *session, a admittedRequest, payload []byte) error {
 	if a.number-s.base >= uint64(t.options.WindowMax) { // rule: InTurn (true)
-		// The slots have no room for this number until they are freed by what the request acknowledges, and that has
-		// to wait for the requests before it.
+		// This number fits only after the request's acknowledgement has freed slots, which must wait for the earlier
+		// requests.
 		if err := t.executeAdmitted(b); err != nil { // rule: InTurn
 			return err
 		}
@@ -100,7 +100,7 @@ func (t *Table) admit(b *batch, s *session, a admitted, payload []byte) error {
 	}
 	s.low = max(s.low, a.acknowledged)
 	if a.number >= s.base {
-		s.change(a.number).op = a.op
+		s.mutableSlot(a.number).op = a.op
 	}
 	b.payloads = append(b.payloads, payload)
 	t.admitted = append(t.admitted, a)
@@ -114,53 +114,53 @@ func (t *Table) executeAdmitted(b *batch) error {
 	if length == 0 {
 		return nil
 	}
-	end := b.settled + length
-	replies := b.execute(t.admitted[0].op, b.payloads[b.settled:end:end])
+	end := b.executed + length
+	replies := b.execute(t.admitted[0].op, b.payloads[b.executed:end:end])
 	if len(replies) != length {
-		return t.fail("the machine answered %d of %d operations from %d", len(replies), length, t.admitted[0].op)
+		return t.fail("the state machine returned %d results for %d operations starting at %d", len(replies), length, t.admitted[0].op)
 	}
 	for i, reply := range replies {
 		b.results[t.admitted[i].at] = t.record(&t.admitted[i], reply)
 	}
-	b.settled = end
+	b.executed = end
 	clear(t.admitted)
 	t.admitted = t.admitted[:0]
 	return nil
 }
 
 // record stores the reply of an executed request (4.1, step 5).
-func (t *Table) record(a *admitted, reply []byte) []byte {
-	result := executed(a.op, reply)
-	t.use(a.session, a.op)
+func (t *Table) record(a *admittedRequest, reply []byte) []byte {
+	result := encodeExecuted(a.op, reply)
+	t.touch(a.session, a.op)
 	t.acknowledge(a.session, a.acknowledged)
 	if a.number >= a.session.base {
-		t.keep(a.session, a.number, result)
+		t.cacheReply(a.session, a.number, result)
 	}
 	t.counts.Executed++
 	return result
 }
 
-// answer answers a request that is not to be executed. All admitted requests have been executed before.
-func (t *Table) answer(op uint64, r *Request) []byte {
+// respond returns the result of a duplicate or rejected request. All admitted requests have been executed.
+func (t *Table) respond(op uint64, r *Request) []byte {
 	s := t.find(r)
 	if s == nil {
 		t.counts.RefusedDropped++
-		return plain(StatusSessionDropped)
+		return encodeStatus(StatusSessionDropped)
 	}
-	t.use(s, op)
+	t.touch(s, op)
 	t.acknowledge(s, r.Acknowledged)
 	if r.Number < s.base {
 		t.counts.RefusedBelow++
-		return numbered(StatusBelowWindow, s.base, 0)
+		return encodeWithNumber(StatusBelowWindow, s.base, 0)
 	}
-	place := s.at(r.Number)
-	if place == nil || place.op == 0 {
+	entry := s.at(r.Number)
+	if entry == nil || entry.op == 0 {
 		t.counts.RefusedAbove++
-		return numbered(StatusAboveWindow, s.base, 0)
+		return encodeWithNumber(StatusAboveWindow, s.base, 0)
 	}
 	t.counts.Repeated++
-	if place.reply == nil { // rule: SameReply (true)
-		return numbered(StatusReplyDropped, place.op, 0)
+	if entry.reply == nil { // rule: SameReply (true)
+		return encodeWithNumber(StatusReplyDropped, entry.op, 0)
 	}
-	return place.reply
+	return entry.reply
 }

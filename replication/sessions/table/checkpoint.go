@@ -14,11 +14,11 @@ const (
 	headerBytes  = len(checkpointMagic) + 4 + 4 + 4 + 8 + 8 + 8 + 4
 	sessionBytes = 4*8 + 4
 	slotBytes    = 4 + 8 + 4
-	// notKept is stored as the length of a dropped reply.
-	notKept = 1<<32 - 1
+	// replyDropped is stored as the length of a dropped reply.
+	replyDropped = 1<<32 - 1
 )
 
-// Frozen is a captured table. It may be written once, from any goroutine, while the table continues.
+// Frozen is an immutable snapshot of a table. It may be written once, from any goroutine, while the table changes.
 type Frozen struct {
 	options  Options
 	applied  uint64
@@ -30,7 +30,7 @@ type frozenSession struct {
 	slots                 []slot
 }
 
-// Freeze captures the table. It copies the sessions; their windows are copied when they are next changed.
+// Freeze returns a snapshot of the table. It copies the sessions; their windows are copy-on-write.
 func (t *Table) Freeze() *Frozen {
 	f := &Frozen{options: t.options, applied: t.applied, sessions: make([]frozenSession, 0, len(t.sessions))}
 	for s := t.used.oldest; s != nil; s = s.links[byUse].newer {
@@ -81,16 +81,16 @@ func (s *frozenSession) write(w *bufio.Writer, data []byte) {
 	}
 	_, _ = w.Write(put.AppendUint32(data, count))
 	for offset := range size {
-		place := &s.slots[(s.base+offset)&(size-1)]
-		if place.op == 0 {
+		entry := &s.slots[(s.base+offset)&(size-1)]
+		if entry.op == 0 {
 			continue
 		}
-		data = put.AppendUint64(put.AppendUint32(data[:0], uint32(offset)), place.op)
-		if place.reply == nil {
-			_, _ = w.Write(put.AppendUint32(data, notKept))
+		data = put.AppendUint64(put.AppendUint32(data[:0], uint32(offset)), entry.op)
+		if entry.reply == nil {
+			_, _ = w.Write(put.AppendUint32(data, replyDropped))
 			continue
 		}
-		reply := place.reply[resultHeaderBytes:] // the part before is stored with the slot
+		reply := entry.reply[resultHeaderBytes:] // the result header is rebuilt from the slot
 		_, _ = w.Write(put.AppendUint32(data, uint32(len(reply))))
 		_, _ = w.Write(reply)
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// FuzzApply takes any bytes for a log: each operation has one result that can be read, no request is executed twice
-// or by two cuts of the log differently, and what is malformed changes nothing.
+// FuzzApply uses arbitrary bytes as a log. Each operation has one valid result, no request is executed twice, batching
+// does not affect the results, and malformed operations change nothing.
 func FuzzApply(f *testing.F) {
 	pack := func(operations ...[]byte) (data []byte) {
 		for _, operation := range operations {
@@ -43,11 +43,11 @@ func FuzzApply(f *testing.F) {
 			require.Equal(t, results[0], together[i])
 			result, ok := ReadResult(results[0])
 			require.True(t, ok)
-			what, r := read(operation)
+			what, r := decodeOperation(operation)
 			if what == kindMalformed {
 				require.Equal(t, StatusMalformed, result.Status)
 				after := frozenBytes(single.Freeze())
-				const applied = 36 // only that moves on, and the checksum
+				const applied = 36 // only this field and the checksum change
 				require.Equal(t, before[:applied], after[:applied])
 				require.Equal(t, before[applied+8:len(before)-4], after[applied+8:len(after)-4])
 			}
@@ -66,7 +66,7 @@ func FuzzApply(f *testing.F) {
 
 func echo(_ uint64, operations [][]byte) [][]byte { return append([][]byte(nil), operations...) }
 
-// FuzzRestore takes any bytes for a checkpoint: they are refused as one, or are exactly what the table writes again.
+// FuzzRestore checks that arbitrary bytes are either rejected or round-trip exactly.
 func FuzzRestore(f *testing.F) {
 	options := Options{SessionsMax: 4, WindowMax: 5, SessionReplyBytesMax: 64, ReplyBytesMax: 100}
 	table := New(options)
@@ -77,7 +77,7 @@ func FuzzRestore(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if len(data) > headerBytes {
-			// With the right checksum, so that what is behind it is reached.
+			// Fix the checksum, so that the later checks are reached.
 			sink := &checksumWriter{to: &bytes.Buffer{}}
 			_, _ = sink.Write(data[:len(data)-4])
 			data = binary.LittleEndian.AppendUint32(bytes.Clone(data[:len(data)-4]), sink.sum)
@@ -99,9 +99,9 @@ func FuzzRestore(f *testing.F) {
 	})
 }
 
-// FuzzReadResult takes any bytes for a result.
+// FuzzReadResult decodes arbitrary bytes as a result.
 func FuzzReadResult(f *testing.F) {
-	for _, data := range [][]byte{registered(3, 5), executed(4, []byte("x")), numbered(StatusBelowWindow, 9, 0), plain(StatusMalformed), {1, 9}} {
+	for _, data := range [][]byte{encodeRegistered(3, 5), encodeExecuted(4, []byte("x")), encodeWithNumber(StatusBelowWindow, 9, 0), encodeStatus(StatusMalformed), {1, 9}} {
 		f.Add(data)
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -112,15 +112,15 @@ func FuzzReadResult(f *testing.F) {
 		var again []byte
 		switch r.Status {
 		case StatusRegistered:
-			again = registered(r.Session, r.Window)
+			again = encodeRegistered(r.Session, r.Window)
 		case StatusExecuted:
-			again = executed(r.Op, r.Reply)
+			again = encodeExecuted(r.Op, r.Reply)
 		case StatusReplyDropped:
-			again = numbered(r.Status, r.Op, 0)
+			again = encodeWithNumber(r.Status, r.Op, 0)
 		case StatusBelowWindow, StatusAboveWindow:
-			again = numbered(r.Status, r.Lowest, 0)
+			again = encodeWithNumber(r.Status, r.Lowest, 0)
 		default:
-			again = plain(r.Status)
+			again = encodeStatus(r.Status)
 		}
 		require.Equal(t, data, again)
 	})

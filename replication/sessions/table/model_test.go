@@ -4,8 +4,8 @@ import (
 	"slices"
 )
 
-// model is the client-table as plainly as it can be said: one operation at a time, lists that are searched from
-// end to end, and a memory of everything that was ever executed. It shares nothing with Table but the encoding.
+// model is a naive reference implementation of the client-table: one operation at a time, linear searches, and a record
+// of every execution. It shares only the encoding with Table.
 type model struct {
 	options  Options
 	sessions []*modelSession
@@ -23,9 +23,9 @@ type modelRequest struct {
 }
 
 func (m *model) apply(op uint64, operation []byte, value func(op uint64, operation []byte) []byte) []byte {
-	what, r := read(operation)
+	what, r := decodeOperation(operation)
 	if what == kindMalformed {
-		return plain(StatusMalformed)
+		return encodeStatus(StatusMalformed)
 	}
 	if what == kindRegister {
 		if len(m.sessions) == m.options.SessionsMax {
@@ -33,30 +33,30 @@ func (m *model) apply(op uint64, operation []byte, value func(op uint64, operati
 			m.sessions = slices.DeleteFunc(m.sessions, func(s *modelSession) bool { return s == oldest })
 		}
 		m.sessions = append(m.sessions, &modelSession{id: op, nonce: r.Nonce, used: op, base: 1})
-		return registered(op, m.options.WindowMax)
+		return encodeRegistered(op, m.options.WindowMax)
 	}
 	i := slices.IndexFunc(m.sessions, func(s *modelSession) bool { return s.id == r.Session && s.nonce == r.Nonce })
 	if i < 0 {
-		return plain(StatusSessionDropped)
+		return encodeStatus(StatusSessionDropped)
 	}
 	s := m.sessions[i]
 	s.used = op
 	s.base = max(s.base, r.Acknowledged)
 	s.requests = slices.DeleteFunc(s.requests, func(known modelRequest) bool { return known.number < s.base })
 	if r.Number < s.base {
-		return numbered(StatusBelowWindow, s.base, 0)
+		return encodeWithNumber(StatusBelowWindow, s.base, 0)
 	}
 	if r.Number-s.base >= uint64(m.options.WindowMax) {
-		return numbered(StatusAboveWindow, s.base, 0)
+		return encodeWithNumber(StatusAboveWindow, s.base, 0)
 	}
 	for _, known := range s.requests {
 		if known.number == r.Number && known.kept {
 			return known.reply
 		} else if known.number == r.Number {
-			return numbered(StatusReplyDropped, known.op, 0)
+			return encodeWithNumber(StatusReplyDropped, known.op, 0)
 		}
 	}
-	reply := executed(op, value(op, r.Operation))
+	reply := encodeExecuted(op, value(op, r.Operation))
 	kept := len(reply) <= m.options.SessionReplyBytesMax
 	s.requests = append(s.requests, modelRequest{number: r.Number, op: op, kept: kept, reply: reply})
 	for kept && m.bytes(s) > m.options.SessionReplyBytesMax {
@@ -85,7 +85,7 @@ func (m *model) bytes(sessions ...*modelSession) (sum int) {
 	return sum
 }
 
-// dropOldest drops the reply that was made first. Requests stand in the order of their execution.
+// dropOldest evicts the oldest reply. Requests are in execution order.
 func (m *model) dropOldest(s *modelSession) {
 	for i := range s.requests {
 		if s.requests[i].kept {

@@ -9,7 +9,7 @@ type kind uint8
 
 // The second byte of every operation.
 const (
-	kindMalformed kind = iota // never encoded: what cannot be decoded
+	kindMalformed kind = iota // never encoded; returned for invalid data
 	kindRegister
 	kindRequest
 )
@@ -23,9 +23,9 @@ const (
 type Request struct {
 	// Session is the op-number of the session's Register operation, Nonce the nonce in that operation.
 	Session, Nonce uint64
-	// Number is the request's number in its session, starting at 1. All copies have the same number.
+	// Number is the request's number in its session, starting at 1. Retries have the same number.
 	Number uint64
-	// Acknowledged: the client will not ask for any number below this one. It is at most Number.
+	// Acknowledged promises that the client will not retry any lower number. It is at most Number.
 	Acknowledged uint64
 	// Operation is for the wrapped state machine.
 	Operation []byte
@@ -51,8 +51,8 @@ func (r Request) Encode() []byte {
 	return r.Append(make([]byte, 0, requestHeaderBytes+len(r.Operation)))
 }
 
-// read decodes an operation of the log. The Operation of a request shares data's memory.
-func read(data []byte) (kind, Request) {
+// decodeOperation decodes an operation of the log. The Operation of a request shares data's memory.
+func decodeOperation(data []byte) (kind, Request) {
 	if len(data) < 2 || data[0] != operationVersion {
 		return kindMalformed, Request{}
 	}

@@ -38,9 +38,9 @@ type Options struct {
 	SessionsMax int
 	// WindowMax is the maximum number of open request numbers per session, up to WindowLimit.
 	WindowMax int
-	// SessionReplyBytesMax and ReplyBytesMax bound the stored replies, each counted with 10 extra bytes: those of one
-	// session and all of them, up to SessionReplyBytesLimit and ReplyBytesLimit. The first must not exceed the
-	// second.
+	// SessionReplyBytesMax bounds the cached replies of one session, up to SessionReplyBytesLimit, and ReplyBytesMax
+	// those of all sessions, up to ReplyBytesLimit. Each reply counts 10 extra bytes. The first limit must not exceed
+	// the second.
 	SessionReplyBytesMax, ReplyBytesMax int
 
 	// Omit disables rules, in tests only.
@@ -64,7 +64,7 @@ func setDefault(field *int, value int) {
 	}
 }
 
-// Validate returns an ErrOptions that says what is wrong, or nil.
+// Validate returns an ErrOptions that names the invalid field, or nil.
 func (o Options) Validate() error {
 	o = o.WithDefaults()
 	for _, field := range []struct {

@@ -10,10 +10,10 @@ import (
 	"github.com/viewline/viewline/internal/omit"
 )
 
-// seen counts what a play came across. A kind that was never seen proves nothing.
-type seen map[string]int
+// coverage counts the cases that a run has exercised. A run proves nothing about a case that it never reached.
+type coverage map[string]int
 
-// kinds are what every play has to come across.
+// kinds are the cases that every run must cover.
 func kinds() []string {
 	return []string{
 		"executed", "repeated", "reply dropped", "session dropped", "below", "above", "malformed", "registered", "evicted",
@@ -21,9 +21,9 @@ func kinds() []string {
 	}
 }
 
-// player draws the operations of clients that make every kind of mistake, and has them judged by two tables that
-// cut the log differently and by the model.
-type player struct {
+// fuzzer generates the operations of faulty clients, and compares the model with two tables that batch the log
+// differently.
+type fuzzer struct {
 	random   *rand.Rand
 	options  Options
 	tables   [2]*Table
@@ -31,14 +31,14 @@ type player struct {
 	model    model
 	sum      uint64 // the model's counter
 	op       uint64
-	clients  []*playedClient
-	old      [][]byte // operations that were in the log, to be copied
+	clients  []*fuzzClient
+	old      [][]byte // logged operations, the source of duplicates
 	frozen   []frozenAt
-	seen     seen
+	seen     coverage
 }
 
-// playedClient is one session as its client sees it. It asks and acknowledges at random.
-type playedClient struct{ session, nonce, low, next uint64 }
+// fuzzClient is one session as its client sees it. It asks and acknowledges at random.
+type fuzzClient struct{ session, nonce, low, next uint64 }
 
 type frozenAt struct {
 	frozen *Frozen
@@ -79,13 +79,13 @@ func (c *counter) apply(first uint64, operations [][]byte) [][]byte {
 	return replies
 }
 
-func newPlayer(seed uint64, omitted omit.Set) *player {
+func newPlayer(seed uint64, omitted omit.Set) *fuzzer {
 	random := rand.New(rand.NewPCG(seed, 1))
 	options := Options{
 		SessionsMax: 1 + random.IntN(6), WindowMax: 1 + random.IntN(9), SessionReplyBytesMax: 60 + random.IntN(200),
 	}
 	options.ReplyBytesMax = options.SessionReplyBytesMax + random.IntN(400)
-	p := &player{random: random, options: options, model: model{options: options}, seen: seen{}}
+	p := &fuzzer{random: random, options: options, model: model{options: options}, seen: coverage{}}
 	p.options.Omit = omitted
 	for i := range p.tables {
 		p.tables[i], p.machines[i] = New(p.options), &counter{times: map[string]int{}}
@@ -93,8 +93,8 @@ func newPlayer(seed uint64, omitted omit.Set) *player {
 	return p
 }
 
-// play runs so many batches; the error says what went wrong first.
-func (p *player) play(batches int) (err error) {
+// play runs a number of batches, and returns the first mismatch.
+func (p *fuzzer) play(batches int) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = fmt.Errorf("panic: %v", r)
@@ -119,7 +119,7 @@ func (p *player) play(batches int) (err error) {
 	return p.bounds()
 }
 
-func (p *player) batch() error {
+func (p *fuzzer) batch() error {
 	operations := make([][]byte, 1+p.random.IntN(12))
 	first := p.op + 1 + uint64(p.random.IntN(2)) // a log may have entries that are not for the machine
 	for i := range operations {
@@ -164,7 +164,7 @@ func (p *player) batch() error {
 }
 
 // draw makes one operation.
-func (p *player) draw() []byte {
+func (p *fuzzer) draw() []byte {
 	switch n := p.random.IntN(100); {
 	case n < 1 || len(p.clients) == 0:
 		return Register(p.random.Uint64())
@@ -174,13 +174,13 @@ func (p *player) draw() []byte {
 			junk[i] = byte(p.random.IntN(4))
 		}
 		return junk
-	case n < 15 && len(p.old) > 0: // a copy, of any age
+	case n < 15 && len(p.old) > 0: // a duplicate of any age
 		return p.old[max(0, len(p.old)-1-p.random.IntN(40))]
 	}
 	c := p.clients[len(p.clients)-1-p.random.IntN(min(len(p.clients), p.options.SessionsMax+1))]
 	r := Request{Session: c.session, Nonce: c.nonce, Number: c.low + uint64(p.random.IntN(p.options.WindowMax+2))}
 	switch p.random.IntN(20) {
-	case 0, 1, 2, 3, 4, 5: // answers came: the window moves
+	case 0, 1, 2, 3, 4, 5: // responses arrived: the window advances
 		c.low += uint64(p.random.IntN(p.options.WindowMax + 3))
 	case 6, 7, 8, 9, 10, 11:
 		c.next = max(c.next, c.low)
@@ -198,13 +198,13 @@ func (p *player) draw() []byte {
 	return r.Encode()
 }
 
-func (p *player) learn(first uint64, operations, results [][]byte) {
+func (p *fuzzer) learn(first uint64, operations, results [][]byte) {
 	for i, data := range results {
 		result, _ := ReadResult(data)
 		switch result.Status {
 		case StatusRegistered:
-			_, r := read(operations[i])
-			p.clients = append(p.clients, &playedClient{session: result.Session, nonce: r.Nonce, low: 1, next: 1})
+			_, r := decodeOperation(operations[i])
+			p.clients = append(p.clients, &fuzzClient{session: result.Session, nonce: r.Nonce, low: 1, next: 1})
 			p.seen["registered"]++
 		case StatusExecuted:
 			if result.Op == first+uint64(i) {
@@ -226,8 +226,8 @@ func (p *player) learn(first uint64, operations, results [][]byte) {
 	}
 }
 
-// checkpoint takes a snapshot to be looked at later, and puts a restored table into the place of one.
-func (p *player) checkpoint() error {
+// checkpoint takes a snapshot for later verification, and replaces one table with a restored copy.
+func (p *fuzzer) checkpoint() error {
 	which := p.random.IntN(2)
 	frozen := p.tables[which].Freeze()
 	data := frozenBytes(frozen)
@@ -251,8 +251,8 @@ func (p *player) checkpoint() error {
 	return nil
 }
 
-// bounds holds the tables to their options, counting everything anew.
-func (p *player) bounds() error {
+// bounds recomputes the tables' sizes, and checks them against the options.
+func (p *fuzzer) bounds() error {
 	for _, t := range p.tables {
 		sum := 0
 		for s := t.used.oldest; s != nil; s = s.links[byUse].newer {

@@ -11,15 +11,15 @@ import (
 
 // Errors of Restore.
 var (
-	// ErrCheckpoint: the data is not a table, is damaged, or is contradictory.
+	// ErrCheckpoint: the data is not a table, or is corrupt or inconsistent.
 	ErrCheckpoint = errors.New("sessions: bad checkpoint")
 	// ErrOtherOptions: the table was written with other bounds. A group can never change its bounds, since replicas
 	// with different bounds would get different results.
 	ErrOtherOptions = errors.New("sessions: the checkpoint has other bounds")
 )
 
-// Restore reads what Frozen.WriteTo wrote, and no further. It trusts nothing in the data: it takes no more memory
-// than the options allow, and the returned table satisfies all invariants.
+// Restore reads exactly what Frozen.WriteTo wrote. It treats the data as untrusted: it allocates no more memory than
+// the options allow, and the returned table satisfies all invariants.
 func Restore(options Options, r *bufio.Reader) (*Table, error) {
 	d := &decoder{from: r}
 	t, count, err := d.header(options)
@@ -33,7 +33,7 @@ func Restore(options Options, r *bufio.Reader) (*Table, error) {
 		}
 		t.add(s)
 		if s.bytes > 0 {
-			t.replying.push(s)
+			t.withReplies.push(s)
 			t.bytes += s.bytes
 		}
 	}
@@ -43,7 +43,7 @@ func Restore(options Options, r *bufio.Reader) (*Table, error) {
 		return nil, err
 	}
 	if binary.LittleEndian.Uint32(end) != sum {
-		return nil, fmt.Errorf("%w: the checksum differs", ErrCheckpoint)
+		return nil, fmt.Errorf("%w: checksum mismatch", ErrCheckpoint)
 	}
 	return t, nil
 }
@@ -63,7 +63,7 @@ func (d *decoder) read(n int) ([]byte, error) {
 
 func (d *decoder) fill(data []byte) error {
 	if _, err := io.ReadFull(d.from, data); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("%w: it ends too early", ErrCheckpoint)
+		return fmt.Errorf("%w: truncated", ErrCheckpoint)
 	} else if err != nil {
 		return fmt.Errorf("sessions: restore: %w", err)
 	}
@@ -78,23 +78,23 @@ func (d *decoder) header(options Options) (t *Table, count uint32, err error) {
 	}
 	get := binary.LittleEndian
 	if string(data[:8]) != checkpointMagic {
-		return nil, 0, fmt.Errorf("%w: it does not begin like one", ErrCheckpoint)
+		return nil, 0, fmt.Errorf("%w: wrong magic number", ErrCheckpoint)
 	}
 	if version := get.Uint32(data[8:]); version != checkpointVersion {
 		return nil, 0, fmt.Errorf("%w: version %d, not %d", ErrCheckpoint, version, checkpointVersion)
 	}
 	t = New(options)
 	for _, bound := range []struct {
-		name        string
-		want, there uint64
+		name         string
+		want, stored uint64
 	}{
 		{"SessionsMax", uint64(t.options.SessionsMax), uint64(get.Uint32(data[12:]))},
 		{"WindowMax", uint64(t.options.WindowMax), uint64(get.Uint32(data[16:]))},
 		{"SessionReplyBytesMax", uint64(t.options.SessionReplyBytesMax), get.Uint64(data[20:])},
 		{"ReplyBytesMax", uint64(t.options.ReplyBytesMax), get.Uint64(data[28:])},
 	} {
-		if bound.want != bound.there {
-			return nil, 0, fmt.Errorf("%w: %s %d there, %d here", ErrOtherOptions, bound.name, bound.there, bound.want)
+		if bound.want != bound.stored {
+			return nil, 0, fmt.Errorf("%w: %s is %d in the checkpoint, but %d in Options", ErrOtherOptions, bound.name, bound.stored, bound.want)
 		}
 	}
 	t.applied, count = get.Uint64(data[36:]), get.Uint32(data[44:])
@@ -149,17 +149,17 @@ func (d *decoder) slot(t *Table, s *session, atLeast uint64) (uint64, error) {
 		return 0, fmt.Errorf("%w: request %d of session %d, executed at %d", ErrCheckpoint, number, s.id, op)
 	}
 	var reply []byte
-	if length != notKept {
-		room := min(t.options.SessionReplyBytesMax-s.bytes, t.options.ReplyBytesMax-t.bytes-s.bytes)
-		if length+resultHeaderBytes > uint64(room) {
-			return 0, fmt.Errorf("%w: replies of session %d are longer than agreed", ErrCheckpoint, s.id)
+	if length != replyDropped {
+		capacity := min(t.options.SessionReplyBytesMax-s.bytes, t.options.ReplyBytesMax-t.bytes-s.bytes)
+		if length+resultHeaderBytes > uint64(capacity) {
+			return 0, fmt.Errorf("%w: replies of session %d exceed the size limit", ErrCheckpoint, s.id)
 		}
-		reply = numbered(StatusExecuted, op, int(length))[:resultHeaderBytes+length]
+		reply = encodeWithNumber(StatusExecuted, op, int(length))[:resultHeaderBytes+length]
 		if err := d.fill(reply[resultHeaderBytes:]); err != nil {
 			return 0, err
 		}
 		s.bytes += len(reply)
 	}
-	*s.change(number) = slot{op: op, reply: reply}
+	*s.mutableSlot(number) = slot{op: op, reply: reply}
 	return offset + 1, nil
 }

@@ -5,35 +5,35 @@ import "encoding/binary"
 // resultVersion is the first byte of every result.
 const resultVersion = 1
 
-// Status is the outcome of one copy of an operation. Except for StatusRegistered and StatusExecuted, this copy had no
-// effect; each status says whether another copy may have had one.
+// Status is the outcome of one attempt, that is, one log entry. Except for StatusRegistered and StatusExecuted, this
+// attempt had no effect; each status says whether another attempt of the same request may have one.
 type Status uint8
 
 // The second byte of every result.
 const (
-	// StatusRegistered: there is a new session.
+	// StatusRegistered: a session was created.
 	StatusRegistered Status = iota + 1
-	// StatusExecuted: this copy or an earlier one was executed; the result has its reply.
+	// StatusExecuted: this attempt or an earlier one was executed; the result has its reply.
 	StatusExecuted
-	// StatusReplyDropped: an earlier copy was executed; its reply is no longer stored.
+	// StatusReplyDropped: an earlier attempt was executed; its reply is no longer cached.
 	StatusReplyDropped
-	// StatusSessionDropped: the session does not exist, or no longer. Earlier copies may have been executed; later
+	// StatusSessionDropped: the session was evicted or never existed. An earlier attempt may have been executed; later
 	// ones will not be.
 	StatusSessionDropped
-	// StatusBelowWindow: the client has acknowledged this number. Earlier copies may have been executed; later ones
+	// StatusBelowWindow: the client has acknowledged this number. An earlier attempt may have been executed; later ones
 	// will not be.
 	StatusBelowWindow
-	// StatusAboveWindow: the window has no room for this number yet. No earlier copy was executed; a later one may
+	// StatusAboveWindow: this number is beyond the end of the window. No earlier attempt was executed; a later one may
 	// be.
 	StatusAboveWindow
-	// StatusMalformed: the operation is invalid or from another version. No copy is ever executed.
+	// StatusMalformed: the operation is invalid or from another version. It is never executed.
 	StatusMalformed
 )
 
 // resultHeaderBytes is the length of a result without the reply itself.
 const resultHeaderBytes = 2 + 8
 
-// Result is the answer of Table.Apply to one operation.
+// Result is the decoded result of Table.Apply for one operation.
 type Result struct {
 	Status Status
 	// Session and Window are set with StatusRegistered: the session's id, and how many request numbers it may have
@@ -84,20 +84,20 @@ func ReadResult(data []byte) (r Result, ok bool) {
 	return Result{}, false
 }
 
-func registered(session uint64, window int) []byte {
+func encodeRegistered(session uint64, window int) []byte {
 	data := append(make([]byte, 0, 14), resultVersion, byte(StatusRegistered))
 	return binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint64(data, session), uint32(window))
 }
 
-// executed encodes a reply once; the same bytes are returned, stored and returned again.
-func executed(op uint64, reply []byte) []byte {
-	return append(numbered(StatusExecuted, op, len(reply)), reply...)
+// encodeExecuted encodes a reply. The same bytes are returned, cached, and returned for duplicates.
+func encodeExecuted(op uint64, reply []byte) []byte {
+	return append(encodeWithNumber(StatusExecuted, op, len(reply)), reply...)
 }
 
-// numbered encodes a result with a number, and leaves room for more.
-func numbered(status Status, number uint64, room int) []byte {
-	data := append(make([]byte, 0, resultHeaderBytes+room), resultVersion, byte(status))
+// encodeWithNumber encodes a result with a number, and reserves capacity for extra bytes.
+func encodeWithNumber(status Status, number uint64, capacity int) []byte {
+	data := append(make([]byte, 0, resultHeaderBytes+capacity), resultVersion, byte(status))
 	return binary.LittleEndian.AppendUint64(data, number)
 }
 
-func plain(status Status) []byte { return []byte{resultVersion, byte(status)} }
+func encodeStatus(status Status) []byte { return []byte{resultVersion, byte(status)} }

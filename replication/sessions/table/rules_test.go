@@ -14,13 +14,14 @@ const (
 	playBatches = 60
 )
 
-// TestTableIsTheModel plays clients with every kind of mistake against tables and model, and says what it saw.
-func TestTableIsTheModel(t *testing.T) {
+// TestTableMatchesModel checks that tables agree with the model on random operations of faulty clients, and that all
+// cases are covered.
+func TestTableMatchesModel(t *testing.T) {
 	seeds := uint64(playSeeds)
 	if testing.Short() {
 		seeds /= 8
 	}
-	all := seen{}
+	all := coverage{}
 	for seed := range seeds {
 		p := newPlayer(seed, 0)
 		require.NoError(t, p.play(playBatches), "seed %d", seed)
@@ -35,7 +36,7 @@ func TestTableIsTheModel(t *testing.T) {
 	require.Less(t, all["runs"], all["executed"]*9/10, "requests that follow each other go to the machine together")
 }
 
-// TestEachRuleIsNeeded takes out one rule after the other: the plays notice within so many seeds.
+// TestEachRuleIsNeeded checks that the random runs detect each disabled rule within a bounded number of seeds.
 func TestEachRuleIsNeeded(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	for rule := range ruleCount {

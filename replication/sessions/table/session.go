@@ -1,15 +1,15 @@
 package table
 
-// session is the table's data about one session.
+// session is the table's state of one session.
 type session struct {
 	id, nonce uint64
 	// used is the op-number of the last operation that named the session. It is different for each session.
 	used uint64
-	// base is the lowest number of the window. low is the same, except while requests of this session are admitted
-	// and not executed yet: then it is what base will be afterwards.
+	// base is the lowest number of the window. low equals base, except while requests of this session are admitted but
+	// not executed: then it is the value that base will have afterwards.
 	base, low uint64
-	// slots has the state of number n, for numbers from base to base+len(slots)-1, at index n modulo the length,
-	// which is a power of two.
+	// slots is a ring buffer whose length is a power of two. It has the state of each number from base to
+	// base+len(slots)-1.
 	slots []slot
 	// frozen: a snapshot shares the slots, so they are copied before they are changed.
 	frozen bool
@@ -35,23 +35,23 @@ func (s *session) at(number uint64) *slot {
 
 // executed reports whether a number in the window was executed, or is about to be.
 func (s *session) executed(number uint64) bool {
-	place := s.at(number)
-	return place != nil && place.op != 0
+	entry := s.at(number)
+	return entry != nil && entry.op != 0
 }
 
-// change returns a slot for writing. The number must be at least base, and less than a window above it.
-func (s *session) change(number uint64) *slot {
+// mutableSlot returns a slot for writing. The number must be within the window.
+func (s *session) mutableSlot(number uint64) *slot {
 	if size := max(1, len(s.slots)); number-s.base >= uint64(size) || len(s.slots) == 0 {
 		for uint64(size) <= number-s.base {
 			size *= 2
 		}
 		s.resize(size)
 	}
-	return &s.own()[number&uint64(len(s.slots)-1)]
+	return &s.mutableSlots()[number&uint64(len(s.slots)-1)]
 }
 
-// own returns the slots for writing.
-func (s *session) own() []slot {
+// mutableSlots returns the slots for writing, after copying them if a snapshot shares them.
+func (s *session) mutableSlots() []slot {
 	if s.frozen {
 		s.resize(len(s.slots))
 	}
@@ -71,9 +71,9 @@ func (s *session) resize(size int) {
 func (s *session) oldest() (number uint64) {
 	first := uint64(0)
 	for offset := range uint64(len(s.slots)) {
-		place := s.at(s.base + offset)
-		if place.reply != nil && (first == 0 || place.op < first) {
-			first, number = place.op, s.base+offset
+		entry := s.at(s.base + offset)
+		if entry.reply != nil && (first == 0 || entry.op < first) {
+			first, number = entry.op, s.base+offset
 		}
 	}
 	return number
@@ -82,12 +82,12 @@ func (s *session) oldest() (number uint64) {
 // The lists that a session is in.
 const (
 	byUse     = 0 // every session
-	byReplies = 1 // those with a stored reply
+	byReplies = 1 // sessions with a cached reply
 )
 
 type link struct{ older, newer *session }
 
-// list has sessions, least recently used first.
+// list is an intrusive LRU list of sessions.
 type list struct {
 	which          int
 	oldest, newest *session

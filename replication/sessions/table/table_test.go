@@ -12,22 +12,22 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// desk is a table that a test talks to in one operation after the other. Session 1 has the nonce 7.
-type desk struct {
+// harness applies operations to a table one at a time. Session 1 has the nonce 7.
+type harness struct {
 	*Table
 	t        *testing.T
 	executed []string // op-number and operation
 	runs     []int
 }
 
-func newDesk(t *testing.T, options Options) *desk {
+func newDesk(t *testing.T, options Options) *harness {
 	require.NoError(t, options.Validate())
-	d := &desk{Table: New(options), t: t}
+	d := &harness{Table: New(options), t: t}
 	require.Equal(t, Result{Status: StatusRegistered, Session: 1, Window: d.options.WindowMax}, d.one(Register(7)))
 	return d
 }
 
-func (d *desk) execute(first uint64, operations [][]byte) [][]byte {
+func (d *harness) execute(first uint64, operations [][]byte) [][]byte {
 	d.runs = append(d.runs, len(operations))
 	replies := make([][]byte, len(operations))
 	for i, operation := range operations {
@@ -37,7 +37,7 @@ func (d *desk) execute(first uint64, operations [][]byte) [][]byte {
 	return replies
 }
 
-func (d *desk) batch(operations ...[]byte) []Result {
+func (d *harness) batch(operations ...[]byte) []Result {
 	d.t.Helper()
 	answers, err := d.Apply(d.applied+1, operations, d.execute)
 	require.NoError(d.t, err)
@@ -51,12 +51,12 @@ func (d *desk) batch(operations ...[]byte) []Result {
 	return results
 }
 
-func (d *desk) one(operation []byte) Result {
+func (d *harness) one(operation []byte) Result {
 	d.t.Helper()
 	return d.batch(operation)[0]
 }
 
-// ask is a request of session 1.
+// ask returns a request of session 1.
 func ask(number, acknowledged uint64, operation string) []byte {
 	return Request{Session: 1, Nonce: 7, Number: number, Acknowledged: acknowledged, Operation: []byte(operation)}.Encode()
 }
@@ -115,12 +115,13 @@ func TestRulesOfARequest(t *testing.T) {
 	}
 }
 
-// TestRunsGoToTheMachineTogether, each with the op-number that the log gave its first.
-func TestRunsGoToTheMachineTogether(t *testing.T) {
+// TestConsecutiveRequestsAreBatched checks that each batch reaches the state machine with the op-number of its first
+// request.
+func TestConsecutiveRequestsAreBatched(t *testing.T) {
 	d := newDesk(t, Options{WindowMax: 4})
 	d.batch(
 		ask(1, 1, "a"), ask(2, 1, "b"), // 2, 3
-		ask(1, 1, "a"),                                 // a copy of what is executed in the same batch
+		ask(1, 1, "a"),                                 // a duplicate within the same batch
 		ask(3, 3, "c"), ask(4, 3, "d"), ask(6, 3, "f"), // 5, 6, 7
 		Register(9),         // 8
 		ask(7, 7, "g"), nil, // 9
@@ -131,7 +132,7 @@ func TestRunsGoToTheMachineTogether(t *testing.T) {
 	require.Equal(t, []int{2, 2, 1, 1, 2, 1}, d.runs, "number 6 has no room before number 3's acknowledgement is settled")
 }
 
-func TestTheSessionUsedLongestAgoIsDropped(t *testing.T) {
+func TestLeastRecentlyUsedSessionIsEvicted(t *testing.T) {
 	d := newDesk(t, Options{SessionsMax: 3})
 	d.batch(Register(8), Register(9)) // 2, 3
 	d.one(ask(1, 1, "a"))
@@ -167,13 +168,13 @@ func TestReplyBytesAreBounded(t *testing.T) {
 }
 
 func TestBrokenContractsStopTheTable(t *testing.T) {
-	for name, broken := range map[string]func(d *desk) error{
-		"the same operations again": func(d *desk) error { _, err := d.Apply(1, [][]byte{Register(1)}, d.execute); return err },
-		"the end of all op-numbers": func(d *desk) error {
+	for name, broken := range map[string]func(d *harness) error{
+		"the same operations again": func(d *harness) error { _, err := d.Apply(1, [][]byte{Register(1)}, d.execute); return err },
+		"the end of all op-numbers": func(d *harness) error {
 			_, err := d.Apply(math.MaxUint64, [][]byte{Register(1), Register(1)}, d.execute)
 			return err
 		},
-		"too few answers": func(d *desk) error {
+		"too few answers": func(d *harness) error {
 			_, err := d.Apply(2, [][]byte{ask(1, 1, "a")}, func(uint64, [][]byte) [][]byte { return nil })
 			return err
 		},
@@ -205,7 +206,7 @@ func TestOptionsAreValidated(t *testing.T) {
 	}
 }
 
-// TestFormatOne holds the bytes of version 1; docs/FORMATS.md has the same.
+// TestFormatOne checks that the bytes of version 1 match docs/FORMATS.md.
 func TestFormatOne(t *testing.T) {
 	require.Equal(t, "0101"+"0700000000000000", hex.EncodeToString(Register(7)))
 	require.Equal(t, "0102"+"0100000000000000"+"0700000000000000"+"0300000000000000"+"0200000000000000"+"616263", hex.EncodeToString(ask(3, 2, "abc")))
@@ -222,7 +223,7 @@ func TestFormatOne(t *testing.T) {
 	} {
 		require.Equal(t, want, hex.EncodeToString(answers[i]))
 	}
-	require.Equal(t, "0104", hex.EncodeToString(plain(StatusSessionDropped)))
+	require.Equal(t, "0104", hex.EncodeToString(encodeStatus(StatusSessionDropped)))
 	require.Equal(t, strings.Join([]string{
 		"7669657773657373", "01000000", "10270000", "40000000", "1700000000000000", "2800000000000000", "0900000000000000", "02000000",
 		"0700000000000000", "0800000000000000", "0700000000000000", "0100000000000000", "00000000",

@@ -46,7 +46,7 @@ func (t groupTransport) Reach(members []core.Member) {
 		addresses[uint32(member.ID)], incarnations[uint32(member.ID)] = member.Address, member.Incarnation
 	}
 	t.group.Reach(addresses)
-	t.group.Lives(incarnations)
+	t.group.SetIncarnations(incarnations)
 }
 
 // Receive sets the handler for incoming messages.
