@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"sync"
@@ -246,4 +247,212 @@ func (g *guard) remove(from, to uint64) error {
 		return g.stopReplica("truncate the log", err)
 	}
 	return nil
+}
+
+// The keys under which hashicorp/raft stores its term, and the term and candidate of its last vote. A vote must be
+// stored atomically, so both of its parts are written under keyLastCandidate: the term as 8 bytes in little-endian
+// order, then the candidate. The library sets the term first; a term without a candidate is not a vote.
+const (
+	keyCurrentTerm   = "CurrentTerm"
+	keyLastVoteTerm  = "LastVoteTerm"
+	keyLastCandidate = "LastVoteCand"
+)
+
+// Set stores a vote: the candidate, together with the term from the preceding SetUint64.
+func (g *guard) Set(key, value []byte) error {
+	if string(key) == keyLastCandidate {
+		value = append(binary.LittleEndian.AppendUint64(nil, g.voteTerm.Load()), value...)
+	}
+	return g.writeStable(func() error { return g.stores.stable.Set(key, value) })
+}
+
+// SetUint64 stores the current term, or buffers the term of a vote until Set provides the candidate. It hides a failure
+// to store the current term, on which the library would panic.
+func (g *guard) SetUint64(key []byte, value uint64) error {
+	if string(key) == keyLastVoteTerm {
+		g.voteTerm.Store(value)
+		return nil
+	}
+	err := g.writeStable(func() error { return g.stores.stable.SetUint64(key, value) })
+	if string(key) == keyCurrentTerm {
+		g.counters.recordTerm(value)
+		return nil
+	}
+	return err
+}
+
+func (g *guard) writeStable(write func() error) error {
+	if g.halted.Load() {
+		return errHalted
+	}
+	g.stores.countWrite(true)
+	if err := catchPanic(write); err != nil {
+		return g.stopReplica("write term or vote", err)
+	}
+	return nil
+}
+
+// Get reads the candidate of the last vote.
+func (g *guard) Get(key []byte) (value []byte, err error) {
+	err = catchPanic(func() (err error) { value, err = g.stores.stable.Get(key); return err })
+	if err != nil || string(key) != keyLastCandidate {
+		return value, err
+	}
+	_, candidate, err := decodeVote(value)
+	return candidate, err
+}
+
+// GetUint64 reads the term, or the term of the last vote.
+func (g *guard) GetUint64(key []byte) (value uint64, err error) {
+	if string(key) != keyLastVoteTerm {
+		err = catchPanic(func() (err error) { value, err = g.stores.stable.GetUint64(key); return err })
+		return value, err
+	}
+	var vote []byte
+	if err = catchPanic(func() (err error) { vote, err = g.stores.stable.Get([]byte(keyLastCandidate)); return err }); err != nil {
+		return 0, err
+	}
+	value, _, err = decodeVote(vote)
+	return value, err
+}
+
+func decodeVote(vote []byte) (term uint64, candidate []byte, err error) {
+	if len(vote) < 8 {
+		return 0, nil, fmt.Errorf("%w: a vote of %d bytes", ErrDamaged, len(vote))
+	}
+	return binary.LittleEndian.Uint64(vote), vote[8:], nil
+}
+
+// entryCache holds a contiguous suffix of the log.
+type entryCache struct {
+	bytesMax int
+	bytes    int
+	entries  []*hraft.Log
+}
+
+// entryOverhead is the memory of an entry in addition to its data.
+const entryOverhead = 128
+
+func cacheBytes(log *hraft.Log) int { return len(log.Data) + len(log.Extensions) + entryOverhead }
+
+// get returns an entry, or nil.
+func (c *entryCache) get(index uint64) *hraft.Log {
+	if len(c.entries) == 0 || index < c.entries[0].Index {
+		return nil
+	}
+	if at := index - c.entries[0].Index; at < uint64(len(c.entries)) {
+		return c.entries[at]
+	}
+	return nil
+}
+
+// add appends entries, and drops the oldest ones above the limit.
+func (c *entryCache) add(logs []*hraft.Log) {
+	if n := len(c.entries); n > 0 && c.entries[n-1].Index+1 != logs[0].Index {
+		c.cut(0, n)
+	}
+	for _, log := range logs {
+		c.entries = append(c.entries, log)
+		c.bytes += cacheBytes(log)
+	}
+	drop, bytes := 0, c.bytes
+	for bytes > c.bytesMax && drop < len(c.entries) {
+		bytes -= cacheBytes(c.entries[drop])
+		drop++
+	}
+	c.cut(0, drop)
+}
+
+// remove drops entries that are no longer in the log, at its beginning or its end.
+func (c *entryCache) remove(from, to uint64) {
+	n := len(c.entries)
+	if n == 0 {
+		return
+	}
+	first, last := c.entries[0].Index, c.entries[n-1].Index
+	switch {
+	case to < first || from > last:
+	case from <= first:
+		c.cut(0, int(min(to, last)-first)+1)
+	default:
+		c.cut(int(from-first), n)
+	}
+}
+
+// cut removes entries[from:to], which must be a prefix or a suffix.
+func (c *entryCache) cut(from, to int) {
+	for _, log := range c.entries[from:to] {
+		c.bytes -= cacheBytes(log)
+	}
+	clear(c.entries[from:to])
+	if from == 0 {
+		c.entries = c.entries[to:]
+	} else {
+		c.entries = c.entries[:from]
+	}
+}
+
+// retention keeps the log above the snapshots that followers are restoring. The leader retains those entries until the
+// followers have them, however many snapshots it writes meanwhile. Otherwise a follower with a slow restore would need
+// another snapshot every time. The zero value retains nothing.
+type retention struct {
+	// needed reports whether a follower still lacks entries at or below an index; set before the library runs.
+	needed func(id hraft.ServerID, term, index uint64) bool
+	// bytesMax is how much may be written before the log is no longer retained for a follower.
+	bytesMax uint64
+
+	mu      sync.Mutex // guards the fields below
+	written uint64     // bytes of all entries so far
+	sent    map[hraft.ServerID]sentSnapshot
+}
+
+// sentSnapshot is a snapshot that the leader of a term has sent to a follower.
+type sentSnapshot struct{ term, index, written uint64 }
+
+// recordWrite counts entries that were added to the log.
+func (r *retention) recordWrite(logs []*hraft.Log) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, log := range logs {
+		r.written += uint64(len(log.Data)) + entryOverhead
+	}
+}
+
+// recordSnapshot records that a follower is sent a snapshot.
+func (r *retention) recordSnapshot(id hraft.ServerID, term, index uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.sent == nil {
+		r.sent = map[hraft.ServerID]sentSnapshot{}
+	}
+	r.sent[id] = sentSnapshot{term: term, index: index, written: r.written}
+}
+
+// truncationLimit returns the last index that may be removed, at most index. A snapshot's last entry is retained too,
+// because the next AppendEntries needs it for the consistency check.
+func (r *retention) truncationLimit(index uint64) uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	may := index
+	for id, snapshot := range r.sent {
+		if r.written-snapshot.written > r.bytesMax || !r.needed(id, snapshot.term, index) {
+			delete(r.sent, id)
+			continue
+		}
+		may = min(may, snapshot.index-1)
+	}
+	return may
+}
+
+// bytes returns how much was written since the oldest sent snapshot whose follower lacks entries up to an index.
+func (r *retention) bytes(index uint64) uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	most := uint64(0)
+	for id, snapshot := range r.sent {
+		if r.needed(id, snapshot.term, index) {
+			most = max(most, r.written-snapshot.written)
+		}
+	}
+	return most
 }

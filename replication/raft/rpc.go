@@ -496,3 +496,172 @@ func (t *rpc) follow(in incoming) {
 
 // callToken identifies a call when its snapshot is fetched.
 func callToken(number uint64) []byte { return binary.LittleEndian.AppendUint64(nil, number) }
+
+// incoming is a request from another replica.
+type incoming struct {
+	from    peer
+	message *pb.RaftMessage
+	bytes   int
+}
+
+// inbox is a bounded queue of requests with one reader.
+type inbox struct {
+	max, bytesMax int
+	wake          chan struct{} // signaled when the queue is not empty
+
+	mu      sync.Mutex // guards the fields below
+	waiting []incoming
+	bytes   int
+}
+
+func newInbox(maximum, bytesMax int) *inbox {
+	return &inbox{max: maximum, bytesMax: bytesMax, wake: make(chan struct{}, 1)}
+}
+
+// put adds a request. It returns false if the inbox is full.
+func (b *inbox) put(in incoming) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.waiting) >= b.max || b.bytes > 0 && b.bytes+in.bytes > b.bytesMax {
+		return false
+	}
+	b.waiting = append(b.waiting, in)
+	b.bytes += in.bytes
+	select {
+	case b.wake <- struct{}{}:
+	default: // already signaled
+	}
+	return true
+}
+
+// load returns the number and total size of the queued requests.
+func (b *inbox) load() (calls, bytes uint64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return uint64(len(b.waiting)), uint64(b.bytes)
+}
+
+// take waits for the oldest request. It returns false if ctx is done.
+func (b *inbox) take(ctx context.Context) (incoming, bool) {
+	for {
+		if in, ok := b.pop(); ok {
+			return in, ctx.Err() == nil
+		}
+		select {
+		case <-b.wake:
+		case <-ctx.Done():
+			return incoming{}, false
+		}
+	}
+}
+
+func (b *inbox) pop() (incoming, bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.waiting) == 0 {
+		return incoming{}, false
+	}
+	in := b.waiting[0]
+	b.waiting[0] = incoming{}
+	if b.waiting = b.waiting[1:]; len(b.waiting) == 0 {
+		b.waiting = nil
+	}
+	b.bytes -= in.bytes
+	return in, true
+}
+
+// pipeline sends entries to one follower without waiting for earlier responses. It closes when a request times out. The
+// library learns that from the next AppendEntries, and falls back to one request at a time. Completing the future with
+// an error would be wrong, because the library counts that as contact with the follower.
+type pipeline struct {
+	rpc      *rpc
+	id       hraft.ServerID
+	ctx      context.Context
+	cancel   context.CancelFunc
+	inFlight chan *appendFuture
+	done     chan hraft.AppendFuture
+	ended    sync.WaitGroup
+}
+
+// appendFuture implements hraft.AppendFuture for an in-flight request.
+type appendFuture struct {
+	call     *call
+	sent     uint64
+	start    time.Time
+	request  *hraft.AppendEntriesRequest
+	response *hraft.AppendEntriesResponse
+}
+
+func (f *appendFuture) Error() error                           { return nil }
+func (f *appendFuture) Start() time.Time                       { return f.start }
+func (f *appendFuture) Request() *hraft.AppendEntriesRequest   { return f.request }
+func (f *appendFuture) Response() *hraft.AppendEntriesResponse { return f.response }
+
+// AppendEntriesPipeline begins a pipeline.
+func (t *rpc) AppendEntriesPipeline(id hraft.ServerID, _ hraft.ServerAddress) (hraft.AppendPipeline, error) {
+	p := &pipeline{
+		rpc: t, id: id, inFlight: make(chan *appendFuture, t.options.InFlightMax-2), done: make(chan hraft.AppendFuture, t.options.InFlightMax),
+	}
+	p.ctx, p.cancel = context.WithCancel(t.ctx)
+	p.ended.Go(p.receiveResponses)
+	return p, nil
+}
+
+// AppendEntries sends entries. It blocks while too many requests are in flight.
+func (p *pipeline) AppendEntries(request *hraft.AppendEntriesRequest, response *hraft.AppendEntriesResponse) (hraft.AppendFuture, error) {
+	if p.ctx.Err() != nil {
+		return nil, hraft.ErrPipelineShutdown
+	}
+	limitAppend(request, p.rpc.options.BatchBytesMax)
+	f := &appendFuture{sent: p.rpc.reads.now(), start: time.Now(), request: request, response: response}
+	var err error
+	if f.call, err = p.rpc.begin(p.id, encodeAppend(request)); err != nil {
+		return nil, err
+	}
+	select {
+	case p.inFlight <- f:
+		return f, nil
+	case <-p.ctx.Done():
+		p.rpc.end(f.call)
+		return nil, hraft.ErrPipelineShutdown
+	}
+}
+
+// receiveResponses handles responses in request order.
+func (p *pipeline) receiveResponses() {
+	defer p.cancel()
+	for {
+		select {
+		case f := <-p.inFlight:
+			m, err := p.rpc.await(p.ctx, f.call, p.rpc.options.RequestTimeout)
+			if err != nil {
+				return
+			}
+			p.rpc.handleAppendResponse(p.id, f.request, m, f.sent, f.response)
+			select {
+			case p.done <- f:
+			case <-p.ctx.Done():
+				return
+			}
+		case <-p.ctx.Done():
+			return
+		}
+	}
+}
+
+// Consumer returns the completed futures.
+func (p *pipeline) Consumer() <-chan hraft.AppendFuture { return p.done }
+
+// Close closes the pipeline and abandons the requests in flight.
+func (p *pipeline) Close() error {
+	p.cancel()
+	p.ended.Wait()
+	for {
+		select {
+		case f := <-p.inFlight:
+			p.rpc.end(f.call)
+		default:
+			return nil
+		}
+	}
+}

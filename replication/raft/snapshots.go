@@ -2,12 +2,19 @@ package raft
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	hraft "github.com/hashicorp/raft"
+
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/replication"
 )
 
 // snapshotStore implements hraft.SnapshotStore. It keeps only the newest snapshot, in a file or in memory. An open
@@ -241,3 +248,191 @@ func (d *memoryWriter) commit() error {
 }
 
 func (d *memoryWriter) abort() {}
+
+// The last entry of a snapshot is committed, and so is everything before it. Raft draws two conclusions from that (§7
+// of the paper, and §5.4.3), which hashicorp/raft does not draw for a follower whose log differs from its leader's.
+//
+// First, if the log does not contain the snapshot's last entry, it has diverged from the log that produced the
+// snapshot, and is removed up to that index. Later entries stay until the leader's entries replace them. The library
+// keeps everything, so the follower could later, as a leader, replicate entries that were never committed.
+//
+// Second, no consistency check is needed up to the snapshot's last index, since every leader of the follower's term or
+// a later one has all committed entries. The library checks against the log, or against its cached last entry. If that
+// entry is gone, or was never committed, the library rejects the request and is sent the same snapshot repeatedly.
+//
+// Also, a follower must not treat its own entries above the snapshot as committed just because the leader's commit
+// index is higher. The library uses the minimum of that index and its last log index, but the paper uses the last entry
+// that the message covers (Figure 2). decodeAppend corrects that.
+
+// alignLog removes the log entries that conflict with a local or received snapshot.
+func (g *guard) alignLog(index, term uint64) error {
+	g.writing.Lock()
+	defer g.writing.Unlock()
+	first, last := g.bounds()
+	if last == 0 || first > index {
+		return nil
+	}
+	if last >= index {
+		var entry hraft.Log
+		if err := g.GetLog(index, &entry); err != nil {
+			return err
+		}
+		if entry.Term == term {
+			return nil
+		}
+	}
+	if g.halted.Load() {
+		return errHalted
+	}
+	return g.remove(first, min(index, last))
+}
+
+// alignToNewest aligns the log with the newest snapshot, in case the replica crashed between writing it and alignLog.
+func (s *snapshotStore) alignToNewest() error {
+	index, term := s.lastEntry()
+	if index == 0 {
+		return nil
+	}
+	return s.align(index, term)
+}
+
+// trimAppend removes the entries that the newest snapshot covers from an AppendEntries request, and disables the
+// request's consistency check.
+func (s *snapshotStore) trimAppend(command any) {
+	a, ok := command.(*hraft.AppendEntriesRequest)
+	index, term := s.lastEntry()
+	if !ok || a.PrevLogEntry > index || a.PrevLogEntry == index && a.PrevLogTerm != term {
+		return
+	}
+	a.Entries = a.Entries[min(index-a.PrevLogEntry, uint64(len(a.Entries))):]
+	a.PrevLogEntry, a.PrevLogTerm = 0, 0
+}
+
+// emptyAppend returns the request that replaces an InstallSnapshot if this replica already has that state or a later
+// one. It only announces the leader. Its response serves as the response to InstallSnapshot.
+func emptyAppend(from peer, m *pb.RaftMessage) *hraft.AppendEntriesRequest {
+	return &hraft.AppendEntriesRequest{RPCHeader: header(from), Term: m.GetTerm()}
+}
+
+const (
+	// checkpointWaitersMax bounds the waiting callers of Checkpoint.
+	checkpointWaitersMax = 1024
+	// snapshotRetry is the delay before retrying a snapshot that could not be started.
+	snapshotRetry = 10 * time.Millisecond
+)
+
+// checkpointWaiters are the callers of Checkpoint that wait for the next snapshot.
+type checkpointWaiters struct {
+	mu      sync.Mutex
+	waiting []chan<- error // guarded by mu; each channel has a buffer of one
+	closed  error          // guarded by mu
+}
+
+func (c *checkpointWaiters) add(done chan<- error) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case c.closed != nil:
+		return c.closed
+	case len(c.waiting) >= checkpointWaitersMax:
+		return replication.ErrOverloaded
+	}
+	c.waiting = append(c.waiting, done)
+	return nil
+}
+
+func (c *checkpointWaiters) take() []chan<- error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	waiting := c.waiting
+	c.waiting = nil
+	return waiting
+}
+
+func (c *checkpointWaiters) close(cause error) {
+	c.mu.Lock()
+	waiting := c.waiting
+	c.closed, c.waiting = cause, nil
+	c.mu.Unlock()
+	for _, done := range waiting {
+		done <- cause
+	}
+}
+
+// Checkpoint implements replication.Replicator. It returns at once if nothing was applied since the last checkpoint.
+func (r *Replica) Checkpoint(ctx context.Context) error {
+	done := make(chan error, 1)
+	if err := r.checkpointWaiters.add(done); err != nil {
+		return err
+	}
+	r.requestSnapshot()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// requestSnapshot requests a snapshot; it does not block.
+func (r *Replica) requestSnapshot() {
+	select {
+	case r.snapshotDue <- struct{}{}:
+	default: // one is requested already
+	}
+}
+
+// writeSnapshots writes a snapshot whenever one is requested.
+func (r *Replica) writeSnapshots() {
+	for {
+		select {
+		case <-r.snapshotDue:
+			waiters := r.checkpointWaiters.take()
+			err := r.writeSnapshot()
+			for _, done := range waiters {
+				done <- err
+			}
+		case <-r.stopping:
+			return
+		}
+	}
+}
+
+// writeSnapshot makes the library write a snapshot and truncate the log (guard.DeleteRange).
+func (r *Replica) writeSnapshot() error {
+	for {
+		if err := r.stopErr(); err != nil {
+			return err
+		}
+		before := r.options.Storage.snapshots.newestIndex()
+		if r.machine.applied.Load() <= before {
+			return nil
+		}
+		err := r.raft.Snapshot().Error()
+		switch {
+		case err == nil:
+			r.options.Logger.Info("snapshot written", "group", r.options.Group, "replica", r.options.Self, "op", r.options.Storage.snapshots.newestIndex())
+			return nil
+		case errors.Is(err, hraft.ErrNothingNewToSnapshot):
+			return nil
+		case r.options.Storage.snapshots.newestIndex() > before:
+			continue // a snapshot from the leader was installed meanwhile
+		case isConfigurationPending(err):
+		default:
+			if stopped := r.stopErr(); stopped != nil {
+				return stopped
+			}
+			r.options.Logger.Warn("snapshot failed", "group", r.options.Group, "replica", r.options.Self, "error", err)
+			return err
+		}
+		select {
+		case <-time.After(snapshotRetry):
+		case <-r.stopping:
+		}
+	}
+}
+
+// isConfigurationPending reports whether a snapshot failed only because a configuration change is not applied yet.
+func isConfigurationPending(err error) bool {
+	return strings.HasPrefix(err.Error(), "cannot take snapshot now")
+}
