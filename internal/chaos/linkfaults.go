@@ -8,6 +8,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/process"
+	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/testkit/faultproxy"
 	"github.com/viewline/viewline/txn"
@@ -190,14 +191,7 @@ func (r *run) healAfterEffect(effect func(linkEffects) (uint64, string)) healFun
 
 // waitFaultDuration waits for the minimum duration of a link fault.
 func (r *run) waitFaultDuration(ctx context.Context) error {
-	timer := time.NewTimer(linkFaultMin + time.Duration(r.random.Int64N(int64(linkFaultMax-linkFaultMin))))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return env.Sleep(ctx, env.Machine(), linkFaultMin+time.Duration(r.random.Int64N(int64(linkFaultMax-linkFaultMin))))
 }
 
 // probeAndHeal probes an isolated primary after another replica has taken over, and then heals the partition.

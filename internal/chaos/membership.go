@@ -12,6 +12,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/process"
+	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/operator"
 )
 
@@ -178,14 +179,10 @@ func (r *run) startChange(ctx context.Context, victims []process.Node, kill bool
 		c.done <- err
 	}()
 	r.pending = c
-	after := time.NewTimer(time.Duration(r.random.Int64N(int64(replicaFaultDelayMax))))
-	defer after.Stop()
-	select {
-	case <-after.C:
-	case <-ctx.Done():
-		return c, context.Cause(ctx)
+	err := env.Sleep(ctx, env.Machine(), time.Duration(r.random.Int64N(int64(replicaFaultDelayMax))))
+	if err != nil {
+		return c, err
 	}
-	var err error
 	c.fault, err = r.injectReplicaFault(ctx, r.randomNode(victims), kill)
 	return c, err
 }

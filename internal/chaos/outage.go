@@ -11,6 +11,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster/process"
+	"github.com/viewline/viewline/internal/env"
 )
 
 // The fault that makes a whole shard unavailable. It needs three shards, because a transaction on the healthy shards
@@ -172,14 +173,7 @@ func (t *outageLoad) runFailingClient(ctx context.Context, c *clerk.Clerk, rando
 
 // pauseUntil returns false if ctx ends first.
 func pauseUntil(ctx context.Context, at time.Time) bool {
-	timer := time.NewTimer(time.Until(at))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
-	}
+	return env.Sleep(ctx, env.Machine(), time.Until(at)) == nil && ctx.Err() == nil
 }
 
 // outageFault stops the last shard and measures the effect on the others.
