@@ -66,6 +66,10 @@ exposed_types() { # exposed_types NAME: prints a pattern for the types of that p
   } | paste -sd'|'
 }
 
+renamed_types() { # prints a sed script that replaces the deprecated name of each renamed type with its current name
+  find . -name deprecated.go -exec sed -nE 's#^type ([A-Za-z]+) = ([A-Za-z]+)$#/: changed from /s/\\b\1\\b/\2/g#p' {} +
+}
+
 api() { # api RELEASE
   local old=$work/$1-api new=$work/today-api public='[a-z0-9/]+' name
   local exempt='^- \./proto/[^:]*(Client|Server)\.[A-Za-z]+: added$|\.Rule[A-Z][A-Za-z]*: '
@@ -79,7 +83,7 @@ api() { # api RELEASE
       "$apidiff" -allow-internal -incompatible "$old.$name" "$new.$name" | grep -E "^- (\(\*)?($(exposed_types "$name"))\b" || true
     done
   } 2>"$work/errors" | sed -E "s#$module/internal/server(/[a-z]+)?\.##g; s#internal/survey\.#internal/operator.#g" |
-    grep -vE ': changed from (.*) to \1$' >"$work/changes" || true # a type in another package is the same to programs, not to apidiff
+    sed -E "$(renamed_types)" | grep -vE ': changed from (.*) to \1$' >"$work/changes" || true # apidiff takes a moved or renamed type for another
   if grep -v '^Ignoring internal package' "$work/errors" || grep . "$work/changes"; then
     echo "incompatible with $1: programs written for it no longer build"
     exit 1
