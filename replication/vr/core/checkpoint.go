@@ -92,7 +92,7 @@ func (r *Replica) CheckpointInstalled(meta CheckpointMeta) {
 		r.reconcileInstalled(same)
 	}
 	r.reportReconfiguration()
-	r.finishStaleReads()
+	r.staleness.advance(r.applied)
 	r.resumeAfterCheckpoint()
 }
 

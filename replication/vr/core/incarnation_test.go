@@ -39,7 +39,7 @@ func readmitting2(t *testing.T, rules ...omit.Rule) *harness {
 	return b
 }
 
-// Schedule 34: a replica that lost its storage acts as a learner until an epoch names its new incarnation.
+// A replica that lost its storage acts as a learner until an epoch names its new incarnation.
 func TestWipedReplicaIsALearnerUntilReadmitted(t *testing.T) {
 	b := wiped3(t, Restored{})
 	require.Equal(t, StatusTransitioning, b.Status().Status)

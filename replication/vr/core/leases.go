@@ -11,28 +11,50 @@ package core
 // the lease. A later view therefore acknowledges nothing while the lease is valid. For the same reason, a backup joins
 // a later view at once if that view has already started.
 
-// leaseGrant is a backup's promise to stay in a view until a time. The zero value promises nothing.
+// leaseGrant is a backup's promise to stay in a view until a time.
 type leaseGrant struct {
-	view  ViewNumber
-	until uint64
+	longest uint64 // Config.LeaseLongest
+	view    ViewNumber
+	until   uint64
 	// awaited is the latest view change that a grant has delayed.
 	awaited ViewNumber
 }
 
-// extend promises to stay in a view until the given time. It refuses if a view change is already waiting, which
-// renewals could otherwise delay forever.
-func (g *leaseGrant) extend(view ViewNumber, until uint64) bool {
-	if g.awaited > view {
-		return false
+// extend promises to stay in a view for a duration, and returns that duration. It returns 0 if the duration is too long,
+// or if a view change is already waiting, which renewals could otherwise delay forever.
+func (g *leaseGrant) extend(view ViewNumber, now, duration uint64) uint64 {
+	if duration == 0 || duration > g.longest || g.awaited > view {
+		return 0
 	}
-	g.view, g.until = view, max(g.until, until)
-	return true
+	g.view, g.until = view, max(g.until, now+duration)
+	return duration
+}
+
+// assumeLongest makes a restarted backup behave as if it had just granted the longest possible lease, because grants
+// are not persisted.
+func (g *leaseGrant) assumeLongest(view ViewNumber, now uint64) {
+	g.extend(view, now, g.longest) // rule: LeaseAfterStart
 }
 
 // binds reports whether the grant keeps the replica in a view.
 func (g *leaseGrant) binds(view ViewNumber, now uint64) bool {
-	return view > 0 && g.view == view && now < g.until
+	return view > 0 && g.view == view && now < g.until // rule: LeaseGrant
 }
+
+// delays reports whether the grant forbids the view change that a message would start, and if so remembers that view
+// change. The message of the view's primary is never delayed, because the primary drops its lease before it leaves.
+func (g *leaseGrant) delays(m *Message, view ViewNumber, primary ReplicaID, now uint64) bool {
+	startsViewChange := m.Kind == KindStartViewChange || m.Kind == KindDoViewChange || m.Kind == KindRecovery
+	if !startsViewChange || m.View <= view || m.From == primary || !g.binds(view, now) {
+		return false
+	}
+	g.awaited = max(g.awaited, m.View)
+	return true
+}
+
+// clear forgets the grants of a past epoch. No lease depends on them: the epoch's last primary dropped its lease before
+// it proposed the RECONFIGURATION, and a primary that inherits that entry takes no lease.
+func (g *leaseGrant) clear() { g.view, g.until, g.awaited = 0, 0, 0 }
 
 // awaitedAfter returns the delayed view change if it is later than the given view, and otherwise 0.
 func (g *leaseGrant) awaitedAfter(view ViewNumber) ViewNumber {
@@ -42,11 +64,12 @@ func (g *leaseGrant) awaitedAfter(view ViewNumber) ViewNumber {
 	return 0
 }
 
-// primaryLease is a primary's lease and its pending requests for renewal. The zero value is no lease.
+// primaryLease is a primary's lease and its pending requests for renewal.
 type primaryLease struct {
-	view     ViewNumber
-	until    uint64
-	requests []leaseRequest // oldest first
+	duration, margin uint64 // Config.LeaseDuration and LeaseMargin
+	view             ViewNumber
+	until            uint64
+	requests         []leaseRequest // oldest first
 }
 
 // leaseRequest is a round that requested a lease, and the time when it was sent.
@@ -57,26 +80,27 @@ type leaseRequest struct{ round, sent uint64 }
 const leaseRequestsMax = 16
 
 // request records a round that requests a lease, and forgets the requests whose lease would have expired.
-func (l *primaryLease) request(round, now, duration uint64) {
-	for len(l.requests) > 0 && now-l.requests[0].sent >= duration {
+func (l *primaryLease) request(round, now uint64) {
+	for len(l.requests) > 0 && now-l.requests[0].sent >= l.duration {
 		l.requests = l.requests[1:]
 	}
-	if duration > 0 && len(l.requests) < leaseRequestsMax {
+	if l.duration > 0 && len(l.requests) < leaseRequestsMax {
 		l.requests = append(l.requests, leaseRequest{round: round, sent: now})
 	}
 }
 
-// takeGranted removes the requests up to a granted round, and returns when the newest of them was sent.
-func (l *primaryLease) takeGranted(round uint64) (sent uint64, ok bool) {
-	for len(l.requests) > 0 && l.requests[0].round <= round {
-		sent, ok, l.requests = l.requests[0].sent, true, l.requests[1:]
+// renew extends the lease in a view from the newest request that f backups have granted.
+func (l *primaryLease) renew(view ViewNumber, backups tracker, f int) {
+	granted := backups.quorumLeaseRound(f) // rule: LeaseQuorum
+	for ; len(l.requests) > 0 && l.requests[0].round <= granted; l.requests = l.requests[1:] {
+		l.view, l.until = view, max(l.until, l.requests[0].sent+l.duration-l.margin) // rule: LeaseFromSending, LeaseMargin
 	}
-	return sent, ok
 }
 
-// extend makes the lease valid in a view until the given time.
-func (l *primaryLease) extend(view ViewNumber, until uint64) {
-	l.view, l.until = view, max(l.until, until)
+// drop must be called before the primary sends any message of a later view, or stops leading for another reason.
+func (l *primaryLease) drop() {
+	l.requests = nil
+	l.view, l.until = 0, 0 // rule: LeaseDropped
 }
 
 // valid reports whether the lease covers a read in the given view.
@@ -94,69 +118,3 @@ func (r *Replica) SetTime(now uint64) {
 
 // HoldsLease reports whether this replica may serve reads of its view alone, at the last time given to SetTime.
 func (r *Replica) HoldsLease() bool { return r.lease.valid(r.view, r.now) }
-
-// assumeGrant makes a restarted backup behave as if it had just granted the longest possible lease, because grants are
-// not persisted. A primary or a replica in a view change had no valid grant, and view 0 has no primary.
-func (r *Replica) assumeGrant() {
-	if r.view == r.lastNormalView && r.primaryOf(r.view) != r.config.Self { // rule: LeaseAfterStart
-		r.grant.extend(r.view, r.now+r.config.LeaseLongest)
-	}
-}
-
-// grantLease grants the lease that a COMMIT requests and returns its duration, or returns 0.
-func (r *Replica) grantLease(m *Message) uint64 {
-	if m.Lease == 0 || m.Lease > r.config.LeaseLongest || !r.grant.extend(r.view, r.now+m.Lease) {
-		return 0
-	}
-	return m.Lease
-}
-
-// boundByGrant reports whether a granted lease keeps this replica in its view.
-func (r *Replica) boundByGrant() bool {
-	return r.grant.binds(r.view, r.now) // rule: LeaseGrant
-}
-
-// blockedByLease reports whether a granted lease forbids the view change that a message would start. A message from the
-// primary is never blocked, because the primary has dropped its lease before leaving the view.
-func (r *Replica) blockedByLease(m *Message) bool {
-	switch m.Kind {
-	case KindStartViewChange, KindDoViewChange, KindRecovery:
-	default:
-		return false
-	}
-	if m.View <= r.view || m.From == r.primaryOf(r.view) || !r.boundByGrant() {
-		return false
-	}
-	r.grant.awaited = max(r.grant.awaited, m.View)
-	return true
-}
-
-// tickLeases joins a delayed view change once the grant has expired.
-func (r *Replica) tickLeases() {
-	if view := r.grant.awaitedAfter(r.view); view > 0 && !r.boundByGrant() {
-		r.becomeViewChange(view)
-	}
-}
-
-// renewLease extends the lease from the newest round in which f backups have granted it.
-func (r *Replica) renewLease() {
-	if !r.leads || r.endsEpoch() { // rule: LeaseLeads
-		return
-	}
-	granted := r.primary.backups.quorumLeaseRound(r.quorum - 1) // rule: LeaseQuorum
-	if sent, ok := r.lease.takeGranted(granted); ok {
-		r.lease.extend(r.view, sent+r.config.LeaseDuration-r.config.LeaseMargin) // rule: LeaseFromSending, LeaseMargin
-	}
-}
-
-// dropLease must be called before the primary sends any message of a later view, or stops leading for another reason.
-func (r *Replica) dropLease() {
-	r.lease = primaryLease{} // rule: LeaseDropped
-}
-
-// clearLeases forgets the leases of a past epoch. None of them is valid: the epoch's last primary dropped its lease
-// before it proposed the RECONFIGURATION, and a primary that inherits that entry takes no lease.
-func (r *Replica) clearLeases() {
-	r.dropLease()
-	r.grant = leaseGrant{}
-}

@@ -129,7 +129,7 @@ func TestShorterGrantGivesNoLease(t *testing.T) {
 		require.Equal(t, granted, response.Lease)
 	}
 	off := leasedPrimary(t)
-	off.config.LeaseDuration, off.Replica.config.LeaseDuration = 0, 0
+	off.config.LeaseDuration, off.lease.duration = 0, 0
 	asked = off.heartbeat()
 	require.Zero(t, asked.Lease)
 	off.grantLease(asked)
@@ -312,10 +312,10 @@ func TestGrantDoesNotDelayAStartedView(t *testing.T) {
 	b.step(Message{Kind: KindStartView, From: 3, View: 2, First: 1})
 	require.EqualValues(t, 2, b.Status().View)
 	require.Equal(t, StatusNormal, b.Status().Status)
-	require.False(t, b.boundByGrant())
+	require.False(t, b.grant.binds(b.view, b.now))
 }
 
-// Schedule 31: grants are not durable, so after a start every replica that may have granted one behaves as if it had.
+// Grants are not durable, so after a start every replica that may have granted one behaves as if it had.
 func TestNoViewChangeForALeaseAfterAStart(t *testing.T) {
 	started := func(state HardState, rules ...omit.Rule) (*harness, []Outgoing) {
 		b := leased(t, 1, 3, rules...)
@@ -365,7 +365,7 @@ func TestLeaseConfigIsValidated(t *testing.T) {
 	}
 }
 
-// Schedule 31: a primary drops its lease before it proposes a RECONFIGURATION, because the next epoch does not wait for
+// A primary drops its lease before it proposes a RECONFIGURATION, because the next epoch does not wait for
 // the lease. It takes no new lease in this epoch, so reads take a round.
 func TestAReconfigurationEndsTheLease(t *testing.T) {
 	b := leasedPrimary(t)
@@ -382,7 +382,7 @@ func TestAReconfigurationEndsTheLease(t *testing.T) {
 	require.False(t, b.read())
 }
 
-// Schedule 31: a lease granted in one epoch does not keep a replica from views of the next epoch, which may have the
+// A lease granted in one epoch does not keep a replica from views of the next epoch, which may have the
 // same numbers.
 func TestGrantsEndWithTheirEpoch(t *testing.T) {
 	log, m := epochLog(membersOf(1, 3, 4), []ReplicaID{1, 2, 3}, 2)
@@ -401,41 +401,45 @@ func TestGrantsEndWithTheirEpoch(t *testing.T) {
 }
 
 func TestLeaseGrantBindsOneViewUntilItExpires(t *testing.T) {
-	var g leaseGrant
+	g := leaseGrant{longest: 200}
 	require.False(t, g.binds(1, 0))
-	require.True(t, g.extend(1, 100))
-	require.True(t, g.extend(1, 50))
+	require.Zero(t, g.extend(1, 0, 201), "too long")
+	require.EqualValues(t, 100, g.extend(1, 0, 100))
+	require.EqualValues(t, 40, g.extend(1, 10, 40))
 	require.True(t, g.binds(1, 99), "a shorter grant does not shorten the promise")
 	require.False(t, g.binds(1, 100))
 	require.False(t, g.binds(2, 99))
-	g.awaited = 3
-	require.False(t, g.extend(1, 200), "a view change is waiting")
+	require.False(t, g.delays(&Message{Kind: KindStartViewChange, From: 2, View: 3}, 1, 2, 99), "the primary has left its view")
+	require.False(t, g.delays(&Message{Kind: KindStartView, From: 3, View: 3}, 1, 2, 99), "the view has started")
+	require.True(t, g.delays(&Message{Kind: KindStartViewChange, From: 3, View: 3}, 1, 2, 99))
+	require.Zero(t, g.extend(1, 0, 200), "a view change is waiting")
 	require.False(t, g.binds(1, 100))
 	require.Equal(t, ViewNumber(3), g.awaitedAfter(2))
 	require.Zero(t, g.awaitedAfter(3))
 }
 
 func TestPrimaryLeaseStartsAtTheNewestGrantedRequest(t *testing.T) {
-	var l primaryLease
+	l := primaryLease{duration: 1000, margin: 100}
+	grant := func(round uint64) { l.renew(4, tracker{{leaseRound: round}, {}}, 1) }
 	for round := uint64(1); round <= leaseRequestsMax+4; round++ {
-		l.request(round, 10*round, 1000)
+		l.request(round, 10*round)
 	}
 	require.Len(t, l.requests, leaseRequestsMax)
-	sent, ok := l.takeGranted(2)
-	require.True(t, ok)
-	require.EqualValues(t, 20, sent)
-	_, ok = l.takeGranted(2)
-	require.False(t, ok, "a duplicate grant")
-	sent, _ = l.takeGranted(leaseRequestsMax + 4)
-	require.EqualValues(t, 10*leaseRequestsMax, sent, "a grant for an unrecorded round covers the earlier rounds")
+	for range 2 { // the second grant is a duplicate
+		grant(2)
+		require.True(t, l.valid(4, 919))
+		require.False(t, l.valid(4, 920))
+		require.False(t, l.valid(5, 919))
+	}
+	grant(leaseRequestsMax + 4)
+	require.EqualValues(t, 10*leaseRequestsMax+900, l.until, "a grant for an unrecorded round covers the earlier rounds")
 
-	l.request(30, 300, 1000)
-	l.request(31, 1300, 1000)
-	_, ok = l.takeGranted(30)
-	require.False(t, ok, "that lease would have expired")
+	l.request(30, 300)
+	l.request(31, 1300)
+	grant(30)
+	require.EqualValues(t, 10*leaseRequestsMax+900, l.until, "that lease would have expired")
 
-	l.extend(4, 500)
-	require.True(t, l.valid(4, 499))
-	require.False(t, l.valid(4, 500))
-	require.False(t, l.valid(5, 499))
+	l.drop()
+	grant(31)
+	require.False(t, l.valid(4, 0), "a grant that arrives after the lease was dropped")
 }

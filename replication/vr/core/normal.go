@@ -94,10 +94,12 @@ func (r *Replica) onCommit(m *Message) {
 	}
 	// The response also acknowledges the log, because a lost PREPAREOK is not resent.
 	r.send(m.From, Message{
-		Kind: KindCommitOK, Round: m.Round, Op: r.log.last(), Kept: r.reportedCheckpoint(), Lease: r.grantLease(m),
-		Stamp: ordinaryReading(r.now), Clock: r.config.Clock, Full: r.diskFull,
+		Kind: KindCommitOK, Round: m.Round, Op: r.log.last(), Kept: r.reportedCheckpoint(), Lease: r.grant.extend(r.view, r.now, m.Lease),
+		Stamp: ordinaryReading(r.now), Clock: r.staleness.clock, Full: r.diskFull,
 	})
-	r.onEcho(m)
+	if !r.config.Witness && r.staleness.onEcho(m, r.now, r.applied) {
+		r.requestEcho()
+	}
 	r.floor = max(r.floor, min(m.Kept, m.Commit))
 	r.commitMax = max(r.commitMax, m.Commit)
 	r.advanceCommit(r.commitMax)
@@ -207,7 +209,7 @@ func (r *Replica) stepDown() {
 // stopLeading drops the lease, fails pending reads and reports uncommitted proposals as dropped. The replica may stay
 // in its view.
 func (r *Replica) stopLeading() {
-	r.dropLease()
+	r.lease.drop()
 	r.reads = r.primary.reads.fail(r.reads)
 	if !r.leads {
 		return
@@ -263,12 +265,14 @@ func (r *Replica) onCommitOK(m *Message) {
 		return // the epoch is over
 	}
 	b.round = max(b.round, m.Round)
-	if m.Lease >= r.config.LeaseDuration {
+	if m.Lease >= r.lease.duration {
 		b.leaseRound = max(b.leaseRound, m.Round)
 	}
 	b.finishLossCheck(m.Round)
-	r.renewLease()
-	r.finishReads()
+	if r.leads && !r.endsEpoch() { // rule: LeaseLeads
+		r.lease.renew(r.view, p.backups, r.quorum-1)
+	}
+	r.reads = p.completeReads(r.quorum, r.reads)
 	r.onClockReading(b, m)
 }
 
@@ -326,12 +330,12 @@ func (r *Replica) tickPrimary() {
 func (r *Replica) sendRound() {
 	p := r.primary
 	p.heartbeatTicks = 0
-	r.lease.request(p.round, r.now, r.config.LeaseDuration)
-	r.recordOwnReading()
+	r.lease.request(p.round, r.now)
+	p.readings.add(clockReading{time: r.staleness.roundReading(r.now), round: p.round})
 	r.confirmReadings()
 	r.raiseFloor()
 	for i := range p.backups {
-		r.sendCommit(&p.backups[i], p.round, r.config.LeaseDuration)
+		r.sendCommit(&p.backups[i], p.round, r.lease.duration)
 	}
 }
 
@@ -382,7 +386,11 @@ func (r *Replica) flushPrimary() {
 		}
 		b.due = b.due && b.sent == before
 	}
-	r.flushReads()
+	if p.wantsRound() {
+		p.startReadRound()
+		r.sendRound()
+		r.reads = p.completeReads(r.quorum, r.reads)
+	}
 }
 
 // canSendPrepare reports whether a backup can be sent a PREPARE now. A backup that lacks entries which are no longer

@@ -61,7 +61,7 @@ func TestProposalsAreBounded(t *testing.T) {
 	require.ErrorIs(t, err, ErrOverloaded)
 }
 
-// Schedule 28: a backup acknowledges nothing above a gap in its log: it fills the gap first (VRR 4.1, step 4).
+// A backup acknowledges nothing above a gap in its log: it fills the gap first (VRR 4.1, step 4).
 func TestNoAcknowledgementAcrossAGap(t *testing.T) {
 	log := entries("a", 1, 1, 1)
 	b := backup1(t, log[:1])
@@ -85,7 +85,7 @@ func TestCommitNumberAboveTheLog(t *testing.T) {
 	require.Len(t, b.committed, 2)
 }
 
-// Schedule 27: PREPAREOK is sent only after the acknowledged entries are durable.
+// PREPAREOK is sent only after the acknowledged entries are durable.
 func TestPrepareOKWaitsForTheDisk(t *testing.T) {
 	for _, broken := range mutantModes() {
 		b := backup1(t, nil, omitIf(broken, RulePrepareOKDurable)...)
@@ -101,7 +101,7 @@ func withTo(m Message, to ReplicaID) Message {
 	return m
 }
 
-// Schedule 28: an acknowledgement from an earlier view of the same primary says nothing about the current log.
+// An acknowledgement from an earlier view of the same primary says nothing about the current log.
 func TestPrepareOKCountsInItsOwnView(t *testing.T) {
 	for _, broken := range mutantModes() {
 		b := primary2(t, omitIf(broken, RulePrepareOKView)...)
@@ -189,7 +189,7 @@ func TestManyPreparesInFlight(t *testing.T) {
 	require.Len(t, b.committed, 40)
 }
 
-// Schedule 33: a primary that cannot hear a quorum stops leading and stops its heartbeats, so that the others elect a
+// A primary that cannot hear a quorum stops leading and stops its heartbeats, so that the others elect a
 // new one.
 func TestCheckQuorum(t *testing.T) {
 	b := primary2(t)

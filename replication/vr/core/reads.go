@@ -26,25 +26,19 @@ func (r *Replica) ReadBarrier(view ViewNumber, token uint64) error {
 // wantsRound reports whether a read is waiting for a round to start.
 func (p *primaryState) wantsRound() bool { return len(p.reads.queued) > 0 || p.needsRound }
 
-// flushReads starts one round for all reads since the last one.
-func (r *Replica) flushReads() {
-	p := r.primary
-	if !p.wantsRound() {
-		return
-	}
+// startReadRound starts one round for all reads since the last one.
+func (p *primaryState) startReadRound() {
 	p.round++
 	p.needsRound = false
 	p.reads.startRound(p.round)
-	r.sendRound()
-	r.finishReads()
 }
 
-// finishReads completes the reads whose round a quorum has responded to.
-func (r *Replica) finishReads() {
-	if p := r.primary; len(p.reads.inFlight) > 0 {
-		confirmed := p.backups.quorumRound(p.round, r.quorum) // rule: ReadRound
-		r.reads = p.reads.complete(confirmed, r.reads)
+// completeReads appends to results the reads whose round a quorum has responded to.
+func (p *primaryState) completeReads(quorum int, results []Read) []Read {
+	if len(p.reads.inFlight) == 0 {
+		return results
 	}
+	return p.reads.complete(p.backups.quorumRound(p.round, quorum), results) // rule: ReadRound
 }
 
 // readQueue holds the read barriers that need a round. Invariant: a read joins the next round, never the one in flight.

@@ -317,7 +317,7 @@ func (r *Replica) advance() {
 		r.primary.durable = r.durableOp()
 		r.maybeCommit()
 	}
-	r.finishStaleReads()
+	r.staleness.advance(r.applied)
 	r.advanceHandover()
 	r.checkInvariants()
 }
@@ -397,7 +397,7 @@ func (r *Replica) Durable(number uint64) {
 		r.primary.durable = r.durableOp()
 		r.maybeCommit()
 	}
-	r.finishStaleReads()
+	r.staleness.advance(r.applied)
 	r.advanceHandover()
 	r.checkInvariants()
 }

@@ -101,7 +101,7 @@ func (r *Replica) Reconfigure(members []Member, dryRun bool) ([]MemberReport, er
 	previous, _ := r.log.hashAt(r.log.last())
 	e := Entry{Op: r.log.last() + 1, View: r.view, Kind: EntryReconfiguration, Payload: next.payload()}
 	e.Hash = chain(previous, e.Op, e.View, e.Kind, e.Payload)
-	r.dropLease() // the lease does not bind the members of the next epoch
+	r.lease.drop() // the lease does not bind the members of the next epoch
 	r.log.append(e)
 	r.primary.bytes += len(e.Payload)
 	r.pendingReconfiguration = &pendingReconfiguration{epoch: next.Epoch, op: e.Op, view: e.View, hash: e.Hash}
@@ -311,7 +311,8 @@ func (r *Replica) leaveEpoch() {
 	}
 	r.viewChange, r.transfer, r.probe, r.recovery, r.committedFetch, r.departure = nil, nil, nil, nil, nil, nil
 	r.farViews, r.offloadedView = map[ReplicaID]ViewNumber{}, 0
-	r.clearLeases()
+	r.lease.drop()
+	r.grant.clear()
 }
 
 // assumeRole starts this replica's role in an epoch that it has just entered: member, learner or removed member.

@@ -63,7 +63,7 @@ func TestRecoveryComesFromThePrimary(t *testing.T) {
 	require.Zero(t, ofKind(backup.step(asked), KindRecoveryResponse)[0].Op)
 }
 
-// Schedule 28: a replica never recovers into a view below one that it promised. The others must reach that view.
+// A replica never recovers into a view below one that it promised. The others must reach that view.
 func TestRecoveryNamesTheLeastView(t *testing.T) {
 	log := entries("a", 1, 1)
 	for _, broken := range mutantModes() {

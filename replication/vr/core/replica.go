@@ -108,6 +108,9 @@ func New(config Config, restored Restored) (*Replica, error) {
 		return nil, err
 	}
 	r := &Replica{config: config.withDefaults(), now: config.Now, farViews: map[ReplicaID]ViewNumber{}}
+	r.lease = primaryLease{duration: config.LeaseDuration, margin: config.LeaseMargin}
+	r.grant = leaseGrant{longest: config.LeaseLongest}
+	r.staleness = stalenessTracker{clock: config.Clock, margin: config.ClockMargin}
 	if err := r.restoreEpoch(restored); err != nil {
 		return nil, err
 	}
@@ -125,7 +128,10 @@ func New(config Config, restored Restored) (*Replica, error) {
 	r.commitMax, r.applied, r.installedOp = r.commit, r.checkpoint.Op, r.checkpoint.Op
 	r.commitHint.stored = restored.HardState.Commit
 	r.skipApplying()
-	r.assumeGrant()
+	// A primary or a replica in a view change had no valid grant.
+	if r.view == r.lastNormalView && r.primaryOf(r.view) != config.Self {
+		r.grant.assumeLongest(r.view, r.now)
+	}
 	r.contactsChanged = false // the driver calls Contacts itself at startup
 	if r.isJoining() && len(r.learnSources()) == 0 {
 		return nil, fmt.Errorf("%w: the only replica of its group cannot rejoin as a later incarnation: no other replica has its log", ErrRestored)
@@ -204,7 +210,7 @@ func (r *Replica) stepMember(m *Message) {
 	switch {
 	case r.status == StatusRecovering:
 		r.stepRecovering(m)
-	case r.acceptsView(m) && !r.blockedByLease(m):
+	case r.acceptsView(m) && !r.grant.delays(m, r.view, r.primaryOf(r.view), r.now):
 		r.handle(m)
 	}
 }
@@ -264,8 +270,11 @@ func (r *Replica) Tick() {
 		r.tickBackoff(r.elapsed)
 	}
 	r.tickProbe()
-	r.tickLeases()
-	r.tickStale()
+	if view := r.grant.awaitedAfter(r.view); view > 0 && !r.grant.binds(r.view, r.now) {
+		r.becomeViewChange(view) // the grant that delayed it has expired
+	}
+	r.staleness.tick(r.config.ResendTicks)
+	r.requestEcho()
 	r.tickCommitHint()
 	r.tickViewChange()
 	r.tickTransfer()

@@ -187,7 +187,7 @@ func TestRecoveryRetries(t *testing.T) {
 	require.Equal(t, OpNumber(1), s.replicas[0].Status().Op)
 }
 
-// Schedule 30, async with one crash at a time: the primary and B1 acknowledge op 10; B1 is killed before its disk has
+// Async durability with one crash at a time: the primary and B1 acknowledge op 10; B1 is killed before its disk has
 // it; then the primary dies. B1 must not form a view with B2, which never received op 10.
 func TestAsyncOneCrashAtATime(t *testing.T) {
 	for _, broken := range mutantModes() {

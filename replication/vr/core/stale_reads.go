@@ -75,12 +75,11 @@ func (r *Replica) ReadStale(token, atMost uint64) error {
 	case r.staleness.full(r.config.ReadsMax):
 		return fmt.Errorf("%w: %d stale reads are pending", ErrOverloaded, r.config.ReadsMax)
 	}
-	read := staleRead{token: token, called: r.now, after: r.now - min(r.now, r.clockMargin().Shortest(atMost))}
-	if r.isCertainlyPrimary() {
-		r.recordFreshness(r.now, r.commit)
-		read.after = min(read.after, ordinaryReading(r.now))
+	current := r.isCertainlyPrimary()
+	if current {
+		r.staleness.record(r.now, r.commit, r.applied)
 	}
-	if waits := r.staleness.add(read, r.clockMargin()); !waits {
+	if waits := r.staleness.add(token, atMost, r.now, current); !waits {
 		return nil
 	}
 	if p := r.primary; p != nil {
@@ -92,7 +91,7 @@ func (r *Replica) ReadStale(token, atMost uint64) error {
 
 // CancelReadStale cancels a waiting read. Its result is not OK, and has the current age of the state. A completed read
 // is not affected.
-func (r *Replica) CancelReadStale(token uint64) { r.staleness.cancel(token, r.now, r.clockMargin()) }
+func (r *Replica) CancelReadStale(token uint64) { r.staleness.cancel(token, r.now) }
 
 // AsOf returns a time on this replica's clock such that every operation acknowledged before it is applied here. It
 // returns false if no such time is known.
@@ -101,52 +100,11 @@ func (r *Replica) AsOf() (uint64, bool) { return r.staleness.asOf, r.staleness.k
 // isCertainlyPrimary reports whether no later view can have acknowledged anything yet.
 func (r *Replica) isCertainlyPrimary() bool { return r.HoldsLease() || r.leads && r.quorum == 1 }
 
-func (r *Replica) clockMargin() ClockMargin {
-	return r.config.ClockMargin // rule: StaleMargin
-}
-
-// recordFreshness records that every operation acknowledged before a clock reading is at or below commit.
-func (r *Replica) recordFreshness(reading uint64, commit OpNumber) {
-	if r.staleness.record(reading, commit) {
-		r.finishStaleReads()
-	}
-}
-
-// finishStaleReads completes the waiting reads for which the applied state is fresh enough.
-func (r *Replica) finishStaleReads() {
-	r.staleness.advance(r.applied, r.clockMargin()) // rule: StaleApplied
-}
-
 // requestEcho makes a backup request the echo of a new clock reading, if a waiting read needs one.
 func (r *Replica) requestEcho() {
 	if r.primary == nil && r.status == StatusNormal && r.view > 0 && r.isMember && r.staleness.startRequest(r.now) {
-		r.send(r.primaryOf(r.view), Message{Kind: KindCommitOK, Stamp: r.now, Clock: r.config.Clock, Agree: true})
+		r.send(r.primaryOf(r.view), Message{Kind: KindCommitOK, Stamp: r.now, Clock: r.staleness.clock, Agree: true})
 	}
-}
-
-// tickStale retries an echo request: the message may have been lost, or the view may have changed.
-func (r *Replica) tickStale() {
-	r.staleness.tick(r.config.ResendTicks)
-	r.requestEcho()
-}
-
-// onEcho handles the echo of this backup's clock reading in a COMMIT.
-func (r *Replica) onEcho(m *Message) {
-	if r.config.Witness || m.Stamp == 0 || m.Clock != r.config.Clock || m.Stamp > r.now { // rule: StaleClock
-		return
-	}
-	r.staleness.finishRequest(m.Stamp)
-	r.recordFreshness(m.Stamp, m.Commit) // rule: StaleFromStamp
-	r.requestEcho()
-}
-
-// recordOwnReading records the primary's clock reading at the start of a round.
-func (r *Replica) recordOwnReading() {
-	own := clockReading{time: ordinaryReading(r.now), round: r.primary.round}
-	if r.staleness.reserve(r.now) {
-		own.time = r.now
-	}
-	r.primary.readings.add(own)
 }
 
 // onClockReading records the clock reading in a backup's COMMITOK. It then sends the requested echoes that are
@@ -156,7 +114,7 @@ func (r *Replica) onClockReading(from *progress, m *Message) {
 	if p.steppedDown {
 		return
 	}
-	from.echo.record(clockReading{time: m.Stamp, clock: m.Clock, round: p.round + 1}, m.Agree) // rule: StaleRound
+	p.recordReading(from, m)
 	r.confirmReadings()
 	for i := range p.backups {
 		if b := &p.backups[i]; b.echo.due() {
@@ -167,23 +125,33 @@ func (r *Replica) onClockReading(from *progress, m *Message) {
 	}
 }
 
-// confirmReadings confirms the clock readings that arrived before a moment at which this replica was certainly the
-// primary: now, under a lease, and otherwise the start of the last round that a quorum has responded to.
+// confirmReadings confirms clock readings, once the primary leads. Its own newest one bounds the age of its own state.
 func (r *Replica) confirmReadings() {
-	p := r.primary
 	if !r.leads { // rule: StaleLeads
 		return
 	}
-	confirmed := p.round + 1
-	if !r.isCertainlyPrimary() { // rule: StaleConfirmed
-		confirmed = p.backups.quorumRound(p.round, r.quorum)
+	if own := r.primary.confirmReadings(r.isCertainlyPrimary(), r.quorum); own > 0 {
+		r.staleness.record(own, r.commit, r.applied)
 	}
-	if own := p.readings.confirm(confirmed); own.time > 0 {
-		r.recordFreshness(own.time, r.commit)
+}
+
+// recordReading records the clock reading in a backup's COMMITOK. Only a round that starts later can confirm it.
+func (p *primaryState) recordReading(from *progress, m *Message) {
+	from.echo.record(clockReading{time: m.Stamp, clock: m.Clock, round: p.round + 1}, m.Agree) // rule: StaleRound
+}
+
+// confirmReadings confirms the clock readings that arrived before a moment at which this replica was certainly the
+// primary: now, if certain is set, and otherwise the start of the last round that a quorum has responded to. It returns
+// the newest confirmed reading of the primary's own clock, or 0.
+func (p *primaryState) confirmReadings(certain bool, quorum int) uint64 {
+	confirmed := p.round + 1
+	if !certain { // rule: StaleConfirmed
+		confirmed = p.backups.quorumRound(p.round, quorum)
 	}
 	for i := range p.backups {
 		p.backups[i].echo.confirm(confirmed)
 	}
+	return p.readings.confirm(confirmed).time
 }
 
 // ordinaryReading returns a clock reading that is not reserved for any read. 0 means none.
@@ -192,6 +160,8 @@ func ordinaryReading(now uint64) uint64 { return max(now, 1) - 1 }
 // stalenessTracker knows how fresh a replica's state is, and holds the stale reads that wait for a fresher one. All
 // times are readings of the replica's own clock.
 type stalenessTracker struct {
+	clock  uint64 // Config.Clock
+	margin ClockMargin
 	// If known is set, every operation acknowledged before asOf is applied.
 	known bool
 	asOf  uint64
@@ -233,10 +203,15 @@ func (s *stalenessTracker) full(limit int) bool {
 	return len(s.waiting) >= limit
 }
 
-// add completes a read if the state is fresh enough, and otherwise queues it.
-func (s *stalenessTracker) add(read staleRead, margin ClockMargin) (waits bool) {
+// add completes a read if the state is fresh enough, and otherwise queues it. current means that the caller has just
+// recorded a bound for the time now, which satisfies the read once it is applied.
+func (s *stalenessTracker) add(token, atMost, now uint64, current bool) (waits bool) {
+	read := staleRead{token: token, called: now, after: now - min(now, s.margin.Shortest(atMost))} // rule: StaleMargin
+	if current {
+		read.after = min(read.after, ordinaryReading(now))
+	}
 	if s.known && s.asOf > read.after {
-		s.complete(read, margin)
+		s.complete(read)
 		return false
 	}
 	s.waiting = append(s.waiting, read)
@@ -246,13 +221,13 @@ func (s *stalenessTracker) add(read staleRead, margin ClockMargin) (waits bool) 
 }
 
 // complete adds the result of a satisfied read. A state that is newer than the call has age 0.
-func (s *stalenessTracker) complete(read staleRead, margin ClockMargin) {
-	age := margin.Longest(read.called - min(read.called, s.asOf))
+func (s *stalenessTracker) complete(read staleRead) {
+	age := s.margin.Longest(read.called - min(read.called, s.asOf)) // rule: StaleMargin
 	s.results = append(s.results, StaleRead{Token: read.token, OK: true, Age: age})
 }
 
 // cancel fails a waiting read with the current age of the state.
-func (s *stalenessTracker) cancel(token, now uint64, margin ClockMargin) {
+func (s *stalenessTracker) cancel(token, now uint64) {
 	at, found := slices.BinarySearchFunc(s.waiting, token, func(read staleRead, token uint64) int { return cmp.Compare(read.token, token) })
 	if !found || s.waiting[at].cancelled {
 		return
@@ -261,28 +236,39 @@ func (s *stalenessTracker) cancel(token, now uint64, margin ClockMargin) {
 	s.live--
 	age := uint64(math.MaxUint64)
 	if s.known {
-		age = margin.Longest(now - s.asOf)
+		age = s.margin.Longest(now - s.asOf) // rule: StaleMargin
 	}
 	s.results = append(s.results, StaleRead{Token: token, Age: age})
 }
 
-// record adds a bound. It returns false for a late or duplicate one.
-func (s *stalenessTracker) record(reading uint64, commit OpNumber) bool {
+// onEcho records the echo in a COMMIT, and reports whether it is a reading of this replica's clock.
+func (s *stalenessTracker) onEcho(m *Message, now uint64, applied OpNumber) bool {
+	if m.Stamp == 0 || m.Clock != s.clock || m.Stamp > now { // rule: StaleClock
+		return false
+	}
+	s.requesting = s.requesting && m.Stamp < s.reserved
+	s.record(m.Stamp, m.Commit, applied) // rule: StaleFromStamp
+	return true
+}
+
+// record notes that every operation acknowledged before a clock reading is at or below commit, and completes the reads
+// that this satisfies. It ignores a late or duplicate bound.
+func (s *stalenessTracker) record(reading uint64, commit, applied OpNumber) {
 	switch last := len(s.unapplied) - 1; {
 	case s.known && reading <= s.asOf, last >= 0 && reading <= s.unapplied[last].reading:
-		return false
+		return
 	case last >= 0 && (s.unapplied[last].commit >= commit || len(s.unapplied) == unappliedMax):
 		s.unapplied[last] = freshnessBound{reading: reading, commit: max(commit, s.unapplied[last].commit)}
 	default:
 		s.unapplied = append(s.unapplied, freshnessBound{reading: reading, commit: commit})
 	}
-	return true
+	s.advance(applied)
 }
 
 // advance moves asOf to the newest bound that is applied, and completes the reads that it satisfies.
-func (s *stalenessTracker) advance(applied OpNumber, margin ClockMargin) {
+func (s *stalenessTracker) advance(applied OpNumber) {
 	n := 0
-	for n < len(s.unapplied) && s.unapplied[n].commit <= applied {
+	for n < len(s.unapplied) && s.unapplied[n].commit <= applied { // rule: StaleApplied
 		s.known, s.asOf = true, s.unapplied[n].reading
 		n++
 	}
@@ -293,7 +279,7 @@ func (s *stalenessTracker) advance(applied OpNumber, margin ClockMargin) {
 	s.needed = 0
 	s.waiting = slices.DeleteFunc(s.waiting, func(read staleRead) bool {
 		if !read.cancelled && s.asOf > read.after {
-			s.complete(read, margin)
+			s.complete(read)
 			s.live--
 			return true
 		}
@@ -314,6 +300,14 @@ func (s *stalenessTracker) reserve(now uint64) bool {
 	return true
 }
 
+// roundReading returns the primary's own clock reading for a round that starts now.
+func (s *stalenessTracker) roundReading(now uint64) uint64 {
+	if s.reserve(now) {
+		return now
+	}
+	return ordinaryReading(now)
+}
+
 // startRequest reports whether to request an echo of the reading now, and records the request if so.
 func (s *stalenessTracker) startRequest(now uint64) bool {
 	last := len(s.unapplied) - 1
@@ -325,12 +319,7 @@ func (s *stalenessTracker) startRequest(now uint64) bool {
 	return true
 }
 
-// finishRequest ends the pending request if an echo covers it.
-func (s *stalenessTracker) finishRequest(echo uint64) {
-	s.requesting = s.requesting && echo < s.reserved
-}
-
-// tick times out the pending request.
+// tick times out the pending request: the message may have been lost, or the view may have changed.
 func (s *stalenessTracker) tick(timeout int) {
 	s.requestTicks++
 	s.requesting = s.requesting && s.requestTicks < timeout

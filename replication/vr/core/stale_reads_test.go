@@ -15,7 +15,7 @@ const clockNumber = 77
 
 // withClock gives the replica a clock id and a drift margin of 10 percent.
 func withClock(b *harness) *harness {
-	b.Replica.config.ClockMargin, b.Replica.config.Clock = 100, clockNumber
+	b.staleness.margin, b.staleness.clock = 100, clockNumber
 	return b
 }
 
@@ -222,7 +222,7 @@ func TestReadingIsConfirmedBeforeItsEcho(t *testing.T) {
 func primaryOfFive(t *testing.T, rules ...omit.Rule) *harness {
 	t.Helper()
 	b := leased(t, 2, 5, rules...)
-	b.Replica.config.LeaseDuration = 0
+	b.lease.duration = 0
 	b.SetTime(5000)
 	for _, kind := range []Kind{KindStartViewChange, KindDoViewChange, KindPrepareOK} {
 		for _, from := range []ReplicaID{1, 3} {
@@ -283,7 +283,7 @@ func TestEchoRequestStartsARound(t *testing.T) {
 func TestOnlyALeadingPrimaryConfirmsReadings(t *testing.T) {
 	confirmed := func(rules ...omit.Rule) uint64 {
 		b := leased(t, 2, 3, rules...)
-		b.Replica.config.LeaseDuration = 0
+		b.lease.duration = 0
 		b.SetTime(5000)
 		inherited := entries("a", 1, 1)
 		b.step(Message{Kind: KindStartViewChange, From: 1, View: 4})
@@ -333,35 +333,41 @@ func TestEchoIsDueOnceARequestedReadingIsConfirmed(t *testing.T) {
 
 func TestStalenessTrackerCompletesReadsWhenTheirBoundIsApplied(t *testing.T) {
 	var s stalenessTracker
-	require.True(t, s.add(staleRead{token: 1, called: 100, after: 50}, 0))
-	require.True(t, s.add(staleRead{token: 2, called: 100, after: 90}, 0))
-	require.True(t, s.record(60, 3))
-	require.True(t, s.record(95, 5))
-	require.False(t, s.record(95, 9), "a duplicate")
-	s.advance(2, 0)
+	require.True(t, s.add(1, 50, 100, false))
+	require.True(t, s.add(2, 10, 100, false))
+	s.record(60, 3, 0)
+	s.record(95, 5, 0)
+	s.record(95, 9, 0)
+	require.Equal(t, []freshnessBound{{60, 3}, {95, 5}}, s.unapplied, "a duplicate is ignored")
+	s.advance(2)
 	require.Empty(t, s.results)
-	s.advance(4, 0)
+	s.advance(4)
 	require.Equal(t, []StaleRead{{Token: 1, OK: true, Age: 40}}, s.results)
 	require.False(t, s.startRequest(101), "the needed bound has arrived and only has to be applied")
-	s.advance(5, 0)
+	s.advance(5)
 	require.Equal(t, StaleRead{Token: 2, OK: true, Age: 5}, s.results[1])
-	require.False(t, s.add(staleRead{token: 3, called: 105, after: 90}, 500))
+	s.margin = 500
+	require.False(t, s.add(3, 30, 105, false))
 	require.Equal(t, StaleRead{Token: 3, OK: true, Age: 20}, s.results[2], "10 on a clock that may run at half speed")
 }
 
 func TestStalenessTrackerHasOneRequestInFlight(t *testing.T) {
 	var s stalenessTracker
 	require.False(t, s.startRequest(10), "no read waits")
-	s.add(staleRead{token: 1, called: 10, after: 10}, 0)
+	s.add(1, 0, 10, false)
 	require.True(t, s.startRequest(10))
-	s.finishRequest(9)
+	require.False(t, s.onEcho(&Message{Stamp: 10, Clock: 7}, 10, 0), "a reading of another clock")
+	require.False(t, s.onEcho(&Message{Stamp: 11}, 10, 0), "a reading from the future")
+	require.True(t, s.onEcho(&Message{Stamp: 9}, 10, 0))
 	s.tick(2)
 	require.False(t, s.startRequest(11), "an older echo does not end the request")
 	s.tick(2)
 	require.False(t, s.startRequest(10), "a reserved reading is used only once")
 	require.True(t, s.startRequest(11))
-	s.finishRequest(11)
-	s.cancel(1, 12, 0)
+	require.True(t, s.onEcho(&Message{Stamp: 11}, 11, 0))
+	require.False(t, s.requesting)
+	require.True(t, s.add(2, 0, 12, false))
+	s.cancel(2, 12)
 	require.False(t, s.startRequest(12), "the only read is cancelled")
 	require.False(t, s.full(1))
 }

@@ -18,7 +18,7 @@ func newStateFor(t *testing.T, sent []Outgoing, log []Entry) Message {
 	return response
 }
 
-// Schedule 26: the paper (VRR 5.2) truncates the log to the commit-number before a state transfer. That can lose
+// The paper (VRR 5.2) truncates the log to the commit-number before a state transfer. That can lose
 // acknowledged entries.
 func TestStateTransferRemovesNothingFirst(t *testing.T) {
 	old := entries("a", 1, 1, 1)
@@ -94,7 +94,7 @@ func TestCommitOfALaterViewIsNotThisLogs(t *testing.T) {
 	require.Empty(t, b.committed)
 }
 
-// Schedule 28: NEWSTATE is accepted only as the response to the pending request.
+// NEWSTATE is accepted only as the response to the pending request.
 func TestUnrequestedNewStateIsIgnored(t *testing.T) {
 	for _, broken := range mutantModes() {
 		b := backup1(t, entries("a", 1), omitIf(broken, RuleNewStateAsked)...)
@@ -106,7 +106,7 @@ func TestUnrequestedNewStateIsIgnored(t *testing.T) {
 	}
 }
 
-// Schedule 28: a PREPARE of a later view is not appended to a log of this one.
+// A PREPARE of a later view is not appended to a log of this one.
 func TestPrepareOfALaterViewIsNotAppended(t *testing.T) {
 	for _, broken := range mutantModes() {
 		b := backup1(t, entries("dead", 1), omitIf(broken, RulePrepareView)...)

@@ -345,7 +345,7 @@ const probeHistoryMax = 8
 
 // tickProbe starts a probe after a timeout, and resends it until it expires.
 func (r *Replica) tickProbe() {
-	if r.primary != nil && !r.primary.steppedDown || r.elapsed < r.timeout || r.boundByGrant() {
+	if r.primary != nil && !r.primary.steppedDown || r.elapsed < r.timeout || r.grant.binds(r.view, r.now) {
 		return
 	}
 	if r.probe != nil {
@@ -387,7 +387,7 @@ func (r *Replica) primaryLostFor(ticks int) bool {
 	case r.view == 0:
 		return true
 	default:
-		return r.elapsed >= ticks && !r.boundByGrant()
+		return r.elapsed >= ticks && !r.grant.binds(r.view, r.now)
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/viewline/viewline/internal/omit"
 )
 
-// Schedule 28: the new primary chooses the longest of the logs with the largest last-normal view (VRR 4.2, step 3).
+// The new primary chooses the longest of the logs with the largest last-normal view (VRR 4.2, step 3).
 func TestChoiceOfLog(t *testing.T) {
 	long, right := entries("old", 1, 1, 1), entries("new", 1, 2)
 	for _, broken := range mutantModes() {
@@ -24,7 +24,7 @@ func TestChoiceOfLog(t *testing.T) {
 	}
 }
 
-// Schedule 28: a duplicate DOVIEWCHANGE is not a second vote.
+// A duplicate DOVIEWCHANGE is not a second vote.
 func TestDoViewChangeCountsOnce(t *testing.T) {
 	for _, broken := range mutantModes() {
 		b := newHarness(t, 2, Restored{}, omitIf(broken, RuleOneDoViewChange)...)
@@ -39,7 +39,7 @@ func TestDoViewChangeCountsOnce(t *testing.T) {
 	}
 }
 
-// Schedule 28: a late copy of a STARTVIEW would remove what was acknowledged since.
+// A late copy of a STARTVIEW would remove what was acknowledged since.
 func TestStartViewOnce(t *testing.T) {
 	log := entries("a", 1, 1)
 	for _, broken := range mutantModes() {
@@ -51,7 +51,7 @@ func TestStartViewOnce(t *testing.T) {
 	}
 }
 
-// Schedule 29: the receiver's entry before the suffix belongs to an abandoned branch.
+// The receiver's entry before the suffix belongs to an abandoned branch.
 func TestSuffixIsJoinedOnlyWhereItLinks(t *testing.T) {
 	dead, live := entries("dead", 1, 1), entries("live", 1, 2, 2)
 	for _, broken := range mutantModes() {
@@ -70,7 +70,7 @@ func TestSuffixIsJoinedOnlyWhereItLinks(t *testing.T) {
 	}
 }
 
-// Schedule 27: a view-number is durable before any message of that view is sent.
+// A view-number is durable before any message of that view is sent.
 func TestViewIsDurableFirst(t *testing.T) {
 	for _, broken := range mutantModes() {
 		b := backup1(t, nil, omitIf(broken, RuleViewDurable)...)
@@ -85,7 +85,7 @@ func TestViewIsDurableFirst(t *testing.T) {
 	}
 }
 
-// Schedule 27: a primary that restarts may have sent PREPAREs that it does not remember.
+// A primary that restarts may have sent PREPAREs that it does not remember.
 func TestPrimaryNeverResumesItsView(t *testing.T) {
 	b := primary2(t)
 	b.crash()
@@ -206,7 +206,7 @@ func TestProbeIsAnsweredTruthfully(t *testing.T) {
 	require.True(t, ofKind(b.step(Message{Kind: KindProbe, From: 3, View: 1, Nonce: 5}), KindProbeOK)[0].Agree)
 }
 
-// Schedule 32: probing must not shut out a replica that has durably promised a later view, so the others follow it at
+// Probing must not shut out a replica that has durably promised a later view, so the others follow it at
 // once.
 func TestALaterViewIsFollowed(t *testing.T) {
 	b := backup1(t, nil)

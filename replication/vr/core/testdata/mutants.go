@@ -2,7 +2,12 @@ package core
 
 import "github.com/viewline/viewline/internal/omit"
 
-func (r *Replica) omits(rule omit.Rule) bool { return r.config.Omit.Has(rule) }
+func (r *Replica) omits(rule omit.Rule) bool { return r != nil && r.config.Omit.Has(rule) }
+
+// switches lets a part of a Replica read the disabled rules. The zero value, as in a unit test, disables none.
+type switches struct{ r *Replica }
+
+func (s switches) omits(rule omit.Rule) bool { return s.r.omits(rule) }
 
 // mutate returns wrong if the rule is disabled, and otherwise correct.
 func mutate[T any](r *Replica, rule omit.Rule, correct, wrong T) T {
@@ -35,4 +40,12 @@ func (r *Replica) acceptUnrequested(m *Message) {
 	r.replaceAbove(m.First-1, m.Entries)
 	r.viewChange = nil
 	r.status, r.view, r.lastNormalView = StatusNormal, m.View, m.View
+}
+
+// now returns the replica's clock reading (RuleLeaseFromSending).
+func (s switches) now() uint64 {
+	if s.r == nil {
+		return 0
+	}
+	return s.r.now
 }
