@@ -8,7 +8,7 @@ func (r *Replica) CheckpointCreated(meta CheckpointMeta) {
 	if r.failure != nil || meta.Op <= r.checkpoint.Op {
 		return
 	}
-	if hash, ok := r.log.hashAt(meta.Op); !ok || hash != meta.Hash || meta.Op > r.applied {
+	if !r.log.has(meta.Op, meta.Hash) || meta.Op > r.applied {
 		r.fail("a checkpoint at op-number %d was made, whose hash %x is not that of the log", meta.Op, meta.Hash)
 		return
 	}
@@ -93,7 +93,14 @@ func (r *Replica) CheckpointInstalled(meta CheckpointMeta) {
 	}
 	r.reportReconfiguration()
 	r.staleness.advance(r.applied)
-	r.resumeAfterCheckpoint()
+	// Continue the transfer that needed the checkpoint, if any.
+	r.fetchInFlight = false
+	if r.transfer != nil && r.failure == nil {
+		r.restartTransfer()
+	}
+	if r.committedFetch != nil && r.failure == nil {
+		r.restartLearning()
+	}
 }
 
 // enterCheckpoint enters the epoch of a checkpoint if it is a later one, and reports whether it is.
@@ -142,20 +149,9 @@ func (r *Replica) CheckpointFailed() {
 	r.fetchInFlight = false
 	if r.transfer != nil {
 		r.transfer.ticks = 0
-		r.rewindTransfer() // responses still in flight would not connect to the log
+		r.transfer.rewind(&r.log, r.commit) // responses still in flight would not connect to the log
 	}
 	if r.committedFetch != nil {
 		r.committedFetch.ticks, r.committedFetch.buffer, r.committedFetch.below = 0, nil, r.commit
-	}
-}
-
-// resumeAfterCheckpoint continues the transfer that needed the checkpoint, if any.
-func (r *Replica) resumeAfterCheckpoint() {
-	r.fetchInFlight = false
-	if r.transfer != nil && r.failure == nil {
-		r.restartTransfer()
-	}
-	if r.committedFetch != nil && r.failure == nil {
-		r.restartLearning()
 	}
 }

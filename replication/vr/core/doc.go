@@ -27,7 +27,7 @@
 //	checkpoint.go        5.1  checkpoints and log compaction
 //	state_transfer.go    5.2  state transfer
 //	reads.go, leases.go  6.3  linearizable reads
-//	reconfiguration.go   7    epochs; learner.go brings new members up to date
+//	reconfiguration.go   7    epochs; membership_change.go checks a request, and learner.go brings new members up to date
 //
 // The extensions, which docs/PAPER.md explains, are in handover.go, stale_reads.go, witness.go, rollback.go and
 // timeouts.go.

@@ -67,6 +67,40 @@ type handoverState struct {
 	view ViewNumber
 }
 
+// isSealed reports whether the primary refuses proposals because it is about to hand over. h may be nil.
+func (h *handoverState) isSealed() bool { return h != nil && h.sealed }
+
+// expires counts a tick, and reports whether the current phase has timed out. The group serves no requests while the
+// primary is sealed, so that phase may last no longer than the detection of a failed primary would: timeoutMin.
+func (h *handoverState) expires(timeoutMin, timeoutMax int) bool {
+	if h.view > 0 {
+		return false
+	}
+	if h.ticks++; h.sealed {
+		return h.ticks >= timeoutMin
+	}
+	return h.ticks >= handoverTimeouts*timeoutMax
+}
+
+// chooseTarget returns the active backup to hand over to, or nil if none has responded since the handover began.
+func (h *handoverState) chooseTarget(backups tracker, active []ReplicaID) *progress {
+	return backups.mostCaughtUp(func(b *progress) bool {
+		return (h.to == 0 || h.to == b.id) && b.round >= h.round && slices.Contains(active, b.id)
+	})
+}
+
+// drain seals the primary once the target has all committed entries, so that only operations in flight remain. It
+// returns true once those are committed, applied by the primary and acknowledged by the target.
+func (h *handoverState) drain(target *progress, applied, commit, last OpNumber) bool {
+	if target == nil || target.match < commit {
+		return false
+	}
+	if !h.sealed {
+		h.sealed, h.ticks = true, 0
+	}
+	return target.match == last && applied == last // rule: HandoverFinished (true)
+}
+
 // HandOver transfers the primary's role to another replica or, if to is 0, to the most up-to-date backup. A later
 // Ready.Handover has the result. Errors are ErrNotPrimary, ErrNoMember, ErrHandingOver, ErrReconfiguring and
 // ErrStopped.
@@ -75,7 +109,7 @@ func (r *Replica) HandOver(to ReplicaID) error {
 	case r.failure != nil:
 		return ErrStopped
 	case !r.leads:
-		return fmt.Errorf("%w: view %d, primary %d", ErrNotPrimary, r.view, r.primaryOf(r.view))
+		return fmt.Errorf("%w: view %d, primary %d", ErrNotPrimary, r.view, r.active.primaryOf(r.view))
 	case r.handover != nil || r.handoverResult != nil:
 		return ErrHandingOver
 	case r.endsEpoch():
@@ -85,7 +119,7 @@ func (r *Replica) HandOver(to ReplicaID) error {
 		return nil
 	case r.membership.IsWitness(to):
 		return fmt.Errorf("%w: replica %d is a witness, which has no state and never leads", ErrNoMember, to)
-	case to != 0 && !slices.Contains(r.sources, to), len(r.sources) == 0:
+	case to != 0 && !slices.Contains(r.active.others, to), len(r.active.others) == 0:
 		return fmt.Errorf("%w: %d of %v", ErrNoMember, to, r.membership.Members)
 	}
 	p := r.primary
@@ -98,11 +132,11 @@ func (r *Replica) HandOver(to ReplicaID) error {
 // YieldPrimary starts a view change to the next active member. The driver calls it when the primary leads but cannot
 // serve. The next primary may still commit this replica's uncommitted proposals.
 func (r *Replica) YieldPrimary() {
-	if r.failure != nil || !r.leads || r.handover != nil || r.endsEpoch() || len(r.sources) == 0 {
+	if r.failure != nil || !r.leads || r.handover != nil || r.endsEpoch() || len(r.active.others) == 0 {
 		return
 	}
 	next := r.view + 1
-	for r.primaryOf(next) == r.config.Self {
+	for r.active.primaryOf(next) == r.config.Self {
 		next++
 	}
 	r.becomeViewChange(next)
@@ -127,27 +161,15 @@ func (r *Replica) endHandover(outcome HandoverOutcome) {
 // Redirect returns the view and its primary, for requests that this replica refuses. The primary is 0 if it is unknown
 // or about to hand over, or if the epoch is about to end.
 func (r *Replica) Redirect() (ViewNumber, ReplicaID) {
-	if r.sealed() && r.handover.view == 0 || r.leads && r.endsEpoch() {
+	if r.handover.isSealed() && r.handover.view == 0 || r.leads && r.endsEpoch() {
 		return r.view, 0
 	}
-	return r.view, r.primaryOf(r.view)
+	return r.view, r.active.primaryOf(r.view)
 }
 
-// sealed reports whether this primary refuses proposals because it is about to hand over.
-func (r *Replica) sealed() bool { return r.handover != nil && r.handover.sealed }
-
-// tickHandover times out each phase of a handover. The group serves no requests while the primary is sealed, so that
-// phase may last no longer than the detection of a failed primary would.
+// tickHandover ends a handover whose target does not catch up in time.
 func (r *Replica) tickHandover() {
-	h := r.handover
-	if h == nil || h.view > 0 {
-		return
-	}
-	most := handoverTimeouts * r.config.ViewChangeTicksMax
-	if h.sealed {
-		most = r.timeoutMin()
-	}
-	if h.ticks++; h.ticks >= most {
+	if h := r.handover; h != nil && h.expires(r.timeoutMin(), r.config.ViewChangeTicksMax) {
 		if h.sealed {
 			r.backoff.raiseTo(r.backoff.doublings + 1) // round trips may be slower than assumed, so give the next attempt more time
 		}
@@ -160,59 +182,16 @@ func (r *Replica) advanceHandover() {
 	h := r.handover
 	switch {
 	case h == nil || r.failure != nil:
-	case h.view > 0:
-		r.awaitSuccessor()
-	case !r.leadsView(h.from):
-		r.endHandover(HandoverOvertaken)
-	default:
-		r.finishProposals()
-	}
-}
-
-// finishProposals seals the primary once the target has all committed entries, so that only operations in flight
-// remain. It starts the view change once those are committed, applied here and acknowledged by the target.
-func (r *Replica) finishProposals() {
-	target := r.chooseSuccessor()
-	if target == nil || target.match < r.commit {
-		return
-	}
-	h, last := r.handover, r.log.last()
-	if !h.sealed {
-		h.sealed, h.ticks = true, 0
-	}
-	if target.match != last || r.applied != last { // rule: HandoverFinished
-		return
-	}
-	h.to, h.view = target.id, r.nextViewOf(target.id)
-	r.becomeViewChange(h.view)
-}
-
-// chooseSuccessor returns the backup to hand over to, or nil if no candidate has responded since the handover began.
-func (r *Replica) chooseSuccessor() *progress {
-	h := r.handover
-	return r.primary.backups.mostCaughtUp(func(b *progress) bool {
-		return (h.to == 0 || h.to == b.id) && b.round >= h.round && slices.Contains(r.sources, b.id)
-	})
-}
-
-// nextViewOf returns the next view whose primary is the given member. That view is fewer views ahead than the group has
-// members, so all replicas accept it at once.
-func (r *Replica) nextViewOf(member ReplicaID) ViewNumber {
-	view := r.view + 1
-	for r.primaryOf(view) != member {
-		view++
-	}
-	return view
-}
-
-// awaitSuccessor ends the handover once this replica is normal again, and so knows the new primary.
-func (r *Replica) awaitSuccessor() {
-	switch {
-	case r.status != StatusNormal:
-	case r.primaryOf(r.view) == r.handover.to:
+	case h.view > 0 && r.status != StatusNormal: // the new primary is not known yet
+	case h.view > 0 && r.active.primaryOf(r.view) == h.to:
 		r.endHandover(HandoverDone)
-	default:
+	case h.view > 0 || !r.leadsView(h.from):
 		r.endHandover(HandoverOvertaken)
+	default:
+		if target := h.chooseTarget(r.primary.backups, r.active.others); h.drain(target, r.applied, r.commit, r.log.last()) {
+			h.to, h.view = target.id, r.active.nextViewOf(target.id, r.view)
+			r.becomeViewChange(h.view)
+		}
 	}
 }
 
@@ -227,7 +206,7 @@ func (r *Replica) HandoverTarget() ReplicaID {
 		return 0
 	}
 	best := r.primary.backups.mostCaughtUp(func(b *progress) bool {
-		return !b.diskFull && b.idleTicks < r.config.ViewChangeTicksMin && b.match >= r.commit && slices.Contains(r.sources, b.id)
+		return !b.diskFull && b.idleTicks < r.config.ViewChangeTicksMin && b.match >= r.commit && slices.Contains(r.active.others, b.id)
 	})
 	if best == nil {
 		return 0

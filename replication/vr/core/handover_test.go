@@ -60,9 +60,9 @@ func TestHandoverSealsLate(t *testing.T) {
 	s.run("cut r3", "propose r2 a b c", "deliver", "handover r2 r3", "tick 3", "deliver")
 	require.Contains(t, s.run("propose r2 d", "deliver"), "applies 4/v1=d", "the primary does not wait for the unreachable replica 3")
 	s.run("heal r3", "tick 4", "deliver COMMIT r2->r3", "deliver COMMITOK r3->r2", "deliver PREPARE r2->r3")
-	require.False(t, s.replicas[1].sealed(), "the target is not known to have what is committed")
+	require.False(t, s.replicas[1].handover.isSealed(), "the target is not known to have what is committed")
 	s.run("propose r2 e", "deliver PREPAREOK r3->r2")
-	require.True(t, s.replicas[1].sealed())
+	require.True(t, s.replicas[1].handover.isSealed())
 	trace := s.run("propose r2 f")
 	require.Contains(t, trace, ErrNotPrimary.Error())
 	view, primary := s.replicas[1].Redirect()
@@ -94,7 +94,7 @@ func TestHandoverToADeadTargetTimesOut(t *testing.T) {
 func TestSealedHandoverTimesOut(t *testing.T) {
 	s := startedGroup(t, "3")
 	s.run("handover r2 r3", "propose r2 a", "deliver PREPAREOK", "deliver COMMIT", "deliver COMMITOK")
-	require.True(t, s.replicas[1].sealed())
+	require.True(t, s.replicas[1].handover.isSealed())
 	s.run("crash r3", "deliver")
 	trace := ""
 	for range s.config.ViewChangeTicksMin {
@@ -171,4 +171,28 @@ func TestHandoverCompletesAcceptedProposals(t *testing.T) {
 	if omit.Enabled {
 		require.True(t, dropped(omit.Of(RuleHandoverFinished)))
 	}
+}
+
+func TestHandoverStateSealsAndThenDrains(t *testing.T) {
+	h := &handoverState{round: 4}
+	backups := tracker{{id: 2, joined: true, match: 9, round: 3}, {id: 3, joined: true, match: 6, round: 4}, {id: 4, joined: true, match: 9, round: 4}}
+	target := h.chooseTarget(backups, []ReplicaID{2, 3})
+	require.EqualValues(t, 3, target.id, "replica 2 has not responded, and replica 4 is not active")
+	require.False(t, h.drain(nil, 7, 7, 9))
+	require.False(t, h.drain(target, 7, 7, 9))
+	require.False(t, h.isSealed(), "the target lacks committed entries")
+	target.match = 9
+	require.False(t, h.drain(target, 8, 9, 9), "an operation is not applied")
+	require.True(t, h.isSealed())
+	require.True(t, h.drain(target, 9, 9, 9))
+}
+
+func TestHandoverStateTimesOutEachPhase(t *testing.T) {
+	require.False(t, (&handoverState{ticks: handoverTimeouts*5 - 2}).expires(2, 5))
+	require.True(t, (&handoverState{ticks: handoverTimeouts*5 - 1}).expires(2, 5))
+	sealed := &handoverState{sealed: true}
+	require.False(t, sealed.expires(2, 5))
+	require.True(t, sealed.expires(2, 5))
+	sealed.view = 7
+	require.False(t, sealed.expires(2, 5), "the view change has started")
 }

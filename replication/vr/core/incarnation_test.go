@@ -113,7 +113,7 @@ func TestEarlierIncarnationIsRefused(t *testing.T) {
 	}
 	require.Equal(t, before, b.Status())
 	require.Len(t, ofKind(b.drain(), KindStartEpoch), 1, "it is told, once in ResendTicks")
-	require.Equal(t, []learner{{id: 3, incarnation: 1, op: 1}}, b.learners)
+	require.Equal(t, learnerSet{{id: 3, incarnation: 1, op: 1}}, b.learners)
 
 	if omit.Enabled {
 		broken := readmitting2(t, RuleIncarnation)
@@ -187,12 +187,12 @@ func TestIncarnationsNeverDecrease(t *testing.T) {
 
 	b = readmitting2(t)
 	b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 2})
-	require.ErrorIs(t, b.checkNext(&Membership{Epoch: 2, Members: membersOf(1, 2, 3)}), ErrMembership)
+	require.ErrorIs(t, newMembershipChange(&b.membership, membersOf(1, 2, 3)).validate(), ErrMembership)
 	same := withIncarnation3(1)
 	same[0].Witness = true
-	require.ErrorIs(t, b.checkNext(&Membership{Epoch: 2, Members: same}), ErrMembership, "an incarnation cannot become a witness")
+	require.ErrorIs(t, newMembershipChange(&b.membership, same).validate(), ErrMembership, "an incarnation cannot become a witness")
 	same[2].Witness, same[0].Witness, same[2].Incarnation = true, false, 2
-	require.NoError(t, b.checkNext(&Membership{Epoch: 2, Members: same}))
+	require.NoError(t, newMembershipChange(&b.membership, same).validate())
 }
 
 // The only member of a group cannot rejoin, because no other replica has its log.

@@ -2,7 +2,6 @@ package core
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 )
 
@@ -25,6 +24,42 @@ type learner struct {
 	logBase     OpNumber // the op-number before its first entry
 	op          OpNumber // the last op-number that it knows to be committed
 	idleTicks   int
+}
+
+// learnerSet tracks a bounded number of learners, and only the latest incarnation of each id.
+type learnerSet []learner
+
+// record records the progress in a GETCOMMITTED, if its sender could join the given members.
+func (s *learnerSet) record(m *Message, members *Membership) {
+	member, found := members.Member(m.From)
+	if found && m.Incarnation <= member.Incarnation || !found && m.From <= members.LargestID {
+		return
+	}
+	reported := learner{id: m.From, incarnation: m.Incarnation, witness: m.Agree, logBase: m.Kept, op: m.Op}
+	switch at := slices.IndexFunc(*s, func(l learner) bool { return l.id == m.From }); {
+	case at < 0 && len(*s) < MembersMax:
+		*s = append(*s, reported)
+	case at >= 0 && m.Incarnation >= (*s)[at].incarnation:
+		(*s)[at] = reported
+	}
+}
+
+// tick counts a tick, and forgets the learners that have been idle for the timeout.
+func (s *learnerSet) tick(timeout int) {
+	for i := range *s {
+		(*s)[i].idleTicks++
+	}
+	*s = slices.DeleteFunc(*s, func(l learner) bool { return l.idleTicks >= timeout })
+}
+
+// find returns the learner that can become the given member, or nil. A witness's log must reach back to the checkpoint.
+func (s *learnerSet) find(member Member, checkpoint OpNumber) *learner {
+	for i, l := range *s {
+		if l.id == member.ID && l.incarnation == member.Incarnation && l.witness == member.Witness && (!l.witness || l.logBase <= checkpoint) {
+			return &(*s)[i]
+		}
+	}
+	return nil
 }
 
 // becomeTransitioning makes the replica a learner. It does not participate in the protocol until it is a member.
@@ -66,11 +101,10 @@ func (r *Replica) learnSources() []ReplicaID {
 	newest := r.targetEpoch()
 	ids := append(append(newest.IDs(), newest.Previous...), r.others...)
 	slices.Sort(ids)
-	self := func(id ReplicaID) bool { return id == r.config.Self }
-	if ids = slices.DeleteFunc(slices.Compact(ids), self); len(ids) > 0 {
+	if ids = without(slices.Compact(ids), r.config.Self); len(ids) > 0 {
 		return ids
 	}
-	return slices.DeleteFunc(slices.Clone(r.seedMembers), self) // the only known member is this replica's earlier incarnation
+	return without(r.seedMembers, r.config.Self) // the only known member is this replica's earlier incarnation
 }
 
 // learnFrom starts to fetch committed entries, unless a fetch is in progress.
@@ -123,15 +157,8 @@ func (r *Replica) reportProgress(but ReplicaID) {
 	}
 }
 
-// tickLearning expires idle learners, polls for new entries, and retries with another source if there is no response.
+// tickLearning polls for new entries, and retries with another source if there is no response.
 func (r *Replica) tickLearning() {
-	for i := range r.learners {
-		r.learners[i].idleTicks++
-	}
-	r.learners = slices.DeleteFunc(r.learners, func(l learner) bool { return l.idleTicks >= r.config.ViewChangeTicksMax })
-	if r.notifiedTicks++; r.notifiedTicks >= r.config.ResendTicks {
-		r.notifiedTicks, r.notified = 0, nil
-	}
 	l := r.committedFetch
 	if l == nil && r.lacksEpochStart() {
 		r.learnFrom(r.learnSources()[0])
@@ -146,9 +173,7 @@ func (r *Replica) tickLearning() {
 		}
 		return
 	}
-	sources := r.learnSources()
-	at := slices.Index(sources, l.from)
-	l.from = sources[(at+1)%len(sources)]
+	l.from = nextAfter(r.learnSources(), l.from)
 	if len(l.buffer) == 0 {
 		r.restartLearning()
 		return
@@ -159,9 +184,9 @@ func (r *Replica) tickLearning() {
 // onGetCommitted responds with committed entries only. A message with First 0 requests no entries: it reports a
 // learner's progress, or asks for this epoch's membership.
 func (r *Replica) onGetCommitted(m *Message) {
-	r.recordLearner(m)
+	r.learners.record(m, &r.membership)
 	if m.First == 0 {
-		if m.Epoch < r.membership.Epoch && r.mayNotify(m.From) {
+		if m.Epoch < r.membership.Epoch && r.notices.allow(m.From) {
 			r.send(m.From, Message{Kind: KindStartEpoch, Membership: r.encodedMembership})
 		}
 		return
@@ -189,26 +214,6 @@ func (r *Replica) onGetCommitted(m *Message) {
 		response.PreviousHash, _ = r.log.hashAt(m.First - 1)
 	}
 	r.send(m.From, response)
-}
-
-// recordLearner records a learner's progress. It tracks a bounded number of learners, and only the latest incarnation
-// of each id.
-func (r *Replica) recordLearner(m *Message) {
-	member, found := r.membership.Member(m.From)
-	if found && m.Incarnation <= member.Incarnation || !found && m.From <= r.membership.LargestID {
-		return
-	}
-	at := slices.IndexFunc(r.learners, func(l learner) bool { return l.id == m.From })
-	if at < 0 {
-		if len(r.learners) >= MembersMax {
-			return
-		}
-		at = len(r.learners)
-		r.learners = append(r.learners, learner{id: m.From})
-	}
-	if m.Incarnation >= r.learners[at].incarnation {
-		r.learners[at] = learner{id: m.From, incarnation: m.Incarnation, witness: m.Agree, logBase: m.Kept, op: m.Op}
-	}
 }
 
 // onNewCommitted handles the response to the pending GETCOMMITTED.
@@ -263,16 +268,12 @@ func (r *Replica) bufferCommitted(m *Message) {
 		}
 		entries = entries[have:]
 	}
-	r.installEpochStart(entries, until.Op)
-}
-
-// installEpochStart atomically replaces the log above the commit-number and enters the epoch that the entries start.
-func (r *Replica) installEpochStart(entries []Entry, last OpNumber) {
+	// Replace the log above the commit-number and enter the epoch, in one atomic step.
 	r.stepDown()
 	r.replaceAbove(r.commit, entries)
 	r.committedFetch = nil
 	if r.failure == nil {
-		r.advanceCommit(last)
+		r.advanceCommit(until.Op)
 	}
 }
 
@@ -313,12 +314,6 @@ func (r *Replica) appendCommitted(m *Message) {
 // ErrIncarnation accompanies ErrRefused for a message from an earlier incarnation of a member.
 var ErrIncarnation = errors.New("superseded incarnation")
 
-// isMemberOf reports whether this incarnation of the replica is a member.
-func (r *Replica) isMemberOf(m *Membership) bool {
-	member, found := m.Member(r.config.Self)
-	return found && member.Incarnation == r.config.Incarnation // rule: Incarnation
-}
-
 // isJoining reports whether this replica has yet to become a member. An id up to LargestID has been used, and can
 // return only as a later incarnation of a current member.
 func (r *Replica) isJoining() bool {
@@ -347,23 +342,7 @@ func (r *Replica) becomeSuperseded(m Membership) {
 	r.leaveEpoch()
 	r.setMembership(m)
 	r.enteredEpoch, r.newerEpoch = &r.membership, Membership{}
-	r.view, r.lastNormalView, r.attempts = m.View, m.View, 0
+	r.view, r.lastNormalView, r.backoff.attempts = m.View, m.View, 0
 	r.commitMax = r.commit
 	r.status = StatusLeft
-}
-
-// checkIncarnation refuses messages from an earlier incarnation of a member. From a later incarnation that is not a
-// member yet, it accepts only the messages that any learner may send.
-func (r *Replica) checkIncarnation(m *Message) error {
-	member, found := r.membership.Member(m.From)
-	switch {
-	case !found || m.Incarnation == member.Incarnation:
-		return nil
-	case m.Incarnation < member.Incarnation: // rule: Incarnation
-		return fmt.Errorf("%w: %w: %d of replica %d, which is in incarnation %d", ErrRefused, ErrIncarnation, m.Incarnation, m.From, member.Incarnation)
-	case m.Epoch == r.membership.Epoch && m.Kind < KindStartEpoch: // rule: WipedStays
-		return fmt.Errorf("%w: %w: replica %d is a member in incarnation %d, not in %d yet", ErrRefused, ErrUnknownPeer, m.From, member.Incarnation, m.Incarnation)
-	default:
-		return nil
-	}
 }

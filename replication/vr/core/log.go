@@ -76,6 +76,12 @@ func (l *log) hashAt(op OpNumber) (Hash, bool) {
 	}
 }
 
+// has reports whether the log has an op-number with this hash, and so is identical up to there to any log that has it.
+func (l *log) has(op OpNumber, hash Hash) bool {
+	own, ok := l.hashAt(op)
+	return ok && own == hash
+}
+
 // slice returns entries first to last, both included.
 func (l *log) slice(first, last OpNumber) []Entry {
 	if first > last {
@@ -109,6 +115,15 @@ func (l *log) tail(first OpNumber, entriesMax, bytesMax int) []Entry {
 		from--
 	}
 	return l.slice(from, l.last())
+}
+
+// suffixMessage returns a message that describes the log by its end and its newest entries above an op-number.
+func (l *log) suffixMessage(above OpNumber, entriesMax, bytesMax int) Message {
+	m := Message{Op: l.last(), Entries: l.tail(above+1, entriesMax, bytesMax)}
+	m.First = m.Op + 1 - OpNumber(len(m.Entries))
+	m.Hash, _ = l.hashAt(m.Op)
+	m.PreviousHash, _ = l.hashAt(m.First - 1)
+	return m
 }
 
 func (l *log) append(entries ...Entry) {

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -221,6 +222,19 @@ func ascending(ids []ReplicaID) bool {
 		}
 	}
 	return len(ids) > 0 && len(ids) <= MembersMax
+}
+
+// without returns a copy of ids that lacks one of them.
+func without(ids []ReplicaID, id ReplicaID) []ReplicaID {
+	return slices.DeleteFunc(slices.Clone(ids), func(other ReplicaID) bool { return other == id })
+}
+
+// nextAfter returns the id that follows the given one, in a cycle. If ids is empty, it returns the given id.
+func nextAfter(ids []ReplicaID, id ReplicaID) ReplicaID {
+	if len(ids) == 0 {
+		return id
+	}
+	return ids[(slices.Index(ids, id)+1)%len(ids)]
 }
 
 // membershipDecoder reads numbers and bytes in sequence. If the data is too short, it returns zero and sets short.

@@ -9,9 +9,9 @@ func (r *Replica) Propose(view ViewNumber, payloads [][]byte) (OpNumber, error) 
 		return 0, ErrStopped
 	}
 	if !r.leadsView(view) {
-		return 0, fmt.Errorf("%w: view %d, primary %d", ErrNotPrimary, r.view, r.primaryOf(r.view))
+		return 0, fmt.Errorf("%w: view %d, primary %d", ErrNotPrimary, r.view, r.active.primaryOf(r.view))
 	}
-	if r.sealed() {
+	if r.handover.isSealed() {
 		return 0, fmt.Errorf("%w: view %d is being handed over", ErrNotPrimary, r.view)
 	}
 	if r.endsEpoch() { // rule: ReconfigurationIsLast
@@ -83,7 +83,7 @@ func (r *Replica) sendPrepareOK() {
 	if r.status != StatusNormal || r.primary != nil {
 		return
 	}
-	r.send(r.primaryOf(r.view), Message{Kind: KindPrepareOK, Op: r.log.last(), Kept: r.reportedCheckpoint()})
+	r.send(r.active.primaryOf(r.view), Message{Kind: KindPrepareOK, Op: r.log.last(), Kept: r.reportedCheckpoint()})
 }
 
 // onCommit handles the primary's heartbeat, which carries the commit-number (VRR 4.1, step 7). The response confirms
@@ -100,7 +100,7 @@ func (r *Replica) onCommit(m *Message) {
 	if !r.config.Witness && r.staleness.onEcho(m, r.now, r.applied) {
 		r.requestEcho()
 	}
-	r.floor = max(r.floor, min(m.Kept, m.Commit))
+	r.active.floor = max(r.active.floor, min(m.Kept, m.Commit))
 	r.commitMax = max(r.commitMax, m.Commit)
 	r.advanceCommit(r.commitMax)
 	if r.commitMax > r.log.last() && !m.Agree {
@@ -120,7 +120,7 @@ func (r *Replica) acceptFromPrimary(m *Message) bool {
 		return false
 	}
 	r.elapsed = 0
-	r.resetAttempts()
+	r.backoff.resetAttempts()
 	r.probe = nil
 	return true
 }
@@ -292,7 +292,7 @@ func (r *Replica) maybeCommit() {
 	if r.commit >= p.inherited && !p.steppedDown && !r.leads { // rule: LeadInherited
 		r.leads = true
 		p.backups.chooseEager(r.quorum-1, r.config.Self, &r.membership)
-		r.resetAttempts()
+		r.backoff.resetAttempts()
 		r.leadership = &Leadership{Leading: true, View: r.view}
 		r.reportReconfiguration()
 	}
@@ -306,7 +306,7 @@ func (r *Replica) tickPrimary() {
 		r.elapsed++
 		return
 	}
-	r.tickBackoff(p.backups.quorumIdleTicks(r.quorum - 1))
+	r.backoff.tick(p.backups.quorumIdleTicks(r.quorum-1), &r.config)
 	r.sendLossChecks()
 	p.backups.markOverdue()
 	p.backups.flush()
@@ -333,7 +333,11 @@ func (r *Replica) sendRound() {
 	r.lease.request(p.round, r.now)
 	p.readings.add(clockReading{time: r.staleness.roundReading(r.now), round: p.round})
 	r.confirmReadings()
-	r.raiseFloor()
+	// The floor does not rise during a RECONFIGURATION: the learners had only reached the checkpoint at the time of the
+	// proposal, and may need later entries from the witness.
+	if !r.endsEpoch() { // rule: FloorStands (true)
+		r.active.raiseFloor(min(r.checkpoint.Op, r.commit), p.backups, &r.membership)
+	}
 	for i := range p.backups {
 		r.sendCommit(&p.backups[i], p.round, r.lease.duration)
 	}
@@ -346,7 +350,7 @@ func (r *Replica) sendCommit(b *progress, round, lease uint64) {
 		b.echo.wanted, b.due = false, true
 	}
 	r.send(b.id, Message{
-		Kind: KindCommit, Op: r.log.last(), Commit: r.commit, Kept: min(r.floor, r.commit), Round: round, Lease: lease,
+		Kind: KindCommit, Op: r.log.last(), Commit: r.commit, Kept: min(r.active.floor, r.commit), Round: round, Lease: lease,
 		Stamp: b.echo.confirmed.time, Clock: b.echo.confirmed.clock, Agree: b.willCatchUp(&r.log),
 	})
 }

@@ -12,7 +12,7 @@ import (
 func TestPrimaryOfAView(t *testing.T) {
 	b := newHarness(t, 1, Restored{})
 	for view, primary := range map[ViewNumber]ReplicaID{1: 2, 2: 3, 3: 1, 4: 2, 300: 1, 301: 2} {
-		require.Equal(t, primary, b.primaryOf(view), "view %d", view)
+		require.Equal(t, primary, b.active.primaryOf(view), "view %d", view)
 	}
 }
 

@@ -14,7 +14,7 @@ func (r *Replica) ReadBarrier(view ViewNumber, token uint64) error {
 	case r.lease.valid(view, r.now):
 		r.reads = append(r.reads, Read{Token: token, OK: true, Lease: true})
 	case !r.leadsView(view):
-		return fmt.Errorf("%w: view %d, primary %d", ErrNotPrimary, r.view, r.primaryOf(r.view))
+		return fmt.Errorf("%w: view %d, primary %d", ErrNotPrimary, r.view, r.active.primaryOf(r.view))
 	case r.primary.reads.len() >= r.config.ReadsMax:
 		return fmt.Errorf("%w: %d read barriers are pending", ErrOverloaded, r.config.ReadsMax)
 	default:

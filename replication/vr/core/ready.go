@@ -186,16 +186,15 @@ func (r *Replica) Process(in *In, out *Ready) bool {
 		return false
 	}
 	if *out = r.Ready(); hasPromise(out.Messages) && (out.MustSync || !out.Batch().Empty()) {
-		r.splitReady(out)
+		r.secondReady, r.hasSecondReady = splitReady(out), true
 	}
 	return true
 }
 
 // splitReady moves everything that must wait for the Ready's write into a second Ready.
-func (r *Replica) splitReady(out *Ready) {
+func splitReady(out *Ready) Ready {
 	var early []Outgoing
-	second := &r.secondReady
-	*second, r.hasSecondReady = *out, true
+	second := *out
 	second.Messages = slices.DeleteFunc(out.Messages, func(m Outgoing) bool {
 		if m.BeforePersist {
 			early = append(early, m)
@@ -208,6 +207,7 @@ func (r *Replica) splitReady(out *Ready) {
 		HardState: out.HardState, Truncate: out.Truncate, TruncateAbove: out.TruncateAbove, Entries: out.Entries, TruncateBelow: out.TruncateBelow,
 		Replace: out.Replace, MustSync: out.MustSync, Contacts: out.Contacts, StaleReads: out.StaleReads, Messages: early, More: true,
 	}
+	return second
 }
 
 // HasReady reports whether Ready would return anything to do.
@@ -253,15 +253,17 @@ func (r *Replica) Ready() Ready {
 		Handover:        r.handoverResult,
 		Reconfiguration: r.reconfigurationResult, Membership: r.enteredEpoch,
 	}
-	if r.contactsChanged {
-		r.contactsChanged, ready.Contacts = false, r.Contacts()
+	if r.contacts.changed {
+		r.contacts.changed, ready.Contacts = false, r.Contacts()
 	}
 	r.fillLogChanges(&ready)
 	promised := r.stateChanged()
 	if promised || len(ready.Entries) > 0 || ready.Truncate || ready.Replace != nil || r.commitHint.due {
 		// Include the commit-number: it saves work after a restart, and costs nothing here.
 		ready.HardState = &HardState{View: r.view, LastNormalView: r.lastNormalView, Commit: min(r.commit, r.log.last()), Membership: r.encodedMembership}
-		ready.MustSync = r.mustSync(&ready, promised) || r.commitHint.due
+		// Acknowledged operations that a crash loses can be recovered from the other replicas, but a promise cannot.
+		mustSync := promised || r.config.Durability == DurabilitySync || ready.Replace != nil // rule: ViewDurable
+		ready.MustSync = mustSync || r.commitHint.due
 		r.commitHint = commitHint{stored: ready.HardState.Commit}
 	}
 	ready.Deferrable = r.deferrable(&ready, promised)
@@ -280,12 +282,6 @@ func (r *Replica) Ready() Ready {
 	}
 	ready.Committed = r.log.slice(r.applied+1, r.readyCommit)
 	return ready
-}
-
-// mustSync reports whether a Ready must be synced to disk. Acknowledged operations that a crash loses can be recovered
-// from the other replicas, but a promise about a view cannot.
-func (r *Replica) mustSync(ready *Ready, promised bool) bool {
-	return promised || r.config.Durability == DurabilitySync || ready.Replace != nil // rule: ViewDurable
 }
 
 // Advance reports that everything in the last Ready is done.
@@ -423,12 +419,6 @@ type commitHint struct {
 	stored OpNumber
 	ticks  int  // since the last write
 	due    bool // the next Ready contains it
-}
-
-func (r *Replica) tickCommitHint() {
-	if r.commitHint.ticks++; r.config.NoteTicks > 0 && r.commitHint.ticks >= r.config.NoteTicks {
-		r.PersistCommit()
-	}
 }
 
 // PersistCommit makes the next Ready store the commit-number, if storage has an older one. Call it before shutdown. It

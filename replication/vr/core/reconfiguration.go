@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"unicode/utf8"
 )
 
 // Errors of Reconfigure, in addition to ErrNotPrimary, ErrHandingOver and ErrStopped. They guarantee that the call
@@ -80,31 +79,30 @@ func (r *Replica) Reconfigure(members []Member, dryRun bool) ([]MemberReport, er
 	case r.failure != nil:
 		return nil, ErrStopped
 	case !r.leads:
-		return nil, fmt.Errorf("%w: view %d, primary %d", ErrNotPrimary, r.view, r.primaryOf(r.view))
+		return nil, fmt.Errorf("%w: view %d, primary %d", ErrNotPrimary, r.view, r.active.primaryOf(r.view))
 	}
-	next := Membership{
-		Epoch: r.membership.Epoch + 1, Members: slices.Clone(members), Previous: r.membership.IDs(), LargestID: r.membership.LargestID,
-	}
-	if err := r.checkNext(&next); err != nil {
+	change := newMembershipChange(&r.membership, members)
+	if err := change.validate(); err != nil {
 		return nil, err
 	}
-	report := r.reportMembers(&next)
+	own := progress{id: r.config.Self, joined: true, match: r.log.last(), checkpoint: r.checkpoint.Op}
+	report := change.survey(&own, r.primary.backups, r.learners, r.config.ViewChangeTicksMin)
 	switch {
 	case r.handover != nil || r.handoverResult != nil:
 		return report, ErrHandingOver
 	case r.endsEpoch() || r.reconfigurationResult != nil: // rule: OneReconfiguration
 		return report, ErrReconfiguring
 	}
-	if err := r.checkReadiness(&next, report); err != nil || dryRun {
+	if err := change.checkReadiness(); err != nil || dryRun {
 		return report, err
 	}
 	previous, _ := r.log.hashAt(r.log.last())
-	e := Entry{Op: r.log.last() + 1, View: r.view, Kind: EntryReconfiguration, Payload: next.payload()}
+	e := Entry{Op: r.log.last() + 1, View: r.view, Kind: EntryReconfiguration, Payload: change.next.payload()}
 	e.Hash = chain(previous, e.Op, e.View, e.Kind, e.Payload)
 	r.lease.drop() // the lease does not bind the members of the next epoch
 	r.log.append(e)
 	r.primary.bytes += len(e.Payload)
-	r.pendingReconfiguration = &pendingReconfiguration{epoch: next.Epoch, op: e.Op, view: e.View, hash: e.Hash}
+	r.pendingReconfiguration = &pendingReconfiguration{epoch: change.next.Epoch, op: e.Op, view: e.View, hash: e.Hash}
 	return report, nil
 }
 
@@ -115,104 +113,6 @@ func (r *Replica) ExpectNext(epoch EpochNumber) error {
 		return fmt.Errorf("%w: epoch %d cannot begin in epoch %d", ErrMembership, epoch, r.membership.Epoch)
 	}
 	return nil
-}
-
-// checkNext refuses invalid members for the next epoch, and fills in the missing fields.
-func (r *Replica) checkNext(next *Membership) error {
-	ids := next.IDs()
-	if !ascending(ids) {
-		return fmt.Errorf("%w: ids %v must be positive, in ascending order, and 1 to %d in number", ErrMembership, ids, MembersMax)
-	}
-	if err := next.checkMembers(); err != nil {
-		return fmt.Errorf("%w: %w", ErrMembership, err)
-	}
-	for _, member := range next.Members {
-		was, known := r.membership.Member(member.ID)
-		switch {
-		case len(member.Address) > AddressBytesMax:
-			return fmt.Errorf("%w: an address of %d bytes", ErrMembership, len(member.Address))
-		case !utf8.ValidString(member.Address):
-			return fmt.Errorf("%w: address %q is not valid UTF-8", ErrMembership, member.Address)
-		case member.Incarnation < was.Incarnation:
-			return fmt.Errorf("%w: the incarnation of replica %d cannot decrease from %d to %d", ErrMembership, member.ID, was.Incarnation, member.Incarnation)
-		case !known && member.ID <= r.membership.LargestID: // rule: IDsAreNew
-			return fmt.Errorf("%w: id %d may have been used before; a new id must be above %d", ErrMembership, member.ID, r.membership.LargestID)
-		}
-	}
-	if err := r.checkWitnesses(next); err != nil {
-		return err
-	}
-	if slices.Equal(next.Members, r.membership.Members) {
-		return fmt.Errorf("%w: %v are the members already", ErrMembership, ids)
-	}
-	next.LargestID = max(next.LargestID, ids[len(ids)-1])
-	return nil
-}
-
-// reportMembers describes all current and proposed members, in ascending order.
-func (r *Replica) reportMembers(next *Membership) []MemberReport {
-	var report []MemberReport
-	ids := append(next.IDs(), r.membership.IDs()...)
-	slices.Sort(ids)
-	for _, id := range slices.Compact(ids) {
-		was, isMember := r.membership.Member(id)
-		will, stays := next.Member(id)
-		m := MemberReport{ID: id, Incarnation: was.Incarnation, Was: isMember, Will: stays}
-		if stays {
-			m.Incarnation, m.Raised = will.Incarnation, isMember && will.Incarnation > was.Incarnation
-		}
-		if isMember && !m.Raised {
-			m.Heard, m.Op = r.memberProgress(id)
-		} else {
-			m.Heard, m.Op = r.learnerProgress(id, m.Incarnation, will.Witness)
-		}
-		m.Ready = m.Heard && m.Op >= r.checkpoint.Op
-		report = append(report, m)
-	}
-	return report
-}
-
-// memberProgress reports whether a member is reachable, and the end of its log.
-func (r *Replica) memberProgress(id ReplicaID) (bool, OpNumber) {
-	if id == r.config.Self {
-		return true, r.log.last()
-	}
-	if b := r.primary.backups.get(id); b != nil {
-		return b.joined && b.idleTicks < r.config.ViewChangeTicksMin, b.match
-	}
-	return false, 0
-}
-
-// learnerProgress is memberProgress for a learner.
-func (r *Replica) learnerProgress(id ReplicaID, incarnation uint64, witness bool) (bool, OpNumber) {
-	for _, l := range r.learners {
-		if l.id == id && l.incarnation == incarnation && l.witness == witness && (!witness || l.logBase <= r.checkpoint.Op) {
-			return l.idleTicks < r.config.ViewChangeTicksMin, l.op
-		}
-	}
-	return false, 0
-}
-
-// checkReadiness refuses a change that would leave the group, for a long time or forever, without a quorum that has the
-// log.
-func (r *Replica) checkReadiness(next *Membership, report []MemberReport) error {
-	ready := 0
-	for _, m := range report {
-		if heard, _ := r.memberProgress(m.ID); m.Raised && heard {
-			return fmt.Errorf("%w: replica %d needs no new incarnation: its current one is still running", ErrNewcomer, m.ID)
-		}
-		if (!m.Was || m.Raised) && !m.Ready { // rule: NewcomersReady
-			return fmt.Errorf("%w: replica %d (reachable: %v) is at op-number %d, and must reach the checkpoint at %d",
-				ErrNewcomer, m.ID, m.Heard, m.Op, r.checkpoint.Op)
-		}
-		if m.Will && m.Ready {
-			ready++
-		}
-	}
-	if ready < next.quorum() { // rule: NextQuorum
-		return fmt.Errorf("%w: %d of %v are ready", ErrQuorum, ready, next.IDs())
-	}
-	return r.checkWitnessReadiness(next, report)
 }
 
 // endsEpoch reports whether the log ends with a RECONFIGURATION that is not known to be committed. Nothing may follow
@@ -250,12 +150,16 @@ func (r *Replica) setMembership(m Membership) {
 	r.membership, r.encodedMembership = m, m.Encode()
 	r.config.Members = m.IDs()
 	r.quorum = m.quorum()
-	r.others = slices.DeleteFunc(m.IDs(), func(id ReplicaID) bool { return id == r.config.Self })
-	r.isMember = r.isMemberOf(&m)
-	r.retainOldContacts()
-	r.contactsChanged = true
-	r.setActive(&m)
-	r.resetPeerStates()
+	r.others = without(r.config.Members, r.config.Self)
+	r.active = newActiveSet(&m, r.config.Self) // rule: WitnessNeverLeads
+	r.peers.reset(r.others)
+	r.contacts.retainOld(r.config.ViewChangeTicksMax)
+	r.contacts.changed = true
+	own, found := m.Member(r.config.Self)
+	r.isMember = found && own.Incarnation == r.config.Incarnation // rule: Incarnation
+	if r.isMember && own.Witness != r.config.Witness {
+		r.fail("replica %d is configured with Witness %v, but epoch %d has %v", r.config.Self, r.config.Witness, m.Epoch, own.Witness)
+	}
 }
 
 // Membership returns the membership of this replica's epoch, or of the last epoch that it knows.
@@ -296,10 +200,14 @@ func (r *Replica) enterEpoch(m Membership) {
 	if r.newerEpoch.Epoch <= m.Epoch {
 		r.newerEpoch = Membership{}
 	}
-	r.view, r.lastNormalView, r.attempts = m.View, m.View, 0
+	r.view, r.lastNormalView, r.backoff.attempts = m.View, m.View, 0
 	r.commitMax = r.commit
 	r.assumeRole()
-	r.notifyLearners()
+	for _, l := range r.learners {
+		if !m.Has(l.id) { // its configured sources may no longer be members
+			r.send(l.id, Message{Kind: KindStartEpoch, Membership: r.encodedMembership})
+		}
+	}
 	r.reportReconfiguration()
 }
 
@@ -324,10 +232,10 @@ func (r *Replica) assumeRole() {
 		r.status = StatusLeft
 	case !r.isMember:
 		r.becomeLeaving()
-	case r.primaryOf(r.view) == r.config.Self && r.log.last() == r.membership.Op:
+	case r.active.primaryOf(r.view) == r.config.Self && r.log.last() == r.membership.Op:
 		r.becomePrimary()
 		r.sendEpochStarted()
-	case r.primaryOf(r.view) == r.config.Self:
+	case r.active.primaryOf(r.view) == r.config.Self:
 		// The epoch has made progress without its first primary, so its first view is over.
 		r.becomeViewChange(r.view + 1)
 		r.sendEpochStarted()
@@ -335,17 +243,6 @@ func (r *Replica) assumeRole() {
 		r.becomeNormal(r.view)
 		r.sendPrepareOK()
 		r.sendEpochStarted()
-	}
-}
-
-// notifyLearners announces the epoch to the remaining learners, because their configured sources may no longer be
-// members.
-func (r *Replica) notifyLearners() {
-	for i := range r.learners {
-		if r.membership.Has(r.learners[i].id) {
-			continue
-		}
-		r.send(r.learners[i].id, Message{Kind: KindStartEpoch, Membership: r.encodedMembership})
 	}
 }
 
@@ -365,6 +262,30 @@ type departure struct {
 	resend  int
 }
 
+// resendDue counts a tick, and reports whether to announce the epoch again.
+func (d *departure) resendDue(resendTicks int) bool {
+	d.resend++
+	return d.resend >= resendTicks
+}
+
+// onEpochStarted counts the sender, and reports whether the removed member may leave. That takes a quorum of the new
+// members, in which the active members are either a quorum themselves or complete.
+func (d *departure) onEpochStarted(m *Message, members *Membership) bool {
+	if m.Epoch != members.Epoch {
+		return m.Epoch > members.Epoch // a later epoch exists, so this one has started
+	}
+	if member, found := members.Member(m.From); found && member.Incarnation == m.Incarnation {
+		d.started[m.From] = true
+	}
+	quorum, active, started := members.quorum(), members.active(), 0
+	for _, id := range active {
+		if d.started[id] {
+			started++
+		}
+	}
+	return len(d.started) >= quorum && started >= min(quorum, len(active)) // rule: ActivesBegin
+}
+
 func (r *Replica) becomeLeaving() {
 	r.status = StatusLeaving
 	r.departure = &departure{started: map[ReplicaID]bool{}}
@@ -380,21 +301,15 @@ func (r *Replica) announceEpoch() {
 	}
 }
 
-func (r *Replica) tickLeaving() {
-	if l := r.departure; l != nil {
-		if l.resend++; l.resend >= r.config.ResendTicks {
-			r.announceEpoch()
-		}
-	}
-}
-
 // stepEpoch handles the messages that cross epochs.
 func (r *Replica) stepEpoch(m *Message) {
 	switch m.Kind {
 	case KindStartEpoch:
 		r.onStartEpoch(m)
 	case KindEpochStarted:
-		r.onEpochStarted(m)
+		if r.departure != nil && r.departure.onEpochStarted(m, &r.membership) {
+			r.becomeLeft()
+		}
 	case KindGetCommitted:
 		r.onGetCommitted(m)
 	case KindNewCommitted:
@@ -408,24 +323,36 @@ func (r *Replica) stepEpoch(m *Message) {
 func (r *Replica) onOtherEpoch(m *Message) {
 	if m.Epoch < r.membership.Epoch {
 		r.notifyEpoch(m.From)
-	} else if r.mayNotify(m.From) {
+	} else if r.notices.allow(m.From) {
 		r.send(m.From, r.withProgress(Message{Kind: KindGetCommitted}))
 	}
 }
 
-// mayNotify rate-limits messages to replicas in other epochs: one per replica within ResendTicks, to a bounded number
-// of replicas.
-func (r *Replica) mayNotify(to ReplicaID) bool {
-	if slices.Contains(r.notified, to) || len(r.notified) >= 2*MembersMax {
+// noticeLimiter rate-limits messages to replicas in other epochs: one per replica and interval, to a bounded number of
+// replicas.
+type noticeLimiter struct {
+	notified []ReplicaID // in this interval
+	ticks    int
+}
+
+// allow reports whether a replica may be sent a message, and counts the message if so.
+func (l *noticeLimiter) allow(to ReplicaID) bool {
+	if slices.Contains(l.notified, to) || len(l.notified) >= 2*MembersMax {
 		return false
 	}
-	r.notified = append(r.notified, to)
+	l.notified = append(l.notified, to)
 	return true
+}
+
+func (l *noticeLimiter) tick(interval int) {
+	if l.ticks++; l.ticks >= interval {
+		*l = noticeLimiter{}
+	}
 }
 
 // notifyEpoch sends a replica the newest epoch that this one knows.
 func (r *Replica) notifyEpoch(to ReplicaID) {
-	if !r.mayNotify(to) {
+	if !r.notices.allow(to) {
 		return
 	}
 	record := r.encodedMembership
@@ -444,7 +371,7 @@ func (r *Replica) onStartEpoch(m *Message) {
 		r.notifyEpoch(m.From)
 		return
 	case announced.Epoch == r.membership.Epoch:
-		r.retainOldContacts()
+		r.contacts.retainOld(r.config.ViewChangeTicksMax)
 		// A recovering replica must not respond: the sender may have the last copy of entries that it lost.
 		if r.isMember && r.status != StatusRecovering {
 			r.send(m.From, Message{Kind: KindEpochStarted})
@@ -461,8 +388,8 @@ func (r *Replica) onStartEpoch(m *Message) {
 		r.becomeLeft() // a later epoch exists, so the one that removed this replica has started
 		return
 	}
-	r.newerEpoch, r.contactsChanged = announced, true
-	if hash, ok := r.log.hashAt(announced.Op); ok && hash == announced.Hash {
+	r.newerEpoch, r.contacts.changed = announced, true
+	if r.log.has(announced.Op, announced.Hash) {
 		r.advanceCommit(announced.Op)
 		return
 	}
@@ -474,57 +401,31 @@ func (r *Replica) onStartEpoch(m *Message) {
 	r.learnFrom(m.From)
 }
 
-// onEpochStarted counts the members that have started the epoch.
-func (r *Replica) onEpochStarted(m *Message) {
-	l := r.departure
-	switch {
-	case l == nil || m.Epoch < r.membership.Epoch:
-		return
-	case m.Epoch == r.membership.Epoch:
-		if member, found := r.membership.Member(m.From); found && member.Incarnation == m.Incarnation {
-			l.started[m.From] = true
-		}
-	case m.Epoch > r.membership.Epoch:
-		r.becomeLeft()
-		return
-	}
-	if r.epochHasStarted(l.started) {
-		r.becomeLeft()
-	}
-}
-
 func (r *Replica) becomeLeft() { r.status, r.departure, r.committedFetch = StatusLeft, nil, nil }
-
-// checkEpoch validates the messages that cross epochs, whose senders need not be members.
-func (r *Replica) checkEpoch(m *Message) error {
-	switch {
-	case m.From == r.config.Self || m.From == 0:
-		return fmt.Errorf("%w: from replica %d", ErrRefused, m.From)
-	case m.Epoch > viewMax || m.View > viewMax:
-		return fmt.Errorf("%w: epoch %d, view %d", ErrRefused, m.Epoch, m.View)
-	case m.Kind != KindNewCommitted && len(m.Entries) > 0:
-		return fmt.Errorf("%w: %v with entries", ErrRefused, m.Kind)
-	}
-	if m.Kind == KindStartEpoch {
-		if announced, err := m.Membership.Decode(); err != nil || announced.Epoch == 0 {
-			return fmt.Errorf("%w: STARTEPOCH of epoch %d: %w", ErrRefused, announced.Epoch, orFirstEpoch(err))
-		}
-	}
-	return checkEntries(m)
-}
-
-var errFirstEpoch = errors.New("epoch 0 is never announced")
-
-func orFirstEpoch(err error) error {
-	if err == nil {
-		return errFirstEpoch
-	}
-	return err
-}
 
 // oldContactTimeouts is for how many times ViewChangeTicksMax the members of the previous epoch remain contacts, after
 // one of them last sent a message about the new epoch.
 const oldContactTimeouts = 4
+
+// contactState records how long the members of the previous epoch remain contacts, and whether the next Ready must
+// report the contacts.
+type contactState struct {
+	oldTicks int
+	changed  bool
+}
+
+// retainOld keeps the members of the previous epoch as contacts for oldContactTimeouts timeouts from now.
+func (c *contactState) retainOld(timeout int) {
+	c.changed = c.changed || c.oldTicks == 0
+	c.oldTicks = oldContactTimeouts * timeout
+}
+
+func (c *contactState) tick() {
+	if c.oldTicks > 0 {
+		c.oldTicks--
+		c.changed = c.changed || c.oldTicks == 0
+	}
+}
 
 // Contacts returns the replicas to which this one may have to open a connection: the members of its epoch, the members
 // of a later epoch that it has heard of, and for a while the members of the previous epoch, which may be waiting for
@@ -545,23 +446,10 @@ func (r *Replica) Contacts() []Member {
 			add(Member{ID: id})
 		}
 	}
-	if r.oldContactTicks > 0 {
+	if r.contacts.oldTicks > 0 {
 		for _, id := range r.membership.Previous {
 			add(Member{ID: id})
 		}
 	}
 	return slices.DeleteFunc(contacts, func(m Member) bool { return m.ID == r.config.Self })
-}
-
-// retainOldContacts keeps the members of the previous epoch as contacts for a while.
-func (r *Replica) retainOldContacts() {
-	r.contactsChanged = r.contactsChanged || r.oldContactTicks == 0
-	r.oldContactTicks = oldContactTimeouts * r.config.ViewChangeTicksMax
-}
-
-func (r *Replica) tickContacts() {
-	if r.oldContactTicks > 0 {
-		r.oldContactTicks--
-		r.contactsChanged = r.contactsChanged || r.oldContactTicks == 0
-	}
 }

@@ -531,7 +531,7 @@ func TestRemovedMembersStayContactsForAWhile(t *testing.T) {
 	b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 2})
 	require.EqualValues(t, 1, b.Status().Epoch)
 	require.Equal(t, []Member{{ID: 1}, {ID: 4, Address: "host-4:1"}, {ID: 3}}, b.Contacts())
-	ticks := b.oldContactTicks
+	ticks := b.contacts.oldTicks
 	for range ticks - 1 {
 		b.Tick()
 		b.drain()
@@ -544,7 +544,7 @@ func TestRemovedMembersStayContactsForAWhile(t *testing.T) {
 	}
 	require.Equal(t, []ReplicaID{1, 4, 3}, contactIDs(b))
 	b.Tick()
-	require.True(t, b.contactsChanged)
+	require.True(t, b.contacts.changed)
 	b.broadcast(Message{Kind: KindProbe, View: 2})
 	require.Equal(t, []Member{{ID: 1}, {ID: 4, Address: "host-4:1"}}, b.Ready().Contacts)
 	b.Advance()
@@ -595,4 +595,41 @@ func TestExpectNextDetectsAConcurrentChange(t *testing.T) {
 	require.ErrorIs(t, b.ExpectNext(0), ErrMembership)
 	require.ErrorIs(t, b.ExpectNext(2), ErrMembership)
 	require.NoError(t, backup1(t, nil).ExpectNext(2), "a backup leaves the refusal to Reconfigure")
+}
+
+func TestNoticeLimiterAllowsOneMessagePerReplicaAndInterval(t *testing.T) {
+	var l noticeLimiter
+	require.True(t, l.allow(1))
+	l.tick(2)
+	require.False(t, l.allow(1))
+	l.tick(2)
+	for id := range ReplicaID(2 * MembersMax) {
+		require.True(t, l.allow(1+id))
+	}
+	require.False(t, l.allow(1000), "the number of replicas is bounded")
+}
+
+func TestContactStateReportsWhenOldMembersComeAndGo(t *testing.T) {
+	var c contactState
+	c.retainOld(1)
+	require.True(t, c.changed)
+	c.changed = false
+	c.tick()
+	c.retainOld(1)
+	for range oldContactTimeouts {
+		require.False(t, c.changed)
+		c.tick()
+	}
+	require.True(t, c.changed)
+}
+
+func TestDepartureWaitsForTheActiveMembers(t *testing.T) {
+	members := &Membership{Epoch: 2, Members: []Member{{ID: 1}, {ID: 2, Incarnation: 1}, {ID: 3, Witness: true}}}
+	d := departure{started: map[ReplicaID]bool{}}
+	require.False(t, d.onEpochStarted(&Message{From: 1, Epoch: 2}, members))
+	require.False(t, d.onEpochStarted(&Message{From: 3, Epoch: 2}, members), "a quorum with only one active member")
+	require.False(t, d.onEpochStarted(&Message{From: 2, Epoch: 2}, members), "another incarnation")
+	require.False(t, d.onEpochStarted(&Message{From: 2, Epoch: 1, Incarnation: 1}, members), "an earlier epoch")
+	require.True(t, d.onEpochStarted(&Message{From: 9, Epoch: 3}, members), "a later epoch")
+	require.True(t, d.onEpochStarted(&Message{From: 2, Epoch: 2, Incarnation: 1}, members))
 }

@@ -118,7 +118,7 @@ func (r *Replica) restart() {
 	switch {
 	case r.view > r.lastNormalView:
 		r.becomeViewChange(r.view)
-	case r.view > 0 && r.primaryOf(r.view) == r.config.Self:
+	case r.view > 0 && r.active.primaryOf(r.view) == r.config.Self:
 		// The primary may have sent PREPAREs that it never persisted. In its old view, it could assign their op-numbers
 		// to other operations.
 		r.becomeViewChange(r.view + 1) // rule: NeverResume
@@ -148,6 +148,57 @@ type recovery struct {
 	// attempts counts the earlier attempts since startup. Each attempt gets a longer timeout; otherwise, on a slow
 	// link, every response would arrive after its attempt had ended.
 	attempts int
+}
+
+// responseFrom returns a member's response to this attempt, or nil.
+func (c *recovery) responseFrom(member ReplicaID) *Message {
+	if at := slices.IndexFunc(c.responses, func(m Message) bool { return m.From == member }); at >= 0 {
+		return &c.responses[at]
+	}
+	return nil
+}
+
+// record keeps each member's response with the latest view. It returns false for a response to another attempt, or
+// from a view before the promised one.
+func (c *recovery) record(m *Message, promised ViewNumber) bool {
+	if m.Nonce != c.nonce { // rule: RecoveryNonce
+		return false
+	}
+	if m.View < promised { // rule: RecoveryLeastView
+		return false
+	}
+	if known := c.responseFrom(m.From); known == nil {
+		c.responses = append(c.responses, *m)
+	} else if known.View <= m.View {
+		*known = *m
+	}
+	return true
+}
+
+// choose returns the response from the primary of the largest reported view, once enough (f+1) other replicas have
+// responded; until then it returns nil. As in acceptsView, a view far ahead counts only if that many members name it.
+func (c *recovery) choose(enough int, promised ViewNumber, active *activeSet) *Message {
+	if len(c.responses) < enough { // rule: RecoveryQuorum
+		return nil
+	}
+	best, votes := &c.responses[0], 0
+	for i := range c.responses {
+		switch m := &c.responses[i]; {
+		case m.View > best.View:
+			best, votes = m, 1
+		case m.View == best.View:
+			if votes++; m.From == active.primaryOf(m.View) {
+				best = m
+			}
+		}
+	}
+	switch {
+	case best.From != active.primaryOf(best.View): // rule: RecoveryPrimary
+		return nil
+	case best.View > promised+viewJumpMax && votes < enough:
+		return nil
+	}
+	return best
 }
 
 // needsRecovery reports whether a starting replica must recover. A replica that was never normal in a view need not: it
@@ -184,7 +235,7 @@ func (r *Replica) attemptRecovery() {
 // promised, which the others must reach before they respond.
 func (r *Replica) sendRecovery() {
 	for _, to := range r.others {
-		if !slices.ContainsFunc(r.recovery.responses, func(m Message) bool { return m.From == to }) {
+		if r.recovery.responseFrom(to) == nil {
 			r.send(to, Message{Kind: KindRecovery, Nonce: r.recovery.nonce, First: r.commit + 1})
 		}
 	}
@@ -245,50 +296,12 @@ func (r *Replica) onRecovery(m *Message) {
 // onRecoveryResponse collects the responses (VRR 4.3, step 3).
 func (r *Replica) onRecoveryResponse(m *Message) {
 	c := r.recovery
-	if c == nil || r.transfer != nil || r.fetchInFlight {
+	if c == nil || r.transfer != nil || r.fetchInFlight || !c.record(m, r.view) {
 		return
 	}
-	if m.Nonce != c.nonce { // rule: RecoveryNonce
-		return
-	}
-	if m.View < r.view { // rule: RecoveryLeastView
-		return
-	}
-	c.responses = slices.DeleteFunc(c.responses, func(a Message) bool { return a.From == m.From && a.View <= m.View })
-	if !slices.ContainsFunc(c.responses, func(a Message) bool { return a.From == m.From }) {
-		c.responses = append(c.responses, *m)
-	}
-	if best := r.chooseRecoveryResponse(); best != nil {
+	if best := c.choose(len(r.others)/2+1, r.view, &r.active); best != nil {
 		r.recoverFrom(*best)
 	}
-}
-
-// chooseRecoveryResponse returns the response from the primary of the largest reported view, once f+1 other replicas
-// have responded; until then it returns nil. As in acceptsView, a view far ahead counts only if f+1 members name it.
-func (r *Replica) chooseRecoveryResponse() *Message {
-	responses, enough := r.recovery.responses, len(r.others)/2+1
-	if len(responses) < enough { // rule: RecoveryQuorum
-		return nil
-	}
-	best := &responses[0]
-	for i := range responses {
-		if responses[i].View > best.View || responses[i].View == best.View && r.primaryOf(best.View) == responses[i].From {
-			best = &responses[i]
-		}
-	}
-	votes := 0
-	for i := range responses {
-		if responses[i].View == best.View {
-			votes++
-		}
-	}
-	switch {
-	case best.From != r.primaryOf(best.View): // rule: RecoveryPrimary
-		return nil
-	case best.View > r.view+viewJumpMax && votes < enough:
-		return nil
-	}
-	return best
 }
 
 // recoverFrom makes the local log equal to the primary's. Missing entries come by state transfer from any member that
@@ -302,7 +315,7 @@ func (r *Replica) recoverFrom(m Message) {
 	if r.conflictsWithCommitted(&m) {
 		return
 	}
-	if hash, ok := r.log.hashAt(m.Op); ok && hash == m.Hash {
+	if r.log.has(m.Op, m.Hash) {
 		r.replaceAbove(m.Op, nil)
 		r.commitMax = max(r.commitMax, m.Commit)
 		if r.failure == nil {
@@ -311,21 +324,6 @@ func (r *Replica) recoverFrom(m Message) {
 		return
 	}
 	r.beginTransfer(&stateTransfer{kind: transferRecovery, view: m.View, from: m.From, want: m.Op, wantHash: m.Hash, commit: m.Commit})
-}
-
-// matchesRecoveryTarget reports whether a fetched log matches the primary's up to the op-number in its
-// RECOVERYRESPONSE. below is the op-number before the first fetched entry. Operations covered by a checkpoint were
-// committed in that view or a later one, and need no comparison.
-func (r *Replica) matchesRecoveryTarget(t *stateTransfer, below OpNumber) bool {
-	if t.want <= r.installedOp { // rule: RecoveryHash (true)
-		return true
-	}
-	if t.want > below {
-		at := int(t.want - below - 1)
-		return at < len(t.buffer) && t.buffer[at].Hash == t.wantHash
-	}
-	hash, ok := r.log.hashAt(t.want)
-	return ok && hash == t.wantHash
 }
 
 // A replica with a damaged log or checkpoint may have lost acknowledged operations, so it recovers. Its storage stays

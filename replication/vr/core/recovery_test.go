@@ -352,3 +352,26 @@ func TestADamagedGroupOfOneStops(t *testing.T) {
 	_, err := New(config, Restored{HardState: HardState{View: 1, LastNormalView: 1}, Damaged: true})
 	require.ErrorIs(t, err, ErrRestored)
 }
+
+// Replica 1 of five has promised view 2. The primary of view v is replica 1 + v mod 5.
+func TestRecoveryChoosesThePrimaryOfTheLatestView(t *testing.T) {
+	active := newActiveSet(&Membership{Members: membersOf(1, 2, 3, 4, 5)}, 1)
+	c := recovery{nonce: 7}
+	respond := func(from ReplicaID, view ViewNumber) *Message {
+		require.True(t, c.record(&Message{From: from, View: view, Nonce: 7}, 2))
+		return c.choose(3, 2, &active)
+	}
+	require.False(t, c.record(&Message{From: 2, View: 2, Nonce: 6}, 2), "another attempt")
+	require.False(t, c.record(&Message{From: 2, View: 1, Nonce: 7}, 2), "before the promised view")
+	require.Nil(t, respond(3, 2))
+	require.Nil(t, respond(2, 2))
+	require.Nil(t, respond(2, 2), "a duplicate is no vote")
+	require.Nil(t, respond(5, 3), "the primary of view 3 has not responded")
+	require.Nil(t, respond(5, 2), "a late response does not replace a newer one")
+	require.EqualValues(t, 4, respond(4, 3).From)
+
+	const far = 5*viewJumpMax + 3
+	require.Nil(t, respond(4, far))
+	require.Nil(t, respond(2, far))
+	require.EqualValues(t, 4, respond(3, far).From, "a far view needs f+1 votes")
+}

@@ -18,7 +18,7 @@ type Replica struct {
 	// quorum is f+1 of 2f+1 (a majority of an even number).
 	quorum   int
 	isMember bool // this replica is a member of the epoch
-	activeSet
+	active   activeSet
 
 	status Status
 	leads  bool // this replica is a primary that accepts proposals and reads
@@ -37,9 +37,9 @@ type Replica struct {
 	failure    error
 
 	// elapsed counts ticks since the last message from the primary, or since the view change began; timeout is its
-	// randomized limit. attempts counts view changes since the last view that worked.
-	elapsed, timeout, attempts int
-	backoff                    timeoutBackoff
+	// randomized limit.
+	elapsed, timeout int
+	backoff          timeoutBackoff
 	// farViews has, for each member, the largest view that it named more than viewJumpMax ahead of this replica's.
 	farViews map[ReplicaID]ViewNumber
 
@@ -57,19 +57,15 @@ type Replica struct {
 
 	// newerEpoch is a later epoch that this replica has heard of, but whose RECONFIGURATION it lacks. Epoch 0 means
 	// none.
-	newerEpoch     Membership
-	committedFetch *committedFetch // while the replica needs entries that it cannot get as a member
-	departure      *departure      // while status is leaving
-	learners       []learner
-	// notified are the replicas that were sent an epoch notification in the last notifiedTicks.
-	notified      []ReplicaID
-	notifiedTicks int
-	// oldContactTicks is how much longer the members of the previous epoch remain contacts.
-	oldContactTicks        int
-	contactsChanged        bool
+	newerEpoch             Membership
+	committedFetch         *committedFetch // while the replica needs entries that it cannot get as a member
+	departure              *departure      // while status is leaving
+	learners               learnerSet
+	notices                noticeLimiter
+	contacts               contactState
 	pendingReconfiguration *pendingReconfiguration
 	commitHint             commitHint
-	peerStates             []peerState
+	peers                  rollbackDetector
 	diskFull               bool // see SetFull
 
 	// deferred are the deferred Readies that are not durable yet; lastDeferral numbers them.
@@ -129,10 +125,10 @@ func New(config Config, restored Restored) (*Replica, error) {
 	r.commitHint.stored = restored.HardState.Commit
 	r.skipApplying()
 	// A primary or a replica in a view change had no valid grant.
-	if r.view == r.lastNormalView && r.primaryOf(r.view) != config.Self {
+	if r.view == r.lastNormalView && r.active.primaryOf(r.view) != config.Self {
 		r.grant.assumeLongest(r.view, r.now)
 	}
-	r.contactsChanged = false // the driver calls Contacts itself at startup
+	r.contacts.changed = false // the driver calls Contacts itself at startup
 	if r.isJoining() && len(r.learnSources()) == 0 {
 		return nil, fmt.Errorf("%w: the only replica of its group cannot rejoin as a later incarnation: no other replica has its log", ErrRestored)
 	}
@@ -151,14 +147,6 @@ func New(config Config, restored Restored) (*Replica, error) {
 	return r, nil
 }
 
-// primaryOf returns a view's primary; view 0, before the first one, has none.
-func (r *Replica) primaryOf(view ViewNumber) ReplicaID {
-	if view == 0 {
-		return 0
-	}
-	return r.active[uint64(view)%uint64(len(r.active))]
-}
-
 // leadsView reports whether this replica accepts proposals and reads for a view.
 func (r *Replica) leadsView(view ViewNumber) bool {
 	return r.leads && r.view == view
@@ -167,7 +155,7 @@ func (r *Replica) leadsView(view ViewNumber) bool {
 // resetTimeout restarts the timer with a new random timeout, which grows with each failed view change.
 func (r *Replica) resetTimeout() {
 	spread := uint64(r.config.ViewChangeTicksMax - r.config.ViewChangeTicksMin + 1)
-	r.timeout = (r.config.ViewChangeTicksMin + int(r.config.Rand()%spread)) << r.timeoutDoublings()
+	r.timeout = r.backoff.scale(r.config.ViewChangeTicksMin + int(r.config.Rand()%spread))
 	r.elapsed = 0
 }
 
@@ -199,18 +187,20 @@ func (r *Replica) Step(m Message) error {
 
 // stepMember handles a message from another member of the epoch.
 func (r *Replica) stepMember(m *Message) {
-	if r.checkRollback(m); r.failure != nil {
+	current := DurableState{View: r.view, Normal: r.lastNormalView, Op: r.log.last()}
+	if err := r.peers.checkOwn(m, current, r.checkpoint.Op, r.status == StatusRecovering); err != nil && !r.config.Forced {
+		r.failWith(err)
 		return
 	}
-	if r.hasRolledBack(m) {
+	if r.peers.hasRolledBack(m, &r.log, r.lastNormalView) {
 		r.send(m.From, Message{Kind: KindProbeOK}) // matches no probe; it only carries Message.Past
 		return
 	}
-	r.recordPeerState(m)
+	r.peers.record(m)
 	switch {
 	case r.status == StatusRecovering:
 		r.stepRecovering(m)
-	case r.acceptsView(m) && !r.grant.delays(m, r.view, r.primaryOf(r.view), r.now):
+	case r.acceptsView(m) && !r.grant.delays(m, r.view, r.active.primaryOf(r.view), r.now):
 		r.handle(m)
 	}
 }
@@ -255,9 +245,13 @@ func (r *Replica) Tick() {
 	if r.failure != nil {
 		return
 	}
+	r.learners.tick(r.config.ViewChangeTicksMax)
+	r.notices.tick(r.config.ResendTicks)
+	r.contacts.tick()
 	r.tickLearning()
-	r.tickLeaving()
-	r.tickContacts()
+	if r.departure != nil && r.departure.resendDue(r.config.ResendTicks) {
+		r.announceEpoch()
+	}
 	if r.status == StatusRecovering || !r.isMember {
 		r.tickRecovery()
 		r.checkInvariants()
@@ -267,7 +261,7 @@ func (r *Replica) Tick() {
 		r.tickPrimary()
 	} else {
 		r.elapsed++
-		r.tickBackoff(r.elapsed)
+		r.backoff.tick(r.elapsed, &r.config)
 	}
 	r.tickProbe()
 	if view := r.grant.awaitedAfter(r.view); view > 0 && !r.grant.binds(r.view, r.now) {
@@ -275,7 +269,9 @@ func (r *Replica) Tick() {
 	}
 	r.staleness.tick(r.config.ResendTicks)
 	r.requestEcho()
-	r.tickCommitHint()
+	if r.commitHint.ticks++; r.config.NoteTicks > 0 && r.commitHint.ticks >= r.config.NoteTicks {
+		r.PersistCommit()
+	}
 	r.tickViewChange()
 	r.tickTransfer()
 	r.tickHandover()
@@ -289,7 +285,7 @@ func (r *Replica) send(to ReplicaID, m Message) {
 	if m.View == 0 {
 		m.View = r.view
 	}
-	r.attachPeerState(&m)
+	r.peers.attach(&m)
 	// Only a primary's PREPARE and COMMIT promise nothing about its disk, so only they may precede the write.
 	before := m.Kind == KindPrepare || m.Kind == KindCommit // rule: PrepareOKDurable, ViewDurable
 	r.out = append(r.out, Outgoing{Message: m, BeforePersist: before})
@@ -371,7 +367,7 @@ func (r *Replica) Status() (status ReplicaStatus) {
 func (r *Replica) Describe(status *ReplicaStatus) {
 	status.Status, status.Epoch, status.Members = r.status, r.membership.Epoch, r.config.Members
 	status.Member, status.Learners = r.isMember, len(r.learners)
-	status.View, status.LastNormalView, status.Primary = r.view, r.lastNormalView, r.primaryOf(r.view)
+	status.View, status.LastNormalView, status.Primary = r.view, r.lastNormalView, r.active.primaryOf(r.view)
 	status.Op, status.Commit, status.Applied = r.log.last(), r.commit, r.applied
 	status.FirstRetained, status.Checkpoint = r.log.base.Op+1, r.checkpoint
 	status.Leading, status.Transferring, status.Awaited = r.leads, r.transfer != nil, r.grant.awaitedAfter(r.view)

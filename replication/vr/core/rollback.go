@@ -56,9 +56,31 @@ type peerState struct {
 	reportedIn ViewNumber
 }
 
-// recordPeerState records the durable state that a member's message reveals.
-func (r *Replica) recordPeerState(m *Message) {
-	known := r.findPeerState(m.From)
+// rollbackDetector has the durable states that the other members have reported in this epoch.
+type rollbackDetector struct {
+	peers []peerState
+}
+
+// reset clears the records at the start of an epoch.
+func (d *rollbackDetector) reset(others []ReplicaID) {
+	d.peers = nil
+	for _, id := range others {
+		d.peers = append(d.peers, peerState{id: id})
+	}
+}
+
+func (d *rollbackDetector) find(id ReplicaID) *peerState {
+	for i := range d.peers {
+		if d.peers[i].id == id {
+			return &d.peers[i]
+		}
+	}
+	return nil
+}
+
+// record records the durable state that a member's message reveals.
+func (d *rollbackDetector) record(m *Message) {
+	known := d.find(m.From)
 	if known == nil || m.Kind == KindGetState { // a GETSTATE names the requested view, not the sender's
 		return
 	}
@@ -76,61 +98,41 @@ func (r *Replica) recordPeerState(m *Message) {
 	known.reportedIn = max(known.reportedIn, m.View)
 }
 
-func (r *Replica) findPeerState(id ReplicaID) *peerState {
-	for i := range r.peerStates {
-		if r.peerStates[i].id == id {
-			return &r.peerStates[i]
-		}
-	}
-	return nil
-}
-
-// resetPeerStates clears the records at the start of an epoch.
-func (r *Replica) resetPeerStates() {
-	r.peerStates = nil
-	for _, id := range r.others {
-		r.peerStates = append(r.peerStates, peerState{id: id})
-	}
-}
-
-// attachPeerState adds the receiver's reported state to a message. A PREPARE has none, so that it is identical for all
+// attach adds the receiver's reported state to a message. A PREPARE has none, so that it is identical for all
 // backups; a backup that lacks earlier entries ignores it anyway.
-func (r *Replica) attachPeerState(m *Message) {
+func (d *rollbackDetector) attach(m *Message) {
 	if m.Kind == KindPrepare || m.Kind >= KindStartEpoch { // rule: Reminded (true)
 		return
 	}
-	if known := r.findPeerState(m.To); known != nil {
+	if known := d.find(m.To); known != nil {
 		m.Past = known.DurableState
 	}
 }
 
-// checkRollback stops the replica if it is behind the state that it reported to the sender. An intact log can be
-// shorter for two reasons: an operator forced the replica, or a checkpoint of a later view replaced an abandoned
-// branch. In the second case the replica acknowledges nothing until it is in the later view.
-func (r *Replica) checkRollback(m *Message) {
-	reported, current := m.Past, DurableState{View: r.view, Normal: r.lastNormalView, Op: r.log.last()}
-	if reported == (DurableState{}) || r.config.Forced { // rule: Reminded (true)
-		return
+// checkOwn returns a ForgottenError if this replica's current state is behind the one that it reported to the sender.
+// A shorter log is no rollback while the replica is recovering, or if a checkpoint of a later view has replaced an
+// abandoned branch. In the second case the replica acknowledges nothing until it is in the later view.
+func (d *rollbackDetector) checkOwn(m *Message, current DurableState, checkpoint OpNumber, recovering bool) error {
+	reported := m.Past
+	shorter := reported.Normal == current.Normal && reported.Op > current.Op && current.Op != checkpoint && !recovering
+	if reported.View > current.View || reported.Normal > current.Normal || shorter { // rule: Reminded
+		return &ForgottenError{By: m.From, Said: reported, Has: current}
 	}
-	shorter := reported.Normal == current.Normal && reported.Op > current.Op && current.Op != r.checkpoint.Op && r.status != StatusRecovering
-	if reported.View > current.View || reported.Normal > current.Normal || shorter {
-		r.failWith(&ForgottenError{By: m.From, Said: reported, Has: current})
-	}
+	return nil
 }
 
 // hasRolledBack reports whether the log in a DOVIEWCHANGE is behind what its sender reported in an earlier view.
 // Counting that message could elect a log without operations that the sender helped to commit. For a shorter log of the
 // same view, the local log must prove that it is the same branch.
-func (r *Replica) hasRolledBack(m *Message) bool {
-	known := r.findPeerState(m.From)
+func (d *rollbackDetector) hasRolledBack(m *Message, own *log, lastNormalView ViewNumber) bool {
+	known := d.find(m.From)
 	if m.Kind != KindDoViewChange || known == nil || m.View <= known.reportedIn { // rule: Reminded (true)
 		return false
 	}
 	if m.LastNormalView != known.Normal {
 		return m.LastNormalView < known.Normal
 	}
-	hash, ok := r.log.hashAt(m.Op)
-	return m.Op < known.Op && r.lastNormalView == known.Normal && r.log.last() >= known.Op && ok && hash == m.Hash
+	return m.Op < known.Op && lastNormalView == known.Normal && own.last() >= known.Op && own.has(m.Op, m.Hash)
 }
 
 // ErrReplaced matches every ReplacedError.

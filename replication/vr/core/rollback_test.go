@@ -88,3 +88,39 @@ func TestShorterLogIsNotAlwaysARollback(t *testing.T) {
 	b.step(reminder)
 	require.NoError(t, b.Failure())
 }
+
+func TestRollbackDetectorEchoesTheLatestReportedState(t *testing.T) {
+	var d rollbackDetector
+	d.reset([]ReplicaID{2})
+	echoed := func(kind Kind) DurableState {
+		m := Message{Kind: kind, To: 2}
+		d.attach(&m)
+		return m.Past
+	}
+	d.record(&Message{Kind: KindPrepareOK, From: 2, View: 1, Op: 5})
+	d.record(&Message{Kind: KindPrepareOK, From: 2, View: 1, Op: 4}) // late
+	d.record(&Message{Kind: KindStartViewChange, From: 2, View: 2})
+	d.record(&Message{Kind: KindGetState, From: 2, View: 9}) // not the sender's view
+	require.Equal(t, DurableState{View: 2, Normal: 1, Op: 5}, echoed(KindCommit))
+	require.Zero(t, echoed(KindPrepare))
+
+	own := &log{entries: entries("a", 1, 1, 1, 1, 1)}
+	shorter := &Message{Kind: KindDoViewChange, From: 2, View: 2, LastNormalView: 1, Op: 4, Hash: own.at(4).Hash}
+	require.True(t, d.hasRolledBack(shorter, own, 1))
+	require.False(t, d.hasRolledBack(shorter, &log{entries: entries("b", 1, 1, 1, 1, 1)}, 1), "another branch proves nothing")
+
+	d.reset([]ReplicaID{2})
+	require.Zero(t, echoed(KindCommit))
+}
+
+func TestRollbackDetectorChecksTheOwnState(t *testing.T) {
+	var d rollbackDetector
+	m := &Message{From: 2, Past: DurableState{View: 3, Normal: 2, Op: 5}}
+	shorter := DurableState{View: 3, Normal: 2, Op: 4}
+	require.NoError(t, d.checkOwn(m, m.Past, 0, false))
+	require.NoError(t, d.checkOwn(m, DurableState{View: 3, Normal: 3, Op: 4}, 0, false), "the log of a later view")
+	require.NoError(t, d.checkOwn(m, shorter, 4, false), "a checkpoint has replaced the log")
+	require.NoError(t, d.checkOwn(m, shorter, 0, true), "the replica is recovering")
+	require.ErrorIs(t, d.checkOwn(m, shorter, 0, false), ErrForgotten)
+	require.ErrorIs(t, d.checkOwn(m, DurableState{View: 2, Normal: 2, Op: 5}, 0, true), ErrForgotten)
+}

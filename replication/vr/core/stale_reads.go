@@ -103,7 +103,7 @@ func (r *Replica) isCertainlyPrimary() bool { return r.HoldsLease() || r.leads &
 // requestEcho makes a backup request the echo of a new clock reading, if a waiting read needs one.
 func (r *Replica) requestEcho() {
 	if r.primary == nil && r.status == StatusNormal && r.view > 0 && r.isMember && r.staleness.startRequest(r.now) {
-		r.send(r.primaryOf(r.view), Message{Kind: KindCommitOK, Stamp: r.now, Clock: r.staleness.clock, Agree: true})
+		r.send(r.active.primaryOf(r.view), Message{Kind: KindCommitOK, Stamp: r.now, Clock: r.staleness.clock, Agree: true})
 	}
 }
 

@@ -1,7 +1,5 @@
 package core
 
-import "slices"
-
 // transferKind is the purpose of a state transfer.
 type transferKind uint8
 
@@ -36,12 +34,36 @@ type stateTransfer struct {
 	commit OpNumber
 }
 
+// rewind discards the buffer and returns to the first missing entry.
+func (t *stateTransfer) rewind(own *log, commit OpNumber) {
+	t.next, t.buffer = commit+1, nil
+	if t.kind == transferCatchUp {
+		t.next = own.last() + 1
+	}
+	t.previous, _ = own.hashAt(t.next - 1)
+}
+
+// hasOmittedPrefix reports whether the local log has the requested entries that a response omits. Two logs with the
+// same hash at an op-number are identical up to there.
+func (t *stateTransfer) hasOmittedPrefix(m *Message, own *log) bool {
+	return m.First > t.next && own.has(m.First-1, m.PreviousHash)
+}
+
+// reachesTarget reports whether the local log, continued by the buffer, has wantHash at the op-number want.
+func (t *stateTransfer) reachesTarget(own *log) bool {
+	below := t.next - OpNumber(len(t.buffer)) - 1
+	if t.want <= below {
+		return own.has(t.want, t.wantHash)
+	}
+	return t.want < t.next && t.buffer[t.want-below-1].Hash == t.wantHash
+}
+
 // catchUp requests the entries that are missing within the view.
 func (r *Replica) catchUp() {
 	if r.transfer != nil && r.transfer.kind == transferCatchUp {
 		return
 	}
-	r.beginTransfer(&stateTransfer{kind: transferCatchUp, view: r.view, from: r.primaryOf(r.view)})
+	r.beginTransfer(&stateTransfer{kind: transferCatchUp, view: r.view, from: r.active.primaryOf(r.view)})
 }
 
 // fetchViewLog requests a view's log from a member that is normal in that view.
@@ -51,11 +73,6 @@ func (r *Replica) fetchViewLog(view ViewNumber, from ReplicaID) {
 	}
 	r.stepDown() // rule: KeepBeforeTransfer
 	r.beginTransfer(&stateTransfer{kind: transferNewView, view: view, from: from})
-}
-
-// fetchChosenLog requests the missing part of the chosen log from the replica that sent it.
-func (r *Replica) fetchChosenLog(best *Message) {
-	r.beginTransfer(&stateTransfer{kind: transferChosenLog, view: r.view, from: best.From, want: best.Op, wantHash: best.Hash})
 }
 
 func (r *Replica) beginTransfer(t *stateTransfer) {
@@ -72,18 +89,8 @@ func (r *Replica) restartTransfer() {
 		r.renewDoViewChange()
 		return
 	}
-	r.rewindTransfer()
+	t.rewind(&r.log, r.commit)
 	r.sendGetState()
-}
-
-// rewindTransfer discards the buffer and returns to the first missing entry.
-func (r *Replica) rewindTransfer() {
-	t := r.transfer
-	t.next, t.buffer = r.commit+1, nil
-	if t.kind == transferCatchUp {
-		t.next = r.log.last() + 1
-	}
-	t.previous, _ = r.log.hashAt(t.next - 1)
 }
 
 func (r *Replica) sendGetState() {
@@ -102,7 +109,7 @@ func (r *Replica) tickTransfer() {
 		return
 	}
 	if t.kind != transferChosenLog {
-		r.rotateSource()
+		t.from = nextAfter(r.active.others, t.from)
 	}
 	if len(t.buffer) == 0 {
 		r.restartTransfer()
@@ -114,7 +121,7 @@ func (r *Replica) tickTransfer() {
 // onGetState serves a log that is known to be the view's (VRR 5.2). During a view change it also serves the frozen log,
 // but only to the new primary.
 func (r *Replica) onGetState(m *Message) {
-	frozen := r.status == StatusViewChange && m.From == r.primaryOf(m.View)
+	frozen := r.status == StatusViewChange && m.From == r.active.primaryOf(m.View)
 	if m.View == r.view && m.First > r.log.last()+1 {
 		// The sender has committed more than this view's log contains. The STARTVIEW lets it detect that.
 		r.resendStartView(m.From, r.commit)
@@ -165,27 +172,19 @@ func (r *Replica) onNewState(m *Message) {
 	if t.kind == transferCatchUp {
 		r.commitMax = max(r.commitMax, m.Commit)
 	}
-	if m.Checkpoint.Op > 0 && !r.hasOmittedPrefix(m) {
-		if !r.offloadCheckpoint(m) {
-			r.fetchCheckpoint(m)
-		}
-		return
-	}
-	switch t.kind {
-	case transferCatchUp:
+	// A witness that has the omitted entries must keep them instead of restarting from a checkpoint: its acknowledgement
+	// may have committed operations that another active member lacks.
+	needsCheckpoint := m.Checkpoint.Op > 0 && !(r.config.Witness && t.hasOmittedPrefix(m, &r.log))
+	switch {
+	case needsCheckpoint && m.Checkpoint.Op > r.applied && r.offloadPrimary(m.From):
+		r.restartTransfer() // ask a backup for the checkpoint, because the primary is busy serving the group
+	case needsCheckpoint:
+		r.fetchCheckpoint(m)
+	case t.kind == transferCatchUp:
 		r.appendMissing(m)
 	default:
 		r.bufferLog(m)
 	}
-}
-
-// offloadCheckpoint tries to get a checkpoint from a backup instead of the primary, which is busy serving the group.
-func (r *Replica) offloadCheckpoint(m *Message) bool {
-	if m.Checkpoint.Op <= r.applied || !r.offloadPrimary(m.From) {
-		return false
-	}
-	r.restartTransfer()
-	return true
 }
 
 // offloadPrimary switches the source from the primary to the next member, when one response is not enough. It switches
@@ -193,28 +192,12 @@ func (r *Replica) offloadCheckpoint(m *Message) bool {
 // transfer allows another switch.
 func (r *Replica) offloadPrimary(from ReplicaID) bool {
 	t := r.transfer
-	if t.kind == transferChosenLog || from != r.primaryOf(t.view) || r.offloadedView > t.view || len(r.sources) < 2 {
+	if t.kind == transferChosenLog || from != r.active.primaryOf(t.view) || r.offloadedView > t.view || len(r.active.others) < 2 {
 		return false
 	}
 	r.offloadedView = t.view + 1
-	r.rotateSource()
+	t.from = nextAfter(r.active.others, t.from)
 	return true
-}
-
-// rotateSource moves the transfer to the next active member.
-func (r *Replica) rotateSource() {
-	if len(r.sources) > 0 {
-		at := slices.Index(r.sources, r.transfer.from)
-		r.transfer.from = r.sources[(at+1)%len(r.sources)]
-	}
-}
-
-// hasOmittedPrefix reports whether a witness already has the entries that a response omits. It must then keep them
-// instead of restarting from a checkpoint: its acknowledgement may have committed operations that another active member
-// lacks.
-func (r *Replica) hasOmittedPrefix(m *Message) bool {
-	hash, ok := r.log.hashAt(m.First - 1)
-	return r.config.Witness && m.First > r.transfer.next && ok && hash == m.PreviousHash
 }
 
 // appendMissing appends entries of the view in which this replica is normal.
@@ -230,8 +213,8 @@ func (r *Replica) appendMissing(m *Message) {
 		r.restartTransfer()
 		return
 	}
-	if r.commitMax > r.log.last() && m.From != r.primaryOf(r.view) {
-		r.rotateSource() // the sender lacks the same entries
+	if r.commitMax > r.log.last() && m.From != r.active.primaryOf(r.view) {
+		r.transfer.from = nextAfter(r.active.others, r.transfer.from) // the sender lacks the same entries
 		r.restartTransfer()
 		return
 	}
@@ -242,7 +225,11 @@ func (r *Replica) appendMissing(m *Message) {
 // reaches the op-number in the sender's first response, because the view inherited no more than that.
 func (r *Replica) bufferLog(m *Message) {
 	t := r.transfer
-	r.fillFromOwnLog(m)
+	if len(t.buffer) == 0 && t.hasOmittedPrefix(m, &r.log) {
+		// The sender is a witness that no longer has these entries, so use the local ones.
+		t.buffer = append(t.buffer, r.log.slice(t.next, m.First-1)...)
+		t.next, t.previous = m.First, m.PreviousHash
+	}
 	if m.First != t.next || m.PreviousHash != t.previous {
 		if len(t.buffer) == 0 && m.First == t.next && t.next <= r.commit+1 {
 			r.failOnConflict(t.next-1, m.PreviousHash, m.View)
@@ -269,19 +256,6 @@ func (r *Replica) bufferLog(m *Message) {
 	r.finishTransfer()
 }
 
-// fillFromOwnLog uses local entries in place of those that a witness no longer has. Two logs with the same hash at an
-// op-number are identical up to there.
-func (r *Replica) fillFromOwnLog(m *Message) {
-	t := r.transfer
-	if m.First <= t.next || len(t.buffer) > 0 {
-		return
-	}
-	if hash, ok := r.log.hashAt(m.First - 1); ok && hash == m.PreviousHash {
-		t.buffer = append(t.buffer, r.log.slice(t.next, m.First-1)...)
-		t.next, t.previous = m.First, m.PreviousHash
-	}
-}
-
 // finishTransfer adopts the buffered log.
 func (r *Replica) finishTransfer() {
 	t := r.transfer
@@ -292,12 +266,13 @@ func (r *Replica) finishTransfer() {
 			return
 		}
 	}
-	below := t.next - OpNumber(len(t.buffer)) - 1
-	if t.kind == transferRecovery && !r.matchesRecoveryTarget(t, below) {
+	// A recovered log must match the one in the RECOVERYRESPONSE. Operations covered by a checkpoint were committed in
+	// that view or a later one, and need no comparison.
+	if t.kind == transferRecovery && t.want > r.installedOp && !t.reachesTarget(&r.log) { // rule: RecoveryHash
 		r.transfer = nil
 		return
 	}
-	below, entries, ok := r.trimToBase(below, t.buffer)
+	below, entries, ok := r.trimToBase(t.next-OpNumber(len(t.buffer))-1, t.buffer)
 	if !ok {
 		r.transfer = nil
 		return

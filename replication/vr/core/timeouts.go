@@ -20,6 +20,7 @@ const backoffDecayTimeouts = 16
 type timeoutBackoff struct {
 	doublings int // how often the timeouts are doubled
 	ticks     int // since doublings changed, or since a message was late
+	attempts  int // view changes since the last view that worked
 
 	// suspect is the primary whose view this replica ended after a timeout, and probeNonces identify the probes that it
 	// had not answered. abandonedView is the last view in which this replica stepped down for lack of a quorum.
@@ -51,35 +52,34 @@ func (p *timeoutBackoff) raiseTo(doublings int) {
 	}
 }
 
-// timeoutDoublings returns how often the timeouts are currently doubled, failed view changes included.
-func (r *Replica) timeoutDoublings() int {
-	return max(r.backoff.doublings, min(r.attempts-1, timeoutDoublingsMax))
+// scale lengthens a configured timeout by the current backoff, failed view changes included.
+func (p *timeoutBackoff) scale(ticks int) int {
+	return ticks << max(p.doublings, min(p.attempts-1, timeoutDoublingsMax))
 }
-
-// timeoutMin returns the minimum number of ticks without a message after which a replica is suspected.
-func (r *Replica) timeoutMin() int { return r.config.ViewChangeTicksMin << r.timeoutDoublings() }
 
 // resetAttempts records that the present view works.
-func (r *Replica) resetAttempts() {
-	r.backoff.raiseTo(r.attempts - 1)
-	r.attempts = 0
+func (p *timeoutBackoff) resetAttempts() {
+	p.raiseTo(p.attempts - 1)
+	p.attempts = 0
 }
 
-// tickBackoff halves the timeouts after a period in which no gap between messages came close to the halved timeout.
-// Close means more than halfway from the heartbeat interval to that timeout. silent is the current gap, in ticks.
-func (r *Replica) tickBackoff(silent int) {
-	p := &r.backoff
+// tick halves the timeouts after a period in which no gap between messages came close to the halved timeout. Close
+// means more than halfway from the heartbeat interval to that timeout. silent is the current gap, in ticks.
+func (p *timeoutBackoff) tick(silent int, config *Config) {
 	if p.doublings == 0 {
 		return
 	}
-	if shorter := r.config.ViewChangeTicksMin << (p.doublings - 1); 2*silent > shorter+r.config.HeartbeatTicks {
+	if shorter := config.ViewChangeTicksMin << (p.doublings - 1); 2*silent > shorter+config.HeartbeatTicks {
 		p.ticks = 0
 		return
 	}
-	if p.ticks++; p.ticks >= backoffDecayTimeouts*r.config.ViewChangeTicksMax {
+	if p.ticks++; p.ticks >= backoffDecayTimeouts*config.ViewChangeTicksMax {
 		p.doublings, p.ticks = p.doublings-1, 0
 	}
 }
+
+// timeoutMin returns the minimum number of ticks without a message after which a replica is suspected.
+func (r *Replica) timeoutMin() int { return r.backoff.scale(r.config.ViewChangeTicksMin) }
 
 // resendDoublingsMax bounds the exponential backoff of resends.
 const resendDoublingsMax = 3

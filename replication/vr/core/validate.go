@@ -1,6 +1,8 @@
 package core
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 )
@@ -13,12 +15,12 @@ func (r *Replica) check(m *Message) error {
 	case m.To != r.config.Self:
 		return fmt.Errorf("%w: %w: it is for replica %d", ErrRefused, ErrUnknownPeer, m.To)
 	}
-	if err := r.checkIncarnation(m); err != nil {
+	if err := checkIncarnation(m, &r.membership); err != nil {
 		return err
 	}
 	switch {
 	case m.Kind >= KindStartEpoch:
-		return r.checkEpoch(m)
+		return checkEpochMessage(m)
 	case m.Epoch != r.membership.Epoch: // rule: EpochOfMessage
 		return nil // this message has no effect
 	case !r.isMember && (r.config.Incarnation > 0 || r.membership.Has(r.config.Self)):
@@ -31,21 +33,57 @@ func (r *Replica) check(m *Message) error {
 		return fmt.Errorf("%w: %w: view %d", ErrRefused, ErrViewNumber, m.View)
 	case m.LastNormalView > m.View:
 		return fmt.Errorf("%w: last-normal-view %d above view %d", ErrRefused, m.LastNormalView, m.View)
-	case (m.Kind == KindPrepare || m.Kind == KindCommit || m.Kind == KindStartView) && r.primaryOf(m.View) != m.From:
+	case (m.Kind == KindPrepare || m.Kind == KindCommit || m.Kind == KindStartView) && r.active.primaryOf(m.View) != m.From:
 		return fmt.Errorf("%w: %v from replica %d, which is not primary of view %d", ErrRefused, m.Kind, m.From, m.View)
 	case m.Kind == KindPrepare && len(m.Entries) == 0:
 		return fmt.Errorf("%w: an empty PREPARE", ErrRefused)
-	case m.Kind == KindDoViewChange && r.primaryOf(m.View) != r.config.Self:
+	case m.Kind == KindDoViewChange && r.active.primaryOf(m.View) != r.config.Self:
 		return fmt.Errorf("%w: DOVIEWCHANGE of view %d for another primary", ErrRefused, m.View)
 	}
-	if err := r.checkRecovery(m); err != nil {
+	if err := checkRecovery(m, r.active.primaryOf(m.View)); err != nil {
 		return err
 	}
 	return checkEntries(m)
 }
 
-// checkRecovery checks the two messages of a recovery.
-func (r *Replica) checkRecovery(m *Message) error {
+// checkIncarnation refuses messages from an earlier incarnation of a member. From a later incarnation that is not a
+// member yet, it accepts only the messages that any learner may send.
+func checkIncarnation(m *Message, members *Membership) error {
+	member, found := members.Member(m.From)
+	switch {
+	case !found || m.Incarnation == member.Incarnation:
+		return nil
+	case m.Incarnation < member.Incarnation: // rule: Incarnation
+		return fmt.Errorf("%w: %w: %d of replica %d, which is in incarnation %d", ErrRefused, ErrIncarnation, m.Incarnation, m.From, member.Incarnation)
+	case m.Epoch == members.Epoch && m.Kind < KindStartEpoch: // rule: WipedStays
+		return fmt.Errorf("%w: %w: replica %d is a member in incarnation %d, not in %d yet", ErrRefused, ErrUnknownPeer, m.From, member.Incarnation, m.Incarnation)
+	default:
+		return nil
+	}
+}
+
+var errFirstEpoch = errors.New("epoch 0 is never announced")
+
+// checkEpochMessage checks the messages that cross epochs, whose senders need not be members.
+func checkEpochMessage(m *Message) error {
+	switch {
+	case m.From == m.To || m.From == 0:
+		return fmt.Errorf("%w: from replica %d", ErrRefused, m.From)
+	case m.Epoch > viewMax || m.View > viewMax:
+		return fmt.Errorf("%w: epoch %d, view %d", ErrRefused, m.Epoch, m.View)
+	case m.Kind != KindNewCommitted && len(m.Entries) > 0:
+		return fmt.Errorf("%w: %v with entries", ErrRefused, m.Kind)
+	}
+	if m.Kind == KindStartEpoch {
+		if announced, err := m.Membership.Decode(); err != nil || announced.Epoch == 0 {
+			return fmt.Errorf("%w: STARTEPOCH of epoch %d: %w", ErrRefused, announced.Epoch, cmp.Or(err, errFirstEpoch))
+		}
+	}
+	return checkEntries(m)
+}
+
+// checkRecovery checks the two messages of a recovery, given the primary of the message's view.
+func checkRecovery(m *Message, primary ReplicaID) error {
 	logged := m.Op != 0 || m.Commit != 0 || m.Hash != 0
 	switch {
 	case m.Kind != KindRecovery && m.Kind != KindRecoveryResponse:
@@ -58,7 +96,7 @@ func (r *Replica) checkRecovery(m *Message) error {
 		return nil
 	case m.LastNormalView != m.View:
 		return fmt.Errorf("%w: RECOVERYRESPONSE of view %d by a member that is not normal in it", ErrRefused, m.View)
-	case logged && r.primaryOf(m.View) != m.From: // rule: RecoveryPrimary
+	case logged && m.From != primary: // rule: RecoveryPrimary
 		return fmt.Errorf("%w: RECOVERYRESPONSE with a log from replica %d, which is not primary of view %d", ErrRefused, m.From, m.View)
 	case m.Commit > m.Op:
 		return fmt.Errorf("%w: RECOVERYRESPONSE with commit-number %d above op-number %d", ErrRefused, m.Commit, m.Op)
@@ -112,7 +150,7 @@ func (r *Replica) checkInvariants() {
 		r.fail("the log begins above op-number %d, the checkpoint is at %d", r.log.base.Op, r.checkpoint.Op)
 	case r.status == StatusNormal && r.view != r.lastNormalView:
 		r.fail("normal in view %d with last-normal-view %d", r.view, r.lastNormalView)
-	case r.primary != nil && (r.status != StatusNormal || r.primaryOf(r.view) != r.config.Self):
+	case r.primary != nil && (r.status != StatusNormal || r.active.primaryOf(r.view) != r.config.Self):
 		r.fail("acts as primary of view %d in status %v", r.view, r.status)
 	case r.leads && r.primary == nil:
 		r.fail("leads view %d without being its primary", r.view)

@@ -14,6 +14,53 @@ type viewChangeState struct {
 	retryTimer
 }
 
+// join records that a member is in this view change, and reports whether that is news.
+func (c *viewChangeState) join(member ReplicaID) bool {
+	known := c.startViewChangeFrom[member]
+	c.startViewChangeFrom[member] = true
+	return !known
+}
+
+func (c *viewChangeState) hasLogOf(member ReplicaID) bool {
+	return slices.ContainsFunc(c.doViewChanges, func(m Message) bool { return m.From == member })
+}
+
+// record counts one DOVIEWCHANGE per replica. The sender's log is frozen, so a second message has the same content.
+func (c *viewChangeState) record(m *Message) {
+	if !c.hasLogOf(m.From) { // rule: OneDoViewChange (true)
+		c.doViewChanges = append(c.doViewChanges, *m)
+	}
+}
+
+// chooseLog returns the longest of the logs with the largest last-normal view, which contains every operation committed
+// in an earlier view. It returns nil until a quorum that includes the new primary, self, has sent its log.
+func (c *viewChangeState) chooseLog(self ReplicaID, quorum int) *Message {
+	if len(c.doViewChanges) < quorum || !c.hasLogOf(self) {
+		return nil
+	}
+	best := &c.doViewChanges[0]
+	for i := range c.doViewChanges {
+		switch m := &c.doViewChanges[i]; {
+		case m.LastNormalView != best.LastNormalView: // rule: LogChoice
+			if m.LastNormalView > best.LastNormalView {
+				best = m
+			}
+		case m.Op > best.Op, m.Op == best.Op && m.From == self: // the primary's own log need not be fetched
+			best = m
+		}
+	}
+	return best
+}
+
+// commitRange returns the lowest and the highest commit-number of the collected logs and the given one.
+func (c *viewChangeState) commitRange(own OpNumber) (lowest, highest OpNumber) {
+	lowest, highest = own, own
+	for i := range c.doViewChanges {
+		lowest, highest = min(lowest, c.doViewChanges[i].Commit), max(highest, c.doViewChanges[i].Commit)
+	}
+	return lowest, highest
+}
+
 // acceptsView reports whether the replica may move to the view that a message names. A view far ahead must be named by
 // f+1 members, so that one faulty replica cannot exhaust the view-numbers. While f replicas are down, there may be no
 // such f+1. A replica without a primary therefore approaches a far view in bounded jumps, until it is close enough for
@@ -51,7 +98,7 @@ func (r *Replica) becomeViewChange(view ViewNumber) {
 	r.view = view
 	r.transfer, r.probe = nil, nil
 	r.viewChange = &viewChangeState{startViewChangeFrom: map[ReplicaID]bool{r.config.Self: true}}
-	r.attempts++
+	r.backoff.attempts++
 	r.resetTimeout()
 	r.broadcast(Message{Kind: KindStartViewChange})
 	r.sendDoViewChange()
@@ -77,11 +124,7 @@ func (r *Replica) onStartViewChange(m *Message) {
 		r.resendStartView(m.From, r.commit)
 		return
 	}
-	if r.viewChange.startViewChangeFrom[m.From] {
-		return
-	}
-	r.viewChange.startViewChangeFrom[m.From] = true
-	if len(r.viewChange.startViewChangeFrom) == r.quorum {
+	if r.viewChange.join(m.From) && len(r.viewChange.startViewChangeFrom) == r.quorum {
 		r.sendDoViewChange()
 	}
 }
@@ -92,15 +135,9 @@ func (r *Replica) sendDoViewChange() {
 	if len(r.viewChange.startViewChangeFrom) < r.quorum {
 		return
 	}
-	entries := r.log.tail(r.commit+1, r.config.BatchEntriesMax, r.config.BatchBytesMax)
-	last := r.log.last()
-	hash, _ := r.log.hashAt(last)
-	m := Message{
-		Kind: KindDoViewChange, LastNormalView: r.lastNormalView, Op: last, Hash: hash, Commit: r.commit, Entries: entries,
-		First: last + 1 - OpNumber(len(entries)),
-	}
-	m.PreviousHash, _ = r.log.hashAt(m.First - 1)
-	if primary := r.primaryOf(r.view); primary != r.config.Self {
+	m := r.log.suffixMessage(r.commit, r.config.BatchEntriesMax, r.config.BatchBytesMax)
+	m.Kind, m.LastNormalView, m.Commit = KindDoViewChange, r.lastNormalView, r.commit
+	if primary := r.active.primaryOf(r.view); primary != r.config.Self {
 		r.send(primary, m)
 		return
 	}
@@ -128,8 +165,7 @@ func (r *Replica) onDoViewChange(m *Message) {
 		return
 	}
 	// The sender of a DOVIEWCHANGE has sent a STARTVIEWCHANGE before.
-	if !r.viewChange.startViewChangeFrom[m.From] {
-		r.viewChange.startViewChangeFrom[m.From] = true
+	if r.viewChange.join(m.From) {
 		r.sendDoViewChange()
 	}
 	if r.status == StatusViewChange && r.view == m.View {
@@ -137,60 +173,25 @@ func (r *Replica) onDoViewChange(m *Message) {
 	}
 }
 
-// recordDoViewChange counts one DOVIEWCHANGE per replica. The sender's log is frozen, so a second message has the same
-// content.
+// recordDoViewChange starts the view once a log is chosen. Entries missing from the chosen DOVIEWCHANGE are first
+// fetched from its sender.
 func (r *Replica) recordDoViewChange(m *Message) {
-	c := r.viewChange
 	if t := r.transfer; t != nil && (t.kind == transferChosenLog || t.view > r.view) {
 		return // the log is chosen already, or a later view has begun
 	}
-	known := false
-	for i := range c.doViewChanges {
-		known = known || c.doViewChanges[i].From == m.From
-	}
-	if !known { // rule: OneDoViewChange (true)
-		c.doViewChanges = append(c.doViewChanges, *m)
-	}
-	own := false
-	for i := range c.doViewChanges {
-		own = own || c.doViewChanges[i].From == r.config.Self
-	}
-	if len(c.doViewChanges) >= r.quorum && own {
-		r.chooseLog()
-	}
-}
-
-// chooseLog chooses the longest of the logs with the largest last-normal view, which contains every operation committed
-// in an earlier view. Entries missing from its DOVIEWCHANGE are fetched before the view starts.
-func (r *Replica) chooseLog() {
-	best := &r.viewChange.doViewChanges[0]
-	for i := range r.viewChange.doViewChanges {
-		m := &r.viewChange.doViewChanges[i]
-		r.commitMax = max(r.commitMax, m.Commit)
-		if r.betterLog(m, best) {
-			best = m
-		}
-	}
-	if r.conflictsWithCommitted(best) {
+	r.viewChange.record(m)
+	best := r.viewChange.chooseLog(r.config.Self, r.quorum)
+	if best == nil {
 		return
 	}
-	if hash, ok := r.log.hashAt(best.Op); ok && hash == best.Hash {
-		r.replaceAbove(best.Op, nil) // the logs are identical up to best.Op
-	} else if !r.joinSuffix(best) {
-		r.fetchChosenLog(best)
-		return
+	_, r.commitMax = r.viewChange.commitRange(r.commitMax)
+	switch {
+	case r.conflictsWithCommitted(best):
+	case r.adoptLog(best):
+		r.startView()
+	default:
+		r.beginTransfer(&stateTransfer{kind: transferChosenLog, view: r.view, from: best.From, want: best.Op, wantHash: best.Hash})
 	}
-	r.startView()
-}
-
-func (r *Replica) betterLog(a, b *Message) bool {
-	if a.LastNormalView != b.LastNormalView { // rule: LogChoice
-		return a.LastNormalView > b.LastNormalView
-	}
-	if a.Op != b.Op {
-		return a.Op > b.Op
-	}
-	return a.From == r.config.Self // this replica's own log need not be fetched
 }
 
 // startView begins the view with the present log (VRR 4.2, steps 3 and 4).
@@ -198,10 +199,7 @@ func (r *Replica) startView() {
 	if r.failure != nil {
 		return
 	}
-	least := r.commit
-	for i := range r.viewChange.doViewChanges {
-		least = min(least, r.viewChange.doViewChanges[i].Commit)
-	}
+	lowest, _ := r.viewChange.commitRange(r.commit)
 	r.becomePrimary()
 	p := r.primary
 	r.advanceCommit(r.commitMax)
@@ -209,7 +207,7 @@ func (r *Replica) startView() {
 		return // the epoch is over
 	}
 	for _, to := range r.others {
-		r.sendStartView(to, least)
+		r.sendStartView(to, lowest)
 	}
 }
 
@@ -223,13 +221,8 @@ func (r *Replica) resendStartView(to ReplicaID, above OpNumber) {
 
 // sendStartView sends the log suffix that the receiver probably lacks.
 func (r *Replica) sendStartView(to ReplicaID, above OpNumber) {
-	entries := r.log.tail(above+1, r.config.BatchEntriesMax, r.config.BatchBytesMax)
-	last := r.log.last()
-	m := Message{
-		Kind: KindStartView, Op: last, Commit: r.commit, Entries: entries, First: last + 1 - OpNumber(len(entries)),
-	}
-	m.Hash, _ = r.log.hashAt(last)
-	m.PreviousHash, _ = r.log.hashAt(m.First - 1)
+	m := r.log.suffixMessage(above, r.config.BatchEntriesMax, r.config.BatchBytesMax)
+	m.Kind, m.Commit = KindStartView, r.commit
 	r.send(to, m)
 }
 
@@ -244,9 +237,7 @@ func (r *Replica) onStartView(m *Message) {
 		return
 	}
 	r.stepDown()
-	if hash, ok := r.log.hashAt(m.Op); ok && hash == m.Hash {
-		r.replaceAbove(m.Op, nil)
-	} else if !r.joinSuffix(m) {
+	if !r.adoptLog(m) {
 		r.fetchViewLog(m.View, m.From)
 		return
 	}
@@ -257,9 +248,14 @@ func (r *Replica) onStartView(m *Message) {
 	r.becomeBackup(m.View)
 }
 
-// joinSuffix replaces the end of the log with a message's suffix if both logs have the same entry just before it, and
-// reports whether they do. Every log that can be chosen is identical up to the commit-number.
-func (r *Replica) joinSuffix(m *Message) bool {
+// adoptLog makes the log equal to the one whose suffix is in a message. It returns false, and changes nothing, unless
+// both logs have the same entry at the end of that suffix or just before it. Every log that can be chosen is identical
+// up to the commit-number.
+func (r *Replica) adoptLog(m *Message) bool {
+	if r.log.has(m.Op, m.Hash) {
+		r.replaceAbove(m.Op, nil)
+		return true
+	}
 	if len(m.Entries) == 0 && m.Op != m.First-1 || len(m.Entries) > 0 && m.Entries[len(m.Entries)-1].Op != m.Op {
 		return false
 	}
@@ -309,11 +305,7 @@ func (r *Replica) conflictsWithCommitted(m *Message) bool {
 // replaceAbove replaces the log above an op-number with entries. Identical entries stay, so they are not rewritten.
 func (r *Replica) replaceAbove(below OpNumber, entries []Entry) {
 	same := 0
-	for same < len(entries) {
-		hash, ok := r.log.hashAt(entries[same].Op)
-		if !ok || hash != entries[same].Hash {
-			break
-		}
+	for same < len(entries) && r.log.has(entries[same].Op, entries[same].Hash) {
 		same++
 	}
 	keep := below + OpNumber(same)
@@ -335,41 +327,59 @@ type probeState struct {
 	// earlier are the nonces of previous probes, latest first. They are kept until one gets a response.
 	earlier []uint64
 	agreed  map[ReplicaID]bool
-	// age and resend count ticks. Votes expire with their probe, so that brief losses of contact at different times do
+	// age counts ticks. Votes expire with their probe, so that brief losses of contact at different times do
 	// not add up to a majority.
-	age, resend int
+	age int
 }
 
 // probeHistoryMax bounds probeState.earlier.
 const probeHistoryMax = 8
+
+// newProbe starts a probe with this replica's own vote. previous is the expired probe that it replaces, or nil.
+func newProbe(previous *probeState, nonce uint64, self ReplicaID) *probeState {
+	p := &probeState{nonce: nonce, agreed: map[ReplicaID]bool{self: true}}
+	if previous != nil {
+		p.earlier = append([]uint64{previous.nonce}, previous.earlier[:min(len(previous.earlier), probeHistoryMax-1)]...)
+	}
+	return p
+}
+
+// expires counts a tick, and reports whether the probe has timed out.
+func (p *probeState) expires(timeout int) bool {
+	p.age++
+	return p.age >= timeout
+}
+
+// isLate reports whether a PROBEOK is the first response to any of the earlier probes.
+func (p *probeState) isLate(m *Message) bool {
+	late := slices.Contains(p.earlier, m.Nonce)
+	if late {
+		p.earlier = nil
+	}
+	return late
+}
+
+// vote counts a PROBEOK if it agrees to this probe, and its sender is not in a later view than the given one.
+func (p *probeState) vote(m *Message, view ViewNumber) bool {
+	counts := m.Nonce == p.nonce && m.Agree && m.View <= view
+	if counts {
+		p.agreed[m.From] = true
+	}
+	return counts
+}
 
 // tickProbe starts a probe after a timeout, and resends it until it expires.
 func (r *Replica) tickProbe() {
 	if r.primary != nil && !r.primary.steppedDown || r.elapsed < r.timeout || r.grant.binds(r.view, r.now) {
 		return
 	}
-	if r.probe != nil {
-		r.probe.age++
-		r.probe.resend++
-	}
-	switch {
-	case r.probe == nil || r.probe.age >= r.timeoutMin():
-		var earlier []uint64
-		if p := r.probe; p != nil {
-			earlier = append([]uint64{p.nonce}, p.earlier[:min(len(p.earlier), probeHistoryMax-1)]...)
-		}
-		r.probe = &probeState{nonce: r.config.Rand(), earlier: earlier, agreed: map[ReplicaID]bool{r.config.Self: true}}
+	if r.probe == nil || r.probe.expires(r.timeoutMin()) {
+		r.probe = newProbe(r.probe, r.config.Rand(), r.config.Self)
 		r.maybeStartViewChange()
-	case r.probe.resend < r.config.ResendTicks:
+	}
+	if r.probe == nil || r.probe.age%r.config.ResendTicks != 0 {
 		return
 	}
-	if r.probe != nil {
-		r.probe.resend = 0
-		r.sendProbe()
-	}
-}
-
-func (r *Replica) sendProbe() {
 	for _, to := range r.others {
 		if !r.probe.agreed[to] {
 			r.send(to, Message{Kind: KindProbe, Nonce: r.probe.nonce})
@@ -377,9 +387,8 @@ func (r *Replica) sendProbe() {
 	}
 }
 
-// primaryLost reports whether this replica has lost contact with its primary, or its view change has stalled.
-func (r *Replica) primaryLost() bool { return r.primaryLostFor(r.timeoutMin()) }
-
+// primaryLostFor reports whether this replica has had no contact with its primary, or no progress in its view change,
+// for a number of ticks.
 func (r *Replica) primaryLostFor(ticks int) bool {
 	switch {
 	case r.primary != nil:
@@ -393,22 +402,22 @@ func (r *Replica) primaryLostFor(ticks int) bool {
 
 // onProbe agrees if this replica has lost contact with the primary of the probe's view or an earlier one.
 func (r *Replica) onProbe(m *Message) {
-	agree := m.View >= r.view && r.primaryLost()
+	agree := m.View >= r.view && r.primaryLostFor(r.timeoutMin())
 	r.send(m.From, Message{Kind: KindProbeOK, Nonce: m.Nonce, Agree: agree})
 }
 
 // onProbeOK counts the votes for the current probe.
 func (r *Replica) onProbeOK(m *Message) {
 	r.backoff.onProbeOK(m)
-	if r.probe != nil && slices.Contains(r.probe.earlier, m.Nonce) {
-		r.probe.earlier = nil
-		r.backoff.raiseTo(r.backoff.doublings + 1) // responses take longer than the timeout
-	}
-	if r.probe == nil || m.Nonce != r.probe.nonce || !m.Agree || m.View > r.view {
+	if r.probe == nil {
 		return
 	}
-	r.probe.agreed[m.From] = true
-	r.maybeStartViewChange()
+	if r.probe.isLate(m) {
+		r.backoff.raiseTo(r.backoff.doublings + 1) // responses take longer than the timeout
+	}
+	if r.probe.vote(m, r.view) {
+		r.maybeStartViewChange()
+	}
 }
 
 // maybeStartViewChange moves to the next view once a majority has lost contact with the primary.
@@ -419,7 +428,7 @@ func (r *Replica) maybeStartViewChange() {
 			next = max(next, r.config.FirstView)
 		}
 		if r.status == StatusNormal {
-			r.backoff.suspect, r.backoff.probeNonces = r.primaryOf(r.view), append(r.probe.earlier, r.probe.nonce)
+			r.backoff.suspect, r.backoff.probeNonces = r.active.primaryOf(r.view), append(r.probe.earlier, r.probe.nonce)
 		}
 		r.becomeViewChange(next)
 	}

@@ -245,3 +245,37 @@ func TestReplicaFarBehindCatchesUp(t *testing.T) {
 	}
 	require.Equal(t, far, ofKind(b.step(heartbeat), KindGetState)[0].View)
 }
+
+func TestViewChangeStateChoosesALogFromAQuorum(t *testing.T) {
+	var c viewChangeState
+	c.record(&Message{From: 2, LastNormalView: 1, Op: 9, Commit: 2})
+	c.record(&Message{From: 3, LastNormalView: 2, Op: 5, Commit: 4})
+	c.record(&Message{From: 3, LastNormalView: 2, Op: 5, Commit: 4})
+	require.Nil(t, c.chooseLog(2, 3), "a duplicate is no vote")
+	require.Nil(t, c.chooseLog(1, 2), "the primary's own log is missing")
+	require.EqualValues(t, 3, c.chooseLog(2, 2).From, "a later view beats a longer log")
+	c.record(&Message{From: 1, LastNormalView: 2, Op: 5, Commit: 3})
+	require.EqualValues(t, 1, c.chooseLog(1, 3).From, "the own log wins a tie")
+	c.record(&Message{From: 4, LastNormalView: 2, Op: 6, Commit: 3})
+	require.EqualValues(t, 4, c.chooseLog(1, 3).From)
+	lowest, highest := c.commitRange(3)
+	require.Equal(t, []OpNumber{2, 4}, []OpNumber{lowest, highest})
+}
+
+func TestProbeStateCountsOnlyCurrentVotes(t *testing.T) {
+	p := newProbe(nil, 1, 1)
+	require.False(t, p.vote(&Message{From: 2, Nonce: 1}, 4), "a refusal")
+	require.False(t, p.vote(&Message{From: 2, Nonce: 1, Agree: true, View: 5}, 4), "a later view")
+	require.True(t, p.vote(&Message{From: 2, Nonce: 1, Agree: true, View: 4}, 4))
+	require.Len(t, p.agreed, 2)
+	require.False(t, p.expires(2))
+	require.True(t, p.expires(2))
+	for nonce := range uint64(probeHistoryMax + 1) {
+		p = newProbe(p, 2+nonce, 1)
+	}
+	require.Len(t, p.agreed, 1, "votes expire with their probe")
+	require.False(t, p.vote(&Message{From: 2, Nonce: 2, Agree: true}, 4), "an earlier probe")
+	require.False(t, p.isLate(&Message{Nonce: 1}), "the history is bounded")
+	require.True(t, p.isLate(&Message{Nonce: 2}))
+	require.False(t, p.isLate(&Message{Nonce: 3}), "only the first late response counts")
+}

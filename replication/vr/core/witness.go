@@ -24,10 +24,42 @@ const (
 type activeSet struct {
 	// floor is a checkpoint that every active member has reached. It never decreases within an epoch.
 	floor OpNumber
-	// active are the active members in ascending order, and sources the same without this replica. witnesses is the
-	// number of witnesses.
-	active, sources []ReplicaID
-	witnesses       int
+	// ids are the active members in ascending order, and others the same without this replica.
+	ids, others []ReplicaID
+	hasWitness  bool
+}
+
+func newActiveSet(m *Membership, self ReplicaID) activeSet {
+	ids := m.active()
+	return activeSet{ids: ids, others: without(ids, self), hasWitness: len(ids) < len(m.Members)}
+}
+
+// primaryOf returns a view's primary; view 0, before the first one, has none.
+func (a *activeSet) primaryOf(view ViewNumber) ReplicaID {
+	if view == 0 {
+		return 0
+	}
+	return a.ids[uint64(view)%uint64(len(a.ids))]
+}
+
+// nextViewOf returns the first view after the given one whose primary is the member. It is fewer views ahead than the
+// group has members, so all replicas accept it at once.
+func (a *activeSet) nextViewOf(member ReplicaID, after ViewNumber) ViewNumber {
+	view := after + 1
+	for a.primaryOf(view) != member {
+		view++
+	}
+	return view
+}
+
+// raiseFloor computes the floor on the primary, given the primary's own checkpoint.
+func (a *activeSet) raiseFloor(own OpNumber, backups tracker, m *Membership) {
+	for i := range backups {
+		if b := &backups[i]; !m.IsWitness(b.id) {
+			own = min(own, b.checkpoint)
+		}
+	}
+	a.floor = max(a.floor, own)
 }
 
 // IsWitness reports whether a replica is a member without a state.
@@ -48,39 +80,10 @@ func (m *Membership) active() []ReplicaID {
 }
 
 // Sources returns the other active members, in ascending order.
-func (r *Replica) Sources() []ReplicaID { return r.sources }
+func (r *Replica) Sources() []ReplicaID { return r.active.others }
 
 // quorumCover returns the smallest number of members that intersects every quorum.
 func (m *Membership) quorumCover() int { return len(m.Members) - m.quorum() + 1 }
-
-// setActive records which members have a state.
-func (r *Replica) setActive(m *Membership) {
-	r.activeSet = activeSet{active: m.active(), witnesses: len(m.Members)} // rule: WitnessNeverLeads
-	r.witnesses -= len(r.active)
-	for _, id := range r.active {
-		if id != r.config.Self {
-			r.sources = append(r.sources, id)
-		}
-	}
-	if own, _ := m.Member(r.config.Self); r.isMember && own.Witness != r.config.Witness {
-		r.fail("replica %d is configured with Witness %v, but epoch %d has %v", r.config.Self, r.config.Witness, m.Epoch, own.Witness)
-	}
-}
-
-// raiseFloor computes the floor on the primary. The floor does not rise during a RECONFIGURATION: the learners had only
-// reached the checkpoint at the time of the proposal, and may need later entries from the witness.
-func (r *Replica) raiseFloor() {
-	if r.endsEpoch() { // rule: FloorStands
-		return
-	}
-	least := min(r.checkpoint.Op, r.commit)
-	for i := range r.primary.backups {
-		if b := &r.primary.backups[i]; !r.membership.IsWitness(b.id) {
-			least = min(least, b.checkpoint)
-		}
-	}
-	r.floor = max(r.floor, least)
-}
 
 // reportedCheckpoint returns the checkpoint that this replica reports to the primary; 0 for a witness.
 func (r *Replica) reportedCheckpoint() OpNumber {
@@ -100,25 +103,20 @@ func (r *Replica) skipApplying() {
 // WitnessBase returns the floor if this replica is a witness whose checkpoint is below it. The driver then writes an
 // empty checkpoint there and calls CheckpointCreated.
 func (r *Replica) WitnessBase() (CheckpointMeta, bool) {
-	to := r.retentionFloor()
+	to := min(r.active.floor, r.commit) // rule: WitnessKeeps
 	if !r.config.Witness || r.failure != nil || to <= r.checkpoint.Op {
 		return CheckpointMeta{}, false
 	}
 	return r.MetaAt(to)
 }
 
-// retentionFloor returns the op-number back to which a group with a witness keeps its log.
-func (r *Replica) retentionFloor() OpNumber {
-	return min(r.floor, r.commit) // rule: WitnessKeeps
-}
-
 // keepForWitnesses lowers the start of an active member's log to the floor, in a group with a witness. A member that
 // was unreachable must still find all entries above the floor.
 func (r *Replica) keepForWitnesses(keep CheckpointMeta) CheckpointMeta {
-	if r.witnesses == 0 || r.floor >= keep.Op { // rule: ActivesKeep (true)
+	if !r.active.hasWitness || r.active.floor >= keep.Op { // rule: ActivesKeep (true)
 		return keep
 	}
-	if lower, ok := r.MetaAt(max(r.floor, r.log.base.Op)); ok {
+	if lower, ok := r.MetaAt(max(r.active.floor, r.log.base.Op)); ok {
 		return lower
 	}
 	return r.log.base
@@ -137,12 +135,12 @@ func (r *Replica) keepForWitnesses(keep CheckpointMeta) CheckpointMeta {
 // It returns false if this replica has restarted and does not know the epoch of that position. The active member with
 // the lowest checkpoint then responds. A witness that has lost nothing need not wait for that.
 func (r *Replica) witnessStart(lost bool) (CheckpointMeta, bool) {
-	base, ends, young := r.log.base, r.endsEpoch(), r.floor < r.membership.Op && len(r.active) > 1 // rule: FloorStands
+	base, ends, young := r.log.base, r.endsEpoch(), r.active.floor < r.membership.Op && len(r.active.ids) > 1 // rule: FloorStands
 	even := len(r.membership.Members)%2 == 0 && !young
 	switch {
 	case !ends && (!lost || even) || base.Op == r.checkpoint.Op: // rule: WitnessBase (true)
 		return r.checkpoint, true
-	case r.checkpoint.Op <= r.floor:
+	case r.checkpoint.Op <= r.active.floor:
 		return r.checkpoint, true // all active members have one at or above it
 	case r.membership.Epoch == 0, r.membership.Epoch == 1 && base.Op < r.membership.Op:
 		return base, true
@@ -172,7 +170,7 @@ func (r *Replica) checkpointFor(m *Message) (CheckpointMeta, bool) {
 
 // checkRetainedBytes refuses proposals while too much of the log is retained for a stalled active member.
 func (r *Replica) checkRetainedBytes() error {
-	if r.witnesses == 0 || r.log.bytes <= r.config.RetainedBytesMax {
+	if !r.active.hasWitness || r.log.bytes <= r.config.RetainedBytesMax {
 		return nil
 	}
 	behind, at := r.config.Self, r.checkpoint.Op
@@ -182,54 +180,4 @@ func (r *Replica) checkRetainedBytes() error {
 		}
 	}
 	return fmt.Errorf("%w: %d bytes of the log are kept for replica %d, whose checkpoint is at %d", ErrOverloaded, r.log.bytes, behind, at)
-}
-
-// checkWitnesses refuses to turn a witness into an active member, or the reverse, within one incarnation. A witness can
-// get the state only by joining as a new replica.
-func (r *Replica) checkWitnesses(next *Membership) error {
-	for _, member := range next.Members {
-		was, known := r.membership.Member(member.ID)
-		if known && was.Incarnation == member.Incarnation && was.Witness != member.Witness {
-			return fmt.Errorf("%w: replica %d needs a new incarnation to become or stop being a witness", ErrMembership, member.ID)
-		}
-	}
-	return nil
-}
-
-// checkWitnessReadiness refuses a witness if too few other replicas have the entries before its log. The ready active
-// members of the next epoch must intersect every quorum. A new witness's log may begin anywhere before the next epoch,
-// so a quorum of the current group must be at least that large too.
-func (r *Replica) checkWitnessReadiness(next *Membership, report []MemberReport) error {
-	if len(next.active()) == len(next.Members) { // rule: ActivesReady (true)
-		return nil
-	}
-	ready := 0
-	for _, m := range report {
-		if m.Will && m.Ready && !next.IsWitness(m.ID) {
-			ready++
-		}
-		if m.Will && next.IsWitness(m.ID) && (!m.Was || m.Raised) && r.quorum < next.quorumCover() {
-			return fmt.Errorf("%w: replica %d can join as a witness only after the group has %d active members", ErrQuorum, m.ID, next.quorumCover())
-		}
-	}
-	if ready < next.quorumCover() {
-		return fmt.Errorf("%w: %d active members of %v are ready, but a group with a witness needs %d", ErrQuorum, ready, next.Members, next.quorumCover())
-	}
-	return nil
-}
-
-// epochHasStarted reports whether enough members have started the epoch for the removed ones to leave. That takes a
-// quorum, in which the active members are either a quorum themselves or complete.
-func (r *Replica) epochHasStarted(started map[ReplicaID]bool) bool {
-	members, active := 0, 0
-	for _, member := range r.membership.Members {
-		if !started[member.ID] {
-			continue
-		}
-		members++
-		if !member.Witness {
-			active++
-		}
-	}
-	return members >= r.quorum && active >= min(r.quorum, len(r.active)) // rule: ActivesBegin
 }

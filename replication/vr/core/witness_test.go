@@ -74,7 +74,7 @@ func (b *harness) checkpoint(op OpNumber) {
 func TestAWitnessNeverLeads(t *testing.T) {
 	b := witness3(t, Restored{})
 	for view := ViewNumber(1); view < 10; view++ {
-		require.Equal(t, ReplicaID(1+view%2), b.primaryOf(view))
+		require.Equal(t, ReplicaID(1+view%2), b.active.primaryOf(view))
 	}
 	log := entries("a", 1, 1)
 	b.step(suffix(KindStartView, 2, 1, log, 1))
@@ -87,7 +87,7 @@ func TestAWitnessNeverLeads(t *testing.T) {
 
 	if omit.Enabled {
 		broken := witness3(t, Restored{}, RuleWitnessNeverLeads)
-		require.Equal(t, ReplicaID(3), broken.primaryOf(2))
+		require.Equal(t, ReplicaID(3), broken.active.primaryOf(2))
 	}
 }
 
