@@ -22,7 +22,7 @@
 // Start with Replica.Step in replica.go and Replica.Process in ready.go. The paper's protocols are in:
 //
 //	normal.go            4.1  normal operation; progress.go tracks the backups
-//	view_change.go       4.2  view changes, and the probe that precedes them
+//	view_change.go       4.2  view changes; probe.go has the probe that precedes them
 //	recovery.go          4.3  restart, recovery and repair
 //	checkpoint.go        5.1  checkpoints and log compaction
 //	state_transfer.go    5.2  state transfer

@@ -1,0 +1,118 @@
+package core
+
+import "slices"
+
+// probeState is the state of a probe, which asks the other replicas whether they have lost contact with the primary
+// too. Like Raft's pre-vote, it must succeed before a timeout may start a view change. Otherwise a partitioned replica
+// would return with a much later view and disrupt a working group. Probes are not in the paper (docs/PAPER.md).
+type probeState struct {
+	nonce uint64
+	// earlier are the nonces of previous probes, latest first. They are kept until one gets a response.
+	earlier []uint64
+	agreed  map[ReplicaID]bool
+	// age counts ticks. Votes expire with their probe, so that brief losses of contact at different times do
+	// not add up to a majority.
+	age int
+}
+
+// probeHistoryMax bounds probeState.earlier.
+const probeHistoryMax = 8
+
+// newProbe starts a probe with this replica's own vote. previous is the expired probe that it replaces, or nil.
+func newProbe(previous *probeState, nonce uint64, self ReplicaID) *probeState {
+	p := &probeState{nonce: nonce, agreed: map[ReplicaID]bool{self: true}}
+	if previous != nil {
+		p.earlier = append([]uint64{previous.nonce}, previous.earlier[:min(len(previous.earlier), probeHistoryMax-1)]...)
+	}
+	return p
+}
+
+// expires counts a tick, and reports whether the probe has timed out.
+func (p *probeState) expires(timeout int) bool {
+	p.age++
+	return p.age >= timeout
+}
+
+// isLate reports whether a PROBEOK is the first response to any of the earlier probes.
+func (p *probeState) isLate(m *Message) bool {
+	late := slices.Contains(p.earlier, m.Nonce)
+	if late {
+		p.earlier = nil
+	}
+	return late
+}
+
+// vote counts a PROBEOK if it agrees to this probe, and its sender is not in a later view than the given one.
+func (p *probeState) vote(m *Message, view ViewNumber) bool {
+	counts := m.Nonce == p.nonce && m.Agree && m.View <= view
+	if counts {
+		p.agreed[m.From] = true
+	}
+	return counts
+}
+
+// tickProbe starts a probe after a timeout, and resends it until it expires.
+func (r *Replica) tickProbe() {
+	if r.primary != nil && !r.primary.steppedDown || r.elapsed < r.timeout || r.grant.binds(r.view, r.now) {
+		return
+	}
+	if r.probe == nil || r.probe.expires(r.timeoutMin()) {
+		r.probe = newProbe(r.probe, r.config.Rand(), r.config.Self)
+		r.maybeStartViewChange()
+	}
+	if r.probe == nil || r.probe.age%r.config.ResendTicks != 0 {
+		return
+	}
+	for _, to := range r.others {
+		if !r.probe.agreed[to] {
+			r.send(to, Message{Kind: KindProbe, Nonce: r.probe.nonce})
+		}
+	}
+}
+
+// primaryLostFor reports whether this replica has had no contact with its primary, or no progress in its view change,
+// for a number of ticks.
+func (r *Replica) primaryLostFor(ticks int) bool {
+	switch {
+	case r.primary != nil:
+		return r.primary.steppedDown
+	case r.view == 0:
+		return true
+	default:
+		return r.elapsed >= ticks && !r.grant.binds(r.view, r.now)
+	}
+}
+
+// onProbe agrees if this replica has lost contact with the primary of the probe's view or an earlier one.
+func (r *Replica) onProbe(m *Message) {
+	agree := m.View >= r.view && r.primaryLostFor(r.timeoutMin())
+	r.send(m.From, Message{Kind: KindProbeOK, Nonce: m.Nonce, Agree: agree})
+}
+
+// onProbeOK counts the votes for the current probe.
+func (r *Replica) onProbeOK(m *Message) {
+	r.backoff.onProbeOK(m)
+	if r.probe == nil {
+		return
+	}
+	if r.probe.isLate(m) {
+		r.backoff.raiseTo(r.backoff.doublings + 1) // responses take longer than the timeout
+	}
+	if r.probe.vote(m, r.view) {
+		r.maybeStartViewChange()
+	}
+}
+
+// maybeStartViewChange moves to the next view once a majority has lost contact with the primary.
+func (r *Replica) maybeStartViewChange() {
+	if len(r.probe.agreed) >= r.quorum { // rule: Probe (true)
+		next := r.view + 1
+		if r.view == 0 {
+			next = max(next, r.config.FirstView)
+		}
+		if r.status == StatusNormal {
+			r.backoff.suspect, r.backoff.probeNonces = r.active.primaryOf(r.view), append(r.probe.earlier, r.probe.nonce)
+		}
+		r.becomeViewChange(next)
+	}
+}
