@@ -53,37 +53,37 @@ func (r *Replica) firstMembership() error {
 	return nil
 }
 
-// restoreLog loads the checkpoint and the entries. Entries that contradict the checkpoint or end before it are dropped:
-// a checkpoint from another replica replaced them just before the restart.
-func (r *Replica) restoreLog(restored Restored) error {
-	r.checkpoint = restored.Checkpoint
-	entries := restored.Entries
+// restore loads the stored entries, and returns the first op-number that storage must keep, or 0. Entries that
+// contradict the checkpoint or end before it are dropped: a checkpoint from another replica replaced them just before
+// the restart.
+func (l *log) restore(restored Restored, lastNormalView ViewNumber) (truncateBelow OpNumber, err error) {
+	checkpoint, entries := restored.Checkpoint, restored.Entries
 	for i := 1; i < len(entries); i++ {
 		if entries[i].Op != entries[i-1].Op+1 {
-			return fmt.Errorf("%w: op-number %d follows %d", ErrRestored, entries[i].Op, entries[i-1].Op)
+			return 0, fmt.Errorf("%w: op-number %d follows %d", ErrRestored, entries[i].Op, entries[i-1].Op)
 		}
 	}
 	for i := range entries {
 		// A non-member has only committed entries, which may be of any view.
-		if e := &entries[i]; e.View > r.lastNormalView && e.Op > restored.HardState.Commit {
-			return fmt.Errorf("%w: entry %d is of view %d, above last-normal-view %d", ErrRestored, e.Op, e.View, r.lastNormalView)
+		if e := &entries[i]; e.View > lastNormalView && e.Op > restored.HardState.Commit {
+			return 0, fmt.Errorf("%w: entry %d is of view %d, above last-normal-view %d", ErrRestored, e.Op, e.View, lastNormalView)
 		}
 	}
-	r.log = log{base: r.checkpoint, unstable: r.checkpoint.Op + 1, persisted: r.checkpoint.Op}
+	*l = log{base: checkpoint, unstable: checkpoint.Op + 1, persisted: checkpoint.Op}
 	if len(entries) == 0 {
 		// A checkpoint from another replica may have become durable just before the restart. The stored log then ends
 		// before it, and storage must be told to continue from the checkpoint.
-		if r.checkpoint.Op > 0 {
-			r.truncateBelow = r.checkpoint.Op + 1
+		if checkpoint.Op > 0 {
+			return checkpoint.Op + 1, nil
 		}
-		return nil
+		return 0, nil
 	}
 	first, last := entries[0], entries[len(entries)-1]
 	switch {
-	case first.Op > r.checkpoint.Op+1:
-		return fmt.Errorf("%w: the log starts at %d, the checkpoint is at %d", ErrRestored, first.Op, r.checkpoint.Op)
-	case first.Op == r.checkpoint.Op+1:
-		r.log.entries = slices.Clone(entries)
+	case first.Op > checkpoint.Op+1:
+		return 0, fmt.Errorf("%w: the log starts at %d, the checkpoint is at %d", ErrRestored, first.Op, checkpoint.Op)
+	case first.Op == checkpoint.Op+1:
+		l.entries = slices.Clone(entries)
 	default:
 		// The hash before the first entry is no longer known, so the first entry itself becomes the base, except
 		// before operation 1.
@@ -91,23 +91,22 @@ func (r *Replica) restoreLog(restored Restored) error {
 		if first.Op == 1 {
 			kept = log{entries: slices.Clone(entries)}
 		}
-		if m, err := r.checkpoint.Membership.Decode(); err == nil && m.Op <= kept.base.Op {
-			kept.base.Membership = r.checkpoint.Membership
+		if m, err := checkpoint.Membership.Decode(); err == nil && m.Op <= kept.base.Op {
+			kept.base.Membership = checkpoint.Membership
 		}
-		hash, ok := kept.hashAt(r.checkpoint.Op)
-		if ok && hash != r.checkpoint.Hash && r.checkpoint.Op <= restored.HardState.Commit {
-			return fmt.Errorf("%w: op-number %d is committed with hash %x, and has %x in the checkpoint", ErrRestored,
-				r.checkpoint.Op, hash, r.checkpoint.Hash)
+		hash, ok := kept.hashAt(checkpoint.Op)
+		if ok && hash != checkpoint.Hash && checkpoint.Op <= restored.HardState.Commit {
+			return 0, fmt.Errorf("%w: op-number %d is committed with hash %x, and has %x in the checkpoint", ErrRestored,
+				checkpoint.Op, hash, checkpoint.Hash)
 		}
-		if !ok || hash != r.checkpoint.Hash {
-			r.log.persisted = last.Op
-			r.truncateBelow = r.checkpoint.Op + 1
-			return nil
+		if !ok || hash != checkpoint.Hash {
+			l.persisted = last.Op
+			return checkpoint.Op + 1, nil
 		}
-		r.log = kept
+		*l = kept
 	}
-	r.log.persisted, r.log.unstable, r.log.bytes = last.Op, last.Op+1, bytesOf(r.log.entries)
-	return nil
+	l.persisted, l.unstable, l.bytes = last.Op, last.Op+1, bytesOf(l.entries)
+	return 0, nil
 }
 
 // restart rejoins the group with a log that has every acknowledged operation, which needs no recovery protocol

@@ -113,9 +113,11 @@ func New(config Config, restored Restored) (*Replica, error) {
 	if r.failure != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, r.failure)
 	}
-	if err := r.restoreLog(restored); err != nil {
+	truncateBelow, err := r.log.restore(restored, r.lastNormalView)
+	if err != nil {
 		return nil, err
 	}
+	r.checkpoint, r.truncateBelow = restored.Checkpoint, truncateBelow
 	if r.lastNormalView > r.view {
 		return nil, fmt.Errorf("%w: last-normal-view %d above view %d", ErrRestored, r.lastNormalView, r.view)
 	}

@@ -460,3 +460,14 @@ func TestJoiningWitnessStartsAtTheNewestCheckpoint(t *testing.T) {
 	ask.Agree = false
 	require.Equal(t, base, ofKind(b.step(ask), KindNewCommitted)[0].Checkpoint)
 }
+
+func TestActiveSetLeavesOutTheWitness(t *testing.T) {
+	members := &Membership{Members: []Member{{ID: 1}, {ID: 2, Witness: true}, {ID: 3}}}
+	a := newActiveSet(members, 1)
+	require.Equal(t, activeSet{ids: []ReplicaID{1, 3}, others: []ReplicaID{3}, hasWitness: true}, a)
+	require.EqualValues(t, 7, a.nextViewOf(3, 5))
+	a.raiseFloor(9, tracker{{id: 2}, {id: 3, checkpoint: 6}}, members)
+	require.EqualValues(t, 6, a.floor, "the lowest checkpoint of an active member")
+	a.raiseFloor(9, tracker{{id: 2}, {id: 3}}, members)
+	require.EqualValues(t, 6, a.floor, "the floor never decreases")
+}
