@@ -26,7 +26,7 @@ const (
 	PlacementRange = config.PlacementRange
 )
 
-// MemoryAuto, as Layout.Memory or NodeConfig.Memory, divides half of a process's memory among its shards.
+// MemoryAuto is a value of Layout.Memory and NodeConfig.Memory. It divides half of a process's memory among its shards.
 const MemoryAuto = config.MemoryAuto
 
 // Limits of a layout.

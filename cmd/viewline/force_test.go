@@ -85,7 +85,7 @@ func TestForceCommand(t *testing.T) {
 
 	var output struct {
 		Plan    cluster.ForcePlan `json:"plan"`
-		Changed bool            `json:"changed"`
+		Changed bool              `json:"changed"`
 	}
 	got = force(append(directories, "--accept-loss", "-o", "json")...)
 	require.Equal(t, cli.ExitOK, got.code, got.err)

@@ -38,7 +38,8 @@ var bans = []struct {
 	{[]string{"replication/raft"}, []string{"replication/vr"}, "the backends are independent"},
 	{
 		[]string{"shardserver", "coordinator", "internal/service", "internal/server/rpc", "replication/sessions", "replication/transport"},
-		[]string{"replication/vr", "replication/raft"}, "this code runs on any backend",
+		[]string{"replication/vr", "replication/raft"},
+		"this code runs on any backend",
 	},
 	{[]string{"clerk"}, []string{"shardserver", "coordinator", "txn/history", "replication"}, "a client links no server code"},
 	{[]string{"shardserver"}, []string{"clerk", "coordinator"}, "the services communicate only through requests"},

@@ -195,7 +195,7 @@ func secondChange(t T, b Backend, canceled bool) {
 	})
 	_, err := changes.Reconfigure(g.ctx, replication.Change{Members: members(stay...)})
 	require.ErrorIs(t, err, replication.ErrReconfiguring)
-	require.ErrorIs(t, g.transferer(primary).TransferPrimary(g.ctx, 0), replication.ErrReconfiguring)
+	require.ErrorIs(t, g.asPrimary(primary).TransferPrimary(g.ctx, 0), replication.ErrReconfiguring)
 	require.Empty(t, first)
 	if canceled {
 		giveUp()

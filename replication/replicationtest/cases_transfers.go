@@ -9,8 +9,8 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// transferer returns a replica as a PrimaryTransferer, which every backend implements.
-func (g *group) transferer(i int) replication.PrimaryTransferer {
+// asPrimary returns a replica as a PrimaryTransferer, which every backend implements.
+func (g *group) asPrimary(i int) replication.PrimaryTransferer {
 	g.t.Helper()
 	handsOver, ok := g.replicas[i].(replication.PrimaryTransferer)
 	require.True(g.t, ok, "the replica does not implement replication.PrimaryTransferer")
@@ -22,7 +22,7 @@ func (g *group) transfer(to int) {
 	g.t.Helper()
 	g.eventually("the transfer succeeds", func() bool {
 		primary, _ := g.primary()
-		err := g.transferer(primary).TransferPrimary(g.ctx, g.id(to))
+		err := g.asPrimary(primary).TransferPrimary(g.ctx, g.id(to))
 		require.True(g.t, err == nil || isTransientTransferError(err), "%v", err)
 		return err == nil
 	})
@@ -47,7 +47,7 @@ func transferPrimary(t T, b Backend) {
 		for i := range 20 {
 			results.submit(primary, view, operation(last+i+1))
 		}
-		err := g.transferer(primary).TransferPrimary(g.ctx, g.id(to))
+		err := g.asPrimary(primary).TransferPrimary(g.ctx, g.id(to))
 		outcomes := results.wait()
 		if err == nil {
 			for _, p := range outcomes {
@@ -98,7 +98,7 @@ func transferIsRefused(t T, b Backend) {
 		t.Helper()
 		g.eventually(want.Error(), func() bool { // the view may change now
 			primary, _ := g.primary()
-			err := g.transferer(from(primary)).TransferPrimary(g.ctx, to(primary))
+			err := g.asPrimary(from(primary)).TransferPrimary(g.ctx, to(primary))
 			return errors.Is(err, want)
 		})
 	}
@@ -106,18 +106,18 @@ func transferIsRefused(t T, b Backend) {
 	refused(replication.ErrNoMember, itself, func(int) replication.ReplicaID { return 9 })
 	g.eventually("a transfer to the primary itself succeeds", func() bool {
 		primary, _ := g.primary()
-		return g.transferer(primary).TransferPrimary(g.ctx, g.id(primary)) == nil
+		return g.asPrimary(primary).TransferPrimary(g.ctx, g.id(primary)) == nil
 	})
 	refused(replication.ErrNotPrimary, func(primary int) int { return g.backups(primary)[0] }, g.id)
 	g.mustCommit(2, 5)
 	primary, _ := g.primary()
 	g.verify(5)
-	replica := g.transferer(primary)
+	replica := g.asPrimary(primary)
 	g.stop(primary)
 	require.ErrorIs(t, replica.TransferPrimary(g.ctx, 0), replication.ErrClosed)
 	alone := newGroup(t, b, 1, Options{})
 	alone.mustCommit(1, 1)
-	require.ErrorIs(t, alone.transferer(0).TransferPrimary(alone.ctx, 0), replication.ErrNoMember)
+	require.ErrorIs(t, alone.asPrimary(0).TransferPrimary(alone.ctx, 0), replication.ErrNoMember)
 }
 
 // transferToPartitionedReplica checks that the transfer times out and the primary keeps its role. A target of 0 then
@@ -141,7 +141,7 @@ func transferToUnresponsiveReplica(t T, b Backend, silence, wake func(g *group, 
 		primary, view := g.primary()
 		target := g.backups(primary)[0]
 		silence(g, target)
-		err := g.transferer(primary).TransferPrimary(g.ctx, g.id(target))
+		err := g.asPrimary(primary).TransferPrimary(g.ctx, g.id(target))
 		status := g.replicas[primary].Status()
 		wake(g, target)
 		require.True(t, isTransientTransferError(err), "%v", err)
@@ -152,7 +152,7 @@ func transferToUnresponsiveReplica(t T, b Backend, silence, wake func(g *group, 
 		primary, _ := g.primary()
 		silent := g.backups(primary)[0]
 		silence(g, silent)
-		err := g.transferer(primary).TransferPrimary(g.ctx, 0)
+		err := g.asPrimary(primary).TransferPrimary(g.ctx, 0)
 		now, _ := g.primary()
 		wake(g, silent)
 		return err == nil && now != silent
@@ -190,7 +190,7 @@ func canceledTransfer(t T, b Backend) {
 		g.network.isolate(g.id(target))
 		defer g.network.heal()
 		ctx, cancel := context.WithCancel(g.ctx)
-		first, handsOver := make(chan error, 1), g.transferer(primary)
+		first, handsOver := make(chan error, 1), g.asPrimary(primary)
 		go func() { first <- handsOver.TransferPrimary(ctx, g.id(target)) }()
 		g.eventually("a concurrent transfer is rejected", func() bool {
 			// If the first transfer has not started yet, this one takes its place and ends at once.

@@ -57,7 +57,7 @@ func (s *simulation) examine(h *host) force.DiskState {
 		Replica: h.id, Whole: !restored.Recover && !restored.Damaged, HardState: restored.HardState,
 	}
 	r.SetLog(restored.Checkpoint, restored.Entries)
-	r.Known = max(h.disk.image.end, h.disk.checkpointAt, restored.HardState.Commit, r.Op)
+	r.Known = max(h.disk.end, h.disk.checkpointAt, restored.HardState.Commit, r.Op)
 	return r
 }
 
@@ -79,9 +79,9 @@ func (s *simulation) applyForcePlan(plan *force.Plan) {
 			h.disk.checkpoint, restored.Entries = checkpoint{}, nil
 		}
 		h.disk.hardState, h.disk.entries, h.disk.damage = mark.HardState, restored.Entries, damage{}
-		h.disk.image.end = 0
+		h.disk.end = 0
 		if last, any := h.disk.last(); any {
-			h.disk.image.end = last
+			h.disk.end = last
 		}
 		h.disk.afterCrash, h.disk.clean = h.disk.clone(h.disk.afterCrash.entries), true
 		h.lossy, h.forced = false, true

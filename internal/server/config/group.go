@@ -79,6 +79,7 @@ func validateMembers(group string, members []Member) error {
 	return nil
 }
 
+// CheckAddress returns an ErrConfig unless the address is a valid host:port.
 func CheckAddress(address string) error {
 	if _, port, err := net.SplitHostPort(address); err != nil || port == "" || port == "0" || !utf8.ValidString(address) {
 		return fmt.Errorf("%w: address %q is not host:port", ErrConfig, address)

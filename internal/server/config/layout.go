@@ -117,6 +117,7 @@ func (l *Layout) normalize() {
 	}
 }
 
+// SetDefaults fills in the unset fields of a layout.
 func SetDefaults(l *Layout) {
 	for _, field := range []struct {
 		value    *string

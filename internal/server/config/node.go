@@ -236,6 +236,7 @@ func addressOf(members []Member, replica uint32) string {
 	return ""
 }
 
+// GroupName returns "coordinator" or "shard N", for messages.
 func GroupName(group uint32) string {
 	if group == CoordinatorGroup {
 		return "coordinator"
@@ -264,6 +265,7 @@ func InitialWitness(c *NodeConfig) uint32 {
 	}
 }
 
+// IsWitness reports whether the configured replica is a witness.
 func IsWitness(c *NodeConfig) bool { return InitialWitness(c) == c.Replica }
 
 // The values of TLS.Mode.
@@ -332,4 +334,5 @@ func Administrators(t *TLS) []string {
 	return slices.Compact(slices.Sorted(slices.Values(t.Administrators)))
 }
 
+// AllowsPlaintext reports whether a node with TLS also accepts plaintext connections.
 func AllowsPlaintext(t *TLS) bool { return t != nil && t.Mode == TLSPrefer }

@@ -66,6 +66,7 @@ func SettingKeys() (keys []string) {
 	return keys
 }
 
+// SplitNames splits a comma-separated setting.
 func SplitNames(value string) []string {
 	return strings.FieldsFunc(value, func(r rune) bool { return r == ',' })
 }
@@ -94,10 +95,12 @@ func ApplySettings(c *NodeConfig, values map[string]string) error {
 	return nil
 }
 
+// SettingsRequest returns the request for a group's settings, as the coordinator records them.
 func SettingsRequest(group uint32) *pb.Request {
 	return &pb.Request{Body: &pb.Request_Settings{Settings: &pb.SettingsRequest{Group: group}}}
 }
 
+// RecordedSettings returns the settings in the response to a SettingsRequest, by key.
 func RecordedSettings(response *pb.Response) map[string]string {
 	values := map[string]string{}
 	for _, setting := range response.GetSettings().GetRecorded().GetSettings() {
@@ -173,6 +176,7 @@ func (t Timeouts) validate() error {
 	return nil
 }
 
+// WithDefaults returns the timeouts with defaults for those that are zero.
 func WithDefaults(t Timeouts) Timeouts {
 	if t.Heartbeat == 0 {
 		t.Heartbeat = vr.HeartbeatIntervalDefault

@@ -25,6 +25,7 @@ func IsRestoring(data string) bool {
 // IsRestored reports whether a restore into the directory has finished.
 func IsRestored(data string) bool { return Exists(data, restoredFile) }
 
+// MarkRestoring durably records that the directory awaits a restore.
 func MarkRestoring(data string) error {
 	return WriteFile(filepath.Join(data, restoringFile), []byte("viewline restore renames this file when everything is here\n"))
 }
