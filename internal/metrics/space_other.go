@@ -3,4 +3,4 @@
 package metrics
 
 // diskSpace is implemented only on Linux.
-func spaceOf(string) (free, total uint64, known bool) { return 0, 0, false }
+func diskSpace(string) (free, total uint64, known bool) { return 0, 0, false }

@@ -3,4 +3,4 @@
 package storage
 
 // diskSpace reports that the free space is unknown on this platform. A full disk is detected when a write fails.
-func spaceOf(string) (free, total uint64, known bool) { return 0, 0, false }
+func diskSpace(string) (free, total uint64, known bool) { return 0, 0, false }
