@@ -64,7 +64,7 @@ func testRunsAreSerializable(t *testing.T, c *cluster.Cluster) {
 			require.Len(t, result.Series.Commits, 3)
 			require.Equal(t, result.Max, result.Latency[len(result.Latency)-1].Took)
 			if options.Kind == bench.Transaction {
-				require.NotEmpty(t, result.Aborts, "nothing got in anything's way: %+v", result)
+				require.NotEmpty(t, result.Aborts, "the workload caused no conflict: %+v", result)
 				require.Positive(t, result.FsyncsPerCommit)
 			}
 			if options.Rate > 0 { // those that were due during a pause of the machine follow it; without a rate there are thousands

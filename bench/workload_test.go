@@ -143,7 +143,7 @@ func TestParseYCSB(t *testing.T) {
 		"a backslash at the end": workloadA + "requestdistribution=latest\nrequestdistribution=zipfian\\",
 		"all properties":         template,
 		"other separators":       strings.ReplaceAll(strings.ReplaceAll(workloadA, "=0.5", " : 0.5"), "recordcount=", "RecordCount "),
-		"a line that goes on":    strings.ReplaceAll(workloadA, "readproportion=0.5", "readproportion=\\\r\n  0.5"),
+		"a continuation line":    strings.ReplaceAll(workloadA, "readproportion=0.5", "readproportion=\\\r\n  0.5"),
 		"of one database":        workloadA + "etcd.endpoints=localhost:1\n",
 	} {
 		got, err := ParseYCSB(strings.NewReader(text))

@@ -27,7 +27,7 @@ func (r *records) Write(line []byte) (int, error) {
 	return r.text.Write(line)
 }
 
-// primaries returns who became primary, in order.
+// primaries returns the replicas that became primary, in order.
 func (r *records) primaries(t *testing.T, group uint32) (replicas []uint32) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

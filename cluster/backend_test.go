@@ -111,7 +111,7 @@ func testDirectoryCannotChangeBackend(t *testing.T) {
 			_, err = cluster.Initialise(&changed)
 			require.ErrorIs(t, err, cluster.ErrBackend)
 			require.Equal(t, before, tree(t, layout.Directory))
-			require.Equal(t, configs, initialise(t, layout), "the one that it was begun with finishes it")
+			require.Equal(t, configs, initialise(t, layout), "init completes with the original backend")
 			startNodes(t, cluster.NodeOptions{Network: network}, configs[1])
 		})
 	}

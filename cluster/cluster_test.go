@@ -130,14 +130,14 @@ func testPrimariesAreKilledAndComeBack(t *testing.T, backend string) {
 		primary, err := c.Primary(within(t), group)
 		require.NoError(t, err)
 		require.NoError(t, c.Kill(group, primary))
-		require.Error(t, c.Kill(group, primary), "it does not run any more")
+		require.Error(t, c.Kill(group, primary), "the node is already stopped")
 		requireValue(t, connected, oids[0], fmt.Sprint(n))
 		put(t, connected, oids[1], fmt.Sprint(n))
 		next, err := c.Primary(within(t), group)
 		require.NoError(t, err)
 		require.NotEqual(t, primary, next)
 		require.NoError(t, c.Restart(group, primary))
-		require.Error(t, c.Restart(group, primary), "it runs already")
+		require.Error(t, c.Restart(group, primary), "the node is already running")
 		require.NoError(t, c.AwaitHealthy(within(t)))
 		requireValue(t, connected, oids[1], fmt.Sprint(n))
 	}
@@ -186,12 +186,12 @@ func testPausedPrimaryIsReplaced(t *testing.T, backend string) {
 		put(t, connected, after, "3")
 	}
 	require.NoError(t, c.Pause(1, 1))
-	require.NoError(t, c.Kill(1, 1), "what is paused can be killed")
-	require.Error(t, c.Pause(1, 1), "it does not run")
-	require.Error(t, c.Resume(1, 1), "it does not run")
+	require.NoError(t, c.Kill(1, 1), "a paused node can be killed")
+	require.Error(t, c.Pause(1, 1), "the node is not running")
+	require.Error(t, c.Resume(1, 1), "the node is not running")
 	require.NoError(t, c.Restart(1, 1))
-	require.NoError(t, c.AwaitHealthy(within(t)), "and is not paused when it comes back")
-	require.NoError(t, c.Pause(1, 2), "what is paused is closed with the rest")
+	require.NoError(t, c.AwaitHealthy(within(t)), "a restarted node is not paused")
+	require.NoError(t, c.Pause(1, 2), "Close also stops a paused node")
 }
 
 // TestPausedGroupDoesNotRespond: while every replica of a shard is paused, reads get no response; after Resume they

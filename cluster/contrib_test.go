@@ -23,7 +23,7 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 )
 
-// contrib has the files for those who run clusters.
+// contrib has the files for operators.
 const contrib = "../contrib"
 
 // TestUnit: systemd accepts the service.
@@ -33,7 +33,7 @@ func TestUnit(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, string(text), "/usr/local/bin/viewline")
 	unit := filepath.Join(t.TempDir(), "viewline@1.service")
-	here := strings.ReplaceAll(string(text), "/usr/local/bin/viewline", "/bin/true") // the program has to be there
+	here := strings.ReplaceAll(string(text), "/usr/local/bin/viewline", "/bin/true") // the executable must exist
 	require.NoError(t, os.WriteFile(unit, []byte(here), 0o600))
 	said := output(t, analyze, "verify", "--man=no", unit)
 	for line := range strings.Lines(said) {
@@ -58,7 +58,7 @@ func tool(t *testing.T, name string) string {
 	return path
 }
 
-// output runs a program, which has to succeed, and returns what it says.
+// output runs a program, which must succeed, and returns its output.
 func output(t *testing.T, name string, arguments ...string) string {
 	t.Helper()
 	text, err := exec.CommandContext(within(t), name, arguments...).CombinedOutput()
@@ -149,7 +149,7 @@ func alertCase(t *testing.T, name string, nodes map[string]string, fire map[stri
 		add("up", instance, "1")
 		for _, found := range sample.FindAllStringSubmatch(text, -1) {
 			if found[1] == "viewline_disk_free_bytes" {
-				found[3] = "1e12" // whether this machine's disk is full is not the question
+				found[3] = "1e12" // the result must not depend on this machine's free space
 			}
 			value, err := strconv.ParseFloat(found[3], 64)
 			require.NoError(t, err)

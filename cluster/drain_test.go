@@ -121,7 +121,7 @@ func testDrainedPrimaryCausesNoFailedRequest(t *testing.T) {
 		gap := time.Duration(l.longest.Load())
 		t.Logf("group %d: drained in %v, longest transaction %v (before: %v)", group, took.Round(time.Millisecond),
 			gap.Round(time.Millisecond), time.Duration(usual).Round(time.Millisecond))
-		require.Less(t, gap, timeout/2, "the callers waited for a time-out")
+		require.Less(t, gap, timeout/2, "the callers waited for a timeout")
 		next, err := c.Primary(within(t), group)
 		require.NoError(t, err)
 		require.NotEqual(t, primary, next)

@@ -61,7 +61,7 @@ func testJoin(t *testing.T, backend string) {
 		require.NoError(t, os.Remove(first.Node))
 		again, err := cluster.Join(within(t), options)
 		require.NoError(t, err)
-		require.Equal(t, first, again, "the life that its data directory has")
+		require.Equal(t, first, again, "the incarnation comes from the data directory")
 
 		other, err := cluster.Join(within(t), cluster.JoinOptions{Dial: onNetwork, Groups: c.Groups(), Group: group, Address: "127.0.0.1:10", Parent: t.TempDir()})
 		require.NoError(t, err)

@@ -41,7 +41,7 @@ func testMembersChange(t *testing.T, backend string) {
 
 	primary, err := c.Primary(within(t), 1)
 	require.NoError(t, err)
-	require.NoError(t, c.ChangeMembers(within(t), 1, nil, []uint32{primary}), "the primary itself goes")
+	require.NoError(t, c.ChangeMembers(within(t), 1, nil, []uint32{primary}), "the primary can remove itself")
 	require.NoError(t, c.Kill(1, primary))
 	require.NoError(t, c.AwaitHealthy(within(t)))
 	write()

@@ -45,7 +45,7 @@ func testFullShardRejectsWrites(t *testing.T) {
 		require.NoError(t, fill(n))
 	}
 	err = fill(3)
-	require.Equal(t, 4, runs, "it was tried again in vain")
+	require.Equal(t, 4, runs, "the rejected transaction must not be retried")
 	require.ErrorIs(t, err, clerk.ErrAborted)
 	require.ErrorIs(t, err, txn.ErrMemory)
 	var limit *txn.LimitError

@@ -68,7 +68,7 @@ func testRoles(t *testing.T, backend string) {
 
 	authority, err := certs.ReadAuthority(filepath.Join(directory, "authority"))
 	require.NoError(t, err)
-	last := t.TempDir() // of the last one who was added: who knows her knows all
+	last := t.TempDir() // the user added last: a node that knows her knows all users
 	require.NoError(t, authority.Issue(last, certs.Names{Cluster: authority.Cluster, User: "dora"}, false))
 	awaitReads(t, dialWhenKnown(t, clerk.Options{DialOptions: onNetwork, Coordinators: c.Endpoints(), Identity: last}), "a/1", "b/1")
 	foreign := txn.Attempt{ID: txn.TxnID{Clerk: txn.ClerkID{1}, Sequence: 1, Home: 1}, Number: 1, TS: 1 << 40}
@@ -138,7 +138,7 @@ func dialWhenKnown(t *testing.T, options clerk.Options) *clerk.Clerk {
 	return connected
 }
 
-// awaitReads waits until a clerk may read keys, which may be absent: the nodes have heard of its user.
+// awaitReads waits until a clerk may read keys, which may be absent. The nodes then know its user.
 func awaitReads(t *testing.T, c *clerk.Clerk, oids ...string) {
 	t.Helper()
 	for _, oid := range oids {
@@ -159,7 +159,7 @@ func requireOperator(t *testing.T, c *cluster.Cluster, identity string, may bool
 	require.NoError(t, err)
 	dial = append(dial, onNetwork...)
 	for _, replica := range operator.Survey(within(t), c.Groups(), dial...) {
-		require.Empty(t, replica.Error, "everybody who is known may see the status")
+		require.Empty(t, replica.Error, "every known user may read the status")
 	}
 	_, err = operator.Transfer(within(t), c.Groups()[1], 0, dial...)
 	if may {

@@ -78,7 +78,7 @@ func testReplicaIsBack(t *testing.T, backend string) {
 	}
 	value := make([]byte, 512<<10)
 	for n := 0; !stopped(); n++ {
-		require.Less(t, n, 200, "its disk is full for long")
+		require.Less(t, n, 200, "the replica did not stop on its full disk")
 		require.NoError(t, connected.Put(within(t), fmt.Sprint("large/", n%4), value))
 	}
 	require.NoError(t, os.Remove(filler))

@@ -107,7 +107,7 @@ func testAWitnessStaysSmall(t *testing.T) {
 	state, witness := bytesOf(t, c.NodeDirectory(1, 1)), bytesOf(t, c.NodeDirectory(1, 3))
 	t.Logf("%d bytes were put; replica 1 has %v, the witness %v", objects*size, state, witness)
 	require.Greater(t, state.checkpoints, int64(objects*size*8/10), "the newest checkpoint may lack 40 objects and more")
-	require.Less(t, witness.checkpoints, int64(8<<10), "a place in the log is a header")
+	require.Less(t, witness.checkpoints, int64(8<<10), "a witness's checkpoint is only a header")
 	require.Less(t, witness.all, int64(objects*size/2))
 }
 

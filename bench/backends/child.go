@@ -63,7 +63,7 @@ func (c *child) read() {
 		if message.Number == 0 {
 			select {
 			case c.commits <- commit{by: c, view: message.Committed, at: time.Now()}:
-			default: // nobody is waiting for a commit
+			default: // no caller is waiting for a commit
 			}
 			continue
 		}

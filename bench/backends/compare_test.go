@@ -103,10 +103,10 @@ func TestThroughput(t *testing.T) {
 	require.Equal(t, records, again)
 	o.Runs = 2
 	_, err = Compare(t.Context(), o)
-	require.ErrorIs(t, err, os.ErrNotExist, "what is not there is run")
+	require.ErrorIs(t, err, os.ErrNotExist, "a missing measurement is run")
 	o.Runs, o.Warmup = 1, time.Second
 	_, err = Compare(t.Context(), o)
-	require.ErrorIs(t, err, ErrResults, "what was run on other terms does not count")
+	require.ErrorIs(t, err, ErrResults, "results with other settings are rejected")
 }
 
 func TestFailover(t *testing.T) {
@@ -151,7 +151,7 @@ func TestOtherPolicyIsRefused(t *testing.T) {
 			require.ErrorAs(t, err, &refused)
 			require.ErrorIs(t, err, ErrPolicy)
 			require.Equal(t, name, refused.Policy.Backend)
-			require.Empty(t, records, "not even the other is measured")
+			require.Empty(t, records, "neither backend is measured")
 			requireEmpty(t, o.Directory)
 		})
 	}

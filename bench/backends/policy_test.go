@@ -18,12 +18,12 @@ func TestSyncedCopies(t *testing.T) {
 		traces []trace
 		copies int
 	}{
-		"nobody":                    {[]span{{10, 20}}, traces(nil, nil, nil), 0},
-		"all":                       {[]span{{10, 20}}, traces([]uint64{10}, []uint64{15}, []uint64{20}), 3},
-		"before and after":          {[]span{{10, 20}}, traces([]uint64{9, 21}, []uint64{15}, []uint64{1, 2, 12, 30}), 2},
-		"the least of all counts":   {[]span{{10, 20}, {30, 40}}, traces([]uint64{15, 35}, []uint64{15, 35}, []uint64{15}), 2},
-		"one fsync serves two":      {[]span{{10, 30}, {12, 20}}, traces([]uint64{15}, []uint64{16}, nil), 2},
-		"none for one between them": {[]span{{10, 20}, {21, 29}, {30, 40}}, traces([]uint64{15, 35}, []uint64{15, 35}), 0},
+		"no fsync":                        {[]span{{10, 20}}, traces(nil, nil, nil), 0},
+		"all":                             {[]span{{10, 20}}, traces([]uint64{10}, []uint64{15}, []uint64{20}), 3},
+		"before and after":                {[]span{{10, 20}}, traces([]uint64{9, 21}, []uint64{15}, []uint64{1, 2, 12, 30}), 2},
+		"the minimum over all operations": {[]span{{10, 20}, {30, 40}}, traces([]uint64{15, 35}, []uint64{15, 35}, []uint64{15}), 2},
+		"one fsync serves two":            {[]span{{10, 30}, {12, 20}}, traces([]uint64{15}, []uint64{16}, nil), 2},
+		"none for one between them":       {[]span{{10, 20}, {21, 29}, {30, 40}}, traces([]uint64{15, 35}, []uint64{15, 35}), 0},
 	} {
 		require.Equal(t, c.copies, syncedCopies(c.spans, c.traces), name)
 	}
@@ -34,14 +34,14 @@ func TestPolicyIsChecked(t *testing.T) {
 		policy Policy
 		says   string
 	}{
-		"sync on all":             {Policy{Durability: Sync, Replicas: 3, SyncedCopies: 3, Fsyncs: 6.02, Counted: 6, Audited: true}, ""},
-		"sync on a majority":      {Policy{Durability: Sync, Replicas: 5, SyncedCopies: 3, Fsyncs: 5, Counted: 5, Audited: true}, ""},
-		"sync on less":            {Policy{Durability: Sync, Replicas: 5, SyncedCopies: 2, Fsyncs: 5, Counted: 5, Audited: true}, "fewer than 3 synced copies"},
-		"memory":                  {Policy{Durability: Memory, Replicas: 3, Audited: true}, ""},
-		"memory that syncs":       {Policy{Durability: Memory, Replicas: 3, Fsyncs: 1, Counted: 1, Audited: true}, "syncs in memory"},
-		"counts too much":         {Policy{Durability: Sync, Replicas: 3, SyncedCopies: 2, Fsyncs: 3, Counted: 6, Audited: true}, "miscounts its fsyncs"},
-		"counts too little":       {Policy{Durability: Sync, Replicas: 3, SyncedCopies: 2, Fsyncs: 6, Counted: 0, Audited: true}, "miscounts its fsyncs"},
-		"nobody else has counted": {Policy{Durability: Sync, Replicas: 3, SyncedCopies: 2, Fsyncs: 6, Counted: 6}, ""},
+		"sync on all":        {Policy{Durability: Sync, Replicas: 3, SyncedCopies: 3, Fsyncs: 6.02, Counted: 6, Audited: true}, ""},
+		"sync on a majority": {Policy{Durability: Sync, Replicas: 5, SyncedCopies: 3, Fsyncs: 5, Counted: 5, Audited: true}, ""},
+		"sync on less":       {Policy{Durability: Sync, Replicas: 5, SyncedCopies: 2, Fsyncs: 5, Counted: 5, Audited: true}, "fewer than 3 synced copies"},
+		"memory":             {Policy{Durability: Memory, Replicas: 3, Audited: true}, ""},
+		"memory that syncs":  {Policy{Durability: Memory, Replicas: 3, Fsyncs: 1, Counted: 1, Audited: true}, "syncs in memory"},
+		"counts too much":    {Policy{Durability: Sync, Replicas: 3, SyncedCopies: 2, Fsyncs: 3, Counted: 6, Audited: true}, "miscounts its fsyncs"},
+		"counts too little":  {Policy{Durability: Sync, Replicas: 3, SyncedCopies: 2, Fsyncs: 6, Counted: 0, Audited: true}, "miscounts its fsyncs"},
+		"not audited":        {Policy{Durability: Sync, Replicas: 3, SyncedCopies: 2, Fsyncs: 6, Counted: 6}, ""},
 	} {
 		err := c.policy.check()
 		if c.says == "" {
@@ -98,8 +98,8 @@ func TestHealthy(t *testing.T) {
 		meters []Meter
 		is     bool
 	}{
-		"whole":      {[]Meter{follows, leads, follows}, true},
-		"nobody":     {[]Meter{follows, follows}, false},
+		"healthy":    {[]Meter{follows, leads, follows}, true},
+		"no primary": {[]Meter{follows, follows}, false},
 		"two":        {[]Meter{leads, leads}, false},
 		"other view": {[]Meter{leads, {Protocol: "normal", View: 2}}, false},
 		"recovering": {[]Meter{leads, {Protocol: "recovering", View: 3}}, false},

@@ -57,5 +57,5 @@ func TestRegistersAreRestored(t *testing.T) {
 		require.ErrorIs(t, to.Restore(bytes.NewReader(written.Bytes()[:length])), errState)
 	}
 	require.ErrorIs(t, to.Restore(bytes.NewReader(append(written.Bytes(), 0))), errState)
-	require.Equal(t, before, to.now(), "what cannot be read changes nothing")
+	require.Equal(t, before, to.now(), "a failed restore changes nothing")
 }

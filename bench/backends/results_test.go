@@ -96,7 +96,7 @@ func TestInvalidResultsAreRejected(t *testing.T) {
 		require.ErrorIs(t, err, ErrResults, name)
 		left, err := os.ReadFile(path)
 		require.NoError(t, err)
-		require.Equal(t, text, string(left), "what is not understood is left alone")
+		require.Equal(t, text, string(left), "an unrecognized file is not modified")
 	}
 	_, err := Compare(t.Context(), Options{Command: []string{"x"}, Results: t.TempDir()})
 	require.ErrorIs(t, err, ErrResults)

@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// shown opens a page in a browser, and returns the document that its scripts have made, and what they complained about.
+// shown opens a page in a browser, and returns the document that its scripts have built, and their error messages.
 func shown(t *testing.T, text string, flags ...string) (document, complaints string) {
 	t.Helper()
 	browser := ""

@@ -40,7 +40,7 @@ func written(t *testing.T, name string, page Page) string {
 	return text.String()
 }
 
-// golden compares what a page says, and the first lines of its data, with a file.
+// golden compares a page's text, and the first lines of its data, with a file.
 func golden(t *testing.T, name string, page Page) {
 	t.Helper()
 	var text strings.Builder

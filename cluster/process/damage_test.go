@@ -31,7 +31,7 @@ func testDamagedReplicaIsRepaired(t *testing.T, log string) {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, connected.Close()) })
 	w := write(t, connected)
-	for range 3 { // a replica that gets all at once has a single write, and damage there looks like one that was not finished
+	for range 3 { // a replica that receives everything in one batch has a single write, where damage looks like a torn write
 		require.NoError(t, c.AwaitHealthy(within(t)))
 		w.more(t)
 	}

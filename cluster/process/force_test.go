@@ -111,7 +111,8 @@ func force(t *testing.T, paths []string, durability string) {
 	}
 }
 
-// planForce plans until no file is open elsewhere: while another test starts a process, that has for a moment what is open in this one.
+// planForce retries the plan until no file is open elsewhere. A process that another test starts briefly inherits the
+// open files of this one.
 func planForce(t *testing.T, paths []string) (plan *cluster.ForcePlan) {
 	t.Helper()
 	require.NoError(t, operator.Poll(within(t), func() (err error) {

@@ -35,7 +35,7 @@ func TestNodesJoinAndLeave(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, process.Node{Group: group, Replica: 4}, newcomer)
 		_, err = c.Adopt(joined.Node)
-		require.Error(t, err, "it runs already")
+		require.Error(t, err, "the node is already running")
 		require.Len(t, c.Nodes(group), 3, "it is not a member yet")
 		require.Equal(t, address, c.Address(newcomer))
 

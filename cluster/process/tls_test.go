@@ -87,7 +87,7 @@ func (l *load) advances(t *testing.T) {
 	}
 }
 
-// TestSwitchingOverToTLS: a cluster in plaintext gets certificates, one process after the other, while transactions go on.
+// TestSwitchingOverToTLS: a plaintext cluster switches to TLS in a rolling restart, while transactions continue.
 func TestSwitchingOverToTLS(t *testing.T) {
 	t.Parallel()
 	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {

@@ -167,7 +167,7 @@ func TestPlainHTTPRequests(t *testing.T) {
 		require.Equal(t, s.url(primary)+path, location)
 	}
 	status, _, _ := s.do(http.MethodPost, s.url(primary)+"/operations", "no operation of a session")
-	require.Equal(t, http.StatusOK, status, "the client-table says what it thinks of that")
+	require.Equal(t, http.StatusOK, status, "the client table reports a malformed operation in the result")
 }
 
 // lossyTransport drops the responses to some requests after they were executed.

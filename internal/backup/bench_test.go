@@ -31,8 +31,8 @@ const (
 	benchCallers = 64
 	// benchAlone is how long the callers are measured without a backup. In that time, as during one, the replicas write checkpoints.
 	benchAlone = 30 * time.Second
-	// benchSettles is how long the callers run before that. Shards keep old versions for two minutes, and have less to do until the first
-	// of them have to go.
+	// benchSettles is the warm-up time before that. Shards keep old versions for two minutes, and have less work until
+	// the first ones are garbage-collected.
 	benchSettles = 150 * time.Second
 )
 
@@ -48,7 +48,7 @@ func processes(b *testing.B, binary string, layout *cluster.Layout) (*process.Cl
 	return c, connected
 }
 
-// move moves money between random accounts until ctx ends, and counts.
+// move transfers money between random accounts until ctx ends, and counts the transfers.
 func move(ctx context.Context, c *clerk.Clerk, moved *atomic.Int64) {
 	for ctx.Err() == nil {
 		from, to := fmt.Sprintf("account/%07d", rand.IntN(*benchObjects)), fmt.Sprintf("account/%07d", rand.IntN(*benchObjects))
@@ -77,7 +77,7 @@ func total(b *testing.B, c *clerk.Clerk) (sum int) {
 	return sum
 }
 
-// viewline runs a command, and returns how long it took and the most memory that it had, in MiB.
+// viewline runs a command, and returns its duration and its peak memory in MiB.
 func viewline(b *testing.B, binary string, coordinators []string, arguments ...string) (took time.Duration, memory float64) {
 	b.Helper()
 	began := time.Now()
@@ -105,10 +105,11 @@ func cpuSeconds(b *testing.B, c *process.Cluster) (seconds float64) {
 	return seconds
 }
 
-// BenchmarkBackup saves a million accounts while 64 callers move money between them, and restores them from two shards on Viewstamped
-// Replication into five on Raft. It reports which part of their rate the callers keep, and the memory of both commands; and which part
-// they would keep by the CPU time of a move, which counts where other programs disturb the rates. The callers' rate changes by itself from one
-// half minute to the next, so one backup says little:
+// BenchmarkBackup backs up a million accounts while 64 callers transfer money between them, and restores them from two
+// shards on Viewstamped Replication into five on Raft. It reports the fraction of their throughput that the callers
+// keep, and the memory of both commands. It also estimates that fraction from the CPU time per transfer, which is more
+// reliable when other programs disturb the throughput. Throughput varies from one half minute to the next, so a single
+// backup is not conclusive:
 //
 //	go test ./internal/backup -run NONE -bench Backup -benchtime 4x -timeout 30m
 func BenchmarkBackup(b *testing.B) {

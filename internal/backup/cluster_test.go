@@ -41,7 +41,7 @@ const (
 // some is how many of the largest values a test writes if one file is enough.
 const some = 3
 
-// small is the least cluster.
+// small is the smallest cluster.
 func small() cluster.Options { return cluster.Options{Shards: 1, Replicas: 1, Coordinators: 1} }
 
 func within(t *testing.T) context.Context {
@@ -53,7 +53,7 @@ func within(t *testing.T) context.Context {
 
 func account(n int) string { return fmt.Sprintf("account/%05d", n) }
 
-// fill writes accounts, objects of all kinds, and some with the largest values.
+// fill writes accounts, keys of all kinds, and some keys with the largest values.
 func fill(t *testing.T, c *clerk.Clerk, largest int) {
 	t.Helper()
 	require.NoError(t, c.Update(within(t), func(tx *clerk.Txn) (err error) {
@@ -76,7 +76,7 @@ func fill(t *testing.T, c *clerk.Clerk, largest int) {
 	}
 }
 
-// busy moves money, and writes and deletes other objects, until stop is called.
+// busy transfers money, and writes and deletes other keys, until stop is called.
 func busy(t *testing.T, c *clerk.Clerk) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var callers sync.WaitGroup
@@ -101,7 +101,7 @@ func busy(t *testing.T, c *clerk.Clerk) (stop func()) {
 	return stop
 }
 
-// state returns all objects as text, with the time at which they expire, and the sum of all accounts.
+// state returns all keys and values as text, with their expiry times, and the sum of all accounts.
 func state(t *testing.T, s *clerk.Snapshot) (objects map[string]string, sum int) {
 	t.Helper()
 	objects = map[string]string{}
@@ -151,7 +151,7 @@ func (r restoreTarget) restore(t *testing.T, store Store) (*Restored, error) {
 	return Restore(within(t), r.clerk, store, math.MaxUint64, r.options())
 }
 
-// end makes the groups serve everybody.
+// end ends the restore in these groups, so that they serve all clients.
 func (r restoreTarget) end(t *testing.T, groups []cluster.Group) {
 	t.Helper()
 	require.NoError(t, operator.EndRestore(within(t), fmt.Sprintf("%x", r.clerk.Cluster()), groups, r.DialOptions()...))
@@ -165,8 +165,9 @@ func stateNow(t *testing.T, c *clerk.Clerk) map[string]string {
 	return objects
 }
 
-// TestBackupAndRestore makes a backup and increments while others write, and restores them into a cluster with another number of shards
-// and the other backend: byte for byte what there was at the timestamp of each.
+// TestBackupAndRestore makes full and incremental backups during concurrent writes, and restores them into a cluster
+// with another number of shards and the other backend. The result must equal the state at each backup's timestamp, byte
+// for byte.
 func TestBackupAndRestore(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	clustertest.Run(t, cluster.Options{}, testBackupAndRestore)
@@ -189,10 +190,10 @@ func testBackupAndRestore(t *testing.T, source *cluster.Cluster) {
 	manifest, wrong, err := Verify(within(t), store, nil)
 	require.NoError(t, errors.Join(append(wrong, err)...))
 	require.Len(t, manifest.Backups, 3)
-	require.Less(t, manifest.Backups[1].Bytes, manifest.Backups[0].Bytes/4, "an increment has only what has changed")
+	require.Less(t, manifest.Backups[1].Bytes, manifest.Backups[0].Bytes/4, "an incremental backup has only the changes")
 
 	into := target(t, cluster.Options{Backend: cluster.BackendRaft, Shards: 5, Replicas: 1, Coordinators: 1})
-	for _, i := range []int{0, 2, 1} { // each begins afresh, whatever the one before has left
+	for _, i := range []int{0, 2, 1} { // each restore discards what the previous one has left
 		_, err := Restore(within(t), into.clerk, store, manifest.Backups[i].Timestamp, into.options())
 		require.NoError(t, err)
 		require.Equal(t, states[i], stateNow(t, into.clerk), "backup %d", i)
@@ -200,11 +201,12 @@ func testBackupAndRestore(t *testing.T, source *cluster.Cluster) {
 	testMark(t, into)
 }
 
-// testMark: until the restore has ended, also after a restart, the cluster serves nobody else; and afterwards, no restore.
+// testMark checks that the cluster rejects other clients until the restore has ended, also after a restart, and rejects
+// the restore's client afterwards.
 func testMark(t *testing.T, c restoreTarget) {
 	other := clustertest.Clerk(t, c.Cluster)
 	refused := func() {
-		require.Eventually(t, func() bool { // a slow node may say nothing within the second
+		require.Eventually(t, func() bool { // a slow node may not respond within the second
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			_, err := other.Get(ctx, account(0))
@@ -221,10 +223,10 @@ func testMark(t *testing.T, c restoreTarget) {
 	may, err := operator.Restoring(c.Survey(within(t)))
 	require.NoError(t, err)
 	require.True(t, may)
-	c.end(t, c.Groups()[:1]) // as if it was cut short there
+	c.end(t, c.Groups()[:1]) // as if the restore was interrupted here
 	may, err = operator.Restoring(c.Survey(within(t)))
 	require.NoError(t, err)
-	require.False(t, may, "it is only to go on")
+	require.False(t, may, "once a group has ended the restore, it can only be finished")
 	refused()
 	c.end(t, c.Groups())
 	require.NoError(t, c.Kill(shard, 1))
@@ -239,8 +241,8 @@ func testMark(t *testing.T, c restoreTarget) {
 	require.ErrorIs(t, c.options().ResetHistory(within(t), 1), operator.ErrNotForRestore)
 }
 
-// TestIncrementAfterTheHistory: the shards have forgotten the changes since the last backup, so the increment looks at all names. And a
-// backup goes on when its watch comes too late.
+// TestIncrementAfterTheHistory: the shards have discarded the changes since the last backup, so the incremental backup
+// scans all keys. A backup also continues if its watch starts too late.
 func TestIncrementAfterTheHistory(t *testing.T) {
 	clustertest.Run(t, cluster.Options{
 		Replicas: 1, Coordinators: 1, Tuning: cluster.Tuning{VersionHorizonLag: 8 * time.Second, ThresholdLag: time.Second},
@@ -264,14 +266,14 @@ func testIncrementAfterTheHistory(t *testing.T, source *cluster.Cluster) {
 	}, time.Minute, 100*time.Millisecond)
 	second, err := Run(within(t), connected, store, Options{Incremental: true})
 	require.NoError(t, err)
-	require.Less(t, second.Objects, int64(10), "the values of what has not changed are not in it")
+	require.Less(t, second.Objects, int64(10), "unchanged values are not in the incremental backup")
 	into := target(t, small())
 	_, err = into.restore(t, store)
 	require.NoError(t, err)
 	require.Equal(t, stateNow(t, connected), stateNow(t, into.clerk))
 }
 
-// TestBackupGoesOn: primaries change and a node dies while a backup is being made, from one snapshot after another.
+// TestBackupGoesOn: a backup that spans several snapshots survives changes of primary and the crash of a node.
 func TestBackupGoesOn(t *testing.T) { clustertest.Run(t, cluster.Options{}, testBackupGoesOn) }
 
 func testBackupGoesOn(t *testing.T, source *cluster.Cluster) {
@@ -302,7 +304,7 @@ func testBackupGoesOn(t *testing.T, source *cluster.Cluster) {
 	require.Equal(t, want, stateNow(t, into.clerk))
 }
 
-// fullStore has no room after some files.
+// fullStore runs out of space after some files.
 type fullStore struct {
 	*Directory
 	room int
@@ -317,7 +319,7 @@ func (f *fullStore) Write(ctx context.Context, name string, data []byte) error {
 	return f.Directory.Write(ctx, name, data)
 }
 
-// TestBadBackups: each is named, and nothing is half done.
+// TestBadBackups: each failure is reported with its cause, and has no partial effect.
 func TestBadBackups(t *testing.T) { clustertest.Run(t, small(), testBadBackups) }
 
 func testBadBackups(t *testing.T, source *cluster.Cluster) {
@@ -331,10 +333,10 @@ func testBadBackups(t *testing.T, source *cluster.Cluster) {
 	_, err = Run(within(t), connected, &fullStore{store, 1}, Options{})
 	require.ErrorIs(t, err, errFull)
 	left := names(t, store)
-	require.Equal(t, []string{ManifestFile}, left, "a backup that failed leaves no part of itself")
+	require.Equal(t, []string{ManifestFile}, left, "a failed backup leaves no files")
 	_, err = ReadManifest(within(t), store)
 	require.ErrorIs(t, err, ErrNone)
-	require.NoError(t, os.WriteFile(filepath.Join(directory, "backup-1-000001.part"), nil, 0o600)) // of one that was killed
+	require.NoError(t, os.WriteFile(filepath.Join(directory, "backup-1-000001.part"), nil, 0o600)) // left by a killed backup
 	others := []string{"notes", "backup-photo.part", "backup-2026-12.part", "backup-1-000001.part.bak"}
 	for _, name := range others {
 		require.NoError(t, os.WriteFile(filepath.Join(directory, name), nil, 0o600))
@@ -348,7 +350,7 @@ func testBadBackups(t *testing.T, source *cluster.Cluster) {
 	manifest := filepath.Join(directory, ManifestFile)
 	require.NoError(t, os.Rename(manifest, manifest+".lost"))
 	_, err = Run(within(t), connected, store, Options{})
-	require.ErrorIs(t, err, ErrDamaged, "it does not take the files for those of a backup that did not end")
+	require.ErrorIs(t, err, ErrDamaged, "the files must not be mistaken for those of an unfinished backup")
 	require.ErrorContains(t, err, "restore that file")
 	require.NoError(t, os.Rename(manifest+".lost", manifest))
 
@@ -368,7 +370,7 @@ func testBadBackups(t *testing.T, source *cluster.Cluster) {
 	require.NoError(t, err)
 }
 
-// testDamage: what is wrong with a file is said, and nothing of it is restored.
+// testDamage checks that a corrupt file is reported, and that none of its contents are restored.
 func testDamage(t *testing.T, directory, name string, into restoreTarget) {
 	store, file, manifest := NewDirectory(directory), filepath.Join(directory, name), filepath.Join(directory, ManifestFile)
 	for _, bad := range []struct {

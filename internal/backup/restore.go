@@ -198,7 +198,7 @@ func scan(ctx context.Context, c *clerk.Clerk, within clerk.Range, keysOnly bool
 			}
 			return nil
 		})
-		if !errors.Is(err, clerk.ErrSnapshotTooOld) { // nobody else writes, so the rest is the same in the next snapshot
+		if !errors.Is(err, clerk.ErrSnapshotTooOld) { // there is no other writer, so the rest is the same in the next snapshot
 			return err
 		}
 	}

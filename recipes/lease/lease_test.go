@@ -145,7 +145,7 @@ func TestCanceledContext(t *testing.T) {
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 		}
 		require.NoError(t, term.Context().Err())
-		require.ErrorIs(t, term.Release(ctx), context.DeadlineExceeded) // and it goes on in the background
+		require.ErrorIs(t, term.Release(ctx), context.DeadlineExceeded) // the release continues in the background
 		term, err = other.Acquire(within(t))
 		require.NoError(t, err)
 		require.NoError(t, term.Release(within(t)))

@@ -163,7 +163,7 @@ func (g *changingGroup) eventually(what string, is func() bool) {
 // primary waits until there is a primary.
 func (g *changingGroup) primary() (place int, view replication.ViewNumber) {
 	g.t.Helper()
-	g.eventually("one leads", func() bool {
+	g.eventually("a leader is elected", func() bool {
 		for i, replica := range g.replicas {
 			if replica == nil {
 				continue
@@ -315,7 +315,7 @@ func (l *load) one(ctx context.Context, replicas []*raft.Replica, operation stri
 func (g *changingGroup) more(l *load, operations uint64) {
 	g.t.Helper()
 	before := l.done.Load()
-	g.eventually("callers get on", func() bool { return l.done.Load() >= before+operations })
+	g.eventually("clients make progress", func() bool { return l.done.Load() >= before+operations })
 }
 
 // end stops the clients, and checks that these replicas have applied each acknowledged operation once.

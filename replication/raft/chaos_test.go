@@ -138,7 +138,7 @@ func (c *chaos) became(places []int) {
 // primaryBut waits for a primary other than the replica at an index.
 func (c *chaos) primaryBut(place int) {
 	c.t.Helper()
-	c.eventually("another one leads", func() bool {
+	c.eventually("another replica leads", func() bool {
 		leader, _ := c.primary()
 		return leader != place
 	})

@@ -18,7 +18,7 @@ func TestOptionsAreValidated(t *testing.T) {
 	good := Options{
 		Self: 2, Members: []replication.ReplicaID{3, 2, 1}, Storage: NewMemoryStorage(), StateMachine: &recordingMachine{}, Transport: noTransport{},
 	}
-	require.NoError(t, good.Validate(), "members come in any order")
+	require.NoError(t, good.Validate(), "members may be listed in any order")
 	for says, spoil := range map[string]func(*Options){
 		"no Storage":                 func(o *Options) { o.Storage = nil },
 		"no StateMachine":            func(o *Options) { o.StateMachine = nil },
@@ -70,7 +70,7 @@ func TestContractViolationStopsReplica(t *testing.T) {
 			require.Error(t, replica.Status().Failure)
 			require.Equal(t, "stopped", replica.Status().Protocol)
 			require.NoError(t, replica.Close())
-			require.Error(t, replica.Status().Failure, "Close does not forget why")
+			require.Error(t, replica.Status().Failure, "Close preserves the failure")
 		})
 	}
 }

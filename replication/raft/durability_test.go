@@ -176,7 +176,7 @@ func testWhoHasForgottenNeitherVotesNorLeads(t *testing.T) {
 			all := g.machines[i].all()
 			return len(all) >= 4 && all[len(all)-1] == 'c'
 		}, 30*time.Second, time.Millisecond)
-		require.Contains(t, g.machines[i].all(), "x", "what was acknowledged is there")
+		require.Contains(t, g.machines[i].all(), "x", "acknowledged operations survive")
 		require.Eventually(t, func() bool { return g.replicas[i].Status().Reason == "" }, 30*time.Second, time.Millisecond)
 	}
 }

@@ -27,7 +27,7 @@ func TestVoteIsWrittenAtomically(t *testing.T) {
 	}
 	g := open()
 	_, err := g.GetUint64([]byte(keyLastVoteTerm))
-	require.EqualError(t, err, "not found", "the library goes by that")
+	require.EqualError(t, err, "not found", "the library matches this text")
 	_, err = g.Get([]byte(keyLastCandidate))
 	require.EqualError(t, err, "not found")
 	before := storage.Syncs()

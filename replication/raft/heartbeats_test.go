@@ -59,7 +59,7 @@ func testHeartbeatsAreTheMainLoops(t *testing.T) {
 	done := hraft.RPCResponse{Response: &hraft.AppendEntriesResponse{Term: 3, Success: true}}
 	send(1, 3, 0)
 	idle := taken()
-	require.Empty(t, p.answers, "it is the library's to answer")
+	require.Empty(t, p.answers, "the library responds to the first heartbeat")
 	idle.RespChan <- done
 	answered(1)
 	send(2, 3, 7)
@@ -69,5 +69,5 @@ func testHeartbeatsAreTheMainLoops(t *testing.T) {
 	send(4, 4, 0)
 	long.RespChan <- done
 	answered(2)
-	require.EqualValues(t, 4, taken().Command.(*hraft.AppendEntriesRequest).Term, "who leads in another term is for the library to judge")
+	require.EqualValues(t, 4, taken().Command.(*hraft.AppendEntriesRequest).Term, "a heartbeat of another term is passed to the library")
 }

@@ -82,7 +82,7 @@ func TestFailedTransfersDoNotBlockWrites(t *testing.T) {
 						return view
 					}
 					require.ErrorIs(t, result.Err, replication.ErrNotPrimary)
-					require.NoError(t, ctx.Err(), "no operation is taken any more")
+					require.NoError(t, ctx.Err(), "timed out before an operation was accepted")
 					time.Sleep(time.Millisecond)
 				}
 			}

@@ -55,7 +55,7 @@ func testMeasures(t *testing.T) {
 	leader, _ = g.primary()
 	g.stop(leader)
 	g.commit("without it")
-	g.eventually("somebody lost the leader, and somebody heard of that", func() bool {
+	g.eventually("one replica has lost the leader, and one has seen a higher term", func() bool {
 		return sum("view_changes.primary_lost") > 0 && sum("view_changes.higher_view") > 0
 	})
 	for place, replica := range g.replicas {
@@ -71,13 +71,13 @@ func testMeasures(t *testing.T) {
 		require.GreaterOrEqual(t, replica.Status().Counters["view_changes"], total, place)
 	}
 	g.start(leader)
-	g.eventually("the role goes to another", func() bool {
+	g.eventually("leadership is transferred", func() bool {
 		from, _ := g.primary()
 		return g.replicas[from].TransferPrimary(g.ctx, replication.ReplicaID((from+1)%3+1)) == nil
 	})
 	require.NotZero(t, sum("handovers.done"))
 	require.NotZero(t, sum("view_changes.handover"))
-	g.eventually("nothing waits any more", func() bool {
+	g.eventually("the queues are empty", func() bool {
 		return sum("queue_operations")+sum("queue_operation_bytes")+sum("queue_reads")+sum("lag") == 0
 	})
 }
@@ -88,7 +88,7 @@ func TestQueueLengthsAreMeasured(t *testing.T) { synctest.Test(t, testWhatWaitsI
 func testWhatWaitsIsMeasured(t *testing.T) {
 	g := newChanging(t, 3, nil)
 	g.commit("a")
-	g.eventually("three wait", func() bool {
+	g.eventually("three operations are pending", func() bool {
 		leader, view := g.primary()
 		for other := range 3 {
 			g.network.Cut(replication.ReplicaID(other+1), replication.ReplicaID(leader+1))

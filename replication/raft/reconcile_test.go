@@ -43,17 +43,17 @@ func TestNextStep(t *testing.T) {
 	}{
 		{name: "nothing to do", self: 1, members: three(), configuration: []int{1, 2, 3}, want: "none"},
 		{name: "a member is missing", self: 1, members: three(), configuration: []int{1, 2}, want: "add 3"},
-		{name: "it has the log", self: 1, members: three(), configuration: []int{1, 2, -3}, want: "promote 3"},
-		{name: "it has not", self: 1, members: three(), configuration: []int{1, 2, -3}, slow: []replication.ReplicaID{3}, want: "none"},
-		{name: "who leaves stays until it has", self: 1, members: []replication.ReplicaID{1, 4}, configuration: []int{1, 2, -4}, slow: []replication.ReplicaID{4}, want: "none"},
-		{name: "who leaves and is dead goes at once", self: 1, members: []replication.ReplicaID{1, 4}, configuration: []int{1, 2, -4}, silent: []replication.ReplicaID{2}, want: "remove 2"},
-		{name: "who leaves goes last", self: 1, members: []replication.ReplicaID{1, 4}, configuration: []int{1, 2, 4}, want: "remove 2"},
-		{name: "who leads and leaves has another lead", self: 1, members: []replication.ReplicaID{2, 3}, configuration: []int{1, 2, 3}, slow: []replication.ReplicaID{2}, want: "hand over 3"},
-		{name: "when there is one", self: 1, members: []replication.ReplicaID{4, 5}, configuration: []int{1, 2, 3, -4}, want: "promote 4"},
-		{name: "a newcomer gets the log", self: 1, members: three(), configuration: []int{1, 2, 3}, newcomers: []replication.ReplicaID{4}, want: "add 4"},
-		{name: "and keeps getting it", self: 1, members: three(), configuration: []int{1, 2, 3, -4}, newcomers: []replication.ReplicaID{4}, want: "none"},
-		{name: "as long as it asks", self: 1, members: three(), configuration: []int{1, 2, 3, -4}, want: "remove 4"},
-		{name: "an id that was used is no newcomer", self: 1, members: three(), configuration: []int{1, 2, 3}, newcomers: []replication.ReplicaID{2}, want: "none"},
+		{name: "a caught-up nonvoter is promoted", self: 1, members: three(), configuration: []int{1, 2, -3}, want: "promote 3"},
+		{name: "a lagging nonvoter is not promoted", self: 1, members: three(), configuration: []int{1, 2, -3}, slow: []replication.ReplicaID{3}, want: "none"},
+		{name: "a removed member stays until its replacement has caught up", self: 1, members: []replication.ReplicaID{1, 4}, configuration: []int{1, 2, -4}, slow: []replication.ReplicaID{4}, want: "none"},
+		{name: "an unreachable removed member is dropped at once", self: 1, members: []replication.ReplicaID{1, 4}, configuration: []int{1, 2, -4}, silent: []replication.ReplicaID{2}, want: "remove 2"},
+		{name: "a removed member is dropped last", self: 1, members: []replication.ReplicaID{1, 4}, configuration: []int{1, 2, 4}, want: "remove 2"},
+		{name: "a removed leader transfers leadership", self: 1, members: []replication.ReplicaID{2, 3}, configuration: []int{1, 2, 3}, slow: []replication.ReplicaID{2}, want: "hand over 3"},
+		{name: "a removed leader first promotes a successor", self: 1, members: []replication.ReplicaID{4, 5}, configuration: []int{1, 2, 3, -4}, want: "promote 4"},
+		{name: "a learner is added", self: 1, members: three(), configuration: []int{1, 2, 3}, newcomers: []replication.ReplicaID{4}, want: "add 4"},
+		{name: "an active learner stays", self: 1, members: three(), configuration: []int{1, 2, 3, -4}, newcomers: []replication.ReplicaID{4}, want: "none"},
+		{name: "an idle learner is removed", self: 1, members: three(), configuration: []int{1, 2, 3, -4}, want: "remove 4"},
+		{name: "a learner cannot reuse an id", self: 1, members: three(), configuration: []int{1, 2, 3}, newcomers: []replication.ReplicaID{2}, want: "none"},
 	} {
 		is := func(ids []replication.ReplicaID) func(peer) bool {
 			return func(p peer) bool { return !slices.Contains(ids, p.id) }
@@ -75,7 +75,7 @@ func TestNextStep(t *testing.T) {
 	members := firstMembership(three())
 	members.Members[1].Incarnation = 3
 	s := &reconcileState{self: peer{id: 1}, members: members, configuration: configurationOf(1, 2, 3), heard: func(peer) bool { return true }}
-	require.Equal(t, step{stepRemove, peer{id: 2}}, nextStep(s), "a life that is over goes before the next one comes")
+	require.Equal(t, step{stepRemove, peer{id: 2}}, nextStep(s), "the old incarnation is removed before the new one is added")
 	s.configuration = configurationOf(1, 3)
 	require.Equal(t, step{stepAdd, peer{2, 3}}, nextStep(s))
 }
@@ -112,7 +112,7 @@ func (s *reconcileState) take(t *testing.T, next step) {
 	case stepPromote:
 		s.configuration.Servers[at].Suffrage = hraft.Voter
 	case stepRemove:
-		require.NotEqual(t, s.self, next.server, "nobody removes itself")
+		require.NotEqual(t, s.self, next.server, "a leader never removes itself")
 		s.configuration.Servers = slices.Delete(s.configuration.Servers, at, at+1)
 	case stepHandOver:
 		require.Equal(t, hraft.Voter, s.configuration.Servers[at].Suffrage)
@@ -157,9 +157,9 @@ func TestEpochsAreConsecutive(t *testing.T) {
 		return m.ApplyBatch([]*hraft.Log{{Index: index, Term: term, Type: hraft.LogCommand, Data: next.encode(), Extensions: extensionOf(extensionMembers, view)}})[0]
 	}
 	require.Equal(t, applyResult{stale: true}, apply(2, 3, 3, 2, 1, 2))
-	require.Equal(t, applyResult{stale: true}, apply(3, 3, 2, 1, 1, 2), "of another view")
+	require.Equal(t, applyResult{stale: true}, apply(3, 3, 2, 1, 1, 2), "the change was proposed in another view")
 	require.Equal(t, applyResult{began: true}, apply(4, 3, 3, 1, 1, 2))
-	require.Equal(t, applyResult{stale: true}, apply(5, 3, 3, 1, 1, 3), "it has begun already")
+	require.Equal(t, applyResult{stale: true}, apply(5, 3, 3, 1, 1, 3), "the epoch has already begun")
 	require.Equal(t, []replication.ReplicaID{1, 2}, m.members.Load().ids())
 	require.EqualValues(t, 4, m.members.Load().index)
 	garbage := m.ApplyBatch([]*hraft.Log{{Index: 6, Term: 3, Type: hraft.LogCommand, Data: []byte{0xff}, Extensions: extensionOf(extensionMembers, 3)}})[0]
@@ -201,6 +201,6 @@ func testWhoWasOpenedAgainDoesNotAnswer(t *testing.T) {
 	case err := <-ended:
 		require.ErrorContains(t, err, "peer restarted")
 	case <-time.After(waitTimeout):
-		require.Fail(t, "it waits")
+		require.Fail(t, "the call is still blocked")
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/replication/raft/rafttest"
 )
 
-// blockingMachine is a state machine whose Restore waits until the test lets it go on.
+// blockingMachine is a state machine whose Restore blocks until the test releases it.
 type blockingMachine struct {
 	*lineMachine
 	begun, goOn chan struct{}

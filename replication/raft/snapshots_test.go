@@ -46,7 +46,7 @@ func TestDivergentFollowerContinuesAfterSnapshot(t *testing.T) {
 					require.NoError(t, replica.Close())
 					replica, p, machine = follower(t, storage)
 				}
-				require.True(t, p.extend(end.index, end.term, end.index+1).GetAgree(), "it is asked about the snapshot's end")
+				require.True(t, p.extend(end.index, end.term, end.index+1).GetAgree(), "the previous entry is the snapshot's last")
 				requireAligned(t, replica, end.index, end.wrong)
 				require.True(t, p.extend(end.index, end.term, end.index+2, "c", "d").GetAgree())
 				requireNotes(t, machine, "a", "b", "c", "d")
@@ -123,7 +123,7 @@ func testASnapshotThatItHas(t *testing.T) {
 	requireNotes(t, machine, "a", "b", "c")
 	require.EqualValues(t, 1, replica.Status().Counters["checkpoint_fetches"])
 	late := p.call(&pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT, Term: 1, Index: 7, Configuration: hraft.EncodeConfiguration(bootstrap(three()))})
-	require.False(t, late.GetAgree(), "that one leads no more")
+	require.False(t, late.GetAgree(), "the sender's term is stale")
 	require.EqualValues(t, 3, late.GetTerm())
 }
 

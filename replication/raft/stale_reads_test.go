@@ -50,7 +50,7 @@ func (p *scriptedTransport) question() *pb.RaftMessage {
 	case m := <-p.reads:
 		return m
 	case <-time.After(waitTimeout):
-		require.FailNow(p.t, "the leader is asked nothing")
+		require.FailNow(p.t, "no read index request was sent")
 		return nil
 	}
 }
@@ -121,9 +121,9 @@ func testAnAnswerIsForThoseWhoWaitedBeforeItsQuestion(t *testing.T) {
 	p.tell(p.question(), 2, "")
 	require.NoError(t, <-second)
 	staleness, err := replica.ReadStale(t.Context(), time.Hour)
-	require.NoError(t, err, "what is known will do")
+	require.NoError(t, err, "the known bound suffices")
 	require.Positive(t, staleness.Age)
-	require.Empty(t, p.reads, "nobody was asked for it")
+	require.Empty(t, p.reads, "no read index request is needed")
 	values := replica.Measure().Values
 	require.Equal(t, []uint64{1, 2, 0}, []uint64{values["stale_reads.at_once"], values["stale_reads.waited"], values["stale_reads.too_old"]})
 }
@@ -157,7 +157,7 @@ func testStaleReadsThatWaitAreBounded(t *testing.T) {
 	var tooStale *replication.TooStaleError
 	require.ErrorAs(t, err, &tooStale)
 	require.ErrorIs(t, err, context.Canceled)
-	require.Zero(t, tooStale.Age, "nothing is known")
+	require.Zero(t, tooStale.Age, "the age is unknown")
 	p.extend(1, 1, 2, "a")
 	require.Empty(t, p.reads)
 	replica.stale.max = 2

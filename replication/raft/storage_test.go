@@ -99,7 +99,7 @@ func TestMissingLogIsNotBootstrapped(t *testing.T) {
 	require.NoError(t, os.Remove(filepath.Join(directory, databaseName)))
 	_, err := OpenStorage(directory, DurabilitySync)
 	require.ErrorIs(t, err, ErrDamaged)
-	require.ErrorContains(t, err, "with a larger incarnation", "what to do")
+	require.ErrorContains(t, err, "with a larger incarnation", "the error must name the remedy")
 	require.NoError(t, os.WriteFile(filepath.Join(directory, databaseName), []byte("not a database"), 0o600))
 	_, err = OpenStorage(directory, DurabilitySync)
 	require.ErrorIs(t, err, ErrDamaged)
@@ -114,7 +114,7 @@ func TestMissingLogIsNotBootstrapped(t *testing.T) {
 	storage = reopened(t, directory, DurabilitySync)
 	_, err = Open(Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &recordingMachine{}})
 	require.ErrorIs(t, err, ErrDamaged)
-	require.ErrorContains(t, err, "with a larger incarnation", "what to do")
+	require.ErrorContains(t, err, "with a larger incarnation", "the error must name the remedy")
 	require.NoError(t, storage.Close())
 }
 

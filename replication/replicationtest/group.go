@@ -220,7 +220,7 @@ func (g *group) logStatus() {
 func (g *group) primary(except ...int) (int, replication.ViewNumber) {
 	g.t.Helper()
 	leader, view := -1, replication.ViewNumber(0)
-	g.eventually("somebody leads", func() bool {
+	g.eventually("a replica leads", func() bool {
 		leader, view = -1, 0
 		for i, replica := range g.replicas {
 			if replica == nil || len(except) > 0 && except[0] == i {
@@ -249,7 +249,7 @@ func (g *group) backups(primary int) []int {
 // awaitNoPrimary waits until no running replica leads.
 func (g *group) awaitNoPrimary() {
 	g.t.Helper()
-	g.eventually("nobody leads", func() bool {
+	g.eventually("no replica leads", func() bool {
 		for _, replica := range g.replicas {
 			if replica != nil && replica.Status().Leading {
 				return false

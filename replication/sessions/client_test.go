@@ -131,7 +131,7 @@ func (g *flakyGroup) check(outcomes []outcome) map[string]int {
 				require.True(g.t, valueIs(reply, o.id), "%+v for request %d", reply, o.id)
 				continue
 			}
-			require.ErrorIs(g.t, err, ErrSessionDropped, "a number that somebody may ask for stays in the window")
+			require.ErrorIs(g.t, err, ErrSessionDropped, "a request that can still be passed to Ask stays in the window")
 			seen["asked: dropped"]++
 		default:
 			seen["did not"]++
@@ -256,7 +256,7 @@ func TestDroppedSession(t *testing.T) {
 		require.NoError(t, err)
 		s.evictSessions(2)
 		reply, err := c.Do(t.Context(), named(2))
-		require.NoError(t, err, "what certainly did not happen is asked in a new session")
+		require.NoError(t, err, "a request that was certainly not executed is retried in a new session")
 		require.True(t, valueIs(reply, 2))
 		require.Equal(t, 1, s.times(2))
 
@@ -278,9 +278,9 @@ func TestDroppedSession(t *testing.T) {
 		require.ErrorIs(t, err, replication.ErrOutcomeUnknown)
 		require.Equal(t, 1, s.times(3))
 		_, err = c.Do(t.Context(), named(4))
-		require.NoError(t, err, "the client goes on")
+		require.NoError(t, err, "the client remains usable")
 		c.retire(&clientSession{})
-		require.NotNil(t, c.current(), "who is late with an older session does not take away the new one")
+		require.NotNil(t, c.current(), "retiring an older session does not affect the current one")
 	})
 }
 
@@ -308,7 +308,7 @@ func TestUnknownRequestsStayInWindow(t *testing.T) {
 		require.Equal(t, uint64(2), s.machine.Counters()["sessions"])
 		require.Zero(t, s.times(2))
 		reply, err := c.Ask(t.Context(), unknown)
-		require.NoError(t, err, "its session has kept the place")
+		require.NoError(t, err, "the request is still in its session's window")
 		require.True(t, valueIs(reply, 2))
 		require.Equal(t, 1, s.times(2))
 		require.Zero(t, s.machine.Counters()["requests_refused_above"])
@@ -354,7 +354,7 @@ func TestUnknownRegistrationMeansRequestNotSent(t *testing.T) {
 			_, err = c.Ask(ctx, &UnknownError{Session: 3, Request: 4})
 			require.ErrorIs(t, err, replication.ErrOutcomeUnknown)
 			require.ErrorIs(t, err, context.DeadlineExceeded)
-			require.NotErrorIs(t, err, ErrNotSent, "an earlier copy was")
+			require.NotErrorIs(t, err, ErrNotSent, "an earlier attempt was sent")
 		}
 	})
 }

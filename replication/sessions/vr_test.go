@@ -282,6 +282,6 @@ func (g *group) verify(happened int) {
 	g.t.Logf("%d increments, %d views, %d repeated requests, %d checkpoints fetched", happened, len(g.views), g.repeated, g.fetches)
 	require.Greater(g.t, happened, 1000)
 	require.Greater(g.t, len(g.views), 10)
-	require.NotZero(g.t, g.repeated, "no copy came into the log: nothing was proved")
+	require.NotZero(g.t, g.repeated, "no duplicate reached the log, so the test proves nothing")
 	require.NotZero(g.t, g.fetches, "no state was transferred")
 }

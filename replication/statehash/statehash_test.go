@@ -18,7 +18,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // adder adds up the lengths of its operations. With odd set it is a machine that is not deterministic.
 type adder struct {
 	total, odd uint64
-	blocked    chan struct{} // closed when a snapshot is being written, which then goes on forever
+	blocked    chan struct{} // closed when a snapshot write starts; that write then never ends
 }
 
 func (a *adder) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {

@@ -136,7 +136,7 @@ func testCheckpointsAreGoneOnWith(t *testing.T) {
 	require.NoError(t, chunks.Close())
 	_, _, err = one.FetchCheckpoint(t.Context(), 2, newest)
 	require.ErrorIs(t, err, gone)
-	require.Zero(t, a.Counters()["checkpoints_fetched"]+b.Counters()["checkpoints_sent"], "no whole one")
+	require.Zero(t, a.Counters()["checkpoints_fetched"]+b.Counters()["checkpoints_sent"], "no transfer has completed")
 }
 
 func TestUnavailableCheckpoints(t *testing.T) { synctest.Test(t, testCheckpointsThatAreNotServed) }
@@ -222,7 +222,7 @@ func testTooManyCheckpointsAtOnce(t *testing.T) {
 	require.Equal(t, codes.ResourceExhausted, status.Code(err))
 	require.NoError(t, first.Close())
 	_, err = readAll(first)
-	require.Error(t, err, "a closed body does not end in order")
+	require.Error(t, err, "reading a closed body fails")
 }
 
 // TestStalledCheckpointFetchTimesOut checks that a member that stops reading loses its slot, even though it responds to
@@ -243,9 +243,9 @@ func testAMemberThatStopsReadingItsCheckpoint(t *testing.T) {
 	defer stopped.Close()
 	_, err = stopped.Next()
 	require.NoError(t, err)
-	testutil.Eventually(t, "the checkpoint is given up", func() bool { return closed.Load() == 1 })
+	testutil.Eventually(t, "the checkpoint is released", func() bool { return closed.Load() == 1 })
 	var second replication.ChunkReader
-	testutil.Eventually(t, "another member has the place", func() bool {
+	testutil.Eventually(t, "another member gets the transfer slot", func() bool {
 		_, second, err = one.FetchCheckpoint(t.Context(), 2, newest)
 		return err == nil
 	})

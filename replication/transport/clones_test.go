@@ -45,5 +45,5 @@ func testACloneIsReported(t *testing.T) {
 	require.Equal(t, 1, hears.log.count("two processes send as the same replica"))
 	clone.stop(t)
 	speak(original)
-	require.Zero(t, hears.Counters()["clones.5.2"], "it is over")
+	require.Zero(t, hears.Counters()["clones.5.2"], "the clone has stopped")
 }

@@ -39,7 +39,7 @@ func testASignOfLifeGoesPastLargeFrames(t *testing.T) {
 	sendUntil(t, one, 2, "there is a way", in)
 	large := strings.Repeat("x", 12<<20)
 	one.Send(2, []byte(large))
-	testutil.Eventually(t, "a sign of life", func() bool {
+	testutil.Eventually(t, "a heartbeat arrives", func() bool {
 		one.SendAhead(2, []byte("here"))
 		return in.has("here")
 	})
@@ -49,7 +49,7 @@ func testASignOfLifeGoesPastLargeFrames(t *testing.T) {
 	one.SendAhead(2, []byte("first"))
 	one.Send(2, []byte("last"))
 	testutil.Eventually(t, "both", func() bool { return in.has("first") && in.has("last") })
-	require.Equal(t, 1, strings.Count(strings.Join(in.all(), " "), "first"), "the ordinary way has nothing of it")
+	require.Equal(t, 1, strings.Count(strings.Join(in.all(), " "), "first"), "the frame is not also sent on the ordinary stream")
 	one.Close()
 	one.SendAhead(2, []byte("harmless"))
 }
@@ -63,12 +63,12 @@ func testASignOfLifeNeedsNoWayOfItsOwn(t *testing.T) {
 	_, b, one, two := pair(t, transport.Options{StreamsMax: 1})
 	in := &inbox{}
 	two.Receive(in.receive)
-	testutil.Eventually(t, "the first sign of life", func() bool {
+	testutil.Eventually(t, "the first heartbeat arrives", func() bool {
 		one.SendAhead(2, []byte("it has only this to say"))
 		return in.has("it has only this to say")
 	})
 	sendUntil(t, one, 2, "an operation", in)
-	testutil.Eventually(t, "a sign of life", func() bool {
+	testutil.Eventually(t, "a heartbeat arrives", func() bool {
 		one.SendAhead(2, []byte("here"))
 		return b.Counters()["refused_here.too_many_streams"] > 0 && in.has("here")
 	})

@@ -79,7 +79,7 @@ func testFramesThatAreDropped(t *testing.T) {
 			if test.counter == "dropped_unknown_receiver" {
 				require.Zero(t, b.log.count(reason))
 			} else {
-				require.Equal(t, 1, b.log.count(reason), "each reason is told once, however many frames")
+				require.Equal(t, 1, b.log.count(reason), "each reason is logged once, for any number of frames")
 			}
 			require.NoError(t, stream.CloseSend())
 			_, err = stream.Recv()
@@ -143,7 +143,7 @@ func testHandshakesThatAreRefused(t *testing.T) {
 			_, err = stream.Recv()
 			require.ErrorIs(t, err, io.EOF)
 			require.Equal(t, before+1, b.Counters()[counter])
-			require.Equal(t, 1, b.log.count("reason="+test.counter), "the same once")
+			require.Equal(t, 1, b.log.count("reason="+test.counter), "the reason is logged once")
 		})
 	}
 }
@@ -296,7 +296,7 @@ func testAMuteStreamGivesItsPlaceBack(t *testing.T) {
 	require.EqualValues(t, 1, b.Counters()["refused_here.silent"])
 	_, err = mute.Recv()
 	require.ErrorIs(t, err, io.EOF)
-	testutil.Eventually(t, "a stream that speaks", func() bool {
+	testutil.Eventually(t, "a stream that sends a hello is accepted", func() bool {
 		next, err := client.Exchange(t.Context())
 		require.NoError(t, err)
 		if next.Send(&pb.ExchangeRequest{Hello: hello()}) != nil {
@@ -356,7 +356,7 @@ func testReplicasOfAnotherBackendAreNotHeard(t *testing.T) {
 	one, two := join(a, 1, "raft"), join(b, 2, "")
 	var in inbox
 	two.Receive(in.receive)
-	testutil.Eventually(t, "it is dropped", func() bool {
+	testutil.Eventually(t, "the frame of another backend is dropped", func() bool {
 		one.Send(2, []byte("of another kind"))
 		return b.Counters()["dropped_other_backend"] > 0
 	})
@@ -365,7 +365,7 @@ func testReplicasOfAnotherBackendAreNotHeard(t *testing.T) {
 	two.Close()
 	two = join(b, 2, "raft")
 	two.Receive(in.receive)
-	testutil.Eventually(t, "it is heard", func() bool {
+	testutil.Eventually(t, "the frame of the same backend arrives", func() bool {
 		one.Send(2, []byte("of its own kind"))
 		return len(in.all()) > 0
 	})

@@ -39,7 +39,7 @@ func testAStrangerIsAnswered(t *testing.T) {
 		return []byte("for a stranger"), &emptyChunks{}, nil
 	})
 	_, _, err := nine.FetchCheckpoint(t.Context(), 1, replication.CheckpointRequest{})
-	require.Equal(t, codes.PermissionDenied, status.Code(errorsCause(err)), "it was never heard: %v", err)
+	require.Equal(t, codes.PermissionDenied, status.Code(errorsCause(err)), "the peer has never sent a frame: %v", err)
 	one.Send(9, []byte("nobody is there"))
 	require.EqualValues(t, 1, a.Counters()["dropped_not_a_member"])
 
@@ -55,7 +55,7 @@ func testAStrangerIsAnswered(t *testing.T) {
 
 	b.stop(t)
 	before := a.Counters()["dropped_not_a_member"]
-	testutil.Eventually(t, "its stream is over, and it is forgotten", func() bool {
+	testutil.Eventually(t, "the peer is forgotten after its stream ends", func() bool {
 		one.Send(9, []byte("are you there?"))
 		return a.Counters()["dropped_not_a_member"] > before
 	})
@@ -104,7 +104,7 @@ func testReach(t *testing.T) {
 	one.Send(2, []byte("it has left"))
 	require.Equal(t, before+1, a.Counters()["dropped_not_a_member"])
 	refused := a.Counters()["dropped_not_a_member"]
-	testutil.Eventually(t, "it does not say where it is, and is not heard any more", func() bool {
+	testutil.Eventually(t, "frames of a former member without an advertised address are dropped", func() bool {
 		two.Send(1, []byte("late"))
 		return a.Counters()["dropped_not_a_member"] > refused
 	})
@@ -143,11 +143,11 @@ func testStrangersAreBounded(t *testing.T) {
 		arrived, dropped := len(in.all()), a.Counters()["dropped_not_a_member"]
 		require.NoError(t, stream.Send(&pb.ExchangeRequest{Hello: greeting, Frames: frames}))
 		require.NoError(t, stream.Send(&pb.ExchangeRequest{Frames: frames}))
-		testutil.Eventually(t, "all frames are judged", func() bool {
+		testutil.Eventually(t, "all frames are delivered or dropped", func() bool {
 			return len(in.all())-arrived+int(a.Counters()["dropped_not_a_member"]-dropped) == 2*many
 		})
 		require.Equal(t, 2*64, len(in.all())-arrived)
-		require.NotContains(t, in.senders(), uint32(0), "nobody")
+		require.NotContains(t, in.senders(), uint32(0), "replica 0 is invalid")
 		require.NotContains(t, in.senders(), uint32(1), "the replica itself")
 		require.NoError(t, stream.CloseSend())
 		_, err = stream.Recv()
@@ -252,7 +252,7 @@ func testALaterLifeIsAnsweredElsewhere(t *testing.T) {
 
 	ways := a.Counters()["ways"]
 	one.SetIncarnations(map[uint32]uint64{2: 8})
-	require.Equal(t, ways-1, a.Counters()["ways"], "it is the member, whom Reach names")
+	require.Equal(t, ways-1, a.Counters()["ways"], "the incarnation is now the member, at the address given to Reach")
 	one.SetIncarnations(map[uint32]uint64{2: 7})
 	later.stop(t)
 	again := openNamed(t)
@@ -261,5 +261,5 @@ func testALaterLifeIsAnsweredElsewhere(t *testing.T) {
 	sendUntil(t, returns, 1, "one more life", &atOne)
 	require.Equal(t, ways, a.Counters()["ways"])
 	again.stop(t)
-	testutil.Eventually(t, "it is not heard any more", func() bool { return a.Counters()["ways"] == ways-1 })
+	testutil.Eventually(t, "the connection to the stopped incarnation is removed", func() bool { return a.Counters()["ways"] == ways-1 })
 }

@@ -35,7 +35,7 @@ func testFramesArriveInOrderBothWays(t *testing.T) {
 	sent, received := a.Counters(), b.Counters()
 	require.Equal(t, sent["frames_sent"], received["frames_received"])
 	require.Equal(t, sent["bytes_sent"], received["bytes_received"])
-	require.Less(t, sent["messages_sent"], sent["frames_sent"], "every frame went out alone")
+	require.Less(t, sent["messages_sent"], sent["frames_sent"], "no frames were batched")
 }
 
 func TestGroupsShareOneStreamToAnAddress(t *testing.T) {
@@ -60,7 +60,7 @@ func testGroupsShareOneStreamToAnAddress(t *testing.T) {
 		}
 	}
 	require.EqualValues(t, 1, a.Counters()["streams_opened"])
-	require.Zero(t, b.Counters()["streams_opened"], "who sends nothing opens nothing")
+	require.Zero(t, b.Counters()["streams_opened"], "a node that sends nothing opens no stream")
 }
 
 // TestNewLocalReplicaIsAnnounced checks that peers learn of a newly registered replica from a new handshake.
@@ -180,7 +180,7 @@ func TestAFullQueueDrops(t *testing.T) {
 				one.Send(2, payload)
 				sent++
 			}
-			require.Less(t, sent, 50, "the other bound, which is larger, was the one that held")
+			require.Less(t, sent, 50, "only the other, larger limit was enforced")
 			close(block)
 			var in inbox
 			two.Receive(in.receive)
@@ -216,7 +216,7 @@ func testNothingIsKeptForAPeerThatIsNotReached(t *testing.T) {
 		one.Send(2, []byte("old"))
 		return a.Counters()["dropped_not_connected"] > 100
 	})
-	require.Equal(t, 1, a.log.count("peer unreachable"), "it is said once a minute")
+	require.Equal(t, 1, a.log.count("peer unreachable"), "the warning is logged once a minute")
 	back := openAt(t, transport.Options{}, b.address)
 	var in inbox
 	back.join(t, 5, 2, map[uint32]string{1: a.address}).Receive(in.receive)

@@ -21,7 +21,7 @@ func TestOptionsAreValidated(t *testing.T) {
 		Self: 2, Members: []replication.ReplicaID{3, 2, 1}, Storage: storage.NewMemory(), StateMachine: &journal{},
 		Transport: newNetwork().join(2),
 	}
-	require.NoError(t, good.Validate(), "members come in any order")
+	require.NoError(t, good.Validate(), "members may be listed in any order")
 	for says, spoil := range map[string]func(*vr.Options){
 		"no Storage":                   func(o *vr.Options) { o.Storage = nil },
 		"no StateMachine":              func(o *vr.Options) { o.StateMachine = nil },

@@ -36,7 +36,7 @@ func testDisksThatFillUp(t *testing.T) {
 	if result.Err != nil { // it may have handed over already, and know the new primary
 		require.True(t, replication.DidNotHappen(result.Err), "%v", result.Err)
 	}
-	g.eventually("another one leads", func() bool {
+	g.eventually("another replica leads", func() bool {
 		leader, _ := g.primary()
 		return leader != full
 	})
@@ -47,7 +47,7 @@ func testDisksThatFillUp(t *testing.T) {
 	for _, disk := range disks {
 		disk.SetLowSpace(true)
 	}
-	g.eventually("operations are refused and reads go on", func() bool {
+	g.eventually("operations are rejected and reads are still served", func() bool {
 		leader, view := g.primary() // a handover may still be in progress
 		result = replication.Propose(t.Context(), g.replicas[leader], view, []byte("no room anywhere"))
 		require.True(t, replication.DidNotHappen(result.Err), "%v", result.Err)

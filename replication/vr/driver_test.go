@@ -48,7 +48,7 @@ func TestCommitInGroupsOfEverySize(t *testing.T) {
 			require.Equal(t, replication.GroupID(7), status.Group)
 			require.NotZero(t, status.Counters["fsyncs"])
 			require.NotZero(t, status.Counters["view_changes"])
-			g.eventually("the primary's own disk has it all", func() bool {
+			g.eventually("all entries are durable on the primary", func() bool {
 				return g.replicas[leader].Status().Counters["entries_persisted"] >= uint64(answered.Load())
 			})
 			require.GreaterOrEqual(t, status.Counters["operations_applied"], uint64(answered.Load()))

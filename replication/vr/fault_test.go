@@ -168,7 +168,7 @@ func TestFailedWriteStopsTheReplica(t *testing.T) {
 					committed = max(committed, uint64(result.Op))
 				}
 			}
-			g.eventually("it says why it stopped", func() bool { return g.replicas[leader].Status().Failure != nil })
+			g.eventually("the replica reports its failure", func() bool { return g.replicas[leader].Status().Failure != nil })
 			status := g.replicas[leader].Status()
 			require.ErrorIs(t, status.Failure, storage.ErrInjected)
 			require.Equal(t, "stopped", status.Protocol)
@@ -205,7 +205,7 @@ func testDone(t *testing.T) {
 	require.ErrorIs(t, g.replicas[2].Status().Failure, storage.ErrInjected)
 	select {
 	case <-g.replicas[leader].Done():
-		require.Fail(t, "the others go on")
+		require.Fail(t, "the other replicas must keep running")
 	default:
 	}
 	require.NoError(t, g.replicas[leader].Close())
@@ -383,7 +383,7 @@ func testDamagedCheckpointIsRewritten(t *testing.T) {
 		require.NoError(t, chunks.Close())
 	}
 	require.ErrorIs(t, err, vr.ErrDamaged)
-	g.eventually("it is served again", func() bool {
+	g.eventually("a checkpoint is served again", func() bool {
 		_, chunks, err := asking.FetchCheckpoint(context.Background(), victim, replication.CheckpointRequest{AtLeast: 1})
 		if err != nil {
 			return false

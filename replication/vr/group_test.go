@@ -156,7 +156,7 @@ func (g *group) show() {
 func (g *group) primary(except ...int) (int, replication.ViewNumber) {
 	g.t.Helper()
 	leader, view := -1, replication.ViewNumber(0)
-	g.eventually("somebody leads", func() bool {
+	g.eventually("a replica leads", func() bool {
 		leader, view = -1, 0
 		for i, replica := range g.replicas {
 			if replica == nil || len(except) > 0 && except[0] == i {

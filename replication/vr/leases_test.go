@@ -112,8 +112,8 @@ func TestLeaseOptions(t *testing.T) {
 		{"defaults", func(*vr.Options) {}, false},
 		{"off", func(o *vr.Options) { o.LeaseDuration = -time.Hour }, false},
 		{"short", func(o *vr.Options) { o.LeaseDuration, o.LeaseMarginPercent = 2, 90 }, true}, // nothing is left of it
-		{"as long as the time-out", func(o *vr.Options) { o.LeaseDuration = vr.ViewChangeTimeoutMinDefault }, true},
-		{"longer than a time-out of one's own", func(o *vr.Options) {
+		{"as long as the default view-change timeout", func(o *vr.Options) { o.LeaseDuration = vr.ViewChangeTimeoutMinDefault }, true},
+		{"longer than a custom view-change timeout", func(o *vr.Options) {
 			o.LeaseDuration, o.ViewChangeTimeoutMin = 120*time.Millisecond, 100*time.Millisecond
 		}, true},
 		{"the largest margin", func(o *vr.Options) { o.LeaseMarginPercent = 90 }, false},

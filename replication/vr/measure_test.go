@@ -91,7 +91,7 @@ func TestMeasures(t *testing.T) {
 		require.NotZero(t, measures.Values[name], name)
 	}
 	require.Zero(t, measures.Values["messages_received.unknown"])
-	g.eventually("nothing waits any more", func() bool {
+	g.eventually("the queues are empty", func() bool {
 		values := g.replicas[leader].Measure().Values
 		return values["queue_operations"]+values["queue_operation_bytes"]+values["queue_reads"]+values["lag"] == 0
 	})

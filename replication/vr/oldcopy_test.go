@@ -36,7 +36,7 @@ func TestTheReplicaWithTheNewerHistoryStops(t *testing.T) {
 			g.mustCommit(4, 3+more)
 			g.primary()
 			g.start(1)
-			g.eventually("it stops", func() bool { return g.replicas[1].Status().Failure != nil })
+			g.eventually("the replica stops", func() bool { return g.replicas[1].Status().Failure != nil })
 			failure := g.replicas[1].Status().Failure
 			require.ErrorIs(t, failure, core.ErrReplaced)
 			var lost *core.ReplacedError
@@ -68,7 +68,7 @@ func testRunningMembersDetectAnOldCopy(t *testing.T) {
 	newest := g.directories[2]
 	g.directories[2] = copied
 	g.start(2)
-	g.eventually("it stops", func() bool { return g.replicas[2].Status().Failure != nil })
+	g.eventually("the replica stops", func() bool { return g.replicas[2].Status().Failure != nil })
 	require.ErrorIs(t, g.replicas[2].Status().Failure, core.ErrForgotten)
 	t.Log(g.replicas[2].Status().Failure)
 	g.stop(2)

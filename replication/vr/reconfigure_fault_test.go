@@ -140,12 +140,12 @@ func TestLearnerThatNeverCatchesUpIsRefused(t *testing.T) {
 		change := replication.Change{Members: members(0, 1, 2, fresh)}
 		dry := change
 		dry.DryRun = true
-		g.eventually("the newcomer is ready", func() bool {
+		g.eventually("the learner is ready", func() bool {
 			_, err := g.replicas[leader].Reconfigure(t.Context(), dry)
 			return err == nil
 		})
 		g.network.cut(core.ReplicaID(fresh+1), true, true)
-		g.eventually("it is not heard any more", func() bool {
+		g.eventually("the learner is reported as unreachable", func() bool {
 			report, err := g.replicas[leader].Reconfigure(t.Context(), dry)
 			return errors.Is(err, replication.ErrNewcomer) && !report.Replicas[fresh].Heard
 		})
@@ -176,7 +176,7 @@ func testUnknownPeersAreRefused(t *testing.T) {
 	stranger := g.grow()
 	g.first, g.seeds[stranger] = 4, nil // it believes that it is one of four members
 	g.start(stranger)
-	g.eventually("it is refused", func() bool {
+	g.eventually("the unknown peer's messages are rejected", func() bool {
 		return slices.ContainsFunc([]int{0, 1, 2}, func(i int) bool { return g.measured(i, "messages_refused.stranger") > 0 })
 	})
 	g.mustCommit(6, 10, stranger)
@@ -202,7 +202,7 @@ func isolated(t *testing.T) (g *group, leader int, cancel context.CancelCauseFun
 		_, err := g.replicas[leader].Reconfigure(ctx, replication.Change{Members: members(leader)})
 		ended <- err
 	}()
-	g.eventually("it is proposed", func() bool { return g.replicas[leader].Status().Op > op })
+	g.eventually("the change is proposed", func() bool { return g.replicas[leader].Status().Op > op })
 	return g, leader, cancel, ended
 }
 
@@ -276,7 +276,7 @@ func testAReconfigurationThatIsInherited(t *testing.T) {
 		_, err := g.replicas[leader].Reconfigure(t.Context(), replication.Change{Members: members(rest...)})
 		ended <- err
 	}()
-	g.eventually("a backup has it", func() bool {
+	g.eventually("a backup has the change", func() bool {
 		return slices.ContainsFunc(rest, func(i int) bool { return g.replicas[i].Status().Op > op })
 	})
 	g.network.cut(core.ReplicaID(leader+1), true, true)
@@ -285,7 +285,7 @@ func testAReconfigurationThatIsInherited(t *testing.T) {
 	require.Greater(t, now, view)
 	g.mustCommit(6, 10, leader)
 	g.network.heal()
-	require.NoError(t, <-ended, "it has happened, by another primary, and the caller is told")
+	require.NoError(t, <-ended, "another primary has committed the change, and the caller learns of it")
 	require.EqualValues(t, 1, g.measured(leader, "reconfigurations.done"))
 	g.left(leader)
 	g.converged(10)
@@ -356,7 +356,7 @@ func testWipedReplicaRejoins(t *testing.T) {
 	require.Equal(t, "transitioning", g.replicas[wiped].Status().Protocol)
 	next := members(0, 1, 2)
 	next[wiped].Incarnation = 1
-	g.eventually("its new life is a member", func() bool {
+	g.eventually("the new incarnation is a member", func() bool {
 		report, err := g.replicas[leader].Reconfigure(t.Context(), replication.Change{Members: next})
 		if err == nil {
 			require.EqualValues(t, 1, report.Replicas[wiped].Incarnation)

@@ -86,7 +86,7 @@ func testRefusedMessagesAreCountedAndLoggedOnce(t *testing.T) {
 	require.EqualValues(t, 5*times, g.replicas[leader].Status().Counters["messages_refused"])
 	require.Equal(t, 4, log.count(`msg="message refused"`))
 	target.receive(core.ReplicaID(g.backups(leader)[1]+1), nil)
-	g.eventually("another sender is told of too", func() bool { return log.count("reason=malformed") == 2 })
+	g.eventually("another sender's message is logged too", func() bool { return log.count("reason=malformed") == 2 })
 	g.mustCommit(2, 3)
 	_, now := g.primary()
 	require.Equal(t, view, now)

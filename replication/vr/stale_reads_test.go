@@ -48,8 +48,8 @@ func TestIdleReplicasKnowTheirAge(t *testing.T) {
 				}
 			}
 			require.LessOrEqual(t, oldest, bound)
-			require.Greater(t, oldest, 20*time.Millisecond, "nobody asked")
-			require.Equal(t, 200*time.Millisecond, time.Since(begun), "nobody waited")
+			require.Greater(t, oldest, 20*time.Millisecond, "reads within the bound request no echo")
+			require.Equal(t, 200*time.Millisecond, time.Since(begun), "no read has waited")
 			require.LessOrEqual(t, g.replicas[0].Status().Counters["messages_sent"]-sent, uint64(2*(200/30+2)))
 			require.EqualValues(t, 200, g.value(0, "stale_reads.at_once"))
 			require.NotZero(t, g.value(0, "state_age_milliseconds"))
@@ -96,7 +96,7 @@ func TestPartitionedBackupGrowsStale(t *testing.T) {
 			if err != nil {
 				break
 			}
-			require.Less(t, time.Since(cut), time.Minute, "it never grows old")
+			require.Less(t, time.Since(cut), time.Minute, "the state never exceeds the bound")
 			time.Sleep(time.Millisecond)
 		}
 		require.Less(t, time.Since(cut), 200*time.Millisecond)
@@ -114,7 +114,7 @@ func TestPartitionedBackupGrowsStale(t *testing.T) {
 		require.InDelta(t, time.Since(cut)*10/9, tooStale.Age, float64(100*time.Millisecond))
 		require.EqualValues(t, leader+1, tooStale.Primary)
 		_, err = replica.ReadStale(ended, time.Minute)
-		require.NoError(t, err, "old, and new enough")
+		require.NoError(t, err, "the state is stale, but within the bound")
 
 		g.mustCommit(2, 2, backup)
 		waited := make(chan error, 1)
@@ -191,7 +191,7 @@ func TestStaleReadsAreBoundedAndEnd(t *testing.T) {
 			require.ErrorIs(t, <-errs, replication.ErrClosed)
 		}
 		_, err := replica.ReadStale(t.Context(), time.Hour)
-		require.ErrorIs(t, err, replication.ErrClosed, "even where it was new enough")
+		require.ErrorIs(t, err, replication.ErrClosed, "a closed replica rejects reads within the bound too")
 		require.False(t, errors.Is(err, replication.ErrTooStale))
 		g.network.heal()
 		g.closeAll()

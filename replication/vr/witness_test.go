@@ -65,7 +65,7 @@ func TestWitnessKeepsEntriesForADownMember(t *testing.T) {
 			g.mustCommit(51, 120)
 			g.stop(2)
 			g.start(2) // the witness comes back with its log
-			g.eventually("the witness has it all", func() bool { return g.replicas[2].Status().Op >= 120 })
+			g.eventually("the witness has all entries", func() bool { return g.replicas[2].Status().Op >= 120 })
 			g.stop(first)
 			g.start(second)
 			g.mustCommit(121, 130)
@@ -125,11 +125,11 @@ func TestOptionsOfAWitness(t *testing.T) {
 	}
 	require.NoError(t, good.Validate())
 	for name, spoil := range map[string]func(options *vr.Options){
-		"a witness with a state":      func(options *vr.Options) { options.StateMachine = &journal{} },
-		"a state without a machine":   func(options *vr.Options) { options.Self = 2 },
-		"a witness that is no member": func(options *vr.Options) { options.Witness, options.StateMachine = 4, &journal{} },
-		"nobody with a state":         func(options *vr.Options) { options.Members = []replication.ReplicaID{3} },
-		"more than three with one":    func(options *vr.Options) { options.Members = []replication.ReplicaID{1, 2, 3, 4, 5} },
+		"a witness with a state":                 func(options *vr.Options) { options.StateMachine = &journal{} },
+		"a state without a machine":              func(options *vr.Options) { options.Self = 2 },
+		"a witness that is not a member":         func(options *vr.Options) { options.Witness, options.StateMachine = 4, &journal{} },
+		"no active member":                       func(options *vr.Options) { options.Members = []replication.ReplicaID{3} },
+		"more than three members with a witness": func(options *vr.Options) { options.Members = []replication.ReplicaID{1, 2, 3, 4, 5} },
 	} {
 		options := good
 		spoil(&options)

@@ -11,23 +11,23 @@ import (
 	"github.com/viewline/viewline/internal/testutil"
 )
 
-// question is one that a node has sent. answer is what the coordinator says to it.
+// question is a node's request for the users. answer is the coordinator's response.
 type question struct {
 	asked, arrives, returns int64
 	answer                  *Table
 }
 
-// distribution is a coordinator that changes its users now and then, and a node that asks for them over a network that delays and loses
-// messages, and sometimes is cut for long.
+// distribution simulates a coordinator that changes its users at random times, and a node that polls for them. The
+// network delays and drops messages, and has long partitions.
 type distribution struct {
 	random  *rand.Rand
 	current *Table
-	// changed has the time at which each version was answered to who asked for the change.
+	// changed has the time at which the change to each version was acknowledged.
 	changed map[uint64]int64
 	copy    *Copy
 	under   []*question
-	cut     int64 // until when nothing gets through
-	// deposed: the node asks a former primary, which answers without a round.
+	cut     int64 // the end of the current partition
+	// deposed is the table of a former primary, which responds without confirming its view with a quorum.
 	deposed *Table
 }
 
@@ -38,7 +38,7 @@ func (d *distribution) delay() int64 {
 	return d.random.Int64N(50)
 }
 
-// step plays a millisecond, and returns an error if the node still goes by users of before a change that is ValidMillis old.
+// step simulates a millisecond. It returns an error if the node still uses a table that was replaced ValidMillis ago.
 func (d *distribution) step(now int64) error {
 	if d.random.IntN(5000) == 0 {
 		next, err := d.current.Change(Change{Seen: d.current.Version(), User: User{Name: fmt.Sprint("u", now%7)}})
@@ -76,7 +76,7 @@ func (d *distribution) step(now int64) error {
 	return nil
 }
 
-// play returns the first error of some seeds.
+// play runs several seeds, and returns the first error.
 func play(rules omit.Set, deposed bool) error {
 	for seed := range uint64(30) {
 		d := &distribution{random: rand.New(rand.NewPCG(seed, 1)), changed: map[uint64]int64{}, copy: NewCopy()}
@@ -93,21 +93,22 @@ func play(rules omit.Set, deposed bool) error {
 	return nil
 }
 
-// TestAChangeIsInForceInTime: ten seconds after a change of the users was answered, no node goes by those of before. It takes each rule.
+// TestAChangeIsInForceInTime: ten seconds after a change of the users is acknowledged, no node uses the previous table.
+// Each rule is necessary for this.
 func TestAChangeIsInForceInTime(t *testing.T) {
 	require.NoError(t, play(0, false))
 	for rule := range ruleCount {
 		t.Run(fmt.Sprint(rule), func(t *testing.T) {
 			testutil.SkipUnlessMutants(t)
 			err := play(omit.Of(rule), false)
-			require.Error(t, err, "the rule is not missed")
+			require.Error(t, err, "the mutant was not detected")
 			t.Log(err)
 		})
 	}
-	require.Error(t, play(0, true), "the coordinator has to prove that it is the primary, by a round, before it answers")
+	require.Error(t, play(0, true), "the coordinator must confirm with a quorum that it is the primary before it responds")
 }
 
-// TestACopyGoesOnWhileItIsAnswered: a node whose questions are answered soon is never without users.
+// TestACopyGoesOnWhileItIsAnswered: a node's copy of the users never expires while its requests get timely responses.
 func TestACopyGoesOnWhileItIsAnswered(t *testing.T) {
 	c := NewCopy()
 	require.False(t, c.Valid(0))

@@ -56,7 +56,7 @@ func TestRights(t *testing.T) {
 		{"a/x", "a/y", true},
 		{"a/", "a0\x00", false},
 		{"a", "a/5", false},
-		{"c\xff", "e", true}, // two grants that join each other
+		{"c\xff", "e", true}, // two adjacent grants
 		{"c\xff", "e\x00", false},
 		{"d", "", false},
 		{"", "", false},
@@ -71,7 +71,7 @@ func TestRights(t *testing.T) {
 	require.True(t, every.Writes([]byte("a")) && every.ReadsRange(nil, nil) && !every.Administers())
 }
 
-// TestRightsAgainstEveryName compares with the plain definition, over all short names of a small alphabet.
+// TestRightsAgainstEveryName compares Rights with a naive implementation, for all short keys over a small alphabet.
 func TestRightsAgainstEveryName(t *testing.T) {
 	alphabet := []byte{1, 0xfe, 0xff}
 	names := [][]byte{{}}

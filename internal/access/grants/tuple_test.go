@@ -33,7 +33,7 @@ func TestAGrantForATupleMatchesWholeElements(t *testing.T) {
 		require.False(t, r.ReadsRange([]byte(bytes.From), []byte(bytes.To)))
 
 		both := NewRights([]Grant{{Right: Read, Prefix: prefix}, {Right: Read, Prefix: pack("tenant", c.other)}})
-		require.True(t, both.Reads(other), "a grant is not hidden by one whose bytes it begins with")
+		require.True(t, both.Reads(other), "a grant is not hidden by another whose prefix is a byte prefix of its own")
 	}
 	for _, prefix := range []string{"a\x00", "\x00\x00", pack(256)} {
 		require.Equal(t, txn.Prefix(prefix), Grant{Right: Read, Prefix: prefix}.Range(), "%q has no terminator", prefix)

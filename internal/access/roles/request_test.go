@@ -19,7 +19,7 @@ func attemptOf(user string) txn.Attempt {
 	return txn.Attempt{ID: txn.TxnID{Clerk: id, Sequence: 1, Home: 1}, Number: 1, TS: 5}
 }
 
-// onePhase is a transaction of alice, encoded as clerks send it, unless change makes it another's.
+// onePhase returns a transaction of alice, encoded as clerks send it. change may modify it, including its user.
 func onePhase(change func(*txn.Transaction)) *pb.Request {
 	t := &txn.Transaction{Attempt: attemptOf("alice"), Participants: []txn.ShardID{1}}
 	change(t)
@@ -46,7 +46,8 @@ func scan(from, to string) *pb.Request {
 	return &pb.Request{Body: &pb.Request_Scan{Scan: &pb.ScanRequest{From: []byte(from), To: []byte(to)}}}
 }
 
-// TestWhatAUserMayAsk: each request is refused as a whole, with who asked for what, and the command that would allow it.
+// TestWhatAUserMayAsk: a request is denied entirely. The error names the user, the denied access, and the command that
+// grants it.
 func TestWhatAUserMayAsk(t *testing.T) {
 	rights := grants.NewRights([]grants.Grant{{Right: grants.Read, Prefix: "shared/"}, {Right: grants.Write, Prefix: "own/"}})
 	bobs := wire.Attempt(attemptOf("bob"))
@@ -109,11 +110,11 @@ func TestWhatAUserMayAsk(t *testing.T) {
 		})
 	}
 	for _, request := range []*pb.Request{read("acct/1"), {Body: &pb.Request_Users{}}} {
-		require.ErrorContains(t, roles.Check("carol", nil, request), "(viewline user add carol ", "nobody can be granted anything before that")
+		require.ErrorContains(t, roles.Check("carol", nil, request), "(viewline user add carol ", "a user must be added before it gets a grant")
 	}
 	all := grants.NewRights([]grants.Grant{{Right: grants.Administer}})
 	require.NoError(t, roles.Check("alice", all, onePhase(write("acct/1"))))
 	require.NoError(t, roles.Check("alice", all, &pb.Request{Body: &pb.Request_Fence{Fence: &pb.FenceRequest{Attempt: bobs}}}))
 	require.Error(t, roles.Check("alice", all, &pb.Request{Body: &pb.Request_ReportPrimary{}}))
-	require.Error(t, roles.Check("alice", rights, onePhase(func(t *txn.Transaction) { t.Attempt = txn.Attempt{} })), "what the shard would not understand")
+	require.Error(t, roles.Check("alice", rights, onePhase(func(t *txn.Transaction) { t.Attempt = txn.Attempt{} })), "a malformed request is rejected")
 }

@@ -11,7 +11,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// TestEveryMethodHasARole: a method without a stated role would be refused to everybody, so say who may call it.
+// TestEveryMethodHasARole: every method must have a stated role, or it is denied to all callers.
 func TestEveryMethodHasARole(t *testing.T) {
 	count := 0
 	protoregistry.GlobalFiles.RangeFilesByPackage("viewline.v1", func(file protoreflect.FileDescriptor) bool {
@@ -19,7 +19,7 @@ func TestEveryMethodHasARole(t *testing.T) {
 			service := file.Services().Get(i)
 			for j := range service.Methods().Len() {
 				name := "/" + string(service.FullName()) + "/" + string(service.Methods().Get(j).Name())
-				require.NotEqual(t, roles.Unstated, roles.OfMethod(name), "internal/access/roles says nothing about %s", name)
+				require.NotEqual(t, roles.Unstated, roles.OfMethod(name), "internal/access/roles has no role for %s", name)
 				if roles.OfMethod(name) == roles.Administrator {
 					require.NotContains(t, roles.Deed(name), name, "a refusal says what the method does")
 				}
@@ -39,7 +39,7 @@ func TestEveryRequestHasARole(t *testing.T) {
 	for i := range bodies.Len() {
 		request := &pb.Request{}
 		request.ProtoReflect().Mutable(bodies.Get(i))
-		require.NotEqual(t, roles.Unstated, roles.OfRequest(request), "internal/access/roles says nothing about %s", bodies.Get(i).Name())
+		require.NotEqual(t, roles.Unstated, roles.OfRequest(request), "internal/access/roles has no role for %s", bodies.Get(i).Name())
 	}
 	require.Equal(t, roles.Unstated, roles.OfRequest(&pb.Request{}))
 }

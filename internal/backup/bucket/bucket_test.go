@@ -65,7 +65,7 @@ func TestBucket(t *testing.T) {
 	require.ErrorContains(t, missing.Write(t.Context(), "x", nil), "bucket missing")
 }
 
-// TestRefused: the reason that the store gives is in the error, and no backup seems to be missing.
+// TestRefused: the error includes the store's reason, and is not mistaken for a missing backup.
 func TestRefused(t *testing.T) {
 	endpoint := serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/xml")

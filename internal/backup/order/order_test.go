@@ -13,20 +13,20 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// change is a write of an object; a value of 0 deletes it.
+// change is a write of a key; a value of 0 deletes it.
 type change struct {
 	oid   string
 	at    txn.Timestamp
 	value int
 }
 
-// world is a small store with its history, a watch that lags behind, and what a backup has written down.
+// world is a small store with its history, a lagging watch, and the output of a backup.
 type world struct {
 	random  *rand.Rand
 	copy    *Copy
 	changes []change
 	now     txn.Timestamp
-	watched int // how many changes the watch has returned or left out
+	watched int // the number of changes that the watch has delivered or skipped
 	within  txn.Range
 	written map[string]int
 }
@@ -38,7 +38,7 @@ func (w *world) write() {
 	}
 }
 
-// state returns all objects as of a timestamp.
+// state returns all keys and values as of a timestamp.
 func (w *world) state(at txn.Timestamp) map[string]change {
 	state := map[string]change{}
 	for _, c := range w.changes {
@@ -52,7 +52,7 @@ func (w *world) state(at txn.Timestamp) map[string]change {
 	return state
 }
 
-// watch returns some more changes, and then perhaps a mark.
+// watch delivers some more changes, and then possibly a resolved timestamp.
 func (w *world) watch(all bool) {
 	for ; w.watched < len(w.changes) && !w.copy.Seen() && (all || w.random.IntN(4) > 0); w.watched++ {
 		if c := w.changes[w.watched]; w.within.Contains(c.oid) {
@@ -68,7 +68,7 @@ func (w *world) watch(all bool) {
 	}
 }
 
-// watchAgain begins another watch.
+// watchAgain restarts the watch.
 func (w *world) watchAgain() {
 	var after txn.Timestamp
 	after, w.within = w.copy.Watch()
@@ -77,7 +77,7 @@ func (w *world) watchAgain() {
 	}
 }
 
-// begin chooses a snapshot of a while ago.
+// begin chooses a recent snapshot.
 func (w *world) begin() txn.Timestamp {
 	for {
 		w.write()
@@ -88,7 +88,7 @@ func (w *world) begin() txn.Timestamp {
 	}
 }
 
-// page reads some names in a row.
+// page reads a range of consecutive keys.
 func (w *world) page(at txn.Timestamp) {
 	within, since := w.copy.Next()
 	state := w.state(at)
@@ -122,7 +122,8 @@ func (w *world) lose() {
 	}
 }
 
-// read reads all names, and returns the last snapshot. Each is kept for a few pages, and some of them for all. Then there may be no watch.
+// read reads all keys, and returns the last snapshot. A snapshot lasts for a few pages, or for all of them. In the
+// latter case there may be no watch.
 func (w *world) read() (at txn.Timestamp) {
 	for at = w.begin(); !w.copy.ReadAll(); at = w.begin() {
 		keep, watches := 1+w.random.IntN(3), w.random.IntN(3) > 0
@@ -167,7 +168,7 @@ func (w *world) finish() error {
 	return nil
 }
 
-// play makes a backup and two increments while others write.
+// play makes a full and two incremental backups during concurrent writes.
 func play(seed uint64, omitted omit.Set) error {
 	w := &world{random: rand.New(rand.NewPCG(seed, 0)), written: map[string]int{}}
 	for range 4 {
@@ -192,7 +193,7 @@ func play(seed uint64, omitted omit.Set) error {
 	return err
 }
 
-// TestBackupIsTheStateAtOneTimestamp plays backups in many orders of events. Without any of the rules one of them goes wrong.
+// TestBackupIsTheStateAtOneTimestamp runs backups under many interleavings. Omitting any rule makes one of them fail.
 func TestBackupIsTheStateAtOneTimestamp(t *testing.T) {
 	const seeds = 5000
 	for seed := range uint64(seeds) {

@@ -123,14 +123,14 @@ func TestDelayAndJitter(t *testing.T) {
 		}
 		require.Equal(t, began, time.Now())
 		for i := range 20 {
-			require.Equal(t, []byte{byte(i)}, read(t, far, 1), "what was sent first arrives first")
+			require.Equal(t, []byte{byte(i)}, read(t, far, 1), "bytes arrive in order")
 			require.GreaterOrEqual(t, time.Since(began), time.Second)
 			require.Less(t, time.Since(began), 2*time.Second)
 		}
 		write(t, far, []byte("x"))
 		began = time.Now()
 		read(t, near, 1)
-		require.Equal(t, began, time.Now(), "the other way is not delayed")
+		require.Equal(t, began, time.Now(), "the other direction is not delayed")
 		synctest.Wait()
 		require.GreaterOrEqual(t, l.Counts().Delayed, uint64(1))
 		require.LessOrEqual(t, l.Counts().Delayed, uint64(20))
@@ -290,7 +290,7 @@ func TestHalfClose(t *testing.T) {
 	p.Set(Conditions{Cut: true})
 	_, err = near.Read(make([]byte, 1))
 	require.Error(t, err)
-	require.NotErrorIs(t, err, io.EOF, "it is broken, not ended")
+	require.NotErrorIs(t, err, io.EOF, "the connection is reset, not closed")
 	require.NoError(t, p.Close())
 	require.NoError(t, errors.Join(near.Close(), far.Close(), target.Close()))
 }

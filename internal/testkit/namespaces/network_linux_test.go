@@ -48,7 +48,7 @@ func listen(t *testing.T, h *Host) string {
 	return listener.Addr().String()
 }
 
-// patience is how long a test waits for an expected event, and moment how long for one that must not happen.
+// testTimeout is how long a test waits for an expected event, and shortWait how long for one that must not happen.
 const (
 	testTimeout = 30 * time.Second
 	shortWait   = 300 * time.Millisecond
@@ -116,7 +116,7 @@ func TestDropsBetweenHosts(t *testing.T) {
 
 	after, err := net.Interfaces()
 	require.NoError(t, err)
-	require.Len(t, after, len(before), "nothing of it is seen outside")
+	require.Len(t, after, len(before), "the network is not visible outside its namespace")
 }
 
 // TestOneWayIsOneWay uses datagrams, because TCP does not show the difference.
@@ -241,8 +241,8 @@ func TestRedirects(t *testing.T) {
 	require.Equal(t, "target", ask(from, target))
 	require.NoError(t, n.Redirect(from, to, uint16(proxy.Port)))
 	require.Equal(t, "proxy", ask(from, target))
-	require.Equal(t, "target", ask(other, target), "nobody else's")
-	require.Equal(t, "third", ask(from, third), "to nobody else")
+	require.Equal(t, "target", ask(other, target), "connections from other hosts are not redirected")
+	require.Equal(t, "third", ask(from, third), "connections to other hosts are not redirected")
 	c, err := from.Dial(t.Context(), target)
 	require.Equal(t, "target", heard(t, c, err))
 	require.NoError(t, n.Redirect(from, to, 0))
@@ -265,7 +265,7 @@ func TestHostsAreRemoved(t *testing.T) {
 		address := listen(t, last)
 		require.NoError(t, reach(n.Do, address, testTimeout))
 		require.NoError(t, n.Remove(last))
-		require.NoError(t, n.Remove(last), "twice is harmless")
+		require.NoError(t, n.Remove(last), "Remove is idempotent")
 		require.Error(t, reach(n.Do, address, shortWait/10))
 		gone[last.Address()] = true
 	}

@@ -249,7 +249,7 @@ func testInterrupted(t *testing.T, s *suite) {
 	_, err = tree.Verify(t.Context(), open(t, root), VerifyOptions{})
 	require.ErrorIs(t, err, ErrDiffers)
 	rest := load(t, tree, root)
-	require.Less(t, rest.Transactions, 121, "what was stored is not stored again")
+	require.Less(t, rest.Transactions, 121, "stored entries are not written again")
 	verify(t, tree, open(t, root))
 	require.Zero(t, load(t, tree, root).Transactions)
 }

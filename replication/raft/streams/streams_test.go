@@ -256,11 +256,11 @@ func testANewcomerThatNobodyWasToldOf(t *testing.T) {
 		}
 		return false
 	})
-	testutil.Eventually(t, "one has come and one has left", func() bool {
+	testutil.Eventually(t, "the new member has joined and the old one has left", func() bool {
 		return fresh.replicas[0].Status().Protocol == "normal" && goes.replicas[0].Status().Protocol == "left"
 	})
 	goes.stop(t, 0)
 	all := append(nodes, fresh)
 	commit(ctx, t, all, 0, 21, 30)
-	testutil.Eventually(t, "it has all", func() bool { return fresh.machines[0].read() == 30 })
+	testutil.Eventually(t, "the new member has applied all operations", func() bool { return fresh.machines[0].read() == 30 })
 }

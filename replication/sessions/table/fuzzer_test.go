@@ -54,7 +54,7 @@ type counter struct {
 	calls  int
 }
 
-// countedReply is as long as the operation's last byte says, so that replies differ in length.
+// countedReply returns a reply whose length depends on the operation's last byte.
 func countedReply(sum, op uint64, operation []byte) []byte {
 	reply := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, sum), op)
 	return append(reply, make([]byte, operation[len(operation)-1])...)

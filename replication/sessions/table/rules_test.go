@@ -33,7 +33,7 @@ func TestTableMatchesModel(t *testing.T) {
 	for _, kind := range kinds() {
 		require.Greater(t, all[kind], int(seeds), "%s: too few to prove anything", kind)
 	}
-	require.Less(t, all["runs"], all["executed"]*9/10, "requests that follow each other go to the machine together")
+	require.Less(t, all["runs"], all["executed"]*9/10, "consecutive requests are applied in one batch")
 }
 
 // TestEachRuleIsNeeded checks that the random runs detect each disabled rule within a bounded number of seeds.
@@ -46,6 +46,6 @@ func TestEachRuleIsNeeded(t *testing.T) {
 				t.Logf("rule %d: seed %d: %v", rule, seed, err)
 			}
 		}
-		require.Error(t, err, "rule %d can be left out unnoticed", rule)
+		require.Error(t, err, "the mutant of rule %d was not detected", rule)
 	}
 }

@@ -74,30 +74,30 @@ func TestRulesOfARequest(t *testing.T) {
 		last       Result
 		executed   int
 	}{
-		"fresh":                           {[][]byte{ask(1, 0, "a")}, done(2, "A"), 1},
-		"copy":                            {[][]byte{ask(1, 0, "a"), ask(1, 1, "a")}, done(2, "A"), 1},
-		"out of order":                    {[][]byte{ask(4, 1, "d"), ask(2, 1, "b"), ask(1, 1, "a"), ask(4, 1, "d")}, done(2, "D"), 3},
-		"the window's last number":        {[][]byte{ask(4, 1, "d")}, done(2, "D"), 1},
-		"above the window":                {[][]byte{ask(5, 1, "e")}, Result{Status: StatusAboveWindow, Lowest: 1}, 0},
-		"far above":                       {[][]byte{ask(math.MaxUint64, 1, "e")}, Result{Status: StatusAboveWindow, Lowest: 1}, 0},
-		"the end of all numbers":          {[][]byte{ask(math.MaxUint64, math.MaxUint64, "z")}, done(2, "Z"), 1},
-		"room by an acknowledgement":      {[][]byte{ask(5, 2, "e")}, done(2, "E"), 1},
-		"room by another's":               {[][]byte{ask(3, 3, "c"), ask(6, 1, "f")}, done(3, "F"), 2},
-		"a refused one makes room":        {[][]byte{ask(9, 2, "i"), ask(5, 1, "e")}, done(3, "E"), 1},
-		"below the window":                {[][]byte{ask(1, 1, "a"), ask(2, 2, "b"), ask(1, 1, "a")}, Result{Status: StatusBelowWindow, Lowest: 2}, 2},
-		"below, never executed":           {[][]byte{ask(3, 3, "c"), ask(2, 0, "b")}, Result{Status: StatusBelowWindow, Lowest: 3}, 1},
-		"an older acknowledgement":        {[][]byte{ask(3, 3, "c"), ask(4, 1, "d"), ask(7, 1, "g")}, Result{Status: StatusAboveWindow, Lowest: 3}, 2},
-		"a far jump":                      {[][]byte{ask(1, 1, "a"), ask(1000, 999, "x"), ask(1000, 999, "x")}, done(3, "X"), 2},
-		"empty":                           {[][]byte{ask(1, 1, ""), ask(1, 1, "")}, Result{Status: StatusExecuted, Op: 2, Reply: []byte{}}, 1},
-		"no such session":                 {[][]byte{other(2, 7)}, Result{Status: StatusSessionDropped}, 0},
-		"another's session":               {[][]byte{other(1, 8)}, Result{Status: StatusSessionDropped}, 0},
-		"number 0":                        {[][]byte{ask(0, 0, "a")}, Result{Status: StatusMalformed}, 0},
-		"acknowledged above itself":       {[][]byte{ask(2, 3, "a")}, Result{Status: StatusMalformed}, 0},
-		"nothing":                         {[][]byte{nil}, Result{Status: StatusMalformed}, 0},
-		"another version":                 {[][]byte{append([]byte{2}, ask(1, 0, "a")[1:]...)}, Result{Status: StatusMalformed}, 0},
-		"another kind":                    {[][]byte{{1, 3}}, Result{Status: StatusMalformed}, 0},
-		"cut short":                       {[][]byte{ask(1, 0, "")[:requestHeaderBytes-1]}, Result{Status: StatusMalformed}, 0},
-		"a Register with something after": {[][]byte{append(Register(1), 0)}, Result{Status: StatusMalformed}, 0},
+		"fresh":                    {[][]byte{ask(1, 0, "a")}, done(2, "A"), 1},
+		"copy":                     {[][]byte{ask(1, 0, "a"), ask(1, 1, "a")}, done(2, "A"), 1},
+		"out of order":             {[][]byte{ask(4, 1, "d"), ask(2, 1, "b"), ask(1, 1, "a"), ask(4, 1, "d")}, done(2, "D"), 3},
+		"the window's last number": {[][]byte{ask(4, 1, "d")}, done(2, "D"), 1},
+		"above the window":         {[][]byte{ask(5, 1, "e")}, Result{Status: StatusAboveWindow, Lowest: 1}, 0},
+		"far above":                {[][]byte{ask(math.MaxUint64, 1, "e")}, Result{Status: StatusAboveWindow, Lowest: 1}, 0},
+		"the largest number":       {[][]byte{ask(math.MaxUint64, math.MaxUint64, "z")}, done(2, "Z"), 1},
+		"its acknowledgement advances the window": {[][]byte{ask(5, 2, "e")}, done(2, "E"), 1},
+		"an earlier request advances the window":  {[][]byte{ask(3, 3, "c"), ask(6, 1, "f")}, done(3, "F"), 2},
+		"a rejected request advances the window":  {[][]byte{ask(9, 2, "i"), ask(5, 1, "e")}, done(3, "E"), 1},
+		"below the window":                        {[][]byte{ask(1, 1, "a"), ask(2, 2, "b"), ask(1, 1, "a")}, Result{Status: StatusBelowWindow, Lowest: 2}, 2},
+		"below, never executed":                   {[][]byte{ask(3, 3, "c"), ask(2, 0, "b")}, Result{Status: StatusBelowWindow, Lowest: 3}, 1},
+		"an older acknowledgement":                {[][]byte{ask(3, 3, "c"), ask(4, 1, "d"), ask(7, 1, "g")}, Result{Status: StatusAboveWindow, Lowest: 3}, 2},
+		"a far jump":                              {[][]byte{ask(1, 1, "a"), ask(1000, 999, "x"), ask(1000, 999, "x")}, done(3, "X"), 2},
+		"empty":                                   {[][]byte{ask(1, 1, ""), ask(1, 1, "")}, Result{Status: StatusExecuted, Op: 2, Reply: []byte{}}, 1},
+		"no such session":                         {[][]byte{other(2, 7)}, Result{Status: StatusSessionDropped}, 0},
+		"another client's session":                {[][]byte{other(1, 8)}, Result{Status: StatusSessionDropped}, 0},
+		"number 0":                                {[][]byte{ask(0, 0, "a")}, Result{Status: StatusMalformed}, 0},
+		"acknowledged above itself":               {[][]byte{ask(2, 3, "a")}, Result{Status: StatusMalformed}, 0},
+		"nothing":                                 {[][]byte{nil}, Result{Status: StatusMalformed}, 0},
+		"another version":                         {[][]byte{append([]byte{2}, ask(1, 0, "a")[1:]...)}, Result{Status: StatusMalformed}, 0},
+		"another kind":                            {[][]byte{{1, 3}}, Result{Status: StatusMalformed}, 0},
+		"cut short":                               {[][]byte{ask(1, 0, "")[:requestHeaderBytes-1]}, Result{Status: StatusMalformed}, 0},
+		"a Register with something after":         {[][]byte{append(Register(1), 0)}, Result{Status: StatusMalformed}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := newDesk(t, Options{WindowMax: 4})
@@ -129,7 +129,7 @@ func TestConsecutiveRequestsAreBatched(t *testing.T) {
 		ask(12, 12, "l"), // 13: a whole window above what the batch began with
 	)
 	require.Equal(t, []string{"2 a", "3 b", "5 c", "6 d", "7 f", "9 g", "11 h", "12 i", "13 l"}, d.executed)
-	require.Equal(t, []int{2, 2, 1, 1, 2, 1}, d.runs, "number 6 has no room before number 3's acknowledgement is settled")
+	require.Equal(t, []int{2, 2, 1, 1, 2, 1}, d.runs, "number 6 is above the window until number 3's acknowledgement is settled")
 }
 
 func TestLeastRecentlyUsedSessionIsEvicted(t *testing.T) {
@@ -142,8 +142,8 @@ func TestLeastRecentlyUsedSessionIsEvicted(t *testing.T) {
 	}
 	require.Equal(t, StatusSessionDropped, of(2, 8))
 	require.Equal(t, StatusExecuted, of(3, 9))
-	require.Equal(t, done(4, "A"), d.one(ask(1, 1, "a")), "a copy is a use")
-	require.Equal(t, StatusSessionDropped, of(3, 10), "another's attempt is none")
+	require.Equal(t, done(4, "A"), d.one(ask(1, 1, "a")), "a duplicate counts as a use of the session")
+	require.Equal(t, StatusSessionDropped, of(3, 10), "a request with the wrong nonce does not count as a use")
 	d.one(Register(11)) // drops 5, which was registered and never used
 	require.Equal(t, StatusSessionDropped, of(5, 10))
 	require.Equal(t, StatusExecuted, of(3, 9))
@@ -154,17 +154,17 @@ func TestLeastRecentlyUsedSessionIsEvicted(t *testing.T) {
 func TestReplyBytesAreBounded(t *testing.T) {
 	d := newDesk(t, Options{SessionReplyBytesMax: 40, ReplyBytesMax: 60})
 	require.Equal(t, StatusExecuted, d.one(ask(1, 1, strings.Repeat("a", 31))).Status)
-	require.Equal(t, Result{Status: StatusReplyDropped, Op: 2}, d.one(ask(1, 1, "")), "larger than all that may be kept")
+	require.Equal(t, Result{Status: StatusReplyDropped, Op: 2}, d.one(ask(1, 1, "")), "the reply exceeds the session's limit")
 	d.batch(ask(2, 1, "bbbbb"), ask(3, 1, "ccccc"), ask(4, 1, "ddddd"))
-	require.Equal(t, Result{Status: StatusReplyDropped, Op: 4}, d.one(ask(2, 1, "")), "the one executed first goes first")
+	require.Equal(t, Result{Status: StatusReplyDropped, Op: 4}, d.one(ask(2, 1, "")), "the oldest reply is dropped first")
 	require.Equal(t, done(5, "CCCCC"), d.one(ask(3, 1, "")))
 	require.Equal(t, uint64(30), d.Counts().ReplyBytes)
 	d.batch(Register(8), Request{Session: 9, Nonce: 8, Number: 1, Operation: bytes.Repeat([]byte("z"), 25)}.Encode())
-	require.Equal(t, Result{Status: StatusReplyDropped, Op: 5}, d.one(ask(3, 1, "")), "of all, those of the session used longest ago")
+	require.Equal(t, Result{Status: StatusReplyDropped, Op: 5}, d.one(ask(3, 1, "")), "the total limit drops replies of the least recently used session")
 	require.Equal(t, done(6, "DDDDD"), d.one(ask(4, 1, "")))
 	d.one(ask(5, 5, ""))
-	require.Equal(t, uint64(10+35), d.Counts().ReplyBytes, "what is acknowledged is not kept")
-	require.Len(t, d.executed, 6, "nothing was executed twice for it")
+	require.Equal(t, uint64(10+35), d.Counts().ReplyBytes, "acknowledged replies are released")
+	require.Len(t, d.executed, 6, "a dropped reply causes no second execution")
 }
 
 func TestBrokenContractsStopTheTable(t *testing.T) {

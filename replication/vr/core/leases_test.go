@@ -75,7 +75,7 @@ func TestLeaseIsCountedFromSending(t *testing.T) {
 		b := leasedPrimary(t, rules...)
 		asked := b.heartbeat()
 		require.EqualValues(t, 1000, asked.Lease)
-		require.False(t, b.read(), "nobody has granted it")
+		require.False(t, b.read(), "no backup has granted the lease")
 		b.SetTime(5300)
 		b.grantLease(asked)
 		b.SetTime(5899)

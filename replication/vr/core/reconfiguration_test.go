@@ -48,7 +48,7 @@ func TestNothingFollowsAReconfiguration(t *testing.T) {
 			view, primary := b.Redirect()
 			require.Equal(t, ViewNumber(1), view)
 			require.Zero(t, primary, "no replica accepts operations now")
-			require.NoError(t, b.ReadBarrier(1, 5), "reads go on")
+			require.NoError(t, b.ReadBarrier(1, 5), "reads are still served")
 		}
 	}
 }
@@ -95,7 +95,7 @@ func TestAnEpochBeginsWhenTheOldGroupHasCommittedIt(t *testing.T) {
 	require.Equal(t, EpochNumber(1), b.Status().Epoch)
 	require.Equal(t, []ReplicaID{2, 3, 4}, b.Status().Members)
 	told := ofKind(sent, KindCommit)[0]
-	require.Equal(t, Message{Kind: KindCommit, From: 2, To: 1, View: 1, Op: 2, Commit: 2, Past: DurableState{View: 1, Normal: 1, Op: 2}}, told, "the old group hears of it in its own epoch")
+	require.Equal(t, Message{Kind: KindCommit, From: 2, To: 1, View: 1, Op: 2, Commit: 2, Past: DurableState{View: 1, Normal: 1, Op: 2}}, told, "the old members are notified in their own epoch")
 	if omit.Enabled {
 		broken := reconfiguring2(t, membersOf(2, 3, 4), RuleEpochIsCommitted)
 		require.Equal(t, EpochNumber(1), broken.Status().Epoch)

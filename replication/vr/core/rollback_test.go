@@ -37,7 +37,7 @@ func TestRolledBackReplicaStops(t *testing.T) {
 		}
 		whole := newHarness(t, 1, Restored{HardState: HardState{View: 1, LastNormalView: 1}, Entries: log}, rules...)
 		whole.step(ofKind(primary.ticks(5), KindCommit)[0])
-		require.NoError(t, whole.Failure(), "a replica that starts from its own disk goes on")
+		require.NoError(t, whole.Failure(), "a replica that restarts from its own disk keeps running")
 	}
 }
 

@@ -187,13 +187,13 @@ func TestRoundConfirmsOnlyEarlierReadings(t *testing.T) {
 	b := primaryOfFive(t)
 	require.Zero(t, b.echoFor(1)) // round 1
 	b.step(commitOKWithReading(1, 1, 900))
-	require.Zero(t, b.echoFor(1), "nobody has answered since") // round 2
+	require.Zero(t, b.echoFor(1), "no backup has responded since") // round 2
 	b.step(commitOKWithReading(1, 2, 901))
 	b.step(commitOKWithReading(3, 2, 500))
 	require.EqualValues(t, 900, b.echoFor(1)) // round 3
 	b.step(commitOKWithReading(4, 2, 600))
 	b.step(commitOKWithReading(5, 2, 700))
-	require.EqualValues(t, 900, b.echoFor(1), "round 3 confirms what came with round 2, and nobody has answered it")
+	require.EqualValues(t, 900, b.echoFor(1), "only round 3 can confirm the readings of round 2, and no backup has responded to it")
 
 	if omit.Enabled {
 		early := primaryOfFive(t, RuleStaleRound)

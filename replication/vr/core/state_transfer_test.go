@@ -81,7 +81,7 @@ func TestSlowNewStateIsAccepted(t *testing.T) {
 		}
 	}
 	require.Equal(t, whole, b.log)
-	require.LessOrEqual(t, questions, 5, "they do not fill the link")
+	require.LessOrEqual(t, questions, 5, "retries do not saturate the link")
 }
 
 // A commit-number of a later view says nothing about the log of this one.

@@ -244,7 +244,7 @@ func testInvalidShutdownMarkerIsDamage(t *testing.T, log Log) {
 	}{
 		"fresh, with a log":  {keyMarker, encodeMarker(shutdownMarker{})},
 		"unknown durability": {keyMarker, encodeMarker(shutdownMarker{durability: durabilityCount, status: statusRunning})},
-		"unknown life":       {keyMarker, encodeMarker(shutdownMarker{status: statusCount})},
+		"unknown status":     {keyMarker, encodeMarker(shutdownMarker{status: statusCount})},
 		"torn":               {keyMarker, encodeMarker(shutdownMarker{status: statusRunning})[:7]},
 		"gone":               {keyMarker, nil},
 		"of version 1":       {keyFormat, encodeFormat(1)},
