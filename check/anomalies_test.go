@@ -91,7 +91,7 @@ func TestAnomalies(t *testing.T) {
 			at(30).reads("y", 20).reads("x", 10),
 		), "it missed a write", true},
 		{"a stale snapshot", historyOf(at(10).writes("x"), at(20).writes("x"), at(30).snapshot().reads("x", 10)), "it missed a write", true},
-		{"a stale snapshot in good order but for real time", historyOf(
+		{"a stale snapshot that violates only real-time order", historyOf(
 			at(10).writes("x"), at(20).writes("x"), at(15).during(25, 30).snapshot().reads("x", 10),
 		), "it had ended before the other began, and is ordered after it", true},
 		{"causal reverse", historyOf(
@@ -100,7 +100,7 @@ func TestAnomalies(t *testing.T) {
 		{"a serial order, but not that of the timestamps", historyOf(
 			at(10).during(1, long).writes("x"), at(20).during(1, long).misses("x", 0),
 		), "it missed a write", false},
-		{"one timestamp for two", historyOf(at(10).writes("x"), at(10).writes("y")), "two transactions have the same timestamp", false},
+		{"a duplicate timestamp", historyOf(at(10).writes("x"), at(10).writes("y")), "two transactions have the same timestamp", false},
 		{"a snapshot writes", historyOf(at(10).snapshot().writes("x")), "a snapshot wrote", false},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -136,11 +136,11 @@ func TestGoodHistories(t *testing.T) {
 		{"a delete is seen with its version, or with 0", historyOf(
 			at(10).writes("x"), at(20).deletes("x"), at(30).misses("x", 20), at(40).misses("x", 0), at(50).writes("x"), at(60).reads("x", 50),
 		)},
-		{"a delete of what was absent already changes nothing", historyOf(
+		{"deleting an absent key changes nothing", historyOf(
 			at(10).writes("x"), at(20).deletes("x"), at(30).deletes("x").writes("y"), at(40).misses("x", 20).reads("y", 30), at(50).misses("x", 30),
 		)},
-		{"reads and writes of one object", historyOf(at(10).misses("x", 0).writes("x"), at(20).reads("x", 10).writes("x"))},
-		{"an end that nobody saw", historyOf(at(10).during(1, 0).writes("x"), at(20).reads("x", 10))},
+		{"reads and writes of one key", historyOf(at(10).misses("x", 0).writes("x"), at(20).reads("x", 10).writes("x"))},
+		{"an unobserved outcome", historyOf(at(10).during(1, 0).writes("x"), at(20).reads("x", 10))},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			require.NoError(t, Strict(test.history))

@@ -78,7 +78,7 @@ func TestAtomicOperationsAndTTLs(t *testing.T) {
 		{"a condition holds", text, at(40).needs("x", true, "abc").needs("y", false, ""), ""},
 		{"a condition with an old value", text, at(40).needs("x", true, "ab"), `read "x" = "ab", should have read "x" @30 = "abc"`},
 		{"a condition of absence", text, at(40).needs("x", false, ""), `it missed a write: read "x" absent, should have read "x" @30`},
-		{"a condition on what nobody wrote", text, at(40).needs("y", true, "1"), "it read a value that no transaction wrote"},
+		{"a condition on a value that was never written", text, at(40).needs("y", true, "1"), "it read a value that no transaction wrote"},
 
 		{"held", lease, at(3*second-1).finds("x", 2*second, "2"), ""},
 		{"expired", lease, at(3*second).misses("x", 0), ""},

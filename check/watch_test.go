@@ -47,7 +47,7 @@ func TestWatches(t *testing.T) {
 		{"another's change", func(e []Event) []Event { return append(e, Event{OID: "other", TS: second}) }, "which is outside the watch"},
 		{"another value", func(e []Event) []Event { e[2].Bytes = []byte("4"); return e }, `it received "a" @524288000 = "4", but the history has "a" @524288000 = "5"`},
 		{"a delete as an expiry", func(e []Event) []Event { e[5].Expired = true; return e }, `"b" @1310720000 expired, but the history has "b" @1310720000 deleted`},
-		{"further than it has to", func(e []Event) []Event { return append(e, Event{OID: "a", TS: 21 * second}) }, ""},
+		{"the watch extends beyond the required range", func(e []Event) []Event { return append(e, Event{OID: "a", TS: 21 * second}) }, ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			err := Watches(history, Watch{
@@ -61,5 +61,5 @@ func TestWatches(t *testing.T) {
 			require.ErrorContains(t, err, test.why)
 		})
 	}
-	require.NoError(t, Watches(history, Watch{Ranges: []txn.Range{{}}, After: 5 * second, UpTo: 7 * second, Events: right[6:8]}), "a part of the time")
+	require.NoError(t, Watches(history, Watch{Ranges: []txn.Range{{}}, After: 5 * second, UpTo: 7 * second, Events: right[6:8]}), "a subrange of the history")
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestCommitDoesNotWaitForAnUnreachableShard: earlier commits fill the room that a shard has in the background. While it
-// answers, another commit waits for room; when it has answered nothing for a second, the commit fails at once, and the
-// error names the shard. It succeeds as soon as the shard is back.
+// TestCommitDoesNotWaitForAnUnreachableShard: earlier commits exhaust a shard's BackgroundMax. While the shard is
+// responsive, another commit waits for a permit. Once it has been unresponsive for a second, the commit fails
+// immediately with an error that names the shard. Commits succeed as soon as the shard is reachable again.
 func TestCommitDoesNotWaitForAnUnreachableShard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{}
@@ -35,7 +35,7 @@ func TestCommitDoesNotWaitForAnUnreachableShard(t *testing.T) {
 		require.ErrorIs(t, err, ErrAborted)
 		require.ErrorIs(t, err, ErrOverloaded)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
-		require.Equal(t, 100*time.Millisecond, took, "it may still answer")
+		require.Equal(t, 100*time.Millisecond, took, "the shard may still respond")
 		time.Sleep(time.Second)
 		took, err = put(time.Minute)
 		require.ErrorIs(t, err, ErrAborted)
@@ -57,8 +57,8 @@ func TestCommitDoesNotWaitForAnUnreachableShard(t *testing.T) {
 	})
 }
 
-// TestOverloadErrorNamesEveryFullShard: one shard may be full for a moment, and another one because it is cut off. Who
-// gives up waiting learns of both.
+// TestOverloadErrorNamesEveryFullShard: one shard may be at its limit briefly, and another because it is partitioned. A
+// caller that times out gets an error that names both.
 func TestOverloadErrorNamesEveryFullShard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := dialFake(t, &fake{})

@@ -16,8 +16,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestAtomicOperationsSendNoRead: a transaction of changes alone is one request to the shard, without reads, and reports its writes as
-// they were sent.
+// TestAtomicOperationsSendNoRead: a transaction with only atomic operations needs one request and no reads, and reports
+// its writes as they were sent.
 func TestAtomicOperationsSendNoRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStore(t)
@@ -46,7 +46,7 @@ func TestAtomicOperationsSendNoRead(t *testing.T) {
 	})
 }
 
-// TestAddWithin: what would leave the bounds is not added, and the error says what it would have come to.
+// TestAddWithin: an addition that would exceed the bounds is not applied, and the error contains the would-be result.
 func TestAddWithin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStore(t)
@@ -79,7 +79,7 @@ func TestAddWithin(t *testing.T) {
 	})
 }
 
-// someWrite calls a random method that writes, and returns the same write for a model.
+// someWrite calls a random write method, and returns the equivalent write for the model.
 func someWrite(random *rand.Rand, tx *Txn, oid string) (txn.WriteEntry, error) {
 	n := random.Int64N(20) - 10
 	entry := txn.WriteEntry{OID: oid, Value: fmt.Append(nil, n)}
@@ -111,8 +111,8 @@ func someWrite(random *rand.Rand, tx *Txn, oid string) (txn.WriteEntry, error) {
 	}
 }
 
-// TestWritesOfOneKeyAreMerged: all that a transaction does to an object is seen by its reads, and the object is as if the shard had done
-// one write after the other. That includes when it expires.
+// TestWritesOfOneKeyAreMerged: a transaction reads its own writes to a key, and the final value and expiry are the same
+// as if the shard had applied the writes in sequence.
 func TestWritesOfOneKeyAreMerged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStore(t)
@@ -164,8 +164,8 @@ func TestWritesOfOneKeyAreMerged(t *testing.T) {
 	})
 }
 
-// TestInapplicableAtomicOperations: the error names the object, the change and what is there, wherever it is found out, and nothing
-// happens.
+// TestInapplicableAtomicOperations: whether the clerk or the shard detects the problem, the error names the key, the
+// operation and the current value, and nothing is written.
 func TestInapplicableAtomicOperations(t *testing.T) {
 	long := make([]byte, txn.ValueBytesMax)
 	for name, test := range map[string]struct {
@@ -199,7 +199,8 @@ func TestInapplicableAtomicOperations(t *testing.T) {
 	}
 }
 
-// TestInvalidAtomicOperations: each call refuses it at once with the limit and the actual value, and the transaction cannot commit.
+// TestInvalidAtomicOperations: each call fails immediately with the limit and the actual value, and the transaction
+// cannot commit.
 func TestInvalidAtomicOperations(t *testing.T) {
 	long, large := strings.Repeat("x", txn.OIDBytesMax+1), make([]byte, txn.ValueBytesMax+1)
 	for name, test := range map[string]struct {
@@ -207,19 +208,19 @@ func TestInvalidAtomicOperations(t *testing.T) {
 		want error
 		text string
 	}{
-		"add, no name":             {func(tx *Txn) error { return tx.Add("", 1) }, txn.ErrLimit, "oid in bytes is 0, the minimum is 1"},
-		"max, long name":           {func(tx *Txn) error { return tx.Max(long, 1) }, txn.ErrLimit, "oid in bytes is 4097, the limit is 4096"},
-		"min, long name":           {func(tx *Txn) error { return tx.Min(long, 1) }, txn.ErrLimit, "oid in bytes is 4097, the limit is 4096"},
-		"append, large":            {func(tx *Txn) error { return tx.Append("a", large) }, txn.ErrLimit, "value in bytes is 1048577, the limit is 1048576"},
-		"set if absent, large":     {func(tx *Txn) error { return tx.SetIfAbsent("a", large) }, txn.ErrLimit, "value in bytes is 1048577, the limit is 1048576"},
-		"put for no time":          {func(tx *Txn) error { return tx.PutFor("a", nil, 0) }, ErrExpiry, `"a" has a time to live of 0s; it must be positive`},
-		"put for less":             {func(tx *Txn) error { return tx.PutFor("a", nil, -time.Second) }, ErrExpiry, `"a" has a time to live of -1s; it must be positive`},
-		"set if absent for less":   {func(tx *Txn) error { return tx.SetIfAbsentFor("a", nil, -1) }, ErrExpiry, `"a" has a time to live of -1ns; it must be positive`},
-		"put for a while, large":   {func(tx *Txn) error { return tx.PutFor("a", large, 1) }, txn.ErrLimit, "value in bytes is 1048577, the limit is 1048576"},
-		"expect, no name":          {func(tx *Txn) error { return tx.Expect("", nil) }, txn.ErrLimit, "oid in bytes is 0, the minimum is 1"},
-		"expect, large":            {func(tx *Txn) error { return tx.Expect("a", large) }, txn.ErrLimit, "value in bytes is 1048577, the limit is 1048576"},
-		"expect two values":        {func(tx *Txn) error { return errors.Join(tx.Expect("a", nil), tx.Expect("a", large[:0])) }, ErrCondition, `"a" is expected to have two different values`},
-		"delete an inverted range": {func(tx *Txn) error { _, err := tx.DeleteRange(t.Context(), Range{From: "b", To: "a"}); return err }, ErrScan, `begins at "b" and ends before "a"`},
+		"add, empty key":                    {func(tx *Txn) error { return tx.Add("", 1) }, txn.ErrLimit, "oid in bytes is 0, the minimum is 1"},
+		"max, long key":                     {func(tx *Txn) error { return tx.Max(long, 1) }, txn.ErrLimit, "oid in bytes is 4097, the limit is 4096"},
+		"min, long key":                     {func(tx *Txn) error { return tx.Min(long, 1) }, txn.ErrLimit, "oid in bytes is 4097, the limit is 4096"},
+		"append, large":                     {func(tx *Txn) error { return tx.Append("a", large) }, txn.ErrLimit, "value in bytes is 1048577, the limit is 1048576"},
+		"set if absent, large":              {func(tx *Txn) error { return tx.SetIfAbsent("a", large) }, txn.ErrLimit, "value in bytes is 1048577, the limit is 1048576"},
+		"put with a zero TTL":               {func(tx *Txn) error { return tx.PutFor("a", nil, 0) }, ErrExpiry, `"a" has a time to live of 0s; it must be positive`},
+		"put with a negative TTL":           {func(tx *Txn) error { return tx.PutFor("a", nil, -time.Second) }, ErrExpiry, `"a" has a time to live of -1s; it must be positive`},
+		"set if absent with a negative TTL": {func(tx *Txn) error { return tx.SetIfAbsentFor("a", nil, -1) }, ErrExpiry, `"a" has a time to live of -1ns; it must be positive`},
+		"put with a TTL, large":             {func(tx *Txn) error { return tx.PutFor("a", large, 1) }, txn.ErrLimit, "value in bytes is 1048577, the limit is 1048576"},
+		"expect, empty key":                 {func(tx *Txn) error { return tx.Expect("", nil) }, txn.ErrLimit, "oid in bytes is 0, the minimum is 1"},
+		"expect, large":                     {func(tx *Txn) error { return tx.Expect("a", large) }, txn.ErrLimit, "value in bytes is 1048577, the limit is 1048576"},
+		"expect two values":                 {func(tx *Txn) error { return errors.Join(tx.Expect("a", nil), tx.Expect("a", large[:0])) }, ErrCondition, `"a" is expected to have two different values`},
+		"delete an inverted range":          {func(tx *Txn) error { _, err := tx.DeleteRange(t.Context(), Range{From: "b", To: "a"}); return err }, ErrScan, `begins at "b" and ends before "a"`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			tx := unconnected().Begin()
@@ -233,7 +234,7 @@ func TestInvalidAtomicOperations(t *testing.T) {
 	}
 }
 
-// TestExpiryRoundsUp: an object that is to last for a moment is there for a moment.
+// TestExpiryRoundsUp: a key with a very short TTL still exists briefly.
 func TestExpiryRoundsUp(t *testing.T) {
 	for lasts, want := range map[time.Duration]uint64{
 		1: 1, time.Millisecond: 1, time.Millisecond + 1: 2, 10 * time.Second: 10_000, math.MaxInt64: 9_223_372_036_855,
@@ -244,7 +245,7 @@ func TestExpiryRoundsUp(t *testing.T) {
 	}
 }
 
-// TestSizeOfAtomicOperations: what is joined counts once, and what is not counts in full.
+// TestSizeOfAtomicOperations: merged operations count once towards the size limit, and unmerged ones count in full.
 func TestSizeOfAtomicOperations(t *testing.T) {
 	tx := unconnected().Begin()
 	size := func() []int { return []int{tx.keys, tx.bytes} }
@@ -265,6 +266,6 @@ func TestSizeOfAtomicOperations(t *testing.T) {
 			}
 			_, err := tx.Get(t.Context(), "7")
 			return err
-		}), "what is read after a change is no other key")
+		}), "reading a key after an atomic operation does not count as another key")
 	})
 }

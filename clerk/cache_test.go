@@ -22,24 +22,24 @@ func startCached(t *testing.T) (*store, *Clerk) {
 	return startStoreWith(t, Options{CacheBytes: 10_000})
 }
 
-// overtake is a write of another client.
+// overtake simulates a write by another client.
 func (s *store) overtake(oid, value string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.put(oid, value)
 }
 
-// costs returns how many requests the shard gets meanwhile.
+// costs returns the number of requests that the shard receives during the call.
 func (s *store) costs(do func()) int {
 	before := s.requests()
 	do()
 	return s.requests() - before
 }
 
-// forget lets the cache forget that an object has changed often.
+// forget clears the cache's record that a key changes often.
 func (c *cache) forget(oid string) { c.staleness.slot(oid).Store(0) }
 
-// copies copies a value. It returns what each run of the function has read.
+// copies copies a value in a transaction, and returns the value that each run of the function read.
 func copies(t *testing.T, c *Clerk, from, to string) (seen []string) {
 	t.Helper()
 	require.NoError(t, c.Update(t.Context(), func(tx *Txn) error {
@@ -53,8 +53,8 @@ func copies(t *testing.T, c *Clerk, from, to string) (seen []string) {
 	return seen
 }
 
-// TestCachedReadsSendNoRequest: a transaction that finds all in the cache sends only its commit. What it finds are reads of others, also
-// of objects that are absent, and what was written. It asks for its timestamp at its first read.
+// TestCachedReadsSendNoRequest: a transaction whose reads all hit the cache sends only its commit. The cache holds
+// earlier transactions' reads, including absent keys, and writes. The timestamp is requested at the first read.
 func TestCachedReadsSendNoRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startCached(t)
@@ -73,15 +73,15 @@ func TestCachedReadsSendNoRequest(t *testing.T) {
 				require.Equal(t, before+1, s.last)
 				_, err := tx.GetMulti(t.Context(), "absent", "absent")
 				require.NoError(t, err)
-				require.Equal(t, 4, tx.keys, "different objects")
+				require.Equal(t, 4, tx.keys, "different keys")
 				return nil
 			}))
-		}), "the check of what was read")
+		}), "the validation of the reads")
 	})
 }
 
-// TestStaleCacheEntriesCauseARetry: a function that has read one runs again, with the newest value, and so does one that has failed because of it.
-// All but an Update see the newest value at once.
+// TestStaleCacheEntriesCauseARetry: a function that read a stale entry is retried with the current value, even if it
+// returned an error. Calls other than Update see the current value immediately.
 func TestStaleCacheEntriesCauseARetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startCached(t)
@@ -95,7 +95,7 @@ func TestStaleCacheEntriesCauseARetry(t *testing.T) {
 				require.NoError(t, err)
 				require.Equal(t, "new", string(value), name)
 			}
-			requests := 2 // the second run gets the value with the refusal of the first
+			requests := 2 // the rejection of the first run carries the value for the second
 			if !s.newest {
 				requests = 3
 			}
@@ -118,12 +118,12 @@ func TestStaleCacheEntriesCauseARetry(t *testing.T) {
 			c.cache.forget("a")
 			s.overtake("a", "bad")
 			require.ErrorIs(t, c.Update(t.Context(), check), mine)
-			require.Equal(t, 4, runs, "the first of them has read what was good before")
+			require.Equal(t, 4, runs, "the first run read the stale value")
 		}
 	})
 }
 
-// TestOnlyTheFirstRunUsesTheCache: the next ones read from the shards, also what other transactions have brought into the cache meanwhile.
+// TestOnlyTheFirstRunUsesTheCache: retries read from the shards, even keys that other transactions have cached since.
 func TestOnlyTheFirstRunUsesTheCache(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startCached(t)
@@ -143,7 +143,7 @@ func TestOnlyTheFirstRunUsesTheCache(t *testing.T) {
 	})
 }
 
-// TestHotKeysBypassTheCache: such an object is mostly read from its shard, until it is found to have stayed the same.
+// TestHotKeysBypassTheCache: a hot key is usually read from its shard, until a read finds it unchanged.
 func TestHotKeysBypassTheCache(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startCached(t)
@@ -162,7 +162,7 @@ func TestHotKeysBypassTheCache(t *testing.T) {
 	})
 }
 
-// TestAppendToACachedValue: two functions that append to what they have read get different memory.
+// TestAppendToACachedValue: two functions that append to a cached value do not share memory.
 func TestAppendToACachedValue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startCached(t)
@@ -182,14 +182,14 @@ func TestAppendToACachedValue(t *testing.T) {
 	})
 }
 
-// TestCacheAfterAnUnknownOutcome: it has nothing of what the transaction has used.
+// TestCacheAfterAnUnknownOutcome: all keys that the transaction used are evicted.
 func TestCacheAfterAnUnknownOutcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startCached(t)
 		s.overtake("a", "1")
 		copies(t, c, "a", "b")
 		require.Len(t, c.cache.entries, 2)
-		s.shard = nil // it does not answer
+		s.shard = nil // the shard does not respond
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		err := c.Update(ctx, func(tx *Txn) error {
@@ -202,7 +202,7 @@ func TestCacheAfterAnUnknownOutcome(t *testing.T) {
 	})
 }
 
-// TestCacheOfAWriteThatKeepsItsExpiry: a put that the clerk has made of several changes may expire too.
+// TestCacheOfAWriteThatKeepsItsExpiry: a put that the clerk merged from several operations can also expire.
 func TestCacheOfAWriteThatKeepsItsExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startCached(t)
@@ -217,19 +217,19 @@ func valueFor(oid string, size int) readValue {
 	return readValue{entry: txn.ReadEntry{OID: oid, Printed: true}, present: true, value: make([]byte, size)}
 }
 
-// TestUncacheableValues: the cache also forgets what it had of such an object.
+// TestUncacheableValues: such a value also evicts the key's previous entry.
 func TestUncacheableValues(t *testing.T) {
 	const most = 1000
 	unprinted, expiring := valueFor("a", 1), valueFor("a", 1)
 	unprinted.entry.Printed, expiring.expires = false, 5
 	for name, bring := range map[string]func(*cache){
-		"a value that expires":  func(c *cache) { c.addRead(expiring) },
-		"one without a print":   func(c *cache) { c.addRead(unprinted) },
-		"one that is too large": func(c *cache) { c.addRead(valueFor("a", most)) },
-		"a put that expires":    func(c *cache) { c.addWrites(5, []txn.WriteEntry{{OID: "a", Kind: txn.Put, Lasts: 1}}) },
-		"a put too large":       func(c *cache) { c.addWrites(5, []txn.WriteEntry{{OID: "a", Kind: txn.Put, Value: make([]byte, most)}}) },
-		"a delete":              func(c *cache) { c.addWrites(5, []txn.WriteEntry{{OID: "a", Kind: txn.Delete}}) },
-		"a change":              func(c *cache) { c.addWrites(5, []txn.WriteEntry{{OID: "a", Kind: txn.Add, Value: []byte("1")}}) },
+		"a value that expires":      func(c *cache) { c.addRead(expiring) },
+		"one without a fingerprint": func(c *cache) { c.addRead(unprinted) },
+		"a value that is too large": func(c *cache) { c.addRead(valueFor("a", most)) },
+		"a put that expires":        func(c *cache) { c.addWrites(5, []txn.WriteEntry{{OID: "a", Kind: txn.Put, Lasts: 1}}) },
+		"a put too large":           func(c *cache) { c.addWrites(5, []txn.WriteEntry{{OID: "a", Kind: txn.Put, Value: make([]byte, most)}}) },
+		"a delete":                  func(c *cache) { c.addWrites(5, []txn.WriteEntry{{OID: "a", Kind: txn.Delete}}) },
+		"a change":                  func(c *cache) { c.addWrites(5, []txn.WriteEntry{{OID: "a", Kind: txn.Add, Value: []byte("1")}}) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCache(most)
@@ -242,7 +242,7 @@ func TestUncacheableValues(t *testing.T) {
 	}
 }
 
-// TestCacheIsBounded: what was not used for the longest time goes first.
+// TestCacheIsBounded: the least recently used entry is evicted first.
 func TestCacheIsBounded(t *testing.T) {
 	c := newCache(3 * (cacheEntryOverhead + 101))
 	for _, oid := range []string{"a", "b", "c"} {
@@ -285,10 +285,10 @@ func TestCacheIsBounded(t *testing.T) {
 	require.Len(t, c.entries, c.list.Len())
 }
 
-// TestCacheSizeMatchesHeapUsage: names and values that are parts of something larger do not keep it in memory.
+// TestCacheSizeMatchesHeapUsage: cached keys and values do not retain the larger buffers that they were sliced from.
 func TestCacheSizeMatchesHeapUsage(t *testing.T) {
 	heap := func() int {
-		for range 2 { // the first one leaves what is in a sync.Pool
+		for range 2 { // the first collection does not free the contents of a sync.Pool
 			runtime.GC()
 		}
 		var memory runtime.MemStats

@@ -18,8 +18,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// testCounting: many add to the same two objects on two shards, while others read both at one moment. None is refused, nothing is lost, and
-// the numbers are always the same.
+// testCounting: many clients add to the same two keys on two shards, while others read both from a snapshot. No
+// transaction is rejected, no increment is lost, and the two counters are always equal.
 func testCounting(t *testing.T, c *cluster.Cluster) {
 	const callers, each = 8, 25
 	var refused atomic.Int64
@@ -54,8 +54,8 @@ func testCounting(t *testing.T, c *cluster.Cluster) {
 	require.Zero(t, refused.Load())
 }
 
-// testAddWithin: many take from a stock that is too small for all, while others put something back. It never falls below zero, and what
-// was taken is gone once.
+// testAddWithin: many clients decrement a counter that is too small for all of them, while others increment it. It
+// never falls below zero, and each decrement is applied once.
 func testAddWithin(t *testing.T, c *cluster.Cluster) {
 	const callers, each, stock = 8, 20, 50
 	connected := clustertest.Clerk(t, c)
@@ -86,7 +86,7 @@ func testAddWithin(t *testing.T, c *cluster.Cluster) {
 	require.Equal(t, fmt.Sprint(stock-taken.Load()), string(value))
 }
 
-// testCompareAndSet: many raise a number by one with CompareAndSet. Of those that expect the same number, one wins.
+// testCompareAndSet: many clients increment a number with CompareAndSet. Exactly one succeeds for each expected value.
 func testCompareAndSet(t *testing.T, c *cluster.Cluster) {
 	const callers, most = 4, 60
 	won := make([]atomic.Int64, most)
@@ -117,7 +117,7 @@ func testCompareAndSet(t *testing.T, c *cluster.Cluster) {
 	}
 }
 
-// testLease: a lease has one holder at a time, by the order of all transactions, although none gives it back.
+// testLease: in serial order a lease has one holder at a time, although no holder releases it.
 func testLease(t *testing.T, c *cluster.Cluster) {
 	const lasts = 5 * time.Millisecond
 	var mu sync.Mutex
@@ -151,7 +151,8 @@ func testLease(t *testing.T, c *cluster.Cluster) {
 	}
 }
 
-// testMixedChanges: changes of one object that do not come to one, with its expiry, and an update that has read the object before it expired.
+// testMixedChanges covers operations on one key that cannot be merged, the key's expiry, and an update that read the
+// key before it expired.
 func testMixedChanges(t *testing.T, c *cluster.Cluster) {
 	connected := clustertest.Clerk(t, c)
 	var value []byte
@@ -165,7 +166,7 @@ func testMixedChanges(t *testing.T, c *cluster.Cluster) {
 	require.NoError(t, connected.Update(within(t), func(tx *clerk.Txn) error {
 		began := time.Now()
 		values, err := tx.GetMulti(within(t), "mixed")
-		if runs++; values[0].Present { // wait until it has expired, and until the commit needs a newer timestamp than that of the read
+		if runs++; values[0].Present { // wait until the key has expired and the commit needs a newer timestamp than the read's
 			require.Eventually(t, func() bool {
 				_, err := connected.Get(within(t), "mixed")
 				return errors.Is(err, clerk.ErrNotFound) && time.Since(began) > 150*time.Millisecond
@@ -178,7 +179,7 @@ func testMixedChanges(t *testing.T, c *cluster.Cluster) {
 	require.ErrorIs(t, err, clerk.ErrNotFound, "what was read had expired when the transaction committed")
 }
 
-// testChangeErrors: what a real shard refuses has a true reason.
+// testChangeErrors: a real shard's rejection of an atomic operation is reported with the correct cause.
 func testChangeErrors(t *testing.T, c *cluster.Cluster) {
 	connected := clustertest.Clerk(t, c)
 	require.NoError(t, connected.Put(within(t), "word", []byte("cheap")))
@@ -195,7 +196,7 @@ func testChangeErrors(t *testing.T, c *cluster.Cluster) {
 	}), "conditions alone")
 }
 
-// testDeleteRange deletes more than one transaction can.
+// testDeleteRange deletes more keys than fit in one transaction.
 func testDeleteRange(t *testing.T, c *cluster.Cluster) {
 	connected := clustertest.Clerk(t, c)
 	const count = 10_500

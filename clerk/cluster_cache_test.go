@@ -16,8 +16,9 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 )
 
-// testCache: one clerk has a cache, which the other one makes out of date all the time. Both count, and move money between accounts
-// on both shards. No step is lost, and the sum of the money stays the same, also where only one that reads commits.
+// testCache: one clerk has a cache, which the other clerk's writes keep making stale. Both increment a counter and
+// transfer money between accounts on two shards. No step is lost and the total is constant, also as seen by an Update
+// that only reads.
 func testCache(t *testing.T, c *cluster.Cluster) {
 	const accounts, steps = 6, 40
 	cached, other := clustertest.ClerkWith(t, c, clerk.Options{CacheBytes: 1500}), clustertest.Clerk(t, c)
@@ -50,7 +51,7 @@ func testCache(t *testing.T, c *cluster.Cluster) {
 	require.Equal(t, strconv.Itoa(len(errs)*steps), string(count))
 }
 
-// step moves money, one read after another, and counts.
+// step transfers money with sequential reads, and increments the counter.
 func step(ctx context.Context, c *clerk.Clerk, from, to string) error {
 	return c.Update(ctx, func(tx *clerk.Txn) error {
 		for oid, change := range map[string]int{from: -1, to: 1} {
@@ -66,7 +67,7 @@ func step(ctx context.Context, c *clerk.Clerk, from, to string) error {
 	})
 }
 
-// sumIs adds up in an Update that writes nothing.
+// sumIs checks the total in an Update that writes nothing.
 func sumIs(ctx context.Context, c *clerk.Clerk, names []string, want int) error {
 	return c.Update(ctx, func(tx *clerk.Txn) error {
 		values, err := tx.GetMulti(ctx, names...)

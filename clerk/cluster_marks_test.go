@@ -39,8 +39,8 @@ func watchEvery(t *testing.T, pause time.Duration, call func(context.Context)) {
 	t.Cleanup(running.Wait)
 }
 
-// TestMarksDoNotStarveASlowCommit: 3 MiB take 2.5 seconds to reach one of the transaction's shards. A timestamp that the shards
-// assign is as old by then, because the other shard asks for it at once.
+// TestMarksDoNotStarveASlowCommit: 3 MiB take 2.5 seconds to reach one of the transaction's shards. A timestamp that
+// the shards assign is as old by then, because the other shard requests it immediately.
 func TestMarksDoNotStarveASlowCommit(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	for name, test := range map[string]struct {
@@ -81,7 +81,7 @@ func TestMarksDoNotStarveASlowCommit(t *testing.T) {
 	}
 }
 
-// watchGetAgo reads a key and scans it, as of a while ago.
+// watchGetAgo reads and scans a key in a stale snapshot.
 func watchGetAgo(ctx context.Context, k *clerk.Clerk, age time.Duration, key string) (value []byte, err error) {
 	err = k.ViewAgo(ctx, age, func(s *clerk.Snapshot) error {
 		for _, err := range s.Scan(ctx, clerk.Key(key), clerk.ScanOptions{}) {
@@ -95,8 +95,8 @@ func watchGetAgo(ctx context.Context, k *clerk.Clerk, age time.Duration, key str
 	return value, err
 }
 
-// TestViewAgoOutlastsALostMajority by about its age, for a clerk that has read before and for a new one. It is never older than
-// it says, and works again when the majority is back.
+// TestViewAgoOutlastsALostMajority by about the given age, for a clerk that has read before and for a new one. It never
+// exceeds its staleness bound, and works again when the majority returns.
 func TestViewAgoOutlastsALostMajority(t *testing.T) {
 	const age = 5 * time.Second
 	for name, test := range map[string]struct {

@@ -13,7 +13,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// testObjects: what a copy of an object needs can be read, and written again with the same end to the millisecond.
+// testObjects: a key's value and expiry can be read and written back, which preserves the expiry to the millisecond.
 func testObjects(t *testing.T, c *cluster.Cluster) {
 	connected := clustertest.Clerk(t, c)
 	require.NoError(t, connected.Put(within(t), "objects/old", []byte("old")))
@@ -37,7 +37,7 @@ func testObjects(t *testing.T, c *cluster.Cluster) {
 	time.Sleep(2 * time.Millisecond)
 	require.NoError(t, connected.View(within(t), read))
 	require.Equal(t, short.Expires.Millis(), found["objects/copy"].Expires.Millis())
-	require.NotContains(t, found, "objects/over", "its time was over before")
+	require.NotContains(t, found, "objects/over", "the expiry had already passed")
 
 	seen := map[string]string{}
 	require.NoError(t, connected.View(within(t), func(s *clerk.Snapshot) error {

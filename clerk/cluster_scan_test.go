@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 )
 
-// testManyPages scans more objects than there are in a page, both ways.
+// testManyPages scans more keys than fit in a page, in both directions.
 func testManyPages(t *testing.T, c *cluster.Cluster) {
 	connected := clustertest.Clerk(t, c)
 	const count = 30_000
@@ -55,7 +55,7 @@ func testManyPages(t *testing.T, c *cluster.Cluster) {
 	require.ErrorContains(t, err, "keys of a transaction is 10001, the limit is 10000")
 }
 
-// testQueue: many take the first job of a queue, while others add some. Each job is taken once.
+// testQueue: many consumers take the first job of a queue while producers add jobs. Each job is taken once.
 func testQueue(t *testing.T, c *cluster.Cluster) {
 	connected := clustertest.Clerk(t, c)
 	ctx, jobs, taken := within(t), 40, map[string]int{}
@@ -94,7 +94,7 @@ func testQueue(t *testing.T, c *cluster.Cluster) {
 	require.Len(t, taken, jobs)
 }
 
-// testErrorAfterAScan: an error of the function that is based on an outdated scan is not returned, and a true one is.
+// testErrorAfterAScan: the function's error is returned only if its scan was not stale.
 func testErrorAfterAScan(t *testing.T, c *cluster.Cluster) {
 	connected, empty, runs := clustertest.Clerk(t, c), errors.New("there is none"), 0
 	look := func(tx *clerk.Txn) error {

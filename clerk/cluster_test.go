@@ -29,7 +29,7 @@ func within(t *testing.T) context.Context {
 	return ctx
 }
 
-// onShard returns an oid that lies on a shard.
+// onShard returns a key on the given shard.
 func onShard(c *clerk.Clerk, shard uint32, stem string) string {
 	for n := 0; ; n++ {
 		if oid := fmt.Sprintf("%s/%d", stem, n); c.ShardOf(oid) == shard {
@@ -52,10 +52,10 @@ func testOnACluster(t *testing.T, c *cluster.Cluster) {
 		{"the function's own error", testOwnError},
 		{"snapshots", testSnapshots},
 		{"reruns on conflict", testReruns},
-		{"a conflict by hand", testConflict},
+		{"a conflict with Begin and Commit", testConflict},
 		{"write skew", testWriteSkew},
 		{"blind writes do not conflict", testBlindWrites},
-		{"money between shards", testMoney},
+		{"transfers between shards", testMoney},
 		{"many pages", testManyPages},
 		{"a queue", testQueue},
 		{"a cache", testCache},
@@ -65,9 +65,9 @@ func testOnACluster(t *testing.T, c *cluster.Cluster) {
 		{"compare and set", testCompareAndSet},
 		{"a lease", testLease},
 		{"mixed changes", testMixedChanges},
-		{"errors of changes", testChangeErrors},
+		{"errors of atomic operations", testChangeErrors},
 		{"deleting a range", testDeleteRange},
-		{"copies of objects", testObjects},
+		{"copies of keys", testObjects},
 		{"watches", testWatch},
 		{"the largest transactions", testLargest},
 		{"an ended context", testEndedContext},
@@ -120,7 +120,7 @@ func testOwnError(t *testing.T, c *cluster.Cluster) {
 	require.ErrorIs(t, err, clerk.ErrNotFound)
 	require.ErrorIs(t, connected.View(within(t), func(*clerk.Snapshot) error { return mine }), mine)
 
-	// An error that is based on outdated reads is not returned: the function runs again.
+	// An error that is based on stale reads is not returned: the function is retried.
 	runs = 0
 	err = connected.Update(within(t), func(tx *clerk.Txn) error {
 		runs++
@@ -366,7 +366,7 @@ func testEndedContext(t *testing.T, c *cluster.Cluster) {
 	require.ErrorIs(t, err, context.Canceled)
 	for range 20 { // select chooses randomly between an ended context and available work
 		err = connected.Put(ended, "ended", nil)
-		require.ErrorIs(t, err, clerk.ErrAborted, "nothing was sent, so nothing can have happened")
+		require.ErrorIs(t, err, clerk.ErrAborted, "nothing was sent, so the commit had no effect")
 		require.ErrorIs(t, err, context.Canceled)
 	}
 	_, err = connected.Get(within(t), "ended")
@@ -389,7 +389,7 @@ func testOutcomes(t *testing.T, c *cluster.Cluster) {
 		require.NoError(t, err)
 		require.Equal(t, clerk.Outcome{Committed: true, Attempt: committed.Attempt}, outcome)
 	}
-	// An attempt that was never sent is decided by the question, permanently.
+	// Querying the outcome of an attempt that was never sent decides it permanently.
 	never := committed.Attempt
 	never.ID.Sequence += 1000
 	for range 2 {

@@ -18,8 +18,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestWatchOfACluster: writers change objects of two shards while both get new primaries, one of them because the old one is
-// killed. The watcher gets exactly what they have committed, each change once and in order.
+// TestWatchOfACluster: writers change keys on two shards while both change primaries, one of them after a crash. The
+// watcher receives exactly the committed changes, once each and in order.
 func TestWatchOfACluster(t *testing.T) {
 	clustertest.Run(t, cluster.Options{}, testWatchOfACluster)
 }
@@ -81,7 +81,7 @@ func testWatchOfACluster(t *testing.T, c *cluster.Cluster) {
 	require.Equal(t, want, got)
 }
 
-// testWatch: a change arrives soon after its commit, whichever shards there are.
+// testWatch: a change arrives soon after its commit, on any shard.
 func testWatch(t *testing.T, c *cluster.Cluster) {
 	connected := clustertest.Clerk(t, c)
 	ctx, cancel := context.WithCancel(within(t))

@@ -51,7 +51,7 @@ func watchPutAll(ctx context.Context, k *clerk.Clerk, value []byte, keys ...stri
 
 // watchStream is a watch from now that runs in the background.
 type watchStream struct {
-	started chan struct{} // closed at the first mark, or at the end
+	started chan struct{} // closed at the first progress notification, or at the end
 	changes chan clerk.Event
 	err     error // set before changes is closed
 	cancel  context.CancelFunc

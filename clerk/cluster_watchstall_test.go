@@ -15,7 +15,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// watchFirst returns the first result of a watch without marks.
+// watchFirst returns the first result of a watch without progress notifications.
 func watchFirst(ctx context.Context, k *clerk.Clerk, after txn.Timestamp, stall time.Duration, key string) (event clerk.Event, err error) {
 	for event, err = range k.Watch(ctx, after, clerk.WatchOptions{StallTimeout: stall}, clerk.Key(key)) {
 		break
@@ -72,7 +72,8 @@ func TestIdleWatchIsNotStalled(t *testing.T) {
 	})
 }
 
-// TestClerkHoldsTheMaximumOfWatches: each has two shards. Events are prompt, other requests have room, and one more is an error.
+// TestClerkHoldsTheMaximumOfWatches: each has two shards. Events are prompt, other requests are still admitted, and one
+// more is an error.
 func TestClerkHoldsTheMaximumOfWatches(t *testing.T) {
 	watchCluster(t, 2, func(t *testing.T, c *cluster.Cluster) {
 		k, ctx := clustertest.Clerk(t, c), watchContext(t, time.Minute)
@@ -101,7 +102,8 @@ func TestClerkHoldsTheMaximumOfWatches(t *testing.T) {
 	})
 }
 
-// TestCancelledWatchesFreeTheirSlots, and the next ones all get a value that does not fit the node's buffers so many times.
+// TestCancelledWatchesFreeTheirSlots, and the next watches all receive a value whose copies together exceed the node's
+// buffers.
 func TestCancelledWatchesFreeTheirSlots(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	watchCluster(t, 1, func(t *testing.T, c *cluster.Cluster) {

@@ -13,24 +13,24 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestExpect: a transaction commits only if its conditions hold, whether it does anything else or not. The error has what was
-// found.
+// TestExpect: a transaction commits only if its conditions hold, with or without other operations. The error contains
+// the actual value.
 func TestExpect(t *testing.T) {
 	for name, test := range map[string]struct {
 		oid   string
 		value []byte
-		found *Value // nil: it holds
+		found *Value // nil if the condition holds
 		text  string
 	}{
-		"the value":       {oid: "a", value: []byte("1")},
-		"no value":        {oid: "none"},
-		"an empty one":    {oid: "empty", value: []byte{}},
-		"another":         {oid: "a", value: []byte("2"), found: &Value{Present: true, Bytes: []byte("1")}, text: `"a" is "1"`},
-		"absent":          {oid: "none", value: []byte("2"), found: &Value{}, text: `"none" is absent`},
-		"present":         {oid: "a", found: &Value{Present: true, Bytes: []byte("1")}, text: `"a" is "1"`},
-		"empty is not no": {oid: "empty", found: &Value{Present: true, Bytes: []byte{}}, text: `"empty" is ""`},
-		"no is not empty": {oid: "none", value: []byte{}, found: &Value{}, text: `"none" is absent`},
-		"a large one":     {oid: "large", found: &Value{Present: true, Bytes: make([]byte, 1000)}, text: `"large" is "\x00`},
+		"the value":           {oid: "a", value: []byte("1")},
+		"no value":            {oid: "none"},
+		"an empty value":      {oid: "empty", value: []byte{}},
+		"another":             {oid: "a", value: []byte("2"), found: &Value{Present: true, Bytes: []byte("1")}, text: `"a" is "1"`},
+		"absent":              {oid: "none", value: []byte("2"), found: &Value{}, text: `"none" is absent`},
+		"present":             {oid: "a", found: &Value{Present: true, Bytes: []byte("1")}, text: `"a" is "1"`},
+		"empty is not absent": {oid: "empty", found: &Value{Present: true, Bytes: []byte{}}, text: `"empty" is ""`},
+		"absent is not empty": {oid: "none", value: []byte{}, found: &Value{}, text: `"none" is absent`},
+		"a large value":       {oid: "large", found: &Value{Present: true, Bytes: make([]byte, 1000)}, text: `"large" is "\x00`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -84,8 +84,8 @@ func TestCompareAndSet(t *testing.T) {
 	})
 }
 
-// TestSpuriousConditionFailureIsRetried: a shard has refused a condition and a change because of values that never committed. So there is no
-// error, but another try.
+// TestSpuriousConditionFailureIsRetried: a shard rejects a condition and an atomic operation because of values that
+// never committed. The clerk retries instead of returning an error.
 func TestSpuriousConditionFailureIsRetried(t *testing.T) {
 	for _, reason := range []pb.Reason{pb.Reason_REASON_CONDITION, pb.Reason_REASON_UNFIT} {
 		synctest.Test(t, func(t *testing.T) {
@@ -100,14 +100,14 @@ func TestSpuriousConditionFailureIsRetried(t *testing.T) {
 			require.NoError(t, errors.Join(tx.Expect("a", nil), tx.Add("b", 1)))
 			_, err := tx.Commit(t.Context())
 			var conflict *AbortedError
-			require.ErrorAs(t, err, &conflict, "without Update, the caller tries again")
+			require.ErrorAs(t, err, &conflict, "without Update, the caller retries")
 			require.NoError(t, conflict.Cause)
 		})
 	}
 }
 
-// TestConditionAfterAStaleRead: what a function has read was changed meanwhile, together with the object of its condition. Then
-// the condition proves nothing, and the function runs again.
+// TestConditionAfterAStaleRead: another transaction changed both a key that the function read and the key of its
+// condition. The failed condition then proves nothing, and the function is retried.
 func TestConditionAfterAStaleRead(t *testing.T) {
 	for name, update := range map[string]func(tx *Txn, limit string) error{
 		"condition": func(tx *Txn, limit string) error { return tx.Expect("same", []byte(limit)) },
@@ -141,8 +141,8 @@ func TestConditionAfterAStaleRead(t *testing.T) {
 	}
 }
 
-// TestConditionFailureCannotBeDiagnosed: if the object cannot be read after a refusal, the transaction is known not to have happened all the
-// same.
+// TestConditionFailureCannotBeDiagnosed: if the key cannot be read after a rejection, the transaction is still reported
+// as aborted.
 func TestConditionFailureCannotBeDiagnosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStore(t)
@@ -163,8 +163,8 @@ func TestConditionFailureCannotBeDiagnosed(t *testing.T) {
 	})
 }
 
-// TestOldClusterRejectsUnsupportedFeatures: an old server would ignore a condition or an expiry, and commit the rest. So it gets no such
-// transaction.
+// TestOldClusterRejectsUnsupportedFeatures: an old server would ignore a condition or an expiry, and commit the rest.
+// The clerk therefore never sends it such a transaction.
 func TestOldClusterRejectsUnsupportedFeatures(t *testing.T) {
 	for name, update := range map[string]func(*Txn) error{
 		"expect":    func(tx *Txn) error { return errors.Join(tx.Expect("a", nil), tx.Put("b", nil)) },
@@ -194,7 +194,7 @@ func TestOldClusterRejectsUnsupportedFeatures(t *testing.T) {
 	}
 }
 
-// TestConditionsOverShards: each shard gets its own conditions, one that has nothing else to do too.
+// TestConditionsOverShards: each shard receives its own conditions, even if it has no reads or writes.
 func TestConditionsOverShards(t *testing.T) {
 	current := halves()
 	all := content{conditions: []txn.Condition{{OID: "a"}, {OID: "b"}, {OID: "c"}, {OID: "d"}}, writes: []txn.WriteEntry{{OID: "a", Kind: txn.Delete}}}

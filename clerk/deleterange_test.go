@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestDeleteRange deletes what is there, with what the transaction itself has written, and nothing else.
+// TestDeleteRange deletes the existing keys in the range, including the transaction's own writes, and nothing else.
 func TestDeleteRange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStore(t)
@@ -35,7 +35,7 @@ func TestDeleteRange(t *testing.T) {
 	})
 }
 
-// TestDeleteRangeHasTheLimitOfATransaction: each object counts once.
+// TestDeleteRangeHasTheLimitOfATransaction: each key counts once.
 func TestDeleteRangeHasTheLimitOfATransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStore(t)
@@ -55,7 +55,7 @@ func TestDeleteRangeHasTheLimitOfATransaction(t *testing.T) {
 	})
 }
 
-// TestDeleteRangeInSeveralTransactions: the clerk's DeleteRange has no limit, and says after an error how far it has come.
+// TestDeleteRangeInSeveralTransactions: the clerk's DeleteRange has no limit, and reports its progress after an error.
 func TestDeleteRangeInSeveralTransactions(t *testing.T) {
 	for _, test := range []struct{ objects, transactions int }{{0, 1}, {999, 1}, {1000, 1}, {1001, 2}, {2500, 3}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -91,15 +91,15 @@ func TestDeleteRangeInSeveralTransactions(t *testing.T) {
 	})
 }
 
-// TestSnapshotOfATransaction: what it reads is no read of the transaction, which comes after it, even if it began with an earlier
-// timestamp.
+// TestSnapshotOfATransaction: snapshot reads are not part of the transaction's read set. The transaction is ordered
+// after the snapshot, even if it began with an earlier timestamp.
 func TestSnapshotOfATransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStore(t)
 		s.put("a", "old")
 		var seen, place txn.Timestamp
 		require.NoError(t, c.Update(t.Context(), func(tx *Txn) error {
-			_, err := tx.GetMulti(t.Context(), "b") // asks for a timestamp
+			_, err := tx.GetMulti(t.Context(), "b") // requests a timestamp
 			require.NoError(t, err)
 			synctest.Wait()
 			require.NoError(t, tx.Put("a", []byte("own")))

@@ -13,7 +13,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// refusesFirst refuses a number of commits because of a conflict, and then commits.
+// refusesFirst rejects a number of commits because of a conflict, and then commits.
 func refusesFirst(conflicts int) func(*pb.Request) *pb.Response {
 	return func(request *pb.Request) *pb.Response {
 		if part := request.GetCommitOnePhase().GetTransaction(); part != nil && conflicts > 0 {
@@ -24,7 +24,8 @@ func refusesFirst(conflicts int) func(*pb.Request) *pb.Response {
 	}
 }
 
-// TestDoReturnsTheCommittedResult: the result and the timestamp are those of the run that committed, not of one before.
+// TestDoReturnsTheCommittedResult: the result and the timestamp are those of the run that committed, not of an earlier
+// one.
 func TestDoReturnsTheCommittedResult(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		answer, committed := refusesFirst(2), txn.Timestamp(0)
@@ -57,7 +58,8 @@ func TestDoReturnsTheCommittedResult(t *testing.T) {
 	})
 }
 
-// TestDoReturnsNothingWithAnError: a program cannot take the result of a transaction that did not commit for one that did.
+// TestDoReturnsNothingWithAnError: a program cannot mistake the result of a transaction that did not commit for one
+// that did.
 func TestDoReturnsNothingWithAnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := dialFake(t, &fake{shard: refusesFirst(1_000_000)})

@@ -11,11 +11,12 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// One EndTxn ends all transactions that are over at a shard, soon or when it is full, and the last ones before Close returns.
+// One EndTxn batches all finished transactions of a shard. It is sent after a short delay or when it is full, and the
+// last batch is sent before Close returns.
 func TestOneRequestEndsManyTransactions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ended := map[uint32][]int{}
-		f := &fake{shard: func(request *pb.Request) *pb.Response { // it is called with the fake's lock
+		f := &fake{shard: func(request *pb.Request) *pb.Response { // called with the fake's lock held
 			ended[request.GetGroup()] = append(ended[request.GetGroup()], len(request.GetEndTxn().GetIds()))
 			return &pb.Response{Body: &pb.Response_EndTxn{EndTxn: &pb.EndTxnResponse{}}}
 		}}

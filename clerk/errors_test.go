@@ -14,8 +14,8 @@ import (
 	"github.com/viewline/viewline/txn/terminate"
 )
 
-// TestEveryErrorCodeIsClassified goes through all error codes: whether a read is repeated, which error it returns
-// otherwise, and what the state machine of a commit is told.
+// TestEveryErrorCodeIsClassified checks for each error code whether a read is retried, which error it returns
+// otherwise, and which event the commit state machine receives.
 func TestEveryErrorCodeIsClassified(t *testing.T) {
 	type sorted struct {
 		again             bool

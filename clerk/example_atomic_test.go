@@ -26,7 +26,7 @@ func ExampleClerk_Add() {
 	// Output: 10 <nil>
 }
 
-// A sale counts in three places at once.
+// A sale updates three keys atomically.
 func ExampleTxn_Add() {
 	ctx, c, end := exampleCluster()
 	defer end()
@@ -76,7 +76,7 @@ func ExampleTxn_SetIfAbsent() {
 	// red <nil>
 }
 
-// A session ends by itself.
+// A session expires automatically.
 func ExampleClerk_PutFor() {
 	ctx, c, end := exampleCluster()
 	defer end()
@@ -142,7 +142,7 @@ func ExampleTxn_Expect() {
 func ExampleClerk_CompareAndSet() {
 	ctx, c, end := exampleCluster()
 	defer end()
-	fmt.Println(c.CompareAndSet(ctx, "title", nil, []byte("A draft"))) // it is new
+	fmt.Println(c.CompareAndSet(ctx, "title", nil, []byte("A draft"))) // the key must not exist yet
 	fmt.Println(c.CompareAndSet(ctx, "title", []byte("A draft"), []byte("The end")))
 	fmt.Println(c.CompareAndSet(ctx, "title", []byte("A draft"), []byte("Another end")))
 	// Output:

@@ -20,7 +20,7 @@ func ExampleDo() {
 		if err != nil && !errors.Is(err, clerk.ErrNotFound) {
 			return 0, err
 		}
-		last, _ := strconv.Atoi(string(value)) // at first there is none, which is 0
+		last, _ := strconv.Atoi(string(value)) // an absent key counts as 0
 		return last + 1, tx.Put("last ticket", []byte(strconv.Itoa(last+1)))
 	}
 	fmt.Println(clerk.Do(ctx, c, next))
@@ -36,7 +36,7 @@ func ExampleDo() {
 	// 2 <nil>
 }
 
-// The transaction itself may be the result. Its timestamp says which of two commits was first.
+// The transaction itself may be the result. Its timestamp shows which of two commits was first.
 func ExampleTxn_Timestamp() {
 	ctx, c, end := exampleCluster()
 	defer end()
@@ -132,7 +132,7 @@ func ExampleClerk_Watch() {
 		}
 		fmt.Println(event.OID, "changed, present:", event.Present)
 		if !event.Present {
-			break // a real program would go on, and keep event.Mark for its next start
+			break // a real program would continue, and save event.Mark for its next start
 		}
 	}
 	// Output:

@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/keys"
 )
 
-// settle writes where a person lives, and changes the index by city in the same transaction.
+// settle stores a person's city, and updates the city index in the same transaction.
 func settle(ctx context.Context, c *clerk.Clerk, name, city string) error {
 	return c.Update(ctx, func(tx *clerk.Txn) error {
 		person, err := keys.Pack("person", name)

@@ -23,7 +23,7 @@ func pay(ctx context.Context, coordinators []string) error {
 		if err != nil {
 			return err
 		}
-		alice, _ := strconv.Atoi(string(values[0].Bytes)) // an absent account holds nothing
+		alice, _ := strconv.Atoi(string(values[0].Bytes)) // an absent account has a balance of 0
 		bob, _ := strconv.Atoi(string(values[1].Bytes))
 		return errors.Join(tx.Put("alice", []byte(strconv.Itoa(alice-10))), tx.Put("bob", []byte(strconv.Itoa(bob+10))))
 	})

@@ -90,7 +90,7 @@ func ExampleKey() {
 	}
 	for event, err := range c.Watch(ctx, colour.Timestamp(), clerk.WatchOptions{}, clerk.Key("colour")) {
 		fmt.Printf("%s is %s %v\n", event.OID, event.Bytes, err)
-		break // a real program would go on
+		break // a real program would continue
 	}
 	// Output: colour is blue <nil>
 }

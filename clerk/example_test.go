@@ -13,7 +13,7 @@ import (
 )
 
 // transfer moves an amount between two accounts on any shards. After a conflict with another transaction, Update
-// runs the function again.
+// retries the function.
 func transfer(ctx context.Context, c *clerk.Clerk, from, to string, amount int) error {
 	return c.Update(ctx, func(tx *clerk.Txn) error {
 		values, err := tx.GetMulti(ctx, from, to)
@@ -23,7 +23,7 @@ func transfer(ctx context.Context, c *clerk.Clerk, from, to string, amount int) 
 		have, _ := strconv.Atoi(string(values[0].Bytes))
 		other, _ := strconv.Atoi(string(values[1].Bytes))
 		if have < amount {
-			return fmt.Errorf("%s has only %d", from, have) // then nothing happens
+			return fmt.Errorf("%s has only %d", from, have) // the transaction is aborted
 		}
 		return errors.Join(tx.Put(from, []byte(strconv.Itoa(have-amount))), tx.Put(to, []byte(strconv.Itoa(other+amount))))
 	})
@@ -45,15 +45,15 @@ func Example() {
 	case errors.As(err, &unknown):
 		later, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute) // ctx has ended
 		defer cancel()
-		outcome, err := c.Outcome(later, unknown.Attempt) // it may have happened; this finds out
+		outcome, err := c.Outcome(later, unknown.Attempt) // the transaction may have committed; Outcome resolves it
 		fmt.Println(outcome.Committed, err)
 	default:
 		fmt.Println("nothing happened:", err)
 	}
 }
 
-// Update runs its function again until the transaction commits, so the function must not have side effects. An
-// error of the function aborts the transaction.
+// Update retries its function until the transaction commits, so the function must not have side effects. An error of
+// the function aborts the transaction.
 func ExampleClerk_Update() {
 	ctx, c, end := exampleCluster()
 	defer end()
@@ -132,7 +132,7 @@ func ExampleTxn_Commit() {
 
 // A context that ends during a commit may leave the outcome unknown. Only then is Outcome needed. It works with any
 // clerk of the cluster, even if the first one no longer exists. It decides transactions that were undecided, so its
-// answer is final.
+// result is final.
 func ExampleClerk_Outcome() {
 	ctx, c, end := exampleCluster()
 	defer end()
@@ -140,7 +140,7 @@ func ExampleClerk_Outcome() {
 		err = c.Put(ctx, "order/7", []byte("two of them"))
 		var unknown *clerk.UnknownError
 		if !errors.As(err, &unknown) {
-			return err == nil, err // it happened, or certainly did not
+			return err == nil, err // whether the transaction committed
 		}
 		fmt.Println("asking for", unknown.Attempt)
 		later, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
@@ -152,7 +152,7 @@ func ExampleClerk_Outcome() {
 	// Output: true <nil>
 }
 
-// The slot of a key is always the same. Which shard serves it, and where, is in the cluster's map.
+// A key's slot never changes. The shard map gives the slot's shard and that shard's addresses.
 func ExampleClerk_WhoServes() {
 	ctx, c, end := exampleCluster()
 	defer end()

@@ -18,19 +18,20 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// fake is a node that acts as the coordinator and both shards, and answers as the test requires. Shard 1 serves
+// fake is a node that acts as the coordinator and both shards, and responds as the test requires. Shard 1 serves
 // everything.
 type fake struct {
 	pb.UnimplementedSessionServiceServer
 	pb.UnimplementedMapServiceServer
-	// shard answers requests to the shards; nil: no answer.
+	// shard handles requests to the shards. A nil result sends no response.
 	shard func(*pb.Request) *pb.Response
-	// coordinator answers requests for timestamps; nil: like a real coordinator.
+	// coordinator handles timestamp requests. If it is nil, the fake acts like a real coordinator.
 	coordinator func(*pb.Request) *pb.Response
 
-	// old: the shards do not know CommitNow and PrepareNow. Otherwise the fake gives such a transaction a timestamp.
+	// old is set if the shards do not support CommitNow and PrepareNow. Otherwise the fake assigns such transactions a
+	// timestamp.
 	old bool
-	// far is how long questions to the coordinator take.
+	// far is the latency of requests to the coordinator.
 	far time.Duration
 	// maps are sent to the watchers.
 	maps chan *pb.ShardMap
@@ -38,7 +39,7 @@ type fake struct {
 	mu          sync.Mutex
 	last        uint64
 	asked       int    // requests to the shards
-	common      uint64 // the last transaction whose shards got a timestamp, and that
+	common      uint64 // the last transaction with a shard-assigned timestamp, and that timestamp
 	commonStamp uint64
 }
 
@@ -178,15 +179,15 @@ func (f *fake) answer(request *pb.Request) *pb.Response {
 	return f.shard(request)
 }
 
-// refuse answers everything with an error.
+// refuse fails every request with an error.
 func refuse(code pb.Code) func(*pb.Request) *pb.Response {
 	return func(*pb.Request) *pb.Response {
 		return &pb.Response{Body: &pb.Response_Error{Error: &pb.Error{Code: code}}}
 	}
 }
 
-// TestReadsEndWithTheirContext: a read from a shard that does not answer returns when its context ends, however
-// long the clerk would have waited.
+// TestReadsEndWithTheirContext: a read from an unresponsive shard returns when its context ends, however long the clerk
+// would have waited.
 func TestReadsEndWithTheirContext(t *testing.T) {
 	for name, read := range map[string]func(context.Context, *Clerk) error{
 		"Get":           func(ctx context.Context, c *Clerk) error { _, err := c.Get(ctx, "a"); return err },
@@ -213,8 +214,8 @@ func TestReadsEndWithTheirContext(t *testing.T) {
 	}
 }
 
-// TestOverloadMatchesErrOverloaded: if a request is refused because of overload, the error says that, and that nothing
-// happened.
+// TestOverloadMatchesErrOverloaded: if a request is rejected because of overload, the error reports the overload and
+// that the request had no effect.
 func TestOverloadMatchesErrOverloaded(t *testing.T) {
 	for name, work := range map[string]func(context.Context, *Clerk) error{
 		"Get": func(ctx context.Context, c *Clerk) error { _, err := c.Get(ctx, "a"); return err },
@@ -231,14 +232,14 @@ func TestOverloadMatchesErrOverloaded(t *testing.T) {
 				require.ErrorIs(t, err, context.DeadlineExceeded)
 				require.NotErrorIs(t, err, ErrOutcomeUnknown)
 				require.Equal(t, name == "Put", errors.Is(err, ErrAborted))
-				require.Greater(t, f.requests(), 10, "it is tried again")
-				require.Less(t, f.requests(), 1000, "after pauses")
+				require.Greater(t, f.requests(), 10, "the request is retried")
+				require.Less(t, f.requests(), 1000, "retries back off")
 			})
 		})
 	}
 }
 
-// TestOutcomeRejectsImpossibleIDs: a refusal that would be the same on every retry ends Outcome immediately, although
+// TestOutcomeRejectsImpossibleIDs: a rejection that would be the same on every retry ends Outcome immediately, although
 // nothing else would.
 func TestOutcomeRejectsImpossibleIDs(t *testing.T) {
 	for code, want := range map[pb.Code]error{
@@ -274,7 +275,7 @@ func TestWithoutATimestamp(t *testing.T) {
 	})
 }
 
-// TestCloseUnblocksCalls: a caller that waits for a shard that does not answer returns as soon as the clerk's connections are
+// TestCloseUnblocksCalls: a caller that waits for an unresponsive shard returns as soon as the clerk's connections are
 // closed.
 func TestCloseUnblocksCalls(t *testing.T) {
 	for name, work := range map[string]func(context.Context, *Clerk) error{
@@ -289,7 +290,7 @@ func TestCloseUnblocksCalls(t *testing.T) {
 				c := dialFake(t, &fake{})
 				ended := make(chan error, 1)
 				go func() { ended <- work(t.Context(), c) }()
-				time.Sleep(10 * time.Second) // by now it pauses between two requests most of the time
+				time.Sleep(10 * time.Second) // by now the clerk spends most of its time in backoff
 				began := time.Now()
 				require.NoError(t, c.Close())
 				require.ErrorIs(t, <-ended, ErrClosed)
@@ -299,8 +300,8 @@ func TestCloseUnblocksCalls(t *testing.T) {
 	}
 }
 
-// TestOldMap: a clerk with an old map is refused by the shard that no longer serves the object, until it gets the
-// new map. A commit is not sent to the new shard before the old one has ensured that it never accepts it.
+// TestOldMap: a clerk with an old map is rejected by the shard that no longer serves the key, until it gets the new
+// map. A commit is not sent to the new shard before the old one has ensured that it never accepts it.
 func TestOldMap(t *testing.T) {
 	for name, work := range map[string]func(context.Context, *Clerk) error{
 		"Get":       func(ctx context.Context, c *Clerk) error { _, err := c.Get(ctx, "a"); return err },

@@ -19,7 +19,7 @@ import (
 )
 
 // TestUnknownOutcomes: the caller's context ends while a shard has lost its quorum. The outcome is unknown at that
-// time; later the id alone is enough to find out.
+// time; later the ID alone resolves it.
 func TestUnknownOutcomes(t *testing.T) {
 	clustertest.Run(t, cluster.Options{Coordinators: 1}, testUnknownOutcomes)
 }
@@ -48,7 +48,7 @@ func testUnknownOutcomes(t *testing.T, c *cluster.Cluster) {
 	short, cancel = context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
 	_, err = connected.Outcome(short, unknown.Attempt)
-	require.ErrorIs(t, err, clerk.ErrUnavailable, "without a quorum there is no answer")
+	require.ErrorIs(t, err, clerk.ErrUnavailable, "without a quorum there is no response")
 	require.ErrorContains(t, err, "shard 2 did not respond")
 	require.NotContains(t, err.Error(), "shard 1 ")
 
@@ -94,7 +94,8 @@ func testForgottenOutcomes(t *testing.T) {
 	require.Equal(t, "1", string(value))
 }
 
-// TestCountingWhilePrimariesChange: an Add whose answer is lost counts once, whichever primary gets it in the end.
+// TestCountingWhilePrimariesChange: an Add whose response is lost is applied once, whichever primary finally receives
+// it.
 func TestCountingWhilePrimariesChange(t *testing.T) {
 	clustertest.Run(t, cluster.Options{Coordinators: 1}, testCountingWhilePrimariesChange)
 }

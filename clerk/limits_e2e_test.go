@@ -135,7 +135,7 @@ func TestLargestReads(t *testing.T) {
 		require.NoError(t, read(keysOfSize(10_000, 8)...))
 		requireExceeded(t, read(keysOfSize(10_001, 8)...), 10_000)
 		require.NoError(t, read(keysOfSize(4096, 4096)...))
-		require.ErrorIs(t, read(keysOfSize(5120, 4096)...), txn.ErrLimit, "20 MiB of keys leave no room for the rest of the message")
+		require.ErrorIs(t, read(keysOfSize(5120, 4096)...), txn.ErrLimit, "20 MiB of keys leave no space for the rest of the message")
 	})
 }
 

@@ -48,7 +48,7 @@ func TestLimitOfKeys(t *testing.T) {
 	requireLimit(t, tx.Put("one more", nil), "keys of a transaction", txn.KeysMax, txn.KeysMax+1)
 	_, err := tx.Get(t.Context(), "one more")
 	requireLimit(t, err, "keys of a transaction", txn.KeysMax, txn.KeysMax+1)
-	require.NoError(t, tx.Put("7", []byte("again")), "a key that is written already is no new one")
+	require.NoError(t, tx.Put("7", []byte("again")), "rewriting a key does not count as a new key")
 	require.NoError(t, tx.Delete("8"))
 }
 
@@ -59,7 +59,7 @@ func TestLimitOfBytes(t *testing.T) {
 		require.NoError(t, tx.Put(string(rune('a'+n)), value))
 	}
 	requireLimit(t, tx.Put("z", nil), "bytes of a transaction", txn.TxnBytesMax, txn.TxnBytesMax+1)
-	require.NoError(t, tx.Put("a", nil), "what is replaced no longer counts")
+	require.NoError(t, tx.Put("a", nil), "an overwritten value no longer counts")
 	require.NoError(t, tx.Put("z", nil))
 }
 

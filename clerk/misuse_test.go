@@ -16,7 +16,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// found answers reads with the same value for each object, and commits everything.
+// found returns the same value for every key, and commits every transaction.
 func found(value []byte) func(*pb.Request) *pb.Response {
 	return func(request *pb.Request) *pb.Response {
 		if part := request.GetCommitOnePhase().GetTransaction(); part != nil {
@@ -37,10 +37,10 @@ func found(value []byte) func(*pb.Request) *pb.Response {
 func TestIgnoredLimitErrorFailsTheCommit(t *testing.T) {
 	long := strings.Repeat("x", txn.OIDBytesMax+1)
 	for name, overlook := range map[string]func(context.Context, *Txn){
-		"a value too large":       func(_ context.Context, tx *Txn) { _ = tx.Put("new", make([]byte, txn.ValueBytesMax+1)) },
-		"an oid too long":         func(_ context.Context, tx *Txn) { _ = tx.Put(long, nil) },
-		"no oid to delete":        func(_ context.Context, tx *Txn) { _ = tx.Delete("") },
-		"an oid too long to read": func(ctx context.Context, tx *Txn) { _, _ = tx.Get(ctx, long) },
+		"a value too large":      func(_ context.Context, tx *Txn) { _ = tx.Put("new", make([]byte, txn.ValueBytesMax+1)) },
+		"a key too long":         func(_ context.Context, tx *Txn) { _ = tx.Put(long, nil) },
+		"no key to delete":       func(_ context.Context, tx *Txn) { _ = tx.Delete("") },
+		"a key too long to read": func(ctx context.Context, tx *Txn) { _, _ = tx.Get(ctx, long) },
 		"too many keys": func(_ context.Context, tx *Txn) {
 			for i := range txn.KeysMax {
 				_ = tx.Put(fmt.Sprint(i), nil)
@@ -71,8 +71,8 @@ func TestIgnoredLimitErrorFailsTheCommit(t *testing.T) {
 	}
 }
 
-// TestCommitAcceptsWhatPutAccepted reads objects and writes them back until the limit is reached. The error then comes
-// from Put, and everything that Put accepted before can be committed. The oids of reads count too.
+// TestCommitAcceptsWhatPutAccepted reads keys and writes them back until the limit is reached. The error then comes
+// from Put, and everything that Put accepted before can be committed. The keys of reads count too.
 func TestCommitAcceptsWhatPutAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		value := make([]byte, txn.ValueBytesMax-16)
@@ -98,8 +98,8 @@ func TestCommitAcceptsWhatPutAccepted(t *testing.T) {
 	})
 }
 
-// TestATxnOfSeveralGoroutines: what would end the process as a concurrent access to a map is an error, and nothing of the
-// transaction is committed.
+// TestATxnOfSeveralGoroutines: concurrent use of a Txn returns an error instead of crashing the process with a
+// concurrent map access, and nothing is committed.
 func TestATxnOfSeveralGoroutines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{shard: func(request *pb.Request) *pb.Response {
@@ -118,7 +118,7 @@ func TestATxnOfSeveralGoroutines(t *testing.T) {
 		require.ErrorIs(t, err, ErrConcurrentUse)
 		require.Equal(t, 1, f.requests(), "one read, and no commit")
 
-		// One after the other several goroutines may use it.
+		// Several goroutines may use a Txn sequentially.
 		require.NoError(t, c.Update(t.Context(), func(tx *Txn) error {
 			done := make(chan error)
 			go func() { done <- tx.Put("a", nil) }()
@@ -150,6 +150,6 @@ func TestReadOutlivesItsFunction(t *testing.T) {
 		require.ErrorIs(t, err, ErrAborted)
 		require.ErrorIs(t, err, ErrConcurrentUse)
 		require.ErrorContains(t, err, "it takes too long")
-		require.Equal(t, 2, f.requests(), "two reads, and no check of them")
+		require.Equal(t, 2, f.requests(), "two reads, and no validation")
 	})
 }

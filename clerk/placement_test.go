@@ -38,12 +38,12 @@ func TestWhoServes(t *testing.T) {
 			oid: "abc", answer: serves(&pb.WhoServesResponse{MapVersion: 9, Shards: []uint32{2}, Groups: []*pb.Group{group}}),
 			place: Place{Slot: 0xba78 >> 6, Shard: 2, MapVersion: 9, Members: members},
 		},
-		"an empty key":         {oid: "", is: txn.ErrLimit},
-		"a long key":           {oid: long, is: txn.ErrLimit},
-		"an answer of nothing": {oid: "abc", answer: serves(&pb.WhoServesResponse{}), is: ErrRefused},
-		"a final refusal":      {oid: "abc", answer: refuse(pb.Code_CODE_INVALID_ARGUMENT), is: ErrRefused},
-		"no primary there":     {oid: "abc", answer: refuse(pb.Code_CODE_UNAVAILABLE), is: ErrUnavailable},
-		"no answer":            {oid: "abc", is: ErrUnavailable},
+		"an empty key":          {oid: "", is: txn.ErrLimit},
+		"a long key":            {oid: long, is: txn.ErrLimit},
+		"empty response":        {oid: "abc", answer: serves(&pb.WhoServesResponse{}), is: ErrRefused},
+		"a permanent rejection": {oid: "abc", answer: refuse(pb.Code_CODE_INVALID_ARGUMENT), is: ErrRefused},
+		"no primary there":      {oid: "abc", answer: refuse(pb.Code_CODE_UNAVAILABLE), is: ErrUnavailable},
+		"no response":           {oid: "abc", is: ErrUnavailable},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -64,8 +64,8 @@ func TestWhoServes(t *testing.T) {
 	})
 }
 
-// TestErrorsNameTheShard: if the caller gives up, the error says what it was waiting for, which node was asked
-// last, and what that answered.
+// TestErrorsNameTheShard: when the caller's context ends, the error names the shard, the last node tried, and that
+// node's response.
 func TestErrorsNameTheShard(t *testing.T) {
 	refuse := func(code pb.Code) func(*pb.Request) *pb.Response {
 		return func(*pb.Request) *pb.Response {
@@ -84,12 +84,12 @@ func TestErrorsNameTheShard(t *testing.T) {
 		is                 error
 		parts              []string
 	}{
-		"a silent shard":        {shard: silent, do: get, is: ErrUnavailable, parts: []string{"shard 1 at 127.0.0.1:1"}},
-		"a shard that refuses":  {shard: refuse(pb.Code_CODE_UNAVAILABLE), do: get, is: ErrUnavailable, parts: []string{"shard 1 at 127.0.0.1:1", "its words"}},
-		"a final refusal":       {shard: refuse(pb.Code_CODE_INVALID_ARGUMENT), do: get, is: ErrRefused, parts: []string{"shard 1 at 127.0.0.1:1", "its words"}},
-		"a silent coordinator":  {coordinator: silent, do: put, is: ErrAborted, parts: []string{"coordinator at 127.0.0.1:1"}},
-		"a coordinator's no":    {coordinator: refuse(pb.Code_CODE_UNAVAILABLE), do: put, is: ErrAborted, parts: []string{"coordinator at 127.0.0.1:1", "its words"}},
-		"a commit without word": {shard: silent, do: put, is: ErrOutcomeUnknown, parts: []string{"shard 1 at 127.0.0.1:1"}},
+		"an unresponsive shard":            {shard: silent, do: get, is: ErrUnavailable, parts: []string{"shard 1 at 127.0.0.1:1"}},
+		"a shard that rejects the request": {shard: refuse(pb.Code_CODE_UNAVAILABLE), do: get, is: ErrUnavailable, parts: []string{"shard 1 at 127.0.0.1:1", "its words"}},
+		"a permanent rejection":            {shard: refuse(pb.Code_CODE_INVALID_ARGUMENT), do: get, is: ErrRefused, parts: []string{"shard 1 at 127.0.0.1:1", "its words"}},
+		"an unresponsive coordinator":      {coordinator: silent, do: put, is: ErrAborted, parts: []string{"coordinator at 127.0.0.1:1"}},
+		"a rejection by the coordinator":   {coordinator: refuse(pb.Code_CODE_UNAVAILABLE), do: put, is: ErrAborted, parts: []string{"coordinator at 127.0.0.1:1", "its words"}},
+		"a commit without a response":      {shard: silent, do: put, is: ErrOutcomeUnknown, parts: []string{"shard 1 at 127.0.0.1:1"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

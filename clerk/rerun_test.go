@@ -9,8 +9,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestReadsCarryTheirFingerprint: a transaction sends the print that the shard has answered, also that of an absent object, and
-// says so if there was none.
+// TestReadsCarryTheirFingerprint: a commit includes the fingerprint that the shard returned for each read, also for an
+// absent key, and indicates when the shard returned none.
 func TestReadsCarryTheirFingerprint(t *testing.T) {
 	seven, zero := uint64(7), uint64(0)
 	for _, test := range []struct {

@@ -20,12 +20,12 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// paging is two shards that answer scans in small pages, and refuse many.
+// paging fakes two shards that return scans in small pages and reject many requests.
 type paging struct {
 	random *rand.Rand
 	names  [3][]string // of each shard, ascending
-	print  *uint64     // of all values; nil: an older server
-	sent   int         // objects
+	print  *uint64     // the fingerprint of all values; nil for an older server
+	sent   int         // keys
 }
 
 func (s *paging) answer(request *pb.Request) *pb.Response {
@@ -51,7 +51,7 @@ func (s *paging) answer(request *pb.Request) *pb.Response {
 				page.Next = []byte(txn.Successor(name))
 			}
 			if within.From == string(page.GetNext()) || within.To == string(page.GetNext()) {
-				return refuse(pb.Code_CODE_UNAVAILABLE)(request) // a real shard would come further
+				return refuse(pb.Code_CODE_UNAVAILABLE)(request) // a real shard would make more progress
 			}
 			break
 		}
@@ -120,8 +120,8 @@ func TestScanMergesThePagesOfAllShards(t *testing.T) {
 	})
 }
 
-// TestScanAsksTheShardsOfItsRange: placed by range, an object can lie only on the shard of its range, or where it is pinned. By hash
-// it can be anywhere. A transaction commits on no other shard either.
+// TestScanAsksTheShardsOfItsRange: with range placement, a key can only be on the shard of its range or the shard that
+// it is pinned to. With hash placement it can be on any shard. The transaction commits on no other shard either.
 func TestScanAsksTheShardsOfItsRange(t *testing.T) {
 	byRange := halves()
 	for slot := range byRange.Slots {
@@ -178,8 +178,8 @@ func TestScanAsksTheShardsOfItsRange(t *testing.T) {
 	}
 }
 
-// TestALimitedScanCommitsWhereItHasRead: only the shards take part in its transaction that may have an object in the part of the
-// range that the scan has covered, although others were asked for a page.
+// TestALimitedScanCommitsWhereItHasRead: the participants are only the shards that may have a key in the scanned part
+// of the range, although pages were requested from others too.
 func TestALimitedScanCommitsWhereItHasRead(t *testing.T) {
 	byRange := mapOf(2, 1)
 	byRange.Slots[1] = 2
@@ -213,14 +213,14 @@ func TestALimitedScanCommitsWhereItHasRead(t *testing.T) {
 			}
 			_, err := tx.Commit(t.Context())
 			require.Error(t, err)
-			f.mu.Lock() // the clerk may still ask
+			f.mu.Lock() // the clerk may still send requests
 			defer f.mu.Unlock()
 			require.Equal(t, test.want, slices.Sorted(maps.Keys(asked)), "%+v", test.options)
 		})
 	}
 }
 
-// TestScanOfAnUpdateSeesItsOwnWrites, and remembers exactly what it has read of the shards.
+// TestScanOfAnUpdateSeesItsOwnWrites, and records exactly what it read from the shards.
 func TestScanOfAnUpdateSeesItsOwnWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, seen := &paging{random: rand.New(rand.NewPCG(3, 1))}, uint64(9)
@@ -286,7 +286,7 @@ func TestScanOfAnUpdateSeesItsOwnWrites(t *testing.T) {
 	})
 }
 
-// TestScanErrors: each error is the last thing that the loop sees. Wrong arguments reach no shard.
+// TestScanErrors: an error ends the iteration. Invalid arguments reach no shard.
 func TestScanErrors(t *testing.T) {
 	long := strings.Repeat("x", txn.OIDBytesMax+2)
 	for name, test := range map[string]struct {
@@ -296,13 +296,13 @@ func TestScanErrors(t *testing.T) {
 		want    error
 		text    string
 	}{
-		"inverted":      {within: Range{From: "b", To: "a"}, want: ErrScan, text: `begins at "b" and ends before "a"`},
-		"too long":      {within: Prefix(long), want: txn.ErrLimit, text: "4098, the limit is 4097"},
-		"limit":         {options: ScanOptions{Limit: -1}, want: ErrScan, text: "Limit is -1; it must be positive"},
-		"too old":       {code: pb.Code_CODE_SNAPSHOT_TOO_OLD, want: ErrSnapshotTooOld},
-		"old release":   {code: pb.Code_CODE_INVALID_ARGUMENT, want: ErrUpgrade},
-		"old format":    {code: pb.Code_CODE_VERSION, want: ErrUpgrade},
-		"nobody serves": {code: pb.Code_CODE_UNAVAILABLE, want: ErrUnavailable},
+		"inverted":                  {within: Range{From: "b", To: "a"}, want: ErrScan, text: `begins at "b" and ends before "a"`},
+		"too long":                  {within: Prefix(long), want: txn.ErrLimit, text: "4098, the limit is 4097"},
+		"limit":                     {options: ScanOptions{Limit: -1}, want: ErrScan, text: "Limit is -1; it must be positive"},
+		"too old":                   {code: pb.Code_CODE_SNAPSHOT_TOO_OLD, want: ErrSnapshotTooOld},
+		"old release":               {code: pb.Code_CODE_INVALID_ARGUMENT, want: ErrUpgrade},
+		"old format":                {code: pb.Code_CODE_VERSION, want: ErrUpgrade},
+		"no shard serves the range": {code: pb.Code_CODE_UNAVAILABLE, want: ErrUnavailable},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -338,7 +338,7 @@ func TestScanErrors(t *testing.T) {
 	}
 }
 
-// TestPrefix: the range of a prefix has all names that begin with it, and no others.
+// TestPrefix: the range of a prefix contains all keys that begin with it, and no others.
 func TestPrefix(t *testing.T) {
 	names := []string{"a", "a\x00", "a\xff", "a\xff\xff", "b", "\xfe", "\xff", "\xff\x01", "\xff\xff", "\xff\xff\x00", "\xff\xff\xff"}
 	for _, prefix := range append(names, "") {

@@ -17,7 +17,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// logTo makes a clerk log into a buffer, without the time.
+// logTo makes a clerk log into a buffer, without timestamps.
 func logTo(c *Clerk) *bytes.Buffer {
 	var lines bytes.Buffer
 	c.options.Logger = slog.New(slog.NewTextHandler(&lines, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
@@ -29,17 +29,17 @@ func logTo(c *Clerk) *bytes.Buffer {
 	return &lines
 }
 
-// TestASlowUpdateIsLogged: the line says where the time went, and who was in the way.
+// TestASlowUpdateIsLogged: the log line breaks down the latency and names the conflicting transaction.
 func TestASlowUpdateIsLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		other := txn.Attempt{ID: txn.TxnID{Home: 1, Sequence: 77}, Number: 1, TS: 5}
 		commits, turn := 0, uint64(0)
-		c := dialFake(t, &fake{shard: func(request *pb.Request) *pb.Response { // it is called with the fake's lock
+		c := dialFake(t, &fake{shard: func(request *pb.Request) *pb.Response { // called with the fake's lock held
 			part := request.GetCommitOnePhase().GetTransaction()
 			if part == nil {
 				time.Sleep(300 * time.Millisecond)
 				answer := found(nil)(request)
-				answer.GetRead().Timestamp, turn = turn, 1000 // from the second time on, it had to wait
+				answer.GetRead().Timestamp, turn = turn, 1000 // every read after the first had to wait
 				return answer
 			}
 			time.Sleep(200 * time.Millisecond)
@@ -126,6 +126,6 @@ func TestOnlySlowUpdatesAreLogged(t *testing.T) {
 		c.options.SlowUpdate = -1
 		take(10*time.Second, 1)
 		c.options.SlowUpdate, c.options.Logger = time.Second, slog.New(slog.DiscardHandler)
-		require.Nil(t, c.newTrace(t.Context()), "nothing is measured for nobody")
+		require.Nil(t, c.newTrace(t.Context()), "nothing is measured unless it is needed")
 	})
 }

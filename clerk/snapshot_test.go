@@ -12,8 +12,9 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestViewAgoRefreshesItsTimestampInTheBackground: only the first call waits for it, and the snapshot is as old as it should be also
-// while the coordinator does not answer. All reads have the same timestamp and may go to any replica.
+// TestViewAgoRefreshesItsTimestampInTheBackground: only the first call waits for the timestamp, and the snapshot has
+// the requested age even while the coordinator is unresponsive. All reads have the same timestamp and may go to any
+// replica.
 func TestViewAgoRefreshesItsTimestampInTheBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked, away := 0, false
@@ -69,7 +70,7 @@ func TestViewAgoRefreshesItsTimestampInTheBackground(t *testing.T) {
 	})
 }
 
-// TestViewAgoWithABadAge names what is wrong.
+// TestViewAgoWithABadAge: the error names the problem.
 func TestViewAgoWithABadAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := dialFake(t, &fake{shard: func(*pb.Request) *pb.Response {
@@ -96,10 +97,10 @@ func TestViewAgoWithABadAge(t *testing.T) {
 	})
 }
 
-// TestViewAtNeedsATimestampThatWasIssued: with another one it fails at once, and asks no shard.
+// TestViewAtNeedsATimestampThatWasIssued: with any other timestamp it fails immediately, without a request to a shard.
 func TestViewAtNeedsATimestampThatWasIssued(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fake{} // its shards do not answer
+		f := &fake{} // its shards do not respond
 		c := dialFake(t, f)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()

@@ -18,8 +18,8 @@ import (
 	"github.com/viewline/viewline/internal/testutil"
 )
 
-// Schedule 16: T@100 writes objects that many transactions view, and View@105 comes first, again and again. The
-// writers, on one shard and on two, need few attempts, because the shards assign their timestamps.
+// T@100 writes keys that many Views read, and View@105 repeatedly arrives first. Both single-shard and two-shard
+// writers need few attempts, because the shards assign their timestamps.
 func TestWritersDoNotStarveUnderViews(t *testing.T) {
 	clustertest.Run(t, cluster.Options{}, testWritersDoNotStarveUnderViews)
 }
@@ -70,7 +70,7 @@ func testWritersDoNotStarveUnderViews(t *testing.T, c *cluster.Cluster) {
 			return nil
 		}), "write %d, %d attempts passed over", writes, passedOver.Load())
 	}
-	require.Greater(t, viewed.Load(), int64(writes), "there were views enough to be in the way")
+	require.Greater(t, viewed.Load(), int64(writes), "enough views ran to cause conflicts")
 	require.LessOrEqual(t, passedOver.Load(), int64(writes))
 	t.Logf("%d writes beside %d views, passed over %d times", writes, viewed.Load(), passedOver.Load())
 }

@@ -13,14 +13,15 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// store is a shard that does what a transaction says, at once.
+// store is a fake shard that applies each transaction immediately.
 type store struct {
 	*fake
 	objects map[string]stored
-	// commits are the transactions that it got, and refuse the reasons for which it refuses the next ones, without a look at them.
+	// commits are the transactions received. refuse holds the reasons with which the next ones are rejected
+	// unconditionally.
 	commits []*pb.Transaction
 	refuse  []pb.Reason
-	// newest: it sends the newest values with a refusal, as real shards do.
+	// newest makes a rejection carry the current values, as on a real shard.
 	newest bool
 	// before is called when a transaction has arrived.
 	before func(*pb.Transaction)
@@ -52,7 +53,7 @@ func (s *store) put(oid, value string) {
 	s.objects[oid] = stored{value: []byte(value), version: s.last}
 }
 
-// serve is called with the fake's lock.
+// serve is called with the fake's lock held.
 func (s *store) serve(request *pb.Request) *pb.Response {
 	switch body := request.GetBody().(type) {
 	case *pb.Request_Read:
@@ -115,7 +116,7 @@ func (s *store) scan(request *pb.ScanRequest) *pb.ScanResponse {
 	return page
 }
 
-// commit returns the reason for which it refuses a transaction, and the objects; or makes its writes.
+// commit applies a transaction's writes, or returns the reason for rejecting it and the keys involved.
 func (s *store) commit(part *pb.Transaction) (reason pb.Reason, oids [][]byte) {
 	if len(s.refuse) > 0 {
 		reason, s.refuse = s.refuse[0], s.refuse[1:]
@@ -166,7 +167,7 @@ func (s *store) commit(part *pb.Transaction) (reason pb.Reason, oids [][]byte) {
 	return 0, nil
 }
 
-// lasting returns how long an object lasts, from the beginning of the fake's time.
+// lasting returns a key's expiry, relative to the start of the fake's clock.
 func (s *store) lasting(oid string) time.Duration {
 	return time.Duration(s.objects[oid].expires) * time.Millisecond
 }

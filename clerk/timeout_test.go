@@ -10,8 +10,8 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// TestTimeoutExcludesAnElection: a shard had no primary for a while, and answered quickly when it had one. It
-// does not count as slow: if its primary hangs later, the clerk soon asks other replicas.
+// TestTimeoutExcludesAnElection: a shard had no primary for a while, and responded quickly when it had one. It does not
+// count as slow: if its primary hangs later, the clerk soon tries other replicas.
 func TestTimeoutExcludesAnElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		elected := time.Now().Add(300 * time.Millisecond)

@@ -345,8 +345,8 @@ func (d *commitCall) fallBackFromShardAssigned(send commit.Send, err error) bool
 	return true
 }
 
-// awaitAborts waits until the shards have dropped the aborted attempt, which would conflict with the restarted commit. It reports
-// whether the commit may go on.
+// awaitAborts waits until the shards have dropped the aborted attempt, which would conflict with the restarted commit.
+// It reports whether the commit may continue.
 func (d *commitCall) awaitAborts(ctx context.Context) bool {
 	bounded, cancel := env.WithTimeout(ctx, d.clerk.env, abortWait)
 	defer cancel()

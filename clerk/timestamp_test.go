@@ -14,10 +14,10 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// stamped is a shard that records the timestamps of the attempts.
+// stamped is a fake shard that records the timestamps of the attempts.
 type stamped struct {
 	*fake
-	overtake bool        // somebody else writes an object just before it is read
+	overtake bool        // another client writes a key just before it is read
 	refuse   []pb.Reason // for the next attempts
 	attempts []uint64
 }
@@ -28,7 +28,7 @@ func startStamped(t *testing.T) (*stamped, *Clerk) {
 	return s, dialFake(t, s.fake)
 }
 
-// serve is called with the fake's lock.
+// serve is called with the fake's lock held.
 func (s *stamped) serve(request *pb.Request) *pb.Response {
 	commit := request.GetCommitOnePhase()
 	if commit == nil {
@@ -55,7 +55,7 @@ func (s *stamped) issued() uint64 {
 	return s.last
 }
 
-// change reads and writes an object. It reports whether the timestamp was asked for before the commit.
+// change reads and writes a key. It reports whether the timestamp was requested before the commit.
 func (s *stamped) change(t *testing.T, c *Clerk, oid string) (early bool) {
 	t.Helper()
 	before := s.issued()
@@ -68,7 +68,7 @@ func (s *stamped) change(t *testing.T, c *Clerk, oid string) (early bool) {
 	return early
 }
 
-// TestTimestampIsPrefetchedWithTheFirstRead: it is asked for before the commit, once for each transaction.
+// TestTimestampIsPrefetchedWithTheFirstRead: it is requested before the commit, once for each transaction.
 func TestTimestampIsPrefetchedWithTheFirstRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStamped(t)
@@ -87,8 +87,8 @@ func TestTimestampIsPrefetchedWithTheFirstRead(t *testing.T) {
 	})
 }
 
-// TestEachRunFetchesItsOwnTimestamp: it is never one that was issued before this run of the function began, even if no other has used
-// that one. Otherwise a later transaction could be ordered before one that its caller has seen.
+// TestEachRunFetchesItsOwnTimestamp: a run never uses a timestamp issued before it began, even an unused one. Otherwise
+// a later transaction could be ordered before one that its caller has seen.
 func TestEachRunFetchesItsOwnTimestamp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStamped(t)
@@ -116,8 +116,8 @@ func TestEachRunFetchesItsOwnTimestamp(t *testing.T) {
 	})
 }
 
-// TestTimestampIsAboveTheVersionsRead: if another transaction wrote the object after the timestamp was issued, another one is used, and the
-// shard gets no attempt that it would have to refuse.
+// TestTimestampIsAboveTheVersionsRead: if another transaction wrote the key after the timestamp was issued, the clerk
+// uses a newer timestamp instead of sending an attempt that the shard would reject.
 func TestTimestampIsAboveTheVersionsRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStamped(t)
@@ -132,7 +132,7 @@ func TestTimestampIsAboveTheVersionsRead(t *testing.T) {
 	})
 }
 
-// TestTimestampOfASlowFunction: the timestamp is from after the function.
+// TestTimestampOfASlowFunction: the timestamp is issued after the function returns.
 func TestTimestampOfASlowFunction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStamped(t)
@@ -148,8 +148,8 @@ func TestTimestampOfASlowFunction(t *testing.T) {
 	})
 }
 
-// TestContendedKeysSkipThePrefetch: after a refusal, the next attempt has a timestamp from after it. Where that happens again
-// and again, few transactions ask early; when it happens no more, all do.
+// TestContendedKeysSkipThePrefetch: after a rejection, the next attempt uses a timestamp issued after it. While
+// rejections recur, few transactions prefetch a timestamp; once they stop, all do.
 func TestContendedKeysSkipThePrefetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStamped(t)
@@ -166,13 +166,13 @@ func TestContendedKeysSkipThePrefetch(t *testing.T) {
 		require.True(t, s.change(t, c, "a"))
 		require.Equal(t, []uint64{1, 2}, s.attempts)
 		require.Less(t, changes("a", pb.Reason_REASON_READ_BY_LATER), 50)
-		require.Equal(t, 1000, changes("b"), "another object")
+		require.Equal(t, 1000, changes("b"), "another key")
 		for changes("a") < 1000 {
 		}
 	})
 }
 
-// commits answers commits and scans, and notes the attempts.
+// commits serves commits and scans, and records the attempts.
 type commits struct {
 	attempts []*pb.Attempt
 	refuse   []*pb.Error // for the next commits
@@ -196,8 +196,8 @@ func (s *commits) serve(request *pb.Request) *pb.Response {
 	return verdictOn(request, pb.Status_STATUS_COMMITTED, 0, attempt)
 }
 
-// TestCommitInOneRoundTrip: if the coordinator is far away, a commit on one shard waits for its shard only. A clerk that has not been used for a
-// while has no timestamp that may stand for the shard's, and asks first.
+// TestCommitInOneRoundTrip: with a distant coordinator, a single-shard commit waits only for its shard. A clerk that
+// has been idle has no valid placeholder timestamp, and fetches one first.
 func TestCommitInOneRoundTrip(t *testing.T) {
 	const far = 40 * time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
@@ -208,7 +208,7 @@ func TestCommitInOneRoundTrip(t *testing.T) {
 		takes := func(change func(*Txn) error) time.Duration {
 			began, tx := time.Now(), (*Txn)(nil)
 			require.NoError(t, c.Update(t.Context(), func(now *Txn) error { tx = now; return change(now) }))
-			require.Greater(t, tx.Timestamp(), last, "it is that of the shard")
+			require.Greater(t, tx.Timestamp(), last, "the timestamp is shard-assigned")
 			last = tx.Timestamp()
 			return time.Since(began)
 		}
@@ -220,7 +220,7 @@ func TestCommitInOneRoundTrip(t *testing.T) {
 		denied := &pb.Error{Code: pb.Code_CODE_DENIED}
 		s.refuse = []*pb.Error{denied, denied}
 		require.ErrorIs(t, c.Put(t.Context(), "secret", nil), ErrDenied)
-		require.Zero(t, takes(put), "it was not for the lack of a timestamp")
+		require.Zero(t, takes(put), "the rejection was not caused by the missing timestamp")
 		time.Sleep(placeholderIdleTimeout - time.Second)
 		require.Zero(t, takes(put), "it keeps a timestamp")
 		time.Sleep(2 * placeholderIdleTimeout)
@@ -229,14 +229,15 @@ func TestCommitInOneRoundTrip(t *testing.T) {
 	})
 }
 
-// TestCachedFunctionInOneRoundTrip: a function that reads from memory, and writes on the same shard, costs one message and its answer.
+// TestCachedFunctionInOneRoundTrip: a function that reads from the cache and writes to the same shard costs one round
+// trip.
 func TestCachedFunctionInOneRoundTrip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startCached(t)
 		s.far = 40 * time.Millisecond
 		s.overtake("settings", "blue")
 		copies(t, c, "settings", "a")
-		copies(t, c, "settings", "a") // it measures both ways
+		copies(t, c, "settings", "a") // the clerk measures the latency of both commit paths
 		for range 3 {
 			began := time.Now()
 			require.Equal(t, 1, s.costs(func() { require.Equal(t, []string{"blue"}, copies(t, c, "settings", "a")) }))
@@ -245,8 +246,9 @@ func TestCachedFunctionInOneRoundTrip(t *testing.T) {
 	})
 }
 
-// TestCachedMultiShardFunctionInOneRoundTrip: the same over two shards. Both get the transaction's timestamp. Shards of an older release refuse
-// to get one, and those whose coordinator is older get none: then the clerk goes on asking for timestamps itself.
+// TestCachedMultiShardFunctionInOneRoundTrip: the same across two shards, which both obtain the transaction's
+// timestamp. If the shards or their coordinator are of an older release, they cannot, and the clerk falls back to
+// fetching timestamps itself.
 func TestCachedMultiShardFunctionInOneRoundTrip(t *testing.T) {
 	const far = 40 * time.Millisecond
 	for name, old := range map[string]func(*pb.Request) *pb.Response{
@@ -299,7 +301,7 @@ func TestCachedMultiShardFunctionInOneRoundTrip(t *testing.T) {
 				slow := &commitLatency{}
 				slow.withTimestamp.Add(time.Now(), time.Second) // as if it had to connect for the first one
 				c.latencies.Store(multiShard, slow)
-				takes() // it measures the other way
+				takes() // the clerk measures the other commit path
 				want := time.Duration(0)
 				if old != nil {
 					want = far
@@ -308,18 +310,18 @@ func TestCachedMultiShardFunctionInOneRoundTrip(t *testing.T) {
 				for range 3 {
 					require.Equal(t, want, takes())
 				}
-				require.Zero(t, refused, "it does not try in vain each time")
+				require.Zero(t, refused, "the clerk does not repeat the failed attempt for every commit")
 			})
 		})
 	}
 }
 
-// refuseUndated answers as a shard whose coordinator gives a transaction no timestamp.
+// refuseUndated responds like a shard that cannot get a timestamp for a transaction from its coordinator.
 func refuseUndated(request *pb.Request) *pb.Response {
 	return verdictOn(request, pb.Status_STATUS_REFUSED, pb.Reason_REASON_NEEDS_NEWER_TIMESTAMP, request.GetPrepareNow().GetTransaction().GetAttempt())
 }
 
-// TestCommitNearTheCoordinator: if a question takes no time, commits share it.
+// TestCommitNearTheCoordinator: if timestamp requests take no time, commits share them.
 func TestCommitNearTheCoordinator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &commits{}
@@ -329,12 +331,13 @@ func TestCommitNearTheCoordinator(t *testing.T) {
 			require.NoError(t, c.Put(t.Context(), "a", nil))
 		}
 		undated, question := c.latencyOf(1).shardAssigned.At(time.Now()), c.router.TimestampRTT()
-		require.Equal(t, []time.Duration{1, 1}, []time.Duration{undated, question}, "it tries both")
+		require.Equal(t, []time.Duration{1, 1}, []time.Duration{undated, question}, "the clerk tries both commit paths")
 		require.False(t, c.latencyOf(1).shardAssignedIsFaster(time.Now(), question))
 	})
 }
 
-// TestCommitOnAnOldShard: a shard of an older release refuses a commit without a timestamp. It gets one with, and others only after a while.
+// TestCommitOnAnOldShard: a shard of an older release rejects a commit without a timestamp. The clerk resends it with
+// one, and tries without one again only after a while.
 func TestCommitOnAnOldShard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &commits{}
@@ -348,11 +351,12 @@ func TestCommitOnAnOldShard(t *testing.T) {
 		require.Equal(t, []int{1, 2, 1, 1}, []int{put(), put(), put(), put()})
 		require.Equal(t, uint32(2), s.attempts[1].GetNumber())
 		time.Sleep(unsupportedRetryDelay)
-		require.Equal(t, []int{2, 1, 1}, []int{put(), put(), put()}, "perhaps it was upgraded")
+		require.Equal(t, []int{2, 1, 1}, []int{put(), put(), put()}, "the shard may have been upgraded")
 	})
 }
 
-// TestUnknownWithoutATimestamp: if a commit has no answer, its id has the earlier timestamp, and Outcome finds the commit by it.
+// TestUnknownWithoutATimestamp: if a commit gets no response, its ID has the placeholder timestamp, and Outcome finds
+// the commit by it.
 func TestUnknownWithoutATimestamp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, silent := &commits{}, false

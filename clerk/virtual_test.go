@@ -34,8 +34,8 @@ func (f virtualFake) WatchMap(_ *pb.WatchMapRequest, stream grpc.ServerStreaming
 	}
 }
 
-// play lets callers on one virtual machine write to another while their connections break. It returns how many writes
-// succeeded, and the hash of all that happened. After the given time, if any, the callers' machine crashes.
+// play runs callers on one virtual machine that write to another while their connections break. It returns the number
+// of successful writes and a hash of the trace. After the given time, if any, the callers' machine crashes.
 func play(t *testing.T, seed uint64, crash time.Duration) (written int, hash uint64) {
 	w := virtual.New(virtual.Options{
 		Seed: seed, Network: virtual.Network{LatencyMin: 100 * time.Microsecond, LatencyMax: 5 * time.Millisecond}, StepsMax: 1_000_000,
@@ -78,7 +78,7 @@ func play(t *testing.T, seed uint64, crash time.Duration) (written int, hash uin
 	return written, w.Hash()
 }
 
-// TestVirtualMachines: a seed determines all that a clerk does.
+// TestVirtualMachines: a seed determines the clerk's entire behaviour.
 func TestVirtualMachines(t *testing.T) {
 	for seed := range uint64(20) {
 		written, hash := play(t, seed, 0)
@@ -89,7 +89,7 @@ func TestVirtualMachines(t *testing.T) {
 	}
 }
 
-// TestVirtualCrashes: a clerk's process can end whenever something in it waits.
+// TestVirtualCrashes: a clerk's process can crash at any blocking point.
 func TestVirtualCrashes(t *testing.T) {
 	for seed := range uint64(100) {
 		play(t, seed, time.Duration(seed+1)*time.Millisecond)

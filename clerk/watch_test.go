@@ -17,8 +17,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// changing is two shards on which something changes all the time. Their marks follow as they like, their pages are small, and many
-// requests fail.
+// changing fakes two shards with constant writes. Their resolved timestamps lag arbitrarily, their pages are small, and
+// many requests fail.
 type changing struct {
 	random  *rand.Rand
 	names   [3][]string
@@ -62,8 +62,8 @@ func (s *changing) answer(request *pb.Request) *pb.Response {
 	return &pb.Response{Body: &pb.Response_Watch{Watch: page}}
 }
 
-// TestWatchMergesShards: for all answers of the shards, and if the loop ends and goes on from the last mark, each change is
-// returned once, in order, and with all others of its transaction.
+// TestWatchMergesShards: whatever the shards respond, and even if the watch is resumed from its last resolved
+// timestamp, each change is returned once, in order, and together with the rest of its transaction.
 func TestWatchMergesShards(t *testing.T) {
 	for seed := range uint64(20) {
 		synctest.Test(t, func(t *testing.T) {
@@ -114,7 +114,7 @@ func TestWatchMergesShards(t *testing.T) {
 	}
 }
 
-// TestWatchErrors: each error is the last thing that the loop sees. Wrong arguments reach no shard.
+// TestWatchErrors: an error ends the iteration. Invalid arguments reach no shard.
 func TestWatchErrors(t *testing.T) {
 	long := Prefix(strings.Repeat("x", txn.OIDBytesMax+2))
 	for name, test := range map[string]struct {
@@ -125,7 +125,7 @@ func TestWatchErrors(t *testing.T) {
 		text   string
 	}{
 		"inverted":    {ranges: []Range{{}, {From: "b", To: "a"}}, want: ErrWatch, text: `begins at "b" and ends before "a"`},
-		"no name":     {ranges: []Range{{}, Key("")}, want: ErrWatch, text: "a key has at least one byte"},
+		"empty key":   {ranges: []Range{{}, Key("")}, want: ErrWatch, text: "a key has at least one byte"},
 		"too long":    {ranges: []Range{long}, want: txn.ErrLimit, text: "4098, the limit is 4097"},
 		"none":        {want: txn.ErrLimit, text: "ranges of a watch is 0, the minimum is 1"},
 		"too many":    {ranges: make([]Range, 65), want: txn.ErrLimit, text: "ranges of a watch is 65, the limit is 64"},
@@ -154,7 +154,7 @@ func TestWatchErrors(t *testing.T) {
 	}
 }
 
-// TestWatchEndsWithTheClerk, although its shard does not answer.
+// TestWatchEndsWithTheClerk, although its shard does not respond.
 func TestWatchEndsWithTheClerk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := dialFake(t, &fake{})

@@ -17,7 +17,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// watchPage answers a request as a shard does whose pages have a few changes, or as one of an older release.
+// watchPage responds like a shard with a small page size, or like a shard of an older release.
 func watchPage(all []*pb.Change, request *pb.WatchRequest, random *rand.Rand) *pb.WatchResponse {
 	older := random.IntN(4) == 0
 	rest := slices.DeleteFunc(slices.Clone(all), func(change *pb.Change) bool {
@@ -38,8 +38,8 @@ func watchPage(all []*pb.Change, request *pb.WatchRequest, random *rand.Rand) *p
 	return &pb.WatchResponse{Mark: ts, Changes: rest}
 }
 
-// TestWatchMergesSplitPages of two shards whose primaries are of this release or of an older one: each change is returned once, in
-// order, and no mark interrupts or precedes the changes of a timestamp.
+// TestWatchMergesSplitPages of two shards whose primaries are of this release or of an older one: each change is
+// returned once, in order, and no progress notification interrupts or precedes the changes of a timestamp.
 func TestWatchMergesSplitPages(t *testing.T) {
 	for seed := range uint64(20) {
 		synctest.Test(t, func(t *testing.T) {
@@ -82,7 +82,7 @@ func TestWatchMergesSplitPages(t *testing.T) {
 	}
 }
 
-// TestWatchReportsARefusalBeforeAnyMark: a mark would tell the caller that the watch is established.
+// TestWatchReportsARefusalBeforeAnyMark: a progress notification would tell the caller that the watch is established.
 func TestWatchReportsARefusalBeforeAnyMark(t *testing.T) {
 	for want, refusal := range map[error]*pb.Error{
 		ErrDenied:         {Code: pb.Code_CODE_DENIED},

@@ -16,7 +16,7 @@ import (
 // data at the right time. This holds whether the members exchange their clock readings, or the others are of a version
 // that does not report its clock.
 func TestOneWrongClockDoesNotAffectTimestamps(t *testing.T) {
-	for name, told := range map[string]bool{"clocks are compared": true, "the others tell no clock": false} {
+	for name, told := range map[string]bool{"clocks are compared": true, "the others report no clock": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var off [3]atomic.Int64

@@ -18,8 +18,8 @@ func common(sequence, earlier uint64) *pb.Request {
 	}}}
 }
 
-// TestCommonTimestamp: all shards of a transaction get the same timestamp. The next primary does not know it, and gives
-// no other one.
+// TestCommonTimestamp: all shards of a transaction get the same timestamp. The next primary does not know it, and
+// issues no other one.
 func TestCommonTimestamp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 3, nil)

@@ -52,7 +52,8 @@ func deposed(t *testing.T, g *group) (before uint64, answer *pb.Response, after 
 }
 
 // TestDeposedPrimaryIgnoresItsSuccessorsMark: a primary that has lost its role issues no timestamps below its
-// successor's mark: neither ones that the successor has issued too, nor ones above those that are issued later.
+// successor's high-water mark: neither ones that the successor has issued too, nor ones above those that are issued
+// later.
 func TestDeposedPrimaryIgnoresItsSuccessorsMark(t *testing.T) {
 	for name, ahead := range map[string]time.Duration{"equal clocks": 0, "its clock is 2 s ahead": 2 * time.Second} {
 		t.Run(name, func(t *testing.T) {
@@ -65,7 +66,7 @@ func TestDeposedPrimaryIgnoresItsSuccessorsMark(t *testing.T) {
 				})
 				before, answer, after := deposed(t, g)
 				if got := answer.GetTimestamps(); got != nil {
-					require.Less(t, got.GetFirst(), before, "one timestamp was handed out twice, or out of turn")
+					require.Less(t, got.GetFirst(), before, "a timestamp was issued twice, or out of order")
 				}
 				require.Less(t, before, after)
 			})

@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// timestampTime asks a member for a timestamp, and returns its physical part and how long the request took.
+// timestampTime requests a timestamp from a member, and returns its physical part and how long the request took.
 func timestampTime(m *member) (issued time.Time, took time.Duration) {
 	began := time.Now()
 	first := (<-m.ask(timestamps(1), time.Time{})).GetTimestamps().GetFirst()
@@ -57,7 +57,8 @@ func TestAPreparedHandoverDoesNotInterruptTimestamps(t *testing.T) {
 	})
 }
 
-// TestAClockFarBehindDelaysAFailoverBy3Seconds: the new primary does not wait until that clock reaches the mark.
+// TestAClockFarBehindDelaysAFailoverBy3Seconds: the new primary does not wait until that clock reaches the high-water
+// mark.
 func TestAClockFarBehindDelaysAFailoverBy3Seconds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		members := 0

@@ -38,7 +38,7 @@ func layoutMessage() *pb.ShardMap {
 }
 
 // group is a fake replicated group: every member applies the log immediately, and the test chooses the primary.
-// Requests are answered in order, from one goroutine.
+// Requests are served in order, from one goroutine.
 type group struct {
 	work    chan func()
 	members []*member
@@ -58,7 +58,7 @@ type member struct {
 	events chan replication.Event
 
 	mu       sync.Mutex // guards the fields below; locked after the group's mutex
-	believes bool       // that it is the primary; only its events and status say so
+	believes bool       // that it is the primary; only its events and status report it
 	view     replication.ViewNumber
 	hold     bool // read barriers are delayed
 	holdOps  bool // operations are delayed
@@ -249,7 +249,7 @@ func (m *member) Checkpoint(context.Context) error { return errors.ErrUnsupporte
 
 func (m *member) Close() error { return nil }
 
-// state returns a copy of the member's replicated state, which changes whenever the mark is raised.
+// state returns a copy of the member's replicated state, which changes whenever the high-water mark is raised.
 func (m *member) state() (current *state.State) {
 	m.server.run.Step(func() { current = new(*m.server.state) })
 	return current

@@ -43,7 +43,7 @@ func changeBytes(t testing.TB, group state.Group) []byte {
 	return operationBytes(t, state.ChangeGroup{Group: group})
 }
 
-// laterMembers are those of shard 2 after some changes.
+// laterMembers are the members of shard 2 after several reconfigurations.
 func laterMembers() state.Group {
 	return state.Group{ID: 2, Epoch: 3, Members: []state.Member{{Replica: 3, Address: "b3"}, {Replica: 6, Address: "b6"}, {Replica: 7, Address: "b7", Witness: true}}}
 }
@@ -65,17 +65,17 @@ func TestApply(t *testing.T) {
 
 func TestCheckpoint(t *testing.T) {
 	for name, operations := range map[string][][]byte{
-		"empty":  nil,
-		"a mark": {markBytes(t, 77)},
-		"both":   {bootstrapBytes(t), markBytes(t, 77)},
-		"change": {bootstrapBytes(t), markBytes(t, 77), changeBytes(t, laterMembers())},
+		"empty":             nil,
+		"a high-water mark": {markBytes(t, 77)},
+		"both":              {bootstrapBytes(t), markBytes(t, 77)},
+		"change":            {bootstrapBytes(t), markBytes(t, 77), changeBytes(t, laterMembers())},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m, other := newMachine(t), newMachine(t)
 			m.Apply(1, operations)
 			shot, err := m.Snapshot()
 			require.NoError(t, err)
-			m.Apply(10, [][]byte{markBytes(t, 1000)}) // the snapshot stays at its point
+			m.Apply(10, [][]byte{markBytes(t, 1000)}) // the snapshot is unaffected by later operations
 			var written bytes.Buffer
 			n, err := shot.WriteTo(&written)
 			require.NoError(t, err)
@@ -119,7 +119,7 @@ func TestShortWriteOfASnapshot(t *testing.T) {
 	shot, err := newMachine(t).Snapshot()
 	require.NoError(t, err)
 	_, err = shot.WriteTo(iotest.TruncateWriter(io.Discard, 0))
-	require.NoError(t, err, "that writer lies")
+	require.NoError(t, err, "the writer misreports a failed write")
 	_, err = shot.WriteTo(shortWriter{})
 	require.ErrorIs(t, err, io.ErrShortWrite)
 }
@@ -128,7 +128,7 @@ type shortWriter struct{}
 
 func (shortWriter) Write(p []byte) (int, error) { return len(p) - 1, nil }
 
-// marked is a state with a mark and a layout, or none.
+// marked is a state with a high-water mark and a layout, or none.
 func marked(t testing.TB, mark txn.Timestamp, layout *state.Map) *state.State {
 	s, err := state.Restore(state.Options{}, mark, layout)
 	require.NoError(t, err)
@@ -166,7 +166,7 @@ func FuzzOperation(f *testing.F) {
 		}
 		applied := state.New(state.Options{}).Apply(operation)
 		if _, bootstrap := operation.(state.Bootstrap); bootstrap {
-			require.NoError(t, applied, "a layout that is read whole makes sense to an empty state")
+			require.NoError(t, applied, "a layout that parses completely is valid for an empty state")
 		}
 		if operation == nil {
 			return

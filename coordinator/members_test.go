@@ -17,7 +17,7 @@ func successor(epoch, view uint64) *pb.Request {
 	return reportOf(&pb.Primary{Group: 1, Epoch: epoch, View: view, Replica: 4, Address: "a4"}, memberAt(2, "a2"), memberAt(3, "a3"), memberAt(4, "a4"))
 }
 
-// TestAReportChangesTheMembers: when the report of a shard's primary is answered, the map has the members of the
+// TestAReportChangesTheMembers: when the report of a shard's primary is acknowledged, the map has the members of the
 // later epoch, and watchers get the members and the primary.
 func TestAReportChangesTheMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -59,7 +59,7 @@ func TestAReportChangesTheMembers(t *testing.T) {
 		}
 		require.Nil(t, (<-primary.ask(successor(1, 8), time.Time{})).GetError())
 		_, after := primary.asked()
-		require.Equal(t, before, after, "what changes nothing is not logged")
+		require.Equal(t, before, after, "a report that changes nothing is not logged")
 		require.EqualValues(t, 2, primary.state().Map().Version)
 
 		g.lead(g.members[1], false) // the next primary of the coordinator continues from there
@@ -69,7 +69,7 @@ func TestAReportChangesTheMembers(t *testing.T) {
 }
 
 // TestReportsShareAChange: while a change is in progress, a limited number of further reports wait for it, and each
-// is answered.
+// gets a response.
 func TestReportsShareAChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1, nil)
@@ -84,7 +84,7 @@ func TestReportsShareAChange(t *testing.T) {
 		}
 		require.Equal(t, pb.Code_CODE_OVERLOADED, (<-m.ask(successor(1, 7), time.Time{})).GetError().GetCode())
 		elsewhere := m.ask(reportOf(&pb.Primary{Group: 2, Epoch: 1, View: 3, Replica: 4, Address: "b4"}, memberAt(4, "b4")), began.Add(300*time.Millisecond))
-		require.Equal(t, pb.Code_CODE_DEADLINE, (<-elsewhere).GetError().GetCode(), "nobody waits for longer than he said")
+		require.Equal(t, pb.Code_CODE_DEADLINE, (<-elsewhere).GetError().GetCode(), "no request waits beyond its deadline")
 		_, during := m.asked()
 		require.Equal(t, before+2, during, "one operation for each group")
 		m.holdsOps(false)
@@ -93,7 +93,7 @@ func TestReportsShareAChange(t *testing.T) {
 		}
 		known, _ := m.server.primaries.Of(1)
 		require.EqualValues(t, reportsMax, known.View, "the latest view")
-		require.EqualValues(t, 1, m.state().Map().Group(2).Epoch, "it was under way")
+		require.EqualValues(t, 1, m.state().Map().Group(2).Epoch, "the change was already in progress")
 	})
 }
 
@@ -112,7 +112,7 @@ func TestFailedMembershipChangeMustBeRetried(t *testing.T) {
 		m.holdsOps(true)
 		waiting := m.ask(successor(1, 7), time.Time{})
 		g.lead(g.members[1], false)
-		require.Equal(t, pb.Code_CODE_NOT_PRIMARY, (<-waiting).GetError().GetCode(), "it leads no more")
+		require.Equal(t, pb.Code_CODE_NOT_PRIMARY, (<-waiting).GetError().GetCode(), "it is no longer the primary")
 		m.holdsOps(false)
 		require.Empty(t, waiting)
 		require.Nil(t, (<-g.members[1].ask(successor(1, 7), time.Time{})).GetError())
@@ -159,10 +159,10 @@ func TestTheCoordinatorsOwnMembers(t *testing.T) {
 		_, submits := g.members[1].asked()
 		time.Sleep(10 * DefaultTickInterval)
 		_, later := g.members[1].asked()
-		require.LessOrEqual(t, later, submits+4, "no more than the mark")
+		require.LessOrEqual(t, later, submits+4, "no more than the high-water mark")
 		require.EqualValues(t, 2, g.members[1].state().Map().Version)
 		_, after := g.members[0].asked()
-		require.LessOrEqual(t, after, before+1, "who does not lead logs nothing")
+		require.LessOrEqual(t, after, before+1, "only the primary logs changes")
 	})
 }
 

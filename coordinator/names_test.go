@@ -72,7 +72,7 @@ func TestRangeMapEncoding(t *testing.T) {
 		"technique hash":      func(o *pb.CoordinatorOperation) { o.GetBootstrap().Technique = pb.Technique_TECHNIQUE_HASH },
 		"no placement":        func(o *pb.CoordinatorOperation) { o.GetBootstrap().Placement = nil },
 		"splits that descend": func(o *pb.CoordinatorOperation) { o.GetBootstrap().Placement.Splits = [][]byte{{2}, {1}} },
-		"version 2 for a mark": func(o *pb.CoordinatorOperation) {
+		"version 2 for a high-water mark": func(o *pb.CoordinatorOperation) {
 			o.Body = &pb.CoordinatorOperation_RaiseMark{RaiseMark: &pb.RaiseMark{Mark: 1}}
 		},
 	} {

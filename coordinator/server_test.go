@@ -20,7 +20,7 @@ func TestOptions(t *testing.T) {
 	for name, spoil := range map[string]func(*Options){
 		"no cluster":          func(o *Options) { o.Cluster = [16]byte{} },
 		"a malformed layout":  func(o *Options) { o.Layout.Slots[0] = 9 },
-		"less than nothing":   func(o *Options) { o.WaitingMax = -1 },
+		"a negative limit":    func(o *Options) { o.WaitingMax = -1 },
 		"ticks too far apart": func(o *Options) { o.TickInterval = 2 * time.Second },
 	} {
 		o := good()
@@ -36,15 +36,15 @@ func TestFirstPrimaryBootstraps(t *testing.T) {
 		g := newGroup(t, 3, nil)
 		primary, backup := g.members[0], g.members[1]
 		synctest.Wait()
-		require.Equal(t, pb.Code_CODE_UNAVAILABLE, (<-primary.ask(timestamps(1), time.Time{})).GetError().GetCode(), "nobody leads")
+		require.Equal(t, pb.Code_CODE_UNAVAILABLE, (<-primary.ask(timestamps(1), time.Time{})).GetError().GetCode(), "there is no primary")
 		g.lead(primary, false)
 		response := <-primary.ask(timestamps(3), time.Time{})
 		require.Equal(t, uint32(3), response.GetTimestamps().GetCount())
 		require.Equal(t, txn.TimestampAt(uint64(time.Now().UnixMilli())), txn.Timestamp(response.GetTimestamps().GetFirst()))
 		_, submits := primary.asked()
-		require.Equal(t, 2, submits, "the layout and the mark, once each")
+		require.Equal(t, 2, submits, "the layout and the high-water mark, once each")
 		for _, m := range g.members {
-			require.NotNil(t, m.state().Map(), "everybody applies it")
+			require.NotNil(t, m.state().Map(), "every member applies it")
 			require.Equal(t, primary.state().Hash(), m.state().Hash())
 		}
 		refusal := (<-backup.ask(timestamps(1), time.Time{})).GetError()
@@ -55,7 +55,7 @@ func TestFirstPrimaryBootstraps(t *testing.T) {
 		g.lead(backup, false)
 		<-backup.ask(timestamps(1), time.Time{})
 		_, submits = backup.asked()
-		require.Equal(t, 1, submits, "the mark only: the layout is there")
+		require.Equal(t, 1, submits, "only the high-water mark: the layout already exists")
 	})
 }
 
@@ -82,7 +82,7 @@ func TestWaitingRequestsShareAReadBarrier(t *testing.T) {
 		g.work <- one // only the first read barrier
 		last := (<-first).GetTimestamps().GetFirst()
 		synctest.Wait()
-		require.Empty(t, rest[0], "their round began before they asked")
+		require.Empty(t, rest[0], "the read barrier began before these requests arrived")
 		rounds, _ = m.asked()
 		require.Equal(t, 2, rounds)
 		m.holds(false)
@@ -97,8 +97,8 @@ func TestWaitingRequestsShareAReadBarrier(t *testing.T) {
 	})
 }
 
-// TestDeposedPrimaryIssuesNoTimestamps: a former primary still believes that it leads, but its read barriers fail. A
-// barrier that succeeded in a view that has ended yields no timestamps either.
+// TestDeposedPrimaryIssuesNoTimestamps: a former primary still believes that it is the primary, but its read barriers
+// fail. A barrier that succeeded in a view that has ended yields no timestamps either.
 func TestDeposedPrimaryIssuesNoTimestamps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 3, nil)
@@ -108,10 +108,10 @@ func TestDeposedPrimaryIssuesNoTimestamps(t *testing.T) {
 		g.lead(next, true)
 		after := (<-next.ask(timestamps(1), time.Time{})).GetTimestamps().GetFirst()
 		require.Greater(t, after, before)
-		require.NotNil(t, (<-old.ask(timestamps(1), time.Time{})).GetError(), "deaf to the change of view")
+		require.NotNil(t, (<-old.ask(timestamps(1), time.Time{})).GetError(), "unaware of the view change")
 
 		g.lead(old, false)
-		time.Sleep(time.Second) // until the clock has reached the inherited mark
+		time.Sleep(time.Second) // until the clock has reached the inherited high-water mark
 		old.holds(true)
 		pending := old.ask(timestamps(1), time.Time{})
 		old.mu.Lock()
@@ -122,12 +122,12 @@ func TestDeposedPrimaryIssuesNoTimestamps(t *testing.T) {
 		synctest.Wait()
 		require.NotNil(t, (<-pending).GetError())
 		late()
-		require.Empty(t, pending, "answered once")
+		require.Empty(t, pending, "exactly one response")
 		g.lead(old, false)
 		fresh := old.ask(timestamps(1), time.Time{})
 		late()
-		require.Empty(t, pending, "nor again when it leads the next view")
-		require.Empty(t, fresh, "whose round is another one")
+		require.Empty(t, pending, "nor again as primary of the next view")
+		require.Empty(t, fresh, "which uses a different read barrier")
 		old.holds(false)
 		require.NotNil(t, (<-fresh).GetTimestamps())
 	})
@@ -157,7 +157,7 @@ func TestTimestampsRiseOverFailovers(t *testing.T) {
 	})
 }
 
-// TestMarkIsRaisedInTheBackground: in an hour of service, no request waits for the mark.
+// TestMarkIsRaisedInTheBackground: in an hour of service, no request waits for the high-water mark.
 func TestMarkIsRaisedInTheBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1, nil)
@@ -173,8 +173,8 @@ func TestMarkIsRaisedInTheBackground(t *testing.T) {
 	})
 }
 
-// TestIdleCoordinatorRarelyWakes: in an hour without requests, the primary wakes only to raise the mark, and a backup
-// not at all.
+// TestIdleCoordinatorRarelyWakes: in an hour without requests, the primary wakes only to raise the high-water mark, and
+// a backup not at all.
 func TestIdleCoordinatorRarelyWakes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2, nil)
@@ -285,7 +285,7 @@ func TestWhoServes(t *testing.T) {
 		m := g.members[0]
 		g.lead(m, false)
 		require.Nil(t, (<-m.ask(report(1, 4, 2, "a2"), time.Time{})).GetError())
-		require.Nil(t, (<-m.ask(report(1, 3, 1, "a1"), time.Time{})).GetError(), "older news are heard and not believed")
+		require.Nil(t, (<-m.ask(report(1, 3, 1, "a1"), time.Time{})).GetError(), "an outdated report is accepted but ignored")
 		var oids []string
 		for i := range 50 {
 			oids = append(oids, fmt.Sprint(i))

@@ -29,7 +29,7 @@ func TestSettingsHaveALimit(t *testing.T) {
 }
 
 // A replica that restores a checkpoint after any operation has the state of one that applies the log, and both follow a
-// model: the format never falls, and only valid records after format 6 count.
+// model: the format never decreases, and only valid records after format 6 count.
 func TestSettingsFollowTheirModel(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		direct, restored := bootstrapped(t), bootstrapped(t)

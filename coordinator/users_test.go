@@ -118,7 +118,7 @@ func TestUsersNeedAReadBarrier(t *testing.T) {
 		time.Sleep(time.Second)
 		select {
 		case <-answer:
-			require.Fail(t, "an answer without a round")
+			require.Fail(t, "a response without a read barrier")
 		default:
 		}
 		m.holds(false)

@@ -103,7 +103,7 @@ func newVRGroup(t *testing.T) *vrGroup {
 	return g
 }
 
-// timestamps asks one replica, and returns 0 if it refuses.
+// timestamps requests timestamps from one replica, and returns 0 if the request is rejected.
 func (g *vrGroup) timestamps(server *Server) uint64 {
 	answers := make(chan *pb.Response, 1)
 	server.Handle(timestamps(10), time.Now().Add(100*time.Millisecond), func(response *pb.Response) { answers <- response })
@@ -120,7 +120,7 @@ func (g *vrGroup) serving(t *testing.T) (first uint64, id core.ReplicaID) {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	require.Fail(t, "nobody serves")
+	require.Fail(t, "no replica serves timestamps")
 	return 0, 0
 }
 
@@ -142,7 +142,7 @@ func TestOverViewstampedReplication(t *testing.T) {
 				if first, next = g.serving(t); next != primary {
 					break
 				}
-				require.Greater(t, first, last, "its lease is not over, and nobody else serves")
+				require.Greater(t, first, last, "its lease has not expired, and no other replica serves")
 				last = first + 9
 				time.Sleep(time.Millisecond) // a response under a lease takes no time
 			}
@@ -168,6 +168,6 @@ func (g *vrGroup) agree(t *testing.T) bool {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	require.Fail(t, "the replicas do not come together")
+	require.Fail(t, "the replicas do not converge")
 	return false
 }

@@ -135,7 +135,7 @@ func TestWatchMap(t *testing.T) {
 		require.Len(t, one.GetPrimaries(), 1)
 		require.Equal(t, "b1", one.GetPrimaries()[0].GetAddress())
 
-		time.Sleep(3 * time.Second) // the mark is raised meanwhile
+		time.Sleep(3 * time.Second) // the high-water mark is raised meanwhile
 		raised := false
 		for len(news) > 0 {
 			next := <-news
@@ -147,11 +147,11 @@ func TestWatchMap(t *testing.T) {
 		for len(onBackup) > 0 {
 			last = <-onBackup
 		}
-		require.Equal(t, "c1", last.GetCoordinatorPrimary(), "a backup tells where the primary is")
+		require.Equal(t, "c1", last.GetCoordinatorPrimary(), "a backup reports the primary's address")
 	})
 }
 
-// TestWatchersLearnOfANewPrimary: watchers hear of a new primary immediately, even if nothing else has changed.
+// TestWatchersLearnOfANewPrimary: watchers learn of a new primary immediately, even if nothing else has changed.
 func TestWatchersLearnOfANewPrimary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2, nil)
@@ -272,7 +272,7 @@ func TestRouterAndCoordinator(t *testing.T) {
 		require.Equal(t, theCluster, r.Cluster())
 		last := txn.Timestamp(0)
 		for round := range 9 {
-			g.lead(g.members[round%3], round%2 == 0) // every other time, the old primary does not hear of it
+			g.lead(g.members[round%3], round%2 == 0) // every other time, the old primary does not learn of it
 			var working sync.WaitGroup
 			got := make(chan txn.Timestamp, 20)
 			for range 20 {

@@ -97,7 +97,7 @@ func benchmarkedOIDs() []string {
 	return oids
 }
 
-// BenchmarkCommitOnePhase measures transactions from the clerk's encoding to the answer, on a group of one.
+// BenchmarkCommitOnePhase measures transactions from the clerk's encoding to the response, on a single-replica group.
 func BenchmarkCommitOnePhase(b *testing.B) {
 	c, server := newBenchmarkShard(b)
 	s, value, oids := &sequence{}, string(make([]byte, 128)), benchmarkedOIDs()
@@ -125,7 +125,7 @@ func BenchmarkCommitOnePhase(b *testing.B) {
 	})
 }
 
-// BenchmarkApply measures what a transaction costs a backup.
+// BenchmarkApply measures the cost of a transaction on a backup.
 func BenchmarkApply(b *testing.B) {
 	server, err := New(Options{Shard: 1, Replica: 1, Router: &cluster{}})
 	require.NoError(b, err)

@@ -7,68 +7,68 @@ import (
 )
 
 const (
-	// A claim keeps others waiting for claimTimes the usual time until its transaction is back, within these limits.
+	// A reservation lasts claimTimes the average time that a retry takes to arrive, clamped to claimMin and claimMax.
 	claimTimes         = 3
 	claimMin, claimMax = 2 * time.Millisecond, 50 * time.Millisecond
-	// When a transaction was back too late lateMany times, its claim lasts for lateTimes as long as it took, but at most for
-	// claimRemembered. Otherwise a function that takes longer than those of others would never have its turn. Until then it may
-	// only have waited at another shard, for a transaction that waits here.
+	// After a transaction has missed its reservation lateMany times, the reservation lasts lateTimes as long as its
+	// last run took, up to claimRemembered. Otherwise an unusually slow function would starve. Fewer misses may only
+	// mean that it waited at another shard for a transaction that waits here.
 	lateMany, lateTimes = 4, 2
-	// claimRemembered is how long a transaction that has left the lines keeps the right to the same place.
+	// claimRemembered is how long a transaction that has left the queues can rejoin at its old position.
 	claimRemembered = time.Second
-	// passedOver is how long a transaction that waits lets others pass that need not wait.
+	// passedOver is how long a waiter may be overtaken by transactions whose keys are all free.
 	passedOver = 20 * time.Millisecond
-	// claimedMax limits the objects in all lines together.
+	// claimedMax limits the total number of entries in all queues.
 	claimedMax = 1 << 17
 )
 
-// claims let the transactions that want to change the same objects go one after the other.
+// claims serializes transactions that contend for the same keys, with one wait queue per key.
 //
-// A transaction that is refused because of what it read claims its objects: until it is back, after another run of its
-// function, others that want them wait. If they all ran at once, all but one would run in vain. As long as one waits, reads
-// wait too: then a transaction is given the values when it is its turn, and need not run twice.
+// A transaction that is rejected for a stale read gets a claim, which is a reservation of its keys: other transactions
+// on those keys wait until its retry arrives. If they all ran concurrently, all but one would abort. While a key has a
+// queue, reads for update wait in it too, so a transaction gets its values at the head of the queue and runs only once.
 //
-// Over several shards each one gives turns by itself. No transaction holds an object for long while another shard lets it
-// wait, and one that is back too late, or because another shard has refused it, is next.
+// Each shard orders its queues independently. A multi-shard transaction waits only briefly, because it may hold keys at
+// another shard. A transaction that misses its reservation, or that another shard rejects, keeps its queue position.
 //
-// A claim is a hint. If it ends too early, that costs another run.
+// A reservation is only an optimization. If it expires too early, the cost is another retry.
 type claims struct {
 	server *Server
-	last   uint64            // the number of the last place
-	owned  map[uint64]*place // claims, by the number that the clerk gave them
+	last   uint64            // the last sequence number assigned
+	owned  map[uint64]*place // reservations, by the clerk's claim ID
 	lines  map[string]*line
-	wanted int           // objects in all lines
-	usual  time.Duration // until a transaction is back
-	// preparedWait is how long a transaction of several shards waits.
+	wanted int           // total entries in all queues
+	usual  time.Duration // moving average of the time until a retry arrives
+	// preparedWait is the current queue timeout for multi-shard transactions.
 	preparedWait time.Duration
-	// ready are places that nothing keeps waiting any more; releasing: release is running.
+	// ready holds the waiters that are no longer blocked. releasing guards release against reentry.
 	ready      []*place
 	releasing  bool
 	departures uint64
 }
 
-// line has the transactions that want an object. Those that wait came in the order of their numbers.
+// line is the wait queue of one key. Waiters are numbered in order of arrival.
 type line struct {
-	writers, readers []*place // in the order of their numbers
-	// holders are those that do not wait, writing those of them that write.
+	writers, readers []*place // sorted by sequence number
+	// holders counts the entries that hold the key, and writing the holders that write it.
 	holders, writing int
-	// written: the last one that committed wrote the object, and so will the others, probably.
+	// written is set if the last transaction to commit wrote the key, which predicts that queued readers will too.
 	written bool
 }
 
-// place is that of a transaction in the lines of the objects that it wants.
+// place is a transaction's entry in the queues of all its keys.
 type place struct {
-	claim  uint64 // 0: its clerk does not know claims
+	claim  uint64 // the claim ID; 0 if the clerk does not support reservations
 	number uint64
-	wants  []want    // nothing: it has left the lines
-	holds  bool      // it does not wait: its function runs, or it is being served
-	resume func()    // continues it, if it waits
-	since  time.Time // it waits, or its function runs; or 0
-	// late is how often it was back too late, and took how long it took the last time.
+	wants  []want    // nil after it has left the queues
+	holds  bool      // it holds its keys: its function is running, or its request is being served
+	resume func()    // resumes the request; nil unless it is waiting
+	since  time.Time // when its wait or its function's run began, or zero
+	// late counts missed reservations, and took is the duration of the last run that missed one.
 	late  int
 	took  time.Duration
 	timer timer
-	// ready: it is in the list of that name; seen: in this departure it was found not to be.
+	// ready is set while the entry is in claims.ready. seen is the value of claims.departures when it was last checked.
 	ready bool
 	seen  uint64
 }
@@ -83,9 +83,9 @@ func newClaims(s *Server) claims {
 	return claims{server: s, owned: map[uint64]*place{}, lines: map[string]*line{}, usual: claimMin, preparedWait: preparedWaitMax}
 }
 
-// come returns the place of a transaction that wants some objects, or nil if there is no other, or too many are. One that has
-// a claim is back, and need not wait; but a read that is back too late may have to, or it would be given the same values as
-// another. Then it is next.
+// come enqueues a request for the given keys. It returns nil if the keys are uncontended or the queues are full. back
+// reports that the request is a retry with a reservation and need not wait. A read that has missed its reservation
+// keeps its position but may have to wait, or it would get the same values as the current holder.
 func (c *claims) come(claim uint64, wants []want, reads bool) (p *place, back bool) {
 	before := c.owned[claim]
 	if before == nil {
@@ -115,7 +115,8 @@ func (c *claims) come(claim uint64, wants []want, reads bool) (p *place, back bo
 	return p, back
 }
 
-// enter gives a transaction the last place, or nil if the lines are too long. It neither waits nor holds its objects yet.
+// enter appends a transaction to the queues, or returns nil if they are full. The entry is neither waiting nor holding
+// yet.
 func (c *claims) enter(claim uint64, wants []want) *place {
 	if c.wanted+len(wants) > claimedMax {
 		return nil
@@ -152,7 +153,7 @@ func (l *line) of(writes bool) *[]*place {
 	return &l.readers
 }
 
-// hold lets others wait for a place.
+// hold makes p a holder of its keys, which blocks conflicting requests.
 func (c *claims) hold(p *place) {
 	if p != nil && !p.holds {
 		p.holds = true
@@ -160,7 +161,7 @@ func (c *claims) hold(p *place) {
 	}
 }
 
-// count adds to the holders of its objects.
+// count adjusts the holder counts of p's keys.
 func (p *place) count(change int) {
 	for _, w := range p.wants {
 		w.line.holders += change
@@ -170,18 +171,18 @@ func (p *place) count(change int) {
 	}
 }
 
-// isWritten reports whether there are others that want to change an object.
+// isWritten reports whether a key has a queue whose transactions are expected to write it.
 func (c *claims) isWritten(oid string) bool {
 	l := c.lines[oid]
 	return l != nil && l.written
 }
 
-// free reports whether nothing is in the way of a place that does not hold its objects. In the way is another place that wants
-// the same object, one of the two to write it, and that either holds it or has waited for too long. The others let all pass
-// that need not wait, or an object that many want would stand idle while the first in its line waits for another one.
+// free reports whether p, which is not a holder, can proceed. A conflicting entry (same key, at least one writer)
+// blocks p if it holds the key, or is ahead of p and has waited longer than passedOver. More recent waiters may be
+// overtaken; otherwise a hot key would be idle while the head of its queue waits for another key.
 func (c *claims) free(p *place) bool {
 	long := c.server.loop.Now().Add(-passedOver)
-	first := func(places []*place) bool { // none there holds the object, and the first one has waited longest
+	first := func(places []*place) bool { // the key has no conflicting holder here, and the head has waited longest
 		return len(places) > 0 && places[0].number < p.number && places[0].since.Before(long)
 	}
 	return !slices.ContainsFunc(p.wants, func(w want) bool {
@@ -189,7 +190,7 @@ func (c *claims) free(p *place) bool {
 	})
 }
 
-// learn adapts preparedWait to whether a wait was of use.
+// learn increases preparedWait after a wait that succeeded, and halves it after one that timed out.
 func (c *claims) learn(ofUse bool) {
 	if ofUse {
 		c.preparedWait = min(c.preparedWait+c.preparedWait/4, preparedWaitMax)
@@ -198,14 +199,14 @@ func (c *claims) learn(ofUse bool) {
 	}
 }
 
-// wait calls resume when a place is free, or late when the patience of its owner ends.
+// wait calls resume when p can proceed, or late when the timeout expires.
 func (c *claims) wait(p *place, patience time.Duration, resume, late func()) {
 	p.resume, p.since = resume, c.server.loop.Now()
 	p.timer.fire = late
 	c.server.setTimer(&p.timer, p.since.Add(patience))
 }
 
-// keep keeps a place as a claim, while the function of its owner runs.
+// keep turns p into a reservation that lasts while the client reruns the transaction's function.
 func (c *claims) keep(p *place) {
 	if p == nil {
 		return
@@ -227,7 +228,7 @@ func (c *claims) keep(p *place) {
 	c.server.setTimer(&p.timer, p.since.Add(lasts))
 }
 
-// remember is leave for a transaction that may be back, and then has the same place again.
+// remember removes p from the queues, but saves its position for a retry.
 func (c *claims) remember(p *place) {
 	c.leave(p)
 	if p.claim == 0 {
@@ -241,7 +242,7 @@ func (c *claims) remember(p *place) {
 	c.server.setTimer(&p.timer, c.server.loop.Now().Add(claimRemembered))
 }
 
-// leave takes a place out of the lines. Those that it kept waiting continue with the next release.
+// leave removes p from the queues. The next call of release resumes the waiters that p blocked.
 func (c *claims) leave(p *place) {
 	if p == nil {
 		return
@@ -265,17 +266,17 @@ func (c *claims) leave(p *place) {
 	c.findReady(wants)
 }
 
-// findReady finds those that need not wait any more after a place has left the lines of some objects.
+// findReady collects the waiters that are unblocked after an entry has left the queues of the given keys.
 func (c *claims) findReady(left []want) {
 	c.departures++
 	for _, w := range left {
 		for _, p := range w.line.writers {
-			if w.line.holders > 0 || c.isReady(p) { // then the others wait for this one
+			if w.line.holders > 0 || c.isReady(p) { // the remaining writers are blocked
 				break
 			}
 		}
 		for _, p := range w.line.readers {
-			if !w.writes || w.line.writing > 0 { // then they do not wait for the one that has left, or still for another one
+			if !w.writes || w.line.writing > 0 { // the departed entry did not block readers, or another writer still does
 				break
 			}
 			c.isReady(p)
@@ -283,7 +284,8 @@ func (c *claims) findReady(left []want) {
 	}
 }
 
-// isReady reports whether a place need not wait any more. It may be in thousands of the lines that another has left.
+// isReady reports whether a waiter is unblocked, and if so adds it to c.ready. It checks each waiter once per
+// departure, because the waiter may share thousands of queues with the departed entry.
 func (c *claims) isReady(p *place) bool {
 	if p.ready || p.resume == nil || p.seen == c.departures {
 		return p.ready
@@ -295,7 +297,7 @@ func (c *claims) isReady(p *place) bool {
 	return p.ready
 }
 
-// release continues those whose turn it is.
+// release resumes the ready waiters in queue order.
 func (c *claims) release() {
 	if c.releasing {
 		return
@@ -311,7 +313,7 @@ func (c *claims) release() {
 			case p.resume == nil:
 			case c.free(p):
 				c.proceed(p)
-			default: // another was faster, and those that were to wait for this one may be free
+			default: // another request took one of p's keys first, so waiters behind p may be able to proceed
 				c.findReady(p.wants)
 			}
 		}
@@ -329,7 +331,7 @@ func (c *claims) proceed(p *place) {
 	resume()
 }
 
-// clear forgets all claims and lets everybody else continue, at the end of a term.
+// clear drops all reservations and resumes all waiters, at the end of a term.
 func (c *claims) clear() {
 	var all []*place
 	for _, l := range c.lines {

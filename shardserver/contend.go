@@ -10,29 +10,29 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// What happens to a request whose objects others want too, before it is served and after a refusal. See claims.
+// This file queues requests for contended keys, both before they are served and after a rejection. See claims.
 
 const (
-	// turnWait is the longest wait for others that want the same objects.
+	// turnWait is the maximum time that a request waits in the queues.
 	turnWait = time.Second
-	// A transaction of several shards waits less, because it may be prepared at another one already, and keeps its objects
-	// there, perhaps from the one that it waits for. How long depends on whether that was of use to the last ones.
+	// A multi-shard transaction has a shorter timeout: it may already be prepared at another shard, and block there the
+	// transaction that it waits for here. The timeout adapts to whether recent waits succeeded.
 	preparedWaitMin, preparedWaitMax = time.Millisecond, 20 * time.Millisecond
-	// newestBytesMax limits the values that are answered with a refusal.
+	// newestBytesMax limits the size of the current values that are returned with a rejection.
 	newestBytesMax = 1 << 20
 )
 
-// contender is a request that may have to wait for its turn.
+// contender is a request that may have to queue for its keys.
 type contender struct {
 	*call
 	claim  uint64
-	reads  bool // it is a read
-	older  bool // the clerk does not know claims, so the claim is from claimFor
-	waited bool // for its turn, or it need not
+	reads  bool // the request is a read
+	older  bool // the clerk does not support reservations, so claim comes from claimFor
+	waited bool // the request has already queued, or need not
 }
 
-// waitsForItsTurn reports whether a request has to wait for others. If so, again is called when its turn has come. If its
-// patience ends before, so it is for a commit, which is validated then; a read is handed back.
+// waitsForItsTurn reports whether the request was queued. If so, again is called when it can proceed. On a timeout, a
+// commit proceeds to validation anyway, and a read fails through handBack.
 func (c *contender) waitsForItsTurn(wants []want, patience time.Duration, again func()) bool {
 	if c.waited {
 		return false
@@ -43,7 +43,7 @@ func (c *contender) waitsForItsTurn(wants []want, patience time.Duration, again 
 		claims.hold(c.place)
 		return false
 	}
-	if !c.deadline.IsZero() { // and then there has to be time for the rest
+	if !c.deadline.IsZero() { // leave time to serve the request
 		patience = min(patience, c.deadline.Sub(c.server.loop.Now())/2)
 	}
 	c.server.counters.queued++
@@ -60,8 +60,8 @@ func (c *contender) waitsForItsTurn(wants []want, patience time.Duration, again 
 	return true
 }
 
-// handBack answers a read whose turn has not come yet. Its clerk asks again, and it has the same place then. If it were served
-// out of turn, it would be given the same values as another.
+// handBack fails a read that timed out in the queue. The clerk retries it, and it rejoins at the same position. Serving
+// it out of order would give it the same values as the current holder.
 func (c *contender) handBack() {
 	claims := &c.server.claims
 	c.place.resume, c.place.since = nil, time.Time{}
@@ -72,15 +72,15 @@ func (c *contender) handBack() {
 	claims.release()
 }
 
-// keepsPlace lets others wait until the next run of the transaction's function is back.
+// keepsPlace reserves the transaction's keys until its retry arrives.
 func (c *contender) keepsPlace() {
 	c.server.claims.keep(c.place)
 	c.place = nil
 	c.server.claims.release()
 }
 
-// leavesPlace lets others go on after a transaction that was admitted, or needs a new timestamp. A transaction of several shards
-// has the same place again if it is back, because another shard has refused it.
+// leavesPlace dequeues a transaction that was admitted or needs a new timestamp. A multi-shard transaction's position
+// is saved, in case another shard rejects it and it is retried.
 func (p *prepareCall) leavesPlace() {
 	claims := &p.server.claims
 	if p.place == nil || p.onePhase || p.older {
@@ -92,10 +92,10 @@ func (p *prepareCall) leavesPlace() {
 	p.place = nil
 }
 
-// claimFor returns the number of a claim for a transaction whose clerk gives none. The next run of the same function has the
-// same one, if it reads the same object first in order.
+// claimFor derives a claim ID for a transaction whose clerk sends none. A retry gets the same ID if the smallest key
+// that it reads is the same.
 func claimFor(t *txn.Transaction) uint64 {
-	if len(t.Reads) == 0 { // it cannot be refused for what it has read
+	if len(t.Reads) == 0 { // it cannot be rejected for a stale read
 		return 0
 	}
 	hash := fnv.New64a()
@@ -104,7 +104,7 @@ func claimFor(t *txn.Transaction) uint64 {
 	return hash.Sum64()
 }
 
-// wantsOf returns what a transaction reads or writes.
+// wantsOf returns the keys that a transaction reads or writes.
 func wantsOf(t *txn.Transaction) []want {
 	wants := make([]want, 0, len(t.Reads)+len(t.Writes))
 	for i := range t.Writes {
@@ -123,7 +123,7 @@ func wantsOf(t *txn.Transaction) []want {
 	return wants
 }
 
-// waitsForItsTurn reports whether a transaction has to wait for others. If so, goOn is called then.
+// waitsForItsTurn reports whether the transaction was queued. If so, it proceeds when its wait ends.
 func (p *prepareCall) waitsForItsTurn() bool {
 	claims := &p.server.claims
 	if p.waited || len(claims.lines)+len(claims.owned) == 0 {
@@ -141,8 +141,8 @@ func (p *prepareCall) waitsForItsTurn() bool {
 	return waits
 }
 
-// waitsForDecisions reports whether a transaction waits until others are decided that have written what it has read.
-// If they commit, it has to run again, and can then have their values.
+// waitsForDecisions reports whether the transaction waits for the decisions of prepared transactions that wrote keys it
+// has read. If they commit, it must be retried, and the rejection can then carry their values.
 func (p *prepareCall) waitsForDecisions(verdict txn.Verdict) bool {
 	s := p.server
 	if verdict.Reason != txn.ConflictWithPrepared || p.claim == 0 || p.older || p.awaitedDecisions {
@@ -156,7 +156,7 @@ func (p *prepareCall) waitsForDecisions(verdict txn.Verdict) bool {
 	return true
 }
 
-// patience returns how long a transaction may wait for others, and what to do then.
+// patience returns the transaction's wait timeout, and the function to call when the wait ends.
 func (p *prepareCall) patience(most time.Duration) (patience time.Duration, goOn func()) {
 	if p.onePhase {
 		return most, p.proceed
@@ -170,8 +170,8 @@ func (p *prepareCall) patience(most time.Duration) (patience time.Duration, goOn
 	}
 }
 
-// takePlace enters the lines of a transaction's objects, if it is not there yet. Clerks that do not know claims take part only
-// where others do: they pause before each run, and an object would stand idle meanwhile.
+// takePlace enqueues the transaction as a holder of its keys, unless it already has an entry. Clerks without
+// reservations only join existing queues: they back off before each retry, which would leave the key idle.
 func (p *prepareCall) takePlace() {
 	if p.place == nil && p.claim != 0 && !p.older {
 		p.place = p.server.claims.enter(p.claim, wantsOf(p.txn))
@@ -184,7 +184,7 @@ func (p *prepareCall) takePlace() {
 	}
 }
 
-// newest returns the present values of what the transaction has read, or nil if they are too large, or its clerk
+// newest returns the current values of the keys that the transaction read, or nil if they are too large or the clerk
 // does not expect them.
 func (p *prepareCall) newest() *pb.ReadResponse {
 	if p.claim == 0 || p.older {
@@ -201,8 +201,8 @@ func (p *prepareCall) newest() *pb.ReadResponse {
 	return &pb.ReadResponse{Values: values, At: uint64(primary.ProposedOp())}
 }
 
-// waitsForItsTurn reports whether a read for an update has to wait because others change its objects. If so, awaitWriters
-// is called again.
+// waitsForItsTurn reports whether a read for update was queued behind writers of its keys. If so, awaitWriters is
+// called again when the wait ends.
 func (r *readCall) waitsForItsTurn() bool {
 	claims := &r.server.claims
 	if r.kind != forUpdate || r.claim == 0 || r.waited || len(claims.lines)+len(claims.owned) == 0 {
@@ -231,9 +231,9 @@ func (r *readCall) waitsForItsTurn() bool {
 	return true
 }
 
-// needsTimestamp reports whether a read that had to wait is still without a timestamp for its commit. If so, finish is called
-// again. The others wait for that commit, so its clerk must not have to ask the coordinator first. Mostly the timestamp
-// is there already; it has to be larger than those of the versions that are read.
+// needsTimestamp reports whether a read that was queued must still wait for a commit timestamp. If so, finish is called
+// again when it arrives. Piggybacking the timestamp saves the clerk a coordinator round trip while other transactions
+// wait for its commit. A prefetched timestamp is usually available; it must be above the versions that are read.
 func (r *readCall) needsTimestamp() bool {
 	s := r.server
 	if !r.queued {

@@ -10,8 +10,8 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// group is a fake replicated group with any number of replicas and one log, controlled by the test. Everything
-// happens immediately and in order, in the goroutine that asks first, unless the test delays it.
+// group is a fake replicated group with any number of replicas and one log, controlled by the test. Everything happens
+// immediately and in order, in the goroutine of the first caller, unless the test delays it.
 type group struct {
 	mu       sync.Mutex
 	members  []*member
@@ -38,7 +38,7 @@ type member struct {
 	holdBarriers bool
 	submits      []func(commit bool)
 	barriers     []func()
-	refuse       error // what Submit answers, if set
+	refuse       error // what Submit returns, if set
 	submitted    int
 	closed       bool
 }
@@ -136,8 +136,8 @@ func (m *member) notify(event replication.Event) {
 	m.events <- event
 }
 
-// hold delays the member's requests from now on; release lets them continue in order. An operation is then
-// committed even if its view has ended, as can happen if it was logged before the view change.
+// hold delays the member's requests from now on; release resumes them in order. An operation is then committed even if
+// its view has ended, as can happen if it was logged before the view change.
 func (m *member) hold(submits, barriers bool) {
 	m.group.mu.Lock()
 	defer m.group.mu.Unlock()
@@ -149,7 +149,7 @@ func (m *member) release() { m.endHold(true) }
 // lose gives up the delayed requests; their outcome is unknown.
 func (m *member) lose() { m.endHold(false) }
 
-// round lets the delayed requests continue, and delays the ones that follow from them.
+// round runs the delayed requests, and delays the requests that they cause.
 func (m *member) round() {
 	m.group.mu.Lock()
 	submits := m.submits
@@ -173,7 +173,7 @@ func (m *member) endHold(commit bool) {
 	}
 }
 
-// lag stops the member from applying anything until it leads.
+// lag stops the member from applying anything until it becomes the primary.
 func (m *member) lag() {
 	m.group.mu.Lock()
 	defer m.group.mu.Unlock()

@@ -65,8 +65,8 @@ func requireOne(t testing.TB, response *pb.Response) *pb.Value {
 	return values[0]
 }
 
-// pass lets virtual time pass and then everything that is due happen. It waits a little longer than that, because
-// events at exactly the moment when the test wakes run concurrently.
+// pass advances virtual time and runs all due events. It waits slightly longer than requested, because events at
+// exactly the moment when the test wakes run concurrently with it.
 func pass(duration time.Duration) {
 	time.Sleep(duration + time.Microsecond)
 	synctest.Wait()

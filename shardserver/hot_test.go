@@ -40,7 +40,7 @@ func TestHotKeyCounterMatchesModel(t *testing.T) {
 		for _, o := range found {
 			there[o.oid] = true
 			exact := all[o.oid]
-			require.LessOrEqual(t, o.refusals, exact[0], "seed %d: never more than there were", seed)
+			require.LessOrEqual(t, o.refusals, exact[0], "seed %d: counts never exceed the true total", seed)
 			require.LessOrEqual(t, o.waits, exact[1], "seed %d", seed)
 			require.GreaterOrEqual(t, o.weight(), exact[0]+exact[1], "seed %d: %s", seed, o.oid)
 			if len(all) <= hotMax {

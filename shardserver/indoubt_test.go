@@ -103,7 +103,7 @@ func TestReadsBlockedByInDoubtTransactionTimeOut(t *testing.T) {
 			pass(DefaultHandBackAfter - time.Millisecond)
 			require.False(t, soon.done())
 			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commitRequest(writer.Attempt)))
-			require.True(t, soon.done(), "it is answered as soon as the transaction is decided")
+			require.True(t, soon.done(), "the request completes as soon as the transaction is decided")
 			requireValue(t, "new", soon.await(t))
 
 			writer = prepared(t, c, s, 0)

@@ -165,7 +165,7 @@ func TestRequestBytesAreBounded(t *testing.T) {
 			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, write.await(t))
 		}
 		require.Zero(t, requestBytesOf(server))
-		s.put(t, c, 1, c.key(1, 0), "room again")
+		s.put(t, c, 1, c.key(1, 0), "capacity is available again")
 	})
 }
 

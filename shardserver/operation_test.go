@@ -81,7 +81,7 @@ func TestOperationsRoundTrip(t *testing.T) {
 	for name, operation := range someOperations() {
 		encoded, err := encodeOperation(operation.message)
 		require.NoError(t, err, name)
-		switch o := operation.want.(type) { // what the primary writes without the generated code
+		switch o := operation.want.(type) { // the primary's hand-written encoding
 		case history.PrepareTxn:
 			if o.Decided {
 				require.Equal(t, encoded, prependTerm(encodeDecided(o.Txn, false), o))

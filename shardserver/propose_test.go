@@ -167,7 +167,7 @@ func preparedValue(server *Server) (value []byte) {
 	})
 }
 
-// The primary applies what it parsed when the request came; only the backups parse the operation.
+// The primary applies the transaction that it parsed on arrival; only the backups parse the operation.
 func TestThePrimaryParsesOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, real := newReal(t, nil)

@@ -154,7 +154,7 @@ func TestLatestReadConfirmsAndWaits(t *testing.T) {
 	})
 }
 
-// Schedule 2: a snapshot read sees a transaction that is proposed but not yet applied.
+// A snapshot read sees a transaction that is proposed but not yet applied.
 func TestSnapshotWaitsForInFlightWriters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) { o.TerminateEarlyAfter = -1 })
@@ -178,8 +178,8 @@ func TestSnapshotWaitsForInFlightWriters(t *testing.T) {
 	})
 }
 
-// Schedule 3: the read timestamp is recorded first, so that no writer is admitted while the read waits for other
-// writers or for the read barrier.
+// The read timestamp is recorded first, so that no writer is admitted while the read waits for other writers or for the
+// read barrier.
 func TestSnapshotRecordsReadTimestampBeforeWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) { o.TerminateEarlyAfter = -1 })
@@ -200,7 +200,7 @@ func TestSnapshotRecordsReadTimestampBeforeWaiting(t *testing.T) {
 				require.Zero(t, verdict.GetOp())
 			}
 		}
-		refused() // during the round
+		refused() // during the read barrier
 		member.release()
 		require.False(t, read.done(), "the first one is prepared below the snapshot")
 		refused() // while it waits

@@ -69,7 +69,7 @@ func TestInDoubtTransactionsSurviveReconfiguration(t *testing.T) {
 		pass(2 * time.Second)
 		real.reconfigureTo(t, 2, 3, 4)
 		real.reconfigureTo(t, 4, 5, 6)
-		for i, left := range real.servers[:3] { // the first one left earlier, so it may name another former member, which knows more
+		for i, left := range real.servers[:3] { // the first one left earlier, so it may redirect to another former member with newer information
 			refusal := requireCode(t, pb.Code_CODE_NOT_PRIMARY, ask(t, left, readRequest(latestMode, counter)))
 			require.EqualValues(t, min(i+1, 2), refusal.GetEpoch())
 			require.Contains(t, [][]string{{"at-2:1", "at-3:1", "at-4:1"}, {"at-4:1", "at-5:1", "at-6:1"}}[min(i, 1)], refusal.GetPrimaryAddress())

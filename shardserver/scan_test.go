@@ -170,7 +170,7 @@ func TestScanForAnUpdate(t *testing.T) {
 	})
 }
 
-// Before the upgrade no transaction can name a range.
+// Before the upgrade no transaction can include a range.
 func TestRangesNeedFormat4(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) { o.Format = history.FormatScans - 1 })

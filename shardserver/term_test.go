@@ -21,8 +21,8 @@ func everyRead(c *cluster, oid string) []*pb.Request {
 	return []*pb.Request{readRequest(updateMode, oid), readRequest(latestMode, oid), snapshotRequest(c.newTimestamp(), oid)}
 }
 
-// Schedule 5: a transaction is validated in one view and applied in the next. A snapshot that the new primary served in
-// between must stay valid.
+// A transaction is validated in one view and applied in the next. A snapshot that the new primary served in between
+// must stay valid.
 func TestTransactionValidatedInEarlierTermHasNoEffect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, nil)
@@ -52,7 +52,7 @@ func TestTransactionValidatedInEarlierTermHasNoEffect(t *testing.T) {
 	})
 }
 
-// Schedule 35: a primary that was stopped during a view change does not know about it yet.
+// A primary that was stopped during a view change does not know about it yet.
 func TestStoppedPrimaryServesNothingStale(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, nil)
@@ -80,8 +80,8 @@ func TestStoppedPrimaryServesNothingStale(t *testing.T) {
 	})
 }
 
-// Schedule 36: a new primary serves no read and validates nothing before its BeginTerm is applied. It already serves
-// requests that need no term.
+// A new primary serves no read and validates nothing before its BeginTerm is applied. It already serves requests that
+// need no term.
 func TestNothingIsServedBeforeTheTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 3, nil)
@@ -189,7 +189,7 @@ func TestReadFromEarlierTermFails(t *testing.T) {
 		require.NotNil(t, termOf(server), "the replica has begun a new term in the same view")
 		require.NotSame(t, before, termOf(server))
 		require.Equal(t, before.number+1, termOf(server).number)
-		group.members[0].release() // the same view: the round itself succeeds
+		group.members[0].release() // the same view: the read barrier itself succeeds
 		requireCode(t, pb.Code_CODE_UNAVAILABLE, latest.await(t))
 		requireCode(t, pb.Code_CODE_UNAVAILABLE, snapshot.await(t))
 	})
@@ -335,7 +335,7 @@ func TestPrimaryOfPastEpochDoesNotReport(t *testing.T) {
 		lastReport(t, c)
 		group := c.shards[1].group
 		group.mu.Lock()
-		group.view++ // its events still say that it leads the previous view
+		group.view++ // its events still report it as the primary of the previous view
 		group.mu.Unlock()
 		group.reconfigured(replication.Member{ID: 1}, replication.Member{ID: 2})
 		pass(5 * time.Second)

@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/txn/commit"
 )
 
-// Schedule 24: the clerk fails at each message boundary of its commit in turn.
+// The clerk fails at each message boundary of its commit in turn.
 func TestClerkDiesAtEachMessage(t *testing.T) {
 	outcomes := map[string]int{}
 	for dieAt, lived := 0, false; !lived; dieAt++ {
@@ -33,7 +33,7 @@ func TestClerkDiesAtEachMessage(t *testing.T) {
 			value := requireAllDecided(t, c)
 			if k.outcome != nil {
 				require.Equal(t, commit.Committed, k.outcome.Kind)
-				require.Equal(t, "new", value, "its caller was told that it committed")
+				require.Equal(t, "new", value, "the caller saw it commit")
 			}
 			outcomes[fmt.Sprintf("%s, answered %t", value, k.outcome != nil)]++
 		})
@@ -211,7 +211,7 @@ func TestExpeditedAttemptsAreBounded(t *testing.T) {
 	})
 }
 
-// If a termination stopped because another shard did not answer, the next one starts after another in-doubt age.
+// If a termination stopped because another shard did not respond, the next one starts after another in-doubt age.
 func TestTerminationIsRetriedOncePerInDoubtAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) { o.InDoubtAge = time.Minute })
@@ -265,8 +265,8 @@ func TestInDoubtTransactionsDoNotStarve(t *testing.T) {
 	})
 }
 
-// However many transactions wait for unreachable shards, a transaction of healthy shards is ended as soon as it is
-// in doubt; also if all of them become doubtful at the same moment, before anything is known about those shards.
+// However many transactions wait for unreachable shards, a transaction of healthy shards is terminated as soon as it is
+// in doubt; also if all of them become in doubt at the same moment, before anything is known about those shards.
 func TestTransactionsOfHealthyShardsAreTerminatedOnTime(t *testing.T) {
 	for _, stuck := range []int{0, 30, 300} {
 		synctest.Test(t, func(t *testing.T) {
@@ -305,7 +305,7 @@ func TestNewPrimaryTerminates(t *testing.T) {
 		pass(DefaultInDoubtAge + time.Second/2)
 		require.Equal(t, uint64(1), countersOf(c.shards[1].servers[0]).terminations, "running, but without a response")
 		c.setLose(nil)
-		c.shards[2].group.members[0].setRefuse(errUnreachable) // shard 2 does not answer
+		c.shards[2].group.members[0].setRefuse(errUnreachable) // shard 2 does not respond
 		group.elect(group.members[1])
 		c.shards[2].group.members[0].setRefuse(nil)
 		pass(DefaultScanInterval)

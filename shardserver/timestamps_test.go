@@ -57,7 +57,7 @@ func TestShardAssignedCommitFailsWithoutCoordinator(t *testing.T) {
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commit()))
 		c.setCoordinatorErr(errors.New("no primary"))
 		requireCode(t, pb.Code_CODE_UNAVAILABLE, ask(t, server, commit()))
-		server.loop.Step(func() { server.timestamps.commits.inFlight = true }) // as if the coordinator did not answer
+		server.loop.Step(func() { server.timestamps.commits.inFlight = true }) // as if the coordinator did not respond
 		waiting := []*pending{begin(server, commit(), time.Time{}), begin(server, commit(), time.Time{})}
 		require.Contains(t, requireCode(t, pb.Code_CODE_OVERLOADED, ask(t, server, commit())).GetMessage(), "wait for the coordinator to issue their commit timestamps")
 		require.NoError(t, server.Close())
@@ -142,7 +142,7 @@ func TestPrepareIsRefusedWithoutCommonTimestamp(t *testing.T) {
 		c.mu.Unlock()
 		requireCode(t, pb.Code_CODE_UNAVAILABLE, ask(t, server, prepare()))
 		requireNoCoordinatorWaits(t, server)
-		server.loop.Step(func() { server.timestamps.waiting[waitTimestamp] = 2 }) // as if the coordinator did not answer
+		server.loop.Step(func() { server.timestamps.waiting[waitTimestamp] = 2 }) // as if the coordinator did not respond
 		requireCode(t, pb.Code_CODE_OVERLOADED, begin(server, prepare(), time.Time{}).await(t))
 	})
 }

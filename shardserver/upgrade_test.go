@@ -17,10 +17,10 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// withNewestFormat lets a new group begin with the newest format.
+// withNewestFormat makes a new group start with the newest format.
 func withNewestFormat(o *Options) { o.Format, o.InDoubtAge = history.FormatNewest, time.Hour }
 
-// upgrade calls Upgrade and returns its answer, which must come within a second.
+// upgrade calls Upgrade and returns its response, which must come within a second.
 func upgrade(t *testing.T, server *Server, view replication.ViewNumber, format uint32) error {
 	t.Helper()
 	answer := make(chan error, 1)
@@ -29,7 +29,7 @@ func upgrade(t *testing.T, server *Server, view replication.ViewNumber, format u
 	case err := <-answer:
 		return err
 	case <-time.After(time.Second):
-		require.Fail(t, "no answer")
+		require.Fail(t, "no response")
 		return nil
 	}
 }
@@ -60,7 +60,7 @@ func TestUpgrade(t *testing.T) {
 		require.ErrorIs(t, upgrade(t, servers[0], 2, 2), ErrNotServing, "of another view")
 		require.ErrorIs(t, upgrade(t, servers[1], 1, 2), ErrNotServing, "a backup")
 		require.ErrorIs(t, upgrade(t, servers[0], 1, history.FormatNewest+1), ErrFormat)
-		require.NoError(t, upgrade(t, servers[0], 1, 1), "that is what it has")
+		require.NoError(t, upgrade(t, servers[0], 1, 1), "the shard already has format 1")
 
 		c.setCoordinatorErr(errUnreachable) // the new term cannot get a floor
 		waiting := make(chan error, 1)
@@ -74,9 +74,9 @@ func TestUpgrade(t *testing.T) {
 		require.Equal(t, uint32(1), inStep(servers[1], servers[1].state.Format))
 
 		require.NoError(t, upgrade(t, servers[1], 2, 2))
-		require.NoError(t, upgrade(t, servers[1], 2, 2), "it has it")
-		require.NoError(t, upgrade(t, servers[0], 2, 2), "a backup knows")
-		require.ErrorIs(t, upgrade(t, servers[1], 2, 1), ErrFormat, "it never falls")
+		require.NoError(t, upgrade(t, servers[1], 2, 2), "the shard already has this format")
+		require.NoError(t, upgrade(t, servers[0], 2, 2), "a backup knows the current format")
+		require.ErrorIs(t, upgrade(t, servers[1], 2, 1), ErrFormat, "the format never decreases")
 		s.put(t, c, 1, c.key(1, 0), "after")
 		requireEqualStates(t, c.shards[1])
 		group.elect(group.members[2])

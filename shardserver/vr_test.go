@@ -111,7 +111,7 @@ func newReal(t *testing.T, tune func(*Options)) (*cluster, *realShard) {
 	return c, real
 }
 
-// boot starts the next replica: one of the first three, or a new one that asks those.
+// boot starts the next replica: one of the first three, or a new one that joins through them.
 func (r *realShard) boot(t *testing.T, c *cluster, joining bool, tune func(*Options)) {
 	t.Helper()
 	id := replication.ReplicaID(len(r.servers) + 1)
@@ -161,7 +161,7 @@ func (r *realShard) close(t *testing.T, c *cluster) {
 	c.close()
 }
 
-// leader returns the server that claims to lead the highest view.
+// leader returns the server that claims to be the primary of the highest view.
 func (r *realShard) leader() *Server {
 	r.mu.Lock()
 	defer r.mu.Unlock()

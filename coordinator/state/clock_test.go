@@ -20,7 +20,7 @@ const (
 	week   = 7 * 24 * hour
 )
 
-// machines is a group whose replicas lead in turn, each with its own clock.
+// machines is a group whose replicas take turns as primary, each with its own clock.
 type machines struct {
 	t     *testing.T
 	real  int64
@@ -57,7 +57,7 @@ func (m *machines) lead(leader int) {
 	m.time.Begin(m.state.Mark(), m.reading())
 }
 
-// pass lets time pass, with a timestamp each second, and returns by how much the timestamps increased.
+// pass advances time, with a timestamp each second, and returns by how much the timestamps increased.
 func (m *machines) pass(span int64) int64 {
 	before := m.last
 	for until := m.real + span; m.real < until; m.real += second {
@@ -111,12 +111,12 @@ func TestTimestampsCatchUpAfterAWeekOfDowntime(t *testing.T) {
 		mute []bool
 		late int64
 	}{
-		"all clocks are well":                  {[]int64{0, 0, 0}, make([]bool, 3), 0},
-		"one is away":                          {[]int64{0, 0, 0}, []bool{false, true, false}, 0},
-		"the primary's stands at 1970":         {[]int64{-1_800_000_000 * second, 0, 0}, make([]bool, 3), 0},
-		"another's is a week ahead":            {[]int64{0, week, 0}, make([]bool, 3), 0},
-		"the others are of an earlier version": {[]int64{0, 0, 0}, []bool{false, true, true}, week},
-		"a group of one":                       {[]int64{0}, make([]bool, 1), 0},
+		"all clocks are correct":                  {[]int64{0, 0, 0}, make([]bool, 3), 0},
+		"one replica is unreachable":              {[]int64{0, 0, 0}, []bool{false, true, false}, 0},
+		"the primary's clock is at 1970":          {[]int64{-1_800_000_000 * second, 0, 0}, make([]bool, 3), 0},
+		"another replica's clock is a week ahead": {[]int64{0, week, 0}, make([]bool, 3), 0},
+		"the others are of an earlier version":    {[]int64{0, 0, 0}, []bool{false, true, true}, week},
+		"a group of one":                          {[]int64{0}, make([]bool, 1), 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newMachines(t, len(c.off))
@@ -130,8 +130,8 @@ func TestTimestampsCatchUpAfterAWeekOfDowntime(t *testing.T) {
 	}
 }
 
-// TestClockAheadForAMoment: a group with one member has no other clock to ask. Its timestamps follow a clock that
-// is eight hours ahead. When the clock is corrected, they continue a little slower until the clock has caught up.
+// TestClockAheadForAMoment: a group with one member has no other clock to compare with. Its timestamps follow a clock
+// that is eight hours ahead. When the clock is corrected, they continue a little slower until the clock has caught up.
 func TestClockAheadForAMoment(t *testing.T) {
 	m := newMachines(t, 1)
 	m.pass(minute)
@@ -157,8 +157,8 @@ func TestFirstTimestamps(t *testing.T) {
 	}
 }
 
-// TestFailoversDoNotDriveTimestampsAhead: each primary begins at its predecessor's mark, up to three seconds ahead
-// of the clock.
+// TestFailoversDoNotDriveTimestampsAhead: each primary begins at its predecessor's high-water mark, up to three seconds
+// ahead of the clock.
 func TestFailoversDoNotDriveTimestampsAhead(t *testing.T) {
 	m := newMachines(t, 3)
 	for i := range 1000 {

@@ -25,7 +25,7 @@ func TestCommon(t *testing.T) {
 		return common
 	}
 	c.Lead(last)
-	require.Zero(t, of(1, last), "it may have got one from an earlier lead")
+	require.Zero(t, of(1, last), "an earlier primary may have issued one")
 	last++
 	earlier := last
 	first, second := of(1, earlier), of(2, earlier)
@@ -33,7 +33,7 @@ func TestCommon(t *testing.T) {
 	require.Equal(t, first, of(1, earlier))
 	require.Equal(t, second, of(2, earlier))
 
-	failure = errors.New("no mark")
+	failure = errors.New("no high-water mark")
 	_, err := c.Of(txn.TxnID{Sequence: 3, Home: 1}, earlier, next)
 	require.ErrorIs(t, err, failure)
 	failure = nil
@@ -47,7 +47,7 @@ func TestCommon(t *testing.T) {
 	recent := last
 	require.NotZero(t, of(commonTimestampsMax+2, recent))
 	require.Len(t, c.issued, 1, "the others are forgotten")
-	require.Zero(t, of(1, earlier), "and get no other one")
+	require.Zero(t, of(1, earlier), "and get no new timestamp")
 
 	c.Lead(last)
 	require.Zero(t, of(commonTimestampsMax+2, recent), "another lead")

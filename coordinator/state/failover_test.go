@@ -18,12 +18,13 @@ type failovers struct {
 	leader   int
 	last     txn.Timestamp // issued by a primary during its term
 
-	// deposed has lost its role without hearing of it, or is -1. Its successor inherited a mark.
+	// deposed is the replica that has lost the primary role without knowing it, or -1. Its successor inherited a
+	// high-water mark.
 	deposed              int
 	deposedLast, inherit txn.Timestamp
 }
 
-// change makes another replica the primary. Earlier proposals are either applied before it leads, or lost.
+// change makes another replica the primary. Earlier proposals are either applied before it takes over, or lost.
 func (f *failovers) change(t *rapid.T) {
 	if !rapid.Bool().Draw(t, "lost") {
 		for _, operation := range f.log {
@@ -82,8 +83,8 @@ func (f *failovers) allocateLate(t *rapid.T) {
 }
 
 // TestTimestampsOverFailovers: for any sequence of requests, changes of primary, late operations and clock jumps,
-// timestamps increase in the order in which the current primaries issue them, and none is above the mark. A primary
-// that has lost its role without hearing of it issues no timestamps that its successors may issue.
+// timestamps increase in the order in which the current primaries issue them, and none is above the high-water mark. A
+// primary that has lost its role without knowing it issues no timestamps that its successors may issue.
 func TestTimestampsOverFailovers(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f := &failovers{state: New(Options{}), deposed: -1}

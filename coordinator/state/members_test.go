@@ -23,11 +23,11 @@ func TestChangeGroup(t *testing.T) {
 		"an earlier epoch":              {[]Group{epoch(1, 3, 2, 3, 4)}, epoch(1, 2, 1, 2, 3), nil},
 		"epoch 0":                       {nil, epoch(1, 0, 4, 5, 6), nil},
 		"no such group":                 {nil, epoch(3, 1, 4, 5, 6), nil},
-		"nobody":                        {nil, epoch(1, 1), nil},
+		"no members":                    {nil, epoch(1, 1), nil},
 		"a member without address":      {nil, Group{ID: 1, Epoch: 1, Members: []Member{{Replica: 4}}}, nil},
 		"members that do not ascend":    {nil, epoch(1, 1, 5, 4), nil},
 		"witnesses alone":               {nil, Group{ID: 1, Epoch: 1, Members: []Member{{Replica: 4, Address: "d:1", Witness: true}}}, nil},
-		"more than there may be":        {nil, Group{ID: 1, Epoch: 1, Members: make([]Member, MembersMax+1)}, nil},
+		"more members than the limit":   {nil, Group{ID: 1, Epoch: 1, Members: make([]Member, MembersMax+1)}, nil},
 		"an epoch beside another group": {[]Group{epoch(2, 5, 4)}, epoch(1, 1, 4), func(m *Map) { m.Shards[0] = epoch(1, 1, 4) }},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -36,7 +36,7 @@ func TestChangeGroup(t *testing.T) {
 			kept := *before
 			kept.Shards = slices.Clone(before.Shards)
 			err := s.Apply(ChangeGroup{Group: c.group})
-			require.Equal(t, &kept, before, "who reads a map sees it as it was")
+			require.Equal(t, &kept, before, "a map that was read earlier is unchanged")
 			if c.change == nil {
 				require.Error(t, err)
 				require.Same(t, before, s.Map())
@@ -59,7 +59,7 @@ func TestChangeGroupIsTotal(t *testing.T) {
 	last.Version = math.MaxUint64
 	s, err := Restore(Options{}, 0, last)
 	require.NoError(t, err)
-	require.ErrorIs(t, s.Apply(ChangeGroup{Group: epoch(1, 1, 2)}), ErrLayout, "versions do not begin again")
+	require.ErrorIs(t, s.Apply(ChangeGroup{Group: epoch(1, 1, 2)}), ErrLayout, "versions do not restart")
 	require.Same(t, last, s.Map())
 }
 
@@ -107,7 +107,7 @@ func TestCheckOfAReport(t *testing.T) {
 		"of a later epoch":                 {of(2, 4, "d:1"), &later, true, nil},
 		"of a later epoch, and no members": {of(2, 4, "d:1"), nil, false, ErrEpoch},
 		"of an earlier epoch":              {of(0, 1, "a:1"), nil, false, ErrEpoch},
-		"who has left":                     {of(2, 1, "a:1"), &later, false, ErrNotMember},
+		"a former member":                  {of(2, 1, "a:1"), &later, false, ErrNotMember},
 		"at another address":               {of(2, 4, "e:1"), &later, false, ErrNotMember},
 		"a witness":                        {of(2, 4, "d:1"), &witnessed, false, ErrNotMember},
 		"of another epoch than its group":  {of(3, 4, "d:1"), &later, false, ErrLayout},

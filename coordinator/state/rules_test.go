@@ -19,7 +19,7 @@ type primary struct {
 	oracle *Oracle
 	common *Common // see commonOf
 
-	inherited txn.Timestamp // the mark when it began to lead
+	inherited txn.Timestamp // the high-water mark when it became the primary
 }
 
 // commonOf returns the timestamp for all shards of a transaction.
@@ -37,7 +37,7 @@ func newPrimary(options Options, state *State) *primary {
 	return p
 }
 
-// raise replicates and applies the mark that is needed.
+// raise replicates and applies the required high-water mark.
 func (p *primary) raise(now uint64) {
 	if mark, need := p.oracle.NeedMark(now); need && p.state.Apply(RaiseMark{Mark: mark}) == nil {
 		p.oracle.Raised(mark)
@@ -86,7 +86,7 @@ var scenarios = map[omit.Rule]func(Options) error{
 		s := New(options)
 		_ = s.Apply(RaiseMark{Mark: 100})
 		if err := s.Apply(RaiseMark{Mark: 60}); err == nil || s.Mark() != 100 {
-			return fmt.Errorf("an operation of an earlier primary took the mark back to %d", s.Mark())
+			return fmt.Errorf("an operation of an earlier primary lowered the high-water mark to %d", s.Mark())
 		}
 		return nil
 	},
@@ -94,12 +94,12 @@ var scenarios = map[omit.Rule]func(Options) error{
 		s := New(options)
 		p := newPrimary(options, s)
 		p.raise(1000)
-		first, err := p.oracle.Allocate(1001+headroomMillisDefault, 1) // the clock has advanced, and the mark was not raised
+		first, err := p.oracle.Allocate(1001+headroomMillisDefault, 1) // the clock has advanced, and the high-water mark was not raised
 		if err == nil && first > s.Mark() {
-			return fmt.Errorf("%d was handed out above the mark %d", first, s.Mark())
+			return fmt.Errorf("%d was issued above the high-water mark %d", first, s.Mark())
 		}
 		if !errors.Is(err, ErrMark) {
-			return errors.Join(errors.New("not refused for the mark"), err)
+			return errors.Join(errors.New("not rejected because of the high-water mark"), err)
 		}
 		return nil
 	},
@@ -114,7 +114,7 @@ var scenarios = map[omit.Rule]func(Options) error{
 		}
 		old.oracle.Applied(s.Mark())
 		if again, err := old.oracle.Allocate(1000+2*headroomMillisDefault, 1); !errors.Is(err, ErrMark) {
-			return fmt.Errorf("its successor handed out %d, the old primary %d (%w)", handedOut, again, err)
+			return fmt.Errorf("its successor issued %d, the old primary %d (%w)", handedOut, again, err)
 		}
 		return nil
 	},
@@ -153,7 +153,7 @@ var scenarios = map[omit.Rule]func(Options) error{
 		p.raise(1000)
 		p.oracle.StepDown()
 		if _, err := p.oracle.Allocate(1000, 1); !errors.Is(err, ErrNotLeading) {
-			return errors.Join(errors.New("a replica that does not lead handed out a timestamp"), err)
+			return errors.Join(errors.New("a replica that is not the primary issued a timestamp"), err)
 		}
 		return nil
 	},
@@ -162,7 +162,7 @@ var scenarios = map[omit.Rule]func(Options) error{
 		p.raise(1000)
 		for _, count := range []uint32{0, txn.TimestampsMax + 1, math.MaxUint32} {
 			if _, err := p.oracle.Allocate(1000, count); !errors.Is(err, ErrCount) {
-				return errors.Join(fmt.Errorf("a request for %d timestamps was not refused as one", count), err)
+				return errors.Join(fmt.Errorf("a request for %d timestamps was not rejected as invalid", count), err)
 			}
 		}
 		for _, count := range []uint32{1, txn.TimestampsMax} {
@@ -190,7 +190,7 @@ var scenarios = map[omit.Rule]func(Options) error{
 		s := changed(options, epoch(1, 2, 2, 3, 4))
 		_ = s.Apply(ChangeGroup{Group: epoch(1, 1, 1, 2, 3)}) // the report of an earlier epoch's primary was delayed
 		if got := s.Map().Group(1); got.Epoch != 2 {
-			return fmt.Errorf("members of epoch %d took the place of those of epoch 2", got.Epoch)
+			return fmt.Errorf("members of epoch %d replaced those of epoch 2", got.Epoch)
 		}
 		return nil
 	},
@@ -198,7 +198,7 @@ var scenarios = map[omit.Rule]func(Options) error{
 		before := changed(options).Map()
 		after := changed(options, epoch(2, 1, 2, 3, 4)).Map()
 		if after.Version <= before.Version {
-			return fmt.Errorf("who has the map of version %d takes that of version %d for known", before.Version, after.Version)
+			return fmt.Errorf("a client with map version %d treats version %d as already known", before.Version, after.Version)
 		}
 		return nil
 	},
@@ -207,7 +207,7 @@ var scenarios = map[omit.Rule]func(Options) error{
 		named := epoch(1, 1, 2, 3)
 		change, err := p.Check(s.Map(), Primary{Group: 1, Epoch: 1, View: 7, Replica: 9, Address: "nine:1"}, &named)
 		if !errors.Is(err, ErrNotMember) || change != nil {
-			return errors.Join(errors.New("a stranger changed the members of a group"), err)
+			return errors.Join(errors.New("a non-member changed the members of a group"), err)
 		}
 		return nil
 	},
@@ -218,7 +218,7 @@ var scenarios = map[omit.Rule]func(Options) error{
 		}
 		p.DropStale(changed(options, epoch(1, 1, 2, 3, 4)).Map())
 		if known, found := p.Of(1); found {
-			return fmt.Errorf("clerks are told of the primary of epoch %d, which is over", known.Epoch)
+			return fmt.Errorf("clerks are sent the primary of past epoch %d", known.Epoch)
 		}
 		return nil
 	},
@@ -281,7 +281,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		t.Run(fmt.Sprint(rule), func(t *testing.T) {
 			require.NoError(t, scenarios[rule](Options{}))
 			if omit.Enabled {
-				require.Error(t, scenarios[rule](Options{Omit: omit.Of(rule)}), "the rule is not missed")
+				require.Error(t, scenarios[rule](Options{Omit: omit.Of(rule)}), "the scenario passes without the rule")
 			}
 		})
 	}

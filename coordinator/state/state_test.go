@@ -40,7 +40,7 @@ func TestMalformedLayouts(t *testing.T) {
 		"no technique":           func(m *Map) { m.Technique = 0 },
 		"unknown technique":      func(m *Map) { m.Technique = 9 },
 		"coordinator's group":    func(m *Map) { m.Coordinator.ID = 1 },
-		"nobody coordinates":     func(m *Map) { m.Coordinator.Members = nil },
+		"no coordinator members": func(m *Map) { m.Coordinator.Members = nil },
 		"no shard":               func(m *Map) { m.Shards = nil },
 		"too many shards":        func(m *Map) { m.Shards = make([]Group, txn.ParticipantsMax+1) },
 		"shard 0":                func(m *Map) { m.Shards[0].ID = 0 },
@@ -55,11 +55,11 @@ func TestMalformedLayouts(t *testing.T) {
 		"a member twice": func(m *Map) {
 			m.Shards[0].Members = []Member{{Replica: 2, Address: "a:1"}, {Replica: 2, Address: "b:1"}}
 		},
-		"no address":           func(m *Map) { m.Shards[0].Members = []Member{{Replica: 2, Address: ""}} },
-		"a long address":       func(m *Map) { m.Shards[0].Members = []Member{{Replica: 2, Address: strings.Repeat("a", 256)}} },
-		"nobody but witnesses": func(m *Map) { m.Shards[0].Members = []Member{{Replica: 2, Address: "a:1", Witness: true}} },
-		"a slot of nobody":     func(m *Map) { m.Slots[5] = 3 },
-		"a slot of group 0":    func(m *Map) { m.Slots[5] = 0 },
+		"no address":                 func(m *Map) { m.Shards[0].Members = []Member{{Replica: 2, Address: ""}} },
+		"a long address":             func(m *Map) { m.Shards[0].Members = []Member{{Replica: 2, Address: strings.Repeat("a", 256)}} },
+		"only witnesses":             func(m *Map) { m.Shards[0].Members = []Member{{Replica: 2, Address: "a:1", Witness: true}} },
+		"a slot of an unknown shard": func(m *Map) { m.Slots[5] = 3 },
+		"a slot of group 0":          func(m *Map) { m.Slots[5] = 0 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := layout()
@@ -103,7 +103,7 @@ func TestCounterOverflow(t *testing.T) {
 	require.Equal(t, last+1, first)
 }
 
-// TestMarkIsRaisedAheadOfNeed: a new mark is requested exactly when half of the last one is used up, so that
+// TestMarkIsRaisedAheadOfNeed: a new high-water mark is requested exactly when half of the last one is used up, so that
 // normally no request has to wait.
 func TestMarkIsRaisedAheadOfNeed(t *testing.T) {
 	p := newPrimary(Options{}, New(Options{}))
@@ -119,17 +119,17 @@ func TestMarkIsRaisedAheadOfNeed(t *testing.T) {
 	require.True(t, need)
 	require.Equal(t, txn.TimestampAt(10_001+2*headroomMillisDefault-headroomMillisDefault/2), mark)
 	_, err := p.oracle.Allocate(10_001+headroomMillisDefault-headroomMillisDefault/2, 1)
-	require.NoError(t, err, "and meanwhile it serves")
+	require.NoError(t, err, "requests are served meanwhile")
 
 	_, need = NewOracle(Options{}).NeedMark(10_000)
-	require.False(t, need, "whoever does not lead needs none")
+	require.False(t, need, "only the primary needs one")
 }
 
-// TestReady: if Ready returns true, the largest request succeeds; and after a requested mark is applied, Ready
-// returns true.
+// TestReady: if Ready returns true, the largest request succeeds; and after a requested high-water mark is applied,
+// Ready returns true.
 func TestReady(t *testing.T) {
 	p := newPrimary(Options{}, New(Options{}))
-	require.False(t, p.oracle.Ready(10_000), "no mark yet")
+	require.False(t, p.oracle.Ready(10_000), "no high-water mark yet")
 	p.raise(10_000)
 	for now := uint64(10_000); now < 10_100+headroomMillisDefault; now += 7 {
 		probe := *p.oracle
@@ -144,7 +144,7 @@ func TestReady(t *testing.T) {
 
 	s, err := Restore(Options{}, math.MaxUint64, nil)
 	require.NoError(t, err)
-	require.True(t, newPrimary(Options{}, s).oracle.Ready(1), "at the end of all timestamps it says so to each request")
+	require.True(t, newPrimary(Options{}, s).oracle.Ready(1), "once timestamps are exhausted, each request gets an error")
 }
 
 // TestClockBeyondTimestamps: a clock beyond the last millisecond of a timestamp causes neither an overflow nor a

@@ -35,8 +35,8 @@ func backlog(t *testing.T, behind int, deadline time.Time) (w *world, a *fakeNod
 	return w, a, r, written, rest
 }
 
-// TestUnsentRequestsAreRetried: the stream breaks during requests. Those that had not been written certainly did not
-// happen, and are sent again, each of them once.
+// TestUnsentRequestsAreRetried: the stream breaks during requests. Those that had not been written had no effect, and
+// each is resent once.
 func TestUnsentRequestsAreRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, a, _, written, rest := backlog(t, 100, time.Time{})
@@ -57,8 +57,8 @@ func TestUnsentRequestsAreRetried(t *testing.T) {
 	})
 }
 
-// TestExpiredRequestsAreNeverSent: such a request is never written later, because its caller was told that it
-// certainly did not happen.
+// TestExpiredRequestsAreNeverSent: such a request is never written later, because its caller was told that it had no
+// effect.
 func TestExpiredRequestsAreNeverSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, a, r, written, rest := backlog(t, 10, time.Now().Add(time.Second))
@@ -78,8 +78,8 @@ func TestExpiredRequestsAreNeverSent(t *testing.T) {
 	})
 }
 
-// TestRedirectResumesBackedOffRequests: when one request is redirected to a newer view, all paused requests of the group
-// continue.
+// TestRedirectResumesBackedOffRequests: when one request is redirected to a newer view, all of the group's requests in
+// backoff are resent.
 func TestRedirectResumesBackedOffRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, _, r := start(t, "a", func(o *route.Options) { o.BackoffMin, o.BackoffMax, o.ReconnectMax = time.Hour, time.Hour, time.Hour })
@@ -97,8 +97,8 @@ func TestRedirectResumesBackedOffRequests(t *testing.T) {
 	})
 }
 
-// TestUnreachableGroupLeavesCapacityForOthers: requests for a shard that does not answer use up CallsMax or CallBytesMax; when it has
-// answered nothing for a second, they may use half of that. Requests to the coordinator are still accepted.
+// TestUnreachableGroupLeavesCapacityForOthers: requests for an unresponsive shard use up CallsMax or CallBytesMax; when
+// it has been unresponsive for a second, they may use half of that. Requests to the coordinator are still accepted.
 func TestUnreachableGroupLeavesCapacityForOthers(t *testing.T) {
 	for _, change := range []func(*route.Options){
 		func(o *route.Options) { o.CallsMax = 8 },
@@ -138,7 +138,7 @@ func TestUnreachableGroupLeavesCapacityForOthers(t *testing.T) {
 	}
 }
 
-// TestAttemptTimeoutStartsAtTheWrite: a paced read that has waited for room is not sent twice for that reason.
+// TestAttemptTimeoutStartsAtTheWrite: a read that has waited for capacity is not sent twice for that reason.
 func TestAttemptTimeoutStartsAtTheWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, _, r := start(t, "a", func(o *route.Options) { o.OutstandingMax, o.ReservedForEnd = 2, 1 })

@@ -15,7 +15,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// echoServer is the fastest possible server: it answers reads, and takes timestamps from a counter.
+// echoServer is the fastest possible server: it serves reads, and takes timestamps from a counter.
 type echoServer struct {
 	pb.UnimplementedSessionServiceServer
 	pb.UnimplementedMapServiceServer

@@ -68,7 +68,7 @@ func (r *Router) surveyAddress(address string) {
 	}
 }
 
-// noteID adds an address's answer to the survey, if there is one, and reports whether it is a cluster id.
+// noteID adds an address's response to the survey, if there is one, and reports whether it is a cluster id.
 func (r *Router) noteID(address string, id []byte) bool {
 	if r.survey == nil || len(id) != len(r.cluster) {
 		return false
@@ -82,7 +82,8 @@ func (r *Router) noteID(address string, id []byte) bool {
 	return true
 }
 
-// surveyDecided reports whether the ids conflict, or a majority of the addresses have answered or are members of the coordinator.
+// surveyDecided reports whether the ids conflict, or a majority of the addresses have responded or are members of the
+// coordinator.
 func (r *Router) surveyDecided() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -96,8 +97,9 @@ func (r *Router) surveyDecided() bool {
 	return r.survey.conflict || known > len(r.survey.addresses)/2
 }
 
-// awaitSurvey waits, after the first map, for the addresses that have not answered. One that is down delays Open only briefly,
-// unless the cluster that has answered accounts for no majority of the addresses. The error says that the ids conflict.
+// awaitSurvey waits, after the first map, for the addresses that have not responded. One that is down delays Open only
+// briefly, unless the cluster that has responded accounts for no majority of the addresses. The error says that the ids
+// conflict.
 func (r *Router) awaitSurvey(ctx context.Context) error {
 	if r.survey == nil {
 		return nil
@@ -140,7 +142,7 @@ func (r *Router) compareIDs() {
 	r.failOpen()
 }
 
-// nodeStatus returns the status of the node at an address, or nil if it does not answer.
+// nodeStatus returns the status of the node at an address, or nil if it does not respond.
 func (r *Router) nodeStatus(address string) *pb.NodeStatusResponse {
 	connection, err := r.connect(address)
 	if err != nil {

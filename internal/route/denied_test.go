@@ -13,11 +13,10 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// TestNodesThatDenyTheCaller: a request of a caller whom the nodes do not let in any more, because its certificate has ended, gets
-// that answer soon, although it would wait for ever. A denial that passes, such as that of a certificate which is being replaced, does
-// no harm.
+// TestNodesThatDenyTheCaller: if the nodes deny a caller because its certificate has expired, a request fails promptly
+// even without a deadline. A transient denial, such as during certificate rotation, does not fail it.
 func TestNodesThatDenyTheCaller(t *testing.T) {
-	for name, passes := range map[string]bool{"for good": false, "for a moment": true} {
+	for name, passes := range map[string]bool{"permanent": false, "transient": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w, _, r := start(t, "a", nil)

@@ -35,7 +35,7 @@ var (
 	ErrWrongShard = errors.New("route: wrong shard")
 	// ErrWrongCluster: the server belongs to another cluster.
 	ErrWrongCluster = errors.New("route: wrong cluster")
-	// ErrNoCoordinator: a server answers at every coordinator address, but none is a coordinator.
+	// ErrNoCoordinator: a server responds at every coordinator address, but none is a coordinator.
 	ErrNoCoordinator = errors.New("route: no address belongs to a coordinator")
 	// ErrFutureTimestamp: the shard does not know that this timestamp was issued.
 	ErrFutureTimestamp = errors.New("route: future timestamp")

@@ -35,7 +35,7 @@ func TestPausedPrimaryIsAbandoned(t *testing.T) {
 	}
 }
 
-// TestResponsivePrimaryIsKept: the primary answers other requests of the group, and this one just takes long.
+// TestResponsivePrimaryIsKept: the primary responds to the group's other requests, and only this one is slow.
 func TestResponsivePrimaryIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, coordinator, r := start(t, "a", nil)

@@ -255,7 +255,7 @@ func (g *group) release(objects []string) {
 	}
 }
 
-// silent reports whether a node that did not answer a request in time should be suspected: the request was sent
+// silent reports whether a node that did not respond to a request in time should be suspected: the request was sent
 // long enough ago, and the node has sent nothing since.
 func silent(waited, sinceHeard time.Duration) bool {
 	return waited >= suspectAfter && sinceHeard >= waited

@@ -19,17 +19,17 @@ func TestGroupChoosesThePrimaryElseRoundRobin(t *testing.T) {
 	g := members()
 	require.Equal(t, "a", g.choose())
 	g.failed("b")
-	require.Equal(t, "a", g.choose(), "nobody was sent to b: its failure moves nothing")
+	require.Equal(t, "a", g.choose(), "no request was sent to b, so its failure changes nothing")
 	g.failed("a")
 	g.failed("a")
-	require.Equal(t, "b", g.choose(), "many failures of one address move on by one")
+	require.Equal(t, "b", g.choose(), "repeated failures of one address advance by only one member")
 	g.failed("b")
 	g.failed("c")
-	require.Equal(t, "a", g.choose(), "round the ring")
+	require.Equal(t, "a", g.choose(), "the choice wraps around")
 	require.True(t, g.learn(primaryAt(0, 4, "b")))
 	require.Equal(t, "b", g.choose())
 	g.failed("b")
-	require.Equal(t, "a", g.choose(), "a primary that fails is not asked again at once")
+	require.Equal(t, "a", g.choose(), "a failed primary is not retried immediately")
 	g.served("c")
 	require.Equal(t, "c", g.choose())
 }
@@ -89,12 +89,12 @@ func TestGroupRedirects(t *testing.T) {
 		{"in the same view, known already", primaryAt(1, 3, "c"), false, "a", to(1, 3, "c"), "c", false, "c"},
 		{"in the same view, suspected", primaryAt(1, 3, "c"), true, "a", to(1, 3, "c"), "c", false, "c"},
 		{"to itself", primaryAt(1, 3, "a"), false, "b", to(1, 4, "b"), "", false, "a"},
-		{"the primary knows nobody", primaryAt(1, 3, "c"), false, "c", to(1, 3, ""), "", false, "a"},
-		{"the primary points into the past", primaryAt(1, 3, "c"), false, "c", to(1, 2, "b"), "", false, "a"},
-		{"to a newcomer in a later epoch", primaryAt(1, 3, "a"), false, "a", to(2, 4, "d"), "d", true, "d"},
-		{"a later epoch counts before the view", primaryAt(1, 9, "a"), false, "b", to(2, 4, "d"), "d", true, "d"},
+		{"the primary knows no successor", primaryAt(1, 3, "c"), false, "c", to(1, 3, ""), "", false, "a"},
+		{"the primary redirects to an older view", primaryAt(1, 3, "c"), false, "c", to(1, 2, "b"), "", false, "a"},
+		{"to a new member in a later epoch", primaryAt(1, 3, "a"), false, "a", to(2, 4, "d"), "d", true, "d"},
+		{"a later epoch takes precedence over the view", primaryAt(1, 9, "a"), false, "b", to(2, 4, "d"), "d", true, "d"},
 		{"into an earlier epoch", primaryAt(2, 4, "c"), false, "a", to(1, 9, "b"), "", false, "c"},
-		{"into an epoch that is over by the map", Primary{Epoch: 0, View: 9}, false, "a", to(0, 10, "b"), "", false, "b"},
+		{"into an epoch that the map has superseded", Primary{Epoch: 0, View: 9}, false, "a", to(0, 10, "b"), "", false, "b"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			g := members()
@@ -109,9 +109,9 @@ func TestGroupRedirects(t *testing.T) {
 			require.Equal(t, c.follow, follow)
 			require.Equal(t, c.news, news)
 			require.Equal(t, c.asked, g.choose())
-			require.GreaterOrEqual(t, g.compare(c.known.Epoch, c.known.View), 0, "(epoch, view) never goes back")
+			require.GreaterOrEqual(t, g.compare(c.known.Epoch, c.known.View), 0, "(epoch, view) never decreases")
 			if c.news {
-				require.False(t, g.learn(primaryAt(c.told.Epoch, c.told.View-1, "z")), "what is older than a redirect does not undo it")
+				require.False(t, g.learn(primaryAt(c.told.Epoch, c.told.View-1, "z")), "an update older than a redirect does not undo it")
 				require.Equal(t, c.asked, g.choose())
 			}
 		})
@@ -135,12 +135,12 @@ func TestGroupMembersOfEpochs(t *testing.T) {
 		asked   string
 	}{
 		{"the same again", primaryAt(1, 3, "b"), 1, of("a", "b", "c"), false, []string{"a", "b", "c"}, "b"},
-		{"of an epoch that is over", primaryAt(1, 3, "b"), 0, of("x"), false, []string{"a", "b", "c"}, "b"},
-		{"the primary has stayed", primaryAt(1, 3, "b"), 2, of("b", "c", "d"), true, []string{"b", "c", "d"}, "b"},
+		{"from a past epoch", primaryAt(1, 3, "b"), 0, of("x"), false, []string{"a", "b", "c"}, "b"},
+		{"the primary is still a member", primaryAt(1, 3, "b"), 2, of("b", "c", "d"), true, []string{"b", "c", "d"}, "b"},
 		{"the primary has left", primaryAt(1, 3, "b"), 2, of("c", "d"), true, []string{"c", "d"}, "c"},
 		{"the primary is known from that epoch already", primaryAt(2, 4, "e"), 2, of("c", "d"), true, []string{"c", "d"}, "e"},
 		{"or from a later one", primaryAt(3, 9, "e"), 2, of("c", "d"), true, []string{"c", "d"}, "e"},
-		{"a witness is never asked", primaryAt(1, 3, "a"), 2, []Member{{Replica: 1, Address: "a", Witness: true}, {Replica: 2, Address: "b"}}, true, []string{"b"}, "b"},
+		{"a witness is never chosen", primaryAt(1, 3, "a"), 2, []Member{{Replica: 1, Address: "a", Witness: true}, {Replica: 2, Address: "b"}}, true, []string{"b"}, "b"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			g := members()
@@ -148,7 +148,7 @@ func TestGroupMembersOfEpochs(t *testing.T) {
 			require.Equal(t, c.changed, g.setMembers(c.epoch, c.members))
 			require.Equal(t, c.want, g.members)
 			require.Equal(t, c.asked, g.choose())
-			for range 4 { // whichever node fails, only members are asked
+			for range 4 { // whichever node fails, only members are chosen
 				g.failed(g.choose())
 				require.Contains(t, c.want, g.choose())
 			}
@@ -156,7 +156,7 @@ func TestGroupMembersOfEpochs(t *testing.T) {
 	}
 }
 
-// TestGroupForgetsEpochs: news from a past epoch do not restore an old member, in any view.
+// TestGroupForgetsEpochs: an update from a past epoch does not restore an old member, in any view.
 func TestGroupForgetsEpochs(t *testing.T) {
 	g := members()
 	g.learn(primaryAt(0, 9, "a"))
@@ -166,8 +166,8 @@ func TestGroupForgetsEpochs(t *testing.T) {
 	require.True(t, g.learn(primaryAt(1, 10, "d")))
 }
 
-// TestGroupIgnoresResponsesOlderThanAnUpdate: an answer of the old primary that arrives after the news about the new one does
-// not restore the old one.
+// TestGroupIgnoresResponsesOlderThanAnUpdate: a response from the old primary that arrives after the update about the
+// new one does not restore the old one.
 func TestGroupIgnoresResponsesOlderThanAnUpdate(t *testing.T) {
 	g := members()
 	g.learn(primaryAt(1, 3, "a"))
@@ -183,7 +183,7 @@ func TestGroupSuspects(t *testing.T) {
 		suspect bool
 	}{
 		{"broken", event{kind: eventBroken}, true},
-		{"no room for another client", event{kind: eventNoSession}, true},
+		{"client limit reached", event{kind: eventNoSession}, true},
 		{"silent", event{kind: eventDeadline, silent: true}, true},
 		{"expired, not silent", event{kind: eventDeadline}, false},
 		{"late and silent", event{kind: eventTimeout, silent: true}, true},
@@ -191,7 +191,7 @@ func TestGroupSuspects(t *testing.T) {
 		{"not serving yet", denied(pb.Code_CODE_UNAVAILABLE), true},
 		{"no such group there", denied(pb.Code_CODE_UNKNOWN_GROUP), true},
 		{"overloaded", denied(pb.Code_CODE_OVERLOADED), false},
-		{"refused for the request's own sake", denied(pb.Code_CODE_LIMIT), false},
+		{"rejected because of the request itself", denied(pb.Code_CODE_LIMIT), false},
 		{"answered", event{kind: eventResponse}, false},
 		{"closed", event{kind: eventClosed}, false},
 	} {
@@ -206,14 +206,14 @@ func TestGroupSuspects(t *testing.T) {
 }
 
 func TestSilence(t *testing.T) {
-	require.False(t, silent(suspectAfter-1, time.Hour), "asked too short a time ago")
-	require.False(t, silent(time.Second, time.Second-1), "something came since")
+	require.False(t, silent(suspectAfter-1, time.Hour), "the request is too recent")
+	require.False(t, silent(time.Second, time.Second-1), "the node has sent something since")
 	require.True(t, silent(time.Second, time.Second))
 }
 
 func TestStall(t *testing.T) {
-	require.EqualValues(t, 13, stalledAt(10, 2, 3), "an idle stream has its whole time again")
-	require.EqualValues(t, 15, stalledAt(10, 12, 3), "whatever it brings is a sign of life")
+	require.EqualValues(t, 13, stalledAt(10, 2, 3), "an idle stream gets the full timeout")
+	require.EqualValues(t, 15, stalledAt(10, 12, 3), "any received data shows that the node is alive")
 }
 
 func TestGroupWithoutMembersKeepsItsPrimary(t *testing.T) {

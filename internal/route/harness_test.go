@@ -33,7 +33,7 @@ type world struct {
 
 func newWorld(t *testing.T) *world { return &world{t: t, nodes: map[string]*fakeNode{}} }
 
-// dial connects to the node of an address, if it is up.
+// dial connects to the node at an address, if it is up.
 func (w *world) dial(ctx context.Context, address string) (net.Conn, error) {
 	w.mu.Lock()
 	n := w.nodes[address]
@@ -68,7 +68,7 @@ type received struct {
 	answer func(*pb.Response)
 }
 
-// fakeNode answers as its handler says, and records the requests.
+// fakeNode responds through its handler, and records the requests.
 type fakeNode struct {
 	pb.UnimplementedSessionServiceServer
 	pb.UnimplementedMapServiceServer
@@ -82,10 +82,10 @@ type fakeNode struct {
 	news    []*pb.WatchMapResponse
 	changed chan struct{}
 	frames  []*pb.SessionRequest
-	// greetings are the first frames of the streams. mute: the node sends no handshake.
+	// greetings are the first frames of the streams. If mute is set, the node sends no handshake.
 	greetings []*pb.SessionRequest
 	mute      bool
-	denies    error // what new streams get
+	denies    error // the handshake for new streams
 	cluster   []byte
 	streams   int
 	live      int
@@ -93,7 +93,7 @@ type fakeNode struct {
 	deaf      chan struct{} // streams are not read until it is closed; nil: they are read
 }
 
-// node starts a node that serves the coordinator's map, and answers requests with handle.
+// node starts a node that serves the coordinator's map, and serves requests with handle.
 func (w *world) node(address string, handle func(received)) *fakeNode {
 	n := &fakeNode{
 		world: w, address: address, listener: bufconn.Listen(1 << 20), server: grpc.NewServer(grpc.MaxRecvMsgSize(32<<20), grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second})),
@@ -132,7 +132,7 @@ func (n *fakeNode) handler(handle func(received)) {
 	n.handle = handle
 }
 
-// tell sends an update to all present and future watchers.
+// tell sends an update to all current and future watchers.
 func (n *fakeNode) tell(news *pb.WatchMapResponse) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -259,7 +259,7 @@ func shardPrimary(view uint64, address string) *pb.Primary {
 	return &pb.Primary{Group: 1, View: view, Replica: 1, Address: address}
 }
 
-// read returns a request to shard 1 that is identified by its oid.
+// read returns a request to shard 1 that is identified by its key.
 func read(name string) route.Call {
 	return route.Call{Group: 1, Resend: true, Request: &pb.Request{Body: &pb.Request_Read{Read: &pb.ReadRequest{Oids: [][]byte{[]byte(name)}}}}}
 }
@@ -271,15 +271,15 @@ func decide() route.Call {
 
 func name(request *pb.Request) string { return string(request.GetRead().GetOids()[0]) }
 
-// echo answers a read.
+// echo responds to a read.
 func echo(r received) {
 	r.answer(&pb.Response{Body: &pb.Response_Read{Read: &pb.ReadResponse{}}})
 }
 
-// never answers nothing.
+// never sends no response.
 func never(received) {}
 
-// deny answers with an error.
+// deny responds with an error.
 func deny(e *pb.Error) func(received) {
 	return func(r received) { r.answer(&pb.Response{Body: &pb.Response_Error{Error: e}}) }
 }

@@ -11,8 +11,8 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// TestWatchesLeaveSlotsFree: requests that wait for changes say nothing about their group's health, leave half of the places to others,
-// and go to the next primary at once when there is one.
+// TestWatchesLeaveSlotsFree: long polls do not affect their group's health, leave half of the slots to other requests,
+// and move to a new primary immediately.
 func TestWatchesLeaveSlotsFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, coordinator, r := start(t, "a", func(o *route.Options) { o.OutstandingMax, o.ReservedForEnd = 9, 1 })

@@ -48,7 +48,7 @@ func TestMapFromTheWire(t *testing.T) {
 		{"no version", func(m *pb.ShardMap) { m.Version = 0 }},
 		{"unknown technique", func(m *pb.ShardMap) { m.Technique = 9 }},
 		{"too few slots", func(m *pb.ShardMap) { m.Slots = m.Slots[1:] }},
-		{"a slot of nobody", func(m *pb.ShardMap) { m.Slots[3] = 4 }},
+		{"a slot of an unknown shard", func(m *pb.ShardMap) { m.Slots[3] = 4 }},
 		{"a slot of the coordinator", func(m *pb.ShardMap) { m.Slots[3] = 0 }},
 		{"no coordinator", func(m *pb.ShardMap) { m.Coordinator = nil }},
 		{"a coordinator that is not group 0", func(m *pb.ShardMap) { m.Coordinator.Id = 3 }},
@@ -68,7 +68,8 @@ func TestMapFromTheWire(t *testing.T) {
 	}
 }
 
-// TestMapWithRangePlacement: the map's splits and pins decide, and only the shards that may have names of a range are asked for it.
+// TestMapWithRangePlacement: the map's splits and pins decide, and only the shards that may have keys in a range are
+// chosen for it.
 func TestMapWithRangePlacement(t *testing.T) {
 	message := goodMap()
 	for slot := range message.Slots {
@@ -136,11 +137,11 @@ func TestOptions(t *testing.T) {
 	good := Options{Coordinators: []string{"a:1"}}
 	require.NoError(t, good.Validate())
 	for name, spoil := range map[string]func(*Options){
-		"no coordinators":         func(o *Options) { o.Coordinators = nil },
-		"an empty address":        func(o *Options) { o.Coordinators = []string{""} },
-		"less than nothing":       func(o *Options) { o.CallsMax = -1 },
-		"nothing but reserved":    func(o *Options) { o.OutstandingMax, o.ReservedForEnd = 4, 4 },
-		"pauses the wrong way up": func(o *Options) { o.BackoffMin, o.BackoffMax = 2, 1 },
+		"no coordinators":                   func(o *Options) { o.Coordinators = nil },
+		"an empty address":                  func(o *Options) { o.Coordinators = []string{""} },
+		"a negative limit":                  func(o *Options) { o.CallsMax = -1 },
+		"all slots reserved":                func(o *Options) { o.OutstandingMax, o.ReservedForEnd = 4, 4 },
+		"minimum backoff above the maximum": func(o *Options) { o.BackoffMin, o.BackoffMax = 2, 1 },
 	} {
 		o := good
 		spoil(&o)

@@ -277,8 +277,8 @@ func (w *mapWatcher) setAddresses(members, configured []string) {
 	}
 }
 
-// heard handles a message from an address, which may belong to a current, former or future member. It returns true
-// if another replica should be used instead.
+// heard handles a message from an address, which may belong to a current, former or future member. It returns true if
+// another replica should be used instead.
 func (w *mapWatcher) heard(from, primary string, member bool, now time.Duration) bool {
 	if primary != "" && primary != w.primary {
 		w.primary, w.notBefore = primary, 0
@@ -310,7 +310,7 @@ func (w *mapWatcher) heard(from, primary string, member bool, now time.Duration)
 // ended records the end of a stream, and returns the backoff before the next.
 func (w *mapWatcher) ended(address string, moved bool, now time.Duration, pause backoff, random uint64) time.Duration {
 	if moved {
-		// During a view change, two replicas may name each other.
+		// During a view change, two replicas may redirect to each other.
 		if w.moves++; w.moves > hopsMax {
 			return pause.delay(w.moves-hopsMax-1, random)
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestBatchesAreBounded: the coordinator issues only so many timestamps for one request.
+// TestBatchesAreBounded: the coordinator issues a limited number of timestamps per request.
 func TestBatchesAreBounded(t *testing.T) {
 	s := newTimestampBatcher(nil)
 	s.next.callers = txn.TimestampsMax
@@ -24,7 +24,7 @@ func TestWatch(t *testing.T) {
 	require.Equal(t, "a", w.next(0))
 	require.Zero(t, w.ended("a", false, 0, pause, 0), "the next one is tried at once")
 	require.Equal(t, "b", w.next(0))
-	require.Equal(t, 5*time.Millisecond, w.ended("b", false, 0, pause, 0), "then with growing pauses")
+	require.Equal(t, 5*time.Millisecond, w.ended("b", false, 0, pause, 0), "then with growing backoff")
 	require.Equal(t, "c", w.next(0))
 	require.Equal(t, 10*time.Millisecond, w.ended("c", false, 0, pause, 0))
 	require.Equal(t, "a", w.next(0))
@@ -34,8 +34,8 @@ func TestWatch(t *testing.T) {
 	require.Zero(t, w.ended("a", true, 0, pause, 0))
 	require.Equal(t, "c", w.next(0))
 	w.ended("c", false, time.Second, pause, 0)
-	require.Equal(t, "a", w.next(time.Second), "the primary was not reached: back to who answered")
-	require.False(t, w.heard("a", "c", true, time.Second), "and there it stays for a while")
+	require.Equal(t, "a", w.next(time.Second), "the primary is unreachable: return to the replica that responded")
+	require.False(t, w.heard("a", "c", true, time.Second), "the watch stays there for a while")
 	require.True(t, w.heard("a", "c", true, time.Second+primaryRetryDelay))
 	w.ended("a", true, time.Second+primaryRetryDelay, pause, 0)
 	require.Equal(t, "c", w.next(time.Second+primaryRetryDelay))
@@ -44,7 +44,8 @@ func TestWatch(t *testing.T) {
 	require.False(t, w.heard("b", "b", true, 4*time.Second))
 }
 
-// TestMapWatcherBreaksRedirectLoops: if two replicas name each other, the watch pauses between its connections to them.
+// TestMapWatcherBreaksRedirectLoops: if two replicas redirect to each other, the watch backs off between its
+// connections to them.
 func TestMapWatcherBreaksRedirectLoops(t *testing.T) {
 	pause := backoff{min: 10 * time.Millisecond, max: 80 * time.Millisecond}
 	w := &mapWatcher{}
@@ -74,15 +75,15 @@ func TestMapWatcherLeavesAReplicaWithoutAPrimary(t *testing.T) {
 	require.False(t, w.heard("a", "", true, time.Second+noPrimaryTimeout-1))
 	require.True(t, w.heard("a", "", true, time.Second+noPrimaryTimeout))
 	require.Equal(t, "b", w.next(time.Second+noPrimaryTimeout))
-	require.False(t, w.heard("b", "", true, time.Second+noPrimaryTimeout), "which has its time, too")
+	require.False(t, w.heard("b", "", true, time.Second+noPrimaryTimeout), "that replica also gets the full timeout")
 	require.False(t, w.heard("b", "b", true, time.Second+2*noPrimaryTimeout))
 	require.False(t, w.heard("b", "", true, time.Second+3*noPrimaryTimeout), "it was the primary in between")
 	require.True(t, w.heard("b", "", true, time.Second+4*noPrimaryTimeout))
 	require.Equal(t, "a", w.next(time.Second+4*noPrimaryTimeout))
 }
 
-// TestMapWatcherLeavesAFormerMember: a former member names the current members, and is no longer used. If none of them can
-// be reached, the watch tries the next configured address, after a pause.
+// TestMapWatcherLeavesAFormerMember: a former member reports the current members, and is no longer used. If none of
+// them can be reached, the watch tries the next configured address, after a backoff.
 func TestMapWatcherLeavesAFormerMember(t *testing.T) {
 	pause := backoff{min: 10 * time.Millisecond, max: 80 * time.Millisecond}
 	w := &mapWatcher{}
@@ -91,7 +92,7 @@ func TestMapWatcherLeavesAFormerMember(t *testing.T) {
 	require.Zero(t, w.ended("a", true, 0, pause, 0))
 	require.Equal(t, "d", w.next(0), "the primary that it knows")
 	w.ended("d", false, 0, pause, 0)
-	require.Equal(t, "b", w.next(0), "it is not reached; and a has nothing else to say")
+	require.Equal(t, "b", w.next(0), "it is unreachable, and a has no other address to offer")
 	require.True(t, w.heard("b", "d", false, 0))
 	require.Zero(t, w.ended("b", true, 0, pause, 0))
 	require.Equal(t, "a", w.next(0), "d was tried already")
@@ -101,16 +102,16 @@ func TestMapWatcherLeavesAFormerMember(t *testing.T) {
 		require.True(t, w.heard(at, "d", false, 0), "never")
 		last = w.ended(at, true, 0, pause, 0)
 	}
-	require.Equal(t, 40*time.Millisecond, last, "slower and slower")
+	require.Equal(t, 40*time.Millisecond, last, "the backoff grows")
 
 	w.setAddresses([]string{"d", "e"}, []string{"a", "b"})
 	require.Equal(t, "d", w.next(0))
 	w.ended("d", false, 0, pause, 0)
-	require.Equal(t, "e", w.next(0), "those who came after")
+	require.Equal(t, "e", w.next(0), "its successors")
 	require.False(t, w.heard("e", "e", true, 0))
 
 	require.True(t, w.heard("e", "", false, 0))
-	require.Equal(t, "a", w.next(0), "a primary that says it is no member is none")
+	require.Equal(t, "a", w.next(0), "a primary that reports that it is not a member is not used")
 }
 
 func TestMapWatcherPrefersCurrentMembers(t *testing.T) {

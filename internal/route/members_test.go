@@ -42,8 +42,8 @@ func replaced(version, epoch uint64, addresses ...string) *pb.ShardMap {
 	return m
 }
 
-// TestMembersAreReplaced: all members are replaced. Paused requests are sent to the new ones immediately, the old
-// ones are no longer used, and the witness is never asked.
+// TestMembersAreReplaced: all members are replaced. Requests in backoff are sent to the new ones immediately, the old
+// ones are no longer used, and the witness is never chosen.
 func TestMembersAreReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, c, r := start(t, "", nil)
@@ -52,7 +52,7 @@ func TestMembersAreReplaced(t *testing.T) {
 		newcomer, other, witness := w.node("d", echo), w.node("e", echo), w.node("f", echo)
 		waiting := send(r, read("x"))
 		time.Sleep(10 * time.Second)
-		require.Empty(t, waiting, "those who are known know nobody")
+		require.Empty(t, waiting, "the known members know no primary")
 		before := 0
 		for _, n := range old {
 			before += len(n.requests())
@@ -61,7 +61,7 @@ func TestMembersAreReplaced(t *testing.T) {
 		began := time.Now()
 		c.tell(&pb.WatchMapResponse{Map: replaced(2, 1, "d", "e", "f")})
 		require.NoError(t, (<-waiting).err)
-		require.Zero(t, time.Since(began), "its pause is over")
+		require.Zero(t, time.Since(began), "the backoff is cut short")
 		newcomer.handler(deny(&pb.Error{Code: pb.Code_CODE_UNAVAILABLE}))
 		require.EqualValues(t, 1, r.Map().Epoch(1))
 		for range 5 {
@@ -72,9 +72,9 @@ func TestMembersAreReplaced(t *testing.T) {
 		after := 0
 		for _, n := range old {
 			after += len(n.requests())
-			require.Zero(t, n.open(), "nothing is to be said there any more")
+			require.Zero(t, n.open(), "the former member receives no more requests")
 		}
-		require.LessOrEqual(t, after, before+1, "one may have been on its way")
+		require.LessOrEqual(t, after, before+1, "one may have been in flight")
 		require.LessOrEqual(t, len(newcomer.requests()), 2)
 		require.Len(t, other.requests(), 5)
 		require.Empty(t, witness.requests())
@@ -82,7 +82,7 @@ func TestMembersAreReplaced(t *testing.T) {
 	})
 }
 
-// TestRedirectIntoALaterEpoch: a former member names the primary of its successors, which is not in any map yet.
+// TestRedirectIntoALaterEpoch: a former member redirects to the primary of its successors, which is not in any map yet.
 func TestRedirectIntoALaterEpoch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, c, r := start(t, "", nil)
@@ -129,12 +129,12 @@ func TestTheWatchMovesToNewCoordinators(t *testing.T) {
 		require.EqualValues(t, 99, r.Bound())
 		synctest.Wait()
 		epoch, addresses := kept.get()
-		require.Equal(t, []string{"c8", "c9"}, addresses, "for those who come later")
+		require.Equal(t, []string{"c8", "c9"}, addresses, "saved for later clients")
 		require.EqualValues(t, 7, epoch)
 		timestamp, err := r.Timestamp(t.Context())
 		require.NoError(t, err)
 		require.EqualValues(t, 77, timestamp)
-		require.Empty(t, left.requests(), "it is not asked: it is no member")
+		require.Empty(t, left.requests(), "a former member receives no requests")
 
 		left.stop()
 		c9.tell(&pb.WatchMapResponse{Bound: 100})
@@ -143,9 +143,9 @@ func TestTheWatchMovesToNewCoordinators(t *testing.T) {
 	})
 }
 
-// TestCoordinatorReturnsAfterAnOutage: a replica that does not know that it is no longer a member is not believed by
-// clients with newer information. They ask the last known members; and if a replica knows no primary for a while,
-// they try the next address.
+// TestCoordinatorReturnsAfterAnOutage: a replica that does not know that it is no longer a member is ignored by clients
+// with newer information. They contact the last known members; and if a replica knows no primary for a while, they try
+// the next address.
 func TestCoordinatorReturnsAfterAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -156,7 +156,7 @@ func TestCoordinatorReturnsAfterAnOutage(t *testing.T) {
 			o.Coordinators, o.CoordinatorsEpoch = []string{"c8", "c9", "c1"}, 7
 			o.KeepCoordinators = kept.keep
 		})
-		require.EqualValues(t, 1, r.Map().Version, "it is better than nothing")
+		require.EqualValues(t, 1, r.Map().Version, "it is used as a last resort")
 		synctest.Wait()
 		epoch, addresses := kept.get()
 		require.EqualValues(t, 7, epoch)

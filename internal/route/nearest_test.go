@@ -11,21 +11,21 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// anywhere returns a read that any replica of shard 1 may answer.
+// anywhere returns a read that any replica of shard 1 may serve.
 func anywhere() route.Call {
 	return route.Call{Group: 1, Resend: true, Paced: true, Request: &pb.Request{Body: &pb.Request_Snapshot{Snapshot: &pb.SnapshotRequest{
 		Timestamp: 1, Oids: [][]byte{[]byte("x")}, Anywhere: true,
 	}}}}
 }
 
-// after answers a read after a while.
+// after responds to a read after a delay.
 func after(wait time.Duration) func(received) {
 	return func(r received) {
 		time.AfterFunc(wait, func() { r.answer(&pb.Response{Body: &pb.Response_Snapshot{Snapshot: &pb.SnapshotResponse{}}}) })
 	}
 }
 
-// readAnywhere sends reads one after the other, and returns how many each node got, and the longest time.
+// readAnywhere sends reads one after the other, and returns how many each node got, and the highest latency.
 func readAnywhere(t *testing.T, r *route.Router, count int, nodes ...*fakeNode) (got []int, longest time.Duration) {
 	t.Helper()
 	for _, n := range nodes {
@@ -45,7 +45,7 @@ func readAnywhere(t *testing.T, r *route.Router, count int, nodes ...*fakeNode) 
 	return got, longest
 }
 
-// TestReadsAnywhereGoToTheNearest: a few reads find out which replica that is, every minute again.
+// TestReadsAnywhereGoToTheNearest: a few reads probe for the nearest replica, once a minute.
 func TestReadsAnywhereGoToTheNearest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, _, r := start(t, "a", nil)
@@ -82,7 +82,7 @@ func TestReadsAnywhereAreSpread(t *testing.T) {
 	})
 }
 
-// TestReplicasThatAreBehind are asked again only now and then, and the primary answers meanwhile.
+// TestReplicasThatAreBehind are retried only occasionally, and the primary serves the reads meanwhile.
 func TestReplicasThatAreBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, _, r := start(t, "a", nil)

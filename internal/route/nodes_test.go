@@ -45,7 +45,7 @@ func mapOf(t *testing.T, version, epoch uint64, addresses ...string) *Map {
 func (r *Router) known() []string { return slices.Sorted(maps.Keys(r.nodes)) }
 
 // TestUnusedNodesAreClosed: if no group chooses a node any more, its connection is closed as soon as no request waits
-// for an answer, and it was idle for a while.
+// for a response and it has been idle for a while.
 func TestUnusedNodesAreClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := unconnected(t)
@@ -60,7 +60,7 @@ func TestUnusedNodesAreClosed(t *testing.T) {
 		require.Equal(t, []string{"c", "x", "y", "z"}, r.known(), "they may soon be used again")
 		time.Sleep(idleMax)
 		r.updatePrimaries(nil)
-		require.Equal(t, []string{"c", "x", "y"}, r.known(), "an answer is to come from y")
+		require.Equal(t, []string{"c", "x", "y"}, r.known(), "a response from y is pending")
 		delete(y.sent, 1)
 		r.updatePrimaries([]*pb.Primary{{Group: 1, Epoch: 2, View: 9, Address: "z"}})
 		require.Equal(t, []string{"c"}, r.known())

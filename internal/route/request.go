@@ -15,7 +15,7 @@ import (
 // never is a time that is never reached.
 const never = math.MaxInt64
 
-// messageBytesMax leaves room for the frame around a request.
+// messageBytesMax leaves space for the frame around a request.
 const messageBytesMax = txn.MessageBytesMax - 4096
 
 // manyKeys is the number of keys above which a read counts as a read of one shared, unnamed key.

@@ -24,8 +24,8 @@ const (
 	rest   = stepBackoff
 )
 
-// TestRetryDecisionForEveryEvent goes through all events, for requests that may and may not be sent again, and after an earlier
-// copy that may have had an effect. What happens to a later copy never makes such a request certain.
+// TestRetryDecisionForEveryEvent covers all events, for requests that may and may not be resent, and after an earlier
+// attempt that may have had an effect. The result of a later attempt never makes that request's outcome certain.
 func TestRetryDecisionForEveryEvent(t *testing.T) {
 	type result struct {
 		kind    stepKind
@@ -38,18 +38,18 @@ func TestRetryDecisionForEveryEvent(t *testing.T) {
 	}{
 		{"answered", event{kind: eventResponse}, result{finish, false}, result{finish, false}},
 		{"written, and then its stream broke", event{kind: eventBroken}, result{finish, true}, result{again, true}},
-		{"written, and not answered in time", event{kind: eventTimeout}, result{finish, true}, result{again, true}},
-		{"no room for another client", event{kind: eventNoSession}, result{rest, false}, result{rest, false}},
+		{"written, then timed out", event{kind: eventTimeout}, result{finish, true}, result{again, true}},
+		{"client limit reached", event{kind: eventNoSession}, result{rest, false}, result{rest, false}},
 		{"expired unwritten", event{kind: eventDeadline}, result{finish, false}, result{finish, false}},
 		{"expired and written", event{kind: eventDeadline, written: true}, result{finish, true}, result{finish, true}},
 		{"closed unwritten", event{kind: eventClosed}, result{finish, false}, result{finish, false}},
 		{"closed and written", event{kind: eventClosed, written: true}, result{finish, true}, result{finish, true}},
 
 		{"redirected", redirectedTo("b"), result{again, false}, result{again, false}},
-		{"redirected to nobody", redirectedTo(""), result{rest, false}, result{rest, false}},
+		{"redirected without an address", redirectedTo(""), result{rest, false}, result{rest, false}},
 		{"redirected to itself", redirectedTo("a"), result{rest, false}, result{rest, false}},
 		{
-			"redirected to a node that was just not reached",
+			"redirected to a node that was just unreachable",
 			event{kind: eventRejected, address: "a", unreachable: true, refusal: redirectedTo("b").refusal},
 			result{rest, false},
 			result{rest, false},
@@ -59,8 +59,8 @@ func TestRetryDecisionForEveryEvent(t *testing.T) {
 		{"no replica of the group there", denied(pb.Code_CODE_UNKNOWN_GROUP), result{rest, false}, result{rest, false}},
 		{"unknown at the server", denied(pb.Code_CODE_OUTCOME_UNKNOWN), result{finish, true}, result{rest, true}},
 		{"a failure inside the server", denied(pb.Code_CODE_INTERNAL), result{finish, true}, result{finish, true}},
-		{"a refusal without a code", denied(pb.Code_CODE_UNSPECIFIED), result{finish, true}, result{finish, true}},
-		{"a code that is not known here", denied(99), result{finish, true}, result{finish, true}},
+		{"a rejection without a code", denied(pb.Code_CODE_UNSPECIFIED), result{finish, true}, result{finish, true}},
+		{"an unknown code", denied(99), result{finish, true}, result{finish, true}},
 		{"the wrong shard", denied(pb.Code_CODE_WRONG_SHARD), result{finish, false}, result{finish, false}},
 		{"a malformed request", denied(pb.Code_CODE_INVALID_ARGUMENT), result{finish, false}, result{finish, false}},
 		{"a limit", denied(pb.Code_CODE_LIMIT), result{finish, false}, result{finish, false}},
@@ -68,7 +68,7 @@ func TestRetryDecisionForEveryEvent(t *testing.T) {
 		{"another version", denied(pb.Code_CODE_VERSION), result{finish, false}, result{finish, false}},
 		{"a timestamp from the future", denied(pb.Code_CODE_FUTURE_TIMESTAMP), result{finish, false}, result{finish, false}},
 		{"an old snapshot", denied(pb.Code_CODE_SNAPSHOT_TOO_OLD), result{finish, false}, result{finish, false}},
-		{"time used up at the server", denied(pb.Code_CODE_DEADLINE), result{finish, false}, result{rest, false}},
+		{"deadline exceeded at the server", denied(pb.Code_CODE_DEADLINE), result{finish, false}, result{rest, false}},
 	} {
 		for _, resend := range []bool{false, true} {
 			for _, before := range []bool{false, true} {
@@ -86,16 +86,16 @@ func TestRetryDecisionForEveryEvent(t *testing.T) {
 	}
 }
 
-// TestRetryDecisionsInSequence: the number of tries without a pause, and at a full node, is limited.
+// TestRetryDecisionsInSequence: the number of retries without backoff, and at an overloaded node, is limited.
 func TestRetryDecisionsInSequence(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		event event
 		steps []stepKind
 	}{
-		{"replicas that point at each other", redirectedTo("b"), []stepKind{again, again, again, rest, again}},
+		{"replicas that redirect to each other", redirectedTo("b"), []stepKind{again, again, again, rest, again}},
 		{"streams that break", event{kind: eventBroken}, []stepKind{again, again, again, rest, again}},
-		{"a node that stays full", event{kind: eventNoSession}, []stepKind{rest, rest, rest, rest, finish}},
+		{"a node that stays overloaded", event{kind: eventNoSession}, []stepKind{rest, rest, rest, rest, finish}},
 	} {
 		way, g := retryState{resend: true}, members()
 		var steps []stepKind

@@ -26,7 +26,7 @@ func start(t *testing.T, primary string, change func(*route.Options)) (*world, *
 	}
 	c.tell(news)
 	r := w.router(change)
-	synctest.Wait() // for the rest of the news
+	synctest.Wait() // for the remaining updates
 	return w, c, r
 }
 
@@ -113,17 +113,17 @@ func TestSendFollowsRedirects(t *testing.T) {
 		began := time.Now()
 		_, err := r.Do(t.Context(), read("x"))
 		require.NoError(t, err)
-		require.Zero(t, time.Since(began), "a redirect costs no pause")
+		require.Zero(t, time.Since(began), "a redirect costs no backoff")
 		_, err = r.Do(t.Context(), read("y"))
 		require.NoError(t, err)
-		require.Len(t, a.requests(), 1, "what was learnt is remembered")
+		require.Len(t, a.requests(), 1, "the Router remembers the primary")
 		require.Len(t, b.requests(), 2)
 		require.Equal(t, "b", r.Primaries()[0].Address)
 	})
 }
 
-// TestSendRetriesRejectionsWithoutEffect: a request is repeated until it succeeds or its deadline passes; the
-// error then has the last refusal.
+// TestSendRetriesRejectionsWithoutEffect: a request is retried until it succeeds or its deadline passes; the error then
+// has the last rejection.
 func TestSendRetriesRejectionsWithoutEffect(t *testing.T) {
 	for _, code := range []pb.Code{
 		pb.Code_CODE_UNAVAILABLE, pb.Code_CODE_OVERLOADED, pb.Code_CODE_NOT_PRIMARY, pb.Code_CODE_UNKNOWN_GROUP,
@@ -144,7 +144,7 @@ func TestSendRetriesRejectionsWithoutEffect(t *testing.T) {
 				require.WithinDuration(t, call.Deadline, time.Now(), 10*time.Millisecond)
 				tries := len(a.requests())
 				require.Greater(t, tries, 3)
-				require.Less(t, tries, 60, "pauses grow")
+				require.Less(t, tries, 60, "the backoff grows")
 
 				outcomes := send(r, read("y"))
 				time.Sleep(50 * time.Millisecond)
@@ -174,12 +174,12 @@ func TestSendDoesNotRetryPermanentErrors(t *testing.T) {
 		_, err = r.Do(t.Context(), read(strings.Repeat("x", txn.MessageBytesMax)))
 		require.ErrorIs(t, err, route.ErrLimit)
 		require.True(t, route.Certain(err))
-		require.Len(t, a.requests(), 1, "what is too large is not sent")
+		require.Len(t, a.requests(), 1, "an oversized request is not sent")
 	})
 }
 
-// TestFailover: the primary fails. Requests continue as soon as the next primary is known, long before their pauses
-// end.
+// TestFailover: the primary fails. Requests continue as soon as the next primary is known, long before their backoff
+// ends.
 func TestFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, c, r := start(t, "a", func(o *route.Options) { o.BackoffMin, o.BackoffMax, o.ReconnectMax = time.Hour, time.Hour, time.Hour })
@@ -222,15 +222,14 @@ func TestBrokenStream(t *testing.T) {
 				require.ErrorIs(t, o.err, route.ErrOutcomeUnknown)
 				require.False(t, route.Certain(o.err))
 				_, err := r.Do(t.Context(), read("y"))
-				require.NoError(t, err, "the Router connects again")
+				require.NoError(t, err, "the Router reconnects")
 				require.Len(t, again.requests(), 1)
 			})
 		})
 	}
 }
 
-// TestDeadlineOfAWrittenRequest: its outcome is unknown, while a request that was still waiting certainly did not
-// happen.
+// The outcome of a written request is unknown after its deadline, while a request that was still queued had no effect.
 func TestDeadlines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, _, r := start(t, "a", func(o *route.Options) { o.OutstandingMax, o.ReservedForEnd = 4, 1 })
@@ -242,7 +241,7 @@ func TestDeadlines(t *testing.T) {
 			all = append(all, send(r, call))
 		}
 		synctest.Wait()
-		require.Len(t, a.requests(), 3, "bounded, with a place kept")
+		require.Len(t, a.requests(), 3, "bounded, with a reserved slot")
 		require.InDelta(t, 300, a.requests()[0].GetRemainingMillis(), 1)
 		for i, outcomes := range all {
 			o := <-outcomes
@@ -321,9 +320,9 @@ func TestOrder(t *testing.T) {
 	})
 }
 
-// TestNothingIsWrittenBeforeTheHandshake: no requests are sent to a server of another cluster that has taken over
-// the primary's address, nor to one that accepts connections but sends no handshake. The requests certainly did not
-// happen, and other replicas are asked.
+// TestNothingIsWrittenBeforeTheHandshake: no requests are sent to a server of another cluster that has taken over the
+// primary's address, nor to one that accepts connections but sends no handshake. The requests have no effect, and are
+// retried at other replicas.
 func TestNothingIsWrittenBeforeTheHandshake(t *testing.T) {
 	for name, change := range map[string]func(*fakeNode){
 		"another cluster": func(n *fakeNode) { n.cluster = make([]byte, 16) },
@@ -364,8 +363,8 @@ func TestBounds(t *testing.T) {
 	})
 }
 
-// TestDoGivesUpWithItsContext: Do returns the context's cause; the request certainly did not happen only if nothing
-// was written.
+// TestDoGivesUpWithItsContext: Do returns the context's cause; the request is known to have had no effect only if
+// nothing was written.
 func TestDoGivesUpWithItsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, _, r := start(t, "a", nil)
@@ -392,8 +391,8 @@ func TestDoGivesUpWithItsContext(t *testing.T) {
 	})
 }
 
-// TestSilentPrimaryIsLeft: a primary that hangs does not break its connections. After one request got no answer
-// before its deadline, the next request goes to another member, and finally the stream is given up.
+// TestSilentPrimaryIsLeft: a primary that hangs does not break its connections. After one request got no response
+// before its deadline, the next request goes to another member, and finally the stream is closed.
 func TestSilentPrimaryIsLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, _, r := start(t, "a", nil)
@@ -431,9 +430,9 @@ func TestIdleStreamSurvivesOneLateResponse(t *testing.T) {
 		hurried.Deadline = time.Now().Add(20 * time.Millisecond)
 		require.ErrorIs(t, (<-send(r, hurried)).err, route.ErrDeadline)
 		time.Sleep(time.Second)
-		require.Empty(t, outcomes, "the other request is still under way")
+		require.Empty(t, outcomes, "the other request is still in flight")
 		time.Sleep(route.DefaultStallTimeout)
-		require.ErrorIs(t, (<-outcomes).err, route.ErrOutcomeUnknown, "until the silence is too long")
+		require.ErrorIs(t, (<-outcomes).err, route.ErrOutcomeUnknown, "until the stream times out")
 	})
 }
 

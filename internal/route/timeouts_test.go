@@ -14,13 +14,13 @@ func TestRTTEstimator(t *testing.T) {
 	for range 3 {
 		p.backOff(1, 2, 0)
 	}
-	require.Equal(t, 2*timeoutMin, p.timeout(0), "what expires together doubles once")
+	require.Equal(t, 2*timeoutMin, p.timeout(0), "simultaneous timeouts double it only once")
 	for now := range int64(10) {
 		p.backOff(now+3, now+3, 0)
 	}
 	require.Equal(t, timeoutMax, p.timeout(0))
 	p.observe(0, 1<<20)
-	require.Equal(t, timeoutMax, p.timeout(0), "only answers to small requests say how fast the group is")
+	require.Equal(t, timeoutMax, p.timeout(0), "only responses to small requests measure the group's latency")
 	p.observe(0, 0)
 	require.Equal(t, timeoutMin, p.timeout(0))
 }
@@ -39,8 +39,8 @@ func TestTimeoutAdaptsToASlowGroup(t *testing.T) {
 	require.Equal(t, timeoutMax, p.timeout(0))
 }
 
-// TestTimeoutAdaptsToASlowLink: if a connection is too slow for large requests, their time grows until they arrive; a request that
-// is sent again and again would never arrive. The longer time is forgotten when a request arrives sooner.
+// TestTimeoutAdaptsToASlowLink: if a connection is too slow for large requests, their timeout grows until they arrive;
+// a request that is constantly resent would never arrive. The longer timeout is reset when a request arrives sooner.
 func TestTimeoutAdaptsToASlowLink(t *testing.T) {
 	p, now := &rttEstimator{}, int64(0)
 	for tries := 0; p.timeout(16<<20) < 10*time.Second; tries++ {
@@ -59,7 +59,7 @@ func TestTimeoutAdaptsToASlowLink(t *testing.T) {
 	require.Equal(t, timeoutMin+16*timeoutPerMiB, p.timeout(16<<20))
 }
 
-// TestMinRTT: a time counts for one to two minutes.
+// TestMinRTT: a sample counts for one to two minutes.
 func TestMinRTT(t *testing.T) {
 	s, begin := &MinRTT{}, time.Unix(1e9, 0)
 	at := func(after time.Duration) time.Duration { return s.At(begin.Add(after)) }
@@ -72,5 +72,5 @@ func TestMinRTT(t *testing.T) {
 	require.Equal(t, 4*time.Millisecond, at(2*minRTTWindow))
 	require.Zero(t, at(4*minRTTWindow))
 	s.Add(begin.Add(5*minRTTWindow), 0)
-	require.Equal(t, time.Duration(1), at(5*minRTTWindow), "0 would be none")
+	require.Equal(t, time.Duration(1), at(5*minRTTWindow), "0 would mean no sample")
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// oracle answers requests for timestamps when the test says so.
+// oracle holds timestamp requests until the test releases them.
 type oracle struct {
 	mu     sync.Mutex
 	next   uint64
@@ -29,7 +29,7 @@ func (o *oracle) handle(r received) {
 	o.counts = append(o.counts, r.GetTimestamps().GetCount())
 }
 
-// answer answers all delayed requests; the timestamps are issued at this moment.
+// answer responds to all delayed requests; the timestamps are issued at this moment.
 func (o *oracle) answer() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -47,9 +47,9 @@ func (o *oracle) asked() []uint32 {
 	return append([]uint32(nil), o.counts...)
 }
 
-// TestTimestampRequestsAreBatched: there is one request at a time. Callers that arrive meanwhile share the next one, which
-// asks for as many timestamps as there are callers. No caller gets a timestamp from a request that was sent before
-// its call.
+// TestTimestampRequestsAreBatched: one request is in flight at a time. Callers that arrive meanwhile share the next
+// one, which fetches as many timestamps as there are callers. No caller gets a timestamp from a request that was sent
+// before its call.
 func TestTimestampRequestsAreBatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, c, r := start(t, "", nil)
@@ -65,7 +65,7 @@ func TestTimestampRequestsAreBatched(t *testing.T) {
 				defer mu.Unlock()
 				require.NoError(t, err)
 				require.Greater(t, uint64(timestamp), above)
-				require.False(t, got[timestamp], "nobody else gets it")
+				require.False(t, got[timestamp], "no other caller gets the same timestamp")
 				got[timestamp] = true
 			})
 			synctest.Wait()
@@ -97,7 +97,7 @@ func TestTimestampRequestsAreBatched(t *testing.T) {
 	})
 }
 
-// TestTimestampRequestsAreRetried: a lost request is repeated, if necessary at another replica, as long as a caller
+// TestTimestampRequestsAreRetried: a lost request is retried, if necessary at another replica, as long as a caller
 // waits.
 func TestTimestampRequestsAreRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -130,7 +130,7 @@ func TestInvalidTimestampResponses(t *testing.T) {
 	}{
 		{"zero", &pb.Response{Body: &pb.Response_Timestamps{Timestamps: &pb.TimestampsResponse{Count: 1}}}},
 		{"another count", &pb.Response{Body: &pb.Response_Timestamps{Timestamps: &pb.TimestampsResponse{First: 20, Count: 2}}}},
-		{"handed out before", &pb.Response{Body: &pb.Response_Timestamps{Timestamps: &pb.TimestampsResponse{First: 10, Count: 1}}}},
+		{"already issued", &pb.Response{Body: &pb.Response_Timestamps{Timestamps: &pb.TimestampsResponse{First: 10, Count: 1}}}},
 		{"another body", &pb.Response{Body: &pb.Response_Bound{Bound: &pb.BoundResponse{Bound: 20}}}},
 		{"no body", &pb.Response{}},
 	} {
@@ -184,11 +184,11 @@ func TestReportPrimary(t *testing.T) {
 		require.True(t, group.GetMembers()[1].GetWitness())
 		require.Equal(t, "y", group.GetMembers()[1].GetAddress())
 		require.NoError(t, r.ReportPrimary(t.Context(), route.Primary{Group: 1, View: 3, Replica: 4, Address: "x"}, nil))
-		require.Nil(t, c.requests()[1].GetReportPrimary().GetGroup(), "it does not say")
+		require.Nil(t, c.requests()[1].GetReportPrimary().GetGroup(), "the field is not set")
 	})
 }
 
-// TestPrefetchTimestamp: a caller that asks and does not wait counts like the others, until it gives up.
+// TestPrefetchTimestamp: a prefetch counts as a waiting caller until it is cancelled.
 func TestPrefetchTimestamp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, c, r := start(t, "", nil)
@@ -200,7 +200,7 @@ func TestPrefetchTimestamp(t *testing.T) {
 		second.Discard()
 		o.answer()
 		synctest.Wait()
-		require.Equal(t, []uint32{1, 1}, o.asked(), "nobody else waits")
+		require.Equal(t, []uint32{1, 1}, o.asked(), "no other caller is waiting")
 		third.Discard()
 		fourth := r.PrefetchTimestamp()
 		o.answer()
@@ -220,8 +220,8 @@ func TestPrefetchTimestamp(t *testing.T) {
 	})
 }
 
-// Schedule 10: timestamp 100 is issued for a caller that gives up, and its answer is long on its way. Another client gets 101, commits
-// and answers. A caller that asks only then gets a timestamp above 101, though 100 arrives first and is free.
+// Timestamp 100 is issued for a caller that gives up, and the response is delayed. Another client gets 101 and commits.
+// A caller that starts after that commit gets a timestamp above 101, although 100 arrives first and is unused.
 func TestATimestampIsIssuedAfterTheCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, c, r := start(t, "", nil)

@@ -11,8 +11,8 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// TestWithdraw: a request can be withdrawn only while no copy of it can have had an effect. Then none is ever written,
-// even if its group becomes reachable at the same moment.
+// TestWithdraw: a request can be withdrawn only while no attempt of it can have had an effect. Then none is ever
+// written, even if its group becomes reachable at the same moment.
 func TestWithdraw(t *testing.T) {
 	for name, c := range map[string]struct {
 		handle   func(received) // nil: the node is down
@@ -21,12 +21,12 @@ func TestWithdraw(t *testing.T) {
 		recalled bool
 	}{
 		"waits for a node that is down":     {recalled: true},
-		"pauses after a refusal":            {handle: deny(&pb.Error{Code: pb.Code_CODE_OVERLOADED}), recalled: true},
+		"in backoff after a rejection":      {handle: deny(&pb.Error{Code: pb.Code_CODE_OVERLOADED}), recalled: true},
 		"written":                           {handle: never},
 		"answered":                          {handle: echo},
-		"sent again after its stream broke": {handle: never, resend: true, breaks: true},
-		"unknown at the server, sent again": {handle: deny(&pb.Error{Code: pb.Code_CODE_OUTCOME_UNKNOWN}), resend: true},
-		"over, with an unknown outcome":     {handle: never, breaks: true},
+		"resent after its stream broke":     {handle: never, resend: true, breaks: true},
+		"unknown at the server, resent":     {handle: deny(&pb.Error{Code: pb.Code_CODE_OUTCOME_UNKNOWN}), resend: true},
+		"finished, with an unknown outcome": {handle: never, breaks: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -57,7 +57,7 @@ func TestWithdraw(t *testing.T) {
 	}
 }
 
-// TestWithdrawnRequestIsNeverWritten: its node gets room for it at the moment at which it is withdrawn.
+// TestWithdrawnRequestIsNeverWritten: capacity becomes available at its node just as it is withdrawn.
 func TestWithdrawnRequestIsNeverWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, _, r := start(t, "a", func(o *route.Options) { o.OutstandingMax, o.ReservedForEnd = 2, 1 })

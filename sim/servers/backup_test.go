@@ -68,7 +68,7 @@ func TestBackupsUnderFaults(t *testing.T) {
 				if err = c.ViewAt(ctx, done.Timestamp, all(state)); err == nil {
 					states[done.Timestamp] = state
 				}
-				t.Logf("backup %d: %v, %d objects; reading its state: %v", i, time.Since(began), done.Objects, err)
+				t.Logf("backup %d: %v, %d keys; reading its state: %v", i, time.Since(began), done.Objects, err)
 			}
 		}
 		stop()

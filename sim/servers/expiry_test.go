@@ -41,7 +41,7 @@ func readers(ctx context.Context, k *clerk.Clerk) map[string]func(key string) (v
 	}
 }
 
-// TestNoReadReturnsAnExpiredKey: the shard is idle, so only the read itself can tell it the time.
+// TestNoReadReturnsAnExpiredKey: the shard is idle, so only the read itself can advance its time.
 func TestNoReadReturnsAnExpiredKey(t *testing.T) {
 	scenario(t, 1, func(t *testing.T, w *world) {
 		k, ctx := w.client(t), limit(t, time.Minute)
@@ -78,7 +78,7 @@ func TestExpiryInThePastAndInTheFarFuture(t *testing.T) {
 	})
 }
 
-// TestCoordinatorFailoversDoNotMoveAnExpiry: the primary changes again and again, by handover or by crash.
+// TestCoordinatorFailoversDoNotMoveAnExpiry: the primary changes repeatedly, by handover or by crash.
 func TestCoordinatorFailoversDoNotMoveAnExpiry(t *testing.T) {
 	for name, failover := range map[string]func(*testing.T, *world){
 		"handover": func(t *testing.T, w *world) { w.handOver(t, 0) },

@@ -169,7 +169,7 @@ func (r *replay) update(ctx context.Context, w *world, c *clerk.Clerk, tx *clerk
 			value, _ := c.GetLatest(ctx, oid)
 			r.steps = append(r.steps, func(m *model) string { return differs("expect "+oid, string(value), m.before[oid].value) })
 			err = tx.Expect(oid, value)
-		case !written[oid] || len(oid) == 2: // changes of different kinds round an expiry to the millisecond
+		case !written[oid] || len(oid) == 2: // operations of different kinds round an expiry to the millisecond
 			written[oid], err = true, r.write(w, tx, oid, plain)
 		}
 	}

@@ -32,7 +32,7 @@ func TestACommitFollowsWritesThatFinishedBeforeIt(t *testing.T) {
 	}
 }
 
-// TestAReadGuardsACommit: the key is deleted after the function has read it, so the function runs again.
+// TestAReadGuardsACommit: the key is deleted after the function has read it, so the function is retried.
 func TestAReadGuardsACommit(t *testing.T) {
 	scenario(t, 1, func(t *testing.T, w *world) {
 		k, ctx := w.client(t), limit(t, time.Minute)

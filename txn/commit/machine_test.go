@@ -33,14 +33,14 @@ func TestMachine(t *testing.T) {
 
 func committing() []scriptTest {
 	return []scriptTest{
-		{"committed the moment all are prepared, EndTxn when all have applied it", Options{}, both(), script{
+		{"committed once all are prepared, EndTxn when all have applied it", Options{}, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"prepared 2", ""},
 			{"prepared 1", commitBoth},
 			{"committed 1", ""},
 			{"committed 2", "EndTxn 1, EndTxn 2, Done"},
 		}},
-		{"CommitTxn is sent until it is answered", Options{}, both(), script{
+		{"CommitTxn is sent until it is acknowledged", Options{}, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"prepared 1", ""},
 			{"prepared 2", commitBoth},
@@ -51,7 +51,7 @@ func committing() []scriptTest {
 			{"timer", "CommitTxn 1"},
 			{"committed 1", "EndTxn 1, EndTxn 2, Done"},
 		}},
-		{"CommitTxn is given up after so many tries, without EndTxn", Options{TriesMax: 2}, both(), script{
+		{"CommitTxn is abandoned after the retry limit, without EndTxn", Options{TriesMax: 2}, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"prepared 1", ""},
 			{"prepared 2", commitBoth},
@@ -64,19 +64,19 @@ func committing() []scriptTest {
 			{"timestamp 10", "CommitOnePhase 1"},
 			{"committed 1", "Answer committed, Done"},
 		}},
-		{"one participant, answer lost, committed", Options{}, []txn.ShardID{1}, script{
+		{"one participant, response lost, committed", Options{}, []txn.ShardID{1}, script{
 			{"timestamp 10", "CommitOnePhase 1"},
 			{"lost 1", "Fence 1"},
 			{"committed 1", "Answer committed, Done"},
 		}},
-		{"one participant, answer lost, never arrived", Options{}, []txn.ShardID{1}, script{
+		{"one participant, response lost, never arrived", Options{}, []txn.ShardID{1}, script{
 			{"timestamp 10", "CommitOnePhase 1"},
 			{"lost 1", "Fence 1"},
 			{"aborted:fenced 1", "WantTimestamp"},
 			{"timestamp 20", "CommitOnePhase 1 attempt 2"},
 			{"committed 1", "Answer committed, Done"},
 		}},
-		{"a participant found committed speaks for all", Options{}, both(), script{
+		{"one committed participant determines the outcome", Options{}, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"lost 2", "Fence 2"},
 			{"committed 2", commitBoth},
@@ -102,7 +102,7 @@ func fencing() []scriptTest {
 			{"lost 2", "Fence 2"},
 			{"prepared 2", commitBoth},
 		}},
-		{"a fence is repeated until it is answered", Options{TriesMax: 1}, both(), script{
+		{"a fence is retried until it gets a response", Options{TriesMax: 1}, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"prepared 1", ""},
 			{"lost 2", "Fence 2"},
@@ -112,7 +112,7 @@ func fencing() []scriptTest {
 			{"timer", "Fence 2"},
 			{"prepared 2", commitBoth},
 		}},
-		{"too old is for ever, whatever else was sent", Options{CopiesMax: 2}, []txn.ShardID{1}, script{
+		{"too old is permanent, whatever else was sent", Options{CopiesMax: 2}, []txn.ShardID{1}, script{
 			{"timestamp 10", "CommitOnePhase 1"},
 			{"lost 1", "CommitOnePhase 1"},
 			{"refused:too old 1", "WantTimestamp"},
@@ -123,7 +123,7 @@ func fencing() []scriptTest {
 			{"wrongshard 2", "Fence 2"},
 			{"aborted:fenced 2", "AbortTxn 1, Answer aborted (wrong shard) rerun"},
 		}},
-		{"after the answer a fence is given up", Options{TriesMax: 1}, both(), script{
+		{"a fence is abandoned after the outcome is reported", Options{TriesMax: 1}, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"prepared 1", ""},
 			{"lost 2", "Fence 2"},
@@ -163,7 +163,7 @@ func copied() []scriptTest {
 			{"forgotten 2", ""},
 			{"lost 2#2", "Done"},
 		}},
-		{"forgotten here and prepared there is for the terminators", Options{}, both(), script{
+		{"forgotten here and prepared there is left to termination", Options{}, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"lost 1", "Fence 1"},
 			{"forgotten 1", "Answer unknown forgotten"},
@@ -188,7 +188,7 @@ func dying() []scriptTest {
 			{"timer", "AbortTxn 1"},
 			{"aborted 1", "Done"},
 		}},
-		{"a late timestamp is answered by a new attempt with the same participants", Options{}, both(), script{
+		{"a late timestamp causes a new attempt with the same participants", Options{}, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"prepared 1", ""},
 			{"refused:read by later 2", "AbortTxn 1, WantTimestamp"},
@@ -197,7 +197,7 @@ func dying() []scriptTest {
 			{"prepared 1#4", ""},
 			{"prepared 2#5", "Answer committed, CommitTxn 1 attempt 2, CommitTxn 2 attempt 2"},
 		}},
-		{"an overloaded shard is given a pause", Options{}, both(), script{
+		{"an overloaded shard causes a backoff", Options{}, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"refused:limit 2", "AbortTxn 1, WantTimer 10"},
 			{"timer", "WantTimestamp"},
@@ -208,16 +208,16 @@ func dying() []scriptTest {
 			{"timestamp 20", "CommitOnePhase 1 attempt 2"},
 			{"refused:read by later 1", "Answer aborted (read by later) rerun, Done"},
 		}},
-		{"a copy that never left is no copy", Options{}, both(), script{
+		{"an unsent copy does not count", Options{}, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"prepared 1", ""},
 			{"certain 2", "AbortTxn 1, WantTimer 10"},
 		}},
-		{"what no attempt can mend is not tried again", Options{}, both(), script{
+		{"a permanent rejection is not retried", Options{}, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"hopeless 2", "AbortTxn 1, Answer aborted"},
 		}},
-		{"the reason that asks for a rerun goes before the one that does not", Options{CopiesMax: 2}, both(), script{
+		{"a retryable reason takes precedence over a permanent one", Options{CopiesMax: 2}, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"lost 1", "PrepareTxn 1"},
 			{"refused:conflict with prepared 1", "Fence 1"},
@@ -237,7 +237,7 @@ func cancelling() []scriptTest {
 			{"refused:read by later 1", "WantTimestamp"},
 			{"cancelled", "Answer aborted, Done"},
 		}},
-		{"cancelled while preparing, committed all the same", Options{}, both(), script{
+		{"cancelled while preparing, committed anyway", Options{}, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"prepared 1", ""},
 			{"cancelled", "Answer unknown"},
@@ -277,7 +277,7 @@ func TestNewRejectsInvalidArguments(t *testing.T) {
 		parts   []Part
 		want    error
 	}{
-		{"nobody", Options{}, nil, ErrParts},
+		{"no participants", Options{}, nil, ErrParts},
 		{"too many", Options{}, make([]Part, txn.ParticipantsMax+1), ErrParts},
 		{"no home", Options{}, []Part{{Shard: 2}}, ErrParts},
 		{"twice", Options{}, []Part{{Shard: 1}, {Shard: 1}}, ErrParts},
@@ -313,13 +313,13 @@ func shardAssignedScripts() []scriptTest {
 			{"lost 1#3", "Fence 1@15"},
 			{"prepared@15 1", "Answer committed, CommitTxn 1@15, CommitTxn 2@15"},
 		}},
-		{"a refusal says it as well", Options{}, both(), script{
+		{"a rejection also carries the timestamp", Options{}, both(), script{
 			{"earlier 10", prepared},
 			{"refused:stale read@15 1", "AbortTxn 2@15, Answer aborted (stale read) rerun"},
 			{"aborted@15 2", ""},
 			{"aborted:fenced@15 2#2", "Done"},
 		}},
-		{"nothing is aborted that has no known timestamp", Options{}, both(), script{
+		{"no abort is sent without a known timestamp", Options{}, both(), script{
 			{"earlier 10", prepared},
 			{"refused:needs newer timestamp 1", "WantTimestamp"},
 			{"timestamp 20", "PrepareTxn 1 attempt 2@20, PrepareTxn 2 attempt 2@20"},
@@ -327,7 +327,7 @@ func shardAssignedScripts() []scriptTest {
 			{"prepared 2", ""},
 			{"prepared 1", "Answer committed, CommitTxn 1 attempt 2@20, CommitTxn 2 attempt 2@20"},
 		}},
-		{"a fence is sent again when the timestamp is known meanwhile", Options{}, both(), script{
+		{"a fence is resent once the timestamp is known", Options{}, both(), script{
 			{"earlier 10", prepared},
 			{"lost 1", "Fence 1@10"},
 			{"lost 1", "WantTimer 10"},
@@ -335,7 +335,7 @@ func shardAssignedScripts() []scriptTest {
 			{"timer", "Fence 1@15"},
 			{"aborted:fenced 1", "AbortTxn 2@15, WantTimestamp"},
 		}},
-		{"the next attempt asks for one", Options{}, both(), script{
+		{"the next attempt requests a timestamp", Options{}, both(), script{
 			{"earlier 10", prepared},
 			{"refused:read by later@15 1", "AbortTxn 2@15, WantTimestamp"},
 			{"earlier 20", "WantTimestamp"},

@@ -67,7 +67,7 @@ func ruleTests() []ruleTest {
 			{"refused:read by later 1", "Fence 1"},
 			{"committed 1", "Answer committed, Done"},
 		}},
-		// The first copy has not arrived yet when the shard says that it does not serve the key.
+		// The first copy has not arrived yet when the shard reports that it does not serve the key.
 		{"wrong shard fenced", RuleWrongShardFenced, 2, []txn.ShardID{1}, script{
 			{"timestamp 10", "CommitOnePhase 1"},
 			{"lost 1", "CommitOnePhase 1"},

@@ -11,7 +11,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// A script is what the driver passes in and what the machine must answer, line by line:
+// A script lists the driver's inputs and the machine's expected outputs, line by line:
 //
 //	timestamp 10      a Timestamp
 //	earlier 10        one that is a placeholder for that of the attempt

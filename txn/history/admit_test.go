@@ -25,7 +25,7 @@ func shardAssignedRules() []ruleTest {
 	}
 	return []ruleTest{{
 		// The clerk has lost its connection, and sends another copy.
-		rule: RuleOneCopyNow, name: "two copies with timestamps of their own",
+		rule: RuleOneCopyNow, name: "two copies with different timestamps",
 		run: func(f *shard) string {
 			f.upgraded(0)
 			first := f.admitShardAssigned(add(f, 15), 10)
@@ -34,7 +34,7 @@ func shardAssignedRules() []ruleTest {
 		},
 		with: "admitted, refused: other lead, others read 1", without: "admitted, admitted, others read 2",
 	}, {
-		rule: RuleYoungNow, name: "a copy comes when the commit of the first one is forgotten",
+		rule: RuleYoungNow, name: "a copy arrives after the first copy's commit is forgotten",
 		run: func(f *shard) string {
 			f.upgraded(0)
 			f.admitShardAssigned(add(f, 15), 10)
@@ -86,7 +86,7 @@ func TestAdmitShardAssigned(t *testing.T) {
 		"another primary":                {before: func(f *shard) { f.primary.StopServing() }, want: "refused: other lead"},
 		"not the first attempt":          {with: func(b *txnBuilder) *txnBuilder { return b.nextAttempt(15) }, want: "refused: invariant"},
 		"a timestamp that is not older":  {after: 15, want: "refused: invariant"},
-		"a condition on what is not so":  {with: func(b *txnBuilder) *txnBuilder { b.Conditions = []txn.Condition{{OID: "x", Present: true}}; return b }, want: "refused: condition failed"},
+		"a condition that does not hold": {with: func(b *txnBuilder) *txnBuilder { b.Conditions = []txn.Condition{{OID: "x", Present: true}}; return b }, want: "refused: condition failed"},
 		"with another shard as well":     {with: func(b *txnBuilder) *txnBuilder { b.Participants = []txn.ShardID{1, 2}; return b }, want: "admitted"},
 		"the first attempt was admitted": {before: func(f *shard) { f.admitShardAssigned(f.txn(1, 14).put("x", "1"), 10) }, want: "refused: other lead"},
 		"its timestamp was read already": {before: func(f *shard) { f.primary.RecordSnapshotRead([]string{"x"}, 16) }, want: "refused: read by later"},

@@ -20,7 +20,7 @@ type benchmarkShard struct {
 	count  int
 }
 
-// perSecond is how many transactions there are in a second of timestamps.
+// perSecond is the number of transactions per second of timestamps.
 const perSecond = 5_000
 
 // forFormats runs a benchmark on shards of 100,000 and 1,000,000 keys, with logs of both formats.

@@ -169,7 +169,7 @@ func TestUpgrade(t *testing.T) {
 	f.applyAdmitted(f.mustAdmit(f.txn(21, 61).read("a").put("b", "1")))
 	f.applyAdmitted(f.mustAdmit(f.txn(22, 62, 1, 2).read("a").read("b"))) // only reads here
 	f.beginTerm(f.Term()+1, 63)
-	require.Equal(t, uint32(FormatNewest), f.Format(), "it never falls")
+	require.Equal(t, uint32(FormatNewest), f.Format(), "the format never decreases")
 	f.applyAdmitted(f.mustAdmit(f.txn(23, 64).put("b", "2")))
 	restored := restore(t, f.State)
 	check(t, restored)
@@ -185,7 +185,7 @@ func TestUpgrade(t *testing.T) {
 	require.Equal(t, uint32(FormatNewest), f.Format())
 }
 
-// A CommitMany does what its commits would do one after the other.
+// A CommitMany is equivalent to applying its commits in sequence.
 func TestCommitMany(t *testing.T) {
 	begin := func(format uint32) (*shard, []txn.Attempt) {
 		f := newShard(t)
@@ -262,14 +262,14 @@ func TestRestoreRefusesAnotherFormat(t *testing.T) {
 		return append([]Record{h}, all[1:]...)
 	}
 	for name, damaged := range map[string][]Record{
-		"a format to come":                       header(func(h *Header) { h.Format = FormatNewest + 1 }),
+		"a future format":                        header(func(h *Header) { h.Format = FormatNewest + 1 }),
 		"commits in format 1":                    header(func(h *Header) { h.Format, h.Commits = 0, 1 }),
 		"read timestamps":                        append(all[:len(all):len(all)], ReadStamp{OID: "a", TS: 100}),
 		"a low-water mark":                       header(func(h *Header) { h.ReadStampLow = 1 }),
 		"an atomic operation in an older format": {header(func(h *Header) { h.Format, h.Commits = FormatAtomicOps-1, 0 })[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Add, Value: []byte("1")}}}},
 		"expired long ago":                       {all[0], Object{OID: "a", Versions: []Version{{TS: 3, Kind: txn.Put, Expires: 4}}}},
 		"expired at once":                        {all[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Put, Expires: 70}}}},
-		"a delete that lasts":                    {all[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Delete, Expires: 80}}}},
+		"a delete with a TTL":                    {all[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Delete, Expires: 80}}}},
 		"an atomic operation below the horizon":  {all[0], Object{OID: "a", Versions: []Version{{TS: 3, Kind: txn.Append}}}},
 		"a fingerprint on an atomic operation":   {all[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Append, Print: 1}}}},
 		"reads":                                  {all[0], Prepared{Txn: f.txn(50, 70, 1, 2).read("a").Transaction, Op: 3}},

@@ -317,7 +317,7 @@ func TestApplyIsTotalAndDeterministic(t *testing.T) {
 		"aborted: conflict with prepared", "aborted: read by later", "aborted: fenced", "aborted: superseded",
 		"refused: other lead", "refused: limit", "refused: invariant", "aborted: wrong shard", "forgotten: forgotten",
 	} {
-		require.NotZero(t, answered[answer], "%q was never answered: %v", answer, answered)
+		require.NotZero(t, answered[answer], "%q never got a verdict: %v", answer, answered)
 	}
 	require.NotZero(t, sum.Versions)
 	require.NotZero(t, sum.Prepared)

@@ -29,7 +29,7 @@ func checkLine(t testing.TB, s *State) {
 	counted := newLine(newObjectTable())
 	s.line.each(func(m *pendingTxn) {
 		counted.updateUsage(m.txn, usage.plus)
-		require.True(t, s.IsPrepared(m.txn.Attempt), "%v is on the line and not remembered", m.txn.Attempt)
+		require.True(t, s.IsPrepared(m.txn.Attempt), "%v is on the history line but has no record", m.txn.Attempt)
 		require.Greater(t, m.txn.TS, s.versions.horizon, "compacted over a prepared transaction")
 	})
 	require.Equal(t, counted.total, s.line.total)
@@ -148,14 +148,14 @@ func checkDecisions(t testing.TB, s *State) {
 	for _, m := range records {
 		place := timeEntry{ts: m.ts, number: d.numbers[m.id]}
 		require.Equal(t, place.number, m.index)
-		require.True(t, m.number != 0 || m.prepared != nil, "nothing is remembered of %v", m.id)
+		require.True(t, m.number != 0 || m.prepared != nil, "%v has no record", m.id)
 		require.False(t, m.committed() && m.prepared != nil)
 		if m.prepared != nil {
 			prepared++
 			require.Equal(t, m.id, m.prepared.txn.ID)
 			require.NotEqual(t, m.number, m.prepared.txn.Number)
 			_, ok := s.line.byTS.Get(lineEntry{ts: m.prepared.txn.TS, pending: m.prepared})
-			require.True(t, ok, "%v is prepared and not on the line", m.prepared.txn.Attempt)
+			require.True(t, ok, "%v is prepared and not on the history line", m.prepared.txn.Attempt)
 		}
 		if m.number == 0 {
 			continue

@@ -247,14 +247,14 @@ func TestBytesMatchesTheHeap(t *testing.T) {
 			f.Apply(f.Applied()+1, CommitOnePhase{Lead: 1, Txn: f.txn(i+1, txn.Timestamp(i+1)).write(w).Transaction})
 		}
 		ratio := float64(f.Bytes()) / float64(heapBytes()-before)
-		t.Logf("%d versions of each object: %.2f of the heap", versions, ratio)
+		t.Logf("%d versions of each key: %.2f of the heap", versions, ratio)
 		require.InDelta(t, 1, ratio, 0.25)
 		runtime.KeepAlive(f)
 	}
 }
 
-// TestMemoryIsFlatWhileKeysAreOverwritten: a week of transactions that write the same keys again and again needs no
-// more memory than its first day, because old versions and decisions are dropped. Without that, it would.
+// TestMemoryIsFlatWhileKeysAreOverwritten: a week of transactions that overwrite the same keys needs no more memory
+// than its first day, because old versions and decisions are dropped. Without that, it would.
 func TestMemoryIsFlatWhileKeysAreOverwritten(t *testing.T) {
 	firstDay, rest, heap := overwriteForAWeek(t, 2*60_000)
 	t.Logf("first day %d bytes, then %d, heap grew by %d", firstDay, rest, heap)
@@ -383,17 +383,17 @@ func TestDecisionsAreBounded(t *testing.T) {
 	fresh := f.txn(5, 20).put("x", "1")
 	require.Equal(t, "refused: limit", describe(f.onePhase(fresh)))
 	require.Equal(t, "refused: limit", describe(f.prepare(fresh)))
-	require.Equal(t, "refused: limit", describe(f.fence(fresh)), "a fence that is not remembered is none")
+	require.Equal(t, "refused: limit", describe(f.fence(fresh)), "a fence that cannot be recorded must fail")
 	v, passed := f.admit(fresh)
 	require.False(t, passed)
 	require.Equal(t, "refused: limit", describe(v))
-	require.Equal(t, "committed", describe(f.onePhase(f.txn(1, 10).put("x", "1"))), "what is known is answered")
+	require.Equal(t, "committed", describe(f.onePhase(f.txn(1, 10).put("x", "1"))), "a known transaction gets its recorded verdict")
 
 	f.advance(11, 0, 0)
 	_, passed = f.admit(fresh)
 	require.True(t, passed)
 	require.Equal(t, "committed", describe(f.onePhase(fresh)))
-	require.Equal(t, txn.Timestamp(10), f.RecordHorizon(), "as little as it takes")
+	require.Equal(t, txn.Timestamp(10), f.RecordHorizon(), "only as much as necessary")
 	require.Equal(t, "forgotten: forgotten", describe(f.fence(f.txn(1, 10))))
 	require.Equal(t, "committed", describe(f.fence(f.txn(2, 11))))
 	require.Equal(t, "committed", describe(f.onePhase(f.txn(6, 21).put("x", "1"))))
@@ -419,8 +419,8 @@ func TestFullTableKeepsUnendedCommits(t *testing.T) {
 	}
 	require.Equal(t, []txn.Timestamp{10, 11, 12}, after(0, 0, 9))
 	require.Equal(t, []txn.Timestamp{10, 11}, after(0, 0, 2))
-	require.Equal(t, []txn.Timestamp{11, 12}, after(10, 1, 9), "the one it is after is not among them")
-	require.Equal(t, []txn.Timestamp{12}, after(11, 7, 9), "it need not be one of them")
+	require.Equal(t, []txn.Timestamp{11, 12}, after(10, 1, 9), "the starting transaction is excluded")
+	require.Equal(t, []txn.Timestamp{12}, after(11, 7, 9), "the starting transaction need not exist")
 	require.Empty(t, after(12, 3, 9))
 	require.Empty(t, after(0, 0, 0))
 	require.Equal(t, txn.Timestamp(12), f.NewestUnended())
@@ -436,14 +436,14 @@ func TestTheHistoryLineIsBounded(t *testing.T) {
 	_, passed := f.admit(f.txn(2, 11, 1, 2).put("b", "1"))
 	require.True(t, passed)
 	v, passed := f.admit(f.txn(3, 12, 1, 2).put("c", "1"))
-	require.False(t, passed, "what is in flight may come to be prepared")
+	require.False(t, passed, "a transaction in flight may become prepared")
 	require.Equal(t, "refused: limit", describe(v))
 	_, passed = f.admit(f.txn(4, 13).put("d", "1"))
-	require.True(t, passed, "one phase takes no place on the line")
+	require.True(t, passed, "a one-phase commit does not use the history line")
 	f.prepared(f.txn(2, 11, 1, 2).put("b", "1"))
 	require.Equal(t, "refused: limit", describe(f.prepare(f.txn(3, 12, 1, 2).put("c", "1"))))
-	require.Equal(t, "prepared", describe(f.prepare(first.nextAttempt(20))), "it takes the place of attempt 1")
+	require.Equal(t, "prepared", describe(f.prepare(first.nextAttempt(20))), "it replaces attempt 1")
 	require.Equal(t, "committed", describe(f.onePhase(f.txn(5, 14).put("e", "1"))))
 	f.abortTxn(first.nextAttempt(20))
-	require.Equal(t, "prepared", describe(f.prepare(f.txn(3, 12, 1, 2).put("c", "1"))), "a limit is not remembered")
+	require.Equal(t, "prepared", describe(f.prepare(f.txn(3, 12, 1, 2).put("c", "1"))), "a rejection at a limit is not recorded")
 }

@@ -99,7 +99,7 @@ func (w *model) someObjects() []string {
 	}
 }
 
-// run lets the actors and shards take steps until all are finished, and returns the error in the history, or "".
+// run steps the actors and shards until all are finished, and returns the error in the history, or "".
 func (w *model) run() string {
 	for len(w.actors) > 0 || w.busy() {
 		if i := w.random.IntN(len(w.actors) + 2); i < len(w.actors) {
@@ -310,8 +310,8 @@ type modelTxn struct {
 	reads      []string
 	writes     []string
 	seen       map[string]txn.ReadEntry
-	values     map[string]Value           // what was read
-	writeKinds map[string]txn.WriteEntry  // what is written, if not a put
+	values     map[string]Value           // the read set
+	writeKinds map[string]txn.WriteEntry  // the write, if it is not a put
 	parts      map[txn.ShardID]*modelPart // of the current attempt
 	order      []txn.ShardID              // participants, ascending
 }

@@ -35,7 +35,7 @@ func TestShardOwnsKeysByItsLoggedPlan(t *testing.T) {
 	other.Plan = placement.Plan{}
 	require.False(t, s.Apply(4, other).TookEffect, "none")
 	require.EqualValues(t, 2, s.Counters().InvariantBreaks)
-	require.False(t, s.Apply(5, own).TookEffect, "the same again does no harm")
+	require.False(t, s.Apply(5, own).TookEffect, "repeating it is harmless")
 	require.EqualValues(t, 2, s.Counters().InvariantBreaks)
 	check(s)
 

@@ -147,7 +147,7 @@ func TestWaits(t *testing.T) {
 	f.commitTxn(second)
 	f.abortTxn(first)
 	checkPrimary(t, f.primary)
-	require.Equal(t, []uint64{8, 7}, f.primary.TakeReleased(), "in the order they came, not in that of the decisions")
+	require.Equal(t, []uint64{8, 7}, f.primary.TakeReleased(), "in order of arrival, not of the decisions")
 	require.Empty(t, f.primary.TakeReleased())
 	f.prepared(third)
 	f.primary.RemoveInFlight(1, third.Attempt)

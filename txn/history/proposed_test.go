@@ -66,7 +66,7 @@ func TestPreparedValuesAreReadableWhenCommitted(t *testing.T) {
 	require.Equal(t, []uint64{2}, f.primary.TakeReleased())
 	require.Equal(t, "S", text(f.primary.Read("x")))
 	require.Empty(t, f.primary.Undecided([]string{"x"}))
-	require.Equal(t, []txn.Attempt{s.Attempt}, f.primary.Blockers([]string{"x"}), "for everybody else it is undecided")
+	require.Equal(t, []txn.Attempt{s.Attempt}, f.primary.Blockers([]string{"x"}), "other callers see it as undecided")
 
 	f.primary.RemovePendingCommit(s.Attempt) // the proposal may be lost
 	require.Equal(t, "-", text(f.primary.Read("x")))

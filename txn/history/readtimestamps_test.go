@@ -45,7 +45,7 @@ func TestKeyReadTimestampsAgainstAMap(t *testing.T) {
 				}
 			}
 			if len(table.objects.numbers) != table.byTS.len() || table.byTS.len() > table.max {
-				t.Fatalf("%d and %d stamps, at most %d", len(table.objects.numbers), table.byTS.len(), table.max)
+				t.Fatalf("%d and %d read timestamps, at most %d", len(table.objects.numbers), table.byTS.len(), table.max)
 			}
 		}
 	})

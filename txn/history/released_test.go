@@ -159,7 +159,7 @@ func (p *logGenerator) step() {
 	}
 }
 
-// transaction reads and writes a few keys. Its timestamp may be late, and what it has read may be outdated.
+// transaction reads and writes a few keys. Its timestamp may be late, and its reads may be stale.
 func (p *logGenerator) transaction() *txn.Transaction {
 	p.next++
 	t := &txn.Transaction{
@@ -188,7 +188,7 @@ func (p *logGenerator) transaction() *txn.Transaction {
 	return t
 }
 
-// begin asks the primary, and logs the transaction even if that refuses it.
+// begin validates the transaction on the primary, and logs it even if it is rejected.
 func (p *logGenerator) begin(t *txn.Transaction) {
 	onePhase, lead := t.OnePhase(), p.state.Term()
 	verdict, admitted := p.primary.Admit(t, onePhase)
@@ -206,7 +206,7 @@ func (p *logGenerator) begin(t *txn.Transaction) {
 	}
 }
 
-// decide ends an open transaction, or begins it again with a new timestamp.
+// decide ends an open transaction, or restarts it with a new timestamp.
 func (p *logGenerator) decide() {
 	i := p.random.IntN(len(p.open))
 	t := p.open[i]
@@ -229,7 +229,7 @@ func (p *logGenerator) decide() {
 	}
 }
 
-// unknownAttempt asks about an attempt that may be unknown, or decides it although that is not allowed.
+// unknownAttempt queries an attempt that may be unknown, or decides it although that is not allowed.
 func (p *logGenerator) unknownAttempt() {
 	attempt := txn.Attempt{ID: idOf(1 + p.random.IntN(p.next+5)), Number: uint32(1 + p.random.IntN(3)), TS: p.near(2 * p.lag)}
 	p.apply([]Operation{

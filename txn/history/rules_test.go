@@ -149,7 +149,7 @@ func writeRules() []ruleTest {
 			with: "aborted: needs newer timestamp, versions of x and y: 2", without: "prepared, versions of x and y: 2",
 		},
 		{
-			rule: RuleOwnSlots, name: "a slot that is another shard's",
+			rule: RuleOwnSlots, name: "a slot of another shard",
 			run: func(f *shard) string {
 				f.served, f.servesAll = [txn.SlotCount]bool{}, false // as if AssignSlots had assigned other slots
 				return describe(f.onePhase(f.txn(1, 10).put("x", "lost: nobody looks for it here")))
@@ -241,7 +241,7 @@ func (f *shard) snapshotAgainst(writer *txnBuilder, before string, ts txn.Timest
 
 func attemptRules() []ruleTest {
 	return []ruleTest{{
-		rule: RuleKnownAnswer, name: "a copy is answered as the first was",
+		rule: RuleKnownAnswer, name: "a duplicate gets the same verdict as the original",
 		run: func(f *shard) string {
 			t := f.txn(1, 10).read("x").put("x", "1")
 			return describe(f.onePhase(t)) + ", then " + describe(f.onePhase(t))
@@ -324,12 +324,12 @@ func recordRules() []ruleTest {
 		},
 		with: "committed, on the line: ", without: "prepared, on the line: 1@10",
 	}, {
-		rule: RuleCommitUntilEnd, name: "a commit below the horizon that not everybody has applied",
+		rule: RuleCommitUntilEnd, name: "a commit below the horizon that not every participant has applied",
 		run: func(f *shard) string {
 			t := f.prepared(f.txn(1, 10, 1, 2).put("x", "1"))
 			f.commitTxn(t)
 			f.advance(20, 0, 20)
-			// A participant that still has it prepared asks, and may interpret Forgotten as aborted.
+			// A participant that still has it prepared queries it, and may interpret Forgotten as aborted.
 			return describe(f.fence(t))
 		},
 		with: "committed", without: "forgotten: forgotten",

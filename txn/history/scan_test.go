@@ -68,7 +68,7 @@ func scanRules() []ruleTest {
 	}}
 }
 
-// scan adds a range with what a scan finds there now.
+// scan adds a range with its current contents.
 func (b *txnBuilder) scan(r txn.Range) *txnBuilder {
 	page, _ := b.shard.primary.ScanNewest(Scan{Range: r, Limit: 100, Bytes: 1 << 20})
 	entry := txn.RangeEntry{Range: page.Covers}
@@ -87,17 +87,17 @@ func TestScansOfUpdates(t *testing.T) {
 		between func(f *shard)
 		want    string
 	}{
-		"nothing":             {func(*shard) {}, "passed"},
-		"outside":             {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 15).put("a", "").del("e"))) }, "passed"},
-		"an insert":           {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 15).put("bb", ""))) }, "refused: stale read"},
-		"another value":       {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 15).put("b", ""))) }, "refused: stale read"},
-		"a delete":            {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 15).del("c"))) }, "refused: stale read"},
-		"a delete of nothing": {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 15).del("cc"))) }, "passed"},
-		"an insert above it":  {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 25).put("bb", ""))) }, "passed"},
-		"a proposed insert":   {func(f *shard) { f.mustAdmit(f.txn(3, 15).put("bb", "")) }, "refused: stale read"},
-		"a prepared insert":   {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 15, 1, 2).put("bb", ""))) }, "refused: conflict with prepared"},
-		"prepared outside":    {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 15, 1, 2).put("e", ""))) }, "passed"},
-		"prepared above":      {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 25, 1, 2).put("bb", ""))) }, "passed"},
+		"nothing":                   {func(*shard) {}, "passed"},
+		"outside":                   {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 15).put("a", "").del("e"))) }, "passed"},
+		"an insert":                 {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 15).put("bb", ""))) }, "refused: stale read"},
+		"another value":             {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 15).put("b", ""))) }, "refused: stale read"},
+		"a delete":                  {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 15).del("c"))) }, "refused: stale read"},
+		"a delete of an absent key": {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 15).del("cc"))) }, "passed"},
+		"an insert above it":        {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 25).put("bb", ""))) }, "passed"},
+		"a proposed insert":         {func(f *shard) { f.mustAdmit(f.txn(3, 15).put("bb", "")) }, "refused: stale read"},
+		"a prepared insert":         {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 15, 1, 2).put("bb", ""))) }, "refused: conflict with prepared"},
+		"prepared outside":          {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 15, 1, 2).put("e", ""))) }, "passed"},
+		"prepared above":            {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 25, 1, 2).put("bb", ""))) }, "passed"},
 		"inserted and deleted": {func(f *shard) {
 			f.applyAdmitted(f.mustAdmit(f.txn(3, 15).put("bb", "")))
 			f.applyAdmitted(f.mustAdmit(f.txn(4, 16).del("bb")))

@@ -119,7 +119,7 @@ func TestScheduleAdmittedInOneViewAppliedInAnother(t *testing.T) {
 	r := p1.apply(CommitOnePhase{Lead: 1, Txn: slow.Transaction})
 	require.Equal(t, "refused: other lead", describe(r.Verdict))
 	require.False(t, r.TookEffect)
-	require.False(t, r.Verdict.Logged(), "it certainly had no effect; another copy may")
+	require.False(t, r.Verdict.Logged(), "this copy had no effect, but another may")
 	require.Equal(t, before, p1.valueAt("x", 60))
 	// In the new term, it is below the floor.
 	require.Equal(t, "aborted: too old", describe(p1.onePhase(slow)))
@@ -157,7 +157,7 @@ func TestScheduleGetWithoutTimestamp(t *testing.T) {
 		require.Empty(t, a.primary.BlockersAt([]string{"x"}, 40))
 		require.Equal(t, "-", a.valueAt("x", 40))
 	})
-	require.Equal(t, "refused: read by later, prepared", atA+", "+atB, "T dies at one shard")
+	require.Equal(t, "refused: read by later, prepared", atA+", "+atB, "T is aborted at one shard")
 }
 
 // T reads the absent x; S prepares an insert of x. Only one of them may commit.
@@ -206,8 +206,8 @@ func TestScheduleCompaction(t *testing.T) {
 	require.Zero(t, f.Counters().Versions)
 	require.Equal(t, Value{}, f.Read("x"))
 	require.Equal(t, "aborted: stale read", describe(f.onePhase(alive)))
-	require.Equal(t, "aborted: stale read", describe(f.onePhase(dead)), "nobody can tell any more what it read")
-	require.Equal(t, "committed", describe(f.onePhase(absent)), "absent then, absent now, and absence is what it read")
+	require.Equal(t, "aborted: stale read", describe(f.onePhase(dead)), "its reads can no longer be validated")
+	require.Equal(t, "committed", describe(f.onePhase(absent)), "the key was absent when it was read, and still is")
 	_, err := f.ReadAt("x", 9)
 	require.ErrorIs(t, err, ErrSnapshotTooOld)
 	_, err = f.ReadAt("x", 10)
@@ -224,7 +224,7 @@ func TestScheduleTimestampThatWasNeverIssued(t *testing.T) {
 	_, passed := f.admit(f.txn(1, 100).put("x", "1"))
 	require.False(t, passed)
 	_, passed = f.admit(f.txn(2, 100).put("y", "1"))
-	require.True(t, passed, "other keys are not concerned")
+	require.True(t, passed, "other keys are unaffected")
 	f.beginTerm(2, 150)
 	_, passed = f.admit(f.txn(1, 200).put("x", "1"))
 	require.True(t, passed, "read timestamps are not replicated, and end with the term")
@@ -234,8 +234,8 @@ func TestScheduleTimestampThatWasNeverIssued(t *testing.T) {
 }
 
 // Two copies of a PrepareTxn reach B, and copy 2 is refused without a log entry. If the clerk aborted everywhere
-// because of that refusal alone, copy 1 could pass: all participants would have been prepared, so that A's
-// terminator commits while B aborts. A fence makes B's answer final, whichever comes first.
+// because of that refusal alone, copy 1 could pass: all participants would have been prepared, so that A's terminator
+// commits while B aborts. A fence makes B's response final, whichever comes first.
 func TestScheduleCopiesOfAPrepareTxn(t *testing.T) {
 	refusedCopy := func(b *shard, copy1 *txnBuilder) {
 		b.primary.RecordSnapshotRead([]string{"y"}, 20)
@@ -250,7 +250,7 @@ func TestScheduleCopiesOfAPrepareTxn(t *testing.T) {
 	refusedCopy(b, copy1)
 	require.Equal(t, "aborted: fenced", describe(b.fence(copy1)))
 	require.Equal(t, "aborted: fenced", describe(b.prepare(copy1)))
-	// Copy 1 comes first, because it was proposed before the read timestamp was raised. The fence answers prepared, so
+	// Copy 1 comes first, because it was proposed before the read timestamp was raised. The fence returns prepared, so
 	// the attempt must not be aborted.
 	b = newShardNamed(t, 2)
 	copy1 = b.txn(1, 10, 1, 2).put("y", "1")
@@ -307,7 +307,7 @@ func TestScheduleAttemptTwoAgainstAttemptOne(t *testing.T) {
 	require.True(t, passed)
 	second := first.nextAttempt(20)
 	_, passed = f.admit(second)
-	require.True(t, passed, "attempt 1 in flight is no obstacle")
+	require.True(t, passed, "attempt 1 in flight does not conflict")
 	f.prepared(first)
 	f.primary.RemoveInFlight(1, first.Attempt)
 	require.True(t, f.primary.Wait(5, []txn.Attempt{first.Attempt}))
@@ -339,7 +339,7 @@ func TestScheduleCommitDroppedAtEnd(t *testing.T) {
 	f.apply(EndTxn{IDs: []txn.TxnID{one.ID, two.ID, idOf(99)}})
 	first := f.onePhase(one)
 	require.Equal(t, "committed", describe(first))
-	require.Equal(t, txn.OpNumber(3), first.Op, "the answer is the recorded one")
+	require.Equal(t, txn.OpNumber(3), first.Op, "the recorded verdict is returned")
 	require.Equal(t, "committed", describe(f.prepare(two)))
 	require.Equal(t, "committed", describe(f.fence(two)))
 	require.Zero(t, f.Counters().Prepared)
@@ -357,7 +357,7 @@ func TestScheduleCommitDroppedAtEnd(t *testing.T) {
 		require.False(t, passed)
 		require.Equal(t, "forgotten: forgotten", describe(v))
 	}
-	require.Equal(t, "committed", describe(f.fence(open)), "nobody has ended it")
+	require.Equal(t, "committed", describe(f.fence(open)), "it has not been ended")
 	f.apply(EndTxn{IDs: []txn.TxnID{open.ID}})
 	require.Equal(t, "forgotten: forgotten", describe(f.fence(open)))
 	require.Zero(t, f.Counters().Decisions)
@@ -384,7 +384,7 @@ func TestScheduleFenceAgainstInFlight(t *testing.T) {
 	}
 }
 
-// The home shard's answer to a fence against every later attempt is about the relevant attempt.
+// The home shard's response to a fence against every later attempt is about the relevant attempt.
 func TestFenceEveryLater(t *testing.T) {
 	later := func(f *shard, b *txnBuilder) txn.Verdict {
 		return f.apply(Fence{Attempt: b.Attempt, EveryLater: true}).Verdict
@@ -395,11 +395,11 @@ func TestFenceEveryLater(t *testing.T) {
 	third := first.nextAttempt(20).nextAttempt(30)
 	v := later(f, third)
 	require.Equal(t, "prepared", describe(v))
-	require.Equal(t, first.Attempt, v.Attempt, "the prepared one, though a later one was asked about")
+	require.Equal(t, first.Attempt, v.Attempt, "the prepared attempt, although the request named a later one")
 	require.Equal(t, []txn.ShardID{1, 2}, v.Participants)
 	require.Equal(t, "aborted: fenced", describe(f.prepare(first.nextAttempt(15))), "closed")
 	restored := restore(t, f.State)
-	require.Equal(t, f.Hash(), restored.Hash(), "closed with nothing decided outlives a checkpoint")
+	require.Equal(t, f.Hash(), restored.Hash(), "a closed transaction without a decision survives a checkpoint")
 	f.commitTxn(first)
 	v = later(f, third)
 	require.Equal(t, "committed", describe(v))

@@ -103,7 +103,7 @@ func (f *shard) advance(threshold, versions, records txn.Timestamp) {
 	f.apply(Advance{Lead: f.Term(), Threshold: threshold, VersionHorizon: versions, RecordHorizon: records})
 }
 
-// admit admits; passed says whether the transaction may be proposed.
+// admit validates a transaction; passed reports whether it may be proposed.
 func (f *shard) admit(b *txnBuilder) (verdict txn.Verdict, passed bool) {
 	return f.primary.Admit(b.Transaction, b.OnePhase())
 }

@@ -30,7 +30,7 @@ func TestVerdictDescribesTheWholeConflict(t *testing.T) {
 	v = f.prepare(f.txn(7, 35, 1, 2).put("a", "3").put("b", "3").put("c", "3"))
 	require.Equal(t, "aborted: read by later", describe(v))
 	require.Equal(t, []string{"a", "c"}, v.OIDs)
-	require.Equal(t, reader.Attempt, v.Other, "the committed reader, as long as it is remembered")
+	require.Equal(t, reader.Attempt, v.Other, "the committed reader, while its record exists")
 
 	line := f.prepared(f.txn(8, 50, 1, 2).put("a", "4").put("c", "4"))
 	v = f.prepare(f.txn(9, 60, 1, 2).read("a").read("b").read("c"))
@@ -93,7 +93,7 @@ func TestACopyIsAnsweredFromTheRecord(t *testing.T) {
 	v := f.apply(PrepareTxn{Lead: 1, Txn: b.Transaction}).Verdict
 	require.Equal(t, "prepared", describe(v))
 	require.Equal(t, first, v.Op)
-	require.Nil(t, v.Participants, "whoever prepares knows them")
+	require.Nil(t, v.Participants, "the sender of the prepare already knows the participants")
 	v, passed := f.admit(b)
 	require.False(t, passed)
 	require.Equal(t, "prepared", describe(v))
@@ -167,7 +167,7 @@ func TestContradictionsAreCountedAndHaveNoEffect(t *testing.T) {
 	require.Equal(t, before.hash(), after.hash())
 }
 
-// TestFenceOfANonexistentAttemptIsHarmless: a caller may ask for the outcome of an attempt that never existed.
+// TestFenceOfANonexistentAttemptIsHarmless: a caller may query the outcome of an attempt that never existed.
 func TestFenceOfANonexistentAttemptIsHarmless(t *testing.T) {
 	f := newShard(t)
 	real := f.prepared(f.txn(1, 10, 1, 2).put("x", "1"))
@@ -181,7 +181,7 @@ func TestFenceOfANonexistentAttemptIsHarmless(t *testing.T) {
 	stamped.TS = 11
 	v = f.apply(Fence{Attempt: stamped}).Verdict
 	require.Equal(t, "prepared", describe(v))
-	require.Equal(t, real.Attempt, v.Attempt, "the answer has the right timestamp")
+	require.Equal(t, real.Attempt, v.Attempt, "the response has the right timestamp")
 	require.Equal(t, "committed", describe(f.commitTxn(real)))
 	require.Equal(t, "1", f.value("x"))
 	require.Zero(t, f.Counters().InvariantBreaks)
@@ -232,7 +232,7 @@ func TestThresholdMayPassAPreparedTransaction(t *testing.T) {
 	aborted := f.prepared(f.txn(2, 110, 1, 2).put("x", "2"))
 	f.advance(200, 0, 200)
 	require.Equal(t, "aborted: fenced", describe(f.abortTxn(aborted)))
-	require.Equal(t, "forgotten: forgotten", describe(f.abortTxn(aborted)), "nothing to remember it for")
+	require.Equal(t, "forgotten: forgotten", describe(f.abortTxn(aborted)), "no reason to keep a record")
 	check(t, f.State)
 }
 

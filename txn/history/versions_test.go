@@ -154,9 +154,9 @@ func atomicOpRules() []ruleTest {
 	const good, bad = "refused: stale read, x is abc, y is -", "committed, x is abc, y is ac"
 	return []ruleTest{
 		{rule: RulePrint, name: "an append below the one that was read", run: below, with: good, without: bad},
-		{rule: RulePrintOfAll, name: "a fingerprint of the newest write alone", run: below, with: good, without: bad},
+		{rule: RulePrintOfAll, name: "a fingerprint of only the newest write", run: below, with: good, without: bad},
 		{
-			rule: RuleFoldKeepsPrint, name: "a put and an append pass for the append alone",
+			rule: RuleFoldKeepsPrint, name: "a put and an append are mistaken for the append alone",
 			run: func(f *shard) string {
 				f.upgraded(2)
 				f.admitAndApply(f.txn(1, 7).atomicOp(txn.Append, "x", "b"))
@@ -213,16 +213,16 @@ func boundRules() []ruleTest {
 		}
 	}
 	return []ruleTest{{
-		rule: RuleConflictWithPrepared, name: "two that take the last ones are prepared", run: play(take(2, 20, "-10", 1, 2), take(3, 30, "-10", 1, 2)),
+		rule: RuleConflictWithPrepared, name: "two prepared decrements of the same remainder", run: play(take(2, 20, "-10", 1, 2), take(3, 30, "-10", 1, 2)),
 		with: "prepared, refused: conflict with prepared, x is 0", without: "prepared, prepared, x is -10",
 	}, {
-		rule: RulePrint, name: "one takes what is gone", run: play(take(2, 20, "-5"), take(3, 50, "-8")),
+		rule: RulePrint, name: "a decrement of an exhausted counter", run: play(take(2, 20, "-5"), take(3, 50, "-8")),
 		with: "committed, refused: stale read, x is 5", without: "committed, committed, x is -3",
 	}, {
-		rule: RuleStampsRaisedAtAdmission, name: "one takes too much below another", run: play(take(2, 50, "-5"), take(3, 20, "-8")),
+		rule: RuleStampsRaisedAtAdmission, name: "an excessive decrement below another", run: play(take(2, 50, "-5"), take(3, 20, "-8")),
 		with: "committed, refused: read by later, x is 5", without: "committed, committed, x is -3",
 	}, {
-		rule: RuleStampsRaisedAtAdmission, name: "a put below one that has taken something",
+		rule: RuleStampsRaisedAtAdmission, name: "a put below a decrement",
 		run:  play(take(2, 20, "-8"), func(f *shard) *txnBuilder { return f.txn(3, 15).put("x", "0") }),
 		with: "committed, refused: read by later, x is 2", without: "committed, committed, x is -8",
 	}}

@@ -33,7 +33,7 @@ func watchRules() []ruleTest {
 		return first + "| " + second
 	}
 	return []ruleTest{{
-		rule: RuleThreshold, name: "a commit below a watcher's mark",
+		rule: RuleThreshold, name: "a commit below a watcher's resolved timestamp",
 		run: func(f *shard) string {
 			f.commit(f.txn(1, 10).put("a", "1"))
 			f.advance(20, 0, 0)
@@ -41,7 +41,7 @@ func watchRules() []ruleTest {
 		},
 		with: "a@10 | -", without: "a@10 | 1",
 	}, {
-		rule: RuleClosed, name: "a commit below a proposed mark",
+		rule: RuleClosed, name: "a commit below a proposed resolved timestamp",
 		run: func(f *shard) string {
 			f.upgraded(0)
 			f.primary.CloseTimestamp(20)
@@ -75,7 +75,7 @@ func watchRules() []ruleTest {
 		},
 		with: "a@10 b@10 | c@15 d@15 ", without: "a@10 | c@15 ",
 	}, {
-		rule: RuleSnapshotHorizon, name: "a watcher that was away for too long",
+		rule: RuleSnapshotHorizon, name: "a watcher that was disconnected for too long",
 		run: func(f *shard) string {
 			f.commit(f.txn(1, 10).put("a", "1"))
 			f.commit(f.txn(2, 15).put("a", "2"))
@@ -224,7 +224,7 @@ func TestSplitPages(t *testing.T) {
 			}
 			require.LessOrEqual(t, size, watch.Bytes)
 			require.Equal(t, want[:len(got)], got, "seed %d", seed)
-			require.True(t, len(got) == len(want) || want[len(got)].TS > page.Mark, "the mark has passed a change")
+			require.True(t, len(got) == len(want) || want[len(got)].TS > page.Mark, "the resolved timestamp has passed a change")
 			watch.After = page.Mark
 		}
 		require.Len(t, got, len(want))

@@ -126,7 +126,7 @@ func forgetting() []scriptTest {
 
 func outcomes() []scriptTest {
 	return []scriptTest{
-		{"outcome: home never heard of it", outcome, Options{}, script{
+		{"outcome: unknown to the home shard", outcome, Options{}, script{
 			{"start", "Fence 1 and later"},
 			{"aborted 1", "Answer aborted, Done"},
 		}},
@@ -156,12 +156,12 @@ func outcomes() []scriptTest {
 			{"start", "Fence 1 and later"},
 			{"forgotten 1", "Answer forgotten, Done"},
 		}},
-		{"outcome: the clerk went on to a later attempt", outcome, Options{}, script{
+		{"outcome: the clerk advanced to a later attempt", outcome, Options{}, script{
 			{"start", "Fence 1 and later"},
 			{"later 1", "Fence 2 attempt 2"},
 			{"prepared 2", "Answer committed, CommitTxn 1 attempt 2, CommitTxn 2 attempt 2"},
 		}},
-		{"outcome asks as long as somebody waits", outcome, Options{TriesMax: 1}, script{
+		{"outcome retries as long as a caller waits", outcome, Options{TriesMax: 1}, script{
 			{"start", "Fence 1 and later"},
 			{"lost 1", "WantTimer 20"},
 			{"timer", "Fence 1 and later"},
@@ -180,7 +180,7 @@ func TestNewRejectsInvalidArguments(t *testing.T) {
 		participants []txn.ShardID
 		want         error
 	}{
-		{"nobody", Options{}, nil, ErrParticipants},
+		{"no participants", Options{}, nil, ErrParticipants},
 		{"too many", Options{}, make([]txn.ShardID, txn.ParticipantsMax+1), ErrParticipants},
 		{"not itself", Options{}, []txn.ShardID{2}, ErrParticipants},
 		{"twice", Options{}, []txn.ShardID{1, 1}, ErrParticipants},

@@ -65,7 +65,7 @@ type scenario struct {
 	shards   int
 	refusing int // a mask of shards that refuse the first attempt, because another transaction has read the key later
 	attempts int
-	faults   int // requests that are not answered at once
+	faults   int // requests whose responses are delayed
 	failures int // how many of those the clerk sees as failed although they arrive
 }
 
@@ -360,7 +360,7 @@ func exploreSchedules(t testing.TB, g scenario, clerk, shard omit.Set) (roundCou
 
 // TestTwoRoundsAfterTheInDoubtAge enumerates the points of a commit where a clerk dies, or the shards with which it
 // loses contact, and the fates of each of its messages. Two replicated rounds after the in-doubt age nothing is
-// prepared any more, all shards agree, and the caller was told the truth.
+// prepared any more, all shards agree, and the caller saw the correct outcome.
 func TestTwoRoundsAfterTheInDoubtAge(t *testing.T) {
 	for _, g := range []scenario{
 		{shards: 1, attempts: 2, faults: 4, failures: 1},

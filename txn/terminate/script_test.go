@@ -10,8 +10,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// A script is what the driver passes in and what the machine must answer, line by line; the first line's input
-// is "start".
+// A script is the driver's inputs and the machine's expected outputs, line by line; the first line's input is "start".
 //
 //	prepared 2      a Reply with this status to the last request sent to shard 2; prepared 2#3 answers the send
 //	                with copy number 3
