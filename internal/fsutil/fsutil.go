@@ -45,7 +45,7 @@ func Rename(from, to string) error {
 // MkdirAll is a durable os.MkdirAll with mode 0700. It syncs every directory that gains an entry; otherwise a power failure
 // could remove the path to a file that is itself durable.
 func MkdirAll(path string) error {
-	parents, err := parentsOfMissing(path)
+	parents, err := parentsOfMissing(path, os.Stat)
 	if err != nil {
 		return err
 	}
@@ -61,12 +61,12 @@ func MkdirAll(path string) error {
 }
 
 // parentsOfMissing returns the directories that get a new entry when path is created, innermost first.
-func parentsOfMissing(path string) ([]string, error) {
+func parentsOfMissing(path string, stat func(string) (fs.FileInfo, error)) ([]string, error) {
 	var parents []string
 	for at := filepath.Clean(path); ; at = filepath.Dir(at) {
-		if _, err := os.Stat(at); err == nil {
+		if _, err := stat(at); err == nil {
 			return parents, nil
-		} else if !errors.Is(err, fs.ErrNotExist) {
+		} else if !errors.Is(err, fs.ErrNotExist) || at == filepath.Dir(at) { // on Windows, even the root can be missing
 			return nil, err
 		}
 		parents = append(parents, filepath.Dir(at))

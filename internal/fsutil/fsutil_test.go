@@ -26,15 +26,15 @@ func TestLockDirIsExclusive(t *testing.T) {
 func TestMkdirAllSyncsEveryChangedParent(t *testing.T) {
 	base := t.TempDir()
 	path := filepath.Join(base, "cluster", "node", "data")
-	parents, err := parentsOfMissing(path + "/")
+	parents, err := parentsOfMissing(path+"/", os.Stat)
 	require.NoError(t, err)
 	require.Equal(t, []string{filepath.Join(base, "cluster", "node"), filepath.Join(base, "cluster"), base}, parents)
 	require.NoError(t, MkdirAll(path))
-	parents, err = parentsOfMissing(path)
+	parents, err = parentsOfMissing(path, os.Stat)
 	require.NoError(t, err)
 	require.Empty(t, parents)
 	require.NoError(t, os.WriteFile(filepath.Join(path, "file"), nil, 0o600))
-	_, err = parentsOfMissing(filepath.Join(path, "file", "below a file"))
+	_, err = parentsOfMissing(filepath.Join(path, "file", "below a file"), os.Stat)
 	require.ErrorIs(t, err, syscall.ENOTDIR)
 }
 
@@ -60,4 +60,15 @@ func TestWriteFile(t *testing.T) {
 
 	require.Error(t, WriteFile(directory, temporary, []byte("fourth"), 0o600), "the rename fails")
 	requireContent("second")
+}
+
+// On Windows, the root of a path does not exist if its drive is not mounted.
+func TestMissingRootIsAnError(t *testing.T) {
+	calls := 0
+	_, err := parentsOfMissing(t.TempDir(), func(string) (os.FileInfo, error) {
+		calls++
+		require.Less(t, calls, 100, "the search does not stop at the root")
+		return nil, os.ErrNotExist
+	})
+	require.ErrorIs(t, err, os.ErrNotExist)
 }
