@@ -186,3 +186,13 @@ func TestNothingIsLeftUnfinished(t *testing.T) {
 		}
 	}
 }
+
+// TestStoredDataHasDurableDirectories: os.MkdirAll does not sync the parent of a new directory, so a power failure can remove
+// the directory with all of its synced files.
+func TestStoredDataHasDurableDirectories(t *testing.T) {
+	for _, file := range sourceFiles(t) {
+		if withinAny(file.path, []string{"internal/backup", "internal/certs", "internal/server", "replication"}) {
+			require.False(t, strings.Contains(file.text, "os.MkdirAll("), "%s must use fsutil.MkdirAll", file.path)
+		}
+	}
+}

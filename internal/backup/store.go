@@ -49,7 +49,7 @@ func (d *Directory) String() string { return d.path }
 
 // Lock creates the directory and locks it against other commands until unlock is called.
 func (d *Directory) Lock() (unlock func() error, err error) {
-	if err := os.MkdirAll(d.path, 0o700); err != nil {
+	if err := fsutil.MkdirAll(d.path); err != nil {
 		return nil, fmt.Errorf("backup: %w", err)
 	}
 	lock, err := fsutil.LockDir(d.path)

@@ -121,7 +121,7 @@ func (a *Authority) Write(directory string) error {
 		return err
 	}
 	parent := filepath.Dir(filepath.Clean(directory))
-	if err := os.MkdirAll(parent, 0o700); err != nil {
+	if err := fsutil.MkdirAll(parent); err != nil {
 		return fmt.Errorf("certs: %w", err)
 	}
 	staging, err := os.MkdirTemp(parent, ".authority-*") // so that both files appear atomically

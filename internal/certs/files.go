@@ -213,7 +213,7 @@ func keyMatches(key crypto.Signer, certificate *x509.Certificate) bool {
 
 // writeFile writes a file that only its owner can read, durably and atomically.
 func writeFile(path string, data []byte) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+	if err := fsutil.MkdirAll(filepath.Dir(path)); err != nil {
 		return fmt.Errorf("certs: %w", err)
 	}
 	temporary := filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+"-"+rand.Text()) // writers hold no lock

@@ -19,7 +19,7 @@ func Exists(data, name string) bool {
 
 // WriteFile atomically and durably writes a small file, creating its directory if necessary.
 func WriteFile(path string, text []byte) error {
-	err := os.MkdirAll(filepath.Dir(path), 0o700)
+	err := fsutil.MkdirAll(filepath.Dir(path))
 	if err == nil {
 		err = fsutil.WriteFile(path, path+".new", text, 0o600)
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/BurntSushi/toml"
 
+	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
@@ -61,7 +62,7 @@ func Initialise(layout *config.Layout) (*InitResult, error) {
 	if err := layout.Validate(); err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(layout.Directory, 0o700); err != nil {
+	if err := fsutil.MkdirAll(layout.Directory); err != nil {
 		return nil, fmt.Errorf("cluster: init: %w", err)
 	}
 	_, err := os.Stat(filepath.Join(layout.Directory, doneFile))
