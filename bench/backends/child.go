@@ -57,7 +57,8 @@ func (c *child) read() {
 	for decoder := json.NewDecoder(c.process.Stdout); ; {
 		var message response
 		if err := decoder.Decode(&message); err != nil {
-			_ = c.process.Wait() // reported by call and end
+			_ = c.process.Wait()  // reported by call and shutDown
+			_ = c.process.Close() // releases the pipe
 			return
 		}
 		if message.Number == 0 {
