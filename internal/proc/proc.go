@@ -5,12 +5,14 @@
 package proc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -24,7 +26,7 @@ type Options struct {
 	Log string
 	// Pipes connects the child's standard input and output to Process.Stdin and Process.Stdout.
 	Pipes bool
-	// Launch starts the command from the calling goroutine. nil means (*exec.Cmd).Start.
+	// Launch is called on a dedicated thread, and must start the command from there. nil means (*exec.Cmd).Start.
 	Launch func(*exec.Cmd) error
 }
 
@@ -72,15 +74,28 @@ func Start(command *exec.Cmd, options Options) (_ *Process, err error) {
 	if options.Launch == nil {
 		options.Launch = (*exec.Cmd).Start
 	}
-	if err := options.Launch(command); err != nil {
-		return nil, err
+	launched := make(chan error, 1)
+	go p.run(command, options.Launch, launched)
+	if err, ok := <-launched; !ok || err != nil {
+		return nil, cmp.Or(err, errors.New("the launch function did not return"))
+	}
+	return p, nil
+}
+
+// run launches and reaps the child on a thread of its own. Linux sends the parent-death signal when the thread that started the child
+// exits, and Go ends any thread whose goroutine returns while locked to it.
+func (p *Process) run(command *exec.Cmd, launch func(*exec.Cmd) error, launched chan<- error) {
+	defer close(launched) // in case launch calls runtime.Goexit, as a failing test does
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	if err := launch(command); err != nil {
+		launched <- err
+		return
 	}
 	p.pid = command.Process.Pid
-	go func() {
-		p.err = command.Wait()
-		close(p.exited)
-	}()
-	return p, nil
+	launched <- nil
+	p.err = command.Wait()
+	close(p.exited)
 }
 
 // EnvironWithout returns this process's environment without the variables whose names start with prefix.

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -42,4 +43,23 @@ func TestCloseKillsASuspendedProcess(t *testing.T) {
 func TestStartFails(t *testing.T) {
 	_, err := Start(exec.Command(filepath.Join(t.TempDir(), "missing")), Options{Pipes: true})
 	require.ErrorIs(t, err, os.ErrNotExist)
+}
+
+func TestChildOutlivesTheThreadOfItsCaller(t *testing.T) {
+	for range 20 { // the main thread never exits, and the others exit asynchronously
+		var p *Process
+		started := make(chan error)
+		go func() {
+			runtime.LockOSThread() // the thread exits with this goroutine
+			var err error
+			p, err = Start(exec.Command("cat"), Options{Pipes: true})
+			started <- err
+		}()
+		require.NoError(t, <-started)
+		require.NoError(t, p.Suspend(t.Context()))
+		require.NoError(t, p.Resume())
+		require.NoError(t, p.Stdin.Close())
+		require.NoError(t, p.Wait())
+		require.NoError(t, p.Close())
+	}
 }
