@@ -286,8 +286,9 @@ func (t *timestamps) takePrefetched(above txn.Timestamp, since time.Time) (ts tx
 	return ts
 }
 
-// batcher combines waiters into requests, of which at most one is in flight. A waiter joins the next request, never the one in
-// flight.
+// batcher combines waiters into requests, of which at most one is in flight. A waiter joins the next request, never the
+// one in flight. The batcher of package route cannot be used here, because it blocks its callers and the event loop
+// must not block.
 type batcher[W any] struct {
 	limit    int       // of the waiters in one request
 	send     func([]W) // starts a request; done must be called when it has finished

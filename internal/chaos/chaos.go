@@ -159,11 +159,13 @@ func (r *run) check(ctx context.Context) error {
 		return err
 	}
 	for _, j := range r.jobs {
-		if err := j.workload.Check(limited, j.options.Clerks[0]); err != nil {
+		err := j.workload.Check(limited, j.options.Clerks[0])
+		r.result.Audit = r.ledger.Audit() // also reported after a failure
+		if err != nil {
 			return err
 		}
 	}
-	r.result.Audit, r.result.Mixed = r.ledger.Audit(), r.mixed.Counts()
+	r.result.Mixed = r.mixed.Counts()
 	if err := r.compareStates(limited); err != nil {
 		return err
 	}

@@ -344,7 +344,7 @@ func (g *GroupHealth) describe() string {
 	return fmt.Sprintf("%s can lose %s (%s)", g.name(), countReplicas(g.Spare, "more "), reason)
 }
 
-// recoveryHint says how a group can continue if acknowledged data is lost for good.
+// recoveryHint says how a group can continue if acknowledged data is permanently lost.
 func (g *GroupHealth) recoveryHint() string {
 	if g.Backend == "raft" {
 		return ", so is the group: backend raft cannot be forced to restart"

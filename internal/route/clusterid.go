@@ -19,7 +19,7 @@ import (
 // Two checks keep a Router from using the wrong cluster or waiting for one that is gone:
 //
 //   - Unless Options.Cluster says which one is meant, all configured addresses are asked for their cluster id. If two ids
-//     differ, the Router fails for good: a node that was wiped and set up again answers at a member's address with an empty store.
+//     differ, the Router fails permanently: a node that was wiped and set up again responds at a member's address with an empty store.
 //   - While no coordinator address names a primary of the Router's cluster, and one answers for another cluster, requests fail.
 
 const (

@@ -430,7 +430,7 @@ func (r *Router) recordProbe(address string, err error) bool {
 		}
 	}
 	r.failure = errors.New(strings.Join(texts, "; "))
-	most, patience := len(r.options.Coordinators), r.options.RefusedTimeout
+	most, timeout := len(r.options.Coordinators), r.options.RefusedTimeout
 	switch {
 	case foreign && len(texts) == most:
 		r.failure = fmt.Errorf("%w: %w", ErrWrongCluster, r.failure)
@@ -438,7 +438,7 @@ func (r *Router) recordProbe(address string, err error) bool {
 	case others == most:
 		r.failure = fmt.Errorf("%w: %w", ErrNoCoordinator, r.failure)
 		return r.failOpen()
-	case patience > 0 && refused == most && r.now() >= int64(patience):
+	case timeout > 0 && refused == most && r.now() >= int64(timeout):
 		r.failure = fmt.Errorf("%w: %w", ErrNotConnected, r.failure)
 		return r.failOpen()
 	default:

@@ -14,7 +14,7 @@ import (
 const healthInterval = time.Second
 
 // health is gRPC's health service for the node's replicas. The overall service, "", is serving while the node
-// accepts requests and none of its replicas has stopped for good. The service "viewline.group.<n>" is serving while
+// accepts requests and none of its replicas has stopped permanently. The service "viewline.group.<n>" is serving while
 // this node's replica is the primary of group n.
 type health struct {
 	*grpchealth.Server
