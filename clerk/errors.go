@@ -14,7 +14,7 @@ import (
 // Errors that occur before a commit.
 var (
 	// ErrNotFound means that the key has no value in the snapshot or version that was read.
-	ErrNotFound = errors.New("clerk: object not found")
+	ErrNotFound = errors.New("clerk: key not found")
 	// ErrUnavailable means that no primary of a shard or of the coordinator responded before the context ended. The
 	// call had no effect.
 	ErrUnavailable = errors.New("clerk: unavailable")
@@ -67,7 +67,7 @@ var (
 	// ErrOutcomeUnknown matches every *UnknownError.
 	ErrOutcomeUnknown = errors.New("clerk: outcome unknown")
 	// ErrCondition matches every *ConditionError. It is also an ErrAborted.
-	ErrCondition = errors.New("clerk: a condition does not hold")
+	ErrCondition = errors.New("clerk: condition failed")
 	// ErrUnfit matches every *UnfitError. It is also an ErrAborted.
 	ErrUnfit = errors.New("clerk: atomic operation cannot be applied")
 	// ErrOutcomeForgotten means that the shards no longer retain the transaction's decision. It may have committed; if

@@ -148,7 +148,7 @@ func ExampleClerk_CompareAndSet() {
 	// Output:
 	// <nil>
 	// <nil>
-	// clerk: a condition does not hold: "title" is "The end"
+	// clerk: condition failed: "title" is "The end"
 }
 
 // A user and all related keys are deleted atomically.

@@ -50,7 +50,7 @@ var (
 	ErrDataMissing = provision.ErrDataMissing
 	// ErrForce means that there are too few directories, or that they do not belong to one group.
 	ErrForce = provision.ErrForce
-	// ErrForceBackend means that the group's backend cannot continue from the data of a minority.
+	// ErrForceBackend means that the group's backend cannot continue from the surviving data.
 	ErrForceBackend = provision.ErrForceBackend
 	// ErrJoin means that Join created no directory. The message says why, and what to do.
 	ErrJoin = provision.ErrJoin

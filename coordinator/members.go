@@ -91,7 +91,7 @@ func (s *Server) changeMembers(t *term, change *state.ChangeGroup, reports ...*w
 	if inFlight {
 		return
 	}
-	s.options.Logger.Info("the members of a group change", "group", group, "epoch", change.Group.Epoch, "members", len(change.Group.Members))
+	s.options.Logger.Info("group membership changed", "group", group, "epoch", change.Group.Epoch, "members", len(change.Group.Members))
 	s.propose(t, *change, func(bool) {
 		if s.term != t {
 			return // stepDown has responded to the reports

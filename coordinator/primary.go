@@ -43,7 +43,7 @@ func (s *Server) onEvent(event replication.Event) {
 			s.time.Begin(mark, s.readClocks())
 			s.term = &term{view: event.View, memberChanges: map[uint32][]*waiter{}}
 			s.counts.terms++
-			s.options.Logger.Info("the coordinator's primary", "view", event.View, "mark", uint64(mark))
+			s.options.Logger.Info("became the coordinator's primary", "view", event.View, "mark", uint64(mark))
 			s.run.Then(func() { s.options.Leads(event.View) })
 		}
 	}

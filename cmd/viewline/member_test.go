@@ -68,7 +68,7 @@ func testMemberCommands(t *testing.T, backend string) {
 	got = execute(t, "", "member", "remove", "--group", "1", "3")
 	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.Regexp(t, `^epoch 2 of shard 1 has started with members 1, 2, 4; replica [124] is serving\n`+
-		`replica 3 has left: you can stop its node and delete its directory\n$`, got.out)
+		`replica 3 has left: stop it and delete its directory; restart its node without it if that has other replicas\n$`, got.out)
 	require.NoError(t, c.Kill(1, 3))
 	got = execute(t, "", "member", "remove", "--group", "1", "3")
 	require.Equal(t, cli.ExitRefused, got.code)

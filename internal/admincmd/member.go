@@ -275,7 +275,7 @@ func (a *app) writeChanged(result *operator.ChangeResult, refusal error) error {
 	}
 	text += "\n"
 	for _, replica := range result.Left {
-		text += fmt.Sprintf("replica %d has left: you can stop its node and delete its directory\n", replica)
+		text += fmt.Sprintf("replica %d has left: stop it and delete its directory; restart its node without it if that has other replicas\n", replica)
 	}
 	for _, replica := range result.Silent {
 		text += fmt.Sprintf("replica %d is unreachable and no longer needed: you can delete its directory\n", replica)

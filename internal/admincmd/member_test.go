@@ -43,7 +43,7 @@ func TestMembershipChangeOutput(t *testing.T) {
 	members := []operator.EpochMember{{Replica: 1}, {Replica: 4}}
 	require.NoError(t, a.writeChanged(&operator.ChangeResult{Epoch: 3, Members: members, Primary: 4, Left: []uint32{2}, Silent: []uint32{3}}, nil))
 	require.Equal(t, `epoch 3 of coordinator has started with members 1, 4; replica 4 is serving
-replica 2 has left: you can stop its node and delete its directory
+replica 2 has left: stop it and delete its directory; restart its node without it if that has other replicas
 replica 3 is unreachable and no longer needed: you can delete its directory
 `, out.String())
 	out.Reset()

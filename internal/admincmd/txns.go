@@ -25,7 +25,7 @@ number of keys that it writes there and the first three of them.
 
 Most are a few milliseconds old and wait for their client. If the client has crashed, the shards
 decide after about two seconds. An older transaction waits for the unreachable shards in the last
-column; restore those shards. To get its outcome, run viewline resolve ID.
+column; restore those shards. To get its outcome, run viewline outcome ID.
 
 The exit code is 2 if a shard cannot be queried. The other shards are still listed.`,
 		Args: cobra.NoArgs,

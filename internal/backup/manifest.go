@@ -27,13 +27,13 @@ var (
 	// ErrEarlier means that all backups in the store are newer than the requested time.
 	ErrEarlier = errors.New("backup: there is no such backup")
 	// ErrOther means that the store's manifest.json belongs to another program.
-	ErrOther = errors.New("backup: another program keeps its files there")
+	ErrOther = errors.New("backup: the location has files of another program")
 	// ErrDamaged means that a file is missing or corrupt.
 	ErrDamaged = errors.New("backup: damaged")
 	// ErrFormat means that the backup was made by a newer release.
 	ErrFormat = errors.New("backup: it has a newer format")
 	// ErrCluster means that the store has backups of another cluster.
-	ErrCluster = errors.New("backup: another cluster's backups are there")
+	ErrCluster = errors.New("backup: the location has backups of another cluster")
 )
 
 // Manifest lists the backups in a store.

@@ -77,7 +77,7 @@ type backupRun struct {
 }
 
 // errWatch means that the shards no longer retain changes that the backup has not seen.
-var errWatch = errors.New("backup: others write faster than it reads")
+var errWatch = errors.New("backup: keys change faster than the backup reads them")
 
 // Run backs up a whole cluster. After an error the store contains the same backups as before. Errors come from this
 // package, the store or the clerk.

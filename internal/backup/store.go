@@ -33,7 +33,7 @@ type Store interface {
 }
 
 // ErrBusy means that another command is changing the same store.
-var ErrBusy = errors.New("backup: another backup is being made there")
+var ErrBusy = errors.New("backup: another command is changing this location")
 
 // temporary is the suffix of an incomplete file.
 const temporary = ".new"

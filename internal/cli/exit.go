@@ -154,10 +154,10 @@ func resultErrors() []errorClass {
 		{[]error{operator.ErrTransferUnknown}, ExitUnknown, "check which replica is the primary with: viewline status"},
 		{[]error{operator.ErrChangeUnknown}, ExitUnknown, "check the membership with: viewline member list"},
 		{[]error{operator.ErrConcurrentChange}, ExitRefused, "check the current membership with: viewline member list; then retry if the change is still needed"},
-		{[]error{operator.ErrNotChanged}, ExitUnavailable, "nothing was changed; increase --timeout, or check the group with: viewline member list"},
+		{[]error{operator.ErrNotChanged}, ExitUnavailable, "nothing was changed; check that the members are running with: viewline member list; or increase --timeout"},
 		{[]error{operator.ErrUpgradeBlocked}, ExitUnavailable, "nothing was changed; start those nodes, or upgrade them to the new release, and retry"},
 		{[]error{operator.ErrNotUpgraded}, ExitUnavailable, "retry to resume; check the group with: viewline status"},
-		{[]error{operator.ErrNotTransferred}, ExitUnavailable, "check replication lag with: viewline status"},
+		{[]error{operator.ErrNotTransferred}, ExitUnavailable, "check that the target is reachable and up to date with: viewline status"},
 	}
 }
 

@@ -160,7 +160,7 @@ type snapshotFlags struct {
 
 func addSnapshotFlags(command *cobra.Command) *snapshotFlags {
 	p := &snapshotFlags{command: command}
-	command.Flags().Uint64Var(&p.at, "at", 0, "read at this timestamp")
+	command.Flags().Uint64Var(&p.at, "at", 0, "read at this timestamp (VIEWLINE_AT)")
 	command.Flags().DurationVar(&p.age, "age", 0, "read the state as of this long ago, from any replica (stale read)")
 	return p
 }

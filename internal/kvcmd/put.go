@@ -49,7 +49,7 @@ The timestamp can be passed to --at and --from of other commands.`,
 			}, oids...)
 		},
 	}
-	command.Flags().DurationVar(&ttl, "for", 0, "time to live of the key (default: no expiry)")
+	command.Flags().DurationVar(&ttl, "for", 0, "time to live of the key (default: no expiry) (VIEWLINE_FOR)")
 	return command
 }
 

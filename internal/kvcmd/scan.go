@@ -60,7 +60,7 @@ With -o json, the entries have the same fields as in viewline get; with --keys-o
 		},
 	}
 	from = addSnapshotFlags(command)
-	command.Flags().IntVar(&options.Limit, "limit", 0, "maximum number of keys to list (0: no limit)")
+	command.Flags().IntVar(&options.Limit, "limit", 0, "maximum number of keys to list (0: no limit) (VIEWLINE_LIMIT)")
 	command.Flags().BoolVar(&options.Reverse, "reverse", false, "list in descending key order")
 	command.Flags().BoolVar(&options.KeysOnly, "keys-only", false, "list keys without their values")
 	return command

@@ -15,11 +15,7 @@ import (
 	"github.com/viewline/viewline/internal/cli"
 )
 
-func (a *app) chaosCommand() *cobra.Command {
-	var options chaos.Options
-	command := &cobra.Command{
-		Use: "chaos", GroupID: "try", Short: "Inject faults into a local cluster under load, and verify every result",
-		Long: `Start a cluster of processes on free loopback ports (nine with 3 replicas per group), and inject
+const chaosHelp = `Start a cluster of processes on free loopback ports (nine with 3 replicas per group), and inject
 faults while 16 clients transfer money between accounts:
 
   1. Process faults. The primary of each shard, the coordinator's primary, and all replicas of one
@@ -40,6 +36,9 @@ As root on Linux, each node gets its own network namespace, and partitions drop 
 groups are then not faulted, and membership changes once, at the end. Namespaces and proxies are
 removed however the command ends.
 
+For --kinds: kill, end and stop send SIGKILL, SIGTERM and SIGSTOP to a primary. The JSON output gives
+the kind of every injected fault next to its description.
+
 With --shards 3 or more, all replicas of one shard are stopped for minutes while the clients keep
 sending it a third of their load (shard-away). Transactions on the other shards must keep 80% of
 their normal throughput.
@@ -48,7 +47,13 @@ At the end, every acknowledged transaction is compared with the stored data, and
 states are compared with each other. Single-key reads and writes must be linearizable. A mixed
 workload of scans, inserts, deletes, counters, appends, expiring leases and historical reads must be
 strictly serializable. Watchers must receive every change exactly once and in order. The exit code
-is 0 only if all checks pass and enough operations committed for the result to be meaningful.`,
+is 0 only if all checks pass and enough operations committed for the result to be meaningful.`
+
+func (a *app) chaosCommand() *cobra.Command {
+	var options chaos.Options
+	command := &cobra.Command{
+		Use: "chaos", GroupID: "try", Short: "Inject faults into a local cluster under load, and verify every result",
+		Long: chaosHelp,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			defer a.CancelOnClosedOutput(cmd)()

@@ -72,7 +72,7 @@ func TestUnreachableShardDoesNotSlowOthers(t *testing.T) {
 						continue
 					}
 					require.ErrorIs(t, err, clerk.ErrAborted)
-					require.ErrorContains(t, err, fmt.Sprint("wait for shard ", shard))
+					require.ErrorContains(t, err, fmt.Sprint("are pending at shard ", shard))
 					mu.Lock()
 					crowded[shard]++
 					mu.Unlock()

@@ -115,18 +115,18 @@ func (c *check) readsRange(from, to []byte) error {
 	for common < min(len(from), len(to)) && from[common] == to[common] {
 		common++
 	}
-	prefix, what := string(from[:common]), fmt.Sprintf("read all names from %s to %s", describe(string(from)), describe(string(to)))
+	prefix, what := string(from[:common]), fmt.Sprintf("read all keys from %s to %s", describe(string(from)), describe(string(to)))
 	switch {
 	case txn.Successor(string(from)) == string(to):
 		return c.denied(grants.Read, string(from))
 	case grants.IsPrefix(string(from), string(to)):
-		prefix, what = string(from), "read all names that begin with "+describe(string(from))
+		prefix, what = string(from), "read all keys that begin with "+describe(string(from))
 	case common > 0 && len(from) <= common+1 && string(to[common:]) == "\xff" && strings.Trim(string(from[common:]), "\x00") == "": // keys.Prefix, keys.Range
-		what = "read all names that begin with " + describe(prefix)
+		what = "read all keys that begin with " + describe(prefix)
 	case len(from)+len(to) == 0:
-		what = "read all names"
+		what = "read all keys"
 	case len(to) == 0:
-		what = fmt.Sprintf("read all names from %s on", describe(string(from)))
+		what = fmt.Sprintf("read all keys from %s on", describe(string(from)))
 	}
 	needed := []grants.Grant{{Right: grants.Read, Prefix: prefix}}
 	if !grants.NewRights(needed).ReadsRange(from, to) { // the prefix is a tuple, and the range is not limited to whole elements

@@ -59,13 +59,13 @@ func TestWhatAUserMayAsk(t *testing.T) {
 		"one is not":       {read("shared/a", "acct/1"), `user alice may not read "acct/1" (viewline user grant alice read:acct/)`},
 		"a name alone":     {read("acct 1"), `user alice may not read "acct 1" (viewline user grant alice "read:acct 1")`},
 		"scan":             {scan("shared/", "shared0"), ""},
-		"scan of more":     {scan("shared/", "shared1"), `user alice may not read all names from "shared/" to "shared1" (viewline user grant alice read:shared)`},
-		"scan of a prefix": {scan("acct/", "acct0"), `user alice may not read all names that begin with "acct/" (viewline user grant alice read:acct/)`},
-		"scan of all":      {scan("", ""), `user alice may not read all names (viewline user grant alice read:)`},
+		"scan of more":     {scan("shared/", "shared1"), `user alice may not read all keys from "shared/" to "shared1" (viewline user grant alice read:shared)`},
+		"scan of a prefix": {scan("acct/", "acct0"), `user alice may not read all keys that begin with "acct/" (viewline user grant alice read:acct/)`},
+		"scan of all":      {scan("", ""), `user alice may not read all keys (viewline user grant alice read:)`},
 		"scan of one name": {scan("acct/1", "acct/1\x00"), `user alice may not read "acct/1" (viewline user grant alice read:acct/)`},
 		"watch": {
 			&pb.Request{Body: &pb.Request_Watch{Watch: &pb.WatchRequest{Ranges: []*pb.NameRange{{From: []byte("own/"), To: []byte("own0")}, {From: []byte("z")}}}}},
-			`user alice may not read all names from "z" on (viewline user grant alice read:)`,
+			`user alice may not read all keys from "z" on (viewline user grant alice read:)`,
 		},
 		"write":      {onePhase(write("own/a", "own/b")), ""},
 		"write more": {onePhase(write("own/a", "shared/b")), `user alice may not write "shared/b" (viewline user grant alice write:shared/)`},
@@ -77,7 +77,7 @@ func TestWhatAUserMayAsk(t *testing.T) {
 		},
 		"a range": {
 			onePhase(func(t *txn.Transaction) { t.Ranges = []txn.RangeEntry{{Range: txn.Range{From: "acct/", To: "acct0"}}} }),
-			`user alice may not read all names that begin with "acct/" (viewline user grant alice read:acct/)`,
+			`user alice may not read all keys that begin with "acct/" (viewline user grant alice read:acct/)`,
 		},
 		"in the name of another": {
 			onePhase(func(t *txn.Transaction) {

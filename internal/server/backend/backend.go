@@ -58,7 +58,7 @@ type Backend interface {
 	CreateStorage(options StorageOptions) error
 	// OpenStorage opens existing storage. It must fail, not create any, if there is none.
 	OpenStorage(options StorageOptions) (Storage, error)
-	// CanForce reports whether `viewline force` can restart a group from the data of a minority.
+	// CanForce reports whether `viewline force` can restart a group from the surviving data.
 	CanForce() bool
 }
 

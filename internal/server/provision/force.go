@@ -19,7 +19,7 @@ import (
 // ErrForce means that there are too few directories, or that they do not belong to one group.
 var ErrForce = errors.New("cluster: cannot force the group")
 
-// ErrForceBackend means that the group's backend cannot continue from the data of a minority.
+// ErrForceBackend means that the group's backend cannot continue from the surviving data.
 var ErrForceBackend = errors.New("cluster: only a group with backend vr can be forced")
 
 // ForcePlan is the plan for restarting a group that has lost data on more than a minority of its replicas. Such a
