@@ -80,8 +80,8 @@ bench-peers: build ## compare with etcd in interleaved runs: 20 minutes; PEERS="
 	cd bench/peers && go build -o $(TOOLS)/bench-peers ./etcd
 	$(TOOLS)/bench-peers --viewline $(TOOLS)/viewline $(PEERS)
 
-bench-release: ## compare this tree with a release in interleaved runs
-	scripts/bench-release.sh
+bench-release: ## compare this tree with the latest release; RELEASE="9fa2822 6 --shards 2" sets the release, pairs and flags
+	scripts/bench-release.sh $(RELEASE)
 
 bench-peers-replication: ## one group of lni/dragonboat, to be compared with `viewline bench replication`
 	cd bench/peers && go run ./dragonboat

@@ -4,7 +4,7 @@
 # usage: scripts/bench-release.sh [RELEASE [PAIRS [FLAG...]]]
 set -euo pipefail
 cd "$(dirname "$0")/.."
-release=${1:-80e8a3a} pairs=${2:-6}
+release=${1:-9fa2822} pairs=${2:-6}
 shift $(($# < 2 ? $# : 2))
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
