@@ -157,6 +157,9 @@ func splitParts(current *route.Map, all content) []commit.Part {
 			first = writes[0].OID
 		}
 		part := at(current.Locate(first))
+		if len(parts) == 1 { // most transactions have one shard: allocate once
+			part.Reads, part.Writes = slices.Grow(part.Reads, len(reads)), slices.Grow(part.Writes, len(writes))
+		}
 		if len(reads) > 0 && reads[0].OID == first {
 			part.Reads, reads = append(part.Reads, reads[0]), reads[1:]
 		}

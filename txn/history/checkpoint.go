@@ -193,8 +193,9 @@ func (c *snapshotData) eachTransaction(fn func(Record) error) error {
 	if err != nil {
 		return err
 	}
+	ownShard := []txn.ShardID{c.header.Shard}
 	for m := range recordsByID(&c.records) {
-		if decision, ok := m.decision(c.header.Shard); ok {
+		if decision, ok := m.decision(ownShard); ok {
 			if err := fn(decision); err != nil {
 				return err
 			}
@@ -204,7 +205,8 @@ func (c *snapshotData) eachTransaction(fn func(Record) error) error {
 }
 
 // decision returns a transaction's Decision record, or false if its Prepared record says everything.
-func (r *recordEntry) decision(shard txn.ShardID) (Decision, bool) {
+// Single-shard commits share ownShard as their participants.
+func (r *recordEntry) decision(ownShard []txn.ShardID) (Decision, bool) {
 	switch {
 	case r.number != 0:
 		d := Decision{
@@ -212,7 +214,7 @@ func (r *recordEntry) decision(shard txn.ShardID) (Decision, bool) {
 			Ended: r.ended, Closed: r.closed,
 		}
 		if d.Participants == nil && r.committed() {
-			d.Participants = []txn.ShardID{shard}
+			d.Participants = ownShard
 		}
 		return d, true
 	case r.closed:

@@ -232,31 +232,50 @@ type sortKey struct {
 // recordsByID returns the records ascending by id. It groups them by clerk first, because a clerk usually has many.
 func recordsByID(records *pages[recordEntry]) iter.Seq[*recordEntry] {
 	return func(yield func(*recordEntry) bool) {
-		byClerk := map[txn.ClerkID][]sortKey{}
-		var clerks []txn.ClerkID
-		for i, page := range records.all {
-			for j := range page.items {
-				if r := &page.items[j]; r.exists() {
-					pos := sortKey{sequence: r.id.Sequence, home: r.id.Home, number: uint32(i*pageItems + j)}
-					if byClerk[r.id.Clerk] == nil {
-						clerks = append(clerks, r.id.Clerk)
-					}
-					byClerk[r.id.Clerk] = append(byClerk[r.id.Clerk], pos)
-				}
-			}
-		}
-		slices.SortFunc(clerks, func(a, b txn.ClerkID) int { return bytes.Compare(a[:], b[:]) })
-		for _, clerk := range clerks {
-			slices.SortFunc(byClerk[clerk], func(a, b sortKey) int {
+		for _, group := range groupByClerk(records) {
+			slices.SortFunc(group.keys, func(a, b sortKey) int {
 				return cmp.Or(cmp.Compare(a.sequence, b.sequence), cmp.Compare(a.home, b.home))
 			})
-			for _, pos := range byClerk[clerk] {
-				if !yield(records.at(pos.number)) {
+			for _, key := range group.keys {
+				if !yield(records.at(key.number)) {
 					return
 				}
 			}
 		}
 	}
+}
+
+// clerkRecords are the records of one clerk, in no particular order.
+type clerkRecords struct {
+	clerk txn.ClerkID
+	keys  []sortKey
+}
+
+// groupByClerk returns the records by ascending clerk. Every checkpoint does this for up to millions of records, so
+// it looks up a clerk only when that changes, and doubles the slices instead of growing them by a quarter.
+func groupByClerk(records *pages[recordEntry]) (groups []*clerkRecords) {
+	byClerk := map[txn.ClerkID]*clerkRecords{}
+	var group *clerkRecords
+	for i, page := range records.all {
+		for j := range page.items {
+			r := &page.items[j]
+			if !r.exists() {
+				continue
+			}
+			if group == nil || group.clerk != r.id.Clerk {
+				if group = byClerk[r.id.Clerk]; group == nil {
+					group = &clerkRecords{clerk: r.id.Clerk}
+					byClerk[r.id.Clerk], groups = group, append(groups, group)
+				}
+			}
+			if len(group.keys) == cap(group.keys) {
+				group.keys = slices.Grow(group.keys, len(group.keys))
+			}
+			group.keys = append(group.keys, sortKey{sequence: r.id.Sequence, home: r.id.Home, number: uint32(i*pageItems + j)})
+		}
+	}
+	slices.SortFunc(groups, func(a, b *clerkRecords) int { return bytes.Compare(a.clerk[:], b.clerk[:]) })
+	return groups
 }
 
 // attemptStatus is the state of an attempt according to the record of its transaction.
