@@ -155,7 +155,7 @@ func (s *permit) awaitShard(shard txn.ShardID) {
 	}
 }
 
-// release records that the machine needs nothing more from a shard for now.
+// release records that the machine has no request pending at a shard.
 func (s *permit) release(shard txn.ShardID) {
 	if i := slices.Index(s.shards, shard); i >= 0 {
 		s.shards = slices.Delete(s.shards, i, i+1)
