@@ -50,6 +50,6 @@ func TestVerifyOutlivesItsSnapshot(t *testing.T) {
 		var differs *tree.DifferenceError
 		require.ErrorAs(t, err, &differs)
 		require.Equal(t, 2, differs.Count, "each difference is counted once")
-		require.ErrorContains(t, err, "it was read at 4 snapshots")
+		require.ErrorContains(t, err, "was read from 4 successive snapshots")
 	})
 }
