@@ -31,7 +31,7 @@ const nodeVariable = "VIEWLINE_TEST_NODE"
 func TestMain(m *testing.M) {
 	if os.Getenv(nodeVariable) == "" {
 		_ = os.Setenv("VIEWLINE_DATA", "for another process") // nodes must not inherit it
-		_ = flag.Set("test.parallel", testsAtOnce)                // the command line is parsed later, and takes precedence
+		_ = flag.Set("test.parallel", testsAtOnce)            // the command line is parsed later, and takes precedence
 		os.Exit(m.Run())
 	}
 	var files []string
