@@ -1,7 +1,9 @@
 package bench
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -56,28 +58,43 @@ func (k *Keyspace) oid(number int) string { return oidOf(k.prefix, number*k.step
 // OIDs returns all keys. The caller must not modify the slice.
 func (k *Keyspace) OIDs() []string { return k.oids }
 
-// validate returns an ErrOptions if an operation could not find enough keys on one shard, or any on a second shard.
+// validate returns an ErrOptions if the keys are on too few shards, or if some choice of shards has too few keys for
+// an operation.
 func (k *Keyspace) validate(o Options) error {
-	objects, on := o.keysPerOperation(), map[txn.ShardID]int{}
+	needed, on := o.keysPerOperation(), map[txn.ShardID]int{}
+	if needed == 1 {
+		return nil
+	}
 	for _, shard := range k.shards {
 		on[shard]++
 	}
-	if objects > 1 && o.Shards > len(on) {
+	if o.Shards > len(on) {
 		return fmt.Errorf("%w: a transaction must touch %d shards, but the keys are on only %d", ErrOptions, o.Shards, len(on))
 	}
-	for shard, keys := range on {
-		if keys < objects && (o.Shards == 1 || o.OneShard > 0) {
-			return fmt.Errorf("%w: %d keys are too few: shard %d has %d of them, and a transaction needs %d", ErrOptions, len(k.oids), shard, keys, objects)
-		}
+	spread := o.Shards
+	if o.OneShard > 0 {
+		spread = 1
 	}
-	return nil
+	smallest := slices.SortedFunc(maps.Keys(on), func(a, b txn.ShardID) int { return cmp.Or(on[a]-on[b], cmp.Compare(a, b)) })[:spread]
+	keys := 0
+	for _, shard := range smallest {
+		keys += on[shard]
+	}
+	if keys >= needed {
+		return nil
+	}
+	holder := fmt.Sprintf("shard %d has", smallest[0])
+	if spread > 1 {
+		holder = fmt.Sprintf("shards %d have", smallest)
+	}
+	return fmt.Errorf("%w: %d keys are too few: %s %d of them, and a transaction needs %d", ErrOptions, len(k.oids), holder, keys, needed)
 }
 
 // drawsMax bounds the random draws for one key. After that, the next eligible key is taken, which a very skewed
 // distribution over few keys needs.
 const drawsMax = 64
 
-// Draw picks count distinct keys: all on one shard if shards is 1, otherwise on at least two.
+// Draw picks count distinct keys: on exactly min(count, shards) shards.
 func (k *Keyspace) Draw(z *Zipf, random *rand.Rand, count, shards int) []string {
 	chosen := make([]int, 0, count)
 	for len(chosen) < count {
@@ -98,19 +115,12 @@ func (o Options) spread(random *rand.Rand) int {
 	return o.Shards
 }
 
+// drawOne picks the next key. The first keys select the shards, one each; the others stay on those shards.
 func (k *Keyspace) drawOne(z *Zipf, random *rand.Rand, chosen []int, shards int) int {
+	selecting := len(chosen) < shards
 	suits := func(key int) bool {
-		if slices.Contains(chosen, key) {
-			return false
-		}
-		switch {
-		case len(chosen) == 0:
-			return true
-		case shards == 1:
-			return k.shards[key] == k.shards[chosen[0]]
-		default:
-			return len(chosen) > 1 || k.shards[key] != k.shards[chosen[0]]
-		}
+		selected := slices.ContainsFunc(chosen[:min(len(chosen), shards)], func(other int) bool { return k.shards[other] == k.shards[key] })
+		return selected != selecting && !slices.Contains(chosen, key)
 	}
 	for range drawsMax {
 		if key := int(z.Rank() - 1); suits(key) {

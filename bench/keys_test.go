@@ -13,21 +13,25 @@ import (
 )
 
 func TestDrawRespectsTheSpread(t *testing.T) {
-	shardOf := func(oid string) txn.ShardID { return txn.ShardID(1 + oid[len(oid)-1]%2) }
-	for _, theta := range []float64{0, 0.99, 5} {
-		random := rand.New(rand.NewPCG(1, 1))
-		zipf, err := NewZipf(random, 100, theta)
-		require.NoError(t, err)
-		k := NewKeyspace("k", 100, shardOf)
-		for range 1000 {
-			for shards := 1; shards <= 2; shards++ {
-				oids := k.Draw(zipf, random, 4, shards)
-				different, on := map[string]bool{}, map[txn.ShardID]bool{}
-				for _, oid := range oids {
-					different[oid], on[shardOf(oid)] = true, true
+	for _, c := range []struct{ cluster, spread, keys int }{
+		{2, 1, 4}, {2, 2, 4}, {8, 1, 4}, {8, 2, 2}, {8, 2, 6}, {8, 3, 10}, {8, 8, 8}, {32, 5, 3}, {32, 32, 40},
+	} {
+		on := map[string]txn.ShardID{}
+		k := NewKeyspace("k", 320, func(oid string) txn.ShardID {
+			on[oid] = txn.ShardID(1 + len(on)%c.cluster)
+			return on[oid]
+		})
+		for _, theta := range []float64{0, 0.99, 5} {
+			random := rand.New(rand.NewPCG(1, 1))
+			zipf, err := NewZipf(random, 320, theta)
+			require.NoError(t, err)
+			for range 50 {
+				different, touched := map[string]bool{}, map[txn.ShardID]bool{}
+				for _, oid := range k.Draw(zipf, random, c.keys, c.spread) {
+					different[oid], touched[on[oid]] = true, true
 				}
-				require.Len(t, different, 4)
-				require.Len(t, on, shards)
+				require.Len(t, different, c.keys, "%+v", c)
+				require.Len(t, touched, min(c.keys, c.spread), "%+v", c)
 			}
 		}
 	}
@@ -76,6 +80,8 @@ func TestShardsWithTooFewKeys(t *testing.T) {
 		{on(1, 1, 1, 2), Options{Kind: Transfer, Shards: 2, OneShard: 0.5}, "shard 2 has 1 of them"},
 		{on(1, 1, 1, 1), Options{Kind: Transfer, Shards: 2}, "a transaction must touch 2 shards, but the keys are on only 1"},
 		{on(1, 1, 1, 2), Options{Kind: Get, Shards: 2}, ""},
+		{on(1, 1, 1, 2, 3), Options{Reads: 3, Shards: 3}, ""},
+		{on(1, 1, 1, 2, 3), Options{Reads: 3, Shards: 2}, "5 keys are too few: shards [2 3] have 2 of them, and a transaction needs 3"},
 	} {
 		err := c.keys.validate(c.options.WithDefaults())
 		if c.message == "" {
@@ -128,7 +134,7 @@ func TestOptionsAreChecked(t *testing.T) {
 	for name, o := range map[string]Options{
 		"kind":     {Kind: "scan"},
 		"negative": {Reads: -1},
-		"shards":   {Shards: 3},
+		"shards":   {Shards: -1},
 		"spread":   {Shards: 2, Reads: 1},
 		"part":     {Shards: 2, OneShard: 1.5},
 		"needless": {Shards: 1, OneShard: 0.5},

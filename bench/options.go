@@ -63,9 +63,10 @@ type Options struct {
 	// Default 2 and 2.
 	Reads  int `json:"reads"`
 	Writes int `json:"writes"`
-	// Shards is how many shards one transaction touches: 1 (default) or 2.
+	// Shards is how many shards one transaction touches (default 1). A Retwis transaction with fewer keys touches one
+	// shard for each key.
 	Shards int `json:"shards"`
-	// OneShard is the fraction of transactions that touch only one shard although Shards is 2.
+	// OneShard is the fraction of transactions that touch only one shard although Shards is larger.
 	OneShard float64 `json:"one_shard,omitempty"`
 	// Callers is the number of concurrent operations (default 64), divided among Clerks clerks (default 1).
 	Callers int `json:"callers"`
@@ -167,14 +168,14 @@ func (o Options) Validate() error {
 		return fmt.Errorf("%w: kind %s requires a YCSB workload, and no other kind accepts one", ErrOptions, RunYCSB)
 	case o.Reads < 0 || o.Writes < 0 || keys > txn.KeysMax:
 		return fmt.Errorf("%w: %d reads and %d writes, need 0 to %d of each", ErrOptions, o.Reads, o.Writes, txn.KeysMax)
-	case o.Shards < 1 || o.Shards > 2:
-		return fmt.Errorf("%w: a transaction touches 1 or 2 shards, not %d", ErrOptions, o.Shards)
+	case o.Shards < 1:
+		return fmt.Errorf("%w: a transaction touches at least 1 shard, not %d", ErrOptions, o.Shards)
 	case !(o.OneShard >= 0 && o.OneShard <= 1):
 		return fmt.Errorf("%w: the fraction of single-shard transactions is %g; it must be from 0 to 1", ErrOptions, o.OneShard)
 	case o.OneShard > 0 && o.Shards == 1:
-		return fmt.Errorf("%w: a fraction of single-shard transactions requires a spread of 2 shards", ErrOptions)
+		return fmt.Errorf("%w: a fraction of single-shard transactions requires a spread of 2 or more shards", ErrOptions)
 	case o.Shards > keys && o.Kind != Put && o.Kind != Get:
-		return fmt.Errorf("%w: an operation of kind %s has too few keys for %d shards", ErrOptions, o.Kind, o.Shards)
+		return fmt.Errorf("%w: an operation of kind %s has too few keys for %d shards: it reads or writes %d", ErrOptions, o.Kind, o.Shards, keys)
 	case o.Keys > 0 && keys > 1 && o.Keys < 4*keys:
 		return fmt.Errorf("%w: %d keys are too few for %d in a transaction, need %d", ErrOptions, o.Keys, keys, 4*keys)
 	case txn.CheckOID(oidOf(o.Prefix, 0)) != nil:

@@ -34,7 +34,7 @@ func (a *app) benchCommand() *cobra.Command {
 		Use: "bench", GroupID: "try", Short: "Benchmark transactions under contention, and verify every run",
 		Long: `Run one benchmark for each combination of --callers and --theta. The load is a closed loop: each
 caller starts an operation when its previous one completes. An operation is a transaction that reads
-and writes keys on one or two shards, a single put, or a single get.
+and writes keys on --spread shards, a single put, or a single get.
 
 By default the command starts a temporary cluster on free loopback ports, with three coordinator
 replicas and --shards shards of three replicas each, and removes it at the end. To benchmark an

@@ -59,7 +59,7 @@ func (f *benchFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.ycsb, "ycsb", "", "YCSB workload: a letter from a to f, or a property file")
 	flags.IntVar(&f.Reads, "reads", 2, "number of keys that a transaction reads")
 	flags.IntVar(&f.Writes, "writes", 2, "number of keys that a transaction writes, starting with those that it reads")
-	flags.IntVar(&f.Shards, "spread", 1, "number of shards that a transaction touches: 1 or 2")
+	flags.IntVar(&f.Shards, "spread", 1, "number of shards that a transaction touches; at most its number of keys")
 	flags.Float64Var(&f.OneShard, "one-shard", 0, "fraction of transactions (0 to 1) that touch one shard regardless of --spread")
 	flags.IntVar(&f.Clerks, "clerks", 1, "number of clients (clerks) that the callers share")
 	flags.Float64Var(&f.Rate, "rate", 0, "start this many operations per second, evenly spaced (0: closed loop)")
