@@ -2,8 +2,8 @@
 # usage: promises.sh [RELEASE...] [STEP...]
 #
 # Checks that this tree is compatible with the released versions: by default every step, for every archive in cluster/testdata/releases.
-#   api      The exported API has no incompatible change, except new methods of generated interfaces and the names of rules that tests
-#            disable. This covers every package outside internal; for 80e8a3a and 0d62cec, the packages that they declared public.
+#   api      The exported API has no incompatible change, except new methods of generated interfaces, the value of FormatNewest, and the names
+#            of rules that tests disable. This covers every package outside internal; for 80e8a3a and 0d62cec, the packages that they declared public.
 #   wire     Clients of the release and of this tree work with a cluster that has nodes of both, whichever is primary.
 #   rolling  A rolling upgrade and a rollback, under load from clients of both. No transaction fails or is lost, the history is strictly
 #            serializable, and the replicas' states are equal.
@@ -72,7 +72,7 @@ renamed_types() { # prints a sed script that replaces the deprecated name of eac
 
 api() { # api RELEASE
   local old=$work/$1-api new=$work/today-api public='[a-z0-9/]+' name
-  local exempt='^- \./proto/[^:]*(Client|Server)\.[A-Za-z]+: added$|\.Rule[A-Z][A-Za-z]*: '
+  local exempt='^- \./proto/[^:]*(Client|Server)\.[A-Za-z]+: added$|\.Rule[A-Z][A-Za-z]*: |\.FormatNewest: value changed'
   if [[ $1 = 80e8a3a || $1 = 0d62cec ]]; then public='clerk|check|cluster|cluster/clustertest|txn|replication(/[a-z/]+)?|proto/[a-z0-9/]+'; fi
   if [[ $1 = 0d62cec ]]; then exempt+='|^- \./check\.Read\.Bytes: '; fi # as a slice, it broke programs for 80e8a3a
   if [ ! -e "$new.module" ]; then export_api . "$new"; fi

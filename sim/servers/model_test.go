@@ -273,8 +273,8 @@ func startModelWorld(t *testing.T, seed uint64) (w *world, format uint32) {
 	for range 3 {
 		w.skews = append(w.skews, w.between(-3*time.Second, 3*time.Second))
 	}
-	format, page := []uint32{1, 2, 3, 4, 4, 4}[w.below(6)], []int{0, 16}[w.below(2)]
-	if format == 4 && w.below(2) == 0 {
+	format, page := []uint32{1, 2, 3, 4, shardFormat, shardFormat}[w.below(6)], []int{0, 16}[w.below(2)]
+	if format >= 4 && w.below(2) == 0 {
 		w.layout.Technique = pb.Technique_TECHNIQUE_NAMES
 		w.layout.Placement = &pb.Placement{Splits: [][]byte{[]byte("hn")}, Pins: []*pb.Pin{{Oid: []byte("bt"), Slot: 1}}}
 		for slot := range w.layout.Slots {
@@ -340,7 +340,7 @@ func runModel(t *testing.T, seed uint64) {
 		}
 	}
 	callers.Go(func() { stretches = follow(running, w, clerks[0]) })
-	if format < 4 {
+	if format < shardFormat {
 		injectFaults(running, t, w, h, 4*time.Second)
 		w.upgradeShards(h)
 	}

@@ -12,8 +12,8 @@ import "github.com/viewline/viewline/txn"
 // last kind can fail to commit. So each entry records how many CommitOnePhase operations were proposed before it in its
 // term (After), and has no effect unless exactly that many have committed.
 //
-// Format 3 adds CommitMany. Format 4 adds scans, placement plans (AssignSlots), atomic operations and TTLs.
-const FormatNewest = 4
+// The constants below name what each later format adds.
+const FormatNewest = 5
 
 const (
 	formatFirst = 1

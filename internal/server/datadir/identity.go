@@ -14,8 +14,8 @@ const (
 	FormatFirst = 1
 	// FormatPlacement adds shard maps with splits or pins.
 	FormatPlacement = 4
-	// FormatNewest is the latest format of a shard's directory: it may contain shard operations up to version 4.
-	FormatNewest = 4
+	// FormatNewest is the latest format of a shard's directory, which equals the format of its log.
+	FormatNewest = 5
 	// FormatUsers adds the user table to the coordinator's directory.
 	FormatUsers = 5
 	// FormatSettings is the latest format of the coordinator's directory. It adds the settings of the groups.
