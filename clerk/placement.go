@@ -19,6 +19,8 @@ type Place struct {
 	MapVersion uint64
 	// Pinned is set if the cluster's configuration assigns the key to its slot explicitly.
 	Pinned bool
+	// Tag is the part of the key that was hashed, if the cluster uses hash tags and the key has one and is not Pinned.
+	Tag string
 	// From (inclusive) and To (exclusive) bound the key's range. The first range has no From and the last no To. Both
 	// are empty with hash placement and for a Pinned key.
 	From, To string
@@ -58,6 +60,7 @@ func (c *Clerk) WhoServes(ctx context.Context, oid string) (Place, error) {
 	plan := c.router.Map().Plan()
 	place := Place{Slot: plan.Slot(oid), Shard: answer.GetShards()[0], MapVersion: answer.GetMapVersion(), Pinned: plan.Pinned(oid)}
 	if !place.Pinned {
+		place.Tag = plan.Tag(oid)
 		place.From, place.To = plan.Range(oid)
 	}
 	for _, member := range answer.GetGroups()[0].GetMembers() {

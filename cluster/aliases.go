@@ -22,6 +22,9 @@ const (
 const (
 	// PlacementHash distributes keys evenly by their hash. It is the default.
 	PlacementHash = config.PlacementHash
+	// PlacementHashTag is like PlacementHash, but hashes only the part of a key between its first '{' and the next '}',
+	// if that is not empty. Keys with the same tag are on one shard.
+	PlacementHashTag = config.PlacementHashTag
 	// PlacementRange assigns each shard the keys between two of Layout.Splits.
 	PlacementRange = config.PlacementRange
 )

@@ -39,6 +39,8 @@ type Options struct {
 	TLS bool
 	// Admin gives each node an admin port, on a free loopback port; see AdminAddrs.
 	Admin bool
+	// HashTags selects PlacementHashTag instead of PlacementHash.
+	HashTags bool
 	// ForRestore makes the cluster serve only `viewline restore` until a restore has finished.
 	ForRestore bool
 	// Network carries all connections of the cluster. The default is TCP on loopback; clustertest.Run sets an in-memory network.
@@ -116,6 +118,9 @@ func Start(ctx context.Context, options Options) (*Cluster, error) {
 	layout.Backend, layout.ForRestore = options.Backend, options.ForRestore
 	if options.Witnesses {
 		layout.MarkWitnesses()
+	}
+	if options.HashTags {
+		layout.Placement = PlacementHashTag
 	}
 	layout.TLS = options.TLS
 	set, err := Initialise(layout)

@@ -15,7 +15,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// The format versions of operations and checkpoints. namesVersion adds maps with the technique Names, usersVersion adds
+// The format versions of operations and checkpoints. namesVersion adds maps with a placement plan, usersVersion adds
 // users, and settingsVersion adds settings.
 const (
 	formatVersion   = 1
@@ -26,7 +26,7 @@ const (
 
 // versionFor returns the version for an operation or a checkpoint with this map.
 func versionFor(m *state.Map) uint32 {
-	if m != nil && m.Technique == state.Names {
+	if m != nil && m.Technique != state.Hash {
 		return namesVersion
 	}
 	return formatVersion
@@ -172,7 +172,7 @@ func parseMap(message *pb.ShardMap) (*state.Map, error) {
 		return nil, fmt.Errorf("%w: %d slots instead of %d", state.ErrLayout, got, placement.SlotCount)
 	}
 	technique := message.GetTechnique()
-	if technique != pb.Technique_TECHNIQUE_HASH && technique != pb.Technique_TECHNIQUE_NAMES {
+	if technique < pb.Technique_TECHNIQUE_HASH || technique > pb.Technique_TECHNIQUE_TAGS {
 		return nil, fmt.Errorf("%w: unknown placement technique %d", state.ErrLayout, technique)
 	}
 	plan, err := wire.ParsePlacement(message.GetPlacement())

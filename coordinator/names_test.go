@@ -99,3 +99,22 @@ func TestOlderWatchersAreRefused(t *testing.T) {
 		require.Equal(t, pb.Technique_TECHNIQUE_NAMES, (<-news).GetMap().GetTechnique())
 	})
 }
+
+// TestWatchersWithoutHashTagsAreRefused: support for ranges does not imply support for hash tags.
+func TestWatchersWithoutHashTagsAreRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		layout := namesMessage()
+		layout.Technique, layout.Placement = pb.Technique_TECHNIQUE_TAGS, &pb.Placement{Tags: true}
+		g := newGroup(t, 1, func(o *Options) { o.Layout = layout })
+		n := newNetwork(t, g)
+		g.lead(g.members[0], false)
+		_, end := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1, Placement: true})
+		require.ErrorContains(t, <-end, "places keys by hash tags, which this client does not support")
+		news, _ := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1, Tags: true})
+		require.True(t, (<-news).GetMap().GetPlacement().GetTags())
+
+		layout.Technique = pb.Technique_TECHNIQUE_NAMES
+		_, err := parseMap(layout)
+		require.ErrorIs(t, err, state.ErrLayout, "a clerk that knows only ranges would accept this map")
+	})
+}

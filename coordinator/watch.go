@@ -70,22 +70,26 @@ func (m *mapService) WatchMap(request *pb.WatchMapRequest, stream grpc.ServerStr
 	}
 }
 
-// checkPlacementSupport refuses a watcher that has not declared support for placement by range, if this cluster uses
-// it. A clerk of an older release would treat the map as corrupt and retry forever; this error stops it. A newer clerk
-// retries and declares its support, so it need not declare it to other clusters.
+// checkPlacementSupport refuses a watcher that has not declared support for this cluster's placement technique. A clerk
+// of an older release would treat the map as corrupt and retry forever; this error stops it. A newer clerk retries and
+// declares its support, so it need not declare it to other clusters.
 func (s *Server) checkPlacementSupport(request *pb.WatchMapRequest) error {
-	if request.GetPlacement() {
-		return nil
-	}
-	var names bool
+	var technique state.Technique
 	s.run.Step(func() {
-		layout := s.mapOrLayout()
-		names = layout != nil && layout.Technique == state.Names
+		if layout := s.mapOrLayout(); layout != nil {
+			technique = layout.Technique
+		}
 	})
-	if !names {
+	var feature string
+	switch {
+	case technique == state.Names && !request.GetPlacement():
+		feature = "range or pins them to shards"
+	case technique == state.Tags && !request.GetTags():
+		feature = "hash tags"
+	default:
 		return nil
 	}
-	const why = "this cluster places keys by range or pins them to shards, which this client does not support: use a newer release of it"
+	why := "this cluster places keys by " + feature + ", which this client does not support: use a newer release of it"
 	refusal, err := status.New(codes.FailedPrecondition, why).WithDetails(&pb.Error{Code: pb.Code_CODE_VERSION, Message: why})
 	if err != nil {
 		return status.Error(codes.Internal, err.Error())

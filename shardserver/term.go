@@ -168,9 +168,9 @@ func (s *Server) assignSlots(term *term) {
 		again()
 		return
 	}
-	if !plan.ByHash() && s.state.Format() < history.FormatPlan {
-		s.options.Logger.Error("cannot assign slots: the shard map places keys by range, which this log format does not support",
-			"shard", s.options.Shard, "format", s.state.Format(), "needed", history.FormatPlan)
+	if needed := history.FormatForPlan(&plan); s.state.Format() < needed {
+		s.options.Logger.Error("cannot assign slots: this log format does not support the shard map's placement",
+			"shard", s.options.Shard, "format", s.state.Format(), "needed", needed)
 		again()
 		return
 	}

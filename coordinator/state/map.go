@@ -23,6 +23,8 @@ const (
 	Hash Technique = 1
 	// Names assigns keys by the map's Plan: by range, or pinned to a shard. Older releases refuse such a map.
 	Names Technique = 2
+	// Tags assigns keys by the map's Plan, which has hash tags. Releases up to 9fa2822 refuse such a map.
+	Tags Technique = 3
 )
 
 // Member is one replica of a group. A witness never becomes primary and serves no clients.
@@ -79,10 +81,10 @@ func (m *Map) Validate() error {
 	switch {
 	case m.Version == 0:
 		return malformed("the version is 0")
-	case m.Technique != Hash && m.Technique != Names:
+	case m.Technique < Hash || m.Technique > Tags:
 		return malformed("unknown placement technique %d", m.Technique)
-	case m.Plan.ByHash() != (m.Technique == Hash):
-		return malformed("%d splits and %d pins with placement technique %d", len(m.Plan.Splits), len(m.Plan.Pins), m.Technique)
+	case m.Plan.ByHash() != (m.Technique == Hash) || m.Plan.Tags != (m.Technique == Tags):
+		return malformed("%d splits and %d pins with placement technique %d (tags: %t)", len(m.Plan.Splits), len(m.Plan.Pins), m.Technique, m.Plan.Tags)
 	case m.Coordinator.ID != 0:
 		return malformed("the coordinator's group is 0, not %d", m.Coordinator.ID)
 	case len(m.Shards) == 0 || len(m.Shards) > txn.ParticipantsMax:

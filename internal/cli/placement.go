@@ -12,10 +12,11 @@ import (
 // placementListMax is the maximum number of ranges, and of pins, that Placement.Text lists.
 const placementListMax = 8
 
-// Placement describes range placement and pinned keys. It is empty if all keys are placed by hash.
+// Placement describes hash tags, range placement and pinned keys. It is empty if all keys are placed by hash.
 type Placement struct {
-	Ranges []PlacementRange `json:"ranges,omitempty"`
-	Pins   []config.Pin     `json:"pins,omitempty"`
+	Ranges   []PlacementRange `json:"ranges,omitempty"`
+	Pins     []config.Pin     `json:"pins,omitempty"`
+	HashTags bool             `json:"hash_tags,omitempty"`
 }
 
 // PlacementRange is a key range that ends where the next one starts.
@@ -26,7 +27,7 @@ type PlacementRange struct {
 
 // PlacementOfLayout returns the placement of a new cluster.
 func PlacementOfLayout(layout *config.Layout) *Placement {
-	p := &Placement{Pins: layout.Pins}
+	p := &Placement{Pins: layout.Pins, HashTags: layout.Placement == config.PlacementHashTag}
 	for i, split := range append([]string{""}, slices.Sorted(slices.Values(layout.Splits))...) {
 		if len(layout.Splits) > 0 {
 			p.Ranges = append(p.Ranges, PlacementRange{From: split, Shard: layout.Shards[i].ID})
@@ -37,7 +38,8 @@ func PlacementOfLayout(layout *config.Layout) *Placement {
 
 // placementOfMap returns the placement in a shard map.
 func placementOfMap(m *route.Map) *Placement {
-	p, plan := &Placement{}, m.Plan()
+	plan := m.Plan()
+	p := &Placement{HashTags: plan.Tags}
 	for i, split := range append([]string{""}, plan.Splits...) {
 		if len(plan.Splits) > 0 {
 			p.Ranges = append(p.Ranges, PlacementRange{From: split, Shard: uint32(m.Owner(uint16(i)))})
@@ -62,12 +64,16 @@ func (p *Placement) Text(format KeyFormat) string {
 	for _, pin := range p.Pins {
 		pins = append(pins, fmt.Sprintf("%s to shard %d", format.Display(pin.OID), pin.Shard))
 	}
-	return listLine("Keys are placed by range: ", ranges) + listLine("Pinned: ", pins)
+	method := listLine("Keys are placed by range: ", ranges)
+	if p.HashTags {
+		method = "Keys are placed by hash tag: keys with the same {tag} are on one shard.\n"
+	}
+	return method + listLine("Pinned: ", pins)
 }
 
 // JSON returns the placement for JSON output.
 func (p *Placement) JSON(format KeyFormat) *Placement {
-	shown := &Placement{Ranges: slices.Clone(p.Ranges), Pins: slices.Clone(p.Pins)}
+	shown := &Placement{Ranges: slices.Clone(p.Ranges), Pins: slices.Clone(p.Pins), HashTags: p.HashTags}
 	for i := range shown.Ranges {
 		shown.Ranges[i].From = format.Bound(shown.Ranges[i].From)
 	}

@@ -67,7 +67,11 @@ func (a *app) writeLocation(oid string, place clerk.Place) error {
 			Pinned     bool         `json:"pinned,omitempty"`
 			From       string       `json:"from,omitempty"`
 			To         string       `json:"to,omitempty"`
-		}{a.KeyFormat.JSON(oid), place.Slot, place.Shard, place.MapVersion, replicas, place.Pinned, a.KeyFormat.Bound(place.From), a.KeyFormat.Bound(place.To)})
+			Tag        string       `json:"tag,omitempty"`
+		}{
+			a.KeyFormat.JSON(oid), place.Slot, place.Shard, place.MapVersion, replicas, place.Pinned,
+			a.KeyFormat.Bound(place.From), a.KeyFormat.Bound(place.To), a.KeyFormat.Bound(place.Tag),
+		})
 	}
 	rows := make([][]any, len(replicas))
 	for i, r := range replicas {
@@ -81,13 +85,15 @@ func (a *app) writeLocation(oid string, place clerk.Place) error {
 		how = "pinned to"
 	}
 	_, err := fmt.Fprintf(a.Out, "\n%s is %s slot %d%s, which shard %d serves (shard map version %d).\n",
-		a.KeyFormat.Display(oid), how, place.Slot, a.rangeOf(place), place.Shard, place.MapVersion)
+		a.KeyFormat.Display(oid), how, place.Slot, a.slotOrigin(place), place.Shard, place.MapVersion)
 	return err
 }
 
-// rangeOf describes the key range that contains the key, if the cluster uses range placement.
-func (a *app) rangeOf(place clerk.Place) string {
+// slotOrigin describes the hash tag or the key range that determines the key's slot, if there is one.
+func (a *app) slotOrigin(place clerk.Place) string {
 	switch {
+	case place.Tag != "":
+		return fmt.Sprintf(" (hash tag %s)", a.KeyFormat.Display(place.Tag))
 	case place.From+place.To == "":
 		return ""
 	case place.From == "":

@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -25,6 +26,8 @@ type Plan struct {
 	Splits []string
 	// Pins override the slots of single keys. They are sorted by key.
 	Pins []Pin
+	// Tags places a key that has a hash tag by the hash of that tag alone. It excludes Splits.
+	Tags bool
 }
 
 // Pin assigns one key to a slot.
@@ -33,8 +36,8 @@ type Pin struct {
 	Slot uint16
 }
 
-// ByHash reports whether all keys are placed by hash.
-func (p *Plan) ByHash() bool { return len(p.Splits) == 0 && len(p.Pins) == 0 }
+// ByHash reports whether every key is placed by the hash of the whole key.
+func (p *Plan) ByHash() bool { return len(p.Splits) == 0 && len(p.Pins) == 0 && !p.Tags }
 
 // Slot returns the slot of a key.
 func (p *Plan) Slot(oid string) uint16 {
@@ -42,9 +45,17 @@ func (p *Plan) Slot(oid string) uint16 {
 		return p.Pins[at].Slot
 	}
 	if len(p.Splits) == 0 {
-		return Slot(oid)
+		return Slot(cmp.Or(p.Tag(oid), oid))
 	}
 	return uint16(p.number(oid))
+}
+
+// Tag returns a key's hash tag, or "" if it has none or the plan ignores tags.
+func (p *Plan) Tag(oid string) string {
+	if !p.Tags {
+		return ""
+	}
+	return Tag(oid)
 }
 
 // number returns the index of a key's range.
@@ -82,7 +93,10 @@ func (p *Plan) pin(oid string) (at int, found bool) {
 // Between returns, in ascending order, the slots that keys in [from, to) may have. An empty to means no upper bound.
 func (p *Plan) Between(from, to string) []uint16 {
 	first, last := 0, SlotCount-1
-	if len(p.Splits) > 0 {
+	if tag := rangeTag(from, to); p.Tags && tag != "" {
+		first = int(Slot(tag))
+		last = first
+	} else if len(p.Splits) > 0 {
 		first, last = p.number(from), len(p.Splits)
 		if to != "" {
 			last, _ = slices.BinarySearch(p.Splits, to)
@@ -105,13 +119,16 @@ func (p *Plan) Between(from, to string) []uint16 {
 
 // Equal reports whether two plans are the same.
 func (p *Plan) Equal(other *Plan) bool {
-	return slices.Equal(p.Splits, other.Splits) && slices.Equal(p.Pins, other.Pins)
+	return slices.Equal(p.Splits, other.Splits) && slices.Equal(p.Pins, other.Pins) && p.Tags == other.Tags
 }
 
 // Validate returns an ErrPlan for the first problem, or nil.
 func (p *Plan) Validate() error {
 	if len(p.Splits) >= SlotCount || len(p.Pins) > PinsMax {
 		return fmt.Errorf("%w: %d splits and %d pins, at most %d and %d", ErrPlan, len(p.Splits), len(p.Pins), SlotCount-1, PinsMax)
+	}
+	if p.Tags && len(p.Splits) > 0 {
+		return fmt.Errorf("%w: it has both splits and hash tags", ErrPlan)
 	}
 	bytes, last := 0, ""
 	for _, split := range p.Splits {

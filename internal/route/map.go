@@ -152,14 +152,10 @@ func newMap(cluster [16]byte, message *pb.ShardMap) (*Map, error) {
 // planOf returns a map's mapping from keys to slots.
 func planOf(message *pb.ShardMap) (placement.Plan, error) {
 	plan, err := wire.ParsePlacement(message.GetPlacement())
-	technique := pb.Technique_TECHNIQUE_HASH
-	if !plan.ByHash() {
-		technique = pb.Technique_TECHNIQUE_NAMES
-	}
 	switch {
 	case err != nil:
 		return plan, fmt.Errorf("route: map with a bad placement: %w", err)
-	case message.GetTechnique() != technique:
+	case message.GetTechnique() != wire.Technique(&plan):
 		return plan, fmt.Errorf("route: map with placement technique %v, which is not known here", message.GetTechnique())
 	default:
 		return plan, nil

@@ -55,7 +55,8 @@ func (r *Router) subscribe(w *mapWatcher, address string) (moved bool, err error
 	began, timeout, connected := r.now(), r.connecting.of(address), false
 	silence := r.env.AfterFunc(timeout, func() { cancel(errStalled) })
 	defer silence.Stop()
-	stream, err := pb.NewMapServiceClient(connection).WatchMap(ctx, &pb.WatchMapRequest{Version: version, Cluster: r.clusterBytes(), Placement: w.placement})
+	request := &pb.WatchMapRequest{Version: version, Cluster: r.clusterBytes(), Placement: w.placement, Tags: w.placement}
+	stream, err := pb.NewMapServiceClient(connection).WatchMap(ctx, request)
 	for err == nil {
 		var news *pb.WatchMapResponse
 		if news, err = stream.Recv(); err != nil {
@@ -80,8 +81,8 @@ func (r *Router) subscribe(w *mapWatcher, address string) (moved bool, err error
 	return false, err
 }
 
-// requiresPlacement reports whether a coordinator rejects clients that do not declare support for
-// Technique_TECHNIQUE_NAMES.
+// requiresPlacement reports whether a coordinator rejects clients that do not declare support for its
+// placement technique.
 func requiresPlacement(err error) bool {
 	return slices.ContainsFunc(status.Convert(err).Details(), func(detail any) bool {
 		refusal, is := detail.(*pb.Error)
@@ -251,7 +252,7 @@ type mapWatcher struct {
 	noPrimary      bool
 	// failures counts consecutive streams without any update, and moves those that only named another primary.
 	failures, moves int
-	// placement is set if the cluster uses range placement, and so requires clients to declare support for it.
+	// placement is set if the cluster uses splits, pins or hash tags, and so requires clients to declare support.
 	placement bool
 	takeover  takeover
 }

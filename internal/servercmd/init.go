@@ -329,7 +329,7 @@ func groupArgument(group uint32) string {
 }
 
 const initPlacementHelp = `placement = "range" with splits = ["g", "n"] puts the keys below g on the first shard, those from g
-on the second, and those from n on the third. [[pin]] with oid and shard pins one key to a shard.
-Neither can be changed later.
+on the second, and those from n on the third. placement = "hashtag" keeps keys with the same {tag}
+on one shard. [[pin]] with oid and shard pins one key to a shard. None of these can be changed later.
 
 `

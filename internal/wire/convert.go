@@ -133,7 +133,7 @@ func Placement(plan *placement.Plan) *pb.Placement {
 	if plan.ByHash() {
 		return nil
 	}
-	message := &pb.Placement{}
+	message := &pb.Placement{Tags: plan.Tags}
 	for _, split := range plan.Splits {
 		message.Splits = append(message.Splits, []byte(split))
 	}
@@ -143,11 +143,24 @@ func Placement(plan *placement.Plan) *pb.Placement {
 	return message
 }
 
+// Technique returns the technique of a shard map with the given plan.
+func Technique(plan *placement.Plan) pb.Technique {
+	switch {
+	case plan.ByHash():
+		return pb.Technique_TECHNIQUE_HASH
+	case plan.Tags:
+		return pb.Technique_TECHNIQUE_TAGS
+	default:
+		return pb.Technique_TECHNIQUE_NAMES
+	}
+}
+
 // ParsePlacement parses and validates a placement plan. A nil message means placement by hash; an empty one is invalid.
 func ParsePlacement(message *pb.Placement) (plan placement.Plan, err error) {
 	if message == nil {
 		return plan, nil
 	}
+	plan.Tags = message.GetTags()
 	for _, split := range message.GetSplits() {
 		plan.Splits = append(plan.Splits, string(split))
 	}
@@ -156,7 +169,7 @@ func ParsePlacement(message *pb.Placement) (plan placement.Plan, err error) {
 		plan.Pins = append(plan.Pins, placement.Pin{OID: string(pin.GetOid()), Slot: uint16(slot)})
 	}
 	if plan.ByHash() {
-		return placement.Plan{}, malformed("a placement without splits or pins")
+		return placement.Plan{}, malformed("a placement without splits, pins or tags")
 	}
 	if err := plan.Validate(); err != nil {
 		return placement.Plan{}, malformed("%v", err)

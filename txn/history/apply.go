@@ -96,7 +96,7 @@ func (s *State) applyAssignSlots(o AssignSlots) {
 
 // validPlan reports whether the plan is well formed and allowed in this log format.
 func validPlan(plan *placement.Plan, format uint32) bool {
-	return plan.ByHash() || format >= FormatPlan && plan.Validate() == nil
+	return plan.ByHash() || format >= FormatForPlan(plan) && plan.Validate() == nil
 }
 
 func validSlots(slots []uint16) bool {

@@ -1,6 +1,9 @@
 package history
 
-import "github.com/viewline/viewline/txn"
+import (
+	"github.com/viewline/viewline/internal/placement"
+	"github.com/viewline/viewline/txn"
+)
 
 // FormatNewest is the newest format of a shard's log.
 //
@@ -26,7 +29,21 @@ const (
 	FormatPlan = 4
 	// FormatAtomicOps is the first format with atomic operations, TTLs, conditions and fingerprints of reads.
 	FormatAtomicOps = 4
+	// FormatTags is the first format in which a Plan may have hash tags.
+	FormatTags = 5
 )
+
+// FormatForPlan returns the first format in which AssignSlots may have the given plan.
+func FormatForPlan(plan *placement.Plan) uint32 {
+	switch {
+	case plan.Tags:
+		return FormatTags
+	case !plan.ByHash():
+		return FormatPlan
+	default:
+		return formatFirst
+	}
+}
 
 // primaryValidates reports whether validation happens only on the primary, and not again in Apply.
 func (s *State) primaryValidates() bool { return s.format > formatFirst }

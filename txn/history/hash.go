@@ -70,6 +70,9 @@ func (d *digest) header(h Header) {
 	if h.Plan.ByHash() {
 		return
 	}
+	if h.Plan.Tags {
+		d.numbers('T')
+	}
 	d.numbers(uint64(len(h.Plan.Splits)))
 	for _, split := range h.Plan.Splits {
 		d.text(split)

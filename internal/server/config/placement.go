@@ -15,8 +15,9 @@ import (
 
 // The methods that assign keys to shards.
 const (
-	PlacementHash  = "hash"
-	PlacementRange = "range"
+	PlacementHash    = "hash"
+	PlacementRange   = "range"
+	PlacementHashTag = "hashtag"
 )
 
 // Pin assigns one key to a shard, overriding the placement method.
@@ -26,8 +27,8 @@ type Pin struct {
 }
 
 func validatePlacement(method string) error {
-	if method != PlacementHash && method != PlacementRange {
-		return fmt.Errorf("%w: placement is %q, need %q or %q", ErrConfig, method, PlacementHash, PlacementRange)
+	if method != PlacementHash && method != PlacementRange && method != PlacementHashTag {
+		return fmt.Errorf("%w: placement is %q, need %q, %q or %q", ErrConfig, method, PlacementHash, PlacementHashTag, PlacementRange)
 	}
 	return nil
 }
@@ -45,7 +46,7 @@ func buildPlan(method string, splits []string, pins []Pin, shards []ShardLayout)
 	for i, shard := range shards {
 		ids[i] = shard.ID
 	}
-	slots = placement.Even(ids)
+	slots, plan.Tags = placement.Even(ids), method == PlacementHashTag
 	if len(splits) > 0 {
 		plan.Splits = slices.Sorted(slices.Values(splits))
 		for slot := range slots { // range i has slot i; the last shard also gets the slots without a range
@@ -66,7 +67,7 @@ func buildPlan(method string, splits []string, pins []Pin, shards []ShardLayout)
 }
 
 func validateSplits(method string, splits []string, shards int) error {
-	if method == PlacementHash {
+	if method != PlacementRange {
 		if len(splits) > 0 {
 			return fmt.Errorf("%w: splits require placement = %q, not %q", ErrConfig, PlacementRange, method)
 		}
@@ -125,17 +126,14 @@ func InitialShardMap(c *NodeConfig, format uint32) (*pb.ShardMap, error) {
 		return nil, err
 	}
 	result := &pb.ShardMap{
-		Version: 1, Technique: pb.Technique_TECHNIQUE_HASH, Coordinator: &pb.Group{Id: CoordinatorGroup, Members: pbMembers(c.Coordinators)},
+		Version: 1, Technique: wire.Technique(&plan), Coordinator: &pb.Group{Id: CoordinatorGroup, Members: pbMembers(c.Coordinators)},
 		Slots: slots[:], Placement: wire.Placement(&plan),
 	}
 	for _, shard := range c.Shards {
 		result.Shards = append(result.Shards, &pb.Group{Id: shard.ID, Members: pbMembers(shard.Replicas)})
 	}
-	if plan.ByHash() {
-		return result, nil
-	}
-	if result.Technique = pb.Technique_TECHNIQUE_NAMES; format < datadir.FormatPlacement {
-		return nil, fmt.Errorf("%w: splits and pins cannot be added after `viewline init`", ErrConfig)
+	if !plan.ByHash() && format < datadir.FormatPlacement {
+		return nil, fmt.Errorf("%w: splits, pins and hash tags cannot be added after `viewline init`", ErrConfig)
 	}
 	return result, nil
 }

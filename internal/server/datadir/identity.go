@@ -14,6 +14,8 @@ const (
 	FormatFirst = 1
 	// FormatPlacement adds shard maps with splits or pins.
 	FormatPlacement = 4
+	// FormatTags adds hash tags to a shard's directory.
+	FormatTags = 5
 	// FormatNewest is the latest format of a shard's directory, which equals the format of its log.
 	FormatNewest = 5
 	// FormatUsers adds the user table to the coordinator's directory.

@@ -127,7 +127,7 @@ func initialFormats(l *config.Layout, id string) (shards, coordinators uint32, e
 		case err != nil:
 			return 0, 0, fmt.Errorf("cluster: init: %w", err)
 		case have.Format < formatMin(l):
-			return 0, 0, fmt.Errorf("%w: an interrupted init created %s for a layout without splits or pins: remove it", ErrLayoutChanged, data)
+			return 0, 0, fmt.Errorf("%w: an interrupted init created %s for a layout without splits, pins or hash tags: remove it", ErrLayoutChanged, data)
 		case cfg.Group == config.CoordinatorGroup:
 			coordinators = cmp.Or(coordinators, have.Format)
 		default:
@@ -227,10 +227,14 @@ func layoutChangedError(file string, cfg *config.NodeConfig) error {
 
 // formatMin returns the oldest directory format that supports the layout.
 func formatMin(l *config.Layout) uint32 {
-	if len(l.Splits)+len(l.Pins) > 0 {
+	switch {
+	case l.Placement == config.PlacementHashTag:
+		return datadir.FormatTags
+	case len(l.Splits)+len(l.Pins) > 0:
 		return datadir.FormatPlacement
+	default:
+		return datadir.FormatFirst
 	}
-	return datadir.FormatFirst
 }
 
 // isForRestore reports whether the new cluster is for a restore: either the layout says so, or an interrupted run has already

@@ -27,6 +27,7 @@ const (
 	Technique_TECHNIQUE_UNSPECIFIED Technique = 0
 	Technique_TECHNIQUE_HASH        Technique = 1
 	Technique_TECHNIQUE_NAMES       Technique = 2 // by the map's placement
+	Technique_TECHNIQUE_TAGS        Technique = 3 // by the map's placement, which has tags
 )
 
 // Enum value maps for Technique.
@@ -35,11 +36,13 @@ var (
 		0: "TECHNIQUE_UNSPECIFIED",
 		1: "TECHNIQUE_HASH",
 		2: "TECHNIQUE_NAMES",
+		3: "TECHNIQUE_TAGS",
 	}
 	Technique_value = map[string]int32{
 		"TECHNIQUE_UNSPECIFIED": 0,
 		"TECHNIQUE_HASH":        1,
 		"TECHNIQUE_NAMES":       2,
+		"TECHNIQUE_TAGS":        3,
 	}
 )
 
@@ -127,6 +130,7 @@ type WatchMapRequest struct {
 	Version       uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`     // of the wire format; 1
 	Cluster       []byte                 `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`      // 16 bytes, or empty if not known yet
 	Placement     bool                   `protobuf:"varint,3,opt,name=placement,proto3" json:"placement,omitempty"` // the client supports TECHNIQUE_NAMES; it sets this after a CODE_VERSION error
+	Tags          bool                   `protobuf:"varint,4,opt,name=tags,proto3" json:"tags,omitempty"`           // the same for TECHNIQUE_TAGS
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -178,6 +182,13 @@ func (x *WatchMapRequest) GetCluster() []byte {
 func (x *WatchMapRequest) GetPlacement() bool {
 	if x != nil {
 		return x.Placement
+	}
+	return false
+}
+
+func (x *WatchMapRequest) GetTags() bool {
+	if x != nil {
+		return x.Tags
 	}
 	return false
 }
@@ -415,7 +426,7 @@ type ShardMap struct {
 	Coordinator   *Group                 `protobuf:"bytes,3,opt,name=coordinator,proto3" json:"coordinator,omitempty"`
 	Shards        []*Group               `protobuf:"bytes,4,rep,name=shards,proto3" json:"shards,omitempty"`       // ascending by id
 	Slots         []uint32               `protobuf:"varint,5,rep,packed,name=slots,proto3" json:"slots,omitempty"` // 1,024 shard ids, by slot
-	Placement     *Placement             `protobuf:"bytes,6,opt,name=placement,proto3" json:"placement,omitempty"` // only with TECHNIQUE_NAMES
+	Placement     *Placement             `protobuf:"bytes,6,opt,name=placement,proto3" json:"placement,omitempty"` // absent with TECHNIQUE_HASH
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1898,11 +1909,12 @@ var File_viewline_v1_coordinator_proto protoreflect.FileDescriptor
 
 const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
-	"\x1dviewline/v1/coordinator.proto\x12\vviewline.v1\x1a\x17viewline/v1/types.proto\"c\n" +
+	"\x1dviewline/v1/coordinator.proto\x12\vviewline.v1\x1a\x17viewline/v1/types.proto\"w\n" +
 	"\x0fWatchMapRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x12\x1c\n" +
-	"\tplacement\x18\x03 \x01(\bR\tplacement\"\xc8\x02\n" +
+	"\tplacement\x18\x03 \x01(\bR\tplacement\x12\x12\n" +
+	"\x04tags\x18\x04 \x01(\bR\x04tags\"\xc8\x02\n" +
 	"\x10WatchMapResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12'\n" +
 	"\x03map\x18\x02 \x01(\v2\x15.viewline.v1.ShardMapR\x03map\x122\n" +
@@ -2011,11 +2023,12 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\x03map\x18\x03 \x01(\v2\x15.viewline.v1.ShardMapR\x03map\x12\x18\n" +
 	"\aapplied\x18\x04 \x01(\x04R\aapplied\x120\n" +
 	"\x05users\x18\x05 \x01(\v2\x1a.viewline.v1.UsersResponseR\x05users\x126\n" +
-	"\bsettings\x18\x06 \x03(\v2\x1a.viewline.v1.GroupSettingsR\bsettings*O\n" +
+	"\bsettings\x18\x06 \x03(\v2\x1a.viewline.v1.GroupSettingsR\bsettings*c\n" +
 	"\tTechnique\x12\x19\n" +
 	"\x15TECHNIQUE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eTECHNIQUE_HASH\x10\x01\x12\x13\n" +
-	"\x0fTECHNIQUE_NAMES\x10\x02*m\n" +
+	"\x0fTECHNIQUE_NAMES\x10\x02\x12\x12\n" +
+	"\x0eTECHNIQUE_TAGS\x10\x03*m\n" +
 	"\tUserRight\x12\x1a\n" +
 	"\x16USER_RIGHT_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fUSER_RIGHT_READ\x10\x01\x12\x14\n" +

@@ -1124,8 +1124,11 @@ type Placement struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Split keys, ascending. Keys below the first have slot 0, keys from the first up to the second have slot 1, and so
 	// on. Without splits, the hash decides.
-	Splits        [][]byte `protobuf:"bytes,1,rep,name=splits,proto3" json:"splits,omitempty"`
-	Pins          []*Pin   `protobuf:"bytes,2,rep,name=pins,proto3" json:"pins,omitempty"` // ascending by oid
+	Splits [][]byte `protobuf:"bytes,1,rep,name=splits,proto3" json:"splits,omitempty"`
+	Pins   []*Pin   `protobuf:"bytes,2,rep,name=pins,proto3" json:"pins,omitempty"` // ascending by oid
+	// A key with bytes between its first '{' and the next '}' is placed by the hash of those bytes. Since log format 5;
+	// never with splits.
+	Tags          bool `protobuf:"varint,3,opt,name=tags,proto3" json:"tags,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1172,6 +1175,13 @@ func (x *Placement) GetPins() []*Pin {
 		return x.Pins
 	}
 	return nil
+}
+
+func (x *Placement) GetTags() bool {
+	if x != nil {
+		return x.Tags
+	}
+	return false
 }
 
 // Pin assigns a slot to one key, regardless of its hash or range.
@@ -1304,10 +1314,11 @@ const file_viewline_v1_types_proto_rawDesc = "" +
 	"\x06actual\x18\b \x01(\x04R\x06actual\x12\x14\n" +
 	"\x05epoch\x18\t \x01(\x04R\x05epoch\x12(\n" +
 	"\x0funauthenticated\x18\n" +
-	" \x01(\bR\x0funauthenticated\"I\n" +
+	" \x01(\bR\x0funauthenticated\"]\n" +
 	"\tPlacement\x12\x16\n" +
 	"\x06splits\x18\x01 \x03(\fR\x06splits\x12$\n" +
-	"\x04pins\x18\x02 \x03(\v2\x10.viewline.v1.PinR\x04pins\"+\n" +
+	"\x04pins\x18\x02 \x03(\v2\x10.viewline.v1.PinR\x04pins\x12\x12\n" +
+	"\x04tags\x18\x03 \x01(\bR\x04tags\"+\n" +
 	"\x03Pin\x12\x10\n" +
 	"\x03oid\x18\x01 \x01(\fR\x03oid\x12\x12\n" +
 	"\x04slot\x18\x02 \x01(\rR\x04slot*\xdd\x01\n" +
