@@ -64,7 +64,7 @@ func (p *sourcePackage) mutate(sources map[string]string) error {
 // checkRules checks that the markers and the rules match.
 func (p *sourcePackage) checkRules() (failures []error) {
 	if len(p.rules) > omit.RulesMax {
-		failures = append(failures, fmt.Errorf("%s has %d rules; an omit.Set holds %d", p.directory, len(p.rules), omit.RulesMax))
+		failures = append(failures, fmt.Errorf("%s has %d rules; the limit is %d", p.directory, len(p.rules), omit.RulesMax))
 	}
 	for _, m := range p.markers {
 		if !slices.ContainsFunc(p.rules, func(r rule) bool { return r.name == m.rule }) {

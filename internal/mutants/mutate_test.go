@@ -70,12 +70,12 @@ func TestMutateRejects(t *testing.T) {
 
 func TestTooManyRules(t *testing.T) {
 	module, rules := example("g() // rule: A", ""), "package p\nconst (\nRuleA omit.Rule = iota\n"
-	for i := range 64 {
+	for i := range 255 {
 		rules += fmt.Sprintf("RuleA%d\n", i)
 	}
 	module["p/rules.go"].Data = []byte(rules + ")\n")
 	_, err := mutateModule(module)
-	require.ErrorContains(t, err, "p has 65 rules; an omit.Set holds 64")
+	require.ErrorContains(t, err, "p has 256 rules; the limit is 255")
 }
 
 // TestOverlayOfThisModule detects an edit that no longer matches the code, without the cost of `make mutants`.

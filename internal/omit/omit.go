@@ -8,19 +8,22 @@ package omit
 const Enabled = false
 
 // RulesMax is the number of rules that one package can have.
-const RulesMax = 64
+const RulesMax = 255
 
 // Rule identifies a rule within its package, which declares its rules in rules.go.
 type Rule uint8
 
-// Set is a set of disabled rules. The zero Set disables none.
+// Set holds up to eight disabled rules, one in each byte, as its number plus 1. The zero Set disables none.
 type Set uint64
 
 // Of returns the Set of the given rules.
 func Of(rules ...Rule) Set {
 	var set Set
 	for _, rule := range rules {
-		set |= 1 << rule
+		if set>>56 != 0 {
+			panic("omit: more than eight rules in a Set")
+		}
+		set = set<<8 | Set(rule+1)
 	}
 	return set
 }

@@ -20,9 +20,9 @@ type ruleTest struct {
 }
 
 func TestEachRuleIsNeeded(t *testing.T) {
-	covered := omit.Of(RuleWholeList) // below
+	covered := map[omit.Rule]bool{RuleWholeList: true} // below
 	for _, test := range ruleTests() {
-		covered |= omit.Of(test.rule)
+		covered[test.rule] = true
 		t.Run(test.name, func(t *testing.T) {
 			require.NoError(t, runScript(t, Options{CopiesMax: test.copies}, test.shards, test.script))
 			if omit.Enabled {
@@ -39,7 +39,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		}
 	})
 	for rule := range ruleCount {
-		require.NotZero(t, covered&omit.Of(rule), "rule %d has no test", rule)
+		require.True(t, covered[rule], "rule %d has no test", rule)
 	}
 }
 

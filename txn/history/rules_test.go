@@ -24,10 +24,10 @@ type ruleTest struct {
 
 // TestRules runs every rule's schedule with the rule and without it.
 func TestRules(t *testing.T) {
-	covered := omit.Set(0)
+	covered := map[omit.Rule]bool{}
 	for _, groups := range [][]ruleTest{readRules(), writeRules(), primaryRules(), attemptRules(), recordRules(), horizonRules(), spanRules(), formatRules(), scanRules(), readableRules(), watchRules(), atomicOpRules(), boundRules(), shardAssignedRules()} {
 		for _, test := range groups {
-			covered |= omit.Of(test.rule)
+			covered[test.rule] = true
 			t.Run(test.name, func(t *testing.T) {
 				if len(test.also) > 0 {
 					testutil.SkipUnlessMutants(t)
@@ -40,7 +40,7 @@ func TestRules(t *testing.T) {
 		}
 	}
 	for rule := range ruleCount {
-		require.NotZero(t, covered&omit.Of(rule), "rule %d has no test", rule)
+		require.True(t, covered[rule], "rule %d has no test", rule)
 	}
 }
 

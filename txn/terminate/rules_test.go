@@ -10,7 +10,7 @@ import (
 
 // TestEachRuleIsNeeded runs, for each rule, a script that a machine follows only with the rule.
 func TestEachRuleIsNeeded(t *testing.T) {
-	covered := omit.Set(0)
+	covered := map[omit.Rule]bool{}
 	for _, test := range []struct {
 		name   string
 		rule   omit.Rule
@@ -55,7 +55,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 			{"aborted 2", "Answer aborted, AbortTxn 1"},
 		}},
 	} {
-		covered |= omit.Of(test.rule)
+		covered[test.rule] = true
 		t.Run(test.name, func(t *testing.T) {
 			require.NoError(t, runScript(test.make(t, Options{}), test.script))
 			if omit.Enabled {
@@ -64,6 +64,6 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		})
 	}
 	for rule := range ruleCount {
-		require.NotZero(t, covered&omit.Of(rule), "rule %d has no test", rule)
+		require.True(t, covered[rule], "rule %d has no test", rule)
 	}
 }

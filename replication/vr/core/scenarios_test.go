@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/testutil"
 )
 
@@ -193,7 +194,7 @@ func TestAsyncOneCrashAtATime(t *testing.T) {
 	for _, broken := range mutantModes() {
 		s := newScriptedGroup(t, []string{"3"})
 		if broken {
-			s.config.Omit = 1 << RuleRecover
+			s.config.Omit = omit.Of(RuleRecover)
 		}
 		s.run("begin", "propose r2 1 2 3 4 5 6 7 8 9", "deliver", "tick 2 r2", "deliver", "cut r3")
 		require.Contains(t, s.run("propose r2 acknowledged", "deliver"), "r2 applies 10/v1=acknowledged")
