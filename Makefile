@@ -8,7 +8,7 @@ SEEDS ?= 500000
 FUZZ ?= 20000x
 MUTANTS ?= $$(grep -rlE --include='*_test.go' 'omit\.(Of|Enabled)\b|SkipUnlessMutants' . | sed 's|/[^/]*$$||' | sort -u)
 
-.PHONY: help build test full mutants e2e race lint cross generate generate-check promises fuzz sim chaos benchmarks readme bench bench-replication bench-peers bench-release bench-peers-replication
+.PHONY: help build test full mutants e2e race lint cross generate generate-check promises fuzz sim sustained-state chaos benchmarks readme bench bench-replication bench-peers bench-release bench-peers-replication
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
@@ -60,6 +60,9 @@ fuzz: ## $(FUZZ) executions of every fuzz target
 sim: ## $(SEEDS) seeds of the group simulator, and a hundredth of that of whole clusters
 	go test ./sim/group -run 'TestSeeds$$' -seeds $(SEEDS) -timeout 0
 	go run ./cmd/viewline sim cluster --seeds $$((($(SEEDS) + 99) / 100))
+
+sustained-state: ## one state machine under ten minutes of load in virtual time: its memory, and outcomes at 100,000 commits/s
+	VIEWLINE_TEST_LONG=1 go test ./txn/history -run '^TestLong' -v -timeout 30m
 
 chaos: ## kill, stop and divide real processes under load
 	scripts/chaos.sh

@@ -134,6 +134,9 @@ type Options struct {
 	PreparedMax   int
 	DecisionsMax  int
 	ReadStampsMax int
+	// DecisionRunMax limits the decisions that are packed together, up to the default of 65,536. It may differ between
+	// replicas; tests use small values.
+	DecisionRunMax int
 
 	// Omit disables safety rules of this package (rules.go), OmitHistory those of package history, and OmitTerminator
 	// those of package terminate. They have an effect only in the build of `make mutants`.

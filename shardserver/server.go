@@ -95,7 +95,7 @@ func (s *Server) install(state *history.State) error {
 func (s *Server) historyOptions() history.Options {
 	return history.Options{
 		Shard: s.options.Shard, SlotOf: placement.Slot, ReadStampsMax: s.options.ReadStampsMax,
-		DecisionsMax: s.options.DecisionsMax, PreparedMax: s.options.PreparedMax, Omit: s.options.OmitHistory,
+		DecisionsMax: s.options.DecisionsMax, DecisionRunMax: s.options.DecisionRunMax, PreparedMax: s.options.PreparedMax, Omit: s.options.OmitHistory,
 	}
 }
 

@@ -116,7 +116,8 @@ func (n *node) runShard(p *virtual.Process) error {
 		ThresholdLag: params.Threshold, VersionHorizonLag: params.Versions, RecordHorizonLag: params.Records,
 		AdvanceInterval: 100 * time.Millisecond, CallTimeout: 300 * time.Millisecond,
 		ReadStampsMax: params.ReadStampsMax, PreparedMax: params.PreparedMax, DecisionsMax: params.DecisionsMax, InFlightMax: params.InFlightMax,
-		PageBytesMax: params.PageBytesMax, PeriodicMarks: params.PeriodicMarks,
+		DecisionRunMax: 1 + int(n.id), // the layout of the records must influence no verdict and no hash
+		PageBytesMax:   params.PageBytesMax, PeriodicMarks: params.PeriodicMarks,
 		Omit: params.Omitted.Shard, OmitHistory: params.Omitted.History, OmitTerminator: params.Omitted.Terminator,
 	})
 	if err != nil {

@@ -17,6 +17,7 @@ func (s *State) Apply(op txn.OpNumber, o Operation) Result {
 		result = s.applyOne(op, o)
 	}
 	s.applied = op
+	s.records.seal()
 	if s.primary != nil {
 		for _, attempt := range s.leftLine {
 			s.primary.wakeWaiters(attempt)
@@ -270,23 +271,6 @@ func (s *State) answerFromRecord(record *txnRecord, t *txn.Transaction) (txn.Ver
 	verdict := s.recordedVerdict(record, status, t.Attempt)
 	verdict.Participants = nil
 	return verdict, true
-}
-
-// reserveRecord reports whether the table has space for a transaction's record. If necessary it raises the record
-// horizon, as little as possible and at most to recordHorizonMax.
-func (s *State) reserveRecord(record *txnRecord) bool {
-	if record != nil {
-		return true
-	}
-	for s.records.len() >= s.options.DecisionsMax {
-		oldest, ok := s.records.byTS.min()
-		if !ok || oldest.ts > s.recordHorizonMax() {
-			return false
-		}
-		s.changed = true
-		s.records.raiseHorizon(oldest.ts)
-	}
-	return true
 }
 
 // lineIsFull reports whether no more transactions may prepare. A new attempt may replace an older attempt of the

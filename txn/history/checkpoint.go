@@ -104,7 +104,7 @@ type snapshotData struct {
 	order   *btree.BTreeG[orderEntry]
 	objects pages[object]
 	line    *btree.BTreeG[lineEntry]
-	records pages[recordEntry]
+	records recordSnapshot
 }
 
 func (s *State) snapshotData() snapshotData {
@@ -115,7 +115,7 @@ func (s *State) snapshotData() snapshotData {
 			RecordHorizon: s.records.horizon, ReadStampLow: s.keyReads.lowWater, Owned: s.hasSlots,
 			MapVersion: s.mapVersion, Slots: s.slots, Plan: s.plan, InvariantBreaks: s.invariantBreaks, Format: s.format, Commits: s.commits,
 		},
-		order: s.objects.order, objects: s.objects.pages, line: s.line.byTS, records: s.records.entries,
+		order: s.objects.order, objects: s.objects.pages, line: s.line.byTS, records: s.records.view(),
 	}
 }
 
@@ -124,7 +124,7 @@ func (s *State) snapshotData() snapshotData {
 func (s *State) Snapshot() *Snapshot {
 	c := s.snapshotData()
 	c.order, c.objects = c.order.Copy(), s.objects.pages.copy()
-	c.line, c.records = c.line.Copy(), s.records.entries.copy()
+	c.line, c.records = c.line.Copy(), s.records.snapshot()
 	return &Snapshot{data: c}
 }
 
@@ -153,7 +153,7 @@ func (c *snapshotData) each(fn func(Record) error) error {
 	if err != nil {
 		return err
 	}
-	if err := c.eachTransaction(fn); err != nil {
+	if err := c.eachTransaction(fn, allRecords); err != nil {
 		return err
 	}
 	for _, read := range reads {
@@ -183,8 +183,8 @@ func (o *object) eachRecord(buffer []Version, fn func(Record) error) (used []Ver
 	return next.Versions, err
 }
 
-// eachTransaction passes the prepared transactions and the decisions to fn.
-func (c *snapshotData) eachTransaction(fn func(Record) error) error {
+// eachTransaction passes the prepared transactions and the decisions in scope to fn.
+func (c *snapshotData) eachTransaction(fn func(Record) error, scope recordScope) error {
 	var err error
 	c.line.Scan(func(e lineEntry) bool {
 		err = fn(Prepared{Txn: e.pending.txn, Op: e.pending.op})
@@ -194,7 +194,7 @@ func (c *snapshotData) eachTransaction(fn func(Record) error) error {
 		return err
 	}
 	ownShard := []txn.ShardID{c.header.Shard}
-	for m := range recordsByID(&c.records) {
+	for m := range c.records.byID(scope) {
 		if decision, ok := m.decision(ownShard); ok {
 			if err := fn(decision); err != nil {
 				return err
@@ -277,12 +277,14 @@ func (r *restorer) add(record Record) error {
 		return r.header(record)
 	case Object:
 		return r.inStage(1, func() error { return r.object(record) })
+	case DecisionRun:
+		return r.inStage(2, func() error { return r.state.restoreRun(record) })
 	case Prepared:
-		return r.inStage(2, func() error { return r.prepared(record) })
+		return r.inStage(3, func() error { return r.prepared(record) })
 	case Decision:
-		return r.inStage(3, func() error { return r.decision(record) })
+		return r.inStage(4, func() error { return r.decision(record) })
 	case ReadStamp:
-		return r.inStage(4, func() error { return r.readTimestamp(record) })
+		return r.inStage(5, func() error { return r.readTimestamp(record) })
 	default:
 		return checkpointError("a record of type %T", record)
 	}
@@ -424,6 +426,8 @@ func (r *restorer) decision(d Decision) error {
 		next.prepared = record.prepared
 	}
 	switch {
+	case record != nil && record.sealed:
+		return checkpointError("a decision that is also in a run: %v", d.Attempt)
 	case d.Status == txn.StatusPrepared && d.Closed && next.prepared != nil:
 		next.forgetDecision()
 	case d.Status == txn.StatusAborted && (next.prepared == nil || next.prepared.txn.Number < d.Attempt.Number):
@@ -435,6 +439,7 @@ func (r *restorer) decision(d Decision) error {
 	if kept := s.records.get(id); kept == nil || kept.number != next.number {
 		return checkpointError("a decision below the record horizon: %v", d.Attempt)
 	}
+	s.records.seal()
 	return nil
 }
 

@@ -31,6 +31,8 @@ const (
 	FormatAtomicOps = 4
 	// FormatTags is the first format in which a Plan may have hash tags.
 	FormatTags = 5
+	// FormatManyDecisions is the first format in which a shard keeps up to ManyDecisionsMaxDefault records.
+	FormatManyDecisions = 5
 )
 
 // FormatForPlan returns the first format in which AssignSlots may have the given plan.

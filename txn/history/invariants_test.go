@@ -19,7 +19,7 @@ func check(t testing.TB, s *State) {
 	require.LessOrEqual(t, s.versions.horizon, s.threshold)
 	require.LessOrEqual(t, s.records.horizon, s.threshold)
 	require.LessOrEqual(t, s.line.len(), s.options.PreparedMax)
-	require.LessOrEqual(t, s.records.len(), s.options.DecisionsMax)
+	require.LessOrEqual(t, s.records.len(), s.DecisionsMax())
 	require.Equal(t, !s.hasSlots, s.slots == nil)
 	require.Empty(t, s.leftLine)
 }
@@ -176,6 +176,7 @@ func checkDecisions(t testing.TB, s *State) {
 	require.Equal(t, prepared, s.line.len())
 	require.Equal(t, byTS, d.byTS.len())
 	require.Equal(t, unended, d.unended.len())
+	checkSealed(t, d)
 }
 
 func checkReadTimestamps(t testing.TB, table *keyReadTimestamps) {

@@ -96,13 +96,54 @@ func (p *Primary) checkCapacity(t *txn.Transaction, record *txnRecord, onePhase 
 		return fmt.Sprintf("%d bytes of old versions are kept because transaction %v of shards %v is not decided",
 			held, first.pending.txn.Attempt, first.pending.txn.Participants)
 	}
-	oldest, ok := s.records.byTS.min()
-	canForget := ok && oldest.ts <= s.recordHorizonMax()
-	limit := s.options.DecisionsMax - s.options.DecisionsMax/fenceReserveRatio
-	if record == nil && s.records.len()+inFlight >= limit && !canForget {
-		return fmt.Sprintf("%d transaction records are stored, and none is old enough to be dropped", s.records.len())
+	if limit := s.DecisionsMax(); record == nil && s.records.len()+inFlight >= limit-limit/fenceReserveRatio {
+		if _, ok := s.oldestDroppable(); !ok {
+			return fmt.Sprintf("%d transaction records are stored, and none is old enough to be dropped", s.records.len())
+		}
 	}
 	return ""
+}
+
+// recordLimits are the limits on the number of records before and from FormatManyDecisions.
+type recordLimits struct{ before, from int }
+
+func recordLimitsOf(o Options) recordLimits {
+	return recordLimits{before: orDefault(o.DecisionsMax, DecisionsMaxDefault), from: orDefault(o.DecisionsMax, ManyDecisionsMaxDefault)}
+}
+
+// DecisionsMax returns the limit on the number of transaction records. It influences verdicts, so it rises with the
+// format of the log, not with the release of a replica.
+func (s *State) DecisionsMax() int {
+	if s.format < FormatManyDecisions { // rule: DecisionsMaxOfFormat
+		return s.recordLimits.before
+	}
+	return s.recordLimits.from
+}
+
+// DecisionBytes returns the approximate memory of the transaction records. It differs between replicas.
+func (s *State) DecisionBytes() int64 { return s.records.bytes() }
+
+// oldestDroppable returns the timestamp of the oldest decision, if the record horizon may pass it.
+func (s *State) oldestDroppable() (txn.Timestamp, bool) {
+	oldest, ok := s.records.oldest()
+	return oldest, ok && oldest <= s.recordHorizonMax()
+}
+
+// reserveRecord reports whether the table has space for a transaction's record. If necessary it raises the record
+// horizon, as little as possible and at most to recordHorizonMax.
+func (s *State) reserveRecord(record *txnRecord) bool {
+	if record != nil {
+		return true
+	}
+	for s.records.len() >= s.DecisionsMax() {
+		oldest, ok := s.oldestDroppable()
+		if !ok {
+			return false
+		}
+		s.changed = true
+		s.records.raiseHorizon(oldest)
+	}
+	return true
 }
 
 // The approximate memory overhead, without keys and values. A key with one version takes 256 bytes, as measured by
@@ -110,16 +151,15 @@ func (p *Primary) checkCapacity(t *txn.Transaction, record *txnRecord, onePhase 
 const (
 	objectBytes      = 160
 	versionOnlyBytes = 96
-	decisionBytes    = 240
 )
 
 // bytes returns the approximate memory of the table, without versions.
 func (t *objectTable) bytes() int64 { return t.keyBytes + objectBytes*int64(len(t.numbers)) }
 
-// Bytes returns the approximate memory of the state's keys, versions, prepared transactions and records.
+// Bytes returns the approximate memory of the state's keys, versions and prepared transactions. Transaction records
+// have a limit of their own; see DecisionBytes.
 func (s *State) Bytes() int64 {
-	return s.objects.bytes() + s.versions.valueBytes + versionOnlyBytes*int64(s.versions.count) +
-		decisionBytes*int64(s.records.len()) + int64(s.line.total.bytes)
+	return s.objects.bytes() + s.versions.valueBytes + versionOnlyBytes*int64(s.versions.count) + int64(s.line.total.bytes)
 }
 
 // Bytes returns State.Bytes plus the memory of the primary's read timestamps and transactions in flight.

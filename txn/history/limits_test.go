@@ -16,7 +16,7 @@ import (
 // gigabytes are tested with a smaller option, and their defaults here.
 func TestDocumentedDefaults(t *testing.T) {
 	state, primary := Options{}.withDefaults(), PrimaryOptions{}.withDefaults()
-	require.Equal(t, 4_194_304, state.DecisionsMax)
+	require.Equal(t, recordLimits{before: 4_194_304, from: 67_108_864}, recordLimitsOf(state))
 	require.Equal(t, 65_536, state.PreparedMax)
 	require.Equal(t, 512<<20, primary.PreparedBytesMax)
 	require.EqualValues(t, int64(4<<30), primary.HeldBackBytesMax)
@@ -246,7 +246,7 @@ func TestBytesMatchesTheHeap(t *testing.T) {
 			w := txn.WriteEntry{OID: fmt.Sprintf("object-%08d", i%objects), Kind: txn.Put, Value: make([]byte, 128)}
 			f.Apply(f.Applied()+1, CommitOnePhase{Lead: 1, Txn: f.txn(i+1, txn.Timestamp(i+1)).write(w).Transaction})
 		}
-		ratio := float64(f.Bytes()) / float64(heapBytes()-before)
+		ratio := float64(f.Bytes()+f.DecisionBytes()) / float64(heapBytes()-before)
 		t.Logf("%d versions of each key: %.2f of the heap", versions, ratio)
 		require.InDelta(t, 1, ratio, 0.25)
 		runtime.KeepAlive(f)
@@ -286,9 +286,9 @@ func overwriteForAWeek(t *testing.T, keep uint64) (firstDay, rest, heap int64) {
 		require.Equal(t, txn.StatusCommitted, apply(CommitOnePhase{Lead: 1, Txn: b.Transaction}).Status)
 		apply(Advance{Lead: 1, Threshold: now.Before(60_000), VersionHorizon: now.Before(keep), RecordHorizon: now.Before(10 * 60_000)})
 		if at < day {
-			firstDay = max(firstDay, f.Bytes())
+			firstDay = max(firstDay, f.Bytes()+f.DecisionBytes())
 		} else {
-			rest = max(rest, f.Bytes())
+			rest = max(rest, f.Bytes()+f.DecisionBytes())
 		}
 		if at == day {
 			heap = heapBytes()
@@ -359,6 +359,7 @@ func TestOptionsAreValidated(t *testing.T) {
 		"no shard":                 {SlotOf: slotOf},
 		"no slots":                 {Shard: 1},
 		"negative read timestamps": {Shard: 1, SlotOf: slotOf, ReadStampsMax: -1},
+		"too large runs":           {Shard: 1, SlotOf: slotOf, DecisionRunMax: 1<<16 + 1},
 		"negative decisions":       {Shard: 1, SlotOf: slotOf, DecisionsMax: -1},
 		"negative history line":    {Shard: 1, SlotOf: slotOf, PreparedMax: -1},
 	} {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/packed"
 )
 
 // The defaults of the options.
@@ -17,6 +18,9 @@ const (
 	SnapStampsMaxDefault  = 1 << 17
 	RangeStampsMaxDefault = 1 << 12
 	WaitsMaxDefault       = 1 << 14
+
+	// ManyDecisionsMaxDefault replaces DecisionsMaxDefault from FormatManyDecisions on.
+	ManyDecisionsMaxDefault = 1 << 26
 
 	PreparedBytesMaxDefault = 512 << 20
 	HeldBackBytesMaxDefault = 4 << 30
@@ -38,9 +42,12 @@ type Options struct {
 	SlotOf func(oid string) uint16
 	// ReadStampsMax limits the keys with their own replicated read timestamp; 0 means ReadStampsMaxDefault.
 	ReadStampsMax int
-	// DecisionsMax limits the transaction records, including those of prepared transactions. Each takes about 240
-	// bytes. 0 means DecisionsMaxDefault.
+	// DecisionsMax limits the transaction records, including those of prepared transactions. Most take 10 to 20
+	// bytes. 0 means the default of the log's format: DecisionsMaxDefault or ManyDecisionsMaxDefault.
 	DecisionsMax int
+	// DecisionRunMax limits the decisions in one packed run, up to the default of 65,536. It influences no verdict and
+	// may differ between replicas; tests use small values.
+	DecisionRunMax int
 	// PreparedMax limits the history line; 0 means PreparedMaxDefault.
 	PreparedMax int
 	// AttemptSpan is the largest distance between the timestamps of one transaction's attempts. The record horizon
@@ -61,13 +68,15 @@ func (o Options) Validate() error {
 	case o.ReadStampsMax < 0 || o.DecisionsMax < 0 || o.PreparedMax < 0:
 		return fmt.Errorf("%w: a negative bound: ReadStampsMax %d, DecisionsMax %d, PreparedMax %d",
 			ErrOptions, o.ReadStampsMax, o.DecisionsMax, o.PreparedMax)
+	case o.DecisionRunMax < 0 || o.DecisionRunMax > packed.RowsMax:
+		return fmt.Errorf("%w: DecisionRunMax is %d, it must be between 0 and %d", ErrOptions, o.DecisionRunMax, packed.RowsMax)
 	}
 	return nil
 }
 
 func (o Options) withDefaults() Options {
 	o.ReadStampsMax = orDefault(o.ReadStampsMax, ReadStampsMaxDefault)
-	o.DecisionsMax = orDefault(o.DecisionsMax, DecisionsMaxDefault)
+	o.DecisionRunMax = orDefault(o.DecisionRunMax, packed.RowsMax)
 	o.PreparedMax = orDefault(o.PreparedMax, PreparedMaxDefault)
 	if o.AttemptSpan == 0 {
 		o.AttemptSpan = txn.AttemptSpan

@@ -7,10 +7,11 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/packed"
 )
 
-// txnRecord is what a shard remembers about one transaction. Once stored, only recordTable.set may modify it. There may
-// be millions, so a record holds neither its id nor a participant list that consists of this shard alone.
+// txnRecord is what a shard remembers about one transaction. Once stored, only recordTable.set may modify it. A record
+// holds neither its id nor a participant list that consists of this shard alone.
 //
 // Invariant: a record has a decided attempt, a prepared attempt or both. If the decided one committed, none is
 // prepared.
@@ -27,7 +28,8 @@ type txnRecord struct {
 	// prepared is the attempt on the line, or nil. Its number may be below that of the decided attempt, if a later
 	// attempt was fenced meanwhile; it is still undecided.
 	prepared *pendingTxn
-	index    uint32 // in recordTable.entries
+	index    uint32 // in recordTable.entries, unless sealed
+	sealed   bool   // this is a copy of a row of a run
 }
 
 func (r *txnRecord) committed() bool { return r.status == txn.StatusCommitted }
@@ -65,33 +67,61 @@ func (r *recordEntry) exists() bool { return r.number != 0 || r.prepared != nil 
 
 const (
 	// A table shrinks when it has shrinkMin free entries, and shrinkRatio of them for each one in use.
-	shrinkMin, shrinkRatio = 1 << 16, 256
+	shrinkMin, shrinkRatio = 1 << 14, 16
 )
 
-// recordTable holds the records of all transactions.
+// recordTable holds the records of all transactions. New and changed records are in the open table. The sealer moves
+// them to packed runs, which take a twentieth of the memory.
 //
-// Invariant: byTS holds exactly the decisions above the horizon, and unended exactly the commits that await EndTxn.
+// Invariant: byTS holds exactly the open decisions above the horizon, and unended exactly the commits that await EndTxn.
 type recordTable struct {
-	numbers map[txn.TxnID]uint32
-	entries pages[recordEntry]
-	free    []uint32 // unused entries
-	byTS    timeIndex
-	unended timeIndex
-	horizon txn.Timestamp // the record horizon
+	openTable
+	sealed     sealedRecords
+	sealer     sealer
+	runRowsMax int
+	horizon    txn.Timestamp // the record horizon
 }
 
-func newRecordTable() recordTable {
-	return recordTable{numbers: map[txn.TxnID]uint32{}}
+// openTable holds the records that are not sealed.
+type openTable struct {
+	numbers     map[txn.TxnID]uint32
+	entries     pages[recordEntry]
+	free        []uint32 // unused entries
+	byTS        timeIndex
+	unended     timeIndex
+	openSettled int // the records that may be sealed
 }
 
-func (t *recordTable) len() int { return len(t.numbers) }
+func newRecordTable(runRowsMax int) recordTable {
+	return recordTable{
+		openTable: openTable{numbers: map[txn.TxnID]uint32{}}, sealed: sealedRecords{clerks: map[txn.ClerkID]clerkSpans{}},
+		runRowsMax: runRowsMax,
+	}
+}
+
+func (t *recordTable) len() int { return len(t.numbers) + t.sealed.live }
+
+// bytes returns the approximate memory of the table.
+func (t *recordTable) bytes() int64 {
+	const openRecordBytes = 200
+	return openRecordBytes*int64(len(t.numbers)+len(t.free)) + t.sealed.bytes()
+}
+
+// oldest returns the smallest timestamp of a decision above the horizon.
+func (t *recordTable) oldest() (txn.Timestamp, bool) {
+	ts, ok := t.sealed.oldest()
+	if open, isOpen := t.byTS.min(); isOpen && (!ok || open.ts < ts) {
+		return open.ts, true
+	}
+	return ts, ok
+}
 
 // get returns the record of a transaction, or nil.
 func (t *recordTable) get(id txn.TxnID) *txnRecord {
 	if number, ok := t.numbers[id]; ok {
 		return &t.entries.at(number).txnRecord
 	}
-	return nil
+	return t.getSealed(id)
 }
 
 // set replaces a transaction's current record, which may be nil, with next. A decision at or below the horizon is
@@ -100,6 +130,11 @@ func (t *recordTable) set(id txn.TxnID, record *txnRecord, next txnRecord) {
 	if next.ts <= t.horizon && !next.awaitsEnd() { // rule: CommitUntilEnd
 		next.forgetDecision()
 	}
+	if record != nil && record.sealed {
+		t.sealed.replace(id, t.horizon) // rule: ReplaceSealed
+		record = nil
+	}
+	next.sealed = false
 	keep := next.number != 0 || next.prepared != nil
 	switch {
 	case record != nil:
@@ -112,21 +147,30 @@ func (t *recordTable) set(id txn.TxnID, record *txnRecord, next txnRecord) {
 	}
 	t.updateIndexes(record, &next)
 	if keep {
-		*t.entries.mutable(next.index) = recordEntry{id: id, txnRecord: next}
+		t.store(next.index, recordEntry{id: id, txnRecord: next})
 	} else {
 		t.drop(next.index)
 	}
 }
 
-// drop removes a record that is in neither index.
-func (t *recordTable) drop(number uint32) {
+func (t *recordTable) store(number uint32, entry recordEntry) {
 	pos := t.entries.mutable(number)
-	delete(t.numbers, pos.id)
-	*pos = recordEntry{}
+	if t.settled(&pos.txnRecord) {
+		t.openSettled--
+	}
+	if *pos = entry; t.settled(&pos.txnRecord) {
+		t.openSettled++
+	}
+}
+
+// drop removes an open record that is in neither index.
+func (t *recordTable) drop(number uint32) {
+	delete(t.numbers, t.entries.at(number).id)
+	t.store(number, recordEntry{})
 	t.free = append(t.free, number)
 }
 
-// updateIndexes updates byTS and unended when next replaces previous, which may be nil.
+// updateIndexes updates byTS and unended when next replaces previous. Either may be nil.
 func (t *recordTable) updateIndexes(previous, next *txnRecord) {
 	was, wasRecent, wasUnended := t.indexEntryOf(previous)
 	is, isRecent, isUnended := t.indexEntryOf(next)
@@ -157,11 +201,11 @@ func (t *recordTable) indexEntryOf(r *txnRecord) (pos timeEntry, recent, unended
 // has returned.
 func (t *recordTable) raiseHorizon(horizon txn.Timestamp) {
 	t.horizon = max(t.horizon, horizon)
+	t.sealed.raiseHorizon(t.horizon)
 	for {
 		first, ok := t.byTS.min()
 		if !ok || first.ts > t.horizon {
-			t.shrink()
-			return
+			break
 		}
 		t.byTS.popMin()
 		passed := t.entries.at(first.number)
@@ -171,38 +215,43 @@ func (t *recordTable) raiseHorizon(horizon txn.Timestamp) {
 			t.drop(first.number)
 		}
 	}
+	if t.openSettled == 0 { // an idle shard would need hours to finish a run that is of no use
+		t.stopSealing()
+	}
+	t.shrink()
 }
 
-// shrink rebuilds a mostly empty table to free its memory. The records get new indexes.
+// shrink rebuilds a mostly empty open table to free its memory. The records get new indexes.
 func (t *recordTable) shrink() {
 	if len(t.free) < shrinkMin || len(t.numbers) > len(t.free)/shrinkRatio {
 		return
 	}
-	smaller := newRecordTable()
-	smaller.horizon = t.horizon
-	for r := range recordsByID(&t.entries) {
-		smaller.set(r.id, nil, r.txnRecord)
+	entries := t.entries
+	t.openTable = openTable{numbers: map[txn.TxnID]uint32{}}
+	for r := range recordsByID(&entries) {
+		t.set(r.id, nil, r.txnRecord)
 	}
-	*t = smaller
 }
 
 // committedAt returns the attempt that committed at ts, if it still has a record. If a faulty clock produced several,
 // it returns the one with the smallest id.
 func (t *recordTable) committedAt(ts txn.Timestamp) (txn.Attempt, bool) {
-	var found *recordEntry
+	var found txn.Attempt
+	consider := func(d packed.Decision) {
+		if d.Status == txn.StatusCommitted && (found.Number == 0 || d.Attempt.ID.Compare(found.ID) < 0) {
+			found = d.Attempt
+		}
+	}
 	t.byTS.ascend(ts, func(pos timeEntry) bool {
 		if pos.ts != ts {
 			return false
 		}
-		if r := t.entries.at(pos.number); r.committed() && (found == nil || r.id.Compare(found.id) < 0) {
-			found = r
-		}
+		r := t.entries.at(pos.number)
+		consider(r.pack(r.id))
 		return true
 	})
-	if found == nil {
-		return txn.Attempt{}, false
-	}
-	return found.attempt(found.id), true
+	t.sealed.eachAt(ts, consider)
+	return found, found.Number != 0
 }
 
 // unendedAfter returns up to limit commits that await EndTxn and follow (ts, id) in the order of timestamps and ids.
@@ -229,7 +278,7 @@ type sortKey struct {
 	number   uint32
 }
 
-// recordsByID returns the records ascending by id. It groups them by clerk first, because a clerk usually has many.
+// recordsByID returns open records ascending by id. It groups them by clerk first, because a clerk usually has many.
 func recordsByID(records *pages[recordEntry]) iter.Seq[*recordEntry] {
 	return func(yield func(*recordEntry) bool) {
 		for _, group := range groupByClerk(records) {
@@ -251,8 +300,7 @@ type clerkRecords struct {
 	keys  []sortKey
 }
 
-// groupByClerk returns the records by ascending clerk. Every checkpoint does this for up to millions of records, so
-// it looks up a clerk only when that changes, and doubles the slices instead of growing them by a quarter.
+// groupByClerk returns the records by ascending clerk. It looks up a clerk only when that changes.
 func groupByClerk(records *pages[recordEntry]) (groups []*clerkRecords) {
 	byClerk := map[txn.ClerkID]*clerkRecords{}
 	var group *clerkRecords
@@ -267,9 +315,6 @@ func groupByClerk(records *pages[recordEntry]) (groups []*clerkRecords) {
 					group = &clerkRecords{clerk: r.id.Clerk}
 					byClerk[r.id.Clerk], groups = group, append(groups, group)
 				}
-			}
-			if len(group.keys) == cap(group.keys) {
-				group.keys = slices.Grow(group.keys, len(group.keys))
 			}
 			group.keys = append(group.keys, sortKey{sequence: r.id.Sequence, home: r.id.Home, number: uint32(i*pageItems + j)})
 		}

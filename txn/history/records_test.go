@@ -14,15 +14,16 @@ import (
 func TestRecordTableAgainstAMap(t *testing.T) {
 	for seed := range uint64(12) {
 		random := rand.New(rand.NewPCG(seed, 1))
-		table, model := newRecordTable(), map[txn.TxnID]txnRecord{}
-		copied, then := table.entries.copy(), []txn.TxnID{}
+		table, model := newRecordTable([]int{2, 3, 17, 100, 1000}[seed%5]), map[txn.TxnID]txnRecord{}
+		copied, then := table.snapshot(), []txn.TxnID{}
 		for step := range 3000 {
-			id := txn.TxnID{Clerk: txn.ClerkID{byte(random.IntN(5))}, Sequence: uint64(random.IntN(60)), Home: 1}
+			id := txn.TxnID{Clerk: txn.ClerkID{byte(random.IntN(5))}, Sequence: uint64(random.IntN(30)), Home: 1 + txn.ShardID(random.IntN(2))}
 			next := txnRecord{number: 1, ts: txn.Timestamp(step/20 + random.IntN(10)), status: txn.StatusCommitted, ended: random.IntN(2) == 0}
 			if random.IntN(2) == 0 {
 				next.participants = []txn.ShardID{1, 2}
 			}
 			table.set(id, table.get(id), next)
+			table.seal()
 			model[id] = next
 			if step%100 == 99 {
 				table.raiseHorizon(txn.Timestamp(step/20 - 3))
@@ -33,20 +34,20 @@ func TestRecordTableAgainstAMap(t *testing.T) {
 				}
 			}
 			if step%100 == 50 {
-				require.Equal(t, then, idsInOrder(&copied))
-				copied, then = table.entries.copy(), idsInOrder(&table.entries)
+				require.Equal(t, then, idsInOrder(copied))
+				copied, then = table.snapshot(), idsInOrder(table.view())
 			}
 			if step%40 != 0 {
 				continue
 			}
-			checkAgainst(t, &table, model, txn.Attempt{ID: id, Number: 1, TS: next.ts})
+			checkAgainst(t, &table, model, txn.Attempt{ID: id, Number: 1, TS: next.ts - min(next.ts, txn.Timestamp(random.IntN(8)))})
 		}
 	}
 }
 
-func idsInOrder(records *pages[recordEntry]) []txn.TxnID {
+func idsInOrder(records recordSnapshot) []txn.TxnID {
 	ids := []txn.TxnID{}
-	for m := range recordsByID(records) {
+	for m := range records.byID(allRecords) {
 		ids = append(ids, m.id)
 	}
 	return ids
@@ -56,13 +57,17 @@ func idsInOrder(records *pages[recordEntry]) []txn.TxnID {
 func checkAgainst(t *testing.T, table *recordTable, model map[txn.TxnID]txnRecord, near txn.Attempt) {
 	t.Helper()
 	require.Equal(t, len(model), table.len())
+	checkSealed(t, table)
 	var all, unended []txn.Attempt
-	at := txn.Attempt{}
+	at, oldest := txn.Attempt{}, txn.Timestamp(0)
 	for id, m := range model {
 		attempt := m.attempt(id)
 		all = append(all, attempt)
 		if m.awaitsEnd() && compareAttempts(attempt, near) > 0 {
 			unended = append(unended, attempt)
+		}
+		if m.ts > table.horizon && (oldest == 0 || m.ts < oldest) {
+			oldest = m.ts
 		}
 		if m.ts == near.TS && m.ts > table.horizon && (at.Number == 0 || id.Compare(at.ID) < 0) {
 			at = attempt
@@ -70,12 +75,14 @@ func checkAgainst(t *testing.T, table *recordTable, model map[txn.TxnID]txnRecor
 	}
 	slices.SortFunc(all, func(a, b txn.Attempt) int { return a.ID.Compare(b.ID) })
 	var remembered []txn.Attempt
-	for _, id := range idsInOrder(&table.entries) {
+	for _, id := range idsInOrder(table.view()) {
 		remembered = append(remembered, table.get(id).attempt(id))
 	}
 	require.Equal(t, all, remembered)
 	found, _ := table.committedAt(near.TS)
 	require.Equal(t, at, found)
+	ts, _ := table.oldest()
+	require.Equal(t, oldest, ts)
 	slices.SortFunc(unended, compareAttempts)
 	for _, limit := range []int{0, 1, 3, len(model)} {
 		var some []txn.Attempt
@@ -90,7 +97,7 @@ func checkAgainst(t *testing.T, table *recordTable, model map[txn.TxnID]txnRecor
 // are unaffected.
 func TestRecordTableShrinks(t *testing.T) {
 	const many = 2 * shrinkMin
-	table, model := newRecordTable(), map[txn.TxnID]txnRecord{}
+	table, model := newRecordTable(2), map[txn.TxnID]txnRecord{}
 	for i := range many {
 		id := txn.TxnID{Clerk: txn.ClerkID{byte(i)}, Sequence: uint64(i), Home: 1}
 		next := txnRecord{number: 1, ts: txn.Timestamp(i + 1), status: txn.StatusCommitted}
@@ -101,10 +108,10 @@ func TestRecordTableShrinks(t *testing.T) {
 			model[id] = next
 		}
 	}
-	copied := table.entries.copy()
+	copied := table.snapshot()
 	table.raiseHorizon(many - 100)
 	checkAgainst(t, &table, model, txn.Attempt{Number: 1, TS: many - 50})
 	require.LessOrEqual(t, len(table.entries.all), 8)
 	require.Empty(t, table.free)
-	require.Len(t, idsInOrder(&copied), many)
+	require.Len(t, idsInOrder(copied), many)
 }

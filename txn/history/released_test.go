@@ -31,14 +31,14 @@ func TestSameStatesAsTheRelease(t *testing.T) {
 	if logs, _ := strconv.Atoi(os.Getenv("HISTORY_LOGS")); logs > 0 {
 		for seed := range uint64(logs) {
 			states, primaries := sha256.New(), sha256.New()
-			runRandomLog(t, seed, states, primaries)
+			runRandomLog(t, seed, 0, states, primaries)
 			fmt.Printf("log %d %x %x\n", seed, states.Sum(nil)[:8], primaries.Sum(nil)[:8])
 		}
 		return
 	}
 	states, primaries := sha256.New(), sha256.New()
 	for seed := range uint64(8) {
-		runRandomLog(t, seed, states, primaries)
+		runRandomLog(t, seed, []int{0, 2, 5, 40}[seed%4], states, primaries)
 	}
 	require.Equal(t, releasedStates, hex.EncodeToString(states.Sum(nil)))
 	require.Equal(t, primaryAnswers, hex.EncodeToString(primaries.Sum(nil)))
@@ -63,7 +63,7 @@ type logGenerator struct {
 	kept      map[*Snapshot][32]byte // with their hashes when they were taken
 }
 
-func runRandomLog(t *testing.T, seed uint64, states, primaries hash.Hash) {
+func runRandomLog(t *testing.T, seed uint64, runRows int, states, primaries hash.Hash) {
 	random := rand.New(rand.NewPCG(seed, 11))
 	p := &logGenerator{
 		t: t, random: random, states: states, primaries: primaries, clock: 1 << 40, objects: 1 + random.IntN(1+random.IntN(200)),
@@ -74,7 +74,7 @@ func runRandomLog(t *testing.T, seed uint64, states, primaries hash.Hash) {
 	}
 	options := Options{
 		Shard: 1, SlotOf: slotOf, ReadStampsMax: 1 + random.IntN(100), DecisionsMax: 20 + random.IntN(400),
-		PreparedMax: 1 + random.IntN(30), AttemptSpan: txn.Timestamp(p.stride * random.IntN(20)),
+		PreparedMax: 1 + random.IntN(30), AttemptSpan: txn.Timestamp(p.stride * random.IntN(20)), DecisionRunMax: runRows,
 	}
 	state, err := New(options)
 	require.NoError(t, err)
@@ -151,7 +151,12 @@ func (p *logGenerator) step() {
 		number := p.state.Term() + 1
 		p.apply(BeginTerm{Number: number, View: number, Floor: p.near(5)})
 	case n < 97:
-		p.serve(restore(p.t, p.state))
+		if p.state.Applied()%2 == 0 {
+			p.serve(restore(p.t, p.state))
+		} else {
+			p.serve(restoreWithRuns(p.t, p.state))
+		}
+		checkSealed(p.t, &p.state.records)
 	case n < 98:
 		p.kept[p.state.Snapshot()] = p.state.Hash()
 	default:

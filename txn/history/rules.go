@@ -120,6 +120,16 @@ const (
 	// RuleNeverTooOldNow: an attempt with a shard-assigned timestamp is never refused as TooOld, because its next copy
 	// gets a newer timestamp.
 	RuleNeverTooOldNow
+	// RuleSealSettled: a commit that awaits its EndTxn is not sealed, because the record horizon drops whole runs.
+	RuleSealSettled
+	// RuleSealUnchanged: a record that changed while its run was being built stays in the open table.
+	RuleSealUnchanged
+	// RuleReplaceSealed: a change of a sealed record marks its row as replaced.
+	RuleReplaceSealed
+	// RuleCutAtHorizon: a sealed record at or below the record horizon is forgotten, even while its run is kept.
+	RuleCutAtHorizon
+	// RuleDecisionsMaxOfFormat: the limit on records rises with the log's format, so that all releases apply it alike.
+	RuleDecisionsMaxOfFormat
 
 	ruleCount
 )

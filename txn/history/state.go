@@ -35,11 +35,12 @@ type State struct {
 	servesAll  bool
 	plan       placement.Plan
 
-	line     line // the history line
-	records  recordTable
-	objects  *objectTable
-	versions versionStore
-	keyReads keyReadTimestamps // used only in format 1
+	line         line // the history line
+	records      recordTable
+	recordLimits recordLimits
+	objects      *objectTable
+	versions     versionStore
+	keyReads     keyReadTimestamps // used only in format 1
 
 	invariantBreaks uint64
 
@@ -63,8 +64,8 @@ func New(options Options) (*State, error) {
 	options = options.withDefaults()
 	objects := newObjectTable()
 	return &State{
-		options: options, format: formatFirst, line: newLine(newObjectTable()), records: newRecordTable(),
-		objects:  objects,
+		options: options, format: formatFirst, line: newLine(newObjectTable()), records: newRecordTable(options.DecisionRunMax),
+		recordLimits: recordLimitsOf(options), objects: objects,
 		versions: newVersionStore(objects), keyReads: newKeyReadTimestamps(objects, options.ReadStampsMax),
 	}, nil
 }

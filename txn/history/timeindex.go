@@ -147,10 +147,14 @@ func (l *timeIndex) popMin() {
 
 // ascend calls fn for the items from a timestamp on, until it returns false.
 func (l *timeIndex) ascend(from txn.Timestamp, fn func(timeEntry) bool) {
+	l.ascendFrom(timeEntry{ts: from}, fn)
+}
+
+// ascendFrom calls fn for the items at or after first, until it returns false.
+func (l *timeIndex) ascendFrom(first timeEntry, fn func(timeEntry) bool) {
 	if l.count == 0 {
 		return
 	}
-	first := timeEntry{ts: from}
 	i := l.blockFor(first)
 	pos, _ := slices.BinarySearchFunc(l.blocks[i], first, timeEntry.compare)
 	for ; i < len(l.blocks); i, pos = i+1, 0 {
