@@ -24,6 +24,7 @@ type counters struct {
 	handovers                            [outcomes]atomic.Uint64
 	checkpointsBegun, checkpoints        atomic.Uint64
 	checkpointBytes                      atomic.Uint64
+	filesCreated, filesKept              atomic.Uint64
 	serves, serveBytes                   atomic.Uint64
 	fetchesBegun, fetches                atomic.Uint64
 	fetchesFailed, fetchBytes            atomic.Uint64
@@ -147,6 +148,8 @@ func (c *counters) describe(values map[string]uint64) {
 		{"messages_refused.stale_incarnation", &c.refusedIncarnation},
 		{"checkpoints_begun", &c.checkpointsBegun},
 		{"checkpoint_bytes", &c.checkpointBytes},
+		{"checkpoint_files_created", &c.filesCreated},
+		{"checkpoint_files_kept", &c.filesKept},
 		{"checkpoint_serves", &c.serves},
 		{"checkpoint_serve_bytes", &c.serveBytes},
 		{"checkpoint_fetches_begun", &c.fetchesBegun},

@@ -106,6 +106,10 @@
 // cannot be opened (ErrDamaged), and must stay out of the group. A full disk only fails a snapshot; any other disk
 // error stops the replica.
 //
+// If the state machine is a replication.FileRestorer and returns a replication.FileSnapshot, consecutive snapshots
+// share their unchanged files, in both durabilities (snapshot_files.go). A follower is sent all files, and writes only
+// those that it lacks.
+//
 // # Failures
 //
 // hashicorp/raft panics when its stable store cannot store a term, when its log store cannot return a committed entry,
@@ -159,7 +163,7 @@
 // They have checksums. The handshake authenticates the sender, and the receiver fills in the sender's identity in each
 // message, so no replica can impersonate another. Queues are bounded in bytes. The same hook injects network faults for
 // both backends. Nothing is copied into a byte stream and parsed again. A StreamLayer would need a separate connection
-// within gRPC forevery pair of replicas and every pipeline, with deadlines, and a way to close the connections that
+// within gRPC for every pair of replicas and every pipeline, with deadlines, and a way to close the connections that
 // the library's transport leaks.
 //
 // An AppendEntries message is limited to BatchBytesMax; the library has no such limit. A leader offers a snapshot with a

@@ -3,7 +3,6 @@ package raft
 import (
 	"errors"
 	"fmt"
-	"io"
 	"sync/atomic"
 
 	hraft "github.com/hashicorp/raft"
@@ -89,42 +88,28 @@ func (s *Storage) saveClean() error {
 	if s.marker.durability != DurabilityMemory || s.crashed || s.marker.state == stateJoining {
 		return nil
 	}
-	disk := &fileBackend{directory: s.directory, storage: s}
-	if err := errors.Join(s.clearDisk(disk), s.saveSnapshot(disk), s.saveLog()); err != nil {
+	if err := errors.Join(s.clearDisk(), s.saveSnapshot(), s.saveLog()); err != nil {
 		return fmt.Errorf("raft: save the log at shutdown: %w", err)
 	}
 	return s.setState(stateClean)
 }
 
-// clearDisk removes the data of an earlier clean shutdown.
-func (s *Storage) clearDisk(disk *fileBackend) error {
+// clearDisk removes the log and the snapshot of an earlier clean shutdown.
+func (s *Storage) clearDisk() error {
 	last, err := s.bolt.LastIndex()
 	if err == nil && last > 0 {
 		err = s.bolt.DeleteRange(0, last)
 	}
-	complete, partial, err2 := disk.names()
-	return errors.Join(err, err2, disk.remove(append(complete, partial...), ""))
+	complete, partial, err2 := s.disk.names()
+	return errors.Join(err, err2, s.disk.remove(append(complete, partial...), ""))
 }
 
-func (s *Storage) saveSnapshot(disk *fileBackend) (err error) {
-	meta := s.snapshots.newest
-	if meta == nil {
-		return nil
-	}
-	state, err := s.snapshots.backend.open(*meta)
-	if err != nil {
+// saveSnapshot reuses the shared files of an earlier clean shutdown, and removes the others.
+func (s *Storage) saveSnapshot() error {
+	if err := s.snapshots.copyTo(&snapshotStore{backend: s.disk}); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, state.Close()) }()
-	d, err := disk.create(*meta)
-	if err != nil {
-		return err
-	}
-	if _, err := io.Copy(d, state); err != nil {
-		d.abort()
-		return err
-	}
-	return d.commit()
+	return s.disk.files.Sweep()
 }
 
 func (s *Storage) saveLog() error {
@@ -149,22 +134,14 @@ func (s *Storage) saveLog() error {
 }
 
 // loadClean reads and verifies what saveClean wrote.
-func (s *Storage) loadClean(disk *fileBackend) error {
-	if meta := s.snapshots.newest; meta != nil {
-		state, err := disk.open(*meta)
-		if err != nil {
-			return err
-		}
-		d, err := s.snapshots.backend.create(*meta)
-		if err == nil {
-			_, err = io.Copy(d, state)
-		}
-		if err = errors.Join(err, state.Close()); err != nil {
-			return err
-		}
-		if err := d.commit(); err != nil {
-			return err
-		}
+func (s *Storage) loadClean() error {
+	// A separate backend holds the files, so that saveSnapshot finds none of them held.
+	saved := &snapshotStore{backend: newDiskBackend(s.directory)}
+	if err := saved.load(); err != nil {
+		return err
+	}
+	if err := saved.copyTo(s.snapshots); err != nil {
+		return err
 	}
 	first, last, err := bounds(s.bolt)
 	if err != nil || last == 0 {

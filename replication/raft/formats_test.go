@@ -29,18 +29,17 @@ func TestFormats(t *testing.T) {
 	require.Equal(t, "0500000000000000", hex.EncodeToString(callToken(5)))
 
 	directory := t.TempDir()
-	k := &fileBackend{directory: directory, storage: &Storage{}}
+	k := newDiskBackend(directory)
 	configuration := bootstrap([]replication.ReplicaID{1})
-	d, err := k.create(hraft.SnapshotMeta{ID: snapshotID(9, 2), Index: 9, Term: 2, Configuration: configuration, ConfigurationIndex: 1})
-	require.NoError(t, err)
-	_, err = d.Write([]byte("state"))
+	d := &snapshotWriter{backend: k, meta: hraft.SnapshotMeta{ID: snapshotID(9, 2), Index: 9, Term: 2, Configuration: configuration, ConfigurationIndex: 1}}
+	_, err := d.Write([]byte("state"))
 	require.NoError(t, err)
 	require.NoError(t, d.commit())
 	data, err := os.ReadFile(filepath.Join(directory, "snapshot-00000000000000000009-00000000000000000002"))
 	require.NoError(t, err)
 	header, err := json.Marshal(snapshotHeader{Index: 9, Term: 2, Configuration: hraft.EncodeConfiguration(configuration), ConfigurationIndex: 1})
 	require.NoError(t, err)
-	require.Equal(t, snapshotMagic, string(data[:8]))
+	require.Equal(t, "VLRAFT01", string(data[:8]))
 	require.Equal(t, `{"index":9,"term":2,"configuration":"gadTZXJ2ZXJzkYOnQWRkcmVzc6ExoklEoTGoU3VmZnJhZ2UA","configuration_index":1}`, string(header))
 	require.Equal(t, string(header), string(data[16:16+len(header)]))
 	require.Equal(t, "0500000000000000ff62686c7374617465000000000100000032186d51", hex.EncodeToString(data[16+len(header):]))

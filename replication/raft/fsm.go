@@ -1,7 +1,6 @@
 package raft
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -12,9 +11,14 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// stateVersion is the first byte of a snapshot's state. After it come the members, preceded by their length as 4
-// bytes in little-endian order, and then the state machine's own bytes.
-const stateVersion = 2
+// The first byte of a snapshot's state is its version. After it come the members, preceded by their length as 4 bytes
+// in little-endian order.
+const (
+	// stateVersion: the state machine's own bytes follow.
+	stateVersion = 2
+	// stateVersionFiles: the stream of package filestore follows.
+	stateVersionFiles = 3
+)
 
 // applyResult is the result of a command, for the replica that proposed it.
 type applyResult struct {
@@ -38,7 +42,8 @@ type fsm struct {
 	stopErr func() error
 	// requestSnapshot is called when enough has been applied for a snapshot.
 	requestSnapshot             func()
-	every, bytes                uint64
+	every, everyMax, bytes      uint64
+	snapshotBytes               atomic.Uint64 // of the last local snapshot, without its shared files
 	failed                      atomic.Pointer[error]
 	applied                     atomic.Uint64 // all entries up to this index that the library passes to an FSM have been applied
 	operationsSince, bytesSince uint64        // applied since the last snapshot; used by the library's goroutine only
@@ -90,11 +95,20 @@ func (m *fsm) ApplyBatch(logs []*hraft.Log) []any {
 	if len(logs) > 0 && m.haltReason() == nil {
 		storeMax(&m.applied, logs[len(logs)-1].Index)
 	}
-	if m.operationsSince >= m.every || m.bytesSince >= m.bytes {
+	if m.snapshotDue() {
 		m.operationsSince, m.bytesSince = 0, 0
 		m.requestSnapshot()
 	}
 	return results
+}
+
+// snapshotDue implements the schedule that Options.CheckpointEvery describes.
+func (m *fsm) snapshotDue() bool {
+	every := m.every
+	if m.bytesSince < m.snapshotBytes.Load() {
+		every = max(every, m.everyMax)
+	}
+	return m.operationsSince >= every || m.bytesSince >= m.bytes
 }
 
 // isCommand reports whether the entry is an operation that was logged in the term in which it was proposed.
@@ -205,26 +219,41 @@ type fsmSnapshot struct {
 // Persist writes the state. An error of the state machine stops the replica; an error of the disk is handled by the
 // snapshot store.
 func (c *fsmSnapshot) Persist(to hraft.SnapshotSink) error {
-	members := c.members.encode()
-	head := binary.LittleEndian.AppendUint32([]byte{stateVersion}, uint32(len(members)))
-	_, err := to.Write(append(head, members...))
-	if err == nil {
-		if exitErr := c.machine.call("WriteTo of a Snapshot", func() { _, err = c.inner.WriteTo(to) }); exitErr != nil {
-			return errors.Join(exitErr, to.Cancel())
+	m, k := c.machine, to.(*sink) // the library has no other snapshot store
+	written, err := c.write(k)
+	if err != nil {
+		if k.broken == nil {
+			err = m.halt(fmt.Errorf("%w: write the state: %w", errStateMachine, err))
 		}
+		return k.cancel(err)
 	}
-	k, ours := to.(*sink)
-	switch {
-	case err == nil:
-		if err = to.Close(); err == nil && ours {
-			c.machine.counters.checkpoints.Add(1)
-			c.machine.counters.checkpointBytes.Add(uint64(k.meta.Size))
-		}
+	if err := k.Close(); err != nil {
 		return err
-	case ours && k.broken == nil:
-		err = c.machine.halt(fmt.Errorf("%w: write the state: %w", errStateMachine, err))
 	}
-	return errors.Join(err, to.Cancel())
+	rewritten := written
+	if files := k.writer.files; files != nil {
+		rewritten = files.checkpoint.Manifest().Head.Size
+	}
+	m.snapshotBytes.Store(uint64(rewritten))
+	m.counters.checkpoints.Add(1)
+	m.counters.checkpointBytes.Add(uint64(written))
+	return nil
+}
+
+// write returns the number of bytes written. It uses files only if the state machine can restore them: a wrapper may
+// return the FileSnapshot of its inner machine.
+func (c *fsmSnapshot) write(k *sink) (written int64, err error) {
+	source, hasFiles := c.inner.(replication.FileSnapshot)
+	if _, restores := c.machine.inner.(replication.FileRestorer); hasFiles && restores {
+		return k.writeFiles(encodePrefix(stateVersionFiles, c.members), source, c.machine)
+	}
+	if _, err := k.Write(encodePrefix(stateVersion, c.members)); err != nil {
+		return 0, err
+	}
+	if exitErr := c.machine.call("WriteTo of a Snapshot", func() { _, err = c.inner.WriteTo(k) }); exitErr != nil {
+		return 0, exitErr
+	}
+	return k.meta.Size, err
 }
 
 // Release releases the state.
@@ -236,11 +265,16 @@ func (m *fsm) Restore(from io.ReadCloser) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, from.Close()) }()
-	members, err := readMembers(from)
+	files := filesOf(from)
+	members, err := readMembers(from, files != nil)
 	if err != nil {
 		return m.halt(fmt.Errorf("%w: %w", ErrDamaged, err))
 	}
-	if exitErr := m.call("Restore", func() { err = m.inner.Restore(abortableReader{from, m.stopErr}) }); exitErr != nil {
+	method, restore := "Restore", func() { err = m.restoreStream(from) }
+	if files != nil {
+		method, restore = "RestoreFiles", func() { err = m.restoreFiles(files) }
+	}
+	if exitErr := m.call(method, restore); exitErr != nil {
 		return exitErr
 	}
 	if ended := m.stopErr(); ended != nil {
@@ -248,12 +282,6 @@ func (m *fsm) Restore(from io.ReadCloser) (err error) {
 	}
 	if err != nil {
 		return m.halt(fmt.Errorf("raft: restore the state: %w", err))
-	}
-	// The checksums are verified only when the stream has been read to its end.
-	if rest, err := io.Copy(io.Discard, from); err != nil {
-		return m.halt(fmt.Errorf("raft: restore the state: %w", err))
-	} else if rest > 0 {
-		return m.halt(fmt.Errorf("%w: Restore left %d bytes of the snapshot unread", errStateMachine, rest))
 	}
 	m.members.Store(members)
 	index, configuration := m.restoring()
@@ -263,17 +291,34 @@ func (m *fsm) Restore(from io.ReadCloser) (err error) {
 	return nil
 }
 
-// readMembers reads the beginning of a snapshot's state.
-func readMembers(from io.Reader) (*membership, error) {
-	var head [5]byte
+// restoreStream restores the state machine from a snapshot without files.
+func (m *fsm) restoreStream(from io.Reader) error {
+	from = abortableReader{from, m.stopErr}
+	if err := m.inner.Restore(from); err != nil {
+		return err
+	}
+	// The checksums are verified only when the stream has been read to its end.
+	rest, err := io.Copy(io.Discard, from)
+	if err == nil && rest > 0 {
+		err = fmt.Errorf("%w: Restore left %d bytes of the snapshot unread", errStateMachine, rest)
+	}
+	return err
+}
+
+// readMembers reads the prefix of a snapshot's state.
+func readMembers(from io.Reader, hasFiles bool) (*membership, error) {
+	var head [prefixHeaderBytes]byte
 	if _, err := io.ReadFull(from, head[:]); err != nil {
 		return nil, fmt.Errorf("read the snapshot's header: %w", err)
 	}
-	length := binary.LittleEndian.Uint32(head[1:])
-	if head[0] != stateVersion || length > membersBytesMax {
-		return nil, fmt.Errorf("invalid snapshot header, version %d", head[0])
+	length, err := prefixLength(head[:])
+	if err != nil {
+		return nil, err
 	}
-	data := make([]byte, length)
+	if (head[0] == stateVersionFiles) != hasFiles {
+		return nil, errors.New("the snapshot consists of files, and was stored by a release that does not support them")
+	}
+	data := make([]byte, length-len(head))
 	if _, err := io.ReadFull(from, data); err != nil {
 		return nil, fmt.Errorf("read the snapshot's membership: %w", err)
 	}

@@ -24,13 +24,14 @@ func TestLimitOfEntriesInAMessage(t *testing.T) {
 }
 
 func TestLimitOfASnapshotBlock(t *testing.T) {
-	k := &fileBackend{directory: t.TempDir(), storage: &Storage{}}
+	k := newDiskBackend(t.TempDir())
 	// write stores a snapshot with this content, and returns its file.
 	write := func(fill func(*fileWriter)) []byte {
-		d, err := k.create(hraft.SnapshotMeta{ID: "id"})
+		d, err := k.create(snapshotMagic, hraft.SnapshotMeta{ID: "id"})
 		require.NoError(t, err)
-		fill(d.(*fileWriter))
-		require.NoError(t, d.commit())
+		fill(d)
+		require.NoError(t, d.finish())
+		require.NoError(t, d.rename())
 		file, err := os.ReadFile(k.path("id"))
 		require.NoError(t, err)
 		return file

@@ -92,6 +92,10 @@ type Options struct {
 	// first. The log is kept back to the snapshot before the newest.
 	CheckpointEvery uint64
 	CheckpointBytes int
+	// CheckpointEveryMax replaces CheckpointEvery while the operations since the last snapshot are smaller than that
+	// snapshot, so that a large state is not rewritten for a few changes. Of a snapshot of files only the head counts,
+	// since files are written once. With 0, CheckpointEvery always applies.
+	CheckpointEveryMax uint64
 	// RetainedBytesMax bounds the extra log that a leader retains, on disk or in memory, so that a follower that
 	// restores a snapshot does not need another snapshot afterwards. If the group writes more than this during a
 	// restore, the follower never catches up under that load. The counter log_retained_bytes in Status has the current

@@ -103,7 +103,7 @@ func (r *Replica) build() error {
 	store.lostLog, store.fail, store.halted, store.align, store.markJoined = &r.lostLog, r.fail, &r.guard.halted, r.guard.alignLog, o.Storage.markJoined
 	r.machine = &fsm{
 		inner: o.StateMachine, counters: &r.counters, fail: r.fail, stopErr: r.stopErr, requestSnapshot: r.requestSnapshot,
-		every: o.CheckpointEvery, bytes: uint64(o.CheckpointBytes),
+		every: o.CheckpointEvery, everyMax: o.CheckpointEveryMax, bytes: uint64(o.CheckpointBytes),
 		changed: r.membersChanged, restoring: store.newestState,
 	}
 	r.machine.members.Store(o.firstMembership())

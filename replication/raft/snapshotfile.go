@@ -8,25 +8,31 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"os"
+	"math"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/replication/internal/filestore"
 )
 
 // The format of a snapshot file: the magic; a header, preceded by its length and checksum; blocks of the state, each
 // preceded by its length, index and checksum; and an empty block, whose index is the number of blocks. See
 // docs/FORMATS.md.
 const (
-	snapshotMagic     = "VLRAFT01"
-	snapshotPrefix    = "snapshot-"
-	temporarySuffix   = ".tmp"
-	snapshotBlockMax  = 256 << 10
-	snapshotHeaderMax = 1 << 20
+	snapshotMagic = "VLRAFT01"
+	// snapshotMagicFiles marks a snapshot whose state lists shared files, so that earlier releases refuse it.
+	snapshotMagicFiles = "VLRAFT02"
+	snapshotPrefix     = "snapshot-"
+	temporarySuffix    = ".tmp"
+	snapshotBlockMax   = 256 << 10
+	snapshotHeaderMax  = 1 << 20
+	// snapshotSyncBlocks is the most unsynced blocks. The log's fsyncs wait while a snapshot is synced, so syncing a
+	// large one at once could outlast the election timeout.
+	snapshotSyncBlocks = 4
 )
 
 // snapshotHeader is the metadata in a snapshot file.
@@ -35,40 +41,60 @@ type snapshotHeader struct {
 	Term               uint64 `json:"term"`
 	Configuration      []byte `json:"configuration"` // as hashicorp/raft encodes it
 	ConfigurationIndex uint64 `json:"configuration_index"`
+
+	hasFiles bool // the magic is snapshotMagicFiles
 }
 
-// fileBackend stores snapshots in a directory.
+// fileBackend stores snapshots in a directory, on disk or in memory.
 type fileBackend struct {
-	directory string
-	storage   *Storage
+	directory   string // for error messages
+	fs          filestore.FS
+	files       *filestore.Store
+	syncs       atomic.Uint64 // without those of files
+	temporaries atomic.Uint64 // the number of temporary files so far
 }
+
+func newFileBackend(directory string, fs filestore.FS) *fileBackend {
+	return &fileBackend{directory: directory, fs: fs, files: filestore.New(fs)}
+}
+
+func newDiskBackend(directory string) *fileBackend {
+	return newFileBackend(directory, filestore.Dir(directory))
+}
+
+func newMemoryBackend() *fileBackend { return newFileBackend("memory", filestore.NewMemory()) }
 
 func (k *fileBackend) path(id string) string { return filepath.Join(k.directory, snapshotPrefix+id) }
 
-type fileWriter struct {
-	backend *fileBackend
-	id      string
-	file    *os.File
-	out     *bufio.Writer
-	block   []byte
-	index   uint32
+func (k *fileBackend) syncNames() error {
+	k.syncs.Add(1)
+	return k.fs.Sync()
 }
 
-func (k *fileBackend) create(meta hraft.SnapshotMeta) (snapshotWriter, error) {
+// fileWriter writes a snapshot file under a temporary name.
+type fileWriter struct {
+	backend   *fileBackend
+	id        string
+	temporary string
+	file      filestore.WritableFile
+	block     []byte
+	index     uint32
+}
+
+func (k *fileBackend) create(magic string, meta hraft.SnapshotMeta) (*fileWriter, error) {
 	header, err := json.Marshal(snapshotHeader{
 		Index: meta.Index, Term: meta.Term, Configuration: hraft.EncodeConfiguration(meta.Configuration), ConfigurationIndex: meta.ConfigurationIndex,
 	})
 	if err != nil {
 		return nil, err
 	}
-	file, err := os.CreateTemp(k.directory, snapshotPrefix+meta.ID+".*"+temporarySuffix)
-	if err != nil {
+	d := &fileWriter{backend: k, id: meta.ID, temporary: fmt.Sprintf("%s%s.%d%s", snapshotPrefix, meta.ID, k.temporaries.Add(1), temporarySuffix)}
+	if d.file, err = k.fs.Create(d.temporary); err != nil {
 		return nil, err
 	}
-	d := &fileWriter{backend: k, id: meta.ID, file: file, out: bufio.NewWriterSize(file, snapshotBlockMax)}
-	head := binary.LittleEndian.AppendUint32([]byte(snapshotMagic), uint32(len(header)))
+	head := binary.LittleEndian.AppendUint32([]byte(magic), uint32(len(header)))
 	head = binary.LittleEndian.AppendUint32(head, crc32.Checksum(header, castagnoli))
-	if _, err := d.out.Write(append(head, header...)); err != nil {
+	if _, err := d.file.Write(append(head, header...)); err != nil {
 		d.abort()
 		return nil, err
 	}
@@ -94,11 +120,16 @@ func (d *fileWriter) Write(data []byte) (int, error) {
 func (d *fileWriter) flush() error {
 	head := blockHead(len(d.block), d.index)
 	sum := crc32.Update(crc32.Checksum(head, castagnoli), castagnoli, d.block)
-	_, err := d.out.Write(binary.LittleEndian.AppendUint32(head, sum))
-	if err == nil {
-		_, err = d.out.Write(d.block)
+	_, err := d.file.Write(binary.LittleEndian.AppendUint32(head, sum))
+	isEnd := len(d.block) == 0
+	if err == nil && !isEnd {
+		_, err = d.file.Write(d.block)
 	}
 	d.block, d.index = d.block[:0], d.index+1
+	if err == nil && (isEnd || d.index%snapshotSyncBlocks == 0) {
+		d.backend.syncs.Add(1)
+		err = d.file.Sync()
+	}
 	return err
 }
 
@@ -106,8 +137,8 @@ func blockHead(length int, index uint32) []byte {
 	return binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(make([]byte, 0, 12), uint32(length)), index)
 }
 
-// commit makes the file the newest snapshot, and removes the older ones.
-func (d *fileWriter) commit() error {
+// finish ends, syncs and closes the file.
+func (d *fileWriter) finish() error {
 	var err error
 	if len(d.block) > 0 {
 		err = d.flush()
@@ -115,40 +146,25 @@ func (d *fileWriter) commit() error {
 	if err == nil {
 		err = d.flush() // the end marker
 	}
-	if err == nil {
-		err = d.out.Flush()
-	}
-	if err == nil {
-		err = d.file.Sync()
-	}
-	if err = errors.Join(err, d.file.Close()); err == nil {
-		err = os.Rename(d.file.Name(), d.backend.path(d.id))
-	}
-	if err != nil {
-		_ = os.Remove(d.file.Name()) // if that fails, it is removed when the storage is opened
-		return err
-	}
-	d.backend.storage.syncs.Add(2)
-	if err := fsutil.SyncDir(d.backend.directory); err != nil {
-		return err
-	}
-	complete, _, err := d.backend.names()
-	return errors.Join(err, d.backend.remove(complete, d.id))
+	return errors.Join(err, d.file.Close())
 }
+
+// rename gives the finished file its name.
+func (d *fileWriter) rename() error { return d.backend.fs.Rename(d.temporary, snapshotPrefix+d.id) }
 
 func (d *fileWriter) abort() {
 	_ = d.file.Close()
-	_ = os.Remove(d.file.Name()) // if that fails, it is removed when the storage is opened
+	_ = d.backend.fs.Remove(d.temporary) // if that fails, it is removed when the storage is opened
 }
 
 // names returns the names of all snapshots, oldest first, and of unfinished files.
 func (k *fileBackend) names() (complete, partial []string, err error) {
-	entries, err := os.ReadDir(k.directory)
+	entries, err := k.fs.List()
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, entry := range entries {
-		name, ok := strings.CutPrefix(entry.Name(), snapshotPrefix)
+		name, ok := strings.CutPrefix(entry, snapshotPrefix)
 		switch {
 		case !ok:
 		case strings.HasSuffix(name, temporarySuffix):
@@ -165,49 +181,63 @@ func (k *fileBackend) remove(names []string, except string) error {
 	var err error
 	for _, name := range names {
 		if name != except {
-			err = errors.Join(err, os.Remove(k.path(name)))
+			err = errors.Join(err, k.fs.Remove(snapshotPrefix+name))
 		}
 	}
 	return err
 }
 
-// newest returns the metadata of the newest snapshot, or nil if there is none. It reads the whole file to determine its
-// size, which also verifies it.
-func (k *fileBackend) newest() (*hraft.SnapshotMeta, error) {
+// removeOthers removes all complete snapshots but one.
+func (k *fileBackend) removeOthers(id string) error {
+	complete, _, err := k.names()
+	return errors.Join(err, k.remove(complete, id))
+}
+
+// newest verifies the newest snapshot, and returns its metadata and its shared files. Either is nil if there is none.
+func (k *fileBackend) newest() (meta *hraft.SnapshotMeta, files *sharedFiles, err error) {
 	complete, _, err := k.names()
 	if err != nil || len(complete) == 0 {
-		return nil, err
+		return nil, nil, err
 	}
 	id := complete[len(complete)-1]
 	header, reader, err := k.read(id)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	size, err := io.Copy(io.Discard, reader)
-	if err = errors.Join(err, reader.Close()); err != nil {
-		return nil, err
-	}
+	defer func() { _ = reader.Close() }() // it was only read
 	if snapshotID(header.Index, header.Term) != id {
-		return nil, fmt.Errorf("%w: %s does not match its header", ErrDamaged, k.path(id))
+		return nil, nil, fmt.Errorf("%w: %s does not match its header", ErrDamaged, k.path(id))
 	}
-	configuration, err := decodeConfiguration(header.Configuration)
+	meta = &hraft.SnapshotMeta{
+		Version: hraft.SnapshotVersionMax, ID: id, Index: header.Index, Term: header.Term, ConfigurationIndex: header.ConfigurationIndex,
+	}
+	if meta.Configuration, err = decodeConfiguration(header.Configuration); err != nil {
+		return nil, nil, fmt.Errorf("%w: %s: %w", ErrDamaged, k.path(id), err)
+	}
+	if !header.hasFiles {
+		meta.Size, err = io.Copy(io.Discard, reader)
+	} else if files, err = k.loadFiles(id, reader); err == nil {
+		meta.Size = files.size()
+	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, k.path(id), err)
+		return nil, nil, err
 	}
-	return &hraft.SnapshotMeta{
-		Version: hraft.SnapshotVersionMax, ID: id, Index: header.Index, Term: header.Term, Size: size,
-		Configuration: configuration, ConfigurationIndex: header.ConfigurationIndex,
-	}, nil
+	return meta, files, nil
 }
 
-func (k *fileBackend) open(meta hraft.SnapshotMeta) (io.ReadCloser, error) {
-	_, reader, err := k.read(meta.ID)
+// open opens the state of a snapshot. files is nil if it has none.
+func (k *fileBackend) open(id string, files *sharedFiles) (io.ReadCloser, error) {
+	if files != nil {
+		return k.openFiles(files), nil
+	}
+	_, reader, err := k.read(id)
 	return reader, err
 }
 
 // snapshotReader reads and verifies the state in a file.
 type snapshotReader struct {
-	file   *os.File
+	path   string
+	file   io.Closer
 	in     *bufio.Reader
 	index  uint32
 	block  []byte // the unread rest of the current block
@@ -216,20 +246,22 @@ type snapshotReader struct {
 }
 
 func (k *fileBackend) read(id string) (header snapshotHeader, reader io.ReadCloser, err error) {
-	file, err := os.Open(k.path(id))
+	file, err := k.fs.Open(snapshotPrefix + id)
 	if err != nil {
 		return header, nil, err
 	}
-	in := bufio.NewReaderSize(file, snapshotBlockMax)
+	in := bufio.NewReader(io.NewSectionReader(file, 0, math.MaxInt64))
 	if err := readHeader(in, &header); err != nil {
-		return header, nil, errors.Join(fmt.Errorf("%w: %s: %w", ErrDamaged, file.Name(), err), file.Close())
+		return header, nil, errors.Join(fmt.Errorf("%w: %s: %w", ErrDamaged, k.path(id), err), file.Close())
 	}
-	return header, &snapshotReader{file: file, in: in}, nil
+	return header, &snapshotReader{path: k.path(id), file: file, in: in}, nil
 }
 
 func readHeader(in io.Reader, header *snapshotHeader) error {
 	head := make([]byte, len(snapshotMagic)+8)
-	if _, err := io.ReadFull(in, head); err != nil || string(head[:len(snapshotMagic)]) != snapshotMagic {
+	_, err := io.ReadFull(in, head)
+	magic := string(head[:len(snapshotMagic)])
+	if header.hasFiles = magic == snapshotMagicFiles; err != nil || magic != snapshotMagic && !header.hasFiles {
 		return errors.New("not a snapshot of this version")
 	}
 	length, sum := binary.LittleEndian.Uint32(head[len(snapshotMagic):]), binary.LittleEndian.Uint32(head[len(snapshotMagic)+4:])
@@ -259,7 +291,7 @@ func (r *snapshotReader) Read(data []byte) (int, error) {
 func (r *snapshotReader) next() {
 	var head [12]byte
 	damaged := func(what string) {
-		r.err = fmt.Errorf("%w: %s: block %d %s", ErrDamaged, r.file.Name(), r.index, what)
+		r.err = fmt.Errorf("%w: %s: block %d %s", ErrDamaged, r.path, r.index, what)
 	}
 	if _, err := io.ReadFull(r.in, head[:]); err != nil {
 		damaged("is truncated")
@@ -270,8 +302,8 @@ func (r *snapshotReader) next() {
 		damaged("has a wrong length or index")
 		return
 	}
-	if r.buffer == nil {
-		r.buffer = make([]byte, snapshotBlockMax)
+	if len(r.buffer) < int(length) {
+		r.buffer = make([]byte, length)
 	}
 	block := r.buffer[:length]
 	if _, err := io.ReadFull(r.in, block); err != nil {

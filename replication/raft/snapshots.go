@@ -1,7 +1,6 @@
 package raft
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,12 +14,13 @@ import (
 
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
+	"github.com/viewline/viewline/replication/internal/filestore"
 )
 
-// snapshotStore implements hraft.SnapshotStore. It keeps only the newest snapshot, in a file or in memory. An open
+// snapshotStore implements hraft.SnapshotStore. It keeps only the newest snapshot, on disk or in memory. An open
 // snapshot stays readable even if a newer one replaces it.
 type snapshotStore struct {
-	backend snapshotBackend
+	backend *fileBackend
 	lostLog *lostLog
 	fail    func(error)
 	halted  *atomic.Bool
@@ -29,25 +29,46 @@ type snapshotStore struct {
 	// markJoined is called before a snapshot is committed; see Storage.markJoined.
 	markJoined func() error
 
+	// installing serializes install. mu is not held while it writes, because every AppendEntries request needs mu.
+	installing sync.Mutex
+
 	mu       sync.Mutex          // guards the fields below
 	newest   *hraft.SnapshotMeta // nil: there is none
+	files    *sharedFiles        // of newest; nil: it has none
 	previous uint64              // the index of the previous one since the start; 0: none
 }
 
-// snapshotBackend stores snapshots, in files or in memory.
-type snapshotBackend interface {
-	// create begins a snapshot; meta.Size is not known yet.
-	create(meta hraft.SnapshotMeta) (snapshotWriter, error)
-	// open opens the snapshot that was committed last.
-	open(meta hraft.SnapshotMeta) (io.ReadCloser, error)
+// load verifies the newest snapshot in the backend, and removes what a crash left behind.
+func (s *snapshotStore) load() (err error) {
+	if s.newest, s.files, err = s.backend.newest(); err == nil {
+		err = s.backend.files.Sweep()
+	}
+	if err != nil {
+		return fmt.Errorf("raft: snapshots: %w", err)
+	}
+	return nil
 }
 
-// snapshotWriter writes one snapshot. It must be finished with either commit or abort.
-type snapshotWriter interface {
-	io.Writer
-	// commit durably makes it the newest snapshot.
-	commit() error
-	abort()
+// copyTo stores the newest snapshot, if there is one, in another store. Neither may be in use.
+func (s *snapshotStore) copyTo(to *snapshotStore) error {
+	if s.newest == nil {
+		return nil
+	}
+	meta, state, err := s.Open(s.newest.ID)
+	if err != nil {
+		return err
+	}
+	w := &snapshotWriter{backend: to.backend, meta: *meta}
+	_, err = io.Copy(w, state)
+	if err = errors.Join(err, state.Close()); err != nil {
+		w.abort()
+		return err
+	}
+	if err := w.commit(); err != nil {
+		return err
+	}
+	to.newest, to.files = meta, w.files
+	return nil
 }
 
 // newestIndex returns the index of the newest snapshot's last entry; 0: there is none.
@@ -106,7 +127,7 @@ func (s *snapshotStore) Open(id string) (*hraft.SnapshotMeta, io.ReadCloser, err
 		return nil, nil, fmt.Errorf("raft: snapshot %q no longer exists", id)
 	}
 	meta := *s.newest
-	reader, err := s.backend.open(meta)
+	reader, err := s.backend.open(id, s.files)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -124,17 +145,14 @@ func (s *snapshotStore) Create(version hraft.SnapshotVersion, index, term uint64
 		Version: version, ID: snapshotID(index, term), Index: index, Term: term,
 		Configuration: configuration, ConfigurationIndex: configurationIndex,
 	}
-	d, err := s.backend.create(meta)
-	if err != nil {
-		return nil, s.failed(err)
-	}
-	return &sink{snapshots: s, writer: d, meta: meta}, nil
+	return &sink{snapshots: s, writer: &snapshotWriter{backend: s.backend, meta: meta}, meta: meta}, nil
 }
 
-// failed classifies a write error: a full disk only fails the snapshot, any other error stops the replica.
+// failed classifies a write error: a full disk or an invalid transfer only fails the snapshot, any other error stops
+// the replica.
 func (s *snapshotStore) failed(err error) error {
 	err = fmt.Errorf("raft: write a snapshot: %w", err)
-	if !isNoSpace(err) {
+	if !isNoSpace(err) && !errors.Is(err, filestore.ErrStream) {
 		s.fail(err)
 	}
 	return err
@@ -143,7 +161,7 @@ func (s *snapshotStore) failed(err error) error {
 // sink implements hraft.SnapshotSink. It is not safe for concurrent use.
 type sink struct {
 	snapshots *snapshotStore
-	writer    snapshotWriter
+	writer    *snapshotWriter
 	meta      hraft.SnapshotMeta
 	ended     bool
 	broken    error // why a write failed
@@ -180,26 +198,30 @@ func (k *sink) Close() error {
 	return k.snapshots.align(k.meta.Index, k.meta.Term)
 }
 
-// install commits a snapshot, unless a later one was installed meanwhile.
-func (s *snapshotStore) install(d snapshotWriter, meta hraft.SnapshotMeta) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.newest != nil && s.newest.Index >= meta.Index {
-		d.abort()
+// install commits a snapshot, unless a later one was installed meanwhile, and removes the previous one.
+func (s *snapshotStore) install(w *snapshotWriter, meta hraft.SnapshotMeta) error {
+	s.installing.Lock()
+	defer s.installing.Unlock()
+	previous := s.newestIndex()
+	if previous >= meta.Index {
+		w.abort()
 		return errSuperseded
 	}
 	if err := s.markJoined(); err != nil {
-		d.abort()
+		w.abort()
 		return s.failed(err)
 	}
-	if err := d.commit(); err != nil {
+	if err := w.commit(); err != nil {
 		return s.failed(err)
 	}
-	if s.newest != nil {
-		s.previous = s.newest.Index
-	}
-	s.newest = &meta
+	s.mu.Lock()
+	replaced := s.files
+	s.newest, s.files, s.previous = &meta, w.files, previous
 	s.lostLog.observeTerm(meta.Term)
+	s.mu.Unlock()
+	if err := errors.Join(s.backend.removeOthers(meta.ID), replaced.release()); err != nil {
+		_ = s.failed(err) // the snapshot is installed nevertheless
+	}
 	return nil
 }
 
@@ -213,41 +235,6 @@ func (k *sink) cancel(err error) error {
 	}
 	return err
 }
-
-// memoryBackend keeps a snapshot in memory.
-type memoryBackend struct {
-	mu   sync.Mutex
-	data []byte // of the newest one; guarded by mu, and never changed
-}
-
-type memoryWriter struct {
-	backend *memoryBackend
-	data    []byte
-}
-
-func (m *memoryBackend) create(hraft.SnapshotMeta) (snapshotWriter, error) {
-	return &memoryWriter{backend: m}, nil
-}
-
-func (m *memoryBackend) open(hraft.SnapshotMeta) (io.ReadCloser, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return io.NopCloser(bytes.NewReader(m.data)), nil
-}
-
-func (d *memoryWriter) Write(data []byte) (int, error) {
-	d.data = append(d.data, data...)
-	return len(data), nil
-}
-
-func (d *memoryWriter) commit() error {
-	d.backend.mu.Lock()
-	defer d.backend.mu.Unlock()
-	d.backend.data = d.data
-	return nil
-}
-
-func (d *memoryWriter) abort() {}
 
 // The last entry of a snapshot is committed, and so is everything before it. Raft draws two conclusions from that (§7
 // of the paper, and §5.4.3), which hashicorp/raft does not draw for a follower whose log differs from its leader's.

@@ -85,7 +85,9 @@ func TestOpenAlignsLogWithSnapshot(t *testing.T) {
 				ID: snapshotID(end.index, end.term), Index: end.index, Term: end.term, Configuration: bootstrap(three()), ConfigurationIndex: 1,
 				Version: hraft.SnapshotVersionMax,
 			}
-			storage.snapshots.backend = &memoryBackend{data: stateOf("a")}
+			w := &snapshotWriter{backend: storage.snapshots.backend, meta: *storage.snapshots.newest}
+			w.Write(stateOf("a"))
+			require.NoError(t, w.commit())
 			replica, p, machine := follower(t, storage)
 			requireAligned(t, replica, end.index, end.wrong)
 			require.True(t, p.extend(end.index, end.term, end.index+1, "b").GetAgree())

@@ -35,6 +35,7 @@ type Storage struct {
 	directory string // empty: in memory only
 	marker    marker
 	bolt      *raftboltdb.BoltStore // nil without a directory
+	disk      *fileBackend          // nil without a directory
 	crashed   bool                  // Crash was called
 
 	logs        hraft.LogStore
@@ -104,7 +105,7 @@ func Create(directory string, durability Durability) error {
 			return fmt.Errorf("raft: create: %w", err)
 		}
 	}
-	backend := fileBackend{directory: directory}
+	backend := newDiskBackend(directory)
 	if complete, _, err := backend.names(); err != nil {
 		return fmt.Errorf("raft: create: %w", err)
 	} else if len(complete) > 0 {
@@ -148,20 +149,19 @@ func openStorage(directory string, durability Durability, unsynced bool) (*Stora
 	if err := checkDatabase(filepath.Join(directory, databaseName)); err != nil {
 		return nil, err
 	}
-	s := &Storage{directory: directory, marker: m}
+	s := &Storage{directory: directory, marker: m, disk: newDiskBackend(directory)}
 	if s.bolt, err = openBolt(directory, unsynced); err != nil {
 		return nil, err
 	}
 	s.stable = s.bolt
-	disk := &fileBackend{directory: directory, storage: s}
 	if durability == DurabilitySync {
 		s.logs, s.checksummed = s.bolt, true
-		s.snapshots = &snapshotStore{backend: disk}
+		s.snapshots = &snapshotStore{backend: s.disk}
 	} else {
 		s.logs, s.inMemory = hraft.NewInmemStore(), true
-		s.snapshots = &snapshotStore{backend: &memoryBackend{}}
+		s.snapshots = &snapshotStore{backend: newMemoryBackend()}
 	}
-	if err := s.load(disk); err != nil {
+	if err := s.load(); err != nil {
 		return nil, errors.Join(err, s.bolt.Close())
 	}
 	return s, nil
@@ -179,32 +179,27 @@ func noStorageError(directory string) error {
 
 // load reads the newest snapshot's metadata and, after a clean shutdown with DurabilityMemory, the snapshot and the
 // log.
-func (s *Storage) load(disk *fileBackend) error {
-	_, partial, err := disk.names()
-	if err = errors.Join(err, disk.remove(partial, "")); err != nil {
+func (s *Storage) load() error {
+	_, partial, err := s.disk.names()
+	if err = errors.Join(err, s.disk.remove(partial, "")); err != nil {
 		return fmt.Errorf("raft: remove incomplete snapshots: %w", err)
 	}
-	if s.inMemory && s.marker.state == stateFresh {
-		return s.checkUnused(disk)
-	}
-	if s.inMemory && s.marker.state != stateClean {
+	switch {
+	case !s.inMemory:
+		return s.snapshots.load()
+	case s.marker.state == stateFresh:
+		return s.checkUnused()
+	case s.marker.state == stateClean:
+		return s.loadClean()
+	default:
 		return nil
 	}
-	newest, err := disk.newest()
-	if err != nil {
-		return fmt.Errorf("raft: snapshots: %w", err)
-	}
-	s.snapshots.newest = newest
-	if s.inMemory {
-		return s.loadClean(disk)
-	}
-	return nil
 }
 
 // checkUnused returns an error if a storage with DurabilityMemory is marked as fresh but has data from a clean
 // shutdown. The marker file is then an old copy, and the next clean shutdown would delete that data.
-func (s *Storage) checkUnused(disk *fileBackend) error {
-	complete, _, err := disk.names()
+func (s *Storage) checkUnused() error {
+	complete, _, err := s.disk.names()
 	if err != nil {
 		return fmt.Errorf("raft: snapshots: %w", err)
 	}
@@ -222,7 +217,7 @@ func (s *Storage) checkUnused(disk *fileBackend) error {
 // process. Its durability is DurabilitySync.
 func NewMemoryStorage() *Storage {
 	store := hraft.NewInmemStore()
-	return &Storage{logs: store, stable: store, snapshots: &snapshotStore{backend: &memoryBackend{}}, inMemory: true}
+	return &Storage{logs: store, stable: store, snapshots: &snapshotStore{backend: newMemoryBackend()}, inMemory: true}
 }
 
 // claim writes the replica's id into a storage that has no owner, and otherwise checks the owner.
@@ -266,8 +261,13 @@ func (s *Storage) countWrite(stable bool) {
 	}
 }
 
-// Syncs returns the number of fsyncs since it was opened: two for each transaction of bbolt and for each snapshot.
-func (s *Storage) Syncs() uint64 { return s.syncs.Load() }
+// Syncs returns the number of fsyncs since it was opened: two for each transaction of bbolt, and those of snapshots.
+func (s *Storage) Syncs() uint64 {
+	if s.disk == nil {
+		return 0
+	}
+	return s.syncs.Load() + s.disk.syncs.Load() + s.disk.files.Syncs()
+}
 
 // Log names the kind of log, for Status.
 func (s *Storage) Log() string {
@@ -288,6 +288,7 @@ func (s *Storage) Close() error {
 	if s.bolt == nil {
 		return nil
 	}
+	s.disk.files.Close()
 	if err := s.bolt.Close(); err != nil {
 		return fmt.Errorf("raft: close the storage: %w", err)
 	}

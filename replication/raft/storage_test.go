@@ -165,7 +165,7 @@ func TestDamagedSnapshots(t *testing.T) {
 		spoiled := bytes.Clone(data)
 		spoiled[i] ^= 0x20
 		require.NoError(t, os.WriteFile(files[0], spoiled, 0o600))
-		_, err := (&fileBackend{directory: directory}).newest()
+		_, _, err := newDiskBackend(directory).newest()
 		require.ErrorIs(t, err, ErrDamaged, "byte %d", i)
 	}
 	for _, cut := range []int{0, 10, len(data) / 2, len(data) - 1} {

@@ -124,3 +124,15 @@ func (o *ReplicaOptions) memberIDs() []replication.ReplicaID {
 	}
 	return ids
 }
+
+// largeCheckpointEvery is the longest checkpoint interval. It applies to a large state that is written whole: rewriting a shard
+// every 65,536 operations would take a quarter of its CPU time.
+const largeCheckpointEvery = 1 << 18
+
+// checkpointEveryMax returns the backends' CheckpointEveryMax. A configured interval always applies.
+func (o *ReplicaOptions) checkpointEveryMax() uint64 {
+	if o.CheckpointEvery != 0 {
+		return 0
+	}
+	return largeCheckpointEvery
+}

@@ -14,9 +14,6 @@ import (
 const (
 	// dataReplicasMax is the largest number of replicas with a state machine in a group that has a witness.
 	dataReplicasMax = 3
-	// largeCheckpointEvery is the longest checkpoint interval. A shard keeps the decisions of the last ten minutes, and rewriting
-	// them every 65,536 operations would take a quarter of its CPU time.
-	largeCheckpointEvery = 4 * vr.CheckpointEveryDefault
 )
 
 // vrBackend is Viewstamped Replication.
@@ -91,9 +88,7 @@ func (s *vrStorage) OpenReplica(o *ReplicaOptions) (replication.Replicator, erro
 	if !o.Leases {
 		options.LeaseDuration = -1
 	}
-	if o.CheckpointEvery == 0 {
-		options.CheckpointEveryMax = largeCheckpointEvery
-	}
+	options.CheckpointEveryMax = o.checkpointEveryMax()
 	replica, err := vr.Open(options)
 	if err != nil {
 		return nil, err
