@@ -42,7 +42,7 @@ func durabilities() []raft.Durability {
 func backends() (all []replicationtest.Backend) {
 	for _, durability := range durabilities() {
 		all = append(all, replicationtest.Backend{
-			Name: "raft, " + durability.String(), Volatile: durability != raft.DurabilitySync,
+			Name: "raft, " + durability.String(), Volatile: durability != raft.DurabilitySync, Files: true,
 			Create: func(directory string) error { return raft.Create(directory, durability) },
 			Open: func(directory string, o replicationtest.Options) (replication.Replicator, func(), error) {
 				return openForSuite(directory, durability, o)

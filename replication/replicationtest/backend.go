@@ -17,6 +17,9 @@ type Backend struct {
 	Open func(directory string, o Options) (replica replication.Replicator, crash func(), err error)
 	// Volatile means that acknowledged operations survive the crash of a minority, but not of all replicas at once.
 	Volatile bool
+	// Files means that the backend stores a replication.FileSnapshot as files, and enables the cases for that. They need
+	// a replication.Measurer.
+	Files bool
 	// Lacks lists the optional interfaces that the backend does not implement, whose cases are skipped. The suite fails
 	// if the list is wrong.
 	Lacks []Interface

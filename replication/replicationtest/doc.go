@@ -20,10 +20,10 @@
 //
 // Most cases are modelled on existing tests: TAPIR's tests of Viewstamped Replication (each with and without batching),
 // those of Go-VR, and those listed in a Duke report on Raft. The others cover the rest of the contract: read barriers,
-// handovers, checkpoints, sessions, membership changes and stale reads. run.go lists them all. In every case, the
-// harness (group.go) also checks that each view has one primary, that views increase, that a state machine receives
-// increasing op-numbers, that an operation has one outcome, and that replicas that have applied equally many operations
-// have applied the same ones.
+// handovers, checkpoints with and without files, sessions, membership changes and stale reads. run.go lists them all.
+// In every case, the harness (group.go) also checks that each view has one primary, that views increase, that a state
+// machine receives increasing op-numbers, that an operation has one outcome, and that replicas that have applied
+// equally many operations have applied the same ones.
 //
 // In the cases whose names begin with Process, each replica is a child process, connected over loopback. The child is
 // the test binary, in which Main finds its configuration in an environment variable. The cases pause (SIGSTOP, SIGCONT)

@@ -22,7 +22,9 @@ type group struct {
 	network *Network
 	options Options
 	// launch opens a replica, in this process or in a separate one.
-	launch       func(i int, o Options) (instance, error)
+	launch func(i int, o Options) (instance, error)
+	// wrap, if set, returns the state machine for a journal.
+	wrap         func(i int, j *journal) replication.StateMachine
 	first        int                             // the number of initial members; later replicas join
 	contacts     map[int][]replication.ReplicaID // the replicas that each learner contacts
 	incarnations map[int]uint64                  // how often a replica has lost its storage
@@ -111,6 +113,9 @@ func (g *group) optionsOf(i int) Options {
 func (g *group) open(i int, options Options) (instance, error) {
 	journal := newJournal(g.t.Errorf)
 	options.StateMachine, options.Transport = journal, g.network.join(g.id(i), options.Members)
+	if g.wrap != nil {
+		options.StateMachine = g.wrap(i, journal)
+	}
 	replica, crash, err := g.backend.Open(g.directories[i], options)
 	return instance{replica: replica, machine: journal, crash: crash}, err
 }

@@ -30,6 +30,9 @@ func (b Backend) inProcess() []testCase {
 	if !b.lacks(StaleReader) {
 		all = append(all, staleReader()...)
 	}
+	if b.Files {
+		all = append(all, files()...)
+	}
 	all = append(all, testCase{"OptionalInterfaces", optionalInterfaces})
 	return all
 }
@@ -166,6 +169,21 @@ func staleReader() []testCase {
 		{"StaleReadsOfNoAge", staleReadsWithZeroBound},
 		{"StaleReadsAreRefused", staleReadsAreRefused},
 		{"StaleReadsSeeWhatWasAcknowledged", staleReadsMeetBound},
+	}
+}
+
+// files returns the cases for replication.FileSnapshot.
+func files() []testCase {
+	return []testCase{
+		{"FilesSurviveRestarts", filesSurviveRestarts},
+		{"UnchangedFilesAreKept", unchangedFilesAreKept},
+		{"UnusedFilesAreRemoved", unusedFilesAreRemoved},
+		{"FilesReachALaggingReplica", filesReachALaggingReplica},
+		{"FilesReachANewMember", filesReachANewMember},
+		{"CheckpointDuringAFetchOfFiles", checkpointDuringAFetch},
+		{"InterruptedFetchOfFiles", interruptedFetchOfFiles},
+		{"FailingWriteFiles", failingWriteFiles},
+		{"FilesNeedAFileRestorer", filesNeedARestorer},
 	}
 }
 
