@@ -2,13 +2,14 @@
 //
 // [Serializable] replays a history in timestamp order, which is the order that the store claims, and compares every
 // read with the state at that point. It evaluates atomic operations and TTLs during the replay. [RealTime] checks that
-// the order agrees with the times at which the transactions ran. [Strict] does both; start reading there.
+// the order agrees with the times at which the transactions ran. [Strict] does both; start reading there. [Stream]
+// does the same while the history is being recorded, in bounded memory.
 //
 // [Graph] is an independent second check. It builds a dependency graph with real-time edges (Adya, Liskov and O'Neil,
 // ICDE 2000), and uses the timestamps only to order the versions of each key. [Watches] compares the events that
 // watchers received with the history.
 //
 // A failure is a *Counterexample or a *Cycle, which names the transactions and keys, or an ErrWatch. Apart from
-// sorting, all functions take time linear in the size of the history. They do not modify it, and are safe for
-// concurrent use. The package shares no logic with the implementation that it checks.
+// sorting, all checks take time linear in the size of the history. They do not modify it, and the functions
+// are safe for concurrent use. The package shares no logic with the implementation that it checks.
 package check

@@ -75,6 +75,8 @@ func (t *Transaction) String() string {
 	return fmt.Sprintf("%s %s @%d", kind, t.Name, t.TS)
 }
 
+func (t *Transaction) endedBefore(time uint64) bool { return t.End != 0 && t.End < time }
+
 // String describes the result of the read.
 func (r Read) String() string {
 	text := fmt.Sprintf("%q", r.OID)

@@ -3,7 +3,7 @@ package check
 import (
 	"bytes"
 	"fmt"
-	"slices"
+	"strings"
 
 	"github.com/tidwall/btree"
 
@@ -13,13 +13,13 @@ import (
 
 // keyState is the state of a key during the replay.
 type keyState struct {
-	writer  int32 // index in the history, -1: none
+	writer  *Transaction // nil if there is none, or if it was not retained
 	version txn.Timestamp
 	present bool
 	expires txn.Timestamp // the first timestamp at which the key is absent, or 0
 	value   uint64
 	bytes   []byte // the value, if every write that produced it had an Entry; else nil
-	reader  int32  // 1 + the index of the last reader
+	reader  uint64 // the last reader's position in the replay, from 1
 }
 
 // at returns the state for a reader at a timestamp.
@@ -32,7 +32,7 @@ func (n *keyState) at(ts txn.Timestamp) keyState {
 }
 
 // write applies a write, and reports whether it fits the value before it.
-func (n *keyState) write(w *Write, ts txn.Timestamp, writer int32) (fits bool) {
+func (n *keyState) write(w *Write, ts txn.Timestamp, writer *Transaction) (fits bool) {
 	before, e := n.at(ts), w.Entry
 	*n = keyState{writer: writer, version: ts, present: !w.Delete, value: w.Value}
 	if e == nil {
@@ -56,54 +56,109 @@ func (n *keyState) write(w *Write, ts txn.Timestamp, writer int32) (fits bool) {
 // match the preceding writes, for an atomic operation that does not fit, or for two transactions with the same
 // timestamp. The history need not be sorted. All keys must be absent at its start.
 func Serializable(history []Transaction) error {
-	objects := keyTable{numbers: make(map[string]int32)}
-	var state []keyState
-	find := func(oid string) *keyState {
-		number := objects.number(oid)
-		if int(number) == len(state) {
-			state = append(state, keyState{writer: -1})
-		}
-		return &state[number]
-	}
-	index := newKeyIndex(history)
-	last := int32(-1)
+	var r replay
 	for _, i := range inOrder(history) {
-		t := &history[i]
-		if last >= 0 && !t.Snapshot && history[last].TS == t.TS {
-			return &Counterexample{Transaction: *t, Other: &history[last], Why: "two transactions have the same timestamp"}
-		}
-		if !t.Snapshot {
-			last = i
-		}
-		for _, read := range t.Reads {
-			object := find(read.OID)
-			if found := object.at(t.TS); !found.matches(read) {
-				return found.counterexample(history, t, read)
-			}
-			object.reader = i + 1
-		}
-		missed := index.firstMissed(t.Ranges, func(number int32) bool {
-			return state[number].reader != i+1 && state[number].at(t.TS).present
-		})
-		if missed >= 0 {
-			found := state[missed].at(t.TS)
-			return found.counterexample(history, t, Read{OID: objects.oids[missed]})
-		}
-		if t.Snapshot && len(t.Writes) > 0 {
-			return &Counterexample{Transaction: *t, OID: t.Writes[0].OID, Why: "a snapshot wrote"}
-		}
-		for k := range t.Writes {
-			object := find(t.Writes[k].OID)
-			before := object.present
-			if !object.write(&t.Writes[k], t.TS, i) {
-				return &Counterexample{Transaction: *t, OID: t.Writes[k].OID, Why: "it committed an atomic operation that does not fit the previous value"}
-			}
-			if index != nil && object.present != before {
-				index.setPresent(indexedKey{oid: t.Writes[k].OID, number: objects.number(t.Writes[k].OID)}, object.present)
-			}
+		if err := r.apply(&history[i], &history[i]); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// replay is the state of all keys after a prefix of the claimed order. The zero value is the empty prefix.
+type replay struct {
+	keys   map[string]*keyState
+	listed []indexedKey // the same keys, for deterministic iteration
+	// present holds the present keys in order, including those that have expired since their last write. It is nil
+	// until a transaction scans a range.
+	present    *btree.BTreeG[indexedKey]
+	lastUpdate *Transaction
+	position   uint64
+}
+
+type indexedKey struct {
+	oid   string
+	state *keyState
+}
+
+// apply verifies the reads of the next transaction and applies its writes. The written keys retain writer, which is t
+// or nil, for counterexamples.
+func (r *replay) apply(t, writer *Transaction) error {
+	r.position++
+	if !t.Snapshot {
+		if r.lastUpdate != nil && r.lastUpdate.TS == t.TS {
+			return &Counterexample{Transaction: *t, Other: r.lastUpdate, Why: "two transactions have the same timestamp"}
+		}
+		r.lastUpdate = t
+	}
+	for _, read := range t.Reads {
+		key := r.key(read.OID)
+		if found := key.at(t.TS); !found.matches(read) {
+			return found.counterexample(t, read)
+		}
+		key.reader = r.position
+	}
+	for _, within := range t.Ranges {
+		if err := r.verifyScan(t, within); err != nil {
+			return err
+		}
+	}
+	if t.Snapshot && len(t.Writes) > 0 {
+		return &Counterexample{Transaction: *t, OID: t.Writes[0].OID, Why: "a snapshot wrote"}
+	}
+	for i := range t.Writes {
+		w := &t.Writes[i]
+		key := r.key(w.OID)
+		before := key.present
+		if !key.write(w, t.TS, writer) {
+			return &Counterexample{Transaction: *t, OID: w.OID, Why: "it committed an atomic operation that does not fit the previous value"}
+		}
+		switch {
+		case r.present == nil || key.present == before:
+		case key.present:
+			r.present.Set(indexedKey{w.OID, key})
+		default:
+			r.present.Delete(indexedKey{oid: w.OID})
+		}
+	}
+	return nil
+}
+
+// key returns the state of a key, and creates it on first use.
+func (r *replay) key(oid string) *keyState {
+	key := r.keys[oid]
+	if key == nil {
+		if r.keys == nil {
+			r.keys = map[string]*keyState{}
+		}
+		oid, key = strings.Clone(oid), &keyState{} // oid may be part of a large buffer
+		r.keys[oid], r.listed = key, append(r.listed, indexedKey{oid, key})
+	}
+	return key
+}
+
+// verifyScan returns a *Counterexample if the current transaction did not read a key that is present in the range.
+func (r *replay) verifyScan(t *Transaction, within txn.Range) (err error) {
+	if r.present == nil {
+		r.present = btree.NewBTreeGOptions(func(a, b indexedKey) bool { return a.oid < b.oid }, btree.Options{NoLocks: true})
+		for _, key := range r.listed {
+			if key.state.present {
+				r.present.Set(key)
+			}
+		}
+	}
+	r.present.Ascend(indexedKey{oid: within.From}, func(key indexedKey) bool {
+		if !within.Contains(key.oid) {
+			return false
+		}
+		if key.state.reader != r.position {
+			if found := key.state.at(t.TS); found.present {
+				err = found.counterexample(t, Read{OID: key.oid})
+			}
+		}
+		return err == nil
+	})
+	return err
 }
 
 // matches reports whether a read matches this state.
@@ -115,16 +170,16 @@ func (n *keyState) matches(read Read) bool {
 		(read.Bytes == nil || n.bytes == nil || bytes.Equal(*read.Bytes, n.bytes))
 }
 
-func (n *keyState) counterexample(history []Transaction, t *Transaction, read Read) *Counterexample {
+func (n *keyState) counterexample(t *Transaction, read Read) *Counterexample {
 	found := &Counterexample{
-		Transaction: *t, OID: read.OID, Read: read,
+		Transaction: *t, Other: n.writer, OID: read.OID, Read: read,
 		Want: Read{OID: read.OID, Version: n.version, Present: n.present, Value: n.value},
 	}
 	if read.Bytes != nil && n.bytes != nil {
 		found.Want.Bytes = new(n.bytes)
 	}
-	if n.writer >= 0 {
-		found.Other = &history[n.writer]
+	if n.writer == nil && n.version != 0 {
+		found.Other = &Transaction{TS: n.version}
 	}
 	switch {
 	case read.Version > t.TS || read.Version == t.TS && !t.Snapshot:
@@ -145,17 +200,33 @@ func (n *keyState) counterexample(history []Transaction, t *Transaction, read Re
 
 // RealTime returns a *Counterexample if a transaction ended before another began, but follows it in timestamp order.
 func RealTime(history []Transaction) error {
-	latest := int32(-1) // of the transactions before this one in the claimed order, the one that began last
+	var order realTimeOrder
 	for _, i := range inOrder(history) {
-		t := &history[i]
-		if latest >= 0 && t.End != 0 && t.End < history[latest].Start {
-			return &Counterexample{Transaction: *t, Other: &history[latest], Why: "it had ended before the other began, and is ordered after it"}
-		}
-		if latest < 0 || t.Start > history[latest].Start {
-			latest = i
+		if err := order.apply(&history[i]); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// realTimeOrder compares the claimed order with real time, one transaction at a time.
+type realTimeOrder struct {
+	latest *Transaction // of the transactions so far, the one that began last
+}
+
+func (o *realTimeOrder) apply(t *Transaction) error {
+	if o.latest != nil && t.endedBefore(o.latest.Start) {
+		return misordered(t, o.latest)
+	}
+	if o.latest == nil || t.Start > o.latest.Start {
+		o.latest = t
+	}
+	return nil
+}
+
+// misordered describes a transaction that ended before another began, but follows it in the claimed order.
+func misordered(t, other *Transaction) *Counterexample {
+	return &Counterexample{Transaction: *t, Other: other, Why: "it had ended before the other began, and is ordered after it"}
 }
 
 // Strict combines Serializable and RealTime: it checks that the history is strictly serializable in timestamp
@@ -194,47 +265,4 @@ func (c *Counterexample) Error() string {
 		text += fmt.Sprintf(" (%v)", c.Other)
 	}
 	return text
-}
-
-// keyIndex holds the present keys in order, including those that have expired since their last write. It is nil if no
-// transaction scans a range.
-type keyIndex struct{ objects *btree.BTreeG[indexedKey] }
-
-type indexedKey struct {
-	oid    string
-	number int32
-}
-
-func newKeyIndex(history []Transaction) *keyIndex {
-	if !slices.ContainsFunc(history, func(t Transaction) bool { return len(t.Ranges) > 0 }) {
-		return nil
-	}
-	byName := func(a, b indexedKey) bool { return a.oid < b.oid }
-	return &keyIndex{objects: btree.NewBTreeGOptions(byName, btree.Options{NoLocks: true})}
-}
-
-// setPresent adds or removes a key.
-func (p *keyIndex) setPresent(object indexedKey, present bool) {
-	if present {
-		p.objects.Set(object)
-	} else {
-		p.objects.Delete(object)
-	}
-}
-
-// firstMissed returns the number of a key in the ranges for which wasMissed is true, or -1.
-func (p *keyIndex) firstMissed(ranges []txn.Range, wasMissed func(number int32) bool) int32 {
-	missed := int32(-1)
-	for _, within := range ranges {
-		p.objects.Ascend(indexedKey{oid: within.From}, func(object indexedKey) bool {
-			if !within.Contains(object.oid) {
-				return false
-			}
-			if wasMissed(object.number) {
-				missed = object.number
-			}
-			return missed < 0
-		})
-	}
-	return missed
 }

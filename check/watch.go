@@ -72,11 +72,11 @@ func events(history []Transaction) (expected []Event) {
 		for k := range t.Writes {
 			number := objects.number(t.Writes[k].OID)
 			if int(number) == len(state) {
-				state = append(state, keyState{writer: -1})
+				state = append(state, keyState{})
 			}
 			expire(number, t.TS)
 			object := &state[number]
-			object.write(&t.Writes[k], t.TS, i)
+			object.write(&t.Writes[k], t.TS, nil)
 			expected = append(expected, Event{OID: t.Writes[k].OID, TS: t.TS, Present: object.present, Bytes: object.bytes})
 		}
 	}
