@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"slices"
 	"time"
 
@@ -79,6 +80,7 @@ type Cluster struct {
 	Target
 	cluster   *process.Cluster
 	network   *network // nil: no proxies
+	processes nodeProcesses
 	killed    []process.Node
 	directory string
 }
@@ -117,7 +119,7 @@ func startIn(ctx context.Context, binary, directory string, options OwnOptions) 
 	}
 	c.Target = TargetOf(access, nil)
 	c.Meter = func(ctx context.Context) (Cost, error) { return MeterOf(c.cluster.Survey(ctx)) }
-	c.Inflict, c.Repair = c.inject, c.repair
+	c.Inflict, c.Repair, c.Memory = c.inject, c.repair, c.processes.residentBytes
 	return c, nil
 }
 
@@ -126,17 +128,29 @@ func (c *Cluster) start(ctx context.Context, binary string, options OwnOptions) 
 	if err != nil {
 		return err
 	}
-	processes := process.Options{Binary: binary, Layout: layout}
+	c.processes.together = options.Together
+	processes := process.Options{Binary: binary, Layout: layout, Launch: c.launch}
 	if options.Regions != nil || options.Cuttable {
 		if c.network, err = newNetwork(layout, options.Regions); err != nil {
 			return err
 		}
-		processes.Launch = c.network.launch
 	}
 	if c.cluster, err = process.Start(ctx, processes); err == nil && options.Regions != nil && options.Regions.Primaries != "" {
 		err = c.movePrimaries(ctx, options.Regions.primaryReplica())
 	}
 	return err
+}
+
+// launch starts the process of a node.
+func (c *Cluster) launch(node process.Node, command *exec.Cmd) error {
+	if c.network != nil {
+		command.Args = append(command.Args, c.network.peerFlags(node)...)
+	}
+	if err := command.Start(); err != nil {
+		return err
+	}
+	c.processes.add(node, command)
+	return nil
 }
 
 // movePrimaries makes the given replica the primary of every group.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"strconv"
 	"sync/atomic"
 
 	"github.com/viewline/viewline/clerk"
@@ -43,6 +44,29 @@ func (w *counter) audit() error {
 	}
 	return nil
 }
+
+// adder is counter with atomic operations, whose values are decimal numbers.
+type adder struct {
+	keys   *Keyspace
+	counts counter
+}
+
+func (*adder) initial(int) []byte { return []byte("0") }
+
+func (w *adder) operation(ctx context.Context, c *caller) error {
+	err := c.clerk.Add(ctx, w.keys.Draw(c.zipf, c.random, 1, 1)[0], 1)
+	if err == nil {
+		w.counts.added.Add(1)
+	}
+	return err
+}
+
+func (w *adder) final(_ int, value []byte) {
+	count, _ := strconv.ParseUint(string(value), 10, 64) // 0 for a damaged value, which audit reports as lost increments
+	w.counts.total += count
+}
+
+func (w *adder) audit() error { return w.counts.audit() }
 
 // number returns the first eight bytes of a value as a number; 0 for a shorter value.
 func number(value []byte) uint64 {

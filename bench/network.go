@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os/exec"
 	"strings"
 	"time"
 
@@ -97,16 +96,15 @@ func (n *network) heal(group uint32) {
 	}
 }
 
-// launch starts a node that finds the other replicas of its group through the proxies.
-func (n *network) launch(node process.Node, command *exec.Cmd) error {
+// peerFlags returns the flags that make a node reach its peers through the proxies.
+func (n *network) peerFlags(node process.Node) []string {
 	var peers []string
 	for l, via := range n.via {
 		if l.from == node {
 			peers = append(peers, fmt.Sprintf("%d=%s", l.to.Replica, via))
 		}
 	}
-	command.Args = append(command.Args, "--peer", strings.Join(peers, ","))
-	return command.Start()
+	return []string{"--peer", strings.Join(peers, ",")}
 }
 
 // dialOptions route a client's connections through the proxies.

@@ -25,6 +25,8 @@ const (
 	Get Kind = "get"
 	// Counter increments a key. By default all callers share one.
 	Counter Kind = "counter"
+	// Add increments a key with an atomic operation, without reading it. By default all callers share one.
+	Add Kind = "add"
 	// Transfer moves 1 from one account to another.
 	Transfer Kind = "transfer"
 	// Append appends an entry to a list.
@@ -39,7 +41,7 @@ const (
 
 // Kinds returns all kinds.
 func Kinds() []Kind {
-	return []Kind{Transaction, Put, Get, Counter, Transfer, Append, Queue, Retwis, RunYCSB}
+	return []Kind{Transaction, Put, Get, Counter, Transfer, Append, Queue, Retwis, RunYCSB, Add}
 }
 
 // retwisKeysMax is the number of keys in the largest Retwis transaction.
@@ -76,7 +78,7 @@ type Options struct {
 	Rate float64 `json:"rate,omitempty"`
 	// Theta is the Zipf skew of the keys; 0 is uniform.
 	Theta float64 `json:"theta"`
-	// Keys is the number of keys (default 100,000; 1 for Counter; ignored for Queue). ValueBytes is the size of each
+	// Keys is the number of keys (default 100,000; 1 for Counter and Add; ignored for Queue). ValueBytes is the size of each
 	// value (default 128).
 	Keys       int `json:"keys"`
 	ValueBytes int `json:"value_bytes"`
@@ -96,7 +98,8 @@ type Options struct {
 	// Seed seeds all random choices.
 	Seed uint64 `json:"seed"`
 	// RecordMax ends the run early when this many transactions are recorded. A large transaction counts once per ten
-	// keys read. Default 2,000,000.
+	// keys read. By default it is 2^31-1, but 2,000,000 for a YCSB workload with inserts, because the checker remembers
+	// every key.
 	RecordMax int `json:"record_max"`
 	// Progress is called after each second of the measurement, from one goroutine.
 	Progress func(Second) `json:"-"`
@@ -113,16 +116,20 @@ func (o Options) WithDefaults() Options {
 	if o.Kind == Transaction && o.Reads == 0 && o.Writes == 0 {
 		o.Reads, o.Writes = 2, 2
 	}
-	if (o.Kind == Counter || o.Kind == Queue) && o.Keys == 0 {
+	if (o.Kind == Counter || o.Kind == Add || o.Kind == Queue) && o.Keys == 0 {
 		o.Keys = 1
 	}
 	if o.YCSB != nil {
 		o.Keys, o.ValueBytes, o.Theta = o.YCSB.Records, o.YCSB.Fields*o.YCSB.FieldBytes, o.YCSB.theta()
 	}
+	recordMax := math.MaxInt32
+	if o.YCSB != nil && o.YCSB.Insert > 0 {
+		recordMax = 2_000_000
+	}
 	for _, field := range []struct {
 		value    *int
 		standard int
-	}{{&o.Shards, 1}, {&o.Callers, 64}, {&o.Clerks, 1}, {&o.Keys, 100_000}, {&o.ValueBytes, 128}, {&o.RecordMax, 2_000_000}} {
+	}{{&o.Shards, 1}, {&o.Callers, 64}, {&o.Clerks, 1}, {&o.Keys, 100_000}, {&o.ValueBytes, 128}, {&o.RecordMax, recordMax}} {
 		if *field.value == 0 {
 			*field.value = field.standard
 		}

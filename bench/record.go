@@ -1,11 +1,9 @@
 package bench
 
 import (
-	"errors"
 	"sync/atomic"
 	"time"
 
-	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/testkit/recorder"
 )
@@ -42,16 +40,6 @@ func (r *Recorder) addCost(began time.Time) { r.spent.Add(int64(time.Since(began
 // cost returns the time spent in the hooks so far.
 func (r *Recorder) cost() time.Duration { return time.Duration(r.spent.Load()) }
 
-// isFull reports whether the run must end because the history has reached its limit.
-func (r *Recorder) isFull() bool {
-	select {
-	case <-r.history.Full():
-		return true
-	default:
-		return false
-	}
-}
-
 // aborts returns the number of aborted attempts so far.
 func (r *Recorder) aborts() (total uint64) {
 	for _, count := range r.history.Counts().Aborts {
@@ -67,12 +55,4 @@ func (r *Recorder) abortsByReason() map[string]uint64 {
 		named[reason.String()] = count
 	}
 	return named
-}
-
-// readUnrecorded reports whether a write that is missing from the history could explain the checker's error. A condition does not
-// name the version that it saw, so a missing write can always explain it.
-func readUnrecorded(err error) bool {
-	var found *check.Counterexample
-	return errors.As(err, &found) &&
-		(found.Read.AnyVersion || found.Read.Version > found.Want.Version && found.Read.Version <= found.Transaction.TS)
 }

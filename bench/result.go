@@ -24,24 +24,30 @@ type Result struct {
 	Aborts           map[string]uint64 `json:"aborts"` // aborted attempts, by reason
 	AbortsPerCommit  float64           `json:"aborts_per_commit"`
 	// MostRuns is the largest number of attempts of one transaction, including the warm-up.
-	MostRuns        uint64        `json:"most_runs,omitempty"`
-	P50             time.Duration `json:"p50_ns"`
-	P99             time.Duration `json:"p99_ns"`
-	Max             time.Duration `json:"max_ns"`
-	Latency         []Quantile    `json:"latency,omitempty"`
-	Series          Series        `json:"series"`
-	Events          []Event       `json:"events,omitempty"`
-	FsyncsPerCommit float64       `json:"fsyncs_per_commit"`
-	FramesPerCommit float64       `json:"frames_per_commit"`
+	MostRuns uint64        `json:"most_runs,omitempty"`
+	P50      time.Duration `json:"p50_ns"`
+	P99      time.Duration `json:"p99_ns"`
+	Max      time.Duration `json:"max_ns"`
+	Latency  []Quantile    `json:"latency,omitempty"`
+	Series   Series        `json:"series"`
+	Trend    Trend         `json:"trend,omitzero"`
+	// PeakRSS is the largest value of Series.RSS.
+	PeakRSS uint64 `json:"peak_rss_bytes,omitempty"`
+	// EndedEarly explains why the measurement was shorter than Options.Duration, unless Options.Operations ended it.
+	EndedEarly      string  `json:"ended_early,omitempty"`
+	Events          []Event `json:"events,omitempty"`
+	FsyncsPerCommit float64 `json:"fsyncs_per_commit"`
+	FramesPerCommit float64 `json:"frames_per_commit"`
 	// CPUPerThousand is the CPU time of the cluster's processes per 1,000 commits, in seconds.
 	CPUPerThousand float64 `json:"cpu_seconds_per_1000"`
 	// Unmeasured explains why fsyncs, frames and CPU time are missing: a replica did not respond at the end.
 	Unmeasured string `json:"unmeasured,omitempty"`
 	Failures   uint64 `json:"failures"`
-	// Recorded is the number of recorded and checked transactions. RecordingPerThousand is the time that recording took
-	// in the callers' process, in seconds per 1,000 commits.
+	// Recorded is the number of recorded and checked transactions. RecordingPerThousand and CheckingPerThousand are
+	// the time that this took in the callers' process during the measurement, in seconds per 1,000 commits.
 	Recorded             int     `json:"recorded"`
 	RecordingPerThousand float64 `json:"recording_seconds_per_1000"`
+	CheckingPerThousand  float64 `json:"checking_seconds_per_1000"`
 	// Verdict is Serializable, Baseline, or why the run is void or wrong.
 	Verdict string `json:"verdict"`
 }

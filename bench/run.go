@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/testkit/workload"
 	"github.com/viewline/viewline/txn"
@@ -26,6 +25,8 @@ type Target struct {
 	// waits until the cluster is healthy. Both are nil unless the cluster was started for the run.
 	Inflict func(ctx context.Context, fault Fault) (Fault, error)
 	Repair  func(ctx context.Context) error
+	// Memory returns the resident set size of each node in bytes, by name. It is called often, and may be nil.
+	Memory func() map[string]uint64
 }
 
 // operationTimeout bounds a transaction that loads keys, and the wait for operations in flight at the end of a run.
@@ -41,8 +42,13 @@ type run struct {
 	measured *Result       // Check adds the verdict
 	clerks   []*clerk.Clerk
 	recorder *Recorder
+	verifier *verifier
 	timeline *timeline
 	pace     pace
+
+	// cutShort is closed when the run must end early, after cutReason is set.
+	cutShort  chan struct{}
+	cutReason string
 
 	// For Options.Operations: the operations started and completed during the measurement. counted is closed when all
 	// are complete.
@@ -66,9 +72,10 @@ func Run(ctx context.Context, target Target, options Options) (*Result, error) {
 	if len(options.Faults) > 0 && target.Inflict == nil {
 		return nil, fmt.Errorf("%w: faults need a cluster that is started for the run", ErrOptions)
 	}
-	r := &run{options: options.WithDefaults(), counted: make(chan struct{})}
+	r := &run{options: options.WithDefaults(), counted: make(chan struct{}), cutShort: make(chan struct{})}
 	r.options.Prefix = cmp.Or(r.options.Prefix, NewPrefix())
 	r.recorder = NewRecorder(r.options.RecordMax)
+	r.verifier = newVerifier(r.recorder.history, r.options.Callers)
 	r.timeline = newTimeline(r.options.Duration)
 	defer func() {
 		for _, c := range r.clerks {
@@ -112,6 +119,7 @@ func Run(ctx context.Context, target Target, options Options) (*Result, error) {
 func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 	limited, cancel := context.WithTimeout(ctx, r.options.WarmUp+r.options.Duration+operationTimeout)
 	defer cancel()
+	defer r.startVerifier(limited)()
 	driver := workload.NewDriver(limited)
 	r.callers, r.stopped = make([]*caller, r.options.Callers), make(chan struct{})
 	stop := sync.OnceFunc(func() { r.stopCallers(driver) })
@@ -138,6 +146,7 @@ func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 	}
 	ended := time.Now()
 	r.timeline.end(ended)
+	cutReason := r.reasonToEnd()
 	after, err := r.readMeters(limited, target)
 	unmeasured := ""
 	if errors.Is(err, ErrUnmeasured) { // the history can still be verified
@@ -152,8 +161,33 @@ func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 		return nil, context.Cause(ctx)
 	}
 	result := r.result(ended.Sub(began), before, after)
-	result.Unmeasured = unmeasured
+	result.Unmeasured, result.EndedEarly = unmeasured, cutReason
 	return result, nil
+}
+
+// startVerifier verifies the history in the background until stop is called.
+func (r *run) startVerifier(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var verifying sync.WaitGroup
+	verifying.Go(func() {
+		if r.cutReason = r.verifier.watch(ctx); r.cutReason != "" {
+			close(r.cutShort)
+		}
+	})
+	return func() {
+		cancel()
+		verifying.Wait()
+	}
+}
+
+// reasonToEnd returns why the run must end early, or "".
+func (r *run) reasonToEnd() string {
+	select {
+	case <-r.cutShort:
+		return r.cutReason
+	default:
+		return ""
+	}
 }
 
 // meters are counters that grow during a run.
@@ -161,24 +195,25 @@ type meters struct {
 	cost      Cost
 	aborts    map[string]uint64
 	recording time.Duration
+	checking  time.Duration
 }
 
 func (r *run) readMeters(ctx context.Context, target Target) (m meters, err error) {
-	m.aborts, m.recording = r.recorder.abortsByReason(), r.recorder.cost()
+	m.aborts, m.recording, m.checking = r.recorder.abortsByReason(), r.recorder.cost(), r.verifier.cost()
 	if len(r.options.Faults) == 0 {
 		m.cost, err = target.Meter(ctx)
 	}
 	return m, err
 }
 
-// wait returns after the duration, when the recorder is full, after the last operation, or when ctx is done.
+// wait returns after the duration, when the run is cut short, after the last operation, or when ctx is done.
 func (r *run) wait(ctx context.Context, duration time.Duration) error {
 	timer := time.NewTimer(duration)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
 		return nil
-	case <-r.recorder.history.Full():
+	case <-r.cutShort:
 		return nil
 	case <-r.counted:
 		return nil
@@ -187,30 +222,35 @@ func (r *run) wait(ctx context.Context, duration time.Duration) error {
 	}
 }
 
-// watch injects the faults and reports progress until the measurement ends.
+// watch injects the faults, samples memory and reports progress until the measurement ends.
 func (r *run) watch(ctx context.Context, target Target, began time.Time) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	var faults sync.WaitGroup
-	defer faults.Wait()
-	faults.Go(func() {
+	var background sync.WaitGroup
+	defer background.Wait()
+	background.Go(func() {
 		if err := r.injectFaults(ctx, target, began); err != nil {
 			cancel(err)
 		}
 	})
-	commits, aborts := uint64(0), r.recorder.aborts()
+	if target.Memory != nil {
+		sampling, stop := context.WithCancel(ctx)
+		defer stop()
+		background.Go(func() { r.sampleMemory(sampling, target.Memory) })
+	}
+	aborts := r.recorder.aborts()
 	for number := 1; ; number++ {
 		next := min(time.Duration(number)*time.Second, r.options.Duration)
 		if err := r.wait(ctx, time.Until(began.Add(next))); err != nil {
 			return err
 		}
 		if r.options.Progress != nil {
-			second := Second{Number: number, Commits: r.timeline.total() - commits, Aborts: r.recorder.aborts() - aborts}
-			second.Worst = time.Duration(r.timeline.recent.Swap(0))
-			commits, aborts = commits+second.Commits, aborts+second.Aborts
+			second := r.timeline.takeRecent()
+			second.Number, second.Aborts = number, r.recorder.aborts()-aborts
+			aborts += second.Aborts
 			r.options.Progress(second)
 		}
-		if next == r.options.Duration || r.recorder.isFull() || r.ended.Load() > 0 && r.ended.Load() == int64(r.options.Operations) {
+		if next == r.options.Duration || r.reasonToEnd() != "" || r.ended.Load() > 0 && r.ended.Load() == int64(r.options.Operations) {
 			return nil
 		}
 	}
@@ -219,7 +259,7 @@ func (r *run) watch(ctx context.Context, target Target, began time.Time) error {
 // injectFaults injects each fault at its time, and records it as an event.
 func (r *run) injectFaults(ctx context.Context, target Target, began time.Time) error {
 	for _, fault := range r.options.Faults {
-		if err := r.wait(ctx, time.Until(began.Add(fault.At))); err != nil || r.recorder.isFull() {
+		if err := r.wait(ctx, time.Until(began.Add(fault.At))); err != nil || r.reasonToEnd() != "" {
 			return nil //nolint:nilerr // the run is over
 		}
 		at := time.Since(began)
@@ -233,7 +273,7 @@ func (r *run) injectFaults(ctx context.Context, target Target, began time.Time) 
 }
 
 func (r *run) result(elapsed time.Duration, before, after meters) *Result {
-	commits, latency := r.timeline.total(), r.timeline.latency
+	commits, latency := r.timeline.commits, r.timeline.latency // the callers have stopped
 	each := float64(max(commits, 1))
 	result := &Result{
 		Options: r.options, Commits: commits, Seconds: elapsed.Seconds(), CommitsPerSecond: float64(commits) / elapsed.Seconds(),
@@ -243,9 +283,11 @@ func (r *run) result(elapsed time.Duration, before, after meters) *Result {
 		FramesPerCommit:      float64(after.cost.Frames-before.cost.Frames) / each,
 		CPUPerThousand:       (after.cost.CPUSeconds - before.cost.CPUSeconds) / each * 1000,
 		RecordingPerThousand: (after.recording - before.recording).Seconds() / each * 1000,
+		CheckingPerThousand:  (after.checking - before.checking).Seconds() / each * 1000,
 		MostRuns:             r.mostRuns,
 		Failures:             r.failures.Load(),
 	}
+	result.Trend, result.PeakRSS = result.Series.trend(elapsed), result.Series.peakRSS()
 	for reason, count := range after.aborts {
 		if more := count - before.aborts[reason]; more > 0 {
 			result.Aborts[reason] = more
@@ -263,7 +305,6 @@ func (r *run) stopCallers(driver *workload.Driver) {
 	}
 	for _, c := range r.callers {
 		if c != nil {
-			r.timeline.add(c.latency)
 			r.mostRuns = max(r.mostRuns, c.runs)
 		}
 	}
@@ -276,32 +317,4 @@ func (r *run) fail(err error) {
 	if r.failure == nil {
 		r.failure = err
 	}
-}
-
-// verify checks the recorded history and sets the verdict. A transaction with an unknown outcome may have committed
-// without being recorded, so a read of its writes is not a violation.
-func (r *run) verify(result *Result) error {
-	history := r.recorder.history.History()
-	result.Recorded = len(history)
-	err := check.Strict(history)
-	if result.Failures > 0 && readUnrecorded(err) {
-		err = nil
-	}
-	if err == nil && result.Failures == 0 {
-		err = r.workload.audit()
-	}
-	switch {
-	case err != nil:
-		result.Verdict = err.Error()
-		return fmt.Errorf("%w: %w", ErrNotSerializable, err)
-	case result.Failures > 0:
-		err = fmt.Errorf("%w: %d operations failed, the first: %w", ErrVoid, result.Failures, r.failure)
-	case result.Commits == 0:
-		err = fmt.Errorf("%w: nothing committed within %v: try a longer run", ErrVoid, r.options.Duration)
-	}
-	result.Verdict = Serializable
-	if err != nil {
-		result.Verdict = err.Error()
-	}
-	return err
 }

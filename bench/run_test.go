@@ -36,6 +36,7 @@ func testRunsAreSerializable(t *testing.T, c *cluster.Cluster) {
 		{Kind: bench.Put, WarmUp: 100 * time.Millisecond},
 		{Kind: bench.Get, Rate: 200},
 		{Kind: bench.Counter, Keys: 1},
+		{Kind: bench.Add, Keys: 2},
 		{Kind: bench.Transfer, Shards: 2, Theta: 0.9},
 		{Kind: bench.Append, Theta: 0.9},
 		{Kind: bench.Queue, Clerks: 2},
@@ -80,6 +81,19 @@ func testRunsAreSerializable(t *testing.T, c *cluster.Cluster) {
 			require.Zero(t, count)
 		})
 	}
+}
+
+func TestRecordMaxEndsARun(t *testing.T) {
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {
+		target := bench.TargetOf(c.ClerkOptions(), nil)
+		target.Meter = func(context.Context) (bench.Cost, error) { return bench.Cost{}, nil }
+		target.Memory = func() map[string]uint64 { return map[string]uint64{"node": 7} }
+		result, err := bench.Run(t.Context(), target, bench.Options{Callers: 2, Keys: 64, Rate: 100, Duration: time.Minute, RecordMax: 20})
+		require.NoError(t, err)
+		require.Equal(t, "the limit of recorded transactions was reached", result.EndedEarly)
+		require.Less(t, result.Seconds, 60.0)
+		require.EqualValues(t, 7, result.PeakRSS)
+	})
 }
 
 // If a replica is unreachable at the end, the cost per commit is missing, but the history is still verified.

@@ -1,18 +1,34 @@
 package bench
 
 import (
-	"sync/atomic"
+	"maps"
+	"sync"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Series is the throughput and latency of a run over time.
+// Series is the throughput, latency and memory use of a run over time.
 type Series struct {
 	Interval time.Duration `json:"interval_ns"`
 	Commits  []uint64      `json:"commits"`
-	// Worst is the highest latency of the operations that completed in each interval.
+	// Worst, P50 and P99 describe the latency of the operations that completed in each interval.
 	Worst []time.Duration `json:"worst_ns"`
+	P50   []time.Duration `json:"p50_ns,omitempty"`
+	P99   []time.Duration `json:"p99_ns,omitempty"`
+	// RSS has the largest resident set size of each node in each interval, in bytes; 0 while the node was down. It is
+	// empty without Target.Memory.
+	RSS map[string][]uint64 `json:"rss_bytes,omitempty"`
+}
+
+// Trend compares the throughput at the end of a run with that at its start.
+type Trend struct {
+	// Window is the length of the two periods: a minute, or half of a shorter run, in whole intervals of the Series.
+	Window time.Duration `json:"window_ns"`
+	First  float64       `json:"first_per_second"`
+	Last   float64       `json:"last_per_second"`
+	// Ratio is Last divided by First, or 0 if nothing committed in the first period.
+	Ratio float64 `json:"ratio"`
 }
 
 // Second is one second of the measurement.
@@ -21,6 +37,7 @@ type Second struct {
 	Commits uint64
 	Aborts  uint64
 	Worst   time.Duration
+	RSS     uint64 // of the largest node, in bytes; 0 without Target.Memory
 }
 
 // Quantile is one point of a latency distribution: the fraction Share of the operations took at most Took.
@@ -29,87 +46,156 @@ type Quantile struct {
 	Took  time.Duration `json:"took_ns"`
 }
 
+// trend compares the last minute of a run that lasted for elapsed with the first.
+func (s Series) trend(elapsed time.Duration) Trend {
+	if len(s.Commits) < 2 {
+		return Trend{}
+	}
+	count := max(1, min(int(time.Minute/s.Interval), len(s.Commits)/2))
+	rate := func(commits []uint64, period time.Duration) float64 {
+		sum := uint64(0)
+		for _, n := range commits {
+			sum += n
+		}
+		return float64(sum) / period.Seconds()
+	}
+	t, last := Trend{Window: time.Duration(count) * s.Interval}, len(s.Commits)-count
+	t.First, t.Last = rate(s.Commits[:count], t.Window), rate(s.Commits[last:], elapsed-time.Duration(last)*s.Interval)
+	if t.First > 0 {
+		t.Ratio = t.Last / t.First
+	}
+	return t
+}
+
+// peakRSS returns the largest resident set size of any node.
+func (s Series) peakRSS() (peak uint64) {
+	for _, sizes := range s.RSS {
+		for _, size := range sizes {
+			peak = max(peak, size)
+		}
+	}
+	return peak
+}
+
 // intervalsMax bounds the length of a Series. Intervals last a tenth of a second, or longer in a run of more than a minute.
 const intervalsMax = 600
 
-// timeline counts the operations of the measurement by interval. It is safe for concurrent use.
+// timeline collects the statistics of the measurement, in memory that does not depend on its length. It is safe for
+// concurrent use.
 type timeline struct {
-	interval time.Duration
-	commits  []atomic.Uint64
-	worst    []atomic.Int64
-	recent   atomic.Int64              // the highest latency since the last call of Progress
-	began    atomic.Pointer[time.Time] // nil before the measurement
-	ended    atomic.Pointer[time.Time] // nil until it is over
-
-	latency *hdrhistogram.Histogram // in microseconds; filled after the callers have stopped
+	mu           sync.Mutex
+	began, ended time.Time // zero until then
+	all          Series
+	latency      *hdrhistogram.Histogram // of the whole measurement, in microseconds
+	current      int                     // the newest interval with an operation
+	inCurrent    *hdrhistogram.Histogram // its latencies
+	recent       Second                  // since the last call of takeRecent
+	commits      uint64
 }
 
-func newHistogram() *hdrhistogram.Histogram {
-	return hdrhistogram.New(1, int64(time.Hour/time.Microsecond), 3)
+// newHistogram returns a histogram of microseconds with this many significant digits.
+func newHistogram(digits int) *hdrhistogram.Histogram {
+	return hdrhistogram.New(1, int64(time.Hour/time.Microsecond), digits)
 }
 
 func newTimeline(duration time.Duration) *timeline {
 	interval := max(100*time.Millisecond, duration/intervalsMax)
-	intervals := max(1, int(duration/interval)) // the last interval also counts late operations
-	return &timeline{
-		interval: interval, commits: make([]atomic.Uint64, intervals), worst: make([]atomic.Int64, intervals), latency: newHistogram(),
-	}
+	n := max(1, int(duration/interval)) // the last interval also counts late operations
+	return &timeline{latency: newHistogram(3), inCurrent: newHistogram(2), all: Series{
+		Interval: interval, Commits: make([]uint64, n), RSS: map[string][]uint64{},
+		Worst: make([]time.Duration, n), P50: make([]time.Duration, n), P99: make([]time.Duration, n),
+	}}
 }
 
-// begin and end mark the start and the end of the measurement.
-func (t *timeline) begin(now time.Time) { t.began.Store(&now) }
-func (t *timeline) end(now time.Time)   { t.ended.Store(&now) }
+// begin marks the start of the measurement.
+func (t *timeline) begin(now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.began = now
+}
+
+// end marks the end of the measurement.
+func (t *timeline) end(now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.ended = now
+}
+
+func (t *timeline) hasBegun() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return !t.began.IsZero()
+}
+
+func (t *timeline) intervalAt(now time.Time) int {
+	return min(int(now.Sub(t.began)/t.all.Interval), len(t.all.Commits)-1)
+}
 
 // done records a completed operation, with its latency since it was due. The latency counts if the operation started
 // during the measurement, even if it completed later; otherwise a stall at the end of a run would be hidden. It may
 // have been due during the warm-up, because an overloaded open loop starts only overdue operations.
-func (t *timeline) done(latency *hdrhistogram.Histogram, due, begun, now time.Time) {
-	began, ended := t.began.Load(), t.ended.Load()
-	if began == nil || now.Before(*began) {
+func (t *timeline) done(due, begun, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.began.IsZero() || now.Before(t.began) {
 		return
 	}
 	took := now.Sub(due)
-	if !begun.Before(*began) && (ended == nil || due.Before(*ended)) {
-		_ = latency.RecordValue(max(1, took.Microseconds()))
+	micros := max(1, min(took, time.Hour).Microseconds())
+	if !begun.Before(t.began) && (t.ended.IsZero() || due.Before(t.ended)) {
+		_ = t.latency.RecordValue(micros) // it is in range
 	}
-	if ended != nil {
+	if !t.ended.IsZero() {
 		return
 	}
-	i := min(int(now.Sub(*began)/t.interval), len(t.commits)-1)
-	t.commits[i].Add(1)
-	storeMax(&t.worst[i], took)
-	storeMax(&t.recent, took)
+	if i := t.intervalAt(now); i > t.current {
+		t.summarizeCurrent()
+		t.inCurrent.Reset()
+		t.current = i
+	}
+	_ = t.inCurrent.RecordValue(micros)
+	t.commits++
+	t.recent.Commits++
+	t.all.Commits[t.current]++
+	t.all.Worst[t.current], t.recent.Worst = max(t.all.Worst[t.current], took), max(t.recent.Worst, took)
 }
 
-// storeMax atomically raises a maximum.
-func storeMax(longest *atomic.Int64, took time.Duration) {
-	for {
-		old := longest.Load()
-		if int64(took) <= old || longest.CompareAndSwap(old, int64(took)) {
-			return
+func (t *timeline) summarizeCurrent() {
+	worst := t.all.Worst[t.current] // a histogram rounds up
+	t.all.P50[t.current], t.all.P99[t.current] = min(quantile(t.inCurrent, 0.5), worst), min(quantile(t.inCurrent, 0.99), worst)
+}
+
+// sampleMemory records the resident set size of each node.
+func (t *timeline) sampleMemory(now time.Time, sizes map[string]uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	i := t.intervalAt(now)
+	for node, size := range sizes {
+		if t.all.RSS[node] == nil {
+			t.all.RSS[node] = make([]uint64, len(t.all.Commits))
 		}
+		t.all.RSS[node][i], t.recent.RSS = max(t.all.RSS[node][i], size), max(t.recent.RSS, size)
 	}
 }
 
-// add merges the latencies of one caller.
-func (t *timeline) add(latency *hdrhistogram.Histogram) {
-	t.latency.Merge(latency)
-}
-
-// total returns the number of operations completed during the measurement so far.
-func (t *timeline) total() (commits uint64) {
-	for i := range t.commits {
-		commits += t.commits[i].Load()
-	}
-	return commits
+// takeRecent returns the commits, the highest latency and the largest RSS since its last call.
+func (t *timeline) takeRecent() (recent Second) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	recent, t.recent = t.recent, Second{}
+	return recent
 }
 
 // series returns the intervals up to the end of the measurement.
 func (t *timeline) series(elapsed time.Duration) Series {
-	s := Series{Interval: t.interval}
-	for i := range min(len(t.commits), int((elapsed+t.interval-1)/t.interval)) {
-		s.Commits = append(s.Commits, t.commits[i].Load())
-		s.Worst = append(s.Worst, time.Duration(t.worst[i].Load()))
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.summarizeCurrent()
+	s := t.all
+	n := min(len(s.Commits), int((elapsed+s.Interval-1)/s.Interval))
+	s.Commits, s.Worst, s.P50, s.P99, s.RSS = s.Commits[:n], s.Worst[:n], s.P50[:n], s.P99[:n], maps.Clone(s.RSS)
+	for node, sizes := range s.RSS {
+		s.RSS[node] = sizes[:n]
 	}
 	return s
 }

@@ -2,6 +2,8 @@ package bench
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -27,6 +29,7 @@ func TestAnUnknownOutcomeProvesNothing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := &run{recorder: NewRecorder(10), workload: &mixed{}, failure: clerk.ErrOutcomeUnknown}
+			r.verifier = newVerifier(r.recorder.history, 1)
 			read := check.Read{OID: "a", Present: true, Version: c.version}
 			r.recorder.history.Add(written)
 			r.recorder.history.Add(check.Transaction{TS: 30, Snapshot: true, Reads: []check.Read{read}})
@@ -35,6 +38,35 @@ func TestAnUnknownOutcomeProvesNothing(t *testing.T) {
 			require.NotEqual(t, Serializable, result.Verdict)
 		})
 	}
+}
+
+// An operation in flight holds back the verifier, however long it takes: others may already have read what it wrote.
+func TestVerifierWaitsForAnOperationInFlight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		history := NewRecorder(100).history
+		v := newVerifier(history, 2)
+		tick := func() uint64 {
+			time.Sleep(time.Second)
+			return history.Clock(time.Now())
+		}
+		history.Add(check.Transaction{TS: 5, Start: tick(), End: tick()})
+		tick()
+		v.enter(0, time.Now())
+		slow := check.Transaction{TS: 10, Start: tick(), Writes: []check.Write{{OID: "a"}}}
+		history.Add(check.Transaction{TS: 20, Start: tick(), End: tick(), Reads: []check.Read{{OID: "a", Present: true, Version: 10}}})
+		slow.End = tick()
+		require.NoError(t, v.step())
+		require.Equal(t, 1, v.stream.Pending())
+		history.Add(slow)
+		v.leave(0)
+		tick()
+		require.NoError(t, v.step())
+		require.Zero(t, v.stream.Pending())
+
+		history.Add(check.Transaction{TS: 30, Start: tick(), End: tick(), Reads: []check.Read{{OID: "a"}}})
+		require.Equal(t, "the check of the history failed", v.watch(t.Context()))
+		require.ErrorContains(t, v.finish(), "it missed a write")
+	})
 }
 
 // TestFaultsWithoutAnEffect: a replica that is dead can be killed, and links that were not cut can be healed. A cluster whose links have no

@@ -7,8 +7,6 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/HdrHistogram/hdrhistogram-go"
-
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/testkit/workload"
 )
@@ -33,6 +31,7 @@ func (r *run) Setup(ctx context.Context, c *clerk.Clerk) error {
 		if err != nil {
 			return fmt.Errorf("bench: load: %w", err)
 		}
+		_ = r.verifier.step() // verify reports the error
 	}
 	return nil
 }
@@ -45,23 +44,26 @@ func (r *run) Step(ctx context.Context, client *workload.Client) error {
 		if err != nil {
 			return err
 		}
-		c = &caller{id: client.ID, clerk: client.Clerk, random: client.Random, zipf: zipf, latency: newHistogram()}
+		c = &caller{id: client.ID, clerk: client.Clerk, random: client.Random, zipf: zipf}
 		r.callers[client.ID] = c
 	}
-	if r.recorder.isFull() {
+	if r.reasonToEnd() != "" {
 		return workload.ErrDone
 	}
 	due, more := r.pace.next(r.stopped)
-	counts := r.options.Operations > 0 && r.timeline.began.Load() != nil
+	counts := r.options.Operations > 0 && r.timeline.hasBegun()
 	if !more || ctx.Err() != nil || counts && r.begun.Add(1) > int64(r.options.Operations) {
 		return workload.ErrDone
 	}
 	begun := time.Now()
 	c.number++
-	if err := r.workload.operation(ctx, c); err != nil {
+	r.verifier.enter(c.id, begun)
+	err := r.workload.operation(ctx, c)
+	r.verifier.leave(c.id)
+	if err != nil {
 		r.fail(err)
 	} else {
-		r.timeline.done(c.latency, due, begun, time.Now())
+		r.timeline.done(due, begun, time.Now())
 	}
 	if counts && r.ended.Add(1) == int64(r.options.Operations) {
 		close(r.counted)
@@ -90,6 +92,7 @@ func (r *run) Check(ctx context.Context, c *clerk.Clerk) error {
 		if err != nil {
 			return fmt.Errorf("bench: reading the final values: %w", err)
 		}
+		_ = r.verifier.step() // verify reports the error
 	}
 	return r.verify(r.measured)
 }
@@ -117,6 +120,8 @@ func newWorkload(options Options, keys *Keyspace, clerks []*clerk.Clerk) (kindWo
 		return newQueued(options, clerks)
 	case Counter:
 		return &counter{keys: keys, bytes: options.ValueBytes}, nil
+	case Add:
+		return &adder{keys: keys}, nil
 	case Transfer:
 		return &transfer{keys: keys, options: options}, nil
 	case Append:
@@ -132,13 +137,12 @@ func newWorkload(options Options, keys *Keyspace, clerks []*clerk.Clerk) (kindWo
 
 // caller is one of the concurrent clients of a run.
 type caller struct {
-	id      int
-	clerk   *clerk.Clerk
-	random  *rand.Rand
-	zipf    *Zipf
-	latency *hdrhistogram.Histogram
-	number  uint64 // of the current operation, from 1
-	runs    uint64 // the largest number of attempts of one transaction
+	id     int
+	clerk  *clerk.Clerk
+	random *rand.Rand
+	zipf   *Zipf
+	number uint64 // of the current operation, from 1
+	runs   uint64 // the largest number of attempts of one transaction
 }
 
 // update calls clerk.Update and counts its attempts.

@@ -87,10 +87,10 @@ func TestPace(t *testing.T) {
 
 // TestTimeline: operations count where they end, and a stall at the end of the measured part shows in the latency.
 func TestTimeline(t *testing.T) {
-	line, latency := newTimeline(time.Second), newHistogram()
+	line := newTimeline(time.Second)
 	now := time.Unix(1000, 0)
 	at := func(millis int) time.Time { return now.Add(time.Duration(millis) * time.Millisecond) }
-	done := func(begun, ended int) { line.done(latency, at(begun), at(begun), at(ended)) }
+	done := func(begun, ended int) { line.done(at(begun), at(begun), at(ended)) }
 	done(-50, -10) // in the warm-up
 	line.begin(now)
 	done(-50, 10) // its latency is the warm-up's
@@ -98,22 +98,45 @@ func TestTimeline(t *testing.T) {
 	done(100, 250)
 	line.end(at(1000))
 	done(900, 4000)
-	line.add(latency)
 	series := line.series(time.Second)
 	require.Equal(t, []uint64{2, 0, 1, 0, 0, 0, 0, 0, 0, 0}, series.Commits)
 	require.Equal(t, 150*time.Millisecond, series.Worst[2])
+	require.InDelta(t, 30*time.Millisecond, series.P50[0], float64(time.Millisecond))
+	require.Equal(t, []time.Duration{60 * time.Millisecond, 0, 150 * time.Millisecond}, series.P99[:3])
 	require.EqualValues(t, 3, line.latency.TotalCount())
 	require.InDelta(t, 3.1, quantile(line.latency, 1).Seconds(), 0.01)
 }
 
 // TestTimelineOfAnOpenLoopThatIsTooFast: all that the callers get done was due before the measured part, and has waited since.
 func TestTimelineOfAnOpenLoopThatIsTooFast(t *testing.T) {
-	line, latency := newTimeline(time.Second), newHistogram()
+	line := newTimeline(time.Second)
 	now := time.Unix(1000, 0)
 	line.begin(now)
-	line.done(latency, now.Add(-time.Second), now.Add(time.Second/2), now.Add(time.Second))
-	line.add(latency)
+	line.done(now.Add(-time.Second), now.Add(time.Second/2), now.Add(time.Second))
 	require.InDelta(t, 2, quantile(line.latency, 0.5).Seconds(), 0.01)
+}
+
+// The rate of a 15-minute run falls by a third, while one node's memory has a short peak.
+func TestTimelineOfALongRun(t *testing.T) {
+	const duration = 15 * time.Minute
+	line, began := newTimeline(duration), time.Unix(1000, 0)
+	line.begin(began)
+	for at := time.Duration(0); at < duration; at += 50 * time.Millisecond {
+		now := began.Add(at)
+		for range 3 - int(at/(10*time.Minute)) {
+			line.done(now, now, now)
+		}
+		sizes := map[string]uint64{"a": 100, "b": 200}
+		if at == 5*time.Minute {
+			sizes["a"] = 900
+		}
+		line.sampleMemory(now, sizes)
+	}
+	series := line.series(duration)
+	require.Len(t, series.Commits, intervalsMax)
+	require.Equal(t, Trend{Window: time.Minute, First: 60, Last: 40, Ratio: 40.0 / 60}, series.trend(duration))
+	require.Equal(t, []uint64{100, 900, 100}, series.RSS["a"][199:202])
+	require.EqualValues(t, 900, series.peakRSS())
 }
 
 // workloadA is YCSB's file as it is published, without the licence.

@@ -13,6 +13,7 @@ import (
 const (
 	knobTheta   = "theta"
 	knobCallers = "callers"
+	knobShards  = "shards"
 	knobBackend = "backend"
 	knobSweep   = "sweep"
 )

@@ -68,7 +68,7 @@ func flagsOf(setting sweep.Setting) []option {
 		{knobTheta, given(keyed, load.Theta)},
 		{"rate", fmt.Sprint(load.Rate)},
 		{"keys", given(keyed, load.Keys)},
-		{"value-bytes", given(load.Kind != bench.RunYCSB, load.ValueBytes)},
+		{"value-bytes", given(load.Kind != bench.RunYCSB && load.Kind != bench.Add, load.ValueBytes)},
 		{"warm-up", load.WarmUp.String()},
 		{"duration", load.Duration.String()},
 		{"shards", fmt.Sprint(own.Shards)},

@@ -175,6 +175,7 @@
 
   const kinds = {
     lines: (chart, width) => lines(chart, width, { ticks: chart.ticks }),
+    series: (chart, width) => lines(chart, width, { dots: false, ticks: d3.ticks(0, d3.max(chart.rows, (d) => d.x), 5) }),
     latency: (chart, width) => lines(chart, width, {
       dots: false, ticks: [2, 10, 100, 1000, 10000], format: (v) => `${+(100 * (1 - 1 / v)).toFixed(2)} %`,
     }),

@@ -52,10 +52,10 @@ func Of(header *sweep.Header, runs []sweep.Run) (Page, error) {
 func (d *data) plots() (plots []Plot) {
 	makers := []func() (Plot, bool){
 		func() (Plot, bool) { return d.throughputBy(knobTheta) }, func() (Plot, bool) { return d.throughputBy(knobCallers) },
-		d.heat, d.aborts, d.latency, d.timeline,
+		d.throughputByShards, d.heat, d.aborts, d.latency, d.timeline, d.memory,
 	}
 	if len(d.runs) == 0 {
-		makers = makers[len(makers)-1:]
+		makers = []func() (Plot, bool){d.timeline}
 	}
 	plots = d.ratioPlots()
 	for _, maker := range makers {

@@ -27,7 +27,7 @@ func describeValue(knob, value string) string {
 		return "skew " + value
 	case knobCallers, "clerks", "reads", "writes":
 		return count(value, strings.TrimSuffix(knob, "s"))
-	case "shards":
+	case knobShards:
 		return count(value, "shard")
 	case "spread":
 		return count(value, "shard") + " per transaction"
@@ -43,6 +43,8 @@ func describeValue(knob, value string) string {
 		return map[string]string{"true": "leases", "false": "no leases"}[value]
 	case "together":
 		return map[string]string{"true": "one process per machine", "false": "one process per replica"}[value]
+	case "hash-tags":
+		return map[string]string{"true": "hash tags", "false": "no hash tags"}[value]
 	case "tls":
 		return map[string]string{"true": "TLS", "false": "plaintext"}[value]
 	case knobBackend:

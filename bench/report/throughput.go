@@ -43,15 +43,57 @@ func (d *data) throughputBy(knob string) (Plot, bool) {
 	}
 	chart.YLog = lowest > 0 && highest/lowest > yLogRatio
 	plot := Plot{ID: "throughput-by-" + knob, Chart: chart, Notes: slices.Concat(d.noteBands(), v.notes()), CSV: d.throughputTable()}
-	if knob == knobTheta {
+	switch knob {
+	case knobShards:
+		plot.Title, plot.Answer, plot.Chart.XLog = "What do more shards cost?", answerShards(&v, lines), true
+		plot.Notes = append(plot.Notes, "All shards share this machine's cores and disk, so the plot shows overhead, not scalability.")
+	case knobTheta:
 		plot.Title, plot.Answer = "What does contention cost?", d.answerTheta(across, &v, lines)
 		plot.Notes = append(plot.Notes, d.noteHottest(across)...)
-	} else {
+	default:
 		plot.Title, plot.Answer = "How far does it scale?", d.answerCallers(&v, lines)
 		plot.Notes = append(plot.Notes, d.mostCallers())
 		plot.Chart.XLog = true
 	}
 	return plot, plot.Answer != ""
+}
+
+// throughputByShards plots throughput against the number of shards. Other flags often change together with it, as in
+// shards+spread; they become a knob of their own.
+func (d *data) throughputByShards() (Plot, bool) {
+	runs := slices.Clone(d.runs)
+	for i, run := range runs {
+		runs[i].Knobs = map[string]string{}
+		for knob, value := range run.Knobs {
+			knobs, values := strings.Split(knob, "+"), strings.Split(value, "+")
+			if at := slices.Index(knobs, knobShards); at >= 0 && len(knobs) > 1 && len(knobs) == len(values) {
+				runs[i].Knobs[knobShards] = values[at]
+				knob, value = strings.Join(slices.Delete(knobs, at, at+1), "+"), strings.Join(slices.Delete(values, at, at+1), "+")
+			}
+			runs[i].Knobs[knob] = value
+		}
+	}
+	split := newData(runs)
+	if i := slices.IndexFunc(split.axes, func(a axis) bool { return a.knob == d.compared }); i >= 0 {
+		split.compared = d.compared
+		split.axes[i], _ = d.axis(d.compared) // in the order of the other plots
+	}
+	return split.throughputBy(knobShards)
+}
+
+// answerShards compares the most shards with the fewest, for each series of the last panel.
+func answerShards(v *view, lines map[[2]int][]sweep.Point) string {
+	panels, series := v.names()
+	last := len(panels) - 1
+	var sentences []string
+	for i, name := range series {
+		if line := lines[[2]int{last, i}]; len(line) > 1 {
+			fewest, most := line[0], line[len(line)-1]
+			sentences = append(sentences, fmt.Sprintf("From %s to %s shards%s%s, throughput %s.",
+				fewest.Knobs[knobShards], most.Knobs[knobShards], with(panels[last]), with(name), trend(fewest.Throughput, most.Throughput)))
+		}
+	}
+	return strings.Join(sentences, " ")
 }
 
 // yLogRatio is the ratio between the largest and the smallest value above which only a logarithmic axis shows both.

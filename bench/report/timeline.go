@@ -28,14 +28,19 @@ func (d *data) timeline() (Plot, bool) {
 	v.shown = slices.DeleteFunc(v.shown, func(knobs map[string]string) bool { // those without a fault, if others have one
 		return !slices.ContainsFunc(runs, func(run sweep.Run) bool { return includes(run.Knobs, knobs) })
 	})
+	long := !slices.ContainsFunc(runs, func(run sweep.Run) bool { return !sustained(run) })
 	chart := Chart{Kind: "time", X: "seconds", Y: "commits per second"}
 	chart.Panels, chart.Series = v.names()
 	t := newTable(d, "seconds", "commits_per_second", "events")
 	for _, run := range runs {
 		panel, _, shown := v.locate(run.Knobs)
 		series, unit := run.Result.Series, 1.0
-		if !faulty(run) {
-			series = coarser(series)
+		switch {
+		case faulty(run):
+		case long:
+			series = coarser(series, longPoints)
+		default:
+			series = coarser(series, coarse)
 			unit = mean(rates(series)) / 100
 		}
 		interval := series.Interval
@@ -52,20 +57,22 @@ func (d *data) timeline() (Plot, bool) {
 			}
 		}
 	}
-	if len(chart.Events) == 0 {
+	if len(chart.Events) == 0 && !long {
 		chart.Y = "% of the run's mean throughput"
 	}
 	plot := Plot{ID: "timeline", Title: "Is throughput steady?", Answer: steadiness(runs), Chart: chart, CSV: t.String()}
 	if len(chart.Events) > 0 {
 		plot.Title, plot.Answer = "What does a fault cost?", d.answerFaults()
+	} else if long {
+		plot.Answer = d.answerSustained(runs)
 	}
 	plot.Notes = append([]string{"The first run of each setting."}, v.notes()...)
 	return plot, len(chart.Rows) > 0
 }
 
-// coarser merges intervals until there are at most twice coarse, so that noise does not hide a trend.
-func coarser(series bench.Series) bench.Series {
-	join := max(1, len(series.Commits)/coarse)
+// coarser merges intervals until there are at most twice the given number, so that noise does not hide a trend.
+func coarser(series bench.Series, intervals int) bench.Series {
+	join := max(1, len(series.Commits)/intervals)
 	joined := bench.Series{Interval: time.Duration(join) * series.Interval}
 	for some := range slices.Chunk(series.Commits, join) {
 		sum := uint64(0)
@@ -79,6 +86,22 @@ func coarser(series bench.Series) bench.Series {
 
 // coarse is the number of intervals in which a trend is easy to see.
 const coarse = 20
+
+// longPoints is the same for a sustained run, in which periodic work such as checkpoints should be visible.
+const longPoints = 100
+
+// sustained reports whether a run is long enough to compare its last minute with its first.
+func sustained(run sweep.Run) bool { return run.Result.Seconds >= 120 && run.Result.Trend.Window > 0 }
+
+// answerSustained compares the last minute of each run with its first.
+func (d *data) answerSustained(runs []sweep.Run) string {
+	var parts []string
+	for _, run := range runs[:min(len(runs), answersMax)] {
+		t := run.Result.Trend
+		parts = append(parts, fmt.Sprintf("%s%s (%s against %s commits/s)", percent(t.Ratio), with(d.describe(run.Knobs)), number(t.Last), number(t.First)))
+	}
+	return "Compared with the first minute, throughput in the last minute is " + list(parts) + "."
+}
 
 func faulty(run sweep.Run) bool { return len(run.Result.Events) > 0 }
 
@@ -130,7 +153,7 @@ func mean(values []float64) float64 {
 	return sum / float64(max(len(values), 1))
 }
 
-// answersMax bounds the sentences about faults.
+// answersMax bounds the faults or runs that an answer describes.
 const answersMax = 4
 
 // impact is the effect of a fault in each run that had it, in seconds.

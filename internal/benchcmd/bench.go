@@ -49,11 +49,14 @@ from a file with lines such as 'replica 1 in eu', 'clients in eu' and 'eu us 80m
 time).
 
 The history of every run is recorded and checked. The verdict is SERIALIZABLE, or a counterexample
-with exit code 8. Frames, fsyncs and CPU time are summed over all nodes.
+with exit code 8. The check runs alongside the load in bounded memory, so a run may last for hours.
+Frames, fsyncs and CPU time are summed over all nodes. The JSON output also has throughput, latency
+and each node's resident set size (RSS) over time.
 
 --format streams each result as soon as its run completes: jsonl as one line of JSON, benchstat as a
 line for golang.org/x/perf/cmd/benchstat.`,
 		Example: `  viewline bench --callers 1,16,64 --theta 0,0.9
+  viewline bench --kind put --clerks 4 --duration 15m   # sustained load
   viewline bench --coordinators 127.0.0.1:7001 --keys 1000 --duration 2s
   viewline bench --format benchstat >> new.txt   # repeat, then run: benchstat old.txt new.txt`,
 		Args: cobra.NoArgs,
@@ -144,6 +147,10 @@ func (a *app) benchRun(ctx context.Context, progress cli.Progress, target bench.
 		progress.Clear()
 		fmt.Fprintf(a.Err, "fsyncs, frames and CPU time were not measured: %s\n", result.Unmeasured)
 	}
+	if result != nil && result.EndedEarly != "" {
+		progress.Clear()
+		fmt.Fprintf(a.Err, "the run ended after %.1f s: %s\n", result.Seconds, result.EndedEarly)
+	}
 	if !a.CoordinatorsExplicit {
 		return result, cli.HintCleanedUp, err
 	}
@@ -156,9 +163,15 @@ func (a *app) benchRun(ctx context.Context, progress cli.Progress, target bench.
 }
 
 // reportSeconds returns a callback that reports each second of a run: on a new line with --progress, otherwise on the
-// terminal's progress line.
+// terminal's progress line. It also prints a line for each minute.
 func (a *app) reportSeconds(f *benchFlags, progress cli.Progress, name string) func(bench.Second) {
+	var commits, rss uint64 // of the current minute
 	return func(s bench.Second) {
+		if commits, rss = commits+s.Commits, max(rss, s.RSS); s.Number%60 == 0 && (f.progress || cli.IsTerminal(a.Err)) {
+			progress.Clear()
+			fmt.Fprintf(a.Err, "%s, minute %d: %d commits/s%s\n", name, s.Number/60, commits/60, formatRSS(rss))
+			commits, rss = 0, 0
+		}
 		line := fmt.Sprintf("%s, second %d: %d commits, %d aborts, worst %s ms", name, s.Number, s.Commits, s.Aborts, millis(s.Worst))
 		if f.progress {
 			progress.Clear()

@@ -55,7 +55,7 @@ type benchFlags struct {
 
 // add registers the flags that have the same value for all runs.
 func (f *benchFlags) add(flags *pflag.FlagSet) {
-	flags.StringVar(&f.kind, "kind", string(bench.Transaction), "workload: txn, put, get, counter, transfer, append, queue, retwis or ycsb")
+	flags.StringVar(&f.kind, "kind", string(bench.Transaction), "workload: txn, put, get, counter, add, transfer, append, queue, retwis or ycsb")
 	flags.StringVar(&f.ycsb, "ycsb", "", "YCSB workload: a letter from a to f, or a property file")
 	flags.IntVar(&f.Reads, "reads", 2, "number of keys that a transaction reads")
 	flags.IntVar(&f.Writes, "writes", 2, "number of keys that a transaction writes, starting with those that it reads")
@@ -63,7 +63,7 @@ func (f *benchFlags) add(flags *pflag.FlagSet) {
 	flags.Float64Var(&f.OneShard, "one-shard", 0, "fraction of transactions (0 to 1) that touch one shard regardless of --spread")
 	flags.IntVar(&f.Clerks, "clerks", 1, "number of clients (clerks) that the callers share")
 	flags.Float64Var(&f.Rate, "rate", 0, "start this many operations per second, evenly spaced (0: closed loop)")
-	flags.IntVar(&f.Keys, "keys", 100_000, "number of keys; --kind counter uses one by default")
+	flags.IntVar(&f.Keys, "keys", 100_000, "number of keys; --kind counter and add use one by default")
 	flags.IntVar(&f.ValueBytes, "value-bytes", 128, "value size in bytes")
 	flags.DurationVar(&f.WarmUp, "warm-up", 0, "time to run the load before measuring")
 	flags.DurationVar(&f.Duration, "duration", 5*time.Second, "measured time of each run")
@@ -96,7 +96,7 @@ func (f *benchFlags) applyWorkload(changed func(flag string) bool) error {
 	} else if f.Kind == bench.RunYCSB {
 		return fmt.Errorf("--kind %s requires --ycsb: a letter from a to f, or a property file", bench.RunYCSB)
 	}
-	if (f.Kind == bench.Counter || f.Kind == bench.Queue) && !changed("keys") {
+	if (f.Kind == bench.Counter || f.Kind == bench.Add || f.Kind == bench.Queue) && !changed("keys") {
 		f.Keys = 0
 	}
 	if err := f.checkUnusedFlags(changed); err != nil {
@@ -122,6 +122,9 @@ func (f *benchFlags) checkUnusedFlags(changed func(flag string) bool) error {
 		if changed(flag) && f.Kind != bench.Transaction {
 			return fmt.Errorf("--%s requires --kind %s, not --kind %s", flag, bench.Transaction, f.Kind)
 		}
+	}
+	if changed("value-bytes") && f.Kind == bench.Add {
+		return fmt.Errorf("--value-bytes cannot be used with --kind %s, whose values are numbers", bench.Add)
 	}
 	for _, flag := range []string{"keys", "value-bytes", "theta", "spread", "one-shard"} {
 		if changed(flag) && f.Kind == bench.RunYCSB {

@@ -75,8 +75,26 @@ func (a *app) writeAllRuns(f *benchFlags, results []*bench.Result) error {
 	if err := a.benchTable(results); err != nil {
 		return err
 	}
-	_, err := fmt.Fprint(a.Out, recordingSummary(results))
+	_, err := fmt.Fprint(a.Out, recordingSummary(results), trendSummary(results))
 	return err
+}
+
+// trendSummary compares the last minute of each long run with its first.
+func trendSummary(results []*bench.Result) (text string) {
+	for i, r := range results {
+		if t := r.Trend; r.Seconds >= 120 {
+			text += fmt.Sprintf("Run %d: %.0f commits/s in the first minute and %.0f in the last (%.0f %%)%s.\n", i+1, t.First, t.Last, 100*t.Ratio, formatRSS(r.PeakRSS))
+		}
+	}
+	return text
+}
+
+// formatRSS returns a clause about the largest node's memory, or "" if it was not measured.
+func formatRSS(bytes uint64) string {
+	if bytes == 0 {
+		return ""
+	}
+	return fmt.Sprintf(", peak RSS of a node %d MiB", bytes>>20)
 }
 
 func (a *app) benchTable(results []*bench.Result) error {
@@ -103,20 +121,21 @@ func (a *app) benchTable(results []*bench.Result) error {
 // recordingSummary reports how many transactions the verdicts cover and the overhead of recording them. It returns ""
 // if no run was recorded.
 func recordingSummary(results []*bench.Result) string {
-	recorded, commits, seconds, runs := 0, 0.0, 0.0, uint64(0)
+	recorded, commits, seconds, checking, runs := 0, 0.0, 0.0, 0.0, uint64(0)
 	for _, r := range results {
 		runs = max(runs, r.MostRuns)
 		recorded += r.Recorded
 		if r.Recorded > 0 {
 			commits += float64(r.Commits)
 			seconds += r.RecordingPerThousand * float64(r.Commits) / 1000
+			checking += r.CheckingPerThousand * float64(r.Commits) / 1000
 		}
 	}
 	if recorded == 0 {
 		return ""
 	}
-	text := fmt.Sprintf("\n%d transactions were recorded and checked; recording took %.1f µs of client time per commit.\n",
-		recorded, 1e6*seconds/max(commits, 1))
+	text := fmt.Sprintf("\n%d transactions were recorded and checked; recording took %.1f µs of client time per commit, and checking %.1f µs.\n",
+		recorded, 1e6*seconds/max(commits, 1), 1e6*checking/max(commits, 1))
 	if runs > 0 {
 		text += fmt.Sprintf("No transaction needed more than %d attempts.\n", runs)
 	}

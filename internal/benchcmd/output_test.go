@@ -75,6 +75,6 @@ func TestUnmeasuredValuesAreDashes(t *testing.T) {
 
 func TestRecordingSummary(t *testing.T) {
 	require.Empty(t, recordingSummary([]*bench.Result{{Commits: 5}}))
-	require.Equal(t, "\n30 transactions were recorded and checked; recording took 2.5 µs of client time per commit.\n",
+	require.Equal(t, "\n30 transactions were recorded and checked; recording took 2.5 µs of client time per commit, and checking 0.0 µs.\n",
 		recordingSummary([]*bench.Result{{Commits: 10, Recorded: 15, RecordingPerThousand: 0.002}, {Commits: 10, Recorded: 15, RecordingPerThousand: 0.003}, {Commits: 99}}))
 }

@@ -132,6 +132,15 @@ func (r *Recorder) History() []check.Transaction {
 	return r.history
 }
 
+// Drain removes and returns the transactions recorded so far. It also returns the size of all that were ever recorded, in the unit
+// of Options.Limit.
+func (r *Recorder) Drain() (drained []check.Transaction, size int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	drained, r.history = r.history, make([]check.Transaction, 0, len(r.history))
+	return drained, r.size
+}
+
 // Counts returns the current statistics.
 func (r *Recorder) Counts() Counts {
 	r.mu.Lock()

@@ -1,0 +1,127 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/viewline/viewline/check"
+	"github.com/viewline/viewline/internal/testkit/recorder"
+)
+
+// verifyPeriod is the time between two steps of the verifier. Short steps do not disturb the callers' latency.
+const verifyPeriod = 100 * time.Millisecond
+
+// backlogMax bounds the transactions that wait for verification behind an operation in flight, in the unit of
+// Options.RecordMax.
+const backlogMax = 2_000_000
+
+// verifier checks the history during the run, and discards what it has checked. Only enter, leave and cost may be called
+// concurrently with its other methods.
+type verifier struct {
+	history  *recorder.Recorder
+	inFlight []atomic.Uint64 // by caller: when its operation began, on the history's clock; 0 between operations
+	spent    atomic.Int64    // nanoseconds
+	stream   check.Stream
+	count    int // of the transactions so far
+	size     int // the same, in the unit of Options.RecordMax
+}
+
+func newVerifier(history *recorder.Recorder, callers int) *verifier {
+	return &verifier{history: history, inFlight: make([]atomic.Uint64, callers)}
+}
+
+// enter and leave enclose an operation. All its transactions must begin after enter, and be recorded before leave.
+func (v *verifier) enter(caller int, now time.Time) { v.inFlight[caller].Store(v.history.Clock(now)) }
+func (v *verifier) leave(caller int)                { v.inFlight[caller].Store(0) }
+
+// cost returns the time spent in step so far.
+func (v *verifier) cost() time.Duration { return time.Duration(v.spent.Load()) }
+
+// watch verifies until ctx is done, or returns why the run must end early.
+func (v *verifier) watch(ctx context.Context) (reason string) {
+	ticker := time.NewTicker(verifyPeriod)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return ""
+		case <-v.history.Full():
+			return "the limit of recorded transactions was reached"
+		case <-ticker.C:
+		}
+		if v.step() != nil {
+			return "the check of the history failed"
+		}
+		if v.stream.Pending()*v.size > backlogMax*v.count {
+			return fmt.Sprintf("%d transactions could not be checked, because an earlier operation was still in flight", v.stream.Pending())
+		}
+	}
+}
+
+// step verifies the history up to the oldest operation in flight. finish returns its error again.
+func (v *verifier) step() error {
+	// The order matters: a transaction that drain misses belongs to an operation that the loop sees, or to a later one.
+	now := time.Now()
+	horizon := v.history.Clock(now)
+	for i := range v.inFlight {
+		if began := v.inFlight[i].Load(); began != 0 {
+			horizon = min(horizon, began)
+		}
+	}
+	v.drain()
+	err := v.stream.Advance(horizon)
+	v.spent.Add(int64(time.Since(now)))
+	return err
+}
+
+func (v *verifier) drain() {
+	transactions, size := v.history.Drain()
+	v.count, v.size = v.count+len(transactions), size
+	v.stream.Add(transactions...)
+}
+
+// finish verifies the rest of the history.
+func (v *verifier) finish() error {
+	v.drain()
+	return v.stream.Finish()
+}
+
+// verify completes the check of the history and sets the verdict. A transaction with an unknown outcome may have
+// committed without being recorded, so a read of its writes is not a violation.
+func (r *run) verify(result *Result) error {
+	err := r.verifier.finish()
+	result.Recorded = r.verifier.count
+	if result.Failures > 0 && readUnrecorded(err) {
+		err = nil
+	}
+	if err == nil && result.Failures == 0 {
+		err = r.workload.audit()
+	}
+	switch {
+	case errors.Is(err, check.ErrHorizon):
+		err = fmt.Errorf("%w: %w", ErrVoid, err)
+	case err != nil:
+		result.Verdict = err.Error()
+		return fmt.Errorf("%w: %w", ErrNotSerializable, err)
+	case result.Failures > 0:
+		err = fmt.Errorf("%w: %d operations failed, the first: %w", ErrVoid, result.Failures, r.failure)
+	case result.Commits == 0:
+		err = fmt.Errorf("%w: nothing committed within %v: try a longer run", ErrVoid, r.options.Duration)
+	}
+	result.Verdict = Serializable
+	if err != nil {
+		result.Verdict = err.Error()
+	}
+	return err
+}
+
+// readUnrecorded reports whether a write that is missing from the history could explain the checker's error. A condition does not
+// name the version that it saw, so a missing write can always explain it.
+func readUnrecorded(err error) bool {
+	var found *check.Counterexample
+	return errors.As(err, &found) &&
+		(found.Read.AnyVersion || found.Read.Version > found.Want.Version && found.Read.Version <= found.Transaction.TS)
+}
