@@ -33,7 +33,7 @@
 // file and the op-number. Damaged log entries and a damaged checkpoint are listed in Loaded.Damage for the group to
 // repair, and stay on disk until a Batch with Replace is durable. Any other damage prevents the replica from starting.
 //
-// LogWAL has one exception. The end of the log is recorded in replica.db shortly after a batch is written. If all batches
+// LogWAL has one exception. The end of the log is recorded in replica.db within a second of a write. If all batches
 // beyond the recorded end are damaged, they are indistinguishable from a torn write, and are dropped.
 //
 // An empty directory is not an empty log: Create initializes the log once, and Open rejects a directory without one. Open

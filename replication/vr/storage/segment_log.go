@@ -23,17 +23,16 @@ const (
 	// growBytes is the step in which a segment is preallocated with zeros. An fsync takes about half as long if it does
 	// not extend the file.
 	growBytes = 256 << 10
-	// The end of the log is recorded in replica.db after recordEndIdle without a batch, and under load every
-	// recordEndInterval.
-	recordEndIdle     = 20 * time.Millisecond
-	recordEndInterval = time.Second
+	// recordEndDelay is how long a batch may lie beyond the end that replica.db records. Recording the end costs two
+	// fsyncs, so a shorter delay would triple the cost of a log that gets a batch now and then.
+	recordEndDelay = time.Second
 )
 
 // segmentOptions are the parameters of a segmentLog. Zero values select the defaults above.
 type segmentOptions struct {
-	files          fileSystem
-	bytes, grow    int64
-	idle, interval time.Duration
+	files       fileSystem
+	bytes, grow int64
+	delay       time.Duration
 }
 
 func (o segmentOptions) orDefaults() segmentOptions {
@@ -46,11 +45,8 @@ func (o segmentOptions) orDefaults() segmentOptions {
 	if o.grow == 0 {
 		o.grow = growBytes
 	}
-	if o.idle == 0 {
-		o.idle = recordEndIdle
-	}
-	if o.interval == 0 {
-		o.interval = recordEndInterval
+	if o.delay == 0 {
+		o.delay = recordEndDelay
 	}
 	return o
 }
@@ -62,8 +58,8 @@ var _ entryLog = (*segmentLog)(nil)
 // to a new segment, and the files that it drops are removed afterwards. Data is never overwritten, so a crash can tear
 // only an unacknowledged write.
 //
-// The list also records how much of the last segment is known to be durable. A timer updates that shortly after a
-// write, and load uses it to distinguish damage from a torn write.
+// The list also records how much of the last segment is known to be durable. A timer updates that within a second of
+// a write, and load uses it to distinguish damage from a torn write.
 type segmentLog struct {
 	directory string
 	db        *database
@@ -88,10 +84,8 @@ type segmentLog struct {
 	end  int64 // the position of the next batch
 	size int64 // the length of the file
 
-	timer      *time.Timer
-	armed      bool
-	appendedAt time.Time // the time of the last batch
-	recordedAt time.Time // the time of the last transaction
+	timer *time.Timer
+	armed bool
 }
 
 func newSegmentLog(disk *Disk, options segmentOptions) *segmentLog {
@@ -256,7 +250,7 @@ func (l *segmentLog) commit(next *plannedState, state core.HardState, put func(s
 		}
 		l.tail, l.salt, l.end, l.size = tail, salt, end, size
 	}
-	l.list, l.bounds, l.hardState, l.scan, l.recordedAt = next.list, next.bounds, state, tailScan{}, time.Now()
+	l.list, l.bounds, l.hardState, l.scan = next.list, next.bounds, state, tailScan{}
 	return l.removeObsolete(&before)
 }
 
@@ -462,9 +456,8 @@ func checkContiguous(bounds *extent, entries []core.Entry) error {
 	return nil
 }
 
-// scheduleRecordEnd notes that a batch was appended, and starts the timer for recordEnd.
+// scheduleRecordEnd starts the timer for recordEnd, unless it is running.
 func (l *segmentLog) scheduleRecordEnd() {
-	l.appendedAt = time.Now()
 	if l.armed {
 		return
 	}
@@ -472,20 +465,13 @@ func (l *segmentLog) scheduleRecordEnd() {
 	if l.timer == nil {
 		l.timer = time.AfterFunc(math.MaxInt64, l.onTimer)
 	}
-	l.timer.Reset(l.options.idle)
+	l.timer.Reset(l.options.delay)
 }
 
-// onTimer calls recordEnd if the log is idle or the interval has passed, and otherwise restarts the timer.
 func (l *segmentLog) onTimer() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.armed = false
-	now := time.Now()
-	if wait := l.options.idle - now.Sub(l.appendedAt); wait > 0 && now.Sub(l.recordedAt) < l.options.interval && !l.closed {
-		l.armed = true
-		l.timer.Reset(wait)
-		return
-	}
 	if l.closed || l.disk.checkWritable() != nil {
 		return
 	}

@@ -48,7 +48,7 @@ func created(t *testing.T, log Log) string {
 
 // smallSegments returns options for small segments, whose end is recorded only on Close.
 func smallSegments() segmentOptions {
-	return segmentOptions{bytes: 8 << 10, grow: 16 << 10, idle: time.Hour, interval: time.Hour}
+	return segmentOptions{bytes: 8 << 10, grow: 16 << 10, delay: time.Hour}
 }
 
 // notLoaded opens a directory and loads nothing.
