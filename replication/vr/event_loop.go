@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/replication"
@@ -80,12 +79,8 @@ func (l *eventLoop) run() {
 
 func (l *eventLoop) loop() {
 	l.jobs.Go(l.env, l.executor.run)
-	// All replicas of a process tick at the same moments, which wakes the process once and not once for each.
-	began, interval := l.env.Now(), l.options.TickInterval
-	wait := interval - time.Duration(began.UnixNano()%int64(interval))
-	due := began.Add(wait)
-	ticker := l.env.AfterFunc(wait, func() { l.mailbox.post(func(w *work) { w.ticked = true }) })
-	defer ticker.Stop()
+	ticks := newTicker(l.env, l.options.TickInterval, func() { l.mailbox.post(func(w *work) { w.ticked = true }) })
+	defer ticks.timer.Stop()
 	l.observe(ownRestart)
 	err := l.step()
 	for err == nil {
@@ -98,14 +93,11 @@ func (l *eventLoop) loop() {
 			l.refuseWork(&l.input, replication.ErrClosed)
 			break
 		}
-		if l.input.ticked {
-			now := l.env.Now()
-			due = due.Add(now.Sub(due).Truncate(l.options.TickInterval) + l.options.TickInterval) // skip missed ticks
-			ticker.Reset(due.Sub(now))
-		}
+		l.takeTicks(ticks)
 		err = l.step()
 		l.input.clear()
 		l.publish()
+		l.scheduleTicks(ticks)
 	}
 	l.finish(err)
 }

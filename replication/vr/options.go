@@ -245,8 +245,9 @@ func setDefault[T int | uint64 | time.Duration](field *T, value T) {
 	}
 }
 
-// commitPersistInterval is the idle time after which a replica persists its commit-number.
-const commitPersistInterval = time.Second
+// commitPersistInterval is the idle time after which a replica persists its commit-number. An idle shard logs an
+// operation every second, which stores the commit-number at no cost, so the interval is longer than that.
+const commitPersistInterval = 1500 * time.Millisecond
 
 // core converts the options, after defaults have been filled in, to those of the core.
 func (o Options) core() core.Config {
