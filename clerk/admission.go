@@ -3,6 +3,7 @@ package clerk
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/commit"
 )
 
 // admissionRetryInterval is how often a waiting commit checks the limiter.
@@ -22,15 +24,19 @@ type admissionLimiter struct {
 	limit  int
 	router *route.Router
 
-	mu      sync.Mutex
-	used    map[txn.ShardID]int
-	permits []*permit     // one for each running machine
-	closed  bool          // no more machines may start
-	idle    chan struct{} // closed once the limiter is closed and has no permits
+	mu   sync.Mutex
+	used map[txn.ShardID]int
+	// deferred holds the last attempt whose commit each shard was allowed to defer.
+	deferred map[txn.ShardID]txn.Attempt
+	permits  []*permit     // one for each running machine
+	closed   bool          // no more machines may start
+	idle     chan struct{} // closed once the limiter is closed and has no permits
 }
 
 func newAdmissionLimiter(most int, router *route.Router) *admissionLimiter {
-	return &admissionLimiter{limit: most, router: router, used: map[txn.ShardID]int{}, idle: make(chan struct{})}
+	return &admissionLimiter{
+		limit: most, router: router, used: map[txn.ShardID]int{}, deferred: map[txn.ShardID]txn.Attempt{}, idle: make(chan struct{}),
+	}
 }
 
 // acquire returns a permit for a machine that involves these shards; the caller must end it. The error is ErrClosed, or
@@ -82,6 +88,31 @@ func (r *admissionLimiter) tryAcquire(shards []txn.ShardID) (admitted *permit, f
 	admitted.shards = admitted.first[:0]
 	r.permits = append(r.permits, admitted)
 	return admitted, nil, nil
+}
+
+// allowDeferral reports whether a shard may delay its response to the CommitTxn of an attempt. It may not if Close or
+// a new commit could have to wait for that response.
+func (r *admissionLimiter) allowDeferral(shard txn.ShardID, attempt txn.Attempt) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	allowed := !r.closed && r.used[shard] < r.limit/2
+	if allowed {
+		r.deferred[shard] = attempt
+	}
+	return allowed
+}
+
+// takeDeferred returns one commit for each shard that may still be deferring some, in ascending order of shard.
+func (r *admissionLimiter) takeDeferred() (commits []commit.Send) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, shard := range slices.Sorted(maps.Keys(r.deferred)) {
+		if r.used[shard] > 0 {
+			commits = append(commits, commit.Send{Kind: commit.CommitTxn, Shard: shard, Attempt: r.deferred[shard]})
+		}
+	}
+	clear(r.deferred)
+	return commits
 }
 
 // close stops admitting machines. The channel idle is closed when all permits have ended.

@@ -92,6 +92,9 @@ func (c *Clerk) Close() error {
 	if !c.router.Closed() {
 		ctx, cancel := env.WithTimeout(context.Background(), c.env, c.options.DrainTimeout)
 		defer cancel()
+		for _, send := range c.limiter.takeDeferred() { // a copy that is not deferrable makes the shard log all of them
+			c.router.Send(route.Call{Group: uint32(send.Shard), Request: commitRequest(send), Paced: true}, func(*pb.Response, error) {})
+		}
 		env.Receive(ctx, c.env, c.limiter.idle)
 		c.ends.flush(ctx)
 	}

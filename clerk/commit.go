@@ -359,6 +359,8 @@ func (d *commitCall) send(send commit.Send) {
 		body.CommitOnePhase.Claim, body.CommitOnePhase.Prefetched = d.claim, d.prefetched
 	case *pb.Request_CommitNow:
 		body.CommitNow.Claim = d.claim
+	case *pb.Request_CommitTxn:
+		body.CommitTxn.Deferrable = d.clerk.limiter.allowDeferral(send.Shard, send.Attempt)
 	}
 	sent := d.clerk.router.Send(route.Call{Group: uint32(send.Shard), Request: request, Paced: true}, func(response *pb.Response, err error) {
 		d.mu.Lock()

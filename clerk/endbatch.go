@@ -41,7 +41,7 @@ func (e *endBatcher) add(shard txn.ShardID, id txn.TxnID) {
 	defer e.mu.Unlock()
 	e.waiting[shard] = append(e.waiting[shard], wire.ID(id))
 	if len(e.waiting[shard]) >= endBatchMax {
-		e.send(shard, func() {})
+		e.send(shard, nil)
 	}
 	if !e.timerSet && len(e.waiting) > 0 {
 		e.timerSet = true
@@ -53,10 +53,10 @@ func (e *endBatcher) timeout() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.timerSet = false
-	e.sendAll(func() {})
+	e.sendAll(nil)
 }
 
-// sendAll sends every shard's batch and returns the number of requests. Each calls done when it completes.
+// sendAll sends every shard's batch and returns the number of requests. See send for done.
 func (e *endBatcher) sendAll(done func()) int {
 	shards := slices.Sorted(maps.Keys(e.waiting))
 	for _, shard := range shards {
@@ -66,10 +66,15 @@ func (e *endBatcher) sendAll(done func()) int {
 }
 
 // send sends one shard's batch. The response is ignored, because a shard that misses an EndTxn recovers by itself.
+// If done is set, it is called when the request completes. Otherwise nothing waits, and the shard may defer the request.
 func (e *endBatcher) send(shard txn.ShardID, done func()) {
-	request := &pb.Request{Body: &pb.Request_EndTxn{EndTxn: &pb.EndTxnRequest{Ids: e.waiting[shard]}}}
+	request := &pb.Request{Body: &pb.Request_EndTxn{EndTxn: &pb.EndTxnRequest{Ids: e.waiting[shard], Deferrable: done == nil}}}
 	delete(e.waiting, shard)
-	e.router.Send(route.Call{Group: uint32(shard), Request: request, Paced: true}, func(*pb.Response, error) { done() })
+	e.router.Send(route.Call{Group: uint32(shard), Request: request, Paced: true}, func(*pb.Response, error) {
+		if done != nil {
+			done()
+		}
+	})
 }
 
 // flush sends all batches and waits for the responses until ctx ends.

@@ -194,6 +194,7 @@ func (p *prepareCall) refuse(verdict txn.Verdict) {
 	s := p.server
 	s.counters.refused(verdict)
 	s.hot.refused(s.loop.Now(), verdict.OIDs)
+	s.hurryProposals()           // a transaction whose commit is deferred still counts as prepared
 	if verdict.Exceeded != nil { // a retry cannot succeed
 		s.counters.overloaded++
 		p.failArgument(verdict.Exceeded)
@@ -253,15 +254,17 @@ type decisionCall struct {
 	// fenced is the attempt of an AbortTxn or a Fence. If the shard does not know the transaction, it keeps a record
 	// until the record horizon passes the timestamp, so that timestamp must really have been issued.
 	fenced txn.Attempt
+	// deferrable is set if the sender does not wait for the response.
+	deferrable bool
 }
 
-func (c *call) parseDecision(message *pb.ShardOperation) (*decisionCall, error) {
+func (c *call) parseDecision(message *pb.ShardOperation, deferrable bool) (*decisionCall, error) {
 	c.endsTxn = true
 	operation, err := parseOperation(message)
 	if err != nil {
 		return nil, err
 	}
-	d := &decisionCall{call: c, operation: operation}
+	d := &decisionCall{call: c, operation: operation, deferrable: deferrable}
 	switch operation := operation.(type) {
 	case history.AbortTxn:
 		d.fenced = operation.Attempt
@@ -300,6 +303,9 @@ func (d *decisionCall) propose() {
 		s.proposeDeferred(view, d.encoded, operation, d.finish)
 	default:
 		s.propose(view, d.encoded, operation, d.finish)
+	}
+	if !d.deferrable {
+		s.hurryProposals()
 	}
 	s.resumeUnblocked()
 }

@@ -12,8 +12,11 @@ import (
 )
 
 const (
-	// deferDelay is how long a deferred proposal waits for a batch, and deferredMax limits the deferred proposals.
-	deferDelay  = 4 * time.Millisecond
+	// deferDelay is how long a deferred proposal waits for a batch, and deferDelayMax how long if nothing waits for it.
+	// That is well below the router's shortest timeout and the lag of a periodic resolved timestamp.
+	deferDelay    = 4 * time.Millisecond
+	deferDelayMax = 100 * time.Millisecond
+	// deferredMax limits the deferred proposals.
 	deferredMax = 1024
 	// A Replicator accepts 65,536 operations and 64 MiB at a time, and an operation has at most 20 MiB. If it rejected
 	// a transaction that the primary has already decided, the transactions that have read its writes would fail too. So
@@ -64,7 +67,7 @@ func (s *Server) propose(view replication.ViewNumber, encoded []byte, parsed his
 }
 
 // proposeDeferred is propose for an operation that is not urgent. It is submitted with the next urgent one, or after
-// deferDelay.
+// deferDelayMax; see also hurryProposals.
 func (s *Server) proposeDeferred(view replication.ViewNumber, encoded []byte, parsed history.Operation, done func(outcome)) {
 	s.enqueue(view, encoded, parsed, done)
 	s.scheduleFlush()
@@ -73,7 +76,16 @@ func (s *Server) proposeDeferred(view replication.ViewNumber, encoded []byte, pa
 func (s *Server) scheduleFlush() {
 	if len(s.deferred.proposals) >= deferredMax || len(s.deferred.commits.attempts) >= history.CommitManyMax {
 		s.flushProposals()
-	} else if !s.deferred.timer.isSet() {
+	} else if s.resolver.isAwaited() {
+		s.hurryProposals()
+	} else { // the terminator must not find a transaction in doubt whose commit is only deferred
+		s.setTimer(&s.deferred.timer, s.loop.Now().Add(min(deferDelayMax, s.options.InDoubtAge/4)))
+	}
+}
+
+// hurryProposals submits the deferred proposals within deferDelay, because a client may be waiting for their effect.
+func (s *Server) hurryProposals() {
+	if len(s.deferred.proposals) > 0 {
 		s.setTimer(&s.deferred.timer, s.loop.Now().Add(deferDelay))
 	}
 }

@@ -56,6 +56,55 @@ func TestCommitsShareABatch(t *testing.T) {
 	})
 }
 
+// A deferrable CommitTxn waits much longer for another operation, unless a client may be waiting for its effect.
+func TestDeferrableCommits(t *testing.T) {
+	type fixture struct {
+		*cluster
+		server   *Server
+		sequence *sequence
+		writer   *txn.Transaction
+	}
+	watch := func(_ *testing.T, f fixture) {
+		request := &pb.WatchRequest{After: uint64(f.writer.TS - 1), Ranges: []*pb.NameRange{{From: []byte("a"), To: []byte("b")}}}
+		begin(f.server, &pb.Request{Body: &pb.Request_Watch{Watch: request}}, time.Time{})
+	}
+	for name, test := range map[string]struct {
+		before, after func(*testing.T, fixture)
+		delay         time.Duration
+	}{
+		"alone":          {delay: deferDelayMax},
+		"next operation": {after: func(t *testing.T, f fixture) { prepared(t, f.cluster, f.sequence, 1) }},
+		"read": {after: func(t *testing.T, f fixture) {
+			requireValue(t, "new", ask(t, f.server, readRequest(pb.ReadMode_READ_MODE_LATEST, f.key(1, 0))))
+		}},
+		"copy that is not deferrable": {delay: deferDelay, after: func(_ *testing.T, f fixture) {
+			begin(f.server, commitRequest(f.writer.Attempt), time.Time{})
+		}},
+		"earlier watch": {delay: deferDelay, before: watch},
+		"later watch":   {delay: deferDelay, after: watch},
+		"stale read":    {delay: deferDelay, after: func(_ *testing.T, f fixture) { f.server.loop.Step(f.server.resolver.activate) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := fixture{cluster: newCluster(t, 2, 1, withNewestFormat), sequence: &sequence{}}
+				defer f.close()
+				f.server, f.writer = f.shards[1].primary(), prepared(t, f.cluster, f.sequence, 0)
+				if test.before != nil {
+					test.before(t, f)
+				}
+				request, began := commitRequest(f.writer.Attempt), time.Now()
+				request.GetCommitTxn().Deferrable = true
+				commit := begin(f.server, request, time.Time{})
+				if test.after != nil {
+					test.after(t, f)
+				}
+				requireStatus(t, txn.StatusCommitted, txn.ReasonNone, commit.await(t))
+				require.Equal(t, test.delay, time.Since(began).Truncate(time.Millisecond))
+			})
+		})
+	}
+}
+
 // A read with a claim waits only until the writer's CommitTxn has arrived.
 func TestNextReadComesBeforeTheCommitIsApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

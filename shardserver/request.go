@@ -50,14 +50,14 @@ func (c *call) parse(request *pb.Request) (handler, error) {
 	case *pb.Request_CommitNow: // with a shard-assigned timestamp
 		return c.parseOnePhase(body.CommitNow, true)
 	case *pb.Request_CommitTxn:
-		return c.parseDecision(commitOperation(body.CommitTxn.GetAttempt()))
+		return c.parseDecision(commitOperation(body.CommitTxn.GetAttempt()), body.CommitTxn.GetDeferrable())
 	case *pb.Request_AbortTxn:
-		return c.parseDecision(abortOperation(body.AbortTxn.GetAttempt()))
+		return c.parseDecision(abortOperation(body.AbortTxn.GetAttempt()), false)
 	case *pb.Request_Fence:
-		return c.parseDecision(fenceOperation(body.Fence))
+		return c.parseDecision(fenceOperation(body.Fence), false)
 	case *pb.Request_EndTxn:
 		c.bytes += entryBytes * len(body.EndTxn.GetIds())
-		return c.parseDecision(endOperation(body.EndTxn))
+		return c.parseDecision(endOperation(body.EndTxn), body.EndTxn.GetDeferrable())
 	default:
 		return nil, fmt.Errorf("%w: a shard does not serve requests of this kind", wire.ErrMalformed)
 	}

@@ -46,11 +46,12 @@ func (s *Server) advance(term *term) {
 		return
 	}
 	s.primary.CloseTimestamp(target.Threshold)
-	s.proposeInternal(term.view, advanceOperation(target), target, func(_ bool, err error) {
-		if err == nil {
+	encoded, _ := encodeOperation(advanceOperation(target)) // it has only numbers, so encoding cannot fail
+	s.proposeDeferred(term.view, encoded, target, func(result outcome) {
+		if result.Err == nil {
 			term.applied, term.advancedAt = s.state.Applied(), s.loop.Now()
 		} else if s.term == term {
-			s.options.Logger.Warn("cannot advance the threshold and the horizons", "shard", s.options.Shard, "error", err)
+			s.options.Logger.Warn("cannot advance the threshold and the horizons", "shard", s.options.Shard, "error", result.Err)
 		}
 		again()
 	})
@@ -147,7 +148,13 @@ type resolver struct {
 // activate keeps the resolved timestamp recent for a while, even if no key changes.
 func (r *resolver) activate() {
 	r.activeUntil = r.server.loop.Now().Add(resolveActiveFor)
+	r.server.hurryProposals()
 	r.schedule()
+}
+
+// isAwaited reports whether watches or stale reads need a recent resolved timestamp.
+func (r *resolver) isAwaited() bool {
+	return r.server.watches.count() > 0 || r.server.loop.Now().Before(r.activeUntil)
 }
 
 // schedule arranges for a tick. Further ticks follow for as long as they are needed.

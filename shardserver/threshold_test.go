@@ -121,7 +121,7 @@ func TestIdleShardRarelyWakes(t *testing.T) {
 		primary, backup := c.shards[1].servers[0], c.shards[1].servers[1]
 		atPrimary, atBackup := set(primary), set(backup)
 		pass(time.Minute)
-		require.LessOrEqual(t, set(primary)-atPrimary, uint64(2*60+1))
+		require.LessOrEqual(t, set(primary)-atPrimary, uint64(2*60+10)) // each advance is deferred
 		require.Equal(t, atBackup, set(backup))
 		require.Empty(t, backup.timers)
 	})

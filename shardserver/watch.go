@@ -146,6 +146,7 @@ func (x *watchIndex) add(w *watchCall) {
 	if w.undecided != (txn.Attempt{}) && !slices.Contains(x.undecided, w.undecided) {
 		x.undecided = append(x.undecided, w.undecided)
 	}
+	s.hurryProposals() // a deferred commit holds back the resolved timestamp
 	w.index, x.idle, x.bytes = len(x.idle), append(x.idle, w), x.bytes+w.bytes
 	w.cancel = func() {
 		x.remove(w)

@@ -51,7 +51,9 @@ const (
 	onePhaseClaim         protowire.Number = 2
 	onePhasePrefetched    protowire.Number = 3
 	commitAttempt         protowire.Number = 1
+	commitDeferrable      protowire.Number = 2
 	endIDs                protowire.Number = 1
+	endDeferrable         protowire.Number = 2
 	timestampsCount       protowire.Number = 1
 )
 
@@ -169,10 +171,12 @@ func readRequest(data []byte, request *pb.Request) bool {
 	case requestCommitTxn:
 		field, commit := allocPair[pb.Request_CommitTxn, pb.CommitTxnRequest]()
 		commit.Attempt = readAttemptMessage(&body, commitAttempt)
+		commit.Deferrable = body.Number(commitDeferrable) != 0
 		field.CommitTxn, request.Body = commit, field
 	case requestEndTxn:
 		field, end := allocPair[pb.Request_EndTxn, pb.EndTxnRequest]()
 		end.Ids = readIDMessages(&body)
+		end.Deferrable = body.Number(endDeferrable) != 0
 		field.EndTxn, request.Body = end, field
 	case requestTimestamps:
 		field, timestamps := allocPair[pb.Request_Timestamps, pb.TimestampsRequest]()

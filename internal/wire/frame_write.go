@@ -129,10 +129,12 @@ func (w *writer) request(request *pb.Request) {
 		w.header(requestCommitNow, end)
 	case *pb.Request_CommitTxn:
 		w.unknown(body.CommitTxn)
+		w.number(commitDeferrable, protowire.EncodeBool(body.CommitTxn.GetDeferrable()))
 		w.attempt(commitAttempt, body.CommitTxn.GetAttempt())
 		w.header(requestCommitTxn, end)
 	case *pb.Request_EndTxn:
 		w.unknown(body.EndTxn)
+		w.number(endDeferrable, protowire.EncodeBool(body.EndTxn.GetDeferrable()))
 		ids := body.EndTxn.GetIds()
 		for i := len(ids) - 1; i >= 0; i-- {
 			w.id(endIDs, ids[i])

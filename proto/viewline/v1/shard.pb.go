@@ -940,8 +940,11 @@ func (x *CommitOnePhaseRequest) GetPrefetched() bool {
 }
 
 type CommitTxnRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Attempt       *Attempt               `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Attempt *Attempt               `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// The sender does not wait for the response, so the shard may wait up to 100 ms for another operation to log with
+	// this one. Not logged.
+	Deferrable    bool `protobuf:"varint,2,opt,name=deferrable,proto3" json:"deferrable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -981,6 +984,13 @@ func (x *CommitTxnRequest) GetAttempt() *Attempt {
 		return x.Attempt
 	}
 	return nil
+}
+
+func (x *CommitTxnRequest) GetDeferrable() bool {
+	if x != nil {
+		return x.Deferrable
+	}
+	return false
 }
 
 // CommitManyRequest is a CommitTxnRequest for each of 1 to 256 attempts, in this order.
@@ -1129,6 +1139,7 @@ func (x *FenceRequest) GetEveryLater() bool {
 type EndTxnRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ids           []*TxnID               `protobuf:"bytes,1,rep,name=ids,proto3" json:"ids,omitempty"`
+	Deferrable    bool                   `protobuf:"varint,2,opt,name=deferrable,proto3" json:"deferrable,omitempty"` // as in CommitTxnRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1168,6 +1179,13 @@ func (x *EndTxnRequest) GetIds() []*TxnID {
 		return x.Ids
 	}
 	return nil
+}
+
+func (x *EndTxnRequest) GetDeferrable() bool {
+	if x != nil {
+		return x.Deferrable
+	}
+	return false
 }
 
 type EndTxnResponse struct {
@@ -2480,9 +2498,12 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x05claim\x18\x02 \x01(\x04R\x05claim\x12\x1e\n" +
 	"\n" +
 	"prefetched\x18\x03 \x01(\bR\n" +
-	"prefetched\"B\n" +
+	"prefetched\"b\n" +
 	"\x10CommitTxnRequest\x12.\n" +
-	"\aattempt\x18\x01 \x01(\v2\x14.viewline.v1.AttemptR\aattempt\"E\n" +
+	"\aattempt\x18\x01 \x01(\v2\x14.viewline.v1.AttemptR\aattempt\x12\x1e\n" +
+	"\n" +
+	"deferrable\x18\x02 \x01(\bR\n" +
+	"deferrable\"E\n" +
 	"\x11CommitManyRequest\x120\n" +
 	"\battempts\x18\x01 \x03(\v2\x14.viewline.v1.AttemptR\battempts\"A\n" +
 	"\x0fAbortTxnRequest\x12.\n" +
@@ -2490,9 +2511,12 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\fFenceRequest\x12.\n" +
 	"\aattempt\x18\x01 \x01(\v2\x14.viewline.v1.AttemptR\aattempt\x12\x1f\n" +
 	"\vevery_later\x18\x02 \x01(\bR\n" +
-	"everyLater\"5\n" +
+	"everyLater\"U\n" +
 	"\rEndTxnRequest\x12$\n" +
-	"\x03ids\x18\x01 \x03(\v2\x12.viewline.v1.TxnIDR\x03ids\"\x10\n" +
+	"\x03ids\x18\x01 \x03(\v2\x12.viewline.v1.TxnIDR\x03ids\x12\x1e\n" +
+	"\n" +
+	"deferrable\x18\x02 \x01(\bR\n" +
+	"deferrable\"\x10\n" +
 	"\x0eEndTxnResponse\"\xa7\x05\n" +
 	"\x0eShardOperation\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x12\n" +

@@ -1,0 +1,36 @@
+package servers_test
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/clerk"
+)
+
+// Shards may defer a commit for 100 ms, but neither the next commit nor Close waits for that, whatever BackgroundMax is.
+func TestNoCallerWaitsForADeferredCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1, 2)
+		w.start()
+		defer w.close()
+		for _, limit := range []int{0, 1, 2} {
+			c := w.clerk(t, fmt.Sprint("limit", limit), func(o *clerk.Options) { o.BackgroundMax = limit })
+			keys := []string{keyOn(c, 1, "a"), keyOn(c, 2, "a")}
+			_, err := put(t, c, time.Minute, keys...)
+			require.NoError(t, err)
+			time.Sleep(time.Second)
+			for range 4 {
+				took, err := put(t, c, time.Minute, keys...)
+				require.NoError(t, err)
+				require.Less(t, took, 80*time.Millisecond)
+			}
+			began := time.Now()
+			require.NoError(t, c.Close())
+			require.Less(t, time.Since(began), 80*time.Millisecond)
+		}
+	})
+}
