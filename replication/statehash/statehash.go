@@ -10,6 +10,13 @@
 //
 // Equal states must produce byte-identical snapshots, so write maps in key order. Replicas whose programs use different
 // snapshot formats cannot be compared.
+//
+// A hash reads the whole state. To keep its cost per operation constant as the state grows, give your snapshot a method
+//
+//	Records() int
+//
+// that returns the number of items in the state, equal on all replicas. The interval then doubles at 2^19 records, and
+// again whenever their number doubles.
 package statehash
 
 import (
@@ -17,15 +24,22 @@ import (
 	"hash"
 	"hash/crc64"
 	"io"
+	"math/bits"
 	"sync"
 
 	"github.com/viewline/viewline/replication"
 )
 
-// EveryDefault is the number of operations between two hashes. Checkpoints, which read the whole state too, are much more frequent.
+// EveryDefault is the number of operations between two hashes.
 const EveryDefault = 1 << 20
 
-var errClosed = errors.New("statehash: closed")
+// recordsPerInterval limits the records that are hashed per interval, on average.
+const recordsPerInterval = 1 << 19
+
+var (
+	errClosed  = errors.New("statehash: closed")
+	errNoFiles = errors.New("statehash: the state machine cannot restore a checkpoint of files")
+)
 
 // Machine wraps a state machine and hashes its state at a fixed interval of op-numbers, which is the same on every
 // replica. The hash is computed in the background, from a snapshot.
@@ -98,6 +112,16 @@ func (m *Machine) Restore(r io.Reader) error {
 	return m.StateMachine.Restore(r)
 }
 
+// RestoreFiles is like Restore. It fails unless the wrapped machine is a replication.FileRestorer.
+func (m *Machine) RestoreFiles(head io.Reader, files replication.FileReader) error {
+	restorer, ok := m.StateMachine.(replication.FileRestorer)
+	if !ok {
+		return errNoFiles
+	}
+	m.intervalKnown = false
+	return restorer.RestoreFiles(head, files)
+}
+
 // maybeHash starts a hash if the log has passed a multiple of every since the last Apply. The state is still as of that
 // multiple, because the backend's internal entries, which Apply does not see, do not change it.
 func (m *Machine) maybeHash(applied uint64) {
@@ -118,6 +142,11 @@ func (m *Machine) startHash(at replication.OpNumber) {
 		m.finish(0, 0)
 		return
 	}
+	if uint64(at)/m.every%stride(snapshot) != 0 {
+		snapshot.Release()
+		m.finish(0, 0)
+		return
+	}
 	go func() {
 		defer snapshot.Release()
 		sum := hashWriter{hash: crc64.New(crc64.MakeTable(crc64.ECMA)), closed: m.closed}
@@ -126,6 +155,16 @@ func (m *Machine) startHash(at replication.OpNumber) {
 		}
 		m.finish(at, sum.hash.Sum64())
 	}()
+}
+
+// stride returns the number of intervals between two hashes of a state of this size. It is a power of two, so a state
+// whose size varies is still hashed.
+func stride(snapshot replication.Snapshot) uint64 {
+	sized, ok := snapshot.(interface{ Records() int })
+	if !ok {
+		return 1
+	}
+	return 1 << bits.Len(uint(max(sized.Records(), 0)/recordsPerInterval))
 }
 
 // tryStart reports whether a hash may start now. If so, the caller must call finish.

@@ -1,6 +1,7 @@
 package statehash_test
 
 import (
+	"bytes"
 	"encoding/binary"
 	"io"
 	"testing"
@@ -124,6 +125,49 @@ func TestHashingResumesAfterRestore(t *testing.T) {
 		require.NoError(t, always.Close())
 		require.NoError(t, restored.Close())
 	})
+}
+
+// largeAdder claims a number of records, and restores from files.
+type largeAdder struct {
+	adder
+	records int
+}
+
+type largeState struct {
+	state
+	records int
+}
+
+func (a *largeAdder) Snapshot() (replication.Snapshot, error) {
+	return &largeState{state: state{total: a.total}, records: a.records}, nil
+}
+
+func (a *largeAdder) RestoreFiles(head io.Reader, _ replication.FileReader) error {
+	return a.Restore(head)
+}
+
+func (s *largeState) Records() int { return s.records }
+
+func TestLargeStatesAreHashedLessOften(t *testing.T) {
+	for records, want := range map[int]int{0: 70, 1<<19 - 1: 70, 1 << 19: 60, 1 << 20: 40, 1 << 21: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			machine := statehash.New(&largeAdder{records: records}, 10)
+			for op := range replication.OpNumber(75) {
+				machine.Apply(op+1, operations(1))
+				synctest.Wait()
+			}
+			at, _ := machine.Newest()
+			require.EqualValues(t, want, at, "%d records", records)
+			require.NoError(t, machine.Close())
+		})
+	}
+}
+
+func TestRestoreFilesReachesTheWrappedMachine(t *testing.T) {
+	head, own := binary.LittleEndian.AppendUint64(nil, 42), &largeAdder{}
+	require.NoError(t, statehash.New(own, 0).RestoreFiles(bytes.NewReader(head), nil))
+	require.EqualValues(t, 42, own.total)
+	require.ErrorContains(t, statehash.New(&adder{}, 0).RestoreFiles(bytes.NewReader(head), nil), "cannot restore")
 }
 
 // TestCloseCancelsHash checks that Close cancels the hash of a large state, and that no hash starts afterwards.
