@@ -116,15 +116,24 @@ func (s *Server) apply(first txn.OpNumber, operations []history.Operation, resul
 
 // Snapshot captures the state, which can then be written concurrently with later operations.
 func (m *stateMachine) Snapshot() (replication.Snapshot, error) {
-	captured := &snapshot{}
-	m.server.loop.Step(func() { captured.state = m.server.state.Snapshot() })
-	return captured, nil
+	s, captured := m.server, snapshot{}
+	s.loop.Step(func() {
+		sizes := s.state.Counters()
+		captured = snapshot{state: s.state.Snapshot(), records: sizes.Versions + sizes.Decisions}
+	})
+	if captured.state.Format() >= history.FormatFiles { // every member has confirmed that it can restore files
+		return &fileSnapshot{snapshot: captured, server: s}, nil
+	}
+	return &captured, nil
 }
 
 // Restore replaces the state with a checkpoint. It ends the current term, so waiting requests fail.
-func (m *stateMachine) Restore(r io.Reader) error {
+func (m *stateMachine) Restore(r io.Reader) error { return m.RestoreFiles(r, nil) }
+
+// RestoreFiles implements replication.FileRestorer.
+func (m *stateMachine) RestoreFiles(head io.Reader, files replication.FileReader) error {
 	s := m.server
-	state, err := readCheckpoint(s.historyOptions(), r)
+	state, err := readCheckpoint(s.historyOptions(), head, files)
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/viewline/viewline/internal/protofield"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"
 )
@@ -36,12 +37,54 @@ func malformedCheckpoint(format string, arguments ...any) error {
 }
 
 // snapshot is an immutable view of the state, which can be written as a checkpoint.
-type snapshot struct{ state *history.Snapshot }
+type snapshot struct {
+	state   *history.Snapshot
+	records int
+}
 
-// WriteTo writes the checkpoint.
-func (s *snapshot) WriteTo(to io.Writer) (int64, error) {
+// WriteTo writes the whole checkpoint as one stream.
+func (s *snapshot) WriteTo(to io.Writer) (int64, error) { return writeRecords(to, s.state.Each) }
+
+// Release does nothing: the snapshot holds only memory.
+func (s *snapshot) Release() {}
+
+// Records returns the number of versions and decisions, by which package statehash limits its cost.
+func (s *snapshot) Records() int { return s.records }
+
+// fileSnapshot is a snapshot of a log with history.FormatFiles. It implements replication.FileSnapshot.
+type fileSnapshot struct {
+	snapshot
+	server *Server
+}
+
+// WriteFiles writes the head, which is a stream of records like that of WriteTo, and the files that have changed.
+func (s *fileSnapshot) WriteFiles(head io.Writer, files replication.FileWriter) error {
+	_, err := writeRecords(head, func(fn func(history.Record) error) error { return s.state.WriteFiles(fileWriter{files}, fn) })
+	if err == nil {
+		s.server.loop.Step(func() { s.server.state.Checkpointed(s.state) })
+	}
+	return err
+}
+
+// fileWriter adapts a replication.FileWriter to history.FileWriter.
+type fileWriter struct{ files replication.FileWriter }
+
+func (w fileWriter) Create(write func(io.Writer) error) ([32]byte, error) {
+	return w.files.Create(write)
+}
+
+func (w fileWriter) Keep(ids ...[32]byte) bool {
+	converted := make([]replication.FileID, len(ids))
+	for i, id := range ids {
+		converted[i] = id
+	}
+	return w.files.Keep(converted...)
+}
+
+// writeRecords writes the records that each produces, and the end record.
+func writeRecords(to io.Writer, each func(func(history.Record) error) error) (int64, error) {
 	w := recordWriter{to: to}
-	err := s.state.Each(func(record history.Record) error {
+	err := each(func(record history.Record) error {
 		if w.writeFast(record) {
 			return w.flushIfFull()
 		}
@@ -62,9 +105,6 @@ func (s *snapshot) WriteTo(to io.Writer) (int64, error) {
 	}
 	return w.bytes, nil
 }
-
-// Release does nothing: the snapshot holds only memory.
-func (s *snapshot) Release() {}
 
 // recordWriter buffers records. Its buffer grows on demand, so a small checkpoint needs little memory.
 type recordWriter struct {
@@ -109,10 +149,15 @@ func (w *recordWriter) flush() error {
 	return err
 }
 
-// readCheckpoint builds a state from the output of WriteTo. Every error that is not the reader's matches ErrCheckpoint.
-func readCheckpoint(options history.Options, r io.Reader) (*history.State, error) {
+// readCheckpoint builds a state from the output of WriteTo or, if files is not nil, of WriteFiles. Every error that is
+// not a reader's matches ErrCheckpoint.
+func readCheckpoint(options history.Options, r io.Reader, files replication.FileReader) (state *history.State, err error) {
 	source := &checkpointSource{reader: bufio.NewReaderSize(r, checkpointBufferBytes)}
-	state, err := history.Restore(options, source.next)
+	if files == nil {
+		state, err = history.Restore(options, source.next)
+	} else {
+		state, err = history.RestoreFiles(options, source.next, func(id [32]byte) (io.ReadCloser, error) { return files.Open(id) })
+	}
 	switch {
 	case errors.Is(err, history.ErrCheckpoint):
 		return nil, fmt.Errorf("%w: %w", ErrCheckpoint, err)
@@ -181,6 +226,10 @@ func checkpointRecord(record history.Record) (*pb.CheckpointRecord, error) {
 		return &pb.CheckpointRecord{Body: &pb.CheckpointRecord_Header{Header: headerMessage(record)}}, nil
 	case history.Object:
 		return &pb.CheckpointRecord{Body: &pb.CheckpointRecord_Object{Object: objectMessage(record)}}, nil
+	case history.VersionFile:
+		return &pb.CheckpointRecord{Body: &pb.CheckpointRecord_VersionFile{VersionFile: &pb.CheckpointFile{Id: record.ID[:]}}}, nil
+	case history.DecisionRun:
+		return &pb.CheckpointRecord{Body: &pb.CheckpointRecord_DecisionRun{DecisionRun: &pb.CheckpointFile{Id: record.ID[:], Replaced: record.Replaced}}}, nil
 	case history.Prepared:
 		return &pb.CheckpointRecord{Body: &pb.CheckpointRecord_Prepared{Prepared: &pb.CheckpointPrepared{
 			Transaction: wire.Transaction(record.Txn), Op: uint64(record.Op),
@@ -232,6 +281,12 @@ func parseCheckpointRecord(message *pb.CheckpointRecord) (history.Record, error)
 		return parseHeader(body.Header)
 	case *pb.CheckpointRecord_Object:
 		return parseObject(body.Object)
+	case *pb.CheckpointRecord_VersionFile:
+		id, err := parseFileID(body.VersionFile)
+		return history.VersionFile{ID: id}, err
+	case *pb.CheckpointRecord_DecisionRun:
+		id, err := parseFileID(body.DecisionRun)
+		return history.DecisionRun{ID: id, Replaced: body.DecisionRun.GetReplaced()}, err
 	case *pb.CheckpointRecord_Prepared:
 		transaction, err := wire.ParseDecided(body.Prepared.GetTransaction())
 		return history.Prepared{Txn: transaction, Op: txn.OpNumber(body.Prepared.GetOp())}, err
@@ -243,6 +298,13 @@ func parseCheckpointRecord(message *pb.CheckpointRecord) (history.Record, error)
 	default:
 		return nil, malformedCheckpoint("unknown record type")
 	}
+}
+
+func parseFileID(message *pb.CheckpointFile) (id replication.FileID, err error) {
+	if len(message.GetId()) != len(id) {
+		return id, malformedCheckpoint("a file ID has %d bytes", len(message.GetId()))
+	}
+	return replication.FileID(message.GetId()), nil
 }
 
 func parseHeader(message *pb.CheckpointHeader) (history.Record, error) {

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 
 	"github.com/tidwall/btree"
 
@@ -96,12 +98,20 @@ func (Decision) record()  {}
 func (ReadStamp) record() {}
 
 // Snapshot is the state at one point in the log. One goroutine may read it while others continue to call Apply.
-type Snapshot struct{ data snapshotData }
+type Snapshot struct {
+	data snapshotData
+
+	// The remaining fields serve WriteFiles.
+	source         *State
+	journal        journal
+	compactedBytes int64
+	written        []layout // the result, for journal.layouts
+}
 
 // snapshotData is what a checkpoint holds and what the hash covers. Everything else in a State is derived from it.
 type snapshotData struct {
 	header  Header
-	order   *btree.BTreeG[orderEntry]
+	order   *btree.BTreeG[orderEntry] // may be nil; see eachObject
 	objects pages[object]
 	line    *btree.BTreeG[lineEntry]
 	records recordSnapshot
@@ -123,9 +133,14 @@ func (s *State) snapshotData() snapshotData {
 // concurrently with other methods.
 func (s *State) Snapshot() *Snapshot {
 	c := s.snapshotData()
-	c.order, c.objects = c.order.Copy(), s.objects.pages.copy()
+	c.order, c.objects = nil, s.objects.pages.copy()
+	if s.format < FormatFiles {
+		c.order = s.objects.order.Copy()
+	} else {
+		s.versions.journal.start()
+	}
 	c.line, c.records = c.line.Copy(), s.records.snapshot()
-	return &Snapshot{data: c}
+	return &Snapshot{data: c, source: s, journal: s.versions.journal, compactedBytes: s.versions.compactedBytes}
 }
 
 // Applied returns the op-number at which the snapshot was taken.
@@ -142,8 +157,7 @@ func (c *snapshotData) each(fn func(Record) error) error {
 	var reads []ReadStamp
 	var versions []Version // reused for all keys
 	var err error
-	c.order.Scan(func(n orderEntry) bool {
-		o := c.objects.at(n.number)
+	c.eachObject(func(o *object) bool {
 		if o.readTS != 0 {
 			reads = append(reads, ReadStamp{OID: o.oid, TS: o.readTS})
 		}
@@ -162,6 +176,27 @@ func (c *snapshotData) each(fn func(Record) error) error {
 		}
 	}
 	return nil
+}
+
+// eachObject calls fn for the objects in key order, until fn returns false. From FormatFiles on it sorts the keys of a
+// snapshot. Checkpoints no longer need the order, and sharing the index would make most inserts copy a node of it.
+func (c *snapshotData) eachObject(fn func(*object) bool) {
+	if c.order != nil {
+		c.order.Scan(func(n orderEntry) bool { return fn(c.objects.at(n.number)) })
+		return
+	}
+	sorted := make([]orderEntry, 0, len(c.objects.all)*pageItems)
+	for number := range uint32(cap(sorted)) {
+		if oid := c.objects.at(number).oid; oid != "" {
+			sorted = append(sorted, orderEntry{oid: oid, number: number})
+		}
+	}
+	slices.SortFunc(sorted, func(a, b orderEntry) int { return strings.Compare(a.oid, b.oid) })
+	for _, n := range sorted {
+		if !fn(c.objects.at(n.number)) {
+			return
+		}
+	}
 }
 
 // eachRecord passes a key's versions to fn as one or more records. It builds them in buffer and returns that for reuse.
@@ -227,11 +262,15 @@ func (r *recordEntry) decision(ownShard []txn.ShardID) (Decision, bool) {
 // Restore builds a state from the records of a Snapshot. next returns them in order, and then io.EOF. Errors are
 // ErrCheckpoint, ErrOptions and those of next. Data that the records point to must not be changed later.
 func Restore(options Options, next func() (Record, error)) (*State, error) {
+	return restoreRecords(options, next, nil)
+}
+
+func restoreRecords(options Options, next func() (Record, error), files *fileLoader) (*State, error) {
 	s, err := New(options)
 	if err != nil {
 		return nil, err
 	}
-	r := restorer{state: s}
+	r := restorer{state: s, files: files}
 	s.versions.loading = true
 	for {
 		record, err := next()
@@ -252,6 +291,7 @@ func Restore(options Options, next func() (Record, error)) (*State, error) {
 // have produced, or an error.
 type restorer struct {
 	state *State
+	files *fileLoader // nil unless the records are those of a head
 	count int
 	stage int // of the last record; the record types must come in order
 
@@ -277,8 +317,10 @@ func (r *restorer) add(record Record) error {
 		return r.header(record)
 	case Object:
 		return r.inStage(1, func() error { return r.object(record) })
+	case VersionFile:
+		return r.inStage(1, func() error { return r.versionFile(record) })
 	case DecisionRun:
-		return r.inStage(2, func() error { return r.state.restoreRun(record) })
+		return r.inStage(2, func() error { return r.decisionRun(record) })
 	case Prepared:
 		return r.inStage(3, func() error { return r.prepared(record) })
 	case Decision:
@@ -294,8 +336,10 @@ func (r *restorer) inStage(stage int, take func() error) error {
 	if stage < r.stage {
 		return checkpointError("record %d is out of order", r.count)
 	}
-	if stage > 1 {
-		r.install()
+	if stage > 1 && r.stage <= 1 {
+		if err := r.finishVersions(); err != nil {
+			return err
+		}
 	}
 	r.stage = stage
 	return take()
@@ -305,9 +349,38 @@ func (r *restorer) finish() error {
 	if r.count == 0 {
 		return checkpointError("no header")
 	}
+	if r.stage > 1 {
+		return nil
+	}
+	return r.finishVersions()
+}
+
+// finishVersions is called once, after the last Object or VersionFile.
+func (r *restorer) finishVersions() error {
 	r.install()
+	if r.files != nil {
+		if err := r.files.finish(); err != nil {
+			return err
+		}
+	}
 	r.state.versions.finishLoading()
 	return nil
+}
+
+func (r *restorer) versionFile(file VersionFile) error {
+	if r.files == nil {
+		return checkpointError("it is the head of a checkpoint of files")
+	}
+	return r.files.load(r.state, file.ID)
+}
+
+func (r *restorer) decisionRun(run DecisionRun) (err error) {
+	if r.files != nil {
+		if run.Data, err = r.files.readAll(run.ID); err != nil {
+			return err
+		}
+	}
+	return r.state.restoreRun(run)
 }
 
 func (r *restorer) header(h Header) error {
@@ -338,6 +411,9 @@ func (r *restorer) header(h Header) error {
 }
 
 func (r *restorer) object(o Object) error {
+	if r.files != nil {
+		return checkpointError("the head has the versions of %q", o.OID)
+	}
 	if txn.CheckOID(o.OID) != nil || len(o.Versions) == 0 {
 		return checkpointError("an invalid key, or a key without versions")
 	}

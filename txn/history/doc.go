@@ -30,6 +30,8 @@
 //   - version horizon, record horizon: older versions are compacted, and older records are dropped. Both stay at or
 //     below the threshold ([Advance]).
 //
+// A [Snapshot] is written as one stream of records (checkpoint.go), or as a head and immutable files (files.go).
+//
 // rules.go lists the safety rules, each of which has a test that fails without it.
 //
 // The package has no goroutines, clock or I/O. A State and its Primary must be used by one goroutine at a time. The

@@ -33,6 +33,8 @@ const (
 	FormatTags = 5
 	// FormatManyDecisions is the first format in which a shard keeps up to ManyDecisionsMaxDefault records.
 	FormatManyDecisions = 5
+	// FormatFiles is the first format in which a checkpoint may be a head and immutable files.
+	FormatFiles = 5
 )
 
 // FormatForPlan returns the first format in which AssignSlots may have the given plan.

@@ -75,7 +75,7 @@ func checkAccessLists(t testing.TB, l *line) {
 
 func checkVersions(t testing.TB, s *State) {
 	t.Helper()
-	count, bytes, values, names := 0, int64(0), int64(0), int64(0)
+	count, bytes, values, names, compacted := 0, int64(0), int64(0), int64(0), int64(0)
 	recent, expiries := map[recentVersion]bool{}, []timeEntry(nil)
 	for _, list := range s.versions.recent {
 		for _, v := range list {
@@ -114,6 +114,7 @@ func checkVersions(t testing.TB, s *State) {
 				} else {
 					require.True(t, s.versions.isCompacted(&v), "a tombstone below the horizon")
 					old++
+					compacted += fileBytes(o.oid, &v)
 				}
 				require.LessOrEqual(t, v.installed, s.applied)
 			}
@@ -127,6 +128,7 @@ func checkVersions(t testing.TB, s *State) {
 	require.Equal(t, count, s.versions.count)
 	require.Equal(t, bytes, s.versions.recentBytes)
 	require.Equal(t, values, s.versions.valueBytes)
+	require.Equal(t, compacted, s.versions.compactedBytes)
 	require.Equal(t, names, s.objects.keyBytes)
 	require.Equal(t, s.objects.order.Len(), len(s.objects.numbers))
 }

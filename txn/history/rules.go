@@ -130,6 +130,14 @@ const (
 	RuleCutAtHorizon
 	// RuleDecisionsMaxOfFormat: the limit on records rises with the log's format, so that all releases apply it alike.
 	RuleDecisionsMaxOfFormat
+	// RuleStoredFiles: a checkpoint extends an earlier one only if the storage still has its files.
+	RuleStoredFiles
+	// RuleRecentDeltas: a new base file replaces only the delta files that have no write above its horizon.
+	RuleRecentDeltas
+	// RuleSkipWritesInBase: restoring skips the writes of delta files that the base file contains.
+	RuleSkipWritesInBase
+	// RuleReplayCompactions: restoring compacts at the same horizons as Apply did.
+	RuleReplayCompactions
 
 	ruleCount
 )

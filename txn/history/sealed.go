@@ -259,7 +259,7 @@ func (s *sealedRecords) bytes() int64 {
 // DecisionRun is a packed set of decisions. In a checkpoint of files it takes the place of their Decision records, and
 // precedes the Prepared records. Which decisions are in which run differs between replicas.
 type DecisionRun struct {
-	// ID is the SHA-256 of Data. Restore ignores it.
+	// ID is the SHA-256 of Data. Restore ignores it, and RestoreFiles reads Data from the file with this ID.
 	ID [sha256.Size]byte
 	// Data is the content of the run's file. It never changes.
 	Data []byte

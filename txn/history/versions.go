@@ -21,6 +21,9 @@ type versionStore struct {
 	horizon     txn.Timestamp
 	recentBytes int64 // of the versions above the horizon
 	valueBytes  int64 // of all values
+	// compactedBytes is the approximate size of the versions at or below the horizon in a base file.
+	compactedBytes int64
+	journal        journal
 
 	expiries timeIndex // of key numbers, by the timestamp of the expiry
 	absent   version   // a delete, returned for a key without a version
@@ -159,6 +162,9 @@ func (s *versionStore) install(oid string, w Version) {
 	if !w.isPlainPut() {
 		s.evaluate(&v, &w, o, newest)
 	}
+	if s.journal.started() {
+		s.journal.add(change{oid: o.oid, Version: v.write()})
+	}
 	replaced, added := o.install(v)
 	if added {
 		s.count++
@@ -172,6 +178,8 @@ func (s *versionStore) install(oid string, w Version) {
 		bytes := versionBytes(oid, &v)
 		s.addRecent(recentVersion{ts: v.ts, number: number, bytes: uint32(bytes)}, added)
 		s.recentBytes += bytes
+	} else {
+		s.compactedBytes += fileBytes(oid, &v)
 	}
 }
 
@@ -249,12 +257,25 @@ func (o *object) replace(i int, blocks ...[]version) {
 // versionBytes is the approximate memory use of a version.
 func versionBytes(oid string, v *version) int64 { return int64(entryBytes+len(oid)) + v.size() }
 
+// fileBytes is the approximate size of a version in a base file.
+func fileBytes(oid string, v *version) int64 { return int64(fileEntryBytes+len(oid)) + v.size() }
+
 // compact raises the horizon and merges each key's versions at or below it into one Put. The Put keeps the highest
 // op-number at which any of them was installed, because a read from before that operation may have missed one. A
 // tombstone or an expired value is dropped entirely, because an absent key reads the same.
 func (s *versionStore) compact(horizon txn.Timestamp) {
+	count, recentBytes := s.count, s.recentBytes
 	s.horizon = horizon
 	s.compactExpired()
+	s.compactRecent(horizon)
+	if s.journal.started() && (s.count != count || s.recentBytes != recentBytes) { // an idle shard records nothing
+		s.journal.add(change{Version: Version{TS: horizon}})
+		s.journal.limit(s.compactedBytes + s.recentBytes + journalSlackBytes)
+	}
+}
+
+// compactRecent compacts the keys that have a version in recent at or below the horizon.
+func (s *versionStore) compactRecent(horizon txn.Timestamp) {
 	for len(s.recent) > 0 && s.recent[0][0].bucket() <= (recentVersion{ts: horizon}).bucket() {
 		left := s.recent[0][:0]
 		for _, v := range s.recent[0] {
@@ -263,6 +284,7 @@ func (s *versionStore) compact(horizon txn.Timestamp) {
 				continue
 			}
 			s.recentBytes -= int64(v.bytes)
+			s.compactedBytes += int64(v.bytes) - entryBytes + fileEntryBytes
 			s.compactObject(v.number)
 		}
 		if len(left) > 0 {
@@ -295,6 +317,7 @@ func (s *versionStore) compactObject(number uint32) {
 				installed = 0
 			}
 			s.valueBytes -= merged.size()
+			s.compactedBytes -= fileBytes(o.oid, merged)
 			s.moveExpiry(number, merged.expiry(), 0)
 		}
 	}
@@ -303,6 +326,7 @@ func (s *versionStore) compactObject(number uint32) {
 		compacted.installed = installed // rule: FoldKeepsInstalled
 		s.count++
 		s.valueBytes += compacted.size()
+		s.compactedBytes += fileBytes(o.oid, &compacted)
 		s.moveExpiry(number, 0, compacted.expiry())
 		left = append(left, compacted)
 	}

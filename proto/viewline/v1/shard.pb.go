@@ -1738,6 +1738,8 @@ type CheckpointRecord struct {
 	//	*CheckpointRecord_Decision
 	//	*CheckpointRecord_ReadStamp
 	//	*CheckpointRecord_End
+	//	*CheckpointRecord_VersionFile
+	//	*CheckpointRecord_DecisionRun
 	Body          isCheckpointRecord_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1834,6 +1836,24 @@ func (x *CheckpointRecord) GetEnd() *CheckpointEnd {
 	return nil
 }
 
+func (x *CheckpointRecord) GetVersionFile() *CheckpointFile {
+	if x != nil {
+		if x, ok := x.Body.(*CheckpointRecord_VersionFile); ok {
+			return x.VersionFile
+		}
+	}
+	return nil
+}
+
+func (x *CheckpointRecord) GetDecisionRun() *CheckpointFile {
+	if x != nil {
+		if x, ok := x.Body.(*CheckpointRecord_DecisionRun); ok {
+			return x.DecisionRun
+		}
+	}
+	return nil
+}
+
 type isCheckpointRecord_Body interface {
 	isCheckpointRecord_Body()
 }
@@ -1862,6 +1882,14 @@ type CheckpointRecord_End struct {
 	End *CheckpointEnd `protobuf:"bytes,6,opt,name=end,proto3,oneof"`
 }
 
+type CheckpointRecord_VersionFile struct {
+	VersionFile *CheckpointFile `protobuf:"bytes,7,opt,name=version_file,json=versionFile,proto3,oneof"` // only in the head of a checkpoint of files; since log format 5
+}
+
+type CheckpointRecord_DecisionRun struct {
+	DecisionRun *CheckpointFile `protobuf:"bytes,8,opt,name=decision_run,json=decisionRun,proto3,oneof"` // likewise
+}
+
 func (*CheckpointRecord_Header) isCheckpointRecord_Body() {}
 
 func (*CheckpointRecord_Object) isCheckpointRecord_Body() {}
@@ -1873,6 +1901,10 @@ func (*CheckpointRecord_Decision) isCheckpointRecord_Body() {}
 func (*CheckpointRecord_ReadStamp) isCheckpointRecord_Body() {}
 
 func (*CheckpointRecord_End) isCheckpointRecord_Body() {}
+
+func (*CheckpointRecord_VersionFile) isCheckpointRecord_Body() {}
+
+func (*CheckpointRecord_DecisionRun) isCheckpointRecord_Body() {}
 
 type CheckpointHeader struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
@@ -2378,6 +2410,59 @@ func (x *CheckpointReadStamp) GetTimestamp() uint64 {
 	return 0
 }
 
+// CheckpointFile names an immutable file of a checkpoint.
+type CheckpointFile struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`             // the SHA-256 of the file
+	Replaced      []byte                 `protobuf:"bytes,2,opt,name=replaced,proto3" json:"replaced,omitempty"` // of a decision run: a bitmap of the rows that are no longer current
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckpointFile) Reset() {
+	*x = CheckpointFile{}
+	mi := &file_viewline_v1_shard_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckpointFile) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckpointFile) ProtoMessage() {}
+
+func (x *CheckpointFile) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_shard_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckpointFile.ProtoReflect.Descriptor instead.
+func (*CheckpointFile) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *CheckpointFile) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *CheckpointFile) GetReplaced() []byte {
+	if x != nil {
+		return x.Replaced
+	}
+	return nil
+}
+
 // CheckpointEnd is the last record; records is the number of records before it.
 type CheckpointEnd struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2388,7 +2473,7 @@ type CheckpointEnd struct {
 
 func (x *CheckpointEnd) Reset() {
 	*x = CheckpointEnd{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[30]
+	mi := &file_viewline_v1_shard_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2400,7 +2485,7 @@ func (x *CheckpointEnd) String() string {
 func (*CheckpointEnd) ProtoMessage() {}
 
 func (x *CheckpointEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[30]
+	mi := &file_viewline_v1_shard_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2413,7 +2498,7 @@ func (x *CheckpointEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointEnd.ProtoReflect.Descriptor instead.
 func (*CheckpointEnd) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{30}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CheckpointEnd) GetRecords() uint64 {
@@ -2556,7 +2641,7 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\averdict\x18\x01 \x01(\v2\x14.viewline.v1.VerdictR\averdict\x12\x1f\n" +
 	"\vtook_effect\x18\x02 \x01(\bR\n" +
 	"tookEffect\x120\n" +
-	"\x04each\x18\x03 \x03(\v2\x1c.viewline.v1.OperationResultR\x04each\"\xfd\x02\n" +
+	"\x04each\x18\x03 \x03(\v2\x1c.viewline.v1.OperationResultR\x04each\"\x81\x04\n" +
 	"\x10CheckpointRecord\x127\n" +
 	"\x06header\x18\x01 \x01(\v2\x1d.viewline.v1.CheckpointHeaderH\x00R\x06header\x127\n" +
 	"\x06object\x18\x02 \x01(\v2\x1d.viewline.v1.CheckpointObjectH\x00R\x06object\x12=\n" +
@@ -2564,7 +2649,9 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\bdecision\x18\x04 \x01(\v2\x1f.viewline.v1.CheckpointDecisionH\x00R\bdecision\x12A\n" +
 	"\n" +
 	"read_stamp\x18\x05 \x01(\v2 .viewline.v1.CheckpointReadStampH\x00R\treadStamp\x12.\n" +
-	"\x03end\x18\x06 \x01(\v2\x1a.viewline.v1.CheckpointEndH\x00R\x03endB\x06\n" +
+	"\x03end\x18\x06 \x01(\v2\x1a.viewline.v1.CheckpointEndH\x00R\x03end\x12@\n" +
+	"\fversion_file\x18\a \x01(\v2\x1b.viewline.v1.CheckpointFileH\x00R\vversionFile\x12@\n" +
+	"\fdecision_run\x18\b \x01(\v2\x1b.viewline.v1.CheckpointFileH\x00R\vdecisionRunB\x06\n" +
 	"\x04body\"\xa2\x04\n" +
 	"\x10CheckpointHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
@@ -2610,7 +2697,10 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x02op\x18\a \x01(\x04R\x02op\"E\n" +
 	"\x13CheckpointReadStamp\x12\x10\n" +
 	"\x03oid\x18\x01 \x01(\fR\x03oid\x12\x1c\n" +
-	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\")\n" +
+	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"<\n" +
+	"\x0eCheckpointFile\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1a\n" +
+	"\breplaced\x18\x02 \x01(\fR\breplaced\")\n" +
 	"\rCheckpointEnd\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords*Q\n" +
 	"\bReadMode\x12\x19\n" +
@@ -2631,7 +2721,7 @@ func file_viewline_v1_shard_proto_rawDescGZIP() []byte {
 }
 
 var file_viewline_v1_shard_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_viewline_v1_shard_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_viewline_v1_shard_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_viewline_v1_shard_proto_goTypes = []any{
 	(ReadMode)(0),                 // 0: viewline.v1.ReadMode
 	(*ReadRequest)(nil),           // 1: viewline.v1.ReadRequest
@@ -2664,64 +2754,67 @@ var file_viewline_v1_shard_proto_goTypes = []any{
 	(*CheckpointPrepared)(nil),    // 28: viewline.v1.CheckpointPrepared
 	(*CheckpointDecision)(nil),    // 29: viewline.v1.CheckpointDecision
 	(*CheckpointReadStamp)(nil),   // 30: viewline.v1.CheckpointReadStamp
-	(*CheckpointEnd)(nil),         // 31: viewline.v1.CheckpointEnd
-	(*NameRange)(nil),             // 32: viewline.v1.NameRange
-	(*Attempt)(nil),               // 33: viewline.v1.Attempt
-	(*Transaction)(nil),           // 34: viewline.v1.Transaction
-	(*TxnID)(nil),                 // 35: viewline.v1.TxnID
-	(*Placement)(nil),             // 36: viewline.v1.Placement
-	(*Verdict)(nil),               // 37: viewline.v1.Verdict
-	(WriteKind)(0),                // 38: viewline.v1.WriteKind
-	(Status)(0),                   // 39: viewline.v1.Status
-	(Reason)(0),                   // 40: viewline.v1.Reason
+	(*CheckpointFile)(nil),        // 31: viewline.v1.CheckpointFile
+	(*CheckpointEnd)(nil),         // 32: viewline.v1.CheckpointEnd
+	(*NameRange)(nil),             // 33: viewline.v1.NameRange
+	(*Attempt)(nil),               // 34: viewline.v1.Attempt
+	(*Transaction)(nil),           // 35: viewline.v1.Transaction
+	(*TxnID)(nil),                 // 36: viewline.v1.TxnID
+	(*Placement)(nil),             // 37: viewline.v1.Placement
+	(*Verdict)(nil),               // 38: viewline.v1.Verdict
+	(WriteKind)(0),                // 39: viewline.v1.WriteKind
+	(Status)(0),                   // 40: viewline.v1.Status
+	(Reason)(0),                   // 41: viewline.v1.Reason
 }
 var file_viewline_v1_shard_proto_depIdxs = []int32{
 	0,  // 0: viewline.v1.ReadRequest.mode:type_name -> viewline.v1.ReadMode
 	2,  // 1: viewline.v1.ReadResponse.values:type_name -> viewline.v1.Value
 	2,  // 2: viewline.v1.SnapshotResponse.values:type_name -> viewline.v1.Value
 	2,  // 3: viewline.v1.ScanResponse.values:type_name -> viewline.v1.Value
-	32, // 4: viewline.v1.WatchRequest.ranges:type_name -> viewline.v1.NameRange
+	33, // 4: viewline.v1.WatchRequest.ranges:type_name -> viewline.v1.NameRange
 	10, // 5: viewline.v1.WatchRequest.last:type_name -> viewline.v1.Change
 	10, // 6: viewline.v1.WatchResponse.changes:type_name -> viewline.v1.Change
-	33, // 7: viewline.v1.WatchResponse.undecided:type_name -> viewline.v1.Attempt
-	34, // 8: viewline.v1.PrepareTxnRequest.transaction:type_name -> viewline.v1.Transaction
-	34, // 9: viewline.v1.CommitOnePhaseRequest.transaction:type_name -> viewline.v1.Transaction
-	33, // 10: viewline.v1.CommitTxnRequest.attempt:type_name -> viewline.v1.Attempt
-	33, // 11: viewline.v1.CommitManyRequest.attempts:type_name -> viewline.v1.Attempt
-	33, // 12: viewline.v1.AbortTxnRequest.attempt:type_name -> viewline.v1.Attempt
-	33, // 13: viewline.v1.FenceRequest.attempt:type_name -> viewline.v1.Attempt
-	35, // 14: viewline.v1.EndTxnRequest.ids:type_name -> viewline.v1.TxnID
+	34, // 7: viewline.v1.WatchResponse.undecided:type_name -> viewline.v1.Attempt
+	35, // 8: viewline.v1.PrepareTxnRequest.transaction:type_name -> viewline.v1.Transaction
+	35, // 9: viewline.v1.CommitOnePhaseRequest.transaction:type_name -> viewline.v1.Transaction
+	34, // 10: viewline.v1.CommitTxnRequest.attempt:type_name -> viewline.v1.Attempt
+	34, // 11: viewline.v1.CommitManyRequest.attempts:type_name -> viewline.v1.Attempt
+	34, // 12: viewline.v1.AbortTxnRequest.attempt:type_name -> viewline.v1.Attempt
+	34, // 13: viewline.v1.FenceRequest.attempt:type_name -> viewline.v1.Attempt
+	36, // 14: viewline.v1.EndTxnRequest.ids:type_name -> viewline.v1.TxnID
 	14, // 15: viewline.v1.ShardOperation.commit_many:type_name -> viewline.v1.CommitManyRequest
 	20, // 16: viewline.v1.ShardOperation.lead_operation:type_name -> viewline.v1.LeadOperation
-	34, // 17: viewline.v1.ShardOperation.prepare_txn:type_name -> viewline.v1.Transaction
-	34, // 18: viewline.v1.ShardOperation.commit_one_phase:type_name -> viewline.v1.Transaction
-	33, // 19: viewline.v1.ShardOperation.commit_txn:type_name -> viewline.v1.Attempt
-	33, // 20: viewline.v1.ShardOperation.abort_txn:type_name -> viewline.v1.Attempt
+	35, // 17: viewline.v1.ShardOperation.prepare_txn:type_name -> viewline.v1.Transaction
+	35, // 18: viewline.v1.ShardOperation.commit_one_phase:type_name -> viewline.v1.Transaction
+	34, // 19: viewline.v1.ShardOperation.commit_txn:type_name -> viewline.v1.Attempt
+	34, // 20: viewline.v1.ShardOperation.abort_txn:type_name -> viewline.v1.Attempt
 	16, // 21: viewline.v1.ShardOperation.fence:type_name -> viewline.v1.FenceRequest
 	17, // 22: viewline.v1.ShardOperation.end_txn:type_name -> viewline.v1.EndTxnRequest
 	21, // 23: viewline.v1.ShardOperation.advance:type_name -> viewline.v1.AdvanceOperation
 	22, // 24: viewline.v1.ShardOperation.own:type_name -> viewline.v1.OwnOperation
-	36, // 25: viewline.v1.OwnOperation.placement:type_name -> viewline.v1.Placement
-	37, // 26: viewline.v1.OperationResult.verdict:type_name -> viewline.v1.Verdict
+	37, // 25: viewline.v1.OwnOperation.placement:type_name -> viewline.v1.Placement
+	38, // 26: viewline.v1.OperationResult.verdict:type_name -> viewline.v1.Verdict
 	23, // 27: viewline.v1.OperationResult.each:type_name -> viewline.v1.OperationResult
 	25, // 28: viewline.v1.CheckpointRecord.header:type_name -> viewline.v1.CheckpointHeader
 	27, // 29: viewline.v1.CheckpointRecord.object:type_name -> viewline.v1.CheckpointObject
 	28, // 30: viewline.v1.CheckpointRecord.prepared:type_name -> viewline.v1.CheckpointPrepared
 	29, // 31: viewline.v1.CheckpointRecord.decision:type_name -> viewline.v1.CheckpointDecision
 	30, // 32: viewline.v1.CheckpointRecord.read_stamp:type_name -> viewline.v1.CheckpointReadStamp
-	31, // 33: viewline.v1.CheckpointRecord.end:type_name -> viewline.v1.CheckpointEnd
-	36, // 34: viewline.v1.CheckpointHeader.placement:type_name -> viewline.v1.Placement
-	38, // 35: viewline.v1.CheckpointVersion.kind:type_name -> viewline.v1.WriteKind
-	26, // 36: viewline.v1.CheckpointObject.versions:type_name -> viewline.v1.CheckpointVersion
-	34, // 37: viewline.v1.CheckpointPrepared.transaction:type_name -> viewline.v1.Transaction
-	33, // 38: viewline.v1.CheckpointDecision.attempt:type_name -> viewline.v1.Attempt
-	39, // 39: viewline.v1.CheckpointDecision.status:type_name -> viewline.v1.Status
-	40, // 40: viewline.v1.CheckpointDecision.reason:type_name -> viewline.v1.Reason
-	41, // [41:41] is the sub-list for method output_type
-	41, // [41:41] is the sub-list for method input_type
-	41, // [41:41] is the sub-list for extension type_name
-	41, // [41:41] is the sub-list for extension extendee
-	0,  // [0:41] is the sub-list for field type_name
+	32, // 33: viewline.v1.CheckpointRecord.end:type_name -> viewline.v1.CheckpointEnd
+	31, // 34: viewline.v1.CheckpointRecord.version_file:type_name -> viewline.v1.CheckpointFile
+	31, // 35: viewline.v1.CheckpointRecord.decision_run:type_name -> viewline.v1.CheckpointFile
+	37, // 36: viewline.v1.CheckpointHeader.placement:type_name -> viewline.v1.Placement
+	39, // 37: viewline.v1.CheckpointVersion.kind:type_name -> viewline.v1.WriteKind
+	26, // 38: viewline.v1.CheckpointObject.versions:type_name -> viewline.v1.CheckpointVersion
+	35, // 39: viewline.v1.CheckpointPrepared.transaction:type_name -> viewline.v1.Transaction
+	34, // 40: viewline.v1.CheckpointDecision.attempt:type_name -> viewline.v1.Attempt
+	40, // 41: viewline.v1.CheckpointDecision.status:type_name -> viewline.v1.Status
+	41, // 42: viewline.v1.CheckpointDecision.reason:type_name -> viewline.v1.Reason
+	43, // [43:43] is the sub-list for method output_type
+	43, // [43:43] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_shard_proto_init() }
@@ -2750,6 +2843,8 @@ func file_viewline_v1_shard_proto_init() {
 		(*CheckpointRecord_Decision)(nil),
 		(*CheckpointRecord_ReadStamp)(nil),
 		(*CheckpointRecord_End)(nil),
+		(*CheckpointRecord_VersionFile)(nil),
+		(*CheckpointRecord_DecisionRun)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2757,7 +2852,7 @@ func file_viewline_v1_shard_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_viewline_v1_shard_proto_rawDesc), len(file_viewline_v1_shard_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   31,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

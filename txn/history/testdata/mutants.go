@@ -32,3 +32,6 @@ func (v *validator) ignoredID() txn.TxnID {
 	}
 	return v.txn.ID
 }
+
+func (w versionWriter) omits(rule omit.Rule) bool { return w.source.omits(rule) }
+func (l *fileLoader) omits(rule omit.Rule) bool   { return l.state.omits(rule) }

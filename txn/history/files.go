@@ -1,0 +1,390 @@
+package history
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"io"
+	"slices"
+
+	"github.com/viewline/viewline/txn"
+)
+
+// From FormatFiles on, a checkpoint can be a head and immutable files, which consecutive checkpoints share. Each
+// run of decisions (sealed.go) is a file.
+//
+// The versions are in a base file and in delta files. The base file has every key as compacted at one horizon. A delta
+// file has the writes and compactions of one checkpoint interval, in log order. Restoring loads the base and replays
+// the deltas, without the writes that the base contains. Compactions are replayed too, because the op-number of a
+// compacted version depends on the horizons at which they ran.
+//
+// The base is rewritten when that at least halves the size of the files that it replaces. Base files therefore take
+// no more writing than delta files, and loading new keys causes no rewrite at all.
+
+const (
+	// deltaFilesMax limits the delta files of a checkpoint. At the limit, all versions are written again.
+	deltaFilesMax = 512
+	// fileEntryBytes is the approximate size of a write in a file, without its key and value.
+	fileEntryBytes = 16
+)
+
+// VersionFile is a record of a head that names a base or delta file.
+type VersionFile struct{ ID [32]byte }
+
+func (VersionFile) record() {}
+
+// FileWriter collects the files of one checkpoint. Its methods are those of replication.FileWriter.
+type FileWriter interface {
+	Create(write func(io.Writer) error) ([32]byte, error)
+	Keep(ids ...[32]byte) bool
+}
+
+// layout describes the base and delta files of one checkpoint. It is immutable.
+type layout struct {
+	base  basePoint
+	files []storedFile    // the base file, then the delta files in log order
+	end   journalPosition // the first change that the files lack
+}
+
+type storedFile struct {
+	id     [32]byte
+	bytes  int64
+	newest txn.Timestamp // the highest timestamp of a write; 0 for a base file
+}
+
+// basePoint is the version horizon and the op-number of the state from which a base file was written.
+type basePoint struct {
+	horizon txn.Timestamp
+	applied txn.OpNumber
+}
+
+// contains reports whether the base includes the effect of a change.
+func (b basePoint) contains(c *change) bool { return c.TS <= b.horizon && c.Installed <= b.applied }
+
+// Format returns the format of the log at the time of the snapshot.
+func (snap *Snapshot) Format() uint32 { return snap.data.header.Format }
+
+// WriteFiles writes the snapshot as a checkpoint of files, which needs FormatFiles. It passes the records of the head
+// to head: one Header, then VersionFile records, DecisionRun records without Data, Prepared records, and the Decision
+// records that are in no run. Pass the snapshot to State.Checkpointed afterwards.
+func (snap *Snapshot) WriteFiles(files FileWriter, head func(Record) error) error {
+	if snap.Format() < FormatFiles {
+		return checkpointError("log format %d has no checkpoint files", snap.Format())
+	}
+	w := versionWriter{Snapshot: snap, files: files}
+	written, err := w.write()
+	if err != nil {
+		return err
+	}
+	if err := head(snap.data.header); err != nil {
+		return err
+	}
+	for _, file := range written[0].files {
+		if err := head(VersionFile{ID: file.id}); err != nil {
+			return err
+		}
+	}
+	for _, run := range snap.data.records.runs() {
+		if err := storeRun(files, run); err != nil {
+			return err
+		}
+		if err := head(DecisionRun{ID: run.ID, Replaced: run.Replaced}); err != nil {
+			return err
+		}
+	}
+	if err := snap.data.eachTransaction(head, openRecords); err != nil {
+		return err
+	}
+	snap.written = written
+	return nil
+}
+
+func storeRun(files FileWriter, run DecisionRun) error {
+	if files.Keep(run.ID) {
+		return nil
+	}
+	_, err := files.Create(func(to io.Writer) error {
+		_, err := to.Write(run.Data)
+		return err
+	})
+	return err
+}
+
+// Checkpointed lets later snapshots reuse the files that snap.WriteFiles has written. It ignores a snapshot of another
+// state.
+func (s *State) Checkpointed(snap *Snapshot) {
+	if snap.source == s && snap.written != nil {
+		s.versions.journal.layouts = snap.written
+	}
+}
+
+// versionWriter writes the base and delta files of a snapshot.
+type versionWriter struct {
+	*Snapshot
+	files FileWriter
+}
+
+// write returns the new layout, followed by the one that it extends, if any.
+func (w versionWriter) write() ([]layout, error) {
+	for _, previous := range w.journal.layouts {
+		if len(previous.files) > deltaFilesMax {
+			break
+		}
+		kept, rebase := w.plan(previous)
+		ids := make([][32]byte, len(kept))
+		for i := range kept {
+			ids[i] = kept[i].id
+		}
+		if !w.files.Keep(ids...) { // rule: StoredFiles
+			continue
+		}
+		next := layout{base: previous.base, files: kept, end: w.journal.end}
+		err := w.extend(&next, rebase, func(fn func(*change) error) error { return previous.end.each(next.end, fn) })
+		return []layout{next, previous}, err
+	}
+	next := layout{end: w.journal.end}
+	err := w.extend(&next, true, w.eachVersion)
+	return []layout{next}, err
+}
+
+// plan returns the files of the previous checkpoint that the next one needs, and whether it rewrites the base.
+func (w versionWriter) plan(previous layout) (kept []storedFile, rebase bool) {
+	horizon, obsolete := w.data.header.VersionHorizon, int64(0)
+	for _, file := range previous.files {
+		if file.newest > horizon { // rule: RecentDeltas
+			kept = append(kept, file)
+		} else {
+			obsolete += file.bytes
+		}
+	}
+	// A new base also replaces the changes at or below the horizon that are not written yet.
+	_ = previous.end.each(w.journal.end, func(c *change) error {
+		if c.TS <= horizon {
+			obsolete += int64(fileEntryBytes + len(c.oid) + len(c.Value))
+		}
+		return nil
+	})
+	if obsolete >= 2*(w.compactedBytes+2*fileEntryBytes) { // an empty base file is not quite empty
+		return kept, true
+	}
+	return slices.Clone(previous.files), false
+}
+
+// extend adds a new base file to a layout if rebase is set, and a delta file if the base lacks any of the changes.
+func (w versionWriter) extend(l *layout, rebase bool, changes func(func(*change) error) error) error {
+	if rebase {
+		l.base = basePoint{horizon: w.data.header.VersionHorizon, applied: w.Applied()}
+		base, err := w.create(func(e *fileEncoder) error {
+			e.base(l.base)
+			return w.eachCompacted(e.change)
+		})
+		if err != nil {
+			return err
+		}
+		l.files = slices.Insert(l.files, 0, base)
+	}
+	found := errors.New("found")
+	if changes(func(c *change) error {
+		if l.base.contains(c) {
+			return nil
+		}
+		return found
+	}) == nil {
+		return nil
+	}
+	newest := txn.Timestamp(0)
+	delta, err := w.create(func(e *fileEncoder) error {
+		return changes(func(c *change) error {
+			if l.base.contains(c) {
+				return nil
+			}
+			newest = max(newest, c.TS)
+			return e.change(c)
+		})
+	})
+	delta.newest = newest
+	l.files = append(l.files, delta)
+	return err
+}
+
+func (w versionWriter) create(fill func(*fileEncoder) error) (file storedFile, err error) {
+	file.id, err = w.files.Create(func(to io.Writer) error {
+		e := newFileEncoder(to)
+		err := fill(e)
+		if err == nil {
+			err = e.end()
+		}
+		file.bytes = e.written
+		return err
+	})
+	return file, err
+}
+
+// eachCompacted calls fn for the versions at or below the horizon.
+func (w versionWriter) eachCompacted(fn func(*change) error) error {
+	return w.eachVersionUpTo(w.data.header.VersionHorizon, fn)
+}
+
+func (w versionWriter) eachVersion(fn func(*change) error) error {
+	return w.eachVersionUpTo(txn.Timestamp(^uint64(0)), fn)
+}
+
+// eachVersionUpTo calls fn for the versions at or below ts. The keys are in no particular order, and the versions of a
+// key ascend.
+func (w versionWriter) eachVersionUpTo(ts txn.Timestamp, fn func(*change) error) error {
+	var c change
+	for _, page := range w.data.objects.all {
+		for i := range page.items {
+			o := &page.items[i]
+			for b := 0; b <= len(o.older); b++ {
+				for j, block := 0, o.block(b); j < len(block) && block[j].ts <= ts; j++ {
+					c = change{oid: o.oid, Version: block[j].write()}
+					if err := fn(&c); err != nil {
+						return err
+					}
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// RestoreFiles is like Restore for the records that Snapshot.WriteFiles passed to its head. open opens a file of that
+// checkpoint; its errors and those of reading are returned too.
+func RestoreFiles(options Options, next func() (Record, error), open func(id [32]byte) (io.ReadCloser, error)) (*State, error) {
+	return restoreRecords(options, next, &fileLoader{open: open, buffer: bufio.NewReaderSize(nil, fileBufferBytes)})
+}
+
+// fileLoader reads the files of a checkpoint, and restores the versions from the base and delta files.
+type fileLoader struct {
+	open    func(id [32]byte) (io.ReadCloser, error)
+	buffer  *bufio.Reader
+	content bytes.Buffer // for readAll
+	state   *State
+	horizon txn.Timestamp // the version horizon of the head
+	layout  layout
+}
+
+// checkedReader counts the bytes of a file, and remembers a failure to read it.
+type checkedReader struct {
+	from  io.Reader
+	bytes int64
+	err   error
+}
+
+func (r *checkedReader) Read(p []byte) (int, error) {
+	if r.err != nil {
+		return 0, r.err
+	}
+	n, err := r.from.Read(p)
+	if r.bytes += int64(n); !errors.Is(err, io.EOF) {
+		r.err = err
+	}
+	return n, err
+}
+
+// read passes a file to parse and returns its size. If the file is damaged, it returns the error of the storage, not
+// that of parse, so that the replica can tell damage from an invalid checkpoint.
+func (l *fileLoader) read(id [32]byte, parse func(io.Reader) error) (int64, error) {
+	file, err := l.open(id)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = file.Close() }() // it was only read
+	checked := &checkedReader{from: file}
+	if err = parse(checked); err != nil {
+		_, _ = io.Copy(io.Discard, checked) // a checksum is verified at the end
+	}
+	if checked.err != nil {
+		return 0, checked.err
+	}
+	return checked.bytes, err
+}
+
+// readAll returns the content of a file, without spare capacity.
+func (l *fileLoader) readAll(id [32]byte) ([]byte, error) {
+	l.content.Reset()
+	_, err := l.read(id, func(from io.Reader) error {
+		_, err := l.content.ReadFrom(from)
+		return err
+	})
+	return bytes.Clone(l.content.Bytes()), err
+}
+
+// load loads the base file or, after that, a delta file.
+func (l *fileLoader) load(s *State, id [32]byte) (err error) {
+	if s.format < FormatFiles {
+		return checkpointError("log format %d has no checkpoint files", s.format)
+	}
+	file := storedFile{id: id}
+	file.bytes, err = l.read(id, func(from io.Reader) (err error) {
+		l.buffer.Reset(from)
+		d := newFileDecoder(l.buffer)
+		if len(l.layout.files) == 0 {
+			l.state, l.horizon = s, s.versions.horizon
+			return l.loadBase(d)
+		}
+		file.newest, err = l.replay(d)
+		return err
+	})
+	l.layout.files = append(l.layout.files, file)
+	return err
+}
+
+func (l *fileLoader) loadBase(d *fileDecoder) error {
+	s, base := l.state, d.base()
+	if base.horizon > l.horizon || base.applied > s.applied {
+		return checkpointError("the base file is newer than the head: horizon %d, op-number %d", base.horizon, base.applied)
+	}
+	l.layout.base, s.versions.horizon = base, base.horizon
+	for c := (change{}); d.next(&c); {
+		keys := len(s.objects.numbers)
+		if c.isCompaction() || !base.contains(&c) || !l.wellFormed(&c) {
+			return checkpointError("the base file has an invalid version of %q @%d", c.oid, c.TS)
+		}
+		s.versions.install(c.oid, c.Version)
+		if len(s.objects.numbers) == keys || c.Kind != txn.Put || c.Expires != 0 && c.Expires <= base.horizon {
+			return checkpointError("a version of %q @%d that should have been compacted", c.oid, c.TS)
+		}
+	}
+	return d.err
+}
+
+// replay applies a delta file, and returns the highest timestamp in it.
+func (l *fileLoader) replay(d *fileDecoder) (newest txn.Timestamp, _ error) {
+	versions := &l.state.versions
+	for c := (change{}); d.next(&c); {
+		newest = max(newest, c.TS)
+		if l.layout.base.contains(&c) { // rule: SkipWritesInBase
+			continue
+		}
+		switch {
+		case c.TS <= versions.horizon:
+			return 0, checkpointError("a delta file has a change @%d, below the horizon %d", c.TS, versions.horizon)
+		case c.isCompaction() && c.TS <= l.horizon:
+			versions.compact(c.TS) // rule: ReplayCompactions
+		case c.isCompaction() || !l.wellFormed(&c):
+			return 0, checkpointError("a delta file has an invalid change of %q @%d", c.oid, c.TS)
+		default:
+			versions.install(c.oid, c.Version)
+		}
+	}
+	return newest, d.err
+}
+
+func (l *fileLoader) wellFormed(c *change) bool {
+	return c.TS != 0 && c.Installed <= l.state.applied && l.state.wellFormedVersion(&c.Version)
+}
+
+// finish raises the horizon to that of the head, and lets the next checkpoint reuse the files.
+func (l *fileLoader) finish() error {
+	if l.state == nil {
+		return checkpointError("the head names no base file")
+	}
+	versions := &l.state.versions
+	versions.compact(l.horizon)
+	versions.journal.start()
+	l.layout.end = versions.journal.end
+	versions.journal.layouts = []layout{l.layout}
+	return nil
+}
