@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// verifier reads a held file at any offset, and hashes each byte once. A read that reaches the end of the file fails
+// verifier reads a held file at any offset, and hashes each byte once per pass. A read that reaches the end of the file fails
 // unless the whole file matches its ID. It is not safe for concurrent use.
 type verifier struct {
 	store  *Store
@@ -41,6 +41,10 @@ func (v *verifier) readAt(data []byte, offset int64) error {
 	if err := v.open(); err != nil {
 		return err
 	}
+	if offset == 0 && v.hashed == v.file.Size { // verify each pass, since the file may have been damaged meanwhile
+		v.hash.Reset()
+		v.hashed = 0
+	}
 	var skipped []byte
 	for v.hashed < offset {
 		if skipped == nil {
@@ -65,7 +69,7 @@ func (v *verifier) readAt(data []byte, offset int64) error {
 
 func (v *verifier) open() (err error) {
 	if v.in == nil {
-		v.in, err = v.store.fs.Open(fileName(v.file.ID))
+		v.in, err = v.store.fs.Open(FileName(v.file.ID))
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return v.damaged("is missing")
@@ -95,7 +99,7 @@ func (v *verifier) damaged(reason string) error {
 	v.close()
 	v.hash.Reset()
 	v.hashed = 0
-	return &DamageError{Name: fileName(v.file.ID), Reason: reason}
+	return &DamageError{Name: FileName(v.file.ID), Reason: reason}
 }
 
 // Read reads the file from its start.

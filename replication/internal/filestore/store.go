@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,7 +18,8 @@ const (
 	temporarySuffix = ".tmp"
 )
 
-func fileName(id replication.FileID) string { return filePrefix + id.String() }
+// FileName returns the name of a file in its FS.
+func FileName(id replication.FileID) string { return filePrefix + id.String() }
 
 // Store manages the checkpoint files in one FS, which may contain other files too. It is safe for concurrent use.
 type Store struct {
@@ -28,7 +30,8 @@ type Store struct {
 	// with storing the same content again.
 	mu          sync.Mutex
 	entries     map[replication.FileID]*entry
-	temporaries uint64 // the number of temporary files so far
+	temporaries uint64          // the number of temporary files so far
+	writing     map[string]bool // the temporary files in use
 	closed      bool
 }
 
@@ -41,7 +44,9 @@ type entry struct {
 }
 
 // New returns the Store of an FS. It does no I/O.
-func New(fs FS) *Store { return &Store{fs: fs, entries: map[replication.FileID]*entry{}} }
+func New(fs FS) *Store {
+	return &Store{fs: fs, entries: map[replication.FileID]*entry{}, writing: map[string]bool{}}
+}
 
 // Syncs returns the number of syncs so far.
 func (s *Store) Syncs() uint64 { return s.syncs.Load() }
@@ -65,7 +70,7 @@ func (s *Store) Load(manifest Manifest) (*Checkpoint, error) {
 	return &Checkpoint{store: s, manifest: manifest}, nil
 }
 
-// Sweep removes temporary files and the files that nothing holds. No Writer or Receiver may be active.
+// Sweep removes abandoned temporary files and the files that nothing holds.
 func (s *Store) Sweep() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,8 +101,12 @@ func (s *Store) Sweep() error {
 // isUnused reports whether a file belongs to the Store and is not held. The caller holds mu.
 func (s *Store) isUnused(name string) bool {
 	rest, ours := strings.CutPrefix(name, filePrefix)
-	if !ours || strings.HasSuffix(rest, temporarySuffix) {
-		return ours
+	if !ours {
+		return false
+	}
+	if number, temporary := strings.CutSuffix(rest, temporarySuffix); temporary {
+		_, err := strconv.ParseUint(number, 10, 64)
+		return err == nil && !s.writing[name]
 	}
 	id, err := hex.DecodeString(rest)
 	return err == nil && len(id) == len(replication.FileID{}) && s.entries[replication.FileID(id)] == nil
@@ -143,7 +152,7 @@ func (s *Store) holdIntact(ids []replication.FileID) ([]File, bool) {
 
 // hasSize reports whether a file exists with its size. It reads at most two bytes.
 func (s *Store) hasSize(file File) bool {
-	in, err := s.fs.Open(fileName(file.ID))
+	in, err := s.fs.Open(FileName(file.ID))
 	if err != nil {
 		return false
 	}
@@ -168,7 +177,7 @@ func (s *Store) release(files []File, remove bool) error {
 		if !remove || s.closed {
 			continue
 		}
-		if err := s.fs.Remove(fileName(file.ID)); !errors.Is(err, fs.ErrNotExist) {
+		if err := s.fs.Remove(FileName(file.ID)); !errors.Is(err, fs.ErrNotExist) {
 			errs = errors.Join(errs, err)
 		}
 	}
@@ -182,11 +191,12 @@ func (s *Store) publish(temporary string, file File) error {
 	if s.closed {
 		return ErrClosed
 	}
-	if err := s.fs.Rename(temporary, fileName(file.ID)); err != nil {
+	if err := s.fs.Rename(temporary, FileName(file.ID)); err != nil {
 		return err
 	}
 	e := s.entries[file.ID]
 	e.intact, e.size = true, file.Size
+	delete(s.writing, temporary)
 	return nil
 }
 
@@ -200,6 +210,9 @@ func (s *Store) createTemporary() (string, WritableFile, error) {
 	s.temporaries++
 	name := fmt.Sprintf("%s%d%s", filePrefix, s.temporaries, temporarySuffix)
 	out, err := s.fs.Create(name)
+	if err == nil {
+		s.writing[name] = true
+	}
 	return name, out, err
 }
 
@@ -207,7 +220,7 @@ func (s *Store) createTemporary() (string, WritableFile, error) {
 func (s *Store) removeTemporary(name string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed {
+	if delete(s.writing, name); s.closed {
 		return nil
 	}
 	return s.fs.Remove(name)

@@ -137,7 +137,7 @@ func TestCheckpointsShareFiles(t *testing.T) {
 
 			store.Close()
 			require.NoError(t, second.Release(), "a closed store removes nothing")
-			require.NoError(t, errors.Join(put(fs, "file-7.tmp", "x"), put(fs, fileName(idOf("x")), "x")))
+			require.NoError(t, errors.Join(put(fs, "file-7.tmp", "x"), put(fs, FileName(idOf("x")), "x")))
 			store = New(fs)
 			loaded, err := store.Load(second.Manifest())
 			require.NoError(t, err)
@@ -256,7 +256,7 @@ func TestStreamFormatIsPinned(t *testing.T) {
 		"aaa9402664f1a41f40ebbc52c9993eb66aeb366602958fdfaa283b71e64db123"+"0100000000000000"+
 		"ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"+"0300000000000000"+
 		"d08e9e1c"+"68"+"616263", hex.EncodeToString(streamOf(t, c)))
-	require.Equal(t, "file-ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad", fileName(idOf("abc")))
+	require.Equal(t, "file-ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad", FileName(idOf("abc")))
 }
 
 func FuzzReceiver(f *testing.F) {
@@ -393,7 +393,7 @@ func holds(t *testing.T, omitted omit.Set) error {
 
 // damage checks that every reader detects a damaged file, and that the next checkpoint, local or received, repairs it.
 func damage(t *testing.T, omitted omit.Set) error {
-	want, name := state{"content"}, fileName(idOf("content"))
+	want, name := state{"content"}, FileName(idOf("content"))
 	stream := streamOf(t, want.mustWrite(t, New(NewMemory())))
 	readers := []func(*Checkpoint) error{
 		func(c *Checkpoint) error { return c.Restore(&state{}, nil) },
