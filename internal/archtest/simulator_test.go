@@ -23,7 +23,8 @@ import (
 var replaced = []string{
 	"internal/env.Env", "internal/env.Simulator", "internal/env.Timer",
 	"replication/vr.Transport", "replication/vr.AheadSender", "replication.ChunkReader",
-	"replication/vr.Storage", "replication/vr.CheckpointWriter", "replication/vr.CheckpointReceiver", "replication/vr.HeldCheckpoint",
+	"replication/vr.Storage", "replication/vr.FileStorage",
+	"replication/vr.CheckpointWriter", "replication/vr.CheckpointReceiver", "replication/vr.HeldCheckpoint",
 	"internal/route.Connection", // that of gRPC
 }
 

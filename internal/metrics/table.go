@@ -101,6 +101,8 @@ func replicaMetrics() []metric {
 		counter("replication_checkpoints_begun_total", "checkpoints_begun", "Local checkpoints started."),
 		counter("replication_checkpoints_total", "checkpoints", "Local checkpoints completed."),
 		counter("replication_checkpoint_written_bytes_total", "checkpoint_bytes", "Bytes written to local checkpoints."),
+		counter("replication_checkpoint_files_created_total", "checkpoint_files_created", "Files written for local checkpoints."),
+		counter("replication_checkpoint_files_kept_total", "checkpoint_files_kept", "Files that local checkpoints reused instead of writing them again."),
 		counter("replication_checkpoint_fetches_begun_total", "checkpoint_fetches_begun", "Checkpoint fetches started."),
 		counter("replication_checkpoint_fetches_total", "checkpoint_fetches", "Checkpoint fetches completed."),
 		counter("replication_checkpoint_fetches_failed_total", "checkpoint_fetches_failed", "Checkpoint fetches that failed and were retried."),

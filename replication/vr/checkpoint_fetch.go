@@ -58,11 +58,20 @@ func (r *Replica) fetchCheckpoint(want *core.FetchCheckpoint, others []core.Repl
 // resume continues with the chunks of an earlier fetch, if they are still useful.
 func (f *fetch) resume(above core.OpNumber) (err error) {
 	partial, ok := f.options.Storage.Unfinished()
-	if !ok || !f.Resume(partial, above) {
-		return nil
+	if !ok || f.checkSupport(partial) != nil || !f.Resume(partial, above) {
+		return nil //nolint:nilerr // the fetch starts from the beginning
 	}
 	f.receiver, err = f.options.Storage.ReceiveCheckpoint(partial)
 	f.resumes = true
+	return err
+}
+
+// checkSupport returns an ErrFileCheckpoint if this replica could not restore a checkpoint. Another member may have one
+// that it can.
+func (f *fetch) checkSupport(identity CheckpointIdentity) (err error) {
+	if identity.Files {
+		_, _, err = f.options.fileSupport()
+	}
 	return err
 }
 
@@ -138,6 +147,9 @@ func (f *fetch) request() replication.CheckpointRequest {
 // acceptHeader checks the header of the offered checkpoint, and prepares a receiver for it.
 func (f *fetch) acceptHeader(header []byte) (bytes uint64, peerErr, err error) {
 	identity, bytes, peerErr := decodeCheckpointHeader(header)
+	if peerErr == nil {
+		peerErr = f.checkSupport(identity)
+	}
 	if peerErr != nil {
 		return 0, peerErr, nil
 	}

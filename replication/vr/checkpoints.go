@@ -34,7 +34,7 @@ type jobResult struct {
 	// peerErr is a failure of the peer or the connection, after which the core retries. err is a failure of the local
 	// storage or state machine, after which the replica stops.
 	peerErr, err error
-	size         uint64 // bytes that were written
+	size         uint64 // of the state that was written or, with files, of the head
 }
 
 // queueCheckpointCalls queues callers of Checkpoint, whose checkpoint must include everything applied so far.
@@ -119,10 +119,9 @@ func (r *Replica) beginCheckpoint(meta core.CheckpointMeta) error {
 		return fmt.Errorf("%w: snapshot at operation %d: %w", errStateMachine, meta.Op, err)
 	}
 	r.jobs.Go(r.env, func() {
-		job, before := jobResult{meta: meta}, r.counters.checkpointBytes.Load()
-		guard("WriteTo or Release of a snapshot", func() { job.err = r.writeCheckpoint(meta, snapshot) },
+		job := jobResult{meta: meta}
+		guard("WriteTo or Release of a snapshot", func() { job.size, job.err = r.writeCheckpoint(meta, snapshot) },
 			func(err error) { r.finishJob(jobResult{meta: meta, err: err}) })
-		job.size = r.counters.checkpointBytes.Load() - before
 		r.finishJob(job)
 	})
 	return nil
@@ -146,20 +145,34 @@ func (l *eventLoop) fetchJob(wanted *core.FetchCheckpoint) func() {
 	}
 }
 
-// writeCheckpoint runs on the job's goroutine.
-func (r *Replica) writeCheckpoint(meta core.CheckpointMeta, snapshot replication.Snapshot) error {
+// writeCheckpoint runs on the job's goroutine. It returns the bytes that the next checkpoint has to write again: the
+// state or, with files, the head.
+func (r *Replica) writeCheckpoint(meta core.CheckpointMeta, snapshot replication.Snapshot) (size uint64, err error) {
 	defer snapshot.Release()
+	size, asFiles, err := r.writeFiles(meta, snapshot)
+	if !asFiles {
+		size, err = r.writeStream(meta, snapshot)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("vr: checkpoint at operation %d: %w", meta.Op, err)
+	}
+	return size, nil
+}
+
+// writeStream writes a checkpoint without files.
+func (r *Replica) writeStream(meta core.CheckpointMeta, snapshot replication.Snapshot) (size uint64, err error) {
 	writer, err := r.options.Storage.CreateCheckpoint(meta)
 	if err != nil {
-		return fmt.Errorf("vr: checkpoint at operation %d: %w", meta.Op, err)
+		return 0, err
 	}
-	if _, err = snapshot.WriteTo(r.newThrottledWriter(writer)); err == nil {
+	state := r.newWriteThrottle().wrap(writer)
+	if _, err = snapshot.WriteTo(state); err == nil {
 		err = writer.Commit()
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("vr: checkpoint at operation %d: %w", meta.Op, err), writer.Abort())
+		return 0, errors.Join(err, writer.Abort())
 	}
-	return nil
+	return state.size, nil
 }
 
 // jobFinished handles the result of a background job.

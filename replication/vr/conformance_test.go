@@ -43,7 +43,7 @@ func durabilities() []vr.Durability {
 func backends() (all []replicationtest.Backend) {
 	for _, durability := range durabilities() {
 		all = append(all, replicationtest.Backend{
-			Name: "vr, " + durability.String(), Create: storage.Create, Volatile: durability != vr.DurabilitySync,
+			Name: "vr, " + durability.String(), Create: storage.Create, Volatile: durability != vr.DurabilitySync, Files: true,
 			Open: func(directory string, o replicationtest.Options) (replication.Replicator, func(), error) {
 				return openForSuite(directory, durability, o)
 			},

@@ -24,6 +24,8 @@ type counters struct {
 	checkpointsBegun, checkpoints, checkpointBytes   atomic.Uint64
 	fetchesBegun, fetches, fetchesFailed, fetchBytes atomic.Uint64
 	serves, serveBytes                               atomic.Uint64
+	// Files that local checkpoints wrote, and files that they took over from earlier checkpoints.
+	filesCreated, filesKept atomic.Uint64
 	// Resumed fetches, fetches abandoned for a newer checkpoint, and refused chunks. fetchDone and fetchTotal are the
 	// progress of the current fetch, or 0.
 	fetchResumes, fetchesReplaced, chunksRefused atomic.Uint64
@@ -89,6 +91,8 @@ func (r *Replica) Measure() replication.Measures {
 	}{
 		{"checkpoints_begun", &c.checkpointsBegun},
 		{"checkpoint_bytes", &c.checkpointBytes},
+		{"checkpoint_files_created", &c.filesCreated},
+		{"checkpoint_files_kept", &c.filesKept},
 		{"checkpoint_fetches_begun", &c.fetchesBegun},
 		{"checkpoint_fetches_failed", &c.fetchesFailed},
 		{"checkpoint_fetch_bytes", &c.fetchBytes},

@@ -293,6 +293,25 @@
 // are not delayed. ServeBytesPerSecond bounds the total rate at which one replica serves checkpoints. Status and
 // Measure show the progress of a fetch (checkpoint_fetch_done_bytes of checkpoint_fetch_total_bytes).
 //
+// # Checkpoints of files
+//
+// Rewriting a large state for each checkpoint is expensive. A state machine can instead write a small head and
+// immutable files, which are named by their SHA-256 and shared between checkpoints: its snapshots implement
+// replication.FileSnapshot, and it implements replication.FileRestorer. WriteFiles keeps the files that the storage
+// has, also after a restart or a transfer, and must be able to create the others. The example of FileStorage shows
+// such a state machine. The rules for WriteTo and Restore apply to WriteFiles and RestoreFiles too.
+//
+// Files are durable before the checkpoint that lists them, and are removed when no checkpoint or transfer needs them.
+// Open verifies all of them; a missing or damaged file counts as a damaged checkpoint. A file that is found damaged
+// while it is being served is not kept, so the next checkpoint creates it again. A transfer sends the head and all
+// files as one stream. The receiver stores that stream before it unpacks the files that it lacks, so it briefly needs
+// space for the state twice, besides its previous checkpoint.
+//
+// Files need a FileStorage, which all storages of package storage are. With any other Storage the replica calls
+// WriteTo, and its peers can restore those checkpoints. But it cannot use theirs: it refuses each with an
+// ErrFileCheckpoint in its log, and catches up only from a member without files. So do releases without this feature.
+// Return a FileSnapshot only once every member supports files.
+//
 // # Storage
 //
 // A Storage belongs to one Replica, which closes it; if Open fails, the caller must close it. Call storage.Create once

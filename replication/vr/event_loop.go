@@ -19,7 +19,7 @@ type eventLoop struct {
 
 	// dispatched is the last operation queued for the state machine; checkpointed is the newest durable checkpoint.
 	dispatched, checkpointed core.OpNumber
-	checkpointSize           uint64 // of that checkpoint, if this replica wrote it since Open; otherwise 0
+	checkpointSize           uint64 // of its state or head, if this replica wrote it since Open; otherwise 0
 	dispatchedBytes          int    // since the newest snapshot was taken
 	loggedView               core.ViewNumber
 	observed                 core.ReplicaStatus // the core's status at the last observe

@@ -119,7 +119,8 @@ type Options struct {
 	CheckpointEvery uint64
 	CheckpointBytes int
 	// CheckpointEveryMax replaces CheckpointEvery while the operations since the last checkpoint are smaller than that
-	// checkpoint, so that a large state is not rewritten for a few changes. With 0, CheckpointEvery always applies.
+	// checkpoint, so that a large state is not rewritten for a few changes. Of a checkpoint of files only the head counts,
+	// since files are written once. With 0, CheckpointEvery always applies.
 	CheckpointEveryMax uint64
 
 	// OperationBytesMax is the largest operation; larger ones are refused with replication.ErrTooLarge.

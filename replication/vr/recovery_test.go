@@ -3,6 +3,7 @@ package vr_test
 import (
 	"context"
 	"fmt"
+	"io"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -31,6 +32,14 @@ func (m *killableStorage) Write(batch vr.Batch) error {
 		return nil
 	}
 	return m.Storage.Write(batch)
+}
+
+func (m *killableStorage) WriteFileCheckpoint(meta core.CheckpointMeta, write func(io.Writer, replication.FileWriter) error) error {
+	return m.Storage.(vr.FileStorage).WriteFileCheckpoint(meta, write)
+}
+
+func (m *killableStorage) ReadFileCheckpoint(read func(core.CheckpointMeta, io.Reader, replication.FileReader) error) error {
+	return m.Storage.(vr.FileStorage).ReadFileCheckpoint(read)
 }
 
 func (m *killableStorage) MarkClean() error {

@@ -131,14 +131,21 @@ func OpenIn(e env.Env, options Options) (*Replica, error) {
 // restore reads the newest checkpoint, which must be the given one, into the state machine.
 func (r *Replica) restore(want core.CheckpointMeta) (err error) {
 	meta, body, err := r.options.Storage.OpenCheckpoint()
-	if err != nil {
+	if errors.Is(err, ErrFileCheckpoint) {
+		return r.restoreFiles(want)
+	} else if err != nil {
 		return fmt.Errorf("vr: open checkpoint: %w", err)
 	}
 	defer func() { err = errors.Join(err, body.Close()) }()
+	return r.restoreFrom(want, meta, body, r.options.StateMachine.Restore)
+}
+
+// restoreFrom passes the state or the head of a checkpoint to the state machine, which must read all of it.
+func (r *Replica) restoreFrom(want, meta core.CheckpointMeta, body io.Reader, restore func(io.Reader) error) error {
 	if meta != want {
 		return fmt.Errorf("vr: the newest checkpoint is of operation %d, not %d", meta.Op, want.Op)
 	}
-	if err := r.options.StateMachine.Restore(cancellableReader{ctx: r.background, reader: body}); err != nil {
+	if err := restore(cancellableReader{ctx: r.background, reader: body}); err != nil {
 		return fmt.Errorf("vr: restore the state at operation %d: %w", meta.Op, err)
 	}
 	// The checksums are verified only when the body has been read to its end.

@@ -60,22 +60,32 @@ func (l *eventLoop) unthrottleIfUrgent() {
 	}
 }
 
-// throttledWriter writes the state of a checkpoint. It aborts a long write when the replica closes.
-type throttledWriter struct {
+// writeThrottle counts and throttles the writes of one checkpoint, and aborts them when the replica closes.
+type writeThrottle struct {
 	ctx         context.Context
 	env         env.Env
-	writer      io.Writer
 	written     *atomic.Uint64
 	unthrottled *atomic.Bool
 	throttle    throttle
 	resumed     time.Time // the end of the last sleep
 }
 
-func (r *Replica) newThrottledWriter(to io.Writer) *throttledWriter {
-	return &throttledWriter{
-		ctx: r.background, env: r.env, writer: to, written: &r.counters.checkpointBytes, unthrottled: &r.unthrottled,
+func (r *Replica) newWriteThrottle() *writeThrottle {
+	return &writeThrottle{
+		ctx: r.background, env: r.env, written: &r.counters.checkpointBytes, unthrottled: &r.unthrottled,
 		throttle: throttle{percent: checkpointDutyPercent, sleepMax: checkpointSleepMax}, resumed: r.env.Now(),
 	}
+}
+
+func (t *writeThrottle) wrap(to io.Writer) *throttledWriter {
+	return &throttledWriter{writeThrottle: t, writer: to}
+}
+
+// throttledWriter writes the state of a checkpoint, its head or one of its files.
+type throttledWriter struct {
+	*writeThrottle
+	writer io.Writer
+	size   uint64
 }
 
 func (w *throttledWriter) Write(data []byte) (int, error) {
@@ -83,6 +93,7 @@ func (w *throttledWriter) Write(data []byte) (int, error) {
 		return 0, err
 	}
 	w.written.Add(uint64(len(data)))
+	w.size += uint64(len(data))
 	n, err := w.writer.Write(data)
 	if err != nil || w.unthrottled.Load() {
 		return n, err

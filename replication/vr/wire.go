@@ -63,6 +63,8 @@ const (
 	entryBytesMin   = 6 * (1 + varintBytesMax)
 	// checkpointVersion is the version of a checkpoint's header.
 	checkpointVersion = 1
+	// fileCheckpointVersion is the version of the header of a checkpoint of files, which earlier releases refuse.
+	fileCheckpointVersion = 2
 )
 
 // encodeMessage encodes a message, without sender and receiver, which the transport knows.
@@ -158,7 +160,11 @@ func epochOf(membership core.EncodedMembership) core.EpochNumber {
 // encodeCheckpointHeader encodes the identity of a checkpoint and the size of its state, for a replica that fetches
 // it.
 func encodeCheckpointHeader(identity CheckpointIdentity, bytes uint64) []byte {
-	data := protofield.AppendVarint(nil, 1, checkpointVersion)
+	version := uint64(checkpointVersion)
+	if identity.Files {
+		version = fileCheckpointVersion
+	}
+	data := protofield.AppendVarint(nil, 1, version)
 	data = protofield.AppendVarint(data, 2, uint64(epochOf(identity.Meta.Membership)))
 	data = protofield.AppendVarint(data, 3, uint64(identity.Meta.Op))
 	data = protofield.AppendVarint(data, 4, uint64(identity.Meta.View))
@@ -174,8 +180,9 @@ func decodeCheckpointHeader(data []byte) (identity CheckpointIdentity, bytes uin
 	if err := proto.Unmarshal(data, &header); err != nil {
 		return CheckpointIdentity{}, 0, fmt.Errorf("%w: checkpoint: %w", errMalformed, err)
 	}
+	identity.Files = header.GetVersion() == fileCheckpointVersion
 	switch {
-	case header.GetVersion() != checkpointVersion:
+	case header.GetVersion() != checkpointVersion && !identity.Files:
 		return CheckpointIdentity{}, 0, fmt.Errorf("%w: checkpoint of version %d", errMalformed, header.GetVersion())
 	case header.GetOp() == 0:
 		return CheckpointIdentity{}, 0, fmt.Errorf("%w: checkpoint at op-number 0", errMalformed)

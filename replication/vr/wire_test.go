@@ -199,6 +199,14 @@ func TestCheckpointHeader(t *testing.T) {
 		_, _, err = decodeCheckpointHeader(bad)
 		require.ErrorIs(t, err, errMalformed)
 	}
+	identity.Files = true
+	data = encodeCheckpointHeader(identity, 1)
+	require.Equal(t, []byte{8, 2}, data[:2], "version 2, which earlier releases refuse")
+	back, _, err = decodeCheckpointHeader(data)
+	require.NoError(t, err)
+	require.Equal(t, identity, back)
+	_, _, err = decodeCheckpointHeader(append([]byte{8, 3}, data[2:]...))
+	require.ErrorContains(t, err, "checkpoint of version 3")
 	of1 := CheckpointIdentity{Meta: core.CheckpointMeta{Op: 5, View: 6, Hash: 7, Membership: membershipOf(1, 5)}}
 	back, _, err = decodeCheckpointHeader(encodeCheckpointHeader(of1, 1))
 	require.NoError(t, err)

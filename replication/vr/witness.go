@@ -79,6 +79,6 @@ func (l *eventLoop) checkpointOp() core.OpNumber {
 // adoptPosition is a witness's checkpoint fetch. It needs only the position in the log.
 func (r *Replica) adoptPosition(wanted *core.FetchCheckpoint) jobResult {
 	job := jobResult{fetched: true, meta: wanted.Meta, from: wanted.From}
-	job.err = r.writeCheckpoint(wanted.Meta, emptyMachine{})
+	_, job.err = r.writeCheckpoint(wanted.Meta, emptyMachine{})
 	return job
 }

@@ -3,10 +3,12 @@ package cluster
 import (
 	"context"
 	"errors"
+	"io"
 	"slices"
 	"time"
 
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 	"github.com/viewline/viewline/replication/vr/storage"
@@ -67,6 +69,17 @@ func (d *disk) CreateCheckpoint(meta core.CheckpointMeta) (vr.CheckpointWriter, 
 	d.wait()
 	d.node.cluster.covered[EventCheckpoint]++
 	return d.Memory.CreateCheckpoint(meta)
+}
+
+// WriteFileCheckpoint implements vr.FileStorage. The machine may also crash between the files and their manifest.
+func (d *disk) WriteFileCheckpoint(meta core.CheckpointMeta, write func(io.Writer, replication.FileWriter) error) error {
+	d.wait()
+	d.node.cluster.covered[EventCheckpoint]++
+	return d.Memory.WriteFileCheckpoint(meta, func(head io.Writer, files replication.FileWriter) error {
+		err := write(head, files)
+		d.wait()
+		return err
+	})
 }
 
 // recordEntries records the entries that a replica of the group has written.

@@ -1038,13 +1038,13 @@ func (x *VRMessage) GetFull() bool {
 // first response. The chunks are the state machine's own data.
 type VRCheckpoint struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // of this format; 1
+	Version       uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // 1; or 2 if the chunks are a manifest and its files
 	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Op            uint64                 `protobuf:"varint,3,opt,name=op,proto3" json:"op,omitempty"`                // everything up to here is applied
 	View          uint64                 `protobuf:"varint,4,opt,name=view,proto3" json:"view,omitempty"`            // of the entry at op
 	Hash          uint64                 `protobuf:"fixed64,5,opt,name=hash,proto3" json:"hash,omitempty"`           // of the entry at op
 	Bytes         uint64                 `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`          // of the state, all chunks together
-	Digest        []byte                 `protobuf:"bytes,7,opt,name=digest,proto3" json:"digest,omitempty"`         // SHA-256 of the chunks' checksums, 4 bytes each, little-endian
+	Digest        []byte                 `protobuf:"bytes,7,opt,name=digest,proto3" json:"digest,omitempty"`         // SHA-256 of the chunks' checksums, 4 bytes each, little-endian; in version 2, of the manifest
 	Membership    []byte                 `protobuf:"bytes,8,opt,name=membership,proto3" json:"membership,omitempty"` // of the epoch after this checkpoint; empty in epoch 0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -79,15 +79,26 @@ func newestCheckpoint(directory string) (core.CheckpointMeta, error) {
 }
 
 // OpenCheckpoint opens the newest checkpoint. Read returns only data from verified chunks, but the file as a whole is
-// verified only when Read returns io.EOF. The reader stays valid if a newer checkpoint replaces this one.
+// verified only when Read returns io.EOF. The reader stays valid if a newer checkpoint replaces this one. It
+// returns vr.ErrFileCheckpoint for a checkpoint of files.
 func (d *Disk) OpenCheckpoint() (core.CheckpointMeta, io.ReadCloser, error) {
-	reader, err := d.openNewest()
+	reader, err := d.openState()
 	if err != nil {
 		return core.CheckpointMeta{}, nil, err
 	}
 	return reader.meta, reader, nil
 }
 
+// openState opens the newest checkpoint, which must have no files.
+func (d *Disk) openState() (*checkpointReader, error) {
+	reader, err := d.openNewest()
+	if err == nil && reader.decoder.hasFiles() {
+		return nil, errors.Join(vr.ErrFileCheckpoint, reader.Close())
+	}
+	return reader, err
+}
+
+// openNewest opens the checkpoint file of the newest checkpoint.
 func (d *Disk) openNewest() (*checkpointReader, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -194,8 +205,8 @@ func (d *checkpointDecoder) header() (core.CheckpointMeta, error) {
 		return core.CheckpointMeta{}, err
 	}
 	d.version = binary.LittleEndian.Uint32(data[8:])
-	if d.version < checkpointVersionOldest || d.version > checkpointVersion {
-		return core.CheckpointMeta{}, &FormatError{Found: d.version, Want: checkpointVersion}
+	if d.version < checkpointVersionOldest || d.version > fileCheckpointVersion {
+		return core.CheckpointMeta{}, &FormatError{Found: d.version, Want: fileCheckpointVersion}
 	}
 	meta := core.CheckpointMeta{
 		Op:   core.OpNumber(binary.LittleEndian.Uint64(data[12:])),
@@ -210,24 +221,27 @@ func (d *checkpointDecoder) header() (core.CheckpointMeta, error) {
 	return meta, err
 }
 
+// hasFiles reports whether the header was that of a checkpoint of files.
+func (d *checkpointDecoder) hasFiles() bool { return d.version == fileCheckpointVersion }
+
 // membershipBytesMax is larger than any membership.
 const membershipBytesMax = 1 << 16
 
-// membership reads the membership that follows the header in version 2.
+// membership reads the membership that follows the header from version 2 on. It may be empty in version 3.
 func (d *checkpointDecoder) membership() (core.EncodedMembership, error) {
 	length := make([]byte, 4)
 	if err := d.readFull(length); err != nil {
 		return "", err
 	}
 	size := binary.LittleEndian.Uint32(length)
-	if size == 0 || size > membershipBytesMax {
+	if size == 0 && !d.hasFiles() || size > membershipBytesMax {
 		return "", fmt.Errorf("invalid membership length %d", size)
 	}
 	data := append(length, make([]byte, size+4)...)
 	if err := d.readFull(data[4:]); err != nil {
 		return "", err
 	}
-	if err := verifyRecord(data, len(data)); err != nil {
+	if err := verifyRecord(data, len(data)); err != nil || size == 0 {
 		return "", err
 	}
 	membership := core.EncodedMembership(data[4 : 4+size])

@@ -51,9 +51,9 @@ func (d *Disk) releaseReader(path string) {
 func (d *Disk) remove(path string) error {
 	file, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
-		return os.Remove(path)
+		return d.fs.Remove(filepath.Base(path))
 	}
-	if err := os.Remove(path); err != nil {
+	if err := d.fs.Remove(filepath.Base(path)); err != nil {
 		return errors.Join(err, file.Close())
 	}
 	d.mu.Lock()

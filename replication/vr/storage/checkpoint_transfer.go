@@ -88,7 +88,7 @@ func readPartial(path string) (partialCheckpoint, error) {
 	} else if err != nil {
 		return partialCheckpoint{}, err
 	}
-	found := partialCheckpoint{identity: vr.CheckpointIdentity{Meta: reader.meta}, path: path}
+	found := partialCheckpoint{identity: vr.CheckpointIdentity{Meta: reader.meta, Files: reader.decoder.hasFiles()}, path: path}
 	copy(found.identity.Digest[:], digest)
 	return found, reader.Close()
 }
@@ -135,8 +135,9 @@ func (d *Disk) ReceiveCheckpoint(identity vr.CheckpointIdentity) (vr.CheckpointR
 	d.mu.Lock()
 	d.partial = partialCheckpoint{identity: identity, path: path}
 	d.mu.Unlock()
-	r := &fileReceiver{chunkFile: newChunkFile(d, identity.Meta, file), identity: identity}
-	if err := r.verify(); err != nil {
+	header := checkpointHeader{meta: identity.Meta, hasFiles: identity.Files}
+	r := &fileReceiver{chunkFile: newChunkFile(d, header, filepath.Base(path), file), identity: identity}
+	if err := r.verify(file); err != nil {
 		return nil, errors.Join(d.failCheckpoint(err), r.Abort())
 	}
 	if r.err != nil {
@@ -154,20 +155,20 @@ type fileReceiver struct {
 
 // verify reads the received chunks, and truncates the file after the last valid one. After a power loss, unsynced data
 // may contain anything.
-func (r *fileReceiver) verify() error {
-	decoder, end := checkpointDecoder{source: bufio.NewReaderSize(r.file, chunkBytesMax)}, int64(0)
-	if meta, err := decoder.header(); err == nil && meta == r.meta {
-		r.fileSum, end = decoder.fileSum, headerBytes(meta)
+func (r *fileReceiver) verify(file *os.File) error {
+	decoder, end := checkpointDecoder{source: bufio.NewReaderSize(file, chunkBytesMax)}, int64(0)
+	if meta, err := decoder.header(); err == nil && meta == r.meta && decoder.hasFiles() == r.hasFiles {
+		r.fileSum, end = decoder.fileSum, r.size()
 		for decoder.bytes%chunkBytesMax == 0 && decoder.next() == nil {
 			r.fileSum, r.chunks, r.bytes = decoder.fileSum, decoder.chunks, decoder.bytes
 			_, _ = r.digest.Write(binary.LittleEndian.AppendUint32(nil, decoder.sum)) // a hash never fails
 			end += chunkHeaderBytes + int64(len(decoder.unread))
 		}
 	}
-	if err := r.file.Truncate(end); err != nil {
+	if err := file.Truncate(end); err != nil {
 		return err
 	}
-	if _, err := r.file.Seek(end, io.SeekStart); err != nil {
+	if _, err := file.Seek(end, io.SeekStart); err != nil {
 		return err
 	}
 	if end == 0 {
@@ -210,6 +211,9 @@ func received(chunks, bytes uint64) transfer.Received {
 func (r *fileReceiver) Commit() error {
 	if r.done {
 		return fmt.Errorf("storage: checkpoint of operation %d: %w", r.meta.Op, os.ErrClosed)
+	}
+	if r.hasFiles {
+		return r.commitFiles()
 	}
 	if err := received(uint64(r.chunks), r.bytes).CheckDigest(&r.identity, [sha256.Size]byte(r.digest.Sum(nil)), 0); err != nil {
 		return errors.Join(err, r.Abort())
@@ -257,7 +261,10 @@ var errShortChunk = errors.New("a chunk other than the last is short")
 
 // HoldCheckpoint opens the newest checkpoint for other replicas, and computes its identity.
 func (d *Disk) HoldCheckpoint() (vr.HeldCheckpoint, error) {
-	reader, err := d.openNewest()
+	if held := d.holdFiles(); held != nil {
+		return held.serve(), nil
+	}
+	reader, err := d.openState()
 	if err != nil {
 		return nil, err
 	}
@@ -284,7 +291,7 @@ func (h *servedFile) computeDigest() error {
 	if err != nil {
 		return err
 	}
-	size := status.Size() - headerBytes(h.identity.Meta) - checkpointEndBytes
+	size := status.Size() - checkpointHeader{meta: h.identity.Meta}.size() - checkpointEndBytes
 	if size < 0 {
 		return errShort
 	}
@@ -328,7 +335,7 @@ func (h *servedFile) length(index uint64) uint32 {
 }
 
 func (h *servedFile) readAt(data []byte, index uint64) error {
-	_, err := h.file.ReadAt(data, headerBytes(h.identity.Meta)+int64(index)*fullChunkBytes)
+	_, err := h.file.ReadAt(data, checkpointHeader{meta: h.identity.Meta}.size()+int64(index)*fullChunkBytes)
 	if errors.Is(err, io.EOF) {
 		return errShort
 	}

@@ -9,8 +9,8 @@ import (
 	"hash/crc32"
 	"os"
 	"path/filepath"
-	"syscall"
 
+	"github.com/viewline/viewline/replication/internal/filestore"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 	"github.com/viewline/viewline/replication/vr/transfer"
@@ -27,36 +27,47 @@ const (
 	chunksMax = 1 << 31
 )
 
-// versionOf returns the format version for a checkpoint.
-func versionOf(meta core.CheckpointMeta) uint32 {
-	if meta.Membership == "" {
+// checkpointHeader is the start of a checkpoint file.
+type checkpointHeader struct {
+	meta core.CheckpointMeta
+	// hasFiles means that the chunks hold a manifest or, in a partial checkpoint, the stream that starts with it.
+	hasFiles bool
+}
+
+// version returns the oldest format version that can express the header.
+func (h checkpointHeader) version() uint32 {
+	switch {
+	case h.hasFiles:
+		return fileCheckpointVersion
+	case h.meta.Membership != "":
+		return checkpointVersion
+	default:
 		return checkpointVersionOldest
 	}
-	return checkpointVersion
 }
 
-// headerBytes is the length of a checkpoint's header.
-func headerBytes(meta core.CheckpointMeta) int64 {
-	if meta.Membership == "" {
+// size is the length of the encoded header.
+func (h checkpointHeader) size() int64 {
+	if h.version() == checkpointVersionOldest {
 		return checkpointHeaderBytes
 	}
-	return checkpointHeaderBytes + 4 + int64(len(meta.Membership)) + 4
+	return checkpointHeaderBytes + 4 + int64(len(h.meta.Membership)) + 4
 }
 
-// encodeCheckpointHeader encodes magic, version, op-number, view, hash and checksum. Version 2 adds the membership: its
-// length, its bytes, and a checksum of both.
-func encodeCheckpointHeader(meta core.CheckpointMeta) []byte {
+// encode encodes magic, version, op-number, view, hash and checksum. Versions 2 and 3 add the membership: its length,
+// its bytes, and a checksum of both.
+func (h checkpointHeader) encode() []byte {
 	data := append(make([]byte, 0, checkpointHeaderBytes), checkpointMagic...)
-	data = binary.LittleEndian.AppendUint32(data, versionOf(meta))
-	data = binary.LittleEndian.AppendUint64(data, uint64(meta.Op))
-	data = binary.LittleEndian.AppendUint64(data, uint64(meta.View))
-	data = binary.LittleEndian.AppendUint64(data, uint64(meta.Hash))
+	data = binary.LittleEndian.AppendUint32(data, h.version())
+	data = binary.LittleEndian.AppendUint64(data, uint64(h.meta.Op))
+	data = binary.LittleEndian.AppendUint64(data, uint64(h.meta.View))
+	data = binary.LittleEndian.AppendUint64(data, uint64(h.meta.Hash))
 	data = appendSum(data)
-	if meta.Membership == "" {
+	if h.version() == checkpointVersionOldest {
 		return data
 	}
-	membership := binary.LittleEndian.AppendUint32(nil, uint32(len(meta.Membership)))
-	return append(data, appendSum(append(membership, meta.Membership...))...)
+	membership := binary.LittleEndian.AppendUint32(nil, uint32(len(h.meta.Membership)))
+	return append(data, appendSum(append(membership, h.meta.Membership...))...)
 }
 
 // encodeChunkHeader encodes a chunk's length, index and checksum.
@@ -80,14 +91,14 @@ func encodeCheckpointEnd(version, chunks uint32, bytes uint64, fileSum uint32) [
 	return appendSum(data)
 }
 
-// encodeCheckpoint encodes a whole checkpoint with these chunks.
-func encodeCheckpoint(meta core.CheckpointMeta, chunks [][]byte) []byte {
-	data, size := encodeCheckpointHeader(meta), 0
+// encodeFile encodes a whole checkpoint file with these chunks.
+func (h checkpointHeader) encodeFile(chunks [][]byte) []byte {
+	data, size := h.encode(), 0
 	for i, chunk := range chunks {
 		data = append(append(data, encodeChunkHeader(uint32(i), chunk)...), chunk...)
 		size += len(chunk)
 	}
-	return append(data, encodeCheckpointEnd(versionOf(meta), uint32(len(chunks)), uint64(size), crc32.Checksum(data, castagnoli))...)
+	return append(data, encodeCheckpointEnd(h.version(), uint32(len(chunks)), uint64(size), crc32.Checksum(data, castagnoli))...)
 }
 
 // checkpointWriter writes a checkpoint to a file with a temporary name.
@@ -102,11 +113,20 @@ func (d *Disk) CreateCheckpoint(meta core.CheckpointMeta) (vr.CheckpointWriter, 
 	if err := d.checkNewCheckpoint(meta); err != nil {
 		return nil, err
 	}
-	file, err := os.CreateTemp(d.directory, checkpointName(meta.Op)+".*"+temporarySuffix)
+	writer, err := d.createCheckpoint(checkpointHeader{meta: meta})
+	if err != nil {
+		return nil, err
+	}
+	return writer, nil
+}
+
+func (d *Disk) createCheckpoint(header checkpointHeader) (*checkpointWriter, error) {
+	name := fmt.Sprintf("%s.%d%s", checkpointName(header.meta.Op), d.temporaries.Add(1), temporarySuffix)
+	file, err := d.fs.Create(name)
 	if err != nil {
 		return nil, d.failCheckpoint(err)
 	}
-	w := &checkpointWriter{chunkFile: newChunkFile(d, meta, file), chunk: make([]byte, 0, chunkBytesMax)}
+	w := &checkpointWriter{chunkFile: newChunkFile(d, header, name, file), chunk: make([]byte, 0, chunkBytesMax)}
 	if w.begin(); w.err != nil {
 		return nil, errors.Join(w.err, w.Abort())
 	}
@@ -184,9 +204,11 @@ const syncBytes = 1 << 20
 
 // chunkFile writes the file of a checkpoint chunk by chunk.
 type chunkFile struct {
+	checkpointHeader
 	disk    *Disk
-	meta    core.CheckpointMeta
-	file    *os.File
+	name    string
+	file    filestore.WritableFile
+	files   *filestore.Checkpoint // those that the manifest in this file lists, or nil
 	chunks  uint32
 	bytes   uint64    // of the state
 	synced  uint64    // part of bytes that is synced
@@ -195,12 +217,12 @@ type chunkFile struct {
 	err     error     // the first error, which all later calls return
 }
 
-func newChunkFile(d *Disk, meta core.CheckpointMeta, file *os.File) chunkFile {
-	return chunkFile{disk: d, meta: meta, file: file, digest: sha256.New()}
+func newChunkFile(d *Disk, header checkpointHeader, name string, file filestore.WritableFile) chunkFile {
+	return chunkFile{checkpointHeader: header, disk: d, name: name, file: file, digest: sha256.New()}
 }
 
 // begin writes the header.
-func (f *chunkFile) begin() { f.put(encodeCheckpointHeader(f.meta)) }
+func (f *chunkFile) begin() { f.put(f.encode()) }
 
 // add writes a chunk with its header from encodeChunkHeader.
 func (f *chunkFile) add(header, data []byte) {
@@ -216,7 +238,7 @@ func (f *chunkFile) add(header, data []byte) {
 
 // end writes the end record and makes the file durable.
 func (f *chunkFile) end() {
-	f.put(encodeCheckpointEnd(versionOf(f.meta), f.chunks, f.bytes, f.fileSum))
+	f.put(encodeCheckpointEnd(f.version(), f.chunks, f.bytes, f.fileSum))
 	f.sync()
 }
 
@@ -236,8 +258,7 @@ func (f *chunkFile) put(data []byte) {
 		return
 	}
 	f.fileSum = crc32.Update(f.fileSum, castagnoli, data)
-	if full := f.disk.checkSpace(checkpointReserveDivisor, uint64(len(data))); full != nil {
-		f.err = fmt.Errorf("%w: %w: %w", vr.ErrNoSpace, syscall.ENOSPC, full) // the remaining space is reserved for the log
+	if f.err = wrapNoSpace(f.disk.checkCheckpointSpace(len(data))); f.err != nil {
 		return
 	}
 	if _, err := f.file.Write(data); err != nil {
@@ -245,44 +266,56 @@ func (f *chunkFile) put(data []byte) {
 	}
 }
 
-// publish renames the synced file to its final name, or removes it if that fails.
+// publish renames the synced file to its final name, or removes it if that fails. The previous checkpoint and its files
+// are removed once the new name is durable.
 func (f *chunkFile) publish() error {
-	before, d := f.file.Name(), f.disk
+	d := f.disk
 	if err := f.file.Close(); err != nil {
-		return errors.Join(d.failCheckpoint(err), os.Remove(before))
+		return errors.Join(d.failCheckpoint(err), d.fs.Remove(f.name), f.files.Release())
 	}
 	d.publishMu.Lock()
 	defer d.publishMu.Unlock()
-	if err := d.checkWritable(); err != nil {
-		return errors.Join(err, os.Remove(before))
+	if err := d.checkNewCheckpoint(f.meta); err != nil {
+		return errors.Join(err, d.fs.Remove(f.name), f.files.Release())
 	}
-	if newest := d.checkpointMeta(); f.meta.Op < newest.Op {
-		return errors.Join(fmt.Errorf("%w: invalid checkpoint at operation %d; the newest is at %d", ErrGap, f.meta.Op, newest.Op),
-			os.Remove(before))
-	}
-	if err := os.Rename(before, filepath.Join(d.directory, checkpointName(f.meta.Op))); err != nil {
-		return errors.Join(d.failCheckpoint(err), os.Remove(before))
-	}
-	d.syncs.Add(1)
-	if err := syncDirectory(d.directory); err != nil {
-		return d.fail(err) // the name may or may not be durable, and the log may come to depend on it
+	if err := f.rename(); err != nil {
+		// After any error but a full disk, either checkpoint may be the newest at the next start.
+		if !errors.Is(err, vr.ErrNoSpace) { // rule: KeepBoth
+			return err
+		}
+		return errors.Join(err, f.files.Release())
 	}
 	d.mu.Lock()
 	d.checkpoint = f.meta
 	d.mu.Unlock()
-	if err := d.removeOlder(f.meta.Op); err != nil {
+	if err := errors.Join(d.removeOlder(f.meta.Op), d.setNewestFiles(f.files)); err != nil {
 		return d.fail(err)
+	}
+	return nil
+}
+
+// rename gives the file its final name, durably.
+func (f *chunkFile) rename() error {
+	d := f.disk
+	if err := d.fs.Rename(f.name, checkpointName(f.meta.Op)); err != nil {
+		return errors.Join(d.failCheckpoint(err), d.fs.Remove(f.name))
+	}
+	d.syncs.Add(1)
+	if err := d.fs.Sync(); err != nil { // rule: SyncBeforeRemoval
+		return d.fail(fmt.Errorf("storage: directory: %w", err)) // the name may or may not be durable, and the log may come to depend on it
 	}
 	return nil
 }
 
 // discard removes the file. On a full disk it frees the space at once, because the log needs it.
 func (f *chunkFile) discard() error {
-	remove := f.disk.remove
+	err := f.file.Close()
 	if errors.Is(f.err, vr.ErrNoSpace) {
-		remove = os.Remove
+		err = errors.Join(err, f.disk.fs.Remove(f.name))
+	} else {
+		err = errors.Join(err, f.disk.remove(filepath.Join(f.disk.directory, f.name)))
 	}
-	if err := errors.Join(f.file.Close(), remove(f.file.Name())); err != nil {
+	if err = errors.Join(err, f.files.Release()); err != nil {
 		return fmt.Errorf("storage: checkpoint: %w", err)
 	}
 	return nil

@@ -36,15 +36,11 @@ func damagedCheckpoint(damage *DamageError) *DamageError {
 // treated as missing. The error is for I/O failures.
 func (d *Disk) verifyCheckpoint() ([]*DamageError, error) {
 	if d.checkpointMeta().Op > 0 {
-		_, body, err := d.OpenCheckpoint()
-		if err == nil {
-			_, err = io.Copy(io.Discard, body)
-			err = errors.Join(err, body.Close())
-		}
-		if err != nil && !errors.As(err, &d.checkpointDamage) {
+		if err := d.readNewest(); err != nil && !errors.As(err, &d.checkpointDamage) {
 			return nil, err
 		}
 	}
+	d.filesVerified.Store(true)
 	if d.checkpointDamage == nil {
 		return nil, nil
 	}
@@ -52,6 +48,20 @@ func (d *Disk) verifyCheckpoint() ([]*DamageError, error) {
 	d.checkpoint = core.CheckpointMeta{}
 	d.mu.Unlock()
 	return []*DamageError{damagedCheckpoint(d.checkpointDamage)}, nil
+}
+
+// readNewest reads the newest checkpoint and its files.
+func (d *Disk) readNewest() error {
+	reader, err := d.openNewest()
+	if err != nil {
+		return err
+	}
+	if reader.decoder.hasFiles() {
+		err = d.loadFiles(reader)
+	} else {
+		_, err = io.Copy(io.Discard, reader)
+	}
+	return errors.Join(err, reader.Close())
 }
 
 // salvage drops the loaded entries if the checkpoint that precedes them is missing, since there is no state to apply
@@ -92,11 +102,16 @@ func (d *Disk) replace(c *change) error {
 	}
 	d.publishMu.Lock()
 	defer d.publishMu.Unlock()
-	if err := removeCheckpointsExcept(d.directory, d.checkpointMeta().Op); err != nil {
+	newest := d.checkpointMeta().Op
+	err := removeCheckpointsExcept(d.directory, newest)
+	if err == nil && newest == 0 {
+		err = d.setNewestFiles(nil)
+	}
+	if err != nil {
 		return d.fail(err)
 	}
 	d.checkpointDamage = nil
-	return nil
+	return d.sweepFiles()
 }
 
 // removeCheckpointsExcept removes all checkpoints but that of op. It syncs the directory, so that a damaged one cannot

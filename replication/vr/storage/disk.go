@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/replication/internal/filestore"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -32,6 +33,7 @@ type Options struct {
 	InitialMapBytes int
 
 	segments segmentOptions // tests may change the defaults
+	fs       filestore.FS   // tests may intercept the file operations of checkpoints
 }
 
 // Validate returns an error if an option is out of range.
@@ -56,6 +58,13 @@ type Disk struct {
 	log        entryLog
 	syncs      atomic.Uint64
 
+	// fs is the directory, for writing and removing checkpoints. temporaries numbers their temporary files.
+	fs          filestore.FS
+	temporaries atomic.Uint64
+	// store has the immutable files of checkpoints. filesVerified is set once Load has found out which are in use.
+	store         *filestore.Store
+	filesVerified atomic.Bool
+
 	// Used by Load and Write.
 	written          bool           // since Open; a directory that was only read stays unchanged
 	version          uint32         // of the files on disk
@@ -66,7 +75,8 @@ type Disk struct {
 
 	// publishMu is held while a checkpoint replaces another. It is separate from mu, because Write needs mu and must
 	// not wait for a directory fsync or the removal of a large file.
-	publishMu sync.Mutex
+	publishMu   sync.Mutex
+	newestFiles *filestore.Checkpoint // of the newest checkpoint, or nil; guarded by publishMu
 
 	space spaceCache
 
@@ -74,7 +84,7 @@ type Disk struct {
 	closing    chan struct{}
 	truncators sync.WaitGroup
 
-	mu         sync.Mutex // guards the fields below; lock publishMu first
+	mu         sync.Mutex // guards the fields below; lock publishMu first, and do not call the store while holding it
 	checkpoint core.CheckpointMeta
 	partial    partialCheckpoint    // the zero value if there is none
 	files      map[string]*fileRefs // checkpoint files that are being read, by path
@@ -112,6 +122,10 @@ func Open(directory string, options Options) (vr.Storage, error) {
 // openDisk opens a directory, without the wrapper for a weaker durability mode.
 func openDisk(directory string, options Options) (*Disk, error) {
 	d := &Disk{directory: directory, durability: options.Durability, closing: make(chan struct{}), files: map[string]*fileRefs{}}
+	if d.fs = options.fs; d.fs == nil {
+		d.fs = filestore.Dir(directory)
+	}
+	d.store = filestore.New(reservingFS{FS: d.fs, disk: d})
 	var err error
 	if d.database, err = openDatabase(filepath.Join(directory, databaseName), options, &d.syncs); err != nil {
 		return nil, err
@@ -132,10 +146,11 @@ func openDisk(directory string, options Options) (*Disk, error) {
 }
 
 // Syncs returns the number of fsyncs. A bbolt transaction takes two (data pages and meta page). A checkpoint takes two
-// (file and directory), plus one per MiB. Load takes three (a transaction and the directory). With LogBolt each batch
+// (file and directory), plus one per MiB; with files, also one for its head, each new file and their names.
+// Load takes three (a transaction and the directory). With LogBolt each batch
 // is a transaction. With LogWAL a batch is one fsync, while a new view, a truncation and every 8 MiB of log take a
 // transaction plus two fsyncs for the new segment.
-func (d *Disk) Syncs() uint64 { return d.syncs.Load() }
+func (d *Disk) Syncs() uint64 { return d.syncs.Load() + d.store.Syncs() }
 
 // Durability returns the mode that was passed to Open.
 func (d *Disk) Durability() Durability { return d.durability }
@@ -183,6 +198,7 @@ func (d *Disk) Close() error {
 	if closed {
 		return nil
 	}
+	d.store.Close()
 	close(d.closing)
 	d.truncators.Wait()
 	if closing := errors.Join(d.log.close(healthy), d.database.Close()); closing != nil {

@@ -4,7 +4,8 @@
 //
 // A replica's directory contains a bbolt file, replica.db, and a file for the newest checkpoint. With LogWAL, the log
 // entries are in separate segment files, and a batch costs one fsync instead of two. CreateLog chooses the kind of log,
-// which cannot be changed later. docs/FORMATS.md specifies all files.
+// which cannot be changed later. All storages implement vr.FileStorage: the checkpoint file then holds a manifest, and
+// the head and the immutable files lie next to it. docs/FORMATS.md specifies all files.
 //
 // # Durability
 //
@@ -49,4 +50,5 @@
 //
 // disk.go, load.go and write.go implement Disk on top of an entryLog (log.go), which is either bolt_log.go or
 // segment_log.go. async.go and volatile.go wrap a Disk for the two weaker durability modes.
+// checkpoint_files.go, disk_files.go and memory_files.go add checkpoints of files.
 package storage

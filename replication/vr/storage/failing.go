@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -194,6 +195,44 @@ func (f *Failing) OpenCheckpoint() (core.CheckpointMeta, io.ReadCloser, error) {
 	return meta, &failingReader{ReadCloser: body, failing: f}, nil
 }
 
+// WriteFileCheckpoint calls the inner storage. It counts as a CallCreateCheckpoint, a CallCheckpointWrite for each write
+// to the head or a file, and a CallCheckpointCommit.
+func (f *Failing) WriteFileCheckpoint(meta core.CheckpointMeta, write writeFilesFunc) error {
+	inner, ok := f.inner.(vr.FileStorage)
+	if !ok {
+		return f.errNoFiles()
+	}
+	failure, torn := f.nextFault(CallCreateCheckpoint)
+	if failure != nil {
+		return failure
+	}
+	err := inner.WriteFileCheckpoint(meta, func(head io.Writer, files replication.FileWriter) error {
+		if err := write(failingOutput{head, f}, failingFileWriter{files, f}); err != nil {
+			return err
+		}
+		if failure, torn = f.nextFault(CallCheckpointCommit); torn {
+			return nil
+		}
+		return failure
+	})
+	return cmp.Or(err, failure)
+}
+
+// ReadFileCheckpoint calls the inner storage. Each read of the head or a file counts as a CallCheckpointRead.
+func (f *Failing) ReadFileCheckpoint(read readFilesFunc) error {
+	inner, ok := f.inner.(vr.FileStorage)
+	if !ok {
+		return f.errNoFiles()
+	}
+	return inner.ReadFileCheckpoint(func(meta core.CheckpointMeta, head io.Reader, files replication.FileReader) error {
+		return read(meta, &failingReader{io.NopCloser(head), f}, failingFileReader{files, f})
+	})
+}
+
+func (f *Failing) errNoFiles() error {
+	return fmt.Errorf("%w, but %T does not implement vr.FileStorage: %w", vr.ErrFileCheckpoint, f.inner, errors.ErrUnsupported)
+}
+
 // HoldCheckpoint calls the inner storage.
 func (f *Failing) HoldCheckpoint() (vr.HeldCheckpoint, error) {
 	if failure, _ := f.nextFault(CallHoldCheckpoint); failure != nil {
@@ -211,6 +250,9 @@ func (f *Failing) Unfinished() (vr.CheckpointIdentity, bool) { return f.inner.Un
 
 // ReceiveCheckpoint calls the inner storage.
 func (f *Failing) ReceiveCheckpoint(identity vr.CheckpointIdentity) (vr.CheckpointReceiver, error) {
+	if _, ok := f.inner.(vr.FileStorage); identity.Files && !ok {
+		return nil, f.errNoFiles()
+	}
 	if failure, _ := f.nextFault(CallReceiveCheckpoint); failure != nil {
 		return nil, failure
 	}
@@ -245,15 +287,47 @@ type failingWriter struct {
 }
 
 func (w *failingWriter) Write(data []byte) (int, error) {
+	return failingOutput{w.CheckpointWriter, w.failing}.Write(data)
+}
+
+type failingFileWriter struct {
+	replication.FileWriter
+	failing *Failing
+}
+
+func (w failingFileWriter) Create(write func(io.Writer) error) (replication.FileID, error) {
+	return w.FileWriter.Create(func(file io.Writer) error { return write(failingOutput{file, w.failing}) })
+}
+
+type failingFileReader struct {
+	files   replication.FileReader
+	failing *Failing
+}
+
+func (r failingFileReader) Open(id replication.FileID) (io.ReadCloser, error) {
+	file, err := r.files.Open(id)
+	if err != nil {
+		return nil, err
+	}
+	return &failingReader{file, r.failing}, nil
+}
+
+// failingOutput receives the state, the head or a file of a checkpoint.
+type failingOutput struct {
+	writer  io.Writer
+	failing *Failing
+}
+
+func (w failingOutput) Write(data []byte) (int, error) {
 	failure, torn := w.failing.nextFault(CallCheckpointWrite)
 	switch {
 	case torn:
-		n, err := w.CheckpointWriter.Write(data[:len(data)/2])
+		n, err := w.writer.Write(data[:len(data)/2])
 		return n, errors.Join(failure, err)
 	case failure != nil:
 		return 0, failure
 	}
-	return w.CheckpointWriter.Write(data)
+	return w.writer.Write(data)
 }
 
 func (w *failingWriter) Commit() error {

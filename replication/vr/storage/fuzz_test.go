@@ -50,7 +50,12 @@ func FuzzHardState(f *testing.F) {
 	})
 }
 
+func encodeCheckpoint(meta core.CheckpointMeta, chunks [][]byte) []byte {
+	return checkpointHeader{meta: meta}.encodeFile(chunks)
+}
+
 func FuzzCheckpoint(f *testing.F) {
+	f.Add(checkpointHeader{meta: core.CheckpointMeta{Op: 1}, hasFiles: true}.encodeFile([][]byte{[]byte("manifest")}))
 	f.Add(encodeCheckpoint(core.CheckpointMeta{Op: 1, View: 2, Hash: 3}, nil))
 	f.Add(encodeCheckpoint(core.CheckpointMeta{Op: 1, View: 2, Hash: 3}, [][]byte{[]byte("one"), []byte("two")}))
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -70,7 +75,7 @@ func FuzzCheckpoint(f *testing.F) {
 			}
 			chunks = append(chunks, chunk[:n])
 		}
-		require.Equal(t, data, encodeCheckpoint(meta, chunks))
+		require.Equal(t, data, checkpointHeader{meta: meta, hasFiles: decoder.hasFiles()}.encodeFile(chunks))
 	})
 }
 

@@ -49,7 +49,11 @@ func TestFormats(t *testing.T) {
 		"checkpoint of an epoch": {
 			"76696577636b7074" + "02000000" + "2c01000000000000" + "0700000000000000" + "8877665544332211" + "8d44c274" +
 				"55000000" + "000000000000012c00000000000000081122334455667788020000000000000001000000040200000001000000000000000200000000000400000000000000000106686f73743a3103000000010000000200000003" + "c4b65d8a",
-			encodeCheckpointHeader(core.CheckpointMeta{Op: 300, View: 7, Hash: 0x1122334455667788, Membership: membershipOf3.Encode()}),
+			checkpointHeader{meta: core.CheckpointMeta{Op: 300, View: 7, Hash: 0x1122334455667788, Membership: membershipOf3.Encode()}}.encode(),
+		},
+		"checkpoint of files": {
+			"76696577636b7074" + "03000000" + "2c01000000000000" + "0700000000000000" + "8877665544332211" + "b9cfd7d6" + "00000000" + "c74b6748",
+			checkpointHeader{meta: meta, hasFiles: true}.encode(),
 		},
 
 		"mark": {"01000000" + "02000000" + "2cec737a", encodeMarker(shutdownMarker{durability: DurabilityAsync, status: statusClean})},

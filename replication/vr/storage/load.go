@@ -75,7 +75,8 @@ func damagedRecord(file, name string, err error) error {
 
 // Load verifies and returns the stored state. It checks each entry's checksum, the op-numbers, the hash chain, the
 // log's bounds, the whole checkpoint, and that the checkpoint covers the truncated entries. If nothing is damaged, it
-// makes the result durable and clears the shutdown marker. Otherwise it does not modify the disk.
+// makes the result durable, clears the shutdown marker and removes unused checkpoint files. Otherwise it does not modify
+// the disk.
 func (d *Disk) Load() (vr.Loaded, error) {
 	if err := d.checkWritable(); err != nil {
 		return vr.Loaded{}, err
@@ -137,7 +138,7 @@ func (d *Disk) persistLoaded(state core.HardState) error {
 	if err := syncDirectory(d.directory); err != nil {
 		return d.fail(err)
 	}
-	return nil
+	return d.sweepFiles()
 }
 
 func (d *Disk) checkpointMeta() core.CheckpointMeta {

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/viewline/viewline/replication"
+	"github.com/viewline/viewline/replication/internal/filestore"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 	"github.com/viewline/viewline/replication/vr/transfer"
@@ -28,6 +29,7 @@ type Memory struct {
 	// partial is a partly received checkpoint, or nil. It survives PowerCut.
 	partial *partialState
 	owner   vr.Owner
+	files   memoryFiles
 	// encoded is current in the disk's encoding. It is nil unless Corrupt was called.
 	encoded *encodedContents
 }
@@ -35,12 +37,20 @@ type Memory struct {
 // contents is the complete state of a storage. Copies share entries and state, which are only appended to beyond the
 // end of every copy.
 type contents struct {
-	hardState  core.HardState
-	extent     extent
-	entries    []core.Entry
+	hardState core.HardState
+	extent    extent
+	entries   []core.Entry
+	status    logStatus
+	memoryCheckpoint
+}
+
+// memoryCheckpoint is the newest checkpoint of a Memory. It has either a state or files.
+type memoryCheckpoint struct {
 	checkpoint core.CheckpointMeta
 	state      []byte
-	status     logStatus
+	files      *filestore.Checkpoint
+	// fileDamage is set if a file was found damaged, until the log or the checkpoint is replaced.
+	fileDamage *DamageError
 }
 
 // NewMemory returns an empty storage, which needs no Create.
@@ -61,11 +71,13 @@ func (m *Memory) Claim(owner vr.Owner) error {
 func (m *Memory) Load() (vr.Loaded, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	findings := m.verifyFiles()
 	loaded := vr.Loaded{
 		HardState: m.current.hardState, Checkpoint: m.current.checkpoint, Entries: slices.Clone(m.current.entries),
-		Fresh: m.current.status == statusFresh && m.current.checkpoint.Op == 0, Clean: m.current.status != statusRunning,
+		Fresh: m.current.status == statusFresh && m.current.checkpoint.Op == 0 && len(findings) == 0,
+		Clean: m.current.status != statusRunning,
 	}
-	if err := m.loadEncoded(&loaded); err != nil {
+	if err := m.loadEncoded(&loaded, findings); err != nil {
 		return vr.Loaded{}, err
 	}
 	if len(loaded.Damage) > 0 {
@@ -105,6 +117,7 @@ func (m *Memory) sync() {
 	}
 	m.durable = m.current
 	m.durable.entries = slices.Clip(m.durable.entries)
+	m.updateHolds()
 }
 
 // withBatch returns the contents after a batch is applied.
@@ -113,7 +126,7 @@ func (i contents) withBatch(batch *vr.Batch) (contents, error) {
 		if base.Op > i.checkpoint.Op {
 			return i, fmt.Errorf("%w: the log would start after operation %d, but the newest checkpoint is at %d", ErrGap, base.Op, i.checkpoint.Op)
 		}
-		i.entries, i.extent = nil, emptyExtent(*base)
+		i.entries, i.extent, i.fileDamage = nil, emptyExtent(*base), nil
 	}
 	if batch.Truncate && batch.TruncateAbove < i.extent.last {
 		if batch.TruncateAbove < i.extent.base {
@@ -165,13 +178,20 @@ func (e *extent) setEnd(entries []core.Entry) {
 
 // CreateCheckpoint starts a checkpoint.
 func (m *Memory) CreateCheckpoint(meta core.CheckpointMeta) (vr.CheckpointWriter, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if newest := m.current.checkpoint.Op; meta.Op < newest || meta.Op == 0 {
-		return nil, fmt.Errorf("%w: invalid checkpoint at operation %d; the newest is at %d", ErrGap, meta.Op, newest)
+	if err := m.checkNewCheckpoint(meta); err != nil {
+		return nil, err
 	}
 	// A state is usually about as large as the previous one, so allocate that much.
-	return &memoryWriter{memory: m, meta: meta, state: make([]byte, 0, len(m.current.state)+len(m.current.state)/8)}, nil
+	size := len(m.getContents().state)
+	return &memoryWriter{memory: m, memoryCheckpoint: memoryCheckpoint{checkpoint: meta, state: make([]byte, 0, size+size/8)}}, nil
+}
+
+// checkNewCheckpoint returns an error if a checkpoint with this metadata may not replace the newest one.
+func (m *Memory) checkNewCheckpoint(meta core.CheckpointMeta) error {
+	if newest := m.getContents().checkpoint.Op; meta.Op < newest || meta.Op == 0 {
+		return fmt.Errorf("%w: invalid checkpoint at operation %d; the newest is at %d", ErrGap, meta.Op, newest)
+	}
+	return nil
 }
 
 // OpenCheckpoint opens the newest checkpoint.
@@ -180,6 +200,9 @@ func (m *Memory) OpenCheckpoint() (core.CheckpointMeta, io.ReadCloser, error) {
 	defer m.mu.Unlock()
 	if m.current.checkpoint.Op == 0 {
 		return core.CheckpointMeta{}, nil, vr.ErrNoCheckpoint
+	}
+	if m.current.files != nil {
+		return core.CheckpointMeta{}, nil, vr.ErrFileCheckpoint
 	}
 	if m.encoded != nil && m.encoded.checkpoint != nil {
 		return m.encoded.openCheckpoint(m.current.checkpoint)
@@ -231,9 +254,8 @@ func (m *Memory) getContents() contents {
 
 type memoryWriter struct {
 	memory *Memory
-	meta   core.CheckpointMeta
-	state  []byte
-	done   bool
+	memoryCheckpoint
+	done bool
 }
 
 func (w *memoryWriter) Write(data []byte) (int, error) {
@@ -246,22 +268,23 @@ func (w *memoryWriter) Commit() error {
 	m := w.memory
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if newest := m.current.checkpoint.Op; w.done || w.meta.Op < newest {
-		return fmt.Errorf("%w: invalid checkpoint at operation %d; the newest is at %d", ErrGap, w.meta.Op, newest)
+	if newest := m.current.checkpoint.Op; w.done || w.checkpoint.Op < newest {
+		return fmt.Errorf("%w: invalid checkpoint at operation %d; the newest is at %d", ErrGap, w.checkpoint.Op, newest)
 	}
-	m.current.checkpoint, m.current.state, w.done = w.meta, w.state, true
+	m.current.memoryCheckpoint, w.done = w.memoryCheckpoint, true
+	defer m.updateHolds()
 	if m.encoded != nil && m.encoded.damaged {
 		m.encoded.checkpoint = nil // damage of the log remains
 	} else {
 		m.encoded = nil
 	}
-	m.dropPartial(w.meta.Op)
+	m.dropPartial(w.checkpoint.Op)
 	m.syncs++
 	if m.losingSyncs {
 		m.lostSyncs++
 		return nil
 	}
-	m.durable.checkpoint, m.durable.state = w.meta, w.state
+	m.durable.memoryCheckpoint = w.memoryCheckpoint
 	return nil
 }
 
@@ -272,6 +295,9 @@ func (w *memoryWriter) Abort() error {
 
 // HoldCheckpoint opens the newest checkpoint for other replicas.
 func (m *Memory) HoldCheckpoint() (vr.HeldCheckpoint, error) {
+	if held := m.holdFiles(); held != nil {
+		return held.serve(), nil
+	}
 	meta, body, err := m.OpenCheckpoint()
 	if err != nil {
 		return nil, err
@@ -367,6 +393,9 @@ func (r *memoryReceiver) Write(chunk replication.Chunk) error {
 }
 
 func (r *memoryReceiver) Commit() error {
+	if r.identity.Files {
+		return errors.Join(r.memory.commitFiles(r.identity.Meta, fromStream(bytes.NewReader(r.state), r.identity)), r.Abort())
+	}
 	if err := received(r.Next(), r.Bytes()).CheckDigest(&r.identity, transfer.DigestOf(r.sums), 0); err != nil {
 		return errors.Join(err, r.Abort())
 	}

@@ -22,6 +22,8 @@ const (
 	RecordShutdownMarker
 	RecordEntry
 	RecordCheckpoint
+	// RecordCheckpointFile is the head or a file of a checkpoint of files; RecordCheckpoint is then its manifest.
+	RecordCheckpointFile
 )
 
 // memoryName is the file name in a Memory's damage errors.
@@ -42,6 +44,7 @@ func (m *Memory) PowerCut() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.current, m.encoded = m.durable, nil
+	m.updateHolds()
 }
 
 // LoseSyncs simulates a disk that ignores fsync: while lose is true, writes succeed but do not become durable.
@@ -62,15 +65,26 @@ func (m *Memory) LostSyncs() uint64 {
 func (m *Memory) Copy() *Memory {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return &Memory{current: m.durable, durable: m.durable}
+	copied, data := NewMemory(), m.durable
+	var damage *DamageError
+	if errors.As(fileError(memoryName, data.checkpoint.Op, copied.copyFiles(&data)), &damage) {
+		data.memoryCheckpoint = memoryCheckpoint{fileDamage: damagedCheckpoint(damage)}
+	}
+	copied.current, copied.durable = data, data
+	copied.updateHolds()
+	return copied
 }
 
 // Corrupt modifies the bytes of one record, and reports whether the record exists and has changed. For RecordEntry, op
-// selects the entry. The next Load, or a reader of the checkpoint, decodes the bytes as a Disk would. Call it only
+// selects the entry. For RecordCheckpointFile it selects the file, modulo their number, with 0 for the head. The next
+// Load, or a reader of the checkpoint, decodes the bytes as a Disk would. Call it only
 // while no replica uses the storage, because writes before the next Load are lost.
 func (m *Memory) Corrupt(record Record, op core.OpNumber, change func(data []byte) []byte) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if record == RecordCheckpointFile {
+		return m.corruptFile(op, change)
+	}
 	if m.encoded == nil || m.encoded.loaded {
 		m.encoded = encodeContents(&m.current)
 	}
@@ -105,7 +119,11 @@ func encodeContents(i *contents) *encodedContents {
 		s.runs = append(s.runs, appendEntry(nil, &i.entries[n]))
 	}
 	if i.checkpoint.Op > 0 {
-		s.checkpoint = encodeCheckpoint(i.checkpoint, slices.Collect(slices.Chunk(i.state, chunkBytesMax)))
+		header, state := checkpointHeader{meta: i.checkpoint, hasFiles: i.files != nil}, i.state
+		if header.hasFiles {
+			state = i.files.Manifest().Encode()
+		}
+		s.checkpoint = header.encodeFile(slices.Collect(slices.Chunk(state, chunkBytesMax)))
 	}
 	return s
 }
@@ -124,28 +142,30 @@ func (s *encodedContents) find(record Record, op core.OpNumber) *[]byte {
 	return &s.runs[n]
 }
 
-// loadEncoded decodes the contents after Corrupt, and records any damage in loaded.
-func (m *Memory) loadEncoded(loaded *vr.Loaded) error {
+// loadEncoded decodes the contents after Corrupt, and records any damage in loaded. findings is the damage of the
+// checkpoint's files.
+func (m *Memory) loadEncoded(loaded *vr.Loaded, findings []*DamageError) error {
 	s := m.encoded
 	if s == nil || s.loaded {
+		if len(findings) > 0 {
+			loaded.Damage = toVRDamage(salvage(memoryName, m.current.extent, loaded, findings))
+		}
 		return nil
 	}
 	read, err := s.read()
 	if err != nil {
 		return err
 	}
-	var findings []*DamageError
-	if s.checkpoint != nil {
-		findings = s.verifyCheckpoint(m.current.checkpoint)
-	}
-	if len(findings) > 0 {
-		m.current.checkpoint, m.current.state = core.CheckpointMeta{}, nil
+	if s.checkpoint != nil && len(findings) == 0 {
+		if findings = s.verifyCheckpoint(m.current.checkpoint); len(findings) > 0 {
+			m.current.memoryCheckpoint = memoryCheckpoint{}
+		}
 	}
 	entries, damage := readLog(memoryName, read.extent, s.all())
 	loaded.Checkpoint, loaded.Entries = m.current.checkpoint, entries
 	loaded.Damage = toVRDamage(salvage(memoryName, read.extent, loaded, append(findings, damage...)))
 	if s.damaged = len(loaded.Damage) > 0; !s.damaged {
-		read.entries, read.checkpoint, read.state = entries, m.current.checkpoint, m.current.state
+		read.entries, read.memoryCheckpoint = entries, m.current.memoryCheckpoint
 		m.current, s.loaded = read, true
 	}
 	return nil

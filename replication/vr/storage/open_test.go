@@ -103,13 +103,13 @@ func testOtherCheckpointFormatIsRefused(t *testing.T, log Log) {
 	path := filepath.Join(directory, checkpointName(3))
 	data, err := os.ReadFile(path)
 	require.NoError(t, err)
-	data[8] = 3
+	data[8] = 4
 	copy(data, appendSum(data[:checkpointHeaderBytes-4:checkpointHeaderBytes-4]))
 	require.NoError(t, os.WriteFile(path, data, 0o600))
 	_, err = Open(directory, Options{})
 	var format *FormatError
 	require.ErrorAs(t, err, &format)
-	require.Equal(t, uint32(3), format.Found)
+	require.Equal(t, uint32(4), format.Found)
 }
 
 func TestOptionsAreValidated(t *testing.T) {

@@ -18,6 +18,7 @@ const (
 	boltLogVersion          = 3
 	segmentLogVersion       = 4
 	newestVersion           = segmentLogVersion
+	fileCheckpointVersion   = 3
 	checkpointVersion       = 2
 	checkpointVersionOldest = 1
 )

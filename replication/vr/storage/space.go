@@ -3,6 +3,7 @@ package storage
 import (
 	"fmt"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/viewline/viewline/replication/vr"
@@ -41,6 +42,14 @@ func (d *Disk) Room(bytes int) error {
 		return nil
 	}
 	return full
+}
+
+// checkCheckpointSpace returns an ENOSPC if this many bytes of a checkpoint would use the space reserved for the log.
+func (d *Disk) checkCheckpointSpace(bytes int) error {
+	if full := d.checkSpace(checkpointReserveDivisor, uint64(bytes)); full != nil {
+		return fmt.Errorf("%w: %w", syscall.ENOSPC, full)
+	}
+	return nil
 }
 
 // checkSpace returns an ErrDiskFull unless 1/divisor of the reserve stays free after bytes are written. Otherwise it

@@ -170,3 +170,20 @@ func TestOperationsDoNotUseReservedSpace(t *testing.T) {
 		require.NoError(t, disk.Close())
 	})
 }
+
+// On a real file system, files that do not fit fail only their checkpoint, leave the log its space, and are removed.
+func TestFilesOnAFullDisk(t *testing.T) {
+	directory := smallDisk(t, "3m")
+	require.NoError(t, CreateLog(directory, LogBolt))
+	disk := loadedDisk(t, directory)
+	writeFiles(t, disk, 10, "old")
+	large := string(make([]byte, 2<<20))
+	_, err := tryFiles(disk, 20, "old", large, large+"more")
+	require.ErrorIs(t, err, vr.ErrNoSpace)
+	require.ErrorIs(t, err, vr.ErrDiskFull, "the reserve was not used")
+	identity, chunks := served(t, 20, large)
+	require.ErrorIs(t, receiveAll(disk, identity, chunks), vr.ErrNoSpace, "the download fits, but not its files too")
+	requireOnly(t, directory, "old")
+	require.NoError(t, disk.Write(vr.Batch{Entries: chain(0, 1, 20, 1, 100), Sync: true}))
+	require.Equal(t, 1, writeFiles(t, disk, 20, "old", large))
+}

@@ -12,7 +12,7 @@ import (
 var (
 	_ vr.Storage = (*volatile)(nil)
 
-	errNotLoaded   = errors.New("storage: Write called before Load")
+	errNotLoaded   = errors.New("storage: a write before Load")
 	errNotRepaired = errors.New("storage: the damaged log must be replaced first")
 )
 
@@ -36,10 +36,10 @@ func (v *volatile) Load() (vr.Loaded, error) {
 	if err != nil {
 		return vr.Loaded{}, err
 	}
-	data := contents{hardState: loaded.HardState, extent: v.disk.log.extent(), entries: loaded.Entries, checkpoint: loaded.Checkpoint, status: v.disk.marker.status}
+	data := contents{hardState: loaded.HardState, extent: v.disk.log.extent(), entries: loaded.Entries, status: v.disk.marker.status}
 	data.extent.setEnd(data.entries) // a damaged log ends earlier
-	if data.checkpoint.Op > 0 {
-		if data.state, err = v.readState(); err != nil {
+	if data.checkpoint = loaded.Checkpoint; data.checkpoint.Op > 0 {
+		if err := v.readCheckpoint(&data); err != nil {
 			return vr.Loaded{}, err
 		}
 	}
@@ -48,13 +48,18 @@ func (v *volatile) Load() (vr.Loaded, error) {
 	return loaded, nil
 }
 
-func (v *volatile) readState() ([]byte, error) {
+// readCheckpoint copies the disk's checkpoint into data.
+func (v *volatile) readCheckpoint(data *contents) error {
+	if held := v.disk.holdFiles(); held != nil {
+		data.files = held.files
+		return errors.Join(fileError(held.directory, held.meta.Op, v.memory.copyFiles(data)), held.files.Release())
+	}
 	_, body, err := v.disk.OpenCheckpoint()
 	if err != nil {
-		return nil, err
+		return err
 	}
-	state, err := io.ReadAll(body)
-	return state, errors.Join(err, body.Close())
+	data.state, err = io.ReadAll(body)
+	return errors.Join(err, body.Close())
 }
 
 // Write keeps a batch in memory. Promises are written to disk before it returns, and the first Write also records
@@ -97,6 +102,19 @@ func (v *volatile) CreateCheckpoint(meta core.CheckpointMeta) (vr.CheckpointWrit
 // OpenCheckpoint opens the newest checkpoint in memory.
 func (v *volatile) OpenCheckpoint() (core.CheckpointMeta, io.ReadCloser, error) {
 	return v.memory.OpenCheckpoint()
+}
+
+// WriteFileCheckpoint writes a checkpoint of files in memory.
+func (v *volatile) WriteFileCheckpoint(meta core.CheckpointMeta, write writeFilesFunc) error {
+	if err := v.disk.checkWritable(); err != nil {
+		return err
+	}
+	return v.memory.WriteFileCheckpoint(meta, write)
+}
+
+// ReadFileCheckpoint reads the newest checkpoint in memory.
+func (v *volatile) ReadFileCheckpoint(read readFilesFunc) error {
+	return v.memory.ReadFileCheckpoint(read)
 }
 
 // HoldCheckpoint opens the newest checkpoint for other replicas.
@@ -147,6 +165,9 @@ func (v *volatile) MarkClean() error {
 }
 
 func (v *volatile) writeState(data *contents) error {
+	if data.files != nil {
+		return v.disk.commitFiles(data.checkpoint, fromCheckpoint(data.files))
+	}
 	writer, err := v.disk.CreateCheckpoint(data.checkpoint)
 	if err != nil {
 		return err

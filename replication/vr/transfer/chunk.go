@@ -21,8 +21,11 @@ var errChecksum = errors.New("checksum mismatch")
 // same state need not write the same bytes.)
 type Identity struct {
 	Meta core.CheckpointMeta
-	// Digest is the SHA-256 of the checksums of all chunks, each as four little-endian bytes.
+	// Digest is the SHA-256 of the checksums of all chunks, each as four little-endian bytes. With Files, it is
+	// the SHA-256 of the manifest, which lists the SHA-256 of the head and of each file.
 	Digest [sha256.Size]byte
+	// Files means that the chunks are the manifest, the head and the files of a checkpoint (see vr.FileStorage).
+	Files bool
 }
 
 // DigestOf returns the digest of chunks with these checksums.
