@@ -449,12 +449,14 @@ func failureEvent(send commit.Send, err error) commit.Failed {
 }
 
 // addSizeHints adds the size of the whole transaction and the longest timeout of any of its parts to a prepare. A shard
-// uses them so that it does not treat the transaction as abandoned while another part is still in flight.
+// uses them so that it does not treat the transaction as abandoned while another part is still in flight. It also says
+// whether any part deletes a key, which a full shard needs to know.
 func (d *commitCall) addSizeHints(prepare *pb.PrepareTxnRequest) {
 	whole, slowest := 0, time.Duration(0)
 	for _, part := range d.parts {
 		bytes := requestBytes(&txn.Transaction{Reads: part.Reads, Writes: part.Writes, Ranges: part.Ranges, Conditions: part.Conditions})
 		whole += bytes
+		prepare.Deletes = prepare.Deletes || slices.ContainsFunc(part.Writes, func(w txn.WriteEntry) bool { return w.Kind == txn.Delete })
 		slowest = max(slowest, d.clerk.router.Timeout(uint32(part.Shard), bytes))
 	}
 	prepare.WholeBytes, prepare.PatienceMillis = uint64(whole), uint32(slowest.Milliseconds())

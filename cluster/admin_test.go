@@ -53,6 +53,8 @@ func unmoved() map[string]string {
 		"viewline_replication_messages_dropped_total":            bounds,
 		"viewline_replication_overloads_total":                   bounds,
 		"viewline_shard_overloads_total":                         bounds,
+		"viewline_shard_decisions_max":                           bounds,
+		"viewline_shard_history_shortened":                       "it needs a shard at its memory limit; see TestOverwritesShortenTheHistory",
 		"viewline_shard_memory_max_bytes":                        bounds,
 		"viewline_node_connections_turned_away_total":            bounds,
 		"viewline_node_sessions_max":                             bounds,

@@ -76,11 +76,3 @@ func (s *Server) ResetHistory(floor txn.Timestamp, done func(start txn.Timestamp
 		})
 	})
 }
-
-// SetMemoryMax changes Options.MemoryMax.
-func (s *Server) SetMemoryMax(bytes int64) {
-	s.loop.Step(func() {
-		s.options.MemoryMax = bytes
-		s.primary.SetMemoryMax(bytes)
-	})
-}

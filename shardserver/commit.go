@@ -31,6 +31,8 @@ type prepareCall struct {
 	writes []txn.WriteEntry
 	// prefetched is set if the timestamp was issued before the application asked to commit.
 	prefetched bool
+	// deletes is set if the transaction deletes a key on any shard.
+	deletes bool
 }
 
 // parsePrepare parses this shard's part of a multi-shard commit.
@@ -38,6 +40,7 @@ func (c *call) parsePrepare(request *pb.PrepareTxnRequest, shardAssigned bool) (
 	p := &prepareCall{contender: contender{call: c, claim: request.GetClaim()}, prefetched: request.GetPrefetched(), hints: prepareInfo{
 		bytes: request.GetWholeBytes(), timeout: time.Duration(request.GetPatienceMillis()) * time.Millisecond,
 	}}
+	p.deletes = request.GetDeletes()
 	return p, p.parse(request.GetTransaction(), prepareOperation, shardAssigned)
 }
 
@@ -165,6 +168,9 @@ func (p *prepareCall) admit() {
 
 // validate runs the optimistic validation of history.Primary that matches the origin of the timestamp.
 func (p *prepareCall) validate() (verdict txn.Verdict, admitted bool) {
+	if p.deletes {
+		p.server.primary.SetDeletes(p.txn.ID)
+	}
 	switch primary := p.server.primary; {
 	case p.placeholder != 0:
 		return primary.AdmitShardAssigned(p.txn, p.placeholder, p.onePhase)

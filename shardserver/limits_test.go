@@ -259,8 +259,38 @@ func TestOptionsAreChecked(t *testing.T) {
 	}
 }
 
+// Without periodic marks, the primary raises the threshold with the horizon. The history grows back when the overwrites end.
+func TestHistoryIsShortenedAndGrowsBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const most, size = 100 << 10, 10 << 10
+		c := newCluster(t, 1, 1, func(o *Options) { o.MemoryMax = most })
+		defer c.close()
+		server, s := c.shards[1].primary(), &sequence{}
+		run := func(seconds int, value string) map[string]uint64 {
+			for range seconds {
+				write := s.transaction(c.newTimestamp(), []txn.ShardID{1}, value, c.key(1, 0))
+				requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, onePhaseRequest(write)))
+				pass(time.Second)
+			}
+			status := &pb.ReplicaStatus{}
+			server.Describe(status, false)
+			return status.Counters
+		}
+		counters := run(30, string(make([]byte, size)))
+		require.InDelta(t, most, counters["memory_bytes"], size)
+		require.InDelta(t, size, counters["data_bytes"], 500)
+		require.EqualValues(t, 1, counters["history_shortened"])
+		require.InDelta(t, 9000, counters["history_milliseconds"], 1500)
+		counters = run(150, "small")
+		require.Zero(t, counters["history_shortened"])
+		require.InDelta(t, 120_000, counters["history_milliseconds"], 5000)
+		require.InDelta(t, 600_000, counters["outcomes_milliseconds"], 5000)
+		require.NotZero(t, counters["decision_bytes"])
+	})
+}
+
 // A shard at its memory limit refuses writes that need more, and reports the numbers. It still serves reads, deletes
-// and overwrites, reports earlier decisions, and finishes prepared transactions. Once deleted keys are collected, it
+// and overwrites, reports earlier decisions, and finishes prepared transactions. Once keys are deleted, it
 // accepts all writes again.
 func TestMemoryIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -300,13 +330,6 @@ func TestMemoryIsBounded(t *testing.T) {
 			gone := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "", c.key(1, i))
 			gone.Writes[0] = txn.WriteEntry{OID: c.key(1, i), Kind: txn.Delete}
 			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, onePhaseRequest(gone)))
-		}
-		requireCode(t, pb.Code_CODE_LIMIT, write(c.key(1, objects), value))
-		for range 4 * 60 { // other shards keep timestamps going
-			c.newTimestamp()
-			_, err := c.RefreshBound(t.Context())
-			require.NoError(t, err)
-			pass(time.Second)
 		}
 		for i := range 5 {
 			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, write(c.key(1, objects+i), value))

@@ -122,8 +122,9 @@ type Options struct {
 	// shard is unreachable, one such transaction can retain every old version of this shard. Above the limit, the shard
 	// refuses writes. Default: 4 GiB.
 	HeldBackBytesMax int64
-	// MemoryMax limits the memory for keys, values, transactions and decisions, in bytes as history.Primary.Bytes
-	// estimates them. Above it, the shard refuses writes that increase the size of an entry. Default: no limit.
+	// MemoryMax limits the memory for keys, versions and transactions, in bytes as history.Primary.Bytes estimates them.
+	// Above it, the primary shortens the history. It refuses a transaction only if live data alone would grow beyond
+	// the limit. Decision records do not count. Default: no limit.
 	MemoryMax int64
 	// HashVersionsMax is the number of versions above which Describe omits the hash of the state. Default: 1,048,576.
 	HashVersionsMax int

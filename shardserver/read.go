@@ -242,21 +242,6 @@ func (r *readCall) termIsCurrent() bool {
 	return r.resolved || r.term == r.server.servingTerm() // bindTerm has set r.term
 }
 
-// failTooOld fails a request for a timestamp below the version horizon.
-func (c *call) failTooOld(ts txn.Timestamp) {
-	s := c.server
-	s.counters.snapshotsTooOld++
-	now, keeps := max(s.options.Router.Bound(), s.state.VersionHorizon()).Millis(), s.options.VersionHorizonLag
-	age := now - ts.Millis()
-	if age < uint64(keeps.Milliseconds()) { // the history is shorter than configured, as after a restore
-		keeps = time.Duration(now-s.state.VersionHorizon().Millis()) * time.Millisecond
-	}
-	c.reply(errorResponse(&pb.Error{
-		Code: pb.Code_CODE_SNAPSHOT_TOO_OLD, Message: fmt.Sprintf("shard %d keeps old values for about %v", s.options.Shard, keeps),
-		LimitName: "age of a snapshot in milliseconds", Limit: uint64(keeps.Milliseconds()), Actual: age,
-	}))
-}
-
 // finish reads the values and responds, provided that the read's term is still current.
 func (r *readCall) finish() {
 	s := r.server

@@ -72,6 +72,7 @@ func (s *Server) Describe(status *pb.ReplicaStatus, stateHash bool) {
 		status.Serving = s.servingTerm() != nil && owned
 		status.Applied, status.Format = uint64(s.state.Applied()), s.state.Format()
 		s.describeState(status.Counters)
+		s.describeRetention(status.Counters)
 		s.counters.describe(status.Counters)
 		if stateHash && s.state.Counters().Versions <= s.options.HashVersionsMax {
 			snapshot = s.state.Snapshot()
@@ -85,9 +86,6 @@ func (s *Server) Describe(status *pb.ReplicaStatus, stateHash bool) {
 func (s *Server) describeState(into map[string]uint64) {
 	sizes := s.state.Counters()
 	into["versions"] = uint64(sizes.Versions)
-	into["memory_bytes"] = uint64(s.primary.Bytes())
-	into["memory_max_bytes"] = uint64(s.options.MemoryMax)
-	into["history_bytes"] = uint64(s.state.HistoryBytes())
 	into["watching"] = uint64(s.watches.count())
 	into["held_back_bytes"] = uint64(s.state.HeldBack())
 	into["prepared"] = uint64(sizes.Prepared)

@@ -43,6 +43,8 @@ type term struct {
 	// time.
 	advancedAt time.Time
 	applied    txn.OpNumber
+	// shortenedTo is the last version horizon that the memory limit has forced.
+	shortenedTo txn.Timestamp
 	// samples are timestamps with the times at which they were received, in ascending order, back to the longest lag.
 	// sampling is set while the next one is being fetched.
 	samples  []timestampSample

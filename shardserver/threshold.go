@@ -41,7 +41,7 @@ func (s *Server) advance(term *term) {
 		RecordHorizon: behind(s.options.RecordHorizonLag),
 	}
 	again := func() { s.after(s.options.AdvanceInterval, func() { s.advance(term) }) }
-	if !s.shouldAdvance(term, target) {
+	if !s.shortenHistory(term, &target) && !s.shouldAdvance(term, target) {
 		again()
 		return
 	}

@@ -34,7 +34,7 @@ var ErrLimit = errors.New("txn: limit exceeded")
 const ShardMemory = "memory of the shard in bytes"
 
 // ErrMemory matches a LimitError for ShardMemory. The transaction had no effect. The shard still accepts deletes, and
-// writes that add no data.
+// transactions that do not increase its live data.
 var ErrMemory = errors.New("txn: the shard's memory is full")
 
 // LimitError reports the limit that a request exceeds.

@@ -163,6 +163,7 @@ func withStaleRead(request *pb.Request, part *txn.Transaction) *pb.Request {
 	prepare := cmp.Or(request.GetPrepareTxn(), request.GetPrepareNow())
 	changedPrepare := &pb.PrepareTxnRequest{
 		Transaction: message, WholeBytes: prepare.GetWholeBytes(), PatienceMillis: prepare.GetPatienceMillis(), Claim: prepare.GetClaim(),
+		Deletes: prepare.GetDeletes(),
 	}
 	if stale.Body = (&pb.Request_PrepareTxn{PrepareTxn: changedPrepare}); request.GetPrepareNow() != nil {
 		stale.Body = &pb.Request_PrepareNow{PrepareNow: changedPrepare}

@@ -63,7 +63,7 @@ groups:
           description: "A replica stops accepting writes at 32 MiB free. Free up space, or move the replica to a larger disk."
 
       - alert: ViewlineMemoryNearlyFull
-        expr: viewline_shard_memory_bytes > 0.9 * viewline_shard_memory_max_bytes and viewline_shard_memory_max_bytes > 0
+        expr: viewline_shard_data_bytes > 0.9 * viewline_shard_memory_max_bytes and viewline_shard_memory_max_bytes > 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -62,9 +62,9 @@ tests:
       - {series: 'viewline_disk_size_bytes{instance="a", group="1", replica="1"}', values: 50000000000+0x60}
       - {series: 'viewline_disk_free_bytes{instance="b", group="1", replica="2"}', values: 20000000000+0x60}
       - {series: 'viewline_disk_size_bytes{instance="b", group="1", replica="2"}', values: 500000000000+0x60}
-      - {series: 'viewline_shard_memory_bytes{instance="a", group="1", replica="1"}', values: 95+0x60}
+      - {series: 'viewline_shard_data_bytes{instance="a", group="1", replica="1"}', values: 95+0x60}
       - {series: 'viewline_shard_memory_max_bytes{instance="a", group="1", replica="1"}', values: 100+0x60}
-      - {series: 'viewline_shard_memory_bytes{instance="b", group="1", replica="2"}', values: 95+0x60}
+      - {series: 'viewline_shard_data_bytes{instance="b", group="1", replica="2"}', values: 95+0x60}
       - {series: 'viewline_shard_memory_max_bytes{instance="b", group="1", replica="2"}', values: 0+0x60}
       - {series: 'viewline_oldest_prepared_seconds{instance="a", group="1", replica="1"}', values: 0+15x60}
     promql_expr_test:

@@ -79,7 +79,12 @@ func (a *app) writeStatus(replicas []operator.Replica, assessment operator.Asses
 		return err
 	}
 	text := assessment.Sentence
-	for _, line := range []string{operator.PrimariesNote(operator.Machines(replicas)), operator.SessionLimitWarning(replicas), operator.HistoryNote(replicas), operator.RetainedVersionsWarning(replicas), operator.MemoryWarning(replicas), operator.CertificatesWarning(replicas, time.Now()), operator.UpgradeNote(assessment.Groups), operator.DivergenceWarning(replicas), operator.ForeignClusterWarning(replicas), operator.SettingsWarning(replicas), operator.RestoreNote(replicas)} {
+	for _, line := range []string{
+		operator.PrimariesNote(operator.Machines(replicas)), operator.SessionLimitWarning(replicas), operator.DecisionsNote(replicas), operator.HistoryNote(replicas),
+		operator.RetainedVersionsWarning(replicas), operator.ShortHistoryWarning(replicas), operator.MemoryWarning(replicas),
+		operator.CertificatesWarning(replicas, time.Now()), operator.UpgradeNote(assessment.Groups), operator.DivergenceWarning(replicas),
+		operator.ForeignClusterWarning(replicas), operator.SettingsWarning(replicas), operator.RestoreNote(replicas),
+	} {
 		if line != "" {
 			text = line + "\n" + text
 		}

@@ -56,7 +56,7 @@ func TestRestoreNeedsRoomForTheFinalStateOnly(t *testing.T) {
 	})
 }
 
-// TestRestoreOfAFullShard: a shard that large transactions have taken past its limit fits into one with the same limit.
+// TestRestoreOfAFullShard: a shard that has used its reserve beyond the limit fits into one with the same limit.
 func TestRestoreOfAFullShard(t *testing.T) {
 	options := small()
 	options.Directory = t.TempDir()
@@ -68,10 +68,10 @@ func TestRestoreOfAFullShard(t *testing.T) {
 			keys++
 		}
 		require.NoError(t, c.Update(within(t), func(tx *clerk.Txn) (err error) {
-			for n := range 10_000 {
+			for n := range 9_999 {
 				err = errors.Join(err, tx.Put(account(keys+n), nil))
 			}
-			return err
+			return errors.Join(err, tx.Delete("absent"))
 		}))
 		require.ErrorIs(t, c.Put(within(t), "more", nil), txn.ErrLimit)
 		_, err := Run(within(t), c, store, Options{})
@@ -79,7 +79,7 @@ func TestRestoreOfAFullShard(t *testing.T) {
 		into := limitedTarget(t, "32MiB")
 		done, err := into.restore(t, store)
 		require.NoError(t, err)
-		require.EqualValues(t, keys+10_000, done.Objects)
+		require.EqualValues(t, keys+9_999, done.Objects)
 		into.end(t, into.Groups())
 		require.ErrorIs(t, clustertest.Clerk(t, into.Cluster).Put(within(t), "more", nil), txn.ErrLimit, "the margin ends with the restore")
 	})

@@ -23,9 +23,9 @@ const (
 	age = time.Second
 	// holdMax is how long one snapshot is read. Shards retain it and its later changes for two minutes by default,
 	// which leaves time for the watch that continues from it. Each further snapshot requires reading the changed keys
-	// again. holdMin applies where the retention is much shorter.
+	// again. holdMin applies where the retention is shortest, as at a shard's memory limit.
 	holdMax = 90 * time.Second
-	holdMin = 5 * time.Second
+	holdMin = 250 * time.Millisecond
 	// These limit the number and size of the keys that are waiting to be read again.
 	waitingMax      = 200_000
 	waitingBytesMax = 16 << 20
@@ -197,7 +197,11 @@ func (r *backupRun) run(ctx context.Context) (at txn.Timestamp, err error) {
 // tooOld continues with shorter rounds after the shards have dropped a snapshot or its changes. It returns the error if
 // that keeps happening.
 func (r *backupRun) tooOld(ctx context.Context, err error) error {
-	r.hold = max(r.hold/2, holdMin)
+	r.hold /= 2
+	if limit, ok := errors.AsType[*txn.LimitError](err); ok { // leave half of the retention for the next round's watch
+		r.hold = min(r.hold, (time.Duration(limit.Limit)*time.Millisecond-age)/2)
+	}
+	r.hold = max(r.hold, holdMin)
 	switch {
 	case errors.Is(err, errWatch):
 		if r.lost++; r.lost == lostWatchesMax {

@@ -235,7 +235,7 @@ func refusedErrors() []errorClass {
 		{
 			[]error{clerk.ErrSnapshotTooOld},
 			ExitRefused,
-			"history in node.toml sets how long old versions are kept (docs/CONFIGURATION.md); a restore also discards all earlier history",
+			"history in node.toml sets how long old versions are kept (docs/CONFIGURATION.md); a shard at its memory limit keeps less, and a restore discards all earlier history",
 		},
 		{
 			[]error{txn.ErrLimit},

@@ -32,6 +32,13 @@ func gauge(name, source, help string) metric {
 	return metric{name: namespace + name, help: help, kind: prometheus.GaugeValue, source: source}
 }
 
+// secondsGauge returns a gauge in seconds whose source is in milliseconds.
+func secondsGauge(name, source, help string) metric {
+	m := gauge(name, source, help)
+	m.unit = 1e-3
+	return m
+}
+
 // alias returns the metric under a released name that does not follow the conventions of Prometheus.
 func (m metric) alias(name string) metric {
 	m.name, m.help = namespace+name, "Older name of "+m.name+"."
@@ -53,8 +60,7 @@ func healthMetrics() []metric {
 // replicaMetrics are the metrics of every replica, with any backend. Their sources are Replica.measure and the Replicator's
 // Measures.
 func replicaMetrics() []metric {
-	age := gauge("replication_state_age_seconds", "state_age_milliseconds", "Upper bound on the staleness of this replica's state; absent while unknown.")
-	age.unit = 1e-3
+	age := secondsGauge("replication_state_age_seconds", "state_age_milliseconds", "Upper bound on the staleness of this replica's state; absent while unknown.")
 	return append(healthMetrics(), []metric{
 		gauge("replication_leading", "leading", "1 while this replica is the primary of its group."),
 		gauge("replication_view", "view", "Current view number."),
@@ -124,8 +130,7 @@ func replicaMetrics() []metric {
 
 // shardMetrics are the metrics of a shard's replica. Their sources are the counters of shardserver.
 func shardMetrics() []metric {
-	oldest := gauge("oldest_prepared_seconds", "oldest_prepared_milliseconds", "Age of the oldest prepared, undecided transaction; 0 if there is none.")
-	oldest.unit = 1e-3
+	oldest := secondsGauge("oldest_prepared_seconds", "oldest_prepared_milliseconds", "Age of the oldest prepared, undecided transaction; 0 if there is none.")
 	return []metric{
 		gauge("prepared_txns", "prepared", "Prepared, undecided transactions."),
 		oldest,
@@ -153,11 +158,17 @@ func shardMetrics() []metric {
 		counter("shard_contradictions_total", "contradictions", "Contradictory responses from the shards of a transaction. Any increase is a bug."),
 		counter("shard_invariant_breaks_total", "invariant_breaks", "Operations that contradict the recorded state. Any increase is a bug."),
 		gauge("shard_versions", "versions", "Stored versions of all keys."),
-		gauge("shard_memory_bytes", "memory_bytes", "Estimated memory used by keys, values, transactions and decisions."),
-		gauge("shard_memory_max_bytes", "memory_max_bytes", "Memory limit, above which writes that add data are rejected; 0 if there is none."),
+		gauge("shard_memory_bytes", "memory_bytes", "Estimated memory used by keys, versions and transactions, without decisions."),
+		gauge("shard_memory_max_bytes", "memory_max_bytes", "Memory limit; 0 if there is none. History is shortened to fit, and live data cannot grow beyond it."),
+		gauge("shard_data_bytes", "data_bytes", "Estimated memory used by live data: the newest value of each key."),
 		gauge("shard_history_bytes", "history_bytes", "Size of the old versions retained for historical reads and watches."),
+		secondsGauge("shard_history_seconds", "history_milliseconds", "Age of the oldest snapshot that can be read."),
+		gauge("shard_history_shortened", "history_shortened", "1 if the memory limit makes the history shorter than configured."),
 		gauge("shard_held_back_bytes", "held_back_bytes", "Size of the old versions retained because of an undecided transaction."),
 		gauge("shard_decisions", "decisions", "Retained transaction decisions."),
+		gauge("shard_decisions_max", "decisions_max", "Budget of decisions. When it is reached, the oldest outcomes are forgotten early."),
+		gauge("shard_decision_bytes", "decision_bytes", "Estimated memory used by decisions."),
+		secondsGauge("shard_outcomes_seconds", "outcomes_milliseconds", "Age of the oldest transaction whose outcome is known."),
 		gauge("shard_unended", "unended", "Multi-shard commits that not every participant is known to have applied."),
 		gauge("shard_read_stamps", "read_stamps", "Keys with an individual read timestamp."),
 	}

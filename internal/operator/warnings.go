@@ -80,48 +80,99 @@ func HistoryNote(replicas []Replica) string {
 
 // megabytes lists the shards whose counter is at least 1 MB, each with the largest value among its replicas.
 func megabytes(replicas []Replica, counter string) string {
-	largest := map[uint32]uint64{}
-	for i := range replicas {
-		if bytes := replicas[i].Counters[counter] / 1_000_000; bytes > 0 {
-			largest[replicas[i].Group] = max(largest[replicas[i].Group], bytes)
+	size := func(r *Replica) uint64 { return r.Counters[counter] / 1_000_000 }
+	return listShards(replicas, size, func(r *Replica) string {
+		if size(r) == 0 {
+			return ""
 		}
-	}
-	var shards []string
-	for _, group := range slices.Sorted(maps.Keys(largest)) {
-		shards = append(shards, fmt.Sprintf("shard %d (%d MB)", group, largest[group]))
-	}
-	return strings.Join(shards, ", ")
+		return fmt.Sprintf("%d MB", size(r))
+	})
 }
 
-// memoryWarningPercent is the share of its memory limit at which MemoryWarning lists a shard.
-const memoryWarningPercent = 90
+// nearlyFullPercent is the share of a limit from which status warns.
+const nearlyFullPercent = 90
 
-// MemoryWarning lists the shards that are close to their memory limit, or returns "". If a shard's replicas have different
-// limits, the fullest counts, because it may be the next primary.
+// MemoryWarning lists the shards whose live data are close to their memory limit, or returns "". If a shard's replicas have
+// different limits, the fullest counts, because it may be the next primary.
 func MemoryWarning(replicas []Replica) string {
-	fullest := map[uint32]*Replica{}
 	percent := func(r *Replica) uint64 {
-		return r.Counters["memory_bytes"] * 100 / max(r.Counters["memory_max_bytes"], 1)
-	}
-	for i := range replicas {
-		r := &replicas[i]
-		if r.Counters["memory_max_bytes"] == 0 || percent(r) < memoryWarningPercent {
-			continue
+		bytes, ok := r.Counters["data_bytes"]
+		if !ok { // older releases also count history against the limit
+			bytes = r.Counters["memory_bytes"]
 		}
-		if other := fullest[r.Group]; other == nil || percent(r) > percent(other) {
-			fullest[r.Group] = r
-		}
+		return bytes * 100 / max(r.Counters["memory_max_bytes"], 1)
 	}
-	if len(fullest) == 0 {
+	shards := listShards(replicas, percent, func(r *Replica) string {
+		if r.Counters["memory_max_bytes"] == 0 || percent(r) < nearlyFullPercent {
+			return ""
+		}
+		return fmt.Sprintf("%d %% of %d MB", percent(r), r.Counters["memory_max_bytes"]/1_000_000)
+	})
+	if shards == "" {
 		return ""
 	}
-	var shards []string
-	for _, group := range slices.Sorted(maps.Keys(fullest)) {
-		r := fullest[group]
-		shards = append(shards, fmt.Sprintf("shard %d (%d %% of %d MB)", group, percent(r), r.Counters["memory_max_bytes"]/1_000_000))
+	return "Memory is nearly full; at the limit, writes that add data are rejected: " + shards + ". Delete keys, or raise memory in node.toml and restart."
+}
+
+// ShortHistoryWarning lists the shards whose memory limit has shortened their history, or returns "".
+func ShortHistoryWarning(replicas []Replica) string {
+	shards := listShards(replicas, primaryFirst, func(r *Replica) string {
+		if r.Counters["history_shortened"] == 0 {
+			return ""
+		}
+		return fmt.Sprintf("%v available in %d MB", r.duration("history_milliseconds"), r.Counters["memory_max_bytes"]/1_000_000)
+	})
+	if shards == "" {
+		return ""
 	}
-	return "Memory is nearly full; at the limit, writes that add data are rejected: " + strings.Join(shards, ", ") +
-		". Delete keys, or raise memory in node.toml and restart."
+	return "History is shortened to fit the memory limit; older snapshots and watch positions fail: " + shards + ". To keep more, raise memory in node.toml and restart."
+}
+
+// DecisionsNote reports the memory of decision records, their budget and how far back outcomes reach. It lists the shards with at
+// least 1 MB of them, or returns "".
+func DecisionsNote(replicas []Replica) string {
+	var advice string
+	shards := listShards(replicas, primaryFirst, func(r *Replica) string {
+		bytes, budget := r.Counters["decision_bytes"], r.Counters["decisions_max"]
+		if bytes < 1_000_000 {
+			return ""
+		}
+		if r.Counters["decisions"]*100 >= budget*nearlyFullPercent {
+			advice = " When the budget is reached, outcomes are forgotten early."
+		}
+		return fmt.Sprintf("%d MB, %d of %d records, outcomes for %v", bytes/1_000_000, r.Counters["decisions"], budget, r.duration("outcomes_milliseconds"))
+	})
+	if shards == "" {
+		return ""
+	}
+	return "Decision records, outside the memory limit: " + shards + "." + advice
+}
+
+// duration returns a counter of milliseconds, rounded to seconds.
+func (r *Replica) duration(counter string) time.Duration {
+	return (time.Duration(r.Counters[counter]) * time.Millisecond).Round(time.Second)
+}
+
+func primaryFirst(r *Replica) uint64 {
+	if r.Serving {
+		return 1
+	}
+	return 0
+}
+
+// listShards lists the shards for which describe returns a text. Of each shard, it shows the replica with the highest rank.
+func listShards(replicas []Replica, rank func(*Replica) uint64, describe func(*Replica) string) string {
+	chosen := map[uint32]*Replica{}
+	for i := range replicas {
+		if r, other := &replicas[i], chosen[replicas[i].Group]; describe(r) != "" && (other == nil || rank(r) > rank(other)) {
+			chosen[r.Group] = r
+		}
+	}
+	var shards []string
+	for _, group := range slices.Sorted(maps.Keys(chosen)) {
+		shards = append(shards, fmt.Sprintf("shard %d (%s)", group, describe(chosen[group])))
+	}
+	return strings.Join(shards, ", ")
 }
 
 // PrimariesNote returns one line with the number of primaries on each machine, or "" if there is only one machine or one

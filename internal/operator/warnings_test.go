@@ -117,3 +117,28 @@ func TestClonesAreReportedOnce(t *testing.T) {
 	require.Equal(t, describeClones([]Replica{{NodeCounters: hears}}), describeClones([]Replica{{NodeCounters: hears}, {NodeCounters: hears}}))
 	require.Empty(t, describeClones([]Replica{{NodeCounters: map[string]uint64{"peers_ways": 2}}}))
 }
+
+// A shard whose memory is full of history still accepts new keys.
+func TestShortHistoryWarning(t *testing.T) {
+	shortened := func(serving bool, millis uint64) Replica {
+		return Replica{Group: 1, Serving: serving, Counters: map[string]uint64{
+			"memory_bytes": 1e9, "data_bytes": 1e6, "memory_max_bytes": 1e9, "history_shortened": 1, "history_milliseconds": millis,
+		}}
+	}
+	replicas := []Replica{shortened(false, 9000), shortened(true, 7200), {Group: 2}}
+	require.Empty(t, MemoryWarning(replicas))
+	require.Equal(t, "History is shortened to fit the memory limit; older snapshots and watch positions fail: shard 1 (7s available in 1000 MB). "+
+		"To keep more, raise memory in node.toml and restart.", ShortHistoryWarning(replicas))
+	require.Empty(t, ShortHistoryWarning(replicas[2:]))
+}
+
+func TestDecisionsNote(t *testing.T) {
+	shard := func(decisions, millis uint64) []Replica {
+		return []Replica{{Group: 1, Counters: map[string]uint64{
+			"decisions": decisions, "decision_bytes": 15 * decisions, "decisions_max": 4_000_000, "outcomes_milliseconds": millis,
+		}}}
+	}
+	require.Empty(t, DecisionsNote(shard(1000, 600_000)))
+	require.Equal(t, "Decision records, outside the memory limit: shard 1 (15 MB, 1000000 of 4000000 records, outcomes for 10m0s).", DecisionsNote(shard(1e6, 600_000)))
+	require.Contains(t, DecisionsNote(shard(4e6, 210_000)), "outcomes for 3m30s). When the budget is reached, outcomes are forgotten early.")
+}

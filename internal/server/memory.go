@@ -14,8 +14,8 @@ import (
 	"github.com/viewline/viewline/internal/server/datadir"
 )
 
-// memoryMax returns the shard's memory limit, with a margin during a restore. The limit is checked against an estimate before
-// each commit, so the shard that was backed up may have exceeded it slightly.
+// memoryMax returns the shard's memory limit, with a margin during a restore. The shard that was backed up may have exceeded
+// its limit by the reserve for transactions that delete a key.
 func (r *localReplica) memoryMax() int64 {
 	limit := r.configuredMemory()
 	if limit > 0 && datadir.IsRestoring(r.config.Data) {

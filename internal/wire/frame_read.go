@@ -47,6 +47,7 @@ const (
 	preparePatienceMillis protowire.Number = 3
 	prepareClaim          protowire.Number = 4
 	preparePrefetched     protowire.Number = 5
+	prepareDeletes        protowire.Number = 15
 	onePhaseTransaction   protowire.Number = 1
 	onePhaseClaim         protowire.Number = 2
 	onePhasePrefetched    protowire.Number = 3
@@ -192,6 +193,7 @@ func readPrepare(body *Fields, prepare *pb.PrepareTxnRequest) {
 	*prepare = pb.PrepareTxnRequest{
 		Transaction: wrapEncoded(body.Bytes(prepareTransaction)), WholeBytes: body.Number(prepareWholeBytes),
 		PatienceMillis: body.Number32(preparePatienceMillis), Claim: body.Number(prepareClaim), Prefetched: body.boolean(preparePrefetched),
+		Deletes: body.boolean(prepareDeletes),
 	}
 }
 

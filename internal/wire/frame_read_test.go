@@ -15,7 +15,7 @@ func frameOf(transaction *pb.Transaction) *pb.SessionRequest {
 	return &pb.SessionRequest{Version: 1, Cluster: []byte("cluster"), Requests: []*pb.Request{
 		{Id: 1, Group: 2, RemainingMillis: 300, Body: &pb.Request_Read{Read: &pb.ReadRequest{Mode: 1, Oids: [][]byte{[]byte("a")}}}},
 		{Id: 2, Group: 2, RemainingMillis: 300, Body: &pb.Request_PrepareTxn{PrepareTxn: &pb.PrepareTxnRequest{
-			Transaction: transaction, WholeBytes: 5, PatienceMillis: 6,
+			Transaction: transaction, WholeBytes: 5, PatienceMillis: 6, Deletes: true,
 		}}},
 		{Id: 3, Body: &pb.Request_CommitOnePhase{CommitOnePhase: &pb.CommitOnePhaseRequest{Transaction: transaction}}},
 		{Id: 4, Body: &pb.Request_CommitOnePhase{CommitOnePhase: &pb.CommitOnePhaseRequest{}}},

@@ -155,6 +155,7 @@ func (w *writer) request(request *pb.Request) {
 
 func (w *writer) prepare(prepare *pb.PrepareTxnRequest) {
 	w.unknown(prepare)
+	w.number(prepareDeletes, protowire.EncodeBool(prepare.GetDeletes()))
 	w.number(preparePrefetched, protowire.EncodeBool(prepare.GetPrefetched()))
 	w.number(prepareClaim, prepare.GetClaim())
 	w.number(preparePatienceMillis, uint64(prepare.GetPatienceMillis()))

@@ -63,8 +63,8 @@ type Job struct {
 //
 // The errors are ErrOptions, and those of Update and View. An item that was claimed just as ctx ended is released in the background.
 //
-// A claim is stored, so Claim, Extend, Retry and Release return txn.ErrMemory while a shard's memory is full. Ack and Take still work
-// then, and drain the queue.
+// Claims work while a shard's memory is full, so that workers can drain the queue. They return txn.ErrMemory only if open claims
+// exceed the limit by a further sixteenth.
 func (q *Queue) Claim(ctx context.Context, options ClaimOptions) (*Job, error) {
 	options.Timeout, options.MaxAttempts = cmp.Or(options.Timeout, DefaultTimeout), cmp.Or(options.MaxAttempts, DefaultMaxAttempts)
 	if err := checkTimeout(options.Timeout); err != nil {

@@ -125,6 +125,7 @@ func (s *State) applyAdvance(o Advance) {
 	}
 	if o.Threshold > s.threshold {
 		s.changed, s.threshold = true, o.Threshold
+		s.versions.expireUpTo(s.threshold)
 	}
 	// rule: HorizonsBelowThreshold
 	versions, records := min(o.VersionHorizon, s.threshold), min(o.RecordHorizon, s.recordHorizonMax())

@@ -123,6 +123,11 @@ func checkVersions(t testing.TB, s *State) {
 		return true
 	})
 	require.Empty(t, recent)
+	live := int64(0)
+	for _, number := range s.objects.numbers {
+		live += s.versions.liveBytesOf(s.objects.pages.at(number))
+	}
+	require.Equal(t, live, s.DataBytes())
 	slices.SortFunc(expiries, timeEntry.compare)
 	require.Equal(t, expiries, slices.Concat(s.versions.expiries.blocks...))
 	require.Equal(t, count, s.versions.count)

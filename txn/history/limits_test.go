@@ -80,7 +80,7 @@ func TestLimitOfMemory(t *testing.T) {
 	f := newShard(t)
 	f.commit(f.txn(1, 10).put("x", "1"))
 	next := f.txn(2, 20).put("y", "1")
-	needed := f.Bytes() + int64(usageOf(next.Transaction).bytes)
+	needed := 2 * f.DataBytes()
 	f.limitPrimary(PrimaryOptions{MemoryMax: needed})
 	verdict, admitted := f.admit(next)
 	require.True(t, admitted, "%+v", verdict)
@@ -305,7 +305,7 @@ func TestFullShardRefusesOnlyGrowth(t *testing.T) {
 	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
 	f.commit(f.txn(1, 10).put("large", string(make([]byte, 10_000))).put("small", "12"))
 	prepared := f.prepared(f.txn(2, 11, 1, 2).put("more", string(make([]byte, 1000))))
-	primary, err := NewPrimary(f.State, PrimaryOptions{MemoryMax: f.Bytes()})
+	primary, err := NewPrimary(f.State, PrimaryOptions{MemoryMax: f.DataBytes() + keyBytes("more", make([]byte, 1000))})
 	require.NoError(t, err)
 	require.True(t, primary.StartServing(1))
 	admit := func(b *txnBuilder) *txn.LimitError {
@@ -326,13 +326,11 @@ func TestFullShardRefusesOnlyGrowth(t *testing.T) {
 		require.Greater(t, exceeded.Actual, exceeded.Limit)
 	}
 	full(f.txn(3, 20).put("new", ""))
-	full(f.txn(4, 21).put("small", "123").del("large"))
+	full(f.txn(4, 21).put("small", "123"))
 	require.Nil(t, admit(f.txn(5, 22).put("small", "ab")))
 	require.Nil(t, admit(f.txn(6, 23).read("small")))
 	require.Equal(t, txn.StatusCommitted, f.commitTxn(prepared).Status)
 	require.Nil(t, admit(f.txn(7, 24).del("large").del("absent")))
-	full(f.txn(8, 25).put("new", ""))
-	f.advance(24, 24, 24)
 	require.Nil(t, admit(f.txn(9, 26).put("new", string(make([]byte, 5000)))))
 	check(t, f.State)
 }
@@ -342,7 +340,7 @@ func TestFullShardRefusesOnlyGrowth(t *testing.T) {
 func TestDuplicateNeedsNoMemory(t *testing.T) {
 	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
 	first := f.txn(1, 10).put("x", string(make([]byte, 1000)))
-	primary, err := NewPrimary(f.State, PrimaryOptions{MemoryMax: f.Bytes() + int64(usageOf(first.Transaction).bytes)})
+	primary, err := NewPrimary(f.State, PrimaryOptions{MemoryMax: keyBytes("x", first.Writes[0].Value)})
 	require.NoError(t, err)
 	require.True(t, primary.StartServing(1))
 	for range 2 {

@@ -101,7 +101,8 @@ type PrimaryOptions struct {
 	// HeldBackBytesMax limits the old versions that are kept only because a transaction is undecided. Above it the
 	// shard accepts no new writes, and only finishes prepared transactions. 0 means HeldBackBytesMaxDefault.
 	HeldBackBytesMax int64
-	// MemoryMax limits Primary.Bytes. Above it the shard refuses transactions that add data. 0 means no limit.
+	// MemoryMax limits State.DataBytes: the shard refuses transactions that would exceed it. It also limits history;
+	// see Primary.HorizonForMemory. 0 means no limit.
 	MemoryMax int64
 	// Omit disables rules in the mutant build; see rules.go.
 	Omit omit.Set

@@ -31,6 +31,8 @@ type Primary struct {
 	waits       waitTable
 	unreachable map[txn.ShardID]bool // see SetUnreachable
 	maxObserved txn.Timestamp        // see MaxObserved
+
+	deletesElsewhere txn.TxnID // see SetDeletes
 }
 
 // NewPrimary returns the Primary of a state. It admits nothing until StartServing. The error is an ErrOptions.

@@ -27,6 +27,9 @@ type versionStore struct {
 
 	expiries timeIndex // of key numbers, by the timestamp of the expiry
 	absent   version   // a delete, returned for a key without a version
+
+	liveBytes   int64 // of the keys that exist and have not expired by expiredUpTo; see State.DataBytes
+	expiredUpTo txn.Timestamp
 }
 
 type recentVersion struct {
@@ -156,6 +159,7 @@ func compareVersions(v recentVersion, ts txn.Timestamp) int { return cmp.Compare
 // transaction holds the horizon back.
 func (s *versionStore) install(oid string, w Version) {
 	o, number := s.objects.mutable(oid)
+	s.liveBytes -= s.liveBytesOf(o)
 	last := len(o.newest) - 1
 	newest := last < 0 || o.newest[last].ts < w.TS
 	v := version{ts: w.TS, installed: w.Installed, value: slices.Clip(w.Value)}
@@ -174,6 +178,7 @@ func (s *versionStore) install(oid string, w Version) {
 	if !newest && (v.isAtomicOp() || o.nextIsAtomicOp(w.TS)) {
 		s.reevaluate(o, number, w.TS)
 	}
+	s.liveBytes += s.liveBytesOf(o)
 	if v.ts > s.horizon {
 		bytes := versionBytes(oid, &v)
 		s.addRecent(recentVersion{ts: v.ts, number: number, bytes: uint32(bytes)}, added)
@@ -304,6 +309,7 @@ func (s *versionStore) compactObject(number uint32) {
 		return
 	}
 	o = s.objects.pages.mutable(number)
+	s.liveBytes -= s.liveBytesOf(o)
 	merged, installed := &s.absent, txn.OpNumber(0)
 	for i := range block + 1 {
 		versions := o.block(i)
@@ -331,6 +337,7 @@ func (s *versionStore) compactObject(number uint32) {
 		left = append(left, compacted)
 	}
 	o.truncate(block, slices.Concat(left, o.block(block)[pos+1:]))
+	s.liveBytes += s.liveBytesOf(o)
 	s.objects.removeIfUnused(number)
 }
 

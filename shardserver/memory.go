@@ -1,0 +1,90 @@
+package shardserver
+
+import (
+	"fmt"
+	"time"
+
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/history"
+)
+
+// historyMin is the history that a shard keeps whatever it costs, so that short Views and transactions in flight
+// succeed.
+const historyMin = 2 * time.Second
+
+// SetMemoryMax changes Options.MemoryMax.
+func (s *Server) SetMemoryMax(bytes int64) {
+	s.loop.Step(func() {
+		s.options.MemoryMax = bytes
+		s.primary.SetMemoryMax(bytes)
+	})
+}
+
+// shortenHistory raises the version horizon of target as far as the memory limit requires, and reports whether it did.
+// The threshold must rise with it, so the horizon stays below the transactions of slow clients.
+func (s *Server) shortenHistory(term *term, target *history.Advance) bool {
+	keep := max(historyMin, s.resolver.lag.current)
+	// The coordinator's bound is too far ahead for so short a lag.
+	upTo := max(before(s.primary.MaxObserved(), keep), term.issuedBefore(s.loop.Now().Add(-keep)))
+	horizon := s.primary.HorizonForMemory(upTo)
+	if horizon <= target.VersionHorizon {
+		return horizon > 0
+	}
+	target.Threshold, target.VersionHorizon = max(target.Threshold, horizon), horizon
+	term.shortenedTo = horizon
+	return true
+}
+
+// retention returns how far back a horizon reaches. The configured lag applies until the horizon first moves.
+func (s *Server) retention(horizon txn.Timestamp, lag time.Duration) time.Duration {
+	if horizon == 0 {
+		return lag
+	}
+	return time.Duration(s.ageOf(horizon)) * time.Millisecond
+}
+
+// isHistoryShortened reports whether the memory limit makes the history shorter than configured. A backup or a new
+// primary does not know who moved the horizon, and infers the cause from its memory.
+func (s *Server) isHistoryShortened() bool {
+	horizon, lag, limit := s.state.VersionHorizon(), s.options.VersionHorizonLag, s.options.MemoryMax
+	if s.term != nil && horizon > 0 && s.term.shortenedTo >= horizon {
+		return true
+	}
+	return limit > 0 && s.primary.Bytes() >= limit-limit/8 && s.retention(horizon, lag)+boundAheadMillis*time.Millisecond < lag
+}
+
+// describeRetention adds the counters of memory, history and decision records.
+func (s *Server) describeRetention(into map[string]uint64) {
+	into["memory_bytes"] = uint64(s.primary.Bytes())
+	into["memory_max_bytes"] = uint64(s.options.MemoryMax)
+	into["data_bytes"] = uint64(s.state.DataBytes())
+	into["history_bytes"] = uint64(s.state.HistoryBytes())
+	into["history_milliseconds"] = uint64(s.retention(s.state.VersionHorizon(), s.options.VersionHorizonLag).Milliseconds())
+	if into["history_shortened"] = 0; s.isHistoryShortened() {
+		into["history_shortened"] = 1
+	}
+	into["decision_bytes"] = uint64(s.state.DecisionBytes())
+	into["decisions_max"] = uint64(s.state.DecisionsMax())
+	into["outcomes_milliseconds"] = uint64(s.retention(s.state.RecordHorizon(), s.options.RecordHorizonLag).Milliseconds())
+}
+
+// failTooOld fails a request for a timestamp below the version horizon. Clerks show the limit's name but not the
+// message, so the name carries the cause.
+func (c *call) failTooOld(ts txn.Timestamp) {
+	s := c.server
+	s.counters.snapshotsTooOld++
+	name, horizon := "age of a snapshot in milliseconds", s.state.VersionHorizon()
+	now, keeps := max(s.options.Router.Bound(), horizon).Millis(), s.options.VersionHorizonLag
+	if s.isHistoryShortened() {
+		name += fmt.Sprintf(" (shard %d has shortened its history to stay within its `memory` limit)", s.options.Shard)
+		now = horizon.Millis() + s.ageOf(horizon)
+		keeps = s.retention(horizon, keeps)
+	} else if now-ts.Millis() < uint64(keeps.Milliseconds()) { // as after a restore
+		keeps = time.Duration(now-horizon.Millis()) * time.Millisecond
+	}
+	c.reply(errorResponse(&pb.Error{
+		Code: pb.Code_CODE_SNAPSHOT_TOO_OLD, Message: fmt.Sprintf("shard %d keeps old values for about %v", s.options.Shard, keeps),
+		LimitName: name, Limit: uint64(keeps.Milliseconds()), Actual: now - ts.Millis(),
+	}))
+}

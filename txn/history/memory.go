@@ -1,0 +1,206 @@
+package history
+
+import "github.com/viewline/viewline/txn"
+
+// The memory limit applies to live data: the newest value of each key. History takes what live data leave, and is
+// shortened when it needs more. Only the primary enforces the limit, through the operations that it logs, so the limit
+// may differ between replicas.
+
+// The approximate memory overhead, without keys and values. A key with one version takes 256 bytes, as measured by
+// BenchmarkSizes in shardserver.
+const (
+	objectBytes      = 160
+	versionOnlyBytes = 96
+)
+
+const (
+	// memoryReserveRatio gives two reserves of this fraction of the limit each. One is for history, so that a full shard
+	// can still be scanned and backed up. The other is for transactions that also delete a key, so that users can move
+	// data, for example to drain a queue.
+	memoryReserveRatio = 16
+	// growthPerUsageMax bounds the growth of live data that a transaction causes, as a multiple of its usage.
+	growthPerUsageMax = (objectBytes+versionOnlyBytes)/entryBytes + 1
+	// horizonStep is the resolution with which history is shortened: 64 ms.
+	horizonStep = txn.Timestamp(64 << txn.CounterBits)
+)
+
+// bytes returns the approximate memory of the table, without versions.
+func (t *objectTable) bytes() int64 { return t.keyBytes + objectBytes*int64(len(t.numbers)) }
+
+// bytes returns the approximate memory of all keys and versions.
+func (s *versionStore) bytes() int64 {
+	return s.objects.bytes() + s.valueBytes + versionOnlyBytes*int64(s.count)
+}
+
+// Bytes returns the approximate memory of the state's keys, versions and prepared transactions. Transaction records
+// have a limit of their own; see DecisionBytes.
+func (s *State) Bytes() int64 { return s.versions.bytes() + int64(s.line.total.bytes) }
+
+// DataBytes returns the part of Bytes that live data take: what remains if all history is dropped.
+func (s *State) DataBytes() int64 { return s.versions.liveBytes }
+
+// Bytes returns State.Bytes plus the memory of the primary's read timestamps and transactions in flight.
+func (p *Primary) Bytes() int64 {
+	return p.state.Bytes() + p.keyReads.objects.bytes() + int64(p.inFlight.total.bytes)
+}
+
+// SetMemoryMax changes PrimaryOptions.MemoryMax.
+func (p *Primary) SetMemoryMax(bytes int64) { p.options.MemoryMax = bytes }
+
+// keyBytes returns the approximate memory of a key with one plain version.
+func keyBytes(oid string, value []byte) int64 {
+	return int64(objectBytes + versionOnlyBytes + len(oid) + len(value))
+}
+
+// compactedSize returns the approximate memory of a version once it is compacted, or 0 if the key is absent at ts.
+func (v *version) compactedSize(ts txn.Timestamp) int64 {
+	switch {
+	case v.meta == nil:
+		return int64(versionOnlyBytes + len(v.value))
+	case v.state().asOf(ts).present:
+		return int64(versionOnlyBytes + versionMetaBytes + len(v.value))
+	default:
+		return 0
+	}
+}
+
+// liveBytesOf returns a key's share of liveBytes.
+func (s *versionStore) liveBytesOf(o *object) int64 {
+	if len(o.newest) > 0 {
+		if size := o.newest[len(o.newest)-1].compactedSize(s.expiredUpTo); size > 0 {
+			return size + int64(objectBytes+len(o.oid))
+		}
+	}
+	return 0
+}
+
+// eachExpiry calls fn for the versions that expire in (after, upTo] before their key is written again.
+func (s *versionStore) eachExpiry(after, upTo txn.Timestamp, fn func(*object, *version)) {
+	var last timeEntry // atomic operations repeat the expiry of the version below them
+	s.expiries.ascend(after+1, func(e timeEntry) bool {
+		if e.ts > upTo {
+			return false
+		}
+		o := s.objects.pages.at(e.number)
+		if v := s.of(o, e.ts); e != last && v.expiry() == e.ts {
+			fn(o, v)
+		}
+		last = e
+		return true
+	})
+}
+
+// expireUpTo stops counting the keys that have expired by ts as live data.
+func (s *versionStore) expireUpTo(ts txn.Timestamp) {
+	s.eachExpiry(s.expiredUpTo, ts, func(o *object, v *version) {
+		if v == &o.newest[len(o.newest)-1] {
+			s.liveBytes -= s.liveBytesOf(o)
+		}
+	})
+	s.expiredUpTo = max(s.expiredUpTo, ts)
+}
+
+// SetDeletes reports that the next attempt to be admitted deletes a key on another shard, which lets it use the
+// memory reserve.
+func (p *Primary) SetDeletes(id txn.TxnID) { p.deletesElsewhere = id }
+
+// checkMemory returns an error if a transaction would make live data grow beyond MemoryMax.
+func (p *Primary) checkMemory(t *txn.Transaction) *txn.LimitError {
+	limit, undecided := p.options.MemoryMax, p.state.line.total.plus(p.inFlight.total)
+	if limit == 0 || p.state.DataBytes()+growthPerUsageMax*int64(undecided.bytes+usageOf(t).bytes) <= limit {
+		return nil
+	}
+	growth, deletes := growthOf(t, func(oid string) Value {
+		below := p.proposedVersion(oid, t.TS, t.ID, true)
+		return below.read(t.TS)
+	})
+	if growth <= 0 || len(p.copies[t.Attempt]) > 0 { // a duplicate is already counted
+		return nil
+	}
+	if deletes || p.deletesElsewhere == t.ID {
+		limit = max(limit, limit+limit/memoryReserveRatio) // without overflow
+	}
+	bytes := p.state.DataBytes() + growth
+	for _, l := range []*line{&p.inFlight, &p.state.line} {
+		if bytes <= limit {
+			l.each(func(m *pendingTxn) {
+				if m.txn.ID != t.ID { // t replaces its older attempt
+					growth, _ := growthOf(m.txn, p.ReadApplied)
+					bytes += max(growth, 0)
+				}
+			})
+		}
+	}
+	if bytes <= limit {
+		return nil
+	}
+	return &txn.LimitError{Name: txn.ShardMemory, Limit: uint64(limit), Actual: uint64(bytes)}
+}
+
+// growthOf returns by how much a transaction's writes change live data, and whether they delete a key.
+// Arithmetic on an existing number does not count.
+func growthOf(t *txn.Transaction, read func(oid string) Value) (growth int64, deletes bool) {
+	for i := range t.Writes {
+		w := &t.Writes[i]
+		deletes = deletes || w.Kind == txn.Delete
+		switch current := read(w.OID); {
+		case w.Kind == txn.Delete && current.Present:
+			growth -= keyBytes(w.OID, current.Value)
+		case w.Kind == txn.Delete:
+		case !current.Present:
+			growth += keyBytes(w.OID, w.Value)
+		case w.Kind == txn.Put:
+			growth += int64(len(w.Value) - len(current.Value))
+		case w.Kind == txn.Append:
+			growth += int64(len(w.Value))
+		}
+	}
+	return growth, deletes
+}
+
+// HorizonForMemory returns the lowest version horizon at which history fits MemoryMax, or frees the most memory without
+// passing upTo or a prepared transaction. It returns 0 if the horizon need not or cannot move. Its cost is proportional
+// to the versions that it passes.
+func (p *Primary) HorizonForMemory(upTo txn.Timestamp) (horizon txn.Timestamp) {
+	s, limit := p.state, p.options.MemoryMax
+	history := s.versions.bytes() - s.DataBytes()
+	excess := min(p.Bytes()-limit, history-limit/memoryReserveRatio)
+	if smallest, ok := s.line.minTimestamp(); ok {
+		upTo = min(upTo, smallest-1)
+	}
+	for from := s.versions.horizon; limit > 0 && excess > 0; {
+		next := s.FirstChange(from)
+		if expiry := s.FirstExpiry(from); next == 0 || expiry != 0 && expiry < next {
+			next = expiry
+		}
+		if next == 0 || next > upTo {
+			break
+		}
+		to := next + min(horizonStep, upTo-next)
+		if freed := s.versions.freedBetween(from, to); freed > 0 {
+			horizon, excess = to, excess-freed
+		}
+		from = to
+	}
+	return horizon
+}
+
+// freedBetween estimates the memory that is freed when the horizon moves from after to upTo. A key's last version at or
+// below the horizon remains in compacted form, until the horizon passes the next version or the expiry.
+func (s *versionStore) freedBetween(after, upTo txn.Timestamp) (freed int64) {
+	s.between(after, upTo, func(recent recentVersion) bool {
+		o := s.objects.pages.at(recent.number)
+		v := s.of(o, recent.ts)
+		freed += versionOnlyBytes + v.size() - v.compactedSize(recent.ts) + s.of(o, recent.ts-1).compactedSize(recent.ts)
+		if v == &o.newest[len(o.newest)-1] && !v.state().present {
+			freed += int64(objectBytes + len(o.oid))
+		}
+		return true
+	})
+	s.eachExpiry(after, upTo, func(o *object, v *version) {
+		if freed += v.compactedSize(v.ts); v == &o.newest[len(o.newest)-1] {
+			freed += int64(objectBytes + len(o.oid))
+		}
+	})
+	return freed
+}

@@ -1,0 +1,149 @@
+package history
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/txn"
+)
+
+func atSecond(second int) txn.Timestamp { return txn.TimestampAt(uint64(1000 * second)) }
+
+// TestHorizonForMemory: ten keys of 10 kB are written once a second, one after another, starting in second 1.
+func TestHorizonForMemory(t *testing.T) {
+	const size = 10_000
+	value := strings.Repeat("v", size)
+	overwrite := func(b *txnBuilder, oid string) *txnBuilder { return b.put(oid, value) }
+	for name, c := range map[string]struct {
+		later func(b *txnBuilder, oid string) *txnBuilder // what happens to each key in seconds 11 to 20
+		limit int64
+		upTo  int
+		want  int // the horizon's second
+	}{
+		"no limit":                   {overwrite, 0, 30, 0},
+		"everything fits":            {overwrite, 21 * size, 30, 0},
+		"three versions too many":    {overwrite, 18 * size, 30, 13},
+		"recent history stays":       {overwrite, 12 * size, 15, 15},
+		"a full shard has a reserve": {overwrite, 10 * size, 30, 20},
+		"deletes":                    {func(b *txnBuilder, oid string) *txnBuilder { return b.del(oid) }, 8 * size, 30, 13},
+		"inserts leave no history":   {func(b *txnBuilder, oid string) *txnBuilder { return b.put("new"+oid, value) }, size, 30, 0},
+		"small changes fit the reserve": {
+			func(b *txnBuilder, _ string) *txnBuilder { return b.put("small", "1") }, 10 * size, 30, 0,
+		},
+	} {
+		f := newShard(t)
+		for i := range 10 {
+			f.commit(f.txn(i, atSecond(1+i)).put(fmt.Sprint(i), value))
+		}
+		for i := range 10 {
+			f.commit(c.later(f.txn(10+i, atSecond(11+i)), fmt.Sprint(i)))
+		}
+		f.limitPrimary(PrimaryOptions{MemoryMax: c.limit})
+		horizon := f.primary.HorizonForMemory(atSecond(c.upTo))
+		require.EqualValues(t, c.want, horizon.Millis()/1000, name)
+		f.advance(horizon, horizon, 0)
+		require.Zero(t, f.primary.HorizonForMemory(atSecond(c.upTo)), name)
+	}
+}
+
+func TestHorizonForMemoryStaysBelowPrepared(t *testing.T) {
+	f := newShard(t)
+	for i := 1; i <= 9; i++ {
+		f.commit(f.txn(i, atSecond(i)).put("x", "1"))
+	}
+	f.prepared(f.txn(10, atSecond(4)+1, 1, 2).put("y", "1"))
+	f.limitPrimary(PrimaryOptions{MemoryMax: 1})
+	require.Equal(t, atSecond(4), f.primary.HorizonForMemory(atSecond(20)))
+}
+
+// TestLiveDataIsWhatCompactionLeaves: DataBytes ignores history, deleted keys and expired keys, and shortening the
+// history brings Bytes down to the limit.
+func TestLiveDataIsWhatCompactionLeaves(t *testing.T) {
+	for seed := range uint64(10) {
+		random := rand.New(rand.NewPCG(seed, 5))
+		f := newShard(t).upgraded(2)
+		for i := 1; i <= 100; i++ {
+			w := txn.WriteEntry{OID: fmt.Sprint(random.IntN(20)), Kind: txn.Put, Value: make([]byte, random.IntN(1000))}
+			switch random.IntN(4) {
+			case 0:
+				w.Kind, w.Value = txn.Delete, nil
+			case 1:
+				w.Kind = txn.Append
+			case 2:
+				w.Lasts = uint64(1 + random.IntN(30_000))
+			}
+			require.Equal(t, "committed", f.admitAndApply(f.txn(i, atSecond(i)).write(w)))
+			f.advance(atSecond(i), atSecond(max(0, i-60)), 0)
+		}
+		check(t, f.State)
+		live, limit := f.DataBytes(), 2*f.DataBytes()
+		f.limitPrimary(PrimaryOptions{MemoryMax: limit})
+		horizon := f.primary.HorizonForMemory(atSecond(100))
+		f.advance(horizon, horizon, 0)
+		require.LessOrEqual(t, f.Bytes(), limit)
+		require.Greater(t, f.Bytes(), limit-5000, "more history was dropped than necessary")
+		f.advance(atSecond(100), atSecond(100), 0)
+		check(t, f.State)
+		require.Equal(t, f.Bytes(), f.DataBytes())
+		require.InEpsilon(t, live, f.DataBytes(), 0.05)
+	}
+}
+
+// TestOnlyLiveDataCountAgainstTheLimit: neither decisions, nor history, nor reads, nor overwrites in flight make a
+// nearly empty shard refuse a new key.
+func TestOnlyLiveDataCountAgainstTheLimit(t *testing.T) {
+	f := newShard(t).upgraded(2)
+	f.limitPrimary(PrimaryOptions{MemoryMax: 5000})
+	value := strings.Repeat("v", 1000)
+	for i := 10; i < 200; i++ {
+		require.Equal(t, "committed", f.admitAndApply(f.txn(i, txn.Timestamp(i)).read(fmt.Sprint(i)).put("x", value)))
+	}
+	for i := 200; i < 220; i++ {
+		f.mustAdmit(f.txn(i, txn.Timestamp(i)).put("x", value))
+	}
+	require.Greater(t, f.DecisionBytes(), int64(5000))
+	f.mustAdmit(f.txn(300, 300).put("new", value))
+}
+
+// TestOverwriteOfACommitInFlightIsNoGrowth: the clerk has reported the commit, so its key exists.
+func TestOverwriteOfACommitInFlightIsNoGrowth(t *testing.T) {
+	f := newShard(t).upgraded(2)
+	f.limitPrimary(PrimaryOptions{MemoryMax: keyBytes("x", []byte("1"))})
+	first := f.txn(1, 10, 1, 2).put("x", "1")
+	require.Equal(t, "prepared", f.admitAndApply(first))
+	f.primary.AddPendingCommit(first.Attempt)
+	f.mustAdmit(f.txn(2, 11).put("x", "2"))
+	verdict, _ := f.admit(f.txn(3, 12).put("x", "22"))
+	require.ErrorIs(t, verdict.Exceeded, txn.ErrMemory)
+}
+
+// TestMovesUseTheReserve: a full shard accepts slight growth from transactions that delete a key, here or elsewhere.
+func TestMovesUseTheReserve(t *testing.T) {
+	value := strings.Repeat("v", 16_000)
+	for name, c := range map[string]struct {
+		change    func(*txnBuilder) *txnBuilder
+		elsewhere bool
+		admitted  bool
+	}{
+		"an insert":              {change: func(b *txnBuilder) *txnBuilder { return b.put("new", "") }},
+		"a rename":               {change: func(b *txnBuilder) *txnBuilder { return b.del("old").put("new", value) }, admitted: true},
+		"a slightly larger move": {change: func(b *txnBuilder) *txnBuilder { return b.del("old").put("new", value).put("index", "") }, admitted: true},
+		"a much larger move":     {change: func(b *txnBuilder) *txnBuilder { return b.del("old").put("new", value).put("copy", value) }},
+		"a delete elsewhere":     {change: func(b *txnBuilder) *txnBuilder { return b.put("new", "") }, elsewhere: true, admitted: true},
+	} {
+		f := newShard(t)
+		f.commit(f.txn(1, 10).put("old", value))
+		f.limitPrimary(PrimaryOptions{MemoryMax: f.DataBytes()})
+		b := c.change(f.txn(2, 20, 1, 2))
+		if c.elsewhere {
+			f.primary.SetDeletes(b.ID)
+		}
+		verdict, admitted := f.admit(b)
+		require.Equal(t, c.admitted, admitted, name)
+		require.Equal(t, c.admitted, verdict.Exceeded == nil, name)
+	}
+}
