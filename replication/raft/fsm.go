@@ -37,6 +37,8 @@ type fsm struct {
 	inner    replication.StateMachine
 	counters *counters
 	fail     func(error)
+	// fileDamaged is called if a snapshot finds a shared file damaged, and writes it again.
+	fileDamaged func(error)
 	// stopErr returns an error once the replica is stopping. Nothing is applied after that, so that Close need not wait
 	// for slow operations.
 	stopErr func() error

@@ -102,6 +102,9 @@ func (r *Replica) build() error {
 	store := o.Storage.snapshots
 	store.lostLog, store.fail, store.halted, store.align, store.markJoined = &r.lostLog, r.fail, &r.guard.halted, r.guard.alignLog, o.Storage.markJoined
 	r.machine = &fsm{
+		fileDamaged: func(err error) {
+			r.options.Logger.Error("a file of the snapshot is damaged; it is written again", "group", r.options.Group, "replica", r.options.Self, "error", err)
+		},
 		inner: o.StateMachine, counters: &r.counters, fail: r.fail, stopErr: r.stopErr, requestSnapshot: r.requestSnapshot,
 		every: o.CheckpointEvery, everyMax: o.CheckpointEveryMax, bytes: uint64(o.CheckpointBytes),
 		changed: r.membersChanged, restoring: store.newestState,

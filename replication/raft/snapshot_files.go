@@ -204,6 +204,9 @@ func (w *snapshotWriter) abort() {
 // storage, broken is set.
 func (k *sink) writeFiles(prefix []byte, source replication.FileSnapshot, m *fsm) (written int64, err error) {
 	files := k.snapshots.backend.files.NewWriter()
+	if damage := files.Damage(); damage != nil {
+		m.fileDamaged(damage)
+	}
 	counted := countedFiles{sink: k, files: files, counters: m.counters}
 	if exitErr := m.call("WriteFiles of a Snapshot", func() { err = source.WriteFiles(haltingWriter{k, files.Head()}, counted) }); exitErr != nil {
 		err = exitErr

@@ -26,7 +26,7 @@ func entries(first, last uint64, bytes int) []*hraft.Log {
 }
 
 func newTestMachine(inner replication.StateMachine) *fsm {
-	m := &fsm{inner: inner, counters: &counters{}, fail: func(error) {}, stopErr: func() error { return nil }, requestSnapshot: func() {}, every: 1000, bytes: 1 << 30, changed: func() {}}
+	m := &fsm{inner: inner, counters: &counters{}, fail: func(error) {}, stopErr: func() error { return nil }, requestSnapshot: func() {}, every: 1000, bytes: 1 << 30, changed: func() {}, fileDamaged: func(error) {}}
 	m.members.Store(firstMembership(three()))
 	return m
 }

@@ -55,6 +55,7 @@ func (r *Replica) writeFiles(meta core.CheckpointMeta, snapshot replication.Snap
 	}
 	var head *throttledWriter
 	err = storage.WriteFileCheckpoint(meta, func(to io.Writer, files replication.FileWriter) error {
+		r.logFileDamage(files)
 		head = r.newWriteThrottle().wrap(to)
 		return source.WriteFiles(head, throttledFiles{files: files, pace: head.writeThrottle, counters: &r.counters})
 	})
@@ -62,6 +63,15 @@ func (r *Replica) writeFiles(meta core.CheckpointMeta, snapshot replication.Snap
 		return 0, !errors.Is(err, errors.ErrUnsupported), err
 	}
 	return head.size, true, err
+}
+
+// logFileDamage reports the files that the storage has found damaged at the start of a checkpoint, which replaces them.
+func (r *Replica) logFileDamage(files replication.FileWriter) {
+	if scrubbed, ok := files.(interface{ Damage() error }); ok && scrubbed.Damage() != nil {
+		r.counters.damages.Add(1)
+		r.options.Logger.Error("a file of the checkpoint is damaged; it is written again", "group", r.options.Group, "replica", r.options.Self,
+			"error", scrubbed.Damage())
+	}
 }
 
 // throttledFiles counts and throttles the files of a checkpoint.

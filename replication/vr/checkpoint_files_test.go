@@ -145,6 +145,25 @@ func TestDamagedFileIsRewritten(t *testing.T) {
 	})
 }
 
+// A replica without peers repairs a damaged file from its state, before a restart would need it.
+func TestCheckpointRepairsADamagedFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, 1, withFiles)
+		g.machines[0].pad(1000)
+		for n := 1; n <= 2; n++ {
+			g.mustCommit(n, n)
+			require.NoError(t, g.replicas[0].Checkpoint(t.Context()))
+			if n == 1 {
+				require.NoError(t, os.WriteFile(largestFile(t, g.directories[0]), make([]byte, 1000), 0o600))
+			}
+		}
+		require.EqualValues(t, 1, g.value(0, "damages"))
+		g.stop(0)
+		g.start(0)
+		g.converged(2)
+	})
+}
+
 // In every durability mode, a replica restarts from its files, and recovers from the others if one is missing.
 func TestMissingFileIsRepaired(t *testing.T) {
 	for _, durability := range durabilities() {

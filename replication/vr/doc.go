@@ -302,10 +302,10 @@
 // such a state machine. The rules for WriteTo and Restore apply to WriteFiles and RestoreFiles too.
 //
 // Files are durable before the checkpoint that lists them, and are removed when no checkpoint or transfer needs them.
-// Open verifies all of them; a missing or damaged file counts as a damaged checkpoint. A file that is found damaged
-// while it is being served is not kept, so the next checkpoint creates it again. A transfer sends the head and all
-// files as one stream. The receiver stores that stream before it unpacks the files that it lacks, so it briefly needs
-// space for the state twice, besides its previous checkpoint.
+// Open verifies all of them; a missing or damaged file counts as a damaged checkpoint. A running replica verifies the
+// files that it serves, and up to 16 MiB of the others with each checkpoint. Keep refuses a damaged file, so that it is
+// created again. A transfer sends the head and all files as one stream. The receiver stores that stream before it
+// unpacks the files that it lacks, so it briefly needs space for the state twice, besides its previous checkpoint.
 //
 // Files need a FileStorage, which all storages of package storage are. With any other Storage the replica calls
 // WriteTo, and its peers can restore those checkpoints. But it cannot use theirs: it refuses each with an

@@ -8,7 +8,8 @@
 //  3. The backend releases the previous Checkpoint, which removes the files that nothing else holds.
 //
 // At startup the backend calls Store.Load with the newest manifest, and then Store.Sweep to remove what a crash left
-// behind. A transfer copies a Stream to a Receiver.
+// behind. A transfer copies a Stream to a Receiver. Each checkpoint also verifies a part of the stored files, so that
+// a damaged one is written again while the state is still in memory.
 //
 // The package starts no goroutines and is deterministic, so the simulators can use it with a Memory. docs/FORMATS.md
 // describes the formats.

@@ -23,8 +23,9 @@ func FileName(id replication.FileID) string { return filePrefix + id.String() }
 
 // Store manages the checkpoint files in one FS, which may contain other files too. It is safe for concurrent use.
 type Store struct {
-	fs    FS
-	syncs atomic.Uint64
+	fs       FS
+	syncs    atomic.Uint64
+	scrubber scrubber
 
 	// mu guards the fields below. It is also held while a file is named or removed, so that removing a file cannot race
 	// with storing the same content again.

@@ -157,15 +157,20 @@ type Writer struct {
 	builder
 	head       *newFile
 	headBuffer *bufio.Writer
+	damage     error
 }
 
-// NewWriter starts a checkpoint.
+// NewWriter verifies a part of the stored files, and starts a checkpoint.
 func (s *Store) NewWriter() *Writer {
-	w := &Writer{builder: builder{store: s}}
+	w := &Writer{builder: builder{store: s}, damage: s.scrub()}
 	w.head = w.create()
 	w.headBuffer = bufio.NewWriterSize(w.head, bufferBytes)
 	return w
 }
+
+// Damage returns the errors of the stored files that NewWriter could not verify, or nil. They do not fail the checkpoint,
+// which cannot keep those files.
+func (w *Writer) Damage() error { return w.damage }
 
 // Head returns the writer of the head.
 func (w *Writer) Head() io.Writer { return w.headBuffer }
@@ -220,5 +225,6 @@ func (w *Writer) Finish() (*Checkpoint, error) {
 		_ = w.fail(fmt.Errorf("filestore: the checkpoint has %d files, the limit is %d", len(files), FilesMax))
 	}
 	head, _ := w.add(w.head, w.headBuffer) // finish returns the error
+	w.store.scrubber.written.Store(w.written)
 	return w.finish(Manifest{Head: head, Files: files})
 }
