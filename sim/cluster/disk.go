@@ -41,6 +41,16 @@ func (d *disk) wait() {
 	}
 }
 
+// Load implements vr.Storage. Only one replica of a group is ever damaged, so that the others can repair it.
+func (d *disk) Load() (vr.Loaded, error) {
+	c := d.node.cluster
+	if rate := c.params.DamagedFile; rate > 0 && d.node.id == 1 && len(d.node.group.nodes) > 1 && c.faulty(rate) &&
+		d.Corrupt(storage.RecordCheckpointFile, core.OpNumber(c.random.Below(1<<10)), storage.Flipped(c.random.Below(1<<20))) {
+		c.covered[EventDamagedFile]++
+	}
+	return d.Memory.Load()
+}
+
 // Write implements vr.Storage.
 func (d *disk) Write(batch vr.Batch) error {
 	if batch.Sync {

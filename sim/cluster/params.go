@@ -61,6 +61,8 @@ type Params struct {
 	ClockPPM    int64
 
 	SlowDisk, CrashInWrite, FailingWrite int
+	// DamagedFile is the rate of restarts of a group's first replica that find a file of its checkpoint damaged.
+	DamagedFile int
 
 	// Format is the initial format of the shards' logs. Upgrade is the time at which they are upgraded to the newest
 	// format; 0 means never.

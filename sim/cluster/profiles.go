@@ -81,11 +81,14 @@ func shortLogQueue(p *Params) {
 	p.Trouble, p.FaultEvery = 500*time.Millisecond, 200*time.Millisecond
 }
 
-// laggingReplicas: replicas are down until they need a checkpoint to catch up.
+// laggingReplicas: replicas are down until they need a checkpoint to catch up, or return with a damaged one.
 func laggingReplicas(p *Params) {
 	failovers(p)
-	p.CheckpointEvery, p.Calls, p.PauseMax, p.Views = 5, 20, 20*time.Millisecond, 100
-	p.FaultEvery, p.AwayMax = 200*time.Millisecond, 1500*time.Millisecond
+	if p.Format == 0 {
+		p.Format = history.FormatNewest // whose checkpoints have files
+	}
+	p.CheckpointEvery, p.Calls, p.PauseMax, p.Views, p.DamagedFile = 5, 20, 150*time.Millisecond, 100, 700
+	p.Trouble, p.FaultEvery, p.AwayMax = 3*time.Second, 300*time.Millisecond, 800*time.Millisecond
 	p.Faults = [faultCount]int{faultIsolate: 10, faultCrash: 10}
 }
 
