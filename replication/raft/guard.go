@@ -191,26 +191,41 @@ func (g *guard) StoreLogs(logs []*hraft.Log) error {
 	return nil
 }
 
+// truncateEntriesMax is the most entries of a prefix that one transaction removes, because appends wait meanwhile.
+const truncateEntriesMax = 8192
+
 // DeleteRange removes a prefix or a suffix of the log. Of a prefix it keeps the entries above the previous snapshot, so
 // that a slightly lagging follower can catch up from the log, and the entries needed by followers that are restoring a
 // snapshot.
 func (g *guard) DeleteRange(from, to uint64) error {
+	for {
+		if more, err := g.deleteStep(from, to); err != nil || !more {
+			return err
+		}
+	}
+}
+
+// deleteStep removes a suffix, or a part of a prefix. It reports whether more of the prefix is to be removed.
+func (g *guard) deleteStep(from, to uint64) (more bool, err error) {
 	g.writing.Lock()
 	defer g.writing.Unlock()
 	if g.halted.Load() {
-		return errHalted
+		return false, errHalted
 	}
 	first, last := g.bounds()
 	if newest, previous := g.stores.snapshots.indexes(); from <= newest {
 		if to > newest {
-			return g.stopReplica("truncate the log", fmt.Errorf("%w: the leader's log conflicts from entry %d, but entries up to %d are committed", ErrDamaged, from, newest))
+			return false, g.stopReplica("truncate the log", fmt.Errorf("%w: the leader's log conflicts from entry %d, but entries up to %d are committed", ErrDamaged, from, newest))
 		}
 		from, to = first, min(to, g.retention.truncationLimit(previous))
+		if more = to >= first+truncateEntriesMax; more {
+			to = first + truncateEntriesMax - 1
+		}
 	}
 	if last == 0 || to < first {
-		return nil
+		return false, nil
 	}
-	return g.remove(from, to)
+	return more, g.remove(from, to)
 }
 
 // remove removes entries, and checks that the store has done it. The caller holds writing.

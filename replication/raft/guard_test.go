@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	hraft "github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 )
 
@@ -51,4 +52,30 @@ func TestVoteIsWrittenAtomically(t *testing.T) {
 	_, err = open().Get([]byte(keyLastCandidate))
 	require.ErrorIs(t, err, ErrDamaged)
 	require.NoError(t, storage.Close())
+}
+
+// deletionLog records the ranges that are deleted.
+type deletionLog struct {
+	hraft.LogStore
+	ranges [][2]uint64
+}
+
+func (d *deletionLog) DeleteRange(from, to uint64) error {
+	d.ranges = append(d.ranges, [2]uint64{from, to})
+	return d.LogStore.DeleteRange(from, to)
+}
+
+// TestPrefixIsTruncatedInSteps checks that appends need not wait for a long truncation. A suffix is removed atomically.
+func TestPrefixIsTruncatedInSteps(t *testing.T) {
+	const step = truncateEntriesMax
+	storage := NewMemoryStorage()
+	logs := &deletionLog{LogStore: storage.logs}
+	storage.logs = logs
+	storage.snapshots.newest, storage.snapshots.previous = &hraft.SnapshotMeta{Index: 2*step + 9}, 2*step+1
+	g, err := newGuard(storage, 0, &lostLog{}, &counters{}, func(error) {})
+	require.NoError(t, err)
+	require.NoError(t, g.StoreLogs(entries(1, 4*step, 0)))
+	require.NoError(t, g.DeleteRange(1, 2*step+9))
+	require.NoError(t, g.DeleteRange(2*step+10, 4*step))
+	require.Equal(t, [][2]uint64{{1, step}, {step + 1, 2 * step}, {2*step + 1, 2*step + 1}, {2*step + 10, 4 * step}}, logs.ranges)
 }

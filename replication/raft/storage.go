@@ -12,7 +12,6 @@ import (
 	"time"
 
 	hraft "github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 	bbolterrors "go.etcd.io/bbolt/errors"
 
@@ -34,9 +33,9 @@ func otherBackendNames() []string { return []string{"replica.db", "OWNER"} }
 type Storage struct {
 	directory string // empty: in memory only
 	marker    marker
-	bolt      *raftboltdb.BoltStore // nil without a directory
-	disk      *fileBackend          // nil without a directory
-	crashed   bool                  // Crash was called
+	bolt      *boltStore   // nil without a directory
+	disk      *fileBackend // nil without a directory
+	crashed   bool         // Crash was called
 
 	logs        hraft.LogStore
 	stable      hraft.StableStore
@@ -54,10 +53,12 @@ func boltOptions() *bbolt.Options {
 }
 
 // openBolt opens raft.db. unsynced disables fsync, for tests that only kill processes and run on busy disks.
-func openBolt(directory string, unsynced bool) (bolt *raftboltdb.BoltStore, err error) {
+func openBolt(directory string, unsynced bool) (bolt *boltStore, err error) {
 	path := filepath.Join(directory, databaseName)
 	err = catchPanic(func() error {
-		bolt, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(), NoSync: unsynced})
+		options := boltOptions()
+		options.NoSync = unsynced
+		bolt, err = newBoltStore(path, options)
 		return err
 	})
 	switch {
