@@ -8,8 +8,7 @@ import (
 	"github.com/viewline/viewline/replication/raft/streams"
 )
 
-// raftBoltDB is hashicorp/raft with raft-boltdb. The library sends heartbeats at random intervals of a tenth to a fifth
-// of its timeout.
+// raftBoltDB is hashicorp/raft with its log in bbolt.
 func raftBoltDB() backend {
 	return backend{
 		name: "raft", wire: streams.Backend, durabilities: []string{Sync, Memory},

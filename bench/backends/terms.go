@@ -7,8 +7,7 @@ import (
 
 // Terms are the conditions that are the same for every backend.
 type Terms struct {
-	// Heartbeat is how often an idle primary sends a heartbeat. Raft uses random intervals between 0.6 and 1.2 times
-	// this.
+	// Heartbeat is how often an idle primary sends a heartbeat. Raft uses a quarter of ViewChangeTimeout instead.
 	Heartbeat time.Duration `json:"heartbeat_ns"`
 	// ViewChangeTimeout is the minimum time before a backup suspects the primary. Each timeout is random, up to twice
 	// as long.

@@ -47,8 +47,8 @@ type NodeOptions struct {
 // Tuning holds the timeouts and sizes that tests and experiments change. A zero field selects the default.
 type Tuning struct {
 	// HeartbeatInterval, ViewChangeTimeoutMin and ViewChangeTimeoutMax are passed to the replication backend. In a
-	// Raft group an idle leader sends a heartbeat every tenth of ViewChangeTimeoutMin and every HeartbeatInterval,
-	// and ViewChangeTimeoutMax must be twice ViewChangeTimeoutMin.
+	// Raft group an idle leader sends a heartbeat every quarter of ViewChangeTimeoutMin, and a new commit index
+	// after HeartbeatInterval; ViewChangeTimeoutMax must be twice ViewChangeTimeoutMin.
 	HeartbeatInterval    time.Duration
 	ViewChangeTimeoutMin time.Duration
 	ViewChangeTimeoutMax time.Duration

@@ -1,7 +1,7 @@
 // Package raft implements the interfaces of package replication with Raft: hashicorp/raft v1.7.3, with its log in
-// raft-boltdb v2.3.1. State machines and their clients see the same behaviour as with replication/vr; the tests of
-// replication/replicationtest check both. Use this package to compare the two, or if you prefer an implementation
-// with a longer history.
+// bbolt, in the format of raft-boltdb. State machines and their clients see the same behaviour as with replication/vr;
+// the tests of replication/replicationtest check both. Use this package to compare the two, or if you prefer an
+// implementation with a longer history.
 //
 // A program implements a state machine, and in each of its processes opens a Replica with a Storage and a Transport:
 //
@@ -144,6 +144,8 @@
 //   - Heartbeats are handled outside the main loop. A race with a timeout leaves a candidate that believes in a leader
 //     and grants no votes; a race with a vote may replace the term with an older one. Here the main loop handles all
 //     heartbeats (heartbeats.go).
+//   - An idle leader sends each follower about 35 requests per second, at random times. Here heartbeats are less frequent
+//     and aligned across groups (rpc.alignHeartbeat), and an unchanged commit index is not repeated (type pipeline).
 //   - A server does not vote for a candidate that is not in its own configuration. So a server that was down while the
 //     others were replaced cannot help to elect a leader (election.go).
 //   - Because of backoff, a server that was unreachable gets no entries for up to 10 seconds after it returns. Here

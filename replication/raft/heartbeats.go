@@ -1,6 +1,8 @@
 package raft
 
 import (
+	"time"
+
 	hraft "github.com/hashicorp/raft"
 
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -12,6 +14,46 @@ import (
 // the heartbeat's earlier one. So all heartbeats go through the main loop here. While the loop is busy with a request,
 // rpc itself responds to heartbeats from the current leader. That is safe, since the response only confirms that the
 // leader's term is current.
+
+// heartbeatsPerTimeout is the number of heartbeats per ViewChangeTimeout, unless reads need more.
+const heartbeatsPerTimeout = 4
+
+// alignHeartbeat delays a heartbeat until the first slot after the previous one, or until a read waits. The library
+// sends heartbeats at random times. Slots are multiples of the interval on the wall clock, so the heartbeats of all
+// groups to one node share a network write and a wakeup. The delay never makes the gap between two heartbeats longer
+// than the interval.
+func (t *rpc) alignHeartbeat(to peer) {
+	interval := t.options.ViewChangeTimeout / heartbeatsPerTimeout
+	needed := t.reads.roundNeeded()
+	t.mu.Lock()
+	wait := time.Until(t.heartbeatDue[to])
+	t.mu.Unlock()
+	if wait > 0 {
+		timer := time.NewTimer(wait)
+		defer timer.Stop()
+		select {
+		case <-timer.C:
+		case <-needed:
+		case <-t.ctx.Done():
+		}
+	}
+	now := time.Now()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.heartbeatDue) >= trackedPeersMax {
+		clear(t.heartbeatDue)
+	}
+	t.heartbeatDue[to] = now.Add(interval - time.Duration(now.UnixNano()%int64(interval))) // keeps the monotonic reading
+}
+
+// sendHeartbeats sends a heartbeat to each follower immediately.
+func (r *Replica) sendHeartbeats() {
+	r.rpc.mu.Lock()
+	clear(r.rpc.heartbeatDue)
+	r.rpc.mu.Unlock()
+	r.reads.requestRound()
+	r.raft.VerifyLeader() // the result is ignored
+}
 
 // setBusy records that the library has started or finished handling a request.
 func (t *rpc) setBusy(with *pb.RaftMessage, busy bool) {

@@ -181,7 +181,7 @@ func (r *Replica) awaitReady(ctx context.Context, choose func() peer, term uint6
 	defer poll.Stop()
 	deadline := time.NewTimer(4 * r.options.ViewChangeTimeout)
 	defer deadline.Stop()
-	r.raft.VerifyLeader() // sends heartbeats immediately; the result is ignored
+	r.sendHeartbeats()
 	for began := time.Now(); ; {
 		successor, passed := choose(), time.Since(began)
 		answered := r.rpc.peers.heardWithin(successor, passed)

@@ -77,7 +77,7 @@ type Options struct {
 
 	// ViewChangeTimeout is the election timeout. A follower that hears nothing for a random time between one and two
 	// timeouts starts an election, and retries at the same interval. A leader that does not hear from a majority for
-	// one timeout steps down. Ten heartbeats are sent per timeout. An election needs two disk writes by the candidate,
+	// one timeout steps down. Four heartbeats are sent per timeout. An election needs two disk writes by the candidate,
 	// and then two by the voters: if these take longer than the timeout, no election succeeds. It should also cover
 	// several round trips: unlike in replication/vr, it does not adapt to slow links and disks. The minimum is 10 ms.
 	ViewChangeTimeout time.Duration

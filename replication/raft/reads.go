@@ -117,6 +117,7 @@ type readQuorum struct {
 	term    uint64
 	heard   map[hraft.ServerID]uint64 // by server: the send time of the latest request that it acknowledged in term
 	waiting []waitingRead             // oldest first
+	wake    chan struct{}             // see roundNeeded; nil if nothing waits
 	closed  error
 	max     int
 	notify  func() // called with mu held when a waiting read may be confirmed; must not block
@@ -177,7 +178,37 @@ func (r *readQuorum) add(view replication.ViewNumber, done func(error)) error {
 	}
 	r.clock++
 	r.waiting = append(r.waiting, waitingRead{requested: r.clock, view: view, done: done})
+	r.wakeLocked()
 	return nil
+}
+
+// requestRound closes the channels that roundNeeded has returned, although no read waits.
+func (r *readQuorum) requestRound() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.wakeLocked()
+}
+
+func (r *readQuorum) wakeLocked() {
+	if r.wake != nil {
+		close(r.wake)
+		r.wake = nil
+	}
+}
+
+// roundNeeded returns a channel that is closed as soon as a read waits, or by requestRound.
+func (r *readQuorum) roundNeeded() <-chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.waiting) > 0 {
+		now := make(chan struct{})
+		close(now)
+		return now
+	}
+	if r.wake == nil {
+		r.wake = make(chan struct{})
+	}
+	return r.wake
 }
 
 // verified removes and returns the reads that a majority of these members has confirmed. The caller has to check that

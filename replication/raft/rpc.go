@@ -51,13 +51,16 @@ type rpc struct {
 	// readIndex returns, on a leader, the index that a read needs; it does not block.
 	readIndex func(done func(index uint64, err error))
 
+	followerTerm atomic.Uint64 // the latest term in a response to AppendEntries
+
 	runID uint64 // random; lets peers detect a restart of this replica
 
-	mu         sync.Mutex      // guards the fields below
-	last       uint64          // the number of the last call
-	peerRunIDs map[peer]uint64 // the last runID seen from each peer
-	calls      map[uint64]*call
-	offers     map[uint64]*offer
+	mu           sync.Mutex         // guards the fields below
+	last         uint64             // the number of the last call
+	peerRunIDs   map[peer]uint64    // the last runID seen from each peer
+	heartbeatDue map[peer]time.Time // the first slot after the last heartbeat to each peer; see alignHeartbeat
+	calls        map[uint64]*call
+	offers       map[uint64]*offer
 	// awaited has a channel for each unresponsive peer that a call waits for. It is closed when the peer is heard from.
 	awaited map[peer]chan struct{}
 
@@ -83,7 +86,7 @@ type call struct {
 func newRPC(o Options, r *readQuorum, f *lostLog, n *telemetry.Notices, c *counters) *rpc {
 	t := &rpc{
 		options: o, self: o.self(), reads: r, peers: newPeerTracker(), runID: rand.Uint64(), becameBusy: make(chan struct{}, 1), peerRunIDs: map[peer]uint64{}, lostLog: f, notices: n, counters: c, consumer: make(chan hraft.RPC), last: rand.Uint64(),
-		calls: map[uint64]*call{}, offers: map[uint64]*offer{}, awaited: map[peer]chan struct{}{},
+		calls: map[uint64]*call{}, offers: map[uint64]*offer{}, awaited: map[peer]chan struct{}{}, heartbeatDue: map[peer]time.Time{},
 		requests:   newInbox(o.MessagesMax, o.MessagesBytesMax),
 		heartbeats: newInbox(heartbeatsMax, o.MessagesBytesMax),
 	}
@@ -202,6 +205,9 @@ func (t *rpc) callWithin(id hraft.ServerID, m *pb.RaftMessage, timeout time.Dura
 
 // AppendEntries sends entries or a heartbeat. It records the send time and the response for waiting reads.
 func (t *rpc) AppendEntries(id hraft.ServerID, _ hraft.ServerAddress, a *hraft.AppendEntriesRequest, response *hraft.AppendEntriesResponse) error {
+	if isHeartbeatRequest(a) {
+		t.alignHeartbeat(peerOf(id))
+	}
 	limitAppend(a, t.options.BatchBytesMax)
 	sent := t.reads.now()
 	m, err := t.call(id, encodeAppend(a))
@@ -257,6 +263,13 @@ func (t *rpc) heardFrom(from peer, runID uint64) {
 	}
 }
 
+// runIDOf returns the last runID seen from a peer; 0: unknown.
+func (t *rpc) runIDOf(p peer) uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.peerRunIDs[p]
+}
+
 // recordRestart records a restart of a replica. The caller holds mu.
 func (t *rpc) recordRestart(from peer, runID uint64) {
 	if len(t.peerRunIDs) >= trackedPeersMax {
@@ -280,6 +293,7 @@ func (t *rpc) handleAppendResponse(id hraft.ServerID, a *hraft.AppendEntriesRequ
 	*response = hraft.AppendEntriesResponse{
 		RPCHeader: header(peerOf(id)), Term: m.GetTerm(), LastLog: m.GetIndex(), Success: m.GetAgree(), NoRetryBackoff: m.GetNoRetryBackoff(),
 	}
+	storeMax(&t.followerTerm, m.GetTerm())
 	if m.GetTerm() == a.Term {
 		t.reads.acknowledged(id, a.Term, sent)
 		switch {
@@ -581,7 +595,12 @@ type pipeline struct {
 	inFlight chan *appendFuture
 	done     chan hraft.AppendFuture
 	ended    sync.WaitGroup
+	told     appendPosition // by the last request
 }
+
+// appendPosition is what a follower knows after it has accepted an AppendEntries request. It forgets the commit index
+// when it restarts.
+type appendPosition struct{ runID, last, commit uint64 }
 
 // appendFuture implements hraft.AppendFuture for an in-flight request.
 type appendFuture struct {
@@ -608,12 +627,21 @@ func (t *rpc) AppendEntriesPipeline(id hraft.ServerID, _ hraft.ServerAddress) (h
 }
 
 // AppendEntries sends entries. It blocks while too many requests are in flight.
+//
+// An idle leader repeats its commit index every CommitInterval. A request that tells the follower nothing new is not
+// sent, since the pipeline closes unless the previous one succeeds. It is sent if a follower is in a later term, because
+// the library ignores the term in the response to a heartbeat. The library does not use the returned future.
 func (p *pipeline) AppendEntries(request *hraft.AppendEntriesRequest, response *hraft.AppendEntriesResponse) (hraft.AppendFuture, error) {
 	if p.ctx.Err() != nil {
 		return nil, hraft.ErrPipelineShutdown
 	}
 	limitAppend(request, p.rpc.options.BatchBytesMax)
 	f := &appendFuture{sent: p.rpc.reads.now(), start: time.Now(), request: request, response: response}
+	position := appendPosition{p.rpc.runIDOf(peerOf(p.id)), request.PrevLogEntry + uint64(len(request.Entries)), request.LeaderCommitIndex}
+	if len(request.Entries) == 0 && position == p.told && p.rpc.followerTerm.Load() <= request.Term {
+		return f, nil
+	}
+	p.told = position
 	var err error
 	if f.call, err = p.rpc.begin(p.id, encodeAppend(request)); err != nil {
 		return nil, err
