@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"text/tabwriter"
 )
 
 // Results are the summarized figures of a comparison.
@@ -53,6 +54,20 @@ func (r Results) Tables() (tables [][][]string) {
 		tables[i] = append(tables[i], cells)
 	}
 	return tables
+}
+
+// Text returns the tables with aligned columns, for a terminal.
+func (r Results) Text() string {
+	var text strings.Builder
+	aligned := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
+	for _, table := range r.Tables() {
+		for _, row := range table {
+			fmt.Fprintln(aligned, strings.Join(row, "\t"))
+		}
+		fmt.Fprintln(aligned)
+	}
+	_ = aligned.Flush() // a strings.Builder never fails
+	return text.String()
 }
 
 // Markdown returns the notes as a list, followed by the tables.

@@ -1,4 +1,4 @@
-// Package runner compares benchmark runs. Sweeps, the replication benchmark and the comparison with etcd all use it.
+// Package runner compares benchmark runs. Sweeps, the replication benchmark, and the comparisons with etcd and with a release use it.
 //
 // Schedule interleaves the settings in rounds, so that a machine that slows down affects all of them alike. Run executes the steps, and
 // skips those whose results are already in a File. Summarize and PairedRatios compute the statistics, and Results formats them as text,

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"time"
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/internal/runner"
@@ -61,8 +62,8 @@ func (c candidate) String() string { return fmt.Sprintf("%s, %s", c.row.name, c.
 // measureFunc measures one system once. Equal seeds choose equal keys.
 type measureFunc func(ctx context.Context, s system, r row, seed uint64) (run, error)
 
-// measurePairs measures a pair of every row in each round. With an error, it returns the complete pairs.
-func measurePairs(ctx context.Context, chosen []row, pairs int, measureOnce measureFunc) (all []*comparison, err error) {
+// measurePairs measures a pair of every row in each round, except for the stored runs. With an error, it returns the complete pairs.
+func measurePairs(ctx context.Context, chosen []row, pairs int, stored *storedRuns, measureOnce measureFunc) (all []*comparison, err error) {
 	var groups [][]candidate
 	byRow := map[*row]*comparison{}
 	for i, r := range chosen {
@@ -70,13 +71,27 @@ func measurePairs(ctx context.Context, chosen []row, pairs int, measureOnce meas
 		byRow[&chosen[i]] = &comparison{Row: r.name, What: r.what, Callers: r.callers}
 		all = append(all, byRow[&chosen[i]])
 	}
-	steps := runner.Schedule(groups, pairs, rand.New(rand.NewPCG(rand.Uint64(), 0)))
-	runs, err := runner.Run(ctx, runner.Job[candidate, run]{Steps: steps, Run: func(ctx context.Context, s runner.Step[candidate], number int) (run, error) {
-		fmt.Fprintf(os.Stderr, "run %d of %d: %v\n", number, len(steps), s)
-		return measureOnce(ctx, s.Setting.system, *s.Setting.row, uint64(s.Round))
-	}})
-	for i := 0; i+1 < len(runs); i += 2 {
-		p := pair{First: steps[i].Setting.system, Viewline: runs[i], Etcd: runs[i+1]}
+	steps := runner.Schedule(groups, pairs, rand.New(rand.NewPCG(1, 0))) // a resumed comparison has the same order
+	records, err := runner.Run(ctx, runner.Job[candidate, record]{
+		Steps: steps, File: stored.file,
+		Stored: func(s runner.Step[candidate]) (*record, error) { return stored.records[keyOf(s)], nil },
+		Run: func(ctx context.Context, s runner.Step[candidate], number int) (record, error) {
+			fmt.Fprintf(os.Stderr, "run %d of %d: %v\n", number, len(steps), s)
+			measured, err := measureOnce(ctx, s.Setting.system, *s.Setting.row, uint64(s.Round))
+			return record{runKey: keyOf(s), Terms: stored.terms, At: time.Now().UTC(), Run: measured}, err
+		},
+	})
+	done := map[runKey]run{}
+	for _, r := range records {
+		done[r.runKey] = r.Run
+	}
+	for i := 0; i < len(steps); i += 2 {
+		first, hasFirst := done[keyOf(steps[i])]
+		second, hasSecond := done[keyOf(steps[i+1])]
+		if !hasFirst || !hasSecond {
+			continue
+		}
+		p := pair{First: steps[i].Setting.system, Viewline: first, Etcd: second}
 		if p.First == isEtcd {
 			p.Viewline, p.Etcd = p.Etcd, p.Viewline
 		}
@@ -110,7 +125,7 @@ func figureOf(name string, pairs []pair, of func(run) float64) figure {
 
 // measureOnce starts a new cluster, writes all keys, runs the load and stops the cluster.
 func (s *settings) measureOnce(ctx context.Context, which system, r row, seed uint64) (_ run, err error) {
-	data := bench.NewKeyspace(bench.RangedPrefix, keys, shardsOf(r))
+	data := bench.NewKeyspace(bench.RangedPrefix, r.records, shardsOf(r))
 	starting, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var cluster store
@@ -128,7 +143,16 @@ func (s *settings) measureOnce(ctx context.Context, which system, r row, seed ui
 			return run{}, err
 		}
 	}
-	done, err := measure(ctx, &load{row: r, store: cluster, data: data}, seed, s.warmUp, s.duration)
+	clients := []store{cluster}
+	for len(clients) < min(s.clients, r.callers) {
+		client, failure := cluster.connect(starting)
+		if failure != nil {
+			return run{}, failure
+		}
+		defer func() { err = errors.Join(err, client.close()) }()
+		clients = append(clients, client)
+	}
+	done, err := measure(ctx, &load{row: r, clients: clients, data: data}, seed, s.warmUp, s.duration)
 	if err == nil {
 		fmt.Fprintf(os.Stderr, "  %-8s %8.0f/s\n", which, done.PerSecond)
 	}

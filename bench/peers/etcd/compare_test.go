@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"errors"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -26,7 +28,7 @@ func TestSystemsAreInterleaved(t *testing.T) {
 		return run{PerSecond: 100}, nil
 	}
 	const pairs = 6
-	results, err := measurePairs(t.Context(), allRows()[:2], pairs, fake)
+	results, err := measurePairs(t.Context(), allRows()[:2], pairs, &storedRuns{}, fake)
 	require.NoError(t, err)
 	require.Len(t, calls, 2*2*pairs)
 	begins := map[call]int{}
@@ -52,7 +54,7 @@ func TestSystemsAreInterleaved(t *testing.T) {
 // After a failure, only the complete pairs are reported.
 func TestIncompletePairIsDropped(t *testing.T) {
 	failure, count := errors.New("interrupted"), 0
-	results, err := measurePairs(t.Context(), allRows()[:1], 6, func(context.Context, system, row, uint64) (run, error) {
+	results, err := measurePairs(t.Context(), allRows()[:1], 6, &storedRuns{}, func(context.Context, system, row, uint64) (run, error) {
 		if count++; count == 4 {
 			return run{}, failure
 		}
@@ -60,6 +62,30 @@ func TestIncompletePairIsDropped(t *testing.T) {
 	})
 	require.ErrorIs(t, err, failure)
 	require.Len(t, results[0].Pairs, 1)
+}
+
+// A comparison that is interrupted within a pair measures each run once, and rejects another build.
+func TestResume(t *testing.T) {
+	path, program := filepath.Join(t.TempDir(), "runs.jsonl"), filepath.Join(t.TempDir(), "viewline")
+	require.NoError(t, os.WriteFile(program, []byte("a build"), 0o600))
+	interrupted, calls := errors.New("interrupted"), 0
+	for _, want := range []error{interrupted, nil} {
+		stored, err := openStored(path, program, &results{})
+		require.NoError(t, err)
+		all, err := measurePairs(t.Context(), allRows()[:1], 3, stored, func(context.Context, system, row, uint64) (run, error) {
+			if calls++; calls == 4 {
+				return run{}, interrupted
+			}
+			return run{PerSecond: 1}, nil
+		})
+		require.ErrorIs(t, err, want)
+		require.Len(t, all[0].Pairs, calls/2-1+calls%2)
+		require.NoError(t, stored.close())
+	}
+	require.Equal(t, 7, calls)
+	require.NoError(t, os.WriteFile(program, []byte("another build"), 0o600))
+	_, err := openStored(path, program, &results{})
+	require.ErrorContains(t, err, "use another file")
 }
 
 func TestFigures(t *testing.T) {

@@ -62,17 +62,27 @@ func startEtcd(ctx context.Context, program string, toAll bool) (_ store, err er
 			return nil, err
 		}
 	}
-	if e.client, err = clientv3.New(clientv3.Config{
-		Endpoints: clients, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{grpc.WithNoProxy()},
-	}); err != nil {
+	if err := e.dial(clients); err != nil {
 		return nil, err
 	}
-	e.queue = recipe.NewQueue(e.client, queueName)
 	leader, err := e.await(ctx, clients)
 	if err == nil && !toAll {
 		e.client.SetEndpoints(leader)
 	}
 	return e, err
+}
+
+func (e *etcd) dial(endpoints []string) (err error) {
+	e.client, err = clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{grpc.WithNoProxy()}})
+	if err == nil {
+		e.queue = recipe.NewQueue(e.client, queueName)
+	}
+	return err
+}
+
+func (e *etcd) connect(context.Context) (store, error) {
+	other := &etcd{}
+	return other, other.dial(e.client.Endpoints())
 }
 
 // freeURLs returns different loopback addresses that are free.

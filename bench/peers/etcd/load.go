@@ -41,7 +41,7 @@ type run struct {
 // load is a run in progress.
 type load struct {
 	row      row
-	store    store
+	clients  []store
 	data     *bench.Keyspace
 	counting atomic.Bool // during the measured part
 	done     atomic.Uint64
@@ -102,11 +102,11 @@ func measure(ctx context.Context, l *load, seed uint64, warmUp, duration time.Du
 	var callers sync.WaitGroup
 	for id := range l.row.callers {
 		random := rand.New(rand.NewPCG(seed, uint64(id)))
-		zipf, err := bench.NewZipf(random, keys, l.row.theta)
+		zipf, err := bench.NewZipf(random, uint64(l.row.records), l.row.theta)
 		if err != nil {
 			return run{}, err
 		}
-		callers.Go(func() { l.call(limited, over, random, zipf) })
+		callers.Go(func() { l.call(limited, l.clients[id%len(l.clients)], over, random, zipf) })
 	}
 	var before, after reading
 	err := env.Sleep(limited, env.Machine(), warmUp)
@@ -132,7 +132,7 @@ func measure(ctx context.Context, l *load, seed uint64, warmUp, duration time.Du
 	return l.result(before, after)
 }
 
-func (l *load) call(ctx context.Context, over <-chan struct{}, random *rand.Rand, zipf *bench.Zipf) {
+func (l *load) call(ctx context.Context, client store, over <-chan struct{}, random *rand.Rand, zipf *bench.Zipf) {
 	latency := newHistogram()
 	defer func() {
 		l.mu.Lock()
@@ -149,7 +149,7 @@ func (l *load) call(ctx context.Context, over <-chan struct{}, random *rand.Rand
 		}
 		oids, value := l.data.Draw(zipf, random, l.row.keys, l.row.shards), valueOf(random)
 		counts, start := l.counting.Load(), time.Now()
-		err := l.row.do(ctx, l.store, oids, value)
+		err := l.row.do(ctx, client, oids, value)
 		took := time.Since(start)
 		if err != nil {
 			l.fail(err)

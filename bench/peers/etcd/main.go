@@ -26,6 +26,8 @@ import (
 type settings struct {
 	rows     []row
 	pairs    int
+	clients  int
+	results  string
 	warmUp   time.Duration
 	duration time.Duration
 	etcd     string
@@ -45,6 +47,7 @@ type results struct {
 	Viewline string        `json:"viewline"`
 	WarmUp   time.Duration `json:"warm_up_ns"`
 	Duration time.Duration `json:"duration_ns"`
+	Clients  int           `json:"clients"`
 	Rows     []*comparison `json:"rows"`
 }
 
@@ -69,8 +72,10 @@ func parse(arguments []string) (*settings, error) {
 	flags := flag.NewFlagSet("etcd", flag.ContinueOnError)
 	names := flags.String("rows", strings.Join(rowNames(), ","), "workloads to measure")
 	flags.IntVar(&s.pairs, "pairs", 6, "runs of each system for each row; fewer than 6 give no interval")
+	flags.IntVar(&s.clients, "clients", 4, "number of clients that the callers share")
+	flags.StringVar(&s.results, "results", "", "append each run to this file, and skip the runs that it already has")
 	flags.DurationVar(&s.warmUp, "warm-up", 2*time.Second, "load before the measured part of each run")
-	flags.DurationVar(&s.duration, "duration", 5*time.Second, "measured part of each run")
+	flags.DurationVar(&s.duration, "duration", 10*time.Second, "measured part of each run")
 	flags.StringVar(&s.etcd, "etcd", "etcd", "path of the etcd binary")
 	flags.BoolVar(&s.toAll, "etcd-all-members", false, "let etcd's client use all members round robin (its default) instead of only the leader")
 	flags.StringVar(&s.viewline, "viewline", "viewline", "path of the viewline binary")
@@ -80,8 +85,8 @@ func parse(arguments []string) (*settings, error) {
 	if err := flags.Parse(arguments); err != nil {
 		return nil, err
 	}
-	if flags.NArg() > 0 || s.pairs < 1 || s.warmUp < 0 || s.duration <= 0 {
-		return nil, fmt.Errorf("invalid arguments: %d pairs, duration %v, warm-up %v, extra arguments %q", s.pairs, s.duration, s.warmUp, flags.Args())
+	if flags.NArg() > 0 || s.pairs < 1 || s.clients < 1 || s.warmUp < 0 || s.duration <= 0 {
+		return nil, fmt.Errorf("invalid arguments: %d pairs, %d clients, duration %v, warm-up %v, extra arguments %q", s.pairs, s.clients, s.duration, s.warmUp, flags.Args())
 	}
 	var err error
 	if s.rows, err = rowsOf(*names); err != nil {
@@ -108,7 +113,7 @@ func compareAll(ctx context.Context, s *settings) error {
 	if err := checkDisk(os.TempDir()); err != nil {
 		return err
 	}
-	r := &results{Began: time.Now(), Cores: runtime.NumCPU(), ToAll: s.toAll, WarmUp: s.warmUp, Duration: s.duration}
+	r := &results{Began: time.Now(), Cores: runtime.NumCPU(), ToAll: s.toAll, WarmUp: s.warmUp, Duration: s.duration, Clients: s.clients}
 	var err error
 	if r.Etcd, err = version(ctx, s.etcd, "--version"); err != nil {
 		return err
@@ -117,7 +122,12 @@ func compareAll(ctx context.Context, s *settings) error {
 		return err
 	}
 	fmt.Printf("%s, %s, %d cores\n", r.Viewline, r.Etcd, r.Cores)
-	r.Rows, err = measurePairs(ctx, s.rows, s.pairs, s.measureOnce)
+	stored, err := openStored(s.results, s.viewline, r)
+	if err != nil {
+		return err
+	}
+	r.Rows, err = measurePairs(ctx, s.rows, s.pairs, stored, s.measureOnce)
+	err = errors.Join(err, stored.close())
 	err = errors.Join(err, writeText(os.Stdout, r.summary()), writeJSON(s.json, r))
 	if err == nil && s.csv != "" {
 		err = os.WriteFile(s.csv, []byte(r.summary().CSV()), 0o644)

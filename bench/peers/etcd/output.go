@@ -6,16 +6,19 @@ import (
 	"os"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/viewline/viewline/bench/internal/runner"
 )
 
 // summary returns the figures of each load on both systems and their ratios, with a note for each run that had failed operations.
 func (r *results) summary() runner.Results {
+	clients := ""
+	if r.Clients > 1 {
+		clients = fmt.Sprintf(", with up to %d clients", r.Clients)
+	}
 	s := runner.Results{Parameters: []string{"row", "load", "callers", "system"}, Notes: []string{
 		fmt.Sprintf("%s, %s; %d cores, %s", r.Viewline, r.Etcd, r.Cores, r.Began.UTC().Format("2006-01-02 15:04 UTC")),
-		fmt.Sprintf("Runs of %v after a warm-up of %v. %s", r.Duration, r.WarmUp, runner.BracketsNote),
+		fmt.Sprintf("Runs of %v after a warm-up of %v%s. %s", r.Duration, r.WarmUp, clients, runner.BracketsNote),
 	}}
 	for _, c := range r.Rows {
 		if len(c.Pairs) == 0 {
@@ -46,15 +49,8 @@ func (r *results) summary() runner.Results {
 
 // writeText writes the tables and the notes for a terminal.
 func writeText(w io.Writer, s runner.Results) error {
-	aligned := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	for _, table := range s.Tables() {
-		for _, row := range table {
-			fmt.Fprintln(aligned, strings.Join(row, "\t"))
-		}
-		fmt.Fprintln(aligned)
-	}
-	fmt.Fprintln(aligned, strings.Join(s.Notes[1:], "\n")) // the first note was printed before the runs
-	return aligned.Flush()
+	_, err := fmt.Fprintln(w, s.Text()+strings.Join(s.Notes[1:], "\n")) // the first note was printed before the runs
+	return err
 }
 
 // insertInto writes the figures into a Markdown document.

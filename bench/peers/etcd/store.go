@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// store is a running cluster of one system, with one client that has default settings and that all callers share.
+// store is a running cluster of one system, with a client that has default settings.
 type store interface {
 	put(ctx context.Context, oid string, value []byte) error
 	// get is linearizable.
@@ -25,6 +25,8 @@ type store interface {
 	update(ctx context.Context, reads, writes []string, value []byte) error
 	// scan reads up to limit keys in order, starting at from, in a snapshot that includes all acknowledged writes.
 	scan(ctx context.Context, from string, limit int) error
+	// connect returns another client of the same cluster, whose close leaves the cluster running.
+	connect(ctx context.Context) (store, error)
 	// close stops the cluster and removes its data.
 	close() error
 }
@@ -36,7 +38,8 @@ var errMissing = errors.New("a key that was written is missing")
 
 // viewline is a store.
 type viewline struct {
-	cluster *bench.Cluster
+	cluster *bench.Cluster // nil in a further client
+	target  bench.Target
 	clerk   *clerk.Clerk
 	queue   *queue.Queue
 }
@@ -50,15 +53,13 @@ func startViewline(ctx context.Context, program string, r row, data *bench.Keysp
 	}()
 	options := bench.OwnOptions{Shards: r.shards, Leases: true, Together: true}
 	if r.ranged {
-		options.Ranged = keys
+		options.Ranged = r.records
 	}
 	if v.cluster, err = bench.StartCluster(ctx, program, options); err != nil {
 		return nil, err
 	}
-	if v.clerk, err = v.cluster.Dial(ctx, clerk.Hooks{}); err != nil {
-		return nil, err
-	}
-	if v.queue, err = queue.New(v.clerk, queueName); err != nil {
+	v.target = v.cluster.Target
+	if err := v.dial(ctx); err != nil {
 		return nil, err
 	}
 	expected := shardsOf(r)
@@ -70,10 +71,25 @@ func startViewline(ctx context.Context, program string, r row, data *bench.Keysp
 	return v, nil
 }
 
+func (v *viewline) dial(ctx context.Context) (err error) {
+	if v.clerk, err = v.target.Dial(ctx, clerk.Hooks{}); err == nil {
+		v.queue, err = queue.New(v.clerk, queueName)
+	}
+	return err
+}
+
+func (v *viewline) connect(ctx context.Context) (store, error) {
+	other := &viewline{target: v.target}
+	if err := other.dial(ctx); err != nil {
+		return nil, errors.Join(err, other.close())
+	}
+	return other, nil
+}
+
 // shardsOf returns the shard of each key in a new cluster. Runs of etcd need it too, to choose the same keys.
 func shardsOf(r row) func(oid string) txn.ShardID {
 	if r.ranged {
-		return func(oid string) txn.ShardID { return txn.ShardID(1 + numberIn(oid)*r.shards/keys) }
+		return func(oid string) txn.ShardID { return txn.ShardID(1 + numberIn(oid)*r.shards/r.records) }
 	}
 	ids := make([]uint32, r.shards)
 	for i := range ids {

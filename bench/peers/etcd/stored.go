@@ -1,0 +1,73 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/viewline/viewline/bench/internal/runner"
+)
+
+// runKey identifies a run within a comparison.
+type runKey struct {
+	Row    string `json:"row"`
+	System system `json:"system"`
+	Round  int    `json:"round"`
+}
+
+func keyOf(s runner.Step[candidate]) runKey {
+	return runKey{s.Setting.row.name, s.Setting.system, s.Round}
+}
+
+// record is a line of the --results file.
+type record struct {
+	runKey
+	// Terms are the programs and settings that all runs of a file share.
+	Terms string    `json:"terms"`
+	At    time.Time `json:"at"`
+	Run   run       `json:"run"`
+}
+
+// storedRuns are the runs of the --results file. The zero value stores nothing.
+type storedRuns struct {
+	file    *runner.File
+	terms   string
+	records map[runKey]*record
+}
+
+// openStored opens the file at path, unless path is empty, and moves r.Began back to its first run.
+func openStored(path, viewline string, r *results) (*storedRuns, error) {
+	if path == "" {
+		return &storedRuns{}, nil
+	}
+	program, err := runner.Fingerprint(viewline)
+	if err != nil {
+		return nil, err
+	}
+	s := &storedRuns{records: map[runKey]*record{}, terms: fmt.Sprintf("viewline %s, %s, %d cores, %d clients, warm-up %v, duration %v, all members %t",
+		program, r.Etcd, r.Cores, r.Clients, r.WarmUp, r.Duration, r.ToAll)}
+	s.file, err = runner.Open(path, func(line []byte) error {
+		stored := &record{}
+		if err := json.Unmarshal(line, stored); err != nil {
+			return err
+		}
+		if stored.Terms != s.terms {
+			return fmt.Errorf("measured with %q, not %q: use another file", stored.Terms, s.terms)
+		}
+		if s.records[stored.runKey] = stored; stored.At.Before(r.Began) {
+			r.Began = stored.At
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return s, nil
+}
+
+func (s *storedRuns) close() error {
+	if s.file == nil {
+		return nil
+	}
+	return s.file.Close()
+}
