@@ -67,27 +67,24 @@ sustained-state: ## one state machine under ten minutes of load in virtual time:
 chaos: ## kill, stop and divide real processes under load
 	scripts/chaos.sh
 
-benchmarks: bench ## measure again and rewrite docs/results and the figures in the docs: two hours on an idle machine, with etcd on the PATH
-	$(MAKE) bench-peers PEERS="--duration 2s --csv $(TOOLS)/etcd.csv"
-	scripts/bench-save.sh etcd 'make bench-peers PEERS="--duration 2s"' cat $(TOOLS)/etcd.csv
-	$(MAKE) bench-replication
-	$(MAKE) readme
+benchmarks: ## measure again and rewrite docs/results and the figures in the docs: under 90 minutes, resumable; needs etcd; PUBLISH="--help" lists flags
+	go run ./bench/internal/publish $(PUBLISH)
 
 readme: ## regenerate the tables and plots of docs/BENCHMARKS.md and README.md from docs/results
-	VIEWLINE_UPDATE_README=1 go test -count=1 -run TestDocsHaveTheMeasuredFigures ./bench/internal/runner
+	go run ./bench/internal/publish --docs
 
-bench: ## run the sweeps of transactions and write them to docs/results: half an hour, resumable
-	scripts/bench.sh
+bench: ## run only the short sweeps of `make benchmarks`, and publish nothing: half an hour, resumable
+	go run ./bench/internal/publish --only shards,contention,backends,failure,regions,far,retwis,operations,scans $(PUBLISH)
 
-bench-peers: build ## compare with etcd in interleaved runs: 20 minutes; PEERS="--help" lists flags, PEERS="--rows put1" sets one
+bench-peers: build ## compare with etcd in interleaved runs: half an hour; PEERS="--help" lists flags, PEERS="--rows put1" sets one
 	cd bench/peers && go build -o $(TOOLS)/bench-peers ./etcd
 	$(TOOLS)/bench-peers --viewline $(TOOLS)/viewline $(PEERS)
 
-bench-release: ## compare this tree with the latest release; RELEASE="9fa2822 6 --shards 2" sets the release, pairs and flags
+bench-release: ## compare this tree with the latest release: half an hour, resumable; ROWS=txn1,shards8 selects loads, RELEASE="9fa2822 6 --shards 2" sets the release, pairs and flags
 	scripts/bench-release.sh $(RELEASE)
 
 bench-peers-replication: ## one group of lni/dragonboat, to be compared with `viewline bench replication`
 	cd bench/peers && go run ./dragonboat
 
-bench-replication: ## compare the replication backends and write docs/results: an hour, resumable
+bench-replication: ## compare the replication backends over the whole matrix: an hour, resumable
 	scripts/bench-replication.sh

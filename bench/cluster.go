@@ -42,6 +42,8 @@ type OwnOptions struct {
 	// Ranged places keys by range, and splits this many keys evenly among the shards; 0 places them by hash. A ranged
 	// cluster suits one run whose Options.Names equals Ranged and whose Prefix is RangedPrefix.
 	Ranged int `json:"ranged,omitempty"`
+	// HashTags places keys by their hash tags, unless Ranged is set.
+	HashTags bool `json:"hash_tags,omitempty"`
 }
 
 // RangedPrefix is the key prefix in a cluster with range placement.
@@ -65,6 +67,9 @@ func (o OwnOptions) layout(directory string) (*cluster.Layout, error) {
 	layout.TLS = o.TLS
 	if o.Together {
 		layout.ShareNodes()
+	}
+	if o.HashTags {
+		layout.Placement = cluster.PlacementHashTag
 	}
 	if o.Ranged > 0 {
 		layout.Placement = cluster.PlacementRange

@@ -56,7 +56,7 @@ func eachBatch(ctx context.Context, target Target, options Options, do func(cont
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	count, nameOf := options.Names(), func(number int) string { return oidOf(options.Prefix, number) }
+	count, nameOf := options.Names(), options.oid
 	if options.Kind == Queue {
 		items, err := itemsOf(limited, c, options.Prefix)
 		if err != nil {

@@ -16,11 +16,36 @@ type Keyspace struct {
 	prefix string
 	names  int // the number of keys, including those reserved for inserts
 	step   int // the distance in key order between consecutive ranks
+	tags   int // the number of hash tags, or 0; the key of rank r has the tag r % tags
 	oids   []string
 	shards []txn.ShardID
 }
 
 func oidOf(prefix string, key int) string { return fmt.Sprintf("%s/%08d", prefix, key) }
+
+// keysPerTag is the number of keys that share a hash tag.
+const keysPerTag = 10
+
+// oid returns the key with this number, from 0 to Names. With hash tags, all digits but the last are the tag.
+func (o Options) oid(number int) string {
+	if o.HashTags {
+		return fmt.Sprintf("%s/{%07d}%d", o.Prefix, number/keysPerTag, number%keysPerTag)
+	}
+	return oidOf(o.Prefix, number)
+}
+
+// keyspaceOf returns the keys that a run loads. With hash tags, the hottest keys have different tags.
+func keyspaceOf(o Options, shardOf func(string) txn.ShardID) *Keyspace {
+	if !o.HashTags {
+		return newKeyspace(o.Prefix, min(o.Keys, o.Names()), o.Names(), o.YCSB != nil && o.YCSB.Ordered, shardOf)
+	}
+	k := &Keyspace{tags: o.Keys / keysPerTag, oids: make([]string, o.Keys), shards: make([]txn.ShardID, o.Keys)}
+	for rank := range k.oids {
+		k.oids[rank] = o.oid(rank%k.tags*keysPerTag + rank/k.tags)
+		k.shards[rank] = shardOf(k.oids[rank])
+	}
+	return k
+}
 
 // NewKeyspace creates count keys, from PREFIX/00000000. shardOf returns the shard of a key.
 func NewKeyspace(prefix string, count int, shardOf func(string) txn.ShardID) *Keyspace {
@@ -59,8 +84,13 @@ func (k *Keyspace) oid(number int) string { return oidOf(k.prefix, number*k.step
 func (k *Keyspace) OIDs() []string { return k.oids }
 
 // validate returns an ErrOptions if the keys are on too few shards, or if some choice of shards has too few keys for
-// an operation.
+// an operation, or if the cluster ignores hash tags.
 func (k *Keyspace) validate(o Options) error {
+	for rank := 0; k.tags > 0 && rank < len(k.oids); rank++ {
+		if first := rank % k.tags; k.shards[rank] != k.shards[first] {
+			return fmt.Errorf("%w: the cluster does not use hash tags: %s and %s are on different shards", ErrOptions, k.oids[first], k.oids[rank])
+		}
+	}
 	needed, on := o.keysPerOperation(), map[txn.ShardID]int{}
 	if needed == 1 {
 		return nil
@@ -115,9 +145,15 @@ func (o Options) spread(random *rand.Rand) int {
 	return o.Shards
 }
 
-// drawOne picks the next key. The first keys select the shards, one each; the others stay on those shards.
+// drawOne picks the next key. The first keys select the shards, one each; the others stay on those shards or, with
+// hash tags, are uniform among the keys with the same tags.
 func (k *Keyspace) drawOne(z *Zipf, random *rand.Rand, chosen []int, shards int) int {
 	selecting := len(chosen) < shards
+	for k.tags > 0 && !selecting {
+		if key := chosen[random.IntN(shards)]%k.tags + k.tags*random.IntN(keysPerTag); !slices.Contains(chosen, key) {
+			return key
+		}
+	}
 	suits := func(key int) bool {
 		selected := slices.ContainsFunc(chosen[:min(len(chosen), shards)], func(other int) bool { return k.shards[other] == k.shards[key] })
 		return selected != selecting && !slices.Contains(chosen, key)

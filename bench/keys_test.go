@@ -4,6 +4,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -35,6 +36,30 @@ func TestDrawRespectsTheSpread(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestHashTags(t *testing.T) {
+	tagOf := func(oid string) string { return oid[strings.IndexByte(oid, '{')+1 : strings.IndexByte(oid, '}')] }
+	o := Options{Prefix: "p", Keys: 200, HashTags: true}.WithDefaults()
+	k := keyspaceOf(o, func(oid string) txn.ShardID { return txn.ShardID(tagOf(oid)[6] % 4) })
+	require.NoError(t, k.validate(o))
+	require.Equal(t, []string{"p/{0000000}0", "p/{0000001}0"}, k.oids[:2])
+	for number, oid := range slices.Sorted(slices.Values(k.oids)) {
+		require.Equal(t, o.oid(number), oid, "the final reads and Delete would miss a key")
+	}
+	random := rand.New(rand.NewPCG(1, 1))
+	zipf, err := NewZipf(random, 200, 0.99)
+	require.NoError(t, err)
+	for i := range 300 {
+		spread, tags, different := 1+i%3, map[string]bool{}, map[string]bool{}
+		for _, oid := range k.Draw(zipf, random, keysPerTag, spread) {
+			tags[tagOf(oid)], different[oid] = true, true
+		}
+		require.Len(t, tags, spread)
+		require.Len(t, different, keysPerTag)
+	}
+	untagged := keyspaceOf(o, func(oid string) txn.ShardID { return txn.ShardID(oid[len(oid)-1] % 2) })
+	require.ErrorContains(t, untagged.validate(o), "the cluster does not use hash tags")
 }
 
 // Each shard gets an equal share of all keys, of the hottest ones, and of the inserted ones.

@@ -70,6 +70,9 @@ type Options struct {
 	Shards int `json:"shards"`
 	// OneShard is the fraction of transactions that touch only one shard although Shards is larger.
 	OneShard float64 `json:"one_shard,omitempty"`
+	// HashTags gives every ten keys a common hash tag, as in PREFIX/{0000000}0, and a transaction the keys of one tag on
+	// each of its shards. The cluster must use hash tags.
+	HashTags bool `json:"hash_tags,omitempty"`
 	// Callers is the number of concurrent operations (default 64), divided among Clerks clerks (default 1).
 	Callers int `json:"callers"`
 	Clerks  int `json:"clerks"`
@@ -185,10 +188,13 @@ func (o Options) Validate() error {
 		return fmt.Errorf("%w: an operation of kind %s has too few keys for %d shards: it reads or writes %d", ErrOptions, o.Kind, o.Shards, keys)
 	case o.Keys > 0 && keys > 1 && o.Keys < 4*keys:
 		return fmt.Errorf("%w: %d keys are too few for %d in a transaction, need %d", ErrOptions, o.Keys, keys, 4*keys)
-	case txn.CheckOID(oidOf(o.Prefix, 0)) != nil:
-		return fmt.Errorf("%w: prefix: %w", ErrOptions, txn.CheckOID(oidOf(o.Prefix, 0)))
+	case txn.CheckOID(o.oid(0)) != nil:
+		return fmt.Errorf("%w: prefix: %w", ErrOptions, txn.CheckOID(o.oid(0)))
 	}
 	if err := o.validateNumbers(keys); err != nil {
+		return err
+	}
+	if err := o.validateHashTags(keys); err != nil {
 		return err
 	}
 	if o.YCSB != nil {
@@ -223,6 +229,25 @@ func (o Options) validateNumbers(keys int) error {
 		if !(number.value >= number.least && number.value <= number.most) { // also rejects NaN
 			return fmt.Errorf("%w: %s: %s, need %s to %s", ErrOptions, number.name, plain(number.value), plain(number.least), plain(number.most))
 		}
+	}
+	return nil
+}
+
+// validateHashTags checks that the tags of a transaction have enough keys.
+func (o Options) validateHashTags(keys int) error {
+	tags := o.Shards
+	if o.OneShard > 0 {
+		tags = 1
+	}
+	switch {
+	case !o.HashTags:
+		return nil
+	case o.Kind == Queue || o.Kind == RunYCSB:
+		return fmt.Errorf("%w: kind %s does not support hash tags", ErrOptions, o.Kind)
+	case o.Keys%keysPerTag != 0:
+		return fmt.Errorf("%w: with hash tags, the number of keys must be a multiple of %d, not %d", ErrOptions, keysPerTag, o.Keys)
+	case keys > tags*keysPerTag:
+		return fmt.Errorf("%w: with hash tags, a transaction has at most %d keys on each shard, %d in all, not %d", ErrOptions, keysPerTag, tags*keysPerTag, keys)
 	}
 	return nil
 }

@@ -90,10 +90,7 @@ func Run(ctx context.Context, target Target, options Options) (*Result, error) {
 		r.clerks = append(r.clerks, c)
 	}
 	// The run uses new keys, so that its history starts empty.
-	ordered := options.YCSB != nil && options.YCSB.Ordered
-	r.keys = newKeyspace(r.options.Prefix, min(r.options.Keys, r.options.Names()), r.options.Names(), ordered, func(oid string) txn.ShardID {
-		return txn.ShardID(r.clerks[0].ShardOf(oid))
-	})
+	r.keys = keyspaceOf(r.options, func(oid string) txn.ShardID { return txn.ShardID(r.clerks[0].ShardOf(oid)) })
 	if err := r.keys.validate(r.options); err != nil {
 		return nil, err
 	}

@@ -78,7 +78,7 @@ func (r *run) Check(ctx context.Context, c *clerk.Clerk) error {
 	for first := 0; first < r.options.Names(); first += batch {
 		var oids []string
 		for key := first; key < min(first+batch, r.options.Names()); key++ {
-			oids = append(oids, oidOf(r.options.Prefix, key))
+			oids = append(oids, r.options.oid(key))
 		}
 		limited, cancel := context.WithTimeout(ctx, operationTimeout)
 		err := c.View(limited, func(s *clerk.Snapshot) error {

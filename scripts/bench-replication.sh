@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compares the replication backends, in about an hour, and writes docs/results/replication.csv. Every run is stored in RESULTS, so the
+# Compares the replication backends, in about an hour, over the whole matrix. Every run is stored in RESULTS, so the
 # same command resumes after an interrupt. The report goes to standard output, and its plots to the directory PLOTS if that is set.
 # Variables: BACKENDS, RUNS (5), KILLS (20), DURATION (3s) of the measured part of a run, RESULTS, PLOTS.
 set -euo pipefail
@@ -24,4 +24,3 @@ run --backends "$in_memory" --durability memory $matrix
 run --backends "$backends" --scenario failover --replicas 3 --proposers 16 --value-bytes 128
 run --backends "$backends" --scenario catchup --replicas 3 --proposers 16 --value-bytes 4096
 "$binary" bench replication --results "$results" --report --plots "${PLOTS:-}"
-scripts/bench-save.sh replication "make bench-replication" "$binary" bench replication --results "$results" --report --csv

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -77,7 +78,7 @@ func flagsOf(setting sweep.Setting) []option {
 		{"log", terms.Log},
 		{"together", fmt.Sprint(own.Together)},
 		{"tls", given(own.TLS, true)},
-		{"placement", given(own.Ranged > 0, "range")},
+		{"placement", cmp.Or(given(own.Ranged > 0, "range"), given(own.HashTags, "hashtag"))},
 		{"fault", strings.Join(faults, faultSeparator)},
 		{"regions", given(own.Regions != nil, own.Regions)},
 	}

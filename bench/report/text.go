@@ -43,8 +43,10 @@ func describeValue(knob, value string) string {
 		return map[string]string{"true": "leases", "false": "no leases"}[value]
 	case "together":
 		return map[string]string{"true": "one process per machine", "false": "one process per replica"}[value]
-	case "hash-tags":
-		return map[string]string{"true": "hash tags", "false": "no hash tags"}[value]
+	case "placement":
+		if value == "hashtag" {
+			return "hash tags"
+		}
 	case "tls":
 		return map[string]string{"true": "TLS", "false": "plaintext"}[value]
 	case knobBackend:

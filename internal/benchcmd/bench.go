@@ -204,7 +204,7 @@ func (a *app) cleanupHint(options bench.Options) string {
 	if a.Insecure {
 		insecure = " --insecure"
 	}
-	if options.Kind == bench.Queue { // queue keys cannot be enumerated with seq
+	if options.Kind == bench.Queue || options.HashTags { // these keys cannot be enumerated with seq
 		return a.WithProgramName(fmt.Sprintf("the benchmark's keys may remain in the cluster; to list them:\n  viewline scan %s/ --keys-only --coordinators %s%s",
 			options.Prefix, strings.Join(a.Coordinators, ","), insecure))
 	}
@@ -229,7 +229,7 @@ func (a *app) benchTarget(ctx context.Context, f *benchFlags, given func(flag st
 			return bench.Target{}, nil, err
 		}
 		for _, flag := range []string{"shards", "backend", "leases", "log", "together", "placement", "tls"} {
-			if _, set := os.LookupEnv(cli.EnvName(flag)); given(flag) && !set { // the environment variable may be set for other commands
+			if _, set := os.LookupEnv(cli.EnvName(flag)); given(flag) && !set && !(flag == "placement" && f.HashTags) { // the environment variable may be set for other commands
 				fmt.Fprintf(a.Err, "--%s is ignored: it applies only to a temporary cluster\n", flag)
 			}
 		}

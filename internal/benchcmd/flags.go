@@ -43,7 +43,7 @@ type benchFlags struct {
 	callers   []int
 	thetas    []float64
 	cluster   bench.OwnOptions
-	placement string // hash or range
+	placement string // hash, hashtag or range
 	temporary bool   // the command started the cluster
 	echo      bool
 	// progress prints a line to standard error for each second of a run.
@@ -76,7 +76,8 @@ func (f *benchFlags) add(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.cluster.Together, "together", true, "run three processes with one replica of every group each; "+
 		"if false, or with --fault or --regions, run one process per replica")
 	flags.BoolVar(&f.cluster.TLS, "tls", false, "use TLS in the temporary cluster")
-	flags.StringVar(&f.placement, "placement", cluster.PlacementHash, "key placement in the temporary cluster: hash or range")
+	flags.StringVar(&f.placement, "placement", cluster.PlacementHash, "key placement in the temporary cluster: hash, range, "+
+		"or hashtag, with which the keys of a transaction share a tag")
 	flags.StringVar(&f.cluster.Log, "log", "", "log store of the temporary cluster: wal or bbolt (default: wal; raft supports only bbolt)")
 }
 
@@ -168,11 +169,14 @@ func (f *benchFlags) checkCluster(changed func(flag string) bool, temporary bool
 	return f.cluster.Validate()
 }
 
-// applyPlacement configures the key placement of the temporary cluster.
+// applyPlacement configures the key placement of the temporary cluster, and the hash tags of the keys.
 func (f *benchFlags) applyPlacement(temporary bool) error {
 	switch {
+	case f.placement == cluster.PlacementHashTag:
+		f.HashTags, f.cluster.HashTags = true, true
+		return nil
 	case f.placement != cluster.PlacementHash && f.placement != cluster.PlacementRange:
-		return fmt.Errorf("invalid --placement %q: must be %s or %s", f.placement, cluster.PlacementHash, cluster.PlacementRange)
+		return fmt.Errorf("invalid --placement %q: must be %s, %s or %s", f.placement, cluster.PlacementHash, cluster.PlacementHashTag, cluster.PlacementRange)
 	case f.placement == cluster.PlacementHash || !temporary:
 		return nil
 	case len(f.callers)*len(f.thetas) > 1:

@@ -246,7 +246,7 @@ func (f *benchFlags) addOptionalSettings(o bench.Options, setting func(name stri
 	if f.cluster.TLS {
 		setting("tls", true)
 	}
-	if f.cluster.Ranged > 0 {
+	if f.cluster.Ranged > 0 || f.cluster.HashTags {
 		setting("placement", f.placement)
 	}
 	for _, fault := range o.Faults {

@@ -36,40 +36,88 @@ func Plot(title string, bars []Bar) string {
 			series = append(series, bar.Series)
 		}
 	}
-	step := gridStep(top)
-	top = step * max(1, math.Ceil(top/step))
-	y := func(value float64) float64 { return plotTop + plotInnerHeight*(1-value/top) }
-	var svg strings.Builder
-	add := func(format string, arguments ...any) { fmt.Fprintf(&svg, format+"\n", arguments...) }
-	text := func(x, y float64, anchor, label string) {
-		add(`<text x="%.1f" y="%.1f" text-anchor="%s" fill="#222222">%s</text>`, x, y, anchor, html.EscapeString(label))
-	}
-	add(`<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" font-family="sans-serif" font-size="12">`, plotWidth, plotHeight)
-	add(`<rect width="%d" height="%d" fill="#ffffff"/>`, plotWidth, plotHeight)
-	text(plotLeft, 18, "start", title)
-	for value := 0.0; value <= top+step/2; value += step {
-		add(`<line x1="%d" x2="%d" y1="%.1f" y2="%.1[3]f" stroke="#dddddd"/>`, plotLeft, plotWidth-plotRight, y(value))
-		text(plotLeft-6, y(value)+4, "end", Number(value))
-	}
-	colour := func(i int) string { return []string{"#3b6fb6", "#d9822b", "#5a9e4b", "#8a5fb0"}[i%4] }
-	for i, name := range series {
-		left := plotLeft + i*plotInnerWidth/max(4, len(series))
-		add(`<rect x="%d" y="28" width="10" height="10" fill="%s"/>`, left, colour(i))
-		text(float64(left+15), 37, "start", name)
-	}
+	c := newCanvas(title, top, series)
 	groupWidth := float64(plotInnerWidth) / float64(len(groups))
 	width := groupWidth * plotGroupShare / float64(len(series))
 	for _, bar := range bars {
 		i := slices.Index(series, bar.Series)
 		left := plotLeft + groupWidth*(float64(slices.Index(groups, bar.Group))+(1-plotGroupShare)/2) + width*float64(i)
-		add(`<rect x="%.1f" y="%.1f" width="%.1f" height="%.1f" fill="%s"/>`, left, y(bar.Median), width, y(0)-y(bar.Median), colour(i))
-		add(`<line x1="%.1f" x2="%.1[1]f" y1="%.1f" y2="%.1f" stroke="#222222"/>`, left+width/2, y(bar.Low), y(bar.High))
+		c.add(`<rect x="%.1f" y="%.1f" width="%.1f" height="%.1f" fill="%s"/>`, left, c.y(bar.Median), width, c.y(0)-c.y(bar.Median), colour(i))
+		c.add(`<line x1="%.1f" x2="%.1[1]f" y1="%.1f" y2="%.1f" stroke="#222222"/>`, left+width/2, c.y(bar.Low), c.y(bar.High))
 	}
 	for i, label := range groups {
-		text(plotLeft+groupWidth*(float64(i)+0.5), plotHeight-plotBottom+18, "middle", label)
+		c.text(plotLeft+groupWidth*(float64(i)+0.5), plotHeight-plotBottom+18, "middle", label)
 	}
-	return svg.String() + "</svg>\n"
+	return c.finish()
 }
+
+// Line is a series of a line chart, with its points from left to right.
+type Line struct {
+	Name string
+	X, Y []float64
+}
+
+// PlotLines draws a line chart whose axes start at 0, as an SVG file for documents.
+func PlotLines(title, xLabel string, lines []Line) string {
+	var names []string
+	right, top := 1e-9, 0.0
+	for _, line := range lines {
+		names = append(names, line.Name)
+		for i := range line.X {
+			right, top = max(right, line.X[i]), max(top, line.Y[i])
+		}
+	}
+	c := newCanvas(title, top, names)
+	x := func(value float64) float64 { return plotLeft + plotInnerWidth*value/right }
+	for i, line := range lines {
+		var points []string
+		for j := range line.X {
+			points = append(points, fmt.Sprintf("%.1f,%.1f", x(line.X[j]), c.y(line.Y[j])))
+		}
+		c.add(`<polyline points="%s" fill="none" stroke="%s" stroke-width="2"/>`, strings.Join(points, " "), colour(i))
+	}
+	for value, step := 0.0, gridStep(right); value <= right*1.01; value += step {
+		c.text(x(value), plotHeight-plotBottom+18, "middle", Number(value))
+	}
+	c.text(plotLeft+plotInnerWidth/2, plotHeight-8, "middle", xLabel)
+	return c.finish()
+}
+
+// canvas is an SVG file with a title, a vertical axis and a legend.
+type canvas struct {
+	svg strings.Builder
+	top float64 // of the vertical axis
+}
+
+func newCanvas(title string, highest float64, series []string) *canvas {
+	step := gridStep(highest)
+	c := &canvas{top: step * max(1, math.Ceil(highest/step))}
+	c.add(`<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" font-family="sans-serif" font-size="12">`, plotWidth, plotHeight)
+	c.add(`<rect width="%d" height="%d" fill="#ffffff"/>`, plotWidth, plotHeight)
+	c.text(plotLeft, 18, "start", title)
+	for value := 0.0; value <= c.top+step/2; value += step {
+		c.add(`<line x1="%d" x2="%d" y1="%.1f" y2="%.1[3]f" stroke="#dddddd"/>`, plotLeft, plotWidth-plotRight, c.y(value))
+		c.text(plotLeft-6, c.y(value)+4, "end", Number(value))
+	}
+	for i, name := range series {
+		left := plotLeft + i*plotInnerWidth/max(4, len(series))
+		c.add(`<rect x="%d" y="28" width="10" height="10" fill="%s"/>`, left, colour(i))
+		c.text(float64(left+15), 37, "start", name)
+	}
+	return c
+}
+
+func (c *canvas) y(value float64) float64 { return plotTop + plotInnerHeight*(1-value/c.top) }
+
+func (c *canvas) add(format string, arguments ...any) { fmt.Fprintf(&c.svg, format+"\n", arguments...) }
+
+func (c *canvas) text(x, y float64, anchor, label string) {
+	c.add(`<text x="%.1f" y="%.1f" text-anchor="%s" fill="#222222">%s</text>`, x, y, anchor, html.EscapeString(label))
+}
+
+func (c *canvas) finish() string { return c.svg.String() + "</svg>\n" }
+
+func colour(series int) string { return []string{"#3b6fb6", "#d9822b", "#5a9e4b", "#8a5fb0"}[series%4] }
 
 // gridStep returns 1, 2 or 5 times a power of ten, such that there are about plotGridLines lines up to top.
 func gridStep(top float64) float64 {

@@ -1,0 +1,101 @@
+// Command publish makes the measurements of docs/BENCHMARKS.md with one build, writes them to docs/results, and regenerates
+// the tables and plots of the documents. `make benchmarks` runs it in the repository's root. Start reading at plan.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"syscall"
+)
+
+// options are the flags.
+type options struct {
+	results, only, etcd string
+	trial, plan, docs   bool
+}
+
+func main() {
+	var o options
+	flag.StringVar(&o.results, "results", "bench-results", "parent of the directory that keeps the build and the runs")
+	flag.StringVar(&o.only, "only", "", "make only these measurements, and publish nothing; --plan lists the names")
+	flag.StringVar(&o.etcd, "etcd", "etcd", "path of the etcd binary")
+	flag.BoolVar(&o.trial, "trial", false, "make one tiny run of each setting, and publish to a copy of the documents")
+	flag.BoolVar(&o.plan, "plan", false, "only print the measurements and their estimated time")
+	flag.BoolVar(&o.docs, "docs", false, "only regenerate the documents from docs/results")
+	flag.Parse()
+	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer cancel()
+	if err := run(ctx, o); err != nil {
+		fmt.Fprintln(os.Stderr, "publish:", err)
+		os.Exit(1)
+	}
+}
+
+func run(ctx context.Context, o options) (err error) {
+	measurements := plan(o.trial)
+	if o.only != "" {
+		if measurements, err = selected(measurements, o.only); err != nil {
+			return err
+		}
+	}
+	switch {
+	case flag.NArg() > 0:
+		return fmt.Errorf("unexpected argument %q", flag.Arg(0))
+	case o.docs:
+		return writeDocs(".")
+	case o.plan:
+		for _, m := range measurements {
+			fmt.Printf("%-12s %3d runs %7v  %v\n", m.name, m.runs(), estimate(m), m)
+		}
+		fmt.Println("total:", estimate(measurements...))
+		return nil
+	}
+	return measureAndPublish(ctx, o, measurements)
+}
+
+func measureAndPublish(ctx context.Context, o options, measurements []measurement) (err error) {
+	p := &pipeline{root: "."}
+	if slices.ContainsFunc(measurements, func(m measurement) bool { return m.tool == toolEtcd }) {
+		if p.etcd, err = exec.LookPath(o.etcd); err != nil {
+			return fmt.Errorf("%w; put etcd on the PATH or pass --etcd (`make bench-peers` says where to get it)", err)
+		}
+	}
+	if p.directory, err = filepath.Abs(filepath.Join(o.results, map[bool]string{false: "publish", true: "trial"}[o.trial])); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(p.directory, 0o755); err != nil {
+		return err
+	}
+	b, lock, err := openBuild(ctx, p.root, p.directory, o.trial, compilePrograms)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, lock.Close()) }()
+	p.build = b
+	if err := p.measure(ctx, measurements); err != nil {
+		return err
+	}
+	files, err := p.summarize(ctx, measurements)
+	if err != nil || o.only != "" {
+		return err
+	}
+	target := p.root
+	if o.trial {
+		target = p.path("copy")
+		if err := copyDocs(p.root, target); err != nil {
+			return err
+		}
+	}
+	if err := publish(target, files); err != nil {
+		return err
+	}
+	fmt.Printf("published the results of commit %s in %s\n", b.Commit, filepath.Join(target, "docs"))
+	return nil
+}

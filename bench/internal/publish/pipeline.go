@@ -1,0 +1,132 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"time"
+
+	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/proc"
+)
+
+// pipeline makes measurements with one build.
+type pipeline struct {
+	root      string // of the repository
+	directory string // has the build and all runs
+	etcd      string
+	build     *build
+}
+
+func (p *pipeline) path(name string) string { return filepath.Join(p.directory, name) }
+
+// measure makes the runs that are not stored yet. After a failure it goes on with the next measurement, because nobody may be watching.
+func (p *pipeline) measure(ctx context.Context, measurements []measurement) (err error) {
+	// The clusters of a killed pipeline have left their data here.
+	if err := errors.Join(os.RemoveAll(p.path("tmp")), os.Mkdir(p.path("tmp"), 0o700)); err != nil {
+		return err
+	}
+	for i, m := range measurements {
+		fmt.Fprintf(os.Stderr, "== %s, %d of %d: about %v, and %v to the end, less the stored runs\n", m.name, i+1, len(measurements), estimate(m), estimate(measurements[i:]...))
+		began := time.Now()
+		if failure := runner.Execute(ctx, p.command(m)); failure != nil {
+			err = errors.Join(err, fmt.Errorf("%s: %w", m.name, failure))
+		}
+		if ctx.Err() != nil {
+			break
+		}
+		fmt.Fprintf(os.Stderr, "== %s took %v\n", m.name, time.Since(began).Round(time.Second))
+	}
+	if err != nil {
+		return fmt.Errorf("%w\nthe completed runs are saved in %s; the same command resumes", err, p.directory)
+	}
+	return nil
+}
+
+func (p *pipeline) command(m measurement) *exec.Cmd {
+	viewline, results := p.path(viewlineProgram), p.path(m.name+".jsonl")
+	command := exec.Command(viewline, "bench", "sweep", p.path(m.name))
+	switch m.tool {
+	case toolReplication:
+		command = exec.Command(viewline, "bench", "replication", "--results", results)
+	case toolEtcd:
+		command = exec.Command(p.path(peersProgram), "--viewline", viewline, "--etcd", p.etcd, "--results", results, "--csv", p.path(m.name+".csv"))
+	}
+	command.Args = append(command.Args, m.arguments()...)
+	command.Dir, command.Env = p.root, append(proc.EnvironWithout("VIEWLINE_"), "TMPDIR="+p.path("tmp"))
+	command.Stdout, command.Stderr = os.Stdout, os.Stderr
+	return command
+}
+
+// summarize returns the result file of each name, and writes the report of each sweep.
+func (p *pipeline) summarize(ctx context.Context, measurements []measurement) (map[string]string, error) {
+	files := map[string]string{}
+	for i, m := range measurements {
+		files[m.name] += fmt.Sprintf("# Command: %v\n", m)
+		if i+1 < len(measurements) && measurements[i+1].name == m.name {
+			continue
+		}
+		figures, err := p.figures(ctx, m)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", m.name, err)
+		}
+		files[m.name] += buildNote + p.build.Commit + ".\n" + figures
+	}
+	return files, nil
+}
+
+// figures returns the CSV of a completed measurement.
+func (p *pipeline) figures(ctx context.Context, m measurement) (string, error) {
+	bench := func(arguments ...string) (string, error) {
+		text, err := output(ctx, p.root, p.path(viewlineProgram), append([]string{"bench"}, arguments...)...)
+		return text + "\n", err
+	}
+	switch m.tool {
+	case toolEtcd:
+		text, err := os.ReadFile(p.path(m.name + ".csv"))
+		return string(text), err
+	case toolReplication:
+		return bench("replication", "--results", p.path(m.name+".jsonl"), "--report", "--csv")
+	}
+	if _, err := bench("report", p.path(m.name)); err != nil {
+		return "", err
+	}
+	medians, err := bench("report", "--csv", p.path(m.name))
+	if err != nil || m.name != sustained {
+		return medians, err
+	}
+	_, runs, err := sweep.Read(p.path(m.name))
+	if err != nil {
+		return "", err
+	}
+	series, err := sustainedCSV(runs)
+	return notesIn(medians) + series, err
+}
+
+// publish writes the result files below root, and regenerates the documents.
+func publish(root string, files map[string]string) (err error) {
+	for name, text := range files {
+		err = errors.Join(err, os.WriteFile(resultPath(root, name), []byte(text), 0o644))
+	}
+	for _, merged := range []string{"load", "leases", "log"} { // now parts of retwis, operations and backends
+		if failure := os.Remove(resultPath(root, merged)); !errors.Is(failure, fs.ErrNotExist) {
+			err = errors.Join(err, failure)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return writeDocs(root)
+}
+
+// copyDocs replaces the directory to with a copy of the documents below root.
+func copyDocs(root, to string) error {
+	readme, err := os.ReadFile(filepath.Join(root, "README.md"))
+	return errors.Join(err, os.RemoveAll(to), os.CopyFS(filepath.Join(to, "docs"), os.DirFS(filepath.Join(root, "docs"))),
+		os.WriteFile(filepath.Join(to, "README.md"), readme, 0o644))
+}

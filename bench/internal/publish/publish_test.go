@@ -1,0 +1,134 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/bench/sweep"
+)
+
+// root is the repository's directory.
+const root = "../../.."
+
+func TestDocsHaveTheMeasuredFigures(t *testing.T) {
+	files, err := generateDocs(root)
+	require.NoError(t, err)
+	for name, want := range files {
+		have, err := os.ReadFile(filepath.Join(root, name))
+		require.NoError(t, err)
+		require.Equal(t, want, string(have), "%s differs from docs/results; run: make readme", name)
+	}
+}
+
+func TestPlan(t *testing.T) {
+	all := plan(false)
+	require.Less(t, estimate(all...), 85*time.Minute, "the documents promise 90 minutes, and the build takes some too")
+	headline, err := selected(all, "etcd,shards,sustained")
+	require.NoError(t, err)
+	require.Equal(t, []int{60, 24, 2}, []int{headline[0].runs(), headline[1].runs(), headline[2].runs()})
+	for _, m := range headline {
+		require.GreaterOrEqual(t, m.duration, 10*time.Second, m.name)
+		require.Regexp(t, `--(clerks|clients) 4 `, m.String())
+	}
+	_, err = selected(all, "etcd,shard")
+	require.ErrorContains(t, err, `unknown measurement "shard"`)
+}
+
+func TestPublish(t *testing.T) {
+	copied := filepath.Join(t.TempDir(), "copy")
+	require.NoError(t, copyDocs(root, copied))
+	shards := runner.Results{Parameters: []string{"shards+placement+spread"}}
+	for i, count := range shardCounts() {
+		for j, tags := range []bool{false, true} {
+			figures := []runner.Figure{single("commits/s", float64(1000*(j+1)-i)), single("p99 ms", 5)}
+			shards.Rows = append(shards.Rows, runner.Row{Setting: []string{shardsSetting(count, tags)}, Figures: figures})
+		}
+	}
+	result := &bench.Result{P99: time.Second, PeakRSS: 300 << 20, Trend: bench.Trend{First: 2000, Last: 1500, Ratio: 0.75}, Series: bench.Series{
+		Interval: 1500 * time.Millisecond, Commits: slices.Repeat([]uint64{3000}, 600), RSS: map[string][]uint64{"a": slices.Repeat([]uint64{300 << 20}, 600)},
+	}}
+	runs := []sweep.Run{{Knobs: map[string]string{"backend": "vr"}, Result: result}, {Knobs: map[string]string{"backend": "raft"}, Result: result}}
+	series, err := sustainedCSV(runs)
+	require.NoError(t, err)
+	require.Contains(t, series, "\nraft,900,commits/s,1,2000,")
+	const note = buildNote + "fedcba9.\n"
+	files := map[string]string{"shards": note + shards.CSV(), sustained: note + series}
+	require.ErrorContains(t, publish(copied, files), "the results are from different builds")
+
+	for _, name := range namesOf(plan(false)) {
+		text, err := os.ReadFile(resultPath(copied, name))
+		require.NoError(t, err)
+		files[name] = note + string(text)
+	}
+	require.NoError(t, publish(copied, files))
+	for name, want := range map[string][]string{
+		"README.md":                       {"throughput is 1,500/s, 75 % of the first minute's"},
+		"docs/BENCHMARKS.md":              {"of commit fedcba9.", "| 32 | 997 | 5 | 1,997 | 5 |", "| Raft | 2,000 | 1,500 | 75 % | 1,000 | 300 |"},
+		"docs/plots/shards.svg":           {"with hash tags"},
+		"docs/plots/sustained-rate.svg":   {`<polyline points="79.2,50.0 `, " 620.0,50.0\""},
+		"docs/plots/sustained-memory.svg": {">300<", ">15<"},
+	} {
+		text, err := os.ReadFile(filepath.Join(copied, name))
+		require.NoError(t, err)
+		for _, part := range want {
+			require.Contains(t, string(text), part, name)
+		}
+	}
+
+	result.EndedEarly = "a reason"
+	_, err = sustainedCSV(runs)
+	require.ErrorContains(t, err, "the sustained run of vr is incomplete")
+}
+
+func TestBuildsAreNotMixed(t *testing.T) {
+	repository, directory, compiled := t.TempDir(), t.TempDir(), 0
+	write := func(in, name, text string) {
+		require.NoError(t, os.WriteFile(filepath.Join(in, name), []byte(text), 0o600))
+	}
+	commit := func(name, text string) {
+		write(repository, name, text)
+		for _, arguments := range []string{"init -q", "add .", "-c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -qm change"} {
+			_, err := output(t.Context(), repository, "git", strings.Fields(arguments)...)
+			require.NoError(t, err)
+		}
+	}
+	open := func() error {
+		_, lock, err := openBuild(t.Context(), repository, directory, false, func(context.Context, string, string) error {
+			write(directory, viewlineProgram, "program")
+			write(directory, peersProgram, "program")
+			if compiled++; compiled == 1 {
+				return errors.New("interrupted")
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		return lock.Close()
+	}
+	commit("a.go", "one")
+	write(repository, "b.go", "not committed")
+	require.ErrorContains(t, open(), "for example in b.go")
+	commit("b.go", "one")
+	require.ErrorContains(t, open(), "interrupted")
+	require.NoError(t, open())
+	commit("README.md", "a document")
+	require.NoError(t, open())
+	commit("a.go", "two")
+	require.ErrorContains(t, open(), "all results must come from one build")
+	commit("a.go", "one")
+	require.NoError(t, open())
+	write(directory, viewlineProgram, "another program")
+	require.ErrorContains(t, open(), "viewline has been replaced")
+	require.Equal(t, 2, compiled)
+}
