@@ -1,6 +1,9 @@
 package bench
 
 import (
+	"math"
+	"math/rand/v2"
+	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -80,4 +83,29 @@ func TestFaultsWithoutAnEffect(t *testing.T) {
 	require.NoError(t, err)
 	_, err = o.inject(t.Context(), Fault{Action: cut, Replica: 1, Group: 1})
 	require.ErrorIs(t, err, ErrOptions)
+}
+
+// BenchmarkVerifier records and checks transactions that read and write two of 100,000 keys. The heap must not depend
+// on -benchtime; try 10000000x.
+func BenchmarkVerifier(b *testing.B) {
+	oids := NewKeyspace("k", 100_000, func(string) txn.ShardID { return 1 }).OIDs()
+	versions, value, random := make([]txn.Timestamp, len(oids)), make([]byte, 128), rand.New(rand.NewPCG(1, 1))
+	history := NewRecorder(math.MaxInt32).history
+	v := newVerifier(history, 64)
+	for ts := txn.Timestamp(1); b.Loop(); ts++ {
+		c := clerk.Committed{Attempt: txn.Attempt{TS: ts}, Began: time.Now()}
+		first := random.IntN(len(oids) - 1)
+		for key := first; key < first+2; key++ {
+			c.Reads = append(c.Reads, clerk.Read{OID: oids[key], Version: versions[key], Value: clerk.Value{Bytes: value, Present: versions[key] > 0}})
+			c.Writes, versions[key] = append(c.Writes, txn.WriteEntry{OID: oids[key], Kind: txn.Put, Value: value}), ts
+		}
+		c.Answered = c.Began
+		if history.Committed(c); ts%2000 == 0 {
+			require.NoError(b, v.step())
+		}
+	}
+	var memory runtime.MemStats
+	runtime.ReadMemStats(&memory)
+	b.ReportMetric(float64(memory.HeapSys>>20), "heap-MiB")
+	require.NoError(b, v.finish())
 }

@@ -165,12 +165,10 @@ func (a *app) benchRun(ctx context.Context, progress cli.Progress, target bench.
 // reportSeconds returns a callback that reports each second of a run: on a new line with --progress, otherwise on the
 // terminal's progress line. It also prints a line for each minute.
 func (a *app) reportSeconds(f *benchFlags, progress cli.Progress, name string) func(bench.Second) {
-	var commits, rss uint64 // of the current minute
+	minutes := a.reportMinutes(progress, name)
 	return func(s bench.Second) {
-		if commits, rss = commits+s.Commits, max(rss, s.RSS); s.Number%60 == 0 && (f.progress || cli.IsTerminal(a.Err)) {
-			progress.Clear()
-			fmt.Fprintf(a.Err, "%s, minute %d: %d commits/s%s\n", name, s.Number/60, commits/60, formatRSS(rss))
-			commits, rss = 0, 0
+		if f.progress || cli.IsTerminal(a.Err) {
+			defer minutes(s)
 		}
 		line := fmt.Sprintf("%s, second %d: %d commits, %d aborts, worst %s ms", name, s.Number, s.Commits, s.Aborts, millis(s.Worst))
 		if f.progress {
@@ -179,6 +177,20 @@ func (a *app) reportSeconds(f *benchFlags, progress cli.Progress, name string) f
 			return
 		}
 		progress.Show("%s", line)
+	}
+}
+
+// reportMinutes returns a callback that prints the throughput and the peak RSS of each minute of a run.
+func (a *app) reportMinutes(progress cli.Progress, name string) func(bench.Second) {
+	var commits, rss uint64
+	return func(s bench.Second) {
+		if s.Number%60 == 1 {
+			commits, rss = 0, 0
+		}
+		if commits, rss = commits+s.Commits, max(rss, s.RSS); s.Number%60 == 0 {
+			progress.Clear()
+			fmt.Fprintf(a.Err, "%s, minute %d: %d commits/s%s\n", name, s.Number/60, commits/60, formatRSS(rss))
+		}
 	}
 }
 

@@ -111,9 +111,13 @@ func (a *app) benchSweep(cmd *cobra.Command, f *sweepFlags, directory string) er
 			fmt.Fprint(a.Err, note)
 		}
 	}
-	options := sweep.Options{
-		Directory: directory, Axes: axes, Repeats: f.repeats,
-		Setting: func(knobs map[string]string) (sweep.Setting, error) { return f.setting(fixed, knobs) },
+	progress := a.Progress()
+	defer progress.Clear()
+	options := sweep.Options{Directory: directory, Axes: axes, Repeats: f.repeats}
+	options.Setting = func(knobs map[string]string) (sweep.Setting, error) {
+		setting, err := f.setting(fixed, knobs)
+		setting.Load.Progress = a.reportMinutes(progress, sweep.KnobsOf(knobs))
+		return setting, err
 	}
 	if options.Binary, err = os.Executable(); err != nil {
 		return err
@@ -121,8 +125,6 @@ func (a *app) benchSweep(cmd *cobra.Command, f *sweepFlags, directory string) er
 	if options.Viewline, err = measuredVersion(options.Binary); err != nil {
 		return err
 	}
-	progress := a.Progress()
-	defer progress.Clear()
 	options.Progress = func(s sweep.Step) {
 		line := fmt.Sprintf("run %d of %d: %s, repeat %d; about %v left", s.Number, s.Of, sweep.KnobsOf(s.Knobs), s.Repeat, s.Left.Round(time.Second))
 		if !cli.IsTerminal(a.Err) {

@@ -125,7 +125,8 @@ func etcdTable(f resultFile) string {
 			f.ratio(r.of("viewline : etcd"), "operations/s"),
 		})
 	}
-	return runner.MarkdownTable([]string{"workload", "callers", "viewline/s", "etcd/s", "ratio"}, rows) + sources(f)
+	return runner.MarkdownTable([]string{"workload", "callers", "viewline/s", "etcd/s", "ratio"}, rows) + sources(f) +
+		"etcd " + f.find(`etcd Version: ([\d.]+)`) + ".\n"
 }
 
 func contentionTable(f resultFile) string {

@@ -105,7 +105,10 @@ func (p *pipeline) figures(ctx context.Context, m measurement) (string, error) {
 		return "", err
 	}
 	series, err := sustainedCSV(runs)
-	return notesIn(medians) + series, err
+	if err != nil {
+		return "", fmt.Errorf("%w; to repeat it, delete its line from %s", err, filepath.Join(p.path(m.name), sweep.FileName))
+	}
+	return notesIn(medians) + series, nil
 }
 
 // publish writes the result files below root, and regenerates the documents.

@@ -91,6 +91,14 @@ func notesIn(text string) string {
 	return strings.Join(regexp.MustCompile(`(?m)^#.*\n`).FindAllString(text, -1), "")
 }
 
+// find returns what the first group of a pattern matches in the notes, or "".
+func (f resultFile) find(pattern string) string {
+	if match := regexp.MustCompile(pattern).FindStringSubmatch(f.notes); match != nil {
+		return match[1]
+	}
+	return ""
+}
+
 func (f resultFile) number(text string) float64 {
 	value, err := strconv.ParseFloat(text, 64)
 	if err != nil {
@@ -138,12 +146,6 @@ func (f resultFile) plot(title, figure, setting string, groups []string, series 
 func sources(files ...resultFile) string {
 	var parts []string
 	for _, f := range files {
-		find := func(pattern string) string {
-			if match := regexp.MustCompile(pattern).FindStringSubmatch(f.notes); match != nil {
-				return match[1]
-			}
-			return ""
-		}
 		fewest, most := 0, 0
 		for _, i := range f.figures {
 			fewest, most = min(cmp.Or(fewest, i.Runs), i.Runs), max(most, i.Runs)
@@ -152,13 +154,13 @@ func sources(files ...resultFile) string {
 		if fewest < most {
 			text = fmt.Sprint(fewest, " to ", text)
 		}
-		if duration := find(`(?:--duration|[Rr]uns of) (\d[\w.]*[sm])`); duration != "" {
+		if duration := f.find(`(?:--duration|[Rr]uns of) (\d[\w.]*[sm])`); duration != "" {
 			text += " of " + strings.Replace(duration, "m0s", "m", 1)
 		}
 		if f.name != "replication" {
-			text += ", " + plural(cmp.Or(find(`--(?:clerks|clients) (\d+)`), "1"), "client")
+			text += ", " + plural(cmp.Or(f.find(`--(?:clerks|clients) (\d+)`), "1"), "client")
 		}
-		parts = append(parts, fmt.Sprintf("[%s.csv](results/%[1]s.csv): %s, %s.", f.name, find(`(\d{4}-\d\d-\d\d)`), text))
+		parts = append(parts, fmt.Sprintf("[%s.csv](results/%[1]s.csv): %s, %s.", f.name, f.find(`(\d{4}-\d\d-\d\d)`), text))
 	}
 	return "\n" + strings.Join(parts, " ") + "\n"
 }
