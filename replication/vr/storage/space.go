@@ -16,11 +16,12 @@ const (
 	reservedShare = 16
 	// spareBytesMin is the least free space within the log's own file that counts as available.
 	spareBytesMin = 1 << 20
-	// A measurement of free space is cached for spaceTTL, or for ampleSpaceTTL if at least ampleSpaceBytes are free,
-	// which cannot fill up in that time.
+	// A measurement of free space is cached for spaceTTL, or for ampleSpaceTTL per ampleSpaceBytes that are free,
+	// which cannot fill up in that time, up to spaceTTLMax.
 	spaceTTL        = 20 * time.Millisecond
 	ampleSpaceTTL   = 100 * time.Millisecond
 	ampleSpaceBytes = 1 << 30
+	spaceTTLMax     = time.Second
 	// writeAmplification is the disk space needed per byte of operations: bbolt writes new pages before it frees the
 	// old ones.
 	writeAmplification = 2
@@ -81,10 +82,7 @@ type spaceCache struct {
 
 // ttl returns how long the measurement stays valid.
 func (s *spaceCache) ttl() time.Duration {
-	if s.free >= ampleSpaceBytes {
-		return ampleSpaceTTL
-	}
-	return spaceTTL
+	return min(max(time.Duration(s.free/ampleSpaceBytes)*ampleSpaceTTL, spaceTTL), spaceTTLMax)
 }
 
 func (s *spaceCache) reserved(divisor uint64) uint64 {
