@@ -56,7 +56,7 @@ func (g slowGroup) puts(count int) []time.Duration {
 }
 
 // TestOneBackupWritesOncePerTick: an operation needs the disks of the primary and one backup. The other backup gets the
-// operations of a tick together, and is no further behind.
+// operations of a tick together, and is at most a heartbeat behind.
 func TestOneBackupWritesOncePerTick(t *testing.T) {
 	withDisks(t, func(g slowGroup, disks map[replication.ReplicaID]*disk, primary replication.ReplicaID) {
 		before := map[replication.ReplicaID]int64{}
@@ -73,7 +73,7 @@ func TestOneBackupWritesOncePerTick(t *testing.T) {
 			}
 		}
 		require.LessOrEqual(t, writes, 1000+2*ticks, "one for each operation, and of both backups together one or two for each tick")
-		time.Sleep(2 * vr.TickIntervalDefault)
+		time.Sleep(vr.HeartbeatIntervalDefault + vr.TickIntervalDefault)
 		for id := range disks {
 			require.Equal(t, g.Replica(primary).Status().Op, g.Replica(id).Status().Op, "replica %d", id)
 		}

@@ -136,8 +136,8 @@ type Options struct {
 	// not acknowledged. 0: the core's defaults.
 	BatchEntriesMax, BatchBytesMax, InFlightMax int
 	// AllAtOnce makes a primary send every operation to all backups immediately. By default it sends only to those
-	// needed for a quorum, and to the others at the next tick, which saves them work. Set it if each replica has its
-	// own machine and latency matters most.
+	// needed for a quorum, and to the others with the next heartbeat, which saves them work. Set it if each replica has
+	// its own machine and latency matters most.
 	AllAtOnce bool
 
 	// FirstView is the first view of a new group, at most 63 and the same for all its replicas. Its primary is the
@@ -273,6 +273,7 @@ func (o Options) core() core.Config {
 		ResendTicks:        ticks(o.ResendInterval),
 		InFlightMax:        o.InFlightMax,
 		AllAtOnce:          o.AllAtOnce,
+		LazyTicks:          ticks(min(o.HeartbeatInterval, o.ResendInterval)),
 		BatchEntriesMax:    o.BatchEntriesMax,
 		BatchBytesMax:      o.BatchBytesMax,
 		ProposalsBytesMax:  o.QueueBytesMax,

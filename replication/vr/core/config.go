@@ -61,6 +61,9 @@ type Config struct {
 	ResendTicks int
 	// AllAtOnce makes a primary send new entries to all backups immediately, not only to the f fastest (progress.go).
 	AllAtOnce bool
+	// LazyTicks is how long the entries for the other backups may wait, at most until the next heartbeat, while
+	// operations commit without them. With 0 or 1 they are sent at every tick.
+	LazyTicks int
 	// InFlightMax bounds the PREPAREs that a backup has not acknowledged. Default 64.
 	InFlightMax int
 	// BatchEntriesMax and BatchBytesMax bound the entries of one message; a larger entry is sent alone. Defaults 1024

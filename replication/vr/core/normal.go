@@ -157,6 +157,8 @@ type primaryState struct {
 	slowDisk       bool
 	overdue        OpNumber
 	heartbeatTicks int // since the last COMMIT to all backups
+	// lazyTicks counts the ticks since the entries for lazy backups were last due.
+	lazyTicks int
 	// steppedDown means that the primary has lost its quorum or learned of a later view. It never leads this view
 	// again.
 	steppedDown bool
@@ -309,7 +311,7 @@ func (r *Replica) tickPrimary() {
 	r.backoff.tick(p.backups.quorumIdleTicks(r.quorum-1), &r.config)
 	r.sendLossChecks()
 	p.backups.markOverdue()
-	p.backups.flush()
+	r.tickLazyBackups()
 	if p.overdue = 0; len(r.deferred) > 0 {
 		p.overdue = r.deferred[0].first
 	}
@@ -323,6 +325,17 @@ func (r *Replica) tickPrimary() {
 	if p.heartbeatTicks++; p.heartbeatTicks >= r.config.HeartbeatTicks {
 		p.round++
 		r.sendRound()
+	}
+}
+
+// tickLazyBackups makes the delayed entries due with a heartbeat, after Config.LazyTicks, or if a commit may need
+// them.
+func (r *Replica) tickLazyBackups() {
+	p := r.primary
+	p.lazyTicks++
+	if p.heartbeatTicks+1 >= r.config.HeartbeatTicks || p.lazyTicks >= r.config.LazyTicks || r.commit < r.log.last() {
+		p.lazyTicks = 0
+		p.backups.flush()
 	}
 }
 
@@ -403,13 +416,13 @@ func (r *Replica) canSendPrepare(b *progress) bool {
 	return b.canSend(&r.log, r.config.InFlightMax) && !r.delaysEntries(b)
 }
 
-// delayedEntriesMax and delayedBytesMax bound the entries that wait for the next tick.
+// delayedEntriesMax and delayedBytesMax bound the entries that wait for a lazy backup.
 const (
 	delayedEntriesMax = 512
 	delayedBytesMax   = 128 << 10
 )
 
-// delaysEntries reports whether the entries for a lazy backup (see tracker) may wait for the next tick. They may not
+// delaysEntries reports whether the entries for a lazy backup (see tracker) may wait until they are due. They may not
 //   - before this primary leads, because it does not know yet which backups respond,
 //   - during a handover, whose target needs the whole log, or at the end of an epoch, when nothing else is served,
 //   - while the primary's disk is slower than the backups', because f+1 backups can commit without it,

@@ -18,12 +18,16 @@ func (r *Replica) QuietTicks() int {
 		return max(0, min(heartbeat+1-r.elapsed, r.timeout/2-r.elapsed, limit))
 	}
 	idle := p.backups.quorumIdleTicks(r.quorum - 1)
-	if !r.leads || len(r.deferred) > 0 || idle > heartbeat {
+	if !r.leads || len(r.deferred) > 0 || r.commit < r.log.last() || idle > heartbeat {
 		return 0
 	}
 	for i := range p.backups {
-		if b := &p.backups[i]; len(b.inFlight) > 0 || b.joined && b.sent < r.log.last() {
+		b := &p.backups[i]
+		if len(b.inFlight) > 0 {
 			return 0
+		}
+		if b.joined && b.sent < r.log.last() {
+			limit = min(limit, r.config.LazyTicks-1-p.lazyTicks)
 		}
 	}
 	return max(0, min(heartbeat-1-p.heartbeatTicks, r.timeoutMin()/2-idle, limit))
