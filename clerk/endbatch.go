@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// endBatchDelay is how long an EndTxn waits for others to join its batch.
-	endBatchDelay = 100 * time.Millisecond
+	// endBatchDelay is how long an EndTxn waits for others to join its batch. It is far below the age at which a shard
+	// resends a commit without an EndTxn.
+	endBatchDelay = 500 * time.Millisecond
 	// endBatchMax is the size at which a batch is sent immediately.
 	endBatchMax = 256
 )
