@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/txn"
@@ -18,9 +19,8 @@ const cacheEntryOverhead = 192
 // at commit; so the order of concurrent updates does not matter. A nil cache is valid and always empty.
 type cache struct {
 	capacity int
-	// staleness tracks how often a key's cached value was stale. Frequently written keys mostly bypass the cache, and
-	// so join the shard's wait queue.
-	staleness contentionLevels
+	// Frequently written keys mostly bypass the cache, and so join the shard's wait queue.
+	staleness stalenessLevels
 
 	mu      sync.Mutex
 	bytes   int                      // guarded by mu, like the rest; at most capacity
@@ -38,7 +38,7 @@ func newCache(most int) *cache {
 func (r *readValue) cachedBytes() int { return cacheEntryOverhead + len(r.entry.OID) + len(r.value) }
 
 func (c *cache) get(oid string, e env.Env) (read readValue, found bool) {
-	if c == nil || !c.staleness.sample([]string{oid}, e) {
+	if c == nil || !c.staleness.sample(oid, e) {
 		return readValue{}, false
 	}
 	c.mu.Lock()
@@ -153,5 +153,38 @@ func (c *cache) dropAll(all content) {
 	}
 	for i := range all.writes {
 		c.drop(all.writes[i].OID)
+	}
+}
+
+// stalenessLevels tracks, for a hash of each key, how often its cached value was stale. At level n, one in 2^n reads uses
+// the cache. A stale value raises the level by 4 and a valid one lowers it by 1, so the cache is mostly off where more
+// than a fifth of its values are stale.
+type stalenessLevels [1024]atomic.Uint32
+
+const stalenessLevelMax = 7
+
+func (c *stalenessLevels) slot(oid string) *atomic.Uint32 {
+	hash := uint32(2166136261) // FNV-1a
+	for i := range len(oid) {
+		hash = (hash ^ uint32(oid[i])) * 16777619
+	}
+	return &c[hash%uint32(len(c))]
+}
+
+// sample decides whether a read of a key uses the cache.
+func (c *stalenessLevels) sample(oid string, e env.Env) bool {
+	level := c.slot(oid).Load()
+	return level == 0 || e.Uint64()%(1<<level) == 0
+}
+
+func (c *stalenessLevels) raise(oid string) {
+	slot := c.slot(oid)
+	slot.Store(min(slot.Load()+4, stalenessLevelMax))
+}
+
+func (c *stalenessLevels) lower(oid string) {
+	slot := c.slot(oid)
+	if level := slot.Load(); level > 0 {
+		slot.Store(level - 1)
 	}
 }

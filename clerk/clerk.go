@@ -26,7 +26,6 @@ type Clerk struct {
 	sequence, claims atomic.Uint64
 	limiter          *admissionLimiter
 	ends             *endBatcher
-	contention       contentionLevels
 	cache            *cache
 	slow             lograte.Limiter
 	upgraded         sync.Map // shards known to support scans; see checkFeatures

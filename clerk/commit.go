@@ -53,9 +53,6 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 		writes := txn.WritesAt(all.writes, outcome.Attempt.TS)
 		t.clerk.cache.recordValid(t.reads)
 		t.clerk.cache.addWrites(outcome.Attempt.TS, writes)
-		if t.prefetch.used {
-			t.clerk.contention.lowerAll(t.reads)
-		}
 		if hooks.Committed != nil {
 			seen, ranges := t.scansForHooks(t.readsForHooks(all.reads))
 			hooks.Committed(Committed{
@@ -86,13 +83,15 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 // reads and writes.
 func (t *Txn) runCommit(ctx context.Context, all content) (*commitCall, commit.Outcome, error) {
 	t.dropUnusableTimestamps()
+	t.reservations.beginCommit()
 	for restarts := 0; ; restarts++ {
-		d, err := t.clerk.startCommit(ctx, t.claim, all)
+		d, err := t.clerk.startCommit(ctx, t.reservations, all)
 		if err != nil {
 			return nil, commit.Outcome{}, err
 		}
 		d.restarts = restarts
 		outcome := d.wait(ctx, t)
+		t.reservations.endCommit(d.shards, outcome.Kind == commit.Committed)
 		t.trace.recordCommit(outcome, d.lastRefusal())
 		if !d.restarting || outcome.Kind != commit.Aborted || !d.awaitAborts(ctx) {
 			return d, outcome, nil
@@ -102,7 +101,7 @@ func (t *Txn) runCommit(ctx context.Context, all content) (*commitCall, commit.O
 
 // startCommit starts the state machine of one transaction. The machine continues in the background after it has
 // produced the outcome.
-func (c *Clerk) startCommit(ctx context.Context, claim uint64, all content) (*commitCall, error) {
+func (c *Clerk) startCommit(ctx context.Context, reserved *reservations, all content) (*commitCall, error) {
 	current := c.router.Map()
 	parts := splitParts(current, all)
 	shards := make([]txn.ShardID, len(parts))
@@ -121,7 +120,7 @@ func (c *Clerk) startCommit(ctx context.Context, claim uint64, all content) (*co
 		}
 		return nil, err
 	}
-	d := &commitCall{clerk: c, machine: machine, parts: parts, permit: stay, claim: claim}
+	d := &commitCall{clerk: c, machine: machine, parts: parts, permit: stay, shards: shards, reservations: reserved}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.perform(machine.Start())
@@ -173,8 +172,9 @@ func splitParts(current *route.Map, all content) []commit.Part {
 // commitCall drives the state machine of one commit. It has no goroutine: whichever goroutine delivers an event steps
 // the machine.
 type commitCall struct {
-	clerk *Clerk
-	claim uint64
+	clerk        *Clerk
+	reservations *reservations
+	shards       []txn.ShardID
 	// restarts counts the earlier ids of this commit, and restarting is set when this one is aborted for a restart. See
 	// Txn.runCommit.
 	restarts   int
@@ -347,18 +347,21 @@ func (d *commitCall) send(send commit.Send) {
 		part.Writes = txn.WritesAt(part.Writes, part.TS)
 		send.Txn = &part
 	}
-	request := commitRequest(send)
+	request, claim := commitRequest(send), d.reservations.id()
+	if send.Txn != nil {
+		d.reservations.annotate(request)
+	}
 	switch body := request.GetBody().(type) {
 	case *pb.Request_PrepareTxn:
 		d.addSizeHints(body.PrepareTxn)
-		body.PrepareTxn.Claim, body.PrepareTxn.Prefetched = d.claim, d.prefetched
+		body.PrepareTxn.Claim, body.PrepareTxn.Prefetched = claim, d.prefetched
 	case *pb.Request_PrepareNow:
 		d.addSizeHints(body.PrepareNow)
-		body.PrepareNow.Claim = d.claim
+		body.PrepareNow.Claim = claim
 	case *pb.Request_CommitOnePhase:
-		body.CommitOnePhase.Claim, body.CommitOnePhase.Prefetched = d.claim, d.prefetched
+		body.CommitOnePhase.Claim, body.CommitOnePhase.Prefetched = claim, d.prefetched
 	case *pb.Request_CommitNow:
-		body.CommitNow.Claim = d.claim
+		body.CommitNow.Claim = claim
 	case *pb.Request_CommitTxn:
 		body.CommitTxn.Deferrable = d.clerk.limiter.allowDeferral(send.Shard, send.Attempt)
 	}
@@ -388,6 +391,7 @@ func (d *commitCall) handleResponse(send commit.Send, response *pb.Response, err
 				refusal := verdict // copied, so that only rejections escape to the heap
 				d.refusal = &refusal
 			}
+			d.reservations.record(send.Shard, response)
 			d.recordNewest(send, verdict, response.GetNewest())
 			d.step(commit.Reply{Send: send, Verdict: verdict})
 			return

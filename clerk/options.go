@@ -43,8 +43,8 @@ type Options struct {
 	// SlowUpdate is the duration above which a call of Update is logged at level Info, at most 10 times a minute. The
 	// default is 1 s; a negative value disables the log.
 	SlowUpdate time.Duration
-	// BackoffMin and BackoffMax bound the backoff before a retry. The backoff is random, below a limit that doubles
-	// from BackoffMin to BackoffMax. The defaults are 1 ms and 100 ms.
+	// BackoffMin and BackoffMax bound the backoff before a retry that does not wait in a shard's queue. The backoff is
+	// random, below a limit that doubles from BackoffMin to BackoffMax. The defaults are 1 ms and 100 ms.
 	BackoffMin, BackoffMax time.Duration
 	// BackgroundMax limits, per shard, the commits that have returned but whose decision the shard has not
 	// acknowledged. A Commit that involves a shard at its limit waits; if the shard has been unresponsive for a second,

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"sync/atomic"
-	"time"
 
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
@@ -19,7 +18,6 @@ type readPart struct {
 	sent     route.Sent
 	response *pb.Response
 	err      error
-	received time.Time
 }
 
 // readAll sends a read to all shards of the keys in parallel and passes each response to handle, on the caller's
@@ -71,6 +69,9 @@ func (c *Clerk) split(oids []string) []*readPart {
 
 // sendAll sends all parts and waits for their responses until ctx ends.
 func (c *Clerk) sendAll(ctx context.Context, parts []*readPart, request func([]string) *pb.Request) []*readPart {
+	if len(parts) == 0 {
+		return nil
+	}
 	var missing atomic.Int64
 	missing.Store(int64(len(parts)))
 	answered := make(chan struct{}, 1)
@@ -78,7 +79,7 @@ func (c *Clerk) sendAll(ctx context.Context, parts []*readPart, request func([]s
 	for _, p := range parts {
 		p.sent = c.router.Send(route.Call{Group: uint32(p.shard), Request: request(p.oids), Deadline: deadline, Resend: true, Paced: true},
 			func(response *pb.Response, err error) {
-				p.response, p.err, p.received = response, err, c.env.Now()
+				p.response, p.err = response, err
 				if missing.Add(-1) == 0 { // wake the caller only once
 					answered <- struct{}{}
 				}

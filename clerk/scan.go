@@ -64,7 +64,7 @@ func (s *Snapshot) Scan(ctx context.Context, within Range, options ScanOptions) 
 			yield(Object{}, err)
 			return
 		}
-		m := s.clerk.newScanMerger(ctx, s, within, options)
+		m := s.clerk.newScanMerger(ctx, s, nil, within, options)
 		defer m.stop()
 		if s.clerk.options.Hooks.Viewed != nil && !options.KeysOnly && options.ChangedSince == 0 {
 			defer func() { s.ranges, s.reads = append(s.ranges, m.covered()...), append(s.reads, m.reads...) }()
@@ -112,16 +112,17 @@ func checkRange(within Range) error {
 
 // scanMerger merges the pages of all shards of a range in key order.
 type scanMerger struct {
-	clerk     *Clerk
-	timestamp txn.Timestamp // 0 reads the latest state, for a transaction
-	anywhere  bool          // see ViewAgo
-	estimated bool
-	within    Range
-	options   ScanOptions
-	wanted    int // results still to return
-	shards    []*shardScan
-	ended     bool   // the range is exhausted
-	reads     []Read // everything that next has returned, for Hooks.Viewed
+	clerk        *Clerk
+	reservations *reservations // of the call of Update, or nil
+	timestamp    txn.Timestamp // 0 reads the latest state, for a transaction
+	anywhere     bool          // see ViewAgo
+	estimated    bool
+	within       Range
+	options      ScanOptions
+	wanted       int // results still to return
+	shards       []*shardScan
+	ended        bool   // the range is exhausted
+	reads        []Read // everything that next has returned, for Hooks.Viewed
 }
 
 // shardScan fetches the pages of one shard.
@@ -149,8 +150,8 @@ type scanResult struct {
 	shard       txn.ShardID
 }
 
-func (c *Clerk) newScanMerger(ctx context.Context, at *Snapshot, within Range, options ScanOptions) *scanMerger {
-	m := &scanMerger{clerk: c, within: within, options: options, wanted: options.Limit}
+func (c *Clerk) newScanMerger(ctx context.Context, at *Snapshot, reserved *reservations, within Range, options ScanOptions) *scanMerger {
+	m := &scanMerger{clerk: c, reservations: reserved, within: within, options: options, wanted: options.Limit}
 	if at != nil {
 		m.timestamp, m.anywhere, m.estimated = at.timestamp, at.anywhere, at.estimated
 	}
@@ -231,16 +232,20 @@ func (p *shardScan) requestPage(ctx context.Context) {
 	if uint64(limit) > math.MaxUint32 {
 		limit = 0
 	}
+	p.reservations.renew()
 	next := &pageRequest{result: make(chan pageResult, 1)}
 	deadline, _ := ctx.Deadline()
 	next.sent = p.clerk.router.Send(route.Call{
 		Group: uint32(p.shard), Deadline: deadline, Resend: true, Paced: true,
-		Request: &pb.Request{Body: &pb.Request_Scan{Scan: &pb.ScanRequest{
+		Request: p.reservations.annotate(&pb.Request{Body: &pb.Request_Scan{Scan: &pb.ScanRequest{
 			Timestamp: uint64(p.timestamp), From: []byte(p.rest.From), To: []byte(p.rest.To),
 			Reverse: p.options.Reverse, NamesOnly: p.options.KeysOnly, Limit: uint32(limit), Anywhere: p.anywhere, Estimated: p.estimated,
-			ChangedSince: p.changedSince(),
-		}}},
-	}, func(response *pb.Response, err error) { next.result <- pageResult{response, err} })
+			ChangedSince: p.changedSince(), Claim: p.reservations.id(),
+		}}}),
+	}, func(response *pb.Response, err error) {
+		p.reservations.record(p.shard, response)
+		next.result <- pageResult{response, err}
+	})
 	p.next = next
 }
 

@@ -63,17 +63,6 @@ func (s *updateTrace) spend(on stage, since time.Time) {
 	}
 }
 
-// recordRead records the duration of a read. A read that was queued at its shard returns a timestamp.
-func (s *updateTrace) recordRead(parts []*readPart, since time.Time) {
-	on := stageReads
-	for _, p := range parts {
-		if p.response.GetRead().GetTimestamp() != 0 {
-			on = stageQueued
-		}
-	}
-	s.spend(on, since)
-}
-
 // recordCommit records the outcome of a commit and its last rejection, which may be nil.
 func (s *updateTrace) recordCommit(outcome commit.Outcome, refusal *txn.Verdict) {
 	if s == nil {

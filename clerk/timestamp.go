@@ -156,14 +156,11 @@ func (t *Txn) timestampFrom(ctx context.Context, source timestampSource) (timest
 	switch source {
 	case sourcePiggybacked:
 		timestamp, t.piggybacked = t.piggybacked, 0
-		if t.prefetch.requested() {
-			t.prefetch.discard()
-			t.clerk.contention.raiseAll(t.reads)
-		}
+		t.prefetch.discard()
 		return timestamp, true, nil
 	case sourcePrefetched:
 		pending := t.prefetch.pending
-		t.prefetch = timestampPrefetch{used: true}
+		t.prefetch = timestampPrefetch{}
 		if timestamp, err = pending.Wait(ctx); err == nil && t.readBelow(timestamp) || ctx.Err() != nil {
 			return timestamp, true, err
 		}
@@ -174,10 +171,6 @@ func (t *Txn) timestampFrom(ctx context.Context, source timestampSource) (timest
 		}
 	default:
 	}
-	if t.prefetch.used { // it was too old
-		t.prefetch.used = false
-		t.clerk.contention.raiseAll(t.reads)
-	}
 	timestamp, err = t.clerk.router.Timestamp(ctx)
 	return timestamp, false, err
 }
@@ -185,7 +178,6 @@ func (t *Txn) timestampFrom(ctx context.Context, source timestampSource) (timest
 // timestampPrefetch is the state of sourcePrefetched in one transaction.
 type timestampPrefetch struct {
 	pending route.PendingTimestamp
-	used    bool // the current attempt has the prefetched timestamp
 }
 
 func (p *timestampPrefetch) requested() bool { return p.pending != route.PendingTimestamp{} }
@@ -195,9 +187,9 @@ func (p *timestampPrefetch) discard() {
 	p.pending = route.PendingTimestamp{}
 }
 
-// prefetchTimestamp requests a timestamp at the transaction's first read, unless the keys are contended.
-func (t *Txn) prefetchTimestamp(oids []string) {
-	if len(t.reads) == 0 && t.prefetch == (timestampPrefetch{}) && !t.clerk.closed.Load() && t.clerk.contention.sample(oids, t.clerk.env) {
+// prefetchTimestamp requests a timestamp at the transaction's first read.
+func (t *Txn) prefetchTimestamp() {
+	if len(t.reads) == 0 && !t.prefetch.requested() && !t.clerk.closed.Load() {
 		t.prefetch.pending = t.clerk.router.PrefetchTimestamp()
 	}
 }

@@ -148,27 +148,13 @@ func TestTimestampOfASlowFunction(t *testing.T) {
 	})
 }
 
-// TestContendedKeysSkipThePrefetch: after a rejection, the next attempt uses a timestamp issued after it. While
-// rejections recur, few transactions prefetch a timestamp; once they stop, all do.
-func TestContendedKeysSkipThePrefetch(t *testing.T) {
+// After a rejection, the next attempt uses a timestamp issued after it.
+func TestRejectedPrefetchIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStamped(t)
-		changes := func(oid string, reasons ...pb.Reason) (early int) {
-			for range 1000 {
-				s.refuse = reasons
-				if s.change(t, c, oid) {
-					early++
-				}
-			}
-			return early
-		}
 		s.refuse = []pb.Reason{pb.Reason_REASON_READ_BY_LATER}
 		require.True(t, s.change(t, c, "a"))
 		require.Equal(t, []uint64{1, 2}, s.attempts)
-		require.Less(t, changes("a", pb.Reason_REASON_READ_BY_LATER), 50)
-		require.Equal(t, 1000, changes("b"), "another key")
-		for changes("a") < 1000 {
-		}
 	})
 }
 

@@ -27,15 +27,14 @@ type Txn struct {
 	reads         map[string]readValue
 	writes        map[string]txn.WriteEntry
 	// laterWrites are the writes of a key that follow the one in writes and cannot be merged with it.
-	laterWrites map[string][]txn.WriteEntry
-	conditions  map[string]txn.Condition
-	scans       []*rangeRead
-	scanned     map[string]struct{} // the keys that scans have returned
-	snapshotted bool                // Snapshot was called
-	snapshots   []func()            // report each snapshot's reads to Hooks.Viewed
-	// claim identifies the call of Update to the shards' wait queues, or is 0. known holds the values that this run
-	// need not read again, and newest those for the next run.
-	claim         uint64
+	laterWrites  map[string][]txn.WriteEntry
+	conditions   map[string]txn.Condition
+	scans        []*rangeRead
+	scanned      map[string]struct{} // the keys that scans have returned
+	snapshotted  bool                // Snapshot was called
+	snapshots    []func()            // report each snapshot's reads to Hooks.Viewed
+	reservations *reservations       // of the call of Update, or nil
+	// known holds the values that this run need not read again, and newest those for the next run.
 	known, newest map[string]readValue
 	cache         *cache       // nil if this run must not read from the cache
 	trace         *updateTrace // nil unless slow calls of Update are logged
@@ -148,44 +147,60 @@ func (t *Txn) fetch(ctx context.Context, oids []string) error {
 	if err := t.checkLimits(keys, size); err != nil {
 		return t.poison(err)
 	}
-	t.prefetchTimestamp(oids)
-	began := t.trace.now()
-	parts, err := t.readOnce(ctx, oids)
-	if err == nil {
-		if again := t.outdated(parts); len(again) > 0 {
-			_, err = t.readOnce(ctx, again)
+	t.prefetchTimestamp()
+	began, stage := t.trace.now(), stageReads
+	defer func() { t.trace.spend(stage, began) }()
+	for len(oids) > 0 {
+		t.reservations.renew()
+		blocked, queued, err := t.readOnce(ctx, oids)
+		if queued {
+			stage = stageQueued
 		}
+		if err != nil {
+			for _, p := range t.clerk.split(oids) { // a read that was abandoned may have reserved its keys
+				t.reservations.record(p.shard, nil)
+			}
+			return err
+		}
+		oids = blocked
 	}
-	t.trace.recordRead(parts, began)
-	return err
+	return nil
 }
 
-func (t *Txn) readOnce(ctx context.Context, oids []string) (parts []*readPart, err error) {
+// readOnce sends one read to each shard of the keys. It returns the keys whose reads are still blocked by older
+// transactions, and reports whether any read has waited for one.
+func (t *Txn) readOnce(ctx context.Context, oids []string) (blocked []string, queued bool, err error) {
+	sent := t.clerk.env.Now()
 	err = t.clerk.readAll(ctx, oids, func(part []string) *pb.Request {
-		return &pb.Request{Body: &pb.Request_Read{Read: &pb.ReadRequest{
-			Mode: pb.ReadMode_READ_MODE_UPDATE, Oids: oidBytes(part), Claim: t.claim,
-		}}}
+		return t.reservations.annotate(&pb.Request{Body: &pb.Request_Read{Read: &pb.ReadRequest{
+			Mode: pb.ReadMode_READ_MODE_UPDATE, Oids: oidBytes(part), Claim: t.reservations.id(),
+		}}})
 	}, func(p *readPart) error {
+		t.reservations.record(p.shard, p.response)
 		response := p.response.GetRead()
+		if p.response.GetBlocked() && t.reservations != nil {
+			blocked, queued = append(blocked, p.oids...), true
+			return nil
+		}
 		if len(response.GetValues()) != len(p.oids) {
 			return fmt.Errorf("%w: %d values for %d keys", ErrRefused, len(response.GetValues()), len(p.oids))
 		}
-		parts = append(parts, p)
 		if given := txn.Timestamp(response.GetTimestamp()); given > t.piggybacked {
-			t.piggybacked, t.piggybackedAt = given, t.clerk.env.Now()
+			t.piggybacked, t.piggybackedAt, queued = given, t.clerk.env.Now(), true
 		}
 		for i, value := range response.GetValues() {
-			if _, again := t.reads[p.oids[i]]; !again {
-				t.keys += t.newKeys(p.oids[i])
-				t.bytes += len(p.oids[i])
-			}
+			t.keys += t.newKeys(p.oids[i])
+			t.bytes += len(p.oids[i])
 			read := readOf(p.oids[i], p.shard, value, response.GetAt())
 			t.reads[p.oids[i]] = read
 			t.clerk.cache.addRead(read)
 		}
 		return nil
 	})
-	return parts, err
+	if queued && t.reservations != nil {
+		t.reservations.recordBlocked(t.clerk.env.Now().Sub(sent))
+	}
+	return blocked, queued, err
 }
 
 // Put writes a key when the transaction commits. The key need not have been read. The value is copied. Put returns a

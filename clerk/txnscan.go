@@ -100,7 +100,7 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 		}
 	}
 	slices.SortFunc(s.writes, func(a, b txn.WriteEntry) int { return options.compare(a.OID, b.OID) })
-	s.shards = t.clerk.newScanMerger(ctx, nil, within, options)
+	s.shards = t.clerk.newScanMerger(ctx, nil, t.reservations, within, options)
 	for _, p := range s.shards.shards {
 		s.read.fingerprints[p.shard] = 0
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/viewline/viewline/internal/env"
@@ -19,7 +18,8 @@ const panicValidationTimeout = time.Second
 // Update runs a function and commits its reads and writes as one transaction. After a conflict it retries the function
 // until the transaction commits or ctx ends. The function may therefore run several times and must not have side
 // effects. In a run that does not commit, its reads may be stale, mutually inconsistent, or written by a transaction
-// that does not commit either.
+// that does not commit either. Calls that use the same hot keys wait for each other, the oldest first, so a slow function
+// delays the others but is not starved by them.
 //
 // Update returns nil if the transaction committed. If the function returns an error, the transaction aborts. Update
 // first validates the function's reads, and retries the function if they were inconsistent. A panic is handled in the
@@ -43,26 +43,31 @@ func (c *Clerk) Update(ctx context.Context, update func(*Txn) error) error {
 func (c *Clerk) update(ctx context.Context, course *updateTrace, update func(*Txn) error) error {
 	pause := c.options.BackoffMin
 	var before *AbortedError
-	t := c.begin(c.claims.Add(1), nil, course)
+	t := c.begin(nil, nil, course)
+	t.reservations = c.newReservations(t.began)
+	defer t.reservations.release()
 	t.cache = c.cache // only the first run uses the cache: retries queue at the shards, which prevents starvation
-	for ; ; t = c.begin(t.claim, t.newest, course) {
+	for ; ; t = c.begin(t.reservations, t.newest, course) {
 		conflict, err := t.run(ctx, update)
 		course.recordRun(conflict)
 		if conflict == nil {
 			return withConflict(ctx, before, err)
 		}
-		err = context.Cause(ctx)
-		if t.newest == nil { // the shard holds no reservation for the retry
-			began := course.now()
-			err = c.backoff(ctx, pause)
+		switch began := course.now(); {
+		case t.newest != nil: // the transaction is first in its queues
+		case t.reservations.isGranted():
+			t.reservations.awaitUnblocked(ctx)
+			course.spend(stageQueued, began)
+		default:
+			_ = c.backoff(ctx, pause) // it fails only if ctx has ended
 			course.spend(stageBackoff, began)
 			pause = min(2*pause, c.options.BackoffMax)
 		}
-		if err != nil {
-			conflict.Cause = err
+		if conflict.Cause = context.Cause(ctx); conflict.Cause != nil {
 			return conflict
 		}
 		before = conflict
+		t.reservations.beginRetry()
 	}
 }
 
@@ -166,7 +171,7 @@ func (t *Txn) validateReads(ctx context.Context) error {
 
 // commitReads commits only the reads. It returns the timestamp at which they were valid, or 0 if there are none.
 func (t *Txn) commitReads(ctx context.Context) (txn.Timestamp, error) {
-	check := t.clerk.begin(t.claim, nil, t.trace)
+	check := t.clerk.begin(t.reservations, nil, t.trace)
 	check.began, check.reads, check.scans = t.began, t.reads, t.scans
 	timestamp, err := check.Commit(ctx)
 	t.newest = check.newest
@@ -240,35 +245,11 @@ func DoView[T any](ctx context.Context, c *Clerk, read func(*Snapshot) (T, error
 	return result, nil
 }
 
-// A shard that rejects a transaction for a conflict returns the current values of the keys it read, and reserves those
-// keys for the duration of a run. Most transactions therefore run at most twice.
-
 // begin starts one run of Update, with the values that it need not read again.
-func (c *Clerk) begin(claim uint64, known map[string]readValue, course *updateTrace) *Txn {
+func (c *Clerk) begin(reserved *reservations, known map[string]readValue, course *updateTrace) *Txn {
 	t := c.Begin()
-	t.claim, t.known, t.trace = claim, known, course
+	t.reservations, t.known, t.trace = reserved, known, course
 	return t
-}
-
-// staleWaitDivisor decides when a value is probably stale: when the transaction has since waited for more than
-// 1/staleWaitDivisor of the value's age. Reading it again costs a round trip, but a conflict costs a commit that others
-// wait for.
-const staleWaitDivisor = 8
-
-// outdated returns the keys that have probably been overwritten while the transaction was queued at another shard.
-func (t *Txn) outdated(parts []*readPart) (oids []string) {
-	if len(parts) < 2 || t.piggybacked == 0 { // the transaction was not queued
-		return nil
-	}
-	last := slices.MaxFunc(parts, func(a, b *readPart) int { return a.received.Compare(b.received) }).received
-	for _, p := range parts {
-		waited := uint64(last.Sub(p.received).Milliseconds())
-		since := t.piggybacked.Before((staleWaitDivisor + 1) * waited) // the piggybacked timestamp was just issued
-		if waited > 0 && slices.ContainsFunc(p.oids, func(oid string) bool { return t.reads[oid].entry.Version > since }) {
-			oids = append(oids, p.oids...)
-		}
-	}
-	return oids
 }
 
 // readLocally adds the known and cached values to the reads, and returns the remaining keys.
@@ -283,7 +264,7 @@ func (t *Txn) readLocally(oids []string) (others []string) {
 		read, known := t.known[oid]
 		if !known {
 			if read, known = t.cache.get(oid, t.clerk.env); known {
-				t.prefetchTimestamp(oids)
+				t.prefetchTimestamp()
 			}
 		}
 		if !known || t.checkLimits(t.newKeys(oid), len(oid)) != nil { // the remote read reports the limit
@@ -327,8 +308,7 @@ func readOf(oid string, shard txn.ShardID, value *pb.Value, at uint64) readValue
 }
 
 // knownForRetry returns the values that the retry need not read again, or nil if the shard sent no newer ones. A
-// multi-shard transaction backs off and reads everything again: the shards' wait queues are independent, so immediate
-// retries would conflict again.
+// multi-shard transaction reads everything again, because it may be behind older transactions at another shard.
 func (t *Txn) knownForRetry(d *commitCall) map[string]readValue {
 	d.mu.Lock()
 	defer d.mu.Unlock()

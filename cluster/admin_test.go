@@ -106,7 +106,13 @@ func unmoved() map[string]string {
 // untried lists the metrics of features that no cluster uses, and those that the test leaves unchanged.
 func untried() map[string]string {
 	unused := "no part of a cluster reads at backups; the replicas' own tests move it"
+	queues := "it needs a hot key at that moment, or a limit; the tests of shardserver move it"
 	return map[string]string{
+		"viewline_shard_reservations":               queues,
+		"viewline_shard_reservations_expired_total": queues,
+		"viewline_shard_reservations_refused_total": queues,
+		"viewline_shard_queue_waiters":              queues,
+
 		"viewline_replication_queue_stale_reads": unused,
 		"viewline_replication_stale_reads_total": unused,
 		"viewline_disk_size_bytes":               "a disk does not grow",

@@ -269,13 +269,15 @@ type pending struct {
 // begin sends a request to a server and returns at once.
 func begin(server *Server, request *pb.Request, deadline time.Time) *pending {
 	p := &pending{}
-	server.Handle(request, deadline, func(response *pb.Response) {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.response = response
-		p.answers++
-	})
+	server.Handle(request, deadline, p.respond)
 	return p
+}
+
+func (p *pending) respond(response *pb.Response) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.response = response
+	p.answers++
 }
 
 // done reports whether the response has arrived once all goroutines are idle.

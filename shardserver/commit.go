@@ -23,6 +23,7 @@ type prepareCall struct {
 	encoded          []byte      // the log operation, still without its term; see prependTerm
 	format           uint32      // the log format for which encoded was built
 	term             *term       // the term in which the transaction was admitted
+	reserved         bool        // see reserve
 	awaitedDecisions bool        // the transaction has waited for undecided writers once
 	// placeholder is nonzero if the shard assigns the timestamp. It is the earlier timestamp that the clerk sent
 	// instead.
@@ -82,9 +83,6 @@ func (p *prepareCall) parse(message *pb.Transaction, operation func(uint64, *pb.
 		p.bytes += entryBytes + len(t.Conditions[i].OID) + len(t.Conditions[i].Value)
 	}
 	p.txn = t
-	if p.claim == 0 {
-		p.claim, p.older = claimFor(t), true
-	}
 	if p.format > 1 {
 		p.encoded = encodeDecided(t, p.onePhase)
 	} else {
@@ -107,7 +105,9 @@ func (p *prepareCall) proceed() {
 	switch {
 	case p.placeholder == 0, !p.onePhase && p.txn.TS != p.placeholder: // all participants share one timestamp, which is fetched once
 		p.admit()
-	case !p.waitsForItsTurn(): // queue first: a timestamp fetched before the wait would be too old
+	// A timestamp fetched before a wait would be too old. A multi-shard transaction does not wait, and its rejection must
+	// have the timestamp, or the clerk could not abort it at the other shards.
+	case !p.onePhase || !p.waitsInQueue():
 		p.server.timestamps.assign(p)
 	}
 }
@@ -123,8 +123,7 @@ func (p *prepareCall) setTimestamp(ts txn.Timestamp) {
 func (p *prepareCall) refuseWithoutTimestamp() {
 	verdict := txn.Verdict{Status: txn.StatusRefused, Reason: txn.NeedsNewerTimestamp, Attempt: p.txn.Attempt, Shard: p.server.options.Shard}
 	p.server.counters.refused(verdict)
-	p.leavesPlace()
-	p.replyVerdict(wire.Verdict(verdict))
+	p.reply(&pb.Response{Reserved: p.renew(), Body: &pb.Response_Verdict{Verdict: wire.Verdict(verdict)}})
 }
 
 // admit validates the transaction and proposes it if it passes. history.Primary counts it as in flight from this step
@@ -141,13 +140,12 @@ func (p *prepareCall) admit() {
 		p.failNoSlots()
 		return
 	}
-	if len(p.txn.Ranges) > 0 && !p.mayScan() || history.NeedsAtomicOps(p.txn) && !p.mayUseAtomicOps() || p.waitsForItsTurn() {
+	if len(p.txn.Ranges) > 0 && !p.mayScan() || history.NeedsAtomicOps(p.txn) && !p.mayUseAtomicOps() || p.waitsInQueue() {
 		return
 	}
 	if s.state.Format() > 1 && (len(s.proposed) >= proposedMax || s.proposedBytes >= proposedBytesMax) {
 		s.counters.overloaded++
 		p.fail(pb.Code_CODE_OVERLOADED, "%d operations of %d bytes are waiting for replication", len(s.proposed), s.proposedBytes)
-		s.claims.release()
 		return
 	}
 	s.resolver.observeArrival(p.txn.TS, p.placeholder)
@@ -156,14 +154,14 @@ func (p *prepareCall) admit() {
 	case admitted:
 		s.terminator.recordHints(p.txn.Attempt, p.hints)
 		p.propose()
-		p.leavesPlace()
+		p.leaveQueues()
 	case p.waitsForDecisions(verdict):
 	case verdict.Status == txn.StatusRefused && verdict.Reason == txn.WrongShard && len(verdict.OIDs) > 0:
 		p.failWrongShard(verdict.OIDs[0], mapVersion)
 	default:
 		p.refuse(verdict)
 	}
-	s.claims.release()
+	s.queues.resume()
 }
 
 // validate runs the optimistic validation of history.Primary that matches the origin of the timestamp.
@@ -212,14 +210,7 @@ func (p *prepareCall) refuse(verdict txn.Verdict) {
 		return
 	}
 	response := &pb.Response{Body: &pb.Response_Verdict{Verdict: wire.Verdict(verdict)}}
-	switch verdict.Reason {
-	case txn.StaleRead, txn.ConflictWithPrepared:
-		response.Newest = p.newest()
-		p.takePlace()
-		p.keepsPlace()
-	default: // do not hold the keys while the clerk fetches a new timestamp
-		p.leavesPlace()
-	}
+	p.reserveForRetry(verdict.Reason, response)
 	p.reply(response)
 }
 
@@ -301,10 +292,14 @@ func (d *decisionCall) propose() {
 	switch operation := d.operation.(type) {
 	case history.CommitTxn: // the clerk has already reported the commit, so its writes are readable now
 		s.primary.AddPendingCommit(operation.Attempt)
+		s.queues.Decide(operation.Attempt, true)
 		s.proposeCommit(view, d.encoded, operation, d.finish)
 		if s.primary.Waiting() > 0 {
 			s.flushProposals()
 		}
+	case history.AbortTxn:
+		s.queues.Decide(operation.Attempt, false)
+		s.propose(view, d.encoded, operation, d.finish)
 	case history.EndTxn:
 		s.proposeDeferred(view, d.encoded, operation, d.finish)
 	default:
@@ -314,6 +309,7 @@ func (d *decisionCall) propose() {
 		s.hurryProposals()
 	}
 	s.resumeUnblocked()
+	s.queues.resume()
 }
 
 func (d *decisionCall) finish(result outcome) {

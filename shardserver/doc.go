@@ -42,8 +42,7 @@
 //   - undecided transactions (wait.go);
 //   - the coordinator, to confirm or to issue a timestamp (timestamps.go);
 //   - changes in a watched range (watch.go);
-//   - other transactions that want the same hot keys (claims.go and contend.go). There, a "line" is the wait queue of a
-//     key, a "place" is a transaction's entry in such queues, and a "claim" reserves the keys for its retry.
+//   - older transactions that have reserved the same keys (queue.go).
 //
 // # A new primary
 //

@@ -122,16 +122,6 @@ func (s *Server) HotObjects() (response *pb.HotObjectsResponse) {
 	return response
 }
 
-// contended returns the keys of a queue entry that other transactions also want.
-func (p *place) contended() (oids []string) {
-	for _, w := range p.wants {
-		if writers := len(w.line.writers); writers > 0 && writers+len(w.line.readers) > 1 && len(oids) < hotPerRequestMax {
-			oids = append(oids, w.oid)
-		}
-	}
-	return oids
-}
-
 // contended returns the keys of a read that undecided transactions write.
 func (r *readCall) contended() (oids []string) {
 	if len(r.oids) == 1 {

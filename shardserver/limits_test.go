@@ -119,26 +119,6 @@ func TestLimitOfWaitingForADeadClient(t *testing.T) {
 	}
 }
 
-// A transaction function that was late four times keeps its keys for longer, but for at most a second.
-func TestLimitOfWaitingForASlowFunction(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, nil)
-		defer c.close()
-		server := c.shards[1].primary()
-		slow := inStep(server, func() *place {
-			p := server.claims.enter(1, []want{{oid: "x", writes: true}})
-			p.late, p.took = 4, 900*time.Millisecond
-			server.claims.hold(p)
-			server.claims.keep(p)
-			return p
-		})
-		pass(time.Second - time.Millisecond)
-		require.True(t, inStep(server, func() bool { return slow.holds }))
-		pass(time.Millisecond)
-		require.False(t, inStep(server, func() bool { return slow.holds }))
-	})
-}
-
 func TestRequestBytesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) { o.UnderWayBytesMax = 64 << 10 })

@@ -112,7 +112,7 @@ func TestNextReadComesBeforeTheCommitIsApplied(t *testing.T) {
 		defer c.close()
 		server := c.shards[1].primary()
 		writer := prepared(t, c, s, 0)
-		read := (&run{c: c, s: s, oid: c.key(1, 0), claim: 1}).read(t)
+		read := (&run{c: c, s: s, oid: c.key(1, 0), claim: 1}).read()
 		require.False(t, read.done())
 		c.shards[1].group.members[0].hold(true, false)
 		commit := begin(server, commitRequest(writer.Attempt), time.Time{})

@@ -39,8 +39,8 @@ const (
 type readCall struct {
 	contender     // a forUpdate read with a claim also sees proposed versions
 	kind          readKind
-	queued        bool          // the read has waited in the hot-key queue
-	commitTS      txn.Timestamp // the timestamp piggybacked on the response after such a wait, or 0
+	commitTS      txn.Timestamp // the timestamp piggybacked on the response after a wait in a queue, or 0
+	timestamped   bool          // see needsTimestamp
 	oids          []string
 	ts            txn.Timestamp // the snapshot's timestamp
 	scan          *history.Scan // set instead of oids for a scan
@@ -60,7 +60,7 @@ func (c *call) parseRead(request *pb.ReadRequest) (*readCall, error) {
 	r := &readCall{contender: contender{call: c}}
 	switch request.GetMode() {
 	case pb.ReadMode_READ_MODE_UPDATE:
-		r.kind, r.claim, r.reads = forUpdate, request.GetClaim(), true
+		r.kind, r.claim = forUpdate, request.GetClaim()
 	case pb.ReadMode_READ_MODE_LATEST:
 		r.kind = latest
 	default:
@@ -126,14 +126,14 @@ func (r *readCall) mayRead() bool {
 }
 
 // bindTerm ties the read to the current term. A snapshot read records its timestamp on its keys before it waits for
-// anything, so that validation refuses later writes at or below that timestamp.
+// the barrier or for writers, so that validation refuses later writes at or below that timestamp.
 func (r *readCall) bindTerm() {
 	s := r.server
 	if r.term = s.servingTerm(); r.term == nil {
 		r.failNotServing()
 		return
 	}
-	if !r.mayRead() {
+	if !r.mayRead() || r.kind == asOf && r.yieldsToWriter() {
 		return
 	}
 	r.maxObserved = s.primary.MaxObserved()
@@ -182,13 +182,14 @@ func (r *readCall) awaitWriters() {
 		r.readPage()
 		return
 	}
-	if r.waitsForItsTurn() {
+	if r.waitsInQueue() {
 		return
 	}
 	var blockers []txn.Attempt
 	switch {
 	case r.kind == asOf:
 		blockers = s.primary.BlockersAt(r.oids, r.ts)
+	case r.readsUndecided():
 	case r.claim != 0:
 		blockers = s.primary.Undecided(r.oids)
 	default:
@@ -277,12 +278,26 @@ func (r *readCall) finish() {
 		r.reply(&pb.Response{Body: &pb.Response_Snapshot{Snapshot: &pb.SnapshotResponse{Values: values}}})
 		return
 	}
-	r.keepsPlace()
 	at := s.state.Applied()
 	if r.claim != 0 {
 		at = s.primary.ProposedOp()
 	}
-	r.reply(&pb.Response{Body: &pb.Response_Read{Read: &pb.ReadResponse{Values: values, At: uint64(at), Timestamp: uint64(r.commitTS)}}})
+	read := &pb.ReadResponse{Values: values, At: uint64(at), Timestamp: uint64(r.commitTS)}
+	r.reply(&pb.Response{Reserved: r.renew(), Body: &pb.Response_Read{Read: read}})
+}
+
+// readsUndecided reports whether a request gets the writes of prepared transactions without waiting for their decisions.
+// That needs validation by fingerprints, which every clerk with priorities supports.
+func (c *contender) readsUndecided() bool {
+	return c.claim != 0 && c.priority != 0 && c.server.state.Format() >= history.FormatAtomicOps
+}
+
+// readForUpdate returns the value of a key for a request with a claim.
+func (c *contender) readForUpdate(oid string) history.Value {
+	if c.readsUndecided() {
+		return c.server.primary.ReadUndecided(oid)
+	}
+	return c.server.primary.Read(oid)
 }
 
 func (r *readCall) value(oid string) (history.Value, error) {
@@ -290,7 +305,7 @@ func (r *readCall) value(oid string) (history.Value, error) {
 	case r.kind == asOf || r.settled:
 		return s.state.ReadAt(oid, r.ts)
 	case r.claim != 0:
-		return s.primary.Read(oid), nil
+		return r.readForUpdate(oid), nil
 	default:
 		return s.primary.ReadApplied(oid), nil
 	}
@@ -396,7 +411,7 @@ func (c *call) parseScan(request *pb.ScanRequest) (*readCall, error) {
 	r := &readCall{contender: contender{call: c}, kind: asOf, ts: scan.At, scan: scan, anyReplica: request.GetAnywhere() && scan.At != 0}
 	r.estimated = request.GetEstimated()
 	if scan.At == 0 {
-		r.kind = forUpdate
+		r.kind, r.claim = forUpdate, request.GetClaim()
 	}
 	return r, scan.Range.Check()
 }
@@ -456,7 +471,12 @@ func (r *readCall) readNewestPage(waited bool) {
 		r.readAtCurrentTime()
 		return
 	}
-	r.replyWith(func() *pb.Response { return pageOf(page, r.scan) })
+	reserved := r.reserveRange(page.Covers)
+	r.replyWith(func() *pb.Response {
+		response := pageOf(page, r.scan)
+		response.Reserved = reserved
+		return response
+	})
 }
 
 func pageOf(page history.Page, scan *history.Scan) *pb.Response {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/viewline/viewline/internal/service"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -14,7 +15,16 @@ import (
 // Handle serves one request without blocking. It calls respond exactly once, from any goroutine, possibly before Handle
 // returns; respond must not block. The caller must not modify the request afterwards. A zero deadline means no limit.
 func (s *Server) Handle(request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
-	c := &call{server: s, deadline: deadline, respond: respond, bytes: callBytes}
+	s.HandleFrom(service.Caller{}, request, deadline, respond)
+}
+
+// HandleFrom is Handle for a node that knows the sender of the request. The sender's reservations count against the
+// limit of its user, and last at most until EndSession.
+func (s *Server) HandleFrom(caller service.Caller, request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
+	c := &call{
+		server: s, caller: caller, deadline: deadline, respond: respond, bytes: callBytes, priority: txn.Timestamp(request.GetPriority()),
+		leaseExtension: time.Duration(request.GetLeaseMillis()) * time.Millisecond, retry: request.GetRetry(),
+	}
 	work, err := c.parse(request)
 	s.loop.Step(func() {
 		switch {
@@ -27,7 +37,7 @@ func (s *Server) Handle(request *pb.Request, deadline time.Time, respond func(*p
 	})
 }
 
-// handler serves a parsed request. It is a readCall, watchCall, prepareCall or decisionCall.
+// handler serves a parsed request. It is a readCall, watchCall, prepareCall, decisionCall or reserveCall.
 type handler interface{ begin() }
 
 // parse decodes and checks a request. It runs outside the event loop.
@@ -49,6 +59,8 @@ func (c *call) parse(request *pb.Request) (handler, error) {
 		return c.parseOnePhase(body.CommitOnePhase, false)
 	case *pb.Request_CommitNow: // with a shard-assigned timestamp
 		return c.parseOnePhase(body.CommitNow, true)
+	case *pb.Request_Reserve:
+		return c.parseReserve(body.Reserve)
 	case *pb.Request_CommitTxn:
 		return c.parseDecision(commitOperation(body.CommitTxn.GetAttempt()), body.CommitTxn.GetDeferrable())
 	case *pb.Request_AbortTxn:
@@ -67,14 +79,18 @@ func (c *call) parse(request *pb.Request) (handler, error) {
 // response is sent after that step.
 type call struct {
 	server *Server
+	caller service.Caller
 	// deadline is when the caller stops waiting; zero means never.
 	deadline time.Time
 	// bytes is the estimated memory that the request holds until its response.
 	bytes int
 	// endsTxn is set if the request decides or ends a transaction, so that other requests may be waiting for it.
 	endsTxn bool
-	// place is the request's entry in the hot-key queue, or nil. See claims.
-	place   *place
+	// These are the fields of pb.Request for the wait queues.
+	retry          bool
+	priority       txn.Timestamp
+	leaseExtension time.Duration
+
 	respond func(*pb.Response)
 }
 
@@ -105,25 +121,17 @@ func (c *call) addBytes(bytes int) (total int64) {
 	return *counter
 }
 
-// release undoes acquire and leaves the hot-key queue.
-func (c *call) release() {
-	c.addBytes(-c.bytes)
-	if c.place != nil {
-		c.server.claims.leave(c.place)
-		c.place = nil
-		c.server.claims.release()
-	}
-}
-
 func (c *call) reply(response *pb.Response) {
-	c.release()
+	c.addBytes(-c.bytes)
 	c.server.loop.Then(func() { c.respond(response) })
+	c.server.queues.resume()
 }
 
 // replyWith is reply for a response that is expensive to build. It builds the response outside the event loop.
 func (c *call) replyWith(response func() *pb.Response) {
-	c.release()
+	c.addBytes(-c.bytes)
 	c.server.loop.Then(func() { c.respond(response()) })
+	c.server.queues.resume()
 }
 
 // replyVerdict responds with the verdict of an applied operation.

@@ -21,6 +21,9 @@ const (
 	// RuleSettle: a latest read of a key with atomic operations or a TTL is served as a snapshot, so that no write can
 	// commit below it.
 	RuleSettle
+	// RuleFreshPiggyback: the timestamp that a queued read returns was requested after the read arrived, so a run never
+	// uses a timestamp from before its function began.
+	RuleFreshPiggyback
 
 	ruleCount
 )

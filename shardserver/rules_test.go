@@ -32,6 +32,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		{"an unknown outcome ends the term", RuleUnknownEndsLead, readPastAnUnknownOutcome},
 		{"timestamps were issued", RuleIssued, readInTheFuture},
 		{"a latest read of a list stays a prefix", RuleSettle, appendBelowALatestRead},
+		{"a run's timestamp is from after it began", RuleFreshPiggyback, commitWithEarlyTimestamp},
 	}
 	require.Len(t, scenarios, int(ruleCount))
 	for _, scenario := range scenarios {

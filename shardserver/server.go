@@ -45,7 +45,7 @@ type Server struct {
 	blocked                   map[uint64]*waiter // requests that wait for decisions
 	lastBlockedID             uint64             // the last key used in blocked
 	timestamps                *timestamps
-	claims                    claims
+	queues                    *waitQueues
 	hot                       hotKeyCounter
 	watches                   watchIndex
 	resolver                  resolver
@@ -71,7 +71,7 @@ func New(options Options) (*Server, error) {
 	if err := s.install(state); err != nil {
 		return nil, err
 	}
-	s.terminator, s.claims, s.timestamps = newTerminator(s), newClaims(s), newTimestamps(s)
+	s.terminator, s.queues, s.timestamps = newTerminator(s), newWaitQueues(s), newTimestamps(s)
 	s.deferred.timer.fire = s.flushProposals
 	s.watches.server, s.resolver.server = s, s
 	s.watches.timer.fire, s.resolver.timer.fire = s.watches.update, s.resolver.tick

@@ -96,6 +96,11 @@ func (s *Server) describeState(into map[string]uint64) {
 	into["invariant_breaks"] = sizes.InvariantBreaks
 	into["in_flight"] = uint64(s.primary.InFlight())
 	into["waiting"] = uint64(s.primary.Waiting())
+	queues := s.queues.Stats()
+	into["reservations"] = uint64(queues.Reservations)
+	into["reservations_expired"] = queues.Expired
+	into["reservations_refused"] = queues.Refused
+	into["queue_waiters"] = uint64(queues.Waiting)
 	into["lead_number"] = s.state.Term()
 	into["threshold"] = uint64(s.state.Threshold())
 	into["version_horizon"] = uint64(s.state.VersionHorizon())

@@ -84,7 +84,8 @@ func (s *Server) endTerm(term *term) {
 	s.term = nil
 	s.primary.StopServing()
 	s.resumeUnblocked()
-	s.claims.clear()
+	s.queues.ReleaseAll()
+	s.queues.resume()
 	s.watches.failAll()
 	s.terminator.scheduleScan()
 	if s.view != nil && !s.view.establishing {

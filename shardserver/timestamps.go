@@ -28,7 +28,7 @@ const (
 //   - awaitIssued verifies that a client's timestamp was issued.
 //   - assign fetches the timestamp of a commit that arrived without one.
 //   - awaitCurrent fetches a timestamp for a read that has found a key whose TTL may have passed.
-//   - prefetch fills a pool for transactions in the hot-key queue.
+//   - prefetch fills a pool for transactions in a wait queue.
 //   - fetch serves the primary's own work: floors, resolved timestamps and horizons.
 //
 // Invariant: a waiter joins the next request, never the one in flight. The response to that one may predate a transaction
@@ -277,7 +277,11 @@ func (t *timestamps) prefetch() {
 func (t *timestamps) takePrefetched(above txn.Timestamp, since time.Time) (ts txn.Timestamp) {
 	oldest := t.server.loop.Now().Add(-poolAgeMax)
 	t.pool = slices.DeleteFunc(t.pool, func(next pooledTimestamp) bool {
-		if ts == 0 && next.ts > above && !next.requested.Before(since) {
+		fresh := true
+		if next.requested.Before(since) { // rule: FreshPiggyback
+			fresh = false
+		}
+		if ts == 0 && next.ts > above && fresh {
 			ts = next.ts
 			return true
 		}

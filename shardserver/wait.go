@@ -8,7 +8,7 @@ import (
 )
 
 // waitReason is the event for which a request waits. Each reason has its own budget, so that requests that wait for one
-// event cannot crowd out those that wait for another. The hot-key queue (claims.go) tracks its own waiters.
+// event cannot crowd out those that wait for another.
 type waitReason uint8
 
 const (
@@ -18,6 +18,7 @@ const (
 	waitTimestamp                     // a shard-assigned timestamp; see timestamps.assign
 	waitExpiryCheck                   // a timestamp to compare with a TTL; see timestamps.awaitCurrent
 	waitChanges                       // changes in a watched range; see watches
+	waitReservation                   // an older transaction in a wait queue; see contender.await
 	waitReasonCount
 )
 
@@ -30,6 +31,7 @@ func (r waitReason) String() string {
 		waitTimestamp:   "the coordinator to issue their commit timestamps",
 		waitExpiryCheck: "the coordinator to issue a timestamp for a TTL check",
 		waitChanges:     "changes",
+		waitReservation: "older transactions on the same keys",
 	}[r]
 }
 

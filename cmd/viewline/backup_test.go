@@ -176,7 +176,7 @@ func testRestoreIntoAStandaloneStore(t *testing.T) {
 	want(cli.ExitOK, "1 keys; the cluster is serving", "restore", location, "--at", regexp.MustCompile(`is from (\S+)`).FindStringSubmatch(refusal)[1])
 	before := strconv.FormatUint(uint64(saved.Timestamp), 10)
 	for _, arguments := range [][]string{{"get", "a", "--at", before}, {"get", "a", "--age", "30s"}, {"watch", "a", "--from", before}} {
-		want(cli.ExitRefused, "a restore also discards all earlier history", arguments...)
+		want(cli.ExitRefused, "a restore discards all earlier history", arguments...)
 	}
 	require.NoError(t, stop())
 

@@ -127,6 +127,7 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 	}
 	formats := r.newFormatUpgrader(serving)
 	transactions, _ := serving.(rpc.Transactions) // only a shard has them
+	sessions, _ := serving.(rpc.SessionHandler)   // only a shard has one
 	history, _ := serving.(rpc.History)           // a witness has none
 	handover, _ := serving.(rpc.HandoverPreparer) // only the coordinator has one
 	if machine != nil {
@@ -152,7 +153,7 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 	serving.Attach(replica)
 	hosted := &rpc.Replica{
 		Group: local.Group, Replica: local.Replica, Incarnation: local.Incarnation, AddressOf: r.addresses.lookup, Handler: serving, Replicator: replica,
-		Shared: r.groupSettings(), Transactions: transactions, History: history, Handover: handover,
+		Shared: r.groupSettings(), SessionHandler: sessions, Transactions: transactions, History: history, Handover: handover,
 	}
 	if formats != nil && formats.attach(replica) {
 		hosted.Formats = formats

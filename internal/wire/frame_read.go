@@ -25,6 +25,9 @@ const (
 	requestID              protowire.Number = 1
 	requestGroup           protowire.Number = 2
 	requestRemainingMillis protowire.Number = 3
+	requestPriority        protowire.Number = 4
+	requestLeaseMillis     protowire.Number = 5
+	requestRetry           protowire.Number = 6
 	requestRead            protowire.Number = 10
 	requestSnapshot        protowire.Number = 11
 	requestPrepareTxn      protowire.Number = 12
@@ -62,6 +65,8 @@ const (
 const (
 	responseID         protowire.Number = 1
 	responseNewest     protowire.Number = 3
+	responseReserved   protowire.Number = 4
+	responseBlocked    protowire.Number = 5
 	responseRead       protowire.Number = 10
 	responseSnapshot   protowire.Number = 11
 	responseVerdict    protowire.Number = 12
@@ -146,6 +151,7 @@ func readRequest(data []byte, request *pb.Request) bool {
 	fields := ReadFields(data)
 	request.Id, request.Group = fields.Number(requestID), fields.Number32(requestGroup)
 	request.RemainingMillis = fields.Number32(requestRemainingMillis)
+	request.Priority, request.LeaseMillis, request.Retry = fields.Number(requestPriority), fields.Number32(requestLeaseMillis), fields.boolean(requestRetry)
 	kind := fields.peek()
 	body := ReadFields(bytes.Clone(fields.Bytes(kind)))
 	switch kind {
@@ -248,6 +254,7 @@ func readResponse(data []byte, response *pb.Response) bool {
 			return false
 		}
 	}
+	response.Reserved, response.Blocked = fields.boolean(responseReserved), fields.boolean(responseBlocked)
 	if string(fields.rest) == endTxnResponse {
 		field, end := allocPair[pb.Response_EndTxn, pb.EndTxnResponse]()
 		field.EndTxn, response.Body = end, field

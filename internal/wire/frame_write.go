@@ -148,6 +148,9 @@ func (w *writer) request(request *pb.Request) {
 		w.generated(request)
 		return
 	}
+	w.number(requestRetry, protowire.EncodeBool(request.GetRetry()))
+	w.number(requestLeaseMillis, uint64(request.GetLeaseMillis()))
+	w.number(requestPriority, request.GetPriority())
 	w.number(requestRemainingMillis, uint64(request.GetRemainingMillis()))
 	w.number(requestGroup, uint64(request.GetGroup()))
 	w.number(requestID, request.GetId())
@@ -199,6 +202,8 @@ func (w *writer) response(response *pb.Response) {
 		w.generated(response)
 		return
 	}
+	w.number(responseBlocked, protowire.EncodeBool(response.GetBlocked()))
+	w.number(responseReserved, protowire.EncodeBool(response.GetReserved()))
 	if response.GetNewest() != nil {
 		w.read(responseNewest, response.GetNewest())
 	}

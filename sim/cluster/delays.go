@@ -6,9 +6,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/internal/service"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/shardserver"
 	"github.com/viewline/viewline/sim/virtual"
 	"github.com/viewline/viewline/txn"
 )
@@ -23,16 +24,16 @@ type Delays struct {
 
 // delayingHandler wraps a shard's handler and injects Delays.
 type delayingHandler struct {
-	rpc.Handler
+	*shardserver.Server
 	node    *node
 	process *virtual.Process
 }
 
-// Handle implements rpc.Handler.
-func (d *delayingHandler) Handle(request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
+// HandleFrom implements rpc.SessionHandler.
+func (d *delayingHandler) HandleFrom(caller service.Caller, request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
 	c := d.node.cluster
 	handle := func() {
-		d.Handler.Handle(request, deadline, func(response *pb.Response) {
+		d.Server.HandleFrom(caller, request, deadline, func(response *pb.Response) {
 			d.onVerdict(request, response.GetVerdict())
 			if c.faulty(c.params.Delays.Answers) {
 				d.process.AfterFunc(d.wait(), func() { respond(response) })

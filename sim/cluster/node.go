@@ -129,7 +129,7 @@ func (n *node) runShard(p *virtual.Process) error {
 	}
 	n.shard = s
 	s.Attach(replica)
-	return n.serve(p, replica, &delayingHandler{Handler: s, node: n, process: p})
+	return n.serve(p, replica, &delayingHandler{Server: s, node: n, process: p})
 }
 
 // serve lets clients reach the replica.
@@ -140,8 +140,9 @@ func (n *node) serve(p *virtual.Process, replica *vr.Replica, handler rpc.Handle
 		return err
 	}
 	sessions.RegisterSessionService(p)
+	sessionHandler, _ := handler.(rpc.SessionHandler)
 	return sessions.AddReplica(rpc.Replica{
-		Group: n.group.id, Replica: n.id, Handler: handler, Replicator: replica,
+		Group: n.group.id, Replica: n.id, Handler: handler, SessionHandler: sessionHandler, Replicator: replica,
 		AddressOf: func(id replication.ReplicaID) string { return address(n.group.id, uint32(id)) },
 	})
 }

@@ -2,13 +2,16 @@ package servers_test
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/viewline/viewline/internal/service"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/shardserver"
 )
 
 // sessions is a node's service, without its bounds.
@@ -17,6 +20,7 @@ type sessions struct {
 	node    *node
 	group   uint32
 	serving handler
+	count   atomic.Uint64 // of the sessions so far
 }
 
 func (s *sessions) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb.SessionResponse]) error {
@@ -24,6 +28,14 @@ func (s *sessions) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb
 		return status.Error(codes.ResourceExhausted, "reached its limit of")
 	}
 	out, ended := make(chan *pb.Response, 1<<12), make(chan struct{})
+	handle := s.serving.Handle
+	if shard, ok := s.serving.(*shardserver.Server); ok {
+		caller := service.Caller{Session: s.count.Add(1)}
+		defer shard.EndSession(caller.Session)
+		handle = func(request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
+			shard.HandleFrom(caller, request, deadline, respond)
+		}
+	}
 	var writing sync.WaitGroup
 	for first := true; ; first = false {
 		frame, err := stream.Recv()
@@ -67,7 +79,7 @@ func (s *sessions) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb
 				respond(&pb.Response{Body: &pb.Response_Error{Error: &pb.Error{Code: pb.Code_CODE_UNKNOWN_GROUP}}})
 				continue
 			}
-			s.serving.Handle(request, deadline, respond)
+			handle(request, deadline, respond)
 		}
 	}
 }

@@ -20,10 +20,15 @@ const latest = ^txn.Timestamp(0)
 
 // eachProposed calls fn for a key's writers in the proposed state, one line after the other, newest first. If fn
 // returns false, the rest of that line is skipped.
-func (u *keyAccess) eachProposed(fn func(*pendingTxn) bool) {
+func (u *keyAccess) eachProposed(fn func(*pendingTxn) bool) { u.eachWriter(isProposed, fn) }
+
+func isProposed(m *pendingTxn) bool { return m.committing }
+
+// eachWriter is eachProposed for the writers that include selects.
+func (u *keyAccess) eachWriter(include, fn func(*pendingTxn) bool) {
 	for _, writers := range u.writers() {
 		for i := len(writers) - 1; i >= 0; i-- {
-			if writers[i].committing && !fn(writers[i]) {
+			if include(writers[i]) && !fn(writers[i]) {
 				break
 			}
 		}
@@ -66,13 +71,18 @@ func (p *Primary) proposedVersion(oid string, at txn.Timestamp, self txn.TxnID, 
 
 // proposedVersionOf is proposedVersion for a caller that has already looked up the key's access lists.
 func (p *Primary) proposedVersionOf(access *keyAccess, oid string, at txn.Timestamp, self txn.TxnID, values bool) version {
+	return p.versionWith(isProposed, access, oid, at, self, values)
+}
+
+// versionWith is proposedVersionOf in the state that results if the writers that include selects commit.
+func (p *Primary) versionWith(include func(*pendingTxn) bool, access *keyAccess, oid string, at txn.Timestamp, self txn.TxnID, values bool) version {
 	applied := p.state.versions.at(oid, at)
 	if len(access.prepared.writers)+len(access.inFlight.writers) == 0 {
 		return *applied
 	}
 	var buffer [4]Version
 	writes := buffer[:0]
-	access.eachProposed(func(m *pendingTxn) bool {
+	access.eachWriter(include, func(m *pendingTxn) bool {
 		if m.txn.TS > at || m.txn.ID == self {
 			return true
 		}
@@ -133,12 +143,43 @@ func (p *Primary) Read(oid string) Value {
 	return v.read(p.MaxObserved())
 }
 
+// ReadUndecided is like Read, but assumes that the undecided transactions commit. Validation admits the reader only if
+// they do, and compares fingerprints to find out, so this needs FormatAtomicOps.
+func (p *Primary) ReadUndecided(oid string) Value {
+	v := p.versionWith(p.mayCommit, p.state.line.accessOf(oid), oid, latest, txn.TxnID{}, true)
+	return v.read(p.MaxObserved())
+}
+
+// mayCommit reports whether a transaction is committing, or no AbortTxn or Fence for it is in flight.
+func (p *Primary) mayCommit(m *pendingTxn) bool {
+	return m.committing || p.pendingFences[withoutTimestamp(m.txn.Attempt)] == 0
+}
+
+// LastWrite returns the highest timestamp at which a key is written, by an applied or an undecided transaction.
+func (p *Primary) LastWrite(oid string) txn.Timestamp {
+	last := p.state.versions.at(oid, latest).ts
+	for _, writers := range p.state.line.accessOf(oid).writers() {
+		if len(writers) > 0 {
+			last = max(last, writers[len(writers)-1].txn.TS)
+		}
+	}
+	return last
+}
+
+// LastRead returns a key's read timestamp. A write at or below it is refused.
+func (p *Primary) LastRead(oid string) txn.Timestamp {
+	return max(p.keyReads.get(oid), p.rangeReads.get(oid))
+}
+
 // ReadApplied is like Read, but ignores the writes that are not yet applied.
 func (p *Primary) ReadApplied(oid string) Value { return p.state.read(oid, p.MaxObserved()) }
 
 // Undecided returns the transactions that write one of the keys and may still abort, in timestamp order.
-func (p *Primary) Undecided(oids []string) []txn.Attempt {
-	return slices.DeleteFunc(p.Blockers(oids), func(attempt txn.Attempt) bool {
+func (p *Primary) Undecided(oids []string) []txn.Attempt { return p.UndecidedBelow(oids, latest) }
+
+// UndecidedBelow is Undecided for the transactions with a timestamp below ts, which must not be 0.
+func (p *Primary) UndecidedBelow(oids []string, ts txn.Timestamp) []txn.Attempt {
+	return slices.DeleteFunc(p.BlockersAt(oids, ts-1), func(attempt txn.Attempt) bool {
 		if copies := p.copies[attempt]; len(copies) > 0 && copies[0].committing {
 			return true
 		}

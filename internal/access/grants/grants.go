@@ -118,6 +118,9 @@ func (r *Rights) Reads(oid []byte) bool { return r != nil && (r.administers || r
 // Writes reports whether a key may be written.
 func (r *Rights) Writes(oid []byte) bool { return r != nil && (r.administers || r.write.cover(oid)) }
 
+// WritesAny reports whether there is a key that may be written.
+func (r *Rights) WritesAny() bool { return r != nil && (r.administers || len(r.write) > 0) }
+
 // ReadsRange reports whether every possible key in [from, to) may be read. An empty to means no upper bound.
 func (r *Rights) ReadsRange(from, to []byte) bool {
 	return r != nil && (r.administers || r.read.coverRange(string(from), string(to)))

@@ -93,6 +93,8 @@ func (c *check) request(request *pb.Request) error {
 		return c.owns(body.Fence.GetAttempt().GetId())
 	case *pb.Request_EndTxn:
 		return c.owns(body.EndTxn.GetIds()...)
+	case *pb.Request_Reserve: // it names no keys, and affects only the session's own reservation
+		return nil
 	default:
 		return &DeniedError{User: c.user, What: "send such a request"}
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/viewline/viewline/internal/access/grants"
 	"github.com/viewline/viewline/internal/access/roles"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/service"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -200,6 +201,15 @@ func (c *caller) authorizeRequest(request *pb.Request) *pb.Error {
 		err = roles.Check(c.identity.Name, rights, request)
 	}
 	return deniedError(err)
+}
+
+// describe returns the caller of a session request for its handler.
+func (c *caller) describe(session uint64) service.Caller {
+	if c == nil || c.identity.Kind == access.Node {
+		return service.Caller{Session: session}
+	}
+	rights, err := c.rights()
+	return service.Caller{Session: session, User: c.identity.Name, ReadOnly: err != nil || !rights.WritesAny()}
 }
 
 // deniedError converts an authorization error to the wire format.

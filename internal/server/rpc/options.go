@@ -10,6 +10,7 @@ import (
 
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/service"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/transport"
@@ -215,6 +216,14 @@ type Handler interface {
 	Describe(status *pb.ReplicaStatus, stateHash bool)
 }
 
+// SessionHandler is a Handler that keeps state for sessions.
+type SessionHandler interface {
+	// HandleFrom is Handle with the sender of the request.
+	HandleFrom(caller service.Caller, request *pb.Request, deadline time.Time, respond func(*pb.Response))
+	// EndSession is called after the last request of a session. It must not block.
+	EndSession(session uint64)
+}
+
 // Replica is one replica that a node hosts.
 type Replica struct {
 	Group   uint32
@@ -227,6 +236,8 @@ type Replica struct {
 	AddressOf  func(replication.ReplicaID) string
 	Handler    Handler
 	Replicator replication.Replicator
+	// SessionHandler, if set, serves the requests of sessions instead of Handler.
+	SessionHandler SessionHandler
 	// Formats upgrades the replica's format. If it is nil, the replica stays at datadir.FormatFirst.
 	Formats Formats
 	// Transactions reports on a shard's transactions. It is nil for the coordinator and for a witness.

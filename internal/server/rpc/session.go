@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -42,6 +43,7 @@ type sessionServer struct {
 // session is one client's stream. It uses three goroutines: the reader dispatches requests, the writer sends responses, and
 // gRPC's handler goroutine waits for the session to end.
 type session struct {
+	id     uint64
 	node   *Sessions
 	stream pb.SessionService_SessionServer
 	writer *frame.Writer[*pb.Response]
@@ -127,9 +129,8 @@ func (n *Sessions) openSession(stream pb.SessionService_SessionServer) (*session
 		return nil, sessionLimitError(*taken)
 	}
 	*taken++
-	n.counters.sessions.Add(1)
 	s := &session{
-		node: n, stream: stream, caller: who, isRestore: isRestore(stream.Context()), openCount: taken,
+		id: n.counters.sessions.Add(1), node: n, stream: stream, caller: who, isRestore: isRestore(stream.Context()), openCount: taken,
 		pending: map[uint64]struct{}{},
 	}
 	n.sessions[s] = struct{}{}
@@ -147,8 +148,21 @@ func (n *Sessions) openSession(stream pb.SessionService_SessionServer) (*session
 	}, s.flush)
 	// Recv returns only when the stream ends, and the stream ends only when its handler returns. Reading therefore has
 	// its own goroutine, so that the node can end both when it closes.
-	n.running.Go(n.options.Env, func() { s.end(s.receive()) })
+	n.running.Go(n.options.Env, func() {
+		s.end(s.receive())
+		s.notifyHandlers()
+	})
 	return s, nil
+}
+
+// notifyHandlers tells the replicas that the session has ended.
+func (s *session) notifyHandlers() {
+	replicas := *s.node.replicas.Load()
+	for _, group := range slices.Sorted(maps.Keys(replicas)) {
+		if handler := replicas[group].SessionHandler; handler != nil {
+			handler.EndSession(s.id)
+		}
+	}
 }
 
 // closeSession lets the client read its remaining responses, and removes the session. The writer of an aborted session is
@@ -252,7 +266,7 @@ func (n *Sessions) checkHandshake(first *pb.SessionRequest) *pb.Error {
 
 // handle dispatches the requests of a frame to their handlers in order, or rejects them.
 func (s *session) handle(requests []*pb.Request) {
-	now := s.node.options.Env.Now()
+	now, from := s.node.options.Env.Now(), s.caller.describe(s.id)
 	// One allocation for all calls of a frame. The slice never grows, because there are pointers to its elements.
 	calls := make([]call, 0, min(len(requests), s.node.options.RequestsMax))
 	for _, request := range requests {
@@ -274,7 +288,11 @@ func (s *session) handle(requests []*pb.Request) {
 			deadline = now.Add(time.Duration(millis) * time.Millisecond)
 		}
 		s.node.counters.requests.Add(1)
-		host.Handler.Handle(request, deadline, s.wrapRespond(request, calls[len(calls)-1].respond))
+		if respond := s.wrapRespond(request, calls[len(calls)-1].respond); host.SessionHandler != nil {
+			host.SessionHandler.HandleFrom(from, request, deadline, respond)
+		} else {
+			host.Handler.Handle(request, deadline, respond)
+		}
 	}
 }
 

@@ -156,6 +156,13 @@ type Request struct {
 	Id              uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`                                                  // unique among the stream's requests in flight
 	Group           uint32                 `protobuf:"varint,2,opt,name=group,proto3" json:"group,omitempty"`                                            // 0: the coordinator
 	RemainingMillis uint32                 `protobuf:"varint,3,opt,name=remaining_millis,json=remainingMillis,proto3" json:"remaining_millis,omitempty"` // how much longer the caller will wait; 0: no limit
+	// The next three fields belong to a request with a claim. Older servers ignore them.
+	//
+	// When the transaction began, as a timestamp. It is the same for all requests of the transaction, and orders the wait
+	// queues of all shards. A shard ignores one that is more than 30 s from the present. 0: none.
+	Priority    uint64 `protobuf:"varint,4,opt,name=priority,proto3" json:"priority,omitempty"`
+	LeaseMillis uint32 `protobuf:"varint,5,opt,name=lease_millis,json=leaseMillis,proto3" json:"lease_millis,omitempty"` // extends the lease of the transaction's reservation from 200 ms, up to 10 s
+	Retry       bool   `protobuf:"varint,6,opt,name=retry,proto3" json:"retry,omitempty"`                                // the transaction has had a conflict, so the shard reserves all keys and ranges that it reads
 	// Types that are valid to be assigned to Body:
 	//
 	//	*Request_Read
@@ -170,6 +177,7 @@ type Request struct {
 	//	*Request_Watch
 	//	*Request_CommitNow
 	//	*Request_PrepareNow
+	//	*Request_Reserve
 	//	*Request_Timestamps
 	//	*Request_WhoServes
 	//	*Request_ReportPrimary
@@ -233,6 +241,27 @@ func (x *Request) GetRemainingMillis() uint32 {
 		return x.RemainingMillis
 	}
 	return 0
+}
+
+func (x *Request) GetPriority() uint64 {
+	if x != nil {
+		return x.Priority
+	}
+	return 0
+}
+
+func (x *Request) GetLeaseMillis() uint32 {
+	if x != nil {
+		return x.LeaseMillis
+	}
+	return 0
+}
+
+func (x *Request) GetRetry() bool {
+	if x != nil {
+		return x.Retry
+	}
+	return false
 }
 
 func (x *Request) GetBody() isRequest_Body {
@@ -345,6 +374,15 @@ func (x *Request) GetPrepareNow() *PrepareTxnRequest {
 	if x != nil {
 		if x, ok := x.Body.(*Request_PrepareNow); ok {
 			return x.PrepareNow
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetReserve() *ReserveRequest {
+	if x != nil {
+		if x, ok := x.Body.(*Request_Reserve); ok {
+			return x.Reserve
 		}
 	}
 	return nil
@@ -486,6 +524,10 @@ type Request_PrepareNow struct {
 	PrepareNow *PrepareTxnRequest `protobuf:"bytes,21,opt,name=prepare_now,json=prepareNow,proto3,oneof"`
 }
 
+type Request_Reserve struct {
+	Reserve *ReserveRequest `protobuf:"bytes,22,opt,name=reserve,proto3,oneof"`
+}
+
 type Request_Timestamps struct {
 	Timestamps *TimestampsRequest `protobuf:"bytes,30,opt,name=timestamps,proto3,oneof"`
 }
@@ -546,6 +588,8 @@ func (*Request_CommitNow) isRequest_Body() {}
 
 func (*Request_PrepareNow) isRequest_Body() {}
 
+func (*Request_Reserve) isRequest_Body() {}
+
 func (*Request_Timestamps) isRequest_Body() {}
 
 func (*Request_WhoServes) isRequest_Body() {}
@@ -565,9 +609,13 @@ func (*Request_Settings) isRequest_Body() {}
 func (*Request_RecordSettings) isRequest_Body() {}
 
 type Response struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Id     uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Newest *ReadResponse          `protobuf:"bytes,3,opt,name=newest,proto3" json:"newest,omitempty"` // if a transaction with a claim is rejected: the current values of the keys that it read
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Id       uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Newest   *ReadResponse          `protobuf:"bytes,3,opt,name=newest,proto3" json:"newest,omitempty"`      // if a transaction with a claim is rejected: the current values of the keys that it read
+	Reserved bool                   `protobuf:"varint,4,opt,name=reserved,proto3" json:"reserved,omitempty"` // the shard holds a reservation for the request's claim
+	// A read or reserve request with a priority has waited for an older transaction, and has no result. The client renews its
+	// reservations at other shards and sends the request again.
+	Blocked bool `protobuf:"varint,5,opt,name=blocked,proto3" json:"blocked,omitempty"`
 	// Types that are valid to be assigned to Body:
 	//
 	//	*Response_Error
@@ -577,6 +625,7 @@ type Response struct {
 	//	*Response_EndTxn
 	//	*Response_Scan
 	//	*Response_Watch
+	//	*Response_Reserve
 	//	*Response_Timestamps
 	//	*Response_WhoServes
 	//	*Response_ReportPrimary
@@ -631,6 +680,20 @@ func (x *Response) GetNewest() *ReadResponse {
 		return x.Newest
 	}
 	return nil
+}
+
+func (x *Response) GetReserved() bool {
+	if x != nil {
+		return x.Reserved
+	}
+	return false
+}
+
+func (x *Response) GetBlocked() bool {
+	if x != nil {
+		return x.Blocked
+	}
+	return false
 }
 
 func (x *Response) GetBody() isResponse_Body {
@@ -698,6 +761,15 @@ func (x *Response) GetWatch() *WatchResponse {
 	if x != nil {
 		if x, ok := x.Body.(*Response_Watch); ok {
 			return x.Watch
+		}
+	}
+	return nil
+}
+
+func (x *Response) GetReserve() *ReserveResponse {
+	if x != nil {
+		if x, ok := x.Body.(*Response_Reserve); ok {
+			return x.Reserve
 		}
 	}
 	return nil
@@ -798,6 +870,10 @@ type Response_Watch struct {
 	Watch *WatchResponse `protobuf:"bytes,19,opt,name=watch,proto3,oneof"`
 }
 
+type Response_Reserve struct {
+	Reserve *ReserveResponse `protobuf:"bytes,22,opt,name=reserve,proto3,oneof"`
+}
+
 type Response_Timestamps struct {
 	Timestamps *TimestampsResponse `protobuf:"bytes,30,opt,name=timestamps,proto3,oneof"`
 }
@@ -840,6 +916,8 @@ func (*Response_Scan) isResponse_Body() {}
 
 func (*Response_Watch) isResponse_Body() {}
 
+func (*Response_Reserve) isResponse_Body() {}
+
 func (*Response_Timestamps) isResponse_Body() {}
 
 func (*Response_WhoServes) isResponse_Body() {}
@@ -868,12 +946,14 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x123\n" +
 	"\tresponses\x18\x03 \x03(\v2\x15.viewline.v1.ResponseR\tresponses\x12\x1f\n" +
 	"\vwatches_max\x18\x04 \x01(\rR\n" +
-	"watchesMax\"\xff\n" +
-	"\n" +
+	"watchesMax\"\x8d\f\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12)\n" +
-	"\x10remaining_millis\x18\x03 \x01(\rR\x0fremainingMillis\x12.\n" +
+	"\x10remaining_millis\x18\x03 \x01(\rR\x0fremainingMillis\x12\x1a\n" +
+	"\bpriority\x18\x04 \x01(\x04R\bpriority\x12!\n" +
+	"\flease_millis\x18\x05 \x01(\rR\vleaseMillis\x12\x14\n" +
+	"\x05retry\x18\x06 \x01(\bR\x05retry\x12.\n" +
 	"\x04read\x18\n" +
 	" \x01(\v2\x18.viewline.v1.ReadRequestH\x00R\x04read\x12:\n" +
 	"\bsnapshot\x18\v \x01(\v2\x1c.viewline.v1.SnapshotRequestH\x00R\bsnapshot\x12A\n" +
@@ -890,7 +970,8 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\n" +
 	"commit_now\x18\x14 \x01(\v2\".viewline.v1.CommitOnePhaseRequestH\x00R\tcommitNow\x12A\n" +
 	"\vprepare_now\x18\x15 \x01(\v2\x1e.viewline.v1.PrepareTxnRequestH\x00R\n" +
-	"prepareNow\x12@\n" +
+	"prepareNow\x127\n" +
+	"\areserve\x18\x16 \x01(\v2\x1b.viewline.v1.ReserveRequestH\x00R\areserve\x12@\n" +
 	"\n" +
 	"timestamps\x18\x1e \x01(\v2\x1e.viewline.v1.TimestampsRequestH\x00R\n" +
 	"timestamps\x12>\n" +
@@ -904,10 +985,12 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\x10common_timestamp\x18$ \x01(\v2#.viewline.v1.CommonTimestampRequestH\x00R\x0fcommonTimestamp\x12:\n" +
 	"\bsettings\x18% \x01(\v2\x1c.viewline.v1.SettingsRequestH\x00R\bsettings\x12E\n" +
 	"\x0frecord_settings\x18& \x01(\v2\x1a.viewline.v1.GroupSettingsH\x00R\x0erecordSettingsB\x06\n" +
-	"\x04body\"\xf8\x06\n" +
+	"\x04body\"\xe8\a\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x121\n" +
-	"\x06newest\x18\x03 \x01(\v2\x19.viewline.v1.ReadResponseR\x06newest\x12*\n" +
+	"\x06newest\x18\x03 \x01(\v2\x19.viewline.v1.ReadResponseR\x06newest\x12\x1a\n" +
+	"\breserved\x18\x04 \x01(\bR\breserved\x12\x18\n" +
+	"\ablocked\x18\x05 \x01(\bR\ablocked\x12*\n" +
 	"\x05error\x18\x02 \x01(\v2\x12.viewline.v1.ErrorH\x00R\x05error\x12/\n" +
 	"\x04read\x18\n" +
 	" \x01(\v2\x19.viewline.v1.ReadResponseH\x00R\x04read\x12;\n" +
@@ -915,7 +998,8 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\averdict\x18\f \x01(\v2\x14.viewline.v1.VerdictH\x00R\averdict\x126\n" +
 	"\aend_txn\x18\x11 \x01(\v2\x1b.viewline.v1.EndTxnResponseH\x00R\x06endTxn\x12/\n" +
 	"\x04scan\x18\x12 \x01(\v2\x19.viewline.v1.ScanResponseH\x00R\x04scan\x122\n" +
-	"\x05watch\x18\x13 \x01(\v2\x1a.viewline.v1.WatchResponseH\x00R\x05watch\x12A\n" +
+	"\x05watch\x18\x13 \x01(\v2\x1a.viewline.v1.WatchResponseH\x00R\x05watch\x128\n" +
+	"\areserve\x18\x16 \x01(\v2\x1c.viewline.v1.ReserveResponseH\x00R\areserve\x12A\n" +
 	"\n" +
 	"timestamps\x18\x1e \x01(\v2\x1f.viewline.v1.TimestampsResponseH\x00R\n" +
 	"timestamps\x12?\n" +
@@ -959,29 +1043,31 @@ var file_viewline_v1_session_proto_goTypes = []any{
 	(*EndTxnRequest)(nil),          // 11: viewline.v1.EndTxnRequest
 	(*ScanRequest)(nil),            // 12: viewline.v1.ScanRequest
 	(*WatchRequest)(nil),           // 13: viewline.v1.WatchRequest
-	(*TimestampsRequest)(nil),      // 14: viewline.v1.TimestampsRequest
-	(*WhoServesRequest)(nil),       // 15: viewline.v1.WhoServesRequest
-	(*ReportPrimaryRequest)(nil),   // 16: viewline.v1.ReportPrimaryRequest
-	(*BoundRequest)(nil),           // 17: viewline.v1.BoundRequest
-	(*UsersRequest)(nil),           // 18: viewline.v1.UsersRequest
-	(*ChangeUserRequest)(nil),      // 19: viewline.v1.ChangeUserRequest
-	(*CommonTimestampRequest)(nil), // 20: viewline.v1.CommonTimestampRequest
-	(*SettingsRequest)(nil),        // 21: viewline.v1.SettingsRequest
-	(*GroupSettings)(nil),          // 22: viewline.v1.GroupSettings
-	(*ReadResponse)(nil),           // 23: viewline.v1.ReadResponse
-	(*Error)(nil),                  // 24: viewline.v1.Error
-	(*SnapshotResponse)(nil),       // 25: viewline.v1.SnapshotResponse
-	(*Verdict)(nil),                // 26: viewline.v1.Verdict
-	(*EndTxnResponse)(nil),         // 27: viewline.v1.EndTxnResponse
-	(*ScanResponse)(nil),           // 28: viewline.v1.ScanResponse
-	(*WatchResponse)(nil),          // 29: viewline.v1.WatchResponse
-	(*TimestampsResponse)(nil),     // 30: viewline.v1.TimestampsResponse
-	(*WhoServesResponse)(nil),      // 31: viewline.v1.WhoServesResponse
-	(*ReportPrimaryResponse)(nil),  // 32: viewline.v1.ReportPrimaryResponse
-	(*BoundResponse)(nil),          // 33: viewline.v1.BoundResponse
-	(*UsersResponse)(nil),          // 34: viewline.v1.UsersResponse
-	(*ChangeUserResponse)(nil),     // 35: viewline.v1.ChangeUserResponse
-	(*SettingsResponse)(nil),       // 36: viewline.v1.SettingsResponse
+	(*ReserveRequest)(nil),         // 14: viewline.v1.ReserveRequest
+	(*TimestampsRequest)(nil),      // 15: viewline.v1.TimestampsRequest
+	(*WhoServesRequest)(nil),       // 16: viewline.v1.WhoServesRequest
+	(*ReportPrimaryRequest)(nil),   // 17: viewline.v1.ReportPrimaryRequest
+	(*BoundRequest)(nil),           // 18: viewline.v1.BoundRequest
+	(*UsersRequest)(nil),           // 19: viewline.v1.UsersRequest
+	(*ChangeUserRequest)(nil),      // 20: viewline.v1.ChangeUserRequest
+	(*CommonTimestampRequest)(nil), // 21: viewline.v1.CommonTimestampRequest
+	(*SettingsRequest)(nil),        // 22: viewline.v1.SettingsRequest
+	(*GroupSettings)(nil),          // 23: viewline.v1.GroupSettings
+	(*ReadResponse)(nil),           // 24: viewline.v1.ReadResponse
+	(*Error)(nil),                  // 25: viewline.v1.Error
+	(*SnapshotResponse)(nil),       // 26: viewline.v1.SnapshotResponse
+	(*Verdict)(nil),                // 27: viewline.v1.Verdict
+	(*EndTxnResponse)(nil),         // 28: viewline.v1.EndTxnResponse
+	(*ScanResponse)(nil),           // 29: viewline.v1.ScanResponse
+	(*WatchResponse)(nil),          // 30: viewline.v1.WatchResponse
+	(*ReserveResponse)(nil),        // 31: viewline.v1.ReserveResponse
+	(*TimestampsResponse)(nil),     // 32: viewline.v1.TimestampsResponse
+	(*WhoServesResponse)(nil),      // 33: viewline.v1.WhoServesResponse
+	(*ReportPrimaryResponse)(nil),  // 34: viewline.v1.ReportPrimaryResponse
+	(*BoundResponse)(nil),          // 35: viewline.v1.BoundResponse
+	(*UsersResponse)(nil),          // 36: viewline.v1.UsersResponse
+	(*ChangeUserResponse)(nil),     // 37: viewline.v1.ChangeUserResponse
+	(*SettingsResponse)(nil),       // 38: viewline.v1.SettingsResponse
 }
 var file_viewline_v1_session_proto_depIdxs = []int32{
 	2,  // 0: viewline.v1.SessionRequest.requests:type_name -> viewline.v1.Request
@@ -998,37 +1084,39 @@ var file_viewline_v1_session_proto_depIdxs = []int32{
 	13, // 11: viewline.v1.Request.watch:type_name -> viewline.v1.WatchRequest
 	7,  // 12: viewline.v1.Request.commit_now:type_name -> viewline.v1.CommitOnePhaseRequest
 	6,  // 13: viewline.v1.Request.prepare_now:type_name -> viewline.v1.PrepareTxnRequest
-	14, // 14: viewline.v1.Request.timestamps:type_name -> viewline.v1.TimestampsRequest
-	15, // 15: viewline.v1.Request.who_serves:type_name -> viewline.v1.WhoServesRequest
-	16, // 16: viewline.v1.Request.report_primary:type_name -> viewline.v1.ReportPrimaryRequest
-	17, // 17: viewline.v1.Request.bound:type_name -> viewline.v1.BoundRequest
-	18, // 18: viewline.v1.Request.users:type_name -> viewline.v1.UsersRequest
-	19, // 19: viewline.v1.Request.change_user:type_name -> viewline.v1.ChangeUserRequest
-	20, // 20: viewline.v1.Request.common_timestamp:type_name -> viewline.v1.CommonTimestampRequest
-	21, // 21: viewline.v1.Request.settings:type_name -> viewline.v1.SettingsRequest
-	22, // 22: viewline.v1.Request.record_settings:type_name -> viewline.v1.GroupSettings
-	23, // 23: viewline.v1.Response.newest:type_name -> viewline.v1.ReadResponse
-	24, // 24: viewline.v1.Response.error:type_name -> viewline.v1.Error
-	23, // 25: viewline.v1.Response.read:type_name -> viewline.v1.ReadResponse
-	25, // 26: viewline.v1.Response.snapshot:type_name -> viewline.v1.SnapshotResponse
-	26, // 27: viewline.v1.Response.verdict:type_name -> viewline.v1.Verdict
-	27, // 28: viewline.v1.Response.end_txn:type_name -> viewline.v1.EndTxnResponse
-	28, // 29: viewline.v1.Response.scan:type_name -> viewline.v1.ScanResponse
-	29, // 30: viewline.v1.Response.watch:type_name -> viewline.v1.WatchResponse
-	30, // 31: viewline.v1.Response.timestamps:type_name -> viewline.v1.TimestampsResponse
-	31, // 32: viewline.v1.Response.who_serves:type_name -> viewline.v1.WhoServesResponse
-	32, // 33: viewline.v1.Response.report_primary:type_name -> viewline.v1.ReportPrimaryResponse
-	33, // 34: viewline.v1.Response.bound:type_name -> viewline.v1.BoundResponse
-	34, // 35: viewline.v1.Response.users:type_name -> viewline.v1.UsersResponse
-	35, // 36: viewline.v1.Response.change_user:type_name -> viewline.v1.ChangeUserResponse
-	36, // 37: viewline.v1.Response.settings:type_name -> viewline.v1.SettingsResponse
-	0,  // 38: viewline.v1.SessionService.Session:input_type -> viewline.v1.SessionRequest
-	1,  // 39: viewline.v1.SessionService.Session:output_type -> viewline.v1.SessionResponse
-	39, // [39:40] is the sub-list for method output_type
-	38, // [38:39] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	14, // 14: viewline.v1.Request.reserve:type_name -> viewline.v1.ReserveRequest
+	15, // 15: viewline.v1.Request.timestamps:type_name -> viewline.v1.TimestampsRequest
+	16, // 16: viewline.v1.Request.who_serves:type_name -> viewline.v1.WhoServesRequest
+	17, // 17: viewline.v1.Request.report_primary:type_name -> viewline.v1.ReportPrimaryRequest
+	18, // 18: viewline.v1.Request.bound:type_name -> viewline.v1.BoundRequest
+	19, // 19: viewline.v1.Request.users:type_name -> viewline.v1.UsersRequest
+	20, // 20: viewline.v1.Request.change_user:type_name -> viewline.v1.ChangeUserRequest
+	21, // 21: viewline.v1.Request.common_timestamp:type_name -> viewline.v1.CommonTimestampRequest
+	22, // 22: viewline.v1.Request.settings:type_name -> viewline.v1.SettingsRequest
+	23, // 23: viewline.v1.Request.record_settings:type_name -> viewline.v1.GroupSettings
+	24, // 24: viewline.v1.Response.newest:type_name -> viewline.v1.ReadResponse
+	25, // 25: viewline.v1.Response.error:type_name -> viewline.v1.Error
+	24, // 26: viewline.v1.Response.read:type_name -> viewline.v1.ReadResponse
+	26, // 27: viewline.v1.Response.snapshot:type_name -> viewline.v1.SnapshotResponse
+	27, // 28: viewline.v1.Response.verdict:type_name -> viewline.v1.Verdict
+	28, // 29: viewline.v1.Response.end_txn:type_name -> viewline.v1.EndTxnResponse
+	29, // 30: viewline.v1.Response.scan:type_name -> viewline.v1.ScanResponse
+	30, // 31: viewline.v1.Response.watch:type_name -> viewline.v1.WatchResponse
+	31, // 32: viewline.v1.Response.reserve:type_name -> viewline.v1.ReserveResponse
+	32, // 33: viewline.v1.Response.timestamps:type_name -> viewline.v1.TimestampsResponse
+	33, // 34: viewline.v1.Response.who_serves:type_name -> viewline.v1.WhoServesResponse
+	34, // 35: viewline.v1.Response.report_primary:type_name -> viewline.v1.ReportPrimaryResponse
+	35, // 36: viewline.v1.Response.bound:type_name -> viewline.v1.BoundResponse
+	36, // 37: viewline.v1.Response.users:type_name -> viewline.v1.UsersResponse
+	37, // 38: viewline.v1.Response.change_user:type_name -> viewline.v1.ChangeUserResponse
+	38, // 39: viewline.v1.Response.settings:type_name -> viewline.v1.SettingsResponse
+	0,  // 40: viewline.v1.SessionService.Session:input_type -> viewline.v1.SessionRequest
+	1,  // 41: viewline.v1.SessionService.Session:output_type -> viewline.v1.SessionResponse
+	41, // [41:42] is the sub-list for method output_type
+	40, // [40:41] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_session_proto_init() }
@@ -1052,6 +1140,7 @@ func file_viewline_v1_session_proto_init() {
 		(*Request_Watch)(nil),
 		(*Request_CommitNow)(nil),
 		(*Request_PrepareNow)(nil),
+		(*Request_Reserve)(nil),
 		(*Request_Timestamps)(nil),
 		(*Request_WhoServes)(nil),
 		(*Request_ReportPrimary)(nil),
@@ -1070,6 +1159,7 @@ func file_viewline_v1_session_proto_init() {
 		(*Response_EndTxn)(nil),
 		(*Response_Scan)(nil),
 		(*Response_Watch)(nil),
+		(*Response_Reserve)(nil),
 		(*Response_Timestamps)(nil),
 		(*Response_WhoServes)(nil),
 		(*Response_ReportPrimary)(nil),

@@ -70,14 +70,66 @@ func (ReadMode) EnumDescriptor() ([]byte, []int) {
 	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{0}
 }
 
+type ReserveAction int32
+
+const (
+	ReserveAction_RESERVE_ACTION_UNSPECIFIED ReserveAction = 0
+	ReserveAction_RESERVE_ACTION_RENEW       ReserveAction = 1 // restart the lease
+	ReserveAction_RESERVE_ACTION_WAIT        ReserveAction = 2 // restart the lease, and respond when no older transaction conflicts with the reservation
+	ReserveAction_RESERVE_ACTION_RELEASE     ReserveAction = 3 // end the reservation
+)
+
+// Enum value maps for ReserveAction.
+var (
+	ReserveAction_name = map[int32]string{
+		0: "RESERVE_ACTION_UNSPECIFIED",
+		1: "RESERVE_ACTION_RENEW",
+		2: "RESERVE_ACTION_WAIT",
+		3: "RESERVE_ACTION_RELEASE",
+	}
+	ReserveAction_value = map[string]int32{
+		"RESERVE_ACTION_UNSPECIFIED": 0,
+		"RESERVE_ACTION_RENEW":       1,
+		"RESERVE_ACTION_WAIT":        2,
+		"RESERVE_ACTION_RELEASE":     3,
+	}
+)
+
+func (x ReserveAction) Enum() *ReserveAction {
+	p := new(ReserveAction)
+	*p = x
+	return p
+}
+
+func (x ReserveAction) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ReserveAction) Descriptor() protoreflect.EnumDescriptor {
+	return file_viewline_v1_shard_proto_enumTypes[1].Descriptor()
+}
+
+func (ReserveAction) Type() protoreflect.EnumType {
+	return &file_viewline_v1_shard_proto_enumTypes[1]
+}
+
+func (x ReserveAction) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ReserveAction.Descriptor instead.
+func (ReserveAction) EnumDescriptor() ([]byte, []int) {
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{1}
+}
+
 type ReadRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Mode  ReadMode               `protobuf:"varint,1,opt,name=mode,proto3,enum=viewline.v1.ReadMode" json:"mode,omitempty"`
 	Oids  [][]byte               `protobuf:"bytes,2,rep,name=oids,proto3" json:"oids,omitempty"`
 	// In the update mode, a random reservation id that the clerk uses for all reads and commits of one call; 0: none.
 	// With it, the read returns proposed values, which may still be in flight. The transaction then follows their writers
-	// in the log, and is rejected if they do not commit. Reads of a hot key are queued and served one at a time, and
-	// other commits wait until the reader has committed or its reservation expires.
+	// in the log, and is rejected if they do not commit. With Request.priority, the read also returns the writes of undecided
+	// transactions, reserves the keys that are contended, and waits for older transactions that have reserved them.
 	Claim         uint64 `protobuf:"varint,3,opt,name=claim,proto3" json:"claim,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -400,6 +452,7 @@ type ScanRequest struct {
 	// Values whose version is at or below this timestamp are omitted. Older servers send all values.
 	ChangedSince  uint64 `protobuf:"varint,8,opt,name=changed_since,json=changedSince,proto3" json:"changed_since,omitempty"`
 	Estimated     bool   `protobuf:"varint,9,opt,name=estimated,proto3" json:"estimated,omitempty"` // as in SnapshotRequest
+	Claim         uint64 `protobuf:"varint,10,opt,name=claim,proto3" json:"claim,omitempty"`        // without a timestamp: as in ReadRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -495,6 +548,13 @@ func (x *ScanRequest) GetEstimated() bool {
 		return x.Estimated
 	}
 	return false
+}
+
+func (x *ScanRequest) GetClaim() uint64 {
+	if x != nil {
+		return x.Claim
+	}
+	return 0
 }
 
 // ScanResponse covers the range from its beginning to `next`, or in reverse from its end back to `next`.
@@ -887,8 +947,8 @@ func (x *PrepareTxnRequest) GetDeletes() bool {
 type CommitOnePhaseRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Transaction *Transaction           `protobuf:"bytes,1,opt,name=transaction,proto3" json:"transaction,omitempty"`
-	// The reservation id, as in ReadRequest. A transaction that is rejected for a stale read gets the newest values with
-	// the rejection, and reserves its keys for its retry.
+	// The reservation id, as in ReadRequest. A transaction that is rejected for a conflict reserves its keys for its
+	// retry. If no older transaction has reserved them, the rejection has their newest values.
 	Claim uint64 `protobuf:"varint,2,opt,name=claim,proto3" json:"claim,omitempty"`
 	// The timestamp was issued before the caller asked to commit. The shard rejects the attempt if another transaction
 	// writes one of its keys with a later timestamp. Not logged.
@@ -948,6 +1008,95 @@ func (x *CommitOnePhaseRequest) GetPrefetched() bool {
 	return false
 }
 
+// ReserveRequest acts on the reservation that earlier requests of the same session have made, if it still exists.
+type ReserveRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Claim         uint64                 `protobuf:"varint,1,opt,name=claim,proto3" json:"claim,omitempty"`
+	Action        ReserveAction          `protobuf:"varint,2,opt,name=action,proto3,enum=viewline.v1.ReserveAction" json:"action,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReserveRequest) Reset() {
+	*x = ReserveRequest{}
+	mi := &file_viewline_v1_shard_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReserveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReserveRequest) ProtoMessage() {}
+
+func (x *ReserveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_shard_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReserveRequest.ProtoReflect.Descriptor instead.
+func (*ReserveRequest) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ReserveRequest) GetClaim() uint64 {
+	if x != nil {
+		return x.Claim
+	}
+	return 0
+}
+
+func (x *ReserveRequest) GetAction() ReserveAction {
+	if x != nil {
+		return x.Action
+	}
+	return ReserveAction_RESERVE_ACTION_UNSPECIFIED
+}
+
+type ReserveResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReserveResponse) Reset() {
+	*x = ReserveResponse{}
+	mi := &file_viewline_v1_shard_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReserveResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReserveResponse) ProtoMessage() {}
+
+func (x *ReserveResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_shard_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReserveResponse.ProtoReflect.Descriptor instead.
+func (*ReserveResponse) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{13}
+}
+
 type CommitTxnRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Attempt *Attempt               `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
@@ -960,7 +1109,7 @@ type CommitTxnRequest struct {
 
 func (x *CommitTxnRequest) Reset() {
 	*x = CommitTxnRequest{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[12]
+	mi := &file_viewline_v1_shard_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -972,7 +1121,7 @@ func (x *CommitTxnRequest) String() string {
 func (*CommitTxnRequest) ProtoMessage() {}
 
 func (x *CommitTxnRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[12]
+	mi := &file_viewline_v1_shard_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -985,7 +1134,7 @@ func (x *CommitTxnRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitTxnRequest.ProtoReflect.Descriptor instead.
 func (*CommitTxnRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{12}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CommitTxnRequest) GetAttempt() *Attempt {
@@ -1012,7 +1161,7 @@ type CommitManyRequest struct {
 
 func (x *CommitManyRequest) Reset() {
 	*x = CommitManyRequest{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[13]
+	mi := &file_viewline_v1_shard_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1024,7 +1173,7 @@ func (x *CommitManyRequest) String() string {
 func (*CommitManyRequest) ProtoMessage() {}
 
 func (x *CommitManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[13]
+	mi := &file_viewline_v1_shard_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1037,7 +1186,7 @@ func (x *CommitManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitManyRequest.ProtoReflect.Descriptor instead.
 func (*CommitManyRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{13}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CommitManyRequest) GetAttempts() []*Attempt {
@@ -1056,7 +1205,7 @@ type AbortTxnRequest struct {
 
 func (x *AbortTxnRequest) Reset() {
 	*x = AbortTxnRequest{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[14]
+	mi := &file_viewline_v1_shard_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1068,7 +1217,7 @@ func (x *AbortTxnRequest) String() string {
 func (*AbortTxnRequest) ProtoMessage() {}
 
 func (x *AbortTxnRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[14]
+	mi := &file_viewline_v1_shard_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1081,7 +1230,7 @@ func (x *AbortTxnRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortTxnRequest.ProtoReflect.Descriptor instead.
 func (*AbortTxnRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{14}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AbortTxnRequest) GetAttempt() *Attempt {
@@ -1102,7 +1251,7 @@ type FenceRequest struct {
 
 func (x *FenceRequest) Reset() {
 	*x = FenceRequest{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[15]
+	mi := &file_viewline_v1_shard_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1114,7 +1263,7 @@ func (x *FenceRequest) String() string {
 func (*FenceRequest) ProtoMessage() {}
 
 func (x *FenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[15]
+	mi := &file_viewline_v1_shard_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1127,7 +1276,7 @@ func (x *FenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRequest.ProtoReflect.Descriptor instead.
 func (*FenceRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{15}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *FenceRequest) GetAttempt() *Attempt {
@@ -1155,7 +1304,7 @@ type EndTxnRequest struct {
 
 func (x *EndTxnRequest) Reset() {
 	*x = EndTxnRequest{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[16]
+	mi := &file_viewline_v1_shard_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1167,7 +1316,7 @@ func (x *EndTxnRequest) String() string {
 func (*EndTxnRequest) ProtoMessage() {}
 
 func (x *EndTxnRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[16]
+	mi := &file_viewline_v1_shard_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1180,7 +1329,7 @@ func (x *EndTxnRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTxnRequest.ProtoReflect.Descriptor instead.
 func (*EndTxnRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{16}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *EndTxnRequest) GetIds() []*TxnID {
@@ -1205,7 +1354,7 @@ type EndTxnResponse struct {
 
 func (x *EndTxnResponse) Reset() {
 	*x = EndTxnResponse{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[17]
+	mi := &file_viewline_v1_shard_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1217,7 +1366,7 @@ func (x *EndTxnResponse) String() string {
 func (*EndTxnResponse) ProtoMessage() {}
 
 func (x *EndTxnResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[17]
+	mi := &file_viewline_v1_shard_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1230,7 +1379,7 @@ func (x *EndTxnResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTxnResponse.ProtoReflect.Descriptor instead.
 func (*EndTxnResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{17}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{19}
 }
 
 // ShardOperation is an entry of a shard's log: the request, encoded once, and the term in which the primary validated
@@ -1266,7 +1415,7 @@ type ShardOperation struct {
 
 func (x *ShardOperation) Reset() {
 	*x = ShardOperation{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[18]
+	mi := &file_viewline_v1_shard_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1278,7 +1427,7 @@ func (x *ShardOperation) String() string {
 func (*ShardOperation) ProtoMessage() {}
 
 func (x *ShardOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[18]
+	mi := &file_viewline_v1_shard_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1291,7 +1440,7 @@ func (x *ShardOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardOperation.ProtoReflect.Descriptor instead.
 func (*ShardOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{18}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ShardOperation) GetVersion() uint32 {
@@ -1489,7 +1638,7 @@ type LeadOperation struct {
 
 func (x *LeadOperation) Reset() {
 	*x = LeadOperation{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[19]
+	mi := &file_viewline_v1_shard_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1501,7 +1650,7 @@ func (x *LeadOperation) String() string {
 func (*LeadOperation) ProtoMessage() {}
 
 func (x *LeadOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[19]
+	mi := &file_viewline_v1_shard_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1514,7 +1663,7 @@ func (x *LeadOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeadOperation.ProtoReflect.Descriptor instead.
 func (*LeadOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{19}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LeadOperation) GetNumber() uint64 {
@@ -1557,7 +1706,7 @@ type AdvanceOperation struct {
 
 func (x *AdvanceOperation) Reset() {
 	*x = AdvanceOperation{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[20]
+	mi := &file_viewline_v1_shard_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1569,7 +1718,7 @@ func (x *AdvanceOperation) String() string {
 func (*AdvanceOperation) ProtoMessage() {}
 
 func (x *AdvanceOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[20]
+	mi := &file_viewline_v1_shard_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1582,7 +1731,7 @@ func (x *AdvanceOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceOperation.ProtoReflect.Descriptor instead.
 func (*AdvanceOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{20}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AdvanceOperation) GetThreshold() uint64 {
@@ -1619,7 +1768,7 @@ type OwnOperation struct {
 
 func (x *OwnOperation) Reset() {
 	*x = OwnOperation{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[21]
+	mi := &file_viewline_v1_shard_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1631,7 +1780,7 @@ func (x *OwnOperation) String() string {
 func (*OwnOperation) ProtoMessage() {}
 
 func (x *OwnOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[21]
+	mi := &file_viewline_v1_shard_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1644,7 +1793,7 @@ func (x *OwnOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnOperation.ProtoReflect.Descriptor instead.
 func (*OwnOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{21}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *OwnOperation) GetMapVersion() uint64 {
@@ -1687,7 +1836,7 @@ type OperationResult struct {
 
 func (x *OperationResult) Reset() {
 	*x = OperationResult{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[22]
+	mi := &file_viewline_v1_shard_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1699,7 +1848,7 @@ func (x *OperationResult) String() string {
 func (*OperationResult) ProtoMessage() {}
 
 func (x *OperationResult) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[22]
+	mi := &file_viewline_v1_shard_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1712,7 +1861,7 @@ func (x *OperationResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationResult.ProtoReflect.Descriptor instead.
 func (*OperationResult) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{22}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *OperationResult) GetVerdict() *Verdict {
@@ -1756,7 +1905,7 @@ type CheckpointRecord struct {
 
 func (x *CheckpointRecord) Reset() {
 	*x = CheckpointRecord{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[23]
+	mi := &file_viewline_v1_shard_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1768,7 +1917,7 @@ func (x *CheckpointRecord) String() string {
 func (*CheckpointRecord) ProtoMessage() {}
 
 func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[23]
+	mi := &file_viewline_v1_shard_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1781,7 +1930,7 @@ func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointRecord.ProtoReflect.Descriptor instead.
 func (*CheckpointRecord) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{23}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CheckpointRecord) GetBody() isCheckpointRecord_Body {
@@ -1940,7 +2089,7 @@ type CheckpointHeader struct {
 
 func (x *CheckpointHeader) Reset() {
 	*x = CheckpointHeader{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[24]
+	mi := &file_viewline_v1_shard_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1952,7 +2101,7 @@ func (x *CheckpointHeader) String() string {
 func (*CheckpointHeader) ProtoMessage() {}
 
 func (x *CheckpointHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[24]
+	mi := &file_viewline_v1_shard_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1965,7 +2114,7 @@ func (x *CheckpointHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointHeader.ProtoReflect.Descriptor instead.
 func (*CheckpointHeader) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{24}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CheckpointHeader) GetVersion() uint32 {
@@ -2101,7 +2250,7 @@ type CheckpointVersion struct {
 
 func (x *CheckpointVersion) Reset() {
 	*x = CheckpointVersion{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[25]
+	mi := &file_viewline_v1_shard_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2113,7 +2262,7 @@ func (x *CheckpointVersion) String() string {
 func (*CheckpointVersion) ProtoMessage() {}
 
 func (x *CheckpointVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[25]
+	mi := &file_viewline_v1_shard_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2126,7 +2275,7 @@ func (x *CheckpointVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointVersion.ProtoReflect.Descriptor instead.
 func (*CheckpointVersion) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{25}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CheckpointVersion) GetTimestamp() uint64 {
@@ -2181,7 +2330,7 @@ type CheckpointObject struct {
 
 func (x *CheckpointObject) Reset() {
 	*x = CheckpointObject{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[26]
+	mi := &file_viewline_v1_shard_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2193,7 +2342,7 @@ func (x *CheckpointObject) String() string {
 func (*CheckpointObject) ProtoMessage() {}
 
 func (x *CheckpointObject) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[26]
+	mi := &file_viewline_v1_shard_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2206,7 +2355,7 @@ func (x *CheckpointObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointObject.ProtoReflect.Descriptor instead.
 func (*CheckpointObject) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{26}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CheckpointObject) GetOid() []byte {
@@ -2233,7 +2382,7 @@ type CheckpointPrepared struct {
 
 func (x *CheckpointPrepared) Reset() {
 	*x = CheckpointPrepared{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[27]
+	mi := &file_viewline_v1_shard_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2245,7 +2394,7 @@ func (x *CheckpointPrepared) String() string {
 func (*CheckpointPrepared) ProtoMessage() {}
 
 func (x *CheckpointPrepared) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[27]
+	mi := &file_viewline_v1_shard_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2258,7 +2407,7 @@ func (x *CheckpointPrepared) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointPrepared.ProtoReflect.Descriptor instead.
 func (*CheckpointPrepared) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{27}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CheckpointPrepared) GetTransaction() *Transaction {
@@ -2290,7 +2439,7 @@ type CheckpointDecision struct {
 
 func (x *CheckpointDecision) Reset() {
 	*x = CheckpointDecision{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[28]
+	mi := &file_viewline_v1_shard_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2302,7 +2451,7 @@ func (x *CheckpointDecision) String() string {
 func (*CheckpointDecision) ProtoMessage() {}
 
 func (x *CheckpointDecision) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[28]
+	mi := &file_viewline_v1_shard_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2315,7 +2464,7 @@ func (x *CheckpointDecision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointDecision.ProtoReflect.Descriptor instead.
 func (*CheckpointDecision) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{28}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CheckpointDecision) GetAttempt() *Attempt {
@@ -2377,7 +2526,7 @@ type CheckpointReadStamp struct {
 
 func (x *CheckpointReadStamp) Reset() {
 	*x = CheckpointReadStamp{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[29]
+	mi := &file_viewline_v1_shard_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2389,7 +2538,7 @@ func (x *CheckpointReadStamp) String() string {
 func (*CheckpointReadStamp) ProtoMessage() {}
 
 func (x *CheckpointReadStamp) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[29]
+	mi := &file_viewline_v1_shard_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2402,7 +2551,7 @@ func (x *CheckpointReadStamp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointReadStamp.ProtoReflect.Descriptor instead.
 func (*CheckpointReadStamp) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{29}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CheckpointReadStamp) GetOid() []byte {
@@ -2430,7 +2579,7 @@ type CheckpointFile struct {
 
 func (x *CheckpointFile) Reset() {
 	*x = CheckpointFile{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[30]
+	mi := &file_viewline_v1_shard_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2442,7 +2591,7 @@ func (x *CheckpointFile) String() string {
 func (*CheckpointFile) ProtoMessage() {}
 
 func (x *CheckpointFile) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[30]
+	mi := &file_viewline_v1_shard_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2455,7 +2604,7 @@ func (x *CheckpointFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointFile.ProtoReflect.Descriptor instead.
 func (*CheckpointFile) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{30}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CheckpointFile) GetId() []byte {
@@ -2482,7 +2631,7 @@ type CheckpointEnd struct {
 
 func (x *CheckpointEnd) Reset() {
 	*x = CheckpointEnd{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[31]
+	mi := &file_viewline_v1_shard_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2494,7 +2643,7 @@ func (x *CheckpointEnd) String() string {
 func (*CheckpointEnd) ProtoMessage() {}
 
 func (x *CheckpointEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[31]
+	mi := &file_viewline_v1_shard_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2507,7 +2656,7 @@ func (x *CheckpointEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointEnd.ProtoReflect.Descriptor instead.
 func (*CheckpointEnd) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{31}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CheckpointEnd) GetRecords() uint64 {
@@ -2543,7 +2692,7 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\banywhere\x18\x03 \x01(\bR\banywhere\x12\x1c\n" +
 	"\testimated\x18\x04 \x01(\bR\testimated\">\n" +
 	"\x10SnapshotResponse\x12*\n" +
-	"\x06values\x18\x01 \x03(\v2\x12.viewline.v1.ValueR\x06values\"\xfd\x01\n" +
+	"\x06values\x18\x01 \x03(\v2\x12.viewline.v1.ValueR\x06values\"\x93\x02\n" +
 	"\vScanRequest\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\fR\x04from\x12\x0e\n" +
@@ -2554,7 +2703,9 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x05limit\x18\x06 \x01(\rR\x05limit\x12\x1a\n" +
 	"\banywhere\x18\a \x01(\bR\banywhere\x12#\n" +
 	"\rchanged_since\x18\b \x01(\x04R\fchangedSince\x12\x1c\n" +
-	"\testimated\x18\t \x01(\bR\testimated\"v\n" +
+	"\testimated\x18\t \x01(\bR\testimated\x12\x14\n" +
+	"\x05claim\x18\n" +
+	" \x01(\x04R\x05claim\"v\n" +
 	"\fScanResponse\x12\x12\n" +
 	"\x04oids\x18\x01 \x03(\fR\x04oids\x12*\n" +
 	"\x06values\x18\x02 \x03(\v2\x12.viewline.v1.ValueR\x06values\x12\x12\n" +
@@ -2593,7 +2744,11 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x05claim\x18\x02 \x01(\x04R\x05claim\x12\x1e\n" +
 	"\n" +
 	"prefetched\x18\x03 \x01(\bR\n" +
-	"prefetched\"b\n" +
+	"prefetched\"Z\n" +
+	"\x0eReserveRequest\x12\x14\n" +
+	"\x05claim\x18\x01 \x01(\x04R\x05claim\x122\n" +
+	"\x06action\x18\x02 \x01(\x0e2\x1a.viewline.v1.ReserveActionR\x06action\"\x11\n" +
+	"\x0fReserveResponse\"b\n" +
 	"\x10CommitTxnRequest\x12.\n" +
 	"\aattempt\x18\x01 \x01(\v2\x14.viewline.v1.AttemptR\aattempt\x12\x1e\n" +
 	"\n" +
@@ -2716,7 +2871,12 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\bReadMode\x12\x19\n" +
 	"\x15READ_MODE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10READ_MODE_UPDATE\x10\x01\x12\x14\n" +
-	"\x10READ_MODE_LATEST\x10\x02B;Z9github.com/viewline/viewline/proto/viewline/v1;viewlinev1b\x06proto3"
+	"\x10READ_MODE_LATEST\x10\x02*~\n" +
+	"\rReserveAction\x12\x1e\n" +
+	"\x1aRESERVE_ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14RESERVE_ACTION_RENEW\x10\x01\x12\x17\n" +
+	"\x13RESERVE_ACTION_WAIT\x10\x02\x12\x1a\n" +
+	"\x16RESERVE_ACTION_RELEASE\x10\x03B;Z9github.com/viewline/viewline/proto/viewline/v1;viewlinev1b\x06proto3"
 
 var (
 	file_viewline_v1_shard_proto_rawDescOnce sync.Once
@@ -2730,101 +2890,105 @@ func file_viewline_v1_shard_proto_rawDescGZIP() []byte {
 	return file_viewline_v1_shard_proto_rawDescData
 }
 
-var file_viewline_v1_shard_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_viewline_v1_shard_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_viewline_v1_shard_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_viewline_v1_shard_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_viewline_v1_shard_proto_goTypes = []any{
 	(ReadMode)(0),                 // 0: viewline.v1.ReadMode
-	(*ReadRequest)(nil),           // 1: viewline.v1.ReadRequest
-	(*Value)(nil),                 // 2: viewline.v1.Value
-	(*ReadResponse)(nil),          // 3: viewline.v1.ReadResponse
-	(*SnapshotRequest)(nil),       // 4: viewline.v1.SnapshotRequest
-	(*SnapshotResponse)(nil),      // 5: viewline.v1.SnapshotResponse
-	(*ScanRequest)(nil),           // 6: viewline.v1.ScanRequest
-	(*ScanResponse)(nil),          // 7: viewline.v1.ScanResponse
-	(*WatchRequest)(nil),          // 8: viewline.v1.WatchRequest
-	(*WatchResponse)(nil),         // 9: viewline.v1.WatchResponse
-	(*Change)(nil),                // 10: viewline.v1.Change
-	(*PrepareTxnRequest)(nil),     // 11: viewline.v1.PrepareTxnRequest
-	(*CommitOnePhaseRequest)(nil), // 12: viewline.v1.CommitOnePhaseRequest
-	(*CommitTxnRequest)(nil),      // 13: viewline.v1.CommitTxnRequest
-	(*CommitManyRequest)(nil),     // 14: viewline.v1.CommitManyRequest
-	(*AbortTxnRequest)(nil),       // 15: viewline.v1.AbortTxnRequest
-	(*FenceRequest)(nil),          // 16: viewline.v1.FenceRequest
-	(*EndTxnRequest)(nil),         // 17: viewline.v1.EndTxnRequest
-	(*EndTxnResponse)(nil),        // 18: viewline.v1.EndTxnResponse
-	(*ShardOperation)(nil),        // 19: viewline.v1.ShardOperation
-	(*LeadOperation)(nil),         // 20: viewline.v1.LeadOperation
-	(*AdvanceOperation)(nil),      // 21: viewline.v1.AdvanceOperation
-	(*OwnOperation)(nil),          // 22: viewline.v1.OwnOperation
-	(*OperationResult)(nil),       // 23: viewline.v1.OperationResult
-	(*CheckpointRecord)(nil),      // 24: viewline.v1.CheckpointRecord
-	(*CheckpointHeader)(nil),      // 25: viewline.v1.CheckpointHeader
-	(*CheckpointVersion)(nil),     // 26: viewline.v1.CheckpointVersion
-	(*CheckpointObject)(nil),      // 27: viewline.v1.CheckpointObject
-	(*CheckpointPrepared)(nil),    // 28: viewline.v1.CheckpointPrepared
-	(*CheckpointDecision)(nil),    // 29: viewline.v1.CheckpointDecision
-	(*CheckpointReadStamp)(nil),   // 30: viewline.v1.CheckpointReadStamp
-	(*CheckpointFile)(nil),        // 31: viewline.v1.CheckpointFile
-	(*CheckpointEnd)(nil),         // 32: viewline.v1.CheckpointEnd
-	(*NameRange)(nil),             // 33: viewline.v1.NameRange
-	(*Attempt)(nil),               // 34: viewline.v1.Attempt
-	(*Transaction)(nil),           // 35: viewline.v1.Transaction
-	(*TxnID)(nil),                 // 36: viewline.v1.TxnID
-	(*Placement)(nil),             // 37: viewline.v1.Placement
-	(*Verdict)(nil),               // 38: viewline.v1.Verdict
-	(WriteKind)(0),                // 39: viewline.v1.WriteKind
-	(Status)(0),                   // 40: viewline.v1.Status
-	(Reason)(0),                   // 41: viewline.v1.Reason
+	(ReserveAction)(0),            // 1: viewline.v1.ReserveAction
+	(*ReadRequest)(nil),           // 2: viewline.v1.ReadRequest
+	(*Value)(nil),                 // 3: viewline.v1.Value
+	(*ReadResponse)(nil),          // 4: viewline.v1.ReadResponse
+	(*SnapshotRequest)(nil),       // 5: viewline.v1.SnapshotRequest
+	(*SnapshotResponse)(nil),      // 6: viewline.v1.SnapshotResponse
+	(*ScanRequest)(nil),           // 7: viewline.v1.ScanRequest
+	(*ScanResponse)(nil),          // 8: viewline.v1.ScanResponse
+	(*WatchRequest)(nil),          // 9: viewline.v1.WatchRequest
+	(*WatchResponse)(nil),         // 10: viewline.v1.WatchResponse
+	(*Change)(nil),                // 11: viewline.v1.Change
+	(*PrepareTxnRequest)(nil),     // 12: viewline.v1.PrepareTxnRequest
+	(*CommitOnePhaseRequest)(nil), // 13: viewline.v1.CommitOnePhaseRequest
+	(*ReserveRequest)(nil),        // 14: viewline.v1.ReserveRequest
+	(*ReserveResponse)(nil),       // 15: viewline.v1.ReserveResponse
+	(*CommitTxnRequest)(nil),      // 16: viewline.v1.CommitTxnRequest
+	(*CommitManyRequest)(nil),     // 17: viewline.v1.CommitManyRequest
+	(*AbortTxnRequest)(nil),       // 18: viewline.v1.AbortTxnRequest
+	(*FenceRequest)(nil),          // 19: viewline.v1.FenceRequest
+	(*EndTxnRequest)(nil),         // 20: viewline.v1.EndTxnRequest
+	(*EndTxnResponse)(nil),        // 21: viewline.v1.EndTxnResponse
+	(*ShardOperation)(nil),        // 22: viewline.v1.ShardOperation
+	(*LeadOperation)(nil),         // 23: viewline.v1.LeadOperation
+	(*AdvanceOperation)(nil),      // 24: viewline.v1.AdvanceOperation
+	(*OwnOperation)(nil),          // 25: viewline.v1.OwnOperation
+	(*OperationResult)(nil),       // 26: viewline.v1.OperationResult
+	(*CheckpointRecord)(nil),      // 27: viewline.v1.CheckpointRecord
+	(*CheckpointHeader)(nil),      // 28: viewline.v1.CheckpointHeader
+	(*CheckpointVersion)(nil),     // 29: viewline.v1.CheckpointVersion
+	(*CheckpointObject)(nil),      // 30: viewline.v1.CheckpointObject
+	(*CheckpointPrepared)(nil),    // 31: viewline.v1.CheckpointPrepared
+	(*CheckpointDecision)(nil),    // 32: viewline.v1.CheckpointDecision
+	(*CheckpointReadStamp)(nil),   // 33: viewline.v1.CheckpointReadStamp
+	(*CheckpointFile)(nil),        // 34: viewline.v1.CheckpointFile
+	(*CheckpointEnd)(nil),         // 35: viewline.v1.CheckpointEnd
+	(*NameRange)(nil),             // 36: viewline.v1.NameRange
+	(*Attempt)(nil),               // 37: viewline.v1.Attempt
+	(*Transaction)(nil),           // 38: viewline.v1.Transaction
+	(*TxnID)(nil),                 // 39: viewline.v1.TxnID
+	(*Placement)(nil),             // 40: viewline.v1.Placement
+	(*Verdict)(nil),               // 41: viewline.v1.Verdict
+	(WriteKind)(0),                // 42: viewline.v1.WriteKind
+	(Status)(0),                   // 43: viewline.v1.Status
+	(Reason)(0),                   // 44: viewline.v1.Reason
 }
 var file_viewline_v1_shard_proto_depIdxs = []int32{
 	0,  // 0: viewline.v1.ReadRequest.mode:type_name -> viewline.v1.ReadMode
-	2,  // 1: viewline.v1.ReadResponse.values:type_name -> viewline.v1.Value
-	2,  // 2: viewline.v1.SnapshotResponse.values:type_name -> viewline.v1.Value
-	2,  // 3: viewline.v1.ScanResponse.values:type_name -> viewline.v1.Value
-	33, // 4: viewline.v1.WatchRequest.ranges:type_name -> viewline.v1.NameRange
-	10, // 5: viewline.v1.WatchRequest.last:type_name -> viewline.v1.Change
-	10, // 6: viewline.v1.WatchResponse.changes:type_name -> viewline.v1.Change
-	34, // 7: viewline.v1.WatchResponse.undecided:type_name -> viewline.v1.Attempt
-	35, // 8: viewline.v1.PrepareTxnRequest.transaction:type_name -> viewline.v1.Transaction
-	35, // 9: viewline.v1.CommitOnePhaseRequest.transaction:type_name -> viewline.v1.Transaction
-	34, // 10: viewline.v1.CommitTxnRequest.attempt:type_name -> viewline.v1.Attempt
-	34, // 11: viewline.v1.CommitManyRequest.attempts:type_name -> viewline.v1.Attempt
-	34, // 12: viewline.v1.AbortTxnRequest.attempt:type_name -> viewline.v1.Attempt
-	34, // 13: viewline.v1.FenceRequest.attempt:type_name -> viewline.v1.Attempt
-	36, // 14: viewline.v1.EndTxnRequest.ids:type_name -> viewline.v1.TxnID
-	14, // 15: viewline.v1.ShardOperation.commit_many:type_name -> viewline.v1.CommitManyRequest
-	20, // 16: viewline.v1.ShardOperation.lead_operation:type_name -> viewline.v1.LeadOperation
-	35, // 17: viewline.v1.ShardOperation.prepare_txn:type_name -> viewline.v1.Transaction
-	35, // 18: viewline.v1.ShardOperation.commit_one_phase:type_name -> viewline.v1.Transaction
-	34, // 19: viewline.v1.ShardOperation.commit_txn:type_name -> viewline.v1.Attempt
-	34, // 20: viewline.v1.ShardOperation.abort_txn:type_name -> viewline.v1.Attempt
-	16, // 21: viewline.v1.ShardOperation.fence:type_name -> viewline.v1.FenceRequest
-	17, // 22: viewline.v1.ShardOperation.end_txn:type_name -> viewline.v1.EndTxnRequest
-	21, // 23: viewline.v1.ShardOperation.advance:type_name -> viewline.v1.AdvanceOperation
-	22, // 24: viewline.v1.ShardOperation.own:type_name -> viewline.v1.OwnOperation
-	37, // 25: viewline.v1.OwnOperation.placement:type_name -> viewline.v1.Placement
-	38, // 26: viewline.v1.OperationResult.verdict:type_name -> viewline.v1.Verdict
-	23, // 27: viewline.v1.OperationResult.each:type_name -> viewline.v1.OperationResult
-	25, // 28: viewline.v1.CheckpointRecord.header:type_name -> viewline.v1.CheckpointHeader
-	27, // 29: viewline.v1.CheckpointRecord.object:type_name -> viewline.v1.CheckpointObject
-	28, // 30: viewline.v1.CheckpointRecord.prepared:type_name -> viewline.v1.CheckpointPrepared
-	29, // 31: viewline.v1.CheckpointRecord.decision:type_name -> viewline.v1.CheckpointDecision
-	30, // 32: viewline.v1.CheckpointRecord.read_stamp:type_name -> viewline.v1.CheckpointReadStamp
-	32, // 33: viewline.v1.CheckpointRecord.end:type_name -> viewline.v1.CheckpointEnd
-	31, // 34: viewline.v1.CheckpointRecord.version_file:type_name -> viewline.v1.CheckpointFile
-	31, // 35: viewline.v1.CheckpointRecord.decision_run:type_name -> viewline.v1.CheckpointFile
-	37, // 36: viewline.v1.CheckpointHeader.placement:type_name -> viewline.v1.Placement
-	39, // 37: viewline.v1.CheckpointVersion.kind:type_name -> viewline.v1.WriteKind
-	26, // 38: viewline.v1.CheckpointObject.versions:type_name -> viewline.v1.CheckpointVersion
-	35, // 39: viewline.v1.CheckpointPrepared.transaction:type_name -> viewline.v1.Transaction
-	34, // 40: viewline.v1.CheckpointDecision.attempt:type_name -> viewline.v1.Attempt
-	40, // 41: viewline.v1.CheckpointDecision.status:type_name -> viewline.v1.Status
-	41, // 42: viewline.v1.CheckpointDecision.reason:type_name -> viewline.v1.Reason
-	43, // [43:43] is the sub-list for method output_type
-	43, // [43:43] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	3,  // 1: viewline.v1.ReadResponse.values:type_name -> viewline.v1.Value
+	3,  // 2: viewline.v1.SnapshotResponse.values:type_name -> viewline.v1.Value
+	3,  // 3: viewline.v1.ScanResponse.values:type_name -> viewline.v1.Value
+	36, // 4: viewline.v1.WatchRequest.ranges:type_name -> viewline.v1.NameRange
+	11, // 5: viewline.v1.WatchRequest.last:type_name -> viewline.v1.Change
+	11, // 6: viewline.v1.WatchResponse.changes:type_name -> viewline.v1.Change
+	37, // 7: viewline.v1.WatchResponse.undecided:type_name -> viewline.v1.Attempt
+	38, // 8: viewline.v1.PrepareTxnRequest.transaction:type_name -> viewline.v1.Transaction
+	38, // 9: viewline.v1.CommitOnePhaseRequest.transaction:type_name -> viewline.v1.Transaction
+	1,  // 10: viewline.v1.ReserveRequest.action:type_name -> viewline.v1.ReserveAction
+	37, // 11: viewline.v1.CommitTxnRequest.attempt:type_name -> viewline.v1.Attempt
+	37, // 12: viewline.v1.CommitManyRequest.attempts:type_name -> viewline.v1.Attempt
+	37, // 13: viewline.v1.AbortTxnRequest.attempt:type_name -> viewline.v1.Attempt
+	37, // 14: viewline.v1.FenceRequest.attempt:type_name -> viewline.v1.Attempt
+	39, // 15: viewline.v1.EndTxnRequest.ids:type_name -> viewline.v1.TxnID
+	17, // 16: viewline.v1.ShardOperation.commit_many:type_name -> viewline.v1.CommitManyRequest
+	23, // 17: viewline.v1.ShardOperation.lead_operation:type_name -> viewline.v1.LeadOperation
+	38, // 18: viewline.v1.ShardOperation.prepare_txn:type_name -> viewline.v1.Transaction
+	38, // 19: viewline.v1.ShardOperation.commit_one_phase:type_name -> viewline.v1.Transaction
+	37, // 20: viewline.v1.ShardOperation.commit_txn:type_name -> viewline.v1.Attempt
+	37, // 21: viewline.v1.ShardOperation.abort_txn:type_name -> viewline.v1.Attempt
+	19, // 22: viewline.v1.ShardOperation.fence:type_name -> viewline.v1.FenceRequest
+	20, // 23: viewline.v1.ShardOperation.end_txn:type_name -> viewline.v1.EndTxnRequest
+	24, // 24: viewline.v1.ShardOperation.advance:type_name -> viewline.v1.AdvanceOperation
+	25, // 25: viewline.v1.ShardOperation.own:type_name -> viewline.v1.OwnOperation
+	40, // 26: viewline.v1.OwnOperation.placement:type_name -> viewline.v1.Placement
+	41, // 27: viewline.v1.OperationResult.verdict:type_name -> viewline.v1.Verdict
+	26, // 28: viewline.v1.OperationResult.each:type_name -> viewline.v1.OperationResult
+	28, // 29: viewline.v1.CheckpointRecord.header:type_name -> viewline.v1.CheckpointHeader
+	30, // 30: viewline.v1.CheckpointRecord.object:type_name -> viewline.v1.CheckpointObject
+	31, // 31: viewline.v1.CheckpointRecord.prepared:type_name -> viewline.v1.CheckpointPrepared
+	32, // 32: viewline.v1.CheckpointRecord.decision:type_name -> viewline.v1.CheckpointDecision
+	33, // 33: viewline.v1.CheckpointRecord.read_stamp:type_name -> viewline.v1.CheckpointReadStamp
+	35, // 34: viewline.v1.CheckpointRecord.end:type_name -> viewline.v1.CheckpointEnd
+	34, // 35: viewline.v1.CheckpointRecord.version_file:type_name -> viewline.v1.CheckpointFile
+	34, // 36: viewline.v1.CheckpointRecord.decision_run:type_name -> viewline.v1.CheckpointFile
+	40, // 37: viewline.v1.CheckpointHeader.placement:type_name -> viewline.v1.Placement
+	42, // 38: viewline.v1.CheckpointVersion.kind:type_name -> viewline.v1.WriteKind
+	29, // 39: viewline.v1.CheckpointObject.versions:type_name -> viewline.v1.CheckpointVersion
+	38, // 40: viewline.v1.CheckpointPrepared.transaction:type_name -> viewline.v1.Transaction
+	37, // 41: viewline.v1.CheckpointDecision.attempt:type_name -> viewline.v1.Attempt
+	43, // 42: viewline.v1.CheckpointDecision.status:type_name -> viewline.v1.Status
+	44, // 43: viewline.v1.CheckpointDecision.reason:type_name -> viewline.v1.Reason
+	44, // [44:44] is the sub-list for method output_type
+	44, // [44:44] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_shard_proto_init() }
@@ -2834,7 +2998,7 @@ func file_viewline_v1_shard_proto_init() {
 	}
 	file_viewline_v1_types_proto_init()
 	file_viewline_v1_shard_proto_msgTypes[1].OneofWrappers = []any{}
-	file_viewline_v1_shard_proto_msgTypes[18].OneofWrappers = []any{
+	file_viewline_v1_shard_proto_msgTypes[20].OneofWrappers = []any{
 		(*ShardOperation_CommitMany)(nil),
 		(*ShardOperation_LeadOperation)(nil),
 		(*ShardOperation_PrepareTxn)(nil),
@@ -2846,7 +3010,7 @@ func file_viewline_v1_shard_proto_init() {
 		(*ShardOperation_Advance)(nil),
 		(*ShardOperation_Own)(nil),
 	}
-	file_viewline_v1_shard_proto_msgTypes[23].OneofWrappers = []any{
+	file_viewline_v1_shard_proto_msgTypes[25].OneofWrappers = []any{
 		(*CheckpointRecord_Header)(nil),
 		(*CheckpointRecord_Object)(nil),
 		(*CheckpointRecord_Prepared)(nil),
@@ -2861,8 +3025,8 @@ func file_viewline_v1_shard_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_viewline_v1_shard_proto_rawDesc), len(file_viewline_v1_shard_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   32,
+			NumEnums:      2,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,226 @@
+package waitqueue
+
+import (
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/viewline/viewline/txn"
+)
+
+// access is the set of ways in which a transaction uses a key.
+type access uint8
+
+const (
+	reads access = 1 << iota
+	writes
+	// predicted is set until the transaction's commit request tells whether it writes the key.
+	predicted
+)
+
+// queue is the wait queue of one key. It exists only while it has entries.
+type queue struct {
+	key     string
+	entries []entry  // sorted by priority
+	first   [1]entry // initial storage of entries
+	// readOnly is set if the last transaction that read the key did not write it.
+	readOnly bool
+}
+
+type entry struct {
+	reservation *Reservation
+	access      access
+}
+
+// accessOf returns the declared or predicted access of an entry.
+func (q *queue) accessOf(e entry) access {
+	if e.access&predicted != 0 && !q.readOnly {
+		return e.access | writes
+	}
+	return e.access
+}
+
+// position returns the number of entries with an earlier priority.
+func (q *queue) position(p Priority) int {
+	i, _ := slices.BinarySearchFunc(q.entries, p, func(e entry, p Priority) int { return e.reservation.owner.Priority.compare(p) })
+	return i
+}
+
+// indexOf returns the index of a reservation's entry, or -1.
+func (q *queue) indexOf(r *Reservation) int {
+	for i := q.position(r.owner.Priority); i < len(q.entries) && q.entries[i].reservation.owner.Priority == r.owner.Priority; i++ {
+		if q.entries[i].reservation == r {
+			return i
+		}
+	}
+	return -1
+}
+
+// entryOf returns a reservation's entry, which must exist. The pointer is valid until the queue changes.
+func (q *queue) entryOf(r *Reservation) *entry { return &q.entries[q.indexOf(r)] }
+
+// entry returns a reservation's entry for a key, and adds it if necessary. It returns nil at a limit.
+func (t *Table) entry(r *Reservation, key string) *entry {
+	q := t.queues[key]
+	if q != nil {
+		if i := q.indexOf(r); i >= 0 {
+			return &q.entries[i]
+		}
+	}
+	if !t.charge(r, entryBytes+len(key)) {
+		return nil
+	}
+	if q == nil {
+		q = &queue{key: strings.Clone(key)} // key may point into a large request
+		q.entries, t.queues[q.key] = q.first[:0], q
+	}
+	i := q.position(r.owner.Priority)
+	q.entries, r.queues = slices.Insert(q.entries, i, entry{reservation: r}), append(r.queues, q)
+	return &q.entries[i]
+}
+
+// removeEntries removes a reservation from the queues that match.
+func (t *Table) removeEntries(r *Reservation, matches func(*queue) bool) {
+	r.queues = slices.DeleteFunc(r.queues, func(q *queue) bool {
+		if !matches(q) {
+			return false
+		}
+		i := q.indexOf(r)
+		if q.entries = slices.Delete(q.entries, i, i+1); len(q.entries) == 0 {
+			delete(t.queues, q.key)
+		}
+		t.charge(r, -entryBytes-len(q.key))
+		return true
+	})
+}
+
+// Blocker is a reservation that a request must wait for, and a key on which they conflict. The zero value means none.
+//
+// Of the blockers in one queue, the table returns the last. Each waiter then waits for its predecessor, so a handover
+// resumes one request and not the whole queue.
+type Blocker struct {
+	Reservation *Reservation
+	Key         string
+}
+
+// Found reports whether there is a blocker.
+func (b Blocker) Found() bool { return b.Reservation != nil }
+
+// search describes a request that looks for its blocker.
+type search struct {
+	priority  Priority
+	anonymous bool
+	// overtakenOnly restricts the writers that block a read to the overtaken ones.
+	overtakenOnly bool
+}
+
+// yieldsTo reports whether the request waits for a reservation if they conflict.
+func (s search) yieldsTo(r *Reservation) bool {
+	return !r.suspended && !(s.anonymous && r.owner.Kind == Anonymous) && r.owner.Priority.compare(s.priority) < 0
+}
+
+// conflicts reports whether the request's access to a key conflicts with an entry.
+func (s search) conflicts(own access, q *queue, e entry) bool {
+	other := q.accessOf(e)
+	return own&writes != 0 && other&reads != 0 || own&reads != 0 && other&writes != 0 && (!s.overtakenOnly || e.reservation.overtaken)
+}
+
+func (t *Table) keyBlocker(s search, key string, own access) Blocker {
+	if q := t.queues[key]; q != nil {
+		for _, e := range slices.Backward(q.entries[:q.position(s.priority)]) {
+			if s.conflicts(own, q, e) && s.yieldsTo(e.reservation) {
+				return Blocker{e.reservation, key}
+			}
+		}
+	}
+	if own&writes == 0 {
+		return Blocker{}
+	}
+	for _, r := range slices.Backward(t.scanners) {
+		if s.yieldsTo(r) && slices.ContainsFunc(r.ranges, func(scanned txn.Range) bool { return scanned.Contains(key) }) {
+			return Blocker{r, key}
+		}
+	}
+	return Blocker{}
+}
+
+// rangeBlocker returns the last of the candidates that writes a key of a range.
+func rangeBlocker(s search, candidates []*Reservation, scanned txn.Range) (last Blocker) {
+	for _, r := range candidates {
+		if !s.yieldsTo(r) || last.Found() && r.owner.Priority.compare(last.Reservation.owner.Priority) < 0 {
+			continue
+		}
+		if i := slices.IndexFunc(r.queues, func(q *queue) bool { return scanned.Contains(q.key) && s.conflicts(reads, q, *q.entryOf(r)) }); i >= 0 {
+			last = Blocker{r, r.queues[i].key}
+		}
+	}
+	return last
+}
+
+// ReadBlocker returns the blocker of a transaction's read. It ignores the keys that the transaction has not reserved.
+func (t *Table) ReadBlocker(r *Reservation, keys []string) Blocker {
+	for _, key := range keys {
+		q := t.queues[key]
+		if q == nil || q.indexOf(r) < 0 {
+			continue
+		}
+		if blocker := t.keyBlocker(search{priority: r.owner.Priority}, key, q.accessOf(*q.entryOf(r))); blocker.Found() {
+			return blocker
+		}
+	}
+	return Blocker{}
+}
+
+// RetryBlocker returns a blocker of any key or range of a reservation. If there is none, a retry that uses the same keys
+// conflicts only with transactions that are older and arrive later.
+func (t *Table) RetryBlocker(r *Reservation) Blocker {
+	s := search{priority: r.owner.Priority}
+	for _, q := range r.queues {
+		if blocker := t.keyBlocker(s, q.key, q.accessOf(*q.entryOf(r))); blocker.Found() {
+			return blocker
+		}
+	}
+	for _, scanned := range r.ranges {
+		if blocker := rangeBlocker(s, t.leases, scanned); blocker.Found() {
+			return blocker
+		}
+	}
+	return Blocker{}
+}
+
+// CommitBlocker returns an older transaction that a commit would force to retry: one that reads what the commit writes,
+// or an overtaken one that writes what the commit reads. The owner need not have a reservation.
+func (t *Table) CommitBlocker(owner Owner, commit *txn.Transaction) (blocker Blocker) {
+	s := search{priority: owner.Priority, anonymous: owner.Kind == Anonymous, overtakenOnly: true}
+	for i := 0; i < len(commit.Writes) && !blocker.Found(); i++ {
+		blocker = t.keyBlocker(s, commit.Writes[i].OID, writes)
+	}
+	if len(t.overtaken) == 0 {
+		return blocker
+	}
+	for i := 0; i < len(commit.Reads) && !blocker.Found(); i++ {
+		blocker = t.keyBlocker(s, commit.Reads[i].OID, reads)
+	}
+	for i := 0; i < len(commit.Conditions) && !blocker.Found(); i++ {
+		blocker = t.keyBlocker(s, commit.Conditions[i].OID, reads)
+	}
+	for i := 0; i < len(commit.Ranges) && !blocker.Found(); i++ {
+		blocker = rangeBlocker(s, t.overtaken, commit.Ranges[i].Range)
+	}
+	return blocker
+}
+
+// SnapshotBlocker returns an overtaken writer of one of the keys, or of a key in the range if that is not nil.
+func (t *Table) SnapshotBlocker(keys []string, scanned *txn.Range) (blocker Blocker) {
+	if len(t.overtaken) == 0 {
+		return Blocker{}
+	}
+	s := search{priority: Priority{Start: math.MaxUint64, Claim: math.MaxUint64}, overtakenOnly: true}
+	if scanned != nil {
+		blocker = rangeBlocker(s, t.overtaken, *scanned)
+	}
+	for i := 0; i < len(keys) && !blocker.Found(); i++ {
+		blocker = t.keyBlocker(s, keys[i], reads)
+	}
+	return blocker
+}

@@ -1,0 +1,425 @@
+// Package waitqueue orders the transactions that contend for the keys of one shard.
+//
+// A transaction holds a Reservation: an entry in the wait queue of each of its keys, and the ranges that it scans. Two
+// reservations conflict if one reads what the other writes. A transaction is blocked only by conflicting reservations
+// with an earlier Priority. All shards see the same priorities, so waits cannot form a cycle, and the oldest transaction
+// is never blocked.
+//
+// Reservations only schedule requests. Validation ignores them, so a lost or wrong reservation costs at most a retry.
+//
+// A Table is a state machine without a clock, lock or I/O. It must be used by one goroutine at a time.
+package waitqueue
+
+import (
+	"cmp"
+	"container/heap"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/viewline/viewline/txn"
+)
+
+// Priority is a transaction's position in every wait queue. The earlier one goes first.
+type Priority struct {
+	Start txn.Timestamp // when the transaction began
+	Claim uint64        // breaks ties
+}
+
+func (p Priority) compare(other Priority) int {
+	return cmp.Or(cmp.Compare(p.Start, other.Start), cmp.Compare(p.Claim, other.Claim))
+}
+
+// ID identifies a reservation. It includes the session, so a client cannot name the reservation of another.
+type ID struct{ Session, Claim uint64 }
+
+// Kind says where the priority of a reservation comes from.
+type Kind uint8
+
+const (
+	// Declared means that the client sends the priority with every request.
+	Declared Kind = iota
+	// Inferred means that the shard chose the priority. The table remembers it after the lease has expired.
+	Inferred
+	// Anonymous means that the client does not identify its retries. Such transactions do not block each other, because
+	// they back off instead of waiting, which would leave the key idle.
+	Anonymous
+)
+
+// Owner describes the transaction that a reservation belongs to.
+type Owner struct {
+	ID       ID
+	User     string // "" if the cluster has no users; only the total limit applies then
+	Priority Priority
+	Kind     Kind
+}
+
+// Limits bounds a Table. A key or range that would exceed a limit is not reserved.
+type Limits struct {
+	// Bytes limits the estimated memory of all reservations, and UserBytes that of one user's.
+	Bytes, UserBytes int
+	// Hold limits how long renewals can keep a reservation that is not blocked itself.
+	Hold time.Duration
+}
+
+// The charges against Limits, in addition to the lengths of keys. A range costs more than its memory, because every
+// write is compared with every reserved range.
+const (
+	reservationBytes = 256
+	entryBytes       = 128
+	rangeBytes       = 32 << 10
+)
+
+// Stats describes a Table. Expired and Refused only increase.
+type Stats struct {
+	Reservations, Queues, Waiting, Bytes int
+	Expired                              uint64 // leases that expired
+	Refused                              uint64 // reservations, keys and ranges that exceeded a limit
+}
+
+// Table holds the wait queues of a shard. Create it with New.
+type Table struct {
+	limits       Limits
+	reservations map[ID]*Reservation
+	leases       leaseHeap // all reservations
+	queues       map[string]*queue
+	prepared     map[txn.TxnID]*Reservation // the suspended reservations
+	scanners     []*Reservation             // those with ranges
+	overtaken    []*Reservation             // see SetOvertaken
+	waiting      map[uint64]*Reservation    // the blocker of each waiter
+	released     []uint64                   // see TakeReleased
+
+	bytes            int
+	userBytes        map[string]int
+	expired, refused uint64
+}
+
+// Reservation is a transaction's entry in the wait queues of its keys. It lasts for all runs of the transaction. It must
+// not be passed to its Table after it has ended; Get then returns nil.
+type Reservation struct {
+	owner   Owner
+	queues  []*queue
+	first   [2]*queue // initial storage of queues
+	ranges  []txn.Range
+	bytes   int
+	waiters []uint64
+
+	attempt   txn.Attempt // see Suspend
+	suspended bool
+	overtaken bool
+
+	created, blocked, expires time.Time // blocked is when it last had to wait, or else created
+	index                     int       // in Table.leases
+}
+
+// Priority returns the priority of the reservation.
+func (r *Reservation) Priority() Priority { return r.owner.Priority }
+
+// Created returns when the reservation was opened.
+func (r *Reservation) Created() time.Time { return r.created }
+
+// New returns an empty Table.
+func New(limits Limits) *Table {
+	return &Table{
+		limits: limits, reservations: map[ID]*Reservation{}, queues: map[string]*queue{}, prepared: map[txn.TxnID]*Reservation{},
+		waiting: map[uint64]*Reservation{}, userBytes: map[string]int{},
+	}
+}
+
+// Stats returns the sizes and counters of the table.
+func (t *Table) Stats() Stats {
+	return Stats{Reservations: len(t.leases), Queues: len(t.queues), Waiting: len(t.waiting), Bytes: t.bytes, Expired: t.expired, Refused: t.refused}
+}
+
+// Empty reports whether there are no reservations.
+func (t *Table) Empty() bool { return len(t.leases) == 0 }
+
+// Get returns a reservation, or nil.
+func (t *Table) Get(id ID) *Reservation { return t.reservations[id] }
+
+// HasQueue reports whether any transaction has reserved a key.
+func (t *Table) HasQueue(key string) bool { return t.queues[key] != nil }
+
+// Open returns the active reservation of a transaction with a new lease, or nil at a limit. It creates the reservation
+// if there is none with the owner's priority.
+func (t *Table) Open(owner Owner, now time.Time, lease time.Duration) *Reservation {
+	r := t.reservations[owner.ID]
+	if r != nil && r.owner.Priority != owner.Priority {
+		t.Release(r)
+		r = nil
+	}
+	if r == nil {
+		r = &Reservation{owner: owner, created: now, blocked: now, expires: now.Add(lease)}
+		if r.queues = r.first[:0]; !t.charge(r, reservationBytes) {
+			return nil
+		}
+		t.reservations[owner.ID] = r
+		heap.Push(&t.leases, r)
+	}
+	t.reactivate(r)
+	t.Renew(r, now, lease)
+	return r
+}
+
+// Renew replaces the lease of a reservation.
+func (t *Table) Renew(r *Reservation, now time.Time, lease time.Duration) {
+	r.expires = now.Add(min(lease, t.limits.Hold-now.Sub(r.blocked)))
+	heap.Fix(&t.leases, r.index)
+}
+
+// charge adds to the memory of a reservation, unless that exceeds a limit.
+func (t *Table) charge(r *Reservation, bytes int) bool {
+	user := r.owner.User
+	if bytes > 0 && (t.bytes+bytes > t.limits.Bytes || user != "" && t.userBytes[user]+bytes > t.limits.UserBytes) {
+		t.refused++
+		return false
+	}
+	t.bytes, r.bytes = t.bytes+bytes, r.bytes+bytes
+	if user != "" {
+		if t.userBytes[user] += bytes; t.userBytes[user] == 0 {
+			delete(t.userBytes, user)
+		}
+	}
+	return true
+}
+
+// AddRead reserves a key that a transaction is about to read. Until Declare, the transaction is expected to write the
+// key too, unless the last transaction that read the key did not.
+func (t *Table) AddRead(r *Reservation, key string) {
+	if e := t.entry(r, key); e != nil && e.access&reads == 0 {
+		e.access |= reads | predicted
+	}
+}
+
+// AddRange reserves a range that a transaction scans.
+func (t *Table) AddRange(r *Reservation, scanned txn.Range) {
+	covers := func(other txn.Range) bool {
+		return other.From <= scanned.From && (other.To == "" || scanned.To != "" && scanned.To <= other.To)
+	}
+	if slices.ContainsFunc(r.ranges, covers) || !t.charge(r, rangeBytes) {
+		return
+	}
+	if len(r.ranges) == 0 {
+		t.scanners = append(t.scanners, r)
+	}
+	r.ranges = append(r.ranges, txn.Range{From: strings.Clone(scanned.From), To: strings.Clone(scanned.To)})
+}
+
+// Declare replaces the keys and ranges of a reservation with those of a commit request.
+func (t *Table) Declare(r *Reservation, commit *txn.Transaction) {
+	for _, q := range r.queues {
+		q.entryOf(r).access = 0
+	}
+	add := func(key string, a access) {
+		if e := t.entry(r, key); e != nil {
+			e.access |= a
+		}
+	}
+	for i := range commit.Reads {
+		add(commit.Reads[i].OID, reads)
+	}
+	for i := range commit.Conditions {
+		add(commit.Conditions[i].OID, reads)
+	}
+	for i := range commit.Writes {
+		add(commit.Writes[i].OID, writes)
+	}
+	t.removeEntries(r, func(q *queue) bool { return q.entryOf(r).access == 0 })
+	t.removeRanges(r)
+	for i := range commit.Ranges {
+		t.AddRange(r, commit.Ranges[i].Range)
+	}
+	t.wake(r)
+}
+
+// Observe updates the predictions of AddRead from a commit request, whether or not its transaction has a reservation.
+func (t *Table) Observe(commit *txn.Transaction) {
+	for i := range commit.Reads {
+		q := t.queues[commit.Reads[i].OID]
+		if q == nil {
+			continue
+		}
+		_, written := slices.BinarySearchFunc(commit.Writes, q.key, func(w txn.WriteEntry, key string) int { return strings.Compare(w.OID, key) })
+		if !written && !q.readOnly {
+			for _, e := range q.entries {
+				t.wake(e.reservation)
+			}
+		}
+		q.readOnly = !written
+	}
+}
+
+// SetOvertaken marks a reservation whose writes were rejected because of a read with a later timestamp. While it is
+// marked, it also blocks readers that have no reservation, so that its next attempt succeeds.
+func (t *Table) SetOvertaken(r *Reservation, overtaken bool) {
+	switch {
+	case overtaken == r.overtaken:
+	case overtaken:
+		t.overtaken = append(t.overtaken, r)
+	default:
+		t.overtaken = without(t.overtaken, r)
+		t.wake(r)
+	}
+	r.overtaken = overtaken
+}
+
+// Suspend is called when an attempt of a multi-shard transaction has been admitted. The reservation keeps its position
+// in case the attempt aborts, but blocks nothing until then.
+func (t *Table) Suspend(r *Reservation, attempt txn.Attempt) {
+	t.reactivate(r)
+	t.reactivate(t.prepared[attempt.ID]) // from an earlier session of the same client
+	r.attempt, r.suspended, t.prepared[attempt.ID] = attempt, true, r
+	t.wake(r)
+}
+
+// Decide releases the suspended reservation of an attempt that has committed, or reactivates that of one that has aborted.
+func (t *Table) Decide(attempt txn.Attempt, committed bool) {
+	switch r := t.prepared[attempt.ID]; {
+	case r == nil || r.attempt.Number != attempt.Number:
+	case committed:
+		t.Release(r)
+	default:
+		t.reactivate(r)
+	}
+}
+
+func (t *Table) reactivate(r *Reservation) {
+	if r != nil && r.suspended {
+		r.suspended = false
+		delete(t.prepared, r.attempt.ID)
+	}
+}
+
+// Release ends a reservation, which may be nil.
+func (t *Table) Release(r *Reservation) {
+	if r == nil {
+		return
+	}
+	t.vacate(r)
+	t.charge(r, -r.bytes)
+	heap.Remove(&t.leases, r.index)
+	delete(t.reservations, r.owner.ID)
+}
+
+// vacate removes a reservation from all queues.
+func (t *Table) vacate(r *Reservation) {
+	t.reactivate(r)
+	t.SetOvertaken(r, false)
+	t.removeEntries(r, func(*queue) bool { return true })
+	t.removeRanges(r)
+	t.wake(r)
+}
+
+func (t *Table) removeRanges(r *Reservation) {
+	if len(r.ranges) > 0 {
+		t.charge(r, -rangeBytes*len(r.ranges))
+		r.ranges, t.scanners = nil, without(t.scanners, r)
+	}
+}
+
+// ReleaseSession ends the reservations of a session.
+func (t *Table) ReleaseSession(session uint64) {
+	for _, r := range slices.Clone(t.leases) {
+		if r.owner.ID.Session == session {
+			t.Release(r)
+		}
+	}
+}
+
+// ReleaseAll ends all reservations.
+func (t *Table) ReleaseAll() {
+	for !t.Empty() {
+		t.Release(t.leases[len(t.leases)-1])
+	}
+}
+
+// NextExpiry returns when Expire must be called next. The table must not be empty.
+func (t *Table) NextExpiry() time.Time { return t.leases[0].expires }
+
+// Expire ends the reservations whose leases have expired. One with an Inferred priority loses its keys, but remains
+// until Limits.Hold has passed, so that the transaction's retry gets the same priority.
+func (t *Table) Expire(now time.Time) {
+	for !t.Empty() && !t.NextExpiry().After(now) {
+		r := t.leases[0]
+		if r.owner.Kind != Anonymous && len(r.queues)+len(r.ranges) > 0 {
+			t.expired++
+		}
+		if r.owner.Kind == Inferred && now.Sub(r.blocked) < t.limits.Hold {
+			t.vacate(r)
+			t.Renew(r, now, t.limits.Hold)
+		} else {
+			t.Release(r)
+		}
+	}
+}
+
+// Wait registers a request, by an id that is not in use, to wait until its blocker changes. TakeReleased then returns the
+// id, and the request must look for a blocker again. own is the request's reservation, or nil.
+func (t *Table) Wait(id uint64, own, blocker *Reservation, now time.Time) {
+	if own != nil {
+		own.blocked = now
+	}
+	t.waiting[id], blocker.waiters = blocker, append(blocker.waiters, id)
+}
+
+// DropWait cancels the wait of an id.
+func (t *Table) DropWait(id uint64) {
+	if blocker := t.waiting[id]; blocker != nil {
+		blocker.waiters = without(blocker.waiters, id)
+		delete(t.waiting, id)
+	} else {
+		t.released = without(t.released, id)
+	}
+}
+
+// TakeReleased returns the next id whose wait has ended. Call it after every change of the table, until it returns false.
+func (t *Table) TakeReleased() (id uint64, ok bool) {
+	if len(t.released) == 0 {
+		return 0, false
+	}
+	id, t.released = t.released[0], t.released[1:]
+	return id, true
+}
+
+func (t *Table) wake(r *Reservation) {
+	for _, id := range r.waiters {
+		delete(t.waiting, id)
+	}
+	t.released, r.waiters = append(t.released, r.waiters...), r.waiters[:0]
+}
+
+func without[T comparable](list []T, element T) []T {
+	if i := slices.Index(list, element); i >= 0 {
+		return slices.Delete(list, i, i+1)
+	}
+	return list
+}
+
+// leaseHeap orders reservations by the expiry of their leases.
+type leaseHeap []*Reservation
+
+// Len implements heap.Interface.
+func (h leaseHeap) Len() int { return len(h) }
+
+// Less implements heap.Interface.
+func (h leaseHeap) Less(i, j int) bool { return h[i].expires.Before(h[j].expires) }
+
+// Swap implements heap.Interface.
+func (h leaseHeap) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].index, h[j].index = i, j
+}
+
+// Push implements heap.Interface.
+func (h *leaseHeap) Push(r any) {
+	r.(*Reservation).index = len(*h)
+	*h = append(*h, r.(*Reservation))
+}
+
+// Pop implements heap.Interface.
+func (h *leaseHeap) Pop() any {
+	last := len(*h) - 1
+	r := (*h)[last]
+	(*h)[last], *h = nil, (*h)[:last]
+	return r
+}

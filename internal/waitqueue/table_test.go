@@ -1,0 +1,251 @@
+package waitqueue
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/txn"
+)
+
+const lease = time.Second
+
+func start() time.Time { return time.Unix(1000, 0) }
+
+func newTable() *Table { return New(Limits{Bytes: 1 << 20, UserBytes: 1 << 19, Hold: time.Minute}) }
+
+// ownerOf returns a transaction whose claim and priority are n.
+func ownerOf(n int) Owner {
+	return Owner{ID: ID{Claim: uint64(n)}, Priority: Priority{Start: txn.Timestamp(n)}}
+}
+
+// commitOf parses accesses such as "r:a w:b c:d s:a-c": a read, a write, a condition and a scan.
+func commitOf(accesses string) *txn.Transaction {
+	commit := &txn.Transaction{}
+	for field := range strings.FieldsSeq(accesses) {
+		switch kind, key, _ := strings.Cut(field, ":"); kind {
+		case "r":
+			commit.Reads = append(commit.Reads, txn.ReadEntry{OID: key})
+		case "w":
+			commit.Writes = append(commit.Writes, txn.WriteEntry{OID: key})
+		case "c":
+			commit.Conditions = append(commit.Conditions, txn.Condition{OID: key})
+		default:
+			from, to, _ := strings.Cut(key, "-")
+			commit.Ranges = append(commit.Ranges, txn.RangeEntry{Range: txn.Range{From: from, To: to}})
+		}
+	}
+	return commit
+}
+
+func declare(table *Table, owner Owner, accesses string) *Reservation {
+	r := table.Open(owner, start(), lease)
+	table.Declare(r, commitOf(accesses))
+	return r
+}
+
+func takeAll(table *Table) (ids []uint64) {
+	for id, ok := table.TakeReleased(); ok; id, ok = table.TakeReleased() {
+		ids = append(ids, id)
+	}
+	return ids
+}
+
+func TestConflicts(t *testing.T) {
+	for _, c := range []struct {
+		older, younger string
+		// Whether the younger one is blocked before a retry, at its commit, and at its commit if the older one is overtaken.
+		retry, commit, overtaken bool
+	}{
+		{"r:a", "r:a", false, false, false},
+		{"w:a", "w:a", false, false, false},
+		{"r:a w:a", "r:b w:b", false, false, false},
+		{"r:a", "w:a", true, true, true},
+		{"c:a", "w:a", true, true, true},
+		{"s:a-c", "w:b", true, true, true},
+		{"s:a-", "w:z", true, true, true},
+		{"s:a-c", "w:c", false, false, false},
+		{"s:a-c", "s:a-c r:b", false, false, false},
+		{"w:a", "r:a", true, false, true},
+		{"w:a", "c:a", true, false, true},
+		{"w:b", "s:a-c", true, false, true},
+		{"w:c", "s:a-c", false, false, false},
+	} {
+		t.Run(c.older+" before "+c.younger, func(t *testing.T) {
+			table := newTable()
+			younger, older := declare(table, ownerOf(2), c.younger), declare(table, ownerOf(1), c.older)
+			require.False(t, table.RetryBlocker(older).Found() || table.CommitBlocker(ownerOf(1), commitOf(c.older)).Found())
+			require.Equal(t, c.retry, table.RetryBlocker(younger).Reservation == older)
+			require.Equal(t, c.commit, table.CommitBlocker(ownerOf(2), commitOf(c.younger)).Found())
+			table.SetOvertaken(older, true)
+			require.Equal(t, c.overtaken, table.CommitBlocker(ownerOf(2), commitOf(c.younger)).Found())
+		})
+	}
+}
+
+func TestHandoverResumesOnlyTheNextWaiter(t *testing.T) {
+	table, keys := newTable(), []string{"a"}
+	var all []*Reservation
+	for n := 1; n <= 4; n++ {
+		r := table.Open(ownerOf(n), start(), lease)
+		table.AddRead(r, "a")
+		if all = append(all, r); n > 1 {
+			table.Wait(uint64(n), r, table.ReadBlocker(r, keys).Reservation, start())
+		}
+	}
+	attempt := txn.Attempt{Number: 2}
+	table.Suspend(all[0], attempt)
+	require.Equal(t, []uint64{2}, takeAll(table))
+	require.False(t, table.ReadBlocker(all[1], keys).Found())
+
+	table.Decide(txn.Attempt{Number: 1}, false)
+	require.False(t, table.ReadBlocker(all[1], keys).Found(), "that was an earlier attempt")
+	table.Decide(attempt, false)
+	require.Equal(t, Blocker{all[0], "a"}, table.ReadBlocker(all[1], keys))
+
+	table.Suspend(all[0], attempt)
+	table.Decide(attempt, true)
+	require.Nil(t, table.Get(ownerOf(1).ID))
+	table.DropWait(4)
+	table.ReleaseAll()
+	require.Equal(t, []uint64{3}, takeAll(table))
+}
+
+func TestAnonymousTransactionsDoNotBlockEachOther(t *testing.T) {
+	table, older, younger := newTable(), ownerOf(1), ownerOf(2)
+	older.Kind = Anonymous
+	declare(table, older, "r:a w:a")
+	require.True(t, table.CommitBlocker(younger, commitOf("w:a")).Found())
+	younger.Kind = Anonymous
+	require.False(t, table.CommitBlocker(younger, commitOf("w:a")).Found())
+}
+
+func TestInferredPriorityOutlivesItsLease(t *testing.T) {
+	table, inferred := newTable(), ownerOf(1)
+	inferred.Kind = Inferred
+	declare(table, inferred, "r:a")
+	declare(table, ownerOf(2), "r:a")
+	table.Expire(start().Add(lease - 1))
+	require.True(t, table.HasQueue("a"))
+	table.Expire(start().Add(lease))
+	require.Equal(t, Stats{Reservations: 1, Bytes: reservationBytes, Expired: 2}, table.Stats())
+	require.Equal(t, inferred.Priority, table.Get(inferred.ID).Priority())
+	table.Expire(start().Add(time.Minute))
+	require.True(t, table.Empty())
+}
+
+func TestOnlyWaitingExtendsTheHoldLimit(t *testing.T) {
+	table := newTable()
+	holder, waiter := declare(table, ownerOf(1), "r:a"), declare(table, ownerOf(2), "w:a")
+	late := start().Add(time.Minute - 1)
+	table.Wait(1, waiter, holder, late)
+	table.Renew(holder, late, lease)
+	table.Renew(waiter, late, lease)
+	table.Expire(late.Add(1))
+	require.Equal(t, []*Reservation{nil, waiter}, []*Reservation{table.Get(ownerOf(1).ID), table.Get(ownerOf(2).ID)})
+}
+
+func TestLimits(t *testing.T) {
+	table := newTable()
+	fill := func(n int, user string) int {
+		owner, before := ownerOf(n), table.Stats()
+		owner.User = user
+		r := table.Open(owner, start(), lease)
+		for i := 0; r != nil && table.Stats().Refused == before.Refused; i++ {
+			table.AddRead(r, fmt.Sprint(n, "/", i))
+		}
+		return table.Stats().Bytes - before.Bytes
+	}
+	require.InDelta(t, 1<<19, fill(1, "alice"), 200)
+	require.Zero(t, fill(2, "alice"))
+	require.InDelta(t, 1<<19, fill(3, ""), 400)
+	require.Zero(t, fill(4, "bob"), "the total is exhausted")
+	table.Release(table.Get(ownerOf(1).ID))
+	require.InDelta(t, 1<<19, fill(5, "bob"), 400)
+}
+
+// Under random operations the table stays consistent, blockers are older than those they block, and no waiter misses the
+// change that unblocks it.
+func TestRandomOperations(t *testing.T) {
+	for seed := range uint64(testutil.Size(30, 600)) {
+		random, table, now := rand.New(rand.NewPCG(seed, 1)), New(Limits{Bytes: 100 << 10, UserBytes: 40 << 10, Hold: 5 * lease}), start()
+		waits := map[uint64]*Reservation{}
+		for id := range uint64(400) {
+			now = now.Add(lease / 30)
+			mutate(random, table, now)
+			for _, released := range takeAll(table) {
+				require.Contains(t, waits, released)
+				delete(waits, released)
+			}
+			for id, r := range waits {
+				if r != table.Get(r.owner.ID) {
+					table.DropWait(id)
+					delete(waits, id)
+					continue
+				}
+				blocker := table.waiting[id]
+				require.True(t, blocker == table.Get(blocker.owner.ID) && !blocker.suspended, "seed %d", seed)
+			}
+			if !table.Empty() {
+				r := table.leases[random.IntN(len(table.leases))]
+				blocker := table.RetryBlocker(r)
+				require.Equal(t, slices.ContainsFunc(table.leases, func(other *Reservation) bool { return blocks(other, r) }), blocker.Found(), "seed %d", seed)
+				if blocker.Found() {
+					require.True(t, blocks(blocker.Reservation, r), "seed %d", seed)
+					table.Wait(id, r, blocker.Reservation, now)
+					waits[id] = r
+				}
+			}
+		}
+		table.ReleaseAll()
+		require.Len(t, takeAll(table), len(waits))
+		require.Equal(t, Stats{Expired: table.expired, Refused: table.refused}, table.Stats(), "seed %d", seed)
+		require.Zero(t, len(table.userBytes)+len(table.prepared)+len(table.scanners)+len(table.overtaken)+len(table.reservations), "seed %d", seed)
+	}
+}
+
+func mutate(random *rand.Rand, table *Table, now time.Time) {
+	key := func() string { return string(rune('a' + random.IntN(5))) }
+	owner := ownerOf(1 + random.IntN(8))
+	owner.ID.Session, owner.Kind = random.Uint64N(2), Kind(random.IntN(2))
+	owner.User = fmt.Sprint(owner.ID.Session)
+	owner.Priority.Start += txn.Timestamp(random.IntN(20) / 19)
+	attempt := txn.Attempt{ID: txn.TxnID{Sequence: owner.ID.Claim}, Number: 1}
+	commit := commitOf(fmt.Sprintf("%c:%s w:%s", "rcs"[random.IntN(3)], key(), key()))
+	switch r := table.Open(owner, now, lease); {
+	case r == nil:
+	case random.IntN(50) == 0:
+		table.ReleaseSession(owner.ID.Session)
+	default:
+		[]func(){
+			func() { table.AddRead(r, key()) },
+			func() { table.AddRange(r, txn.Range{From: key()}) },
+			func() { table.Declare(r, commit) },
+			func() { table.Observe(commit) },
+			func() { table.SetOvertaken(r, random.IntN(2) == 0) },
+			func() { table.Suspend(r, attempt) },
+			func() {
+				table.Decide(txn.Attempt{ID: txn.TxnID{Sequence: random.Uint64N(8)}, Number: 1}, random.IntN(2) == 0)
+			},
+			func() { table.Release(r) },
+			func() { table.Expire(now) },
+		}[random.IntN(9)]()
+	}
+}
+
+// blocks is the definition of a blocker, without the indexes.
+func blocks(a, b *Reservation) bool {
+	readsWriteOf := func(reader, writer *Reservation) bool {
+		return slices.ContainsFunc(writer.queues, func(q *queue) bool {
+			return q.accessOf(*q.entryOf(writer))&writes != 0 && (slices.Contains(reader.queues, q) && q.entryOf(reader).access&reads != 0 ||
+				slices.ContainsFunc(reader.ranges, func(r txn.Range) bool { return r.Contains(q.key) }))
+		})
+	}
+	return !a.suspended && a.owner.Priority.compare(b.owner.Priority) < 0 && (readsWriteOf(a, b) || readsWriteOf(b, a))
+}

@@ -1,0 +1,485 @@
+package shardserver
+
+import (
+	"fmt"
+	"hash/fnv"
+	"time"
+
+	"github.com/viewline/viewline/internal/waitqueue"
+	"github.com/viewline/viewline/internal/wire"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/txn"
+)
+
+// This file drives the wait queues of package waitqueue: it decides which requests reserve keys, with which priority and
+// lease, and what a blocked request does. ARCHITECTURE.md, "Hot keys", has the protocol.
+
+const (
+	// A lease lasts leaseMin from the last request of its transaction, plus what the clerk asks for, up to leaseMax.
+	leaseMin, leaseMax = 200 * time.Millisecond, 10 * time.Second
+	// anonymousLease is the lease after a response to a client without a claim, which may never retry.
+	anonymousLease = 5 * time.Millisecond
+	// queueTimeout limits the wait of one request, so that its clerk can renew its leases at other shards in time.
+	queueTimeout = leaseMin / 2
+	// priorityWindow is how far a priority may be from the present. It bounds the delay that a wrong one can cause.
+	priorityWindow = 30 * time.Second
+	// recentWrite is how long after a write the readers of a key reserve it.
+	recentWrite = time.Second
+	// The limits of the memory of all reservations, and of one user's.
+	reservedBytesMax, userReservedBytesMax = 32 << 20, 8 << 20
+	// newestBytesMax limits the size of the current values that are returned with a rejection.
+	newestBytesMax = 1 << 20
+)
+
+// waitQueues connects a waitqueue.Table to the event loop.
+type waitQueues struct {
+	*waitqueue.Table
+	server   *Server
+	waiters  map[uint64]*waiter
+	lastID   uint64 // the last key used in waiters
+	expiry   timer
+	resuming bool // guards resume against reentry
+}
+
+func newWaitQueues(s *Server) *waitQueues {
+	q := &waitQueues{server: s, waiters: map[uint64]*waiter{}, Table: waitqueue.New(waitqueue.Limits{
+		Bytes: reservedBytesMax, UserBytes: userReservedBytesMax, Hold: priorityWindow,
+	})}
+	q.expiry.fire = func() {
+		q.Expire(s.loop.Now())
+		q.resume()
+	}
+	return q
+}
+
+// resume continues the requests whose blockers have changed, and schedules the next expiry. Every step that changes the
+// table must call it; responding to a request does.
+func (q *waitQueues) resume() {
+	if q.resuming {
+		return
+	}
+	q.resuming = true
+	for id, ok := q.TakeReleased(); ok; id, ok = q.TakeReleased() {
+		w := q.waiters[id]
+		delete(q.waiters, id)
+		w.wake()
+	}
+	q.resuming = false
+	if !q.Empty() {
+		q.server.setTimer(&q.expiry, q.NextExpiry())
+	}
+}
+
+// EndSession releases the reservations of a session that has ended. See HandleFrom.
+func (s *Server) EndSession(session uint64) {
+	s.loop.Step(func() {
+		s.queues.ReleaseSession(session)
+		s.queues.resume()
+	})
+}
+
+// isPlausible reports whether a priority is within priorityWindow of the present. The timestamps of an idle shard are old,
+// so the upper limit also uses the clock.
+func (s *Server) isPlausible(priority txn.Timestamp) bool {
+	window, observed := uint64(priorityWindow.Milliseconds()), s.primary.MaxObserved()
+	if priority == 0 || priority < observed.Before(window) {
+		return false
+	}
+	return priority.Before(window) <= observed || priority.Before(window).Millis() <= uint64(max(s.loop.Now().UnixMilli(), 0))
+}
+
+// contender is the part of a request that concerns the wait queues.
+type contender struct {
+	*call
+	claim uint64 // identifies the transaction across its runs; 0 if the client sent none
+	// owner is valid once enqueued is set. Its ID has claim 0 if the request may not reserve anything.
+	owner    waitqueue.Owner
+	enqueued bool
+	queuedAt time.Time // when the request was first blocked, or zero
+}
+
+// identify sets the owner, and reports whether the request has a priority: its own, or that of its reservation.
+func (c *contender) identify() (hasPriority bool) {
+	c.enqueued = true
+	c.owner = waitqueue.Owner{User: c.caller.User, Priority: waitqueue.Priority{Start: c.priority, Claim: c.claim}}
+	if !c.caller.ReadOnly {
+		c.owner.ID = waitqueue.ID{Session: c.caller.Session, Claim: c.claim}
+	}
+	own := c.reservation()
+	if c.server.isPlausible(c.priority) {
+		if own != nil && own.Priority() != c.owner.Priority { // renewing it with its old priority could cause a deadlock
+			c.server.queues.Release(own)
+		}
+		return true
+	}
+	if own == nil || own.Priority() != c.owner.Priority { // an equal one was plausible when the reservation began
+		c.owner.Kind = waitqueue.Inferred
+	}
+	if own != nil {
+		c.owner.Priority = own.Priority()
+	}
+	return own != nil
+}
+
+// reservation returns the reservation of the request's transaction, or nil.
+func (c *contender) reservation() *waitqueue.Reservation { return c.server.queues.Get(c.owner.ID) }
+
+// open returns the reservation with a new lease, and creates it if necessary. It returns nil if the request may not have one.
+func (c *contender) open() *waitqueue.Reservation {
+	if c.owner.ID.Claim == 0 || c.server.servingTerm() == nil {
+		return nil
+	}
+	return c.server.queues.Open(c.owner, c.server.loop.Now(), c.lease())
+}
+
+// lease returns the duration of the request's lease. An older clerk asks for no extension, so its lease grows with its age.
+func (c *contender) lease() time.Duration {
+	extension := c.leaseExtension
+	if c.priority == 0 && c.claim != 0 {
+		if own := c.reservation(); own != nil {
+			extension = 2 * c.server.loop.Now().Sub(own.Created())
+		}
+	}
+	return min(leaseMin+extension, leaseMax)
+}
+
+// renew restarts the lease before a response, and reports whether there is a reservation for the clerk to use.
+func (c *contender) renew() (reserved bool) {
+	own, lease := c.reservation(), anonymousLease
+	if own == nil {
+		return false
+	}
+	if c.claim != 0 {
+		lease = c.lease()
+	}
+	c.server.queues.Renew(own, c.server.loop.Now(), lease)
+	return c.claim != 0
+}
+
+// await suspends the request until its blocker changes or queueTimeout has passed, and then calls resume. It returns false
+// instead if the request has used up that time, or too many are waiting.
+func (c *contender) await(blocker waitqueue.Blocker, resume func()) bool {
+	s, q, now := c.server, c.server.queues, c.server.loop.Now()
+	if c.queuedAt.IsZero() {
+		c.queuedAt = now
+		s.counters.queued++
+		s.hot.waits(now, []string{blocker.Key})
+	}
+	until := c.queuedAt.Add(queueTimeout)
+	if !c.deadline.IsZero() { // leave time to respond
+		until = c.queuedAt.Add(min(queueTimeout, c.deadline.Sub(c.queuedAt)/2))
+	}
+	if !now.Before(until) || len(q.waiters) >= s.options.WaitsMax {
+		return false
+	}
+	q.lastID++
+	id, w := q.lastID, &waiter{call: c.call, resume: resume}
+	q.waiters[id] = w
+	q.Wait(id, c.reservation(), blocker.Reservation, now)
+	w.cancel = func() {
+		q.DropWait(id)
+		delete(q.waiters, id)
+		w.wake()
+	}
+	w.cancelAt(until)
+	q.resume()
+	return true
+}
+
+// replyBlocked tells the clerk that its request is still blocked, so that it renews its other leases and asks again.
+//
+// A priority that this shard inferred may order two transactions differently than another shard does. Such a request
+// fails instead: its retry renews only this lease, so a deadlock ends when the other one expires.
+func (c *contender) replyBlocked(response *pb.Response) {
+	s := c.server
+	switch {
+	case len(s.queues.waiters) >= s.options.WaitsMax:
+		(&waiter{call: c.call, reason: waitReservation}).reject()
+	case c.owner.Kind != waitqueue.Declared:
+		s.counters.readsReturned++
+		c.fail(pb.Code_CODE_DEADLINE, "the request timed out in the wait queue of a hot key")
+	default:
+		s.counters.readsReturned++
+		response.Reserved, response.Blocked = c.renew(), true
+		c.reply(response)
+	}
+}
+
+// waitsInQueue reports whether a read for update is blocked by an older transaction. If so, awaitWriters is called again, or
+// the read has its response.
+func (r *readCall) waitsInQueue() bool {
+	s := r.server
+	if r.claim == 0 {
+		return false
+	}
+	if !r.enqueued {
+		r.reserveKeys()
+	}
+	own := r.reservation()
+	if own == nil {
+		return false
+	}
+	blocker := s.queues.ReadBlocker(own, r.oids)
+	if !blocker.Found() {
+		return false
+	}
+	if r.queuedAt.IsZero() {
+		s.timestamps.prefetch()
+	}
+	if !r.await(blocker, r.awaitWriters) {
+		r.replyBlocked(&pb.Response{Body: &pb.Response_Read{Read: &pb.ReadResponse{}}})
+	}
+	return true
+}
+
+// reserveKeys reserves the keys of a read that are likely to be contended: all of them in a retry, and otherwise those
+// that have a queue or were written recently.
+func (r *readCall) reserveKeys() {
+	s := r.server
+	if !r.identify() {
+		return
+	}
+	own := r.reservation()
+	if own != nil {
+		own = r.reopen()
+	}
+	recent := s.primary.MaxObserved().Before(uint64(recentWrite.Milliseconds()))
+	for _, oid := range r.oids {
+		if !r.isRetry() && !s.queues.HasQueue(oid) && s.primary.LastWrite(oid) <= recent {
+			continue
+		}
+		if own == nil {
+			if own = r.open(); own == nil {
+				return
+			}
+		}
+		s.queues.AddRead(own, oid)
+	}
+}
+
+// isRetry reports whether the transaction has had a conflict. The priority of an older clerk is inferred only after one.
+func (c *contender) isRetry() bool { return c.retry || c.owner.Kind == waitqueue.Inferred }
+
+// reopen is open for a transaction that runs its function, and so has no attempt that readers could overtake.
+func (c *contender) reopen() *waitqueue.Reservation {
+	own := c.open()
+	if own != nil {
+		c.server.queues.SetOvertaken(own, false)
+	}
+	return own
+}
+
+// reserveRange reserves the range that a page of a retry's scan covers. In a first run, it only renews the lease.
+func (r *readCall) reserveRange(covered txn.Range) (reserved bool) {
+	if r.claim != 0 && r.identify() && r.isRetry() {
+		if own := r.reopen(); own != nil {
+			r.server.queues.AddRange(own, covered)
+		}
+	}
+	return r.renew()
+}
+
+// yieldsToWriter reports whether a snapshot read waits for a writer that such reads have overtaken. If so, bindTerm is called
+// again.
+func (r *readCall) yieldsToWriter() bool {
+	var scanned *txn.Range
+	if r.scan != nil {
+		scanned = &r.scan.Range
+	}
+	blocker := r.server.queues.SnapshotBlocker(r.oids, scanned)
+	return blocker.Found() && r.await(blocker, r.bindTerm)
+}
+
+// needsTimestamp reports whether a read that was queued must still wait for a commit timestamp. If so, finish is called
+// again when it arrives. Piggybacking the timestamp saves the clerk a coordinator round trip while other transactions
+// wait for its commit. A prefetched timestamp is usually available; it must be above the keys' writes and reads.
+func (r *readCall) needsTimestamp() bool {
+	s := r.server
+	if r.kind != forUpdate || r.queuedAt.IsZero() || r.timestamped {
+		return false
+	}
+	r.timestamped = true
+	above := txn.Timestamp(0)
+	for _, oid := range r.oids {
+		above = max(above, s.primary.LastWrite(oid), s.primary.LastRead(oid))
+	}
+	if r.commitTS = s.timestamps.takePrefetched(above, r.queuedAt); r.commitTS != 0 {
+		return false
+	}
+	s.timestamps.fetch(func(ts txn.Timestamp, _ error) {
+		if r.commitTS = ts; !r.failIfExpired() {
+			r.finish()
+		}
+	})
+	return true
+}
+
+// waitsInQueue reports whether a commit is blocked by an older transaction. If so, proceed is called again, or the commit
+// has been rejected. A multi-shard transaction never waits: it may be prepared at a shard where the older one waits for it.
+func (p *prepareCall) waitsInQueue() bool {
+	s := p.server
+	if !p.enqueued {
+		p.enqueue()
+	}
+	if s.queues.Empty() {
+		return false
+	}
+	blocker := s.queues.CommitBlocker(p.owner, p.txn)
+	if !blocker.Found() {
+		return false
+	}
+	p.reserve()
+	// The reads of an older clerk have not waited, so they will probably be stale.
+	worthWaiting := p.onePhase && (p.owner.Kind != waitqueue.Inferred || len(p.txn.Reads) == 0)
+	if !worthWaiting || !p.await(blocker, p.proceed) {
+		p.refuse(txn.Verdict{
+			Status: txn.StatusRefused, Reason: txn.ConflictWithPrepared, Attempt: p.txn.Attempt, Shard: s.options.Shard, OIDs: []string{blocker.Key},
+		})
+	}
+	return true
+}
+
+// enqueue determines the priority of a commit, and updates the queues with its keys. Without a priority of its own, a
+// transaction is as old as its first attempt, which all its shards have seen. One without a claim cannot wait before it
+// reads, so it counts as one lease older.
+func (p *prepareCall) enqueue() {
+	s := p.server
+	if !p.identify() {
+		p.owner.Priority.Start = max(p.txn.TS, s.primary.MaxObserved().Before(uint64(priorityWindow.Milliseconds())))
+	}
+	if p.claim == 0 {
+		p.owner.Kind, p.owner.Priority.Start = waitqueue.Anonymous, p.owner.Priority.Start.Before(uint64(leaseMin.Milliseconds()))
+		if !p.caller.ReadOnly {
+			p.owner.ID.Claim = claimFor(p.txn)
+		}
+	}
+	// If another shard rejects the transaction, its retry needs the inferred priority and the ranges here too.
+	if p.reservation() != nil || !p.onePhase && (p.owner.Kind == waitqueue.Inferred || len(p.txn.Ranges) > 0) {
+		p.reserve()
+	}
+	if !s.queues.Empty() {
+		s.queues.Observe(p.txn)
+	}
+}
+
+// claimFor derives a claim for a transaction whose client sends none. A retry gets the same one if the smallest key that
+// it reads is the same.
+func claimFor(t *txn.Transaction) uint64 {
+	if len(t.Reads) == 0 { // it cannot be rejected for a stale read
+		return 0
+	}
+	hash := fnv.New64a()
+	hash.Write(t.ID.Clerk[:])
+	hash.Write([]byte(t.Reads[0].OID))
+	return hash.Sum64()
+}
+
+// reserve reserves the keys and ranges of a commit. It does so only once, because a request that has waited may outlive
+// its transaction.
+func (p *prepareCall) reserve() {
+	if p.reserved {
+		return
+	}
+	p.reserved = true
+	if own := p.open(); own != nil {
+		p.server.queues.Declare(own, p.txn)
+	}
+}
+
+// leaveQueues lets the next transactions proceed after a commit has been admitted.
+func (p *prepareCall) leaveQueues() {
+	switch own := p.reservation(); {
+	case own == nil:
+	case p.onePhase:
+		p.server.queues.Release(own)
+	default:
+		p.server.queues.Suspend(own, p.txn.Attempt)
+		p.renew()
+	}
+}
+
+// reserveForRetry updates the reservation of a rejected commit, and describes it in the response.
+func (p *prepareCall) reserveForRetry(reason txn.Reason, response *pb.Response) {
+	q := p.server.queues
+	conflict := reason == txn.StaleRead || reason == txn.ConflictWithPrepared
+	switch {
+	case conflict || reason == txn.ReadByLater:
+		p.reserve()
+		if own := p.reservation(); own != nil {
+			q.SetOvertaken(own, !conflict)
+		}
+	case !reason.Retimeable() && p.onePhase:
+		q.Release(p.reservation())
+	}
+	if response.Reserved = p.renew(); response.GetReserved() && conflict && p.onePhase && !q.RetryBlocker(p.reservation()).Found() {
+		response.Newest = p.newest()
+	}
+}
+
+// waitsForDecisions reports whether the transaction waits for the decisions of prepared transactions that write keys it
+// has read. They have lower timestamps, so such waits cannot form a cycle.
+func (p *prepareCall) waitsForDecisions(verdict txn.Verdict) bool {
+	s := p.server
+	if verdict.Reason != txn.ConflictWithPrepared || p.claim == 0 || p.awaitedDecisions {
+		return false
+	}
+	p.awaitedDecisions = true
+	p.reserve()
+	s.hot.waits(s.loop.Now(), verdict.OIDs)
+	p.awaitNewest(s.primary.UndecidedBelow(verdict.OIDs, p.txn.TS), max(s.options.ReadWait, min(p.lease()/2, 2*queueTimeout)), p.proceed)
+	return true
+}
+
+// newest returns the current values of the keys that the transaction read, or nil if they are too large.
+func (p *prepareCall) newest() *pb.ReadResponse {
+	values, size := make([]*pb.Value, len(p.txn.Reads)), 0
+	for i := range p.txn.Reads {
+		value := p.readForUpdate(p.txn.Reads[i].OID)
+		if size += len(value.Value); size > newestBytesMax {
+			return nil
+		}
+		values[i] = valueOf(value)
+	}
+	return &pb.ReadResponse{Values: values, At: uint64(p.server.primary.ProposedOp())}
+}
+
+// reserveCall is a Reserve request in progress.
+type reserveCall struct {
+	contender
+	action pb.ReserveAction
+}
+
+func (c *call) parseReserve(request *pb.ReserveRequest) (*reserveCall, error) {
+	r := &reserveCall{contender: contender{call: c, claim: request.GetClaim()}, action: request.GetAction()}
+	if r.claim == 0 || r.action < pb.ReserveAction_RESERVE_ACTION_RENEW || r.action > pb.ReserveAction_RESERVE_ACTION_RELEASE {
+		return nil, fmt.Errorf("%w: a reserve request needs a claim and a known action, but has %d and %d", wire.ErrMalformed, r.claim, r.action)
+	}
+	return r, nil
+}
+
+func (r *reserveCall) begin() {
+	if r.identify(); r.action == pb.ReserveAction_RESERVE_ACTION_RELEASE {
+		r.server.queues.Release(r.reservation())
+	} else if r.action == pb.ReserveAction_RESERVE_ACTION_WAIT && r.reservation() != nil {
+		r.reopen()
+	}
+	r.finish()
+}
+
+// finish responds, or first waits for the blockers of the reservation.
+func (r *reserveCall) finish() {
+	var blocker waitqueue.Blocker
+	if own := r.reservation(); own != nil && r.action == pb.ReserveAction_RESERVE_ACTION_WAIT {
+		blocker = r.server.queues.RetryBlocker(own)
+	}
+	if blocker.Found() && r.await(blocker, r.finish) {
+		return
+	}
+	response := &pb.Response{Body: &pb.Response_Reserve{Reserve: &pb.ReserveResponse{}}}
+	if blocker.Found() {
+		r.replyBlocked(response)
+		return
+	}
+	response.Reserved = r.renew()
+	r.reply(response)
+}

@@ -1,0 +1,522 @@
+package shardserver
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+
+	"github.com/viewline/viewline/internal/service"
+	"github.com/viewline/viewline/internal/waitqueue"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/txn"
+)
+
+// run is a call of Update that appends a letter to a key of shard 1. Without a priority it is that of an older clerk.
+type run struct {
+	c        *cluster
+	s        *sequence
+	caller   service.Caller
+	oid      string
+	claim    uint64
+	priority txn.Timestamp
+	lease    time.Duration
+	value    *pb.Value
+	at       uint64
+	ts       txn.Timestamp // from the shard, or 0
+}
+
+func (r *run) send(request *pb.Request) *pending {
+	request.Priority, request.LeaseMillis = uint64(r.priority), uint32(r.lease.Milliseconds())
+	p := &pending{}
+	r.c.shards[1].primary().HandleFrom(r.caller, request, time.Time{}, p.respond)
+	return p
+}
+
+func (r *run) read() *pending {
+	request := readRequest(pb.ReadMode_READ_MODE_UPDATE, r.oid)
+	request.GetRead().Claim = r.claim
+	return r.send(request)
+}
+
+func (r *run) got(response *pb.ReadResponse) {
+	r.value, r.at, r.ts = response.GetValues()[0], response.GetAt(), txn.Timestamp(response.GetTimestamp())
+}
+
+// mustRead reads the key, and requires that the read does not wait.
+func (r *run) mustRead(t *testing.T) *pb.Response {
+	t.Helper()
+	read := r.read()
+	require.True(t, read.done(), "the read waits")
+	r.got(read.await(t).GetRead())
+	return read.await(t)
+}
+
+func (r *run) transaction(letter string, shards ...txn.ShardID) *txn.Transaction {
+	ts := r.ts
+	if r.ts = 0; ts == 0 {
+		ts = r.c.newTimestamp()
+	}
+	t := r.s.transaction(ts, shards, string(r.value.GetValue())+letter, r.oid)
+	t.Reads = []txn.ReadEntry{{
+		OID: r.oid, Version: txn.Timestamp(r.value.GetVersion()), At: txn.OpNumber(r.at), Shard: 1, Print: r.value.GetPrint(), Printed: r.priority != 0,
+	}}
+	return t
+}
+
+func (r *run) request(letter string) *pb.Request {
+	request := onePhaseRequest(r.transaction(letter, 1))
+	request.GetCommitOnePhase().Claim = r.claim
+	return request
+}
+
+func (r *run) commit(letter string) *pending { return r.send(r.request(letter)) }
+
+func (r *run) mustCommit(t *testing.T, letter string) {
+	t.Helper()
+	requireStatus(t, txn.StatusCommitted, txn.ReasonNone, r.commit(letter).await(t))
+}
+
+func (r *run) prepare(letter string) (*pending, txn.Attempt) {
+	transaction := r.transaction(letter, 1, 2)
+	request := prepareRequest(transaction)
+	request.GetPrepareTxn().Claim = r.claim
+	return r.send(request), transaction.Attempt
+}
+
+func (r *run) reserve(action pb.ReserveAction) *pending {
+	return r.send(&pb.Request{Body: &pb.Request_Reserve{Reserve: &pb.ReserveRequest{Claim: r.claim, Action: action}}})
+}
+
+// newRuns writes the value "0", and returns runs for that key, the oldest first.
+func newRuns(t *testing.T, c *cluster, count int) []*run {
+	t.Helper()
+	s := &sequence{}
+	s.put(t, c, 1, c.key(1, 0), "0")
+	runs := make([]*run, count)
+	for i := range runs {
+		runs[i] = &run{c: c, s: s, oid: c.key(1, 0), claim: uint64(i + 1), priority: c.newTimestamp()}
+	}
+	return runs
+}
+
+// contenders returns runs of an older clerk that have all read the value "0".
+func contenders(t *testing.T, c *cluster, count int) []*run {
+	t.Helper()
+	runs := newRuns(t, c, count)
+	for _, r := range runs {
+		r.priority = 0
+		r.mustRead(t)
+	}
+	return runs
+}
+
+// withCluster runs a scenario, and checks that it leaves nothing in the queues.
+func withCluster(t *testing.T, play func(t *testing.T, c *cluster)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, 3, func(o *Options) { withNewestFormat(o); o.TerminateEarlyAfter = -1 })
+		defer c.close()
+		play(t, c)
+		pass(priorityWindow + time.Second)
+		server := c.shards[1].primary()
+		left := inStep(server, server.queues.Stats)
+		require.Equal(t, waitqueue.Stats{Expired: left.Expired, Refused: left.Refused}, left)
+		require.Zero(t, inStep(server, func() int64 { return server.requestBytes }))
+	})
+}
+
+// Reads of a recently written key are served one at a time, by age and not by arrival, each with a commit timestamp.
+func TestReadsAreServedByAge(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		runs := newRuns(t, c, 4)
+		require.True(t, runs[0].mustRead(t).GetReserved())
+		reads := []*pending{3: runs[3].read(), 1: runs[1].read(), 2: runs[2].read()}
+		for i, letter := range []string{"a", "b", "c"} {
+			require.False(t, reads[i+1].done())
+			runs[i].mustCommit(t, letter)
+			runs[i+1].got(reads[i+1].await(t).GetRead())
+			require.Greater(t, runs[i+1].ts, txn.Timestamp(runs[i+1].value.GetVersion()))
+		}
+		require.Equal(t, "0abc", string(runs[3].value.GetValue()))
+	})
+}
+
+func TestColdKeysAreNotReserved(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		runs := newRuns(t, c, 2)
+		pass(2 * recentWrite)
+		runs[0].s.put(t, c, 1, c.key(1, 1), "")
+		require.False(t, runs[0].mustRead(t).GetReserved())
+		require.False(t, runs[1].mustRead(t).GetReserved())
+
+		runs[0].mustCommit(t, "a")
+		rejection := runs[1].commit("b").await(t)
+		requireStatus(t, txn.StatusRefused, txn.StaleRead, rejection)
+		require.True(t, rejection.GetReserved())
+		runs[1].got(rejection.GetNewest())
+		require.Equal(t, "0a", string(runs[1].value.GetValue()))
+		runs[1].mustCommit(t, "b")
+	})
+}
+
+// An older transaction does not wait for a younger one. The younger one's commit waits, or is rejected if it has several shards.
+func TestOlderTransactionGoesFirst(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		runs := newRuns(t, c, 3)
+		for _, r := range slices.Backward(runs) {
+			r.mustRead(t)
+		}
+		onePhase := runs[1].commit("b")
+		prepare, _ := runs[2].prepare("c")
+		require.False(t, onePhase.done())
+		require.True(t, prepare.done())
+		requireStatus(t, txn.StatusRefused, txn.ConflictWithPrepared, prepare.await(t))
+		require.True(t, prepare.await(t).GetReserved())
+		retry := runs[2].reserve(pb.ReserveAction_RESERVE_ACTION_WAIT)
+
+		runs[0].mustCommit(t, "a")
+		requireStatus(t, txn.StatusRefused, txn.ReadByLater, onePhase.await(t))
+		runs[1].got(runs[1].commit("b").await(t).GetNewest())
+		require.False(t, retry.done())
+		runs[1].mustCommit(t, "b")
+		require.False(t, retry.await(t).GetBlocked())
+		requireValue(t, "0ab", runs[2].mustRead(t))
+	})
+}
+
+// The next transaction reads the writes of an admitted prepare, but commits only if that transaction does.
+func TestReadOfUndecidedWrite(t *testing.T) {
+	for _, commits := range []bool{true, false} {
+		withCluster(t, func(t *testing.T, c *cluster) {
+			server, runs := c.shards[1].primary(), newRuns(t, c, 2)
+			runs[0].mustRead(t)
+			read := runs[1].read()
+			prepare, attempt := runs[0].prepare("a")
+			requireStatus(t, txn.StatusPrepared, txn.ReasonNone, prepare.await(t))
+			requireValue(t, "0a", read.await(t))
+			runs[1].got(read.await(t).GetRead())
+			commit := runs[1].commit("b")
+			require.False(t, commit.done())
+			if commits {
+				ask(t, server, commitRequest(attempt))
+				requireStatus(t, txn.StatusCommitted, txn.ReasonNone, commit.await(t))
+				return
+			}
+			ask(t, server, abortRequest(attempt))
+			require.False(t, commit.done(), "the aborted transaction is first again")
+			requireValue(t, "0", runs[0].mustRead(t))
+			runs[0].reserve(pb.ReserveAction_RESERVE_ACTION_RELEASE)
+			requireStatus(t, txn.StatusRefused, txn.StaleRead, commit.await(t))
+		})
+	}
+}
+
+// A blocked read returns in time for its clerk to renew its leases, and keeps its position.
+func TestBlockedReadKeepsItsPosition(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		runs := newRuns(t, c, 3)
+		runs[0].lease = time.Second
+		runs[0].mustRead(t)
+		first, second := runs[1].read(), runs[2].read()
+		pass(queueTimeout)
+		require.True(t, first.done() && first.await(t).GetBlocked() && second.await(t).GetBlocked())
+		second = runs[2].read()
+		runs[0].mustCommit(t, "a")
+		require.False(t, second.done())
+		requireValue(t, "0a", runs[1].mustRead(t))
+	})
+}
+
+// waitUntilServed repeats a read while it is blocked, and returns how long that took.
+func waitUntilServed(t *testing.T, r *run, meanwhile func()) time.Duration {
+	t.Helper()
+	began := time.Now()
+	for r.read().await(t).GetBlocked() {
+		meanwhile()
+	}
+	return time.Since(began)
+}
+
+func TestReservationEnds(t *testing.T) {
+	renew := func(r *run) { r.reserve(pb.ReserveAction_RESERVE_ACTION_RENEW) }
+	for name, c := range map[string]struct {
+		lease     time.Duration
+		meanwhile func(holder *run)
+		lasts     time.Duration
+	}{
+		"default lease":    {0, func(*run) {}, leaseMin},
+		"longer lease":     {time.Second, func(*run) {}, leaseMin + time.Second},
+		"longest lease":    {time.Hour, func(*run) {}, leaseMax},
+		"renewed always":   {0, renew, priorityWindow},
+		"released":         {time.Second, func(r *run) { r.reserve(pb.ReserveAction_RESERVE_ACTION_RELEASE) }, queueTimeout},
+		"session ended":    {time.Second, func(r *run) { r.c.shards[1].primary().EndSession(r.caller.Session) }, queueTimeout},
+		"priority changed": {time.Second, func(r *run) { r.priority = r.c.newTimestamp(); renew(r) }, queueTimeout},
+		"released by another session": {time.Second, func(r *run) {
+			(&run{c: r.c, claim: r.claim, priority: r.priority}).reserve(pb.ReserveAction_RESERVE_ACTION_RELEASE)
+		}, leaseMin + time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCluster(t, func(t *testing.T, cluster *cluster) {
+				runs := newRuns(t, cluster, 2)
+				runs[0].lease, runs[0].caller.Session = c.lease, 7
+				runs[0].mustRead(t)
+				require.InDelta(t, c.lasts, waitUntilServed(t, runs[1], func() { c.meanwhile(runs[0]) }), float64(5*time.Millisecond))
+			})
+		})
+	}
+}
+
+// A transaction with an absurd priority is ordered by the timestamp of its first attempt.
+func TestImplausiblePriorityIsIgnored(t *testing.T) {
+	for _, wrong := range []func(now txn.Timestamp) txn.Timestamp{
+		func(txn.Timestamp) txn.Timestamp { return 1 },
+		func(now txn.Timestamp) txn.Timestamp { return now.Before(31_000) },
+		func(now txn.Timestamp) txn.Timestamp { return now + txn.TimestampAt(31_000) },
+		func(txn.Timestamp) txn.Timestamp { return math.MaxUint64 },
+	} {
+		withCluster(t, func(t *testing.T, c *cluster) {
+			runs := newRuns(t, c, 3)
+			before, faulty, after := runs[0], runs[1], runs[2]
+			faulty.priority = wrong(faulty.priority)
+			before.mustRead(t)
+			require.False(t, faulty.mustRead(t).GetReserved())
+			requireStatus(t, txn.StatusRefused, txn.ConflictWithPrepared, faulty.commit("b").await(t))
+			after.priority = c.newTimestamp()
+			second, third := faulty.read(), after.read()
+			before.mustCommit(t, "a")
+			faulty.got(second.await(t).GetRead())
+			require.False(t, third.done())
+			faulty.mustCommit(t, "b")
+			requireValue(t, "0ab", third.await(t))
+		})
+	}
+}
+
+func TestReadOnlyUserReservesNothing(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		runs := newRuns(t, c, 3)
+		reader := runs[0]
+		reader.caller = service.Caller{User: "reader", ReadOnly: true}
+		require.False(t, reader.mustRead(t).GetReserved())
+		runs[1].mustRead(t)
+		runs[1].mustCommit(t, "a")
+		for _, claim := range []uint64{0, reader.claim} {
+			stale := reader.transaction("", 1)
+			stale.Writes = nil
+			request := onePhaseRequest(stale)
+			request.GetCommitOnePhase().Claim = claim
+			rejection := reader.send(request).await(t)
+			requireStatus(t, txn.StatusRefused, txn.StaleRead, rejection)
+			require.False(t, rejection.GetReserved())
+			require.True(t, inStep(c.shards[1].primary(), c.shards[1].primary().queues.Empty))
+		}
+	})
+}
+
+// A user at the limit reserves no more keys, and does not affect the reservations of other users.
+func TestLimitOfReservationsPerUser(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		server, runs := c.shards[1].primary(), newRuns(t, c, 2)
+		for i := range 300 {
+			request := scanRequest(&pb.ScanRequest{From: []byte("x"), To: []byte("y"), Claim: uint64(100 + i)})
+			request.Retry = true
+			(&run{c: c, caller: service.Caller{User: "greedy"}, priority: c.newTimestamp()}).send(request).await(t)
+		}
+		stats := inStep(server, server.queues.Stats)
+		require.InDelta(t, 8<<20, stats.Bytes, 32<<10)
+		require.NotZero(t, stats.Refused)
+		runs[0].caller.User = "other"
+		require.True(t, runs[0].mustRead(t).GetReserved())
+		require.False(t, runs[1].read().done())
+	})
+}
+
+// After a snapshot has caused a writer's rejection, later snapshots and scans wait for its next attempt, but not for long.
+func TestSnapshotsYieldToOvertakenWriter(t *testing.T) {
+	for _, retries := range []bool{true, false} {
+		withCluster(t, func(t *testing.T, c *cluster) {
+			server, writer := c.shards[1].primary(), newRuns(t, c, 1)[0]
+			writer.mustRead(t)
+			writer.ts = c.newTimestamp()
+			ask(t, server, snapshotRequest(c.newTimestamp(), writer.oid))
+			requireStatus(t, txn.StatusRefused, txn.ReadByLater, writer.commit("a").await(t))
+			writer.ts = c.newTimestamp()
+			snapshot := begin(server, snapshotRequest(c.newTimestamp(), writer.oid), time.Time{})
+			scan := begin(server, scanRequest(&pb.ScanRequest{Timestamp: uint64(c.newTimestamp())}), time.Time{})
+			require.False(t, snapshot.done() || scan.done())
+			want := "0"
+			if retries {
+				writer.mustCommit(t, "a")
+				want = "0a"
+			}
+			pass(queueTimeout)
+			require.True(t, snapshot.done() && scan.done())
+			requireValue(t, want, snapshot.await(t))
+			require.Equal(t, want, string(requirePage(t, scan.await(t), writer.oid).GetValues()[0].GetValue()))
+		})
+	}
+}
+
+// An older clerk asks for no lease, so the shard extends it with each conflict, even if the previous one has expired.
+func TestSlowFunctionOfOlderClerk(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		slow := contenders(t, c, 1)[0]
+		for runs := 1; ; runs++ {
+			pass(700 * time.Millisecond)
+			other := &run{c: c, s: slow.s, oid: slow.oid, claim: uint64(100 + runs), priority: c.newTimestamp()}
+			if read := other.read(); read.done() {
+				other.got(read.await(t).GetRead())
+				other.mustCommit(t, "-")
+			}
+			response := slow.commit("a").await(t)
+			if response.GetVerdict().GetStatus() == pb.Status_STATUS_COMMITTED {
+				return
+			}
+			require.Less(t, runs, 3)
+			slow.got(response.GetNewest())
+		}
+	})
+}
+
+// A client without claims gets a short reservation and a head start, since it backs off and may never retry.
+func TestClientWithoutClaims(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		runs := contenders(t, c, 3)
+		runs[1].claim, runs[2].priority = 0, c.newTimestamp()
+		runs[0].mustCommit(t, "a")
+		rejection := runs[1].commit("b").await(t)
+		requireStatus(t, txn.StatusRefused, txn.StaleRead, rejection)
+		require.True(t, rejection.GetNewest() == nil && !rejection.GetReserved())
+		read := runs[2].read()
+		require.False(t, read.done())
+		pass(anonymousLease)
+		require.True(t, read.done())
+	})
+}
+
+// Queued requests are redirected to the new primary.
+func TestReservationsEndWithTheTerm(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		runs := newRuns(t, c, 3)
+		runs[1].mustRead(t)
+		runs[0].mustRead(t)
+		commit, read := runs[1].commit("b"), runs[2].read()
+		require.False(t, commit.done() || read.done())
+		group := c.shards[1].group
+		group.elect(group.members[1])
+		requireCode(t, pb.Code_CODE_NOT_PRIMARY, commit.await(t))
+		requireCode(t, pb.Code_CODE_NOT_PRIMARY, read.await(t))
+	})
+}
+
+// Once a commit has shown that the readers of a key do not write it, they no longer wait for each other.
+func TestReadersDoNotWaitForEachOther(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		runs := newRuns(t, c, 4)
+		runs[0].mustRead(t)
+		reads := []*pending{runs[1].read(), runs[2].read(), runs[3].read()}
+		reader := runs[0].transaction("", 1)
+		reader.Writes[0].OID = c.key(1, 1)
+		request := onePhaseRequest(reader)
+		request.GetCommitOnePhase().Claim = runs[0].claim
+		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, runs[0].send(request).await(t))
+		for _, read := range reads {
+			require.True(t, read.done())
+		}
+	})
+}
+
+func TestMalformedRequestsInQueue(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		runs := newRuns(t, c, 1)
+		runs[0].mustRead(t)
+		requireCode(t, pb.Code_CODE_INVALID_ARGUMENT, runs[0].reserve(17).await(t))
+		twice := onePhaseRequest(runs[0].s.transaction(c.newTimestamp(), []txn.ShardID{1}, "", runs[0].oid, runs[0].oid))
+		twice.GetCommitOnePhase().Claim = runs[0].claim
+		response := runs[0].send(twice).await(t)
+		require.True(t, response.GetError() != nil || response.GetVerdict().GetStatus() == pb.Status_STATUS_REFUSED, "%v", response)
+	})
+}
+
+// commitWithEarlyTimestamp leaves a timestamp in the pool, commits another transaction, and then queues a read.
+func commitWithEarlyTimestamp(t *testing.T, c *cluster) (wrong string) {
+	server, runs := c.shards[1].primary(), newRuns(t, c, 2)
+	runs[0].mustRead(t)
+	server.loop.Step(server.timestamps.prefetch)
+	pass(time.Millisecond)
+	finished := runs[0].s.put(t, c, 1, c.key(1, 1), "before the function began")
+	read := runs[1].read()
+	require.False(t, read.done())
+	runs[0].reserve(pb.ReserveAction_RESERVE_ACTION_RELEASE)
+	runs[1].got(read.await(t).GetRead())
+	ts := runs[1].ts
+	runs[1].mustCommit(t, "a")
+	if ts < finished {
+		return fmt.Sprintf("a transaction committed at %d, but began after one that committed at %d", ts, finished)
+	}
+	return ""
+}
+
+// However a request that waits for an in-doubt transaction ends, it no longer blocks the queue afterwards.
+func TestFinishedRequestLeavesQueue(t *testing.T) {
+	for _, waits := range []int{1, 100} { // the wait budget is exhausted; the deadline passes
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 2, 1, func(o *Options) { o.TerminateEarlyAfter, o.InDoubtAge, o.WaitsMax = -1, time.Hour, waits })
+			defer c.close()
+			server, runs := c.shards[1].primary(), contenders(t, c, 3)
+			doubt := prepared(t, c, runs[0].s, 0)
+			soon := func() time.Time { return time.Now().Add(5 * time.Millisecond) }
+			other := begin(server, readRequest(latestMode, runs[0].oid), soon())
+			refused := []*pending{begin(server, runs[0].request("a"), soon()), begin(server, runs[1].request("b"), soon())}
+			read := readRequest(pb.ReadMode_READ_MODE_UPDATE, runs[0].oid)
+			read.GetRead().Claim = 7
+			refused = append(refused, begin(server, read, soon()))
+			for _, p := range append(refused, other) {
+				require.NotEqual(t, pb.Status_STATUS_COMMITTED, p.await(t).GetVerdict().GetStatus())
+			}
+			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commitRequest(doubt.Attempt)))
+			pass(2 * time.Second)
+			require.Zero(t, inStep(server, func() int { return server.queues.Stats().Queues }))
+		})
+	}
+}
+
+// The cost of resuming queued transactions is linear in their size, not quadratic.
+func TestQueueCostIsLinearInTransactionSize(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		server, s := c.shards[1].primary(), &sequence{}
+		oids := make([]string, txn.KeysMax)
+		for i := range oids {
+			oids[i] = fmt.Sprintf("many-%05d", i)
+		}
+		oids = slices.DeleteFunc(oids, func(oid string) bool { return !server.state.Owns(oid) })
+		used := processorTime(t)
+		var all []*pending
+		for i := range 6 {
+			large := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "", oids...)
+			if i == 0 { // it is refused, and claims them all
+				large.Reads = []txn.ReadEntry{{OID: oids[0], Version: 1, Shard: 1}}
+			}
+			request := onePhaseRequest(large)
+			request.GetCommitOnePhase().Claim = uint64(i + 1)
+			all = append(all, begin(server, request, time.Time{}))
+		}
+		for _, p := range all {
+			require.NotNil(t, p.await(t).GetVerdict())
+		}
+		used = processorTime(t) - used
+		require.Less(t, used, 3*time.Second)
+	})
+}
+
+func processorTime(t *testing.T) time.Duration {
+	var usage unix.Rusage
+	require.NoError(t, unix.Getrusage(unix.RUSAGE_SELF, &usage))
+	return time.Duration(usage.Utime.Nano())
+}
