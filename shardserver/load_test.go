@@ -85,7 +85,7 @@ func benchmarkLoad(b *testing.B, puts int) {
 	cpu, written := processUsage(b)
 	b.ReportMetric(float64(cpu-cpuBefore)/float64(b.N), "cpu-ns/key")
 	b.ReportMetric(float64(written-writtenBefore)/float64(b.N), "disk-B/key")
-	b.ReportMetric(float64(replica.Status().Counters["checkpoint_bytes"])/float64(logBytes), "checkpoint-B/log-B")
+	b.ReportMetric(float64(replica.Measure().Values["checkpoint_bytes"])/float64(logBytes), "checkpoint-B/log-B")
 	b.ReportMetric(float64(heapBytes()>>20), "heap-MiB")
 	runtime.KeepAlive(server)
 }

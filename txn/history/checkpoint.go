@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/tidwall/btree"
 
@@ -188,10 +187,10 @@ func (c *snapshotData) eachObject(fn func(*object) bool) {
 	sorted := make([]orderEntry, 0, len(c.objects.all)*pageItems)
 	for number := range uint32(cap(sorted)) {
 		if oid := c.objects.at(number).oid; oid != "" {
-			sorted = append(sorted, orderEntry{oid: oid, number: number})
+			sorted = append(sorted, newOrderEntry(oid, number))
 		}
 	}
-	slices.SortFunc(sorted, func(a, b orderEntry) int { return strings.Compare(a.oid, b.oid) })
+	slices.SortFunc(sorted, orderEntry.compare)
 	for _, n := range sorted {
 		if !fn(c.objects.at(n.number)) {
 			return

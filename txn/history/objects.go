@@ -1,7 +1,10 @@
 package history
 
 import (
+	"cmp"
+	"encoding/binary"
 	"slices"
+	"strings"
 
 	"github.com/tidwall/btree"
 
@@ -35,14 +38,34 @@ type objectTable struct {
 // noObject is the number of a key that is not in the table.
 const noObject = ^uint32(0)
 
-// orderEntry is an element of the index of keys in byte order.
+// orderEntry is an element of the index of keys in byte order. It repeats the first 12 bytes of its key, so that most
+// comparisons need not load the key, which in a large index is a cache miss.
 type orderEntry struct {
 	oid    string
+	first  uint64 // bytes 0 to 7, padded with zeros
+	second uint32 // bytes 8 to 11
 	number uint32
 }
 
+func newOrderEntry(oid string, number uint32) orderEntry {
+	var prefix [12]byte
+	copy(prefix[:], oid)
+	return orderEntry{oid: oid, first: binary.BigEndian.Uint64(prefix[:]), second: binary.BigEndian.Uint32(prefix[8:]), number: number}
+}
+
+func (e orderEntry) compare(other orderEntry) int {
+	switch {
+	case e.first != other.first:
+		return cmp.Compare(e.first, other.first)
+	case e.second != other.second:
+		return cmp.Compare(e.second, other.second)
+	default:
+		return strings.Compare(e.oid, other.oid)
+	}
+}
+
 func newObjectTable() *objectTable {
-	return &objectTable{numbers: map[string]uint32{}, order: newTree(func(a, b orderEntry) bool { return a.oid < b.oid })}
+	return &objectTable{numbers: map[string]uint32{}, order: newTree(func(a, b orderEntry) bool { return a.compare(b) < 0 })}
 }
 
 // newTree returns a copy-on-write B-tree. Its items must not be modified.
@@ -81,7 +104,7 @@ func (t *objectTable) add(oid string) uint32 {
 	t.numbers[oid] = number
 	t.keyBytes += int64(len(oid))
 	if t.order != nil {
-		t.order.Set(orderEntry{oid: oid, number: number})
+		t.order.Set(newOrderEntry(oid, number))
 	}
 	t.pages.mutable(number).oid = oid
 	return number
@@ -96,7 +119,7 @@ func (t *objectTable) removeIfUnused(number uint32) {
 	delete(t.numbers, o.oid)
 	t.keyBytes -= int64(len(o.oid))
 	if t.order != nil {
-		t.order.Delete(orderEntry{oid: o.oid})
+		t.order.Delete(newOrderEntry(o.oid, 0))
 	}
 	*t.pages.mutable(number) = object{}
 	t.free = append(t.free, number)

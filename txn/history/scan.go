@@ -111,11 +111,11 @@ func (s *State) eachObjectIn(r txn.Range, reverse bool, fn func(*object) bool) {
 	}
 	switch {
 	case !reverse:
-		s.objects.order.Ascend(orderEntry{oid: r.From}, visit)
+		s.objects.order.Ascend(newOrderEntry(r.From, 0), visit)
 	case r.To == "":
 		s.objects.order.Reverse(visit)
 	default:
-		s.objects.order.Descend(orderEntry{oid: r.To}, visit)
+		s.objects.order.Descend(newOrderEntry(r.To, 0), visit)
 	}
 }
 

@@ -78,6 +78,18 @@ type keyState struct {
 // blockVersions limits the versions in a block, and so the cost of copying one.
 const blockVersions = 32
 
+// roomyVersions is the length from which a block has spare capacity.
+const roomyVersions = 4
+
+// newBlock returns an empty block for n versions. A key that is written often gets a quarter more. Doubling, as append
+// does, would leave half of a busy shard's blocks unused.
+func newBlock(n int) []version {
+	if n >= roomyVersions {
+		n = max(n, min(n+n/4, blockVersions))
+	}
+	return slices.Grow([]version(nil), n)
+}
+
 // block returns a block by its position. The newest one is at len(o.older).
 func (o *object) block(i int) []version {
 	if i == len(o.older) {
@@ -237,6 +249,9 @@ func (o *object) install(v version) (replaced version, added bool) {
 		if len(block) == blockVersions {
 			o.older, block = append(o.older, block), nil
 		}
+		if len(block) == cap(block) && len(block) >= roomyVersions {
+			block = append(newBlock(len(block)+1), block...)
+		}
 		o.newest = append(block, v)
 		return replaced, true
 	}
@@ -327,7 +342,8 @@ func (s *versionStore) compactObject(number uint32) {
 			s.moveExpiry(number, merged.expiry(), 0)
 		}
 	}
-	var left []version
+	above := o.block(block)[pos+1:]
+	left := newBlock(1 + len(above))
 	if compacted, exists := s.compactVersion(merged); exists {
 		compacted.installed = installed // rule: FoldKeepsInstalled
 		s.count++
@@ -336,7 +352,7 @@ func (s *versionStore) compactObject(number uint32) {
 		s.moveExpiry(number, 0, compacted.expiry())
 		left = append(left, compacted)
 	}
-	o.truncate(block, slices.Concat(left, o.block(block)[pos+1:]))
+	o.truncate(block, append(left, above...))
 	s.liveBytes += s.liveBytesOf(o)
 	s.objects.removeIfUnused(number)
 }

@@ -427,3 +427,20 @@ func TestOlderFormatsHaveNoAtomicOps(t *testing.T) {
 	_, admitted := f.admit(reader)
 	require.True(t, admitted)
 }
+
+// TestOrderEntriesCompareLikeTheirKeys covers keys that differ only in padding, and around the end of the prefix.
+func TestOrderEntriesCompareLikeTheirKeys(t *testing.T) {
+	var oids []string
+	for length := range 15 {
+		for _, last := range []string{"", "\x00", "\x00\x00", "a", "\xff"} {
+			oids = append(oids, strings.Repeat("a", length)+last, strings.Repeat("\x00", length)+last)
+		}
+	}
+	for _, a := range oids {
+		for _, b := range oids {
+			if got := newOrderEntry(a, 1).compare(newOrderEntry(b, 2)); got != strings.Compare(a, b) {
+				t.Fatalf("%q compared with %q: %d", a, b, got)
+			}
+		}
+	}
+}
