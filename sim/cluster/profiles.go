@@ -11,7 +11,7 @@ import (
 // which cover events that no other profile does.
 func rareProfiles() []func(*Params) {
 	return []func(*Params){
-		shortLogQueue, longSnapshots, watchedKeys, foldedCachedReads, fullShards, rawWrongShard, lateRequests,
+		shortLogQueue, longSnapshots, watchedKeys, foldedCachedReads, restartsFromFiles, fullShards, rawWrongShard, lateRequests,
 		longOutages, deletesInDoubt, silentClerks, tightHorizons, brokenConnections, rawRetries, rawCache,
 		rawLatestPosition, rawForeignPosition, rawEarlyTimestamp, rawOwnSnapshot, rawSharedTimestamp, rawSlowCommit, rawOldReads,
 	}
@@ -146,6 +146,14 @@ func foldedCachedReads(p *Params) {
 	p.Versions, p.Records = p.Threshold, p.Threshold
 	p.Clerks, p.Callers, p.Calls, p.PauseMax, p.Trouble, p.Patience = 3, 3, 12, 2*time.Second, 12*time.Second, 4*time.Second
 	p.Views, p.Latest, p.Scans, p.ReadOnly, p.Blind = 0, 0, 0, 0, 500
+}
+
+// restartsFromFiles: replicas restart from checkpoints whose base files are rewritten, and some writes are delayed.
+func restartsFromFiles(p *Params) {
+	foldedCachedReads(p)
+	p.CheckpointEvery, p.DamagedFile, p.PauseMax, p.Calls = 5, 300, time.Second, 20
+	p.Replicas, p.FaultEvery, p.AwayMax = [4]int{1, 3, 3, 3}, time.Second, 300*time.Millisecond
+	p.Faults = [faultCount]int{faultCrash: 1}
 }
 
 // staleReads: the replicas of a shard serve stale reads.

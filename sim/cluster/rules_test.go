@@ -96,6 +96,7 @@ func commonMutants() []mutant {
 		{"history.RulePrint", atomicOps, ofHistory(history.RulePrint), 1},
 		{"history.RulePrintOfAll", atomicOps, ofHistory(history.RulePrintOfAll), 285},
 		{"history.RuleFoldKeepsPrint", foldedCachedReads, ofHistory(history.RuleFoldKeepsPrint), 478},
+		{"history.RuleRecentDeltas", restartsFromFiles, ofHistory(history.RuleRecentDeltas), 3},
 		{"history.RuleExpiryOfReader", atomicOps, ofHistory(history.RuleExpiryOfReader), 22},
 		{"history.RuleConditionIsRead", atomicOps, ofHistory(history.RuleConditionIsRead), 134},
 		{"history.RuleWholeTransactions", watchedKeys, ofHistory(history.RuleWholeTransactions), 1},
