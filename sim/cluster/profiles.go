@@ -11,8 +11,8 @@ import (
 // which cover events that no other profile does.
 func rareProfiles() []func(*Params) {
 	return []func(*Params){
-		shortLogQueue, longSnapshots, watchedKeys, foldedCachedReads, restartsFromFiles, fullShards, rawWrongShard, lateRequests,
-		longOutages, deletesInDoubt, silentClerks, tightHorizons, brokenConnections, rawRetries, rawCache,
+		shortLogQueue, longSnapshots, watchedKeys, foldedCachedReads, fullShards, rawWrongShard, lateRequests,
+		longOutages, deletesInDoubt, restartsFromFiles, silentClerks, tightHorizons, brokenConnections, rawRetries, rawCache,
 		rawLatestPosition, rawForeignPosition, rawEarlyTimestamp, rawOwnSnapshot, rawSharedTimestamp, rawSlowCommit, rawOldReads,
 	}
 }
