@@ -78,6 +78,9 @@ func commonMutants() []mutant {
 		{"history.RuleRememberCommit", nil, ofHistory(history.RuleRememberCommit), 30},
 		{"history.RuleEndKeepsCommit", nil, ofHistory(history.RuleEndKeepsCommit), 52},
 		{"history.RuleCommitUntilEnd", forgottenOutcomes, ofHistory(history.RuleCommitUntilEnd), 63},
+		{"history.RuleSealSettled", forgottenOutcomes, ofHistory(history.RuleSealSettled), 31},
+		{"history.RuleSealUnchanged", nil, ofHistory(history.RuleSealUnchanged), 15},
+		{"history.RuleReplaceSealed", nil, ofHistory(history.RuleReplaceSealed), 15},
 		{"history.RuleStampsRaisedAtCommit", nil, ofHistory(history.RuleStampsRaisedAtCommit), 136},
 		{"history.RuleStampsRaisedAtAdmission", nil, ofHistory(history.RuleStampsRaisedAtAdmission), 8},
 
