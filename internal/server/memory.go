@@ -1,15 +1,19 @@
 package server
 
 import (
+	"context"
 	"fmt"
 	"io/fs"
 	"os"
 	"path"
 	"runtime/debug"
+	"runtime/metrics"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
+	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 )
@@ -47,6 +51,34 @@ func SetGoMemoryLimit(configs []*config.NodeConfig) {
 	if memory := processMemoryLimit(os.DirFS("/")); limited && memory > 0 && os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(memory / 5 * 4)
 	}
+}
+
+const (
+	// The heap may grow by gcHeadroom between two collections, but by at least gcPercentMin and at most gcPercentMax percent.
+	gcHeadroom                 = 128 << 20
+	gcPercentMin, gcPercentMax = 50, 100
+	gcPaceInterval             = time.Second
+)
+
+// PaceCollector lowers GOGC while the heap is large, until ctx ends. Most of a large heap is the shards' state, which the default
+// would double. It is for a process that runs only a node, and does nothing if GOGC is set.
+func PaceCollector(ctx context.Context) {
+	if os.Getenv("GOGC") != "" {
+		return
+	}
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	for current := gcPercentMax; env.Sleep(ctx, env.Machine(), gcPaceInterval) == nil; {
+		metrics.Read(live)
+		if percent := gcPercent(live[0].Value.Uint64()); percent != current { // a change stops the world
+			current = percent
+			debug.SetGCPercent(percent)
+		}
+	}
+}
+
+// gcPercent returns the value of GOGC for a live heap, in steps of 10.
+func gcPercent(liveBytes uint64) int {
+	return int(min(max(10*(10*gcHeadroom/max(liveBytes, 1)), gcPercentMin), gcPercentMax))
 }
 
 // processMemoryLimit returns the machine's memory or the process's cgroup limit, whichever is smaller. It returns 0 if neither

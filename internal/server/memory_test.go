@@ -64,3 +64,9 @@ func TestGoMemoryLimitRequiresShardLimit(t *testing.T) {
 		require.Equal(t, memory/5*4, debug.SetMemoryLimit(-1))
 	}
 }
+
+func TestGCPercent(t *testing.T) {
+	for liveMiB, want := range map[uint64]int{0: 100, 128: 100, 160: 80, 256: 50, 100_000: 50} {
+		require.Equal(t, want, gcPercent(liveMiB<<20), "%d MiB", liveMiB)
+	}
+}

@@ -129,6 +129,7 @@ func (a *app) runNode(ctx context.Context, f *nodeFlags, files []string, configs
 	adapting, stop := context.WithCancel(ctx)
 	defer stop()
 	go threads.Adapt(adapting) // a process-wide setting, so it belongs to the command and not to the server
+	go server.PaceCollector(adapting)
 	server.SetGoMemoryLimit(configs)
 	err = server.RunReplicas(ctx, configs, server.NodeOptions{
 		Logger: logger, Insecure: a.Insecure, Version: cli.BuildVersion().Version, RefuseDamage: f.refuseDamage,

@@ -61,6 +61,7 @@ func (a *app) start(ctx context.Context, f *startFlags) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	go threads.Adapt(ctx)
+	go server.PaceCollector(ctx)
 	a.Notice.Start("opening " + f.directory)
 	store, err := server.OpenStandalone(ctx, server.StandaloneOptions{
 		Directory: f.directory, Listen: f.listen, Advertise: f.advertise, Admin: f.admin, ForRestore: f.forRestore,
