@@ -29,75 +29,79 @@ import (
 // metricsDocument lists every metric.
 const metricsDocument = "../docs/METRICS.md"
 
+// The reasons why a metric need not change.
+const (
+	unmovedMoments = "it stands at 0 whenever nothing waits at that moment"
+	unmovedDefects = "it tells of a defect, or of input that no correct program sends"
+	unmovedBounds  = "it tells that a bound is reached, or a fault of the network"
+	unmovedClients = "it tells of clients that give up, or that ask a node which cannot help"
+	unmovedDisks   = "it tells of a disk that went bad, or of an operator's last resort; other tests move it"
+	unmovedLate    = "it takes longer than a test, or something that is not there yet"
+)
+
 // unmoved lists the metrics that need not change in the test below, with the reasons. All others must change.
 func unmoved() map[string]string {
-	moments := "it stands at 0 whenever nothing waits at that moment"
-	defects := "it tells of a defect, or of input that no correct program sends"
-	bounds := "it tells that a bound is reached, or a fault of the network"
-	clients := "it tells of clients that give up, or that ask a node which cannot help"
-	disks := "it tells of a disk that went bad, or of an operator's last resort; other tests move it"
-	late := "it takes longer than a test, or something that is not there yet"
 	still := map[string]string{
-		"viewline_replication_failed":                          defects,
-		"viewline_replication_messages_refused_total":          defects,
-		"viewline_node_answers_repeated_total":                 defects,
-		"viewline_shard_contradictions_total":                  defects,
-		"viewline_shard_invariant_breaks_total":                defects,
-		"viewline_shard_wrong_shard_total":                     defects,
-		"viewline_replication_checkpoint_chunks_refused_total": defects,
-		"viewline_shard_future_timestamps_total":               defects,
-		"viewline_peers_handshakes_refused_total":              defects,
-		"viewline_peers_handshakes_refused_by_peer_total":      defects,
-		"viewline_coordinator_refused_operations_total":        defects,
+		"viewline_replication_failed":                          unmovedDefects,
+		"viewline_replication_messages_refused_total":          unmovedDefects,
+		"viewline_node_answers_repeated_total":                 unmovedDefects,
+		"viewline_shard_contradictions_total":                  unmovedDefects,
+		"viewline_shard_invariant_breaks_total":                unmovedDefects,
+		"viewline_shard_wrong_shard_total":                     unmovedDefects,
+		"viewline_replication_checkpoint_chunks_refused_total": unmovedDefects,
+		"viewline_shard_future_timestamps_total":               unmovedDefects,
+		"viewline_peers_handshakes_refused_total":              unmovedDefects,
+		"viewline_peers_handshakes_refused_by_peer_total":      unmovedDefects,
+		"viewline_coordinator_refused_operations_total":        unmovedDefects,
 
-		"viewline_replication_messages_dropped_total":            bounds,
-		"viewline_replication_overloads_total":                   bounds,
-		"viewline_shard_overloads_total":                         bounds,
-		"viewline_shard_decisions_max":                           bounds,
+		"viewline_replication_messages_dropped_total":            unmovedBounds,
+		"viewline_replication_overloads_total":                   unmovedBounds,
+		"viewline_shard_overloads_total":                         unmovedBounds,
+		"viewline_shard_decisions_max":                           unmovedBounds,
 		"viewline_shard_history_shortened":                       "it needs a shard at its memory limit; see TestOverwritesShortenTheHistory",
-		"viewline_shard_memory_max_bytes":                        bounds,
-		"viewline_node_connections_turned_away_total":            bounds,
-		"viewline_node_sessions_max":                             bounds,
-		"viewline_node_sessions_refused_total":                   bounds,
-		"viewline_replication_checkpoint_fetches_failed_total":   bounds,
-		"viewline_replication_checkpoint_fetch_resumes_total":    bounds,
-		"viewline_replication_checkpoint_fetches_replaced_total": bounds,
+		"viewline_shard_memory_max_bytes":                        unmovedBounds,
+		"viewline_node_connections_turned_away_total":            unmovedBounds,
+		"viewline_node_sessions_max":                             unmovedBounds,
+		"viewline_node_sessions_refused_total":                   unmovedBounds,
+		"viewline_replication_checkpoint_fetches_failed_total":   unmovedBounds,
+		"viewline_replication_checkpoint_fetch_resumes_total":    unmovedBounds,
+		"viewline_replication_checkpoint_fetches_replaced_total": unmovedBounds,
 
-		"viewline_replication_damages_total": disks,
-		"viewline_replication_repairs_total": disks,
-		"viewline_replication_forced":        disks,
+		"viewline_replication_damages_total": unmovedDisks,
+		"viewline_replication_repairs_total": unmovedDisks,
+		"viewline_replication_forced":        unmovedDisks,
 
-		"viewline_shard_deadlines_total":   clients,
-		"viewline_node_refused_total":      clients,
-		"viewline_node_answers_lost_total": clients,
+		"viewline_shard_deadlines_total":   unmovedClients,
+		"viewline_node_refused_total":      unmovedClients,
+		"viewline_node_answers_lost_total": unmovedClients,
 
-		"viewline_shard_held_back_bytes":         late,
-		"viewline_shard_reads_handed_back_total": late,
-		"viewline_coordinator_map_version":       late,
-		"viewline_coordinator_low_marks_total":   late,
-		"viewline_shard_bound_refreshes_total":   late,
-		"viewline_shard_snapshots_too_old_total": late,
+		"viewline_shard_held_back_bytes":         unmovedLate,
+		"viewline_shard_reads_handed_back_total": unmovedLate,
+		"viewline_coordinator_map_version":       unmovedLate,
+		"viewline_coordinator_low_marks_total":   unmovedLate,
+		"viewline_shard_bound_refreshes_total":   unmovedLate,
+		"viewline_shard_snapshots_too_old_total": unmovedLate,
 
-		"viewline_replication_lag_operations":              moments,
-		"viewline_replication_queue_operations":            moments,
-		"viewline_replication_queue_operation_bytes":       moments,
-		"viewline_replication_queue_reads":                 moments,
-		"viewline_replication_queue_messages":              moments,
-		"viewline_replication_queue_message_bytes":         moments,
-		"viewline_replication_transferring":                moments,
-		"viewline_replication_learners":                    moments, // but see membersChange
-		"viewline_replication_checkpoint_fetch_bytes":      moments,
-		"viewline_replication_checkpoint_fetch_done_bytes": moments,
-		"viewline_peers_queue_frames":                      moments,
-		"viewline_peers_queue_bytes":                       moments,
-		"viewline_txns_in_flight":                          moments,
-		"viewline_prepared_txns":                           moments,
-		"viewline_oldest_prepared_seconds":                 moments,
-		"viewline_shard_waiting":                           moments,
-		"viewline_node_answer_bytes":                       moments,
-		"viewline_shard_request_bytes":                     moments,
-		"viewline_coordinator_waiting":                     moments,
-		"viewline_shard_unended":                           moments,
+		"viewline_replication_lag_operations":              unmovedMoments,
+		"viewline_replication_queue_operations":            unmovedMoments,
+		"viewline_replication_queue_operation_bytes":       unmovedMoments,
+		"viewline_replication_queue_reads":                 unmovedMoments,
+		"viewline_replication_queue_messages":              unmovedMoments,
+		"viewline_replication_queue_message_bytes":         unmovedMoments,
+		"viewline_replication_transferring":                unmovedMoments,
+		"viewline_replication_learners":                    unmovedMoments, // but see membersChange
+		"viewline_replication_checkpoint_fetch_bytes":      unmovedMoments,
+		"viewline_replication_checkpoint_fetch_done_bytes": unmovedMoments,
+		"viewline_peers_queue_frames":                      unmovedMoments,
+		"viewline_peers_queue_bytes":                       unmovedMoments,
+		"viewline_txns_in_flight":                          unmovedMoments,
+		"viewline_prepared_txns":                           unmovedMoments,
+		"viewline_oldest_prepared_seconds":                 unmovedMoments,
+		"viewline_shard_waiting":                           unmovedMoments,
+		"viewline_node_answer_bytes":                       unmovedMoments,
+		"viewline_shard_request_bytes":                     unmovedMoments,
+		"viewline_coordinator_waiting":                     unmovedMoments,
+		"viewline_shard_unended":                           unmovedMoments,
 	}
 	maps.Copy(still, untried())
 	return still
