@@ -43,7 +43,12 @@ func (t *rpc) alignHeartbeat(to peer) {
 	if len(t.heartbeatDue) >= trackedPeersMax {
 		clear(t.heartbeatDue)
 	}
-	t.heartbeatDue[to] = now.Add(interval - time.Duration(now.UnixNano()%int64(interval))) // keeps the monotonic reading
+	t.heartbeatDue[to] = now.Add(untilSlot(now, interval)) // keeps the monotonic reading
+}
+
+// untilSlot returns the time until the next multiple of interval on the wall clock.
+func untilSlot(now time.Time, interval time.Duration) time.Duration {
+	return interval - time.Duration(now.UnixNano()%int64(interval))
 }
 
 // sendHeartbeats sends a heartbeat to each follower immediately.

@@ -26,12 +26,14 @@ const retentionExpiryTimeouts = 100
 // reconcileLoop keeps the transport's peers up to date and, on the leader, reconciles hashicorp/raft's configuration
 // with the membership.
 func (r *Replica) reconcileLoop() {
-	tick := time.NewTicker(r.options.ViewChangeTimeout / reconcilesPerTimeout)
+	interval := r.options.ViewChangeTimeout / reconcilesPerTimeout
+	tick := time.NewTimer(untilSlot(time.Now(), interval)) // all groups of a process wake together
 	defer tick.Stop()
 	reached, incarnations := r.contacts(), map[replication.ReplicaID]uint64(nil)
 	for {
 		select {
 		case <-tick.C:
+			tick.Reset(untilSlot(time.Now(), interval))
 			r.requestMembership()
 		case <-r.reconcileDue:
 		case <-r.stopping:
