@@ -210,9 +210,11 @@ func (b Backend) run(t *testing.T, cases []testCase, clock func(*testing.T, func
 
 func (b Backend) lacks(name Interface) bool { return slices.Contains(b.Lacks, name) }
 
-// optionalInterfaces checks that Backend.Lacks is correct.
+// optionalInterfaces checks that Backend.Lacks and Backend.Files are correct.
 func optionalInterfaces(t T, b Backend) {
 	g := newGroup(t, b, 1, Options{})
+	usesFiles := newFileGroup(t, b, 0).checkpointAfter(0, 1, 1).bytes > 0
+	require.Equal(t, b.Files, usesFiles, "Backend.Files is wrong")
 	_, reconfigures := g.replicas[0].(replication.Reconfigurer)
 	require.NotEqual(t, b.lacks(Reconfigurer), reconfigures, "Backend.Lacks is wrong about Reconfigurer")
 	_, reads := g.replicas[0].(replication.StaleReader)
