@@ -143,8 +143,8 @@ func bytesOf(t *testing.T, directory string) (s stored) {
 		}
 		if err == nil {
 			s.all += info.Size()
-			if strings.HasPrefix(entry.Name(), "checkpoint-") {
-				s.checkpoints = max(s.checkpoints, info.Size())
+			if strings.HasPrefix(entry.Name(), "checkpoint-") || strings.HasPrefix(entry.Name(), "file-") {
+				s.checkpoints += info.Size()
 			}
 		}
 		return err

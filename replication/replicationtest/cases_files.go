@@ -42,12 +42,25 @@ func (g *fileGroup) checkpointAfter(i, first, last int) fileReport {
 	return g.files[i].report()
 }
 
+// advancePastLog is that of group, but waits for the backups before each checkpoint. A backup that has not applied the
+// operations would keep them in its log, and others could catch up without a transfer.
+func (g *fileGroup) advancePastLog(last int) int {
+	g.t.Helper()
+	for range 3 {
+		g.mustCommit(last+1, last+10)
+		last += 10
+		g.awaitConverged(last)
+		g.checkpointAll()
+	}
+	return last
+}
+
 // requireKeepsAll checks that a replica's next checkpoint keeps the pages of the checkpoint that it restored, which had
 // at least last operations. It commits operation last+1.
 func (g *fileGroup) requireKeepsAll(i, last int) {
 	g.t.Helper()
+	g.eventually("RestoreFiles has returned", func() bool { return len(g.files[i].restores()) > 0 })
 	restores := g.files[i].restores()
-	require.NotEmpty(g.t, restores, "RestoreFiles was not called")
 	bytes := 1 // the length of the journal's padding
 	for _, operation := range g.journal(i).all()[:restores[len(restores)-1]] {
 		bytes += 1 + len(operation)
@@ -196,7 +209,7 @@ func checkpointDuringAFetch(t T, b Backend) {
 	g.start(late)
 	g.eventually("the fetch has begun", paused.Load)
 	before := len(g.files[late].restores())
-	newest := g.advancePastLog(last, late)
+	newest := g.group.advancePastLog(last, late)
 	release()
 	g.verify(newest)
 	require.LessOrEqual(t, g.files[late].restores()[before], last, "the first transfer did not complete")
