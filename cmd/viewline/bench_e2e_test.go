@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -252,4 +253,22 @@ func TestSweepResumesAfterAKill(t *testing.T) {
 	got = execute(t, "", smallSweep(directory, "--theta", "0.9")...)
 	require.Equal(t, cli.ExitRefused, got.code, got.err)
 	require.Contains(t, got.err, "use another directory: the runs in "+directory+" cannot be compared with these; load.theta: 0 stored, 0.9 now")
+}
+
+// Tagged keys are rejected by a cluster that ignores tags, and accepted by a temporary cluster.
+func TestBenchWithHashTags(t *testing.T) {
+	address := strings.Join(clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1}).Endpoints(), ",")
+	flags := []string{"bench", "--placement", "hashtag", "--keys", "100", "--callers", "2", "--duration", "300ms", "-o", "json"}
+	got := execute(t, "", append(flags, "--coordinators", address)...)
+	require.NotEqual(t, cli.ExitOK, got.code)
+	require.Contains(t, got.err, "the cluster does not use hash tags")
+	got = execute(t, "", flags...)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
+	var results []bench.Result
+	require.NoError(t, json.Unmarshal([]byte(got.out), &results))
+	require.True(t, results[0].Options.HashTags)
+	if runtime.GOOS == "linux" {
+		require.Len(t, results[0].Series.RSS, 3)
+		require.Greater(t, results[0].PeakRSS, uint64(1<<20))
+	}
 }
