@@ -143,6 +143,10 @@ func (p *prepareCall) admit() {
 	if len(p.txn.Ranges) > 0 && !p.mayScan() || history.NeedsAtomicOps(p.txn) && !p.mayUseAtomicOps() || p.waitsInQueue() {
 		return
 	}
+	if p.waitsInsteadOfDepending() {
+		s.queues.resume()
+		return
+	}
 	if s.state.Format() > 1 && (len(s.proposed) >= proposedMax || s.proposedBytes >= proposedBytesMax) {
 		s.counters.overloaded++
 		p.fail(pb.Code_CODE_OVERLOADED, "%d operations of %d bytes are waiting for replication", len(s.proposed), s.proposedBytes)
@@ -155,6 +159,8 @@ func (p *prepareCall) admit() {
 		s.terminator.recordHints(p.txn.Attempt, p.hints)
 		p.propose()
 		p.leaveQueues()
+	case verdict.Status == txn.StatusUnknown: // a duplicate of a prepared attempt
+		s.votes.await(p, verdict.Attempt)
 	case p.waitsForDecisions(verdict):
 	case verdict.Status == txn.StatusRefused && verdict.Reason == txn.WrongShard && len(verdict.OIDs) > 0:
 		p.failWrongShard(verdict.OIDs[0], mapVersion)
@@ -182,13 +188,13 @@ func (p *prepareCall) validate() (verdict txn.Verdict, admitted bool) {
 // propose logs the transaction that validate has just admitted.
 func (p *prepareCall) propose() {
 	s := p.server
-	if p.format != s.state.Format() {
-		p.encoded = encodeDecided(p.txn, p.onePhase)
-	}
 	operation := s.primary.Operation()
 	fields, ok := operation.(history.PrepareTxn)
 	if !ok {
 		fields = history.PrepareTxn(operation.(history.CommitOnePhase))
+	}
+	if p.format != s.state.Format() || len(fields.Txn.Dependencies) > 0 {
+		p.encoded = encodeDecided(fields.Txn, p.onePhase)
 	}
 	s.propose(p.term.view, prependTerm(p.encoded, fields), operation, p.finish)
 }
@@ -229,6 +235,9 @@ func (s *Server) clockSkewNote() string {
 func (p *prepareCall) finish(result outcome) {
 	s := p.server
 	switch {
+	case result.Err == nil && s.concernsDependencies(result.verdict):
+		s.votes.await(p, p.txn.Attempt)
+		return
 	case result.Err == nil:
 		p.replyVerdict(result.verdict)
 		return
@@ -298,6 +307,7 @@ func (d *decisionCall) propose() {
 			s.flushProposals()
 		}
 	case history.AbortTxn:
+		s.primary.AddPendingAbort(operation.Attempt)
 		s.queues.Decide(operation.Attempt, false)
 		s.propose(view, d.encoded, operation, d.finish)
 	case history.EndTxn:

@@ -16,12 +16,14 @@ import (
 )
 
 // The versions of a ShardOperation. An operation has operationVersion unless it is a transaction that the primary has
-// decided (decidedVersion), a CommitMany (manyVersion), or an AssignSlots with a placement plan (planVersion).
+// decided (decidedVersion), a CommitMany (manyVersion), an AssignSlots with a placement plan (planVersion), or a
+// PrepareTxn with dependencies or an AbortDependent (dependentVersion).
 const (
 	operationVersion = 1
 	decidedVersion   = 2
 	manyVersion      = 3
 	planVersion      = 4
+	dependentVersion = 5
 )
 
 // errOperation matches every error of DecodeOperation.
@@ -47,6 +49,12 @@ func commitOperation(attempt *pb.Attempt) *pb.ShardOperation {
 
 func abortOperation(attempt *pb.Attempt) *pb.ShardOperation {
 	return &pb.ShardOperation{Body: &pb.ShardOperation_AbortTxn{AbortTxn: attempt}}
+}
+
+func abortDependentOperation(abort history.AbortDependent) *pb.ShardOperation {
+	return &pb.ShardOperation{
+		Version: dependentVersion, Lead: abort.Lead, Body: &pb.ShardOperation_AbortDependent{AbortDependent: wire.Attempt(abort.Attempt)},
+	}
 }
 
 func fenceOperation(fence *pb.FenceRequest) *pb.ShardOperation {
@@ -139,7 +147,7 @@ func encodeDecided(t *txn.Transaction, onePhase bool) []byte {
 func prependTerm(encoded []byte, o history.PrepareTxn) []byte {
 	start, version := make([]byte, 0, termFieldsBytesMax), uint64(operationVersion)
 	if o.Decided {
-		version = decidedVersion
+		version = decidedVersionOf(o.Txn)
 	}
 	start = protofield.AppendVarint(start, fieldVersion, version)
 	start = protofield.AppendVarint(start, fieldTerm, o.Lead)
@@ -147,6 +155,14 @@ func prependTerm(encoded []byte, o history.PrepareTxn) []byte {
 	encoded = encoded[termFieldsBytesMax-len(start):]
 	copy(encoded, start)
 	return encoded
+}
+
+// decidedVersionOf returns the version of the operation for a transaction that the primary has decided.
+func decidedVersionOf(t *txn.Transaction) uint64 {
+	if len(t.Dependencies) > 0 {
+		return dependentVersion
+	}
+	return decidedVersion
 }
 
 // DecodeOperation parses a replicated operation, and checks everything that package history relies on.
@@ -175,8 +191,10 @@ func decodeMessage(encoded []byte) (history.Operation, error) {
 		parse = parseMany
 	case planVersion:
 		parse = parsePlanned
+	case dependentVersion:
+		parse = parseDependent
 	default:
-		return nil, malformedOperation("unsupported version %d (supported: %d to %d)", message.GetVersion(), operationVersion, planVersion)
+		return nil, malformedOperation("unsupported version %d (supported: %d to %d)", message.GetVersion(), operationVersion, dependentVersion)
 	}
 	operation, err := parse(&message)
 	if err != nil {
@@ -215,7 +233,7 @@ func decodeFast(encoded []byte) history.Operation {
 	switch {
 	case !fields.Complete():
 		return nil
-	case version == decidedVersion:
+	case version == decidedVersion, version == dependentVersion && prepare != nil:
 		parse, o.Decided, o.After = wire.ParseEncodedDecided, true, after
 	case version != operationVersion:
 		return nil
@@ -223,11 +241,11 @@ func decodeFast(encoded []byte) history.Operation {
 	var err error
 	switch {
 	case prepare != nil && onePhase == nil && commit == nil:
-		if o.Txn, err = parse(prepare); err == nil {
+		if o.Txn, err = parse(prepare); err == nil && (!o.Decided || version == decidedVersionOf(o.Txn)) {
 			return o
 		}
 	case onePhase != nil && prepare == nil && commit == nil:
-		if o.Txn, err = parse(onePhase); err == nil {
+		if o.Txn, err = parse(onePhase); err == nil && len(o.Txn.Dependencies) == 0 {
 			return history.CommitOnePhase(o)
 		}
 	case commit != nil && prepare == nil && onePhase == nil && !o.Decided:
@@ -248,9 +266,13 @@ func decodeEnd(encoded []byte) history.Operation {
 	return history.EndTxn{IDs: ids}
 }
 
-// parseDecided parses an operation of decidedVersion.
+// parseDecided parses a transaction of decidedVersion or dependentVersion.
 func parseDecided(message *pb.ShardOperation) (history.Operation, error) {
 	o, err := history.PrepareTxn{Lead: message.GetLead(), Decided: true, After: message.GetAfter()}, error(nil)
+	dependent := len(message.GetPrepareTxn().GetDependencies()) > 0
+	if dependent != (message.GetVersion() == dependentVersion) || len(message.GetCommitOnePhase().GetDependencies()) > 0 {
+		return nil, malformedOperation("the dependencies do not match version %d", message.GetVersion())
+	}
 	switch body := message.GetBody().(type) {
 	case *pb.ShardOperation_PrepareTxn:
 		o.Txn, err = wire.ParseDecided(body.PrepareTxn)
@@ -261,6 +283,16 @@ func parseDecided(message *pb.ShardOperation) (history.Operation, error) {
 	default:
 		return nil, malformedOperation("version %d has no transaction", decidedVersion)
 	}
+}
+
+// parseDependent parses an operation of dependentVersion.
+func parseDependent(message *pb.ShardOperation) (history.Operation, error) {
+	body, ok := message.GetBody().(*pb.ShardOperation_AbortDependent)
+	if !ok {
+		return parseDecided(message)
+	}
+	attempt, err := wire.ParseAttempt(body.AbortDependent)
+	return history.AbortDependent{Lead: message.GetLead(), Attempt: attempt}, err
 }
 
 // parseMany parses an operation of manyVersion.

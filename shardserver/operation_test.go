@@ -42,6 +42,8 @@ func someOperations() map[string]struct {
 	newest := history.BeginTerm{Number: 4, View: 9, Floor: 1 << 31, Format: history.FormatNewest}
 	installed, nothing := *single, *t
 	installed.Reads, nothing.Reads, nothing.Writes = []txn.ReadEntry{}, []txn.ReadEntry{}, []txn.WriteEntry{}
+	dependent, abort := nothing, history.AbortDependent{Lead: 4, Attempt: t.Attempt}
+	dependent.Dependencies = []txn.Attempt{{ID: txn.TxnID{Sequence: 8, Home: 2}, Number: 2, TS: 1 << 39}}
 	decided := func(message *pb.ShardOperation, after uint64) *pb.ShardOperation {
 		message.Version, message.After = decidedVersion, after
 		return message
@@ -66,8 +68,13 @@ func someOperations() map[string]struct {
 		"decided, and only read": {
 			decided(prepareOperation(4, wire.Transaction(&nothing)), 0), history.PrepareTxn{Lead: 4, Txn: &nothing, Decided: true},
 		},
-		"own":        {assignSlotsOperation(own), own},
-		"own a plan": {assignSlotsOperation(planned), planned},
+		"dependent": {
+			&pb.ShardOperation{Version: dependentVersion, Lead: 4, Body: &pb.ShardOperation_PrepareTxn{PrepareTxn: wire.Transaction(&dependent)}},
+			history.PrepareTxn{Lead: 4, Txn: &dependent, Decided: true},
+		},
+		"abort a dependent": {abortDependentOperation(abort), abort},
+		"own":               {assignSlotsOperation(own), own},
+		"own a plan":        {assignSlotsOperation(planned), planned},
 		"many": {
 			&pb.ShardOperation{Version: manyVersion, Body: &pb.ShardOperation_CommitMany{CommitMany: &pb.CommitManyRequest{
 				Attempts: []*pb.Attempt{wire.Attempt(t.Attempt), wire.Attempt(t.Attempt)},

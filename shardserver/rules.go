@@ -24,6 +24,8 @@ const (
 	// RuleFreshPiggyback: the timestamp that a queued read returns was requested after the read arrived, so a run never
 	// uses a timestamp from before its function began.
 	RuleFreshPiggyback
+	// RuleNoVoteIsUnknown: a PrepareTxn that stops waiting for its vote fails with an unknown outcome.
+	RuleNoVoteIsUnknown
 
 	ruleCount
 )

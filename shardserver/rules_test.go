@@ -33,6 +33,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		{"timestamps were issued", RuleIssued, readInTheFuture},
 		{"a latest read of a list stays a prefix", RuleSettle, appendBelowALatestRead},
 		{"a run's timestamp is from after it began", RuleFreshPiggyback, commitWithEarlyTimestamp},
+		{"a request without its vote has an unknown outcome", RuleNoVoteIsUnknown, failOverWhileAVoteWaits},
 	}
 	require.Len(t, scenarios, int(ruleCount))
 	for _, scenario := range scenarios {

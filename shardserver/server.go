@@ -50,6 +50,7 @@ type Server struct {
 	watches                   watchIndex
 	resolver                  resolver
 	terminator                *terminator
+	votes                     *deferredVotes
 	timers                    timerHeap
 	timersSet                 uint64 // the number of timers ever set
 	counters                  counters
@@ -72,6 +73,7 @@ func New(options Options) (*Server, error) {
 		return nil, err
 	}
 	s.terminator, s.queues, s.timestamps = newTerminator(s), newWaitQueues(s), newTimestamps(s)
+	s.votes = newDeferredVotes(s)
 	s.deferred.timer.fire = s.flushProposals
 	s.watches.server, s.resolver.server = s, s
 	s.watches.timer.fire, s.resolver.timer.fire = s.watches.update, s.resolver.tick

@@ -21,11 +21,18 @@ type counters struct {
 
 	watches, snapshotsTooOld, waits, queued, readsReturned, overloaded, deadlines, wrongShard uint64
 	boundRefreshes, futureTimestamps, terms, terminations, contradictions                     uint64
+	dependents, deferredVotes, cascaded, dependentTimeouts                                    uint64
 }
 
 // applied counts the effect of a log operation.
 func (c *counters) applied(operation history.Operation, result *history.Result) {
+	cascaded := uint64(len(result.Cascaded))
+	c.cascaded, c.aborted, c.abortedFor[txn.StaleRead] = c.cascaded+cascaded, c.aborted+cascaded, c.abortedFor[txn.StaleRead]+cascaded
 	switch operation.(type) {
+	case history.AbortDependent:
+		if result.TookEffect {
+			c.dependentTimeouts++
+		}
 	case history.PrepareTxn, history.CommitOnePhase, history.CommitTxn, history.AbortTxn, history.Fence:
 	case history.CommitMany:
 		for i := range result.Each {
@@ -43,12 +50,15 @@ func (c *counters) applied(operation history.Operation, result *history.Result) 
 	switch result.Verdict.Status {
 	case txn.StatusPrepared:
 		c.prepared++
+	case txn.StatusUnknown: // prepared, but its vote waits
+		c.prepared++
+		c.dependents++
 	case txn.StatusCommitted:
 		c.committed++
 	case txn.StatusAborted:
 		c.aborted++
 		c.abortedFor[min(result.Verdict.Reason, txn.ReasonMax)]++
-	case txn.StatusUnknown, txn.StatusRefused, txn.StatusForgotten:
+	case txn.StatusRefused, txn.StatusForgotten:
 	}
 }
 
@@ -121,6 +131,10 @@ func (c *counters) describe(into map[string]uint64) {
 	into["txn_prepared"] = c.prepared
 	into["txn_committed"] = c.committed
 	into["txn_aborted"] = c.aborted
+	into["txn_dependent"] = c.dependents
+	into["txn_cascaded"] = c.cascaded
+	into["txn_dependency_timeouts"] = c.dependentTimeouts
+	into["votes_deferred"] = c.deferredVotes
 	into["reads_update"] = c.reads[forUpdate]
 	into["reads_latest"] = c.reads[latest]
 	into["reads_snapshot"] = c.reads[asOf]

@@ -86,6 +86,7 @@ func (s *Server) endTerm(term *term) {
 	s.resumeUnblocked()
 	s.queues.ReleaseAll()
 	s.queues.resume()
+	s.votes.failAll()
 	s.watches.failAll()
 	s.terminator.scheduleScan()
 	if s.view != nil && !s.view.establishing {
@@ -157,6 +158,7 @@ func (s *Server) startServing(v *view, term *term) {
 	s.terminator.scheduleScan()
 	s.terminator.scheduleRedrive()
 	s.resolver.schedule()
+	s.votes.scheduleCheck()
 }
 
 // assignSlots proposes the slots that the shard map gives this shard, and retries until the log has an assignment. Only

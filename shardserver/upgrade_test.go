@@ -229,8 +229,8 @@ func TestBytesOfFormat2(t *testing.T) {
 		require.NoError(t, err)
 		log = append(log, encoded)
 	}
-	log = append(log, prependTerm(encodeDecided(single, true), history.PrepareTxn{Lead: 1, Decided: true}),
-		prependTerm(encodeDecided(several, false), history.PrepareTxn{Lead: 1, Decided: true, After: 1}))
+	log = append(log, prependTerm(encodeDecided(single, true), history.PrepareTxn{Lead: 1, Txn: single, Decided: true}),
+		prependTerm(encodeDecided(several, false), history.PrepareTxn{Lead: 1, Txn: several, Decided: true, After: 1}))
 	server := otherReplica(t)
 	server.Machine().Apply(1, log)
 	require.Equal(t, history.Counters{Versions: 3, Prepared: 1, Decisions: 2}, sizesOf(server))

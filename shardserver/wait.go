@@ -124,6 +124,7 @@ func (c *call) awaitBlockers(
 // resumeUnblocked resumes the requests whose blockers are decided. Every step that can decide a transaction must call it. The end of a
 // term releases all requests; each then detects that its term is over.
 func (s *Server) resumeUnblocked() {
+	s.votes.send()
 	for _, id := range s.primary.TakeReleased() {
 		w := s.blocked[id]
 		delete(s.blocked, id)

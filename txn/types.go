@@ -195,7 +195,13 @@ type Transaction struct {
 	Ranges []RangeEntry
 	// Conditions ascend by key. The primary treats them as reads.
 	Conditions []Condition
+	// Dependencies are the undecided attempts whose writes this one has read, in timestamp order. The primary adds them
+	// to the log entry; a request has none.
+	Dependencies []Attempt
 }
+
+// DependenciesMax limits Transaction.Dependencies.
+const DependenciesMax = 64
 
 // OnePhase reports whether there is only one participant, which can validate and install in one operation.
 func (t *Transaction) OnePhase() bool { return len(t.Participants) == 1 }

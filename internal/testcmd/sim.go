@@ -318,6 +318,7 @@ type simClustersResult struct {
 	Committed uint64            `json:"committed"`
 	Steps     uint64            `json:"steps"`
 	Coverage  *cluster.Coverage `json:"coverage"`
+	Chains    cluster.Chains    `json:"chains"`
 	Failures  []string          `json:"failures"`
 }
 
@@ -333,7 +334,8 @@ func (a *app) simClusters(cmd *cobra.Command, f *simClusterFlags) error {
 		seeds: totals.Seeds, committed: committed, writeCoverage: totals.Coverage.WriteTable, failures: failures,
 		counts: fmt.Sprintf("%d updates committed", committed),
 		json: &simClustersResult{
-			Start: f.start, Seeds: totals.Seeds, Seconds: b.seconds(), Committed: committed, Steps: totals.Steps, Coverage: &totals.Coverage, Failures: failures,
+			Start: f.start, Seeds: totals.Seeds, Seconds: b.seconds(), Committed: committed, Steps: totals.Steps, Coverage: &totals.Coverage,
+			Chains: totals.Chains, Failures: failures,
 		},
 	})
 }

@@ -97,6 +97,9 @@ type Table struct {
 // Reservation is a transaction's entry in the wait queues of its keys. It lasts for all runs of the transaction. It must
 // not be passed to its Table after it has ended; Get then returns nil.
 type Reservation struct {
+	// Cascaded is for the table's user: an attempt of the transaction was aborted because of a commit dependency.
+	Cascaded bool
+
 	owner   Owner
 	queues  []*queue
 	first   [2]*queue // initial storage of queues

@@ -23,6 +23,7 @@ const (
 	transactionMapVersion
 	transactionRanges // ranges and conditions use the generated code
 	transactionConditions
+	transactionDependencies
 )
 
 const (
@@ -71,7 +72,7 @@ func wrapEncoded(encoded []byte) *pb.Transaction {
 // from the generated code does.
 func unwrapEncoded(message *pb.Transaction) []byte {
 	others := len(message.GetParticipants()) + len(message.GetReads()) + len(message.GetWrites()) +
-		len(message.GetRanges()) + len(message.GetConditions())
+		len(message.GetRanges()) + len(message.GetConditions()) + len(message.GetDependencies())
 	if message.GetAttempt() != nil || others > 0 || message.GetMapVersion() != 0 {
 		return nil
 	}
@@ -109,6 +110,9 @@ func transactionBytes(t *txn.Transaction) int {
 	for i := range t.Writes {
 		size += protofield.SizeMessage(transactionWrites, writeBytes(&t.Writes[i]))
 	}
+	for i := range t.Dependencies {
+		size += protofield.SizeMessage(transactionDependencies, attemptBytes(&t.Dependencies[i]))
+	}
 	return size
 }
 
@@ -139,7 +143,11 @@ func appendTransaction(data []byte, t *txn.Transaction) []byte {
 		data = protofield.AppendBytes(data, writeValue, write.Value)
 		data = protofield.AppendVarint(data, writeLasts, write.Lasts)
 	}
-	return protofield.AppendVarint(data, transactionMapVersion, t.MapVersion)
+	data = protofield.AppendVarint(data, transactionMapVersion, t.MapVersion)
+	for i := range t.Dependencies {
+		data = AppendAttempt(data, transactionDependencies, &t.Dependencies[i])
+	}
+	return data
 }
 
 // AppendAttempt appends an attempt as a field of the enclosing message.
@@ -230,6 +238,13 @@ func readTransaction(data []byte) *txn.Transaction {
 		return nil
 	}
 	t.MapVersion = fields.Number(transactionMapVersion)
+	for range min(fields.count(transactionDependencies), txn.DependenciesMax) {
+		attempt, ok := ReadAttempt(fields.Bytes(transactionDependencies))
+		if !ok {
+			return nil
+		}
+		t.Dependencies = append(t.Dependencies, attempt)
+	}
 	if !fields.Complete() {
 		return nil
 	}

@@ -111,7 +111,7 @@ func TestFastPathCoversEveryField(t *testing.T) {
 		message proto.Message
 		last    protowire.Number
 	}{
-		{&pb.Transaction{}, transactionConditions},
+		{&pb.Transaction{}, transactionDependencies},
 		{&pb.Attempt{}, attemptTimestamp},
 		{&pb.TxnID{}, idHome},
 		{&pb.ReadEntry{}, readPrint},

@@ -38,6 +38,9 @@ func Transaction(t *txn.Transaction) *pb.Transaction {
 			Oid: []byte(condition.OID), Present: condition.Present, Value: condition.Value,
 		})
 	}
+	for _, attempt := range t.Dependencies {
+		message.Dependencies = append(message.Dependencies, Attempt(attempt))
+	}
 	return message
 }
 
@@ -98,7 +101,24 @@ func ParseDecided(message *pb.Transaction) (*txn.Transaction, error) {
 	for _, entry := range message.GetConditions() {
 		t.Conditions = append(t.Conditions, txn.Condition{OID: string(entry.GetOid()), Present: entry.GetPresent(), Value: entry.GetValue()})
 	}
+	if t.Dependencies, err = parseDependencies(message.GetDependencies()); err != nil {
+		return nil, err
+	}
 	return t, nil
+}
+
+func parseDependencies(messages []*pb.Attempt) (attempts []txn.Attempt, err error) {
+	if len(messages) > txn.DependenciesMax {
+		return nil, &txn.LimitError{Name: "dependencies of a transaction", Limit: txn.DependenciesMax, Actual: uint64(len(messages))}
+	}
+	for _, message := range messages {
+		attempt, err := ParseAttempt(message)
+		if err != nil {
+			return nil, err
+		}
+		attempts = append(attempts, attempt)
+	}
+	return attempts, nil
 }
 
 func parseWrite(entry *pb.WriteEntry) (txn.WriteEntry, error) {
@@ -114,8 +134,10 @@ func parseWrite(entry *pb.WriteEntry) (txn.WriteEntry, error) {
 	return write, nil
 }
 
-// validate returns the transaction, or its first violation of an invariant or limit. The attempt must be valid.
+// validate returns the transaction, or its first violation of an invariant or limit. The attempt must be valid. It
+// drops dependencies, which only a primary may set.
 func validate(t *txn.Transaction) (*txn.Transaction, error) {
+	t.Dependencies = nil
 	for _, check := range []func(*txn.Transaction) error{checkParticipants, checkReads, checkRanges, checkWrites, checkConditions} {
 		if err := check(t); err != nil {
 			return nil, err

@@ -24,6 +24,7 @@ type Batch struct {
 type Totals struct {
 	Seeds, Steps uint64
 	Coverage     Coverage
+	Chains       Chains
 	// Failures are the reports of the seeds with a problem. TwoWays lists the nondeterministic seeds, whose second run
 	// differed from the first.
 	Failures []Report
@@ -65,6 +66,7 @@ func (t *Totals) add(report *Report) {
 	t.Seeds++
 	t.Steps += report.Steps
 	t.Coverage.Add(&report.Coverage)
+	t.Chains.add(report.Chains)
 	if len(report.Problems) > 0 {
 		t.Failures = append(t.Failures, *report)
 	}

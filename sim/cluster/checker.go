@@ -142,7 +142,9 @@ func (r *checker) replay(g *group) {
 			c.problem("operation %d of shard %d: %v", e.Op, g.id, err)
 			continue
 		}
-		r.applied(uint8(1)<<(g.id-1), operation, state.Apply(txn.OpNumber(e.Op), operation))
+		result := state.Apply(txn.OpNumber(e.Op), operation)
+		r.applied(uint8(1)<<(g.id-1), operation, result)
+		c.chains.count(operation, &result, state)
 		r.checkMonotonic(g, &rising, state)
 	}
 	if breaks := state.Counters().InvariantBreaks; breaks > 0 {
@@ -181,6 +183,24 @@ func (r *checker) checkMonotonic(g *group, last *[4]txn.Timestamp, state *histor
 	*last = now
 }
 
+// count counts the effect of one operation.
+func (c *Chains) count(operation history.Operation, result *history.Result, state *history.State) {
+	if !result.TookEffect {
+		return
+	}
+	c.Cascaded += uint64(len(result.Cascaded))
+	switch operation.(type) {
+	case history.PrepareTxn:
+		if result.Verdict.Status == txn.StatusUnknown {
+			c.Dependents++
+		}
+	case history.AbortDependent:
+		c.TimedOut++
+	case history.BeginTerm:
+		c.Inherited += uint64(state.Counters().Dependents)
+	}
+}
+
 // decodeOperation decodes an entry of a shard's log, or returns nil.
 func decodeOperation(encoded []byte) history.Operation {
 	operation, err := shardserver.DecodeOperation(encoded)
@@ -211,6 +231,9 @@ func (r *checker) applied(shard uint8, operation history.Operation, result histo
 		if result.TookEffect && r.known[result.Verdict.Attempt] == nil {
 			r.cluster.covered[EventFence]++
 		}
+	}
+	for _, attempt := range result.Cascaded {
+		r.known[attempt].aborted |= shard
 	}
 	a := r.known[result.Verdict.Attempt]
 	if a == nil {

@@ -54,6 +54,7 @@ type cluster struct {
 	hookViewed    map[txn.Timestamp]clerk.Viewed
 
 	covered  Coverage
+	chains   Chains
 	problems []string
 }
 
@@ -83,7 +84,7 @@ func runSeed(seed uint64, params Params, trace io.Writer, pool *virtual.Pool) Re
 		c.problem("%v", err)
 	}
 	report := Report{
-		Seed: seed, Steps: c.world.Steps(), Lasted: c.world.Now(), Hash: c.world.Hash(), Coverage: c.covered, Problems: c.problems,
+		Seed: seed, Steps: c.world.Steps(), Lasted: c.world.Now(), Hash: c.world.Hash(), Coverage: c.covered, Chains: c.chains, Problems: c.problems,
 	}
 	return report
 }

@@ -50,6 +50,12 @@ func DrawParams(seed uint64) Params {
 		overflows(&p)
 	case 35:
 		expiryInFailover(&p)
+	case 19:
+		chains(&p)
+	case 39:
+		atomicChains(&p)
+	case 43:
+		brokenChains(&p)
 	}
 	return p
 }
@@ -99,6 +105,28 @@ func inDoubt(p *Params) {
 	p.Impatient, p.Network.Tail, p.Network.TailMax = 500, 200, 60*time.Millisecond
 	p.Trouble, p.FaultEvery, p.AwayMax = 1500*time.Millisecond, 50*time.Millisecond, 200*time.Millisecond
 	p.Faults = [faultCount]int{faultClerkCrash: 10, faultClerkCut: 10, faultSever: 10, faultCrash: 10, faultOneWay: 10, faultFreeze: 10}
+}
+
+// chains: many callers update a few keys on several shards, so that they depend on each other, while primaries change
+// and clerks crash.
+func chains(p *Params) {
+	p.Format, p.Upgrade, p.Shards, p.Objects, p.Replicas, p.Steady = history.FormatNewest, 0, 3, 3, [4]int{1, 3, 3, 1}, true
+	p.Clerks, p.Callers, p.Calls, p.PauseMax, p.ReadsMax, p.WritesMax = 3, 3, 8, 10*time.Millisecond, 3, 3
+	p.Views, p.Latest, p.Outcomes, p.Inquiries, p.Scans, p.Blind, p.Impatient = 30, 20, 50, 50, 0, 100, 100
+	p.Trouble, p.FaultEvery, p.AwayMax = 1500*time.Millisecond, 80*time.Millisecond, 500*time.Millisecond
+	p.Faults = [faultCount]int{faultHandover: 30, faultCrash: 10, faultIsolate: 10, faultClerkCrash: 5, faultClerkCut: 5, faultSever: 10}
+}
+
+// atomicChains: like chains, with values that several undecided atomic operations produce.
+func atomicChains(p *Params) {
+	chains(p)
+	p.Changes, p.Blind, p.Deletes, p.Delays = 900, 500, 50, Delays{Requests: 50, Max: 100 * time.Millisecond}
+}
+
+// brokenChains: like chains, but the log rejects proposals on which others already depend, and requests are delayed.
+func brokenChains(p *Params) {
+	chains(p)
+	p.QueueMax, p.Delays = 3, Delays{Requests: 30, Answers: 30, Copies: 200, Max: 400 * time.Millisecond}
 }
 
 // manyScans: keys are inserted and deleted during many scans, and requests are delayed.

@@ -17,7 +17,20 @@ type Report struct {
 	Lasted   time.Duration `json:"lasted"` // virtual time
 	Hash     uint64        `json:"hash"`
 	Coverage Coverage      `json:"coverage"`
+	Chains   Chains        `json:"chains"`
 	Problems []string      `json:"problems"`
+}
+
+// Chains counts the prepared attempts that waited for a commit dependency, according to the logs.
+type Chains struct {
+	Dependents uint64 `json:"dependents"`
+	Cascaded   uint64 `json:"cascaded"`  // aborted with a dependency
+	TimedOut   uint64 `json:"timed_out"` // aborted because a dependency stayed undecided
+	Inherited  uint64 `json:"inherited"` // still prepared when a new term began
+}
+
+func (c *Chains) add(other Chains) {
+	*c = Chains{c.Dependents + other.Dependents, c.Cascaded + other.Cascaded, c.TimedOut + other.TimedOut, c.Inherited + other.Inherited}
 }
 
 // Event is a fault or a protocol event that a batch of many seeds is expected to reach.

@@ -141,6 +141,13 @@ func specialMutants() []mutant {
 		{"shardserver.RuleFloorInView", failovers, ofShard(shardserver.RuleFloorInView), 19},
 		{"shardserver.RuleUnknownEndsLead", failovers, ofShard(shardserver.RuleUnknownEndsLead), 45},
 
+		{"history.RuleDependOnAllWriters", atomicChains, ofHistory(history.RuleDependOnAllWriters), 6},
+		{"history.RuleVoteWaits", chains, ofHistory(history.RuleVoteWaits), 1},
+		{"history.RuleFenceWaits", chains, ofHistory(history.RuleFenceWaits), 8},
+		{"history.RuleCascade", chains, ofHistory(history.RuleCascade), 1},
+		{"history.RuleIgnoreOnlyDoomed", chains, ofHistory(history.RuleIgnoreOnlyDoomed), 1},
+		{"shardserver.RuleNoVoteIsUnknown", chains, ofShard(shardserver.RuleNoVoteIsUnknown), 36},
+
 		// These need delayed requests or long partitions.
 		{"history.RuleKnownAnswer", lateRequests, ofHistory(history.RuleKnownAnswer), 2},
 		{"history.RuleSuperseded", lateRequests, ofHistory(history.RuleSuperseded), 121},
@@ -229,7 +236,7 @@ func TestFaultProfiles(t *testing.T) {
 	if testing.Short() {
 		t.Skip("some hundred seeds")
 	}
-	for _, profile := range append(rareProfiles(), failovers, laggingReplicas, inDoubt, longPartitions, forgottenOutcomes, rawClients, manyScans, atomicOps, staleReads, recentStaleReads) {
+	for _, profile := range append(rareProfiles(), failovers, laggingReplicas, inDoubt, longPartitions, forgottenOutcomes, rawClients, manyScans, atomicOps, staleReads, recentStaleReads, chains, atomicChains, brokenChains) {
 		t.Run(nameOf(profile), func(t *testing.T) {
 			r := mutant{profile: profile}
 			totals := Batch{Start: *start, Count: max(testutil.Size[uint64](1, 5), *seedCount/50), Params: r.params}.Run(t.Context())
@@ -238,7 +245,7 @@ func TestFaultProfiles(t *testing.T) {
 				t.Errorf("seed %d: %q", failure.Seed, failure.Problems)
 			}
 			if testing.Verbose() {
-				fmt.Println(nameOf(profile), totals.Seeds, totals.Steps/totals.Seeds)
+				fmt.Println(nameOf(profile), totals.Seeds, totals.Steps/totals.Seeds, totals.Chains)
 			}
 		})
 	}

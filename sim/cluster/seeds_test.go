@@ -43,15 +43,18 @@ func TestSeeds(t *testing.T) {
 		t.Errorf("seed %d: %q", failure.Seed, failure.Problems)
 	}
 	// Some events happen in few seeds.
-	for next := *start + *seedCount; totals.Seeds >= 200 && slices.Contains(totals.Coverage[:], 0); next += *seedCount {
-		require.Less(t, next, *start+4000, "an event never occurred: %v", totals.Coverage)
+	incomplete := func() bool {
+		return slices.Contains(totals.Coverage[:], 0) || min(totals.Chains.Cascaded, totals.Chains.TimedOut, totals.Chains.Inherited) == 0
+	}
+	for next := *start + *seedCount; totals.Seeds >= 200 && incomplete(); next += *seedCount {
+		require.Less(t, next, *start+4000, "an event never occurred: %v %+v", totals.Coverage, totals.Chains)
 		more := Batch{Start: next, Count: *seedCount}.Run(t.Context())
 		require.Empty(t, more.Failures)
-		for event, count := range more.Coverage {
-			totals.Coverage[event] += count
-		}
+		totals.Coverage.Add(&more.Coverage)
+		totals.Chains.add(more.Chains)
 	}
 	if testing.Verbose() {
 		require.NoError(t, totals.Coverage.WriteTable(os.Stderr, totals.Seeds))
+		t.Logf("%+v", totals.Chains)
 	}
 }

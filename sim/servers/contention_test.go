@@ -53,15 +53,15 @@ func TestContentionThroughput(t *testing.T) {
 	const ms = time.Millisecond
 	t.Logf("| %-8s | %9s | %4s | %8s | %6s | %6s |", "load", "commits/s", "runs", "max runs", "p50 ms", "p99 ms")
 	for _, load := range []contentionLoad{
-		{name: "pair", keys: 2, duration: 400 * ms, rateMin: 450, short: true},
-		{name: "ten", keys: 10, duration: 600 * ms, rateMin: 768},
-		{name: "tengets", keys: 10, sequentialReads: true, duration: 600 * ms, rateMin: 744},
+		{name: "pair", keys: 2, duration: 400 * ms, rateMin: 700, short: true},
+		{name: "ten", keys: 10, duration: 600 * ms, rateMin: 1800},
+		{name: "tengets", keys: 10, sequentialReads: true, duration: 600 * ms, rateMin: 800},
 		{name: "zipf1", shards: 1, keys: manyKeys, theta: 0.99, duration: 200 * ms, rateMin: 10_048},
-		{name: "zipf2", keys: manyKeys, theta: 0.99, duration: 500 * ms, rateMin: 3104},
-		{name: "wide", shards: 4, keys: manyKeys, theta: 0.9, reads: 8, duration: 500 * ms, rateMin: 1368},
-		{name: "viewed", keys: manyKeys, theta: 0.99, viewers: 8, duration: 500 * ms, rateMin: 2024},
-		{name: "zones", keys: manyKeys, theta: 0.99, replication: 5 * ms, duration: 2000 * ms, rateMin: 552},
-		{name: "distant", keys: manyKeys, theta: 0.99, distance: 20 * ms, duration: 1000 * ms, rateMin: 752},
+		{name: "zipf2", keys: manyKeys, theta: 0.99, duration: 500 * ms, rateMin: 9600},
+		{name: "wide", shards: 4, keys: manyKeys, theta: 0.9, reads: 8, duration: 500 * ms, rateMin: 2480},
+		{name: "viewed", keys: manyKeys, theta: 0.99, viewers: 8, duration: 500 * ms, rateMin: 5936},
+		{name: "zones", keys: manyKeys, theta: 0.99, replication: 5 * ms, duration: 2000 * ms, rateMin: 3896},
+		{name: "distant", keys: manyKeys, theta: 0.99, distance: 20 * ms, duration: 1000 * ms, rateMin: 850},
 		{name: "r4w1", keys: manyKeys, theta: 0.99, reads: 4, writes: 1, duration: 200 * ms, rateMin: 3200},
 	} {
 		t.Run(load.name, func(t *testing.T) {

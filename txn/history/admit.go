@@ -11,7 +11,8 @@ import (
 // exactly once.
 //
 // Otherwise the verdict is the response: the decision in the log, Forgotten, or Refused with Op zero. Refused means
-// that nothing is logged about the attempt, so another copy of the request may still prepare it.
+// that nothing is logged about the attempt, so another copy of the request may still prepare it. StatusUnknown
+// means that the attempt is prepared but waits for a dependency; see AwaitVote.
 //
 // Several copies of one attempt may be in flight; Apply returns a verdict for each.
 func (p *Primary) Admit(t *txn.Transaction, onePhase bool) (verdict txn.Verdict, admitted bool) {
@@ -21,7 +22,7 @@ func (p *Primary) Admit(t *txn.Transaction, onePhase bool) (verdict txn.Verdict,
 func (p *Primary) admit(t *txn.Transaction, onePhase, prefetched bool) (verdict txn.Verdict, admitted bool) {
 	s := p.state
 	switch {
-	case !s.wellFormedTxn(t) || onePhase && !t.OnePhase():
+	case !s.wellFormedTxn(t) || onePhase && !t.OnePhase() || len(t.Dependencies) > 0:
 		return s.refuse(txn.Invariant, attemptOf(t)), false
 	case !p.Serving():
 		return s.refuse(txn.OtherLead, t.Attempt), false
@@ -40,8 +41,13 @@ func (p *Primary) admit(t *txn.Transaction, onePhase, prefetched bool) (verdict 
 		return s.refuse(txn.OtherLead, t.Attempt), false
 	}
 	found := s.checkOwnership(t)
-	if found.reason == txn.ReasonNone && !p.isDuplicate(t) {
-		found = s.validate(t, p)
+	var dependencies []txn.Attempt
+	switch {
+	case found.reason != txn.ReasonNone:
+	case p.isDuplicate(t):
+		dependencies = p.copies[t.Attempt][0].txn.Dependencies // rule: DuplicateDependencies
+	default:
+		found, dependencies = s.validate(t, p)
 		// An atomic operation that does not fit here may fit the value at a later timestamp.
 		if prefetched && (found.reason == txn.ReasonNone || found.reason == txn.Unfit) {
 			if later := p.checkPrefetched(t); later.reason != txn.ReasonNone {
@@ -59,7 +65,7 @@ func (p *Primary) admit(t *txn.Transaction, onePhase, prefetched bool) (verdict 
 		verdict.Exceeded = exceeded
 		return verdict, false
 	}
-	p.addInFlight(t, onePhase)
+	p.addInFlight(withDependencies(t, dependencies), onePhase)
 	return txn.Verdict{}, true
 }
 

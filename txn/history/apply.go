@@ -28,9 +28,9 @@ func (s *State) Apply(op txn.OpNumber, o Operation) Result {
 }
 
 func (s *State) applyOne(op txn.OpNumber, o Operation) Result {
-	s.changed = false
+	s.changed, s.cascaded = false, nil
 	verdict := s.dispatch(op, o)
-	return Result{Verdict: verdict, TookEffect: s.changed}
+	return Result{Verdict: verdict, TookEffect: s.changed, Cascaded: s.cascaded}
 }
 
 func (s *State) dispatch(op txn.OpNumber, o Operation) txn.Verdict {
@@ -45,8 +45,11 @@ func (s *State) dispatch(op txn.OpNumber, o Operation) txn.Verdict {
 		return s.applyCommit(op, o.Attempt)
 	case AbortTxn:
 		return s.applyAbort(op, o.Attempt)
+	case AbortDependent:
+		return s.applyAbortDependent(op, o)
 	case Fence:
-		return s.applyFence(op, o)
+		// rule: FenceWaits
+		return fenceVerdict(s.applyFence(op, o))
 	case EndTxn:
 		s.applyEnd(o.IDs)
 	case Advance:
@@ -186,8 +189,8 @@ func (s *State) setRecord(id txn.TxnID, record *txnRecord, next txnRecord) {
 //
 //  1. A known attempt gets its recorded verdict. That is safe in any term, because it has no effect.
 //  2. An operation from another term, or one that depends on a lost commit, is refused.
-//  3. An older attempt leaves the line: this attempt proves that it can never commit.
-//  4. The attempt is validated, unless the primary has done so.
+//  3. An older attempt leaves the line, with its dependents: this attempt proves that it can never commit.
+//  4. The attempt is validated, unless the primary has done so. It may depend on an attempt that step 3 has aborted.
 func (s *State) applyPrepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.Verdict {
 	t := o.Txn
 	if !s.wellFormedTxn(t) || onePhase && !t.OnePhase() || o.Decided && len(t.Reads) > 0 || len(t.Ranges)+len(t.Conditions) > 0 {
@@ -215,17 +218,12 @@ func (s *State) applyPrepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.
 		return s.refuse(txn.Limit, t.Attempt)
 	}
 	if record != nil && record.prepared != nil { // rule: TakeOffOlder
-		record = s.removePrepared(t.ID, record, *record)
+		older := record.prepared.txn.Attempt
+		s.removePrepared(t.ID, record, *record)
+		s.abortDependents(op, older)
+		record = s.records.get(t.ID)
 	}
-	var found refusal
-	if o.Decided { // the primary has checked ownership too, and slots never change
-		if s.tooOld(t.TS) {
-			found.reason = txn.TooOld
-		}
-	} else if found = s.checkOwnership(t); found.reason == txn.ReasonNone {
-		found = s.validate(t, nil)
-	}
-	if found.reason != txn.ReasonNone {
+	if found := s.checkEntry(o); found.reason != txn.ReasonNone {
 		return s.reject(op, record, t, found)
 	}
 	if onePhase {
@@ -236,9 +234,26 @@ func (s *State) applyPrepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.
 		return s.verdict(txn.StatusCommitted, txn.ReasonNone, t.Attempt, op)
 	}
 	m := &pendingTxn{txn: t, op: op}
-	s.line.add(m)
+	s.addToLine(m)
 	s.setRecord(t.ID, record, txnRecord{prepared: m})
-	return s.verdict(txn.StatusPrepared, txn.ReasonNone, t.Attempt, op)
+	return s.preparedVerdict(m)
+}
+
+// checkEntry validates a log entry, as far as the primary has not.
+func (s *State) checkEntry(o *PrepareTxn) (found refusal) {
+	if !o.Decided { // otherwise the primary has checked ownership too, and slots never change
+		if found = s.checkOwnership(o.Txn); found.reason == txn.ReasonNone {
+			found, _ = s.validate(o.Txn, nil)
+		}
+		return found
+	}
+	if s.tooOld(o.Txn.TS) {
+		return refusal{reason: txn.TooOld}
+	}
+	if other, lost := s.lostDependency(o.Txn); lost { // rule: DependencyExists
+		return refusal{reason: txn.StaleRead, other: other}
+	}
+	return refusal{}
 }
 
 func attemptOf(t *txn.Transaction) txn.Attempt {
@@ -306,7 +321,9 @@ func (s *State) removePrepared(id txn.TxnID, record *txnRecord, next txnRecord) 
 
 func (s *State) removeFromLine(m *pendingTxn) {
 	s.line.remove(m)
+	s.unlinkDependent(m)
 	if s.primary != nil {
+		s.primary.recheckVotes(m)
 		s.leftLine = append(s.leftLine, m.txn.Attempt)
 	}
 }
@@ -383,7 +400,7 @@ func (s *State) applyAbort(op txn.OpNumber, attempt txn.Attempt) txn.Verdict {
 		if record.prepared.txn.TS != attempt.TS {
 			return s.invariantViolation(attempt)
 		}
-		return s.abortPrepared(op, record, attempt)
+		return s.abortPrepared(op, record, txn.Fenced)
 	case attemptCommitted:
 		return s.invariantViolation(attempt)
 	case attemptAborted, attemptSuperseded, attemptFenced, otherAttemptCommitted:
@@ -391,19 +408,26 @@ func (s *State) applyAbort(op txn.OpNumber, attempt txn.Attempt) txn.Verdict {
 	return s.recordedVerdict(record, status, attempt)
 }
 
-// abortPrepared removes an attempt from the line and records it as aborted. If a later attempt is already decided, its
-// record is kept and covers this attempt too.
-func (s *State) abortPrepared(op txn.OpNumber, record *txnRecord, attempt txn.Attempt) txn.Verdict {
-	participants := record.prepared.txn.Participants
+// abortPrepared aborts a transaction's prepared attempt and its dependents.
+func (s *State) abortPrepared(op txn.OpNumber, record *txnRecord, reason txn.Reason) txn.Verdict {
+	attempt := record.prepared.txn.Attempt
+	s.recordAbort(op, record, reason)
+	s.abortDependents(op, attempt)
+	return s.verdict(txn.StatusAborted, reason, attempt, op)
+}
+
+// recordAbort removes a transaction's prepared attempt from the line and records it as aborted. If a later attempt is
+// already decided, its record is kept and covers this attempt too.
+func (s *State) recordAbort(op txn.OpNumber, record *txnRecord, reason txn.Reason) {
+	attempt, participants := record.prepared.txn.Attempt, record.prepared.txn.Participants
 	next := *record
 	if next.number < attempt.Number {
 		next = txnRecord{
-			number: attempt.Number, ts: attempt.TS, status: txn.StatusAborted, reason: txn.Fenced, op: op,
+			number: attempt.Number, ts: attempt.TS, status: txn.StatusAborted, reason: reason, op: op,
 			participants: compactParticipants(participants), closed: record.closed, prepared: record.prepared,
 		}
 	}
 	s.removePrepared(attempt.ID, record, next)
-	return s.verdict(txn.StatusAborted, txn.Fenced, attempt, op)
 }
 
 // recordTombstone records an unknown attempt as aborted, so that a delayed PrepareTxn cannot prepare it.

@@ -480,7 +480,7 @@ func (r *restorer) prepared(p Prepared) error {
 	}
 	r.lastTS = p.Txn.TS
 	m := &pendingTxn{txn: p.Txn, op: p.Op}
-	s.line.add(m)
+	s.addToLine(m)
 	s.records.set(p.Txn.ID, nil, txnRecord{prepared: m})
 	return nil
 }

@@ -24,6 +24,8 @@
 //   - history line: the prepared, undecided transactions in timestamp order (line.go).
 //   - read timestamp: the highest timestamp at which a key or range was read (readtimestamps.go).
 //   - proposed state: the applied state plus the commits in flight (proposed.go).
+//   - dependency: an undecided attempt whose writes a prepared one has read; the reader's vote waits for its commit
+//     (dependencies.go).
 //   - term, floor: the period in which one primary admits transactions, and the timestamp above which it does
 //     ([BeginTerm]).
 //   - threshold: no transaction may prepare at or below it.

@@ -35,6 +35,8 @@ const (
 	FormatManyDecisions = 5
 	// FormatFiles is the first format in which a checkpoint may be a head and immutable files.
 	FormatFiles = 5
+	// FormatDependencies is the first format with commit dependencies and AbortDependent.
+	FormatDependencies = 5
 )
 
 // FormatForPlan returns the first format in which AssignSlots may have the given plan.

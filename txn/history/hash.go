@@ -106,6 +106,10 @@ func (d *digest) transaction(t *txn.Transaction) {
 		d.text(w.OID)
 		d.text(string(w.Value))
 	}
+	for _, attempt := range t.Dependencies {
+		d.numbers('A')
+		d.attempt(attempt)
+	}
 }
 
 // kind hashes a write's kind. It includes the expiry and fingerprint only if one is set, so that plain writes hash as

@@ -20,6 +20,7 @@ type pendingTxn struct {
 	committing  bool
 	after       uint64        // its operation's PrepareTxn.After
 	placeholder txn.Timestamp // see AdmitShardAssigned; 0 if the clerk chose the timestamp
+	vote        voteState     // only on the primary
 	// access has an element for each written key and then each read key, while the line is indexed.
 	access []*keyAccess
 }
@@ -41,6 +42,7 @@ type line struct {
 	// total is the usage of all transactions, and byParticipant that of the transactions that involve each shard.
 	total         usage
 	byParticipant map[txn.ShardID]usage
+	dependents    int // the transactions that have dependencies
 }
 
 func newLine(objects *objectTable) line {
@@ -76,6 +78,7 @@ func (l *line) len() int { return l.byTS.Len() }
 
 func (l *line) add(m *pendingTxn) {
 	l.updateUsage(m.txn, usage.plus)
+	l.dependents += min(len(m.txn.Dependencies), 1)
 	l.byTS.Set(lineEntry{ts: m.txn.TS, pending: m})
 	if l.indexed {
 		l.index(m)
@@ -84,6 +87,7 @@ func (l *line) add(m *pendingTxn) {
 
 func (l *line) remove(m *pendingTxn) {
 	l.updateUsage(m.txn, usage.minus)
+	l.dependents -= min(len(m.txn.Dependencies), 1)
 	l.byTS.Delete(lineEntry{ts: m.txn.TS, pending: m})
 	if l.indexed {
 		l.unindex(m)
@@ -122,9 +126,9 @@ func (l *line) unindex(m *pendingTxn) {
 	m.access = nil
 }
 
-// useObjects switches the line to another index by key, and forgets which commits the primary has proposed.
+// useObjects switches the line to another index by key, and forgets what the primary has proposed and voted.
 func (l *line) useObjects(objects *objectTable) {
-	l.each(func(m *pendingTxn) { m.committing, m.access = false, nil })
+	l.each(func(m *pendingTxn) { m.committing, m.vote, m.access = false, voteState{}, nil })
 	l.objects, l.indexed = objects, false
 }
 

@@ -56,7 +56,15 @@ const CommitManyMax = 256
 // attempt can never commit.
 type AbortTxn struct{ Attempt txn.Attempt }
 
-// Fence returns the status of an attempt and prevents it from preparing later, so the result is final.
+// AbortDependent aborts a prepared attempt whose vote still waits for a dependency. It has no effect unless Lead is the
+// current term. It exists from format 5 on, and must come from Primary.AbortDependents.
+type AbortDependent struct {
+	Lead    uint64
+	Attempt txn.Attempt
+}
+
+// Fence returns the status of an attempt and prevents it from preparing later, so the result is final. It is refused
+// while the attempt waits for a dependency; the sender must then retry.
 //
 // With EveryLater, no later attempt of the transaction can prepare either. The verdict is then about the attempt that
 // determines the transaction's outcome: the committed one, else the prepared one, else the highest one known to be
@@ -94,6 +102,7 @@ func (CommitOnePhase) operation() {}
 func (CommitTxn) operation()      {}
 func (CommitMany) operation()     {}
 func (AbortTxn) operation()       {}
+func (AbortDependent) operation() {}
 func (Fence) operation()          {}
 func (EndTxn) operation()         {}
 func (Advance) operation()        {}
@@ -105,12 +114,15 @@ type Result struct {
 	// Shard, View and Op are set.
 	//
 	// Aborted with a non-zero Op is a logged decision. Refused with Op zero (reason OtherLead, Limit or Invariant)
-	// means that this copy had no effect, although another copy still may.
+	// means that this copy had no effect, although another copy still may. StatusUnknown for a PrepareTxn
+	// means that the attempt is prepared but waits for a dependency; see Primary.AwaitVote.
 	Verdict txn.Verdict
 	// TookEffect reports whether the state has changed, apart from its counters.
 	TookEffect bool
 	// Each has one result for each attempt of a CommitMany, as if it were a CommitTxn.
 	Each []Result
+	// Cascaded are the attempts that the operation aborted because they depended on an aborted one.
+	Cascaded []txn.Attempt
 }
 
 // Value is the result of a read.
@@ -143,6 +155,8 @@ type Counters struct {
 	Decisions  int
 	Unended    int
 	ReadStamps int
+	// Dependents counts the prepared transactions that have dependencies.
+	Dependents int
 	// InvariantBreaks counts the operations in the group's whole log that were invalid or contradicted the records. Any
 	// value but zero indicates a bug.
 	InvariantBreaks uint64
@@ -187,7 +201,7 @@ func (s *State) wellFormedTxn(t *txn.Transaction) bool {
 			return false
 		}
 	}
-	return len(t.Conditions) == 0 || s.format >= FormatAtomicOps
+	return (len(t.Conditions) == 0 || s.format >= FormatAtomicOps) && s.wellFormedDependencies(t)
 }
 
 // wellFormedWrite reports whether a write is valid in the state's log format.

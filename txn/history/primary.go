@@ -13,6 +13,7 @@ type Primary struct {
 	options PrimaryOptions
 
 	term          uint64                        // the term in which it serves, or 0
+	termStart     txn.OpNumber                  // the last operation applied before it began to serve
 	inFlight      line                          // admitted, not yet applied
 	copies        map[txn.Attempt][]*pendingTxn // inFlight by attempt, in order of admission
 	admitted      uint64                        // the last pendingTxn.sequence
@@ -21,6 +22,7 @@ type Primary struct {
 	commits       uint64                        // the CommitOnePhase operations admitted in this term
 	commitLost    bool                          // see isDraining
 	pendingFences map[txn.Attempt]int           // see AddPendingFence
+	doomed        map[txn.Attempt]bool          // see AddPendingAbort
 	closed        txn.Timestamp                 // see CloseTimestamp
 	shardAssigned map[txn.Attempt]bool          // the attempts in flight from AdmitShardAssigned, by placeholder
 
@@ -29,6 +31,7 @@ type Primary struct {
 	rangeReads rangeReadTimestamps
 
 	waits       waitTable
+	votesDue    []*pendingTxn        // see recheckVotes
 	unreachable map[txn.ShardID]bool // see SetUnreachable
 	maxObserved txn.Timestamp        // see MaxObserved
 
@@ -56,7 +59,7 @@ func (p *Primary) reset() {
 	p.inFlight = newLine(objects)
 	p.inFlight.inFlight, p.inFlight.indexed = true, true
 	p.copies = map[txn.Attempt][]*pendingTxn{}
-	p.proposedOp = 0
+	p.proposedOp, p.votesDue, p.doomed = 0, nil, map[txn.Attempt]bool{}
 	p.commits, p.commitLost, p.pendingFences, p.closed, p.shardAssigned = 0, false, map[txn.Attempt]int{}, 0, map[txn.Attempt]bool{}
 	p.keyReads, p.rangeReads = newKeyReadTimestamps(objects, p.options.SnapStampsMax), newRangeReadTimestamps(p.options.RangeStampsMax)
 }
@@ -72,7 +75,7 @@ func (p *Primary) StartServing(term uint64) bool {
 		return false
 	}
 	p.StopServing()
-	p.term = term
+	p.term, p.termStart = term, p.state.applied
 	return true
 }
 

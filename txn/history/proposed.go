@@ -150,9 +150,9 @@ func (p *Primary) ReadUndecided(oid string) Value {
 	return v.read(p.MaxObserved())
 }
 
-// mayCommit reports whether a transaction is committing, or no AbortTxn or Fence for it is in flight.
+// mayCommit reports whether an undecided transaction is not known to abort; see AddPendingAbort.
 func (p *Primary) mayCommit(m *pendingTxn) bool {
-	return m.committing || p.pendingFences[withoutTimestamp(m.txn.Attempt)] == 0
+	return len(p.doomed) == 0 || !p.doomed[m.txn.Attempt]
 }
 
 // LastWrite returns the highest timestamp at which a key is written, by an applied or an undecided transaction.
@@ -183,7 +183,7 @@ func (p *Primary) UndecidedBelow(oids []string, ts txn.Timestamp) []txn.Attempt 
 		if copies := p.copies[attempt]; len(copies) > 0 && copies[0].committing {
 			return true
 		}
-		return p.isCommitting(attempt)
+		return p.isCommitting(attempt) || p.doomed[attempt]
 	})
 }
 
@@ -193,6 +193,7 @@ func (p *Primary) AddPendingCommit(attempt txn.Attempt) {
 	if m := p.state.findPrepared(attempt); m != nil && !m.committing && p.Serving() {
 		m.committing = true
 		p.waits.unblock(attempt)
+		p.recheckVotes(m)
 	}
 }
 

@@ -375,7 +375,7 @@ func (s *State) recordedVerdict(record *txnRecord, status attemptStatus, attempt
 	switch status {
 	case attemptPrepared:
 		m := record.prepared
-		v := s.verdict(txn.StatusPrepared, txn.ReasonNone, m.txn.Attempt, m.op)
+		v := s.preparedVerdict(m)
 		v.Participants = m.txn.Participants
 		return v
 	case attemptCommitted:

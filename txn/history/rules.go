@@ -138,6 +138,28 @@ const (
 	RuleSkipWritesInBase
 	// RuleReplayCompactions: restoring compacts at the same horizons as Apply did.
 	RuleReplayCompactions
+	// RuleDependOnAllWriters: an attempt depends on every undecided writer that contributes to a value that it read.
+	RuleDependOnAllWriters
+	// RuleDuplicateDependencies: a duplicate, which skips validation, has the dependencies of the copy in flight.
+	RuleDuplicateDependencies
+	// RuleDependencyExists: an attempt prepares only if each of its dependencies is prepared or committed.
+	RuleDependencyExists
+	// RuleVoteWaits: an attempt is not reported as prepared until its dependencies have committed.
+	RuleVoteWaits
+	// RuleFenceWaits: a Fence neither aborts an attempt that waits for a dependency nor reports it as aborted, because
+	// the attempt may have voted.
+	RuleFenceWaits
+	// RuleCascade: an operation that aborts or replaces a prepared attempt also aborts its dependents.
+	RuleCascade
+	// RuleIgnoreOnlyDoomed: validation ignores an undecided writer only if it, or an attempt on which it depends, has
+	// an AbortTxn.
+	RuleIgnoreOnlyDoomed
+	// RuleVoteOrAbort: a primary aborts a dependent only if no primary can have voted for it, and then does not vote
+	// ahead of the log.
+	RuleVoteOrAbort
+	// RuleAbortOnlyWaiting: an AbortDependent takes effect only in its term, and while the attempt waits for a
+	// dependency.
+	RuleAbortOnlyWaiting
 
 	ruleCount
 )

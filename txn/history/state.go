@@ -51,6 +51,10 @@ type State struct {
 	horizonBlocked bool
 	baselineBytes  int64
 
+	// dependents indexes the prepared transactions by their dependencies, in timestamp order.
+	dependents map[txn.Attempt][]*pendingTxn
+	cascaded   []txn.Attempt // see Result.Cascaded
+
 	changed  bool          // the current operation has taken effect
 	primary  *Primary      // notified when transactions leave the line; nil on a backup
 	leftLine []txn.Attempt // the attempts that the current operation removed from the line, for primary
@@ -65,7 +69,7 @@ func New(options Options) (*State, error) {
 	objects := newObjectTable()
 	return &State{
 		options: options, format: formatFirst, line: newLine(newObjectTable()), records: newRecordTable(options.DecisionRunMax),
-		recordLimits: recordLimitsOf(options), objects: objects,
+		recordLimits: recordLimitsOf(options), objects: objects, dependents: map[txn.Attempt][]*pendingTxn{},
 		versions: newVersionStore(objects), keyReads: newKeyReadTimestamps(objects, options.ReadStampsMax),
 	}, nil
 }
@@ -194,7 +198,7 @@ func (s *State) HeldBack() int64 {
 // Counters returns the sizes of the state's collections.
 func (s *State) Counters() Counters {
 	return Counters{
-		Versions: s.versions.count, Prepared: s.line.len(), Decisions: s.records.len(),
+		Versions: s.versions.count, Prepared: s.line.len(), Dependents: s.line.dependents, Decisions: s.records.len(),
 		Unended: s.records.unended.len(), ReadStamps: s.keyReads.byTS.len(), InvariantBreaks: s.invariantBreaks,
 	}
 }

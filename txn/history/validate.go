@@ -16,7 +16,7 @@ import (
 //	3   for each key or range that T read:
 //	3a  version order     the version that T read is older than T
 //	3b  current version   no other committed version lies between that version and T
-//	3c  earlier writer    no undecided transaction before T writes the key
+//	3c  earlier writer    no undecided transaction before T writes the key, unless T depends on it (dependencies.go)
 //	4   for each key that T writes:
 //	4a  read timestamp    no committed transaction or snapshot after T has read the key
 //	4b  later reader      no undecided transaction after T has read the key
@@ -32,21 +32,25 @@ type validator struct {
 	primary *Primary // nil in Apply
 	txn     *txn.Transaction
 	found   refusal
+	// dependencies are the undecided writers whose writes T has read, and undecided is the result of check 3c if T
+	// cannot depend on them.
+	dependencies []txn.Attempt
+	undecided    refusal
 }
 
 // validate runs checks 2 to 4. It does not stop at the first conflict, so the verdict can name every conflicting key.
-func (s *State) validate(t *txn.Transaction, primary *Primary) refusal {
+func (s *State) validate(t *txn.Transaction, primary *Primary) (found refusal, dependencies []txn.Attempt) {
 	if s.tooOld(t.TS) {
-		return refusal{reason: txn.TooOld}
+		return refusal{reason: txn.TooOld}, nil
 	}
 	if primary != nil && t.TS <= primary.closed { // rule: Closed
 		// TooOld would promise that no copy can ever prepare, even under another primary. Only an applied threshold
 		// guarantees that, and this one is merely proposed.
-		return refusal{reason: txn.NeedsNewerTimestamp}
+		return refusal{reason: txn.NeedsNewerTimestamp}, nil
 	}
 	v := validator{state: s, primary: primary, txn: t}
 	if other, found := v.findSameTimestamp(); found { // rule: UniqueTimestamp
-		return refusal{reason: txn.NeedsNewerTimestamp, other: other}
+		return refusal{reason: txn.NeedsNewerTimestamp, other: other}, nil
 	}
 	for i := range t.Reads {
 		v.checkRead(&t.Reads[i])
@@ -63,7 +67,8 @@ func (s *State) validate(t *txn.Transaction, primary *Primary) refusal {
 			v.checkFits(&t.Writes[i])
 		}
 	}
-	return v.found
+	v.checkDependencies()
+	return v.found, v.dependencies
 }
 
 // tooOld is the threshold check (2). Decisions at or below the threshold may be forgotten, and the read timestamps at
@@ -158,7 +163,7 @@ func (v *validator) checkReadByValue(read *txn.ReadEntry) (checked bool) {
 	if !read.Printed && current.expiry() == 0 {
 		return false
 	}
-	if v.checkEarlierWriter(access, read.OID) { // 3c
+	if v.dependOnWriters(access, read) || v.checkEarlierWriter(access, read.OID) { // 3c
 		return true
 	}
 	value := current.read(ts)     // rule: ExpiryOfReader
@@ -247,7 +252,7 @@ func (v *validator) earlierWriter(access *keyAccess) (found *pendingTxn) {
 	}
 	for _, writers := range access.writers() {
 		eachBetween(writers, 0, v.txn.TS, func(m *pendingTxn) bool {
-			if m.txn.ID != v.txn.ID && !v.primary.inProposedState(m) {
+			if m.txn.ID != v.txn.ID && !v.primary.inProposedState(m) && v.primary.mayCommit(m) {
 				found = m
 			}
 			return found == nil

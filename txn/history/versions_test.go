@@ -214,7 +214,7 @@ func boundRules() []ruleTest {
 	}
 	return []ruleTest{{
 		rule: RuleConflictWithPrepared, name: "two prepared decrements of the same remainder", run: play(take(2, 20, "-10", 1, 2), take(3, 30, "-10", 1, 2)),
-		with: "prepared, refused: conflict with prepared, x is 0", without: "prepared, prepared, x is -10",
+		with: "prepared, refused: stale read, x is 0", without: "prepared, prepared, x is -10",
 	}, {
 		rule: RulePrint, name: "a decrement of an exhausted counter", run: play(take(2, 20, "-5"), take(3, 50, "-8")),
 		with: "committed, refused: stale read, x is 5", without: "committed, committed, x is -3",

@@ -44,6 +44,9 @@ func (p *Primary) isBlocking(attempt txn.Attempt, newest bool) bool {
 // wakeWaiters is called when an attempt leaves the history line or the in-flight list; it may still be on the other.
 // Usually no request waits for it.
 func (p *Primary) wakeWaiters(attempt txn.Attempt) {
+	if len(p.doomed) > 0 && p.doomed[attempt] && !p.IsUndecided(attempt) {
+		delete(p.doomed, attempt)
+	}
 	if p.waits.byBlocker[attempt] != nil && !p.IsUndecided(attempt) {
 		p.waits.unblock(attempt)
 	}

@@ -7,7 +7,8 @@
 // shard's primary starts a terminator ([New]), which takes these steps (decide.go; start reading there):
 //
 //  1. It sends a Fence to every participant named in the PrepareTxn. A participant that has not prepared the attempt
-//     logs that it never will, so each response is final.
+//     logs that it never will, so each response is final. One whose vote waits for a commit dependency refuses the
+//     Fence, which is then retried.
 //  2. It commits if all participants have prepared or one has committed, and aborts if one has aborted. It never
 //     decides on a timeout: if the outcome depends on an unreachable shard, the attempt stays prepared and blocks its
 //     keys until that shard returns.

@@ -1389,11 +1389,11 @@ func (*EndTxnResponse) Descriptor() ([]byte, []int) {
 // the other replicas install its writes without its reads. It has no effect unless all commits that were proposed
 // before it have committed.
 //
-// Version 3 is a commit_many, and version 4 an own with a placement. Each requires at least the log format of the same
-// number.
+// Version 3 is a commit_many, and version 4 an own with a placement. Version 5 is a prepare_txn like that of version 2
+// but with dependencies, or an abort_dependent. Each requires at least the log format of the same number.
 type ShardOperation struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
-	Version uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // 1 to 4
+	Version uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // 1 to 5
 	Lead    uint64                 `protobuf:"varint,2,opt,name=lead,proto3" json:"lead,omitempty"`       // the term number; 0 if the operation does not depend on a term
 	After   uint64                 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`     // in version 2: the number of version 2 commit_one_phase operations proposed earlier in this term
 	// Types that are valid to be assigned to Body:
@@ -1408,6 +1408,7 @@ type ShardOperation struct {
 	//	*ShardOperation_EndTxn
 	//	*ShardOperation_Advance
 	//	*ShardOperation_Own
+	//	*ShardOperation_AbortDependent
 	Body          isShardOperation_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1561,6 +1562,15 @@ func (x *ShardOperation) GetOwn() *OwnOperation {
 	return nil
 }
 
+func (x *ShardOperation) GetAbortDependent() *Attempt {
+	if x != nil {
+		if x, ok := x.Body.(*ShardOperation_AbortDependent); ok {
+			return x.AbortDependent
+		}
+	}
+	return nil
+}
+
 type isShardOperation_Body interface {
 	isShardOperation_Body()
 }
@@ -1605,6 +1615,10 @@ type ShardOperation_Own struct {
 	Own *OwnOperation `protobuf:"bytes,18,opt,name=own,proto3,oneof"`
 }
 
+type ShardOperation_AbortDependent struct {
+	AbortDependent *Attempt `protobuf:"bytes,19,opt,name=abort_dependent,json=abortDependent,proto3,oneof"` // no effect unless lead is the current term and the attempt still waits for a dependency
+}
+
 func (*ShardOperation_CommitMany) isShardOperation_Body() {}
 
 func (*ShardOperation_LeadOperation) isShardOperation_Body() {}
@@ -1624,6 +1638,8 @@ func (*ShardOperation_EndTxn) isShardOperation_Body() {}
 func (*ShardOperation_Advance) isShardOperation_Body() {}
 
 func (*ShardOperation_Own) isShardOperation_Body() {}
+
+func (*ShardOperation_AbortDependent) isShardOperation_Body() {}
 
 // LeadOperation begins a primary's term. It has no effect unless number is one above that of the last applied term.
 type LeadOperation struct {
@@ -2767,7 +2783,7 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\n" +
 	"deferrable\x18\x02 \x01(\bR\n" +
 	"deferrable\"\x10\n" +
-	"\x0eEndTxnResponse\"\xa7\x05\n" +
+	"\x0eEndTxnResponse\"\xe8\x05\n" +
 	"\x0eShardOperation\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x12\n" +
 	"\x04lead\x18\x02 \x01(\x04R\x04lead\x12\x14\n" +
@@ -2785,7 +2801,8 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x05fence\x18\x0f \x01(\v2\x19.viewline.v1.FenceRequestH\x00R\x05fence\x125\n" +
 	"\aend_txn\x18\x10 \x01(\v2\x1a.viewline.v1.EndTxnRequestH\x00R\x06endTxn\x129\n" +
 	"\aadvance\x18\x11 \x01(\v2\x1d.viewline.v1.AdvanceOperationH\x00R\aadvance\x12-\n" +
-	"\x03own\x18\x12 \x01(\v2\x19.viewline.v1.OwnOperationH\x00R\x03ownB\x06\n" +
+	"\x03own\x18\x12 \x01(\v2\x19.viewline.v1.OwnOperationH\x00R\x03own\x12?\n" +
+	"\x0fabort_dependent\x18\x13 \x01(\v2\x14.viewline.v1.AttemptH\x00R\x0eabortDependentB\x06\n" +
 	"\x04body\"i\n" +
 	"\rLeadOperation\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
@@ -2966,29 +2983,30 @@ var file_viewline_v1_shard_proto_depIdxs = []int32{
 	20, // 23: viewline.v1.ShardOperation.end_txn:type_name -> viewline.v1.EndTxnRequest
 	24, // 24: viewline.v1.ShardOperation.advance:type_name -> viewline.v1.AdvanceOperation
 	25, // 25: viewline.v1.ShardOperation.own:type_name -> viewline.v1.OwnOperation
-	40, // 26: viewline.v1.OwnOperation.placement:type_name -> viewline.v1.Placement
-	41, // 27: viewline.v1.OperationResult.verdict:type_name -> viewline.v1.Verdict
-	26, // 28: viewline.v1.OperationResult.each:type_name -> viewline.v1.OperationResult
-	28, // 29: viewline.v1.CheckpointRecord.header:type_name -> viewline.v1.CheckpointHeader
-	30, // 30: viewline.v1.CheckpointRecord.object:type_name -> viewline.v1.CheckpointObject
-	31, // 31: viewline.v1.CheckpointRecord.prepared:type_name -> viewline.v1.CheckpointPrepared
-	32, // 32: viewline.v1.CheckpointRecord.decision:type_name -> viewline.v1.CheckpointDecision
-	33, // 33: viewline.v1.CheckpointRecord.read_stamp:type_name -> viewline.v1.CheckpointReadStamp
-	35, // 34: viewline.v1.CheckpointRecord.end:type_name -> viewline.v1.CheckpointEnd
-	34, // 35: viewline.v1.CheckpointRecord.version_file:type_name -> viewline.v1.CheckpointFile
-	34, // 36: viewline.v1.CheckpointRecord.decision_run:type_name -> viewline.v1.CheckpointFile
-	40, // 37: viewline.v1.CheckpointHeader.placement:type_name -> viewline.v1.Placement
-	42, // 38: viewline.v1.CheckpointVersion.kind:type_name -> viewline.v1.WriteKind
-	29, // 39: viewline.v1.CheckpointObject.versions:type_name -> viewline.v1.CheckpointVersion
-	38, // 40: viewline.v1.CheckpointPrepared.transaction:type_name -> viewline.v1.Transaction
-	37, // 41: viewline.v1.CheckpointDecision.attempt:type_name -> viewline.v1.Attempt
-	43, // 42: viewline.v1.CheckpointDecision.status:type_name -> viewline.v1.Status
-	44, // 43: viewline.v1.CheckpointDecision.reason:type_name -> viewline.v1.Reason
-	44, // [44:44] is the sub-list for method output_type
-	44, // [44:44] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	37, // 26: viewline.v1.ShardOperation.abort_dependent:type_name -> viewline.v1.Attempt
+	40, // 27: viewline.v1.OwnOperation.placement:type_name -> viewline.v1.Placement
+	41, // 28: viewline.v1.OperationResult.verdict:type_name -> viewline.v1.Verdict
+	26, // 29: viewline.v1.OperationResult.each:type_name -> viewline.v1.OperationResult
+	28, // 30: viewline.v1.CheckpointRecord.header:type_name -> viewline.v1.CheckpointHeader
+	30, // 31: viewline.v1.CheckpointRecord.object:type_name -> viewline.v1.CheckpointObject
+	31, // 32: viewline.v1.CheckpointRecord.prepared:type_name -> viewline.v1.CheckpointPrepared
+	32, // 33: viewline.v1.CheckpointRecord.decision:type_name -> viewline.v1.CheckpointDecision
+	33, // 34: viewline.v1.CheckpointRecord.read_stamp:type_name -> viewline.v1.CheckpointReadStamp
+	35, // 35: viewline.v1.CheckpointRecord.end:type_name -> viewline.v1.CheckpointEnd
+	34, // 36: viewline.v1.CheckpointRecord.version_file:type_name -> viewline.v1.CheckpointFile
+	34, // 37: viewline.v1.CheckpointRecord.decision_run:type_name -> viewline.v1.CheckpointFile
+	40, // 38: viewline.v1.CheckpointHeader.placement:type_name -> viewline.v1.Placement
+	42, // 39: viewline.v1.CheckpointVersion.kind:type_name -> viewline.v1.WriteKind
+	29, // 40: viewline.v1.CheckpointObject.versions:type_name -> viewline.v1.CheckpointVersion
+	38, // 41: viewline.v1.CheckpointPrepared.transaction:type_name -> viewline.v1.Transaction
+	37, // 42: viewline.v1.CheckpointDecision.attempt:type_name -> viewline.v1.Attempt
+	43, // 43: viewline.v1.CheckpointDecision.status:type_name -> viewline.v1.Status
+	44, // 44: viewline.v1.CheckpointDecision.reason:type_name -> viewline.v1.Reason
+	45, // [45:45] is the sub-list for method output_type
+	45, // [45:45] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_shard_proto_init() }
@@ -3009,6 +3027,7 @@ func file_viewline_v1_shard_proto_init() {
 		(*ShardOperation_EndTxn)(nil),
 		(*ShardOperation_Advance)(nil),
 		(*ShardOperation_Own)(nil),
+		(*ShardOperation_AbortDependent)(nil),
 	}
 	file_viewline_v1_shard_proto_msgTypes[25].OneofWrappers = []any{
 		(*CheckpointRecord_Header)(nil),

@@ -802,6 +802,7 @@ type Transaction struct {
 	MapVersion    uint64                 `protobuf:"varint,5,opt,name=map_version,json=mapVersion,proto3" json:"map_version,omitempty"` // the map with which the clerk split the transaction; only a hint
 	Ranges        []*RangeEntry          `protobuf:"bytes,6,rep,name=ranges,proto3" json:"ranges,omitempty"`                            // never logged
 	Conditions    []*Condition           `protobuf:"bytes,7,rep,name=conditions,proto3" json:"conditions,omitempty"`                    // ascending by oid; never logged
+	Dependencies  []*Attempt             `protobuf:"bytes,8,rep,name=dependencies,proto3" json:"dependencies,omitempty"`                // the undecided attempts whose writes it has read, by timestamp; ignored in a request
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -881,6 +882,13 @@ func (x *Transaction) GetRanges() []*RangeEntry {
 func (x *Transaction) GetConditions() []*Condition {
 	if x != nil {
 		return x.Conditions
+	}
+	return nil
+}
+
+func (x *Transaction) GetDependencies() []*Attempt {
+	if x != nil {
+		return x.Dependencies
 	}
 	return nil
 }
@@ -1277,7 +1285,7 @@ const file_viewline_v1_types_proto_rawDesc = "" +
 	"\x05until\x18\x05 \x01(\x04R\x05until\"/\n" +
 	"\tNameRange\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\fR\x04from\x12\x0e\n" +
-	"\x02to\x18\x02 \x01(\fR\x02to\"\xca\x02\n" +
+	"\x02to\x18\x02 \x01(\fR\x02to\"\x84\x03\n" +
 	"\vTransaction\x12.\n" +
 	"\aattempt\x18\x01 \x01(\v2\x14.viewline.v1.AttemptR\aattempt\x12\"\n" +
 	"\fparticipants\x18\x02 \x03(\rR\fparticipants\x12,\n" +
@@ -1288,7 +1296,8 @@ const file_viewline_v1_types_proto_rawDesc = "" +
 	"\x06ranges\x18\x06 \x03(\v2\x17.viewline.v1.RangeEntryR\x06ranges\x126\n" +
 	"\n" +
 	"conditions\x18\a \x03(\v2\x16.viewline.v1.ConditionR\n" +
-	"conditions\"\xb9\x02\n" +
+	"conditions\x128\n" +
+	"\fdependencies\x18\b \x03(\v2\x14.viewline.v1.AttemptR\fdependencies\"\xb9\x02\n" +
 	"\aVerdict\x12+\n" +
 	"\x06status\x18\x01 \x01(\x0e2\x13.viewline.v1.StatusR\x06status\x12+\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x13.viewline.v1.ReasonR\x06reason\x12\x12\n" +
@@ -1418,16 +1427,17 @@ var file_viewline_v1_types_proto_depIdxs = []int32{
 	9,  // 4: viewline.v1.Transaction.writes:type_name -> viewline.v1.WriteEntry
 	8,  // 5: viewline.v1.Transaction.ranges:type_name -> viewline.v1.RangeEntry
 	7,  // 6: viewline.v1.Transaction.conditions:type_name -> viewline.v1.Condition
-	1,  // 7: viewline.v1.Verdict.status:type_name -> viewline.v1.Status
-	2,  // 8: viewline.v1.Verdict.reason:type_name -> viewline.v1.Reason
-	5,  // 9: viewline.v1.Verdict.other:type_name -> viewline.v1.Attempt
-	3,  // 10: viewline.v1.Error.code:type_name -> viewline.v1.Code
-	15, // 11: viewline.v1.Placement.pins:type_name -> viewline.v1.Pin
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	5,  // 7: viewline.v1.Transaction.dependencies:type_name -> viewline.v1.Attempt
+	1,  // 8: viewline.v1.Verdict.status:type_name -> viewline.v1.Status
+	2,  // 9: viewline.v1.Verdict.reason:type_name -> viewline.v1.Reason
+	5,  // 10: viewline.v1.Verdict.other:type_name -> viewline.v1.Attempt
+	3,  // 11: viewline.v1.Error.code:type_name -> viewline.v1.Code
+	15, // 12: viewline.v1.Placement.pins:type_name -> viewline.v1.Pin
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_types_proto_init() }
