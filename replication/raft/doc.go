@@ -1,7 +1,7 @@
 // Package raft implements the interfaces of package replication with Raft: hashicorp/raft v1.7.3, with its log in
-// bbolt, in the format of raft-boltdb. State machines and their clients see the same behaviour as with replication/vr;
-// the tests of replication/replicationtest check both. Use this package to compare the two, or if you prefer an
-// implementation with a longer history.
+// raft-boltdb v2.3.1. State machines and their clients see the same behaviour as with replication/vr; the tests of
+// replication/replicationtest check both. Use this package to compare the two, or if you prefer an implementation
+// with a longer history.
 //
 // A program implements a state machine, and in each of its processes opens a Replica with a Storage and a Transport:
 //

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	hraft "github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 	bbolterrors "go.etcd.io/bbolt/errors"
 
@@ -33,9 +34,9 @@ func otherBackendNames() []string { return []string{"replica.db", "OWNER"} }
 type Storage struct {
 	directory string // empty: in memory only
 	marker    marker
-	bolt      *boltStore   // nil without a directory
-	disk      *fileBackend // nil without a directory
-	crashed   bool         // Crash was called
+	bolt      *raftboltdb.BoltStore // nil without a directory
+	disk      *fileBackend          // nil without a directory
+	crashed   bool                  // Crash was called
 
 	logs        hraft.LogStore
 	stable      hraft.StableStore
@@ -53,12 +54,10 @@ func boltOptions() *bbolt.Options {
 }
 
 // openBolt opens raft.db. unsynced disables fsync, for tests that only kill processes and run on busy disks.
-func openBolt(directory string, unsynced bool) (bolt *boltStore, err error) {
+func openBolt(directory string, unsynced bool) (bolt *raftboltdb.BoltStore, err error) {
 	path := filepath.Join(directory, databaseName)
 	err = catchPanic(func() error {
-		options := boltOptions()
-		options.NoSync = unsynced
-		bolt, err = newBoltStore(path, options)
+		bolt, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(), NoSync: unsynced})
 		return err
 	})
 	switch {
