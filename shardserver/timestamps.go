@@ -277,11 +277,10 @@ func (t *timestamps) prefetch() {
 func (t *timestamps) takePrefetched(above txn.Timestamp, since time.Time) (ts txn.Timestamp) {
 	oldest := t.server.loop.Now().Add(-poolAgeMax)
 	t.pool = slices.DeleteFunc(t.pool, func(next pooledTimestamp) bool {
-		fresh := true
 		if next.requested.Before(since) { // rule: FreshPiggyback
-			fresh = false
+			return next.requested.Before(oldest)
 		}
-		if ts == 0 && next.ts > above && fresh {
+		if ts == 0 && next.ts > above {
 			ts = next.ts
 			return true
 		}

@@ -42,7 +42,7 @@ func (s *sessions) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb
 		if err != nil {
 			close(ended)
 			writing.Wait()
-			return nil //nolint:nilerr // the client has gone
+			return nil // the client has gone
 		}
 		if first {
 			if err := stream.Send(&pb.SessionResponse{Version: 1, Cluster: clusterID[:], WatchesMax: 1 << 16}); err != nil {

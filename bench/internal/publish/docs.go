@@ -246,8 +246,12 @@ func percent(ratio float64) string { return fmt.Sprintf("%.0f %%", 100*ratio) }
 // otherResults links the files that have no table.
 func otherResults(r *resultSet) (text string) {
 	for _, file := range [][2]string{
-		{"operations", "Puts and gets"}, {"scans", "Scans"}, {"retwis", "TAPIR's Retwis mix (Zhang et al., SOSP 2015)"},
-		{"load", "Retwis by callers"}, {"leases", "Leases"}, {"log", "wal and bbolt"},
+		{"operations", "Puts and gets"},
+		{"scans", "Scans"},
+		{"retwis", "TAPIR's Retwis mix (Zhang et al., SOSP 2015)"},
+		{"load", "Retwis by callers"},
+		{"leases", "Leases"},
+		{"log", "wal and bbolt"},
 	} {
 		if r.has(file[0]) {
 			text += fmt.Sprintf("- [%s](results/%s.csv)\n", file[1], file[0])

@@ -406,10 +406,10 @@ func damage(t *testing.T, omitted omit.Set) error {
 		},
 		nil,
 	}
-	for _, content := range []string{"contemt", "conten", "contents", "missing"} {
+	for _, content := range []string{"CONTENT", "conten", "contents", "missing"} {
 		for i := range 2 * len(readers) {
 			read, received := readers[i/2], i%2 == 1
-			if read == nil && content == "contemt" && !received {
+			if read == nil && content == "CONTENT" && !received {
 				continue // Keep does not read the content
 			}
 			memory := NewMemory()

@@ -367,8 +367,11 @@ func TestMemoryFaultsWithFiles(t *testing.T) {
 
 func TestFailingWithFiles(t *testing.T) {
 	for _, fault := range []Fault{
-		{Call: CallCreateCheckpoint, Nth: 1}, {Call: CallCheckpointWrite, Nth: 1}, {Call: CallCheckpointWrite, Nth: 2, Torn: true},
-		{Call: CallCheckpointCommit, Nth: 1}, {Call: CallCheckpointCommit, Nth: 1, Torn: true},
+		{Call: CallCreateCheckpoint, Nth: 1},
+		{Call: CallCheckpointWrite, Nth: 1},
+		{Call: CallCheckpointWrite, Nth: 2, Torn: true},
+		{Call: CallCheckpointCommit, Nth: 1},
+		{Call: CallCheckpointCommit, Nth: 1, Torn: true},
 	} {
 		t.Run(fmt.Sprint(fault), func(t *testing.T) {
 			failing := NewFailing(NewMemory())
