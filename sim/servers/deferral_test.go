@@ -17,11 +17,17 @@ func TestNoCallerWaitsForADeferredCommit(t *testing.T) {
 		w := newWorld(t, 1, 2)
 		w.start()
 		defer w.close()
-		for _, limit := range []int{0, 1, 2} {
+		for _, limit := range []int{0, 1, 4} {
 			c := w.clerk(t, fmt.Sprint("limit", limit), func(o *clerk.Options) { o.BackgroundMax = limit })
 			keys := []string{keyOn(c, 1, "a"), keyOn(c, 2, "a")}
 			_, err := put(t, c, time.Minute, keys...)
 			require.NoError(t, err)
+			time.Sleep(time.Second)
+			_, err = put(t, c, time.Minute, keys...)
+			require.NoError(t, err)
+			prepared := func() uint64 { return statusOf(w.primary(1).shard)["prepared"] }
+			time.Sleep(50 * time.Millisecond)
+			require.Equal(t, limit != 1, prepared() == 1, "limit %d: a commit is deferred, unless it uses the only permit", limit)
 			time.Sleep(time.Second)
 			for range 4 {
 				took, err := put(t, c, time.Minute, keys...)
@@ -31,6 +37,7 @@ func TestNoCallerWaitsForADeferredCommit(t *testing.T) {
 			began := time.Now()
 			require.NoError(t, c.Close())
 			require.Less(t, time.Since(began), 80*time.Millisecond)
+			require.Zero(t, prepared())
 		}
 	})
 }
