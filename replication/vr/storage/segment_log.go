@@ -23,9 +23,10 @@ const (
 	// growBytes is the step in which a segment is preallocated with zeros. An fsync takes about half as long if it does
 	// not extend the file.
 	growBytes = 256 << 10
-	// recordEndDelay is how long a batch may lie beyond the end that replica.db records. Recording the end costs two
-	// fsyncs, so a shorter delay would triple the cost of a log that gets a batch now and then.
-	recordEndDelay = time.Second
+	// The end of the log is recorded in replica.db recordEndDelay after a batch, but at most once per
+	// recordEndInterval. That costs two fsyncs, which would otherwise triple the cost of a lightly loaded log.
+	recordEndDelay    = 20 * time.Millisecond
+	recordEndInterval = time.Second
 )
 
 // segmentOptions are the parameters of a segmentLog. Zero values select the defaults above.
@@ -84,8 +85,9 @@ type segmentLog struct {
 	end  int64 // the position of the next batch
 	size int64 // the length of the file
 
-	timer *time.Timer
-	armed bool
+	timer      *time.Timer
+	armed      bool
+	recordedAt time.Time // the time of the last transaction
 }
 
 func newSegmentLog(disk *Disk, options segmentOptions) *segmentLog {
@@ -250,7 +252,7 @@ func (l *segmentLog) commit(next *plannedState, state core.HardState, put func(s
 		}
 		l.tail, l.salt, l.end, l.size = tail, salt, end, size
 	}
-	l.list, l.bounds, l.hardState, l.scan = next.list, next.bounds, state, tailScan{}
+	l.list, l.bounds, l.hardState, l.scan, l.recordedAt = next.list, next.bounds, state, tailScan{}, time.Now()
 	return l.removeObsolete(&before)
 }
 
@@ -465,7 +467,7 @@ func (l *segmentLog) scheduleRecordEnd() {
 	if l.timer == nil {
 		l.timer = time.AfterFunc(math.MaxInt64, l.onTimer)
 	}
-	l.timer.Reset(l.options.delay)
+	l.timer.Reset(max(l.options.delay, recordEndInterval-time.Since(l.recordedAt)))
 }
 
 func (l *segmentLog) onTimer() {
