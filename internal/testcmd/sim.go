@@ -312,14 +312,15 @@ func (a *app) simOneCluster(f *simClusterFlags) error {
 
 // simClustersResult is the result of a run with many seeds, as JSON.
 type simClustersResult struct {
-	Start     uint64            `json:"start"`
-	Seeds     uint64            `json:"seeds"`
-	Seconds   float64           `json:"seconds"`
-	Committed uint64            `json:"committed"`
-	Steps     uint64            `json:"steps"`
-	Coverage  *cluster.Coverage `json:"coverage"`
-	Chains    cluster.Chains    `json:"chains"`
-	Failures  []string          `json:"failures"`
+	Start        uint64            `json:"start"`
+	Seeds        uint64            `json:"seeds"`
+	Seconds      float64           `json:"seconds"`
+	Committed    uint64            `json:"committed"`
+	Steps        uint64            `json:"steps"`
+	Coverage     *cluster.Coverage `json:"coverage"`
+	Chains       cluster.Chains    `json:"chains"`
+	DamagedFiles uint64            `json:"damaged_files"`
+	Failures     []string          `json:"failures"`
 }
 
 // simClusters runs many seeds.
@@ -335,7 +336,7 @@ func (a *app) simClusters(cmd *cobra.Command, f *simClusterFlags) error {
 		counts: fmt.Sprintf("%d updates committed", committed),
 		json: &simClustersResult{
 			Start: f.start, Seeds: totals.Seeds, Seconds: b.seconds(), Committed: committed, Steps: totals.Steps, Coverage: &totals.Coverage,
-			Chains: totals.Chains, Failures: failures,
+			Chains: totals.Chains, DamagedFiles: totals.DamagedFiles, Failures: failures,
 		},
 	})
 }

@@ -25,6 +25,7 @@ type Totals struct {
 	Seeds, Steps uint64
 	Coverage     Coverage
 	Chains       Chains
+	DamagedFiles uint64
 	// Failures are the reports of the seeds with a problem. TwoWays lists the nondeterministic seeds, whose second run
 	// differed from the first.
 	Failures []Report
@@ -67,6 +68,7 @@ func (t *Totals) add(report *Report) {
 	t.Steps += report.Steps
 	t.Coverage.Add(&report.Coverage)
 	t.Chains.add(report.Chains)
+	t.DamagedFiles += report.DamagedFiles
 	if len(report.Problems) > 0 {
 		t.Failures = append(t.Failures, *report)
 	}

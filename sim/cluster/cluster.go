@@ -53,9 +53,10 @@ type cluster struct {
 	hookCommitted map[txn.Attempt]clerk.Committed
 	hookViewed    map[txn.Timestamp]clerk.Viewed
 
-	covered  Coverage
-	chains   Chains
-	problems []string
+	covered      Coverage
+	chains       Chains
+	damagedFiles uint64
+	problems     []string
 }
 
 // Run runs a seed with the given parameters. It writes a trace of the events to trace, unless that is nil.
@@ -84,7 +85,8 @@ func runSeed(seed uint64, params Params, trace io.Writer, pool *virtual.Pool) Re
 		c.problem("%v", err)
 	}
 	report := Report{
-		Seed: seed, Steps: c.world.Steps(), Lasted: c.world.Now(), Hash: c.world.Hash(), Coverage: c.covered, Chains: c.chains, Problems: c.problems,
+		Seed: seed, Steps: c.world.Steps(), Lasted: c.world.Now(), Hash: c.world.Hash(), Coverage: c.covered,
+		Chains: c.chains, DamagedFiles: c.damagedFiles, Problems: c.problems,
 	}
 	return report
 }

@@ -46,7 +46,7 @@ func (d *disk) Load() (vr.Loaded, error) {
 	c := d.node.cluster
 	if rate := c.params.DamagedFile; rate > 0 && d.node.id == 1 && len(d.node.group.nodes) > 1 && c.faulty(rate) &&
 		d.Corrupt(storage.RecordCheckpointFile, core.OpNumber(c.random.Below(1<<10)), storage.Flipped(c.random.Below(1<<20))) {
-		c.covered[EventDamagedFile]++
+		c.damagedFiles++
 	}
 	return d.Memory.Load()
 }

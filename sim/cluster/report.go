@@ -12,13 +12,14 @@ import (
 
 // Report is the result of one seed.
 type Report struct {
-	Seed     uint64        `json:"seed"`
-	Steps    uint64        `json:"steps"`
-	Lasted   time.Duration `json:"lasted"` // virtual time
-	Hash     uint64        `json:"hash"`
-	Coverage Coverage      `json:"coverage"`
-	Chains   Chains        `json:"chains"`
-	Problems []string      `json:"problems"`
+	Seed         uint64        `json:"seed"`
+	Steps        uint64        `json:"steps"`
+	Lasted       time.Duration `json:"lasted"` // virtual time
+	Hash         uint64        `json:"hash"`
+	Coverage     Coverage      `json:"coverage"`
+	Chains       Chains        `json:"chains"`
+	DamagedFiles uint64        `json:"damaged_files"` // checkpoint files that were corrupted before a restart
+	Problems     []string      `json:"problems"`
 }
 
 // Chains counts the prepared attempts that waited for a commit dependency, according to the logs.
@@ -65,7 +66,6 @@ const (
 	EventCommitMany
 	EventCheckpoint
 	EventFetch
-	EventDamagedFile
 	EventCrashInWrite
 	EventFailingWrite
 	EventAnotherAttempt
@@ -103,7 +103,7 @@ func (e Event) String() string {
 		"change heard of by a watcher", "watch that was away for too long",
 		"update by a client of another make committed", "object taken from such a client's cache", "committed with a timestamp from its shard", "prepared with a timestamp from its shards", "primary's role handed over",
 		"newest format begun by a shard's log", "commits that share an entry",
-		"checkpoint written", "checkpoint fetched from another replica", "checkpoint file damaged", "crash while writing", "disk failed",
+		"checkpoint written", "checkpoint fetched from another replica", "crash while writing", "disk failed",
 		"committed by a later attempt", "committed with a shard that was only read", "object deleted", "attempt fenced before it came",
 		"read waited for a writer", "snapshot too old", "refused: shard full", "refused: wrong shard",
 		"transaction finished by a shard: committed", "transaction finished by a shard: aborted",
@@ -115,7 +115,7 @@ func (e Event) String() string {
 	}[e]
 }
 
-// Coverage counts the events.
+// Coverage counts the events. Its length is part of the API, so newer counters are fields of Report.
 type Coverage [eventCount]uint64
 
 // Add adds the counts of other.

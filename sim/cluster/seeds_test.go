@@ -44,7 +44,7 @@ func TestSeeds(t *testing.T) {
 	}
 	// Some events happen in few seeds.
 	incomplete := func() bool {
-		return slices.Contains(totals.Coverage[:], 0) || min(totals.Chains.Cascaded, totals.Chains.TimedOut, totals.Chains.Inherited) == 0
+		return slices.Contains(totals.Coverage[:], 0) || min(totals.Chains.Cascaded, totals.Chains.TimedOut, totals.Chains.Inherited, totals.DamagedFiles) == 0
 	}
 	for next := *start + *seedCount; totals.Seeds >= 200 && incomplete(); next += *seedCount {
 		require.Less(t, next, *start+4000, "an event never occurred: %v %+v", totals.Coverage, totals.Chains)
@@ -52,6 +52,7 @@ func TestSeeds(t *testing.T) {
 		require.Empty(t, more.Failures)
 		totals.Coverage.Add(&more.Coverage)
 		totals.Chains.add(more.Chains)
+		totals.DamagedFiles += more.DamagedFiles
 	}
 	if testing.Verbose() {
 		require.NoError(t, totals.Coverage.WriteTable(os.Stderr, totals.Seeds))
