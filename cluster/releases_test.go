@@ -10,10 +10,12 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -24,6 +26,7 @@ import (
 	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // TestReleasedDirectoriesOpen: clusters written by a released version can be opened completely. Each archive in
@@ -54,7 +57,7 @@ func TestReleasedDirectoriesOpen(t *testing.T) {
 }
 
 // testReleasedCluster starts a cluster three times, so that the output of the current version is read too. In the second run it
-// gets the newest format.
+// gets the newest format, and converts its checkpoints to files.
 func testReleasedCluster(t *testing.T, directory string, objects map[string][]byte) {
 	require.Greater(t, len(objects), 100)
 	identity, err := datadir.ReadIdentity(filepath.Join(directory, "data", "shard-1-1", "data"))
@@ -94,8 +97,21 @@ func testReleasedCluster(t *testing.T, directory string, objects map[string][]by
 			return nil
 		}))
 		require.NoError(t, c.Close())
+		if run == 1 {
+			testutil.Eventually(t, "a checkpoint of files", func() bool { return hasCheckpointFiles(t, filepath.Join(directory, "data", "shard-1-1")) })
+		}
 		stop()
+		require.Equal(t, run > 0, hasCheckpointFiles(t, filepath.Join(directory, "data")), "files begin with the upgrade")
 	}
+}
+
+// hasCheckpointFiles reports whether a checkpoint of immutable files was written below a directory.
+func hasCheckpointFiles(t *testing.T, directory string) (found bool) {
+	require.NoError(t, filepath.WalkDir(directory, func(path string, _ fs.DirEntry, _ error) error { // files come and go
+		found = found || strings.HasPrefix(filepath.Base(path), "file-")
+		return nil
+	}))
+	return found
 }
 
 // startReleased starts every node below a directory, at the address in its file.
@@ -107,7 +123,7 @@ func startReleased(t *testing.T, network cluster.Network, directory string) (gro
 	for _, file := range files {
 		config, err := cluster.ReadNodeConfig(file)
 		require.NoError(t, err)
-		node, err := cluster.StartNode(config, cluster.NodeOptions{Network: network})
+		node, err := cluster.StartNode(config, cluster.NodeOptions{Network: network, Tuning: cluster.Tuning{CheckpointEvery: 2}})
 		require.NoError(t, err)
 		nodes = append(nodes, node)
 		members[config.Group] = append(members[config.Group], cluster.GroupMember{Replica: config.Replica, Address: config.Address()})
