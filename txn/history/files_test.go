@@ -221,6 +221,33 @@ func TestFilesRestoreTheSameState(t *testing.T) {
 	require.Greater(t, replaced, 10, "runs with replaced rows")
 }
 
+// TestFilesAreWrittenWhileTheStateChanges is mainly for the race detector: a snapshot shares the journal and the
+// versions with its state.
+func TestFilesAreWrittenWhileTheStateChanges(t *testing.T) {
+	l := &randomLog{Rand: rand.New(rand.NewPCG(1, 2)), keys: 8, now: 100}
+	f, storage := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, DecisionRunMax: 8}).upgraded(2), &fileStorage{}
+	for range 20 {
+		snap, hash, done := f.Snapshot(), f.Hash(), make(chan error)
+		var head []Record
+		storage.pending = map[[32]byte][]byte{}
+		go func() {
+			done <- snap.WriteFiles(storage, func(r Record) error {
+				head = append(head, r)
+				return nil
+			})
+		}()
+		for range 50 {
+			f.apply(l.next(f))
+		}
+		require.NoError(t, <-done)
+		f.Checkpointed(snap)
+		storage.commit(head)
+		restored, err := storage.restore(f.options)
+		require.NoError(t, err)
+		require.Equal(t, hash, restored.Hash())
+	}
+}
+
 // requireRecords compares records by their hashes, for which nil and empty values are equal.
 func requireRecords(t *testing.T, want, got []Record, seed uint64) {
 	t.Helper()
