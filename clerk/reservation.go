@@ -31,7 +31,7 @@ type reservations struct {
 	priority    txn.Timestamp
 	provisional bool
 	roundTrip   time.Duration
-	retry       bool
+	reserveAll  bool // see pb.Request
 	// runBegan is when the current run began, plus the time that it has been blocked. longestRun is the duration of the
 	// longest run that a lease could cover.
 	runBegan   time.Time
@@ -70,7 +70,7 @@ func (r *reservations) annotate(request *pb.Request) *pb.Request {
 		r.priority, r.provisional = r.clerk.clusterTime(r.began)
 		r.roundTrip = r.clerk.router.TimestampRTT()
 	}
-	request.Priority, request.Retry = uint64(r.priority), r.retry
+	request.Priority, request.ReserveAll = uint64(r.priority), r.reserveAll
 	request.LeaseMillis = uint32(min(2*(r.roundTrip+r.longestRun), leaseMax).Milliseconds())
 	return request
 }
@@ -101,11 +101,12 @@ func (r *reservations) record(shard txn.ShardID, response *pb.Response) {
 	r.shards[i].renewed = r.clerk.env.Now()
 }
 
-// recordBlocked excludes the time of a blocked read from the duration of the run.
-func (r *reservations) recordBlocked(waited time.Duration) {
+// recordWait excludes the time of a queued read from the duration of the run. If the read is still blocked, the wait is long
+// enough for any key of the transaction to be overwritten meanwhile.
+func (r *reservations) recordWait(waited time.Duration, blocked bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.runBegan = r.runBegan.Add(waited)
+	r.runBegan, r.reserveAll = r.runBegan.Add(waited), r.reserveAll || blocked
 }
 
 // beginCommit ends the measurement of a run. A run that is longer than any lease would block other transactions in vain.
@@ -148,7 +149,7 @@ func (r *reservations) isGranted() bool {
 func (r *reservations) beginRetry() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.retry, r.runBegan = true, r.clerk.env.Now()
+	r.reserveAll, r.runBegan = true, r.clerk.env.Now()
 }
 
 // shardsRenewedBefore returns the shards whose leases were last renewed at least minAge ago, and marks them as renewed.

@@ -178,6 +178,14 @@ func (t *Txn) timestampFrom(ctx context.Context, source timestampSource) (timest
 // timestampPrefetch is the state of sourcePrefetched in one transaction.
 type timestampPrefetch struct {
 	pending route.PendingTimestamp
+	sent    time.Time
+}
+
+func (p *timestampPrefetch) request(c *Clerk) {
+	if !c.closed.Load() {
+		p.sent = c.env.Now()
+		p.pending = c.router.PrefetchTimestamp()
+	}
 }
 
 func (p *timestampPrefetch) requested() bool { return p.pending != route.PendingTimestamp{} }
@@ -189,8 +197,8 @@ func (p *timestampPrefetch) discard() {
 
 // prefetchTimestamp requests a timestamp at the transaction's first read.
 func (t *Txn) prefetchTimestamp() {
-	if len(t.reads) == 0 && !t.prefetch.requested() && !t.clerk.closed.Load() {
-		t.prefetch.pending = t.clerk.router.PrefetchTimestamp()
+	if len(t.reads) == 0 && !t.prefetch.requested() {
+		t.prefetch.request(t.clerk)
 	}
 }
 
@@ -204,7 +212,7 @@ func (t *Txn) dropUnusableTimestamps() {
 		return
 	}
 	now, plain := t.clerk.env.Now(), len(t.scans)+len(t.conditions) == 0 && !t.snapshotted && !t.expires()
-	if !plain || now.Sub(t.began) > prefetchAgeMax {
+	if !plain || now.Sub(t.prefetch.sent) > prefetchAgeMax {
 		t.prefetch.discard()
 	}
 	if !plain || now.Sub(t.piggybackedAt) > prefetchAgeMax || !t.readBelow(t.piggybacked) {

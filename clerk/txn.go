@@ -150,7 +150,7 @@ func (t *Txn) fetch(ctx context.Context, oids []string) error {
 	t.prefetchTimestamp()
 	began, stage := t.trace.now(), stageReads
 	defer func() { t.trace.spend(stage, began) }()
-	for len(oids) > 0 {
+	for {
 		t.reservations.renew()
 		blocked, queued, err := t.readOnce(ctx, oids)
 		if queued {
@@ -160,16 +160,18 @@ func (t *Txn) fetch(ctx context.Context, oids []string) error {
 			for _, p := range t.clerk.split(oids) { // a read that was abandoned may have reserved its keys
 				t.reservations.record(p.shard, nil)
 			}
+		}
+		if err != nil || !blocked {
 			return err
 		}
-		oids = blocked
+		t.prefetch.discard() // it would be too old
+		t.prefetch.request(t.clerk)
 	}
-	return nil
 }
 
-// readOnce sends one read to each shard of the keys. It returns the keys whose reads are still blocked by older
-// transactions, and reports whether any read has waited for one.
-func (t *Txn) readOnce(ctx context.Context, oids []string) (blocked []string, queued bool, err error) {
+// readOnce sends one read to each shard of the keys. It reports whether any of them has waited for an older
+// transaction, and whether one is still blocked. All of them must be repeated then, since the values may have changed.
+func (t *Txn) readOnce(ctx context.Context, oids []string) (blocked, queued bool, err error) {
 	sent := t.clerk.env.Now()
 	err = t.clerk.readAll(ctx, oids, func(part []string) *pb.Request {
 		return t.reservations.annotate(&pb.Request{Body: &pb.Request_Read{Read: &pb.ReadRequest{
@@ -179,7 +181,7 @@ func (t *Txn) readOnce(ctx context.Context, oids []string) (blocked []string, qu
 		t.reservations.record(p.shard, p.response)
 		response := p.response.GetRead()
 		if p.response.GetBlocked() && t.reservations != nil {
-			blocked, queued = append(blocked, p.oids...), true
+			blocked, queued = true, true
 			return nil
 		}
 		if len(response.GetValues()) != len(p.oids) {
@@ -189,8 +191,10 @@ func (t *Txn) readOnce(ctx context.Context, oids []string) (blocked []string, qu
 			t.piggybacked, t.piggybackedAt, queued = given, t.clerk.env.Now(), true
 		}
 		for i, value := range response.GetValues() {
-			t.keys += t.newKeys(p.oids[i])
-			t.bytes += len(p.oids[i])
+			if _, again := t.reads[p.oids[i]]; !again {
+				t.keys += t.newKeys(p.oids[i])
+				t.bytes += len(p.oids[i])
+			}
 			read := readOf(p.oids[i], p.shard, value, response.GetAt())
 			t.reads[p.oids[i]] = read
 			t.clerk.cache.addRead(read)
@@ -198,7 +202,7 @@ func (t *Txn) readOnce(ctx context.Context, oids []string) (blocked []string, qu
 		return nil
 	})
 	if queued && t.reservations != nil {
-		t.reservations.recordBlocked(t.clerk.env.Now().Sub(sent))
+		t.reservations.recordWait(t.clerk.env.Now().Sub(sent), blocked)
 	}
 	return blocked, queued, err
 }

@@ -232,8 +232,8 @@ func (r *readCall) waitsInQueue() bool {
 	return true
 }
 
-// reserveKeys reserves the keys of a read that are likely to be contended: all of them in a retry, and otherwise those
-// that have a queue or were written recently.
+// reserveKeys reserves the keys of a read that are likely to be contended: all of them if reservesAll, and otherwise
+// those that have a queue or were written recently.
 func (r *readCall) reserveKeys() {
 	s := r.server
 	if !r.identify() {
@@ -245,7 +245,7 @@ func (r *readCall) reserveKeys() {
 	}
 	recent := s.primary.MaxObserved().Before(uint64(recentWrite.Milliseconds()))
 	for _, oid := range r.oids {
-		if !r.isRetry() && !s.queues.HasQueue(oid) && s.primary.LastWrite(oid) <= recent {
+		if !r.reservesAll() && !s.queues.HasQueue(oid) && s.primary.LastWrite(oid) <= recent {
 			continue
 		}
 		if own == nil {
@@ -257,8 +257,9 @@ func (r *readCall) reserveKeys() {
 	}
 }
 
-// isRetry reports whether the transaction has had a conflict. The priority of an older clerk is inferred only after one.
-func (c *contender) isRetry() bool { return c.retry || c.owner.Kind == waitqueue.Inferred }
+// reservesAll reports whether the transaction has met contention. The priority of an older clerk is inferred only after
+// a conflict.
+func (c *contender) reservesAll() bool { return c.reserveAll || c.owner.Kind == waitqueue.Inferred }
 
 // reopen is open for a transaction that runs its function, and so has no attempt that readers could overtake.
 func (c *contender) reopen() *waitqueue.Reservation {
@@ -269,9 +270,9 @@ func (c *contender) reopen() *waitqueue.Reservation {
 	return own
 }
 
-// reserveRange reserves the range that a page of a retry's scan covers. In a first run, it only renews the lease.
+// reserveRange reserves the range that a page of a scan covers, if reservesAll, and renews the lease.
 func (r *readCall) reserveRange(covered txn.Range) (reserved bool) {
-	if r.claim != 0 && r.identify() && r.isRetry() {
+	if r.claim != 0 && r.identify() && r.reservesAll() {
 		if own := r.reopen(); own != nil {
 			r.server.queues.AddRange(own, covered)
 		}

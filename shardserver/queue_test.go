@@ -325,7 +325,7 @@ func TestLimitOfReservationsPerUser(t *testing.T) {
 		server, runs := c.shards[1].primary(), newRuns(t, c, 2)
 		for i := range 300 {
 			request := scanRequest(&pb.ScanRequest{From: []byte("x"), To: []byte("y"), Claim: uint64(100 + i)})
-			request.Retry = true
+			request.ReserveAll = true
 			(&run{c: c, caller: service.Caller{User: "greedy"}, priority: c.newTimestamp()}).send(request).await(t)
 		}
 		stats := inStep(server, server.queues.Stats)

@@ -23,7 +23,7 @@ func (s *Server) Handle(request *pb.Request, deadline time.Time, respond func(*p
 func (s *Server) HandleFrom(caller service.Caller, request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
 	c := &call{
 		server: s, caller: caller, deadline: deadline, respond: respond, bytes: callBytes, priority: txn.Timestamp(request.GetPriority()),
-		leaseExtension: time.Duration(request.GetLeaseMillis()) * time.Millisecond, retry: request.GetRetry(),
+		leaseExtension: time.Duration(request.GetLeaseMillis()) * time.Millisecond, reserveAll: request.GetReserveAll(),
 	}
 	work, err := c.parse(request)
 	s.loop.Step(func() {
@@ -87,7 +87,7 @@ type call struct {
 	// endsTxn is set if the request decides or ends a transaction, so that other requests may be waiting for it.
 	endsTxn bool
 	// These are the fields of pb.Request for the wait queues.
-	retry          bool
+	reserveAll     bool
 	priority       txn.Timestamp
 	leaseExtension time.Duration
 

@@ -51,7 +51,7 @@ func newDeferredVotes(s *Server) *deferredVotes {
 // without a reservation, where that would be recorded, does not risk it.
 func (p *prepareCall) waitsInsteadOfDepending() bool {
 	s := p.server
-	if p.onePhase || !p.isRetry() || p.awaitedDecisions || s.state.Format() < history.FormatDependencies {
+	if p.onePhase || !p.reservesAll() || p.awaitedDecisions || s.state.Format() < history.FormatDependencies {
 		return false
 	}
 	if own := p.reservation(); own != nil && !own.Cascaded {

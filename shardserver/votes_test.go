@@ -145,7 +145,7 @@ func TestRetryAfterACascadingAbortDoesNotDependAgain(t *testing.T) {
 	withChainCluster(t, func(t *testing.T, c *cluster, server *Server) {
 		s, x, priority := &sequence{}, c.key(1, 0), c.newTimestamp()
 		send := func(request *pb.Request) *pending {
-			request.Priority, request.Retry = uint64(priority), true
+			request.Priority, request.ReserveAll = uint64(priority), true
 			return begin(server, request, time.Time{})
 		}
 		// run prepares a writer of x, and then sends a retry that has read its write.

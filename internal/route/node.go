@@ -264,7 +264,7 @@ func (r *Router) fill(n *node, frame []*pb.Request) []*pb.Request {
 			n.addInFlight(q)
 			frame = append(frame, &pb.Request{
 				Id: q.id, Group: g.id, RemainingMillis: remaining(min(q.deadline, after(now, q.timeout)), now), Body: q.body.GetBody(),
-				Priority: q.body.GetPriority(), LeaseMillis: q.body.GetLeaseMillis(), Retry: q.body.GetRetry(),
+				Priority: q.body.GetPriority(), LeaseMillis: q.body.GetLeaseMillis(), ReserveAll: q.body.GetReserveAll(),
 			})
 		}
 	}

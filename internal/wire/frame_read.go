@@ -27,7 +27,7 @@ const (
 	requestRemainingMillis protowire.Number = 3
 	requestPriority        protowire.Number = 4
 	requestLeaseMillis     protowire.Number = 5
-	requestRetry           protowire.Number = 6
+	requestReserveAll      protowire.Number = 6
 	requestRead            protowire.Number = 10
 	requestSnapshot        protowire.Number = 11
 	requestPrepareTxn      protowire.Number = 12
@@ -151,7 +151,7 @@ func readRequest(data []byte, request *pb.Request) bool {
 	fields := ReadFields(data)
 	request.Id, request.Group = fields.Number(requestID), fields.Number32(requestGroup)
 	request.RemainingMillis = fields.Number32(requestRemainingMillis)
-	request.Priority, request.LeaseMillis, request.Retry = fields.Number(requestPriority), fields.Number32(requestLeaseMillis), fields.boolean(requestRetry)
+	request.Priority, request.LeaseMillis, request.ReserveAll = fields.Number(requestPriority), fields.Number32(requestLeaseMillis), fields.boolean(requestReserveAll)
 	kind := fields.peek()
 	body := ReadFields(bytes.Clone(fields.Bytes(kind)))
 	switch kind {

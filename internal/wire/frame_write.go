@@ -148,7 +148,7 @@ func (w *writer) request(request *pb.Request) {
 		w.generated(request)
 		return
 	}
-	w.number(requestRetry, protowire.EncodeBool(request.GetRetry()))
+	w.number(requestReserveAll, protowire.EncodeBool(request.GetReserveAll()))
 	w.number(requestLeaseMillis, uint64(request.GetLeaseMillis()))
 	w.number(requestPriority, request.GetPriority())
 	w.number(requestRemainingMillis, uint64(request.GetRemainingMillis()))

@@ -23,6 +23,7 @@ import (
 	"github.com/viewline/viewline/internal/access/grants"
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/internal/service"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -199,4 +200,43 @@ func testUsersCannotUseNodeSessionLimit(t *testing.T) {
 	}
 	require.NoError(t, open())
 	require.Equal(t, codes.ResourceExhausted, status.Code(open()))
+}
+
+// callerRecorder is a SessionHandler that reports the callers of its requests, and the sessions that end.
+type callerRecorder struct {
+	callers chan service.Caller
+	ended   chan uint64
+}
+
+func (r callerRecorder) HandleFrom(caller service.Caller, _ *pb.Request, _ time.Time, respond func(*pb.Response)) {
+	r.callers <- caller
+	respond(&pb.Response{Body: &pb.Response_Reserve{Reserve: &pb.ReserveResponse{}}})
+}
+
+func (r callerRecorder) EndSession(session uint64) { r.ended <- session }
+
+// A shard learns the user of each request, whether that user currently has a write grant, and when the session ends.
+func TestSessionHandlerKnowsItsCallers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		authority, guard := newAuthority(t), rpc.NewGuard(nil, nil)
+		h := startTLS(t, authority, func(o *rpc.Options) { o.Guard = guard })
+		recorder := callerRecorder{make(chan service.Caller, 1), make(chan uint64, 1)}
+		require.NoError(t, h.AddReplica(rpc.Replica{Group: 6, Replica: 1, Handler: h.handler, SessionHandler: recorder, Replicator: h.replicator}))
+		with := identity(t, authority, certs.Names{User: "alice"}).Client(certs.ClientOptions{})
+		connection, err := grpc.NewClient("passthrough:///"+h.Addr(), network.DialOption(), grpc.WithTransportCredentials(with), grpc.WithNoProxy())
+		require.NoError(t, err)
+		stream, err := pb.NewSessionServiceClient(connection).Session(t.Context())
+		require.NoError(t, err)
+		for i, right := range []grants.Right{grants.Read, grants.Write, grants.Read} {
+			table, err := grants.NewTable(uint64(i+1), []grants.User{grants.User{Name: "alice"}.Grant(grants.Grant{Right: right, Prefix: "a/"})})
+			require.NoError(t, err)
+			guard.Renew(table, time.Now())
+			request := &pb.Request{Id: uint64(i + 1), Group: 6, Body: &pb.Request_Reserve{Reserve: &pb.ReserveRequest{Claim: 1}}}
+			require.NoError(t, stream.Send(&pb.SessionRequest{Version: rpc.SessionVersion, Requests: []*pb.Request{request}}))
+			require.Equal(t, service.Caller{Session: 1, User: "alice", ReadOnly: right == grants.Read}, <-recorder.callers)
+		}
+		require.Empty(t, recorder.ended)
+		require.NoError(t, connection.Close())
+		require.Equal(t, uint64(1), <-recorder.ended)
+	})
 }

@@ -162,7 +162,7 @@ type Request struct {
 	// queues of all shards. A shard ignores one that is more than 30 s from the present. 0: none.
 	Priority    uint64 `protobuf:"varint,4,opt,name=priority,proto3" json:"priority,omitempty"`
 	LeaseMillis uint32 `protobuf:"varint,5,opt,name=lease_millis,json=leaseMillis,proto3" json:"lease_millis,omitempty"` // extends the lease of the transaction's reservation from 200 ms, up to 10 s
-	Retry       bool   `protobuf:"varint,6,opt,name=retry,proto3" json:"retry,omitempty"`                                // the transaction has had a conflict, so the shard reserves all keys and ranges that it reads
+	ReserveAll  bool   `protobuf:"varint,6,opt,name=reserve_all,json=reserveAll,proto3" json:"reserve_all,omitempty"`    // the transaction has had a conflict or been blocked, so the shard reserves all that it reads
 	// Types that are valid to be assigned to Body:
 	//
 	//	*Request_Read
@@ -257,9 +257,9 @@ func (x *Request) GetLeaseMillis() uint32 {
 	return 0
 }
 
-func (x *Request) GetRetry() bool {
+func (x *Request) GetReserveAll() bool {
 	if x != nil {
-		return x.Retry
+		return x.ReserveAll
 	}
 	return false
 }
@@ -946,14 +946,15 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x123\n" +
 	"\tresponses\x18\x03 \x03(\v2\x15.viewline.v1.ResponseR\tresponses\x12\x1f\n" +
 	"\vwatches_max\x18\x04 \x01(\rR\n" +
-	"watchesMax\"\x8d\f\n" +
+	"watchesMax\"\x98\f\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12)\n" +
 	"\x10remaining_millis\x18\x03 \x01(\rR\x0fremainingMillis\x12\x1a\n" +
 	"\bpriority\x18\x04 \x01(\x04R\bpriority\x12!\n" +
-	"\flease_millis\x18\x05 \x01(\rR\vleaseMillis\x12\x14\n" +
-	"\x05retry\x18\x06 \x01(\bR\x05retry\x12.\n" +
+	"\flease_millis\x18\x05 \x01(\rR\vleaseMillis\x12\x1f\n" +
+	"\vreserve_all\x18\x06 \x01(\bR\n" +
+	"reserveAll\x12.\n" +
 	"\x04read\x18\n" +
 	" \x01(\v2\x18.viewline.v1.ReadRequestH\x00R\x04read\x12:\n" +
 	"\bsnapshot\x18\v \x01(\v2\x1c.viewline.v1.SnapshotRequestH\x00R\bsnapshot\x12A\n" +

@@ -1,0 +1,76 @@
+package clerk
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/txn"
+)
+
+// After a conflict, Update waits for its reservation. It backs off only if the shard has made none, as older ones do not.
+func TestRetryWaitsOrBacksOff(t *testing.T) {
+	for _, reserves := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			s, c := startStamped(t)
+			s.refuse = []pb.Reason{pb.Reason_REASON_STALE_READ}
+			var actions []pb.ReserveAction
+			s.shard = func(request *pb.Request) *pb.Response {
+				if reserve := request.GetReserve(); reserve != nil {
+					actions = append(actions, reserve.GetAction())
+					return &pb.Response{Reserved: true, Blocked: len(actions) < 2, Body: &pb.Response_Reserve{Reserve: &pb.ReserveResponse{}}}
+				}
+				response := s.serve(request)
+				response.Reserved = reserves && response.GetVerdict().GetStatus() == pb.Status_STATUS_REFUSED
+				return response
+			}
+			var began []time.Time
+			require.NoError(t, c.Update(t.Context(), func(tx *Txn) error {
+				began = append(began, time.Now())
+				_, err := tx.Get(t.Context(), "a")
+				return errors.Join(err, tx.Put("a", nil))
+			}))
+			synctest.Wait()
+			require.Equal(t, !reserves, began[1].After(began[0]), "backoff")
+			if reserves {
+				require.Equal(t, slices.Repeat([]pb.ReserveAction{pb.ReserveAction_RESERVE_ACTION_WAIT}, 2), actions)
+			} else {
+				require.Empty(t, actions)
+			}
+		})
+	}
+}
+
+// The priority follows the coordinator's time and not the local clock, and stays the same while the lease grows.
+func TestPriorityAndLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, c := startStamped(t)
+		s.last = uint64(txn.TimestampAt(5000))
+		s.change(t, c, "a")
+		time.Sleep(time.Second)
+		s.refuse = []pb.Reason{pb.Reason_REASON_STALE_READ}
+		var reads []*pb.Request
+		s.shard = func(request *pb.Request) *pb.Response {
+			if request.GetRead() != nil {
+				reads = append(reads, request)
+			}
+			return s.serve(request)
+		}
+		require.NoError(t, c.Update(t.Context(), func(tx *Txn) error {
+			defer time.Sleep(300 * time.Millisecond)
+			_, err := tx.Get(t.Context(), "a")
+			return errors.Join(err, tx.Put("a", nil))
+		}))
+		require.Len(t, reads, 2)
+		for i, read := range reads {
+			require.Equal(t, uint64(txn.TimestampAt(6000)), read.GetPriority())
+			require.Equal(t, uint32(600*i), read.GetLeaseMillis())
+			require.Equal(t, i > 0, read.GetReserveAll())
+		}
+	})
+}
