@@ -17,6 +17,9 @@ import (
 const (
 	// A lease lasts leaseMin from the last request of its transaction, plus what the clerk asks for, up to leaseMax.
 	leaseMin, leaseMax = 200 * time.Millisecond, 10 * time.Second
+	// inferredLeaseMax replaces leaseMax if the shard has inferred the priority. After a failover two shards can infer
+	// different ones, and the resulting deadlock lasts until a lease expires.
+	inferredLeaseMax = time.Second
 	// anonymousLease is the lease after a response to a client without a claim, which may never retry.
 	anonymousLease = 5 * time.Millisecond
 	// queueTimeout limits the wait of one request, so that its clerk can renew its leases at other shards in time.
@@ -139,6 +142,9 @@ func (c *contender) lease() time.Duration {
 		if own := c.reservation(); own != nil {
 			extension = 2 * c.server.loop.Now().Sub(own.Created())
 		}
+	}
+	if c.owner.Kind == waitqueue.Inferred {
+		return min(leaseMin+extension, inferredLeaseMax)
 	}
 	return min(leaseMin+extension, leaseMax)
 }

@@ -58,7 +58,8 @@ type Owner struct {
 type Limits struct {
 	// Bytes limits the estimated memory of all reservations, and UserBytes that of one user's.
 	Bytes, UserBytes int
-	// Hold limits how long renewals can keep a reservation that is not blocked itself.
+	// Hold limits how long renewals can keep a reservation that is not blocked itself. One with an Inferred priority gets a
+	// tenth of it: shards can disagree on its order, and its retries would then block another transaction indefinitely.
 	Hold time.Duration
 }
 
@@ -166,8 +167,16 @@ func (t *Table) Open(owner Owner, now time.Time, lease time.Duration) *Reservati
 
 // Renew replaces the lease of a reservation.
 func (t *Table) Renew(r *Reservation, now time.Time, lease time.Duration) {
-	r.expires = now.Add(min(lease, t.limits.Hold-now.Sub(r.blocked)))
+	r.expires = now.Add(min(lease, t.holdLeft(r, now)))
 	heap.Fix(&t.leases, r.index)
+}
+
+// holdLeft returns how much of Limits.Hold remains for a reservation.
+func (t *Table) holdLeft(r *Reservation, now time.Time) time.Duration {
+	if r.owner.Kind == Inferred {
+		return t.limits.Hold/10 - now.Sub(r.blocked)
+	}
+	return t.limits.Hold - now.Sub(r.blocked)
 }
 
 // charge adds to the memory of a reservation, unless that exceeds a limit.
@@ -347,7 +356,7 @@ func (t *Table) Expire(now time.Time) {
 		if r.owner.Kind != Anonymous && len(r.queues)+len(r.ranges) > 0 {
 			t.expired++
 		}
-		if r.owner.Kind == Inferred && now.Sub(r.blocked) < t.limits.Hold {
+		if r.owner.Kind == Inferred && t.holdLeft(r, now) > 0 {
 			t.vacate(r)
 			t.Renew(r, now, t.limits.Hold)
 		} else {

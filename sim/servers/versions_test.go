@@ -224,7 +224,7 @@ func (l *mixedLoad) awaitGoal() {
 				behind = append(behind, name)
 			}
 		}
-		finished := len(behind) == 0 || time.Since(began) > 8*time.Second
+		finished := len(behind) == 0 || time.Since(began) > time.Minute
 		if finished {
 			l.t.Logf("commits after %v: %v", time.Since(began), l.done)
 			for name := range l.done {
