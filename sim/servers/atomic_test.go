@@ -115,7 +115,7 @@ func runAtomicHistory(t *testing.T, seed uint64) {
 	w := newWorld(t, seed, 2)
 	w.raft = *onRaft
 	w.tune = func(o *shardserver.Options) {
-		o.ThresholdLag, o.VersionHorizonLag, o.Format = 5*time.Second, 6*time.Second, 4
+		o.ThresholdLag, o.VersionHorizonLag, o.Format = 5*time.Second, 6*time.Second, shardFormat
 	}
 	w.start()
 	h := atomicHistory{newHistory()}

@@ -281,8 +281,10 @@ func startModelWorld(t *testing.T, seed uint64) (w *world, format uint32) {
 			w.layout.Slots[slot] = uint32(min(slot, 1) + 1)
 		}
 	}
+	memory := []int64{0, 32 << 10}[w.below(2)] // it shortens the history
 	w.tune = func(o *shardserver.Options) {
 		o.ThresholdLag, o.VersionHorizonLag, o.Format, o.PageBytesMax = 5*time.Second, 9*time.Second, format, page
+		o.MemoryMax = memory
 	}
 	w.start()
 	return w, format
