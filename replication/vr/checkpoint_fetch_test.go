@@ -151,9 +151,14 @@ func TestADamagedChunkIsFetchedAgain(t *testing.T) {
 // fetchWhileNewerAreWritten interrupts a lagging replica's fetch after four chunks, and resumes it after the others
 // have written four newer checkpoints. held is their HoldCheckpointsMax. It returns the replica's measures and the
 // number of chunks sent.
-func fetchWhileNewerAreWritten(t *testing.T, held int) (values map[string]uint64, chunks int64) {
+func fetchWhileNewerAreWritten(t *testing.T, held int, configure ...func(*vr.Options)) (values map[string]uint64, chunks int64) {
 	t.Helper()
-	g, late := lateGroup(t, func(o *vr.Options) { o.HoldCheckpointsMax, o.FetchTimeout = held, waitTimeout })
+	g, late := lateGroup(t, func(o *vr.Options) {
+		o.HoldCheckpointsMax, o.FetchTimeout = held, waitTimeout
+		for _, change := range configure {
+			change(o)
+		}
+	})
 	var taken atomic.Int64
 	var once sync.Once
 	reached, goOn := make(chan struct{}), make(chan struct{})
@@ -203,6 +208,28 @@ func TestCheckpointIsNotHeldForever(t *testing.T) {
 func testCheckpointIsNotHeldForever(t *testing.T) {
 	values, _ := fetchWhileNewerAreWritten(t, 1)
 	require.EqualValues(t, 1, values["checkpoint_fetches_replaced"])
+}
+
+// Checkpoints of files are frequent even if the state is large and its transfer slow. They must not end a hold sooner
+// than whole checkpoints would.
+func TestHoldIsMeasuredInLongestIntervals(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		everyMax uint64
+		bytes    int
+		replaced uint64
+	}{
+		"within an interval":  {everyMax: 1000},
+		"too many operations": {everyMax: 20, replaced: 1},
+		"too many bytes":      {everyMax: 1000, bytes: 16, replaced: 1},
+	} {
+		testutil.RunVirtual(t, name, func(t *testing.T) {
+			values, _ := fetchWhileNewerAreWritten(t, 1, withFiles, func(o *vr.Options) {
+				o.CheckpointEveryMax, o.CheckpointBytes = test.everyMax, test.bytes
+			})
+			require.Equal(t, test.replaced, values["checkpoint_fetches_replaced"])
+		})
+	}
 }
 
 // A held checkpoint is released when it has no more readers.

@@ -37,8 +37,20 @@ type openCheckpoint struct {
 	number     uint64
 	header     []byte
 	checkpoint HeldCheckpoint
-	idle       env.Timer // runs while there are no readers
-	refs       int       // 1 while held, plus 1 for each read in progress; guarded by checkpointServer.mu
+	unpackTime time.Duration // see unpackTime
+	idle       env.Timer     // runs while there are no readers
+	refs       int           // 1 while held, plus 1 for each read in progress; guarded by checkpointServer.mu
+}
+
+// unpackBytesPerSecond is the assumed rate at which a slow disk unpacks a checkpoint of files.
+const unpackBytesPerSecond = 16 << 20
+
+// unpackTime returns how long a receiver may need after the last chunk before it asks for the log above the checkpoint.
+func unpackTime(checkpoint HeldCheckpoint) time.Duration {
+	if !checkpoint.Identity().Files {
+		return 0
+	}
+	return time.Duration(checkpoint.Bytes()/unpackBytesPerSecond) * time.Second
 }
 
 // chunk reads a chunk, unless the checkpoint has been released.
@@ -89,7 +101,7 @@ func (s *checkpointServer) add(checkpoint HeldCheckpoint) (*openCheckpoint, erro
 	number, release, again, err := s.holds.Add(checkpoint.Identity())
 	h := s.read(number)
 	if err == nil && !again {
-		h = &openCheckpoint{number: number, checkpoint: checkpoint, refs: 1}
+		h = &openCheckpoint{number: number, checkpoint: checkpoint, unpackTime: unpackTime(checkpoint), refs: 1}
 		h.header = encodeCheckpointHeader(checkpoint.Identity(), checkpoint.Bytes())
 		h.idle = s.env.AfterFunc(s.timeout, func() { s.expire(h) })
 		h.idle.Stop()
@@ -122,7 +134,7 @@ func (s *checkpointServer) leave(h *openCheckpoint) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.holds.Leave(h.number) {
-		h.idle.Reset(s.timeout)
+		h.idle.Reset(s.timeout + h.unpackTime)
 	}
 }
 
@@ -144,9 +156,32 @@ func (s *checkpointServer) drop(h *openCheckpoint) {
 	s.release(h.number)
 }
 
-// advance counts a newer checkpoint. It returns the op-number above which the log must be kept for the held
-// checkpoints, or 0 if none is held.
-func (s *checkpointServer) advance(op core.OpNumber) core.OpNumber {
+// holdInterval measures the log since the last checkpoint that counted towards Options.HoldCheckpointsMax. Checkpoints of
+// files are frequent however large the state is, so counting each would leave too little time to transfer a large one.
+type holdInterval struct {
+	operations uint64
+	bytes      int
+}
+
+func (i *holdInterval) add(operations uint64, bytes int) {
+	i.operations, i.bytes = i.operations+operations, i.bytes+bytes
+}
+
+// take reports whether the longest checkpoint interval has passed, and if so begins the next.
+func (i *holdInterval) take(o *Options) bool {
+	if i.operations < o.CheckpointEveryMax && i.bytes < o.CheckpointBytes {
+		return false
+	}
+	i.operations, i.bytes = 0, max(i.bytes-o.CheckpointBytes, 0)%o.CheckpointBytes
+	return true
+}
+
+// advance handles a newer checkpoint, which ages the held ones if counts is set. It returns the op-number above which the
+// log must be kept for them, or 0 if none is held.
+func (s *checkpointServer) advance(op core.OpNumber, counts bool) core.OpNumber {
+	if !counts {
+		op = 0 // no checkpoint is older
+	}
 	s.mu.Lock()
 	least, released := s.holds.Advance(op)
 	s.mu.Unlock()

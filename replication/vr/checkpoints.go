@@ -91,6 +91,7 @@ func (l *eventLoop) startJob() error {
 	if !ok {
 		return fmt.Errorf("vr: broken invariant: operation %d is applied and not in the log", to)
 	}
+	l.holdInterval.add(since, l.dispatchedBytes)
 	l.job, l.dispatchedBytes, l.rewriteCheckpoint = jobWrite, 0, false
 	l.counters.checkpointsBegun.Add(1)
 	l.checkpointWaiters, l.nextCheckpointWaiters, l.snapshotOp = l.nextCheckpointWaiters, nil, to
@@ -190,7 +191,7 @@ func (l *eventLoop) jobFinished(job *jobResult) error {
 	case !job.fetched:
 		l.counters.checkpoints.Add(1)
 		l.checkpointed, l.checkpointSize = job.meta.Op, job.size
-		l.core.RetainAbove(l.checkpointServer.advance(job.meta.Op))
+		l.core.RetainAbove(l.checkpointServer.advance(job.meta.Op, l.holdInterval.take(&l.options)))
 		l.core.CheckpointCreated(job.meta)
 		l.observe(overtaken)
 		l.publish() // callers of Checkpoint must find the new checkpoint in the status

@@ -21,6 +21,7 @@ type eventLoop struct {
 	dispatched, checkpointed core.OpNumber
 	checkpointSize           uint64 // of its state or head, if this replica wrote it since Open; otherwise 0
 	dispatchedBytes          int    // since the newest snapshot was taken
+	holdInterval             holdInterval
 	loggedView               core.ViewNumber
 	observed                 core.ReplicaStatus // the core's status at the last observe
 

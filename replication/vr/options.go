@@ -107,7 +107,9 @@ type Options struct {
 	FetchDutyPercent int
 	// A checkpoint that another replica is fetching is kept, with the log above it, even when newer ones exist: until
 	// it has not been read for HoldTimeout, or HoldCheckpointsMax newer ones have been written. With the defaults
-	// that is at most a gigabyte of log, in memory and on disk.
+	// that is at most a gigabyte of log, in memory and on disk. With CheckpointEveryMax, one checkpoint counts for each
+	// CheckpointEveryMax operations or CheckpointBytes bytes. A checkpoint of files is kept for another second per 16 MiB,
+	// while its receiver unpacks it.
 	HoldTimeout        time.Duration
 	HoldCheckpointsMax int
 	// ServeBytesPerSecond bounds the total rate at which this replica serves checkpoints, to leave disk time for the

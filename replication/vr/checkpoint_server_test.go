@@ -1,0 +1,35 @@
+package vr
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/replication/vr/core"
+)
+
+// largeFiles is a checkpoint of files of 4 GiB that is never read.
+type largeFiles struct{ HeldCheckpoint }
+
+func (largeFiles) Identity() CheckpointIdentity {
+	return CheckpointIdentity{Meta: core.CheckpointMeta{Op: 10}, Files: true}
+}
+func (largeFiles) Bytes() uint64 { return 4 << 30 }
+func (largeFiles) Close() error  { return nil }
+
+// The receiver asks for the log only after it has unpacked the files. If the log is gone by then, it starts over.
+func TestLogIsHeldWhileFilesAreUnpacked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newCheckpointServer(env.Machine(), Options{HoldTimeout: HoldTimeoutDefault, HoldCheckpointsMax: holdCheckpointsMax})
+		held, err := s.add(largeFiles{})
+		require.NoError(t, err)
+		s.leave(held)
+		time.Sleep(2 * time.Minute)
+		require.EqualValues(t, 10, s.advance(20, true))
+		time.Sleep(3 * time.Minute)
+		require.Zero(t, s.advance(30, true))
+	})
+}
