@@ -39,6 +39,9 @@ func (s *State) Bytes() int64 { return s.versions.bytes() + int64(s.line.total.b
 // DataBytes returns the part of Bytes that live data take: what remains if all history is dropped.
 func (s *State) DataBytes() int64 { return s.versions.liveBytes }
 
+// HistoryBytes returns the part of Bytes that history takes: overwritten versions, and deleted and expired keys.
+func (s *State) HistoryBytes() int64 { return s.versions.bytes() - s.versions.liveBytes }
+
 // Bytes returns State.Bytes plus the memory of the primary's read timestamps and transactions in flight.
 func (p *Primary) Bytes() int64 {
 	return p.state.Bytes() + p.keyReads.objects.bytes() + int64(p.inFlight.total.bytes)

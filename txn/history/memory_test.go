@@ -13,6 +13,20 @@ import (
 
 func atSecond(second int) txn.Timestamp { return txn.TimestampAt(uint64(1000 * second)) }
 
+func TestHistoryBytesExcludeLiveData(t *testing.T) {
+	const size = 10_000
+	value := strings.Repeat("v", size)
+	f := newShard(t)
+	f.commit(f.txn(1, 10).put("x", value).put("y", value))
+	require.Zero(t, f.HistoryBytes())
+	f.commit(f.txn(2, 20).put("x", value))
+	require.InEpsilon(t, size, f.HistoryBytes(), 0.05)
+	f.commit(f.txn(3, 30).del("y"))
+	require.InEpsilon(t, 2*size, f.HistoryBytes(), 0.05)
+	f.advance(30, 30, 0)
+	require.Zero(t, f.HistoryBytes())
+}
+
 // TestHorizonForMemory: ten keys of 10 kB are written once a second, one after another, starting in second 1.
 func TestHorizonForMemory(t *testing.T) {
 	const size = 10_000

@@ -228,6 +228,3 @@ func (s *State) FirstChange(after txn.Timestamp) (first txn.Timestamp) {
 	})
 	return first
 }
-
-// HistoryBytes returns the size in bytes of all versions above the version horizon.
-func (s *State) HistoryBytes() int64 { return s.versions.recentBytes }
