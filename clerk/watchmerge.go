@@ -223,7 +223,7 @@ func (w *watchMerge) handle(ctx context.Context, a watchResult) error {
 	default:
 		err := w.clerk.scanError(a.err)
 		if errors.Is(err, ErrSnapshotTooOld) {
-			err = fmt.Errorf("%w; scan again and watch from there (history in node.toml sets the retention, and a restore discards old changes)", err)
+			err = fmt.Errorf("%w; scan again and watch from there", err)
 		}
 		return err
 	}

@@ -136,7 +136,9 @@ func recordingSummary(results []*bench.Result) string {
 	}
 	text := fmt.Sprintf("\n%d transactions were recorded and checked; recording took %.1f µs of client time per commit, and checking %.1f µs.\n",
 		recorded, 1e6*seconds/max(commits, 1), 1e6*checking/max(commits, 1))
-	if runs > 0 {
+	if runs == 1 {
+		text += "No transaction was retried.\n"
+	} else if runs > 1 {
 		text += fmt.Sprintf("No transaction needed more than %d attempts.\n", runs)
 	}
 	return text

@@ -176,7 +176,7 @@ func shardMetrics() []metric {
 		gauge("shard_decisions", "decisions", "Retained transaction decisions."),
 		gauge("shard_decisions_max", "decisions_max", "Budget of decisions. When it is reached, the oldest outcomes are forgotten early."),
 		gauge("shard_decision_bytes", "decision_bytes", "Estimated memory used by decisions."),
-		secondsGauge("shard_outcomes_seconds", "outcomes_milliseconds", "Age of the oldest transaction whose outcome is known."),
+		secondsGauge("shard_outcomes_seconds", "outcomes_milliseconds", "How far back the outcomes of transactions are known."),
 		gauge("shard_unended", "unended", "Multi-shard commits that not every participant is known to have applied."),
 		gauge("shard_read_stamps", "read_stamps", "Keys with an individual read timestamp."),
 	}
