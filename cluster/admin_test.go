@@ -111,7 +111,14 @@ func unmoved() map[string]string {
 func untried() map[string]string {
 	unused := "no part of a cluster reads at backups; the replicas' own tests move it"
 	queues := "it needs a hot key at that moment, or a limit; the tests of shardserver move it"
+	undecided := "it needs a read of an undecided write; the tests of shardserver move it"
 	return map[string]string{
+		"viewline_shard_waits_total":             undecided,
+		"viewline_shard_votes_deferred_total":    undecided,
+		"viewline_txn_dependent_total":           undecided,
+		"viewline_txn_cascading_aborts_total":    undecided,
+		"viewline_txn_dependency_timeouts_total": undecided,
+
 		"viewline_shard_reservations":               queues,
 		"viewline_shard_reservations_expired_total": queues,
 		"viewline_shard_reservations_refused_total": queues,

@@ -116,7 +116,8 @@ func TestDependentsOfATransactionInDoubtAreAborted(t *testing.T) {
 		requireStatus(t, txn.StatusAborted, txn.ConflictWithPrepared, links[1].vote.await(t))
 		requireStatus(t, txn.StatusAborted, txn.StaleRead, links[2].vote.await(t))
 		require.Equal(t, 1, sizesOf(server).Prepared)
-		require.EqualValues(t, 1, countersOf(server).dependentTimeouts)
+		counted := countersOf(server)
+		require.Equal(t, []uint64{2, 2, 1, 1}, []uint64{counted.dependents, counted.deferredVotes, counted.dependentTimeouts, counted.cascaded})
 
 		late := (&sequence{last: 10}).transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "late", c.key(1, 0))
 		late.Reads = links[1].Reads
