@@ -69,6 +69,17 @@ func compareEvents(a, b Event) int { return a.position().Compare(b.position()) }
 
 func (s *watchedShard) mark() txn.Timestamp { return s.received.TS - 1 }
 
+// hasBufferSpace reports whether the shard may be polled although its changes wait for another shard. Otherwise its
+// position would not advance during that shard's outage, and could fall behind a shortened history.
+func (s *watchedShard) hasBufferSpace() bool {
+	const bufferBytes, eventBytes = 64 << 10, 128
+	size := 0
+	for i := 0; i < len(s.events) && size < bufferBytes; i++ {
+		size += eventBytes + len(s.events[i].OID) + len(s.events[i].Bytes)
+	}
+	return size < bufferBytes
+}
+
 func newWatchMerge(c *Clerk, after txn.Timestamp, options WatchOptions, ranges []*pb.NameRange, shards []txn.ShardID) *watchMerge {
 	w := &watchMerge{
 		clerk: c, options: options, ranges: ranges, results: make(chan watchResult, 2*len(shards)),
@@ -132,7 +143,7 @@ func (w *watchMerge) deliver(ctx context.Context, yield func(Event, error) bool)
 	return true
 }
 
-// poll polls each shard that has no buffered changes. A shard must respond as soon as it has resolved a timestamp that
+// poll polls each shard whose buffer has space. A shard must respond as soon as it has resolved a timestamp that
 // the caller waits for: that of another shard's changes, or one above the start for the first mark.
 func (w *watchMerge) poll() {
 	reach := txn.Timestamp(0)
@@ -146,7 +157,7 @@ func (w *watchMerge) poll() {
 	}
 	for _, s := range w.shards {
 		behind := reach > s.mark() && !slices.ContainsFunc(s.inFlight, func(request *watchRequest) bool { return request.reach > 0 })
-		if len(s.events) == 0 && (len(s.inFlight) == 0 || behind) {
+		if s.hasBufferSpace() && (len(s.inFlight) == 0 || behind) {
 			w.send(&watchRequest{shard: s, reach: reach})
 		}
 	}

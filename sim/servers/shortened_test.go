@@ -43,14 +43,22 @@ func TestWatchKeepsUpWithShortenedHistory(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		primary.start()
 	}
-	for name, fault := range map[string]func(*testing.T, *world){
-		"reconnect": func(_ *testing.T, w *world) { w.sever("client", false) },
-		"handover":  func(t *testing.T, w *world) { w.handOver(t, 1) },
-		"failover":  failover,
+	otherShardDown := func(t *testing.T, w *world) { // the next change waits for it
+		background(t, func(context.Context) { w.restart(4*time.Second, 2) })
+		time.Sleep(100 * time.Millisecond)
+	}
+	for name, test := range map[string]struct {
+		fault func(*testing.T, *world)
+		shard uint32 // of the key that changes
+	}{
+		"reconnect":        {func(_ *testing.T, w *world) { w.sever("client", false) }, 2},
+		"handover":         {func(t *testing.T, w *world) { w.handOver(t, 1) }, 2},
+		"failover":         {failover, 2},
+		"other shard down": {otherShardDown, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			shortenedScenario(t, func(t *testing.T, w *world, c *clerk.Clerk) {
-				key, events := keyOn(c, 2, "quiet"), make(chan string, 1)
+				key, events := keyOn(c, test.shard, "quiet"), make(chan string, 1)
 				watch := c.Watch(t.Context(), 0, clerk.WatchOptions{}, clerk.Prefix("quiet"))
 				background(t, func(ctx context.Context) {
 					defer close(events)
@@ -63,7 +71,7 @@ func TestWatchKeepsUpWithShortenedHistory(t *testing.T) {
 				})
 				for round := range 3 {
 					time.Sleep(1900 * time.Millisecond)
-					fault(t, w)
+					test.fault(t, w)
 					require.NoError(t, c.Put(limit(t, time.Minute), key, fmt.Append(nil, round)))
 					require.Equal(t, fmt.Sprint(round), <-events)
 				}
