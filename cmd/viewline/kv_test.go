@@ -179,6 +179,7 @@ func testWriteWithoutCoordinatorQuorumIsUnavailable(t *testing.T) {
 	c := startCluster(t, cluster.Options{Coordinators: 3, Shards: 1, Replicas: 1})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	require.Equal(t, result{}, execute(t, "", "put", "a", "1"))
+	time.Sleep(time.Second) // a backup applies the first map only after a heartbeat
 	require.NoError(t, c.Kill(0, 1))
 	require.NoError(t, c.Kill(0, 2))
 	got := execute(t, "", "put", "a", "2", "--timeout", "3s") // long enough for a map from the third coordinator
