@@ -14,6 +14,7 @@ import (
 
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/metrics"
+	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/rpc"
@@ -75,7 +76,8 @@ type RunningNode struct {
 	router   *lazyRouter    // nil without a shard
 	admin    *metrics.Admin // nil if none is configured
 	guard    *rpc.Guard
-	audit    *auditFile // nil if none is configured
+	journal  backend.Journal // see localReplica.journal
+	audit    *auditFile      // nil if none is configured
 	// standalone is the store that this node runs, or nil.
 	standalone *Standalone
 	// certificates is nil without TLS. dial holds the options for connections to other nodes.

@@ -24,6 +24,7 @@ import (
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/shardserver"
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/history"
 )
 
 // localReplica is one of the replicas of a RunningNode.
@@ -90,12 +91,30 @@ func (r *localReplica) openStorage() error {
 	if err := awaitLeases(r.config.Data, r.config.Timeouts.ViewChange, r.options.Logger); err != nil {
 		return err
 	}
-	r.storage, err = impl.OpenStorage(backend.StorageOptions{Directory: r.config.Data, Durability: r.config.Durability, Log: r.config.Log})
+	r.storage, err = impl.OpenStorage(backend.StorageOptions{Directory: r.config.Data, Durability: r.config.Durability, Log: r.config.Log, Journal: r.journal()})
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
 	r.onClose(r.storage.Close)
 	return nil
+}
+
+// journalShardsMin is the number of shard replicas from which a node gains from a journal.
+const journalShardsMin = 3
+
+// journal returns the node's journal if the replica should use it, or nil. Older releases cannot open a directory that
+// depends on a journal, so its format must already exclude them.
+func (r *localReplica) journal() *backend.Journal {
+	shards := 0
+	for _, other := range r.node.replicas {
+		if other.config.Group != config.CoordinatorGroup {
+			shards++
+		}
+	}
+	if shards < journalShardsMin || r.config.Group == config.CoordinatorGroup || r.directory.Identity().Format < history.FormatJournal {
+		return nil
+	}
+	return &r.node.journal
 }
 
 // open creates the replica's server, and starts the replica on its storage.

@@ -37,6 +37,8 @@ const (
 	FormatFiles = 5
 	// FormatDependencies is the first format with commit dependencies and AbortDependent.
 	FormatDependencies = 5
+	// FormatJournal is the first format in which a replica's storage may depend on its node's journal.
+	FormatJournal = 5
 )
 
 // FormatForPlan returns the first format in which AssignSlots may have the given plan.

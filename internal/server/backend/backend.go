@@ -92,6 +92,8 @@ func witnesses(members []replication.Member) (ids []replication.ReplicaID) {
 // StorageOptions locate and describe a replica's storage. Durability and Log are the values from node.toml.
 type StorageOptions struct {
 	Directory, Durability, Log string
+	// Journal is shared by the replicas of a node, or nil. Only VR uses it.
+	Journal *Journal
 }
 
 // ReplicaOptions are the arguments for opening a replica. Zero durations and counts select the backend's defaults.

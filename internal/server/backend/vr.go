@@ -16,6 +16,9 @@ const (
 	dataReplicasMax = 3
 )
 
+// Journal lets the logs of a node's replicas share their fsyncs.
+type Journal = storage.Journal
+
 // vrBackend is Viewstamped Replication.
 type vrBackend struct{}
 
@@ -65,7 +68,7 @@ func (vrBackend) OpenStorage(o StorageOptions) (Storage, error) {
 	if err != nil {
 		return nil, err
 	}
-	disk, err := storage.Open(o.Directory, storage.Options{Durability: durability, Log: log})
+	disk, err := storage.Open(o.Directory, storage.Options{Durability: durability, Log: log, Journal: o.Journal})
 	if err != nil {
 		return nil, err
 	}

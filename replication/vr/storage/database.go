@@ -26,6 +26,8 @@ const (
 	keyExtent    = "extent"
 	keyMarker    = "mark"
 	keySegments  = "segments"
+	// keyJournal exists from a Load with a Journal until Close.
+	keyJournal = "journal"
 	// keyMembership exists once the replica knows a membership.
 	keyMembership = "membership"
 )

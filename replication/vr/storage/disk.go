@@ -31,6 +31,8 @@ type Options struct {
 	// InitialMapBytes is the initial size of the memory map of replica.db. A file that stays below it is never
 	// remapped. The default is the file's size.
 	InitialMapBytes int
+	// Journal, if set, shares the fsyncs of this log with those of other replicas. It may change between runs.
+	Journal *Journal
 
 	segments segmentOptions // tests may change the defaults
 	fs       filestore.FS   // tests may intercept the file operations of checkpoints
@@ -149,7 +151,7 @@ func openDisk(directory string, options Options) (*Disk, error) {
 // (file and directory), plus one per MiB; with files, also one for its head, each new file and their names.
 // Load takes three (a transaction and the directory). With LogBolt each batch
 // is a transaction. With LogWAL a batch is one fsync, while a new view, a truncation and every 8 MiB of log take a
-// transaction plus two fsyncs for the new segment.
+// transaction plus two fsyncs for the new segment. An fsync of a Journal counts for one of its logs.
 func (d *Disk) Syncs() uint64 { return d.syncs.Load() + d.store.Syncs() }
 
 // Durability returns the mode that was passed to Open.

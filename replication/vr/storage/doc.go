@@ -28,6 +28,8 @@
 // the effect of the write is unknown, so all later writes fail. After the storage is reopened, Load returns exactly what
 // was durable.
 //
+// With Options.Journal, the logs of a process share their fsyncs; see Journal.
+//
 // # Damage
 //
 // Damaged data is never dropped silently. Data that fails verification is reported as a *DamageError, which names the
@@ -49,6 +51,6 @@
 // # Where to start reading
 //
 // disk.go, load.go and write.go implement Disk on top of an entryLog (log.go), which is either bolt_log.go or
-// segment_log.go. async.go and volatile.go wrap a Disk for the two weaker durability modes.
-// checkpoint_files.go, disk_files.go and memory_files.go add checkpoints of files.
+// segment_log.go. journal.go and segment_journal.go add the Journal. async.go and volatile.go wrap a Disk for the two
+// weaker durability modes. checkpoint_files.go, disk_files.go and memory_files.go add checkpoints of files.
 package storage

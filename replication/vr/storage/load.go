@@ -42,6 +42,12 @@ func (d *Disk) readState(options Options) error {
 				return damagedRecord(path, keyMembership, err)
 			}
 		}
+		if d.version == journaledLogVersion {
+			d.version = segmentLogVersion // the log itself switches between the two
+		}
+		if options.Durability == DurabilitySync {
+			options.segments.journal = options.Journal
+		}
 		d.log = d.newLog(layout.log, options.segments)
 		if err := d.log.read(state); err != nil {
 			return err

@@ -97,6 +97,8 @@ func schemaOf(version uint32) (schema, bool) {
 		return schema{LogBolt, []string{bucketLog, bucketState}, []string{keyExtent, keyFormat, keyHardState, keyMarker, keyMembership}}, true
 	case segmentLogVersion:
 		return schema{LogWAL, []string{bucketState}, []string{keyFormat, keyHardState, keyMarker, keyMembership, keySegments}}, true
+	case journaledLogVersion:
+		return schema{LogWAL, []string{bucketState}, []string{keyFormat, keyHardState, keyJournal, keyMarker, keyMembership, keySegments}}, true
 	default:
 		return schema{}, false
 	}

@@ -80,14 +80,14 @@ func testDirectoryInUse(t *testing.T, log Log) {
 func TestOtherFormatIsRefused(t *testing.T) { forEachLog(t, testOtherFormatIsRefused) }
 
 func testOtherFormatIsRefused(t *testing.T, log Log) {
-	for _, version := range []uint32{0, 5} {
+	for _, version := range []uint32{0, 6} {
 		directory := created(t, log)
 		rewrite(t, directory, bucketState, keyFormat, encodeFormat(version))
 		_, err := Open(directory, Options{})
 		var format *FormatError
 		require.ErrorAs(t, err, &format)
-		require.Equal(t, &FormatError{File: filepath.Join(directory, databaseName), Found: version, Want: 4}, format)
-		require.Contains(t, err.Error(), "reads up to format 4")
+		require.Equal(t, &FormatError{File: filepath.Join(directory, databaseName), Found: version, Want: 5}, format)
+		require.Contains(t, err.Error(), "reads up to format 5")
 	}
 }
 

@@ -10,14 +10,15 @@ import (
 )
 
 // The format versions that this package reads and writes; see docs/FORMATS.md. Version 1 of replica.db has no shutdown
-// marker, and versions before 3 have no membership and no RECONFIGURATION. Version 4 keeps the log in segments. A
-// checkpoint without a membership has version 1.
+// marker, and versions before 3 have no membership and no RECONFIGURATION. Version 4 keeps the log in segments.
+// Version 5 is version 4 while it depends on a journal. A checkpoint without a membership has version 1.
 const (
 	boltLogVersionOldest    = 1
 	boltLogVersionMarker    = 2
 	boltLogVersion          = 3
 	segmentLogVersion       = 4
-	newestVersion           = segmentLogVersion
+	journaledLogVersion     = 5
+	newestVersion           = journaledLogVersion
 	fileCheckpointVersion   = 3
 	checkpointVersion       = 2
 	checkpointVersionOldest = 1

@@ -32,6 +32,8 @@ type crashFS struct {
 	err     error           // the error of that call
 	after   func()          // is called after each call
 	calls   int
+	// rewrites allows a file whose Sync has failed to be reopened for one write. Only that write becomes durable.
+	rewrites bool
 }
 
 func newCrashFS(t *testing.T, random *rand.Rand) *crashFS {
@@ -71,7 +73,16 @@ func (m *crashFS) wrap(real file, err error) (file, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &crashFile{file: real, all: m, name: filepath.Base(real.(dataFile).Name())}, nil
+	return &crashFile{file: real, all: m, name: filepath.Base(real.(dataFile).Name()), written: map[int64][]byte{}}, nil
+}
+
+func (m *crashFS) link(open file, source, path string) error {
+	if err := m.call(); err != nil {
+		return err
+	}
+	defer m.after()
+	m.created[filepath.Base(path)] = true
+	return osFileSystem{}.link(open, source, path)
 }
 
 func (m *crashFS) remove(path string) error {
@@ -108,6 +119,8 @@ type crashFile struct {
 	file
 	all  *crashFS
 	name string
+	// written has the writes through this handle, by position, unless one of its calls of Sync has failed.
+	written map[int64][]byte
 }
 
 func (f *crashFile) WriteAt(data []byte, at int64) (int, error) {
@@ -119,15 +132,27 @@ func (f *crashFile) WriteAt(data []byte, at int64) (int, error) {
 	}
 	defer f.all.after()
 	f.all.dirty[f.name] = true
+	if f.written != nil {
+		f.written[at] = slices.Clone(data)
+	}
 	return f.file.WriteAt(data, at)
 }
 
 func (f *crashFile) Sync() error {
 	if err := f.all.call(); err != nil {
-		f.all.lost[f.name] = true
+		f.all.lost[f.name], f.written = true, nil
 		return err
 	}
 	defer f.all.after()
+	if f.all.lost[f.name] && f.all.rewrites && len(f.written) == 1 {
+		for at, data := range f.written {
+			durable := slices.Clone(f.all.disk[f.name])
+			durable = append(durable, make([]byte, max(int(at)+len(data)-len(durable), 0))...)
+			copy(durable[at:], data)
+			f.all.disk[f.name] = durable
+		}
+		return nil
+	}
 	require.False(f.all.t, f.all.lost[f.name], "data never becomes durable after a failed sync")
 	if f.all.dirty[f.name] {
 		data, err := os.ReadFile(f.file.(dataFile).Name())
@@ -144,7 +169,7 @@ func (m *crashFS) powerCut(directory string) string {
 	written := readFiles(m.t, directory)
 	for _, name := range slices.Sorted(maps.Keys(written)) {
 		data := written[name]
-		if _, is := segmentID(name); is {
+		if _, is := segmentID(name); is || isJournalName(name) {
 			if m.created[name] && m.random.IntN(3) == 0 {
 				continue
 			}
@@ -193,14 +218,19 @@ func (m *crashFS) torn(old, new []byte) []byte {
 // truncations, in segments of a few batches. Load must return all acknowledged data, and all or none of the batch in
 // flight. Sometimes the run continues from the recovered state. Sometimes a call fails: the run then restarts without a
 // power loss, and what that Load returns must survive the next one.
-func TestEveryCrashOfTheWAL(t *testing.T) {
+func TestEveryCrashOfTheWAL(t *testing.T) { testEveryCrash(t, false) }
+
+// TestEveryCrashOfTheJournal does the same with a journal, which another log keeps overwriting.
+func TestEveryCrashOfTheJournal(t *testing.T) { testEveryCrash(t, true) }
+
+func testEveryCrash(t *testing.T, journaled bool) {
 	seeds := uint64(1)
 	if *sweepAll {
 		seeds = 40
 	}
 	var all crashCounts
 	for seed := range seeds {
-		run := &crashRun{t: t, random: rand.New(rand.NewPCG(seed, 99)), counts: &all}
+		run := &crashRun{t: t, random: rand.New(rand.NewPCG(seed, 99)), counts: &all, journaled: journaled}
 		run.run(120)
 	}
 	t.Logf("%+v", all)
@@ -225,11 +255,15 @@ type crashRun struct {
 	twin      *Memory // the acknowledged state
 	next      *Memory // twin, plus the batch in flight
 	commit    core.OpNumber
+	// With journaled, churn writes another log's record to the journal, and closeChurn closes that log.
+	journaled  bool
+	churn      func()
+	closeChurn func() error
 }
 
 func (r *crashRun) options(files fileSystem) Options {
 	segments := smallSegments()
-	segments.files, segments.bytes = files, 3<<10
+	segments.files, segments.bytes, segments.journalBytes = files, 3<<10, 6<<10
 	return Options{segments: segments}
 }
 
@@ -243,13 +277,23 @@ func (r *crashRun) open(directory string) {
 }
 
 func (r *crashRun) reopen() {
-	disk, err := openDisk(r.directory, r.options(r.files))
+	options := r.options(r.files)
+	if r.files.rewrites = r.journaled; r.journaled {
+		options.Journal = &Journal{}
+	}
+	disk, err := openDisk(r.directory, options)
 	require.NoError(r.t, err)
 	r.disk = disk
 	r.files.after = func() { r.cut() }
 	got := loaded(r.t, disk)
 	r.adopt(got)
+	r.churn, r.closeChurn = func() {}, func() error { return nil }
+	if r.journaled {
+		r.churn, r.closeChurn = churn(r.t, options)
+	}
 }
+
+func (r *crashRun) close() { require.NoError(r.t, errors.Join(r.disk.Close(), r.closeChurn())) }
 
 // cut checks the state after a power loss at this point.
 func (r *crashRun) cut() vr.Loaded {
@@ -318,6 +362,7 @@ func (r *crashRun) run(steps int) {
 		if err == nil {
 			r.twin, r.next = r.next, nil
 			r.cut()
+			r.churn()
 		}
 		switch {
 		case err != nil:
@@ -326,7 +371,7 @@ func (r *crashRun) run(steps int) {
 			r.counts.Restarts++
 			r.files.after = func() {}
 			cut := r.files.powerCut(r.directory)
-			require.NoError(r.t, r.disk.Close())
+			r.close()
 			r.open(cut)
 		case r.random.IntN(8) == 0:
 			r.disk.log.(*segmentLog).mu.Lock()
@@ -334,8 +379,7 @@ func (r *crashRun) run(steps int) {
 			r.disk.log.(*segmentLog).mu.Unlock()
 		}
 	}
-	r.files.after = func() {}
-	require.NoError(r.t, r.disk.Close())
+	r.close()
 }
 
 // fail restarts the process after a failed call. The files keep their unsynced data.
@@ -345,7 +389,7 @@ func (r *crashRun) fail(err error) {
 	syncs := r.disk.Syncs()
 	recordEndNow(r.t, r.disk)
 	require.Equal(r.t, syncs, r.disk.Syncs(), "recording the end does not sync either")
-	require.NoError(r.t, r.disk.Close())
+	r.close()
 	r.counts.Failures++
 	r.cut()
 	if len(r.files.dirty) > 0 {

@@ -19,6 +19,8 @@ type tailScan struct {
 	before extent
 	// torn means that invalid data follows the last batch.
 	torn bool
+	// replayed is the content of the segment from its listed end to the last batch that the journal has.
+	replayed []byte
 }
 
 // batchAt is a batch and its position.
@@ -148,6 +150,11 @@ func (l *segmentLog) loadLast(entries []core.Entry, hashes *hashChain) ([]core.E
 	if err != nil {
 		return entries, err
 	}
+	records, journalDamage, err := l.readJournal(header.salt, int64(s.end))
+	if err != nil {
+		return entries, err
+	}
+	data, replayedEnd := replay(data, records)
 	batches, end, stopped := scanBatches(data, header.salt, int64(len(data)))
 	rest := data[end:]
 	later, last := findLaterBatch(rest, header.salt)
@@ -167,6 +174,12 @@ func (l *segmentLog) loadLast(entries []core.Entry, hashes *hashChain) ([]core.E
 		return entries[:before], l.mismatchedSegment(n, hashes)
 	case !known || later:
 		return entries, damagedBatch(hashes, end, stopped)
+	case journalDamage != nil: // rule: JournalRequired
+		journalDamage.Op = hashes.next
+		return entries, journalDamage
+	}
+	if replayedEnd > 0 {
+		l.scan.replayed = data[s.end:replayedEnd]
 	}
 	l.scan.torn = !allZero(rest)
 	if end > int64(s.end) {
@@ -225,6 +238,9 @@ func (l *segmentLog) continueAfterLoad(next *plannedState) error {
 		return nil
 	}
 	n := len(next.list.segments) - 1
+	if err := l.persistReplayed(&l.list.segments[n]); err != nil { // rule: ReplayDurable
+		return err
+	}
 	last := &next.list.segments[n]
 	switch {
 	case l.scan.unconfirmed != nil:

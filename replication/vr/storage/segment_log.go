@@ -31,9 +31,11 @@ const (
 
 // segmentOptions are the parameters of a segmentLog. Zero values select the defaults above.
 type segmentOptions struct {
-	files       fileSystem
-	bytes, grow int64
-	delay       time.Duration
+	files        fileSystem
+	bytes, grow  int64
+	delay        time.Duration
+	journal      *Journal
+	journalBytes int64
 }
 
 func (o segmentOptions) orDefaults() segmentOptions {
@@ -46,6 +48,9 @@ func (o segmentOptions) orDefaults() segmentOptions {
 	if o.grow == 0 {
 		o.grow = growBytes
 	}
+	if o.journalBytes == 0 {
+		o.journalBytes = journalBytes
+	}
 	if o.delay == 0 {
 		o.delay = recordEndDelay
 	}
@@ -57,7 +62,7 @@ var _ entryLog = (*segmentLog)(nil)
 // segmentLog stores entries in segments. A batch that only adds entries is appended to the last segment, with one
 // fsync. Any other change is a transaction in replica.db that updates the segment list. Its entries are first written
 // to a new segment, and the files that it drops are removed afterwards. Data is never overwritten, so a crash can tear
-// only an unacknowledged write.
+// only an unacknowledged write. With a Journal, appended batches reach the segment later (segment_journal.go).
 //
 // The list also records how much of the last segment is known to be durable. A timer updates that within a second of
 // a write, and load uses it to distinguish damage from a torn write.
@@ -85,6 +90,8 @@ type segmentLog struct {
 	end  int64 // the position of the next batch
 	size int64 // the length of the file
 
+	journal journalUse
+
 	timer      *time.Timer
 	armed      bool
 	recordedAt time.Time // the time of the last transaction
@@ -103,7 +110,7 @@ func (l *segmentLog) read(state *bbolt.Bucket) (err error) {
 		return damagedRecord(l.db.path, keySegments, err)
 	}
 	l.bounds = l.list.extent()
-	return nil
+	return l.readJournalRef(state)
 }
 
 func (l *segmentLog) extent() extent {
@@ -127,15 +134,25 @@ func (l *segmentLog) perform(c *change, put func(state *bbolt.Bucket) error) err
 	if l.canAppend(c) {
 		return l.append(c)
 	}
+	// rule: SegmentBeforeList
+	if err := l.syncTail(nil); err != nil {
+		return err
+	}
 	next, err := l.planChange(c)
 	if err != nil {
 		return err
 	}
-	if err := l.commit(&next, c.hardState, put); err != nil {
+	if !c.afterLoad && c.newBounds == nil {
+		return l.commit(&next, c.hardState, put)
+	}
+	// After this change the segments contain the whole log, so the journal may be replaced.
+	id := l.linkJournal()
+	err = l.commit(&next, c.hardState, func(state *bbolt.Bucket) error { return errors.Join(put(state), l.putJournalRef(state, id)) })
+	if err != nil {
 		return err
 	}
-	l.durable = l.durable || c.afterLoad || c.newBounds != nil
-	return nil
+	l.durable, l.journal.stored = true, id
+	return l.removeJournals()
 }
 
 // planChange returns the state that results from a change that is not a plain append.
@@ -177,14 +194,12 @@ func (l *segmentLog) append(c *change) error {
 	}
 	header := batchHeader{salt: l.salt, first: l.bounds.last + 1, commit: c.hardState.Commit}
 	l.buffer = appendBatch(l.buffer[:0], header, entries)
-	written, size, err := l.writeAndSync(l.tail, l.buffer, l.end, l.size)
-	if err != nil {
+	if err := l.appendDurably(l.buffer); err != nil {
 		return err
 	}
 	if cap(l.buffer) > bufferBytesMax {
 		l.buffer = nil
 	}
-	l.end, l.size = written, size
 	l.bounds.extend(entries)
 	l.hardState = c.hardState
 	l.scheduleRecordEnd()
@@ -338,7 +353,7 @@ func (l *segmentLog) close(healthy bool) error {
 	if healthy {
 		err = l.recordEnd()
 	}
-	err = errors.Join(err, closeFile(l.tail))
+	err = errors.Join(err, l.leaveJournal(healthy), closeFile(l.tail))
 	l.tail = nil
 	return err
 }
@@ -487,6 +502,10 @@ func (l *segmentLog) recordEnd() error {
 	if l.failed || !l.durable {
 		return nil
 	}
+	if err := l.syncTail(nil); err != nil { // rule: SegmentBeforeList
+		l.failed = true
+		return err
+	}
 	next := l.current()
 	next.list = next.list.truncateBelow(l.keep)
 	next.bounds.base, next.bounds.baseHash = next.list.base, next.list.baseHash
@@ -511,6 +530,8 @@ type fileSystem interface {
 	create(path string) (file, error)
 	// open opens an existing file for writing.
 	open(path string) (file, error)
+	// link makes a hard link, at path, to an open file that has the name source, and makes its link count durable.
+	link(open file, source, path string) error
 	remove(path string) error
 	// truncate shortens a file to the given size.
 	truncate(path string, size int64) error
@@ -522,6 +543,7 @@ type file interface {
 	io.Closer
 	// Sync makes written data and the length of the file durable.
 	Sync() error
+	Stat() (os.FileInfo, error)
 }
 
 // osFileSystem is the real file system.
@@ -532,6 +554,25 @@ func (osFileSystem) create(path string) (file, error) {
 }
 
 func (osFileSystem) open(path string) (file, error) { return asFile(os.OpenFile(path, os.O_WRONLY, 0)) }
+
+func (osFileSystem) link(open file, source, path string) error {
+	if err := os.Link(source, path); err != nil && !errors.Is(err, os.ErrExist) {
+		return err
+	}
+	linked, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	want, wantErr := open.Stat()
+	got, gotErr := linked.Stat()
+	if err = errors.Join(wantErr, gotErr); err == nil && !os.SameFile(want, got) {
+		err = fmt.Errorf("%s is a copy of the open file", path)
+	}
+	if err == nil {
+		err = linked.Sync()
+	}
+	return errors.Join(err, linked.Close())
+}
 
 func (osFileSystem) remove(path string) error { return os.Remove(path) }
 

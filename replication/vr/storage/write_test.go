@@ -100,7 +100,7 @@ func breakFiles(t *testing.T, disk *Disk) {
 }
 
 // closedFile fails every write.
-type closedFile struct{}
+type closedFile struct{ file }
 
 func (closedFile) WriteAt([]byte, int64) (int, error) { return 0, os.ErrClosed }
 func (closedFile) Sync() error                        { return os.ErrClosed }

@@ -1,0 +1,235 @@
+package storage
+
+import (
+	"errors"
+	"maps"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+)
+
+const (
+	// journalBytes is the size of a journal file.
+	journalBytes = 16 << 20
+	// journalFillBytes is the size of the writes that preallocate it. Larger writes make Linux cache the file in large
+	// folios, all of whose blocks are visited by every later fsync.
+	journalFillBytes = 16 << 10
+)
+
+// Journal lets the logs of several replicas in one process share their fsyncs. It applies to LogWAL with
+// DurabilitySync. Pass the same Journal to each Open. The zero value is ready to use, and needs no Close.
+//
+// A batch is durable once it is in the journal, whose writer syncs the pending batches of all logs together. Each log
+// copies its batches to its own segment within a second. The journal is one file of 16 MiB per file system, with a hard
+// link in each directory, so a directory can still be copied, moved or opened alone. While the journal is full, and
+// after it has failed, each log syncs its own segment instead.
+type Journal struct {
+	mu    sync.Mutex     // guards files, and is held while a link is created or given up
+	files []*journalFile // those that new logs may link
+}
+
+// journalFile is an open journal. Positions count the bytes that were written to the ring, across all laps.
+type journalFile struct {
+	id   uint64
+	file file
+	ring int64 // the size of the file without its header
+
+	mu      sync.Mutex // guards the fields below; lock Journal.mu first
+	links   map[*journalLink]bool
+	head    int64         // the position of the next record
+	next    *journalWrite // collects records until the writer takes it
+	spare   []byte        // memory for next
+	writing bool          // the writer is running
+	retired bool          // no record is accepted anymore
+}
+
+// journalWrite is one write and fsync of consecutive records.
+type journalWrite struct {
+	at    int64
+	data  []byte
+	syncs *atomic.Uint64 // of the log that has the first record
+	done  chan struct{}
+	err   error // set before done is closed
+}
+
+// journalLink is one log's use of a journal file.
+type journalLink struct {
+	journal *Journal
+	*journalFile
+	path string
+	// pinned means that the records from oldest on must not be overwritten, because the log's segment may lack them. Both
+	// are guarded by journalFile.mu.
+	pinned bool
+	oldest int64
+}
+
+// link makes a durable link to a journal file in a directory. It creates a file if it can link none. After an error, the
+// directory may contain an unused link.
+func (j *Journal) link(directory string, options segmentOptions) (*journalLink, error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	n := slices.IndexFunc(j.files, func(f *journalFile) bool { return f.linkTo(directory, options.files) == nil })
+	if n < 0 {
+		f, err := createJournalFile(directory, options)
+		if err != nil {
+			return nil, err
+		}
+		n, j.files = len(j.files), append(j.files, f)
+	}
+	f := j.files[n]
+	link := &journalLink{journal: j, journalFile: f, path: filepath.Join(directory, journalName(f.id))}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.links[link] = true
+	return link, nil
+}
+
+func createJournalFile(directory string, options segmentOptions) (*journalFile, error) {
+	f := &journalFile{id: newSalt() | 1, ring: options.journalBytes - sectorBytes, links: map[*journalLink]bool{}}
+	var err error
+	if f.file, err = options.files.create(filepath.Join(directory, journalName(f.id))); err != nil {
+		return nil, err
+	}
+	for at := int64(0); at < options.journalBytes && err == nil; at += journalFillBytes {
+		_, err = f.file.WriteAt(zeroBytes(min(journalFillBytes, options.journalBytes-at)), at)
+	}
+	if err == nil {
+		_, err = f.file.WriteAt(encodeJournalHeader(f.id, options.journalBytes), 0)
+	}
+	if err == nil {
+		err = f.file.Sync()
+	}
+	if err == nil {
+		err = options.files.syncDirectory(directory)
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.file.Close())
+	}
+	return f, nil
+}
+
+// linkTo links the file from the directory of any log that uses it. The caller holds Journal.mu.
+func (f *journalFile) linkTo(directory string, files fileSystem) (err error) {
+	f.mu.Lock()
+	links := maps.Clone(f.links)
+	f.mu.Unlock()
+	for link := range links {
+		if err = files.link(f.file, link.path, filepath.Join(directory, journalName(f.id))); err == nil {
+			return files.syncDirectory(directory)
+		}
+	}
+	return err
+}
+
+// append makes a record durable, and reports whether it did. If not, because the journal is full or has failed, the
+// caller syncs its own segment. A record that became durable nevertheless is harmless, since it is only a copy.
+func (l *journalLink) append(record journalRecord, syncs *atomic.Uint64) bool {
+	write := l.enqueue(record, syncs)
+	if write == nil {
+		return false
+	}
+	<-write.done
+	return write.err == nil // rule: JournalSynced (true)
+}
+
+// enqueue adds a record to the next write, and returns that write. It returns nil if the record does not fit.
+func (l *journalLink) enqueue(record journalRecord, syncs *atomic.Uint64) *journalWrite {
+	f := l.journalFile
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	at, size := f.head, int64(record.size())
+	if rest := f.ring - at%f.ring; size > rest {
+		at += rest
+	}
+	wraps := f.next != nil && at/f.ring != f.next.at/f.ring
+	if f.retired || wraps || size > f.ring || f.overwrites(at+size) {
+		return nil
+	}
+	if !l.pinned {
+		l.pinned, l.oldest = true, at
+	}
+	if f.next == nil {
+		f.next, f.spare = &journalWrite{at: at, data: f.spare, syncs: syncs, done: make(chan struct{})}, nil
+	}
+	f.head, f.next.data = at+size, appendJournalRecord(f.next.data, record)
+	if !f.writing {
+		f.writing = true
+		go f.run()
+	}
+	return f.next
+}
+
+// overwrites reports whether writing up to a position would overwrite a pinned record.
+func (f *journalFile) overwrites(end int64) bool {
+	for link := range f.links {
+		if link.pinned && end > link.oldest+f.ring { // rule: JournalPinned
+			return true
+		}
+	}
+	return false
+}
+
+// run writes until no record is pending.
+func (f *journalFile) run() {
+	for more := true; more; {
+		runtime.Gosched() // lets runnable logs add their records to this write
+		f.mu.Lock()
+		write := f.next
+		f.next = nil
+		f.mu.Unlock()
+		if _, write.err = f.file.WriteAt(write.data, sectorBytes+write.at%f.ring); write.err == nil {
+			write.syncs.Add(1)
+			write.err = f.file.Sync()
+		}
+		f.mu.Lock()
+		if write.err != nil {
+			f.fail(write.err)
+		}
+		if cap(write.data) <= bufferBytesMax {
+			f.spare = write.data[:0]
+		}
+		more = f.next != nil
+		f.writing = more
+		f.mu.Unlock()
+		close(write.done)
+	}
+}
+
+// fail retires the file and fails the pending write, because an fsync that follows a failed one proves nothing.
+func (f *journalFile) fail(err error) {
+	f.retired = true
+	if f.next != nil {
+		f.next.err = err
+		close(f.next.done)
+		f.next = nil
+	}
+}
+
+// unpin allows the log's records to be overwritten, once they are durable in its segment.
+func (l *journalLink) unpin() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.pinned = false
+}
+
+// close ends the log's use of the journal, and leaves the link in its directory. If the log still needs records, the
+// file is retired, so that they remain for its next Load.
+func (l *journalLink) close() error {
+	l.journal.mu.Lock()
+	defer l.journal.mu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.links, l)
+	if l.pinned { // rule: JournalRetired
+		l.retired = true
+	}
+	if l.retired || len(l.links) == 0 {
+		l.journal.files = slices.DeleteFunc(l.journal.files, func(f *journalFile) bool { return f == l.journalFile })
+	}
+	if len(l.links) > 0 {
+		return nil
+	}
+	return l.file.Close()
+}

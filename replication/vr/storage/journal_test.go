@@ -1,0 +1,325 @@
+package storage
+
+import (
+	"encoding/hex"
+	"errors"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/replication/vr"
+	"github.com/viewline/viewline/replication/vr/core"
+)
+
+// journaled is a log that uses a journal of 15 one-sector records, on files that model a power loss.
+type journaled struct {
+	*Disk
+	t       *testing.T
+	files   *crashFS
+	entries []core.Entry // those that were acknowledged
+}
+
+func journalOptions(journal *Journal, files fileSystem) Options {
+	segments := smallSegments()
+	segments.files, segments.bytes, segments.journalBytes = files, 1<<20, 8<<10
+	return Options{Journal: journal, segments: segments}
+}
+
+// newJournaled returns a new log with one entry in its segment.
+func newJournaled(t *testing.T, journal *Journal, omitted omit.Set) *journaled {
+	directory := fastDirectory(t)
+	require.NoError(t, CreateLog(directory, LogWAL))
+	j := openJournaled(t, directory, journal, omitted)
+	require.NoError(t, j.add(1))
+	return j
+}
+
+func openJournaled(t *testing.T, directory string, journal *Journal, omitted omit.Set) *journaled {
+	j := &journaled{t: t, files: newCrashFS(t, rand.New(rand.NewPCG(1, 2)))}
+	for name, data := range readFiles(t, directory) {
+		j.files.disk[name] = []byte(data)
+	}
+	var err error
+	j.Disk, err = openDisk(directory, journalOptions(journal, j.files))
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = j.Close() })
+	omitted.Apply(j.Disk)
+	j.entries = loaded(t, j).Entries
+	if link := j.log.(*segmentLog).journal.link; link != nil {
+		omitted.Apply(link)
+	}
+	return j
+}
+
+// add appends batches of one entry.
+func (j *journaled) add(batches int) error {
+	for range batches {
+		end := j.log.extent()
+		entries := chain(end.lastHash, end.last+1, end.last+1, 1, 10)
+		if err := j.Write(vr.Batch{Entries: entries, Sync: true}); err != nil {
+			return err
+		}
+		j.entries = append(j.entries, entries...)
+	}
+	return nil
+}
+
+// survives reports whether a power loss that drops all unsynced data leaves the acknowledged entries.
+func (j *journaled) survives() bool {
+	image := crashImage(j.t, j.directory)
+	for name := range readFiles(j.t, image) {
+		if data, tracked := j.files.disk[name]; tracked && name != databaseName {
+			require.NoError(j.t, os.WriteFile(filepath.Join(image, name), data, 0o600))
+		}
+	}
+	got := loaded(j.t, notLoaded(j.t, image))
+	return len(got.Damage) == 0 && assert.ObjectsAreEqual(j.entries, got.Entries)
+}
+
+func journalsIn(t *testing.T, directory string) (paths []string) {
+	for name := range readFiles(t, directory) {
+		if isJournalName(name) {
+			paths = append(paths, filepath.Join(directory, name))
+		}
+	}
+	return paths
+}
+
+// journalScenarios has a scenario for each rule. It reports whether the acknowledged entries survived, or were reported as lost.
+func journalScenarios() map[omit.Rule]func(*testing.T, omit.Set) bool {
+	return map[omit.Rule]func(*testing.T, omit.Set) bool{
+		RuleJournalSynced: func(t *testing.T, omitted omit.Set) bool {
+			j := newJournaled(t, &Journal{}, omitted)
+			j.files.failIn, j.files.err = 2, syscall.EIO
+			require.NoError(t, j.add(1), "the log falls back to its segment")
+			return j.survives()
+		},
+		RuleJournalPinned: func(t *testing.T, omitted omit.Set) bool {
+			journal := &Journal{}
+			idle, busy := newJournaled(t, journal, omitted), newJournaled(t, journal, omitted)
+			require.NoError(t, errors.Join(idle.add(2), busy.add(40)))
+			return idle.survives() && busy.survives()
+		},
+		RuleJournalRetired: func(t *testing.T, omitted omit.Set) bool {
+			journal := &Journal{}
+			failed, busy := newJournaled(t, journal, omitted), newJournaled(t, journal, omitted)
+			require.NoError(t, failed.add(2))
+			_ = failed.fail(syscall.EIO)
+			require.NoError(t, errors.Join(failed.Close(), busy.add(40)))
+			return failed.survives() && busy.survives()
+		},
+		RuleSegmentBeforeList: func(t *testing.T, omitted omit.Set) bool {
+			j := newJournaled(t, &Journal{}, omitted)
+			require.NoError(t, j.add(2))
+			recordEndNow(t, j.Disk)
+			return j.survives()
+		},
+		RuleReplayDurable: func(t *testing.T, omitted omit.Set) bool {
+			j := newJournaled(t, &Journal{}, 0)
+			require.NoError(t, j.add(3))
+			return openJournaled(t, crashImage(t, j.directory), &Journal{}, omitted).survives()
+		},
+		RuleJournalRequired: func(t *testing.T, omitted omit.Set) bool {
+			j := newJournaled(t, &Journal{}, 0)
+			require.NoError(t, j.add(2))
+			image := crashImage(t, j.directory)
+			require.NoError(t, os.Remove(journalsIn(t, image)[0]))
+			disk := notLoaded(t, image)
+			omitted.Apply(disk)
+			return len(loaded(t, disk).Damage) > 0
+		},
+	}
+}
+
+func TestJournalLosesNothing(t *testing.T) {
+	for rule, scenario := range journalScenarios() {
+		require.True(t, scenario(t, 0), "rule %d", rule)
+	}
+}
+
+func TestRulesOfTheJournal(t *testing.T) {
+	testutil.SkipUnlessMutants(t)
+	for rule, scenario := range journalScenarios() {
+		require.False(t, scenario(t, omit.Of(rule)), "rule %d", rule)
+	}
+}
+
+// Batches that arrive during one fsync share the next.
+func TestJournalSharesFsyncs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		journal, logs := &Journal{}, make([]*journaled, 6)
+		for i := range logs {
+			logs[i] = newJournaled(t, journal, 0)
+		}
+		syncs := func() (sum uint64) {
+			for _, log := range logs {
+				sum += log.Syncs()
+			}
+			return sum
+		}
+		before, resume := syncs(), make(chan struct{})
+		logs[0].files.after = func() { <-resume }
+		var writers sync.WaitGroup
+		for _, log := range logs {
+			writers.Go(func() { assert.NoError(t, log.add(1)) })
+			synctest.Wait()
+		}
+		close(resume)
+		writers.Wait()
+		require.Equal(t, before+2, syncs())
+		for _, log := range logs {
+			require.True(t, log.survives())
+		}
+	})
+}
+
+// Logs are written, closed and reopened concurrently, while their timers run and the ring wraps.
+func TestJournalUnderConcurrentUse(t *testing.T) {
+	options := journalOptions(&Journal{}, nil)
+	options.segments.delay = time.Millisecond
+	t.Run("logs", func(t *testing.T) {
+		for range 4 {
+			t.Run("", func(t *testing.T) {
+				t.Parallel()
+				j := &journaled{t: t, files: &crashFS{}}
+				directory := fastDirectory(t)
+				require.NoError(t, CreateLog(directory, LogWAL))
+				for range 5 {
+					var err error
+					j.Disk, err = openDisk(directory, options)
+					require.NoError(t, err)
+					require.Len(t, loaded(t, j).Entries, len(j.entries))
+					require.NoError(t, errors.Join(j.add(30), j.Close()))
+				}
+				require.True(t, j.survives())
+			})
+		}
+	})
+	require.Empty(t, options.Journal.files, "the last log closes the file")
+}
+
+// An idle log copies its records to its segment, and then no longer blocks the ring.
+func TestIdleLogReleasesTheJournal(t *testing.T) {
+	journal := &Journal{}
+	idle, busy := newJournaled(t, journal, 0), newJournaled(t, journal, 0)
+	require.NoError(t, errors.Join(idle.add(1), busy.add(20)))
+	require.Empty(t, busy.log.(*segmentLog).journal.pending, "the ring is full")
+	recordEndNow(t, idle.Disk)
+	require.NoError(t, busy.add(1))
+	require.NotEmpty(t, busy.log.(*segmentLog).journal.pending)
+	require.True(t, idle.survives() && busy.survives())
+}
+
+func TestOnlyARunningLogDependsOnTheJournal(t *testing.T) {
+	version := func(directory string) uint32 {
+		disk, err := openDisk(directory, Options{})
+		require.NoError(t, err)
+		defer disk.Close()
+		if disk.log.(*segmentLog).journal.stored != 0 {
+			return journaledLogVersion
+		}
+		return segmentLogVersion // the schema check has compared the records with the stored version
+	}
+	j := newJournaled(t, &Journal{}, 0)
+	require.NoError(t, j.add(2))
+	image := crashImage(t, j.directory)
+	require.EqualValues(t, journaledLogVersion, version(image))
+	examined, err := Examine(image)
+	require.NoError(t, err)
+	require.EqualValues(t, 3, examined.Remains.Op)
+
+	require.NoError(t, errors.Join(j.Close(), opened(t, image).Close()))
+	for _, directory := range []string{j.directory, image} {
+		require.EqualValues(t, segmentLogVersion, version(directory))
+		require.Empty(t, journalsIn(t, directory))
+		require.Equal(t, j.entries, loaded(t, notLoaded(t, directory)).Entries)
+	}
+}
+
+func TestDamagedJournal(t *testing.T) {
+	flip := func(at int) func([]byte) []byte { return func(data []byte) []byte { return flipped(data, at) } }
+	for name, c := range map[string]struct {
+		change  func([]byte) []byte
+		entries int
+		damaged bool
+	}{
+		"header":                   {flip(13), 1, true},
+		"truncated":                {func(data []byte) []byte { return data[:2*sectorBytes] }, 1, true},
+		"record before another":    {flip(2*sectorBytes + 40), 2, true},
+		"last record, as if torn":  {flip(3*sectorBytes + 40), 3, false},
+		"sector that has no batch": {flip(9 * sectorBytes), 4, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			j := newJournaled(t, &Journal{}, 0)
+			require.NoError(t, j.add(3))
+			image := crashImage(t, j.directory)
+			changeFile(t, journalsIn(t, image)[0], c.change)
+			for range 2 { // damage remains until the log is replaced
+				disk := notLoaded(t, image)
+				got := loaded(t, disk)
+				require.Equal(t, j.entries[:c.entries], got.Entries)
+				require.Equal(t, c.damaged, len(got.Damage) > 0)
+				require.NoError(t, errors.Join(disk.Write(vr.Batch{HardState: &core.HardState{View: 2}, Sync: true}), disk.Close()))
+			}
+			repaired := openJournaled(t, image, &Journal{}, 0)
+			require.NoError(t, repaired.Write(vr.Batch{Replace: &core.CheckpointMeta{}, Entries: j.entries, Sync: true}))
+			repaired.entries = slices.Clone(j.entries)
+			require.NoError(t, repaired.add(2))
+			require.Len(t, journalsIn(t, image), 1)
+			require.True(t, repaired.survives())
+		})
+	}
+}
+
+// A log that cannot link the open file gets another.
+func TestJournalThatCannotBeLinked(t *testing.T) {
+	journal := &Journal{}
+	first := newJournaled(t, journal, 0)
+	path := journalsIn(t, first.directory)[0]
+	require.NoError(t, os.Rename(journalsIn(t, crashImage(t, first.directory))[0], path))
+	second := newJournaled(t, journal, 0)
+	require.NoError(t, second.add(2))
+	require.Len(t, journalsIn(t, second.directory), 1)
+	require.Len(t, journal.files, 2)
+	require.True(t, second.survives())
+}
+
+// churn returns a function that overwrites as much of a journal as another log may.
+func churn(t *testing.T, options Options) (write func(), closeLink func() error) {
+	segments := options.segments
+	segments.files = osFileSystem{}
+	link, err := options.Journal.link(fastDirectory(t), segments.orDefaults())
+	require.NoError(t, err)
+	return func() {
+		link.append(journalRecord{salt: 1, batch: make([]byte, 1000)}, &atomic.Uint64{})
+		link.unpin()
+	}, link.close
+}
+
+func TestJournalBytes(t *testing.T) {
+	require.Equal(t, "0300000000000000e3356c57", hex.EncodeToString(encodeJournalRef(3)))
+	require.Equal(t, "766965776a6e6c000500000003000000000000000000000100000000a13b7491"+zeros(sectorBytes-32), hex.EncodeToString(encodeJournalHeader(3, journalBytes)))
+	record := journalRecord{salt: 0x0102030405060708, at: 1024, batch: []byte("abc")}
+	require.Equal(t, "0807060504030201000400000000000003000000d3deccba616263"+zeros(sectorBytes-27), hex.EncodeToString(appendJournalRecord(nil, record)))
+}
+
+func FuzzJournal(f *testing.F) {
+	f.Add(appendJournalRecord(encodeJournalHeader(1, 2*sectorBytes), journalRecord{salt: 7, at: sectorBytes, batch: []byte("batch")}))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		for _, record := range decodeJournalRecords(data, 7) {
+			require.Contains(t, string(data), string(appendJournalRecord(nil, record)[:recordHeaderBytes+len(record.batch)]))
+		}
+	})
+}
