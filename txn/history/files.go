@@ -338,12 +338,12 @@ func (l *fileLoader) loadBase(d *fileDecoder) error {
 	}
 	l.layout.base, s.versions.horizon = base, base.horizon
 	for c := (change{}); d.next(&c); {
-		keys := len(s.objects.numbers)
+		keys := s.objects.numbers.Len()
 		if c.isCompaction() || !base.contains(&c) || !l.wellFormed(&c) {
 			return checkpointError("the base file has an invalid version of %q @%d", c.oid, c.TS)
 		}
 		s.versions.install(c.oid, c.Version)
-		if len(s.objects.numbers) == keys || c.Kind != txn.Put || c.Expires != 0 && c.Expires <= base.horizon {
+		if s.objects.numbers.Len() == keys || c.Kind != txn.Put || c.Expires != 0 && c.Expires <= base.horizon {
 			return checkpointError("a version of %q @%d that should have been compacted", c.oid, c.TS)
 		}
 	}

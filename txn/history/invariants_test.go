@@ -73,6 +73,17 @@ func checkAccessLists(t testing.TB, l *line) {
 	require.Equal(t, want, got)
 }
 
+// numbersOf returns the number of each key of a table.
+func numbersOf(table *objectTable) map[string]uint32 {
+	numbers := map[string]uint32{}
+	for number := range uint32(len(table.pages.all) * pageItems) {
+		if oid := table.pages.at(number).oid; oid != "" {
+			numbers[oid] = table.find(oid)
+		}
+	}
+	return numbers
+}
+
 func checkVersions(t testing.TB, s *State) {
 	t.Helper()
 	count, bytes, values, names, compacted := 0, int64(0), int64(0), int64(0), int64(0)
@@ -124,7 +135,7 @@ func checkVersions(t testing.TB, s *State) {
 	})
 	require.Empty(t, recent)
 	live := int64(0)
-	for _, number := range s.objects.numbers {
+	for _, number := range numbersOf(s.objects) {
 		live += s.versions.liveBytesOf(s.objects.pages.at(number))
 	}
 	require.Equal(t, live, s.DataBytes())
@@ -135,7 +146,7 @@ func checkVersions(t testing.TB, s *State) {
 	require.Equal(t, values, s.versions.valueBytes)
 	require.Equal(t, compacted, s.versions.compactedBytes)
 	require.Equal(t, names, s.objects.keyBytes)
-	require.Equal(t, s.objects.order.Len(), len(s.objects.numbers))
+	require.Equal(t, s.objects.order.Len(), s.objects.numbers.Len())
 }
 
 func (l *timeIndex) has(t timeEntry) (found bool) {
@@ -151,9 +162,9 @@ func checkDecisions(t testing.TB, s *State) {
 	byTS, unended, prepared := 0, 0, 0
 	d := &s.records
 	records := slices.Collect(recordsByID(&d.entries))
-	require.Len(t, records, len(d.numbers))
+	require.Len(t, records, d.numbers.Len())
 	for _, m := range records {
-		place := timeEntry{ts: m.ts, number: d.numbers[m.id]}
+		place := timeEntry{ts: m.ts, number: d.find(m.id)}
 		require.Equal(t, place.number, m.index)
 		require.True(t, m.number != 0 || m.prepared != nil, "%v has no record", m.id)
 		require.False(t, m.committed() && m.prepared != nil)
@@ -189,7 +200,7 @@ func checkDecisions(t testing.TB, s *State) {
 func checkReadTimestamps(t testing.TB, table *keyReadTimestamps) {
 	t.Helper()
 	stamps := 0
-	for _, number := range table.objects.numbers {
+	for _, number := range numbersOf(table.objects) {
 		if o := table.objects.pages.at(number); o.readTS != 0 {
 			require.Greater(t, o.readTS, table.lowWater)
 			require.True(t, table.byTS.has(timeEntry{ts: o.readTS, number: number}))

@@ -218,10 +218,7 @@ func (u *keyAccess) listsOf(inFlight bool) *accessLists {
 
 // acquireAccess returns a key's access lists, creating them if necessary. The caller must add a transaction at once.
 func (t *objectTable) acquireAccess(oid string) *keyAccess {
-	number, known := t.numbers[oid]
-	if !known {
-		number = t.add(oid)
-	}
+	number := t.findOrAdd(oid)
 	for int(number) >= len(t.access) {
 		t.access = append(t.access, nil)
 	}
@@ -255,7 +252,7 @@ func (t *objectTable) releaseAccess(u *keyAccess) {
 	}
 }
 
-// accessOf returns the access lists for a key's number, which may be noObject.
+// accessOf returns the access lists for a key's number, which may be noNumber.
 func (t *objectTable) accessOf(number uint32) *keyAccess {
 	if int(number) < len(t.access) && t.access[number] != nil {
 		return t.access[number]

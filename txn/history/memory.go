@@ -25,7 +25,7 @@ const (
 )
 
 // bytes returns the approximate memory of the table, without versions.
-func (t *objectTable) bytes() int64 { return t.keyBytes + objectBytes*int64(len(t.numbers)) }
+func (t *objectTable) bytes() int64 { return t.keyBytes + objectBytes*int64(t.numbers.Len()) }
 
 // bytes returns the approximate memory of all keys and versions.
 func (s *versionStore) bytes() int64 {

@@ -9,6 +9,7 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/hashindex"
 )
 
 // object holds the versions and the read timestamp of one key. The versions ascend by timestamp and are stored in
@@ -22,7 +23,7 @@ type object struct {
 
 // objectTable numbers and stores every key that has a version, a read timestamp or an undecided transaction.
 type objectTable struct {
-	numbers  map[string]uint32
+	numbers  hashindex.Index
 	pages    pages[object]
 	free     []uint32                  // unused numbers
 	order    *btree.BTreeG[orderEntry] // the keys in order; nil in a table that is never scanned
@@ -34,9 +35,6 @@ type objectTable struct {
 	spareAccess []*keyAccess
 	noAccess    keyAccess // returned for keys without any
 }
-
-// noObject is the number of a key that is not in the table.
-const noObject = ^uint32(0)
 
 // orderEntry is an element of the index of keys in byte order. It repeats the first 12 bytes of its key, so that most
 // comparisons need not load the key, which in a large index is a cache miss.
@@ -64,8 +62,11 @@ func (e orderEntry) compare(other orderEntry) int {
 	}
 }
 
+// noNumber is the number of a key or record that is not in its table.
+const noNumber = hashindex.None
+
 func newObjectTable() *objectTable {
-	return &objectTable{numbers: map[string]uint32{}, order: newTree(func(a, b orderEntry) bool { return a.compare(b) < 0 })}
+	return &objectTable{numbers: hashindex.New(), order: newTree(func(a, b orderEntry) bool { return a.compare(b) < 0 })}
 }
 
 // newTree returns a copy-on-write B-tree. Its items must not be modified.
@@ -73,17 +74,23 @@ func newTree[T any](less func(a, b T) bool) *btree.BTreeG[T] {
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
-// find returns a key's number, or noObject.
+// find returns a key's number, or noNumber.
 func (t *objectTable) find(oid string) uint32 {
-	if number, ok := t.numbers[oid]; ok {
+	return t.numbers.Find(t.numbers.HashString(oid), func(number uint32) bool { return t.pages.at(number).oid == oid })
+}
+
+// findOrAdd returns a key's number, and adds an unknown key. The caller must then give it a version, a read timestamp or
+// a transaction.
+func (t *objectTable) findOrAdd(oid string) uint32 {
+	if number := t.find(oid); number != noNumber {
 		return number
 	}
-	return noObject
+	return t.add(oid)
 }
 
 // get returns a key's object for reading. The object of an unknown key is empty.
 func (t *objectTable) get(oid string) *object {
-	if number, ok := t.numbers[oid]; ok {
+	if number := t.find(oid); number != noNumber {
 		return t.pages.at(number)
 	}
 	return &t.empty
@@ -91,17 +98,14 @@ func (t *objectTable) get(oid string) *object {
 
 // mutable returns a key's object for immediate modification, and its number. It adds an unknown key.
 func (t *objectTable) mutable(oid string) (*object, uint32) {
-	number, ok := t.numbers[oid]
-	if !ok {
-		number = t.add(oid)
-	}
+	number := t.findOrAdd(oid)
 	return t.pages.mutable(number), number
 }
 
-// add assigns a number to a new key. The caller must then give it a version, a read timestamp or a transaction.
+// add assigns a number to a new key.
 func (t *objectTable) add(oid string) uint32 {
-	number := allocateNumber(&t.free, len(t.numbers))
-	t.numbers[oid] = number
+	number := allocateNumber(&t.free, t.numbers.Len())
+	t.numbers.Insert(t.numbers.HashString(oid), number)
 	t.keyBytes += int64(len(oid))
 	if t.order != nil {
 		t.order.Set(newOrderEntry(oid, number))
@@ -116,7 +120,7 @@ func (t *objectTable) removeIfUnused(number uint32) {
 	if len(o.newest) > 0 || o.readTS != 0 || int(number) < len(t.access) && t.access[number] != nil {
 		return
 	}
-	delete(t.numbers, o.oid)
+	t.numbers.Delete(t.numbers.HashString(o.oid), number)
 	t.keyBytes -= int64(len(o.oid))
 	if t.order != nil {
 		t.order.Delete(newOrderEntry(o.oid, 0))

@@ -31,9 +31,9 @@ func (t *keyReadTimestamps) get(oid string) txn.Timestamp {
 	return t.getByNumber(t.objects.find(oid))
 }
 
-// getByNumber is get for a key's number, which may be noObject.
+// getByNumber is get for a key's number, which may be noNumber.
 func (t *keyReadTimestamps) getByNumber(number uint32) txn.Timestamp {
-	if number == noObject {
+	if number == noNumber {
 		return t.lowWater
 	}
 	return max(t.objects.pages.at(number).readTS, t.lowWater)
@@ -44,10 +44,7 @@ func (t *keyReadTimestamps) raise(oid string, ts txn.Timestamp) {
 	if ts <= t.lowWater {
 		return
 	}
-	number, known := t.objects.numbers[oid]
-	if !known {
-		number = t.objects.add(oid)
-	}
+	number := t.objects.findOrAdd(oid)
 	previous := t.objects.pages.at(number).readTS
 	if ts <= previous {
 		return

@@ -44,8 +44,8 @@ func TestKeyReadTimestampsAgainstAMap(t *testing.T) {
 					t.Fatalf("%s was read at %d, the table says %d, low is %d", oid, want, got, table.lowWater)
 				}
 			}
-			if len(table.objects.numbers) != table.byTS.len() || table.byTS.len() > table.max {
-				t.Fatalf("%d and %d read timestamps, at most %d", len(table.objects.numbers), table.byTS.len(), table.max)
+			if table.objects.numbers.Len() != table.byTS.len() || table.byTS.len() > table.max {
+				t.Fatalf("%d and %d read timestamps, at most %d", table.objects.numbers.Len(), table.byTS.len(), table.max)
 			}
 		}
 	})

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/hashindex"
 	"github.com/viewline/viewline/txn/internal/packed"
 )
 
@@ -84,7 +85,7 @@ type recordTable struct {
 
 // openTable holds the records that are not sealed.
 type openTable struct {
-	numbers     map[txn.TxnID]uint32
+	numbers     hashindex.Index
 	entries     pages[recordEntry]
 	free        []uint32 // unused entries
 	byTS        timeIndex
@@ -92,19 +93,24 @@ type openTable struct {
 	openSettled int // the records that may be sealed
 }
 
+// find returns the number of a transaction's open record, or noNumber.
+func (t *openTable) find(id txn.TxnID) uint32 {
+	return t.numbers.Find(t.numbers.HashID(id), func(number uint32) bool { return t.entries.at(number).id == id })
+}
+
 func newRecordTable(runRowsMax int) recordTable {
 	return recordTable{
-		openTable: openTable{numbers: map[txn.TxnID]uint32{}}, sealed: sealedRecords{clerks: map[txn.ClerkID]clerkSpans{}},
+		openTable: openTable{numbers: hashindex.New()}, sealed: sealedRecords{clerks: map[txn.ClerkID]clerkSpans{}},
 		runRowsMax: runRowsMax,
 	}
 }
 
-func (t *recordTable) len() int { return len(t.numbers) + t.sealed.live }
+func (t *recordTable) len() int { return t.numbers.Len() + t.sealed.live }
 
 // bytes returns the approximate memory of the table.
 func (t *recordTable) bytes() int64 {
 	const openRecordBytes = 200
-	return openRecordBytes*int64(len(t.numbers)+len(t.free)) + t.sealed.bytes()
+	return openRecordBytes*int64(t.numbers.Len()+len(t.free)) + t.sealed.bytes()
 }
 
 // oldest returns the smallest timestamp of a decision above the horizon.
@@ -118,7 +124,7 @@ func (t *recordTable) oldest() (txn.Timestamp, bool) {
 
 // get returns the record of a transaction, or nil.
 func (t *recordTable) get(id txn.TxnID) *txnRecord {
-	if number, ok := t.numbers[id]; ok {
+	if number := t.find(id); number != noNumber {
 		return &t.entries.at(number).txnRecord
 	}
 	return t.getSealed(id)
@@ -140,8 +146,8 @@ func (t *recordTable) set(id txn.TxnID, record *txnRecord, next txnRecord) {
 	case record != nil:
 		next.index = record.index
 	case keep:
-		next.index = allocateNumber(&t.free, len(t.numbers))
-		t.numbers[id] = next.index
+		next.index = allocateNumber(&t.free, t.numbers.Len())
+		t.numbers.Insert(t.numbers.HashID(id), next.index)
 	default:
 		return
 	}
@@ -165,7 +171,7 @@ func (t *recordTable) store(number uint32, entry recordEntry) {
 
 // drop removes an open record that is in neither index.
 func (t *recordTable) drop(number uint32) {
-	delete(t.numbers, t.entries.at(number).id)
+	t.numbers.Delete(t.numbers.HashID(t.entries.at(number).id), number)
 	t.store(number, recordEntry{})
 	t.free = append(t.free, number)
 }
@@ -223,11 +229,11 @@ func (t *recordTable) raiseHorizon(horizon txn.Timestamp) {
 
 // shrink rebuilds a mostly empty open table to free its memory. The records get new indexes.
 func (t *recordTable) shrink() {
-	if len(t.free) < shrinkMin || len(t.numbers) > len(t.free)/shrinkRatio {
+	if len(t.free) < shrinkMin || t.numbers.Len() > len(t.free)/shrinkRatio {
 		return
 	}
 	entries := t.entries
-	t.openTable = openTable{numbers: map[txn.TxnID]uint32{}}
+	t.openTable = openTable{numbers: hashindex.New()}
 	for r := range recordsByID(&entries) {
 		t.set(r.id, nil, r.txnRecord)
 	}

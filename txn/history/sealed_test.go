@@ -24,7 +24,7 @@ func checkSealed(t testing.TB, table *recordTable) {
 			if row := r.RowAt(rank); r.isLive(row, table.horizon) {
 				ranks = append(ranks, rank)
 				id := r.Row(r.ClerkOf(row), row).Attempt.ID
-				_, open := table.numbers[id]
+				open := table.find(id) != noNumber
 				if found, _, _ := table.sealed.find(id, table.horizon); open || found != r {
 					require.Failf(t, "a live row is not the only record, or not indexed", "%v", id)
 				}
@@ -233,7 +233,7 @@ func TestRestorePacksAsItReads(t *testing.T) {
 	f.applied = 5000
 	restored := restore(t, f.State)
 	require.Equal(t, f.Hash(), restored.Hash())
-	require.Less(t, len(restored.records.numbers)+len(restored.records.free), 2*256)
+	require.Less(t, restored.records.numbers.Len()+len(restored.records.free), 2*256)
 }
 
 // TestShortLivedClerksLeaveNothing: with a new clerk for every transaction, memory follows the records.
@@ -277,8 +277,8 @@ func TestSealingIsIncremental(t *testing.T) {
 	for i := range 4 * runRowsMin {
 		live := table.sealed.live
 		fillTable(&table, i, i+1, 64)
-		if table.sealed.live-live > sealUnits || len(table.numbers) > runRowsMin*3/2 {
-			require.Failf(t, "too much at once", "%d moved, %d open", table.sealed.live-live, len(table.numbers))
+		if table.sealed.live-live > sealUnits || table.numbers.Len() > runRowsMin*3/2 {
+			require.Failf(t, "too much at once", "%d moved, %d open", table.sealed.live-live, table.numbers.Len())
 		}
 	}
 	require.Len(t, table.sealed.runs, 3)

@@ -96,8 +96,8 @@ func (t *recordTable) moveToRun(units int) {
 		row := r.RowAt(s.rank)
 		clerk := r.ClerkOf(row)
 		copied := r.Row(clerk, row)
-		number, ok := t.numbers[copied.Attempt.ID]
-		if !ok {
+		number := t.find(copied.Attempt.ID)
+		if number == noNumber {
 			continue
 		}
 		open := &t.entries.at(number).txnRecord

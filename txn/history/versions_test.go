@@ -378,12 +378,12 @@ func TestExpired(t *testing.T) {
 	require.Empty(t, expired(5, 20))
 	f.advance(at(4), at(4), 0)
 	require.Equal(t, []string{"a@5"}, expired(0, 20))
-	require.NotContains(t, f.objects.numbers, "b", "forgotten")
+	require.NotContains(t, numbersOf(f.objects), "b", "forgotten")
 	f.advance(at(5), at(5), 0)
 	require.Empty(t, expired(0, 20))
 	check(t, f.State)
 	require.Equal(t, []string{"c", "d"}, slices.Sorted(func(yield func(string) bool) {
-		for oid := range f.objects.numbers {
+		for oid := range numbersOf(f.objects) {
 			if !yield(oid) {
 				return
 			}

@@ -1,0 +1,131 @@
+// Package hashindex maps the keys of a table to the numbers of their items. An index stores only hashes, and leaves the
+// comparison of keys to the table. Compared to a Go map it is a quarter of the size, has no pointers for the garbage
+// collector to follow, and grows without loading a key.
+//
+// As in a Go map, the hashes are seeded at random, so that clients cannot choose colliding keys. Deterministic state
+// machines may use an index all the same: a Hash is opaque, and there is no iterator.
+package hashindex
+
+import (
+	"hash/maphash"
+
+	"github.com/viewline/viewline/txn"
+)
+
+const (
+	// partBits splits an index into parts that grow separately, so that no insert moves more than a small share of it.
+	partBits = 6
+	slotsMin = 8
+)
+
+// Index is a set of numbers, each stored under a Hash. Create it with New.
+type Index struct {
+	seed  maphash.Seed
+	parts []table // nil until the first insert
+	count int
+}
+
+// table is a hash table with linear probing. Its length is 0 or a power of two, and it is at most 3/4 full.
+type table struct {
+	slots []entry
+	count int
+}
+
+type entry struct {
+	hash   uint32 // 0 if the slot is empty
+	number uint32
+}
+
+// None is the number of a key that is not in a table.
+const None = ^uint32(0)
+
+// New returns an empty index.
+func New() Index { return Index{seed: maphash.MakeSeed()} }
+
+// Len returns the count of numbers in the index.
+func (x *Index) Len() int { return x.count }
+
+// Hash is the hash of a key. It is valid only for the index that computed it.
+type Hash struct{ value uint64 }
+
+// HashString returns the hash of a string.
+func (x *Index) HashString(key string) Hash { return Hash{maphash.String(x.seed, key)} }
+
+// HashID returns the hash of a transaction id.
+func (x *Index) HashID(id txn.TxnID) Hash { return Hash{maphash.Comparable(x.seed, id)} }
+
+// locate returns the part for a hash, and the form in which that stores the hash.
+func (x *Index) locate(hash Hash) (part *table, short uint32) {
+	return &x.parts[hash.value>>(64-partBits)], uint32(hash.value) | 1<<31
+}
+
+// Find returns the number with this hash for which matches is true, or None.
+func (x *Index) Find(hash Hash, matches func(number uint32) bool) uint32 {
+	if x.count == 0 {
+		return None
+	}
+	p, short := x.locate(hash)
+	if p.count == 0 {
+		return None
+	}
+	for i := p.wrap(short); p.slots[i].hash != 0; i = p.wrap(i + 1) {
+		if slot := p.slots[i]; slot.hash == short && matches(slot.number) {
+			return slot.number
+		}
+	}
+	return None
+}
+
+// Insert adds a number that is not in the index.
+func (x *Index) Insert(hash Hash, number uint32) {
+	if x.parts == nil {
+		x.parts = make([]table, 1<<partBits)
+	}
+	p, short := x.locate(hash)
+	if 4*p.count >= 3*len(p.slots) {
+		p.grow()
+	}
+	p.place(entry{hash: short, number: number})
+	p.count++
+	x.count++
+}
+
+// Delete removes a number that is in the index. It moves later slots into the gap if a probe would otherwise miss them.
+func (x *Index) Delete(hash Hash, number uint32) {
+	p, short := x.locate(hash)
+	gap := p.wrap(short)
+	for p.slots[gap] != (entry{hash: short, number: number}) {
+		if p.slots[gap].hash == 0 {
+			return
+		}
+		gap = p.wrap(gap + 1)
+	}
+	for i := p.wrap(gap + 1); p.slots[i].hash != 0; i = p.wrap(i + 1) {
+		if p.wrap(i-p.slots[i].hash) >= p.wrap(i-gap) { // its probe begins at or before the gap
+			p.slots[gap], gap = p.slots[i], i
+		}
+	}
+	p.slots[gap] = entry{}
+	p.count--
+	x.count--
+}
+
+func (p *table) wrap(i uint32) uint32 { return i & uint32(len(p.slots)-1) }
+
+func (p *table) place(slot entry) {
+	i := p.wrap(slot.hash)
+	for p.slots[i].hash != 0 {
+		i = p.wrap(i + 1)
+	}
+	p.slots[i] = slot
+}
+
+func (p *table) grow() {
+	old := p.slots
+	p.slots = make([]entry, max(2*len(old), slotsMin))
+	for _, slot := range old {
+		if slot.hash != 0 {
+			p.place(slot)
+		}
+	}
+}

@@ -1,0 +1,36 @@
+package hashindex
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestIndexMatchesAMap(t *testing.T) {
+	for name, hashOf := range map[string]func(uint32) uint64{
+		"spread":          func(n uint32) uint64 { return uint64(n) * 0x9e3779b97f4a7c15 },
+		"colliding":       func(n uint32) uint64 { return uint64(n % 7) },
+		"wrapping around": func(n uint32) uint64 { return ^uint64(n % 50) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			random, index, want := rand.New(rand.NewPCG(1, 2)), New(), map[uint32]bool{}
+			for step := range 20_000 {
+				number := random.Uint32N(600)
+				found := index.Find(Hash{hashOf(number)}, func(n uint32) bool { return n == number })
+				if want[number] != (found == number) || !want[number] && found != None {
+					require.Failf(t, "wrong result", "step %d: found %d for %d", step, found, number)
+				}
+				switch growing := step/4000%2 == 0; {
+				case want[number] && (!growing || step%4 == 0):
+					index.Delete(Hash{hashOf(number)}, number)
+					delete(want, number)
+				case !want[number] && (growing || step%4 == 0):
+					index.Insert(Hash{hashOf(number)}, number)
+					want[number] = true
+				}
+			}
+			require.Equal(t, len(want), index.Len())
+		})
+	}
+}
