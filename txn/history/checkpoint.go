@@ -110,7 +110,7 @@ type Snapshot struct {
 // snapshotData is what a checkpoint holds and what the hash covers. Everything else in a State is derived from it.
 type snapshotData struct {
 	header  Header
-	order   *btree.BTreeG[orderEntry] // may be nil; see eachObject
+	order   []orderLeaf // nil if the keys must be sorted
 	objects pages[object]
 	line    *btree.BTreeG[lineEntry]
 	records recordSnapshot
@@ -124,7 +124,7 @@ func (s *State) snapshotData() snapshotData {
 			RecordHorizon: s.records.horizon, ReadStampLow: s.keyReads.lowWater, Owned: s.hasSlots,
 			MapVersion: s.mapVersion, Slots: s.slots, Plan: s.plan, InvariantBreaks: s.invariantBreaks, Format: s.format, Commits: s.commits,
 		},
-		order: s.objects.order, objects: s.objects.pages, line: s.line.byTS, records: s.records.view(),
+		objects: s.objects.pages, line: s.line.byTS, records: s.records.view(),
 	}
 }
 
@@ -132,9 +132,9 @@ func (s *State) snapshotData() snapshotData {
 // concurrently with other methods.
 func (s *State) Snapshot() *Snapshot {
 	c := s.snapshotData()
-	c.order, c.objects = nil, s.objects.pages.copy()
+	c.objects = s.objects.pages.copy()
 	if s.format < FormatFiles {
-		c.order = s.objects.order.Copy()
+		c.order = s.objects.order.copyLeaves()
 	} else {
 		s.versions.journal.start()
 	}
@@ -178,19 +178,23 @@ func (c *snapshotData) each(fn func(Record) error) error {
 }
 
 // eachObject calls fn for the objects in key order, until fn returns false. From FormatFiles on it sorts the keys of a
-// snapshot. Checkpoints no longer need the order, and sharing the index would make most inserts copy a node of it.
+// snapshot. Checkpoints no longer need the order, so they do not pay for a copy of the index.
 func (c *snapshotData) eachObject(fn func(*object) bool) {
 	if c.order != nil {
-		c.order.Scan(func(n orderEntry) bool { return fn(c.objects.at(n.number)) })
+		for _, leaf := range c.order { // sorts a copy, because a snapshot may have several readers
+			if slices.ContainsFunc(leaf.sort(&c.objects), func(number uint32) bool { return !fn(c.objects.at(number)) }) {
+				break
+			}
+		}
 		return
 	}
-	sorted := make([]orderEntry, 0, len(c.objects.all)*pageItems)
+	sorted := make([]prefixedKey, 0, len(c.objects.all)*pageItems)
 	for number := range uint32(cap(sorted)) {
 		if oid := c.objects.at(number).oid; oid != "" {
-			sorted = append(sorted, newOrderEntry(oid, number))
+			sorted = append(sorted, newPrefixedKey(oid, number))
 		}
 	}
-	slices.SortFunc(sorted, orderEntry.compare)
+	slices.SortFunc(sorted, prefixedKey.compare)
 	for _, n := range sorted {
 		if !fn(c.objects.at(n.number)) {
 			return

@@ -13,6 +13,7 @@ import (
 // It takes time linear in the state; Snapshot().Hash() returns the same and may run concurrently with other methods.
 func (s *State) Hash() [sha256.Size]byte {
 	c := s.snapshotData()
+	c.order = s.objects.order.copyLeaves()
 	return c.hash()
 }
 

@@ -94,9 +94,11 @@ func checkVersions(t testing.TB, s *State) {
 			recent[v] = true
 		}
 	}
-	s.objects.order.Scan(func(n orderEntry) bool {
-		o := s.objects.pages.at(n.number)
-		require.Equal(t, n.oid, o.oid)
+	ordered, previous := 0, ""
+	s.objects.order.ascend("", func(o *object) bool {
+		number := s.objects.find(o.oid)
+		require.Less(t, previous, o.oid)
+		ordered, previous = ordered+1, o.oid
 		require.Same(t, o, s.objects.get(o.oid))
 		require.True(t, len(o.newest) > 0 || o.readTS > 0 && len(o.older) == 0, "%q is empty", o.oid)
 		names += int64(len(o.oid))
@@ -110,7 +112,7 @@ func checkVersions(t testing.TB, s *State) {
 				count++
 				values += v.size()
 				if v.expiry() != 0 {
-					expiries = append(expiries, timeEntry{ts: v.expiry(), number: n.number})
+					expiries = append(expiries, timeEntry{ts: v.expiry(), number: number})
 				}
 				write := v.write()
 				below.value = slices.Clip(below.value)
@@ -118,7 +120,7 @@ func checkVersions(t testing.TB, s *State) {
 				require.Equal(t, below.fingerprint, v.state().fingerprint)
 				require.Equal(t, string(below.value), string(v.value), "%q @%d", o.oid, v.ts)
 				if v.ts > s.versions.horizon {
-					listed := recentVersion{ts: v.ts, number: n.number, bytes: uint32(versionBytes(o.oid, &v))}
+					listed := recentVersion{ts: v.ts, number: number, bytes: uint32(versionBytes(o.oid, &v))}
 					require.True(t, recent[listed], "version %d of %q would never be compacted", v.ts, o.oid)
 					delete(recent, listed)
 					bytes += versionBytes(o.oid, &v)
@@ -146,7 +148,7 @@ func checkVersions(t testing.TB, s *State) {
 	require.Equal(t, values, s.versions.valueBytes)
 	require.Equal(t, compacted, s.versions.compactedBytes)
 	require.Equal(t, names, s.objects.keyBytes)
-	require.Equal(t, s.objects.order.Len(), s.objects.numbers.Len())
+	require.Equal(t, ordered, s.objects.numbers.Len())
 }
 
 func (l *timeIndex) has(t timeEntry) (found bool) {

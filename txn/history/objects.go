@@ -1,10 +1,7 @@
 package history
 
 import (
-	"cmp"
-	"encoding/binary"
 	"slices"
-	"strings"
 
 	"github.com/tidwall/btree"
 
@@ -25,10 +22,10 @@ type object struct {
 type objectTable struct {
 	numbers  hashindex.Index
 	pages    pages[object]
-	free     []uint32                  // unused numbers
-	order    *btree.BTreeG[orderEntry] // the keys in order; nil in a table that is never scanned
-	empty    object                    // returned for unknown keys
-	keyBytes int64                     // the total length of the keys
+	free     []uint32  // unused numbers
+	order    *keyOrder // nil in a table that is never scanned
+	empty    object    // returned for unknown keys
+	keyBytes int64     // the total length of the keys
 
 	// access holds the undecided transactions of each key, by number; see line.objects.
 	access      []*keyAccess
@@ -36,37 +33,13 @@ type objectTable struct {
 	noAccess    keyAccess // returned for keys without any
 }
 
-// orderEntry is an element of the index of keys in byte order. It repeats the first 12 bytes of its key, so that most
-// comparisons need not load the key, which in a large index is a cache miss.
-type orderEntry struct {
-	oid    string
-	first  uint64 // bytes 0 to 7, padded with zeros
-	second uint32 // bytes 8 to 11
-	number uint32
-}
-
-func newOrderEntry(oid string, number uint32) orderEntry {
-	var prefix [12]byte
-	copy(prefix[:], oid)
-	return orderEntry{oid: oid, first: binary.BigEndian.Uint64(prefix[:]), second: binary.BigEndian.Uint32(prefix[8:]), number: number}
-}
-
-func (e orderEntry) compare(other orderEntry) int {
-	switch {
-	case e.first != other.first:
-		return cmp.Compare(e.first, other.first)
-	case e.second != other.second:
-		return cmp.Compare(e.second, other.second)
-	default:
-		return strings.Compare(e.oid, other.oid)
-	}
-}
-
 // noNumber is the number of a key or record that is not in its table.
 const noNumber = hashindex.None
 
 func newObjectTable() *objectTable {
-	return &objectTable{numbers: hashindex.New(), order: newTree(func(a, b orderEntry) bool { return a.compare(b) < 0 })}
+	t := &objectTable{numbers: hashindex.New()}
+	t.order = newKeyOrder(&t.pages)
+	return t
 }
 
 // newTree returns a copy-on-write B-tree. Its items must not be modified.
@@ -107,10 +80,10 @@ func (t *objectTable) add(oid string) uint32 {
 	number := allocateNumber(&t.free, t.numbers.Len())
 	t.numbers.Insert(t.numbers.HashString(oid), number)
 	t.keyBytes += int64(len(oid))
-	if t.order != nil {
-		t.order.Set(newOrderEntry(oid, number))
-	}
 	t.pages.mutable(number).oid = oid
+	if t.order != nil {
+		t.order.insert(oid, number)
+	}
 	return number
 }
 
@@ -123,7 +96,7 @@ func (t *objectTable) removeIfUnused(number uint32) {
 	t.numbers.Delete(t.numbers.HashString(o.oid), number)
 	t.keyBytes -= int64(len(o.oid))
 	if t.order != nil {
-		t.order.Delete(newOrderEntry(o.oid, 0))
+		t.order.delete(o.oid, number)
 	}
 	*t.pages.mutable(number) = object{}
 	t.free = append(t.free, number)

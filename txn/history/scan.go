@@ -101,21 +101,11 @@ func (p *Primary) readPage(scan Scan, proposed bool) Page {
 
 // eachObjectIn calls fn for the keys of a range in order, until fn returns false.
 func (s *State) eachObjectIn(r txn.Range, reverse bool, fn func(*object) bool) {
-	visit := func(n orderEntry) bool {
-		switch {
-		case r.Contains(n.oid):
-			return fn(s.objects.pages.at(n.number))
-		default:
-			return reverse && n.oid == r.To // a reverse scan starts at r.To, which is exclusive
-		}
-	}
-	switch {
-	case !reverse:
-		s.objects.order.Ascend(newOrderEntry(r.From, 0), visit)
-	case r.To == "":
-		s.objects.order.Reverse(visit)
-	default:
-		s.objects.order.Descend(newOrderEntry(r.To, 0), visit)
+	visit := func(o *object) bool { return r.Contains(o.oid) && fn(o) }
+	if reverse {
+		s.objects.order.descend(r.To, visit)
+	} else {
+		s.objects.order.ascend(r.From, visit)
 	}
 }
 

@@ -428,8 +428,8 @@ func TestOlderFormatsHaveNoAtomicOps(t *testing.T) {
 	require.True(t, admitted)
 }
 
-// TestOrderEntriesCompareLikeTheirKeys covers keys that differ only in padding, and around the end of the prefix.
-func TestOrderEntriesCompareLikeTheirKeys(t *testing.T) {
+// TestPrefixedKeysCompareLikeTheirKeys covers keys that differ only in padding, and around the end of the prefix.
+func TestPrefixedKeysCompareLikeTheirKeys(t *testing.T) {
 	var oids []string
 	for length := range 15 {
 		for _, last := range []string{"", "\x00", "\x00\x00", "a", "\xff"} {
@@ -438,7 +438,7 @@ func TestOrderEntriesCompareLikeTheirKeys(t *testing.T) {
 	}
 	for _, a := range oids {
 		for _, b := range oids {
-			if got := newOrderEntry(a, 1).compare(newOrderEntry(b, 2)); got != strings.Compare(a, b) {
+			if got := newPrefixedKey(a, 1).compare(newPrefixedKey(b, 2)); got != strings.Compare(a, b) {
 				t.Fatalf("%q compared with %q: %d", a, b, got)
 			}
 		}
