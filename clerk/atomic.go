@@ -170,18 +170,19 @@ func (t *Txn) resolveLaterWrites(ctx context.Context) error {
 		return nil
 	}
 	oids := slices.Sorted(maps.Keys(t.laterWrites))
-	missing := slices.DeleteFunc(slices.Clone(oids), func(oid string) bool { _, read := t.reads[oid]; return read })
+	missing := slices.DeleteFunc(slices.Clone(oids), t.reads.has)
 	if err := t.fetch(ctx, t.readLocally(missing)); err != nil {
 		return err
 	}
 	for _, oid := range oids {
-		read := t.reads[oid]
-		write, err := applyWrites(Value{Present: read.present, Bytes: read.value}, t.writes[oid], t.laterWrites[oid])
+		read, _ := t.reads.get(oid)
+		first, _ := t.writes.get(oid)
+		write, err := applyWrites(Value{Present: read.present, Bytes: read.value}, first, t.laterWrites[oid])
 		if err != nil {
 			return t.validatedError(ctx, err)
 		}
 		write.Until = read.expires // atomic operations keep the expiry
-		t.writes[oid] = write
+		t.writes.set(oid, write)
 	}
 	t.laterWrites = nil
 	return nil

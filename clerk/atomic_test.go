@@ -241,7 +241,8 @@ func TestExpiryRoundsUp(t *testing.T) {
 	} {
 		tx := unconnected().Begin()
 		require.NoError(t, tx.PutFor("a", nil, lasts))
-		require.Equal(t, want, tx.writes["a"].Lasts)
+		write, _ := tx.writes.get("a")
+		require.Equal(t, want, write.Lasts)
 	}
 }
 

@@ -54,11 +54,11 @@ func (c *cache) get(oid string, e env.Env) (read readValue, found bool) {
 }
 
 // recordValid records that the cached reads of a transaction were valid.
-func (c *cache) recordValid(reads map[string]readValue) {
+func (c *cache) recordValid(reads *keyed[readValue]) {
 	if c == nil {
 		return
 	}
-	for oid, read := range reads {
+	for oid, read := range reads.all {
 		if read.cached {
 			c.staleness.lower(oid)
 		}
@@ -66,12 +66,12 @@ func (c *cache) recordValid(reads map[string]readValue) {
 }
 
 // recordStale records the cached reads that caused a conflict.
-func (c *cache) recordStale(reads map[string]readValue, verdict txn.Verdict) {
+func (c *cache) recordStale(reads *keyed[readValue], verdict txn.Verdict) {
 	if c == nil || verdict.Reason.Retimeable() {
 		return
 	}
 	for _, oid := range verdict.OIDs {
-		if reads[oid].cached {
+		if read, _ := reads.get(oid); read.cached {
 			c.staleness.raise(oid)
 		}
 	}

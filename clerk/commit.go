@@ -51,7 +51,7 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 	case commit.Committed:
 		d.recordLatency(outcome.Attempt)
 		writes := txn.WritesAt(all.writes, outcome.Attempt.TS)
-		t.clerk.cache.recordValid(t.reads)
+		t.clerk.cache.recordValid(&t.reads)
 		t.clerk.cache.addWrites(outcome.Attempt.TS, writes)
 		if hooks.Committed != nil {
 			seen, ranges := t.scansForHooks(t.readsForHooks(all.reads))
@@ -63,7 +63,7 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 		return outcome.Attempt.TS, nil
 	case commit.Aborted:
 		t.newest = t.knownForRetry(d)
-		t.clerk.cache.recordStale(t.reads, outcome.Verdict)
+		t.clerk.cache.recordStale(&t.reads, outcome.Verdict)
 		if hooks.Aborted != nil {
 			hooks.Aborted(outcome.Verdict)
 		}

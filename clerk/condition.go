@@ -86,7 +86,7 @@ func (t *Txn) diagnose(ctx context.Context, refusal *AbortedError) error {
 		if condition, ok := t.conditions[oid]; ok && !holds(condition, values[i]) {
 			return &ConditionError{OID: oid, Found: values[i]}
 		}
-		if write, ok := t.writes[oid]; ok {
+		if write, ok := t.writes.get(oid); ok {
 			if _, err := applyWrites(values[i], write, nil); err != nil {
 				return err
 			}

@@ -197,7 +197,7 @@ func (p *timestampPrefetch) discard() {
 
 // prefetchTimestamp requests a timestamp at the transaction's first read.
 func (t *Txn) prefetchTimestamp() {
-	if len(t.reads) == 0 && !t.prefetch.requested() {
+	if t.reads.len() == 0 && !t.prefetch.requested() {
 		t.prefetch.request(t.clerk)
 	}
 }
@@ -222,12 +222,12 @@ func (t *Txn) dropUnusableTimestamps() {
 
 // expires reports whether the transaction reads or writes a value that expires.
 func (t *Txn) expires() bool {
-	for _, read := range t.reads {
+	for _, read := range t.reads.all {
 		if read.expires != 0 {
 			return true
 		}
 	}
-	for _, write := range t.writes {
+	for _, write := range t.writes.all {
 		if write.Lasts != 0 || write.Until != 0 {
 			return true
 		}
@@ -237,7 +237,7 @@ func (t *Txn) expires() bool {
 
 // readBelow reports whether all versions that were read are older than a timestamp, as validation requires.
 func (t *Txn) readBelow(timestamp txn.Timestamp) bool {
-	for _, read := range t.reads {
+	for _, read := range t.reads.all {
 		if read.entry.Version >= timestamp {
 			return false
 		}

@@ -24,8 +24,8 @@ type Txn struct {
 	prefetch      timestampPrefetch
 	piggybacked   txn.Timestamp // sent by a shard with a read response, or 0
 	piggybackedAt time.Time
-	reads         map[string]readValue
-	writes        map[string]txn.WriteEntry
+	reads         keyed[readValue]
+	writes        keyed[txn.WriteEntry]
 	// laterWrites are the writes of a key that follow the one in writes and cannot be merged with it.
 	laterWrites  map[string][]txn.WriteEntry
 	conditions   map[string]txn.Condition
@@ -78,7 +78,7 @@ func valueOf(present bool, bytes []byte) Value {
 // Begin starts a transaction that the caller must end with Commit or Abort. Most programs should use Update, which also
 // retries after a conflict.
 func (c *Clerk) Begin() *Txn {
-	return &Txn{clerk: c, began: c.env.Now(), reads: map[string]readValue{}, writes: map[string]txn.WriteEntry{}}
+	return &Txn{clerk: c, began: c.env.Now()}
 }
 
 // Get returns the value of a key, including the transaction's own writes. It returns ErrNotFound if the key is absent,
@@ -104,14 +104,13 @@ func (t *Txn) GetMulti(ctx context.Context, oids ...string) ([]Value, error) {
 		return nil, err
 	}
 	defer t.leave()
-	var missing []string
+	missing := make([]string, 0, len(oids))
 	for _, oid := range oids {
 		if err := txn.CheckOID(oid); err != nil {
 			return nil, t.poison(err)
 		}
-		write, written := t.writes[oid]
-		_, read := t.reads[oid]
-		if (!written || write.Kind > txn.Delete) && !read { // an atomic operation needs the stored value
+		write, written := t.writes.get(oid)
+		if (!written || write.Kind > txn.Delete) && !t.reads.has(oid) { // an atomic operation needs the stored value
 			missing = append(missing, oid)
 		}
 	}
@@ -120,9 +119,9 @@ func (t *Txn) GetMulti(ctx context.Context, oids ...string) ([]Value, error) {
 	}
 	values := make([]Value, len(oids))
 	for i, oid := range oids {
-		read := t.reads[oid]
+		read, _ := t.reads.get(oid)
 		values[i] = valueOf(read.present, read.value)
-		if write, written := t.writes[oid]; written {
+		if write, written := t.writes.get(oid); written {
 			write, err := applyWrites(values[i], write, t.laterWrites[oid])
 			if err != nil {
 				return nil, err
@@ -191,12 +190,12 @@ func (t *Txn) readOnce(ctx context.Context, oids []string) (blocked, queued bool
 			t.piggybacked, t.piggybackedAt, queued = given, t.clerk.env.Now(), true
 		}
 		for i, value := range response.GetValues() {
-			if _, again := t.reads[p.oids[i]]; !again {
+			if !t.reads.has(p.oids[i]) {
 				t.keys += t.newKeys(p.oids[i])
 				t.bytes += len(p.oids[i])
 			}
 			read := readOf(p.oids[i], p.shard, value, response.GetAt())
-			t.reads[p.oids[i]] = read
+			t.reads.set(p.oids[i], read)
 			t.clerk.cache.addRead(read)
 		}
 		return nil
@@ -238,7 +237,7 @@ func (t *Txn) add(entry txn.WriteEntry) (err error) {
 	if entry.Kind != txn.Delete {
 		entry.Value = append([]byte{}, entry.Value...) // the caller may reuse its buffer
 	}
-	old, again := t.writes[entry.OID]
+	old, again := t.writes.get(entry.OID)
 	replaces := entry.Kind <= txn.Delete
 	more, joined := t.laterWrites[entry.OID], !again
 	if again && (more == nil || replaces) {
@@ -258,7 +257,7 @@ func (t *Txn) add(entry txn.WriteEntry) (err error) {
 	}
 	if joined {
 		delete(t.laterWrites, entry.OID)
-		t.writes[entry.OID] = entry
+		t.writes.set(entry.OID, entry)
 		return nil
 	}
 	if t.laterWrites == nil {
@@ -277,11 +276,9 @@ func checkSizes(oid string, value []byte) error {
 
 // newKeys returns 1 if the transaction does not have this key yet, and otherwise 0.
 func (t *Txn) newKeys(oid string) int {
-	_, read := t.reads[oid]
-	_, written := t.writes[oid]
 	_, expected := t.conditions[oid]
 	_, scanned := t.scanned[oid]
-	if read || written || expected || scanned {
+	if t.reads.has(oid) || t.writes.has(oid) || expected || scanned {
 		return 0
 	}
 	return 1
@@ -370,14 +367,19 @@ func (t *Txn) content(ctx context.Context) (content, error) {
 	if err := t.resolveLaterWrites(ctx); err != nil {
 		return content{}, err
 	}
-	all := content{reads: make([]txn.ReadEntry, 0, len(t.reads)), scans: t.scans}
-	for _, read := range t.reads {
+	all := content{reads: make([]txn.ReadEntry, 0, t.reads.len()), scans: t.scans}
+	for _, read := range t.reads.all {
 		all.reads = append(all.reads, read.entry)
 	}
 	slices.SortFunc(all.reads, func(a, b txn.ReadEntry) int { return strings.Compare(a.OID, b.OID) })
-	all.writes = slices.AppendSeq(make([]txn.WriteEntry, 0, len(t.writes)), maps.Values(t.writes))
+	all.writes = make([]txn.WriteEntry, 0, t.writes.len())
+	for _, write := range t.writes.all {
+		all.writes = append(all.writes, write)
+	}
 	slices.SortFunc(all.writes, func(a, b txn.WriteEntry) int { return strings.Compare(a.OID, b.OID) })
-	all.conditions = slices.SortedFunc(maps.Values(t.conditions), func(a, b txn.Condition) int { return strings.Compare(a.OID, b.OID) })
+	if len(t.conditions) > 0 {
+		all.conditions = slices.SortedFunc(maps.Values(t.conditions), func(a, b txn.Condition) int { return strings.Compare(a.OID, b.OID) })
+	}
 	if err := wire.CheckSize(all.reads, all.writes); err != nil {
 		return content{}, err
 	}
@@ -396,7 +398,7 @@ func oidBytes(oids []string) [][]byte {
 func (t *Txn) readsForHooks(reads []txn.ReadEntry) []Read {
 	found := make([]Read, len(reads))
 	for i, entry := range reads {
-		read := t.reads[entry.OID]
+		read, _ := t.reads.get(entry.OID)
 		found[i] = Read{OID: entry.OID, Version: entry.Version, Value: valueOf(read.present, read.value)}
 	}
 	return found

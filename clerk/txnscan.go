@@ -90,7 +90,7 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 	}
 	t.bytes += size
 	s := &txnScan{txn: t, within: within, laterWrites: maps.Clone(t.laterWrites), read: &rangeRead{fingerprints: map[txn.ShardID]uint64{}, namesOnly: options.KeysOnly}}
-	for _, write := range t.writes {
+	for _, write := range t.writes.all {
 		if !within.Contains(write.OID) {
 			continue
 		}

@@ -108,7 +108,7 @@ func (t *Txn) run(ctx context.Context, update func(*Txn) error) (conflict *Abort
 		}
 		bounded, cancel := env.WithTimeout(ctx, t.clerk.env, panicValidationTimeout)
 		defer cancel()
-		if len(t.reads)+len(t.scans) > 0 && !t.commitCalled {
+		if t.reads.len()+len(t.scans) > 0 && !t.commitCalled {
 			conflict, _ = splitConflict(t.validateReads(bounded))
 		}
 		if conflict == nil {
@@ -197,7 +197,7 @@ func unvalidatedError(failure, why error) error {
 
 // needsValidation reports whether the function's error may be caused by inconsistent reads.
 func (t *Txn) needsValidation(ctx context.Context, failure error) bool {
-	if len(t.reads)+len(t.scans) == 0 || ctx.Err() != nil && (errors.Is(failure, ctx.Err()) || errors.Is(failure, context.Cause(ctx))) {
+	if t.reads.len()+len(t.scans) == 0 || ctx.Err() != nil && (errors.Is(failure, ctx.Err()) || errors.Is(failure, context.Cause(ctx))) {
 		return false
 	}
 	for _, final := range []error{ErrUnavailable, ErrClosed, ErrRefused, ErrConcurrentUse} {
@@ -258,7 +258,7 @@ func (t *Txn) readLocally(oids []string) (others []string) {
 		return oids
 	}
 	for _, oid := range oids {
-		if _, twice := t.reads[oid]; twice {
+		if t.reads.has(oid) {
 			continue
 		}
 		read, known := t.known[oid]
@@ -273,7 +273,7 @@ func (t *Txn) readLocally(oids []string) (others []string) {
 		}
 		t.keys += t.newKeys(oid)
 		t.bytes += len(oid)
-		t.reads[oid] = read
+		t.reads.set(oid, read)
 	}
 	return others
 }
@@ -316,7 +316,7 @@ func (t *Txn) knownForRetry(d *commitCall) map[string]readValue {
 		return nil
 	}
 	known, news := map[string]readValue{}, false
-	for oid, read := range t.reads {
+	for oid, read := range t.reads.all {
 		newer, refused := d.newest[oid]
 		if newer != nil {
 			read, news = *newer, true
