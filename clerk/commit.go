@@ -121,6 +121,7 @@ func (c *Clerk) startCommit(ctx context.Context, reserved *reservations, all con
 		return nil, err
 	}
 	d := &commitCall{clerk: c, machine: machine, parts: parts, permit: stay, shards: shards, reservations: reserved}
+	d.prepares = make([]inFlightPrepare, 0, len(parts))
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.perform(machine.Start())
@@ -129,7 +130,7 @@ func (c *Clerk) startCommit(ctx context.Context, reserved *reservations, all con
 
 // splitParts splits a transaction by shard, in ascending order.
 func splitParts(current *route.Map, all content) []commit.Part {
-	var parts []commit.Part
+	parts := make([]commit.Part, 0, min(max(len(all.reads), len(all.writes)), 2))
 	at := func(shard txn.ShardID) *commit.Part {
 		i, found := slices.BinarySearchFunc(parts, shard, func(p commit.Part, shard txn.ShardID) int { return int(p.Shard) - int(shard) })
 		if !found {

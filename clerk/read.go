@@ -3,6 +3,7 @@ package clerk
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 
 	"github.com/viewline/viewline/internal/env"
@@ -54,15 +55,14 @@ func (c *Clerk) readAll(ctx context.Context, oids []string, request func([]strin
 
 func (c *Clerk) split(oids []string) []*readPart {
 	current := c.router.Map()
-	var parts []*readPart
-	byShard := map[txn.ShardID]*readPart{}
-	for _, oid := range oids {
+	parts := make([]*readPart, 0, min(len(oids), 2))
+	for i, oid := range oids {
 		shard := current.Locate(oid)
-		if byShard[shard] == nil {
-			byShard[shard] = &readPart{shard: shard}
-			parts = append(parts, byShard[shard])
+		if pos := slices.IndexFunc(parts, func(p *readPart) bool { return p.shard == shard }); pos >= 0 {
+			parts[pos].oids = append(parts[pos].oids, oid)
+		} else {
+			parts = append(parts, &readPart{shard: shard, oids: oids[i : i+1 : i+1]})
 		}
-		byShard[shard].oids = append(byShard[shard].oids, oid)
 	}
 	return parts
 }

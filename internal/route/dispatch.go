@@ -197,8 +197,11 @@ func (r *Router) expire(q *request) {
 }
 
 // enqueue queues a request for the node that its group chooses.
-func (r *Router) enqueue(q *request) {
-	g, now := q.group, r.now()
+func (r *Router) enqueue(q *request) { r.enqueueAt(q, r.now()) }
+
+// enqueueAt is enqueue for a caller that has read the clock.
+func (r *Router) enqueueAt(q *request, now int64) {
+	g := q.group
 	chosen := r.nodes[g.choose()]
 	switch {
 	case r.groups[g.id] != g && g.single == nil:

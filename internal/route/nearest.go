@@ -89,11 +89,11 @@ func (one *replica) suspend(now int64, while time.Duration) {
 // redirectRead resends a read that its replica did not serve: to the whole group after a rejection, and otherwise to
 // the next replica. It reports whether it did.
 func (r *Router) redirectRead(q *request, e event) bool {
-	one, now := q.group.single, r.now()
+	one := q.group.single
 	if one == nil {
 		return false
 	}
-	next := one.parent
+	next, now := one.parent, r.now()
 	switch e.kind {
 	case eventResponse:
 		one.observe(time.Duration(now - q.written))

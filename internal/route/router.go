@@ -188,7 +188,7 @@ func (r *Router) Send(call Call, done func(*pb.Response, error)) Sent {
 	}
 	r.count(q, 1)
 	r.add(q, q.deadline)
-	r.enqueue(q)
+	r.enqueueAt(q, now)
 	return Sent{router: r, request: q}
 }
 

@@ -20,7 +20,18 @@ func malformed(format string, arguments ...any) error {
 
 // ID converts a transaction id to its message.
 func ID(id txn.TxnID) *pb.TxnID {
-	return &pb.TxnID{Clerk: id.Clerk[:], Sequence: id.Sequence, Home: uint32(id.Home)}
+	return new(idMessage).set(id)
+}
+
+// idMessage is the message of an id, with the memory of its clerk.
+type idMessage struct {
+	message pb.TxnID
+	clerk   txn.ClerkID
+}
+
+func (m *idMessage) set(id txn.TxnID) *pb.TxnID {
+	m.clerk, m.message = id.Clerk, pb.TxnID{Clerk: m.clerk[:], Sequence: id.Sequence, Home: uint32(id.Home)}
+	return &m.message
 }
 
 // ParseID parses a transaction id: a 16-byte clerk id and a home shard.
@@ -38,7 +49,9 @@ func ParseID(message *pb.TxnID) (txn.TxnID, error) {
 
 // Attempt converts an attempt to its message.
 func Attempt(a txn.Attempt) *pb.Attempt {
-	return &pb.Attempt{Id: ID(a.ID), Number: a.Number, Timestamp: uint64(a.TS)}
+	message, id := allocPair[pb.Attempt, idMessage]()
+	*message = pb.Attempt{Id: id.set(a.ID), Number: a.Number, Timestamp: uint64(a.TS)}
+	return message
 }
 
 // ParseAttempt parses an attempt: a valid id, a number of at least 1, and a timestamp.
