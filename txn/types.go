@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -50,13 +51,8 @@ type TxnID struct {
 
 // Compare orders ids by clerk, sequence and home. The order has no meaning, but is the same everywhere.
 func (id TxnID) Compare(other TxnID) int {
-	for i := range id.Clerk {
-		if id.Clerk[i] != other.Clerk[i] {
-			if id.Clerk[i] < other.Clerk[i] {
-				return -1
-			}
-			return 1
-		}
+	if id.Clerk != other.Clerk {
+		return slices.Compare(id.Clerk[:], other.Clerk[:])
 	}
 	switch {
 	case id.Sequence != other.Sequence && id.Sequence < other.Sequence:

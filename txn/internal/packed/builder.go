@@ -19,7 +19,8 @@ const hashBytesPerUnit = 1024
 type Builder struct {
 	run    Run
 	sorted *btree.BTreeG[sortEntry]
-	rows   []builderRow // by rank
+	hint   btree.PathHint // ids of one clerk arrive almost in order
+	rows   []builderRow   // by rank
 	maxOp  txn.OpNumber
 
 	shapeIndex map[string]uint16 // by encoding
@@ -60,7 +61,7 @@ func (b *Builder) Len() int { return len(b.rows) }
 // Add adds a decision, unless the builder has one with the same id. Timestamps must not descend, and Len must be below
 // RowsMax.
 func (b *Builder) Add(d Decision) {
-	if earlier, replaced := b.sorted.Set(sortEntry{id: d.Attempt.ID, rank: uint16(len(b.rows))}); replaced {
+	if earlier, replaced := b.sorted.SetHint(sortEntry{id: d.Attempt.ID, rank: uint16(len(b.rows))}, &b.hint); replaced {
 		b.sorted.Set(earlier)
 		return
 	}
