@@ -51,8 +51,14 @@ type Hash struct{ value uint64 }
 // HashString returns the hash of a string.
 func (x *Index) HashString(key string) Hash { return Hash{maphash.String(x.seed, key)} }
 
-// HashID returns the hash of a transaction id.
-func (x *Index) HashID(id txn.TxnID) Hash { return Hash{maphash.Comparable(x.seed, id)} }
+// HashID returns the hash of a transaction id. Consecutive ids of a clerk get adjacent slots, so that their lookups share
+// a cache line.
+func (x *Index) HashID(id txn.TxnID) Hash {
+	const slotsPerLine = 8
+	offset := id.Sequence % slotsPerLine
+	id.Sequence -= offset
+	return Hash{maphash.Comparable(x.seed, id)&^(slotsPerLine-1) | offset}
+}
 
 // locate returns the part for a hash, and the form in which that stores the hash.
 func (x *Index) locate(hash Hash) (part *table, short uint32) {

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/txn"
 )
 
 func TestIndexMatchesAMap(t *testing.T) {
@@ -32,5 +34,13 @@ func TestIndexMatchesAMap(t *testing.T) {
 			}
 			require.Equal(t, len(want), index.Len())
 		})
+	}
+}
+
+func TestConsecutiveIDsHaveAdjacentSlots(t *testing.T) {
+	index := New()
+	first := index.HashID(txn.TxnID{Sequence: 16}).value
+	for i := range uint64(8) {
+		require.Equal(t, first+i, index.HashID(txn.TxnID{Sequence: 16 + i}).value)
 	}
 }
