@@ -47,6 +47,8 @@ func (p *Primary) admit(t *txn.Transaction, onePhase, prefetched bool) (verdict 
 	case p.isDuplicate(t):
 		dependencies = p.copies[t.Attempt][0].txn.Dependencies // rule: DuplicateDependencies
 	default:
+		s.objects.prefetch(t.Writes)
+		s.objects.flushPrefetch()
 		found, dependencies = s.validate(t, p)
 		// An atomic operation that does not fit here may fit the value at a later timestamp.
 		if prefetched && (found.reason == txn.ReasonNone || found.reason == txn.Unfit) {

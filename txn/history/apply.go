@@ -227,6 +227,8 @@ func (s *State) applyPrepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.
 		return s.reject(op, record, t, found)
 	}
 	if onePhase {
+		s.objects.prefetch(t.Writes)
+		s.objects.flushPrefetch()
 		s.install(op, t, record)
 		if o.Decided {
 			s.commits++
@@ -379,6 +381,12 @@ func (s *State) applyCommitMany(op txn.OpNumber, o CommitMany) Result {
 		s.invariantBreaks++
 		return Result{Verdict: s.noVerdict(op)}
 	}
+	for _, attempt := range o.Attempts {
+		if m := s.findPrepared(attempt); m != nil {
+			s.objects.prefetch(m.txn.Writes)
+		}
+	}
+	s.objects.flushPrefetch()
 	all := Result{Verdict: s.noVerdict(op), Each: make([]Result, len(o.Attempts))}
 	for i, attempt := range o.Attempts {
 		all.Each[i] = s.applyOne(op, CommitTxn{Attempt: attempt})

@@ -20,12 +20,13 @@ type object struct {
 
 // objectTable numbers and stores every key that has a version, a read timestamp or an undecided transaction.
 type objectTable struct {
-	numbers  hashindex.Index
-	pages    pages[object]
-	free     []uint32  // unused numbers
-	order    *keyOrder // nil in a table that is never scanned
-	empty    object    // returned for unknown keys
-	keyBytes int64     // the total length of the keys
+	numbers    hashindex.Index
+	pages      pages[object]
+	free       []uint32  // unused numbers
+	order      *keyOrder // nil in a table that is never scanned
+	empty      object    // returned for unknown keys
+	keyBytes   int64     // the total length of the keys
+	prefetcher keyPrefetcher
 
 	// access holds the undecided transactions of each key, by number; see line.objects.
 	access      []*keyAccess

@@ -20,9 +20,10 @@ const (
 
 // Index is a set of numbers, each stored under a Hash. Create it with New.
 type Index struct {
-	seed  maphash.Seed
-	parts []table // nil until the first insert
-	count int
+	seed   maphash.Seed
+	parts  []table // nil until the first insert
+	count  int
+	loaded uint32 // keeps the compiler from removing the loads of Prefetch
 }
 
 // table is a hash table with linear probing. Its length is 0 or a power of two, and it is at most 3/4 full.
@@ -80,6 +81,18 @@ func (x *Index) Find(hash Hash, matches func(number uint32) bool) uint32 {
 		}
 	}
 	return None
+}
+
+// Prefetch loads the slots of the hashes into the CPU cache, with their cache misses overlapping.
+func (x *Index) Prefetch(hashes []Hash) {
+	if x.count == 0 {
+		return
+	}
+	for _, hash := range hashes {
+		if p, short := x.locate(hash); p.count > 0 {
+			x.loaded += p.slots[p.wrap(short)].number
+		}
+	}
 }
 
 // Insert adds a number that is not in the index.

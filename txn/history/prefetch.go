@@ -1,0 +1,53 @@
+package history
+
+import (
+	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/hashindex"
+)
+
+// prefetchMax is the number of keys that are prefetched together. A CPU has about as many loads in flight.
+const prefetchMax = 32
+
+// keyPrefetcher loads the memory of several keys into the CPU cache before they are written. A lookup is a chain of
+// dependent cache misses: the slot of the index, the object, and then the key and its versions. Taking each step for all
+// keys at once lets the CPU overlap their misses. It has no effect on the state.
+type keyPrefetcher struct {
+	hashes [prefetchMax]hashindex.Hash
+	count  int
+	sum    uint64 // of what was loaded, so that the compiler keeps the loads
+}
+
+// prefetch adds the keys of a transaction's writes to the next call of flushPrefetch.
+func (t *objectTable) prefetch(writes []txn.WriteEntry) {
+	for i, p := 0, &t.prefetcher; i < len(writes); i++ {
+		p.hashes[p.count] = t.numbers.HashString(writes[i].OID)
+		if p.count++; p.count == prefetchMax {
+			t.flushPrefetch()
+		}
+	}
+}
+
+func (t *objectTable) flushPrefetch() {
+	p := &t.prefetcher
+	hashes, sum := p.hashes[:p.count], uint64(0)
+	if p.count = 0; len(hashes) < 2 {
+		return
+	}
+	t.numbers.Prefetch(hashes)
+	var buffer [prefetchMax]*object
+	objects := buffer[:0]
+	for _, hash := range hashes {
+		if number := t.numbers.Find(hash, func(uint32) bool { return true }); number != noNumber {
+			objects = append(objects, t.pages.at(number))
+		}
+	}
+	for _, o := range objects {
+		sum += uint64(len(o.oid)) + uint64(o.readTS) // it may span two cache lines
+	}
+	for _, o := range objects {
+		if len(o.oid) > 0 && len(o.newest) > 0 {
+			sum += uint64(o.oid[0]) + uint64(o.newest[len(o.newest)-1].ts)
+		}
+	}
+	p.sum = sum
+}
