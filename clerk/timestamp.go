@@ -145,7 +145,8 @@ func (d *commitCall) timestampState(t *Txn) timestampState {
 	}
 	d.latency, d.firstSent = c.latencyOf(shard), now
 	if !s.restarted && !s.piggybacked && !s.prefetchReady { // otherwise skip the locks of the statistics
-		s.shardIsFaster = d.latency.shardAssignedIsFaster(now, c.router.TimestampRTT()) && c.placeholder() != 0
+		rtt := c.router.TimestampRTT()
+		s.shardIsFaster = !t.prefetch.isDue(now, rtt) && d.latency.shardAssignedIsFaster(now, rtt) && c.placeholder() != 0
 	}
 	return s
 }
@@ -189,6 +190,12 @@ func (p *timestampPrefetch) request(c *Clerk) {
 }
 
 func (p *timestampPrefetch) requested() bool { return p.pending != route.PendingTimestamp{} }
+
+// isDue reports whether the distance to the coordinator no longer explains the wait for a prefetch, which takes at most two
+// round trips: one for the request in flight, and its own. It is then delayed by load, to which sourceShard would only add.
+func (p *timestampPrefetch) isDue(now time.Time, timestampRTT time.Duration) bool {
+	return p.requested() && timestampRTT > 0 && now.Sub(p.sent) > 2*timestampRTT
+}
 
 func (p *timestampPrefetch) discard() {
 	p.pending.Discard()

@@ -322,6 +322,28 @@ func TestCommitNearTheCoordinator(t *testing.T) {
 	})
 }
 
+// TestPrefetchDelayedByLoadIsAwaited: a commit asks its shard for a timestamp only while the distance to the coordinator
+// explains why its prefetch has not arrived.
+func TestPrefetchDelayedByLoadIsAwaited(t *testing.T) {
+	const distance, loaded = 10 * time.Millisecond, 50 * time.Millisecond
+	for function, want := range map[time.Duration]time.Duration{15 * time.Millisecond: 15 * time.Millisecond, 25 * time.Millisecond: loaded} {
+		synctest.Test(t, func(t *testing.T) {
+			s, c := startStamped(t)
+			s.far = distance
+			require.NoError(t, c.Put(t.Context(), "a", nil))
+			synctest.Wait()
+			s.far = loaded
+			began := time.Now()
+			require.NoError(t, c.Update(t.Context(), func(tx *Txn) error {
+				_, err := tx.Get(t.Context(), "a")
+				time.Sleep(function)
+				return errors.Join(err, tx.Put("a", nil))
+			}))
+			require.Equal(t, want, time.Since(began))
+		})
+	}
+}
+
 // TestCommitOnAnOldShard: a shard of an older release rejects a commit without a timestamp. The clerk resends it with
 // one, and tries without one again only after a while.
 func TestCommitOnAnOldShard(t *testing.T) {
