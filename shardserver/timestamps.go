@@ -19,6 +19,8 @@ const (
 	// poolAgeMax is how long a prefetched timestamp is kept. An older one makes a refusal more likely, because other
 	// transactions have used the keys since.
 	poolAgeMax = 20 * time.Millisecond
+	// poolRetention bounds the pool while no queued read completes, and so none applies poolAgeMax.
+	poolRetention = time.Second
 	// prefetchesMax limits the prefetches in flight.
 	prefetchesMax = 32
 )
@@ -266,6 +268,7 @@ func (t *timestamps) prefetch() {
 	t.fetch(func(ts txn.Timestamp, err error) {
 		t.prefetches--
 		if err == nil {
+			t.pool = slices.DeleteFunc(t.pool, func(p pooledTimestamp) bool { return requested.Sub(p.requested) > poolRetention })
 			at, _ := slices.BinarySearchFunc(t.pool, ts, func(p pooledTimestamp, ts txn.Timestamp) int { return cmp.Compare(p.ts, ts) })
 			t.pool = slices.Insert(t.pool, at, pooledTimestamp{ts, requested})
 		}

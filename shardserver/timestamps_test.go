@@ -179,6 +179,9 @@ func TestTimestampPoolIsFreshAndBounded(t *testing.T) {
 		require.Zero(t, take(0, time.Time{}))
 		order(2 * prefetchesMax)
 		require.Len(t, inStep(server, func() []pooledTimestamp { return server.timestamps.pool }), prefetchesMax)
+		pass(2 * poolRetention)
+		order(1)
+		require.Len(t, inStep(server, func() []pooledTimestamp { return server.timestamps.pool }), 1, "unused timestamps do not accumulate")
 	})
 }
 
