@@ -70,3 +70,24 @@ func checkScans(t *testing.T, table *objectTable, want []string, bound string, l
 	slices.Reverse(below)
 	check(table.order.descend, below)
 }
+
+// TestCopiedLeavesKeepTheirOrder: a snapshot of an older format lists the keys that it captured, also from unsorted leaves.
+func TestCopiedLeavesKeepTheirOrder(t *testing.T) {
+	table, want := newObjectTable(), []string{}
+	for _, key := range rand.New(rand.NewPCG(1, 2)).Perm(5 * leafKeysMax) {
+		want = append(want, fmt.Sprint(key))
+		table.add(want[len(want)-1])
+	}
+	captured := snapshotData{objects: table.pages.copy(), order: table.order.copyLeaves()}
+	for _, oid := range want {
+		table.removeIfUnused(table.find(oid))
+		table.add("new " + oid)
+	}
+	var got []string
+	captured.eachObject(func(o *object) bool {
+		got = append(got, o.oid)
+		return true
+	})
+	slices.Sort(want)
+	require.Equal(t, want, got)
+}
