@@ -72,7 +72,7 @@ var impure = map[string]string{
 	"log/slog":      "effects belong to a driver",
 	"unsafe":        "not here",
 	"maps":          "map order is not deterministic; build a sorted slice",
-	"hash/maphash":  "it is seeded at random",
+	"hash/maphash":  "it is seeded at random; txn/internal/hashindex hides the seed, as a Go map does",
 	"go.etcd.io":    "effects belong to a driver",
 	"google.golang": "effects belong to a driver",
 }
