@@ -178,7 +178,7 @@ func (c *snapshotData) each(fn func(Record) error) error {
 }
 
 // eachObject calls fn for the objects in key order, until fn returns false. From FormatFiles on it sorts the keys of a
-// snapshot. Checkpoints no longer need the order, so they do not pay for a copy of the index.
+// snapshot. Checkpoints of files do not need the order, so they do not pay for a copy of the index.
 func (c *snapshotData) eachObject(fn func(*object) bool) {
 	if c.order != nil {
 		for _, leaf := range c.order { // sorts a copy, because a snapshot may have several readers

@@ -17,7 +17,7 @@ const (
 )
 
 // scrubber verifies the stored files a little at a time. Otherwise a file that is kept for months could be damaged
-// unnoticed until the next start, when the state in memory is no longer there to write it again.
+// unnoticed until the next start, when there is no state in memory from which to rewrite it.
 type scrubber struct {
 	written atomic.Int64 // by the last checkpoint
 
