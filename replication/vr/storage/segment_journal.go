@@ -59,15 +59,15 @@ func (l *segmentLog) linkJournal() uint64 {
 	return j.link.id
 }
 
-// removeJournals removes the links that replica.db does not name. If a crash restores one, the next Load removes it.
-func (l *segmentLog) removeJournals() error {
-	entries, err := os.ReadDir(l.directory)
+// removeJournals removes the links that replica.db does not name. One that remains, after an error or a crash, only
+// wastes space until the next Load.
+func (l *segmentLog) removeJournals() {
+	entries, _ := os.ReadDir(l.directory)
 	for _, entry := range entries {
 		if name := entry.Name(); isJournalName(name) && name != journalName(l.journal.stored) {
-			err = errors.Join(err, l.options.files.remove(filepath.Join(l.directory, name)))
+			_ = l.options.files.remove(filepath.Join(l.directory, name))
 		}
 	}
-	return err
 }
 
 // appendDurably makes an encoded batch durable, at the end of the open segment. It uses the journal if it can.
@@ -169,7 +169,7 @@ func (l *segmentLog) leaveJournal(healthy bool) (err error) {
 	if healthy && !l.failed && l.durable {
 		if err = l.db.update(func(tx *bbolt.Tx) error { return l.putJournalRef(tx.Bucket([]byte(bucketState)), 0) }); err == nil {
 			l.journal.stored = 0
-			return errors.Join(link.close(), l.removeJournals())
+			defer l.removeJournals() // after link.close, until which other logs may link from this directory
 		}
 	}
 	return errors.Join(err, link.close())

@@ -152,7 +152,8 @@ func (l *segmentLog) perform(c *change, put func(state *bbolt.Bucket) error) err
 		return err
 	}
 	l.durable, l.journal.stored = true, id
-	return l.removeJournals()
+	l.removeJournals()
+	return nil
 }
 
 // planChange returns the state that results from a change that is not a plain append.
