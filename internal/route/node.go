@@ -237,9 +237,7 @@ func (r *Router) write(ctx context.Context, n *node, stream pb.SessionService_Se
 			_ = env.Sleep(ctx, r.env, reasonWait) // the receiving goroutine gets the reason, if the server sent one
 			return err
 		}
-		for _, message := range frame { // Send has encoded them
-			*message = pb.Request{}
-		}
+		clear(frame)
 	}
 }
 
@@ -264,12 +262,10 @@ func (r *Router) fill(n *node, frame []*pb.Request) []*pb.Request {
 			q.queue.remove(q)
 			q.node, q.id, q.written, q.enqueued = n, r.lastID, now, max(q.enqueued, g.moved)
 			n.addInFlight(q)
-			var message *pb.Request
-			frame, message = extend(frame)
-			*message = pb.Request{
+			frame = append(frame, &pb.Request{
 				Id: q.id, Group: g.id, RemainingMillis: remaining(min(q.deadline, after(now, q.timeout)), now), Body: q.body.GetBody(),
 				Priority: q.body.GetPriority(), LeaseMillis: q.body.GetLeaseMillis(), ReserveAll: q.body.GetReserveAll(),
-			}
+			})
 		}
 	}
 	n.groups = slices.DeleteFunc(n.groups, func(g *group) bool {
@@ -279,15 +275,6 @@ func (r *Router) fill(n *node, frame []*pb.Request) []*pb.Request {
 		return g.node == nil
 	})
 	return frame
-}
-
-// extend appends an empty message to a frame, and reuses that of an earlier frame if there is one.
-func extend(frame []*pb.Request) ([]*pb.Request, *pb.Request) {
-	last := len(frame)
-	if frame = slices.Grow(frame, 1)[:last+1]; frame[last] == nil {
-		frame[last] = &pb.Request{}
-	}
-	return frame, frame[last]
 }
 
 // addInFlight assigns a slot at the node to a request.
