@@ -108,6 +108,7 @@ func TestReadsThatWaitAreHot(t *testing.T) {
 		require.Len(t, hot, 1)
 		require.Equal(t, c.key(1, 1), string(hot[0].GetOid()))
 		require.Equal(t, []uint64{0, 1}, []uint64{hot[0].GetRefusals(), hot[0].GetWaits()})
+		require.EqualValues(t, 1, countersOf(c.shards[1].primary()).waits)
 		pass(DefaultInDoubtAge + time.Second)
 		read.await(t)
 	})

@@ -93,7 +93,7 @@ func (p *Plan) pin(oid string) (at int, found bool) {
 // Between returns, in ascending order, the slots that keys in [from, to) may have. An empty to means no upper bound.
 func (p *Plan) Between(from, to string) []uint16 {
 	first, last := 0, SlotCount-1
-	if tag := rangeTag(from, to); p.Tags && tag != "" {
+	if tag := rangeTag(from, to); p.Tags && tag != "" { // rule: RangeTag
 		first = int(Slot(tag))
 		last = first
 	} else if len(p.Splits) > 0 {

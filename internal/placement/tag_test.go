@@ -1,11 +1,14 @@
 package placement_test
 
 import (
+	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/placement"
 )
 
@@ -35,7 +38,16 @@ func TestPinsOverrideTags(t *testing.T) {
 
 // TestBetweenHasTheSlotOfEveryTaggedKey: a scan that omitted a key's slot would miss the key.
 func TestBetweenHasTheSlotOfEveryTaggedKey(t *testing.T) {
+	require.NoError(t, compareSlotsOfRanges(t, 0))
+	if omit.Enabled {
+		require.Error(t, compareSlotsOfRanges(t, omit.Of(placement.RuleRangeTag)))
+	}
+}
+
+// compareSlotsOfRanges returns an error if a random key has another slot than a range that contains it.
+func compareSlotsOfRanges(t *testing.T, omitted omit.Set) error {
 	plan, random := placement.Plan{Tags: true}, rand.New(rand.NewPCG(1, 2))
+	omitted.Apply(&plan)
 	key := func() string {
 		text := []byte("{a}")[:random.IntN(4)]
 		for range random.IntN(4) {
@@ -52,10 +64,13 @@ func TestBetweenHasTheSlotOfEveryTaggedKey(t *testing.T) {
 		}
 		for range 100 {
 			if oid := key(); from <= oid && (to == "" || oid < to) {
-				require.Equal(t, []uint16{plan.Slot(oid)}, slots, "%q in [%q, %q)", oid, from, to)
+				if !slices.Equal(slots, []uint16{plan.Slot(oid)}) {
+					return fmt.Errorf("%q has slot %d, and [%q, %q) has %v", oid, plan.Slot(oid), from, to, slots)
+				}
 				single++
 			}
 		}
 	}
 	require.Greater(t, single, 500)
+	return nil
 }

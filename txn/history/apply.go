@@ -86,7 +86,7 @@ func (s *State) applyBeginTerm(o BeginTerm) {
 
 func (s *State) applyAssignSlots(o AssignSlots) {
 	switch {
-	case o.Shard != s.options.Shard || !validSlots(o.Slots) || !validPlan(&o.Plan, s.format):
+	case o.Shard != s.options.Shard || !validSlots(o.Slots) || !validPlan(&o.Plan, s.format): // rule: PlanFormat
 		s.invariantBreaks++
 	case s.hasSlots && (!slices.Equal(s.slots, o.Slots) || !s.plan.Equal(&o.Plan)):
 		// The map version is not compared. It also counts membership changes, which may happen between the proposals of

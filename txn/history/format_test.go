@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
@@ -79,6 +80,16 @@ func formatRules() []ruleTest {
 			return describe(f.apply(CommitOnePhase{Lead: f.Term(), Txn: writer.Transaction}).Verdict) + ", at 20 x is " + f.valueAt("x", 20)
 		},
 		with: "refused: other lead, at 20 x is -", without: "committed, at 20 x is 1",
+	}, {
+		rule: RulePlanFormat, name: "hash tags in a format whose releases do not all know them",
+		run: func(f *shard) string {
+			s, err := New(f.options)
+			require.NoError(f.t, err)
+			s.Apply(1, BeginTerm{Number: 1, View: 1, Format: FormatTags - 1})
+			own := AssignSlots{MapVersion: 1, Shard: f.options.Shard, Slots: []uint16{1}, Plan: placement.Plan{Tags: true}}
+			return fmt.Sprint("took effect: ", s.Apply(2, own).TookEffect)
+		},
+		with: "took effect: false", without: "took effect: true",
 	}}
 }
 

@@ -65,12 +65,10 @@ func TestNoPlanInAnOldLog(t *testing.T) {
 	require.False(t, planned(t, FormatPlan).Apply(2, own).TookEffect, "a bad plan")
 }
 
-// TestHashTagsNeedTheirFormat: a release without hash tags would ignore them, and own different keys.
-func TestHashTagsNeedTheirFormat(t *testing.T) {
+// TestHashTagsArePartOfTheState: a replica that lost them would own different keys.
+func TestHashTagsArePartOfTheState(t *testing.T) {
 	pins := []placement.Pin{{OID: "pinned", Slot: 1}}
 	own := AssignSlots{MapVersion: 1, Shard: 1, Slots: []uint16{placement.Slot("u7")}, Plan: placement.Plan{Tags: true, Pins: pins}}
-	require.False(t, planned(t, FormatTags-1).Apply(2, own).TookEffect)
-
 	s := planned(t, FormatTags)
 	require.True(t, s.Apply(2, own).TookEffect)
 	restored, err := Restore(s.options, recordReader(records(t, s.Snapshot())))

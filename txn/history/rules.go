@@ -160,6 +160,8 @@ const (
 	// RuleAbortOnlyWaiting: an AbortDependent takes effect only in its term, and while the attempt waits for a
 	// dependency.
 	RuleAbortOnlyWaiting
+	// RulePlanFormat: an AssignSlots takes effect only if all releases that support the log format place keys by its plan.
+	RulePlanFormat
 
 	ruleCount
 )

@@ -18,6 +18,8 @@ const (
 	RuleVerifyReceived
 	// RuleKeepIntact: a file that is missing or known to be damaged is not kept for a new checkpoint.
 	RuleKeepIntact
+	// RuleScrub: each checkpoint verifies a part of the stored files, so that damage is repaired while the state is in memory.
+	RuleScrub
 
 	ruleCount
 )

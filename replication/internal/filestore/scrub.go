@@ -32,7 +32,7 @@ func (s *Store) scrub() (damage error) {
 	p := &s.scrubber
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.pending) == 0 {
+	if len(p.pending) == 0 { // rule: Scrub
 		p.pending = s.intactFiles()
 	}
 	budget := min(max(p.written.Load()/scrubShare, scrubBytesMin), scrubBytesMax)

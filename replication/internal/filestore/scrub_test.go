@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/omit"
 )
 
 // Checkpoints find damage of a file that nothing else reads, with bounded work each, and write that file again.
@@ -35,4 +37,13 @@ func TestCheckpointsScrubStoredFiles(t *testing.T) {
 	require.NoError(t, err)
 	require.Greater(t, written, int64(len(large)))
 	require.NoError(t, contains(newest, want))
+}
+
+// unnoticedDamage corrupts a file that nothing reads, and then verifies the next checkpoint.
+func unnoticedDamage(t *testing.T, omitted omit.Set) error {
+	fs, want := NewMemory(), state{"content"}
+	store := newStore(fs, omitted)
+	want.mustWrite(t, store)
+	fs.files[FileName(idOf("content"))].data[0] ^= 1
+	return contains(want.mustWrite(t, store), want)
 }

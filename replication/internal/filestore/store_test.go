@@ -453,7 +453,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	scenarios := [ruleCount]func(*testing.T, omit.Set) error{
 		RuleSyncContent: crashes, RuleSyncNames: crashes, RuleSyncBeforeSweep: crashes, RuleHeld: holds,
-		RuleVerifyRead: damage, RuleVerifyReceived: corruptStream, RuleKeepIntact: damage,
+		RuleVerifyRead: damage, RuleVerifyReceived: corruptStream, RuleKeepIntact: damage, RuleScrub: unnoticedDamage,
 	}
 	for rule, scenario := range scenarios {
 		require.NoError(t, scenario(t, 0), "rule %d", rule)
