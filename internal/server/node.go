@@ -112,6 +112,7 @@ func startReplicas(configs []*config.NodeConfig, options NodeOptions, standalone
 		options.Logger = slog.New(slog.DiscardHandler)
 	}
 	n := &RunningNode{options: options, standalone: standalone, done: make(chan struct{})}
+	n.journal.Logger = options.Logger
 	names := make([]string, len(configs))
 	for i, cfg := range configs {
 		if err := cfg.Validate(); err != nil {

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"errors"
+	"log/slog"
 	"maps"
 	"path/filepath"
 	"runtime"
@@ -26,6 +27,9 @@ const (
 // link in each directory, so a directory can still be copied, moved or opened alone. While the journal is full, and
 // after it has failed, each log syncs its own segment instead.
 type Journal struct {
+	// Logger, if set, gets a warning when a log cannot use the journal until its next Load.
+	Logger *slog.Logger
+
 	mu    sync.Mutex     // guards files, and is held while a link is created or given up
 	files []*journalFile // those that new logs may link
 }
@@ -63,6 +67,13 @@ type journalLink struct {
 	// are guarded by journalFile.mu.
 	pinned bool
 	oldest int64
+}
+
+// warn reports why the log in a directory does without the journal.
+func (j *Journal) warn(directory string, err error) {
+	if j.Logger != nil {
+		j.Logger.Warn("the journal is unavailable, so logs need more fsyncs until the next start", "directory", directory, "error", err)
+	}
 }
 
 // link makes a durable link to a journal file in a directory. It creates a file if it can link none. After an error, the
@@ -130,7 +141,9 @@ func (l *journalLink) append(record journalRecord, syncs *atomic.Uint64) bool {
 	if write == nil {
 		return false
 	}
-	<-write.done
+	if <-write.done; write.err != nil {
+		l.journal.warn(filepath.Dir(l.path), write.err)
+	}
 	return write.err == nil // rule: JournalSynced (true)
 }
 

@@ -3,10 +3,12 @@ package storage
 import (
 	"encoding/hex"
 	"errors"
+	"log/slog"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -281,6 +283,15 @@ func TestDamagedJournal(t *testing.T) {
 			require.True(t, repaired.survives())
 		})
 	}
+}
+
+func TestFailedJournalIsReportedOnce(t *testing.T) {
+	var output strings.Builder
+	j := newJournaled(t, &Journal{Logger: slog.New(slog.NewTextHandler(&output, nil))}, 0)
+	j.files.failIn, j.files.err = 2, syscall.EIO
+	require.NoError(t, j.add(3))
+	require.Equal(t, 1, strings.Count(output.String(), "the journal is unavailable"))
+	require.Contains(t, output.String(), syscall.EIO.Error())
 }
 
 // A log that cannot link the open file gets another.

@@ -50,8 +50,14 @@ func (l *segmentLog) putJournalRef(state *bbolt.Bucket, id uint64) error {
 // linkJournal links the shared journal, if there is one, and returns its id or 0. A failure only costs performance.
 func (l *segmentLog) linkJournal() uint64 {
 	j := &l.journal
-	if j.link == nil && l.options.journal != nil && l.disk.checkSpace(1, journalSpaceFactor*uint64(l.options.journalBytes)) == nil {
-		j.link, _ = l.options.journal.link(l.directory, l.options)
+	if j.link == nil && l.options.journal != nil {
+		err := l.disk.checkSpace(1, journalSpaceFactor*uint64(l.options.journalBytes))
+		if err == nil {
+			j.link, err = l.options.journal.link(l.directory, l.options)
+		}
+		if err != nil {
+			l.options.journal.warn(l.directory, err)
+		}
 	}
 	if j.link == nil {
 		return 0
