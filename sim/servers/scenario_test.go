@@ -18,7 +18,7 @@ import (
 )
 
 // shardFormat is the log format of new clusters.
-const shardFormat = 5
+const shardFormat = 6
 
 // scenario runs a test in virtual time on a new cluster with default options.
 func scenario(t *testing.T, shards int, test func(*testing.T, *world)) {

@@ -16,7 +16,7 @@ import (
 // term (After), and has no effect unless exactly that many have committed.
 //
 // The constants below name what each later format adds.
-const FormatNewest = 5
+const FormatNewest = 6
 
 const (
 	formatFirst = 1
@@ -38,7 +38,7 @@ const (
 	// FormatDependencies is the first format with commit dependencies and AbortDependent.
 	FormatDependencies = 5
 	// FormatJournal is the first format in which a replica's storage may depend on its node's journal.
-	FormatJournal = 5
+	FormatJournal = 6
 )
 
 // FormatForPlan returns the first format in which AssignSlots may have the given plan.

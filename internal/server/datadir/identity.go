@@ -17,7 +17,7 @@ const (
 	// FormatTags adds hash tags to a shard's directory.
 	FormatTags = 5
 	// FormatNewest is the latest format of a shard's directory, which equals the format of its log.
-	FormatNewest = 5
+	FormatNewest = 6
 	// FormatUsers adds the user table to the coordinator's directory.
 	FormatUsers = 5
 	// FormatSettings is the latest format of the coordinator's directory. It adds the settings of the groups.
