@@ -11,13 +11,8 @@ import (
 	"sync/atomic"
 )
 
-const (
-	// journalBytes is the size of a journal file.
-	journalBytes = 16 << 20
-	// journalFillBytes is the size of the writes that preallocate it. Larger writes make Linux cache the file in large
-	// folios, all of whose blocks are visited by every later fsync.
-	journalFillBytes = 16 << 10
-)
+// journalBytes is the size of a journal file.
+const journalBytes = 16 << 20
 
 // Journal lets the logs of several replicas in one process share their fsyncs. It applies to LogWAL with
 // DurabilitySync. Pass the same Journal to each Open. The zero value is ready to use, and needs no Close.
@@ -103,10 +98,7 @@ func createJournalFile(directory string, options segmentOptions) (*journalFile, 
 	if f.file, err = options.files.create(filepath.Join(directory, journalName(f.id))); err != nil {
 		return nil, err
 	}
-	for at := int64(0); at < options.journalBytes && err == nil; at += journalFillBytes {
-		_, err = f.file.WriteAt(zeroBytes(min(journalFillBytes, options.journalBytes-at)), at)
-	}
-	if err == nil {
+	if err = preallocate(f.file, 0, options.journalBytes); err == nil {
 		_, err = f.file.WriteAt(encodeJournalHeader(f.id, options.journalBytes), 0)
 	}
 	if err == nil {

@@ -213,7 +213,7 @@ func (l *segmentLog) writeAndSync(to file, data []byte, end, size int64) (newEnd
 	newEnd, newSize = end+int64(len(data)), size
 	if newEnd > size {
 		newSize = int64(roundUp(int(newEnd), int(l.options.grow)))
-		if _, err := to.WriteAt(zeroBytes(newSize-size), size); err != nil {
+		if err := preallocate(to, size, newSize); err != nil {
 			return end, size, err
 		}
 	}
@@ -222,6 +222,16 @@ func (l *segmentLog) writeAndSync(to file, data []byte, end, size int64) (newEnd
 	}
 	l.db.syncs.Add(1)
 	return newEnd, newSize, to.Sync()
+}
+
+// preallocate fills a range of a file with zeros. Large writes would make Linux cache the file in large folios, all of
+// whose blocks every later fsync visits.
+func preallocate(to file, from, end int64) (err error) {
+	const writeBytes = 16 << 10
+	for at := from; at < end && err == nil; at += writeBytes {
+		_, err = to.WriteAt(zeroBytes(min(writeBytes, end-at)), at)
+	}
+	return err
 }
 
 // zeroBuffer is never modified.
