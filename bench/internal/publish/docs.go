@@ -21,7 +21,7 @@ func generateDocs(root string) (map[string]string, error) {
 		"docs/plots/replication.svg": replication.plot("operations per second by proposers: 3 replicas, 128 bytes, synced", "ops/s",
 			"throughput,sync,3,128,%s,%s", []string{"1", "16", "64", "256"}, [][2]string{{"vr", "vr"}, {"raft", "raft"}, {"vr/wal", "vr/wal"}}),
 	}
-	speed := speedTable(etcd, replication)
+	speed := speedTable(etcd)
 	blocks := map[string]string{
 		"machine":     regexp.MustCompile(`Machine: .*`).FindString(contention.notes) + ".\n" + r.describeBuild(),
 		"etcd":        etcdTable(etcd),
@@ -75,18 +75,14 @@ func withBlocks(path string, blocks map[string]string) (string, error) {
 	return string(document), nil
 }
 
-func speedTable(etcd, replication resultFile) string {
+func speedTable(etcd resultFile) string {
 	var rows [][]string
 	for _, r := range etcdRows(etcd) {
 		if r.headline {
-			rows = append(rows, []string{r.what, r.callers, etcd.median(r.of("viewline"), "operations/s"), "etcd", etcd.ratio(r.of("viewline : etcd"), "operations/s")})
+			rows = append(rows, []string{r.what, r.callers, etcd.median(r.of("viewline"), "operations/s"), etcd.ratio(r.of("viewline : etcd"), "operations/s")})
 		}
 	}
-	const cell = "throughput,sync,3,128,64,"
-	rows = append(rows, []string{
-		"VR as a library, both logs in bbolt", "64", replication.median(cell+"vr", "ops/s"), "hashicorp/raft", replication.ratio(cell+"vr : raft", "ops/s"),
-	})
-	return runner.MarkdownTable([]string{"workload", "callers", "per second", "compared with", "ratio [min, max]"}, rows)
+	return runner.MarkdownTable([]string{"workload", "callers", "per second", "ratio to etcd [min, max]"}, rows)
 }
 
 type etcdRow struct {
