@@ -49,7 +49,12 @@ func TestForceBringsAGroupBack(t *testing.T) {
 
 			all(t, c, c.Restart)
 			require.NoError(t, operator.Poll(within(t), func() error {
-				if sentence := operator.Assess(c.Survey(t.Context())).Sentence; !strings.Contains(sentence, "viewline force") {
+				replicas := c.Survey(t.Context())
+				// PlanForce would lock the directory of a node that is still starting.
+				if slices.ContainsFunc(replicas, func(r operator.Replica) bool { return r.Error != "" }) {
+					return errors.New("a replica does not respond yet")
+				}
+				if sentence := operator.Assess(replicas).Sentence; !strings.Contains(sentence, "viewline force") {
 					return fmt.Errorf("it says: %s", sentence)
 				}
 				return nil
