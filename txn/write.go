@@ -103,7 +103,8 @@ func (w *WriteEntry) Expires(ts Timestamp) Timestamp {
 }
 
 // WritesAt returns the writes of a transaction with timestamp ts. A write with Until gets the remaining milliseconds as
-// Lasts, or becomes a Delete if none remain. If there is no such write, the result is the argument itself.
+// Lasts, at least one, or becomes a Delete if it has expired at ts. If there is no such write, the result is the argument
+// itself.
 func WritesAt(writes []WriteEntry, ts Timestamp) []WriteEntry {
 	if !HasUntil(writes) {
 		return writes
@@ -112,8 +113,8 @@ func WritesAt(writes []WriteEntry, ts Timestamp) []WriteEntry {
 	for i := range writes {
 		switch w := &writes[i]; {
 		case w.Until == 0:
-		case w.Until.Millis() > ts.Millis():
-			w.Lasts, w.Until = w.Until.Millis()-ts.Millis(), 0
+		case w.Until > ts:
+			w.Lasts, w.Until = max(w.Until.Millis()-ts.Millis(), 1), 0
 		default:
 			*w = WriteEntry{OID: w.OID, Kind: Delete}
 		}

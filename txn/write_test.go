@@ -52,3 +52,16 @@ func TestApplyWrite(t *testing.T) {
 		}
 	}
 }
+
+// A transaction that has read a value before its expiry must not delete it by writing it back with that expiry.
+func TestWritesAtDeletesOnlyExpiredValues(t *testing.T) {
+	ts := txn.TimestampAt(1000) + 1
+	for until, want := range map[txn.Timestamp]txn.WriteEntry{
+		ts - 1:                  {OID: "k", Kind: txn.Delete},
+		ts:                      {OID: "k", Kind: txn.Delete},
+		ts + 1:                  {OID: "k", Kind: txn.Put, Lasts: 1},
+		ts + txn.TimestampAt(5): {OID: "k", Kind: txn.Put, Lasts: 5},
+	} {
+		assert.Equal(t, []txn.WriteEntry{want}, txn.WritesAt([]txn.WriteEntry{{OID: "k", Kind: txn.Put, Until: until}}, ts), until-ts)
+	}
+}
