@@ -330,6 +330,30 @@ func TestForceWithFiles(t *testing.T) {
 	}
 }
 
+// A repair may fetch a checkpoint that is older than the start of the log, and crash before it replaces the log.
+func TestInterruptedRepairWithAnOlderCheckpoint(t *testing.T) {
+	identity, chunks := served(t, 5, "old")
+	directory, memory := created(t, LogDefault), NewMemory()
+	disk, base := loadedDisk(t, directory), core.CheckpointMeta{Op: 10}
+	for _, storage := range []vr.Storage{disk, memory} {
+		writeFiles(t, storage, base.Op, "a")
+		require.NoError(t, storage.Write(vr.Batch{Replace: &base, Entries: chain(base.Hash, 11, 12, 1, 8), HardState: &core.HardState{View: 1}, Sync: true}))
+	}
+	require.NoError(t, errors.Join(disk.Close(), os.Remove(pathOf(directory, "a"))))
+	require.True(t, memory.Corrupt(RecordCheckpointFile, 0, Flipped(0)))
+
+	disk = notLoaded(t, directory)
+	for _, storage := range []vr.Storage{disk, memory} {
+		require.NotEmpty(t, loaded(t, storage).Damage)
+		require.NoError(t, receiveAll(storage, identity, chunks))
+	}
+	for _, storage := range []vr.Storage{notLoaded(t, crashImage(t, directory)), memory} {
+		found := loaded(t, storage)
+		require.NotEmpty(t, found.Damage, "%T", storage)
+		require.Empty(t, found.Entries, "%T", storage)
+	}
+}
+
 func TestMemoryFaultsWithFiles(t *testing.T) {
 	memory := NewMemory()
 	writeFiles(t, memory, 10, "a", "b")

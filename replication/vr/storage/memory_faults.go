@@ -147,9 +147,7 @@ func (s *encodedContents) find(record Record, op core.OpNumber) *[]byte {
 func (m *Memory) loadEncoded(loaded *vr.Loaded, findings []*DamageError) error {
 	s := m.encoded
 	if s == nil || s.loaded {
-		if len(findings) > 0 {
-			loaded.Damage = toVRDamage(salvage(memoryName, m.current.extent, loaded, findings))
-		}
+		loaded.Damage = toVRDamage(salvage(memoryName, m.current.extent, loaded, findings))
 		return nil
 	}
 	read, err := s.read()
