@@ -12,9 +12,11 @@ import (
 )
 
 const (
-	// renewalInterval is the age at which a read renews the leases at other shards. A blocked read returns at least every
-	// 100 ms, and a lease lasts at least 200 ms.
+	// renewalInterval is the age at which a read renews the leases at other shards. A blocked read returns after half a
+	// lease, and a lease lasts at least 200 ms.
 	renewalInterval = 40 * time.Millisecond
+	// blockedExtensionMax limits how much the time that a transaction has been blocked adds to its lease.
+	blockedExtensionMax = 2 * time.Second
 	// leaseMax is the longest lease that a shard grants.
 	leaseMax = 10 * time.Second
 )
@@ -36,6 +38,7 @@ type reservations struct {
 	// longest run that a lease could cover.
 	runBegan   time.Time
 	longestRun time.Duration
+	blockedFor time.Duration // the total time of the requests that returned "blocked"
 	// granted is set if a shard has reported a reservation since the last commit began.
 	granted bool
 	shards  []reservedShard // where there may be a reservation
@@ -59,7 +62,8 @@ func (r *reservations) id() uint64 {
 }
 
 // annotate adds the priority and the lease to a request. The lease covers twice the longest run so far, so every retry of a
-// slow function is protected for longer than the run that failed.
+// slow function is protected for longer than the run that failed. It also grows with the time blocked, so the reads in a long
+// queue are repeated with exponential backoff.
 func (r *reservations) annotate(request *pb.Request) *pb.Request {
 	if r == nil {
 		return request
@@ -71,7 +75,7 @@ func (r *reservations) annotate(request *pb.Request) *pb.Request {
 		r.roundTrip = r.clerk.router.TimestampRTT()
 	}
 	request.Priority, request.ReserveAll = uint64(r.priority), r.reserveAll
-	request.LeaseMillis = uint32(min(2*(r.roundTrip+r.longestRun), leaseMax).Milliseconds())
+	request.LeaseMillis = uint32(min(2*(r.roundTrip+r.longestRun)+min(2*r.blockedFor, blockedExtensionMax), leaseMax).Milliseconds())
 	return request
 }
 
@@ -106,7 +110,10 @@ func (r *reservations) record(shard txn.ShardID, response *pb.Response) {
 func (r *reservations) recordWait(waited time.Duration, blocked bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.runBegan, r.reserveAll = r.runBegan.Add(waited), r.reserveAll || blocked
+	r.runBegan = r.runBegan.Add(waited)
+	if blocked {
+		r.reserveAll, r.blockedFor = true, r.blockedFor+waited
+	}
 }
 
 // beginCommit ends the measurement of a run. A run that is longer than any lease would block other transactions in vain.
@@ -196,7 +203,9 @@ func (r *reservations) awaitUnblocked(ctx context.Context) {
 		for _, shard := range r.shardsRenewedBefore(0) {
 			parts = append(parts, &readPart{shard: shard})
 		}
+		sent := r.clerk.env.Now()
 		r.clerk.sendAll(ctx, parts, func([]string) *pb.Request { return r.request(pb.ReserveAction_RESERVE_ACTION_WAIT) })
 		blocked = slices.ContainsFunc(parts, func(p *readPart) bool { return p.response.GetBlocked() })
+		r.recordWait(r.clerk.env.Now().Sub(sent), blocked)
 	}
 }

@@ -74,3 +74,27 @@ func TestPriorityAndLease(t *testing.T) {
 		}
 	})
 }
+
+// The lease, and with it the shard's wait before the next "blocked", grows with the time blocked, up to a limit.
+func TestLeaseGrowsWhileBlocked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, c := startStamped(t)
+		s.change(t, c, "a") // the clerk measures its round trip
+		var leases []uint32
+		s.shard = func(request *pb.Request) *pb.Response {
+			if request.GetRead() == nil {
+				return s.serve(request)
+			}
+			if leases = append(leases, request.GetLeaseMillis()); len(leases) == 9 {
+				return s.serve(request)
+			}
+			time.Sleep(150 * time.Millisecond)
+			return &pb.Response{Reserved: true, Blocked: true, Body: &pb.Response_Read{Read: &pb.ReadResponse{}}}
+		}
+		require.NoError(t, c.Update(t.Context(), func(tx *Txn) error {
+			_, err := tx.Get(t.Context(), "a")
+			return errors.Join(err, tx.Put("a", nil))
+		}))
+		require.Equal(t, []uint32{0, 300, 600, 900, 1200, 1500, 1800, 2000, 2000}, leases)
+	})
+}

@@ -22,7 +22,7 @@ const (
 	inferredLeaseMax = time.Second
 	// anonymousLease is the lease after a response to a client without a claim, which may never retry.
 	anonymousLease = 5 * time.Millisecond
-	// queueTimeout limits the wait of one request, so that its clerk can renew its leases at other shards in time.
+	// queueTimeout limits the wait of a commit or a snapshot read. See also blockedTimeout.
 	queueTimeout = leaseMin / 2
 	// priorityWindow is how far a priority may be from the present. It bounds the delay that a wrong one can cause.
 	priorityWindow = 30 * time.Second
@@ -162,19 +162,28 @@ func (c *contender) renew() (reserved bool) {
 	return c.claim != 0
 }
 
-// await suspends the request until its blocker changes or queueTimeout has passed, and then calls resume. It returns false
-// instead if the request has used up that time, or too many are waiting.
-func (c *contender) await(blocker waitqueue.Blocker, resume func()) bool {
+// blockedTimeout returns how long a request waits before replyBlocked: half its lease, so that its clerk can renew the leases
+// at other shards in time.
+func (c *contender) blockedTimeout() time.Duration {
+	if c.owner.Kind != waitqueue.Declared {
+		return queueTimeout
+	}
+	return c.lease() / 2
+}
+
+// await suspends the request until its blocker changes or it has been blocked for the timeout, and then calls resume. It returns
+// false instead if the request has used up that time, or too many are waiting.
+func (c *contender) await(blocker waitqueue.Blocker, timeout time.Duration, resume func()) bool {
 	s, q, now := c.server, c.server.queues, c.server.loop.Now()
 	if c.queuedAt.IsZero() {
 		c.queuedAt = now
 		s.counters.queued++
 		s.hot.waits(now, []string{blocker.Key})
 	}
-	until := c.queuedAt.Add(queueTimeout)
 	if !c.deadline.IsZero() { // leave time to respond
-		until = c.queuedAt.Add(min(queueTimeout, c.deadline.Sub(c.queuedAt)/2))
+		timeout = min(timeout, c.deadline.Sub(c.queuedAt)/2)
 	}
+	until := c.queuedAt.Add(timeout)
 	if !now.Before(until) || len(q.waiters) >= s.options.WaitsMax {
 		return false
 	}
@@ -232,7 +241,7 @@ func (r *readCall) waitsInQueue() bool {
 	if r.queuedAt.IsZero() {
 		s.timestamps.prefetch()
 	}
-	if !r.await(blocker, r.awaitWriters) {
+	if !r.await(blocker, r.blockedTimeout(), r.awaitWriters) {
 		r.replyBlocked(&pb.Response{Body: &pb.Response_Read{Read: &pb.ReadResponse{}}})
 	}
 	return true
@@ -294,7 +303,7 @@ func (r *readCall) yieldsToWriter() bool {
 		scanned = &r.scan.Range
 	}
 	blocker := r.server.queues.SnapshotBlocker(r.oids, scanned)
-	return blocker.Found() && r.await(blocker, r.bindTerm)
+	return blocker.Found() && r.await(blocker, queueTimeout, r.bindTerm)
 }
 
 // needsTimestamp reports whether a read that was queued must still wait for a commit timestamp. If so, finish is called
@@ -338,7 +347,7 @@ func (p *prepareCall) waitsInQueue() bool {
 	p.reserve()
 	// The reads of an older clerk have not waited, so they will probably be stale.
 	worthWaiting := p.onePhase && (p.owner.Kind != waitqueue.Inferred || len(p.txn.Reads) == 0)
-	if !worthWaiting || !p.await(blocker, p.proceed) {
+	if !worthWaiting || !p.await(blocker, queueTimeout, p.proceed) {
 		p.refuse(txn.Verdict{
 			Status: txn.StatusRefused, Reason: txn.ConflictWithPrepared, Attempt: p.txn.Attempt, Shard: s.options.Shard, OIDs: []string{blocker.Key},
 		})
@@ -479,7 +488,7 @@ func (r *reserveCall) finish() {
 	if own := r.reservation(); own != nil && r.action == pb.ReserveAction_RESERVE_ACTION_WAIT {
 		blocker = r.server.queues.RetryBlocker(own)
 	}
-	if blocker.Found() && r.await(blocker, r.finish) {
+	if blocker.Found() && r.await(blocker, r.blockedTimeout(), r.finish) {
 		return
 	}
 	response := &pb.Response{Body: &pb.Response_Reserve{Reserve: &pb.ReserveResponse{}}}

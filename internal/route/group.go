@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/viewline/viewline/internal/waitqueue"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -35,10 +36,12 @@ type group struct {
 	// Queued requests are in ends if they end a transaction, in watches if they are long polls, and otherwise in
 	// others.
 	ends, watches, others queue
-	// reading counts the reads in flight for each key. held holds back further reads of a key that has too many.
-	// Invariant: a read of that key is in flight or in others, and its completion releases them.
+	// reading counts the reads in flight for each key. held holds back further reads of a key that has too many, oldest
+	// transaction first. Invariant: a read of that key is in flight or in others, and its completion releases them.
 	reading map[string]int
 	held    map[string]*queue
+	// youngest is the latest priority of a held read. A held read without a priority takes this one.
+	youngest waitqueue.Priority
 	// node has been the destination of the queued requests since the time moved. It is nil if the queues are empty.
 	node  *node
 	moved int64
@@ -201,28 +204,51 @@ func (g *group) first() *request { return cmp.Or(g.ends.first, g.others.first, g
 //
 // A read may block at the server on an undecided writer of its key. So that readers of that key do not starve readers
 // of other keys, their number is limited to the number of open slots. One key then gets half of the slots, two keys get
-// a third each, and a slot always remains for another key.
-func (g *group) pick(free, open int) *request {
+// a third each, and a slot always remains for another key. Reads of younger transactions do not count, because they may
+// be blocked by the one that is held. sent has the requests in flight.
+func (g *group) pick(free, open int, sent map[uint64]*request) *request {
 	if free > 0 && g.ends.first != nil {
 		return g.ends.first
 	}
 	for free > 0 && open > 0 && g.others.first != nil {
 		q := g.others.first
-		crowded := slices.IndexFunc(q.keys, func(object string) bool { return g.reading[object] >= open })
+		crowded := slices.IndexFunc(q.keys, func(key string) bool {
+			return g.reading[key] >= open && (q.body.GetPriority() == 0 || olderReads(sent, q, key)+1 >= open)
+		})
 		if crowded < 0 {
 			return q
 		}
-		if g.held == nil {
-			g.held = map[string]*queue{}
-		}
-		object := q.keys[crowded]
-		if g.held[object] == nil {
-			g.held[object] = &queue{}
-		}
 		g.others.remove(q)
-		g.held[object].push(q)
+		g.hold(q, q.keys[crowded])
 	}
 	return nil
+}
+
+// olderReads counts the reads of a key that precede q in its wait queue.
+func olderReads(sent map[uint64]*request, q *request, key string) (count int) {
+	for _, other := range sent {
+		if other.group == q.group && other.priority.Compare(q.priority) <= 0 && slices.Contains(other.keys, key) {
+			count++
+		}
+	}
+	return count
+}
+
+// hold holds back a read of a key, in the order of the shard's wait queue. In arrival order, the transaction at the head of
+// that queue would wait here for all the reads that it blocks there.
+func (g *group) hold(q *request, key string) {
+	if g.held == nil {
+		g.held = map[string]*queue{}
+	}
+	if g.held[key] == nil {
+		g.held[key] = &queue{}
+	}
+	if q.priority.Start == 0 {
+		q.priority = g.youngest
+	} else if q.priority.Compare(g.youngest) > 0 {
+		g.youngest = q.priority
+	}
+	g.held[key].insertByPriority(q)
 }
 
 // countReads adjusts the number of reads in flight for these keys, by 1 or -1.

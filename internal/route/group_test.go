@@ -225,3 +225,53 @@ func TestGroupWithoutMembersKeepsItsPrimary(t *testing.T) {
 	require.True(t, g.setMembers(0, []Member{{Replica: 1, Address: "b"}}))
 	require.Equal(t, "b", g.choose())
 }
+
+// A read without a priority (0) keeps its position behind the reads that were held before it.
+func TestHeldReadsAreReleasedOldestFirst(t *testing.T) {
+	g, read := &group{}, &pb.Request_Read{Read: &pb.ReadRequest{Oids: [][]byte{[]byte("hot")}}}
+	g.countReads([]string{"hot"}, 1)
+	for _, priority := range []uint64{50, 30, 0, 70, 10, 60, 20, 55} {
+		g.others.push(newRequest(Call{Request: &pb.Request{Priority: priority, Body: read}}, never, nil))
+	}
+	require.Nil(t, g.pick(1, 1, nil))
+	for range 4 {
+		g.release([]string{"hot"})
+	}
+	var order []uint64
+	for q := g.others.first; q != nil; q = q.next {
+		order = append(order, q.body.GetPriority())
+	}
+	require.Equal(t, []uint64{10, 20, 30, 50, 0, 55, 60, 70}, order)
+}
+
+func TestWaitsForReservationsLeaveSlotsForOtherRequests(t *testing.T) {
+	reserve := func(action pb.ReserveAction) *request {
+		return newRequest(Call{Request: &pb.Request{Body: &pb.Request_Reserve{Reserve: &pb.ReserveRequest{Action: action}}}}, never, nil)
+	}
+	g, renew := &group{}, reserve(pb.ReserveAction_RESERVE_ACTION_RENEW)
+	g.countReads(reserve(pb.ReserveAction_RESERVE_ACTION_WAIT).keys, 1)
+	g.others.push(reserve(pb.ReserveAction_RESERVE_ACTION_WAIT))
+	g.others.push(renew)
+	require.Same(t, renew, g.pick(1, 1, nil))
+}
+
+func TestReadsOfYoungerTransactionsDoNotHoldARead(t *testing.T) {
+	for _, c := range []struct {
+		priority uint64
+		open     int
+		held     bool
+	}{{10, 3, false}, {25, 3, false}, {35, 3, true}, {0, 3, true}, {10, 1, true}, {50, 4, false}} {
+		g, sent := &group{}, map[uint64]*request{}
+		read := func(priority uint64) *request {
+			q := newRequest(Call{Request: &pb.Request{Priority: priority, Body: &pb.Request_Read{Read: &pb.ReadRequest{Oids: [][]byte{{'k'}}}}}}, never, nil)
+			q.group = g
+			return q
+		}
+		for _, priority := range []uint64{20, 30, 40} {
+			sent[priority] = read(priority)
+			g.countReads(sent[priority].keys, 1)
+		}
+		g.others.push(read(c.priority))
+		require.Equal(t, c.held, g.pick(c.open, c.open, sent) == nil, "%+v", c)
+	}
+}

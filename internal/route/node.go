@@ -83,7 +83,7 @@ func (n *node) pick(g *group, most, reserved int) *request {
 	} else {
 		watch = free > 0 && n.watches < open
 	}
-	if q := g.pick(free, open); q != nil || !watch {
+	if q := g.pick(free, open, n.sent); q != nil || !watch {
 		return q
 	}
 	return g.watches.first
@@ -305,7 +305,7 @@ func (r *Router) free(q *request) {
 
 // abandon detaches a request from its attempt in flight, which keeps its slot at the node.
 func (r *Router) abandon(q *request) {
-	rest := &request{group: q.group, endsTxn: q.endsTxn, watch: q.watch, keys: q.keys, node: q.node, id: q.id, written: q.written, deadline: never}
+	rest := &request{group: q.group, endsTxn: q.endsTxn, watch: q.watch, keys: q.keys, priority: q.priority, node: q.node, id: q.id, written: q.written, deadline: never}
 	rest.node.sent[rest.id], q.node = rest, nil
 	r.add(rest, stalledAt(rest.written, rest.node.heard, int64(r.options.StallTimeout)))
 }

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/viewline/viewline/internal/waitqueue"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -38,6 +39,7 @@ type request struct {
 	// keys are the keys that it reads. first is their initial storage, which avoids an allocation.
 	keys     []string
 	first    [1]string
+	priority waitqueue.Priority // its position among held reads; see group.hold
 	deadline int64
 	retry    retryState
 
@@ -69,6 +71,10 @@ func newRequest(call Call, deadline int64, done func(*pb.Response, error)) *requ
 		watch: call.Request.GetWatch() != nil,
 	}
 	q.keys = appendKeys(q.first[:0], call.Request)
+	q.priority = waitqueue.Priority{
+		Start: txn.Timestamp(q.body.GetPriority()),
+		Claim: cmp.Or(q.body.GetRead().GetClaim(), q.body.GetScan().GetClaim(), q.body.GetReserve().GetClaim()),
+	}
 	return q
 }
 
@@ -82,7 +88,7 @@ func endsTransaction(request *pb.Request) bool {
 	}
 }
 
-// appendKeys appends the keys of a read request.
+// appendKeys appends the keys of a request that may block at the server. One that does not name them gets the unnamed key.
 func appendKeys(objects []string, request *pb.Request) []string {
 	var oids [][]byte
 	switch body := request.GetBody().(type) {
@@ -92,6 +98,10 @@ func appendKeys(objects []string, request *pb.Request) []string {
 		oids = body.Snapshot.GetOids()
 	case *pb.Request_Scan:
 		return append(objects, "")
+	case *pb.Request_Reserve:
+		if body.Reserve.GetAction() == pb.ReserveAction_RESERVE_ACTION_WAIT {
+			return append(objects, "")
+		}
 	}
 	if len(oids) > manyKeys {
 		return append(objects, "")
@@ -173,14 +183,34 @@ func (t *table) Pop() any {
 // queue is an intrusive FIFO list. A request is in at most one queue.
 type queue struct{ first, last *request }
 
-func (l *queue) push(q *request) {
-	q.queue, q.prev, q.next = l, l.last, nil
-	if l.last == nil {
-		l.first = q
+func (l *queue) push(q *request) { l.insertAfter(l.last, q) }
+
+// insertAfter inserts q after prev, or first if prev is nil.
+func (l *queue) insertAfter(prev, q *request) {
+	q.queue, q.prev = l, prev
+	if prev == nil {
+		q.next, l.first = l.first, q
 	} else {
-		l.last.next = q
+		q.next, prev.next = prev.next, q
 	}
-	l.last = q
+	if q.next == nil {
+		l.last = q
+	} else {
+		q.next.prev = q
+	}
+}
+
+// insertByPriority inserts q into a queue that is sorted by priority, after its equals. It searches from both ends, because
+// a new transaction belongs near the end and a repeated read near the start.
+func (l *queue) insertByPriority(q *request) {
+	front, back := l.first, l.last
+	for ; back != nil && back.priority.Compare(q.priority) > 0; front, back = front.next, back.prev {
+		if front.priority.Compare(q.priority) > 0 {
+			back = front.prev
+			break
+		}
+	}
+	l.insertAfter(back, q)
 }
 
 func (l *queue) remove(q *request) {

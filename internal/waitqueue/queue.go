@@ -42,7 +42,7 @@ func (q *queue) accessOf(e entry) access {
 
 // position returns the number of entries with an earlier priority.
 func (q *queue) position(p Priority) int {
-	i, _ := slices.BinarySearchFunc(q.entries, p, func(e entry, p Priority) int { return e.reservation.owner.Priority.compare(p) })
+	i, _ := slices.BinarySearchFunc(q.entries, p, func(e entry, p Priority) int { return e.reservation.owner.Priority.Compare(p) })
 	return i
 }
 
@@ -116,7 +116,7 @@ type search struct {
 
 // yieldsTo reports whether the request waits for a reservation if they conflict.
 func (s search) yieldsTo(r *Reservation) bool {
-	return !r.suspended && !(s.anonymous && r.owner.Kind == Anonymous) && r.owner.Priority.compare(s.priority) < 0
+	return !r.suspended && !(s.anonymous && r.owner.Kind == Anonymous) && r.owner.Priority.Compare(s.priority) < 0
 }
 
 // conflicts reports whether the request's access to a key conflicts with an entry.
@@ -147,7 +147,7 @@ func (t *Table) keyBlocker(s search, key string, own access) Blocker {
 // rangeBlocker returns the last of the candidates that writes a key of a range.
 func rangeBlocker(s search, candidates []*Reservation, scanned txn.Range) (last Blocker) {
 	for _, r := range candidates {
-		if !s.yieldsTo(r) || last.Found() && r.owner.Priority.compare(last.Reservation.owner.Priority) < 0 {
+		if !s.yieldsTo(r) || last.Found() && r.owner.Priority.Compare(last.Reservation.owner.Priority) < 0 {
 			continue
 		}
 		if i := slices.IndexFunc(r.queues, func(q *queue) bool { return scanned.Contains(q.key) && s.conflicts(reads, q, *q.entryOf(r)) }); i >= 0 {

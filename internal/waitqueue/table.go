@@ -26,7 +26,8 @@ type Priority struct {
 	Claim uint64        // breaks ties
 }
 
-func (p Priority) compare(other Priority) int {
+// Compare returns a negative number if p goes before other, a positive one if after, and otherwise 0.
+func (p Priority) Compare(other Priority) int {
 	return cmp.Or(cmp.Compare(p.Start, other.Start), cmp.Compare(p.Claim, other.Claim))
 }
 

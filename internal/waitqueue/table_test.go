@@ -247,5 +247,5 @@ func blocks(a, b *Reservation) bool {
 				slices.ContainsFunc(reader.ranges, func(r txn.Range) bool { return r.Contains(q.key) }))
 		})
 	}
-	return !a.suspended && a.owner.Priority.compare(b.owner.Priority) < 0 && (readsWriteOf(a, b) || readsWriteOf(b, a))
+	return !a.suspended && a.owner.Priority.Compare(b.owner.Priority) < 0 && (readsWriteOf(a, b) || readsWriteOf(b, a))
 }
