@@ -55,7 +55,7 @@ func SetGoMemoryLimit(configs []*config.NodeConfig) {
 
 const (
 	// The heap may grow by gcHeadroom between two collections, but by at least gcPercentMin and at most gcPercentMax percent.
-	gcHeadroom                 = 128 << 20
+	gcHeadroom                 = 256 << 20
 	gcPercentMin, gcPercentMax = 50, 100
 	gcPaceInterval             = time.Second
 )

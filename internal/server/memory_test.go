@@ -66,7 +66,7 @@ func TestGoMemoryLimitRequiresShardLimit(t *testing.T) {
 }
 
 func TestGCPercent(t *testing.T) {
-	for liveMiB, want := range map[uint64]int{0: 100, 128: 100, 160: 80, 256: 50, 100_000: 50} {
+	for liveMiB, want := range map[uint64]int{0: 100, 256: 100, 320: 80, 512: 50, 100_000: 50} {
 		require.Equal(t, want, gcPercent(liveMiB<<20), "%d MiB", liveMiB)
 	}
 }
