@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,7 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/txn/history"
 )
 
 // TestLayoutTimeoutsReachEveryNode: the timeouts of a layout reach the replicas, and a file without them uses
@@ -87,4 +90,19 @@ func TestLayoutHistoryReachesShards(t *testing.T) {
 		require.ErrorIs(t, err, config.ErrConfig, text)
 		require.ErrorContains(t, err, message)
 	}
+}
+
+// Releases before FormatJournal would open the directory without the writes that are only in the journal.
+func TestJournalNeedsItsFormat(t *testing.T) {
+	data := t.TempDir()
+	identity := datadir.Identity{Format: history.FormatJournal - 1, Cluster: [16]byte{1}, Group: 1, Replica: 1, Incarnation: 1}
+	require.NoError(t, datadir.Create(data, identity))
+	directory, err := datadir.Open(data, identity)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, directory.Close()) }()
+	shard := &localReplica{node: &RunningNode{}, config: &config.NodeConfig{Group: 1}, directory: directory}
+	shard.node.replicas = slices.Repeat([]*localReplica{shard}, journalShardsMin)
+	require.Nil(t, shard.journal())
+	require.NoError(t, directory.RaiseFormat(history.FormatJournal))
+	require.NotNil(t, shard.journal())
 }
