@@ -36,6 +36,7 @@ var bans = []struct {
 	{[]string{"txn", "check", "keys"}, []string{"replication", "proto"}, "transaction logic is independent of replication and the wire format"},
 	{[]string{"replication/vr"}, []string{"replication/raft"}, "the backends are independent"},
 	{[]string{"replication/raft"}, []string{"replication/vr"}, "the backends are independent"},
+	{[]string{"replication/register"}, []string{"replication/vr", "replication/raft"}, "the register needs no consensus"},
 	{
 		[]string{"shardserver", "coordinator", "internal/service", "internal/server/rpc", "replication/sessions", "replication/transport"},
 		[]string{"replication/vr", "replication/raft"},
@@ -53,7 +54,7 @@ var bans = []struct {
 var pure = []string{
 	"txn", "txn/commit", "txn/terminate", "txn/history", "txn/internal/delivery", "check", "keys",
 	"replication/vr/core", "replication/vr/transfer", "replication/vr/force", "coordinator/state",
-	"replication/sessions/table", "internal/access/grants",
+	"replication/sessions/table", "replication/register/internal/core", "internal/access/grants",
 	"internal/omit", "internal/placement", "internal/spec",
 }
 
