@@ -24,9 +24,23 @@ type backend struct {
 	// unpaired is set if no other backend has the same kind of log. The backend is then measured, but gets no ratios.
 	unpaired     bool
 	durabilities []string
-	create       func(directory, durability string) error
-	open         func(o openOptions) (replication.Replicator, error)
+	// leaderless is set if there is no primary and no log. The backend's subject is then a leaderlessSubject.
+	leaderless bool
+	// create prepares the directory for a replica's first start.
+	create func(o openOptions) error
+	open   func(o openOptions) (subject, error)
 }
+
+// subject is the part of a replication.Replicator that the benchmark uses. Submit may block until it has called done.
+type subject interface {
+	Submit(view replication.ViewNumber, operation []byte, done func(replication.Result))
+	Events() <-chan replication.Event
+	Status() replication.Status
+	Close() error
+}
+
+// runs reports whether the backend supports a scenario.
+func (b backend) runs(scenario string) bool { return !b.leaderless || scenario != Catchup }
 
 // openOptions are the arguments for opening a replica.
 type openOptions struct {
@@ -41,7 +55,9 @@ type openOptions struct {
 }
 
 // registry returns all backends, in the order in which they are shown.
-func registry() []backend { return []backend{viewstamped(), raftBoltDB(), viewstampedWAL()} }
+func registry() []backend {
+	return []backend{viewstamped(), raftBoltDB(), viewstampedWAL(), quorumRegister()}
+}
 
 func find(known []backend, name string) (backend, bool) {
 	at := slices.IndexFunc(known, func(b backend) bool { return b.name == name })

@@ -49,7 +49,7 @@ func Compare(ctx context.Context, o Options) (records []Record, err error) {
 	}
 	for _, cell := range o.cells() {
 		var group []candidate
-		for _, name := range o.backendsWith(cell.Durability) {
+		for _, name := range o.backendsFor(cell) {
 			group = append(group, candidate{cell, name})
 		}
 		job.Steps = append(job.Steps, runner.Schedule([][]candidate{group}, o.runs(cell), nil)...)
@@ -101,7 +101,7 @@ func (c *comparison) run(ctx context.Context, s step, number int) (Record, error
 // checkPolicies probes the policy of every backend, once per durability mode and group size. It fails if a backend does
 // not match its mode.
 func (c *comparison) checkPolicies(ctx context.Context, cell Cell) error {
-	for _, name := range c.options.backendsWith(cell.Durability) {
+	for _, name := range c.options.backendsFor(cell) {
 		at := policyKey{name, cell.Durability, cell.Replicas}
 		if _, known := c.policies[at]; known {
 			continue

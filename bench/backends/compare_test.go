@@ -12,8 +12,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/viewline/viewline/replication"
 )
 
 const (
@@ -49,7 +47,7 @@ func broken(name, says string, opens func(*openOptions)) backend {
 	b, _ := find(registry(), "vr")
 	b.name, b.durabilities = name, []string{says}
 	open := b.open
-	b.open = func(o openOptions) (replication.Replicator, error) {
+	b.open = func(o openOptions) (subject, error) {
 		opens(&o)
 		return open(o)
 	}
@@ -119,6 +117,25 @@ func TestFailover(t *testing.T) {
 	for _, r := range records {
 		require.Positive(t, r.Outage.Took)
 	}
+	requireEmpty(t, o.Directory)
+}
+
+// The register is skipped in the cells that it does not support.
+func TestRegister(t *testing.T) {
+	t.Parallel()
+	o := short(t)
+	o.Backends, o.Scenarios, o.Durabilities = []string{"register"}, []string{Throughput, Failover, Catchup}, []string{Sync, Memory}
+	o.Terms.ViewChangeTimeout = 100 * time.Millisecond // only the length of the failover's measurement
+	records, err := Compare(t.Context(), o)
+	require.NoError(t, err)
+	require.Len(t, records, 2)
+	require.Positive(t, records[0].Speed.Operations)
+	require.Positive(t, records[0].Speed.Fsyncs)
+	require.GreaterOrEqual(t, records[0].Policy.SyncedCopies, 2)
+	require.Positive(t, records[1].Outage.Took)
+	report, err := ReportOf(records)
+	require.NoError(t, err)
+	require.Contains(t, report.Markdown, registerNote)
 	requireEmpty(t, o.Directory)
 }
 

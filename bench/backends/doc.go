@@ -6,7 +6,8 @@
 // input and exits when that is closed, so it never outlives its parent. The load runs in the primary's process, as in a
 // program that embeds the replication library. Each proposer has one operation in flight.
 //
-// A run counts only if all replicas end in the same state, with exactly the acknowledged operations. Before the runs, a
-// probe measures how many replicas sync an operation before it is acknowledged (Policy). A backend that does not match
-// its durability mode is rejected (ErrPolicy).
+// A run counts only if all replicas end in the same state, with exactly the acknowledged operations. The leaderless
+// register has its own check and its own measure of a failover (leaderless.go). Before the runs, a probe measures how
+// many replicas sync an operation before it is acknowledged (Policy). A backend that does not match its durability
+// mode is rejected (ErrPolicy).
 package backends

@@ -10,7 +10,8 @@ import (
 
 // FailoverResult is the result of a Failover run.
 type FailoverResult struct {
-	// Took is the time from killing the primary to the next commit, as measured by this process.
+	// Took is the time from killing the primary to the next commit, as measured by this process. For a leaderless backend,
+	// it is the longest time between two acknowledgements around the kill of a member without proposers.
 	Took time.Duration `json:"took_ns"`
 }
 
@@ -22,6 +23,9 @@ func (g *group) measureFailover(ctx context.Context, o Options) (*FailoverResult
 	// Wait for a random moment between two heartbeats.
 	if err := g.runFor(ctx, o.Warmup+rand.N(2*o.Terms.Heartbeat)); err != nil {
 		return nil, err
+	}
+	if g.leaderless {
+		return g.measurePause(ctx, o)
 	}
 	meters, err := broadcast[Meter](ctx, g, verbMeter, nil)
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"sync"
@@ -31,6 +32,7 @@ var ErrDiffers = errors.New("backends: the replicas' states do not match the ack
 // group is the processes and the directory of one replica group.
 type group struct {
 	backend    string
+	leaderless bool
 	durability string
 	command    []string
 	terms      Terms
@@ -48,8 +50,9 @@ func startGroup(ctx context.Context, o Options, backend, durability string, n in
 	if err != nil {
 		return nil, fmt.Errorf("backends: %w", err)
 	}
+	chosen, _ := find(o.known, backend)
 	g := &group{
-		backend: backend, durability: durability, command: o.Command, terms: o.Terms, audit: audit, directory: directory,
+		backend: backend, leaderless: chosen.leaderless, durability: durability, command: o.Command, terms: o.Terms, audit: audit, directory: directory,
 		commits: make(chan commit, commitsMax), members: map[replication.ReplicaID]string{}, children: make([]*child, n),
 	}
 	for id := replication.ReplicaID(1); id <= replication.ReplicaID(n) && err == nil; id++ {
@@ -182,6 +185,10 @@ func healthy(meters []Meter) bool {
 // load starts proposers in every process. Only the primary's propose.
 func (g *group) load(ctx context.Context, l loadRequest) error {
 	l.Registers = g.terms.Registers
+	if g.leaderless && l.Spans {
+		// A write that a concurrent one has already overwritten needs no fsync, so a probe avoids shared keys.
+		l.Registers = math.MaxInt32
+	}
 	first := g.loads * ProposersMax
 	g.loads++
 	return g.each(func(c *child) error {

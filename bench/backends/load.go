@@ -47,7 +47,7 @@ type tally struct {
 // load is the proposers of one process. They propose while its replica is the primary.
 type load struct {
 	request loadRequest
-	replica replication.Replicator
+	replica subject
 	leads   *leadership
 	// committed is called for the first operation that is acknowledged in a view.
 	committed func(view replication.ViewNumber)
@@ -58,7 +58,7 @@ type load struct {
 	running   sync.WaitGroup
 }
 
-func startLoad(request loadRequest, replica replication.Replicator, leads *leadership, committed func(replication.ViewNumber)) *load {
+func startLoad(request loadRequest, replica subject, leads *leadership, committed func(replication.ViewNumber)) *load {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &load{request: request, replica: replica, leads: leads, committed: committed, cancel: cancel, lapBegan: time.Now()}
 	for range min(request.Proposers, talliesMax) {

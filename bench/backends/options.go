@@ -168,6 +168,9 @@ func (o Options) validateNames() error {
 		if !slices.ContainsFunc(o.Durabilities, func(d string) bool { return slices.Contains(chosen.durabilities, d) }) {
 			return fmt.Errorf("%w: %s has durability %v, not %v", ErrOptions, name, chosen.durabilities, o.Durabilities)
 		}
+		if !slices.ContainsFunc(o.Scenarios, chosen.runs) {
+			return fmt.Errorf("%w: %s has no scenario %s; use %s or %s", ErrOptions, name, Catchup, Throughput, Failover)
+		}
 	}
 	return nil
 }
@@ -224,10 +227,10 @@ func (o Options) runs(c Cell) int {
 	return o.Runs
 }
 
-// backendsWith returns the backends that support a durability mode.
-func (o Options) backendsWith(durability string) (names []string) {
+// backendsFor returns the backends that support a cell's durability mode and scenario.
+func (o Options) backendsFor(c Cell) (names []string) {
 	for _, name := range o.Backends {
-		if chosen, _ := find(o.known, name); slices.Contains(chosen.durabilities, durability) {
+		if chosen, _ := find(o.known, name); slices.Contains(chosen.durabilities, c.Durability) && chosen.runs(c.Scenario) {
 			names = append(names, name)
 		}
 	}

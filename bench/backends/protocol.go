@@ -17,6 +17,8 @@ const (
 	verbTrace     = "trail"     // trace
 	verbProfile   = "profile"   // profileRequest
 	verbUnprofile = "unprofile" // stops the profile
+	verbPause     = "pause"     // leaderless only; returns the longest pause since the last such request
+	verbVerify    = "verify"    // leaderless only; returns the first wrong value's description, or ""
 	verbEnd       = "end"       // closes the replica and exits
 )
 

@@ -3,7 +3,6 @@ package backends
 import (
 	"fmt"
 
-	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/raft"
 	"github.com/viewline/viewline/replication/raft/streams"
 )
@@ -12,7 +11,7 @@ import (
 func raftBoltDB() backend {
 	return backend{
 		name: "raft", wire: streams.Backend, durabilities: []string{Sync, Memory},
-		create: func(directory, durability string) error { return raft.Create(directory, raftDurability(durability)) },
+		create: func(o openOptions) error { return raft.Create(o.directory, raftDurability(o.durability)) },
 		open:   openRaft,
 	}
 }
@@ -25,7 +24,7 @@ func raftDurability(name string) raft.Durability {
 }
 
 // openRaft opens a replica, which closes its storage itself.
-func openRaft(o openOptions) (replication.Replicator, error) {
+func openRaft(o openOptions) (subject, error) {
 	durability := raftDurability(o.durability)
 	disk, err := raft.OpenStorage(o.directory, durability)
 	if err != nil {

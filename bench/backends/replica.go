@@ -35,7 +35,7 @@ type replica struct {
 	server     *grpc.Server
 	serving    chan error
 	group      *transport.Group
-	replicator replication.Replicator // nil before open
+	replicator subject // nil before open
 	machine    *registers
 }
 
@@ -74,11 +74,6 @@ func (r *replica) address() string { return r.listener.Addr().String() }
 
 // open opens the replica, which is listening already.
 func (r *replica) open(chosen backend, o openRequest) error {
-	if o.Create {
-		if err := chosen.create(o.Directory, o.Durability); err != nil {
-			return err
-		}
-	}
 	logger := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	var err error
 	if r.transport, err = transport.New(transport.Options{Cluster: [16]byte{1}, Logger: logger}); err != nil {
@@ -93,11 +88,17 @@ func (r *replica) open(chosen backend, o openRequest) error {
 	if r.group, err = r.transport.Group(transport.Local{Group: 1, Replica: uint32(o.Self), Backend: chosen.wire}, addresses); err != nil {
 		return err
 	}
-	r.serve()
-	r.replicator, err = chosen.open(openOptions{
+	options := openOptions{
 		self: o.Self, members: members, group: r.group, directory: o.Directory, durability: o.Durability, terms: o.Terms,
 		machine: r.machine, logger: logger,
-	})
+	}
+	if o.Create {
+		if err := chosen.create(options); err != nil {
+			return err
+		}
+	}
+	r.serve()
+	r.replicator, err = chosen.open(options)
 	return err
 }
 

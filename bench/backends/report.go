@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/replication/register"
 )
 
 // Report presents records as text, CSV and plots.
@@ -76,6 +77,9 @@ func notesOf(records []Record, summaries []Summary) []string {
 				Catchup:    fmt.Sprintf("Catchup: a replica was down while %d MiB were written.", r.Behind>>20),
 			}[r.Scenario])
 		}
+	}
+	if slices.ContainsFunc(records, func(r Record) bool { return r.Backend == register.Backend }) {
+		notes = append(notes, registerNote)
 	}
 	for _, s := range summaries {
 		if s.Scenario == Failover {

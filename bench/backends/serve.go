@@ -101,10 +101,27 @@ func (s *server) handle(req request) (any, error) {
 		return s.stopLoad(), nil
 	case verbTrace:
 		return s.trace(), nil
+	case verbPause, verbVerify:
+		return s.handleLeaderless(req.Verb)
 	case verbEnd:
 		return nil, s.end()
 	default:
 		return nil, fmt.Errorf("backends: unknown request %q", req.Verb)
+	}
+}
+
+func (s *server) handleLeaderless(verb string) (any, error) {
+	if s.replica == nil {
+		return nil, fmt.Errorf("backends: %s before open", verb)
+	}
+	member, ok := s.replica.replicator.(leaderlessSubject)
+	switch {
+	case !ok:
+		return nil, fmt.Errorf("backends: %s needs a leaderless backend", verb)
+	case verb == verbPause:
+		return member.takeLongestPause(), nil
+	default:
+		return member.verify()
 	}
 }
 

@@ -103,7 +103,7 @@ func (g *group) lap(ctx context.Context) ([]Meter, []Lap, error) {
 }
 
 // finish ends a run without faults. Every operation must have been acknowledged, and every replica must have applied
-// exactly those.
+// exactly those; without a leader, a majority must return the latest ones.
 func (g *group) finish(ctx context.Context) error {
 	outcomes, err := g.stopLoad(ctx)
 	if err != nil {
@@ -112,7 +112,12 @@ func (g *group) finish(ctx context.Context) error {
 	if outcomes.Unknown+outcomes.Refused > 0 {
 		return fmt.Errorf("%w: %d operations with unknown outcome and %d rejected, the first: %s", ErrVoid, outcomes.Unknown, outcomes.Refused, outcomes.Failure)
 	}
-	if err := g.awaitOperations(ctx, outcomes.Acknowledged, outcomes.Acknowledged); err != nil {
+	if g.leaderless {
+		err = g.verifyValues(ctx)
+	} else {
+		err = g.awaitOperations(ctx, outcomes.Acknowledged, outcomes.Acknowledged)
+	}
+	if err != nil {
 		return err
 	}
 	return g.close(ctx)

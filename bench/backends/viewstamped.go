@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/storage"
 	"github.com/viewline/viewline/replication/vr/streams"
@@ -19,13 +18,13 @@ func viewstampedWAL() backend { return viewstampedOf("vr/wal", storage.LogWAL, S
 func viewstampedOf(name string, log storage.Log, durabilities ...string) backend {
 	return backend{
 		name: name, unpaired: log != storage.LogBolt, durabilities: durabilities,
-		create: func(directory, _ string) error { return storage.CreateLog(directory, log) },
+		create: func(o openOptions) error { return storage.CreateLog(o.directory, log) },
 		open:   openViewstamped,
 	}
 }
 
 // openViewstamped opens a replica, which closes its storage itself.
-func openViewstamped(o openOptions) (replication.Replicator, error) {
+func openViewstamped(o openOptions) (subject, error) {
 	durability := storage.DurabilitySync
 	if o.durability == Memory {
 		durability = storage.DurabilityMemory

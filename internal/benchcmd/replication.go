@@ -43,11 +43,15 @@ The tables show the median ratio of the first backend's runs to the other's, wit
 interval (with fewer than 6 runs, the smallest and largest ratio). vr/wal is vr with one fsync per
 batch. No other backend has an equivalent, so it is reported separately.
 
+register is the leaderless quorum register, with its load at member 1. Its failover kills another
+member, and reports the longest time between two acknowledgements. It has no catchup or memory mode.
+
 Before the runs, the command traces when each backend syncs to disk (on Linux, through the kernel).
 The exit code is 8 if a backend acknowledges a write before a majority has synced it or syncs in
 memory mode, or if the replicas of a run diverge or lose an acknowledged write.`,
 		Example: `  viewline bench replication --backends vr,raft --proposers 1,64
   viewline bench replication --scenario failover --kills 20
+  viewline bench replication --backends vr,raft,register --scenario throughput,failover
   viewline bench replication --results runs.jsonl            # resumes after an interruption
   viewline bench replication --results runs.jsonl --report   # prints Markdown tables; runs nothing`,
 		Args: cobra.NoArgs,
@@ -64,7 +68,7 @@ memory mode, or if the replicas of a run diverge or lose an acknowledged write.`
 		},
 	}
 	flags := command.Flags()
-	flags.StringSliceVar(&f.Backends, "backends", []string{"vr", "raft"}, "backends to measure: vr, raft, vr/wal")
+	flags.StringSliceVar(&f.Backends, "backends", []string{"vr", "raft"}, "backends to measure: vr, raft, vr/wal, register")
 	flags.StringSliceVar(&f.Scenarios, "scenario", []string{backends.Throughput}, "scenarios to run: throughput, failover, catchup")
 	flags.StringSliceVar(&f.Durabilities, "durability", []string{backends.Sync}, "durability modes: sync, memory")
 	flags.IntSliceVar(&f.Replicas, "replicas", []int{3}, "group sizes: 3, 5 or 7")
