@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/bulk"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -18,6 +19,9 @@ var (
 	// ErrClock means that the cluster issues timestamps below the backup's, and could not be moved past it.
 	ErrClock = errors.New("backup: the coordinator's clock is behind the backup")
 )
+
+// commitTimeout is how long a restore waits for a shard without a primary.
+const commitTimeout = time.Minute
 
 // RestoreOptions configure Restore.
 type RestoreOptions struct {
@@ -49,7 +53,7 @@ type restore struct {
 	clerk   *clerk.Clerk
 	store   Store
 	files   []File
-	loader  *loader
+	loader  *bulk.Writer
 	result  Restored
 }
 
@@ -66,11 +70,11 @@ func Restore(ctx context.Context, c *clerk.Clerk, store Store, at txn.Timestamp,
 	}
 	newest := chain[len(chain)-1]
 	r := &restore{
-		options: options, clerk: c, store: store, files: filesOf(chain), loader: newLoader(ctx, c),
+		options: options, clerk: c, store: store, files: filesOf(chain), loader: bulk.NewWriter(ctx, c, commitTimeout),
 		result: Restored{Timestamp: newest.Timestamp, Time: newest.Time},
 	}
 	err = r.run(ctx)
-	if err = cmp.Or(err, r.loader.end()); err != nil {
+	if err = cmp.Or(err, r.loader.Close()); err != nil {
 		return nil, err
 	}
 	if err := r.resetHistory(ctx); err != nil {
@@ -111,8 +115,8 @@ func (r *restore) progress(writing bool) func(files int) {
 
 // clear deletes what an interrupted restore has left, and frees its memory.
 func (r *restore) clear(ctx context.Context) error {
-	err := scan(ctx, r.clerk, clerk.Range{}, true, func(object clerk.Object) error { return r.loader.delete(object.OID) })
-	if err = cmp.Or(err, r.loader.settle()); err != nil {
+	err := scan(ctx, r.clerk, clerk.Range{}, true, func(object clerk.Object) error { return r.loader.Delete(object.OID) })
+	if err = cmp.Or(err, r.loader.Flush()); err != nil {
 		return err
 	}
 	return r.resetHistory(ctx)
@@ -142,9 +146,9 @@ func (r *restore) write(ctx context.Context, x *index) error {
 		if e.expired(now) {
 			return nil
 		}
-		return r.loader.add(object)
+		return r.loader.Put(string(object.GetOid()), object.GetValue(), txn.Timestamp(object.GetExpires()))
 	})
-	return cmp.Or(err, r.loader.settle())
+	return cmp.Or(err, r.loader.Flush())
 }
 
 // compare checks that the cluster has exactly the unexpired keys of the index in its range. It consumes the index.
@@ -156,7 +160,7 @@ func (r *restore) compare(ctx context.Context, x *index) error {
 		e, found := x.entries.Delete(object.OID)
 		switch {
 		case e.expired(object.Version): // it expired while it was in flight, so PutUntil gave it another millisecond
-			return r.loader.delete(object.OID)
+			return r.loader.Delete(object.OID)
 		case found && e.hash == x.hash(object.Value) && e.expires.Millis() == object.Expires.Millis():
 			r.result.Objects++
 		default:
@@ -164,7 +168,7 @@ func (r *restore) compare(ctx context.Context, x *index) error {
 		}
 		return nil
 	})
-	if err = cmp.Or(err, r.loader.settle()); err != nil {
+	if err = cmp.Or(err, r.loader.Flush()); err != nil {
 		return err
 	}
 	now, err := timestamp(ctx, r.clerk)

@@ -16,6 +16,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/bulk"
 	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -146,12 +147,12 @@ func TestRestoreOfExpiredKeys(t *testing.T) {
 func TestRestoreFindsDifferences(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		into, store := target(t, small()), newMemoryStore()
-		require.NoError(t, addBackup(t.Context(), store, 1, false, puts(make([]byte, loadBytes), 0, "a")))
+		require.NoError(t, addBackup(t.Context(), store, 1, false, puts(make([]byte, bulk.BatchBytes), 0, "a")))
 		for name, change := range map[string]func(*clerk.Txn) error{
 			"extra":   func(tx *clerk.Txn) error { return tx.Put("b", nil) },
 			"missing": func(tx *clerk.Txn) error { return tx.Delete("a") },
 			"value":   func(tx *clerk.Txn) error { return tx.Put("a", nil) },
-			"expiry":  func(tx *clerk.Txn) error { return tx.PutFor("a", make([]byte, loadBytes), time.Hour) },
+			"expiry":  func(tx *clerk.Txn) error { return tx.PutFor("a", make([]byte, bulk.BatchBytes), time.Hour) },
 		} {
 			_, err := Restore(within(t), into.clerk, store, 1, RestoreOptions{Progress: func(p RestoreProgress) {
 				if p.Writing {

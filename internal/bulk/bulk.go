@@ -1,0 +1,162 @@
+// Package bulk writes many keys to a cluster in batches, for restore and import.
+package bulk
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/txn"
+)
+
+const (
+	// A transaction has at most batchKeys keys, and is closed after the key that exceeds BatchBytes.
+	batchKeys = 2000
+	// BatchBytes is the size at which a batch is sent.
+	BatchBytes = 256 << 10
+	// writeOverhead is the approximate size of a write without its key and value.
+	writeOverhead = 64
+	// bufferedMax bounds the bytes of all batches that are not sent yet.
+	bufferedMax = 32 << 20
+)
+
+// Writer groups writes by shard, and keeps one single-shard transaction in flight for each. The writes of a key
+// therefore commit in order. A Writer must be used by one goroutine.
+type Writer struct {
+	ctx      context.Context // ends when a transaction has failed
+	fail     context.CancelCauseFunc
+	clerk    *clerk.Clerk
+	timeout  time.Duration
+	shards   map[uint32]*shardQueue
+	buffered int // bytes in all unsent batches
+	senders  sync.WaitGroup
+}
+
+// shardQueue holds the writes for one shard.
+type shardQueue struct {
+	batch    []txn.WriteEntry
+	bytes    int
+	queue    chan []txn.WriteEntry
+	inFlight sync.WaitGroup
+}
+
+// NewWriter returns a Writer that the caller must close. timeout limits each transaction; 0 means no limit.
+func NewWriter(ctx context.Context, c *clerk.Clerk, timeout time.Duration) *Writer {
+	w := &Writer{clerk: c, timeout: timeout, shards: map[uint32]*shardQueue{}}
+	w.ctx, w.fail = context.WithCancelCause(ctx)
+	return w
+}
+
+// Put queues a write, and retains the value. An expiry of 0 means none. The error may be that of an earlier write.
+func (w *Writer) Put(key string, value []byte, expires txn.Timestamp) error {
+	return w.add(txn.WriteEntry{OID: key, Kind: txn.Put, Value: value, Until: expires})
+}
+
+// Delete queues the deletion of a key.
+func (w *Writer) Delete(key string) error { return w.add(txn.WriteEntry{OID: key, Kind: txn.Delete}) }
+
+func (w *Writer) add(write txn.WriteEntry) error {
+	shard := w.clerk.ShardOf(write.OID)
+	to := w.shards[shard]
+	if to == nil {
+		to = &shardQueue{queue: make(chan []txn.WriteEntry, 1)}
+		w.shards[shard] = to
+		w.senders.Go(func() { w.send(to) })
+	}
+	size := len(write.OID) + len(write.Value) + writeOverhead
+	to.batch, to.bytes, w.buffered = append(to.batch, write), to.bytes+size, w.buffered+size
+	if len(to.batch) >= batchKeys || to.bytes >= BatchBytes {
+		return w.enqueue(to)
+	}
+	if w.buffered < bufferedMax {
+		return nil
+	}
+	return w.enqueueAll()
+}
+
+// enqueue hands a shard's current batch to its goroutine.
+func (w *Writer) enqueue(to *shardQueue) error {
+	if len(to.batch) == 0 {
+		return context.Cause(w.ctx)
+	}
+	to.inFlight.Add(1)
+	select {
+	case to.queue <- to.batch:
+	case <-w.ctx.Done():
+		to.inFlight.Done()
+		return context.Cause(w.ctx)
+	}
+	w.buffered -= to.bytes
+	to.batch, to.bytes = nil, 0
+	return nil
+}
+
+func (w *Writer) enqueueAll() error {
+	for _, to := range w.shards {
+		if err := w.enqueue(to); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Flush waits until all writes have committed, or returns the first error.
+func (w *Writer) Flush() error {
+	_ = w.enqueueAll() // it fails only with the cause that is returned below
+	for _, to := range w.shards {
+		to.inFlight.Wait()
+	}
+	return context.Cause(w.ctx)
+}
+
+// Close calls Flush and stops the goroutines.
+func (w *Writer) Close() error {
+	err := w.Flush()
+	for _, to := range w.shards {
+		close(to.queue)
+	}
+	w.senders.Wait()
+	w.fail(nil)
+	return err
+}
+
+// send commits the batches of a shard in order.
+func (w *Writer) send(to *shardQueue) {
+	for batch := range to.queue {
+		if w.ctx.Err() == nil {
+			if err := w.commit(batch); err != nil {
+				w.fail(err)
+			}
+		}
+		to.inFlight.Done()
+	}
+}
+
+func (w *Writer) commit(batch []txn.WriteEntry) error {
+	ctx := w.ctx
+	if w.timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, w.timeout)
+		defer cancel()
+	}
+	err := w.clerk.Update(ctx, func(tx *clerk.Txn) (err error) {
+		for _, write := range batch {
+			switch {
+			case write.Kind == txn.Delete:
+				err = errors.Join(err, tx.Delete(write.OID))
+			case write.Until != 0:
+				err = errors.Join(err, tx.PutUntil(write.OID, write.Value, write.Until))
+			default:
+				err = errors.Join(err, tx.Put(write.OID, write.Value))
+			}
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("writing %.100q and %d more: %w", batch[0].OID, len(batch)-1, err)
+	}
+	return nil
+}
