@@ -148,6 +148,15 @@ func testAddAndExpire(t *testing.T) {
 	require.Eventually(t, func() bool { return execute(t, "", "get", "short").code == cli.ExitNotFound }, time.Minute, time.Millisecond)
 	require.Equal(t, result{}, execute(t, "", "put", "long", "x", "--for", "1h"))
 	require.Equal(t, result{out: "x\n"}, execute(t, "", "get", "long"))
+	for _, command := range []string{"get", "scan"} {
+		var entries []struct {
+			Expires   txn.Timestamp `json:"expires,string"`
+			ExpiresAt time.Time     `json:"expires_at"`
+		}
+		require.NoError(t, json.Unmarshal([]byte(execute(t, "", command, "long", "-o", "json").out), &entries))
+		require.WithinDuration(t, time.Now().Add(time.Hour), entries[0].ExpiresAt, time.Minute)
+		require.EqualValues(t, entries[0].ExpiresAt.UnixMilli(), entries[0].Expires.Millis())
+	}
 	for _, ttl := range []string{"0s", "-1s"} {
 		got := execute(t, "", "put", "never", "x", "--for", ttl)
 		require.Equal(t, cli.ExitUsage, got.code, got.err)

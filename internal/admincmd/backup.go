@@ -89,7 +89,7 @@ func (a *app) backup(ctx context.Context, store backup.Store, options backup.Opt
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	if err := a.checkShardsServe(ctx, c); err != nil {
+	if err := a.CheckShardsServe(ctx, c, clerk.Range{}); err != nil {
 		return err
 	}
 	progress := a.Progress()
@@ -118,23 +118,6 @@ func (a *app) backup(ctx context.Context, store backup.Store, options backup.Opt
 		return a.WriteJSON(result)
 	}
 	_, err = fmt.Fprintf(a.Out, "saved the state as of %s, timestamp %d: %d keys, %s\n", formatTime(result.Time), result.Timestamp, result.Objects, cli.FormatBytes(result.Bytes))
-	return err
-}
-
-// checkShardsServe fails if the shards do not respond within --timeout. Once the backup has started, it waits for a
-// failed shard instead.
-func (a *app) checkShardsServe(ctx context.Context, c *clerk.Clerk) error {
-	bounded, cancel := a.WithTimeout(ctx)
-	defer cancel()
-	err := c.ViewAgo(bounded, time.Second, func(s *clerk.Snapshot) error { // a current snapshot would abort transactions in flight
-		for _, err := range s.Scan(bounded, clerk.Range{}, clerk.ScanOptions{KeysOnly: true, Limit: 1}) {
-			return err
-		}
-		return nil
-	})
-	if errors.Is(err, clerk.ErrSnapshotTooOld) { // a restore has just completed
-		return nil
-	}
 	return err
 }
 

@@ -66,6 +66,7 @@ type Progress struct {
 type backupRun struct {
 	options   Options
 	clerk     *clerk.Clerk
+	within    clerk.Range // the keys to read
 	copy      *order.Copy
 	out       *writer
 	due       time.Time // when the rate limit allows the next read
@@ -74,6 +75,7 @@ type backupRun struct {
 	advanced  bool          // since the last snapshot that was too old
 	fruitless int
 	lost      int // watches
+	snapshots int // that were read
 }
 
 // errWatch means that the shards no longer retain changes that the backup has not seen.
@@ -229,6 +231,7 @@ func (r *backupRun) round(ctx context.Context, s *clerk.Snapshot) (complete bool
 	if !r.copy.Begin(s.Timestamp()) {
 		return false, env.Sleep(ctx, env.Machine(), age/10)
 	}
+	r.snapshots++
 	for !r.copy.Seen() {
 		if r.full() {
 			err = r.readAgain(ctx, s)
@@ -254,7 +257,7 @@ func (r *backupRun) pages(ctx context.Context, s *clerk.Snapshot, end time.Time)
 	}
 	within, since := r.copy.Next()
 	p := covering(within.From)
-	for object, err := range s.Scan(ctx, within, clerk.ScanOptions{ChangedSince: since}) {
+	for object, err := range s.Scan(ctx, r.clip(within), clerk.ScanOptions{ChangedSince: since}) {
 		if err != nil {
 			return err
 		}
@@ -273,6 +276,11 @@ func (r *backupRun) pages(ctx context.Context, s *clerk.Snapshot, end time.Time)
 		p = covering(next)
 	}
 	return r.covered(ctx, p, within.To, end)
+}
+
+// clip restricts a range to the keys of the run. Its bounds are either open or lie within those of the run.
+func (r *backupRun) clip(keys clerk.Range) clerk.Range {
+	return clerk.Range{From: cmp.Or(keys.From, r.within.From), To: cmp.Or(keys.To, r.within.To)}
 }
 
 func covering(from string) *part {
@@ -303,7 +311,7 @@ func (r *backupRun) full() bool {
 // follow watches for changes up to the snapshot, or until the set of keys to read again is full.
 func (r *backupRun) follow(ctx context.Context) error {
 	after, within := r.copy.Watch()
-	for event, err := range r.clerk.Watch(ctx, after, clerk.WatchOptions{KeysOnly: true, Marks: true}, within) {
+	for event, err := range r.clerk.Watch(ctx, after, clerk.WatchOptions{KeysOnly: true, Marks: true}, r.clip(within)) {
 		if errors.Is(err, clerk.ErrSnapshotTooOld) {
 			return fmt.Errorf("%w: %w", errWatch, err)
 		}

@@ -98,6 +98,23 @@ func (a *App) WithClerk(ctx context.Context, use func(context.Context, *clerk.Cl
 	return use(ctx, c)
 }
 
+// CheckShardsServe fails if the shards of a range do not respond within --timeout. A backup or an export calls it
+// first, because once started it waits for a failed shard.
+func (a *App) CheckShardsServe(ctx context.Context, c *clerk.Clerk, within clerk.Range) error {
+	bounded, cancel := a.WithTimeout(ctx)
+	defer cancel()
+	err := c.ViewAgo(bounded, time.Second, func(s *clerk.Snapshot) error { // a current snapshot would abort transactions in flight
+		for _, err := range s.Scan(bounded, within, clerk.ScanOptions{KeysOnly: true, Limit: 1}) {
+			return err
+		}
+		return nil
+	})
+	if errors.Is(err, clerk.ErrSnapshotTooOld) { // a restore has just completed
+		return nil
+	}
+	return err
+}
+
 // ErrUnchanged means that a change of users was rejected.
 var ErrUnchanged = NewError(ExitRefused, "nothing was changed", "")
 

@@ -22,6 +22,7 @@ import (
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/chaos"
 	"github.com/viewline/viewline/internal/demo"
+	"github.com/viewline/viewline/internal/dump"
 	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/route"
@@ -263,7 +264,7 @@ func refusedErrors() []errorClass {
 // inputErrors are errors in the input.
 func inputErrors() []errorClass {
 	return []errorClass{
-		{[]error{clerk.ErrScan, clerk.ErrExpiry, clerk.ErrWatch, bucket.ErrAddress}, ExitUsage, ""},
+		{[]error{clerk.ErrScan, clerk.ErrExpiry, clerk.ErrWatch, bucket.ErrAddress, dump.ErrInput}, ExitUsage, ""},
 		{
 			[]error{clerk.ErrOptions},
 			ExitUsage,

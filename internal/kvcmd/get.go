@@ -13,6 +13,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/cli"
+	"github.com/viewline/viewline/txn"
 )
 
 func (a *app) getCommand() *cobra.Command {
@@ -30,7 +31,7 @@ never appends anything. Several keys are printed as a table.
 
 With -o json, each entry has the fields oid (the key), present and, if the key exists, value_base64.
 A value that is valid UTF-8 is also in value. A key that is not valid UTF-8 is in oid_base64 instead
-of oid.
+of oid. A key that expires has expires (a timestamp) and expires_at (RFC 3339), except with --latest.
 
 ` + keyFormatHelp,
 		Example: `  viewline get alice
@@ -58,19 +59,11 @@ of oid.
 				return cli.Usagef("--raw prints a single value: it cannot be used with several keys or with -o json")
 			}
 			return a.WithClerk(cmd.Context(), func(ctx context.Context, c *clerk.Clerk) error {
-				values, err := []clerk.Value(nil), error(nil)
-				if historical {
-					err = from.view(ctx, c, func(s *clerk.Snapshot) (err error) {
-						values, err = s.GetMulti(ctx, oids...)
-						return err
-					})
-				} else {
-					values, err = readKeys(ctx, c, oids, latest)
-				}
+				values, expiries, err := readKeys(ctx, c, oids, from, latest)
 				if err != nil {
 					return err
 				}
-				return errors.Join(a.writeValues(oids, values, raw), a.checkFound(oids, values))
+				return errors.Join(a.writeValues(oids, values, expiries, raw), a.checkFound(oids, values))
 			})
 		},
 	}
@@ -80,21 +73,36 @@ of oid.
 	return command
 }
 
-func readKeys(ctx context.Context, c *clerk.Clerk, oids []string, latest bool) ([]clerk.Value, error) {
-	if !latest {
-		return c.GetMulti(ctx, oids...)
+// readKeys returns the values of keys in the same order and, unless latest is set, their expiry.
+func readKeys(ctx context.Context, c *clerk.Clerk, oids []string, from *snapshotFlags, latest bool) ([]clerk.Value, map[string]txn.Timestamp, error) {
+	if latest {
+		value, err := c.GetLatest(ctx, oids[0])
+		if errors.Is(err, clerk.ErrNotFound) {
+			return []clerk.Value{{}}, nil, nil
+		}
+		return []clerk.Value{{Present: true, Bytes: value}}, nil, err
 	}
-	value, err := c.GetLatest(ctx, oids[0])
-	if errors.Is(err, clerk.ErrNotFound) {
-		return []clerk.Value{{}}, nil
+	values, expiries := make([]clerk.Value, len(oids)), map[string]txn.Timestamp{}
+	for {
+		err := from.view(ctx, c, func(s *clerk.Snapshot) error {
+			found, err := s.Objects(ctx, oids...)
+			for i, oid := range oids {
+				object, present := found[oid]
+				values[i], expiries[oid] = clerk.Value{Present: present, Bytes: object.Value}, object.Expires
+			}
+			return err
+		})
+		// Only a current snapshot can be replaced by a newer one.
+		if !errors.Is(err, clerk.ErrSnapshotTooOld) || from.changed("at") || from.changed("age") || ctx.Err() != nil {
+			return values, expiries, err
+		}
 	}
-	return []clerk.Value{{Present: true, Bytes: value}}, err
 }
 
 // writeValues prints a single value bare, so that scripts can use it directly, and several as a table.
-func (a *app) writeValues(oids []string, values []clerk.Value, raw bool) error {
+func (a *app) writeValues(oids []string, values []clerk.Value, expiries map[string]txn.Timestamp, raw bool) error {
 	if a.Output == "json" || len(oids) > 1 {
-		return a.writeEntries(oids, values)
+		return a.writeEntries(oids, values, expiries)
 	}
 	if !values[0].Present {
 		return nil

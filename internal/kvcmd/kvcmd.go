@@ -1,5 +1,5 @@
 // Package kvcmd implements the commands that read and write keys: get, scan, watch, put, add, delete, txn, outcome,
-// where, load and verify. Each has a file of its name; this file has what they share.
+// where, export, import, load and verify. Each has a file of its name; this file has what they share.
 package kvcmd
 
 import (
@@ -13,6 +13,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/dump"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -32,6 +33,8 @@ func Commands(shared *cli.App) []*cobra.Command {
 		a.txnCommand(),
 		a.outcomeCommand(),
 		a.whereCommand(),
+		a.exportCommand(),
+		a.importCommand(),
 		a.loadCommand(),
 		a.verifyCommand(),
 	}
@@ -44,6 +47,9 @@ type jsonEntry struct {
 	Present     bool    `json:"present"`
 	Value       *string `json:"value,omitempty"`
 	ValueBase64 *string `json:"value_base64,omitempty"`
+	// Expires and ExpiresAt are the expiry as a timestamp and as a time. Only get and scan set them.
+	Expires   txn.Timestamp `json:"expires,omitempty,string"`
+	ExpiresAt string        `json:"expires_at,omitempty"`
 }
 
 func (a *app) entry(oid string, value clerk.Value) jsonEntry {
@@ -60,11 +66,14 @@ func (a *app) entry(oid string, value clerk.Value) jsonEntry {
 	return o
 }
 
-func (a *app) writeEntries(oids []string, values []clerk.Value) error {
+// writeEntries prints keys and values. expiries has the keys that expire, and may be nil.
+func (a *app) writeEntries(oids []string, values []clerk.Value, expiries map[string]txn.Timestamp) error {
 	if a.Output == "json" {
 		objects := make([]jsonEntry, len(oids))
 		for i, value := range values {
 			objects[i] = a.entry(oids[i], value)
+			objects[i].Expires = expiries[oids[i]]
+			objects[i].ExpiresAt = dump.FormatExpiry(objects[i].Expires)
 		}
 		return a.WriteJSON(objects)
 	}

@@ -2,15 +2,18 @@ package kvcmd
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/cli"
+	"github.com/viewline/viewline/txn"
 )
 
 func (a *app) scanCommand() *cobra.Command {
 	var options clerk.ScanOptions
+	var count bool
 	var from *snapshotFlags
 	command := &cobra.Command{
 		Use: "scan PREFIX", GroupID: "use", Short: "List the keys with a prefix, and their values",
@@ -21,6 +24,7 @@ error.
 ` + snapshotHelp + `
 
 With -o json, the entries have the same fields as in viewline get; with --keys-only, only the key.
+With --count, the result is {"count": N}.
 
 ` + keyFormatHelp,
 		Example: `  viewline scan user/
@@ -38,13 +42,19 @@ With -o json, the entries have the same fields as in viewline get; with --keys-o
 				return err
 			}
 			return a.WithClerk(cmd.Context(), func(ctx context.Context, c *clerk.Clerk) error {
-				oids, values := []string{}, []clerk.Value{}
+				if count {
+					return a.writeCount(ctx, c, from, prefix, options.Limit)
+				}
+				oids, values, expiries := []string{}, []clerk.Value{}, map[string]txn.Timestamp{}
 				err := from.view(ctx, c, func(s *clerk.Snapshot) error {
 					for entry, err := range s.Scan(ctx, prefix, options) {
 						if err != nil {
 							return err
 						}
 						oids, values = append(oids, entry.OID), append(values, clerk.Value{Present: true, Bytes: entry.Value})
+						if entry.Expires != 0 {
+							expiries[entry.OID] = entry.Expires
+						}
 					}
 					return nil
 				})
@@ -54,7 +64,7 @@ With -o json, the entries have the same fields as in viewline get; with --keys-o
 				case options.KeysOnly:
 					return a.writeKeys(oids)
 				default:
-					return a.writeEntries(oids, values)
+					return a.writeEntries(oids, values, expiries)
 				}
 			})
 		},
@@ -63,7 +73,30 @@ With -o json, the entries have the same fields as in viewline get; with --keys-o
 	command.Flags().IntVar(&options.Limit, "limit", 0, "maximum number of keys to list (0: no limit) (VIEWLINE_LIMIT)")
 	command.Flags().BoolVar(&options.Reverse, "reverse", false, "list in descending key order")
 	command.Flags().BoolVar(&options.KeysOnly, "keys-only", false, "list keys without their values")
+	command.Flags().BoolVar(&count, "count", false, "print only the number of keys, up to --limit")
 	return command
+}
+
+// writeCount prints the number of keys in a range.
+func (a *app) writeCount(ctx context.Context, c *clerk.Clerk, from *snapshotFlags, within clerk.Range, limit int) error {
+	count := 0
+	err := from.view(ctx, c, func(s *clerk.Snapshot) error {
+		for _, err := range s.Scan(ctx, within, clerk.ScanOptions{KeysOnly: true, Limit: limit}) {
+			if err != nil {
+				return err
+			}
+			count++
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if a.Output == "json" {
+		return a.WriteJSON(map[string]int{"count": count})
+	}
+	_, err = fmt.Fprintln(a.Out, count)
+	return err
 }
 
 func (a *app) writeKeys(oids []string) error {

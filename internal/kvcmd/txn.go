@@ -55,7 +55,7 @@ get.`,
 				if err != nil || len(oids) == 0 && a.Output == "table" {
 					return err
 				}
-				return committedOutputError(a.writeEntries(oids, values))
+				return committedOutputError(a.writeEntries(oids, values, nil))
 			})
 		},
 	}

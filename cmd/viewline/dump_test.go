@@ -1,0 +1,152 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/txn"
+)
+
+func TestExportAndImportUsage(t *testing.T) {
+	requireUsageErrors(t, []usageCase{
+		{"export a.xlsx", `unknown format "xlsx"`},
+		{"export /does/not/exist.csv", "cannot create /does/not/exist.csv"},
+		{"export . --format csv", "is a directory"},
+		{"import /does/not/exist", "no such file"},
+		{"import . --dry-run", "is a directory"},
+		{"delete --prefix a b", "only one prefix"},
+		{"delete a --all", "--all requires --prefix"},
+	})
+}
+
+func TestExportAndImport(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t, cluster.Options{Coordinators: 1, Shards: testutil.Size(4, 32), Replicas: 1})
+		t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
+		testutil.Step(t, "round trip", testExportRoundTrip)
+		testutil.Step(t, "last record wins", testLastRecordWins)
+		testutil.Step(t, "invalid record", testImportInvalidRecord)
+		testutil.Step(t, "interrupted import", testInterruptedImport)
+		testutil.Step(t, "interrupted export", testInterruptedExport)
+		testutil.Step(t, "unavailable shard", func(t *testing.T) { testDumpUnavailable(t, c) })
+	})
+}
+
+// succeed runs a command that must succeed, and returns its output.
+func succeed(t *testing.T, input string, arguments ...string) string {
+	t.Helper()
+	got := execute(t, input, arguments...)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
+	return got.out
+}
+
+func testExportRoundTrip(t *testing.T) {
+	succeed(t, strings.Repeat("v", txn.ValueBytesMax), "put", "r/"+strings.Repeat("k", txn.OIDBytesMax-2), "-")
+	succeed(t, "\x00\r\n", "put", "r/\xff", "-", "--for", "1h")
+	succeed(t, "", "put", "r/formula", "=1+1")
+	succeed(t, "", "put", "outside", "")
+	want := succeed(t, "", "export", "-")
+	require.Equal(t, 4, strings.Count(want, "\n"))
+	require.Contains(t, want, `{"key":{"base64":"ci//"},"value":"\u0000\r\n","expires":"`)
+	for _, name := range []string{"keys.jsonl", "keys.csv"} {
+		file := filepath.Join(t.TempDir(), name)
+		require.Contains(t, succeed(t, "", "export", file, "--prefix", "r/"), "exported 3 keys")
+		require.Equal(t, "deleted 3 keys\n", succeed(t, "", "delete", "--prefix", "r/"))
+		require.Contains(t, succeed(t, "", "import", file, "--dry-run"), "checked 3 records")
+		require.Equal(t, "1\n", succeed(t, "", "scan", "", "--count"))
+		require.Contains(t, succeed(t, "", "import", file), "imported 3 records")
+		require.True(t, want == succeed(t, "", "export", "-"), "the exports are equal")
+	}
+	require.Equal(t, cli.ExitUsage, execute(t, "", "delete", "--prefix", "").code)
+	require.JSONEq(t, `{"deleted":4}`, succeed(t, "", "delete", "--prefix", "", "--all", "-o", "json"))
+}
+
+func testLastRecordWins(t *testing.T) {
+	var file strings.Builder
+	file.WriteString("key,value,expires\nd/gone,1,\n")
+	for i := range 5000 { // several batches for the shard of d/same, and exactly one for delete
+		fmt.Fprintf(&file, "d/same,%d,\nd/%d,,\n", i, i%999)
+	}
+	file.WriteString("d/gone,2,1999-01-01T00:00:00Z\n")
+	require.Contains(t, succeed(t, file.String(), "import", "-"), "1 had already expired")
+	require.Equal(t, "4999\n", succeed(t, "", "get", "d/same"))
+	require.JSONEq(t, `{"count":1000}`, succeed(t, "", "scan", "d/", "--count", "-o", "json"))
+	require.Equal(t, "7\n", succeed(t, "", "scan", "d/", "--count", "--limit", "7"))
+	succeed(t, "", "put", "d/z", "")
+	require.Equal(t, "deleted 1001 keys\n", succeed(t, "", "delete", "--prefix", "d/"))
+}
+
+func testImportInvalidRecord(t *testing.T) {
+	got := execute(t, "key,value\ne/1,1\ne/2,2\ne/3\ne/4,4\n", "import", "-")
+	require.Equal(t, cli.ExitUsage, got.code)
+	require.Contains(t, got.err, "standard input, line 4: ")
+	require.Contains(t, got.err, "the records before that line were imported (2), and no others")
+	require.Equal(t, "OID\ne/1\ne/2\n", succeed(t, "", "scan", "e/", "--keys-only"))
+}
+
+// interruptAfter runs a command, and interrupts it after a delay.
+func interruptAfter(t *testing.T, delay time.Duration, input io.Reader, arguments ...string) result {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	time.AfterFunc(delay, cancel)
+	var out, errs bytes.Buffer
+	code := run(ctx, arguments, cli.Streams{In: input, Out: &out, Err: &errs, Network: network})
+	require.Equal(t, cli.ExitInterrupted, code, errs.String())
+	return result{code, out.String(), errs.String()}
+}
+
+func testInterruptedImport(t *testing.T) {
+	input, writer := io.Pipe()
+	defer writer.Close()
+	go func() {
+		io.WriteString(writer, "key,value\ni/1,1\n")
+		time.Sleep(1500 * time.Millisecond)
+		io.WriteString(writer, "i/2,2\ni/3,trunc")
+	}()
+	require.Contains(t, interruptAfter(t, 2*time.Second, input, "import", "-").err, "the records up to line 3 were imported")
+	require.Equal(t, "2\n", succeed(t, "", "scan", "i/", "--count"))
+}
+
+func testInterruptedExport(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "old.csv")
+	require.NoError(t, os.WriteFile(file, []byte("old"), 0o600))
+	interruptAfter(t, 500*time.Millisecond, nil, "export", file)
+	entries, err := os.ReadDir(filepath.Dir(file))
+	require.NoError(t, err)
+	require.Len(t, entries, 1)
+	content, err := os.ReadFile(file)
+	require.NoError(t, err)
+	require.Equal(t, "old", string(content))
+	for _, format := range []string{"csv", "jsonl"} {
+		partial := interruptAfter(t, 500*time.Millisecond, nil, "export", "-", "--format", format).out
+		require.Equal(t, cli.ExitUsage, execute(t, partial, "import", "-", "--dry-run").code)
+	}
+}
+
+func testDumpUnavailable(t *testing.T, c *cluster.Cluster) {
+	shard := clustertest.Clerk(t, c).ShardOf("u")
+	heal := clustertest.Unreachable(t, c, shard)
+	got := execute(t, "key,value\nu,1\n", "import", "-", "--timeout", "1s")
+	require.Contains(t, []int{cli.ExitUnavailable, cli.ExitUnknown}, got.code, got.err)
+	require.Contains(t, got.err, "some records may have been imported")
+	require.Equal(t, cli.ExitUnavailable, execute(t, "", "export", "-", "--timeout", "1s").code)
+	require.Equal(t, cli.ExitUnavailable, execute(t, "", "delete", "--prefix", "u", "--timeout", "1s").code)
+	heal()
+	succeed(t, "key,value\nu,1\n", "import", "-")
+	require.Equal(t, "1\n", succeed(t, "", "get", "u"))
+}

@@ -1,0 +1,77 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/backup/order"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/txn"
+)
+
+// Export calls emit once for each key of a range as of one timestamp, which it returns. That state includes every write
+// that was acknowledged before the call. The objects have no Version.
+//
+// Export first copies the range to scratch as Run does, so neither the size of the range nor the speed of emit is
+// limited by the shards' history. Keys are in ascending order, except for those that had to be read again. The caller
+// removes the files in scratch.
+func Export(ctx context.Context, c *clerk.Clerk, within clerk.Range, scratch Store, options Options, emit func(clerk.Object) error) (txn.Timestamp, error) {
+	now, err := timestamp(ctx, c)
+	if err != nil {
+		return 0, err
+	}
+	r := &backupRun{options: options, clerk: c, within: within, copy: order.New(now), out: newWriter(scratch, now), hold: cmp.Or(options.hold, holdMax)}
+	at, err := r.run(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if err := r.out.flush(ctx); err != nil {
+		return 0, err
+	}
+	convert := func(object *pb.BackupObject) error {
+		return cmp.Or(context.Cause(ctx), emit(clerk.Object{OID: string(object.GetOid()), Value: object.GetValue(), Expires: txn.Timestamp(object.GetExpires())}))
+	}
+	if r.snapshots == 1 { // no record is superseded, so no index is needed
+		return at, eachObject(ctx, scratch, r.out.files, convert)
+	}
+	return at, eachLatestObject(ctx, scratch, r.out.files, at, convert)
+}
+
+// eachObject calls do for every object in the files.
+func eachObject(ctx context.Context, store Store, files []File, do func(*pb.BackupObject) error) error {
+	for _, file := range files {
+		err := each(ctx, store, file, func(p *pb.BackupPart) error {
+			for _, object := range p.GetObjects() {
+				if err := do(object); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// eachLatestObject calls do for the last record of every key that exists at a timestamp.
+func eachLatestObject(ctx context.Context, store Store, files []File, at txn.Timestamp, do func(*pb.BackupObject) error) error {
+	noProgress := func(int) {}
+	for from := ""; ; {
+		x, err := readIndex(ctx, store, files, from, indexBytesMax, noProgress)
+		if err != nil {
+			return err
+		}
+		err = x.values(ctx, store, files, noProgress, func(object *pb.BackupObject, e entry) error {
+			if e.expired(at) {
+				return nil
+			}
+			return do(object)
+		})
+		if from = x.within.To; err != nil || from == "" {
+			return err
+		}
+	}
+}

@@ -1,0 +1,144 @@
+package dump
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/viewline/viewline/txn"
+)
+
+// Bytes is a byte string in JSON: a string if it is valid UTF-8, and otherwise {"base64": "..."}.
+type Bytes []byte
+
+// base64Object is the JSON form of arbitrary bytes.
+type base64Object struct {
+	Base64 *[]byte `json:"base64"`
+}
+
+func formatBase64(data []byte) string {
+	return `{"base64":"` + base64.StdEncoding.EncodeToString(data) + `"}`
+}
+
+// MarshalJSON implements json.Marshaler.
+func (b Bytes) MarshalJSON() ([]byte, error) {
+	if !utf8.Valid(b) {
+		return []byte(formatBase64(b)), nil
+	}
+	var text bytes.Buffer
+	encoder := json.NewEncoder(&text)
+	encoder.SetEscapeHTML(false)
+	err := encoder.Encode(string(b))
+	return bytes.TrimSpace(text.Bytes()), err
+}
+
+// UnmarshalJSON implements json.Unmarshaler. The result is nil only for null. It rejects invalid Unicode, which package
+// json would replace with U+FFFD.
+func (b *Bytes) UnmarshalJSON(data []byte) error {
+	switch {
+	case string(data) == "null":
+		*b = nil
+	case bytes.HasPrefix(data, []byte("{")):
+		var object base64Object
+		if err := decodeStrict(string(data), &object); err != nil || object.Base64 == nil {
+			return fmt.Errorf(`%.50q is not {"base64": "..."} with valid base64; to store JSON, put it in a string`, data)
+		}
+		*b = *object.Base64
+	case len(data) < 2 || data[0] != '"':
+		return fmt.Errorf(`%.50q must be a string or {"base64": "..."}`, data)
+	case !utf8.Valid(data):
+		return errors.New(`a string is not valid UTF-8; use {"base64": "..."}`)
+	case bytes.IndexByte(data, '\\') < 0:
+		*b = append(Bytes{}, data[1:len(data)-1]...)
+	default:
+		var text string
+		if err := json.Unmarshal(data, &text); err != nil {
+			return err
+		}
+		if strings.Contains(text, "\ufffd") && surrogate.Match(escapeOrPair.ReplaceAll(data, nil)) {
+			return errors.New(`a string has an unpaired surrogate escape; use {"base64": "..."}`)
+		}
+		*b = Bytes(text)
+	}
+	return nil
+}
+
+var (
+	escapeOrPair = regexp.MustCompile(`(?i)\\[^u]|\\ud[89ab]..\\ud[c-f]..`)
+	surrogate    = regexp.MustCompile(`(?i)\\ud[89a-f]`)
+)
+
+// decodeStrict decodes exactly one JSON value without unknown fields.
+func decodeStrict(text string, into any) error {
+	decoder := json.NewDecoder(strings.NewReader(text))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(into); err != nil {
+		return err
+	}
+	if rest := strings.TrimSpace(text[decoder.InputOffset():]); rest != "" {
+		return fmt.Errorf("unexpected %.20q after the object", rest)
+	}
+	return nil
+}
+
+// jsonRecord is a line of a JSON Lines file.
+type jsonRecord struct {
+	Key     Bytes  `json:"key"`
+	Value   Bytes  `json:"value"`
+	Expires string `json:"expires,omitempty"`
+}
+
+func (r *Reader) nextJSON() (Record, error) {
+	line, err := r.nextLine()
+	if err != nil {
+		return Record{}, err
+	}
+	return decodeJSON(line)
+}
+
+func decodeJSON(line string) (Record, error) {
+	var record jsonRecord
+	err := decodeStrict(line, &record)
+	if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // its message names Go types
+		err = fmt.Errorf("unexpected %s", mismatch.Value)
+		if mismatch.Field != "" {
+			err = fmt.Errorf("%s must be a string", mismatch.Field)
+		}
+	}
+	if err == nil && (record.Key == nil || record.Value == nil) {
+		err = errors.New("key or value is missing or null")
+	}
+	if err != nil {
+		return Record{}, fmt.Errorf(`%w; each line must be like {"key": "k", "value": "v"}, optionally with "expires"`, err)
+	}
+	expires, err := parseExpiry(record.Expires)
+	return Record{Key: string(record.Key), Value: record.Value, Expires: expires}, err
+}
+
+type jsonWriter struct {
+	*bufio.Writer
+	encoder *json.Encoder
+}
+
+// NewJSONWriter returns a Writer of JSON Lines.
+func NewJSONWriter(output io.Writer) Writer {
+	w := &jsonWriter{Writer: bufio.NewWriterSize(output, 64<<10)}
+	w.encoder = json.NewEncoder(w.Writer)
+	w.encoder.SetEscapeHTML(false)
+	return w
+}
+
+func (w *jsonWriter) Write(record Record) error {
+	line := jsonRecord{Key: Bytes(record.Key), Value: record.Value}
+	if record.Expires != 0 { // a write cannot set the counter bits, so exports of the same data would differ in them
+		line.Expires = fmt.Sprint(uint64(txn.TimestampAt(record.Expires.Millis())))
+	}
+	return w.encoder.Encode(line)
+}

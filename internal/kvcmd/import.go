@@ -1,0 +1,181 @@
+package kvcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/viewline/viewline/internal/bulk"
+	"github.com/viewline/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/dump"
+)
+
+// An import waits for all its transactions at these intervals. That bounds its memory with any number of shards, and
+// establishes a line before which everything has committed.
+const (
+	importFlushInterval = time.Second
+	importFlushBytes    = 32 << 20
+)
+
+func (a *app) importCommand() *cobra.Command {
+	var dryRun bool
+	command := &cobra.Command{
+		Use: "import FILE|-", GroupID: "use", Short: "Write the keys in a JSON Lines or CSV file",
+		Long: `Write the keys in a JSON Lines or CSV file; the format is detected. Existing keys are overwritten,
+and the last record of a key wins. A record that has already expired deletes its key.
+
+  {"key": "alice", "value": "100"}                          key,value,expires
+  {"key": "logo", "value": {"base64": "iVBORw=="}}          alice,100,
+  {"key": "a", "value": "", "expires": "2031-12-31T23:59:00Z"}
+
+CSV needs a header, in which expires is optional. Commas, semicolons or tabs separate the cells.
+
+The import is not atomic: it commits in batches, and --timeout limits each one. It is safe to run
+again after an interruption. At an invalid record it stops with exit code 1, and has then imported
+exactly the records before it. --dry-run checks a file without a cluster.
+
+With -o json, the result has the fields records, expired, bytes, seconds and dry_run.`,
+		Example: `  viewline import users.csv --dry-run
+  viewline import users.csv
+  gzip -dc all.jsonl.gz | viewline import -`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, arguments []string) error {
+			name, input := arguments[0], a.In
+			if name == "-" {
+				name = "standard input"
+				a.PromptStdin("the records")
+			} else {
+				file, err := os.Open(name)
+				if err != nil {
+					return cli.Usage(err)
+				}
+				defer func() { _ = file.Close() }() // it is only read
+				input = file
+			}
+			return a.runImport(cmd.Context(), name, input, dryRun)
+		},
+	}
+	command.Flags().BoolVar(&dryRun, "dry-run", false, "check the file, and write nothing")
+	return command
+}
+
+// importReport is the JSON output of an import.
+type importReport struct {
+	Records int64   `json:"records"`
+	Expired int64   `json:"expired"` // by the local clock
+	Bytes   int64   `json:"bytes"`   // of keys and values
+	Seconds float64 `json:"seconds"`
+	DryRun  bool    `json:"dry_run"`
+}
+
+// importJob is an import in progress.
+type importJob struct {
+	importReport
+	writer    *bulk.Writer // nil in a dry run
+	progress  cli.Progress
+	committed int // the records up to this line have committed
+}
+
+func (a *app) runImport(ctx context.Context, name string, input io.Reader, dryRun bool) (err error) {
+	job := &importJob{importReport: importReport{DryRun: dryRun}, progress: a.Progress()}
+	if !dryRun {
+		c, dialErr := a.Dial(ctx)
+		if dialErr != nil {
+			return cli.Interrupted(ctx, dialErr, "nothing was imported")
+		}
+		defer func() { err = errors.Join(err, c.Close()) }()
+		job.writer = bulk.NewWriter(ctx, c, a.Timeout)
+	}
+	began := time.Now()
+	reading, stop := context.WithCancel(ctx)
+	defer stop()
+	err = job.copy(dump.NewReader(name, cancelableReader(reading, input)), began)
+	if job.writer != nil {
+		if failed := job.writer.Close(); failed != nil {
+			err = fmt.Errorf("%s: %w", name, failed)
+		}
+	}
+	job.progress.Clear()
+	if err != nil {
+		hint := job.outcome(err)
+		return cli.Interrupted(ctx, cli.WithHint(err, hint), hint)
+	}
+	job.Seconds = time.Since(began).Seconds()
+	return a.writeImported(job.importReport)
+}
+
+// copy reads all records and queues their writes.
+func (j *importJob) copy(reader *dump.Reader, began time.Time) error {
+	flushedAt, flushedBytes := began, int64(0)
+	for {
+		record, err := reader.Read()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err == nil && j.writer != nil {
+			err = j.writer.Put(record.Key, record.Value, record.Expires)
+		}
+		if err != nil {
+			return err
+		}
+		j.Records, j.Bytes = j.Records+1, j.Bytes+int64(len(record.Key)+len(record.Value))
+		if record.Expires != 0 && int64(record.Expires.Millis()) <= time.Now().UnixMilli() {
+			j.Expired++
+		}
+		if j.Bytes-flushedBytes < importFlushBytes && time.Since(flushedAt) < importFlushInterval {
+			continue
+		}
+		if j.writer != nil {
+			if err := j.writer.Flush(); err != nil {
+				return err
+			}
+		}
+		j.committed, flushedAt, flushedBytes = reader.Line(), time.Now(), j.Bytes
+		j.progress.Show("%d records, %s; at line %d", j.Records, cli.FormatBytes(j.Bytes), j.committed)
+	}
+}
+
+// outcome says what a failed import has written, and what to do next.
+func (j *importJob) outcome(err error) string {
+	switch invalid := errors.Is(err, dump.ErrInput); {
+	case j.DryRun, invalid && j.Records == 0:
+		return "nothing was imported"
+	case invalid:
+		return fmt.Sprintf("the records before that line were imported (%d), and no others; correct the file and run the command again", j.Records)
+	case j.committed == 0:
+		return "some records may have been imported; it is safe to run the command again"
+	default:
+		return fmt.Sprintf("the records up to line %d were imported, and some later ones may have been; it is safe to run the command again", j.committed)
+	}
+}
+
+func (a *app) writeImported(report importReport) error {
+	if a.Output == "json" {
+		return a.WriteJSON(report)
+	}
+	verb, expired := "imported", ""
+	if report.DryRun {
+		verb = "checked"
+	}
+	if report.Expired > 0 {
+		expired = fmt.Sprintf("; %d had already expired", report.Expired)
+	}
+	_, err := fmt.Fprintf(a.Out, "%s %d records, %s, in %.1f s%s\n", verb, report.Records, cli.FormatBytes(report.Bytes), report.Seconds, expired)
+	return err
+}
+
+// cancelableReader returns a reader whose Read returns when ctx ends, even if input blocks. See awaitInput.
+func cancelableReader(ctx context.Context, input io.Reader) io.Reader {
+	reader, writer := io.Pipe()
+	context.AfterFunc(ctx, func() { writer.CloseWithError(context.Cause(ctx)) })
+	go func() {
+		_, err := io.Copy(writer, input)
+		writer.CloseWithError(err)
+	}()
+	return reader
+}
