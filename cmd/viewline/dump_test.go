@@ -91,9 +91,10 @@ func testLastRecordWins(t *testing.T) {
 }
 
 func testImportInvalidRecord(t *testing.T) {
-	got := execute(t, "key,value\ne/1,1\ne/2,2\ne/3\ne/4,4\n", "import", "-")
+	got := execute(t, "key,value,Notes\ne/1,1,x\ne/2,2\ne/3\ne/4,4\n", "import", "-")
 	require.Equal(t, cli.ExitUsage, got.code)
 	require.Contains(t, got.err, "standard input, line 4: ")
+	require.Contains(t, got.err, `ignored the columns ["notes"]`)
 	require.Contains(t, got.err, "the records before that line were imported (2), and no others")
 	require.Equal(t, "OID\ne/1\ne/2\n", succeed(t, "", "scan", "e/", "--keys-only"))
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -16,19 +15,29 @@ import (
 // separators are the field separators that spreadsheets use.
 const separators = ",;\t"
 
-// A formula can begin a cell. It can also follow a semicolon, tab or line break, because a spreadsheet that expects
-// another separator splits the text there. An apostrophe makes it text. Existing apostrophes are part of the pattern, so
-// that removing one restores the original.
-const (
-	cellStart    = `(^|[;\t\n])`
-	formulaSigns = "=+@＝＋－＠-"
-	formulaStart = `(['"\p{Z}]*[` + formulaSigns + `])`
-)
+// formulaSigns are the characters with which a spreadsheet formula can begin.
+const formulaSigns = "=+-@＝＋－＠"
 
-var (
-	formula        = regexp.MustCompile(cellStart + formulaStart)
-	escapedFormula = regexp.MustCompile(cellStart + `'` + formulaStart)
-)
+// mapFormulas applies change to each part of a cell that a spreadsheet could take for a formula. A part also begins after
+// a semicolon, tab or line break, because a spreadsheet that expects another separator splits the text there. Leading
+// apostrophes are skipped, so that adding one and removing one are inverse.
+func mapFormulas(cell string, change func(part string) string) string {
+	var result strings.Builder
+	for cell != "" {
+		end := len(cell)
+		if i := strings.IndexAny(cell, ";\t\n"); i >= 0 {
+			end = i + 1
+		}
+		part := cell[:end]
+		first, _ := utf8.DecodeRuneInString(strings.TrimLeftFunc(part, func(r rune) bool { return r == '\'' || r == '"' || unicode.IsSpace(r) }))
+		if strings.ContainsRune(formulaSigns, first) {
+			part = change(part)
+		}
+		result.WriteString(part)
+		cell = cell[end:]
+	}
+	return result.String()
+}
 
 func isBase64Cell(cell string) bool {
 	return strings.HasPrefix(cell, `{"base64":"`) && strings.HasSuffix(cell, `"}`) && strings.Count(cell, `"`) == 4
@@ -37,14 +46,10 @@ func isBase64Cell(cell string) bool {
 // encodeCell returns the cell for a key or value. It uses base64 for whatever a reader would drop or normalize.
 func encodeCell(text string) string {
 	unsafe := func(r rune) bool { return unicode.IsControl(r) && r != '\t' && r != '\n' || r == '\ufeff' }
-	switch {
-	case !utf8.ValidString(text), strings.ContainsFunc(text, unsafe), text != "" && isBlank(text), isBase64Cell(text):
+	if !utf8.ValidString(text) || strings.ContainsFunc(text, unsafe) || text != "" && isBlank(text) || isBase64Cell(text) {
 		return formatBase64([]byte(text))
-	case strings.ContainsAny(text, formulaSigns):
-		return formula.ReplaceAllString(text, "$1'$2")
-	default:
-		return text
 	}
+	return mapFormulas(text, func(part string) string { return "'" + part })
 }
 
 // decodeCell is the inverse of encodeCell.
@@ -54,7 +59,7 @@ func decodeCell(cell string) (data Bytes, err error) {
 		err = data.UnmarshalJSON([]byte(cell))
 		return data, err
 	case strings.Contains(cell, "'"):
-		return Bytes(escapedFormula.ReplaceAllString(cell, "$1$2")), nil
+		return Bytes(mapFormulas(cell, func(part string) string { return strings.TrimPrefix(part, "'") })), nil
 	default:
 		return Bytes(cell), nil
 	}
@@ -84,8 +89,11 @@ func (r *Reader) beginCSV(header string) error {
 			continue
 		}
 		for i, name := range columns {
-			if name != "" && (slices.Index(columns, name) != i || !slices.Contains([]string{"key", "value", "expires"}, name)) {
-				return fmt.Errorf("the column %.50q is unknown or repeated; the columns are key, value and, optionally, expires", name)
+			switch known := name == "key" || name == "value" || name == "expires"; {
+			case known && slices.Index(columns, name) != i:
+				return fmt.Errorf("the column %q is repeated", name)
+			case !known && name != "":
+				r.ignored = append(r.ignored, name)
 			}
 		}
 		d := &csvDecoder{reader: r, columns: columns}
@@ -155,7 +163,7 @@ func (d *csvDecoder) decodeRow(row []string) (record Record, err error) {
 			record.Key = string(key)
 		case d.columns[i] == "value":
 			record.Value, err = decodeCell(cell)
-		default:
+		case d.columns[i] == "expires":
 			record.Expires, err = parseExpiry(cell)
 		}
 		if err != nil {

@@ -44,10 +44,11 @@ var errTooLong = fmt.Errorf("the record is longer than %d MiB; a value has at mo
 
 // Reader reads records. It detects the format and the text encoding, and skips empty lines.
 type Reader struct {
-	name   string
-	lines  *lineReader
-	decode func() (Record, error) // nil until the format is known
-	line   int
+	name    string
+	lines   *lineReader
+	decode  func() (Record, error) // nil until the format is known
+	line    int
+	ignored []string
 }
 
 // NewReader returns a Reader whose errors contain the name of the file.
@@ -59,6 +60,9 @@ func NewReader(name string, input io.Reader) *Reader {
 
 // Line returns the line on which the last record or error begins.
 func (r *Reader) Line() int { return r.line }
+
+// IgnoredColumns returns the CSV columns other than key, value and expires, once Read has been called.
+func (r *Reader) IgnoredColumns() []string { return r.ignored }
 
 // Read returns the next record, which is within the limits of the store, or io.EOF. It must not be called after an error.
 func (r *Reader) Read() (record Record, err error) {

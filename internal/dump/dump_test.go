@@ -140,8 +140,7 @@ func TestErrorsNameTheLineAndTheCause(t *testing.T) {
 		{table + "b,1,9999-12-31T00:00:00Z\n", "line 5: .*expires is"},
 		{table + "caf\xe9,1\n", "line 5: .*save it as UTF-8"},
 		{"\na,1\n", "line 2: .*header with the columns key and value"},
-		{"key,value,expiry\n", `line 1: .*"expiry" is unknown`},
-		{"key,value,key\n", `line 1: .*"key" is unknown or repeated`},
+		{"key,value,key\n", `line 1: .*"key" is repeated`},
 		{"[\n", "line 1: .*not an array"},
 	} {
 		records, err := readAll(strings.NewReader(c.file))

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"strings"
 	"unicode/utf8"
 
@@ -62,7 +61,7 @@ func (b *Bytes) UnmarshalJSON(data []byte) error {
 		if err := json.Unmarshal(data, &text); err != nil {
 			return err
 		}
-		if strings.Contains(text, "\ufffd") && surrogate.Match(escapeOrPair.ReplaceAll(data, nil)) {
+		if hasUnpairedSurrogate(string(data), text) {
 			return errors.New(`a string has an unpaired surrogate escape; use {"base64": "..."}`)
 		}
 		*b = Bytes(text)
@@ -70,10 +69,15 @@ func (b *Bytes) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-var (
-	escapeOrPair = regexp.MustCompile(`(?i)\\[^u]|\\ud[89ab]..\\ud[c-f]..`)
-	surrogate    = regexp.MustCompile(`(?i)\\ud[89a-f]`)
-)
+// hasUnpairedSurrogate reports whether decoding a JSON string has produced a U+FFFD that the string does not contain.
+func hasUnpairedSurrogate(encoded, decoded string) bool {
+	found := strings.Count(decoded, "\ufffd")
+	if found == 0 {
+		return false
+	}
+	encoded = strings.ToLower(strings.ReplaceAll(encoded, `\\`, ""))
+	return found > strings.Count(encoded, "\ufffd")+strings.Count(encoded, `\ufffd`)
+}
 
 // decodeStrict decodes exactly one JSON value without unknown fields.
 func decodeStrict(text string, into any) error {

@@ -58,7 +58,7 @@ With -o json, the result has the fields keys, bytes and timestamp. With -, only 
 				defer cancel()
 				ctx = limited
 			}
-			return cli.Interrupted(cmd.Context(), job.run(ctx, arguments[0]), "the export is incomplete; no file was created or replaced")
+			return cli.Interrupted(cmd.Context(), job.run(ctx, arguments[0]), "the export is incomplete; run the command again")
 		},
 	}
 	command.Flags().StringVar(&prefix, "prefix", "", "export only the keys with this prefix")

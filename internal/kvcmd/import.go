@@ -29,11 +29,11 @@ func (a *app) importCommand() *cobra.Command {
 		Long: `Write the keys in a JSON Lines or CSV file; the format is detected. Existing keys are overwritten,
 and the last record of a key wins. A record that has already expired deletes its key.
 
-  {"key": "alice", "value": "100"}                          key,value,expires
-  {"key": "logo", "value": {"base64": "iVBORw=="}}          alice,100,
-  {"key": "a", "value": "", "expires": "2031-12-31T23:59:00Z"}
+  {"key": "alice", "value": "100"}
+  {"key": "logo", "value": {"base64": "iVBORw=="}, "expires": "2031-12-31T23:59:00Z"}
 
-CSV needs a header, in which expires is optional. Commas, semicolons or tabs separate the cells.
+CSV needs a header with the columns key, value and, optionally, expires. Commas, semicolons or tabs
+separate the cells.
 
 The import is not atomic: it commits in batches, and --timeout limits each one. It is safe to run
 again after an interruption. At an invalid record it stops with exit code 1, and has then imported
@@ -94,13 +94,17 @@ func (a *app) runImport(ctx context.Context, name string, input io.Reader, dryRu
 	began := time.Now()
 	reading, stop := context.WithCancel(ctx)
 	defer stop()
-	err = job.copy(dump.NewReader(name, cancelableReader(reading, input)), began)
+	reader := dump.NewReader(name, cancelableReader(reading, input))
+	err = job.copy(reader, began)
 	if job.writer != nil {
 		if failed := job.writer.Close(); failed != nil {
 			err = fmt.Errorf("%s: %w", name, failed)
 		}
 	}
 	job.progress.Clear()
+	if ignored := reader.IgnoredColumns(); len(ignored) > 0 {
+		fmt.Fprintf(a.Err, "warning: %s: ignored the columns %.50q; only key, value and expires are imported\n", name, ignored)
+	}
 	if err != nil {
 		hint := job.outcome(err)
 		return cli.Interrupted(ctx, cli.WithHint(err, hint), hint)
