@@ -15,7 +15,7 @@ import (
 
 	"github.com/viewline/viewline/internal/access/grants"
 	"github.com/viewline/viewline/internal/certs"
-	"github.com/viewline/viewline/internal/testkit/tree"
+	"github.com/viewline/viewline/internal/testkit/listing"
 )
 
 func TestFlagsOverrideTheEnvironment(t *testing.T) {
@@ -66,7 +66,7 @@ func TestFormatting(t *testing.T) {
 		require.Equal(t, want, FormatBytes(bytes))
 	}
 	var bar bytes.Buffer
-	Progress{&bar}.ShowTree(tree.Report{Directories: 3, Files: 12}, 20)
+	Progress{&bar}.ShowTree(listing.Report{Directories: 3, Files: 12}, 20)
 	require.Equal(t, "\r\x1b[K[======================        ]  75 %  3 directories, 12 files", bar.String())
 }
 

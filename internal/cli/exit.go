@@ -33,9 +33,9 @@ import (
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/testkit/bank"
+	"github.com/viewline/viewline/internal/testkit/listing"
 	"github.com/viewline/viewline/internal/testkit/mixed"
 	"github.com/viewline/viewline/internal/testkit/registers"
-	"github.com/viewline/viewline/internal/testkit/tree"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -137,12 +137,12 @@ func resultErrors() []errorClass {
 			[]error{
 				chaos.ErrStale, chaos.ErrDiverged, chaos.ErrVoid, chaos.ErrStuck, chaos.ErrSlowdown, registers.ErrNotLinearizable, registers.ErrUndecided, mixed.ErrViolation,
 				backup.ErrDamaged, backup.ErrDiffers,
-				tree.ErrDiffers, tree.ErrFormat, bank.ErrAudit, backends.ErrPolicy, backends.ErrVoid, backends.ErrDiffers,
+				listing.ErrDiffers, listing.ErrFormat, bank.ErrAudit, backends.ErrPolicy, backends.ErrVoid, backends.ErrDiffers,
 			},
 			ExitVerification, "",
 		},
-		{[]error{tree.ErrNoTree}, ExitNotFound, "load it first: viewline load DIR"},
-		{[]error{clerk.ErrNotFound, tree.ErrNoEntry}, ExitNotFound, ""},
+		{[]error{listing.ErrNoTree}, ExitNotFound, "load it first: viewline load DIR"},
+		{[]error{clerk.ErrNotFound, listing.ErrNoEntry}, ExitNotFound, ""},
 		{[]error{clerk.ErrUnauthenticated}, ExitRefused, "pass a valid --identity or --token; a new token takes effect within 10 seconds"},
 		{[]error{clerk.ErrDenied, operator.ErrDenied}, ExitRefused, "ask a cluster administrator for access; a new grant takes effect within 10 seconds"},
 		{[]error{backup.ErrNone}, ExitNotFound, "check the location, or create a full backup: viewline backup LOCATION"},
@@ -288,12 +288,12 @@ func inputErrors() []errorClass {
 			"nothing was run; see: viewline txn --help",
 		},
 		{
-			[]error{tree.ErrSource},
+			[]error{listing.ErrSource},
 			ExitUsage,
 			"fix the cause and retry; entries that are already stored are kept",
 		},
 		{
-			[]error{tree.ErrName},
+			[]error{listing.ErrName},
 			ExitUsage,
 			"choose another name with --name NAME",
 		},

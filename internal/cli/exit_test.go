@@ -24,7 +24,7 @@ import (
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/testkit/bank"
-	"github.com/viewline/viewline/internal/testkit/tree"
+	"github.com/viewline/viewline/internal/testkit/listing"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -62,8 +62,8 @@ func TestClassify(t *testing.T) {
 		{&clerk.UnknownError{Attempt: attempt, Cause: context.DeadlineExceeded}, ExitUnknown, "viewline outcome " + attempt.String()},
 		{&clerk.UnknownError{Attempt: attempt, Cause: clerk.ErrOutcomeForgotten}, ExitUnknown, "read the keys that it would have written"},
 		{clerk.ErrNotFound, ExitNotFound, ""},
-		{tree.ErrNoTree, ExitNotFound, "viewline load"},
-		{tree.ErrDiffers, ExitVerification, ""},
+		{listing.ErrNoTree, ExitNotFound, "viewline load"},
+		{listing.ErrDiffers, ExitVerification, ""},
 		{bank.ErrAudit, ExitVerification, ""},
 		{chaos.ErrStale, ExitVerification, ""},
 		{bench.ErrNotSerializable, ExitVerification, ""},
@@ -83,8 +83,8 @@ func TestClassify(t *testing.T) {
 		{&net.OpError{Err: os.NewSyscallError("bind", syscall.EACCES)}, ExitServer, ""},
 		{script.ErrSyntax, ExitUsage, "txn --help"},
 		{txn.ErrMalformedID, ExitUsage, "copy the ID"},
-		{tree.ErrSource, ExitUsage, "retry"},
-		{tree.ErrName, ExitUsage, "--name"},
+		{listing.ErrSource, ExitUsage, "retry"},
+		{listing.ErrName, ExitUsage, "--name"},
 		{rpc.ErrOptions, ExitUsage, ""},
 		{operator.ErrChangeUnknown, ExitUnknown, "viewline member list"},
 		{fmt.Errorf("%w: %w", operator.ErrChangeUnknown, operator.ErrConcurrentChange), ExitUnknown, "viewline member list"},

@@ -12,7 +12,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/jedib0t/go-pretty/v6/text"
 
-	"github.com/viewline/viewline/internal/testkit/tree"
+	"github.com/viewline/viewline/internal/testkit/listing"
 )
 
 // WriteJSON prints a value as indented JSON.
@@ -84,7 +84,7 @@ func (a *App) PromptStdin(what string) {
 const barWidth = 30
 
 // ShowTree shows a progress bar for loading or verifying a directory tree with total entries.
-func (p Progress) ShowTree(done tree.Report, total int) {
+func (p Progress) ShowTree(done listing.Report, total int) {
 	// The directory may have grown since it was counted.
 	share := min(1, float64(done.Entries())/float64(max(1, total)))
 	full := int(share * barWidth)

@@ -15,7 +15,7 @@ import (
 	"github.com/viewline/viewline/cluster/process"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/testkit/bank"
-	"github.com/viewline/viewline/internal/testkit/tree"
+	"github.com/viewline/viewline/internal/testkit/listing"
 	"github.com/viewline/viewline/internal/testkit/workload"
 	"github.com/viewline/viewline/txn"
 )
@@ -49,9 +49,9 @@ type demo struct {
 	result    Result
 	cluster   *process.Cluster
 	clerks    []*clerk.Clerk
-	tree      *tree.Tree
-	source    *tree.Source
-	mover     *tree.Mover
+	tree      *listing.Tree
+	source    *listing.Source
+	mover     *listing.Mover
 	ledger    *bank.Ledger
 	commits   atomic.Uint64
 	conflicts atomic.Uint64
@@ -59,7 +59,7 @@ type demo struct {
 
 // Run runs the demo in a temporary directory. At the end it removes the directory and all processes. If something
 // failed, and not because ctx ended, the directory is kept and the error names it. If a check failed, the error is
-// tree.ErrDiffers or bank.ErrAudit.
+// listing.ErrDiffers or bank.ErrAudit.
 func Run(ctx context.Context, options Options) (Result, error) {
 	if err := options.Validate(); err != nil {
 		return Result{}, err
@@ -139,10 +139,10 @@ func (d *demo) start(ctx context.Context, directory string) error {
 }
 
 func (d *demo) load(ctx context.Context) (err error) {
-	if d.source, err = tree.Open(d.options.Tree); err != nil {
+	if d.source, err = listing.Open(d.options.Tree); err != nil {
 		return err
 	}
-	if d.tree, err = tree.New(d.clerks[0], treeName); err != nil {
+	if d.tree, err = listing.New(d.clerks[0], treeName); err != nil {
 		return err
 	}
 	moves, err := d.source.PlanMoves(movesMax, d.options.Seed)
@@ -153,13 +153,13 @@ func (d *demo) load(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	progress := func(done tree.Report) {
+	progress := func(done listing.Report) {
 		if d.options.Progress != nil {
 			d.options.Progress(done, total)
 		}
 	}
 	began := time.Now()
-	if d.result.Load, err = d.tree.Load(ctx, d.source, tree.LoadOptions{Progress: progress}); err != nil {
+	if d.result.Load, err = d.tree.Load(ctx, d.source, listing.LoadOptions{Progress: progress}); err != nil {
 		return err
 	}
 	d.result.Loaded = time.Since(began)
@@ -167,7 +167,7 @@ func (d *demo) load(ctx context.Context) (err error) {
 	d.say("Stored %s: %d directories and %d files with their SHA-256, one transaction per directory: %d transactions in %s (%.0f/s).",
 		d.options.Tree, load.Directories, load.Files, load.Transactions, seconds(d.result.Loaded),
 		float64(load.Transactions)/d.result.Loaded.Seconds())
-	d.mover, d.ledger = tree.NewMover(d.tree, d.source, moves), bank.NewLedger(accounts)
+	d.mover, d.ledger = listing.NewMover(d.tree, d.source, moves), bank.NewLedger(accounts)
 	if err := d.mover.Setup(ctx, d.clerks[0]); err != nil {
 		return fmt.Errorf("demo: after the load: %w", err)
 	}
@@ -181,12 +181,12 @@ func (d *demo) check(ctx context.Context) error {
 	report := d.mover.Report()
 	d.say("Verified the tree with all moves applied: %d directories, %d files and %d links match.",
 		report.Directories, report.Files, report.Links)
-	again, err := d.tree.Load(ctx, d.source, tree.LoadOptions{})
+	again, err := d.tree.Load(ctx, d.source, listing.LoadOptions{})
 	if err != nil {
 		return err
 	}
 	if again.Transactions != 0 {
-		return fmt.Errorf("%w: storing the unchanged tree again took %d write transactions", tree.ErrDiffers, again.Transactions)
+		return fmt.Errorf("%w: storing the unchanged tree again took %d write transactions", listing.ErrDiffers, again.Transactions)
 	}
 	d.say("Reverted the moves: the stored tree matches the directory, and loading it again wrote nothing.")
 	return nil

@@ -8,7 +8,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/testkit/bank"
-	"github.com/viewline/viewline/internal/testkit/tree"
+	"github.com/viewline/viewline/internal/testkit/listing"
 )
 
 // Options configure a demo.
@@ -25,7 +25,7 @@ type Options struct {
 	Say func(line string)
 	// Progress is called while the tree is stored, with the counts so far and the total number of entries; may be
 	// nil.
-	Progress func(done tree.Report, total int)
+	Progress func(done listing.Report, total int)
 	// Seed determines which directories and how much money are moved.
 	Seed uint64
 	// Ready is called after all checks have succeeded, while the cluster is still running, with the coordinator's
@@ -56,9 +56,9 @@ type Kill struct {
 
 // Result is the result of a demo.
 type Result struct {
-	Start  time.Duration `json:"start_ns"`
-	Load   tree.Report   `json:"load"`
-	Loaded time.Duration `json:"load_ns"`
+	Start  time.Duration  `json:"start_ns"`
+	Load   listing.Report `json:"load"`
+	Loaded time.Duration  `json:"load_ns"`
 	// WorkloadTime is how long the moves and transfers ran.
 	WorkloadTime time.Duration `json:"disturbed_ns"`
 	Moves        int           `json:"moves"`

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/testkit/tree"
+	"github.com/viewline/viewline/internal/testkit/listing"
 )
 
 // hintResumeLoad is the hint after an interrupted load or verify.
@@ -39,7 +39,7 @@ installation.`,
 				if err := a.warnIfReplacing(ctx, job); err != nil {
 					return err
 				}
-				report, err := job.stored.Load(ctx, job.source, tree.LoadOptions{Progress: job.progress, Origin: job.directory})
+				report, err := job.stored.Load(ctx, job.source, listing.LoadOptions{Progress: job.progress, Origin: job.directory})
 				job.line.Clear()
 				if err != nil {
 					return err
@@ -66,8 +66,8 @@ func (a *app) warnIfReplacing(ctx context.Context, job *treeJob) error {
 type treeJob struct {
 	directory, name string
 	explicitName    bool // --name was set
-	stored          *tree.Tree
-	source          *tree.Source
+	stored          *listing.Tree
+	source          *listing.Source
 	total           int // number of entries in the directory
 	line            cli.Progress
 	began           time.Time
@@ -87,11 +87,11 @@ func (a *app) withTree(cmd *cobra.Command, arguments []string, name string, use 
 	if job.directory, err = cli.TreeDirectory(ctx, arguments); err != nil {
 		return err
 	}
-	if job.source, err = tree.Open(job.directory); err != nil {
+	if job.source, err = listing.Open(job.directory); err != nil {
 		return err
 	}
 	job.name = cmp.Or(name, filepath.Base(job.directory))
-	if job.stored, err = tree.New(nil, job.name); err != nil {
+	if job.stored, err = listing.New(nil, job.name); err != nil {
 		return err
 	}
 	c, err := a.Dial(ctx)
@@ -107,17 +107,17 @@ func (a *app) withTree(cmd *cobra.Command, arguments []string, name string, use 
 	return use(ctx, job)
 }
 
-func (j *treeJob) progress(done tree.Report) { j.line.ShowTree(done, j.total) }
+func (j *treeJob) progress(done listing.Report) { j.line.ShowTree(done, j.total) }
 
 // treeReport is the JSON output of a load or a verification.
 type treeReport struct {
 	Directory string `json:"directory"`
 	Name      string `json:"name"`
-	tree.Report
+	listing.Report
 	Seconds float64 `json:"seconds"`
 }
 
-func (j *treeJob) report(report tree.Report) treeReport {
+func (j *treeJob) report(report listing.Report) treeReport {
 	return treeReport{j.directory, j.name, report, time.Since(j.began).Seconds()}
 }
 
@@ -130,7 +130,7 @@ func formatCounts(r treeReport) string {
 	return text
 }
 
-func (a *app) writeLoaded(job *treeJob, done tree.Report) error {
+func (a *app) writeLoaded(job *treeJob, done listing.Report) error {
 	report := job.report(done)
 	if a.Output == "json" {
 		return a.WriteJSON(report)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/viewline/viewline/internal/testkit/tree"
+	"github.com/viewline/viewline/internal/testkit/listing"
 )
 
 func (a *app) verifyCommand() *cobra.Command {
@@ -27,9 +27,9 @@ With -o json, the result has the fields same, different (the number of differenc
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			return a.withTree(cmd, arguments, name, func(ctx context.Context, job *treeJob) error {
-				report, err := job.stored.Verify(ctx, job.source, tree.VerifyOptions{Progress: job.progress})
+				report, err := job.stored.Verify(ctx, job.source, listing.VerifyOptions{Progress: job.progress})
 				job.line.Clear()
-				var differs *tree.DifferenceError
+				var differs *listing.DifferenceError
 				if err != nil && !errors.As(err, &differs) {
 					return err
 				}
@@ -43,7 +43,7 @@ With -o json, the result has the fields same, different (the number of differenc
 
 // writeVerified prints the result of a verification. It prints the differences only as JSON; in text output they
 // are part of the error.
-func (a *app) writeVerified(job *treeJob, done tree.Report, differs *tree.DifferenceError) error {
+func (a *app) writeVerified(job *treeJob, done listing.Report, differs *listing.DifferenceError) error {
 	report := job.report(done)
 	if a.Output == "json" {
 		result := struct {

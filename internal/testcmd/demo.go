@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/demo"
-	"github.com/viewline/viewline/internal/testkit/tree"
+	"github.com/viewline/viewline/internal/testkit/listing"
 )
 
 func (a *app) demoCommand() *cobra.Command {
@@ -40,13 +40,13 @@ The exit code is 0 only if every check passes. The cluster and its data are then
 			if directory, err = cli.TreeDirectory(cmd.Context(), nonEmpty(directory)); err != nil {
 				return err
 			}
-			if _, err := tree.Open(directory); err != nil {
+			if _, err := listing.Open(directory); err != nil {
 				return err
 			}
 			progress := a.Progress()
 			options := demo.Options{
 				Binary: binary, Backend: backend, TLS: useTLS, Tree: directory, Seed: seed, Say: a.linePrinter(progress),
-				Progress: func(done tree.Report, total int) { progress.ShowTree(done, total) },
+				Progress: func(done listing.Report, total int) { progress.ShowTree(done, total) },
 			}
 			if keep {
 				options.Ready = a.printKeepInstructions

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/testkit/tree"
+	"github.com/viewline/viewline/internal/testkit/listing"
 	"github.com/viewline/viewline/internal/testutil"
 )
 
@@ -32,22 +32,22 @@ func TestVerifyOutlivesItsSnapshot(t *testing.T) {
 		defer w.close()
 		c := w.clerk(t, "tree")
 		defer func() { require.NoError(t, c.Close()) }()
-		stored, err := tree.New(c, "tree")
+		stored, err := listing.New(c, "tree")
 		require.NoError(t, err)
-		source, err := tree.Open(root)
+		source, err := listing.Open(root)
 		require.NoError(t, err)
-		_, err = stored.Load(t.Context(), source, tree.LoadOptions{Workers: 1})
+		_, err = stored.Load(t.Context(), source, listing.LoadOptions{Workers: 1})
 		require.NoError(t, err)
 
-		slow := tree.VerifyOptions{Progress: func(tree.Report) { time.Sleep(3 * time.Minute) }}
+		slow := listing.VerifyOptions{Progress: func(listing.Report) { time.Sleep(3 * time.Minute) }}
 		report, err := stored.Verify(t.Context(), source, slow)
 		require.NoError(t, err)
-		require.Equal(t, tree.Report{Directories: 4, Files: 3, Bytes: 3 * 64 << 20, Snapshots: 4}, report)
+		require.Equal(t, listing.Report{Directories: 4, Files: 3, Bytes: 3 * 64 << 20, Snapshots: 4}, report)
 
 		require.NoError(t, os.Chmod(file(0), 0o644))
 		require.NoError(t, os.Chmod(file(2), 0o644))
 		_, err = stored.Verify(t.Context(), source, slow)
-		var differs *tree.DifferenceError
+		var differs *listing.DifferenceError
 		require.ErrorAs(t, err, &differs)
 		require.Equal(t, 2, differs.Count, "each difference is counted once")
 		require.ErrorContains(t, err, "was read from 4 successive snapshots")

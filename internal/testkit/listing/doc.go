@@ -1,4 +1,4 @@
-// Package tree stores a directory tree in viewline, and compares a directory with a stored tree. It implements
+// Package listing stores a directory tree in viewline, and compares a directory with a stored tree. It implements
 // `viewline load` and `viewline verify`, and the demo's Mover workload.
 //
 // Each entry is stored under a random ID, not under its path. The value of a directory holds the names, kinds and IDs
@@ -7,4 +7,4 @@
 // large.
 //
 // The package uses only the clerk. Its functions are safe for concurrent use.
-package tree
+package listing

@@ -1,4 +1,4 @@
-package tree
+package listing
 
 import (
 	"bytes"
