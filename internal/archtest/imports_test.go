@@ -20,7 +20,7 @@ var layers = [][]string{
 	{"internal/route", "internal/wire", "internal/service", "internal/operator", "internal/metrics", "internal/access/roles"},
 	{"clerk", "coordinator", "shardserver"},
 	{"internal/server", "cluster"},
-	{"bench", "sim", "recipes", "examples", "internal/testkit"},
+	{"bench", "sim", "recipes", "tree", "examples", "internal/testkit"},
 	{
 		"cmd", "internal/cli", "internal/kvcmd", "internal/admincmd", "internal/servercmd", "internal/benchcmd", "internal/testcmd",
 		"internal/backup", "internal/bulk", "internal/dump", "internal/script", "internal/threads", "internal/chaos", "internal/demo",
@@ -46,7 +46,7 @@ var bans = []struct {
 	{[]string{"shardserver"}, []string{"clerk", "coordinator"}, "the services communicate only through requests"},
 	{[]string{"coordinator"}, []string{"clerk", "shardserver"}, "the services communicate only through requests"},
 	{[]string{"check", "internal/spec"}, []string{"txn/history", "txn/commit", "txn/terminate"}, "the checker is independent of what it checks"},
-	{[]string{"recipes/lease", "recipes/election", "recipes/counter", "recipes/queue"}, []string{"cluster"}, "a recipe needs only the clerk"},
+	{[]string{"recipes/lease", "recipes/election", "recipes/counter", "recipes/queue", "tree"}, []string{"cluster"}, "a recipe needs only the clerk"},
 	{[]string{"internal/backup/order", "internal/testkit/faultproxy", "internal/testkit/namespaces"}, []string{"clerk"}, "it needs no cluster"},
 }
 

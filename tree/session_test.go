@@ -1,0 +1,124 @@
+package tree
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/txn"
+)
+
+const ttl = 3 * time.Second
+
+// session opens a session with ephemeral nodes.
+func (f *fixture) session(paths ...string) *Session {
+	f.t.Helper()
+	s, err := f.OpenSession(f.ctx, ttl)
+	require.NoError(f.t, err)
+	for _, path := range paths {
+		require.NoError(f.t, errOf(f.CreateWith(f.ctx, path, nil, CreateOptions{Session: s.ID()})))
+	}
+	return s
+}
+
+func TestEphemeralNodesExpireUnlessRenewed(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.create("/dir")
+		s := f.session("/dir/a", "/dir/b")
+		require.NoError(t, f.Rename(f.ctx, "/dir", "/moved"))
+		children, node := f.watch("/moved", WatchOptions{Children: true}), f.watch("/moved/a", WatchOptions{})
+		ctx, cancel := context.WithTimeout(f.ctx, 2*ttl)
+		defer cancel()
+		require.ErrorIs(t, s.KeepAlive(ctx), context.DeadlineExceeded)
+		require.NoError(t, errOf(f.Set(f.ctx, "/moved/a", []byte("set"))))
+		info, err := f.Stat(f.ctx, "/moved/a")
+		require.NoError(t, err)
+		require.Equal(t, s.ID(), info.Session)
+
+		time.Sleep(ttl)
+		events := children.expect("changed /moved/a set", "removed /moved/a", "removed /moved/b")
+		node.expect("changed /moved/a set", "removed /moved/a")
+		require.Equal(t, []txn.Timestamp{info.Expires, info.Expires}, []txn.Timestamp{events[1].Timestamp, events[2].Timestamp})
+		require.ErrorIs(t, s.Renew(f.ctx), ErrSessionExpired)
+		require.ErrorIs(t, errOf(f.CreateWith(f.ctx, "/late", nil, CreateOptions{Session: s.ID()})), ErrSessionExpired)
+		require.NoError(t, errors.Join(s.Close(f.ctx), f.Remove(f.ctx, "/moved")))
+		require.Zero(t, f.storedKeys())
+	})
+}
+
+func TestSessionTouchesOnlyItsOwnNodes(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.create("/dir")
+		s := f.session("/own", "/replaced", "/taken", "/dir/purged")
+		require.NoError(t, errors.Join(f.Remove(f.ctx, "/replaced"), f.Remove(f.ctx, "/taken"), f.RemoveAll(f.ctx, "/dir")))
+		f.create("/replaced")
+		other := f.session("/taken")
+		resumed, err := open(t, f.clerk).ResumeSession(f.ctx, s.ID())
+		require.NoError(t, err)
+		require.Equal(t, []string{"/own", "/replaced", "/taken"}, f.all())
+		require.NoError(t, resumed.Close(f.ctx))
+		require.Equal(t, []string{"/replaced", "/taken"}, f.all())
+		require.ErrorIs(t, s.KeepAlive(f.ctx), ErrSessionExpired)
+		require.NoError(t, other.Close(f.ctx))
+		require.Equal(t, 2, f.storedKeys())
+	})
+}
+
+func TestEphemeralRestrictions(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.create("/plain")
+		f.session("/e")
+		require.ErrorIs(t, errOf(f.Create(f.ctx, "/e/child", nil)), ErrEphemeral)
+		require.ErrorIs(t, f.Rename(f.ctx, "/plain", "/e/child"), ErrEphemeral)
+		require.ErrorIs(t, f.Rename(f.ctx, "/e", "/f"), ErrEphemeral)
+		require.ErrorIs(t, errOf(f.Set(f.ctx, "/e", make([]byte, EphemeralBytesMax+1))), txn.ErrLimit)
+		require.ErrorIs(t, errOf(f.OpenSession(f.ctx, 0)), clerk.ErrExpiry)
+		require.ErrorIs(t, errOf(f.ResumeSession(f.ctx, "no such ID")), ErrSessionExpired)
+	})
+}
+
+func TestCreateDoesNotOutliveItsSession(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		s, tx := f.session(), f.clerk.Begin()
+		require.NoError(t, errOf(f.In(tx).CreateWith(f.ctx, "/e", nil, CreateOptions{Session: s.ID()})))
+		require.NoError(t, s.Close(f.ctx))
+		require.ErrorIs(t, errOf(tx.Commit(f.ctx)), clerk.ErrAborted)
+	})
+}
+
+func TestKeepAliveFailsBeforeTheNodesExpire(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		s := f.session("/e")
+		heal := clustertest.Unreachable(t, f.cluster, f.clerk.ShardOf(f.keys.session(s.ID())))
+		require.ErrorIs(t, s.KeepAlive(f.ctx), ErrSessionExpired)
+		heal()
+		require.Equal(t, []string{"/e"}, f.all())
+	})
+}
+
+func TestLargestSessionCanBeRenewed(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	run(t, func(t *testing.T, f *fixture) {
+		s, err := f.OpenSession(f.ctx, time.Hour)
+		require.NoError(t, err)
+		path := func(n int) string { return fmt.Sprintf("/%0*d", NameBytesMax, n) }
+		create := func(w *Writer, n int) error {
+			return errOf(w.CreateWith(f.ctx, path(n), make([]byte, EphemeralBytesMax), CreateOptions{Session: s.ID()}))
+		}
+		require.NoError(t, f.clerk.Update(f.ctx, func(tx *clerk.Txn) (err error) {
+			for n := 0; n < SessionNodesMax && err == nil; n++ {
+				err = create(f.In(tx), n)
+			}
+			return err
+		}))
+		require.ErrorContains(t, create(&f.Writer, SessionNodesMax), "nodes of a session is 1001")
+		require.NoError(t, errors.Join(f.Remove(f.ctx, path(0)), create(&f.Writer, SessionNodesMax), s.Renew(f.ctx)))
+	})
+}

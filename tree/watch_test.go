@@ -1,0 +1,95 @@
+package tree
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/clerk"
+)
+
+// stream is a running watch.
+type stream struct {
+	t      *testing.T
+	events chan Event
+}
+
+func (f *fixture) watch(path string, options WatchOptions) *stream {
+	s := &stream{t: f.t, events: make(chan Event, 100)}
+	events := f.Watch(f.ctx, path, options)
+	go func() {
+		defer close(s.events)
+		for event, err := range events {
+			if err != nil {
+				assert.ErrorIs(f.t, err, context.Canceled)
+				return
+			}
+			s.events <- event
+		}
+	}()
+	f.t.Cleanup(func() {
+		for range s.events { // until the watch has ended
+		}
+	})
+	return s
+}
+
+// expect requires that exactly these events arrive within a second of virtual time.
+func (s *stream) expect(want ...string) (events []Event) {
+	s.t.Helper()
+	time.Sleep(time.Second)
+	var got []string
+	for len(s.events) > 0 {
+		event := <-s.events
+		events, got = append(events, event), append(got, strings.TrimSpace(fmt.Sprintf("%s %s %s", event.Kind, event.Path, event.Value)))
+	}
+	require.Equal(s.t, want, got)
+	return events
+}
+
+func TestWatchChildren(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.create("/a")
+		node, children, root := f.watch("/a", WatchOptions{}), f.watch("/a", WatchOptions{Children: true}), f.watch("/", WatchOptions{Children: true})
+		f.create("/a/x", "/a/x/deeper", "/b")
+		require.NoError(t, errors.Join(
+			errOf(f.Set(f.ctx, "/a/x", []byte("1"))), errOf(f.Set(f.ctx, "/a", []byte("2"))), errOf(f.Set(f.ctx, "/a", []byte("3"))),
+			f.Rename(f.ctx, "/a/x", "/a/y"), f.RemoveAll(f.ctx, "/a/y"), f.Remove(f.ctx, "/a"),
+		))
+		node.expect("changed /a 2", "changed /a 3", "removed /a")
+		root.expect("created /b /b", "changed /a 2", "changed /a 3", "removed /a")
+		want := []string{"created /a/x /a/x", "changed /a/x 1", "changed /a 2", "changed /a 3", "removed /a/x", "created /a/y 1", "removed /a/y", "removed /a"}
+		events := children.expect(want...)
+
+		require.Equal(t, events[4].Timestamp, events[5].Timestamp)
+		f.watch("/a", WatchOptions{Children: true, After: events[4].Mark}).expect(want[4:]...) // the rename was incomplete
+		f.watch("/a", WatchOptions{Children: true, After: events[5].Mark}).expect(want[6:]...)
+		progress := <-f.watch("/a", WatchOptions{Marks: true, After: events[7].Mark}).events
+		require.Equal(t, Progress, progress.Kind)
+		require.GreaterOrEqual(t, progress.Mark, events[7].Mark)
+	})
+}
+
+func TestWatchAcrossRenameAbove(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.create("/live", "/live/db", "/live/db/old", "/next", "/next/db")
+		live, absent := f.watch("/live/db", WatchOptions{Children: true}), f.watch("/retired/db", WatchOptions{Children: true})
+		require.NoError(t, f.clerk.Update(f.ctx, func(tx *clerk.Txn) error {
+			return errors.Join(f.In(tx).Rename(f.ctx, "/live", "/retired"), f.In(tx).Rename(f.ctx, "/next", "/live"))
+		}))
+		f.create("/live/db/new", "/retired/db/late")
+		require.NoError(t, f.clerk.Update(f.ctx, func(tx *clerk.Txn) error { // the path still leads to the same node
+			w := f.In(tx)
+			return errors.Join(w.Rename(f.ctx, "/live", "/tmp"), errOf(w.Create(f.ctx, "/live", nil)), w.Rename(f.ctx, "/tmp/db", "/live/db"), w.Remove(f.ctx, "/live/db/new"))
+		}))
+		require.NoError(t, errors.Join(errOf(f.Set(f.ctx, "/live/db", []byte("set"))), f.RemoveAll(f.ctx, "/retired")))
+		live.expect("removed /live/db", "created /live/db /next/db", "created /live/db/new /live/db/new", "removed /live/db/new", "changed /live/db set")
+		absent.expect("created /retired/db /live/db", "created /retired/db/late /retired/db/late", "removed /retired/db")
+	})
+}
