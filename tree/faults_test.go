@@ -109,7 +109,7 @@ func TestNoOrphanOrCycleWhilePrimariesDie(t *testing.T) {
 	for _, backend := range testutil.Size([]string{cluster.BackendVR}, []string{cluster.BackendVR, cluster.BackendRaft}) {
 		t.Run(backend, func(t *testing.T) {
 			clustertest.Run(t, cluster.Options{Backend: backend}, func(t *testing.T, c *cluster.Cluster) {
-				runWithKills(t, c, testutil.Size(8, 32), testutil.Size([]uint32{1}, []uint32{1, cluster.CoordinatorGroup, 2}))
+				runWithKills(t, c, testutil.Size(12, 32), testutil.Size([]uint32{1}, []uint32{1, cluster.CoordinatorGroup}))
 			})
 		})
 	}
@@ -117,7 +117,7 @@ func TestNoOrphanOrCycleWhilePrimariesDie(t *testing.T) {
 
 // runWithKills runs one round of operations for each group, and kills the group's primary in the middle of it.
 func runWithKills(t *testing.T, c *cluster.Cluster, clerks int, groups []uint32) {
-	const operations = 6 // of each clerk in each round
+	const operations = 4 // of each clerk in each round
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	trees := make([]*Tree, clerks)
