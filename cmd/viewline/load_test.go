@@ -32,6 +32,26 @@ func testTree(t *testing.T) {
 	require.Empty(t, got.out)
 }
 
+// testLoadIntoTree: a listing in a metadata tree is separate from a plain one, even if they share their key prefix.
+func testLoadIntoTree(t *testing.T) {
+	directory := filepath.Join(t.TempDir(), "both")
+	require.NoError(t, os.MkdirAll(filepath.Join(directory, "in"), 0o755))
+	require.Equal(t, cli.ExitOK, execute(t, "", "load", directory).code)
+	require.Equal(t, cli.ExitNotFound, execute(t, "", "verify", directory, "--tree", "both").code)
+	require.NoError(t, os.WriteFile(filepath.Join(directory, "in", "file"), nil, 0o600))
+	got := execute(t, "", "load", directory, "--tree", "both")
+	require.Contains(t, got.out, `as "both" in the tree "both"`, got.err)
+	got = execute(t, "", "verify", directory, "--tree", "both", "-o", "json")
+	require.Equal(t, cli.ExitOK, got.code, got.err)
+	require.Contains(t, got.out, `"tree": "both"`)
+	require.NoError(t, os.Remove(filepath.Join(directory, "in", "file")))
+	require.Equal(t, cli.ExitVerification, execute(t, "", "verify", directory, "--tree", "both").code)
+	require.Equal(t, cli.ExitOK, execute(t, "", "verify", directory).code)
+	got = execute(t, "", "load", directory, "--tree", "a/b")
+	require.Equal(t, cli.ExitUsage, got.code)
+	require.Contains(t, got.err, "--tree NAME")
+}
+
 // testVerifyAsJSON: the JSON output always has the fields with the differences.
 func testVerifyAsJSON(t *testing.T) {
 	directory := filepath.Join(t.TempDir(), "json")

@@ -124,6 +124,7 @@ func testCommandsOnACluster(t *testing.T) {
 	testutil.Step(t, "watch", func(t *testing.T) { testWatch(t, c) })
 	testutil.Step(t, "txn", testTxn)
 	testutil.Step(t, "tree", testTree)
+	testutil.Step(t, "load into a tree", testLoadIntoTree)
 	testutil.Step(t, "verify as JSON", testVerifyAsJSON)
 	testutil.Step(t, "load warns before replacing", testLoadWarnsBeforeReplacing)
 	testutil.Step(t, "wrong address", func(t *testing.T) { testWrongAddress(t, c) })

@@ -36,6 +36,7 @@ import (
 	"github.com/viewline/viewline/internal/testkit/listing"
 	"github.com/viewline/viewline/internal/testkit/mixed"
 	"github.com/viewline/viewline/internal/testkit/registers"
+	"github.com/viewline/viewline/tree"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -137,12 +138,12 @@ func resultErrors() []errorClass {
 			[]error{
 				chaos.ErrStale, chaos.ErrDiverged, chaos.ErrVoid, chaos.ErrStuck, chaos.ErrSlowdown, registers.ErrNotLinearizable, registers.ErrUndecided, mixed.ErrViolation,
 				backup.ErrDamaged, backup.ErrDiffers,
-				listing.ErrDiffers, listing.ErrFormat, bank.ErrAudit, backends.ErrPolicy, backends.ErrVoid, backends.ErrDiffers,
+				listing.ErrDiffers, listing.ErrFormat, tree.ErrCorrupt, bank.ErrAudit, backends.ErrPolicy, backends.ErrVoid, backends.ErrDiffers,
 			},
 			ExitVerification, "",
 		},
-		{[]error{listing.ErrNoTree}, ExitNotFound, "load it first: viewline load DIR"},
-		{[]error{clerk.ErrNotFound, listing.ErrNoEntry}, ExitNotFound, ""},
+		{[]error{listing.ErrNoTree}, ExitNotFound, "load it first, with the same --name and --tree: viewline load DIR"},
+		{[]error{clerk.ErrNotFound, tree.ErrNotFound, tree.ErrNoParent}, ExitNotFound, ""},
 		{[]error{clerk.ErrUnauthenticated}, ExitRefused, "pass a valid --identity or --token; a new token takes effect within 10 seconds"},
 		{[]error{clerk.ErrDenied, operator.ErrDenied}, ExitRefused, "ask a cluster administrator for access; a new grant takes effect within 10 seconds"},
 		{[]error{backup.ErrNone}, ExitNotFound, "check the location, or create a full backup: viewline backup LOCATION"},
@@ -292,6 +293,7 @@ func inputErrors() []errorClass {
 			ExitUsage,
 			"fix the cause and retry; entries that are already stored are kept",
 		},
+		{[]error{tree.ErrName}, ExitUsage, "choose another name with --tree NAME"},
 		{
 			[]error{listing.ErrName},
 			ExitUsage,

@@ -29,6 +29,7 @@ const (
 	accounts     = 200
 	movesMax     = 40
 	treeName     = "demo"
+	listingName  = "files"
 )
 
 // Timeouts. They are generous, so that a slow machine does not fail the demo.
@@ -49,7 +50,7 @@ type demo struct {
 	result    Result
 	cluster   *process.Cluster
 	clerks    []*clerk.Clerk
-	tree      *listing.Tree
+	tree      *listing.Mirror
 	source    *listing.Source
 	mover     *listing.Mover
 	ledger    *bank.Ledger
@@ -142,7 +143,7 @@ func (d *demo) load(ctx context.Context) (err error) {
 	if d.source, err = listing.Open(d.options.Tree); err != nil {
 		return err
 	}
-	if d.tree, err = listing.New(d.clerks[0], treeName); err != nil {
+	if d.tree, err = listing.NewMirror(d.clerks[0], treeName, listingName); err != nil {
 		return err
 	}
 	moves, err := d.source.PlanMoves(movesMax, d.options.Seed)
@@ -164,7 +165,7 @@ func (d *demo) load(ctx context.Context) (err error) {
 	}
 	d.result.Loaded = time.Since(began)
 	load := d.result.Load
-	d.say("Stored %s: %d directories and %d files with their SHA-256, one transaction per directory: %d transactions in %s (%.0f/s).",
+	d.say("Stored %s in a metadata tree: %d directories and %d files with their SHA-256, %d transactions in %s (%.0f/s).",
 		d.options.Tree, load.Directories, load.Files, load.Transactions, seconds(d.result.Loaded),
 		float64(load.Transactions)/d.result.Loaded.Seconds())
 	d.mover, d.ledger = listing.NewMover(d.tree, d.source, moves), bank.NewLedger(accounts)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/testkit/listing"
 )
@@ -18,7 +19,7 @@ import (
 const hintResumeLoad = "rerun the command to resume; stored entries are kept"
 
 func (a *app) loadCommand() *cobra.Command {
-	var name string
+	var place listingFlags
 	command := &cobra.Command{
 		Use: "load [DIR]", GroupID: "use", Short: "Store the listing of a directory tree",
 		Long: `Store the listing of a directory tree: every directory, file and symbolic link, with the size, mode
@@ -30,12 +31,16 @@ entries are not rewritten, and entries that no longer exist are removed.
 
 The listing is stored under the directory's base name. Loading another directory with the same base
 name replaces it, with a warning; use --name to keep both. DIR defaults to the source tree of the Go
-installation.`,
+installation.
+
+With --tree, the listing is stored in that metadata tree instead, with a node for each entry below
+the node /NAME. Programs can read it with package tree. The tree's other nodes are not changed.`,
 		Example: `  viewline load ./docs
-  viewline load ./old/docs --name old-docs`,
+  viewline load ./old/docs --name old-docs
+  viewline load ./docs --tree files`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
-			return a.withTree(cmd, arguments, name, func(ctx context.Context, job *treeJob) error {
+			return a.withTree(cmd, arguments, place, func(ctx context.Context, job *treeJob) error {
 				if err := a.warnIfReplacing(ctx, job); err != nil {
 					return err
 				}
@@ -48,8 +53,16 @@ installation.`,
 			})
 		},
 	}
-	command.Flags().StringVar(&name, "name", "", "name of the listing (default: the directory's base name) (VIEWLINE_NAME)")
+	place.register(command)
 	return command
+}
+
+// listingFlags say where a listing is stored.
+type listingFlags struct{ name, tree string }
+
+func (f *listingFlags) register(command *cobra.Command) {
+	command.Flags().StringVar(&f.name, "name", "", "name of the listing (default: the directory's base name) (VIEWLINE_NAME)")
+	command.Flags().StringVar(&f.tree, "tree", "", "metadata tree that holds the listing, as a node for each entry (VIEWLINE_TREE)")
 }
 
 // warnIfReplacing warns before a listing replaces that of a different directory with the same base name.
@@ -65,17 +78,26 @@ func (a *app) warnIfReplacing(ctx context.Context, job *treeJob) error {
 // treeJob is a load or a verification in progress.
 type treeJob struct {
 	directory, name string
-	explicitName    bool // --name was set
-	stored          *listing.Tree
+	explicitName    bool   // --name was set
+	tree            string // --tree
+	stored          listing.Store
 	source          *listing.Source
 	total           int // number of entries in the directory
 	line            cli.Progress
 	began           time.Time
 }
 
+// open returns the stored listing, in the format that the flags select.
+func (j *treeJob) open(c *clerk.Clerk) (listing.Store, error) {
+	if j.tree != "" {
+		return listing.NewMirror(c, j.tree, j.name)
+	}
+	return listing.New(c, j.name)
+}
+
 // withTree runs a load or a verification. These may take long, so --timeout limits them only if it was set
 // explicitly.
-func (a *app) withTree(cmd *cobra.Command, arguments []string, name string, use func(context.Context, *treeJob) error) (err error) {
+func (a *app) withTree(cmd *cobra.Command, arguments []string, place listingFlags, use func(context.Context, *treeJob) error) (err error) {
 	ctx := cmd.Context()
 	defer func() { err = cli.Interrupted(cmd.Context(), err, hintResumeLoad) }()
 	if cmd.Flags().Changed("timeout") {
@@ -83,15 +105,15 @@ func (a *app) withTree(cmd *cobra.Command, arguments []string, name string, use 
 		defer cancel()
 		ctx = limited
 	}
-	job := &treeJob{explicitName: name != ""}
+	job := &treeJob{explicitName: place.name != "", tree: place.tree}
 	if job.directory, err = cli.TreeDirectory(ctx, arguments); err != nil {
 		return err
 	}
 	if job.source, err = listing.Open(job.directory); err != nil {
 		return err
 	}
-	job.name = cmp.Or(name, filepath.Base(job.directory))
-	if job.stored, err = listing.New(nil, job.name); err != nil {
+	job.name = cmp.Or(place.name, filepath.Base(job.directory))
+	if _, err = job.open(nil); err != nil { // a bad name needs no connection
 		return err
 	}
 	c, err := a.Dial(ctx)
@@ -99,12 +121,22 @@ func (a *app) withTree(cmd *cobra.Command, arguments []string, name string, use 
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	job.stored = job.stored.With(c)
+	if job.stored, err = job.open(c); err != nil {
+		return err
+	}
 	if job.total, err = job.source.Count(); err != nil {
 		return err
 	}
 	job.line, job.began = a.Progress(), time.Now()
 	return use(ctx, job)
+}
+
+// title names the listing in the output.
+func (j *treeJob) title() string {
+	if j.tree != "" {
+		return fmt.Sprintf("%q in the tree %q", j.name, j.tree)
+	}
+	return fmt.Sprintf("%q", j.name)
 }
 
 func (j *treeJob) progress(done listing.Report) { j.line.ShowTree(done, j.total) }
@@ -113,12 +145,13 @@ func (j *treeJob) progress(done listing.Report) { j.line.ShowTree(done, j.total)
 type treeReport struct {
 	Directory string `json:"directory"`
 	Name      string `json:"name"`
+	Tree      string `json:"tree,omitempty"`
 	listing.Report
 	Seconds float64 `json:"seconds"`
 }
 
 func (j *treeJob) report(report listing.Report) treeReport {
-	return treeReport{j.directory, j.name, report, time.Since(j.began).Seconds()}
+	return treeReport{j.directory, j.name, j.tree, report, time.Since(j.began).Seconds()}
 }
 
 // formatCounts formats the counts that both load and verify print.
@@ -135,7 +168,7 @@ func (a *app) writeLoaded(job *treeJob, done listing.Report) error {
 	if a.Output == "json" {
 		return a.WriteJSON(report)
 	}
-	_, err := fmt.Fprintf(a.Out, "stored the listing of %s as %q, with each file's SHA-256 (not its bytes): %s%d write transactions, %d entries removed\n",
-		job.directory, job.name, formatCounts(report), report.Transactions, report.Removed)
+	_, err := fmt.Fprintf(a.Out, "stored the listing of %s as %s, with each file's SHA-256 (not its bytes): %s%d write transactions, %d entries removed\n",
+		job.directory, job.title(), formatCounts(report), report.Transactions, report.Removed)
 	return err
 }

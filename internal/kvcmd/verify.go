@@ -11,11 +11,12 @@ import (
 )
 
 func (a *app) verifyCommand() *cobra.Command {
-	var name string
+	var place listingFlags
 	command := &cobra.Command{
 		Use: "verify [DIR]", GroupID: "use", Short: "Compare a directory tree with its stored listing",
 		Long: `Compare a directory tree with the listing that viewline load stored: every entry, size, mode,
-SHA-256 and link target. The exit code is 8 if anything differs. Nothing is written.
+SHA-256 and link target. The exit code is 8 if anything differs. Nothing is written. Pass the
+same --name and --tree as to viewline load.
 
 The listing is read from one snapshot, or from several consecutive snapshots if the comparison takes
 more than about two minutes. The result is therefore exact only if the listing does not change
@@ -26,7 +27,7 @@ With -o json, the result has the fields same, different (the number of differenc
 (the first ten).`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
-			return a.withTree(cmd, arguments, name, func(ctx context.Context, job *treeJob) error {
+			return a.withTree(cmd, arguments, place, func(ctx context.Context, job *treeJob) error {
 				report, err := job.stored.Verify(ctx, job.source, listing.VerifyOptions{Progress: job.progress})
 				job.line.Clear()
 				var differs *listing.DifferenceError
@@ -37,7 +38,7 @@ With -o json, the result has the fields same, different (the number of differenc
 			})
 		},
 	}
-	command.Flags().StringVar(&name, "name", "", "name of the listing (default: the directory's base name) (VIEWLINE_NAME)")
+	place.register(command)
 	return command
 }
 
@@ -60,6 +61,6 @@ func (a *app) writeVerified(job *treeJob, done listing.Report, differs *listing.
 	if differs != nil {
 		return nil //nolint:nilerr // the caller returns it
 	}
-	_, err := fmt.Fprintf(a.Out, "verified %s: the listing %q matches: %s", job.directory, job.name, formatCounts(report))
+	_, err := fmt.Fprintf(a.Out, "verified %s: the listing %s matches: %s", job.directory, job.title(), formatCounts(report))
 	return err
 }

@@ -22,7 +22,7 @@ func (a *app) demoCommand() *cobra.Command {
 		Long: `Start a cluster of nine processes on free loopback ports, with its data in a temporary directory,
 inject faults, and verify that no data is lost:
 
-  1. Store the listing of a directory tree.
+  1. Store the listing of a directory in a metadata tree.
   2. Let concurrent clients move directories within the stored tree and transfer money between
      accounts. Meanwhile, kill and restart the primaries of a shard and of the coordinator.
   3. Compare the stored tree with the directory, undo the moves, compare again, and audit the

@@ -66,12 +66,6 @@ func (p *page) add(e entry) {
 	p.entries = slices.Insert(p.entries, at, e)
 }
 
-func (p *page) remove(name string) {
-	if at, found := p.find(name); found {
-		p.entries = slices.Delete(p.entries, at, at+1)
-	}
-}
-
 // encode returns "directory PAGES" and a line for each entry: kind, id, quoted name.
 func (p *page) encode() []byte {
 	text := fmt.Appendf(nil, "directory %d\n", p.pages)

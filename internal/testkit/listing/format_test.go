@@ -16,13 +16,10 @@ func TestPageRoundTrip(t *testing.T) {
 	p.add(entry{name: "b c", kind: File, id: id(1)})
 	p.add(entry{name: "a\n\"é", kind: Directory, id: id(2)})
 	p.add(entry{name: "z", kind: Link, id: id(3)})
-	p.remove("nothing")
 	decoded, err := decodePage(p.encode())
 	require.NoError(t, err)
 	require.Equal(t, p, decoded)
 	require.Equal(t, "a\n\"é", decoded.entries[0].name)
-	p.remove("b c")
-	require.Len(t, p.entries, 2)
 }
 
 func TestDecodePageRefuses(t *testing.T) {

@@ -86,8 +86,9 @@ func testOnACluster(t *testing.T, c *cluster.Cluster) {
 		{"pages shrink", testPagesShrink},
 		{"more entries than a transaction has keys", testVeryLarge},
 		{"content gone", testContentGone},
-		{"moves", testMoves},
-		{"moves refused", testMovesRefused},
+		{"mirror", testMirror},
+		{"mirror of any name and depth", testMirrorOfAnyNameAndDepth},
+		{"mirror among other nodes", testMirrorAmongOtherNodes},
 		{"planned moves", testPlannedMoves},
 		{"the move workload", testMover},
 		{"several loads at once", testConcurrentLoads},
@@ -103,14 +104,14 @@ func open(t *testing.T, root string) *Source {
 	return source
 }
 
-func load(t *testing.T, tree *Tree, root string) Report {
+func load(t *testing.T, tree Store, root string) Report {
 	t.Helper()
 	report, err := tree.Load(t.Context(), open(t, root), LoadOptions{})
 	require.NoError(t, err)
 	return report
 }
 
-func verify(t *testing.T, tree *Tree, source *Source) Report {
+func verify(t *testing.T, tree Store, source *Source) Report {
 	t.Helper()
 	var last Report
 	report, err := tree.Verify(t.Context(), source, VerifyOptions{Progress: func(r Report) { last = r }})
@@ -320,12 +321,15 @@ func testContentGone(t *testing.T, s *suite) {
 	tree, root := s.tree(t), small(t)
 	load(t, tree, root)
 	require.NoError(t, tree.clerk.Update(t.Context(), func(tx *clerk.Txn) error {
-		directory, err := tree.walk(t.Context(), tx, "b")
-		if err != nil {
-			return err
+		id, err := tree.root(t.Context(), tx)
+		require.NoError(t, err)
+		for _, name := range []string{"b", "c.txt"} {
+			pages, err := tree.pages(t.Context(), tx, id)
+			require.NoError(t, err)
+			_, e, _ := lookup(pages, name)
+			id = e.id
 		}
-		_, e, _ := lookup(directory.pages, "c.txt")
-		return tx.Delete(tree.oid(e.id))
+		return tx.Delete(tree.oid(id))
 	}))
 	_, err := tree.Verify(t.Context(), open(t, root), VerifyOptions{})
 	require.ErrorIs(t, err, ErrDiffers)
@@ -334,52 +338,9 @@ func testContentGone(t *testing.T, s *suite) {
 	verify(t, tree, open(t, root))
 }
 
-func testMoves(t *testing.T, s *suite) {
-	tree, root := s.tree(t), small(t)
-	tree.pageEntries = 2
-	load(t, tree, root)
-	before := reach(t, tree)
-	moves := []Moved{{"b/d", "f/g/renamed"}, {"f/g/h", "empty/h"}, {"empty", "b/empty2"}}
-	for i, move := range moves[:2] {
-		require.NoError(t, tree.Move(t.Context(), move.From, move.To))
-		verify(t, tree, open(t, root).WithMoves(moves[:i+1]))
-		_, err := tree.Verify(t.Context(), open(t, root).WithMoves(moves[:i]), VerifyOptions{})
-		require.ErrorIs(t, err, ErrDiffers)
-	}
-	for _, move := range moves[:2] {
-		require.NoError(t, tree.Move(t.Context(), move.To, move.From))
-	}
-	verify(t, tree, open(t, root))
-	require.NoError(t, tree.Move(t.Context(), "empty", "b/empty2"))
-	verify(t, tree, open(t, root).WithMoves(moves[2:]))
-	require.NoError(t, tree.Move(t.Context(), "b/empty2", "empty"))
-	after := reach(t, tree)
-	for oid := range before {
-		require.Contains(t, after, oid, "a move leaves all keys where they are")
-	}
-}
-
-func testMovesRefused(t *testing.T, s *suite) {
-	tree, root := s.tree(t), small(t)
-	load(t, tree, root)
-	for _, c := range []struct {
-		from, to string
-		want     error
-	}{
-		{"b", "b", ErrIntoItself},
-		{"b", "b/d/x", ErrIntoItself},
-		{"b/d", "f/nothing", ErrExists},
-		{"b/d", "nowhere/d", ErrNoEntry},
-		{"b/x", "f/x", ErrNoEntry},
-		{"b/d", "a.txt/d", ErrNoEntry},
-	} {
-		require.ErrorIs(t, tree.Move(t.Context(), c.from, c.to), c.want, "%s to %s", c.from, c.to)
-	}
-	verify(t, tree, open(t, root))
-}
-
 func testPlannedMoves(t *testing.T, s *suite) {
-	tree, root := s.tree(t), t.TempDir()
+	tree, root := s.mirror(t), t.TempDir()
+	write(t, root, "p0/"+strings.Repeat("d/", flatDepth)+"file", "a move of an ancestor would change what is flattened")
 	for n := range 40 {
 		write(t, root, fmt.Sprintf("p%d/q%d/r%d/file", n%3, n%7, n), fmt.Sprint(n))
 	}
@@ -402,7 +363,7 @@ func testPlannedMoves(t *testing.T, s *suite) {
 }
 
 func testMover(t *testing.T, s *suite) {
-	tree, root := s.tree(t), small(t)
+	tree, root := s.mirror(t), small(t)
 	mover := NewMover(tree, open(t, root), []Moved{{"b/d", "f/d"}, {"empty", "f/empty"}})
 	require.ErrorIs(t, mover.Setup(t.Context(), s.clerk), ErrNoTree)
 	load(t, tree, root)

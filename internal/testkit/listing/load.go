@@ -54,19 +54,27 @@ type LoadOptions struct {
 // Load makes the stored tree equal to that in the file system: it writes what differs, removes what no longer
 // exists, and writes nothing if there is no difference. It may be interrupted at any time and run again.
 func (t *Tree) Load(ctx context.Context, source *Source, options LoadOptions) (Report, error) {
+	var report Report
+	id, err := t.ensureRoot(ctx, &report)
+	if err == nil {
+		err = t.setOrigin(ctx, options.Origin, &report)
+	}
+	if err != nil {
+		return report, err
+	}
+	return runLoader(ctx, t.storeDirectory, source, id, report, options)
+}
+
+// storeFunc updates one stored directory, and returns its subdirectories.
+type storeFunc func(context.Context, *Source, directoryRef) ([]directoryRef, Report, error)
+
+// runLoader stores all directories, each after its parent, and adds their counts to a report.
+func runLoader(ctx context.Context, store storeFunc, source *Source, root string, report Report, options LoadOptions) (Report, error) {
 	if options.Workers <= 0 {
 		options.Workers = 16
 	}
-	work := &loader{tree: t, source: source, options: options}
+	work := &loader{store: store, source: source, options: options, report: report, pending: []directoryRef{{id: root}}}
 	work.changed = sync.NewCond(&work.mu)
-	id, err := t.ensureRoot(ctx, &work.report)
-	if err == nil {
-		err = t.setOrigin(ctx, options.Origin, &work.report)
-	}
-	if err != nil {
-		return work.report, err
-	}
-	work.pending = []directoryRef{{id: id}}
 	var workers sync.WaitGroup
 	for range options.Workers {
 		workers.Go(func() { work.run(ctx) })
@@ -75,12 +83,13 @@ func (t *Tree) Load(ctx context.Context, source *Source, options LoadOptions) (R
 	return work.report, work.err
 }
 
-// directoryRef identifies a directory by its path in the source and its ID in the store.
+// directoryRef identifies a directory by its path in the source and its ID in the store. The ID in a Mirror is the path
+// of its node.
 type directoryRef struct{ path, id string }
 
 // loader is the state that the workers of a load share.
 type loader struct {
-	tree    *Tree
+	store   storeFunc
 	source  *Source
 	options LoadOptions
 
@@ -98,7 +107,7 @@ func (l *loader) run(ctx context.Context) {
 		if !ok {
 			return
 		}
-		children, report, err := l.tree.storeDirectory(ctx, l.source, next)
+		children, report, err := l.store(ctx, l.source, next)
 		l.finish(children, report, err)
 	}
 }

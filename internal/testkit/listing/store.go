@@ -11,6 +11,13 @@ import (
 	"github.com/viewline/viewline/clerk"
 )
 
+// Store is a stored listing in either format: a *Tree or a *Mirror.
+type Store interface {
+	Load(context.Context, *Source, LoadOptions) (Report, error)
+	Verify(context.Context, *Source, VerifyOptions) (Report, error)
+	Origin(context.Context) (string, error)
+}
+
 // Tree is a stored tree with a name.
 type Tree struct {
 	clerk *clerk.Clerk
@@ -164,9 +171,4 @@ func (t *Tree) ensureRoot(ctx context.Context, count *Report) (string, error) {
 		count.Transactions++
 	}
 	return id, err
-}
-
-// With returns the same tree, accessed through another clerk.
-func (t *Tree) With(c *clerk.Clerk) *Tree {
-	return &Tree{clerk: c, name: t.name, pageEntries: t.pageEntries}
 }

@@ -40,11 +40,20 @@ type VerifyOptions struct {
 // directories may be compared at different moments. Entries that were moved or stored in between can then be
 // reported as differences, or missed.
 func (t *Tree) Verify(ctx context.Context, source *Source, options VerifyOptions) (Report, error) {
-	v := &verification{tree: t, source: source, progress: options.Progress}
+	v := &verification{list: source.list, progress: options.Progress}
+	v.root = func(ctx context.Context, s *clerk.Snapshot) (string, error) { return t.root(ctx, s) }
+	v.compare = func(ctx context.Context, s *clerk.Snapshot, directories []sourceDirectory) (*comparison, error) {
+		c := &comparison{tree: t, snapshot: s}
+		return c, c.compare(ctx, directories)
+	}
+	return v.run(ctx, t.clerk)
+}
+
+func (v *verification) run(ctx context.Context, c *clerk.Clerk) (Report, error) {
 	for stalled := 1; ; stalled++ {
 		v.report.Snapshots++
 		before := v.parts
-		err := t.clerk.View(ctx, func(s *clerk.Snapshot) error { return v.proceed(ctx, s) })
+		err := c.View(ctx, func(s *clerk.Snapshot) error { return v.proceed(ctx, s) })
 		if v.parts > before {
 			stalled = 0
 		}
@@ -60,8 +69,10 @@ func (t *Tree) Verify(ctx context.Context, source *Source, options VerifyOptions
 
 // verification is the state of a Verify across its snapshots.
 type verification struct {
-	tree     *Tree
-	source   *Source
+	// root, list and compare depend on the stored format.
+	root     func(context.Context, *clerk.Snapshot) (id string, err error)
+	list     func(ctx context.Context, at string) (entries []sourceEntry, skipped int, err error)
+	compare  func(context.Context, *clerk.Snapshot, []sourceDirectory) (*comparison, error)
 	progress func(Report)
 
 	begun       bool
@@ -83,7 +94,7 @@ type sourceDirectory struct {
 // proceed compares one part after another with a snapshot, until the end or an error.
 func (v *verification) proceed(ctx context.Context, s *clerk.Snapshot) error {
 	if !v.begun {
-		root, err := v.tree.root(ctx, s)
+		root, err := v.root(ctx, s)
 		if err != nil {
 			return err
 		}
@@ -93,8 +104,8 @@ func (v *verification) proceed(ctx context.Context, s *clerk.Snapshot) error {
 		if err := v.readPart(ctx); err != nil {
 			return err
 		}
-		c := comparison{tree: v.tree, snapshot: s}
-		if err := c.compare(ctx, v.part); err != nil {
+		c, err := v.compare(ctx, s, v.part)
+		if err != nil {
 			return err
 		}
 		v.part = nil
@@ -119,7 +130,7 @@ func (v *verification) readPart(ctx context.Context) error {
 	entries, size := 0, int64(0)
 	for len(v.waiting) > 0 && entries < partEntriesMax && size < partBytesMax {
 		at := v.waiting[0]
-		found, skipped, err := v.source.list(ctx, at.path)
+		found, skipped, err := v.list(ctx, at.path)
 		if err != nil {
 			return err
 		}

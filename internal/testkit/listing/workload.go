@@ -9,9 +9,9 @@ import (
 	"github.com/viewline/viewline/internal/testkit/workload"
 )
 
-// Mover is a workload that moves directories of a stored tree back and forth. Each client has its own share of the moves.
+// Mover is a workload that renames directories of a Mirror back and forth. Each client has its own share of the moves.
 type Mover struct {
-	tree    *Tree
+	tree    *Mirror
 	source  *Source
 	moves   []Moved
 	applied []bool // by move: the directory is at its destination
@@ -20,7 +20,7 @@ type Mover struct {
 }
 
 // NewMover returns a workload for a tree that was loaded from source. The moves come from Source.PlanMoves.
-func NewMover(tree *Tree, source *Source, moves []Moved) *Mover {
+func NewMover(tree *Mirror, source *Source, moves []Moved) *Mover {
 	return &Mover{tree: tree, source: source, moves: moves, applied: make([]bool, len(moves))}
 }
 
