@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -259,6 +260,19 @@ func TestConcurrentCreatorsRunOnce(t *testing.T) {
 		all.Wait()
 		require.Len(t, f.paths(f.List(f.ctx, "/dir", ListOptions{})), creators*each)
 		require.EqualValues(t, creators*each, runs.Load())
+	})
+}
+
+func TestPrefetchSavesRequests(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.create("/dir", "/dir/taken")
+		tx := f.clerk.Begin()
+		defer tx.Abort()
+		require.NoError(t, f.In(tx).Prefetch(f.ctx, "/dir", "new", "taken"))
+		began := time.Now() // each request takes virtual time
+		require.NoError(t, errOf(f.In(tx).Create(f.ctx, "/dir/new", nil)))
+		require.ErrorIs(t, errOf(f.In(tx).Create(f.ctx, "/dir/taken", nil)), ErrExists)
+		require.Zero(t, time.Since(began))
 	})
 }
 

@@ -221,3 +221,19 @@ func (w *Writer) Rename(ctx context.Context, from, to string) error {
 		return errors.Join(w.keys.deleteNode(tx, found.location()), w.keys.putNode(tx, target.location(), found.node))
 	})
 }
+
+// Prefetch reads in one round trip whether the given children of a node exist, so that the transaction can then create
+// them without another request. It does nothing outside a transaction.
+func (w *Writer) Prefetch(ctx context.Context, parent string, children ...string) error {
+	if w.tx == nil {
+		return nil
+	}
+	return w.view(ctx, parent, entryOnly, func(from source, found *resolved) error {
+		keys := make([]string, len(children))
+		for i, name := range children {
+			keys[i] = w.keys.entry(locate(found.node.id, name))
+		}
+		_, err := from.GetMulti(ctx, keys...)
+		return err
+	})
+}

@@ -233,9 +233,17 @@ func (m *Mirror) storeDirectory(ctx context.Context, source *Source, at director
 		d.report.Transactions++
 	}
 	for batch := range slices.Chunk(append(d.missing, d.changed...), writesMax) {
+		names := make([]string, len(batch))
+		for i, e := range batch {
+			names[i] = nodeName(e.name)
+		}
 		err := m.clerk.Update(ctx, func(tx *clerk.Txn) error {
-			for _, e := range batch {
-				if err := put(ctx, m.tree.In(tx), at.id+"/"+nodeName(e.name), e.text); err != nil {
+			w := m.tree.In(tx)
+			if err := w.Prefetch(ctx, at.id, names...); err != nil {
+				return err
+			}
+			for i, e := range batch {
+				if err := put(ctx, w, at.id+"/"+names[i], e.text); err != nil {
 					return err
 				}
 			}
