@@ -31,7 +31,8 @@ number of keys and shards. Each group of replicas runs Viewstamped Replication o
   viewline start    run a store on this machine
   viewline demo     watch a cluster survive failures
 
-Every flag can also be set with an environment variable: --log-level is VIEWLINE_LOG_LEVEL.
+Flags can also be set with environment variables: --log-level is VIEWLINE_LOG_LEVEL. The exceptions
+are --prefix, --all, --count and the --format of export.
 
 ` + cli.ExitCodesHelp,
 		Args: cli.RejectUnknownCommand,

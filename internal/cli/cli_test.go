@@ -134,3 +134,11 @@ func (b *lockedBuffer) String() string {
 	defer b.mu.Unlock()
 	return b.text.String()
 }
+
+func TestCommandLineOnlyFlagsIgnoreTheEnvironment(t *testing.T) {
+	flags := pflag.NewFlagSet("delete", pflag.ContinueOnError)
+	prefix := flags.Bool("prefix", false, "")
+	CommandLineOnly(flags, "prefix")
+	require.NoError(t, setFromEnvironment(flags, func(string) (string, bool) { return "true", true }))
+	require.False(t, *prefix)
+}

@@ -19,13 +19,24 @@ func EnvName(flag string) string {
 	return "VIEWLINE_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
+// commandLineOnly is the annotation of a flag without an environment variable.
+const commandLineOnly = "command-line-only"
+
+// CommandLineOnly makes flags ignore their environment variables. It is for flags that change which keys a command affects, and
+// whose names a user may have set for another purpose.
+func CommandLineOnly(flags *pflag.FlagSet, names ...string) {
+	for _, name := range names {
+		flags.Lookup(name).Annotations = map[string][]string{commandLineOnly: {"true"}}
+	}
+}
+
 // setFromEnvironment sets every flag that is not on the command line from its environment variable. VIEWLINE_HELP
 // and VIEWLINE_VERSION are ignored, because such names are common for other purposes.
 func setFromEnvironment(flags *pflag.FlagSet, lookup func(string) (string, bool)) error {
 	var failure error
 	flags.VisitAll(func(flag *pflag.Flag) {
 		value, ok := lookup(EnvName(flag.Name))
-		if !ok || flag.Changed || flag.Name == "help" || flag.Name == "version" || failure != nil {
+		if !ok || flag.Changed || flag.Name == "help" || flag.Name == "version" || flag.Annotations[commandLineOnly] != nil || failure != nil {
 			return
 		}
 		if err := flags.Set(flag.Name, value); err != nil {

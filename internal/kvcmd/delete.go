@@ -53,6 +53,7 @@ With --prefix, it deletes all keys that start with the argument, and prints thei
 	}
 	command.Flags().BoolVar(&prefix, "prefix", false, "delete all keys that start with the argument")
 	command.Flags().BoolVar(&all, "all", false, "allow an empty prefix, which deletes every key")
+	cli.CommandLineOnly(command.Flags(), "prefix", "all")
 	return command
 }
 

@@ -74,6 +74,7 @@ With --count, the result is {"count": N}.
 	command.Flags().BoolVar(&options.Reverse, "reverse", false, "list in descending key order")
 	command.Flags().BoolVar(&options.KeysOnly, "keys-only", false, "list keys without their values")
 	command.Flags().BoolVar(&count, "count", false, "print only the number of keys, up to --limit")
+	cli.CommandLineOnly(command.Flags(), "count")
 	return command
 }
 
