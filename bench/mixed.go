@@ -21,11 +21,10 @@ func (m *mixed) operation(ctx context.Context, c *caller) error {
 	case Put:
 		return c.clerk.Put(ctx, m.keys.Draw(c.zipf, c.random, 1, 1)[0], uniqueValue(c, m.options.ValueBytes))
 	case Get:
-		_, err := c.clerk.Get(ctx, m.keys.Draw(c.zipf, c.random, 1, 1)[0])
-		return err
+		return c.get(ctx, m.keys.Draw(c.zipf, c.random, 1, 1)[0])
 	default:
 		oids := m.keys.Draw(c.zipf, c.random, max(m.options.Reads, m.options.Writes), m.options.spread(c.random))
-		return readAndWrite(ctx, c, oids[:m.options.Reads], oids[:m.options.Writes], m.options.ValueBytes)
+		return readAndWrite(ctx, c, oids[:m.options.Reads], oids[:m.options.Writes], &m.options)
 	}
 }
 
@@ -34,9 +33,13 @@ func (*mixed) final(int, []byte) {}
 // audit has nothing to add to the check of the history, which covers the final values too.
 func (*mixed) audit() error { return nil }
 
-// readAndWrite runs a transaction that reads and writes the given keys.
-func readAndWrite(ctx context.Context, c *caller, reads, writes []string, bytes int) error {
-	value := uniqueValue(c, bytes)
+// readAndWrite runs a transaction that reads and writes the given keys. With a staleness, one without writes reads a snapshot.
+func readAndWrite(ctx context.Context, c *caller, reads, writes []string, options *Options) error {
+	if len(writes) == 0 && options.Staleness != nil {
+		_, err := c.getMulti(ctx, reads...)
+		return err
+	}
+	value := uniqueValue(c, options.ValueBytes)
 	return c.update(ctx, func(tx *clerk.Txn) error {
 		if len(reads) > 0 {
 			if _, err := tx.GetMulti(ctx, reads...); err != nil {

@@ -79,6 +79,12 @@ type Options struct {
 	// Rate is the number of operations started per second, at even intervals (an open loop). Latency is measured from
 	// the time an operation was due, even if no caller was free then. 0 means a closed loop.
 	Rate float64 `json:"rate,omitempty"`
+	// Staleness makes read-only operations use Clerk.ViewAgo with this age, and adds Result.Reads. A staleness of 0
+	// reads current data, as a baseline. The load starts this long after the keys are written.
+	Staleness *time.Duration `json:"staleness_ns,omitempty"`
+	// ReadDeadline is the latency above which Result.Reads counts a read as failed (default 1 s). The read is not
+	// canceled, so its latency is still measured. It requires Staleness.
+	ReadDeadline time.Duration `json:"read_deadline_ns,omitempty"`
 	// Theta is the Zipf skew of the keys; 0 is uniform.
 	Theta float64 `json:"theta"`
 	// Keys is the number of keys (default 100,000; 1 for Counter and Add; ignored for Queue). ValueBytes is the size of each
@@ -136,6 +142,9 @@ func (o Options) WithDefaults() Options {
 		if *field.value == 0 {
 			*field.value = field.standard
 		}
+	}
+	if o.Staleness != nil && o.ReadDeadline == 0 {
+		o.ReadDeadline = DefaultReadDeadline
 	}
 	if o.Duration == 0 {
 		o.Duration = 5 * time.Second
@@ -201,6 +210,9 @@ func (o Options) Validate() error {
 		if err := o.YCSB.validate(); err != nil {
 			return err
 		}
+	}
+	if err := o.validateStaleness(); err != nil {
+		return err
 	}
 	return o.validateFaults()
 }

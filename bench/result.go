@@ -31,6 +31,8 @@ type Result struct {
 	Latency  []Quantile    `json:"latency,omitempty"`
 	Series   Series        `json:"series"`
 	Trend    Trend         `json:"trend,omitzero"`
+	// Reads is nil unless Options.Staleness is set.
+	Reads *ReadStats `json:"reads,omitempty"`
 	// PeakRSS is the largest value of Series.RSS.
 	PeakRSS uint64 `json:"peak_rss_bytes,omitempty"`
 	// EndedEarly explains why the measurement was shorter than Options.Duration, unless Options.Operations ended it.

@@ -26,7 +26,7 @@ func (w *retwis) operation(ctx context.Context, c *caller) error {
 		reads = 1 + c.random.IntN(10)
 	}
 	oids := w.keys.Draw(c.zipf, c.random, max(reads, writes), w.options.spread(c.random))
-	return readAndWrite(ctx, c, oids[:reads], oids[:writes], w.options.ValueBytes)
+	return readAndWrite(ctx, c, oids[:reads], oids[:writes], &w.options)
 }
 
 func (*retwis) final(int, []byte) {}

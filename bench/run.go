@@ -76,6 +76,7 @@ func Run(ctx context.Context, target Target, options Options) (*Result, error) {
 	r.options.Prefix = cmp.Or(r.options.Prefix, NewPrefix())
 	r.recorder = NewRecorder(r.options.RecordMax)
 	r.verifier = newVerifier(r.recorder.history, r.options.Callers)
+	r.verifier.staleness = r.options.staleness()
 	r.timeline = newTimeline(r.options.Duration)
 	defer func() {
 		for _, c := range r.clerks {
@@ -99,6 +100,9 @@ func Run(ctx context.Context, target Target, options Options) (*Result, error) {
 		return nil, err
 	}
 	if err := r.Setup(ctx, r.clerks[0]); err != nil {
+		return nil, err
+	}
+	if err := r.wait(ctx, r.options.staleness()); err != nil { // until stale snapshots contain the keys
 		return nil, err
 	}
 	if r.measured, err = r.measure(ctx, target); err != nil {
@@ -285,6 +289,9 @@ func (r *run) result(elapsed time.Duration, before, after meters) *Result {
 		Failures:             r.failures.Load(),
 	}
 	result.Trend, result.PeakRSS = result.Series.trend(elapsed), result.Series.peakRSS()
+	if r.options.Staleness != nil {
+		result.Reads = r.timeline.readStats()
+	}
 	for reason, count := range after.aborts {
 		if more := count - before.aborts[reason]; more > 0 {
 			result.Aborts[reason] = more

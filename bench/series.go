@@ -91,6 +91,8 @@ type timeline struct {
 	inCurrent    *hdrhistogram.Histogram // its latencies
 	recent       Second                  // since the last call of takeRecent
 	commits      uint64
+	readLatency  *hdrhistogram.Histogram // of the read-only operations, in a run with a staleness
+	readsServed  uint64
 }
 
 // newHistogram returns a histogram of microseconds with this many significant digits.
@@ -101,7 +103,7 @@ func newHistogram(digits int) *hdrhistogram.Histogram {
 func newTimeline(duration time.Duration) *timeline {
 	interval := max(100*time.Millisecond, duration/intervalsMax)
 	n := max(1, int(duration/interval)) // the last interval also counts late operations
-	return &timeline{latency: newHistogram(3), inCurrent: newHistogram(2), all: Series{
+	return &timeline{latency: newHistogram(3), readLatency: newHistogram(3), inCurrent: newHistogram(2), all: Series{
 		Interval: interval, Commits: make([]uint64, n), RSS: map[string][]uint64{},
 		Worst: make([]time.Duration, n), P50: make([]time.Duration, n), P99: make([]time.Duration, n),
 	}}
@@ -141,8 +143,8 @@ func (t *timeline) done(due, begun, now time.Time) {
 		return
 	}
 	took := now.Sub(due)
-	micros := max(1, min(took, time.Hour).Microseconds())
-	if !begun.Before(t.began) && (t.ended.IsZero() || due.Before(t.ended)) {
+	micros := microseconds(took)
+	if t.measures(due, begun) {
 		_ = t.latency.RecordValue(micros) // it is in range
 	}
 	if !t.ended.IsZero() {
@@ -159,6 +161,14 @@ func (t *timeline) done(due, begun, now time.Time) {
 	t.all.Commits[t.current]++
 	t.all.Worst[t.current], t.recent.Worst = max(t.all.Worst[t.current], took), max(t.recent.Worst, took)
 }
+
+// measures reports whether an operation started during the measurement.
+func (t *timeline) measures(due, begun time.Time) bool {
+	return !t.began.IsZero() && !begun.Before(t.began) && (t.ended.IsZero() || due.Before(t.ended))
+}
+
+// microseconds converts a latency to the range of a histogram.
+func microseconds(took time.Duration) int64 { return max(1, min(took, time.Hour).Microseconds()) }
 
 func (t *timeline) summarizeCurrent() {
 	worst := t.all.Worst[t.current] // a histogram rounds up

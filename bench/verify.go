@@ -20,13 +20,17 @@ const backlogMax = 2_000_000
 
 // verifier checks the history during the run, and discards what it has checked. Only enter, leave and cost may be called
 // concurrently with its other methods.
+//
+// A clerk reports a stale read as if it had begun earlier by its staleness. The checker therefore requires the staleness
+// bound of it instead of real-time order, and the horizon must trail by the same time.
 type verifier struct {
-	history  *recorder.Recorder
-	inFlight []atomic.Uint64 // by caller: when its operation began, on the history's clock; 0 between operations
-	spent    atomic.Int64    // nanoseconds
-	stream   check.Stream
-	count    int // of the transactions so far
-	size     int // the same, in the unit of Options.RecordMax
+	history   *recorder.Recorder
+	inFlight  []atomic.Uint64 // by caller: when its operation began, on the history's clock; 0 between operations
+	spent     atomic.Int64    // nanoseconds
+	stream    check.Stream
+	staleness time.Duration
+	count     int // of the transactions so far
+	size      int // the same, in the unit of Options.RecordMax
 }
 
 func newVerifier(history *recorder.Recorder, callers int) *verifier {
@@ -34,8 +38,11 @@ func newVerifier(history *recorder.Recorder, callers int) *verifier {
 }
 
 // enter and leave enclose an operation. All its transactions must begin after enter, and be recorded before leave.
-func (v *verifier) enter(caller int, now time.Time) { v.inFlight[caller].Store(v.history.Clock(now)) }
+func (v *verifier) enter(caller int, now time.Time) { v.inFlight[caller].Store(v.earliestStart(now)) }
 func (v *verifier) leave(caller int)                { v.inFlight[caller].Store(0) }
+
+// earliestStart returns the lowest Start in the history of an operation that begins now.
+func (v *verifier) earliestStart(now time.Time) uint64 { return v.history.Clock(now.Add(-v.staleness)) }
 
 // cost returns the time spent in step so far.
 func (v *verifier) cost() time.Duration { return time.Duration(v.spent.Load()) }
@@ -56,6 +63,9 @@ func (v *verifier) watch(ctx context.Context) (reason string) {
 			return "the check of the history failed"
 		}
 		if v.stream.Pending()*v.size > backlogMax*v.count {
+			if v.staleness > 0 {
+				return fmt.Sprintf("%d transactions were waiting to be checked: lower the staleness or the rate", v.stream.Pending())
+			}
 			return fmt.Sprintf("%d transactions could not be checked, because an earlier operation was still in flight", v.stream.Pending())
 		}
 	}
@@ -65,7 +75,7 @@ func (v *verifier) watch(ctx context.Context) (reason string) {
 func (v *verifier) step() error {
 	// The order matters: a transaction that drain misses belongs to an operation that the loop sees, or to a later one.
 	now := time.Now()
-	horizon := v.history.Clock(now)
+	horizon := v.earliestStart(now)
 	for i := range v.inFlight {
 		if began := v.inFlight[i].Load(); began != 0 {
 			horizon = min(horizon, began)

@@ -44,7 +44,7 @@ func (r *run) Step(ctx context.Context, client *workload.Client) error {
 		if err != nil {
 			return err
 		}
-		c = &caller{id: client.ID, clerk: client.Clerk, random: client.Random, zipf: zipf}
+		c = &caller{id: client.ID, clerk: client.Clerk, random: client.Random, zipf: zipf, staleness: r.options.staleness()}
 		r.callers[client.ID] = c
 	}
 	if r.reasonToEnd() != "" {
@@ -57,13 +57,18 @@ func (r *run) Step(ctx context.Context, client *workload.Client) error {
 	}
 	begun := time.Now()
 	c.number++
+	c.readOnly = false
 	r.verifier.enter(c.id, begun)
 	err := r.workload.operation(ctx, c)
 	r.verifier.leave(c.id)
+	now := time.Now()
+	if c.readOnly && r.options.Staleness != nil {
+		r.timeline.readDone(due, begun, now, err == nil && now.Sub(due) <= r.options.ReadDeadline)
+	}
 	if err != nil {
 		r.fail(err)
 	} else {
-		r.timeline.done(due, begun, time.Now())
+		r.timeline.done(due, begun, now)
 	}
 	if counts && r.ended.Add(1) == int64(r.options.Operations) {
 		close(r.counted)
@@ -143,6 +148,9 @@ type caller struct {
 	zipf   *Zipf
 	number uint64 // of the current operation, from 1
 	runs   uint64 // the largest number of attempts of one transaction
+
+	staleness time.Duration
+	readOnly  bool // the current operation reads a snapshot
 }
 
 // update calls clerk.Update and counts its attempts.

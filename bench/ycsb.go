@@ -109,11 +109,11 @@ func (w *ycsb) operation(ctx context.Context, c *caller) error {
 	if share < w.options.ReadModifyWrite {
 		return w.readModifyWrite(ctx, c, oid)
 	}
-	_, err := c.clerk.Get(ctx, oid)
-	return ignoreMissing(err)
+	return ignoreMissing(c.get(ctx, oid))
 }
 
-// ignoreMissing accepts a record whose insert has failed. The check of the history finds those that are wrongly missing.
+// ignoreMissing accepts a record whose insert has failed, or is newer than a stale snapshot. The check of the history
+// finds those that are wrongly missing.
 func ignoreMissing(err error) error {
 	if errors.Is(err, clerk.ErrNotFound) {
 		return nil
@@ -138,7 +138,7 @@ func (w *ycsb) scan(ctx context.Context, c *caller, from string) error {
 	within := clerk.Prefix(w.keys.prefix + "/")
 	within.From = from
 	limit := w.options.ScanLengths.length(c.random, w.options.ScanMin, w.options.ScanMax)
-	return c.clerk.View(ctx, func(s *clerk.Snapshot) error {
+	return c.view(ctx, func(s *clerk.Snapshot) error {
 		for _, err := range s.Scan(ctx, within, clerk.ScanOptions{Limit: limit}) {
 			if err != nil {
 				return err

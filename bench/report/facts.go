@@ -53,6 +53,18 @@ func (d *data) backends() (facts []Fact) {
 	return facts
 }
 
+// readFacts gives the latency and the availability of the reads in each setting that has a staleness.
+func (d *data) readFacts() (facts []Fact) {
+	for _, p := range d.points {
+		if r := p.Reads; r != nil {
+			facts = append(facts, Fact{Name: "Reads" + with(d.describe(p.Knobs)), Value: fmt.Sprintf(
+				"p50 %s ms, p99 %s ms, longest wait %s ms; %s served and %s failed, with a deadline of %v (medians of the runs)",
+				number(r.P50.Median), number(r.P99.Median), number(r.Max.Median), number(r.Served.Median), number(r.Failed.Median), p.Setting.Load.ReadDeadline)})
+		}
+	}
+	return facts
+}
+
 // named replaces an empty value with sweep.None.
 func named(values []string) []string {
 	all := make([]string, len(values))

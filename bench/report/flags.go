@@ -56,6 +56,10 @@ func flagsOf(setting sweep.Setting) []option {
 	for _, fault := range load.Faults {
 		faults = append(faults, fmt.Sprintf("%v at %v", fault, fault.At))
 	}
+	staleness := ""
+	if load.Staleness != nil {
+		staleness = load.Staleness.String()
+	}
 	txn, keyed := load.Kind == bench.Transaction, load.Kind != bench.RunYCSB && load.Kind != bench.Queue
 	return []option{
 		{"kind", string(load.Kind)},
@@ -68,6 +72,8 @@ func flagsOf(setting sweep.Setting) []option {
 		{"clerks", fmt.Sprint(load.Clerks)},
 		{knobTheta, given(keyed, load.Theta)},
 		{"rate", fmt.Sprint(load.Rate)},
+		{"staleness", staleness},
+		{"read-deadline", given(load.Staleness != nil, load.ReadDeadline)},
 		{"keys", given(keyed, load.Keys)},
 		{"value-bytes", given(load.Kind != bench.RunYCSB && load.Kind != bench.Add, load.ValueBytes)},
 		{"warm-up", load.WarmUp.String()},

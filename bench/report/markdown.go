@@ -75,8 +75,12 @@ func resultsOf(s Sweep) (r runner.Results) {
 		of := func(name string, i sweep.Interval) runner.Figure {
 			return runner.Figure{Name: name, Interval: intervalOf(i, p.Runs)}
 		}
-		add(p.Knobs, of("commits/s", p.Throughput), of("p50 ms", p.P50), of("p99 ms", p.P99), of("max ms", p.Max),
-			of("aborts/commit", p.AbortsPerCommit), of("CPU ms/commit", p.CPU))
+		figures := []runner.Figure{of("commits/s", p.Throughput), of("p50 ms", p.P50), of("p99 ms", p.P99), of("max ms", p.Max)}
+		if reads := p.Reads; reads != nil {
+			figures = append(figures, of("read p50 ms", reads.P50), of("read p99 ms", reads.P99), of("read max ms", reads.Max),
+				of("reads served", reads.Served), of("reads failed", reads.Failed))
+		}
+		add(p.Knobs, append(figures, of("aborts/commit", p.AbortsPerCommit), of("CPU ms/commit", p.CPU))...)
 	}
 	for _, axis := range slices.DeleteFunc(slices.Clone(s.Header.Plan.Axes), sweep.Axis.Numbers) {
 		for _, c := range sweep.Comparisons(d.runs, axis) {

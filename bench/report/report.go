@@ -45,7 +45,7 @@ func Of(header *sweep.Header, runs []sweep.Run) (Page, error) {
 		return Page{}, fmt.Errorf("%w: no run has completed yet", ErrNothing)
 	}
 	d := newData(runs)
-	return Page{Title: "viewline under contention", Checked: checked(d), Facts: d.facts(header), Plots: d.plots()}, nil
+	return Page{Title: "viewline under contention", Checked: checked(d), Facts: append(d.facts(header), d.readFacts()...), Plots: d.plots()}, nil
 }
 
 // plots returns the plots for which there is data.

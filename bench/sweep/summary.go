@@ -34,6 +34,33 @@ type Point struct {
 	AbortsPerCommit Interval `json:"aborts_per_commit"`
 	// CPU is the CPU time of all the cluster's processes for one commit, in milliseconds.
 	CPU Interval `json:"cpu_ms_per_commit"`
+	// Reads is nil unless the setting has a staleness.
+	Reads *ReadSummary `json:"reads,omitempty"`
+}
+
+// ReadSummary summarises the bench.ReadStats of several runs. P50, P99 and Max are in milliseconds.
+type ReadSummary struct {
+	Served Interval `json:"served"`
+	Failed Interval `json:"failed"`
+	P50    Interval `json:"p50_ms"`
+	P99    Interval `json:"p99_ms"`
+	Max    Interval `json:"max_ms"`
+}
+
+// summariseReads returns nil unless every run has read statistics.
+func summariseReads(runs []Run) *ReadSummary {
+	if slices.ContainsFunc(runs, func(r Run) bool { return r.Result.Reads == nil }) {
+		return nil
+	}
+	values := func(of func(Run) float64) Interval { return IntervalOf(runner.Values(runs, of)) }
+	const ms = float64(time.Millisecond)
+	return &ReadSummary{
+		Served: values(func(r Run) float64 { return float64(r.Result.Reads.Served) }),
+		Failed: values(func(r Run) float64 { return float64(r.Result.Reads.Failed) }),
+		P50:    values(func(r Run) float64 { return float64(r.Result.Reads.P50) / ms }),
+		P99:    values(func(r Run) float64 { return float64(r.Result.Reads.P99) / ms }),
+		Max:    values(func(r Run) float64 { return float64(r.Result.Reads.Max) / ms }),
+	}
 }
 
 // Summarise returns a Point for each setting, in the order of the knobs' values.
@@ -44,6 +71,7 @@ func Summarise(runs []Run) []Point {
 		points = append(points, Point{
 			Knobs: same[0].Knobs, Setting: same[0].Setting, Runs: len(same),
 			Throughput: values(throughput), P50: values(p50), P99: values(p99), Max: values(longest), AbortsPerCommit: values(abortsPerCommit), CPU: values(cpu),
+			Reads: summariseReads(same),
 		})
 	}
 	return points

@@ -48,6 +48,9 @@ coordinator'. 'restart at 4s' and 'heal at 4s' undo earlier faults. --regions ad
 from a file with lines such as 'replica 1 in eu', 'clients in eu' and 'eu us 80ms' (the round-trip
 time).
 
+--staleness serves the read-only operations from the nearest replicas, and reports their latency,
+their longest wait and how many missed --read-deadline. --staleness 0 is the baseline.
+
 The history of every run is recorded and checked. The verdict is SERIALIZABLE, or a counterexample
 with exit code 8. The check runs alongside the load in bounded memory, so a run may last for hours.
 Frames, fsyncs and CPU time are summed over all nodes. The JSON output also has throughput, latency

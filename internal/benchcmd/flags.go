@@ -49,6 +49,8 @@ type benchFlags struct {
 	// progress prints a line to standard error for each second of a run.
 	progress bool
 	format   string
+	// staleness and readDeadline enter the options only if their flags are given.
+	staleness, readDeadline time.Duration
 	// ycsbFile is the parsed workload of --ycsb.
 	ycsbFile bench.YCSBFile
 }
@@ -63,6 +65,8 @@ func (f *benchFlags) add(flags *pflag.FlagSet) {
 	flags.Float64Var(&f.OneShard, "one-shard", 0, "fraction of transactions (0 to 1) that touch one shard regardless of --spread")
 	flags.IntVar(&f.Clerks, "clerks", 1, "number of clients (clerks) that the callers share")
 	flags.Float64Var(&f.Rate, "rate", 0, "start this many operations per second, evenly spaced (0: closed loop)")
+	flags.DurationVar(&f.staleness, "staleness", 0, "serve read-only operations from the nearest replicas, at most this stale, and report them separately (0: current reads)")
+	flags.DurationVar(&f.readDeadline, "read-deadline", bench.DefaultReadDeadline, "with --staleness, count a slower read as failed")
 	flags.IntVar(&f.Keys, "keys", 100_000, "number of keys; --kind counter and add use one by default")
 	flags.IntVar(&f.ValueBytes, "value-bytes", 128, "value size in bytes")
 	flags.DurationVar(&f.WarmUp, "warm-up", 0, "time to run the load before measuring")
@@ -99,6 +103,12 @@ func (f *benchFlags) applyWorkload(changed func(flag string) bool) error {
 	}
 	if (f.Kind == bench.Counter || f.Kind == bench.Add || f.Kind == bench.Queue) && !changed("keys") {
 		f.Keys = 0
+	}
+	if changed("staleness") {
+		f.Staleness = new(f.staleness)
+	}
+	if changed("read-deadline") {
+		f.ReadDeadline = f.readDeadline
 	}
 	if err := f.checkUnusedFlags(changed); err != nil {
 		return err
@@ -143,7 +153,7 @@ func (f *benchFlags) checkUnusedFlags(changed func(flag string) bool) error {
 // rejectZeros rejects an explicit 0 for flags where bench.Options would silently take 0 as the default.
 func rejectZeros(flags *pflag.FlagSet) (err error) {
 	flags.Visit(func(flag *pflag.Flag) {
-		if !slices.Contains([]string{"callers", "clerks", "keys", "value-bytes", "spread", "duration"}, flag.Name) {
+		if !slices.Contains([]string{"callers", "clerks", "keys", "value-bytes", "spread", "duration", "read-deadline"}, flag.Name) {
 			return
 		}
 		for _, value := range valuesOf(flag) {

@@ -75,8 +75,33 @@ func (a *app) writeAllRuns(f *benchFlags, results []*bench.Result) error {
 	if err := a.benchTable(results); err != nil {
 		return err
 	}
+	if err := a.readsTable(results); err != nil {
+		return err
+	}
 	_, err := fmt.Fprint(a.Out, recordingSummary(results), trendSummary(results))
 	return err
+}
+
+// readsTable prints the reads of the runs that have a staleness.
+func (a *app) readsTable(results []*bench.Result) error {
+	var rows [][]any
+	for _, r := range results {
+		if o, reads := r.Options, r.Reads; reads != nil {
+			rows = append(rows, []any{o.Callers, o.Theta, o.Staleness.String(), millis(reads.P50), millis(reads.P99), millis(reads.Max), reads.Served, reads.Failed})
+		}
+	}
+	return a.writeReads([]string{"callers", "theta", "staleness"}, rows)
+}
+
+// writeReads prints a table of read statistics, unless it has no rows. Each row starts with the values of the settings.
+func (a *app) writeReads(settings []string, rows [][]any) error {
+	if len(rows) == 0 {
+		return nil
+	}
+	if _, err := fmt.Fprint(a.Out, "\nreads (failed: an error, or slower than --read-deadline)\n"); err != nil {
+		return err
+	}
+	return a.WriteTable(slices.Concat(settings, []string{"p50 ms", "p99 ms", "longest wait ms", "served", "failed"}), rows)
 }
 
 // trendSummary compares the last minute of each long run with its first.
@@ -205,6 +230,9 @@ func benchstatLine(f *benchFlags, r *bench.Result) string {
 		setting("theta", o.Theta)
 		setting("rate", o.Rate)
 		setting("keys", o.Keys)
+		if o.Staleness != nil {
+			setting("staleness", *o.Staleness)
+		}
 	}
 	setting("value-bytes", o.ValueBytes)
 	if r.Verdict != bench.Baseline && f.temporary {

@@ -304,6 +304,9 @@ func (a *app) writeSweep(directory string, header *sweep.Header, runs []sweep.Ru
 	if err := a.WriteTable(columns, rows); err != nil {
 		return err
 	}
+	if err := a.writeReads(names, readRows(names, points)); err != nil {
+		return err
+	}
 	for i, of := range ratios {
 		if err := a.writeRatios(names, of, caveats[i]); err != nil {
 			return err
@@ -315,6 +318,17 @@ func (a *app) writeSweep(directory string, header *sweep.Header, runs []sweep.Ru
 	}
 	_, err := fmt.Fprintf(a.Out, "\nmedian (%s)\nfor a report with plots: viewline bench report %s\n", interval, keytext.ShellQuote(directory))
 	return err
+}
+
+// readRows returns the rows of writeReads for the settings that have a staleness.
+func readRows(names []string, points []sweep.Point) (rows [][]any) {
+	for _, p := range points {
+		if r := p.Reads; r != nil {
+			rows = append(rows, append(knobCells(names, p.Knobs),
+				formatInterval(r.P50, 2), formatInterval(r.P99, 2), formatInterval(r.Max, 2), formatInterval(r.Served, 0), formatInterval(r.Failed, 0)))
+		}
+	}
+	return rows
 }
 
 // writeRatios prints the ratios between two values of a varied flag.

@@ -27,6 +27,7 @@ func generateDocs(root string) (map[string]string, error) {
 		"etcd":        etcdTable(etcd),
 		"contention":  contentionTable(contention),
 		"shards":      notMeasured,
+		"stale":       notMeasured,
 		"sustained":   notMeasured,
 		"backends":    backendsTable(r.read("backends"), r.read("failure")),
 		"regions":     regionsTable(r.read("regions"), r.read("far")),
@@ -35,6 +36,9 @@ func generateDocs(root string) (map[string]string, error) {
 	}
 	if r.has("shards") {
 		blocks["shards"], files["docs/plots/shards.svg"] = shardsTable(r.read("shards")), shardsPlot(r.read("shards"))
+	}
+	if r.has("stale-latency") && r.has("stale-failure") {
+		blocks["stale"] = staleTable(r.read("stale-latency"), r.read("stale-failure"))
 	}
 	if r.has("sustained") {
 		f := r.read("sustained")
@@ -151,6 +155,18 @@ func regionsTable(regions, far resultFile) string {
 		{"remote client", "write only", p50(far, "0+1"), p50(far, "0+2")},
 		{"remote client", "read and write", p50(far, "2+1"), p50(far, "2+2")},
 	}) + sources(regions, far)
+}
+
+func staleTable(latency, failure resultFile) string {
+	var rows [][]string
+	for _, s := range []string{"0s", publishedStaleness} {
+		rows = append(rows, []string{
+			s, latency.median(s, "read p50 ms"), latency.median(s, "read p99 ms"),
+			failure.get(s, "read max ms").Text(), failure.median(s, "reads served"), failure.get(s, "reads failed").Text(),
+		})
+	}
+	return runner.MarkdownTable([]string{"staleness", "regions: p50 ms", "p99 ms", "faults: longest wait, ms", "reads served", "reads failed"}, rows) +
+		sources(latency, failure)
 }
 
 func replicationTable(f resultFile) string {

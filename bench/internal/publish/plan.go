@@ -15,6 +15,9 @@ const (
 	toolEtcd        = "bench-peers"
 )
 
+// publishedStaleness is longer than the lag of a shard's resolved timestamp plus a failover.
+const publishedStaleness = "3s"
+
 // measurement is one call of a tool. The measurements of one name fill docs/results/NAME.csv.
 type measurement struct {
 	name, tool string
@@ -34,6 +37,7 @@ func plan(trial bool) []measurement {
 		// VR and Raft on equal terms, and VR with its defaults.
 		backends = small + "--vary backend+log+leases=vr+bbolt+false,raft+bbolt+false,vr+wal+true "
 		distant  = "--keys 1000 --callers 1 "
+		stale    = "--ycsb b --shards 1 --vary staleness=0s," + publishedStaleness + " "
 		all      = "--backends vr,raft,vr/wal "
 	)
 	var shards []string
@@ -48,6 +52,8 @@ func plan(trial bool) []measurement {
 		{"failure", toolSweep, backends + "--vary theta=0", []string{"kill primary at 2s", "restart at 4s"}, 6, half, 6 * s, 5 * s},
 		{"regions", toolSweep, distant + "--regions examples/regions.txt --vary kind+spread=get+1,txn+1,txn+2", nil, 3, half, 3 * s, 3 * s},
 		{"far", toolSweep, distant + "--regions examples/far.txt --vary reads+spread=0+1,0+2,2+1,2+2", nil, 3, half, 3 * s, 3 * s},
+		{"stale-latency", toolSweep, stale + "--callers 8 --regions examples/near-backup.txt", nil, 3, s, s, 4 * s},
+		{"stale-failure", toolSweep, stale + "--callers 256 --rate 1000 --read-deadline 100ms", []string{"kill primary at 1s", "restart at 2s", "cut primary at 4s"}, 3, half, 6 * s, 4 * s},
 		{"retwis", toolSweep, small + "--kind retwis --vary theta=0,0.75,0.99 --vary callers=4,64,256", nil, 3, half, 2 * s, 2 * s},
 		{"operations", toolSweep, small + "--vary kind+leases=put+true,get+true,get+false --vary callers=1,64", nil, 3, half, 2 * s, 2 * s},
 		{"scans", toolSweep, "--clerks 4 --ycsb e --vary placement=hash,range", nil, 3, half, 2 * s, 3 * s},

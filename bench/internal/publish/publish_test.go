@@ -63,6 +63,13 @@ func TestPublish(t *testing.T) {
 	require.Contains(t, series, "\nraft,900,commits/s,1,2000,")
 	const note = buildNote + "fedcba9.\n"
 	files := map[string]string{"shards": note + shards.CSV(), sustained: note + series}
+	stale := runner.Results{Parameters: []string{"staleness"}}
+	for _, staleness := range []string{"0s", publishedStaleness} {
+		stale.Rows = append(stale.Rows, runner.Row{Setting: []string{staleness}, Figures: []runner.Figure{
+			single("read p50 ms", 1), single("read p99 ms", 2), single("read max ms", 3), single("reads served", 4), single("reads failed", 0),
+		}})
+	}
+	files["stale-latency"], files["stale-failure"] = note+stale.CSV(), note+stale.CSV()
 	require.ErrorContains(t, publish(copied, files), "the results are from different builds")
 
 	for _, name := range namesOf(plan(false)) {
@@ -73,7 +80,7 @@ func TestPublish(t *testing.T) {
 	require.NoError(t, publish(copied, files))
 	for name, want := range map[string][]string{
 		"README.md":                       {"throughput is 1,500/s, 75 % of the first minute's"},
-		"docs/BENCHMARKS.md":              {"of commit fedcba9.", "| 32 | 997 | 5 | 1,997 | 5 |", "| Raft | 2,000 | 1,500 | 75 % | 1,000 | 300 |"},
+		"docs/BENCHMARKS.md":              {"of commit fedcba9.", "| 3s | 1 | 2 | 3 | 4 | 0 |", "| 32 | 997 | 5 | 1,997 | 5 |", "| Raft | 2,000 | 1,500 | 75 % | 1,000 | 300 |"},
 		"docs/plots/shards.svg":           {"with hash tags"},
 		"docs/plots/sustained-rate.svg":   {`<polyline points="79.2,50.0 `, " 620.0,50.0\""},
 		"docs/plots/sustained-memory.svg": {">300<", ">15<"},
