@@ -35,32 +35,33 @@ func plan(trial bool) []measurement {
 		s, half = time.Second, 500 * time.Millisecond
 		small   = "--clerks 4 --keys 20000 "
 		// VR and Raft on equal terms, and VR with its defaults.
-		backends = small + "--vary backend+log+leases=vr+bbolt+false,raft+bbolt+false,vr+wal+true "
-		distant  = "--keys 1000 --callers 1 "
-		stale    = "--ycsb b --shards 1 --vary staleness=0s," + publishedStaleness + " "
-		all      = "--backends vr,raft,vr/wal "
+		backends     = small + "--vary backend+log+leases=vr+bbolt+false,raft+bbolt+false,vr+wal+true "
+		distant      = "--keys 1000 --callers 1 "
+		stale        = "--ycsb b --shards 1 --vary staleness=0s," + publishedStaleness + " "
+		all          = "--backends vr,raft,vr/wal "
+		withRegister = "--backends vr,raft,vr/wal,register "
 	)
 	var shards []string
 	for _, count := range shardCounts() {
 		shards = append(shards, shardsSetting(count, false), shardsSetting(count, true))
 	}
 	measurements := []measurement{
-		{"etcd", toolEtcd, "--clients 4 --rows txn1,txn1-zipf,txn2,txn2-zipf,transfer,put,get,put1,scan,queue", nil, 3, s, 10 * s, 4 * s},
+		{"etcd", toolEtcd, "--clients 4 --rows txn1,txn1-zipf,txn2,txn2-zipf,transfer,put,get,put1,scan,queue,http-put,http-get", nil, 3, s, 10 * s, 4 * s},
 		{"shards", toolSweep, "--clerks 4 --vary shards+placement+spread=" + strings.Join(shards, ","), nil, 3, s, 10 * s, 8 * s},
-		{"contention", toolSweep, small + "--vary callers=1,64 --vary theta=0,0.6,0.9,0.99,1.2 --vary spread=1,2", nil, 3, half, 3 * s, 2 * s},
+		{"contention", toolSweep, small + "--vary callers=1,64 --vary theta=0,0.6,0.9,0.99,1.2 --vary spread=1,2", nil, 3, half, 2 * s, 2 * s},
 		{"backends", toolSweep, backends + "--vary theta=0,0.99", nil, 6, half, 3 * s, 3 * s},
 		{"failure", toolSweep, backends + "--vary theta=0", []string{"kill primary at 2s", "restart at 4s"}, 6, half, 6 * s, 5 * s},
 		{"regions", toolSweep, distant + "--regions examples/regions.txt --vary kind+spread=get+1,txn+1,txn+2", nil, 3, half, 3 * s, 3 * s},
 		{"far", toolSweep, distant + "--regions examples/far.txt --vary reads+spread=0+1,0+2,2+1,2+2", nil, 3, half, 3 * s, 3 * s},
-		{"stale-latency", toolSweep, stale + "--callers 8 --regions examples/near-backup.txt", nil, 3, s, s, 4 * s},
+		{"stale-latency", toolSweep, stale + "--callers 8 --clerks 8 --regions examples/near-backup.txt", nil, 3, s, s, 4 * s},
 		{"stale-failure", toolSweep, stale + "--callers 256 --rate 1000 --read-deadline 100ms", []string{"kill primary at 1s", "restart at 2s", "cut primary at 4s"}, 3, half, 6 * s, 4 * s},
 		{"retwis", toolSweep, small + "--kind retwis --vary theta=0,0.75,0.99 --vary callers=4,64,256", nil, 3, half, 2 * s, 2 * s},
 		{"operations", toolSweep, small + "--vary kind+leases=put+true,get+true,get+false --vary callers=1,64", nil, 3, half, 2 * s, 2 * s},
 		{"scans", toolSweep, "--clerks 4 --ycsb e --vary placement=hash,range", nil, 3, half, 2 * s, 3 * s},
-		{"replication", toolReplication, all + "--proposers 1,16,64,256", nil, 5, half, 2 * s, s},
+		{"replication", toolReplication, withRegister + "--proposers 1,16,64,256", nil, 5, half, s + half, s},
 		{"replication", toolReplication, all + "--proposers 64 --replicas 5", nil, 5, half, 2 * s, s},
 		{"replication", toolReplication, "--backends vr,raft --proposers 64 --durability memory --value-bytes 128,4096", nil, 5, half, 2 * s, s},
-		{"replication", toolReplication, all + "--proposers 16 --scenario failover", nil, 10, half, 2 * s, 2 * s},
+		{"replication", toolReplication, withRegister + "--proposers 16 --scenario failover", nil, 10, half, 2 * s, 2 * s},
 		{"replication", toolReplication, all + "--proposers 16 --scenario catchup --value-bytes 4096", nil, 3, half, 2 * s, 12 * s},
 		{sustained, toolSweep, "--kind put --clerks 4 --vary backend=vr,raft", nil, 1, s, 15 * time.Minute, 15 * s},
 	}

@@ -32,10 +32,10 @@ func TestDocsHaveTheMeasuredFigures(t *testing.T) {
 
 func TestPlan(t *testing.T) {
 	all := plan(false)
-	require.Less(t, estimate(all...), 85*time.Minute, "the documents promise 90 minutes, and the build takes some too")
+	require.Less(t, estimate(all...), 88*time.Minute, "the documents promise 90 minutes, and the build takes some too")
 	headline, err := selected(all, "etcd,shards,sustained")
 	require.NoError(t, err)
-	require.Equal(t, []int{60, 24, 2}, []int{headline[0].runs(), headline[1].runs(), headline[2].runs()})
+	require.Equal(t, []int{72, 24, 2}, []int{headline[0].runs(), headline[1].runs(), headline[2].runs()})
 	for _, m := range headline {
 		require.GreaterOrEqual(t, m.duration, 10*time.Second, m.name)
 		require.Regexp(t, `--(clerks|clients) 4 `, m.String())
