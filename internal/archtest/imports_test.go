@@ -19,7 +19,7 @@ var layers = [][]string{
 	{"check", "txn/commit", "txn/history", "txn/terminate", "replication", "internal/telemetry", "coordinator/state"},
 	{"internal/route", "internal/wire", "internal/service", "internal/operator", "internal/metrics", "internal/access/roles"},
 	{"clerk", "coordinator", "shardserver"},
-	{"internal/server", "cluster"},
+	{"internal/server", "cluster", "internal/gateway"},
 	{"bench", "sim", "recipes", "tree", "examples", "internal/testkit"},
 	{
 		"cmd", "internal/cli", "internal/kvcmd", "internal/admincmd", "internal/servercmd", "internal/benchcmd", "internal/testcmd",

@@ -114,6 +114,11 @@ func (f *nodeFlags) add(flags *pflag.FlagSet) {
 func (f *nodeFlags) addProcess(flags *pflag.FlagSet, logLevel string) {
 	flags.StringVar(&f.admin, "admin", "", "address for /metrics, /healthz, /readyz and /debug/pprof/; a non-loopback address requires TLS or --insecure; "+
 		"port 0 picks a free port (VIEWLINE_ADMIN)")
+	f.addLogAndDrain(flags, logLevel)
+}
+
+// addLogAndDrain registers the flags that gateway shares too.
+func (f *nodeFlags) addLogAndDrain(flags *pflag.FlagSet, logLevel string) {
 	flags.StringVar(&f.logLevel, "log-level", logLevel, "log level: debug, info, warn or error (VIEWLINE_LOG_LEVEL)")
 	flags.StringVar(&f.logFormat, "log-format", "text", "log format: text or json (VIEWLINE_LOG_FORMAT)")
 	flags.DurationVar(&f.drain, "drain", 10*time.Second, "how long to wait for requests in flight at shutdown (VIEWLINE_DRAIN)")

@@ -1,6 +1,6 @@
-// Package servercmd implements the commands that create and run nodes: start, init, force, and node with its
-// single-replica forms coordinator and shardserver. They parse flags and print instructions; the work is in
-// internal/server. This file builds the command lines that those instructions contain.
+// Package servercmd implements the commands that create and run nodes: start, init, force, gateway, and node with
+// its single-replica forms coordinator and shardserver. They parse flags and print instructions; the work is in
+// internal/server and internal/gateway. This file builds the command lines that those instructions contain.
 package servercmd
 
 import (
@@ -30,6 +30,7 @@ func Commands(shared *cli.App) []*cobra.Command {
 		a.nodeCommand(),
 		a.replicaCommand("coordinator"),
 		a.replicaCommand("shardserver"),
+		a.gatewayCommand(),
 		a.forceCommand(),
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"slices"
 	"strings"
@@ -11,7 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/gateway"
 	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server"
@@ -25,6 +28,7 @@ type startFlags struct {
 	nodeFlags
 	directory, advertise string
 	forRestore           bool
+	http                 httpFlags
 }
 
 func (a *app) startCommand() *cobra.Command {
@@ -48,6 +52,8 @@ and exits with code 3.`,
 	flags.StringVar(&f.listen, "listen", cli.DefaultCoordinators()[0], "listen on this HOST:PORT; port 0 picks a free port (VIEWLINE_LISTEN)")
 	flags.StringVar(&f.advertise, "advertise", "", "HOST:PORT that clients connect to, if different from --listen (VIEWLINE_ADVERTISE)")
 	flags.BoolVar(&f.forRestore, "for-restore", false, "create a store that rejects clients until viewline restore completes (VIEWLINE_FOR_RESTORE)")
+	flags.StringVar(&f.http.address, "http", "", "also serve HTTP and JSON on this HOST:PORT; see viewline gateway --help (VIEWLINE_HTTP)")
+	f.http.add(flags)
 	f.addProcess(flags, "warn")
 	return command
 }
@@ -56,6 +62,15 @@ func (a *app) start(ctx context.Context, f *startFlags) error {
 	logger, err := f.logger(a)
 	if err != nil {
 		return err
+	}
+	var listener net.Listener
+	url := ""
+	if f.http.address != "" {
+		if listener, err = a.listenHTTP(&f.http, "--http", false); err != nil {
+			return err
+		}
+		defer listener.Close() //nolint:errcheck // the gateway has closed it, unless the store did not open
+		url = "http://" + listener.Addr().String()
 	}
 	defer ignoreSignals()()
 	ctx, stop := context.WithCancel(ctx)
@@ -72,10 +87,24 @@ func (a *app) start(ctx context.Context, f *startFlags) error {
 		return cli.Interrupted(ctx, a.addStartHint(f, err), "no data was lost; rerun the command")
 	}
 	server.SetGoMemoryLimit(store.Configs())
-	if err = a.writeStarted(f.directory, store); err != nil {
+	if err = a.writeStarted(f.directory, store, url); err != nil {
 		stop()
 	}
-	return errors.Join(err, store.Run(ctx, f.drain))
+	if listener == nil {
+		return errors.Join(err, store.Run(ctx, f.drain))
+	}
+	options := f.http.options
+	options.Clerk, options.Logger = clerk.Options{Coordinators: []string{store.Address}, Insecure: a.Insecure, Logger: logger}, logger
+	// The store stops after the gateway, whose requests in flight need it.
+	running, stopStore := context.WithCancel(context.WithoutCancel(ctx))
+	served := make(chan error, 1)
+	go func() {
+		defer stopStore()
+		served <- gateway.New(options).Serve(ctx, listener, nil, f.drain)
+	}()
+	err = errors.Join(err, store.Run(running, f.drain))
+	stop()
+	return errors.Join(err, <-served)
 }
 
 // addStartHint replaces the hint of a startup error with one that fits a single-node store.
@@ -103,11 +132,15 @@ func (a *app) addStartHint(f *startFlags, err error) error {
 	return err
 }
 
-func (a *app) writeStarted(directory string, store *server.Standalone) error {
+func (a *app) writeStarted(directory string, store *server.Standalone, url string) error {
 	if a.Output == "json" {
-		return a.WriteJSON(map[string]any{
+		started := map[string]any{
 			"cluster": store.Cluster, "directory": directory, "address": store.Address, "created": store.Created, "restoring": store.Restoring,
-		})
+		}
+		if url != "" {
+			started["http"] = url
+		}
+		return a.WriteJSON(started)
 	}
 	verb := "Reopened the"
 	if store.Created {
@@ -129,6 +162,9 @@ func (a *app) writeStarted(directory string, store *server.Standalone) error {
 	}
 	for _, command := range commands {
 		next += a.WithProgramName("  viewline ") + fmt.Sprintf(command, insecure) + "\n"
+	}
+	if url != "" && !store.Restoring {
+		next += "  curl " + keytext.ShellQuote(url+"/v1/keys/greeting") + "\n"
 	}
 	_, err := fmt.Fprintf(a.Out, "%s store in %s. Ready at %s; Ctrl-C stops it.\n%s:\n%s", verb, directory, store.Address, intro, next)
 	return err

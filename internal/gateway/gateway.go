@@ -1,0 +1,299 @@
+// Package gateway serves a cluster's keys, transactions and watches over HTTP and JSON. docs/HTTP.md is the manual, and
+// openapi.json describes the API.
+//
+// A gateway keeps no transaction state, so any request may go to any gateway. A read returns a fingerprint of its read
+// set (readset.go). A commit is one clerk.Update that repeats those reads, compares the fingerprints and writes
+// (commit.go). An idempotency record is written by the same Update (idempotency.go).
+//
+// A gateway has no credentials of its own. It connects one clerk for each caller's token (pool.go), and the nodes
+// enforce the grants.
+package gateway
+
+import (
+	"cmp"
+	"context"
+	_ "embed" // for the OpenAPI description
+	"encoding/json"
+	"errors"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/access/grants"
+)
+
+// The defaults of Options.
+const (
+	DefaultTimeout           = 10 * time.Second
+	DefaultIdempotencyPrefix = "viewline/idempotency/"
+	DefaultIdempotencyTTL    = 10 * time.Minute
+)
+
+const (
+	// bodyBytesMax fits the largest transaction in base64.
+	bodyBytesMax = 24 << 20
+	// bufferedBytesMax limits the request and response bodies of all requests in flight.
+	bufferedBytesMax = 256 << 20
+)
+
+//go:embed openapi.json
+var openAPI string
+
+// Options configure a Gateway. Only Clerk.Coordinators is required.
+type Options struct {
+	// Clerk is how to connect to the cluster. With an Identity, each caller must send a token, which replaces Token.
+	Clerk clerk.Options
+	// Timeout limits the time that a request waits for the cluster.
+	Timeout time.Duration
+	// Hosts are the names that a plaintext request may have in its Host header, besides localhost and IP addresses.
+	Hosts []string
+	// IdempotencyPrefix is the key prefix of the idempotency records, and IdempotencyTTL their lifetime.
+	IdempotencyPrefix string
+	IdempotencyTTL    time.Duration
+	// Logger receives messages for operators. By default they are discarded.
+	Logger *slog.Logger
+}
+
+// Gateway is an http.Handler. Create it with New and release it with Close.
+type Gateway struct {
+	options  Options
+	routes   []route
+	clerks   *pool
+	buffered atomic.Int64 // see bufferedBytesMax
+	watches  atomic.Int64
+	// stopping ends at shutdown. It ends the watches, which would otherwise never drain.
+	stopping context.Context
+	stop     context.CancelFunc
+}
+
+// route is an operation of the API.
+type route struct {
+	method, path string
+	parameters   []string // of the query
+	public       bool     // it needs neither a token nor a clerk
+	handle       func(*call) error
+}
+
+// keyPath is the path of the routes that have the key in their path.
+const keyPath = "/v1/keys/{key}"
+
+// New returns a gateway. It connects to the cluster at the first request.
+func New(options Options) *Gateway {
+	options.Timeout = cmp.Or(options.Timeout, DefaultTimeout)
+	options.IdempotencyPrefix = cmp.Or(options.IdempotencyPrefix, DefaultIdempotencyPrefix)
+	options.IdempotencyTTL = cmp.Or(options.IdempotencyTTL, DefaultIdempotencyTTL)
+	if options.Logger == nil {
+		options.Logger = slog.New(slog.DiscardHandler)
+	}
+	g := &Gateway{options: options, clerks: newPool(options.Clerk, options.Timeout)}
+	g.stopping, g.stop = context.WithCancel(context.Background())
+	g.routes = []route{
+		{http.MethodGet, keyPath, nil, false, (*call).getKey},
+		{http.MethodPut, keyPath, []string{"ttl"}, false, (*call).putKey},
+		{http.MethodDelete, keyPath, nil, false, (*call).deleteKey},
+		{http.MethodGet, "/v1/keys", []string{"key"}, false, (*call).getKey},
+		{http.MethodPut, "/v1/keys", []string{"key", "ttl"}, false, (*call).putKey},
+		{http.MethodDelete, "/v1/keys", []string{"key"}, false, (*call).deleteKey},
+		{http.MethodPost, "/v1/read", nil, false, (*call).read},
+		{http.MethodPost, "/v1/commit", nil, false, (*call).commit},
+		{http.MethodGet, "/v1/watch", []string{"key", "prefix", "after", "keys_only"}, false, (*call).watch},
+		{http.MethodGet, "/openapi.json", nil, true, func(c *call) error { return c.send(http.StatusOK, jsonType, []byte(openAPI)) }},
+		{http.MethodGet, "/healthz", nil, true, func(c *call) error { return c.send(http.StatusOK, "text/plain", []byte("ok\n")) }},
+	}
+	return g
+}
+
+// Close ends the watches and closes the connections to the cluster.
+func (g *Gateway) Close() {
+	g.stop()
+	g.clerks.close()
+}
+
+// call is one request in flight.
+type call struct {
+	*Gateway
+	w        http.ResponseWriter
+	r        *http.Request
+	query    url.Values
+	user     string // empty if the cluster has no TLS
+	clerk    *clerk.Clerk
+	reserved int64 // this call's share of Gateway.buffered
+}
+
+// ServeHTTP implements http.Handler. It does not use http.ServeMux, which redirects paths with "//" or "..", and would
+// so change keys.
+func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	c := &call{Gateway: g, w: w, r: r}
+	defer func() { g.buffered.Add(-c.reserved) }()
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.Header().Set("Cache-Control", "no-store")
+	if err := c.serve(); err != nil {
+		c.sendError(err)
+	}
+}
+
+func (c *call) serve() error {
+	if err := c.checkOrigin(); err != nil {
+		return err
+	}
+	route, err := c.findRoute()
+	if err != nil {
+		return err
+	}
+	if c.query, err = url.ParseQuery(c.r.URL.RawQuery); err != nil {
+		return errorf(codeInvalid, "malformed query: %v", err)
+	}
+	for name, values := range c.query {
+		if !slices.Contains(route.parameters, name) {
+			return errorf(codeInvalid, "unknown query parameter %.50q; this operation has %q", name, route.parameters)
+		}
+		if len(values) > 1 && name != "key" && name != "prefix" {
+			return errorf(codeInvalid, "query parameter %s is repeated", name)
+		}
+	}
+	if route.public {
+		return route.handle(c)
+	}
+	token, err := c.authenticate()
+	if err != nil {
+		return err
+	}
+	entry, err := c.clerks.acquire(c.r.Context(), token)
+	if err != nil {
+		return err
+	}
+	defer c.clerks.release(entry)
+	c.clerk = entry.clerk
+	return route.handle(c)
+}
+
+func (c *call) findRoute() (*route, error) {
+	path, method := c.r.URL.Path, c.r.Method
+	if strings.HasPrefix(path, "/v1/keys/") {
+		path = keyPath
+	}
+	if method == http.MethodHead && path != "/v1/watch" {
+		method = http.MethodGet
+	}
+	var allowed []string
+	for i := range c.routes {
+		if r := &c.routes[i]; r.path == path && r.method == method {
+			return r, nil
+		} else if r.path == path {
+			allowed = append(allowed, r.method)
+		}
+	}
+	if allowed == nil {
+		return nil, errorf(codeUnknownPath, "unknown path %.100q; /openapi.json describes the API", path)
+	}
+	c.w.Header().Set("Allow", strings.Join(allowed, ", "))
+	return nil, errorf(codeMethod, "%s allows only %s", path, strings.Join(allowed, ", "))
+}
+
+// checkOrigin rejects requests that a web page of another site has caused. The Host check prevents DNS rebinding; over
+// TLS, the certificate does that.
+func (c *call) checkOrigin() error {
+	host := (&url.URL{Host: c.r.Host}).Hostname()
+	named := func(name string) bool { return strings.EqualFold(name, host) }
+	if _, err := netip.ParseAddr(host); err != nil && c.r.TLS == nil && host != "" && !named("localhost") && !slices.ContainsFunc(c.options.Hosts, named) {
+		return errorf(codeForeignOrigin, "Host %.100q is not a name of this gateway; use its IP address, or start it with --allow-host", host)
+	}
+	if origin := c.r.Header.Get("Origin"); origin != "" && origin != "http://"+c.r.Host && origin != "https://"+c.r.Host {
+		return errorf(codeForeignOrigin, "cross-origin requests are not allowed: Origin is %.100q", origin)
+	}
+	if site := c.r.Header.Get("Sec-Fetch-Site"); site == "cross-site" || site == "same-site" {
+		return errorf(codeForeignOrigin, "cross-origin requests are not allowed: Sec-Fetch-Site is %s", site)
+	}
+	return nil
+}
+
+// authenticate returns the caller's token, which the nodes verify. With an Identity the token is never empty, because a
+// clerk without a token would use the identity's certificate.
+func (c *call) authenticate() (token string, err error) {
+	header := c.r.Header.Get("Authorization")
+	if c.options.Clerk.Identity == "" {
+		if header != "" {
+			return "", errorf(codeInvalid, "this gateway connects to its cluster without TLS and cannot use tokens; omit the Authorization header")
+		}
+		return "", nil
+	}
+	scheme, token, _ := strings.Cut(header, " ")
+	token = strings.TrimSpace(token)
+	user, _, valid := grants.SplitToken(token)
+	if !valid || !strings.EqualFold(scheme, "Bearer") {
+		return "", errorf(codeUnauthenticated, "the token is missing or malformed; send Authorization: Bearer vl_..., with a token from viewline user token")
+	}
+	c.user = user
+	return token, nil
+}
+
+// withTimeout returns the context for the call's requests to the cluster.
+func (c *call) withTimeout() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(c.r.Context(), c.options.Timeout)
+}
+
+// reserve accounts for buffered bytes until the call ends.
+func (c *call) reserve(bytes int) error {
+	c.reserved += int64(bytes)
+	if c.buffered.Add(int64(bytes)) > bufferedBytesMax {
+		return errorf(codeOverloaded, "the requests in flight exceed the limit of %d bytes", bufferedBytesMax)
+	}
+	return nil
+}
+
+// readBody returns the request's body, which is never nil. It reserves bytes as they arrive, so that a slow client
+// cannot hold memory that it does not use.
+func (c *call) readBody(limit int) ([]byte, error) {
+	if encoding := c.r.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
+		return nil, errorf(codeInvalid, "Content-Encoding %.50q is not supported", encoding)
+	}
+	body := make([]byte, 0, 512)
+	for c.r.ContentLength <= int64(limit) && len(body) <= limit {
+		body = slices.Grow(body, 1)
+		n, err := c.r.Body.Read(body[len(body):cap(body)])
+		body = body[:len(body)+n]
+		if full := c.reserve(n); full != nil {
+			return nil, full
+		}
+		if errors.Is(err, io.EOF) && len(body) <= limit {
+			return body, nil
+		}
+		if err != nil && len(body) <= limit {
+			return nil, errorf(codeIncomplete, "the request was cut off, or did not arrive within %v: %v", transferTimeout, err)
+		}
+	}
+	return nil, errorf(codeLimit, "the request body exceeds the limit of %d bytes", limit)
+}
+
+const jsonType = "application/json"
+
+// send writes a complete response. It returns nil, because a failed write cannot be reported to the client.
+func (c *call) send(status int, contentType string, body []byte) error {
+	c.extendWriteDeadline()
+	c.w.Header().Set("Content-Type", contentType)
+	c.w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+	c.w.WriteHeader(status)
+	_, _ = c.w.Write(body)
+	return nil
+}
+
+func (c *call) sendJSON(status int, value any) error {
+	body, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	return c.send(status, jsonType, append(body, '\n'))
+}
+
+// extendWriteDeadline disconnects a client that does not read the next write in time.
+func (c *call) extendWriteDeadline() {
+	_ = http.NewResponseController(c.w).SetWriteDeadline(time.Now().Add(transferTimeout)) // fails only without a connection
+}

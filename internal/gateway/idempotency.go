@@ -1,0 +1,103 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/txn"
+)
+
+const (
+	idempotencyHeader      = "Idempotency-Key"
+	idempotencyKeyBytesMax = 255
+)
+
+// record is the stored result of a request with an idempotency key; see docs/FORMATS.md. The version of its key is the
+// timestamp of the commit.
+type record struct {
+	// Request is the fingerprint of the request.
+	Request string `json:"request"`
+	// Error is nil if the request committed.
+	Error *apiError `json:"error,omitempty"`
+}
+
+// rejects reports whether the code is a rejection that may depend on the data. A rejection must be recorded before it is
+// returned: otherwise the data could change, and a delayed copy of the request could commit.
+func (c code) rejects() bool {
+	return c == codeConflict || c == codeCondition || c == codeOperation || c == codeLimit
+}
+
+// execute commits a transaction, at most once if the request has an idempotency key. identity and body together
+// distinguish the request from all others.
+func (c *call) execute(identity []string, body []byte, run step) (timestamp, error) {
+	ctx, cancel := c.withTimeout()
+	defer cancel()
+	keys := c.r.Header[idempotencyHeader]
+	if keys == nil {
+		return c.update(ctx, run)
+	}
+	if len(keys) > 1 || keys[0] == "" || len(keys[0]) > idempotencyKeyBytesMax {
+		return 0, errorf(codeInvalid, "send one %s of 1 to %d bytes", idempotencyHeader, idempotencyKeyBytesMax)
+	}
+	f := newFingerprint()
+	f.addItem(fmt.Sprintf("%q", identity), body, true)
+	sum := f.sum()
+	key, result := c.recordPrefix()+keys[0], record{Request: hex.EncodeToString(sum[:])}
+	at, err := c.once(ctx, key, &result, run)
+	if err != nil {
+		if rejection, _ := classify(err); rejection.Code.rejects() {
+			result.Error = &rejection
+			at, err = c.once(ctx, key, &result, func(context.Context, *clerk.Txn) error { return nil })
+		}
+	}
+	if err == nil && result.Error != nil {
+		return 0, result.Error
+	}
+	return at, err
+}
+
+func (c *call) recordPrefix() string {
+	return c.options.IdempotencyPrefix + cmp.Or(c.user, "anonymous") + "/"
+}
+
+// once commits run together with the record, unless the key already has a record. It then replaces result with that
+// record. It returns the timestamp at which the record was written.
+func (c *call) once(ctx context.Context, key string, result *record, run step) (timestamp, error) {
+	encoded, err := json.Marshal(result)
+	if err != nil {
+		return 0, err
+	}
+	var stored []byte
+	at, err := c.update(ctx, func(ctx context.Context, tx *clerk.Txn) (err error) {
+		if stored, err = tx.Get(ctx, key); !errors.Is(err, clerk.ErrNotFound) {
+			return err
+		}
+		if err := run(ctx, tx); err != nil {
+			return err
+		}
+		return tx.PutFor(key, encoded, c.options.IdempotencyTTL)
+	})
+	if errors.Is(err, clerk.ErrDenied) && !errors.Is(err, clerk.ErrUnauthenticated) {
+		return 0, fmt.Errorf("%w; a request with an %s also needs the grant write:%s", err, idempotencyHeader, c.recordPrefix())
+	}
+	if err != nil || stored == nil {
+		return at, err
+	}
+	var first record
+	if json.Unmarshal(stored, &first) != nil || first.Request != result.Request {
+		return 0, errorf(codeKeyReused, "this %s was used for a different request; use a new one for each request, and the same bytes for each retry", idempotencyHeader)
+	}
+	*result = first
+	c.w.Header().Set("Idempotent-Replayed", "true")
+	err = c.clerk.ViewAt(ctx, txn.Timestamp(at), func(s *clerk.Snapshot) error {
+		objects, err := s.Objects(ctx, key)
+		at = timestamp(objects[key].Version)
+		return err
+	})
+	return at, err
+}

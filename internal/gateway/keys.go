@@ -1,0 +1,152 @@
+package gateway
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/txn"
+)
+
+// key returns the key in the path or in the query.
+func (c *call) key() (string, error) {
+	key, inPath := strings.CutPrefix(c.r.URL.Path, "/v1/keys/")
+	if !inPath {
+		key = c.query.Get("key")
+	}
+	if key == "" || len(c.query["key"]) > 1 {
+		return "", errorf(codeInvalid, "give one key, as /v1/keys/KEY or /v1/keys?key=KEY; to scan, use POST /v1/read")
+	}
+	return key, txn.CheckOID(key)
+}
+
+func (c *call) getKey() error {
+	key, err := c.key()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := c.withTimeout()
+	defer cancel()
+	value, err := c.clerk.Get(ctx, key)
+	if err != nil {
+		return err
+	}
+	if err := c.reserve(len(value)); err != nil {
+		return err
+	}
+	tag, conditions := entityTag(value), c.preconditions()
+	if err := conditions.checkMatch(tag); err != nil {
+		return err
+	}
+	c.w.Header().Set("ETag", tag)
+	if conditions.checkNoneMatch(tag) != nil {
+		return c.send(http.StatusNotModified, "", nil)
+	}
+	return c.send(http.StatusOK, "application/octet-stream", value)
+}
+
+func (c *call) putKey() error {
+	var ttl duration
+	if c.query.Has("ttl") {
+		if err := ttl.UnmarshalText([]byte(c.query.Get("ttl"))); err != nil {
+			return errorf(codeInvalid, "ttl: %v", err)
+		}
+	}
+	value, err := c.readBody(txn.ValueBytesMax)
+	if err != nil {
+		return err
+	}
+	at, err := c.writeKey(value, ttl, func(tx *clerk.Txn, key string) error {
+		if ttl > 0 {
+			return tx.PutFor(key, value, time.Duration(ttl))
+		}
+		return tx.Put(key, value)
+	})
+	if err != nil {
+		return err
+	}
+	c.w.Header().Set("ETag", entityTag(value))
+	return c.sendJSON(http.StatusOK, commitResponse{At: at})
+}
+
+func (c *call) deleteKey() error {
+	at, err := c.writeKey(nil, 0, (*clerk.Txn).Delete)
+	if err != nil {
+		return err
+	}
+	return c.sendJSON(http.StatusOK, commitResponse{At: at})
+}
+
+// writeKey commits a write of the request's key, if the request's preconditions hold.
+func (c *call) writeKey(value []byte, ttl duration, write func(tx *clerk.Txn, key string) error) (timestamp, error) {
+	key, err := c.key()
+	if err != nil {
+		return 0, err
+	}
+	conditions := c.preconditions()
+	identity := []string{c.r.Method, key, time.Duration(ttl).String(), conditions.match, conditions.noneMatch}
+	return c.execute(identity, value, func(ctx context.Context, tx *clerk.Txn) error {
+		if conditions != (preconditions{}) {
+			tag := ""
+			if current, err := tx.Get(ctx, key); err == nil {
+				tag = entityTag(current)
+			} else if !errors.Is(err, clerk.ErrNotFound) {
+				return err
+			}
+			if err := errors.Join(conditions.checkMatch(tag), conditions.checkNoneMatch(tag)); err != nil {
+				return err
+			}
+		}
+		return write(tx, key)
+	})
+}
+
+// entityTag returns the ETag of a value.
+func entityTag(value []byte) string {
+	sum := sha256.Sum256(value)
+	return `"` + hex.EncodeToString(sum[:16]) + `"`
+}
+
+// preconditions are the headers If-Match and If-None-Match. The tag of an absent key is "".
+type preconditions struct{ match, noneMatch string }
+
+func (c *call) preconditions() preconditions {
+	list := func(name string) string {
+		if values := c.r.Header[name]; values != nil {
+			return strings.Join(values, ",") + "," // an empty If-Match, as from an unset variable, must not mean "always"
+		}
+		return ""
+	}
+	return preconditions{list("If-Match"), list("If-None-Match")}
+}
+
+func (p preconditions) checkMatch(tag string) error {
+	switch {
+	case p.match == "" || listsTag(p.match, tag):
+		return nil
+	case tag == "":
+		return errorf(codeCondition, "If-Match: the key is absent")
+	}
+	return errorf(codeCondition, "If-Match: the key's ETag is %s, including the quotes", tag)
+}
+
+func (p preconditions) checkNoneMatch(tag string) error {
+	if listsTag(strings.ReplaceAll(p.noneMatch, `W/"`, `"`), tag) {
+		return errorf(codeCondition, "If-None-Match: the key exists with ETag %s", tag)
+	}
+	return nil
+}
+
+func listsTag(list, tag string) bool {
+	for listed := range strings.SplitSeq(list, ",") {
+		if listed = strings.TrimSpace(listed); tag != "" && (listed == tag || listed == "*") {
+			return true
+		}
+	}
+	return false
+}

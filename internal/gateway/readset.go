@@ -1,0 +1,136 @@
+package gateway
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"hash"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/txn"
+)
+
+// readSet is the keys and ranges that a read covered, and a fingerprint of what it found. The API calls it "seen". It
+// needs no signature, because a commit repeats the reads with the caller's own grants.
+type readSet struct {
+	keys   []string
+	ranges []readRange
+	sum    [sha256.Size]byte
+}
+
+type readRange struct {
+	clerk.Range
+	reverse, keysOnly bool
+}
+
+// validate repeats the reads in a transaction, and returns a conflict if their result has changed. The shards validate
+// these reads at commit, which also excludes phantoms.
+func (s *readSet) validate(ctx context.Context, tx *clerk.Txn) error {
+	found := newFingerprint()
+	values, err := tx.GetMulti(ctx, s.keys...)
+	if err != nil {
+		return err
+	}
+	for i, value := range values {
+		found.addItem(s.keys[i], value.Bytes, value.Present)
+	}
+	for _, r := range s.ranges {
+		for object, err := range tx.Scan(ctx, r.Range, clerk.ScanOptions{Reverse: r.reverse, KeysOnly: r.keysOnly}) {
+			if err != nil {
+				return err
+			}
+			found.addItem(object.OID, object.Value, !r.keysOnly)
+		}
+		found.endRange()
+	}
+	if found.sum() != s.sum {
+		return errorf(codeConflict, "a key or range has changed since it was read; retry the transaction from its first read")
+	}
+	return nil
+}
+
+// The text form of a readSet is the unpadded base64url of: the version, the fingerprint, and an entry for each key and
+// range. An entry is a byte of flags, and one or two strings that are prefixed with their length.
+const readSetVersion = 1
+
+const (
+	flagRange = 1 << iota
+	flagReverse
+	flagKeysOnly
+)
+
+var errReadSet = errors.New("seen must be a list of unchanged strings from responses of /v1/read")
+
+func appendString(data []byte, s string) []byte {
+	return append(binary.AppendUvarint(data, uint64(len(s))), s...)
+}
+
+// MarshalText implements encoding.TextMarshaler.
+func (s *readSet) MarshalText() ([]byte, error) {
+	data := append([]byte{readSetVersion}, s.sum[:]...)
+	for _, key := range s.keys {
+		data = appendString(append(data, 0), key)
+	}
+	for _, r := range s.ranges {
+		flags := byte(flagRange)
+		if r.reverse {
+			flags |= flagReverse
+		}
+		if r.keysOnly {
+			flags |= flagKeysOnly
+		}
+		data = appendString(appendString(append(data, flags), r.From), r.To)
+	}
+	return base64.RawURLEncoding.AppendEncode(nil, data), nil
+}
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (s *readSet) UnmarshalText(text []byte) error {
+	data, err := base64.RawURLEncoding.AppendDecode(nil, text)
+	if err != nil || len(data) < 1+sha256.Size || data[0] != readSetVersion {
+		return errReadSet
+	}
+	*s, data = readSet{sum: [sha256.Size]byte(data[1:])}, data[1+sha256.Size:]
+	valid := true
+	next := func() (field string) {
+		length, n := binary.Uvarint(data)
+		if valid = valid && n > 0 && length <= uint64(len(data)-n); valid {
+			field, data = string(data[n:n+int(length)]), data[n+int(length):]
+		}
+		return field
+	}
+	for len(data) > 0 {
+		flags := data[0]
+		if data = data[1:]; flags == 0 {
+			key := next()
+			s.keys, valid = append(s.keys, key), valid && txn.CheckOID(key) == nil
+		} else {
+			r := readRange{clerk.Range{From: next(), To: next()}, flags&flagReverse != 0, flags&flagKeysOnly != 0}
+			s.ranges, valid = append(s.ranges, r), valid && flags&^(flagReverse|flagKeysOnly) == flagRange && r.Check() == nil
+		}
+		if !valid || len(s.keys) > txn.KeysMax || len(s.ranges) > txn.RangesMax {
+			return errReadSet
+		}
+	}
+	return nil
+}
+
+// fingerprint hashes a sequence of items. Its encoding is unambiguous: different sequences hash different bytes.
+type fingerprint struct{ hash hash.Hash }
+
+func newFingerprint() fingerprint { return fingerprint{sha256.New()} }
+
+func (f fingerprint) addItem(key string, value []byte, hasValue bool) {
+	if !hasValue {
+		f.hash.Write(appendString([]byte{0}, key))
+		return
+	}
+	f.hash.Write(binary.AppendUvarint(appendString([]byte{1}, key), uint64(len(value))))
+	f.hash.Write(value)
+}
+
+func (f fingerprint) endRange() { f.hash.Write([]byte{2}) }
+
+func (f fingerprint) sum() [sha256.Size]byte { return [sha256.Size]byte(f.hash.Sum(nil)) }
