@@ -146,6 +146,9 @@ func (c *Cluster) start(ctx context.Context, binary string, options OwnOptions) 
 	return err
 }
 
+// Coordinators returns the addresses of the coordinator's replicas.
+func (c *Cluster) Coordinators() []string { return c.cluster.Coordinators() }
+
 // launch starts the process of a node.
 func (c *Cluster) launch(node process.Node, command *exec.Cmd) error {
 	if c.network != nil {

@@ -143,6 +143,11 @@ func (s *settings) measureOnce(ctx context.Context, which system, r row, seed ui
 			return run{}, err
 		}
 	}
+	if r.http {
+		if cluster, err = startGateway(starting, s.viewline, cluster); err != nil {
+			return run{}, err
+		}
+	}
 	clients := []store{cluster}
 	for len(clients) < min(s.clients, r.callers) {
 		client, failure := cluster.connect(starting)

@@ -32,21 +32,25 @@ type row struct {
 	ranged bool
 	// records is the number of keys that operations choose from.
 	records int
+	// http: puts and gets go through the system's HTTP gateway.
+	http bool
 }
 
 // allRows returns what is measured by default.
 func allRows() []row {
 	return []row{
-		{"txn1", "read 2 write 2, one shard", 64, 1, 0, 2, update, false, keys},
-		{"txn1-zipf", "read 2 write 2, one shard, Zipf 0.99", 64, 1, hot, 2, update, false, keys},
-		{"txn2", "read 2 write 2, two shards", 64, 2, 0, 2, update, false, keys},
-		{"txn2-zipf", "read 2 write 2, two shards, Zipf 0.99", 64, 2, hot, 2, update, false, keys},
-		{"transfer", "read 2 write 2 of 10 keys, five on each of two shards", 64, 2, 0, 2, update, true, 10},
-		{"put", "put", 256, 1, 0, 1, put, false, keys},
-		{"get", "get", 256, 1, 0, 1, get, false, keys},
-		{"put1", "put", 1, 1, 0, 1, put, false, keys},
-		{"scan", "YCSB E: 95 % scans of 1 to 100 keys, 5 % inserts, Zipf 0.99", 64, 2, hot, 1, scanOrInsert, true, keys},
-		{"queue", "queue: each caller adds an item and takes one", 32, 1, 0, 0, enqueueDequeue, false, keys},
+		{"txn1", "read 2 write 2, one shard", 64, 1, 0, 2, update, false, keys, false},
+		{"txn1-zipf", "read 2 write 2, one shard, Zipf 0.99", 64, 1, hot, 2, update, false, keys, false},
+		{"txn2", "read 2 write 2, two shards", 64, 2, 0, 2, update, false, keys, false},
+		{"txn2-zipf", "read 2 write 2, two shards, Zipf 0.99", 64, 2, hot, 2, update, false, keys, false},
+		{"transfer", "read 2 write 2 of 10 keys, five on each of two shards", 64, 2, 0, 2, update, true, 10, false},
+		{"put", "put", 256, 1, 0, 1, put, false, keys, false},
+		{"get", "get", 256, 1, 0, 1, get, false, keys, false},
+		{"put1", "put", 1, 1, 0, 1, put, false, keys, false},
+		{"scan", "YCSB E: 95 % scans of 1 to 100 keys, 5 % inserts, Zipf 0.99", 64, 2, hot, 1, scanOrInsert, true, keys, false},
+		{"queue", "queue: each caller adds an item and takes one", 32, 1, 0, 0, enqueueDequeue, false, keys, false},
+		{"http-put", "put over HTTP", 64, 1, 0, 1, put, false, keys, true},
+		{"http-get", "get over HTTP", 64, 1, 0, 1, get, false, keys, true},
 	}
 }
 
