@@ -1,7 +1,7 @@
 // Package script parses the language of `viewline txn`. Each line is one step, such as `get KEY` or `put KEY VALUE`.
 // Words with special characters are written as Go string literals, and `#` starts a comment.
 //
-// It does no I/O of its own.
+// `viewline shell` adds its own verbs with EachLine and Split. The package does no I/O of its own.
 package script
 
 import (
@@ -9,10 +9,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/textfile"
@@ -102,27 +100,36 @@ func ParseTextKeys(r io.Reader) (Script, error) { return parse(r, true) }
 
 func parse(r io.Reader, textKeys bool) (Script, error) {
 	var s Script
+	if err := EachLine(r, func(number int, text string) error { return s.add(number, text, textKeys) }); err != nil {
+		return Script{}, err
+	}
+	return s, nil
+}
+
+// EachLine calls visit for each line of a script, in the encodings of Parse. It returns an error of visit as a
+// *SyntaxError.
+func EachLine(r io.Reader, visit func(number int, text string) error) error {
 	lines := textfile.NewScanner(r)
 	lines.Buffer(nil, LineBytesMax)
 	number := 0
 	for lines.Scan() {
 		number++
-		if err := s.add(number, lines.Text(), textKeys); err != nil {
-			return Script{}, &SyntaxError{Line: number, What: err.Error()}
+		if err := visit(number, lines.Text()); err != nil {
+			return &SyntaxError{Line: number, What: err.Error()}
 		}
 	}
 	if errors.Is(lines.Err(), bufio.ErrTooLong) {
-		return Script{}, &SyntaxError{Line: number + 1, What: fmt.Sprintf("longer than %d bytes", LineBytesMax)}
+		return &SyntaxError{Line: number + 1, What: fmt.Sprintf("longer than %d bytes", LineBytesMax)}
 	}
-	return s, lines.Err()
+	return lines.Err()
 }
 
-func (s *Script) add(number int, line string, textKeys bool) error {
-	words, err := split(line, textKeys)
-	if err != nil || len(words) == 0 {
+func (s *Script) add(number int, text string, textKeys bool) error {
+	line, err := Split(text, textKeys)
+	if err != nil || len(line.words) == 0 {
 		return err
 	}
-	step, err := parseStep(words)
+	step, err := line.Step()
 	if err != nil {
 		return err
 	}
@@ -131,12 +138,7 @@ func (s *Script) add(number int, line string, textKeys bool) error {
 	}
 	step.Line = number
 	s.Steps = append(s.Steps, step)
-	if !utf8.ValidString(line) {
-		s.Warnings = append(s.Warnings, fmt.Sprintf("line %d is not valid UTF-8: its bytes are used unchanged", number))
-	}
-	if at := slices.IndexFunc(words, word.wronglyQuoted); at >= 0 {
-		s.Warnings = append(s.Warnings, fmt.Sprintf("line %d: the quotes in %.40s are part of the word; use double quotes, as in Go", number, words[at].text))
-	}
+	s.Warnings = append(s.Warnings, line.Warnings(number)...)
 	return nil
 }
 
