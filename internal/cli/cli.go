@@ -93,11 +93,16 @@ func Run(ctx context.Context, arguments []string, streams Streams, newRoot func(
 	if err == nil || errors.As(err, &interrupt) && out.err != nil && !errors.Is(out.err, syscall.EPIPE) {
 		err = out.err
 	}
-	code, hint := Classify(err, command.CommandPath())
+	return a.Report(err, command.CommandPath())
+}
+
+// Report prints an error, if there is one, with its hint, and returns its exit code. command is as for Classify.
+func (a *App) Report(err error, command string) int {
+	code, hint := Classify(err, command)
 	if err != nil {
-		fmt.Fprintf(streams.Err, "viewline: %s\n", a.KeyFormat.errorText(err))
+		fmt.Fprintf(a.Err, "viewline: %s\n", a.KeyFormat.errorText(err))
 		if hint != "" {
-			fmt.Fprintf(streams.Err, "  %s\n", streams.WithProgramName(hint))
+			fmt.Fprintf(a.Err, "  %s\n", a.WithProgramName(hint))
 		}
 	}
 	return code
