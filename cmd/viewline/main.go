@@ -8,6 +8,7 @@
 //	internal/servercmd  start, init, node, coordinator, shardserver, gateway, force
 //	internal/benchcmd   bench and its subcommands
 //	internal/testcmd    demo, chaos, sim
+//	internal/shell      shell
 //
 // # Adding a command
 //

@@ -11,6 +11,7 @@ import (
 	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/kvcmd"
 	"github.com/viewline/viewline/internal/servercmd"
+	"github.com/viewline/viewline/internal/shell"
 	"github.com/viewline/viewline/internal/testcmd"
 )
 
@@ -48,6 +49,7 @@ are --prefix, --all, --count and the --format of export.
 		&cobra.Group{ID: "use", Title: "Data commands:"}, &cobra.Group{ID: "run", Title: "Cluster commands:"},
 		&cobra.Group{ID: "try", Title: "Testing and benchmarking commands:"})
 	root.AddCommand(kvcmd.Commands(a)...)
+	root.AddCommand(shell.Command(a))
 	root.AddCommand(admincmd.Commands(a)...)
 	root.AddCommand(servercmd.Commands(a)...)
 	root.AddCommand(benchcmd.Commands(a)...)

@@ -119,7 +119,7 @@ func runScript(ctx context.Context, t *clerk.Txn, steps []script.Step) (oids []s
 }
 
 func withScriptLine(step script.Step, err error) error {
-	if errors.Is(err, txn.ErrLimit) {
+	if step.Line > 0 && errors.Is(err, txn.ErrLimit) {
 		return fmt.Errorf("line %d of the script: %w", step.Line, err)
 	}
 	return err
