@@ -107,6 +107,8 @@ func (c *console) runLine(ctx context.Context, text string) error {
 	case cli.IsInterrupted(err) && st.name() == "watch":
 		fmt.Fprintln(c.Out, "^C")
 		return nil
+	case cli.IsInterrupted(err): // an unknown outcome is never marked as interrupted
+		return cli.Interrupted(ctx, err, "the command had no effect")
 	case errors.Is(err, clerk.ErrAborted) && errors.Is(err, c.rejected):
 		return cli.WithHint(err, "the transaction had no effect; type why for details, or begin to retry")
 	default:

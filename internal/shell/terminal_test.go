@@ -98,7 +98,7 @@ func TestConsoleInterrupts(t *testing.T) {
 
 		heal := clustertest.Unreachable(t, f.Cluster, 1)
 		require.NotContains(t, u.press("scan w\r"), "keys> ")
-		require.Contains(t, u.press("\x03"), "interrupted\r\nkeys> ")
+		require.Contains(t, u.press("\x03"), "interrupted\r\n  the command had no effect\r\nkeys> ")
 		heal()
 		u.exit()
 
