@@ -116,7 +116,14 @@ func (c *console) runLine(ctx context.Context, text string) error {
 	}
 }
 
-func (c *console) report(err error) { c.Report(err, "viewline shell") }
+// report prints an error, if there is one. The error also ends a paste, whose commit would otherwise apply only part of
+// its transaction. After Ctrl-C, the pending input is already new.
+func (c *console) report(err error) {
+	c.Report(err, "viewline shell")
+	if err != nil && !cli.IsInterrupted(err) && c.keyboard.discardPending() {
+		fmt.Fprintln(c.Err, "the lines that followed were not run")
+	}
+}
 
 func (c *console) prompt() string {
 	prompt := "keys"
