@@ -8,7 +8,7 @@ SEEDS ?= 500000
 FUZZ ?= 20000x
 MUTANTS ?= $$(grep -rlE --include='*_test.go' 'omit\.(Of|Enabled)\b|SkipUnlessMutants' . | sed 's|/[^/]*$$||' | sort -u)
 
-.PHONY: help build test full mutants e2e race lint cross generate generate-check promises fuzz sim sustained-state chaos benchmarks readme bench bench-load bench-import bench-replication bench-peers bench-release bench-peers-replication
+.PHONY: help build test full mutants e2e race lint lint-examples cross generate generate-check promises fuzz sim sustained-state chaos benchmarks readme bench bench-load bench-import bench-replication bench-peers bench-release bench-peers-replication
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
@@ -35,6 +35,9 @@ race: ## the tests of `make test` under the race detector
 lint: ## vet and the other linters, in their pinned version, also on the end-to-end tests
 	test -x $(TOOLS)/golangci-lint || GOBIN=$(TOOLS) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
 	$(TOOLS)/golangci-lint run
+
+lint-examples: ## lint and type-check the Python and JavaScript examples; needs npm
+	scripts/lint-examples.sh
 
 cross: ## compile everything for macOS and Windows, and vet the code that is specific to them
 	for target in darwin/arm64 windows/amd64; do \
