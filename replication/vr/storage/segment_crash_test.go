@@ -228,22 +228,25 @@ func testEveryCrash(t *testing.T, journaled bool) {
 	if *sweepAll {
 		seeds = 40
 	}
+	// The files contain random identifiers, so a seed does not fix the run. More seeds follow until every case has occurred.
 	var all crashCounts
-	for seed := range seeds {
+	for seed := uint64(0); seed < seeds || !all.cover(int(seeds)); seed++ {
+		require.Less(t, seed, seeds+10, "some cases are too rare: %+v", all)
 		run := &crashRun{t: t, random: rand.New(rand.NewPCG(seed, 99)), counts: &all, journaled: journaled}
 		run.run(120)
 	}
 	t.Logf("%+v", all)
-	require.Greater(t, all.Cuts, 300*int(seeds))
-	require.Greater(t, all.InFlight, 20*int(seeds), "the batch in flight was found")
-	require.Greater(t, all.Before, 100*int(seeds), "it was not found")
-	require.Greater(t, all.Torn, 10*int(seeds))
-	require.Greater(t, all.Restarts, 5*int(seeds))
-	require.Greater(t, all.Failures, 3*int(seeds))
-	require.Greater(t, all.Unconfirmed, int(seeds)/2, "a last batch had to be written again")
 }
 
+// crashCounts counts the cases of a run. After a cut, the batch in flight was found (InFlight) or not (Before). Unconfirmed
+// means that a last batch had to be written again.
 type crashCounts struct{ Cuts, InFlight, Before, Torn, Restarts, Failures, Unconfirmed int }
+
+// cover reports whether each case has occurred often enough for a number of seeds.
+func (c crashCounts) cover(seeds int) bool {
+	return c.Cuts > 300*seeds && c.InFlight > 20*seeds && c.Before > 100*seeds && c.Torn > 10*seeds && c.Restarts > 5*seeds &&
+		c.Failures > 3*seeds && c.Unconfirmed > seeds/2
+}
 
 type crashRun struct {
 	t         *testing.T
