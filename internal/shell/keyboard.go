@@ -76,14 +76,6 @@ func (k *keyboard) hasPending() bool {
 	return len(k.pending) > 0
 }
 
-// discardPending drops the input that has already arrived, and reports whether it had more than line breaks.
-func (k *keyboard) discardPending() (dropped bool) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	dropped, k.pending = len(bytes.TrimSpace(k.pending)) > 0, nil
-	return dropped
-}
-
 // read returns one byte, so that the line editor never buffers input that Ctrl-C must discard.
 func (k *keyboard) read(ctx context.Context, into []byte) (int, error) {
 	for {

@@ -10,7 +10,7 @@ import (
 func keyVerbs() []verb {
 	return []verb{
 		{"get KEY", "print a key and its value", (*session).step},
-		{"scan PREFIX", `print the keys with a prefix, up to 10,000; "" matches all`, (*session).step},
+		{"scan PREFIX", `print the keys with a prefix, if at most 10,000; "" matches all`, (*session).step},
 		{"put KEY VALUE", "write a key", (*session).step},
 		{"add KEY NUMBER", "add to a number atomically", (*session).step},
 		{"append KEY VALUE", "append to a value atomically", (*session).step},

@@ -1,6 +1,7 @@
 package shell
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -18,7 +19,11 @@ import (
 // typedCharactersMax is the length at which package term silently ignores further characters.
 const typedCharactersMax = 4096
 
-var errLineTooLong = fmt.Errorf("the line has more than %d characters, and was not run: use a script", typedCharactersMax)
+var (
+	errLineTooLong  = fmt.Errorf("the line has more than %d characters, and was not run: use a script", typedCharactersMax)
+	errLineEncoding = errors.New(`the line has invalid UTF-8 or U+FFFD, and was not run: use escapes, such as "\xe9"`)
+	errIncomplete   = errors.New("a line of this transaction has failed: type abort, or commit again to commit the other lines")
+)
 
 // terminalInput returns standard input if both it and standard output are terminals.
 func terminalInput(a *cli.App) (*os.File, bool) {
@@ -44,6 +49,9 @@ type console struct {
 	screen   io.Writer // standard output, without escaping
 	size     func() (width, height int, err error)
 	history  *history
+	// failed is set if a line of the open transaction has failed. The next commit is then rejected, because it may be the rest
+	// of a paste.
+	failed bool
 }
 
 // runConsole returns after exit or Ctrl-D, or when ctx ends. Commands that fail do not end it.
@@ -77,7 +85,7 @@ func (c *console) next(ctx context.Context) error {
 	case errors.Is(err, io.EOF):
 		fmt.Fprintln(c.Out)
 		c.exited = true
-	case errors.Is(err, errLineTooLong):
+	case errors.Is(err, errLineTooLong), errors.Is(err, errLineEncoding):
 		c.report(err)
 	case err != nil:
 		return err
@@ -99,6 +107,9 @@ func (c *console) runLine(ctx context.Context, text string) error {
 	if st == nil {
 		return nil
 	}
+	if c.failed && st.name() == "commit" {
+		return errIncomplete
+	}
 	for _, warning := range st.line.Warnings(1) {
 		fmt.Fprintln(c.Err, strings.TrimPrefix(warning, "line 1: "))
 	}
@@ -116,13 +127,10 @@ func (c *console) runLine(ctx context.Context, text string) error {
 	}
 }
 
-// report prints an error, if there is one. The error also ends a paste, whose commit would otherwise apply only part of
-// its transaction. After Ctrl-C, the pending input is already new.
+// report records the result of a line, and prints its error if it has one.
 func (c *console) report(err error) {
+	c.failed = c.tx != nil && (c.failed || err != nil) && !errors.Is(err, errIncomplete)
 	c.Report(err, "viewline shell")
-	if err != nil && !cli.IsInterrupted(err) && c.keyboard.discardPending() {
-		fmt.Fprintln(c.Err, "the lines that followed were not run")
-	}
 }
 
 func (c *console) prompt() string {
@@ -143,10 +151,11 @@ func (f readerFunc) Read(into []byte) (int, error) { return f(into) }
 
 // readLine uses a new editor for each line, because an editor cannot discard a canceled line.
 func (c *console) readLine(ctx context.Context) (string, error) {
+	var typed bytes.Buffer
 	editor := term.NewTerminal(struct {
 		io.Reader
 		io.Writer
-	}{readerFunc(func(into []byte) (int, error) { return c.keyboard.read(ctx, into) }), c.screen}, c.prompt())
+	}{io.TeeReader(readerFunc(func(into []byte) (int, error) { return c.keyboard.read(ctx, into) }), &typed), c.screen}, c.prompt())
 	editor.History = c.history
 	if width, height, err := c.size(); err == nil && width > 0 {
 		if err := editor.SetSize(width, height); err != nil {
@@ -170,8 +179,13 @@ func (c *console) readLine(ctx context.Context) (string, error) {
 		return head + line[at:], len(head), true
 	}
 	text, err := editor.ReadLine()
-	if err == nil && truncated {
+	switch {
+	case err != nil && !errors.Is(err, term.ErrPasteIndicator): // that one only marks a pasted line
+		return "", err
+	case truncated:
 		return "", errLineTooLong
+	case bytes.ContainsRune(typed.Bytes(), utf8.RuneError): // the editor drops these, and invalid bytes
+		return "", errLineEncoding
 	}
-	return text, err
+	return text, nil
 }

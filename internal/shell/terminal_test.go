@@ -76,8 +76,10 @@ func TestConsoleTransactions(t *testing.T) {
 		require.Contains(t, u.press("commit\r"), "type why")
 		require.Regexp(t, `reason: another transaction changed .*\r\nshard: \d\r\nkey: seat\r\n`, u.press("why\r"))
 		require.Contains(t, u.press("commit\r"), "commit without begin")
-		require.Contains(t, u.press("begin\rput seat mine\rnonsense\rcommit\r"), "the lines that followed were not run")
-		require.Contains(t, u.press("status\r"), "a transaction is open")
+		u.press("begin\rput other 1\rnonsense\rput other 2\r")
+		require.Contains(t, u.press("commit\r"), "a line of this transaction has failed")
+		require.Contains(t, u.press("commit\r"), "COMMITTED")
+		require.Contains(t, u.press("begin\rput seat mine\rnonsense\rstatus\r"), "a transaction is open")
 		require.Contains(t, u.exit(), "the open transaction was aborted")
 		require.Contains(t, f.shell(t, "get seat").out, "theirs")
 	})
@@ -95,6 +97,8 @@ func TestConsoleInterrupts(t *testing.T) {
 		require.Equal(t, "^C\r\nkeys> ", u.press("\x03"))
 
 		require.Contains(t, u.press("put long "+strings.Repeat("x", typedCharactersMax)+"\r"), "was not run")
+		require.Contains(t, u.press("put latin caf\xe9s\r"), "was not run")
+		require.Contains(t, u.press("\x1b[200~status\r\x1b[201~"), "no transaction is open")
 		require.Equal(t, "OID  VALUE\nw1   \"\\x1b\"\n", f.shell(t, `scan ""`).out)
 
 		heal := clustertest.Unreachable(t, f.Cluster, 1)
