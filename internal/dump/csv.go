@@ -10,6 +10,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/viewline/viewline/internal/strictjson"
 )
 
 // separators are the field separators that spreadsheets use.
@@ -47,21 +49,21 @@ func isBase64Cell(cell string) bool {
 func encodeCell(text string) string {
 	unsafe := func(r rune) bool { return unicode.IsControl(r) && r != '\t' && r != '\n' || r == '\ufeff' }
 	if !utf8.ValidString(text) || strings.ContainsFunc(text, unsafe) || text != "" && isBlank(text) || isBase64Cell(text) {
-		return formatBase64([]byte(text))
+		return strictjson.FormatBase64([]byte(text))
 	}
 	return mapFormulas(text, func(part string) string { return "'" + part })
 }
 
 // decodeCell is the inverse of encodeCell.
-func decodeCell(cell string) (data Bytes, err error) {
+func decodeCell(cell string) (data strictjson.Bytes, err error) {
 	switch {
 	case isBase64Cell(cell):
 		err = data.UnmarshalJSON([]byte(cell))
 		return data, err
 	case strings.Contains(cell, "'"):
-		return Bytes(mapFormulas(cell, func(part string) string { return strings.TrimPrefix(part, "'") })), nil
+		return strictjson.Bytes(mapFormulas(cell, func(part string) string { return strings.TrimPrefix(part, "'") })), nil
 	default:
-		return Bytes(cell), nil
+		return strictjson.Bytes(cell), nil
 	}
 }
 
@@ -158,7 +160,7 @@ func (d *csvDecoder) decodeRow(row []string) (record Record, err error) {
 				err = fmt.Errorf("cell %d has no column in the header; put text that contains %q in double quotes", i+1, d.rows.Comma)
 			}
 		case d.columns[i] == "key":
-			var key Bytes
+			var key strictjson.Bytes
 			key, err = decodeCell(cell)
 			record.Key = string(key)
 		case d.columns[i] == "value":

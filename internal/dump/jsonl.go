@@ -2,101 +2,20 @@ package dump
 
 import (
 	"bufio"
-	"bytes"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"strings"
-	"unicode/utf8"
 
+	"github.com/viewline/viewline/internal/strictjson"
 	"github.com/viewline/viewline/txn"
 )
 
-// Bytes is a byte string in JSON: a string if it is valid UTF-8, and otherwise {"base64": "..."}.
-type Bytes []byte
-
-// base64Object is the JSON form of arbitrary bytes.
-type base64Object struct {
-	Base64 *[]byte `json:"base64"`
-}
-
-func formatBase64(data []byte) string {
-	return `{"base64":"` + base64.StdEncoding.EncodeToString(data) + `"}`
-}
-
-// MarshalJSON implements json.Marshaler.
-func (b Bytes) MarshalJSON() ([]byte, error) {
-	if !utf8.Valid(b) {
-		return []byte(formatBase64(b)), nil
-	}
-	var text bytes.Buffer
-	encoder := json.NewEncoder(&text)
-	encoder.SetEscapeHTML(false)
-	err := encoder.Encode(string(b))
-	return bytes.TrimSpace(text.Bytes()), err
-}
-
-// UnmarshalJSON implements json.Unmarshaler. The result is nil only for null. It rejects invalid Unicode, which package
-// json would replace with U+FFFD.
-func (b *Bytes) UnmarshalJSON(data []byte) error {
-	switch {
-	case string(data) == "null":
-		*b = nil
-	case bytes.HasPrefix(data, []byte("{")):
-		var object base64Object
-		if err := decodeStrict(string(data), &object); err != nil || object.Base64 == nil {
-			return fmt.Errorf(`%.50q is not {"base64": "..."} with valid base64; to store JSON, put it in a string`, data)
-		}
-		*b = *object.Base64
-	case len(data) < 2 || data[0] != '"':
-		return fmt.Errorf(`%.50q must be a string or {"base64": "..."}`, data)
-	case !utf8.Valid(data):
-		return errors.New(`a string is not valid UTF-8; use {"base64": "..."}`)
-	case bytes.IndexByte(data, '\\') < 0:
-		*b = append(Bytes{}, data[1:len(data)-1]...)
-	default:
-		var text string
-		if err := json.Unmarshal(data, &text); err != nil {
-			return err
-		}
-		if hasUnpairedSurrogate(string(data), text) {
-			return errors.New(`a string has an unpaired surrogate escape; use {"base64": "..."}`)
-		}
-		*b = Bytes(text)
-	}
-	return nil
-}
-
-// hasUnpairedSurrogate reports whether decoding a JSON string has produced a U+FFFD that the string does not contain.
-func hasUnpairedSurrogate(encoded, decoded string) bool {
-	found := strings.Count(decoded, "\ufffd")
-	if found == 0 {
-		return false
-	}
-	encoded = strings.ToLower(strings.ReplaceAll(encoded, `\\`, ""))
-	return found > strings.Count(encoded, "\ufffd")+strings.Count(encoded, `\ufffd`)
-}
-
-// decodeStrict decodes exactly one JSON value without unknown fields.
-func decodeStrict(text string, into any) error {
-	decoder := json.NewDecoder(strings.NewReader(text))
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(into); err != nil {
-		return err
-	}
-	if rest := strings.TrimSpace(text[decoder.InputOffset():]); rest != "" {
-		return fmt.Errorf("unexpected %.20q after the object", rest)
-	}
-	return nil
-}
-
 // jsonRecord is a line of a JSON Lines file.
 type jsonRecord struct {
-	Key     Bytes  `json:"key"`
-	Value   Bytes  `json:"value"`
-	Expires string `json:"expires,omitempty"`
+	Key     strictjson.Bytes `json:"key"`
+	Value   strictjson.Bytes `json:"value"`
+	Expires string           `json:"expires,omitempty"`
 }
 
 func (r *Reader) nextJSON() (Record, error) {
@@ -109,7 +28,7 @@ func (r *Reader) nextJSON() (Record, error) {
 
 func decodeJSON(line string) (Record, error) {
 	var record jsonRecord
-	err := decodeStrict(line, &record)
+	err := strictjson.Decode(line, &record)
 	if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // its message names Go types
 		err = fmt.Errorf("unexpected %s", mismatch.Value)
 		if mismatch.Field != "" {
@@ -140,7 +59,7 @@ func NewJSONWriter(output io.Writer) Writer {
 }
 
 func (w *jsonWriter) Write(record Record) error {
-	line := jsonRecord{Key: Bytes(record.Key), Value: record.Value}
+	line := jsonRecord{Key: strictjson.Bytes(record.Key), Value: record.Value}
 	if record.Expires != 0 { // a write cannot set the counter bits, so exports of the same data would differ in them
 		line.Expires = fmt.Sprint(uint64(txn.TimestampAt(record.Expires.Millis())))
 	}

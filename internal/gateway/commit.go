@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/strictjson"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -23,13 +24,13 @@ type commitResponse struct {
 
 // condition requires a key to have a value, or to be absent if the value is null.
 type condition struct {
-	Key   Bytes         `json:"key"`
-	Value expectedValue `json:"value"`
+	Key   strictjson.Bytes `json:"key"`
+	Value expectedValue    `json:"value"`
 }
 
 // expectedValue distinguishes null from a missing field, which JavaScript sends for undefined.
 type expectedValue struct {
-	bytes Bytes
+	bytes strictjson.Bytes
 	set   bool
 }
 
@@ -40,11 +41,11 @@ func (v *expectedValue) UnmarshalJSON(data []byte) error {
 }
 
 type write struct {
-	Op     string      `json:"op"`
-	Key    Bytes       `json:"key"`
-	Value  Bytes       `json:"value"`
-	Number json.Number `json:"number"`
-	TTL    duration    `json:"ttl"`
+	Op     string           `json:"op"`
+	Key    strictjson.Bytes `json:"key"`
+	Value  strictjson.Bytes `json:"value"`
+	Number json.Number      `json:"number"`
+	TTL    duration         `json:"ttl"`
 	keyRange
 }
 
@@ -72,6 +73,9 @@ func (w *write) compile() (step, error) {
 	ranged := w.Op == "delete_range"
 	if (w.Key != nil) == ranged || w.isSet() != ranged || (w.Value != nil) != hasValue || (w.Number != "") != hasNumber || w.TTL != 0 && !allowsTTL {
 		return nil, errorf(codeInvalid, "%s takes exactly these fields: %s", w.Op, fields)
+	}
+	if ranged && (w.From == nil) != (w.To == nil) { // a forgotten bound would delete to the end of the key space
+		return nil, errorf(codeInvalid, `delete_range needs both from and to; "" means no bound`)
 	}
 	if ranged {
 		return func(ctx context.Context, tx *clerk.Txn) error {

@@ -89,6 +89,7 @@ func TestBadRequests(t *testing.T) {
 			{commit, writes(`{"op": "put", "key": "x", "value": "` + large + `"}`), "", 413, "the limit is 1048576"},
 			{commit, writes(`{"op": "add", "key": "x", "number": 1.5}`), "", 400, "64-bit integer"},
 			{commit, writes(`{"op": "delete_range"}`), "", 400, "prefix, or from and to"},
+			{commit, writes(`{"op": "delete_range", "from": "a"}`), "", 400, "needs both from and to"},
 			{commit, writes(`{"op": "delete", "key": "x"}`), "If-Match: *", 400, "use expect"},
 			{read, `{"at": 123}`, "", 400, "field at cannot be a JSON number"},
 			{read, `{"at": "18446744073709551615"}`, "", 400, "not issued"},

@@ -15,6 +15,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/strictjson"
 )
 
 // pipeListener accepts unbuffered in-memory connections, which work in virtual time.
@@ -147,7 +148,7 @@ type readResult struct {
 	At, Seen string
 	Keys     json.RawMessage
 	Ranges   []struct {
-		Items []struct{ Key Bytes }
+		Items []struct{ Key strictjson.Bytes }
 		Next  json.RawMessage
 	}
 }

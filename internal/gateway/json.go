@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/viewline/viewline/internal/strictjson"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -58,7 +59,7 @@ func decodeRequest(body []byte, into any) error {
 	shape.UseNumber()
 	err := shape.value(1)
 	if err == nil {
-		err = decodeStrict(string(body), into)
+		err = strictjson.Decode(string(body), into)
 	}
 	var own *apiError
 	var wrongType *json.UnmarshalTypeError
@@ -119,9 +120,9 @@ func (s *shapeChecker) value(depth int) error {
 }
 
 // optionalBytes encodes a value that is absent as null.
-func optionalBytes(value []byte, present bool) *Bytes {
+func optionalBytes(value []byte, present bool) *strictjson.Bytes {
 	if !present {
 		return nil
 	}
-	return (*Bytes)(&value)
+	return (*strictjson.Bytes)(&value)
 }

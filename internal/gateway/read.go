@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/strictjson"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -19,9 +20,9 @@ const (
 
 // keyRange is a range of keys, given by a prefix or by bounds.
 type keyRange struct {
-	Prefix Bytes `json:"prefix,omitzero"`
-	From   Bytes `json:"from,omitzero"`
-	To     Bytes `json:"to,omitzero"`
+	Prefix strictjson.Bytes `json:"prefix,omitzero"`
+	From   strictjson.Bytes `json:"from,omitzero"`
+	To     strictjson.Bytes `json:"to,omitzero"`
 }
 
 func (r keyRange) isSet() bool { return r.Prefix != nil || r.From != nil || r.To != nil }
@@ -44,7 +45,7 @@ func (r keyRange) validate() error {
 }
 
 // validateKey checks a key in a JSON body.
-func validateKey(key Bytes) error {
+func validateKey(key strictjson.Bytes) error {
 	if len(key) == 0 {
 		return errorf(codeInvalid, "the key is missing or empty")
 	}
@@ -60,18 +61,18 @@ type scanRequest struct {
 }
 
 type readRequest struct {
-	Keys   []Bytes       `json:"keys"`
-	Ranges []scanRequest `json:"ranges"`
-	At     timestamp     `json:"at"`
-	Age    duration      `json:"age"`
+	Keys   []strictjson.Bytes `json:"keys"`
+	Ranges []scanRequest      `json:"ranges"`
+	At     timestamp          `json:"at"`
+	Age    duration           `json:"age"`
 }
 
 // item is a key with its value, which is null if the key is absent or the value was not requested.
 type item struct {
-	Key     Bytes     `json:"key"`
-	Value   *Bytes    `json:"value"`
-	Version timestamp `json:"version,omitzero"`
-	Expires timestamp `json:"expires,omitzero"`
+	Key     strictjson.Bytes  `json:"key"`
+	Value   *strictjson.Bytes `json:"value"`
+	Version timestamp         `json:"version,omitzero"`
+	Expires timestamp         `json:"expires,omitzero"`
 }
 
 type page struct {
@@ -134,7 +135,7 @@ func (c *call) read() error {
 	if err != nil {
 		return err
 	}
-	if err := c.reserve(r.bytes); err != nil {
+	if err := c.reserve(r.encodedBytes); err != nil {
 		return err
 	}
 	return c.sendJSON(http.StatusOK, &r.response)
@@ -145,6 +146,7 @@ type reader struct {
 	response     readResponse
 	found        fingerprint
 	items, bytes int
+	encodedBytes int // of the keys and values in JSON
 }
 
 func (r *reader) read(ctx context.Context, s *clerk.Snapshot, request *readRequest) error {
@@ -178,7 +180,8 @@ func (r *reader) add(object clerk.Object, hasValue bool) item {
 	r.found.addItem(object.OID, object.Value, hasValue)
 	r.items++
 	r.bytes += len(object.OID) + len(object.Value)
-	return item{Bytes(object.OID), optionalBytes(object.Value, hasValue), timestamp(object.Version), timestamp(object.Expires)}
+	r.encodedBytes += strictjson.Bytes(object.OID).EncodedSize() + strictjson.Bytes(object.Value).EncodedSize()
+	return item{strictjson.Bytes(object.OID), optionalBytes(object.Value, hasValue), timestamp(object.Version), timestamp(object.Expires)}
 }
 
 // scan reads one page. The part of the range that it covers and the page's Next have no gap between them, so the read
@@ -204,7 +207,7 @@ func (r *reader) scan(ctx context.Context, s *clerk.Snapshot, request scanReques
 		} else {
 			covered.To, rest.From = txn.Successor(last), txn.Successor(last)
 		}
-		request.keyRange = keyRange{From: Bytes(rest.From), To: Bytes(rest.To)}
+		request.keyRange = keyRange{From: strictjson.Bytes(rest.From), To: strictjson.Bytes(rest.To)}
 		p.Next = &request
 		break
 	}

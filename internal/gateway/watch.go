@@ -10,6 +10,7 @@ import (
 	"strconv"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/strictjson"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -18,10 +19,10 @@ const watchesMax = connectionsMax / 2
 
 // change is an element of a change event. Its value is null after a delete, and with keys_only.
 type change struct {
-	Key     Bytes  `json:"key"`
-	Value   *Bytes `json:"value"`
-	Deleted bool   `json:"deleted,omitzero"`
-	Expired bool   `json:"expired,omitzero"`
+	Key     strictjson.Bytes  `json:"key"`
+	Value   *strictjson.Bytes `json:"value"`
+	Deleted bool              `json:"deleted,omitzero"`
+	Expired bool              `json:"expired,omitzero"`
 }
 
 type watchRequest struct {
@@ -32,7 +33,7 @@ type watchRequest struct {
 
 func (c *call) parseWatch() (r watchRequest, err error) {
 	for _, key := range c.query["key"] {
-		if err := validateKey(Bytes(key)); err != nil {
+		if err := validateKey(strictjson.Bytes(key)); err != nil {
 			return r, err
 		}
 		r.ranges = append(r.ranges, clerk.Key(key))
@@ -126,7 +127,7 @@ func (s *eventWriter) write(event clerk.Event) {
 			s.open = event.Timestamp
 			s.printf("event: change\ndata: {\"at\":\"%d\",\"changes\":[", uint64(s.open))
 		}
-		s.printJSON("%s", change{Bytes(event.OID), optionalBytes(event.Bytes, event.Present && !s.keysOnly), !event.Present, event.Expired})
+		s.printJSON("%s", change{strictjson.Bytes(event.OID), optionalBytes(event.Bytes, event.Present && !s.keysOnly), !event.Present, event.Expired})
 	}
 	if event.Mark < s.open {
 		return

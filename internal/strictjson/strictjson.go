@@ -1,4 +1,6 @@
-package gateway
+// Package strictjson encodes byte strings in JSON without loss, and decodes JSON without the substitutions and omissions
+// of package json. The HTTP gateway and the export formats share it.
+package strictjson
 
 import (
 	"bytes"
@@ -18,14 +20,29 @@ type base64Object struct {
 	Base64 *[]byte `json:"base64"`
 }
 
-func formatBase64(data []byte) string {
+// FormatBase64 returns the JSON form that any bytes may have.
+func FormatBase64(data []byte) string {
 	return `{"base64":"` + base64.StdEncoding.EncodeToString(data) + `"}`
+}
+
+// EncodedSize estimates the length of b in the output of json.Marshal, where an escaped byte takes up to six.
+func (b Bytes) EncodedSize() int {
+	if !utf8.Valid(b) {
+		return len(`{"base64":""}`) + base64.StdEncoding.EncodedLen(len(b))
+	}
+	size := len(`""`) + len(b)
+	for _, c := range b {
+		if c < ' ' || strings.IndexByte(`"\<>&`, c) >= 0 {
+			size += len(`\u0000`) - 1
+		}
+	}
+	return size
 }
 
 // MarshalJSON implements json.Marshaler.
 func (b Bytes) MarshalJSON() ([]byte, error) {
 	if !utf8.Valid(b) {
-		return []byte(formatBase64(b)), nil
+		return []byte(FormatBase64(b)), nil
 	}
 	var text bytes.Buffer
 	encoder := json.NewEncoder(&text)
@@ -35,14 +52,16 @@ func (b Bytes) MarshalJSON() ([]byte, error) {
 }
 
 // UnmarshalJSON implements json.Unmarshaler. The result is nil only for null. It rejects invalid Unicode, which package
-// json would replace with U+FFFD.
+// json would replace with U+FFFD, and a repeated field, which would replace the first.
 func (b *Bytes) UnmarshalJSON(data []byte) error {
 	switch {
+	case *b != nil:
+		return errors.New("a field is repeated")
 	case string(data) == "null":
 		*b = nil
 	case bytes.HasPrefix(data, []byte("{")):
 		var object base64Object
-		if err := decodeStrict(string(data), &object); err != nil || object.Base64 == nil {
+		if err := Decode(string(data), &object); err != nil || object.Base64 == nil {
 			return fmt.Errorf(`%.50q is not {"base64": "..."} with valid base64; to store JSON, put it in a string`, data)
 		}
 		*b = *object.Base64
@@ -75,8 +94,8 @@ func hasUnpairedSurrogate(encoded, decoded string) bool {
 	return found > strings.Count(encoded, "\ufffd")+strings.Count(encoded, `\ufffd`)
 }
 
-// decodeStrict decodes exactly one JSON value without unknown fields.
-func decodeStrict(text string, into any) error {
+// Decode decodes exactly one JSON value without unknown fields.
+func Decode(text string, into any) error {
 	decoder := json.NewDecoder(strings.NewReader(text))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(into); err != nil {
