@@ -39,6 +39,7 @@ func TestExportAndImport(t *testing.T) {
 		t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 		testutil.Step(t, "round trip", testExportRoundTrip)
 		testutil.Step(t, "last record wins", testLastRecordWins)
+		testutil.Step(t, "existing file", testExportToAnExistingFile)
 		testutil.Step(t, "invalid record", testImportInvalidRecord)
 		testutil.Step(t, "interrupted import", testInterruptedImport)
 		testutil.Step(t, "interrupted export", testInterruptedExport)
@@ -88,6 +89,28 @@ func testLastRecordWins(t *testing.T) {
 	require.Equal(t, "7\n", succeed(t, "", "scan", "d/", "--count", "--limit", "7"))
 	succeed(t, "", "put", "d/z", "")
 	require.Equal(t, "deleted 1001 keys\n", succeed(t, "", "delete", "--prefix", "d/"))
+}
+
+// A file descriptor is appended to, and a replaced file keeps its mode.
+func testExportToAnExistingFile(t *testing.T) {
+	const record = `{"key":"f/1","value":"1"}` + "\n"
+	succeed(t, record, "import", "-")
+	file, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	require.NoError(t, err)
+	defer func() { require.NoError(t, file.Close()) }()
+	_, err = file.WriteString("earlier\n")
+	require.NoError(t, err)
+	require.NoError(t, file.Chmod(0o640))
+	for _, c := range [][2]string{{fmt.Sprint("/dev/fd/", file.Fd()), "earlier\n" + record}, {file.Name(), record}} {
+		succeed(t, "", "export", c[0], "--prefix", "f/")
+		text, err := os.ReadFile(file.Name())
+		require.NoError(t, err)
+		require.Equal(t, c[1], string(text))
+	}
+	info, err := os.Stat(file.Name())
+	require.NoError(t, err)
+	require.Equal(t, os.FileMode(0o640), info.Mode())
+	succeed(t, "", "delete", "f/1")
 }
 
 func testImportInvalidRecord(t *testing.T) {

@@ -102,8 +102,8 @@ func (j *exportJob) run(ctx context.Context, path string) error {
 		}
 		return j.toStream(ctx, j.Out)
 	}
-	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() { // a pipe or a device must not be replaced
-		file, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if isStream(path) {
+		file, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
 		if err != nil {
 			return cli.Usage(err)
 		}
@@ -117,6 +117,14 @@ func (j *exportJob) run(ctx context.Context, path string) error {
 	}
 	_, err := fmt.Fprintf(j.Out, "exported %d keys, %s, as of timestamp %d\n", j.report.Keys, cli.FormatBytes(j.report.Bytes), j.report.Timestamp)
 	return err
+}
+
+// isStream reports whether a path must be appended to instead of replaced: a pipe, a device, or an open file descriptor, which
+// may have been redirected to a file with other content.
+func isStream(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && (!info.Mode().IsRegular() || path == "/dev/stdout" || path == "/dev/stderr" || filepath.Base(filepath.Dir(path)) == "fd" &&
+		(strings.HasPrefix(path, "/dev/") || strings.HasPrefix(path, "/proc/")))
 }
 
 // toStream exports to an output that cannot be replaced atomically. After an error it appends an invalid line, so that
@@ -145,6 +153,9 @@ func (j *exportJob) toFile(ctx context.Context, path string) (err error) {
 	file, err := os.CreateTemp(scratch, "incomplete-")
 	if err != nil {
 		return err
+	}
+	if previous, absent := os.Stat(path); absent == nil {
+		_ = file.Chmod(previous.Mode().Perm()) // some file systems have no modes; the file then stays private
 	}
 	if err = j.write(ctx, scratch, file); err == nil {
 		err = file.Sync()
