@@ -5,14 +5,20 @@ cd "$(dirname "$0")/.."
 
 # These share no data between goroutines, or test processes that are built without the detector.
 no_races='/(sim/group|replication/vr/(core|force|transfer)|replication/sessions/table|txn|txn/(commit|history|terminate)|coordinator/state'
-no_races+='|check|keys|internal/(access/grants|archtest|placement)|cluster/process|bench/backends)$'
+no_races+='|check|keys|internal/(access/grants|archtest|placement)|cluster/process|bench/backends'
+no_races+='|txn/internal/(hashindex|packed)|replication/register/internal/core|internal/(dump|keytext|mutants|protofield|strictjson|waitqueue)'
+# Its scheduler runs one goroutine at a time, which orders all accesses.
+no_races+='|sim/cluster)$'
+
+# These tests repeat file operations of one goroutine thousands of times.
+sequential='^Test(SweepFlips|SweepTruncations|EveryCrashOfTheWAL|FailureAtEveryFileOperation)$'
 
 # The end-to-end tests of these packages run their subject in the test's own process.
 with_e2e='/(examples/kvhttp|internal/chaos|internal/testkit/namespaces)$'
 
 # When two processors look at the expired timers of one synctest bubble at the same moment, the detector itself can crash
 # (go.dev/issue/78156), so the tests get one. It still finds races, whose two sides need not run at the same moment.
-race() { go test -race -short -vet=off -timeout 12m -cpu 1 "$@"; }
+race() { go test -race -short -vet=off -timeout 12m -cpu 1 -skip "$sequential" "$@"; }
 
 packages=$(go list ./... | grep -vE "$no_races")
 race $(grep -vE "$with_e2e" <<<"$packages")
