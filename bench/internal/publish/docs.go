@@ -15,44 +15,33 @@ import (
 func generateDocs(root string) (map[string]string, error) {
 	r := &resultSet{root: root}
 	etcd, contention, replication := r.read("etcd"), r.read("contention"), r.read("replication")
+	shards, long := r.read("shards"), r.read(sustained)
 	files := map[string]string{
+		"docs/plots/shards.svg":           shardsPlot(shards),
+		"docs/plots/sustained-rate.svg":   sustainedPlot(long, "puts per second", figureRate),
+		"docs/plots/sustained-memory.svg": sustainedPlot(long, "resident set size of the largest node, MiB", figureRSS),
 		"docs/plots/contention.svg": contention.plot("commits per second by Zipf skew: 64 callers", "commits/s", "64,%s,%s",
 			[]string{"0", "0.6", "0.9", "0.99", "1.2"}, [][2]string{{"1", "one shard"}, {"2", "two shards"}}),
 		"docs/plots/replication.svg": replication.plot("operations per second by proposers: 3 replicas, 128 bytes, synced", "ops/s",
-			"throughput,sync,3,128,%s,%s", []string{"1", "16", "64", "256"}, [][2]string{{"vr", "vr"}, {"raft", "raft"}, {"vr/wal", "vr/wal"}}),
+			"throughput,sync,3,128,%s,%s", []string{"1", "16", "64", "256"}, [][2]string{{"vr", "vr"}, {"raft", "raft"}, {"vr/wal", "vr/wal"}, {"register", "register"}}),
 	}
-	speed := speedTable(etcd)
 	blocks := map[string]string{
 		"machine":     regexp.MustCompile(`Machine: .*`).FindString(contention.notes) + ".\n" + r.describeBuild(),
 		"etcd":        etcdTable(etcd),
 		"contention":  contentionTable(contention),
-		"shards":      notMeasured,
-		"stale":       notMeasured,
-		"sustained":   notMeasured,
+		"shards":      shardsTable(shards),
+		"sustained":   sustainedTable(long),
 		"backends":    backendsTable(r.read("backends"), r.read("failure")),
 		"regions":     regionsTable(r.read("regions"), r.read("far")),
+		"stale":       staleTable(r.read("stale-latency"), r.read("stale-failure")),
 		"replication": replicationTable(replication),
-		"others":      otherResults(r),
 	}
-	if r.has("shards") {
-		blocks["shards"], files["docs/plots/shards.svg"] = shardsTable(r.read("shards")), shardsPlot(r.read("shards"))
-	}
-	if r.has("stale-latency") && r.has("stale-failure") {
-		blocks["stale"] = staleTable(r.read("stale-latency"), r.read("stale-failure"))
-	}
-	if r.has("sustained") {
-		f := r.read("sustained")
-		blocks["sustained"], speed = sustainedTable(f), speed+sustainedSummary(f)
-		files["docs/plots/sustained-rate.svg"] = sustainedPlot(f, "puts per second", figureRate)
-		files["docs/plots/sustained-memory.svg"] = sustainedPlot(f, "resident set size of the largest node, MiB", figureRSS)
-	}
+	speed := speedTable(etcd) + sustainedSummary(long)
 	var readmeErr, pageErr error
 	files["README.md"], readmeErr = withBlocks(filepath.Join(root, "README.md"), map[string]string{"speed": speed})
 	files["docs/BENCHMARKS.md"], pageErr = withBlocks(filepath.Join(root, "docs/BENCHMARKS.md"), blocks)
 	return files, errors.Join(r.err, readmeErr, pageErr)
 }
-
-const notMeasured = "No results are published yet.\n"
 
 // writeDocs regenerates the tables and plots below root.
 func writeDocs(root string) error {
@@ -81,7 +70,7 @@ func withBlocks(path string, blocks map[string]string) (string, error) {
 
 func speedTable(etcd resultFile) string {
 	var rows [][]string
-	for _, r := range etcdRows(etcd) {
+	for _, r := range etcdRows() {
 		if r.headline {
 			rows = append(rows, []string{r.what, r.callers, etcd.median(r.of("viewline"), "operations/s"), etcd.ratio(r.of("viewline : etcd"), "operations/s")})
 		}
@@ -96,9 +85,8 @@ type etcdRow struct {
 
 func (r etcdRow) of(system string) string { return r.name + "," + r.callers + "," + system }
 
-// etcdRows returns the rows that a file has.
-func etcdRows(f resultFile) (rows []etcdRow) {
-	for _, r := range []etcdRow{
+func etcdRows() []etcdRow {
+	return []etcdRow{
 		{"txn1", "64", "read and write two keys, one shard", true},
 		{"txn1-zipf", "64", "the same, hot keys (Zipf 0.99)", true},
 		{"txn2", "64", "read and write two keys, two shards", true},
@@ -109,17 +97,14 @@ func etcdRows(f resultFile) (rows []etcdRow) {
 		{"put1", "1", "puts", false},
 		{"scan", "64", "scans", false},
 		{"queue", "32", "queue", false},
-	} {
-		if f.has(r.of("viewline"), "operations/s") {
-			rows = append(rows, r)
-		}
+		{"http-put", "64", "puts over HTTP", true},
+		{"http-get", "64", "gets over HTTP", true},
 	}
-	return rows
 }
 
 func etcdTable(f resultFile) string {
 	var rows [][]string
-	for _, r := range etcdRows(f) {
+	for _, r := range etcdRows() {
 		rows = append(rows, []string{
 			r.what, r.callers, f.median(r.of("viewline"), "operations/s"), f.median(r.of("etcd"), "operations/s"),
 			f.ratio(r.of("viewline : etcd"), "operations/s"),
@@ -132,9 +117,7 @@ func etcdTable(f resultFile) string {
 func contentionTable(f resultFile) string {
 	var rows [][]string
 	for _, s := range []string{"1,0,1", "1,0,2", "64,0,1", "64,0,2", "64,0.9,1", "64,0.9,2", "64,0.99,1", "64,0.99,2"} {
-		if f.has(s, "commits/s") {
-			rows = append(rows, append(strings.Split(s, ","), f.get(s, "commits/s").Text(), f.median(s, "p99 ms"), f.median(s, "aborts/commit")))
-		}
+		rows = append(rows, append(strings.Split(s, ","), f.get(s, "commits/s").Text(), f.median(s, "p99 ms"), f.median(s, "aborts/commit")))
 	}
 	return runner.MarkdownTable([]string{"callers", "skew", "shards", "commits/s", "p99 ms", "aborts/commit"}, rows) + sources(f)
 }
@@ -178,9 +161,13 @@ func replicationTable(f resultFile) string {
 		{"in memory, 4 KiB", "throughput,memory,3,4096,64,", "ops/s"},
 		{"failover, ms", "failover,sync,3,128,16,", "ms to the next commit"},
 	} {
-		rows = append(rows, []string{r[0], f.median(r[1]+"vr", r[2]), f.median(r[1]+"raft", r[2]), f.ratio(r[1]+"vr : raft", r[2])})
+		register := "-" // it has no memory mode
+		if strings.Contains(r[1], ",sync,") {
+			register = f.median(r[1]+"register", r[2])
+		}
+		rows = append(rows, []string{r[0], f.median(r[1]+"vr", r[2]), f.median(r[1]+"raft", r[2]), f.ratio(r[1]+"vr : raft", r[2]), register})
 	}
-	return runner.MarkdownTable([]string{"figure", "vr", "raft", "ratio"}, rows) + sources(f)
+	return runner.MarkdownTable([]string{"figure", "vr", "raft", "vr : raft", "register"}, rows) + sources(f)
 }
 
 // shardsSetting is a setting of the sweep over shard counts. Without tags, a transaction touches two shards if there are two.
@@ -254,20 +241,3 @@ func sustainedPlot(f resultFile, title, figure string) string {
 }
 
 func percent(ratio float64) string { return fmt.Sprintf("%.0f %%", 100*ratio) }
-
-// otherResults links the files that have no table.
-func otherResults(r *resultSet) (text string) {
-	for _, file := range [][2]string{
-		{"operations", "Puts and gets"},
-		{"scans", "Scans"},
-		{"retwis", "TAPIR's Retwis mix (Zhang et al., SOSP 2015)"},
-		{"load", "Retwis by callers"},
-		{"leases", "Leases"},
-		{"log", "wal and bbolt"},
-	} {
-		if r.has(file[0]) {
-			text += fmt.Sprintf("- [%s](results/%s.csv)\n", file[1], file[0])
-		}
-	}
-	return text
-}

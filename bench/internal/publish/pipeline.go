@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -115,11 +114,6 @@ func (p *pipeline) figures(ctx context.Context, m measurement) (string, error) {
 func publish(root string, files map[string]string) (err error) {
 	for name, text := range files {
 		err = errors.Join(err, os.WriteFile(resultPath(root, name), []byte(text), 0o644))
-	}
-	for _, merged := range []string{"load", "leases", "log"} { // now parts of retwis, operations and backends
-		if failure := os.Remove(resultPath(root, merged)); !errors.Is(failure, fs.ErrNotExist) {
-			err = errors.Join(err, failure)
-		}
 	}
 	if err != nil {
 		return err

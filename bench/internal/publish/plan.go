@@ -58,9 +58,10 @@ func plan(trial bool) []measurement {
 		{"retwis", toolSweep, small + "--kind retwis --vary theta=0,0.75,0.99 --vary callers=4,64,256", nil, 3, half, 2 * s, 2 * s},
 		{"operations", toolSweep, small + "--vary kind+leases=put+true,get+true,get+false --vary callers=1,64", nil, 3, half, 2 * s, 2 * s},
 		{"scans", toolSweep, "--clerks 4 --ycsb e --vary placement=hash,range", nil, 3, half, 2 * s, 3 * s},
+		// The runs of one scenario share a file, which requires the same duration.
 		{"replication", toolReplication, withRegister + "--proposers 1,16,64,256", nil, 5, half, s + half, s},
-		{"replication", toolReplication, all + "--proposers 64 --replicas 5", nil, 5, half, 2 * s, s},
-		{"replication", toolReplication, "--backends vr,raft --proposers 64 --durability memory --value-bytes 128,4096", nil, 5, half, 2 * s, s},
+		{"replication", toolReplication, all + "--proposers 64 --replicas 5", nil, 5, half, s + half, s},
+		{"replication", toolReplication, "--backends vr,raft --proposers 64 --durability memory --value-bytes 128,4096", nil, 5, half, s + half, s},
 		{"replication", toolReplication, withRegister + "--proposers 16 --scenario failover", nil, 10, half, 2 * s, 2 * s},
 		{"replication", toolReplication, all + "--proposers 16 --scenario catchup --value-bytes 4096", nil, 3, half, 2 * s, 12 * s},
 		{sustained, toolSweep, "--kind put --clerks 4 --vary backend=vr,raft", nil, 1, s, 15 * time.Minute, 15 * s},

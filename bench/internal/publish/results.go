@@ -25,30 +25,18 @@ func (r *resultSet) fail(err error) { r.err = errors.Join(r.err, err) }
 
 func resultPath(root, name string) string { return filepath.Join(root, "docs", "results", name+".csv") }
 
-func (r *resultSet) has(name string) bool {
-	_, err := os.Stat(resultPath(r.root, name))
-	return err == nil
-}
-
-// describeBuild names the commit of the planned measurements. It fails if only some of them are from that commit.
+// describeBuild names the commit of the planned measurements. It fails unless all of them are from one known commit.
 func (r *resultSet) describeBuild() string {
-	commits := map[string][]string{} // the files of each commit; "" for an unknown one
+	commits, commit := map[string][]string{}, "" // the files of each commit
 	for _, name := range namesOf(plan(false)) {
-		if r.has(name) {
-			_, rest, _ := strings.Cut(r.read(name).notes, buildNote)
-			commit, _, _ := strings.Cut(rest, ".")
-			commits[commit] = append(commits[commit], name)
-		}
+		_, rest, _ := strings.Cut(r.read(name).notes, buildNote)
+		commit, _, _ = strings.Cut(rest, ".")
+		commits[commit] = append(commits[commit], name)
 	}
-	if len(commits) > 1 {
+	if len(commits) > 1 || commit == "" {
 		r.fail(fmt.Errorf("the results are from different builds: %q; run make benchmarks", commits))
 	}
-	for commit := range commits {
-		if commit != "" {
-			return fmt.Sprintf("All tables are from one build, of commit %s.\n", commit)
-		}
-	}
-	return "Compare figures only within one result file: the files come from different development builds and process layouts.\n"
+	return fmt.Sprintf("All tables are from one build, of commit %s.\n", commit)
 }
 
 // resultFile is a file that runner.Results.CSV wrote.
@@ -128,15 +116,13 @@ func (f resultFile) ratio(setting, figure string) string {
 	return fmt.Sprintf("%.2f [%.2f, %.2f]", i.Median, i.Low, i.High)
 }
 
-// plot draws a figure for the groups that the file has. setting is a format for a group and a series, and each series has its
+// plot draws a figure for each group. setting is a format for a group and a series, and each series has its
 // value and its label.
 func (f resultFile) plot(title, figure, setting string, groups []string, series [][2]string) string {
 	var bars []runner.Bar
 	for _, group := range groups {
 		for _, s := range series {
-			if at := fmt.Sprintf(setting, group, s[0]); f.has(at, figure) {
-				bars = append(bars, runner.Bar{Group: group, Series: s[1], Interval: f.get(at, figure)})
-			}
+			bars = append(bars, runner.Bar{Group: group, Series: s[1], Interval: f.get(fmt.Sprintf(setting, group, s[0]), figure)})
 		}
 	}
 	return runner.Plot(title, bars)
