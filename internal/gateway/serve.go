@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"log/slog"
 	"net"
 	"net/http"
@@ -49,7 +50,9 @@ func (g *Gateway) Serve(ctx context.Context, listener net.Listener, config *tls.
 		g.options.Logger.Warn("closing HTTP connections with requests in flight", "error", err)
 		_ = server.Close()
 	}
-	<-served
+	if err := <-served; !errors.Is(err, http.ErrServerClosed) {
+		return err
+	}
 	return nil
 }
 
