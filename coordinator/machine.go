@@ -28,6 +28,7 @@ func (m machine) Apply(first replication.OpNumber, operations [][]byte) [][]byte
 			if err == nil {
 				err = s.state.Apply(operation)
 			}
+			s.options.Trace.CoordinatorApplied(uint64(first)+uint64(i), encoded, err == nil)
 			if err != nil {
 				results[i] = noEffect
 				s.counts.refusedOperations++

@@ -8,6 +8,7 @@ import (
 
 	"github.com/viewline/viewline/coordinator/state"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
@@ -42,6 +43,8 @@ type Options struct {
 	Logger *slog.Logger
 	// Leads, if set, is called whenever this replica becomes the primary.
 	Leads func(replication.ViewNumber)
+	// Trace, if set, receives the entries that this replica proposes and applies.
+	Trace *trace.Probe
 	// Env provides time and scheduling. The default is the real environment.
 	Env env.Env
 	// Now returns this machine's clock. The default is Env.Now.

@@ -176,6 +176,7 @@ func (s *Server) propose(t *term, operation state.Operation, onResult func(appli
 		return
 	}
 	s.counts.proposals++
+	s.options.Trace.CoordinatorProposed(uint64(t.view), encoded)
 	s.run.Propose(t.view, encoded, done)
 }
 

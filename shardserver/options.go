@@ -9,6 +9,7 @@ import (
 
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/trace"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"
@@ -58,6 +59,8 @@ type Options struct {
 	Logger *slog.Logger
 	// Leads, if set, is called whenever this replica starts to serve as primary.
 	Leads func(replication.ViewNumber)
+	// Trace, if set, receives the entries that this replica proposes and applies.
+	Trace *trace.Probe
 	// Env provides the clock and runs goroutines. By default, they are the real ones.
 	Env env.Env
 

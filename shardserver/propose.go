@@ -126,11 +126,22 @@ func (s *Server) flushProposals() {
 	for _, p := range s.deferred.proposals {
 		s.proposed[&p.encoded[0]] = p
 		s.proposedBytes += len(p.encoded)
+		if s.options.Trace.Active() {
+			s.options.Trace.Proposed(uint64(p.view), p.expectedOp(), p.parsed)
+		}
 		s.loop.Propose(p.view, p.encoded, p.finish)
 	}
 	clear(s.deferred.proposals)
 	s.deferred.proposals = s.deferred.proposals[:0]
 	s.stopTimer(&s.deferred.timer)
+}
+
+// expectedOp returns the op-number that the proposal gets unless an earlier one fails, or 0 before the term has begun.
+func (p *proposal) expectedOp() uint64 {
+	if p.server.servingTerm() == nil {
+		return 0
+	}
+	return p.sequence + p.server.opOffset
 }
 
 // seal turns the batch into a CommitMany, if it has several commits, and starts an empty batch.

@@ -17,7 +17,7 @@ const module = "github.com/viewline/viewline/"
 var layers = [][]string{
 	{"internal", "proto", "keys", "txn"},
 	{"check", "txn/commit", "txn/history", "txn/terminate", "replication", "internal/telemetry", "coordinator/state"},
-	{"internal/route", "internal/wire", "internal/service", "internal/operator", "internal/metrics", "internal/access/roles"},
+	{"internal/route", "internal/wire", "internal/service", "internal/operator", "internal/metrics", "internal/access/roles", "internal/trace"},
 	{"clerk", "coordinator", "shardserver"},
 	{"internal/server", "cluster", "internal/gateway"},
 	{"bench", "sim", "recipes", "tree", "examples", "internal/testkit"},

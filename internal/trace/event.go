@@ -24,6 +24,8 @@ type Event struct {
 	// Seq orders the events of one process. Dropped counts the events that the subscriber lost just before this one.
 	Seq     uint64 `json:"seq,omitempty"`
 	Dropped uint64 `json:"dropped,omitempty"`
+	// Sample is N if the node keeps only one transaction in N, and this event was chosen that way.
+	Sample  uint32 `json:"sample,omitempty"`
 	Group   uint32 `json:"group"` // 0: the coordinator
 	Replica uint32 `json:"replica,omitempty"`
 
@@ -34,10 +36,21 @@ type Event struct {
 	Fault   *Fault        `json:"fault,omitempty"`
 }
 
+// The values of ReplicaState.Changed.
+const (
+	ChangedView    = "view" // or its primary
+	ChangedStatus  = "status"
+	ChangedMembers = "members"
+	// ChangedProgress means that only Op, Commit or Checkpoint has changed.
+	ChangedProgress = "progress"
+	// ChangedNothing marks the state that a new subscriber gets for each replica.
+	ChangedNothing = "current"
+)
+
 // ReplicaState is the whole state of a replica after a change.
 type ReplicaState struct {
-	Changed    string   `json:"changed"` // view, status, members, or progress for the numbers alone
-	Status     string   `json:"status"`  // as in `viewline status`
+	Changed    string   `json:"changed"`
+	Status     string   `json:"status"` // as in `viewline status`
 	Epoch      uint64   `json:"epoch"`
 	View       uint64   `json:"view"`
 	Primary    uint32   `json:"primary"` // 0: unknown
@@ -45,7 +58,7 @@ type ReplicaState struct {
 	Op         uint64   `json:"op"`
 	Commit     uint64   `json:"commit"`
 	Checkpoint uint64   `json:"checkpoint"`
-	Reason     string   `json:"reason,omitempty"` // why the view changed, as a sentence
+	Reason     string   `json:"reason,omitempty"` // why the view last changed, as a sentence
 }
 
 // Message is a replication message that the replica has sent or received.
@@ -60,41 +73,62 @@ type Message struct {
 	Commit    uint64 `json:"commit,omitempty"`
 	Bytes     int    `json:"bytes,omitempty"` // of the entries
 	Heartbeat bool   `json:"heartbeat,omitempty"`
+	// Skipped counts the message events that the node left out between the previous burst and this message.
+	Skipped uint64 `json:"skipped,omitempty"`
 }
 
 // Entry is a log entry that the replica has proposed or applied.
 type Entry struct {
 	Applied bool     `json:"applied"`
-	Op      uint64   `json:"op,omitempty"` // 0: not assigned yet
+	Op      uint64   `json:"op,omitempty"` // of a proposal: the expected one, or 0 if it is not known
 	View    uint64   `json:"view,omitempty"`
 	Type    string   `json:"type"` // prepare_txn, commit_txn, begin_term ...
 	Attempt *Attempt `json:"attempt,omitempty"`
-	Result  string   `json:"result,omitempty"`
+	// Attempts are the sampled ones of a commit_many or end_txn, and Count is the number of all.
+	Attempts []Attempt `json:"attempts,omitempty"`
+	Count    int       `json:"count,omitempty"`
+	// Result is a Verdict.Status, "waiting" for an attempt that is prepared but waits for a dependency, or "no effect".
+	Result string `json:"result,omitempty"`
+	Reason string `json:"reason,omitempty"`
 	// Threshold is the shard's threshold after an applied entry that raised it.
 	Threshold uint64 `json:"threshold,omitempty,string"`
 }
 
-// Attempt identifies one attempt of a transaction.
+// Attempt identifies one attempt of a transaction. Client errors print it as Txn.Number@Timestamp. Number and Timestamp are 0
+// where only the transaction is known. Timestamp is also 0 if the request failed before the shard assigned one.
 type Attempt struct {
-	Txn       string `json:"txn"` // formatted as in client errors
+	Txn       string `json:"txn"`
 	Number    uint32 `json:"number"`
 	Timestamp uint64 `json:"timestamp,string"`
 }
 
 // Request is a request that the replica has answered. Event.Time is the time of the response.
 type Request struct {
-	Type         string   `json:"type"` // read, prepare_txn, commit_one_phase ...
-	Caller       string   `json:"caller,omitempty"`
-	Micros       int64    `json:"micros"` // from arrival to response
-	Attempt      *Attempt `json:"attempt,omitempty"`
-	Participants []uint32 `json:"participants,omitempty"`
+	Type         string    `json:"type"` // read, prepare_txn, commit_one_phase ...
+	Caller       string    `json:"caller,omitempty"`
+	Micros       int64     `json:"micros"` // from arrival to response
+	Attempt      *Attempt  `json:"attempt,omitempty"`
+	Attempts     []Attempt `json:"attempts,omitempty"` // the sampled transactions of an end_txn
+	Participants []uint32  `json:"participants,omitempty"`
+	// Claim links the reads of a transaction, which has no id yet, to its commit requests.
+	Claim uint64 `json:"claim,omitempty,string"`
+	// Timestamp is that of a snapshot read, or the first one that the coordinator has issued.
+	Timestamp uint64  `json:"timestamp,omitempty,string"`
+	Ranges    []Range `json:"ranges,omitempty"`    // the first ones that were scanned or watched
+	Heartbeat bool    `json:"heartbeat,omitempty"` // a periodic request that does not depend on load
 	// Reads and Writes are the first keys, as printable text. ReadCount and WriteCount include the others.
 	Reads      []string `json:"reads,omitempty"`
 	Writes     []string `json:"writes,omitempty"`
 	ReadCount  int      `json:"read_count,omitempty"`
 	WriteCount int      `json:"write_count,omitempty"`
-	Error      string   `json:"error,omitempty"`
+	Error      string   `json:"error,omitempty"` // only the code, such as not_primary; a message could quote a value
 	Verdict    *Verdict `json:"verdict,omitempty"`
+}
+
+// Range is a range of keys, as printable text. An empty bound is open.
+type Range struct {
+	From string `json:"from,omitempty"`
+	To   string `json:"to,omitempty"`
 }
 
 // Verdict is a shard's response about an attempt.

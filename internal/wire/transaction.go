@@ -256,3 +256,20 @@ func checkConditions(t *txn.Transaction) error {
 	}
 	return nil
 }
+
+// PeekAttempt returns the attempt of a transaction without parsing the rest. It returns false if the attempt is invalid.
+func PeekAttempt(message *pb.Transaction) (txn.Attempt, bool) {
+	if message.GetAttempt() != nil {
+		attempt, err := ParseAttempt(message.GetAttempt())
+		return attempt, err == nil
+	}
+	fields := ReadFields(unwrapEncoded(message))
+	if attempt, ok := ReadAttempt(fields.Bytes(transactionAttempt)); ok {
+		return attempt, true
+	}
+	t, err := ParseTransaction(message) // the encoding is not canonical
+	if err != nil {
+		return txn.Attempt{}, false
+	}
+	return t.Attempt, true
+}

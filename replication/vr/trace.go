@@ -69,6 +69,9 @@ type TraceEvent struct {
 	Message *core.Message
 	// State is the replica's state at the time of the event.
 	State core.ReplicaStatus
+	// Reason says why the view has changed, in the events of that change. It is a label of the view_changes counter, such as
+	// primary_lost.
+	Reason string
 	// Durable is set for TraceDurable.
 	Durable core.OpNumber
 	// From and Checkpoint are set for events about fetching a checkpoint.
@@ -139,11 +142,15 @@ func (l *eventLoop) observe(why viewChangeReason) {
 		l.counters.transfersEnded.Add(1)
 	}
 	if l.options.Trace != nil {
-		l.traceChanges(&before, &now)
+		l.traceChanges(&before, &now, why)
 	}
 }
 
-func (l *eventLoop) traceChanges(before, now *core.ReplicaStatus) {
+func (l *eventLoop) traceChanges(before, now *core.ReplicaStatus, why viewChangeReason) {
+	reason := ""
+	if now.View != before.View {
+		reason = why.String()
+	}
 	for _, part := range []struct {
 		kind    TraceKind
 		changed bool
@@ -159,7 +166,7 @@ func (l *eventLoop) traceChanges(before, now *core.ReplicaStatus) {
 		{TraceLeading, now.Leading != before.Leading},
 	} {
 		if part.changed {
-			l.trace(TraceEvent{Kind: part.kind})
+			l.trace(TraceEvent{Kind: part.kind, Reason: reason})
 		}
 	}
 }

@@ -99,17 +99,24 @@ func (c *cluster) inject(kind fault, duration time.Duration) {
 		c.cut(n.machine, in, !in, duration)
 	case faultFreezeGroup:
 		for _, n := range g.nodes {
-			n.machine.Freeze(duration)
+			c.freeze(n.machine, duration)
 		}
 	case faultSever:
-		c.world.Sever(n.machine, c.machines[c.random.Below(len(c.machines))])
+		other := c.machines[c.random.Below(len(c.machines))]
+		c.traceFault(n.machine, "sever", "loses its connections to "+other.Name())
+		c.world.Sever(n.machine, other)
 	case faultFreeze:
-		n.machine.Freeze(duration)
+		c.freeze(n.machine, duration)
 	case faultHandover:
 		c.handOver(n)
 	case faultClerkCrash:
-		client.machine.Crash()
-		c.healAfter(duration/2, client.start)
+		c.crash(client.machine)
+		c.healAfter(duration/2, func() {
+			if client.machine.Process() == nil {
+				c.traceFault(client.machine, "restart", "restarts")
+			}
+			client.start()
+		})
 	case faultClerkCut:
 		c.cut(client.machine, true, true, duration)
 	case faultCount:
@@ -139,8 +146,12 @@ func (c *cluster) cut(m *virtual.Machine, in, out bool, duration time.Duration) 
 			}
 		}
 	}
+	c.traceFault(m, "partition", describeCut(in, out))
 	change(c.world.Block)
-	c.healAfter(duration, func() { change(c.world.Unblock) })
+	c.healAfter(duration, func() {
+		c.traceFault(m, "heal", "is connected again")
+		change(c.world.Unblock)
+	})
 }
 
 // handOver asks a primary to hand its role over.
@@ -149,6 +160,7 @@ func (c *cluster) handOver(n *node) {
 	if replica == nil || p == nil || len(n.group.nodes) == 1 {
 		return
 	}
+	c.traceFault(n.machine, "handover", "is asked to hand over the primary role")
 	p.AfterFunc(0, func() {
 		ctx, cancel := env.WithTimeout(context.Background(), p, time.Second)
 		defer cancel()

@@ -10,6 +10,8 @@ import (
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/internal/trace"
+	"github.com/viewline/viewline/internal/trace/vrtap"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
@@ -43,6 +45,7 @@ type node struct {
 	transport *transport
 	replica   *vr.Replica // nil until the replica is open
 	shard     *shardserver.Server
+	probe     *trace.Probe // nil unless the run has an eventSink
 }
 
 func address(group, id uint32) string { return fmt.Sprintf("group%d.replica%d:1", group, id) }
@@ -55,6 +58,7 @@ func (n *node) start() {
 	n.group.starts++
 	p := n.machine.Start()
 	n.transport, n.replica, n.shard = &transport{node: n, process: p}, nil, nil
+	n.startProbe(p)
 	p.Go(func() {
 		if err := n.run(p); err != nil {
 			n.cluster.problem("%s does not start: %v", n.machine.Name(), err)
@@ -68,7 +72,7 @@ func (n *node) crash() {
 	if c.random.Below(2) == 0 {
 		n.memory.PowerCut()
 	}
-	n.machine.Crash()
+	n.cluster.crash(n.machine)
 }
 
 // restartIn restarts the node after a delay, and kills its process first if that is still running.
@@ -92,7 +96,7 @@ func (n *node) run(p *virtual.Process) error {
 }
 
 func (n *node) runCoordinator(p *virtual.Process) error {
-	s, err := coordinator.New(coordinator.Options{Cluster: clusterID(), Layout: n.cluster.layout, Env: p})
+	s, err := coordinator.New(coordinator.Options{Cluster: clusterID(), Layout: n.cluster.layout, Env: p, Trace: n.probe})
 	if err != nil {
 		return err
 	}
@@ -110,7 +114,7 @@ func (n *node) runShard(p *virtual.Process) error {
 	params := &n.cluster.params
 	s, err := shardserver.New(shardserver.Options{
 		Shard: txn.ShardID(n.group.id), Replica: replication.ReplicaID(n.id), Router: shardserver.OverRoute(router), Env: p,
-		Format:     params.Format,
+		Format: params.Format, Trace: n.probe,
 		AddressOf:  func(id replication.ReplicaID) string { return address(n.group.id, uint32(id)) },
 		InDoubtAge: params.InDoubtAge, RedriveAge: params.RedriveAge,
 		ThresholdLag: params.Threshold, VersionHorizonLag: params.Versions, RecordHorizonLag: params.Records,
@@ -142,7 +146,7 @@ func (n *node) serve(p *virtual.Process, replica *vr.Replica, handler rpc.Handle
 	sessions.RegisterSessionService(p)
 	sessionHandler, _ := handler.(rpc.SessionHandler)
 	return sessions.AddReplica(rpc.Replica{
-		Group: n.group.id, Replica: n.id, Handler: handler, SessionHandler: sessionHandler, Replicator: replica,
+		Group: n.group.id, Replica: n.id, Handler: handler, SessionHandler: sessionHandler, Replicator: replica, Trace: n.probe,
 		AddressOf: func(id replication.ReplicaID) string { return address(n.group.id, uint32(id)) },
 	})
 }
@@ -167,7 +171,7 @@ func (n *node) open(p *virtual.Process, machine replication.StateMachine) (*vr.R
 		Storage: &disk{Memory: n.memory, node: n, process: p}, StateMachine: machine, CheckpointEvery: params.CheckpointEvery,
 		LeaseDuration: lease, FetchTimeout: 300 * time.Millisecond, HoldTimeout: time.Second, Seed: p.Uint64() | 1,
 		TickInterval: 50 * time.Millisecond, HeartbeatInterval: 100 * time.Millisecond, ViewChangeTimeoutMin: 200 * time.Millisecond, ViewChangeTimeoutMax: 400 * time.Millisecond,
-		QueueMax: queueMax, ReadsMax: 1 << 10, MessagesMax: 1 << 10,
+		QueueMax: queueMax, ReadsMax: 1 << 10, MessagesMax: 1 << 10, Trace: vrtap.Hook(n.probe),
 	})
 }
 

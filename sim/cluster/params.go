@@ -85,6 +85,8 @@ type Params struct {
 
 	// Omitted are the disabled rules.
 	Omitted Omitted
+
+	sink *eventSink // nil: the run is not traced
 }
 
 // Omitted are the safety rules that a test disables. They have an effect only in the mutant build; see

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 )
 
@@ -137,12 +138,13 @@ type serverStream struct {
 
 // begin starts the method's handler.
 func (s *serverStream) begin(sent metadata.MD, method string) {
+	from := peer.NewContext(context.Background(), &peer.Peer{Addr: address(s.client.process.machine.name)})
 	session := s.client.session
 	if s.process.dead || s.left {
 		return
 	}
 	session.served = append(session.served, s)
-	s.ctx, s.cancel = context.WithCancel(metadata.NewIncomingContext(context.Background(), sent))
+	s.ctx, s.cancel = context.WithCancel(metadata.NewIncomingContext(from, sent))
 	name, function, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
 	s.process.Go(func() {
 		err := s.process.serve(s, name, function)
@@ -203,3 +205,12 @@ func (s *serverStream) RecvMsg(message any) error {
 	}
 	return io.EOF
 }
+
+// address is a machine's name as a net.Addr.
+type address string
+
+// Network implements net.Addr.
+func (address) Network() string { return "virtual" }
+
+// String returns the name.
+func (a address) String() string { return string(a) }

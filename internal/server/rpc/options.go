@@ -11,6 +11,7 @@ import (
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/service"
+	"github.com/viewline/viewline/internal/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/transport"
@@ -246,6 +247,8 @@ type Replica struct {
 	History History
 	// Handover, if set, is called before a primary transfer.
 	Handover HandoverPreparer
+	// Trace, if set, receives the requests of sessions.
+	Trace *trace.Probe
 	// Shared is the configuration that all members of the group share.
 	Shared GroupSettings
 }

@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/access"
@@ -48,6 +49,7 @@ type session struct {
 	stream pb.SessionService_SessionServer
 	writer *frame.Writer[*pb.Response]
 	caller *caller
+	name   string // see traceName; only the reader uses it
 	// isRestore is set if the client is `viewline restore`.
 	isRestore bool
 	openCount *int // the field of node.openCounts that counts this session; guarded by node.mu
@@ -288,12 +290,33 @@ func (s *session) handle(requests []*pb.Request) {
 			deadline = now.Add(time.Duration(millis) * time.Millisecond)
 		}
 		s.node.counters.requests.Add(1)
-		if respond := s.wrapRespond(request, calls[len(calls)-1].respond); host.SessionHandler != nil {
+		respond := s.wrapRespond(request, calls[len(calls)-1].respond)
+		if host.Trace.Active() {
+			respond = host.Trace.Request(s.traceName(), request, respond)
+		}
+		if host.SessionHandler != nil {
 			host.SessionHandler.HandleFrom(from, request, deadline, respond)
 		} else {
 			host.Handler.Handle(request, deadline, respond)
 		}
 	}
+}
+
+// traceName names the client in traces: "node" or the user's name, if any, and the address.
+func (s *session) traceName() string {
+	if s.name != "" {
+		return s.name
+	}
+	ctx := s.stream.Context()
+	if fromNode(ctx, s.caller) {
+		s.name = "node"
+	} else if s.caller != nil {
+		s.name = s.caller.identity.Name
+	}
+	if from, ok := peer.FromContext(ctx); ok && from.Addr != nil {
+		s.name = strings.TrimPrefix(s.name+"@"+from.Addr.String(), "@")
+	}
+	return s.name
 }
 
 // admit registers a request as in flight and returns its replica, or rejects it and returns nil.

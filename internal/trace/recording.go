@@ -1,0 +1,129 @@
+package trace
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"unicode/utf8"
+
+	"github.com/viewline/viewline/internal/textfile"
+)
+
+// The limits of ReadRecording.
+const (
+	RecordingBytesMax  = 128 << 20
+	RecordingEventsMax = 500_000
+	lineBytesMax       = 128 << 10
+)
+
+// Errors of ReadRecording.
+var (
+	ErrDamaged  = errors.New("not a valid recording")
+	ErrTooLarge = errors.New("the recording is too large")
+)
+
+// WriteRecording appends events to a recording, one JSON object on each line, with a single write.
+func WriteRecording(w io.Writer, events ...Event) error {
+	var lines bytes.Buffer
+	encoder := json.NewEncoder(&lines)
+	encoder.SetEscapeHTML(false)
+	for i := range events {
+		if err := encoder.Encode(&events[i]); err != nil {
+			return err
+		}
+	}
+	_, err := w.Write(lines.Bytes())
+	return err
+}
+
+// ReadRecording reads a whole recording, in any encoding of package textfile. It ignores empty lines, and an incomplete last event,
+// which an interrupted writer leaves. Errors are ErrDamaged, ErrTooLarge, textfile.ErrEncoding and those of r.
+func ReadRecording(r io.Reader) ([]Event, error) {
+	return readRecording(r, RecordingBytesMax, RecordingEventsMax)
+}
+
+func readRecording(r io.Reader, bytesMax int64, eventsMax int) (events []Event, err error) {
+	const advice = "record a shorter time with --for, or less with --group or --kind"
+	limited := &io.LimitedReader{R: r, N: bytesMax + 1}
+	lines := textfile.NewScanner(limited)
+	lines.Buffer(nil, lineBytesMax)
+	var incomplete error // of the previous line
+	number := 1
+	for ; lines.Scan() && limited.N > 0; number++ {
+		line := bytes.TrimSpace(lines.Bytes())
+		switch {
+		case len(line) == 0:
+			continue
+		case incomplete != nil:
+			return nil, incomplete
+		case bytes.IndexByte(line, 0) >= 0:
+			return nil, fmt.Errorf("%w: %w", ErrDamaged, textfile.CheckLine(number, string(line)))
+		}
+		e, err := parseEvent(line)
+		switch {
+		case errors.Is(err, io.ErrUnexpectedEOF):
+			incomplete = fmt.Errorf("%w: line %d is incomplete; each line must be one event", ErrDamaged, number)
+		case err != nil:
+			return nil, fmt.Errorf("%w: line %d: %.200s; viewline trace -o json writes a recording", ErrDamaged, number, err.Error())
+		case len(events) == eventsMax:
+			return nil, fmt.Errorf("%w: it has more than %d events; %s", ErrTooLarge, eventsMax, advice)
+		default:
+			events = append(events, e)
+		}
+	}
+	switch err := lines.Err(); {
+	case limited.N <= 0:
+		return nil, fmt.Errorf("%w: it has more than %d MiB; %s", ErrTooLarge, bytesMax>>20, advice)
+	case errors.Is(err, bufio.ErrTooLong):
+		return nil, fmt.Errorf("%w: line %d has more than %d KiB", ErrDamaged, number, lineBytesMax>>10)
+	case err != nil:
+		return nil, err
+	case len(events) == 0:
+		return nil, fmt.Errorf("%w: it has no events", ErrDamaged)
+	}
+	return events, nil
+}
+
+func parseEvent(line []byte) (e Event, err error) {
+	decoder := json.NewDecoder(bytes.NewReader(line))
+	decoder.DisallowUnknownFields()
+	switch err := decoder.Decode(&e); {
+	case err != nil:
+		return e, err
+	case decoder.InputOffset() != int64(len(line)):
+		return e, errors.New("text follows the event")
+	case !utf8.Valid(line):
+		return e, errors.New("it is not UTF-8")
+	}
+	return e, e.Validate()
+}
+
+// Validate returns an error unless the event has a known kind, and only the body of that kind.
+func (e *Event) Validate() error {
+	bodies := [...]struct {
+		kind Kind
+		set  bool
+	}{
+		{KindReplica, e.State != nil},
+		{KindMessage, e.Message != nil},
+		{KindEntry, e.Entry != nil},
+		{KindRequest, e.Request != nil},
+		{KindFault, e.Fault != nil},
+	}
+	known := false
+	for _, body := range bodies {
+		if known = known || body.kind == e.Kind; body.set != (body.kind == e.Kind) {
+			return fmt.Errorf("the body does not match the kind %.40q", e.Kind)
+		}
+	}
+	switch {
+	case !known:
+		return fmt.Errorf("unknown kind %.40q", e.Kind)
+	case e.Time < 0:
+		return errors.New("the time is negative")
+	}
+	return nil
+}

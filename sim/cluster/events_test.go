@@ -1,0 +1,72 @@
+package cluster
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/trace"
+)
+
+func TestRecordingDoesNotChangeASeed(t *testing.T) {
+	seen := map[string]bool{}
+	for seed := uint64(1); seed <= 8; seed++ {
+		var recording bytes.Buffer
+		report, err := Record(seed, DrawParams(seed), &recording)
+		require.NoError(t, err)
+		require.Equal(t, Run(seed, DrawParams(seed), nil), report, "seed %d", seed)
+		events, err := trace.ReadRecording(&recording)
+		require.NoError(t, err)
+		checkEvents(t, events, seen)
+	}
+	for _, what := range []string{
+		"crash", "restart", "PREPARE", "read", "prepare_txn", "commit_txn", "raise_mark", "begin_term", "view reason", "cause", "assigned timestamp",
+		"expected op", "result on a backup",
+	} {
+		require.True(t, seen[what], "no event shows: %s", what)
+	}
+}
+
+// checkEvents checks the events of one seed, and notes in seen what they show.
+func checkEvents(t *testing.T, events []trace.Event, seen map[string]bool) {
+	t.Helper()
+	type position struct {
+		group uint32
+		op    uint64
+	}
+	applied, proposed, primaries := map[position]trace.Attempt{}, map[position]trace.Attempt{}, map[string]bool{}
+	note := func(what string, is bool) { seen[what] = seen[what] || is }
+	for i, e := range events {
+		require.True(t, i == 0 || events[i-1].Time <= e.Time)
+		require.Zero(t, e.Dropped+uint64(e.Sample))
+		switch at := (position{group: e.Group}); e.Kind {
+		case trace.KindFault:
+			note(e.Fault.Type, true)
+		case trace.KindMessage:
+			note(e.Message.Type, true)
+		case trace.KindReplica:
+			primaries[e.Node] = e.State.Primary == e.Replica
+			note("view reason", e.State.Changed == trace.ChangedView && e.State.Reason != "")
+		case trace.KindEntry:
+			note(e.Entry.Type, true)
+			if at.op = e.Entry.Op; e.Entry.Attempt != nil && e.Entry.Applied {
+				applied[at] = *e.Entry.Attempt
+				note("expected op", proposed[at] == applied[at])
+				note("result on a backup", !primaries[e.Node] && e.Entry.Result == "committed")
+			} else if e.Entry.Attempt != nil {
+				proposed[at] = *e.Entry.Attempt
+			}
+		case trace.KindRequest:
+			r := e.Request
+			note(r.Type, true)
+			require.NotEmpty(t, r.Caller)
+			note("cause", r.Verdict != nil && r.Verdict.Other != nil)
+			if r.Type == "commit_now" && r.Verdict != nil && r.Verdict.Status == "committed" {
+				at.op = r.Verdict.Op
+				require.Equal(t, applied[at], *r.Attempt, "the request has the timestamp of its log entry")
+				note("assigned timestamp", true)
+			}
+		}
+	}
+}
