@@ -121,6 +121,7 @@ func TestFilesAndFunctionsAreShort(t *testing.T) {
 // creates.
 var globals = []string{
 	"bench/report.files", "coordinator.noEffect", "coordinator.tookEffect",
+	"internal/console.pageFiles",
 	"internal/gateway.openAPI", "internal/route.sentinels", "internal/server/datadir.castagnoli", "replication/raft.castagnoli", "replication/transport.castagnoli", "replication/vr/storage.castagnoli", "replication/vr/storage.zeroBuffer", "shardserver.reasonCounters",
 }
 

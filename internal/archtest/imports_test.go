@@ -23,7 +23,8 @@ var layers = [][]string{
 	{"bench", "sim", "recipes", "tree", "examples", "internal/testkit"},
 	{
 		"cmd", "internal/cli", "internal/kvcmd", "internal/admincmd", "internal/servercmd", "internal/benchcmd", "internal/testcmd",
-		"internal/backup", "internal/bulk", "internal/dump", "internal/script", "internal/shell", "internal/threads", "internal/chaos", "internal/demo",
+		"internal/backup", "internal/bulk", "internal/dump", "internal/shell", "internal/threads", "internal/chaos", "internal/demo",
+		"internal/console", "internal/consolecmd",
 	},
 }
 

@@ -42,6 +42,8 @@ type cluster struct {
 	healing     bool
 	trace       bool
 	healers     []func() // heal the faults that were injected
+	// gate carries the replication messages of a playground; nil otherwise.
+	gate *playNetwork
 
 	calls       []*call
 	runs        []*run // by number - 1

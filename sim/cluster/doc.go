@@ -15,5 +15,7 @@
 // fetch timestamps at other times than a clerk, or use a timestamp twice. The shards must reject any such transaction
 // that would break serializability.
 //
+// RunScript runs the same cluster under a script instead of random faults and calls, for the console's playground (play.go).
+//
 // The same seed always gives the same run. Start reading at cluster.drive.
 package cluster

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
-	"reflect"
 	"regexp"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -169,15 +167,6 @@ func specialMutants() []mutant {
 	}
 }
 
-// nameOf returns the name of a profile.
-func nameOf(profile func(*Params)) string {
-	if profile == nil {
-		return "ordinary"
-	}
-	name := runtime.FuncForPC(reflect.ValueOf(profile).Pointer()).Name()
-	return name[strings.LastIndexByte(name, '.')+1:]
-}
-
 // findMutant returns the mutant with a name, or the zero value.
 func findMutant(name string) mutant {
 	for _, r := range mutants() {
@@ -242,7 +231,7 @@ func TestFaultProfiles(t *testing.T) {
 			totals := Batch{Start: *start, Count: max(testutil.Size[uint64](1, 5), *seedCount/50), Params: r.params}.Run(t.Context())
 			require.Empty(t, totals.TwoWays)
 			for _, failure := range totals.Failures {
-				t.Errorf("seed %d: %q", failure.Seed, failure.Problems)
+				t.Error(describeFailure(failure, nameOf(profile)))
 			}
 			if testing.Verbose() {
 				fmt.Println(nameOf(profile), totals.Seeds, totals.Steps/totals.Seeds, totals.Chains)

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"flag"
+	"fmt"
 	"io"
 	"os"
 	"slices"
@@ -18,6 +19,22 @@ var (
 	start     = flag.Uint64("start", 1, "first seed")
 	seed      = flag.Uint64("seed", 1, "the seed that TestReplay runs; -v prints its trace")
 )
+
+// describeFailure describes a failed seed, with the commands that replay it.
+func describeFailure(report Report, profile string) string {
+	return fmt.Sprintf("seed %d: %q\nreplay: go run ./cmd/viewline sim cluster %[3]s --trace\nview: go run ./cmd/viewline console %[3]s",
+		report.Seed, report.Problems, ReplayFlags(report.Seed, profile))
+}
+
+// TestEveryProfileCanBeReplayed: the name that a failure prints selects the same parameters.
+func TestEveryProfileCanBeReplayed(t *testing.T) {
+	for _, r := range mutants() {
+		params, err := Profile(nameOf(r.profile))
+		require.NoError(t, err)
+		require.Equal(t, (&mutant{profile: r.profile}).params(7), params(7))
+	}
+	require.Contains(t, describeFailure(Report{Seed: 7}, "chains"), "viewline console --seed 7 --profile chains")
+}
 
 // TestReplay runs one seed twice and requires identical results.
 func TestReplay(t *testing.T) {
@@ -40,7 +57,7 @@ func TestSeeds(t *testing.T) {
 	totals := Batch{Start: *start, Count: *seedCount}.Run(t.Context())
 	require.Empty(t, totals.TwoWays, "these seeds are not deterministic")
 	for _, failure := range totals.Failures {
-		t.Errorf("seed %d: %q", failure.Seed, failure.Problems)
+		t.Error(describeFailure(failure, ""))
 	}
 	// Some events happen in few seeds.
 	incomplete := func() bool {
@@ -49,7 +66,9 @@ func TestSeeds(t *testing.T) {
 	for next := *start + *seedCount; totals.Seeds >= 200 && incomplete(); next += *seedCount {
 		require.Less(t, next, *start+4000, "an event never occurred: %v %+v", totals.Coverage, totals.Chains)
 		more := Batch{Start: next, Count: *seedCount}.Run(t.Context())
-		require.Empty(t, more.Failures)
+		for _, failure := range more.Failures {
+			t.Fatal(describeFailure(failure, ""))
+		}
 		totals.Coverage.Add(&more.Coverage)
 		totals.Chains.add(more.Chains)
 		totals.DamagedFiles += more.DamagedFiles

@@ -37,6 +37,10 @@ func (t *transport) Send(to core.ReplicaID, payload []byte) {
 		return
 	}
 	peer, from := t.node.group.nodes[to-1], core.ReplicaID(t.node.id)
+	if gate := t.node.cluster.gate; gate != nil {
+		gate.send(t.node, peer, payload)
+		return
+	}
 	t.process.Post(peer.machine, func() {
 		if p := peer.transport; p != nil && p.deliver != nil && !p.process.Dead() {
 			p.deliver(from, payload)
