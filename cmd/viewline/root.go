@@ -9,6 +9,7 @@ import (
 	"github.com/viewline/viewline/internal/admincmd"
 	"github.com/viewline/viewline/internal/benchcmd"
 	"github.com/viewline/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/consolecmd"
 	"github.com/viewline/viewline/internal/kvcmd"
 	"github.com/viewline/viewline/internal/servercmd"
 	"github.com/viewline/viewline/internal/shell"
@@ -52,6 +53,7 @@ are --prefix, --all, --count and the --format of export.
 	root.AddCommand(shell.Command(a))
 	root.AddCommand(admincmd.Commands(a)...)
 	root.AddCommand(servercmd.Commands(a)...)
+	root.AddCommand(consolecmd.Command(a))
 	root.AddCommand(benchcmd.Commands(a)...)
 	root.AddCommand(testcmd.Commands(a)...)
 	root.AddCommand(versionCommand(a))

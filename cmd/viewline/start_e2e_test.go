@@ -21,6 +21,7 @@ import (
 type startedStore struct {
 	command          *exec.Cmd
 	Cluster, Address string
+	Console          string
 	Created          bool
 }
 

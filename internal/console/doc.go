@@ -13,15 +13,16 @@
 //	GET  /api/session  a Session
 //	GET  /api/events   JSON Lines; not in the playground
 //	POST /api/demo     a DemoAction, answered with the DemoState; only in the demo
-//	POST /api/play     a cluster.Script, answered with its cluster.Playback; only in the playground
+//	POST /api/play     a cluster.Script (sim/cluster), answered with its Playback; only in the playground
 //	GET  /api/lessons  an array of Lesson; only in the playground
 //
 // A POST has the content type application/json, and no unknown fields. An error is {"error": "a sentence"}, with status
 // 400 (invalid input), 401 (secret), 403 (Host or Origin), 404, 405, 409 (the demo's action failed), 413, 415 or 429 (too
 // many streams or runs).
 //
-// Each line of /api/events has a "kind". It is a trace.Event, a summary of package live, or a final
-// {"kind": "error", "error": "a sentence"}. The stream of a replay ends after its last event.
+// Each line of /api/events has a "kind". It is a trace.Event, a live.Update without its events, whose kind is
+// "summary", or a final {"kind": "error", "error": "a sentence"}. The stream of a cluster starts with the kept history, and
+// has heartbeats only with the query ?heartbeats. That of a replay has all events, and then ends.
 //
 // # The page
 //

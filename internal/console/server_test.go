@@ -71,7 +71,7 @@ func faultEvent(text string) trace.Event {
 	return trace.Event{Kind: trace.KindFault, Fault: &trace.Fault{Type: "crash", Text: text}}
 }
 
-func endless(ctx context.Context, _ func(any) error) error {
+func endless(ctx context.Context, _ bool, _ emitFunc) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
@@ -142,8 +142,9 @@ func TestReplay(t *testing.T) {
 }
 
 func TestStreamEndsWithItsError(t *testing.T) {
-	c := start(t, Source{Events: func(context.Context, func(any) error) error { return errors.New("no cluster") }})
-	require.JSONEq(t, `{"kind":"error","error":"no cluster"}`, c.expect(200, "", "GET", "/api/events", ""))
+	c := start(t, Source{Events: func(_ context.Context, heartbeats bool, _ emitFunc) error { return fmt.Errorf("heartbeats: %t", heartbeats) }})
+	require.JSONEq(t, `{"kind":"error","error":"heartbeats: false"}`, c.expect(200, "", "GET", "/api/events", ""))
+	c.expect(200, "heartbeats: true", "GET", "/api/events?heartbeats", "")
 }
 
 func TestStreamsAreLimited(t *testing.T) {

@@ -78,10 +78,13 @@ func Run(ctx context.Context, options Options) (Result, error) {
 }
 
 func (d *demo) run(ctx context.Context, directory string) error {
-	for _, act := range []func(context.Context) error{
-		func(ctx context.Context) error { return d.start(ctx, directory) },
-		d.load, d.runWorkloads, d.check,
-	} {
+	if err := d.start(ctx, directory); err != nil {
+		return err
+	}
+	if d.options.Interact != nil {
+		return d.interact(ctx)
+	}
+	for _, act := range []func(context.Context) error{d.load, d.runWorkloads, d.check} {
 		if err := act(ctx); err != nil {
 			return err
 		}
@@ -130,7 +133,7 @@ func (d *demo) start(ctx context.Context, directory string) error {
 	d.result.Start = time.Since(began)
 	d.say("Started %d coordinator replicas and %d shards of %d replicas, one process each, with backend %s, in %s.",
 		coordinators, shards, replicas, layout.Backend, seconds(d.result.Start))
-	if d.options.Ready != nil {
+	if d.options.Ready != nil || d.options.Interact != nil {
 		d.say("You can use it already, in another terminal:\n  export VIEWLINE_COORDINATORS=%s", strings.Join(d.cluster.Coordinators(), ","))
 		if identity := d.cluster.Identity(); identity != "" {
 			d.say("  export VIEWLINE_IDENTITY=%s", identity)

@@ -1,6 +1,7 @@
 package demo
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -31,6 +32,9 @@ type Options struct {
 	// Ready is called after all checks have succeeded, while the cluster is still running, with the coordinator's
 	// addresses and the cluster's directory. nil: the cluster is stopped immediately.
 	Ready func(coordinators []string, directory string)
+	// Interact, if not nil, replaces the workloads, faults and checks. The cluster runs under a light load of transfers
+	// until Interact returns. Tree is not used.
+	Interact func(ctx context.Context, controls *Controls) error
 }
 
 // ErrOptions means that the options are invalid.
@@ -38,7 +42,7 @@ var ErrOptions = errors.New("demo: bad options")
 
 // Validate returns an error for the first missing option, or nil.
 func (o *Options) Validate() error {
-	if o.Binary == "" || o.Tree == "" {
+	if o.Binary == "" || o.Tree == "" && o.Interact == nil {
 		return fmt.Errorf("%w: Binary and Tree are required", ErrOptions)
 	}
 	if !slices.Contains([]string{"", cluster.BackendVR, cluster.BackendRaft}, o.Backend) {

@@ -29,6 +29,7 @@ type startFlags struct {
 	directory, advertise string
 	forRestore           bool
 	http                 httpFlags
+	console              storeConsole
 }
 
 func (a *app) startCommand() *cobra.Command {
@@ -54,6 +55,7 @@ and exits with code 3.`,
 	flags.BoolVar(&f.forRestore, "for-restore", false, "create a store that rejects clients until viewline restore completes (VIEWLINE_FOR_RESTORE)")
 	flags.StringVar(&f.http.address, "http", "", "also serve HTTP and JSON on this HOST:PORT; see viewline gateway --help (VIEWLINE_HTTP)")
 	f.http.add(flags)
+	f.console.add(flags)
 	f.addProcess(flags, "warn")
 	return command
 }
@@ -87,7 +89,8 @@ func (a *app) start(ctx context.Context, f *startFlags) error {
 		return cli.Interrupted(ctx, a.addStartHint(f, err), "no data was lost; rerun the command")
 	}
 	server.SetGoMemoryLimit(store.Configs())
-	if err = a.writeStarted(f.directory, store, url); err != nil {
+	defer f.console.serve(ctx, a.App, store.Address)()
+	if err = a.writeStarted(f.directory, store, url, &f.console); err != nil {
 		stop()
 	}
 	if listener == nil {
@@ -132,7 +135,7 @@ func (a *app) addStartHint(f *startFlags, err error) error {
 	return err
 }
 
-func (a *app) writeStarted(directory string, store *server.Standalone, url string) error {
+func (a *app) writeStarted(directory string, store *server.Standalone, url string, console *storeConsole) error {
 	if a.Output == "json" {
 		started := map[string]any{
 			"cluster": store.Cluster, "directory": directory, "address": store.Address, "created": store.Created, "restoring": store.Restoring,
@@ -140,7 +143,7 @@ func (a *app) writeStarted(directory string, store *server.Standalone, url strin
 		if url != "" {
 			started["http"] = url
 		}
-		return a.WriteJSON(started)
+		return a.WriteJSON(console.addTo(started))
 	}
 	verb := "Reopened the"
 	if store.Created {
@@ -166,6 +169,6 @@ func (a *app) writeStarted(directory string, store *server.Standalone, url strin
 	if url != "" && !store.Restoring {
 		next += "  curl " + keytext.ShellQuote(url+"/v1/keys/greeting") + "\n"
 	}
-	_, err := fmt.Fprintf(a.Out, "%s store in %s. Ready at %s; Ctrl-C stops it.\n%s:\n%s", verb, directory, store.Address, intro, next)
+	_, err := fmt.Fprintf(a.Out, "%s store in %s. Ready at %s; Ctrl-C stops it.\n%s:\n%s", verb, directory, store.Address, intro, next+console.text())
 	return err
 }

@@ -1,6 +1,7 @@
 package testcmd
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"strings"
@@ -9,12 +10,13 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/consolecmd"
 	"github.com/viewline/viewline/internal/demo"
 	"github.com/viewline/viewline/internal/testkit/listing"
 )
 
 func (a *app) demoCommand() *cobra.Command {
-	var keep, useTLS bool
+	var keep, useTLS, interactive bool
 	var directory, backend string
 	var seed uint64
 	command := &cobra.Command{
@@ -29,13 +31,19 @@ inject faults, and verify that no data is lost:
      account balances.
 
 The exit code is 0 only if every check passes. The cluster and its data are then removed, unless
---keep is set.`,
+--keep is set.
+
+With --console, you inject the faults instead. The cluster runs under a light load of transfers until
+Ctrl-C, and the command prints the URL of a web console that can kill, pause and restart its nodes.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			defer a.CancelOnClosedOutput(cmd)()
 			binary, err := os.Executable()
 			if err != nil {
 				return err
+			}
+			if interactive {
+				return a.demoConsole(cmd.Context(), demo.Options{Binary: binary, Backend: backend, TLS: useTLS, Seed: seed})
 			}
 			if directory, err = cli.TreeDirectory(cmd.Context(), nonEmpty(directory)); err != nil {
 				return err
@@ -68,7 +76,19 @@ The exit code is 0 only if every check passes. The cluster and its data are then
 	flags.StringVar(&backend, "backend", cluster.BackendVR, "replication backend: vr or raft (VIEWLINE_BACKEND)")
 	flags.BoolVar(&useTLS, "tls", false, "use TLS for all connections (VIEWLINE_TLS)")
 	flags.Uint64Var(&seed, "seed", 1, "random seed of the workload")
+	flags.BoolVar(&interactive, "console", false, "serve a web console, and run until Ctrl-C without the scripted faults and checks")
+	cli.CommandLineOnly(flags, "console")
 	return command
+}
+
+// demoConsole runs the interactive demo until ctx ends.
+func (a *app) demoConsole(ctx context.Context, options demo.Options) error {
+	options.Say = a.linePrinter(a.Progress())
+	options.Interact = func(ctx context.Context, controls *demo.Controls) error {
+		return consolecmd.ServeDemo(ctx, a.App, controls)
+	}
+	_, err := demo.Run(ctx, options)
+	return cli.Interrupted(ctx, err, cli.HintCleanedUp)
 }
 
 func nonEmpty(text string) []string {

@@ -243,6 +243,8 @@ func (a *app) simMany(cmd *cobra.Command, options group.Options, f *simFlags) er
 type simClusterFlags struct {
 	start, seeds, seed uint64
 	trace              bool
+	profile            string
+	params             func(seed uint64) cluster.Params // of the profile
 }
 
 func (a *app) simClusterCommand() *cobra.Command {
@@ -254,15 +256,17 @@ run transactions. Each seed has its own fault profile. At the end all faults are
 must finish. The history must be strictly serializable, and every outcome reported to a client must
 be correct.
 
-A failing seed is printed with the command that replays it. --seed runs one seed, and --trace prints
-each fault, each machine start and stop, and most client calls as they complete. Each attempt of an
-update has a unique run number, which it writes as the value: object1:run7 is the value that run 7
-wrote. The exit code is 8 if a guarantee is violated.`,
+A failing seed is printed with the commands that replay it, as text and in viewline console. --seed
+runs one seed, and --trace prints each fault, each machine start and stop, and most client calls as
+they complete. Each attempt of an update has a unique run number, which it writes as the value:
+object1:run7 is the value that run 7 wrote. The exit code is 8 if a guarantee is violated.`,
 		Example: `  viewline sim cluster --seeds 10000
   viewline sim cluster --seed 4711 --trace`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			switch {
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			switch f.params, err = cluster.Profile(f.profile); {
+			case err != nil:
+				return cli.Usage(err)
 			case cmd.Flags().Changed("seed"):
 				return a.simOneCluster(&f)
 			case f.trace:
@@ -278,12 +282,15 @@ wrote. The exit code is 8 if a guarantee is violated.`,
 	flags.Uint64Var(&f.start, "start", 1, "first seed")
 	flags.Uint64Var(&f.seed, "seed", 0, "run only this seed")
 	flags.BoolVar(&f.trace, "trace", false, "with --seed: print the events (to standard error with -o json)")
+	flags.StringVar(&f.profile, "profile", "", "use this fault profile, such as failovers or inDoubt (default: chosen by the seed)")
+	cli.CommandLineOnly(flags, "profile")
 	return command
 }
 
-// clusterFailure describes a seed that failed, with the command that replays it.
-func clusterFailure(report *cluster.Report) string {
-	return fmt.Sprintf("seed %d: %s\n  replay: viewline sim cluster --seed %d --trace", report.Seed, strings.Join(report.Problems, "; "), report.Seed)
+// failure describes a seed that failed, with the commands that replay it.
+func (f *simClusterFlags) failure(report *cluster.Report) string {
+	return fmt.Sprintf("seed %d: %s\n  replay: viewline sim cluster %[3]s --trace\n  view: viewline console %[3]s",
+		report.Seed, strings.Join(report.Problems, "; "), cluster.ReplayFlags(report.Seed, f.profile))
 }
 
 // simOneCluster runs one seed.
@@ -292,7 +299,7 @@ func (a *app) simOneCluster(f *simClusterFlags) error {
 	if f.trace {
 		trace = a.traceWriter()
 	}
-	report := cluster.Run(f.seed, cluster.DrawParams(f.seed), trace)
+	report := cluster.Run(f.seed, f.params(f.seed), trace)
 	if a.Output == "json" {
 		report.Problems = append([]string{}, report.Problems...) // [] and not null
 		if err := a.WriteJSON(&report); err != nil {
@@ -301,7 +308,7 @@ func (a *app) simOneCluster(f *simClusterFlags) error {
 	}
 	switch {
 	case len(report.Problems) > 0:
-		return fmt.Errorf("%w: %s", errSimulation, clusterFailure(&report))
+		return fmt.Errorf("%w: %s", errSimulation, f.failure(&report))
 	case a.Output == "json":
 		return nil
 	}
@@ -328,9 +335,9 @@ func (a *app) simClusters(cmd *cobra.Command, f *simClusterFlags) error {
 	b, restore := a.startBatch(f.seeds)
 	defer restore()
 	totals := cluster.Batch{
-		Start: f.start, Count: f.seeds, ProgressEvery: 50, Progress: func(totals *cluster.Totals) { b.showProgress(totals.Seeds) },
+		Start: f.start, Count: f.seeds, Params: f.params, ProgressEvery: 50, Progress: func(totals *cluster.Totals) { b.showProgress(totals.Seeds) },
 	}.Run(cmd.Context())
-	committed, failures := totals.Coverage[cluster.EventCommitted], describeFailures(totals.Failures, clusterFailure, totals.TwoWays)
+	committed, failures := totals.Coverage[cluster.EventCommitted], describeFailures(totals.Failures, f.failure, totals.TwoWays)
 	return b.finish(cmd.Context(), batchOutcome{
 		seeds: totals.Seeds, committed: committed, writeCoverage: totals.Coverage.WriteTable, failures: failures,
 		counts: fmt.Sprintf("%d updates committed", committed),

@@ -23,8 +23,9 @@ func TestFailingClusterSeedPrintsReplayCommand(t *testing.T) {
 		return params
 	}}.Run(t.Context())
 	require.NotEmpty(t, totals.Failures)
-	text := clusterFailure(&totals.Failures[0])
+	text := new(simClusterFlags).failure(&totals.Failures[0])
 	require.Contains(t, text, fmt.Sprintf("viewline sim cluster --seed %d --trace", totals.Failures[0].Seed))
+	require.Contains(t, text, fmt.Sprintf("viewline console --seed %d", totals.Failures[0].Seed))
 }
 
 func TestFailingGroupSeedPrintsReplayCommand(t *testing.T) {
