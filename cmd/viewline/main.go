@@ -4,7 +4,7 @@
 // has what all commands share: global flags, connections, output and exit codes. The commands are in:
 //
 //	internal/kvcmd      get, scan, watch, put, add, delete, txn, outcome, where, export, import, load, verify
-//	internal/admincmd   status, txns, hot, member, transfer, upgrade, user, cert, backup, restore
+//	internal/admincmd   status, txns, hot, trace, member, transfer, upgrade, user, cert, backup, restore
 //	internal/servercmd  start, init, node, coordinator, shardserver, gateway, force
 //	internal/benchcmd   bench and its subcommands
 //	internal/testcmd    demo, chaos, sim

@@ -1,4 +1,4 @@
-// Package admincmd implements the commands that inspect and manage a cluster: status, txns, hot, member, transfer,
+// Package admincmd implements the commands that inspect and manage a cluster: status, txns, hot, trace, member, transfer,
 // upgrade, user, cert, backup and restore. Each has a file of its name. They parse flags and print results; the work is
 // in internal/operator, internal/certs and internal/backup.
 package admincmd
@@ -31,6 +31,7 @@ func Commands(shared *cli.App) []*cobra.Command {
 		a.restoreCommand(),
 		a.txnsCommand(),
 		a.hotCommand(),
+		a.traceCommand(),
 	}
 }
 

@@ -79,15 +79,8 @@ func (a *app) writeStatus(replicas []operator.Replica, assessment operator.Asses
 		return err
 	}
 	text := assessment.Sentence
-	for _, line := range []string{
-		operator.PrimariesNote(operator.Machines(replicas)), operator.SessionLimitWarning(replicas), operator.DecisionsNote(replicas), operator.HistoryNote(replicas),
-		operator.RetainedVersionsWarning(replicas), operator.ShortHistoryWarning(replicas), operator.MemoryWarning(replicas),
-		operator.CertificatesWarning(replicas, time.Now()), operator.UpgradeNote(assessment.Groups), operator.DivergenceWarning(replicas),
-		operator.ForeignClusterWarning(replicas), operator.SettingsWarning(replicas), operator.RestoreNote(replicas),
-	} {
-		if line != "" {
-			text = line + "\n" + text
-		}
+	for _, line := range operator.Warnings(replicas, assessment, time.Now()) {
+		text = line + "\n" + text
 	}
 	_, err := fmt.Fprintf(a.Out, "\n%s\n", placement.Text(a.KeyFormat)+a.WithProgramName(text))
 	return err

@@ -170,22 +170,43 @@ func (a *App) Groups(ctx context.Context) ([]operator.Group, error) {
 
 // Topology is like Groups, and also returns the key placement.
 func (a *App) Topology(ctx context.Context) (groups []operator.Group, placement *Placement, err error) {
-	if err := a.PrepareConnection(); err != nil {
+	router, err := a.openRouter(ctx)
+	if err != nil {
 		return nil, nil, err
+	}
+	current := router.Map()
+	return groupsOfMap(current), placementOfMap(current), router.Close()
+}
+
+// WatchGroups is Groups for a command that keeps running: groups returns the current members until stop is called. --timeout
+// limits only the connecting.
+func (a *App) WatchGroups(ctx context.Context) (groups func() []operator.Group, stop func() error, err error) {
+	bounded, cancel := a.WithTimeout(ctx)
+	defer cancel()
+	router, err := a.openRouter(bounded)
+	if err != nil {
+		return nil, nil, InterruptedRequest(ctx, err)
+	}
+	return func() []operator.Group { return groupsOfMap(router.Map()) }, router.Close, nil
+}
+
+func (a *App) openRouter(ctx context.Context) (*route.Router, error) {
+	if err := a.PrepareConnection(); err != nil {
+		return nil, err
 	}
 	defer a.NoteConnecting()()
 	router, err := route.Open(ctx, route.Options{Coordinators: a.Coordinators, RefusedTimeout: RefusedTimeout, Dial: a.DialOptions})
-	if errors.Is(err, route.ErrNoCoordinator) || errors.Is(err, route.ErrWrongCluster) {
-		return nil, nil, err
+	switch {
+	case err == nil, errors.Is(err, route.ErrNoCoordinator), errors.Is(err, route.ErrWrongCluster):
+		return router, err
+	case errors.Is(err, route.ErrDenied):
+		return nil, CoordinatorError(err)
+	default:
+		return nil, fmt.Errorf("%w at %s: %w", ErrNoCoordinator, strings.Join(a.Coordinators, ", "), err)
 	}
-	if errors.Is(err, route.ErrDenied) {
-		return nil, nil, CoordinatorError(err)
-	}
-	if err != nil {
-		return nil, nil, fmt.Errorf("%w at %s: %w", ErrNoCoordinator, strings.Join(a.Coordinators, ", "), err)
-	}
-	defer func() { err = errors.Join(err, router.Close()) }()
-	current := router.Map()
+}
+
+func groupsOfMap(current *route.Map) (groups []operator.Group) {
 	add := func(id uint32) {
 		group := operator.Group{ID: id, Cluster: fmt.Sprintf("%x", current.Cluster)}
 		for _, member := range current.Members(id) {
@@ -197,7 +218,7 @@ func (a *App) Topology(ctx context.Context) (groups []operator.Group, placement 
 	for _, shard := range current.Shards() {
 		add(uint32(shard))
 	}
-	return groups, placementOfMap(current), nil
+	return groups
 }
 
 // CoordinatorError converts a rejection by the coordinator to the matching sentinel error with the coordinator's

@@ -17,15 +17,24 @@ import (
 // ErrDenied means that the caller is not authorized. The request had no effect.
 var ErrDenied = errors.New("operator: denied")
 
-// callAdmin makes one call to the admin service at an address, over a new connection.
-func callAdmin[T any](address string, dial []grpc.DialOption, ask func(pb.AdminServiceClient) (T, error)) (response T, err error) {
+// newConnection returns a connection to a node, which connects on first use.
+func newConnection(address string, dial []grpc.DialOption) (*grpc.ClientConn, error) {
 	// The proxy in the environment is for web traffic and cannot reach the nodes.
 	options := append([]grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy()}, dial...)
 	connection, err := grpc.NewClient("passthrough:///"+address, options...)
 	if err != nil {
-		return response, fmt.Errorf("operator: %w", err)
+		return nil, fmt.Errorf("operator: %w", err)
 	}
-	defer func() { err = errors.Join(err, connection.Close()) }()
+	return connection, nil
+}
+
+// callAdmin makes one call to the admin service at an address, over a new connection unless dial has a Pool.
+func callAdmin[T any](address string, dial []grpc.DialOption, ask func(pb.AdminServiceClient) (T, error)) (response T, err error) {
+	connection, release, err := connect(address, dial)
+	if err != nil {
+		return response, err
+	}
+	defer func() { err = errors.Join(err, release()) }()
 	response, err = ask(pb.NewAdminServiceClient(connection))
 	if code := status.Code(err); code == codes.PermissionDenied || code == codes.Unauthenticated {
 		return response, fmt.Errorf("%w: %s: %s", ErrDenied, address, status.Convert(err).Message())

@@ -56,7 +56,12 @@ type HotObject struct {
 
 // UndecidedTxns fetches the undecided transactions from every shard's primary, oldest first. Each shard returns at most 100.
 func UndecidedTxns(ctx context.Context, groups []Group, dial ...grpc.DialOption) (txns []UndecidedTxn, more []OmittedTxns, unseen []ShardError) {
-	responses, unseen := callPrimaries(ctx, groups, dial, func(ctx context.Context, admin pb.AdminServiceClient, shard uint32) (*pb.UndecidedTxnsResponse, error) {
+	return UndecidedTxnsOf(ctx, Survey(ctx, groups, dial...), dial...)
+}
+
+// UndecidedTxnsOf is UndecidedTxns for the shards of a survey.
+func UndecidedTxnsOf(ctx context.Context, replicas []Replica, dial ...grpc.DialOption) (txns []UndecidedTxn, more []OmittedTxns, unseen []ShardError) {
+	responses, unseen := callPrimaries(ctx, replicas, dial, func(ctx context.Context, admin pb.AdminServiceClient, shard uint32) (*pb.UndecidedTxnsResponse, error) {
 		return admin.UndecidedTxns(ctx, &pb.UndecidedTxnsRequest{Group: shard})
 	})
 	more = []OmittedTxns{}
@@ -79,7 +84,12 @@ func UndecidedTxns(ctx context.Context, groups []Group, dial ...grpc.DialOption)
 // HotObjects fetches the keys with the most conflicts in the last minute from every shard's primary, hottest first. Each shard
 // returns at most 20.
 func HotObjects(ctx context.Context, groups []Group, dial ...grpc.DialOption) (objects []HotObject, unseen []ShardError) {
-	responses, unseen := callPrimaries(ctx, groups, dial, func(ctx context.Context, admin pb.AdminServiceClient, shard uint32) (*pb.HotObjectsResponse, error) {
+	return HotObjectsOf(ctx, Survey(ctx, groups, dial...), dial...)
+}
+
+// HotObjectsOf is HotObjects for the shards of a survey.
+func HotObjectsOf(ctx context.Context, replicas []Replica, dial ...grpc.DialOption) (objects []HotObject, unseen []ShardError) {
+	responses, unseen := callPrimaries(ctx, replicas, dial, func(ctx context.Context, admin pb.AdminServiceClient, shard uint32) (*pb.HotObjectsResponse, error) {
 		return admin.HotObjects(ctx, &pb.HotObjectsRequest{Group: shard})
 	})
 	for _, response := range responses {
@@ -107,11 +117,10 @@ type shardResponse[T any] struct {
 }
 
 // callPrimaries calls the serving primary of every shard in parallel, with a timeout of 2 s. Both results are in the order of
-// groups.
+// replicas.
 func callPrimaries[T interface{ GetError() *pb.Error }](
-	ctx context.Context, groups []Group, dial []grpc.DialOption, ask func(context.Context, pb.AdminServiceClient, uint32) (T, error),
+	ctx context.Context, replicas []Replica, dial []grpc.DialOption, ask func(context.Context, pb.AdminServiceClient, uint32) (T, error),
 ) (responses []shardResponse[T], unseen []ShardError) {
-	replicas := Survey(ctx, groups, dial...)
 	assessed := Assess(replicas).Groups
 	found, failures := make([]T, len(assessed)), make([]error, len(assessed))
 	var wg sync.WaitGroup

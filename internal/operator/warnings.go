@@ -40,6 +40,16 @@ func Machines(replicas []Replica) []Machine {
 	return machines
 }
 
+// Warnings returns all warnings and notes that apply to a survey.
+func Warnings(replicas []Replica, assessment Assessment, now time.Time) []string {
+	return slices.DeleteFunc([]string{
+		PrimariesNote(Machines(replicas)), SessionLimitWarning(replicas), DecisionsNote(replicas), HistoryNote(replicas),
+		RetainedVersionsWarning(replicas), ShortHistoryWarning(replicas), MemoryWarning(replicas),
+		CertificatesWarning(replicas, now), UpgradeNote(assessment.Groups), DivergenceWarning(replicas),
+		ForeignClusterWarning(replicas), SettingsWarning(replicas), RestoreNote(replicas),
+	}, func(line string) bool { return line == "" })
+}
+
 // atSessionLimit reports whether the replica's process accepts no more clients.
 func (r *Replica) atSessionLimit() bool {
 	limit := r.NodeCounters["sessions_max"]

@@ -18,6 +18,7 @@ import (
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/internal/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication/transport"
 	"github.com/viewline/viewline/shardserver"
@@ -43,6 +44,8 @@ type NodeOptions struct {
 	// Pass decides, for tests, whether a message between two replicas of a group is delivered; see
 	// transport.Options.
 	Pass func(group, from, to uint32) bool
+
+	withoutTap bool // for the baseline of BenchmarkTrace
 }
 
 // Tuning holds the timeouts and sizes that tests and experiments change. A zero field selects the default.
@@ -76,6 +79,7 @@ type RunningNode struct {
 	router   *lazyRouter    // nil without a shard
 	admin    *metrics.Admin // nil if none is configured
 	guard    *rpc.Guard
+	tap      *trace.Tap
 	journal  backend.Journal // see localReplica.journal
 	audit    *auditFile      // nil if none is configured
 	// standalone is the store that this node runs, or nil.
@@ -198,8 +202,11 @@ func (n *RunningNode) openRPC() (err error) {
 		return err
 	}
 	n.guard = rpc.NewGuard(config.Administrators(n.process.TLS), nil)
+	if !n.options.withoutTap {
+		n.tap = trace.NewTap(n.process.Address)
+	}
 	options := rpc.Options{
-		Guard:    n.guard,
+		Guard: n.guard, Tap: n.tap,
 		Listener: n.options.Listener, Advertise: n.process.Address, Cluster: id, Logger: n.options.Logger, Insecure: n.options.Insecure,
 		Version: n.options.Version, SessionsMax: n.process.SessionsMax,
 		Transport:  transport.Options{Pass: n.options.Pass, Dial: DialThrough(n.options.Network, n.process.Address)},

@@ -17,6 +17,7 @@ import (
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/internal/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/statehash"
@@ -35,6 +36,7 @@ type localReplica struct {
 	addresses addressBook // of the members of the replica's group
 	directory *datadir.Directory
 	storage   backend.Storage
+	probe     *trace.Probe
 	hosted    atomic.Pointer[rpc.Replica] // nil until it is open
 	// closers stop the replica's components, in this order.
 	closers []func() error
@@ -140,6 +142,7 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 		return nil
 	})
 	r.addresses.group.Store(nil) // use node.toml until the replica is open
+	r.probe = r.node.tap.Probe(local.Group, local.Replica)
 	serving, machine, err := r.newServer(identity.Cluster)
 	if err != nil {
 		return nil, err
@@ -169,10 +172,11 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 	r.onClose(replica.Close)
 	r.onClose(endServing)
 	r.addresses.attach(replica)
+	r.probe.Attach(replica)
 	serving.Attach(replica)
 	hosted := &rpc.Replica{
 		Group: local.Group, Replica: local.Replica, Incarnation: local.Incarnation, AddressOf: r.addresses.lookup, Handler: serving, Replicator: replica,
-		Shared: r.groupSettings(), SessionHandler: sessions, Transactions: transactions, History: history, Handover: handover,
+		Shared: r.groupSettings(), SessionHandler: sessions, Transactions: transactions, History: history, Handover: handover, Trace: r.probe,
 	}
 	if formats != nil && formats.attach(replica) {
 		hosted.Formats = formats
@@ -189,7 +193,7 @@ func (r *localReplica) replicaOptions(identity datadir.Identity, group *transpor
 		Incarnation: identity.Incarnation - 1, // directories count from 1, memberships from 0
 		Members:     config.ReplicationMembers(r.config.Members), Joining: r.config.Joining, Witness: replication.ReplicaID(config.InitialWitness(r.config)),
 		Leases: config.UsesLeases(r.config), RefuseDamage: r.options.RefuseDamage,
-		Transport: group, StateMachine: machine, Logger: r.options.Logger, CheckpointEvery: tuning.CheckpointEvery,
+		Transport: group, StateMachine: machine, Logger: r.options.Logger, CheckpointEvery: tuning.CheckpointEvery, Trace: r.probe,
 		HeartbeatInterval: tuning.HeartbeatInterval, ViewChangeTimeoutMin: tuning.ViewChangeTimeoutMin, ViewChangeTimeoutMax: tuning.ViewChangeTimeoutMax,
 	}
 }
@@ -222,7 +226,7 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 		serving, err := coordinator.New(coordinator.Options{
 			Layout: layout, Cluster: id, AddressOf: r.addresses.lookup, Logger: r.options.Logger,
 			Clocks: clocks.now, Format: r.directory.Identity().Format, Administered: r.node.hasStaticAdministrator(),
-			Leads: r.auditPrimary,
+			Leads: r.auditPrimary, Trace: r.probe,
 		})
 		if err != nil {
 			return nil, nil, fmt.Errorf("cluster: %w", err)
@@ -233,7 +237,7 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 	tuning := &r.options.Tuning
 	serving, err := shardserver.New(shardserver.Options{
 		Shard: txn.ShardID(r.config.Group), Replica: replication.ReplicaID(r.config.Replica), AddressOf: r.addresses.lookup, Router: r.node.router, Logger: r.options.Logger,
-		Format: r.directory.Identity().Format, MemoryMax: r.memoryMax(), PeriodicMarks: true, Leads: r.auditPrimary,
+		Format: r.directory.Identity().Format, MemoryMax: r.memoryMax(), PeriodicMarks: true, Leads: r.auditPrimary, Trace: r.probe,
 		InDoubtAge: tuning.InDoubtAge, ThresholdLag: tuning.ThresholdLag, VersionHorizonLag: tuning.VersionHorizonLag, RecordHorizonLag: tuning.RecordHorizonLag,
 	})
 	if err != nil {

@@ -62,7 +62,7 @@ func (p *Probe) Change(state ReplicaState) {
 	p.tap.mu.Lock()
 	defer p.tap.mu.Unlock()
 	before := &p.state
-	if before.Status != "" && state.View == before.View && state.Epoch == before.Epoch {
+	if before.Status != "" && state.View == before.View && state.Reason == "" {
 		state.Reason = before.Reason
 	}
 	switch {

@@ -74,6 +74,9 @@ type Options struct {
 	// Logger logs elections, snapshots and failures. Messages of hashicorp/raft itself are logged at level Debug, and
 	// each of its warnings at most once a minute. nil: nothing is logged.
 	Logger *slog.Logger
+	// Trace, if set, is called with every message and after changes of the replica's view, status or members. It is called
+	// concurrently, and must return quickly.
+	Trace func(TraceEvent)
 
 	// ViewChangeTimeout is the election timeout. A follower that hears nothing for a random time between one and two
 	// timeouts starts an election, and retries at the same interval. A leader that does not hear from a majority for

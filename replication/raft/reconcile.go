@@ -69,6 +69,7 @@ func (r *Replica) publishIncarnations(before map[replication.ReplicaID]uint64) m
 
 // triggerReconcile wakes reconcileLoop without blocking.
 func (r *Replica) triggerReconcile() {
+	r.signalStatus()
 	select {
 	case r.reconcileDue <- struct{}{}:
 	default: // already signaled

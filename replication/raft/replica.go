@@ -46,6 +46,7 @@ type Replica struct {
 	readAcked     chan struct{} // signaled when a majority may have been heard
 	snapshotDue   chan struct{} // signaled when a snapshot is to be written
 	reconcileDue  chan struct{} // signaled when members or configuration may have changed
+	statusChanged chan struct{} // signaled when Options.Trace should get the status
 	maybeRemoved  chan struct{} // signaled when this replica may no longer be a member
 
 	stopping chan struct{} // closed when shutdown begins
@@ -79,7 +80,7 @@ func Open(options Options) (*Replica, error) {
 		options: options, reads: newReadQuorum(options.ReadsMax), stale: newStaleReads(options.ReadsMax), queue: newProposalQueue(options),
 		events: make(chan replication.Event, 1), pending: make(chan pendingProposal, pendingProposalsMax),
 		readDue: make(chan struct{}, 1), readAcked: make(chan struct{}, 1), snapshotDue: make(chan struct{}, 1),
-		reconcileDue: make(chan struct{}, 1), maybeRemoved: make(chan struct{}, 1),
+		reconcileDue: make(chan struct{}, 1), maybeRemoved: make(chan struct{}, 1), statusChanged: make(chan struct{}, 1),
 		stopping: make(chan struct{}), stopped: make(chan struct{}), closed: make(chan struct{}),
 	}
 	if lost > 0 {
@@ -152,6 +153,9 @@ func (r *Replica) build() error {
 	r.running.Go(r.writeSnapshots)
 	o.Transport.Reach(r.contacts())
 	r.running.Go(r.reconcileLoop)
+	if o.Trace != nil {
+		r.running.Go(r.traceStatus)
+	}
 	r.rpc.start()
 	go r.shutdown()
 	return nil

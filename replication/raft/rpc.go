@@ -164,6 +164,7 @@ func (t *rpc) send(to peer, m *pb.RaftMessage) error {
 		return errDisconnected
 	}
 	t.counters.sent.add(m, len(payload))
+	t.trace(to.id, m, true)
 	if ahead, is := t.options.Transport.(AheadSender); is && isHeartbeat(m) {
 		ahead.SendAhead(to.id, payload)
 	} else {
@@ -365,6 +366,7 @@ func (t *rpc) receive(from replication.ReplicaID, payload []byte) {
 		t.refuse(from, err)
 		return
 	}
+	t.trace(from, m, false)
 	sender := peer{from, m.GetIncarnation()}
 	switch {
 	case m.GetKind() == pb.RaftKind_RAFT_KIND_ASK:

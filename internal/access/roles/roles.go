@@ -34,7 +34,8 @@ func OfMethod(name string) Role {
 		return Known
 	case pb.AdminService_TransferPrimary_FullMethodName, pb.AdminService_Reconfigure_FullMethodName, pb.AdminService_RaiseFormat_FullMethodName,
 		pb.AdminService_EndRestore_FullMethodName, pb.AdminService_ResetHistory_FullMethodName,
-		pb.AdminService_UndecidedTxns_FullMethodName, pb.AdminService_HotObjects_FullMethodName: // these two reveal the keys of all users
+		pb.AdminService_UndecidedTxns_FullMethodName, pb.AdminService_HotObjects_FullMethodName,
+		pb.AdminService_Trace_FullMethodName: // these three reveal the keys of all users
 		return Administrator
 	case pb.PeerService_Exchange_FullMethodName, pb.PeerService_FetchCheckpoint_FullMethodName, pb.AdminService_ConfirmFormat_FullMethodName:
 		return OnlyNode
@@ -68,6 +69,8 @@ func Deed(method string) string {
 		return "see the transactions of others"
 	case pb.AdminService_HotObjects_FullMethodName:
 		return "see the conflicts of others"
+	case pb.AdminService_Trace_FullMethodName:
+		return "trace the cluster"
 	case pb.AdminService_NodeStatus_FullMethodName:
 		return "compare the state of replicas"
 	default:

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/viewline/viewline/internal/trace"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/transport"
 )
@@ -114,6 +115,7 @@ type ReplicaOptions struct {
 	Transport    *transport.Group
 	StateMachine replication.StateMachine // nil for a witness
 	Logger       *slog.Logger
+	Trace        *trace.Probe // may be nil
 
 	HeartbeatInterval, ViewChangeTimeoutMin, ViewChangeTimeoutMax time.Duration
 	CheckpointEvery                                               uint64

@@ -95,7 +95,7 @@ func (s *raftStorage) OpenReplica(o *ReplicaOptions) (replication.Replicator, er
 		Members: o.memberIDs(), Joining: o.Joining, FirstPrimary: firstPrimary(o),
 		Transport: streams.Of(o.Transport), Storage: s.disk, Durability: s.durability, StateMachine: o.StateMachine, Logger: o.Logger,
 		ViewChangeTimeout: timeout, CommitInterval: o.HeartbeatInterval, CheckpointEvery: o.CheckpointEvery,
-		CheckpointEveryMax: o.checkpointEveryMax(),
+		CheckpointEveryMax: o.checkpointEveryMax(), Trace: raftHook(o.Trace),
 	})
 	if err != nil {
 		return nil, err

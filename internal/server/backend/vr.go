@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 
+	"github.com/viewline/viewline/internal/trace/vrtap"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/storage"
@@ -88,6 +89,7 @@ func (s *vrStorage) OpenReplica(o *ReplicaOptions) (replication.Replicator, erro
 		StateMachine: o.StateMachine, Logger: o.Logger, AllAtOnce: !shareHost(o.Members), CheckpointEvery: o.CheckpointEvery,
 		HeartbeatInterval: o.HeartbeatInterval, ViewChangeTimeoutMin: o.ViewChangeTimeoutMin, ViewChangeTimeoutMax: o.ViewChangeTimeoutMax,
 	}
+	options.Trace = vrtap.Hook(o.Trace)
 	if !o.Leases {
 		options.LeaseDuration = -1
 	}

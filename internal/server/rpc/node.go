@@ -96,6 +96,9 @@ func (n *Node) serverOptions() []grpc.ServerOption {
 		grpc.StreamInterceptor(func(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 			who := n.options.Guard.callerOf(stream.Context())
 			if err := who.authorizeCall(info.FullMethod, nil); err != nil {
+				if info.FullMethod == pb.AdminService_Trace_FullMethodName {
+					n.audit(stream.Context(), who, auditTrace, deniedError(err))
+				}
 				return deniedStatus(err)
 			}
 			// Long-lived streams (WatchMap, health) end when the node stops.

@@ -73,6 +73,8 @@ type Options struct {
 	PreferTLS bool
 	// Guard authorizes calls and requests. The default has no administrators, and rejects users until it gets a user table.
 	Guard *Guard
+	// Tap is the source of AdminService.Trace. If it is nil, the call is unimplemented.
+	Tap *trace.Tap
 	// Audit, if set, receives the audit records in addition to Logger. They cover changes of users, members, primaries and
 	// formats.
 	Audit *slog.Logger

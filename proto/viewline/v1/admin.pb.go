@@ -1775,7 +1775,7 @@ var File_viewline_v1_admin_proto protoreflect.FileDescriptor
 
 const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x17viewline/v1/admin.proto\x12\vviewline.v1\x1a\x17viewline/v1/types.proto\"-\n" +
+	"\x17viewline/v1/admin.proto\x12\vviewline.v1\x1a\x17viewline/v1/trace.proto\x1a\x17viewline/v1/types.proto\"-\n" +
 	"\x11EndRestoreRequest\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\"\x14\n" +
 	"\x12EndRestoreResponse\"A\n" +
@@ -1925,7 +1925,7 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\tHotObject\x12\x10\n" +
 	"\x03oid\x18\x01 \x01(\fR\x03oid\x12\x1a\n" +
 	"\brefusals\x18\x02 \x01(\x04R\brefusals\x12\x14\n" +
-	"\x05waits\x18\x03 \x01(\x04R\x05waits2\xd1\x06\n" +
+	"\x05waits\x18\x03 \x01(\x04R\x05waits2\x93\a\n" +
 	"\fAdminService\x12M\n" +
 	"\n" +
 	"NodeStatus\x12\x1e.viewline.v1.NodeStatusRequest\x1a\x1f.viewline.v1.NodeStatusResponse\x12\\\n" +
@@ -1937,7 +1937,8 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\rConfirmFormat\x12!.viewline.v1.ConfirmFormatRequest\x1a\".viewline.v1.ConfirmFormatResponse\x12V\n" +
 	"\rUndecidedTxns\x12!.viewline.v1.UndecidedTxnsRequest\x1a\".viewline.v1.UndecidedTxnsResponse\x12M\n" +
 	"\n" +
-	"HotObjects\x12\x1e.viewline.v1.HotObjectsRequest\x1a\x1f.viewline.v1.HotObjectsResponse\x12M\n" +
+	"HotObjects\x12\x1e.viewline.v1.HotObjectsRequest\x1a\x1f.viewline.v1.HotObjectsResponse\x12@\n" +
+	"\x05Trace\x12\x19.viewline.v1.TraceRequest\x1a\x1a.viewline.v1.TraceResponse0\x01\x12M\n" +
 	"\n" +
 	"EndRestore\x12\x1e.viewline.v1.EndRestoreRequest\x1a\x1f.viewline.v1.EndRestoreResponse\x12S\n" +
 	"\fResetHistory\x12 .viewline.v1.ResetHistoryRequest\x1a!.viewline.v1.ResetHistoryResponseB;Z9github.com/viewline/viewline/proto/viewline/v1;viewlinev1b\x06proto3"
@@ -1985,6 +1986,8 @@ var file_viewline_v1_admin_proto_goTypes = []any{
 	nil,                             // 26: viewline.v1.ReplicaStatus.SettingsEntry
 	nil,                             // 27: viewline.v1.NodeStatusResponse.CountersEntry
 	(*Error)(nil),                   // 28: viewline.v1.Error
+	(*TraceRequest)(nil),            // 29: viewline.v1.TraceRequest
+	(*TraceResponse)(nil),           // 30: viewline.v1.TraceResponse
 }
 var file_viewline_v1_admin_proto_depIdxs = []int32{
 	28, // 0: viewline.v1.ResetHistoryResponse.error:type_name -> viewline.v1.Error
@@ -2014,20 +2017,22 @@ var file_viewline_v1_admin_proto_depIdxs = []int32{
 	17, // 24: viewline.v1.AdminService.ConfirmFormat:input_type -> viewline.v1.ConfirmFormatRequest
 	19, // 25: viewline.v1.AdminService.UndecidedTxns:input_type -> viewline.v1.UndecidedTxnsRequest
 	22, // 26: viewline.v1.AdminService.HotObjects:input_type -> viewline.v1.HotObjectsRequest
-	0,  // 27: viewline.v1.AdminService.EndRestore:input_type -> viewline.v1.EndRestoreRequest
-	2,  // 28: viewline.v1.AdminService.ResetHistory:input_type -> viewline.v1.ResetHistoryRequest
-	6,  // 29: viewline.v1.AdminService.NodeStatus:output_type -> viewline.v1.NodeStatusResponse
-	8,  // 30: viewline.v1.AdminService.TransferPrimary:output_type -> viewline.v1.TransferPrimaryResponse
-	11, // 31: viewline.v1.AdminService.Membership:output_type -> viewline.v1.MembershipResponse
-	13, // 32: viewline.v1.AdminService.Reconfigure:output_type -> viewline.v1.ReconfigureResponse
-	16, // 33: viewline.v1.AdminService.RaiseFormat:output_type -> viewline.v1.RaiseFormatResponse
-	18, // 34: viewline.v1.AdminService.ConfirmFormat:output_type -> viewline.v1.ConfirmFormatResponse
-	20, // 35: viewline.v1.AdminService.UndecidedTxns:output_type -> viewline.v1.UndecidedTxnsResponse
-	23, // 36: viewline.v1.AdminService.HotObjects:output_type -> viewline.v1.HotObjectsResponse
-	1,  // 37: viewline.v1.AdminService.EndRestore:output_type -> viewline.v1.EndRestoreResponse
-	3,  // 38: viewline.v1.AdminService.ResetHistory:output_type -> viewline.v1.ResetHistoryResponse
-	29, // [29:39] is the sub-list for method output_type
-	19, // [19:29] is the sub-list for method input_type
+	29, // 27: viewline.v1.AdminService.Trace:input_type -> viewline.v1.TraceRequest
+	0,  // 28: viewline.v1.AdminService.EndRestore:input_type -> viewline.v1.EndRestoreRequest
+	2,  // 29: viewline.v1.AdminService.ResetHistory:input_type -> viewline.v1.ResetHistoryRequest
+	6,  // 30: viewline.v1.AdminService.NodeStatus:output_type -> viewline.v1.NodeStatusResponse
+	8,  // 31: viewline.v1.AdminService.TransferPrimary:output_type -> viewline.v1.TransferPrimaryResponse
+	11, // 32: viewline.v1.AdminService.Membership:output_type -> viewline.v1.MembershipResponse
+	13, // 33: viewline.v1.AdminService.Reconfigure:output_type -> viewline.v1.ReconfigureResponse
+	16, // 34: viewline.v1.AdminService.RaiseFormat:output_type -> viewline.v1.RaiseFormatResponse
+	18, // 35: viewline.v1.AdminService.ConfirmFormat:output_type -> viewline.v1.ConfirmFormatResponse
+	20, // 36: viewline.v1.AdminService.UndecidedTxns:output_type -> viewline.v1.UndecidedTxnsResponse
+	23, // 37: viewline.v1.AdminService.HotObjects:output_type -> viewline.v1.HotObjectsResponse
+	30, // 38: viewline.v1.AdminService.Trace:output_type -> viewline.v1.TraceResponse
+	1,  // 39: viewline.v1.AdminService.EndRestore:output_type -> viewline.v1.EndRestoreResponse
+	3,  // 40: viewline.v1.AdminService.ResetHistory:output_type -> viewline.v1.ResetHistoryResponse
+	30, // [30:41] is the sub-list for method output_type
+	19, // [19:30] is the sub-list for method input_type
 	19, // [19:19] is the sub-list for extension type_name
 	19, // [19:19] is the sub-list for extension extendee
 	0,  // [0:19] is the sub-list for field type_name
@@ -2038,6 +2043,7 @@ func file_viewline_v1_admin_proto_init() {
 	if File_viewline_v1_admin_proto != nil {
 		return
 	}
+	file_viewline_v1_trace_proto_init()
 	file_viewline_v1_types_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -27,6 +27,7 @@ const (
 	AdminService_ConfirmFormat_FullMethodName   = "/viewline.v1.AdminService/ConfirmFormat"
 	AdminService_UndecidedTxns_FullMethodName   = "/viewline.v1.AdminService/UndecidedTxns"
 	AdminService_HotObjects_FullMethodName      = "/viewline.v1.AdminService/HotObjects"
+	AdminService_Trace_FullMethodName           = "/viewline.v1.AdminService/Trace"
 	AdminService_EndRestore_FullMethodName      = "/viewline.v1.AdminService/EndRestore"
 	AdminService_ResetHistory_FullMethodName    = "/viewline.v1.AdminService/ResetHistory"
 )
@@ -57,6 +58,9 @@ type AdminServiceClient interface {
 	// HotObjects returns a shard's hot keys: those with the most conflicts in the last minute. The local replica must be
 	// the shard's primary.
 	HotObjects(ctx context.Context, in *HotObjectsRequest, opts ...grpc.CallOption) (*HotObjectsResponse, error)
+	// Trace streams what the node's replicas do, sampled under load. It fails with RESOURCE_EXHAUSTED if the node has too
+	// many subscribers.
+	Trace(ctx context.Context, in *TraceRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[TraceResponse], error)
 	// EndRestore permanently ends a node's restore mode, so that it serves all clients. On any other node it has no
 	// effect.
 	EndRestore(ctx context.Context, in *EndRestoreRequest, opts ...grpc.CallOption) (*EndRestoreResponse, error)
@@ -153,6 +157,25 @@ func (c *adminServiceClient) HotObjects(ctx context.Context, in *HotObjectsReque
 	return out, nil
 }
 
+func (c *adminServiceClient) Trace(ctx context.Context, in *TraceRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[TraceResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &AdminService_ServiceDesc.Streams[0], AdminService_Trace_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[TraceRequest, TraceResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type AdminService_TraceClient = grpc.ServerStreamingClient[TraceResponse]
+
 func (c *adminServiceClient) EndRestore(ctx context.Context, in *EndRestoreRequest, opts ...grpc.CallOption) (*EndRestoreResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(EndRestoreResponse)
@@ -199,6 +222,9 @@ type AdminServiceServer interface {
 	// HotObjects returns a shard's hot keys: those with the most conflicts in the last minute. The local replica must be
 	// the shard's primary.
 	HotObjects(context.Context, *HotObjectsRequest) (*HotObjectsResponse, error)
+	// Trace streams what the node's replicas do, sampled under load. It fails with RESOURCE_EXHAUSTED if the node has too
+	// many subscribers.
+	Trace(*TraceRequest, grpc.ServerStreamingServer[TraceResponse]) error
 	// EndRestore permanently ends a node's restore mode, so that it serves all clients. On any other node it has no
 	// effect.
 	EndRestore(context.Context, *EndRestoreRequest) (*EndRestoreResponse, error)
@@ -238,6 +264,9 @@ func (UnimplementedAdminServiceServer) UndecidedTxns(context.Context, *Undecided
 }
 func (UnimplementedAdminServiceServer) HotObjects(context.Context, *HotObjectsRequest) (*HotObjectsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method HotObjects not implemented")
+}
+func (UnimplementedAdminServiceServer) Trace(*TraceRequest, grpc.ServerStreamingServer[TraceResponse]) error {
+	return status.Error(codes.Unimplemented, "method Trace not implemented")
 }
 func (UnimplementedAdminServiceServer) EndRestore(context.Context, *EndRestoreRequest) (*EndRestoreResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method EndRestore not implemented")
@@ -410,6 +439,17 @@ func _AdminService_HotObjects_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_Trace_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(TraceRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(AdminServiceServer).Trace(m, &grpc.GenericServerStream[TraceRequest, TraceResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type AdminService_TraceServer = grpc.ServerStreamingServer[TraceResponse]
+
 func _AdminService_EndRestore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(EndRestoreRequest)
 	if err := dec(in); err != nil {
@@ -494,6 +534,12 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _AdminService_ResetHistory_Handler,
 		},
 	},
-	Streams:  []grpc.StreamDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "Trace",
+			Handler:       _AdminService_Trace_Handler,
+			ServerStreams: true,
+		},
+	},
 	Metadata: "viewline/v1/admin.proto",
 }

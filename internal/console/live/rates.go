@@ -1,0 +1,104 @@
+package live
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/trace"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/txn"
+)
+
+// previous returns a replica's status at the previous survey, or nil if its counters cannot be compared with it: the replica
+// missed one of the surveys, or has restarted.
+func (z *summarizer) previous(r *operator.Replica) *operator.Replica {
+	last := z.last[replicaID{r.Group, r.Replica}]
+	if r.Error != "" || last.Replica == nil || !last.at.Equal(z.at) || r.CPUSeconds < last.CPUSeconds ||
+		r.Counters["txn_committed"] < last.Counters["txn_committed"] {
+		return nil
+	}
+	return last.Replica
+}
+
+// addRates computes a group's rates and adds them to the cluster's. Every replica counts what it applies, also while it replays
+// its log or catches up, so those counters come from the one that had applied the most. Only a primary counts rejections.
+func (z *summarizer) addRates(total *Point, g *Group, members []operator.Replica, now time.Time) {
+	seconds, newest := now.Sub(z.at).Seconds(), uint64(0)
+	if seconds <= 0 {
+		return
+	}
+	rate := func(r, before *operator.Replica, counter string) float64 {
+		return float64(r.Counters[counter]-min(r.Counters[counter], before.Counters[counter])) / seconds
+	}
+	addAborts := func(r, before *operator.Replica, prefix string) {
+		for counter := range r.Counters {
+			if reason, is := strings.CutPrefix(counter, prefix); is && rate(r, before, counter) > 0 {
+				if total.AbortsByReason == nil {
+					total.AbortsByReason = map[string]float64{}
+				}
+				total.AbortsByReason[reasonText(reason)] += rate(r, before, counter)
+				g.Aborts += rate(r, before, counter)
+			}
+		}
+	}
+	var best, bestBefore *operator.Replica
+	for i := range members {
+		r := &members[i]
+		if last := z.last[replicaID{r.Group, r.Replica}]; last.Replica != nil {
+			newest = max(newest, last.Applied)
+		}
+		before := z.previous(r)
+		if before == nil || r.Witness {
+			continue
+		}
+		addAborts(r, before, "txn_refused.")
+		if best == nil || before.Applied > bestBefore.Applied || before.Applied == bestBefore.Applied && r.Applied > best.Applied {
+			best, bestBefore = r, before
+		}
+	}
+	if best != nil && best.Applied > newest {
+		// Only the part of its operations that no replica had applied before is new.
+		seconds *= float64(best.Applied-bestBefore.Applied) / float64(best.Applied-newest)
+		g.Commits = rate(best, bestBefore, "txn_committed")
+		addAborts(best, bestBefore, "txn_aborted.")
+	}
+	total.Commits, total.Aborts = total.Commits+g.Commits, total.Aborts+g.Aborts
+}
+
+// reasonText converts the label of a counter to the reason in events.
+func reasonText(label string) string {
+	if number, known := pb.Reason_value["REASON_"+strings.ToUpper(label)]; known {
+		return txn.Reason(number).String()
+	}
+	return label
+}
+
+const (
+	latencyPolls      = 5
+	latencySamplesMax = 4096 // for one poll
+)
+
+// latencies holds the durations of the commits that were traced during the last polls, newest first.
+type latencies [latencyPolls][]int64
+
+func (l *latencies) add(r *trace.Request) {
+	if r == nil || r.Verdict == nil || len(r.Participants) == 0 || len(l[0]) == latencySamplesMax {
+		return
+	}
+	if r.Verdict.Status == txn.StatusCommitted.String() || r.Verdict.Status == txn.StatusPrepared.String() {
+		l[0] = append(l[0], r.Micros)
+	}
+}
+
+// next returns the percentiles, or nil, and starts the next poll's interval.
+func (l *latencies) next() *Latency {
+	all := slices.Concat(l[:]...)
+	copy(l[1:], l[:])
+	if l[0] = nil; len(all) == 0 {
+		return nil
+	}
+	slices.Sort(all)
+	return &Latency{P50Micros: all[len(all)/2], P99Micros: all[len(all)*99/100], Samples: len(all)}
+}

@@ -1,0 +1,231 @@
+package operator
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/viewline/viewline/internal/trace"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+)
+
+// ErrNoTrace means that a node runs an older release, which cannot be traced.
+var ErrNoTrace = errors.New("it runs an older release, which cannot be traced")
+
+const (
+	// traceRetryInterval is the wait before a node is tried again, and traceRefusedInterval that after a denial, which is audited.
+	traceRetryInterval   = 500 * time.Millisecond
+	traceRefusedInterval = 10 * time.Second
+	// traceMergeDelay is how long events wait for those of other nodes, which all send at the same time.
+	traceMergeDelay = trace.BatchInterval / 2
+	// traceMergeMax is the number of events from which they do not wait.
+	traceMergeMax = 8192
+)
+
+// Tracer follows the traces of all nodes of a cluster. Its callbacks run on the goroutine of Run, which ends if one fails.
+type Tracer struct {
+	// Groups returns the current members.
+	Groups func() []Group
+	Dial   []grpc.DialOption
+	// Events gets the events that arrived together, ordered by time.
+	Events func([]trace.Event) error
+	// Nodes gets the state of every node's stream whenever one changes: nil if it is open, or why not. Nodes that have not responded
+	// yet have ErrConnecting. The map is valid only during the call.
+	Nodes func(map[string]error) error
+
+	// lastChange is the time of each node's last replica event, so that its history is not delivered twice.
+	lastChange map[string]int64
+}
+
+// ErrConnecting is the state of a node's stream before the first response.
+var ErrConnecting = errors.New("connecting")
+
+// traceUpdate is a response of a node, or the end of its stream.
+type traceUpdate struct {
+	address string
+	first   bool
+	events  []trace.Event
+	err     error
+}
+
+// tracing is the state of one Run.
+type tracing struct {
+	*Tracer
+	filter  trace.Filter
+	updates chan traceUpdate
+	streams sync.WaitGroup
+	cancels map[string]context.CancelFunc
+	states  map[string]error
+}
+
+// Run traces until ctx ends, and then returns nil. It reconnects to nodes and follows changes of membership. It may be called again
+// afterwards.
+func (t *Tracer) Run(ctx context.Context, filter trace.Filter) (err error) {
+	if err := filter.Validate(); err != nil {
+		return err
+	}
+	if t.lastChange == nil {
+		t.lastChange = map[string]int64{}
+	}
+	r := &tracing{Tracer: t, filter: filter, updates: make(chan traceUpdate), cancels: map[string]context.CancelFunc{}, states: map[string]error{}}
+	defer r.streams.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	members := time.NewTicker(traceRetryInterval)
+	defer members.Stop()
+	var pending []trace.Event
+	var due <-chan time.Time
+	flush := func() error {
+		events := pending
+		if pending, due = nil, nil; len(events) == 0 {
+			return nil
+		}
+		slices.SortStableFunc(events, func(a, b trace.Event) int { return cmp.Compare(a.Time, b.Time) })
+		return t.Events(events)
+	}
+	for err = r.followMembers(ctx); err == nil; {
+		select {
+		case <-ctx.Done():
+			return flush()
+		case <-members.C:
+			err = r.followMembers(ctx)
+		case <-due:
+			err = flush()
+		case update := <-r.updates:
+			if pending = append(pending, r.newEvents(update)...); due == nil {
+				due = time.After(traceMergeDelay)
+			}
+			if err = r.setState(update); err == nil && len(pending) >= traceMergeMax {
+				err = flush()
+			}
+		}
+	}
+	return errors.Join(err, flush())
+}
+
+// followMembers starts and stops streams, so that each node with a selected group has one.
+func (r *tracing) followMembers(ctx context.Context) error {
+	wanted, changed := addressesOf(slices.DeleteFunc(slices.Clone(r.Groups()), func(g Group) bool {
+		return len(r.filter.Groups) > 0 && !slices.Contains(r.filter.Groups, g.ID)
+	})), false
+	for address, cancel := range r.cancels {
+		if _, is := wanted[address]; !is {
+			cancel()
+			delete(r.cancels, address)
+			delete(r.states, address)
+			changed = true
+		}
+	}
+	for address, cluster := range wanted {
+		if r.cancels[address] == nil {
+			ctx, cancel := context.WithCancel(ctx)
+			r.cancels[address], r.states[address], changed = cancel, ErrConnecting, true
+			r.streams.Go(func() { r.follow(ctx, address, cluster) })
+		}
+	}
+	if !changed {
+		return nil
+	}
+	return r.Nodes(r.states)
+}
+
+func (r *tracing) setState(update traceUpdate) error {
+	before, followed := r.states[update.address]
+	if !followed || fmt.Sprint(before) == fmt.Sprint(update.err) {
+		return nil
+	}
+	r.states[update.address] = update.err
+	return r.Nodes(r.states)
+}
+
+// newEvents returns the events of an update without the history that was delivered before.
+func (r *tracing) newEvents(update traceUpdate) []trace.Event {
+	last := r.lastChange[update.address]
+	return slices.DeleteFunc(update.events, func(e trace.Event) bool {
+		if e.State == nil {
+			return false
+		}
+		r.lastChange[update.address] = max(r.lastChange[update.address], e.Time)
+		return update.first && e.Time <= last && e.State.Changed != trace.ChangedNothing
+	})
+}
+
+// follow keeps a stream to one node open until ctx ends.
+func (r *tracing) follow(ctx context.Context, address, cluster string) {
+	request := &pb.TraceRequest{Groups: r.filter.Groups, Txn: r.filter.Txn, Heartbeats: r.filter.Heartbeats}
+	request.Cluster, _ = hex.DecodeString(cluster) // not checked if it is empty
+	for _, kind := range r.filter.Kinds {
+		request.Kinds = append(request.Kinds, string(kind))
+	}
+	for ctx.Err() == nil {
+		_, err := callAdmin(address, longLived(r.Dial), func(admin pb.AdminServiceClient) (any, error) {
+			return nil, r.stream(ctx, admin, address, request)
+		})
+		wait := traceRetryInterval
+		var failure interface{ GRPCStatus() *status.Status }
+		switch {
+		case errors.Is(err, ErrDenied):
+			wait = traceRefusedInterval
+		case status.Code(err) == codes.Unimplemented:
+			err = ErrNoTrace
+		case errors.As(err, &failure):
+			err = errors.New(failure.GRPCStatus().Message())
+		}
+		r.send(ctx, traceUpdate{address: address, err: err})
+		select {
+		case <-time.After(wait):
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (r *tracing) send(ctx context.Context, update traceUpdate) {
+	if ctx.Err() != nil {
+		return
+	}
+	select {
+	case r.updates <- update:
+	case <-ctx.Done():
+	}
+}
+
+// stream reads one stream until it fails.
+func (r *tracing) stream(ctx context.Context, admin pb.AdminServiceClient, address string, request *pb.TraceRequest) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := admin.Trace(ctx, request)
+	if err != nil {
+		return err
+	}
+	for first := true; ; first = false {
+		response, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		update := traceUpdate{address: address, first: first}
+		for decoder := json.NewDecoder(bytes.NewReader(response.GetEvents())); ; {
+			var e trace.Event
+			if err := decoder.Decode(&e); errors.Is(err, io.EOF) {
+				break
+			} else if err != nil {
+				return fmt.Errorf("malformed event: %w", err)
+			}
+			if e.Node = address; e.Validate() == nil { // a newer release may have more kinds
+				update.events = append(update.events, e)
+			}
+		}
+		r.send(ctx, update)
+	}
+}
