@@ -65,7 +65,7 @@ func TestConsoleOfDemo(t *testing.T) {
 			}
 			do(`{"do":"contention","contention":100}`, "contention")
 			refused := awaitEvent(t, stream, func(e trace.Event) bool {
-				return e.Request != nil && e.Request.Verdict != nil && e.Request.Verdict.Status == "refused"
+				return e.Request != nil && e.Request.WriteCount > 0 && e.Request.Verdict != nil && e.Request.Verdict.Status == "refused"
 			})
 			require.Equal(t, []uint32{1, 2}, refused.Request.Participants)
 

@@ -6,6 +6,7 @@
 //	internal/kvcmd      get, scan, watch, put, add, delete, txn, outcome, where, export, import, load, verify
 //	internal/admincmd   status, txns, hot, trace, member, transfer, upgrade, user, cert, backup, restore
 //	internal/servercmd  start, init, node, coordinator, shardserver, gateway, force
+//	internal/consolecmd console
 //	internal/benchcmd   bench and its subcommands
 //	internal/testcmd    demo, chaos, sim
 //	internal/shell      shell
