@@ -24,6 +24,7 @@ var layers = [][]string{
 	{
 		"cmd", "internal/cli", "internal/kvcmd", "internal/admincmd", "internal/servercmd", "internal/benchcmd", "internal/testcmd",
 		"internal/backup", "internal/bulk", "internal/dump", "internal/script", "internal/shell", "internal/threads", "internal/chaos", "internal/demo",
+		"internal/console",
 	},
 }
 
