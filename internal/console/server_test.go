@@ -142,7 +142,9 @@ func TestReplay(t *testing.T) {
 }
 
 func TestStreamEndsWithItsError(t *testing.T) {
-	c := start(t, Source{Events: func(_ context.Context, heartbeats bool, _ emitFunc) error { return fmt.Errorf("heartbeats: %t", heartbeats) }})
+	c := start(t, Source{Events: func(_ context.Context, heartbeats bool, _ emitFunc) error {
+		return fmt.Errorf("heartbeats: %t", heartbeats)
+	}})
 	require.JSONEq(t, `{"kind":"error","error":"heartbeats: false"}`, c.expect(200, "", "GET", "/api/events", ""))
 	c.expect(200, "heartbeats: true", "GET", "/api/events?heartbeats", "")
 }
