@@ -84,7 +84,7 @@ func (s *Server) apply(first txn.OpNumber, operations []history.Operation, resul
 	for i, operation := range operations {
 		result := s.state.Apply(first+txn.OpNumber(i), operation)
 		s.counters.applied(operation, &result)
-		s.options.Trace.Applied(uint64(first)+uint64(i), operation, &result)
+		s.options.Trace.Applied(uint64(first)+uint64(i), operation, &result, s.state.Threshold())
 		if results != nil {
 			results[i] = result
 		}

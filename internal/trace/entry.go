@@ -31,9 +31,12 @@ func (p *Probe) Proposed(view, op uint64, operation history.Operation) {
 	}
 }
 
-// Applied reports an operation that a shard's replica has applied.
-func (p *Probe) Applied(op uint64, operation history.Operation, result *history.Result) {
+// Applied reports an operation that a shard's replica has applied. threshold is the shard's threshold afterwards.
+func (p *Probe) Applied(op uint64, operation history.Operation, result *history.Result, threshold txn.Timestamp) {
 	if p.Active() {
+		if _, is := operation.(history.Advance); is { // one that raises only a horizon has an older threshold
+			operation = history.Advance{Threshold: threshold}
+		}
 		p.shardEntry(result.Verdict.View, op, operation, result)
 	}
 }
@@ -59,7 +62,7 @@ func (p *Probe) shardEntry(view, op uint64, operation history.Operation, result 
 			count = len(o.IDs)
 			attempts = s.keptAttempts(count, func(i int) txn.Attempt { return txn.Attempt{ID: o.IDs[i]} })
 		case history.Advance:
-			sample, kept = s.keeps(subject{key: mix(uint64(o.Threshold))})
+			sample, kept = s.keeps(subject{key: mix(op)})
 		case history.BeginTerm, history.AssignSlots, nil:
 			sample, kept = s.keeps(subject{})
 		default:

@@ -90,7 +90,7 @@ type Entry struct {
 	// Result is a Verdict.Status, "waiting" for an attempt that is prepared but waits for a dependency, or "no effect".
 	Result string `json:"result,omitempty"`
 	Reason string `json:"reason,omitempty"`
-	// Threshold is the shard's threshold after an applied entry that raised it.
+	// Threshold is the shard's threshold after an applied advance.
 	Threshold uint64 `json:"threshold,omitempty,string"`
 }
 

@@ -98,7 +98,7 @@ func TestSampling(t *testing.T) {
 		}
 		transact(one, unsampled, 0)
 		transact(one, unsampled+1, unsampled)
-		one.Applied(7, history.CommitTxn{Attempt: attempt(unsampled)}, &history.Result{})
+		one.Applied(7, history.CommitTxn{Attempt: attempt(unsampled)}, &history.Result{}, 0)
 		events = drain(t, busy)
 		require.Equal(t, map[uint64]bool{unsampled: true, unsampled + 1: true}, claimsOf(events, "commit_one_phase"), "a rejection and its cause")
 		require.Equal(t, KindEntry, events[len(events)-1].Kind, "the cause is followed")
@@ -197,7 +197,7 @@ func TestEventsHaveNoSecrets(t *testing.T) {
 	serve(p, &pb.Request{Body: &pb.Request_ChangeUser{ChangeUser: &pb.ChangeUserRequest{User: &pb.User{Name: secret}}}}, failure)
 	serve(p, &pb.Request{Body: &pb.Request_Read{Read: &pb.ReadRequest{}}},
 		&pb.Response{Body: &pb.Response_Read{Read: &pb.ReadResponse{Values: []*pb.Value{{Value: []byte(secret)}}}}})
-	p.Applied(1, history.CommitOnePhase{Txn: transaction}, &history.Result{Verdict: txn.Verdict{Status: txn.StatusRefused, Detail: secret}})
+	p.Applied(1, history.CommitOnePhase{Txn: transaction}, &history.Result{Verdict: txn.Verdict{Status: txn.StatusRefused, Detail: secret}}, 0)
 	require.Equal(t, 4, strings.Count(recording.String(), "\n"))
 	require.Contains(t, recording.String(), `"reads":["read","required"],"writes":["written"]`)
 	require.Contains(t, recording.String(), `"error":"limit"`)

@@ -137,7 +137,7 @@ func (r *Replica) transferPrimary(ctx context.Context, to replication.ReplicaID)
 	if !r.transferring.CompareAndSwap(false, true) {
 		return outcomeRefused, replication.ErrTransferUnderWay
 	}
-	defer r.signalStatus()
+	r.signalStatus()
 	defer r.transferring.Store(false)
 	if r.reconfiguring.Load() {
 		return outcomeRefused, replication.ErrReconfiguring

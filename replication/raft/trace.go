@@ -1,6 +1,8 @@
 package raft
 
 import (
+	"time"
+
 	hraft "github.com/hashicorp/raft"
 
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -32,6 +34,9 @@ func (r *Replica) signalStatus() {
 	}
 }
 
+// statusPoll is how often traceStatus checks whether a temporary state, such as recovering, has ended.
+const statusPoll = 100 * time.Millisecond
+
 // traceStatus reports the status at the start, after each change, and when the replica stops.
 func (r *Replica) traceStatus() {
 	// The library reports changes of role and leader, and vote requests, to the filter.
@@ -46,7 +51,12 @@ func (r *Replica) traceStatus() {
 		if r.options.Trace(TraceEvent{Status: &status}); stopped {
 			return
 		}
+		var poll <-chan time.Time
+		if status.Protocol != "normal" && status.Protocol != "left" {
+			poll = time.After(statusPoll)
+		}
 		select {
+		case <-poll:
 		case <-r.statusChanged:
 		case <-r.stopping:
 			stopped = true

@@ -36,9 +36,13 @@ func checkEvents(t *testing.T, events []trace.Event, seen map[string]bool) {
 		op    uint64
 	}
 	applied, proposed, primaries := map[position]trace.Attempt{}, map[position]trace.Attempt{}, map[string]bool{}
+	thresholds := map[string]uint64{}
 	note := func(what string, is bool) { seen[what] = seen[what] || is }
 	for i, e := range events {
 		require.True(t, i == 0 || events[i-1].Time <= e.Time)
+		if e.Fault != nil && e.Fault.Type == "restart" { // a new process replays its log
+			delete(thresholds, e.Node)
+		}
 		require.Zero(t, e.Dropped+uint64(e.Sample))
 		switch at := (position{group: e.Group}); e.Kind {
 		case trace.KindFault:
@@ -50,6 +54,10 @@ func checkEvents(t *testing.T, events []trace.Event, seen map[string]bool) {
 			note("view reason", e.State.Changed == trace.ChangedView && e.State.Reason != "")
 		case trace.KindEntry:
 			note(e.Entry.Type, true)
+			if e.Entry.Threshold > 0 {
+				require.GreaterOrEqual(t, e.Entry.Threshold, thresholds[e.Node])
+				thresholds[e.Node] = e.Entry.Threshold
+			}
 			if at.op = e.Entry.Op; e.Entry.Attempt != nil && e.Entry.Applied {
 				applied[at] = *e.Entry.Attempt
 				note("expected op", proposed[at] == applied[at])
