@@ -8,7 +8,7 @@ SEEDS ?= 500000
 FUZZ ?= 20000x
 MUTANTS ?= $$(grep -rlE --include='*_test.go' 'omit\.(Of|Enabled)\b|SkipUnlessMutants' . | sed 's|/[^/]*$$||' | sort -u)
 
-.PHONY: help build test full mutants e2e race lint lint-examples cross generate generate-check promises fuzz sim sustained-state chaos benchmarks readme bench bench-load bench-import bench-trace bench-replication bench-peers bench-release bench-peers-replication
+.PHONY: help build test full mutants e2e browser screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sustained-state chaos benchmarks readme bench bench-load bench-import bench-trace bench-replication bench-peers bench-release bench-peers-replication
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
@@ -29,6 +29,12 @@ mutants: ## disable each safety rule, and check that a test detects it; MUTANTS=
 e2e: ## the tests with real processes, signals, sockets and the largest sizes
 	scripts/e2e.sh
 
+browser: build ## the tests of the console in headless Chromium; needs chromium and npm
+	scripts/browser.sh --test --test-reporter=spec internal/console/browser/console.test.mjs
+
+screenshot: build ## regenerate docs/images/console.png; needs chromium, npm and the font Inter
+	scripts/browser.sh internal/console/browser/screenshot.mjs docs/images/console.png
+
 race: ## the tests of `make test` under the race detector
 	scripts/race.sh
 
@@ -36,8 +42,10 @@ lint: ## vet and the other linters, in their pinned version, also on the end-to-
 	test -x $(TOOLS)/golangci-lint || GOBIN=$(TOOLS) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
 	$(TOOLS)/golangci-lint run
 
-lint-examples: ## lint and type-check the Python and JavaScript examples; needs npm
-	scripts/lint-examples.sh
+lint-scripts: ## lint and type-check the console's page, and the Python and JavaScript examples; needs npm
+	scripts/lint-scripts.sh
+
+lint-examples: lint-scripts
 
 cross: ## compile everything for macOS and Windows, and vet the code that is specific to them
 	for target in darwin/arm64 windows/amd64; do \

@@ -1,0 +1,136 @@
+// The part of the model that follows transactions across shards.
+
+const STEPS_MAX = 40; // of one transaction
+const LATENCIES_MAX = 32; // of one tick
+
+/** The reasons after which a clerk may retry with a new timestamp; see txn.Reason.Retimeable. */
+const RETIMEABLE = new Set(["too old", "needs newer timestamp", "read by later", "other lead", "limit"]);
+
+/** How final a status is. Events of different nodes arrive in any order, so a status only ever moves up. */
+const STATUS_RANKS = new Map([["proposed", 1], ["waiting", 2], ["prepared", 3], ["refused", 4], ["aborted", 5], ["committed", 6]]);
+
+/**
+ * @typedef {{group: number, reason: string, keys: string[], other?: AttemptID, attempt: Attempt}} Rejection
+ * @typedef {object} Attempt
+ * @property {Txn} txn
+ * @property {number} number
+ * @property {number} timestamp rounded to 53 bits, which is enough to order attempts on the screen
+ * @property {Map<number, string>} statuses by shard
+ * @property {Rejection[]} rejections
+ * @typedef {object} Txn
+ * @property {string} id
+ * @property {number} time of its first event
+ * @property {number[]} participants
+ * @property {Set<string>} reads
+ * @property {Set<string>} writes
+ * @property {Map<number, Attempt>} attempts
+ * @property {TraceEvent[]} steps its requests
+ */
+
+/** @param {Model} model @param {AttemptID} id @param {number} time */
+function ensureTxn(model, id, time) {
+  const create = () => ({ id: id.txn, time, participants: [], reads: new Set(), writes: new Set(), attempts: new Map(), steps: [] });
+  return ensure(model.txns, id.txn, create, TXNS_MAX);
+}
+
+/** An attempt without a timestamp is ordered after those seen so far. @param {Model} model @param {AttemptID} id @param {number} time */
+function ensureAttempt(model, id, time) {
+  const txn = ensureTxn(model, id, time);
+  const create = () => ({ txn, number: id.number, timestamp: model.newestTimestamp, statuses: new Map(), rejections: [] });
+  const attempt = ensure(txn.attempts, id.number, create, STEPS_MAX);
+  attempt.timestamp = Number(id.timestamp) || attempt.timestamp;
+  model.newestTimestamp = Math.max(model.newestTimestamp, attempt.timestamp);
+  return attempt;
+}
+
+/** @param {string | undefined} status */
+function isRejected(status) {
+  return status === "refused" || status === "aborted";
+}
+
+/** Records a shard's verdict on an attempt. @param {Model} model @param {TraceEvent} e @param {AttemptID} id @param {Verdict} verdict */
+function applyVerdict(model, e, id, verdict) {
+  const rank = STATUS_RANKS.get(verdict.status);
+  if (!rank || id.number === 0) return;
+  const attempt = ensureAttempt(model, id, e.time);
+  const before = attempt.statuses.get(e.group);
+  if (isRejected(verdict.status) && verdict.reason && !attempt.rejections.some((r) => r.group === e.group && r.reason === verdict.reason)) {
+    attempt.rejections.push({ group: e.group, reason: verdict.reason, keys: verdict.keys ?? [], other: verdict.other, attempt });
+    if (verdict.other) ensureAttempt(model, verdict.other, e.time);
+  }
+  // A refusal is not logged, so another copy of the request may still prepare the attempt.
+  const retried = before === "refused" && verdict.status === "prepared" && e.request;
+  if (rank <= (STATUS_RANKS.get(before ?? "") ?? 0) && !retried) return;
+  attempt.statuses.set(e.group, verdict.status);
+  const counter = verdict.status === "committed" ? "commits" : isRejected(verdict.status) && !isRejected(before) && "aborts";
+  if (!counter) return;
+  model.totals[counter]++;
+  model.tick(e.time)[counter]++;
+}
+
+/** @param {Model} model @param {TraceEvent} e @param {Entry} entry */
+function applyTxnEntry(model, e, entry) {
+  const admits = entry.type === "prepare_txn" || entry.type === "commit_one_phase";
+  const status = entry.applied ? entry.result : admits && "proposed";
+  if (!status) return;
+  for (const id of entry.attempt ? [entry.attempt] : (entry.attempts ?? [])) applyVerdict(model, e, id, { status, reason: entry.reason });
+}
+
+/** @param {Model} model @param {TraceEvent} e @param {TracedRequest} request */
+function applyRequest(model, e, request) {
+  const { attempt, claim, verdict, participants } = request;
+  for (const ended of request.attempts ?? []) pushBounded(model.txns.get(ended.txn)?.steps ?? [], e, STEPS_MAX);
+  if (!attempt) {
+    if (claim && request.reads) pushBounded(ensure(model.claims, claim, () => [], TXNS_MAX), e, 8);
+    return;
+  }
+  const txn = ensureTxn(model, attempt, e.time);
+  for (const step of [...(model.claims.get(claim ?? "") ?? []), e]) pushBounded(txn.steps, step, STEPS_MAX);
+  model.claims.delete(claim ?? "");
+  for (const key of request.reads ?? []) txn.reads.add(key);
+  for (const key of request.writes ?? []) txn.writes.add(key);
+  txn.participants = participants ?? txn.participants;
+  if (!verdict) return;
+  applyVerdict(model, e, attempt, verdict);
+  if (participants && !isRejected(verdict.status)) pushBounded(model.tick(e.time).micros, request.micros, LATENCIES_MAX);
+}
+
+/** Returns committed, aborted, rejected (the clerk may retry), undecided, or unknown (no verdict was traced). @param {Txn} txn */
+function outcomeOf(txn) {
+  const attempts = [...txn.attempts.values()];
+  /** @param {Attempt} a */
+  const preparedByAll = (a) => txn.participants.length > 0 && txn.participants.every((shard) => a.statuses.get(shard) === "prepared");
+  if (attempts.some((a) => preparedByAll(a) || [...a.statuses.values()].includes("committed"))) return "committed";
+  const last = attempts.at(-1);
+  const statuses = [...(last?.statuses.values() ?? [])];
+  if (statuses.includes("aborted") || last?.rejections.some((r) => !RETIMEABLE.has(r.reason))) return "aborted";
+  if (statuses.includes("refused")) return "rejected";
+  return statuses.length > 0 ? "undecided" : "unknown";
+}
+
+/** Returns the most informative reason for a transaction's latest rejection. A fence is usually only a consequence. @param {Txn} txn */
+function causeOf(txn) {
+  const rejections = [...txn.attempts.values()].findLast((a) => a.rejections.length > 0)?.rejections ?? [];
+  return rejections.find((r) => r.other) ?? rejections.find((r) => r.reason !== "fenced") ?? rejections.at(0);
+}
+
+/** @param {Txn} txn */
+function hasFailed(txn) {
+  return ["aborted", "rejected"].includes(outcomeOf(txn));
+}
+
+/** Returns the attempt that caused a rejection, if the shard has named it. @param {Model} model @param {Rejection | undefined} rejection */
+function conflictOf(model, rejection) {
+  return rejection?.other && model.txns.get(rejection.other.txn)?.attempts.get(rejection.other.number);
+}
+
+/** Lists the prepared transactions without an outcome, as a Summary does. @param {Model} model @param {number} now @returns {UndecidedTxn[]} */
+function undecidedTxns(model, now) {
+  return [...model.txns.values()].filter((txn) => outcomeOf(txn) === "undecided").flatMap((txn) => {
+    const statuses = [...txn.attempts.values()].at(-1)?.statuses ?? new Map();
+    const missing = txn.participants.filter((shard) => statuses.get(shard) !== "prepared");
+    const keys = [...new Set([...txn.reads, ...txn.writes])];
+    return [...statuses].filter(([, status]) => status === "prepared")
+      .map(([shard]) => ({ txn: txn.id, shard, age_seconds: (now - txn.time) / SECOND, keys, waits_for: missing }));
+  });
+}

@@ -1,0 +1,128 @@
+// What the screens show beyond the model: health, rates and key traffic. A replay has no summaries, so all of it can come from events.
+
+const HEALTH_ORDER = ["down", "waiting", "reduced", "whole"];
+const HEAT_ROWS_MIN = 14;
+const HEAT_ROWS_MAX = 24;
+
+/** Describes a group from its events. polled adds which replicas respond. @param {number} id @param {GroupModel} model @param {Group} [polled] @returns {Group} */
+function describeGroup(id, model, polled) {
+  const newest = [...model.replicas.values()].map((r) => r.state).sort((a, b) => compareViews(b, a) || b.commit - a.commit).at(0);
+  const members = polled?.replicas.map((r) => r.replica) ?? newest?.members ?? [...model.replicas.keys()];
+  const replicas = members.map((replica) => {
+    const known = model.replicas.get(replica);
+    const base = polled?.replicas.find((r) => r.replica === replica);
+    const fault = model.stopped.get(replica) ?? (model.partitions.get(replica) ? "cut off" : undefined);
+    const described = { replica, address: known?.event.node ?? "", reachable: true, view: 0, op: 0, commit: 0, checkpoint: 0, lag: 0, ...base, fault };
+    if (!known) return described;
+    const { status, view, op, commit, checkpoint, primary } = known.state;
+    const role = base?.role === "witness" ? "witness" : primary === replica ? "primary" : "backup";
+    return { ...described, status, view, op, commit, checkpoint, role, lag: Math.max(0, (newest?.commit ?? 0) - commit) };
+  });
+  const working = replicas.filter((r) => r.reachable && !r.fault && (r.status === "normal" || r.status === "view-change"));
+  const primary = working.find((r) => r.role === "primary" && r.status === "normal" && r.view >= (newest?.view ?? 0))?.replica ?? 0;
+  const spare = working.length - Math.floor(replicas.length / 2) - 1;
+  const health = spare < 0 ? "down" : !primary ? "waiting" : working.length < replicas.length ? "reduced" : "whole";
+  return { group: id, backend: polled?.backend, health, spare: Math.max(0, spare), primary, replicas };
+}
+
+/** Describes all groups. Events are more recent than a summary, unless some are missing. @param {Model} model @param {Summary} [summary] */
+function describeGroups(model, summary) {
+  if (!summary) return [...model.groups].filter(([, g]) => g.replicas.size > 0).sort(([a], [b]) => a - b).map(([id, g]) => describeGroup(id, g));
+  return (summary.groups ?? []).map((polled) => {
+    const traced = model.groups.get(polled.group);
+    return traced?.replicas.size && !summary.errors?.trace ? describeGroup(polled.group, traced, polled) : polled;
+  });
+}
+
+/** Returns the health of the cluster, as a summary would. @param {Group[]} groups */
+function assessGroups(groups) {
+  const health = HEALTH_ORDER.find((value) => groups.some((g) => g.health === value)) ?? "waiting";
+  const names = capitalize(formatList(groups.filter((g) => g.health === health).map((g) => groupName(g.group))));
+  const spare = Math.min(...groups.map((g) => g.spare));
+  if (groups.length === 0) return { health, sentence: "No replica has reported its state up to this time." };
+  if (health === "down") return { health, sentence: `${names}: fewer than a majority of the replicas work, so nothing commits there.` };
+  if (health === "waiting") return { health, sentence: `${names}: there is no primary yet.` };
+  if (health === "reduced") return { health, sentence: `${names}: a replica does not work, but a majority does.` };
+  return { health, sentence: spare > 0 ? `Every group can lose ${plural(spare, "replica")} and go on.` : "Every replica works, and every group has a primary." };
+}
+
+/** Returns one word for what a replica is doing. @param {Group} group @param {Replica} replica */
+function roleOf(group, replica) {
+  if (replica.fault) return replica.fault;
+  if (!replica.reachable) return "no response";
+  if (replica.status !== "normal") return replica.status ?? "unknown";
+  if (replica.role === "primary") return group.primary === replica.replica ? "primary" : "not serving";
+  return replica.role ?? "backup";
+}
+
+/** @param {number[]} micros */
+function latencyOf(micros) {
+  const sorted = micros.toSorted((a, b) => a - b);
+  return sorted.length > 0 ? { p50_micros: sorted[sorted.length >> 1], p99_micros: sorted[Math.floor(sorted.length * 0.99)] } : undefined;
+}
+
+/** Returns the rates of the traced transactions up to a time, in at most 60 points. @param {Timeline} timeline @returns {Point[]} */
+function deriveSeries({ model, start, end, now }) {
+  const ticksPerPoint = Math.max(1, Math.ceil((end - start) / TICK / 60));
+  const width = ticksPerPoint * TICK;
+  const first = Math.floor(start / TICK);
+  const buckets = Array.from({ length: Math.max(0, Math.floor((now - first * TICK) / width) + 1) }, () => /** @type {Tick[]} */ ([]));
+  for (const [index, tick] of model.ticks) buckets[Math.floor((index - first) / ticksPerPoint)]?.push(tick);
+  return buckets.map((ticks, i) => ({
+    time: first * TICK + i * width,
+    commits: (ticks.reduce((sum, t) => sum + t.commits, 0) * SECOND) / width,
+    aborts: (ticks.reduce((sum, t) => sum + t.aborts, 0) * SECOND) / width,
+    latency: latencyOf(ticks.flatMap((t) => t.micros)),
+  }));
+}
+
+/**
+ * @typedef {"reads" | "writes" | "conflicts"} KeyMetric
+ * @typedef {Record<KeyMetric, number> & {key: string, shard: number, columns: Map<number, number>}} KeyTraffic
+ */
+
+/** Counts the requests for each key up to the position, and those of one metric by column of time.
+ * @param {Timeline} timeline @param {KeyMetric} metric @param {number} columns */
+function countKeys({ events, count, start, end }, metric, columns) {
+  /** @type {Map<string, KeyTraffic>} */
+  const keys = new Map();
+  /** @param {TraceEvent} e @param {KeyMetric} counter @param {string[] | undefined} names */
+  const add = (e, counter, names) => {
+    for (const key of names ?? []) {
+      const traffic = ensure(keys, key, () => ({ key, shard: e.group, reads: 0, writes: 0, conflicts: 0, columns: new Map() }));
+      const column = clamp(Math.floor(((e.time - start) / (end - start || 1)) * columns), 0, columns - 1);
+      traffic[counter]++;
+      if (counter === metric) traffic.columns.set(column, (traffic.columns.get(column) ?? 0) + 1);
+    }
+  };
+  for (let i = 0; i < count; i++) {
+    const { request } = events[i];
+    if (!request || request.error) continue;
+    if (!request.participants) add(events[i], "reads", request.reads); // a commit request repeats the reads
+    add(events[i], "writes", request.writes);
+    if (isRejected(request.verdict?.status)) add(events[i], "conflicts", request.verdict?.keys);
+  }
+  return [...keys.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
+}
+
+/** Groups sorted keys by the shortest prefix that gives enough rows, and keeps the busiest rows.
+ * @param {KeyTraffic[]} keys @param {KeyMetric} metric @param {number} columns */
+function heatRows(keys, metric, columns) {
+  const shared = keys.slice(1).map(({ key }, i) => {
+    let length = 0;
+    while (length < key.length && key[length] === keys[i].key[length]) length++;
+    return length;
+  });
+  const length = keys.length <= HEAT_ROWS_MAX ? Infinity : shared.sort((a, b) => a - b)[HEAT_ROWS_MIN] + 1;
+  /** @type {Map<string, {label: string, total: number, cells: number[]}>} */
+  const rows = new Map();
+  for (const traffic of keys) {
+    const prefix = traffic.key.slice(0, length);
+    const row = ensure(rows, prefix, () => ({ label: traffic.key, total: 0, cells: Array(columns).fill(0) }));
+    if (row.label !== traffic.key) row.label = `${prefix.toWellFormed()}…`;
+    row.total += traffic[metric];
+    for (const [column, count] of traffic.columns) row.cells[column] += count;
+  }
+  const busiest = new Set([...rows.values()].sort((a, b) => b.total - a.total).slice(0, HEAT_ROWS_MAX));
+  return { rows: [...rows.values()].filter((row) => busiest.has(row)), omitted: rows.size - busiest.size };
+}

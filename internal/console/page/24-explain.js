@@ -1,0 +1,111 @@
+// Sentences that explain events and the outcomes of transactions.
+
+/** @typedef {(id: string) => string} TxnNamer */
+
+const MESSAGE_PURPOSES = new Map([
+  ["PREPARE", "asks a backup to append entries to its log"],
+  ["PREPAREOK", "confirms that the backup has the entries"],
+  ["COMMIT", "says how far the log is committed, and that the primary is alive"],
+  ["COMMITOK", "answers a heartbeat"],
+  ["STARTVIEWCHANGE", "proposes a new view"],
+  ["DOVIEWCHANGE", "offers the sender's log to the next primary"],
+  ["STARTVIEW", "announces the new view and its log"],
+  ["GETSTATE", "asks for missing entries"],
+  ["NEWSTATE", "carries missing entries"],
+  ["PROBE", "asks whether the receiver has lost the primary too"],
+  ["PROBEOK", "answers a probe"],
+  ["RECOVERY", "asks for the state that the sender has lost"],
+  ["RECOVERYRESPONSE", "tells a recovering replica the current view"],
+  ["AppendEntries", "asks a follower to append entries to its log"],
+  ["RequestVote", "asks for a vote in an election"],
+]);
+
+/** Says why a shard rejected a transaction. @param {string} txn its name @param {{reason?: string, keys?: string[], other?: AttemptID}} why @param {TxnNamer} name */
+function explainRejection(txn, { reason, keys, other }, name) {
+  const key = keys?.length ? formatList(keys, 2) : "a range of keys";
+  const it = (keys?.length ?? 0) > 1 ? "them" : "it";
+  const rival = other ? name(other.txn) : "another transaction";
+  switch (reason) {
+    case "stale read": return `${txn} read ${key}, but ${rival} changed ${it} before ${txn} could commit.`;
+    case "conflict with prepared": return `${txn} read ${key}, but ${rival} comes earlier, writes ${it} and was still undecided.`;
+    case "read by later": return `${txn} writes ${key}, but ${rival} had already read ${it} at a later timestamp.`;
+    case "needs newer timestamp": return `${txn} needs a later timestamp${keys?.length ? `, because ${rival} has used ${key} since` : ""}.`;
+    case "too old": return `${txn} arrived too late: its timestamp is at or below the shard's threshold.`;
+    case "fenced": return `${txn} was fenced or aborted before every participant had prepared it.`;
+    case "other lead": return `The primary had changed, or could not admit ${txn} at that moment.`;
+    case "wrong shard": return `${txn} was sent to a shard that does not serve its keys.`;
+    case "limit": return `The shard was at a limit, and could not admit ${txn}.`;
+    case "superseded": return `A newer attempt of ${txn} has replaced this one.`;
+    case "condition failed": return `A condition of ${txn}${keys?.length ? ` on ${key}` : ""} does not hold.`;
+    case "change does not fit": return `An atomic operation of ${txn} does not fit the value${keys?.length ? ` of ${key}` : ""}.`;
+    default: return `The shard's reason for ${txn} is "${reason ?? "unknown"}".`;
+  }
+}
+
+/** Returns a headline, a sentence and a detail for a transaction. @param {Txn} txn @param {TxnNamer} name */
+function explainTxn(txn, name) {
+  const [self, outcome, cause] = [name(txn.id), outcomeOf(txn), causeOf(txn)];
+  if (outcome === "committed") {
+    const keys = [txn.reads.size > 0 && `read ${formatList(txn.reads)}`, txn.writes.size > 0 && `wrote ${formatList(txn.writes)}`].filter(Boolean);
+    const detail = txn.participants.length > 1 ? `All its shards prepared it: ${formatList(txn.participants, 8)}.` : "";
+    const retry = cause ? ` An earlier request was rejected: ${cause.reason}.` : "";
+    return { title: `${self} committed`, sentence: keys.length > 0 ? `${self} ${keys.join(" and ")}.` : "Its keys were not traced.", detail: detail + retry };
+  }
+  if (outcome === "unknown") return { title: `${self} has no verdict`, sentence: "No shard's verdict on it was traced up to this time.", detail: "" };
+  if (outcome === "undecided") return { title: `${self} is undecided`, sentence: "It commits once every participant has replicated it and voted yes.", detail: "" };
+  const title = outcome === "aborted" ? `${self} aborted` : `${self} was rejected`;
+  if (!cause) return { title, sentence: "The request that shows the reason was not traced, so there is no arrow.", detail: "" };
+  let arrow = "It named no other transaction, so there is no arrow.";
+  if (cause.other) arrow = `The arrow points to ${name(cause.other.txn)}.`;
+  else if (cause.reason === "read by later") arrow = "It remembers when a key was last read, but not by whom, so there is no arrow.";
+  const retry = outcome === "rejected" ? " The clerk may retry." : "";
+  return { title, sentence: explainRejection(self, cause, name), detail: `${groupTitle(cause.group)} answered "${cause.reason}". ${arrow}${retry}` };
+}
+
+/** @param {Message} m */
+function messageLabel(m) {
+  if (m.first_op) return `${m.type} op ${m.first_op}${m.op === m.first_op ? "" : `–${m.op}`}`;
+  if (m.type === "COMMIT") return `${m.type} op ${m.commit ?? 0}`;
+  return m.op && !m.type.includes("VIEW") ? `${m.type} op ${m.op}` : `${m.type} view ${m.view}`;
+}
+
+/** Continues a sentence whose subject is the replica. @param {TraceEvent} e @param {ReplicaState} s */
+function describeState(e, s) {
+  if (s.changed === "progress") return `has its log up to op ${s.op}, and committed up to op ${s.commit}`;
+  if (s.changed === "members") return `has the members ${formatList(s.members ?? [], 7)}`;
+  if (s.status === "view-change") return `is changing to view ${s.view}`;
+  if (s.status !== "normal") return `is ${s.status}`;
+  if (!s.primary) return "knows no primary yet";
+  return s.primary === e.replica ? `is the primary of view ${s.view}` : `is a backup in view ${s.view}`;
+}
+
+/** @param {Entry} entry @param {TxnNamer} name */
+function describeEntry(entry, name) {
+  const attempts = entry.attempt ? [entry.attempt] : (entry.attempts ?? []);
+  return formatType(entry.type) + (attempts.length > 0 ? ` of ${formatList(attempts.map((a) => name(a.txn)))}` : "");
+}
+
+/** @param {TraceEvent} e @param {TracedRequest} r @param {TxnNamer} name */
+function explainRequest(e, r, name) {
+  const [shard, txn] = [groupTitle(e.group), r.attempt && name(r.attempt.txn)];
+  if (txn && r.participants && r.verdict && isRejected(r.verdict.status)) return `${shard} rejects ${txn}. ${explainRejection(txn, r.verdict, name)}`;
+  const subject = txn ? ` of ${txn}` : r.reads ? ` of ${formatList(r.reads)}` : "";
+  const result = r.error ? `the error ${r.error}` : r.verdict?.status;
+  return `${shard} answers ${formatType(r.type)}${subject} from ${r.caller || "a client"} after ${formatDuration(r.micros)}${result ? `: ${result}` : ""}.`;
+}
+
+/** @param {TraceEvent} e @param {TxnNamer} name */
+function explainEvent(e, name) {
+  const who = `Replica ${e.replica} of ${groupName(e.group)}`;
+  const { state, message, entry, request } = e;
+  if (state) return `${who} ${describeState(e, state)}.${state.changed === "view" && state.reason ? ` ${state.reason}` : ""}`;
+  if (request) return explainRequest(e, request, name);
+  if (entry) {
+    const result = entry.result ? `: ${entry.result}` : "";
+    return `${who} ${entry.applied ? "applies" : "proposes"} ${describeEntry(entry, name)}${entry.op ? ` as op ${entry.op}` : ""}${result}.`;
+  }
+  if (!message) return e.fault?.text ?? "";
+  const purpose = MESSAGE_PURPOSES.get(message.type);
+  const action = message.sent ? `sends ${messageLabel(message)} to replica ${message.to}` : `receives ${messageLabel(message)} from replica ${message.from}`;
+  return `${who} ${action}.${purpose ? ` It ${purpose}.` : ""}`;
+}

@@ -1,0 +1,136 @@
+// The Cluster screen: health, rates, groups, nodes and recent events.
+
+const GROUPS_SHOWN = 8;
+const NODES_SHOWN = 9;
+
+/** The rows of the screen, each with its panels. A panel returns nothing if the source has no data for it.
+ * @type {((frame: Frame) => unknown)[][]} */
+const CLUSTER_LAYOUT = [[healthHeadline], [statCards], [groupsPanel], [nodesPanel, eventsPanel]];
+
+/** @param {Frame} frame */
+function clusterScreen(frame) {
+  return CLUSTER_LAYOUT.map((row) => h("div.columns", row.map((draw) => draw(frame))));
+}
+
+/** @param {Frame} frame */
+function healthHeadline({ summary, groups }) {
+  const { health, sentence } = summary ?? assessGroups(groups);
+  const [tone, title] = healthLabel(health);
+  return headline(tone, title, h("p.lead", sentence), summary?.warnings?.map((warning) => h("p.hint", warning)));
+}
+
+/** @typedef {{values: (point: Point) => number | undefined, style: string}} Curve */
+
+/** @param {Point[]} series @param {Curve[]} curves @param {(value: number) => string} format @param {number} end the time of the right edge */
+function chart(series, curves, format, end) {
+  const start = series.at(0)?.time ?? end;
+  const most = Math.max(0, ...curves.flatMap((curve) => series.map((point) => curve.values(point) ?? 0)));
+  const paths = curves.map(({ values, style }) => {
+    const points = series.filter((point) => values(point) !== undefined)
+      .map((point) => [(100 * (point.time - start)) / (end - start || 1), 39 - (36 * (values(point) ?? 0)) / (most || 1)].map((n) => n.toFixed(2)));
+    if (points.length < 2) return undefined;
+    const line = `M${points.join("L")}`;
+    return h("g", { class: style }, h("path.area", { d: `${line}V40H${points[0][0]}z` }), h("path.curve", { d: line }));
+  });
+  return [
+    h("svg.chart", { viewBox: "0 0 100 40", preserveAspectRatio: "none", "aria-hidden": true }, paths),
+    h("div.axis", h("span", end > start ? `over ${formatDuration(end - start)}` : "no history yet"), most > 0 && h("span", `max ${format(most)}`)),
+  ];
+}
+
+/** @param {string} title @param {string} value @param {string} detail @param {unknown} [graphic] */
+function statCard(title, value, detail, graphic) {
+  return h("section.panel.stat", { "aria-label": title }, h("h2", title), h("strong", value), h("p.hint", detail), graphic);
+}
+
+/** A live cluster has rates from its counters. A replay has only the totals of its events. @param {Frame} frame */
+function statCards({ timeline, model, summary, now }) {
+  const series = summary ? timeline.series.filter((point) => point.time <= now) : deriveSeries(timeline);
+  const end = summary?.time ?? timeline.end;
+  const rate = (/** @type {number} */ value) => `${formatNumber(value)}/s`;
+  const latency = summary ? summary.latency : latencyOf([...model.ticks.values()].flatMap((tick) => tick.micros));
+  const reason = Object.entries(summary?.aborts_by_reason ?? {}).sort((a, b) => b[1] - a[1]).at(0)?.[0];
+  const limit = summary?.nodes?.reduce((sum, node) => sum + node.memory_max_bytes, 0);
+  const counted = summary ? "counted at each shard" : "traced, at each shard";
+  /** @type {Curve[]} */
+  const percentiles = [{ values: (p) => p.latency?.p99_micros, style: "info dashed" }, { values: (p) => p.latency?.p50_micros, style: "info" }];
+  return h("div.stats",
+    statCard("Commits", summary ? rate(summary.commits) : formatNumber(model.totals.commits), counted,
+      chart(series, [{ values: (p) => p.commits, style: "good" }], rate, end)),
+    statCard("Aborts", summary ? rate(summary.aborts) : formatNumber(model.totals.aborts), reason ? `mostly: ${reason}` : counted,
+      chart(series, [{ values: (p) => p.aborts, style: "bad" }], rate, end)),
+    statCard("Median latency", latency ? formatDuration(latency.p50_micros) : "–", latency ? `p99 (dashed): ${formatDuration(latency.p99_micros)}` : "no commit was traced",
+      chart(series, percentiles, formatDuration, end)),
+    summary
+      ? statCard("Memory", formatBytes(summary.memory_bytes ?? 0), limit ? `limit ${formatBytes(limit)}` : "no limit is set",
+        chart(series, [{ values: (p) => p.memory_bytes, style: "primary" }], formatBytes, end))
+      : statCard("View changes", formatNumber(model.totals.viewChanges), "after each group's first view"));
+}
+
+/** @param {Frame} frame */
+function groupsPanel({ groups }) {
+  const many = groups.length > GROUPS_SHOWN;
+  const ordered = many ? groups.toSorted((a, b) => HEALTH_ORDER.indexOf(a.health) - HEALTH_ORDER.indexOf(b.health)) : groups;
+  const healthy = groups.filter((g) => g.health === "whole").length;
+  return panel("Groups", { hint: `${healthy} of ${groups.length} healthy${many ? "; unhealthy groups come first" : ""}`, tools: contentionSlider() },
+    groups.length === 0 && empty("No group has reported its state."),
+    many && h("div.tiles", listProps("All groups"), groups.map(groupTile)),
+    expandable("group", ordered, GROUPS_SHOWN, (shown) => shown.map(groupRow)));
+}
+
+/** @param {Group} group */
+function groupTile({ group, health }) {
+  const [tone, text] = healthLabel(health);
+  const label = `${groupTitle(group)}: ${text}`;
+  return button([health !== "whole" && icon(tone), group || "C"], () => showScreen("group", group), { ...ITEM, class: tone, title: label, "aria-label": label });
+}
+
+/** @param {Group} group */
+function groupRow(group) {
+  const view = Math.max(0, ...group.replicas.map((r) => r.view));
+  return h("div.group", { key: group.group, role: "group", "aria-label": groupTitle(group.group) },
+    h("div.about",
+      button(groupTitle(group.group), () => showScreen("group", group.group), { class: "link" }),
+      badge(...healthLabel(group.health)),
+      h("span.hint", `view ${view}${group.backend ? ` · ${group.backend === "vr" ? "VR" : capitalize(group.backend)}` : ""}`)),
+    h("div.replicas", group.replicas.map((replica) => {
+      const role = roleOf(group, replica);
+      return h("div.replica", { class: roleTone(role), "data-role": role, "data-replica": replica.replica },
+        h("div.title", h("b", `Replica ${replica.replica}`), roleBadge(role)),
+        h("p.hint", [!play.result && replica.address, `op ${formatNumber(replica.op)}`, `lag ${formatNumber(replica.lag)}`, replica.reason].filter(Boolean).join(" · ")),
+        ui.session?.demo && replicaControls(group, replica));
+    })));
+}
+
+/** @param {Frame} frame */
+function nodesPanel({ summary, groups }) {
+  if (!summary) return undefined;
+  const nodes = (summary.nodes ?? []).toSorted((a, b) => Number(a.reachable) - Number(b.reachable));
+  /** @param {ClusterNode} node */
+  const row = (node) => {
+    const hosted = groups.filter((g) => g.replicas.some((r) => r.address === node.address));
+    const led = hosted.filter((g) => g.replicas.some((r) => r.address === node.address && r.replica === g.primary)).length;
+    const age = node.age_seconds === null ? "never responded" : `data is ${formatDuration(node.age_seconds * SECOND)} old`;
+    return [
+      [h("code", { title: node.error ?? node.version }, node.address), !node.reachable && h("div", badge("bad", "no response"), " ", h("span.hint", age))],
+      hosted.length === 1 ? `${groupTitle(hosted[0].group)}${led ? ", primary" : ""}` : `${plural(hosted.length, "group")}, primary of ${led}`,
+      [formatBytes(node.memory_bytes), node.memory_max_bytes > 0 && h("div.hint", `of ${formatBytes(node.memory_max_bytes)}`)],
+    ];
+  };
+  return panel("Nodes", { hint: `${nodes.filter((node) => node.reachable).length} of ${nodes.length} respond` },
+    expandable("node", nodes, NODES_SHOWN, (shown) => table(["Address", "Groups", "#Memory"], shown.map(row))));
+}
+
+/** @param {Frame} frame */
+function eventsPanel({ model, name }) {
+  const events = model.notable.toSorted(byTime).slice(-8).reverse();
+  /** @param {TraceEvent} e */
+  const open = (e) => {
+    jumpTo(e);
+    if (e.replica) showScreen("group", e.group);
+  };
+  return panel("Recent events", { hint: "Faults and view changes. Select one to go to that moment." },
+    events.length === 0 ? empty("There are no faults or view changes to show.") : h("div.list", listProps("Recent events"),
+      events.map((e) => button([h("time", formatTime(e.time)), h("i.mark", { class: e.fault ? "fault" : "change" }), h("span", explainEvent(e, name))],
+        () => open(e), { ...ITEM, key: e.id, class: "event" }))));
+}

@@ -1,0 +1,156 @@
+// The Group screen: the primary, messages in flight, the logs, and a sequence diagram.
+
+const LOG_CELL_WIDTH = 70;
+const SEQUENCE_ROWS = 14;
+const FLIGHTS_SHOWN = 6;
+/** A message without a known arrival counts as in flight for this long. */
+const FLIGHT_MAX = 50_000;
+
+const ENTRY_LABELS = new Map([
+  ["prepare_txn", "prepare"], ["commit_one_phase", "commit"], ["commit_txn", "commit"], ["commit_many", "commit"], ["abort_txn", "abort"],
+  ["abort_dependent", "abort"], ["end_txn", "end"], ["begin_term", "term"], ["assign_slots", "slots"],
+]);
+
+/** @param {Frame} frame */
+function groupScreen(frame) {
+  const group = frame.groups.find((g) => g.group === ui.group);
+  /** @type {[number, string][]} */
+  const options = frame.groups.map((g) => [g.group, groupTitle(g.group) + (g.health === "whole" ? "" : ` (${healthLabel(g.health)[1].toLowerCase()})`)]);
+  if (!group) options.push([ui.group, groupTitle(ui.group)]);
+  const picker = dropdown("Group", ui.group, options, (id) => showScreen("group", id));
+  if (!group) return headline("info", `${groupTitle(ui.group)} has not reported its state up to this time`, picker);
+  const model = frame.model.group(group.group);
+  return [
+    groupHeadline(group, model, picker),
+    h("div.columns.narrow-first", ringPanel(frame, group, model), logsPanel(frame, group, model)),
+    messagesPanel(frame, group, model),
+  ];
+}
+
+/** @param {Group} group @param {GroupModel} model @param {VNode} picker */
+function groupHeadline(group, model, picker) {
+  const view = Math.max(0, ...group.replicas.map((r) => r.view));
+  const change = model.viewChange;
+  const why = change?.state?.reason && change.state.view === view && `Why view ${view} began, according to replica ${change.replica}: ${change.state.reason}`;
+  const reason = h("p.lead", why || "The reason for the last view change was not traced.");
+  if (group.health === "down") {
+    return headline("bad", `${groupTitle(group.group)} has no quorum`, h("p.lead", "Fewer than a majority of its replicas work, so nothing commits."), picker);
+  }
+  if (!group.primary) {
+    const changing = group.replicas.some((r) => roleOf(group, r) === "view-change");
+    return headline("wait", `${groupTitle(group.group)} has no primary`, changing ? reason : h("p.lead", "The replicas have not agreed on a new view yet."), picker);
+  }
+  return headline("primary", `Replica ${group.primary} is the primary of ${groupName(group.group)} in view ${view}`, reason, picker);
+}
+
+/** @typedef {{message: Message, progress: number, held?: boolean, id?: number}} Flight */
+
+/** Returns the messages between their sender and their receiver. @param {Frame} frame @param {Group} group @param {GroupModel} model @returns {Flight[]} */
+function flightsOf({ now, timeline }, group, model) {
+  const shown = (/** @type {Message} */ message) => ui.heartbeats || !message.heartbeat;
+  if (play.present?.until === now && ui.mode === "paused") {
+    return play.present.messages.filter((m) => m.group === group.group && ["in_flight", "held"].includes(m.state) && shown(m.message))
+      .map(({ id, message, state, sent, arrives }) => ({ id, message, held: state === "held", progress: state === "held" ? 0.75 : (now - sent) / (arrives - sent) }));
+  }
+  const last = timeline.events[timeline.count - 1];
+  return [...model.recent, ...model.heartbeats].flatMap(({ message, time, peer }) => {
+    if (!message || !shown(message) || (peer ? byTime(peer, last) <= 0 || peer.time < now : now - time > FLIGHT_MAX)) return [];
+    return [{ message, progress: (now - time) / ((peer ? peer.time - time : FLIGHT_MAX) || 1) }];
+  });
+}
+
+/** @param {Frame} frame @param {Group} group @param {GroupModel} model */
+function ringPanel(frame, group, model) {
+  const flights = flightsOf(frame, group, model);
+  const row = (/** @type {Flight} */ { message, held, id }) => h("li", { key: id },
+    h("span", h("code", messageLabel(message)), ` R${message.from} → R${message.to} `, held && badge("wait", "held")),
+    id !== undefined && messageControls(id, Boolean(held)));
+  return panel("Replicas", { hint: flights.length > 0 ? `${plural(flights.length, "message")} in flight` : "No message is in flight." },
+    ring(group, flights),
+    ui.mode === "paused" && flights.length > 0 && expandable("message", flights, FLIGHTS_SHOWN, (shown) => h("ul.flights", shown.map(row))));
+}
+
+/** @param {Group} group @param {Flight[]} flights */
+function ring(group, flights) {
+  const count = group.replicas.length;
+  const [size, radius] = [39, count === 1 ? 0 : Math.max(100, 15.5 * count)];
+  const places = new Map(group.replicas.map(({ replica }, i) => {
+    const angle = (2 * Math.PI * i) / count;
+    return [replica, { x: radius * Math.sin(angle), y: -radius * Math.cos(angle) }];
+  }));
+  const all = [...places.values()];
+  const bottom = Math.max(...all.map((place) => place.y));
+  const links = all.flatMap((a, i) => all.slice(i + 1).map((b) => h("line.link", { x1: a.x, y1: a.y, x2: b.x, y2: b.y })));
+  const packets = flights.slice(-60).map(({ message, progress, held }) => {
+    const [from, to] = [places.get(message.from), places.get(message.to)];
+    if (!from || !to) return undefined;
+    const along = size + 9 + clamp(progress, 0, 1) * (Math.hypot(to.x - from.x, to.y - from.y) - 2 * size - 18);
+    const transform = `translate(${from.x} ${from.y}) rotate(${(Math.atan2(to.y - from.y, to.x - from.x) * 180) / Math.PI}) translate(${along} 7)`;
+    return h("path.packet", { class: held && "held", transform, d: "M8 0L-6 6l3-6-3-6z" }, h("title", messageLabel(message)));
+  });
+  const nodes = group.replicas.map((replica, i) => {
+    const role = roleOf(group, replica);
+    return h("g.member", { class: roleTone(role), transform: `translate(${all[i].x} ${all[i].y})` },
+      h("circle", { r: size }), h("text.name", { y: -3 }, `R${replica.replica}`), h("text", { y: 15 }, role));
+  });
+  const [margin, half] = [size + 4, Math.max(radius, 100) + size + 4];
+  const label = group.replicas.map((r) => `replica ${r.replica}: ${roleOf(group, r)}`).join(", ");
+  return h("svg.ring", { viewBox: `${-half} ${-radius - margin} ${2 * half} ${radius + bottom + 2 * margin}`, role: "img", "aria-label": label }, links, nodes, packets);
+}
+
+/** @param {Frame} frame @param {Group} group @param {GroupModel} model */
+function logsPanel(frame, group, model) {
+  const draw = (/** @type {number} */ width) => {
+    const count = Math.max(1, Math.floor(width / LOG_CELL_WIDTH));
+    const first = Math.max(1, ...group.replicas.map((r) => r.op - count + 1));
+    const ops = Array.from({ length: count }, (_, i) => first + i);
+    return [
+      h("div.cells.ops", ops.map((op) => h("span", op < 1e5 ? `op ${op}` : `…${String(op).slice(-5)}`))),
+      group.replicas.map((replica) => logRow(frame, group, model, replica, ops)),
+    ];
+  };
+  return panel("Logs", { hint: "The latest entries, colored by the view that created them (v1, v2 …)." }, sized("logs", draw),
+    legend([["solid", "committed"], ["hollow", "not yet committed"], ["bar", "commit-number"], ["diamond", "checkpoint"]]));
+}
+
+/** @param {Frame} frame @param {Group} group @param {GroupModel} model @param {Replica} replica @param {number[]} ops */
+function logRow({ name }, group, model, replica, ops) {
+  const role = roleOf(group, replica);
+  const last = model.lastMessage.get(replica.replica)?.message;
+  const cell = (/** @type {number} */ op) => {
+    if (op > replica.op) return h("span.cell.absent");
+    const entry = entryAt(model, replica, op);
+    const txn = entry?.attempt ?? entry?.attempts?.at(0);
+    const state = op <= replica.commit ? "committed" : "uncommitted";
+    const classes = [state, entry?.view && `view-${entry.view % 5}`, op === replica.commit && "commit-mark", op === replica.checkpoint && "checkpoint-mark"];
+    const title = `op ${op}: ${entry ? describeEntry(entry, name) : "not traced"}, ${state}`;
+    return h("span.cell", { class: classes.filter(Boolean).join(" "), title },
+      h("b", entry ? (ENTRY_LABELS.get(entry.type) ?? entry.type.split("_")[0].slice(0, 7)) : "·"),
+      h("small", [txn && name(txn.txn), entry?.view && `v${entry.view}`].filter(Boolean).join(" ")));
+  };
+  return h("div.log", { key: replica.replica, role: "group", "aria-label": `Replica ${replica.replica}`, "data-role": role },
+    h("div.title", h("b", `Replica ${replica.replica}`), roleBadge(role), replicaControls(group, replica)),
+    replica.op > 0 && replica.op < ops[0] ? h("p.behind", `Its log ends ${plural(ops[0] - replica.op, "op")} earlier.`) : h("div.cells", ops.map(cell)),
+    h("p.hint", `view ${replica.view} · op ${replica.op} · commit ${replica.commit} · checkpoint ${replica.checkpoint}`,
+      last && h("span.last", ` · ${last.sent ? "sent" : "received"} ${last.type}`)));
+}
+
+/** @param {Frame} frame @param {Group} group @param {GroupModel} model */
+function messagesPanel({ now, summary }, group, model) {
+  const events = [...model.recent, ...(ui.heartbeats ? model.heartbeats : [])].sort(byTime);
+  const involved = events.slice(-SEQUENCE_ROWS).flatMap((e) => (e.message ? [e.message.from, e.message.to] : []));
+  const lanes = [...new Set([...group.replicas.map((r) => r.replica), ...involved])].sort((a, b) => a - b);
+  const expanded = ui.expanded.has("history");
+  /** @param {TraceEvent} e @returns {SequenceRow} */
+  const row = (e) => {
+    const base = { key: e.id, event: e, time: e.time, from: lanes.indexOf(e.replica ?? 0) };
+    if (e.state) return { ...base, label: describeState(e, e.state), style: "change" };
+    if (!e.message) return { ...base, label: e.fault?.text ?? "", style: "fault" };
+    return { ...base, to: lanes.indexOf(e.message.to), label: messageLabel(e.message), style: !(e.peer && e.peer.time <= now) && "dashed" };
+  };
+  const tools = segmented("Rows", expanded, [[false, "Latest"], [true, "Longer"]], (all) => void (all ? ui.expanded.add("history") : ui.expanded.delete("history")));
+  return panel("Messages", { hint: "Oldest first. A dashed arrow has no traced arrival: it is in flight, held, lost or not sampled.", tools },
+    events.length === 0
+      ? empty(summary?.errors?.trace ? "Messages need the trace of events." : "No messages were traced up to this time. An idle group sends only heartbeats.")
+      : sequenceDiagram("Messages", lanes.map((id) => `R${id}`), events.slice(expanded ? -RECENT_MAX : -SEQUENCE_ROWS).map(row)));
+}

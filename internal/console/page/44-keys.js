@@ -1,0 +1,48 @@
+// The Keys screen: a heat map of the traced requests, and the hottest keys.
+
+const HOT_KEYS_SHOWN = 8;
+
+/** @param {Frame} frame */
+function keysScreen(frame) {
+  const columns = clamp(Math.floor((ui.widths.get("heat") ?? 300) / 24), 12, 48);
+  const keys = countKeys(frame.timeline, ui.keyMetric, columns);
+  const hottest = keys.toSorted((a, b) => b.conflicts - a.conflicts || b.reads + b.writes - a.reads - a.writes).slice(0, HOT_KEYS_SHOWN);
+  const top = hottest.at(0);
+  if (!top) {
+    const why = frame.summary?.errors?.trace ? "The heat map needs the trace of events." : "A key appears here when a shard answers a request for it.";
+    return [headline("info", "No keys up to this time", h("p.lead", why)), contendedPanel(frame)];
+  }
+  const counts = `${plural(top.conflicts, "conflict")}, ${plural(top.reads, "read")} and ${plural(top.writes, "write")} were traced for it on ${groupName(top.shard)}.`;
+  const tools = segmented("Metric", ui.keyMetric, [["reads", "Reads"], ["writes", "Writes"], ["conflicts", "Conflicts"]], (metric) => void (ui.keyMetric = metric));
+  const rows = hottest.map((k) => [h("code", k.key), k.shard, ...[k.reads, k.writes, k.conflicts].map(formatNumber)]);
+  return [
+    headline(top.conflicts > 0 ? "warn" : "info", `${top.conflicts > 0 ? "Most conflicts" : "Most requests"}: ${top.key}`, h("p.lead", counts), contentionSlider()),
+    panel("Heat map", { hint: `Traced ${ui.keyMetric} of ${plural(keys.length, "key")} over time. A row that ends with … is a prefix.`, tools },
+      sized("heat", () => heatMap(frame, keys, columns))),
+    h("div.columns", panel("Hottest keys", { hint: "By conflicts, then by traffic, among the traced requests." },
+      table(["Key", "#Shard", "#Reads", "#Writes", "#Conflicts"], rows)), contendedPanel(frame)),
+  ];
+}
+
+/** @param {Frame} frame @param {KeyTraffic[]} keys @param {number} columns */
+function heatMap({ timeline }, keys, columns) {
+  const { rows, omitted } = heatRows(keys, ui.keyMetric, columns);
+  const most = Math.max(1, ...rows.flatMap((row) => row.cells));
+  const cell = (/** @type {number} */ count) => h("i", { class: `heat-${Math.ceil(5 * Math.sqrt(count / most))}`, title: `${ui.keyMetric}: ${count}` });
+  return h("div", { class: `heat-of-${ui.keyMetric}` },
+    h("div.heat",
+      rows.map((row) => [h("code.clipped", { title: row.label }, row.label), h("div.strip", row.cells.map(cell)), h("span.number", formatNumber(row.total))]),
+      h("span"), h("div.axis", h("span", formatTime(timeline.start, false)), h("span", formatTime(timeline.end, false))), h("span.hint.number", "total")),
+    h("ul.legend", h("li", "0", [0, 1, 2, 3, 4, 5].map((level) => h("i", { class: `heat-${level}` })), `${formatNumber(most)} in a cell`),
+      omitted > 0 && h("li", `${plural(omitted, "quieter row")} not shown`)));
+}
+
+/** @param {Frame} frame */
+function contendedPanel({ summary }) {
+  if (!summary) return undefined;
+  const error = summary.errors?.hot_keys;
+  const rows = (summary.hot_keys ?? []).map((k) => [h("code", k.key), k.shard, formatNumber(k.rejections), formatNumber(k.waits)]);
+  return panel("Contended now", { hint: "Per second, as the shards count it, without sampling." }, panelError(error, "hot keys"),
+    rows.length > 0 ? expandable("key", rows, HOT_KEYS_SHOWN, (shown) => table(["Key", "#Shard", "#Rejections", "#Waits"], shown))
+      : !error && empty("No shard reports a contended key."));
+}

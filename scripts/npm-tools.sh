@@ -1,0 +1,10 @@
+#!/usr/bin/env bash
+# Installs pinned npm packages into a directory, unless it has them: scripts/npm-tools.sh DIRECTORY PACKAGE@VERSION...
+set -euo pipefail
+
+tools=$1
+shift
+if [ "$(cat "$tools/installed" 2>/dev/null)" != "$*" ]; then
+  npm install --prefix "$tools" --silent --no-audit --no-fund --ignore-scripts --save-exact "$@"
+  echo "$*" >"$tools/installed"
+fi
