@@ -29,9 +29,9 @@
  */
 
 /**
- * Package live. The page adds Replica.fault.
+ * Package live. The page adds Point.viewChanges and Replica.fault.
  * @typedef {{time: number, commits: number, aborts: number, aborts_by_reason?: Record<string, number>,
- *   latency?: {p50_micros: number, p99_micros: number}, memory_bytes?: number}} Point
+ *   latency?: {p50_micros: number, p99_micros: number}, memory_bytes?: number, viewChanges?: number}} Point
  * @typedef {{replica: number, address: string, reachable: boolean, role?: string, status?: string, reason?: string, view: number,
  *   op: number, commit: number, checkpoint: number, lag: number, fault?: string}} Replica
  * @typedef {{group: number, backend?: string, health: string, spare: number, primary: number, replicas: Replica[]}} Group

@@ -19,7 +19,7 @@ const TICKS_MAX = 6000;
  * @property {TraceEvent[]} heartbeats
  * @property {TraceEvent} [viewChange] the first report of the newest view
  * @property {number} threshold
- * @typedef {{commits: number, aborts: number, micros: number[]}} Tick
+ * @typedef {{commits: number, aborts: number, viewChanges: number, micros: number[]}} Tick
  */
 
 /** Returns the value of a key, after adding it if necessary. Beyond the limit, the oldest key is removed.
@@ -69,9 +69,9 @@ class Model {
   ticks = new Map();
   totals = { commits: 0, aborts: 0, viewChanges: 0 };
   newestTimestamp = 0;
-  /** The latest event that shows sampling of transactions, and of messages. @type {TraceEvent | undefined} */
+  /** The latest event that shows sampling of transactions. @type {TraceEvent | undefined} */
   sampled;
-  /** @type {TraceEvent | undefined} */
+  /** The latest one that shows sampling of messages. @type {TraceEvent | undefined} */
   skipped;
 
   /** @param {number} id */
@@ -84,7 +84,13 @@ class Model {
 
   /** @param {number} time */
   tick(time) {
-    return ensure(this.ticks, Math.floor(time / TICK), () => ({ commits: 0, aborts: 0, micros: [] }), TICKS_MAX);
+    return ensure(this.ticks, Math.floor(time / TICK), () => ({ commits: 0, aborts: 0, viewChanges: 0, micros: [] }), TICKS_MAX);
+  }
+
+  /** @param {keyof Model["totals"]} counter @param {number} time */
+  count(counter, time) {
+    this.totals[counter]++;
+    this.tick(time)[counter]++;
   }
 
   /** @param {TraceEvent} e */
@@ -107,12 +113,12 @@ class Model {
     const first = group.viewChange?.state;
     if (state.view > 0 && (!first || compareViews(state, first) > 0)) {
       group.viewChange = e;
-      if (first) this.totals.viewChanges++;
+      if (first) this.count("viewChanges", e.time);
     }
     if (!isChange(e)) return;
     pushBounded(group.recent, e, RECENT_MAX);
     const leads = state.status === "normal" && state.primary === e.replica;
-    const troubled = state.status !== "normal" && state.status !== "view-change";
+    const troubled = state.status === "recovering" || state.status === "stopped";
     if (leads || troubled || (group.viewChange === e && first)) pushBounded(this.notable, e, RECENT_MAX);
   }
 

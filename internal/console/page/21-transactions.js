@@ -62,10 +62,8 @@ function applyVerdict(model, e, id, verdict) {
   const retried = before === "refused" && verdict.status === "prepared" && e.request;
   if (rank <= (STATUS_RANKS.get(before ?? "") ?? 0) && !retried) return;
   attempt.statuses.set(e.group, verdict.status);
-  const counter = verdict.status === "committed" ? "commits" : isRejected(verdict.status) && !isRejected(before) && "aborts";
-  if (!counter) return;
-  model.totals[counter]++;
-  model.tick(e.time)[counter]++;
+  if (verdict.status === "committed") model.count("commits", e.time);
+  else if (isRejected(verdict.status) && !isRejected(before)) model.count("aborts", e.time);
 }
 
 /** @param {Model} model @param {TraceEvent} e @param {Entry} entry */

@@ -72,6 +72,7 @@ function deriveSeries({ model, start, end, now }) {
     time: first * TICK + i * width,
     commits: (ticks.reduce((sum, t) => sum + t.commits, 0) * SECOND) / width,
     aborts: (ticks.reduce((sum, t) => sum + t.aborts, 0) * SECOND) / width,
+    viewChanges: ticks.reduce((sum, t) => sum + t.viewChanges, 0),
     latency: latencyOf(ticks.flatMap((t) => t.micros)),
   }));
 }

@@ -31,7 +31,7 @@ function explainRejection(txn, { reason, keys, other }, name) {
     case "read by later": return `${txn} writes ${key}, but ${rival} had already read ${it} at a later timestamp.`;
     case "needs newer timestamp": return `${txn} needs a later timestamp${keys?.length ? `, because ${rival} has used ${key} since` : ""}.`;
     case "too old": return `${txn} arrived too late: its timestamp is at or below the shard's threshold.`;
-    case "fenced": return `${txn} was fenced or aborted before every participant had prepared it.`;
+    case "fenced": return `${txn} was aborted before every participant had prepared it.`;
     case "other lead": return `The primary had changed, or could not admit ${txn} at that moment.`;
     case "wrong shard": return `${txn} was sent to a shard that does not serve its keys.`;
     case "limit": return `The shard was at a limit, and could not admit ${txn}.`;
@@ -59,7 +59,9 @@ function explainTxn(txn, name) {
   if (cause.other) arrow = `The arrow points to ${name(cause.other.txn)}.`;
   else if (cause.reason === "read by later") arrow = "It remembers when a key was last read, but not by whom, so there is no arrow.";
   const retry = outcome === "rejected" ? " The clerk may retry." : "";
-  return { title, sentence: explainRejection(self, cause, name), detail: `${groupTitle(cause.group)} answered "${cause.reason}". ${arrow}${retry}` };
+  const fenced = cause.reason === "fenced" && txn.steps.some((e) => e.request?.type === "fence");
+  const sentence = fenced ? `The commit of ${self} stalled, and it was fenced before every participant had prepared it.` : explainRejection(self, cause, name);
+  return { title, sentence, detail: `${groupTitle(cause.group)} answered "${cause.reason}". ${arrow}${retry}` };
 }
 
 /** @param {Message} m */

@@ -118,6 +118,8 @@ function selectEvent(event) {
 function selectTxn(id) {
   setMode("paused");
   ui.txn = id;
+  const commits = ui.timeline.model.txns.get(id)?.steps.filter((e) => e.request?.participants) ?? [];
+  ui.event = commits.findLast((e) => isRejected(e.request?.verdict?.status)) ?? commits.at(-1);
   showScreen("transactions");
 }
 

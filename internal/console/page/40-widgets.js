@@ -9,7 +9,7 @@ const ICONS = {
   bad: "M4.5 4.5l7 7M11.5 4.5l-7 7",
   warn: "M8 3.5v5.5M8 12.3v.2",
   info: "M8 7.5v5M8 4v.2",
-  wait: "M8 4v4.5l3 1.5",
+  wait: "M4.5 3.5h7l-7 9h7z",
   primary: "M3 12h10l.7-7-3.2 2.5L8 3.5l-2.5 4L2.3 5z",
   theme: "M8 2.5a5.5 5.5 0 100 11 5.5 5.5 0 000-11v11M8 5l2.5 3L8 11",
   logo: "M2 4l4 8 4-8M10 12h4",
@@ -77,7 +77,7 @@ function legend(items) {
 
 /** Draws content that depends on its own width, which is measured after the first drawing. @param {string} id @param {(width: number) => unknown} draw */
 function sized(id, draw) {
-  return h("div.sized", { "data-sized": id }, draw(ui.widths.get(id) ?? 300));
+  return h("div.sized", { "data-sized": id }, draw(Math.max(200, ui.widths.get(id) ?? 0)));
 }
 
 /** The props of a list that is one tab stop. The arrow keys move among its elements with ITEM. @param {string} label */
@@ -93,7 +93,7 @@ function expandable(noun, items, most, draw) {
   const toggle = () => void (ui.expanded.delete(noun) || ui.expanded.add(noun));
   return [
     draw(expanded ? items : items.slice(0, most)),
-    items.length > most && button(expanded ? "Show fewer" : `Show all ${plural(items.length, noun)}`, toggle, { class: "more", "aria-expanded": expanded }),
+    items.length > most && button(expanded ? "Show fewer" : `Show ${plural(items.length - most, `more ${noun}`)}`, toggle, { class: "more", "aria-expanded": expanded }),
   ];
 }
 

@@ -64,7 +64,8 @@ function statCards({ timeline, model, summary, now }) {
     summary
       ? statCard("Memory", formatBytes(summary.memory_bytes ?? 0), limit ? `limit ${formatBytes(limit)}` : "no limit is set",
         chart(series, [{ values: (p) => p.memory_bytes, style: "primary" }], formatBytes, end))
-      : statCard("View changes", formatNumber(model.totals.viewChanges), "after each group's first view"));
+      : statCard("View changes", formatNumber(model.totals.viewChanges), "after each group's first view",
+        chart(series, [{ values: (p) => p.viewChanges, style: "primary" }], formatNumber, end)));
 }
 
 /** @param {Frame} frame */
@@ -114,7 +115,7 @@ function nodesPanel({ summary, groups }) {
     return [
       [h("code", { title: node.error ?? node.version }, node.address), !node.reachable && h("div", badge("bad", "no response"), " ", h("span.hint", age))],
       hosted.length === 1 ? `${groupTitle(hosted[0].group)}${led ? ", primary" : ""}` : `${plural(hosted.length, "group")}, primary of ${led}`,
-      [formatBytes(node.memory_bytes), node.memory_max_bytes > 0 && h("div.hint", `of ${formatBytes(node.memory_max_bytes)}`)],
+      [node.memory_bytes > 0 ? formatBytes(node.memory_bytes) : "–", node.memory_max_bytes > 0 && h("div.hint", `of ${formatBytes(node.memory_max_bytes)}`)],
     ];
   };
   return panel("Nodes", { hint: `${nodes.filter((node) => node.reachable).length} of ${nodes.length} respond` },

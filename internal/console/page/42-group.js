@@ -2,7 +2,7 @@
 
 const LOG_CELL_WIDTH = 70;
 const SEQUENCE_ROWS = 14;
-const FLIGHTS_SHOWN = 6;
+const FLIGHTS_SHOWN = 4;
 /** A message without a known arrival counts as in flight for this long. */
 const FLIGHT_MAX = 50_000;
 
@@ -20,9 +20,12 @@ function groupScreen(frame) {
   const picker = dropdown("Group", ui.group, options, (id) => showScreen("group", id));
   if (!group) return headline("info", `${groupTitle(ui.group)} has not reported its state up to this time`, picker);
   const model = frame.model.group(group.group);
+  const flights = flightsOf(frame, group, model);
+  const hint = flights.length > 0 ? `${plural(flights.length, "message")} in flight` : "No message is in flight.";
   return [
     groupHeadline(group, model, picker),
-    h("div.columns.narrow-first", ringPanel(frame, group, model), logsPanel(frame, group, model)),
+    h("div.columns.narrow-first", panel("Replicas", { hint }, ring(group, flights)), logsPanel(frame, group, model)),
+    flightsPanel(flights),
     messagesPanel(frame, group, model),
   ];
 }
@@ -59,15 +62,13 @@ function flightsOf({ now, timeline }, group, model) {
   });
 }
 
-/** @param {Frame} frame @param {Group} group @param {GroupModel} model */
-function ringPanel(frame, group, model) {
-  const flights = flightsOf(frame, group, model);
+/** The list changes too fast to read unless time is paused. @param {Flight[]} flights */
+function flightsPanel(flights) {
+  if (ui.mode !== "paused" || flights.length === 0) return undefined;
   const row = (/** @type {Flight} */ { message, held, id }) => h("li", { key: id },
-    h("span", h("code", messageLabel(message)), ` R${message.from} → R${message.to} `, held && badge("wait", "held")),
+    h("b", `R${message.from} → R${message.to}`), h("code", messageLabel(message)), held && badge("wait", "held"),
     id !== undefined && messageControls(id, Boolean(held)));
-  return panel("Replicas", { hint: flights.length > 0 ? `${plural(flights.length, "message")} in flight` : "No message is in flight." },
-    ring(group, flights),
-    ui.mode === "paused" && flights.length > 0 && expandable("message", flights, FLIGHTS_SHOWN, (shown) => h("ul.flights", shown.map(row))));
+  return panel("In flight", {}, expandable("message", flights, FLIGHTS_SHOWN, (shown) => h("ul.flights", shown.map(row))));
 }
 
 /** @param {Group} group @param {Flight[]} flights */

@@ -76,7 +76,7 @@ function historyLines(frame, txns, txn, width) {
       shards.map((shard) => shardLine(frame.model, layout, shard)),
       columns.map((attempt, i) => attemptColumn(frame, layout, attempt, i, txn)),
       columns.flatMap((attempt) => attempt.rejections.map((rejection) => causeArrow(frame.model, layout, rejection, attempt.txn === txn)))),
-    involved.length > shards.length && h("p.hint", `${plural(involved.length - shards.length, "more shard")} of these attempts are not shown.`),
+    involved.length > shards.length && h("p.hint", `${plural(involved.length - shards.length, "more shard")} of these attempts: not shown.`),
   ];
 }
 
@@ -171,8 +171,9 @@ function requestRows(event, request, caller, shard, name) {
   const keys = [reads && `reads ${formatList(reads, 2)}`, writes && `writes ${formatList(writes, 2)}`].filter(Boolean).join(", ");
   const rejected = Boolean(request.participants) && isRejected(verdict?.status);
   const why = rejected ? `: ${verdict?.reason}${verdict?.other ? `, because of ${name(verdict.other.txn)}` : ""}` : "";
+  const asked = formatType(request.type) + (reads && !request.participants ? ` ${formatList(reads, 2)}` : keys && `: ${keys}`);
   const arrow = (/** @type {number} */ from, /** @type {number} */ to) => (from === to ? { from } : { from, to });
-  const sent = { key: event.id, event, time: event.time - request.micros, ...arrow(caller, shard), label: formatType(request.type) + (keys && `: ${keys}`) };
+  const sent = { key: event.id, event, time: event.time - request.micros, ...arrow(caller, shard), label: asked };
   if (!verdict && !error) return [sent];
   const label = error ? `error: ${error}` : `${verdict?.status}${why}`;
   return [sent, { key: -event.id, event, time: event.time, ...arrow(shard, caller), label, style: `dashed ${rejected || error ? "failed" : ""}` }];

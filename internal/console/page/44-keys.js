@@ -1,6 +1,8 @@
 // The Keys screen: a heat map of the traced requests, and the hottest keys.
 
 const HOT_KEYS_SHOWN = 8;
+/** @type {[KeyMetric, string][]} */
+const KEY_METRICS = [["reads", "Reads"], ["writes", "Writes"], ["conflicts", "Conflicts"]];
 
 /** @param {Frame} frame */
 function keysScreen(frame) {
@@ -13,7 +15,7 @@ function keysScreen(frame) {
     return [headline("info", "No keys up to this time", h("p.lead", why)), contendedPanel(frame)];
   }
   const counts = `${plural(top.conflicts, "conflict")}, ${plural(top.reads, "read")} and ${plural(top.writes, "write")} were traced for it on ${groupName(top.shard)}.`;
-  const tools = segmented("Metric", ui.keyMetric, [["reads", "Reads"], ["writes", "Writes"], ["conflicts", "Conflicts"]], (metric) => void (ui.keyMetric = metric));
+  const tools = segmented("Metric", ui.keyMetric, KEY_METRICS, (metric) => void (ui.keyMetric = metric));
   const rows = hottest.map((k) => [h("code", k.key), k.shard, ...[k.reads, k.writes, k.conflicts].map(formatNumber)]);
   return [
     headline(top.conflicts > 0 ? "warn" : "info", `${top.conflicts > 0 ? "Most conflicts" : "Most requests"}: ${top.key}`, h("p.lead", counts), contentionSlider()),

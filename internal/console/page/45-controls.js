@@ -84,13 +84,13 @@ function clerkTerminal({ now, name, model }, clerk) {
     const done = ended !== undefined && ended <= now;
     const result = done ? (output ?? state) : state === "queued" ? "queued" : "waiting…";
     const txn = done && attempt && model.txns.has(attempt.txn) && button(name(attempt.txn), () => selectTxn(attempt.txn), { class: "link" });
-    return h("div", h("span.command", command), " ", h("span.result", { class: done && state !== "done" && "failed" }, result), " ", txn);
+    return h("div", h("span.command", command), " ", h("span.result", { class: done && (state === "done" ? "good" : "bad") }, result), " ", txn);
   };
   return h("form.clerk", { key: clerk.name, "aria-label": `Clerk ${clerk.name}`, onsubmit },
     h("div.title", h("b", `Clerk ${clerk.name}`), dead ? badge("bad", "killed") : clerk.in_transaction && badge("wait", "in a transaction"),
       h("div.controls", button(dead ? "Restart" : "Kill", () => act([{ do: dead ? "restart" : "kill", clerk: clerk.name }])))),
     h("div.terminal", h("div.transcript", h("div", clerk.transcript.filter((command) => command.at <= now).map(line))),
-      h("input", { "aria-label": `Command for clerk ${clerk.name}`, placeholder: "put x 1", disabled: dead, autocomplete: "off", autocapitalize: "off", spellcheck: "false" })));
+      h("input", { "aria-label": `Command for clerk ${clerk.name}`, placeholder: "Type a command, such as put x 1", disabled: dead, autocomplete: "off", autocapitalize: "off", spellcheck: "false" })));
 }
 
 /** @param {Playback} state */

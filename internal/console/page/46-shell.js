@@ -101,7 +101,7 @@ function timeBar({ timeline, now, name }) {
 function scrubber({ start, end, now, marks }, width, name) {
   const position = (/** @type {number} */ time) => (time - start) / (end - start || 1);
   // One mark of each kind fits in a few pixels.
-  const distinct = new Map(marks.filter((e) => e.time >= start).map((e) => [`${e.kind} ${Math.round((position(e.time) * width) / 8)}`, e]));
+  const distinct = new Map(marks.filter((e) => e.time >= start).map((e) => [`${e.kind} ${Math.round((position(e.time) * width) / 12)}`, e]));
   const oninput = (/** @type {Event} */ event) => scrubTo(start + Math.round((Number(inputOf(event).value) / 1000) * (end - start)));
   return [
     h("div.marks", { "aria-hidden": true }, [...distinct.values()].map((e) =>

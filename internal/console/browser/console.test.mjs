@@ -1,0 +1,287 @@
+// Tests of the console's page in headless Chromium: make browser. They wait for conditions, never for a duration.
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import { pathToFileURL } from "node:url";
+import { promisify } from "node:util";
+
+import { assertLayout, DESKTOP, env, launchBrowser, newPage, PHONE, serve, settle, takeLesson, viewline } from "./harness.mjs";
+import { hundredShards } from "./recordings.mjs";
+
+const directory = mkdtempSync(join(tmpdir(), "viewline-browser-"));
+const run = (...args) => promisify(execFile)(viewline, args, { env });
+const options = { timeout: 180_000 };
+let browser, playground;
+
+before(async () => {
+  browser = await launchBrowser();
+  playground = await serve("console", "--play");
+});
+
+after(async () => {
+  await Promise.all([browser?.close(), playground?.stop()]);
+  rmSync(directory, { recursive: true });
+});
+
+/** Defines a test that gets a page, and `open`, which serves a command and loads its console. Any script error fails it. */
+function pageTest(name, body, pageOptions) {
+  test(name, options, async (t) => {
+    const { page, errors } = await newPage(browser, pageOptions);
+    const open = async (...args) => {
+      const server = await serve(...args);
+      t.after(server.stop);
+      await page.goto(server.url);
+      return server;
+    };
+    try {
+      await body(page, open);
+    } finally {
+      await page.close();
+      assert.deepEqual(errors, []);
+    }
+  });
+}
+
+const see = (scope, selector, hasText) => scope.locator(selector, { hasText }).first().waitFor();
+const click = (scope, name) => scope.getByRole("button", { name, exact: true }).first().click();
+const region = (page, name) => page.getByRole("region", { name, exact: true });
+const textOf = async (page, selector) => settle(page).then(() => page.locator(selector).textContent());
+
+/** Visits all screens by keyboard, at both widths. */
+async function assertAllLayouts(page) {
+  for (const viewport of [PHONE, DESKTOP]) {
+    await page.setViewportSize(viewport);
+    for (const [i, title] of ["Cluster", "Group", "Transactions", "Keys"].entries()) {
+      await page.locator("nav button").first().press(String(i + 1));
+      await see(page, 'nav [aria-current="page"]', title);
+      await assertLayout(page, `${title} at ${viewport.width} px`);
+    }
+  }
+}
+
+async function command(page, clerk, ...lines) {
+  for (const line of lines) {
+    await page.getByLabel(`Command for clerk ${clerk}`).fill(line);
+    await page.keyboard.press("Enter");
+  }
+  await settle(page);
+}
+
+for (const backend of ["vr", "raft"]) {
+  pageTest(`the demo on ${backend} shows aborts and a failover`, async (page, open) => {
+    await open("demo", "--console", "--backend", backend);
+    await see(page, "h1", "Healthy");
+    await page.getByRole("slider", { name: "Contention" }).press("End");
+    await see(region(page, "Recent events"), "button", "100% of the transfers");
+    await click(page, "Transactions");
+    await see(page, ".headline", /T\d+ read account\/\d+, but T\d+ changed it/);
+    await page.locator(".cause-arrow.selected").first().waitFor({ state: "attached" });
+
+    await click(page, "Cluster");
+    const shard = page.getByRole("group", { name: "Shard 1", exact: true });
+    const old = await shard.locator('[data-role="primary"]').getAttribute("data-replica");
+    await click(page, `Kill: replica ${old} of shard 1`);
+    await shard.locator(`[data-role="crashed"][data-replica="${old}"]`).waitFor();
+    await shard.locator(`[data-role="primary"]:not([data-replica="${old}"])`).waitFor();
+    await see(region(page, "Nodes"), "tr", "no response");
+    await click(shard, "Shard 1");
+    await see(page, ".headline", new RegExp(`Replica [^${old}] is the primary of shard 1 in view \\d+Why view`));
+    await click(page, "Pause");
+    await assertAllLayouts(page);
+
+    await click(page, "Cluster");
+    await click(page, `Restart: replica ${old} of shard 1`);
+    await see(page, "h1", "Healthy");
+  });
+}
+
+pageTest("a live store shows keys as text, and a lost connection", async (page, open) => {
+  const server = await open("start", "--console", "--listen", "127.0.0.1:0", "--dir", join(directory, "store"));
+  const address = await region(page, "Nodes").locator("code").textContent();
+  assert.doesNotMatch(page.url(), /secret/);
+  assert.equal(await page.getByRole("button", { name: /Kill|Crash/ }).count(), 0);
+  await see(region(page, "Recent events"), "button", "is the primary"); // the trace is open
+  for (const key of ["<img/src=x/onerror=alert(1)></script>", String.raw`"\xff\xfe"`]) await run("put", "--coordinators", address, "--key-format", "text", key, "1");
+  await click(page, "Keys");
+  await see(region(page, "Hottest keys"), "code", "<img/src=x/onerror=alert(1)></script>");
+  await see(region(page, "Hottest keys"), "code", String.raw`"\xff\xfe"`);
+  await click(page, "Transactions");
+  await see(region(page, "Latest"), "code", "<img/src");
+  assert.equal(await page.locator("img").count(), 0);
+  await server.stop();
+  await see(page, '[role="alert"]', "keeps retrying");
+  await see(region(page, "Latest"), "code", "<img/src");
+});
+
+pageTest("a wrong secret is refused, and the right one then works", async (page) => {
+  await page.goto(playground.url.replace(/secret=.*/, "secret=wrong"));
+  await see(page, '[role="alert"]', "The secret is missing or wrong; open the whole URL");
+  await page.goto(playground.url);
+  await see(page, "h1", "Replica 2 is the primary");
+});
+
+pageTest("a user without the grant sees the polled state, and why the rest is missing", async (page) => {
+  const denied = { text: "alice lacks the administer grant", denied: true };
+  const replicas = [{ replica: 1, address: "a:1", reachable: true, role: "primary", status: "normal", view: 4, op: 9, commit: 9, checkpoint: 0, lag: 0 }];
+  const summary = {
+    time: 1.8e15, commits: 0, aborts: 0, health: "whole", sentence: "All is well.", nodes: [],
+    groups: [{ group: 1, health: "whole", spare: 0, primary: 1, replicas }], errors: { trace: denied, undecided: denied, hot_keys: denied },
+  };
+  await page.route("**/api/session", (route) => route.fulfill({ json: { source: "live", title: "Cluster", version: "1" } }));
+  await page.route("**/api/events", (route) => route.fulfill({ body: `${JSON.stringify({ kind: "summary", summary })}\n` }));
+  await page.goto(playground.url);
+  await see(page, ".notice", "You may not see events: alice lacks the administer grant.");
+  await click(page, "Group");
+  await see(page, "h1", "Replica 1 is the primary of shard 1 in view 4");
+  await click(page, "Transactions");
+  await see(page, ".notice", "You may not see undecided transactions");
+  await click(page, "Keys");
+  await see(page, ".notice", "You may not see hot keys");
+});
+
+pageTest("an endless stream uses bounded memory, also while paused", async (page) => {
+  await page.goto(playground.url);
+  const sizes = await page.evaluate(`{
+    const timeline = new Timeline();
+    timeline.receive([{ kind: "fault", time: 0, group: 1, fault: { type: "crash", text: "kept" } }]);
+    const receive = (from, count) => timeline.receive(Array.from({ length: count }, (_, i) => ({ kind: "entry", time: from + i, group: 1,
+      entry: { applied: true, op: from + i, type: "commit_txn", result: "committed", attempt: { txn: "t" + (from + i >> 3), number: 1, timestamp: "1" } } })));
+    receive(1, 120000);
+    const paused = timeline.incoming.events.length;
+    timeline.catchUp();
+    receive(120001, 30000);
+    timeline.catchUp();
+    ({ paused, events: timeline.events.length, txns: timeline.model.txns.size, log: timeline.model.group(1).applied.size, first: timeline.events[0].fault?.text });
+  }`);
+  assert.ok(sizes.paused <= 100_000 && sizes.events <= 100_000 && sizes.txns <= 5000 && sizes.log <= 160, JSON.stringify(sizes));
+  assert.equal(sizes.first, "kept");
+});
+
+pageTest("an exported seed needs no network, and is controlled by keyboard", async (page) => {
+  const file = join(directory, "seed.html");
+  await run("console", "--seed", "11", "--out", file);
+  const requests = [];
+  page.on("request", (request) => requests.push(request.url()));
+  await page.goto(pathToFileURL(file).href);
+  const end = await textOf(page, ".now");
+  await assertAllLayouts(page);
+
+  await page.getByRole("slider", { name: "Time" }).press("Home");
+  assert.equal(await textOf(page, ".now"), "0.000 s");
+  await page.evaluate(() => document.activeElement.blur());
+  await page.keyboard.press("2");
+  await page.keyboard.press("]");
+  const marked = await textOf(page, ".sentence");
+  await page.keyboard.press("ArrowRight");
+  assert.notEqual(await textOf(page, ".sentence"), marked);
+  await page.keyboard.press("[");
+  assert.equal(await textOf(page, ".sentence"), marked);
+  await page.getByLabel("Speed").selectOption("4");
+  await page.keyboard.press("Space");
+  await see(page, '[data-mode="paused"] .now', end);
+
+  await page.keyboard.press("3");
+  const list = page.getByRole("group", { name: /^Transactions/ });
+  await list.focus();
+  for (const key of ["ArrowDown", "ArrowDown", "Enter"]) await page.keyboard.press(key);
+  await see(page, "h1", new RegExp(`^${await list.locator("b").nth(1).textContent()} `));
+  assert.deepEqual(requests, [pathToFileURL(file).href]);
+}, { colorScheme: "dark" });
+
+pageTest("a failing seed shows its problems on every screen", async (page, open) => {
+  await page.route("**/api/session", async (route) => {
+    await route.fulfill({ json: { ...(await (await route.fetch()).json()), problems: ["run 7 read <b>a stale value</b>"] } });
+  });
+  await open("console", "--seed", "11");
+  for (const screen of ["Cluster", "Transactions"]) {
+    await click(page, screen);
+    await see(page, '[role="alert"]', "This run failed, with 1 problemrun 7 read <b>a stale value</b>");
+  }
+  await see(page, "h1", /^T\d+ /);
+});
+
+pageTest("a recording of 100 shards puts the unhealthy one first", async (page, open) => {
+  writeFileSync(join(directory, "hundred.jsonl"), hundredShards());
+  await open("console", join(directory, "hundred.jsonl"));
+  await see(page, ".headline", "UnavailableShard 77");
+  assert.equal(await page.locator(".group").first().getAttribute("aria-label"), "Shard 77");
+  await click(page, "Show 93 more groups");
+  await page.getByRole("group", { name: "Shard 100", exact: true }).waitFor();
+  await click(page, "Show fewer");
+  await click(page, "Shard 77: Unavailable");
+  await see(page, "h1", "Shard 77 has no quorum");
+  await click(page, "Transactions");
+  await see(page, ".headline", /T2 read user\/50\/long-name.*, but T51 changed it/);
+  await see(page, ".notice", "one transaction in 8");
+  assert.equal(await page.locator(".cause-arrow.selected").count(), 1);
+  await assertAllLayouts(page);
+});
+
+pageTest("the playground runs a conflict, keeps it in the URL, and branches", async (page) => {
+  await page.goto(playground.url);
+  await command(page, "A", "begin", "get x", "put y 1");
+  await command(page, "B", "put x 2");
+  await command(page, "A", "commit");
+  await click(page, "Transactions");
+  await see(page, ".headline", /T\d read x, but T1 changed it before T\d could commit/);
+  await page.reload();
+  await see(page, ".transcript", "ABORTED: stale read at shard 1, key x");
+  await command(page, "A", "fly");
+  await see(page, '[role="alert"]', '"fly" is not begin');
+  await assertAllLayouts(page);
+
+  await page.getByRole("slider", { name: "Time" }).fill("250");
+  await command(page, "A", "abort");
+  await click(page, "End");
+  await see(page, ".transcript", "abort ABORTED");
+  assert.doesNotMatch(await textOf(page, ".dock"), /stale read|put x 2/);
+
+  await page.goto(page.url().slice(0, -9));
+  await see(page, '[role="alert"]', "The script in this link cannot run");
+});
+
+pageTest("the playground holds, drops, duplicates and delivers messages, and fails over", async (page) => {
+  await page.goto(playground.url);
+  await click(page, "Hold messages");
+  await command(page, "A", "put x 1");
+  await see(page, '[data-mode="paused"] .now', "2.050 s"); // after the animation
+  await see(page, ".transcript", "waiting…");
+  await see(page, ".cell.uncommitted", "T1");
+  for (const [action, result] of [["Duplicate", "duplicated"], ["Drop", "dropped"], ["Deliver", "delivered"]]) {
+    await click(region(page, "In flight"), action);
+    await see(region(page, "Messages"), ".note", `is ${result}.`);
+  }
+  await click(page, "Release");
+  await see(page, ".transcript", "put x 1 OK");
+  await click(page, "Crash: replica 2 of shard 1");
+  await see(page, ".headline", /Replica 3 is the primary of shard 1 in view 2Why view 2 began/);
+}, { reducedMotion: "no-preference" });
+
+pageTest("every lesson runs to its conclusion", async (page) => {
+  const conclusions = [
+    [".cell.committed", "T1"], [".transcript", 'get x "2"'], ["h1", "Replica 3 is the primary of shard 1 in view 2"],
+    ['.log[aria-label="Replica 3"][data-role="backup"] .cell.committed', "T3"], [".headline", "committed"],
+    [".headline", "The commit of T1 stalled"], [".headline", "T5 read x, but T4 changed it"],
+  ];
+  const midway = new Map([
+    ["1 1", [".cell.uncommitted", "T1"]], ["2 2", ["h1", "Shard 1 has no quorum"]], ["4 2", ['.log[data-role="recovering"]', "Replica 3"]],
+    ["5 2", ["tr", "shard 2"]],
+  ]);
+  await page.goto(playground.url);
+  await settle(page);
+  assert.equal(await page.getByRole("combobox", { name: "Lesson" }).locator("option").count(), conclusions.length + 1);
+  for (const [i, conclusion] of conclusions.entries()) {
+    await page.setViewportSize(i % 2 ? PHONE : DESKTOP);
+    await takeLesson(page, i + 1, async (step) => {
+      if (midway.has(`${i + 1} ${step}`)) await see(page, ...midway.get(`${i + 1} ${step}`));
+      await assertLayout(page, `lesson ${i + 1}, step ${step}`);
+    });
+    await see(page, ...conclusion);
+    await see(page, ".notice.good", "The history is strictly serializable.");
+  }
+  await page.getByRole("button", { name: /^T3, attempt/ }).click();
+  await see(page, ".headline", /T3 writes y, but another transaction had already read it.*there is no arrow/);
+});
