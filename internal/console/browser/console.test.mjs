@@ -173,13 +173,16 @@ pageTest("an exported seed needs no network, and is controlled by keyboard", asy
   assert.equal(await textOf(page, ".now"), "0.000 s");
   await page.evaluate(() => document.activeElement.blur());
   await page.keyboard.press("2");
-  await page.keyboard.press("]");
-  const marked = await textOf(page, ".sentence");
-  await page.keyboard.press("ArrowRight");
-  assert.notEqual(await textOf(page, ".sentence"), marked);
-  await page.keyboard.press("[");
-  assert.equal(await textOf(page, ".sentence"), marked);
+  for (const [forward, back] of [["]", "["], ["ArrowRight", "ArrowLeft"]]) {
+    await page.keyboard.press(forward);
+    const sentence = await textOf(page, ".sentence");
+    await page.keyboard.press(forward);
+    assert.notEqual(await textOf(page, ".sentence"), sentence);
+    await page.keyboard.press(back);
+    assert.equal(await textOf(page, ".sentence"), sentence);
+  }
   await page.getByLabel("Speed").selectOption("4");
+  await page.evaluate(() => document.activeElement.blur());
   await page.keyboard.press("Space");
   await see(page, '[data-mode="paused"] .now', end);
 
@@ -254,10 +257,14 @@ pageTest("the playground holds, drops, duplicates and delivers messages, and fai
     await click(region(page, "In flight"), action);
     await see(region(page, "Messages"), ".note", `is ${result}.`);
   }
+  await page.getByLabel("Speed").selectOption("4");
   await click(page, "Release");
   await see(page, ".transcript", "put x 1 OK");
+  assert.doesNotMatch(await textOf(page, ".sequence"), /COMMITOK/);
   await click(page, "Crash: replica 2 of shard 1");
   await see(page, ".headline", /Replica 3 is the primary of shard 1 in view 2Why view 2 began/);
+  await page.getByLabel("Heartbeats").check();
+  await see(region(page, "Messages"), "button", "COMMITOK");
 }, { reducedMotion: "no-preference" });
 
 pageTest("every lesson runs to its conclusion", async (page) => {

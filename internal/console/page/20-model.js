@@ -17,7 +17,7 @@ const TICKS_MAX = 6000;
  * @property {Map<number, TraceEvent>} lastMessage by replica
  * @property {TraceEvent[]} recent messages, changes and faults, without heartbeats
  * @property {TraceEvent[]} heartbeats
- * @property {TraceEvent} [viewChange] the first report of the newest view
+ * @property {TraceEvent} [viewChange] the first report of the newest view that has a reason
  * @property {number} threshold
  * @typedef {{commits: number, aborts: number, viewChanges: number, micros: number[]}} Tick
  */
@@ -114,6 +114,8 @@ class Model {
     if (state.view > 0 && (!first || compareViews(state, first) > 0)) {
       group.viewChange = e;
       if (first) this.count("viewChanges", e.time);
+    } else if (first && !first.reason && state.reason && compareViews(state, first) === 0) {
+      group.viewChange = e;
     }
     if (!isChange(e)) return;
     pushBounded(group.recent, e, RECENT_MAX);

@@ -19,7 +19,7 @@ function describeGroup(id, model, polled) {
     return { ...described, status, view, op, commit, checkpoint, role, lag: Math.max(0, (newest?.commit ?? 0) - commit) };
   });
   const working = replicas.filter((r) => r.reachable && !r.fault && (r.status === "normal" || r.status === "view-change"));
-  const primary = working.find((r) => r.role === "primary" && r.status === "normal" && r.view >= (newest?.view ?? 0))?.replica ?? 0;
+  const primary = working.find((r) => r.role === "primary" && r.status === "normal" && working.every((other) => other.view <= r.view))?.replica ?? 0;
   const spare = working.length - Math.floor(replicas.length / 2) - 1;
   const health = spare < 0 ? "down" : !primary ? "waiting" : working.length < replicas.length ? "reduced" : "whole";
   return { group: id, backend: polled?.backend, health, spare: Math.max(0, spare), primary, replicas };
@@ -32,6 +32,11 @@ function describeGroups(model, summary) {
     const traced = model.groups.get(polled.group);
     return traced?.replicas.size && !summary.errors?.trace ? describeGroup(polled.group, traced, polled) : polled;
   });
+}
+
+/** Returns the view of a group's primary, or else the highest one. @param {Group} group */
+function viewOf({ replicas, primary }) {
+  return replicas.find((r) => r.replica === primary)?.view ?? Math.max(0, ...replicas.map((r) => r.view));
 }
 
 /** Returns the health of the cluster, as a summary would. @param {Group[]} groups */

@@ -88,12 +88,11 @@ function groupTile({ group, health }) {
 
 /** @param {Group} group */
 function groupRow(group) {
-  const view = Math.max(0, ...group.replicas.map((r) => r.view));
   return h("div.group", { key: group.group, role: "group", "aria-label": groupTitle(group.group) },
     h("div.about",
       button(groupTitle(group.group), () => showScreen("group", group.group), { class: "link" }),
       badge(...healthLabel(group.health)),
-      h("span.hint", `view ${view}${group.backend ? ` · ${group.backend === "vr" ? "VR" : capitalize(group.backend)}` : ""}`)),
+      h("span.hint", `view ${viewOf(group)}${group.backend ? ` · ${group.backend === "vr" ? "VR" : capitalize(group.backend)}` : ""}`)),
     h("div.replicas", group.replicas.map((replica) => {
       const role = roleOf(group, replica);
       return h("div.replica", { class: roleTone(role), "data-role": role, "data-replica": replica.replica },

@@ -32,7 +32,7 @@ function groupScreen(frame) {
 
 /** @param {Group} group @param {GroupModel} model @param {VNode} picker */
 function groupHeadline(group, model, picker) {
-  const view = Math.max(0, ...group.replicas.map((r) => r.view));
+  const view = viewOf(group);
   const change = model.viewChange;
   const why = change?.state?.reason && change.state.view === view && `Why view ${view} began, according to replica ${change.replica}: ${change.state.reason}`;
   const reason = h("p.lead", why || "The reason for the last view change was not traced.");

@@ -17,11 +17,11 @@ let featured = { id: "", since: 0 };
 function selectedTxn({ model, now }, txns) {
   const chosen = model.txns.get(ui.txn) ?? model.txns.get(ui.event?.request?.attempt?.txn ?? "");
   if (chosen) return chosen;
-  const previous = model.txns.get(featured.id);
-  if (previous && isLive() && now >= featured.since && now - featured.since < FEATURED_FOR && hasFailed(previous)) return previous;
-  const failed = txns.slice(0, 200).filter(hasFailed);
+  const stays = isLive() && now >= featured.since && now - featured.since < FEATURED_FOR;
+  const previous = stays ? model.txns.get(featured.id) : undefined;
+  const failed = [previous ?? [], txns.slice(0, 200)].flat().filter(hasFailed);
   const txn = failed.find((t) => causeOf(t)?.other) ?? failed.at(0) ?? txns.at(0);
-  featured = { id: txn?.id ?? "", since: now };
+  if (txn !== previous) featured = { id: txn?.id ?? "", since: now };
   return txn;
 }
 
