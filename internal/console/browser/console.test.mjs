@@ -219,7 +219,9 @@ pageTest("a recording of 100 shards puts the unhealthy one first", async (page, 
   await click(page, "Transactions");
   await see(page, ".headline", /T2 read user\/50\/long-name.*, but T51 changed it/);
   await see(page, ".notice", "one transaction in 8");
+  await see(region(page, "Requests of T2"), "button", "refused: stale read, because of T51");
   assert.equal(await page.locator(".cause-arrow.selected").count(), 1);
+  assert.equal(await page.locator(".attempt:not(:has(.marker))").count(), 0);
   await assertAllLayouts(page);
 });
 

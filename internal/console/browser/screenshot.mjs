@@ -3,7 +3,7 @@ import { launchBrowser, newPage, serve, takeLesson } from "./harness.mjs";
 
 const [browser, server] = await Promise.all([launchBrowser(), serve("console", "--play")]);
 try {
-  const { page } = await newPage(browser, { viewport: { width: 1400, height: 960 } });
+  const { page } = await newPage(browser, { viewport: { width: 1400, height: 1072 } });
   await page.goto(server.url);
   await takeLesson(page, 7);
   await page.evaluate(() => document.activeElement.blur());

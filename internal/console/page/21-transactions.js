@@ -74,16 +74,21 @@ function applyTxnEntry(model, e, entry) {
   for (const id of entry.attempt ? [entry.attempt] : (entry.attempts ?? [])) applyVerdict(model, e, id, { status, reason: entry.reason });
 }
 
+/** Keeps the first requests of a transaction, with extra room for rejections. @param {Txn | undefined} txn @param {TraceEvent} e */
+function addStep(txn, e) {
+  if (txn && txn.steps.length < STEPS_MAX * (isRejected(e.request?.verdict?.status) ? 2 : 1)) txn.steps.push(e);
+}
+
 /** @param {Model} model @param {TraceEvent} e @param {TracedRequest} request */
 function applyRequest(model, e, request) {
   const { attempt, claim, verdict, participants } = request;
-  for (const ended of request.attempts ?? []) pushBounded(model.txns.get(ended.txn)?.steps ?? [], e, STEPS_MAX);
+  for (const ended of request.attempts ?? []) addStep(model.txns.get(ended.txn), e);
   if (!attempt) {
     if (claim && request.reads) pushBounded(ensure(model.claims, claim, () => [], TXNS_MAX), e, 8);
     return;
   }
   const txn = ensureTxn(model, attempt, e.time);
-  for (const step of [...(model.claims.get(claim ?? "") ?? []), e]) pushBounded(txn.steps, step, STEPS_MAX);
+  for (const step of [...(model.claims.get(claim ?? "") ?? []), e]) addStep(txn, step);
   model.claims.delete(claim ?? "");
   for (const key of request.reads ?? []) txn.reads.add(key);
   for (const key of request.writes ?? []) txn.writes.add(key);

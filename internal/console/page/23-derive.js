@@ -1,7 +1,7 @@
 // What the screens show beyond the model: health, rates and key traffic. A replay has no summaries, so all of it can come from events.
 
 const HEALTH_ORDER = ["down", "waiting", "reduced", "whole"];
-const HEAT_ROWS_MIN = 14;
+const HEAT_ROWS_MIN = 6;
 const HEAT_ROWS_MAX = 24;
 
 /** Describes a group from its events. polled adds which replicas respond. @param {number} id @param {GroupModel} model @param {Group} [polled] @returns {Group} */
@@ -111,21 +111,22 @@ function countKeys({ events, count, start, end }, metric, columns) {
   return [...keys.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
 }
 
-/** Groups sorted keys by the shortest prefix that gives enough rows, and keeps the busiest rows.
+/** Groups sorted keys by the longest prefix whose rows fit. If those are too few, it keeps the busiest rows of a longer one.
  * @param {KeyTraffic[]} keys @param {KeyMetric} metric @param {number} columns */
 function heatRows(keys, metric, columns) {
   const shared = keys.slice(1).map(({ key }, i) => {
     let length = 0;
     while (length < key.length && key[length] === keys[i].key[length]) length++;
     return length;
-  });
-  const length = keys.length <= HEAT_ROWS_MAX ? Infinity : shared.sort((a, b) => a - b)[HEAT_ROWS_MIN] + 1;
+  }).sort((a, b) => a - b);
+  // A prefix length starts a new row at each pair of neighbors that shares less.
+  const length = keys.length <= HEAT_ROWS_MAX ? Infinity : Math.max(shared[HEAT_ROWS_MAX - 1], shared[HEAT_ROWS_MIN - 2] + 1);
   /** @type {Map<string, {label: string, total: number, cells: number[]}>} */
   const rows = new Map();
   for (const traffic of keys) {
     const prefix = traffic.key.slice(0, length);
     const row = ensure(rows, prefix, () => ({ label: traffic.key, total: 0, cells: Array(columns).fill(0) }));
-    if (row.label !== traffic.key) row.label = `${prefix.toWellFormed()}…`;
+    if (row.label !== traffic.key) row.label = `${prefix.toWellFormed()}*`;
     row.total += traffic[metric];
     for (const [column, count] of traffic.columns) row.cells[column] += count;
   }

@@ -119,6 +119,12 @@ function roleTone(role) {
   return ["crashed", "no response", "cut off", "stopped"].includes(role) ? "bad" : "warn";
 }
 
+/** Returns the class of an event's mark: a change, a fault, or the end of a fault. @param {TraceEvent} e */
+function markOf({ fault }) {
+  if (!fault) return "change";
+  return ["restart", "resume", "heal", "release", "deliver"].includes(fault.type) ? "repair" : "fault";
+}
+
 /** @param {string} role */
 function roleBadge(role) {
   const tone = roleTone(role);
@@ -142,7 +148,7 @@ function sequenceDiagram(label, lanes, rows) {
     return button([
       h("time", formatTime(time)),
       h("span.track", lifelines,
-        h("span.caption", h("i", { css: { flexGrow: a + b } }), h(to === undefined ? "span.note" : "span", label), h("i", { css: { flexGrow: 2 - a - b } })),
+        h("span.caption", h(to === undefined ? "span.note" : "span", label), h("i", { css: { width: percent(Math.abs(a + b - 1)), order: a + b > 1 ? -1 : 1 } })),
         to !== undefined && h("i.arrow", { class: b < a && "left", css: { left: percent(Math.min(a, b)), width: percent(Math.abs(a - b)) } })),
     ], () => selectEvent(event), { ...props, "aria-label": spoken });
   };

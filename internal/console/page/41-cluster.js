@@ -64,7 +64,7 @@ function statCards({ timeline, model, summary, now }) {
     summary
       ? statCard("Memory", formatBytes(summary.memory_bytes ?? 0), limit ? `limit ${formatBytes(limit)}` : "no limit is set",
         chart(series, [{ values: (p) => p.memory_bytes, style: "primary" }], formatBytes, end))
-      : statCard("View changes", formatNumber(model.totals.viewChanges), "after each group's first view",
+      : statCard("View changes", formatNumber(model.totals.viewChanges), "in all groups",
         chart(series, [{ values: (p) => p.viewChanges, style: "primary" }], formatNumber, end)));
 }
 
@@ -114,7 +114,7 @@ function nodesPanel({ summary, groups }) {
     return [
       [h("code", { title: node.error ?? node.version }, node.address), !node.reachable && h("div", badge("bad", "no response"), " ", h("span.hint", age))],
       hosted.length === 1 ? `${groupTitle(hosted[0].group)}${led ? ", primary" : ""}` : `${plural(hosted.length, "group")}, primary of ${led}`,
-      [node.memory_bytes > 0 ? formatBytes(node.memory_bytes) : "–", node.memory_max_bytes > 0 && h("div.hint", `of ${formatBytes(node.memory_max_bytes)}`)],
+      [node.memory_bytes + node.memory_max_bytes > 0 ? formatBytes(node.memory_bytes) : "–", node.memory_max_bytes > 0 && h("div.hint", `of ${formatBytes(node.memory_max_bytes)}`)],
     ];
   };
   return panel("Nodes", { hint: `${nodes.filter((node) => node.reachable).length} of ${nodes.length} respond` },
@@ -131,6 +131,6 @@ function eventsPanel({ model, name }) {
   };
   return panel("Recent events", { hint: "Faults and view changes. Select one to go to that moment." },
     events.length === 0 ? empty("There are no faults or view changes to show.") : h("div.list", listProps("Recent events"),
-      events.map((e) => button([h("time", formatTime(e.time)), h("i.mark", { class: e.fault ? "fault" : "change" }), h("span", explainEvent(e, name))],
+      events.map((e) => button([h("time", formatTime(e.time)), h("i.mark", { class: markOf(e) }), h("span", explainEvent(e, name))],
         () => open(e), { ...ITEM, key: e.id, class: "event" }))));
 }

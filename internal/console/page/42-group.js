@@ -110,7 +110,7 @@ function logsPanel(frame, group, model) {
       group.replicas.map((replica) => logRow(frame, group, model, replica, ops)),
     ];
   };
-  return panel("Logs", { hint: "The latest entries, colored by the view that created them (v1, v2 …)." }, sized("logs", draw),
+  return panel("Logs", { hint: "The latest entries, colored by the view that created them (v1, v2 …). A ? was not traced." }, sized("logs", draw),
     legend([["solid", "committed"], ["hollow", "not yet committed"], ["bar", "commit-number"], ["diamond", "checkpoint"]]));
 }
 
@@ -123,10 +123,10 @@ function logRow({ name }, group, model, replica, ops) {
     const entry = entryAt(model, replica, op);
     const txn = entry?.attempt ?? entry?.attempts?.at(0);
     const state = op <= replica.commit ? "committed" : "uncommitted";
-    const classes = [state, entry?.view && `view-${entry.view % 5}`, op === replica.commit && "commit-mark", op === replica.checkpoint && "checkpoint-mark"];
+    const classes = [state, entry?.view && `view-${entry.view % 5}`, !entry && "untraced", op === replica.commit && "commit-mark", op === replica.checkpoint && "checkpoint-mark"];
     const title = `op ${op}: ${entry ? describeEntry(entry, name) : "not traced"}, ${state}`;
     return h("span.cell", { class: classes.filter(Boolean).join(" "), title },
-      h("b", entry ? (ENTRY_LABELS.get(entry.type) ?? entry.type.split("_")[0].slice(0, 7)) : "·"),
+      h("b", entry ? (ENTRY_LABELS.get(entry.type) ?? entry.type.split("_")[0].slice(0, 7)) : "?"),
       h("small", [txn && name(txn.txn), entry?.view && `v${entry.view}`].filter(Boolean).join(" ")));
   };
   return h("div.log", { key: replica.replica, role: "group", "aria-label": `Replica ${replica.replica}`, "data-role": role },
@@ -146,7 +146,7 @@ function messagesPanel({ now, summary }, group, model) {
   const row = (e) => {
     const base = { key: e.id, event: e, time: e.time, from: lanes.indexOf(e.replica ?? 0) };
     if (e.state) return { ...base, label: describeState(e, e.state), style: "change" };
-    if (!e.message) return { ...base, label: e.fault?.text ?? "", style: "fault" };
+    if (!e.message) return { ...base, label: e.fault?.text ?? "", style: markOf(e) };
     return { ...base, to: lanes.indexOf(e.message.to), label: messageLabel(e.message), style: !(e.peer && e.peer.time <= now) && "dashed" };
   };
   const tools = segmented("Rows", expanded, [[false, "Latest"], [true, "Longer"]], (all) => void (all ? ui.expanded.add("history") : ui.expanded.delete("history")));

@@ -1,6 +1,6 @@
 // The Transactions screen: why a transaction ended, each shard's history line, and two-phase commit as a sequence diagram.
 
-const HISTORY = { left: 74, top: 26, column: 58, row: 66, shardsMax: 10 };
+const HISTORY = { left: 74, top: 26, column: 58, row: 66, shardsMax: 6 };
 const TXNS_SHOWN = 9;
 const SHARD_LANES_MAX = 4;
 /** On a live stream, the screen explains the same transaction for this long, so that one can read it. */
@@ -45,28 +45,38 @@ function transactionsScreen(frame) {
   ];
 }
 
-/** Chooses the attempts to draw: the selected one, its cause, and its neighbors or the newest. @param {Model} model @param {Txn[]} txns @param {Txn} txn @param {number} count */
+/** Chooses the attempts to draw and their shards: the selected one, its cause, and then its neighbors or the newest.
+ * @param {Model} model @param {Txn[]} txns @param {Txn} txn @param {number} count */
 function historyColumns(model, txns, txn, count) {
   const all = txns.flatMap((t) => [...t.attempts.values()]).reverse().sort((a, b) => a.timestamp - b.timestamp);
   const cause = causeOf(txn);
   const focus = cause?.attempt ?? [...txn.attempts.values()].at(-1);
-  const chosen = new Set([focus, conflictOf(model, cause)].filter((attempt) => attempt !== undefined));
+  const chosen = new Set();
+  const shards = new Set(cause ? [cause.group] : []);
+  const hidden = new Set();
+  const consider = (/** @type {Attempt | undefined} */ attempt, required = false) => {
+    if (!attempt || chosen.size === count) return;
+    const own = [...attempt.statuses.keys(), ...attempt.txn.participants];
+    for (const shard of own) (shards.size < HISTORY.shardsMax || shards.has(shard) ? shards : hidden).add(shard);
+    if (required || own.some((shard) => shards.has(shard))) chosen.add(attempt);
+  };
+  consider(focus, true);
+  consider(conflictOf(model, cause), true);
   const center = focus && (ui.txn || isLive()) && ui.mode !== "live" ? all.indexOf(focus) : all.length - 1;
   for (let distance = 0; chosen.size < count && distance < all.length; distance++) {
-    for (const attempt of [all[center - distance], all[center + distance]]) if (attempt && chosen.size < count) chosen.add(attempt);
+    consider(all[center - distance]);
+    consider(all[center + distance]);
   }
-  return { columns: all.filter((attempt) => chosen.has(attempt)), byImportance: [...chosen] };
+  return { columns: all.filter((attempt) => chosen.has(attempt)), shards: [...shards].sort((a, b) => a - b), hidden: hidden.size };
 }
 
 /** @typedef {{columns: Attempt[], shards: number[], x: (column: number) => number, y: (shard: number) => number, step: number, width: number}} HistoryLayout */
 
 /** @param {Frame} frame @param {Txn[]} txns @param {Txn} txn @param {number} width */
 function historyLines(frame, txns, txn, width) {
-  const { left, top, row, shardsMax } = HISTORY;
+  const { left, top, row } = HISTORY;
   const column = Math.max(HISTORY.column, 9 * frame.name(txns[0]?.id ?? txn.id).length + 16);
-  const { columns, byImportance } = historyColumns(frame.model, txns, txn, Math.max(2, Math.floor((width - left) / column)));
-  const involved = [...new Set([causeOf(txn)?.group ?? [], ...byImportance.map((a) => [...a.statuses.keys(), ...a.txn.participants])].flat())];
-  const shards = involved.slice(0, shardsMax).sort((a, b) => a - b);
+  const { columns, shards, hidden } = historyColumns(frame.model, txns, txn, Math.max(2, Math.floor((width - left) / column)));
   const step = Math.min(150, (width - left) / Math.max(1, columns.length));
   /** @type {HistoryLayout} */
   const layout = { columns, shards, step, width, x: (i) => left + (i + 0.5) * step, y: (shard) => top + (shards.indexOf(shard) + 0.7) * row };
@@ -76,7 +86,7 @@ function historyLines(frame, txns, txn, width) {
       shards.map((shard) => shardLine(frame.model, layout, shard)),
       columns.map((attempt, i) => attemptColumn(frame, layout, attempt, i, txn)),
       columns.flatMap((attempt) => attempt.rejections.map((rejection) => causeArrow(frame.model, layout, rejection, attempt.txn === txn)))),
-    involved.length > shards.length && h("p.hint", `${plural(involved.length - shards.length, "more shard")} of these attempts: not shown.`),
+    hidden > 0 && h("p.hint", `Not shown: ${plural(hidden, "other shard")}. Select a transaction to see its own.`),
   ];
 }
 

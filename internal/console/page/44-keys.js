@@ -19,7 +19,7 @@ function keysScreen(frame) {
   const rows = hottest.map((k) => [h("code", k.key), k.shard, ...[k.reads, k.writes, k.conflicts].map(formatNumber)]);
   return [
     headline(top.conflicts > 0 ? "warn" : "info", `${top.conflicts > 0 ? "Most conflicts" : "Most requests"}: ${top.key}`, h("p.lead", counts), contentionSlider()),
-    panel("Heat map", { hint: `Traced ${ui.keyMetric} of ${plural(keys.length, "key")} over time. A row that ends with … is a prefix.`, tools },
+    panel("Heat map", { hint: `Traced ${ui.keyMetric} of ${plural(keys.length, "key")} over time. A row that ends with * is a prefix.`, tools },
       sized("heat", () => heatMap(frame, keys, columns))),
     h("div.columns", panel("Hottest keys", { hint: "By conflicts, then by traffic, among the traced requests." },
       table(["Key", "#Shard", "#Reads", "#Writes", "#Conflicts"], rows)), contendedPanel(frame)),

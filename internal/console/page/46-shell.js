@@ -101,11 +101,11 @@ function timeBar({ timeline, now, name }) {
 function scrubber({ start, end, now, marks }, width, name) {
   const position = (/** @type {number} */ time) => (time - start) / (end - start || 1);
   // One mark of each kind fits in a few pixels.
-  const distinct = new Map(marks.filter((e) => e.time >= start).map((e) => [`${e.kind} ${Math.round((position(e.time) * width) / 12)}`, e]));
+  const distinct = new Map(marks.filter((e) => e.time >= start).map((e) => [`${markOf(e)} ${Math.round((position(e.time) * width) / 12)}`, e]));
   const oninput = (/** @type {Event} */ event) => scrubTo(start + Math.round((Number(inputOf(event).value) / 1000) * (end - start)));
   return [
     h("div.marks", { "aria-hidden": true }, [...distinct.values()].map((e) =>
-      h("i.mark", { key: e.id, class: e.fault ? "fault" : "change", css: { left: percent(position(e.time)) }, title: explainEvent(e, name), onclick: () => jumpTo(e) }))),
+      h("i.mark", { key: e.id, class: markOf(e), css: { left: percent(position(e.time)) }, title: explainEvent(e, name), onclick: () => jumpTo(e) }))),
     h("input", { type: "range", min: 0, max: 1000, value: Math.round(1000 * clamp(position(now), 0, 1)), oninput, "aria-label": "Time", "aria-valuetext": formatTime(now) }),
   ];
 }
