@@ -140,6 +140,7 @@ pageTest("a user without the grant sees the polled state, and why the rest is mi
   await see(page, ".notice", "You may not see undecided transactions");
   await click(page, "Keys");
   await see(page, ".notice", "You may not see hot keys");
+  await see(page, "h1", "The keys cannot be shown");
 });
 
 pageTest("an endless stream uses bounded memory, also while paused", async (page) => {

@@ -53,10 +53,8 @@ export async function newPage(browser, options = {}) {
 
 /** Waits until the page has drawn the result of all input so far. */
 export async function settle(page) {
-  await page.waitForFunction(async () => {
-    await new Promise(requestAnimationFrame);
-    return document.querySelector('.body[aria-busy="false"]') !== null;
-  });
+  await page.evaluate(() => new Promise(requestAnimationFrame));
+  await page.locator('.body[aria-busy="false"]').waitFor();
 }
 
 /** Runs in the page. It returns the texts that overlap or leave the window, and reports horizontal scrolling. */

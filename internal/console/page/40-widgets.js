@@ -65,6 +65,12 @@ function empty(text) {
   return h("p.empty", text);
 }
 
+/** The headline of a screen that has no events to show. @param {Frame} frame @param {string} what @param {string} when they appear */
+function emptyHeadline({ summary }, what, when) {
+  if (summary?.errors?.trace) return headline("info", `The ${what} cannot be shown`, h("p.lead", "They come from the trace of events, which is not available."));
+  return headline("info", `No ${what} up to this time`, h("p.lead", when));
+}
+
 /** @param {PanelError | undefined} error @param {string} what */
 function panelError(error, what) {
   return error && notice("warn", `${error.denied ? `You may not see ${what}` : `Some ${what} are missing`}: ${error.text}.`);

@@ -30,8 +30,7 @@ function transactionsScreen(frame) {
   const txns = [...frame.model.txns.values()].filter((txn) => txn.attempts.size > 0).reverse();
   const txn = selectedTxn(frame, txns);
   if (!txn) {
-    const why = frame.summary?.errors?.trace ? "Transactions need the trace of events." : "A transaction appears here when a shard receives its commit request.";
-    return [headline("info", "No transactions up to this time", h("p.lead", why)), undecidedPanel(frame)];
+    return [emptyHeadline(frame, "transactions", "A transaction appears here when a shard receives its commit request."), undecidedPanel(frame)];
   }
   const { title, sentence, detail } = explainTxn(txn, frame.name);
   const hint = "Attempts in timestamp order, which is the serial order. An arrow leads from a rejection to its cause.";

@@ -11,8 +11,7 @@ function keysScreen(frame) {
   const hottest = keys.toSorted((a, b) => b.conflicts - a.conflicts || b.reads + b.writes - a.reads - a.writes).slice(0, HOT_KEYS_SHOWN);
   const top = hottest.at(0);
   if (!top) {
-    const why = frame.summary?.errors?.trace ? "The heat map needs the trace of events." : "A key appears here when a shard answers a request for it.";
-    return [headline("info", "No keys up to this time", h("p.lead", why)), contendedPanel(frame)];
+    return [emptyHeadline(frame, "keys", "A key appears here when a shard answers a request for it."), contendedPanel(frame)];
   }
   const counts = `${plural(top.conflicts, "conflict")}, ${plural(top.reads, "read")} and ${plural(top.writes, "write")} were traced for it on ${groupName(top.shard)}.`;
   const tools = segmented("Metric", ui.keyMetric, KEY_METRICS, (metric) => void (ui.keyMetric = metric));
