@@ -8,7 +8,7 @@ SEEDS ?= 500000
 FUZZ ?= 20000x
 MUTANTS ?= $$(grep -rlE --include='*_test.go' 'omit\.(Of|Enabled)\b|SkipUnlessMutants' . | sed 's|/[^/]*$$||' | sort -u)
 
-.PHONY: help build test full mutants e2e race lint lint-examples cross generate generate-check promises fuzz sim sustained-state chaos benchmarks readme bench bench-load bench-import bench-replication bench-peers bench-release bench-peers-replication
+.PHONY: help build test full mutants e2e race lint lint-examples cross generate generate-check promises fuzz sim sustained-state chaos benchmarks readme bench bench-load bench-import bench-scale bench-replication bench-peers bench-release bench-peers-replication
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
@@ -84,6 +84,9 @@ bench-load: ## load 10^6 and 10^7 keys into one replica, and print the costs per
 
 bench-import: ## import 10^5 and 10^6 lines, and print the ratio to one caller's puts and the peak memory: a few minutes; IMPORT_LINES sets the sizes
 	go test ./internal/dump -run '^$$' -bench '^BenchmarkImport$$' -benchtime 1x -timeout 1h -lines '$(or $(IMPORT_LINES),100000 1000000)'
+
+bench-scale: build ## measure costs on real nodes, simulate 3, 12 and 48 nodes, and rewrite "Scale-out" in docs/BENCHMARKS.md: five minutes, Linux; SCALE="--help" lists flags
+	go run ./bench/internal/scale --viewline $(TOOLS)/viewline --commit $$(git describe --always --dirty --abbrev=8) $(SCALE)
 
 bench-peers: build ## compare with etcd in interleaved runs: half an hour; PEERS="--help" lists flags, PEERS="--rows put1" sets one
 	cd bench/peers && go build -o $(TOOLS)/bench-peers ./etcd

@@ -1,0 +1,85 @@
+// Command scale estimates how throughput grows with the number of nodes. It measures CPU and disk costs on real
+// processes, and runs the shipped servers and clerks in virtual time on hosts that pay those costs. It writes
+// docs/results/scale.json and the section "Scale-out" of docs/BENCHMARKS.md, which describes the method.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"runtime/debug"
+	"time"
+
+	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/bench/sweep"
+)
+
+const (
+	resultsPath = "docs/results/scale.json"
+	pagePath    = "docs/BENCHMARKS.md"
+)
+
+// results is the content of resultsPath.
+type results struct {
+	Date        string        `json:"date"`
+	Machine     sweep.Machine `json:"machine"`
+	LoadAverage string        `json:"load_average_before"`
+	// Kinds names the elements of all vectors.
+	Kinds     [workKinds]string `json:"work_kinds"`
+	Costs     costs             `json:"costs"`
+	Measured  []measured        `json:"measured"`
+	Simulated []simulated       `json:"simulated"`
+}
+
+func main() {
+	binary := flag.String("viewline", "bin/viewline", "the program that the real nodes run")
+	commit := flag.String("commit", "unknown", "the commit of that program")
+	duration := flag.Duration("duration", 2*time.Second, "the length of each run on real processes")
+	flag.Parse()
+	if err := run(*binary, *commit, *duration); err != nil {
+		fmt.Fprintln(os.Stderr, "scale:", err)
+		os.Exit(1)
+	}
+}
+
+func run(binary, commit string, duration time.Duration) error {
+	page, err := os.ReadFile(pagePath)
+	if err != nil {
+		return fmt.Errorf("%w; run make bench-scale in the repository's root", err)
+	}
+	r := results{
+		Date: time.Now().UTC().Format(time.DateOnly), Machine: sweep.CurrentMachine(commit), LoadAverage: runner.LoadAverage(),
+		Kinds: [workKinds]string{"message", "request", "coordinator request", "log entry", "fsync", "KiB"},
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute+30*duration)
+	r.Costs, r.Measured, err = calibrate(ctx, binary, duration)
+	cancel()
+	stop()
+	if err != nil {
+		return err
+	}
+	debug.SetGCPercent(200) // the simulations run faster
+	for _, s := range settings() {
+		result, err := simulate(r.Costs, s)
+		if err != nil {
+			return err
+		}
+		fmt.Printf("simulated %d nodes, %d callers per client: %.0f commits/s\n", s.Nodes, s.Callers, result.Rate)
+		r.Simulated = append(r.Simulated, result)
+	}
+	text := r.markdown()
+	fmt.Print("\n", text)
+	encoded, err := json.MarshalIndent(r, "", " ")
+	if err != nil {
+		return err
+	}
+	if page, err = runner.ReplaceBlock(page, "scale", text); err != nil {
+		return fmt.Errorf("%s: %w", pagePath, err)
+	}
+	return errors.Join(os.WriteFile(resultsPath, append(encoded, '\n'), 0o644), os.WriteFile(pagePath, page, 0o644))
+}
