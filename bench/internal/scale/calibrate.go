@@ -65,7 +65,7 @@ type measured struct {
 	load
 	Rate   float64 `json:"operations_per_second"`
 	Nodes  usage   `json:"nodes"` // for timestamps, only the node of the coordinator's primary
-	Client usage   `json:"clients"`
+	Client usage   `json:"client_process"`
 }
 
 // calibrate runs the loads on three real nodes, and fits the model. All processes have one processor, like a host.

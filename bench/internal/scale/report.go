@@ -28,12 +28,12 @@ func (r results) throughput() string {
 		rows = append(rows, []string{
 			strconv.Itoa(s.Nodes), strconv.Itoa(s.Callers), runner.Number(s.Rate), percent(s.Rate / float64(s.Nodes) / linear),
 			fmt.Sprintf("%.0f", 1000*float64(s.Nodes*s.Callers)/s.Rate), fmt.Sprintf("%.1f", s.PerCommit.Work[workMessage]),
-			percent(s.BusiestCPU), percent(s.PrimaryCPU), percent(s.timestampRate() * r.timestampMicros() / 1e6), percent(s.BusiestDisk),
+			percent(s.BusiestCPU), percent(s.PrimaryCPU), percent(s.timestampRate() * r.timestampMicros() / 1e6), percent(s.ClientCPU), percent(s.BusiestDisk),
 		})
 	}
 	return runner.MarkdownTable([]string{
 		"nodes", "callers per client", "simulated commits/s", "of linear", "mean latency, ms", "messages per commit",
-		"CPU: busiest node", "node of the coordinator's primary", "its timestamps alone", "busiest disk",
+		"CPU: busiest node", "node of the coordinator's primary", "its timestamps alone", "busiest client", "busiest disk",
 	}, rows) + "\nLinear is the best rate of three nodes, times N/3.\n"
 }
 
