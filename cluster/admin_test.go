@@ -230,6 +230,9 @@ func testEveryMetricIsDocumentedAndMoves(t *testing.T) {
 	primariesFail(t, c) // their counters start again from zero
 	after := scrape(t, c).of(before)
 	exempt := unmoved()
+	for _, name := range []string{"nodes", "plan_steps", "suspicions_total", "restorations_total"} {
+		exempt["viewline_coordinator_"+name] = "no node has joined; see TestRepairDrainAndRemove of internal/server"
+	}
 	for name, values := range before.values {
 		if exempt[name] == "" && maps.Equal(values, worked.values[name]) && maps.Equal(values, after.values[name]) {
 			t.Errorf("%s has not moved", name)
@@ -237,7 +240,7 @@ func testEveryMetricIsDocumentedAndMoves(t *testing.T) {
 		delete(exempt, name)
 		for _, m := range after.families[name].GetMetric() {
 			for _, label := range m.GetLabel() {
-				require.Contains(t, []string{"group", "replica", "kind", "reason"}, label.GetName(), "%s: a label may not name keys or transactions", name)
+				require.Contains(t, []string{"group", "replica", "kind", "reason", "state"}, label.GetName(), "%s: a label may not name keys or transactions", name)
 			}
 		}
 	}

@@ -45,8 +45,8 @@ func testUpgradeOfTheCoordinator(t *testing.T, backend string) {
 	for range 2 {
 		done, err := operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{Dial: onNetwork})
 		require.NoError(t, err)
-		require.EqualValues(t, datadir.FormatSettings, done.Groups[0].Format)
-		require.Equal(t, []uint32{datadir.FormatSettings, datadir.FormatSettings, datadir.FormatSettings}, formats())
+		require.EqualValues(t, datadir.FormatRoster, done.Groups[0].Format)
+		require.Equal(t, []uint32{datadir.FormatRoster, datadir.FormatRoster, datadir.FormatRoster}, formats())
 	}
 	for replica := uint32(1); replica <= 3; replica++ {
 		require.NoError(t, c.Kill(0, replica))
@@ -59,6 +59,6 @@ func testUpgradeOfTheCoordinator(t *testing.T, backend string) {
 		put(t, connected, fmt.Sprint("b", n), "2")
 	}
 	for _, replica := range operator.Survey(within(t), c.Groups()[:1], onNetwork...) {
-		require.EqualValues(t, datadir.FormatSettings, replica.Format, "replica %d", replica.Replica)
+		require.EqualValues(t, datadir.FormatRoster, replica.Format, "replica %d", replica.Replica)
 	}
 }

@@ -16,12 +16,13 @@ import (
 )
 
 // The format versions of operations and checkpoints. namesVersion adds maps with a placement plan, usersVersion adds
-// users, and settingsVersion adds settings.
+// users, settingsVersion adds settings, and rosterVersion adds nodes.
 const (
 	formatVersion   = 1
 	namesVersion    = 2
 	usersVersion    = state.FormatUsers
 	settingsVersion = state.FormatSettings
+	rosterVersion   = state.FormatRoster
 )
 
 // versionFor returns the version for an operation or a checkpoint with this map.
@@ -57,6 +58,12 @@ func encodeOperation(operation state.Operation) ([]byte, error) {
 		message.Version, message.Body = max(o.Format, usersVersion), &pb.CoordinatorOperation_RaiseFormat{RaiseFormat: &pb.RaiseLogFormat{}}
 	case state.ChangeUser:
 		message.Version, message.Body = usersVersion, &pb.CoordinatorOperation_ChangeUser{ChangeUser: wire.ChangeUser(&o.Change)}
+	case state.ChangeRoster:
+		message.Version, message.Body = rosterVersion, &pb.CoordinatorOperation_ChangeRoster{ChangeRoster: wire.RosterChange(o.Change)}
+	case state.AddShard:
+		message.Version, message.Body = rosterVersion, &pb.CoordinatorOperation_AddShard{AddShard: &pb.RosterShard{Id: o.ID}}
+	case state.RemoveShard:
+		message.Version, message.Body = rosterVersion, &pb.CoordinatorOperation_RemoveShard{RemoveShard: &pb.RosterShard{Id: o.ID}}
 	case state.RecordSettings:
 		message.Version, message.Body = settingsVersion, &pb.CoordinatorOperation_RecordSettings{RecordSettings: settingsMessage(o.GroupSettings)}
 	}
@@ -84,7 +91,7 @@ func parseOperation(message *pb.CoordinatorOperation) (state.Operation, uint32, 
 	switch body := message.GetBody().(type) {
 	case *pb.CoordinatorOperation_Bootstrap:
 		layout, err := parseMap(body.Bootstrap)
-		if version := message.GetVersion(); version == usersVersion || version == settingsVersion {
+		if version := message.GetVersion(); version >= usersVersion && version <= state.FormatNewest {
 			return state.Bootstrap{Map: layout, Format: version}, version, err
 		}
 		return state.Bootstrap{Map: layout}, versionFor(layout), err
@@ -94,10 +101,16 @@ func parseOperation(message *pb.CoordinatorOperation) (state.Operation, uint32, 
 		group := parseGroup(body.ChangeGroup)
 		return state.ChangeGroup{Group: group}, formatVersion, group.Validate()
 	case *pb.CoordinatorOperation_RaiseFormat:
-		if message.GetVersion() == settingsVersion {
-			return state.RaiseFormat{Format: settingsVersion}, settingsVersion, nil
+		if version := message.GetVersion(); version >= settingsVersion && version <= state.FormatNewest {
+			return state.RaiseFormat{Format: version}, version, nil
 		}
 		return state.RaiseFormat{}, usersVersion, nil
+	case *pb.CoordinatorOperation_ChangeRoster:
+		return state.ChangeRoster{Change: wire.ParseRosterChange(body.ChangeRoster)}, rosterVersion, nil
+	case *pb.CoordinatorOperation_AddShard:
+		return state.AddShard{ID: body.AddShard.GetId()}, rosterVersion, nil
+	case *pb.CoordinatorOperation_RemoveShard:
+		return state.RemoveShard{ID: body.RemoveShard.GetId()}, rosterVersion, nil
 	case *pb.CoordinatorOperation_RecordSettings:
 		settings := parseSettings(body.RecordSettings)
 		return state.RecordSettings{GroupSettings: settings}, settingsVersion, settings.Validate()
@@ -116,6 +129,9 @@ func encodeCheckpoint(of *state.State, applied replication.OpNumber) ([]byte, er
 	}
 	if of.Format() >= usersVersion {
 		message.Version, message.Users = of.Format(), wire.Users(of.Users())
+	}
+	if of.Roster().Version > 0 {
+		message.Roster = wire.Roster(of.Roster())
 	}
 	for _, group := range of.Settings() {
 		message.Settings = append(message.Settings, settingsMessage(group))
@@ -145,7 +161,7 @@ func decodeCheckpoint(bytes []byte) (*state.State, replication.OpNumber, error) 
 
 func restore(message *pb.CoordinatorCheckpoint, current *state.Map) (*state.State, error) {
 	mark := txn.Timestamp(message.GetMark())
-	if version := message.GetVersion(); version == usersVersion || version == settingsVersion {
+	if version := message.GetVersion(); version >= usersVersion && version <= state.FormatNewest {
 		users, err := wire.ParseUsers(message.GetUsers())
 		if err != nil {
 			return nil, err
@@ -157,6 +173,9 @@ func restore(message *pb.CoordinatorCheckpoint, current *state.Map) (*state.Stat
 		err = restored.Apply(state.RaiseFormat{Format: version})
 		for _, group := range message.GetSettings() {
 			err = cmp.Or(err, restored.Apply(state.RecordSettings{GroupSettings: parseSettings(group)}))
+		}
+		if message.GetRoster() != nil {
+			err = cmp.Or(err, restored.RestoreRoster(wire.ParseRoster(message.GetRoster())))
 		}
 		return restored, err
 	}

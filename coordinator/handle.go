@@ -36,6 +36,14 @@ func (s *Server) Handle(request *pb.Request, deadline time.Time, respond func(*p
 			s.respond(w)
 		case *pb.Request_RecordSettings:
 			s.recordSettings(w, body.RecordSettings)
+		case *pb.Request_Heartbeat:
+			w.response = s.heartbeat(body.Heartbeat)
+			s.respond(w)
+		case *pb.Request_Nodes:
+			w.response = s.nodesResponse(s.cluster())
+			s.respond(w)
+		case *pb.Request_ManageNodes:
+			s.manageNodes(w, body.ManageNodes)
 		case *pb.Request_WhoServes:
 			w.response = s.whoServes(body.WhoServes.GetOids())
 			s.respond(w)

@@ -116,7 +116,7 @@ func (o Options) withDefaults() Options {
 	if o.Format < state.FormatUsers {
 		o.Format = 0
 	}
-	o.Format = min(o.Format, state.FormatSettings)
+	o.Format = min(o.Format, state.FormatNewest)
 	o.Env = env.Or(o.Env)
 	if o.Now == nil {
 		o.Now = o.Env.Now

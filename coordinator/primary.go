@@ -27,6 +27,7 @@ type term struct {
 	roundInFlight bool
 	// memberChanges has an entry for each group whose ChangeGroup is in flight, with the reports that wait for it.
 	memberChanges map[uint32][]*waiter
+	planning      *planning // nil until it is first needed
 }
 
 // onEvent starts or ends a term when the group reports a change of role or view.
@@ -115,6 +116,7 @@ func (s *Server) maintain() {
 	s.raiseMark(t, now)
 	t.serving = t.serving || s.state.Map() != nil && s.oracle.Ready(now)
 	s.startRound(t)
+	s.replan()
 	if len(t.waiting)+len(t.round)+len(t.memberChanges) > 0 || s.primary.View != uint64(t.view) || s.primary.Address == "" {
 		s.refreshWithin(s.options.TickInterval) // the group's status may lag behind its event
 	}
@@ -196,8 +198,8 @@ func (s *Server) Upgrade(view replication.ViewNumber, format uint32, done func(e
 		switch {
 		case t == nil || t.view != view || !t.serving:
 			s.run.Then(func() { done(ErrNotServing) })
-		case format < state.FormatUsers || format > state.FormatSettings:
-			s.run.Then(func() { done(fmt.Errorf("%w: %d, the newest is %d", ErrFormat, format, state.FormatSettings)) })
+		case format < state.FormatUsers || format > state.FormatNewest:
+			s.run.Then(func() { done(fmt.Errorf("%w: %d, the newest is %d", ErrFormat, format, state.FormatNewest)) })
 		case s.state.Format() >= format:
 			s.run.Then(func() { done(nil) })
 		default:

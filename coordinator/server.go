@@ -29,6 +29,8 @@ type Server struct {
 	time      state.Time
 	clocks    clocks
 	primaries state.Primaries
+	// nodeCounts are those of the failure detector.
+	nodeCounts nodeCounts
 	// primary and membership describe the coordinator's own group, as it last reported them.
 	primary    state.Primary
 	membership membership
@@ -112,6 +114,7 @@ func (s *Server) Describe(status *pb.ReplicaStatus, _ bool) {
 		hash := s.state.Hash()
 		status.StateHash, status.Applied, status.Serving = hash[:], uint64(s.applied), s.term != nil && s.term.serving
 		status.Format = s.state.Format()
+		s.describeNodes(status.Counters)
 		version, waiting := uint64(0), 0
 		if current := s.state.Map(); current != nil {
 			version = current.Version

@@ -85,7 +85,7 @@ func TestUsers(t *testing.T) {
 			return <-done
 		}
 		require.ErrorIs(t, upgrade(view+1, state.FormatUsers), ErrNotServing)
-		require.ErrorIs(t, upgrade(view, state.FormatSettings+1), ErrFormat)
+		require.ErrorIs(t, upgrade(view, state.FormatNewest+1), ErrFormat)
 		require.NoError(t, upgrade(view, state.FormatUsers))
 		require.NoError(t, upgrade(view, state.FormatUsers))
 

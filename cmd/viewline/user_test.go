@@ -32,8 +32,8 @@ func testUserCommands(t *testing.T) {
 	got := user("add", "alice")
 	require.Equal(t, cli.ExitRefused, got.code, got.err)
 	require.Contains(t, got.err, "viewline upgrade")
-	require.Contains(t, execute(t, "", "status").out, "The coordinator has format 1, and all nodes support format 6")
-	require.Equal(t, result{out: "the coordinator has format 6 now\n"}, execute(t, "", "upgrade"))
+	require.Contains(t, execute(t, "", "status").out, "The coordinator has format 1, and all nodes support format 7")
+	require.Equal(t, result{out: "the coordinator has format 7 now\n"}, execute(t, "", "upgrade"))
 
 	require.Equal(t, result{out: "alice: administer\n"}, user("add", "alice", "administer"))
 	require.Equal(t, result{out: "bob: read:, write:a b/\n"}, unquoted(user("add", "bob", "write:a b/", "read:")))

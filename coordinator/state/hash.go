@@ -14,7 +14,7 @@ func (s *State) Hash() [sha256.Size]byte {
 	if s.format >= FormatUsers {
 		bytes = s.users.Append(binary.BigEndian.AppendUint32(bytes, s.format))
 	}
-	return sha256.Sum256(s.appendSettings(bytes))
+	return sha256.Sum256(s.Roster().Append(s.appendSettings(bytes)))
 }
 
 // append writes the map in a canonical form, each list preceded by its length.

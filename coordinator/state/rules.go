@@ -38,5 +38,9 @@ const (
 	// RuleCommonIsYoung: a transaction whose shard-assigned timestamp may have left the cache gets no second one.
 	RuleCommonIsYoung
 
+	// RuleRosterSeen: a change of the roster takes effect only if it is based on its current version.
+	RuleRosterSeen
+	// RuleShardIDIsNew: the id of a shard is never used again.
+	RuleShardIDIsNew
 	ruleCount
 )

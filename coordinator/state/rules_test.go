@@ -254,6 +254,8 @@ var scenarios = map[omit.Rule]func(Options) error{
 		}
 		return nil
 	},
+	RuleRosterSeen:   staleChangeOfTheRoster,
+	RuleShardIDIsNew: lateAdditionOfAShard,
 	RuleCommonIsYoung: func(options Options) error {
 		p, spanMillis := newPrimary(options, New(options)), txn.AttemptSpan.Millis()
 		earlier, err := p.next(1000, 1)

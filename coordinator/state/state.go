@@ -6,6 +6,7 @@ import (
 
 	"github.com/viewline/viewline/internal/access/grants"
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/roster"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -13,8 +14,12 @@ import (
 const (
 	// FormatUsers adds users.
 	FormatUsers = 5
-	// FormatSettings adds the settings of groups. It is the newest format.
+	// FormatSettings adds the settings of groups.
 	FormatSettings = 6
+	// FormatRoster adds nodes and their assignments.
+	FormatRoster = 7
+	// FormatNewest is the newest format that this release supports.
+	FormatNewest = FormatRoster
 )
 
 // Options are used only by tests. Production passes the zero value.
@@ -23,8 +28,8 @@ type Options struct {
 	Omit omit.Set
 }
 
-// Operation is a log entry of the coordinator's group: Bootstrap, RaiseMark, ChangeGroup, RaiseFormat, ChangeUser or
-// RecordSettings.
+// Operation is a log entry of the coordinator's group: Bootstrap, RaiseMark, ChangeGroup, RaiseFormat, ChangeUser,
+// RecordSettings, ChangeRoster, AddShard or RemoveShard.
 type Operation interface{ operation() }
 
 // Bootstrap sets the cluster's layout, once. Format is the new log's format: FormatUsers or later, or 0.
@@ -60,6 +65,7 @@ type State struct {
 	users   *grants.Table
 	// settings ascend by group, or are nil. The pointer keeps State comparable.
 	settings *[]GroupSettings
+	roster   *roster.Roster // nil until a node has registered
 }
 
 // New returns the empty state.
@@ -112,6 +118,12 @@ func (s *State) Apply(operation Operation) error {
 		return nil
 	case RecordSettings:
 		return s.recordSettings(o.GroupSettings)
+	case ChangeRoster:
+		return s.changeRoster(o.Change)
+	case AddShard:
+		return s.addShard(o.ID)
+	case RemoveShard:
+		return s.removeShard(o.ID)
 	case ChangeUser:
 		return s.changeUser(o.Change)
 	default:

@@ -16,9 +16,9 @@ const module = "github.com/viewline/viewline/"
 // its own layer and the layers below. An entry also covers the packages below it, and the longest entry wins.
 var layers = [][]string{
 	{"internal", "proto", "keys", "txn"},
-	{"check", "txn/commit", "txn/history", "txn/terminate", "replication", "internal/telemetry", "coordinator/state"},
-	{"internal/route", "internal/wire", "internal/service", "internal/operator", "internal/metrics", "internal/access/roles"},
-	{"clerk", "coordinator", "shardserver"},
+	{"check", "txn/commit", "txn/history", "txn/terminate", "replication", "internal/telemetry", "coordinator/state", "internal/plan"},
+	{"internal/route", "internal/wire", "internal/service", "internal/operator", "internal/metrics", "internal/access/roles", "internal/plan/planwire"},
+	{"clerk", "coordinator", "shardserver", "manage"},
 	{"internal/server", "cluster", "internal/gateway"},
 	{"bench", "sim", "recipes", "tree", "examples", "internal/testkit"},
 	{
@@ -42,7 +42,7 @@ var bans = []struct {
 		[]string{"replication/vr", "replication/raft"},
 		"this code runs on any backend",
 	},
-	{[]string{"clerk"}, []string{"shardserver", "coordinator", "txn/history", "replication"}, "a client links no server code"},
+	{[]string{"clerk", "manage"}, []string{"shardserver", "coordinator", "txn/history", "replication"}, "a client links no server code"},
 	{[]string{"shardserver"}, []string{"clerk", "coordinator"}, "the services communicate only through requests"},
 	{[]string{"coordinator"}, []string{"clerk", "shardserver"}, "the services communicate only through requests"},
 	{[]string{"check", "internal/spec"}, []string{"txn/history", "txn/commit", "txn/terminate"}, "the checker is independent of what it checks"},
@@ -55,7 +55,7 @@ var pure = []string{
 	"txn", "txn/commit", "txn/terminate", "txn/history", "txn/internal/delivery", "check", "keys",
 	"replication/vr/core", "replication/vr/transfer", "replication/vr/force", "coordinator/state",
 	"replication/sessions/table", "replication/register/internal/core", "internal/access/grants",
-	"internal/omit", "internal/placement", "internal/spec",
+	"internal/omit", "internal/placement", "internal/spec", "internal/roster", "internal/plan",
 }
 
 // impure lists what a pure package may not import, with the reason for the error message.

@@ -32,6 +32,12 @@ func gauge(name, source, help string) metric {
 	return metric{name: namespace + name, help: help, kind: prometheus.GaugeValue, source: source}
 }
 
+func gauges(name, label, source, help string) metric {
+	m := gauge(name, source, help)
+	m.label = label
+	return m
+}
+
 // secondsGauge returns a gauge in seconds whose source is in milliseconds.
 func secondsGauge(name, source, help string) metric {
 	m := gauge(name, source, help)
@@ -196,6 +202,10 @@ func coordinatorMetrics() []metric {
 		counter("coordinator_leads_total", "leads", "Times that this replica became primary."),
 		gauge("coordinator_watchers", "watchers", "Open streams that watch the shard map."),
 		gauge("coordinator_primaries", "primaries", "Groups whose primary is known."),
+		gauges("coordinator_nodes", "state", "nodes.", "Nodes that have joined, by health: up, suspect, dead or unknown. 0 except on the primary."),
+		counter("coordinator_suspicions_total", "suspicions", "Times that a node became suspect because its heartbeats stopped."),
+		counter("coordinator_restorations_total", "restorations", "Times that a suspect or dead node sent a heartbeat again."),
+		gauges("coordinator_plan_steps", "state", "steps.", "Steps of the planner, by state: running, queued or blocked. 0 except on the primary."),
 		gauge("coordinator_map_version", "map_version", "Version of the shard map; 0 before the first one."),
 	}
 }

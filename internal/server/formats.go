@@ -38,11 +38,12 @@ type upgradableServer interface {
 	Upgrade(view replication.ViewNumber, format uint32, done func(error))
 }
 
-// checkSupported returns an error if the group cannot be upgraded to a format. The coordinator has only FormatUsers and
-// FormatSettings.
+// checkSupported returns an error if the group cannot be upgraded to a format. The coordinator's formats begin at
+// FormatUsers.
 func (f *formatUpgrader) checkSupported(format uint32) error {
-	if f.directory.Identity().Group == config.CoordinatorGroup && format != datadir.FormatUsers && format != datadir.FormatSettings {
-		return fmt.Errorf("%w: the coordinator can be upgraded to format %d or %d, not %d", rpc.ErrFormat, datadir.FormatUsers, datadir.FormatSettings, format)
+	if f.directory.Identity().Group == config.CoordinatorGroup && (format < datadir.FormatUsers || format > datadir.FormatNewestCoordinator) {
+		return fmt.Errorf("%w: the coordinator can be upgraded to formats %d to %d, not %d",
+			rpc.ErrFormat, datadir.FormatUsers, datadir.FormatNewestCoordinator, format)
 	}
 	return nil
 }

@@ -34,6 +34,7 @@ func OfMethod(name string) Role {
 		return Known
 	case pb.AdminService_TransferPrimary_FullMethodName, pb.AdminService_Reconfigure_FullMethodName, pb.AdminService_RaiseFormat_FullMethodName,
 		pb.AdminService_EndRestore_FullMethodName, pb.AdminService_ResetHistory_FullMethodName,
+		pb.NodeService_Probe_FullMethodName, pb.NodeService_StopNode_FullMethodName,
 		pb.AdminService_UndecidedTxns_FullMethodName, pb.AdminService_HotObjects_FullMethodName: // these two reveal the keys of all users
 		return Administrator
 	case pb.PeerService_Exchange_FullMethodName, pb.PeerService_FetchCheckpoint_FullMethodName, pb.AdminService_ConfirmFormat_FullMethodName:
@@ -60,6 +61,8 @@ func Deed(method string) string {
 		return "change the members of a group"
 	case pb.AdminService_RaiseFormat_FullMethodName:
 		return "upgrade a group"
+	case pb.NodeService_Probe_FullMethodName, pb.NodeService_StopNode_FullMethodName:
+		return "manage nodes"
 	case pb.AdminService_EndRestore_FullMethodName:
 		return "end a restore"
 	case pb.AdminService_ResetHistory_FullMethodName:
@@ -84,9 +87,9 @@ func OfRequest(request *pb.Request) Role {
 		return Granted
 	case *pb.Request_Timestamps, *pb.Request_Bound, *pb.Request_WhoServes, *pb.Request_Settings:
 		return Known
-	case *pb.Request_Users, *pb.Request_ChangeUser:
+	case *pb.Request_Users, *pb.Request_ChangeUser, *pb.Request_Nodes, *pb.Request_ManageNodes:
 		return Administrator
-	case *pb.Request_ReportPrimary, *pb.Request_CommonTimestamp, *pb.Request_RecordSettings:
+	case *pb.Request_ReportPrimary, *pb.Request_CommonTimestamp, *pb.Request_RecordSettings, *pb.Request_Heartbeat:
 		return OnlyNode
 	default:
 		return Unstated

@@ -20,8 +20,12 @@ const (
 	FormatNewest = 6
 	// FormatUsers adds the user table to the coordinator's directory.
 	FormatUsers = 5
-	// FormatSettings is the latest format of the coordinator's directory. It adds the settings of the groups.
+	// FormatSettings adds the settings of the groups to the coordinator's directory.
 	FormatSettings = 6
+	// FormatRoster adds nodes and their assignments to the coordinator's directory.
+	FormatRoster = 7
+	// FormatNewestCoordinator is the latest format of the coordinator's directory.
+	FormatNewestCoordinator = FormatRoster
 )
 
 // CoordinatorGroup is the id of the coordinator's group.
@@ -30,7 +34,7 @@ const CoordinatorGroup = 0
 // newestFormat returns the newest format of a group's directories that this program knows.
 func newestFormat(group uint32) uint32 {
 	if group == CoordinatorGroup {
-		return FormatSettings
+		return FormatNewestCoordinator
 	}
 	return FormatNewest
 }

@@ -31,7 +31,7 @@ const (
 // The formats of the directories of a new cluster.
 const (
 	newShardFormat       = datadir.FormatNewest
-	newCoordinatorFormat = datadir.FormatSettings
+	newCoordinatorFormat = datadir.FormatRoster
 )
 
 // ErrLayoutChanged means that the cluster already exists and was set up from a different layout.

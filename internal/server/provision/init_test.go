@@ -108,7 +108,7 @@ func TestInitialiseGivesAllShardsOneFormat(t *testing.T) {
 		}
 		return formats
 	}
-	require.Equal(t, []uint32{6, 6, 6, 6}, formats(localLayout(t)))
+	require.Equal(t, []uint32{7, 6, 6, 6}, formats(localLayout(t)))
 
 	interrupted := localLayout(t)
 	id, err := loadOrCreateID(filepath.Join(interrupted.Directory, idFile))
@@ -116,7 +116,7 @@ func TestInitialiseGivesAllShardsOneFormat(t *testing.T) {
 	older := config.NodeConfigs(interrupted, id)[2]
 	require.NoError(t, createDataDirectory(filepath.Join(interrupted.Directory, "shard-1-2", config.DataDirectory), older, 1))
 	for range 2 {
-		require.Equal(t, []uint32{6, 1, 1, 1}, formats(interrupted))
+		require.Equal(t, []uint32{7, 1, 1, 1}, formats(interrupted))
 	}
 }
 

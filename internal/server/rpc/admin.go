@@ -58,7 +58,7 @@ func (r *Replica) describe(stateHash bool) *pb.ReplicaStatus {
 		described.Failure = s.Failure.Error()
 	}
 	if r.Group == datadir.CoordinatorGroup {
-		described.NewestFormat = datadir.FormatSettings
+		described.NewestFormat = datadir.FormatNewestCoordinator
 	}
 	maps.Copy(described.Counters, s.Counters)
 	r.Handler.Describe(described, stateHash)

@@ -1586,7 +1586,7 @@ func (x *SettingsResponse) GetRecorded() *GroupSettings {
 // CoordinatorOperation is a log entry of the coordinator's group.
 type CoordinatorOperation struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
-	Version uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // 1; 2 for a map with TECHNIQUE_NAMES; 5 or 6 if it requires or introduces that log format
+	Version uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // 1; 2 for a map with TECHNIQUE_NAMES; 5 or more if it requires or introduces that log format
 	// Types that are valid to be assigned to Body:
 	//
 	//	*CoordinatorOperation_Bootstrap
@@ -1595,6 +1595,9 @@ type CoordinatorOperation struct {
 	//	*CoordinatorOperation_ChangeUser
 	//	*CoordinatorOperation_RaiseFormat
 	//	*CoordinatorOperation_RecordSettings
+	//	*CoordinatorOperation_ChangeRoster
+	//	*CoordinatorOperation_AddShard
+	//	*CoordinatorOperation_RemoveShard
 	Body          isCoordinatorOperation_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1698,6 +1701,33 @@ func (x *CoordinatorOperation) GetRecordSettings() *GroupSettings {
 	return nil
 }
 
+func (x *CoordinatorOperation) GetChangeRoster() *RosterChange {
+	if x != nil {
+		if x, ok := x.Body.(*CoordinatorOperation_ChangeRoster); ok {
+			return x.ChangeRoster
+		}
+	}
+	return nil
+}
+
+func (x *CoordinatorOperation) GetAddShard() *RosterShard {
+	if x != nil {
+		if x, ok := x.Body.(*CoordinatorOperation_AddShard); ok {
+			return x.AddShard
+		}
+	}
+	return nil
+}
+
+func (x *CoordinatorOperation) GetRemoveShard() *RosterShard {
+	if x != nil {
+		if x, ok := x.Body.(*CoordinatorOperation_RemoveShard); ok {
+			return x.RemoveShard
+		}
+	}
+	return nil
+}
+
 type isCoordinatorOperation_Body interface {
 	isCoordinatorOperation_Body()
 }
@@ -1719,11 +1749,23 @@ type CoordinatorOperation_ChangeUser struct {
 }
 
 type CoordinatorOperation_RaiseFormat struct {
-	RaiseFormat *RaiseLogFormat `protobuf:"bytes,14,opt,name=raise_format,json=raiseFormat,proto3,oneof"` // only in versions 5 and 6
+	RaiseFormat *RaiseLogFormat `protobuf:"bytes,14,opt,name=raise_format,json=raiseFormat,proto3,oneof"` // since version 5
 }
 
 type CoordinatorOperation_RecordSettings struct {
 	RecordSettings *GroupSettings `protobuf:"bytes,15,opt,name=record_settings,json=recordSettings,proto3,oneof"` // only in version 6
+}
+
+type CoordinatorOperation_ChangeRoster struct {
+	ChangeRoster *RosterChange `protobuf:"bytes,20,opt,name=change_roster,json=changeRoster,proto3,oneof"` // only in version 7, like the next two
+}
+
+type CoordinatorOperation_AddShard struct {
+	AddShard *RosterShard `protobuf:"bytes,21,opt,name=add_shard,json=addShard,proto3,oneof"` // with a new id and no slots
+}
+
+type CoordinatorOperation_RemoveShard struct {
+	RemoveShard *RosterShard `protobuf:"bytes,22,opt,name=remove_shard,json=removeShard,proto3,oneof"` // one without slots
 }
 
 func (*CoordinatorOperation_Bootstrap) isCoordinatorOperation_Body() {}
@@ -1737,6 +1779,12 @@ func (*CoordinatorOperation_ChangeUser) isCoordinatorOperation_Body() {}
 func (*CoordinatorOperation_RaiseFormat) isCoordinatorOperation_Body() {}
 
 func (*CoordinatorOperation_RecordSettings) isCoordinatorOperation_Body() {}
+
+func (*CoordinatorOperation_ChangeRoster) isCoordinatorOperation_Body() {}
+
+func (*CoordinatorOperation_AddShard) isCoordinatorOperation_Body() {}
+
+func (*CoordinatorOperation_RemoveShard) isCoordinatorOperation_Body() {}
 
 // RaiseLogFormat raises the coordinator's log format to the operation's version.
 type RaiseLogFormat struct {
@@ -1829,6 +1877,7 @@ type CoordinatorCheckpoint struct {
 	Applied       uint64                 `protobuf:"varint,4,opt,name=applied,proto3" json:"applied,omitempty"`  // op-number of the last operation in it
 	Users         *UsersResponse         `protobuf:"bytes,5,opt,name=users,proto3" json:"users,omitempty"`       // since version 5
 	Settings      []*GroupSettings       `protobuf:"bytes,6,rep,name=settings,proto3" json:"settings,omitempty"` // since version 6; ascending by group
+	Roster        *Roster                `protobuf:"bytes,10,opt,name=roster,proto3" json:"roster,omitempty"`    // since version 7; absent until a node has registered
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1905,11 +1954,18 @@ func (x *CoordinatorCheckpoint) GetSettings() []*GroupSettings {
 	return nil
 }
 
+func (x *CoordinatorCheckpoint) GetRoster() *Roster {
+	if x != nil {
+		return x.Roster
+	}
+	return nil
+}
+
 var File_viewline_v1_coordinator_proto protoreflect.FileDescriptor
 
 const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
-	"\x1dviewline/v1/coordinator.proto\x12\vviewline.v1\x1a\x17viewline/v1/types.proto\"w\n" +
+	"\x1dviewline/v1/coordinator.proto\x12\vviewline.v1\x1a\x17viewline/v1/nodes.proto\x1a\x17viewline/v1/types.proto\"w\n" +
 	"\x0fWatchMapRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x12\x1c\n" +
@@ -2001,7 +2057,7 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\rR\x05group\"h\n" +
 	"\x10SettingsResponse\x12\x1c\n" +
 	"\tsupported\x18\x01 \x01(\bR\tsupported\x126\n" +
-	"\brecorded\x18\x02 \x01(\v2\x1a.viewline.v1.GroupSettingsR\brecorded\"\xad\x03\n" +
+	"\brecorded\x18\x02 \x01(\v2\x1a.viewline.v1.GroupSettingsR\brecorded\"\xe7\x04\n" +
 	"\x14CoordinatorOperation\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x125\n" +
 	"\tbootstrap\x18\n" +
@@ -2012,18 +2068,23 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\vchange_user\x18\r \x01(\v2\x1e.viewline.v1.ChangeUserRequestH\x00R\n" +
 	"changeUser\x12@\n" +
 	"\fraise_format\x18\x0e \x01(\v2\x1b.viewline.v1.RaiseLogFormatH\x00R\vraiseFormat\x12E\n" +
-	"\x0frecord_settings\x18\x0f \x01(\v2\x1a.viewline.v1.GroupSettingsH\x00R\x0erecordSettingsB\x06\n" +
+	"\x0frecord_settings\x18\x0f \x01(\v2\x1a.viewline.v1.GroupSettingsH\x00R\x0erecordSettings\x12@\n" +
+	"\rchange_roster\x18\x14 \x01(\v2\x19.viewline.v1.RosterChangeH\x00R\fchangeRoster\x127\n" +
+	"\tadd_shard\x18\x15 \x01(\v2\x18.viewline.v1.RosterShardH\x00R\baddShard\x12=\n" +
+	"\fremove_shard\x18\x16 \x01(\v2\x18.viewline.v1.RosterShardH\x00R\vremoveShardB\x06\n" +
 	"\x04body\"\x10\n" +
 	"\x0eRaiseLogFormat\"\x1f\n" +
 	"\tRaiseMark\x12\x12\n" +
-	"\x04mark\x18\x01 \x01(\x04R\x04mark\"\xf2\x01\n" +
+	"\x04mark\x18\x01 \x01(\x04R\x04mark\"\x9f\x02\n" +
 	"\x15CoordinatorCheckpoint\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x12\n" +
 	"\x04mark\x18\x02 \x01(\x04R\x04mark\x12'\n" +
 	"\x03map\x18\x03 \x01(\v2\x15.viewline.v1.ShardMapR\x03map\x12\x18\n" +
 	"\aapplied\x18\x04 \x01(\x04R\aapplied\x120\n" +
 	"\x05users\x18\x05 \x01(\v2\x1a.viewline.v1.UsersResponseR\x05users\x126\n" +
-	"\bsettings\x18\x06 \x03(\v2\x1a.viewline.v1.GroupSettingsR\bsettings*c\n" +
+	"\bsettings\x18\x06 \x03(\v2\x1a.viewline.v1.GroupSettingsR\bsettings\x12+\n" +
+	"\x06roster\x18\n" +
+	" \x01(\v2\x13.viewline.v1.RosterR\x06roster*c\n" +
 	"\tTechnique\x12\x19\n" +
 	"\x15TECHNIQUE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eTECHNIQUE_HASH\x10\x01\x12\x13\n" +
@@ -2087,6 +2148,9 @@ var file_viewline_v1_coordinator_proto_goTypes = []any{
 	(*CoordinatorCheckpoint)(nil),  // 31: viewline.v1.CoordinatorCheckpoint
 	(*Placement)(nil),              // 32: viewline.v1.Placement
 	(*TxnID)(nil),                  // 33: viewline.v1.TxnID
+	(*RosterChange)(nil),           // 34: viewline.v1.RosterChange
+	(*RosterShard)(nil),            // 35: viewline.v1.RosterShard
+	(*Roster)(nil),                 // 36: viewline.v1.Roster
 }
 var file_viewline_v1_coordinator_proto_depIdxs = []int32{
 	6,  // 0: viewline.v1.WatchMapResponse.map:type_name -> viewline.v1.ShardMap
@@ -2115,16 +2179,20 @@ var file_viewline_v1_coordinator_proto_depIdxs = []int32{
 	22, // 23: viewline.v1.CoordinatorOperation.change_user:type_name -> viewline.v1.ChangeUserRequest
 	29, // 24: viewline.v1.CoordinatorOperation.raise_format:type_name -> viewline.v1.RaiseLogFormat
 	25, // 25: viewline.v1.CoordinatorOperation.record_settings:type_name -> viewline.v1.GroupSettings
-	6,  // 26: viewline.v1.CoordinatorCheckpoint.map:type_name -> viewline.v1.ShardMap
-	21, // 27: viewline.v1.CoordinatorCheckpoint.users:type_name -> viewline.v1.UsersResponse
-	25, // 28: viewline.v1.CoordinatorCheckpoint.settings:type_name -> viewline.v1.GroupSettings
-	2,  // 29: viewline.v1.MapService.WatchMap:input_type -> viewline.v1.WatchMapRequest
-	3,  // 30: viewline.v1.MapService.WatchMap:output_type -> viewline.v1.WatchMapResponse
-	30, // [30:31] is the sub-list for method output_type
-	29, // [29:30] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	34, // 26: viewline.v1.CoordinatorOperation.change_roster:type_name -> viewline.v1.RosterChange
+	35, // 27: viewline.v1.CoordinatorOperation.add_shard:type_name -> viewline.v1.RosterShard
+	35, // 28: viewline.v1.CoordinatorOperation.remove_shard:type_name -> viewline.v1.RosterShard
+	6,  // 29: viewline.v1.CoordinatorCheckpoint.map:type_name -> viewline.v1.ShardMap
+	21, // 30: viewline.v1.CoordinatorCheckpoint.users:type_name -> viewline.v1.UsersResponse
+	25, // 31: viewline.v1.CoordinatorCheckpoint.settings:type_name -> viewline.v1.GroupSettings
+	36, // 32: viewline.v1.CoordinatorCheckpoint.roster:type_name -> viewline.v1.Roster
+	2,  // 33: viewline.v1.MapService.WatchMap:input_type -> viewline.v1.WatchMapRequest
+	3,  // 34: viewline.v1.MapService.WatchMap:output_type -> viewline.v1.WatchMapResponse
+	34, // [34:35] is the sub-list for method output_type
+	33, // [33:34] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_coordinator_proto_init() }
@@ -2132,6 +2200,7 @@ func file_viewline_v1_coordinator_proto_init() {
 	if File_viewline_v1_coordinator_proto != nil {
 		return
 	}
+	file_viewline_v1_nodes_proto_init()
 	file_viewline_v1_types_proto_init()
 	file_viewline_v1_coordinator_proto_msgTypes[18].OneofWrappers = []any{}
 	file_viewline_v1_coordinator_proto_msgTypes[26].OneofWrappers = []any{
@@ -2141,6 +2210,9 @@ func file_viewline_v1_coordinator_proto_init() {
 		(*CoordinatorOperation_ChangeUser)(nil),
 		(*CoordinatorOperation_RaiseFormat)(nil),
 		(*CoordinatorOperation_RecordSettings)(nil),
+		(*CoordinatorOperation_ChangeRoster)(nil),
+		(*CoordinatorOperation_AddShard)(nil),
+		(*CoordinatorOperation_RemoveShard)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -187,6 +187,9 @@ type Request struct {
 	//	*Request_CommonTimestamp
 	//	*Request_Settings
 	//	*Request_RecordSettings
+	//	*Request_Heartbeat
+	//	*Request_Nodes
+	//	*Request_ManageNodes
 	Body          isRequest_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -469,6 +472,33 @@ func (x *Request) GetRecordSettings() *GroupSettings {
 	return nil
 }
 
+func (x *Request) GetHeartbeat() *HeartbeatRequest {
+	if x != nil {
+		if x, ok := x.Body.(*Request_Heartbeat); ok {
+			return x.Heartbeat
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetNodes() *NodesRequest {
+	if x != nil {
+		if x, ok := x.Body.(*Request_Nodes); ok {
+			return x.Nodes
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetManageNodes() *ManageNodesRequest {
+	if x != nil {
+		if x, ok := x.Body.(*Request_ManageNodes); ok {
+			return x.ManageNodes
+		}
+	}
+	return nil
+}
+
 type isRequest_Body interface {
 	isRequest_Body()
 }
@@ -564,6 +594,18 @@ type Request_RecordSettings struct {
 	RecordSettings *GroupSettings `protobuf:"bytes,38,opt,name=record_settings,json=recordSettings,proto3,oneof"` // the response is settings
 }
 
+type Request_Heartbeat struct {
+	Heartbeat *HeartbeatRequest `protobuf:"bytes,40,opt,name=heartbeat,proto3,oneof"`
+}
+
+type Request_Nodes struct {
+	Nodes *NodesRequest `protobuf:"bytes,41,opt,name=nodes,proto3,oneof"`
+}
+
+type Request_ManageNodes struct {
+	ManageNodes *ManageNodesRequest `protobuf:"bytes,42,opt,name=manage_nodes,json=manageNodes,proto3,oneof"` // the response is nodes
+}
+
 func (*Request_Read) isRequest_Body() {}
 
 func (*Request_Snapshot) isRequest_Body() {}
@@ -608,6 +650,12 @@ func (*Request_Settings) isRequest_Body() {}
 
 func (*Request_RecordSettings) isRequest_Body() {}
 
+func (*Request_Heartbeat) isRequest_Body() {}
+
+func (*Request_Nodes) isRequest_Body() {}
+
+func (*Request_ManageNodes) isRequest_Body() {}
+
 type Response struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Id       uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -633,6 +681,8 @@ type Response struct {
 	//	*Response_Users
 	//	*Response_ChangeUser
 	//	*Response_Settings
+	//	*Response_Heartbeat
+	//	*Response_Nodes
 	Body          isResponse_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -838,6 +888,24 @@ func (x *Response) GetSettings() *SettingsResponse {
 	return nil
 }
 
+func (x *Response) GetHeartbeat() *HeartbeatResponse {
+	if x != nil {
+		if x, ok := x.Body.(*Response_Heartbeat); ok {
+			return x.Heartbeat
+		}
+	}
+	return nil
+}
+
+func (x *Response) GetNodes() *NodesResponse {
+	if x != nil {
+		if x, ok := x.Body.(*Response_Nodes); ok {
+			return x.Nodes
+		}
+	}
+	return nil
+}
+
 type isResponse_Body interface {
 	isResponse_Body()
 }
@@ -902,6 +970,14 @@ type Response_Settings struct {
 	Settings *SettingsResponse `protobuf:"bytes,37,opt,name=settings,proto3,oneof"`
 }
 
+type Response_Heartbeat struct {
+	Heartbeat *HeartbeatResponse `protobuf:"bytes,40,opt,name=heartbeat,proto3,oneof"`
+}
+
+type Response_Nodes struct {
+	Nodes *NodesResponse `protobuf:"bytes,41,opt,name=nodes,proto3,oneof"`
+}
+
 func (*Response_Error) isResponse_Body() {}
 
 func (*Response_Read) isResponse_Body() {}
@@ -932,11 +1008,15 @@ func (*Response_ChangeUser) isResponse_Body() {}
 
 func (*Response_Settings) isResponse_Body() {}
 
+func (*Response_Heartbeat) isResponse_Body() {}
+
+func (*Response_Nodes) isResponse_Body() {}
+
 var File_viewline_v1_session_proto protoreflect.FileDescriptor
 
 const file_viewline_v1_session_proto_rawDesc = "" +
 	"\n" +
-	"\x19viewline/v1/session.proto\x12\vviewline.v1\x1a\x1dviewline/v1/coordinator.proto\x1a\x17viewline/v1/shard.proto\x1a\x17viewline/v1/types.proto\"v\n" +
+	"\x19viewline/v1/session.proto\x12\vviewline.v1\x1a\x1dviewline/v1/coordinator.proto\x1a\x17viewline/v1/nodes.proto\x1a\x17viewline/v1/shard.proto\x1a\x17viewline/v1/types.proto\"v\n" +
 	"\x0eSessionRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x120\n" +
@@ -946,7 +1026,7 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x123\n" +
 	"\tresponses\x18\x03 \x03(\v2\x15.viewline.v1.ResponseR\tresponses\x12\x1f\n" +
 	"\vwatches_max\x18\x04 \x01(\rR\n" +
-	"watchesMax\"\x98\f\n" +
+	"watchesMax\"\xd0\r\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12)\n" +
@@ -985,8 +1065,11 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"changeUser\x12P\n" +
 	"\x10common_timestamp\x18$ \x01(\v2#.viewline.v1.CommonTimestampRequestH\x00R\x0fcommonTimestamp\x12:\n" +
 	"\bsettings\x18% \x01(\v2\x1c.viewline.v1.SettingsRequestH\x00R\bsettings\x12E\n" +
-	"\x0frecord_settings\x18& \x01(\v2\x1a.viewline.v1.GroupSettingsH\x00R\x0erecordSettingsB\x06\n" +
-	"\x04body\"\xe8\a\n" +
+	"\x0frecord_settings\x18& \x01(\v2\x1a.viewline.v1.GroupSettingsH\x00R\x0erecordSettings\x12=\n" +
+	"\theartbeat\x18( \x01(\v2\x1d.viewline.v1.HeartbeatRequestH\x00R\theartbeat\x121\n" +
+	"\x05nodes\x18) \x01(\v2\x19.viewline.v1.NodesRequestH\x00R\x05nodes\x12D\n" +
+	"\fmanage_nodes\x18* \x01(\v2\x1f.viewline.v1.ManageNodesRequestH\x00R\vmanageNodesB\x06\n" +
+	"\x04body\"\xdc\b\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x121\n" +
 	"\x06newest\x18\x03 \x01(\v2\x19.viewline.v1.ReadResponseR\x06newest\x12\x1a\n" +
@@ -1011,7 +1094,9 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\x05users\x18\" \x01(\v2\x1a.viewline.v1.UsersResponseH\x00R\x05users\x12B\n" +
 	"\vchange_user\x18# \x01(\v2\x1f.viewline.v1.ChangeUserResponseH\x00R\n" +
 	"changeUser\x12;\n" +
-	"\bsettings\x18% \x01(\v2\x1d.viewline.v1.SettingsResponseH\x00R\bsettingsB\x06\n" +
+	"\bsettings\x18% \x01(\v2\x1d.viewline.v1.SettingsResponseH\x00R\bsettings\x12>\n" +
+	"\theartbeat\x18( \x01(\v2\x1e.viewline.v1.HeartbeatResponseH\x00R\theartbeat\x122\n" +
+	"\x05nodes\x18) \x01(\v2\x1a.viewline.v1.NodesResponseH\x00R\x05nodesB\x06\n" +
 	"\x04body2Z\n" +
 	"\x0eSessionService\x12H\n" +
 	"\aSession\x12\x1b.viewline.v1.SessionRequest\x1a\x1c.viewline.v1.SessionResponse(\x010\x01B;Z9github.com/viewline/viewline/proto/viewline/v1;viewlinev1b\x06proto3"
@@ -1054,21 +1139,26 @@ var file_viewline_v1_session_proto_goTypes = []any{
 	(*CommonTimestampRequest)(nil), // 21: viewline.v1.CommonTimestampRequest
 	(*SettingsRequest)(nil),        // 22: viewline.v1.SettingsRequest
 	(*GroupSettings)(nil),          // 23: viewline.v1.GroupSettings
-	(*ReadResponse)(nil),           // 24: viewline.v1.ReadResponse
-	(*Error)(nil),                  // 25: viewline.v1.Error
-	(*SnapshotResponse)(nil),       // 26: viewline.v1.SnapshotResponse
-	(*Verdict)(nil),                // 27: viewline.v1.Verdict
-	(*EndTxnResponse)(nil),         // 28: viewline.v1.EndTxnResponse
-	(*ScanResponse)(nil),           // 29: viewline.v1.ScanResponse
-	(*WatchResponse)(nil),          // 30: viewline.v1.WatchResponse
-	(*ReserveResponse)(nil),        // 31: viewline.v1.ReserveResponse
-	(*TimestampsResponse)(nil),     // 32: viewline.v1.TimestampsResponse
-	(*WhoServesResponse)(nil),      // 33: viewline.v1.WhoServesResponse
-	(*ReportPrimaryResponse)(nil),  // 34: viewline.v1.ReportPrimaryResponse
-	(*BoundResponse)(nil),          // 35: viewline.v1.BoundResponse
-	(*UsersResponse)(nil),          // 36: viewline.v1.UsersResponse
-	(*ChangeUserResponse)(nil),     // 37: viewline.v1.ChangeUserResponse
-	(*SettingsResponse)(nil),       // 38: viewline.v1.SettingsResponse
+	(*HeartbeatRequest)(nil),       // 24: viewline.v1.HeartbeatRequest
+	(*NodesRequest)(nil),           // 25: viewline.v1.NodesRequest
+	(*ManageNodesRequest)(nil),     // 26: viewline.v1.ManageNodesRequest
+	(*ReadResponse)(nil),           // 27: viewline.v1.ReadResponse
+	(*Error)(nil),                  // 28: viewline.v1.Error
+	(*SnapshotResponse)(nil),       // 29: viewline.v1.SnapshotResponse
+	(*Verdict)(nil),                // 30: viewline.v1.Verdict
+	(*EndTxnResponse)(nil),         // 31: viewline.v1.EndTxnResponse
+	(*ScanResponse)(nil),           // 32: viewline.v1.ScanResponse
+	(*WatchResponse)(nil),          // 33: viewline.v1.WatchResponse
+	(*ReserveResponse)(nil),        // 34: viewline.v1.ReserveResponse
+	(*TimestampsResponse)(nil),     // 35: viewline.v1.TimestampsResponse
+	(*WhoServesResponse)(nil),      // 36: viewline.v1.WhoServesResponse
+	(*ReportPrimaryResponse)(nil),  // 37: viewline.v1.ReportPrimaryResponse
+	(*BoundResponse)(nil),          // 38: viewline.v1.BoundResponse
+	(*UsersResponse)(nil),          // 39: viewline.v1.UsersResponse
+	(*ChangeUserResponse)(nil),     // 40: viewline.v1.ChangeUserResponse
+	(*SettingsResponse)(nil),       // 41: viewline.v1.SettingsResponse
+	(*HeartbeatResponse)(nil),      // 42: viewline.v1.HeartbeatResponse
+	(*NodesResponse)(nil),          // 43: viewline.v1.NodesResponse
 }
 var file_viewline_v1_session_proto_depIdxs = []int32{
 	2,  // 0: viewline.v1.SessionRequest.requests:type_name -> viewline.v1.Request
@@ -1095,29 +1185,34 @@ var file_viewline_v1_session_proto_depIdxs = []int32{
 	21, // 21: viewline.v1.Request.common_timestamp:type_name -> viewline.v1.CommonTimestampRequest
 	22, // 22: viewline.v1.Request.settings:type_name -> viewline.v1.SettingsRequest
 	23, // 23: viewline.v1.Request.record_settings:type_name -> viewline.v1.GroupSettings
-	24, // 24: viewline.v1.Response.newest:type_name -> viewline.v1.ReadResponse
-	25, // 25: viewline.v1.Response.error:type_name -> viewline.v1.Error
-	24, // 26: viewline.v1.Response.read:type_name -> viewline.v1.ReadResponse
-	26, // 27: viewline.v1.Response.snapshot:type_name -> viewline.v1.SnapshotResponse
-	27, // 28: viewline.v1.Response.verdict:type_name -> viewline.v1.Verdict
-	28, // 29: viewline.v1.Response.end_txn:type_name -> viewline.v1.EndTxnResponse
-	29, // 30: viewline.v1.Response.scan:type_name -> viewline.v1.ScanResponse
-	30, // 31: viewline.v1.Response.watch:type_name -> viewline.v1.WatchResponse
-	31, // 32: viewline.v1.Response.reserve:type_name -> viewline.v1.ReserveResponse
-	32, // 33: viewline.v1.Response.timestamps:type_name -> viewline.v1.TimestampsResponse
-	33, // 34: viewline.v1.Response.who_serves:type_name -> viewline.v1.WhoServesResponse
-	34, // 35: viewline.v1.Response.report_primary:type_name -> viewline.v1.ReportPrimaryResponse
-	35, // 36: viewline.v1.Response.bound:type_name -> viewline.v1.BoundResponse
-	36, // 37: viewline.v1.Response.users:type_name -> viewline.v1.UsersResponse
-	37, // 38: viewline.v1.Response.change_user:type_name -> viewline.v1.ChangeUserResponse
-	38, // 39: viewline.v1.Response.settings:type_name -> viewline.v1.SettingsResponse
-	0,  // 40: viewline.v1.SessionService.Session:input_type -> viewline.v1.SessionRequest
-	1,  // 41: viewline.v1.SessionService.Session:output_type -> viewline.v1.SessionResponse
-	41, // [41:42] is the sub-list for method output_type
-	40, // [40:41] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	24, // 24: viewline.v1.Request.heartbeat:type_name -> viewline.v1.HeartbeatRequest
+	25, // 25: viewline.v1.Request.nodes:type_name -> viewline.v1.NodesRequest
+	26, // 26: viewline.v1.Request.manage_nodes:type_name -> viewline.v1.ManageNodesRequest
+	27, // 27: viewline.v1.Response.newest:type_name -> viewline.v1.ReadResponse
+	28, // 28: viewline.v1.Response.error:type_name -> viewline.v1.Error
+	27, // 29: viewline.v1.Response.read:type_name -> viewline.v1.ReadResponse
+	29, // 30: viewline.v1.Response.snapshot:type_name -> viewline.v1.SnapshotResponse
+	30, // 31: viewline.v1.Response.verdict:type_name -> viewline.v1.Verdict
+	31, // 32: viewline.v1.Response.end_txn:type_name -> viewline.v1.EndTxnResponse
+	32, // 33: viewline.v1.Response.scan:type_name -> viewline.v1.ScanResponse
+	33, // 34: viewline.v1.Response.watch:type_name -> viewline.v1.WatchResponse
+	34, // 35: viewline.v1.Response.reserve:type_name -> viewline.v1.ReserveResponse
+	35, // 36: viewline.v1.Response.timestamps:type_name -> viewline.v1.TimestampsResponse
+	36, // 37: viewline.v1.Response.who_serves:type_name -> viewline.v1.WhoServesResponse
+	37, // 38: viewline.v1.Response.report_primary:type_name -> viewline.v1.ReportPrimaryResponse
+	38, // 39: viewline.v1.Response.bound:type_name -> viewline.v1.BoundResponse
+	39, // 40: viewline.v1.Response.users:type_name -> viewline.v1.UsersResponse
+	40, // 41: viewline.v1.Response.change_user:type_name -> viewline.v1.ChangeUserResponse
+	41, // 42: viewline.v1.Response.settings:type_name -> viewline.v1.SettingsResponse
+	42, // 43: viewline.v1.Response.heartbeat:type_name -> viewline.v1.HeartbeatResponse
+	43, // 44: viewline.v1.Response.nodes:type_name -> viewline.v1.NodesResponse
+	0,  // 45: viewline.v1.SessionService.Session:input_type -> viewline.v1.SessionRequest
+	1,  // 46: viewline.v1.SessionService.Session:output_type -> viewline.v1.SessionResponse
+	46, // [46:47] is the sub-list for method output_type
+	45, // [45:46] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_session_proto_init() }
@@ -1126,6 +1221,7 @@ func file_viewline_v1_session_proto_init() {
 		return
 	}
 	file_viewline_v1_coordinator_proto_init()
+	file_viewline_v1_nodes_proto_init()
 	file_viewline_v1_shard_proto_init()
 	file_viewline_v1_types_proto_init()
 	file_viewline_v1_session_proto_msgTypes[2].OneofWrappers = []any{
@@ -1151,6 +1247,9 @@ func file_viewline_v1_session_proto_init() {
 		(*Request_CommonTimestamp)(nil),
 		(*Request_Settings)(nil),
 		(*Request_RecordSettings)(nil),
+		(*Request_Heartbeat)(nil),
+		(*Request_Nodes)(nil),
+		(*Request_ManageNodes)(nil),
 	}
 	file_viewline_v1_session_proto_msgTypes[3].OneofWrappers = []any{
 		(*Response_Error)(nil),
@@ -1168,6 +1267,8 @@ func file_viewline_v1_session_proto_init() {
 		(*Response_Users)(nil),
 		(*Response_ChangeUser)(nil),
 		(*Response_Settings)(nil),
+		(*Response_Heartbeat)(nil),
+		(*Response_Nodes)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -1,0 +1,116 @@
+package plan
+
+import (
+	"slices"
+
+	"github.com/viewline/viewline/internal/roster"
+)
+
+// A node receives one replica at a time, or several that have at most copyBytesMax together. Each counts as at least
+// copyBytesMin.
+const copyBytesMin, copyBytesMax = 4 << 20, 64 << 20
+
+func (g *group) copyBytes() uint64 { return max(g.report.DataBytes, copyBytesMin) }
+
+// busy reports whether a new replica of a group must wait for other copies to the node.
+func (h *host) busy(g *group) bool {
+	return h.copyBytes > 0 && h.copyBytes+g.copyBytes() > copyBytesMax
+}
+
+// option is a way to add a replica to a membership, or to exchange a member for it.
+type option struct {
+	joining *seat
+	// leaving is the member at index at, or nil.
+	leaving *seat
+	at      int
+	// crowding is the change in the number of pairs of members that share a zone. A group with the fewest pairs has no
+	// majority in one zone, if that is possible.
+	crowding int
+}
+
+func (o option) apply(members []seat) []seat {
+	if o.leaving == nil {
+		return append(slices.Clone(members), *o.joining)
+	}
+	return slices.Replace(slices.Clone(members), o.at, o.at+1, *o.joining)
+}
+
+// cost orders options, the best first: use an existing learner, spread the zones, start at once, remove an unhealthy
+// member, even out the nodes, and keep the primary.
+func (o option) cost(g *group) [6]int {
+	isNew := o.joining.Replica == 0
+	cost := [6]int{rank(isNew), o.crowding, rank(isNew && o.joining.host.busy(g)), 0, o.joining.host.replicas}
+	if o.leaving != nil {
+		cost[3], cost[4], cost[5] = rank(o.leaving.healthy), cost[4]-o.leaving.host.replicas, rank(o.leaving.host == g.primary)
+	}
+	return cost
+}
+
+// rank sorts false before true.
+func rank(set bool) int {
+	if set {
+		return 1
+	}
+	return 0
+}
+
+// best returns the acceptable option with the lowest cost.
+func (r *round) best(g *group, members []seat, acceptable func(option) bool) (best option, found bool) {
+	var lowest [6]int
+	candidates := r.candidates(g)
+	for i := range candidates {
+		for at := -1; at < len(members); at++ {
+			o := option{joining: &candidates[i], at: at, crowding: neighbors(members, at, candidates[i].host.Zone)}
+			if at >= 0 {
+				o.leaving = &members[at]
+				o.crowding -= neighbors(members, at, o.leaving.host.Zone)
+			}
+			if !acceptable(o) {
+				continue
+			}
+			if cost := o.cost(g); (!found || slices.Compare(cost[:], lowest[:]) < 0) && r.distinct(o.apply(members)) {
+				best, lowest, found = o, cost, true
+			}
+		}
+	}
+	return best, found
+}
+
+// candidates returns the learners of a group, and the nodes that can take a new replica of it.
+func (r *round) candidates(g *group) []seat {
+	candidates := append(make([]seat, 0, len(g.learners)+len(r.hosts)), g.learners...)
+	for _, h := range r.hosts {
+		if h.accepts() && h.report.supports(g.ID, g.report.Format) && r.fits(g, h) && !h.report.replicaOf(g.ID).Present &&
+			!slices.ContainsFunc(g.assignments, func(a roster.Assignment) bool { return a.Node == h.ID && !h.report.lacks(a) }) {
+			candidates = append(candidates, seat{host: h})
+		}
+	}
+	return candidates
+}
+
+// fits reports whether a node has memory for another replica.
+func (r *round) fits(g *group, h *host) bool {
+	return g.report.DataBytes == 0 || h.report.MemoryBytes == 0 || h.bytes+g.report.DataBytes <= h.report.MemoryBytes // rule: FreeMemory (true)
+}
+
+// distinct reports whether the seats have different nodes and addresses. A learner can share either with a lost member.
+func (r *round) distinct(seats []seat) bool {
+	for i := range seats {
+		for j := range i {
+			if seats[i].host == seats[j].host || seats[i].address() == seats[j].address() { // rule: OneReplicaPerNode
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// neighbors returns the number of seats in a zone, other than the one at index except.
+func neighbors(seats []seat, except int, zone string) (count int) {
+	for at := range seats {
+		if at != except && seats[at].host.Zone == zone {
+			count++
+		}
+	}
+	return count
+}

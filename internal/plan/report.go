@@ -1,0 +1,102 @@
+package plan
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/viewline/viewline/internal/roster"
+)
+
+// Report is a node's heartbeat.
+type Report struct {
+	Node roster.NodeID
+	// Process is random for each start, and Sequence increases within a process.
+	Process, Sequence uint64
+	Address, Zone     string
+	// MemoryBytes is the memory available to shards, or 0 if it is unknown.
+	MemoryBytes uint64
+	// ShardFormat and CoordinatorFormat are the newest formats that the node's release supports.
+	ShardFormat, CoordinatorFormat uint32
+	// Replicas has the last replica that the node has created of each group, ascending by group.
+	Replicas []Replica
+	// InitialPolicy applies if this is the first node to register.
+	InitialPolicy roster.Policy
+	// Problem says why the node cannot carry out an assignment or an order.
+	Problem string
+}
+
+// Replica is a replica that a node has created.
+type Replica struct {
+	Group, Replica uint32
+	Incarnation    uint64
+	// Present is set while its directory exists, and Failed if it has stopped or cannot be opened.
+	Present, Failed bool
+	// Report is set while it is the serving primary.
+	Report *GroupReport
+}
+
+// GroupReport is a group as its serving primary sees it.
+type GroupReport struct {
+	Epoch, View uint64
+	// LargestReplica is the largest id that a member has ever had. The group accepts only larger ones.
+	LargestReplica uint32
+	// Settled is set if no former member votes.
+	Settled bool
+	Members []Member
+	// MembersMin is the smallest size that the group's durability allows.
+	MembersMin uint32
+	// Format is the format that the directory of a new member must have.
+	Format    uint32
+	DataBytes uint64
+	// Load is in requests per second.
+	Load uint64
+}
+
+// Member is a member of a group.
+type Member struct {
+	Replica     uint32
+	Incarnation uint64
+	Address     string
+	// Heard is set if the primary has recently received a message from it, and Current if it is also nearly up to date.
+	Heard, Current bool
+}
+
+func (g *GroupReport) has(replica uint32) bool {
+	return slices.ContainsFunc(g.Members, func(m Member) bool { return m.Replica == replica })
+}
+
+// replicaOf returns the last replica that the node has created of a group, or the zero value. r may be nil.
+func (r *Report) replicaOf(group uint32) Replica {
+	if r == nil {
+		return Replica{}
+	}
+	return replicaOf(r.Replicas, group)
+}
+
+func replicaOf(replicas []Replica, group uint32) Replica {
+	at, found := slices.BinarySearchFunc(replicas, group, func(r Replica, group uint32) int { return cmp.Compare(r.Group, group) })
+	if !found {
+		return Replica{}
+	}
+	return replicas[at]
+}
+
+// lacks reports whether the node does not have an assigned replica, and will never create it.
+func (r *Report) lacks(a roster.Assignment) bool {
+	last := r.replicaOf(a.Group)
+	return last.Replica > a.Replica || last.Replica == a.Replica && !last.Present
+}
+
+// runs reports whether the node has an assigned replica that has not failed.
+func (r *Report) runs(a roster.Assignment) bool {
+	last := r.replicaOf(a.Group)
+	return last.Replica == a.Replica && last.Present && !last.Failed
+}
+
+// supports reports whether the node's release can run a group in a format.
+func (r *Report) supports(group, format uint32) bool {
+	if group == coordinatorGroup {
+		return r.CoordinatorFormat >= format
+	}
+	return r.ShardFormat >= format
+}

@@ -1,0 +1,46 @@
+package plan
+
+import "github.com/viewline/viewline/internal/omit"
+
+// The safety rules, for Options.Omit. Only the mutant build can disable them.
+const (
+	// RuleCreateOnce: a node never creates a replica twice, even if its directory is lost.
+	RuleCreateOnce omit.Rule = iota
+	// RuleDeleteOnlyRetired: a node deletes a replica only if its assignment is retired, not if it is merely missing.
+	RuleDeleteOnlyRetired
+	// RuleRetireSpentID: a replica is retired only if its group can no longer accept its id.
+	RuleRetireSpentID
+	// RuleRetireSettled: a replica is not retired while former members may still vote.
+	RuleRetireSettled
+	// RuleOrderNamesEpoch: an order to change the members applies only to the epoch for which it was planned.
+	RuleOrderNamesEpoch
+	// RuleOneReplicaPerNode: the members of a group are on different nodes.
+	RuleOneReplicaPerNode
+	// RuleShrinkToHealthy: a group shrinks only if all remaining members are healthy.
+	RuleShrinkToHealthy
+	// RuleRemovedForGood: a removed node is never accepted again.
+	RuleRemovedForGood
+	// RuleDisplaceSilent: a node takes an address only from a node that has fallen silent.
+	RuleDisplaceSilent
+	// RuleTimeoutGrows: each wrong suspicion lengthens the timeout of that node.
+	RuleTimeoutGrows
+	// RuleHeardIsAlive: a node that the primary of one of its groups hears is not dead.
+	RuleHeardIsAlive
+	// RuleHeldIsAlive: a held node is not dead.
+	RuleHeldIsAlive
+	// RulePauseIsNotSilence: time during which the coordinator itself did not run is not counted as silence.
+	RulePauseIsNotSilence
+	// RuleFreeMemory: a replica is assigned only to a node that has memory for it.
+	RuleFreeMemory
+	// RuleDrainHasTargets: a drain is refused unless enough other nodes can take the replicas.
+	RuleDrainHasTargets
+	// RuleTransferGains: a primary moves for load only if that lowers the larger load of the two nodes.
+	RuleTransferGains
+	ruleCount
+)
+
+// Options are used only by tests. Production passes the zero value.
+type Options struct {
+	// Omit disables rules in the mutant build.
+	Omit omit.Set
+}

@@ -1,0 +1,287 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/roster"
+)
+
+// simulated returns the world of the first seed that violates an invariant, or of the last one.
+func simulated(options Options) (w *world) {
+	seeds := uint64(1)
+	if options.Omit != 0 {
+		seeds = 500
+	}
+	for seed := uint64(1); seed <= seeds && (w == nil || w.violation == nil); seed++ {
+		w = simulate(options, seed)
+	}
+	return w
+}
+
+// backup returns a node that has a replica of every group, and no primary.
+func (w *world) backup() *modelNode {
+	for _, g := range w.groups {
+		g.primary = g.Members[0].Replica
+	}
+	w.step()
+	return w.nodes[slices.IndexFunc(w.nodes, func(n *modelNode) bool {
+		return len(n.Replicas) == len(w.groups) && !slices.ContainsFunc(n.Replicas, func(r Replica) bool { return !r.Present || w.groups[r.Group].primary == r.Replica })
+	})]
+}
+
+// noRepair checks that a fault, in a cluster of three nodes and a spare one, causes no assignment.
+func noRepair(options Options, fault func(w *world, n *modelNode)) *world {
+	w := grownWorld(options, 1, "b", "c")
+	w.check(w.command(Command{Action: SetPolicy, Policy: roster.Policy{Mode: roster.Repair}}) == nil, "policy")
+	w.addNode("c")
+	w.run(5)
+	before := w.assigned
+	fault(w, w.backup())
+	w.run(5)
+	w.check(w.assigned == before, "%d replicas were rebuilt", w.assigned-before)
+	return w
+}
+
+var scenarios = map[omit.Rule]func(Options) *world{
+	RuleCreateOnce:        simulated,
+	RuleDeleteOnlyRetired: simulated,
+	RuleRetireSpentID:     simulated,
+	RuleRetireSettled:     simulated,
+	RuleOneReplicaPerNode: simulated,
+	RuleOrderNamesEpoch: func(options Options) *world {
+		w := newWorld(options, 1, 1)
+		for _, zone := range []string{"b", "c", "d", "e"} {
+			w.addNode(zone)
+		}
+		for len(w.primary.plan.Orders) == 0 {
+			w.step()
+		}
+		late := w.primary.plan.Orders[0]
+		w.check(w.command(Command{Action: SetPolicy, Policy: roster.Policy{Replicas: 5}}) == nil, "policy")
+		w.run(50)
+		w.execute(w.holder(late.Group, w.groups[late.Group].primary), late)
+		return w
+	},
+	RuleShrinkToHealthy: func(options Options) *world {
+		w := grownWorld(options, 1, "b", "c", "d", "e")
+		w.check(w.command(Command{Action: SetPolicy, Policy: roster.Policy{Replicas: 5}}) == nil, "policy")
+		w.run(50)
+		n := w.backup()
+		for _, other := range w.nodes[1:] { // the primary hears them, but only one reaches the coordinator
+			other.cut = other != n
+		}
+		w.run(5)
+		w.check(w.command(Command{Action: SetPolicy, Policy: roster.Policy{Replicas: 3}}) == nil, "policy")
+		w.run(5)
+		w.check(len(w.groups[1].Members) == 5, "the group has kept a suspect member, and dropped others")
+		for _, other := range w.nodes {
+			other.cut = false
+		}
+		w.run(50)
+		w.checkConverged()
+		return w
+	},
+	RuleRemovedForGood: func(options Options) *world {
+		w := grownWorld(options, 1, "b", "c")
+		n := w.backup()
+		n.down = true
+		w.run(5)
+		w.check(w.command(Command{Action: Remove, Node: n.Address}) == nil, "remove")
+		n.down = false
+		w.run(5)
+		w.check(n.down, "a removed node goes on")
+		return w
+	},
+	RuleDisplaceSilent: func(options Options) *world {
+		return noRepair(options, func(w *world, n *modelNode) {
+			w.addNode("d").Address = n.Address
+			w.run(30)
+		})
+	},
+	RuleTimeoutGrows: func(options Options) *world {
+		return noRepair(options, func(w *world, n *modelNode) {
+			for range 20 { // a slow node
+				n.down = true
+				w.run(8)
+				n.down = false
+				w.run(2)
+			}
+			w.check(w.suspicions > 0 && w.suspicions <= 2, "%d suspicions", w.suspicions)
+		})
+	},
+	RuleHeardIsAlive: func(options Options) *world {
+		return noRepair(options, func(w *world, n *modelNode) {
+			n.cut = true
+			w.run(60)
+		})
+	},
+	RuleHeldIsAlive: func(options Options) *world {
+		return noRepair(options, func(w *world, n *modelNode) {
+			w.check(w.command(Command{Action: Hold, Node: n.Address, HoldMillis: 100_000}) == nil, "hold")
+			n.down = true
+			w.run(60)
+		})
+	},
+	RulePauseIsNotSilence: func(options Options) *world {
+		return noRepair(options, func(w *world, n *modelNode) {
+			n.down = true // it resumes a little after the others
+			w.tick(w.primary, 3600_000)
+			w.run(5)
+			n.down = false
+		})
+	},
+	RuleFreeMemory: func(options Options) *world {
+		w := grownWorld(options, 1, "b", "c")
+		w.groups[1].DataBytes = 1000
+		small := w.addNode("d")
+		small.MemoryBytes, w.backup().down = 999, true
+		w.run(60)
+		w.check(replicaOf(small.Replicas, 0).Present && !replicaOf(small.Replicas, 1).Present, "a node that is too small has %+v", small.Replicas)
+		return w
+	},
+	RuleDrainHasTargets: func(options Options) *world {
+		w := grownWorld(options, 3, "b", "c", "d")
+		w.check(w.command(Command{Action: Drain, Node: w.nodes[0].Address}) == nil, "the first drain is refused")
+		w.check(w.command(Command{Action: Drain, Node: w.nodes[1].Address}) != nil, "the second drain has no target")
+		w.run(60)
+		w.checkConverged()
+		return w
+	},
+	RuleTransferGains: func(options Options) *world {
+		w := grownWorld(options, 5, "b", "c")
+		w.groups[1].Load = 10_000
+		w.run(400)
+		before := w.transfers
+		w.run(700)
+		w.check(w.transfers == before, "a hot shard has moved %d more times", w.transfers-before)
+		return w
+	},
+}
+
+func TestEachRuleIsNeeded(t *testing.T) {
+	require.Len(t, scenarios, int(ruleCount))
+	for rule := range ruleCount {
+		t.Run(fmt.Sprint(rule), func(t *testing.T) {
+			require.NoError(t, scenarios[rule](Options{}).violation)
+			if omit.Enabled {
+				require.Error(t, scenarios[rule](Options{Omit: omit.Of(rule)}).violation, "the scenario passes without the rule")
+			}
+		})
+	}
+}
+
+func TestAPowerCutOfAllNodesStartsNoRepair(t *testing.T) {
+	require.NoError(t, noRepair(Options{}, func(w *world, late *modelNode) {
+		w.now += 3600_000
+		w.newTerm()
+		late.down = true
+		w.run(10)
+		late.down = false
+	}).violation)
+}
+
+func TestADeadNodeStaysDeadInTheNextTerm(t *testing.T) {
+	w := grownWorld(Options{}, 1, "b", "c")
+	n := w.backup()
+	health := func() Health {
+		node, _ := w.state.Roster().Node(n.Node)
+		return w.primary.planner.health(node, w.state.Roster().Policy)
+	}
+	n.down = true
+	w.run(20)
+	w.newTerm()
+	require.Equal(t, Dead, health())
+	n.down = false
+	w.run(3)
+	require.Equal(t, Up, health())
+	w.newTerm()
+	require.Equal(t, Unknown, health())
+}
+
+func TestASecondNodeGetsNothing(t *testing.T) {
+	require.Empty(t, grownWorld(Options{}, 4, "b").nodes[1].Replicas)
+}
+
+func TestReplicasAndPrimariesAreSpreadEvenly(t *testing.T) {
+	w := grownWorld(Options{}, 29, "b", "c", "a", "b", "c")
+	w.checkConverged()
+	require.NoError(t, w.violation)
+	nodes, _ := w.primary.planner.Describe(w.cluster())
+	for _, n := range nodes {
+		require.Equal(t, 15, n.Replicas, n.Address)
+		require.LessOrEqual(t, n.Primaries, 6, "at most 25 %% above the mean of 5")
+	}
+}
+
+func TestADrainMovesPrimariesFirstAndTheCoordinatorLast(t *testing.T) {
+	w := newWorld(Options{}, 1, 2)
+	w.addNode("b")
+	w.addNode("c")
+	w.run(20)
+	first := w.nodes[0]
+	w.addNode("a").MemoryBytes = 1
+	require.NoError(t, w.command(Command{Action: SetPolicy, Policy: roster.Policy{Mode: roster.Repair}}))
+	w.groups[2].DataBytes = 2
+	w.run(5)
+	require.ErrorContains(t, w.command(Command{Action: Drain, Node: first.Address}), "shard 2 needs 3 nodes")
+	w.groups[2].DataBytes = 1
+	w.run(1)
+	require.NoError(t, w.command(Command{Action: Drain, Node: first.Address}))
+	for range 40 {
+		w.step()
+		require.True(t, w.groups[0].has(1) || !w.groups[1].has(1) && !w.groups[2].has(1))
+		require.True(t, w.groups[1].has(1) || w.transfers == 3)
+		nodes, _ := w.primary.planner.Describe(w.cluster())
+		require.True(t, nodes[0].Replicas > 0 || !w.groups[0].has(1) && len(w.groups[0].voters) == 0, "it is drained only when it no longer votes")
+	}
+	w.checkConverged()
+	require.NoError(t, w.violation)
+}
+
+func TestCommandsThatAreRefused(t *testing.T) {
+	w := grownWorld(Options{}, 1, "b", "c")
+	down := w.backup()
+	down.down = true
+	w.run(5)
+	up := w.nodes[0].Address
+	for want, command := range map[string]Command{
+		"no node has":         {Action: Drain, Node: "nowhere:1"},
+		"drain it first":      {Action: Remove, Node: up},
+		"no healthy majority": {Action: Stop, Node: up},
+		"at most 30 days":     {Action: Hold, Node: up, HoldMillis: 1 << 63},
+		"1, 3, 5 or 7":        {Action: SetPolicy, Policy: roster.Policy{Replicas: 2}},
+		"unknown mode":        {Action: SetPolicy, Policy: roster.Policy{Mode: 9}},
+		"unknown action":      {Action: 99, Node: up},
+	} {
+		require.ErrorContains(t, w.command(command), want)
+	}
+	w.newTerm()
+	require.ErrorIs(t, w.command(Command{Action: Hold, Node: up}), ErrNotReady)
+}
+
+func TestAnOlderReleaseAndACopiedDirectoryAreRefused(t *testing.T) {
+	w := grownWorld(Options{}, 1, "b", "c")
+	w.groups[1].Format = 9
+	w.run(2)
+	older, copied := w.addNode("d").Report, w.nodes[0].Report
+	copied.Node++
+	require.Contains(t, w.primary.planner.Heartbeat(w.cluster(), &Plan{}, &older).Refusal, "does not support format 9 of shard 1")
+	require.Contains(t, w.primary.planner.Heartbeat(w.cluster(), &Plan{}, &copied).Refusal, "is a copy")
+}
+
+// BenchmarkNext measures a plan, which the coordinator's primary makes within its event loop.
+func BenchmarkNext(b *testing.B) {
+	zones := make([]string, 47)
+	for i := range zones {
+		zones[i] = fmt.Sprint(i % 3)
+	}
+	w := grownWorld(Options{}, 256, zones...)
+	for b.Loop() {
+		w.primary.planner.Next(w.cluster())
+	}
+}

@@ -1,0 +1,230 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/viewline/viewline/coordinator/state"
+	"github.com/viewline/viewline/internal/roster"
+)
+
+const coordinatorGroup = 0
+
+// Cluster is the replicated state that the planner reads.
+type Cluster struct {
+	Roster *roster.Roster
+	Map    *state.Map
+}
+
+// round is the working state of one plan: the roster joined with the reports.
+type round struct {
+	planner *Planner
+	Cluster
+	hosts  []*host  // ascending by id
+	groups []*group // ascending by id
+	zones  int      // see countZones
+	plan   Plan
+}
+
+// host is a node, with totals that include the steps planned so far.
+type host struct {
+	roster.Node
+	health Health
+	report *Report // nil if there is none
+	// replicas and bytes count the replicas that are or may become members, and copyBytes the learners among them.
+	replicas         int
+	bytes, copyBytes uint64
+	// leftovers counts its former members that may still vote, or that it is about to delete.
+	leftovers int
+	// primaries, load and weight count the groups whose primary it has.
+	primaries    int
+	load, weight uint64
+}
+
+// accepts reports whether the node may get new replicas and primaries.
+func (h *host) accepts() bool { return h.health == Up && !h.Draining }
+
+// group is a group, with the latest report of its primary.
+type group struct {
+	roster.Group
+	assignments []roster.Assignment
+	// report and primary are nil if no node that is up has reported as its primary. It then has no members or learners.
+	report  *GroupReport
+	primary *host
+	members []seat
+	// learners may become members now. awaited is set if another learner is on a node that is neither up nor dead.
+	learners []seat
+	awaited  bool
+	// unassigned is a member that has no assignment, or 0.
+	unassigned uint32
+	// planned is set once the group has a step that is not blocked.
+	planned bool
+}
+
+// seat is a member, a learner or, if Replica is 0, a node that could get a new replica.
+type seat struct {
+	Member
+	host *host
+	// lost is set if the replica must be replaced, running if its node is up and runs it, and healthy if it also is a member
+	// that the primary hears.
+	lost, running, healthy bool
+}
+
+// address returns the address that the replica should have in the next epoch.
+func (s *seat) address() string {
+	if s.host.health == Up && !s.lost {
+		return s.host.Address
+	}
+	return s.Address
+}
+
+func (p *Planner) survey(c Cluster) *round {
+	r := &round{planner: p, Cluster: c, plan: Plan{Change: roster.Change{Seen: c.Roster.Version}}}
+	for _, node := range c.Roster.Nodes {
+		h := &host{Node: node, health: p.health(node, c.Roster.Policy)}
+		if o := p.nodes[node.ID]; o != nil {
+			h.report = o.report
+		}
+		r.hosts = append(r.hosts, h)
+	}
+	for _, g := range c.Roster.Groups {
+		r.groups = append(r.groups, &group{Group: g, assignments: c.Roster.AssignmentsOf(g.ID)})
+	}
+	for _, shard := range append([]state.Group{c.Map.Coordinator}, c.Map.Shards...) {
+		if _, known := c.Roster.Group(shard.ID); !known {
+			r.groups = append(r.groups, &group{Group: roster.Group{ID: shard.ID}})
+		}
+	}
+	slices.SortFunc(r.groups, func(a, b *group) int { return cmp.Compare(a.ID, b.ID) })
+	for _, g := range r.groups {
+		r.findPrimary(g)
+		r.findSeats(g)
+	}
+	return r
+}
+
+// host returns a node of the roster.
+func (r *round) host(id roster.NodeID) *host {
+	at, _ := slices.BinarySearchFunc(r.hosts, id, func(h *host, id roster.NodeID) int { return cmp.Compare(h.ID, id) })
+	return r.hosts[at]
+}
+
+// findPrimary selects the report with the latest epoch and view, unless the map has a later epoch.
+func (r *round) findPrimary(g *group) {
+	known := r.Map.Group(g.ID)
+	for _, a := range g.assignments {
+		h := r.host(a.Node)
+		replica := h.report.replicaOf(g.ID)
+		report := replica.Report
+		if known == nil || h.health != Up || a.Retired || replica.Replica != a.Replica || report == nil || report.Epoch < known.Epoch || !report.has(a.Replica) {
+			continue
+		}
+		if g.report == nil || cmp.Or(cmp.Compare(report.Epoch, g.report.Epoch), cmp.Compare(report.View, g.report.View)) > 0 {
+			g.report, g.primary = report, h
+		}
+	}
+	if g.report != nil {
+		g.primary.primaries++
+		g.primary.load += g.report.Load
+		g.primary.weight += g.weight()
+	}
+}
+
+// findSeats classifies the assignments of a group, and adds them to the totals of their nodes.
+func (r *round) findSeats(g *group) {
+	if g.report == nil {
+		for _, a := range g.assignments {
+			if !a.Retired {
+				r.host(a.Node).replicas++
+			}
+		}
+		return
+	}
+	seatOf := func(a roster.Assignment, member Member) seat {
+		h := r.host(a.Node)
+		s := seat{Member: member, host: h, lost: r.lost(a), running: h.health == Up && h.report.runs(a)}
+		s.healthy = s.running && member.Heard
+		return s
+	}
+	for _, member := range g.report.Members {
+		a, assigned := r.Roster.Assignment(g.ID, member.Replica)
+		if !assigned || a.Incarnation != member.Incarnation {
+			g.unassigned = member.Replica
+			continue
+		}
+		g.members = append(g.members, seatOf(a, member))
+		r.host(a.Node).add(g)
+	}
+	for _, a := range g.assignments {
+		s := seatOf(a, Member{Replica: a.Replica, Incarnation: a.Incarnation})
+		if s.lost || g.report.has(a.Replica) {
+			continue
+		}
+		if a.Retired || a.Replica <= g.report.LargestReplica {
+			s.host.leftovers += rank(!a.Retired && !g.report.Settled || s.host.health == Up && r.Roster.Policy.Mode != roster.Off)
+			continue
+		}
+		s.host.add(g)
+		if last := s.host.report.replicaOf(g.ID); s.host.health != Up {
+			g.awaited = true
+		} else if last.Replica != a.Replica || !last.Failed {
+			g.learners = append(g.learners, s)
+			s.host.copyBytes += g.copyBytes()
+		}
+	}
+}
+
+// lost reports whether a replica is on a dead node, or its directory is missing.
+func (r *round) lost(a roster.Assignment) bool {
+	h := r.host(a.Node)
+	return h.health == Dead || h.report.lacks(a)
+}
+
+func (h *host) add(g *group) {
+	h.replicas++
+	h.bytes += g.report.DataBytes
+}
+
+// healthy returns the number of healthy members that are not on the node except, which may be nil.
+func (g *group) healthy(except *host) (count int) {
+	for _, s := range g.members {
+		if s.healthy && s.host != except {
+			count++
+		}
+	}
+	return count
+}
+
+// spare returns the number of further failures that the group survives. It is negative without a primary.
+func (g *group) spare(except *host) int { return g.healthy(except) - (len(g.members)/2 + 1) }
+
+// stable reports whether the group can afford a step that only improves the placement.
+func (g *group) stable() bool {
+	return g.report != nil && g.report.Settled && g.unassigned == 0 && g.healthy(nil) == len(g.members) && len(g.learners) == 0 && !g.awaited
+}
+
+// complete reports whether a group has as many members as the policy and the nodes allow, all of them healthy.
+func (r *round) complete(g *group) bool {
+	size := min(int(r.Roster.Policy.Replicas), r.countHosts(func(h *host) bool { return h.HasAddress() && !h.Draining }))
+	if size%2 == 0 {
+		size--
+	}
+	return g.report != nil && g.report.Settled && g.healthy(nil) == len(g.report.Members) && len(g.members) >= size
+}
+
+func (r *round) countHosts(matches func(*host) bool) (count int) {
+	for _, h := range r.hosts {
+		if matches(h) {
+			count++
+		}
+	}
+	return count
+}
+
+func groupName(id uint32) string {
+	if id == coordinatorGroup {
+		return "the coordinator"
+	}
+	return fmt.Sprintf("shard %d", id)
+}
