@@ -47,7 +47,8 @@ type Store struct {
 // if the store was created with `viewline start --for-restore` and the restore has not finished.
 func Open(ctx context.Context, directory string, options OpenOptions) (*Store, error) {
 	standalone, err := server.OpenStandalone(ctx, server.StandaloneOptions{
-		Directory: directory, Listen: cmp.Or(options.Listen, "127.0.0.1:0"), Node: NodeOptions{Logger: options.Logger, Network: options.Network},
+		Directory: directory, Listen: cmp.Or(options.Listen, "127.0.0.1:0"), Embedded: true,
+		Node: NodeOptions{Logger: options.Logger, Network: options.Network},
 	})
 	if err != nil {
 		return nil, err

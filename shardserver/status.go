@@ -80,6 +80,9 @@ func (s *Server) Describe(status *pb.ReplicaStatus, stateHash bool) {
 	s.loop.Step(func() {
 		_, owned := s.state.Owned()
 		status.Serving = s.servingTerm() != nil && owned
+		if s.servingTerm() != nil && !owned {
+			status.Counters["in_term"] = 1
+		}
 		status.Applied, status.Format = uint64(s.state.Applied()), s.state.Format()
 		s.describeState(status.Counters)
 		s.describeRetention(status.Counters)

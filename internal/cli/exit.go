@@ -36,6 +36,7 @@ import (
 	"github.com/viewline/viewline/internal/testkit/listing"
 	"github.com/viewline/viewline/internal/testkit/mixed"
 	"github.com/viewline/viewline/internal/testkit/registers"
+	"github.com/viewline/viewline/manage"
 	"github.com/viewline/viewline/tree"
 	"github.com/viewline/viewline/txn"
 )
@@ -299,6 +300,10 @@ func inputErrors() []errorClass {
 			ExitUsage,
 			"choose another name with --name NAME",
 		},
+		{[]error{manage.ErrRefused}, ExitRefused, ""},
+		{[]error{manage.ErrNotManaged}, ExitRefused, "to see its replicas, run viewline status"},
+		{[]error{manage.ErrUnavailable}, ExitUnavailable, "check --coordinators, and that a majority of the coordinator's replicas is running"},
+		{[]error{manage.ErrOutcomeUnknown}, ExitUnknown, "repeating the command is safe"},
 		{
 			[]error{cluster.ErrOptions, rpc.ErrOptions, chaos.ErrOptions, demo.ErrOptions, bench.ErrOptions, sweep.ErrDirectory, report.ErrNothing, backends.ErrOptions, backends.ErrResults},
 			ExitUsage, "",
@@ -350,7 +355,7 @@ func Classify(err error, command string) (code int, hint string) {
 	case errors.As(err, &hinted):
 		code, _ = Classify(hinted.error, command)
 		return code, hinted.hint
-	case errors.As(err, &initialized), errors.Is(err, server.ErrJoined):
+	case errors.As(err, &initialized), errors.Is(err, server.ErrJoined), errors.Is(err, server.ErrCannotJoin):
 		return ExitRefused, ""
 	case errors.Is(err, bench.ErrNotSerializable), errors.Is(err, bench.ErrVoid) && !errors.Is(err, clerk.ErrUnavailable):
 		return ExitVerification, ""

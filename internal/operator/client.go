@@ -18,7 +18,12 @@ import (
 var ErrDenied = errors.New("operator: denied")
 
 // callAdmin makes one call to the admin service at an address, over a new connection.
-func callAdmin[T any](address string, dial []grpc.DialOption, ask func(pb.AdminServiceClient) (T, error)) (response T, err error) {
+func callAdmin[T any](address string, dial []grpc.DialOption, ask func(pb.AdminServiceClient) (T, error)) (T, error) {
+	return call(address, dial, pb.NewAdminServiceClient, ask)
+}
+
+// call is callAdmin for any service.
+func call[C, T any](address string, dial []grpc.DialOption, newClient func(grpc.ClientConnInterface) C, ask func(C) (T, error)) (response T, err error) {
 	// The proxy in the environment is for web traffic and cannot reach the nodes.
 	options := append([]grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy()}, dial...)
 	connection, err := grpc.NewClient("passthrough:///"+address, options...)
@@ -26,7 +31,7 @@ func callAdmin[T any](address string, dial []grpc.DialOption, ask func(pb.AdminS
 		return response, fmt.Errorf("operator: %w", err)
 	}
 	defer func() { err = errors.Join(err, connection.Close()) }()
-	response, err = ask(pb.NewAdminServiceClient(connection))
+	response, err = ask(newClient(connection))
 	if code := status.Code(err); code == codes.PermissionDenied || code == codes.Unauthenticated {
 		return response, fmt.Errorf("%w: %s: %s", ErrDenied, address, status.Convert(err).Message())
 	}

@@ -98,12 +98,15 @@ func (n *RunningNode) authorizeProfile(state *tls.ConnectionState) error {
 
 // metricsReplicas returns the replicas whose metrics the admin port exports.
 func (n *RunningNode) metricsReplicas() []metrics.Replica {
-	replicas := make([]metrics.Replica, len(n.replicas))
-	for i, r := range n.replicas {
+	var replicas []metrics.Replica
+	for _, r := range n.local() {
 		replica := r.hosted.Load()
-		replicas[i] = metrics.Replica{
-			Group: replica.Group, Replica: replica.Replica, Replicator: replica.Replicator, Describe: replica.Handler.Describe, Data: r.config.Data,
+		if replica == nil { // it is being added
+			continue
 		}
+		replicas = append(replicas, metrics.Replica{
+			Group: replica.Group, Replica: replica.Replica, Replicator: replica.Replicator, Describe: replica.Handler.Describe, Data: r.config.Data,
+		})
 	}
 	return replicas
 }

@@ -15,6 +15,8 @@ import (
 type mapService struct {
 	pb.UnimplementedMapServiceServer
 	current atomic.Pointer[mapServer] // nil until the replica is open
+	// redirect, if set, answers while there is no replica.
+	redirect func(*pb.WatchMapRequest, grpc.ServerStreamingServer[pb.WatchMapResponse]) error
 }
 
 // mapServer is the service of an open replica.
@@ -42,6 +44,9 @@ func (m *mapService) close() {
 // WatchMap forwards the stream to the coordinator's replica.
 func (m *mapService) WatchMap(request *pb.WatchMapRequest, stream grpc.ServerStreamingServer[pb.WatchMapResponse]) error {
 	present := m.current.Load()
+	if present == nil && m.redirect != nil {
+		return m.redirect(request, stream)
+	}
 	if present == nil {
 		return status.Error(codes.Unavailable, "this coordinator replica is starting")
 	}

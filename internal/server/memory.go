@@ -35,7 +35,7 @@ func (r *localReplica) configuredMemory() int64 {
 		return int64(r.config.Memory)
 	}
 	shards := int64(0)
-	for _, other := range r.node.replicas {
+	for _, other := range r.node.local() {
 		if other.config.Group != config.CoordinatorGroup && !config.IsWitness(other.config) {
 			shards++
 		}

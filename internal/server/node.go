@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -17,6 +18,7 @@ import (
 	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/server/rpc"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication/transport"
@@ -83,15 +85,20 @@ type RunningNode struct {
 	// certificates is nil without TLS. dial holds the options for connections to other nodes.
 	certificates *certs.Source
 	dial         []grpc.DialOption
-	// recorders run keepSettingsRecorded for each replica. stopRecorders stops them, and is nil until they are started.
-	recorders     sync.WaitGroup
-	stopRecorders context.CancelFunc
-	done          chan struct{} // closed when Serve has returned
-	serveOnce     sync.Once
-	serving       bool  // Serve was called
-	serveErr      error // the result of Serve; read it only after done is closed
-	closeOnce     sync.Once
-	closeErr      error
+	// replicasMu guards replicas once the node serves; see local.
+	replicasMu sync.Mutex
+	// agent is nil unless the coordinator assigns the node's replicas. processID is random.
+	agent      atomic.Pointer[agent]
+	agentTasks tasks
+	processID  uint64
+	ended      chan error // see end
+
+	done      chan struct{} // closed when Serve has returned
+	serveOnce sync.Once
+	serving   bool  // Serve was called
+	serveErr  error // the result of Serve; read it only after done is closed
+	closeOnce sync.Once
+	closeErr  error
 }
 
 // StartNode opens a replica's data directory and starts serving. Errors are provision.ErrBackend, config.ErrConfig, network
@@ -111,7 +118,7 @@ func startReplicas(configs []*config.NodeConfig, options NodeOptions, standalone
 	if options.Logger == nil {
 		options.Logger = slog.New(slog.DiscardHandler)
 	}
-	n := &RunningNode{options: options, standalone: standalone, done: make(chan struct{})}
+	n := &RunningNode{options: options, standalone: standalone, done: make(chan struct{}), ended: make(chan error, 1), processID: provision.RandomID()}
 	n.journal.Logger = options.Logger
 	names := make([]string, len(configs))
 	for i, cfg := range configs {
@@ -122,10 +129,14 @@ func startReplicas(configs []*config.NodeConfig, options NodeOptions, standalone
 		n.replicas = append(n.replicas, newLocalReplica(n, cfg))
 	}
 	var err error
-	if n.process, err = config.MergeProcessSettings(names, configs); err != nil {
+	merge := config.MergeProcessSettings
+	if standalone != nil && standalone.record != nil {
+		merge = standalone.processSettings
+	}
+	if n.process, err = merge(names, configs); err != nil {
 		return nil, err
 	}
-	if len(configs) == 1 {
+	if len(configs) == 1 && standalone == nil {
 		n.options.Logger = n.replicas[0].options.Logger
 	}
 	if err := n.start(); err != nil {
@@ -138,7 +149,7 @@ func (n *RunningNode) start() error {
 	if err := n.openCertificates(); err != nil {
 		return err
 	}
-	n.dial = append(n.dial, DialThrough(n.options.Network, n.process.Address)...)
+	n.dial = append(n.dial, n.dialOptions()...)
 	if err := n.checkAdmin(); err != nil {
 		return err
 	}
@@ -160,31 +171,33 @@ func (n *RunningNode) start() error {
 			return err
 		}
 		// Serve as soon as the first replica is open. If it had to wait for the rest, it would time out on its primary.
-		n.serveOnce.Do(func() {
-			n.serving = true
-			go func() {
-				defer close(n.done)
-				n.serveErr = n.rpc.Serve()
-			}()
-		})
+		n.serveOnce.Do(n.serve)
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	recording, stop := context.WithCancel(context.Background())
-	n.stopRecorders = stop
+	n.serveOnce.Do(n.serve)
 	for _, r := range n.replicas {
-		n.recorders.Go(func() { r.keepSettingsRecorded(recording) })
+		r.tasks.start(r.keepSettingsRecorded)
 	}
 	return n.openAdmin()
 }
 
+func (n *RunningNode) serve() {
+	n.serving = true
+	go func() {
+		defer close(n.done)
+		n.serveErr = n.rpc.Serve()
+	}()
+}
+
 // forAll calls do for all replicas at the same time, and returns their errors in the order of the replicas.
 func (n *RunningNode) forAll(do func(*localReplica) error) error {
-	errs := make([]error, len(n.replicas))
+	replicas := n.local()
+	errs := make([]error, len(replicas))
 	var wg sync.WaitGroup
-	for i, r := range n.replicas {
+	for i, r := range replicas {
 		wg.Go(func() { errs[i] = do(r) })
 	}
 	wg.Wait()
@@ -192,8 +205,7 @@ func (n *RunningNode) forAll(do func(*localReplica) error) error {
 }
 
 func (n *RunningNode) openRPC() (err error) {
-	cfg := n.replicas[0].config
-	id, err := cfg.ClusterID()
+	id, err := n.clusterID()
 	if err != nil {
 		return err
 	}
@@ -202,8 +214,8 @@ func (n *RunningNode) openRPC() (err error) {
 		Guard:    n.guard,
 		Listener: n.options.Listener, Advertise: n.process.Address, Cluster: id, Logger: n.options.Logger, Insecure: n.options.Insecure,
 		Version: n.options.Version, SessionsMax: n.process.SessionsMax,
-		Transport:  transport.Options{Pass: n.options.Pass, Dial: DialThrough(n.options.Network, n.process.Address)},
-		EndRestore: n.endRestoreFunc(), Restored: n.restored(),
+		Transport:  transport.Options{Pass: n.options.Pass, Dial: n.dialOptions()},
+		EndRestore: n.endRestoreFunc(), Restored: n.restored(), Forming: n.standalone != nil && n.standalone.Forming,
 		Certificates: n.certificates, PreferTLS: config.AllowsPlaintext(n.process.TLS),
 	}
 	if n.process.Audit != "" {
@@ -224,8 +236,11 @@ func (n *RunningNode) openRPC() (err error) {
 	if n.rpc, err = rpc.Open(options); err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
-	if slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return r.config.Group == config.CoordinatorGroup }) {
-		n.maps = &mapService{}
+	pb.RegisterNodeServiceServer(n.rpc.Registrar(), nodeService{node: n})
+	if n.standalone != nil || slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return r.config.Group == config.CoordinatorGroup }) {
+		if n.maps = (&mapService{}); n.standalone != nil {
+			n.maps.redirect = n.redirectWatcher
+		}
 		pb.RegisterMapServiceServer(n.rpc.Registrar(), n.maps)
 	}
 	return nil
@@ -248,10 +263,7 @@ func (n *RunningNode) Drain(ctx context.Context) error {
 // error includes the cause. Closing twice is harmless.
 func (n *RunningNode) Close() error {
 	n.closeOnce.Do(func() {
-		if n.stopRecorders != nil {
-			n.stopRecorders()
-			n.recorders.Wait()
-		}
+		n.stopTasks()
 		if n.admin != nil {
 			n.closeErr = n.admin.Close()
 		}

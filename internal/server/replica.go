@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -38,6 +39,9 @@ type localReplica struct {
 	hosted    atomic.Pointer[rpc.Replica] // nil until it is open
 	// closers stop the replica's components, in this order.
 	closers []func() error
+	// tasks run until the replica is removed, or the node stops.
+	tasks      tasks
+	supervised sync.Once
 }
 
 // replicaServer is a coordinator or a shard server.
@@ -106,7 +110,7 @@ const journalShardsMin = 3
 // depends on a journal, so its format must already exclude them.
 func (r *localReplica) journal() *backend.Journal {
 	shards := 0
-	for _, other := range r.node.replicas {
+	for _, other := range r.node.local() {
 		if other.config.Group != config.CoordinatorGroup {
 			shards++
 		}
@@ -261,7 +265,7 @@ func (r *localReplica) groupSettings() rpc.GroupSettings {
 		if err := config.CheckMembers(r.config, members); err != nil || r.node.standalone == nil {
 			return err
 		}
-		return r.node.standalone.checkMembers(r.config.Replica, members)
+		return r.node.checkMembers(r.config.Replica, members)
 	}
 	return rpc.GroupSettings{Placement: r.config.Placement, Leases: config.UsesLeases(r.config), Settings: r.settings(), CheckMembers: check}
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -43,10 +44,18 @@ func (n *RunningNode) openRouter() error {
 			caches = append(caches, loadCoordinatorCache(r.config.Data, r.config.Coordinators, r.options.Logger))
 		}
 	}
+	var own *coordinatorCache // of a node whose replicas come and go
+	if s := n.standalone; s != nil {
+		own = loadCoordinatorCache(s.options.Directory, nil, n.options.Logger)
+		own.configured = append(slices.Clone(s.options.Join), s.Address)
+		if s.record != nil {
+			caches = append(caches, own)
+		}
+	}
 	if len(caches) == 0 && !n.needsUsers() {
 		return nil
 	}
-	cluster, err := n.replicas[0].config.ClusterID()
+	cluster, err := n.clusterID()
 	if err != nil {
 		return err
 	}
@@ -59,12 +68,16 @@ func (n *RunningNode) openRouter() error {
 		epoch, addresses = latestCoordinators(caches)
 	}
 	dial := append([]grpc.DialOption{grpc.WithUserAgent(rpc.NodeUserAgent)}, n.dial...)
-	if n.standalone != nil {
+	if n.standalone != nil && n.standalone.record == nil {
 		dial = append(dial, n.dialSelf())
 	}
 	n.router = openLazyRouter(route.Options{
 		Coordinators: addresses, CoordinatorsEpoch: epoch, Cluster: cluster, Logger: n.options.Logger, Dial: dial,
 		KeepCoordinators: func(epoch uint64, addresses []string) {
+			if own != nil && n.standalone.isManaged() {
+				own.save(epoch, addresses)
+				return
+			}
 			for _, memory := range caches {
 				memory.save(epoch, addresses)
 			}

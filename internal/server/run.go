@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"sync"
 	"syscall"
 	"time"
 
@@ -45,26 +44,19 @@ func RunReplicas(ctx context.Context, configs []*config.NodeConfig, options Node
 
 // run keeps the replicas open until ctx ends, and then drains and closes the node.
 func (n *RunningNode) run(ctx context.Context, drain time.Duration) (err error) {
-	watch, stop := context.WithCancel(ctx)
-	defer stop()
-	failed := make(chan error, len(n.replicas))
-	var wg sync.WaitGroup
-	for _, r := range n.replicas {
+	for _, r := range n.local() {
 		r.options.Logger.Info("serving", "address", n.Addr())
-		wg.Go(func() {
-			if err := r.restartAfterFullDisk(watch); err != nil {
-				failed <- err
-			}
-		})
+		if r.hosted.Load() != nil { // otherwise addReplica does this
+			r.supervise()
+		}
 	}
 	select {
 	case <-n.Done():
 		err = errStopped
-	case err = <-failed:
+	case err = <-n.ended:
 	case <-ctx.Done():
 	}
-	stop()
-	wg.Wait()
+	n.stopTasks()
 	if err != nil {
 		return errors.Join(err, n.Close())
 	}
@@ -128,7 +120,7 @@ func (r *localReplica) reopen(ctx context.Context, delay *time.Duration) error {
 			logger.Info("the replica has restarted")
 			return nil
 		}
-		if !isDiskFull(err) && len(r.node.replicas) == 1 {
+		if !isDiskFull(err) && len(r.node.local()) == 1 {
 			return err
 		}
 		logger.Error("cannot restart the replica; retrying", "error", errors.Join(err, r.close()))

@@ -9,16 +9,19 @@ import (
 	"log/slog"
 	"net"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/roster"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/server/rpc"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -37,16 +40,29 @@ type StandaloneOptions struct {
 	// ForRestore creates a store that serves only `viewline restore` until that has finished. If the store exists and is not
 	// waiting for a restore, the error is operator.ErrNotForRestore.
 	ForRestore bool
+	// Join has addresses of the cluster's nodes, and may include this one's. With it, an empty directory never becomes a new cluster,
+	// unless Expect is the number of the addresses and all of these nodes are empty.
+	Join   []string
+	Expect int
+	// Zone names the node's failure domain. The default is its host.
+	Zone string
+	// Layout applies if the node creates a cluster.
+	Layout provision.StoreLayout
+	// Embedded refuses nodes that want to join a single-node store.
+	Embedded bool
+	// Waiting, if set, is called when the node waits for other nodes, and when the reason changes. It must not block.
+	Waiting func(reason string)
 	// Node must have no Listener.
 	Node NodeOptions
 }
 
-// Standalone is a single-node cluster, with the coordinator and one shard, that OpenStandalone creates on demand. It has the
-// same directories as provision.Initialise creates, so its groups can gain members later.
+// Standalone is the node of `viewline start`. It begins as a single-node cluster that OpenStandalone creates on demand, with the
+// same directories as provision.Initialise creates, or it joins a cluster (join.go). Once it has joined, or another node has joined
+// it, it is managed: it has a provision.Record and an agent, and the coordinator assigns its replicas.
 //
 // OpenStandalone creates a new cluster if the directory is lost. For a member of a larger group that would be unsafe: it would
 // serve an empty store at the member's address. So a standalone node that other machines can reach accepts no other members,
-// and refuses a directory that has some.
+// and refuses a directory that has some, unless it has Join addresses.
 type Standalone struct {
 	// Cluster is the cluster's id, and Address is where clients reach it.
 	Cluster, Address string
@@ -54,6 +70,16 @@ type Standalone struct {
 	Created bool
 	// Restoring is set if the store was waiting for a restore when it was opened.
 	Restoring bool
+	// Node is the id of a node that was managed when it was opened. Forming is set if its cluster was still waiting for nodes.
+	Node    string
+	Forming bool
+
+	options *StandaloneOptions
+	moves   atomic.Pointer[[]*pb.AddressChange] // see setMoves
+	// mu guards record, which is nil until the node is managed, and opened, once the node serves.
+	mu     sync.Mutex
+	record *provision.Record
+	opened bool
 
 	lock     io.Closer
 	listener net.Listener
@@ -68,9 +94,9 @@ func OpenStandalone(ctx context.Context, options StandaloneOptions) (*Standalone
 	if err := options.validate(); err != nil {
 		return nil, err
 	}
-	s := &Standalone{}
+	s := &Standalone{options: &options}
 	lock := func() (err error) {
-		s.lock, err = provision.LockStandalone(ctx, options.Directory)
+		s.lock, err = provision.LockStandalone(ctx, options.Directory, len(options.Join) > 0)
 		return err
 	}
 	// Lock an existing directory first, so that a second process reports the directory as in use, not the address. Create a new
@@ -115,7 +141,10 @@ func (o *StandaloneOptions) validate() error {
 		return fmt.Errorf("%w: %s is a wildcard address: listen on a specific one, or give the address that clients use with --advertise",
 			rpc.ErrOptions, o.Listen)
 	}
-	return nil
+	if o.Node.Logger == nil {
+		o.Node.Logger = slog.New(slog.DiscardHandler)
+	}
+	return o.validateJoin()
 }
 
 func isWildcard(address string) bool {
@@ -134,7 +163,32 @@ func (s *Standalone) open(ctx context.Context, o *StandaloneOptions) (err error)
 	host, _, _ := net.SplitHostPort(o.Listen)
 	boundHost, _, _ := net.SplitHostPort(bound)
 	s.Address, s.loopback = cmp.Or(o.Advertise, net.JoinHostPort(host, portOf(bound))), net.ParseIP(boundHost).IsLoopback()
-	if s.Created, err = provision.CreateStandalone(o.Directory, s.Address, o.ForRestore); err != nil {
+	record, err := provision.ReadRecord(o.Directory)
+	switch {
+	case err != nil:
+		return err
+	case record != nil && o.ForRestore:
+		return fmt.Errorf("%w: %s already contains a store", operator.ErrNotForRestore, o.Directory)
+	case record != nil || len(o.Join) > 0:
+		return s.openManaged(ctx, record)
+	}
+	if err = s.openAlone(ctx, o); err == nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.opened = true
+	}
+	return err
+}
+
+func (s *Standalone) isManaged() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.record != nil
+}
+
+// openAlone is open for a node that is not managed.
+func (s *Standalone) openAlone(ctx context.Context, o *StandaloneOptions) (err error) {
+	if s.Created, err = provision.CreateStandalone(o.Directory, s.Address, o.ForRestore, o.Layout); err != nil {
 		return err
 	}
 	files := provision.StandaloneFiles(o.Directory)
@@ -149,7 +203,7 @@ func (s *Standalone) open(ctx context.Context, o *StandaloneOptions) (err error)
 		configs[i].Listen, configs[i].Admin = "", cmp.Or(o.Admin, configs[i].Admin)
 	}
 	s.Cluster, o.Node.Listener = configs[0].Cluster, s.listener
-	if o.Node.Logger != nil && slices.ContainsFunc(stored, func(address string) bool { return address != s.Address }) {
+	if slices.ContainsFunc(stored, func(address string) bool { return address != s.Address }) {
 		moved := new(atomic.Bool)
 		defer moved.Store(true)
 		o.Node.Logger = slog.New(moveLogHandler{o.Node.Logger.Handler(), moved})
@@ -196,13 +250,17 @@ func (s *Standalone) checkJoined(stored []string) error {
 	return nil
 }
 
-// checkMembers rejects a membership with other members, unless the node listens on loopback.
-func (s *Standalone) checkMembers(self uint32, members []replication.Member) error {
-	if s.loopback || !slices.ContainsFunc(members, func(m replication.Member) bool { return uint32(m.ID) != self }) {
+// checkMembers rejects a membership with other members, unless the node listens on loopback or is managed. It rejects any
+// change that the planner could undo.
+func (n *RunningNode) checkMembers(self uint32, members []replication.Member) error {
+	if a := n.agent.Load(); a != nil && a.mode.Load() > uint32(roster.Off) {
+		return errors.New("the planner places the replicas of this cluster: use viewline nodes, or first run viewline plan off")
+	}
+	if n.standalone.loopback || n.standalone.isManaged() || !slices.ContainsFunc(members, func(m replication.Member) bool { return uint32(m.ID) != self }) {
 		return nil
 	}
 	return errors.New("a node run by viewline start accepts no other members, because it would create a new cluster at this address if its directory were lost: " +
-		"stop it, and from now on run it with: viewline node --insecure DIRECTORY")
+		"restart it with --join, or from now on run it with: viewline node --insecure DIRECTORY")
 }
 
 // awaitServing moves each group to the node's address, and waits until all groups are serving and the shard map has that
@@ -264,27 +322,28 @@ func (l moveLogHandler) WithAttrs(attributes []slog.Attr) slog.Handler {
 // map has the old address, where another program may be listening by now.
 func (n *RunningNode) dialSelf() grpc.DialOption {
 	return grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
-		if n.isOnlyMember() {
+		if n.agent.Load() == nil && n.isOnlyMember() {
 			address = n.Addr()
 		}
-		if n.options.Network != nil {
-			return n.options.Network.Dial(ctx, n.process.Address, address)
-		}
-		return new(net.Dialer).DialContext(ctx, "tcp", address)
+		return n.dialMoved(ctx, address)
 	})
 }
 
 // isOnlyMember reports whether no open replica of the node knows another member.
 func (n *RunningNode) isOnlyMember() bool {
-	return !slices.ContainsFunc(n.replicas, func(r *localReplica) bool {
-		return slices.ContainsFunc(r.addresses.membership().Members, func(m replication.Member) bool { return uint32(m.ID) != r.config.Replica })
+	return !slices.ContainsFunc(n.local(), func(r *localReplica) bool {
+		members := r.addresses.membership().Members // a learner may know none yet
+		return len(members) == 0 && r.config.Joining || slices.ContainsFunc(members, func(m replication.Member) bool { return uint32(m.ID) != r.config.Replica })
 	})
 }
 
-// Configs returns the configurations of the store's replicas.
+// Configs returns the configurations of the node's replicas, for SetGoMemoryLimit. If it has no shard yet, it adds a default one.
 func (s *Standalone) Configs() (configs []*config.NodeConfig) {
-	for _, r := range s.node.replicas {
+	for _, r := range s.node.local() {
 		configs = append(configs, r.config)
+	}
+	if !slices.ContainsFunc(configs, func(c *config.NodeConfig) bool { return c.Group != config.CoordinatorGroup }) {
+		configs = append(configs, &config.NodeConfig{Group: 1, Memory: config.MemoryAuto})
 	}
 	return configs
 }

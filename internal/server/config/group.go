@@ -19,6 +19,8 @@ type groupConfig struct {
 	members                  []Member
 	// joinsAsWitness is set if the replica being configured joins as a witness.
 	joinsAsWitness bool
+	// growing is set if the members are only the first ones, to which the planner adds others.
+	growing bool
 }
 
 // validate returns an error for the first invalid field, or nil.
@@ -41,11 +43,19 @@ func (g *groupConfig) validate() error {
 
 // validateDurability rejects a durability with which the crash of one replica would stop the group permanently.
 func (g *groupConfig) validateDurability() error {
-	if g.durability != "sync" && len(g.members) < 3 {
+	if g.durability != "sync" && len(g.members) < 3 && !g.growing {
 		return fmt.Errorf("%w: %s has %d replicas; durability %s needs 3, so that a crashed replica can recover from the others",
 			ErrConfig, g.name, len(g.members), g.durability)
 	}
 	return nil
+}
+
+// MembersMin returns the smallest size of a group with a durability, where "" is the default.
+func MembersMin(durability string) uint32 {
+	if cmp.Or(durability, "sync") == "sync" {
+		return 1
+	}
+	return 3
 }
 
 // ReplicationMembers converts members to the type of package replication.
@@ -98,7 +108,9 @@ func CheckMembers(c *NodeConfig, members []replication.Member) error {
 		group[i] = Member{Replica: uint32(member.ID), Address: member.Address, Witness: member.Witness}
 	}
 	slices.SortStableFunc(group, func(a, b Member) int { return cmp.Compare(a.Replica, b.Replica) })
-	return c.group(group).validate()
+	proposed := c.group(group)
+	proposed.growing = false
+	return proposed.validate()
 }
 
 // WitnessOf returns the replica id of the witness among members, or 0.

@@ -62,6 +62,8 @@ type Layout struct {
 	Pins []Pin `toml:"pin,omitempty"`
 	// ForRestore makes the cluster serve only `viewline restore` until a restore has finished. It is not a key of the file.
 	ForRestore bool `toml:"-"`
+	// Managed sets NodeConfig.Managed. It is not a key of the file.
+	Managed bool `toml:"-"`
 }
 
 // Member is one replica of a group.
@@ -162,6 +164,7 @@ func (l *Layout) Validate() error {
 func (l *Layout) group(id uint32, backend string, members []Member) *groupConfig {
 	return &groupConfig{
 		name: GroupName(id), backend: cmp.Or(backend, l.Backend), durability: l.Durability, log: l.Log, leases: l.Leases, members: members,
+		growing: l.Managed,
 	}
 }
 
@@ -173,7 +176,7 @@ func NodeConfigs(l *Layout, id string) []*NodeConfig {
 			cfg := &NodeConfig{
 				Cluster: id, Group: group, Replica: member.Replica, Listen: member.Address, Data: DataDirectory, Placement: l.Placement,
 				Backend: cmp.Or(backend, l.Backend), Durability: l.Durability, Leases: l.Leases, Log: l.Log, Members: members, Coordinators: l.Coordinator,
-				SessionsMax: l.SessionsMax, Timeouts: l.Timeouts,
+				SessionsMax: l.SessionsMax, Timeouts: l.Timeouts, Managed: l.Managed,
 			}
 			if l.TLS {
 				cfg.TLS = &TLS{Directory: filepath.Join("..", NodesDirectory, CertificateDirectory(member.Address)), Administrators: []string{FirstUser}}

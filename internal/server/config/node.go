@@ -28,6 +28,8 @@ type NodeConfig struct {
 	// Joining is set if the replica was added to an existing group, and stays set afterwards. Members are then the replicas
 	// that it contacts first, and Own is its address.
 	Joining bool `toml:"joining,omitempty"`
+	// Managed is set if `viewline start --join` has created the replica. Members may then be fewer than the durability requires.
+	Managed bool `toml:"managed,omitempty"`
 	// Own is the address at which the group's members reach this replica. If empty, it is the replica's address in
 	// Members.
 	Own string `toml:"address,omitempty"`
@@ -161,7 +163,7 @@ func (c *NodeConfig) Validate() error {
 func (c *NodeConfig) group(members []Member) *groupConfig {
 	return &groupConfig{
 		name: GroupName(c.Group), backend: c.Backend, durability: c.Durability, log: c.Log, leases: c.Leases, members: members,
-		joinsAsWitness: c.Witness,
+		joinsAsWitness: c.Witness, growing: c.Managed,
 	}
 }
 

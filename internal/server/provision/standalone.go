@@ -15,7 +15,6 @@ import (
 
 	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 )
@@ -44,13 +43,51 @@ func (e *InitDirectoryError) Error() string {
 
 // StandaloneFiles returns the node files of a standalone store, the coordinator's first.
 func StandaloneFiles(directory string) []string {
-	return []string{
-		filepath.Join(directory, config.NodeName(config.CoordinatorGroup, 1), config.NodeFile), filepath.Join(directory, config.NodeName(1, 1), config.NodeFile),
+	files := []string{filepath.Join(directory, config.NodeName(config.CoordinatorGroup, 1), config.NodeFile)}
+	shards := []config.ShardLayout{{ID: 1}}
+	if coordinator, err := config.ReadNodeConfig(files[0]); err == nil { // otherwise the caller reports the error
+		shards = coordinator.Shards
 	}
+	for _, shard := range shards {
+		files = append(files, filepath.Join(directory, config.NodeName(shard.ID, 1), config.NodeFile))
+	}
+	return files
 }
 
-// LockStandalone creates a directory if necessary, locks it, and checks that it is empty or has a standalone store.
-func LockStandalone(ctx context.Context, directory string) (io.Closer, error) {
+// StoreLayout describes a new store. Each field is as in config.Layout, and zero selects its default.
+type StoreLayout struct {
+	Shards                         int
+	Backend, Durability, Placement string
+}
+
+// Validate returns a config.ErrConfig for the first invalid field, or nil.
+func (l StoreLayout) Validate() error {
+	switch {
+	case l.Shards < 0 || l.Shards > config.ShardsMax:
+		return fmt.Errorf("%w: %d shards, need 1 to %d", config.ErrConfig, l.Shards, config.ShardsMax)
+	case l.Placement == config.PlacementRange && l.Shards > 1:
+		return fmt.Errorf("%w: placement %s with several shards needs splits, which only viewline init supports", config.ErrConfig, l.Placement)
+	}
+	return l.at("", "localhost:1").Validate()
+}
+
+// at returns the layout of the store in a directory.
+func (l StoreLayout) at(directory, address string) *config.Layout {
+	members := []config.Member{{Replica: 1, Address: address}}
+	layout := &config.Layout{
+		Directory: directory, Memory: config.MemoryAuto, Coordinator: members, Backend: l.Backend, Durability: l.Durability, Placement: l.Placement,
+		Managed: config.MembersMin(l.Durability) > 1,
+	}
+	for id := range max(l.Shards, 1) {
+		layout.Shards = append(layout.Shards, config.ShardLayout{ID: uint32(id + 1), Replicas: members})
+	}
+	config.SetDefaults(layout)
+	return layout
+}
+
+// LockStandalone creates a directory if necessary, locks it, and checks that it is empty, or has a standalone store or a Record.
+// If adopt is set, it may also have replicas that init has created.
+func LockStandalone(ctx context.Context, directory string, adopt bool) (io.Closer, error) {
 	if err := fsutil.MkdirAll(directory); err != nil {
 		return nil, fmt.Errorf("cluster: %w", err)
 	}
@@ -64,19 +101,25 @@ func LockStandalone(ctx context.Context, directory string) (io.Closer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cluster: %w", err)
 	}
-	if err := checkStandalone(directory); err != nil {
+	if err := checkStandalone(directory, adopt); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
 	return lock, nil
 }
 
-func checkStandalone(directory string) error {
+func checkStandalone(directory string, adopt bool) error {
+	if _, err := os.Stat(filepath.Join(directory, recordFile)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
 	if _, err := os.Stat(filepath.Join(directory, standaloneFile)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	processes, err := config.ProcessesIn(directory)
 	if err != nil {
 		return err
+	}
+	if adopt && len(processes) == 1 {
+		return nil
 	}
 	if len(processes) > 0 || datadir.Exists(directory, idFile) {
 		return &InitDirectoryError{Directory: directory, Processes: processes}
@@ -86,7 +129,7 @@ func checkStandalone(directory string) error {
 		return fmt.Errorf("cluster: %w", err)
 	}
 	for _, entry := range entries {
-		if name := entry.Name(); name != "lost+found" && name != standaloneFile+".new" && !strings.HasPrefix(name, ".") {
+		if name := entry.Name(); name != "lost+found" && name != standaloneFile+".new" && name != recordFile+".new" && !strings.HasPrefix(name, ".") {
 			return fmt.Errorf("%w: %s contains %s; a new store needs an empty or new directory", datadir.ErrNotEmpty, directory, name)
 		}
 	}
@@ -95,25 +138,11 @@ func checkStandalone(directory string) error {
 
 // CreateStandalone creates a store in a locked directory, or completes an interrupted creation. It never changes a store that
 // has been started before: a missing part of such a store is lost data, and must not be recreated empty.
-func CreateStandalone(directory, address string, forRestore bool) (created bool, err error) {
+func CreateStandalone(directory, address string, forRestore bool, store StoreLayout) (created bool, err error) {
 	files := StandaloneFiles(directory)
-	impl, err := backend.Lookup(config.BackendVR)
-	if err != nil {
-		return false, err
-	}
-	exists := datadir.Exists(directory, doneFile)
-	for _, file := range files {
-		started, err := impl.HasStorage(filepath.Join(filepath.Dir(file), config.DataDirectory))
-		if err != nil {
-			return false, fmt.Errorf("cluster: %w", err)
-		}
-		exists = exists || started
-	}
-	if exists {
-		for _, file := range files {
-			if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
-				return false, fmt.Errorf("%w: %s does not exist; put it back, or restore a backup into another directory", ErrDataMissing, file)
-			}
+	if standaloneExists(directory, files) {
+		if err := checkFilesExist(files); err != nil {
+			return false, err
 		}
 		if forRestore && !slices.ContainsFunc(files, func(file string) bool {
 			return datadir.IsRestoring(filepath.Join(filepath.Dir(file), config.DataDirectory))
@@ -128,12 +157,25 @@ func CreateStandalone(directory, address string, forRestore bool) (created bool,
 	if err := datadir.WriteFile(filepath.Join(directory, standaloneFile), []byte("viewline start and cluster.Open run this directory\n")); err != nil {
 		return false, err
 	}
-	members := []config.Member{{Replica: 1, Address: address}}
-	layout := &config.Layout{Directory: directory, Memory: config.MemoryAuto, Coordinator: members, Shards: []config.ShardLayout{{ID: 1, Replicas: members}}}
+	layout := store.at(directory, address)
 	layout.ForRestore = forRestore
-	config.SetDefaults(layout)
 	_, err = Initialise(layout)
 	return err == nil, err
+}
+
+// standaloneExists reports whether the creation of a store has finished.
+func standaloneExists(directory string, files []string) bool {
+	return datadir.Exists(directory, doneFile) ||
+		slices.ContainsFunc(files, func(file string) bool { return HasStarted(filepath.Join(filepath.Dir(file), config.DataDirectory)) })
+}
+
+func checkFilesExist(files []string) error {
+	for _, file := range files {
+		if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("%w: %s does not exist; put it back, or restore a backup into another directory", ErrDataMissing, file)
+		}
+	}
+	return nil
 }
 
 // ReplaceAddress replaces an address in a node.toml, preserving the rest of the text.

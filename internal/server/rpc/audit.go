@@ -126,6 +126,13 @@ func (s *session) wrapRespond(request *pb.Request, respond func(*pb.Response)) f
 			s.auditUser(body.ChangeUser, response.GetError())
 			respond(response)
 		}
+	case *pb.Request_ManageNodes:
+		return func(response *pb.Response) {
+			if command := body.ManageNodes; !command.GetDryRun() && response.GetError().GetCode() != pb.Code_CODE_NOT_PRIMARY {
+				s.node.audit(s.stream.Context(), s.caller, "nodes", response.GetError(), truncateValues([]any{"command", command.String()})...)
+			}
+			respond(response)
+		}
 	default:
 		return respond
 	}

@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -19,6 +20,9 @@ const healthInterval = time.Second
 type health struct {
 	*grpchealth.Server
 	node *Node
+
+	mu     sync.Mutex
+	groups map[uint32]*Replica // those of the last refresh
 }
 
 // HealthService returns the name of a group's health service.
@@ -61,7 +65,16 @@ func (h *health) run() {
 func (h *health) refresh() {
 	accepting := !h.node.draining.Load()
 	overall := accepting
-	for group, replica := range *h.node.replicas.Load() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	before := h.groups
+	h.groups = *h.node.replicas.Load()
+	for group := range before {
+		if h.groups[group] == nil {
+			h.SetServingStatus(HealthService(group), servingStatus(false))
+		}
+	}
+	for group, replica := range h.groups {
 		status := replica.Replicator.Status()
 		h.SetServingStatus(HealthService(group), servingStatus(accepting && status.Leading && status.Failure == nil))
 		overall = overall && status.Failure == nil

@@ -109,6 +109,8 @@ type Options struct {
 	EndRestore func() error
 	// Restored is set if the node was created for a restore that has finished.
 	Restored bool
+	// Forming makes the node refuse reads and commits until EndFormation.
+	Forming bool
 }
 
 // Validate returns an ErrOptions or *InsecureListenError for the first invalid option, or nil.

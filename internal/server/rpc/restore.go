@@ -30,11 +30,11 @@ func isRestore(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, restoreKey)) > 0
 }
 
-// checkRestore rejects reads and commits unless the session and the node agree on whether a restore is in progress. The
-// requests that nodes send to each other always pass.
+// checkRestore rejects reads and commits unless the session and the node agree on whether a restore is in progress, and
+// while the cluster is forming. The requests that nodes send to each other always pass.
 func (s *session) checkRestore(request *pb.Request) *pb.Error {
-	restoring := s.node.restoring.Load()
-	if restoring == s.isRestore {
+	restoring, forming := s.node.restoring.Load(), s.node.forming.Load()
+	if restoring == s.isRestore && !forming {
 		return nil
 	}
 	switch request.GetBody().(type) {
@@ -46,6 +46,8 @@ func (s *session) checkRestore(request *pb.Request) *pb.Error {
 	message := "this cluster is not being restored"
 	if restoring {
 		message = "this cluster is being restored, and serves no requests until viewline restore has finished"
+	} else if forming {
+		message = "this cluster is new, and serves no requests until all expected nodes have joined; see viewline nodes"
 	}
 	return &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: message}
 }

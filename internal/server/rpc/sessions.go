@@ -27,6 +27,8 @@ type Sessions struct {
 	draining atomic.Bool                         // new requests are refused
 	// restoring is set while the node serves only the sessions of a restore.
 	restoring atomic.Bool
+	// forming is set while a new cluster waits for its nodes.
+	forming atomic.Bool
 
 	// stopping is canceled at shutdown. Its cause is the status that clients get.
 	stopping context.Context
@@ -55,6 +57,7 @@ func newSessions(options Options) *Sessions {
 	s.stopping, s.stop = context.WithCancelCause(context.Background())
 	s.replicas.Store(&map[uint32]*Replica{})
 	s.restoring.Store(options.EndRestore != nil)
+	s.forming.Store(options.Forming)
 	return s
 }
 
@@ -87,6 +90,18 @@ func (n *Sessions) setReplica(r Replica, again bool) error {
 	n.options.Logger.Info("hosting a replica", "group", r.Group, "replica", r.Replica, "incarnation", r.Incarnation)
 	return nil
 }
+
+// RemoveReplica makes the node reject a group's further requests. The caller then closes the replica.
+func (n *Sessions) RemoveReplica(group uint32) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	replicas := maps.Clone(*n.replicas.Load())
+	delete(replicas, group)
+	n.replicas.Store(&replicas)
+}
+
+// EndFormation makes a node that was opened with Options.Forming serve all requests.
+func (n *Sessions) EndFormation() { n.forming.Store(false) }
 
 // replica returns the hosted replica of a group, or nil.
 func (n *Sessions) replica(group uint32) *Replica { return (*n.replicas.Load())[group] }

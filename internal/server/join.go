@@ -1,0 +1,288 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/roster"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/server/rpc"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+)
+
+// ErrCannotJoin means that a node cannot be part of the cluster at its --join addresses. The message says why.
+var ErrCannotJoin = errors.New("cluster: cannot join")
+
+const (
+	// joinRetryInterval is the time between two rounds of probes.
+	joinRetryInterval = 250 * time.Millisecond
+	// joinAddressesMax limits StandaloneOptions.Join.
+	joinAddressesMax = 256
+)
+
+// validateJoin checks the options for joining, and sorts the addresses.
+func (o *StandaloneOptions) validateJoin() error {
+	addresses := make([]string, len(o.Join))
+	for i, address := range o.Join {
+		if addresses[i] = strings.TrimSpace(address); config.CheckAddress(addresses[i]) != nil || isWildcard(addresses[i]) {
+			return fmt.Errorf("%w: --join has %.300q, need the HOST:PORT of a node", rpc.ErrOptions, address)
+		}
+	}
+	o.Join = slices.Compact(slices.Sorted(slices.Values(addresses)))
+	switch minimum := int(config.MembersMin(o.Layout.Durability)); {
+	case len(o.Join) > joinAddressesMax:
+		return fmt.Errorf("%w: --join has %d addresses; the limit is %d", rpc.ErrOptions, len(o.Join), joinAddressesMax)
+	case o.Expect != 0 && (o.Expect < 2 || o.Expect != len(o.Join)):
+		return fmt.Errorf("%w: --expect is %d, but it must be the number of different --join addresses (%d), and at least 2", rpc.ErrOptions, o.Expect, len(o.Join))
+	case len(o.Zone) > roster.ZoneBytesMax || !utf8.ValidString(o.Zone) || strings.ContainsFunc(o.Zone, unicode.IsControl):
+		return fmt.Errorf("%w: --zone must be text of at most %d bytes", rpc.ErrOptions, roster.ZoneBytesMax)
+	case o.ForRestore && len(o.Join) > 0:
+		return fmt.Errorf("%w: --for-restore excludes --join: restore into one node, and let the others join afterwards", rpc.ErrOptions)
+	case o.Layout.Validate() != nil:
+		return o.Layout.Validate()
+	case minimum > 1 && o.Expect < minimum && (o.Expect > 0 || len(o.Join) == 0):
+		return fmt.Errorf("%w: durability %s needs %d replicas from the start: pass --join and --expect", rpc.ErrOptions, o.Layout.Durability, minimum)
+	}
+	return nil
+}
+
+func (o *StandaloneOptions) waiting(reason string) {
+	if o.Waiting != nil {
+		o.Waiting(reason)
+	}
+}
+
+// zone returns the node's zone, which by default is its host.
+func (s *Standalone) zone() string {
+	host, _, _ := net.SplitHostPort(s.Address) // it has been checked
+	return cmp.Or(s.options.Zone, host)
+}
+
+// firstJoin returns the record for a directory that has none: one that is empty, or has a store, or that init has created.
+func (s *Standalone) firstJoin(ctx context.Context) (record *provision.Record, err error) {
+	o := s.options
+	configs, adopted, err := provision.ReplicasToAdopt(o.Directory, s.Address)
+	if err != nil {
+		return nil, err
+	}
+	if len(configs) == 0 {
+		cluster, err := s.findCluster(ctx)
+		if err != nil || cluster != "" {
+			return provision.NewRecord(cluster, nil), err
+		}
+		if s.Created, err = provision.CreateStandalone(o.Directory, s.Address, false, o.Layout); err != nil {
+			return nil, err
+		}
+		if configs, _, err = provision.ReplicasToAdopt(o.Directory, s.Address); err != nil {
+			return nil, err
+		}
+	} else if err := checkCluster(configs[0].Cluster, s.probeOthers(ctx, &pb.ProbeRequest{}), true); err != nil {
+		return nil, err
+	}
+	record = provision.NewRecord(configs[0].Cluster, configs)
+	record.Adopted, record.Formed = adopted, o.Expect == 0 || adopted || provision.HasStarted(configs[0].Data)
+	return record, nil
+}
+
+// findCluster waits until a --join address names its cluster. It returns "" if this node must found one.
+func (s *Standalone) findCluster(ctx context.Context) (cluster string, err error) {
+	o, founders := s.options, []string(nil)
+	if len(o.Join) == 1 && o.Join[0] == s.Address {
+		return "", fmt.Errorf("%w: the directory is empty, and --join has only this node's address: add that of a running node; "+
+			"a new cluster needs --expect, or a first start without --join", ErrCannotJoin)
+	}
+	if o.Expect > 0 && slices.Contains(o.Join, s.Address) {
+		founders = o.Join
+		bound, stop := s.listener.Addr().String(), serveAsFounder(s.listener, founders)
+		defer func() {
+			stop()
+			if again := *o; err == nil {
+				again.Listen = bound
+				err = s.listen(&again)
+			}
+		}()
+	}
+	for logged := ""; ; sleep(ctx, joinRetryInterval) {
+		cluster, waiting, err := decideJoin(s.Address, founders, s.probeOthers(ctx, &pb.ProbeRequest{Joiner: s.Address}))
+		if ctx.Err() != nil {
+			return "", fmt.Errorf("cluster: %w: %s", context.Cause(ctx), cmp.Or(logged, waiting))
+		}
+		if err != nil || waiting == "" {
+			return cluster, err
+		}
+		if waiting != logged {
+			o.waiting(waiting)
+		}
+		logged = waiting
+	}
+}
+
+// decideJoin interprets a round of probes by an empty node. It returns the cluster to join, or what to wait for, or neither if the
+// node must found a cluster. That requires all founders to be empty: after a majority, two wiped nodes would found a second
+// cluster while the third, which has the data, restarts.
+func decideJoin(self string, founders []string, results []probeResult) (cluster, waiting string, err error) {
+	var first probeResult // that has a cluster
+	var refusals, missing []string
+	for _, r := range results {
+		switch id := r.response.GetCluster(); {
+		case status.Code(r.err) == codes.Unimplemented:
+			refusals = append(refusals, r.address+": it runs a release that is too old for --join, or another program")
+		case r.err != nil:
+			missing = append(missing, r.address+" does not respond")
+		case len(id) == 0 && !slices.Equal(r.response.GetFounders(), founders) && founders != nil:
+			missing = append(missing, r.address+" has other --join addresses")
+		case len(id) == 0:
+		case first.response != nil && string(id) != string(first.response.GetCluster()):
+			return "", "", fmt.Errorf("%w: the addresses belong to different clusters: %x at %s, and %x at %s",
+				ErrCannotJoin, first.response.GetCluster(), first.address, id, r.address)
+		case r.response.GetRefusal() != "":
+			first, refusals = r, append(refusals, r.address+": "+r.response.GetRefusal())
+		default:
+			first, cluster = r, fmt.Sprintf("%x", id)
+		}
+	}
+	switch {
+	case cluster != "":
+		return cluster, "", nil
+	case len(refusals) > 0:
+		return "", "", fmt.Errorf("%w through %s", ErrCannotJoin, refusals[0])
+	case len(missing) > 0:
+		return "", strings.Join(missing, ", "), nil
+	case founders == nil:
+		return "", "no --join address has a cluster yet, and this node (" + self + ") is not a founder", nil
+	case founders[0] != self:
+		return "", founders[0] + " has not founded the cluster yet", nil
+	default:
+		return "", "", nil
+	}
+}
+
+// checkCluster returns an error if the --join addresses lead only to other clusters. Unless strict is set, an address that does not
+// respond may be of the right one: a single node that was set up again must not keep the others from restarting.
+func checkCluster(own string, results []probeResult, strict bool) (err error) {
+	for _, r := range results {
+		switch id := fmt.Sprintf("%x", r.response.GetCluster()); {
+		case id == own, id == "" && !strict:
+			return nil
+		case id != "":
+			err = fmt.Errorf("%w: this directory belongs to cluster %s, but %s belongs to cluster %s: correct --join, or start with an empty directory",
+				ErrCannotJoin, own, r.address, id)
+		}
+	}
+	return err
+}
+
+// openManaged starts a node whose replicas the coordinator assigns. record is nil if the directory has none yet.
+func (s *Standalone) openManaged(ctx context.Context, record *provision.Record) (err error) {
+	o, first := s.options, record == nil
+	switch {
+	case first:
+		record, err = s.firstJoin(ctx)
+	case len(o.Join) > 0:
+		err = checkCluster(record.Cluster, s.probeOthers(ctx, &pb.ProbeRequest{}), false)
+	case record.Joined || !s.loopback:
+		err = fmt.Errorf("%w: this node must be started with --join, because this command would create a new cluster if the directory were lost", ErrCannotJoin)
+	}
+	if err != nil {
+		return err
+	}
+	if len(o.Join) > 0 && !record.Joined {
+		record.Joined = true
+		if err := record.Write(o.Directory); err != nil {
+			return err
+		}
+	}
+	configs, err := s.recordedConfigs(record)
+	if err != nil {
+		return err
+	}
+	s.record, s.Cluster, s.Node, s.Forming, o.Node.Listener = record, record.Cluster, record.Node, !record.Formed, s.listener
+	if s.node, err = startReplicas(configs, o.Node, s); err != nil {
+		return err
+	}
+	a := s.node.startAgent(record)
+	if len(configs) > 0 && !(first && a.isFounder()) { // the coordinator may need nodes that are started later
+		return nil
+	}
+	err = operator.Poll(ctx, func() error {
+		select {
+		case <-a.registered:
+			return nil
+		case cause := <-s.node.ended:
+			return operator.Final{Err: cmp.Or(cause, errStopped)}
+		default:
+			return errors.Join(s.node.failure(), errors.New("cluster: the coordinator has not registered this node"))
+		}
+	})
+	s.Forming = !a.currentRecord().Formed
+	return err
+}
+
+// failure returns an operator.Final if a replica has stopped, and otherwise nil.
+func (n *RunningNode) failure() error {
+	for _, r := range n.local() {
+		if hosted := r.hosted.Load(); hosted != nil && hosted.Replicator.Status().Failure != nil {
+			return operator.Final{Err: fmt.Errorf("cluster: %s: %w", config.GroupName(r.config.Group), hosted.Replicator.Status().Failure)}
+		}
+	}
+	return nil
+}
+
+// recordedConfigs returns the configurations of the recorded replicas, and completes interrupted deletions. A replica whose whole
+// directory is missing is lost; the planner replaces it with one that has a new id.
+func (s *Standalone) recordedConfigs(record *provision.Record) (configs []*config.NodeConfig, err error) {
+	for _, replica := range record.Replicas {
+		directory := replica.Directory(s.options.Directory)
+		switch {
+		case replica.Deleted:
+			if err := os.RemoveAll(directory); err != nil {
+				return nil, fmt.Errorf("cluster: %w", err)
+			}
+		case !datadir.Exists(directory, "."):
+			s.options.Node.Logger.Warn("the directory of a replica is missing; its group must replace it", "directory", directory)
+		default:
+			cfg, err := config.ReadNodeConfig(filepath.Join(directory, config.NodeFile))
+			if err != nil {
+				return nil, err
+			}
+			if cfg.Cluster != record.Cluster || cfg.Group != replica.Group || cfg.Replica != replica.Replica {
+				return nil, fmt.Errorf("%w: %s belongs to another replica or cluster", config.ErrConfig, directory)
+			}
+			if cfg.TLS != nil {
+				return nil, provision.ErrJoinWithTLS
+			}
+			configs = append(configs, cfg)
+		}
+	}
+	return configs, nil
+}
+
+// processSettings returns the settings of a managed node. Its files keep the addresses with which the replicas were created.
+func (s *Standalone) processSettings(names []string, configs []*config.NodeConfig) (*config.ProcessSettings, error) {
+	if len(configs) == 0 {
+		return &config.ProcessSettings{Address: s.Address, Listen: s.Address, Admin: s.options.Admin}, nil
+	}
+	current := make([]*config.NodeConfig, len(configs))
+	for i, cfg := range configs {
+		moved := *cfg
+		moved.Own, moved.Listen, moved.Admin = s.Address, "", cmp.Or(s.options.Admin, cfg.Admin)
+		current[i] = &moved
+	}
+	return config.MergeProcessSettings(names, current)
+}

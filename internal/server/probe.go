@@ -1,0 +1,225 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/wire"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/replication"
+)
+
+// probeTimeout limits one round of probes.
+const probeTimeout = time.Second
+
+// probeResult is the response of one address, or its error.
+type probeResult struct {
+	address  string
+	response *pb.ProbeResponse
+	err      error
+}
+
+// probeOthers probes the --join addresses other than the node's own, in parallel.
+func (s *Standalone) probeOthers(ctx context.Context, request *pb.ProbeRequest) []probeResult {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	others := slices.DeleteFunc(slices.Clone(s.options.Join), func(address string) bool { return address == s.Address })
+	results := make([]probeResult, len(others))
+	var wg sync.WaitGroup
+	for i, address := range others {
+		wg.Go(func() {
+			response, err := operator.Probe(ctx, address, request, DialThrough(s.options.Node.Network, s.Address)...)
+			results[i] = probeResult{address, response, err}
+		})
+	}
+	wg.Wait()
+	return results
+}
+
+// nodeService is the NodeService of a running node.
+type nodeService struct {
+	pb.UnimplementedNodeServiceServer
+	node *RunningNode
+}
+
+// Probe describes the node. The first joiner makes a single-node store start its agent.
+func (p nodeService) Probe(_ context.Context, request *pb.ProbeRequest) (*pb.ProbeResponse, error) {
+	n := p.node
+	cluster, err := n.clusterID()
+	if err != nil {
+		return nil, status.Error(codes.Internal, err.Error())
+	}
+	response := &pb.ProbeResponse{Cluster: cluster[:], Moves: n.ownMoves(), Process: n.processID}
+	if request.GetJoiner() != "" {
+		if response.Refusal, err = n.admit(request.GetJoiner()); err != nil {
+			return nil, status.Error(codes.Unavailable, err.Error())
+		}
+	}
+	return response, nil
+}
+
+// admit returns why a node cannot join through this one, or "". An error is transient.
+func (n *RunningNode) admit(joiner string) (refusal string, err error) {
+	s := n.standalone
+	switch {
+	case s == nil:
+		return "it runs with viewline node; restart the cluster's nodes with viewline start --join, or add replicas with viewline init --join", nil
+	case isLoopback(joiner) && !isLoopback(s.Address):
+		return fmt.Sprintf("other machines cannot reach %s: pass --listen with an address of this machine", joiner), nil
+	case !isLoopback(joiner) && isLoopback(s.Address):
+		return "it has a loopback address: restart it with --listen and --join, both with an address that other machines can reach", nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.record != nil:
+		return "", nil
+	case s.options.Embedded:
+		return "it is a store inside another program: stop that, and run its directory with viewline start", nil
+	case !s.loopback:
+		return "it runs without --join, and would create a new cluster if its directory were lost: restart it with --join " + s.Address, nil
+	case n.rpc.Restoring():
+		return "it is being restored", nil
+	case !s.opened:
+		return "", fmt.Errorf("%s is starting", s.Address)
+	}
+	record := provision.NewRecord(s.Cluster, wire.Each(n.local(), func(r *localReplica) *config.NodeConfig { return r.config }))
+	record.Formed = true
+	if err := record.Write(s.options.Directory); err != nil {
+		return "", err
+	}
+	s.record = record
+	n.startAgent(record)
+	return "", nil
+}
+
+func isLoopback(address string) bool {
+	host, _, _ := net.SplitHostPort(address) // a malformed address is not loopback
+	return host == "localhost" || net.ParseIP(host).IsLoopback()
+}
+
+// StopNode starts a graceful shutdown.
+func (p nodeService) StopNode(_ context.Context, request *pb.StopNodeRequest) (*pb.StopNodeResponse, error) {
+	if a := p.node.agent.Load(); a == nil || uint64(a.id) != request.GetNode() {
+		return nil, status.Error(codes.FailedPrecondition, "another node has this address")
+	}
+	p.node.options.Logger.Warn("stopping, as viewline nodes stop has requested")
+	p.node.end(nil)
+	return &pb.StopNodeResponse{Process: p.node.processID}, nil
+}
+
+// founderService answers probes while a node waits for the other founders.
+type founderService struct {
+	pb.UnimplementedNodeServiceServer
+	founders []string
+}
+
+// Probe says that the node is empty.
+func (f founderService) Probe(context.Context, *pb.ProbeRequest) (*pb.ProbeResponse, error) {
+	return &pb.ProbeResponse{Founders: f.founders}, nil
+}
+
+// serveAsFounder answers probes on a listener until stop is called, which closes the listener.
+func serveAsFounder(listener net.Listener, founders []string) (stop func()) {
+	server := grpc.NewServer(grpc.ConnectionTimeout(probeTimeout), grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error {
+		return status.Error(codes.Unavailable, "this node is waiting for the other nodes of its cluster")
+	}))
+	pb.RegisterNodeServiceServer(server, founderService{founders: founders})
+	var serving sync.WaitGroup
+	serving.Go(func() { _ = server.Serve(listener) }) // after a failure the other founders report this node as unreachable
+	return func() {
+		server.Stop()
+		serving.Wait()
+	}
+}
+
+// A group stores the addresses of its members, so a node that returns at another address is unreachable until the planner has
+// changed them, which needs a majority of that group and of the coordinator. Until then every node dials the new address in place
+// of the old one. It learns of moves from the coordinator or, while that is unreachable, from the --join addresses.
+
+// ownMoves returns the former addresses by which the node's groups know it.
+func (n *RunningNode) ownMoves() (moves []*pb.AddressChange) {
+	for _, r := range n.local() {
+		known := r.addresses.lookup(replication.ReplicaID(r.config.Replica))
+		if known != "" && known != n.process.Address && !slices.ContainsFunc(moves, func(m *pb.AddressChange) bool { return m.GetFrom() == known }) {
+			moves = append(moves, &pb.AddressChange{From: known, To: n.process.Address})
+		}
+	}
+	return moves
+}
+
+// findMovedNodes adds the moves that the --join addresses report.
+func (a *agent) findMovedNodes(ctx context.Context) {
+	moves := slices.Clone(*a.store.moves.Load())
+	var reachable []string
+	for _, result := range a.store.probeOthers(ctx, &pb.ProbeRequest{}) {
+		if fmt.Sprintf("%x", result.response.GetCluster()) == a.store.Cluster {
+			moves, reachable = append(result.response.GetMoves(), moves...), append(reachable, result.address)
+		}
+	}
+	a.store.setMoves(slices.DeleteFunc(append(moves, a.node.ownMoves()...), func(m *pb.AddressChange) bool { return slices.Contains(reachable, m.GetFrom()) }))
+}
+
+// setMoves replaces the known moves. The first one from each address counts.
+func (s *Standalone) setMoves(moves []*pb.AddressChange) {
+	seen := map[string]bool{s.Address: true}
+	moves = slices.DeleteFunc(slices.Clone(moves), func(m *pb.AddressChange) bool {
+		repeated := seen[m.GetFrom()]
+		seen[m.GetFrom()] = true
+		return repeated
+	})
+	s.moves.Store(&moves)
+}
+
+// dialOptions returns the options for the node's connections, apart from TLS.
+func (n *RunningNode) dialOptions() []grpc.DialOption {
+	if n.standalone == nil {
+		return DialThrough(n.options.Network, n.process.Address)
+	}
+	return []grpc.DialOption{grpc.WithContextDialer(n.dialMoved)}
+}
+
+// dialMoved connects to the node that has, or had, an address.
+func (n *RunningNode) dialMoved(ctx context.Context, address string) (net.Conn, error) {
+	if moves := n.standalone.moves.Load(); moves != nil {
+		if at := slices.IndexFunc(*moves, func(m *pb.AddressChange) bool { return m.GetFrom() == address }); at >= 0 {
+			address = (*moves)[at].GetTo()
+		}
+	}
+	if n.options.Network != nil {
+		return n.options.Network.Dial(ctx, n.process.Address, address)
+	}
+	return new(net.Dialer).DialContext(ctx, "tcp", address)
+}
+
+// redirectWatcher answers WatchMap on a node without a replica of the coordinator. It names the members, as a former member does,
+// so that a client finds the coordinator through any node.
+func (n *RunningNode) redirectWatcher(request *pb.WatchMapRequest, stream grpc.ServerStreamingServer[pb.WatchMapResponse]) error {
+	cluster, err := n.clusterID()
+	if asked := request.GetCluster(); err == nil && len(asked) > 0 && string(asked) != string(cluster[:]) {
+		return status.Errorf(codes.FailedPrecondition, "this is cluster %x, not %x", cluster, asked)
+	}
+	router := n.router.connected()
+	if router == nil {
+		return status.Error(codes.Unavailable, "this node has not reached the coordinator yet")
+	}
+	current := router.Map()
+	return stream.Send(&pb.WatchMapResponse{Cluster: cluster[:], NotMember: true, Coordinator: &pb.Group{
+		Epoch: current.Epoch(config.CoordinatorGroup),
+		Members: wire.Each(current.Members(config.CoordinatorGroup), func(m route.Member) *pb.Member {
+			return &pb.Member{Replica: m.Replica, Address: m.Address, Witness: m.Witness}
+		}),
+	}})
+}

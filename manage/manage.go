@@ -1,0 +1,129 @@
+// Package manage administers the nodes of a cluster that `viewline start --join` has formed. It does what the commands
+// `viewline nodes` and `viewline plan` do.
+//
+// A method that changes something logs a goal at the coordinator, whose planner then works towards it. The work continues
+// if the caller exits, and repeating a call is safe. [Client.Wait] waits for a goal.
+package manage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/route"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+)
+
+// Errors of a Client, in addition to those of the context.
+var (
+	// ErrRefused means that the coordinator has refused a request, which had no effect. The message says why.
+	ErrRefused = errors.New("manage: refused")
+	// ErrNotManaged means that no node of the cluster has registered with the coordinator.
+	ErrNotManaged = errors.New("manage: no node of this cluster runs with viewline start --join")
+	// ErrUnavailable means that the coordinator could not be reached, and that the request had no effect.
+	ErrUnavailable = errors.New("manage: the coordinator is unavailable")
+	// ErrOutcomeUnknown means that a change may have taken effect. Status shows whether it has.
+	ErrOutcomeUnknown = errors.New("manage: the outcome is unknown")
+)
+
+// pollInterval is the time between two requests of Wait.
+const pollInterval = 200 * time.Millisecond
+
+// Options configure a Client. Only Coordinators is required. The fields are as in clerk.Options.
+type Options struct {
+	// Coordinators are the addresses of one or more nodes.
+	Coordinators []string
+	// Insecure allows addresses other than loopback.
+	Insecure bool
+	// RefusedTimeout is how long Dial retries while every address refuses connections. Zero means until the context ends.
+	RefusedTimeout time.Duration
+	// DialOptions are added to the options of every gRPC connection.
+	DialOptions []grpc.DialOption
+}
+
+// Client is a connection to a cluster's coordinator. It is safe for concurrent use.
+type Client struct {
+	router *route.Router
+	dial   []grpc.DialOption
+}
+
+// Dial connects to a cluster. ctx limits only this call. An invalid option is a clerk.ErrOptions.
+func Dial(ctx context.Context, options Options) (*Client, error) {
+	if err := (&clerk.Options{Coordinators: options.Coordinators, Insecure: options.Insecure, RefusedTimeout: options.RefusedTimeout}).Validate(); err != nil {
+		return nil, err
+	}
+	addresses := slices.Clone(options.Coordinators)
+	for i := range addresses {
+		addresses[i] = strings.TrimSpace(addresses[i])
+	}
+	router, err := route.Open(ctx, route.Options{Coordinators: addresses, RefusedTimeout: options.RefusedTimeout, Dial: options.DialOptions})
+	if err != nil {
+		return nil, convertError(err)
+	}
+	return &Client{router: router, dial: options.DialOptions}, nil
+}
+
+// Close closes the connections. Closing twice is harmless.
+func (c *Client) Close() error { return c.router.Close() }
+
+// call sends a request that is safe to repeat to the coordinator's primary.
+func (c *Client) call(ctx context.Context, request *pb.Request) (*pb.Response, error) {
+	response, err := c.router.Do(ctx, route.Call{Group: route.CoordinatorGroup, Request: request, Resend: true})
+	if err != nil {
+		return nil, convertError(err)
+	}
+	return response, nil
+}
+
+func convertError(err error) error {
+	var refusal *route.Error
+	switch {
+	case errors.Is(err, route.ErrOutcomeUnknown):
+		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
+	case errors.Is(err, route.ErrWrongCluster), errors.Is(err, route.ErrNoCoordinator):
+		return fmt.Errorf("%w: %w", ErrRefused, err)
+	case errors.As(err, &refusal):
+		if code := refusal.Code; code == pb.Code_CODE_INVALID_ARGUMENT || code == pb.Code_CODE_DENIED || code == pb.Code_CODE_VERSION {
+			return fmt.Errorf("%w: %s", ErrRefused, refusal.Message)
+		}
+	}
+	return fmt.Errorf("%w: %w", ErrUnavailable, err)
+}
+
+// Status returns the nodes and the plan, as the coordinator's primary sees them.
+func (c *Client) Status(ctx context.Context) (*Status, error) {
+	response, err := c.router.Do(ctx, route.Call{Group: route.CoordinatorGroup, Request: &pb.Request{Body: &pb.Request_Nodes{Nodes: &pb.NodesRequest{}}}, Resend: true})
+	switch {
+	case errors.Is(err, route.ErrOutcomeUnknown): // a query has no effect
+		return nil, errors.Join(fmt.Errorf("%w: it has not responded", ErrUnavailable), context.Cause(ctx))
+	case err != nil:
+		return nil, convertError(err)
+	case len(response.GetNodes().GetNodes()) == 0:
+		return nil, ErrNotManaged
+	}
+	return parseStatus(response.GetNodes()), nil
+}
+
+// Wait calls done with the current status, several times a second, until it returns true. It returns the last status, which
+// is nil only if there was none.
+func (c *Client) Wait(ctx context.Context, done func(*Status) bool) (last *Status, err error) {
+	for {
+		status, err := c.Status(ctx)
+		if err != nil {
+			return last, err
+		}
+		if last = status; done(status) {
+			return status, nil
+		}
+		if err := env.Sleep(ctx, env.Machine(), pollInterval); err != nil {
+			return last, err
+		}
+	}
+}
