@@ -16,6 +16,13 @@ import (
 func TestStartRefusesBadAddresses(t *testing.T) {
 	directory := filepath.Join(t.TempDir(), "data")
 	for flags, want := range map[string]result{
+		"--listen 127.0.0.1:0 --join 9":                         {code: cli.ExitUsage, err: "HOST:PORT of a node"},
+		"--listen 127.0.0.1:0 --expect 3":                       {code: cli.ExitUsage, err: "number of different --join addresses"},
+		"--listen 127.0.0.1:0 --shards 0":                       {code: cli.ExitUsage, err: "from 1 to 1024"},
+		"--listen 127.0.0.1:0 --backend paxos":                  {code: cli.ExitUsage, err: "unknown backend"},
+		"--listen 127.0.0.1:0 --durability async":               {code: cli.ExitUsage, err: "pass --join and --expect"},
+		"--listen 127.0.0.1:0 --join 127.0.0.1:9 --for-restore": {code: cli.ExitUsage, err: "excludes --join"},
+		"--listen 127.0.0.1:0 --join 127.0.0.1:9 --identity x":  {code: cli.ExitUsage, err: "does not support TLS"},
 		"--listen 9":                 {code: cli.ExitUsage, err: "need HOST:PORT"},
 		"--listen :0":                {code: cli.ExitRefused, err: "--insecure"},
 		"--listen 0.0.0.0:0":         {code: cli.ExitRefused, err: "--insecure"},

@@ -102,6 +102,30 @@ groups:
           summary: "Shard {{ $labels.group }} has had a transaction in doubt for {{ $value | humanizeDuration }}."
           description: "Another participant is unreachable, and the transaction blocks its keys. `viewline txns` names that shard: restore it."
 
+      - alert: ViewlineNodeDead
+        expr: sum by (cluster) (viewline_coordinator_nodes{state="dead"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} nodes are dead."
+          description: "Their replicas are rebuilt where possible. Restart them, or run `viewline nodes remove`."
+
+      - alert: ViewlineNodesFlapping
+        expr: sum by (cluster) (increase(viewline_coordinator_suspicions_total[30m])) > 10
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Nodes have often been suspect in the last 30 minutes."
+          description: "The log of the coordinator's primary names them. Check their network, CPU and disks."
+
+      - alert: ViewlinePlanBlocked
+        expr: sum by (cluster) (viewline_coordinator_plan_steps{state="blocked"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} steps of the planner are blocked."
+          description: "`viewline plan` says what is missing."
+
       # The metric comes from `viewline backup --metrics-file`, through the textfile collector of node_exporter: see docs/BACKUP.md.
       - alert: ViewlineBackupTooOld
         expr: time() - max by (cluster) (viewline_backup_last_success_timestamp_seconds) > 26 * 3600

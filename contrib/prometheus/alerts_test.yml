@@ -139,3 +139,21 @@ tests:
         eval_time: 10m
         exp_samples:
           - {labels: '{alertname="ViewlineBackupTooOld", cluster="x"}', value: 1}
+
+  - name: one cluster has a dead node, blocked steps and many suspicions; another has a suspect node and running steps
+    interval: 1m
+    input_series:
+      - {series: 'viewline_coordinator_nodes{cluster="x", state="dead"}', values: 1+0x30}
+      - {series: 'viewline_coordinator_plan_steps{cluster="x", state="blocked"}', values: 2+0x30}
+      - {series: 'viewline_coordinator_suspicions_total{cluster="x"}', values: 0+1x30}
+      - {series: 'viewline_coordinator_nodes{cluster="y", state="dead"}', values: 0+0x30}
+      - {series: 'viewline_coordinator_nodes{cluster="y", state="suspect"}', values: 1+0x30}
+      - {series: 'viewline_coordinator_plan_steps{cluster="y", state="running"}', values: 2+0x30}
+      - {series: 'viewline_coordinator_suspicions_total{cluster="y"}', values: 0+0x10 1+0x19}
+    promql_expr_test:
+      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="ViewlineNodeDead", cluster="x"}', value: 1}
+          - {labels: '{alertname="ViewlineNodesFlapping", cluster="x"}', value: 1}
+          - {labels: '{alertname="ViewlinePlanBlocked", cluster="x"}', value: 1}

@@ -29,21 +29,27 @@ type startFlags struct {
 	directory, advertise string
 	forRestore           bool
 	http                 httpFlags
+	join                 clusterFlags
 }
 
 func (a *app) startCommand() *cobra.Command {
 	var f startFlags
 	command := &cobra.Command{
-		Use: "start", GroupID: "run", Short: "Run a persistent single-node store, without any setup",
+		Use: "start", GroupID: "run", Short: "Run a persistent store, alone or as a node of a cluster",
 		Long: `Run a single-node store in the foreground. The command creates --dir, or reopens it with its data,
 and prints what to try next. Every acknowledged write is on disk. On the default address, the other
 commands need no flags.
 
-The address may change between runs. Connections are not encrypted, so a non-loopback address
-requires --insecure. For TLS, several shards or several machines, see viewline init --help.
+With --join, the node becomes part of a cluster, whose coordinator assigns replicas to it. With the
+third node, every group has three. To found a cluster of three machines, run on each:
 
-If --dir was created by viewline init, start leaves it unchanged, prints the command that runs it,
-and exits with code 3.`,
+  viewline start --insecure --listen HOST:7001 --join db1:7001,db2:7001,db3:7001 --expect 3
+
+The address may change between runs. Connections are not encrypted, so a non-loopback address
+requires --insecure. For TLS, see viewline init --help.
+
+If --dir was created by viewline init, start without --join leaves it unchanged, prints the command
+that runs it, and exits with code 3.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.start(cmd.Context(), &f) },
 	}
@@ -54,6 +60,7 @@ and exits with code 3.`,
 	flags.BoolVar(&f.forRestore, "for-restore", false, "create a store that rejects clients until viewline restore completes (VIEWLINE_FOR_RESTORE)")
 	flags.StringVar(&f.http.address, "http", "", "also serve HTTP and JSON on this HOST:PORT; see viewline gateway --help (VIEWLINE_HTTP)")
 	f.http.add(flags)
+	f.join.add(flags)
 	f.addProcess(flags, "warn")
 	return command
 }
@@ -77,12 +84,10 @@ func (a *app) start(ctx context.Context, f *startFlags) error {
 	defer stop()
 	go threads.Adapt(ctx)
 	go server.PaceCollector(ctx)
-	a.Notice.Start("opening " + f.directory)
-	store, err := server.OpenStandalone(ctx, server.StandaloneOptions{
+	store, err := a.openStore(ctx, f, server.StandaloneOptions{
 		Directory: f.directory, Listen: f.listen, Advertise: f.advertise, Admin: f.admin, ForRestore: f.forRestore,
 		Node: server.NodeOptions{Logger: logger, Insecure: a.Insecure, Version: cli.BuildVersion().Version},
 	})
-	a.Notice.Stop()
 	if err != nil {
 		return cli.Interrupted(ctx, a.addStartHint(f, err), "no data was lost; rerun the command")
 	}
@@ -105,6 +110,17 @@ func (a *app) start(ctx context.Context, f *startFlags) error {
 	err = errors.Join(err, store.Run(running, f.drain))
 	stop()
 	return errors.Join(err, <-served)
+}
+
+func (a *app) openStore(ctx context.Context, f *startFlags, options server.StandaloneOptions) (*server.Standalone, error) {
+	opened, err := a.withJoin(&f.join, &options)
+	if err != nil {
+		return nil, err
+	}
+	a.Notice.Start("opening " + f.directory)
+	defer a.Notice.Stop()
+	defer opened()
+	return server.OpenStandalone(ctx, options)
 }
 
 // addStartHint replaces the hint of a startup error with one that fits a single-node store.
@@ -137,6 +153,9 @@ func (a *app) writeStarted(directory string, store *server.Standalone, url strin
 		started := map[string]any{
 			"cluster": store.Cluster, "directory": directory, "address": store.Address, "created": store.Created, "restoring": store.Restoring,
 		}
+		if store.Node != "" {
+			started["node"], started["forming"] = store.Node, store.Forming
+		}
 		if url != "" {
 			started["http"] = url
 		}
@@ -154,6 +173,9 @@ func (a *app) writeStarted(directory string, store *server.Standalone, url strin
 		if os.Getenv(name) != "" {
 			next += "  unset " + name + "\n"
 		}
+	}
+	if store.Node != "" {
+		return a.writeManaged(directory, store, next)
 	}
 	insecure, _ := insecureFlag(store.Address)
 	intro, commands := "In another terminal, try", []string{"put%s greeting hello", "get%s greeting", "status%s"}
