@@ -172,7 +172,7 @@ func TestRangePlacement(t *testing.T) {
 	stop := startCommand(t, "coordinator", "--config", file("coordinator-2"))
 	got = execute(t, "", "member", "add", "--group", "0", address)
 	require.NotEqual(t, cli.ExitOK, got.code)
-	require.Contains(t, got.err, "has format 1, and the group requires 6")
+	require.Contains(t, got.err, "has format 1, and the group requires 7")
 	stop()
 	require.NoError(t, os.WriteFile(identity, made, 0o600))
 	startCommand(t, "coordinator", "--config", file("coordinator-2"))
