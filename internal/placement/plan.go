@@ -19,7 +19,7 @@ const (
 // ErrPlan matches every error of Plan.Validate.
 var ErrPlan = errors.New("placement: bad plan")
 
-// Plan maps every key to a slot. It never changes during the life of a cluster. The zero Plan places all keys by hash.
+// Plan maps every key to a slot. Only its Splits can change during the life of a cluster. The zero Plan places all keys by hash.
 type Plan struct {
 	// Splits are the ascending boundaries of key ranges. A key's slot is the index of its range: 0 below the first
 	// split, 1 from there to the second, and so on. Without splits, keys are placed by hash.
@@ -148,4 +148,52 @@ func (p *Plan) Validate() error {
 		return fmt.Errorf("%w: its names have %d bytes, at most %d", ErrPlan, bytes, PlanBytesMax)
 	}
 	return nil
+}
+
+// Split makes a key the start of a new range, which belongs to the same shard as the range that it divides. It renumbers the
+// later slots, in the plan and in owners, which has the shard of each slot. After an error, which is an ErrPlan, nothing
+// has changed.
+func (p *Plan) Split(key string, owners []uint32) error {
+	at, found := slices.BinarySearch(p.Splits, key)
+	switch {
+	case len(p.Splits) == 0:
+		return fmt.Errorf("%w: keys are placed by hash, so there are no ranges", ErrPlan)
+	case found:
+		return fmt.Errorf("%w: a range begins at %q already", ErrPlan, key)
+	}
+	next := Plan{Splits: slices.Insert(slices.Clone(p.Splits), at, key), Pins: shiftPins(p.Pins, at, 1)}
+	if err := next.Validate(); err != nil {
+		return err
+	}
+	*p = next
+	copy(owners[at+1:], owners[at:])
+	return nil
+}
+
+// Merge is the reverse of Split: it joins the range that begins at a key with the one before it. Both must belong to the same
+// shard.
+func (p *Plan) Merge(key string, owners []uint32) error {
+	at, found := slices.BinarySearch(p.Splits, key)
+	switch {
+	case !found:
+		return fmt.Errorf("%w: no range begins at %q", ErrPlan, key)
+	case len(p.Splits) == 1:
+		return fmt.Errorf("%w: range placement needs at least two ranges", ErrPlan)
+	case owners[at] != owners[at+1]:
+		return fmt.Errorf("%w: the ranges at %q belong to shards %d and %d", ErrPlan, key, owners[at], owners[at+1])
+	}
+	*p = Plan{Splits: slices.Delete(slices.Clone(p.Splits), at, at+1), Pins: shiftPins(p.Pins, at, -1)}
+	copy(owners[at:], owners[at+1:])
+	return nil
+}
+
+// shiftPins returns a copy of pins in which the slots above a given one have changed by delta.
+func shiftPins(pins []Pin, above, delta int) []Pin {
+	pins = slices.Clone(pins)
+	for i := range pins {
+		if slot := int(pins[i].Slot); slot > above {
+			pins[i].Slot = uint16(slot + delta)
+		}
+	}
+	return pins
 }

@@ -56,6 +56,10 @@ func (s *State) dispatch(op txn.OpNumber, o Operation) txn.Verdict {
 		s.applyAdvance(o)
 	case AssignSlots:
 		s.applyAssignSlots(o)
+	case Import:
+		s.applyImport(op, &o)
+	case Drop:
+		s.applyDrop(op, &o)
 	default:
 		s.invariantBreaks++
 	}
@@ -68,7 +72,7 @@ func (s *State) noVerdict(op txn.OpNumber) txn.Verdict {
 }
 
 func (s *State) applyBeginTerm(o BeginTerm) {
-	if o.Format > FormatNewest {
+	if o.Format > FormatMoves {
 		s.invariantBreaks++
 		return
 	}
@@ -82,12 +86,16 @@ func (s *State) applyBeginTerm(o BeginTerm) {
 	if o.Format > s.format {
 		s.raiseFormat(o.Format)
 	}
+	if o.Reassign != nil {
+		s.reassign(o.Reassign)
+	}
 }
 
 func (s *State) applyAssignSlots(o AssignSlots) {
 	switch {
 	case o.Shard != s.options.Shard || !validSlots(o.Slots) || !validPlan(&o.Plan, s.format): // rule: PlanFormat
 		s.invariantBreaks++
+	case s.hasSlots && s.format >= FormatMoves: // the map may have changed since the first one
 	case s.hasSlots && (!slices.Equal(s.slots, o.Slots) || !s.plan.Equal(&o.Plan)):
 		// The map version is not compared. It also counts membership changes, which may happen between the proposals of
 		// two primaries.
@@ -113,7 +121,7 @@ func validSlots(slots []uint16) bool {
 }
 
 func (s *State) setSlots(mapVersion uint64, slots []uint16, plan placement.Plan) {
-	s.plan = plan
+	s.plan, s.share, s.served = plan, plan.Share(slots), [txn.SlotCount]bool{}
 	s.hasSlots, s.mapVersion, s.slots, s.servesAll = true, mapVersion, slices.Clone(slots), len(slots) == txn.SlotCount
 	for _, slot := range slots {
 		s.served[slot] = true
@@ -136,6 +144,9 @@ func (s *State) applyAdvance(o Advance) {
 	s.horizonBlocked = s.horizonBlocked && !compacts
 	if smallest, ok := s.line.minTimestamp(); ok && smallest <= versions { // rule: FoldBelowPrepared
 		versions, s.horizonBlocked = smallest-1, true
+	}
+	if s.move.Phase == MoveImporting { // rule: CompactCompleteCopy
+		versions = min(versions, s.move.Position.UpTo)
 	}
 	if versions > s.versions.horizon {
 		s.changed = true
@@ -243,7 +254,7 @@ func (s *State) applyPrepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.
 
 // checkEntry validates a log entry, as far as the primary has not.
 func (s *State) checkEntry(o *PrepareTxn) (found refusal) {
-	if !o.Decided { // otherwise the primary has checked ownership too, and slots never change
+	if !o.Decided { // otherwise the primary has checked ownership too, and slots change only with the term
 		if found = s.checkOwnership(o.Txn); found.reason == txn.ReasonNone {
 			found, _ = s.validate(o.Txn, nil)
 		}

@@ -44,6 +44,9 @@ type Header struct {
 	// Prepared records, and Commits counts the CommitOnePhase operations that have committed in the current term.
 	Format  uint32
 	Commits uint64
+	// Move and ImportHorizon are zero before FormatMoves; see State.OldestReadable.
+	Move          Move
+	ImportHorizon txn.Timestamp
 }
 
 // Object holds some or all versions of one key, newest first.
@@ -123,6 +126,7 @@ func (s *State) snapshotData() snapshotData {
 			Floor: s.floor, Threshold: s.threshold, VersionHorizon: s.versions.horizon,
 			RecordHorizon: s.records.horizon, ReadStampLow: s.keyReads.lowWater, Owned: s.hasSlots,
 			MapVersion: s.mapVersion, Slots: s.slots, Plan: s.plan, InvariantBreaks: s.invariantBreaks, Format: s.format, Commits: s.commits,
+			Move: s.move, ImportHorizon: s.importHorizon,
 		},
 		objects: s.objects.pages, line: s.line.byTS, records: s.records.view(),
 	}
@@ -396,8 +400,10 @@ func (r *restorer) header(h Header) error {
 		return checkpointError("invalid slots")
 	case !validPlan(&h.Plan, h.Format) || !h.Owned && !h.Plan.ByHash():
 		return checkpointError("invalid placement plan for format %d", h.Format)
-	case h.Format > FormatNewest:
-		return checkpointError("log format %d is newer than %d", h.Format, FormatNewest)
+	case h.Format > FormatMoves:
+		return checkpointError("log format %d is newer than %d", h.Format, FormatMoves)
+	case h.Move.Phase > MoveDropping || h.Format < FormatMoves && (h.Move != Move{} || h.ImportHorizon != 0):
+		return checkpointError("an invalid move for format %d", h.Format)
 	case h.Format == formatFirst && h.Commits > 0 || h.Format > formatFirst && h.ReadStampLow > 0:
 		return checkpointError("commit count %d or read timestamp %d is invalid in format %d", h.Commits, h.ReadStampLow, h.Format)
 	case max(h.VersionHorizon, h.RecordHorizon) > h.Threshold:
@@ -407,6 +413,7 @@ func (r *restorer) header(h Header) error {
 	s.floor, s.threshold = h.Floor, h.Threshold
 	s.versions.horizon, s.records.horizon, s.keyReads.lowWater = h.VersionHorizon, h.RecordHorizon, h.ReadStampLow
 	s.invariantBreaks, s.format, s.commits = h.InvariantBreaks, h.Format, h.Commits
+	s.move, s.importHorizon = h.Move, h.ImportHorizon
 	if h.Owned {
 		s.setSlots(h.MapVersion, h.Slots, h.Plan)
 	}

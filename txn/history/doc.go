@@ -32,6 +32,8 @@
 //   - version horizon, record horizon: older versions are compacted, and older records are dropped. Both stay at or
 //     below the threshold ([Advance]).
 //
+// Slots move between shards with the operations of move.go; export.go reads their versions.
+//
 // A [Snapshot] is written as one stream of records (checkpoint.go), or as a head and immutable files (files.go).
 //
 // rules.go lists the safety rules, each of which has a test that fails without it.

@@ -359,7 +359,9 @@ func (l *fileLoader) replay(d *fileDecoder) (newest txn.Timestamp, _ error) {
 			continue
 		}
 		switch {
-		case c.TS <= versions.horizon:
+		case c.isDrop() && l.state.format >= FormatMoves:
+			versions.drop(c.oid, c.Installed)
+		case c.TS <= versions.horizon && !l.isImported(&c):
 			return 0, checkpointError("a delta file has a change @%d, below the horizon %d", c.TS, versions.horizon)
 		case c.isCompaction() && c.TS <= l.horizon:
 			versions.compact(c.TS) // rule: ReplayCompactions
@@ -372,8 +374,14 @@ func (l *fileLoader) replay(d *fileDecoder) (newest txn.Timestamp, _ error) {
 	return newest, d.err
 }
 
+// isImported reports whether a change at or below the horizon is a compacted version that a move has added.
+func (l *fileLoader) isImported(c *change) bool {
+	s := l.state
+	return s.format >= FormatMoves && c.Kind == txn.Put && (c.Expires == 0 || c.Expires > s.versions.horizon) && s.objects.find(c.oid) == noNumber
+}
+
 func (l *fileLoader) wellFormed(c *change) bool {
-	return c.TS != 0 && c.Installed <= l.state.applied && l.state.wellFormedVersion(&c.Version)
+	return c.TS != 0 && !c.isDrop() && c.Installed <= l.state.applied && l.state.wellFormedVersion(&c.Version)
 }
 
 // finish raises the horizon to that of the head, and lets the next checkpoint reuse the files.

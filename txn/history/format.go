@@ -5,7 +5,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// FormatNewest is the newest format of a shard's log.
+// FormatNewest is the newest format of a shard's log, apart from FormatMoves.
 //
 // In format 1 every replica validates a transaction again when it applies it. From format 2 on only the primary
 // validates, so the log contains no reads and the backups keep no read timestamps.
@@ -39,6 +39,9 @@ const (
 	FormatDependencies = 5
 	// FormatJournal is the first format in which a replica's storage may depend on its node's journal.
 	FormatJournal = 6
+	// FormatMoves is the format in which slots can move to other shards. An operator must enable it separately, because
+	// it refuses the scans and watches of older clients.
+	FormatMoves = 7
 )
 
 // FormatForPlan returns the first format in which AssignSlots may have the given plan.

@@ -64,6 +64,11 @@ func (d *digest) header(h Header) {
 	if h.Format > formatFirst {
 		d.numbers(uint64(h.Format), h.Commits)
 	}
+	if m := &h.Move; h.Format >= FormatMoves {
+		d.numbers(uint64(h.ImportHorizon), m.Number, uint64(m.Phase), uint64(m.Horizon), uint64(m.Cut),
+			uint64(m.Position.UpTo), uint64(m.Position.KeyUpTo), flag(m.Position.AllKeys))
+		d.text(m.Position.Key)
+	}
 	d.buffer = slices.Grow(d.buffer, 8*len(h.Slots))
 	for _, slot := range h.Slots {
 		d.numbers(uint64(slot))

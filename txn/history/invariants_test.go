@@ -20,7 +20,7 @@ func check(t testing.TB, s *State) {
 	require.LessOrEqual(t, s.records.horizon, s.threshold)
 	require.LessOrEqual(t, s.line.len(), s.options.PreparedMax)
 	require.LessOrEqual(t, s.records.len(), s.DecisionsMax())
-	require.Equal(t, !s.hasSlots, s.slots == nil)
+	require.True(t, s.hasSlots || s.slots == nil)
 	require.Empty(t, s.leftLine)
 }
 

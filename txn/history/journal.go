@@ -9,13 +9,16 @@ type journal struct {
 	layouts []layout
 }
 
-// change is a write of a key or, if oid is empty, a compaction up to the horizon Version.TS.
+// change is a write of a key. If oid is empty, it is a compaction up to the horizon Version.TS. If only Version.Kind is
+// 0, it is the drop of a key whose newest version had that TS.
 type change struct {
 	oid string
 	Version
 }
 
 func (c *change) isCompaction() bool { return c.oid == "" }
+
+func (c *change) isDrop() bool { return c.oid != "" && c.Kind == 0 }
 
 type journalChunk struct {
 	changes [64]change

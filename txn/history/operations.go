@@ -21,6 +21,8 @@ type BeginTerm struct {
 	Floor  txn.Timestamp
 	// Format becomes the log format if it is newer than the current one.
 	Format uint32
+	// Reassign, if set, changes the shard's slots for a move. The term begins even if that has no effect.
+	Reassign *Reassignment
 }
 
 // PrepareTxn puts an attempt on the history line if it passes validation. Lead is the term in which it was admitted.
@@ -86,7 +88,7 @@ type Advance struct {
 	RecordHorizon  txn.Timestamp
 }
 
-// AssignSlots assigns the shard its slots, once. The wire format calls it Own. Slots ascend and are below
+// AssignSlots assigns the shard its first slots. The wire format calls it Own. Slots ascend and are below
 // txn.SlotCount.
 type AssignSlots struct {
 	MapVersion uint64
@@ -110,7 +112,7 @@ func (AssignSlots) operation()    {}
 
 // Result is the result of applying an Operation.
 type Result struct {
-	// Verdict is the status of the operation's attempt. For CommitMany, BeginTerm, EndTxn, Advance and AssignSlots only
+	// Verdict is the status of the operation's attempt. For an operation that does not concern one attempt, only
 	// Shard, View and Op are set.
 	//
 	// Aborted with a non-zero Op is a logged decision. Refused with Op zero (reason OtherLead, Limit or Invariant)

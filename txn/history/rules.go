@@ -162,6 +162,40 @@ const (
 	RuleAbortOnlyWaiting
 	// RulePlanFormat: an AssignSlots takes effect only if all releases that support the log format place keys by its plan.
 	RulePlanFormat
+	// RuleRangeShare: a scanned range is validated only by a shard that serves the slots that the clerk expects.
+	RuleRangeShare
+	// RuleHideUnserved: scans and watches skip the keys that a shard has for a move but does not serve.
+	RuleHideUnserved
+	// RuleMoveNumber: an operation of a move that the shard has settled has no effect.
+	RuleMoveNumber
+	// RuleExportOwnKeys: a replica exports only if it serves the slots that the source had before the move, or has
+	// released them for this move.
+	RuleExportOwnKeys
+	// RuleExportResolved: a page ends at the resolved timestamp, so no prepared transaction has to move.
+	RuleExportResolved
+	// RuleExportRetained: a copy fails if the source has compacted changes that it lacks.
+	RuleExportRetained
+	// RuleRepeatKeyState: a page that continues a key begins with the key's state, which does not depend on earlier
+	// versions.
+	RuleRepeatKeyState
+	// RuleImportInOrder: a page takes effect only at the position for which it was exported.
+	RuleImportInOrder
+	// RuleCompactCompleteCopy: the target's version horizon stays at or below the timestamp up to which its copy is complete.
+	RuleCompactCompleteCopy
+	// RuleCutAboveWrites: the cut is at or above every version and prepared transaction of the source.
+	RuleCutAboveWrites
+	// RuleFloorAboveCopy: the target's floor is at or above the cut.
+	RuleFloorAboveCopy
+	// RuleImportHorizon: the target refuses reads below the source's version horizon.
+	RuleImportHorizon
+	// RuleDropAfterImport: the keys to drop are chosen only after the log has ended the import.
+	RuleDropAfterImport
+	// RuleDropInPhase: a Drop has no effect if an Import or a release has been applied since it was chosen.
+	RuleDropInPhase
+	// RuleJournalDrops: delta files record dropped keys.
+	RuleJournalDrops
+	// RuleDropOnlyOlder: replaying a drop keeps a version that a later move has put into the base file.
+	RuleDropOnlyOlder
 
 	ruleCount
 )

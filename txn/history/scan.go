@@ -46,7 +46,7 @@ type Found struct {
 // Both happen in one step. Raising the read timestamp before the page is known would refuse writes outside the page;
 // raising it later would let a writer commit unseen.
 func (p *Primary) Scan(scan Scan) (Page, []txn.Attempt, error) {
-	if scan.At < p.state.versions.horizon { // rule: SnapshotHorizon
+	if scan.At < p.state.OldestReadable() { // rule: SnapshotHorizon
 		return Page{}, nil, ErrSnapshotTooOld
 	}
 	p.maxObserved = max(p.maxObserved, scan.At)
@@ -137,6 +137,9 @@ func (p *Primary) eachObject(scan Scan, proposed bool, fn func(Found) bool) {
 		now = p.MaxObserved()
 	}
 	visitProposed := func(oid string) bool {
+		if p.state.isHidden(oid) {
+			return fn(Found{OID: oid})
+		}
 		v := p.proposedVersion(oid, scan.At, txn.TxnID{}, !scan.NamesOnly)
 		return fn(Found{OID: oid, Value: v.read(now)})
 	}
@@ -149,6 +152,8 @@ func (p *Primary) eachObject(scan Scan, proposed bool, fn func(Found) bool) {
 		case !more:
 		case len(writes) > 0 && writes[0] == o.oid:
 			more, writes = visitProposed(o.oid), writes[1:]
+		case p.state.isHidden(o.oid):
+			more = fn(Found{OID: o.oid})
 		default:
 			more = fn(Found{OID: o.oid, Value: p.state.versions.of(o, scan.At).read(now)})
 		}

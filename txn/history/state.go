@@ -34,6 +34,10 @@ type State struct {
 	served     [txn.SlotCount]bool // same content as slots, for fast lookup
 	servesAll  bool
 	plan       placement.Plan
+	share      uint64 // the fingerprint of slots and plan
+
+	move          Move
+	importHorizon txn.Timestamp // see OldestReadable
 
 	line         line // the history line
 	records      recordTable
@@ -85,7 +89,7 @@ func (s *State) read(oid string, now txn.Timestamp) Value {
 // ReadAt returns a key's value at ts, or ErrSnapshotTooOld. It sees only committed versions: the caller must first wait
 // for every transaction that may still commit at or below ts (Primary.BlockersAt).
 func (s *State) ReadAt(oid string, ts txn.Timestamp) (Value, error) {
-	if ts < s.versions.horizon { // rule: SnapshotHorizon
+	if ts < s.OldestReadable() { // rule: SnapshotHorizon
 		return Value{}, ErrSnapshotTooOld
 	}
 	return s.versions.at(oid, ts).read(ts), nil
@@ -97,7 +101,7 @@ func (s *State) ReadableAt(ts txn.Timestamp) bool {
 	if ts > s.Resolved() { // rule: Resolved
 		return false
 	}
-	return ts >= s.versions.horizon // rule: SnapshotHorizon (true)
+	return ts >= s.OldestReadable() // rule: SnapshotHorizon (true)
 }
 
 // Owns reports whether the shard serves a key's slot. The shard's log decides that; the coordinator's map is only a
@@ -125,7 +129,7 @@ func (s *State) Term() uint64 { return s.term }
 // TermView returns the view of the current term.
 func (s *State) TermView() uint64 { return s.termView }
 
-// Format returns the format of the group's log, from 1 to FormatNewest. It never decreases.
+// Format returns the format of the group's log, from 1 to FormatMoves. It never decreases.
 func (s *State) Format() uint32 { return s.format }
 
 // Floor returns the highest floor of any term; see BeginTerm.

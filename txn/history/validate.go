@@ -307,7 +307,7 @@ func (v *validator) seesInFlight() bool {
 	return v.primary != nil // rule: InFlight
 }
 
-// checkOwnership refuses a transaction with keys whose slots this shard does not serve.
+// checkOwnership refuses a transaction with keys whose slots this shard does not serve, or with ranges for another share.
 func (s *State) checkOwnership(t *txn.Transaction) refusal {
 	var oids []string
 	for i := range t.Reads {
@@ -323,6 +323,12 @@ func (s *State) checkOwnership(t *txn.Transaction) refusal {
 	for i := range t.Conditions {
 		if !s.Owns(t.Conditions[i].OID) {
 			oids = append(oids, t.Conditions[i].OID)
+		}
+	}
+	for i := range t.Ranges {
+		// The clerk has divided the range among the shards by its map.
+		if r := &t.Ranges[i]; r.Share != 0 && r.Share != s.share { // rule: RangeShare
+			oids = append(oids, max(r.From[:min(len(r.From), txn.OIDBytesMax)], "\x00"))
 		}
 	}
 	if len(oids) > 0 { // rule: OwnSlots

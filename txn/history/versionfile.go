@@ -18,6 +18,7 @@ const (
 	tagExtended   = 0x40 // added to the tag of a write that has an expiry or a fingerprint
 	tagCompaction = 0x80
 	tagBase       = 0x81 // the first entry of a base file
+	tagDrop       = 0x82
 )
 
 // fileBufferBytes is the size of the read and write buffers.
@@ -43,10 +44,15 @@ func (e *fileEncoder) base(at basePoint) {
 }
 
 func (e *fileEncoder) change(c *change) error {
-	if c.isCompaction() {
+	switch {
+	case c.isCompaction():
 		e.buffer = binary.AppendUvarint(append(e.buffer, tagCompaction), uint64(c.TS))
-	} else {
-		e.write(c)
+	case c.isDrop():
+		e.write(tagDrop, c)
+	case c.Expires != 0 || c.Print != 0:
+		e.write(byte(c.Kind)|tagExtended, c)
+	default:
+		e.write(byte(c.Kind), c)
 	}
 	if len(e.buffer) < fileBufferBytes {
 		return nil
@@ -54,11 +60,7 @@ func (e *fileEncoder) change(c *change) error {
 	return e.flush()
 }
 
-func (e *fileEncoder) write(c *change) {
-	tag := byte(c.Kind)
-	if c.Expires != 0 || c.Print != 0 {
-		tag |= tagExtended
-	}
+func (e *fileEncoder) write(tag byte, c *change) {
 	b := binary.AppendVarint(append(e.buffer, tag), int64(c.TS-e.ts))
 	b = binary.AppendVarint(b, int64(c.Installed-e.installed))
 	b = append(binary.AppendUvarint(b, uint64(len(c.oid))), c.oid...)
@@ -124,13 +126,15 @@ func (d *fileDecoder) next(c *change) bool {
 		return false
 	case tag == tagCompaction:
 		*c = change{Version: Version{TS: txn.Timestamp(d.number())}}
-	case kind < txn.Put || kind > txn.SetIfAbsent:
+	case (kind < txn.Put || kind > txn.SetIfAbsent) && tag != tagDrop:
 		d.fail(checkpointError("unknown tag %#x in a base or delta file", tag))
 	default:
 		d.ts += txn.Timestamp(d.difference())
 		d.installed += txn.OpNumber(d.difference())
 		*c = change{oid: d.key(), Version: Version{TS: d.ts, Installed: d.installed, Kind: kind, Value: d.value()}}
-		if tag&tagExtended != 0 {
+		if tag == tagDrop {
+			c.Kind = 0
+		} else if tag&tagExtended != 0 {
 			c.Expires, c.Print = txn.Timestamp(d.number()), d.number()
 		}
 	}

@@ -167,8 +167,8 @@ func compareBuckets(list []recentVersion, v recentVersion) int {
 
 func compareVersions(v recentVersion, ts txn.Timestamp) int { return cmp.Compare(v.ts, ts) }
 
-// install adds a version. It is always above the horizon: the threshold is at or above the horizon, and a prepared
-// transaction holds the horizon back.
+// install adds a version. That of a transaction is always above the horizon: the threshold is at or above the horizon,
+// and a prepared transaction holds the horizon back. Any other must be a compacted version of a new key.
 func (s *versionStore) install(oid string, w Version) {
 	o, number := s.objects.mutable(oid)
 	s.liveBytes -= s.liveBytesOf(o)
@@ -221,8 +221,8 @@ func (s *versionStore) addRecent(v recentVersion, added bool) {
 		})
 	}
 	pos := len(s.recent[i])
-	for pos > 0 && s.recent[i][pos-1].ts > v.ts && !s.loading { // usually the newest
-		pos--
+	if pos > 0 && s.recent[i][pos-1].ts > v.ts && !s.loading { // usually it is the newest
+		pos, _ = slices.BinarySearchFunc(s.recent[i], v.ts+1, compareVersions)
 	}
 	s.recent[i] = slices.Insert(s.recent[i], pos, v)
 }

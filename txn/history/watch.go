@@ -52,7 +52,7 @@ type changeCollector struct {
 // Changes returns the next page of a watch. Its cost depends on the number of changes after w.After, not on the number
 // of keys.
 func (s *State) Changes(w Watch) (Changes, error) {
-	if w.After < s.versions.horizon { // rule: SnapshotHorizon
+	if w.After < s.OldestReadable() { // rule: SnapshotHorizon
 		return Changes{}, ErrSnapshotTooOld
 	}
 	c := changeCollector{Changes: Changes{Mark: max(w.After, s.Closed())}, state: s, watch: w}
@@ -68,7 +68,7 @@ func (s *State) Changes(w Watch) (Changes, error) {
 }
 
 func (c *changeCollector) watches(oid string) bool {
-	return slices.ContainsFunc(c.watch.Ranges, func(r txn.Range) bool { return r.Contains(oid) })
+	return slices.ContainsFunc(c.watch.Ranges, func(r txn.Range) bool { return r.Contains(oid) }) && !c.state.isHidden(oid)
 }
 
 // endAt ends the page early, at a timestamp. It returns false, to stop an iteration.
@@ -196,11 +196,12 @@ func (s *State) Expired(after, upTo txn.Timestamp, fn func(oid string, at txn.Ti
 		if t.ts > upTo {
 			return false
 		}
-		if t == last || !s.versions.hasExpired(t) {
+		oid := s.objects.pages.at(t.number).oid
+		if t == last || !s.versions.hasExpired(t) || s.isHidden(oid) {
 			return true
 		}
 		last = t
-		return fn(s.objects.pages.at(t.number).oid, t.ts)
+		return fn(oid, t.ts)
 	})
 }
 

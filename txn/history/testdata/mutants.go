@@ -35,3 +35,4 @@ func (v *validator) ignoredID() txn.TxnID {
 
 func (w versionWriter) omits(rule omit.Rule) bool { return w.source.omits(rule) }
 func (l *fileLoader) omits(rule omit.Rule) bool   { return l.state.omits(rule) }
+func (e *exporter) omits(rule omit.Rule) bool     { return e.state.omits(rule) }

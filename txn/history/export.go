@@ -1,0 +1,152 @@
+package history
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/viewline/viewline/txn"
+)
+
+// Errors of Export, in addition to ErrSnapshotTooOld.
+var (
+	// ErrNotSource means that this state is not that of the move's source before or during the move.
+	ErrNotSource = errors.New("history: the shard does not have the keys of this move")
+	// ErrBehindCopy means that the replica has not resolved what the copy already contains.
+	ErrBehindCopy = errors.New("history: the replica is behind the copy")
+)
+
+// Export is a request for the page that follows a position of a move's copy.
+type Export struct {
+	Move uint64
+	// Share is the source's share before the move, and InPart selects the keys that move.
+	Share  uint64
+	InPart func(oid string) bool
+	From   CopyPosition
+	// Bytes limits the approximate memory of a page, and Steps the keys and versions that it examines. A page may exceed
+	// them to hold one transaction, or two versions of a key.
+	Bytes, Steps int
+}
+
+// exporter builds a page.
+type exporter struct {
+	state   *State
+	request Export // its Bytes and Steps count down
+	page    Import
+}
+
+// Export returns the next page of a move. It first brings the keys that the copy already has up to the resolved
+// timestamp, and then adds further keys. So the source keeps no state, and the copy may take longer than the history lasts.
+// It returns ErrSnapshotTooOld if the changes since the last page are no longer retained.
+func (s *State) Export(request Export) (Import, error) {
+	// A replica that lags may not have the part yet.
+	if !s.InMove(request.Move, MoveReleased) && (!s.MayBeginMove(request.Move) || s.share != request.Share) { // rule: ExportOwnKeys
+		return Import{}, ErrNotSource
+	}
+	from, upTo := request.From, s.Resolved() // rule: ExportResolved
+	if upTo < from.UpTo || upTo == 0 {
+		return Import{}, ErrBehindCopy
+	}
+	e := exporter{state: s, request: request, page: Import{Move: request.Move, From: from, To: from, Horizon: s.OldestReadable()}}
+	e.page.To.UpTo = upTo
+	if from != (CopyPosition{}) {
+		if from.UpTo < s.versions.horizon { // rule: ExportRetained
+			return Import{}, ErrSnapshotTooOld
+		}
+		e.addChanges()
+	}
+	if !from.AllKeys && e.page.To.UpTo == upTo {
+		e.addKeys()
+	}
+	return e.page, nil
+}
+
+func (e *exporter) isFull() bool { return e.request.Bytes <= 0 || e.request.Steps <= 0 }
+
+func (e *exporter) charge(oid string, w *Version) {
+	e.request.Bytes -= entryBytes + len(oid) + len(w.Value)
+}
+
+// addChanges adds the new versions of the keys that the copy covers. A full page ends between two timestamps.
+func (e *exporter) addChanges() {
+	s, current := e.state, e.page.From.UpTo
+	s.versions.between(current, e.page.To.UpTo, func(v recentVersion) bool {
+		if v.ts != current && e.isFull() {
+			e.page.To.UpTo = current
+			return false
+		}
+		current = v.ts
+		e.request.Steps--
+		if o := s.objects.pages.at(v.number); e.page.From.covers(o.oid) && e.request.InPart(o.oid) {
+			w := s.versions.of(o, v.ts).write()
+			e.charge(o.oid, &w)
+			e.page.Objects = append(e.page.Objects, Object{OID: o.oid, Versions: []Version{w}})
+		}
+		return true
+	})
+}
+
+// addKeys adds the versions of the keys from the position on.
+func (e *exporter) addKeys() {
+	to, next := &e.page.To, e.page.From.Key
+	if e.isFull() {
+		return
+	}
+	if to.KeyUpTo != 0 {
+		if !e.addVersions(next, e.state.objects.get(next)) { // compaction may have removed it
+			return
+		}
+		next = txn.Successor(next)
+	}
+	complete := true
+	e.state.objects.order.ascend(next, func(o *object) bool {
+		to.Key, to.KeyUpTo = o.oid, 0
+		complete = !e.isFull() && (!e.request.InPart(o.oid) || e.addVersions(o.oid, o))
+		e.request.Steps--
+		return complete
+	})
+	if complete {
+		*to = CopyPosition{UpTo: to.UpTo, AllKeys: true}
+	}
+}
+
+// addVersions adds a key's versions from To.KeyUpTo on, and reports whether they all fit. If the copy has earlier ones,
+// either shard may have compacted them since, so the page repeats the key's state as a Put or Delete.
+func (e *exporter) addVersions(oid string, o *object) (complete bool) {
+	to, store := &e.page.To, &e.state.versions
+	var versions []Version
+	after := to.KeyUpTo
+	if after != 0 { // rule: RepeatKeyState
+		after = max(after, store.horizon)
+		first := Version{TS: after, Kind: txn.Delete}
+		if v := store.of(o, after); v != &store.absent {
+			first = v.state().asWrite(v.ts)
+		}
+		versions = append(versions, first)
+		e.charge(oid, &first)
+	}
+	complete = true
+	o.ascend(after, to.UpTo, func(v *version) bool {
+		if complete = len(versions) < 2 || !e.isFull(); complete {
+			versions = append(versions, v.write())
+			e.charge(oid, &versions[len(versions)-1])
+			to.KeyUpTo = v.ts
+		}
+		return complete
+	})
+	if slices.Reverse(versions); len(versions) > 0 {
+		e.page.Objects = append(e.page.Objects, Object{OID: oid, Versions: versions})
+	}
+	return complete
+}
+
+// ascend calls fn for the versions with timestamps in (after, upTo], oldest first, until it returns false.
+func (o *object) ascend(after, upTo txn.Timestamp, fn func(*version) bool) {
+	i, pos := o.find(after)
+	for pos++; i <= len(o.older); i, pos = i+1, 0 {
+		for block := o.block(i); pos < len(block); pos++ {
+			if block[pos].ts > upTo || !fn(&block[pos]) {
+				return
+			}
+		}
+	}
+}
