@@ -139,10 +139,10 @@ func splitParts(current *route.Map, all content) []commit.Part {
 		return &parts[i]
 	}
 	for _, scan := range all.scans {
-		for _, shard := range scan.shards(current) {
+		scan.entries(current, func(shard txn.ShardID, entry txn.RangeEntry) {
 			part := at(shard)
-			part.Ranges = append(part.Ranges, txn.RangeEntry{Range: scan.covers, Print: scan.fingerprints[shard], NamesOnly: scan.namesOnly})
-		}
+			part.Ranges = append(part.Ranges, entry)
+		})
 	}
 	for _, condition := range all.conditions {
 		part := at(current.Locate(condition.OID))

@@ -11,8 +11,8 @@ import (
 
 // Place describes where a key is stored and which replicas serve it.
 type Place struct {
-	// Slot is one of the 1,024 partitions of the key space, numbered from 0. It depends only on the key: on its hash or
-	// its range, as chosen when the cluster was created.
+	// Slot is one of the 1,024 partitions of the key space, numbered from 0. It depends on the key's hash or range, as
+	// chosen when the cluster was created. Splitting or merging a range renumbers the later ones.
 	Slot uint16
 	// Shard serves the slot, according to this version of the cluster's map.
 	Shard      uint32

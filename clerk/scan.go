@@ -119,8 +119,10 @@ type scanMerger struct {
 	estimated    bool
 	within       Range
 	options      ScanOptions
-	wanted       int // results still to return
+	wanted       int        // results still to return
+	layout       *route.Map // by which the shards were chosen
 	shards       []*shardScan
+	last         string // the last key that next has returned
 	ended        bool   // the range is exhausted
 	reads        []Read // everything that next has returned, for Hooks.Viewed
 }
@@ -147,7 +149,6 @@ type pageResult struct {
 type scanResult struct {
 	Object
 	fingerprint uint64 // of the value
-	shard       txn.ShardID
 }
 
 func (c *Clerk) newScanMerger(ctx context.Context, at *Snapshot, reserved *reservations, within Range, options ScanOptions) *scanMerger {
@@ -158,15 +159,39 @@ func (c *Clerk) newScanMerger(ctx context.Context, at *Snapshot, reserved *reser
 	if m.wanted == 0 {
 		m.wanted = math.MaxInt
 	}
-	if isEmpty(within) {
-		return m
+	m.start(ctx)
+	return m
+}
+
+// errRerouted means that slots have moved, so the shards of a scan must be chosen again.
+var errRerouted = errors.New("clerk: slots have moved")
+
+// start requests the keys after the last result from the shards that have them now. It discards what was fetched ahead,
+// because a moved key may lie behind the position of its new shard.
+func (m *scanMerger) start(ctx context.Context) {
+	m.stop()
+	m.layout, m.shards = m.clerk.router.Map(), nil
+	rest := m.within
+	switch {
+	case m.last == "":
+	case m.options.Reverse:
+		rest.To = m.last
+	default:
+		rest.From = txn.Successor(m.last)
 	}
-	for _, shard := range c.router.Map().Holding(within.From, within.To) {
-		p := &shardScan{scanMerger: m, shard: shard, rest: within}
+	if isEmpty(rest) {
+		return
+	}
+	for _, shard := range m.layout.Holding(rest.From, rest.To) {
+		p := &shardScan{scanMerger: m, shard: shard, rest: rest}
 		m.shards = append(m.shards, p)
 		p.requestPage(ctx)
 	}
-	return m
+}
+
+// hasMoved reports whether a shard's slots have changed since an earlier map.
+func (c *Clerk) hasMoved(shard txn.ShardID, since *route.Map) bool {
+	return c.router.Map().Share(shard) != since.Share(shard)
 }
 
 // stop cancels the requests in flight.
@@ -178,12 +203,32 @@ func (m *scanMerger) stop() {
 	}
 }
 
-// next returns the next result, or nil at the end. It needs a buffered result or the end of the range from every shard.
+// next returns the next result, or nil at the end.
 func (m *scanMerger) next(ctx context.Context) (*scanResult, error) {
 	if m.wanted == 0 {
 		return nil, nil
 	}
-	var first *shardScan
+	first, err := m.awaitFirst(ctx)
+	for errors.Is(err, errRerouted) {
+		m.start(ctx)
+		first, err = m.awaitFirst(ctx)
+	}
+	if first == nil {
+		m.ended = err == nil
+		return nil, err
+	}
+	object := &first.found[0]
+	first.found, m.last = first.found[1:], object.OID
+	m.wanted--
+	if m.clerk.options.Hooks.Viewed != nil && m.timestamp != 0 {
+		m.reads = append(m.reads, Read{OID: object.OID, Version: object.Version, Value: Value{Present: true, Bytes: object.Value}})
+	}
+	return object, nil
+}
+
+// awaitFirst returns the shard with the next result, or nil at the end. It needs a buffered result or the end of the range
+// from every shard.
+func (m *scanMerger) awaitFirst(ctx context.Context) (first *shardScan, _ error) {
 	for _, p := range m.shards {
 		for len(p.found) == 0 && p.next != nil {
 			if err := p.awaitPage(ctx); err != nil {
@@ -194,17 +239,7 @@ func (m *scanMerger) next(ctx context.Context) (*scanResult, error) {
 			first = p
 		}
 	}
-	if first == nil {
-		m.ended = true
-		return nil, nil
-	}
-	object := &first.found[0]
-	first.found = first.found[1:]
-	m.wanted--
-	if m.clerk.options.Hooks.Viewed != nil && m.timestamp != 0 {
-		m.reads = append(m.reads, Read{OID: object.OID, Version: object.Version, Value: Value{Present: true, Bytes: object.Value}})
-	}
-	return object, nil
+	return first, nil
 }
 
 // covered returns the part of the range up to the last result, if any.
@@ -240,7 +275,7 @@ func (p *shardScan) requestPage(ctx context.Context) {
 		Request: p.reservations.annotate(&pb.Request{Body: &pb.Request_Scan{Scan: &pb.ScanRequest{
 			Timestamp: uint64(p.timestamp), From: []byte(p.rest.From), To: []byte(p.rest.To),
 			Reverse: p.options.Reverse, NamesOnly: p.options.KeysOnly, Limit: uint32(limit), Anywhere: p.anywhere, Estimated: p.estimated,
-			ChangedSince: p.changedSince(), Claim: p.reservations.id(),
+			ChangedSince: p.changedSince(), Claim: p.reservations.id(), Share: p.layout.Share(p.shard),
 		}}}),
 	}, func(response *pb.Response, err error) {
 		p.reservations.record(p.shard, response)
@@ -287,6 +322,9 @@ func (p *shardScan) awaitPage(ctx context.Context) error {
 		if err := c.backoff(ctx, pause); err != nil {
 			return c.unavailable(ctx, a.err)
 		}
+		if c.hasMoved(p.shard, p.layout) {
+			return errRerouted
+		}
 		p.requestPage(ctx)
 	}
 }
@@ -299,7 +337,7 @@ func (p *shardScan) addPage(response *pb.ScanResponse) error {
 	}
 	p.found = make([]scanResult, len(oids))
 	for i, oid := range oids {
-		p.found[i].OID, p.found[i].shard = string(oid), p.shard
+		p.found[i].OID = string(oid)
 		if !p.options.KeysOnly {
 			p.found[i].Object, p.found[i].fingerprint = objectOf(string(oid), values[i]), values[i].GetPrint()
 			if p.timestamp != 0 && p.found[i].Version <= p.options.ChangedSince { // older servers ignore ChangedSince

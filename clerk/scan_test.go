@@ -273,14 +273,14 @@ func TestScanOfAnUpdateSeesItsOwnWrites(t *testing.T) {
 			for _, name := range got {
 				require.True(t, read.covers.Contains(name))
 			}
-			for shard, print := range read.fingerprints {
+			read.entries(tx.clerk.router.Map(), func(shard txn.ShardID, entry txn.RangeEntry) {
 				for _, name := range s.names[shard] {
 					if read.covers.Contains(name) {
-						print -= txn.KeyFingerprint(name, map[bool]uint64{false: 9}[options.KeysOnly])
+						entry.Print -= txn.KeyFingerprint(name, map[bool]uint64{false: 9}[options.KeysOnly])
 					}
 				}
-				require.Zero(t, print)
-			}
+				require.Zero(t, entry.Print)
+			})
 			tx.Abort()
 		}
 	})

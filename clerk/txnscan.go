@@ -14,25 +14,28 @@ import (
 
 // rangeRead is the part of a range that a transaction has scanned.
 type rangeRead struct {
-	covers       Range
-	fingerprints map[txn.ShardID]uint64 // for every shard that was scanned; see txn.RangeEntry
-	namesOnly    bool
-	reads        []Read // only for Hooks.Committed
+	covers    Range
+	found     []scannedKey
+	namesOnly bool
+	reads     []Read // only for Hooks.Committed
 }
 
-// shards returns the shards that must validate their fingerprint: those that can receive a key in the scanned range,
-// and those that had one.
-func (r *rangeRead) shards(current *route.Map) []txn.ShardID {
-	if current.Plan().ByHash() {
-		return slices.Collect(maps.Keys(r.fingerprints))
-	}
+type scannedKey struct {
+	oid         string
+	fingerprint uint64 // see txn.KeyFingerprint
+}
+
+// entries calls add for each shard that can have a key in the scanned range. It divides the keys by the current map, so
+// the scan stays valid if they have moved since.
+func (r *rangeRead) entries(current *route.Map, add func(txn.ShardID, txn.RangeEntry)) {
 	shards := current.Holding(r.covers.From, r.covers.To)
-	for shard, print := range r.fingerprints {
-		if print != 0 && !slices.Contains(shards, shard) {
-			shards = append(shards, shard)
-		}
+	sums := make(map[txn.ShardID]uint64, len(shards))
+	for _, key := range r.found {
+		sums[current.Locate(key.oid)] += key.fingerprint
 	}
-	return shards
+	for _, shard := range shards {
+		add(shard, txn.RangeEntry{Range: r.covers, Print: sums[shard], NamesOnly: r.namesOnly, Share: current.Share(shard)})
+	}
 }
 
 // Scan iterates over a range in key order, like Snapshot.Scan, and includes the writes that the transaction made before
@@ -89,7 +92,7 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 		return nil, t.poison(err)
 	}
 	t.bytes += size
-	s := &txnScan{txn: t, within: within, laterWrites: maps.Clone(t.laterWrites), read: &rangeRead{fingerprints: map[txn.ShardID]uint64{}, namesOnly: options.KeysOnly}}
+	s := &txnScan{txn: t, within: within, laterWrites: maps.Clone(t.laterWrites), read: &rangeRead{namesOnly: options.KeysOnly}}
 	for _, write := range t.writes.all {
 		if !within.Contains(write.OID) {
 			continue
@@ -101,9 +104,6 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 	}
 	slices.SortFunc(s.writes, func(a, b txn.WriteEntry) int { return options.compare(a.OID, b.OID) })
 	s.shards = t.clerk.newScanMerger(ctx, nil, t.reservations, within, options)
-	for _, p := range s.shards.shards {
-		s.read.fingerprints[p.shard] = 0
-	}
 	return s, nil
 }
 
@@ -175,7 +175,7 @@ func (s *txnScan) recordRead(found *scanResult) error {
 		t.scanned = map[string]struct{}{}
 	}
 	t.scanned[found.OID] = struct{}{}
-	s.read.fingerprints[found.shard] += txn.KeyFingerprint(found.OID, found.fingerprint)
+	s.read.found = append(s.read.found, scannedKey{found.OID, txn.KeyFingerprint(found.OID, found.fingerprint)})
 	if t.clerk.options.Hooks.Committed != nil {
 		s.read.reads = append(s.read.reads, Read{OID: found.OID, Version: found.Version, Value: Value{Present: true, Bytes: found.Value}})
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"slices"
 	"sync"
 	"time"
 
@@ -79,7 +78,7 @@ type Event struct {
 //		...
 //	}
 //
-// Each change is returned exactly once, even across reconnects and failovers. The changes of one transaction are
+// Each change is returned exactly once, even across reconnects, failovers and moves. The changes of one transaction are
 // consecutive, and follow the expiries of the same timestamp. They arrive about 50 ms after the commit.
 //
 // The watch starts above the timestamp after. To miss nothing since a scan, pass the scan's Snapshot.Timestamp. To
@@ -151,17 +150,10 @@ func (c *Clerk) watchTimestamp(ctx context.Context, after txn.Timestamp, options
 
 // runWatch yields events until the loop ends, or returns the error that ends it.
 func (c *Clerk) runWatch(ctx context.Context, after txn.Timestamp, options WatchOptions, ranges []*pb.NameRange, yield func(Event, error) bool) error {
-	var shards []txn.ShardID
-	for _, r := range ranges {
-		shards = append(shards, c.router.Map().Holding(string(r.GetFrom()), string(r.GetTo()))...)
-	}
-	slices.Sort(shards)
-	shards = slices.Compact(shards)
-	if err := c.watches.add(shards); err != nil {
+	w := &watchMerge{clerk: c, options: options, ranges: ranges, returned: positionAfter(after), mark: after, backoff: c.options.BackoffMin}
+	if err := w.start(); err != nil {
 		return err
 	}
-	defer c.watches.remove(shards)
-	w := newWatchMerge(c, after, options, ranges, shards)
 	defer w.stop()
 	for w.deliver(ctx, yield) {
 		if err := context.Cause(ctx); err != nil {

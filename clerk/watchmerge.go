@@ -20,6 +20,7 @@ type watchMerge struct {
 	clerk   *Clerk
 	options WatchOptions
 	ranges  []*pb.NameRange
+	layout  *route.Map // by which the shards were chosen
 	shards  []*watchedShard
 	results chan watchResult
 	// returned is the position up to which all changes were returned, and mark the timestamp.
@@ -80,24 +81,38 @@ func (s *watchedShard) hasBufferSpace() bool {
 	return size < bufferBytes
 }
 
-func newWatchMerge(c *Clerk, after txn.Timestamp, options WatchOptions, ranges []*pb.NameRange, shards []txn.ShardID) *watchMerge {
-	w := &watchMerge{
-		clerk: c, options: options, ranges: ranges, results: make(chan watchResult, 2*len(shards)),
-		returned: positionAfter(after), mark: after, backoff: c.options.BackoffMin,
+// start chooses the shards by the current map. Each continues after the last change that was returned, and not from its
+// own position, behind which a moved key may have changes.
+func (w *watchMerge) start() error {
+	w.stop()
+	w.layout = w.clerk.router.Map()
+	var shards []txn.ShardID
+	for _, r := range w.ranges {
+		shards = append(shards, w.layout.Holding(string(r.GetFrom()), string(r.GetTo()))...)
 	}
+	slices.Sort(shards)
+	shards = slices.Compact(shards)
+	if err := w.clerk.watches.add(shards); err != nil {
+		return err
+	}
+	w.results = make(chan watchResult, 2*len(shards))
 	for _, id := range shards {
-		w.shards = append(w.shards, &watchedShard{id: id, received: w.returned})
+		w.shards = append(w.shards, &watchedShard{id: id, received: w.returned, accepted: w.started})
 	}
-	return w
+	return nil
 }
 
-// stop cancels the requests in flight.
+// stop cancels the requests in flight, and leaves the shards.
 func (w *watchMerge) stop() {
+	var shards []txn.ShardID
 	for _, s := range w.shards {
+		shards = append(shards, s.id)
 		for _, request := range s.inFlight {
 			request.sent.Cancel()
 		}
 	}
+	w.clerk.watches.remove(shards)
+	w.shards = nil
 }
 
 func (w *watchMerge) slowest() *watchedShard {
@@ -168,14 +183,17 @@ func (w *watchMerge) send(request *watchRequest) {
 	if request.reach <= s.mark() {
 		request.reach = 0
 	}
-	body := &pb.WatchRequest{After: uint64(s.mark()), Ranges: w.ranges, NamesOnly: w.options.KeysOnly, Reach: uint64(request.reach), Split: true}
+	body := &pb.WatchRequest{
+		After: uint64(s.mark()), Ranges: w.ranges, NamesOnly: w.options.KeysOnly, Reach: uint64(request.reach), Split: true, Share: w.layout.Share(s.id),
+	}
 	if s.received.OID != "" {
 		body.Last = &pb.Change{Timestamp: uint64(s.received.TS), Expired: s.received.Expired, Oid: []byte(s.received.OID)}
 	}
 	s.inFlight = append(s.inFlight, request)
+	results := w.results // start replaces it
 	request.sent = w.clerk.router.Send(route.Call{
 		Group: uint32(s.id), Deadline: w.clerk.env.Now().Add(watchTimeout), Resend: true, Request: &pb.Request{Body: &pb.Request_Watch{Watch: body}},
-	}, func(response *pb.Response, err error) { w.results <- watchResult{request, response, err} })
+	}, func(response *pb.Response, err error) { results <- watchResult{request, response, err} })
 }
 
 // wait handles the next response, or returns why the watch ends.
@@ -230,6 +248,9 @@ func (w *watchMerge) handle(ctx context.Context, a watchResult) error {
 		s.stallReason = a.err.Error()
 		_ = w.clerk.backoff(ctx, w.backoff) // wait reports the end of ctx
 		w.backoff = min(2*w.backoff, w.clerk.options.BackoffMax)
+		if w.clerk.hasMoved(s.id, w.layout) {
+			return w.start()
+		}
 		return nil
 	default:
 		err := w.clerk.scanError(a.err)

@@ -28,23 +28,22 @@ func (s *Server) Upgrade(view replication.ViewNumber, format uint32, done func(e
 		switch {
 		case format == now:
 			s.loop.Then(func() { done(nil) })
-		case format < now || format > history.FormatNewest:
+		case format < now || format > history.FormatMoves:
 			s.loop.Then(func() { done(fmt.Errorf("%w: cannot change to format %d from format %d", ErrFormat, format, now)) })
 		case s.servingTerm() == nil || s.term.view != view:
 			s.loop.Then(func() { done(ErrNotServing) })
 		default:
-			s.view.format, s.view.onUpgrade = format, done
-			s.endTerm(s.term)
+			s.view.format = format
+			s.restartTerm(func(err error) { s.loop.Then(func() { done(err) }) })
 		}
 	})
 }
 
-// endUpgrade completes the pending Upgrade, if there is one.
-func (s *Server) endUpgrade(v *view, err error) {
-	if done := v.onUpgrade; done != nil {
-		v.onUpgrade = nil
-		s.loop.Then(func() { done(err) })
-	}
+// RequireShares makes the replica refuse the scans and watches of older clients, which do not name the slots that they
+// expect. Every member must have done so before any log gets history.FormatMoves, because a backup serves scans however
+// far its log lags. Options.Format has the same effect after a restart.
+func (s *Server) RequireShares() {
+	s.loop.Step(func() { s.sharesRequired = true })
 }
 
 // errNotReset means that the version horizon cannot move yet.

@@ -259,6 +259,12 @@ func headerMessage(header history.Header) *pb.CheckpointHeader {
 		message.Version, message.Format, message.Commits = decidedCheckpointVersion, header.Format, header.Commits
 		message.Placement = wire.Placement(&header.Plan)
 	}
+	if m := &header.Move; header.Format >= history.FormatMoves {
+		message.Move = &pb.CheckpointMove{
+			Number: m.Number, Phase: uint32(m.Phase), Position: positionMessage(m.Position), Horizon: uint64(m.Horizon), Cut: uint64(m.Cut),
+			ImportHorizon: uint64(header.ImportHorizon),
+		}
+	}
 	return message
 }
 
@@ -323,8 +329,14 @@ func parseHeader(message *pb.CheckpointHeader) (history.Record, error) {
 		return nil, err
 	}
 	plan, err := wire.ParsePlacement(message.GetPlacement())
+	move := message.GetMove()
 	return history.Header{
-		Format: format, Commits: commits,
+		Move: history.Move{
+			Number: move.GetNumber(), Phase: parsePhase(move.GetPhase()), Position: parsePosition(move.GetPosition()),
+			Horizon: txn.Timestamp(move.GetHorizon()), Cut: txn.Timestamp(move.GetCut()),
+		},
+		ImportHorizon: txn.Timestamp(move.GetImportHorizon()),
+		Format:        format, Commits: commits,
 		Shard: txn.ShardID(message.GetShard()), Applied: txn.OpNumber(message.GetApplied()), LeadNumber: message.GetLeadNumber(),
 		LeadView: message.GetLeadView(), Floor: txn.Timestamp(message.GetFloor()), Threshold: txn.Timestamp(message.GetThreshold()),
 		VersionHorizon: txn.Timestamp(message.GetVersionHorizon()), RecordHorizon: txn.Timestamp(message.GetRecordHorizon()),
@@ -333,17 +345,17 @@ func parseHeader(message *pb.CheckpointHeader) (history.Record, error) {
 	}, err
 }
 
-func parseObject(message *pb.CheckpointObject) (history.Record, error) {
+func parseObject(message *pb.CheckpointObject) (history.Object, error) {
 	object := history.Object{OID: string(message.GetOid()), Versions: make([]history.Version, len(message.GetVersions()))}
 	if err := txn.CheckOID(object.OID); err != nil {
-		return nil, err
+		return object, err
 	}
 	for i, version := range message.GetVersions() {
 		if version.GetKind() <= 0 || version.GetKind() > pb.WriteKind_WRITE_KIND_SET_IF_ABSENT {
-			return nil, malformedCheckpoint("a version has kind %d", version.GetKind())
+			return object, malformedCheckpoint("a version has kind %d", version.GetKind())
 		}
 		if err := txn.CheckValue(version.GetValue()); err != nil {
-			return nil, err
+			return object, err
 		}
 		object.Versions[i] = history.Version{
 			TS: txn.Timestamp(version.GetTimestamp()), Installed: txn.OpNumber(version.GetInstalled()),

@@ -140,7 +140,7 @@ func (p *prepareCall) admit() {
 		p.failNoSlots()
 		return
 	}
-	if len(p.txn.Ranges) > 0 && !p.mayScan() || history.NeedsAtomicOps(p.txn) && !p.mayUseAtomicOps() || p.waitsInQueue() {
+	if !p.mayValidateRanges() || history.NeedsAtomicOps(p.txn) && !p.mayUseAtomicOps() || p.waitsInQueue() {
 		return
 	}
 	if p.waitsInsteadOfDepending() {
@@ -168,6 +168,12 @@ func (p *prepareCall) admit() {
 		p.refuse(verdict)
 	}
 	s.queues.resume()
+}
+
+// mayValidateRanges fails the request and returns false if the log format has no scans, or if a range lacks a required share.
+func (p *prepareCall) mayValidateRanges() bool {
+	shareless := slices.ContainsFunc(p.txn.Ranges, func(r txn.RangeEntry) bool { return r.Share == 0 })
+	return len(p.txn.Ranges) == 0 || p.mayScan() && (!shareless || p.allowShareless())
 }
 
 // validate runs the optimistic validation of history.Primary that matches the origin of the timestamp.

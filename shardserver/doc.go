@@ -53,5 +53,7 @@
 // and resends commits that a participant may have missed (redrive.go). Timers drive this work (timer.go), so an idle
 // primary rarely wakes, and an idle backup never does.
 //
+// The coordinator moves slots between shards with the requests of move.go.
+//
 // The encodings of the log and of checkpoints are in operation.go and checkpoint.go.
 package shardserver

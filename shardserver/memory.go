@@ -74,7 +74,7 @@ func (s *Server) describeRetention(into map[string]uint64) {
 func (c *call) failTooOld(ts txn.Timestamp) {
 	s := c.server
 	s.counters.snapshotsTooOld++
-	name, horizon := "age of a snapshot in milliseconds", s.state.VersionHorizon()
+	name, horizon := "age of a snapshot in milliseconds", s.state.OldestReadable()
 	now, keeps := max(s.options.Router.Bound(), horizon).Millis(), s.options.VersionHorizonLag
 	if s.isHistoryShortened() {
 		name += fmt.Sprintf(" (shard %d has shortened its history to stay within its `memory` limit)", s.options.Shard)

@@ -17,13 +17,14 @@ import (
 
 // The versions of a ShardOperation. An operation has operationVersion unless it is a transaction that the primary has
 // decided (decidedVersion), a CommitMany (manyVersion), an AssignSlots with a placement plan (planVersion), or a
-// PrepareTxn with dependencies or an AbortDependent (dependentVersion).
+// PrepareTxn with dependencies or an AbortDependent (dependentVersion). Those of a move have moveVersion.
 const (
 	operationVersion = 1
 	decidedVersion   = 2
 	manyVersion      = 3
 	planVersion      = 4
 	dependentVersion = 5
+	moveVersion      = 7
 )
 
 // errOperation matches every error of DecodeOperation.
@@ -66,9 +67,13 @@ func endOperation(end *pb.EndTxnRequest) *pb.ShardOperation {
 }
 
 func beginTermOperation(term history.BeginTerm) *pb.ShardOperation {
-	return &pb.ShardOperation{Body: &pb.ShardOperation_LeadOperation{LeadOperation: &pb.LeadOperation{
-		Number: term.Number, View: term.View, Floor: uint64(term.Floor), Format: term.Format,
-	}}}
+	body := &pb.LeadOperation{Number: term.Number, View: term.View, Floor: uint64(term.Floor), Format: term.Format}
+	message := &pb.ShardOperation{Body: &pb.ShardOperation_LeadOperation{LeadOperation: body}}
+	if r := term.Reassign; r != nil {
+		own := &pb.OwnOperation{MapVersion: r.MapVersion, Slots: slotNumbers(r.Slots), Placement: wire.Placement(&r.Plan)}
+		message.Version, body.Reassignment = moveVersion, &pb.Reassignment{Move: r.Move, Final: r.Final, Own: own}
+	}
+	return message
 }
 
 func advanceOperation(advance history.Advance) *pb.ShardOperation {
@@ -193,8 +198,10 @@ func decodeMessage(encoded []byte) (history.Operation, error) {
 		parse = parsePlanned
 	case dependentVersion:
 		parse = parseDependent
+	case moveVersion:
+		parse = parseMoveOperation
 	default:
-		return nil, malformedOperation("unsupported version %d (supported: %d to %d)", message.GetVersion(), operationVersion, dependentVersion)
+		return nil, malformedOperation("unsupported version %d (supported: %d to %d, and %d)", message.GetVersion(), operationVersion, dependentVersion, moveVersion)
 	}
 	operation, err := parse(&message)
 	if err != nil {
@@ -348,10 +355,7 @@ func parseOperation(message *pb.ShardOperation) (history.Operation, error) {
 		ids, err := parseIDs(body.EndTxn.GetIds())
 		return history.EndTxn{IDs: ids}, err
 	case *pb.ShardOperation_LeadOperation:
-		term := body.LeadOperation
-		return history.BeginTerm{
-			Number: term.GetNumber(), View: term.GetView(), Floor: txn.Timestamp(term.GetFloor()), Format: term.GetFormat(),
-		}, nil
+		return parseBeginTerm(body.LeadOperation), nil
 	case *pb.ShardOperation_Advance:
 		advance := body.Advance
 		return history.Advance{
@@ -367,6 +371,11 @@ func parseOperation(message *pb.ShardOperation) (history.Operation, error) {
 	default:
 		return nil, malformedOperation("unknown operation type")
 	}
+}
+
+// parseBeginTerm ignores a reassignment, which only moveVersion has.
+func parseBeginTerm(term *pb.LeadOperation) history.BeginTerm {
+	return history.BeginTerm{Number: term.GetNumber(), View: term.GetView(), Floor: txn.Timestamp(term.GetFloor()), Format: term.GetFormat()}
 }
 
 // parseIDs parses the transactions of an EndTxn: at least one, and at most txn.KeysMax.

@@ -44,6 +44,7 @@ type readCall struct {
 	oids          []string
 	ts            txn.Timestamp // the snapshot's timestamp
 	scan          *history.Scan // set instead of oids for a scan
+	share         uint64        // of a scan; see checkShare
 	anyReplica    bool          // the client allows any replica to respond
 	resolved      bool          // ts is resolved here, so this replica needs no term
 	estimated     bool          // the clerk estimated ts, which may not have been issued
@@ -122,7 +123,13 @@ func (r *readCall) mayRead() bool {
 			return false
 		}
 	}
-	return r.scan == nil || r.mayScan()
+	return r.scan == nil || r.mayScan() && (r.isFeatureProbe() || r.checkShare(r.share))
+}
+
+// isFeatureProbe reports whether the read is the scan with which clerks test for atomic operations. They ignore its result.
+func (r *readCall) isFeatureProbe() bool {
+	scan := r.scan
+	return r.share == 0 && scan.At == 0 && scan.NamesOnly && scan.Limit == 1 && scan.Range.To == txn.Successor(scan.Range.From)
 }
 
 // bindTerm ties the read to the current term. A snapshot read records its timestamp on its keys before it waits for
@@ -409,7 +416,7 @@ func (c *call) parseScan(request *pb.ScanRequest) (*readCall, error) {
 	}
 	c.bytes += len(scan.Range.From) + len(scan.Range.To)
 	r := &readCall{contender: contender{call: c}, kind: asOf, ts: scan.At, scan: scan, anyReplica: request.GetAnywhere() && scan.At != 0}
-	r.estimated = request.GetEstimated()
+	r.estimated, r.share = request.GetEstimated(), request.GetShare()
 	if scan.At == 0 {
 		r.kind, r.claim = forUpdate, request.GetClaim()
 	}

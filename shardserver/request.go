@@ -10,6 +10,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/history"
 )
 
 // Handle serves one request without blocking. It calls respond exactly once, from any goroutine, possibly before Handle
@@ -37,7 +38,7 @@ func (s *Server) HandleFrom(caller service.Caller, request *pb.Request, deadline
 	})
 }
 
-// handler serves a parsed request. It is a readCall, watchCall, prepareCall, decisionCall or reserveCall.
+// handler serves a parsed request. It is a readCall, watchCall, prepareCall, decisionCall, reserveCall or moveCall.
 type handler interface{ begin() }
 
 // parse decodes and checks a request. It runs outside the event loop.
@@ -59,6 +60,8 @@ func (c *call) parse(request *pb.Request) (handler, error) {
 		return c.parseOnePhase(body.CommitOnePhase, false)
 	case *pb.Request_CommitNow: // with a shard-assigned timestamp
 		return c.parseOnePhase(body.CommitNow, true)
+	case *pb.Request_Move:
+		return c.parseMove(body.Move)
 	case *pb.Request_Reserve:
 		return c.parseReserve(body.Reserve)
 	case *pb.Request_CommitTxn:
@@ -212,6 +215,37 @@ func (c *call) failWrongShard(oid string, mapVersion uint64) {
 		Code: pb.Code_CODE_WRONG_SHARD, MapVersion: mapVersion,
 		Message: fmt.Sprintf("shard %d does not own key %.100q", c.server.options.Shard, oid),
 	}))
+}
+
+// checkShare fails a scan or watch and returns false unless the shard serves the slots that the client expects. The
+// client has chosen the shards by its map, and would otherwise miss keys without noticing.
+func (c *call) checkShare(share uint64) bool {
+	s := c.server
+	if share == 0 {
+		return c.allowShareless()
+	}
+	if share != s.state.Share() { // rule: Share
+		s.counters.wrongShard++
+		mapVersion, _ := s.state.Owned()
+		c.reply(errorResponse(&pb.Error{
+			Code: pb.Code_CODE_WRONG_SHARD, MapVersion: mapVersion,
+			Message: fmt.Sprintf("shard %d serves other slots than the client's map says; slots may be moving", s.options.Shard),
+		}))
+		return false
+	}
+	return true
+}
+
+// allowShareless handles a scan, watch or scanned range of an older client. Once slots can move, it fails the request and
+// returns false.
+func (c *call) allowShareless() bool {
+	s := c.server
+	s.lastShareless = s.loop.Now()
+	if s.sharesRequired || s.state.Format() >= history.FormatMoves { // rule: ShareRequired
+		c.fail(pb.Code_CODE_VERSION, "this client is too old to scan or watch a cluster whose slots can move: upgrade the client, not the cluster")
+		return false
+	}
+	return true
 }
 
 // failNoSlots fails a request because no slots have been assigned to the shard yet.

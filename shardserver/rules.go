@@ -26,6 +26,14 @@ const (
 	RuleFreshPiggyback
 	// RuleNoVoteIsUnknown: a PrepareTxn that stops waiting for its vote fails with an unknown outcome.
 	RuleNoVoteIsUnknown
+	// RuleShare: a scan or watch is served only by a replica that serves the slots that the client expects.
+	RuleShare
+	// RuleShareRequired: once slots can move, every replica refuses the scans, watches and ranges of clients that do not
+	// say which slots they expect.
+	RuleShareRequired
+	// RuleRemoveOnlyForgotten: a shard is unused only when it has no transaction records, because requests to a removed
+	// shard are answered with Forgotten.
+	RuleRemoveOnlyForgotten
 
 	ruleCount
 )

@@ -34,6 +34,9 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		{"a latest read of a list stays a prefix", RuleSettle, appendBelowALatestRead},
 		{"a run's timestamp is from after it began", RuleFreshPiggyback, commitWithEarlyTimestamp},
 		{"a request without its vote has an unknown outcome", RuleNoVoteIsUnknown, failOverWhileAVoteWaits},
+		{"a scan names the slots that it expects", RuleShare, scanAfterTheMove(func(m slotMove) uint64 { return m.shareOf(1) })},
+		{"a scan of an older client is refused", RuleShareRequired, scanAfterTheMove(func(slotMove) uint64 { return 0 })},
+		{"a shard with records is not removed", RuleRemoveOnlyForgotten, removeBeforeTheEnd},
 	}
 	require.Len(t, scenarios, int(ruleCount))
 	for _, scenario := range scenarios {

@@ -3,6 +3,7 @@ package shardserver
 import (
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/service"
@@ -23,6 +24,9 @@ type Server struct {
 
 	state   *history.State
 	primary *history.Primary
+	// sharesRequired: see RequireShares. lastShareless is when the last request without a share arrived.
+	sharesRequired bool
+	lastShareless  time.Time
 	// view is the view in which this replica is the primary, according to the group's last event, and term is the term
 	// in which it serves. Either can be nil.
 	view *view
@@ -64,6 +68,7 @@ func New(options Options) (*Server, error) {
 	options = options.withDefaults()
 	s := &Server{
 		options: options, loop: service.New(options.Env), proposed: map[*byte]*proposal{}, blocked: map[uint64]*waiter{},
+		sharesRequired: options.Format >= history.FormatMoves,
 	}
 	state, err := history.New(s.historyOptions())
 	if err != nil {

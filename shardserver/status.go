@@ -118,6 +118,10 @@ func (s *Server) describeState(into map[string]uint64) {
 	into["threshold"] = uint64(s.state.Threshold())
 	into["version_horizon"] = uint64(s.state.VersionHorizon())
 	into["record_horizon"] = uint64(s.state.RecordHorizon())
+	into["slots"] = uint64(s.state.SlotCount())
+	if !s.lastShareless.IsZero() {
+		into["old_client_scan_time_seconds"] = uint64(s.lastShareless.Unix())
+	}
 	into["bytes_under_way"] = uint64(s.requestBytes + s.endingBytes)
 }
 

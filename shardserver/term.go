@@ -25,9 +25,10 @@ type view struct {
 	backoff time.Duration
 	// establishing is set from fetchFloor, through proposeTerm, until startServing.
 	establishing bool
-	// format is the log format for the next term, and onUpgrade is called when that term has begun. See Upgrade.
+	// format and reassign are changes that the next term makes, and onRestart is called when it has begun. See restartTerm.
 	format    uint32
-	onUpgrade func(error)
+	reassign  *history.Reassignment
+	onRestart func(error)
 }
 
 // term is a period in which this replica serves as primary. It starts when the replica's own history.BeginTerm is
@@ -57,7 +58,7 @@ func (s *Server) onEvent(event replication.Event) {
 		return
 	}
 	if s.view != nil {
-		s.endUpgrade(s.view, ErrNotServing)
+		s.view.endRestart(ErrNotServing)
 	}
 	s.view = nil
 	s.endTerm(s.term)
@@ -94,6 +95,22 @@ func (s *Server) endTerm(term *term) {
 	}
 }
 
+// restartTerm ends the serving term, so that the next one makes the changes that the view holds. Its floor is fetched
+// after the last request of this term was served. done is called in a later step: when that term has begun, or with
+// ErrNotServing when the view has ended.
+func (s *Server) restartTerm(done func(error)) {
+	s.view.onRestart = done
+	s.endTerm(s.term)
+}
+
+// endRestart completes the pending restartTerm, if there is one.
+func (v *view) endRestart(err error) {
+	if done := v.onRestart; done != nil {
+		v.onRestart, v.reassign = nil, nil
+		done(err)
+	}
+}
+
 // fetchFloor is the first step towards a new term. All inherited operations are applied at this point, so a timestamp
 // fetched now exceeds those of all reads that an earlier primary recorded only in memory.
 func (s *Server) fetchFloor(v *view) {
@@ -118,7 +135,7 @@ func (s *Server) proposeTerm(v *view, floor txn.Timestamp) {
 	if s.view != v {
 		return
 	}
-	next := history.BeginTerm{Number: s.state.Term() + 1, View: uint64(v.number), Floor: floor, Format: v.format}
+	next := history.BeginTerm{Number: s.state.Term() + 1, View: uint64(v.number), Floor: floor, Format: v.format, Reassign: v.reassign}
 	if next.Number == 1 && s.options.Format > 1 {
 		next.Format = s.options.Format
 	}
@@ -148,7 +165,6 @@ func (s *Server) retryTerm(v *view, err error) {
 func (s *Server) startServing(v *view, term *term) {
 	v.establishing, v.backoff = false, termBackoffMin
 	s.term = term
-	s.endUpgrade(v, nil)
 	s.counters.terms++
 	s.options.Logger.Info("serving as primary", "shard", s.options.Shard, "view", v.number, "lead", term.number)
 	s.loop.Then(func() { s.options.Leads(v.number) })
@@ -159,17 +175,19 @@ func (s *Server) startServing(v *view, term *term) {
 	s.terminator.scheduleRedrive()
 	s.resolver.schedule()
 	s.votes.scheduleCheck()
+	v.endRestart(nil)
 }
 
 // assignSlots proposes the slots that the shard map gives this shard, and retries until the log has an assignment. Only
-// the first assignment in the log takes effect.
+// the first assignment in the log takes effect. A shard that was added later starts without slots: the map gives it none
+// before it has imported them, and it imports only after this assignment.
 func (s *Server) assignSlots(term *term) {
 	if _, owned := s.state.Owned(); owned || s.term != term {
 		return
 	}
 	again := func() { s.after(s.options.ScanInterval, func() { s.assignSlots(term) }) }
 	mapVersion, slots, plan := s.options.Router.SlotsOf(s.options.Shard)
-	if len(slots) == 0 {
+	if len(slots) == 0 && (mapVersion == 0 || s.state.Format() < history.FormatMoves) {
 		again()
 		return
 	}

@@ -30,6 +30,7 @@ const (
 type watchCall struct {
 	waiter
 	watch history.Watch
+	share uint64        // see checkShare
 	reach txn.Timestamp // respond when the resolved timestamp gets here; 0 if unset
 	index int           // position in watchIndex.idle
 	// undecided is the prepared transaction that holds back the resolved timestamp of the watched ranges, or zero.
@@ -58,7 +59,7 @@ func (c *call) parseWatch(request *pb.WatchRequest) (*watchCall, error) {
 		After: txn.Timestamp(request.GetAfter()), NamesOnly: request.GetNamesOnly(), Bytes: c.server.options.PageBytesMax,
 		Split: request.GetSplit(), Last: wire.ChangePosition(request.GetLast()),
 	}}
-	c.bytes += len(w.watch.Last.OID)
+	c.bytes, w.share = c.bytes+len(w.watch.Last.OID), request.GetShare()
 	if err := txn.CheckWatch(len(request.GetRanges())); err != nil {
 		return nil, err
 	}
@@ -94,7 +95,7 @@ func (w *watchCall) start() {
 		return
 	}
 	w.setTimeout(s.longPollTimeout())
-	if w.requireFormat(history.FormatScans) {
+	if w.requireFormat(history.FormatScans) && w.checkShare(w.share) { // the slots change only with the term, which fails all watches
 		w.poll(false)
 	}
 }

@@ -1,11 +1,14 @@
 package route
 
 import (
+	"cmp"
 	"container/heap"
+	"errors"
 	"maps"
 	"slices"
 	"time"
 
+	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -206,6 +209,7 @@ func (r *Router) enqueueAt(q *request, now int64) {
 	switch {
 	case r.groups[g.id] != g && g.single == nil:
 		q.err = q.failure(ErrUnknownGroup, "")
+		r.respondIfRemoved(q, g.id)
 		r.finish(q)
 		return
 	case q.deadline <= now:
@@ -312,5 +316,24 @@ func (r *Router) raiseBound(bound txn.Timestamp) {
 		if uint64(bound) <= old || r.bound.CompareAndSwap(old, uint64(bound)) {
 			return
 		}
+	}
+}
+
+// respondIfRemoved replaces the error of a request to a removed shard by that shard's last response. It had no slots, and had
+// forgotten all transactions. Without a response, a transaction that names it as a participant would never be decided.
+func (r *Router) respondIfRemoved(q *request, group uint32) {
+	if !errors.Is(q.err, ErrUnknownGroup) || !r.Map().WasRemoved(txn.ShardID(group)) {
+		return
+	}
+	attempt := cmp.Or(q.body.GetFence().GetAttempt(), q.body.GetCommitTxn().GetAttempt(), q.body.GetAbortTxn().GetAttempt())
+	switch {
+	case attempt != nil:
+		q.response, q.err = &pb.Response{Body: &pb.Response_Verdict{Verdict: &pb.Verdict{
+			Status: pb.Status_STATUS_FORGOTTEN, Reason: pb.Reason_REASON_FORGOTTEN, Shard: group, Attempt: attempt.GetNumber(), Timestamp: attempt.GetTimestamp(),
+		}}}, nil
+	case q.body.GetEndTxn() != nil:
+		q.response, q.err = &pb.Response{Body: &pb.Response_EndTxn{EndTxn: &pb.EndTxnResponse{}}}, nil
+	case !q.retry.unknown:
+		q.err = &Error{Code: pb.Code_CODE_WRONG_SHARD, Message: groupName(group) + " was removed"}
 	}
 }

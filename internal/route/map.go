@@ -3,6 +3,7 @@ package route
 import (
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/wire"
@@ -29,10 +30,12 @@ type Map struct {
 	// Cluster is the id of the cluster.
 	Cluster [16]byte
 
-	plan   placement.Plan
-	slots  [placement.SlotCount]txn.ShardID
-	groups map[uint32]*membership
-	shards []txn.ShardID
+	plan    placement.Plan
+	slots   [placement.SlotCount]txn.ShardID
+	groups  map[uint32]*membership
+	shards  []txn.ShardID
+	removed []uint32
+	shares  func() placement.Shares // computed at the first call
 }
 
 // membership is the members of a group in an epoch, ascending by replica.
@@ -70,10 +73,17 @@ func (m *Map) Holding(from, to string) []txn.ShardID {
 	return slices.Compact(shards)
 }
 
+// Share returns the fingerprint of the slots that a shard serves. A request about a range carries it, because only the
+// shards of Holding with these shares together have the whole range.
+func (m *Map) Share(shard txn.ShardID) uint64 { return m.shares().Of(uint32(shard)) }
+
 // Has reports whether the shard exists.
 func (m *Map) Has(shard txn.ShardID) bool {
 	return shard != CoordinatorGroup && m.groups[uint32(shard)] != nil
 }
+
+// WasRemoved reports whether a shard once existed.
+func (m *Map) WasRemoved(shard txn.ShardID) bool { return slices.Contains(m.removed, uint32(shard)) }
 
 // Shards returns all shards, ascending. The slice must not be changed.
 func (m *Map) Shards() []txn.ShardID { return m.shards }
@@ -123,7 +133,7 @@ func newMap(cluster [16]byte, message *pb.ShardMap) (*Map, error) {
 	if len(message.GetSlots()) != placement.SlotCount {
 		return nil, fmt.Errorf("route: map with %d slots instead of %d", len(message.GetSlots()), placement.SlotCount)
 	}
-	m := &Map{Version: message.GetVersion(), Cluster: cluster, plan: plan, groups: map[uint32]*membership{}}
+	m := &Map{Version: message.GetVersion(), Cluster: cluster, plan: plan, groups: map[uint32]*membership{}, removed: message.GetRemoved()}
 	for i, group := range append([]*pb.Group{message.GetCoordinator()}, message.GetShards()...) {
 		if i > 0 && group.GetId() == CoordinatorGroup || i == 0 && group.GetId() != CoordinatorGroup || m.groups[group.GetId()] != nil {
 			return nil, fmt.Errorf("route: map with group %d out of place", group.GetId())
@@ -146,6 +156,8 @@ func newMap(cluster [16]byte, message *pb.ShardMap) (*Map, error) {
 		}
 		m.slots[slot], last = shard, shard
 	}
+	owners := [placement.SlotCount]uint32(message.GetSlots())
+	m.shares = sync.OnceValue(func() placement.Shares { return m.plan.Shares(&owners) })
 	return m, nil
 }
 

@@ -178,7 +178,8 @@ func (r *Router) Send(call Call, done func(*pb.Response, error)) Sent {
 		q.deadline = min(q.deadline, now+int64(q.group.estimator.timeout(q.size)))
 	}
 	if q.err = r.admissionError(q, call.Group, now); q.err != nil {
-		refused := func() { done(nil, q.err) }
+		r.respondIfRemoved(q, call.Group)
+		refused := func() { done(q.response, q.err) }
 		if r.closed {
 			r.env.Go(refused)
 		} else {

@@ -30,7 +30,7 @@ func Transaction(t *txn.Transaction) *pb.Transaction {
 	}
 	for _, read := range t.Ranges {
 		message.Ranges = append(message.Ranges, &pb.RangeEntry{
-			From: []byte(read.From), To: []byte(read.To), Print: read.Print, NamesOnly: read.NamesOnly,
+			From: []byte(read.From), To: []byte(read.To), Print: read.Print, NamesOnly: read.NamesOnly, Share: read.Share,
 		})
 	}
 	for _, condition := range t.Conditions {
@@ -88,6 +88,7 @@ func ParseDecided(message *pb.Transaction) (*txn.Transaction, error) {
 	for _, entry := range message.GetRanges() {
 		t.Ranges = append(t.Ranges, txn.RangeEntry{
 			Range: txn.Range{From: string(entry.GetFrom()), To: string(entry.GetTo())}, Print: entry.GetPrint(), NamesOnly: entry.GetNamesOnly(),
+			Share: entry.GetShare(),
 		})
 	}
 	for i, entry := range message.GetWrites() {

@@ -483,6 +483,7 @@ type NodeStatusResponse struct {
 	Restoring       bool                   `protobuf:"varint,8,opt,name=restoring,proto3" json:"restoring,omitempty"`                                                                         // the node is in restore mode, and serves only the restore
 	CertificateEnds int64                  `protobuf:"varint,9,opt,name=certificate_ends,json=certificateEnds,proto3" json:"certificate_ends,omitempty"`                                      // expiry of the node's certificate, in seconds since the Unix epoch; 0: no TLS
 	Restored        bool                   `protobuf:"varint,10,opt,name=restored,proto3" json:"restored,omitempty"`                                                                          // the node was in restore mode, and the restore has ended
+	SupportsMoves   bool                   `protobuf:"varint,20,opt,name=supports_moves,json=supportsMoves,proto3" json:"supports_moves,omitempty"`                                           // the program also supports the formats of moves, which newest_format omits
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -583,6 +584,13 @@ func (x *NodeStatusResponse) GetCertificateEnds() int64 {
 func (x *NodeStatusResponse) GetRestored() bool {
 	if x != nil {
 		return x.Restored
+	}
+	return false
+}
+
+func (x *NodeStatusResponse) GetSupportsMoves() bool {
+	if x != nil {
+		return x.SupportsMoves
 	}
 	return false
 }
@@ -1823,7 +1831,7 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc9\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf0\x03\n" +
 	"\x12NodeStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x126\n" +
@@ -1836,7 +1844,8 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\trestoring\x18\b \x01(\bR\trestoring\x12)\n" +
 	"\x10certificate_ends\x18\t \x01(\x03R\x0fcertificateEnds\x12\x1a\n" +
 	"\brestored\x18\n" +
-	" \x01(\bR\brestored\x1a;\n" +
+	" \x01(\bR\brestored\x12%\n" +
+	"\x0esupports_moves\x18\x14 \x01(\bR\rsupportsMoves\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\">\n" +

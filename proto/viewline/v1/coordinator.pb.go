@@ -125,6 +125,55 @@ func (UserRight) EnumDescriptor() ([]byte, []int) {
 	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{1}
 }
 
+type MoveDecision int32
+
+const (
+	MoveDecision_MOVE_DECISION_UNSPECIFIED MoveDecision = 0 // undecided
+	MoveDecision_MOVE_DECISION_DONE        MoveDecision = 1
+	MoveDecision_MOVE_DECISION_CANCELLED   MoveDecision = 2
+)
+
+// Enum value maps for MoveDecision.
+var (
+	MoveDecision_name = map[int32]string{
+		0: "MOVE_DECISION_UNSPECIFIED",
+		1: "MOVE_DECISION_DONE",
+		2: "MOVE_DECISION_CANCELLED",
+	}
+	MoveDecision_value = map[string]int32{
+		"MOVE_DECISION_UNSPECIFIED": 0,
+		"MOVE_DECISION_DONE":        1,
+		"MOVE_DECISION_CANCELLED":   2,
+	}
+)
+
+func (x MoveDecision) Enum() *MoveDecision {
+	p := new(MoveDecision)
+	*p = x
+	return p
+}
+
+func (x MoveDecision) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MoveDecision) Descriptor() protoreflect.EnumDescriptor {
+	return file_viewline_v1_coordinator_proto_enumTypes[2].Descriptor()
+}
+
+func (MoveDecision) Type() protoreflect.EnumType {
+	return &file_viewline_v1_coordinator_proto_enumTypes[2]
+}
+
+func (x MoveDecision) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MoveDecision.Descriptor instead.
+func (MoveDecision) EnumDescriptor() ([]byte, []int) {
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{2}
+}
+
 type WatchMapRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`     // of the wire format; 1
@@ -424,9 +473,10 @@ type ShardMap struct {
 	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	Technique     Technique              `protobuf:"varint,2,opt,name=technique,proto3,enum=viewline.v1.Technique" json:"technique,omitempty"`
 	Coordinator   *Group                 `protobuf:"bytes,3,opt,name=coordinator,proto3" json:"coordinator,omitempty"`
-	Shards        []*Group               `protobuf:"bytes,4,rep,name=shards,proto3" json:"shards,omitempty"`       // ascending by id
-	Slots         []uint32               `protobuf:"varint,5,rep,packed,name=slots,proto3" json:"slots,omitempty"` // 1,024 shard ids, by slot
-	Placement     *Placement             `protobuf:"bytes,6,opt,name=placement,proto3" json:"placement,omitempty"` // absent with TECHNIQUE_HASH
+	Shards        []*Group               `protobuf:"bytes,4,rep,name=shards,proto3" json:"shards,omitempty"`           // ascending by id
+	Slots         []uint32               `protobuf:"varint,5,rep,packed,name=slots,proto3" json:"slots,omitempty"`     // 1,024 shard ids, by slot
+	Placement     *Placement             `protobuf:"bytes,6,opt,name=placement,proto3" json:"placement,omitempty"`     // absent with TECHNIQUE_HASH
+	Removed       []uint32               `protobuf:"varint,7,rep,packed,name=removed,proto3" json:"removed,omitempty"` // former shards, ascending; they have forgotten all their transactions
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -499,6 +549,13 @@ func (x *ShardMap) GetSlots() []uint32 {
 func (x *ShardMap) GetPlacement() *Placement {
 	if x != nil {
 		return x.Placement
+	}
+	return nil
+}
+
+func (x *ShardMap) GetRemoved() []uint32 {
+	if x != nil {
+		return x.Removed
 	}
 	return nil
 }
@@ -1583,6 +1640,490 @@ func (x *SettingsResponse) GetRecorded() *GroupSettings {
 	return nil
 }
 
+// SlotMove transfers slots from one shard to another.
+type SlotMove struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Source        uint32                 `protobuf:"varint,2,opt,name=source,proto3" json:"source,omitempty"`
+	Target        uint32                 `protobuf:"varint,3,opt,name=target,proto3" json:"target,omitempty"`
+	Slots         []uint32               `protobuf:"varint,4,rep,packed,name=slots,proto3" json:"slots,omitempty"` // ascending
+	Decision      MoveDecision           `protobuf:"varint,5,opt,name=decision,proto3,enum=viewline.v1.MoveDecision" json:"decision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SlotMove) Reset() {
+	*x = SlotMove{}
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SlotMove) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SlotMove) ProtoMessage() {}
+
+func (x *SlotMove) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SlotMove.ProtoReflect.Descriptor instead.
+func (*SlotMove) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *SlotMove) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *SlotMove) GetSource() uint32 {
+	if x != nil {
+		return x.Source
+	}
+	return 0
+}
+
+func (x *SlotMove) GetTarget() uint32 {
+	if x != nil {
+		return x.Target
+	}
+	return 0
+}
+
+func (x *SlotMove) GetSlots() []uint32 {
+	if x != nil {
+		return x.Slots
+	}
+	return nil
+}
+
+func (x *SlotMove) GetDecision() MoveDecision {
+	if x != nil {
+		return x.Decision
+	}
+	return MoveDecision_MOVE_DECISION_UNSPECIFIED
+}
+
+// MoveState is the coordinator's replicated state of moves.
+type MoveState struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`          // counts the changes of the goal and the moves
+	Goal          []uint32               `protobuf:"varint,2,rep,packed,name=goal,proto3" json:"goal,omitempty"`         // 1,024 shard ids, by slot; empty if nothing is to move
+	Removing      []uint32               `protobuf:"varint,3,rep,packed,name=removing,proto3" json:"removing,omitempty"` // the shards to remove when they are unused, ascending
+	Current       *SlotMove              `protobuf:"bytes,4,opt,name=current,proto3" json:"current,omitempty"`
+	Failure       string                 `protobuf:"bytes,5,opt,name=failure,proto3" json:"failure,omitempty"` // why the last move was cancelled
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveState) Reset() {
+	*x = MoveState{}
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveState) ProtoMessage() {}
+
+func (x *MoveState) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveState.ProtoReflect.Descriptor instead.
+func (*MoveState) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *MoveState) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *MoveState) GetGoal() []uint32 {
+	if x != nil {
+		return x.Goal
+	}
+	return nil
+}
+
+func (x *MoveState) GetRemoving() []uint32 {
+	if x != nil {
+		return x.Removing
+	}
+	return nil
+}
+
+func (x *MoveState) GetCurrent() *SlotMove {
+	if x != nil {
+		return x.Current
+	}
+	return nil
+}
+
+func (x *MoveState) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
+// MovesRequest asks for the map and the state of moves.
+type MovesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MovesRequest) Reset() {
+	*x = MovesRequest{}
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MovesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MovesRequest) ProtoMessage() {}
+
+func (x *MovesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MovesRequest.ProtoReflect.Descriptor instead.
+func (*MovesRequest) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{28}
+}
+
+type MovesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Enabled       bool                   `protobuf:"varint,1,opt,name=enabled,proto3" json:"enabled,omitempty"` // the coordinator's log has format 8 or later
+	Map           *ShardMap              `protobuf:"bytes,2,opt,name=map,proto3" json:"map,omitempty"`
+	State         *MoveState             `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
+	Stage         string                 `protobuf:"bytes,4,opt,name=stage,proto3" json:"stage,omitempty"`                                 // what the current move is doing, or what the next one waits for
+	CopiedBytes   uint64                 `protobuf:"varint,5,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"` // by the current move
+	Planned       []uint32               `protobuf:"varint,6,rep,packed,name=planned,proto3" json:"planned,omitempty"`                     // shards that were added and are not in the map yet, ascending
+	NextShard     uint32                 `protobuf:"varint,7,opt,name=next_shard,json=nextShard,proto3" json:"next_shard,omitempty"`       // the smallest id that a new shard may have; 0: the cluster has no roster, and cannot add any
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MovesResponse) Reset() {
+	*x = MovesResponse{}
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MovesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MovesResponse) ProtoMessage() {}
+
+func (x *MovesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MovesResponse.ProtoReflect.Descriptor instead.
+func (*MovesResponse) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *MovesResponse) GetEnabled() bool {
+	if x != nil {
+		return x.Enabled
+	}
+	return false
+}
+
+func (x *MovesResponse) GetMap() *ShardMap {
+	if x != nil {
+		return x.Map
+	}
+	return nil
+}
+
+func (x *MovesResponse) GetState() *MoveState {
+	if x != nil {
+		return x.State
+	}
+	return nil
+}
+
+func (x *MovesResponse) GetStage() string {
+	if x != nil {
+		return x.Stage
+	}
+	return ""
+}
+
+func (x *MovesResponse) GetCopiedBytes() uint64 {
+	if x != nil {
+		return x.CopiedBytes
+	}
+	return 0
+}
+
+func (x *MovesResponse) GetPlanned() []uint32 {
+	if x != nil {
+		return x.Planned
+	}
+	return nil
+}
+
+func (x *MovesResponse) GetNextShard() uint32 {
+	if x != nil {
+		return x.NextShard
+	}
+	return 0
+}
+
+// ChangeSlotsRequest sets the goal, or splits and merges ranges. Only administrators may send it. CODE_STALE: the state
+// has changed since `seen`. CODE_VERSION: moves are not enabled.
+type ChangeSlotsRequest struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Seen     uint64                 `protobuf:"varint,1,opt,name=seen,proto3" json:"seen,omitempty"`          // the version of the MoveState on which the change is based
+	Slots    []uint32               `protobuf:"varint,2,rep,packed,name=slots,proto3" json:"slots,omitempty"` // 1,024 shard ids, by slot; empty cancels the goal
+	Removing []uint32               `protobuf:"varint,3,rep,packed,name=removing,proto3" json:"removing,omitempty"`
+	// If set, it replaces the map's placement, and slots replace the map's at once. Every key must keep its shard.
+	Placement     *Placement `protobuf:"bytes,4,opt,name=placement,proto3" json:"placement,omitempty"`
+	Adding        []uint32   `protobuf:"varint,5,rep,packed,name=adding,proto3" json:"adding,omitempty"` // new shards, ascending, which the planner then founds
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeSlotsRequest) Reset() {
+	*x = ChangeSlotsRequest{}
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeSlotsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeSlotsRequest) ProtoMessage() {}
+
+func (x *ChangeSlotsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeSlotsRequest.ProtoReflect.Descriptor instead.
+func (*ChangeSlotsRequest) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *ChangeSlotsRequest) GetSeen() uint64 {
+	if x != nil {
+		return x.Seen
+	}
+	return 0
+}
+
+func (x *ChangeSlotsRequest) GetSlots() []uint32 {
+	if x != nil {
+		return x.Slots
+	}
+	return nil
+}
+
+func (x *ChangeSlotsRequest) GetRemoving() []uint32 {
+	if x != nil {
+		return x.Removing
+	}
+	return nil
+}
+
+func (x *ChangeSlotsRequest) GetPlacement() *Placement {
+	if x != nil {
+		return x.Placement
+	}
+	return nil
+}
+
+func (x *ChangeSlotsRequest) GetAdding() []uint32 {
+	if x != nil {
+		return x.Adding
+	}
+	return nil
+}
+
+// RemoveUnusedShard removes a shard of MoveState.removing that has no slots and no transaction records.
+type RemoveUnusedShard struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Seen          uint64                 `protobuf:"varint,1,opt,name=seen,proto3" json:"seen,omitempty"` // as in ChangeSlotsRequest
+	Shard         uint32                 `protobuf:"varint,2,opt,name=shard,proto3" json:"shard,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveUnusedShard) Reset() {
+	*x = RemoveUnusedShard{}
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveUnusedShard) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveUnusedShard) ProtoMessage() {}
+
+func (x *RemoveUnusedShard) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveUnusedShard.ProtoReflect.Descriptor instead.
+func (*RemoveUnusedShard) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *RemoveUnusedShard) GetSeen() uint64 {
+	if x != nil {
+		return x.Seen
+	}
+	return 0
+}
+
+func (x *RemoveUnusedShard) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+// DecideMove decides the current move. The first one in the log counts.
+type DecideMove struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Done          bool                   `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"`
+	Failure       string                 `protobuf:"bytes,3,opt,name=failure,proto3" json:"failure,omitempty"`
+	Abandon       bool                   `protobuf:"varint,4,opt,name=abandon,proto3" json:"abandon,omitempty"` // a retry would fail too, so the goal is cancelled
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DecideMove) Reset() {
+	*x = DecideMove{}
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DecideMove) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DecideMove) ProtoMessage() {}
+
+func (x *DecideMove) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DecideMove.ProtoReflect.Descriptor instead.
+func (*DecideMove) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *DecideMove) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *DecideMove) GetDone() bool {
+	if x != nil {
+		return x.Done
+	}
+	return false
+}
+
+func (x *DecideMove) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
+func (x *DecideMove) GetAbandon() bool {
+	if x != nil {
+		return x.Abandon
+	}
+	return false
+}
+
 // CoordinatorOperation is a log entry of the coordinator's group.
 type CoordinatorOperation struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -1596,8 +2137,11 @@ type CoordinatorOperation struct {
 	//	*CoordinatorOperation_RaiseFormat
 	//	*CoordinatorOperation_RecordSettings
 	//	*CoordinatorOperation_ChangeRoster
-	//	*CoordinatorOperation_AddShard
-	//	*CoordinatorOperation_RemoveShard
+	//	*CoordinatorOperation_ChangeSlots
+	//	*CoordinatorOperation_BeginMove
+	//	*CoordinatorOperation_DecideMove
+	//	*CoordinatorOperation_EndMove
+	//	*CoordinatorOperation_RemoveUnusedShard
 	Body          isCoordinatorOperation_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1605,7 +2149,7 @@ type CoordinatorOperation struct {
 
 func (x *CoordinatorOperation) Reset() {
 	*x = CoordinatorOperation{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[26]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1617,7 +2161,7 @@ func (x *CoordinatorOperation) String() string {
 func (*CoordinatorOperation) ProtoMessage() {}
 
 func (x *CoordinatorOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[26]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1630,7 +2174,7 @@ func (x *CoordinatorOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorOperation.ProtoReflect.Descriptor instead.
 func (*CoordinatorOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{26}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CoordinatorOperation) GetVersion() uint32 {
@@ -1710,19 +2254,46 @@ func (x *CoordinatorOperation) GetChangeRoster() *RosterChange {
 	return nil
 }
 
-func (x *CoordinatorOperation) GetAddShard() *RosterShard {
+func (x *CoordinatorOperation) GetChangeSlots() *ChangeSlotsRequest {
 	if x != nil {
-		if x, ok := x.Body.(*CoordinatorOperation_AddShard); ok {
-			return x.AddShard
+		if x, ok := x.Body.(*CoordinatorOperation_ChangeSlots); ok {
+			return x.ChangeSlots
 		}
 	}
 	return nil
 }
 
-func (x *CoordinatorOperation) GetRemoveShard() *RosterShard {
+func (x *CoordinatorOperation) GetBeginMove() *SlotMove {
 	if x != nil {
-		if x, ok := x.Body.(*CoordinatorOperation_RemoveShard); ok {
-			return x.RemoveShard
+		if x, ok := x.Body.(*CoordinatorOperation_BeginMove); ok {
+			return x.BeginMove
+		}
+	}
+	return nil
+}
+
+func (x *CoordinatorOperation) GetDecideMove() *DecideMove {
+	if x != nil {
+		if x, ok := x.Body.(*CoordinatorOperation_DecideMove); ok {
+			return x.DecideMove
+		}
+	}
+	return nil
+}
+
+func (x *CoordinatorOperation) GetEndMove() uint64 {
+	if x != nil {
+		if x, ok := x.Body.(*CoordinatorOperation_EndMove); ok {
+			return x.EndMove
+		}
+	}
+	return 0
+}
+
+func (x *CoordinatorOperation) GetRemoveUnusedShard() *RemoveUnusedShard {
+	if x != nil {
+		if x, ok := x.Body.(*CoordinatorOperation_RemoveUnusedShard); ok {
+			return x.RemoveUnusedShard
 		}
 	}
 	return nil
@@ -1757,15 +2328,28 @@ type CoordinatorOperation_RecordSettings struct {
 }
 
 type CoordinatorOperation_ChangeRoster struct {
-	ChangeRoster *RosterChange `protobuf:"bytes,20,opt,name=change_roster,json=changeRoster,proto3,oneof"` // only in version 7, like the next two
+	ChangeRoster *RosterChange `protobuf:"bytes,20,opt,name=change_roster,json=changeRoster,proto3,oneof"` // only in version 7
 }
 
-type CoordinatorOperation_AddShard struct {
-	AddShard *RosterShard `protobuf:"bytes,21,opt,name=add_shard,json=addShard,proto3,oneof"` // with a new id and no slots
+type CoordinatorOperation_ChangeSlots struct {
+	// These are only in version 8.
+	ChangeSlots *ChangeSlotsRequest `protobuf:"bytes,21,opt,name=change_slots,json=changeSlots,proto3,oneof"`
 }
 
-type CoordinatorOperation_RemoveShard struct {
-	RemoveShard *RosterShard `protobuf:"bytes,22,opt,name=remove_shard,json=removeShard,proto3,oneof"` // one without slots
+type CoordinatorOperation_BeginMove struct {
+	BeginMove *SlotMove `protobuf:"bytes,22,opt,name=begin_move,json=beginMove,proto3,oneof"` // without slots and decision
+}
+
+type CoordinatorOperation_DecideMove struct {
+	DecideMove *DecideMove `protobuf:"bytes,23,opt,name=decide_move,json=decideMove,proto3,oneof"`
+}
+
+type CoordinatorOperation_EndMove struct {
+	EndMove uint64 `protobuf:"varint,24,opt,name=end_move,json=endMove,proto3,oneof"`
+}
+
+type CoordinatorOperation_RemoveUnusedShard struct {
+	RemoveUnusedShard *RemoveUnusedShard `protobuf:"bytes,25,opt,name=remove_unused_shard,json=removeUnusedShard,proto3,oneof"`
 }
 
 func (*CoordinatorOperation_Bootstrap) isCoordinatorOperation_Body() {}
@@ -1782,9 +2366,15 @@ func (*CoordinatorOperation_RecordSettings) isCoordinatorOperation_Body() {}
 
 func (*CoordinatorOperation_ChangeRoster) isCoordinatorOperation_Body() {}
 
-func (*CoordinatorOperation_AddShard) isCoordinatorOperation_Body() {}
+func (*CoordinatorOperation_ChangeSlots) isCoordinatorOperation_Body() {}
 
-func (*CoordinatorOperation_RemoveShard) isCoordinatorOperation_Body() {}
+func (*CoordinatorOperation_BeginMove) isCoordinatorOperation_Body() {}
+
+func (*CoordinatorOperation_DecideMove) isCoordinatorOperation_Body() {}
+
+func (*CoordinatorOperation_EndMove) isCoordinatorOperation_Body() {}
+
+func (*CoordinatorOperation_RemoveUnusedShard) isCoordinatorOperation_Body() {}
 
 // RaiseLogFormat raises the coordinator's log format to the operation's version.
 type RaiseLogFormat struct {
@@ -1795,7 +2385,7 @@ type RaiseLogFormat struct {
 
 func (x *RaiseLogFormat) Reset() {
 	*x = RaiseLogFormat{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[27]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1807,7 +2397,7 @@ func (x *RaiseLogFormat) String() string {
 func (*RaiseLogFormat) ProtoMessage() {}
 
 func (x *RaiseLogFormat) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[27]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1820,7 +2410,7 @@ func (x *RaiseLogFormat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLogFormat.ProtoReflect.Descriptor instead.
 func (*RaiseLogFormat) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{27}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{34}
 }
 
 // RaiseMark raises the high-water mark of timestamps. The primary of that view may issue timestamps up to it.
@@ -1833,7 +2423,7 @@ type RaiseMark struct {
 
 func (x *RaiseMark) Reset() {
 	*x = RaiseMark{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[28]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1845,7 +2435,7 @@ func (x *RaiseMark) String() string {
 func (*RaiseMark) ProtoMessage() {}
 
 func (x *RaiseMark) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[28]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1858,7 +2448,7 @@ func (x *RaiseMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseMark.ProtoReflect.Descriptor instead.
 func (*RaiseMark) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{28}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RaiseMark) GetMark() uint64 {
@@ -1878,13 +2468,14 @@ type CoordinatorCheckpoint struct {
 	Users         *UsersResponse         `protobuf:"bytes,5,opt,name=users,proto3" json:"users,omitempty"`       // since version 5
 	Settings      []*GroupSettings       `protobuf:"bytes,6,rep,name=settings,proto3" json:"settings,omitempty"` // since version 6; ascending by group
 	Roster        *Roster                `protobuf:"bytes,10,opt,name=roster,proto3" json:"roster,omitempty"`    // since version 7; absent until a node has registered
+	Moves         *MoveState             `protobuf:"bytes,20,opt,name=moves,proto3" json:"moves,omitempty"`      // since version 8
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CoordinatorCheckpoint) Reset() {
 	*x = CoordinatorCheckpoint{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[29]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1896,7 +2487,7 @@ func (x *CoordinatorCheckpoint) String() string {
 func (*CoordinatorCheckpoint) ProtoMessage() {}
 
 func (x *CoordinatorCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[29]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1909,7 +2500,7 @@ func (x *CoordinatorCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorCheckpoint.ProtoReflect.Descriptor instead.
 func (*CoordinatorCheckpoint) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{29}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CoordinatorCheckpoint) GetVersion() uint32 {
@@ -1961,6 +2552,13 @@ func (x *CoordinatorCheckpoint) GetRoster() *Roster {
 	return nil
 }
 
+func (x *CoordinatorCheckpoint) GetMoves() *MoveState {
+	if x != nil {
+		return x.Moves
+	}
+	return nil
+}
+
 var File_viewline_v1_coordinator_proto protoreflect.FileDescriptor
 
 const file_viewline_v1_coordinator_proto_rawDesc = "" +
@@ -1988,14 +2586,15 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12-\n" +
 	"\amembers\x18\x02 \x03(\v2\x13.viewline.v1.MemberR\amembers\x12\x14\n" +
-	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\"\x88\x02\n" +
+	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\"\xa2\x02\n" +
 	"\bShardMap\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x124\n" +
 	"\ttechnique\x18\x02 \x01(\x0e2\x16.viewline.v1.TechniqueR\ttechnique\x124\n" +
 	"\vcoordinator\x18\x03 \x01(\v2\x12.viewline.v1.GroupR\vcoordinator\x12*\n" +
 	"\x06shards\x18\x04 \x03(\v2\x12.viewline.v1.GroupR\x06shards\x12\x14\n" +
 	"\x05slots\x18\x05 \x03(\rR\x05slots\x124\n" +
-	"\tplacement\x18\x06 \x01(\v2\x16.viewline.v1.PlacementR\tplacement\"}\n" +
+	"\tplacement\x18\x06 \x01(\v2\x16.viewline.v1.PlacementR\tplacement\x12\x18\n" +
+	"\aremoved\x18\a \x03(\rR\aremoved\"}\n" +
 	"\aPrimary\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
@@ -2057,7 +2656,44 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\rR\x05group\"h\n" +
 	"\x10SettingsResponse\x12\x1c\n" +
 	"\tsupported\x18\x01 \x01(\bR\tsupported\x126\n" +
-	"\brecorded\x18\x02 \x01(\v2\x1a.viewline.v1.GroupSettingsR\brecorded\"\xe7\x04\n" +
+	"\brecorded\x18\x02 \x01(\v2\x1a.viewline.v1.GroupSettingsR\brecorded\"\x9f\x01\n" +
+	"\bSlotMove\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x16\n" +
+	"\x06source\x18\x02 \x01(\rR\x06source\x12\x16\n" +
+	"\x06target\x18\x03 \x01(\rR\x06target\x12\x14\n" +
+	"\x05slots\x18\x04 \x03(\rR\x05slots\x125\n" +
+	"\bdecision\x18\x05 \x01(\x0e2\x19.viewline.v1.MoveDecisionR\bdecision\"\xa0\x01\n" +
+	"\tMoveState\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x12\n" +
+	"\x04goal\x18\x02 \x03(\rR\x04goal\x12\x1a\n" +
+	"\bremoving\x18\x03 \x03(\rR\bremoving\x12/\n" +
+	"\acurrent\x18\x04 \x01(\v2\x15.viewline.v1.SlotMoveR\acurrent\x12\x18\n" +
+	"\afailure\x18\x05 \x01(\tR\afailure\"\x0e\n" +
+	"\fMovesRequest\"\xf2\x01\n" +
+	"\rMovesResponse\x12\x18\n" +
+	"\aenabled\x18\x01 \x01(\bR\aenabled\x12'\n" +
+	"\x03map\x18\x02 \x01(\v2\x15.viewline.v1.ShardMapR\x03map\x12,\n" +
+	"\x05state\x18\x03 \x01(\v2\x16.viewline.v1.MoveStateR\x05state\x12\x14\n" +
+	"\x05stage\x18\x04 \x01(\tR\x05stage\x12!\n" +
+	"\fcopied_bytes\x18\x05 \x01(\x04R\vcopiedBytes\x12\x18\n" +
+	"\aplanned\x18\x06 \x03(\rR\aplanned\x12\x1d\n" +
+	"\n" +
+	"next_shard\x18\a \x01(\rR\tnextShard\"\xa8\x01\n" +
+	"\x12ChangeSlotsRequest\x12\x12\n" +
+	"\x04seen\x18\x01 \x01(\x04R\x04seen\x12\x14\n" +
+	"\x05slots\x18\x02 \x03(\rR\x05slots\x12\x1a\n" +
+	"\bremoving\x18\x03 \x03(\rR\bremoving\x124\n" +
+	"\tplacement\x18\x04 \x01(\v2\x16.viewline.v1.PlacementR\tplacement\x12\x16\n" +
+	"\x06adding\x18\x05 \x03(\rR\x06adding\"=\n" +
+	"\x11RemoveUnusedShard\x12\x12\n" +
+	"\x04seen\x18\x01 \x01(\x04R\x04seen\x12\x14\n" +
+	"\x05shard\x18\x02 \x01(\rR\x05shard\"l\n" +
+	"\n" +
+	"DecideMove\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
+	"\x04done\x18\x02 \x01(\bR\x04done\x12\x18\n" +
+	"\afailure\x18\x03 \x01(\tR\afailure\x12\x18\n" +
+	"\aabandon\x18\x04 \x01(\bR\aabandon\"\x98\x06\n" +
 	"\x14CoordinatorOperation\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x125\n" +
 	"\tbootstrap\x18\n" +
@@ -2069,13 +2705,18 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"changeUser\x12@\n" +
 	"\fraise_format\x18\x0e \x01(\v2\x1b.viewline.v1.RaiseLogFormatH\x00R\vraiseFormat\x12E\n" +
 	"\x0frecord_settings\x18\x0f \x01(\v2\x1a.viewline.v1.GroupSettingsH\x00R\x0erecordSettings\x12@\n" +
-	"\rchange_roster\x18\x14 \x01(\v2\x19.viewline.v1.RosterChangeH\x00R\fchangeRoster\x127\n" +
-	"\tadd_shard\x18\x15 \x01(\v2\x18.viewline.v1.RosterShardH\x00R\baddShard\x12=\n" +
-	"\fremove_shard\x18\x16 \x01(\v2\x18.viewline.v1.RosterShardH\x00R\vremoveShardB\x06\n" +
+	"\rchange_roster\x18\x14 \x01(\v2\x19.viewline.v1.RosterChangeH\x00R\fchangeRoster\x12D\n" +
+	"\fchange_slots\x18\x15 \x01(\v2\x1f.viewline.v1.ChangeSlotsRequestH\x00R\vchangeSlots\x126\n" +
+	"\n" +
+	"begin_move\x18\x16 \x01(\v2\x15.viewline.v1.SlotMoveH\x00R\tbeginMove\x12:\n" +
+	"\vdecide_move\x18\x17 \x01(\v2\x17.viewline.v1.DecideMoveH\x00R\n" +
+	"decideMove\x12\x1b\n" +
+	"\bend_move\x18\x18 \x01(\x04H\x00R\aendMove\x12P\n" +
+	"\x13remove_unused_shard\x18\x19 \x01(\v2\x1e.viewline.v1.RemoveUnusedShardH\x00R\x11removeUnusedShardB\x06\n" +
 	"\x04body\"\x10\n" +
 	"\x0eRaiseLogFormat\"\x1f\n" +
 	"\tRaiseMark\x12\x12\n" +
-	"\x04mark\x18\x01 \x01(\x04R\x04mark\"\x9f\x02\n" +
+	"\x04mark\x18\x01 \x01(\x04R\x04mark\"\xcd\x02\n" +
 	"\x15CoordinatorCheckpoint\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x12\n" +
 	"\x04mark\x18\x02 \x01(\x04R\x04mark\x12'\n" +
@@ -2084,7 +2725,8 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\x05users\x18\x05 \x01(\v2\x1a.viewline.v1.UsersResponseR\x05users\x126\n" +
 	"\bsettings\x18\x06 \x03(\v2\x1a.viewline.v1.GroupSettingsR\bsettings\x12+\n" +
 	"\x06roster\x18\n" +
-	" \x01(\v2\x13.viewline.v1.RosterR\x06roster*c\n" +
+	" \x01(\v2\x13.viewline.v1.RosterR\x06roster\x12,\n" +
+	"\x05moves\x18\x14 \x01(\v2\x16.viewline.v1.MoveStateR\x05moves*c\n" +
 	"\tTechnique\x12\x19\n" +
 	"\x15TECHNIQUE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eTECHNIQUE_HASH\x10\x01\x12\x13\n" +
@@ -2094,7 +2736,11 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\x16USER_RIGHT_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fUSER_RIGHT_READ\x10\x01\x12\x14\n" +
 	"\x10USER_RIGHT_WRITE\x10\x02\x12\x19\n" +
-	"\x15USER_RIGHT_ADMINISTER\x10\x032W\n" +
+	"\x15USER_RIGHT_ADMINISTER\x10\x03*b\n" +
+	"\fMoveDecision\x12\x1d\n" +
+	"\x19MOVE_DECISION_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12MOVE_DECISION_DONE\x10\x01\x12\x1b\n" +
+	"\x17MOVE_DECISION_CANCELLED\x10\x022W\n" +
 	"\n" +
 	"MapService\x12I\n" +
 	"\bWatchMap\x12\x1c.viewline.v1.WatchMapRequest\x1a\x1d.viewline.v1.WatchMapResponse0\x01B;Z9github.com/viewline/viewline/proto/viewline/v1;viewlinev1b\x06proto3"
@@ -2111,88 +2757,103 @@ func file_viewline_v1_coordinator_proto_rawDescGZIP() []byte {
 	return file_viewline_v1_coordinator_proto_rawDescData
 }
 
-var file_viewline_v1_coordinator_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_viewline_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_viewline_v1_coordinator_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_viewline_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_viewline_v1_coordinator_proto_goTypes = []any{
 	(Technique)(0),                 // 0: viewline.v1.Technique
 	(UserRight)(0),                 // 1: viewline.v1.UserRight
-	(*WatchMapRequest)(nil),        // 2: viewline.v1.WatchMapRequest
-	(*WatchMapResponse)(nil),       // 3: viewline.v1.WatchMapResponse
-	(*Member)(nil),                 // 4: viewline.v1.Member
-	(*Group)(nil),                  // 5: viewline.v1.Group
-	(*ShardMap)(nil),               // 6: viewline.v1.ShardMap
-	(*Primary)(nil),                // 7: viewline.v1.Primary
-	(*TimestampsRequest)(nil),      // 8: viewline.v1.TimestampsRequest
-	(*TimestampsResponse)(nil),     // 9: viewline.v1.TimestampsResponse
-	(*CommonTimestampRequest)(nil), // 10: viewline.v1.CommonTimestampRequest
-	(*WhoServesRequest)(nil),       // 11: viewline.v1.WhoServesRequest
-	(*WhoServesResponse)(nil),      // 12: viewline.v1.WhoServesResponse
-	(*ReportPrimaryRequest)(nil),   // 13: viewline.v1.ReportPrimaryRequest
-	(*ReportPrimaryResponse)(nil),  // 14: viewline.v1.ReportPrimaryResponse
-	(*BoundRequest)(nil),           // 15: viewline.v1.BoundRequest
-	(*BoundResponse)(nil),          // 16: viewline.v1.BoundResponse
-	(*UserGrant)(nil),              // 17: viewline.v1.UserGrant
-	(*UserToken)(nil),              // 18: viewline.v1.UserToken
-	(*User)(nil),                   // 19: viewline.v1.User
-	(*UsersRequest)(nil),           // 20: viewline.v1.UsersRequest
-	(*UsersResponse)(nil),          // 21: viewline.v1.UsersResponse
-	(*ChangeUserRequest)(nil),      // 22: viewline.v1.ChangeUserRequest
-	(*ChangeUserResponse)(nil),     // 23: viewline.v1.ChangeUserResponse
-	(*Setting)(nil),                // 24: viewline.v1.Setting
-	(*GroupSettings)(nil),          // 25: viewline.v1.GroupSettings
-	(*SettingsRequest)(nil),        // 26: viewline.v1.SettingsRequest
-	(*SettingsResponse)(nil),       // 27: viewline.v1.SettingsResponse
-	(*CoordinatorOperation)(nil),   // 28: viewline.v1.CoordinatorOperation
-	(*RaiseLogFormat)(nil),         // 29: viewline.v1.RaiseLogFormat
-	(*RaiseMark)(nil),              // 30: viewline.v1.RaiseMark
-	(*CoordinatorCheckpoint)(nil),  // 31: viewline.v1.CoordinatorCheckpoint
-	(*Placement)(nil),              // 32: viewline.v1.Placement
-	(*TxnID)(nil),                  // 33: viewline.v1.TxnID
-	(*RosterChange)(nil),           // 34: viewline.v1.RosterChange
-	(*RosterShard)(nil),            // 35: viewline.v1.RosterShard
-	(*Roster)(nil),                 // 36: viewline.v1.Roster
+	(MoveDecision)(0),              // 2: viewline.v1.MoveDecision
+	(*WatchMapRequest)(nil),        // 3: viewline.v1.WatchMapRequest
+	(*WatchMapResponse)(nil),       // 4: viewline.v1.WatchMapResponse
+	(*Member)(nil),                 // 5: viewline.v1.Member
+	(*Group)(nil),                  // 6: viewline.v1.Group
+	(*ShardMap)(nil),               // 7: viewline.v1.ShardMap
+	(*Primary)(nil),                // 8: viewline.v1.Primary
+	(*TimestampsRequest)(nil),      // 9: viewline.v1.TimestampsRequest
+	(*TimestampsResponse)(nil),     // 10: viewline.v1.TimestampsResponse
+	(*CommonTimestampRequest)(nil), // 11: viewline.v1.CommonTimestampRequest
+	(*WhoServesRequest)(nil),       // 12: viewline.v1.WhoServesRequest
+	(*WhoServesResponse)(nil),      // 13: viewline.v1.WhoServesResponse
+	(*ReportPrimaryRequest)(nil),   // 14: viewline.v1.ReportPrimaryRequest
+	(*ReportPrimaryResponse)(nil),  // 15: viewline.v1.ReportPrimaryResponse
+	(*BoundRequest)(nil),           // 16: viewline.v1.BoundRequest
+	(*BoundResponse)(nil),          // 17: viewline.v1.BoundResponse
+	(*UserGrant)(nil),              // 18: viewline.v1.UserGrant
+	(*UserToken)(nil),              // 19: viewline.v1.UserToken
+	(*User)(nil),                   // 20: viewline.v1.User
+	(*UsersRequest)(nil),           // 21: viewline.v1.UsersRequest
+	(*UsersResponse)(nil),          // 22: viewline.v1.UsersResponse
+	(*ChangeUserRequest)(nil),      // 23: viewline.v1.ChangeUserRequest
+	(*ChangeUserResponse)(nil),     // 24: viewline.v1.ChangeUserResponse
+	(*Setting)(nil),                // 25: viewline.v1.Setting
+	(*GroupSettings)(nil),          // 26: viewline.v1.GroupSettings
+	(*SettingsRequest)(nil),        // 27: viewline.v1.SettingsRequest
+	(*SettingsResponse)(nil),       // 28: viewline.v1.SettingsResponse
+	(*SlotMove)(nil),               // 29: viewline.v1.SlotMove
+	(*MoveState)(nil),              // 30: viewline.v1.MoveState
+	(*MovesRequest)(nil),           // 31: viewline.v1.MovesRequest
+	(*MovesResponse)(nil),          // 32: viewline.v1.MovesResponse
+	(*ChangeSlotsRequest)(nil),     // 33: viewline.v1.ChangeSlotsRequest
+	(*RemoveUnusedShard)(nil),      // 34: viewline.v1.RemoveUnusedShard
+	(*DecideMove)(nil),             // 35: viewline.v1.DecideMove
+	(*CoordinatorOperation)(nil),   // 36: viewline.v1.CoordinatorOperation
+	(*RaiseLogFormat)(nil),         // 37: viewline.v1.RaiseLogFormat
+	(*RaiseMark)(nil),              // 38: viewline.v1.RaiseMark
+	(*CoordinatorCheckpoint)(nil),  // 39: viewline.v1.CoordinatorCheckpoint
+	(*Placement)(nil),              // 40: viewline.v1.Placement
+	(*TxnID)(nil),                  // 41: viewline.v1.TxnID
+	(*RosterChange)(nil),           // 42: viewline.v1.RosterChange
+	(*Roster)(nil),                 // 43: viewline.v1.Roster
 }
 var file_viewline_v1_coordinator_proto_depIdxs = []int32{
-	6,  // 0: viewline.v1.WatchMapResponse.map:type_name -> viewline.v1.ShardMap
-	7,  // 1: viewline.v1.WatchMapResponse.primaries:type_name -> viewline.v1.Primary
-	5,  // 2: viewline.v1.WatchMapResponse.coordinator:type_name -> viewline.v1.Group
-	4,  // 3: viewline.v1.Group.members:type_name -> viewline.v1.Member
+	7,  // 0: viewline.v1.WatchMapResponse.map:type_name -> viewline.v1.ShardMap
+	8,  // 1: viewline.v1.WatchMapResponse.primaries:type_name -> viewline.v1.Primary
+	6,  // 2: viewline.v1.WatchMapResponse.coordinator:type_name -> viewline.v1.Group
+	5,  // 3: viewline.v1.Group.members:type_name -> viewline.v1.Member
 	0,  // 4: viewline.v1.ShardMap.technique:type_name -> viewline.v1.Technique
-	5,  // 5: viewline.v1.ShardMap.coordinator:type_name -> viewline.v1.Group
-	5,  // 6: viewline.v1.ShardMap.shards:type_name -> viewline.v1.Group
-	32, // 7: viewline.v1.ShardMap.placement:type_name -> viewline.v1.Placement
-	33, // 8: viewline.v1.CommonTimestampRequest.id:type_name -> viewline.v1.TxnID
-	5,  // 9: viewline.v1.WhoServesResponse.groups:type_name -> viewline.v1.Group
-	7,  // 10: viewline.v1.WhoServesResponse.primaries:type_name -> viewline.v1.Primary
-	7,  // 11: viewline.v1.ReportPrimaryRequest.primary:type_name -> viewline.v1.Primary
-	5,  // 12: viewline.v1.ReportPrimaryRequest.group:type_name -> viewline.v1.Group
+	6,  // 5: viewline.v1.ShardMap.coordinator:type_name -> viewline.v1.Group
+	6,  // 6: viewline.v1.ShardMap.shards:type_name -> viewline.v1.Group
+	40, // 7: viewline.v1.ShardMap.placement:type_name -> viewline.v1.Placement
+	41, // 8: viewline.v1.CommonTimestampRequest.id:type_name -> viewline.v1.TxnID
+	6,  // 9: viewline.v1.WhoServesResponse.groups:type_name -> viewline.v1.Group
+	8,  // 10: viewline.v1.WhoServesResponse.primaries:type_name -> viewline.v1.Primary
+	8,  // 11: viewline.v1.ReportPrimaryRequest.primary:type_name -> viewline.v1.Primary
+	6,  // 12: viewline.v1.ReportPrimaryRequest.group:type_name -> viewline.v1.Group
 	1,  // 13: viewline.v1.UserGrant.right:type_name -> viewline.v1.UserRight
-	17, // 14: viewline.v1.User.grants:type_name -> viewline.v1.UserGrant
-	18, // 15: viewline.v1.User.tokens:type_name -> viewline.v1.UserToken
-	19, // 16: viewline.v1.UsersResponse.users:type_name -> viewline.v1.User
-	19, // 17: viewline.v1.ChangeUserRequest.user:type_name -> viewline.v1.User
-	24, // 18: viewline.v1.GroupSettings.settings:type_name -> viewline.v1.Setting
-	25, // 19: viewline.v1.SettingsResponse.recorded:type_name -> viewline.v1.GroupSettings
-	6,  // 20: viewline.v1.CoordinatorOperation.bootstrap:type_name -> viewline.v1.ShardMap
-	30, // 21: viewline.v1.CoordinatorOperation.raise_mark:type_name -> viewline.v1.RaiseMark
-	5,  // 22: viewline.v1.CoordinatorOperation.change_group:type_name -> viewline.v1.Group
-	22, // 23: viewline.v1.CoordinatorOperation.change_user:type_name -> viewline.v1.ChangeUserRequest
-	29, // 24: viewline.v1.CoordinatorOperation.raise_format:type_name -> viewline.v1.RaiseLogFormat
-	25, // 25: viewline.v1.CoordinatorOperation.record_settings:type_name -> viewline.v1.GroupSettings
-	34, // 26: viewline.v1.CoordinatorOperation.change_roster:type_name -> viewline.v1.RosterChange
-	35, // 27: viewline.v1.CoordinatorOperation.add_shard:type_name -> viewline.v1.RosterShard
-	35, // 28: viewline.v1.CoordinatorOperation.remove_shard:type_name -> viewline.v1.RosterShard
-	6,  // 29: viewline.v1.CoordinatorCheckpoint.map:type_name -> viewline.v1.ShardMap
-	21, // 30: viewline.v1.CoordinatorCheckpoint.users:type_name -> viewline.v1.UsersResponse
-	25, // 31: viewline.v1.CoordinatorCheckpoint.settings:type_name -> viewline.v1.GroupSettings
-	36, // 32: viewline.v1.CoordinatorCheckpoint.roster:type_name -> viewline.v1.Roster
-	2,  // 33: viewline.v1.MapService.WatchMap:input_type -> viewline.v1.WatchMapRequest
-	3,  // 34: viewline.v1.MapService.WatchMap:output_type -> viewline.v1.WatchMapResponse
-	34, // [34:35] is the sub-list for method output_type
-	33, // [33:34] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	18, // 14: viewline.v1.User.grants:type_name -> viewline.v1.UserGrant
+	19, // 15: viewline.v1.User.tokens:type_name -> viewline.v1.UserToken
+	20, // 16: viewline.v1.UsersResponse.users:type_name -> viewline.v1.User
+	20, // 17: viewline.v1.ChangeUserRequest.user:type_name -> viewline.v1.User
+	25, // 18: viewline.v1.GroupSettings.settings:type_name -> viewline.v1.Setting
+	26, // 19: viewline.v1.SettingsResponse.recorded:type_name -> viewline.v1.GroupSettings
+	2,  // 20: viewline.v1.SlotMove.decision:type_name -> viewline.v1.MoveDecision
+	29, // 21: viewline.v1.MoveState.current:type_name -> viewline.v1.SlotMove
+	7,  // 22: viewline.v1.MovesResponse.map:type_name -> viewline.v1.ShardMap
+	30, // 23: viewline.v1.MovesResponse.state:type_name -> viewline.v1.MoveState
+	40, // 24: viewline.v1.ChangeSlotsRequest.placement:type_name -> viewline.v1.Placement
+	7,  // 25: viewline.v1.CoordinatorOperation.bootstrap:type_name -> viewline.v1.ShardMap
+	38, // 26: viewline.v1.CoordinatorOperation.raise_mark:type_name -> viewline.v1.RaiseMark
+	6,  // 27: viewline.v1.CoordinatorOperation.change_group:type_name -> viewline.v1.Group
+	23, // 28: viewline.v1.CoordinatorOperation.change_user:type_name -> viewline.v1.ChangeUserRequest
+	37, // 29: viewline.v1.CoordinatorOperation.raise_format:type_name -> viewline.v1.RaiseLogFormat
+	26, // 30: viewline.v1.CoordinatorOperation.record_settings:type_name -> viewline.v1.GroupSettings
+	42, // 31: viewline.v1.CoordinatorOperation.change_roster:type_name -> viewline.v1.RosterChange
+	33, // 32: viewline.v1.CoordinatorOperation.change_slots:type_name -> viewline.v1.ChangeSlotsRequest
+	29, // 33: viewline.v1.CoordinatorOperation.begin_move:type_name -> viewline.v1.SlotMove
+	35, // 34: viewline.v1.CoordinatorOperation.decide_move:type_name -> viewline.v1.DecideMove
+	34, // 35: viewline.v1.CoordinatorOperation.remove_unused_shard:type_name -> viewline.v1.RemoveUnusedShard
+	7,  // 36: viewline.v1.CoordinatorCheckpoint.map:type_name -> viewline.v1.ShardMap
+	22, // 37: viewline.v1.CoordinatorCheckpoint.users:type_name -> viewline.v1.UsersResponse
+	26, // 38: viewline.v1.CoordinatorCheckpoint.settings:type_name -> viewline.v1.GroupSettings
+	43, // 39: viewline.v1.CoordinatorCheckpoint.roster:type_name -> viewline.v1.Roster
+	30, // 40: viewline.v1.CoordinatorCheckpoint.moves:type_name -> viewline.v1.MoveState
+	3,  // 41: viewline.v1.MapService.WatchMap:input_type -> viewline.v1.WatchMapRequest
+	4,  // 42: viewline.v1.MapService.WatchMap:output_type -> viewline.v1.WatchMapResponse
+	42, // [42:43] is the sub-list for method output_type
+	41, // [41:42] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_coordinator_proto_init() }
@@ -2203,7 +2864,7 @@ func file_viewline_v1_coordinator_proto_init() {
 	file_viewline_v1_nodes_proto_init()
 	file_viewline_v1_types_proto_init()
 	file_viewline_v1_coordinator_proto_msgTypes[18].OneofWrappers = []any{}
-	file_viewline_v1_coordinator_proto_msgTypes[26].OneofWrappers = []any{
+	file_viewline_v1_coordinator_proto_msgTypes[33].OneofWrappers = []any{
 		(*CoordinatorOperation_Bootstrap)(nil),
 		(*CoordinatorOperation_RaiseMark)(nil),
 		(*CoordinatorOperation_ChangeGroup)(nil),
@@ -2211,16 +2872,19 @@ func file_viewline_v1_coordinator_proto_init() {
 		(*CoordinatorOperation_RaiseFormat)(nil),
 		(*CoordinatorOperation_RecordSettings)(nil),
 		(*CoordinatorOperation_ChangeRoster)(nil),
-		(*CoordinatorOperation_AddShard)(nil),
-		(*CoordinatorOperation_RemoveShard)(nil),
+		(*CoordinatorOperation_ChangeSlots)(nil),
+		(*CoordinatorOperation_BeginMove)(nil),
+		(*CoordinatorOperation_DecideMove)(nil),
+		(*CoordinatorOperation_EndMove)(nil),
+		(*CoordinatorOperation_RemoveUnusedShard)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_viewline_v1_coordinator_proto_rawDesc), len(file_viewline_v1_coordinator_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   30,
+			NumEnums:      3,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -966,51 +966,6 @@ func (x *RosterChange) GetDrop() []*Assignment {
 	return nil
 }
 
-// RosterShard names the shard of an operation that adds or removes one.
-type RosterShard struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *RosterShard) Reset() {
-	*x = RosterShard{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[11]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *RosterShard) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*RosterShard) ProtoMessage() {}
-
-func (x *RosterShard) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[11]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use RosterShard.ProtoReflect.Descriptor instead.
-func (*RosterShard) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{11}
-}
-
-func (x *RosterShard) GetId() uint32 {
-	if x != nil {
-		return x.Id
-	}
-	return 0
-}
-
 // HeartbeatRequest is a node's periodic report to the coordinator. The first one registers the node. CODE_VERSION: the
 // coordinator's log format is below 7.
 type HeartbeatRequest struct {
@@ -1032,7 +987,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[12]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1044,7 +999,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[12]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1057,7 +1012,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{12}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *HeartbeatRequest) GetNode() uint64 {
@@ -1151,7 +1106,7 @@ type HostedReplica struct {
 
 func (x *HostedReplica) Reset() {
 	*x = HostedReplica{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[13]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1163,7 +1118,7 @@ func (x *HostedReplica) String() string {
 func (*HostedReplica) ProtoMessage() {}
 
 func (x *HostedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[13]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1176,7 +1131,7 @@ func (x *HostedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostedReplica.ProtoReflect.Descriptor instead.
 func (*HostedReplica) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{13}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *HostedReplica) GetGroup() uint32 {
@@ -1239,7 +1194,7 @@ type GroupReport struct {
 
 func (x *GroupReport) Reset() {
 	*x = GroupReport{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[14]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1251,7 +1206,7 @@ func (x *GroupReport) String() string {
 func (*GroupReport) ProtoMessage() {}
 
 func (x *GroupReport) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[14]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1264,7 +1219,7 @@ func (x *GroupReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupReport.ProtoReflect.Descriptor instead.
 func (*GroupReport) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{14}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GroupReport) GetEpoch() uint64 {
@@ -1343,7 +1298,7 @@ type MemberReport struct {
 
 func (x *MemberReport) Reset() {
 	*x = MemberReport{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[15]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1355,7 +1310,7 @@ func (x *MemberReport) String() string {
 func (*MemberReport) ProtoMessage() {}
 
 func (x *MemberReport) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[15]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1368,7 +1323,7 @@ func (x *MemberReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReport.ProtoReflect.Descriptor instead.
 func (*MemberReport) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{15}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *MemberReport) GetReplica() uint32 {
@@ -1421,7 +1376,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[16]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1433,7 +1388,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[16]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1446,7 +1401,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{16}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *HeartbeatResponse) GetRefusal() string {
@@ -1511,7 +1466,7 @@ type GroupOrder struct {
 
 func (x *GroupOrder) Reset() {
 	*x = GroupOrder{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[17]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1523,7 +1478,7 @@ func (x *GroupOrder) String() string {
 func (*GroupOrder) ProtoMessage() {}
 
 func (x *GroupOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[17]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1536,7 +1491,7 @@ func (x *GroupOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupOrder.ProtoReflect.Descriptor instead.
 func (*GroupOrder) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{17}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GroupOrder) GetGroup() uint32 {
@@ -1576,7 +1531,7 @@ type NodesRequest struct {
 
 func (x *NodesRequest) Reset() {
 	*x = NodesRequest{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[18]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1588,7 +1543,7 @@ func (x *NodesRequest) String() string {
 func (*NodesRequest) ProtoMessage() {}
 
 func (x *NodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[18]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1601,7 +1556,7 @@ func (x *NodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodesRequest.ProtoReflect.Descriptor instead.
 func (*NodesRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{18}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{17}
 }
 
 // NodesResponse has no nodes if the cluster has no roster.
@@ -1617,7 +1572,7 @@ type NodesResponse struct {
 
 func (x *NodesResponse) Reset() {
 	*x = NodesResponse{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[19]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1629,7 +1584,7 @@ func (x *NodesResponse) String() string {
 func (*NodesResponse) ProtoMessage() {}
 
 func (x *NodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[19]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1642,7 +1597,7 @@ func (x *NodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodesResponse.ProtoReflect.Descriptor instead.
 func (*NodesResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{19}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *NodesResponse) GetPolicy() *RosterPolicy {
@@ -1689,7 +1644,7 @@ type NodeSummary struct {
 
 func (x *NodeSummary) Reset() {
 	*x = NodeSummary{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[20]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1701,7 +1656,7 @@ func (x *NodeSummary) String() string {
 func (*NodeSummary) ProtoMessage() {}
 
 func (x *NodeSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[20]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1714,7 +1669,7 @@ func (x *NodeSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeSummary.ProtoReflect.Descriptor instead.
 func (*NodeSummary) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{20}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *NodeSummary) GetNode() *RosterNode {
@@ -1785,7 +1740,7 @@ type PlanStep struct {
 
 func (x *PlanStep) Reset() {
 	*x = PlanStep{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[21]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1797,7 +1752,7 @@ func (x *PlanStep) String() string {
 func (*PlanStep) ProtoMessage() {}
 
 func (x *PlanStep) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[21]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1810,7 +1765,7 @@ func (x *PlanStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanStep.ProtoReflect.Descriptor instead.
 func (*PlanStep) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{21}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PlanStep) GetGroup() uint32 {
@@ -1857,7 +1812,7 @@ type ManageNodesRequest struct {
 
 func (x *ManageNodesRequest) Reset() {
 	*x = ManageNodesRequest{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[22]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1869,7 +1824,7 @@ func (x *ManageNodesRequest) String() string {
 func (*ManageNodesRequest) ProtoMessage() {}
 
 func (x *ManageNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[22]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1882,7 +1837,7 @@ func (x *ManageNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ManageNodesRequest.ProtoReflect.Descriptor instead.
 func (*ManageNodesRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{22}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ManageNodesRequest) GetAction() NodeAction {
@@ -1985,9 +1940,7 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\x05nodes\x18\x03 \x03(\v2\x17.viewline.v1.RosterNodeR\x05nodes\x12/\n" +
 	"\x06assign\x18\x04 \x03(\v2\x17.viewline.v1.AssignmentR\x06assign\x12/\n" +
 	"\x06retire\x18\x05 \x03(\v2\x17.viewline.v1.AssignmentR\x06retire\x12+\n" +
-	"\x04drop\x18\x06 \x03(\v2\x17.viewline.v1.AssignmentR\x04drop\"\x1d\n" +
-	"\vRosterShard\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\rR\x02id\"\xad\x03\n" +
+	"\x04drop\x18\x06 \x03(\v2\x17.viewline.v1.AssignmentR\x04drop\"\xad\x03\n" +
 	"\x10HeartbeatRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x18\n" +
 	"\aprocess\x18\x02 \x01(\x06R\aprocess\x12\x1a\n" +
@@ -2112,7 +2065,7 @@ func file_viewline_v1_nodes_proto_rawDescGZIP() []byte {
 }
 
 var file_viewline_v1_nodes_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_viewline_v1_nodes_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_viewline_v1_nodes_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_viewline_v1_nodes_proto_goTypes = []any{
 	(PlanMode)(0),              // 0: viewline.v1.PlanMode
 	(NodeHealth)(0),            // 1: viewline.v1.NodeHealth
@@ -2129,18 +2082,17 @@ var file_viewline_v1_nodes_proto_goTypes = []any{
 	(*RosterGroup)(nil),        // 12: viewline.v1.RosterGroup
 	(*Assignment)(nil),         // 13: viewline.v1.Assignment
 	(*RosterChange)(nil),       // 14: viewline.v1.RosterChange
-	(*RosterShard)(nil),        // 15: viewline.v1.RosterShard
-	(*HeartbeatRequest)(nil),   // 16: viewline.v1.HeartbeatRequest
-	(*HostedReplica)(nil),      // 17: viewline.v1.HostedReplica
-	(*GroupReport)(nil),        // 18: viewline.v1.GroupReport
-	(*MemberReport)(nil),       // 19: viewline.v1.MemberReport
-	(*HeartbeatResponse)(nil),  // 20: viewline.v1.HeartbeatResponse
-	(*GroupOrder)(nil),         // 21: viewline.v1.GroupOrder
-	(*NodesRequest)(nil),       // 22: viewline.v1.NodesRequest
-	(*NodesResponse)(nil),      // 23: viewline.v1.NodesResponse
-	(*NodeSummary)(nil),        // 24: viewline.v1.NodeSummary
-	(*PlanStep)(nil),           // 25: viewline.v1.PlanStep
-	(*ManageNodesRequest)(nil), // 26: viewline.v1.ManageNodesRequest
+	(*HeartbeatRequest)(nil),   // 15: viewline.v1.HeartbeatRequest
+	(*HostedReplica)(nil),      // 16: viewline.v1.HostedReplica
+	(*GroupReport)(nil),        // 17: viewline.v1.GroupReport
+	(*MemberReport)(nil),       // 18: viewline.v1.MemberReport
+	(*HeartbeatResponse)(nil),  // 19: viewline.v1.HeartbeatResponse
+	(*GroupOrder)(nil),         // 20: viewline.v1.GroupOrder
+	(*NodesRequest)(nil),       // 21: viewline.v1.NodesRequest
+	(*NodesResponse)(nil),      // 22: viewline.v1.NodesResponse
+	(*NodeSummary)(nil),        // 23: viewline.v1.NodeSummary
+	(*PlanStep)(nil),           // 24: viewline.v1.PlanStep
+	(*ManageNodesRequest)(nil), // 25: viewline.v1.ManageNodesRequest
 }
 var file_viewline_v1_nodes_proto_depIdxs = []int32{
 	6,  // 0: viewline.v1.ProbeResponse.moves:type_name -> viewline.v1.AddressChange
@@ -2154,18 +2106,18 @@ var file_viewline_v1_nodes_proto_depIdxs = []int32{
 	13, // 8: viewline.v1.RosterChange.assign:type_name -> viewline.v1.Assignment
 	13, // 9: viewline.v1.RosterChange.retire:type_name -> viewline.v1.Assignment
 	13, // 10: viewline.v1.RosterChange.drop:type_name -> viewline.v1.Assignment
-	17, // 11: viewline.v1.HeartbeatRequest.replicas:type_name -> viewline.v1.HostedReplica
+	16, // 11: viewline.v1.HeartbeatRequest.replicas:type_name -> viewline.v1.HostedReplica
 	10, // 12: viewline.v1.HeartbeatRequest.initial_policy:type_name -> viewline.v1.RosterPolicy
-	18, // 13: viewline.v1.HostedReplica.report:type_name -> viewline.v1.GroupReport
-	19, // 14: viewline.v1.GroupReport.members:type_name -> viewline.v1.MemberReport
+	17, // 13: viewline.v1.HostedReplica.report:type_name -> viewline.v1.GroupReport
+	18, // 14: viewline.v1.GroupReport.members:type_name -> viewline.v1.MemberReport
 	13, // 15: viewline.v1.HeartbeatResponse.assignments:type_name -> viewline.v1.Assignment
-	21, // 16: viewline.v1.HeartbeatResponse.orders:type_name -> viewline.v1.GroupOrder
+	20, // 16: viewline.v1.HeartbeatResponse.orders:type_name -> viewline.v1.GroupOrder
 	6,  // 17: viewline.v1.HeartbeatResponse.moves:type_name -> viewline.v1.AddressChange
 	10, // 18: viewline.v1.HeartbeatResponse.policy:type_name -> viewline.v1.RosterPolicy
-	19, // 19: viewline.v1.GroupOrder.members:type_name -> viewline.v1.MemberReport
+	18, // 19: viewline.v1.GroupOrder.members:type_name -> viewline.v1.MemberReport
 	10, // 20: viewline.v1.NodesResponse.policy:type_name -> viewline.v1.RosterPolicy
-	24, // 21: viewline.v1.NodesResponse.nodes:type_name -> viewline.v1.NodeSummary
-	25, // 22: viewline.v1.NodesResponse.steps:type_name -> viewline.v1.PlanStep
+	23, // 21: viewline.v1.NodesResponse.nodes:type_name -> viewline.v1.NodeSummary
+	24, // 22: viewline.v1.NodesResponse.steps:type_name -> viewline.v1.PlanStep
 	11, // 23: viewline.v1.NodeSummary.node:type_name -> viewline.v1.RosterNode
 	1,  // 24: viewline.v1.NodeSummary.health:type_name -> viewline.v1.NodeHealth
 	2,  // 25: viewline.v1.PlanStep.state:type_name -> viewline.v1.StepState
@@ -2193,7 +2145,7 @@ func file_viewline_v1_nodes_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_viewline_v1_nodes_proto_rawDesc), len(file_viewline_v1_nodes_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   23,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -190,6 +190,9 @@ type Request struct {
 	//	*Request_Heartbeat
 	//	*Request_Nodes
 	//	*Request_ManageNodes
+	//	*Request_Move
+	//	*Request_Moves
+	//	*Request_ChangeSlots
 	Body          isRequest_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -499,6 +502,33 @@ func (x *Request) GetManageNodes() *ManageNodesRequest {
 	return nil
 }
 
+func (x *Request) GetMove() *MoveRequest {
+	if x != nil {
+		if x, ok := x.Body.(*Request_Move); ok {
+			return x.Move
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetMoves() *MovesRequest {
+	if x != nil {
+		if x, ok := x.Body.(*Request_Moves); ok {
+			return x.Moves
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetChangeSlots() *ChangeSlotsRequest {
+	if x != nil {
+		if x, ok := x.Body.(*Request_ChangeSlots); ok {
+			return x.ChangeSlots
+		}
+	}
+	return nil
+}
+
 type isRequest_Body interface {
 	isRequest_Body()
 }
@@ -606,6 +636,18 @@ type Request_ManageNodes struct {
 	ManageNodes *ManageNodesRequest `protobuf:"bytes,42,opt,name=manage_nodes,json=manageNodes,proto3,oneof"` // the response is nodes
 }
 
+type Request_Move struct {
+	Move *MoveRequest `protobuf:"bytes,60,opt,name=move,proto3,oneof"`
+}
+
+type Request_Moves struct {
+	Moves *MovesRequest `protobuf:"bytes,61,opt,name=moves,proto3,oneof"`
+}
+
+type Request_ChangeSlots struct {
+	ChangeSlots *ChangeSlotsRequest `protobuf:"bytes,62,opt,name=change_slots,json=changeSlots,proto3,oneof"` // the response is moves
+}
+
 func (*Request_Read) isRequest_Body() {}
 
 func (*Request_Snapshot) isRequest_Body() {}
@@ -656,6 +698,12 @@ func (*Request_Nodes) isRequest_Body() {}
 
 func (*Request_ManageNodes) isRequest_Body() {}
 
+func (*Request_Move) isRequest_Body() {}
+
+func (*Request_Moves) isRequest_Body() {}
+
+func (*Request_ChangeSlots) isRequest_Body() {}
+
 type Response struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Id       uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -683,6 +731,8 @@ type Response struct {
 	//	*Response_Settings
 	//	*Response_Heartbeat
 	//	*Response_Nodes
+	//	*Response_Move
+	//	*Response_Moves
 	Body          isResponse_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -906,6 +956,24 @@ func (x *Response) GetNodes() *NodesResponse {
 	return nil
 }
 
+func (x *Response) GetMove() *MoveResponse {
+	if x != nil {
+		if x, ok := x.Body.(*Response_Move); ok {
+			return x.Move
+		}
+	}
+	return nil
+}
+
+func (x *Response) GetMoves() *MovesResponse {
+	if x != nil {
+		if x, ok := x.Body.(*Response_Moves); ok {
+			return x.Moves
+		}
+	}
+	return nil
+}
+
 type isResponse_Body interface {
 	isResponse_Body()
 }
@@ -978,6 +1046,14 @@ type Response_Nodes struct {
 	Nodes *NodesResponse `protobuf:"bytes,41,opt,name=nodes,proto3,oneof"`
 }
 
+type Response_Move struct {
+	Move *MoveResponse `protobuf:"bytes,60,opt,name=move,proto3,oneof"`
+}
+
+type Response_Moves struct {
+	Moves *MovesResponse `protobuf:"bytes,61,opt,name=moves,proto3,oneof"`
+}
+
 func (*Response_Error) isResponse_Body() {}
 
 func (*Response_Read) isResponse_Body() {}
@@ -1012,6 +1088,10 @@ func (*Response_Heartbeat) isResponse_Body() {}
 
 func (*Response_Nodes) isResponse_Body() {}
 
+func (*Response_Move) isResponse_Body() {}
+
+func (*Response_Moves) isResponse_Body() {}
+
 var File_viewline_v1_session_proto protoreflect.FileDescriptor
 
 const file_viewline_v1_session_proto_rawDesc = "" +
@@ -1026,7 +1106,7 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x123\n" +
 	"\tresponses\x18\x03 \x03(\v2\x15.viewline.v1.ResponseR\tresponses\x12\x1f\n" +
 	"\vwatches_max\x18\x04 \x01(\rR\n" +
-	"watchesMax\"\xd0\r\n" +
+	"watchesMax\"\xf9\x0e\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12)\n" +
@@ -1068,8 +1148,11 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\x0frecord_settings\x18& \x01(\v2\x1a.viewline.v1.GroupSettingsH\x00R\x0erecordSettings\x12=\n" +
 	"\theartbeat\x18( \x01(\v2\x1d.viewline.v1.HeartbeatRequestH\x00R\theartbeat\x121\n" +
 	"\x05nodes\x18) \x01(\v2\x19.viewline.v1.NodesRequestH\x00R\x05nodes\x12D\n" +
-	"\fmanage_nodes\x18* \x01(\v2\x1f.viewline.v1.ManageNodesRequestH\x00R\vmanageNodesB\x06\n" +
-	"\x04body\"\xdc\b\n" +
+	"\fmanage_nodes\x18* \x01(\v2\x1f.viewline.v1.ManageNodesRequestH\x00R\vmanageNodes\x12.\n" +
+	"\x04move\x18< \x01(\v2\x18.viewline.v1.MoveRequestH\x00R\x04move\x121\n" +
+	"\x05moves\x18= \x01(\v2\x19.viewline.v1.MovesRequestH\x00R\x05moves\x12D\n" +
+	"\fchange_slots\x18> \x01(\v2\x1f.viewline.v1.ChangeSlotsRequestH\x00R\vchangeSlotsB\x06\n" +
+	"\x04body\"\xc1\t\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x121\n" +
 	"\x06newest\x18\x03 \x01(\v2\x19.viewline.v1.ReadResponseR\x06newest\x12\x1a\n" +
@@ -1096,7 +1179,9 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"changeUser\x12;\n" +
 	"\bsettings\x18% \x01(\v2\x1d.viewline.v1.SettingsResponseH\x00R\bsettings\x12>\n" +
 	"\theartbeat\x18( \x01(\v2\x1e.viewline.v1.HeartbeatResponseH\x00R\theartbeat\x122\n" +
-	"\x05nodes\x18) \x01(\v2\x1a.viewline.v1.NodesResponseH\x00R\x05nodesB\x06\n" +
+	"\x05nodes\x18) \x01(\v2\x1a.viewline.v1.NodesResponseH\x00R\x05nodes\x12/\n" +
+	"\x04move\x18< \x01(\v2\x19.viewline.v1.MoveResponseH\x00R\x04move\x122\n" +
+	"\x05moves\x18= \x01(\v2\x1a.viewline.v1.MovesResponseH\x00R\x05movesB\x06\n" +
 	"\x04body2Z\n" +
 	"\x0eSessionService\x12H\n" +
 	"\aSession\x12\x1b.viewline.v1.SessionRequest\x1a\x1c.viewline.v1.SessionResponse(\x010\x01B;Z9github.com/viewline/viewline/proto/viewline/v1;viewlinev1b\x06proto3"
@@ -1142,23 +1227,28 @@ var file_viewline_v1_session_proto_goTypes = []any{
 	(*HeartbeatRequest)(nil),       // 24: viewline.v1.HeartbeatRequest
 	(*NodesRequest)(nil),           // 25: viewline.v1.NodesRequest
 	(*ManageNodesRequest)(nil),     // 26: viewline.v1.ManageNodesRequest
-	(*ReadResponse)(nil),           // 27: viewline.v1.ReadResponse
-	(*Error)(nil),                  // 28: viewline.v1.Error
-	(*SnapshotResponse)(nil),       // 29: viewline.v1.SnapshotResponse
-	(*Verdict)(nil),                // 30: viewline.v1.Verdict
-	(*EndTxnResponse)(nil),         // 31: viewline.v1.EndTxnResponse
-	(*ScanResponse)(nil),           // 32: viewline.v1.ScanResponse
-	(*WatchResponse)(nil),          // 33: viewline.v1.WatchResponse
-	(*ReserveResponse)(nil),        // 34: viewline.v1.ReserveResponse
-	(*TimestampsResponse)(nil),     // 35: viewline.v1.TimestampsResponse
-	(*WhoServesResponse)(nil),      // 36: viewline.v1.WhoServesResponse
-	(*ReportPrimaryResponse)(nil),  // 37: viewline.v1.ReportPrimaryResponse
-	(*BoundResponse)(nil),          // 38: viewline.v1.BoundResponse
-	(*UsersResponse)(nil),          // 39: viewline.v1.UsersResponse
-	(*ChangeUserResponse)(nil),     // 40: viewline.v1.ChangeUserResponse
-	(*SettingsResponse)(nil),       // 41: viewline.v1.SettingsResponse
-	(*HeartbeatResponse)(nil),      // 42: viewline.v1.HeartbeatResponse
-	(*NodesResponse)(nil),          // 43: viewline.v1.NodesResponse
+	(*MoveRequest)(nil),            // 27: viewline.v1.MoveRequest
+	(*MovesRequest)(nil),           // 28: viewline.v1.MovesRequest
+	(*ChangeSlotsRequest)(nil),     // 29: viewline.v1.ChangeSlotsRequest
+	(*ReadResponse)(nil),           // 30: viewline.v1.ReadResponse
+	(*Error)(nil),                  // 31: viewline.v1.Error
+	(*SnapshotResponse)(nil),       // 32: viewline.v1.SnapshotResponse
+	(*Verdict)(nil),                // 33: viewline.v1.Verdict
+	(*EndTxnResponse)(nil),         // 34: viewline.v1.EndTxnResponse
+	(*ScanResponse)(nil),           // 35: viewline.v1.ScanResponse
+	(*WatchResponse)(nil),          // 36: viewline.v1.WatchResponse
+	(*ReserveResponse)(nil),        // 37: viewline.v1.ReserveResponse
+	(*TimestampsResponse)(nil),     // 38: viewline.v1.TimestampsResponse
+	(*WhoServesResponse)(nil),      // 39: viewline.v1.WhoServesResponse
+	(*ReportPrimaryResponse)(nil),  // 40: viewline.v1.ReportPrimaryResponse
+	(*BoundResponse)(nil),          // 41: viewline.v1.BoundResponse
+	(*UsersResponse)(nil),          // 42: viewline.v1.UsersResponse
+	(*ChangeUserResponse)(nil),     // 43: viewline.v1.ChangeUserResponse
+	(*SettingsResponse)(nil),       // 44: viewline.v1.SettingsResponse
+	(*HeartbeatResponse)(nil),      // 45: viewline.v1.HeartbeatResponse
+	(*NodesResponse)(nil),          // 46: viewline.v1.NodesResponse
+	(*MoveResponse)(nil),           // 47: viewline.v1.MoveResponse
+	(*MovesResponse)(nil),          // 48: viewline.v1.MovesResponse
 }
 var file_viewline_v1_session_proto_depIdxs = []int32{
 	2,  // 0: viewline.v1.SessionRequest.requests:type_name -> viewline.v1.Request
@@ -1188,31 +1278,36 @@ var file_viewline_v1_session_proto_depIdxs = []int32{
 	24, // 24: viewline.v1.Request.heartbeat:type_name -> viewline.v1.HeartbeatRequest
 	25, // 25: viewline.v1.Request.nodes:type_name -> viewline.v1.NodesRequest
 	26, // 26: viewline.v1.Request.manage_nodes:type_name -> viewline.v1.ManageNodesRequest
-	27, // 27: viewline.v1.Response.newest:type_name -> viewline.v1.ReadResponse
-	28, // 28: viewline.v1.Response.error:type_name -> viewline.v1.Error
-	27, // 29: viewline.v1.Response.read:type_name -> viewline.v1.ReadResponse
-	29, // 30: viewline.v1.Response.snapshot:type_name -> viewline.v1.SnapshotResponse
-	30, // 31: viewline.v1.Response.verdict:type_name -> viewline.v1.Verdict
-	31, // 32: viewline.v1.Response.end_txn:type_name -> viewline.v1.EndTxnResponse
-	32, // 33: viewline.v1.Response.scan:type_name -> viewline.v1.ScanResponse
-	33, // 34: viewline.v1.Response.watch:type_name -> viewline.v1.WatchResponse
-	34, // 35: viewline.v1.Response.reserve:type_name -> viewline.v1.ReserveResponse
-	35, // 36: viewline.v1.Response.timestamps:type_name -> viewline.v1.TimestampsResponse
-	36, // 37: viewline.v1.Response.who_serves:type_name -> viewline.v1.WhoServesResponse
-	37, // 38: viewline.v1.Response.report_primary:type_name -> viewline.v1.ReportPrimaryResponse
-	38, // 39: viewline.v1.Response.bound:type_name -> viewline.v1.BoundResponse
-	39, // 40: viewline.v1.Response.users:type_name -> viewline.v1.UsersResponse
-	40, // 41: viewline.v1.Response.change_user:type_name -> viewline.v1.ChangeUserResponse
-	41, // 42: viewline.v1.Response.settings:type_name -> viewline.v1.SettingsResponse
-	42, // 43: viewline.v1.Response.heartbeat:type_name -> viewline.v1.HeartbeatResponse
-	43, // 44: viewline.v1.Response.nodes:type_name -> viewline.v1.NodesResponse
-	0,  // 45: viewline.v1.SessionService.Session:input_type -> viewline.v1.SessionRequest
-	1,  // 46: viewline.v1.SessionService.Session:output_type -> viewline.v1.SessionResponse
-	46, // [46:47] is the sub-list for method output_type
-	45, // [45:46] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	27, // 27: viewline.v1.Request.move:type_name -> viewline.v1.MoveRequest
+	28, // 28: viewline.v1.Request.moves:type_name -> viewline.v1.MovesRequest
+	29, // 29: viewline.v1.Request.change_slots:type_name -> viewline.v1.ChangeSlotsRequest
+	30, // 30: viewline.v1.Response.newest:type_name -> viewline.v1.ReadResponse
+	31, // 31: viewline.v1.Response.error:type_name -> viewline.v1.Error
+	30, // 32: viewline.v1.Response.read:type_name -> viewline.v1.ReadResponse
+	32, // 33: viewline.v1.Response.snapshot:type_name -> viewline.v1.SnapshotResponse
+	33, // 34: viewline.v1.Response.verdict:type_name -> viewline.v1.Verdict
+	34, // 35: viewline.v1.Response.end_txn:type_name -> viewline.v1.EndTxnResponse
+	35, // 36: viewline.v1.Response.scan:type_name -> viewline.v1.ScanResponse
+	36, // 37: viewline.v1.Response.watch:type_name -> viewline.v1.WatchResponse
+	37, // 38: viewline.v1.Response.reserve:type_name -> viewline.v1.ReserveResponse
+	38, // 39: viewline.v1.Response.timestamps:type_name -> viewline.v1.TimestampsResponse
+	39, // 40: viewline.v1.Response.who_serves:type_name -> viewline.v1.WhoServesResponse
+	40, // 41: viewline.v1.Response.report_primary:type_name -> viewline.v1.ReportPrimaryResponse
+	41, // 42: viewline.v1.Response.bound:type_name -> viewline.v1.BoundResponse
+	42, // 43: viewline.v1.Response.users:type_name -> viewline.v1.UsersResponse
+	43, // 44: viewline.v1.Response.change_user:type_name -> viewline.v1.ChangeUserResponse
+	44, // 45: viewline.v1.Response.settings:type_name -> viewline.v1.SettingsResponse
+	45, // 46: viewline.v1.Response.heartbeat:type_name -> viewline.v1.HeartbeatResponse
+	46, // 47: viewline.v1.Response.nodes:type_name -> viewline.v1.NodesResponse
+	47, // 48: viewline.v1.Response.move:type_name -> viewline.v1.MoveResponse
+	48, // 49: viewline.v1.Response.moves:type_name -> viewline.v1.MovesResponse
+	0,  // 50: viewline.v1.SessionService.Session:input_type -> viewline.v1.SessionRequest
+	1,  // 51: viewline.v1.SessionService.Session:output_type -> viewline.v1.SessionResponse
+	51, // [51:52] is the sub-list for method output_type
+	50, // [50:51] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_session_proto_init() }
@@ -1250,6 +1345,9 @@ func file_viewline_v1_session_proto_init() {
 		(*Request_Heartbeat)(nil),
 		(*Request_Nodes)(nil),
 		(*Request_ManageNodes)(nil),
+		(*Request_Move)(nil),
+		(*Request_Moves)(nil),
+		(*Request_ChangeSlots)(nil),
 	}
 	file_viewline_v1_session_proto_msgTypes[3].OneofWrappers = []any{
 		(*Response_Error)(nil),
@@ -1269,6 +1367,8 @@ func file_viewline_v1_session_proto_init() {
 		(*Response_Settings)(nil),
 		(*Response_Heartbeat)(nil),
 		(*Response_Nodes)(nil),
+		(*Response_Move)(nil),
+		(*Response_Moves)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

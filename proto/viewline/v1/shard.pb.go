@@ -122,6 +122,67 @@ func (ReserveAction) EnumDescriptor() ([]byte, []int) {
 	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{1}
 }
 
+type MoveStep int32
+
+const (
+	MoveStep_MOVE_STEP_UNSPECIFIED  MoveStep = 0
+	MoveStep_MOVE_STEP_COPY         MoveStep = 1 // the target fetches one page from the source, and logs it
+	MoveStep_MOVE_STEP_EXPORT       MoveStep = 2 // the source returns the page that follows from
+	MoveStep_MOVE_STEP_RELEASE      MoveStep = 3 // the source stops serving the moving slots
+	MoveStep_MOVE_STEP_TAKE         MoveStep = 4 // after the decision: the shard that gets the moving slots serves them
+	MoveStep_MOVE_STEP_DROP         MoveStep = 5 // after the decision: the other shard deletes one page of their keys
+	MoveStep_MOVE_STEP_CHECK_UNUSED MoveStep = 6 // done if the shard has no slots and no transaction records; it needs no move
+)
+
+// Enum value maps for MoveStep.
+var (
+	MoveStep_name = map[int32]string{
+		0: "MOVE_STEP_UNSPECIFIED",
+		1: "MOVE_STEP_COPY",
+		2: "MOVE_STEP_EXPORT",
+		3: "MOVE_STEP_RELEASE",
+		4: "MOVE_STEP_TAKE",
+		5: "MOVE_STEP_DROP",
+		6: "MOVE_STEP_CHECK_UNUSED",
+	}
+	MoveStep_value = map[string]int32{
+		"MOVE_STEP_UNSPECIFIED":  0,
+		"MOVE_STEP_COPY":         1,
+		"MOVE_STEP_EXPORT":       2,
+		"MOVE_STEP_RELEASE":      3,
+		"MOVE_STEP_TAKE":         4,
+		"MOVE_STEP_DROP":         5,
+		"MOVE_STEP_CHECK_UNUSED": 6,
+	}
+)
+
+func (x MoveStep) Enum() *MoveStep {
+	p := new(MoveStep)
+	*p = x
+	return p
+}
+
+func (x MoveStep) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MoveStep) Descriptor() protoreflect.EnumDescriptor {
+	return file_viewline_v1_shard_proto_enumTypes[2].Descriptor()
+}
+
+func (MoveStep) Type() protoreflect.EnumType {
+	return &file_viewline_v1_shard_proto_enumTypes[2]
+}
+
+func (x MoveStep) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MoveStep.Descriptor instead.
+func (MoveStep) EnumDescriptor() ([]byte, []int) {
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{2}
+}
+
 type ReadRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Mode  ReadMode               `protobuf:"varint,1,opt,name=mode,proto3,enum=viewline.v1.ReadMode" json:"mode,omitempty"`
@@ -450,9 +511,12 @@ type ScanRequest struct {
 	Limit     uint32                 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`                          // the maximum number of keys; 0: only the page size limits it
 	Anywhere  bool                   `protobuf:"varint,7,opt,name=anywhere,proto3" json:"anywhere,omitempty"`                    // as in SnapshotRequest
 	// Values whose version is at or below this timestamp are omitted. Older servers send all values.
-	ChangedSince  uint64 `protobuf:"varint,8,opt,name=changed_since,json=changedSince,proto3" json:"changed_since,omitempty"`
-	Estimated     bool   `protobuf:"varint,9,opt,name=estimated,proto3" json:"estimated,omitempty"` // as in SnapshotRequest
-	Claim         uint64 `protobuf:"varint,10,opt,name=claim,proto3" json:"claim,omitempty"`        // without a timestamp: as in ReadRequest
+	ChangedSince uint64 `protobuf:"varint,8,opt,name=changed_since,json=changedSince,proto3" json:"changed_since,omitempty"`
+	Estimated    bool   `protobuf:"varint,9,opt,name=estimated,proto3" json:"estimated,omitempty"` // as in SnapshotRequest
+	Claim        uint64 `protobuf:"varint,10,opt,name=claim,proto3" json:"claim,omitempty"`        // without a timestamp: as in ReadRequest
+	// The fingerprint of the slots that the client expects the shard to serve; see docs/FORMATS.md. If the shard serves
+	// others, the error is CODE_WRONG_SHARD. Older clients send none, and get CODE_VERSION once slots can move.
+	Share         uint64 `protobuf:"fixed64,11,opt,name=share,proto3" json:"share,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -557,6 +621,13 @@ func (x *ScanRequest) GetClaim() uint64 {
 	return 0
 }
 
+func (x *ScanRequest) GetShare() uint64 {
+	if x != nil {
+		return x.Share
+	}
+	return 0
+}
+
 // ScanResponse covers the range from its beginning to `next`, or in reverse from its end back to `next`.
 type ScanResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -640,6 +711,7 @@ type WatchRequest struct {
 	Split bool `protobuf:"varint,5,opt,name=split,proto3" json:"split,omitempty"`
 	// The last change received, without its value, if it is above `after`. The response resumes after it.
 	Last          *Change `protobuf:"bytes,6,opt,name=last,proto3" json:"last,omitempty"`
+	Share         uint64  `protobuf:"fixed64,7,opt,name=share,proto3" json:"share,omitempty"` // as in ScanRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -714,6 +786,13 @@ func (x *WatchRequest) GetLast() *Change {
 		return x.Last
 	}
 	return nil
+}
+
+func (x *WatchRequest) GetShare() uint64 {
+	if x != nil {
+		return x.Share
+	}
+	return 0
 }
 
 // WatchResponse has all changes above `after`, up to the resolved timestamp `mark`, which is the next request's
@@ -1390,10 +1469,11 @@ func (*EndTxnResponse) Descriptor() ([]byte, []int) {
 // before it have committed.
 //
 // Version 3 is a commit_many, and version 4 an own with a placement. Version 5 is a prepare_txn like that of version 2
-// but with dependencies, or an abort_dependent. Each requires at least the log format of the same number.
+// but with dependencies, or an abort_dependent. Version 7 is an import_page, a drop_keys, or a lead_operation with a
+// reassignment. Each requires at least the log format of the same number.
 type ShardOperation struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
-	Version uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // 1 to 5
+	Version uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // 1 to 5, or 7
 	Lead    uint64                 `protobuf:"varint,2,opt,name=lead,proto3" json:"lead,omitempty"`       // the term number; 0 if the operation does not depend on a term
 	After   uint64                 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`     // in version 2: the number of version 2 commit_one_phase operations proposed earlier in this term
 	// Types that are valid to be assigned to Body:
@@ -1409,6 +1489,8 @@ type ShardOperation struct {
 	//	*ShardOperation_Advance
 	//	*ShardOperation_Own
 	//	*ShardOperation_AbortDependent
+	//	*ShardOperation_ImportPage
+	//	*ShardOperation_DropKeys
 	Body          isShardOperation_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1571,6 +1653,24 @@ func (x *ShardOperation) GetAbortDependent() *Attempt {
 	return nil
 }
 
+func (x *ShardOperation) GetImportPage() *ImportOperation {
+	if x != nil {
+		if x, ok := x.Body.(*ShardOperation_ImportPage); ok {
+			return x.ImportPage
+		}
+	}
+	return nil
+}
+
+func (x *ShardOperation) GetDropKeys() *DropOperation {
+	if x != nil {
+		if x, ok := x.Body.(*ShardOperation_DropKeys); ok {
+			return x.DropKeys
+		}
+	}
+	return nil
+}
+
 type isShardOperation_Body interface {
 	isShardOperation_Body()
 }
@@ -1619,6 +1719,14 @@ type ShardOperation_AbortDependent struct {
 	AbortDependent *Attempt `protobuf:"bytes,19,opt,name=abort_dependent,json=abortDependent,proto3,oneof"` // no effect unless lead is the current term and the attempt still waits for a dependency
 }
 
+type ShardOperation_ImportPage struct {
+	ImportPage *ImportOperation `protobuf:"bytes,20,opt,name=import_page,json=importPage,proto3,oneof"`
+}
+
+type ShardOperation_DropKeys struct {
+	DropKeys *DropOperation `protobuf:"bytes,21,opt,name=drop_keys,json=dropKeys,proto3,oneof"`
+}
+
 func (*ShardOperation_CommitMany) isShardOperation_Body() {}
 
 func (*ShardOperation_LeadOperation) isShardOperation_Body() {}
@@ -1641,13 +1749,18 @@ func (*ShardOperation_Own) isShardOperation_Body() {}
 
 func (*ShardOperation_AbortDependent) isShardOperation_Body() {}
 
+func (*ShardOperation_ImportPage) isShardOperation_Body() {}
+
+func (*ShardOperation_DropKeys) isShardOperation_Body() {}
+
 // LeadOperation begins a primary's term. It has no effect unless number is one above that of the last applied term.
 type LeadOperation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	View          uint64                 `protobuf:"varint,2,opt,name=view,proto3" json:"view,omitempty"`
-	Floor         uint64                 `protobuf:"varint,3,opt,name=floor,proto3" json:"floor,omitempty"`   // a new timestamp
-	Format        uint32                 `protobuf:"varint,4,opt,name=format,proto3" json:"format,omitempty"` // the new log format, unless the log has a later one; 0 means 1
+	Floor         uint64                 `protobuf:"varint,3,opt,name=floor,proto3" json:"floor,omitempty"`              // a new timestamp
+	Format        uint32                 `protobuf:"varint,4,opt,name=format,proto3" json:"format,omitempty"`            // the new log format, unless the log has a later one; 0 means 1
+	Reassignment  *Reassignment          `protobuf:"bytes,5,opt,name=reassignment,proto3" json:"reassignment,omitempty"` // only in version 7
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1710,6 +1823,469 @@ func (x *LeadOperation) GetFormat() uint32 {
 	return 0
 }
 
+func (x *LeadOperation) GetReassignment() *Reassignment {
+	if x != nil {
+		return x.Reassignment
+	}
+	return nil
+}
+
+// Reassignment changes the slots of a shard for a move.
+type Reassignment struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Move          uint64                 `protobuf:"varint,1,opt,name=move,proto3" json:"move,omitempty"`
+	Final         bool                   `protobuf:"varint,2,opt,name=final,proto3" json:"final,omitempty"` // the move is decided and the shard gets the slots; otherwise it releases them
+	Own           *OwnOperation          `protobuf:"bytes,3,opt,name=own,proto3" json:"own,omitempty"`      // all that the shard serves from now on; without a shard
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Reassignment) Reset() {
+	*x = Reassignment{}
+	mi := &file_viewline_v1_shard_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Reassignment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Reassignment) ProtoMessage() {}
+
+func (x *Reassignment) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_shard_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Reassignment.ProtoReflect.Descriptor instead.
+func (*Reassignment) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *Reassignment) GetMove() uint64 {
+	if x != nil {
+		return x.Move
+	}
+	return 0
+}
+
+func (x *Reassignment) GetFinal() bool {
+	if x != nil {
+		return x.Final
+	}
+	return false
+}
+
+func (x *Reassignment) GetOwn() *OwnOperation {
+	if x != nil {
+		return x.Own
+	}
+	return nil
+}
+
+// CopyPosition describes the copy of a move: all versions up to up_to of the keys below key, or of all keys, and those up
+// to key_up_to of key itself.
+type CopyPosition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	UpTo          uint64                 `protobuf:"varint,1,opt,name=up_to,json=upTo,proto3" json:"up_to,omitempty"`
+	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	KeyUpTo       uint64                 `protobuf:"varint,3,opt,name=key_up_to,json=keyUpTo,proto3" json:"key_up_to,omitempty"`
+	AllKeys       bool                   `protobuf:"varint,4,opt,name=all_keys,json=allKeys,proto3" json:"all_keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CopyPosition) Reset() {
+	*x = CopyPosition{}
+	mi := &file_viewline_v1_shard_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CopyPosition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CopyPosition) ProtoMessage() {}
+
+func (x *CopyPosition) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_shard_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CopyPosition.ProtoReflect.Descriptor instead.
+func (*CopyPosition) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *CopyPosition) GetUpTo() uint64 {
+	if x != nil {
+		return x.UpTo
+	}
+	return 0
+}
+
+func (x *CopyPosition) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *CopyPosition) GetKeyUpTo() uint64 {
+	if x != nil {
+		return x.KeyUpTo
+	}
+	return 0
+}
+
+func (x *CopyPosition) GetAllKeys() bool {
+	if x != nil {
+		return x.AllKeys
+	}
+	return false
+}
+
+// ImportOperation adds a page to the copy of a move. It has no effect unless from is the copy's position.
+type ImportOperation struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Move          uint64                 `protobuf:"varint,1,opt,name=move,proto3" json:"move,omitempty"`
+	From          *CopyPosition          `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
+	To            *CopyPosition          `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
+	Horizon       uint64                 `protobuf:"varint,4,opt,name=horizon,proto3" json:"horizon,omitempty"` // the oldest timestamp at which the source could be read
+	Objects       []*CheckpointObject    `protobuf:"bytes,5,rep,name=objects,proto3" json:"objects,omitempty"`  // without installed
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportOperation) Reset() {
+	*x = ImportOperation{}
+	mi := &file_viewline_v1_shard_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportOperation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportOperation) ProtoMessage() {}
+
+func (x *ImportOperation) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_shard_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportOperation.ProtoReflect.Descriptor instead.
+func (*ImportOperation) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ImportOperation) GetMove() uint64 {
+	if x != nil {
+		return x.Move
+	}
+	return 0
+}
+
+func (x *ImportOperation) GetFrom() *CopyPosition {
+	if x != nil {
+		return x.From
+	}
+	return nil
+}
+
+func (x *ImportOperation) GetTo() *CopyPosition {
+	if x != nil {
+		return x.To
+	}
+	return nil
+}
+
+func (x *ImportOperation) GetHorizon() uint64 {
+	if x != nil {
+		return x.Horizon
+	}
+	return 0
+}
+
+func (x *ImportOperation) GetObjects() []*CheckpointObject {
+	if x != nil {
+		return x.Objects
+	}
+	return nil
+}
+
+// DropOperation deletes keys that the shard does not serve after a move was decided.
+type DropOperation struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Move          uint64                 `protobuf:"varint,1,opt,name=move,proto3" json:"move,omitempty"`
+	Phase         uint32                 `protobuf:"varint,2,opt,name=phase,proto3" json:"phase,omitempty"` // as in CheckpointMove; it has no effect in another phase
+	Oids          [][]byte               `protobuf:"bytes,3,rep,name=oids,proto3" json:"oids,omitempty"`
+	Next          []byte                 `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"` // where the next one continues
+	Last          bool                   `protobuf:"varint,5,opt,name=last,proto3" json:"last,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DropOperation) Reset() {
+	*x = DropOperation{}
+	mi := &file_viewline_v1_shard_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DropOperation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DropOperation) ProtoMessage() {}
+
+func (x *DropOperation) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_shard_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DropOperation.ProtoReflect.Descriptor instead.
+func (*DropOperation) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *DropOperation) GetMove() uint64 {
+	if x != nil {
+		return x.Move
+	}
+	return 0
+}
+
+func (x *DropOperation) GetPhase() uint32 {
+	if x != nil {
+		return x.Phase
+	}
+	return 0
+}
+
+func (x *DropOperation) GetOids() [][]byte {
+	if x != nil {
+		return x.Oids
+	}
+	return nil
+}
+
+func (x *DropOperation) GetNext() []byte {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
+func (x *DropOperation) GetLast() bool {
+	if x != nil {
+		return x.Last
+	}
+	return false
+}
+
+// MoveRequest is one step of a move, which only nodes may request. Every step may be repeated. CODE_STALE: the shard's
+// state does not fit the move. CODE_LIMIT: the target is short of memory. CODE_SNAPSHOT_TOO_OLD: the copy has fallen
+// behind the source's history.
+type MoveRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Move          uint64                 `protobuf:"varint,1,opt,name=move,proto3" json:"move,omitempty"`
+	Step          MoveStep               `protobuf:"varint,2,opt,name=step,proto3,enum=viewline.v1.MoveStep" json:"step,omitempty"`
+	Source        uint32                 `protobuf:"varint,3,opt,name=source,proto3" json:"source,omitempty"`
+	Share         uint64                 `protobuf:"fixed64,4,opt,name=share,proto3" json:"share,omitempty"` // of the source before the move
+	Own           *OwnOperation          `protobuf:"bytes,5,opt,name=own,proto3" json:"own,omitempty"`       // to copy or export: the moving slots; to release or take: all that the shard then serves
+	From          *CopyPosition          `protobuf:"bytes,6,opt,name=from,proto3" json:"from,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveRequest) Reset() {
+	*x = MoveRequest{}
+	mi := &file_viewline_v1_shard_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveRequest) ProtoMessage() {}
+
+func (x *MoveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_shard_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveRequest.ProtoReflect.Descriptor instead.
+func (*MoveRequest) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *MoveRequest) GetMove() uint64 {
+	if x != nil {
+		return x.Move
+	}
+	return 0
+}
+
+func (x *MoveRequest) GetStep() MoveStep {
+	if x != nil {
+		return x.Step
+	}
+	return MoveStep_MOVE_STEP_UNSPECIFIED
+}
+
+func (x *MoveRequest) GetSource() uint32 {
+	if x != nil {
+		return x.Source
+	}
+	return 0
+}
+
+func (x *MoveRequest) GetShare() uint64 {
+	if x != nil {
+		return x.Share
+	}
+	return 0
+}
+
+func (x *MoveRequest) GetOwn() *OwnOperation {
+	if x != nil {
+		return x.Own
+	}
+	return nil
+}
+
+func (x *MoveRequest) GetFrom() *CopyPosition {
+	if x != nil {
+		return x.From
+	}
+	return nil
+}
+
+type MoveResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Done          bool                   `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"`        // the step need not be repeated; for a copy or an export: the page reaches the resolved timestamp
+	Page          *ImportOperation       `protobuf:"bytes,2,opt,name=page,proto3" json:"page,omitempty"`         // of an export
+	Newest        uint64                 `protobuf:"varint,3,opt,name=newest,proto3" json:"newest,omitempty"`    // of a copy or an export: the newest timestamp that the source has seen
+	Position      *CopyPosition          `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"` // of a copy
+	Bytes         uint64                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`      // of a copy: the size of the page
+	Cut           uint64                 `protobuf:"varint,6,opt,name=cut,proto3" json:"cut,omitempty"`          // of a release: the source has neither read nor written the moving slots above it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveResponse) Reset() {
+	*x = MoveResponse{}
+	mi := &file_viewline_v1_shard_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveResponse) ProtoMessage() {}
+
+func (x *MoveResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_shard_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveResponse.ProtoReflect.Descriptor instead.
+func (*MoveResponse) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *MoveResponse) GetDone() bool {
+	if x != nil {
+		return x.Done
+	}
+	return false
+}
+
+func (x *MoveResponse) GetPage() *ImportOperation {
+	if x != nil {
+		return x.Page
+	}
+	return nil
+}
+
+func (x *MoveResponse) GetNewest() uint64 {
+	if x != nil {
+		return x.Newest
+	}
+	return 0
+}
+
+func (x *MoveResponse) GetPosition() *CopyPosition {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+func (x *MoveResponse) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *MoveResponse) GetCut() uint64 {
+	if x != nil {
+		return x.Cut
+	}
+	return 0
+}
+
 // AdvanceOperation raises the threshold and the horizons, each as far as the rules allow.
 type AdvanceOperation struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -1722,7 +2298,7 @@ type AdvanceOperation struct {
 
 func (x *AdvanceOperation) Reset() {
 	*x = AdvanceOperation{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[22]
+	mi := &file_viewline_v1_shard_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1734,7 +2310,7 @@ func (x *AdvanceOperation) String() string {
 func (*AdvanceOperation) ProtoMessage() {}
 
 func (x *AdvanceOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[22]
+	mi := &file_viewline_v1_shard_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1747,7 +2323,7 @@ func (x *AdvanceOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceOperation.ProtoReflect.Descriptor instead.
 func (*AdvanceOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{22}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AdvanceOperation) GetThreshold() uint64 {
@@ -1771,7 +2347,7 @@ func (x *AdvanceOperation) GetRecordHorizon() uint64 {
 	return 0
 }
 
-// OwnOperation assigns the shard its slots, once.
+// OwnOperation assigns the shard its first slots.
 type OwnOperation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	MapVersion    uint64                 `protobuf:"varint,1,opt,name=map_version,json=mapVersion,proto3" json:"map_version,omitempty"`
@@ -1784,7 +2360,7 @@ type OwnOperation struct {
 
 func (x *OwnOperation) Reset() {
 	*x = OwnOperation{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[23]
+	mi := &file_viewline_v1_shard_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1796,7 +2372,7 @@ func (x *OwnOperation) String() string {
 func (*OwnOperation) ProtoMessage() {}
 
 func (x *OwnOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[23]
+	mi := &file_viewline_v1_shard_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1809,7 +2385,7 @@ func (x *OwnOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnOperation.ProtoReflect.Descriptor instead.
 func (*OwnOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{23}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *OwnOperation) GetMapVersion() uint64 {
@@ -1852,7 +2428,7 @@ type OperationResult struct {
 
 func (x *OperationResult) Reset() {
 	*x = OperationResult{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[24]
+	mi := &file_viewline_v1_shard_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1864,7 +2440,7 @@ func (x *OperationResult) String() string {
 func (*OperationResult) ProtoMessage() {}
 
 func (x *OperationResult) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[24]
+	mi := &file_viewline_v1_shard_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1877,7 +2453,7 @@ func (x *OperationResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationResult.ProtoReflect.Descriptor instead.
 func (*OperationResult) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{24}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *OperationResult) GetVerdict() *Verdict {
@@ -1921,7 +2497,7 @@ type CheckpointRecord struct {
 
 func (x *CheckpointRecord) Reset() {
 	*x = CheckpointRecord{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[25]
+	mi := &file_viewline_v1_shard_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1933,7 +2509,7 @@ func (x *CheckpointRecord) String() string {
 func (*CheckpointRecord) ProtoMessage() {}
 
 func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[25]
+	mi := &file_viewline_v1_shard_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1946,7 +2522,7 @@ func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointRecord.ProtoReflect.Descriptor instead.
 func (*CheckpointRecord) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{25}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CheckpointRecord) GetBody() isCheckpointRecord_Body {
@@ -2099,13 +2675,14 @@ type CheckpointHeader struct {
 	Format          uint32                 `protobuf:"varint,15,opt,name=format,proto3" json:"format,omitempty"`      // of the log; in version 2
 	Commits         uint64                 `protobuf:"varint,16,opt,name=commits,proto3" json:"commits,omitempty"`    // in version 2: the number of version 2 commit_one_phase operations committed in the last term
 	Placement       *Placement             `protobuf:"bytes,17,opt,name=placement,proto3" json:"placement,omitempty"` // from the OwnOperation; since log format 4
+	Move            *CheckpointMove        `protobuf:"bytes,18,opt,name=move,proto3" json:"move,omitempty"`           // since log format 7
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *CheckpointHeader) Reset() {
 	*x = CheckpointHeader{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[26]
+	mi := &file_viewline_v1_shard_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2117,7 +2694,7 @@ func (x *CheckpointHeader) String() string {
 func (*CheckpointHeader) ProtoMessage() {}
 
 func (x *CheckpointHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[26]
+	mi := &file_viewline_v1_shard_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2130,7 +2707,7 @@ func (x *CheckpointHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointHeader.ProtoReflect.Descriptor instead.
 func (*CheckpointHeader) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{26}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CheckpointHeader) GetVersion() uint32 {
@@ -2252,6 +2829,98 @@ func (x *CheckpointHeader) GetPlacement() *Placement {
 	return nil
 }
 
+func (x *CheckpointHeader) GetMove() *CheckpointMove {
+	if x != nil {
+		return x.Move
+	}
+	return nil
+}
+
+// CheckpointMove is the state of the last move that involved the shard.
+type CheckpointMove struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Phase         uint32                 `protobuf:"varint,2,opt,name=phase,proto3" json:"phase,omitempty"` // 0: settled, 1: importing, 2: released, 3: dropping
+	Position      *CopyPosition          `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
+	Horizon       uint64                 `protobuf:"varint,4,opt,name=horizon,proto3" json:"horizon,omitempty"` // of the copy
+	Cut           uint64                 `protobuf:"varint,5,opt,name=cut,proto3" json:"cut,omitempty"`
+	ImportHorizon uint64                 `protobuf:"varint,6,opt,name=import_horizon,json=importHorizon,proto3" json:"import_horizon,omitempty"` // the highest horizon of any copy that the shard has taken
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckpointMove) Reset() {
+	*x = CheckpointMove{}
+	mi := &file_viewline_v1_shard_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckpointMove) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckpointMove) ProtoMessage() {}
+
+func (x *CheckpointMove) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_shard_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckpointMove.ProtoReflect.Descriptor instead.
+func (*CheckpointMove) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *CheckpointMove) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *CheckpointMove) GetPhase() uint32 {
+	if x != nil {
+		return x.Phase
+	}
+	return 0
+}
+
+func (x *CheckpointMove) GetPosition() *CopyPosition {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+func (x *CheckpointMove) GetHorizon() uint64 {
+	if x != nil {
+		return x.Horizon
+	}
+	return 0
+}
+
+func (x *CheckpointMove) GetCut() uint64 {
+	if x != nil {
+		return x.Cut
+	}
+	return 0
+}
+
+func (x *CheckpointMove) GetImportHorizon() uint64 {
+	if x != nil {
+		return x.ImportHorizon
+	}
+	return 0
+}
+
 type CheckpointVersion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Timestamp     uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
@@ -2266,7 +2935,7 @@ type CheckpointVersion struct {
 
 func (x *CheckpointVersion) Reset() {
 	*x = CheckpointVersion{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[27]
+	mi := &file_viewline_v1_shard_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2278,7 +2947,7 @@ func (x *CheckpointVersion) String() string {
 func (*CheckpointVersion) ProtoMessage() {}
 
 func (x *CheckpointVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[27]
+	mi := &file_viewline_v1_shard_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2291,7 +2960,7 @@ func (x *CheckpointVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointVersion.ProtoReflect.Descriptor instead.
 func (*CheckpointVersion) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{27}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CheckpointVersion) GetTimestamp() uint64 {
@@ -2346,7 +3015,7 @@ type CheckpointObject struct {
 
 func (x *CheckpointObject) Reset() {
 	*x = CheckpointObject{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[28]
+	mi := &file_viewline_v1_shard_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2358,7 +3027,7 @@ func (x *CheckpointObject) String() string {
 func (*CheckpointObject) ProtoMessage() {}
 
 func (x *CheckpointObject) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[28]
+	mi := &file_viewline_v1_shard_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2371,7 +3040,7 @@ func (x *CheckpointObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointObject.ProtoReflect.Descriptor instead.
 func (*CheckpointObject) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{28}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CheckpointObject) GetOid() []byte {
@@ -2398,7 +3067,7 @@ type CheckpointPrepared struct {
 
 func (x *CheckpointPrepared) Reset() {
 	*x = CheckpointPrepared{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[29]
+	mi := &file_viewline_v1_shard_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2410,7 +3079,7 @@ func (x *CheckpointPrepared) String() string {
 func (*CheckpointPrepared) ProtoMessage() {}
 
 func (x *CheckpointPrepared) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[29]
+	mi := &file_viewline_v1_shard_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2423,7 +3092,7 @@ func (x *CheckpointPrepared) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointPrepared.ProtoReflect.Descriptor instead.
 func (*CheckpointPrepared) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{29}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CheckpointPrepared) GetTransaction() *Transaction {
@@ -2455,7 +3124,7 @@ type CheckpointDecision struct {
 
 func (x *CheckpointDecision) Reset() {
 	*x = CheckpointDecision{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[30]
+	mi := &file_viewline_v1_shard_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2467,7 +3136,7 @@ func (x *CheckpointDecision) String() string {
 func (*CheckpointDecision) ProtoMessage() {}
 
 func (x *CheckpointDecision) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[30]
+	mi := &file_viewline_v1_shard_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2480,7 +3149,7 @@ func (x *CheckpointDecision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointDecision.ProtoReflect.Descriptor instead.
 func (*CheckpointDecision) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{30}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CheckpointDecision) GetAttempt() *Attempt {
@@ -2542,7 +3211,7 @@ type CheckpointReadStamp struct {
 
 func (x *CheckpointReadStamp) Reset() {
 	*x = CheckpointReadStamp{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[31]
+	mi := &file_viewline_v1_shard_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2554,7 +3223,7 @@ func (x *CheckpointReadStamp) String() string {
 func (*CheckpointReadStamp) ProtoMessage() {}
 
 func (x *CheckpointReadStamp) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[31]
+	mi := &file_viewline_v1_shard_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2567,7 +3236,7 @@ func (x *CheckpointReadStamp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointReadStamp.ProtoReflect.Descriptor instead.
 func (*CheckpointReadStamp) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{31}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CheckpointReadStamp) GetOid() []byte {
@@ -2595,7 +3264,7 @@ type CheckpointFile struct {
 
 func (x *CheckpointFile) Reset() {
 	*x = CheckpointFile{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[32]
+	mi := &file_viewline_v1_shard_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2607,7 +3276,7 @@ func (x *CheckpointFile) String() string {
 func (*CheckpointFile) ProtoMessage() {}
 
 func (x *CheckpointFile) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[32]
+	mi := &file_viewline_v1_shard_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2620,7 +3289,7 @@ func (x *CheckpointFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointFile.ProtoReflect.Descriptor instead.
 func (*CheckpointFile) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{32}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CheckpointFile) GetId() []byte {
@@ -2647,7 +3316,7 @@ type CheckpointEnd struct {
 
 func (x *CheckpointEnd) Reset() {
 	*x = CheckpointEnd{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[33]
+	mi := &file_viewline_v1_shard_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2659,7 +3328,7 @@ func (x *CheckpointEnd) String() string {
 func (*CheckpointEnd) ProtoMessage() {}
 
 func (x *CheckpointEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[33]
+	mi := &file_viewline_v1_shard_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2672,7 +3341,7 @@ func (x *CheckpointEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointEnd.ProtoReflect.Descriptor instead.
 func (*CheckpointEnd) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{33}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CheckpointEnd) GetRecords() uint64 {
@@ -2708,7 +3377,7 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\banywhere\x18\x03 \x01(\bR\banywhere\x12\x1c\n" +
 	"\testimated\x18\x04 \x01(\bR\testimated\">\n" +
 	"\x10SnapshotResponse\x12*\n" +
-	"\x06values\x18\x01 \x03(\v2\x12.viewline.v1.ValueR\x06values\"\x93\x02\n" +
+	"\x06values\x18\x01 \x03(\v2\x12.viewline.v1.ValueR\x06values\"\xa9\x02\n" +
 	"\vScanRequest\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\fR\x04from\x12\x0e\n" +
@@ -2721,12 +3390,13 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\rchanged_since\x18\b \x01(\x04R\fchangedSince\x12\x1c\n" +
 	"\testimated\x18\t \x01(\bR\testimated\x12\x14\n" +
 	"\x05claim\x18\n" +
-	" \x01(\x04R\x05claim\"v\n" +
+	" \x01(\x04R\x05claim\x12\x14\n" +
+	"\x05share\x18\v \x01(\x06R\x05share\"v\n" +
 	"\fScanResponse\x12\x12\n" +
 	"\x04oids\x18\x01 \x03(\fR\x04oids\x12*\n" +
 	"\x06values\x18\x02 \x03(\v2\x12.viewline.v1.ValueR\x06values\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x12\n" +
-	"\x04next\x18\x04 \x01(\fR\x04next\"\xc8\x01\n" +
+	"\x04next\x18\x04 \x01(\fR\x04next\"\xde\x01\n" +
 	"\fWatchRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12.\n" +
 	"\x06ranges\x18\x02 \x03(\v2\x16.viewline.v1.NameRangeR\x06ranges\x12\x1d\n" +
@@ -2734,7 +3404,8 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"names_only\x18\x03 \x01(\bR\tnamesOnly\x12\x14\n" +
 	"\x05reach\x18\x04 \x01(\x04R\x05reach\x12\x14\n" +
 	"\x05split\x18\x05 \x01(\bR\x05split\x12'\n" +
-	"\x04last\x18\x06 \x01(\v2\x13.viewline.v1.ChangeR\x04last\"\x86\x01\n" +
+	"\x04last\x18\x06 \x01(\v2\x13.viewline.v1.ChangeR\x04last\x12\x14\n" +
+	"\x05share\x18\a \x01(\x06R\x05share\"\x86\x01\n" +
 	"\rWatchResponse\x12\x12\n" +
 	"\x04mark\x18\x01 \x01(\x04R\x04mark\x12-\n" +
 	"\achanges\x18\x02 \x03(\v2\x13.viewline.v1.ChangeR\achanges\x122\n" +
@@ -2783,7 +3454,7 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\n" +
 	"deferrable\x18\x02 \x01(\bR\n" +
 	"deferrable\"\x10\n" +
-	"\x0eEndTxnResponse\"\xe8\x05\n" +
+	"\x0eEndTxnResponse\"\xe4\x06\n" +
 	"\x0eShardOperation\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x12\n" +
 	"\x04lead\x18\x02 \x01(\x04R\x04lead\x12\x14\n" +
@@ -2802,13 +3473,52 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\aend_txn\x18\x10 \x01(\v2\x1a.viewline.v1.EndTxnRequestH\x00R\x06endTxn\x129\n" +
 	"\aadvance\x18\x11 \x01(\v2\x1d.viewline.v1.AdvanceOperationH\x00R\aadvance\x12-\n" +
 	"\x03own\x18\x12 \x01(\v2\x19.viewline.v1.OwnOperationH\x00R\x03own\x12?\n" +
-	"\x0fabort_dependent\x18\x13 \x01(\v2\x14.viewline.v1.AttemptH\x00R\x0eabortDependentB\x06\n" +
-	"\x04body\"i\n" +
+	"\x0fabort_dependent\x18\x13 \x01(\v2\x14.viewline.v1.AttemptH\x00R\x0eabortDependent\x12?\n" +
+	"\vimport_page\x18\x14 \x01(\v2\x1c.viewline.v1.ImportOperationH\x00R\n" +
+	"importPage\x129\n" +
+	"\tdrop_keys\x18\x15 \x01(\v2\x1a.viewline.v1.DropOperationH\x00R\bdropKeysB\x06\n" +
+	"\x04body\"\xa8\x01\n" +
 	"\rLeadOperation\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04view\x18\x02 \x01(\x04R\x04view\x12\x14\n" +
 	"\x05floor\x18\x03 \x01(\x04R\x05floor\x12\x16\n" +
-	"\x06format\x18\x04 \x01(\rR\x06format\"\x80\x01\n" +
+	"\x06format\x18\x04 \x01(\rR\x06format\x12=\n" +
+	"\freassignment\x18\x05 \x01(\v2\x19.viewline.v1.ReassignmentR\freassignment\"e\n" +
+	"\fReassignment\x12\x12\n" +
+	"\x04move\x18\x01 \x01(\x04R\x04move\x12\x14\n" +
+	"\x05final\x18\x02 \x01(\bR\x05final\x12+\n" +
+	"\x03own\x18\x03 \x01(\v2\x19.viewline.v1.OwnOperationR\x03own\"l\n" +
+	"\fCopyPosition\x12\x13\n" +
+	"\x05up_to\x18\x01 \x01(\x04R\x04upTo\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x12\x1a\n" +
+	"\tkey_up_to\x18\x03 \x01(\x04R\akeyUpTo\x12\x19\n" +
+	"\ball_keys\x18\x04 \x01(\bR\aallKeys\"\xd2\x01\n" +
+	"\x0fImportOperation\x12\x12\n" +
+	"\x04move\x18\x01 \x01(\x04R\x04move\x12-\n" +
+	"\x04from\x18\x02 \x01(\v2\x19.viewline.v1.CopyPositionR\x04from\x12)\n" +
+	"\x02to\x18\x03 \x01(\v2\x19.viewline.v1.CopyPositionR\x02to\x12\x18\n" +
+	"\ahorizon\x18\x04 \x01(\x04R\ahorizon\x127\n" +
+	"\aobjects\x18\x05 \x03(\v2\x1d.viewline.v1.CheckpointObjectR\aobjects\"u\n" +
+	"\rDropOperation\x12\x12\n" +
+	"\x04move\x18\x01 \x01(\x04R\x04move\x12\x14\n" +
+	"\x05phase\x18\x02 \x01(\rR\x05phase\x12\x12\n" +
+	"\x04oids\x18\x03 \x03(\fR\x04oids\x12\x12\n" +
+	"\x04next\x18\x04 \x01(\fR\x04next\x12\x12\n" +
+	"\x04last\x18\x05 \x01(\bR\x04last\"\xd6\x01\n" +
+	"\vMoveRequest\x12\x12\n" +
+	"\x04move\x18\x01 \x01(\x04R\x04move\x12)\n" +
+	"\x04step\x18\x02 \x01(\x0e2\x15.viewline.v1.MoveStepR\x04step\x12\x16\n" +
+	"\x06source\x18\x03 \x01(\rR\x06source\x12\x14\n" +
+	"\x05share\x18\x04 \x01(\x06R\x05share\x12+\n" +
+	"\x03own\x18\x05 \x01(\v2\x19.viewline.v1.OwnOperationR\x03own\x12-\n" +
+	"\x04from\x18\x06 \x01(\v2\x19.viewline.v1.CopyPositionR\x04from\"\xcb\x01\n" +
+	"\fMoveResponse\x12\x12\n" +
+	"\x04done\x18\x01 \x01(\bR\x04done\x120\n" +
+	"\x04page\x18\x02 \x01(\v2\x1c.viewline.v1.ImportOperationR\x04page\x12\x16\n" +
+	"\x06newest\x18\x03 \x01(\x04R\x06newest\x125\n" +
+	"\bposition\x18\x04 \x01(\v2\x19.viewline.v1.CopyPositionR\bposition\x12\x14\n" +
+	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\x12\x10\n" +
+	"\x03cut\x18\x06 \x01(\x04R\x03cut\"\x80\x01\n" +
 	"\x10AdvanceOperation\x12\x1c\n" +
 	"\tthreshold\x18\x01 \x01(\x04R\tthreshold\x12'\n" +
 	"\x0fversion_horizon\x18\x02 \x01(\x04R\x0eversionHorizon\x12%\n" +
@@ -2834,7 +3544,7 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x03end\x18\x06 \x01(\v2\x1a.viewline.v1.CheckpointEndH\x00R\x03end\x12@\n" +
 	"\fversion_file\x18\a \x01(\v2\x1b.viewline.v1.CheckpointFileH\x00R\vversionFile\x12@\n" +
 	"\fdecision_run\x18\b \x01(\v2\x1b.viewline.v1.CheckpointFileH\x00R\vdecisionRunB\x06\n" +
-	"\x04body\"\xa2\x04\n" +
+	"\x04body\"\xd3\x04\n" +
 	"\x10CheckpointHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x1f\n" +
@@ -2855,7 +3565,15 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x10invariant_breaks\x18\x0e \x01(\x04R\x0finvariantBreaks\x12\x16\n" +
 	"\x06format\x18\x0f \x01(\rR\x06format\x12\x18\n" +
 	"\acommits\x18\x10 \x01(\x04R\acommits\x124\n" +
-	"\tplacement\x18\x11 \x01(\v2\x16.viewline.v1.PlacementR\tplacement\"\xc1\x01\n" +
+	"\tplacement\x18\x11 \x01(\v2\x16.viewline.v1.PlacementR\tplacement\x12/\n" +
+	"\x04move\x18\x12 \x01(\v2\x1b.viewline.v1.CheckpointMoveR\x04move\"\xc8\x01\n" +
+	"\x0eCheckpointMove\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x14\n" +
+	"\x05phase\x18\x02 \x01(\rR\x05phase\x125\n" +
+	"\bposition\x18\x03 \x01(\v2\x19.viewline.v1.CopyPositionR\bposition\x12\x18\n" +
+	"\ahorizon\x18\x04 \x01(\x04R\ahorizon\x12\x10\n" +
+	"\x03cut\x18\x05 \x01(\x04R\x03cut\x12%\n" +
+	"\x0eimport_horizon\x18\x06 \x01(\x04R\rimportHorizon\"\xc1\x01\n" +
 	"\x11CheckpointVersion\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12\x1c\n" +
 	"\tinstalled\x18\x02 \x01(\x04R\tinstalled\x12*\n" +
@@ -2893,7 +3611,15 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x1aRESERVE_ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14RESERVE_ACTION_RENEW\x10\x01\x12\x17\n" +
 	"\x13RESERVE_ACTION_WAIT\x10\x02\x12\x1a\n" +
-	"\x16RESERVE_ACTION_RELEASE\x10\x03B;Z9github.com/viewline/viewline/proto/viewline/v1;viewlinev1b\x06proto3"
+	"\x16RESERVE_ACTION_RELEASE\x10\x03*\xaa\x01\n" +
+	"\bMoveStep\x12\x19\n" +
+	"\x15MOVE_STEP_UNSPECIFIED\x10\x00\x12\x12\n" +
+	"\x0eMOVE_STEP_COPY\x10\x01\x12\x14\n" +
+	"\x10MOVE_STEP_EXPORT\x10\x02\x12\x15\n" +
+	"\x11MOVE_STEP_RELEASE\x10\x03\x12\x12\n" +
+	"\x0eMOVE_STEP_TAKE\x10\x04\x12\x12\n" +
+	"\x0eMOVE_STEP_DROP\x10\x05\x12\x1a\n" +
+	"\x16MOVE_STEP_CHECK_UNUSED\x10\x06B;Z9github.com/viewline/viewline/proto/viewline/v1;viewlinev1b\x06proto3"
 
 var (
 	file_viewline_v1_shard_proto_rawDescOnce sync.Once
@@ -2907,106 +3633,128 @@ func file_viewline_v1_shard_proto_rawDescGZIP() []byte {
 	return file_viewline_v1_shard_proto_rawDescData
 }
 
-var file_viewline_v1_shard_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_viewline_v1_shard_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_viewline_v1_shard_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_viewline_v1_shard_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_viewline_v1_shard_proto_goTypes = []any{
 	(ReadMode)(0),                 // 0: viewline.v1.ReadMode
 	(ReserveAction)(0),            // 1: viewline.v1.ReserveAction
-	(*ReadRequest)(nil),           // 2: viewline.v1.ReadRequest
-	(*Value)(nil),                 // 3: viewline.v1.Value
-	(*ReadResponse)(nil),          // 4: viewline.v1.ReadResponse
-	(*SnapshotRequest)(nil),       // 5: viewline.v1.SnapshotRequest
-	(*SnapshotResponse)(nil),      // 6: viewline.v1.SnapshotResponse
-	(*ScanRequest)(nil),           // 7: viewline.v1.ScanRequest
-	(*ScanResponse)(nil),          // 8: viewline.v1.ScanResponse
-	(*WatchRequest)(nil),          // 9: viewline.v1.WatchRequest
-	(*WatchResponse)(nil),         // 10: viewline.v1.WatchResponse
-	(*Change)(nil),                // 11: viewline.v1.Change
-	(*PrepareTxnRequest)(nil),     // 12: viewline.v1.PrepareTxnRequest
-	(*CommitOnePhaseRequest)(nil), // 13: viewline.v1.CommitOnePhaseRequest
-	(*ReserveRequest)(nil),        // 14: viewline.v1.ReserveRequest
-	(*ReserveResponse)(nil),       // 15: viewline.v1.ReserveResponse
-	(*CommitTxnRequest)(nil),      // 16: viewline.v1.CommitTxnRequest
-	(*CommitManyRequest)(nil),     // 17: viewline.v1.CommitManyRequest
-	(*AbortTxnRequest)(nil),       // 18: viewline.v1.AbortTxnRequest
-	(*FenceRequest)(nil),          // 19: viewline.v1.FenceRequest
-	(*EndTxnRequest)(nil),         // 20: viewline.v1.EndTxnRequest
-	(*EndTxnResponse)(nil),        // 21: viewline.v1.EndTxnResponse
-	(*ShardOperation)(nil),        // 22: viewline.v1.ShardOperation
-	(*LeadOperation)(nil),         // 23: viewline.v1.LeadOperation
-	(*AdvanceOperation)(nil),      // 24: viewline.v1.AdvanceOperation
-	(*OwnOperation)(nil),          // 25: viewline.v1.OwnOperation
-	(*OperationResult)(nil),       // 26: viewline.v1.OperationResult
-	(*CheckpointRecord)(nil),      // 27: viewline.v1.CheckpointRecord
-	(*CheckpointHeader)(nil),      // 28: viewline.v1.CheckpointHeader
-	(*CheckpointVersion)(nil),     // 29: viewline.v1.CheckpointVersion
-	(*CheckpointObject)(nil),      // 30: viewline.v1.CheckpointObject
-	(*CheckpointPrepared)(nil),    // 31: viewline.v1.CheckpointPrepared
-	(*CheckpointDecision)(nil),    // 32: viewline.v1.CheckpointDecision
-	(*CheckpointReadStamp)(nil),   // 33: viewline.v1.CheckpointReadStamp
-	(*CheckpointFile)(nil),        // 34: viewline.v1.CheckpointFile
-	(*CheckpointEnd)(nil),         // 35: viewline.v1.CheckpointEnd
-	(*NameRange)(nil),             // 36: viewline.v1.NameRange
-	(*Attempt)(nil),               // 37: viewline.v1.Attempt
-	(*Transaction)(nil),           // 38: viewline.v1.Transaction
-	(*TxnID)(nil),                 // 39: viewline.v1.TxnID
-	(*Placement)(nil),             // 40: viewline.v1.Placement
-	(*Verdict)(nil),               // 41: viewline.v1.Verdict
-	(WriteKind)(0),                // 42: viewline.v1.WriteKind
-	(Status)(0),                   // 43: viewline.v1.Status
-	(Reason)(0),                   // 44: viewline.v1.Reason
+	(MoveStep)(0),                 // 2: viewline.v1.MoveStep
+	(*ReadRequest)(nil),           // 3: viewline.v1.ReadRequest
+	(*Value)(nil),                 // 4: viewline.v1.Value
+	(*ReadResponse)(nil),          // 5: viewline.v1.ReadResponse
+	(*SnapshotRequest)(nil),       // 6: viewline.v1.SnapshotRequest
+	(*SnapshotResponse)(nil),      // 7: viewline.v1.SnapshotResponse
+	(*ScanRequest)(nil),           // 8: viewline.v1.ScanRequest
+	(*ScanResponse)(nil),          // 9: viewline.v1.ScanResponse
+	(*WatchRequest)(nil),          // 10: viewline.v1.WatchRequest
+	(*WatchResponse)(nil),         // 11: viewline.v1.WatchResponse
+	(*Change)(nil),                // 12: viewline.v1.Change
+	(*PrepareTxnRequest)(nil),     // 13: viewline.v1.PrepareTxnRequest
+	(*CommitOnePhaseRequest)(nil), // 14: viewline.v1.CommitOnePhaseRequest
+	(*ReserveRequest)(nil),        // 15: viewline.v1.ReserveRequest
+	(*ReserveResponse)(nil),       // 16: viewline.v1.ReserveResponse
+	(*CommitTxnRequest)(nil),      // 17: viewline.v1.CommitTxnRequest
+	(*CommitManyRequest)(nil),     // 18: viewline.v1.CommitManyRequest
+	(*AbortTxnRequest)(nil),       // 19: viewline.v1.AbortTxnRequest
+	(*FenceRequest)(nil),          // 20: viewline.v1.FenceRequest
+	(*EndTxnRequest)(nil),         // 21: viewline.v1.EndTxnRequest
+	(*EndTxnResponse)(nil),        // 22: viewline.v1.EndTxnResponse
+	(*ShardOperation)(nil),        // 23: viewline.v1.ShardOperation
+	(*LeadOperation)(nil),         // 24: viewline.v1.LeadOperation
+	(*Reassignment)(nil),          // 25: viewline.v1.Reassignment
+	(*CopyPosition)(nil),          // 26: viewline.v1.CopyPosition
+	(*ImportOperation)(nil),       // 27: viewline.v1.ImportOperation
+	(*DropOperation)(nil),         // 28: viewline.v1.DropOperation
+	(*MoveRequest)(nil),           // 29: viewline.v1.MoveRequest
+	(*MoveResponse)(nil),          // 30: viewline.v1.MoveResponse
+	(*AdvanceOperation)(nil),      // 31: viewline.v1.AdvanceOperation
+	(*OwnOperation)(nil),          // 32: viewline.v1.OwnOperation
+	(*OperationResult)(nil),       // 33: viewline.v1.OperationResult
+	(*CheckpointRecord)(nil),      // 34: viewline.v1.CheckpointRecord
+	(*CheckpointHeader)(nil),      // 35: viewline.v1.CheckpointHeader
+	(*CheckpointMove)(nil),        // 36: viewline.v1.CheckpointMove
+	(*CheckpointVersion)(nil),     // 37: viewline.v1.CheckpointVersion
+	(*CheckpointObject)(nil),      // 38: viewline.v1.CheckpointObject
+	(*CheckpointPrepared)(nil),    // 39: viewline.v1.CheckpointPrepared
+	(*CheckpointDecision)(nil),    // 40: viewline.v1.CheckpointDecision
+	(*CheckpointReadStamp)(nil),   // 41: viewline.v1.CheckpointReadStamp
+	(*CheckpointFile)(nil),        // 42: viewline.v1.CheckpointFile
+	(*CheckpointEnd)(nil),         // 43: viewline.v1.CheckpointEnd
+	(*NameRange)(nil),             // 44: viewline.v1.NameRange
+	(*Attempt)(nil),               // 45: viewline.v1.Attempt
+	(*Transaction)(nil),           // 46: viewline.v1.Transaction
+	(*TxnID)(nil),                 // 47: viewline.v1.TxnID
+	(*Placement)(nil),             // 48: viewline.v1.Placement
+	(*Verdict)(nil),               // 49: viewline.v1.Verdict
+	(WriteKind)(0),                // 50: viewline.v1.WriteKind
+	(Status)(0),                   // 51: viewline.v1.Status
+	(Reason)(0),                   // 52: viewline.v1.Reason
 }
 var file_viewline_v1_shard_proto_depIdxs = []int32{
 	0,  // 0: viewline.v1.ReadRequest.mode:type_name -> viewline.v1.ReadMode
-	3,  // 1: viewline.v1.ReadResponse.values:type_name -> viewline.v1.Value
-	3,  // 2: viewline.v1.SnapshotResponse.values:type_name -> viewline.v1.Value
-	3,  // 3: viewline.v1.ScanResponse.values:type_name -> viewline.v1.Value
-	36, // 4: viewline.v1.WatchRequest.ranges:type_name -> viewline.v1.NameRange
-	11, // 5: viewline.v1.WatchRequest.last:type_name -> viewline.v1.Change
-	11, // 6: viewline.v1.WatchResponse.changes:type_name -> viewline.v1.Change
-	37, // 7: viewline.v1.WatchResponse.undecided:type_name -> viewline.v1.Attempt
-	38, // 8: viewline.v1.PrepareTxnRequest.transaction:type_name -> viewline.v1.Transaction
-	38, // 9: viewline.v1.CommitOnePhaseRequest.transaction:type_name -> viewline.v1.Transaction
+	4,  // 1: viewline.v1.ReadResponse.values:type_name -> viewline.v1.Value
+	4,  // 2: viewline.v1.SnapshotResponse.values:type_name -> viewline.v1.Value
+	4,  // 3: viewline.v1.ScanResponse.values:type_name -> viewline.v1.Value
+	44, // 4: viewline.v1.WatchRequest.ranges:type_name -> viewline.v1.NameRange
+	12, // 5: viewline.v1.WatchRequest.last:type_name -> viewline.v1.Change
+	12, // 6: viewline.v1.WatchResponse.changes:type_name -> viewline.v1.Change
+	45, // 7: viewline.v1.WatchResponse.undecided:type_name -> viewline.v1.Attempt
+	46, // 8: viewline.v1.PrepareTxnRequest.transaction:type_name -> viewline.v1.Transaction
+	46, // 9: viewline.v1.CommitOnePhaseRequest.transaction:type_name -> viewline.v1.Transaction
 	1,  // 10: viewline.v1.ReserveRequest.action:type_name -> viewline.v1.ReserveAction
-	37, // 11: viewline.v1.CommitTxnRequest.attempt:type_name -> viewline.v1.Attempt
-	37, // 12: viewline.v1.CommitManyRequest.attempts:type_name -> viewline.v1.Attempt
-	37, // 13: viewline.v1.AbortTxnRequest.attempt:type_name -> viewline.v1.Attempt
-	37, // 14: viewline.v1.FenceRequest.attempt:type_name -> viewline.v1.Attempt
-	39, // 15: viewline.v1.EndTxnRequest.ids:type_name -> viewline.v1.TxnID
-	17, // 16: viewline.v1.ShardOperation.commit_many:type_name -> viewline.v1.CommitManyRequest
-	23, // 17: viewline.v1.ShardOperation.lead_operation:type_name -> viewline.v1.LeadOperation
-	38, // 18: viewline.v1.ShardOperation.prepare_txn:type_name -> viewline.v1.Transaction
-	38, // 19: viewline.v1.ShardOperation.commit_one_phase:type_name -> viewline.v1.Transaction
-	37, // 20: viewline.v1.ShardOperation.commit_txn:type_name -> viewline.v1.Attempt
-	37, // 21: viewline.v1.ShardOperation.abort_txn:type_name -> viewline.v1.Attempt
-	19, // 22: viewline.v1.ShardOperation.fence:type_name -> viewline.v1.FenceRequest
-	20, // 23: viewline.v1.ShardOperation.end_txn:type_name -> viewline.v1.EndTxnRequest
-	24, // 24: viewline.v1.ShardOperation.advance:type_name -> viewline.v1.AdvanceOperation
-	25, // 25: viewline.v1.ShardOperation.own:type_name -> viewline.v1.OwnOperation
-	37, // 26: viewline.v1.ShardOperation.abort_dependent:type_name -> viewline.v1.Attempt
-	40, // 27: viewline.v1.OwnOperation.placement:type_name -> viewline.v1.Placement
-	41, // 28: viewline.v1.OperationResult.verdict:type_name -> viewline.v1.Verdict
-	26, // 29: viewline.v1.OperationResult.each:type_name -> viewline.v1.OperationResult
-	28, // 30: viewline.v1.CheckpointRecord.header:type_name -> viewline.v1.CheckpointHeader
-	30, // 31: viewline.v1.CheckpointRecord.object:type_name -> viewline.v1.CheckpointObject
-	31, // 32: viewline.v1.CheckpointRecord.prepared:type_name -> viewline.v1.CheckpointPrepared
-	32, // 33: viewline.v1.CheckpointRecord.decision:type_name -> viewline.v1.CheckpointDecision
-	33, // 34: viewline.v1.CheckpointRecord.read_stamp:type_name -> viewline.v1.CheckpointReadStamp
-	35, // 35: viewline.v1.CheckpointRecord.end:type_name -> viewline.v1.CheckpointEnd
-	34, // 36: viewline.v1.CheckpointRecord.version_file:type_name -> viewline.v1.CheckpointFile
-	34, // 37: viewline.v1.CheckpointRecord.decision_run:type_name -> viewline.v1.CheckpointFile
-	40, // 38: viewline.v1.CheckpointHeader.placement:type_name -> viewline.v1.Placement
-	42, // 39: viewline.v1.CheckpointVersion.kind:type_name -> viewline.v1.WriteKind
-	29, // 40: viewline.v1.CheckpointObject.versions:type_name -> viewline.v1.CheckpointVersion
-	38, // 41: viewline.v1.CheckpointPrepared.transaction:type_name -> viewline.v1.Transaction
-	37, // 42: viewline.v1.CheckpointDecision.attempt:type_name -> viewline.v1.Attempt
-	43, // 43: viewline.v1.CheckpointDecision.status:type_name -> viewline.v1.Status
-	44, // 44: viewline.v1.CheckpointDecision.reason:type_name -> viewline.v1.Reason
-	45, // [45:45] is the sub-list for method output_type
-	45, // [45:45] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	45, // 11: viewline.v1.CommitTxnRequest.attempt:type_name -> viewline.v1.Attempt
+	45, // 12: viewline.v1.CommitManyRequest.attempts:type_name -> viewline.v1.Attempt
+	45, // 13: viewline.v1.AbortTxnRequest.attempt:type_name -> viewline.v1.Attempt
+	45, // 14: viewline.v1.FenceRequest.attempt:type_name -> viewline.v1.Attempt
+	47, // 15: viewline.v1.EndTxnRequest.ids:type_name -> viewline.v1.TxnID
+	18, // 16: viewline.v1.ShardOperation.commit_many:type_name -> viewline.v1.CommitManyRequest
+	24, // 17: viewline.v1.ShardOperation.lead_operation:type_name -> viewline.v1.LeadOperation
+	46, // 18: viewline.v1.ShardOperation.prepare_txn:type_name -> viewline.v1.Transaction
+	46, // 19: viewline.v1.ShardOperation.commit_one_phase:type_name -> viewline.v1.Transaction
+	45, // 20: viewline.v1.ShardOperation.commit_txn:type_name -> viewline.v1.Attempt
+	45, // 21: viewline.v1.ShardOperation.abort_txn:type_name -> viewline.v1.Attempt
+	20, // 22: viewline.v1.ShardOperation.fence:type_name -> viewline.v1.FenceRequest
+	21, // 23: viewline.v1.ShardOperation.end_txn:type_name -> viewline.v1.EndTxnRequest
+	31, // 24: viewline.v1.ShardOperation.advance:type_name -> viewline.v1.AdvanceOperation
+	32, // 25: viewline.v1.ShardOperation.own:type_name -> viewline.v1.OwnOperation
+	45, // 26: viewline.v1.ShardOperation.abort_dependent:type_name -> viewline.v1.Attempt
+	27, // 27: viewline.v1.ShardOperation.import_page:type_name -> viewline.v1.ImportOperation
+	28, // 28: viewline.v1.ShardOperation.drop_keys:type_name -> viewline.v1.DropOperation
+	25, // 29: viewline.v1.LeadOperation.reassignment:type_name -> viewline.v1.Reassignment
+	32, // 30: viewline.v1.Reassignment.own:type_name -> viewline.v1.OwnOperation
+	26, // 31: viewline.v1.ImportOperation.from:type_name -> viewline.v1.CopyPosition
+	26, // 32: viewline.v1.ImportOperation.to:type_name -> viewline.v1.CopyPosition
+	38, // 33: viewline.v1.ImportOperation.objects:type_name -> viewline.v1.CheckpointObject
+	2,  // 34: viewline.v1.MoveRequest.step:type_name -> viewline.v1.MoveStep
+	32, // 35: viewline.v1.MoveRequest.own:type_name -> viewline.v1.OwnOperation
+	26, // 36: viewline.v1.MoveRequest.from:type_name -> viewline.v1.CopyPosition
+	27, // 37: viewline.v1.MoveResponse.page:type_name -> viewline.v1.ImportOperation
+	26, // 38: viewline.v1.MoveResponse.position:type_name -> viewline.v1.CopyPosition
+	48, // 39: viewline.v1.OwnOperation.placement:type_name -> viewline.v1.Placement
+	49, // 40: viewline.v1.OperationResult.verdict:type_name -> viewline.v1.Verdict
+	33, // 41: viewline.v1.OperationResult.each:type_name -> viewline.v1.OperationResult
+	35, // 42: viewline.v1.CheckpointRecord.header:type_name -> viewline.v1.CheckpointHeader
+	38, // 43: viewline.v1.CheckpointRecord.object:type_name -> viewline.v1.CheckpointObject
+	39, // 44: viewline.v1.CheckpointRecord.prepared:type_name -> viewline.v1.CheckpointPrepared
+	40, // 45: viewline.v1.CheckpointRecord.decision:type_name -> viewline.v1.CheckpointDecision
+	41, // 46: viewline.v1.CheckpointRecord.read_stamp:type_name -> viewline.v1.CheckpointReadStamp
+	43, // 47: viewline.v1.CheckpointRecord.end:type_name -> viewline.v1.CheckpointEnd
+	42, // 48: viewline.v1.CheckpointRecord.version_file:type_name -> viewline.v1.CheckpointFile
+	42, // 49: viewline.v1.CheckpointRecord.decision_run:type_name -> viewline.v1.CheckpointFile
+	48, // 50: viewline.v1.CheckpointHeader.placement:type_name -> viewline.v1.Placement
+	36, // 51: viewline.v1.CheckpointHeader.move:type_name -> viewline.v1.CheckpointMove
+	26, // 52: viewline.v1.CheckpointMove.position:type_name -> viewline.v1.CopyPosition
+	50, // 53: viewline.v1.CheckpointVersion.kind:type_name -> viewline.v1.WriteKind
+	37, // 54: viewline.v1.CheckpointObject.versions:type_name -> viewline.v1.CheckpointVersion
+	46, // 55: viewline.v1.CheckpointPrepared.transaction:type_name -> viewline.v1.Transaction
+	45, // 56: viewline.v1.CheckpointDecision.attempt:type_name -> viewline.v1.Attempt
+	51, // 57: viewline.v1.CheckpointDecision.status:type_name -> viewline.v1.Status
+	52, // 58: viewline.v1.CheckpointDecision.reason:type_name -> viewline.v1.Reason
+	59, // [59:59] is the sub-list for method output_type
+	59, // [59:59] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_shard_proto_init() }
@@ -3028,8 +3776,10 @@ func file_viewline_v1_shard_proto_init() {
 		(*ShardOperation_Advance)(nil),
 		(*ShardOperation_Own)(nil),
 		(*ShardOperation_AbortDependent)(nil),
+		(*ShardOperation_ImportPage)(nil),
+		(*ShardOperation_DropKeys)(nil),
 	}
-	file_viewline_v1_shard_proto_msgTypes[25].OneofWrappers = []any{
+	file_viewline_v1_shard_proto_msgTypes[31].OneofWrappers = []any{
 		(*CheckpointRecord_Header)(nil),
 		(*CheckpointRecord_Object)(nil),
 		(*CheckpointRecord_Prepared)(nil),
@@ -3044,8 +3794,8 @@ func file_viewline_v1_shard_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_viewline_v1_shard_proto_rawDesc), len(file_viewline_v1_shard_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   34,
+			NumEnums:      3,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

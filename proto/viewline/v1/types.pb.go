@@ -598,6 +598,7 @@ type RangeEntry struct {
 	To            []byte                 `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`                                 // exclusive; empty: no upper bound
 	Print         uint64                 `protobuf:"varint,3,opt,name=print,proto3" json:"print,omitempty"`                          // fingerprint: the sum of a hash of key and version, over the keys found in this shard
 	NamesOnly     bool                   `protobuf:"varint,4,opt,name=names_only,json=namesOnly,proto3" json:"names_only,omitempty"` // only the existence of keys is validated: the fingerprint uses version 0
+	Share         uint64                 `protobuf:"fixed64,5,opt,name=share,proto3" json:"share,omitempty"`                         // as in ScanRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -658,6 +659,13 @@ func (x *RangeEntry) GetNamesOnly() bool {
 		return x.NamesOnly
 	}
 	return false
+}
+
+func (x *RangeEntry) GetShare() uint64 {
+	if x != nil {
+		return x.Share
+	}
+	return 0
 }
 
 // WriteEntry is one element of a write set (MOS).
@@ -1127,7 +1135,7 @@ func (x *Error) GetUnauthenticated() bool {
 	return false
 }
 
-// Placement overrides the assignment of keys to slots by hash. It never changes.
+// Placement overrides the assignment of keys to slots by hash. Only its splits can change.
 type Placement struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Split keys, ascending. Keys below the first have slot 0, keys from the first up to the second have slot 1, and so
@@ -1268,14 +1276,15 @@ const file_viewline_v1_types_proto_rawDesc = "" +
 	"\tCondition\x12\x10\n" +
 	"\x03oid\x18\x01 \x01(\fR\x03oid\x12\x18\n" +
 	"\apresent\x18\x02 \x01(\bR\apresent\x12\x14\n" +
-	"\x05value\x18\x03 \x01(\fR\x05value\"e\n" +
+	"\x05value\x18\x03 \x01(\fR\x05value\"{\n" +
 	"\n" +
 	"RangeEntry\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\fR\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\fR\x02to\x12\x14\n" +
 	"\x05print\x18\x03 \x01(\x04R\x05print\x12\x1d\n" +
 	"\n" +
-	"names_only\x18\x04 \x01(\bR\tnamesOnly\"\x99\x01\n" +
+	"names_only\x18\x04 \x01(\bR\tnamesOnly\x12\x14\n" +
+	"\x05share\x18\x05 \x01(\x06R\x05share\"\x99\x01\n" +
 	"\n" +
 	"WriteEntry\x12\x10\n" +
 	"\x03oid\x18\x01 \x01(\fR\x03oid\x12*\n" +
