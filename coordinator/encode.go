@@ -47,6 +47,9 @@ var (
 
 func encodeOperation(operation state.Operation) ([]byte, error) {
 	message := &pb.CoordinatorOperation{Version: formatVersion}
+	if encodeMoves(operation, message) {
+		message.Version = state.FormatMoves
+	}
 	switch o := operation.(type) {
 	case state.Bootstrap:
 		message.Version, message.Body = max(versionFor(o.Map), o.Format), &pb.CoordinatorOperation_Bootstrap{Bootstrap: mapMessage(o.Map)}
@@ -60,10 +63,6 @@ func encodeOperation(operation state.Operation) ([]byte, error) {
 		message.Version, message.Body = usersVersion, &pb.CoordinatorOperation_ChangeUser{ChangeUser: wire.ChangeUser(&o.Change)}
 	case state.ChangeRoster:
 		message.Version, message.Body = rosterVersion, &pb.CoordinatorOperation_ChangeRoster{ChangeRoster: wire.RosterChange(o.Change)}
-	case state.AddShard:
-		message.Version, message.Body = rosterVersion, &pb.CoordinatorOperation_AddShard{AddShard: &pb.RosterShard{Id: o.ID}}
-	case state.RemoveShard:
-		message.Version, message.Body = rosterVersion, &pb.CoordinatorOperation_RemoveShard{RemoveShard: &pb.RosterShard{Id: o.ID}}
 	case state.RecordSettings:
 		message.Version, message.Body = settingsVersion, &pb.CoordinatorOperation_RecordSettings{RecordSettings: settingsMessage(o.GroupSettings)}
 	}
@@ -88,6 +87,9 @@ func decodeOperation(bytes []byte) (state.Operation, error) {
 
 // parseOperation also returns the version that such an operation must have.
 func parseOperation(message *pb.CoordinatorOperation) (state.Operation, uint32, error) {
+	if operation, err := parseMovesOperation(message); operation != nil {
+		return operation, state.FormatMoves, err
+	}
 	switch body := message.GetBody().(type) {
 	case *pb.CoordinatorOperation_Bootstrap:
 		layout, err := parseMap(body.Bootstrap)
@@ -107,10 +109,6 @@ func parseOperation(message *pb.CoordinatorOperation) (state.Operation, uint32, 
 		return state.RaiseFormat{}, usersVersion, nil
 	case *pb.CoordinatorOperation_ChangeRoster:
 		return state.ChangeRoster{Change: wire.ParseRosterChange(body.ChangeRoster)}, rosterVersion, nil
-	case *pb.CoordinatorOperation_AddShard:
-		return state.AddShard{ID: body.AddShard.GetId()}, rosterVersion, nil
-	case *pb.CoordinatorOperation_RemoveShard:
-		return state.RemoveShard{ID: body.RemoveShard.GetId()}, rosterVersion, nil
 	case *pb.CoordinatorOperation_RecordSettings:
 		settings := parseSettings(body.RecordSettings)
 		return state.RecordSettings{GroupSettings: settings}, settingsVersion, settings.Validate()
@@ -135,6 +133,9 @@ func encodeCheckpoint(of *state.State, applied replication.OpNumber) ([]byte, er
 	}
 	for _, group := range of.Settings() {
 		message.Settings = append(message.Settings, settingsMessage(group))
+	}
+	if of.Moves().Version > 0 {
+		message.Moves = movesMessage(of.Moves())
 	}
 	return proto.Marshal(message)
 }
@@ -177,7 +178,7 @@ func restore(message *pb.CoordinatorCheckpoint, current *state.Map) (*state.Stat
 		if message.GetRoster() != nil {
 			err = cmp.Or(err, restored.RestoreRoster(wire.ParseRoster(message.GetRoster())))
 		}
-		return restored, err
+		return restored, cmp.Or(err, restoreMoves(restored, message.GetMoves()))
 	}
 	if message.GetVersion() != versionFor(current) {
 		return nil, fmt.Errorf("version %d", message.GetVersion())
@@ -200,7 +201,7 @@ func parseMap(message *pb.ShardMap) (*state.Map, error) {
 	}
 	m := &state.Map{
 		Version: message.GetVersion(), Technique: state.Technique(technique), Coordinator: parseGroup(message.GetCoordinator()),
-		Slots: [placement.SlotCount]uint32(message.GetSlots()), Plan: plan,
+		Slots: [placement.SlotCount]uint32(message.GetSlots()), Plan: plan, Removed: message.GetRemoved(),
 	}
 	for _, group := range message.GetShards() {
 		m.Shards = append(m.Shards, parseGroup(group))
@@ -221,7 +222,7 @@ func parseGroup(message *pb.Group) state.Group {
 func mapMessage(m *state.Map) *pb.ShardMap {
 	message := &pb.ShardMap{
 		Version: m.Version, Technique: pb.Technique(m.Technique), Coordinator: groupMessage(&m.Coordinator), Slots: m.Slots[:],
-		Placement: wire.Placement(&m.Plan),
+		Placement: wire.Placement(&m.Plan), Removed: m.Removed,
 	}
 	for i := range m.Shards {
 		message.Shards = append(message.Shards, groupMessage(&m.Shards[i]))

@@ -44,6 +44,11 @@ func (s *Server) Handle(request *pb.Request, deadline time.Time, respond func(*p
 			s.respond(w)
 		case *pb.Request_ManageNodes:
 			s.manageNodes(w, body.ManageNodes)
+		case *pb.Request_Moves:
+			w.response = s.movesResponse()
+			s.respond(w)
+		case *pb.Request_ChangeSlots:
+			s.changeSlots(w, body.ChangeSlots)
 		case *pb.Request_WhoServes:
 			w.response = s.whoServes(body.WhoServes.GetOids())
 			s.respond(w)

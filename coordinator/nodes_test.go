@@ -29,9 +29,7 @@ func TestTheFormatOfTheRosterIsFrozen(t *testing.T) {
 			Nodes: []roster.Node{{ID: 7, Address: "a:1", Zone: "z", Draining: true, Displaced: true, Removed: true, HeldUntilMillis: 9, Dead: true}},
 		}}, "0807a2013912090803100318e80720021a1b0907000000000000001203613a311a017a20012801300138094001220f080110021803210700000000000000"},
 		{state.ChangeRoster{Change: roster.Change{Seen: 1, Retire: a}}, "0807a2011308012a0f080110021803210700000000000000"},
-		{state.AddShard{ID: 2}, "0807aa01020802"},
-		{state.RemoveShard{ID: 2}, "0807b201020802"},
-		{state.ChangeRoster{Change: roster.Change{Seen: 4, Drop: a}}, "0807a201130804320f080110021803210700000000000000"},
+		{state.ChangeRoster{Change: roster.Change{Seen: 2, Drop: a}}, "0807a201130802320f080110021803210700000000000000"},
 	} {
 		encoded := operationBytes(t, test.operation)
 		require.Equal(t, test.bytes, hex.EncodeToString(encoded))

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/viewline/viewline/coordinator/state"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/omit"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
@@ -42,6 +44,9 @@ type Options struct {
 	Logger *slog.Logger
 	// Leads, if set, is called whenever this replica becomes the primary.
 	Leads func(replication.ViewNumber)
+	// CallShard sends a request to a shard's primary, and retries it until ctx ends, as route.Router.Do does with Resend.
+	// Without it, this replica moves no slots.
+	CallShard func(ctx context.Context, shard uint32, request *pb.Request) (*pb.Response, error)
 	// Env provides time and scheduling. The default is the real environment.
 	Env env.Env
 	// Now returns this machine's clock. The default is Env.Now.
@@ -61,6 +66,8 @@ type Options struct {
 	WaitingMax int
 	// WatchersMax limits the watchers; further ones are refused. The default is 16,384.
 	WatchersMax int
+	// Omit disables rules in the mutant build; see rules.go.
+	Omit omit.Set
 }
 
 // ErrOptions matches every error of Validate.

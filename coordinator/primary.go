@@ -19,6 +19,8 @@ type term struct {
 	// Each of these is set while an operation of its kind is in flight.
 	bootstrapping, raisingMark      bool
 	changingUser, recordingSettings bool
+	changingSlots                   bool
+	mover                           *mover // nil unless it runs
 	// serving is set if there is a map, and the high-water mark allows timestamps to be issued.
 	serving bool
 	// waiting are the requests for the next read barrier; round are those that share the one in flight.
@@ -115,6 +117,7 @@ func (s *Server) maintain() {
 	}
 	s.raiseMark(t, now)
 	t.serving = t.serving || s.state.Map() != nil && s.oracle.Ready(now)
+	s.startMover(t)
 	s.startRound(t)
 	s.replan()
 	if len(t.waiting)+len(t.round)+len(t.memberChanges) > 0 || s.primary.View != uint64(t.view) || s.primary.Address == "" {

@@ -101,6 +101,9 @@ func (s *Server) address(layout *state.Map, replica replication.ReplicaID) strin
 // counts are totals since the start.
 type counts struct {
 	requests, refused, rounds, timestamps, lowMarks, proposals, refusedOperations, terms uint64
+
+	movedBytes uint64
+	moves      [state.MoveCancelled + 1]uint64 // ended, by decision
 }
 
 // Describe adds the coordinator's part to the status of its replica: whether it serves, its counters, and the hash
@@ -115,6 +118,7 @@ func (s *Server) Describe(status *pb.ReplicaStatus, _ bool) {
 		status.StateHash, status.Applied, status.Serving = hash[:], uint64(s.applied), s.term != nil && s.term.serving
 		status.Format = s.state.Format()
 		s.describeNodes(status.Counters)
+		s.describeMoves(status.Counters)
 		version, waiting := uint64(0), 0
 		if current := s.state.Map(); current != nil {
 			version = current.Version

@@ -14,7 +14,7 @@ func (s *State) Hash() [sha256.Size]byte {
 	if s.format >= FormatUsers {
 		bytes = s.users.Append(binary.BigEndian.AppendUint32(bytes, s.format))
 	}
-	return sha256.Sum256(s.Roster().Append(s.appendSettings(bytes)))
+	return sha256.Sum256(s.appendMoves(s.Roster().Append(s.appendSettings(bytes))))
 }
 
 // append writes the map in a canonical form, each list preceded by its length.
@@ -28,6 +28,9 @@ func (m *Map) append(bytes []byte) []byte {
 	}
 	for _, shard := range m.Slots {
 		bytes = binary.BigEndian.AppendUint32(bytes, shard)
+	}
+	for _, shard := range m.Removed {
+		bytes = binary.BigEndian.AppendUint32(append(bytes, 'R'), shard)
 	}
 	if m.Technique == Hash {
 		return bytes

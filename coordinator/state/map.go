@@ -59,6 +59,8 @@ type Map struct {
 	Slots       [placement.SlotCount]uint32
 	// Plan maps keys to slots. With Hash it is zero.
 	Plan placement.Plan
+	// Removed are the former shards, ascending.
+	Removed []uint32
 }
 
 // Locate returns the shard that serves a key.

@@ -10,21 +10,11 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// ChangeRoster changes the nodes and their assignments. The first assignment of a shard that AddShard has added also
+// ChangeRoster changes the nodes and their assignments. The first assignment of a shard that SetGoal has added also
 // adds that shard to the map, with this replica as its only member.
 type ChangeRoster struct{ Change roster.Change }
 
-// AddShard adds a shard without slots or replicas, which the planner then founds and grows. The id must be at least
-// NextShard, so that a repeated operation has no effect.
-type AddShard struct{ ID uint32 }
-
-// RemoveShard removes a shard that has no slots from the map, and retires its replicas. The caller must know that no
-// transaction needs the shard any more.
-type RemoveShard struct{ ID uint32 }
-
 func (ChangeRoster) operation() {}
-func (AddShard) operation()     {}
-func (RemoveShard) operation()  {}
 
 var errNoRoster = errors.New("coordinator/state: the log has no roster yet")
 
@@ -90,6 +80,7 @@ func (s *State) changeRoster(change roster.Change) error {
 	return nil
 }
 
+// addShard adds a shard without slots or replicas, which the planner then founds and grows.
 func (s *State) addShard(id uint32) error {
 	if s.roster == nil {
 		return errNoRoster
@@ -97,12 +88,7 @@ func (s *State) addShard(id uint32) error {
 	if id < s.NextShard() { // rule: ShardIDIsNew
 		return malformed("shard id %d may have been used before", id)
 	}
-	shards := len(s.current.Shards)
-	for _, group := range s.roster.Groups {
-		if !group.Removed && s.current.Group(group.ID) == nil {
-			shards++
-		}
-	}
+	shards := len(s.current.Shards) + len(s.PlannedShards())
 	if shards >= txn.ParticipantsMax || id == math.MaxUint32 {
 		return malformed("cannot add shard %d to %d shards; the limit is %d", id, shards, txn.ParticipantsMax)
 	}
@@ -113,6 +99,7 @@ func (s *State) addShard(id uint32) error {
 	return err
 }
 
+// removeShard removes a shard that has no slots from the map, and retires its replicas.
 func (s *State) removeShard(id uint32) (err error) {
 	if s.roster == nil {
 		return errNoRoster
@@ -125,6 +112,7 @@ func (s *State) removeShard(id uint32) (err error) {
 		if layout, err = layout.withShards(slices.DeleteFunc(slices.Clone(layout.Shards), func(g Group) bool { return g.ID == id })); err != nil {
 			return fmt.Errorf("coordinator/state: cannot remove shard %d: %w", id, err)
 		}
+		layout.Removed = slices.Sorted(slices.Values(append(slices.Clip(layout.Removed), id)))
 	}
 	next, err := s.roster.RemoveShard(id)
 	if err != nil {

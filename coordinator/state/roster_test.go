@@ -29,8 +29,8 @@ func staleChangeOfTheRoster(options Options) error {
 
 func lateAdditionOfAShard(options Options) error {
 	s, err := withNode(options)
-	err = errors.Join(err, s.Apply(AddShard{2}), s.Apply(RemoveShard{2}))
-	if s.Apply(AddShard{2}) == nil {
+	err = errors.Join(err, s.addShard(2), s.removeShard(2))
+	if s.addShard(2) == nil {
 		return errors.New("a removed shard is back")
 	}
 	return err
@@ -45,7 +45,7 @@ func TestAShardIsAddedFoundedAndRemoved(t *testing.T) {
 		}})
 	}
 	require.Error(t, assign(2, 1, 1), "it was not added")
-	require.NoError(t, s.Apply(AddShard{s.NextShard()}))
+	require.NoError(t, s.addShard(s.NextShard()))
 	require.Nil(t, s.Map().Group(2))
 	require.Error(t, assign(2, 1, 5), "a learner cannot found it")
 	require.NoError(t, assign(2, 1, 1))
@@ -53,11 +53,11 @@ func TestAShardIsAddedFoundedAndRemoved(t *testing.T) {
 	require.NoError(t, s.Apply(RecordSettings{GroupSettings{Group: 2}}))
 
 	before := s.Hash()
-	require.ErrorContains(t, s.Apply(RemoveShard{1}), "slot 0 belongs to shard 1")
-	require.Error(t, s.Apply(RemoveShard{0}))
-	require.Error(t, s.Apply(RemoveShard{3}))
+	require.ErrorContains(t, s.removeShard(1), "slot 0 belongs to shard 1")
+	require.Error(t, s.removeShard(0))
+	require.Error(t, s.removeShard(3))
 	require.Equal(t, before, s.Hash())
-	require.NoError(t, s.Apply(RemoveShard{2}))
+	require.NoError(t, s.removeShard(2))
 	require.EqualValues(t, 3, s.Map().Version)
 	require.Nil(t, s.Map().Group(2))
 	require.Empty(t, s.Settings())
@@ -73,7 +73,7 @@ func TestTheRosterNeedsItsFormat(t *testing.T) {
 	require.NoError(t, s.Apply(Bootstrap{Map: registered.Map(), Format: FormatSettings}))
 	change := ChangeRoster{roster.Change{Policy: &registered.Roster().Policy, Nodes: registered.Roster().Nodes}}
 	require.Error(t, s.Apply(change))
-	require.Error(t, s.Apply(AddShard{2}))
+	require.Error(t, s.addShard(2))
 	require.NoError(t, s.Apply(RaiseFormat{Format: FormatRoster}))
 	require.NotEqual(t, registered.Hash(), s.Hash())
 	require.NoError(t, s.Apply(change))

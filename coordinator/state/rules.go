@@ -37,6 +37,10 @@ const (
 	RuleCommonOfThisLead
 	// RuleCommonIsYoung: a transaction whose shard-assigned timestamp may have left the cache gets no second one.
 	RuleCommonIsYoung
+	// RuleFirstDecision: a move keeps its first decision.
+	RuleFirstDecision
+	// RuleRangesKeepOwners: splitting and merging ranges gives no key to another shard.
+	RuleRangesKeepOwners
 
 	// RuleRosterSeen: a change of the roster takes effect only if it is based on its current version.
 	RuleRosterSeen

@@ -238,6 +238,8 @@ var scenarios = map[omit.Rule]func(Options) error{
 		}
 		return nil
 	},
+	RuleFirstDecision:    decideTwice,
+	RuleRangesKeepOwners: shiftABoundary,
 	RuleCommonOfThisLead: func(options Options) error {
 		s := New(options)
 		old := newPrimary(options, s)

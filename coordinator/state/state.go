@@ -18,8 +18,10 @@ const (
 	FormatSettings = 6
 	// FormatRoster adds nodes and their assignments.
 	FormatRoster = 7
+	// FormatMoves adds moves of slots. An operator must enable it separately, after the shards' format of that name.
+	FormatMoves = 8
 	// FormatNewest is the newest format that this release supports.
-	FormatNewest = FormatRoster
+	FormatNewest = FormatMoves
 )
 
 // Options are used only by tests. Production passes the zero value.
@@ -29,7 +31,7 @@ type Options struct {
 }
 
 // Operation is a log entry of the coordinator's group: Bootstrap, RaiseMark, ChangeGroup, RaiseFormat, ChangeUser,
-// RecordSettings, ChangeRoster, AddShard or RemoveShard.
+// RecordSettings, ChangeRoster, or one that changes Moves.
 type Operation interface{ operation() }
 
 // Bootstrap sets the cluster's layout, once. Format is the new log's format: FormatUsers or later, or 0.
@@ -66,6 +68,7 @@ type State struct {
 	// settings ascend by group, or are nil. The pointer keeps State comparable.
 	settings *[]GroupSettings
 	roster   *roster.Roster // nil until a node has registered
+	moves    *Moves         // nil before the first change of the slots
 }
 
 // New returns the empty state.
@@ -120,12 +123,10 @@ func (s *State) Apply(operation Operation) error {
 		return s.recordSettings(o.GroupSettings)
 	case ChangeRoster:
 		return s.changeRoster(o.Change)
-	case AddShard:
-		return s.addShard(o.ID)
-	case RemoveShard:
-		return s.removeShard(o.ID)
 	case ChangeUser:
 		return s.changeUser(o.Change)
+	case moveOperation:
+		return s.applyMoves(o)
 	default:
 		return fmt.Errorf("coordinator/state: unknown operation %T", operation)
 	}

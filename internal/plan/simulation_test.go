@@ -64,7 +64,7 @@ func simulate(options Options, seed uint64) *world {
 	w.run(30)
 	for _, step := range w.primary.plan.Steps { // the operator gives up a new shard whose founder was wiped before it could start
 		if w.groups[step.Group] == nil && strings.Contains(step.Detail, "never founded twice") {
-			w.check(w.state.Apply(state.RemoveShard{ID: step.Group}) == nil, "cannot remove shard %d", step.Group)
+			w.check(w.removeShard(step.Group) == nil, "cannot remove shard %d", step.Group)
 		}
 	}
 	w.run(100)
@@ -124,8 +124,16 @@ func (w *world) injectFault(n *modelNode) {
 	case 14:
 		n.Address, n.Process = fmt.Sprintf("moved%d:1", w.now), w.random.Uint64()
 	case 15:
-		if last := w.state.NextShard() - 1; w.state.Apply(state.RemoveShard{ID: last}) != nil {
-			_ = w.state.Apply(state.AddShard{ID: last + 1})
+		if last := w.state.NextShard() - 1; w.removeShard(last) != nil {
+			_ = w.state.Apply(state.SetGoal{Seen: w.state.Moves().Version, Adding: []uint32{last + 1}})
 		}
 	}
+}
+
+// removeShard fails if the shard has slots.
+func (w *world) removeShard(id uint32) error {
+	if err := w.state.Apply(state.SetGoal{Seen: w.state.Moves().Version, Removing: []uint32{id}}); err != nil {
+		return err
+	}
+	return w.state.Apply(state.RemoveUnusedShard{Seen: w.state.Moves().Version, ID: id})
 }

@@ -76,7 +76,7 @@ func newWorld(options Options, seed uint64, shards int) *world {
 		}
 	}
 	layout.Slots = placement.Even(ids)
-	w.check(w.state.Apply(state.Bootstrap{Map: layout, Format: state.FormatRoster}) == nil, "bootstrap")
+	w.check(w.state.Apply(state.Bootstrap{Map: layout, Format: state.FormatMoves}) == nil, "bootstrap")
 	w.newTerm()
 	return w
 }

@@ -25,6 +25,7 @@ type Totals struct {
 	Seeds, Steps uint64
 	Coverage     Coverage
 	Chains       Chains
+	Moves        Moves
 	DamagedFiles uint64
 	// Failures are the reports of the seeds with a problem. TwoWays lists the nondeterministic seeds, whose second run
 	// differed from the first.
@@ -68,6 +69,7 @@ func (t *Totals) add(report *Report) {
 	t.Steps += report.Steps
 	t.Coverage.Add(&report.Coverage)
 	t.Chains.add(report.Chains)
+	t.Moves.add(&report.Moves)
 	t.DamagedFiles += report.DamagedFiles
 	if len(report.Problems) > 0 {
 		t.Failures = append(t.Failures, *report)

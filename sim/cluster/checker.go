@@ -142,7 +142,9 @@ func (r *checker) replay(g *group) {
 			c.problem("operation %d of shard %d: %v", e.Op, g.id, err)
 			continue
 		}
+		phase := state.Move().Phase
 		result := state.Apply(txn.OpNumber(e.Op), operation)
+		c.moves.count(operation, phase, state)
 		r.applied(uint8(1)<<(g.id-1), operation, result)
 		c.chains.count(operation, &result, state)
 		r.checkMonotonic(g, &rising, state)
@@ -150,6 +152,7 @@ func (r *checker) replay(g *group) {
 	if breaks := state.Counters().InvariantBreaks; breaks > 0 {
 		c.problem("shard %d counts %d broken invariants", g.id, breaks)
 	}
+	c.checkSlots(g.id, state)
 	r.compare(g, state)
 }
 

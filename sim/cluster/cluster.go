@@ -9,6 +9,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/placement"
+	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication/vr/storage"
@@ -43,6 +44,11 @@ type cluster struct {
 	trace       bool
 	healers     []func() // heal the faults that were injected
 
+	// mover connects the operator who changes the slots. finalMap is the map after the last move, if there were moves.
+	mover        *route.Router
+	movesStopped bool
+	finalMap     *pb.ShardMap
+
 	calls       []*call
 	runs        []*run // by number - 1
 	views       []view
@@ -55,6 +61,7 @@ type cluster struct {
 
 	covered      Coverage
 	chains       Chains
+	moves        Moves
 	damagedFiles uint64
 	problems     []string
 }
@@ -86,7 +93,7 @@ func runSeed(seed uint64, params Params, trace io.Writer, pool *virtual.Pool) Re
 	}
 	report := Report{
 		Seed: seed, Steps: c.world.Steps(), Lasted: c.world.Now(), Hash: c.world.Hash(), Coverage: c.covered,
-		Chains: c.chains, DamagedFiles: c.damagedFiles, Problems: c.problems,
+		Chains: c.chains, Moves: c.moves, DamagedFiles: c.damagedFiles, Problems: c.problems,
 	}
 	return report
 }
@@ -129,6 +136,7 @@ func (c *cluster) build() {
 		c.clients = append(c.clients, &client{cluster: c, machine: c.machine(fmt.Sprint("other", i+1)), left: p.Callers * p.Calls, raw: true})
 	}
 	c.startWatchers()
+	c.startMoves()
 	for _, g := range c.groups {
 		for _, n := range g.nodes {
 			n.start()
@@ -232,7 +240,8 @@ func (c *cluster) drive() {
 	c.await("the cluster serves", func() bool { return c.groups[0].primary() != nil })
 	c.injectFaults()
 	c.heal()
-	if !c.await("all callers have finished", c.callersDone) || !c.await("the watchers have caught up", c.watchersCaughtUp) {
+	if !c.await("all callers have finished", c.callersDone) || !c.await("the moves have ended", c.movesEnded) ||
+		!c.await("the watchers have caught up", c.watchersCaughtUp) {
 		return
 	}
 	if c.stopWatchers(); !c.finish() {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/coordinator"
+	"github.com/viewline/viewline/coordinator/state"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/server/rpc"
@@ -92,7 +93,11 @@ func (n *node) run(p *virtual.Process) error {
 }
 
 func (n *node) runCoordinator(p *virtual.Process) error {
-	s, err := coordinator.New(coordinator.Options{Cluster: clusterID(), Layout: n.cluster.layout, Env: p})
+	options := coordinator.Options{Cluster: clusterID(), Layout: n.cluster.layout, Env: p, Omit: n.cluster.params.Omitted.Coordinator}
+	if n.cluster.params.MoveEvery > 0 {
+		options.Format, options.CallShard = state.FormatMoves, n.shardCaller(p)
+	}
+	s, err := coordinator.New(options)
 	if err != nil {
 		return err
 	}

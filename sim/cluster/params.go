@@ -70,6 +70,10 @@ type Params struct {
 	Upgrade time.Duration
 	// ByRange selects range placement, which the format must support.
 	ByRange bool
+	// MoveEvery is the mean interval between changes of the slots, which need history.FormatMoves and two shards; 0 means
+	// never. CrashInMove is the rate of the steps of a move during which a primary crashes.
+	MoveEvery   time.Duration
+	CrashInMove int
 	// QueueMax limits the proposals in flight at a shard; default 1,024.
 	QueueMax int
 
@@ -90,7 +94,7 @@ type Params struct {
 // Omitted are the safety rules that a test disables. They have an effect only in the mutant build; see
 // docs/MUTATIONS.md.
 type Omitted struct {
-	History, Commit, Terminator, Shard omit.Set
+	History, Commit, Terminator, Shard, Coordinator omit.Set
 }
 
 // boundAhead is a little more than the coordinator's high-water mark usually runs ahead of its timestamps. With a much

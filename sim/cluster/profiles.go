@@ -56,6 +56,9 @@ func DrawParams(seed uint64) Params {
 		atomicChains(&p)
 	case 43:
 		brokenChains(&p)
+	case 47:
+		profiles := moveProfiles()
+		profiles[seed/64%uint64(len(profiles))](&p)
 	}
 	return p
 }

@@ -18,6 +18,7 @@ type Report struct {
 	Hash         uint64        `json:"hash"`
 	Coverage     Coverage      `json:"coverage"`
 	Chains       Chains        `json:"chains"`
+	Moves        Moves         `json:"moves"`
 	DamagedFiles uint64        `json:"damaged_files"` // checkpoint files that were corrupted before a restart
 	Problems     []string      `json:"problems"`
 }

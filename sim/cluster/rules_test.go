@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/coordinator"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/shardserver"
@@ -59,7 +60,7 @@ func ofTerminate(rule omit.Rule) func(*Omitted) {
 }
 
 // mutants lists the rules whose absence shows in a whole cluster.
-func mutants() []mutant { return slices.Concat(commonMutants(), specialMutants()) }
+func mutants() []mutant { return slices.Concat(commonMutants(), specialMutants(), moveMutants()) }
 
 // commonMutants are detected with ordinary clerks.
 func commonMutants() []mutant {
@@ -166,6 +167,16 @@ func specialMutants() []mutant {
 		{"history.RuleYoungNow", rawOverdue, ofHistory(history.RuleYoungNow), 1},
 		{"history.RuleOneCopyNow", rawShardAssigned, ofHistory(history.RuleOneCopyNow), 81},
 		{"commit.RuleEveryCopyRefused", rawRetries, ofCommit(commit.RuleEveryCopyRefused), 25},
+	}
+}
+
+// moveMutants are detected while slots move.
+func moveMutants() []mutant {
+	return []mutant{
+		{"history.RuleHideUnserved", movingScans, ofHistory(history.RuleHideUnserved), 3},
+		{"history.RuleExportResolved", movingChains, ofHistory(history.RuleExportResolved), 20},
+		{"shardserver.RuleShare", movingScans, ofShard(shardserver.RuleShare), 4},
+		{"coordinator.RuleCopyReachesCut", movingChains, func(o *Omitted) { o.Coordinator = omit.Of(coordinator.RuleCopyReachesCut) }, 12},
 	}
 }
 

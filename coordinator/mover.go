@@ -1,0 +1,304 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/viewline/viewline/coordinator/state"
+	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/wire"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+)
+
+const (
+	// stepTimeout limits a request to a shard, and copyTimeout the time without progress before the release.
+	stepTimeout = 2 * time.Second
+	copyTimeout = 10 * time.Second
+	// Clients wait for the moving keys from the release on. So the rest of the copy may take only releaseTimeout, or on a
+	// slow network releaseRounds times as long as a page.
+	releaseTimeout = 700 * time.Millisecond
+	releaseRounds  = 8
+	// pauseRatio paces pages: after each the mover pauses this many times as long as it took, so it yields to the shards'
+	// load. pollInterval is the pause while the copy waits for the source to resolve timestamps.
+	pauseRatio   = 3
+	pollInterval = 10 * time.Millisecond
+	// idleTicks is the pause while no move can begin, and backoffTicksMax limits that after cancelled moves. Their unit is
+	// Options.TickInterval.
+	idleTicks       = 3
+	backoffTicksMax = 50
+	// moverLifetime is longer than any term.
+	moverLifetime = 10 * 365 * 24 * time.Hour
+)
+
+var (
+	errNotWanted = errors.New("the goal has changed")
+	errInherited = errors.New("the coordinator's primary has changed")
+)
+
+// mover moves slots until the map has reached the goal. It runs on a goroutine of the primary, and takes every step from
+// the replicated state of the coordinator and the shards. Safety does not depend on there being only one: the first
+// decision in the log counts, and only that is told to the shards. Until then, any failure cancels the move.
+type mover struct {
+	server *Server
+	term   *term
+	env    env.Env
+	// moves and layout are the applied state at the last refresh.
+	moves  *state.Moves
+	layout *state.Map
+	began  uint64 // the last move that this mover has proposed
+	ticks  int    // the pause after the current move
+
+	// Only steps may use these fields; see pb.MovesResponse.
+	stage       string
+	copiedBytes uint64
+}
+
+// startMover starts the term's mover if it is needed and does not run.
+func (s *Server) startMover(t *term) {
+	if t.mover != nil || !t.serving || s.options.CallShard == nil || !s.state.Moves().HasWork() {
+		return
+	}
+	m := &mover{server: s, term: t, env: s.options.Env, ticks: 1}
+	t.mover = m
+	s.run.Call(moverLifetime, func(ctx context.Context) func() {
+		m.run(ctx)
+		return func() {
+			t.mover = nil
+			s.refreshWithin(s.options.TickInterval)
+		}
+	})
+}
+
+func (m *mover) run(ctx context.Context) {
+	for ctx.Err() == nil && m.refresh() && m.moves.HasWork() {
+		switch move := m.moves.Current; {
+		case move == nil:
+			m.beginNext(ctx)
+		case move.Decision != state.MoveUndecided:
+			m.settle(ctx, move)
+		case move.Number != m.began: // the source may have released the slots a while ago
+			m.decide(ctx, move, errInherited)
+		default:
+			m.began = 0
+			m.decide(ctx, move, m.transfer(ctx, move))
+		}
+	}
+}
+
+// refresh reads the applied state, and reports whether the term lasts.
+func (m *mover) refresh() (leads bool) {
+	s := m.server
+	s.run.Step(func() { m.moves, m.layout, leads = s.state.Moves(), s.state.Map(), s.term == m.term })
+	return leads
+}
+
+func (m *mover) report(copied uint64, format string, arguments ...any) {
+	m.server.run.Step(func() {
+		m.stage, m.copiedBytes = fmt.Sprintf(format, arguments...), m.copiedBytes+copied
+		m.server.counts.movedBytes += copied
+	})
+}
+
+func (m *mover) pause(ctx context.Context, wait time.Duration) {
+	_ = env.Sleep(ctx, m.env, wait) // run checks ctx
+}
+
+// propose logs an operation, and reports whether it took effect. After a failure it pauses.
+func (m *mover) propose(ctx context.Context, operation state.Operation) bool {
+	s, result := m.server, make(chan bool, 1)
+	s.run.Step(func() {
+		if s.term != m.term {
+			result <- false
+			return
+		}
+		s.propose(m.term, operation, func(applied bool) { result <- applied })
+	})
+	applied, _ := env.Receive(ctx, m.env, result)
+	if !applied {
+		m.pause(ctx, s.options.TickInterval)
+	}
+	return applied
+}
+
+// request sends one step of a move to a shard.
+func (m *mover) request(ctx context.Context, shard uint32, timeout time.Duration, request *pb.MoveRequest) (*pb.MoveResponse, error) {
+	ctx, cancel := env.WithTimeout(ctx, m.env, timeout)
+	defer cancel()
+	response, err := m.server.options.CallShard(ctx, shard, &pb.Request{Body: &pb.Request_Move{Move: request}})
+	return response.GetMove(), err
+}
+
+// step returns a request for a step of a move, with some slots of the current map.
+func (m *mover) step(move *state.Move, step pb.MoveStep, slots []uint16) *pb.MoveRequest {
+	own := &pb.OwnOperation{MapVersion: m.layout.Version, Placement: wire.Placement(&m.layout.Plan)}
+	for _, slot := range slots {
+		own.Slots = append(own.Slots, uint32(slot))
+	}
+	share := m.layout.Plan.Share(m.layout.SlotsOf(move.Source))
+	return &pb.MoveRequest{Move: move.Number, Step: step, Source: move.Source, Share: share, Own: own}
+}
+
+func (m *mover) beginNext(ctx context.Context) {
+	s, next := m.server, state.BeginMove{}
+	s.run.Step(func() { next, m.copiedBytes = m.moves.Next(m.layout, s.readyForSlots()), 0 })
+	if next.Number != 0 {
+		m.began = next.Number
+		m.report(0, "starting")
+		m.propose(ctx, next)
+		return
+	}
+	if next.Target != 0 {
+		m.report(0, "waiting until shard %d has all its replicas", next.Target)
+	} else {
+		m.report(0, "")
+	}
+	m.removeUnused(ctx)
+}
+
+// transfer copies the slots, has the source release them, and copies the rest. It returns nil if the move can be done.
+func (m *mover) transfer(ctx context.Context, move *state.Move) error {
+	m.server.options.Logger.Info("moving slots", "move", move.Number, "slots", len(move.Slots), "from", move.Source, "to", move.Target)
+	page := m.step(move, pb.MoveStep_MOVE_STEP_COPY, move.Slots)
+	round, err := m.catchUp(ctx, move, page)
+	if err != nil {
+		return err
+	}
+	m.report(0, "switching")
+	timeout := max(releaseTimeout, releaseRounds*round)
+	ctx, cancel := env.WithTimeout(ctx, m.env, timeout)
+	defer cancel()
+	kept := slices.DeleteFunc(m.layout.SlotsOf(move.Source), func(slot uint16) bool { return slices.Contains(move.Slots, slot) })
+	released, err := m.request(ctx, move.Source, timeout, m.step(move, pb.MoveStep_MOVE_STEP_RELEASE, kept))
+	for err == nil {
+		var copied *pb.MoveResponse
+		if copied, err = m.request(ctx, move.Target, timeout, page); err == nil && m.reachesCut(copied, released) {
+			return nil
+		}
+	}
+	return fmt.Errorf("the copy did not finish within %v of the release: %w", timeout, err)
+}
+
+func (m *mover) reachesCut(copied, released *pb.MoveResponse) bool {
+	return copied.GetPosition().GetUpTo() >= released.GetCut() // rule: CopyReachesCut (true)
+}
+
+// catchUp copies all keys, and then the changes up to the time at which that was finished. It returns how long the last
+// page took.
+func (m *mover) catchUp(ctx context.Context, move *state.Move, page *pb.MoveRequest) (round time.Duration, _ error) {
+	var position *pb.CopyPosition
+	goal, progressed := uint64(0), m.env.Now()
+	for m.refresh() && m.moves.WantsCurrent() {
+		began := m.env.Now()
+		copied, err := m.request(ctx, move.Target, copyTimeout, page)
+		if err != nil {
+			return 0, err
+		}
+		now, next := m.env.Now(), copied.GetPosition()
+		round = now.Sub(began)
+		m.report(copied.GetBytes(), "copying")
+		wait := pauseRatio * round
+		if next.GetAllKeys() && copied.GetDone() {
+			if goal == 0 {
+				goal = copied.GetNewest()
+			}
+			if wait = pollInterval; next.GetUpTo() >= goal {
+				return round, nil
+			}
+		}
+		if next.GetUpTo() != position.GetUpTo() || !slices.Equal(next.GetKey(), position.GetKey()) || next.GetKeyUpTo() != position.GetKeyUpTo() {
+			position, progressed = next, now
+		} else if now.Sub(progressed) > copyTimeout {
+			return 0, fmt.Errorf("a transaction on shard %d has been undecided for %v", move.Source, copyTimeout)
+		}
+		m.pause(ctx, min(wait, m.server.options.TickInterval))
+	}
+	return 0, errNotWanted
+}
+
+// decide logs the move as done if failure is nil, and otherwise as cancelled.
+func (m *mover) decide(ctx context.Context, move *state.Move, failure error) {
+	decision := state.DecideMove{Number: move.Number, Done: failure == nil}
+	if m.ticks = min(2*m.ticks, backoffTicksMax); failure == nil || errors.Is(failure, errNotWanted) || errors.Is(failure, errInherited) {
+		m.ticks = 1
+	}
+	if failure != nil && !errors.Is(failure, errNotWanted) {
+		if refusal := (*route.Error)(nil); errors.As(failure, &refusal) && refusal.Code == pb.Code_CODE_LIMIT {
+			decision.Abandon, failure = true, errors.New(refusal.Message)
+		}
+		decision.Failure = failure.Error()
+		m.server.options.Logger.Warn("cancelling a move", "move", move.Number, "from", move.Source, "to", move.Target, "error", failure)
+	}
+	m.propose(ctx, decision)
+}
+
+// settle tells both shards the logged decision, and ends the move when they have carried it out. It returns early to be
+// called again.
+func (m *mover) settle(ctx context.Context, move *state.Move) {
+	owner, other := move.Target, move.Source
+	if move.Decision == state.MoveCancelled {
+		owner, other = other, owner
+	}
+	taken, err := m.request(ctx, owner, stepTimeout, m.step(move, pb.MoveStep_MOVE_STEP_TAKE, m.layout.SlotsOf(owner)))
+	// The source keeps its keys until the target serves them. A target must drop its copy in any case, because it cannot
+	// compact meanwhile.
+	dropped := false
+	if taken.GetDone() || move.Decision == state.MoveCancelled {
+		dropped = m.drop(ctx, move, other, taken.GetDone())
+	}
+	if err != nil {
+		m.report(0, "waiting for shard %d: %v", owner, err)
+	}
+	if !taken.GetDone() || !dropped {
+		m.pause(ctx, pollInterval)
+	} else if m.propose(ctx, state.EndMove{Number: move.Number}) {
+		m.server.run.Step(func() { m.server.counts.moves[move.Decision]++ })
+		m.pause(ctx, time.Duration(m.ticks)*m.server.options.TickInterval)
+	}
+}
+
+// drop has a shard delete one page of the keys that it does not get, or all pages, and reports whether none is left.
+func (m *mover) drop(ctx context.Context, move *state.Move, shard uint32, all bool) bool {
+	for page := m.step(move, pb.MoveStep_MOVE_STEP_DROP, nil); m.refresh(); {
+		began := m.env.Now()
+		response, err := m.request(ctx, shard, stepTimeout, page)
+		if err != nil {
+			m.report(0, "waiting for shard %d: %v", shard, err)
+			return false
+		}
+		if m.report(0, "deleting the keys at shard %d", shard); response.GetDone() || !all {
+			return response.GetDone()
+		}
+		m.pause(ctx, min(pauseRatio*m.env.Now().Sub(began), m.server.options.TickInterval))
+	}
+	return false
+}
+
+// removeUnused removes a shard that has given up its slots, once no transaction can need it.
+func (m *mover) removeUnused(ctx context.Context) {
+	for _, id := range m.moves.Removing {
+		if m.layout.Group(id) != nil { // otherwise it was never founded
+			if response, _ := m.request(ctx, id, stepTimeout, &pb.MoveRequest{Step: pb.MoveStep_MOVE_STEP_CHECK_UNUSED}); !response.GetDone() {
+				continue
+			}
+		}
+		if m.propose(ctx, state.RemoveUnusedShard{Seen: m.moves.Version, ID: id}) {
+			m.server.options.Logger.Info("removed a shard", "shard", id)
+		}
+		return
+	}
+	m.pause(ctx, idleTicks*m.server.options.TickInterval)
+}
+
+// readyForSlots returns a function that reports whether a shard may get slots: the planner, if there is one, has given it all
+// its replicas.
+func (s *Server) readyForSlots() func(shard uint32) bool {
+	var incomplete []uint32
+	if p := s.planning(); p != nil && s.state.Roster().Version > 0 {
+		_, incomplete = p.planner.Describe(s.cluster())
+	}
+	return func(shard uint32) bool { return !slices.Contains(incomplete, shard) }
+}

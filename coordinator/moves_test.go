@@ -1,0 +1,62 @@
+package coordinator
+
+import (
+	"fmt"
+	"hash/crc32"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/coordinator/state"
+	"github.com/viewline/viewline/internal/placement"
+	"github.com/viewline/viewline/internal/roster"
+)
+
+// The test compares checksums, because two of the operations have 1,024 slots.
+func TestTheFormatOfMovesIsFrozen(t *testing.T) {
+	members := []state.Member{{Replica: 1, Address: "a:1"}}
+	ranges := func(splits ...string) placement.Plan { return placement.Plan{Splits: splits} }
+	owners := func(first ...uint32) (slots [placement.SlotCount]uint32) {
+		for slot := range slots {
+			slots[slot] = first[min(slot, len(first)-1)]
+		}
+		return slots
+	}
+	s, goal := state.New(state.Options{}), owners(1)
+	require.NoError(t, s.Apply(state.Bootstrap{Format: state.FormatRoster, Map: &state.Map{
+		Version: 1, Technique: state.Names, Plan: ranges("m"), Slots: owners(1, 2),
+		Coordinator: state.Group{Members: members}, Shards: []state.Group{{ID: 1, Members: members}, {ID: 2, Members: members}},
+	}}))
+	require.NoError(t, s.Apply(state.ChangeRoster{Change: roster.Change{Policy: &roster.Policy{Mode: roster.On, Replicas: 3, DeadAfterMillis: 1000}}}))
+	var checksums []string
+	for _, operation := range []state.Operation{
+		state.RaiseFormat{Format: state.FormatMoves},
+		state.SetRanges{Plan: ranges("f", "m"), Slots: owners(1, 1, 2)},
+		state.SetGoal{Seen: 1, Goal: &goal, Adding: []uint32{3}, Removing: []uint32{2}},
+		state.BeginMove{Number: 3, Source: 2, Target: 1},
+		state.DecideMove{Number: 3, Failure: "timeout"},
+		state.EndMove{Number: 3},
+		state.BeginMove{Number: 4, Source: 2, Target: 1},
+		state.DecideMove{Number: 4, Done: true},
+		state.EndMove{Number: 4},
+		state.RemoveUnusedShard{Seen: 4, ID: 2},
+	} {
+		encoded := operationBytes(t, operation)
+		decoded, err := decodeOperation(encoded)
+		require.NoError(t, err)
+		require.Equal(t, operation, decoded)
+		require.NoError(t, s.Apply(decoded))
+
+		checkpoint, err := encodeCheckpoint(s, 1)
+		require.NoError(t, err)
+		restored, _, err := decodeCheckpoint(checkpoint)
+		require.NoError(t, err)
+		require.Equal(t, s.Hash(), restored.Hash())
+		require.Equal(t, s.Moves().HasWork(), restored.Moves().HasWork())
+		checksums = append(checksums, fmt.Sprintf("%08x %08x", crc32.ChecksumIEEE(encoded), crc32.ChecksumIEEE(checkpoint)))
+	}
+	require.Equal(t, []string{
+		"f7eabd3f baf8eb22", "df00b392 978647a8", "a767517e 05cbf8b2", "06091e61 16bd4ff8", "78452587 99ea33fe",
+		"225b6288 922fabbc", "b429c271 e8e9353c", "cb956a7c e1689f09", "bc3ff72b 88426cf2", "bef4ebed 628edd1a",
+	}, checksums)
+}
