@@ -126,6 +126,14 @@ groups:
           summary: "{{ $value }} steps of the planner are blocked."
           description: "`viewline plan` says what is missing."
 
+      - alert: ViewlineMovesFailing
+        expr: max by (cluster) (viewline_coordinator_slots_to_move) > 0 and sum by (cluster) (increase(viewline_coordinator_moves_total{outcome="cancelled"}[15m])) >= 3
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Moves keep being cancelled, and {{ $value }} slots wait."
+          description: "`viewline shard` says why."
+
       # The metric comes from `viewline backup --metrics-file`, through the textfile collector of node_exporter: see docs/BACKUP.md.
       - alert: ViewlineBackupTooOld
         expr: time() - max by (cluster) (viewline_backup_last_success_timestamp_seconds) > 26 * 3600

@@ -157,3 +157,16 @@ tests:
           - {labels: '{alertname="ViewlineNodeDead", cluster="x"}', value: 1}
           - {labels: '{alertname="ViewlineNodesFlapping", cluster="x"}', value: 1}
           - {labels: '{alertname="ViewlinePlanBlocked", cluster="x"}', value: 1}
+
+  - name: one cluster keeps cancelling a move; another has cancelled some and then finished
+    interval: 1m
+    input_series:
+      - {series: 'viewline_coordinator_slots_to_move{cluster="x"}', values: 128+0x30}
+      - {series: 'viewline_coordinator_moves_total{cluster="x", outcome="cancelled"}', values: 0+2x30}
+      - {series: 'viewline_coordinator_slots_to_move{cluster="y"}', values: 128+0x20 0+0x9}
+      - {series: 'viewline_coordinator_moves_total{cluster="y", outcome="cancelled"}', values: 0+2x20 40+0x9}
+    promql_expr_test:
+      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="ViewlineMovesFailing", cluster="x"}', value: 1}

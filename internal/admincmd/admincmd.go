@@ -1,4 +1,4 @@
-// Package admincmd implements the commands that inspect and manage a cluster: status, nodes, plan, txns, hot, member, transfer,
+// Package admincmd implements the commands that inspect and manage a cluster: status, nodes, plan, shard, txns, hot, member, transfer,
 // upgrade, user, cert, backup and restore. Each has a file of its name. They parse flags and print results; the work is
 // in internal/operator, internal/certs and internal/backup.
 package admincmd
@@ -24,6 +24,7 @@ func Commands(shared *cli.App) []*cobra.Command {
 		a.statusCommand(),
 		a.nodesCommand(),
 		a.planCommand(),
+		a.shardCommand(),
 		a.transferCommand(),
 		a.memberCommand(),
 		a.userCommand(),

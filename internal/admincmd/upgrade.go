@@ -12,7 +12,7 @@ import (
 )
 
 func (a *app) upgradeCommand() *cobra.Command {
-	var dryRun bool
+	var dryRun, moves, force bool
 	command := &cobra.Command{
 		Use: "upgrade", GroupID: "run", Short: "Finalize an upgrade by switching to the newest log format",
 		Long: `Switch the logs of the coordinator and all shards to the newest format that the nodes support. Run
@@ -23,6 +23,10 @@ The command first checks all groups. If a replica is unreachable or runs an olde
 reports that replica, changes nothing, and exits with code 2. It then upgrades one group at a time:
 all members confirm that they can read the format, and the primary switches to it. The cluster keeps
 serving. The command is idempotent, and resumes where it stopped.
+
+--moves also lets slots move between shards, which viewline shard needs. From then on, clients of
+releases without that command cannot scan, watch or back up; they get an error. If one has done so
+in the last day, the command exits with code 3, unless you add --force.
 
 --timeout applies to each group. --dry-run runs only the checks.`,
 		Args: cobra.NoArgs,
@@ -36,15 +40,20 @@ serving. The command is idempotent, and resumes where it stopped.
 			}
 			progress := a.Progress()
 			result, err := operator.Upgrade(cmd.Context(), groups, operator.UpgradeOptions{
-				Dial: a.DialOptions, DryRun: dryRun, Timeout: a.Timeout, Progress: func(group operator.GroupFormat, reason error) {
+				Dial: a.DialOptions, DryRun: dryRun, Moves: moves, Force: force, Timeout: a.Timeout, Progress: func(group operator.GroupFormat, reason error) {
 					progress.Show("%s", describeUpgrade(group, reason))
 				},
 			})
-			progress.Clear()
+			if progress.Clear(); errors.Is(err, operator.ErrMovesRefused) {
+				return err
+			}
 			return errors.Join(a.writeUpgraded(&result), err)
 		},
 	}
 	command.Flags().BoolVar(&dryRun, "dry-run", false, "show what would happen without changing anything (VIEWLINE_DRY_RUN)")
+	command.Flags().BoolVar(&moves, "moves", false, "also let slots move between shards; older clients lose scans and watches")
+	command.Flags().BoolVar(&force, "force", false, "with --moves: proceed even if older clients have scanned or watched in the last day")
+	cli.CommandLineOnly(command.Flags(), "moves", "force")
 	return command
 }
 

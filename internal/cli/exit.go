@@ -300,7 +300,7 @@ func inputErrors() []errorClass {
 			ExitUsage,
 			"choose another name with --name NAME",
 		},
-		{[]error{manage.ErrRefused}, ExitRefused, ""},
+		{[]error{manage.ErrRefused, operator.ErrMovesRefused}, ExitRefused, ""},
 		{[]error{manage.ErrNotManaged}, ExitRefused, "to see its replicas, run viewline status"},
 		{[]error{manage.ErrUnavailable}, ExitUnavailable, "check --coordinators, and that a majority of the coordinator's replicas is running"},
 		{[]error{manage.ErrOutcomeUnknown}, ExitUnknown, "repeating the command is safe"},

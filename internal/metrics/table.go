@@ -138,6 +138,9 @@ func replicaMetrics() []metric {
 func shardMetrics() []metric {
 	oldest := secondsGauge("oldest_prepared_seconds", "oldest_prepared_milliseconds", "Age of the oldest prepared, undecided transaction; 0 if there is none.")
 	return []metric{
+		gauge("slots", "slots", "Slots that the shard serves, of 1,024."),
+		gauge("old_client_scan_timestamp_seconds", "old_client_scan_time_seconds",
+			"When a client last scanned or watched that could not do so after `viewline upgrade --moves`. Absent if none has since the start."),
 		gauge("prepared_txns", "prepared", "Prepared, undecided transactions."),
 		oldest,
 		gauge("txns_in_flight", "in_flight", "Operations that passed pre-validation and are not yet applied."),
@@ -205,6 +208,9 @@ func coordinatorMetrics() []metric {
 		gauges("coordinator_nodes", "state", "nodes.", "Nodes that have joined, by health: up, suspect, dead or unknown. 0 except on the primary."),
 		counter("coordinator_suspicions_total", "suspicions", "Times that a node became suspect because its heartbeats stopped."),
 		counter("coordinator_restorations_total", "restorations", "Times that a suspect or dead node sent a heartbeat again."),
+		gauge("coordinator_slots_to_move", "slots_to_move", "Slots that are not yet on the shard that `viewline shard` has chosen for them."),
+		counters("coordinator_moves_total", "outcome", "moves.", "Moves of slots that this replica has ended, by outcome: done or cancelled."),
+		counter("coordinator_moved_bytes_total", "moved_bytes", "Bytes that the moves of this replica have copied."),
 		gauges("coordinator_plan_steps", "state", "steps.", "Steps of the planner, by state: running, queued or blocked. 0 except on the primary."),
 		gauge("coordinator_map_version", "map_version", "Version of the shard map; 0 before the first one."),
 	}

@@ -98,7 +98,8 @@ type Replica struct {
 	// than 2 s.
 	ClockAheadSeconds float64 `json:"clock_ahead_seconds,omitempty"`
 
-	clock clockOffset
+	clock         clockOffset
+	supportsMoves bool
 	// foreignCluster is the cluster of the node at Address, if it is not the expected one.
 	foreignCluster string
 }
@@ -179,6 +180,7 @@ func (r *Replica) setStatus(response *pb.NodeStatusResponse, cluster string, err
 	r.Epoch, r.View, r.Op, r.Commit = status.GetEpoch(), status.GetView(), status.GetOp(), status.GetCommit()
 	r.Applied, r.Checkpoint, r.Settings = status.GetApplied(), status.GetCheckpoint(), status.GetSettings()
 	r.StateHash, r.Counters = hex.EncodeToString(status.GetStateHash()), status.GetCounters()
+	r.supportsMoves = response.GetSupportsMoves()
 	r.Format, r.DirectoryFormat, r.NewestFormat = status.GetFormat(), status.GetDirectoryFormat(), response.GetNewestFormat()
 	if r.Group == coordinatorGroup {
 		r.NewestFormat = status.GetNewestFormat()

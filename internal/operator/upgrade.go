@@ -20,6 +20,8 @@ import (
 var (
 	// ErrUpgradeBlocked means that a replica is unreachable, has stopped, or runs an older release. Nothing was changed.
 	ErrUpgradeBlocked = errors.New("operator: an upgrade needs every replica")
+	// ErrMovesRefused means that enabling moves would be unsafe, or would break clients. Nothing was changed.
+	ErrMovesRefused = errors.New("operator: cannot enable moves")
 	// ErrNotUpgraded means that the upgrade of a group failed. The groups before it are upgraded.
 	ErrNotUpgraded = errors.New("operator: some groups are not upgraded yet")
 )
@@ -31,6 +33,8 @@ const coordinatorGroup = 0
 type UpgradeOptions struct {
 	// DryRun changes nothing.
 	DryRun bool
+	// Moves selects the formats in which slots can move. Force does so even if older clients have scanned or watched lately.
+	Moves, Force bool
 	// Timeout, if not 0, limits the upgrade of each group.
 	Timeout time.Duration
 	// Progress, if set, is called before each attempt to upgrade a group. why is the error of the previous attempt.
@@ -87,10 +91,19 @@ func groupTitle(group uint32) string {
 // that format. It checks all groups first, and changes nothing while a replica blocks the upgrade. It is idempotent, and
 // resumes an interrupted upgrade.
 func Upgrade(ctx context.Context, groups []Group, options UpgradeOptions) (UpgradeResult, error) {
-	done := planUpgrade(Survey(ctx, groups, options.Dial...))
+	replicas := Survey(ctx, groups, options.Dial...)
+	done := planUpgrade(replicas)
+	if options.Moves {
+		done = planMoves(replicas)
+	}
 	done.DryRun = options.DryRun
 	if len(done.Blockers) > 0 {
 		return done, fmt.Errorf("%w: %s", ErrUpgradeBlocked, describeBlockers(done.Blockers))
+	}
+	if options.Moves {
+		if err := checkMoves(replicas, options.Force, time.Now()); err != nil {
+			return done, err
+		}
 	}
 	if options.DryRun {
 		return done, nil
@@ -110,9 +123,45 @@ func Upgrade(ctx context.Context, groups []Group, options UpgradeOptions) (Upgra
 	return done, nil
 }
 
+// The formats in which slots can move.
+const (
+	formatMoves            = 7
+	formatMovesCoordinator = 8
+)
+
+// planMoves is planUpgrade for the formats of moves. The coordinator comes last, so that no move begins before all shards are ready.
+func planMoves(replicas []Replica) UpgradeResult {
+	replicas = slices.Clone(replicas)
+	plan := UpgradeResult{Format: formatMoves, Coordinator: formatMovesCoordinator}
+	for i := range replicas {
+		if r := &replicas[i]; r.supportsMoves {
+			r.NewestFormat = plan.Newest(r.Group)
+		}
+	}
+	plan.addGroups(replicas)
+	slices.SortStableFunc(plan.Groups, func(a, b GroupFormat) int { return cmp.Compare(min(b.Group, 1), min(a.Group, 1)) })
+	return plan
+}
+
+// checkMoves returns an ErrMovesRefused unless moves may be enabled.
+func checkMoves(replicas []Replica, force bool, now time.Time) error {
+	for i := range replicas {
+		r := &replicas[i]
+		if r.Durability == "async" {
+			return fmt.Errorf("%w: %s has durability async, so a power cut could undo a copy whose source is already deleted", ErrMovesRefused, groupTitle(r.Group))
+		}
+		at := time.Unix(int64(r.Counters["old_client_scan_time_seconds"]), 0)
+		if !force && now.Sub(at) < 24*time.Hour && r.DirectoryFormat < formatMoves {
+			return fmt.Errorf("%w: an older client scanned or watched %s at %s, %v ago, and would be refused; upgrade the clients and their backup jobs, or use --force",
+				ErrMovesRefused, groupTitle(r.Group), r.Address, max(now.Sub(at), 0).Round(time.Second))
+		}
+	}
+	return nil
+}
+
 // planUpgrade determines the format of each group, and the replicas that block the upgrade.
 func planUpgrade(replicas []Replica) UpgradeResult {
-	plan := UpgradeResult{Format: 1, Groups: []GroupFormat{}, Blockers: []Blocker{}}
+	plan := UpgradeResult{Format: 1}
 	for i := range replicas {
 		newest := &plan.Format
 		if replicas[i].Group == coordinatorGroup {
@@ -120,23 +169,29 @@ func planUpgrade(replicas []Replica) UpgradeResult {
 		}
 		*newest = max(*newest, replicas[i].NewestFormat)
 	}
+	plan.addGroups(replicas)
+	return plan
+}
+
+// addGroups sets Groups and Blockers for the formats that u has.
+func (u *UpgradeResult) addGroups(replicas []Replica) {
+	u.Groups, u.Blockers = []GroupFormat{}, []Blocker{}
 	has := map[uint32]uint32{}
 	for _, group := range Assess(replicas).Groups {
 		has[group.Group] = group.Format
-		if group.Group == coordinatorGroup && plan.Coordinator == 0 {
+		if group.Group == coordinatorGroup && u.Coordinator == 0 {
 			continue
 		}
-		plan.Groups = append(plan.Groups, GroupFormat{Group: group.Group, Before: group.Format, Format: group.Format})
+		u.Groups = append(u.Groups, GroupFormat{Group: group.Group, Before: group.Format, Format: group.Format})
 	}
 	for i := range replicas {
 		r := &replicas[i]
-		if newest := plan.Newest(r.Group); has[r.Group] >= newest {
+		if newest := u.Newest(r.Group); has[r.Group] >= newest {
 			continue
 		} else if reason := r.upgradeBlocker(newest); reason != "" {
-			plan.Blockers = append(plan.Blockers, Blocker{Group: r.Group, Replica: r.Replica, Address: r.Address, Why: reason})
+			u.Blockers = append(u.Blockers, Blocker{Group: r.Group, Replica: r.Replica, Address: r.Address, Why: reason})
 		}
 	}
-	return plan
 }
 
 // upgradeBlocker returns why the replica blocks an upgrade to a format, or "".

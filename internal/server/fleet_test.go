@@ -33,6 +33,7 @@ type fleet struct {
 	host    string // format of a node's address
 	layout  provision.StoreLayout
 	nodes   map[int]*fleetNode
+	history time.Duration // how long shards keep versions and records; 0: the defaults
 }
 
 type fleetNode struct {
@@ -74,6 +75,7 @@ func (f *fleet) options(i int, join ...int) StandaloneOptions {
 		// Slow heartbeats make virtual time cheap.
 		Node: NodeOptions{Network: f.network, Insecure: true, Tuning: Tuning{
 			HeartbeatInterval: 200 * time.Millisecond, ViewChangeTimeoutMin: 600 * time.Millisecond, ViewChangeTimeoutMax: 1200 * time.Millisecond,
+			ThresholdLag: f.history / 2, VersionHorizonLag: f.history, RecordHorizonLag: f.history,
 		}},
 	}
 }

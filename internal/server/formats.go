@@ -30,6 +30,7 @@ func (r *localReplica) newFormatUpgrader(serving replicaServer) *formatUpgrader 
 	if can, has := serving.(upgradableServer); has {
 		f.upgrade = can.Upgrade
 	}
+	f.shard, _ = serving.(*shardserver.Server)
 	return f
 }
 
@@ -41,9 +42,9 @@ type upgradableServer interface {
 // checkSupported returns an error if the group cannot be upgraded to a format. The coordinator's formats begin at
 // FormatUsers.
 func (f *formatUpgrader) checkSupported(format uint32) error {
-	if f.directory.Identity().Group == config.CoordinatorGroup && (format < datadir.FormatUsers || format > datadir.FormatNewestCoordinator) {
+	if f.directory.Identity().Group == config.CoordinatorGroup && (format < datadir.FormatUsers || format > datadir.FormatMovesCoordinator) {
 		return fmt.Errorf("%w: the coordinator can be upgraded to formats %d to %d, not %d",
-			rpc.ErrFormat, datadir.FormatUsers, datadir.FormatNewestCoordinator, format)
+			rpc.ErrFormat, datadir.FormatUsers, datadir.FormatMovesCoordinator, format)
 	}
 	return nil
 }
@@ -67,6 +68,7 @@ type formatUpgrader struct {
 	// describe is the server's Describe. upgrade is its Upgrade, nil for a witness.
 	describe func(*pb.ReplicaStatus, bool)
 	upgrade  func(view replication.ViewNumber, format uint32, done func(error))
+	shard    *shardserver.Server // nil for the coordinator or a witness
 	// addressOf returns the address at which this node reaches a member.
 	addressOf func(replication.ReplicaID) string
 	dial      []grpc.DialOption // for connections to the members
@@ -107,6 +109,9 @@ func (f *formatUpgrader) confirm(format uint32) error {
 		return fmt.Errorf("%w: %w", rpc.ErrFormat, err)
 	} else if err != nil {
 		return fmt.Errorf("%w: %w", rpc.ErrUnconfirmed, err)
+	}
+	if f.shard != nil && format >= datadir.FormatMoves {
+		f.shard.RequireShares()
 	}
 	return nil
 }

@@ -130,7 +130,7 @@ func (g *upgradeGroup) directories() (formats []uint32) {
 // The log is upgraded only after every member's directory has the format, and in the view in which they confirmed it.
 func TestRaiseFormat(t *testing.T) {
 	g := newUpgradeGroup(t, 3)
-	require.ErrorIs(t, g.hosted[1].Raise(t.Context(), datadir.FormatNewest+1), rpc.ErrFormat)
+	require.ErrorIs(t, g.hosted[1].Raise(t.Context(), datadir.FormatMoves+1), rpc.ErrFormat)
 	require.Equal(t, []uint32{1, 1, 1}, g.directories())
 	for range 2 {
 		require.NoError(t, g.hosted[1].Raise(t.Context(), 2))

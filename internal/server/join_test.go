@@ -277,40 +277,6 @@ func TestAClusterOfInitIsAdopted(t *testing.T) {
 	})
 }
 
-// submit logs an operation at the coordinator's primary.
-func (f *fleet) submit(operation *pb.CoordinatorOperation) {
-	operation.Version = datadir.FormatRoster
-	encoded, err := proto.Marshal(operation)
-	require.NoError(f, err)
-	for _, n := range f.nodes {
-		if r := n.node.localOf(0); r != nil && r.hosted.Load().Replicator.Status().Leading {
-			group, results := r.hosted.Load().Replicator, make(chan replication.Result, 1)
-			group.Submit(group.Status().View, encoded, func(result replication.Result) { results <- result })
-			require.Equal(f, []byte{1}, (<-results).Value)
-			return
-		}
-	}
-	f.Fatal("the coordinator has no primary")
-}
-
-func TestAShardIsAddedAndRemoved(t *testing.T) {
-	runFleet(t, config.BackendVR, addAndRemoveAShard)
-}
-
-func addAndRemoveAShard(f *fleet) {
-	c := f.manager(f.found(3)...)
-	f.settle(c)
-	f.submit(&pb.CoordinatorOperation{Body: &pb.CoordinatorOperation_AddShard{AddShard: &pb.RosterShard{Id: 2}}})
-	status, err := c.Status(f.ctx)
-	require.NoError(f, err)
-	require.Equal(f, []uint32{2}, status.Incomplete)
-	f.settle(c)
-	require.Equal(f, 3, f.copiesOf("shard-2-"))
-	f.submit(&pb.CoordinatorOperation{Body: &pb.CoordinatorOperation_RemoveShard{RemoveShard: &pb.RosterShard{Id: 2}}})
-	f.settle(c)
-	require.Zero(f, f.copiesOf("shard-2-"))
-}
-
 func TestReplicasComeAndGoWithoutLeaks(t *testing.T) {
 	runFleet(t, config.BackendVR, func(f *fleet) { addAndRemoveReplicas(f, testutil.Size(6, 100)) })
 }

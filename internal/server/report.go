@@ -50,7 +50,7 @@ func (a *agent) report(ctx context.Context) *plan.Report {
 	}
 	report := &plan.Report{
 		Node: a.id, Process: a.node.processID, Sequence: s.sequence, Address: a.store.Address, Zone: a.store.zone(), MemoryBytes: s.memoryBytes,
-		ShardFormat: datadir.FormatNewest, CoordinatorFormat: datadir.FormatNewestCoordinator, InitialPolicy: a.initialPolicy(),
+		ShardFormat: datadir.FormatMoves, CoordinatorFormat: datadir.FormatMovesCoordinator, InitialPolicy: a.initialPolicy(),
 	}
 	a.locked(func() {
 		if report.Replicas = a.inventory(); time.Since(a.problemAt) < problemTTL {

@@ -227,3 +227,31 @@ func (r *lazyRouter) close() error {
 	}
 	return nil
 }
+
+// shardCaller returns the function with which a replica of the coordinator calls shards. A node that needs no router otherwise
+// opens one at the first call.
+func (r *localReplica) shardCaller(cluster [16]byte) func(context.Context, uint32, *pb.Request) (*pb.Response, error) {
+	n := r.node
+	var own *lazyRouter
+	open := sync.OnceValue(func() *lazyRouter {
+		if n.router != nil {
+			return n.router
+		}
+		dial := append([]grpc.DialOption{grpc.WithUserAgent(rpc.NodeUserAgent)}, n.dial...)
+		own = openLazyRouter(route.Options{Coordinators: []string{n.process.Address}, Cluster: cluster, Logger: n.options.Logger, Dial: dial}, nil)
+		return own
+	})
+	r.onClose(func() error { // after the coordinator has closed
+		if own == nil {
+			return nil
+		}
+		return own.close()
+	})
+	return func(ctx context.Context, shard uint32, request *pb.Request) (*pb.Response, error) {
+		router, err := open().await(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return router.Do(ctx, route.Call{Group: shard, Request: request, Resend: true})
+	}
+}

@@ -33,8 +33,9 @@ func (f *clusterFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.layout.Backend, "backend", config.BackendVR, "replication backend of a new cluster: vr or raft")
 	flags.StringVar(&f.layout.Durability, "durability", "sync", "durability of a new cluster: sync or, with --expect 3 or more, async or memory")
 	flags.StringVar(&f.layout.Placement, "placement", config.PlacementHash, "key placement of a new cluster: hash, hashtag or range")
+	flags.StringArrayVar(&f.layout.Splits, "split", nil, "with --placement range: a key at which a range begins; repeat it for each shard after the first")
 	// Other commands read these variables, which must not change a store that start creates.
-	cli.CommandLineOnly(flags, "shards", "backend", "durability", "placement")
+	cli.CommandLineOnly(flags, "shards", "backend", "durability", "placement", "split")
 }
 
 // withJoin adds the flags to the options of the node. done must be called when the node has opened.

@@ -85,11 +85,11 @@ func OfRequest(request *pb.Request) Role {
 		*pb.Request_CommitOnePhase, *pb.Request_CommitNow, *pb.Request_CommitTxn, *pb.Request_AbortTxn, *pb.Request_Fence, *pb.Request_EndTxn,
 		*pb.Request_Reserve:
 		return Granted
-	case *pb.Request_Timestamps, *pb.Request_Bound, *pb.Request_WhoServes, *pb.Request_Settings:
+	case *pb.Request_Timestamps, *pb.Request_Bound, *pb.Request_WhoServes, *pb.Request_Settings, *pb.Request_Moves:
 		return Known
-	case *pb.Request_Users, *pb.Request_ChangeUser, *pb.Request_Nodes, *pb.Request_ManageNodes:
+	case *pb.Request_Users, *pb.Request_ChangeUser, *pb.Request_Nodes, *pb.Request_ManageNodes, *pb.Request_ChangeSlots:
 		return Administrator
-	case *pb.Request_ReportPrimary, *pb.Request_CommonTimestamp, *pb.Request_RecordSettings, *pb.Request_Heartbeat:
+	case *pb.Request_ReportPrimary, *pb.Request_CommonTimestamp, *pb.Request_RecordSettings, *pb.Request_Heartbeat, *pb.Request_Move:
 		return OnlyNode
 	default:
 		return Unstated

@@ -25,7 +25,7 @@ type Layout struct {
 	// Directory is where init creates one directory for each node, relative to the layout's file.
 	Directory string `toml:"directory"`
 	// Placement selects how keys are assigned to shards: PlacementHash (the default), PlacementHashTag or PlacementRange.
-	// Placement, Splits and Pins cannot be changed later.
+	// Placement, Splits and Pins describe a new cluster, and cannot be changed here later.
 	Placement string `toml:"placement,omitempty"`
 	// Splits are the boundaries between the shards' key ranges, in byte order, for PlacementRange. The first shard has the keys
 	// below the smallest split, and each further shard starts at a split. N shards need N-1 splits.

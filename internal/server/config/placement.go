@@ -85,7 +85,7 @@ func validateSplits(method string, splits []string, shards int) error {
 		}
 		seen[split] = true
 	}
-	if len(splits) != shards-1 {
+	if len(splits) != shards-1 && shards > 1 { // a single shard may have ranges for shards that are added later
 		return fmt.Errorf("%w: %d shards need %d splits, found %d", ErrConfig, shards, shards-1, len(splits))
 	}
 	return nil

@@ -115,7 +115,7 @@ func TestCreateRejectsInvalidIdentity(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "data")
 	require.ErrorIs(t, Create(path, Identity{}), ErrIdentity)
 	require.ErrorIs(t, Create(path, Identity{Cluster: [16]byte{1}}), ErrIdentity)
-	require.ErrorIs(t, Create(path, Identity{Cluster: [16]byte{1}, Group: 1, Replica: 1, Format: FormatNewest + 1}), ErrIdentity)
+	require.ErrorIs(t, Create(path, Identity{Cluster: [16]byte{1}, Group: 1, Replica: 1, Format: FormatMoves + 1}), ErrIdentity)
 	require.NoDirExists(t, path)
 }
 
@@ -175,7 +175,7 @@ func TestFormatNeverDecreases(t *testing.T) {
 		require.Equal(t, identity, d.Identity())
 		return identity.Format
 	}
-	require.ErrorIs(t, d.RaiseFormat(FormatNewest+1), ErrIdentity)
+	require.ErrorIs(t, d.RaiseFormat(FormatMoves+1), ErrIdentity)
 	require.EqualValues(t, 1, formatOf())
 	for range 2 {
 		require.NoError(t, d.RaiseFormat(2))

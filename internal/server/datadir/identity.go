@@ -16,15 +16,18 @@ const (
 	FormatPlacement = 4
 	// FormatTags adds hash tags to a shard's directory.
 	FormatTags = 5
-	// FormatNewest is the latest format of a shard's directory, which equals the format of its log.
+	// FormatNewest is the latest format of a shard's directory, apart from FormatMoves. It equals the format of its log.
 	FormatNewest = 6
+	// FormatMoves and FormatMovesCoordinator let slots move. Only `viewline upgrade --moves` selects them.
+	FormatMoves            = 7
+	FormatMovesCoordinator = 8
 	// FormatUsers adds the user table to the coordinator's directory.
 	FormatUsers = 5
 	// FormatSettings adds the settings of the groups to the coordinator's directory.
 	FormatSettings = 6
 	// FormatRoster adds nodes and their assignments to the coordinator's directory.
 	FormatRoster = 7
-	// FormatNewestCoordinator is the latest format of the coordinator's directory.
+	// FormatNewestCoordinator is the latest format of the coordinator's directory, apart from FormatMovesCoordinator.
 	FormatNewestCoordinator = FormatRoster
 )
 
@@ -34,9 +37,9 @@ const CoordinatorGroup = 0
 // newestFormat returns the newest format of a group's directories that this program knows.
 func newestFormat(group uint32) uint32 {
 	if group == CoordinatorGroup {
-		return FormatNewestCoordinator
+		return FormatMovesCoordinator
 	}
-	return FormatNewest
+	return FormatMoves
 }
 
 // identityBytesMax is larger than any identity file.

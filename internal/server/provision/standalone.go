@@ -58,6 +58,7 @@ func StandaloneFiles(directory string) []string {
 type StoreLayout struct {
 	Shards                         int
 	Backend, Durability, Placement string
+	Splits                         []string
 }
 
 // Validate returns a config.ErrConfig for the first invalid field, or nil.
@@ -65,8 +66,8 @@ func (l StoreLayout) Validate() error {
 	switch {
 	case l.Shards < 0 || l.Shards > config.ShardsMax:
 		return fmt.Errorf("%w: %d shards, need 1 to %d", config.ErrConfig, l.Shards, config.ShardsMax)
-	case l.Placement == config.PlacementRange && l.Shards > 1:
-		return fmt.Errorf("%w: placement %s with several shards needs splits, which only viewline init supports", config.ErrConfig, l.Placement)
+	case l.Placement == config.PlacementRange && len(l.Splits) == 0: // the map of a single range is that of hash placement
+		return fmt.Errorf("%w: placement %s needs at least one --split KEY, at which a range begins", config.ErrConfig, l.Placement)
 	}
 	return l.at("", "localhost:1").Validate()
 }
@@ -76,7 +77,7 @@ func (l StoreLayout) at(directory, address string) *config.Layout {
 	members := []config.Member{{Replica: 1, Address: address}}
 	layout := &config.Layout{
 		Directory: directory, Memory: config.MemoryAuto, Coordinator: members, Backend: l.Backend, Durability: l.Durability, Placement: l.Placement,
-		Managed: config.MembersMin(l.Durability) > 1,
+		Splits: l.Splits, Managed: config.MembersMin(l.Durability) > 1,
 	}
 	for id := range max(l.Shards, 1) {
 		layout.Shards = append(layout.Shards, config.ShardLayout{ID: uint32(id + 1), Replicas: members})

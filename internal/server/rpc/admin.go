@@ -32,7 +32,7 @@ func (a *adminServer) NodeStatus(_ context.Context, request *pb.NodeStatusReques
 	}
 	response := &pb.NodeStatusResponse{
 		Cluster: n.options.Cluster[:], Version: n.options.Version, CpuSeconds: used.Seconds(), Counters: n.Counters(),
-		Clock: time.Now().UnixMicro(), NewestFormat: datadir.FormatNewest, Restoring: n.restoring.Load(),
+		Clock: time.Now().UnixMicro(), NewestFormat: datadir.FormatNewest, SupportsMoves: true, Restoring: n.restoring.Load(),
 		Restored: !n.restoring.Load() && (n.options.Restored || n.options.EndRestore != nil),
 	}
 	if n.options.Certificates != nil {

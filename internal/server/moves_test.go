@@ -1,0 +1,176 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/manage"
+	"github.com/viewline/viewline/txn"
+)
+
+// observe puts keys, and then watches and scans them until the function that it returns is called. Meanwhile it increments one
+// key after the other. Every scan must find all keys, and the watch every increment, once and in order.
+func (f *fleet) observe(nodes ...int) (finish func()) {
+	const keys = 200
+	c, key := f.clerk(clerk.Hooks{}, nodes...), func(i int) string { return fmt.Sprintf("key/%03d", i*37%keys) }
+	require.NoError(f, c.Update(f.ctx, func(tx *clerk.Txn) (err error) {
+		for i := 0; i < keys && err == nil; i++ {
+			err = tx.Put(key(i), []byte("first"))
+		}
+		return err
+	}))
+	ctx, stop := context.WithCancel(f.ctx)
+	events, written, failed := c.Watch(f.ctx, 0, clerk.WatchOptions{}, clerk.Prefix("key/")), make(chan int, 1), make(chan error, 2)
+	go func() {
+		var err error
+		n := 0
+		for ; err == nil && ctx.Err() == nil; n++ {
+			err = c.Update(f.ctx, func(tx *clerk.Txn) error {
+				found := 0
+				for _, err := range tx.Scan(f.ctx, clerk.Prefix("key/"), clerk.ScanOptions{Reverse: n%2 == 0}) {
+					if found++; err != nil {
+						return err
+					}
+				}
+				if found != keys {
+					return fmt.Errorf("a scan found %d of %d keys", found, keys)
+				}
+				return tx.Put(key(n), fmt.Append(nil, n))
+			})
+			time.Sleep(150 * time.Millisecond)
+		}
+		written <- n
+		failed <- err
+	}()
+	go func() {
+		n := 0
+		for event, err := range events {
+			if err == nil && event.OID != "key/end" && (event.OID != key(n) || string(event.Bytes) != fmt.Sprint(n)) {
+				err = fmt.Errorf("event %d is %s = %s", n, event.OID, event.Bytes)
+			}
+			if err != nil || event.OID == "key/end" {
+				written <- n
+				failed <- err
+				return
+			}
+			n++
+		}
+	}()
+	return func() {
+		f.Helper()
+		stop()
+		n := <-written
+		require.NoError(f, <-failed)
+		require.NoError(f, c.Put(f.ctx, "key/end", nil))
+		require.Equal(f, n, <-written)
+		require.NoError(f, <-failed)
+	}
+}
+
+// moved waits for the moves of a change, and returns the number of slots of each shard.
+func (f *fleet) moved(c *manage.Client) func(*manage.Layout, error) []int {
+	return func(_ *manage.Layout, err error) (slots []int) {
+		f.Helper()
+		require.NoError(f, err)
+		layout, err := c.WaitForMoves(f.ctx, nil)
+		require.NoError(f, err)
+		for _, shard := range layout.Shards {
+			slots = append(slots, shard.Slots)
+		}
+		return slots
+	}
+}
+
+func TestShardsAreAddedAndRemovedUnderLoad(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	testutil.RunVirtual(t, "vr", func(t *testing.T) {
+		f := newFleet(t, provision.StoreLayout{Shards: 2})
+		f.history = 5 * time.Second
+		all := f.found(3)
+		c, none := f.manager(all...), manage.ChangeOptions{}
+		f.settle(c)
+		finishLoad, finishObserver := f.load(all...), f.observe(all...)
+		_, err := c.AddShards(f.ctx, 2, none)
+		require.ErrorContains(f, err, "viewline upgrade --moves")
+		require.NoError(f, c.EnableMoves(f.ctx, none))
+		require.Equal(f, []int{256, 256, 256, 256}, f.moved(c)(c.AddShards(f.ctx, 2, none)))
+		require.Equal(f, 12, f.copiesOf("shard-"))
+
+		_, err = c.RemoveShards(f.ctx, []uint32{1, 4}, none)
+		f.kill(1) // in the middle of the moves
+		f.start(1, all...)
+		require.Equal(f, []int{0, 512, 512, 0}, f.moved(c)(nil, err))
+		f.await(c, "the shards are deleted", func(*manage.Status) bool { return f.copiesOf("shard-") == 6 })
+		finishLoad()
+		finishObserver()
+
+		_, err = f.clerk(clerk.Hooks{}, all...).Outcome(f.ctx, txn.Attempt{ID: txn.TxnID{Sequence: 1, Home: 1}, Number: 1, TS: 1})
+		require.ErrorIs(f, err, clerk.ErrOutcomeForgotten)
+		layout, err := c.AddShards(f.ctx, 1, manage.ChangeOptions{DryRun: true})
+		require.NoError(f, err)
+		require.EqualValues(f, 5, layout.Shards[2].ID, "ids are not reused")
+	})
+}
+
+func onBothBackends(t *testing.T, layout provision.StoreLayout, scenario func(*fleet)) {
+	for _, layout.Backend = range []string{config.BackendVR, config.BackendRaft} {
+		testutil.RunVirtual(t, layout.Backend, func(t *testing.T) { scenario(newFleet(t, layout)) })
+	}
+}
+
+func TestRangesAreSplitMovedAndMerged(t *testing.T) {
+	onBothBackends(t, provision.StoreLayout{Shards: 2, Placement: "range", Splits: []string{"m"}}, func(f *fleet) {
+		f.start(1)
+		c, none := f.manager(1), manage.ChangeOptions{}
+		finish := f.observe(1)
+		require.NoError(f, c.EnableMoves(f.ctx, none))
+		require.Equal(f, []int{1, 2}, f.moved(c)(c.Split(f.ctx, "key/100", 2, none)))
+		require.Equal(f, []int{2, 2}, f.moved(c)(c.Split(f.ctx, "key/150", 1, none)))
+		f.kill(1)
+		f.start(1)
+		require.Equal(f, []int{1, 2}, f.moved(c)(c.Merge(f.ctx, "key/150", none, nil)))
+		require.Equal(f, []int{1, 1}, f.moved(c)(c.Merge(f.ctx, "m", none, nil)))
+		_, err := c.Merge(f.ctx, "key/100", none, nil)
+		require.ErrorContains(f, err, "at least two ranges")
+		finish()
+	})
+}
+
+func TestAMoveIntoAFullShardIsAbandoned(t *testing.T) {
+	onBothBackends(t, provision.StoreLayout{Shards: 2}, func(f *fleet) {
+		f.start(1)
+		c, k := f.manager(1), f.clerk(clerk.Hooks{}, 1)
+		for i := range 40 {
+			require.NoError(f, k.Put(f.ctx, fmt.Sprint("key", i), []byte(strings.Repeat("v", 100_000))))
+		}
+		target := f.nodes[1].node.localOf(2).hosted.Load().History.(interface{ SetMemoryMax(int64) })
+		target.SetMemoryMax(3 << 20)
+		require.NoError(f, c.EnableMoves(f.ctx, manage.ChangeOptions{}))
+		before := f.nodes[1].node.localOf(2).describe().GetCounters()["data_bytes"]
+		var slots []int
+		for slot := range 512 {
+			slots = append(slots, slot)
+		}
+		_, err := c.MoveSlots(f.ctx, slots, 2, manage.ChangeOptions{})
+		require.NoError(f, err)
+		layout, err := c.WaitForMoves(f.ctx, nil)
+		require.ErrorIs(f, err, manage.ErrRefused)
+		require.ErrorContains(f, err, "shard 2 is full")
+		require.Equal(f, 512, layout.Shards[0].Slots)
+		require.Equal(f, before, f.nodes[1].node.localOf(2).describe().GetCounters()["data_bytes"])
+		for i := range 40 {
+			value, err := k.Get(f.ctx, fmt.Sprint("key", i))
+			require.NoError(f, err)
+			require.Len(f, value, 100_000)
+		}
+	})
+}
