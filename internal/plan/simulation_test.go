@@ -137,3 +137,18 @@ func (w *world) removeShard(id uint32) error {
 	}
 	return w.state.Apply(state.RemoveUnusedShard{Seen: w.state.Moves().Version, ID: id})
 }
+
+// Commands and clients find the members in the map, which learns of a change after the planner may have.
+func TestAGroupIsIncompleteUntilTheMapHasItsMembers(t *testing.T) {
+	w := grownWorld(Options{}, 1, "b", "c")
+	c := w.cluster()
+	_, incomplete := w.primary.planner.Describe(c)
+	require.Empty(t, incomplete)
+
+	stale := *c.Map
+	stale.Shards = slices.Clone(stale.Shards)
+	stale.Shards[0].Epoch--
+	c.Map = &stale
+	_, incomplete = w.primary.planner.Describe(c)
+	require.Equal(t, []uint32{1}, incomplete)
+}
