@@ -2,6 +2,7 @@ package admincmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -100,7 +101,11 @@ func (a *app) addShardCommand() *cobra.Command {
 viewline start --join. With range placement, a shard stays empty while there are fewer ranges than
 shards; viewline shard split gives it one.`,
 	}, func(ctx context.Context, c *manage.Client, _ []string, o manage.ChangeOptions) (*manage.Layout, error) {
-		return c.AddShards(ctx, count, o)
+		layout, err := c.AddShards(ctx, count, o)
+		if errors.Is(err, manage.ErrOutcomeUnknown) { // unlike the other changes, it is not safe to repeat
+			err = cli.WithHint(err, "before you repeat the command, check whether the shards were added: viewline shard")
+		}
+		return layout, err
 	})
 	command.Flags().IntVar(&count, "count", 1, "number of shards to add")
 	cli.CommandLineOnly(command.Flags(), "count")

@@ -31,7 +31,11 @@ in the last day, the command exits with code 3, unless you add --force.
 --timeout applies to each group. --dry-run runs only the checks.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			defer func() { err = cli.Interrupted(cmd.Context(), err, "to resume: viewline upgrade") }()
+			resume := "to resume: viewline upgrade"
+			if moves {
+				resume += " --moves"
+			}
+			defer func() { err = cli.Interrupted(cmd.Context(), err, resume) }()
 			bounded, cancel := a.WithTimeout(cmd.Context())
 			defer cancel()
 			groups, err := a.Groups(bounded)
