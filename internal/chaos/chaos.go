@@ -17,6 +17,7 @@ import (
 	"github.com/viewline/viewline/internal/testkit/mixed"
 	"github.com/viewline/viewline/internal/testkit/registers"
 	"github.com/viewline/viewline/internal/testkit/workload"
+	"github.com/viewline/viewline/manage"
 )
 
 // Timeouts after which the test fails.
@@ -57,11 +58,13 @@ type run struct {
 	conflicts   atomic.Uint64
 	// remoteCommits counts the commits of the remote clerks.
 	remoteCommits atomic.Uint64
+	manager       *manage.Client // nil without Options.Moves
+	moves         atomic.Int64   // that the coordinator has accepted
 }
 
 // Run runs the test in a temporary directory. At the end it removes the directory and all processes. If something
 // failed, and not because ctx ended, the directory is kept and the error names it. Errors are ErrOptions, ErrVoid,
-// ErrStale, ErrDiverged, ErrStuck, bank.ErrAudit, registers.ErrNotLinearizable, registers.ErrUndecided,
+// ErrStale, ErrDiverged, ErrStuck, ErrMoves, bank.ErrAudit, registers.ErrNotLinearizable, registers.ErrUndecided,
 // mixed.ErrViolation, and those of starting the cluster.
 func Run(ctx context.Context, options Options) (Result, error) {
 	if err := options.Validate(); err != nil {
@@ -101,6 +104,7 @@ func (r *run) run(ctx context.Context, directory string) error {
 	r.stopLoad()
 	r.result.Commits, r.result.Conflicts, r.result.Gets = r.commits.Load(), r.conflicts.Load(), int(r.checker.gets.Load())
 	r.result.Fails, r.result.Registers, r.result.Mixed = r.ledger.Failures(), r.registers.Counts(), r.mixed.Counts()
+	r.result.Moves = int(r.moves.Load())
 	if err = errors.Join(err, r.loadErr, context.Cause(ctx)); err != nil {
 		return err
 	}
@@ -143,7 +147,7 @@ func (r *run) awaitMinimumActivity(ctx context.Context) error {
 			Commits: r.commits.Load(), Conflicts: r.conflicts.Load(), Gets: int(r.checker.gets.Load()), Registers: r.registers.Counts(),
 			Mixed: r.mixed.Counts(),
 		}
-		return done.checkActivity()
+		return errors.Join(done.checkActivity(), r.checkMoved())
 	})
 	if ctx.Err() != nil {
 		return err
@@ -156,6 +160,9 @@ func (r *run) check(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, auditTimeout)
 	defer cancel()
 	if err := r.cluster.AwaitHealthy(limited); err != nil {
+		return err
+	}
+	if err := errors.Join(r.awaitMoves(limited), r.checkMoved()); err != nil {
 		return err
 	}
 	for _, j := range r.jobs {
@@ -229,6 +236,9 @@ func (r *run) close() error {
 	}
 	if r.probe != nil {
 		err = errors.Join(err, r.probe.close())
+	}
+	if r.manager != nil {
+		err = errors.Join(err, r.manager.Close())
 	}
 	if r.checker != nil {
 		err = errors.Join(err, r.checker.close())

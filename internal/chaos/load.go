@@ -103,15 +103,21 @@ func (r *run) startLoad(ctx context.Context) {
 	own := []*clerk.Clerk{r.checker.clerk}
 	r.driver.Start(r.checker.step, workload.Options{Clerks: own, Clients: len(r.checker.counters) * (1 + readersPerKey), CancelOnStop: true})
 	r.driver.Start(r.crashClerk, workload.Options{Clerks: own, Seed: r.options.Seed + r.loadSeeds, Pause: crashPause, CancelOnStop: true})
+	if r.options.Moves {
+		r.driver.Start(r.moveSlots, workload.Options{Clerks: own, Seed: r.options.Seed + r.loadSeeds, Pause: movePause, CancelOnStop: true})
+	}
 }
 
 // stopLoad stops the clients and waits for their operations in flight. It adds their errors to r.loadErr.
 func (r *run) stopLoad() { r.loadErr = errors.Join(r.loadErr, r.driver.Finish()) }
 
-// withoutLoad stops the load, calls do, and starts the load again.
+// withoutLoad stops the load, waits for its moves, calls do, and starts the load again.
 func (r *run) withoutLoad(ctx context.Context, do func() error) error {
 	r.stopLoad()
 	defer r.startLoad(ctx)
+	if err := r.awaitMoves(ctx); err != nil {
+		return err
+	}
 	return do()
 }
 

@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -20,6 +21,7 @@ const (
 	registersMin         = 200
 	mixedMin             = 200
 	probesMin            = 1000
+	movesMin             = 5
 )
 
 // witnessedMax is the largest number of replicas in a group with a witness.
@@ -66,6 +68,9 @@ type Options struct {
 	// Placement assigns keys to shards: cluster.PlacementHash (default) or PlacementRange, which needs at least as many
 	// accounts as shards.
 	Placement string
+	// Moves keeps moving slots between the shards during the faults, except for shard-away. It does not support durability
+	// async, and needs ten accounts for each shard.
+	Moves bool
 	// Partitions are PartitionsNamespaces (default), PartitionsProxy or PartitionsOff.
 	Partitions string
 	// Kinds are the requested kinds or families of faults; see the function Kinds. Empty means all. If a requested
@@ -91,6 +96,8 @@ var (
 	ErrDiverged = errors.New("chaos: replicas diverged")
 	// ErrMembers: a membership change timed out or had the wrong result, or a removed replica served a request.
 	ErrMembers = errors.New("chaos: membership change failed")
+	// ErrMoves: a move was refused, or did not finish after the faults were healed.
+	ErrMoves = errors.New("chaos: moves failed")
 	// ErrStuck: no transaction committed within 40 s after a fault.
 	ErrStuck = errors.New("chaos: no commit after a fault")
 	// ErrSlowdown: while one shard was unavailable, the throughput of the other shards fell by more than a fifth.
@@ -135,7 +142,22 @@ func (o *Options) Validate() error {
 	if o.Rounds < 0 || o.Duration < 0 || o.Away < 0 || o.Clerks < 0 || o.Accounts < 0 || o.Accounts == 1 {
 		return fmt.Errorf("%w: Rounds %d, Duration %v, Away %v, Clerks %d, Accounts %d", ErrOptions, o.Rounds, o.Duration, o.Away, o.Clerks, o.Accounts)
 	}
-	return o.validateKinds()
+	return cmp.Or(o.validateMoves(), o.validateKinds())
+}
+
+// movesAccountsMin is the number of accounts for each shard with which no shard runs out of them.
+const movesAccountsMin = 10
+
+func (o *Options) validateMoves() error {
+	all := *o
+	switch all.setDefaults(); {
+	case o.Moves && o.Durability == "async":
+		return fmt.Errorf("%w: slots cannot move with durability async", ErrOptions)
+	case o.Moves && all.Accounts < movesAccountsMin*all.Shards:
+		return fmt.Errorf("%w: %d accounts are too few for moves, need %d for each shard", ErrOptions, all.Accounts, movesAccountsMin)
+	default:
+		return nil
+	}
 }
 
 func (o *Options) validateBackend() error {
@@ -241,6 +263,8 @@ type Result struct {
 	Median    time.Duration  `json:"median_next_commit_ns"`
 	Commits   uint64         `json:"commits"`
 	Conflicts uint64         `json:"conflicts"`
+	// Moves is the number of moves of slots; see Options.Moves.
+	Moves int `json:"moves,omitempty"`
 	// Gets is the number of reads through clerks that were checked for staleness.
 	Gets int `json:"gets"`
 	// Registers counts the reads and writes of single keys, which were checked for linearizability.

@@ -25,7 +25,7 @@ const (
 type probe struct {
 	checker    *stalenessChecker
 	group      uint32
-	counter    *counter // on the group's shard; nil for the coordinator
+	counter    *counter // see counterOn
 	connection *grpc.ClientConn
 	stream     grpc.BidiStreamingClient[pb.SessionRequest, pb.SessionResponse]
 
@@ -41,12 +41,7 @@ type lowerBound struct{ acked, highest uint64 }
 // openProbe opens the session and sends a first request, so that the node knows the session. ctx limits the lifetime of
 // the probe.
 func (w *stalenessChecker) openProbe(ctx context.Context, address string, group uint32, dial []grpc.DialOption) (*probe, error) {
-	p := &probe{checker: w, group: group, inFlight: map[uint64]lowerBound{}}
-	for _, candidate := range w.counters {
-		if uint32(candidate.shard) == group {
-			p.counter = candidate
-		}
-	}
+	p := &probe{checker: w, group: group, counter: w.counterOn(group), inFlight: map[uint64]lowerBound{}}
 	var err error
 	dial = append([]grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy()}, dial...)
 	if p.connection, err = grpc.NewClient("passthrough:///"+address, dial...); err != nil {
@@ -132,6 +127,9 @@ func (p *probe) checkResponse(response *pb.Response) error {
 	switch body := response.GetBody().(type) {
 	case *pb.Response_Error:
 		p.refused++
+		if p.checker.moving && body.Error.GetCode() == pb.Code_CODE_WRONG_SHARD {
+			return nil
+		}
 		return checkRejection(body.Error)
 	case *pb.Response_Timestamps:
 		p.answered++
@@ -152,7 +150,7 @@ func (p *probe) checkValue(values []*pb.Value, bound lowerBound) error {
 	if len(values) != 1 {
 		return fmt.Errorf("chaos: probe: %d values", len(values))
 	}
-	return checkFresh(p.counter.shard, parseCounter(values[0].GetValue()), bound.acked)
+	return checkFresh(p.counter.oid, parseCounter(values[0].GetValue()), bound.acked)
 }
 
 // checkRejection accepts only the errors that a deposed primary may return.

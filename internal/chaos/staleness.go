@@ -23,14 +23,15 @@ const readersPerKey = 4
 type stalenessChecker struct {
 	clerk    *clerk.Clerk
 	counters []*counter
+	moving   bool // slots move, so a counter may be on any shard
 	// highest is the largest timestamp that any clerk has received so far.
 	highest atomic.Uint64
 	gets    atomic.Int64
 }
 
-// counter is the key of the staleness checker on one shard.
+// counter is the key of the staleness checker that begins on one shard.
 type counter struct {
-	shard txn.ShardID
+	shard txn.ShardID // at the start
 	oid   string
 	acked atomic.Uint64 // the largest acknowledged number
 	// began is when the write of acked began, in nanoseconds since the Unix epoch.
@@ -54,6 +55,20 @@ func newStalenessChecker(ctx context.Context, cluster *process.Cluster, options 
 		}
 	}
 	return w, nil
+}
+
+// counterOn returns a counter that is on a shard now. If all have moved away it returns the one that began there, which the
+// shard must not serve from a stale copy. For the coordinator it returns nil.
+func (w *stalenessChecker) counterOn(group uint32) (found *counter) {
+	for _, candidate := range w.counters {
+		if w.clerk.ShardOf(candidate.oid) == group {
+			return candidate
+		}
+		if uint32(candidate.shard) == group {
+			found = candidate
+		}
+	}
+	return found
 }
 
 // observe records an issued timestamp.
@@ -84,7 +99,7 @@ func (w *stalenessChecker) write(ctx context.Context, p *counter) error {
 		if err != nil {
 			return err
 		}
-		if err := checkFresh(p.shard, parseCounter(values[0].Bytes), acked); err != nil {
+		if err := checkFresh(p.oid, parseCounter(values[0].Bytes), acked); err != nil {
 			return err
 		}
 		return tx.Put(p.oid, []byte(strconv.FormatUint(acked+1, 10)))
@@ -116,7 +131,7 @@ func (w *stalenessChecker) read(ctx context.Context, p *counter) error {
 	}
 	w.observe(timestamp)
 	w.gets.Add(1)
-	if err := checkFresh(p.shard, number, acked); err != nil {
+	if err := checkFresh(p.oid, number, acked); err != nil {
 		return err
 	}
 	return checkIncreasing(uint64(timestamp), highest)
@@ -130,9 +145,9 @@ func parseCounter(value []byte) uint64 {
 	return number
 }
 
-func checkFresh(shard txn.ShardID, number, acked uint64) error {
+func checkFresh(oid string, number, acked uint64) error {
 	if number < acked {
-		return fmt.Errorf("%w: shard %d returned %d after %d was acknowledged", ErrStale, shard, number, acked)
+		return fmt.Errorf("%w: %s was %d after %d was acknowledged", ErrStale, oid, number, acked)
 	}
 	return nil
 }
@@ -144,12 +159,12 @@ func checkIncreasing(timestamp, highest uint64) error {
 	return nil
 }
 
-// awaitWrites waits until every shard has acknowledged a write that began after since.
+// awaitWrites waits until every counter has an acknowledged write that began after since.
 func (w *stalenessChecker) awaitWrites(ctx context.Context, since time.Time) error {
 	return operator.Poll(ctx, func() error {
 		for _, p := range w.counters {
 			if p.began.Load() <= since.UnixNano() {
-				return fmt.Errorf("chaos: staleness checker: no write was acknowledged on shard %d", p.shard)
+				return fmt.Errorf("chaos: staleness checker: no write of %s was acknowledged", p.oid)
 			}
 		}
 		return nil

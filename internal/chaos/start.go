@@ -37,11 +37,17 @@ func (r *run) start(ctx context.Context, directory string) error {
 	if err != nil {
 		return err
 	}
+	if r.options.Moves {
+		if err := r.enableMoves(limited); err != nil {
+			return err
+		}
+	}
 	if r.checker, err = newStalenessChecker(limited, r.cluster, r.clerkOptions(), func(n int) string {
 		return r.options.spreadKey(n, fmt.Sprintf("staleness/%d", n))
 	}); err != nil {
 		return err
 	}
+	r.checker.moving = r.options.Moves
 	for n := range r.options.Clerks {
 		c, err := r.dial(limited, n%2 == 1)
 		if err != nil {

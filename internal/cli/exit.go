@@ -137,7 +137,8 @@ func resultErrors() []errorClass {
 		{[]error{clerk.ErrOutcomeForgotten}, ExitUnknown, "its shards no longer have a record of the transaction: read the keys that it would have written"},
 		{
 			[]error{
-				chaos.ErrStale, chaos.ErrDiverged, chaos.ErrVoid, chaos.ErrStuck, chaos.ErrSlowdown, registers.ErrNotLinearizable, registers.ErrUndecided, mixed.ErrViolation,
+				chaos.ErrStale, chaos.ErrDiverged, chaos.ErrVoid, chaos.ErrStuck, chaos.ErrSlowdown, chaos.ErrMoves,
+				registers.ErrNotLinearizable, registers.ErrUndecided, mixed.ErrViolation,
 				backup.ErrDamaged, backup.ErrDiffers,
 				listing.ErrDiffers, listing.ErrFormat, tree.ErrCorrupt, bank.ErrAudit, backends.ErrPolicy, backends.ErrVoid, backends.ErrDiffers,
 			},

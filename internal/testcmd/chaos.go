@@ -43,6 +43,9 @@ With --shards 3 or more, all replicas of one shard are stopped for minutes while
 sending it a third of their load (shard-away). Transactions on the other shards must keep 80% of
 their normal throughput.
 
+With --moves, random slots move between the shards all the time, except during shard-away. Every
+move must finish once the faults are healed.
+
 At the end, every acknowledged transaction is compared with the stored data, and the replicas'
 states are compared with each other. Single-key reads and writes must be linearizable. A mixed
 workload of scans, inserts, deletes, counters, appends, expiring leases and historical reads must be
@@ -80,6 +83,7 @@ func (a *app) chaosCommand() *cobra.Command {
 	flags.StringVar(&options.Durability, "durability", "sync", "durability mode: sync, async or memory")
 	flags.StringVar(&options.Log, "log", "", "log store: wal or bbolt (default: wal; raft supports only bbolt)")
 	flags.StringVar(&options.Placement, "placement", cluster.PlacementHash, "key placement: hash or range")
+	flags.BoolVar(&options.Moves, "moves", false, "keep moving slots between the shards during the faults")
 	flags.StringVar(&options.Partitions, "partitions", chaos.PartitionsNamespaces, "how to partition the network: namespaces, proxy or off")
 	flags.StringSliceVar(&options.Kinds, "kinds", nil, "inject only these kinds of faults: "+strings.Join(chaos.Kinds(), ", ")+
 		"; or a whole family: clerks, coordinator, shards")
@@ -109,6 +113,9 @@ func (a *app) writeChaos(result chaos.Result) error {
 	}
 	if result.Median > 0 {
 		fmt.Fprintf(a.Out, "median time to the next commit: %d ms (target: under 700 ms)\n", result.Median.Milliseconds())
+	}
+	if result.Moves > 0 {
+		fmt.Fprintf(a.Out, "%d moves of slots finished\n", result.Moves)
 	}
 	audit := result.Audit
 	_, err := fmt.Fprintf(a.Out, `%d commits, %d conflicts, %d snapshot reads checked for staleness, in %.0f s
