@@ -16,12 +16,13 @@ import (
 )
 
 // The format versions of operations and checkpoints. namesVersion adds maps with a placement plan, usersVersion adds
-// users, and settingsVersion adds settings.
+// users, settingsVersion adds settings, and rosterVersion adds nodes.
 const (
 	formatVersion   = 1
 	namesVersion    = 2
 	usersVersion    = state.FormatUsers
 	settingsVersion = state.FormatSettings
+	rosterVersion   = state.FormatRoster
 )
 
 // versionFor returns the version for an operation or a checkpoint with this map.
@@ -46,6 +47,9 @@ var (
 
 func encodeOperation(operation state.Operation) ([]byte, error) {
 	message := &pb.CoordinatorOperation{Version: formatVersion}
+	if encodeMoves(operation, message) {
+		message.Version = state.FormatMoves
+	}
 	switch o := operation.(type) {
 	case state.Bootstrap:
 		message.Version, message.Body = max(versionFor(o.Map), o.Format), &pb.CoordinatorOperation_Bootstrap{Bootstrap: mapMessage(o.Map)}
@@ -57,6 +61,8 @@ func encodeOperation(operation state.Operation) ([]byte, error) {
 		message.Version, message.Body = max(o.Format, usersVersion), &pb.CoordinatorOperation_RaiseFormat{RaiseFormat: &pb.RaiseLogFormat{}}
 	case state.ChangeUser:
 		message.Version, message.Body = usersVersion, &pb.CoordinatorOperation_ChangeUser{ChangeUser: wire.ChangeUser(&o.Change)}
+	case state.ChangeRoster:
+		message.Version, message.Body = rosterVersion, &pb.CoordinatorOperation_ChangeRoster{ChangeRoster: wire.RosterChange(o.Change)}
 	case state.RecordSettings:
 		message.Version, message.Body = settingsVersion, &pb.CoordinatorOperation_RecordSettings{RecordSettings: settingsMessage(o.GroupSettings)}
 	}
@@ -81,10 +87,13 @@ func decodeOperation(bytes []byte) (state.Operation, error) {
 
 // parseOperation also returns the version that such an operation must have.
 func parseOperation(message *pb.CoordinatorOperation) (state.Operation, uint32, error) {
+	if operation, err := parseMovesOperation(message); operation != nil {
+		return operation, state.FormatMoves, err
+	}
 	switch body := message.GetBody().(type) {
 	case *pb.CoordinatorOperation_Bootstrap:
 		layout, err := parseMap(body.Bootstrap)
-		if version := message.GetVersion(); version == usersVersion || version == settingsVersion {
+		if version := message.GetVersion(); version >= usersVersion && version <= state.FormatNewest {
 			return state.Bootstrap{Map: layout, Format: version}, version, err
 		}
 		return state.Bootstrap{Map: layout}, versionFor(layout), err
@@ -94,10 +103,12 @@ func parseOperation(message *pb.CoordinatorOperation) (state.Operation, uint32, 
 		group := parseGroup(body.ChangeGroup)
 		return state.ChangeGroup{Group: group}, formatVersion, group.Validate()
 	case *pb.CoordinatorOperation_RaiseFormat:
-		if message.GetVersion() == settingsVersion {
-			return state.RaiseFormat{Format: settingsVersion}, settingsVersion, nil
+		if version := message.GetVersion(); version >= settingsVersion && version <= state.FormatNewest {
+			return state.RaiseFormat{Format: version}, version, nil
 		}
 		return state.RaiseFormat{}, usersVersion, nil
+	case *pb.CoordinatorOperation_ChangeRoster:
+		return state.ChangeRoster{Change: wire.ParseRosterChange(body.ChangeRoster)}, rosterVersion, nil
 	case *pb.CoordinatorOperation_RecordSettings:
 		settings := parseSettings(body.RecordSettings)
 		return state.RecordSettings{GroupSettings: settings}, settingsVersion, settings.Validate()
@@ -117,8 +128,14 @@ func encodeCheckpoint(of *state.State, applied replication.OpNumber) ([]byte, er
 	if of.Format() >= usersVersion {
 		message.Version, message.Users = of.Format(), wire.Users(of.Users())
 	}
+	if of.Roster().Version > 0 {
+		message.Roster = wire.Roster(of.Roster())
+	}
 	for _, group := range of.Settings() {
 		message.Settings = append(message.Settings, settingsMessage(group))
+	}
+	if of.Moves().Version > 0 {
+		message.Moves = movesMessage(of.Moves())
 	}
 	return proto.Marshal(message)
 }
@@ -145,7 +162,7 @@ func decodeCheckpoint(bytes []byte) (*state.State, replication.OpNumber, error) 
 
 func restore(message *pb.CoordinatorCheckpoint, current *state.Map) (*state.State, error) {
 	mark := txn.Timestamp(message.GetMark())
-	if version := message.GetVersion(); version == usersVersion || version == settingsVersion {
+	if version := message.GetVersion(); version >= usersVersion && version <= state.FormatNewest {
 		users, err := wire.ParseUsers(message.GetUsers())
 		if err != nil {
 			return nil, err
@@ -158,7 +175,10 @@ func restore(message *pb.CoordinatorCheckpoint, current *state.Map) (*state.Stat
 		for _, group := range message.GetSettings() {
 			err = cmp.Or(err, restored.Apply(state.RecordSettings{GroupSettings: parseSettings(group)}))
 		}
-		return restored, err
+		if message.GetRoster() != nil {
+			err = cmp.Or(err, restored.RestoreRoster(wire.ParseRoster(message.GetRoster())))
+		}
+		return restored, cmp.Or(err, restoreMoves(restored, message.GetMoves()))
 	}
 	if message.GetVersion() != versionFor(current) {
 		return nil, fmt.Errorf("version %d", message.GetVersion())
@@ -181,7 +201,7 @@ func parseMap(message *pb.ShardMap) (*state.Map, error) {
 	}
 	m := &state.Map{
 		Version: message.GetVersion(), Technique: state.Technique(technique), Coordinator: parseGroup(message.GetCoordinator()),
-		Slots: [placement.SlotCount]uint32(message.GetSlots()), Plan: plan,
+		Slots: [placement.SlotCount]uint32(message.GetSlots()), Plan: plan, Removed: message.GetRemoved(),
 	}
 	for _, group := range message.GetShards() {
 		m.Shards = append(m.Shards, parseGroup(group))
@@ -202,7 +222,7 @@ func parseGroup(message *pb.Group) state.Group {
 func mapMessage(m *state.Map) *pb.ShardMap {
 	message := &pb.ShardMap{
 		Version: m.Version, Technique: pb.Technique(m.Technique), Coordinator: groupMessage(&m.Coordinator), Slots: m.Slots[:],
-		Placement: wire.Placement(&m.Plan),
+		Placement: wire.Placement(&m.Plan), Removed: m.Removed,
 	}
 	for i := range m.Shards {
 		message.Shards = append(message.Shards, groupMessage(&m.Shards[i]))

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/viewline/viewline/coordinator/state"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -45,6 +47,9 @@ type Options struct {
 	Leads func(replication.ViewNumber)
 	// Trace, if set, receives the entries that this replica proposes and applies.
 	Trace *trace.Probe
+	// CallShard sends a request to a shard's primary, and retries it until ctx ends, as route.Router.Do does with Resend.
+	// Without it, this replica moves no slots.
+	CallShard func(ctx context.Context, shard uint32, request *pb.Request) (*pb.Response, error)
 	// Env provides time and scheduling. The default is the real environment.
 	Env env.Env
 	// Now returns this machine's clock. The default is Env.Now.
@@ -64,6 +69,8 @@ type Options struct {
 	WaitingMax int
 	// WatchersMax limits the watchers; further ones are refused. The default is 16,384.
 	WatchersMax int
+	// Omit disables rules in the mutant build; see rules.go.
+	Omit omit.Set
 }
 
 // ErrOptions matches every error of Validate.
@@ -119,7 +126,7 @@ func (o Options) withDefaults() Options {
 	if o.Format < state.FormatUsers {
 		o.Format = 0
 	}
-	o.Format = min(o.Format, state.FormatSettings)
+	o.Format = min(o.Format, state.FormatNewest)
 	o.Env = env.Or(o.Env)
 	if o.Now == nil {
 		o.Now = o.Env.Now

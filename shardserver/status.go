@@ -80,6 +80,9 @@ func (s *Server) Describe(status *pb.ReplicaStatus, stateHash bool) {
 	s.loop.Step(func() {
 		_, owned := s.state.Owned()
 		status.Serving = s.servingTerm() != nil && owned
+		if s.servingTerm() != nil && !owned {
+			status.Counters["in_term"] = 1
+		}
 		status.Applied, status.Format = uint64(s.state.Applied()), s.state.Format()
 		s.describeState(status.Counters)
 		s.describeRetention(status.Counters)
@@ -115,6 +118,10 @@ func (s *Server) describeState(into map[string]uint64) {
 	into["threshold"] = uint64(s.state.Threshold())
 	into["version_horizon"] = uint64(s.state.VersionHorizon())
 	into["record_horizon"] = uint64(s.state.RecordHorizon())
+	into["slots"] = uint64(s.state.SlotCount())
+	if !s.lastShareless.IsZero() {
+		into["old_client_scan_time_seconds"] = uint64(s.lastShareless.Unix())
+	}
 	into["bytes_under_way"] = uint64(s.requestBytes + s.endingBytes)
 }
 

@@ -37,6 +37,14 @@ const (
 	RuleCommonOfThisLead
 	// RuleCommonIsYoung: a transaction whose shard-assigned timestamp may have left the cache gets no second one.
 	RuleCommonIsYoung
+	// RuleFirstDecision: a move keeps its first decision.
+	RuleFirstDecision
+	// RuleRangesKeepOwners: splitting and merging ranges gives no key to another shard.
+	RuleRangesKeepOwners
 
+	// RuleRosterSeen: a change of the roster takes effect only if it is based on its current version.
+	RuleRosterSeen
+	// RuleShardIDIsNew: the id of a shard is never used again.
+	RuleShardIDIsNew
 	ruleCount
 )

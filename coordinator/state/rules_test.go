@@ -238,6 +238,8 @@ var scenarios = map[omit.Rule]func(Options) error{
 		}
 		return nil
 	},
+	RuleFirstDecision:    decideTwice,
+	RuleRangesKeepOwners: shiftABoundary,
 	RuleCommonOfThisLead: func(options Options) error {
 		s := New(options)
 		old := newPrimary(options, s)
@@ -254,6 +256,8 @@ var scenarios = map[omit.Rule]func(Options) error{
 		}
 		return nil
 	},
+	RuleRosterSeen:   staleChangeOfTheRoster,
+	RuleShardIDIsNew: lateAdditionOfAShard,
 	RuleCommonIsYoung: func(options Options) error {
 		p, spanMillis := newPrimary(options, New(options)), txn.AttemptSpan.Millis()
 		earlier, err := p.next(1000, 1)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/viewline/viewline/internal/access/grants"
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/roster"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -13,8 +14,14 @@ import (
 const (
 	// FormatUsers adds users.
 	FormatUsers = 5
-	// FormatSettings adds the settings of groups. It is the newest format.
+	// FormatSettings adds the settings of groups.
 	FormatSettings = 6
+	// FormatRoster adds nodes and their assignments.
+	FormatRoster = 7
+	// FormatMoves adds moves of slots. An operator must enable it separately, after the shards' format of that name.
+	FormatMoves = 8
+	// FormatNewest is the newest format that this release supports.
+	FormatNewest = FormatMoves
 )
 
 // Options are used only by tests. Production passes the zero value.
@@ -23,8 +30,8 @@ type Options struct {
 	Omit omit.Set
 }
 
-// Operation is a log entry of the coordinator's group: Bootstrap, RaiseMark, ChangeGroup, RaiseFormat, ChangeUser or
-// RecordSettings.
+// Operation is a log entry of the coordinator's group: Bootstrap, RaiseMark, ChangeGroup, RaiseFormat, ChangeUser,
+// RecordSettings, ChangeRoster, or one that changes Moves.
 type Operation interface{ operation() }
 
 // Bootstrap sets the cluster's layout, once. Format is the new log's format: FormatUsers or later, or 0.
@@ -60,6 +67,8 @@ type State struct {
 	users   *grants.Table
 	// settings ascend by group, or are nil. The pointer keeps State comparable.
 	settings *[]GroupSettings
+	roster   *roster.Roster // nil until a node has registered
+	moves    *Moves         // nil before the first change of the slots
 }
 
 // New returns the empty state.
@@ -112,8 +121,12 @@ func (s *State) Apply(operation Operation) error {
 		return nil
 	case RecordSettings:
 		return s.recordSettings(o.GroupSettings)
+	case ChangeRoster:
+		return s.changeRoster(o.Change)
 	case ChangeUser:
 		return s.changeUser(o.Change)
+	case moveOperation:
+		return s.applyMoves(o)
 	default:
 		return fmt.Errorf("coordinator/state: unknown operation %T", operation)
 	}

@@ -29,13 +29,18 @@ func newConnection(address string, dial []grpc.DialOption) (*grpc.ClientConn, er
 }
 
 // callAdmin makes one call to the admin service at an address, over a new connection unless dial has a Pool.
-func callAdmin[T any](address string, dial []grpc.DialOption, ask func(pb.AdminServiceClient) (T, error)) (response T, err error) {
+func callAdmin[T any](address string, dial []grpc.DialOption, ask func(pb.AdminServiceClient) (T, error)) (T, error) {
+	return call(address, dial, pb.NewAdminServiceClient, ask)
+}
+
+// call is callAdmin for any service.
+func call[C, T any](address string, dial []grpc.DialOption, newClient func(grpc.ClientConnInterface) C, ask func(C) (T, error)) (response T, err error) {
 	connection, release, err := connect(address, dial)
 	if err != nil {
 		return response, err
 	}
 	defer func() { err = errors.Join(err, release()) }()
-	response, err = ask(pb.NewAdminServiceClient(connection))
+	response, err = ask(newClient(connection))
 	if code := status.Code(err); code == codes.PermissionDenied || code == codes.Unauthenticated {
 		return response, fmt.Errorf("%w: %s: %s", ErrDenied, address, status.Convert(err).Message())
 	}

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -43,10 +44,18 @@ func (n *RunningNode) openRouter() error {
 			caches = append(caches, loadCoordinatorCache(r.config.Data, r.config.Coordinators, r.options.Logger))
 		}
 	}
+	var own *coordinatorCache // of a node whose replicas come and go
+	if s := n.standalone; s != nil {
+		own = loadCoordinatorCache(s.options.Directory, nil, n.options.Logger)
+		own.configured = append(slices.Clone(s.options.Join), s.Address)
+		if s.record != nil {
+			caches = append(caches, own)
+		}
+	}
 	if len(caches) == 0 && !n.needsUsers() {
 		return nil
 	}
-	cluster, err := n.replicas[0].config.ClusterID()
+	cluster, err := n.clusterID()
 	if err != nil {
 		return err
 	}
@@ -59,12 +68,16 @@ func (n *RunningNode) openRouter() error {
 		epoch, addresses = latestCoordinators(caches)
 	}
 	dial := append([]grpc.DialOption{grpc.WithUserAgent(rpc.NodeUserAgent)}, n.dial...)
-	if n.standalone != nil {
+	if n.standalone != nil && n.standalone.record == nil {
 		dial = append(dial, n.dialSelf())
 	}
 	n.router = openLazyRouter(route.Options{
 		Coordinators: addresses, CoordinatorsEpoch: epoch, Cluster: cluster, Logger: n.options.Logger, Dial: dial,
 		KeepCoordinators: func(epoch uint64, addresses []string) {
+			if own != nil && n.standalone.isManaged() {
+				own.save(epoch, addresses)
+				return
+			}
 			for _, memory := range caches {
 				memory.save(epoch, addresses)
 			}
@@ -213,4 +226,32 @@ func (r *lazyRouter) close() error {
 		return router.Close()
 	}
 	return nil
+}
+
+// shardCaller returns the function with which a replica of the coordinator calls shards. A node that needs no router otherwise
+// opens one at the first call.
+func (r *localReplica) shardCaller(cluster [16]byte) func(context.Context, uint32, *pb.Request) (*pb.Response, error) {
+	n := r.node
+	var own *lazyRouter
+	open := sync.OnceValue(func() *lazyRouter {
+		if n.router != nil {
+			return n.router
+		}
+		dial := append([]grpc.DialOption{grpc.WithUserAgent(rpc.NodeUserAgent)}, n.dial...)
+		own = openLazyRouter(route.Options{Coordinators: []string{n.process.Address}, Cluster: cluster, Logger: n.options.Logger, Dial: dial}, nil)
+		return own
+	})
+	r.onClose(func() error { // after the coordinator has closed
+		if own == nil {
+			return nil
+		}
+		return own.close()
+	})
+	return func(ctx context.Context, shard uint32, request *pb.Request) (*pb.Response, error) {
+		router, err := open().await(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return router.Do(ctx, route.Call{Group: shard, Request: request, Resend: true})
+	}
 }

@@ -34,6 +34,7 @@ func OfMethod(name string) Role {
 		return Known
 	case pb.AdminService_TransferPrimary_FullMethodName, pb.AdminService_Reconfigure_FullMethodName, pb.AdminService_RaiseFormat_FullMethodName,
 		pb.AdminService_EndRestore_FullMethodName, pb.AdminService_ResetHistory_FullMethodName,
+		pb.NodeService_Probe_FullMethodName, pb.NodeService_StopNode_FullMethodName,
 		pb.AdminService_UndecidedTxns_FullMethodName, pb.AdminService_HotObjects_FullMethodName,
 		pb.AdminService_Trace_FullMethodName: // these three reveal the keys of all users
 		return Administrator
@@ -61,6 +62,8 @@ func Deed(method string) string {
 		return "change the members of a group"
 	case pb.AdminService_RaiseFormat_FullMethodName:
 		return "upgrade a group"
+	case pb.NodeService_Probe_FullMethodName, pb.NodeService_StopNode_FullMethodName:
+		return "manage nodes"
 	case pb.AdminService_EndRestore_FullMethodName:
 		return "end a restore"
 	case pb.AdminService_ResetHistory_FullMethodName:
@@ -85,11 +88,11 @@ func OfRequest(request *pb.Request) Role {
 		*pb.Request_CommitOnePhase, *pb.Request_CommitNow, *pb.Request_CommitTxn, *pb.Request_AbortTxn, *pb.Request_Fence, *pb.Request_EndTxn,
 		*pb.Request_Reserve:
 		return Granted
-	case *pb.Request_Timestamps, *pb.Request_Bound, *pb.Request_WhoServes, *pb.Request_Settings:
+	case *pb.Request_Timestamps, *pb.Request_Bound, *pb.Request_WhoServes, *pb.Request_Settings, *pb.Request_Moves:
 		return Known
-	case *pb.Request_Users, *pb.Request_ChangeUser:
+	case *pb.Request_Users, *pb.Request_ChangeUser, *pb.Request_Nodes, *pb.Request_ManageNodes, *pb.Request_ChangeSlots:
 		return Administrator
-	case *pb.Request_ReportPrimary, *pb.Request_CommonTimestamp, *pb.Request_RecordSettings:
+	case *pb.Request_ReportPrimary, *pb.Request_CommonTimestamp, *pb.Request_RecordSettings, *pb.Request_Heartbeat, *pb.Request_Move:
 		return OnlyNode
 	default:
 		return Unstated

@@ -25,7 +25,7 @@ type Layout struct {
 	// Directory is where init creates one directory for each node, relative to the layout's file.
 	Directory string `toml:"directory"`
 	// Placement selects how keys are assigned to shards: PlacementHash (the default), PlacementHashTag or PlacementRange.
-	// Placement, Splits and Pins cannot be changed later.
+	// Placement, Splits and Pins describe a new cluster, and cannot be changed here later.
 	Placement string `toml:"placement,omitempty"`
 	// Splits are the boundaries between the shards' key ranges, in byte order, for PlacementRange. The first shard has the keys
 	// below the smallest split, and each further shard starts at a split. N shards need N-1 splits.
@@ -62,6 +62,8 @@ type Layout struct {
 	Pins []Pin `toml:"pin,omitempty"`
 	// ForRestore makes the cluster serve only `viewline restore` until a restore has finished. It is not a key of the file.
 	ForRestore bool `toml:"-"`
+	// Managed sets NodeConfig.Managed. It is not a key of the file.
+	Managed bool `toml:"-"`
 }
 
 // Member is one replica of a group.
@@ -162,6 +164,7 @@ func (l *Layout) Validate() error {
 func (l *Layout) group(id uint32, backend string, members []Member) *groupConfig {
 	return &groupConfig{
 		name: GroupName(id), backend: cmp.Or(backend, l.Backend), durability: l.Durability, log: l.Log, leases: l.Leases, members: members,
+		growing: l.Managed,
 	}
 }
 
@@ -173,7 +176,7 @@ func NodeConfigs(l *Layout, id string) []*NodeConfig {
 			cfg := &NodeConfig{
 				Cluster: id, Group: group, Replica: member.Replica, Listen: member.Address, Data: DataDirectory, Placement: l.Placement,
 				Backend: cmp.Or(backend, l.Backend), Durability: l.Durability, Leases: l.Leases, Log: l.Log, Members: members, Coordinators: l.Coordinator,
-				SessionsMax: l.SessionsMax, Timeouts: l.Timeouts,
+				SessionsMax: l.SessionsMax, Timeouts: l.Timeouts, Managed: l.Managed,
 			}
 			if l.TLS {
 				cfg.TLS = &TLS{Directory: filepath.Join("..", NodesDirectory, CertificateDirectory(member.Address)), Administrators: []string{FirstUser}}

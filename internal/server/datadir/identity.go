@@ -16,12 +16,19 @@ const (
 	FormatPlacement = 4
 	// FormatTags adds hash tags to a shard's directory.
 	FormatTags = 5
-	// FormatNewest is the latest format of a shard's directory, which equals the format of its log.
+	// FormatNewest is the latest format of a shard's directory, apart from FormatMoves. It equals the format of its log.
 	FormatNewest = 6
+	// FormatMoves and FormatMovesCoordinator let slots move. Only `viewline upgrade --moves` selects them.
+	FormatMoves            = 7
+	FormatMovesCoordinator = 8
 	// FormatUsers adds the user table to the coordinator's directory.
 	FormatUsers = 5
-	// FormatSettings is the latest format of the coordinator's directory. It adds the settings of the groups.
+	// FormatSettings adds the settings of the groups to the coordinator's directory.
 	FormatSettings = 6
+	// FormatRoster adds nodes and their assignments to the coordinator's directory.
+	FormatRoster = 7
+	// FormatNewestCoordinator is the latest format of the coordinator's directory, apart from FormatMovesCoordinator.
+	FormatNewestCoordinator = FormatRoster
 )
 
 // CoordinatorGroup is the id of the coordinator's group.
@@ -30,9 +37,9 @@ const CoordinatorGroup = 0
 // newestFormat returns the newest format of a group's directories that this program knows.
 func newestFormat(group uint32) uint32 {
 	if group == CoordinatorGroup {
-		return FormatSettings
+		return FormatMovesCoordinator
 	}
-	return FormatNewest
+	return FormatMoves
 }
 
 // identityBytesMax is larger than any identity file.
