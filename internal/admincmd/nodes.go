@@ -44,15 +44,10 @@ func (a *app) withManager(cmd *cobra.Command, use func(context.Context, *manage.
 	defer func() {
 		err = cli.Interrupted(cmd.Context(), err, "a change that was accepted continues; see viewline plan")
 	}()
-	if err := a.PrepareConnection(); err != nil {
-		return err
-	}
 	ctx, cancel := a.WithTimeout(cmd.Context())
 	defer cancel()
-	connected := a.NoteConnecting()
-	// PrepareConnection has checked that plaintext is allowed.
-	c, err := manage.Dial(ctx, manage.Options{Coordinators: a.Coordinators, Insecure: true, RefusedTimeout: cli.RefusedTimeout, DialOptions: a.DialOptions})
-	if connected(); err != nil {
+	c, err := a.DialManager(ctx)
+	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()

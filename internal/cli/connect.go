@@ -18,6 +18,7 @@ import (
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/server"
 	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/manage"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -188,6 +189,18 @@ func (a *App) WatchGroups(ctx context.Context) (groups func() []operator.Group, 
 		return nil, nil, InterruptedRequest(ctx, err)
 	}
 	return func() []operator.Group { return groupsOfMap(router.Map()) }, router.Close, nil
+}
+
+// DialManager connects to the cluster for administration. --timeout limits the connecting.
+func (a *App) DialManager(ctx context.Context) (*manage.Client, error) {
+	if err := a.PrepareConnection(); err != nil {
+		return nil, err
+	}
+	ctx, cancel := a.WithTimeout(ctx)
+	defer cancel()
+	defer a.NoteConnecting()()
+	// PrepareConnection has checked that plaintext is allowed.
+	return manage.Dial(ctx, manage.Options{Coordinators: a.Coordinators, Insecure: true, RefusedTimeout: RefusedTimeout, DialOptions: a.DialOptions})
 }
 
 func (a *App) openRouter(ctx context.Context) (*route.Router, error) {

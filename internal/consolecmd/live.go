@@ -20,7 +20,12 @@ func withCluster(ctx context.Context, client *cli.App, use func(console.Source) 
 		return err
 	}
 	defer func() { err = errors.Join(err, stop()) }()
-	source, err := live.Open(ctx, live.Options{Groups: groups, Dial: client.DialOptions})
+	manager, err := client.DialManager(ctx)
+	if err != nil {
+		return cli.Interrupted(ctx, err, cli.NoHint)
+	}
+	defer func() { err = errors.Join(err, manager.Close()) }()
+	source, err := live.Open(ctx, live.Options{Groups: groups, Manager: manager, Dial: client.DialOptions})
 	if err != nil {
 		return cli.Interrupted(ctx, err, cli.NoHint)
 	}

@@ -85,6 +85,7 @@ func (n *RunningNode) removeReplica(r *localReplica) error {
 	n.replicas = slices.DeleteFunc(slices.Clone(n.replicas), func(other *localReplica) bool { return other == r })
 	n.replicasMu.Unlock()
 	n.shareMemory()
+	n.tap.Remove(r.probe)
 	return r.close()
 }
 

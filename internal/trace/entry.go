@@ -63,7 +63,7 @@ func (p *Probe) shardEntry(view, op uint64, operation history.Operation, result 
 			attempts = s.keptAttempts(count, func(i int) txn.Attempt { return txn.Attempt{ID: o.IDs[i]} })
 		case history.Advance:
 			sample, kept = s.keeps(subject{key: mix(op)})
-		case history.BeginTerm, history.AssignSlots, nil:
+		case history.BeginTerm, history.AssignSlots, history.Import, history.Drop, nil:
 			sample, kept = s.keeps(subject{})
 		default:
 			sample, kept = s.keeps(subjectOf(attempt.ID))
@@ -110,6 +110,10 @@ func describeOperation(operation history.Operation) (name string, attempt txn.At
 		return "advance", attempt
 	case history.AssignSlots:
 		return "assign_slots", attempt
+	case history.Import:
+		return "import_page", attempt
+	case history.Drop:
+		return "drop_keys", attempt
 	default:
 		return "unknown", attempt
 	}

@@ -115,7 +115,7 @@ func (c *call) rejected() bool {
 
 func (c *call) isHeartbeat() bool {
 	switch c.body.GetBody().(type) {
-	case *pb.Request_Bound, *pb.Request_Users, *pb.Request_Settings, *pb.Request_ReportPrimary:
+	case *pb.Request_Bound, *pb.Request_Users, *pb.Request_Settings, *pb.Request_ReportPrimary, *pb.Request_Heartbeat, *pb.Request_Nodes, *pb.Request_Moves:
 		return true
 	default:
 		return false

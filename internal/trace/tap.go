@@ -55,6 +55,15 @@ func (t *Tap) Probe(group, replica uint32) *Probe {
 	return p
 }
 
+// Remove forgets the Probe of a replica that has left the node. A nil Tap does nothing.
+func (t *Tap) Remove(p *Probe) {
+	if t != nil {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.probes = slices.DeleteFunc(slices.Clone(t.probes), func(old *Probe) bool { return old == p })
+	}
+}
+
 // Subscribe starts a subscription. Its first events are the history and the current state of each replica. Errors are ErrFilter
 // and ErrSubscribers.
 func (t *Tap) Subscribe(filter Filter) (*Subscription, error) {

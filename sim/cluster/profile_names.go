@@ -10,7 +10,8 @@ import (
 // namedProfiles returns all fault profiles. nil stands for the base parameters.
 func namedProfiles() []func(*Params) {
 	return append(rareProfiles(), nil, failovers, laggingReplicas, inDoubt, longPartitions, forgottenOutcomes, rawClients, manyScans, atomicOps,
-		staleReads, recentStaleReads, chains, atomicChains, brokenChains, overflows, expiryInFailover, rawShardAssigned, rawOverdue)
+		staleReads, recentStaleReads, chains, atomicChains, brokenChains, overflows, expiryInFailover, rawShardAssigned, rawOverdue,
+		briefMoves, movingScans, movingChains, movingHistory)
 }
 
 // nameOf returns the name of a profile.

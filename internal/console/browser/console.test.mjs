@@ -98,6 +98,27 @@ for (const backend of ["vr", "raft"]) {
   });
 }
 
+pageTest("a cluster shows its nodes, a suspicion and the moves that wait for it", async (page, open) => {
+  const node = (name, ...args) => ["start", "--console", "--listen", "127.0.0.1:0", "--dir", join(directory, name), "--zone", name, ...args];
+  await open(...node("first"));
+  const first = await region(page, "Nodes").locator("code").textContent();
+  const admin = (...args) => run(...args, "--coordinators", first);
+  const second = await serve(...node("second", "--join", first));
+  try {
+    await see(region(page, "Nodes"), "tr", "zone second");
+    await admin("upgrade", "--moves");
+    await admin("plan", "off");
+    await admin("shard", "add", "--no-wait");
+    await see(region(page, "Moves"), "tr", /1 → 2.*512.*queued/);
+  } finally {
+    await second.stop();
+  }
+  await see(region(page, "Nodes"), "tr", /suspect.*zone second/);
+  await see(page, ".headline", "has missed its heartbeats");
+  await click(page, "Pause");
+  await assertAllLayouts(page);
+});
+
 pageTest("a live store shows keys as text, and a lost connection", async (page, open) => {
   const server = await open("start", "--console", "--listen", "127.0.0.1:0", "--dir", join(directory, "store"));
   const address = await region(page, "Nodes").locator("code").textContent();

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -28,10 +29,11 @@ const (
 // poller queries the nodes.
 type poller struct {
 	summarizer
-	groups func() []operator.Group
-	pool   *operator.Pool
-	dial   []grpc.DialOption // with the pool
-	polls  int
+	groups  func() []operator.Group
+	manager Manager
+	pool    *operator.Pool
+	dial    []grpc.DialOption // with the pool
+	polls   int
 
 	hotKeys  []HotKey
 	hotError PanelError
@@ -42,8 +44,18 @@ func (p *poller) poll(ctx context.Context) *Summary {
 	_ = p.pool.Retain(groups) // a connection to a former member has nothing to lose
 	bounded, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
+	var (
+		planned sync.WaitGroup
+		plan    Plan
+		planErr error
+	)
+	if p.manager != nil {
+		planned.Go(func() { plan, planErr = pollPlan(bounded, p.manager, !p.hotError.Denied) }) // the nodes need the same grant
+	}
 	replicas := operator.Survey(bounded, groups, p.dial...)
 	s := p.summarize(replicas, now)
+	planned.Wait()
+	s.setPlan(plan, planErr)
 
 	bounded, cancel = context.WithTimeout(ctx, detailsTimeout)
 	defer cancel()

@@ -35,6 +35,8 @@ var (
 type Options struct {
 	// Groups returns the current members; see cli.App.WatchGroups. It is called concurrently.
 	Groups func() []operator.Group
+	// Manager, if set, provides Summary.Plan.
+	Manager Manager
 	// Dial has the user's credentials.
 	Dial []grpc.DialOption
 }
@@ -77,7 +79,7 @@ func Open(ctx context.Context, options Options) (*Source, error) {
 	}
 	s := &Source{demandChanged: make(chan struct{}, 1), updated: make(chan struct{})}
 	dial := append(slices.Clone(options.Dial), &s.pool)
-	p := &poller{groups: options.Groups, pool: &s.pool, dial: dial}
+	p := &poller{groups: options.Groups, manager: options.Manager, pool: &s.pool, dial: dial}
 	s.publish(p.poll(ctx))
 	if ctx.Err() != nil {
 		return nil, errors.Join(context.Cause(ctx), s.pool.Close())

@@ -20,7 +20,8 @@ type Summary struct {
 	Undecided      []UndecidedTxn `json:"undecided,omitempty"`
 	UndecidedCount uint64         `json:"undecided_count"`
 	HotKeys        []HotKey       `json:"hot_keys,omitempty"`
-	// Errors says why a panel is empty or incomplete, by PanelTrace, PanelUndecided or PanelHotKeys.
+	Plan           Plan           `json:"plan,omitzero"`
+	// Errors says why a panel is empty or incomplete.
 	Errors map[string]PanelError `json:"errors,omitempty"`
 }
 
@@ -29,6 +30,7 @@ const (
 	PanelTrace     = "trace" // events and latency
 	PanelUndecided = "undecided"
 	PanelHotKeys   = "hot_keys"
+	PanelPlan      = "plan"
 )
 
 // PanelError is why data is missing.

@@ -38,10 +38,14 @@
  * @typedef {{address: string, reachable: boolean, error?: string, age_seconds: number | null, version?: string,
  *   memory_bytes: number, memory_max_bytes: number}} ClusterNode
  * @typedef {{txn: string, id?: string, shard: number, age_seconds: number, keys?: string[], waits_for?: number[]}} UndecidedTxn
+ * @typedef {{address: string, zone: string, health: string, draining: boolean, displaced: boolean, removed: boolean,
+ *   held_until?: string, problem?: string}} JoinedNode
+ * @typedef {{nodes?: JoinedNode[], steps?: {group: number, goal: string, state: string, detail: string}[], stage?: string,
+ *   moves?: {source: number, target: number, slots: number, begun: boolean}[], copied_bytes?: number, failure?: string}} Plan
  * @typedef {{text: string, denied?: boolean}} PanelError
  * @typedef {Point & {health: string, sentence: string, warnings?: string[], nodes: ClusterNode[] | null, groups: Group[] | null,
  *   undecided?: UndecidedTxn[], undecided_count: number, hot_keys?: {key: string, shard: number, rejections: number, waits: number}[],
- *   errors?: {trace?: PanelError, undecided?: PanelError, hot_keys?: PanelError}}} Summary
+ *   plan?: Plan, errors?: {trace?: PanelError, plan?: PanelError, undecided?: PanelError, hot_keys?: PanelError}}} Summary
  * @typedef {{kind: string, summary?: Summary, series?: Point[], dropped?: number, error?: string}} StreamLine
  */
 

@@ -1,11 +1,12 @@
-// The Cluster screen: health, rates, groups, nodes and recent events.
+// The Cluster screen: health, rates, repairs and moves, groups, nodes and recent events.
 
 const GROUPS_SHOWN = 8;
 const NODES_SHOWN = 9;
+const PLAN_ROWS_SHOWN = 5;
 
 /** The rows of the screen, each with its panels. A panel returns nothing if the source has no data for it.
  * @type {((frame: Frame) => unknown)[][]} */
-const CLUSTER_LAYOUT = [[healthHeadline], [statCards], [groupsPanel], [nodesPanel, eventsPanel]];
+const CLUSTER_LAYOUT = [[healthHeadline], [statCards], [stepsPanel, movesPanel], [groupsPanel], [nodesPanel, eventsPanel]];
 
 /** @param {Frame} frame */
 function clusterScreen(frame) {
@@ -69,6 +70,29 @@ function statCards({ timeline, model, summary, now }) {
 }
 
 /** @param {Frame} frame */
+function stepsPanel({ summary }) {
+  const steps = summary?.plan?.steps;
+  /** @type {Record<string, Tone>} */
+  const tones = { running: "info", queued: "wait", blocked: "bad" };
+  return steps && panel("Plan", { hint: "What the coordinator is doing with replicas, as in viewline plan" },
+    expandable("step", steps, PLAN_ROWS_SHOWN, (shown) => table(["Group", "Step", "State"],
+      shown.map(({ group, goal, state, detail }) => [groupTitle(group), [goal, h("div.hint", detail)], badge(tones[state] ?? "info", state)]))));
+}
+
+/** @param {Frame} frame */
+function movesPanel({ summary }) {
+  const { moves = [], stage, copied_bytes: copied, failure } = summary?.plan ?? {};
+  if (moves.length === 0 && !failure) return undefined;
+  const progress = [stage, copied && `${formatBytes(copied)} copied`].filter(Boolean).join(" · ");
+  return panel("Moves", { hint: "Slots move between one pair of shards at a time" },
+    failure && notice("warn", `The last move was cancelled: ${failure}.`),
+    moves.length > 0 && expandable("move", moves, PLAN_ROWS_SHOWN, (shown) => table(["Shards", "#Slots", "State"],
+      shown.map(({ source, target, slots, begun }, i) => [
+        `${source} → ${target}`, formatNumber(slots), [begun ? badge("info", "running") : badge("wait", "queued"), i === 0 && h("div.hint", progress)],
+      ]))));
+}
+
+/** @param {Frame} frame */
 function groupsPanel({ groups }) {
   const many = groups.length > GROUPS_SHOWN;
   const ordered = many ? groups.toSorted((a, b) => HEALTH_ORDER.indexOf(a.health) - HEALTH_ORDER.indexOf(b.health)) : groups;
@@ -102,23 +126,39 @@ function groupRow(group) {
     })));
 }
 
-/** @param {Frame} frame */
+/** The states in which the coordinator has a node. @param {JoinedNode} node */
+function joinedBadges({ health, draining, removed, held_until: held }) {
+  return [
+    health === "suspect" && badge("warn", health), health === "dead" && badge("bad", health),
+    draining && badge("wait", "draining"), removed && badge("info", "removed"), held && badge("info", "held"),
+  ].filter(Boolean);
+}
+
+/** Lists the nodes that have replicas, and those that have joined and have none. @param {Frame} frame */
 function nodesPanel({ summary, groups }) {
   if (!summary) return undefined;
-  const nodes = (summary.nodes ?? []).toSorted((a, b) => Number(a.reachable) - Number(b.reachable));
-  /** @param {ClusterNode} node */
-  const row = (node) => {
-    const hosted = groups.filter((g) => g.replicas.some((r) => r.address === node.address));
-    const led = hosted.filter((g) => g.replicas.some((r) => r.address === node.address && r.replica === g.primary)).length;
-    const age = node.age_seconds === null ? "never responded" : `data is ${formatDuration(node.age_seconds * SECOND)} old`;
+  const surveyed = new Map(summary.nodes?.map((node) => [node.address, node]));
+  const joined = new Map(summary.plan?.nodes?.filter((node) => !node.displaced).map((node) => [node.address, node]));
+  const responds = (/** @type {string} */ address) => surveyed.get(address)?.reachable ?? joined.get(address)?.health === "up";
+  const addresses = [...new Set([...surveyed.keys(), ...joined.keys()])].sort((a, b) => Number(responds(a)) - Number(responds(b)));
+  /** @param {string} address */
+  const row = (address) => {
+    const [node, member] = [surveyed.get(address), joined.get(address)];
+    const hosted = groups.filter((g) => g.replicas.some((r) => r.address === address));
+    const led = hosted.filter((g) => g.replicas.some((r) => r.address === address && r.replica === g.primary)).length;
+    const age = typeof node?.age_seconds === "number" ? `data is ${formatDuration(node.age_seconds * SECOND)} old` : "never responded";
+    const [memory, limit] = [node?.memory_bytes ?? 0, node?.memory_max_bytes ?? 0];
     return [
-      [h("code", { title: node.error ?? node.version }, node.address), !node.reachable && h("div", badge("bad", "no response"), " ", h("span.hint", age))],
+      [h("code", { title: node?.error ?? node?.version }, address), member && joinedBadges(member).map((b) => [" ", b]),
+        member && h("div.hint", [member.zone !== address && `zone ${member.zone}`, member.problem].filter(Boolean).join(" · ")),
+        node?.reachable === false && h("div", badge("bad", "no response"), " ", h("span.hint", age))],
       hosted.length === 1 ? `${groupTitle(hosted[0].group)}${led ? ", primary" : ""}` : `${plural(hosted.length, "group")}, primary of ${led}`,
-      [node.memory_bytes + node.memory_max_bytes > 0 ? formatBytes(node.memory_bytes) : "–", node.memory_max_bytes > 0 && h("div.hint", `of ${formatBytes(node.memory_max_bytes)}`)],
+      [memory + limit > 0 ? formatBytes(memory) : "–", limit > 0 && h("div.hint", `of ${formatBytes(limit)}`)],
     ];
   };
-  return panel("Nodes", { hint: `${nodes.filter((node) => node.reachable).length} of ${nodes.length} respond` },
-    expandable("node", nodes, NODES_SHOWN, (shown) => table(["Address", "Groups", "#Memory"], shown.map(row))));
+  return panel("Nodes", { hint: `${addresses.filter(responds).length} of ${addresses.length} respond` },
+    panelError(summary.errors?.plan, "details of nodes and moves"),
+    expandable("node", addresses, NODES_SHOWN, (shown) => table(["Address", "Groups", "#Memory"], shown.map(row))));
 }
 
 /** @param {Frame} frame */

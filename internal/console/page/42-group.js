@@ -9,6 +9,7 @@ const FLIGHT_MAX = 50_000;
 const ENTRY_LABELS = new Map([
   ["prepare_txn", "prepare"], ["commit_one_phase", "commit"], ["commit_txn", "commit"], ["commit_many", "commit"], ["abort_txn", "abort"],
   ["abort_dependent", "abort"], ["end_txn", "end"], ["begin_term", "term"], ["assign_slots", "slots"],
+  ["import_page", "import"], ["drop_keys", "drop"],
 ]);
 
 /** @param {Frame} frame */
