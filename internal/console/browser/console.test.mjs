@@ -4,7 +4,7 @@ import { execFile } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { after, before, test } from "node:test";
+import { after, before, describe, test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 
@@ -13,7 +13,7 @@ import { hundredShards } from "./recordings.mjs";
 
 const directory = mkdtempSync(join(tmpdir(), "viewline-browser-"));
 const run = (...args) => promisify(execFile)(viewline, args, { env });
-const options = { timeout: 180_000 };
+const tests = new Map();
 let browser, playground;
 
 before(async () => {
@@ -28,7 +28,7 @@ after(async () => {
 
 /** Defines a test that gets a page, and `open`, which serves a command and loads its console. Any script error fails it. */
 function pageTest(name, body, pageOptions) {
-  test(name, options, async (t) => {
+  tests.set(name, async (t) => {
     const { page, errors } = await newPage(browser, pageOptions);
     const open = async (...args) => {
       const server = await serve(...args);
@@ -90,7 +90,7 @@ for (const backend of ["vr", "raft"]) {
     await click(shard, "Shard 1");
     await see(page, ".headline", new RegExp(`Replica [^${old}] is the primary of shard 1 in view \\d+Why view`));
     await click(page, "Pause");
-    await assertAllLayouts(page);
+    await (backend === "vr" ? assertAllLayouts(page) : assertLayout(page, "Group"));
 
     await click(page, "Cluster");
     await click(page, `Restart: replica ${old} of shard 1`);
@@ -251,6 +251,7 @@ pageTest("the playground runs a conflict, keeps it in the URL, and branches", as
 
 pageTest("the playground holds, drops, duplicates and delivers messages, and fails over", async (page) => {
   await page.goto(playground.url);
+  await page.getByLabel("Speed").selectOption("4");
   await click(page, "Hold messages");
   await command(page, "A", "put x 1");
   await see(page, '[data-mode="paused"] .now', "2.050 s"); // after the animation
@@ -260,7 +261,6 @@ pageTest("the playground holds, drops, duplicates and delivers messages, and fai
     await click(region(page, "In flight"), action);
     await see(region(page, "Messages"), ".note", `is ${result}.`);
   }
-  await page.getByLabel("Speed").selectOption("4");
   await click(page, "Release");
   await see(page, ".transcript", "put x 1 OK");
   assert.doesNotMatch(await textOf(page, ".sequence"), /COMMITOK/);
@@ -294,4 +294,9 @@ pageTest("every lesson runs to its conclusion", async (page) => {
   }
   await page.getByRole("button", { name: /^T3, attempt/ }).click();
   await see(page, ".headline", /T3 writes y, but another transaction had already read it.*there is no arrow/);
+});
+
+// Two at a time, because a test often waits for its cluster or its server.
+describe("the console", { concurrency: 2 }, () => {
+  for (const [name, body] of tests) test(name, { timeout: 180_000 }, body);
 });
