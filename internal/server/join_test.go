@@ -14,7 +14,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/operator"
@@ -25,7 +24,6 @@ import (
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/manage"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
-	"github.com/viewline/viewline/replication"
 )
 
 func TestOneNodeGrowsToFiveAndEachIsWipedInTurn(t *testing.T) {

@@ -64,6 +64,16 @@ func claimsOf(events []Event, request string) map[uint64]bool {
 	return claims
 }
 
+func TestARemovedReplicaHasNoState(t *testing.T) {
+	tap := NewTap("node")
+	kept, removed := tap.Probe(1, 1), tap.Probe(2, 1)
+	kept.state.Status, removed.state.Status = "normal", "normal"
+	tap.Remove(removed)
+	events := subscribe(t, tap, Filter{}).buffer
+	require.Len(t, events, 1)
+	require.EqualValues(t, 1, events[0].Group)
+}
+
 func TestSampling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tap := NewTap("node")
