@@ -74,13 +74,13 @@ func (a *app) withJoin(f *clusterFlags, options *server.StandaloneOptions) (done
 }
 
 // writeManaged is writeStarted for a node whose replicas the coordinator assigns.
-func (a *app) writeManaged(directory string, store *server.Standalone, next string) error {
+func (a *app) writeManaged(directory string, store *server.Standalone, next string, console *storeConsole) error {
 	state := "Ready"
 	if store.Forming {
 		state = "It refuses clients until all expected nodes have joined. Listening"
 	}
 	insecure, _ := insecureFlag(store.Address)
-	_, err := fmt.Fprintf(a.Out, "Node %s of cluster %s, in %s. %s at %s; Ctrl-C stops it.\nIn another terminal, try:\n%s%s\n",
-		store.Node, store.Cluster, directory, state, store.Address, next, a.WithProgramName("  viewline nodes"+insecure))
+	_, err := fmt.Fprintf(a.Out, "Node %s of cluster %s, in %s. %s at %s; Ctrl-C stops it.\nIn another terminal, try:\n%s%s\n%s",
+		store.Node, store.Cluster, directory, state, store.Address, next, a.WithProgramName("  viewline nodes"+insecure), console.text())
 	return err
 }

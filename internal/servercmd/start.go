@@ -178,7 +178,7 @@ func (a *app) writeStarted(directory string, store *server.Standalone, url strin
 		}
 	}
 	if store.Node != "" {
-		return a.writeManaged(directory, store, next)
+		return a.writeManaged(directory, store, next, console)
 	}
 	insecure, _ := insecureFlag(store.Address)
 	intro, commands := "In another terminal, try", []string{"put%s greeting hello", "get%s greeting", "status%s"}

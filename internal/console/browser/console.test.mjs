@@ -119,6 +119,23 @@ pageTest("a cluster shows its nodes, a suspicion and the moves that wait for it"
   await assertAllLayouts(page);
 });
 
+pageTest("a stalled stream is reported, and a reconnect keeps the page paused", async (page, open) => {
+  await page.clock.install();
+  const { child } = await open("start", "--console", "--listen", "127.0.0.1:0", "--dir", join(directory, "stalled"));
+  await see(page, "h1", "Healthy");
+  await click(page, "Pause");
+  const notice = page.locator(".notice", { hasText: "connection to the console is lost" });
+  child.kill("SIGSTOP");
+  try {
+    while (await notice.count() === 0) await page.clock.fastForward(10_000);
+  } finally {
+    child.kill("SIGCONT");
+  }
+  await notice.waitFor({ state: "detached" });
+  await settle(page);
+  assert.equal(await page.getByRole("button", { name: "Pause", exact: true }).count(), 0);
+});
+
 pageTest("a live store shows keys as text, and a lost connection", async (page, open) => {
   const server = await open("start", "--console", "--listen", "127.0.0.1:0", "--dir", join(directory, "store"));
   const address = await region(page, "Nodes").locator("code").textContent();

@@ -35,7 +35,7 @@ export async function serve(...args) {
     child.kill("SIGINT");
     await exited;
   };
-  return { url, stop };
+  return { url, stop, child };
 }
 
 /** Returns a new page, and the script errors and policy violations that it has had so far. */

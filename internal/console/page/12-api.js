@@ -22,7 +22,7 @@ function takeSecret() {
 /** Sends a GET, or a POST if there is a body. @param {string} path @param {{body?: object, signal?: AbortSignal}} options */
 async function callAPI(path, { body, signal } = {}) {
   const headers = { Authorization: `Bearer ${sessionStorage.getItem("secret")}`, "Content-Type": "application/json" };
-  const response = await fetch(`/api/${path}`, { method: body ? "POST" : "GET", headers, signal, body: JSON.stringify(body) });
+  const response = await fetch(`api/${path}`, { method: body ? "POST" : "GET", headers, signal, body: JSON.stringify(body) });
   if (!response.ok) throw new APIError(response.status, (await response.json()).error);
   return response;
 }

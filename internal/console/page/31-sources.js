@@ -1,10 +1,14 @@
 // Loading a replay, following a live cluster, and the demo's actions.
 
 const RECONNECT_MILLIS = 2000;
+/** A summary arrives every second, so a stream that is silent for this long has stalled. */
+const STALL_MILLIS = 10_000;
 /** A live screen is redrawn at this interval, however fast events arrive. */
 const LIVE_REDRAW_MILLIS = 500;
 
 let liveConnection = new AbortController();
+/** Whether ui.timeline comes from a stream with the current filter. */
+let following = false;
 
 async function loadReplay() {
   const batches = [];
@@ -15,6 +19,7 @@ async function loadReplay() {
 /** Follows the stream of a cluster, and reconnects until the secret is refused. It replaces the previous connection. */
 async function followCluster() {
   liveConnection.abort();
+  following = false;
   const { signal } = (liveConnection = new AbortController());
   for (;;) {
     const error = await readCluster(signal).catch((/** @type {unknown} */ error) => error);
@@ -27,16 +32,26 @@ async function followCluster() {
   }
 }
 
-/** Reads one stream to its end. Each stream starts with the server's history, so it gets a new timeline. @param {AbortSignal} signal */
+/**
+ * Reads one stream until it ends or stalls. Each stream starts with the server's history, so it gets a new timeline. A paused page
+ * keeps the earlier one, whose events the server may have discarded.
+ * @param {AbortSignal} signal
+ */
 async function readCluster(signal) {
-  const timeline = new Timeline();
-  for await (const lines of readEvents(ui.heartbeats, signal)) {
+  const [timeline, stalled] = [new Timeline(), new AbortController()];
+  const watch = () => setTimeout(() => stalled.abort(), STALL_MILLIS);
+  let timer = watch();
+  for await (const lines of readEvents(ui.heartbeats, AbortSignal.any([signal, stalled.signal]))) {
+    clearTimeout(timer);
+    timer = watch();
     const failure = lines.find((line) => line.kind === "error");
     if (failure) throw new APIError(0, `the stream of events has ended: ${failure.error}`);
     timeline.receive(lines);
     if (ui.session?.demo && lines.some((line) => line.kind === "fault")) refreshDemo(); // another tab may have caused it
-    if (ui.timeline === timeline) continue;
-    Object.assign(ui, { timeline, connectionError: "" });
+    if (ui.connectionError) redraw();
+    ui.connectionError = "";
+    if (ui.timeline === timeline || (following && ui.mode !== "live")) continue;
+    [ui.timeline, following] = [timeline, true];
     setMode("live");
     redraw();
   }
