@@ -274,6 +274,21 @@ func TestAnOlderReleaseAndACopiedDirectoryAreRefused(t *testing.T) {
 	require.Contains(t, w.primary.planner.Heartbeat(w.cluster(), &Plan{}, &copied).Refusal, "is a copy")
 }
 
+func TestARepairPassesOverANodeThatCannotCreateReplicas(t *testing.T) {
+	w := grownWorld(Options{}, 1, "b", "c")
+	w.addNode("d").Problem = "read-only file system"
+	w.backup().down = true
+	w.run(60)
+	_, incomplete := w.primary.planner.Describe(w.cluster())
+	require.NotEmpty(t, incomplete)
+	require.Equal(t, Blocked, w.primary.plan.Steps[0].State)
+	w.addNode("e")
+	w.run(60)
+	_, incomplete = w.primary.planner.Describe(w.cluster())
+	require.Empty(t, incomplete)
+	require.NoError(t, w.violation)
+}
+
 // BenchmarkNext measures a plan, which the coordinator's primary makes within its event loop.
 func BenchmarkNext(b *testing.B) {
 	zones := make([]string, 47)

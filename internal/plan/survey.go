@@ -166,13 +166,21 @@ func (r *round) findSeats(g *group) {
 			continue
 		}
 		s.host.add(g)
-		if last := s.host.report.replicaOf(g.ID); s.host.health != Up {
+		if s.host.health != Up {
 			g.awaited = true
-		} else if last.Replica != a.Replica || !last.Failed {
+		} else if !s.host.report.fails(a) {
 			g.learners = append(g.learners, s)
 			s.host.copyBytes += g.copyBytes()
 		}
 	}
+}
+
+// fails reports whether a node's replica has stopped, or the node has a problem and has not created it.
+func (r *Report) fails(a roster.Assignment) bool {
+	if last := r.replicaOf(a.Group); last.Replica == a.Replica {
+		return last.Failed
+	}
+	return r.Problem != ""
 }
 
 // lost reports whether a replica is on a dead node, or its directory is missing.

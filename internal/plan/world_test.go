@@ -284,7 +284,7 @@ func (w *world) receive(n *modelNode, response Response) {
 	for _, task := range NewInventory(w.options).Tasks(n.Replicas, response.Assignments) {
 		if task.Retired {
 			w.delete(n, task)
-		} else {
+		} else if n.Problem == "" {
 			w.create(n, task)
 		}
 	}
