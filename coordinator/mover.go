@@ -1,11 +1,14 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/viewline/viewline/coordinator/state"
 	"github.com/viewline/viewline/internal/env"
@@ -19,9 +22,10 @@ const (
 	stepTimeout = 2 * time.Second
 	copyTimeout = 10 * time.Second
 	// Clients wait for the moving keys from the release on. So the rest of the copy may take only releaseTimeout, or on a
-	// slow network releaseRounds times as long as a page.
-	releaseTimeout = 700 * time.Millisecond
-	releaseRounds  = 8
+	// slow network releaseRounds times as long as a page, up to releaseTimeoutMax.
+	releaseTimeout    = 700 * time.Millisecond
+	releaseTimeoutMax = 5 * time.Second
+	releaseRounds     = 8
 	// pauseRatio paces pages: after each the mover pauses this many times as long as it took, so it yields to the shards'
 	// load. pollInterval is the pause while the copy waits for the source to resolve timestamps.
 	pauseRatio   = 3
@@ -37,6 +41,7 @@ const (
 var (
 	errNotWanted = errors.New("the goal has changed")
 	errInherited = errors.New("the coordinator's primary has changed")
+	errWriteRate = errors.New("clients write to the moving slots faster than they are copied; move fewer slots, or wait for less load")
 )
 
 // mover moves slots until the map has reached the goal. It runs on a goroutine of the primary, and takes every step from
@@ -168,7 +173,7 @@ func (m *mover) transfer(ctx context.Context, move *state.Move) error {
 		return err
 	}
 	m.report(0, "switching")
-	timeout := max(releaseTimeout, releaseRounds*round)
+	timeout := min(max(releaseTimeout, releaseRounds*round), releaseTimeoutMax)
 	ctx, cancel := env.WithTimeout(ctx, m.env, timeout)
 	defer cancel()
 	kept := slices.DeleteFunc(m.layout.SlotsOf(move.Source), func(slot uint16) bool { return slices.Contains(move.Slots, slot) })
@@ -189,8 +194,7 @@ func (m *mover) reachesCut(copied, released *pb.MoveResponse) bool {
 // catchUp copies all keys, and then the changes up to the time at which that was finished. It returns how long the last
 // page took.
 func (m *mover) catchUp(ctx context.Context, move *state.Move, page *pb.MoveRequest) (round time.Duration, _ error) {
-	var position *pb.CopyPosition
-	goal, progressed := uint64(0), m.env.Now()
+	progress, goal := copyProgress{at: m.env.Now()}, uint64(0)
 	for m.refresh() && m.moves.WantsCurrent() {
 		began := m.env.Now()
 		copied, err := m.request(ctx, move.Target, copyTimeout, page)
@@ -200,23 +204,48 @@ func (m *mover) catchUp(ctx context.Context, move *state.Move, page *pb.MoveRequ
 		now, next := m.env.Now(), copied.GetPosition()
 		round = now.Sub(began)
 		m.report(copied.GetBytes(), "copying")
-		wait := pauseRatio * round
-		if next.GetAllKeys() && copied.GetDone() {
-			if goal == 0 {
-				goal = copied.GetNewest()
-			}
-			if wait = pollInterval; next.GetUpTo() >= goal {
+		if err := progress.observe(copied, now); err != nil {
+			return 0, fmt.Errorf("shard %d: %w", move.Source, err)
+		}
+		switch {
+		case !copied.GetDone(): // the copy is behind the writes, so a pause would only add to its work
+		case !next.GetAllKeys():
+			m.pause(ctx, min(pauseRatio*round, m.server.options.TickInterval))
+		default:
+			if goal = cmp.Or(goal, copied.GetNewest()); next.GetUpTo() >= goal {
 				return round, nil
 			}
+			m.pause(ctx, min(pollInterval, m.server.options.TickInterval))
 		}
-		if next.GetUpTo() != position.GetUpTo() || !slices.Equal(next.GetKey(), position.GetKey()) || next.GetKeyUpTo() != position.GetKeyUpTo() {
-			position, progressed = next, now
-		} else if now.Sub(progressed) > copyTimeout {
-			return 0, fmt.Errorf("a transaction on shard %d has been undecided for %v", move.Source, copyTimeout)
-		}
-		m.pause(ctx, min(wait, m.server.options.TickInterval))
 	}
 	return 0, errNotWanted
+}
+
+// copyProgress detects a copy that will not finish.
+type copyProgress struct {
+	position *pb.CopyPosition
+	at       time.Time // of the last progress
+	// lag is the smallest distance to the source's newest timestamp since the copy last had all changes, or 0 if it has them.
+	lag uint64
+}
+
+// observe returns an error if for copyTimeout the pages have not advanced, or have not gained on the writes.
+func (p *copyProgress) observe(copied *pb.MoveResponse, now time.Time) error {
+	next, lag := copied.GetPosition(), uint64(0)
+	if !copied.GetDone() {
+		lag = max(copied.GetNewest(), next.GetUpTo()+1) - next.GetUpTo()
+	}
+	advanced := !proto.Equal(next, p.position)
+	switch p.position = next; {
+	case advanced && (p.lag == 0 || lag < p.lag):
+		p.at, p.lag = now, lag
+	case now.Sub(p.at) <= copyTimeout:
+	case advanced:
+		return errWriteRate
+	default:
+		return fmt.Errorf("a transaction has been undecided for %v", copyTimeout)
+	}
+	return nil
 }
 
 // decide logs the move as done if failure is nil, and otherwise as cancelled.
@@ -247,7 +276,7 @@ func (m *mover) settle(ctx context.Context, move *state.Move) {
 	// compact meanwhile.
 	dropped := false
 	if taken.GetDone() || move.Decision == state.MoveCancelled {
-		dropped = m.drop(ctx, move, other, taken.GetDone())
+		dropped = m.isAbandoned(other) || m.drop(ctx, move, other, taken.GetDone())
 	}
 	if err != nil {
 		m.report(0, "waiting for shard %d: %v", owner, err)
@@ -277,11 +306,20 @@ func (m *mover) drop(ctx context.Context, move *state.Move, shard uint32, all bo
 	return false
 }
 
+func (m *mover) isAbandoned(shard uint32) (abandoned bool) {
+	m.server.run.Step(func() { abandoned = m.server.state.IsAbandoned(shard) })
+	return abandoned
+}
+
 // removeUnused removes a shard that has given up its slots, once no transaction can need it.
 func (m *mover) removeUnused(ctx context.Context) {
 	for _, id := range m.moves.Removing {
-		if m.layout.Group(id) != nil { // otherwise it was never founded
-			if response, _ := m.request(ctx, id, stepTimeout, &pb.MoveRequest{Step: pb.MoveStep_MOVE_STEP_CHECK_UNUSED}); !response.GetDone() {
+		if m.layout.Group(id) != nil && !m.isAbandoned(id) { // without a group, it was never founded
+			response, err := m.request(ctx, id, stepTimeout, &pb.MoveRequest{Step: pb.MoveStep_MOVE_STEP_CHECK_UNUSED})
+			if err != nil {
+				m.report(0, "waiting for shard %d: %v", id, err)
+			}
+			if !response.GetDone() {
 				continue
 			}
 		}

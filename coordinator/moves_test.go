@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"hash/crc32"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/coordinator/state"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/roster"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
 // The test compares checksums, because two of the operations have 1,024 slots.
@@ -36,10 +38,10 @@ func TestTheFormatOfMovesIsFrozen(t *testing.T) {
 		state.BeginMove{Number: 3, Source: 2, Target: 1},
 		state.DecideMove{Number: 3, Failure: "timeout"},
 		state.EndMove{Number: 3},
-		state.BeginMove{Number: 4, Source: 2, Target: 1},
-		state.DecideMove{Number: 4, Done: true},
-		state.EndMove{Number: 4},
-		state.RemoveUnusedShard{Seen: 4, ID: 2},
+		state.BeginMove{Number: 5, Source: 2, Target: 1},
+		state.DecideMove{Number: 5, Done: true},
+		state.EndMove{Number: 5},
+		state.RemoveUnusedShard{Seen: 6, ID: 2},
 	} {
 		encoded := operationBytes(t, operation)
 		decoded, err := decodeOperation(encoded)
@@ -56,7 +58,35 @@ func TestTheFormatOfMovesIsFrozen(t *testing.T) {
 		checksums = append(checksums, fmt.Sprintf("%08x %08x", crc32.ChecksumIEEE(encoded), crc32.ChecksumIEEE(checkpoint)))
 	}
 	require.Equal(t, []string{
-		"f7eabd3f baf8eb22", "df00b392 978647a8", "a767517e 05cbf8b2", "06091e61 16bd4ff8", "78452587 99ea33fe",
-		"225b6288 922fabbc", "b429c271 e8e9353c", "cb956a7c e1689f09", "bc3ff72b 88426cf2", "bef4ebed 628edd1a",
+		"f7eabd3f baf8eb22", "df00b392 978647a8", "a767517e 05cbf8b2", "06091e61 16bd4ff8", "78452587 35e98ce3",
+		"225b6288 3155c521", "8949ebc1 0733f756", "ca57004b aa9518e4", "cb38c7bd 224ba479", "bd703f83 8c80bc36",
 	}, checksums)
+}
+
+func TestACopyThatWillNotFinishIsDetected(t *testing.T) {
+	for name, test := range map[string]struct {
+		// upTo and newest are how far the copy and the source advance in a second. The copy begins 100 behind.
+		upTo, newest uint64
+		done         bool
+		want         string
+	}{
+		"it has all changes":  {upTo: 1, newest: 2, done: true},
+		"it gains":            {upTo: 3, newest: 2},
+		"it falls behind":     {upTo: 1, newest: 2, want: "faster than they are copied"},
+		"it does not advance": {newest: 2, done: true, want: "undecided"},
+	} {
+		var (
+			progress copyProgress
+			err      error
+		)
+		for second := uint64(0); second < 30 && err == nil; second++ {
+			page := &pb.MoveResponse{Done: test.done, Newest: 101 + second*test.newest, Position: &pb.CopyPosition{UpTo: 1 + second*test.upTo}}
+			err = progress.observe(page, time.Unix(int64(second), 0))
+		}
+		if test.want == "" {
+			require.NoError(t, err, name)
+		} else {
+			require.ErrorContains(t, err, test.want, name)
+		}
+	}
 }

@@ -22,7 +22,7 @@ var (
 
 // Moves is the replicated state of the moves of slots. It is immutable.
 type Moves struct {
-	// Version counts the changes of slots and the moves. A move has the version at its beginning as its number.
+	// Version counts the changes of slots, the moves and their decisions. A move has the version at its beginning as its number.
 	Version uint64
 	// Goal is the shard that each slot should have, or nil if nothing is to move.
 	Goal *[placement.SlotCount]uint32
@@ -211,6 +211,22 @@ func (s *State) hasShard(id uint32) bool {
 	return id != 0 && (s.current.Group(id) != nil || added && !group.Removed)
 }
 
+// IsAbandoned reports whether the operator has given up a shard that can never respond again: it has no slots, is being
+// removed, and has no majority outside of removed nodes.
+func (s *State) IsAbandoned(shard uint32) bool {
+	group, left := s.current.Group(shard), 0
+	if group == nil || !slices.Contains(s.Moves().Removing, shard) || slices.Contains(s.current.Slots[:], shard) {
+		return false
+	}
+	for _, member := range group.Members {
+		assignment, _ := s.Roster().Assignment(shard, member.Replica)
+		if node, _ := s.Roster().Node(assignment.Node); !node.Removed {
+			left++
+		}
+	}
+	return left <= len(group.Members)/2
+}
+
 // PlannedShards returns the shards that were added and are not in the map yet, ascending.
 func (s *State) PlannedShards() (ids []uint32) {
 	for _, group := range s.Roster().Groups {
@@ -288,7 +304,7 @@ func (o DecideMove) applyTo(s *State, next *Moves) (*Map, error) {
 		return nil, ErrMovesChanged
 	}
 	move, done := *next.Current, o.Done && next.WantsCurrent()
-	next.Current = &move
+	next.Version, next.Current = next.Version+1, &move // a goal that is based on the earlier map would undo the move
 	if !done {
 		move.Decision, next.Failure = MoveCancelled, o.Failure[:min(len(o.Failure), FailureBytesMax)]
 		if o.Abandon {

@@ -57,6 +57,7 @@ func TestMoveChangesTheMapWhenItIsDone(t *testing.T) {
 	require.NoError(t, s.Apply(DecideMove{Number: 2, Done: true}))
 	require.Equal(t, []uint32{1, 2}, []uint32{before.Slots[0], s.Map().Slots[0]})
 	require.Equal(t, before.Version+1, s.Map().Version)
+	require.ErrorIs(t, s.Apply(SetGoal{Seen: 2}), ErrMovesChanged, "its author has not seen the new map")
 	require.NoError(t, s.Apply(EndMove{Number: 2}))
 	require.False(t, s.Moves().HasWork())
 }

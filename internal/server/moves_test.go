@@ -147,13 +147,13 @@ func TestRangesAreSplitMovedAndMerged(t *testing.T) {
 
 func TestAMoveIntoAFullShardIsAbandoned(t *testing.T) {
 	onBothBackends(t, provision.StoreLayout{Shards: 2}, func(f *fleet) {
-		f.start(1)
+		options := f.options(1)
+		options.Node.memoryBudget = 6 << 20
+		require.NoError(f, f.launch(1, options)())
 		c, k := f.manager(1), f.clerk(clerk.Hooks{}, 1)
 		for i := range 40 {
 			require.NoError(f, k.Put(f.ctx, fmt.Sprint("key", i), []byte(strings.Repeat("v", 100_000))))
 		}
-		target := f.nodes[1].node.localOf(2).hosted.Load().History.(interface{ SetMemoryMax(int64) })
-		target.SetMemoryMax(3 << 20)
 		require.NoError(f, c.EnableMoves(f.ctx, manage.ChangeOptions{}))
 		before := f.nodes[1].node.localOf(2).describe().GetCounters()["data_bytes"]
 		var slots []int
@@ -172,5 +172,32 @@ func TestAMoveIntoAFullShardIsAbandoned(t *testing.T) {
 			require.NoError(f, err)
 			require.Len(f, value, 100_000)
 		}
+	})
+}
+
+func TestALostShardWithoutSlotsCanBeRemoved(t *testing.T) {
+	runFleet(t, config.BackendVR, func(f *fleet) {
+		f.start(1)
+		require.NoError(f, f.stop(1))
+		f.start(1, 1)
+		f.start(2, 1)
+		c, none := f.manager(1), manage.ChangeOptions{}
+		f.settle(c)
+		require.NoError(f, c.EnableMoves(f.ctx, none))
+		require.Equal(f, []int{512, 512}, f.moved(c)(c.AddShards(f.ctx, 1, none)))
+		require.Equal(f, []int{1024, 0}, f.moved(c)(c.RemoveShards(f.ctx, []uint32{2}, none)))
+		require.Len(f, f.replicasOn(2), 1, "the new shard is on the empty node")
+		f.kill(2)
+		f.await(c, "the node is suspect", func(s *manage.Status) bool { return s.Node(f.address(2)).Health == manage.Suspect })
+		time.Sleep(time.Minute)
+		layout, err := c.Layout(f.ctx)
+		require.NoError(f, err)
+		require.Len(f, layout.Shards, 2, "it may return with undecided transactions")
+		_, err = c.Remove(f.ctx, f.address(2), manage.ChangeOptions{Force: true})
+		require.NoError(f, err)
+		f.settle(c)
+		layout, err = c.Layout(f.ctx)
+		require.NoError(f, err)
+		require.Len(f, layout.Shards, 1)
 	})
 }
