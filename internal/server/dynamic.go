@@ -7,8 +7,6 @@ import (
 	"sync"
 
 	"github.com/viewline/viewline/internal/server/config"
-	"github.com/viewline/viewline/internal/server/datadir"
-	"github.com/viewline/viewline/shardserver"
 )
 
 // tasks are background goroutines that end together. The zero value is ready to use.
@@ -71,7 +69,6 @@ func (n *RunningNode) addReplica(cfg *config.NodeConfig) error {
 	if err := r.openAgain(); err != nil {
 		return errors.Join(err, n.removeReplica(r))
 	}
-	n.shareMemory()
 	r.tasks.start(r.keepSettingsRecorded)
 	r.supervise()
 	return nil
@@ -84,20 +81,8 @@ func (n *RunningNode) removeReplica(r *localReplica) error {
 	n.replicasMu.Lock()
 	n.replicas = slices.DeleteFunc(slices.Clone(n.replicas), func(other *localReplica) bool { return other == r })
 	n.replicasMu.Unlock()
-	n.shareMemory()
 	n.tap.Remove(r.probe)
 	return r.close()
-}
-
-// shareMemory recomputes the memory limits that depend on the number of shards.
-func (n *RunningNode) shareMemory() {
-	for _, r := range n.local() {
-		if hosted := r.hosted.Load(); hosted != nil && !datadir.IsRestoring(r.config.Data) {
-			if shard, ok := hosted.History.(*shardserver.Server); ok {
-				shard.SetMemoryMax(r.configuredMemory())
-			}
-		}
-	}
 }
 
 // supervise starts restartAfterFullDisk, unless it has been started before.

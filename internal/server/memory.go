@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io/fs"
@@ -16,31 +17,74 @@ import (
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/shardserver"
 )
 
-// memoryMax returns the shard's memory limit, with a margin during a restore. The shard that was backed up may have exceeded
-// its limit by the reserve for transactions that delete a key.
-func (r *localReplica) memoryMax() int64 {
-	limit := r.configuredMemory()
+// memoryShareInterval is how often the limits of MemoryAuto follow the shards' data.
+const memoryShareInterval = time.Second
+
+// memoryBudget returns what the shards with MemoryAuto share: half of the process's memory, or 0 if that is unknown. The other
+// half is for the garbage collector, the log, requests and checkpoints.
+func (n *RunningNode) memoryBudget() int64 {
+	return cmp.Or(n.options.memoryBudget, processMemoryLimit(os.DirFS("/"))/2)
+}
+
+// memoryMax returns the shard's memory limit, or 0 for none, given its share of the budget. During a restore it has a margin,
+// because the shard that was backed up may have exceeded its limit by the reserve for transactions that delete a key.
+func (r *localReplica) memoryMax(share int64) int64 {
+	limit := int64(r.config.Memory)
+	if r.config.Memory == config.MemoryAuto {
+		limit = share
+	}
 	if limit > 0 && datadir.IsRestoring(r.config.Data) {
 		return max(limit, limit+limit/16+8<<20) // without overflow
 	}
 	return limit
 }
 
-// configuredMemory returns the shard's memory limit, or 0 for none. With MemoryAuto the shards of the process share half of its
-// memory; the other half is for the garbage collector, the log, requests and checkpoints.
-func (r *localReplica) configuredMemory() int64 {
-	if r.config.Memory != config.MemoryAuto {
-		return int64(r.config.Memory)
+// divideMemory gives each shard its live data and an equal part of the rest of the budget. With equal parts of the whole, a
+// new, empty shard would push a large one over its limit. Data beyond the budget lowers all shares in proportion.
+func divideMemory(budget int64, data []int64) (shares []int64) {
+	var total int64
+	for _, bytes := range data {
+		total += bytes
 	}
-	shards := int64(0)
-	for _, other := range r.node.local() {
-		if other.config.Group != config.CoordinatorGroup && !config.IsWitness(other.config) {
-			shards++
+	for _, bytes := range data {
+		share := bytes + (budget-total)/int64(len(data))
+		if total > budget {
+			share = int64(float64(bytes) / float64(total) * float64(budget))
+		}
+		shares = append(shares, max(share, min(budget, 1))) // 0 is no limit
+	}
+	return shares
+}
+
+// shareMemory sets the memory limits of the open shards.
+func (n *RunningNode) shareMemory() {
+	var (
+		data []int64
+		set  []func(share int64)
+	)
+	for _, r := range n.local() {
+		hosted := r.hosted.Load()
+		if hosted == nil {
+			continue
+		}
+		if shard, ok := hosted.History.(*shardserver.Server); ok {
+			data = append(data, int64(r.describe().GetCounters()["data_bytes"]))
+			set = append(set, func(share int64) { shard.SetMemoryMax(r.memoryMax(share)) })
 		}
 	}
-	return processMemoryLimit(os.DirFS("/")) / 2 / max(shards, 1)
+	for i, share := range divideMemory(n.memoryBudget(), data) {
+		set[i](share)
+	}
+}
+
+// keepMemoryShared calls shareMemory until ctx ends.
+func (n *RunningNode) keepMemoryShared(ctx context.Context) {
+	for sleep(ctx, memoryShareInterval); ctx.Err() == nil; sleep(ctx, memoryShareInterval) {
+		n.shareMemory()
+	}
 }
 
 // SetGoMemoryLimit sets the Go runtime's soft memory limit to 80 % of the process's memory, so that the collector does not wait

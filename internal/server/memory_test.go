@@ -11,16 +11,24 @@ import (
 	"github.com/viewline/viewline/internal/server/config"
 )
 
-// MemoryAuto divides half of the memory among the shards. A shard without a configured limit has none.
-func TestShardsShareHalfOfTheMemory(t *testing.T) {
-	node := &RunningNode{}
-	for group := range uint32(4) {
-		node.replicas = append(node.replicas, &localReplica{node: node, config: &config.NodeConfig{Group: group, Replica: 1}})
+func TestOnlyMemoryAutoUsesTheShare(t *testing.T) {
+	for memory, want := range map[config.Size]int64{config.MemoryAuto: 7, 5 << 30: 5 << 30, 0: 0} {
+		require.Equal(t, want, (&localReplica{config: &config.NodeConfig{Memory: memory}}).memoryMax(7))
 	}
-	node.replicas[1].config.Memory, node.replicas[2].config.Memory = config.MemoryAuto, 5<<30
-	require.Equal(t, processMemoryLimit(os.DirFS("/"))/6, node.replicas[1].memoryMax())
-	require.Equal(t, int64(5<<30), node.replicas[2].memoryMax())
-	require.Zero(t, node.replicas[3].memoryMax())
+}
+
+func TestDivideMemory(t *testing.T) {
+	for name, test := range map[string]struct {
+		budget     int64
+		data, want []int64
+	}{
+		"empty shards":       {90, []int64{0, 0, 0}, []int64{30, 30, 30}},
+		"a new, empty shard": {100, []int64{80, 0}, []int64{90, 10}},
+		"too much data":      {100, []int64{150, 50, 0}, []int64{75, 25, 1}},
+		"an unknown budget":  {0, []int64{5, 0}, []int64{0, 0}},
+	} {
+		require.Equal(t, test.want, divideMemory(test.budget, test.data), name)
+	}
 }
 
 func TestProcessMemoryLimit(t *testing.T) {

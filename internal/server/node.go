@@ -23,7 +23,6 @@ import (
 	"github.com/viewline/viewline/internal/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication/transport"
-	"github.com/viewline/viewline/shardserver"
 )
 
 // NodeOptions are the options of a node that are not in its configuration file. The zero value is valid.
@@ -48,6 +47,8 @@ type NodeOptions struct {
 	Pass func(group, from, to uint32) bool
 
 	withoutTap bool // for the baseline of BenchmarkTrace
+	// memoryBudget replaces the budget of MemoryAuto in tests.
+	memoryBudget int64
 }
 
 // Tuning holds the timeouts and sizes that tests and experiments change. A zero field selects the default.
@@ -184,6 +185,10 @@ func (n *RunningNode) start() error {
 	n.serveOnce.Do(n.serve)
 	for _, r := range n.replicas {
 		r.tasks.start(r.keepSettingsRecorded)
+	}
+	n.shareMemory()
+	if n.standalone != nil || slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return r.config.Memory == config.MemoryAuto }) {
+		n.agentTasks.start(n.keepMemoryShared)
 	}
 	return n.openAdmin()
 }
@@ -323,14 +328,10 @@ func (n *RunningNode) endRestoreFunc() (end func() error) {
 		return nil
 	}
 	return func() error {
+		defer n.shareMemory() // without the margin
 		return n.forAll(func(r *localReplica) error {
 			if err := datadir.MarkRestored(r.config.Data); err != nil {
 				return fmt.Errorf("cluster: %w", err)
-			}
-			if replica := r.hosted.Load(); replica != nil {
-				if shard, ok := replica.History.(*shardserver.Server); ok {
-					shard.SetMemoryMax(r.configuredMemory())
-				}
 			}
 			return nil
 		})

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -46,7 +45,7 @@ type primaryHistory struct {
 func (a *agent) report(ctx context.Context) *plan.Report {
 	s := &a.reporter
 	if s.sequence++; s.sequence == 1 {
-		s.memoryBytes = uint64(processMemoryLimit(os.DirFS("/")) / 2) // as in configuredMemory
+		s.memoryBytes = uint64(a.node.memoryBudget())
 	}
 	report := &plan.Report{
 		Node: a.id, Process: a.node.processID, Sequence: s.sequence, Address: a.store.Address, Zone: a.store.zone(), MemoryBytes: s.memoryBytes,

@@ -190,7 +190,7 @@ func WithDefaults(t Timeouts) Timeouts {
 // Size is a number of bytes. In a file it is a number with a unit, such as "2GiB" or "1.5 GB", or 0; or "auto".
 type Size int64
 
-// MemoryAuto divides half of the process's memory evenly among its shards.
+// MemoryAuto divides half of the process's memory among its shards.
 const MemoryAuto Size = -1
 
 // memoryMin is the smallest memory limit. Any transaction fits into it.
