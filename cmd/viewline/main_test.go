@@ -43,7 +43,7 @@ type result struct {
 }
 
 // execute runs a command line in this process, with input as its standard input.
-func execute(t *testing.T, input string, arguments ...string) result {
+func execute(t testing.TB, input string, arguments ...string) result {
 	t.Helper()
 	var out, errs bytes.Buffer
 	code := run(t.Context(), arguments, cli.Streams{In: strings.NewReader(input), Out: &out, Err: &errs, Network: network})
@@ -132,7 +132,7 @@ func testCommandsOnACluster(t *testing.T) {
 }
 
 // freeAddress returns an available address for a node.
-func freeAddress(t *testing.T) string {
+func freeAddress(t testing.TB) string {
 	t.Helper()
 	address, err := config.FreeAddressOn(network)
 	require.NoError(t, err)

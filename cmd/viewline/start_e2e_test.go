@@ -19,14 +19,14 @@ import (
 
 // startedStore is a process of viewline start, and what it has printed.
 type startedStore struct {
-	command          *exec.Cmd
-	Cluster, Address string
-	Console          string
-	Created          bool
+	command                *exec.Cmd
+	Cluster, Address, Node string
+	Console                string
+	Created                bool
 }
 
 // startStore runs viewline start in the working directory, and returns when it is ready.
-func startStore(t *testing.T, listen string, flags ...string) *startedStore {
+func startStore(t testing.TB, listen string, flags ...string) *startedStore {
 	t.Helper()
 	binary, err := os.Executable()
 	require.NoError(t, err)
@@ -42,7 +42,7 @@ func startStore(t *testing.T, listen string, flags ...string) *startedStore {
 	return s
 }
 
-func (s *startedStore) run(t *testing.T, arguments ...string) string {
+func (s *startedStore) run(t testing.TB, arguments ...string) string {
 	t.Helper()
 	got := execute(t, "", append(arguments, "--coordinators", s.Address)...)
 	require.Equal(t, cli.ExitOK, got.code, got.err)

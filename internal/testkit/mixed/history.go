@@ -54,6 +54,7 @@ type History struct {
 	past     map[txn.Timestamp]int // the number of ViewAt calls in flight, by timestamp
 	watchers []*watcher
 	err      error // the first error that no fault explains
+	failure  error // see Failure
 }
 
 // lastView is the most recent snapshot of a client.
@@ -159,6 +160,9 @@ func isUnexpected(err error) bool {
 func (h *History) recordFailure(err error, began time.Time, writes []txn.WriteEntry) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if h.failure == nil && !errors.Is(err, clerk.ErrCondition) && !errors.Is(err, clerk.ErrBounds) {
+		h.failure = err
+	}
 	var unknown *clerk.UnknownError
 	if errors.As(err, &unknown) {
 		h.recorder.AddUnknown(clerk.Committed{Attempt: unknown.Attempt, Began: began, Writes: writes})
@@ -168,6 +172,14 @@ func (h *History) recordFailure(err error, began time.Time, writes []txn.WriteEn
 	if h.err == nil && isUnexpected(err) {
 		h.err = fmt.Errorf("%w: %w", ErrViolation, err)
 	}
+}
+
+// Failure returns the first error of a call, other than a condition or bound that did not hold. Check tolerates those that
+// a fault explains.
+func (h *History) Failure() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.failure
 }
 
 // Resolve looks up the unknown outcomes of updates; see recorder.Unresolved. It may run concurrently with Step.

@@ -1,0 +1,133 @@
+package main
+
+import (
+	"encoding/json"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/manage"
+)
+
+func requireRefused(t *testing.T, line, want string) {
+	t.Helper()
+	got := execute(t, "", strings.Fields(line)...)
+	require.Equal(t, cli.ExitRefused, got.code, "%s: %s", line, got.err)
+	require.Contains(t, got.err, want, line)
+	require.Empty(t, got.out, line)
+}
+
+// TestShardCommands uses a cluster with one node for each replica, as init creates it.
+func TestShardCommands(t *testing.T) { synctest.Test(t, testShardCommands) }
+
+func testShardCommands(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1})
+	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
+	run := func(line string) string { return succeed(t, "", strings.Fields(line)...) }
+	layout := func(line string) (l manage.Layout) {
+		require.NoError(t, json.Unmarshal([]byte(run(line+" -o json")), &l))
+		return l
+	}
+	for _, key := range "abcdefgh" {
+		run("put " + string(key) + " 1")
+	}
+	keys := run("export -")
+
+	const even = "SHARD  REPLICAS  SLOTS  GOAL  STATE\n    1         1    512   512  serving\n    2         1    512   512  serving\n"
+	require.Equal(t, even+"Slots cannot move until you run: viewline upgrade --moves\n", run("shard"))
+	requireRefused(t, "shard move --slots 0-63 --to 2", "run viewline upgrade --moves first")
+	require.Contains(t, run("upgrade --moves --dry-run"), "shard 2 has format 6, and would get format 7\n")
+	require.False(t, layout("shard").MovesEnabled)
+	require.Equal(t, "shard 1 has format 7 now\nshard 2 has format 7 now\nthe coordinator has format 8 now\n", run("upgrade --moves"))
+	require.Contains(t, run("upgrade --moves"), "nothing to do")
+	require.Contains(t, run("upgrade"), "nothing to do")
+
+	require.Regexp(t, `^Dry run; nothing was changed.\n(?s:.*)\n +1 +2 +0-63,100 +- +queued\n$`, run("shard move --slots 100,0-63,1000 --to 2 --dry-run"))
+	require.Equal(t, []manage.Move{{Source: 1, Target: 2, Slots: []int{7}}}, layout("shard move --slots 7 --to 2 --dry-run").Moves)
+	require.Equal(t, even, run("shard list"))
+	require.Equal(t, []manage.Shard{{ID: 1, Replicas: 1}, {ID: 2, Replicas: 1, Slots: 1024, GoalSlots: 1024}}, layout("shard move --slots 0-1023 --to 2").Shards)
+	require.Equal(t, keys, run("export -"))
+	require.Equal(t, even, run("shard rebalance"))
+
+	require.NoError(t, c.Kill(2, 1))
+	require.Len(t, layout("shard move --slots 0-1023 --to 2 --no-wait").Moves, 1)
+	run("shard cancel --no-wait")
+	require.NoError(t, c.Restart(2, 1))
+	require.Equal(t, even, run("shard cancel"))
+	require.Equal(t, keys, run("export -"))
+
+	requireRefused(t, "shard move --slots 1 --to 9", "there is no shard 9")
+	requireRefused(t, "shard remove 9", "there is no shard 9")
+	requireRefused(t, "shard remove 1 2", "the last shard cannot be removed")
+	requireRefused(t, "shard remove 1", "viewline start --join")
+	requireRefused(t, "shard add", "viewline start --join")
+	requireRefused(t, "shard add --count 0", "cannot add 0 shards")
+	requireRefused(t, "shard split m", "keys are placed by hash")
+	requireRefused(t, "shard merge m", "keys are placed by hash")
+}
+
+func TestOnlyAdministratorsMoveSlots(t *testing.T) { synctest.Test(t, testOnlyAdministratorsMoveSlots) }
+
+func testOnlyAdministratorsMoveSlots(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1, TLS: true})
+	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
+	t.Setenv("VIEWLINE_IDENTITY", c.Identity())
+	succeed(t, "", "user", "add", "ann", "write:")
+	asAnn := " --token " + strings.TrimSpace(succeed(t, "", "user", "token", "ann"))
+
+	time.Sleep(5 * time.Second) // until all nodes know the token
+	requireRefused(t, "upgrade --moves"+asAnn, "administer")
+	succeed(t, "", "upgrade", "--moves")
+	before := succeed(t, "", strings.Fields("shard"+asAnn)...)
+	requireRefused(t, "shard move --slots 0-63 --to 2"+asAnn, "administer")
+	require.Equal(t, before, succeed(t, "", "shard"))
+	require.Contains(t, succeed(t, "", "shard", "move", "--slots", "0-63", "--to", "2"), " 576 ")
+}
+
+func TestMovesRefuseAsyncDurability(t *testing.T) { synctest.Test(t, testMovesRefuseAsyncDurability) }
+
+func testMovesRefuseAsyncDurability(t *testing.T) {
+	addresses := []string{freeAddress(t), freeAddress(t), freeAddress(t)}
+	var nodes sync.WaitGroup
+	t.Cleanup(nodes.Wait)
+	for _, address := range addresses {
+		options := server.StandaloneOptions{
+			Directory: t.TempDir(), Listen: address, Join: addresses, Expect: 3, Layout: provision.StoreLayout{Shards: 1, Durability: "async"},
+			Node: server.NodeOptions{Network: network},
+		}
+		nodes.Go(func() {
+			if store, err := server.OpenStandalone(t.Context(), options); assert.NoError(t, err) {
+				store.Run(t.Context(), time.Second)
+			}
+		})
+	}
+	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(addresses, ","))
+	eventually(t, "put", "a", "1")
+	for _, line := range []string{"upgrade --moves", "upgrade --moves --force", "upgrade --moves --dry-run"} {
+		requireRefused(t, line, "has durability async")
+	}
+}
+
+func TestShardUsageErrors(t *testing.T) {
+	cases := []usageCase{
+		{"shard lisst", "did you mean list"},
+		{"shard move --slots 1", "--to must name a shard"},
+		{"shard move --to 1", "--slots"},
+		{"shard remove", "wrong number of arguments"},
+		{"shard remove one", "one"},
+		{"shard merge m --no-wait", "no-wait"},
+	}
+	for _, slots := range []string{"x", "1024", "-1", "5-3", "1,,2", "1-2-3", "0-99999999999999999999"} {
+		cases = append(cases, usageCase{"shard move --to 1 --slots=" + slots, "slots from 0 to 1023"})
+	}
+	requireUsageErrors(t, cases)
+}
