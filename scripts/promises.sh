@@ -8,6 +8,8 @@
 #   rolling  A rolling upgrade and a rollback, under load from clients of both. No transaction fails or is lost, the history is strictly
 #            serializable, and the replicas' states are equal.
 #   upgrade  The same, with `viewline upgrade` after all nodes were replaced. The release then refuses each directory whose format changed.
+#   moves    Clients of the release work as before until `viewline upgrade --moves`, which their scans block without --force. Afterwards, while
+#            slots move, their transactions are correct, and their scans, watches and backups fail with an error that says to upgrade them.
 #   backup   Both versions add to one backup destination, and each restores it into nodes of the other.
 # Scenarios mostly wait, so JOBS of them run at a time (default: the number of cores plus one).
 # TestReleasedDirectoriesOpen and TestReleasedFeatures check the data that a release wrote.
@@ -22,17 +24,17 @@ ports_each=9 # the most that a scenario needs
 known=$(basename -s .tar.gz cluster/testdata/releases/*.tar.gz | xargs)
 releases=() steps=()
 for argument in "$@"; do
-  if [[ " api wire rolling upgrade backup " = *" $argument "* ]]; then
+  if [[ " api wire rolling upgrade moves backup " = *" $argument "* ]]; then
     steps+=("$argument")
   elif [[ " $known " = *" $argument "* ]]; then
     releases+=("$argument")
   else
-    echo "usage: $0 [RELEASE...] [STEP...]; releases: $known; steps: api wire rolling upgrade backup" >&2
+    echo "usage: $0 [RELEASE...] [STEP...]; releases: $known; steps: api wire rolling upgrade moves backup" >&2
     exit 64
   fi
 done
 if [ ${#releases[@]} = 0 ]; then read -ra releases <<<"$known"; fi
-if [ ${#steps[@]} = 0 ]; then steps=(api wire rolling upgrade backup); fi
+if [ ${#steps[@]} = 0 ]; then steps=(api wire rolling upgrade moves backup); fi
 
 stop() { # stops the background jobs of this shell
   local all
@@ -216,6 +218,49 @@ upgrade() { # upgrade RELEASE OLD-BINARY NEW-BINARY BACKEND
   echo "a cluster of $1 was upgraded to the newest formats under load on $4"
 }
 
+moves() { # moves RELEASE OLD-BINARY NEW-BINARY BACKEND
+  local machine key shard sum=0 scans=true
+  if [ "$1" = 80e8a3a ]; then scans=false; fi # it has no atomic operations either
+  set_up "$1" "$2" "$4"
+  for machine in 1 2 3; do start "$3" "$machine"; done
+  whole
+  "$3" upgrade
+  load "$2" "$3"
+  for key in 1 2 3 4 5 6 7 8; do "$2" put "old/$key" value; done
+  if $scans; then
+    test "$("$2" scan old/ | grep -c old/)" = 8
+    refused 'an older client scanned' "$3" upgrade --moves
+    "$3" upgrade --moves --force
+  else
+    "$3" upgrade --moves
+  fi
+  for shard in 1 2 1 2; do
+    "$3" shard move --slots 100-900 --to "$shard" --no-wait
+    "$2" put old/1 "$shard"
+    if $scans; then
+      "$2" add old/sum 1
+      test "$("$2" get old/sum)" = $((++sum))
+      refused 'upgrade the client' "$2" scan old/
+      refused 'upgrade the client' "$2" watch old/
+    fi
+    if [ -d "$work/$1/internal/backup" ]; then
+      refused 'upgrade the client' "$2" backup "$directory/backups"
+      if "$3" backup list "$directory/backups"; then exit 1; fi
+    fi
+    "$3" shard move --slots 100-900 --to "$shard" # waits
+    test "$("$2" get old/1) $("$2" get old/8)" = "$shard value"
+  done
+  check_histories
+  echo "clients of $1 got correct results or a clear error while slots moved on $4"
+}
+
+refused() { # refused TEXT COMMAND...: the command must fail before its timeout, with this text and no result
+  if timeout 30 "${@:2}" --timeout 1m >"$directory/result" 2>"$directory/refused"; then return 1; fi
+  cat "$directory/result" "$directory/refused"
+  test ! -s "$directory/result"
+  grep -q "$1" "$directory/refused"
+}
+
 formats() { # formats DIRECTORY: prints the format of each replica's data directory
   (cd "$1/viewline-data" && grep '^format ' -- */data/IDENTITY | sort)
 }
@@ -288,6 +333,9 @@ for release in "${releases[@]}"; do
     api)
       test -x "$apidiff" || GOBIN=$PWD/bin go install golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
       api "$release"
+      ;;
+    moves) # clients do not depend on the backend, so each release gets one
+      scenarios+=("moves $release $old $work/today $(if [ "$release" = 0d62cec ]; then echo raft; else echo vr; fi)")
       ;;
     backup)
       if [ -d "$work/$release/internal/backup" ]; then scenarios+=("backup $release $old $work/today" "backup $release $work/today $old"); fi
