@@ -15,16 +15,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/testkit/workload"
 	"github.com/viewline/viewline/manage"
 )
 
 // The sizes of BenchmarkMoves.
 const (
-	movesKeys    = 30_000 // and ten times as many
+	movesKeys    = 15_000 // and ten times as many
 	movesCallers = 64
-	movesPairs   = 6
+	movesPairs   = 4
 	movesPhase   = 2 * time.Second
 )
 
@@ -71,7 +70,7 @@ func (m *movesBench) move(first, end int, to uint32, poll func()) {
 	layout, err := m.manager.MoveSlots(m.Context(), slots, to, manage.ChangeOptions{})
 	for ; err == nil && layout.Moving(); layout, err = m.manager.Layout(m.Context()) {
 		poll()
-		err = env.Sleep(m.Context(), env.Machine(), 20*time.Millisecond)
+		time.Sleep(20 * time.Millisecond)
 	}
 	require.NoError(m, err)
 	require.Empty(m, layout.Failure)

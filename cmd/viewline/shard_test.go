@@ -72,7 +72,7 @@ func testShardCommands(t *testing.T) {
 	requireRefused(t, "shard add", "viewline start --join")
 	requireRefused(t, "shard add --count 0", "cannot add 0 shards")
 	requireRefused(t, "shard split m", "keys are placed by hash")
-	requireRefused(t, "shard merge m", "keys are placed by hash")
+	requireRefused(t, "shard merge m", "no range begins at")
 }
 
 func TestOnlyAdministratorsMoveSlots(t *testing.T) { synctest.Test(t, testOnlyAdministratorsMoveSlots) }

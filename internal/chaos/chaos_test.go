@@ -53,8 +53,13 @@ func TestMedian(t *testing.T) {
 func TestOptionsValidate(t *testing.T) {
 	require.NoError(t, (&Options{Binary: "x"}).Validate())
 	for _, options := range []Options{
-		{}, {Binary: "x", Rounds: -1}, {Binary: "x", Accounts: 1}, {Binary: "x", Duration: -1}, {Binary: "x", Clerks: -1},
-		{Binary: "x", Moves: true, Durability: "async"}, {Binary: "x", Moves: true, Accounts: 19},
+		{},
+		{Binary: "x", Rounds: -1},
+		{Binary: "x", Accounts: 1},
+		{Binary: "x", Duration: -1},
+		{Binary: "x", Clerks: -1},
+		{Binary: "x", Moves: true, Durability: "async"},
+		{Binary: "x", Moves: true, Accounts: 19},
 	} {
 		require.ErrorIs(t, options.Validate(), ErrOptions)
 	}
