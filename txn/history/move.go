@@ -300,7 +300,6 @@ func (s *versionStore) drop(oid string, op txn.OpNumber) {
 	}
 	s.liveBytes -= s.liveBytesOf(o)
 	var kept []version
-	unlisted := ^txn.Timestamp(0) // the last bucket from which the key was removed
 	o.each(latest, func(v *version) bool {
 		if v.ts <= s.horizon && v.installed >= op { // rule: DropOnlyOlder
 			kept = append(kept, *v)
@@ -309,11 +308,10 @@ func (s *versionStore) drop(oid string, op txn.OpNumber) {
 		s.count--
 		s.valueBytes -= v.size()
 		s.moveExpiry(number, v.expiry(), 0)
-		if bucket := (recentVersion{ts: v.ts}).bucket(); v.ts <= s.horizon {
+		if v.ts <= s.horizon {
 			s.compactedBytes -= fileBytes(oid, v)
-		} else if bucket != unlisted {
+		} else {
 			s.removeRecent(v.ts, number)
-			unlisted = bucket
 		}
 		return true
 	})
@@ -322,16 +320,18 @@ func (s *versionStore) drop(oid string, op txn.OpNumber) {
 	s.objects.removeIfUnused(number)
 }
 
-// removeRecent removes all entries of a key from the bucket of ts.
+// removeRecent removes the entry of a version above the horizon.
 func (s *versionStore) removeRecent(ts txn.Timestamp, number uint32) {
 	i, _ := slices.BinarySearchFunc(s.recent, recentVersion{ts: ts}, compareBuckets)
-	s.recent[i] = slices.DeleteFunc(s.recent[i], func(v recentVersion) bool {
-		if v.number == number {
-			s.recentBytes -= int64(v.bytes)
-		}
-		return v.number == number
-	})
-	if len(s.recent[i]) == 0 {
+	bucket, at := s.recent[i], 0
+	if !s.loading { // otherwise it is not sorted yet
+		at, _ = slices.BinarySearchFunc(bucket, ts, compareVersions)
+	}
+	for bucket[at].ts != ts || bucket[at].number != number {
+		at++
+	}
+	s.recentBytes -= int64(bucket[at].bytes)
+	if s.recent[i] = slices.Delete(bucket, at, at+1); len(s.recent[i]) == 0 {
 		s.recent = slices.Delete(s.recent, i, i+1)
 	}
 }
