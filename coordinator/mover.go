@@ -27,9 +27,10 @@ const (
 	releaseTimeoutMax = 5 * time.Second
 	releaseRounds     = 8
 	// pauseRatio paces pages: after each the mover pauses this many times as long as it took, so it yields to the shards'
-	// load. pollInterval is the pause while the copy waits for the source to resolve timestamps.
-	pauseRatio   = 3
-	pollInterval = 10 * time.Millisecond
+	// load, up to pauseTicksMax. pollInterval is the pause while the copy waits for the source to resolve timestamps.
+	pauseRatio    = 4
+	pauseTicksMax = 5
+	pollInterval  = 10 * time.Millisecond
 	// idleTicks is the pause while no move can begin, and backoffTicksMax limits that after cancelled moves. Their unit is
 	// Options.TickInterval.
 	idleTicks       = 3
@@ -110,6 +111,11 @@ func (m *mover) report(copied uint64, format string, arguments ...any) {
 
 func (m *mover) pause(ctx context.Context, wait time.Duration) {
 	_ = env.Sleep(ctx, m.env, wait) // run checks ctx
+}
+
+// pace returns the pause after a page that took this long.
+func (m *mover) pace(round time.Duration) time.Duration {
+	return min(pauseRatio*round, pauseTicksMax*m.server.options.TickInterval)
 }
 
 // propose logs an operation, and reports whether it took effect. After a failure it pauses.
@@ -210,12 +216,12 @@ func (m *mover) catchUp(ctx context.Context, move *state.Move, page *pb.MoveRequ
 		switch {
 		case !copied.GetDone(): // the copy is behind the writes, so a pause would only add to its work
 		case !next.GetAllKeys():
-			m.pause(ctx, min(pauseRatio*round, m.server.options.TickInterval))
+			m.pause(ctx, m.pace(round))
 		default:
 			if goal = cmp.Or(goal, copied.GetNewest()); next.GetUpTo() >= goal {
 				return round, nil
 			}
-			m.pause(ctx, min(pollInterval, m.server.options.TickInterval))
+			m.pause(ctx, pollInterval)
 		}
 	}
 	return 0, errNotWanted
@@ -301,7 +307,7 @@ func (m *mover) drop(ctx context.Context, move *state.Move, shard uint32, all bo
 		if m.report(0, "deleting the keys at shard %d", shard); response.GetDone() || !all {
 			return response.GetDone()
 		}
-		m.pause(ctx, min(pauseRatio*m.env.Now().Sub(began), m.server.options.TickInterval))
+		m.pause(ctx, m.pace(m.env.Now().Sub(began)))
 	}
 	return false
 }
