@@ -112,7 +112,7 @@ func (f *shard) keys() string {
 
 func millis(n uint64) txn.Timestamp { return txn.TimestampAt(n) }
 
-func copyRules() []ruleTest {
+func exportRules() []ruleTest {
 	return []ruleTest{{
 		rule: RuleExportOwnKeys, name: "an export from a replica that does not have the part yet",
 		run: func(f *shard) string {
@@ -165,7 +165,11 @@ func copyRules() []ruleTest {
 			return m.target.value("x")
 		},
 		with: "-", without: "2",
-	}, {
+	}}
+}
+
+func importRules() []ruleTest {
+	return []ruleTest{{
 		rule: RuleImportInOrder, name: "a page that follows a lost one",
 		run: func(f *shard) string {
 			m := movingAll(f)
