@@ -44,6 +44,10 @@ func (s *Server) Handle(request *pb.Request, deadline time.Time, respond func(*p
 			s.respond(w)
 		case *pb.Request_ManageNodes:
 			s.manageNodes(w, body.ManageNodes)
+		case *pb.Request_JoinTokens:
+			s.joinTokens(w, body.JoinTokens)
+		case *pb.Request_JoinKey:
+			s.joinKey(w, body.JoinKey.GetId())
 		case *pb.Request_WhoServes:
 			w.response = s.whoServes(body.WhoServes.GetOids())
 			s.respond(w)

@@ -19,7 +19,8 @@ type waiter struct {
 	common      txn.TxnID     // the transaction that needs a shard-assigned timestamp; Home is 0 for none
 	placeholder txn.Timestamp // see state.Common
 	users       *pb.UsersRequest
-	primary     state.Primary // of a report
+	read        func() *pb.Response // if set, it makes the response after the read barrier
+	primary     state.Primary       // of a report
 	deadline    time.Time
 	respond     func(*pb.Response)
 	response    *pb.Response // nil: redirect to the primary
@@ -104,6 +105,10 @@ func (s *Server) finishRound(t *term, err error) {
 func (s *Server) allocate(t *term, round []*waiter) []*waiter {
 	now := s.nowMillis()
 	for i, w := range round {
+		if w.read != nil {
+			w.response = w.read()
+			continue
+		}
 		if w.users != nil {
 			w.response = s.usersResponse(w.users)
 			continue

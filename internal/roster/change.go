@@ -12,17 +12,20 @@ type Change struct {
 	Nodes []Node
 	// Assign adds assignments, Retire retires existing ones, and Drop forgets retired ones.
 	Assign, Retire, Drop []Assignment
+	// Tokens replace all tokens, unless there are none.
+	Tokens []Token
 }
 
 // Empty reports whether the change has no edits.
 func (c *Change) Empty() bool {
-	return c.Policy == nil && len(c.Nodes)+len(c.Assign)+len(c.Retire)+len(c.Drop) == 0
+	return c.Policy == nil && len(c.Nodes)+len(c.Assign)+len(c.Retire)+len(c.Drop)+len(c.Tokens) == 0
 }
 
 // next returns a copy with the next version.
 func (r *Roster) next() *Roster {
 	return &Roster{
 		Version: r.Version + 1, Policy: r.Policy, Nodes: slices.Clone(r.Nodes), Groups: slices.Clone(r.Groups), Assignments: slices.Clone(r.Assignments),
+		Tokens: r.Tokens,
 	}
 }
 
@@ -31,6 +34,9 @@ func (r *Roster) Apply(change Change) (*Roster, error) {
 	next := r.next()
 	if change.Policy != nil {
 		next.Policy = *change.Policy
+	}
+	if len(change.Tokens) > 0 {
+		next.Tokens = change.Tokens
 	}
 	for _, node := range change.Nodes {
 		if known, _ := next.Node(node.ID); known.Removed {

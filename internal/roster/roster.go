@@ -142,6 +142,7 @@ type Roster struct {
 	Nodes       []Node       // ascending by id
 	Groups      []Group      // ascending by id
 	Assignments []Assignment // ascending by group, and then by replica
+	Tokens      []Token      // in the order of their creation
 }
 
 // Node returns the node with an id.
@@ -227,7 +228,7 @@ func (r *Roster) Validate() error {
 			return invalid("replica %d of group %d cannot be assigned to node %s", a.Replica, a.Group, a.Node)
 		}
 	}
-	return r.Policy.Validate()
+	return cmp.Or(r.validateTokens(), r.Policy.Validate())
 }
 
 // Append writes the roster in a canonical form, for a hash. The zero roster adds nothing.
@@ -251,6 +252,10 @@ func (r *Roster) Append(bytes []byte) []byte {
 	}
 	for _, a := range r.Assignments {
 		numbers(uint64(a.Group), uint64(a.Replica), a.Incarnation, uint64(a.Node), flag(a.Retired))
+	}
+	for _, t := range r.Tokens {
+		numbers(t.ID, t.ExpiresMillis, flag(t.Revoked))
+		bytes = append(bytes, t.Key...)
 	}
 	return bytes
 }

@@ -21,6 +21,7 @@ func Each[From, To any](list []From, convert func(From) To) (converted []To) {
 func Roster(r *roster.Roster) *pb.Roster {
 	return &pb.Roster{
 		Version: r.Version, Policy: Policy(r.Policy), Nodes: Each(r.Nodes, RosterNode), Assignments: Each(r.Assignments, Assignment),
+		Tokens: Each(r.Tokens, JoinToken),
 		Groups: Each(r.Groups, func(g roster.Group) *pb.RosterGroup {
 			return &pb.RosterGroup{Id: g.ID, LastReplica: g.LastReplica, Removed: g.Removed}
 		}),
@@ -31,7 +32,7 @@ func Roster(r *roster.Roster) *pb.Roster {
 func ParseRoster(m *pb.Roster) *roster.Roster {
 	return &roster.Roster{
 		Version: m.GetVersion(), Policy: ParsePolicy(m.GetPolicy()), Nodes: Each(m.GetNodes(), parseRosterNode),
-		Assignments: Each(m.GetAssignments(), ParseAssignment),
+		Assignments: Each(m.GetAssignments(), ParseAssignment), Tokens: Each(m.GetTokens(), ParseJoinToken),
 		Groups: Each(m.GetGroups(), func(g *pb.RosterGroup) roster.Group {
 			return roster.Group{ID: g.GetId(), LastReplica: g.GetLastReplica(), Removed: g.GetRemoved()}
 		}),
@@ -42,6 +43,7 @@ func ParseRoster(m *pb.Roster) *roster.Roster {
 func RosterChange(c roster.Change) *pb.RosterChange {
 	m := &pb.RosterChange{
 		Seen: c.Seen, Nodes: Each(c.Nodes, RosterNode), Assign: Each(c.Assign, Assignment), Retire: Each(c.Retire, Assignment), Drop: Each(c.Drop, Assignment),
+		Tokens: Each(c.Tokens, JoinToken),
 	}
 	if c.Policy != nil {
 		m.Policy = Policy(*c.Policy)
@@ -53,7 +55,7 @@ func RosterChange(c roster.Change) *pb.RosterChange {
 func ParseRosterChange(m *pb.RosterChange) roster.Change {
 	c := roster.Change{
 		Seen: m.GetSeen(), Nodes: Each(m.GetNodes(), parseRosterNode), Assign: Each(m.GetAssign(), ParseAssignment),
-		Retire: Each(m.GetRetire(), ParseAssignment), Drop: Each(m.GetDrop(), ParseAssignment),
+		Retire: Each(m.GetRetire(), ParseAssignment), Drop: Each(m.GetDrop(), ParseAssignment), Tokens: Each(m.GetTokens(), ParseJoinToken),
 	}
 	if m.GetPolicy() != nil {
 		policy := ParsePolicy(m.GetPolicy())
@@ -98,4 +100,14 @@ func ParseAssignment(m *pb.Assignment) roster.Assignment {
 	return roster.Assignment{
 		Group: m.GetGroup(), Replica: m.GetReplica(), Incarnation: m.GetIncarnation(), Node: roster.NodeID(m.GetNode()), Retired: m.GetRetired(),
 	}
+}
+
+// JoinToken converts a token to its message.
+func JoinToken(t roster.Token) *pb.JoinToken {
+	return &pb.JoinToken{Id: t.ID, Key: []byte(t.Key), ExpiresMillis: t.ExpiresMillis, Revoked: t.Revoked}
+}
+
+// ParseJoinToken is the inverse of JoinToken.
+func ParseJoinToken(m *pb.JoinToken) roster.Token {
+	return roster.Token{ID: m.GetId(), Key: string(m.GetKey()), ExpiresMillis: m.GetExpiresMillis(), Revoked: m.GetRevoked()}
 }

@@ -89,6 +89,10 @@ func OfRequest(request *pb.Request) Role {
 		return Known
 	case *pb.Request_Users, *pb.Request_ChangeUser, *pb.Request_Nodes, *pb.Request_ManageNodes:
 		return Administrator
+	case *pb.Request_JoinTokens:
+		return Administrator
+	case *pb.Request_JoinKey:
+		return OnlyNode
 	case *pb.Request_ReportPrimary, *pb.Request_CommonTimestamp, *pb.Request_RecordSettings, *pb.Request_Heartbeat:
 		return OnlyNode
 	default:

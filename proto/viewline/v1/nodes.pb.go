@@ -283,12 +283,16 @@ func (x *ProbeRequest) GetJoiner() string {
 }
 
 type ProbeResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cluster       []byte                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`   // 16 bytes; empty while the node has an empty directory
-	Refusal       string                 `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"`   // why the joiner cannot join through this node, if it cannot
-	Founders      []string               `protobuf:"bytes,3,rep,name=founders,proto3" json:"founders,omitempty"` // without a cluster: the node's --join addresses, sorted
-	Moves         []*AddressChange       `protobuf:"bytes,4,rep,name=moves,proto3" json:"moves,omitempty"`       // the former addresses of this node that its groups still use
-	Process       uint64                 `protobuf:"fixed64,5,opt,name=process,proto3" json:"process,omitempty"` // as in HeartbeatRequest
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Cluster  []byte                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`   // 16 bytes; empty while the node has an empty directory
+	Refusal  string                 `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"`   // why the joiner cannot join through this node, if it cannot
+	Founders []string               `protobuf:"bytes,3,rep,name=founders,proto3" json:"founders,omitempty"` // without a cluster: the node's --join addresses, sorted
+	Moves    []*AddressChange       `protobuf:"bytes,4,rep,name=moves,proto3" json:"moves,omitempty"`       // the former addresses of this node that its groups still use
+	Process  uint64                 `protobuf:"fixed64,5,opt,name=process,proto3" json:"process,omitempty"` // as in HeartbeatRequest
+	// These are set only in the enrollment protocol, after the caller has proved that it has a join token.
+	Address       string `protobuf:"bytes,40,opt,name=address,proto3" json:"address,omitempty"`                                  // without a cluster: the node's own
+	CaCertificate []byte `protobuf:"bytes,41,opt,name=ca_certificate,json=caCertificate,proto3" json:"ca_certificate,omitempty"` // PEM; for a joiner that is not refused
+	CaKey         []byte `protobuf:"bytes,42,opt,name=ca_key,json=caKey,proto3" json:"ca_key,omitempty"`                         // likewise
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -356,6 +360,27 @@ func (x *ProbeResponse) GetProcess() uint64 {
 		return x.Process
 	}
 	return 0
+}
+
+func (x *ProbeResponse) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *ProbeResponse) GetCaCertificate() []byte {
+	if x != nil {
+		return x.CaCertificate
+	}
+	return nil
+}
+
+func (x *ProbeResponse) GetCaKey() []byte {
+	if x != nil {
+		return x.CaKey
+	}
+	return nil
 }
 
 // AddressChange says that the node which a group knows by one address has another.
@@ -507,6 +532,7 @@ type Roster struct {
 	Nodes         []*RosterNode          `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`             // ascending by id
 	Groups        []*RosterGroup         `protobuf:"bytes,4,rep,name=groups,proto3" json:"groups,omitempty"`           // ascending by id
 	Assignments   []*Assignment          `protobuf:"bytes,5,rep,name=assignments,proto3" json:"assignments,omitempty"` // ascending by group, and then by replica
+	Tokens        []*JoinToken           `protobuf:"bytes,40,rep,name=tokens,proto3" json:"tokens,omitempty"`          // in the order of their creation
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -572,6 +598,13 @@ func (x *Roster) GetGroups() []*RosterGroup {
 func (x *Roster) GetAssignments() []*Assignment {
 	if x != nil {
 		return x.Assignments
+	}
+	return nil
+}
+
+func (x *Roster) GetTokens() []*JoinToken {
+	if x != nil {
+		return x.Tokens
 	}
 	return nil
 }
@@ -889,7 +922,8 @@ type RosterChange struct {
 	Nodes         []*RosterNode          `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`   // added or replaced
 	Assign        []*Assignment          `protobuf:"bytes,4,rep,name=assign,proto3" json:"assign,omitempty"` // the first one of a new shard also adds the shard to the map
 	Retire        []*Assignment          `protobuf:"bytes,5,rep,name=retire,proto3" json:"retire,omitempty"`
-	Drop          []*Assignment          `protobuf:"bytes,6,rep,name=drop,proto3" json:"drop,omitempty"` // retired ones that are no longer on any disk of the cluster
+	Drop          []*Assignment          `protobuf:"bytes,6,rep,name=drop,proto3" json:"drop,omitempty"`      // retired ones that are no longer on any disk of the cluster
+	Tokens        []*JoinToken           `protobuf:"bytes,40,rep,name=tokens,proto3" json:"tokens,omitempty"` // unless empty, they replace all tokens
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -962,6 +996,13 @@ func (x *RosterChange) GetRetire() []*Assignment {
 func (x *RosterChange) GetDrop() []*Assignment {
 	if x != nil {
 		return x.Drop
+	}
+	return nil
+}
+
+func (x *RosterChange) GetTokens() []*JoinToken {
+	if x != nil {
+		return x.Tokens
 	}
 	return nil
 }
@@ -1931,28 +1972,32 @@ var File_viewline_v1_nodes_proto protoreflect.FileDescriptor
 
 const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\n" +
-	"\x17viewline/v1/nodes.proto\x12\vviewline.v1\"&\n" +
+	"\x17viewline/v1/nodes.proto\x12\vviewline.v1\x1a\x18viewline/v1/tokens.proto\"&\n" +
 	"\fProbeRequest\x12\x16\n" +
-	"\x06joiner\x18\x01 \x01(\tR\x06joiner\"\xab\x01\n" +
+	"\x06joiner\x18\x01 \x01(\tR\x06joiner\"\x83\x02\n" +
 	"\rProbeResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x18\n" +
 	"\arefusal\x18\x02 \x01(\tR\arefusal\x12\x1a\n" +
 	"\bfounders\x18\x03 \x03(\tR\bfounders\x120\n" +
 	"\x05moves\x18\x04 \x03(\v2\x1a.viewline.v1.AddressChangeR\x05moves\x12\x18\n" +
-	"\aprocess\x18\x05 \x01(\x06R\aprocess\"3\n" +
+	"\aprocess\x18\x05 \x01(\x06R\aprocess\x12\x18\n" +
+	"\aaddress\x18( \x01(\tR\aaddress\x12%\n" +
+	"\x0eca_certificate\x18) \x01(\fR\rcaCertificate\x12\x15\n" +
+	"\x06ca_key\x18* \x01(\fR\x05caKey\"3\n" +
 	"\rAddressChange\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\tR\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\"%\n" +
 	"\x0fStopNodeRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\",\n" +
 	"\x10StopNodeResponse\x12\x18\n" +
-	"\aprocess\x18\x01 \x01(\x06R\aprocess\"\xf1\x01\n" +
+	"\aprocess\x18\x01 \x01(\x06R\aprocess\"\xa1\x02\n" +
 	"\x06Roster\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x121\n" +
 	"\x06policy\x18\x02 \x01(\v2\x19.viewline.v1.RosterPolicyR\x06policy\x12-\n" +
 	"\x05nodes\x18\x03 \x03(\v2\x17.viewline.v1.RosterNodeR\x05nodes\x120\n" +
 	"\x06groups\x18\x04 \x03(\v2\x18.viewline.v1.RosterGroupR\x06groups\x129\n" +
-	"\vassignments\x18\x05 \x03(\v2\x17.viewline.v1.AssignmentR\vassignments\"\x99\x01\n" +
+	"\vassignments\x18\x05 \x03(\v2\x17.viewline.v1.AssignmentR\vassignments\x12.\n" +
+	"\x06tokens\x18( \x03(\v2\x16.viewline.v1.JoinTokenR\x06tokens\"\x99\x01\n" +
 	"\fRosterPolicy\x12)\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x15.viewline.v1.PlanModeR\x04mode\x12\x1a\n" +
 	"\breplicas\x18\x02 \x01(\rR\breplicas\x12*\n" +
@@ -1978,14 +2023,15 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\areplica\x18\x02 \x01(\rR\areplica\x12 \n" +
 	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12\x12\n" +
 	"\x04node\x18\x04 \x01(\x06R\x04node\x12\x18\n" +
-	"\aretired\x18\x05 \x01(\bR\aretired\"\x93\x02\n" +
+	"\aretired\x18\x05 \x01(\bR\aretired\"\xc3\x02\n" +
 	"\fRosterChange\x12\x12\n" +
 	"\x04seen\x18\x01 \x01(\x04R\x04seen\x121\n" +
 	"\x06policy\x18\x02 \x01(\v2\x19.viewline.v1.RosterPolicyR\x06policy\x12-\n" +
 	"\x05nodes\x18\x03 \x03(\v2\x17.viewline.v1.RosterNodeR\x05nodes\x12/\n" +
 	"\x06assign\x18\x04 \x03(\v2\x17.viewline.v1.AssignmentR\x06assign\x12/\n" +
 	"\x06retire\x18\x05 \x03(\v2\x17.viewline.v1.AssignmentR\x06retire\x12+\n" +
-	"\x04drop\x18\x06 \x03(\v2\x17.viewline.v1.AssignmentR\x04drop\"\x1d\n" +
+	"\x04drop\x18\x06 \x03(\v2\x17.viewline.v1.AssignmentR\x04drop\x12.\n" +
+	"\x06tokens\x18( \x03(\v2\x16.viewline.v1.JoinTokenR\x06tokens\"\x1d\n" +
 	"\vRosterShard\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\"\xad\x03\n" +
 	"\x10HeartbeatRequest\x12\x12\n" +
@@ -2141,6 +2187,7 @@ var file_viewline_v1_nodes_proto_goTypes = []any{
 	(*NodeSummary)(nil),        // 24: viewline.v1.NodeSummary
 	(*PlanStep)(nil),           // 25: viewline.v1.PlanStep
 	(*ManageNodesRequest)(nil), // 26: viewline.v1.ManageNodesRequest
+	(*JoinToken)(nil),          // 27: viewline.v1.JoinToken
 }
 var file_viewline_v1_nodes_proto_depIdxs = []int32{
 	6,  // 0: viewline.v1.ProbeResponse.moves:type_name -> viewline.v1.AddressChange
@@ -2148,38 +2195,40 @@ var file_viewline_v1_nodes_proto_depIdxs = []int32{
 	11, // 2: viewline.v1.Roster.nodes:type_name -> viewline.v1.RosterNode
 	12, // 3: viewline.v1.Roster.groups:type_name -> viewline.v1.RosterGroup
 	13, // 4: viewline.v1.Roster.assignments:type_name -> viewline.v1.Assignment
-	0,  // 5: viewline.v1.RosterPolicy.mode:type_name -> viewline.v1.PlanMode
-	10, // 6: viewline.v1.RosterChange.policy:type_name -> viewline.v1.RosterPolicy
-	11, // 7: viewline.v1.RosterChange.nodes:type_name -> viewline.v1.RosterNode
-	13, // 8: viewline.v1.RosterChange.assign:type_name -> viewline.v1.Assignment
-	13, // 9: viewline.v1.RosterChange.retire:type_name -> viewline.v1.Assignment
-	13, // 10: viewline.v1.RosterChange.drop:type_name -> viewline.v1.Assignment
-	17, // 11: viewline.v1.HeartbeatRequest.replicas:type_name -> viewline.v1.HostedReplica
-	10, // 12: viewline.v1.HeartbeatRequest.initial_policy:type_name -> viewline.v1.RosterPolicy
-	18, // 13: viewline.v1.HostedReplica.report:type_name -> viewline.v1.GroupReport
-	19, // 14: viewline.v1.GroupReport.members:type_name -> viewline.v1.MemberReport
-	13, // 15: viewline.v1.HeartbeatResponse.assignments:type_name -> viewline.v1.Assignment
-	21, // 16: viewline.v1.HeartbeatResponse.orders:type_name -> viewline.v1.GroupOrder
-	6,  // 17: viewline.v1.HeartbeatResponse.moves:type_name -> viewline.v1.AddressChange
-	10, // 18: viewline.v1.HeartbeatResponse.policy:type_name -> viewline.v1.RosterPolicy
-	19, // 19: viewline.v1.GroupOrder.members:type_name -> viewline.v1.MemberReport
-	10, // 20: viewline.v1.NodesResponse.policy:type_name -> viewline.v1.RosterPolicy
-	24, // 21: viewline.v1.NodesResponse.nodes:type_name -> viewline.v1.NodeSummary
-	25, // 22: viewline.v1.NodesResponse.steps:type_name -> viewline.v1.PlanStep
-	11, // 23: viewline.v1.NodeSummary.node:type_name -> viewline.v1.RosterNode
-	1,  // 24: viewline.v1.NodeSummary.health:type_name -> viewline.v1.NodeHealth
-	2,  // 25: viewline.v1.PlanStep.state:type_name -> viewline.v1.StepState
-	3,  // 26: viewline.v1.ManageNodesRequest.action:type_name -> viewline.v1.NodeAction
-	10, // 27: viewline.v1.ManageNodesRequest.policy:type_name -> viewline.v1.RosterPolicy
-	4,  // 28: viewline.v1.NodeService.Probe:input_type -> viewline.v1.ProbeRequest
-	7,  // 29: viewline.v1.NodeService.StopNode:input_type -> viewline.v1.StopNodeRequest
-	5,  // 30: viewline.v1.NodeService.Probe:output_type -> viewline.v1.ProbeResponse
-	8,  // 31: viewline.v1.NodeService.StopNode:output_type -> viewline.v1.StopNodeResponse
-	30, // [30:32] is the sub-list for method output_type
-	28, // [28:30] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	27, // 5: viewline.v1.Roster.tokens:type_name -> viewline.v1.JoinToken
+	0,  // 6: viewline.v1.RosterPolicy.mode:type_name -> viewline.v1.PlanMode
+	10, // 7: viewline.v1.RosterChange.policy:type_name -> viewline.v1.RosterPolicy
+	11, // 8: viewline.v1.RosterChange.nodes:type_name -> viewline.v1.RosterNode
+	13, // 9: viewline.v1.RosterChange.assign:type_name -> viewline.v1.Assignment
+	13, // 10: viewline.v1.RosterChange.retire:type_name -> viewline.v1.Assignment
+	13, // 11: viewline.v1.RosterChange.drop:type_name -> viewline.v1.Assignment
+	27, // 12: viewline.v1.RosterChange.tokens:type_name -> viewline.v1.JoinToken
+	17, // 13: viewline.v1.HeartbeatRequest.replicas:type_name -> viewline.v1.HostedReplica
+	10, // 14: viewline.v1.HeartbeatRequest.initial_policy:type_name -> viewline.v1.RosterPolicy
+	18, // 15: viewline.v1.HostedReplica.report:type_name -> viewline.v1.GroupReport
+	19, // 16: viewline.v1.GroupReport.members:type_name -> viewline.v1.MemberReport
+	13, // 17: viewline.v1.HeartbeatResponse.assignments:type_name -> viewline.v1.Assignment
+	21, // 18: viewline.v1.HeartbeatResponse.orders:type_name -> viewline.v1.GroupOrder
+	6,  // 19: viewline.v1.HeartbeatResponse.moves:type_name -> viewline.v1.AddressChange
+	10, // 20: viewline.v1.HeartbeatResponse.policy:type_name -> viewline.v1.RosterPolicy
+	19, // 21: viewline.v1.GroupOrder.members:type_name -> viewline.v1.MemberReport
+	10, // 22: viewline.v1.NodesResponse.policy:type_name -> viewline.v1.RosterPolicy
+	24, // 23: viewline.v1.NodesResponse.nodes:type_name -> viewline.v1.NodeSummary
+	25, // 24: viewline.v1.NodesResponse.steps:type_name -> viewline.v1.PlanStep
+	11, // 25: viewline.v1.NodeSummary.node:type_name -> viewline.v1.RosterNode
+	1,  // 26: viewline.v1.NodeSummary.health:type_name -> viewline.v1.NodeHealth
+	2,  // 27: viewline.v1.PlanStep.state:type_name -> viewline.v1.StepState
+	3,  // 28: viewline.v1.ManageNodesRequest.action:type_name -> viewline.v1.NodeAction
+	10, // 29: viewline.v1.ManageNodesRequest.policy:type_name -> viewline.v1.RosterPolicy
+	4,  // 30: viewline.v1.NodeService.Probe:input_type -> viewline.v1.ProbeRequest
+	7,  // 31: viewline.v1.NodeService.StopNode:input_type -> viewline.v1.StopNodeRequest
+	5,  // 32: viewline.v1.NodeService.Probe:output_type -> viewline.v1.ProbeResponse
+	8,  // 33: viewline.v1.NodeService.StopNode:output_type -> viewline.v1.StopNodeResponse
+	32, // [32:34] is the sub-list for method output_type
+	30, // [30:32] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_nodes_proto_init() }
@@ -2187,6 +2236,7 @@ func file_viewline_v1_nodes_proto_init() {
 	if File_viewline_v1_nodes_proto != nil {
 		return
 	}
+	file_viewline_v1_tokens_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

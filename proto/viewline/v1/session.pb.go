@@ -190,6 +190,8 @@ type Request struct {
 	//	*Request_Heartbeat
 	//	*Request_Nodes
 	//	*Request_ManageNodes
+	//	*Request_JoinTokens
+	//	*Request_JoinKey
 	Body          isRequest_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -499,6 +501,24 @@ func (x *Request) GetManageNodes() *ManageNodesRequest {
 	return nil
 }
 
+func (x *Request) GetJoinTokens() *JoinTokensRequest {
+	if x != nil {
+		if x, ok := x.Body.(*Request_JoinTokens); ok {
+			return x.JoinTokens
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetJoinKey() *JoinKeyRequest {
+	if x != nil {
+		if x, ok := x.Body.(*Request_JoinKey); ok {
+			return x.JoinKey
+		}
+	}
+	return nil
+}
+
 type isRequest_Body interface {
 	isRequest_Body()
 }
@@ -606,6 +626,14 @@ type Request_ManageNodes struct {
 	ManageNodes *ManageNodesRequest `protobuf:"bytes,42,opt,name=manage_nodes,json=manageNodes,proto3,oneof"` // the response is nodes
 }
 
+type Request_JoinTokens struct {
+	JoinTokens *JoinTokensRequest `protobuf:"bytes,60,opt,name=join_tokens,json=joinTokens,proto3,oneof"`
+}
+
+type Request_JoinKey struct {
+	JoinKey *JoinKeyRequest `protobuf:"bytes,61,opt,name=join_key,json=joinKey,proto3,oneof"` // the response is join_tokens
+}
+
 func (*Request_Read) isRequest_Body() {}
 
 func (*Request_Snapshot) isRequest_Body() {}
@@ -656,6 +684,10 @@ func (*Request_Nodes) isRequest_Body() {}
 
 func (*Request_ManageNodes) isRequest_Body() {}
 
+func (*Request_JoinTokens) isRequest_Body() {}
+
+func (*Request_JoinKey) isRequest_Body() {}
+
 type Response struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Id       uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -683,6 +715,7 @@ type Response struct {
 	//	*Response_Settings
 	//	*Response_Heartbeat
 	//	*Response_Nodes
+	//	*Response_JoinTokens
 	Body          isResponse_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -906,6 +939,15 @@ func (x *Response) GetNodes() *NodesResponse {
 	return nil
 }
 
+func (x *Response) GetJoinTokens() *JoinTokensResponse {
+	if x != nil {
+		if x, ok := x.Body.(*Response_JoinTokens); ok {
+			return x.JoinTokens
+		}
+	}
+	return nil
+}
+
 type isResponse_Body interface {
 	isResponse_Body()
 }
@@ -978,6 +1020,10 @@ type Response_Nodes struct {
 	Nodes *NodesResponse `protobuf:"bytes,41,opt,name=nodes,proto3,oneof"`
 }
 
+type Response_JoinTokens struct {
+	JoinTokens *JoinTokensResponse `protobuf:"bytes,60,opt,name=join_tokens,json=joinTokens,proto3,oneof"`
+}
+
 func (*Response_Error) isResponse_Body() {}
 
 func (*Response_Read) isResponse_Body() {}
@@ -1012,11 +1058,13 @@ func (*Response_Heartbeat) isResponse_Body() {}
 
 func (*Response_Nodes) isResponse_Body() {}
 
+func (*Response_JoinTokens) isResponse_Body() {}
+
 var File_viewline_v1_session_proto protoreflect.FileDescriptor
 
 const file_viewline_v1_session_proto_rawDesc = "" +
 	"\n" +
-	"\x19viewline/v1/session.proto\x12\vviewline.v1\x1a\x1dviewline/v1/coordinator.proto\x1a\x17viewline/v1/nodes.proto\x1a\x17viewline/v1/shard.proto\x1a\x17viewline/v1/types.proto\"v\n" +
+	"\x19viewline/v1/session.proto\x12\vviewline.v1\x1a\x1dviewline/v1/coordinator.proto\x1a\x17viewline/v1/nodes.proto\x1a\x17viewline/v1/shard.proto\x1a\x17viewline/v1/types.proto\x1a\x18viewline/v1/tokens.proto\"v\n" +
 	"\x0eSessionRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x120\n" +
@@ -1026,7 +1074,7 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x123\n" +
 	"\tresponses\x18\x03 \x03(\v2\x15.viewline.v1.ResponseR\tresponses\x12\x1f\n" +
 	"\vwatches_max\x18\x04 \x01(\rR\n" +
-	"watchesMax\"\xd0\r\n" +
+	"watchesMax\"\xcd\x0e\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12)\n" +
@@ -1068,8 +1116,11 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\x0frecord_settings\x18& \x01(\v2\x1a.viewline.v1.GroupSettingsH\x00R\x0erecordSettings\x12=\n" +
 	"\theartbeat\x18( \x01(\v2\x1d.viewline.v1.HeartbeatRequestH\x00R\theartbeat\x121\n" +
 	"\x05nodes\x18) \x01(\v2\x19.viewline.v1.NodesRequestH\x00R\x05nodes\x12D\n" +
-	"\fmanage_nodes\x18* \x01(\v2\x1f.viewline.v1.ManageNodesRequestH\x00R\vmanageNodesB\x06\n" +
-	"\x04body\"\xdc\b\n" +
+	"\fmanage_nodes\x18* \x01(\v2\x1f.viewline.v1.ManageNodesRequestH\x00R\vmanageNodes\x12A\n" +
+	"\vjoin_tokens\x18< \x01(\v2\x1e.viewline.v1.JoinTokensRequestH\x00R\n" +
+	"joinTokens\x128\n" +
+	"\bjoin_key\x18= \x01(\v2\x1b.viewline.v1.JoinKeyRequestH\x00R\ajoinKeyB\x06\n" +
+	"\x04body\"\xa0\t\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x121\n" +
 	"\x06newest\x18\x03 \x01(\v2\x19.viewline.v1.ReadResponseR\x06newest\x12\x1a\n" +
@@ -1096,7 +1147,9 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"changeUser\x12;\n" +
 	"\bsettings\x18% \x01(\v2\x1d.viewline.v1.SettingsResponseH\x00R\bsettings\x12>\n" +
 	"\theartbeat\x18( \x01(\v2\x1e.viewline.v1.HeartbeatResponseH\x00R\theartbeat\x122\n" +
-	"\x05nodes\x18) \x01(\v2\x1a.viewline.v1.NodesResponseH\x00R\x05nodesB\x06\n" +
+	"\x05nodes\x18) \x01(\v2\x1a.viewline.v1.NodesResponseH\x00R\x05nodes\x12B\n" +
+	"\vjoin_tokens\x18< \x01(\v2\x1f.viewline.v1.JoinTokensResponseH\x00R\n" +
+	"joinTokensB\x06\n" +
 	"\x04body2Z\n" +
 	"\x0eSessionService\x12H\n" +
 	"\aSession\x12\x1b.viewline.v1.SessionRequest\x1a\x1c.viewline.v1.SessionResponse(\x010\x01B;Z9github.com/viewline/viewline/proto/viewline/v1;viewlinev1b\x06proto3"
@@ -1142,23 +1195,26 @@ var file_viewline_v1_session_proto_goTypes = []any{
 	(*HeartbeatRequest)(nil),       // 24: viewline.v1.HeartbeatRequest
 	(*NodesRequest)(nil),           // 25: viewline.v1.NodesRequest
 	(*ManageNodesRequest)(nil),     // 26: viewline.v1.ManageNodesRequest
-	(*ReadResponse)(nil),           // 27: viewline.v1.ReadResponse
-	(*Error)(nil),                  // 28: viewline.v1.Error
-	(*SnapshotResponse)(nil),       // 29: viewline.v1.SnapshotResponse
-	(*Verdict)(nil),                // 30: viewline.v1.Verdict
-	(*EndTxnResponse)(nil),         // 31: viewline.v1.EndTxnResponse
-	(*ScanResponse)(nil),           // 32: viewline.v1.ScanResponse
-	(*WatchResponse)(nil),          // 33: viewline.v1.WatchResponse
-	(*ReserveResponse)(nil),        // 34: viewline.v1.ReserveResponse
-	(*TimestampsResponse)(nil),     // 35: viewline.v1.TimestampsResponse
-	(*WhoServesResponse)(nil),      // 36: viewline.v1.WhoServesResponse
-	(*ReportPrimaryResponse)(nil),  // 37: viewline.v1.ReportPrimaryResponse
-	(*BoundResponse)(nil),          // 38: viewline.v1.BoundResponse
-	(*UsersResponse)(nil),          // 39: viewline.v1.UsersResponse
-	(*ChangeUserResponse)(nil),     // 40: viewline.v1.ChangeUserResponse
-	(*SettingsResponse)(nil),       // 41: viewline.v1.SettingsResponse
-	(*HeartbeatResponse)(nil),      // 42: viewline.v1.HeartbeatResponse
-	(*NodesResponse)(nil),          // 43: viewline.v1.NodesResponse
+	(*JoinTokensRequest)(nil),      // 27: viewline.v1.JoinTokensRequest
+	(*JoinKeyRequest)(nil),         // 28: viewline.v1.JoinKeyRequest
+	(*ReadResponse)(nil),           // 29: viewline.v1.ReadResponse
+	(*Error)(nil),                  // 30: viewline.v1.Error
+	(*SnapshotResponse)(nil),       // 31: viewline.v1.SnapshotResponse
+	(*Verdict)(nil),                // 32: viewline.v1.Verdict
+	(*EndTxnResponse)(nil),         // 33: viewline.v1.EndTxnResponse
+	(*ScanResponse)(nil),           // 34: viewline.v1.ScanResponse
+	(*WatchResponse)(nil),          // 35: viewline.v1.WatchResponse
+	(*ReserveResponse)(nil),        // 36: viewline.v1.ReserveResponse
+	(*TimestampsResponse)(nil),     // 37: viewline.v1.TimestampsResponse
+	(*WhoServesResponse)(nil),      // 38: viewline.v1.WhoServesResponse
+	(*ReportPrimaryResponse)(nil),  // 39: viewline.v1.ReportPrimaryResponse
+	(*BoundResponse)(nil),          // 40: viewline.v1.BoundResponse
+	(*UsersResponse)(nil),          // 41: viewline.v1.UsersResponse
+	(*ChangeUserResponse)(nil),     // 42: viewline.v1.ChangeUserResponse
+	(*SettingsResponse)(nil),       // 43: viewline.v1.SettingsResponse
+	(*HeartbeatResponse)(nil),      // 44: viewline.v1.HeartbeatResponse
+	(*NodesResponse)(nil),          // 45: viewline.v1.NodesResponse
+	(*JoinTokensResponse)(nil),     // 46: viewline.v1.JoinTokensResponse
 }
 var file_viewline_v1_session_proto_depIdxs = []int32{
 	2,  // 0: viewline.v1.SessionRequest.requests:type_name -> viewline.v1.Request
@@ -1188,31 +1244,34 @@ var file_viewline_v1_session_proto_depIdxs = []int32{
 	24, // 24: viewline.v1.Request.heartbeat:type_name -> viewline.v1.HeartbeatRequest
 	25, // 25: viewline.v1.Request.nodes:type_name -> viewline.v1.NodesRequest
 	26, // 26: viewline.v1.Request.manage_nodes:type_name -> viewline.v1.ManageNodesRequest
-	27, // 27: viewline.v1.Response.newest:type_name -> viewline.v1.ReadResponse
-	28, // 28: viewline.v1.Response.error:type_name -> viewline.v1.Error
-	27, // 29: viewline.v1.Response.read:type_name -> viewline.v1.ReadResponse
-	29, // 30: viewline.v1.Response.snapshot:type_name -> viewline.v1.SnapshotResponse
-	30, // 31: viewline.v1.Response.verdict:type_name -> viewline.v1.Verdict
-	31, // 32: viewline.v1.Response.end_txn:type_name -> viewline.v1.EndTxnResponse
-	32, // 33: viewline.v1.Response.scan:type_name -> viewline.v1.ScanResponse
-	33, // 34: viewline.v1.Response.watch:type_name -> viewline.v1.WatchResponse
-	34, // 35: viewline.v1.Response.reserve:type_name -> viewline.v1.ReserveResponse
-	35, // 36: viewline.v1.Response.timestamps:type_name -> viewline.v1.TimestampsResponse
-	36, // 37: viewline.v1.Response.who_serves:type_name -> viewline.v1.WhoServesResponse
-	37, // 38: viewline.v1.Response.report_primary:type_name -> viewline.v1.ReportPrimaryResponse
-	38, // 39: viewline.v1.Response.bound:type_name -> viewline.v1.BoundResponse
-	39, // 40: viewline.v1.Response.users:type_name -> viewline.v1.UsersResponse
-	40, // 41: viewline.v1.Response.change_user:type_name -> viewline.v1.ChangeUserResponse
-	41, // 42: viewline.v1.Response.settings:type_name -> viewline.v1.SettingsResponse
-	42, // 43: viewline.v1.Response.heartbeat:type_name -> viewline.v1.HeartbeatResponse
-	43, // 44: viewline.v1.Response.nodes:type_name -> viewline.v1.NodesResponse
-	0,  // 45: viewline.v1.SessionService.Session:input_type -> viewline.v1.SessionRequest
-	1,  // 46: viewline.v1.SessionService.Session:output_type -> viewline.v1.SessionResponse
-	46, // [46:47] is the sub-list for method output_type
-	45, // [45:46] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	27, // 27: viewline.v1.Request.join_tokens:type_name -> viewline.v1.JoinTokensRequest
+	28, // 28: viewline.v1.Request.join_key:type_name -> viewline.v1.JoinKeyRequest
+	29, // 29: viewline.v1.Response.newest:type_name -> viewline.v1.ReadResponse
+	30, // 30: viewline.v1.Response.error:type_name -> viewline.v1.Error
+	29, // 31: viewline.v1.Response.read:type_name -> viewline.v1.ReadResponse
+	31, // 32: viewline.v1.Response.snapshot:type_name -> viewline.v1.SnapshotResponse
+	32, // 33: viewline.v1.Response.verdict:type_name -> viewline.v1.Verdict
+	33, // 34: viewline.v1.Response.end_txn:type_name -> viewline.v1.EndTxnResponse
+	34, // 35: viewline.v1.Response.scan:type_name -> viewline.v1.ScanResponse
+	35, // 36: viewline.v1.Response.watch:type_name -> viewline.v1.WatchResponse
+	36, // 37: viewline.v1.Response.reserve:type_name -> viewline.v1.ReserveResponse
+	37, // 38: viewline.v1.Response.timestamps:type_name -> viewline.v1.TimestampsResponse
+	38, // 39: viewline.v1.Response.who_serves:type_name -> viewline.v1.WhoServesResponse
+	39, // 40: viewline.v1.Response.report_primary:type_name -> viewline.v1.ReportPrimaryResponse
+	40, // 41: viewline.v1.Response.bound:type_name -> viewline.v1.BoundResponse
+	41, // 42: viewline.v1.Response.users:type_name -> viewline.v1.UsersResponse
+	42, // 43: viewline.v1.Response.change_user:type_name -> viewline.v1.ChangeUserResponse
+	43, // 44: viewline.v1.Response.settings:type_name -> viewline.v1.SettingsResponse
+	44, // 45: viewline.v1.Response.heartbeat:type_name -> viewline.v1.HeartbeatResponse
+	45, // 46: viewline.v1.Response.nodes:type_name -> viewline.v1.NodesResponse
+	46, // 47: viewline.v1.Response.join_tokens:type_name -> viewline.v1.JoinTokensResponse
+	0,  // 48: viewline.v1.SessionService.Session:input_type -> viewline.v1.SessionRequest
+	1,  // 49: viewline.v1.SessionService.Session:output_type -> viewline.v1.SessionResponse
+	49, // [49:50] is the sub-list for method output_type
+	48, // [48:49] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_session_proto_init() }
@@ -1224,6 +1283,7 @@ func file_viewline_v1_session_proto_init() {
 	file_viewline_v1_nodes_proto_init()
 	file_viewline_v1_shard_proto_init()
 	file_viewline_v1_types_proto_init()
+	file_viewline_v1_tokens_proto_init()
 	file_viewline_v1_session_proto_msgTypes[2].OneofWrappers = []any{
 		(*Request_Read)(nil),
 		(*Request_Snapshot)(nil),
@@ -1250,6 +1310,8 @@ func file_viewline_v1_session_proto_init() {
 		(*Request_Heartbeat)(nil),
 		(*Request_Nodes)(nil),
 		(*Request_ManageNodes)(nil),
+		(*Request_JoinTokens)(nil),
+		(*Request_JoinKey)(nil),
 	}
 	file_viewline_v1_session_proto_msgTypes[3].OneofWrappers = []any{
 		(*Response_Error)(nil),
@@ -1269,6 +1331,7 @@ func file_viewline_v1_session_proto_init() {
 		(*Response_Settings)(nil),
 		(*Response_Heartbeat)(nil),
 		(*Response_Nodes)(nil),
+		(*Response_JoinTokens)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
