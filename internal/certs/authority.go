@@ -70,20 +70,25 @@ func NewAuthority(cluster string) (*Authority, error) {
 // ReadAuthority reads ca.crt and ca.key. If ca.crt contains several CAs, the one that matches the key signs.
 func ReadAuthority(directory string) (*Authority, error) {
 	certificates, key := filepath.Join(directory, AuthoritiesFile), filepath.Join(directory, AuthorityKeyFile)
-	a := &Authority{}
-	var err error
-	if a.bundle, err = readFile(certificates); err != nil {
+	bundle, err := readFile(certificates)
+	if err != nil {
 		return nil, err
 	}
 	secret, err := readFile(key)
 	switch {
 	case err != nil:
 		return nil, err
-	case a.bundle == nil:
+	case bundle == nil:
 		return nil, fileErrorf(certificates, "no such file; a CA directory contains ca.crt and ca.key")
 	case secret == nil:
 		return nil, fileErrorf(key, "no such file; signing requires the CA's private key")
 	}
+	return parseAuthority(certificates, key, bundle, secret)
+}
+
+// parseAuthority parses the contents of ca.crt and ca.key, whose paths are for errors.
+func parseAuthority(certificates, key string, bundle, secret []byte) (a *Authority, err error) {
+	a = &Authority{bundle: bundle}
 	if a.key, err = parseKey(key, secret); err != nil {
 		return nil, err
 	}

@@ -37,6 +37,8 @@ type ClientOptions struct {
 	Cluster [16]byte
 	// Exact requires the node's certificate to name the dialed HOST:PORT. Otherwise the host is enough.
 	Exact bool
+	// AnyAddress accepts every node of the cluster, whichever address was dialed.
+	AnyAddress bool
 	// Prefer falls back to plaintext for the next attempts if a node does not use TLS. It is for migrating a cluster to TLS.
 	Prefer bool
 	// Anonymous presents no certificate, for a client that authenticates with a token.
@@ -134,7 +136,7 @@ func (i *Identity) checkServer(chain []*x509.Certificate, address, host string, 
 		return fmt.Errorf("%w: %s presents the certificate of user %s", ErrPeer, address, names.User)
 	case cluster != "" && names.Cluster != cluster:
 		return fmt.Errorf("%w: %s belongs to cluster %s, not %s", ErrPeer, address, names.Cluster, cluster)
-	case names.HasAddress(address), !options.Exact && chain[0].VerifyHostname(host) == nil:
+	case options.AnyAddress, names.HasAddress(address), !options.Exact && chain[0].VerifyHostname(host) == nil:
 		return nil
 	}
 	return fmt.Errorf("%w: %s presents the certificate of %v", ErrPeer, address, names)

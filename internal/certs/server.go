@@ -56,6 +56,8 @@ type ServerOptions struct {
 	Cluster [16]byte
 	// Prefer also accepts plaintext clients, with full access. It is for migrating a cluster to TLS.
 	Prefer bool
+	// Enroll, if set, serves the connections that negotiate EnrollProtocol, which are closed when it returns.
+	Enroll func(*tls.Conn)
 }
 
 // server implements the server side of credentials.TransportCredentials.
@@ -103,11 +105,16 @@ func (s *server) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, 
 		return peeked, Caller{credentials.CommonAuthInfo{SecurityLevel: credentials.NoSecurity}, who, nil}, nil
 	}
 	identity := s.source.Identity()
-	connection := tls.Server(peeked, identity.serverConfig(protocol))
+	connection := tls.Server(peeked, identity.serverConfig(s.options.protocols()...))
 	if err := connection.Handshake(); err != nil {
 		return nil, nil, errors.Join(err, connection.Close())
 	}
 	state := connection.ConnectionState()
+	if state.NegotiatedProtocol == EnrollProtocol {
+		s.options.Enroll(connection)
+		_ = connection.Close()  // the client notices a lost response
+		return nil, nil, io.EOF // which gRPC does not log
+	}
 	if state.NegotiatedProtocol != protocol {
 		return nil, nil, errors.Join(errors.New("certs: the client does not support HTTP/2"), connection.Close())
 	}

@@ -16,6 +16,7 @@ const reloadInterval = time.Second
 type Source struct {
 	directory string
 	logger    *slog.Logger
+	inMemory  bool // there are no files to reload
 
 	mu            sync.Mutex // guards what follows
 	current       *Identity
@@ -67,7 +68,7 @@ func (s *Source) Identity() *Identity {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	if since := now.Sub(s.checkedAt); since >= 0 && since < reloadInterval {
+	if since := now.Sub(s.checkedAt); s.inMemory || since >= 0 && since < reloadInterval {
 		return s.current
 	}
 	s.checkedAt = now

@@ -1,0 +1,77 @@
+package certs
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// EnrollProtocol is the ALPN name of the protocol of package enroll.
+const EnrollProtocol = "viewline-enroll/1"
+
+// formerAddressesMax limits the addresses that KeepNode carries over from one certificate to the next.
+const formerAddressesMax = 16
+
+func (o ServerOptions) protocols() []string {
+	if o.Enroll == nil {
+		return []string{protocol}
+	}
+	return []string{protocol, EnrollProtocol}
+}
+
+// PEM returns the contents of ca.crt and ca.key.
+func (a *Authority) PEM() (certificate, key []byte, err error) {
+	key, err = encodeKey(a.key)
+	return a.bundle, key, err
+}
+
+// ParseAuthority is the inverse of PEM.
+func ParseAuthority(certificate, key []byte) (*Authority, error) {
+	return parseAuthority(AuthoritiesFile, AuthorityKeyFile, certificate, key)
+}
+
+// KeepNode issues a node's certificate, unless the directory has a valid one that covers the addresses and has more than a third of
+// its lifetime left. The new certificate keeps recent addresses of the old one, by which the node's groups may still know it.
+func (a *Authority) KeepNode(directory string, addresses []string) error {
+	if current, err := Read(directory); err == nil && !slices.ContainsFunc(addresses, func(address string) bool { return !current.HasAddress(address) }) &&
+		(current.ExpiresWithCA || time.Until(current.Expires) > current.Lifetime/3) {
+		return nil
+	}
+	files, _ := readFiles(directory) // Issue reports the error
+	if old, err := parseCertificates(CertificateFile, files[1]); err == nil {
+		former, _ := namesOf(old[0]) // a damaged certificate has none
+		addresses = slices.Concat(addresses, former.Addresses[:min(len(former.Addresses), formerAddressesMax)])
+	}
+	names := Names{Cluster: a.Cluster}
+	for _, address := range addresses {
+		if !names.HasAddress(address) {
+			names.Addresses = append(names.Addresses, address)
+		}
+	}
+	return a.Issue(directory, names, true)
+}
+
+// Untrusted returns a new identity that nobody trusts, and that trusts nobody. It lets a node without a certificate serve EnrollProtocol.
+func Untrusted() (*Source, error) {
+	a, err := NewAuthority(strings.Repeat("0", 32))
+	if err != nil {
+		return nil, err
+	}
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return nil, fmt.Errorf("certs: %w", err)
+	}
+	files := identityFiles{a.bundle}
+	if files[1], err = a.signLeaf(Names{Cluster: a.Cluster, Addresses: []string{"localhost:1"}}, key.Public()); err != nil {
+		return nil, err
+	}
+	if files[2], err = encodeKey(key); err != nil {
+		return nil, err
+	}
+	identity, err := parse("", files, time.Now())
+	return &Source{inMemory: true, current: identity}, err
+}

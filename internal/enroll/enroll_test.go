@@ -1,0 +1,207 @@
+package enroll
+
+import (
+	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/memnet"
+)
+
+// testbed has a Server with one key on an in-memory network.
+type testbed struct {
+	*testing.T
+	network  *memnet.Network
+	key      Key
+	server   *Server
+	requests atomic.Int32
+	running  sync.WaitGroup
+}
+
+func run(t *testing.T, scenario func(*testbed)) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &testbed{T: t, network: memnet.New()}
+		t.Cleanup(b.running.Wait)
+		_, b.key = NewToken()
+		b.server = &Server{
+			Lookup: func(context.Context, uint64) (Key, Verdict) { return b.key, Accepted },
+			Respond: func(_ net.Addr, _ uint64, request []byte) ([]byte, error) {
+				b.requests.Add(1)
+				return append(request, " granted"...), nil
+			},
+		}
+		b.listen("server:1", func(conn *tls.Conn) { b.server.Serve(t.Context(), conn) })
+		scenario(b)
+	})
+}
+
+func (b *testbed) listen(address string, serve func(*tls.Conn)) {
+	source, err := certs.Untrusted()
+	require.NoError(b, err)
+	listener, err := b.network.Listen(address)
+	require.NoError(b, err)
+	b.Cleanup(func() { listener.Close() })
+	b.running.Go(func() {
+		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+			b.running.Go(func() { source.Server(certs.ServerOptions{Enroll: serve}).ServerHandshake(conn) })
+		}
+	})
+}
+
+func (b *testbed) dial(address string) net.Conn {
+	conn, err := b.network.Dial(b.Context(), "", address)
+	require.NoError(b, err)
+	return conn
+}
+
+// session returns a TLS session with the server, and the hello that is valid in it.
+func (b *testbed) session() (*tls.Conn, []byte) {
+	conn := tls.Client(b.dial("server:1"), clientConfig())
+	b.Cleanup(func() { conn.Close() })
+	require.NoError(b, conn.Handshake())
+	own, err := proof(conn, b.key, clientLabel)
+	require.NoError(b, err)
+	return conn, append(binary.BigEndian.AppendUint64(nil, b.key.ID()), own...)
+}
+
+func (b *testbed) call(address string, key Key) ([]byte, error) {
+	return Call(b.Context(), b.dial(address), key, []byte("request"))
+}
+
+func TestOnlyAnAcceptedKeyGetsAResponse(t *testing.T) {
+	run(t, func(b *testbed) {
+		_, other := NewToken()
+		for _, verdict := range []Verdict{Accepted, Expired, Revoked} {
+			b.server.Lookup = func(context.Context, uint64) (Key, Verdict) { return b.key, verdict }
+			_, err := b.call("server:1", other)
+			require.Equal(b, Unknown.Err(), err)
+			response, err := b.call("server:1", b.key)
+			require.Equal(b, verdict.Err(), err)
+			require.Equal(b, verdict == Accepted, string(response) == "request granted")
+		}
+		conn, hello := b.session()
+		conn.Write(hello)
+		writeMessage(conn, []byte("a client that ignores the verdict"))
+		io.Copy(io.Discard, conn)
+		require.EqualValues(b, 1, b.requests.Load())
+	})
+}
+
+func TestAProofIsUselessInAnotherSession(t *testing.T) {
+	run(t, func(b *testbed) {
+		b.listen("relay:1", func(in *tls.Conn) {
+			out, _ := b.session()
+			b.running.Go(func() { io.Copy(out, in) })
+			io.Copy(in, out)
+		})
+		_, err := b.call("relay:1", b.key)
+		require.Equal(b, Unknown.Err(), err)
+
+		_, recorded := b.session()
+		conn, _ := b.session()
+		conn.Write(recorded)
+		writeMessage(conn, nil)
+		reply, _ := io.ReadAll(conn)
+		require.Equal(b, append([]byte{byte(Unknown)}, make([]byte, sha256.Size)...), reply)
+		require.Zero(b, b.requests.Load())
+	})
+}
+
+func TestAServerWithoutTheTokenGetsNoRequest(t *testing.T) {
+	run(t, func(b *testbed) {
+		rest := make(chan []byte, 1)
+		b.listen("impostor:1", func(conn *tls.Conn) {
+			hello := make([]byte, idBytes+sha256.Size)
+			io.ReadFull(conn, hello)
+			conn.Write(append([]byte{byte(Accepted)}, hello[idBytes:]...)) // the client's own proof
+			received, _ := io.ReadAll(conn)
+			rest <- received
+		})
+		_, err := b.call("impostor:1", b.key)
+		require.ErrorContains(b, err, "cannot prove")
+		require.Empty(b, <-rest)
+	})
+}
+
+func TestRequestsAreBounded(t *testing.T) {
+	run(t, func(b *testbed) {
+		start := time.Now()
+		silent, _ := b.session()
+		io.Copy(io.Discard, silent)
+		require.Equal(b, Timeout, time.Since(start).Round(time.Second))
+
+		start = time.Now()
+		large, hello := b.session()
+		large.Write(binary.BigEndian.AppendUint32(hello, messageBytesMax+1))
+		io.Copy(io.Discard, large)
+		require.Zero(b, time.Since(start).Round(time.Second))
+
+		var lookups atomic.Int32
+		b.server.Lookup = func(ctx context.Context, _ uint64) (Key, Verdict) {
+			lookups.Add(1)
+			<-ctx.Done()
+			return Key{}, Unavailable
+		}
+		for range lookupsMax + 2 {
+			conn, hello := b.session()
+			conn.Write(hello)
+		}
+		time.Sleep(lookupTimeout + time.Second)
+		require.EqualValues(b, lookupsMax, lookups.Load())
+		require.Zero(b, b.server.lookups.Load())
+	})
+}
+
+func TestReadToken(t *testing.T) {
+	token, key := NewToken()
+	secret, path := strings.TrimPrefix(token, tokenPrefix), filepath.Join(t.TempDir(), "token")
+	utf16 := "\xff\xfe" + strings.Join(strings.Split(token+"\r\n", ""), "\x00") + "\x00"
+	for text, valid := range map[string]bool{
+		token: true, "\ufeff" + token + "\r\n": true, "\n " + token + " \t\n\n": true, utf16: true,
+		"": false, secret: false, token[:len(token)-2]: false, token + "\n" + token: false, token + strings.Repeat(" ", fileBytesMax) + "x": false,
+	} {
+		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
+		read, err := ReadToken(path)
+		if valid {
+			require.NoError(t, err)
+			require.Equal(t, key, read)
+			continue
+		}
+		require.ErrorIs(t, err, ErrMalformed)
+		require.NotContains(t, err.Error(), secret[:16])
+	}
+	_, err := ReadToken(token)
+	require.NotContains(t, err.Error(), secret)
+	require.Equal(t, fmt.Sprintf("join token %016x", key.ID()), fmt.Sprintf("%x", key))
+}
+
+// The coordinator stores keys and ids, so their derivation must never change.
+func TestTheDerivationIsFrozen(t *testing.T) {
+	key, err := ParseToken(tokenPrefix + strings.Repeat("01", secretBytes))
+	require.NoError(t, err)
+	require.Equal(t, "b847173d29db46ca", fmt.Sprintf("%016x", key.ID()))
+}
+
+func FuzzParseToken(f *testing.F) {
+	f.Add(tokenPrefix + strings.Repeat("01", secretBytes))
+	f.Fuzz(func(t *testing.T, text string) {
+		if _, err := ParseToken(text); err == nil {
+			require.Len(t, strings.TrimSpace(text), len(tokenPrefix)+2*secretBytes)
+		}
+	})
+}
