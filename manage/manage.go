@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -40,7 +41,9 @@ const pollInterval = 200 * time.Millisecond
 type Options struct {
 	// Coordinators are the addresses of one or more nodes.
 	Coordinators []string
-	// Insecure allows addresses other than loopback.
+	// Identity is an administrator's identity directory, which enables TLS.
+	Identity string
+	// Insecure allows plaintext to addresses other than loopback.
 	Insecure bool
 	// RefusedTimeout is how long Dial retries while every address refuses connections. Zero means until the context ends.
 	RefusedTimeout time.Duration
@@ -56,8 +59,15 @@ type Client struct {
 
 // Dial connects to a cluster. ctx limits only this call. An invalid option is a clerk.ErrOptions.
 func Dial(ctx context.Context, options Options) (*Client, error) {
-	if err := (&clerk.Options{Coordinators: options.Coordinators, Insecure: options.Insecure, RefusedTimeout: options.RefusedTimeout}).Validate(); err != nil {
+	if err := (&clerk.Options{Coordinators: options.Coordinators, Identity: options.Identity, Insecure: options.Insecure, RefusedTimeout: options.RefusedTimeout}).Validate(); err != nil {
 		return nil, err
+	}
+	if options.Identity != "" {
+		source, err := certs.Open(options.Identity, nil)
+		if err != nil {
+			return nil, fmt.Errorf("%w: Identity: %w", clerk.ErrOptions, err)
+		}
+		options.DialOptions = append([]grpc.DialOption{grpc.WithTransportCredentials(source.Client(certs.ClientOptions{}))}, options.DialOptions...)
 	}
 	addresses := slices.Clone(options.Coordinators)
 	for i := range addresses {

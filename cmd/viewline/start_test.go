@@ -22,7 +22,7 @@ func TestStartRefusesBadAddresses(t *testing.T) {
 		"--listen 127.0.0.1:0 --backend paxos":                  {code: cli.ExitUsage, err: "unknown backend"},
 		"--listen 127.0.0.1:0 --durability async":               {code: cli.ExitUsage, err: "pass --join and --expect"},
 		"--listen 127.0.0.1:0 --join 127.0.0.1:9 --for-restore": {code: cli.ExitUsage, err: "excludes --join"},
-		"--listen 127.0.0.1:0 --join 127.0.0.1:9 --identity x":  {code: cli.ExitUsage, err: "does not support TLS"},
+		"--listen 127.0.0.1:0 --join 127.0.0.1:9 --identity x":  {code: cli.ExitUsage, err: "ca.crt: no such file"},
 		"--listen 9":                 {code: cli.ExitUsage, err: "need HOST:PORT"},
 		"--listen :0":                {code: cli.ExitRefused, err: "--insecure"},
 		"--listen 0.0.0.0:0":         {code: cli.ExitRefused, err: "--insecure"},

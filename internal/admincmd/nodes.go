@@ -35,7 +35,7 @@ that a node's primaries serve. A refused change exits with code 3.`,
 	}
 	command.AddCommand(
 		&cobra.Command{Use: "list", Short: "List the nodes", Long: "List the nodes, like viewline nodes without a command.", Args: cobra.NoArgs, RunE: list},
-		a.drainCommand(), a.holdCommand(), a.stopCommand(), a.removeNodeCommand())
+		a.drainCommand(), a.holdCommand(), a.stopCommand(), a.removeNodeCommand(), a.joinTokenCommand())
 	return command
 }
 

@@ -76,7 +76,7 @@ func (n *RunningNode) authorizeMetrics(state *tls.ConnectionState) error {
 }
 
 func (n *RunningNode) callerOf(state *tls.ConnectionState) (access.Identity, error) {
-	cluster, err := n.replicas[0].config.ClusterID()
+	cluster, err := n.clusterID()
 	if err != nil {
 		return access.Identity{}, err
 	}

@@ -260,7 +260,7 @@ func (a *agent) create(ctx context.Context, task roster.Assignment) error {
 	}
 	replica := provision.RecordedReplica{Group: task.Group, Replica: task.Replica, Incarnation: task.Incarnation}
 	options := provision.AssignedOptions{
-		Assignment: task, Directory: replica.Directory(a.store.options.Directory), Address: a.store.Address, Dial: a.node.dial,
+		Assignment: task, Directory: replica.Directory(a.store.options.Directory), Address: a.store.Address, Dial: a.node.dial, Identity: a.store.tls.directory,
 		Coordinator: groupOf(config.CoordinatorGroup), Source: groupOf(task.Group), Shard: groupOf(uint32(current.Owner(0))),
 	}
 	if task.Founds() {

@@ -33,6 +33,9 @@ type fleet struct {
 	host    string // format of a node's address
 	layout  provision.StoreLayout
 	nodes   map[int]*fleetNode
+	// secure, if set, adds TLS to the options of a node. identity is that of the clients.
+	secure   func(i int, options *StandaloneOptions)
+	identity string
 }
 
 type fleetNode struct {
@@ -69,13 +72,18 @@ func (f *fleet) addresses(nodes ...int) (addresses []string) {
 }
 
 func (f *fleet) options(i int, join ...int) StandaloneOptions {
-	return StandaloneOptions{
+	options := StandaloneOptions{
 		Directory: f.directory(i), Listen: f.address(i), Join: f.addresses(join...), Layout: f.layout,
 		// Slow heartbeats make virtual time cheap.
 		Node: NodeOptions{Network: f.network, Insecure: true, Tuning: Tuning{
 			HeartbeatInterval: 200 * time.Millisecond, ViewChangeTimeoutMin: 600 * time.Millisecond, ViewChangeTimeoutMax: 1200 * time.Millisecond,
 		}},
 	}
+	if f.secure != nil {
+		options.Node.Insecure = false
+		f.secure(i, &options)
+	}
+	return options
 }
 
 // launch opens a node in the background. The function that it returns waits for the result.
@@ -145,14 +153,14 @@ func (f *fleet) wipe(i int) {
 }
 
 func (f *fleet) manager(nodes ...int) *manage.Client {
-	c, err := manage.Dial(f.ctx, manage.Options{Coordinators: f.addresses(nodes...), Insecure: true, DialOptions: DialThrough(f.network, "")})
+	c, err := manage.Dial(f.ctx, manage.Options{Coordinators: f.addresses(nodes...), Identity: f.identity, Insecure: f.identity == "", DialOptions: DialThrough(f.network, "")})
 	require.NoError(f, err)
 	f.Cleanup(func() { c.Close() })
 	return c
 }
 
 func (f *fleet) clerk(hooks clerk.Hooks, nodes ...int) *clerk.Clerk {
-	c, err := clerk.Dial(f.ctx, clerk.Options{Coordinators: f.addresses(nodes...), Insecure: true, DialOptions: DialThrough(f.network, ""), Hooks: hooks})
+	c, err := clerk.Dial(f.ctx, clerk.Options{Coordinators: f.addresses(nodes...), Identity: f.identity, Insecure: f.identity == "", DialOptions: DialThrough(f.network, ""), Hooks: hooks})
 	require.NoError(f, err)
 	f.Cleanup(func() { c.Close() })
 	return c
@@ -185,7 +193,7 @@ func (f *fleet) replicasOn(i int) (names []string) {
 	entries, err := os.ReadDir(f.directory(i))
 	require.NoError(f, err)
 	for _, entry := range entries {
-		if entry.IsDir() {
+		if entry.IsDir() && (strings.HasPrefix(entry.Name(), "coordinator-") || strings.HasPrefix(entry.Name(), "shard-")) {
 			names = append(names, entry.Name())
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/viewline/viewline/internal/enroll"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/roster"
 	"github.com/viewline/viewline/internal/server/config"
@@ -92,7 +93,7 @@ func (s *Standalone) firstJoin(ctx context.Context) (record *provision.Record, e
 		if configs, _, err = provision.ReplicasToAdopt(o.Directory, s.Address); err != nil {
 			return nil, err
 		}
-	} else if err := checkCluster(configs[0].Cluster, s.probeOthers(ctx, &pb.ProbeRequest{}), true); err != nil {
+	} else if err := cmp.Or(s.checkFilesTLS(configs), s.checkOthers(ctx, configs[0].Cluster, true)); err != nil {
 		return nil, err
 	}
 	record = provision.NewRecord(configs[0].Cluster, configs)
@@ -103,13 +104,24 @@ func (s *Standalone) firstJoin(ctx context.Context) (record *provision.Record, e
 // findCluster waits until a --join address names its cluster. It returns "" if this node must found one.
 func (s *Standalone) findCluster(ctx context.Context) (cluster string, err error) {
 	o, founders := s.options, []string(nil)
-	if len(o.Join) == 1 && o.Join[0] == s.Address {
+	switch ca := s.tls.ca.Load(); {
+	case ca != nil && len(o.Join) == 0:
+		return "", fmt.Errorf("%w: this node has begun to join cluster %s, and must be started with --join", ErrCannotJoin, ca.Cluster)
+	case ca != nil:
+		return ca.Cluster, nil
+	case len(o.Join) == 0:
+		return "", nil
+	case len(o.Join) == 1 && o.Join[0] == s.Address:
 		return "", fmt.Errorf("%w: the directory is empty, and --join has only this node's address: add that of a running node; "+
 			"a new cluster needs --expect, or a first start without --join", ErrCannotJoin)
 	}
 	if o.Expect > 0 && slices.Contains(o.Join, s.Address) {
 		founders = o.Join
-		bound, stop := s.listener.Addr().String(), serveAsFounder(s.listener, founders)
+		options, failure := s.founderOptions()
+		if failure != nil {
+			return "", failure
+		}
+		bound, stop := s.listener.Addr().String(), serveAsFounder(s.listener, founders, options)
 		defer func() {
 			stop()
 			if again := *o; err == nil {
@@ -118,16 +130,25 @@ func (s *Standalone) findCluster(ctx context.Context) (cluster string, err error
 			}
 		}()
 	}
+	return s.awaitCluster(ctx, founders, "")
+}
+
+// awaitCluster probes until decideJoin has a result. own is the cluster to which the directory belongs, or "".
+func (s *Standalone) awaitCluster(ctx context.Context, founders []string, own string) (string, error) {
 	for logged := ""; ; sleep(ctx, joinRetryInterval) {
-		cluster, waiting, err := decideJoin(s.Address, founders, s.probeOthers(ctx, &pb.ProbeRequest{Joiner: s.Address}))
+		results := s.probeOthers(ctx, &pb.ProbeRequest{Joiner: s.Address})
+		cluster, waiting, err := decideJoin(s.Address, founders, results)
 		if ctx.Err() != nil {
 			return "", fmt.Errorf("cluster: %w: %s", context.Cause(ctx), cmp.Or(logged, waiting))
+		}
+		if cluster != "" && s.options.Token != nil {
+			err = s.saveJoinCA(cmp.Or(own, cluster), results)
 		}
 		if err != nil || waiting == "" {
 			return cluster, err
 		}
 		if waiting != logged {
-			o.waiting(waiting)
+			s.options.waiting(waiting)
 		}
 		logged = waiting
 	}
@@ -143,6 +164,10 @@ func decideJoin(self string, founders []string, results []probeResult) (cluster,
 		switch id := r.response.GetCluster(); {
 		case status.Code(r.err) == codes.Unimplemented:
 			refusals = append(refusals, r.address+": it runs a release that is too old for --join, or another program")
+		case tlsRefusal(r.err) != "":
+			refusals = append(refusals, r.address+": "+tlsRefusal(r.err))
+		case errors.Is(r.err, enroll.ErrRetry):
+			missing = append(missing, r.address+": "+r.err.Error())
 		case r.err != nil:
 			missing = append(missing, r.address+" does not respond")
 		case len(id) == 0 && !slices.Equal(r.response.GetFounders(), founders) && founders != nil:
@@ -191,12 +216,15 @@ func checkCluster(own string, results []probeResult, strict bool) (err error) {
 // openManaged starts a node whose replicas the coordinator assigns. record is nil if the directory has none yet.
 func (s *Standalone) openManaged(ctx context.Context, record *provision.Record) (err error) {
 	o, first := s.options, record == nil
+	if err := s.loadTLS(record); err != nil {
+		return err
+	}
 	switch {
 	case first:
 		record, err = s.firstJoin(ctx)
 	case len(o.Join) > 0:
-		err = checkCluster(record.Cluster, s.probeOthers(ctx, &pb.ProbeRequest{}), false)
-	case record.Joined || !s.loopback:
+		err = s.checkOthers(ctx, record.Cluster, false)
+	case record.Joined || !s.loopback && !s.tls.tokens: // a new cluster would have another CA, which nobody trusts
 		err = fmt.Errorf("%w: this node must be started with --join, because this command would create a new cluster if the directory were lost", ErrCannotJoin)
 	}
 	if err != nil {
@@ -212,17 +240,24 @@ func (s *Standalone) openManaged(ctx context.Context, record *provision.Record) 
 	if err != nil {
 		return err
 	}
+	if err := s.prepareTLS(ctx, record, configs); err != nil {
+		return err
+	}
 	s.record, s.Cluster, s.Node, s.Forming, o.Node.Listener = record, record.Cluster, record.Node, !record.Formed, s.listener
 	if s.node, err = startReplicas(configs, o.Node, s); err != nil {
 		return err
 	}
+	if err := s.commitTLS(record); err != nil {
+		return err
+	}
 	a := s.node.startAgent(record)
-	if len(configs) > 0 && !(first && a.isFounder()) { // the coordinator may need nodes that are started later
+	ready := s.startTokenTasks(a)
+	if len(configs) > 0 && !(first && a.isFounder()) && s.tls.created == nil { // the coordinator may need nodes that are started later
 		return nil
 	}
 	err = operator.Poll(ctx, func() error {
 		select {
-		case <-a.registered:
+		case <-ready:
 			return nil
 		case cause := <-s.node.ended:
 			return operator.Final{Err: cmp.Or(cause, errStopped)}
@@ -264,9 +299,6 @@ func (s *Standalone) recordedConfigs(record *provision.Record) (configs []*confi
 			if cfg.Cluster != record.Cluster || cfg.Group != replica.Group || cfg.Replica != replica.Replica {
 				return nil, fmt.Errorf("%w: %s belongs to another replica or cluster", config.ErrConfig, directory)
 			}
-			if cfg.TLS != nil {
-				return nil, provision.ErrJoinWithTLS
-			}
 			configs = append(configs, cfg)
 		}
 	}
@@ -276,13 +308,17 @@ func (s *Standalone) recordedConfigs(record *provision.Record) (configs []*confi
 // processSettings returns the settings of a managed node. Its files keep the addresses with which the replicas were created.
 func (s *Standalone) processSettings(names []string, configs []*config.NodeConfig) (*config.ProcessSettings, error) {
 	if len(configs) == 0 {
-		return &config.ProcessSettings{Address: s.Address, Listen: s.Address, Admin: s.options.Admin}, nil
+		return s.withTLS(&config.ProcessSettings{Address: s.Address, Listen: s.Address, Admin: s.options.Admin}, nil), nil
 	}
 	current := make([]*config.NodeConfig, len(configs))
 	for i, cfg := range configs {
 		moved := *cfg
-		moved.Own, moved.Listen, moved.Admin = s.Address, "", cmp.Or(s.options.Admin, cfg.Admin)
+		moved.Own, moved.Listen, moved.Admin, moved.TLS = s.Address, "", cmp.Or(s.options.Admin, cfg.Admin), nil
 		current[i] = &moved
 	}
-	return config.MergeProcessSettings(names, current)
+	process, err := config.MergeProcessSettings(names, current)
+	if err != nil {
+		return nil, err
+	}
+	return s.withTLS(process, configs), nil
 }

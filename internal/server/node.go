@@ -216,7 +216,7 @@ func (n *RunningNode) openRPC() (err error) {
 		Version: n.options.Version, SessionsMax: n.process.SessionsMax,
 		Transport:  transport.Options{Pass: n.options.Pass, Dial: n.dialOptions()},
 		EndRestore: n.endRestoreFunc(), Restored: n.restored(), Forming: n.standalone != nil && n.standalone.Forming,
-		Certificates: n.certificates, PreferTLS: config.AllowsPlaintext(n.process.TLS),
+		Certificates: n.certificates, PreferTLS: config.AllowsPlaintext(n.process.TLS), Enroll: n.enrollFunc(),
 	}
 	if n.process.Audit != "" {
 		if n.audit, err = openAudit(n.process.Audit, auditBytesMax, n.options.Logger); err != nil {
@@ -291,7 +291,7 @@ func (n *RunningNode) openCertificates() error {
 	if n.process.TLS == nil {
 		return nil
 	}
-	cluster, err := n.replicas[0].config.ClusterID()
+	cluster, err := n.clusterID()
 	if err != nil {
 		return err
 	}
@@ -302,6 +302,9 @@ func (n *RunningNode) openCertificates() error {
 		return fmt.Errorf("%w: [tls]: %w", config.ErrConfig, err)
 	}
 	n.dial = []grpc.DialOption{n.certificates.DialNodes(cluster, config.AllowsPlaintext(n.process.TLS))}
+	if n.usesTokens() {
+		n.dial[0] = dialAnyNode(n.certificates)
+	}
 	return nil
 }
 

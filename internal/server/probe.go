@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -12,10 +13,11 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/access"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -33,14 +35,12 @@ type probeResult struct {
 
 // probeOthers probes the --join addresses other than the node's own, in parallel.
 func (s *Standalone) probeOthers(ctx context.Context, request *pb.ProbeRequest) []probeResult {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
 	others := slices.DeleteFunc(slices.Clone(s.options.Join), func(address string) bool { return address == s.Address })
 	results := make([]probeResult, len(others))
 	var wg sync.WaitGroup
 	for i, address := range others {
 		wg.Go(func() {
-			response, err := operator.Probe(ctx, address, request, DialThrough(s.options.Node.Network, s.Address)...)
+			response, err := s.probe(ctx, address, request)
 			results[i] = probeResult{address, response, err}
 		})
 	}
@@ -127,18 +127,21 @@ type founderService struct {
 }
 
 // Probe says that the node is empty.
-func (f founderService) Probe(context.Context, *pb.ProbeRequest) (*pb.ProbeResponse, error) {
+func (f founderService) Probe(ctx context.Context, _ *pb.ProbeRequest) (*pb.ProbeResponse, error) {
+	if who := access.Of(ctx); who.Kind != access.Unchecked && who.Kind != access.Node {
+		return nil, status.Error(codes.Unauthenticated, cmp.Or(who.Refusal, "only nodes may probe a founder"))
+	}
 	return &pb.ProbeResponse{Founders: f.founders}, nil
 }
 
 // serveAsFounder answers probes on a listener until stop is called, which closes the listener.
-func serveAsFounder(listener net.Listener, founders []string) (stop func()) {
-	server := grpc.NewServer(grpc.ConnectionTimeout(probeTimeout), grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error {
+func serveAsFounder(listener net.Listener, founders []string, options []grpc.ServerOption) (stop func()) {
+	server := grpc.NewServer(append(options, grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error {
 		return status.Error(codes.Unavailable, "this node is waiting for the other nodes of its cluster")
-	}))
+	}))...)
 	pb.RegisterNodeServiceServer(server, founderService{founders: founders})
 	var serving sync.WaitGroup
-	serving.Go(func() { _ = server.Serve(listener) }) // after a failure the other founders report this node as unreachable
+	serving.Go(func() { _ = server.Serve(rpc.LimitListener(listener, founderConnectionsMax)) }) // after a failure the other founders report this node as unreachable
 	return func() {
 		server.Stop()
 		serving.Wait()

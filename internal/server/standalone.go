@@ -15,6 +15,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/enroll"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/roster"
 	"github.com/viewline/viewline/internal/server/config"
@@ -44,6 +45,11 @@ type StandaloneOptions struct {
 	// unless Expect is the number of the addresses and all of these nodes are empty.
 	Join   []string
 	Expect int
+	// Token is the key of a join token, with which the node founds or joins a cluster with TLS. A node that has done so needs none.
+	Token *enroll.Key
+	// Identity is a directory with the node's certificate from the operator's CA. It needs Join, and is ignored by a node that has
+	// or had a Token.
+	Identity string
 	// Zone names the node's failure domain. The default is its host.
 	Zone string
 	// Layout applies if the node creates a cluster.
@@ -73,7 +79,11 @@ type Standalone struct {
 	// Node is the id of a node that was managed when it was opened. Forming is set if its cluster was still waiting for nodes.
 	Node    string
 	Forming bool
+	// TLS is set if the node requires TLS. AdminIdentity is the first administrator's identity directory, if this node has it.
+	TLS           bool
+	AdminIdentity string
 
+	tls     nodeTLS
 	options *StandaloneOptions
 	moves   atomic.Pointer[[]*pb.AddressChange] // see setMoves
 	// mu guards record, which is nil until the node is managed, and opened, once the node serves.
@@ -135,7 +145,7 @@ func (o *StandaloneOptions) validate() error {
 		return fmt.Errorf("%w: the address to listen on is %q, need HOST:PORT", rpc.ErrOptions, o.Listen)
 	case o.Advertise != "" && (config.CheckAddress(o.Advertise) != nil || isWildcard(o.Advertise)):
 		return fmt.Errorf("%w: the address to advertise is %q, need the HOST:PORT that clients use", rpc.ErrOptions, o.Advertise)
-	case isWildcard(o.Listen) && !o.Node.Insecure:
+	case isWildcard(o.Listen) && !o.Node.Insecure && !o.UsesTLS():
 		return &rpc.InsecureListenError{Address: net.JoinHostPort(cmp.Or(host, "0.0.0.0"), portOf(o.Listen))}
 	case isWildcard(o.Listen) && o.Advertise == "":
 		return fmt.Errorf("%w: %s is a wildcard address: listen on a specific one, or give the address that clients use with --advertise",
@@ -144,7 +154,7 @@ func (o *StandaloneOptions) validate() error {
 	if o.Node.Logger == nil {
 		o.Node.Logger = slog.New(slog.DiscardHandler)
 	}
-	return o.validateJoin()
+	return cmp.Or(o.validateJoin(), o.validateTLS())
 }
 
 func isWildcard(address string) bool {
@@ -169,7 +179,7 @@ func (s *Standalone) open(ctx context.Context, o *StandaloneOptions) (err error)
 		return err
 	case record != nil && o.ForRestore:
 		return fmt.Errorf("%w: %s already contains a store", operator.ErrNotForRestore, o.Directory)
-	case record != nil || len(o.Join) > 0:
+	case record != nil || len(o.Join) > 0 || o.UsesTLS():
 		return s.openManaged(ctx, record)
 	}
 	if err = s.openAlone(ctx, o); err == nil {
@@ -230,7 +240,7 @@ func (s *Standalone) listen(o *StandaloneOptions) (err error) {
 	if o.Node.Network != nil {
 		s.listener, err = o.Node.Network.Listen(o.Listen)
 	} else {
-		s.listener, err = rpc.Listen(o.Listen, o.Node.Insecure)
+		s.listener, err = rpc.Listen(o.Listen, o.Node.Insecure || o.UsesTLS())
 	}
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)

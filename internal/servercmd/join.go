@@ -22,12 +22,14 @@ type clusterFlags struct {
 	addresses []string
 	expect    int
 	zone      string
+	tokenFile string
 	layout    provision.StoreLayout
 }
 
 func (f *clusterFlags) add(flags *pflag.FlagSet) {
 	flags.StringSliceVar(&f.addresses, "join", nil, "join the cluster that has a node at one of these addresses: HOST:PORT,... (VIEWLINE_JOIN)")
 	flags.IntVar(&f.expect, "expect", 0, "found a cluster once all N nodes of --join are running and empty (VIEWLINE_EXPECT)")
+	flags.StringVar(&f.tokenFile, "token-file", "", "use TLS, and found or join the cluster with the join token in this file; see viewline nodes token (VIEWLINE_TOKEN_FILE)")
 	flags.StringVar(&f.zone, "zone", "", "failure domain of this node, such as a rack; the default is its host (VIEWLINE_ZONE)")
 	flags.IntVar(&f.layout.Shards, "shards", 1, "number of shards of a new cluster")
 	flags.StringVar(&f.layout.Backend, "backend", config.BackendVR, "replication backend of a new cluster: vr or raft")
@@ -39,10 +41,7 @@ func (f *clusterFlags) add(flags *pflag.FlagSet) {
 
 // withJoin adds the flags to the options of the node. done must be called when the node has opened.
 func (a *app) withJoin(f *clusterFlags, options *server.StandaloneOptions) (done func(), err error) {
-	switch {
-	case len(f.addresses) > 0 && (a.Identity != "" || a.ClerkOptions().Token != ""):
-		return nil, cli.WithHint(provision.ErrJoinWithTLS, "if --identity or --token comes from the environment and belongs to another cluster, unset it")
-	case f.layout.Shards < 1:
+	if f.layout.Shards < 1 {
 		return nil, cli.Usagef("--shards must be from 1 to %d", config.ShardsMax)
 	}
 	config.NormalizeKeywords(&f.layout.Backend, &f.layout.Durability, &f.layout.Placement)
@@ -79,6 +78,9 @@ func (a *app) writeManaged(directory string, store *server.Standalone, next stri
 		state = "It refuses clients until all expected nodes have joined. Listening"
 	}
 	insecure, _ := insecureFlag(store.Address)
+	if store.TLS {
+		insecure, next = "", next+identityAdvice(store)
+	}
 	_, err := fmt.Fprintf(a.Out, "Node %s of cluster %s, in %s. %s at %s; Ctrl-C stops it.\nIn another terminal, try:\n%s%s\n",
 		store.Node, store.Cluster, directory, state, store.Address, next, a.WithProgramName("  viewline nodes"+insecure))
 	return err

@@ -20,6 +20,7 @@ import (
 	"github.com/viewline/viewline/internal/server"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/threads"
 )
 
@@ -43,10 +44,11 @@ commands need no flags.
 With --join, the node becomes part of a cluster, whose coordinator assigns replicas to it. With the
 third node, every group has three. To found a cluster of three machines, run on each:
 
-  viewline start --insecure --listen HOST:7001 --join db1:7001,db2:7001,db3:7001 --expect 3
+  viewline start --listen HOST:7001 --join db1:7001,db2:7001,db3:7001 --expect 3 --token-file token
 
-The address may change between runs. Connections are not encrypted, so a non-loopback address
-requires --insecure. For TLS, see viewline init --help.
+The file has the output of viewline nodes token --new, and enables TLS. For certificates from your own
+CA, pass --join and the node's --identity instead. Without TLS, a non-loopback address requires
+--insecure. The address may change between runs.
 
 If --dir was created by viewline init, start without --join leaves it unchanged, prints the command
 that runs it, and exits with code 3.`,
@@ -113,6 +115,9 @@ func (a *app) start(ctx context.Context, f *startFlags) error {
 }
 
 func (a *app) openStore(ctx context.Context, f *startFlags, options server.StandaloneOptions) (*server.Standalone, error) {
+	if err := a.withTLS(f, &options); err != nil {
+		return nil, err
+	}
 	opened, err := a.withJoin(&f.join, &options)
 	if err != nil {
 		return nil, err
@@ -131,6 +136,8 @@ func (a *app) addStartHint(f *startFlags, err error) error {
 		return cli.WithHint(err, "it contains no replica: rerun viewline init, or pass another --dir")
 	case errors.As(err, &initialized):
 		return cli.WithHint(err, "pass another --dir, or run this cluster with:\n"+strings.TrimRight(a.runCommands(initialized.Processes), "\n"))
+	case errors.As(err, new(*rpc.InsecureListenError)):
+		return cli.WithHint(err, "for TLS, pass --token-file (see viewline nodes token --help); or pass --insecure if only trusted machines can reach that network")
 	case errors.Is(err, server.ErrJoined):
 		insecure, _ := insecureFlag(f.listen)
 		return cli.WithHint(err, "run it with: viewline node"+insecure+" "+keytext.ShellQuote(f.directory))
@@ -156,6 +163,12 @@ func (a *app) writeStarted(directory string, store *server.Standalone, url strin
 		if store.Node != "" {
 			started["node"], started["forming"] = store.Node, store.Forming
 		}
+		if store.TLS {
+			started["tls"] = true
+		}
+		if store.AdminIdentity != "" {
+			started["admin_identity"] = store.AdminIdentity
+		}
 		if url != "" {
 			started["http"] = url
 		}
@@ -170,7 +183,7 @@ func (a *app) writeStarted(directory string, store *server.Standalone, url strin
 		next = "  export VIEWLINE_COORDINATORS=" + keytext.ShellQuote(store.Address) + "\n"
 	}
 	for _, name := range []string{cli.EnvName("identity"), cli.EnvName("token")} { // they belong to another cluster
-		if os.Getenv(name) != "" {
+		if os.Getenv(name) != "" && !store.TLS {
 			next += "  unset " + name + "\n"
 		}
 	}

@@ -9,9 +9,6 @@ import (
 	"github.com/viewline/viewline/internal/server/datadir"
 )
 
-// ErrJoinWithTLS means that a node has both TLS and --join. It is a config.ErrConfig.
-var ErrJoinWithTLS = fmt.Errorf("%w: viewline start --join does not support TLS; for a cluster with TLS, use viewline init and viewline node", config.ErrConfig)
-
 // HasStarted reports whether a data directory has storage of any backend, or may have.
 func HasStarted(data string) bool {
 	for _, impl := range backend.All() {
@@ -45,8 +42,6 @@ func ReplicasToAdopt(directory, address string) (configs []*config.NodeConfig, i
 		switch {
 		case err != nil:
 			return nil, false, err
-		case cfg.TLS != nil:
-			return nil, false, ErrJoinWithTLS
 		case datadir.IsRestoring(cfg.Data):
 			return nil, false, fmt.Errorf("%w: %s is being restored; finish the restore without --join", config.ErrConfig, directory)
 		case config.IsWitness(cfg) || config.WitnessOf(cfg.Members) != 0:

@@ -20,6 +20,8 @@ type AssignedOptions struct {
 	Assignment roster.Assignment
 	// Directory is the replica's directory, and Address that of its node.
 	Directory, Address string
+	// Identity is the node's identity directory, or "" without TLS.
+	Identity string
 	// Source is the group whose backend, format and settings the replica gets: its own or, for the founder of a shard, another
 	// shard. Shard is any shard.
 	Coordinator, Source, Shard config.Group
@@ -31,7 +33,7 @@ type AssignedOptions struct {
 func CreateAssigned(ctx context.Context, o AssignedOptions) error {
 	a := o.Assignment
 	j := joiner{
-		options:      JoinOptions{Groups: []config.Group{o.Coordinator, o.Shard}, Group: a.Group, Replica: a.Replica, Address: o.Address, Dial: o.Dial},
+		options:      JoinOptions{Groups: []config.Group{o.Coordinator, o.Shard}, Group: a.Group, Replica: a.Replica, Address: o.Address, Dial: o.Dial, Identity: o.Identity},
 		coordinators: membersOf(o.Coordinator.Members),
 	}
 	var err error

@@ -34,6 +34,8 @@ type Record struct {
 	Formed bool `json:"formed"`
 	// Adopted is set if viewline init created the directory.
 	Adopted bool `json:"adopted"`
+	// TLS is set once the node has run with TLS, which it then requires.
+	TLS bool `json:"tls,omitempty"`
 	// Replicas has the last replica of each group, ascending by group. A replica is recorded before it is first opened, and
 	// no replica with that id or a lower one is created afterwards.
 	Replicas []RecordedReplica `json:"replicas"`

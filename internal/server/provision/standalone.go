@@ -58,6 +58,8 @@ func StandaloneFiles(directory string) []string {
 type StoreLayout struct {
 	Shards                         int
 	Backend, Durability, Placement string
+	// Cluster is the id that the operator's certificates name. The default is a random one.
+	Cluster string
 }
 
 // Validate returns a config.ErrConfig for the first invalid field, or nil.
@@ -114,6 +116,9 @@ func checkStandalone(directory string, adopt bool) error {
 	if _, err := os.Stat(filepath.Join(directory, standaloneFile)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+	if HasJoinCA(directory) { // a join was interrupted
+		return nil
+	}
 	processes, err := config.ProcessesIn(directory)
 	if err != nil {
 		return err
@@ -156,6 +161,11 @@ func CreateStandalone(directory, address string, forRestore bool, store StoreLay
 	}
 	if err := datadir.WriteFile(filepath.Join(directory, standaloneFile), []byte("viewline start and cluster.Open run this directory\n")); err != nil {
 		return false, err
+	}
+	if store.Cluster != "" && !datadir.Exists(directory, idFile) {
+		if err := datadir.WriteFile(filepath.Join(directory, idFile), []byte(store.Cluster+"\n")); err != nil {
+			return false, err
+		}
 	}
 	layout := store.at(directory, address)
 	layout.ForRestore = forRestore

@@ -126,6 +126,11 @@ func (s *session) wrapRespond(request *pb.Request, respond func(*pb.Response)) f
 			s.auditUser(body.ChangeUser, response.GetError())
 			respond(response)
 		}
+	case *pb.Request_JoinTokens:
+		return func(response *pb.Response) {
+			s.auditJoinTokens(body.JoinTokens, response.GetError())
+			respond(response)
+		}
 	case *pb.Request_ManageNodes:
 		return func(response *pb.Response) {
 			if command := body.ManageNodes; !command.GetDryRun() && response.GetError().GetCode() != pb.Code_CODE_NOT_PRIMARY {
@@ -144,6 +149,8 @@ func (s *session) auditDenial(request *pb.Request, rejection *pb.Error) {
 	switch body := request.GetBody().(type) {
 	case *pb.Request_ChangeUser:
 		s.auditUser(body.ChangeUser, rejection)
+	case *pb.Request_JoinTokens:
+		s.auditJoinTokens(body.JoinTokens, rejection)
 	case *pb.Request_Users:
 		s.node.audit(s.stream.Context(), s.caller, "see-users", rejection)
 	}

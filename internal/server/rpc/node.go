@@ -305,7 +305,7 @@ func (o *Options) serverCredentials() []grpc.ServerOption {
 	if o.Certificates == nil {
 		return nil
 	}
-	return []grpc.ServerOption{grpc.Creds(o.Certificates.Server(certs.ServerOptions{Cluster: o.Cluster, Prefer: o.PreferTLS}))}
+	return []grpc.ServerOption{grpc.Creds(o.Certificates.Server(certs.ServerOptions{Cluster: o.Cluster, Prefer: o.PreferTLS, Enroll: o.Enroll}))}
 }
 
 // dialOptions returns the TLS option for connections to other nodes, or nil without certificates.

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"cmp"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -70,6 +71,8 @@ type Options struct {
 	Certificates *certs.Source
 	// PreferTLS makes a node with Certificates also accept plaintext, and fall back to it for nodes that do not use TLS.
 	PreferTLS bool
+	// Enroll is as in certs.ServerOptions.
+	Enroll func(*tls.Conn)
 	// Guard authorizes calls and requests. The default has no administrators, and rejects users until it gets a user table.
 	Guard *Guard
 	// Audit, if set, receives the audit records in addition to Logger. They cover changes of users, members, primaries and

@@ -1,0 +1,212 @@
+package server
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/enroll"
+	"github.com/viewline/viewline/internal/roster"
+	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/wire"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+)
+
+// Limits of a founder's server, which anybody can reach.
+const (
+	founderConnectionsMax  = 4 * joinAddressesMax
+	founderStreamsMax      = 16
+	founderRequestBytesMax = 4096
+)
+
+// probeWithToken is a probe over the protocol of package enroll.
+func (s *Standalone) probeWithToken(ctx context.Context, address string, request *pb.ProbeRequest) (*pb.ProbeResponse, error) {
+	message, err := proto.Marshal(request)
+	if err != nil {
+		return nil, err
+	}
+	dialing, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	var conn net.Conn
+	if network := s.options.Node.Network; network != nil {
+		conn, err = network.Dial(dialing, s.Address, address)
+	} else {
+		conn, err = new(net.Dialer).DialContext(dialing, "tcp", address)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if message, err = enroll.Call(ctx, conn, *s.options.Token, message); err != nil {
+		return nil, err
+	}
+	response := &pb.ProbeResponse{}
+	if err := proto.Unmarshal(message, response); err != nil {
+		return nil, err
+	}
+	// Otherwise a host that forwards the connection to an empty founder could hide the one that has the data.
+	if len(response.GetCluster()) == 0 && response.GetAddress() != address {
+		return nil, fmt.Errorf("the founder %s responds at this address: %w", response.GetAddress(), enroll.ErrRetry)
+	}
+	return response, nil
+}
+
+// saveJoinCA writes the CA from a round of probes, which must be that of the cluster own.
+func (s *Standalone) saveJoinCA(own string, results []probeResult) error {
+	if err := checkCluster(own, results, true); err != nil {
+		return err
+	}
+	at := slices.IndexFunc(results, func(r probeResult) bool { return len(r.response.GetCaKey()) > 0 })
+	if at < 0 {
+		return fmt.Errorf("%w: no node has sent the cluster's CA", ErrCannotJoin)
+	}
+	ca, err := certs.ParseAuthority(results[at].response.GetCaCertificate(), results[at].response.GetCaKey())
+	if err != nil {
+		return identityError(err)
+	}
+	if err := ca.Write(provision.JoinCA(s.options.Directory)); err != nil {
+		return err
+	}
+	s.tls.ca.Store(ca)
+	return nil
+}
+
+// founderOptions returns the options for serveAsFounder.
+func (s *Standalone) founderOptions() ([]grpc.ServerOption, error) {
+	options := []grpc.ServerOption{
+		grpc.ConnectionTimeout(probeTimeout), grpc.MaxConcurrentStreams(founderStreamsMax), grpc.MaxRecvMsgSize(founderRequestBytesMax),
+		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionAge: enroll.Timeout, MaxConnectionAgeGrace: probeTimeout}),
+	}
+	if source := s.tls.source; source != nil {
+		return append(options, grpc.Creds(source.Server(certs.ServerOptions{Cluster: clusterOf(source)}))), nil
+	} else if !s.tls.tokens {
+		return options, nil
+	}
+	source, err := certs.Untrusted()
+	if err != nil {
+		return nil, err
+	}
+	server := &enroll.Server{
+		Lookup: func(_ context.Context, id uint64) (enroll.Key, enroll.Verdict) {
+			if id != s.options.Token.ID() {
+				return enroll.Key{}, enroll.OtherFounder
+			}
+			return *s.options.Token, enroll.Accepted
+		},
+		Respond: func(net.Addr, uint64, []byte) ([]byte, error) {
+			return proto.Marshal(&pb.ProbeResponse{Founders: s.options.Join, Address: s.Address})
+		},
+	}
+	return append(options, grpc.Creds(source.Server(certs.ServerOptions{Enroll: func(conn *tls.Conn) { server.Serve(context.Background(), conn) }}))), nil
+}
+
+// enrollFunc returns rpc.Options.Enroll.
+func (n *RunningNode) enrollFunc() func(*tls.Conn) {
+	if !n.usesTokens() {
+		return nil
+	}
+	server := &enroll.Server{
+		Lookup: n.lookupToken, Respond: n.respondToJoiner,
+		Refused: func(from net.Addr, id uint64, reason error) { n.rpc.AuditJoin(from, id, "", reason.Error()) },
+	}
+	return func(conn *tls.Conn) { server.Serve(context.Background(), conn) }
+}
+
+// lookupToken asks the coordinator every time, so that a revocation takes effect at once.
+func (n *RunningNode) lookupToken(ctx context.Context, id uint64) (enroll.Key, enroll.Verdict) {
+	if n.standalone.tls.ca.Load() == nil {
+		return enroll.Key{}, enroll.Unavailable
+	}
+	response, err := n.callTokens(ctx, joinKeyRequest(id))
+	switch {
+	case err != nil || !response.GetFounded():
+		return enroll.Key{}, enroll.Unavailable
+	case len(response.GetTokens()) != 1 || len(response.GetTokens()[0].GetKey()) != roster.TokenKeyBytes:
+		return enroll.Key{}, enroll.Unknown
+	}
+	token, verdict := wire.ParseJoinToken(response.GetTokens()[0]), enroll.Accepted
+	if token.Revoked {
+		verdict = enroll.Revoked
+	} else if token.Expired(response.GetNowMillis()) {
+		verdict = enroll.Expired
+	}
+	return enroll.Key([]byte(token.Key)), verdict
+}
+
+func joinKeyRequest(id uint64) *pb.Request {
+	return &pb.Request{Body: &pb.Request_JoinKey{JoinKey: &pb.JoinKeyRequest{Id: id}}}
+}
+
+func (n *RunningNode) callTokens(ctx context.Context, request *pb.Request) (*pb.JoinTokensResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
+	defer cancel()
+	router, err := n.router.await(ctx)
+	if err != nil {
+		return nil, err
+	}
+	response, err := router.Do(ctx, route.Call{Group: config.CoordinatorGroup, Request: request, Resend: true})
+	return response.GetJoinTokens(), err
+}
+
+// respondToJoiner answers the probe of a client with a valid token. A joiner that is admitted gets the CA.
+func (n *RunningNode) respondToJoiner(from net.Addr, id uint64, message []byte) ([]byte, error) {
+	request := &pb.ProbeRequest{}
+	if err := proto.Unmarshal(message, request); err != nil || len(request.GetJoiner()) > roster.AddressBytesMax {
+		return nil, errors.New("cluster: malformed probe")
+	}
+	response, err := nodeService{node: n}.Probe(context.Background(), request)
+	if err != nil {
+		return nil, err
+	}
+	if joiner := request.GetJoiner(); joiner != "" {
+		if n.rpc.AuditJoin(from, id, joiner, response.GetRefusal()); response.GetRefusal() == "" {
+			if response.CaCertificate, response.CaKey, err = n.standalone.tls.ca.Load().PEM(); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return proto.Marshal(response)
+}
+
+// startTokenTasks starts the renewal of the certificate and, on the founder, the logging of the founding token. The channel is
+// closed once that is done and the node is registered.
+func (s *Standalone) startTokenTasks(a *agent) (ready <-chan struct{}) {
+	if s.tls.tokens {
+		s.node.agentTasks.start(s.keepCertified)
+	}
+	if s.options.Token == nil || !provision.IsFounder(s.options.Directory) {
+		return a.registered
+	}
+	done := make(chan struct{})
+	s.node.agentTasks.start(func(ctx context.Context) {
+		select {
+		case <-a.registered:
+		case <-ctx.Done():
+		}
+		for ; ctx.Err() == nil; sleep(ctx, joinRetryInterval) {
+			if s.node.addFoundingToken(ctx, *s.options.Token) == nil {
+				close(done)
+				return
+			}
+		}
+	})
+	return done
+}
+
+func (n *RunningNode) addFoundingToken(ctx context.Context, key enroll.Key) error {
+	// The coordinator would ignore a second founding token, but the audit log would show it.
+	if response, err := n.callTokens(ctx, joinKeyRequest(key.ID())); err != nil || response.GetFounded() {
+		return err
+	}
+	_, err := n.callTokens(ctx, &pb.Request{Body: &pb.Request_JoinTokens{JoinTokens: &pb.JoinTokensRequest{Add: &pb.JoinToken{Id: key.ID(), Key: key[:]}}}})
+	return err
+}
