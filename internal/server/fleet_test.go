@@ -34,6 +34,9 @@ type fleet struct {
 	layout  provision.StoreLayout
 	nodes   map[int]*fleetNode
 	history time.Duration // how long shards keep versions and records; 0: the defaults
+	// secure, if set, adds TLS to the options of a node. identity is that of the clients.
+	secure   func(i int, options *StandaloneOptions)
+	identity string
 }
 
 type fleetNode struct {
@@ -70,7 +73,7 @@ func (f *fleet) addresses(nodes ...int) (addresses []string) {
 }
 
 func (f *fleet) options(i int, join ...int) StandaloneOptions {
-	return StandaloneOptions{
+	options := StandaloneOptions{
 		Directory: f.directory(i), Listen: f.address(i), Join: f.addresses(join...), Layout: f.layout,
 		// Slow heartbeats make virtual time cheap.
 		Node: NodeOptions{Network: f.network, Insecure: true, Tuning: Tuning{
@@ -78,6 +81,11 @@ func (f *fleet) options(i int, join ...int) StandaloneOptions {
 			ThresholdLag: f.history / 2, VersionHorizonLag: f.history, RecordHorizonLag: f.history,
 		}},
 	}
+	if f.secure != nil {
+		options.Node.Insecure = false
+		f.secure(i, &options)
+	}
+	return options
 }
 
 // launch opens a node in the background. The function that it returns waits for the result.
@@ -147,14 +155,14 @@ func (f *fleet) wipe(i int) {
 }
 
 func (f *fleet) manager(nodes ...int) *manage.Client {
-	c, err := manage.Dial(f.ctx, manage.Options{Coordinators: f.addresses(nodes...), Insecure: true, DialOptions: DialThrough(f.network, "")})
+	c, err := manage.Dial(f.ctx, manage.Options{Coordinators: f.addresses(nodes...), Identity: f.identity, Insecure: f.identity == "", DialOptions: DialThrough(f.network, "")})
 	require.NoError(f, err)
 	f.Cleanup(func() { c.Close() })
 	return c
 }
 
 func (f *fleet) clerk(hooks clerk.Hooks, nodes ...int) *clerk.Clerk {
-	c, err := clerk.Dial(f.ctx, clerk.Options{Coordinators: f.addresses(nodes...), Insecure: true, DialOptions: DialThrough(f.network, ""), Hooks: hooks})
+	c, err := clerk.Dial(f.ctx, clerk.Options{Coordinators: f.addresses(nodes...), Identity: f.identity, Insecure: f.identity == "", DialOptions: DialThrough(f.network, ""), Hooks: hooks})
 	require.NoError(f, err)
 	f.Cleanup(func() { c.Close() })
 	return c
@@ -187,7 +195,7 @@ func (f *fleet) replicasOn(i int) (names []string) {
 	entries, err := os.ReadDir(f.directory(i))
 	require.NoError(f, err)
 	for _, entry := range entries {
-		if entry.IsDir() {
+		if entry.IsDir() && (strings.HasPrefix(entry.Name(), "coordinator-") || strings.HasPrefix(entry.Name(), "shard-")) {
 			names = append(names, entry.Name())
 		}
 	}

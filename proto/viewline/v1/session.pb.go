@@ -193,6 +193,8 @@ type Request struct {
 	//	*Request_Move
 	//	*Request_Moves
 	//	*Request_ChangeSlots
+	//	*Request_JoinTokens
+	//	*Request_JoinKey
 	Body          isRequest_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -529,6 +531,24 @@ func (x *Request) GetChangeSlots() *ChangeSlotsRequest {
 	return nil
 }
 
+func (x *Request) GetJoinTokens() *JoinTokensRequest {
+	if x != nil {
+		if x, ok := x.Body.(*Request_JoinTokens); ok {
+			return x.JoinTokens
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetJoinKey() *JoinKeyRequest {
+	if x != nil {
+		if x, ok := x.Body.(*Request_JoinKey); ok {
+			return x.JoinKey
+		}
+	}
+	return nil
+}
+
 type isRequest_Body interface {
 	isRequest_Body()
 }
@@ -648,6 +668,14 @@ type Request_ChangeSlots struct {
 	ChangeSlots *ChangeSlotsRequest `protobuf:"bytes,62,opt,name=change_slots,json=changeSlots,proto3,oneof"` // the response is moves
 }
 
+type Request_JoinTokens struct {
+	JoinTokens *JoinTokensRequest `protobuf:"bytes,43,opt,name=join_tokens,json=joinTokens,proto3,oneof"`
+}
+
+type Request_JoinKey struct {
+	JoinKey *JoinKeyRequest `protobuf:"bytes,44,opt,name=join_key,json=joinKey,proto3,oneof"` // the response is join_tokens
+}
+
 func (*Request_Read) isRequest_Body() {}
 
 func (*Request_Snapshot) isRequest_Body() {}
@@ -704,6 +732,10 @@ func (*Request_Moves) isRequest_Body() {}
 
 func (*Request_ChangeSlots) isRequest_Body() {}
 
+func (*Request_JoinTokens) isRequest_Body() {}
+
+func (*Request_JoinKey) isRequest_Body() {}
+
 type Response struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Id       uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -733,6 +765,7 @@ type Response struct {
 	//	*Response_Nodes
 	//	*Response_Move
 	//	*Response_Moves
+	//	*Response_JoinTokens
 	Body          isResponse_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -974,6 +1007,15 @@ func (x *Response) GetMoves() *MovesResponse {
 	return nil
 }
 
+func (x *Response) GetJoinTokens() *JoinTokensResponse {
+	if x != nil {
+		if x, ok := x.Body.(*Response_JoinTokens); ok {
+			return x.JoinTokens
+		}
+	}
+	return nil
+}
+
 type isResponse_Body interface {
 	isResponse_Body()
 }
@@ -1054,6 +1096,10 @@ type Response_Moves struct {
 	Moves *MovesResponse `protobuf:"bytes,61,opt,name=moves,proto3,oneof"`
 }
 
+type Response_JoinTokens struct {
+	JoinTokens *JoinTokensResponse `protobuf:"bytes,43,opt,name=join_tokens,json=joinTokens,proto3,oneof"`
+}
+
 func (*Response_Error) isResponse_Body() {}
 
 func (*Response_Read) isResponse_Body() {}
@@ -1092,11 +1138,13 @@ func (*Response_Move) isResponse_Body() {}
 
 func (*Response_Moves) isResponse_Body() {}
 
+func (*Response_JoinTokens) isResponse_Body() {}
+
 var File_viewline_v1_session_proto protoreflect.FileDescriptor
 
 const file_viewline_v1_session_proto_rawDesc = "" +
 	"\n" +
-	"\x19viewline/v1/session.proto\x12\vviewline.v1\x1a\x1dviewline/v1/coordinator.proto\x1a\x17viewline/v1/nodes.proto\x1a\x17viewline/v1/shard.proto\x1a\x17viewline/v1/types.proto\"v\n" +
+	"\x19viewline/v1/session.proto\x12\vviewline.v1\x1a\x1dviewline/v1/coordinator.proto\x1a\x17viewline/v1/nodes.proto\x1a\x17viewline/v1/shard.proto\x1a\x17viewline/v1/types.proto\x1a\x18viewline/v1/tokens.proto\"v\n" +
 	"\x0eSessionRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x120\n" +
@@ -1106,7 +1154,7 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x123\n" +
 	"\tresponses\x18\x03 \x03(\v2\x15.viewline.v1.ResponseR\tresponses\x12\x1f\n" +
 	"\vwatches_max\x18\x04 \x01(\rR\n" +
-	"watchesMax\"\xf9\x0e\n" +
+	"watchesMax\"\xf6\x0f\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12)\n" +
@@ -1151,8 +1199,12 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\fmanage_nodes\x18* \x01(\v2\x1f.viewline.v1.ManageNodesRequestH\x00R\vmanageNodes\x12.\n" +
 	"\x04move\x18< \x01(\v2\x18.viewline.v1.MoveRequestH\x00R\x04move\x121\n" +
 	"\x05moves\x18= \x01(\v2\x19.viewline.v1.MovesRequestH\x00R\x05moves\x12D\n" +
-	"\fchange_slots\x18> \x01(\v2\x1f.viewline.v1.ChangeSlotsRequestH\x00R\vchangeSlotsB\x06\n" +
-	"\x04body\"\xc1\t\n" +
+	"\fchange_slots\x18> \x01(\v2\x1f.viewline.v1.ChangeSlotsRequestH\x00R\vchangeSlots\x12A\n" +
+	"\vjoin_tokens\x18+ \x01(\v2\x1e.viewline.v1.JoinTokensRequestH\x00R\n" +
+	"joinTokens\x128\n" +
+	"\bjoin_key\x18, \x01(\v2\x1b.viewline.v1.JoinKeyRequestH\x00R\ajoinKeyB\x06\n" +
+	"\x04body\"\x85\n" +
+	"\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x121\n" +
 	"\x06newest\x18\x03 \x01(\v2\x19.viewline.v1.ReadResponseR\x06newest\x12\x1a\n" +
@@ -1181,7 +1233,9 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\theartbeat\x18( \x01(\v2\x1e.viewline.v1.HeartbeatResponseH\x00R\theartbeat\x122\n" +
 	"\x05nodes\x18) \x01(\v2\x1a.viewline.v1.NodesResponseH\x00R\x05nodes\x12/\n" +
 	"\x04move\x18< \x01(\v2\x19.viewline.v1.MoveResponseH\x00R\x04move\x122\n" +
-	"\x05moves\x18= \x01(\v2\x1a.viewline.v1.MovesResponseH\x00R\x05movesB\x06\n" +
+	"\x05moves\x18= \x01(\v2\x1a.viewline.v1.MovesResponseH\x00R\x05moves\x12B\n" +
+	"\vjoin_tokens\x18+ \x01(\v2\x1f.viewline.v1.JoinTokensResponseH\x00R\n" +
+	"joinTokensB\x06\n" +
 	"\x04body2Z\n" +
 	"\x0eSessionService\x12H\n" +
 	"\aSession\x12\x1b.viewline.v1.SessionRequest\x1a\x1c.viewline.v1.SessionResponse(\x010\x01B;Z9github.com/viewline/viewline/proto/viewline/v1;viewlinev1b\x06proto3"
@@ -1230,25 +1284,28 @@ var file_viewline_v1_session_proto_goTypes = []any{
 	(*MoveRequest)(nil),            // 27: viewline.v1.MoveRequest
 	(*MovesRequest)(nil),           // 28: viewline.v1.MovesRequest
 	(*ChangeSlotsRequest)(nil),     // 29: viewline.v1.ChangeSlotsRequest
-	(*ReadResponse)(nil),           // 30: viewline.v1.ReadResponse
-	(*Error)(nil),                  // 31: viewline.v1.Error
-	(*SnapshotResponse)(nil),       // 32: viewline.v1.SnapshotResponse
-	(*Verdict)(nil),                // 33: viewline.v1.Verdict
-	(*EndTxnResponse)(nil),         // 34: viewline.v1.EndTxnResponse
-	(*ScanResponse)(nil),           // 35: viewline.v1.ScanResponse
-	(*WatchResponse)(nil),          // 36: viewline.v1.WatchResponse
-	(*ReserveResponse)(nil),        // 37: viewline.v1.ReserveResponse
-	(*TimestampsResponse)(nil),     // 38: viewline.v1.TimestampsResponse
-	(*WhoServesResponse)(nil),      // 39: viewline.v1.WhoServesResponse
-	(*ReportPrimaryResponse)(nil),  // 40: viewline.v1.ReportPrimaryResponse
-	(*BoundResponse)(nil),          // 41: viewline.v1.BoundResponse
-	(*UsersResponse)(nil),          // 42: viewline.v1.UsersResponse
-	(*ChangeUserResponse)(nil),     // 43: viewline.v1.ChangeUserResponse
-	(*SettingsResponse)(nil),       // 44: viewline.v1.SettingsResponse
-	(*HeartbeatResponse)(nil),      // 45: viewline.v1.HeartbeatResponse
-	(*NodesResponse)(nil),          // 46: viewline.v1.NodesResponse
-	(*MoveResponse)(nil),           // 47: viewline.v1.MoveResponse
-	(*MovesResponse)(nil),          // 48: viewline.v1.MovesResponse
+	(*JoinTokensRequest)(nil),      // 30: viewline.v1.JoinTokensRequest
+	(*JoinKeyRequest)(nil),         // 31: viewline.v1.JoinKeyRequest
+	(*ReadResponse)(nil),           // 32: viewline.v1.ReadResponse
+	(*Error)(nil),                  // 33: viewline.v1.Error
+	(*SnapshotResponse)(nil),       // 34: viewline.v1.SnapshotResponse
+	(*Verdict)(nil),                // 35: viewline.v1.Verdict
+	(*EndTxnResponse)(nil),         // 36: viewline.v1.EndTxnResponse
+	(*ScanResponse)(nil),           // 37: viewline.v1.ScanResponse
+	(*WatchResponse)(nil),          // 38: viewline.v1.WatchResponse
+	(*ReserveResponse)(nil),        // 39: viewline.v1.ReserveResponse
+	(*TimestampsResponse)(nil),     // 40: viewline.v1.TimestampsResponse
+	(*WhoServesResponse)(nil),      // 41: viewline.v1.WhoServesResponse
+	(*ReportPrimaryResponse)(nil),  // 42: viewline.v1.ReportPrimaryResponse
+	(*BoundResponse)(nil),          // 43: viewline.v1.BoundResponse
+	(*UsersResponse)(nil),          // 44: viewline.v1.UsersResponse
+	(*ChangeUserResponse)(nil),     // 45: viewline.v1.ChangeUserResponse
+	(*SettingsResponse)(nil),       // 46: viewline.v1.SettingsResponse
+	(*HeartbeatResponse)(nil),      // 47: viewline.v1.HeartbeatResponse
+	(*NodesResponse)(nil),          // 48: viewline.v1.NodesResponse
+	(*MoveResponse)(nil),           // 49: viewline.v1.MoveResponse
+	(*MovesResponse)(nil),          // 50: viewline.v1.MovesResponse
+	(*JoinTokensResponse)(nil),     // 51: viewline.v1.JoinTokensResponse
 }
 var file_viewline_v1_session_proto_depIdxs = []int32{
 	2,  // 0: viewline.v1.SessionRequest.requests:type_name -> viewline.v1.Request
@@ -1281,33 +1338,36 @@ var file_viewline_v1_session_proto_depIdxs = []int32{
 	27, // 27: viewline.v1.Request.move:type_name -> viewline.v1.MoveRequest
 	28, // 28: viewline.v1.Request.moves:type_name -> viewline.v1.MovesRequest
 	29, // 29: viewline.v1.Request.change_slots:type_name -> viewline.v1.ChangeSlotsRequest
-	30, // 30: viewline.v1.Response.newest:type_name -> viewline.v1.ReadResponse
-	31, // 31: viewline.v1.Response.error:type_name -> viewline.v1.Error
-	30, // 32: viewline.v1.Response.read:type_name -> viewline.v1.ReadResponse
-	32, // 33: viewline.v1.Response.snapshot:type_name -> viewline.v1.SnapshotResponse
-	33, // 34: viewline.v1.Response.verdict:type_name -> viewline.v1.Verdict
-	34, // 35: viewline.v1.Response.end_txn:type_name -> viewline.v1.EndTxnResponse
-	35, // 36: viewline.v1.Response.scan:type_name -> viewline.v1.ScanResponse
-	36, // 37: viewline.v1.Response.watch:type_name -> viewline.v1.WatchResponse
-	37, // 38: viewline.v1.Response.reserve:type_name -> viewline.v1.ReserveResponse
-	38, // 39: viewline.v1.Response.timestamps:type_name -> viewline.v1.TimestampsResponse
-	39, // 40: viewline.v1.Response.who_serves:type_name -> viewline.v1.WhoServesResponse
-	40, // 41: viewline.v1.Response.report_primary:type_name -> viewline.v1.ReportPrimaryResponse
-	41, // 42: viewline.v1.Response.bound:type_name -> viewline.v1.BoundResponse
-	42, // 43: viewline.v1.Response.users:type_name -> viewline.v1.UsersResponse
-	43, // 44: viewline.v1.Response.change_user:type_name -> viewline.v1.ChangeUserResponse
-	44, // 45: viewline.v1.Response.settings:type_name -> viewline.v1.SettingsResponse
-	45, // 46: viewline.v1.Response.heartbeat:type_name -> viewline.v1.HeartbeatResponse
-	46, // 47: viewline.v1.Response.nodes:type_name -> viewline.v1.NodesResponse
-	47, // 48: viewline.v1.Response.move:type_name -> viewline.v1.MoveResponse
-	48, // 49: viewline.v1.Response.moves:type_name -> viewline.v1.MovesResponse
-	0,  // 50: viewline.v1.SessionService.Session:input_type -> viewline.v1.SessionRequest
-	1,  // 51: viewline.v1.SessionService.Session:output_type -> viewline.v1.SessionResponse
-	51, // [51:52] is the sub-list for method output_type
-	50, // [50:51] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	30, // 30: viewline.v1.Request.join_tokens:type_name -> viewline.v1.JoinTokensRequest
+	31, // 31: viewline.v1.Request.join_key:type_name -> viewline.v1.JoinKeyRequest
+	32, // 32: viewline.v1.Response.newest:type_name -> viewline.v1.ReadResponse
+	33, // 33: viewline.v1.Response.error:type_name -> viewline.v1.Error
+	32, // 34: viewline.v1.Response.read:type_name -> viewline.v1.ReadResponse
+	34, // 35: viewline.v1.Response.snapshot:type_name -> viewline.v1.SnapshotResponse
+	35, // 36: viewline.v1.Response.verdict:type_name -> viewline.v1.Verdict
+	36, // 37: viewline.v1.Response.end_txn:type_name -> viewline.v1.EndTxnResponse
+	37, // 38: viewline.v1.Response.scan:type_name -> viewline.v1.ScanResponse
+	38, // 39: viewline.v1.Response.watch:type_name -> viewline.v1.WatchResponse
+	39, // 40: viewline.v1.Response.reserve:type_name -> viewline.v1.ReserveResponse
+	40, // 41: viewline.v1.Response.timestamps:type_name -> viewline.v1.TimestampsResponse
+	41, // 42: viewline.v1.Response.who_serves:type_name -> viewline.v1.WhoServesResponse
+	42, // 43: viewline.v1.Response.report_primary:type_name -> viewline.v1.ReportPrimaryResponse
+	43, // 44: viewline.v1.Response.bound:type_name -> viewline.v1.BoundResponse
+	44, // 45: viewline.v1.Response.users:type_name -> viewline.v1.UsersResponse
+	45, // 46: viewline.v1.Response.change_user:type_name -> viewline.v1.ChangeUserResponse
+	46, // 47: viewline.v1.Response.settings:type_name -> viewline.v1.SettingsResponse
+	47, // 48: viewline.v1.Response.heartbeat:type_name -> viewline.v1.HeartbeatResponse
+	48, // 49: viewline.v1.Response.nodes:type_name -> viewline.v1.NodesResponse
+	49, // 50: viewline.v1.Response.move:type_name -> viewline.v1.MoveResponse
+	50, // 51: viewline.v1.Response.moves:type_name -> viewline.v1.MovesResponse
+	51, // 52: viewline.v1.Response.join_tokens:type_name -> viewline.v1.JoinTokensResponse
+	0,  // 53: viewline.v1.SessionService.Session:input_type -> viewline.v1.SessionRequest
+	1,  // 54: viewline.v1.SessionService.Session:output_type -> viewline.v1.SessionResponse
+	54, // [54:55] is the sub-list for method output_type
+	53, // [53:54] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_session_proto_init() }
@@ -1319,6 +1379,7 @@ func file_viewline_v1_session_proto_init() {
 	file_viewline_v1_nodes_proto_init()
 	file_viewline_v1_shard_proto_init()
 	file_viewline_v1_types_proto_init()
+	file_viewline_v1_tokens_proto_init()
 	file_viewline_v1_session_proto_msgTypes[2].OneofWrappers = []any{
 		(*Request_Read)(nil),
 		(*Request_Snapshot)(nil),
@@ -1348,6 +1409,8 @@ func file_viewline_v1_session_proto_init() {
 		(*Request_Move)(nil),
 		(*Request_Moves)(nil),
 		(*Request_ChangeSlots)(nil),
+		(*Request_JoinTokens)(nil),
+		(*Request_JoinKey)(nil),
 	}
 	file_viewline_v1_session_proto_msgTypes[3].OneofWrappers = []any{
 		(*Response_Error)(nil),
@@ -1369,6 +1432,7 @@ func file_viewline_v1_session_proto_init() {
 		(*Response_Nodes)(nil),
 		(*Response_Move)(nil),
 		(*Response_Moves)(nil),
+		(*Response_JoinTokens)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
