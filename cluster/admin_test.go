@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -217,8 +218,10 @@ func testEveryMetricIsDocumentedAndMoves(t *testing.T) {
 	require.NoError(t, err)
 	var documented []string
 	for line := range strings.Lines(string(text)) {
-		// A copied replica is shown only while it is running, and a healthy cluster has none. Nor has this one certificates.
-		if strings.HasPrefix(line, "| `viewline_") && !strings.Contains(line, "viewline_peers_clones") && !strings.Contains(line, "_certificate_") {
+		// A copied replica is shown only while it is running, and a healthy cluster has none. Nor has this one certificates,
+		// moves or older clients.
+		absent := regexp.MustCompile("^[^ ]* `viewline_(peers_clones|\\w*certificate_|coordinator_(move|slots_to_move)|old_client_)")
+		if strings.HasPrefix(line, "| `viewline_") && !absent.MatchString(line) {
 			documented = append(documented, strings.TrimSpace(line))
 		}
 	}

@@ -21,5 +21,9 @@ with_e2e='/(examples/kvhttp|internal/chaos|internal/testkit/namespaces)$'
 race() { go test -race -short -vet=off -timeout 12m -cpu 1 -skip "$sequential" "$@"; }
 
 packages=$(go list ./... | grep -vE "$no_races")
+if [ "${1:-}" = --compile ]; then # only fills the build cache
+  go list -race -export -test -deps $packages >/dev/null
+  exit
+fi
 race $(grep -vE "$with_e2e" <<<"$packages")
 race -tags e2e $(grep -E "$with_e2e" <<<"$packages")

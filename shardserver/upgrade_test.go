@@ -42,7 +42,9 @@ func requireEqualStates(t *testing.T, s *shard) {
 	for _, server := range s.servers[1:] {
 		require.Equal(t, hash, inStep(server, server.state.Hash))
 	}
-	restored := otherReplica(t)
+	restored, err := New(Options{Shard: s.servers[0].options.Shard, Replica: 2, Router: &cluster{}})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, restored.Close()) })
 	require.NoError(t, restored.Machine().Restore(checkpointOf(t, s.servers[0])))
 	require.Equal(t, hash, inStep(restored, restored.state.Hash))
 }

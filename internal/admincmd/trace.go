@@ -13,6 +13,7 @@ import (
 
 	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/operator/tracer"
 	"github.com/viewline/viewline/internal/trace"
 )
 
@@ -102,8 +103,8 @@ func (a *app) trace(ctx context.Context, filter trace.Filter, duration time.Dura
 		defer cancel()
 	}
 	notices := &traceNotices{app: a, failed: map[string]bool{}}
-	tracer := operator.Tracer{Groups: groups, Dial: a.DialOptions, Events: a.writeEvents, Nodes: notices.update}
-	if err := tracer.Run(ctx, filter); err != nil || notices.traced {
+	follower := tracer.Tracer{Groups: groups, Dial: a.DialOptions, Events: a.writeEvents, Nodes: notices.update}
+	if err := follower.Run(ctx, filter); err != nil || notices.traced {
 		return err
 	}
 	return errNoneTraced
@@ -135,9 +136,9 @@ func (n *traceNotices) update(nodes map[string]error) error {
 		switch {
 		case errors.Is(err, operator.ErrDenied):
 			return err
-		case errors.Is(err, operator.ErrConnecting):
+		case errors.Is(err, tracer.ErrConnecting):
 			continue
-		case errors.Is(err, operator.ErrNoTrace):
+		case errors.Is(err, tracer.ErrNoTrace):
 			older++
 		}
 		if err != nil && !n.failed[address] {

@@ -44,9 +44,9 @@ func ServeDemo(ctx context.Context, a *cli.App, controls *demo.Controls) error {
 	})
 }
 
-// ServeStore serves the console of this process's plaintext store in the background, until ctx ends or stop is called. A
+// ServeStore serves the console of this process's store in the background, until ctx ends or stop is called. A
 // failure is only a warning, because it must not stop the store; url is then empty or does not work.
-func ServeStore(ctx context.Context, a *cli.App, address string) (url string, stop func()) {
+func ServeStore(ctx context.Context, a *cli.App, address, identity string) (url string, stop func()) {
 	warn := func(err error) { fmt.Fprintf(a.Err, "viewline: the store runs without its console: %v\n", err) }
 	server, err := console.Listen(console.DefaultAddress)
 	if err != nil {
@@ -57,7 +57,7 @@ func ServeStore(ctx context.Context, a *cli.App, address string) (url string, st
 	var running sync.WaitGroup
 	running.Go(func() {
 		defer server.Close()
-		client := &cli.App{Streams: a.Streams, Coordinators: []string{address}, Insecure: a.Insecure}
+		client := &cli.App{Streams: a.Streams, Coordinators: []string{address}, Insecure: a.Insecure, Identity: identity}
 		if err := withCluster(ctx, client, func(source console.Source) error { return server.Serve(ctx, source) }); err != nil && ctx.Err() == nil {
 			warn(err)
 		}

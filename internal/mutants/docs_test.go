@@ -29,6 +29,10 @@ func TestEveryRuleHasATestAndIsDocumented(t *testing.T) {
 	packages, err := loadPackages(module)
 	require.NoError(t, err)
 	simulator := referencesOfTests(t, module, "sim/group")
+	for test, references := range referencesOfTests(t, module, "sim/cluster") {
+		maps.DeleteFunc(references, func(name string, _ bool) bool { return !strings.HasPrefix(name, "coordinator.") })
+		simulator[test+" of the cluster simulator"] = references
+	}
 	var generated strings.Builder
 	for _, p := range packages {
 		if len(p.rules) > 0 {

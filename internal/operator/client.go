@@ -33,6 +33,12 @@ func callAdmin[T any](address string, dial []grpc.DialOption, ask func(pb.AdminS
 	return call(address, dial, pb.NewAdminServiceClient, ask)
 }
 
+// StreamAdmin calls use with the admin service at an address, over a connection with keepalives. A denial is an ErrDenied.
+func StreamAdmin(address string, dial []grpc.DialOption, use func(pb.AdminServiceClient) error) error {
+	_, err := callAdmin(address, longLived(dial), func(admin pb.AdminServiceClient) (any, error) { return nil, use(admin) })
+	return err
+}
+
 // call is callAdmin for any service.
 func call[C, T any](address string, dial []grpc.DialOption, newClient func(grpc.ClientConnInterface) C, ask func(C) (T, error)) (response T, err error) {
 	connection, release, err := connect(address, dial)

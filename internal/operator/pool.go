@@ -60,7 +60,7 @@ func (p *Pool) get(address string, dial []grpc.DialOption) (*grpc.ClientConn, er
 
 // Retain closes the connections to all nodes that have no member of groups.
 func (p *Pool) Retain(groups []Group) (err error) {
-	wanted := addressesOf(groups)
+	wanted := AddressesOf(groups)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for address, connection := range p.connections {
@@ -75,8 +75,8 @@ func (p *Pool) Retain(groups []Group) (err error) {
 // Close closes all connections.
 func (p *Pool) Close() error { return p.Retain(nil) }
 
-// addressesOf maps the address of each member's node to its Group.Cluster.
-func addressesOf(groups []Group) map[string]string {
+// AddressesOf maps the address of each member's node to its Group.Cluster.
+func AddressesOf(groups []Group) map[string]string {
 	addresses := map[string]string{}
 	for _, group := range groups {
 		for _, member := range group.Members {

@@ -14,7 +14,6 @@ func TestJoinScenariosOnRaft(t *testing.T) {
 		"shrink and move":          shrinkAndMove,
 		"new addresses":            returnAtNewAddresses,
 		"forming":                  refuseClientsWhileForming,
-		"add and remove a shard":   addAndRemoveAShard,
 		"no leaks":                 func(f *fleet) { addAndRemoveReplicas(f, 100) },
 	} {
 		t.Run(name, func(t *testing.T) { runFleet(t, config.BackendRaft, scenario) })

@@ -96,7 +96,7 @@ func (a *app) start(ctx context.Context, f *startFlags) error {
 		return cli.Interrupted(ctx, a.addStartHint(f, err), "no data was lost; rerun the command")
 	}
 	server.SetGoMemoryLimit(store.Configs())
-	defer f.console.serve(ctx, a.App, store.Address)()
+	defer f.console.serve(ctx, a.App, store)()
 	if err = a.writeStarted(f.directory, store, url, &f.console); err != nil {
 		stop()
 	}

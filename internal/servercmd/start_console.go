@@ -2,11 +2,13 @@ package servercmd
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/spf13/pflag"
 
 	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/consolecmd"
+	"github.com/viewline/viewline/internal/server"
 )
 
 // storeConsole is the --console of start.
@@ -20,10 +22,14 @@ func (c *storeConsole) add(flags *pflag.FlagSet) {
 	cli.CommandLineOnly(flags, "console")
 }
 
-// serve starts the console of the store at an address, if it is enabled.
-func (c *storeConsole) serve(ctx context.Context, a *cli.App, address string) (stop func()) {
-	if stop = func() {}; c.enabled {
-		c.url, stop = consolecmd.ServeStore(ctx, a, address)
+// serve starts the console of a store, if it is enabled.
+func (c *storeConsole) serve(ctx context.Context, a *cli.App, store *server.Standalone) (stop func()) {
+	switch stop = func() {}; {
+	case !c.enabled:
+	case store.TLS && store.AdminIdentity == "":
+		fmt.Fprintln(a.Err, "viewline: the store runs without its console: this node has no user's identity; run viewline console --identity DIRECTORY")
+	default:
+		c.url, stop = consolecmd.ServeStore(ctx, a, store.Address, store.AdminIdentity)
 	}
 	return stop
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/operator/tracer"
 	"github.com/viewline/viewline/internal/trace"
 )
 
@@ -136,7 +137,7 @@ func (s *Summary) setTraceErrors(streams map[string]error) {
 		node := &s.Nodes[i]
 		err := streams[node.Address]
 		switch {
-		case err == nil, errors.Is(err, operator.ErrConnecting):
+		case err == nil, errors.Is(err, tracer.ErrConnecting):
 			continue
 		case errors.Is(err, operator.ErrDenied):
 			panel = denial(err.Error())

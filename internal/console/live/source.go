@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/operator/tracer"
 	"github.com/viewline/viewline/internal/trace"
 )
 
@@ -100,7 +101,7 @@ func Open(ctx context.Context, options Options) (*Source, error) {
 		}
 	})
 	s.running.Go(func() {
-		s.trace(&operator.Tracer{Groups: options.Groups, Dial: dial, Events: s.addEvents, Nodes: s.setStreams})
+		s.trace(&tracer.Tracer{Groups: options.Groups, Dial: dial, Events: s.addEvents, Nodes: s.setStreams})
 	})
 	return s, nil
 }
@@ -230,7 +231,7 @@ func (s *Source) setStreams(streams map[string]error) error {
 type demand struct{ events, heartbeats bool }
 
 // trace runs the tracer while there are subscribers. They share one stream to each node.
-func (s *Source) trace(tracer *operator.Tracer) {
+func (s *Source) trace(follower *tracer.Tracer) {
 	var current demand
 	stop := func() {}
 	for {
@@ -253,7 +254,7 @@ func (s *Source) trace(tracer *operator.Tracer) {
 		}
 		ctx, cancel := context.WithCancel(s.ctx)
 		var running sync.WaitGroup
-		running.Go(func() { _ = tracer.Run(ctx, trace.Filter{Heartbeats: wanted.heartbeats}) }) // the callbacks never fail
+		running.Go(func() { _ = follower.Run(ctx, trace.Filter{Heartbeats: wanted.heartbeats}) }) // the callbacks never fail
 		stop = func() {
 			cancel()
 			running.Wait()

@@ -1,4 +1,6 @@
-package operator
+// Package tracer follows the traces of a cluster's nodes. It is apart from package operator, which clients link, because package
+// trace depends on server code.
+package tracer
 
 import (
 	"bytes"
@@ -17,6 +19,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
@@ -37,7 +40,7 @@ const (
 // Tracer follows the traces of all nodes of a cluster. Its callbacks run on the goroutine of Run, which ends if one fails.
 type Tracer struct {
 	// Groups returns the current members.
-	Groups func() []Group
+	Groups func() []operator.Group
 	Dial   []grpc.DialOption
 	// Events gets the events that arrived together, ordered by time.
 	Events func([]trace.Event) error
@@ -117,7 +120,7 @@ func (t *Tracer) Run(ctx context.Context, filter trace.Filter) (err error) {
 
 // followMembers starts and stops streams, so that each node with a selected group has one.
 func (r *tracing) followMembers(ctx context.Context) error {
-	wanted, changed := addressesOf(slices.DeleteFunc(slices.Clone(r.Groups()), func(g Group) bool {
+	wanted, changed := operator.AddressesOf(slices.DeleteFunc(slices.Clone(r.Groups()), func(g operator.Group) bool {
 		return len(r.filter.Groups) > 0 && !slices.Contains(r.filter.Groups, g.ID)
 	})), false
 	for address, cancel := range r.cancels {
@@ -170,13 +173,11 @@ func (r *tracing) follow(ctx context.Context, address, cluster string) {
 		request.Kinds = append(request.Kinds, string(kind))
 	}
 	for ctx.Err() == nil {
-		_, err := callAdmin(address, longLived(r.Dial), func(admin pb.AdminServiceClient) (any, error) {
-			return nil, r.stream(ctx, admin, address, request)
-		})
+		err := operator.StreamAdmin(address, r.Dial, func(admin pb.AdminServiceClient) error { return r.stream(ctx, admin, address, request) })
 		wait := traceRetryInterval
 		var failure interface{ GRPCStatus() *status.Status }
 		switch {
-		case errors.Is(err, ErrDenied):
+		case errors.Is(err, operator.ErrDenied):
 			wait = traceRefusedInterval
 		case status.Code(err) == codes.Unimplemented:
 			err = ErrNoTrace
@@ -203,9 +204,11 @@ func (r *tracing) send(ctx context.Context, update traceUpdate) {
 
 // stream reads one stream until it fails.
 func (r *tracing) stream(ctx context.Context, admin pb.AdminServiceClient, address string, request *pb.TraceRequest) error {
-	ctx, cancel := context.WithCancel(ctx)
+	// A node that was told the deadline could end the stream just before ctx does, which would look like a failure.
+	detached, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	stream, err := admin.Trace(ctx, request)
+	defer context.AfterFunc(ctx, cancel)()
+	stream, err := admin.Trace(detached, request)
 	if err != nil {
 		return err
 	}

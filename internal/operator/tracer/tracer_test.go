@@ -1,4 +1,4 @@
-package operator
+package tracer
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/internal/memnet"
+	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
@@ -28,7 +29,7 @@ func (briefTraceServer) Trace(_ *pb.TraceRequest, stream grpc.ServerStreamingSer
 
 func TestTracerReconnectsAndReportsOlderNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network, group := memnet.NewHybrid(), Group{ID: 1}
+		network, group := memnet.NewHybrid(), operator.Group{ID: 1}
 		for _, admin := range []pb.AdminServiceServer{briefTraceServer{}, pb.UnimplementedAdminServiceServer{}} {
 			listener, err := network.Listen("127.0.0.1:0")
 			require.NoError(t, err)
@@ -36,11 +37,11 @@ func TestTracerReconnectsAndReportsOlderNodes(t *testing.T) {
 			pb.RegisterAdminServiceServer(server, admin)
 			go server.Serve(listener)
 			defer server.Stop()
-			group.Members = append(group.Members, Member{Address: listener.Addr().String()})
+			group.Members = append(group.Members, operator.Member{Address: listener.Addr().String()})
 		}
 		changes, older := map[string]int{}, false
 		tracer := Tracer{
-			Groups: func() []Group { return []Group{group} }, Dial: []grpc.DialOption{network.DialOption()},
+			Groups: func() []operator.Group { return []operator.Group{group} }, Dial: []grpc.DialOption{network.DialOption()},
 			Events: func(events []trace.Event) error {
 				for _, e := range events {
 					changes[e.State.Changed]++
