@@ -12,7 +12,7 @@ const (
 	KindFault   Kind = "fault"
 )
 
-// Event is one thing that happened at a replica, or a fault that was injected. Its JSON encoding is used on the wire, in
+// Event is one thing that happened at a replica, or a fault. Its JSON encoding is used on the wire, in
 // recordings and by the console's page. It never contains a value or a credential.
 //
 // Timestamps of transactions are decimal strings in JSON, because JavaScript numbers have only 53 bits.
@@ -140,7 +140,8 @@ type Verdict struct {
 	Op     uint64   `json:"op,omitempty"`
 }
 
-// Fault is a fault that the simulator, the playground or the demo has injected or healed. Event.Node is its target, if it has one.
+// Fault is a fault that the simulator, the playground or the demo has injected or healed, or the loss or return of a node
+// that a subscriber has observed. Event.Node is its target, if it has one.
 type Fault struct {
 	Type string `json:"type"` // crash, restart, pause, resume, partition, heal, hold, drop, duplicate ...
 	Text string `json:"text"` // a sentence

@@ -119,6 +119,17 @@ pageTest("a cluster shows its nodes, a suspicion and the moves that wait for it"
   await assertAllLayouts(page);
 });
 
+pageTest("a recording shows a node that has stopped responding", async (page, open) => {
+  const state = { changed: "current", status: "normal", epoch: 0, view: 0, primary: 1, members: [1, 2, 3], op: 0, commit: 0, checkpoint: 0 };
+  const events = [1, 2, 3].map((replica) => ({ kind: "replica", time: replica, node: `n${replica}:1`, group: 1, replica, state }));
+  events.push({ kind: "fault", time: 9, node: "n3:1", group: 0, fault: { type: "disconnect", text: "Node n3:1 has stopped responding." } });
+  const file = join(directory, "lost.jsonl");
+  writeFileSync(file, events.map((e) => `${JSON.stringify(e)}\n`).join(""));
+  await open("console", file);
+  await see(page, "h1", "Degraded");
+  await page.locator('[data-role="no response"][data-replica="3"]').waitFor();
+});
+
 pageTest("a stalled stream is reported, and a reconnect keeps the page paused", async (page, open) => {
   await page.clock.install();
   const { child } = await open("start", "--console", "--listen", "127.0.0.1:0", "--dir", join(directory, "stalled"));

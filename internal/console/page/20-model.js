@@ -11,6 +11,7 @@ const TICKS_MAX = 6000;
  * @typedef {object} GroupModel
  * @property {Map<number, ReplicaModel>} replicas
  * @property {Map<number, string>} stopped "crashed" or "paused", by replica
+ * @property {Set<number>} disconnected the replicas on nodes whose trace has failed
  * @property {Map<number, number>} partitions the number of active ones, by replica
  * @property {Map<number, Entry[]>} proposed by op-number; different views may propose the same one
  * @property {Map<number, Entry>} applied
@@ -78,7 +79,7 @@ class Model {
   group(id) {
     return ensure(this.groups, id, () => ({
       replicas: new Map(), stopped: new Map(), partitions: new Map(), proposed: new Map(), applied: new Map(), lastMessage: new Map(),
-      recent: [], heartbeats: [], threshold: 0,
+      disconnected: new Set(), recent: [], heartbeats: [], threshold: 0,
     }));
   }
 
@@ -110,6 +111,7 @@ class Model {
     if (before && e.time < before.event.time && (e.seq ?? 0) < (before.event.seq ?? 0)) return; // a node has resent its history
     group.replicas.set(e.replica ?? 0, { event: e, state, normalView: state.status === "normal" ? state.view : (before?.normalView ?? 0) });
     this.nodeGroups.set(e.node ?? "", e.group);
+    if (state.changed === "current") group.disconnected.delete(e.replica ?? 0); // every trace begins with it
     const first = group.viewChange?.state;
     if (state.view > 0 && (!first || compareViews(state, first) > 0)) {
       group.viewChange = e;
@@ -144,7 +146,10 @@ class Model {
   /** @param {TraceEvent} e @param {Fault} fault */
   applyFault(e, fault) {
     pushBounded(this.notable, e, RECENT_MAX);
-    if (!e.replica && (e.node || e.group === 0)) return; // it concerns a clerk or the load
+    for (const { replicas, disconnected } of fault.type === "disconnect" ? this.groups.values() : []) {
+      for (const [replica, { event }] of replicas) if (event.node === e.node) disconnected.add(replica);
+    }
+    if (!e.replica && (e.node || e.group === 0)) return; // it concerns a node, a clerk or the load
     const group = this.group(e.group);
     const replica = e.replica ?? 0;
     const partitions = group.partitions.get(replica) ?? 0;

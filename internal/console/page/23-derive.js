@@ -13,6 +13,7 @@ function describeGroup(id, model, polled) {
     const base = polled?.replicas.find((r) => r.replica === replica);
     const fault = model.stopped.get(replica) ?? (model.partitions.get(replica) ? "cut off" : undefined);
     const described = { replica, address: known?.event.node ?? "", reachable: true, view: 0, op: 0, commit: 0, checkpoint: 0, lag: 0, ...base, fault };
+    described.reachable &&= !model.disconnected.has(replica);
     if (!known) return described;
     const { status, view, op, commit, checkpoint, primary } = known.state;
     const role = base?.role === "witness" ? "witness" : primary === replica ? "primary" : "backup";

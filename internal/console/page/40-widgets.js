@@ -128,7 +128,7 @@ function roleTone(role) {
 /** Returns the class of an event's mark: a change, a fault, or the end of a fault. @param {TraceEvent} e */
 function markOf({ fault }) {
   if (!fault) return "change";
-  return ["restart", "resume", "heal", "release", "deliver"].includes(fault.type) ? "repair" : "fault";
+  return ["restart", "reconnect", "resume", "heal", "release", "deliver"].includes(fault.type) ? "repair" : "fault";
 }
 
 /** @param {string} role */

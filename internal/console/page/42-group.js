@@ -132,7 +132,7 @@ function logRow({ name }, group, model, replica, ops) {
   };
   return h("div.log", { key: replica.replica, role: "group", "aria-label": `Replica ${replica.replica}`, "data-role": role },
     h("div.title", h("b", `Replica ${replica.replica}`), roleBadge(role), replicaControls(group, replica)),
-    replica.op > 0 && replica.op < ops[0] ? h("p.behind", `Its log ends ${plural(ops[0] - replica.op, "op")} earlier.`) : h("div.cells", ops.map(cell)),
+    replica.op > 0 && replica.op < ops[0] ? h("p.behind", `Its log ends at op ${replica.op}, before the entries that are shown.`) : h("div.cells", ops.map(cell)),
     h("p.hint", `view ${replica.view} · op ${replica.op} · commit ${replica.commit} · checkpoint ${replica.checkpoint}`,
       last && h("span.last", ` · ${last.sent ? "sent" : "received"} ${last.type}`)));
 }

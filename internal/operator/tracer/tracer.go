@@ -71,6 +71,7 @@ type tracing struct {
 	streams sync.WaitGroup
 	cancels map[string]context.CancelFunc
 	states  map[string]error
+	lost    map[string]bool // nodes whose stream was open and has failed
 }
 
 // Run traces until ctx ends, and then returns nil. It reconnects to nodes and follows changes of membership. It may be called again
@@ -82,7 +83,10 @@ func (t *Tracer) Run(ctx context.Context, filter trace.Filter) (err error) {
 	if t.lastChange == nil {
 		t.lastChange = map[string]int64{}
 	}
-	r := &tracing{Tracer: t, filter: filter, updates: make(chan traceUpdate), cancels: map[string]context.CancelFunc{}, states: map[string]error{}}
+	r := &tracing{
+		Tracer: t, filter: filter, updates: make(chan traceUpdate),
+		cancels: map[string]context.CancelFunc{}, states: map[string]error{}, lost: map[string]bool{},
+	}
 	defer r.streams.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -107,7 +111,7 @@ func (t *Tracer) Run(ctx context.Context, filter trace.Filter) (err error) {
 		case <-due:
 			err = flush()
 		case update := <-r.updates:
-			if pending = append(pending, r.newEvents(update)...); due == nil {
+			if pending = append(append(pending, r.faults(update)...), r.newEvents(update)...); due == nil {
 				due = time.After(traceMergeDelay)
 			}
 			if err = r.setState(update); err == nil && len(pending) >= traceMergeMax {
@@ -128,6 +132,7 @@ func (r *tracing) followMembers(ctx context.Context) error {
 			cancel()
 			delete(r.cancels, address)
 			delete(r.states, address)
+			delete(r.lost, address)
 			changed = true
 		}
 	}
@@ -151,6 +156,24 @@ func (r *tracing) setState(update traceUpdate) error {
 	}
 	r.states[update.address] = update.err
 	return r.Nodes(r.states)
+}
+
+// faults returns an event if an update loses or regains a node. Without it, a replay would show a dead node in its last state.
+func (r *tracing) faults(update traceUpdate) []trace.Event {
+	before, followed := r.states[update.address]
+	e := trace.Event{Kind: trace.KindFault, Time: time.Now().UnixMicro(), Node: update.address}
+	switch {
+	case !followed, r.filter.Txn != "", len(r.filter.Kinds) > 0 && !slices.Contains(r.filter.Kinds, trace.KindFault):
+		return nil
+	case update.err == nil && r.lost[update.address]:
+		e.Fault = &trace.Fault{Type: "reconnect", Text: fmt.Sprintf("Node %s responds again.", update.address)}
+	case update.err != nil && before == nil && !errors.Is(update.err, operator.ErrDenied):
+		e.Fault = &trace.Fault{Type: "disconnect", Text: fmt.Sprintf("Node %s has stopped responding.", update.address)}
+	default:
+		return nil
+	}
+	r.lost[update.address] = update.err != nil
+	return []trace.Event{e}
 }
 
 // newEvents returns the events of an update without the history that was delivered before.

@@ -44,7 +44,11 @@ func TestTracerReconnectsAndReportsOlderNodes(t *testing.T) {
 			Groups: func() []operator.Group { return []operator.Group{group} }, Dial: []grpc.DialOption{network.DialOption()},
 			Events: func(events []trace.Event) error {
 				for _, e := range events {
-					changes[e.State.Changed]++
+					if e.Fault != nil {
+						changes[e.Fault.Type]++
+					} else {
+						changes[e.State.Changed]++
+					}
 				}
 				return nil
 			},
@@ -56,7 +60,7 @@ func TestTracerReconnectsAndReportsOlderNodes(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 1400*time.Millisecond)
 		defer cancel()
 		require.NoError(t, tracer.Run(ctx, trace.Filter{}))
-		require.Equal(t, map[string]int{"view": 1, "current": 3}, changes)
+		require.Equal(t, map[string]int{"view": 1, "current": 3, "disconnect": 3, "reconnect": 2}, changes)
 		require.True(t, older)
 	})
 }
