@@ -233,6 +233,7 @@ func testEveryMetricIsDocumentedAndMoves(t *testing.T) {
 	primariesFail(t, c) // their counters start again from zero
 	after := scrape(t, c).of(before)
 	exempt := unmoved()
+	exempt["viewline_slots"] = "no slots move; see TestShardsAreAddedAndRemovedUnderLoad of internal/server"
 	for _, name := range []string{"nodes", "plan_steps", "suspicions_total", "restorations_total"} {
 		exempt["viewline_coordinator_"+name] = "no node has joined; see TestRepairDrainAndRemove of internal/server"
 	}
