@@ -4,6 +4,10 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"math"
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,93 +24,144 @@ import (
 	"github.com/viewline/viewline/internal/platform"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
 var traceCallers = flag.Int("callers", 64, "concurrent transactions of BenchmarkTrace")
 
-// BenchmarkTrace reports the CPU time of a commit with an unused tap and with a subscriber at every node, as the median ratio to a
-// cluster without taps. Each iteration runs all variants, in rotating order, on new clusters of one shard with three replicas. A
-// second cluster without taps shows the noise. The time is that of the whole process, with the clerk.
+// BenchmarkTrace reports the CPU time and the allocated bytes of a commit with an unused tap, and with a subscriber at every node, as
+// ratios to a cluster without taps. Each iteration starts both clusters, of one shard with three replicas, and alternates the load
+// between them. The costs are those of the whole process, with the clerk. There are no checkpoints and no garbage collection during
+// a measurement, because each costs more than the differences.
 func BenchmarkTrace(b *testing.B) {
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	for _, backend := range []string{config.BackendVR, config.BackendRaft} {
 		b.Run(backend, func(b *testing.B) {
-			variants := []string{"baseline", "noise", "unused", "subscribed"}
-			ratios := map[string][]float64{}
-			for round := 0; b.Loop(); round++ {
-				costs := map[string]float64{}
-				for i := range variants {
-					variant := variants[(round+i)%len(variants)]
-					costs[variant] = commitCost(b, backend, variant)
+			results := map[string][]float64{}
+			for b.Loop() {
+				for unit, value := range compareTracing(b, backend) {
+					results[unit] = append(results[unit], value)
 				}
-				for _, variant := range variants[1:] {
-					ratios[variant+"/baseline"] = append(ratios[variant+"/baseline"], costs[variant]/costs["baseline"])
-				}
-				ratios["baseline-µs/commit"] = append(ratios["baseline-µs/commit"], costs["baseline"]*1e6)
 			}
-			for unit, values := range ratios {
-				slices.Sort(values)
-				b.ReportMetric((values[len(values)/2]+values[(len(values)-1)/2])/2, unit)
+			for unit, values := range results {
+				var mean, variance float64
+				for _, value := range values {
+					mean += value / float64(len(values))
+				}
+				for _, value := range values {
+					variance += (value - mean) * (value - mean) / float64(max(len(values)-1, 1))
+				}
+				b.Logf("%s: %.4f, standard error %.4f", unit, mean, math.Sqrt(variance/float64(len(values))))
 			}
 			b.ReportMetric(0, "ns/op")
 		})
 	}
 }
 
-// commitCost returns the CPU seconds of one read-modify-write transaction on a new cluster.
-func commitCost(b *testing.B, backend, variant string) float64 {
+// tracedCluster is a cluster of BenchmarkTrace.
+type tracedCluster struct {
+	addresses []string
+	clerk     *clerk.Clerk
+	closers   []func() error
+}
+
+func startTracedCluster(b *testing.B, backend string, options NodeOptions) *tracedCluster {
 	layout, err := config.LocalLayout(b.TempDir(), 3, 1, 3)
 	require.NoError(b, err)
 	layout.Backend, layout.Durability = backend, "memory" // the cheapest commit, so the largest ratio
 	set, err := provision.Initialise(layout)
 	require.NoError(b, err)
-	var addresses []string
+	c := &tracedCluster{}
+	options.Tuning.CheckpointEvery = 1 << 30
 	for _, file := range set.Nodes {
 		cfg, err := config.ReadNodeConfig(file)
 		require.NoError(b, err)
-		node, err := StartNode(cfg, NodeOptions{withoutTap: variant == "baseline" || variant == "noise"})
+		node, err := StartNode(cfg, options)
 		require.NoError(b, err)
-		defer func() { require.NoError(b, node.Close()) }()
-		addresses = append(addresses, node.Addr())
+		c.addresses, c.closers = append(c.addresses, node.Addr()), append(c.closers, node.Close)
 	}
 	require.NoError(b, operator.AwaitHealthy(b.Context(), layout.Groups()))
-	connected, err := clerk.Dial(b.Context(), clerk.Options{Coordinators: addresses[:3]})
+	c.clerk, err = clerk.Dial(b.Context(), clerk.Options{Coordinators: c.addresses[:3]})
 	require.NoError(b, err)
-	defer func() { require.NoError(b, connected.Close()) }()
+	c.closers = append(c.closers, c.clerk.Close)
+	return c
+}
 
-	var running sync.WaitGroup
-	defer running.Wait()
-	ctx, cancel := context.WithCancel(b.Context())
-	defer cancel()
-	for _, address := range addresses {
-		if variant == "subscribed" {
-			running.Go(func() { discardTrace(ctx, b, address) })
-		}
+func (c *tracedCluster) close(b *testing.B) {
+	for _, end := range slices.Backward(c.closers) {
+		require.NoError(b, end())
 	}
+}
+
+// commitCosts are totals over several periods of load.
+type commitCosts struct{ seconds, bytes, commits float64 }
+
+// load runs read-modify-write transactions until end, and adds their costs.
+func (c *tracedCluster) load(b *testing.B, end time.Time, costs *commitCosts) {
+	measure := func(sign float64) {
+		cpu, err := platform.CPUTime()
+		require.NoError(b, err)
+		sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+		metrics.Read(sample)
+		costs.seconds, costs.bytes = costs.seconds+sign*cpu.Seconds(), costs.bytes+sign*float64(sample[0].Value.Uint64())
+	}
+	var running sync.WaitGroup
 	var commits atomic.Int64
+	measure(-1)
 	for caller := range *traceCallers {
 		running.Go(func() {
-			for i := 0; ctx.Err() == nil; i++ {
+			for i := 0; time.Now().Before(end); i++ {
 				key := fmt.Sprint("key-", caller, "-", i%100)
-				err := connected.Update(b.Context(), func(t *clerk.Txn) error {
+				assert.NoError(b, c.clerk.Update(b.Context(), func(t *clerk.Txn) error {
 					if _, err := t.GetMulti(b.Context(), key); err != nil {
 						return err
 					}
 					return t.Put(key, make([]byte, 100))
-				})
-				assert.NoError(b, err)
+				}))
 				commits.Add(1)
 			}
 		})
 	}
-	time.Sleep(2 * time.Second) // the samplers adapt
-	before, err := platform.CPUTime()
-	require.NoError(b, err)
-	commits.Store(0)
-	time.Sleep(3 * time.Second)
-	after, err := platform.CPUTime()
-	require.NoError(b, err)
-	return (after - before).Seconds() / float64(commits.Load())
+	running.Wait()
+	measure(1)
+	costs.commits += float64(commits.Load())
+}
+
+// compareTracing returns the results of one iteration, by unit.
+func compareTracing(b *testing.B, backend string) map[string]float64 {
+	plain, tapped := startTracedCluster(b, backend, NodeOptions{withoutTap: true}), startTracedCluster(b, backend, NodeOptions{})
+	defer plain.close(b)
+	defer tapped.close(b)
+	results := map[string]float64{}
+	compare := func(variant string, rounds int) {
+		const period = 2 * trace.BatchInterval
+		var baseline, traced commitCosts
+		runtime.GC()
+		end := time.Now().Truncate(period).Add(period + period/10) // just after a batch of events was sent
+		for range rounds {
+			for _, c := range []*tracedCluster{plain, tapped, tapped, plain} { // this order cancels a drift
+				end = end.Add(period)
+				c.load(b, end, map[*tracedCluster]*commitCosts{plain: &baseline, tapped: &traced}[c])
+			}
+		}
+		if scale := baseline.commits / traced.commits; variant != "" {
+			results[variant+" CPU ratio"], results[variant+" bytes ratio"] = traced.seconds/baseline.seconds*scale, traced.bytes/baseline.bytes*scale
+			results["baseline µs/commit"] = baseline.seconds / baseline.commits * 1e6
+		}
+	}
+	compare("", 1)
+	compare("unused", 8)
+	ctx, cancel := context.WithCancel(b.Context())
+	var subscribers sync.WaitGroup
+	defer subscribers.Wait()
+	defer cancel()
+	for _, address := range tapped.addresses {
+		subscribers.Go(func() { discardTrace(ctx, b, address) })
+	}
+	compare("", 3) // the samplers adapt
+	compare("subscribed", 8)
+	return results
 }
 
 // discardTrace reads a node's events without decoding them, which is the subscriber's cost.
