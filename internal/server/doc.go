@@ -10,6 +10,7 @@
 //	backend    one adapter for each replication backend
 //	config     cluster.toml and node.toml
 //	provision  init, join and force
+//	reconcile  carries out the planner's assignments and orders
 //
 // Programs outside this module use these packages through package cluster, so most error messages start with "cluster:".
 //

@@ -286,10 +286,10 @@ func addAndRemoveReplicas(f *fleet, rounds int) {
 	a := f.nodes[1].node.agent.Load()
 	round := func(id uint32) {
 		task := roster.Assignment{Group: 1 + id, Replica: 1, Incarnation: 1}
-		a.locked(func() { a.groups[task.Group] = &groupState{} })
-		require.NoError(f, a.create(f.ctx, task))
-		require.NotNil(f, a.node.localOf(task.Group))
-		require.NoError(f, a.delete(task))
+		require.NoError(f, a.Create(f.ctx, task))
+		require.NoError(f, a.Open(task))
+		require.NotNil(f, a.Replica(task.Group))
+		require.NoError(f, a.Delete(task))
 	}
 	resources := func() (goroutines, files int) {
 		time.Sleep(5 * time.Second)

@@ -14,9 +14,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/access"
-	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/server/reconcile"
 	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -218,11 +218,5 @@ func (n *RunningNode) redirectWatcher(request *pb.WatchMapRequest, stream grpc.S
 	if router == nil {
 		return status.Error(codes.Unavailable, "this node has not reached the coordinator yet")
 	}
-	current := router.Map()
-	return stream.Send(&pb.WatchMapResponse{Cluster: cluster[:], NotMember: true, Coordinator: &pb.Group{
-		Epoch: current.Epoch(config.CoordinatorGroup),
-		Members: wire.Each(current.Members(config.CoordinatorGroup), func(m route.Member) *pb.Member {
-			return &pb.Member{Replica: m.Replica, Address: m.Address, Witness: m.Witness}
-		}),
-	}})
+	return stream.Send(reconcile.Redirect(cluster, router.Map()))
 }

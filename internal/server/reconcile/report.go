@@ -1,0 +1,124 @@
+package reconcile
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/plan"
+	"github.com/viewline/viewline/internal/plan/planwire"
+	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/wire"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/replication"
+)
+
+const (
+	// loadWindow is the interval over which the load of a group is measured.
+	loadWindow = 10 * time.Second
+	// dryRunTimeout limits the wait for a primary's view of its members.
+	dryRunTimeout = 2 * time.Second
+)
+
+// primaryHistory is the history of a primary within one epoch and view.
+type primaryHistory struct {
+	epoch uint64
+	view  replication.ViewNumber
+	// settledAt is the end of the log when the voters were first seen to be the members, or 0.
+	settledAt replication.OpNumber
+	// requests is the total at countedAt, and load the rate in the window before.
+	requests, load uint64
+	countedAt      time.Time
+}
+
+// Report sets the replicas and the problem of the node's next heartbeat.
+func (r *Reconciler) Report(ctx context.Context, report *plan.Report) {
+	r.mu.Lock()
+	if report.Replicas = r.inventory(); r.env.Now().Sub(r.problemAt) < problemTTL {
+		report.Problem = strings.ToValidUTF8(r.problem[:min(len(r.problem), planwire.ProblemBytesMax)], "")
+	}
+	r.mu.Unlock()
+	primaries := map[uint32]*primaryHistory{}
+	for i := range report.Replicas {
+		recorded := &report.Replicas[i]
+		replica := r.host.Replica(recorded.Group)
+		if replica == nil || replica.Replica.Replica != recorded.Replica {
+			continue
+		}
+		status := replica.Replicator.Status()
+		if recorded.Failed = status.Failure != nil; !status.Leading {
+			continue
+		}
+		history := r.primaries[recorded.Group]
+		if history == nil || history.epoch != status.Epoch || history.view != status.View {
+			history = &primaryHistory{epoch: status.Epoch, view: status.View}
+		}
+		primaries[recorded.Group], recorded.Report = history, r.groupReport(ctx, replica, history)
+	}
+	r.primaries = primaries
+}
+
+// groupReport describes the group of a primary. It returns nil unless the replica serves in the epoch and view of history.
+func (r *Reconciler) groupReport(ctx context.Context, replica *Replica, history *primaryHistory) *plan.GroupReport {
+	membership, described := replica.group().Membership(), &pb.ReplicaStatus{Counters: map[string]uint64{}}
+	replica.Handler.Describe(described, false)
+	self := slices.IndexFunc(membership.Members, func(m replication.Member) bool { return uint32(m.ID) == replica.Replica.Replica })
+	if self < 0 || replica.Formats == nil || !described.GetServing() && described.GetCounters()["in_term"] == 0 { // a new shard has no slots to serve
+		return nil
+	}
+	var rows []replication.ReplicaReport
+	if len(membership.Members) > 1 { // the report of any dry run says which members the primary hears
+		ctx, cancel := env.WithTimeout(ctx, r.env, dryRunTimeout)
+		defer cancel()
+		dryRun, _ := replica.group().Reconfigure(ctx, replication.Change{Members: membership.Members[self : self+1], DryRun: true})
+		rows = dryRun.Replicas
+	}
+	settler, lags := replica.Replicator.(interface{ Settled() bool })
+	settled := !lags || settler.Settled()
+	status := replica.Replicator.Status()
+	if !status.Leading || status.Epoch != history.epoch || status.View != history.view || membership.Epoch != history.epoch {
+		return nil
+	}
+	if settled && history.settledAt == 0 { // the entry that removed the last former voter may not be committed yet
+		history.settledAt = status.Op
+	}
+	report := &plan.GroupReport{
+		Epoch: membership.Epoch, View: uint64(status.View), LargestReplica: uint32(membership.LargestID), Settled: settled && status.Commit >= history.settledAt,
+		MembersMin: replica.MembersMin, Format: replica.Formats.Directory(),
+		DataBytes: described.GetCounters()["data_bytes"], Load: history.measureLoad(described.GetCounters(), r.env.Now()),
+	}
+	for i, m := range membership.Members {
+		member := plan.Member{Replica: uint32(m.ID), Incarnation: m.Incarnation + 1, Address: replica.AddressOf(m.ID), Heard: i == self, Current: i == self}
+		if at := slices.IndexFunc(rows, func(row replication.ReplicaReport) bool { return row.ID == m.ID }); at >= 0 && i != self {
+			member.Heard, member.Current = rows[at].Heard, rows[at].Ready && rows[at].Lag <= lagMax
+		}
+		report.Members = append(report.Members, member)
+	}
+	return report
+}
+
+// measureLoad returns the requests per second in the last complete window, from the counters of a shard or the coordinator.
+func (h *primaryHistory) measureLoad(counters map[string]uint64, now time.Time) uint64 {
+	var requests uint64
+	for _, name := range []string{"requests", "reads_update", "reads_latest", "reads_snapshot", "txn_prepared", "txn_committed"} {
+		requests += counters[name]
+	}
+	if h.countedAt.IsZero() {
+		h.requests, h.countedAt = requests, now
+	} else if elapsed := now.Sub(h.countedAt); elapsed >= loadWindow {
+		h.load, h.requests, h.countedAt = uint64(float64(requests-h.requests)/elapsed.Seconds()), requests, now
+	}
+	return h.load
+}
+
+// Redirect returns the response to WatchMap of a node without a replica of the coordinator: the coordinator's members in its map.
+func Redirect(cluster [16]byte, current *route.Map) *pb.WatchMapResponse {
+	return &pb.WatchMapResponse{Cluster: cluster[:], NotMember: true, Coordinator: &pb.Group{
+		Epoch: current.Epoch(route.CoordinatorGroup),
+		Members: wire.Each(current.Members(route.CoordinatorGroup), func(m route.Member) *pb.Member {
+			return &pb.Member{Replica: m.Replica, Address: m.Address, Witness: m.Witness}
+		}),
+	}}
+}
