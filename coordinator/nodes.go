@@ -51,7 +51,7 @@ func (s *Server) replan() {
 	if p == nil || s.state.Format() < state.FormatRoster || s.state.Roster().Version == 0 {
 		return
 	}
-	elapsed := s.run.Now().Sub(p.plannedAt)
+	elapsed := s.run.Now().Sub(p.plannedAt) * time.Duration(s.options.PlannerClockRate)
 	if elapsed < planInterval {
 		return
 	}

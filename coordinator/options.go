@@ -69,6 +69,9 @@ type Options struct {
 	WaitingMax int
 	// WatchersMax limits the watchers; further ones are refused. The default is 16,384.
 	WatchersMax int
+	// PlannerClockRate makes time pass this many times as fast for the failure detector and the planner. It is meant for
+	// simulations; the default is 1.
+	PlannerClockRate int
 	// Omit disables rules in the mutant build; see rules.go.
 	Omit omit.Set
 }
@@ -98,6 +101,7 @@ func (o Options) layout() (*state.Map, error) {
 		{"HeartbeatInterval", int64(o.HeartbeatInterval)},
 		{"WaitingMax", int64(o.WaitingMax)},
 		{"WatchersMax", int64(o.WatchersMax)},
+		{"PlannerClockRate", int64(o.PlannerClockRate)},
 	} {
 		if field.value < 0 {
 			return nil, fmt.Errorf("%w: %s is %d, less than 0", ErrOptions, field.name, field.value)
@@ -138,6 +142,7 @@ func (o Options) withDefaults() Options {
 	setDefault(&o.HeartbeatInterval, DefaultHeartbeatInterval)
 	setDefault(&o.WaitingMax, DefaultWaitingMax)
 	setDefault(&o.WatchersMax, DefaultWatchersMax)
+	setDefault(&o.PlannerClockRate, 1)
 	return o
 }
 

@@ -326,6 +326,8 @@ type simClustersResult struct {
 	Steps        uint64            `json:"steps"`
 	Coverage     *cluster.Coverage `json:"coverage"`
 	Chains       cluster.Chains    `json:"chains"`
+	Moves        cluster.Moves     `json:"moves"`
+	Nodes        cluster.Nodes     `json:"nodes"`
 	DamagedFiles uint64            `json:"damaged_files"`
 	Failures     []string          `json:"failures"`
 }
@@ -343,7 +345,7 @@ func (a *app) simClusters(cmd *cobra.Command, f *simClusterFlags) error {
 		counts: fmt.Sprintf("%d updates committed", committed),
 		json: &simClustersResult{
 			Start: f.start, Seeds: totals.Seeds, Seconds: b.seconds(), Committed: committed, Steps: totals.Steps, Coverage: &totals.Coverage,
-			Chains: totals.Chains, DamagedFiles: totals.DamagedFiles, Failures: failures,
+			Chains: totals.Chains, Moves: totals.Moves, Nodes: totals.Nodes, DamagedFiles: totals.DamagedFiles, Failures: failures,
 		},
 	})
 }

@@ -26,6 +26,7 @@ type Totals struct {
 	Coverage     Coverage
 	Chains       Chains
 	Moves        Moves
+	Nodes        Nodes
 	DamagedFiles uint64
 	// Failures are the reports of the seeds with a problem. TwoWays lists the nondeterministic seeds, whose second run
 	// differed from the first.
@@ -70,6 +71,7 @@ func (t *Totals) add(report *Report) {
 	t.Coverage.Add(&report.Coverage)
 	t.Chains.add(report.Chains)
 	t.Moves.add(&report.Moves)
+	t.Nodes.add(&report.Nodes)
 	t.DamagedFiles += report.DamagedFiles
 	if len(report.Problems) > 0 {
 		t.Failures = append(t.Failures, *report)

@@ -21,6 +21,9 @@ import (
 
 // settled reports whether no transaction is in doubt, and the replicas of each group are equal.
 func (c *cluster) settled() bool {
+	if len(c.hosts) > 0 && !c.fleetSettled() {
+		return false
+	}
 	for _, g := range c.groups[1:] {
 		applied := uint64(0)
 		for i, n := range g.nodes {
@@ -35,6 +38,9 @@ func (c *cluster) settled() bool {
 		}
 	}
 	for _, g := range c.groups[1:] {
+		if len(g.nodes) == 0 {
+			continue
+		}
 		first := g.nodes[0].describe(true)
 		for _, n := range g.nodes {
 			if status := n.replica.Status(); status.Applied != status.Op {
@@ -102,25 +108,30 @@ func (c *cluster) checkHistory() {
 	r.checkWatchers(recorded)
 }
 
-// replay applies a shard's log to a fresh state machine and records the results.
-func (r *checker) replay(g *group) {
-	c := r.cluster
-	var last core.OpNumber
-	var hash core.Hash
+// findLastEntry returns the op-number and hash of the last entry on the disks of a group.
+func (c *cluster) findLastEntry(g *group) *core.Entry {
+	last := &core.Entry{}
 	for _, n := range g.nodes { // one replica may still be writing the last entries
 		loaded, err := n.memory.Load()
 		if err != nil {
 			c.problem("the disk of %s: %v", n.machine.Name(), err)
-			return
+			continue
 		}
-		if loaded.Checkpoint.Op > last {
-			last, hash = loaded.Checkpoint.Op, loaded.Checkpoint.Hash
+		if loaded.Checkpoint.Op > last.Op {
+			last.Op, last.Hash = loaded.Checkpoint.Op, loaded.Checkpoint.Hash
 		}
-		if count := len(loaded.Entries); count > 0 && loaded.Entries[count-1].Op > last {
-			last, hash = loaded.Entries[count-1].Op, loaded.Entries[count-1].Hash
+		if count := len(loaded.Entries); count > 0 && loaded.Entries[count-1].Op > last.Op {
+			*last = loaded.Entries[count-1]
 		}
 	}
-	log := g.log(last, hash)
+	return last
+}
+
+// replay applies a shard's log to a fresh state machine and records the results.
+func (r *checker) replay(g *group) {
+	c := r.cluster
+	last := cmp.Or(g.lastEntry, c.findLastEntry(g))
+	log := g.log(last.Op, last.Hash)
 	if log == nil {
 		c.problem("the log of shard %d has a broken hash chain", g.id)
 		return

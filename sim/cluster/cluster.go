@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -12,7 +13,7 @@ import (
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
-	"github.com/viewline/viewline/replication/vr/storage"
+	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/sim/virtual"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"
@@ -47,9 +48,10 @@ type cluster struct {
 	gate *playNetwork
 
 	// mover connects the operator who changes the slots. finalMap is the map after the last move, if there were moves.
-	mover        *route.Router
-	movesStopped bool
-	finalMap     *pb.ShardMap
+	mover                   *route.Router
+	stopMoves, movesStopped bool
+	finalMap                *pb.ShardMap
+	fleet
 
 	calls       []*call
 	runs        []*run // by number - 1
@@ -95,7 +97,7 @@ func runSeed(seed uint64, params Params, trace io.Writer, pool *virtual.Pool) Re
 	}
 	report := Report{
 		Seed: seed, Steps: c.world.Steps(), Lasted: c.world.Now(), Hash: c.world.Hash(), Coverage: c.covered,
-		Chains: c.chains, Moves: c.moves, DamagedFiles: c.damagedFiles, Problems: c.problems,
+		Chains: c.chains, Moves: c.moves, Nodes: c.nodes, DamagedFiles: c.damagedFiles, Problems: c.problems,
 	}
 	return report
 }
@@ -107,16 +109,7 @@ func (c *cluster) build() {
 	c.layout = &pb.ShardMap{Version: 1, Technique: pb.Technique_TECHNIQUE_HASH}
 	var ids []uint32
 	for id := range uint32(p.Shards + 1) {
-		g, members := &group{id: id}, &pb.Group{Id: id}
-		for r := range uint32(p.Replicas[id]) {
-			n := &node{cluster: c, group: g, id: r + 1, machine: c.machine(address(id, r+1)), memory: storage.NewMemory()}
-			n.diskMin = c.random.Span(50*time.Microsecond, 500*time.Microsecond)
-			n.diskMax = n.diskMin + c.random.Span(0, 2*time.Millisecond)
-			n.machine.Stutter(p.Stutter, 50*time.Millisecond)
-			g.nodes = append(g.nodes, n)
-			members.Members = append(members.Members, &pb.Member{Replica: n.id, Address: n.machine.Name()})
-		}
-		c.groups = append(c.groups, g)
+		members := c.addGroup(id)
 		if id == 0 {
 			c.layout.Coordinator = members
 			continue
@@ -147,11 +140,36 @@ func (c *cluster) build() {
 	for _, client := range c.clients {
 		client.start()
 	}
+	if c.operating = p.Fleet.Founders > 0; c.operating {
+		c.operator.Go(c.operate)
+	}
 	for _, g := range c.groups[1:] {
 		if p.Upgrade > 0 {
 			c.operator.AfterFunc(p.Upgrade, func() { c.upgrade(g) })
 		}
 	}
+}
+
+// addGroup adds a group with its first replicas, and returns it as in the map.
+func (c *cluster) addGroup(id uint32) *pb.Group {
+	p, g, described := &c.params, &group{id: id}, &pb.Group{Id: id}
+	var members []replication.ReplicaID
+	for r := range uint32(cmp.Or(p.Fleet.Founders, p.Replicas[id])) {
+		members = append(members, replication.ReplicaID(r+1))
+	}
+	for _, member := range members {
+		var n *node
+		if p.Fleet.Founders > 0 {
+			n = c.foundingNode(g, uint32(member))
+		} else {
+			n = c.newNode(g, uint32(member), c.machine(address(id, uint32(member))))
+			n.machine.Stutter(p.Stutter, 50*time.Millisecond)
+		}
+		n.members, g.nodes = members, append(g.nodes, n)
+		described.Members = append(described.Members, &pb.Member{Replica: n.id, Address: n.machine.Name()})
+	}
+	c.groups = append(c.groups, g)
+	return described
 }
 
 // place chooses the keys and their placement, so that each shard has at least one key.
@@ -242,8 +260,8 @@ func (c *cluster) drive() {
 	c.await("the cluster serves", func() bool { return c.groups[0].primary() != nil })
 	c.injectFaults()
 	c.heal()
-	if !c.await("all callers have finished", c.callersDone) || !c.await("the moves have ended", c.movesEnded) ||
-		!c.await("the watchers have caught up", c.watchersCaughtUp) {
+	if !c.await("all callers have finished", c.callersDone) || !c.await("the operator has finished", func() bool { return !c.operating }) ||
+		!c.await("the moves have ended", c.movesEnded) || !c.await("the watchers have caught up", c.watchersCaughtUp) {
 		return
 	}
 	if c.stopWatchers(); !c.finish() {

@@ -15,6 +15,9 @@
 // fetch timestamps at other times than a clerk, or use a timestamp twice. The shards must reject any such transaction
 // that would break serializability.
 //
+// With a Fleet, several replicas share a node, and the planner places them (fleet.go, host.go). Nodes join, are wiped, lost and
+// drained, and shards are added and removed. The planner, the roster and package reconcile are the production code.
+//
 // RunScript runs the same cluster under a script instead of random faults and calls, for the console's playground (play.go).
 //
 // The same seed always gives the same run. Start reading at cluster.drive.

@@ -43,7 +43,7 @@ func (n *node) startProbe(p *virtual.Process) {
 	if c.params.sink == nil {
 		return
 	}
-	if n.probe != nil {
+	if n.probe != nil && n.host == nil {
 		c.traceFault(n.machine, "restart", "restarts")
 	}
 	n.probe = trace.NewSimulatedTap(n.machine.Name(), c.world.Now, func(e trace.Event) {

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/viewline/viewline/internal/env"
@@ -71,6 +72,9 @@ func (c *cluster) inject(kind fault, duration time.Duration) {
 	g := c.groups[c.random.Below(len(c.groups))]
 	if g.id == 0 && c.params.Steady {
 		g = c.groups[1]
+	}
+	if len(g.nodes) == 0 { // a shard that is being added, or was removed
+		return
 	}
 	n := g.primary()
 	if n == nil || c.random.Below(3) == 0 {
@@ -161,10 +165,11 @@ func (c *cluster) handOver(n *node) {
 		return
 	}
 	c.traceFault(n.machine, "handover", "is asked to hand over the primary role")
+	next := n.group.nodes[(slices.Index(n.group.nodes, n)+1)%len(n.group.nodes)]
 	p.AfterFunc(0, func() {
 		ctx, cancel := env.WithTimeout(context.Background(), p, time.Second)
 		defer cancel()
-		if replica.TransferPrimary(ctx, replication.ReplicaID(int(n.id)%len(n.group.nodes)+1)) == nil {
+		if replica.TransferPrimary(ctx, replication.ReplicaID(next.id)) == nil {
 			c.covered[EventHandover]++
 		}
 	})

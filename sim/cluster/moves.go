@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/wire"
@@ -56,10 +55,10 @@ func (c *cluster) startMoves() {
 		}
 	}
 	c.operator.Go(func() {
-		for c.mover = c.connect(c.operator); !c.healing; c.sleep(c.random.Span(0, 2*c.params.MoveEvery)) {
-			if current := c.askCoordinator(&pb.Request{Body: &pb.Request_Moves{Moves: &pb.MovesRequest{}}}); current != nil && !c.healing {
+		for c.mover = c.connect(c.operator); !c.healing && !c.stopMoves; c.sleep(c.random.Span(0, 2*c.params.MoveEvery)) {
+			if current := c.readMoves(); current != nil && !c.healing {
 				change := c.randomChange(current)
-				if c.askCoordinator(&pb.Request{Body: &pb.Request_ChangeSlots{ChangeSlots: change}}) != nil && change.GetPlacement() != nil {
+				if c.changeSlots(change) != nil && change.GetPlacement() != nil {
 					c.moves.Resplits++
 				}
 			}
@@ -68,12 +67,14 @@ func (c *cluster) startMoves() {
 	})
 }
 
-// askCoordinator returns nil after any error.
-func (c *cluster) askCoordinator(request *pb.Request) *pb.MovesResponse {
-	ctx, cancel := env.WithTimeout(context.Background(), c.operator, time.Second)
-	defer cancel()
-	response, _ := c.mover.Do(ctx, route.Call{Group: route.CoordinatorGroup, Request: request})
-	return response.GetMoves()
+// readMoves returns nil after any error.
+func (c *cluster) readMoves() *pb.MovesResponse {
+	return c.callCoordinator(&pb.Request{Body: &pb.Request_Moves{Moves: &pb.MovesRequest{}}}).GetMoves()
+}
+
+// changeSlots returns nil after any error.
+func (c *cluster) changeSlots(change *pb.ChangeSlotsRequest) *pb.MovesResponse {
+	return c.callCoordinator(&pb.Request{Body: &pb.Request_ChangeSlots{ChangeSlots: change}}).GetMoves()
 }
 
 // randomChange splits or merges a range, cancels the goal, or gives the slots of some keys to other shards.
@@ -108,9 +109,9 @@ func (n *node) shardCaller(p *virtual.Process) func(context.Context, uint32, *pb
 	var router *route.Router
 	return func(ctx context.Context, shard uint32, request *pb.Request) (*pb.Response, error) {
 		if router == nil {
-			router = c.connect(p)
+			router = n.connect(p)
 		}
-		if move := request.GetMove(); c.faulty(c.params.CrashInMove) {
+		if move := request.GetMove(); move.GetStep() != pb.MoveStep_MOVE_STEP_CHECK_UNUSED && c.faulty(c.params.CrashInMove) {
 			step, victim := move.GetStep(), c.groups[[]uint32{0, shard, move.GetSource()}[c.random.Below(3)]].primary()
 			if step == pb.MoveStep_MOVE_STEP_COPY && victim != nil && victim.group.id == move.GetSource() {
 				step = pb.MoveStep_MOVE_STEP_EXPORT
@@ -133,8 +134,8 @@ func (c *cluster) movesEnded() bool {
 	if c.params.MoveEvery == 0 || !c.movesStopped {
 		return c.params.MoveEvery == 0
 	}
-	current := c.askCoordinator(&pb.Request{Body: &pb.Request_Moves{Moves: &pb.MovesRequest{}}})
-	if current == nil || current.GetState().GetCurrent() != nil || len(current.GetState().GetGoal()) > 0 {
+	current := c.readMoves()
+	if current == nil || current.GetState().GetCurrent() != nil || len(current.GetState().GetGoal())+len(current.GetState().GetRemoving()) > 0 {
 		return false
 	}
 	c.finalMap = current.GetMap()

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
+	"slices"
 	"time"
 
 	"github.com/viewline/viewline/coordinator"
@@ -25,10 +27,15 @@ import (
 // group is a shard, or the coordinator.
 type group struct {
 	id     uint32
-	nodes  []*node // by replica - 1
+	nodes  []*node // the replicas that exist; by replica - 1, except in a Fleet
 	starts int     // the number of process starts of its replicas
 	// written holds every entry that any replica of the group has ever written, by op-number.
 	written [][]core.Entry
+
+	// In a Fleet: the replicas that were deleted or lost, the latest epoch, and the end of the log of a removed shard.
+	former     []*node
+	membership replication.Membership
+	lastEntry  *core.Entry
 }
 
 // node is one replica, across its restarts.
@@ -41,25 +48,77 @@ type node struct {
 	diskMin, diskMax time.Duration
 	restarting       bool
 	counters         map[string]uint64 // reused by describe
+	// members, joining and incarnation are as in vr.Options.
+	members     []replication.ReplicaID
+	joining     bool
+	incarnation uint64
+	// host is nil except in a Fleet. lostAt is when the replica's directory was lost, or 0.
+	host   *host
+	lostAt time.Duration
 
 	// The state of the current process.
 	transport *transport
 	replica   *vr.Replica // nil until the replica is open
 	shard     *shardserver.Server
+	server    io.Closer
+	hosted    *rpc.Replica
 	probe     *trace.Probe // nil unless the run has an eventSink
 }
 
 func address(group, id uint32) string { return fmt.Sprintf("group%d.replica%d:1", group, id) }
 
+func (c *cluster) newNode(g *group, id uint32, machine *virtual.Machine) *node {
+	n := &node{cluster: c, group: g, id: id, machine: machine, memory: storage.NewMemory()}
+	n.diskMin = c.random.Span(50*time.Microsecond, 500*time.Microsecond)
+	n.diskMax = n.diskMin + c.random.Span(0, 2*time.Millisecond)
+	return n
+}
+
+// node returns an existing replica, or nil.
+func (g *group) node(id uint32) *node { return findNode(g.nodes, id) }
+
+// everNode returns a replica that exists or has existed, or nil.
+func (g *group) everNode(id uint32) *node { return cmp.Or(g.node(id), findNode(g.former, id)) }
+
+func findNode(nodes []*node, id uint32) *node {
+	for _, n := range nodes {
+		if n.id == id {
+			return n
+		}
+	}
+	return nil
+}
+
+// addressOf returns the address of a member, or "" if this replica knows no such member.
+func (n *node) addressOf(id replication.ReplicaID) string {
+	other := n.group.everNode(uint32(id))
+	if other == nil || n.host != nil && n.replica != nil &&
+		!slices.ContainsFunc(n.replica.Membership().Members, func(m replication.Member) bool { return m.ID == id }) {
+		return ""
+	}
+	return other.machine.Name()
+}
+
+// reset forgets the state of the last process. p is the process that opens the replica next, or nil.
+func (n *node) reset(p *virtual.Process) {
+	n.transport, n.replica, n.shard, n.hosted = nil, nil, nil, nil
+	if p != nil {
+		n.group.starts++
+		n.transport = &transport{node: n, process: p}
+		n.startProbe(p)
+	}
+}
+
 // start starts the node's process.
 func (n *node) start() {
+	if n.host != nil {
+		n.host.start()
+	}
 	if n.machine.Process() != nil {
 		return
 	}
-	n.group.starts++
 	p := n.machine.Start()
-	n.transport, n.replica, n.shard = &transport{node: n, process: p}, nil, nil
-	n.startProbe(p)
+	n.reset(p)
 	p.Go(func() {
 		if err := n.run(p); err != nil {
 			n.cluster.problem("%s does not start: %v", n.machine.Name(), err)
@@ -69,8 +128,11 @@ func (n *node) start() {
 
 // crash kills the process. Half of the crashes also lose unsynced writes.
 func (n *node) crash() {
-	c := n.cluster
-	if c.random.Below(2) == 0 {
+	if n.host != nil {
+		n.host.crash()
+		return
+	}
+	if n.cluster.random.Below(2) == 0 {
 		n.memory.PowerCut()
 	}
 	n.cluster.crash(n.machine)
@@ -78,6 +140,10 @@ func (n *node) crash() {
 
 // restartIn restarts the node after a delay, and kills its process first if that is still running.
 func (n *node) restartIn(wait time.Duration) {
+	if n.host != nil {
+		n.host.restartIn(wait)
+		return
+	}
 	if n.restarting {
 		return
 	}
@@ -101,6 +167,12 @@ func (n *node) runCoordinator(p *virtual.Process) error {
 	if n.cluster.params.MoveEvery > 0 {
 		options.Format, options.CallShard = state.FormatMoves, n.shardCaller(p)
 	}
+	if n.host != nil {
+		options.AddressOf, options.PlannerClockRate = n.addressOf, plannerClockRate
+	}
+	if n.joining {
+		options.Layout = nil
+	}
 	s, err := coordinator.New(options)
 	if err != nil {
 		return err
@@ -109,18 +181,19 @@ func (n *node) runCoordinator(p *virtual.Process) error {
 	if err != nil {
 		return err
 	}
+	n.server = s
 	s.Attach(replica)
 	s.RegisterMapService(p)
 	return n.serve(p, replica, s)
 }
 
 func (n *node) runShard(p *virtual.Process) error {
-	router := n.cluster.connect(p)
+	router := n.connect(p)
 	params := &n.cluster.params
 	s, err := shardserver.New(shardserver.Options{
 		Shard: txn.ShardID(n.group.id), Replica: replication.ReplicaID(n.id), Router: shardserver.OverRoute(router), Env: p,
 		Format: params.Format, Trace: n.probe,
-		AddressOf:  func(id replication.ReplicaID) string { return address(n.group.id, uint32(id)) },
+		AddressOf:  n.addressOf,
 		InDoubtAge: params.InDoubtAge, RedriveAge: params.RedriveAge,
 		ThresholdLag: params.Threshold, VersionHorizonLag: params.Versions, RecordHorizonLag: params.Records,
 		AdvanceInterval: 100 * time.Millisecond, CallTimeout: 300 * time.Millisecond,
@@ -136,7 +209,7 @@ func (n *node) runShard(p *virtual.Process) error {
 	if err != nil {
 		return err
 	}
-	n.shard = s
+	n.shard, n.server = s, s
 	s.Attach(replica)
 	return n.serve(p, replica, &delayingHandler{Server: s, node: n, process: p})
 }
@@ -144,16 +217,26 @@ func (n *node) runShard(p *virtual.Process) error {
 // serve lets clients reach the replica.
 func (n *node) serve(p *virtual.Process, replica *vr.Replica, handler rpc.Handler) error {
 	n.replica = replica
-	sessions, err := rpc.NewSessions(rpc.Options{Cluster: clusterID(), Env: p})
+	n.hosted = &rpc.Replica{Group: n.group.id, Replica: n.id, Handler: handler, Replicator: replica, Trace: n.probe, AddressOf: n.addressOf}
+	n.hosted.SessionHandler, _ = handler.(rpc.SessionHandler)
+	if n.host != nil {
+		n.hosted.Formats = fixedFormat{replica, n.cluster.params.Format}
+		n.hosted.Handover, _ = handler.(rpc.HandoverPreparer)
+		return n.host.sessions.AddReplica(*n.hosted)
+	}
+	sessions, err := newSessions(p)
 	if err != nil {
 		return err
 	}
-	sessions.RegisterSessionService(p)
-	sessionHandler, _ := handler.(rpc.SessionHandler)
-	return sessions.AddReplica(rpc.Replica{
-		Group: n.group.id, Replica: n.id, Handler: handler, SessionHandler: sessionHandler, Replicator: replica, Trace: n.probe,
-		AddressOf: func(id replication.ReplicaID) string { return address(n.group.id, uint32(id)) },
-	})
+	return sessions.AddReplica(*n.hosted)
+}
+
+func newSessions(p *virtual.Process) (*rpc.Sessions, error) {
+	sessions, err := rpc.NewSessions(rpc.Options{Cluster: clusterID(), Env: p})
+	if err == nil {
+		sessions.RegisterSessionService(p)
+	}
+	return sessions, err
 }
 
 // open starts the replica.
@@ -167,13 +250,10 @@ func (n *node) open(p *virtual.Process, machine replication.StateMachine) (*vr.R
 	if n.group.id > 0 {
 		queueMax = cmp.Or(params.QueueMax, queueMax)
 	}
-	members := make([]replication.ReplicaID, len(n.group.nodes))
-	for i := range members {
-		members[i] = replication.ReplicaID(i + 1)
-	}
 	return vr.OpenIn(p, vr.Options{
-		Group: replication.GroupID(n.group.id), Self: replication.ReplicaID(n.id), Members: members, Transport: n.transport,
-		Storage: &disk{Memory: n.memory, node: n, process: p}, StateMachine: machine, CheckpointEvery: params.CheckpointEvery,
+		Group: replication.GroupID(n.group.id), Self: replication.ReplicaID(n.id), Members: n.members, Joining: n.joining, Incarnation: n.incarnation,
+		Transport: n.transport,
+		Storage:   &disk{Memory: n.memory, node: n, process: p}, StateMachine: machine, CheckpointEvery: params.CheckpointEvery,
 		LeaseDuration: lease, FetchTimeout: 300 * time.Millisecond, HoldTimeout: time.Second, Seed: p.Uint64() | 1,
 		TickInterval: 50 * time.Millisecond, HeartbeatInterval: 100 * time.Millisecond, ViewChangeTimeoutMin: 200 * time.Millisecond, ViewChangeTimeoutMax: 400 * time.Millisecond,
 		QueueMax: queueMax, ReadsMax: 1 << 10, MessagesMax: 1 << 10, Trace: vrtap.Hook(n.probe),
@@ -181,10 +261,21 @@ func (n *node) open(p *virtual.Process, machine replication.StateMachine) (*vr.R
 	})
 }
 
-// connect opens a Router, and retries until that succeeds.
-func (c *cluster) connect(p *virtual.Process) *route.Router {
+// connect returns the Router of the replica's process. The replicas of a host share one.
+func (n *node) connect(p *virtual.Process) *route.Router {
+	if n.host == nil {
+		return n.cluster.connect(p)
+	}
+	p.Block(func() bool { return n.host.router != nil })
+	return n.host.router
+}
+
+func (c *cluster) connect(p *virtual.Process) *route.Router { return openRouter(p, c.routeOptions(p)) }
+
+// openRouter opens a Router, and retries until that succeeds.
+func openRouter(p *virtual.Process, options route.Options) *route.Router {
 	for {
-		router, err := route.Open(context.Background(), c.routeOptions(p))
+		router, err := route.Open(context.Background(), options)
 		if err == nil {
 			return router
 		}
@@ -196,21 +287,26 @@ func (c *cluster) routeOptions(p *virtual.Process) route.Options {
 	options := route.Options{
 		Cluster: clusterID(), Env: p, Connect: func(address string) (route.Connection, error) { return p.Connect(address), nil },
 	}
+	for _, h := range c.hosts { // any node leads to the coordinator
+		options.Coordinators = append(options.Coordinators, h.machine.Name())
+	}
 	for _, n := range c.groups[0].nodes {
-		options.Coordinators = append(options.Coordinators, n.machine.Name())
+		if n.host == nil {
+			options.Coordinators = append(options.Coordinators, n.machine.Name())
+		}
 	}
 	return options
 }
 
-// primary returns the node that reports leading the highest view, or nil.
+// primary returns the node that reports leading the latest epoch and view, or nil.
 func (g *group) primary() (best *node) {
-	view := replication.ViewNumber(0)
+	var latest replication.Status
 	for _, n := range g.nodes {
 		if n.replica == nil || n.machine.Process() == nil {
 			continue
 		}
-		if status := n.replica.Status(); status.Leading && status.View > view {
-			best, view = n, status.View
+		if status := n.replica.Status(); status.Leading && cmp.Or(cmp.Compare(status.Epoch, latest.Epoch), cmp.Compare(status.View, latest.View)) > 0 {
+			best, latest = n, status
 		}
 	}
 	return best

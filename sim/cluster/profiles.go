@@ -59,6 +59,8 @@ func DrawParams(seed uint64) Params {
 	case 47:
 		profiles := moveProfiles()
 		profiles[seed/64%uint64(len(profiles))](&p)
+	case 51:
+		joins(&p)
 	}
 	return p
 }

@@ -19,6 +19,7 @@ type Report struct {
 	Coverage     Coverage      `json:"coverage"`
 	Chains       Chains        `json:"chains"`
 	Moves        Moves         `json:"moves"`
+	Nodes        Nodes         `json:"nodes"`
 	DamagedFiles uint64        `json:"damaged_files"` // checkpoint files that were corrupted before a restart
 	Problems     []string      `json:"problems"`
 }

@@ -36,7 +36,10 @@ func (t *transport) Send(to core.ReplicaID, payload []byte) {
 	if t.process.Dead() {
 		return
 	}
-	peer, from := t.node.group.nodes[to-1], core.ReplicaID(t.node.id)
+	peer, from := t.node.group.node(uint32(to)), core.ReplicaID(t.node.id)
+	if peer == nil {
+		return
+	}
 	if gate := t.node.cluster.gate; gate != nil {
 		gate.send(t.node, peer, payload)
 		return
@@ -65,7 +68,10 @@ func (t *transport) FetchCheckpoint(ctx context.Context, from core.ReplicaID, re
 	[]byte, replication.ChunkReader, error,
 ) {
 	t.node.cluster.covered[EventFetch]++
-	peer, self := t.node.group.nodes[from-1], core.ReplicaID(t.node.id)
+	peer, self := t.node.group.node(uint32(from)), core.ReplicaID(t.node.id)
+	if peer == nil {
+		return nil, nil, errNoResponse
+	}
 	type answer struct {
 		header []byte
 		chunks replication.ChunkReader
