@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -116,19 +115,11 @@ if some replica has no other node to go to. Interrupting the command does not st
 }
 
 func (a *app) awaitDrained(ctx context.Context, c *manage.Client, id string) (*manage.Status, error) {
-	progress := a.Progress()
-	defer progress.Clear()
-	status, err := c.Wait(ctx, func(s *manage.Status) bool {
+	status, err := a.awaitPlan(ctx, c, func(s *manage.Status) bool {
 		node := s.Node(id)
-		if node == nil || !node.Draining || node.Replicas == 0 {
-			return true
-		}
-		blocked := ""
-		if at := slices.IndexFunc(s.Steps, func(step manage.Step) bool { return step.State == manage.Blocked }); at >= 0 {
-			blocked = "; " + cli.GroupTitle(s.Steps[at].Group) + " is blocked: " + s.Steps[at].Detail
-		}
-		progress.Show("draining %s: %d replicas left%s", node.Address, node.Replicas, blocked)
-		return false
+		return node == nil || !node.Draining || node.Replicas == 0
+	}, func(s *manage.Status) string {
+		return fmt.Sprintf("draining %s: %d replicas left", s.Node(id).Address, s.Node(id).Replicas)
 	})
 	if err == nil && status.Node(id) != nil && !status.Node(id).Draining {
 		return nil, fmt.Errorf("%w: the drain was canceled", manage.ErrRefused)

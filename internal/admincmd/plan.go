@@ -1,8 +1,10 @@
 package admincmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -47,7 +49,7 @@ a setting, change that first.
 	flags.IntVar(&f.policy.Replicas, "replicas", 0, "set the size of every group: 1, 3, 5 or 7")
 	flags.DurationVar(&f.policy.DeadAfter, "dead-after", 0, "set how long a node is suspect before its replicas are rebuilt elsewhere")
 	flags.BoolVar(&f.options.DryRun, "dry-run", false, "show the plan that would follow, but change nothing (VIEWLINE_DRY_RUN)")
-	flags.BoolVar(&f.wait, "wait", false, "wait, regardless of --timeout, until all groups are complete and no step is running or queued")
+	flags.BoolVar(&f.wait, "wait", false, "wait, regardless of --timeout, until no step is running or queued, and each group has as many healthy replicas as the nodes allow")
 	cli.CommandLineOnly(flags, "replicas", "dead-after", "wait")
 	return command
 }
@@ -61,12 +63,9 @@ func (a *app) plan(ctx, unlimited context.Context, c *manage.Client, f *planFlag
 		status, err = c.SetPolicy(ctx, f.policy, f.options)
 	}
 	if err == nil && f.wait && !f.options.DryRun {
-		progress := a.Progress()
-		status, err = c.Wait(unlimited, func(s *manage.Status) bool {
-			progress.Show("%d steps left, %d groups incomplete", len(s.Steps), len(s.Incomplete))
-			return s.Settled()
+		status, err = a.awaitPlan(unlimited, c, (*manage.Status).Settled, func(s *manage.Status) string {
+			return fmt.Sprintf("%d steps left, %d groups incomplete", len(s.Steps), len(s.Incomplete))
 		})
-		progress.Clear()
 	}
 	if err != nil {
 		return err
@@ -81,9 +80,43 @@ func (a *app) plan(ctx, unlimited context.Context, c *manage.Client, f *planFlag
 	return a.writeSteps(status)
 }
 
+// awaitPlan waits for a condition, and shows the progress. It prints each new reason why the planner is blocked, also if
+// standard error is not a terminal, because the wait may then need an operator.
+func (a *app) awaitPlan(ctx context.Context, c *manage.Client, done func(*manage.Status) bool, describe func(*manage.Status) string) (*manage.Status, error) {
+	progress, printed := a.Progress(), ""
+	defer progress.Clear()
+	return c.Wait(ctx, func(s *manage.Status) bool {
+		if done(s) {
+			return true
+		}
+		if reason := blocker(s); reason != "" && reason != printed {
+			progress.Clear()
+			fmt.Fprintln(a.Err, "waiting:", reason)
+			printed = reason
+		}
+		progress.Show("%s", describe(s))
+		return false
+	})
+}
+
+// blocker returns the first reason why the plan needs a node or an operator, or "".
+func blocker(s *manage.Status) string {
+	if at := slices.IndexFunc(s.Steps, func(step manage.Step) bool { return step.State == manage.Blocked }); at >= 0 {
+		return cli.GroupTitle(s.Steps[at].Group) + " is blocked: " + s.Steps[at].Detail
+	}
+	if at := slices.IndexFunc(s.Nodes, func(n manage.Node) bool { return n.Health == manage.Suspect && n.Replicas > 0 }); at >= 0 {
+		return s.Nodes[at].Address + " is suspect, and keeps its replicas until it returns, is dead or is removed"
+	}
+	return ""
+}
+
 func (a *app) writeSteps(status *manage.Status) error {
 	if len(status.Steps) == 0 {
-		_, err := fmt.Fprintln(a.Out, "Nothing to do.")
+		sentence := "Nothing to do."
+		if len(status.Incomplete) > 0 {
+			sentence = fmt.Sprintf("No step is planned, but %d groups are incomplete: %s.", len(status.Incomplete), cmp.Or(blocker(status), "some replicas do not respond"))
+		}
+		_, err := fmt.Fprintln(a.Out, sentence)
 		return err
 	}
 	var rows [][]any

@@ -117,7 +117,7 @@ func (a *app) removeShardCommand() *cobra.Command {
 	return a.changeSlotsCommand(&cobra.Command{
 		Use: "remove SHARD...", Short: "Move the slots of shards to the others, and delete them",
 		Long: `Move the slots of shards to the others. The command returns when they are empty. Their replicas are
-deleted about ten minutes later, when their transaction records have expired.`,
+deleted within about ten minutes, when their transaction records have expired.`,
 		Args: cobra.MatchAll(cobra.MinimumNArgs(1), func(_ *cobra.Command, arguments []string) error {
 			for _, argument := range arguments {
 				id, err := cli.ParseGroup(argument)

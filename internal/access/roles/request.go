@@ -51,9 +51,20 @@ func allow(user string, rights *grants.Rights, request *pb.Request) error {
 	case role == Granted:
 		return (&check{user: user, rights: rights}).request(request)
 	case role == Administrator:
-		return &DeniedError{User: user, What: "see or change the users", Grant: "administer"}
+		return &DeniedError{User: user, What: administrativeAction(request), Grant: "administer"}
 	default:
 		return &DeniedError{User: user, What: "do what only nodes do"}
+	}
+}
+
+func administrativeAction(request *pb.Request) string {
+	switch request.GetBody().(type) {
+	case *pb.Request_Users, *pb.Request_ChangeUser:
+		return "see or change the users"
+	case *pb.Request_ChangeSlots:
+		return "change the shards"
+	default:
+		return "see or change the nodes and their tokens"
 	}
 }
 

@@ -96,6 +96,8 @@ func TestWhatAUserMayAsk(t *testing.T) {
 		},
 		"timestamps": {&pb.Request{Body: &pb.Request_Timestamps{Timestamps: &pb.TimestampsRequest{Count: 1}}}, ""},
 		"users":      {&pb.Request{Body: &pb.Request_Users{Users: &pb.UsersRequest{}}}, `user alice may not see or change the users (viewline user grant alice administer)`},
+		"nodes":      {&pb.Request{Body: &pb.Request_Nodes{}}, `user alice may not see or change the nodes and their tokens (viewline user grant alice administer)`},
+		"slots":      {&pb.Request{Body: &pb.Request_ChangeSlots{}}, `user alice may not change the shards (viewline user grant alice administer)`},
 		"a report":   {&pb.Request{Body: &pb.Request_ReportPrimary{}}, `user alice may not do what only nodes do`},
 	} {
 		t.Run(name, func(t *testing.T) {
