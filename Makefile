@@ -4,11 +4,12 @@ BUF_VERSION := 1.75.0
 PROTOC_GEN_GO_VERSION := v1.36.12
 PROTOC_GEN_GO_GRPC_VERSION := v1.6.2
 TOOLS := $(CURDIR)/bin
+UNOPTIMIZED := -gcflags='all=-N -l -dwarf=false'
 SEEDS ?= 500000
 FUZZ ?= 20000x
 MUTANTS ?= $$(grep -rlE --include='*_test.go' 'omit\.(Of|Enabled)\b|SkipUnlessMutants' . | sed 's|/[^/]*$$||' | sort -u)
 
-.PHONY: help build test full mutants e2e browser screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sustained-state growth chaos benchmarks readme bench bench-load bench-import bench-trace bench-scale bench-moves bench-replication bench-peers bench-release bench-peers-replication
+.PHONY: help build test full mutants e2e browser screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sustained-state growth chaos benchmarks readme bench bench-load bench-import bench-trace bench-scale bench-moves bench-replication bench-peers bench-release bench-peers-replication
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
@@ -19,8 +20,8 @@ build: ## build the binary into ./bin
 test: ## unit tests, clusters in virtual time, and a sample of the seeds
 	go test ./...
 
-full: ## the packages whose tests have more seeds and larger sizes, at full size
-	VIEWLINE_TEST_FULL=1 go test -vet=off -timeout 20m $$(grep -rlE --include='*_test.go' 'testutil\.(Full|Size|SkipUnlessFull)\b' . | sed 's|/[^/]*$$||' | sort -u)
+full: ## the tests that have more seeds and larger sizes, at full size
+	selection=$$(go run ./internal/testutil/sized) && VIEWLINE_TEST_FULL=1 go test -vet=off -timeout 20m $$selection
 
 mutants: ## disable each safety rule, and check that a test detects it; MUTANTS="./sim/group -v" selects packages and flags
 	go run ./internal/mutants $(TOOLS)/mutants
@@ -49,7 +50,7 @@ lint-examples: lint-scripts
 
 cross: ## compile everything for macOS and Windows, and vet the code that is specific to them
 	for target in darwin/arm64 windows/amd64; do \
-		export GOOS=$${target%/*} GOARCH=$${target#*/}; go build ./... && go vet ./internal/platform ./internal/fsutil ./internal/proc || exit 1; \
+		export GOOS=$${target%/*} GOARCH=$${target#*/}; go build $(UNOPTIMIZED) ./... && go vet $(UNOPTIMIZED) ./internal/platform ./internal/fsutil ./internal/proc || exit 1; \
 	done
 
 generate: ## regenerate the protobuf code (needs npm)
@@ -71,6 +72,13 @@ fuzz: ## $(FUZZ) executions of every fuzz target
 sim: ## $(SEEDS) seeds of the group simulator, and a hundredth of that of whole clusters
 	go test ./sim/group -run 'TestSeeds$$' -seeds $(SEEDS) -timeout 0
 	go run ./cmd/viewline sim cluster --seeds $$((($(SEEDS) + 99) / 100))
+
+sim-joins: build ## 100,000 seeds of clusters whose nodes join and are lost while slots move: 90 minutes of CPU time, resumable
+	mkdir -p $(TOOLS)/joins
+	for start in $$(seq 1 1000 100000); do \
+		result=$(TOOLS)/joins/$$start.json; test -e $$result && continue; \
+		$(TOOLS)/viewline sim cluster --profile joins --start $$start --seeds 1000 -o json >$$result.part && mv $$result.part $$result || exit; \
+	done
 
 sustained-state: ## one state machine under ten minutes of load in virtual time: its memory, and outcomes at 100,000 commits/s
 	VIEWLINE_TEST_LONG=1 go test ./txn/history -run '^TestLong' -v -timeout 30m
@@ -96,7 +104,7 @@ bench-load: ## load 10^6 and 10^7 keys into one replica, and print the costs per
 bench-import: ## import 10^5 and 10^6 lines, and print the ratio to one caller's puts and the peak memory: a few minutes; IMPORT_LINES sets the sizes
 	go test ./internal/dump -run '^$$' -bench '^BenchmarkImport$$' -benchtime 1x -timeout 1h -lines '$(or $(IMPORT_LINES),100000 1000000)'
 
-bench-trace: ## print the CPU time of a commit with an unused tap and with a subscriber, as ratios to nodes without one: ten minutes; TRACE_ROUNDS and TRACE_CALLERS set the size
+bench-trace: ## print the CPU time of a commit with an unused tap and with a subscriber, as ratios to nodes without one: five minutes; TRACE_ROUNDS and TRACE_CALLERS set the size
 	go test ./internal/server -run '^$$' -bench '^BenchmarkTrace$$' -benchtime $(or $(TRACE_ROUNDS),12)x -timeout 1h -callers $(or $(TRACE_CALLERS),64)
 
 bench-scale: build ## measure costs on real nodes, simulate 3, 12 and 48 nodes, and rewrite "Scale-out" in docs/BENCHMARKS.md: five minutes, Linux; SCALE="--help" lists flags
