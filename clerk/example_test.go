@@ -29,7 +29,7 @@ func transfer(ctx context.Context, c *clerk.Clerk, from, to string, amount int) 
 	})
 }
 
-// Example connects to a cluster at the first address in docs/OPERATING.md, and moves money.
+// Example connects to a cluster at the default address of viewline start, and moves money.
 func Example() {
 	ctx := context.Background()
 	c, err := clerk.Dial(ctx, clerk.Options{Coordinators: []string{"127.0.0.1:7001"}})
