@@ -89,11 +89,13 @@ func findNode(nodes []*node, id uint32) *node {
 	return nil
 }
 
-// addressOf returns the address of a member, or "" if this replica knows no such member.
+// addressOf returns the address of a replica. In a Fleet, it is "" unless this replica knows it as a member.
 func (n *node) addressOf(id replication.ReplicaID) string {
+	if n.host == nil {
+		return address(n.group.id, uint32(id))
+	}
 	other := n.group.everNode(uint32(id))
-	if other == nil || n.host != nil && n.replica != nil &&
-		!slices.ContainsFunc(n.replica.Membership().Members, func(m replication.Member) bool { return m.ID == id }) {
+	if other == nil || n.replica != nil && !slices.ContainsFunc(n.replica.Membership().Members, func(m replication.Member) bool { return m.ID == id }) {
 		return ""
 	}
 	return other.machine.Name()
