@@ -145,21 +145,16 @@ func (m *mover) request(ctx context.Context, shard uint32, timeout time.Duration
 
 // step returns a request for a step of a move, with some slots of the current map.
 func (m *mover) step(move *state.Move, step pb.MoveStep, slots []uint16) *pb.MoveRequest {
-	own := &pb.OwnOperation{MapVersion: m.layout.Version, Placement: wire.Placement(&m.layout.Plan)}
-	for _, slot := range slots {
-		own.Slots = append(own.Slots, uint32(slot))
-	}
+	own := &pb.OwnOperation{MapVersion: m.layout.Version, Placement: wire.Placement(&m.layout.Plan), Slots: slotNumbers(slots)}
 	share := m.layout.Plan.Share(m.layout.SlotsOf(move.Source))
 	return &pb.MoveRequest{Move: move.Number, Step: step, Source: move.Source, Share: share, Own: own}
 }
 
 func (m *mover) beginNext(ctx context.Context) {
 	s, next := m.server, state.BeginMove{}
-	s.run.Step(func() { next, m.copiedBytes = m.moves.Next(m.layout, s.readyForSlots()), 0 })
+	s.run.Step(func() { next = m.moves.Next(m.layout, s.readyForSlots()) })
 	if next.Number != 0 {
-		m.began = next.Number
-		m.report(0, "starting")
-		m.propose(ctx, next)
+		m.beginPart(ctx, next)
 		return
 	}
 	if next.Target != 0 {
@@ -168,6 +163,21 @@ func (m *mover) beginNext(ctx context.Context) {
 		m.report(0, "")
 	}
 	m.removeUnused(ctx)
+}
+
+// beginPart asks the source for its size, and begins the move of one part. That bounds the keys that both shards have, and
+// the work that a failure wastes.
+func (m *mover) beginPart(ctx context.Context, next state.BeginMove) {
+	size, err := m.request(ctx, next.Source, stepTimeout, &pb.MoveRequest{Step: pb.MoveStep_MOVE_STEP_EXPORT, Source: next.Source})
+	if err != nil {
+		m.report(0, "waiting for shard %d: %v", next.Source, err)
+		m.pause(ctx, m.server.options.TickInterval)
+		return
+	}
+	next.Slots = m.moves.Part(m.layout, next.Source, next.Target, size.GetBytes(), uint64(m.server.options.MovePartBytes))
+	m.began = next.Number
+	m.report(0, "starting")
+	m.propose(ctx, next)
 }
 
 // transfer copies the slots, has the source release them, and copies the rest. It returns nil if the move can be done.
@@ -290,7 +300,10 @@ func (m *mover) settle(ctx context.Context, move *state.Move) {
 	if !taken.GetDone() || !dropped {
 		m.pause(ctx, pollInterval)
 	} else if m.propose(ctx, state.EndMove{Number: move.Number}) {
-		m.server.run.Step(func() { m.server.counts.moves[move.Decision]++ })
+		m.server.run.Step(func() {
+			m.server.counts.moves[move.Decision]++
+			m.stage, m.copiedBytes = "", 0
+		})
 		m.pause(ctx, time.Duration(m.ticks)*m.server.options.TickInterval)
 	}
 }

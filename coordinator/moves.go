@@ -3,6 +3,7 @@ package coordinator
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/viewline/viewline/coordinator/state"
@@ -70,7 +71,7 @@ func encodeMoves(operation state.Operation, into *pb.CoordinatorOperation) bool 
 	case state.SetRanges:
 		into.Body = &pb.CoordinatorOperation_ChangeSlots{ChangeSlots: &pb.ChangeSlotsRequest{Seen: o.Seen, Slots: o.Slots[:], Placement: wire.Placement(&o.Plan)}}
 	case state.BeginMove:
-		into.Body = &pb.CoordinatorOperation_BeginMove{BeginMove: &pb.SlotMove{Number: o.Number, Source: o.Source, Target: o.Target}}
+		into.Body = &pb.CoordinatorOperation_BeginMove{BeginMove: &pb.SlotMove{Number: o.Number, Source: o.Source, Target: o.Target, Slots: slotNumbers(o.Slots)}}
 	case state.DecideMove:
 		into.Body = &pb.CoordinatorOperation_DecideMove{DecideMove: &pb.DecideMove{Number: o.Number, Done: o.Done, Abandon: o.Abandon, Failure: validText(o.Failure)}}
 	case state.EndMove:
@@ -89,7 +90,8 @@ func parseMovesOperation(message *pb.CoordinatorOperation) (state.Operation, err
 	case *pb.CoordinatorOperation_ChangeSlots:
 		return parseChangeSlots(body.ChangeSlots)
 	case *pb.CoordinatorOperation_BeginMove:
-		return state.BeginMove{Number: body.BeginMove.GetNumber(), Source: body.BeginMove.GetSource(), Target: body.BeginMove.GetTarget()}, nil
+		b := body.BeginMove
+		return state.BeginMove{Number: b.GetNumber(), Source: b.GetSource(), Target: b.GetTarget(), Slots: parseSlotNumbers(b.GetSlots())}, nil
 	case *pb.CoordinatorOperation_DecideMove:
 		d := body.DecideMove
 		return state.DecideMove{Number: d.GetNumber(), Done: d.GetDone(), Abandon: d.GetAbandon(), Failure: validText(d.GetFailure())}, nil
@@ -115,6 +117,20 @@ func parseChangeSlots(request *pb.ChangeSlotsRequest) (state.Operation, error) {
 	return ranges, err
 }
 
+func slotNumbers(slots []uint16) (numbers []uint32) {
+	for _, slot := range slots {
+		numbers = append(numbers, uint32(slot))
+	}
+	return numbers
+}
+
+func parseSlotNumbers(numbers []uint32) (slots []uint16) {
+	for _, number := range numbers {
+		slots = append(slots, uint16(min(number, placement.SlotCount))) // an invalid one stays invalid
+	}
+	return slots
+}
+
 func goalNumbers(goal *[placement.SlotCount]uint32) []uint32 {
 	if goal == nil {
 		return nil
@@ -136,10 +152,7 @@ func parseGoal(slots []uint32) (*[placement.SlotCount]uint32, error) {
 func movesMessage(m *state.Moves) *pb.MoveState {
 	message := &pb.MoveState{Version: m.Version, Goal: goalNumbers(m.Goal), Removing: m.Removing, Failure: m.Failure}
 	if move := m.Current; move != nil {
-		message.Current = &pb.SlotMove{Number: move.Number, Source: move.Source, Target: move.Target, Decision: pb.MoveDecision(move.Decision)}
-		for _, slot := range move.Slots {
-			message.Current.Slots = append(message.Current.Slots, uint32(slot))
-		}
+		message.Current = &pb.SlotMove{Number: move.Number, Source: move.Source, Target: move.Target, Slots: slotNumbers(move.Slots), Decision: pb.MoveDecision(move.Decision)}
 	}
 	return message
 }
@@ -156,9 +169,8 @@ func restoreMoves(into *state.State, message *pb.MoveState) error {
 	m := &state.Moves{Version: message.GetVersion(), Goal: goal, Removing: message.GetRemoving(), Failure: message.GetFailure()}
 	if move := message.GetCurrent(); move != nil {
 		decision := min(uint32(move.GetDecision()), uint32(state.MoveCancelled+1)) // an invalid one stays invalid
-		m.Current = &state.Move{Number: move.GetNumber(), Source: move.GetSource(), Target: move.GetTarget(), Decision: state.MoveDecision(decision)}
-		for _, slot := range move.GetSlots() {
-			m.Current.Slots = append(m.Current.Slots, uint16(min(slot, placement.SlotCount)))
+		m.Current = &state.Move{
+			Number: move.GetNumber(), Source: move.GetSource(), Target: move.GetTarget(), Slots: parseSlotNumbers(move.GetSlots()), Decision: state.MoveDecision(decision),
 		}
 	}
 	return into.RestoreMoves(m)
@@ -169,9 +181,13 @@ func (s *Server) describeMoves(counters map[string]uint64) {
 	if s.state.Format() < state.FormatMoves || s.state.Map() == nil {
 		return
 	}
-	pending := 0
+	var current []uint16 // they count until both shards have settled the move
+	if move := s.state.Moves().Current; move != nil {
+		current = move.Slots
+	}
+	pending := len(current)
 	for slot, goal := range goalNumbers(s.state.Moves().Goal) {
-		if goal != s.state.Map().Slots[slot] {
+		if _, counted := slices.BinarySearch(current, uint16(slot)); !counted && goal != s.state.Map().Slots[slot] {
 			pending++
 		}
 	}

@@ -35,7 +35,7 @@ func TestTheFormatOfMovesIsFrozen(t *testing.T) {
 		state.RaiseFormat{Format: state.FormatMoves},
 		state.SetRanges{Plan: ranges("f", "m"), Slots: owners(1, 1, 2)},
 		state.SetGoal{Seen: 1, Goal: &goal, Adding: []uint32{3}, Removing: []uint32{2}},
-		state.BeginMove{Number: 3, Source: 2, Target: 1},
+		state.BeginMove{Number: 3, Source: 2, Target: 1, Slots: []uint16{2, 1023}},
 		state.DecideMove{Number: 3, Failure: "timeout"},
 		state.EndMove{Number: 3},
 		state.BeginMove{Number: 5, Source: 2, Target: 1},
@@ -58,7 +58,7 @@ func TestTheFormatOfMovesIsFrozen(t *testing.T) {
 		checksums = append(checksums, fmt.Sprintf("%08x %08x", crc32.ChecksumIEEE(encoded), crc32.ChecksumIEEE(checkpoint)))
 	}
 	require.Equal(t, []string{
-		"f7eabd3f baf8eb22", "df00b392 978647a8", "a767517e 05cbf8b2", "06091e61 16bd4ff8", "78452587 35e98ce3",
+		"f7eabd3f baf8eb22", "df00b392 978647a8", "a767517e 05cbf8b2", "b2e27b9e 7d1fddc7", "78452587 22029983",
 		"225b6288 3155c521", "8949ebc1 0733f756", "ca57004b aa9518e4", "cb38c7bd 224ba479", "bd703f83 8c80bc36",
 	}, checksums)
 }

@@ -21,6 +21,7 @@ const (
 	DefaultHeartbeatInterval = time.Second
 	DefaultWaitingMax        = 65_536
 	DefaultWatchersMax       = 16_384
+	DefaultMovePartBytes     = 64 << 20
 )
 
 // Options configure a Server. Cluster and Layout are required. For every other field, zero means the default named
@@ -50,6 +51,9 @@ type Options struct {
 	// CallShard sends a request to a shard's primary, and retries it until ctx ends, as route.Router.Do does with Resend.
 	// Without it, this replica moves no slots.
 	CallShard func(ctx context.Context, shard uint32, request *pb.Request) (*pb.Response, error)
+	// MovePartBytes is the approximate size of the part that one move takes. A part has at least one slot, and at least a
+	// sixteenth of the source's slots if that many are to move. The default is 64 MiB.
+	MovePartBytes int64
 	// Env provides time and scheduling. The default is the real environment.
 	Env env.Env
 	// Now returns this machine's clock. The default is Env.Now.
@@ -98,6 +102,7 @@ func (o Options) layout() (*state.Map, error) {
 		{"HeartbeatInterval", int64(o.HeartbeatInterval)},
 		{"WaitingMax", int64(o.WaitingMax)},
 		{"WatchersMax", int64(o.WatchersMax)},
+		{"MovePartBytes", o.MovePartBytes},
 	} {
 		if field.value < 0 {
 			return nil, fmt.Errorf("%w: %s is %d, less than 0", ErrOptions, field.name, field.value)
@@ -138,10 +143,11 @@ func (o Options) withDefaults() Options {
 	setDefault(&o.HeartbeatInterval, DefaultHeartbeatInterval)
 	setDefault(&o.WaitingMax, DefaultWaitingMax)
 	setDefault(&o.WatchersMax, DefaultWatchersMax)
+	setDefault(&o.MovePartBytes, DefaultMovePartBytes)
 	return o
 }
 
-func setDefault[T int | time.Duration](field *T, value T) {
+func setDefault[T int | int64 | time.Duration](field *T, value T) {
 	if *field == 0 {
 		*field = value
 	}

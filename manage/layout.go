@@ -14,7 +14,7 @@ type Layout struct {
 	Shards       []Shard `json:"shards"`
 	// Ranges is empty unless keys are placed by range.
 	Ranges []Range `json:"ranges"`
-	// Moves run one at a time. One that has begun comes first.
+	// Moves run one at a time, and a large one in several parts. The part that has begun comes first, as a Move of its own.
 	Moves []Move `json:"moves"`
 	// Stage says, for people, what the first move is doing or waiting for. CopiedBytes is what it has copied.
 	Stage       string `json:"stage,omitempty"`
@@ -77,7 +77,7 @@ func (d *draft) layout() *Layout {
 	return l
 }
 
-// moves groups the slots that differ from the goal by source and target, as the coordinator does.
+// moves returns the part that has begun, and the other slots that differ from the goal, grouped by source and target.
 func (d *draft) moves() []Move {
 	moves := []Move{}
 	add := func(move *Move, slot int) {

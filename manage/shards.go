@@ -47,7 +47,8 @@ func (c *Client) Layout(ctx context.Context) (*Layout, error) {
 }
 
 // WaitForMoves waits until no move is pending. It calls progress, unless that is nil, several times a second. The error is an
-// ErrRefused if the coordinator has abandoned the moves, for example because a shard is full.
+// ErrRefused if the coordinator has abandoned the moves, for example because a shard is full. Slots that have moved by then
+// stay, and the Layout shows where they are.
 func (c *Client) WaitForMoves(ctx context.Context, progress func(*Layout)) (*Layout, error) {
 	for {
 		layout, err := c.Layout(ctx)
@@ -58,7 +59,7 @@ func (c *Client) WaitForMoves(ctx context.Context, progress func(*Layout)) (*Lay
 			progress(layout)
 		case layout.Moving():
 		case layout.Failure != "":
-			return layout, fmt.Errorf("%w: the remaining moves were cancelled: %s", ErrRefused, layout.Failure)
+			return layout, fmt.Errorf("%w: the remaining moves were cancelled, and slots that have moved stay: %s", ErrRefused, layout.Failure)
 		default:
 			return layout, nil
 		}

@@ -58,7 +58,11 @@ func (m *moveCall) begin() {
 	case pb.MoveStep_MOVE_STEP_COPY:
 		m.fetchPage()
 	case pb.MoveStep_MOVE_STEP_EXPORT:
-		m.awaitCut()
+		if len(m.own.Slots) == 0 {
+			m.replyMove(&pb.MoveResponse{Bytes: uint64(s.state.Bytes())})
+		} else {
+			m.awaitCut()
+		}
 	case pb.MoveStep_MOVE_STEP_RELEASE:
 		m.release()
 	case pb.MoveStep_MOVE_STEP_TAKE, pb.MoveStep_MOVE_STEP_DROP:

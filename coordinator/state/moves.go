@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/viewline/viewline/internal/placement"
@@ -11,6 +12,10 @@ import (
 
 // FailureBytesMax limits Moves.Failure.
 const FailureBytesMax = 1024
+
+// partRatio limits how much larger a source may be than the part that a move takes. Every move iterates over all keys of its
+// source, so with parts of a fixed size the time would be quadratic.
+const partRatio = 16
 
 // Errors of the operations that change slots, in addition to ErrLayout.
 var (
@@ -69,10 +74,11 @@ type SetRanges struct {
 	Slots [placement.SlotCount]uint32
 }
 
-// BeginMove starts a move of all slots that the goal takes from Source to Target. Number must follow Moves.Version.
+// BeginMove starts a move of slots that the goal takes from Source to Target. Number must follow Moves.Version.
 type BeginMove struct {
 	Number         uint64
 	Source, Target uint32
+	Slots          []uint16 // ascending; empty means all of them
 }
 
 // DecideMove decides the current move. Done requires that the target's copy has reached the source's cut. Abandon also
@@ -136,6 +142,27 @@ func (m *Moves) Next(current *Map, ready func(shard uint32) bool) (next BeginMov
 		}
 	}
 	return next
+}
+
+// Part returns the first slots that the goal takes from source to target: about partBytes, or 1/partRatio of the source if that
+// is more. It assumes that the slots in use have equal sizes, which add up to sourceBytes.
+func (m *Moves) Part(current *Map, source, target uint32, sourceBytes, partBytes uint64) []uint16 {
+	used := uint16(placement.SlotCount)
+	if splits := len(current.Plan.Splits); splits > 0 {
+		used = uint16(splits + 1) // the others have no range, and join the last part
+	}
+	owned, _ := slices.BinarySearch(current.SlotsOf(source), used)
+	fraction := max(float64(partBytes)/float64(max(sourceBytes, partBytes, 1)), 1.0/partRatio)
+	slots, count := m.pending(current, source, target), int(math.Ceil(fraction*float64(owned)))
+	if count < len(slots) && slots[count] < used {
+		return slots[:count]
+	}
+	return slots
+}
+
+// pending returns the slots that the goal takes from source to target, ascending.
+func (m *Moves) pending(current *Map, source, target uint32) []uint16 {
+	return slices.DeleteFunc(current.SlotsOf(source), func(slot uint16) bool { return m.Goal[slot] != target })
 }
 
 // SlotsOf returns the slots of a shard, ascending.
@@ -279,7 +306,13 @@ func (o BeginMove) applyTo(s *State, next *Moves) (*Map, error) {
 	if o.Number != next.Version+1 || next.Current != nil || next.Goal == nil {
 		return nil, ErrMovesChanged
 	}
-	slots := slices.DeleteFunc(s.current.SlotsOf(o.Source), func(slot uint16) bool { return next.Goal[slot] != o.Target })
+	slots := next.pending(s.current, o.Source, o.Target)
+	if len(o.Slots) > 0 {
+		slots = slices.DeleteFunc(slots, func(slot uint16) bool { return !slices.Contains(o.Slots, slot) })
+		if !slices.Equal(slots, o.Slots) {
+			return nil, malformed("the slots of move %d are out of order, or the goal does not take them from shard %d to shard %d", o.Number, o.Source, o.Target)
+		}
+	}
 	next.Version, next.Current = o.Number, &Move{Number: o.Number, Source: o.Source, Target: o.Target, Slots: slots}
 	return s.current, s.validateMove(next)
 }

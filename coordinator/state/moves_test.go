@@ -8,6 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/placement"
+	"github.com/viewline/viewline/internal/roster"
+	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/txn"
 )
 
 // movingSlot is a state in which move 2 takes slot 0 from shard 1 to shard 2.
@@ -60,6 +63,40 @@ func TestMoveChangesTheMapWhenItIsDone(t *testing.T) {
 	require.ErrorIs(t, s.Apply(SetGoal{Seen: 2}), ErrMovesChanged, "its author has not seen the new map")
 	require.NoError(t, s.Apply(EndMove{Number: 2}))
 	require.False(t, s.Moves().HasWork())
+}
+
+func TestAMoveTakesOnlyItsPart(t *testing.T) {
+	s := New(Options{})
+	require.NoError(t, s.Apply(Bootstrap{Map: layout(), Format: FormatMoves}))
+	require.NoError(t, s.Apply(SetGoal{Goal: new(placement.Even([]uint32{2}))}))
+	for _, slots := range [][]uint16{{1, 0}, {0, 0}, {0, 1023}, {1024}} {
+		require.ErrorIs(t, s.Apply(BeginMove{Number: 2, Source: 1, Target: 2, Slots: slots}), ErrLayout, "%v", slots)
+	}
+	require.NoError(t, s.Apply(BeginMove{Number: 2, Source: 1, Target: 2, Slots: []uint16{0, 2}}))
+	require.NoError(t, s.Apply(DecideMove{Number: 2, Done: true}))
+	require.NoError(t, s.Apply(EndMove{Number: 2}))
+	require.Equal(t, []uint32{2, 1, 2, 1}, s.Map().Slots[:4])
+	require.NoError(t, s.Apply(BeginMove{Number: 4, Source: 1, Target: 2}))
+	require.Len(t, s.Moves().Current.Slots, 510)
+}
+
+func TestTheSizeOfAPart(t *testing.T) {
+	const partBytes = 100
+	for name, test := range map[string]struct {
+		ranges, sourceBytes, want int
+	}{
+		"an empty source":                 {0, 0, 1024},
+		"a small source":                  {0, partBytes, 1024},
+		"four parts":                      {0, 4 * partBytes, 256},
+		"a large source":                  {0, 1000 * partBytes, 64},
+		"a few large ranges":              {4, 1000 * partBytes, 1},
+		"many ranges":                     {160, 1000 * partBytes, 10},
+		"small ranges, and slots without": {4, partBytes, 1024},
+	} {
+		m := &Map{Slots: placement.Even([]uint32{1}), Plan: placement.Plan{Splits: make([]string, max(test.ranges-1, 0))}}
+		moves := Moves{Goal: new(placement.Even([]uint32{2}))}
+		require.Equal(t, m.SlotsOf(1)[:test.want], moves.Part(m, 1, 2, uint64(test.sourceBytes), partBytes), name)
+	}
 }
 
 func TestCancelledMoves(t *testing.T) {
@@ -120,4 +157,39 @@ func TestSplitAndMergeKeepEveryOwner(t *testing.T) {
 		}
 	}
 	require.Equal(t, first.Plan, s.Map().Plan)
+}
+
+func TestTheMaximumNumberOfShards(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	s, err := withNode(Options{})
+	require.NoError(t, err)
+	require.NoError(t, s.Apply(RaiseFormat{Format: FormatMoves}))
+	reach := func(goal SetGoal) (moves int) {
+		goal.Seen = s.Moves().Version
+		require.NoError(t, s.Apply(goal))
+		found := roster.Change{Seen: s.Roster().Version}
+		for _, id := range s.PlannedShards() {
+			found.Assign = append(found.Assign, roster.Assignment{Group: id, Replica: 1, Incarnation: 1, Node: 7})
+		}
+		require.NoError(t, s.Apply(ChangeRoster{found}))
+		for ; s.Moves().Goal != nil; moves++ {
+			next := s.Moves().Next(s.Map(), func(uint32) bool { return true })
+			next.Slots = s.Moves().Part(s.Map(), next.Source, next.Target, 1<<40, 1)
+			require.NoError(t, errors.Join(s.Apply(next), s.Apply(DecideMove{Number: next.Number, Done: true}), s.Apply(EndMove{Number: next.Number})))
+		}
+		return moves
+	}
+	ids := make([]uint32, txn.ParticipantsMax)
+	for i := range ids {
+		ids[i] = uint32(i + 1)
+	}
+	require.Equal(t, 1023, reach(SetGoal{Goal: new(placement.Even(ids)), Adding: ids[1:]}))
+	require.ErrorContains(t, s.Apply(SetGoal{Seen: s.Moves().Version, Adding: []uint32{s.NextShard()}}), "the limit is 1024")
+
+	require.Equal(t, 1023, reach(SetGoal{Goal: new(placement.Even(ids[:1])), Removing: ids[1:]}))
+	for _, id := range ids[1:] {
+		require.NoError(t, s.Apply(RemoveUnusedShard{Seen: s.Moves().Version, ID: id}))
+	}
+	require.Len(t, s.Map().Shards, 1)
+	require.Zero(t, reach(SetGoal{Adding: []uint32{s.NextShard()}}), "removed shards do not count")
 }

@@ -29,9 +29,10 @@ func (a *app) shardCommand() *cobra.Command {
 		Long: `List the shards and the pending moves, or change them while the cluster serves. Changes need
 viewline upgrade --moves once.
 
-A change logs a goal at the coordinator, which then moves the slots. The command shows the progress.
-Interrupting it stops nothing, and --timeout does not limit the wait; viewline shard cancel does stop
-the moves. A refused change, or a move into a full shard, exits with code 3.`,
+A change logs a goal at the coordinator, which then moves the slots, one part at a time. The command
+shows the progress. Interrupting it stops nothing, and --timeout does not limit the wait; viewline
+shard cancel does stop the moves. A refused change exits with code 3. So does a move into a full
+shard; the parts that have moved stay, and the command lists the shards as they are then.`,
 		Args: cli.RejectUnknownCommand, RunE: list,
 	}
 	command.AddCommand(
@@ -66,7 +67,10 @@ func (a *app) changeSlotsCommand(command *cobra.Command, change slotChange) *cob
 			if err == nil && !options.DryRun && !noWait {
 				layout, err = c.WaitForMoves(cmd.Context(), showMoves(progress))
 			}
-			if progress.Clear(); err != nil {
+			switch progress.Clear(); {
+			case layout != nil && errors.Is(err, manage.ErrRefused): // abandoned: show what has moved
+				return errors.Join(a.writeLayout(layout), err)
+			case err != nil:
 				return err
 			}
 			if options.DryRun && a.Output != "json" {
@@ -84,12 +88,17 @@ func (a *app) changeSlotsCommand(command *cobra.Command, change slotChange) *cob
 
 func showMoves(progress cli.Progress) func(*manage.Layout) {
 	return func(l *manage.Layout) {
-		first, retry := l.Moves[0], ""
+		first, retry, left := l.Moves[0], "", map[int]bool{} // the slots of a cancelled move are also in its retry
+		for _, move := range l.Moves {
+			for _, slot := range move.Slots {
+				left[slot] = true
+			}
+		}
 		if l.Failure != "" {
 			retry = "; retrying after: " + l.Failure
 		}
-		progress.Show("moves left: %d; shard %d to shard %d: %s, %s copied%s", len(l.Moves), first.Source, first.Target, cli.OrDash(l.Stage),
-			cli.FormatBytes(int64(l.CopiedBytes)), retry)
+		progress.Show("slots left: %d; %d from shard %d to shard %d: %s, %s copied%s", len(left), len(first.Slots), first.Source, first.Target,
+			cli.OrDash(l.Stage), cli.FormatBytes(int64(l.CopiedBytes)), retry)
 	}
 }
 

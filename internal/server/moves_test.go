@@ -145,33 +145,123 @@ func TestRangesAreSplitMovedAndMerged(t *testing.T) {
 	})
 }
 
+// The sizes of a partedMove. Its source has about five parts.
+const (
+	partedKeys, partedValueBytes = 512, 1000
+	partBytes                    = 64 << 10
+)
+
+// partedMove is one node that moves all slots of shard 1 to shard 2, in several parts.
+type partedMove struct {
+	*fleet
+	options StandaloneOptions
+	client  *manage.Client
+	// source and data are the data bytes of shard 1, and of both shards, before the move.
+	source, data int
+}
+
+func startPartedMove(f *fleet, memoryBudget int64) *partedMove {
+	m := &partedMove{fleet: f, options: f.options(1)}
+	m.options.Node.memoryBudget, m.options.Node.movePartBytes = memoryBudget, partBytes
+	require.NoError(f, f.launch(1, m.options)())
+	require.NoError(f, f.clerk(clerk.Hooks{}, 1).Update(f.ctx, func(tx *clerk.Txn) (err error) {
+		for i := 0; i < partedKeys && err == nil; i++ {
+			err = tx.Put(fmt.Sprint("key", i), make([]byte, partedValueBytes))
+		}
+		return err
+	}))
+	m.client = f.manager(1)
+	require.NoError(f, m.client.EnableMoves(f.ctx, manage.ChangeOptions{}))
+	time.Sleep(2 * memoryShareInterval)
+	m.source, m.data = m.counter(1, "data_bytes"), m.dataBytes()
+	f.network.SetLatency(5 * time.Millisecond) // so that runUntil sees every step
+	slots := make([]int, txn.SlotCount)
+	for slot := range slots {
+		slots[slot] = slot
+	}
+	_, err := m.client.MoveSlots(f.ctx, slots, 2, manage.ChangeOptions{})
+	require.NoError(f, err)
+	return m
+}
+
+func (m *partedMove) counter(group uint32, name string) int {
+	return int(m.nodes[1].node.localOf(group).describe().GetCounters()[name])
+}
+
+func (m *partedMove) dataBytes() int { return m.counter(1, "data_bytes") + m.counter(2, "data_bytes") }
+
+// runUntil waits for a condition, and returns the most bytes that both shards had meanwhile.
+func (m *partedMove) runUntil(done func() bool) (duplicated int) {
+	for ; !done(); time.Sleep(5 * time.Millisecond) {
+		require.NoError(m, m.ctx.Err())
+		duplicated = max(duplicated, m.dataBytes()-m.data)
+	}
+	return duplicated
+}
+
+// inThirdPart reports whether two parts have moved, and the target has keys of the third.
+func (m *partedMove) inThirdPart() bool {
+	return m.counter(0, "moves.done") == 2 && m.dataBytes() > m.data
+}
+
+func (m *partedMove) requireEveryKeyOnce() {
+	require.Equal(m, m.data, m.dataBytes())
+	require.NoError(m, m.clerk(clerk.Hooks{}, 1).View(m.ctx, func(s *clerk.Snapshot) error {
+		found := 0
+		for object, err := range s.Scan(m.ctx, clerk.Range{}, clerk.ScanOptions{}) {
+			require.NoError(m, err)
+			require.Len(m, object.Value, partedValueBytes)
+			found++
+		}
+		require.Equal(m, partedKeys, found)
+		return nil
+	}))
+}
+
+func TestOnlyOnePartIsStoredTwiceOrCopiedAgain(t *testing.T) {
+	onBothBackends(t, provision.StoreLayout{Shards: 2}, func(f *fleet) {
+		const partMax = partBytes * 4 / 3 // slots differ in size
+		m := startPartedMove(f, 0)
+		duplicated := m.runUntil(m.inThirdPart)
+		copied := m.counter(0, "moved_bytes")
+		f.kill(1)
+		require.NoError(f, f.launch(1, m.options)())
+		duplicated = max(duplicated, m.runUntil(func() bool { return m.counter(2, "slots") == txn.SlotCount }))
+		require.Equal(f, []int{0, 1024}, f.moved(m.client)(nil, nil))
+		require.Equal(f, 1, m.counter(0, "moves.cancelled"))
+		require.Less(f, copied+m.counter(0, "moved_bytes"), m.source+partMax)
+		require.InDelta(f, partBytes, duplicated, partMax-partBytes)
+		m.requireEveryKeyOnce()
+	})
+}
+
+func TestCancellingKeepsThePartsThatHaveMoved(t *testing.T) {
+	testutil.RunVirtual(t, "vr", func(t *testing.T) {
+		m := startPartedMove(newFleet(t, provision.StoreLayout{Shards: 2}), 0)
+		m.runUntil(m.inThirdPart)
+		layout, err := m.client.Layout(m.ctx)
+		require.NoError(t, err)
+		require.Len(t, layout.Moves, 2)
+		require.True(t, layout.Moves[0].Begun)
+		require.Equal(t, len(layout.Moves[0].Slots)+len(layout.Moves[1].Slots), m.counter(0, "slots_to_move"))
+
+		slots := m.moved(m.client)(m.client.CancelMoves(m.ctx, manage.ChangeOptions{}))
+		require.Contains(t, []int{len(layout.Moves[1].Slots), layout.Shards[0].Slots}, slots[0], "the third part is done or cancelled")
+		require.Zero(t, m.counter(0, "slots_to_move"))
+		m.requireEveryKeyOnce()
+	})
+}
+
 func TestAMoveIntoAFullShardIsAbandoned(t *testing.T) {
 	onBothBackends(t, provision.StoreLayout{Shards: 2}, func(f *fleet) {
-		options := f.options(1)
-		options.Node.memoryBudget = 6 << 20
-		require.NoError(f, f.launch(1, options)())
-		c, k := f.manager(1), f.clerk(clerk.Hooks{}, 1)
-		for i := range 40 {
-			require.NoError(f, k.Put(f.ctx, fmt.Sprint("key", i), []byte(strings.Repeat("v", 100_000))))
-		}
-		require.NoError(f, c.EnableMoves(f.ctx, manage.ChangeOptions{}))
-		before := f.nodes[1].node.localOf(2).describe().GetCounters()["data_bytes"]
-		var slots []int
-		for slot := range 512 {
-			slots = append(slots, slot)
-		}
-		_, err := c.MoveSlots(f.ctx, slots, 2, manage.ChangeOptions{})
-		require.NoError(f, err)
-		layout, err := c.WaitForMoves(f.ctx, nil)
+		m := startPartedMove(f, 1<<20)
+		layout, err := m.client.WaitForMoves(f.ctx, nil)
 		require.ErrorIs(f, err, manage.ErrRefused)
-		require.ErrorContains(f, err, "shard 2 is full")
-		require.Equal(f, 512, layout.Shards[0].Slots)
-		require.Equal(f, before, f.nodes[1].node.localOf(2).describe().GetCounters()["data_bytes"])
-		for i := range 40 {
-			value, err := k.Get(f.ctx, fmt.Sprint("key", i))
-			require.NoError(f, err)
-			require.Len(f, value, 100_000)
-		}
+		require.ErrorContains(f, err, "slots that have moved stay: shard 2 is full")
+		require.Positive(f, m.counter(0, "moves.done"))
+		require.Positive(f, layout.Shards[0].Slots)
+		require.Equal(f, m.counter(1, "slots"), layout.Shards[0].Slots)
+		m.requireEveryKeyOnce()
 	})
 }
 

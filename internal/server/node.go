@@ -47,8 +47,8 @@ type NodeOptions struct {
 	Pass func(group, from, to uint32) bool
 
 	withoutTap bool // for the baseline of BenchmarkTrace
-	// memoryBudget replaces the budget of MemoryAuto in tests.
-	memoryBudget int64
+	// In tests, memoryBudget replaces the budget of MemoryAuto, and movePartBytes the default of coordinator.Options.
+	memoryBudget, movePartBytes int64
 }
 
 // Tuning holds the timeouts and sizes that tests and experiments change. A zero field selects the default.

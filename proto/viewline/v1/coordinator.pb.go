@@ -2337,7 +2337,7 @@ type CoordinatorOperation_ChangeSlots struct {
 }
 
 type CoordinatorOperation_BeginMove struct {
-	BeginMove *SlotMove `protobuf:"bytes,22,opt,name=begin_move,json=beginMove,proto3,oneof"` // without slots and decision
+	BeginMove *SlotMove `protobuf:"bytes,22,opt,name=begin_move,json=beginMove,proto3,oneof"` // without a decision; without slots, it takes all that the goal names
 }
 
 type CoordinatorOperation_DecideMove struct {

@@ -127,7 +127,7 @@ type MoveStep int32
 const (
 	MoveStep_MOVE_STEP_UNSPECIFIED  MoveStep = 0
 	MoveStep_MOVE_STEP_COPY         MoveStep = 1 // the target fetches one page from the source, and logs it
-	MoveStep_MOVE_STEP_EXPORT       MoveStep = 2 // the source returns the page that follows from
+	MoveStep_MOVE_STEP_EXPORT       MoveStep = 2 // the source returns the page that follows from; without slots, only its size
 	MoveStep_MOVE_STEP_RELEASE      MoveStep = 3 // the source stops serving the moving slots
 	MoveStep_MOVE_STEP_TAKE         MoveStep = 4 // after the decision: the shard that gets the moving slots serves them
 	MoveStep_MOVE_STEP_DROP         MoveStep = 5 // after the decision: the other shard deletes one page of their keys
@@ -2208,7 +2208,7 @@ type MoveResponse struct {
 	Page          *ImportOperation       `protobuf:"bytes,2,opt,name=page,proto3" json:"page,omitempty"`         // of an export
 	Newest        uint64                 `protobuf:"varint,3,opt,name=newest,proto3" json:"newest,omitempty"`    // of a copy or an export: the newest timestamp that the source has seen
 	Position      *CopyPosition          `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"` // of a copy
-	Bytes         uint64                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`      // of a copy: the size of the page
+	Bytes         uint64                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`      // of a copy: the size of the page; of an export without slots: the memory of the shard's state
 	Cut           uint64                 `protobuf:"varint,6,opt,name=cut,proto3" json:"cut,omitempty"`          // of a release: the source has neither read nor written the moving slots above it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
