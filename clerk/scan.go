@@ -183,7 +183,7 @@ func (m *scanMerger) start(ctx context.Context) {
 		return
 	}
 	for _, shard := range m.layout.Holding(rest.From, rest.To) {
-		p := &shardScan{scanMerger: m, shard: shard, rest: rest}
+		p := &shardScan{scanMerger: m, shard: shard, rest: rest} // rule: Rescan
 		m.shards = append(m.shards, p)
 		p.requestPage(ctx)
 	}

@@ -97,7 +97,7 @@ func (w *watchMerge) start() error {
 	}
 	w.results = make(chan watchResult, 2*len(shards))
 	for _, id := range shards {
-		w.shards = append(w.shards, &watchedShard{id: id, received: w.returned, accepted: w.started})
+		w.shards = append(w.shards, &watchedShard{id: id, received: w.returned, accepted: w.started}) // rule: Rewatch
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -55,7 +56,7 @@ func describeRules(t *testing.T, out *strings.Builder, p *sourcePackage, own, si
 	t.Helper()
 	tests, uses, common := make([]string, len(p.rules)), map[string]int{}, ""
 	for i, r := range p.rules {
-		tests[i] = cmp.Or(testThatNames(own, "Rule"+r.name), testThatNames(own, "ruleCount"),
+		tests[i] = cmp.Or(testThatNames(own, r.constant), testThatNames(own, "ruleCount"),
 			testThatNames(simulator, path.Base(p.directory)+".Rule"+r.name))
 		require.NotEmpty(t, tests[i], "no test disables Rule%s of %s", r.name, p.directory)
 		if uses[tests[i]]++; 2*uses[tests[i]] > len(p.rules) {
@@ -67,7 +68,7 @@ func describeRules(t *testing.T, out *strings.Builder, p *sourcePackage, own, si
 		fmt.Fprintf(out, "Default test: %s.\n\n", common)
 	}
 	for i, r := range p.rules {
-		meaning, ok := strings.CutPrefix(strings.Join(strings.Fields(r.comment), " "), "Rule"+r.name+": ")
+		meaning, ok := strings.CutPrefix(strings.Join(strings.Fields(r.comment), " "), r.constant+": ")
 		require.True(t, ok, "the comment of Rule%s in %s must start with its name and a colon", r.name, p.directory)
 		meaning, _, _ = strings.Cut(meaning, ". ")
 		fmt.Fprintf(out, "- `%s`: %s.", r.name, strings.TrimSuffix(meaning, "."))
@@ -102,7 +103,7 @@ func referencesOfTests(t *testing.T, module fs.FS, directory string) map[string]
 			}
 		}
 	}
-	references := map[string]map[string]bool{}
+	references, ruleName := map[string]map[string]bool{}, regexp.MustCompile(`Rule|^rule[A-Z]`)
 	for name := range direct {
 		reached := map[string]bool{}
 		for queue := []string{name}; len(queue) > 0; queue = queue[1:] {
@@ -111,7 +112,7 @@ func referencesOfTests(t *testing.T, module fs.FS, directory string) map[string]
 			}
 		}
 		if strings.HasPrefix(name, "Test") && (reached["omit.Enabled"] || reached["SkipUnlessMutants"]) {
-			maps.DeleteFunc(reached, func(name string, _ bool) bool { return !strings.Contains(name, "Rule") && name != "ruleCount" })
+			maps.DeleteFunc(reached, func(name string, _ bool) bool { return !ruleName.MatchString(name) })
 			references[name] = reached
 		}
 	}

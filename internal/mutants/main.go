@@ -37,6 +37,8 @@
 // The overlay also adds testdata/mutants.go to the package. It holds the omits methods and other code that only
 // mutants need.
 //
+// A package that must not export its rules, such as clerk, gives them the prefix rule. Each of them then needs an edit.
+//
 // The command fails if an edit does not match exactly one place, if a marker names no rule, or if a rule has no
 // marker. Its tests fail if no test disables some rule.
 package main

@@ -29,8 +29,8 @@ type sourceFile struct {
 	splices    []splice
 }
 
-// rule is a constant of type omit.Rule. Its name lacks the prefix Rule.
-type rule struct{ name, comment string }
+// rule is a constant of type omit.Rule. Its name lacks the constant's prefix, which is Rule or rule.
+type rule struct{ constant, name, comment string }
 
 // marker attaches a rule to a statement.
 type marker struct {
@@ -118,8 +118,8 @@ func (f *sourceFile) rules() (rules []rule) {
 		}
 		for _, spec := range block.Specs {
 			constant := spec.(*ast.ValueSpec)
-			if name, ok := strings.CutPrefix(constant.Names[0].Name, "Rule"); ok {
-				rules = append(rules, rule{name: name, comment: constant.Doc.Text()})
+			if name := constant.Names[0].Name; name != "ruleCount" && strings.HasPrefix(strings.ToLower(name), "rule") {
+				rules = append(rules, rule{constant: name, name: name[len("rule"):], comment: constant.Doc.Text()})
 			}
 		}
 	}
