@@ -134,6 +134,17 @@ groups:
           summary: "Moves keep being cancelled, and {{ $value }} slots wait."
           description: "`viewline shard` says why."
 
+      - alert: ViewlineMoveStalled
+        expr: |
+          max by (cluster) (viewline_coordinator_slots_to_move) > 0
+          unless on (cluster) increase(viewline_coordinator_moved_bytes_total[5m]) > 0
+          unless on (cluster) increase(viewline_coordinator_moves_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A move makes no progress, and {{ $value }} slots wait."
+          description: "`viewline shard` names the shard that it waits for: restore that shard."
+
       # The metric comes from `viewline backup --metrics-file`, through the textfile collector of node_exporter: see docs/BACKUP.md.
       - alert: ViewlineBackupTooOld
         expr: time() - max by (cluster) (viewline_backup_last_success_timestamp_seconds) > 26 * 3600

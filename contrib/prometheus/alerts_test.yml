@@ -170,3 +170,21 @@ tests:
         eval_time: 25m
         exp_samples:
           - {labels: '{alertname="ViewlineMovesFailing", cluster="x"}', value: 1}
+
+  - name: one cluster's move has stopped; the others copy, end moves, or have none
+    interval: 1m
+    input_series:
+      - {series: 'viewline_coordinator_slots_to_move{cluster="x"}', values: 128+0x30}
+      - {series: 'viewline_coordinator_moved_bytes_total{cluster="x"}', values: 0+1000x5 5000+0x24}
+      - {series: 'viewline_coordinator_moves_total{cluster="x", outcome="done"}', values: 3+0x30}
+      - {series: 'viewline_coordinator_slots_to_move{cluster="copying"}', values: 128+0x30}
+      - {series: 'viewline_coordinator_moved_bytes_total{cluster="copying", replica="1"}', values: 0+0x30}
+      - {series: 'viewline_coordinator_moved_bytes_total{cluster="copying", replica="2"}', values: 0+1000x30}
+      - {series: 'viewline_coordinator_slots_to_move{cluster="ending"}', values: 128-1x30}
+      - {series: 'viewline_coordinator_moves_total{cluster="ending", outcome="done"}', values: 0+1x30}
+      - {series: 'viewline_coordinator_slots_to_move{cluster="idle"}', values: 0+0x30}
+    promql_expr_test:
+      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="ViewlineMoveStalled", cluster="x"}', value: 1}

@@ -208,7 +208,7 @@ func coordinatorMetrics() []metric {
 		gauges("coordinator_nodes", "state", "nodes.", "Nodes that have joined, by health: up, suspect, dead or unknown. 0 except on the primary."),
 		counter("coordinator_suspicions_total", "suspicions", "Times that a node became suspect because its heartbeats stopped."),
 		counter("coordinator_restorations_total", "restorations", "Times that a suspect or dead node sent a heartbeat again."),
-		gauge("coordinator_slots_to_move", "slots_to_move", "Slots that are not yet on the shard that `viewline shard` has chosen for them."),
+		gauge("coordinator_slots_to_move", "slots_to_move", "Slots whose move is pending or has not ended."),
 		counters("coordinator_moves_total", "outcome", "moves.", "Moves of slots that this replica has ended, by outcome: done or cancelled."),
 		counter("coordinator_moved_bytes_total", "moved_bytes", "Bytes that the moves of this replica have copied."),
 		gauges("coordinator_plan_steps", "state", "steps.", "Steps of the planner, by state: running, queued or blocked. 0 except on the primary."),
