@@ -16,7 +16,8 @@ import (
 
 // EnableMoves allows slots to move, which all changes of shards require. It cannot be undone, needs every replica to be
 // running, and is safe to repeat. From then on, clients of releases that lack this package
-// cannot scan or watch. So it is refused if one has done so in the last day, unless Force is set.
+// cannot scan or watch. So it is refused if one has done so in the last day, unless Force is set. Nodes know
+// only of those since their start.
 func (c *Client) EnableMoves(ctx context.Context, options ChangeOptions) error {
 	current := c.router.Map()
 	var groups []operator.Group

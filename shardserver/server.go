@@ -24,9 +24,9 @@ type Server struct {
 
 	state   *history.State
 	primary *history.Primary
-	// sharesRequired: see RequireShares. lastShareless is when the last request without a share arrived.
-	sharesRequired bool
-	lastShareless  time.Time
+	// sharesRequired: see RequireShares. lastShareless is when the last request without a share arrived, since started.
+	sharesRequired         bool
+	started, lastShareless time.Time
 	// view is the view in which this replica is the primary, according to the group's last event, and term is the term
 	// in which it serves. Either can be nil.
 	view *view
@@ -70,6 +70,7 @@ func New(options Options) (*Server, error) {
 		options: options, loop: service.New(options.Env), proposed: map[*byte]*proposal{}, blocked: map[uint64]*waiter{},
 		sharesRequired: options.Format >= history.FormatMoves,
 	}
+	s.started = s.loop.Now()
 	state, err := history.New(s.historyOptions())
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrOptions, err)

@@ -119,6 +119,7 @@ func (s *Server) describeState(into map[string]uint64) {
 	into["version_horizon"] = uint64(s.state.VersionHorizon())
 	into["record_horizon"] = uint64(s.state.RecordHorizon())
 	into["slots"] = uint64(s.state.SlotCount())
+	into["start_time_seconds"] = uint64(s.started.Unix())
 	if !s.lastShareless.IsZero() {
 		into["old_client_scan_time_seconds"] = uint64(s.lastShareless.Unix())
 	}

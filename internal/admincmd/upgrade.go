@@ -26,7 +26,9 @@ serving. The command is idempotent, and resumes where it stopped.
 
 --moves also lets slots move between shards, which viewline shard needs. From then on, clients of
 releases without that command cannot scan, watch or back up; they get an error. If one has done so
-in the last day, the command exits with code 3, unless you add --force.
+in the last day, the command exits with code 3, unless you add --force. Nodes forget such clients
+when they restart, so the command warns if one has run for less than a day. Use --dry-run to see that
+beforehand.
 
 --timeout applies to each group. --dry-run runs only the checks.`,
 		Args: cobra.NoArgs,
@@ -50,6 +52,9 @@ in the last day, the command exits with code 3, unless you add --force.
 			})
 			if progress.Clear(); errors.Is(err, operator.ErrMovesRefused) {
 				return err
+			}
+			if result.Warning != "" {
+				fmt.Fprintf(a.Err, "warning: %s\n", result.Warning)
 			}
 			return errors.Join(a.writeUpgraded(&result), err)
 		},

@@ -52,6 +52,8 @@ type UpgradeResult struct {
 	Groups      []GroupFormat `json:"groups"`
 	// Blockers are the replicas that must become reachable, or run a newer release, before the upgrade can start.
 	Blockers []Blocker `json:"hindrances"`
+	// Warning is set if the check for older clients covers less than a day.
+	Warning string `json:"warning,omitempty"`
 }
 
 // GroupFormat is the format of a group's log, before and after an upgrade.
@@ -104,6 +106,7 @@ func Upgrade(ctx context.Context, groups []Group, options UpgradeOptions) (Upgra
 		if err := checkMoves(replicas, options.Force, time.Now()); err != nil {
 			return done, err
 		}
+		done.Warning = observationWarning(replicas, time.Now())
 	}
 	if options.DryRun {
 		return done, nil
@@ -143,6 +146,24 @@ func planMoves(replicas []Replica) UpgradeResult {
 	return plan
 }
 
+// oldClientPeriod is how long ago an older client must have scanned. It covers a nightly backup.
+const oldClientPeriod = 24 * time.Hour
+
+// observationWarning returns a warning if checkMoves may have missed an older client, or "". A replica forgets them when it restarts.
+func observationWarning(replicas []Replica, now time.Time) string {
+	observed := oldClientPeriod
+	for i := range replicas {
+		if r := &replicas[i]; r.DirectoryFormat < formatMoves {
+			observed = min(observed, now.Sub(time.Unix(int64(r.Counters["start_time_seconds"]), 0)))
+		}
+	}
+	if observed == oldClientPeriod {
+		return ""
+	}
+	return fmt.Sprintf("the check for older clients covers only the last %v, since a replica started; it misses a job that ran earlier, such as a nightly backup",
+		max(observed, 0).Round(time.Second))
+}
+
 // checkMoves returns an ErrMovesRefused unless moves may be enabled.
 func checkMoves(replicas []Replica, force bool, now time.Time) error {
 	for i := range replicas {
@@ -151,7 +172,7 @@ func checkMoves(replicas []Replica, force bool, now time.Time) error {
 			return fmt.Errorf("%w: %s has durability async, so a power cut could undo a copy whose source is already deleted", ErrMovesRefused, groupTitle(r.Group))
 		}
 		at := time.Unix(int64(r.Counters["old_client_scan_time_seconds"]), 0)
-		if !force && now.Sub(at) < 24*time.Hour && r.DirectoryFormat < formatMoves {
+		if !force && now.Sub(at) < oldClientPeriod && r.DirectoryFormat < formatMoves {
 			return fmt.Errorf("%w: an older client scanned or watched %s at %s, %v ago, and would be refused; upgrade the clients and their backup jobs, or use --force",
 				ErrMovesRefused, groupTitle(r.Group), r.Address, max(now.Sub(at), 0).Round(time.Second))
 		}

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -146,4 +147,20 @@ func testPartialUpgrade(t *testing.T) {
 		require.ErrorContains(t, err, "because")
 		require.Equal(t, []GroupFormat{{1, 1, 2}, {2, 1, 1}, {3, 1, 1}}, done.Groups)
 	}
+}
+
+func TestTheCheckForOlderClientsSaysWhatItCovers(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	running := func(uptime time.Duration, format uint32) Replica {
+		return Replica{Group: 1, DirectoryFormat: format, Counters: map[string]uint64{"start_time_seconds": uint64(now.Add(-uptime).Unix())}}
+	}
+	replicas := []Replica{{Group: coordinatorGroup}, running(25*time.Hour, 6), running(time.Minute, formatMoves)}
+	require.Empty(t, observationWarning(replicas, now))
+	replicas = append(replicas, running(2*time.Hour, 6), running(3*time.Hour, 6))
+	require.Contains(t, observationWarning(replicas, now), "only the last 2h0m0s")
+
+	require.NoError(t, checkMoves(replicas, false, now))
+	replicas[1].Counters["old_client_scan_time_seconds"] = uint64(now.Add(-23 * time.Hour).Unix())
+	require.ErrorIs(t, checkMoves(replicas, false, now), ErrMovesRefused)
+	require.NoError(t, checkMoves(replicas, true, now))
 }
