@@ -1,9 +1,12 @@
 package coordinator
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -63,30 +66,41 @@ func TestTheFormatOfMovesIsFrozen(t *testing.T) {
 	}, checksums)
 }
 
-func TestACopyThatWillNotFinishIsDetected(t *testing.T) {
+// The source's newest timestamp starts at 10,000, and advances by 100 while the target copies a page.
+func TestACopyUnderHeavyWritesFinishesOrIsCancelled(t *testing.T) {
 	for name, test := range map[string]struct {
-		// upTo and newest are how far the copy and the source advance in a second. The copy begins 100 behind.
-		upTo, newest uint64
-		done         bool
-		want         string
+		pageSpan uint64 // the timestamps that a page covers
+		want     string
 	}{
-		"it has all changes":  {upTo: 1, newest: 2, done: true},
-		"it gains":            {upTo: 3, newest: 2},
-		"it falls behind":     {upTo: 1, newest: 2, want: "faster than they are copied"},
-		"it does not advance": {newest: 2, done: true, want: "undecided"},
+		"it gains, unless it pauses": {pageSpan: 150},
+		"it falls behind":            {pageSpan: 50, want: "faster than they are copied"},
+		"it does not advance":        {want: "undecided"},
 	} {
-		var (
-			progress copyProgress
-			err      error
-		)
-		for second := uint64(0); second < 30 && err == nil; second++ {
-			page := &pb.MoveResponse{Done: test.done, Newest: 101 + second*test.newest, Position: &pb.CopyPosition{UpTo: 1 + second*test.upTo}}
-			err = progress.observe(page, time.Unix(int64(second), 0))
-		}
-		if test.want == "" {
-			require.NoError(t, err, name)
-		} else {
-			require.ErrorContains(t, err, test.want, name)
-		}
+		synctest.Test(t, func(t *testing.T) {
+			began, upTo := time.Now(), uint64(1)
+			s, err := New(Options{Cluster: [16]byte{1}, CallShard: func(ctx context.Context, _ uint32, _ *pb.Request) (*pb.Response, error) {
+				time.Sleep(100 * time.Millisecond)
+				newest := 10_000 + uint64(time.Since(began).Milliseconds())
+				upTo = min(upTo+test.pageSpan, newest)
+				page := &pb.MoveResponse{Done: upTo == newest || test.pageSpan == 0, Newest: newest, Position: &pb.CopyPosition{UpTo: upTo, AllKeys: true}}
+				return &pb.Response{Body: &pb.Response_Move{Move: page}}, ctx.Err()
+			}})
+			require.NoError(t, err)
+			members := []state.Member{{Replica: 1, Address: "a:1"}}
+			require.NoError(t, errors.Join(
+				s.state.Apply(state.Bootstrap{Format: state.FormatMoves, Map: &state.Map{
+					Version: 1, Technique: state.Hash, Slots: placement.Even([]uint32{1}),
+					Coordinator: state.Group{Members: members}, Shards: []state.Group{{ID: 1, Members: members}, {ID: 2, Members: members}},
+				}}),
+				s.state.Apply(state.SetGoal{Goal: new(placement.Even([]uint32{2}))}), s.state.Apply(state.BeginMove{Number: 2, Source: 1, Target: 2})))
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			_, err = (&mover{server: s, env: s.options.Env}).catchUp(ctx, s.state.Moves().Current, &pb.MoveRequest{})
+			if test.want == "" {
+				require.NoError(t, err, name)
+			} else {
+				require.ErrorContains(t, err, test.want, name)
+			}
+		})
 	}
 }

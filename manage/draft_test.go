@@ -1,6 +1,7 @@
 package manage
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -9,6 +10,7 @@ import (
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/txn"
 )
 
 func draftOf(t require.TestingT, shards int, plan *placement.Plan) *draft {
@@ -81,5 +83,21 @@ func TestRefusedChanges(t *testing.T) {
 		},
 	} {
 		require.ErrorContains(t, change(draftOf(t, 2, &placement.Plan{})), want)
+	}
+}
+
+func TestTheMaximumNumberOfShards(t *testing.T) {
+	for used, plan := range map[int]*placement.Plan{placement.SlotCount: {}, 2: {Splits: []string{"m"}}} {
+		d := draftOf(t, 1, plan)
+		require.ErrorContains(t, d.add(txn.ParticipantsMax), "a cluster has at most 1024")
+		require.NoError(t, d.add(txn.ParticipantsMax-1))
+		require.Len(t, d.counts(), used, "each slot in use has its own shard")
+		require.Len(t, d.layout().Moves, used-1)
+
+		d.slots = slices.Clone(d.goal)
+		d.rebalance()
+		require.False(t, d.layout().Moving())
+		require.NoError(t, d.remove(d.shards[:txn.ParticipantsMax-1]))
+		require.Equal(t, slices.Repeat([]uint32{txn.ParticipantsMax}, placement.SlotCount), d.request().GetSlots())
 	}
 }

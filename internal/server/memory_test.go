@@ -5,10 +5,14 @@ import (
 	"runtime/debug"
 	"testing"
 	"testing/fstest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/manage"
+	"github.com/viewline/viewline/txn"
 )
 
 func TestOnlyMemoryAutoUsesTheShare(t *testing.T) {
@@ -29,6 +33,28 @@ func TestDivideMemory(t *testing.T) {
 	} {
 		require.Equal(t, test.want, divideMemory(test.budget, test.data), name)
 	}
+}
+
+func TestALargeShardAcceptsInsertsAfterAShardIsAdded(t *testing.T) {
+	runFleet(t, config.BackendVR, func(f *fleet) {
+		f.start(1)
+		require.NoError(f, f.stop(1))
+		options := f.options(1, 1)
+		options.Node.memoryBudget = 1 << 20
+		require.NoError(f, f.launch(1, options)())
+		c, k, none := f.manager(1), f.clerk(clerk.Hooks{}, 1), manage.ChangeOptions{}
+		require.NoError(f, k.Put(f.ctx, "large", make([]byte, 700<<10)))
+		f.settle(c)
+		require.NoError(f, c.EnableMoves(f.ctx, none))
+		_, err := c.AddShards(f.ctx, 1, none)
+		require.NoError(f, err)
+		require.Equal(f, []int{1024, 0}, f.moved(c)(c.CancelMoves(f.ctx, none)))
+		f.await(c, "the shard exists", func(*manage.Status) bool { return f.copiesOf("shard-") == 2 })
+		time.Sleep(2 * memoryShareInterval)
+
+		require.NoError(f, k.Put(f.ctx, "fits", make([]byte, 100<<10)))
+		require.ErrorIs(f, k.Put(f.ctx, "takes the other shard's share", make([]byte, 150<<10)), txn.ErrLimit)
+	})
 }
 
 func TestProcessMemoryLimit(t *testing.T) {

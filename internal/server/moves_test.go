@@ -281,6 +281,9 @@ func TestALostShardWithoutSlotsCanBeRemoved(t *testing.T) {
 		f.settle(c)
 		require.Contains(f, strings.Join(f.replicasOn(2), " "), "shard-2-")
 		f.kill(2)
+		_, err = c.MoveSlots(f.ctx, []int{0}, 2, none) // it cannot end, because the lost shard cannot drop its copy
+		require.NoError(f, err)
+		time.Sleep(time.Second)
 		_, err = c.RemoveShards(f.ctx, []uint32{2}, none)
 		require.NoError(f, err)
 		f.await(c, "the node is suspect", func(s *manage.Status) bool { return s.Node(f.address(2)).Health == manage.Suspect })
@@ -288,6 +291,8 @@ func TestALostShardWithoutSlotsCanBeRemoved(t *testing.T) {
 		layout, err := c.Layout(f.ctx)
 		require.NoError(f, err)
 		require.Len(f, layout.Shards, 2, "it may return with undecided transactions")
+		require.Contains(f, layout.Stage, "waiting for shard 2")
+		require.EqualValues(f, 1, f.nodes[1].node.localOf(0).describe().GetCounters()["slots_to_move"])
 		_, err = c.Remove(f.ctx, f.address(2), manage.ChangeOptions{Force: true})
 		require.NoError(f, err)
 		f.settle(c)
