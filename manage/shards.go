@@ -16,7 +16,8 @@ import (
 
 // EnableMoves allows slots to move, which all changes of shards require. It cannot be undone, needs every replica to be
 // running, and is safe to repeat. From then on, clients of releases that lack this package
-// cannot scan or watch. So it is refused if one has done so in the last day, unless Force is set.
+// cannot scan or watch. So it is refused if one has done so in the last day, unless Force is set. Nodes know
+// only of those since their start.
 func (c *Client) EnableMoves(ctx context.Context, options ChangeOptions) error {
 	current := c.router.Map()
 	var groups []operator.Group
@@ -47,7 +48,8 @@ func (c *Client) Layout(ctx context.Context) (*Layout, error) {
 }
 
 // WaitForMoves waits until no move is pending. It calls progress, unless that is nil, several times a second. The error is an
-// ErrRefused if the coordinator has abandoned the moves, for example because a shard is full.
+// ErrRefused if the coordinator has abandoned the moves, for example because a shard is full. Slots that have moved by then
+// stay, and the Layout shows where they are.
 func (c *Client) WaitForMoves(ctx context.Context, progress func(*Layout)) (*Layout, error) {
 	for {
 		layout, err := c.Layout(ctx)
@@ -58,7 +60,7 @@ func (c *Client) WaitForMoves(ctx context.Context, progress func(*Layout)) (*Lay
 			progress(layout)
 		case layout.Moving():
 		case layout.Failure != "":
-			return layout, fmt.Errorf("%w: the remaining moves were cancelled: %s", ErrRefused, layout.Failure)
+			return layout, fmt.Errorf("%w: the remaining moves were cancelled, and slots that have moved stay: %s", ErrRefused, layout.Failure)
 		default:
 			return layout, nil
 		}
