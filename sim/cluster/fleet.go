@@ -337,6 +337,9 @@ func joins(p *Params) {
 	p.Shards, p.Objects, p.Watchers = 2, min(p.Objects, 5), r.Below(16)/15
 	p.Trouble, p.FaultEvery, p.MoveEvery, p.PauseMax = r.Span(600*ms, 1400*ms), 250*ms, 300*ms, 400*ms
 	p.Callers, p.Calls = max(p.Callers, 2), 5
+	if p.ByRange { // each range is a part
+		p.MovePartBytes = 1
+	}
 	p.Fleet = Fleet{
 		Founders: 1 + 2*r.Below(2), Losses: 1 + r.Below(8)/7, Drain: r.Below(8) == 0, AddShard: r.Below(8) == 0, RemoveShard: r.Below(16) == 0,
 		DeadAfter: r.Span(100*ms, 200*ms), CrashInStep: r.Below(2) * 50, StaleResponses: r.Below(2) * 100,

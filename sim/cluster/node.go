@@ -167,7 +167,7 @@ func (n *node) run(p *virtual.Process) error {
 func (n *node) runCoordinator(p *virtual.Process) error {
 	options := coordinator.Options{Cluster: clusterID(), Layout: n.cluster.layout, Env: p, Trace: n.probe, Omit: n.cluster.params.Omitted.Coordinator}
 	if n.cluster.params.MoveEvery > 0 {
-		options.Format, options.CallShard = state.FormatMoves, n.shardCaller(p)
+		options.Format, options.CallShard, options.MovePartBytes = state.FormatMoves, n.shardCaller(p), n.cluster.params.MovePartBytes
 	}
 	if n.host != nil {
 		options.AddressOf, options.PlannerClockRate = n.addressOf, plannerClockRate

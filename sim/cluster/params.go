@@ -74,7 +74,9 @@ type Params struct {
 	// never. CrashInMove is the rate of the steps of a move during which a primary crashes.
 	MoveEvery   time.Duration
 	CrashInMove int
-	Fleet       Fleet
+	// MovePartBytes is as in coordinator.Options.
+	MovePartBytes int64
+	Fleet         Fleet
 	// QueueMax limits the proposals in flight at a shard; default 1,024.
 	QueueMax int
 
