@@ -91,6 +91,11 @@ func TestConsoleOut(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, string(page), `"reads":["\u003c/script\u003e"]`)
 
+	require.NotContains(t, got.err, "truncated")
+	got = execute(t, oneEvent+oneEvent[:20], "console", "-", "--out", "page.html")
+	require.Contains(t, got.out, "Wrote page.html with 1 events")
+	require.Contains(t, got.err, "the recording is truncated: its last event, on line 2, is incomplete")
+
 	require.Contains(t, execute(t, "", "console", "--seed", "7", "--out", "page.html").out, "Wrote page.html")
 }
 
@@ -113,7 +118,7 @@ func TestConsoleRefuses(t *testing.T) {
 		{"console --play --listen :0", "SSH tunnel"},
 		{"console missing", "no such file"},
 		{"console empty", "it has no events"},
-		{"console damaged --out page.html", "not a valid recording: line 2"},
+		{"console damaged --out page.html", "not a valid recording: line 2: it is not a JSON object"},
 		{"console long", "line 2 has more than"},
 		{"console good --out ./good", "would overwrite the recording"},
 	})

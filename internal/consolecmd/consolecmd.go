@@ -175,8 +175,10 @@ func readRecording(ctx context.Context, a *cli.App, name, out string) ([]trace.E
 	case <-ctx.Done():
 		return nil, cli.Interrupted(ctx, ctx.Err(), cli.NoHint)
 	case err := <-read:
-		if err != nil {
-			return nil, cli.WithHint(cli.Usagef("%s: %w", name, err), "a recording is the output of: viewline trace -o json")
+		if errors.Is(err, trace.ErrTruncated) {
+			fmt.Fprintf(a.Err, "viewline: %s: %v; the replay ends before it\n", name, err)
+		} else if err != nil {
+			return nil, cli.WithHint(cli.Usagef("%s: %w", name, err), "only JSON can be replayed; record it with: viewline trace -o json > FILE")
 		}
 		return events, nil
 	}

@@ -23,6 +23,8 @@ const (
 var (
 	ErrDamaged  = errors.New("not a valid recording")
 	ErrTooLarge = errors.New("the recording is too large")
+	// ErrTruncated means that the last event is incomplete, as an interrupted writer leaves it.
+	ErrTruncated = errors.New("the recording is truncated")
 )
 
 // WriteRecording appends events to a recording, one JSON object on each line, with a single write.
@@ -39,8 +41,8 @@ func WriteRecording(w io.Writer, events ...Event) error {
 	return err
 }
 
-// ReadRecording reads a whole recording, in any encoding of package textfile. It ignores empty lines, and an incomplete last event,
-// which an interrupted writer leaves. Errors are ErrDamaged, ErrTooLarge, textfile.ErrEncoding and those of r.
+// ReadRecording reads a whole recording, in any encoding of package textfile. It ignores empty lines. With ErrTruncated, it also
+// returns the complete events. Other errors are ErrDamaged, ErrTooLarge, textfile.ErrEncoding and those of r.
 func ReadRecording(r io.Reader) ([]Event, error) {
 	return readRecording(r, RecordingBytesMax, RecordingEventsMax)
 }
@@ -50,24 +52,24 @@ func readRecording(r io.Reader, bytesMax int64, eventsMax int) (events []Event, 
 	limited := &io.LimitedReader{R: r, N: bytesMax + 1}
 	lines := textfile.NewScanner(limited)
 	lines.Buffer(nil, lineBytesMax)
-	var incomplete error // of the previous line
+	incomplete := 0 // the number of a line that ends within its event
 	number := 1
 	for ; lines.Scan() && limited.N > 0; number++ {
 		line := bytes.TrimSpace(lines.Bytes())
 		switch {
 		case len(line) == 0:
 			continue
-		case incomplete != nil:
-			return nil, incomplete
+		case incomplete > 0:
+			return nil, fmt.Errorf("%w: line %d is incomplete; each line must be one event", ErrDamaged, incomplete)
 		case bytes.IndexByte(line, 0) >= 0:
 			return nil, fmt.Errorf("%w: %w", ErrDamaged, textfile.CheckLine(number, string(line)))
 		}
 		e, err := parseEvent(line)
 		switch {
 		case errors.Is(err, io.ErrUnexpectedEOF):
-			incomplete = fmt.Errorf("%w: line %d is incomplete; each line must be one event", ErrDamaged, number)
+			incomplete = number
 		case err != nil:
-			return nil, fmt.Errorf("%w: line %d: %.200s; viewline trace -o json writes a recording", ErrDamaged, number, err.Error())
+			return nil, fmt.Errorf("%w: line %d: %.200s", ErrDamaged, number, err.Error())
 		case len(events) == eventsMax:
 			return nil, fmt.Errorf("%w: it has more than %d events; %s", ErrTooLarge, eventsMax, advice)
 		default:
@@ -83,6 +85,8 @@ func readRecording(r io.Reader, bytesMax int64, eventsMax int) (events []Event, 
 		return nil, err
 	case len(events) == 0:
 		return nil, fmt.Errorf("%w: it has no events", ErrDamaged)
+	case incomplete > 0:
+		return events, fmt.Errorf("%w: its last event, on line %d, is incomplete", ErrTruncated, incomplete)
 	}
 	return events, nil
 }
@@ -90,7 +94,18 @@ func readRecording(r io.Reader, bytesMax int64, eventsMax int) (events []Event, 
 func parseEvent(line []byte) (e Event, err error) {
 	decoder := json.NewDecoder(bytes.NewReader(line))
 	decoder.DisallowUnknownFields()
-	switch err := decoder.Decode(&e); {
+	err = decoder.Decode(&e)
+	var (
+		syntax   *json.SyntaxError
+		mismatch *json.UnmarshalTypeError
+	)
+	switch {
+	case line[0] != '{':
+		return e, errors.New("it is not a JSON object")
+	case errors.As(err, &syntax):
+		return e, fmt.Errorf("invalid JSON at byte %d", syntax.Offset)
+	case errors.As(err, &mismatch):
+		return e, fmt.Errorf("the field %q has an invalid value", mismatch.Field)
 	case err != nil:
 		return e, err
 	case decoder.InputOffset() != int64(len(line)):

@@ -2,6 +2,7 @@ package trace
 
 import (
 	"bytes"
+	"errors"
 	"strings"
 	"testing"
 
@@ -16,8 +17,11 @@ func TestReadRecording(t *testing.T) {
 	utf16, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(two)
 	require.NoError(t, err)
 	good := []string{two, "\ufeff" + strings.ReplaceAll(two, "\n", "\r\n\r\n"), utf16, strings.TrimSpace(two)}
-	for end := range len(sampleLine) {
-		good = append(good, two+sampleLine[:end])
+	for end := 1; end < len(sampleLine); end++ {
+		events, err := ReadRecording(strings.NewReader(two + sampleLine[:end]))
+		require.ErrorIs(t, err, ErrTruncated)
+		require.ErrorContains(t, err, "on line 3")
+		require.Len(t, events, 2)
 	}
 	for _, text := range good {
 		events, err := ReadRecording(strings.NewReader(text))
@@ -29,7 +33,9 @@ func TestReadRecording(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                                 "it has no events",
 		sampleLine[:20] + "\n" + two:       "line 1 is incomplete",
-		two + "12:00 shard-1/1":            "line 3: ",
+		two + "12:00 shard-1/1":            "line 3: it is not a JSON object",
+		`{kind}`:                           "invalid JSON at byte 2",
+		`{"time":"noon"}`:                  `the field "time" has an invalid value`,
 		sampleLine + "}":                   "text follows the event",
 		`{"kind":"message"}`:               "the body does not match",
 		`{"kind":"other"}`:                 `unknown kind "other"`,
@@ -52,7 +58,7 @@ func FuzzReadRecording(f *testing.F) {
 	f.Add([]byte(`{"kind":"request","request":{"type":"a\nb","attempt":{"timestamp":"1"},"reads":["x"],"read_count":-1,"verdict":{}}}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		events, err := ReadRecording(bytes.NewReader(data))
-		require.Equal(t, err == nil, len(events) > 0)
+		require.Equal(t, err == nil || errors.Is(err, ErrTruncated), len(events) > 0)
 		for i := range events {
 			require.NoError(t, events[i].Validate())
 			require.NotContains(t, events[i].String(), "\n")
