@@ -83,7 +83,9 @@ func testTraceFollowsACluster(t *testing.T, backend string) {
 	for _, e := range events {
 		require.True(t, e.Group == 1 && (e.State != nil || e.Request != nil), e.String())
 	}
-	require.Equal(t, cli.ExitRefused, execute(t, "", "trace", "--group", "9").code)
+	got = execute(t, "", "trace", "--group", "9")
+	require.Equal(t, cli.ExitRefused, got.code)
+	require.Contains(t, got.err, "the cluster has no shard 9")
 }
 
 func TestTraceUsageErrors(t *testing.T) {

@@ -63,9 +63,14 @@ func (a *app) selectGroups(ctx context.Context, name string) ([]operator.Group, 
 	if err != nil {
 		return nil, err
 	}
+	return onlyGroup(groups, id)
+}
+
+// onlyGroup returns the group with an ID, or an error if the cluster has none.
+func onlyGroup(groups []operator.Group, id uint32) ([]operator.Group, error) {
 	at := slices.IndexFunc(groups, func(g operator.Group) bool { return g.ID == id })
 	if at < 0 {
-		return nil, fmt.Errorf("%w: no group %d", operator.ErrNoReplica, id)
+		return nil, cli.NewError(cli.ExitRefused, fmt.Sprintf("the cluster has no shard %d", id), "list the shards with: viewline status")
 	}
 	return groups[at : at+1], nil
 }

@@ -93,8 +93,8 @@ func (a *app) trace(ctx context.Context, filter trace.Filter, duration time.Dura
 	}
 	defer func() { err = errors.Join(err, stop()) }()
 	for _, id := range filter.Groups {
-		if !slices.ContainsFunc(groups(), func(g operator.Group) bool { return g.ID == id }) {
-			return fmt.Errorf("%w: no group %d", operator.ErrNoReplica, id)
+		if _, err := onlyGroup(groups(), id); err != nil {
+			return err
 		}
 	}
 	if duration > 0 {
