@@ -38,7 +38,7 @@ func testStatus(t *testing.T, c *cluster.Cluster) {
 	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.Equal(t, 1+7+1+1, strings.Count(got.out, "\n"))
 	require.Equal(t, 3, strings.Count(got.out, "serving"))
-	require.Contains(t, got.out, "No group can lose a replica.")
+	require.Contains(t, got.out, "The coordinator cannot lose a replica.")
 	require.NoError(t, c.Kill(2, 3))
 	require.NoError(t, c.Kill(2, 2))
 	got = execute(t, "", "status", "-o", "json")

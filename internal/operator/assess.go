@@ -275,9 +275,15 @@ func summarize(groups []GroupHealth) string {
 	healthy := slices.DeleteFunc(slices.Clone(groups), func(g GroupHealth) bool { return g.Health != Healthy })
 	if len(healthy) > 0 {
 		minimum := slices.MinFunc(healthy, func(a, b GroupHealth) int { return a.Spare - b.Spare }).Spare
-		if minimum == 0 {
+		fragile := slices.DeleteFunc(slices.Clone(healthy), func(g GroupHealth) bool { return g.Spare > 0 })
+		switch {
+		case len(fragile) == len(healthy):
 			parts = append(parts, fmt.Sprintf("no %sgroup can lose a replica", other))
-		} else {
+		case len(fragile) == 1:
+			parts = append(parts, fragile[0].name()+" cannot lose a replica")
+		case len(fragile) > 1:
+			parts = append(parts, fmt.Sprintf("%d %sgroups cannot lose a replica", len(fragile), other))
+		default:
 			parts = append(parts, fmt.Sprintf("every %sgroup can lose %s and go on", other, countReplicas(minimum, "")))
 		}
 	}

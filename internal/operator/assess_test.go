@@ -60,6 +60,8 @@ func TestAssess(t *testing.T) {
 	}{
 		{"all well", cluster(), Healthy, "Every group can lose 1 replica and go on."},
 		{"one replica", cluster()[:1], Healthy, "No group can lose a replica."},
+		{"a shard with one replica", cluster()[:7], Healthy, "Shard 2 cannot lose a replica."},
+		{"two such groups", append(cluster()[:1], cluster()[3:7]...), Healthy, "2 groups cannot lose a replica."},
 		{
 			"a backup lost", cluster(lost(5)), Reduced,
 			"Shard 1 can lose no more replicas (replica 3 is unreachable); every other group can lose 1 replica and go on.",
