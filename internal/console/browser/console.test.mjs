@@ -177,12 +177,13 @@ pageTest("a user without the grant sees the polled state, and why the rest is mi
   const replicas = [{ replica: 1, address: "a:1", reachable: true, role: "primary", status: "normal", view: 4, op: 9, commit: 9, checkpoint: 0, lag: 0 }];
   const summary = {
     time: 1.8e15, commits: 0, aborts: 0, health: "whole", sentence: "All is well.", nodes: [],
-    groups: [{ group: 1, health: "whole", spare: 0, primary: 1, replicas }], errors: { trace: denied, undecided: denied, hot_keys: denied },
+    groups: [{ group: 1, health: "whole", spare: 0, primary: 1, replicas, wanted: 3, note: "no slots" }], errors: { trace: denied, undecided: denied, hot_keys: denied },
   };
   await page.route("**/api/session", (route) => route.fulfill({ json: { source: "live", title: "Cluster", version: "1" } }));
   await page.route("**/api/events", (route) => route.fulfill({ body: `${JSON.stringify({ kind: "summary", summary })}\n` }));
   await page.goto(playground.url);
   await see(page, ".notice", "You may not see events: alice lacks the administer grant.");
+  await see(page, ".group", "1 of 3 replicasno slots");
   await click(page, "Group");
   await see(page, "h1", "Replica 1 is the primary of shard 1 in view 4");
   await click(page, "Transactions");
@@ -256,6 +257,19 @@ pageTest("a failing seed shows its problems on every screen", async (page, open)
   await see(page, "h1", /^T\d+ /);
 });
 
+pageTest("a problem links to the transactions that it names", async (page, open) => {
+  const timestamp = (n) => `@${471859200000000000n + (BigInt(n) << 18n)}`;
+  await page.route("**/api/session", (route) => route.fulfill({
+    json: { source: "replay", title: "Seed", version: "1", problems: [`run 9 ${timestamp(9)} missed the write ${timestamp(5)}, not @1`] },
+  }));
+  writeFileSync(join(directory, "problem.jsonl"), hundredShards());
+  await open("console", join(directory, "problem.jsonl"));
+  await see(page, ".headline", "T10 wrote user/9/");
+  assert.deepEqual(await page.locator("pre button").allTextContents(), ["[T10]", "[T6]"]);
+  await click(page, "[T6]");
+  await see(page, ".headline", "T6 wrote user/5/");
+});
+
 pageTest("a recording of 100 shards puts the unhealthy one first", async (page, open) => {
   writeFileSync(join(directory, "hundred.jsonl"), hundredShards());
   await open("console", join(directory, "hundred.jsonl"));
@@ -264,12 +278,14 @@ pageTest("a recording of 100 shards puts the unhealthy one first", async (page, 
   await click(page, "Show 93 more groups");
   await page.getByRole("group", { name: "Shard 100", exact: true }).waitFor();
   await click(page, "Show fewer");
+  await page.getByRole("button", { name: "Coordinator: Healthy" }).press("ArrowDown");
+  assert.match(await page.locator(":focus").textContent(), /^\d\d$/); // the tile below, not the next one
   await click(page, "Shard 77: Unavailable");
   await see(page, "h1", "Shard 77 has no quorum");
   await click(page, "Transactions");
   await see(page, ".headline", /T2 read user\/50\/long-name.*, but T51 changed it/);
   await see(page, ".notice", "one transaction in 8");
-  await see(region(page, "Requests of T2"), "button", "refused: stale read, because of T51");
+  await see(region(page, "Requests of T2"), "button", "rejected: stale read, because of T51");
   assert.equal(await page.locator(".cause-arrow.selected").count(), 1);
   assert.equal(await page.locator(".attempt:not(:has(.marker))").count(), 0);
   await assertAllLayouts(page);

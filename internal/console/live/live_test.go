@@ -96,6 +96,7 @@ func TestUserWithoutTheGrantSeesThePolledPart(t *testing.T) {
 		for _, panel := range []string{PanelTrace, PanelUndecided, PanelHotKeys} {
 			require.True(t, got.Summary.Errors[panel].Denied, panel)
 			require.Contains(t, got.Summary.Errors[panel].Text, "administer")
+			require.Regexp(t, `^(user|only) `, got.Summary.Errors[panel].Text, "it starts with the reason")
 		}
 	})
 }

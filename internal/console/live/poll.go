@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -116,8 +117,15 @@ func (s *Summary) setError(panel string, err PanelError) {
 	s.Errors[panel] = err
 }
 
+// denial returns a node's reason for a denial, without the node's address: all nodes enforce the same grants.
 func denial(text string) PanelError {
-	return PanelError{Text: strings.TrimPrefix(text, operator.ErrDenied.Error()+": "), Denied: true}
+	text = strings.TrimPrefix(text, operator.ErrDenied.Error()+": ")
+	if address, reason, found := strings.Cut(text, ": "); found {
+		if _, _, err := net.SplitHostPort(address); err == nil {
+			text = reason
+		}
+	}
+	return PanelError{Text: text, Denied: true}
 }
 
 func shardsError(missing []operator.ShardError) PanelError {
@@ -127,7 +135,11 @@ func shardsError(missing []operator.ShardError) PanelError {
 	if len(missing) == 0 {
 		return PanelError{}
 	}
-	return PanelError{Text: fmt.Sprintf("shards without data: %d; shard %d: %s", len(missing), missing[0].Shard, missing[0].Why)}
+	text := fmt.Sprintf("no data from shard %d (%s)", missing[0].Shard, missing[0].Why)
+	if len(missing) > 1 {
+		text += fmt.Sprintf(" and %d more", len(missing)-1)
+	}
+	return PanelError{Text: text}
 }
 
 // setTraceErrors adds the state of the nodes' trace streams.

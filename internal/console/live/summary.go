@@ -88,6 +88,10 @@ type Group struct {
 	Aborts    float64         `json:"aborts"`
 	Threshold uint64          `json:"threshold,omitempty,string"`
 	Replicas  []Replica       `json:"replicas"`
+	// Wanted is the number of replicas that the policy and the joined nodes call for; 0 if it is unknown.
+	Wanted int `json:"wanted,omitempty"`
+	// Note marks a shard that serves no keys, or is being removed.
+	Note string `json:"note,omitempty"`
 }
 
 // Replica is a member of a group. If it is not reachable, it has its last known state.

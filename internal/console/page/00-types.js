@@ -21,7 +21,7 @@
  *   count?: number, result?: string, reason?: string, threshold?: string}} Entry
  * @typedef {{status: string, reason?: string, keys?: string[], other?: AttemptID}} Verdict
  * @typedef {{type: string, caller?: string, micros: number, attempt?: AttemptID, attempts?: AttemptID[], participants?: number[],
- *   claim?: string, heartbeat?: boolean, reads?: string[], writes?: string[], error?: string, verdict?: Verdict}} TracedRequest
+ *   claim?: string, timestamp?: string, heartbeat?: boolean, reads?: string[], writes?: string[], error?: string, verdict?: Verdict}} TracedRequest
  * @typedef {{type: string, text: string}} Fault
  * @typedef {{kind: string, time: number, node?: string, seq?: number, dropped?: number, sample?: number, group: number,
  *   replica?: number, state?: ReplicaState, message?: Message, entry?: Entry, request?: TracedRequest, fault?: Fault,
@@ -34,7 +34,8 @@
  *   latency?: {p50_micros: number, p99_micros: number}, memory_bytes?: number, viewChanges?: number}} Point
  * @typedef {{replica: number, address: string, reachable: boolean, role?: string, status?: string, reason?: string, view: number,
  *   op: number, commit: number, checkpoint: number, lag: number, fault?: string}} Replica
- * @typedef {{group: number, backend?: string, health: string, spare: number, primary: number, replicas: Replica[]}} Group
+ * @typedef {{group: number, backend?: string, health: string, spare: number, primary: number, replicas: Replica[],
+ *   wanted?: number, note?: string}} Group
  * @typedef {{address: string, reachable: boolean, error?: string, age_seconds: number | null, version?: string,
  *   memory_bytes: number, memory_max_bytes: number}} ClusterNode
  * @typedef {{txn: string, id?: string, shard: number, age_seconds: number, keys?: string[], waits_for?: number[]}} UndecidedTxn

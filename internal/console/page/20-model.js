@@ -45,6 +45,11 @@ function isHeartbeat(e) {
   return Boolean((e.peer && !e.message?.sent ? e.peer : e).message?.heartbeat || e.request?.heartbeat);
 }
 
+/** Returns the id of the transaction that an event is about. @param {TraceEvent} e */
+function txnOf(e) {
+  return (e.request ?? e.entry)?.attempt?.txn;
+}
+
 /** Reports whether an event is a fault, or a change of view, status or members. @param {TraceEvent} e */
 function isChange(e) {
   return Boolean(e.fault || (e.state && e.state.changed !== "progress" && e.state.changed !== "current"));

@@ -88,8 +88,12 @@ function applyRequest(model, e, request) {
     return;
   }
   const txn = ensureTxn(model, attempt, e.time);
-  for (const step of [...(model.claims.get(claim ?? "") ?? []), e]) addStep(txn, step);
-  model.claims.delete(claim ?? "");
+  // A retry has the same claim, and may read before a slow shard has answered this request.
+  const reads = model.claims.get(claim ?? "") ?? [];
+  const later = reads.filter((read) => read.time > e.time - request.micros);
+  for (const step of [...reads.filter((read) => !later.includes(read)), e]) addStep(txn, step);
+  if (later.length > 0) model.claims.set(claim ?? "", later);
+  else model.claims.delete(claim ?? "");
   for (const key of request.reads ?? []) txn.reads.add(key);
   for (const key of request.writes ?? []) txn.writes.add(key);
   txn.participants = participants ?? txn.participants;

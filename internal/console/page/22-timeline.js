@@ -52,6 +52,8 @@ class Timeline {
   #unpaired = new Map();
   /** @type {Map<string, TraceEvent>} */
   #changes = new Map();
+  /** @type {Map<string, TraceEvent | null>} */
+  #named = new Map();
 
   /** Returns a timeline of a finite recording, at its end. @param {TraceEvent[]} events */
   static of(events, end = 0) {
@@ -66,6 +68,15 @@ class Timeline {
   /** Returns the short name of a transaction. Names count transactions in order of appearance. @param {string} id */
   txnName(id) {
     return ensure(this.#names, id, () => `T${++this.#lastName}`, NAMES_MAX);
+  }
+
+  /** Returns an event of the transaction or snapshot with an id or a timestamp, which has no @. @param {string} name */
+  findNamed(name) {
+    const ofAttempt = (/** @type {TraceEvent} */ e) => {
+      const attempt = (e.request ?? e.entry)?.attempt;
+      return attempt?.txn === name || attempt?.timestamp === name;
+    };
+    return ensure(this.#named, name, () => this.events.find(ofAttempt) ?? this.events.find((e) => e.request?.timestamp === name) ?? null);
   }
 
   /** Takes lines of a live stream. @param {StreamLine[]} lines */

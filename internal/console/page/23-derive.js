@@ -22,8 +22,8 @@ function describeGroup(id, model, polled) {
   const working = replicas.filter((r) => r.reachable && !r.fault && (r.status === "normal" || r.status === "view-change"));
   const primary = working.find((r) => r.role === "primary" && r.status === "normal" && working.every((other) => other.view <= r.view))?.replica ?? 0;
   const spare = working.length - Math.floor(replicas.length / 2) - 1;
-  const health = spare < 0 ? "down" : !primary ? "waiting" : working.length < replicas.length ? "reduced" : "whole";
-  return { group: id, backend: polled?.backend, health, spare: Math.max(0, spare), primary, replicas };
+  const health = spare < 0 ? "down" : !primary ? "waiting" : working.length < Math.max(replicas.length, polled?.wanted ?? 0) ? "reduced" : "whole";
+  return { ...polled, group: id, health, spare: Math.max(0, spare), primary, replicas };
 }
 
 /** Describes all groups. Events are more recent than a summary, unless some are missing. @param {Model} model @param {Summary} [summary] */

@@ -20,6 +20,36 @@ const MESSAGE_PURPOSES = new Map([
   ["RequestVote", "asks for a vote in an election"],
 ]);
 
+/** The label of a log entry, what the entry does, and its types. @type {[string, string, string[]][]} */
+const ENTRY_KINDS = [
+  ["prepare", "records a yes vote on a transaction", ["prepare_txn"]],
+  ["commit", "installs a transaction's writes", ["commit_one_phase", "commit_txn", "commit_many"]],
+  ["abort", "discards a transaction", ["abort_txn", "abort_dependent"]],
+  ["fence", "keeps an attempt from preparing later", ["fence"]],
+  ["end", "records that all participants have committed", ["end_txn"]],
+  ["term", "lets a new primary admit transactions", ["begin_term"]],
+  ["horizon", "closes old timestamps, so that old versions can be freed", ["advance"]],
+  ["slots", "assigns keys to shards", ["assign_slots", "change_slots"]],
+  ["import", "copies moved keys", ["import_page"]],
+  ["drop", "deletes moved keys", ["drop_keys"]],
+  ["map", "changes the shard map", ["bootstrap", "change_group", "remove_unused_shard"]],
+  ["clock", "reserves timestamps to issue", ["raise_mark"]],
+  ["move", "records a step of a move", ["begin_move", "decide_move", "end_move"]],
+  ["config", "changes users, nodes or settings", ["change_user", "change_roster", "record_settings", "raise_format"]],
+];
+
+/** Returns a short label for an entry, and its meaning. @param {Entry | undefined} entry @returns {[string, string]} */
+function entryLabel(entry) {
+  if (!entry) return ["?", "was not traced"];
+  const [label, meaning] = ENTRY_KINDS.find(([, , types]) => types.includes(entry.type)) ?? ["other", "is an internal operation"];
+  return [label, meaning];
+}
+
+/** The protocol calls a rejection "refused". The page uses one word for it. @param {string | undefined} status */
+function formatStatus(status) {
+  return status === "refused" ? "rejected" : status;
+}
+
 /** Says why a shard rejected a transaction. @param {string} txn its name @param {{reason?: string, keys?: string[], other?: AttemptID}} why @param {TxnNamer} name */
 function explainRejection(txn, { reason, keys, other }, name) {
   const key = keys?.length ? formatList(keys, 2) : "a range of keys";
@@ -27,10 +57,10 @@ function explainRejection(txn, { reason, keys, other }, name) {
   const rival = other ? name(other.txn) : "another transaction";
   switch (reason) {
     case "stale read": return `${txn} read ${key}, but ${rival} changed ${it} before ${txn} could commit.`;
-    case "conflict with prepared": return `${txn} read ${key}, but ${rival} comes earlier, writes ${it} and was still undecided.`;
+    case "conflict with prepared": return `${txn} needs ${key}, but ${rival} writes ${it} at an earlier timestamp and was still undecided.`;
     case "read by later": return `${txn} writes ${key}, but ${rival} had already read ${it} at a later timestamp.`;
     case "needs newer timestamp": return `${txn} needs a later timestamp${keys?.length ? `, because ${rival} has used ${key} since` : ""}.`;
-    case "too old": return `${txn} arrived too late: its timestamp is at or below the shard's threshold.`;
+    case "too old": return `${txn} arrived too late: the shard no longer accepts a timestamp that old.`;
     case "fenced": return `${txn} was aborted before every participant had prepared it.`;
     case "other lead": return `The primary had changed, or could not admit ${txn} at that moment.`;
     case "wrong shard": return `${txn} was sent to a shard that does not serve its keys.`;
@@ -48,20 +78,19 @@ function explainTxn(txn, name) {
   if (outcome === "committed") {
     const keys = [txn.reads.size > 0 && `read ${formatList(txn.reads)}`, txn.writes.size > 0 && `wrote ${formatList(txn.writes)}`].filter(Boolean);
     const detail = txn.participants.length > 1 ? `All its shards prepared it: ${formatList(txn.participants, 8)}.` : "";
-    const retry = cause ? ` An earlier request was rejected: ${cause.reason}.` : "";
+    const retry = cause ? ` It was retried after a rejection: ${cause.reason}.` : "";
     return { title: `${self} committed`, sentence: keys.length > 0 ? `${self} ${keys.join(" and ")}.` : "Its keys were not traced.", detail: detail + retry };
   }
   if (outcome === "unknown") return { title: `${self} has no verdict`, sentence: "No shard's verdict on it was traced up to this time.", detail: "" };
   if (outcome === "undecided") return { title: `${self} is undecided`, sentence: "It commits once every participant has replicated it and voted yes.", detail: "" };
-  const title = outcome === "aborted" ? `${self} aborted` : `${self} was rejected`;
+  const title = outcome === "aborted" ? `${self} aborted` : `${self} was rejected, and may be retried`;
   if (!cause) return { title, sentence: "The request that shows the reason was not traced, so there is no arrow.", detail: "" };
   let arrow = "It named no other transaction, so there is no arrow.";
   if (cause.other) arrow = `The arrow points to ${name(cause.other.txn)}.`;
   else if (cause.reason === "read by later") arrow = "It remembers when a key was last read, but not by whom, so there is no arrow.";
-  const retry = outcome === "rejected" ? " The clerk may retry." : "";
   const fenced = cause.reason === "fenced" && txn.steps.some((e) => e.request?.type === "fence");
   const sentence = fenced ? `The commit of ${self} stalled, and it was fenced before every participant had prepared it.` : explainRejection(self, cause, name);
-  return { title, sentence, detail: `${groupTitle(cause.group)} answered "${cause.reason}". ${arrow}${retry}` };
+  return { title, sentence, detail: `${groupTitle(cause.group)} rejected it with the reason "${cause.reason}". ${arrow}` };
 }
 
 /** @param {Message} m */
@@ -74,11 +103,18 @@ function messageLabel(m) {
 /** Continues a sentence whose subject is the replica. @param {TraceEvent} e @param {ReplicaState} s */
 function describeState(e, s) {
   if (s.changed === "progress") return `has its log up to op ${s.op}, and committed up to op ${s.commit}`;
-  if (s.changed === "members") return `has the members ${formatList(s.members ?? [], 7)}`;
+  if (s.changed === "members") return `learns that the group consists of ${formatList((s.members ?? []).map((id) => `R${id}`), 7)}`;
   if (s.status === "view-change") return `is changing to view ${s.view}`;
+  if (s.status === "transferring") return "is fetching what it has missed";
   if (s.status !== "normal") return `is ${s.status}`;
   if (!s.primary) return "knows no primary yet";
   return s.primary === e.replica ? `is the primary of view ${s.view}` : `is a backup in view ${s.view}`;
+}
+
+/** Names a simulated machine as the rest of the page does. @param {TraceEvent} e */
+function describeFault({ fault, node, group, replica }) {
+  const text = fault?.text ?? "";
+  return replica && node && text.startsWith(`${node} `) ? `${groupTitle(group)}, replica ${replica}${text.slice(node.length)}` : capitalize(text);
 }
 
 /** @param {Entry} entry @param {TxnNamer} name */
@@ -92,7 +128,7 @@ function explainRequest(e, r, name) {
   const [shard, txn] = [groupTitle(e.group), r.attempt && name(r.attempt.txn)];
   if (txn && r.participants && r.verdict && isRejected(r.verdict.status)) return `${shard} rejects ${txn}. ${explainRejection(txn, r.verdict, name)}`;
   const subject = txn ? ` of ${txn}` : r.reads ? ` of ${formatList(r.reads)}` : "";
-  const result = r.error ? `the error ${r.error}` : r.verdict?.status;
+  const result = r.error ? `the error ${r.error}` : formatStatus(r.verdict?.status);
   return `${shard} answers ${formatType(r.type)}${subject} from ${r.caller || "a client"} after ${formatDuration(r.micros)}${result ? `: ${result}` : ""}.`;
 }
 
@@ -103,10 +139,11 @@ function explainEvent(e, name) {
   if (state) return `${who} ${describeState(e, state)}.${state.changed === "view" && state.reason ? ` ${state.reason}` : ""}`;
   if (request) return explainRequest(e, request, name);
   if (entry) {
-    const result = entry.result ? `: ${entry.result}` : "";
-    return `${who} ${entry.applied ? "applies" : "proposes"} ${describeEntry(entry, name)}${entry.op ? ` as op ${entry.op}` : ""}${result}.`;
+    const result = entry.result ? `: ${formatStatus(entry.result)}` : "";
+    const purpose = result ? "" : ` It ${entryLabel(entry)[1]}.`;
+    return `${who} ${entry.applied ? "applies" : "proposes"} ${describeEntry(entry, name)}${entry.op ? ` as op ${entry.op}` : ""}${result}.${purpose}`;
   }
-  if (!message) return e.fault?.text ?? "";
+  if (!message) return describeFault(e);
   const purpose = MESSAGE_PURPOSES.get(message.type);
   const action = message.sent ? `sends ${messageLabel(message)} to replica ${message.to}` : `receives ${messageLabel(message)} from replica ${message.from}`;
   return `${who} ${action}.${purpose ? ` It ${purpose}.` : ""}`;

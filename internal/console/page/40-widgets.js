@@ -76,11 +76,6 @@ function panelError(error, what) {
   return error && notice("warn", `${error.denied ? `You may not see ${what}` : `Some ${what} are missing`}: ${error.text}.`);
 }
 
-/** @param {[string, string][]} items the class and the text of each */
-function legend(items) {
-  return h("ul.legend", items.map(([swatch, text]) => h("li", h("i", { class: swatch }), text)));
-}
-
 /** Draws content that depends on its own width, which is measured after the first drawing. @param {string} id @param {(width: number) => unknown} draw */
 function sized(id, draw) {
   return h("div.sized", { "data-sized": id }, draw(Math.max(200, ui.widths.get(id) ?? 0)));
@@ -116,6 +111,16 @@ function healthLabel(health) {
   /** @type {Record<string, [Tone, string]>} */
   const labels = { whole: ["good", "Healthy"], reduced: ["warn", "Degraded"], waiting: ["wait", "No primary"], down: ["bad", "Unavailable"] };
   return labels[health];
+}
+
+/** Returns what is unusual about a group, apart from its health. @param {Group} group */
+function groupNotes({ replicas, wanted = 0, note }) {
+  return [...(replicas.length < wanted ? [`${replicas.length} of ${wanted} replicas`] : []), ...(note ? [note] : [])];
+}
+
+/** @param {Group} group */
+function groupBadges(group) {
+  return groupNotes(group).map((note) => badge(note === group.note ? "info" : "warn", note));
 }
 
 /** @param {string} role a result of roleOf @returns {Tone | undefined} */

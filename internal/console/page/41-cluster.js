@@ -104,10 +104,11 @@ function groupsPanel({ groups }) {
 }
 
 /** @param {Group} group */
-function groupTile({ group, health }) {
-  const [tone, text] = healthLabel(health);
-  const label = `${groupTitle(group)}: ${text}`;
-  return button([health !== "whole" && icon(tone), group || "C"], () => showScreen("group", group), { ...ITEM, class: tone, title: label, "aria-label": label });
+function groupTile(group) {
+  const [healthTone, text] = healthLabel(group.health);
+  const tone = healthTone === "good" && group.note ? "info" : healthTone;
+  const label = `${groupTitle(group.group)}: ${[text, ...groupNotes(group)].join(", ")}`;
+  return button([tone !== "good" && icon(tone), group.group || "C"], () => showScreen("group", group.group), { ...ITEM, class: tone, title: label, "aria-label": label });
 }
 
 /** @param {Group} group */
@@ -115,7 +116,7 @@ function groupRow(group) {
   return h("div.group", { key: group.group, role: "group", "aria-label": groupTitle(group.group) },
     h("div.about",
       button(groupTitle(group.group), () => showScreen("group", group.group), { class: "link" }),
-      badge(...healthLabel(group.health)),
+      badge(...healthLabel(group.health)), groupBadges(group),
       h("span.hint", `view ${viewOf(group)}${group.backend ? ` · ${group.backend === "vr" ? "VR" : capitalize(group.backend)}` : ""}`)),
     h("div.replicas", group.replicas.map((replica) => {
       const role = roleOf(group, replica);
@@ -149,7 +150,7 @@ function nodesPanel({ summary, groups }) {
     const age = typeof node?.age_seconds === "number" ? `data is ${formatDuration(node.age_seconds * SECOND)} old` : "never responded";
     const [memory, limit] = [node?.memory_bytes ?? 0, node?.memory_max_bytes ?? 0];
     return [
-      [h("code", { title: node?.error ?? node?.version }, address), member && joinedBadges(member).map((b) => [" ", b]),
+      [h("code.address", { title: node?.error ?? node?.version }, address), member && joinedBadges(member).map((b) => [" ", b]),
         member && h("div.hint", [member.zone !== address && `zone ${member.zone}`, member.problem].filter(Boolean).join(" · ")),
         node?.reachable === false && h("div", badge("bad", "no response"), " ", h("span.hint", age))],
       hosted.length === 1 ? `${groupTitle(hosted[0].group)}${led ? ", primary" : ""}` : `${plural(hosted.length, "group")}, primary of ${led}`,
@@ -162,7 +163,7 @@ function nodesPanel({ summary, groups }) {
 }
 
 /** @param {Frame} frame */
-function eventsPanel({ model, name }) {
+function eventsPanel({ model, name, summary }) {
   const events = model.notable.toSorted(byTime).slice(-8).reverse();
   /** @param {TraceEvent} e */
   const open = (e) => {
@@ -170,7 +171,7 @@ function eventsPanel({ model, name }) {
     if (e.replica) showScreen("group", e.group);
   };
   return panel("Recent events", { hint: "Faults and view changes. Select one to go to that moment." },
-    events.length === 0 ? empty("There are no faults or view changes to show.") : h("div.list", listProps("Recent events"),
+    events.length === 0 ? empty(summary?.errors?.trace ? "They need the trace of events." : "There are no faults or view changes to show.") : h("div.list", listProps("Recent events"),
       events.map((e) => button([h("time", formatTime(e.time)), h("i.mark", { class: markOf(e) }), h("span", explainEvent(e, name))],
         () => open(e), { ...ITEM, key: e.id, class: "event" }))));
 }

@@ -6,12 +6,6 @@ const FLIGHTS_SHOWN = 4;
 /** A message without a known arrival counts as in flight for this long. */
 const FLIGHT_MAX = 50_000;
 
-const ENTRY_LABELS = new Map([
-  ["prepare_txn", "prepare"], ["commit_one_phase", "commit"], ["commit_txn", "commit"], ["commit_many", "commit"], ["abort_txn", "abort"],
-  ["abort_dependent", "abort"], ["end_txn", "end"], ["begin_term", "term"], ["assign_slots", "slots"],
-  ["import_page", "import"], ["drop_keys", "drop"],
-]);
-
 /** @param {Frame} frame */
 function groupScreen(frame) {
   const group = frame.groups.find((g) => g.group === ui.group);
@@ -22,10 +16,11 @@ function groupScreen(frame) {
   if (!group) return headline("info", `${groupTitle(ui.group)} has not reported its state up to this time`, picker);
   const model = frame.model.group(group.group);
   const flights = flightsOf(frame, group, model);
-  const hint = flights.length > 0 ? `${plural(flights.length, "message")} in flight` : "No message is in flight.";
+  const idle = frame.summary?.errors?.trace?.denied ? "" : "No message is in flight.";
+  const hint = flights.length > 0 ? `${plural(flights.length, "message")} in flight` : idle;
   return [
     groupHeadline(group, model, picker),
-    h("div.columns.narrow-first", panel("Replicas", { hint }, ring(group, flights)), logsPanel(frame, group, model)),
+    h("div.columns.narrow-first", panel("Replicas", { hint, tools: groupNotes(group).length > 0 && h("div.title", groupBadges(group)) }, ring(group, flights)), logsPanel(frame, group, model)),
     flightsPanel(flights),
     messagesPanel(frame, group, model),
   ];
@@ -36,7 +31,7 @@ function groupHeadline(group, model, picker) {
   const view = viewOf(group);
   const change = model.viewChange;
   const why = change?.state?.reason && change.state.view === view && `Why view ${view} began, according to replica ${change.replica}: ${change.state.reason}`;
-  const reason = h("p.lead", why || "The reason for the last view change was not traced.");
+  const reason = h("p.lead", view === 1 ? "This is the group's first view." : why || "The reason for the last view change was not traced.");
   if (group.health === "down") {
     return headline("bad", `${groupTitle(group.group)} has no quorum`, h("p.lead", "Fewer than a majority of its replicas work, so nothing commits."), picker);
   }
@@ -109,10 +104,27 @@ function logsPanel(frame, group, model) {
     return [
       h("div.cells.ops", ops.map((op) => h("span", op < 1e5 ? `op ${op}` : `…${String(op).slice(-5)}`))),
       group.replicas.map((replica) => logRow(frame, group, model, replica, ops)),
+      logLegend(group.replicas.flatMap((replica) => ops.filter((op) => op <= replica.op).map((op) => entryAt(model, replica, op)))),
     ];
   };
-  return panel("Logs", { hint: "The latest entries, colored by the view that created them (v1, v2 …). A ? was not traced." }, sized("logs", draw),
-    legend([["solid", "committed"], ["hollow", "not yet committed"], ["bar", "commit-number"], ["diamond", "checkpoint"]]));
+  return panel("Logs", { hint: "The latest entries, colored by the view that created them (v1, v2 …)." }, sized("logs", draw));
+}
+
+/** Returns the class that colors an entry. @param {Entry | undefined} entry */
+function entryColor(entry) {
+  if (!entry) return "untraced";
+  return entry.view ? `view-${entry.view % 5}` : "";
+}
+
+/** Explains the colors and the labels of the entries that are shown. @param {(Entry | undefined)[]} entries */
+function logLegend(entries) {
+  const colors = [...new Set(entries.map(entryColor))];
+  const meanings = new Map(entries.map(entryLabel));
+  return [
+    h("ul.legend", h("li", (colors.length > 0 ? colors : [""]).map((color) => h("i.solid", { class: color })), "committed"),
+      h("li", h("i.hollow", { class: entryColor(entries.at(-1)) }), "not yet committed"), h("li", h("i.bar"), "commit-number"), h("li", h("i.diamond"), "checkpoint")),
+    h("ul.legend.terms", [...meanings].sort().map(([label, meaning]) => h("li", h("span", h("b", label), " ", meaning)))),
+  ];
 }
 
 /** @param {Frame} frame @param {Group} group @param {GroupModel} model @param {Replica} replica @param {number[]} ops */
@@ -124,10 +136,10 @@ function logRow({ name }, group, model, replica, ops) {
     const entry = entryAt(model, replica, op);
     const txn = entry?.attempt ?? entry?.attempts?.at(0);
     const state = op <= replica.commit ? "committed" : "uncommitted";
-    const classes = [state, entry?.view && `view-${entry.view % 5}`, !entry && "untraced", op === replica.commit && "commit-mark", op === replica.checkpoint && "checkpoint-mark"];
+    const classes = [state, entryColor(entry), op === replica.commit && "commit-mark", op === replica.checkpoint && "checkpoint-mark"];
     const title = `op ${op}: ${entry ? describeEntry(entry, name) : "not traced"}, ${state}`;
     return h("span.cell", { class: classes.filter(Boolean).join(" "), title },
-      h("b", entry ? (ENTRY_LABELS.get(entry.type) ?? entry.type.split("_")[0].slice(0, 7)) : "?"),
+      h("b", entryLabel(entry)[0]),
       h("small", [txn && name(txn.txn), entry?.view && `v${entry.view}`].filter(Boolean).join(" ")));
   };
   return h("div.log", { key: replica.replica, role: "group", "aria-label": `Replica ${replica.replica}`, "data-role": role },
@@ -147,7 +159,7 @@ function messagesPanel({ now, summary }, group, model) {
   const row = (e) => {
     const base = { key: e.id, event: e, time: e.time, from: lanes.indexOf(e.replica ?? 0) };
     if (e.state) return { ...base, label: describeState(e, e.state), style: "change" };
-    if (!e.message) return { ...base, label: e.fault?.text ?? "", style: markOf(e) };
+    if (!e.message) return { ...base, label: describeFault(e), style: markOf(e) };
     return { ...base, to: lanes.indexOf(e.message.to), label: messageLabel(e.message), style: !(e.peer && e.peer.time <= now) && "dashed" };
   };
   const tools = segmented("Rows", expanded, [[false, "Latest"], [true, "Longer"]], (all) => void (all ? ui.expanded.add("history") : ui.expanded.delete("history")));

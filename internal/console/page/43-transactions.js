@@ -36,9 +36,7 @@ function transactionsScreen(frame) {
   const hint = "Attempts in timestamp order, which is the serial order. An arrow leads from a rejection to its cause.";
   return [
     headline(STATUS_TONES.get(outcomeOf(txn)) ?? "info", title, h("p.lead.strong", sentence), detail && h("p.hint", detail)),
-    panel("History lines", { hint }, sized("history", (width) => historyLines(frame, txns, txn, width)),
-      h("ul.legend", h("li", badge("good", "committed")), h("li", badge("wait", "prepared or proposed")), h("li", badge("bad", "rejected or aborted")),
-        h("li", h("i.shade"), "below the threshold"))),
+    panel("History lines", { hint }, sized("history", (width) => historyLines(frame, txns, txn, width))),
     h("div.columns.narrow-first", txnListPanel(frame, txns, txn), commitPanel(frame, txn)),
     undecidedPanel(frame),
   ];
@@ -86,6 +84,10 @@ function historyLines(frame, txns, txn, width) {
       columns.map((attempt, i) => attemptColumn(frame, layout, attempt, i, txn)),
       columns.flatMap((attempt) => attempt.rejections.map((rejection) => causeArrow(frame.model, layout, rejection, attempt.txn === txn)))),
     hidden > 0 && h("p.hint", `Not shown: ${plural(hidden, "other shard")}. Select a transaction to see its own.`),
+    h("ul.legend", h("li", badge("good", "committed")), h("li", badge("wait", "undecided")), h("li", badge("bad", "rejected or aborted")),
+      h("li", h("i.pending"), "no verdict traced"),
+      shards.some((shard) => columns[0]?.timestamp <= frame.model.group(shard).threshold) && h("li", h("i.shade"), "timestamps that the shard no longer accepts")),
+    h("ul.legend.terms", h("li", "A shard rejects an attempt. The transaction then aborts on all its shards, unless a retry of the commit succeeds.")),
   ];
 }
 
@@ -109,7 +111,7 @@ function attemptColumn({ model, name }, { shards, x, y, step }, attempt, index, 
   const marker = (/** @type {number} */ shard) => {
     const tone = STATUS_TONES.get(statuses.get(shard) ?? "");
     return h("g.marker", { class: tone, transform: `translate(0 ${y(shard)})` },
-      h("title", `${groupTitle(shard)}: ${statuses.get(shard) ?? "no verdict was traced"}`),
+      h("title", `${groupTitle(shard)}: ${formatStatus(statuses.get(shard)) ?? "no verdict was traced"}`),
       h("circle", { r: 11 }), tone && h("path", { d: ICONS[tone], transform: "translate(-8 -8)" }));
   };
   const props = { ...ITEM, key: `${txn.id} ${attempt.number}`, role: "button", "aria-label": label, "aria-current": txn === selected };
@@ -136,14 +138,14 @@ function causeArrow(model, { columns, shards, x, y }, rejection, selected) {
 /** @param {Frame} frame @param {Txn[]} txns @param {Txn} selected */
 function txnListPanel({ name }, txns, selected) {
   const matches = (ui.onlyAborts ? txns.filter(hasFailed) : txns).slice(0, 100);
-  const tools = segmented("Filter", ui.onlyAborts, [[false, "All"], [true, "Aborted"]], (only) => void (ui.onlyAborts = only));
+  const tools = segmented("Filter", ui.onlyAborts, [[false, "All"], [true, "Failed"]], (only) => void (ui.onlyAborts = only));
   const row = (/** @type {Txn} */ txn) => {
     const outcome = outcomeOf(txn);
     const keys = formatList(new Set([...txn.writes, ...txn.reads]), 2);
     return button([h("b", name(txn.id)), badge(STATUS_TONES.get(outcome) ?? "info", outcome), h("code.clipped", { title: keys }, keys)],
       () => selectTxn(txn.id), { ...ITEM, key: txn.id, class: "txn", "aria-current": txn === selected });
   };
-  return panel("Latest", { tools }, matches.length === 0 ? empty("No traced transaction has aborted.")
+  return panel("Latest", { tools }, matches.length === 0 ? empty("No traced transaction has aborted or was rejected.")
     : expandable("transaction", matches, TXNS_SHOWN, (shown) => h("div.list", listProps("Transactions"), shown.map(row))));
 }
 
@@ -184,7 +186,7 @@ function requestRows(event, request, caller, shard, name) {
   const arrow = (/** @type {number} */ from, /** @type {number} */ to) => (from === to ? { from } : { from, to });
   const sent = { key: event.id, event, time: event.time - request.micros, ...arrow(caller, shard), label: asked };
   if (!verdict && !error) return [sent];
-  const label = error ? `error: ${error}` : `${verdict?.status}${why}`;
+  const label = error ? `error: ${error}` : `${formatStatus(verdict?.status)}${why}`;
   return [sent, { key: -event.id, event, time: event.time, ...arrow(shard, caller), label, style: `dashed ${rejected || error ? "failed" : ""}` }];
 }
 

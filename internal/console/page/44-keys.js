@@ -25,14 +25,24 @@ function keysScreen(frame) {
   ];
 }
 
+/** Returns the segments with which all labels start, if they are long enough to hide the rest. @param {string[]} labels sorted */
+function sharedPrefix(labels) {
+  const [first = "", last = ""] = [labels.at(0), labels.at(-1)];
+  let length = 0;
+  while (length < first.length - 1 && first[length] === last[length]) length++;
+  return /^.{8,}[/:_.,-]/.exec(first.slice(0, length))?.[0] ?? "";
+}
+
 /** @param {Frame} frame @param {KeyTraffic[]} keys @param {number} columns */
 function heatMap({ timeline }, keys, columns) {
   const { rows, omitted } = heatRows(keys, ui.keyMetric, columns);
+  const prefix = sharedPrefix(rows.map((row) => row.label));
   const most = Math.max(1, ...rows.flatMap((row) => row.cells));
   const cell = (/** @type {number} */ count) => h("i", { class: `heat-${Math.ceil(5 * Math.sqrt(count / most))}`, title: `${ui.keyMetric}: ${count}` });
   return h("div", { class: `heat-of-${ui.keyMetric}` },
+    prefix && h("p.hint", "All rows start with ", h("code", prefix)),
     h("div.heat",
-      rows.map((row) => [h("code.clipped", { title: row.label }, row.label), h("div.strip", row.cells.map(cell)), h("span.number", formatNumber(row.total))]),
+      rows.map((row) => [h("code.clipped", { title: row.label }, prefix && "…", row.label.slice(prefix.length)), h("div.strip", row.cells.map(cell)), h("span.number", formatNumber(row.total))]),
       h("span"), h("div.axis", h("span", formatTime(timeline.start, false)), h("span", formatTime(timeline.end, false))), h("span.hint.number", "total")),
     h("ul.legend", h("li", "0", [0, 1, 2, 3, 4, 5].map((level) => h("i", { class: `heat-${level}` })), `${formatNumber(most)} in a cell`),
       omitted > 0 && h("li", `${plural(omitted, "quieter row")} not shown`)));

@@ -60,13 +60,37 @@ function notices({ timeline, model, summary, now }) {
     ui.screen !== "cluster" && isRecent(model.sampled) && `The nodes trace a sample: one transaction in ${model.sampled?.sample}, and more of the rejected ones.`,
     ui.screen === "group" && isRecent(model.skipped) && "Messages are traced in bursts, so some are missing.",
     ui.screen !== "cluster" && timeline.dropped > 0 && `Events that could not be delivered in time: ${formatNumber(timeline.dropped)}.`,
+    ui.screen === "transactions" && (isRecent(model.sampled) || timeline.dropped > 0) && "A transaction whose outcome is missing appears as undecided.",
   ].filter(Boolean);
   return [
     problems.length > 0 && notice("bad", h("b", `This run failed, with ${plural(problems.length, "problem")}`),
-      expandable("problem", problems, 3, (shown) => shown.map((problem) => h("pre", { tabindex: 0 }, problem)))),
+      expandable("problem", problems, 3, (shown) => shown.map((problem) => h("pre", { tabindex: 0 }, linkProblem(problem))))),
     panelError(summary?.errors?.trace, "events"),
     gaps.length > 0 && notice("info", gaps.join(" ")),
   ];
+}
+
+/** Splits a problem after each attempt or @timestamp, and finds an event of what it names. @param {string} problem */
+function parseProblem(problem) {
+  return problem.split(/((?:[0-9a-f]{32}-\d+-\d+\.\d+)?@\d+)/).map((text, i) => (
+    { text, event: i % 2 === 1 ? ui.timeline.findNamed(text.startsWith("@") ? text.slice(1) : text.split(".")[0]) : null }));
+}
+
+/** @param {string} problem */
+function linkProblem(problem) {
+  return parseProblem(problem).map(({ text, event }) => {
+    if (!event) return text;
+    const txn = txnOf(event);
+    return [text, " ", button(txn ? `[${ui.timeline.txnName(txn)}]` : "[go to the read]", () => showSuspect(event), { class: "link" })];
+  });
+}
+
+/** Goes to the last commit request of an event's transaction, or else to the event. @param {TraceEvent} event */
+function showSuspect(event) {
+  const txn = txnOf(event);
+  jumpTo((txn && ui.timeline.events.findLast((e) => txnOf(e) === txn && e.request?.participants)) || event);
+  ui.txn = txn ?? "";
+  showScreen(txn ? "transactions" : "group", event.group);
 }
 
 function goToEnd() {

@@ -45,7 +45,8 @@ function saveFragment() {
 function moveInList(list, key) {
   const items = /** @type {HTMLElement[]} */ ([...list.querySelectorAll("[data-item]")]);
   const at = items.findIndex((item) => item === document.activeElement);
-  const target = new Map([["ArrowDown", at + 1], ["ArrowRight", at + 1], ["ArrowUp", at - 1], ["ArrowLeft", at - 1], ["Home", 0], ["End", Infinity]]).get(key);
+  const row = list.matches(".tiles") && at >= 0 ? items.filter((item) => item.offsetTop === items[0].offsetTop).length : 1;
+  const target = new Map([["ArrowDown", at + row], ["ArrowRight", at + 1], ["ArrowUp", at - row], ["ArrowLeft", at - 1], ["Home", 0], ["End", Infinity]]).get(key);
   if (target !== undefined) {
     if (ui.mode !== "paused") setMode("paused");
     items[clamp(target, 0, items.length - 1)]?.focus();
@@ -99,6 +100,8 @@ async function openSession() {
   const firstShard = describeGroups(ui.timeline.model).find((g) => g.group > 0)?.group ?? 1;
   ui.screen = SCREENS.find(({ id }) => id === fragment.get("screen"))?.id ?? (play.result ? "group" : "cluster");
   ui.group = /^\d{1,9}$/.test(fragment.get("group") ?? "") ? Number(fragment.get("group")) : firstShard;
+  const suspect = session.problems?.flatMap(parseProblem).find(({ event }) => event)?.event;
+  if (suspect && !fragment.has("screen")) showSuspect(suspect);
   ui.speed = play.result ? 0.1 : 1;
   ui.session = session;
   document.title = `${session.title} · viewline console`;
