@@ -96,7 +96,7 @@ func (v Verdict) Err() error {
 func proof(conn *tls.Conn, key Key, label string) ([]byte, error) {
 	state := conn.ConnectionState()
 	binding, err := state.ExportKeyingMaterial(exporterLabel, nil, sha256.Size)
-	return mac(key[:], label, binding), err
+	return mac(key[:], label, binding), err // rule: SessionBound, DistinctLabels
 }
 
 func clientConfig() *tls.Config {
@@ -117,7 +117,8 @@ func Call(ctx context.Context, raw net.Conn, key Key, request []byte) ([]byte, e
 	case errors.As(err, new(tls.RecordHeaderError)):
 		return nil, failure{ErrRefused, "it does not use TLS; start all nodes of a cluster with --token-file, or none"}
 	case err != nil && strings.Contains(err.Error(), "no application protocol"): // crypto/tls exports no type for a received alert
-		return nil, failure{ErrRefused, "it accepts no join tokens; in place of --token-file, pass --identity with a node certificate from that cluster's CA"}
+		return nil, failure{ErrRefused, "it accepts no join tokens; upgrade it if its release is too old for --join, " +
+			"and in place of --token-file, pass --identity with a node certificate from that cluster's CA"}
 	case err != nil:
 		return nil, err
 	}
@@ -145,16 +146,22 @@ func authenticateServer(conn *tls.Conn, key Key) error {
 	if err := Verdict(reply[0]).Err(); err != nil {
 		return err
 	}
-	if want, err := proof(conn, key, serverLabel); err != nil || !hmac.Equal(reply[1:], want) {
+	if want, err := proof(conn, key, serverLabel); err != nil || !hmac.Equal(reply[1:], want) { // rule: ServerProves
 		return failure{ErrRefused, "it cannot prove that it has the join token; check --join, and what listens at that address"}
 	}
 	return nil
 }
 
+// Entry is what a server knows about a token.
+type Entry struct {
+	Key              Key
+	Expired, Revoked bool
+}
+
 // Server serves the protocol. It is safe for concurrent use.
 type Server struct {
-	// Lookup returns the key of a token with Accepted, Expired or Revoked, or else another verdict.
-	Lookup func(ctx context.Context, id uint64) (Key, Verdict)
+	// Lookup returns the entry of a token with Accepted, or else the verdict that says why there is none.
+	Lookup func(ctx context.Context, id uint64) (Entry, Verdict)
 	// Respond returns the response to the request of a client that has proved that it has a token. An error closes the connection.
 	Respond func(from net.Addr, id uint64, request []byte) ([]byte, error)
 	// Refused, if set, is called for a token that is unknown, expired or revoked.
@@ -197,17 +204,19 @@ func (s *Server) authenticateClient(ctx context.Context, conn *tls.Conn, id uint
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	key, verdict := s.Lookup(ctx, id)
-	if verdict != Accepted && verdict != Expired && verdict != Revoked {
-		return verdict, nil
-	}
-	if want, err := proof(conn, key, clientLabel); err != nil || !hmac.Equal(got, want) {
-		return Unknown, nil
-	}
+	entry, verdict := s.Lookup(ctx, id)
 	if verdict != Accepted {
 		return verdict, nil
 	}
-	own, _ := proof(conn, key, serverLabel) // it has just succeeded
+	switch want, err := proof(conn, entry.Key, clientLabel); {
+	case err != nil || !hmac.Equal(got, want): // rule: ClientProves
+		return Unknown, nil
+	case entry.Revoked: // rule: NotRevoked
+		return Revoked, nil
+	case entry.Expired: // rule: NotExpired
+		return Expired, nil
+	}
+	own, _ := proof(conn, entry.Key, serverLabel) // it has just succeeded
 	return Accepted, own
 }
 

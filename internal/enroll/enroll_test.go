@@ -21,6 +21,7 @@ import (
 
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/memnet"
+	"github.com/viewline/viewline/internal/omit"
 )
 
 // testbed has a Server with one key on an in-memory network.
@@ -39,7 +40,7 @@ func run(t *testing.T, scenario func(*testbed)) {
 		t.Cleanup(b.running.Wait)
 		_, b.key = NewToken()
 		b.server = &Server{
-			Lookup: func(context.Context, uint64) (Key, Verdict) { return b.key, Accepted },
+			Lookup: func(context.Context, uint64) (Entry, Verdict) { return Entry{Key: b.key}, Accepted },
 			Respond: func(_ net.Addr, _ uint64, request []byte) ([]byte, error) {
 				b.requests.Add(1)
 				return append(request, " granted"...), nil
@@ -83,58 +84,96 @@ func (b *testbed) call(address string, key Key) ([]byte, error) {
 	return Call(b.Context(), b.dial(address), key, []byte("request"))
 }
 
-func TestOnlyAnAcceptedKeyGetsAResponse(t *testing.T) {
-	run(t, func(b *testbed) {
-		_, other := NewToken()
-		for _, verdict := range []Verdict{Accepted, Expired, Revoked} {
-			b.server.Lookup = func(context.Context, uint64) (Key, Verdict) { return b.key, verdict }
-			_, err := b.call("server:1", other)
-			require.Equal(b, Unknown.Err(), err)
-			response, err := b.call("server:1", b.key)
-			require.Equal(b, verdict.Err(), err)
-			require.Equal(b, verdict == Accepted, string(response) == "request granted")
-		}
-		conn, hello := b.session()
-		conn.Write(hello)
-		writeMessage(conn, []byte("a client that ignores the verdict"))
-		io.Copy(io.Discard, conn)
-		require.EqualValues(b, 1, b.requests.Load())
-	})
+// send sends a hello and a request without waiting for the verdict, and returns the verdict.
+func send(conn *tls.Conn, hello []byte) Verdict {
+	conn.Write(hello)
+	writeMessage(conn, nil)
+	reply, _ := io.ReadAll(conn)
+	return Verdict(reply[0])
 }
 
-func TestAProofIsUselessInAnotherSession(t *testing.T) {
-	run(t, func(b *testbed) {
-		b.listen("relay:1", func(in *tls.Conn) {
-			out, _ := b.session()
-			b.running.Go(func() { io.Copy(out, in) })
-			io.Copy(in, out)
-		})
-		_, err := b.call("relay:1", b.key)
-		require.Equal(b, Unknown.Err(), err)
+// withEntry calls a server whose entry for the token is changed.
+func withEntry(entry Entry) func(*testbed) error {
+	return func(b *testbed) error {
+		entry.Key = b.key
+		b.server.Lookup = func(context.Context, uint64) (Entry, Verdict) { return entry, Accepted }
+		_, err := b.call("server:1", b.key)
+		require.Equal(b, err, send(b.session()).Err())
+		return err
+	}
+}
 
-		_, recorded := b.session()
-		conn, _ := b.session()
-		conn.Write(recorded)
-		writeMessage(conn, nil)
+// echoProof calls a server that has no token, and returns the client's own proof.
+func echoProof(b *testbed) error {
+	b.listen("echo:1", func(conn *tls.Conn) {
+		hello := make([]byte, idBytes+sha256.Size)
+		io.ReadFull(conn, hello)
+		conn.Write(append([]byte{byte(Accepted)}, hello[idBytes:]...))
+		if _, err := readMessage(conn); err == nil {
+			b.requests.Add(1)
+			writeMessage(conn, nil)
+		}
+	})
+	_, err := b.call("echo:1", b.key)
+	return err
+}
+
+func TestEachRuleIsNeeded(t *testing.T) {
+	scenarios := map[omit.Rule]struct {
+		join    func(*testbed) error
+		refusal string
+	}{
+		RuleSessionBound: {refusal: "a proxy terminates TLS", join: func(b *testbed) error {
+			b.listen("proxy:1", func(in *tls.Conn) {
+				out, _ := b.session()
+				b.running.Go(func() { io.Copy(out, in) })
+				io.Copy(in, out)
+			})
+			_, err := b.call("proxy:1", b.key)
+			_, recorded := b.session()
+			conn, _ := b.session()
+			require.Equal(b, err, send(conn, recorded).Err(), "a replay")
+			return err
+		}},
+		RuleDistinctLabels: {refusal: "cannot prove", join: echoProof},
+		RuleServerProves:   {refusal: "cannot prove", join: echoProof},
+		RuleClientProves: {refusal: "not one of this cluster", join: func(b *testbed) error {
+			conn, hello := b.session()
+			clear(hello[idBytes:])
+			return send(conn, hello).Err()
+		}},
+		RuleNotRevoked: {refusal: "was revoked", join: withEntry(Entry{Revoked: true})},
+		RuleNotExpired: {refusal: "has expired", join: withEntry(Entry{Expired: true})},
+	}
+	for rule := range ruleCount {
+		run(t, func(b *testbed) {
+			err := scenarios[rule].join(b)
+			require.ErrorIs(b, err, ErrRefused, rule)
+			require.ErrorContains(b, err, scenarios[rule].refusal)
+			require.Zero(b, b.requests.Load(), rule)
+		})
+		if omit.Enabled {
+			run(t, func(b *testbed) {
+				omit.Of(rule).Apply(b.server)
+				require.NoError(b, scenarios[rule].join(b), rule)
+				require.Positive(b, b.requests.Load(), rule)
+			})
+			omit.Of().Apply(&Server{})
+		}
+	}
+}
+
+func TestOnlyTheHolderOfATokenLearnsItsState(t *testing.T) {
+	run(t, func(b *testbed) {
+		response, err := b.call("server:1", b.key)
+		require.NoError(b, err)
+		require.Equal(b, "request granted", string(response))
+
+		require.Equal(b, Revoked.Err(), withEntry(Entry{Expired: true, Revoked: true})(b))
+		conn, hello := b.session()
+		conn.Write(append(hello[:idBytes], make([]byte, sha256.Size)...))
 		reply, _ := io.ReadAll(conn)
 		require.Equal(b, append([]byte{byte(Unknown)}, make([]byte, sha256.Size)...), reply)
-		require.Zero(b, b.requests.Load())
-	})
-}
-
-func TestAServerWithoutTheTokenGetsNoRequest(t *testing.T) {
-	run(t, func(b *testbed) {
-		rest := make(chan []byte, 1)
-		b.listen("impostor:1", func(conn *tls.Conn) {
-			hello := make([]byte, idBytes+sha256.Size)
-			io.ReadFull(conn, hello)
-			conn.Write(append([]byte{byte(Accepted)}, hello[idBytes:]...)) // the client's own proof
-			received, _ := io.ReadAll(conn)
-			rest <- received
-		})
-		_, err := b.call("impostor:1", b.key)
-		require.ErrorContains(b, err, "cannot prove")
-		require.Empty(b, <-rest)
 	})
 }
 
@@ -152,10 +191,10 @@ func TestRequestsAreBounded(t *testing.T) {
 		require.Zero(b, time.Since(start).Round(time.Second))
 
 		var lookups atomic.Int32
-		b.server.Lookup = func(ctx context.Context, _ uint64) (Key, Verdict) {
+		b.server.Lookup = func(ctx context.Context, _ uint64) (Entry, Verdict) {
 			lookups.Add(1)
 			<-ctx.Done()
-			return Key{}, Unavailable
+			return Entry{}, Unavailable
 		}
 		for range lookupsMax + 2 {
 			conn, hello := b.session()

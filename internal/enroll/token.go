@@ -38,6 +38,17 @@ func NewToken() (token string, key Key) {
 // LooksLikeToken reports whether a text may contain a token, and so must not be printed.
 func LooksLikeToken(text string) bool { return strings.Contains(text, tokenPrefix) }
 
+// Redact removes the secrets of all tokens from a text.
+func Redact(text string) string {
+	parts := strings.Split(text, tokenPrefix)
+	for i := 1; i < len(parts); i++ {
+		if rest := strings.TrimLeft(parts[i], "0123456789abcdefABCDEF"); rest != parts[i] {
+			parts[i] = "REDACTED" + rest
+		}
+	}
+	return strings.Join(parts, tokenPrefix)
+}
+
 // ParseToken returns the key of a token, which may have white space around it.
 func ParseToken(text string) (Key, error) {
 	digits, found := strings.CutPrefix(strings.TrimSpace(text), tokenPrefix)

@@ -96,11 +96,11 @@ func (s *Standalone) founderOptions() ([]grpc.ServerOption, error) {
 		return nil, err
 	}
 	server := &enroll.Server{
-		Lookup: func(_ context.Context, id uint64) (enroll.Key, enroll.Verdict) {
+		Lookup: func(_ context.Context, id uint64) (enroll.Entry, enroll.Verdict) {
 			if id != s.options.Token.ID() {
-				return enroll.Key{}, enroll.OtherFounder
+				return enroll.Entry{}, enroll.OtherFounder
 			}
-			return *s.options.Token, enroll.Accepted
+			return enroll.Entry{Key: *s.options.Token}, enroll.Accepted
 		},
 		Respond: func(net.Addr, uint64, []byte) ([]byte, error) {
 			return proto.Marshal(&pb.ProbeResponse{Founders: s.options.Join, Address: s.Address})
@@ -122,24 +122,19 @@ func (n *RunningNode) enrollFunc() func(*tls.Conn) {
 }
 
 // lookupToken asks the coordinator every time, so that a revocation takes effect at once.
-func (n *RunningNode) lookupToken(ctx context.Context, id uint64) (enroll.Key, enroll.Verdict) {
+func (n *RunningNode) lookupToken(ctx context.Context, id uint64) (enroll.Entry, enroll.Verdict) {
 	if n.standalone.tls.ca.Load() == nil {
-		return enroll.Key{}, enroll.Unavailable
+		return enroll.Entry{}, enroll.Unavailable
 	}
 	response, err := n.callTokens(ctx, joinKeyRequest(id))
 	switch {
 	case err != nil || !response.GetFounded():
-		return enroll.Key{}, enroll.Unavailable
+		return enroll.Entry{}, enroll.Unavailable
 	case len(response.GetTokens()) != 1 || len(response.GetTokens()[0].GetKey()) != roster.TokenKeyBytes:
-		return enroll.Key{}, enroll.Unknown
+		return enroll.Entry{}, enroll.Unknown
 	}
-	token, verdict := wire.ParseJoinToken(response.GetTokens()[0]), enroll.Accepted
-	if token.Revoked {
-		verdict = enroll.Revoked
-	} else if token.Expired(response.GetNowMillis()) {
-		verdict = enroll.Expired
-	}
-	return enroll.Key([]byte(token.Key)), verdict
+	token := wire.ParseJoinToken(response.GetTokens()[0])
+	return enroll.Entry{Key: enroll.Key([]byte(token.Key)), Expired: token.Expired(response.GetNowMillis()), Revoked: token.Revoked}, enroll.Accepted
 }
 
 func joinKeyRequest(id uint64) *pb.Request {
