@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -24,6 +25,9 @@ func TestMisusedJoinTokensAreRefusedAndNotPrinted(t *testing.T) {
 		start + "--token-file cut":                 "not a join token",
 		start + "--token-file " + token:            "the name of a file",
 		start + "--token " + token:                 "pass --token-file",
+		start + token:                              "wrong number of arguments",
+		start + "--join " + token:                  "vljoin_REDACTED",
+		"nodes token --for " + token:               "vljoin_REDACTED",
 		start + "--token-file token --for-restore": "restore on loopback",
 	} {
 		got := execute(t, "", strings.Fields(line)...)
@@ -31,5 +35,18 @@ func TestMisusedJoinTokensAreRefusedAndNotPrinted(t *testing.T) {
 		require.Contains(t, got.err, want)
 		require.NotContains(t, got.err, token[20:40])
 		require.NoDirExists(t, "data")
+	}
+}
+
+func TestATokenFileThatAllUsersCanReadGetsAWarning(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("files have no mode")
+	}
+	t.Chdir(t.TempDir())
+	require.NoError(t, os.WriteFile("token", []byte(execute(t, "", "nodes", "token", "--new").out), 0o600))
+	for mode, warns := range map[os.FileMode]bool{0o640: false, 0o644: true} {
+		require.NoError(t, os.Chmod("token", mode))
+		got := execute(t, "", "start", "--token-file", "token", "--for-restore") // which ends it before it listens
+		require.Equal(t, warns, strings.Contains(got.err, "chmod o-r token"), got.err)
 	}
 }

@@ -22,6 +22,7 @@ func (a *app) joinTokenCommand() *cobra.Command {
 		Long: `Create, list or revoke join tokens. Save a token in a file, and pass that to viewline start --token-file.
 Whoever has a valid token can gain full access to the cluster. A token is printed only once.
 
+  umask 077
   viewline nodes token --new >token       # for founding a cluster; lasts until it is revoked
   viewline nodes token --for 1h >token    # from a running cluster, for later nodes
 

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/internal/access/grants"
+	"github.com/viewline/viewline/internal/enroll"
 	"github.com/viewline/viewline/internal/server"
 )
 
@@ -100,7 +101,7 @@ func Run(ctx context.Context, arguments []string, streams Streams, newRoot func(
 func (a *App) Report(err error, command string) int {
 	code, hint := Classify(err, command)
 	if err != nil {
-		fmt.Fprintf(a.Err, "viewline: %s\n", a.KeyFormat.errorText(err))
+		fmt.Fprintf(a.Err, "viewline: %s\n", enroll.Redact(a.KeyFormat.errorText(err))) // errors quote misplaced arguments
 		if hint != "" {
 			fmt.Fprintf(a.Err, "  %s\n", a.WithProgramName(hint))
 		}

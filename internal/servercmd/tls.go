@@ -2,7 +2,9 @@ package servercmd
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
+	"runtime"
 
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/cli"
@@ -23,6 +25,7 @@ func (a *app) withTLS(f *startFlags, options *server.StandaloneOptions) error {
 		switch key, err := enroll.ReadToken(f.join.tokenFile); {
 		case err == nil:
 			options.Token = &key
+			a.warnIfPublic(f.join.tokenFile)
 		case !enrolled:
 			return cli.Usagef("--token-file: %w", err)
 		}
@@ -38,6 +41,13 @@ func (a *app) withTLS(f *startFlags, options *server.StandaloneOptions) error {
 		return cli.Usagef("--http does not support a node with TLS: run viewline gateway next to it")
 	}
 	return nil
+}
+
+// warnIfPublic only warns, because the mode of a mounted secret is often not the operator's choice.
+func (a *app) warnIfPublic(file string) {
+	if info, err := os.Stat(file); err == nil && runtime.GOOS != "windows" && info.Mode().IsRegular() && info.Mode().Perm()&0o004 != 0 {
+		fmt.Fprintf(a.Err, "viewline: all users can read the join token, which gives full access to the cluster; run: chmod o-r %s\n", keytext.ShellQuote(file))
+	}
 }
 
 // identityAdvice returns the line that gives other commands an administrator's identity.
