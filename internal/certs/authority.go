@@ -26,8 +26,11 @@ import (
 const (
 	authorityYears = 10
 	leafYears      = 1
-	// backdate is subtracted from the start of a certificate's validity, for machines whose clocks are behind.
-	backdate = time.Hour
+	// backdate is subtracted from the start of a certificate's validity, for machines whose clocks differ. It covers a clock that
+	// was set in the wrong time zone.
+	backdate = 48 * time.Hour
+	// stagingPrefix begins the name of a CA's directory while it is written.
+	stagingPrefix = ".authority-"
 )
 
 // ErrExists means that a certificate already exists, and renewal was not requested.
@@ -129,7 +132,7 @@ func (a *Authority) Write(directory string) error {
 	if err := fsutil.MkdirAll(parent); err != nil {
 		return fmt.Errorf("certs: %w", err)
 	}
-	staging, err := os.MkdirTemp(parent, ".authority-*") // so that both files appear atomically
+	staging, err := os.MkdirTemp(parent, stagingPrefix) // so that both files appear atomically
 	if err != nil {
 		return fmt.Errorf("certs: %w", err)
 	}
@@ -140,6 +143,21 @@ func (a *Authority) Write(directory string) error {
 	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("certs: %w", err), os.RemoveAll(staging))
+	}
+	return nil
+}
+
+// RemoveStaged removes the copies of keys that interrupted calls of Write have left in a parent directory. The caller must have
+// locked it.
+func RemoveStaged(parent string) error {
+	entries, err := os.ReadDir(parent)
+	for _, entry := range entries {
+		if strings.HasPrefix(entry.Name(), stagingPrefix) {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(parent, entry.Name())))
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("certs: %w", err)
 	}
 	return nil
 }

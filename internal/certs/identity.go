@@ -199,6 +199,9 @@ func (i *Identity) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now
 	switch {
 	case err == nil:
 		return names, validityOf(chains), nil
+	case errors.As(err, &unknown) && i.Cluster != "" && i.Cluster != names.Cluster:
+		return Names{}, Validity{}, fmt.Errorf("the certificate of %v, cluster %s, was not signed by a CA in %s of cluster %s",
+			names, names.Cluster, AuthoritiesFile, i.Cluster)
 	case errors.As(err, &unknown):
 		return Names{}, Validity{}, fmt.Errorf("the certificate of %v, cluster %s, was not signed by a CA in %s", names, names.Cluster, AuthoritiesFile)
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:

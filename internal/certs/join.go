@@ -1,10 +1,12 @@
 package certs
 
 import (
+	"bytes"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -34,15 +36,19 @@ func ParseAuthority(certificate, key []byte) (*Authority, error) {
 	return parseAuthority(AuthoritiesFile, AuthorityKeyFile, certificate, key)
 }
 
-// KeepNode issues a node's certificate, unless the directory has a valid one that covers the addresses and has more than a third of
-// its lifetime left. The new certificate keeps recent addresses of the old one, by which the node's groups may still know it.
+// KeepNode replaces the content of a node's identity directory, unless it has this CA's ca.crt and a valid certificate from this CA
+// that covers the addresses and has more than a third of its lifetime left. The new certificate has a new key, and keeps recent
+// addresses of the old one, by which the node's groups may still know it.
 func (a *Authority) KeepNode(directory string, addresses []string) error {
-	if current, err := Read(directory); err == nil && !slices.ContainsFunc(addresses, func(address string) bool { return !current.HasAddress(address) }) &&
-		(current.ExpiresWithCA || time.Until(current.Expires) > current.Lifetime/3) {
+	files, err := readFiles(directory)
+	if err != nil {
+		return err
+	}
+	if current, err := parse(directory, files, time.Now()); err == nil && bytes.Equal(files[0], a.bundle) && a.suffices(current, addresses) {
 		return nil
 	}
-	files, _ := readFiles(directory) // Issue reports the error
-	if old, err := parseCertificates(CertificateFile, files[1]); err == nil {
+	old, err := parseCertificates(CertificateFile, files[1])
+	if err == nil {
 		former, _ := namesOf(old[0]) // a damaged certificate has none
 		addresses = slices.Concat(addresses, former.Addresses[:min(len(former.Addresses), formerAddressesMax)])
 	}
@@ -52,7 +58,19 @@ func (a *Authority) KeepNode(directory string, addresses []string) error {
 			names.Addresses = append(names.Addresses, address)
 		}
 	}
-	return a.Issue(directory, names, true)
+	if err := names.validate(); err != nil {
+		return err
+	}
+	if err := writeFile(filepath.Join(directory, AuthoritiesFile), a.bundle); err != nil {
+		return err
+	}
+	return a.issueWithNewKey(directory, names, old)
+}
+
+func (a *Authority) suffices(i *Identity, addresses []string) bool {
+	return i.certificate != nil && i.certificate.Leaf.CheckSignatureFrom(a.certificate) == nil &&
+		!slices.ContainsFunc(addresses, func(address string) bool { return !i.HasAddress(address) }) &&
+		(i.ExpiresWithCA || time.Until(i.Expires) > i.Lifetime/3)
 }
 
 // Untrusted returns a new identity that nobody trusts, and that trusts nobody. It lets a node without a certificate serve EnrollProtocol.
