@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 
@@ -19,6 +20,13 @@ const (
 	// The audit log is rotated, so without these limits anyone who can connect could push out all genuine records.
 	denialsPerMinute    = 20
 	denialValueBytesMax = 200
+)
+
+// The names of unary calls in the audit log.
+const (
+	auditTransfer = "transfer-primary"
+	auditMembers  = "members"
+	auditFormat   = "format"
 )
 
 // truncateValues shortens the long values in a list of log attributes, in place.
@@ -80,18 +88,40 @@ func (n *Sessions) auditCall(ctx context.Context, who *caller, request, response
 	}
 	switch body := request.(type) {
 	case *pb.TransferPrimaryRequest:
-		n.audit(ctx, who, "transfer-primary", rejection, "group", body.GetGroup(), "to", body.GetTo())
+		n.audit(ctx, who, auditTransfer, rejection, "group", body.GetGroup(), "to", body.GetTo())
 	case *pb.ReconfigureRequest:
 		if !body.GetDryRun() || rejection.GetCode() == pb.Code_CODE_DENIED { // commands start with a dry run, so a denial shows only there
 			var members []string
 			for _, member := range body.GetMembers() {
 				members = append(members, validUTF8(member.GetAddress()))
 			}
-			n.audit(ctx, who, "members", rejection, "group", body.GetGroup(), "members", members)
+			n.audit(ctx, who, auditMembers, rejection, "group", body.GetGroup(), "members", members)
 		}
 	case *pb.RaiseFormatRequest:
-		n.audit(ctx, who, "format", rejection, "group", body.GetGroup(), "format", body.GetFormat())
+		n.audit(ctx, who, auditFormat, rejection, "group", body.GetGroup(), "format", body.GetFormat())
 	}
+}
+
+// authenticateUnary rejects a caller that has neither a valid certificate nor a valid token. The request has not been read, so the
+// audit record has no details.
+func (n *Sessions) authenticateUnary(ctx context.Context, method string) error {
+	if access.Of(ctx).Kind != access.Stranger {
+		return nil
+	}
+	who := n.options.Guard.callerOf(ctx)
+	err := who.authorizeCall(method, nil)
+	if !errors.Is(err, errUnauthenticated) && !errors.Is(err, errUsersStale) {
+		return nil
+	}
+	switch method {
+	case pb.AdminService_TransferPrimary_FullMethodName:
+		n.audit(ctx, who, auditTransfer, deniedError(err))
+	case pb.AdminService_Reconfigure_FullMethodName:
+		n.audit(ctx, who, auditMembers, deniedError(err))
+	case pb.AdminService_RaiseFormat_FullMethodName:
+		n.audit(ctx, who, auditFormat, deniedError(err))
+	}
+	return deniedStatus(err)
 }
 
 // guardUnary is the interceptor that authorizes and audits unary calls.

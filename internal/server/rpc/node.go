@@ -74,7 +74,7 @@ func Open(options Options) (*Node, error) {
 	n.health = newHealth(n)
 	streams.RegisterServer(n.server)
 	n.RegisterSessionService(n.server)
-	pb.RegisterAdminServiceServer(n.server, &adminServer{node: n})
+	pb.RegisterAdminServiceServer(n.Registrar(), &adminServer{node: n})
 	n.health.register(n.server)
 	reflection.Register(n.server)
 	n.running.Go(n.options.Env, n.health.run)
@@ -141,7 +141,27 @@ func (s *guardedStream) Context() context.Context { return s.ctx }
 func (n *Node) Transport() *transport.Transport { return n.transport }
 
 // Registrar accepts additional gRPC services until Serve is called.
-func (n *Node) Registrar() grpc.ServiceRegistrar { return n.server }
+func (n *Node) Registrar() grpc.ServiceRegistrar { return guardedRegistrar{n} }
+
+// guardedRegistrar authenticates unary calls before their requests are read; an interceptor runs only afterwards. A tap handle
+// would run earlier still, but gRPC keeps the context of a call that it rejects until the deadline, which the client chooses.
+type guardedRegistrar struct{ node *Node }
+
+// RegisterService implements grpc.ServiceRegistrar.
+func (r guardedRegistrar) RegisterService(service *grpc.ServiceDesc, implementation any) {
+	guarded := *service
+	guarded.Methods = slices.Clone(service.Methods)
+	for i, method := range service.Methods {
+		name := "/" + service.ServiceName + "/" + method.MethodName
+		guarded.Methods[i].Handler = func(server any, ctx context.Context, read func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
+			if err := r.node.authenticateUnary(ctx, name); err != nil {
+				return nil, err
+			}
+			return method.Handler(server, ctx, read, interceptor)
+		}
+	}
+	r.node.server.RegisterService(&guarded, implementation)
+}
 
 // Addr returns the address on which the node listens.
 func (n *Node) Addr() string { return n.listener.Addr().String() }

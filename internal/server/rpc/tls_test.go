@@ -1,8 +1,10 @@
 package rpc_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/hex"
+	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/certs"
@@ -89,6 +92,30 @@ func testUnauthenticatedCallersGetOnlyHealthChecks(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The client sends no request, so it gets a response only if the node does not wait for one.
+func TestAnUnauthenticatedCallIsRejectedBeforeItsRequestIsRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var audit bytes.Buffer
+		authority := newAuthority(t)
+		h := startTLS(t, authority, func(o *rpc.Options) { o.Audit = slog.New(slog.NewJSONHandler(&audit, nil)) })
+		anonymous := identity(t, authority, certs.Names{User: "ann"}).Client(certs.ClientOptions{Anonymous: true})
+		connection, err := grpc.NewClient("passthrough:///"+h.Addr(), network.DialOption(), grpc.WithTransportCredentials(anonymous), grpc.WithNoProxy())
+		require.NoError(t, err)
+		defer func() { require.NoError(t, connection.Close()) }()
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		for want, ctx := range map[codes.Code]context.Context{
+			codes.Unauthenticated: ctx,
+			codes.Unavailable:     metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer vl_ann_5ec4e7"), // the node has no user table
+		} {
+			call, err := connection.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true}, pb.AdminService_Reconfigure_FullMethodName)
+			require.NoError(t, err)
+			require.Equal(t, want, status.Code(call.RecvMsg(&pb.ReconfigureResponse{})))
+		}
+		require.Contains(t, audit.String(), `"audit":"members","who":"stranger"`)
+	})
 }
 
 func TestNodeNeedsItsOwnCertificate(t *testing.T) { synctest.Test(t, testNodeNeedsItsOwnCertificate) }
