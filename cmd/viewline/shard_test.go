@@ -73,6 +73,8 @@ func testShardCommands(t *testing.T) {
 	requireRefused(t, "shard add --count 0", "cannot add 0 shards")
 	requireRefused(t, "shard split m", "keys are placed by hash")
 	requireRefused(t, "shard merge m", "no range begins at")
+	require.Equal(t, even, run("shard list"))
+	require.Equal(t, keys, run("export -"))
 }
 
 func TestOnlyAdministratorsMoveSlots(t *testing.T) { synctest.Test(t, testOnlyAdministratorsMoveSlots) }

@@ -93,7 +93,7 @@ func (a *agent) run(ctx context.Context) {
 			logger.Debug("a heartbeat failed", "error", err)
 			a.findMovedNodes(ctx)
 		case response.GetRefusal() != "":
-			a.node.end(fmt.Errorf("%w: %s", ErrCannotJoin, response.GetRefusal()))
+			a.node.end(refusalError(response.GetRefusal()))
 			return
 		case waiting == "":
 			if a.apply(response); !response.GetBusy() {

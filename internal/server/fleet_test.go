@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -37,6 +38,7 @@ type fleet struct {
 	// secure, if set, adds TLS to the options of a node. identity is that of the clients.
 	secure   func(i int, options *StandaloneOptions)
 	identity string
+	logger   *slog.Logger
 }
 
 type fleetNode struct {
@@ -76,7 +78,7 @@ func (f *fleet) options(i int, join ...int) StandaloneOptions {
 	options := StandaloneOptions{
 		Directory: f.directory(i), Listen: f.address(i), Join: f.addresses(join...), Layout: f.layout,
 		// Slow heartbeats make virtual time cheap.
-		Node: NodeOptions{Network: f.network, Insecure: true, Tuning: Tuning{
+		Node: NodeOptions{Network: f.network, Insecure: true, Logger: f.logger, Tuning: Tuning{
 			HeartbeatInterval: 200 * time.Millisecond, ViewChangeTimeoutMin: 600 * time.Millisecond, ViewChangeTimeoutMax: 1200 * time.Millisecond,
 			ThresholdLag: f.history / 2, VersionHorizonLag: f.history, RecordHorizonLag: f.history,
 		}},

@@ -30,6 +30,13 @@ import (
 // ErrCannotJoin means that a node cannot be part of the cluster at its --join addresses. The message says why.
 var ErrCannotJoin = errors.New("cluster: cannot join")
 
+// refusalError is the coordinator's reason why a node must stop. It matches ErrCannotJoin without its text, which does not fit a
+// node that was a member.
+type refusalError string
+
+func (e refusalError) Error() string { return "cluster: this node has stopped: " + string(e) }
+func (refusalError) Unwrap() error   { return ErrCannotJoin }
+
 const (
 	// joinRetryInterval is the time between two rounds of probes.
 	joinRetryInterval = 250 * time.Millisecond
@@ -247,7 +254,7 @@ func (s *Standalone) openManaged(ctx context.Context, record *provision.Record) 
 	if s.node, err = startReplicas(configs, o.Node, s); err != nil {
 		return err
 	}
-	if err := s.commitTLS(record); err != nil {
+	if err := s.commitTLS(ctx, record); err != nil {
 		return err
 	}
 	a := s.node.startAgent(record)

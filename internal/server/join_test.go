@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -72,6 +73,7 @@ func repairDrainAndRemove(f *fleet) {
 	_, err := c.Drain(f.ctx, f.address(1), manage.ChangeOptions{})
 	require.ErrorIs(f, err, manage.ErrRefused)
 	require.ErrorContains(f, err, "start another node")
+	require.Equal(f, 2, f.settle(c).Node(f.address(1)).Replicas)
 	_, err = operator.ChangeMembers(f.ctx, config.Group{ID: 1, Members: []config.GroupMember{{Replica: 1, Address: f.address(1)}}},
 		operator.Change{Remove: []uint32{1}}, operator.ChangeOptions{Dial: DialThrough(f.network, "")})
 	require.ErrorContains(f, err, "viewline plan off")
@@ -106,7 +108,9 @@ func repairDrainAndRemove(f *fleet) {
 	_, err = c.Remove(f.ctx, f.address(2), manage.ChangeOptions{})
 	require.NoError(f, err)
 	f.start(2, all...)
-	require.ErrorContains(f, <-f.nodes[2].ended, "was removed")
+	err = <-f.nodes[2].ended
+	require.ErrorIs(f, err, ErrCannotJoin)
+	require.ErrorContains(f, err, "cluster: this node has stopped: node "+f.nodes[2].Node+" was removed")
 	delete(f.nodes, 2)
 
 	require.NoError(f, f.stop(3))
@@ -234,6 +238,7 @@ func TestANodeOfAnotherClusterIsRefused(t *testing.T) {
 		f.host = "127.0.0.1:700%d"
 		f.start(1)
 		f.start(2)
+		f.put(2)
 		own, other := f.nodes[2].Cluster, f.nodes[1].Cluster
 		require.ErrorContains(t, f.launch(3, f.options(3, 1, 2))(), "different clusters")
 		require.NoError(t, f.stop(2))
@@ -243,7 +248,68 @@ func TestANodeOfAnotherClusterIsRefused(t *testing.T) {
 		require.ErrorContains(t, err, other)
 		f.start(2)
 		require.Equal(t, own, f.nodes[2].Cluster)
+		f.requireKept(2)
 	})
+}
+
+func TestAJoinThroughAnOlderReleaseIsRefused(t *testing.T) {
+	runFleet(t, config.BackendVR, func(f *fleet) {
+		listener, err := f.network.Listen(f.address(1))
+		require.NoError(f, err)
+		older := grpc.NewServer() // it has no NodeService
+		go older.Serve(listener)
+		defer older.Stop()
+		f.refused(2, f.address(1)+": it runs a release that is too old for --join", 1)
+		entries, err := os.ReadDir(f.directory(2))
+		require.NoError(f, err)
+		require.Empty(f, entries)
+	})
+}
+
+func TestAWipedFirstNodeWithoutJoinIsRefusedByName(t *testing.T) {
+	runFleet(t, config.BackendVR, wipeTheFirstNode)
+	if testutil.Full() {
+		runFleet(t, config.BackendVR, func(f *fleet) {
+			f.useNewToken()
+			wipeTheFirstNode(f)
+		})
+	}
+}
+
+func wipeTheFirstNode(f *fleet) {
+	f.host = "127.0.0.1:700%d"
+	f.start(1)
+	f.start(2, 1)
+	f.start(3, 1)
+	if f.identity != "" {
+		f.identity = filepath.Join(f.root, "admin")
+		require.NoError(f, os.Rename(f.nodes[1].AdminIdentity, f.identity))
+	}
+	f.put(1)
+	c := f.manager(2, 3)
+	f.settle(c)
+	f.wipe(1)
+	f.start(1)
+	requireBoth := func(err error) {
+		f.Helper()
+		require.ErrorContains(f, err, f.nodes[1].Cluster)
+		require.ErrorContains(f, err, f.nodes[2].Cluster)
+	}
+	requireBoth(f.launch(4, f.options(4, 1, 2))())
+	if f.identity != "" {
+		requireBoth(f.dialError(1))
+		f.requireKept(1, 2, 3)
+	} else {
+		requireBoth(f.dialError(1, 2, 3))
+		require.NoError(f, f.stop(3))
+		requireBoth(f.launch(3, f.options(3, 1))())
+		f.start(3, 1, 2)
+		f.requireKept(2, 3)
+	}
+	f.wipe(1)
+	f.start(1, 2)
+	f.settle(c)
+	f.requireKept(1)
 }
 
 func TestAClusterOfInitIsAdopted(t *testing.T) {

@@ -33,8 +33,8 @@ import (
 // Writing the CA is the commit point. Before it a node has no TLS state that matters; after it, everything else is derived.
 
 const (
-	// renewalInterval is how often a node checks whether it must renew its certificate.
-	renewalInterval = time.Hour
+	// renewalInterval is how often a node checks whether it must renew its certificate. It bounds the outage after a step of the clock.
+	renewalInterval = time.Minute
 	// defaultAuditFile is the audit log of a node with the join CA, unless a node.toml names one.
 	defaultAuditFile = "audit.jsonl"
 )
@@ -87,6 +87,9 @@ func (s *Standalone) loadTLS(record *provision.Record) (err error) {
 	o, t := s.options, &s.tls
 	switch t.tokens, s.TLS = o.usesTokens(), o.UsesTLS(); {
 	case t.tokens:
+		if err := certs.RemoveStaged(o.Directory); err != nil {
+			return err
+		}
 		if t.directory = provision.NodeIdentity(o.Directory); !provision.HasJoinCA(o.Directory) {
 			return nil
 		}
@@ -156,13 +159,11 @@ func (s *Standalone) prepareTLS(ctx context.Context, record *provision.Record, c
 
 // commitTLS makes TLS permanent, once the replicas are open. Only then is it known whether a new CA would cut the founder off
 // from other members.
-func (s *Standalone) commitTLS(record *provision.Record) error {
+func (s *Standalone) commitTLS(ctx context.Context, record *provision.Record) error {
 	directory := s.options.Directory
 	if ca := s.tls.created; ca != nil {
-		moved := slices.ContainsFunc(record.Replicas, func(r provision.RecordedReplica) bool { return r.Deleted })
-		if moved || !s.node.isOnlyMember() {
-			return errors.Join(fmt.Errorf("%w: other nodes have replicas of this cluster, and do not use TLS: start this one without --token-file; "+
-				"docs/SECURITY.md says how to move a cluster to TLS", ErrCannotJoin), provision.RemoveIdentities(directory))
+		if err := operator.Poll(ctx, func() error { return s.checkAlone(record) }); err != nil {
+			return errors.Join(err, provision.RemoveIdentities(directory))
 		}
 		if err := ca.Write(provision.JoinCA(directory)); err != nil {
 			return err
@@ -177,6 +178,21 @@ func (s *Standalone) commitTLS(record *provision.Record) error {
 	}
 	record.TLS = true
 	return record.Write(directory)
+}
+
+// checkAlone returns an operator.Final unless the node has the only replicas of the cluster. Until a replica has replayed its log,
+// it may report an earlier membership, so the error is transient until each one leads its group.
+func (s *Standalone) checkAlone(record *provision.Record) error {
+	replicas := s.node.local()
+	replaying := slices.ContainsFunc(replicas, func(r *localReplica) bool { return !r.hosted.Load().Replicator.Status().Leading })
+	switch {
+	case len(replicas) < len(record.Replicas) || !s.node.isOnlyMember():
+		return operator.Final{Err: fmt.Errorf("%w: other nodes have replicas of this cluster, and do not use TLS: start this one without --token-file; "+
+			"docs/SECURITY.md says how to move a cluster to TLS", ErrCannotJoin)}
+	case replaying:
+		return errors.Join(s.node.failure(), errors.New("cluster: the replicas have not replayed their logs"))
+	}
+	return nil
 }
 
 // withTLS adds the node's TLS settings. The first node.toml that has a [tls] table supplies all but the directory.
