@@ -172,9 +172,9 @@ func specialMutants() []mutant {
 func moveMutants() []mutant {
 	return []mutant{
 		{"history.RuleHideUnserved", movingScans, ofHistory(history.RuleHideUnserved), 3},
-		{"history.RuleExportResolved", movingChains, ofHistory(history.RuleExportResolved), 20},
-		{"shardserver.RuleShare", movingScans, ofShard(shardserver.RuleShare), 4},
-		{"coordinator.RuleCopyReachesCut", movingChains, func(o *Omitted) { o.Coordinator = omit.Of(coordinator.RuleCopyReachesCut) }, 12},
+		{"history.RuleExportResolved", movingChains, ofHistory(history.RuleExportResolved), 5},
+		{"shardserver.RuleShare", movingScans, ofShard(shardserver.RuleShare), 2},
+		{"coordinator.RuleCopyReachesCut", movingChains, func(o *Omitted) { o.Coordinator = omit.Of(coordinator.RuleCopyReachesCut) }, 18},
 	}
 }
 
