@@ -44,6 +44,8 @@ type cluster struct {
 	healing     bool
 	trace       bool
 	healers     []func() // heal the faults that were injected
+	// cuts counts the overlapping partitions of each machine.
+	cuts map[*virtual.Machine]int
 	// gate carries the replication messages of a playground; nil otherwise.
 	gate *playNetwork
 

@@ -152,9 +152,15 @@ func (c *cluster) cut(m *virtual.Machine, in, out bool, duration time.Duration) 
 	}
 	c.traceFault(m, "partition", describeCut(in, out))
 	change(c.world.Block)
+	if c.cuts == nil {
+		c.cuts = map[*virtual.Machine]int{}
+	}
+	c.cuts[m]++
 	c.healAfter(duration, func() {
-		c.traceFault(m, "heal", "is connected again")
 		change(c.world.Unblock)
+		if c.cuts[m]--; c.cuts[m] == 0 {
+			c.traceFault(m, "heal", "is connected again")
+		}
 	})
 }
 

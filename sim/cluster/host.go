@@ -87,14 +87,10 @@ func (h *host) start() {
 	for _, n := range h.replicas {
 		n.reset(nil)
 	}
-	p.Go(func() {
-		if err := h.run(p); err != nil {
-			h.cluster.problem("%s stops: %v", h.machine.Name(), err)
-		}
-	})
+	p.Go(func() { h.cluster.problem("%s stops: %v", h.machine.Name(), h.run(p)) })
 }
 
-// run opens the recorded replicas, the coordinator's first, and then sends heartbeats.
+// run opens the recorded replicas, the coordinator's first, and then sends heartbeats. It returns only after a failure.
 func (h *host) run(p *virtual.Process) (err error) {
 	if h.sessions, err = newSessions(p); err != nil {
 		return err
