@@ -7,27 +7,34 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/testkit/workload"
 	"github.com/viewline/viewline/manage"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
 // The sizes of BenchmarkMoves.
 const (
-	movesKeys    = 15_000 // and ten times as many
+	movesKeys    = 15_000 // of 100 bytes, for the load
 	movesCallers = 64
 	movesPairs   = 4
 	movesPhase   = 2 * time.Second
+	// The cases that measure time and memory move this much data, and ten times as much.
+	movesMiB        = 64
+	movesValueBytes = 4096
+	// movesTimeout ends a move that does not finish.
+	movesTimeout = 3 * time.Minute
 )
 
-// movesBench is a cluster of three nodes and two shards, with keys of 100 bytes.
+// movesBench is a cluster with two shards.
 type movesBench struct {
 	*fleet
 	clerk   *clerk.Clerk
@@ -36,9 +43,11 @@ type movesBench struct {
 
 func benchKey(n int) string { return fmt.Sprintf("key/%08d", n) }
 
-func newMovesBench(b *testing.B, backend string) *movesBench {
+func newMovesBench(b *testing.B, backend string, nodes int) *movesBench {
 	m := &movesBench{fleet: newFleet(b, backend)}
-	m.grow(3)
+	if nodes > 1 {
+		m.grow(nodes)
+	}
 	m.run("upgrade", "--moves")
 	var err error
 	m.manager, err = manage.Dial(b.Context(), manage.Options{Coordinators: m.addresses()})
@@ -48,12 +57,12 @@ func newMovesBench(b *testing.B, backend string) *movesBench {
 	return m
 }
 
-func (m *movesBench) fill(keys int) {
+func (m *movesBench) fill(keys, valueBytes int) {
 	const batch = 500
 	for first := 0; first < keys; first += batch {
 		require.NoError(m, m.clerk.Update(m.Context(), func(tx *clerk.Txn) (err error) {
-			for n := first; n < first+batch && err == nil; n++ {
-				err = tx.Put(benchKey(n), make([]byte, 100))
+			for n := first; n < min(first+batch, keys) && err == nil; n++ {
+				err = tx.Put(benchKey(n), make([]byte, valueBytes))
 			}
 			return err
 		}))
@@ -68,7 +77,8 @@ func (m *movesBench) move(first, end int, to uint32, poll func()) {
 		slots = append(slots, slot)
 	}
 	layout, err := m.manager.MoveSlots(m.Context(), slots, to, manage.ChangeOptions{})
-	for ; err == nil && layout.Moving(); layout, err = m.manager.Layout(m.Context()) {
+	for began := time.Now(); err == nil && layout.Moving(); layout, err = m.manager.Layout(m.Context()) {
+		require.Less(m, time.Since(began), movesTimeout, "stage: %s; last failure: %s", layout.Stage, layout.Failure)
 		poll()
 		time.Sleep(20 * time.Millisecond)
 	}
@@ -133,17 +143,33 @@ func (m *movesBench) compare(callers, pairs int) (with, without phases) {
 	return with, without
 }
 
-// residentMiB returns the mean resident memory of the nodes.
-func (m *movesBench) residentMiB() (mean float64) {
-	for _, node := range m.nodes {
-		statm, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", node.command.Process.Pid))
+// residentMiB returns the resident memory of the first node.
+func (m *movesBench) residentMiB() float64 {
+	statm, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", m.nodes[0].command.Process.Pid))
+	require.NoError(m, err)
+	var size, resident int
+	_, err = fmt.Sscan(string(statm), &size, &resident)
+	require.NoError(m, err)
+	return float64(resident*os.Getpagesize()) / (1 << 20)
+}
+
+// counters returns a function that sums the counters of the first node's replicas. It keeps its connection, because it is
+// called often.
+func (m *movesBench) counters() func() map[string]float64 {
+	connection, err := grpc.NewClient(m.nodes[0].Address, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	require.NoError(m, err)
+	m.Cleanup(func() { connection.Close() })
+	return func() map[string]float64 {
+		status, err := pb.NewAdminServiceClient(connection).NodeStatus(m.Context(), &pb.NodeStatusRequest{})
 		require.NoError(m, err)
-		var size, resident int
-		_, err = fmt.Fscan(strings.NewReader(string(statm)), &size, &resident)
-		require.NoError(m, err)
-		mean += float64(resident*os.Getpagesize()) / (1 << 20) / float64(len(m.nodes))
+		sums := map[string]float64{}
+		for _, replica := range status.GetReplicas() {
+			for name, value := range replica.GetCounters() {
+				sums[name] += float64(value)
+			}
+		}
+		return sums
 	}
-	return mean
 }
 
 // BenchmarkMoves is `make bench-moves`. Each benchmark runs once.
@@ -151,8 +177,8 @@ func BenchmarkMoves(b *testing.B) {
 	milliseconds := func(d time.Duration) float64 { return d.Seconds() * 1000 }
 	for _, backend := range []string{"vr", "raft"} {
 		b.Run(backend+"/load", func(b *testing.B) {
-			m := newMovesBench(b, backend)
-			m.fill(movesKeys)
+			m := newMovesBench(b, backend, 3)
+			m.fill(movesKeys, 100)
 			idle, _ := m.compare(0, 2)
 			with, without := m.compare(movesCallers, movesPairs)
 			b.ReportMetric(0, "ns/op")
@@ -163,21 +189,31 @@ func BenchmarkMoves(b *testing.B) {
 			b.ReportMetric(milliseconds(with.longest), "wait-ms-loaded")
 			b.ReportMetric(milliseconds(without.longest), "wait-ms-loaded-no-moves")
 		})
-		for _, keys := range []int{movesKeys, 10 * movesKeys} {
-			// All keys move. Every node has a replica of both shards, so it holds them twice until the source has dropped them.
-			b.Run(fmt.Sprintf("%s/keys=%d", backend, keys), func(b *testing.B) {
-				m := newMovesBench(b, backend)
-				m.move(0, 1024, 1, func() {})
-				empty := m.residentMiB()
-				m.fill(keys)
-				before, began := m.residentMiB(), time.Now()
-				peak := before
-				m.move(0, 1024, 2, func() { peak = max(peak, m.residentMiB()) })
-				b.ReportMetric(0, "ns/op")
-				b.ReportMetric(time.Since(began).Seconds(), "s")
-				b.ReportMetric(before-empty, "MiB/node-for-keys")
-				b.ReportMetric(peak-before, "MiB/node-for-move")
-			})
+		for _, mib := range []int{movesMiB, 10 * movesMiB} {
+			b.Run(fmt.Sprintf("%s/MiB=%d", backend, mib), func(b *testing.B) { benchmarkMoveOfAllKeys(b, backend, mib) })
 		}
 	}
+}
+
+// benchmarkMoveOfAllKeys moves all keys without a load. The only node has both shards, so it has a part twice until the source
+// has dropped it.
+func benchmarkMoveOfAllKeys(b *testing.B, backend string, mib int) {
+	m := newMovesBench(b, backend, 1)
+	m.move(0, 1024, 1, func() {})
+	m.fill(mib<<20/movesValueBytes, movesValueBytes)
+	counters := m.counters()
+	start, resident, began := counters(), m.residentMiB(), time.Now()
+	dataPeak, residentPeak := start["data_bytes"], resident
+	m.move(0, 1024, 2, func() {
+		dataPeak, residentPeak = max(dataPeak, counters()["data_bytes"]), max(residentPeak, m.residentMiB())
+	})
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(time.Since(began).Seconds(), "s")
+	end := counters()
+	b.ReportMetric(end["moves.done"]-start["moves.done"], "parts")
+	b.ReportMetric(end["moves.cancelled"]-start["moves.cancelled"], "retries")
+	b.ReportMetric(start["data_bytes"]/(1<<20), "data-MiB")
+	b.ReportMetric((dataPeak-start["data_bytes"])/(1<<20), "extra-data-MiB")
+	b.ReportMetric(resident, "RSS-MiB")
+	b.ReportMetric(residentPeak-resident, "extra-RSS-MiB")
 }
