@@ -2,6 +2,9 @@ package main
 
 import (
 	"encoding/json"
+	"os"
+	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -15,6 +18,7 @@ import (
 	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/server"
 	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/manage"
 )
 
@@ -66,6 +70,12 @@ func testShardCommands(t *testing.T) {
 	require.Equal(t, even, run("shard cancel"))
 	require.Equal(t, keys, run("export -"))
 
+	require.NoError(t, c.Kill(1, 1))
+	run("shard move --slots 0-1023 --to 2 --no-wait")
+	time.Sleep(3 * time.Second)
+	require.Contains(t, layout("shard").Stage, "waiting for shard 1")
+	require.Equal(t, even, run("shard cancel"), "no move has begun")
+
 	requireRefused(t, "shard move --slots 1 --to 9", "there is no shard 9")
 	requireRefused(t, "shard remove 9", "there is no shard 9")
 	requireRefused(t, "shard remove 1 2", "the last shard cannot be removed")
@@ -74,6 +84,30 @@ func testShardCommands(t *testing.T) {
 	requireRefused(t, "shard add --count 0", "cannot add 0 shards")
 	requireRefused(t, "shard split m", "keys are placed by hash")
 	requireRefused(t, "shard merge m", "no range begins at")
+}
+
+func TestAnAbandonedMoveListsTheShards(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	synctest.Test(t, testAnAbandonedMoveListsTheShards)
+}
+
+func testAnAbandonedMoveListsTheShards(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1})
+	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
+	require.NoError(t, c.Kill(2, 1))
+	path := filepath.Join(c.NodeDirectory(2, 1), cluster.NodeFile)
+	settings, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(path, append([]byte("memory = \"32MiB\"\n"), settings...), 0o600))
+	require.NoError(t, c.Restart(2, 1))
+	for i := range 29 {
+		succeed(t, strings.Repeat("v", 1<<20), "put", strconv.Itoa(i), "-")
+	}
+	succeed(t, "", "upgrade", "--moves")
+	got := execute(t, "", strings.Fields("shard move --slots 0-1023 --to 2")...)
+	require.Equal(t, cli.ExitRefused, got.code, got.err)
+	require.Contains(t, got.err, "slots that have moved stay: shard 2 is full")
+	require.Regexp(t, `\n +1 +1 +512 +512 +serving\n`, got.out)
 }
 
 func TestOnlyAdministratorsMoveSlots(t *testing.T) { synctest.Test(t, testOnlyAdministratorsMoveSlots) }

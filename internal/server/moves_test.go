@@ -236,6 +236,7 @@ func TestOnlyOnePartIsStoredTwiceOrCopiedAgain(t *testing.T) {
 }
 
 func TestCancellingKeepsThePartsThatHaveMoved(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	testutil.RunVirtual(t, "vr", func(t *testing.T) {
 		m := startPartedMove(newFleet(t, provision.StoreLayout{Shards: 2}), 0)
 		m.runUntil(m.inThirdPart)
