@@ -50,14 +50,16 @@ func (r *Request) addRange(from, to string) {
 // event describes a request that has a response. It copies fields one by one, so that a new field of the wire format cannot
 // reveal a value.
 func (c *call) event(sample uint32) Event {
+	request := &pb.Request{}
+	assign(&request.Body, c.body)
 	r := &Request{
-		Type: bodyName(&c.body), Caller: c.caller, Micros: c.took.Microseconds(), Attempt: attemptOf(c.attempt), Claim: c.claim,
+		Type: bodyName(request), Caller: c.arrival.caller, Micros: c.took.Microseconds(), Attempt: attemptOf(c.attempt), Claim: c.claim,
 		Timestamp: c.timestamp, Heartbeat: c.isHeartbeat(),
 	}
 	if c.code != pb.Code_CODE_UNSPECIFIED {
 		r.Error = strings.ToLower(strings.TrimPrefix(c.code.String(), "CODE_"))
 	}
-	switch body := c.body.GetBody().(type) {
+	switch body := c.body.(type) {
 	case *pb.Request_Read:
 		r.Reads, r.ReadCount = keyTexts(body.Read.GetOids()), len(body.Read.GetOids())
 	case *pb.Request_Snapshot:
@@ -88,8 +90,11 @@ func (c *call) event(sample uint32) Event {
 			Other: attemptOf(other), Op: v.GetOp(),
 		}
 	}
-	return Event{Kind: KindRequest, Time: c.start.Add(c.took).UnixMicro(), Sample: sample, Request: r}
+	return Event{Kind: KindRequest, Time: c.arrival.at.Add(c.took).UnixMicro(), Sample: sample, Request: r}
 }
+
+// assign sets a oneof field, whose type is not exported.
+func assign[T any](field *T, value any) { *field, _ = value.(T) }
 
 func (r *Request) setTransaction(t *txn.Transaction) {
 	r.Participants, r.ReadCount, r.WriteCount = wire.Shards(t.Participants), len(t.Reads)+len(t.Conditions), len(t.Writes)

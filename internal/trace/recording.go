@@ -29,16 +29,25 @@ var (
 
 // WriteRecording appends events to a recording, one JSON object on each line, with a single write.
 func WriteRecording(w io.Writer, events ...Event) error {
-	var lines bytes.Buffer
-	encoder := json.NewEncoder(&lines)
+	lines, err := Encode(events)
+	if err == nil {
+		_, err = w.Write(lines)
+	}
+	return err
+}
+
+// Encode returns events as the lines of a recording.
+func Encode(events []Event) ([]byte, error) {
+	const typicalBytes = 300
+	lines := bytes.NewBuffer(make([]byte, 0, typicalBytes*len(events)))
+	encoder := json.NewEncoder(lines)
 	encoder.SetEscapeHTML(false)
 	for i := range events {
 		if err := encoder.Encode(&events[i]); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	_, err := w.Write(lines.Bytes())
-	return err
+	return lines.Bytes(), nil
 }
 
 // ReadRecording reads a whole recording, in any encoding of package textfile. It ignores empty lines. With ErrTruncated, it also

@@ -1,7 +1,7 @@
 package trace
 
 import (
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/viewline/viewline/internal/wire"
@@ -15,59 +15,49 @@ const (
 	readsMax       = 4
 )
 
-// call is a request in flight, and later its outcome. It is immutable once it has a response.
-type call struct {
-	probe     *Probe
-	caller    string
-	request   *pb.Request // nil after the response, because it keeps its whole frame alive
-	respond   func(*pb.Response)
-	start     time.Time
-	responded atomic.Bool
+// Arrival describes the requests that have arrived together.
+type Arrival struct {
+	caller string
+	at     time.Time
+}
 
-	body    pb.Request // only the body of request
-	attempt txn.Attempt
+// Arrive returns the Arrival of requests that a caller has just sent.
+func (p *Probe) Arrive(caller string) *Arrival { return &Arrival{caller: caller, at: p.tap.now()} }
+
+// call is a request and its outcome. It does not refer to the pb.Request, which would keep its whole frame alive.
+type call struct {
+	probe   *Probe
 	claim   uint64
 	commits bool // it asks to prepare or commit a transaction
+	code    pb.Code
+	attempt txn.Attempt
+	arrival *Arrival
+	body    any // of the request
 
 	took      time.Duration
-	code      pb.Code
 	verdict   *pb.Verdict
 	timestamp uint64 // issued by the coordinator
-	// earlier is the previous read with the same claim that was not kept, and depth the length of that list.
-	earlier *call
-	depth   int
 }
 
-// Request reports a request when its response is ready. It returns the function to use instead of respond.
-func (p *Probe) Request(caller string, request *pb.Request, respond func(*pb.Response)) func(*pb.Response) {
+// Respond reports a request. Call it before the response is sent, so that a cause precedes its effects. It allocates only for
+// requests that are kept.
+func (p *Probe) Respond(arrival *Arrival, request *pb.Request, response *pb.Response) {
+	c := call{
+		probe: p, arrival: arrival, body: request.GetBody(), took: p.tap.now().Sub(arrival.at),
+		code: response.GetError().GetCode(), verdict: response.GetVerdict(), timestamp: response.GetTimestamps().GetFirst(),
+	}
+	c.identify()
 	for _, s := range p.tap.active() {
 		if s.filter.admits(KindRequest, p.group) {
-			c := &call{probe: p, caller: caller, request: request, respond: respond, start: p.tap.now()}
-			respond = func(response *pb.Response) {
-				if !c.responded.Swap(true) { // the session ignores further responses too
-					s.finish(c, response)
-				}
-			}
+			s.report(&c, request)
 		}
 	}
-	return respond
-}
-
-// finish reports a request before it passes the response on, so that a cause precedes its effects.
-func (s *Subscription) finish(c *call, response *pb.Response) {
-	respond := c.respond
-	c.took, c.code, c.verdict = s.tap.now().Sub(c.start), response.GetError().GetCode(), response.GetVerdict()
-	c.timestamp = response.GetTimestamps().GetFirst()
-	c.body.Body = c.request.GetBody()
-	c.identify()
-	s.report(c)
-	respond(response)
 }
 
 // identify finds the transaction of a request, without parsing its keys.
 func (c *call) identify() {
 	var attempt *pb.Attempt
-	switch body := c.body.GetBody().(type) {
+	switch body := c.body.(type) {
 	case *pb.Request_Read:
 		c.claim = body.Read.GetClaim()
 	case *pb.Request_Scan:
@@ -94,7 +84,7 @@ func (c *call) identify() {
 
 // transaction returns the transaction and claim of a request to prepare or commit one, or nil.
 func (c *call) transaction() (*pb.Transaction, uint64) {
-	switch body := c.body.GetBody().(type) {
+	switch body := c.body.(type) {
 	case *pb.Request_PrepareTxn:
 		return body.PrepareTxn.GetTransaction(), body.PrepareTxn.GetClaim()
 	case *pb.Request_PrepareNow:
@@ -114,7 +104,7 @@ func (c *call) rejected() bool {
 }
 
 func (c *call) isHeartbeat() bool {
-	switch c.body.GetBody().(type) {
+	switch c.body.(type) {
 	case *pb.Request_Bound, *pb.Request_Users, *pb.Request_Settings, *pb.Request_ReportPrimary, *pb.Request_Heartbeat, *pb.Request_Nodes, *pb.Request_Moves:
 		return true
 	default:
@@ -123,8 +113,8 @@ func (c *call) isHeartbeat() bool {
 }
 
 // report samples a request that has a response.
-func (s *Subscription) report(c *call) {
-	if end := c.body.GetEndTxn(); end != nil {
+func (s *Subscription) report(c *call, request *pb.Request) {
+	if end := request.GetEndTxn(); end != nil {
 		attempts := s.keptAttempts(len(end.GetIds()), func(i int) txn.Attempt {
 			id, _ := wire.ParseID(end.GetIds()[i])
 			return txn.Attempt{ID: id}
@@ -139,7 +129,7 @@ func (s *Subscription) report(c *call) {
 	if c.isHeartbeat() && !s.filter.Heartbeats {
 		return
 	}
-	of := subject{key: mix(uint64(c.start.UnixNano()) + c.request.GetId())}
+	of := subject{key: mix(uint64(c.arrival.at.UnixNano()) + request.GetId())}
 	if c.attempt.ID.Home != 0 {
 		of = subjectOf(c.attempt.ID)
 	} else if c.claim != 0 {
@@ -153,7 +143,7 @@ func (s *Subscription) report(c *call) {
 	case kept:
 		s.pushReads(c)
 		s.push(c.probe, c.event(sample))
-	case s.recent != nil && (c.commits || c.claim != 0) && wire.RequestBytes(c.request) <= recentBytesMax:
+	case s.recent != nil && (c.commits || c.claim != 0) && wire.RequestBytes(request) <= recentBytesMax:
 		s.remember(c, of.key)
 	}
 }
@@ -174,26 +164,46 @@ func (s *Subscription) keepsRejection(c *call, of subject, kept bool) bool {
 	}
 	key := keyOf(other)
 	s.followed[slot(key, followedSlots)].Store(key)
-	place := s.recentSlot(c.probe, key)
-	if cause := place.Load(); cause != nil && cause.probe == c.probe && cause.attempt.ID == other &&
-		s.spend(&s.budgets.rejections) && place.CompareAndSwap(cause, nil) {
+	cause, found := s.recentSlot(c.probe, key, 0).take(func(recent *call) bool { return recent.probe == c.probe && recent.attempt.ID == other })
+	if found && s.spend(&s.budgets.rejections) {
 		s.push(cause.probe, cause.event(0))
 	}
 	return true
 }
 
-// remember keeps a request that was not delivered, until another one takes its slot.
-func (s *Subscription) remember(c *call, key uint64) {
-	place := s.recentSlot(c.probe, key)
-	if last := place.Load(); !c.commits && last.isReadOf(c) && last.depth+1 < readsMax {
-		c.earlier, c.depth = last, last.depth+1
+// recentCall is a slot for a request that was not delivered.
+type recentCall struct {
+	mu sync.Mutex
+	call
+}
+
+// take empties the slot and returns its request, if that matches.
+func (r *recentCall) take(matches func(*call) bool) (taken call, found bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if found = matches(&r.call); found {
+		taken, r.call = r.call, call{}
 	}
-	c.request, c.respond = nil, nil
-	place.Store(c)
+	return taken, found
+}
+
+// remember keeps a request until another one takes its slot. The first reads of a transaction take consecutive slots.
+func (s *Subscription) remember(c *call, key uint64) {
+	for i := range uint64(readsMax) {
+		place := s.recentSlot(c.probe, key, i)
+		place.mu.Lock()
+		free := c.commits || !place.isReadOf(c)
+		if free {
+			place.call = *c
+		}
+		if place.mu.Unlock(); free {
+			return
+		}
+	}
 }
 
 func (c *call) isReadOf(other *call) bool {
-	return c != nil && !c.commits && c.claim == other.claim && c.probe == other.probe
+	return !c.commits && c.claim == other.claim && c.probe == other.probe
 }
 
 // pushReads delivers the remembered reads of a transaction whose commit request is kept. Reads carry no transaction id, so they
@@ -202,19 +212,12 @@ func (s *Subscription) pushReads(commit *call) {
 	if !commit.commits || commit.claim == 0 || s.recent == nil {
 		return
 	}
-	place := s.recentSlot(commit.probe, mix(commit.claim))
-	last := place.Load()
-	if !last.isReadOf(commit) || !place.CompareAndSwap(last, nil) {
-		return
-	}
-	var push func(*call)
-	push = func(read *call) {
-		if read != nil && s.spend(&s.budgets.txns) {
-			push(read.earlier)
+	for i := range uint64(readsMax) {
+		read, found := s.recentSlot(commit.probe, mix(commit.claim), i).take(func(recent *call) bool { return recent.isReadOf(commit) })
+		if found && s.spend(&s.budgets.txns) {
 			e := read.event(0)
 			e.Request.Attempt = attemptOf(txn.Attempt{ID: commit.attempt.ID})
 			s.push(read.probe, e)
 		}
 	}
-	push(last)
 }

@@ -33,7 +33,7 @@ type sampler struct {
 	// followed has the keys of recently rejected transactions and their causes, and recent the requests that were not kept, in
 	// case they turn out to matter. Both are direct-mapped caches.
 	followed [followedSlots]atomic.Uint64
-	recent   *[recentSlots]atomic.Pointer[call]
+	recent   *[recentSlots]recentCall
 }
 
 // budget counts the events that were asked for in this second.
@@ -79,9 +79,9 @@ func keyOf(id txn.TxnID) uint64 {
 // slot returns a key's place in a cache. It uses the bits that sampling does not.
 func slot(key, slots uint64) uint64 { return key >> 32 % slots }
 
-// recentSlot returns the place of a replica's request in recent.
-func (s *sampler) recentSlot(p *Probe, key uint64) *atomic.Pointer[call] {
-	return &s.recent[slot(key+uint64(p.group)<<32, recentSlots)]
+// recentSlot returns the place of a replica's request in recent, or one of the following places.
+func (s *sampler) recentSlot(p *Probe, key, offset uint64) *recentCall {
+	return &s.recent[slot(key+(uint64(p.group)*readsMax+offset)<<32, recentSlots)]
 }
 
 // subject is what an event is sampled by.

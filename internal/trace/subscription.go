@@ -42,7 +42,7 @@ type Subscription struct {
 func newSubscription(t *Tap, filter Filter) *Subscription {
 	s := &Subscription{tap: t, filter: filter, second: t.now().Unix()}
 	s.txn, _ = filter.txnID()
-	s.recent = new([recentSlots]atomic.Pointer[call])
+	s.recent = new([recentSlots]recentCall)
 	s.refill()
 	return s
 }
@@ -72,7 +72,7 @@ func (s *Subscription) Next(ctx context.Context) ([]Event, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	batch := s.buffer
-	s.buffer = nil
+	s.buffer = make([]Event, 0, len(batch))
 	return batch, nil
 }
 

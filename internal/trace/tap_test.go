@@ -20,7 +20,7 @@ func attempt(sequence uint64) txn.Attempt {
 }
 
 func serve(p *Probe, request *pb.Request, response *pb.Response) {
-	p.Request("clerk", request, func(*pb.Response) {})(response)
+	p.Respond(p.Arrive("clerk"), request, response)
 }
 
 // transact reports a read and a commit. The commit is rejected if cause is not 0.
@@ -219,4 +219,18 @@ func TestKeysArePrintableAndCut(t *testing.T) {
 	require.Equal(t, `"a\x1b\xff"`, Key("a\x1b\xff"))
 	require.Equal(t, strings.Repeat("a", 127)+"…", Key(strings.Repeat("a", 127)+"éé"))
 	require.Equal(t, strings.Repeat("a", 128), Key(strings.Repeat("a", 128)))
+}
+
+func TestARequestThatIsNotKeptAllocatesNothing(t *testing.T) {
+	tap := NewTap("node")
+	p, s := tap.Probe(1, 1), subscribe(t, tap, Filter{})
+	s.level.Store(levelMax)
+	commit := &pb.CommitOnePhaseRequest{Transaction: wire.EncodedTransaction(&txn.Transaction{Attempt: attempt(1)}), Claim: 1}
+	requests := []*pb.Request{{Body: &pb.Request_Read{Read: &pb.ReadRequest{Claim: 1}}}, {Body: &pb.Request_CommitOnePhase{CommitOnePhase: commit}}}
+	arrival, response := p.Arrive("clerk"), &pb.Response{}
+	require.Zero(t, testing.AllocsPerRun(10, func() {
+		for _, request := range requests {
+			p.Respond(arrival, request, response)
+		}
+	}))
 }

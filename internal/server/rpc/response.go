@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/viewline/viewline/internal/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -18,6 +19,9 @@ type call struct {
 	id        uint64
 	watch     bool
 	responded atomic.Bool
+	// These are nil unless the request is traced.
+	arrival *trace.Arrival
+	request *pb.Request
 }
 
 // respond queues the handler's response. Further calls are ignored.
@@ -27,6 +31,10 @@ func (c *call) respond(response *pb.Response) {
 		return
 	}
 	s := c.session
+	if c.arrival != nil {
+		c.replica.Trace.Respond(c.arrival, c.request, response)
+		c.request = nil // the other calls of the frame may last long
+	}
 	if response == nil || response.GetBody() == nil {
 		response = &pb.Response{Body: &pb.Response_Error{Error: &pb.Error{
 			Code: pb.Code_CODE_INTERNAL, Message: "the handler returned an empty response",

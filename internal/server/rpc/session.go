@@ -20,6 +20,7 @@ import (
 	"github.com/viewline/viewline/internal/access"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/frame"
+	"github.com/viewline/viewline/internal/trace"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
@@ -271,6 +272,7 @@ func (s *session) handle(requests []*pb.Request) {
 	now, from := s.node.options.Env.Now(), s.caller.describe(s.id)
 	// One allocation for all calls of a frame. The slice never grows, because there are pointers to its elements.
 	calls := make([]call, 0, min(len(requests), s.node.options.RequestsMax))
+	var arrival *trace.Arrival
 	for _, request := range requests {
 		if rejection := s.caller.authorizeRequest(request); rejection != nil {
 			s.auditDenial(request, rejection)
@@ -290,10 +292,14 @@ func (s *session) handle(requests []*pb.Request) {
 			deadline = now.Add(time.Duration(millis) * time.Millisecond)
 		}
 		s.node.counters.requests.Add(1)
-		respond := s.wrapRespond(request, calls[len(calls)-1].respond)
+		c := &calls[len(calls)-1]
 		if host.Trace.Active() {
-			respond = host.Trace.Request(s.traceName(), request, respond)
+			if arrival == nil {
+				arrival = host.Trace.Arrive(s.traceName())
+			}
+			c.arrival, c.request = arrival, request
 		}
+		respond := s.wrapRespond(request, c.respond)
 		if host.SessionHandler != nil {
 			host.SessionHandler.HandleFrom(from, request, deadline, respond)
 		} else {

@@ -89,14 +89,14 @@ func (n *Node) subscribe(request *pb.TraceRequest) (*trace.Subscription, error) 
 // sendEvents sends batches until an error occurs. The first one is sent whole, also if it is empty.
 func sendEvents(ctx context.Context, from *trace.Subscription, authorize func() error, to grpc.ServerStreamingServer[pb.TraceResponse]) error {
 	send := func(events []trace.Event) error {
-		var lines bytes.Buffer
-		if err := trace.WriteRecording(&lines, events...); err != nil {
+		lines, err := trace.Encode(events)
+		if err != nil {
 			return err
 		}
 		if err := authorize(); err != nil {
 			return err
 		}
-		return to.Send(&pb.TraceResponse{Events: lines.Bytes()})
+		return to.Send(&pb.TraceResponse{Events: lines})
 	}
 	events, err := from.Next(ctx)
 	if err == nil {
