@@ -95,6 +95,9 @@ type Reconfigurer interface {
 	//
 	// When ctx ends, the call may take until the current disk write completes to return.
 	//
+	// The primary tells a new member that it does not hear about the present ones, also in a dry run. So a retry succeeds
+	// even if all replicas that the new member was configured with have left.
+	//
 	// The report is also returned with ErrReconfiguring, ErrNewcomer, ErrQuorum and ErrTransferUnderWay.
 	Reconfigure(ctx context.Context, change Change) (Report, error)
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 	"unicode/utf8"
 
 	hraft "github.com/hashicorp/raft"
@@ -268,6 +269,41 @@ func (r *Replica) handleMembershipRequest(from peer, m *pb.RaftMessage) {
 	_ = r.rpc.send(from, &pb.RaftMessage{
 		Kind: pb.RaftKind_RAFT_KIND_ASK, Answer: true, Membership: members.message(), Agree: removed, Index: applied,
 	}) // the request is retried
+}
+
+// invitation lists the proposed learners that the leader does not hear. Every replica that such a learner knows may have left
+// since it was configured, so reconcileLoop sends it the membership until the invitation expires.
+type invitation struct {
+	learners []replication.Member
+	expires  time.Time
+}
+
+func (r *Replica) invite(report replication.Report) {
+	var learners []replication.Member
+	for _, row := range report.Replicas {
+		if !row.Was && !row.Heard && report.Epoch > 1 {
+			learners = append(learners, row.Member)
+		}
+	}
+	if len(learners) > 0 {
+		r.invitation.Store(&invitation{learners, time.Now().Add(r.options.ViewChangeTimeout)})
+	}
+}
+
+func (r *Replica) invited() []replication.Member {
+	if i := r.invitation.Load(); i != nil && time.Now().Before(i.expires) {
+		return i.learners
+	}
+	return nil
+}
+
+// sendInvitations sends the membership to the invited learners, as if they had requested it.
+func (r *Replica) sendInvitations() {
+	for _, learner := range r.invited() {
+		_ = r.rpc.send(memberPeer(learner), &pb.RaftMessage{
+			Kind: pb.RaftKind_RAFT_KIND_ASK, Answer: true, Membership: r.machine.members.Load().message(),
+		}) // the next tick retries
+	}
 }
 
 // handleMembershipResponse records a reported membership. A voter ignores a response from a peer that is not ahead of

@@ -35,6 +35,7 @@ func (r *Replica) reconcileLoop() {
 		case <-tick.C:
 			tick.Reset(untilSlot(time.Now(), interval))
 			r.requestMembership()
+			r.sendInvitations()
 		case <-r.reconcileDue:
 		case <-r.stopping:
 			return
@@ -87,8 +88,8 @@ func (r *Replica) contacts() map[replication.ReplicaID]string {
 			contacts[replicaID(server.ID)] = ""
 		}
 	}
-	for _, members := range []*membership{r.machine.members.Load(), r.newestMembers()} {
-		for _, member := range members.Members {
+	for _, members := range [][]replication.Member{r.invited(), r.machine.members.Load().Members, r.newestMembers().Members} {
+		for _, member := range members {
 			contacts[member.ID] = member.Address
 		}
 	}

@@ -85,6 +85,7 @@ func (r *Replica) checkChange(change replication.Change, begun bool) (*membershi
 		return nil, replication.Report{}, err
 	}
 	report := r.buildReport(next)
+	r.invite(report)
 	switch {
 	case r.transferring.Load():
 		err = replication.ErrTransferUnderWay

@@ -40,6 +40,7 @@ type Replica struct {
 	transferring  atomic.Bool   // the leadership is being handed over
 	reconfiguring atomic.Bool   // an epoch is proposed whose outcome is not known
 	reported      atomic.Pointer[reportedMembership]
+	invitation    atomic.Pointer[invitation]
 	events        chan replication.Event
 	pending       chan pendingProposal
 	readDue       chan struct{} // signaled when a read waits

@@ -33,6 +33,22 @@ func addAMember(t T, b Backend) {
 	g.verify(40)
 }
 
+// addALearnerWhoseContactsHaveLeft checks that a learner can be added although none of the replicas that it knows is still running.
+func addALearnerWhoseContactsHaveLeft(t T, b Backend) {
+	g := newGroup(t, b, 1, Options{})
+	g.mustCommit(1, 10)
+	successor, late := g.join(), g.grow()
+	g.contacts[late] = g.contacts[successor]
+	g.reconfigure(successor)
+	g.awaitEpoch(1, successor)
+	g.awaitLeft(0, 1, successor)
+	g.start(late)
+	g.reconfigure(successor, late)
+	g.awaitEpoch(2, successor, late)
+	g.mustCommit(11, 20)
+	g.verify(20)
+}
+
 // removeABackup checks that a removed member leaves, rejects requests, and is not needed for a quorum.
 func removeABackup(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})

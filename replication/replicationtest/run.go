@@ -148,6 +148,7 @@ func reconfigurer() []testCase {
 		{"ThreeToFiveAndBack", threeToFiveAndBack},
 		{"FiveToThreeToOne", fiveToThreeToOne},
 		{"GrowingFromOne", growingFromOne},
+		{"ALearnerOutlivesItsContacts", addALearnerWhoseContactsHaveLeft},
 		{"EverybodyIsReplacedUnderLoad", replaceAllMembers},
 		{"RestartsFindTheNewestEpoch", restartsFindTheNewestEpoch},
 		{"MemberThatWasAway", memberMissesEpochs},

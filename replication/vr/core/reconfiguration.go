@@ -87,6 +87,7 @@ func (r *Replica) Reconfigure(members []Member, dryRun bool) ([]MemberReport, er
 	}
 	own := progress{id: r.config.Self, joined: true, match: r.log.last(), checkpoint: r.checkpoint.Op}
 	report := change.survey(&own, r.primary.backups, r.learners, r.config.ViewChangeTicksMin)
+	r.invite(&change.next, report)
 	switch {
 	case r.handover != nil || r.handoverResult != nil:
 		return report, ErrHandingOver
@@ -104,6 +105,21 @@ func (r *Replica) Reconfigure(members []Member, dryRun bool) ([]MemberReport, er
 	r.primary.bytes += len(e.Payload)
 	r.pendingReconfiguration = &pendingReconfiguration{epoch: change.next.Epoch, op: e.Op, view: e.View, hash: e.Hash}
 	return report, nil
+}
+
+// invite announces the epoch to the proposed learners that the primary does not hear. Every replica that such a learner knows
+// may have left since it was configured.
+func (r *Replica) invite(next *Membership, report []MemberReport) {
+	var invited []Member
+	for _, m := range report {
+		if learner, _ := next.Member(m.ID); !m.Was && !m.Heard && r.membership.Epoch > 0 {
+			invited = append(invited, learner)
+			r.notifyEpoch(m.ID)
+		}
+	}
+	if len(invited) > 0 {
+		r.contacts.invite(invited, r.config.ViewChangeTicksMax)
+	}
 }
 
 // ExpectNext returns an error unless the next reconfiguration would start the given epoch. It detects that the members
@@ -407,11 +423,18 @@ func (r *Replica) becomeLeft() { r.status, r.departure, r.committedFetch = Statu
 // one of them last sent a message about the new epoch.
 const oldContactTimeouts = 4
 
-// contactState records how long the members of the previous epoch remain contacts, and whether the next Ready must
-// report the contacts.
+// contactState records how long the members of the previous epoch and the invited learners remain contacts, and whether
+// the next Ready must report the contacts.
 type contactState struct {
-	oldTicks int
-	changed  bool
+	oldTicks, invitedTicks int
+	invited                []Member
+	changed                bool
+}
+
+// invite makes learners contacts for one timeout. By then they have connected, or are invited again.
+func (c *contactState) invite(learners []Member, timeout int) {
+	c.changed = c.changed || !slices.Equal(c.invited, learners)
+	c.invited, c.invitedTicks = learners, timeout
 }
 
 // retainOld keeps the members of the previous epoch as contacts for oldContactTimeouts timeouts from now.
@@ -425,11 +448,16 @@ func (c *contactState) tick() {
 		c.oldTicks--
 		c.changed = c.changed || c.oldTicks == 0
 	}
+	if c.invitedTicks > 0 {
+		if c.invitedTicks--; c.invitedTicks == 0 {
+			c.invited, c.changed = nil, true
+		}
+	}
 }
 
 // Contacts returns the replicas to which this one may have to open a connection: the members of its epoch, the members
-// of a later epoch that it has heard of, and for a while the members of the previous epoch, which may be waiting for
-// EPOCHSTARTED. An address is empty if no membership has one. Ready.Contacts reports changes.
+// of a later epoch that it has heard of, and for a while invited learners and the members of the previous epoch, which may be
+// waiting for EPOCHSTARTED. An address is empty if no membership has one. Ready.Contacts reports changes.
 func (r *Replica) Contacts() []Member {
 	contacts := slices.Clone(r.membership.Members)
 	add := func(members ...Member) {
@@ -446,6 +474,7 @@ func (r *Replica) Contacts() []Member {
 			add(Member{ID: id})
 		}
 	}
+	add(r.contacts.invited...)
 	if r.contacts.oldTicks > 0 {
 		for _, id := range r.membership.Previous {
 			add(Member{ID: id})
