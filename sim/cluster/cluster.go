@@ -320,5 +320,6 @@ func (c *cluster) await(what string, happened func() bool) bool {
 		}
 	}
 	c.problem("timed out after %v waiting until %s", healingMax, what)
+	c.tracePlan()
 	return false
 }

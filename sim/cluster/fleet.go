@@ -76,7 +76,7 @@ func (c *cluster) addHost() *host {
 
 // foundingNode returns a first replica of a group, on the founder with its number.
 func (c *cluster) foundingNode(g *group, id uint32) *node {
-	if int(id) > len(c.hosts) {
+	for len(c.hosts) < fleetReplicas { // clients are configured with these addresses, of which one is never lost
 		c.addHost()
 	}
 	h := c.hosts[id-1]
@@ -88,9 +88,10 @@ func (c *cluster) foundingNode(g *group, id uint32) *node {
 // operate changes the nodes and shards, in random order. It continues after the faults are healed.
 func (c *cluster) operate() {
 	f := &c.params.Fleet
-	for len(c.hosts) < fleetReplicas {
+	for _, h := range c.hosts[f.Founders:] {
 		c.sleep(c.random.Span(0, 50*time.Millisecond))
-		c.join()
+		c.nodes.Joins++
+		h.start()
 	}
 	steps := slices.Repeat([]func(){c.lose}, f.Losses)
 	if f.Drain {
@@ -121,11 +122,27 @@ func (c *cluster) retry(what string, try func() bool) bool {
 	for end := c.params.Trouble + healingMax; !try(); c.sleep(20 * time.Millisecond) {
 		if c.world.Now() > end {
 			c.problem("timed out trying to %s", what)
+			c.tracePlan()
 			return false
 		}
 	}
 	c.operator.Machine().Tracef("managed to %s", what)
 	return true
+}
+
+// tracePlan traces the replicas and the planner's steps, to explain a timeout.
+func (c *cluster) tracePlan() {
+	for _, h := range c.hosts {
+		for _, n := range h.replicas {
+			if n.replica != nil {
+				s := n.replica.Status()
+				h.machine.Tracef("has %v: %s, epoch %d, view %d, op %d, commit %d, members %v", n, s.Protocol, s.Epoch, s.View, s.Op, s.Commit, n.replica.Membership().Members)
+			}
+		}
+	}
+	if len(c.hosts) > 0 {
+		c.operator.Machine().Tracef("sees %v", c.callCoordinator(&pb.Request{Body: &pb.Request_Nodes{Nodes: &pb.NodesRequest{}}}))
+	}
 }
 
 // survivesLoss reports whether every group could lose any one node for good.
@@ -307,7 +324,7 @@ func (n *node) checkDeletion() {
 // has no replica.
 func (c *cluster) fleetSettled() bool {
 	for _, g := range c.groups {
-		if slices.Contains(c.finalMap.GetRemoved(), g.id) {
+		if g.id != route.CoordinatorGroup && !slices.ContainsFunc(c.finalMap.GetShards(), func(shard *pb.Group) bool { return shard.GetId() == g.id }) {
 			if len(g.nodes) > 0 {
 				return false
 			}

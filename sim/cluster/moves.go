@@ -144,7 +144,7 @@ func (c *cluster) movesEnded() bool {
 
 // checkSlots checks that a shard serves what the final map gives it, and has no other key.
 func (c *cluster) checkSlots(shard uint32, state *history.State) {
-	if c.finalMap == nil {
+	if c.finalMap == nil || state.Applied() == 0 { // a shard may be removed before it is founded
 		return
 	}
 	plan, _ := wire.ParsePlacement(c.finalMap.GetPlacement()) // the coordinator has validated it
