@@ -25,7 +25,7 @@ import (
 const (
 	movesKeys    = 15_000 // of 100 bytes, for the load
 	movesCallers = 64
-	movesPairs   = 4
+	movesPairs   = 12
 	movesPhase   = 2 * time.Second
 	// The cases that measure time and memory move this much data, and ten times as much.
 	movesMiB        = 64
@@ -189,18 +189,32 @@ func BenchmarkMoves(b *testing.B) {
 			b.ReportMetric(milliseconds(with.longest), "wait-ms-loaded")
 			b.ReportMetric(milliseconds(without.longest), "wait-ms-loaded-no-moves")
 		})
-		for _, mib := range []int{movesMiB, 10 * movesMiB} {
-			b.Run(fmt.Sprintf("%s/MiB=%d", backend, mib), func(b *testing.B) { benchmarkMoveOfAllKeys(b, backend, mib) })
-		}
+		b.Run(backend+"/size", func(b *testing.B) { benchmarkMoveOfAllKeys(b, backend) })
 	}
 }
 
 // benchmarkMoveOfAllKeys moves all keys without a load. The only node has both shards, so it has a part twice until the source
-// has dropped it.
-func benchmarkMoveOfAllKeys(b *testing.B, backend string, mib int) {
-	m := newMovesBench(b, backend, 1)
-	m.move(0, 1024, 1, func() {})
-	m.fill(mib<<20/movesValueBytes, movesValueBytes)
+// has dropped it. A store with a tenth of the data moves its keys back and forth at the same time, so that the ratio of the
+// durations does not depend on changes in the machine's speed. Moves are throttled, so the two hardly compete.
+func benchmarkMoveOfAllKeys(b *testing.B, backend string) {
+	filled := func(mib int) *movesBench {
+		m := newMovesBench(b, backend, 1)
+		m.move(0, 1024, 1, func() {})
+		m.fill(mib<<20/movesValueBytes, movesValueBytes)
+		return m
+	}
+	small, m := filled(movesMiB), filled(10*movesMiB)
+	ctx, cancel := context.WithCancel(b.Context())
+	defer cancel()
+	smallSeconds := make(chan float64, 1)
+	go func() {
+		defer close(smallSeconds)
+		began, moves := time.Now(), uint32(0)
+		for ; ctx.Err() == nil; moves++ {
+			small.move(0, 1024, 2-moves%2, func() {})
+		}
+		smallSeconds <- time.Since(began).Seconds() / float64(moves)
+	}()
 	counters := m.counters()
 	start, resident, began := counters(), m.residentMiB(), time.Now()
 	dataPeak, residentPeak := start["data_bytes"], resident
@@ -208,8 +222,11 @@ func benchmarkMoveOfAllKeys(b *testing.B, backend string, mib int) {
 		dataPeak, residentPeak = max(dataPeak, counters()["data_bytes"]), max(residentPeak, m.residentMiB())
 	})
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(time.Since(began).Seconds(), "s")
-	end := counters()
+	seconds, end := time.Since(began).Seconds(), counters()
+	cancel()
+	tenth := <-smallSeconds
+	b.ReportMetric(seconds, "s")
+	b.ReportMetric(tenth, "s-for-a-tenth")
 	b.ReportMetric(end["moves.done"]-start["moves.done"], "parts")
 	b.ReportMetric(end["moves.cancelled"]-start["moves.cancelled"], "retries")
 	b.ReportMetric(start["data_bytes"]/(1<<20), "data-MiB")
