@@ -10,10 +10,10 @@ import (
 // The budgets of a subscription, in events per second. They are renewed at each full second of the wall clock, so under load
 // all nodes send their messages in one complete burst at the start of the second.
 const (
-	txnBudget       = 800
+	txnBudget       = 480
 	rejectionBudget = 300
-	messageBudget   = 600
-	progressBudget  = 140
+	messageBudget   = 360
+	progressBudget  = 100
 	// EventsPerSecondMax is the limit of a subscription. Changes of view, status and membership do not count.
 	EventsPerSecondMax = txnBudget + rejectionBudget + messageBudget + progressBudget + pollsMax*20 // 20 batches a second
 )

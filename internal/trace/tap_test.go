@@ -87,8 +87,8 @@ func TestSampling(t *testing.T) {
 			}
 			return drain(t, busy), drain(t, quiet)
 		}
-		events, _ := load(1, 300)
-		require.Len(t, events, 600, "light load is not sampled")
+		events, _ := load(1, 200)
+		require.Equal(t, 400, len(events), "light load is not sampled")
 		events, _ = load(1000, 4000)
 		require.Len(t, events, txnBudget, "the limit holds before the level has adapted")
 
