@@ -110,7 +110,7 @@ bench-trace: ## print the CPU time of a commit with an unused tap and with a sub
 bench-scale: build ## measure costs on real nodes, simulate 3, 12 and 48 nodes, and rewrite "Scale-out" in docs/BENCHMARKS.md: five minutes, Linux; SCALE="--help" lists flags
 	go run ./bench/internal/scale --viewline $(TOOLS)/viewline --commit $$(git describe --always --dirty --abbrev=8) $(SCALE)
 
-bench-moves: ## move slots between real processes, and print the commit rate that remains, the longest wait, the time and the memory: a few minutes; needs Linux
+bench-moves: ## move slots between real processes, and print the commit rate that remains, the longest wait, the time and the memory: twelve minutes; needs Linux
 	go test -tags e2e ./cmd/viewline -run '^$$' -bench '^BenchmarkMoves$$' -benchtime 1x -timeout 30m
 
 bench-peers: build ## compare with etcd in interleaved runs: half an hour; PEERS="--help" lists flags, PEERS="--rows put1" sets one
