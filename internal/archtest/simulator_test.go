@@ -25,7 +25,8 @@ var replaced = []string{
 	"replication/vr.Transport", "replication/vr.AheadSender", "replication.ChunkReader",
 	"replication/vr.Storage", "replication/vr.FileStorage",
 	"replication/vr.CheckpointWriter", "replication/vr.CheckpointReceiver", "replication/vr.HeldCheckpoint",
-	"internal/route.Connection", // that of gRPC
+	"internal/route.Connection",                                     // that of gRPC
+	"internal/server/reconcile.Host", "internal/server/rpc.Formats", // the files of a node and of a replica
 }
 
 // passing lists the types of the simulator that stand before the code that ships, as a network does, and pass everything

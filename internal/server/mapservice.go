@@ -16,7 +16,7 @@ type mapService struct {
 	pb.UnimplementedMapServiceServer
 	current atomic.Pointer[mapServer] // nil until the replica is open
 	// redirect, if set, answers while there is no replica.
-	redirect func(*pb.WatchMapRequest, grpc.ServerStreamingServer[pb.WatchMapResponse]) error
+	redirect pb.MapServiceServer
 }
 
 // mapServer is the service of an open replica.
@@ -45,7 +45,7 @@ func (m *mapService) close() {
 func (m *mapService) WatchMap(request *pb.WatchMapRequest, stream grpc.ServerStreamingServer[pb.WatchMapResponse]) error {
 	present := m.current.Load()
 	if present == nil && m.redirect != nil {
-		return m.redirect(request, stream)
+		return m.redirect.WatchMap(request, stream)
 	}
 	if present == nil {
 		return status.Error(codes.Unavailable, "this coordinator replica is starting")

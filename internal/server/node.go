@@ -15,10 +15,12 @@ import (
 
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/metrics"
+	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/server/reconcile"
 	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -251,7 +253,7 @@ func (n *RunningNode) openRPC() (err error) {
 	pb.RegisterNodeServiceServer(n.rpc.Registrar(), nodeService{node: n})
 	if n.standalone != nil || slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return r.config.Group == config.CoordinatorGroup }) {
 		if n.maps = (&mapService{}); n.standalone != nil {
-			n.maps.redirect = n.redirectWatcher
+			n.maps.redirect = &reconcile.Redirector{Cluster: id, Router: func() *route.Router { return n.router.connected() }}
 		}
 		pb.RegisterMapServiceServer(n.rpc.Registrar(), n.maps)
 	}

@@ -16,7 +16,6 @@ import (
 	"github.com/viewline/viewline/internal/access"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
-	"github.com/viewline/viewline/internal/server/reconcile"
 	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -205,18 +204,4 @@ func (n *RunningNode) dialMoved(ctx context.Context, address string) (net.Conn, 
 		return n.options.Network.Dial(ctx, n.process.Address, address)
 	}
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
-}
-
-// redirectWatcher answers WatchMap on a node without a replica of the coordinator. It names the members, as a former member does,
-// so that a client finds the coordinator through any node.
-func (n *RunningNode) redirectWatcher(request *pb.WatchMapRequest, stream grpc.ServerStreamingServer[pb.WatchMapResponse]) error {
-	cluster, err := n.clusterID()
-	if asked := request.GetCluster(); err == nil && len(asked) > 0 && string(asked) != string(cluster[:]) {
-		return status.Errorf(codes.FailedPrecondition, "this is cluster %x, not %x", cluster, asked)
-	}
-	router := n.router.connected()
-	if router == nil {
-		return status.Error(codes.Unavailable, "this node has not reached the coordinator yet")
-	}
-	return stream.Send(reconcile.Redirect(cluster, router.Map()))
 }

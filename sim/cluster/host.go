@@ -8,10 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/viewline/viewline/coordinator/state"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/plan"
@@ -41,7 +37,6 @@ var errNoPrimary = errors.New("cluster: the group has no primary")
 // host is a node of `viewline start --join`: a machine whose replicas the coordinator assigns. It is the reconcile.Host of
 // its process.
 type host struct {
-	pb.UnimplementedMapServiceServer
 	cluster          *cluster
 	machine          *virtual.Machine
 	zone             string
@@ -95,7 +90,7 @@ func (h *host) run(p *virtual.Process) (err error) {
 	if h.sessions, err = newSessions(p); err != nil {
 		return err
 	}
-	pb.RegisterMapServiceServer(p, h)
+	h.redirectWatchers()
 	var recorded []plan.Replica
 	for _, a := range h.record {
 		if a.Group != route.CoordinatorGroup {
@@ -166,12 +161,9 @@ func (h *host) sendHeartbeats(p *virtual.Process, reconciler *reconcile.Reconcil
 	}
 }
 
-// WatchMap names the coordinator's members. It serves while the host has no replica of the coordinator.
-func (h *host) WatchMap(_ *pb.WatchMapRequest, stream grpc.ServerStreamingServer[pb.WatchMapResponse]) error {
-	if h.router == nil {
-		return status.Error(codes.Unavailable, "the node has not reached the coordinator yet")
-	}
-	return stream.Send(reconcile.Redirect(clusterID(), h.router.Map()))
+// redirectWatchers sets the MapService for the time in which the host has no replica of the coordinator.
+func (h *host) redirectWatchers() {
+	pb.RegisterMapServiceServer(h.process, &reconcile.Redirector{Cluster: clusterID(), Router: func() *route.Router { return h.router }})
 }
 
 // fileOperation takes the time of an fsync, in which the host may crash.
@@ -239,7 +231,7 @@ func (h *host) Delete(a roster.Assignment) error {
 	if replica := n.replica; replica != nil {
 		h.sessions.RemoveReplica(a.Group)
 		if a.Group == route.CoordinatorGroup {
-			pb.RegisterMapServiceServer(h.process, h)
+			h.redirectWatchers()
 		}
 		server := n.hosted
 		n.replica, n.hosted = nil, nil

@@ -9,8 +9,6 @@ import (
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/plan"
 	"github.com/viewline/viewline/internal/plan/planwire"
-	"github.com/viewline/viewline/internal/route"
-	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
@@ -111,14 +109,4 @@ func (h *primaryHistory) measureLoad(counters map[string]uint64, now time.Time) 
 		h.load, h.requests, h.countedAt = uint64(float64(requests-h.requests)/elapsed.Seconds()), requests, now
 	}
 	return h.load
-}
-
-// Redirect returns the response to WatchMap of a node without a replica of the coordinator: the coordinator's members in its map.
-func Redirect(cluster [16]byte, current *route.Map) *pb.WatchMapResponse {
-	return &pb.WatchMapResponse{Cluster: cluster[:], NotMember: true, Coordinator: &pb.Group{
-		Epoch: current.Epoch(route.CoordinatorGroup),
-		Members: wire.Each(current.Members(route.CoordinatorGroup), func(m route.Member) *pb.Member {
-			return &pb.Member{Replica: m.Replica, Address: m.Address, Witness: m.Witness}
-		}),
-	}}
 }
