@@ -75,6 +75,7 @@ func testShardCommands(t *testing.T) {
 	time.Sleep(3 * time.Second)
 	require.Contains(t, layout("shard").Stage, "waiting for shard 1")
 	require.Equal(t, even, run("shard cancel"), "no move has begun")
+	require.NoError(t, c.Restart(1, 1))
 
 	requireRefused(t, "shard move --slots 1 --to 9", "there is no shard 9")
 	requireRefused(t, "shard remove 9", "there is no shard 9")

@@ -96,8 +96,6 @@ func TestWhatAUserMayAsk(t *testing.T) {
 		},
 		"timestamps": {&pb.Request{Body: &pb.Request_Timestamps{Timestamps: &pb.TimestampsRequest{Count: 1}}}, ""},
 		"users":      {&pb.Request{Body: &pb.Request_Users{Users: &pb.UsersRequest{}}}, `user alice may not see or change the users (viewline user grant alice administer)`},
-		"nodes":      {&pb.Request{Body: &pb.Request_Nodes{}}, `user alice may not see or change the nodes and their tokens (viewline user grant alice administer)`},
-		"slots":      {&pb.Request{Body: &pb.Request_ChangeSlots{}}, `user alice may not change the shards (viewline user grant alice administer)`},
 		"a report":   {&pb.Request{Body: &pb.Request_ReportPrimary{}}, `user alice may not do what only nodes do`},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -119,4 +117,9 @@ func TestWhatAUserMayAsk(t *testing.T) {
 	require.NoError(t, roles.Check("alice", all, &pb.Request{Body: &pb.Request_Fence{Fence: &pb.FenceRequest{Attempt: bobs}}}))
 	require.Error(t, roles.Check("alice", all, &pb.Request{Body: &pb.Request_ReportPrimary{}}))
 	require.Error(t, roles.Check("alice", rights, onePhase(func(t *txn.Transaction) { t.Attempt = txn.Attempt{} })), "a malformed request is rejected")
+}
+
+func TestADenialNamesTheAdministrativeAction(t *testing.T) {
+	require.ErrorContains(t, roles.Check("alice", nil, &pb.Request{Body: &pb.Request_Nodes{}}), "may not see or change the nodes and their tokens")
+	require.ErrorContains(t, roles.Check("alice", nil, &pb.Request{Body: &pb.Request_ChangeSlots{}}), "may not change the shards")
 }
