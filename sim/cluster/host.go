@@ -288,8 +288,12 @@ func (h *host) restartIn(wait time.Duration) {
 
 // fixedFormat is the rpc.Formats of a replica whose format never changes.
 type fixedFormat struct {
-	replication.Reconfigurer
+	group  replication.Reconfigurer
 	format uint32
+}
+
+func (f fixedFormat) Reconfigure(ctx context.Context, change replication.Change) (replication.Report, error) {
+	return f.group.Reconfigure(ctx, change)
 }
 
 func (f fixedFormat) Directory() uint32                 { return f.format }
