@@ -53,6 +53,7 @@ func (r *Router) subscribe(w *mapWatcher, address string) (moved bool, err error
 	ctx, cancel := context.WithCancelCause(r.ctx)
 	defer cancel(nil)
 	began, timeout, connected := r.now(), r.connecting.of(address), false
+	w.clock = streamClock{opened: r.env.Now()}
 	silence := r.env.AfterFunc(timeout, func() { cancel(errStalled) })
 	defer silence.Stop()
 	request := &pb.WatchMapRequest{Version: version, Cluster: r.clusterBytes(), Placement: w.placement, Tags: w.placement}
@@ -131,7 +132,7 @@ func (r *Router) applyUpdate(w *mapWatcher, news *pb.WatchMapResponse) error {
 	}
 	r.updatePrimaries(news.GetPrimaries())
 	r.raiseBound(txn.Timestamp(news.GetBound()))
-	r.clock.Store(&clockReading{millis: news.GetClockMillis(), received: r.env.Now()})
+	r.clock.Store(new(w.clock.observe(news.GetClockMillis(), r.env.Now())))
 	return nil
 }
 
@@ -255,6 +256,7 @@ type mapWatcher struct {
 	// placement is set if the cluster uses splits, pins or hash tags, and so requires clients to declare support.
 	placement bool
 	takeover  takeover
+	clock     streamClock // of the current stream
 }
 
 // next returns the address to subscribe to.

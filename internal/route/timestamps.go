@@ -265,10 +265,38 @@ func malformed(format string, arguments ...any) error {
 	return &Error{Code: pb.Code_CODE_INTERNAL, Message: fmt.Sprintf(format, arguments...)}
 }
 
-// clockReading is the clock of a coordinator replica, or 0, and when it was received.
+// clockDriftRatio is the time in which two clocks are assumed to drift apart by at most one unit.
+const clockDriftRatio = 1000
+
+// clockReading is the clock of a coordinator replica, or 0, and the local time at which it is taken to have been read.
 type clockReading struct {
-	millis   uint64
-	received time.Time
+	millis uint64
+	read   time.Time
+}
+
+func (c clockReading) millisAt(at time.Time) int64 {
+	return int64(c.millis) + at.Sub(c.read).Milliseconds()
+}
+
+// streamClock follows a replica's clock through the updates of one stream. An update can be delayed in the network, or while
+// this process is paused, and a clock that seemed slow would make a stale read too old. So readings are backdated by the
+// round trip of the first one, and one that has evidently taken longer than its predecessor is ignored.
+type streamClock struct {
+	opened    time.Time
+	roundTrip time.Duration
+	best      clockReading
+}
+
+func (s *streamClock) observe(millis uint64, received time.Time) clockReading {
+	if s.best.read.IsZero() {
+		s.roundTrip = received.Sub(s.opened)
+	}
+	next := clockReading{millis: millis, read: received.Add(-s.roundTrip)}
+	drift := next.read.Sub(s.best.read).Milliseconds() / clockDriftRatio
+	if millis == 0 || s.best.millis == 0 || int64(millis) >= s.best.millisAt(next.read)-drift {
+		s.best = next
+	}
+	return s.best
 }
 
 // EstimateTimestamp returns the timestamp of a point in time by the clock of a coordinator replica, which need not have a primary.
@@ -278,7 +306,7 @@ func (r *Router) EstimateTimestamp(at time.Time) txn.Timestamp {
 	if clock == nil || clock.millis == 0 {
 		return 0
 	}
-	millis := max(int64(clock.millis)+at.Sub(clock.received).Milliseconds(), 1)
+	millis := max(clock.millisAt(at), 1)
 	if uint64(millis) > r.Bound().Millis() {
 		return 0
 	}
