@@ -103,7 +103,10 @@ func TestStalledCheckpointFetchTimesOut(t *testing.T) {
 		leader, _ := g.primary()
 		late := g.backups(leader)[0]
 		g.stop(late)
-		g.mustCommit(6, 60)
+		g.mustCommit(6, 30)
+		synctest.Wait() // there is a checkpoint, and the next one removes the log below it
+		g.mustCommit(31, 60)
+		synctest.Wait()
 		started := time.Now()
 		g.start(late)
 		g.converged(60)
