@@ -283,12 +283,15 @@ func (x *ProbeRequest) GetJoiner() string {
 }
 
 type ProbeResponse struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Cluster  []byte                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`   // 16 bytes; empty while the node has an empty directory
-	Refusal  string                 `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"`   // why the joiner cannot join through this node, if it cannot
-	Founders []string               `protobuf:"bytes,3,rep,name=founders,proto3" json:"founders,omitempty"` // without a cluster: the node's --join addresses, sorted
-	Moves    []*AddressChange       `protobuf:"bytes,4,rep,name=moves,proto3" json:"moves,omitempty"`       // the former addresses of this node that its groups still use
-	Process  uint64                 `protobuf:"fixed64,5,opt,name=process,proto3" json:"process,omitempty"` // as in HeartbeatRequest
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Cluster   []byte                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`     // 16 bytes; empty while the node has an empty directory
+	Refusal   string                 `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"`     // why the joiner cannot join through this node, if it cannot
+	Founders  []string               `protobuf:"bytes,3,rep,name=founders,proto3" json:"founders,omitempty"`   // without a cluster: the node's --join addresses, sorted
+	Moves     []*AddressChange       `protobuf:"bytes,4,rep,name=moves,proto3" json:"moves,omitempty"`         // the former addresses of this node that its groups still use
+	Process   uint64                 `protobuf:"fixed64,5,opt,name=process,proto3" json:"process,omitempty"`   // as in HeartbeatRequest
+	Node      uint64                 `protobuf:"fixed64,6,opt,name=node,proto3" json:"node,omitempty"`         // likewise; 0 unless the coordinator assigns its replicas
+	Locations []*ReplicaLocation     `protobuf:"bytes,7,rep,name=locations,proto3" json:"locations,omitempty"` // of the replicas of such a node
+	Forming   bool                   `protobuf:"varint,8,opt,name=forming,proto3" json:"forming,omitempty"`    // it does not know that its cluster serves clients
 	// These are set only in the enrollment protocol, after the caller has proved that it has a join token.
 	Address       string `protobuf:"bytes,40,opt,name=address,proto3" json:"address,omitempty"`                                  // without a cluster: the node's own
 	CaCertificate []byte `protobuf:"bytes,41,opt,name=ca_certificate,json=caCertificate,proto3" json:"ca_certificate,omitempty"` // PEM; for a joiner that is not refused
@@ -362,6 +365,27 @@ func (x *ProbeResponse) GetProcess() uint64 {
 	return 0
 }
 
+func (x *ProbeResponse) GetNode() uint64 {
+	if x != nil {
+		return x.Node
+	}
+	return 0
+}
+
+func (x *ProbeResponse) GetLocations() []*ReplicaLocation {
+	if x != nil {
+		return x.Locations
+	}
+	return nil
+}
+
+func (x *ProbeResponse) GetForming() bool {
+	if x != nil {
+		return x.Forming
+	}
+	return false
+}
+
 func (x *ProbeResponse) GetAddress() string {
 	if x != nil {
 		return x.Address
@@ -383,6 +407,67 @@ func (x *ProbeResponse) GetCaKey() []byte {
 	return nil
 }
 
+// ReplicaLocation is the address of the process that runs a replica. Its group may still have another.
+type ReplicaLocation struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
+	Replica       uint32                 `protobuf:"varint,2,opt,name=replica,proto3" json:"replica,omitempty"`
+	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicaLocation) Reset() {
+	*x = ReplicaLocation{}
+	mi := &file_viewline_v1_nodes_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicaLocation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicaLocation) ProtoMessage() {}
+
+func (x *ReplicaLocation) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_nodes_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicaLocation.ProtoReflect.Descriptor instead.
+func (*ReplicaLocation) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ReplicaLocation) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *ReplicaLocation) GetReplica() uint32 {
+	if x != nil {
+		return x.Replica
+	}
+	return 0
+}
+
+func (x *ReplicaLocation) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
 // AddressChange says that the node which a group knows by one address has another.
 type AddressChange struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -394,7 +479,7 @@ type AddressChange struct {
 
 func (x *AddressChange) Reset() {
 	*x = AddressChange{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[2]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -406,7 +491,7 @@ func (x *AddressChange) String() string {
 func (*AddressChange) ProtoMessage() {}
 
 func (x *AddressChange) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[2]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -419,7 +504,7 @@ func (x *AddressChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressChange.ProtoReflect.Descriptor instead.
 func (*AddressChange) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{2}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *AddressChange) GetFrom() string {
@@ -445,7 +530,7 @@ type StopNodeRequest struct {
 
 func (x *StopNodeRequest) Reset() {
 	*x = StopNodeRequest{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[3]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -457,7 +542,7 @@ func (x *StopNodeRequest) String() string {
 func (*StopNodeRequest) ProtoMessage() {}
 
 func (x *StopNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[3]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -470,7 +555,7 @@ func (x *StopNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopNodeRequest.ProtoReflect.Descriptor instead.
 func (*StopNodeRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{3}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *StopNodeRequest) GetNode() uint64 {
@@ -489,7 +574,7 @@ type StopNodeResponse struct {
 
 func (x *StopNodeResponse) Reset() {
 	*x = StopNodeResponse{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[4]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -501,7 +586,7 @@ func (x *StopNodeResponse) String() string {
 func (*StopNodeResponse) ProtoMessage() {}
 
 func (x *StopNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[4]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -514,7 +599,7 @@ func (x *StopNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopNodeResponse.ProtoReflect.Descriptor instead.
 func (*StopNodeResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{4}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *StopNodeResponse) GetProcess() uint64 {
@@ -539,7 +624,7 @@ type Roster struct {
 
 func (x *Roster) Reset() {
 	*x = Roster{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[5]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -551,7 +636,7 @@ func (x *Roster) String() string {
 func (*Roster) ProtoMessage() {}
 
 func (x *Roster) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[5]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -564,7 +649,7 @@ func (x *Roster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Roster.ProtoReflect.Descriptor instead.
 func (*Roster) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{5}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Roster) GetVersion() uint64 {
@@ -621,7 +706,7 @@ type RosterPolicy struct {
 
 func (x *RosterPolicy) Reset() {
 	*x = RosterPolicy{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[6]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -633,7 +718,7 @@ func (x *RosterPolicy) String() string {
 func (*RosterPolicy) ProtoMessage() {}
 
 func (x *RosterPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[6]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -646,7 +731,7 @@ func (x *RosterPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterPolicy.ProtoReflect.Descriptor instead.
 func (*RosterPolicy) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{6}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RosterPolicy) GetMode() PlanMode {
@@ -693,7 +778,7 @@ type RosterNode struct {
 
 func (x *RosterNode) Reset() {
 	*x = RosterNode{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[7]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -705,7 +790,7 @@ func (x *RosterNode) String() string {
 func (*RosterNode) ProtoMessage() {}
 
 func (x *RosterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[7]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -718,7 +803,7 @@ func (x *RosterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterNode.ProtoReflect.Descriptor instead.
 func (*RosterNode) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{7}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RosterNode) GetId() uint64 {
@@ -788,7 +873,7 @@ type RosterGroup struct {
 
 func (x *RosterGroup) Reset() {
 	*x = RosterGroup{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[8]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -800,7 +885,7 @@ func (x *RosterGroup) String() string {
 func (*RosterGroup) ProtoMessage() {}
 
 func (x *RosterGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[8]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -813,7 +898,7 @@ func (x *RosterGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterGroup.ProtoReflect.Descriptor instead.
 func (*RosterGroup) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{8}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RosterGroup) GetId() uint32 {
@@ -851,7 +936,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[9]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -863,7 +948,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[9]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -876,7 +961,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{9}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Assignment) GetGroup() uint32 {
@@ -930,7 +1015,7 @@ type RosterChange struct {
 
 func (x *RosterChange) Reset() {
 	*x = RosterChange{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[10]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -942,7 +1027,7 @@ func (x *RosterChange) String() string {
 func (*RosterChange) ProtoMessage() {}
 
 func (x *RosterChange) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[10]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -955,7 +1040,7 @@ func (x *RosterChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterChange.ProtoReflect.Descriptor instead.
 func (*RosterChange) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{10}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RosterChange) GetSeen() uint64 {
@@ -1028,7 +1113,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[11]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1040,7 +1125,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[11]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1053,7 +1138,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{11}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *HeartbeatRequest) GetNode() uint64 {
@@ -1147,7 +1232,7 @@ type HostedReplica struct {
 
 func (x *HostedReplica) Reset() {
 	*x = HostedReplica{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[12]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1159,7 +1244,7 @@ func (x *HostedReplica) String() string {
 func (*HostedReplica) ProtoMessage() {}
 
 func (x *HostedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[12]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1172,7 +1257,7 @@ func (x *HostedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostedReplica.ProtoReflect.Descriptor instead.
 func (*HostedReplica) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{12}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *HostedReplica) GetGroup() uint32 {
@@ -1235,7 +1320,7 @@ type GroupReport struct {
 
 func (x *GroupReport) Reset() {
 	*x = GroupReport{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[13]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1247,7 +1332,7 @@ func (x *GroupReport) String() string {
 func (*GroupReport) ProtoMessage() {}
 
 func (x *GroupReport) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[13]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1260,7 +1345,7 @@ func (x *GroupReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupReport.ProtoReflect.Descriptor instead.
 func (*GroupReport) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{13}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GroupReport) GetEpoch() uint64 {
@@ -1339,7 +1424,7 @@ type MemberReport struct {
 
 func (x *MemberReport) Reset() {
 	*x = MemberReport{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[14]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1351,7 +1436,7 @@ func (x *MemberReport) String() string {
 func (*MemberReport) ProtoMessage() {}
 
 func (x *MemberReport) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[14]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1364,7 +1449,7 @@ func (x *MemberReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReport.ProtoReflect.Descriptor instead.
 func (*MemberReport) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{14}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *MemberReport) GetReplica() uint32 {
@@ -1403,21 +1488,24 @@ func (x *MemberReport) GetCurrent() bool {
 }
 
 type HeartbeatResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Refusal       string                 `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`         // why the node can never be part of the cluster; it must stop
-	Pending       string                 `protobuf:"bytes,2,opt,name=pending,proto3" json:"pending,omitempty"`         // why it is not registered yet; it must retry. With either, no other field is set.
-	Assignments   []*Assignment          `protobuf:"bytes,3,rep,name=assignments,proto3" json:"assignments,omitempty"` // of this node; one that is missing here means nothing
-	Orders        []*GroupOrder          `protobuf:"bytes,4,rep,name=orders,proto3" json:"orders,omitempty"`
-	Moves         []*AddressChange       `protobuf:"bytes,5,rep,name=moves,proto3" json:"moves,omitempty"` // of all nodes
-	Policy        *RosterPolicy          `protobuf:"bytes,6,opt,name=policy,proto3" json:"policy,omitempty"`
-	Busy          bool                   `protobuf:"varint,7,opt,name=busy,proto3" json:"busy,omitempty"` // steps are running, so the next heartbeat should come early
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Refusal     string                 `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`         // why the node can never be part of the cluster; it must stop
+	Pending     string                 `protobuf:"bytes,2,opt,name=pending,proto3" json:"pending,omitempty"`         // why it is not registered yet; it must retry. With either, no other field is set.
+	Assignments []*Assignment          `protobuf:"bytes,3,rep,name=assignments,proto3" json:"assignments,omitempty"` // of this node; one that is missing here means nothing
+	Orders      []*GroupOrder          `protobuf:"bytes,4,rep,name=orders,proto3" json:"orders,omitempty"`
+	Moves       []*AddressChange       `protobuf:"bytes,5,rep,name=moves,proto3" json:"moves,omitempty"` // of all nodes
+	Policy      *RosterPolicy          `protobuf:"bytes,6,opt,name=policy,proto3" json:"policy,omitempty"`
+	Busy        bool                   `protobuf:"varint,7,opt,name=busy,proto3" json:"busy,omitempty"` // steps are running, so the next heartbeat should come early
+	// The replicas of the coordinator and of this node's groups that are on other nodes, if those are up.
+	Locations     []*ReplicaLocation `protobuf:"bytes,20,rep,name=locations,proto3" json:"locations,omitempty"`
+	Copy          bool               `protobuf:"varint,21,opt,name=copy,proto3" json:"copy,omitempty"` // with a refusal: another process runs the directory of which this node's is a copy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[15]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1429,7 +1517,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[15]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1442,7 +1530,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{15}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *HeartbeatResponse) GetRefusal() string {
@@ -1494,6 +1582,20 @@ func (x *HeartbeatResponse) GetBusy() bool {
 	return false
 }
 
+func (x *HeartbeatResponse) GetLocations() []*ReplicaLocation {
+	if x != nil {
+		return x.Locations
+	}
+	return nil
+}
+
+func (x *HeartbeatResponse) GetCopy() bool {
+	if x != nil {
+		return x.Copy
+	}
+	return false
+}
+
 // GroupOrder asks a group's primary to change the members, or else to transfer its role.
 type GroupOrder struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1507,7 +1609,7 @@ type GroupOrder struct {
 
 func (x *GroupOrder) Reset() {
 	*x = GroupOrder{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[16]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1519,7 +1621,7 @@ func (x *GroupOrder) String() string {
 func (*GroupOrder) ProtoMessage() {}
 
 func (x *GroupOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[16]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1532,7 +1634,7 @@ func (x *GroupOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupOrder.ProtoReflect.Descriptor instead.
 func (*GroupOrder) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{16}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GroupOrder) GetGroup() uint32 {
@@ -1572,7 +1674,7 @@ type NodesRequest struct {
 
 func (x *NodesRequest) Reset() {
 	*x = NodesRequest{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[17]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1584,7 +1686,7 @@ func (x *NodesRequest) String() string {
 func (*NodesRequest) ProtoMessage() {}
 
 func (x *NodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[17]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1597,7 +1699,7 @@ func (x *NodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodesRequest.ProtoReflect.Descriptor instead.
 func (*NodesRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{17}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{18}
 }
 
 // NodesResponse has no nodes if the cluster has no roster.
@@ -1613,7 +1715,7 @@ type NodesResponse struct {
 
 func (x *NodesResponse) Reset() {
 	*x = NodesResponse{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[18]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1625,7 +1727,7 @@ func (x *NodesResponse) String() string {
 func (*NodesResponse) ProtoMessage() {}
 
 func (x *NodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[18]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1638,7 +1740,7 @@ func (x *NodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodesResponse.ProtoReflect.Descriptor instead.
 func (*NodesResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{18}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *NodesResponse) GetPolicy() *RosterPolicy {
@@ -1685,7 +1787,7 @@ type NodeSummary struct {
 
 func (x *NodeSummary) Reset() {
 	*x = NodeSummary{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[19]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1697,7 +1799,7 @@ func (x *NodeSummary) String() string {
 func (*NodeSummary) ProtoMessage() {}
 
 func (x *NodeSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[19]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1710,7 +1812,7 @@ func (x *NodeSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeSummary.ProtoReflect.Descriptor instead.
 func (*NodeSummary) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{19}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *NodeSummary) GetNode() *RosterNode {
@@ -1781,7 +1883,7 @@ type PlanStep struct {
 
 func (x *PlanStep) Reset() {
 	*x = PlanStep{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[20]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1793,7 +1895,7 @@ func (x *PlanStep) String() string {
 func (*PlanStep) ProtoMessage() {}
 
 func (x *PlanStep) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[20]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1806,7 +1908,7 @@ func (x *PlanStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanStep.ProtoReflect.Descriptor instead.
 func (*PlanStep) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{20}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PlanStep) GetGroup() uint32 {
@@ -1853,7 +1955,7 @@ type ManageNodesRequest struct {
 
 func (x *ManageNodesRequest) Reset() {
 	*x = ManageNodesRequest{}
-	mi := &file_viewline_v1_nodes_proto_msgTypes[21]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1865,7 +1967,7 @@ func (x *ManageNodesRequest) String() string {
 func (*ManageNodesRequest) ProtoMessage() {}
 
 func (x *ManageNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_nodes_proto_msgTypes[21]
+	mi := &file_viewline_v1_nodes_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1878,7 +1980,7 @@ func (x *ManageNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ManageNodesRequest.ProtoReflect.Descriptor instead.
 func (*ManageNodesRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{21}
+	return file_viewline_v1_nodes_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ManageNodesRequest) GetAction() NodeAction {
@@ -1929,16 +2031,23 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\n" +
 	"\x17viewline/v1/nodes.proto\x12\vviewline.v1\x1a\x18viewline/v1/tokens.proto\"&\n" +
 	"\fProbeRequest\x12\x16\n" +
-	"\x06joiner\x18\x01 \x01(\tR\x06joiner\"\x83\x02\n" +
+	"\x06joiner\x18\x01 \x01(\tR\x06joiner\"\xed\x02\n" +
 	"\rProbeResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x18\n" +
 	"\arefusal\x18\x02 \x01(\tR\arefusal\x12\x1a\n" +
 	"\bfounders\x18\x03 \x03(\tR\bfounders\x120\n" +
 	"\x05moves\x18\x04 \x03(\v2\x1a.viewline.v1.AddressChangeR\x05moves\x12\x18\n" +
-	"\aprocess\x18\x05 \x01(\x06R\aprocess\x12\x18\n" +
+	"\aprocess\x18\x05 \x01(\x06R\aprocess\x12\x12\n" +
+	"\x04node\x18\x06 \x01(\x06R\x04node\x12:\n" +
+	"\tlocations\x18\a \x03(\v2\x1c.viewline.v1.ReplicaLocationR\tlocations\x12\x18\n" +
+	"\aforming\x18\b \x01(\bR\aforming\x12\x18\n" +
 	"\aaddress\x18( \x01(\tR\aaddress\x12%\n" +
 	"\x0eca_certificate\x18) \x01(\fR\rcaCertificate\x12\x15\n" +
-	"\x06ca_key\x18* \x01(\fR\x05caKey\"3\n" +
+	"\x06ca_key\x18* \x01(\fR\x05caKey\"[\n" +
+	"\x0fReplicaLocation\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\rR\x05group\x12\x18\n" +
+	"\areplica\x18\x02 \x01(\rR\areplica\x12\x18\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\"3\n" +
 	"\rAddressChange\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\tR\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\"%\n" +
@@ -2024,7 +2133,7 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05heard\x18\x04 \x01(\bR\x05heard\x12\x18\n" +
-	"\acurrent\x18\x05 \x01(\bR\acurrent\"\xac\x02\n" +
+	"\acurrent\x18\x05 \x01(\bR\acurrent\"\xfc\x02\n" +
 	"\x11HeartbeatResponse\x12\x18\n" +
 	"\arefusal\x18\x01 \x01(\tR\arefusal\x12\x18\n" +
 	"\apending\x18\x02 \x01(\tR\apending\x129\n" +
@@ -2032,7 +2141,9 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\x06orders\x18\x04 \x03(\v2\x17.viewline.v1.GroupOrderR\x06orders\x120\n" +
 	"\x05moves\x18\x05 \x03(\v2\x1a.viewline.v1.AddressChangeR\x05moves\x121\n" +
 	"\x06policy\x18\x06 \x01(\v2\x19.viewline.v1.RosterPolicyR\x06policy\x12\x12\n" +
-	"\x04busy\x18\a \x01(\bR\x04busy\"\x8e\x01\n" +
+	"\x04busy\x18\a \x01(\bR\x04busy\x12:\n" +
+	"\tlocations\x18\x14 \x03(\v2\x1c.viewline.v1.ReplicaLocationR\tlocations\x12\x12\n" +
+	"\x04copy\x18\x15 \x01(\bR\x04copy\"\x8e\x01\n" +
 	"\n" +
 	"GroupOrder\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x14\n" +
@@ -2111,7 +2222,7 @@ func file_viewline_v1_nodes_proto_rawDescGZIP() []byte {
 }
 
 var file_viewline_v1_nodes_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_viewline_v1_nodes_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_viewline_v1_nodes_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_viewline_v1_nodes_proto_goTypes = []any{
 	(PlanMode)(0),              // 0: viewline.v1.PlanMode
 	(NodeHealth)(0),            // 1: viewline.v1.NodeHealth
@@ -2119,68 +2230,71 @@ var file_viewline_v1_nodes_proto_goTypes = []any{
 	(NodeAction)(0),            // 3: viewline.v1.NodeAction
 	(*ProbeRequest)(nil),       // 4: viewline.v1.ProbeRequest
 	(*ProbeResponse)(nil),      // 5: viewline.v1.ProbeResponse
-	(*AddressChange)(nil),      // 6: viewline.v1.AddressChange
-	(*StopNodeRequest)(nil),    // 7: viewline.v1.StopNodeRequest
-	(*StopNodeResponse)(nil),   // 8: viewline.v1.StopNodeResponse
-	(*Roster)(nil),             // 9: viewline.v1.Roster
-	(*RosterPolicy)(nil),       // 10: viewline.v1.RosterPolicy
-	(*RosterNode)(nil),         // 11: viewline.v1.RosterNode
-	(*RosterGroup)(nil),        // 12: viewline.v1.RosterGroup
-	(*Assignment)(nil),         // 13: viewline.v1.Assignment
-	(*RosterChange)(nil),       // 14: viewline.v1.RosterChange
-	(*HeartbeatRequest)(nil),   // 15: viewline.v1.HeartbeatRequest
-	(*HostedReplica)(nil),      // 16: viewline.v1.HostedReplica
-	(*GroupReport)(nil),        // 17: viewline.v1.GroupReport
-	(*MemberReport)(nil),       // 18: viewline.v1.MemberReport
-	(*HeartbeatResponse)(nil),  // 19: viewline.v1.HeartbeatResponse
-	(*GroupOrder)(nil),         // 20: viewline.v1.GroupOrder
-	(*NodesRequest)(nil),       // 21: viewline.v1.NodesRequest
-	(*NodesResponse)(nil),      // 22: viewline.v1.NodesResponse
-	(*NodeSummary)(nil),        // 23: viewline.v1.NodeSummary
-	(*PlanStep)(nil),           // 24: viewline.v1.PlanStep
-	(*ManageNodesRequest)(nil), // 25: viewline.v1.ManageNodesRequest
-	(*JoinToken)(nil),          // 26: viewline.v1.JoinToken
+	(*ReplicaLocation)(nil),    // 6: viewline.v1.ReplicaLocation
+	(*AddressChange)(nil),      // 7: viewline.v1.AddressChange
+	(*StopNodeRequest)(nil),    // 8: viewline.v1.StopNodeRequest
+	(*StopNodeResponse)(nil),   // 9: viewline.v1.StopNodeResponse
+	(*Roster)(nil),             // 10: viewline.v1.Roster
+	(*RosterPolicy)(nil),       // 11: viewline.v1.RosterPolicy
+	(*RosterNode)(nil),         // 12: viewline.v1.RosterNode
+	(*RosterGroup)(nil),        // 13: viewline.v1.RosterGroup
+	(*Assignment)(nil),         // 14: viewline.v1.Assignment
+	(*RosterChange)(nil),       // 15: viewline.v1.RosterChange
+	(*HeartbeatRequest)(nil),   // 16: viewline.v1.HeartbeatRequest
+	(*HostedReplica)(nil),      // 17: viewline.v1.HostedReplica
+	(*GroupReport)(nil),        // 18: viewline.v1.GroupReport
+	(*MemberReport)(nil),       // 19: viewline.v1.MemberReport
+	(*HeartbeatResponse)(nil),  // 20: viewline.v1.HeartbeatResponse
+	(*GroupOrder)(nil),         // 21: viewline.v1.GroupOrder
+	(*NodesRequest)(nil),       // 22: viewline.v1.NodesRequest
+	(*NodesResponse)(nil),      // 23: viewline.v1.NodesResponse
+	(*NodeSummary)(nil),        // 24: viewline.v1.NodeSummary
+	(*PlanStep)(nil),           // 25: viewline.v1.PlanStep
+	(*ManageNodesRequest)(nil), // 26: viewline.v1.ManageNodesRequest
+	(*JoinToken)(nil),          // 27: viewline.v1.JoinToken
 }
 var file_viewline_v1_nodes_proto_depIdxs = []int32{
-	6,  // 0: viewline.v1.ProbeResponse.moves:type_name -> viewline.v1.AddressChange
-	10, // 1: viewline.v1.Roster.policy:type_name -> viewline.v1.RosterPolicy
-	11, // 2: viewline.v1.Roster.nodes:type_name -> viewline.v1.RosterNode
-	12, // 3: viewline.v1.Roster.groups:type_name -> viewline.v1.RosterGroup
-	13, // 4: viewline.v1.Roster.assignments:type_name -> viewline.v1.Assignment
-	26, // 5: viewline.v1.Roster.tokens:type_name -> viewline.v1.JoinToken
-	0,  // 6: viewline.v1.RosterPolicy.mode:type_name -> viewline.v1.PlanMode
-	10, // 7: viewline.v1.RosterChange.policy:type_name -> viewline.v1.RosterPolicy
-	11, // 8: viewline.v1.RosterChange.nodes:type_name -> viewline.v1.RosterNode
-	13, // 9: viewline.v1.RosterChange.assign:type_name -> viewline.v1.Assignment
-	13, // 10: viewline.v1.RosterChange.retire:type_name -> viewline.v1.Assignment
-	13, // 11: viewline.v1.RosterChange.drop:type_name -> viewline.v1.Assignment
-	26, // 12: viewline.v1.RosterChange.tokens:type_name -> viewline.v1.JoinToken
-	16, // 13: viewline.v1.HeartbeatRequest.replicas:type_name -> viewline.v1.HostedReplica
-	10, // 14: viewline.v1.HeartbeatRequest.initial_policy:type_name -> viewline.v1.RosterPolicy
-	17, // 15: viewline.v1.HostedReplica.report:type_name -> viewline.v1.GroupReport
-	18, // 16: viewline.v1.GroupReport.members:type_name -> viewline.v1.MemberReport
-	13, // 17: viewline.v1.HeartbeatResponse.assignments:type_name -> viewline.v1.Assignment
-	20, // 18: viewline.v1.HeartbeatResponse.orders:type_name -> viewline.v1.GroupOrder
-	6,  // 19: viewline.v1.HeartbeatResponse.moves:type_name -> viewline.v1.AddressChange
-	10, // 20: viewline.v1.HeartbeatResponse.policy:type_name -> viewline.v1.RosterPolicy
-	18, // 21: viewline.v1.GroupOrder.members:type_name -> viewline.v1.MemberReport
-	10, // 22: viewline.v1.NodesResponse.policy:type_name -> viewline.v1.RosterPolicy
-	23, // 23: viewline.v1.NodesResponse.nodes:type_name -> viewline.v1.NodeSummary
-	24, // 24: viewline.v1.NodesResponse.steps:type_name -> viewline.v1.PlanStep
-	11, // 25: viewline.v1.NodeSummary.node:type_name -> viewline.v1.RosterNode
-	1,  // 26: viewline.v1.NodeSummary.health:type_name -> viewline.v1.NodeHealth
-	2,  // 27: viewline.v1.PlanStep.state:type_name -> viewline.v1.StepState
-	3,  // 28: viewline.v1.ManageNodesRequest.action:type_name -> viewline.v1.NodeAction
-	10, // 29: viewline.v1.ManageNodesRequest.policy:type_name -> viewline.v1.RosterPolicy
-	4,  // 30: viewline.v1.NodeService.Probe:input_type -> viewline.v1.ProbeRequest
-	7,  // 31: viewline.v1.NodeService.StopNode:input_type -> viewline.v1.StopNodeRequest
-	5,  // 32: viewline.v1.NodeService.Probe:output_type -> viewline.v1.ProbeResponse
-	8,  // 33: viewline.v1.NodeService.StopNode:output_type -> viewline.v1.StopNodeResponse
-	32, // [32:34] is the sub-list for method output_type
-	30, // [30:32] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	7,  // 0: viewline.v1.ProbeResponse.moves:type_name -> viewline.v1.AddressChange
+	6,  // 1: viewline.v1.ProbeResponse.locations:type_name -> viewline.v1.ReplicaLocation
+	11, // 2: viewline.v1.Roster.policy:type_name -> viewline.v1.RosterPolicy
+	12, // 3: viewline.v1.Roster.nodes:type_name -> viewline.v1.RosterNode
+	13, // 4: viewline.v1.Roster.groups:type_name -> viewline.v1.RosterGroup
+	14, // 5: viewline.v1.Roster.assignments:type_name -> viewline.v1.Assignment
+	27, // 6: viewline.v1.Roster.tokens:type_name -> viewline.v1.JoinToken
+	0,  // 7: viewline.v1.RosterPolicy.mode:type_name -> viewline.v1.PlanMode
+	11, // 8: viewline.v1.RosterChange.policy:type_name -> viewline.v1.RosterPolicy
+	12, // 9: viewline.v1.RosterChange.nodes:type_name -> viewline.v1.RosterNode
+	14, // 10: viewline.v1.RosterChange.assign:type_name -> viewline.v1.Assignment
+	14, // 11: viewline.v1.RosterChange.retire:type_name -> viewline.v1.Assignment
+	14, // 12: viewline.v1.RosterChange.drop:type_name -> viewline.v1.Assignment
+	27, // 13: viewline.v1.RosterChange.tokens:type_name -> viewline.v1.JoinToken
+	17, // 14: viewline.v1.HeartbeatRequest.replicas:type_name -> viewline.v1.HostedReplica
+	11, // 15: viewline.v1.HeartbeatRequest.initial_policy:type_name -> viewline.v1.RosterPolicy
+	18, // 16: viewline.v1.HostedReplica.report:type_name -> viewline.v1.GroupReport
+	19, // 17: viewline.v1.GroupReport.members:type_name -> viewline.v1.MemberReport
+	14, // 18: viewline.v1.HeartbeatResponse.assignments:type_name -> viewline.v1.Assignment
+	21, // 19: viewline.v1.HeartbeatResponse.orders:type_name -> viewline.v1.GroupOrder
+	7,  // 20: viewline.v1.HeartbeatResponse.moves:type_name -> viewline.v1.AddressChange
+	11, // 21: viewline.v1.HeartbeatResponse.policy:type_name -> viewline.v1.RosterPolicy
+	6,  // 22: viewline.v1.HeartbeatResponse.locations:type_name -> viewline.v1.ReplicaLocation
+	19, // 23: viewline.v1.GroupOrder.members:type_name -> viewline.v1.MemberReport
+	11, // 24: viewline.v1.NodesResponse.policy:type_name -> viewline.v1.RosterPolicy
+	24, // 25: viewline.v1.NodesResponse.nodes:type_name -> viewline.v1.NodeSummary
+	25, // 26: viewline.v1.NodesResponse.steps:type_name -> viewline.v1.PlanStep
+	12, // 27: viewline.v1.NodeSummary.node:type_name -> viewline.v1.RosterNode
+	1,  // 28: viewline.v1.NodeSummary.health:type_name -> viewline.v1.NodeHealth
+	2,  // 29: viewline.v1.PlanStep.state:type_name -> viewline.v1.StepState
+	3,  // 30: viewline.v1.ManageNodesRequest.action:type_name -> viewline.v1.NodeAction
+	11, // 31: viewline.v1.ManageNodesRequest.policy:type_name -> viewline.v1.RosterPolicy
+	4,  // 32: viewline.v1.NodeService.Probe:input_type -> viewline.v1.ProbeRequest
+	8,  // 33: viewline.v1.NodeService.StopNode:input_type -> viewline.v1.StopNodeRequest
+	5,  // 34: viewline.v1.NodeService.Probe:output_type -> viewline.v1.ProbeResponse
+	9,  // 35: viewline.v1.NodeService.StopNode:output_type -> viewline.v1.StopNodeResponse
+	34, // [34:36] is the sub-list for method output_type
+	32, // [32:34] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_nodes_proto_init() }
@@ -2195,7 +2309,7 @@ func file_viewline_v1_nodes_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_viewline_v1_nodes_proto_rawDesc), len(file_viewline_v1_nodes_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

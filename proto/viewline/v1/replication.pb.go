@@ -1367,8 +1367,11 @@ type RaftMessage struct {
 	Membership         *RaftMembership        `protobuf:"bytes,18,opt,name=membership,proto3" json:"membership,omitempty"`                             // in a response to an ASK
 	Epoch              uint64                 `protobuf:"varint,19,opt,name=epoch,proto3" json:"epoch,omitempty"`                                      // of the candidate in a vote request
 	Opened             uint64                 `protobuf:"fixed64,20,opt,name=opened,proto3" json:"opened,omitempty"`                                   // chosen each time the sender is opened; requests sent to it before that get no response
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// In a response to APPEND_ENTRIES or INSTALL_SNAPSHOT: the sender has no space for entries. In an APPEND_ENTRIES
+	// request: too few followers have any, so the receiver must use its reserve.
+	DiskFull      bool `protobuf:"varint,21,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RaftMessage) Reset() {
@@ -1541,6 +1544,13 @@ func (x *RaftMessage) GetOpened() uint64 {
 	return 0
 }
 
+func (x *RaftMessage) GetDiskFull() bool {
+	if x != nil {
+		return x.DiskFull
+	}
+	return false
+}
+
 var File_viewline_v1_replication_proto protoreflect.FileDescriptor
 
 const file_viewline_v1_replication_proto_rawDesc = "" +
@@ -1654,7 +1664,7 @@ const file_viewline_v1_replication_proto_rawDesc = "" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x1e\n" +
 	"\n" +
 	"extensions\x18\x04 \x01(\fR\n" +
-	"extensions\"\x88\x05\n" +
+	"extensions\"\xa5\x05\n" +
 	"\vRaftMessage\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.viewline.v1.RaftKindR\x04kind\x12\x16\n" +
 	"\x06answer\x18\x02 \x01(\bR\x06answer\x12\x12\n" +
@@ -1679,7 +1689,8 @@ const file_viewline_v1_replication_proto_rawDesc = "" +
 	"membership\x18\x12 \x01(\v2\x1b.viewline.v1.RaftMembershipR\n" +
 	"membership\x12\x14\n" +
 	"\x05epoch\x18\x13 \x01(\x04R\x05epoch\x12\x16\n" +
-	"\x06opened\x18\x14 \x01(\x06R\x06opened*\xc2\x03\n" +
+	"\x06opened\x18\x14 \x01(\x06R\x06opened\x12\x1b\n" +
+	"\tdisk_full\x18\x15 \x01(\bR\bdiskFull*\xc2\x03\n" +
 	"\x06VRKind\x12\x17\n" +
 	"\x13VR_KIND_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fVR_KIND_PREPARE\x10\x01\x12\x16\n" +
