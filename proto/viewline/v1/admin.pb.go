@@ -276,6 +276,7 @@ type ReplicaStatus struct {
 	// and from an older release, which cannot raise the coordinator's format.
 	NewestFormat  uint32            `protobuf:"varint,22,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`
 	Settings      map[string]string `protobuf:"bytes,23,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // effective values of the node.toml settings that members should share; none from an older release
+	Problem       string            `protobuf:"bytes,24,opt,name=problem,proto3" json:"problem,omitempty"`                                                                             // why it is not healthy, as /readyz says it; empty from an older release
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -469,6 +470,13 @@ func (x *ReplicaStatus) GetSettings() map[string]string {
 		return x.Settings
 	}
 	return nil
+}
+
+func (x *ReplicaStatus) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
 }
 
 type NodeStatusResponse struct {
@@ -1795,7 +1803,7 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x05start\x18\x02 \x01(\x04R\x05start\"2\n" +
 	"\x11NodeStatusRequest\x12\x1d\n" +
 	"\n" +
-	"state_hash\x18\x01 \x01(\bR\tstateHash\"\xb6\x06\n" +
+	"state_hash\x18\x01 \x01(\bR\tstateHash\"\xd0\x06\n" +
 	"\rReplicaStatus\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\rR\areplica\x12\x12\n" +
@@ -1825,7 +1833,8 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x06format\x18\x14 \x01(\rR\x06format\x12)\n" +
 	"\x10directory_format\x18\x15 \x01(\rR\x0fdirectoryFormat\x12#\n" +
 	"\rnewest_format\x18\x16 \x01(\rR\fnewestFormat\x12D\n" +
-	"\bsettings\x18\x17 \x03(\v2(.viewline.v1.ReplicaStatus.SettingsEntryR\bsettings\x1a;\n" +
+	"\bsettings\x18\x17 \x03(\v2(.viewline.v1.ReplicaStatus.SettingsEntryR\bsettings\x12\x18\n" +
+	"\aproblem\x18\x18 \x01(\tR\aproblem\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a;\n" +

@@ -1832,16 +1832,17 @@ func (*MovesRequest) Descriptor() ([]byte, []int) {
 }
 
 type MovesResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Enabled       bool                   `protobuf:"varint,1,opt,name=enabled,proto3" json:"enabled,omitempty"` // the coordinator's log has format 8 or later
-	Map           *ShardMap              `protobuf:"bytes,2,opt,name=map,proto3" json:"map,omitempty"`
-	State         *MoveState             `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
-	Stage         string                 `protobuf:"bytes,4,opt,name=stage,proto3" json:"stage,omitempty"`                                 // what the current move is doing, or what the next one waits for
-	CopiedBytes   uint64                 `protobuf:"varint,5,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"` // by the current move
-	Planned       []uint32               `protobuf:"varint,6,rep,packed,name=planned,proto3" json:"planned,omitempty"`                     // shards that were added and are not in the map yet, ascending
-	NextShard     uint32                 `protobuf:"varint,7,opt,name=next_shard,json=nextShard,proto3" json:"next_shard,omitempty"`       // the smallest id that a new shard may have; 0: the cluster has no roster, and cannot add any
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Enabled        bool                   `protobuf:"varint,1,opt,name=enabled,proto3" json:"enabled,omitempty"` // the coordinator's log has format 8 or later
+	Map            *ShardMap              `protobuf:"bytes,2,opt,name=map,proto3" json:"map,omitempty"`
+	State          *MoveState             `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
+	Stage          string                 `protobuf:"bytes,4,opt,name=stage,proto3" json:"stage,omitempty"`                                            // what the current move is doing, or what the next one waits for
+	CopiedBytes    uint64                 `protobuf:"varint,5,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"`            // by the current move
+	Planned        []uint32               `protobuf:"varint,6,rep,packed,name=planned,proto3" json:"planned,omitempty"`                                // shards that were added and are not in the map yet, ascending
+	NextShard      uint32                 `protobuf:"varint,7,opt,name=next_shard,json=nextShard,proto3" json:"next_shard,omitempty"`                  // the smallest id that a new shard may have; 0: the cluster has no roster, and cannot add any
+	EnableOnDemand bool                   `protobuf:"varint,8,opt,name=enable_on_demand,json=enableOnDemand,proto3" json:"enable_on_demand,omitempty"` // see RosterPolicy.moves_on_demand
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *MovesResponse) Reset() {
@@ -1923,6 +1924,13 @@ func (x *MovesResponse) GetNextShard() uint32 {
 	return 0
 }
 
+func (x *MovesResponse) GetEnableOnDemand() bool {
+	if x != nil {
+		return x.EnableOnDemand
+	}
+	return false
+}
+
 // ChangeSlotsRequest sets the goal, or splits and merges ranges. Only administrators may send it. CODE_STALE: the state
 // has changed since `seen`. CODE_VERSION: moves are not enabled.
 type ChangeSlotsRequest struct {
@@ -1931,8 +1939,11 @@ type ChangeSlotsRequest struct {
 	Slots    []uint32               `protobuf:"varint,2,rep,packed,name=slots,proto3" json:"slots,omitempty"` // 1,024 shard ids, by slot; empty cancels the goal
 	Removing []uint32               `protobuf:"varint,3,rep,packed,name=removing,proto3" json:"removing,omitempty"`
 	// If set, it replaces the map's placement, and slots replace the map's at once. Every key must keep its shard.
-	Placement     *Placement `protobuf:"bytes,4,opt,name=placement,proto3" json:"placement,omitempty"`
-	Adding        []uint32   `protobuf:"varint,5,rep,packed,name=adding,proto3" json:"adding,omitempty"` // new shards, ascending, which the planner then founds
+	Placement *Placement `protobuf:"bytes,4,opt,name=placement,proto3" json:"placement,omitempty"`
+	Adding    []uint32   `protobuf:"varint,5,rep,packed,name=adding,proto3" json:"adding,omitempty"` // new shards, ascending, which the planner then founds
+	// Shards of removing that are deleted, if they are lost, even if transactions wait for them. It is not logged, and
+	// lasts until the coordinator's primary changes.
+	Forced        []uint32 `protobuf:"varint,6,rep,packed,name=forced,proto3" json:"forced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1998,6 +2009,13 @@ func (x *ChangeSlotsRequest) GetPlacement() *Placement {
 func (x *ChangeSlotsRequest) GetAdding() []uint32 {
 	if x != nil {
 		return x.Adding
+	}
+	return nil
+}
+
+func (x *ChangeSlotsRequest) GetForced() []uint32 {
+	if x != nil {
+		return x.Forced
 	}
 	return nil
 }
@@ -2669,7 +2687,7 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\bremoving\x18\x03 \x03(\rR\bremoving\x12/\n" +
 	"\acurrent\x18\x04 \x01(\v2\x15.viewline.v1.SlotMoveR\acurrent\x12\x18\n" +
 	"\afailure\x18\x05 \x01(\tR\afailure\"\x0e\n" +
-	"\fMovesRequest\"\xf2\x01\n" +
+	"\fMovesRequest\"\x9c\x02\n" +
 	"\rMovesResponse\x12\x18\n" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x12'\n" +
 	"\x03map\x18\x02 \x01(\v2\x15.viewline.v1.ShardMapR\x03map\x12,\n" +
@@ -2678,13 +2696,15 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\fcopied_bytes\x18\x05 \x01(\x04R\vcopiedBytes\x12\x18\n" +
 	"\aplanned\x18\x06 \x03(\rR\aplanned\x12\x1d\n" +
 	"\n" +
-	"next_shard\x18\a \x01(\rR\tnextShard\"\xa8\x01\n" +
+	"next_shard\x18\a \x01(\rR\tnextShard\x12(\n" +
+	"\x10enable_on_demand\x18\b \x01(\bR\x0eenableOnDemand\"\xc0\x01\n" +
 	"\x12ChangeSlotsRequest\x12\x12\n" +
 	"\x04seen\x18\x01 \x01(\x04R\x04seen\x12\x14\n" +
 	"\x05slots\x18\x02 \x03(\rR\x05slots\x12\x1a\n" +
 	"\bremoving\x18\x03 \x03(\rR\bremoving\x124\n" +
 	"\tplacement\x18\x04 \x01(\v2\x16.viewline.v1.PlacementR\tplacement\x12\x16\n" +
-	"\x06adding\x18\x05 \x03(\rR\x06adding\"=\n" +
+	"\x06adding\x18\x05 \x03(\rR\x06adding\x12\x16\n" +
+	"\x06forced\x18\x06 \x03(\rR\x06forced\"=\n" +
 	"\x11RemoveUnusedShard\x12\x12\n" +
 	"\x04seen\x18\x01 \x01(\x04R\x04seen\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\"l\n" +

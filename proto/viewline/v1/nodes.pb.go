@@ -700,8 +700,10 @@ type RosterPolicy struct {
 	Replicas        uint32                 `protobuf:"varint,2,opt,name=replicas,proto3" json:"replicas,omitempty"` // of each group: 1, 3, 5 or 7
 	DeadAfterMillis uint64                 `protobuf:"varint,3,opt,name=dead_after_millis,json=deadAfterMillis,proto3" json:"dead_after_millis,omitempty"`
 	Expect          uint32                 `protobuf:"varint,4,opt,name=expect,proto3" json:"expect,omitempty"` // the cluster refuses clients until it has this many nodes; 0 once it has formed
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The first `viewline shard add` may enable moves. It is only a hint: no hash covers it, and older releases drop it.
+	MovesOnDemand bool `protobuf:"varint,5,opt,name=moves_on_demand,json=movesOnDemand,proto3" json:"moves_on_demand,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RosterPolicy) Reset() {
@@ -760,6 +762,13 @@ func (x *RosterPolicy) GetExpect() uint32 {
 		return x.Expect
 	}
 	return 0
+}
+
+func (x *RosterPolicy) GetMovesOnDemand() bool {
+	if x != nil {
+		return x.MovesOnDemand
+	}
+	return false
 }
 
 type RosterNode struct {
@@ -1104,9 +1113,11 @@ type HeartbeatRequest struct {
 	MemoryBytes             uint64                 `protobuf:"varint,6,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"` // available to shards; 0: unknown
 	NewestShardFormat       uint32                 `protobuf:"varint,7,opt,name=newest_shard_format,json=newestShardFormat,proto3" json:"newest_shard_format,omitempty"`
 	NewestCoordinatorFormat uint32                 `protobuf:"varint,8,opt,name=newest_coordinator_format,json=newestCoordinatorFormat,proto3" json:"newest_coordinator_format,omitempty"`
-	Replicas                []*HostedReplica       `protobuf:"bytes,9,rep,name=replicas,proto3" json:"replicas,omitempty"`                                 // the last one that it has created of each group, ascending by group
-	InitialPolicy           *RosterPolicy          `protobuf:"bytes,10,opt,name=initial_policy,json=initialPolicy,proto3" json:"initial_policy,omitempty"` // applies if this is the first node to register
-	Problem                 string                 `protobuf:"bytes,11,opt,name=problem,proto3" json:"problem,omitempty"`                                  // why it cannot carry out an assignment or an order, if it cannot
+	Replicas                []*HostedReplica       `protobuf:"bytes,9,rep,name=replicas,proto3" json:"replicas,omitempty"`                                    // the last one that it has created of each group, ascending by group
+	InitialPolicy           *RosterPolicy          `protobuf:"bytes,10,opt,name=initial_policy,json=initialPolicy,proto3" json:"initial_policy,omitempty"`    // applies if this is the first node to register
+	Problem                 string                 `protobuf:"bytes,11,opt,name=problem,proto3" json:"problem,omitempty"`                                     // why it cannot carry out an assignment or an order, if it cannot
+	DiskBytes               uint64                 `protobuf:"varint,20,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`               // the size of its directory's file system; 0: unknown
+	DiskFreeBytes           uint64                 `protobuf:"varint,21,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"` // what replicas may still use of it
 	unknownFields           protoimpl.UnknownFields
 	sizeCache               protoimpl.SizeCache
 }
@@ -1218,6 +1229,20 @@ func (x *HeartbeatRequest) GetProblem() string {
 	return ""
 }
 
+func (x *HeartbeatRequest) GetDiskBytes() uint64 {
+	if x != nil {
+		return x.DiskBytes
+	}
+	return 0
+}
+
+func (x *HeartbeatRequest) GetDiskFreeBytes() uint64 {
+	if x != nil {
+		return x.DiskFreeBytes
+	}
+	return 0
+}
+
 type HostedReplica struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -1226,6 +1251,7 @@ type HostedReplica struct {
 	Present       bool                   `protobuf:"varint,4,opt,name=present,proto3" json:"present,omitempty"` // its directory exists
 	Failed        bool                   `protobuf:"varint,5,opt,name=failed,proto3" json:"failed,omitempty"`   // it has stopped, or cannot be opened
 	Report        *GroupReport           `protobuf:"bytes,6,opt,name=report,proto3" json:"report,omitempty"`    // set while it is the serving primary
+	Problem       string                 `protobuf:"bytes,20,opt,name=problem,proto3" json:"problem,omitempty"` // why it is not healthy, if it is not
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1302,6 +1328,13 @@ func (x *HostedReplica) GetReport() *GroupReport {
 	return nil
 }
 
+func (x *HostedReplica) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
 // GroupReport is a group as its serving primary sees it.
 type GroupReport struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -1313,7 +1346,8 @@ type GroupReport struct {
 	MembersMin     uint32                 `protobuf:"varint,6,opt,name=members_min,json=membersMin,proto3" json:"members_min,omitempty"` // that its durability allows
 	Format         uint32                 `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`                           // that the directory of a new member must have
 	DataBytes      uint64                 `protobuf:"varint,8,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"`
-	Load           uint64                 `protobuf:"varint,9,opt,name=load,proto3" json:"load,omitempty"` // requests per second
+	Load           uint64                 `protobuf:"varint,9,opt,name=load,proto3" json:"load,omitempty"`         // requests per second
+	Obstacle       string                 `protobuf:"bytes,10,opt,name=obstacle,proto3" json:"obstacle,omitempty"` // why the last order in this epoch failed, unless it only waits for a copy
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1411,13 +1445,20 @@ func (x *GroupReport) GetLoad() uint64 {
 	return 0
 }
 
+func (x *GroupReport) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
+}
+
 type MemberReport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Replica       uint32                 `protobuf:"varint,1,opt,name=replica,proto3" json:"replica,omitempty"`
 	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
 	Heard         bool                   `protobuf:"varint,4,opt,name=heard,proto3" json:"heard,omitempty"`     // the primary has received a message from it within the view change timeout
-	Current       bool                   `protobuf:"varint,5,opt,name=current,proto3" json:"current,omitempty"` // heard, and nearly up to date
+	Current       bool                   `protobuf:"varint,5,opt,name=current,proto3" json:"current,omitempty"` // heard, nearly up to date, and has the log up to the beginning of the primary's view
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1488,6 +1529,7 @@ func (x *MemberReport) GetCurrent() bool {
 }
 
 type HeartbeatResponse struct {
+<<<<<<< HEAD
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Refusal     string                 `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`         // why the node can never be part of the cluster; it must stop
 	Pending     string                 `protobuf:"bytes,2,opt,name=pending,proto3" json:"pending,omitempty"`         // why it is not registered yet; it must retry. With either, no other field is set.
@@ -1499,6 +1541,17 @@ type HeartbeatResponse struct {
 	// The replicas of the coordinator and of this node's groups that are on other nodes, if those are up.
 	Locations     []*ReplicaLocation `protobuf:"bytes,20,rep,name=locations,proto3" json:"locations,omitempty"`
 	Copy          bool               `protobuf:"varint,21,opt,name=copy,proto3" json:"copy,omitempty"` // with a refusal: another process runs the directory of which this node's is a copy
+=======
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Refusal       string                 `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`         // why the node can never be part of the cluster; it must stop
+	Pending       string                 `protobuf:"bytes,2,opt,name=pending,proto3" json:"pending,omitempty"`         // why it is not registered yet; it must retry. With either, no other field is set.
+	Assignments   []*Assignment          `protobuf:"bytes,3,rep,name=assignments,proto3" json:"assignments,omitempty"` // of this node; one that is missing here means nothing
+	Orders        []*GroupOrder          `protobuf:"bytes,4,rep,name=orders,proto3" json:"orders,omitempty"`
+	Moves         []*AddressChange       `protobuf:"bytes,5,rep,name=moves,proto3" json:"moves,omitempty"` // of all nodes
+	Policy        *RosterPolicy          `protobuf:"bytes,6,opt,name=policy,proto3" json:"policy,omitempty"`
+	Busy          bool                   `protobuf:"varint,7,opt,name=busy,proto3" json:"busy,omitempty"`       // steps are running, so the next heartbeat should come early
+	Unready       string                 `protobuf:"bytes,20,opt,name=unready,proto3" json:"unready,omitempty"` // what the node must take over before it is ready, if anything
+>>>>>>> a53e3c15 (proto: add fields for replica health, disk space and lost shards)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1582,6 +1635,7 @@ func (x *HeartbeatResponse) GetBusy() bool {
 	return false
 }
 
+<<<<<<< HEAD
 func (x *HeartbeatResponse) GetLocations() []*ReplicaLocation {
 	if x != nil {
 		return x.Locations
@@ -1594,6 +1648,13 @@ func (x *HeartbeatResponse) GetCopy() bool {
 		return x.Copy
 	}
 	return false
+=======
+func (x *HeartbeatResponse) GetUnready() string {
+	if x != nil {
+		return x.Unready
+	}
+	return ""
+>>>>>>> a53e3c15 (proto: add fields for replica health, disk space and lost shards)
 }
 
 // GroupOrder asks a group's primary to change the members, or else to transfer its role.
@@ -2061,12 +2122,13 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\x05nodes\x18\x03 \x03(\v2\x17.viewline.v1.RosterNodeR\x05nodes\x120\n" +
 	"\x06groups\x18\x04 \x03(\v2\x18.viewline.v1.RosterGroupR\x06groups\x129\n" +
 	"\vassignments\x18\x05 \x03(\v2\x17.viewline.v1.AssignmentR\vassignments\x12.\n" +
-	"\x06tokens\x18( \x03(\v2\x16.viewline.v1.JoinTokenR\x06tokens\"\x99\x01\n" +
+	"\x06tokens\x18( \x03(\v2\x16.viewline.v1.JoinTokenR\x06tokens\"\xc1\x01\n" +
 	"\fRosterPolicy\x12)\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x15.viewline.v1.PlanModeR\x04mode\x12\x1a\n" +
 	"\breplicas\x18\x02 \x01(\rR\breplicas\x12*\n" +
 	"\x11dead_after_millis\x18\x03 \x01(\x04R\x0fdeadAfterMillis\x12\x16\n" +
-	"\x06expect\x18\x04 \x01(\rR\x06expect\"\xde\x01\n" +
+	"\x06expect\x18\x04 \x01(\rR\x06expect\x12&\n" +
+	"\x0fmoves_on_demand\x18\x05 \x01(\bR\rmovesOnDemand\"\xde\x01\n" +
 	"\n" +
 	"RosterNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x18\n" +
@@ -2095,7 +2157,7 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\x06assign\x18\x04 \x03(\v2\x17.viewline.v1.AssignmentR\x06assign\x12/\n" +
 	"\x06retire\x18\x05 \x03(\v2\x17.viewline.v1.AssignmentR\x06retire\x12+\n" +
 	"\x04drop\x18\x06 \x03(\v2\x17.viewline.v1.AssignmentR\x04drop\x12.\n" +
-	"\x06tokens\x18( \x03(\v2\x16.viewline.v1.JoinTokenR\x06tokens\"\xad\x03\n" +
+	"\x06tokens\x18( \x03(\v2\x16.viewline.v1.JoinTokenR\x06tokens\"\xf4\x03\n" +
 	"\x10HeartbeatRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x18\n" +
 	"\aprocess\x18\x02 \x01(\x06R\aprocess\x12\x1a\n" +
@@ -2108,14 +2170,18 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\breplicas\x18\t \x03(\v2\x1a.viewline.v1.HostedReplicaR\breplicas\x12@\n" +
 	"\x0einitial_policy\x18\n" +
 	" \x01(\v2\x19.viewline.v1.RosterPolicyR\rinitialPolicy\x12\x18\n" +
-	"\aproblem\x18\v \x01(\tR\aproblem\"\xc5\x01\n" +
+	"\aproblem\x18\v \x01(\tR\aproblem\x12\x1d\n" +
+	"\n" +
+	"disk_bytes\x18\x14 \x01(\x04R\tdiskBytes\x12&\n" +
+	"\x0fdisk_free_bytes\x18\x15 \x01(\x04R\rdiskFreeBytes\"\xdf\x01\n" +
 	"\rHostedReplica\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\rR\areplica\x12 \n" +
 	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12\x18\n" +
 	"\apresent\x18\x04 \x01(\bR\apresent\x12\x16\n" +
 	"\x06failed\x18\x05 \x01(\bR\x06failed\x120\n" +
-	"\x06report\x18\x06 \x01(\v2\x18.viewline.v1.GroupReportR\x06report\"\x9b\x02\n" +
+	"\x06report\x18\x06 \x01(\v2\x18.viewline.v1.GroupReportR\x06report\x12\x18\n" +
+	"\aproblem\x18\x14 \x01(\tR\aproblem\"\xb7\x02\n" +
 	"\vGroupReport\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x12\n" +
 	"\x04view\x18\x02 \x01(\x04R\x04view\x12'\n" +
@@ -2127,13 +2193,19 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\x06format\x18\a \x01(\rR\x06format\x12\x1d\n" +
 	"\n" +
 	"data_bytes\x18\b \x01(\x04R\tdataBytes\x12\x12\n" +
-	"\x04load\x18\t \x01(\x04R\x04load\"\x94\x01\n" +
+	"\x04load\x18\t \x01(\x04R\x04load\x12\x1a\n" +
+	"\bobstacle\x18\n" +
+	" \x01(\tR\bobstacle\"\x94\x01\n" +
 	"\fMemberReport\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\rR\areplica\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05heard\x18\x04 \x01(\bR\x05heard\x12\x18\n" +
+<<<<<<< HEAD
 	"\acurrent\x18\x05 \x01(\bR\acurrent\"\xfc\x02\n" +
+=======
+	"\acurrent\x18\x05 \x01(\bR\acurrent\"\xc6\x02\n" +
+>>>>>>> a53e3c15 (proto: add fields for replica health, disk space and lost shards)
 	"\x11HeartbeatResponse\x12\x18\n" +
 	"\arefusal\x18\x01 \x01(\tR\arefusal\x12\x18\n" +
 	"\apending\x18\x02 \x01(\tR\apending\x129\n" +
@@ -2141,9 +2213,14 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\x06orders\x18\x04 \x03(\v2\x17.viewline.v1.GroupOrderR\x06orders\x120\n" +
 	"\x05moves\x18\x05 \x03(\v2\x1a.viewline.v1.AddressChangeR\x05moves\x121\n" +
 	"\x06policy\x18\x06 \x01(\v2\x19.viewline.v1.RosterPolicyR\x06policy\x12\x12\n" +
+<<<<<<< HEAD
 	"\x04busy\x18\a \x01(\bR\x04busy\x12:\n" +
 	"\tlocations\x18\x14 \x03(\v2\x1c.viewline.v1.ReplicaLocationR\tlocations\x12\x12\n" +
 	"\x04copy\x18\x15 \x01(\bR\x04copy\"\x8e\x01\n" +
+=======
+	"\x04busy\x18\a \x01(\bR\x04busy\x12\x18\n" +
+	"\aunready\x18\x14 \x01(\tR\aunready\"\x8e\x01\n" +
+>>>>>>> a53e3c15 (proto: add fields for replica health, disk space and lost shards)
 	"\n" +
 	"GroupOrder\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x14\n" +

@@ -125,13 +125,14 @@ func (ReserveAction) EnumDescriptor() ([]byte, []int) {
 type MoveStep int32
 
 const (
-	MoveStep_MOVE_STEP_UNSPECIFIED  MoveStep = 0
-	MoveStep_MOVE_STEP_COPY         MoveStep = 1 // the target fetches one page from the source, and logs it
-	MoveStep_MOVE_STEP_EXPORT       MoveStep = 2 // the source returns the page that follows from; without slots, only its size
-	MoveStep_MOVE_STEP_RELEASE      MoveStep = 3 // the source stops serving the moving slots
-	MoveStep_MOVE_STEP_TAKE         MoveStep = 4 // after the decision: the shard that gets the moving slots serves them
-	MoveStep_MOVE_STEP_DROP         MoveStep = 5 // after the decision: the other shard deletes one page of their keys
-	MoveStep_MOVE_STEP_CHECK_UNUSED MoveStep = 6 // done if the shard has no slots and no transaction records; it needs no move
+	MoveStep_MOVE_STEP_UNSPECIFIED    MoveStep = 0
+	MoveStep_MOVE_STEP_COPY           MoveStep = 1 // the target fetches one page from the source, and logs it
+	MoveStep_MOVE_STEP_EXPORT         MoveStep = 2 // the source returns the page that follows from; without slots, only its size
+	MoveStep_MOVE_STEP_RELEASE        MoveStep = 3 // the source stops serving the moving slots
+	MoveStep_MOVE_STEP_TAKE           MoveStep = 4 // after the decision: the shard that gets the moving slots serves them
+	MoveStep_MOVE_STEP_DROP           MoveStep = 5 // after the decision: the other shard deletes one page of their keys
+	MoveStep_MOVE_STEP_CHECK_UNUSED   MoveStep = 6 // done if the shard has no slots and no transaction records; it needs no move
+	MoveStep_MOVE_STEP_CHECK_UNNEEDED MoveStep = 7 // done if no prepared transaction names source as a participant; it needs no move
 )
 
 // Enum value maps for MoveStep.
@@ -144,15 +145,17 @@ var (
 		4: "MOVE_STEP_TAKE",
 		5: "MOVE_STEP_DROP",
 		6: "MOVE_STEP_CHECK_UNUSED",
+		7: "MOVE_STEP_CHECK_UNNEEDED",
 	}
 	MoveStep_value = map[string]int32{
-		"MOVE_STEP_UNSPECIFIED":  0,
-		"MOVE_STEP_COPY":         1,
-		"MOVE_STEP_EXPORT":       2,
-		"MOVE_STEP_RELEASE":      3,
-		"MOVE_STEP_TAKE":         4,
-		"MOVE_STEP_DROP":         5,
-		"MOVE_STEP_CHECK_UNUSED": 6,
+		"MOVE_STEP_UNSPECIFIED":    0,
+		"MOVE_STEP_COPY":           1,
+		"MOVE_STEP_EXPORT":         2,
+		"MOVE_STEP_RELEASE":        3,
+		"MOVE_STEP_TAKE":           4,
+		"MOVE_STEP_DROP":           5,
+		"MOVE_STEP_CHECK_UNUSED":   6,
+		"MOVE_STEP_CHECK_UNNEEDED": 7,
 	}
 )
 
@@ -2116,8 +2119,8 @@ func (x *DropOperation) GetLast() bool {
 }
 
 // MoveRequest is one step of a move, which only nodes may request. Every step may be repeated. CODE_STALE: the shard's
-// state does not fit the move. CODE_LIMIT: the target is short of memory. CODE_SNAPSHOT_TOO_OLD: the copy has fallen
-// behind the source's history.
+// state does not fit the move. CODE_LIMIT: the target is short of memory, or a shard has durability async.
+// CODE_SNAPSHOT_TOO_OLD: the copy has fallen behind the source's history.
 type MoveRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Move          uint64                 `protobuf:"varint,1,opt,name=move,proto3" json:"move,omitempty"`
@@ -2210,6 +2213,7 @@ type MoveResponse struct {
 	Position      *CopyPosition          `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"` // of a copy
 	Bytes         uint64                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`      // of a copy: the size of the page; of an export without slots: the memory of the shard's state
 	Cut           uint64                 `protobuf:"varint,6,opt,name=cut,proto3" json:"cut,omitempty"`          // of a release: the source has neither read nor written the moving slots above it
+	Waiting       []string               `protobuf:"bytes,7,rep,name=waiting,proto3" json:"waiting,omitempty"`   // of CHECK_UNNEEDED: the ids of the first transactions that name source
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2284,6 +2288,13 @@ func (x *MoveResponse) GetCut() uint64 {
 		return x.Cut
 	}
 	return 0
+}
+
+func (x *MoveResponse) GetWaiting() []string {
+	if x != nil {
+		return x.Waiting
+	}
+	return nil
 }
 
 // AdvanceOperation raises the threshold and the horizons, each as far as the rules allow.
@@ -3511,14 +3522,15 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x06source\x18\x03 \x01(\rR\x06source\x12\x14\n" +
 	"\x05share\x18\x04 \x01(\x06R\x05share\x12+\n" +
 	"\x03own\x18\x05 \x01(\v2\x19.viewline.v1.OwnOperationR\x03own\x12-\n" +
-	"\x04from\x18\x06 \x01(\v2\x19.viewline.v1.CopyPositionR\x04from\"\xcb\x01\n" +
+	"\x04from\x18\x06 \x01(\v2\x19.viewline.v1.CopyPositionR\x04from\"\xe5\x01\n" +
 	"\fMoveResponse\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\bR\x04done\x120\n" +
 	"\x04page\x18\x02 \x01(\v2\x1c.viewline.v1.ImportOperationR\x04page\x12\x16\n" +
 	"\x06newest\x18\x03 \x01(\x04R\x06newest\x125\n" +
 	"\bposition\x18\x04 \x01(\v2\x19.viewline.v1.CopyPositionR\bposition\x12\x14\n" +
 	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\x12\x10\n" +
-	"\x03cut\x18\x06 \x01(\x04R\x03cut\"\x80\x01\n" +
+	"\x03cut\x18\x06 \x01(\x04R\x03cut\x12\x18\n" +
+	"\awaiting\x18\a \x03(\tR\awaiting\"\x80\x01\n" +
 	"\x10AdvanceOperation\x12\x1c\n" +
 	"\tthreshold\x18\x01 \x01(\x04R\tthreshold\x12'\n" +
 	"\x0fversion_horizon\x18\x02 \x01(\x04R\x0eversionHorizon\x12%\n" +
@@ -3611,7 +3623,7 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x1aRESERVE_ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14RESERVE_ACTION_RENEW\x10\x01\x12\x17\n" +
 	"\x13RESERVE_ACTION_WAIT\x10\x02\x12\x1a\n" +
-	"\x16RESERVE_ACTION_RELEASE\x10\x03*\xaa\x01\n" +
+	"\x16RESERVE_ACTION_RELEASE\x10\x03*\xc8\x01\n" +
 	"\bMoveStep\x12\x19\n" +
 	"\x15MOVE_STEP_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eMOVE_STEP_COPY\x10\x01\x12\x14\n" +
@@ -3619,7 +3631,8 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x11MOVE_STEP_RELEASE\x10\x03\x12\x12\n" +
 	"\x0eMOVE_STEP_TAKE\x10\x04\x12\x12\n" +
 	"\x0eMOVE_STEP_DROP\x10\x05\x12\x1a\n" +
-	"\x16MOVE_STEP_CHECK_UNUSED\x10\x06B;Z9github.com/viewline/viewline/proto/viewline/v1;viewlinev1b\x06proto3"
+	"\x16MOVE_STEP_CHECK_UNUSED\x10\x06\x12\x1c\n" +
+	"\x18MOVE_STEP_CHECK_UNNEEDED\x10\aB;Z9github.com/viewline/viewline/proto/viewline/v1;viewlinev1b\x06proto3"
 
 var (
 	file_viewline_v1_shard_proto_rawDescOnce sync.Once
