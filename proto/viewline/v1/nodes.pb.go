@@ -1529,7 +1529,6 @@ func (x *MemberReport) GetCurrent() bool {
 }
 
 type HeartbeatResponse struct {
-<<<<<<< HEAD
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Refusal     string                 `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`         // why the node can never be part of the cluster; it must stop
 	Pending     string                 `protobuf:"bytes,2,opt,name=pending,proto3" json:"pending,omitempty"`         // why it is not registered yet; it must retry. With either, no other field is set.
@@ -1540,18 +1539,8 @@ type HeartbeatResponse struct {
 	Busy        bool                   `protobuf:"varint,7,opt,name=busy,proto3" json:"busy,omitempty"` // steps are running, so the next heartbeat should come early
 	// The replicas of the coordinator and of this node's groups that are on other nodes, if those are up.
 	Locations     []*ReplicaLocation `protobuf:"bytes,20,rep,name=locations,proto3" json:"locations,omitempty"`
-	Copy          bool               `protobuf:"varint,21,opt,name=copy,proto3" json:"copy,omitempty"` // with a refusal: another process runs the directory of which this node's is a copy
-=======
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Refusal       string                 `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`         // why the node can never be part of the cluster; it must stop
-	Pending       string                 `protobuf:"bytes,2,opt,name=pending,proto3" json:"pending,omitempty"`         // why it is not registered yet; it must retry. With either, no other field is set.
-	Assignments   []*Assignment          `protobuf:"bytes,3,rep,name=assignments,proto3" json:"assignments,omitempty"` // of this node; one that is missing here means nothing
-	Orders        []*GroupOrder          `protobuf:"bytes,4,rep,name=orders,proto3" json:"orders,omitempty"`
-	Moves         []*AddressChange       `protobuf:"bytes,5,rep,name=moves,proto3" json:"moves,omitempty"` // of all nodes
-	Policy        *RosterPolicy          `protobuf:"bytes,6,opt,name=policy,proto3" json:"policy,omitempty"`
-	Busy          bool                   `protobuf:"varint,7,opt,name=busy,proto3" json:"busy,omitempty"`       // steps are running, so the next heartbeat should come early
-	Unready       string                 `protobuf:"bytes,20,opt,name=unready,proto3" json:"unready,omitempty"` // what the node must take over before it is ready, if anything
->>>>>>> a53e3c15 (proto: add fields for replica health, disk space and lost shards)
+	Copy          bool               `protobuf:"varint,21,opt,name=copy,proto3" json:"copy,omitempty"`      // with a refusal: another process runs the directory of which this node's is a copy
+	Unready       string             `protobuf:"bytes,22,opt,name=unready,proto3" json:"unready,omitempty"` // what the node must take over before it is ready, if anything
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1635,7 +1624,6 @@ func (x *HeartbeatResponse) GetBusy() bool {
 	return false
 }
 
-<<<<<<< HEAD
 func (x *HeartbeatResponse) GetLocations() []*ReplicaLocation {
 	if x != nil {
 		return x.Locations
@@ -1648,13 +1636,13 @@ func (x *HeartbeatResponse) GetCopy() bool {
 		return x.Copy
 	}
 	return false
-=======
+}
+
 func (x *HeartbeatResponse) GetUnready() string {
 	if x != nil {
 		return x.Unready
 	}
 	return ""
->>>>>>> a53e3c15 (proto: add fields for replica health, disk space and lost shards)
 }
 
 // GroupOrder asks a group's primary to change the members, or else to transfer its role.
@@ -2201,11 +2189,7 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05heard\x18\x04 \x01(\bR\x05heard\x12\x18\n" +
-<<<<<<< HEAD
-	"\acurrent\x18\x05 \x01(\bR\acurrent\"\xfc\x02\n" +
-=======
-	"\acurrent\x18\x05 \x01(\bR\acurrent\"\xc6\x02\n" +
->>>>>>> a53e3c15 (proto: add fields for replica health, disk space and lost shards)
+	"\acurrent\x18\x05 \x01(\bR\acurrent\"\x96\x03\n" +
 	"\x11HeartbeatResponse\x12\x18\n" +
 	"\arefusal\x18\x01 \x01(\tR\arefusal\x12\x18\n" +
 	"\apending\x18\x02 \x01(\tR\apending\x129\n" +
@@ -2213,14 +2197,10 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\x06orders\x18\x04 \x03(\v2\x17.viewline.v1.GroupOrderR\x06orders\x120\n" +
 	"\x05moves\x18\x05 \x03(\v2\x1a.viewline.v1.AddressChangeR\x05moves\x121\n" +
 	"\x06policy\x18\x06 \x01(\v2\x19.viewline.v1.RosterPolicyR\x06policy\x12\x12\n" +
-<<<<<<< HEAD
 	"\x04busy\x18\a \x01(\bR\x04busy\x12:\n" +
 	"\tlocations\x18\x14 \x03(\v2\x1c.viewline.v1.ReplicaLocationR\tlocations\x12\x12\n" +
-	"\x04copy\x18\x15 \x01(\bR\x04copy\"\x8e\x01\n" +
-=======
-	"\x04busy\x18\a \x01(\bR\x04busy\x12\x18\n" +
-	"\aunready\x18\x14 \x01(\tR\aunready\"\x8e\x01\n" +
->>>>>>> a53e3c15 (proto: add fields for replica health, disk space and lost shards)
+	"\x04copy\x18\x15 \x01(\bR\x04copy\x12\x18\n" +
+	"\aunready\x18\x16 \x01(\tR\aunready\"\x8e\x01\n" +
 	"\n" +
 	"GroupOrder\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x14\n" +
