@@ -17,13 +17,18 @@ import (
 // ErrInUse means that another process, or another Store of this one, has the directory open.
 var ErrInUse = datadir.ErrInUse
 
-// closeTimeout is how long Store.Close waits for the requests of other clients.
-const closeTimeout = 10 * time.Second
+const (
+	// closeTimeout is how long Store.Close waits for the requests of other clients.
+	closeTimeout = 10 * time.Second
+	// listenTimeout is how long Store.Addr waits until the store serves at its new address.
+	listenTimeout = 30 * time.Second
+)
 
 // OpenOptions configure Open. The zero value is valid.
 type OpenOptions struct {
-	// Listen is the loopback address on which the store serves. The default is a free port of 127.0.0.1, which changes with
-	// each run. Connections are not authenticated: every user of the machine can connect.
+	// Listen is a loopback address on which the store serves other processes. Connections are not authenticated: every
+	// user of the machine can connect. By default the store opens no port until Store.Addr is called, unless other
+	// nodes have joined its directory with `viewline start --join`.
 	Listen string
 	// Logger receives the log messages of the node and the clerk. By default they are discarded.
 	Logger *slog.Logger
@@ -33,9 +38,13 @@ type OpenOptions struct {
 
 // Store is a persistent single-node store inside this process. It is safe for concurrent use.
 type Store struct {
-	address string
-	clerk   *clerk.Clerk
-	close   func() error
+	node   *server.Standalone
+	clerk  *clerk.Clerk
+	logger *slog.Logger
+	close  func() error
+
+	mu      sync.Mutex // held while Addr listens, and while the store closes
+	address string     // empty until the store listens
 }
 
 // Open creates a store in a directory, or reopens it, and returns when it is serving. It runs the same store as `viewline
@@ -47,7 +56,7 @@ type Store struct {
 // if the store was created with `viewline start --for-restore` and the restore has not finished.
 func Open(ctx context.Context, directory string, options OpenOptions) (*Store, error) {
 	standalone, err := server.OpenStandalone(ctx, server.StandaloneOptions{
-		Directory: directory, Listen: cmp.Or(options.Listen, "127.0.0.1:0"), Embedded: true,
+		Directory: directory, Listen: options.Listen, Embedded: true,
 		Node: NodeOptions{Logger: options.Logger, Network: options.Network},
 	})
 	if err != nil {
@@ -64,20 +73,40 @@ func Open(ctx context.Context, directory string, options OpenOptions) (*Store, e
 		return nil, errors.Join(fmt.Errorf("cluster: the restore into %s has not finished: run viewline start on it, and then viewline restore", directory), stopNode())
 	}
 	connected, err := clerk.Dial(ctx, clerk.Options{
-		Coordinators: []string{standalone.Address}, Logger: options.Logger, DialOptions: server.DialThrough(options.Network, ""),
+		Coordinators: []string{standalone.Address}, Logger: options.Logger, DialOptions: standalone.DialOptions(),
 	})
 	if err != nil {
 		return nil, errors.Join(err, stopNode())
 	}
 	closeAll := func() error { return errors.Join(connected.Close(), stopNode()) }
-	return &Store{address: standalone.Address, clerk: connected, close: sync.OnceValue(closeAll)}, nil
+	logger := cmp.Or(options.Logger, slog.New(slog.DiscardHandler))
+	return &Store{node: standalone, clerk: connected, logger: logger, close: sync.OnceValue(closeAll)}, nil
 }
 
-// Clerk returns the store's client, which all goroutines may share. Close closes it.
+// Clerk returns the store's client, which connects inside the process. All goroutines may share it. Close closes it.
 func (s *Store) Clerk() *clerk.Clerk { return s.clerk }
 
-// Addr returns the address for other clients, such as `viewline backup --coordinators ADDRESS`.
-func (s *Store) Addr() string { return s.address }
+// Addr returns the address for other clients, such as `viewline backup --coordinators ADDRESS`. Without
+// OpenOptions.Listen, the first call opens a free port of 127.0.0.1, to which every user of the machine can connect. As
+// in a failover, a transaction from Clerk.Begin that is open at that moment may abort. If Addr cannot listen, it logs
+// why and returns "".
+func (s *Store) Addr() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.address == "" {
+		ctx, cancel := context.WithTimeout(context.Background(), listenTimeout)
+		defer cancel()
+		var err error
+		if s.address, err = s.node.Listen(ctx); err != nil {
+			s.logger.Error("the store cannot listen for other processes", "error", err)
+		}
+	}
+	return s.address
+}
 
 // Close closes the clerk, stops the node and unlocks the directory. Closing twice is harmless.
-func (s *Store) Close() error { return s.close() }
+func (s *Store) Close() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.close()
+}

@@ -1,9 +1,11 @@
 package cluster_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io/fs"
+	"log/slog"
 	"maps"
 	"net"
 	"os"
@@ -15,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/operator"
@@ -315,5 +318,71 @@ func TestNonLoopbackStoreAcceptsNoOtherMembers(t *testing.T) {
 
 		_, err = server.OpenStandalone(s.ctx, options)
 		require.ErrorIs(s, err, server.ErrJoined)
+	})
+}
+
+// countingNetwork counts the uses of a network, and fails to listen while broken is set.
+type countingNetwork struct {
+	*memnet.Network
+	listens, dials atomic.Int32
+	broken         bool
+}
+
+func (n *countingNetwork) Listen(address string) (net.Listener, error) {
+	if n.broken {
+		return nil, errors.New("no ports left")
+	}
+	n.listens.Add(1)
+	return n.Network.Listen(address)
+}
+
+func (n *countingNetwork) Dial(ctx context.Context, from, to string) (net.Conn, error) {
+	n.dials.Add(1)
+	return n.Network.Dial(ctx, from, to)
+}
+
+func TestOpenListensOnlyOnRequest(t *testing.T) {
+	withStores(t, func(s *storeTest) {
+		for _, listen := range []string{"", "", "127.0.0.1:9001"} {
+			var log bytes.Buffer
+			network := &countingNetwork{Network: s.network}
+			store, err := cluster.Open(s.ctx, s.directory, cluster.OpenOptions{
+				Listen: listen, Network: network, Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelError})),
+			})
+			require.NoError(s, err)
+			s.Cleanup(func() { require.NoError(s, store.Close()) })
+			require.NoError(s, store.Clerk().Put(s.ctx, "k", []byte("before")))
+			if listen == "" {
+				require.Zero(s, network.listens.Load())
+				network.broken = true
+				require.Empty(s, store.Addr())
+				require.Contains(s, log.String(), "no ports left")
+				network.broken = false
+			}
+			other, err := clerk.Dial(s.ctx, clerk.Options{Coordinators: []string{store.Addr()}, DialOptions: server.DialThrough(s.network, "")})
+			require.NoError(s, err)
+			require.NoError(s, store.Clerk().Put(s.ctx, "k", []byte("after")))
+			value, err := other.Get(s.ctx, "k")
+			require.NoError(s, errors.Join(err, other.Close()))
+			require.Equal(s, "after", string(value))
+			require.NotEmpty(s, store.Addr())
+			require.NoError(s, store.Close())
+			require.Equal(s, []int32{1, 0}, []int32{network.listens.Load(), network.dials.Load()})
+		}
+		closed := s.open("")
+		require.NoError(s, closed.Close())
+		require.Empty(s, closed.Addr())
+	})
+}
+
+func TestOtherNodesJoinAStoreAtItsAddr(t *testing.T) {
+	withStores(t, func(s *storeTest) {
+		store := s.open("")
+		require.NoError(s, s.grow(store.Addr()))
+		require.NoError(s, errors.Join(store.Clerk().Put(s.ctx, "k", nil), store.Close()))
+		_, err := s.tryOpen("")
+		require.ErrorIs(s, err, server.ErrJoined)
+		_, err = s.open(store.Addr()).Clerk().Get(s.ctx, "k")
+		require.NoError(s, err)
 	})
 }

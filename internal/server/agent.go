@@ -230,7 +230,7 @@ func (a *agent) Record(task roster.Assignment) error {
 
 // Open implements reconcile.Host.
 func (a *agent) Open(task roster.Assignment) error {
-	cfg, err := config.ReadNodeConfig(filepath.Join(a.directory(task), config.NodeFile))
+	cfg, err := config.UpdateNodeConfig(filepath.Join(a.directory(task), config.NodeFile), a.store.options.Settings)
 	if err != nil {
 		return err
 	}

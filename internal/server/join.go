@@ -299,7 +299,7 @@ func (s *Standalone) recordedConfigs(record *provision.Record) (configs []*confi
 		case !datadir.Exists(directory, "."):
 			s.options.Node.Logger.Warn("the directory of a replica is missing; its group must replace it", "directory", directory)
 		default:
-			cfg, err := config.ReadNodeConfig(filepath.Join(directory, config.NodeFile))
+			cfg, err := config.UpdateNodeConfig(filepath.Join(directory, config.NodeFile), s.options.Settings)
 			if err != nil {
 				return nil, err
 			}

@@ -54,7 +54,10 @@ type StandaloneOptions struct {
 	Zone string
 	// Layout applies if the node creates a cluster.
 	Layout provision.StoreLayout
-	// Embedded refuses nodes that want to join a single-node store.
+	// Settings are stored in the node.toml of each of the node's replicas before it is opened; see config.Settings.
+	Settings map[string]string
+	// Embedded refuses nodes that want to join a single-node store, and enables Standalone.DialOptions. Listen may then
+	// be empty; see Standalone.Listen.
 	Embedded bool
 	// Waiting, if set, is called when the node waits for other nodes, and when the reason changes. It must not block.
 	Waiting func(reason string)
@@ -94,6 +97,7 @@ type Standalone struct {
 	lock     io.Closer
 	listener net.Listener
 	loopback bool
+	embedded *embeddedNetwork // nil unless StandaloneOptions.Embedded is set
 	node     *RunningNode
 }
 
@@ -101,10 +105,13 @@ type Standalone struct {
 // caller must call Run next. Errors are *provision.InitDirectoryError, provision.ErrDataMissing, ErrJoined, datadir.ErrInUse,
 // datadir.ErrNotEmpty, and those of StartReplicas.
 func OpenStandalone(ctx context.Context, options StandaloneOptions) (*Standalone, error) {
+	s := &Standalone{options: &options}
+	if options.Embedded {
+		s.embedded = newEmbeddedNetwork(&options)
+	}
 	if err := options.validate(); err != nil {
 		return nil, err
 	}
-	s := &Standalone{options: &options}
 	lock := func() (err error) {
 		s.lock, err = provision.LockStandalone(ctx, options.Directory, len(options.Join) > 0)
 		return err
@@ -154,7 +161,7 @@ func (o *StandaloneOptions) validate() error {
 	if o.Node.Logger == nil {
 		o.Node.Logger = slog.New(slog.DiscardHandler)
 	}
-	return cmp.Or(o.validateJoin(), o.validateTLS())
+	return cmp.Or(o.validateJoin(), o.validateTLS(), config.ValidateSettings(o.Settings))
 }
 
 func isWildcard(address string) bool {
@@ -204,7 +211,7 @@ func (s *Standalone) openAlone(ctx context.Context, o *StandaloneOptions) (err e
 	files := provision.StandaloneFiles(o.Directory)
 	configs, stored := make([]*config.NodeConfig, len(files)), make([]string, len(files))
 	for i, file := range files {
-		if configs[i], err = config.ReadNodeConfig(file); err != nil {
+		if configs[i], err = config.UpdateNodeConfig(file, o.Settings); err != nil {
 			return err
 		}
 		// The initial shard map has the stored address even if it is created only now, so that it always matches the files.
@@ -225,11 +232,16 @@ func (s *Standalone) openAlone(ctx context.Context, o *StandaloneOptions) (err e
 	if !s.node.isOnlyMember() {
 		return s.checkJoined(stored)
 	}
-	if err := s.awaitServing(ctx, stored); err != nil {
+	return s.moveTo(ctx, s.Address, stored)
+}
+
+// moveTo changes the address of a single-node store in its groups, and then in its files, which have the addresses stored.
+func (s *Standalone) moveTo(ctx context.Context, address string, stored []string) error {
+	if err := s.awaitServing(ctx, address, stored); err != nil {
 		return err
 	}
-	for i, file := range files {
-		if err := provision.ReplaceAddress(file, stored[i], s.Address); err != nil {
+	for i, file := range provision.StandaloneFiles(s.options.Directory) {
+		if err := provision.ReplaceAddress(file, stored[i], address); err != nil {
 			return err
 		}
 	}
@@ -254,6 +266,8 @@ func (s *Standalone) checkJoined(stored []string) error {
 	switch {
 	case !s.loopback:
 		return fmt.Errorf("%w, so it must be run with viewline node: this command would create a new cluster if the directory were lost", ErrJoined)
+	case s.embedded != nil && s.embedded.deferred:
+		return fmt.Errorf("%w: they need it to listen on %s", ErrJoined, stored[0])
 	case slices.ContainsFunc(stored, func(address string) bool { return address != s.Address }):
 		return fmt.Errorf("%w: their address for it is %s, so it cannot move to %s automatically", ErrJoined, stored[0], s.Address)
 	}
@@ -273,19 +287,19 @@ func (n *RunningNode) checkMembers(self uint32, members []replication.Member) er
 		"restart it with --join, or from now on run it with: viewline node --insecure DIRECTORY")
 }
 
-// awaitServing moves each group to the node's address, and waits until all groups are serving and the shard map has that
+// awaitServing moves each group to an address, and waits until all groups are serving and the shard map has that
 // address. stored are the addresses in the node files, which apply to the initial members.
-func (s *Standalone) awaitServing(ctx context.Context, stored []string) error {
+func (s *Standalone) awaitServing(ctx context.Context, address string, stored []string) error {
 	return operator.Poll(ctx, func() (err error) {
 		for i, r := range s.node.replicas {
-			err = errors.Join(err, s.move(ctx, r, stored[i]))
+			err = errors.Join(err, r.move(ctx, address, stored[i]))
 		}
 		if err != nil {
 			return err
 		}
 		for _, r := range s.node.replicas {
 			router := s.node.router.connected()
-			if router == nil || !r.describe().GetServing() || router.Map().Members(r.config.Group)[0].Address != s.Address {
+			if router == nil || !r.describe().GetServing() || router.Map().Members(r.config.Group)[0].Address != address {
 				return fmt.Errorf("cluster: %s is not serving yet", config.GroupName(r.config.Group))
 			}
 		}
@@ -293,21 +307,21 @@ func (s *Standalone) awaitServing(ctx context.Context, stored []string) error {
 	})
 }
 
-// move reconfigures a single-member group to the node's address, unless it already has it.
-func (s *Standalone) move(ctx context.Context, r *localReplica, stored string) error {
+// move reconfigures a single-member group to an address, unless it already has it.
+func (r *localReplica) move(ctx context.Context, address, stored string) error {
 	replica := r.hosted.Load()
 	if failure := replica.Replicator.Status().Failure; failure != nil {
 		return operator.Final{Err: fmt.Errorf("cluster: %s: %w", config.GroupName(r.config.Group), failure)}
 	}
 	membership := r.addresses.membership()
 	member := membership.Members[0]
-	if cmp.Or(member.Address, stored) == s.Address {
+	if cmp.Or(member.Address, stored) == address {
 		return nil
 	}
 	if len(membership.Members) > 1 { // a membership change from before a crash has committed since the start
-		return operator.Final{Err: fmt.Errorf("%w: it cannot move to %s automatically", ErrJoined, s.Address)}
+		return operator.Final{Err: fmt.Errorf("%w: it cannot move to %s automatically", ErrJoined, address)}
 	}
-	member.Address = s.Address
+	member.Address = address
 	_, err := replica.Formats.Reconfigure(ctx, replication.Change{Members: []replication.Member{member}, Epoch: membership.Epoch + 1})
 	return err
 }
@@ -359,7 +373,9 @@ func (s *Standalone) Configs() (configs []*config.NodeConfig) {
 		configs = append(configs, r.config)
 	}
 	if !slices.ContainsFunc(configs, func(c *config.NodeConfig) bool { return c.Group != config.CoordinatorGroup }) {
-		configs = append(configs, &config.NodeConfig{Group: 1, Memory: config.MemoryAuto})
+		shard := &config.NodeConfig{Group: 1, Memory: config.MemoryAuto}
+		_ = config.ApplySettings(shard, s.options.Settings) // they have been validated
+		configs = append(configs, shard)
 	}
 	return configs
 }

@@ -99,8 +99,8 @@ func ReadNodeConfig(path string) (*NodeConfig, error) {
 }
 
 func readNodeConfig(path string) (*NodeConfig, error) {
-	cfg := &NodeConfig{}
-	if err := decodeFile(path, cfg); err != nil {
+	cfg, err := decodeNodeFile(path)
+	if err != nil {
 		return nil, err
 	}
 	NormalizeKeywords(&cfg.Cluster, &cfg.Placement, &cfg.Backend, &cfg.Durability, &cfg.Log)

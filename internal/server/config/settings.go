@@ -115,12 +115,16 @@ const sessionsMax = 1 << 20
 // historyMax is the longest History.
 const historyMax = 24 * time.Hour
 
+func historyError(history time.Duration) error {
+	return fmt.Errorf("%w: history is %v, need %v to %v, with the unit: \"2h\"",
+		ErrConfig, history, shardserver.DefaultVersionHorizonLag, historyMax)
+}
+
 // validateSettings checks the settings of a node that may be changed.
 func validateSettings(timeouts Timeouts, sessions int, memory Size, history time.Duration) error {
 	switch {
 	case history != 0 && (history < shardserver.DefaultVersionHorizonLag || history > historyMax):
-		return fmt.Errorf("%w: history is %v, need %v to %v, with the unit: \"2h\"",
-			ErrConfig, history, shardserver.DefaultVersionHorizonLag, historyMax)
+		return historyError(history)
 	case history != 0 && timeouts.Snapshot != 0:
 		return fmt.Errorf("%w: both history (%v) and its deprecated name, snapshot in [timeouts] (%v), are set: remove snapshot",
 			ErrConfig, history, timeouts.Snapshot)

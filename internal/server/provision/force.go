@@ -3,6 +3,7 @@ package provision
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -86,6 +87,33 @@ type ForcedReplica struct {
 
 	remains force.DiskState
 	index   int // its index in the input of the plan
+}
+
+// ReplicasToForce returns the arguments of PlanForce for each group. If all paths are directories of nodes that have
+// joined, wholeNodes is set, and the groups are those of their replicas. Otherwise the paths belong to one group.
+func ReplicasToForce(paths []string) (groups [][]string, wholeNodes bool, err error) {
+	byGroup := map[uint32][]string{}
+	for _, path := range paths {
+		if !datadir.Exists(path, recordFile) {
+			return [][]string{paths}, false, nil
+		}
+		record, err := ReadRecord(path)
+		if err != nil {
+			return nil, false, err
+		}
+		for _, replica := range record.Replicas {
+			if directory := replica.Directory(path); !replica.Deleted && datadir.Exists(directory, ".") {
+				byGroup[replica.Group] = append(byGroup[replica.Group], directory)
+			}
+		}
+	}
+	if len(byGroup) == 0 {
+		return nil, false, fmt.Errorf("%w: these nodes have no replicas", ErrForce)
+	}
+	for _, group := range slices.Sorted(maps.Keys(byGroup)) {
+		groups = append(groups, byGroup[group])
+	}
+	return groups, true, nil
 }
 
 // PlanForce examines the directories of a group's nodes, given as directories or node files. All must belong to one

@@ -1,7 +1,6 @@
 package provision
 
 import (
-	"bytes"
 	"cmp"
 	"crypto/rand"
 	"encoding/hex"
@@ -12,8 +11,6 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
-
-	"github.com/BurntSushi/toml"
 
 	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/operator"
@@ -192,8 +189,8 @@ func loadOrCreateID(path string) (string, error) {
 }
 
 func createNode(directory string, cfg *config.NodeConfig, format uint32, done bool) error {
-	var text bytes.Buffer
-	if err := toml.NewEncoder(&text).Encode(cfg); err != nil {
+	text, err := config.EncodeNodeConfig(cfg)
+	if err != nil {
 		return fmt.Errorf("cluster: init: %w", err)
 	}
 	file, data := filepath.Join(directory, config.NodeFile), filepath.Join(directory, config.DataDirectory)
@@ -212,7 +209,7 @@ func createNode(directory string, cfg *config.NodeConfig, format uint32, done bo
 	if err := createDataDirectory(data, cfg, format); err != nil {
 		return err
 	}
-	return datadir.WriteFile(file, text.Bytes())
+	return datadir.WriteFile(file, text)
 }
 
 // layoutChangedError returns the error for a node's file that differs from the layout. It says so if the group would get

@@ -1,7 +1,6 @@
 package provision
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -14,7 +13,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/BurntSushi/toml"
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/internal/operator"
@@ -362,12 +360,12 @@ func (j *joiner) create(incarnation uint64) (*JoinResult, error) {
 	if err := createDataDirectory(j.dataDirectory(), cfg, j.group.NewestFormat); err != nil {
 		return nil, err
 	}
-	var text bytes.Buffer
-	if err := toml.NewEncoder(&text).Encode(cfg); err != nil {
+	text, err := config.EncodeNodeConfig(cfg)
+	if err != nil {
 		return nil, fmt.Errorf("cluster: init: %w", err)
 	}
 	done.Changed, done.Note = true, strings.Join(j.notes, "\n")
-	return done, datadir.WriteFile(done.Node, text.Bytes())
+	return done, datadir.WriteFile(done.Node, text)
 }
 
 // groupSettings returns the settings for a new replica, with a note for each one on which the members disagree. Members that
