@@ -26,13 +26,18 @@ import (
 // contrib has the files for operators.
 const contrib = "../contrib"
 
-// TestUnit: systemd accepts the service.
+// TestUnit: systemd accepts the services.
 func TestUnit(t *testing.T) {
+	testUnit(t, "viewline.service")
+	testUnit(t, "viewline@.service")
+}
+
+func testUnit(t *testing.T, name string) {
 	analyze := tool(t, "systemd-analyze")
-	text, err := os.ReadFile(filepath.Join(contrib, "systemd", "viewline@.service"))
+	text, err := os.ReadFile(filepath.Join(contrib, "systemd", name))
 	require.NoError(t, err)
 	require.Contains(t, string(text), "/usr/local/bin/viewline")
-	unit := filepath.Join(t.TempDir(), "viewline@1.service")
+	unit := filepath.Join(t.TempDir(), strings.Replace(name, "@", "@1", 1))
 	here := strings.ReplaceAll(string(text), "/usr/local/bin/viewline", "/bin/true") // the executable must exist
 	require.NoError(t, os.WriteFile(unit, []byte(here), 0o600))
 	said := output(t, analyze, "verify", "--man=no", unit)

@@ -23,12 +23,16 @@ func TestStartRefusesBadAddresses(t *testing.T) {
 		"--listen 127.0.0.1:0 --durability async":               {code: cli.ExitUsage, err: "pass --join and --expect"},
 		"--listen 127.0.0.1:0 --join 127.0.0.1:9 --for-restore": {code: cli.ExitUsage, err: "excludes --join"},
 		"--listen 127.0.0.1:0 --join 127.0.0.1:9 --identity x":  {code: cli.ExitUsage, err: "ca.crt: no such file"},
-		"--listen 9":                 {code: cli.ExitUsage, err: "need HOST:PORT"},
-		"--listen :0":                {code: cli.ExitRefused, err: "--insecure"},
-		"--listen 0.0.0.0:0":         {code: cli.ExitRefused, err: "--insecure"},
-		"--listen [::]:0 --insecure": {code: cli.ExitUsage, err: "--advertise"},
-		"--listen 127.0.0.1:0 --advertise 0.0.0.0:9":   {code: cli.ExitUsage, err: "that clients use"},
-		"--listen 127.0.0.1:0 --advertise 127.0.0.1:0": {code: cli.ExitUsage, err: "that clients use"},
+		"--listen 127.0.0.1:0 --memory 5":                       {code: cli.ExitUsage, err: "not a size with a unit"},
+		"--listen 127.0.0.1:0 --memory 1MB":                     {code: cli.ExitUsage, err: "need 32MiB or more"},
+		"--listen 127.0.0.1:0 --history 25h":                    {code: cli.ExitUsage, err: "need 2m0s to 24h"},
+		"--listen 127.0.0.1:0 --history 0s":                     {code: cli.ExitUsage, err: "need 2m0s to 24h"},
+		"--listen 9":                                            {code: cli.ExitUsage, err: "need HOST:PORT"},
+		"--listen :0":                                           {code: cli.ExitRefused, err: "--insecure"},
+		"--listen 0.0.0.0:0":                                    {code: cli.ExitRefused, err: "--insecure"},
+		"--listen [::]:0 --insecure":                            {code: cli.ExitUsage, err: "--advertise"},
+		"--listen 127.0.0.1:0 --advertise 0.0.0.0:9":            {code: cli.ExitUsage, err: "that clients use"},
+		"--listen 127.0.0.1:0 --advertise 127.0.0.1:0":          {code: cli.ExitUsage, err: "that clients use"},
 	} {
 		got := execute(t, "", append([]string{"start", "--dir", directory}, strings.Fields(flags)...)...)
 		require.Equal(t, want.code, got.code, "%s: %s", flags, got.err)

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
 )
 
@@ -23,6 +24,7 @@ func (a *app) forceCommand() *cobra.Command {
 down because more than a minority of its replicas may have lost acknowledged operations: all of them
 crashed at once with async or memory durability, or too many disks are damaged. Stop all nodes of
 the group, and pass the directory (with node.toml) of every surviving one, at least f+1 of 2f+1.
+For nodes of viewline start, pass their --dir instead: the command then handles all of their groups.
 
 The newest epoch in these directories determines the membership. Other replicas, and earlier
 incarnations of members, are not changed. A witness counts towards f+1, but at least one replica
@@ -33,35 +35,66 @@ changes nothing. With it, the f+1 most up-to-date replicas are marked to start f
 Then start all nodes; the others recover from the marked replicas. The mark is permanent, and
 appears in the file FORCED, in the node's log and in viewline status. The command is idempotent.`,
 		Args: cobra.MinimumNArgs(1),
-		RunE: func(_ *cobra.Command, arguments []string) (err error) {
-			plan, err := provision.PlanForce(arguments)
-			if err != nil {
-				return err
-			}
-			defer func() { err = errors.Join(err, plan.Close()) }()
-			changed := accept && plan.Needed
-			if changed {
-				if err := plan.Execute(time.Now()); err != nil {
-					return err
-				}
-			}
-			if err := a.writeForcePlan(plan, changed); err != nil {
-				return err
-			}
-			if plan.Needed && !accept {
-				return fmt.Errorf("%w: group %d can be forced, with the possible data loss shown above", errNotForced, plan.Group)
-			}
-			return nil
-		},
+		RunE: func(_ *cobra.Command, arguments []string) error { return a.force(arguments, accept) },
 	}
 	command.Flags().BoolVar(&accept, "accept-loss", false, "proceed, and accept the possible data loss (VIEWLINE_ACCEPT_LOSS)")
 	return command
 }
 
-func (a *app) writeForcePlan(plan *provision.ForcePlan, changed bool) error {
-	if a.Output == "json" {
-		return a.WriteJSON(map[string]any{"plan": plan, "changed": changed})
+// force changes nothing unless every group that the paths lead to has a plan.
+func (a *app) force(paths []string, accept bool) (err error) {
+	groups, wholeNodes, err := provision.ReplicasToForce(paths)
+	if err != nil {
+		return err
 	}
+	var plans []*provision.ForcePlan
+	var needed []string
+	for _, replicas := range groups {
+		plan, failure := provision.PlanForce(replicas)
+		if failure != nil && wholeNodes {
+			failure = fmt.Errorf("%s: %w", strings.Join(replicas, ", "), failure)
+		}
+		if failure != nil {
+			return failure
+		}
+		defer func() { err = errors.Join(err, plan.Close()) }()
+		if plans = append(plans, plan); plan.Needed {
+			needed = append(needed, fmt.Sprint("group ", plan.Group))
+		}
+	}
+	changed := accept && len(needed) > 0
+	if changed {
+		for _, plan := range plans {
+			if err := plan.Execute(time.Now()); err != nil {
+				return err
+			}
+		}
+	}
+	if err := a.writeForcePlans(plans, wholeNodes, changed); err != nil || accept || len(needed) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w: %s can be forced, with the possible data loss shown above", errNotForced, strings.Join(needed, ", "))
+}
+
+func (a *app) writeForcePlans(plans []*provision.ForcePlan, wholeNodes, changed bool) error {
+	switch {
+	case a.Output == "json" && wholeNodes:
+		return a.WriteJSON(map[string]any{"plans": plans, "changed": changed})
+	case a.Output == "json":
+		return a.WriteJSON(map[string]any{"plan": plans[0], "changed": changed})
+	case !wholeNodes:
+		return a.writeForcePlan(plans[0], changed)
+	}
+	for _, plan := range plans {
+		fmt.Fprintf(a.Out, "== %s\n", config.GroupName(plan.Group))
+		if err := a.writeForcePlan(plan, changed); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (a *app) writeForcePlan(plan *provision.ForcePlan, changed bool) error {
 	rows := make([][]any, len(plan.Replicas))
 	for i := range plan.Replicas {
 		r := &plan.Replicas[i]

@@ -45,6 +45,9 @@ func (a *app) withJoin(f *clusterFlags, options *server.StandaloneOptions) (done
 	if f.layout.Shards < 1 {
 		return nil, cli.Usagef("--shards must be from 1 to %d", config.ShardsMax)
 	}
+	if f.layout.Splits, err = a.KeyFormat.ParseKeys(f.layout.Splits...); err != nil {
+		return nil, fmt.Errorf("--split: %w", err)
+	}
 	config.NormalizeKeywords(&f.layout.Backend, &f.layout.Durability, &f.layout.Placement)
 	options.Join, options.Expect, options.Zone, options.Layout = f.addresses, f.expect, strings.TrimSpace(f.zone), f.layout
 	var mu sync.Mutex

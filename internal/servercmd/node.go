@@ -105,8 +105,6 @@ admin, sessions_max) must be equal in all files, or be set in only one.
 // add registers the flags that node, coordinator and shardserver share.
 func (f *nodeFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.listen, "listen", "", "listen on this address instead of the replica's (VIEWLINE_LISTEN)")
-	flags.BoolVar(&f.refuseDamage, "refuse-damage", false,
-		"exit if a log or checkpoint is damaged, instead of repairing it from other replicas (VIEWLINE_REFUSE_DAMAGE)")
 	f.addProcess(flags, "info")
 }
 
@@ -114,6 +112,8 @@ func (f *nodeFlags) add(flags *pflag.FlagSet) {
 func (f *nodeFlags) addProcess(flags *pflag.FlagSet, logLevel string) {
 	flags.StringVar(&f.admin, "admin", "", "address for /metrics, /healthz, /readyz and /debug/pprof/; a non-loopback address requires TLS or --insecure; "+
 		"port 0 picks a free port (VIEWLINE_ADMIN)")
+	flags.BoolVar(&f.refuseDamage, "refuse-damage", false,
+		"exit if a log or checkpoint is damaged, instead of repairing it from other replicas (VIEWLINE_REFUSE_DAMAGE)")
 	f.addLogAndDrain(flags, logLevel)
 }
 

@@ -18,10 +18,13 @@ import (
 	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/threads"
+	"github.com/viewline/viewline/replication/raft"
+	"github.com/viewline/viewline/replication/vr"
 )
 
 // startFlags are the flags of start.
@@ -29,6 +32,7 @@ type startFlags struct {
 	nodeFlags
 	directory, advertise string
 	forRestore           bool
+	memory, history      string // empty keeps the replicas' values
 	http                 httpFlags
 	console              storeConsole
 	join                 clusterFlags
@@ -51,6 +55,9 @@ The file has the output of viewline nodes token --new, and enables TLS. For cert
 CA, pass --join and the node's --identity instead. Without TLS, a non-loopback address requires
 --insecure. The address may change between runs.
 
+--memory and --history apply to all replicas of this node, which keep them until you pass other
+values. Give all nodes the same.
+
 If --dir was created by viewline init, start without --join leaves it unchanged, prints the command
 that runs it, and exits with code 3.`,
 		Args: cobra.NoArgs,
@@ -62,6 +69,10 @@ that runs it, and exits with code 3.`,
 	flags.StringVar(&f.advertise, "advertise", "", "HOST:PORT that clients connect to, if different from --listen (VIEWLINE_ADVERTISE)")
 	flags.BoolVar(&f.forRestore, "for-restore", false, "create a store that rejects clients until viewline restore completes (VIEWLINE_FOR_RESTORE)")
 	flags.StringVar(&f.http.address, "http", "", "also serve HTTP and JSON on this HOST:PORT; see viewline gateway --help (VIEWLINE_HTTP)")
+	flags.StringVar(&f.memory, "memory", "",
+		"memory limit of each shard on this node: a size such as 4GiB, auto (at first), or 0 for none (VIEWLINE_MEMORY)")
+	flags.StringVar(&f.history, "history", "",
+		"how long this node's shards keep old versions: 2m (at first) to 24h (VIEWLINE_HISTORY)")
 	f.http.add(flags)
 	f.console.add(flags)
 	f.join.add(flags)
@@ -90,7 +101,10 @@ func (a *app) start(ctx context.Context, f *startFlags) error {
 	go server.PaceCollector(ctx)
 	store, err := a.openStore(ctx, f, server.StandaloneOptions{
 		Directory: f.directory, Listen: f.listen, Advertise: f.advertise, Admin: f.admin, ForRestore: f.forRestore,
-		Node: server.NodeOptions{Logger: logger, Insecure: a.Insecure, Version: cli.BuildVersion().Version},
+		Node: server.NodeOptions{
+			Logger: logger, Insecure: a.Insecure, Version: cli.BuildVersion().Version, Network: a.Network,
+			RefuseDamage: f.refuseDamage,
+		},
 	})
 	if err != nil {
 		return cli.Interrupted(ctx, a.addStartHint(f, err), "no data was lost; rerun the command")
@@ -121,6 +135,10 @@ func (a *app) openStore(ctx context.Context, f *startFlags, options server.Stand
 	if err := a.withTLS(f, &options); err != nil {
 		return nil, err
 	}
+	var err error
+	if options.Settings, err = f.settings(); err != nil {
+		return nil, err
+	}
 	opened, err := a.withJoin(&f.join, &options)
 	if err != nil {
 		return nil, err
@@ -129,6 +147,21 @@ func (a *app) openStore(ctx context.Context, f *startFlags, options server.Stand
 	defer a.Notice.Stop()
 	defer opened()
 	return server.OpenStandalone(ctx, options)
+}
+
+// settings returns the keys of node.toml that the flags set.
+func (f *startFlags) settings() (map[string]string, error) {
+	settings := map[string]string{}
+	for key, value := range map[string]string{"memory": f.memory, "history": f.history} {
+		if value = strings.TrimSpace(value); value == "" {
+			continue
+		}
+		if err := config.ValidateSettings(map[string]string{key: value}); err != nil {
+			return nil, cli.Usagef("--%s: %v", key, err)
+		}
+		settings[key] = value
+	}
+	return settings, nil
 }
 
 // addStartHint replaces the hint of a startup error with one that fits a single-node store.
@@ -152,10 +185,18 @@ func (a *app) addStartHint(f *startFlags, err error) error {
 		return cli.WithHint(err, "another program is listening there: stop it, or pass another address with --admin HOST:PORT")
 	case errors.Is(err, syscall.EADDRINUSE):
 		return cli.WithHint(err, "another program is listening there: stop it, or pass another address with --listen HOST:PORT")
+	case isUnusableReplica(err) && len(f.join.addresses) > 0:
+		return cli.WithHint(err, "if the other nodes serve its group, move that replica's directory (such as shard-1-2) out of "+
+			keytext.ShellQuote(f.directory)+" and start again: the cluster replaces the replica")
 	case errors.Is(err, provision.ErrDataMissing), errors.Is(err, datadir.ErrNotInitialized), errors.Is(err, datadir.ErrNotEmpty):
 		return cli.WithHint(err, "nothing was changed; for a new store, pass another --dir")
 	}
 	return err
+}
+
+// isUnusableReplica reports whether the files of a replica are damaged, incomplete or outdated.
+func isUnusableReplica(err error) bool {
+	return errors.Is(err, vr.ErrDamaged) || errors.Is(err, raft.ErrDamaged) || errors.Is(err, datadir.ErrNotInitialized)
 }
 
 func (a *app) writeStarted(directory string, store *server.Standalone, url string, console *storeConsole) error {

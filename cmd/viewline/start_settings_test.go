@@ -1,0 +1,165 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/testutil"
+)
+
+// startInProcess runs viewline start in virtual time, until stop is called or the test ends.
+func startInProcess(t *testing.T, directory, address string, flags ...string) (stop func()) {
+	for _, name := range []string{"GOMAXPROCS", "GOGC", "GOMEMLIMIT"} {
+		t.Setenv(name, "set") // start then leaves the runtime's settings alone
+	}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
+	ended := make(chan int, 1)
+	var log strings.Builder
+	go func() {
+		arguments := []string{"start", "--dir", directory, "--listen", address, "--log-level", "error"}
+		ended <- run(ctx, append(arguments, flags...), cli.Streams{Out: io.Discard, Err: &log, Network: network})
+	}()
+	stop = sync.OnceFunc(func() {
+		time.Sleep(time.Second) // an interrupted start fails, and clients are served just before it has finished
+		cancel()
+		code := <-ended
+		assert.Equal(t, cli.ExitOK, code, log.String())
+	})
+	t.Cleanup(stop)
+	return stop
+}
+
+// startThree runs three nodes in the directories 1 to 3 of root, and waits until they have their replicas.
+func startThree(t *testing.T, root string, flags ...string) (stop func()) {
+	const addresses = "127.0.0.1:9001,127.0.0.1:9002,127.0.0.1:9003"
+	t.Setenv("VIEWLINE_COORDINATORS", addresses)
+	var stops []func()
+	for i, address := range strings.Split(addresses, ",") {
+		own := append([]string{"--join", addresses, "--expect", "3"}, flags...)
+		stops = append(stops, startInProcess(t, filepath.Join(root, "123"[i:i+1]), address, own...))
+	}
+	eventually(t, "plan", "--wait")
+	return func() {
+		for _, stop := range stops {
+			stop()
+		}
+	}
+}
+
+func TestStartSettingsApplyToEveryReplica(t *testing.T) {
+	testutil.RunVirtual(t, "alone", func(t *testing.T) {
+		directory := t.TempDir()
+		t.Setenv("VIEWLINE_COORDINATORS", "127.0.0.1:9001")
+		for _, run := range []struct{ flags, memory, history string }{
+			{"--memory 64MiB --history 1h", "64MiB", "1h0m0s"},
+			{"", "64MiB", "1h0m0s"},
+			{"--memory 0", "0", "1h0m0s"},
+			{"--memory auto --history 2m", "auto", "2m0s"},
+		} {
+			stop := startInProcess(t, directory, "127.0.0.1:9001", strings.Fields(run.flags)...)
+			status := strings.Join(strings.Fields(eventually(t, "status", "-o", "json").out), "")
+			require.Contains(t, status, `"history":"`+run.history+`","memory":"`+run.memory+`"`)
+			stop()
+		}
+	})
+	testutil.RunVirtual(t, "assigned later", func(t *testing.T) {
+		root := t.TempDir()
+		t.Setenv("VIEWLINE_COORDINATORS", "127.0.0.1:9001")
+		startInProcess(t, filepath.Join(root, "1"), "127.0.0.1:9001")
+		startInProcess(t, filepath.Join(root, "2"), "127.0.0.1:9002", "--join", "127.0.0.1:9001")
+		startInProcess(t, filepath.Join(root, "3"), "127.0.0.1:9003", "--join", "127.0.0.1:9001", "--history", "3h")
+		testutil.Eventually(t, "status shows the setting of the third node", func() bool {
+			return strings.Contains(execute(t, "", "status").out, "Nodes disagree on history")
+		})
+		files, err := filepath.Glob(filepath.Join(root, "3", "shard-*", config.NodeFile))
+		require.NoError(t, err)
+		cfg, err := config.ReadNodeConfig(files[0])
+		require.NoError(t, err)
+		require.Equal(t, 3*time.Hour, cfg.History)
+	})
+}
+
+func TestStartSplitsAtAnyKey(t *testing.T) {
+	for name, c := range map[string]struct{ format, split, below, above string }{
+		"tuple":     {"text", "(3)", `(1,"W")`, `(4,"W")`},
+		"not UTF-8": {"raw", "\x15\xc8", "(199)", "(200)"},
+		"controls":  {"text", `"m\x00\x7f\ufffd"`, "m", "n"},
+	} {
+		testutil.RunVirtual(t, name, func(t *testing.T) {
+			directory := t.TempDir()
+			t.Setenv("VIEWLINE_COORDINATORS", "127.0.0.1:9001")
+			for range 2 {
+				stop := startInProcess(t, directory, "127.0.0.1:9001",
+					"--shards", "2", "--placement", "range", "--key-format", c.format, "--split", c.split)
+				for i, key := range []string{c.below, c.above} {
+					var place struct{ Shard int }
+					out := succeed(t, "", "where", "--key-format", "text", key, "-o", "json")
+					require.NoError(t, json.Unmarshal([]byte(out), &place))
+					require.Equal(t, i+1, place.Shard, key)
+				}
+				stop()
+			}
+		})
+	}
+}
+
+// The copy of a running cluster's directories is what a power loss leaves.
+func TestForceTakesTheDirectoriesOfStart(t *testing.T) {
+	testutil.RunVirtual(t, "async", func(t *testing.T) {
+		running, crashed := t.TempDir(), t.TempDir()
+		stop := startThree(t, running, "--durability", "async")
+		succeed(t, "", "put", "k", "v")
+		time.Sleep(time.Second)
+		synctest.Wait()
+		require.NoError(t, os.CopyFS(crashed, os.DirFS(running)))
+		stop()
+
+		t.Chdir(crashed)
+		got := execute(t, "", "force", "1", "2", "3")
+		require.Equal(t, cli.ExitRefused, got.code, got.err)
+		require.Regexp(t, "(?s)Group 0 would continue.*Group 1 would continue", got.out)
+		require.Contains(t, execute(t, "", "force", "1", "--accept-loss").err, "only 1 of the given ones")
+		require.Contains(t, succeed(t, "", "force", "1", "2", "3", "--accept-loss"), "Done: group 1")
+		startThree(t, crashed)
+		require.Equal(t, "v\n", succeed(t, "", "get", "k"))
+	})
+}
+
+func TestStartRefusesDamageUntilTheReplicaIsDeleted(t *testing.T) {
+	testutil.RunVirtual(t, "vr", func(t *testing.T) {
+		root := t.TempDir()
+		stop := startThree(t, root)
+		succeed(t, "", "put", "k", "a value to damage")
+		time.Sleep(time.Second)
+		stop()
+		segments, err := filepath.Glob(filepath.Join(root, "1", "shard-1-1", "data", "segment-*"))
+		require.NoError(t, err)
+		for _, segment := range segments {
+			data, err := os.ReadFile(segment)
+			require.NoError(t, err)
+			require.NoError(t, os.WriteFile(segment, bytes.ReplaceAll(data, []byte("to damage"), []byte("is broken")), 0o600))
+		}
+		got := execute(t, "", "start", "--dir", filepath.Join(root, "1"), "--listen", "127.0.0.1:9001",
+			"--join", "127.0.0.1:9002", "--refuse-damage")
+		require.NotEqual(t, cli.ExitOK, got.code)
+		require.Regexp(t, "(?s)shard-1-1.*move that replica's directory", got.err)
+
+		require.NoError(t, os.RemoveAll(filepath.Join(root, "1", "shard-1-1")))
+		startThree(t, root, "--refuse-damage")
+		require.Equal(t, "a value to damage\n", succeed(t, "", "get", "k"))
+	})
+}
