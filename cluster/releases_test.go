@@ -3,13 +3,8 @@
 package cluster_test
 
 import (
-	"archive/tar"
-	"bytes"
 	"cmp"
-	"compress/gzip"
 	"encoding/json"
-	"errors"
-	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -44,8 +39,7 @@ func TestReleasedDirectoriesOpen(t *testing.T) {
 		var clusters map[string]map[string][]byte
 		require.NoError(t, json.Unmarshal(text, &clusters))
 		t.Run(filepath.Base(release), func(t *testing.T) {
-			directory := t.TempDir()
-			unpack(t, archive, directory)
+			directory := testutil.Unpack(t, archive)
 			for name, objects := range clusters {
 				t.Run(name, func(t *testing.T) {
 					t.Parallel()
@@ -62,6 +56,7 @@ func testReleasedCluster(t *testing.T, directory string, objects map[string][]by
 	require.Greater(t, len(objects), 100)
 	identity, err := datadir.ReadIdentity(filepath.Join(directory, "data", "shard-1-1", "data"))
 	require.NoError(t, err)
+	hadFiles := hasCheckpointFiles(t, filepath.Join(directory, "data"))
 	// The files fix the addresses, so each cluster gets its own network. Time is real, as the stored timestamps are.
 	own := memnet.New()
 	own.SetLatency(0)
@@ -101,7 +96,7 @@ func testReleasedCluster(t *testing.T, directory string, objects map[string][]by
 			testutil.Eventually(t, "a checkpoint of files", func() bool { return hasCheckpointFiles(t, filepath.Join(directory, "data", "shard-1-1")) })
 		}
 		stop()
-		require.Equal(t, run > 0, hasCheckpointFiles(t, filepath.Join(directory, "data")), "files begin with the upgrade")
+		require.Equal(t, hadFiles || run > 0, hasCheckpointFiles(t, filepath.Join(directory, "data")), "files begin with the upgrade")
 	}
 }
 
@@ -140,44 +135,4 @@ func startReleased(t *testing.T, network cluster.Network, directory string) (gro
 			require.NoError(t, node.Close())
 		}
 	}
-}
-
-func unpack(t *testing.T, archive, directory string) {
-	file, err := os.Open(archive)
-	require.NoError(t, err)
-	defer file.Close()
-	unzipped, err := gzip.NewReader(file)
-	require.NoError(t, err)
-	for reader := tar.NewReader(unzipped); ; {
-		header, err := reader.Next()
-		if errors.Is(err, io.EOF) {
-			return
-		}
-		require.NoError(t, err)
-		path := filepath.Join(directory, filepath.FromSlash(header.Name))
-		if header.Typeflag == tar.TypeDir {
-			require.NoError(t, os.MkdirAll(path, 0o700))
-			continue
-		}
-		writeSparse(t, path, reader, header.Size)
-	}
-}
-
-// writeSparse leaves holes for blocks of zeros. The archived clusters have gigabytes of them, in large values that their logs,
-// checkpoints and snapshots repeat.
-func writeSparse(t *testing.T, path string, content io.Reader, size int64) {
-	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	require.NoError(t, err)
-	require.NoError(t, file.Truncate(size))
-	buffer, zeros := make([]byte, 16<<10), make([]byte, 16<<10)
-	for offset := int64(0); offset < size; offset += int64(len(buffer)) {
-		block := buffer[:min(int64(len(buffer)), size-offset)]
-		_, err := io.ReadFull(content, block)
-		require.NoError(t, err)
-		if !bytes.Equal(block, zeros[:len(block)]) {
-			_, err = file.WriteAt(block, offset)
-			require.NoError(t, err)
-		}
-	}
-	require.NoError(t, file.Close())
 }

@@ -5,7 +5,7 @@
 # The same command resumes, as long as the tree builds the same program.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-release=$(git rev-parse --short "${1:-9fa2822}^{commit}") pairs=${2:-6}
+release=$(git rev-parse --short "${1:-aac153e8}^{commit}") pairs=${2:-6}
 shift $(($# < 2 ? $# : 2))
 rows=${ROWS:-${1:+txn1}} duration=${DURATION:-10s} results=${RESULTS:-bench-results}/release
 work=$(mktemp -d)

@@ -10,9 +10,13 @@
 #   upgrade  The same, with `viewline upgrade` after all nodes were replaced. The release then refuses each directory whose format changed.
 #   moves    Clients of the release work as before until `viewline upgrade --moves`, which their scans block without --force. Afterwards, while
 #            slots move, their transactions are correct, and their scans, watches and backups fail with an error that says to upgrade them.
+#   joined   Nodes of `start --join` with a token and hash tags are killed with a move unfinished, and then upgraded and rolled back under
+#            load while slots move. A node of the release joins a cluster of this tree.
 #   backup   Both versions add to one backup destination, and each restores it into nodes of the other.
+# Without a RELEASE, checks that mostly repeat others are left out: api runs only for the latest release, which is compatible with the earlier
+# ones, and wire and upgrade each run on one backend, which alternates between releases.
 # Scenarios mostly wait, so JOBS of them run at a time (default: the number of cores plus one).
-# TestReleasedDirectoriesOpen and TestReleasedFeatures check the data that a release wrote.
+# TestReleasedDirectoriesOpen, TestReleasedFeatures and TestReleasedJoinedClusters check the data that a release wrote.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 export GOFLAGS=${GOFLAGS:--buildvcs=false}
@@ -22,19 +26,21 @@ jobs=${JOBS:-$(($(getconf _NPROCESSORS_ONLN) + 1))}
 ports_each=9 # the most that a scenario needs
 
 known=$(basename -s .tar.gz cluster/testdata/releases/*.tar.gz | xargs)
-releases=() steps=()
+latest=aac153e8
+all_steps="api joined wire rolling upgrade moves backup"
+releases=() steps=() thorough=true
 for argument in "$@"; do
-  if [[ " api wire rolling upgrade moves backup " = *" $argument "* ]]; then
+  if [[ " $all_steps " = *" $argument "* ]]; then
     steps+=("$argument")
   elif [[ " $known " = *" $argument "* ]]; then
     releases+=("$argument")
   else
-    echo "usage: $0 [RELEASE...] [STEP...]; releases: $known; steps: api wire rolling upgrade moves backup" >&2
+    echo "usage: $0 [RELEASE...] [STEP...]; releases: $known; steps: $all_steps" >&2
     exit 64
   fi
 done
-if [ ${#releases[@]} = 0 ]; then read -ra releases <<<"$known"; fi
-if [ ${#steps[@]} = 0 ]; then steps=(api wire rolling upgrade moves backup); fi
+if [ ${#releases[@]} = 0 ]; then thorough=false; read -ra releases <<<"$known"; fi
+if [ ${#steps[@]} = 0 ]; then read -ra steps <<<"$all_steps"; fi
 
 stop() { # stops the background jobs of this shell
   local all
@@ -112,7 +118,9 @@ addresses() { grep '^address' | cut -d'"' -f2 | sort -u | paste -sd,; }
 start() { # start BINARY MACHINE: runs the nodes of that machine
   local files=("$directory"/viewline-data/*-"$2"/node.toml) file
   nodes[$2]=
-  if [[ $everybody != "$VIEWLINE_COORDINATORS" ]]; then # each replica has an address of its own
+  if [ ${#joining[@]} != 0 ]; then
+    run "$1" "$2" start --dir "$directory/node-$2" --listen "127.0.0.1:${ports[$2]}" "${joining[@]}"
+  elif [[ $everybody != "$VIEWLINE_COORDINATORS" ]]; then # each replica has an address of its own
     for file in "${files[@]}"; do run "$1" "$2" "$(command_of "$file")" --config "$file"; done
   else
     run "$1" "$2" node "${files[@]/#/--config=}"
@@ -254,6 +262,47 @@ moves() { # moves RELEASE OLD-BINARY NEW-BINARY BACKEND
   echo "clients of $1 got correct results or a clear error while slots moved on $4"
 }
 
+joined() { # joined RELEASE OLD-BINARY NEW-BINARY BACKEND
+  local machine
+  (umask 077 && "$2" nodes token --new >"$directory/token")
+  everybody=$(printf '127.0.0.1:%s\n' "${ports[@]:1:3}" | paste -sd,)
+  joining=(--join "$everybody" --token-file "$directory/token" --expect 3 --backend "$4" --placement hashtag --shards 2)
+  export VIEWLINE_COORDINATORS=$everybody
+  for machine in 1 2 3; do start "$2" "$machine"; done
+  timeout 60 bash -c 'until [ -e "$0"/node-*/users/admin/tls.crt ]; do sleep 0.1; done' "$directory"
+  export VIEWLINE_IDENTITY=$(echo "$directory"/node-*/users/admin)
+  whole
+  "$2" upgrade --moves
+  for machine in 1 2 3; do "$2" put "{tag}/$machine" value; done
+
+  kill -9 ${nodes[3]} # moves wait for this node
+  "$2" shard move --slots 100-900 --to 1 --no-wait
+  kill -9 ${nodes[1]} ${nodes[2]}
+  wait ${nodes[@]} || true
+  start "$3" 1
+  for machine in 2 3; do start "$2" "$machine"; done
+  whole
+  load "$2" "$3"
+  "$3" shard move --slots 100-900 --to 1 # waits
+
+  "$3" shard move --slots 100-900 --to 2 --no-wait
+  for machine in 2 3; do replace "$3" "$machine"; done
+  replace "$2" 1
+  "$2" shard move --slots 100-900 --to 2
+  replace "$3" 1
+
+  joining=("${joining[@]:0:4}")
+  start "$2" 4
+  everybody+=,127.0.0.1:${ports[4]}
+  timeout 60 bash -c 'until "$0" nodes | grep -q "$1"; do sleep 0.1; done' "$2" "127.0.0.1:${ports[4]}"
+  timeout 120 "$2" plan --wait
+  replace "$3" 4
+  "$3" upgrade
+  check_histories
+  test "$("$2" scan '{tag}/' | grep -c value)" = 3
+  echo "joined nodes of $1 were replaced by today's, and back, while slots moved on $4"
+}
+
 refused() { # refused TEXT COMMAND...: the command must fail before its timeout, with this text and no result
   if timeout 30 "${@:2}" --timeout 1m >"$directory/result" 2>"$directory/refused"; then return 1; fi
   cat "$directory/result" "$directory/refused"
@@ -303,7 +352,7 @@ moved() { # moved BINARY GROUP REPLICA: makes the replica the group's primary
 }
 
 scenario() { # scenario NUMBER STEP ARGUMENT...: runs in a subshell. It prints its last line, or all output if it fails.
-  directory=$work/scenario-$1 ports=("${free[@]:$1*ports_each:ports_each}") loads=() histories=() SECONDS=0
+  directory=$work/scenario-$1 ports=("${free[@]:$1*ports_each:ports_each}") loads=() histories=() joining=() SECONDS=0
   declare -gA nodes=() # process ids by machine: 1 to 3, each with a replica of every group
   output=$directory/output name="${*:2}"
   mkdir "$directory"
@@ -322,26 +371,34 @@ report() { # report EXIT-CODE
   fi
 }
 
-scenarios=()
+scenarios=() backends=(raft vr)
 for release in "${releases[@]}"; do
   git cat-file -e "$release^{commit}" || { echo "this clone lacks commit $release: fetch the whole history"; exit 1; }
   mkdir "$work/$release"
   git archive "$release" | tar x -C "$work/$release"
-  old=$work/$release-viewline
+  old=$work/$release-viewline backends=("${backends[1]}" "${backends[0]}")
+  joins=$(if [ -d "$work/$release/manage" ]; then echo true; else echo false; fi) # it has joined nodes and moves
   for step in "${steps[@]}"; do
     case $step in
     api)
+      if ! $thorough && [ "$release" != "$latest" ]; then continue; fi
       test -x "$apidiff" || GOBIN=$PWD/bin go install golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
       api "$release"
       ;;
     moves) # clients do not depend on the backend, so each release gets one
-      scenarios+=("moves $release $old $work/today $(if [ "$release" = 0d62cec ]; then echo raft; else echo vr; fi)")
+      if ! $joins; then scenarios+=("moves $release $old $work/today ${backends[0]}"); fi
+      ;;
+    joined)
+      if $joins; then scenarios=("joined $release $old $work/today "{vr,raft} "${scenarios[@]}"); fi # the longest go first
       ;;
     backup)
       if [ -d "$work/$release/internal/backup" ]; then scenarios+=("backup $release $old $work/today" "backup $release $work/today $old"); fi
       ;;
     *)
-      for backend in vr raft; do scenarios+=("$step $release $old $work/today $backend"); done
+      for backend in vr raft; do
+        if ! $thorough && [[ "$step $backend" = "wire ${backends[0]}" || "$step $backend" = "upgrade ${backends[1]}" ]]; then continue; fi
+        scenarios+=("$step $release $old $work/today $backend")
+      done
       if [[ $step = rolling && $release = 80e8a3a ]]; then scenarios+=("rolling $release $old $work/today vr wal"); fi
       ;;
     esac

@@ -1,14 +1,9 @@
 package backup
 
 import (
-	"archive/tar"
-	"compress/gzip"
 	"errors"
-	"io"
-	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -19,21 +14,21 @@ import (
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/server"
 	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// TestReleasedFeatures reads what 9fa2822 wrote: a one-node cluster (d) with range placement, a pinned key, a user, a counter and a
+// TestReleasedFeatures reads what each release wrote: a one-node cluster (d) with range placement, a pinned key, a user, a counter and a
 // key with a ten-year TTL, and a full and an incremental backup of it (b).
 func TestReleasedFeatures(t *testing.T) {
-	directory := t.TempDir()
-	unpack(t, filepath.Join("testdata", "9fa2822-features.tar.gz"), directory)
-	for name, test := range map[string]func(*testing.T, string){"d": testReleasedDirectories, "b": testReleasedBackup} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				time.Sleep(time.Until(time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC))) // a week after the archive was made
+	for _, release := range []string{"9fa2822", "aac153e8"} {
+		directory := testutil.Unpack(t, filepath.Join("testdata", release+"-features.tar.gz"))
+		for name, test := range map[string]func(*testing.T, string){"d": testReleasedDirectories, "b": testReleasedBackup} {
+			testutil.RunVirtual(t, release+"/"+name, func(t *testing.T) {
+				time.Sleep(time.Until(time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC))) // after the archives were made
 				test(t, filepath.Join(directory, name))
 			})
-		})
+		}
 	}
 }
 
@@ -86,28 +81,4 @@ func requireReleasedKeys(t *testing.T, c *clerk.Clerk) {
 	}))
 	require.Equal(t, map[string]string{"apple": "1", "zebra": "2", "count": "12", "settings": "4", "late": "l", "session": "s"}, values)
 	require.Equal(t, map[string]int{"session": 2036}, expiries)
-}
-
-func unpack(t *testing.T, archive, directory string) {
-	t.Helper()
-	file, err := os.Open(archive)
-	require.NoError(t, err)
-	defer file.Close()
-	unzipped, err := gzip.NewReader(file)
-	require.NoError(t, err)
-	for reader := tar.NewReader(unzipped); ; {
-		header, err := reader.Next()
-		if errors.Is(err, io.EOF) {
-			return
-		}
-		require.NoError(t, err)
-		path := filepath.Join(directory, filepath.FromSlash(header.Name))
-		if header.Typeflag == tar.TypeDir {
-			require.NoError(t, os.MkdirAll(path, 0o700))
-			continue
-		}
-		content, err := io.ReadAll(reader)
-		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(path, content, 0o600))
-	}
 }

@@ -7,7 +7,7 @@
 //	releases ports COUNT               print free loopback ports, one per line
 //
 // NODES is a comma-separated list of the addresses of all nodes. VIEWLINE_COORDINATORS holds the coordinator's
-// addresses.
+// addresses, and VIEWLINE_IDENTITY the identity directory of an administrator if the cluster has TLS.
 package main
 
 import (
@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"reflect"
 	"strings"
 	"syscall"
 	"time"
@@ -54,8 +55,12 @@ func run(ctx context.Context, arguments []string) error {
 func dial(ctx context.Context, recorder *recorder) (*clerk.Clerk, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return clerk.Dial(ctx, clerk.Options{
+	options := clerk.Options{
 		Coordinators: strings.Split(os.Getenv("VIEWLINE_COORDINATORS"), ","),
 		Hooks:        clerk.Hooks{Committed: recorder.committed, Viewed: recorder.viewed},
-	})
+	}
+	if identity := os.Getenv("VIEWLINE_IDENTITY"); identity != "" {
+		reflect.ValueOf(&options).Elem().FieldByName("Identity").SetString(identity) // not every release has the field
+	}
+	return clerk.Dial(ctx, options)
 }

@@ -3,12 +3,17 @@ package main
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strconv"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/viewline/viewline/check"
@@ -133,11 +138,31 @@ func compareStates(ctx context.Context, nodes []string) error {
 
 // statesOf returns the status of a node's replicas, with the hashes of their states.
 func statesOf(ctx context.Context, address string) (replicas []*pb.ReplicaStatus, err error) {
-	connection, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
+	security, err := transportCredentials()
+	if err != nil {
+		return nil, err
+	}
+	connection, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(security), grpc.WithNoProxy())
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, connection.Close()) }()
 	status, err := pb.NewAdminServiceClient(connection).NodeStatus(ctx, &pb.NodeStatusRequest{StateHash: true})
 	return status.GetReplicas(), err
+}
+
+// transportCredentials uses VIEWLINE_IDENTITY, or plaintext if that is not set.
+func transportCredentials() (credentials.TransportCredentials, error) {
+	identity := os.Getenv("VIEWLINE_IDENTITY")
+	if identity == "" {
+		return insecure.NewCredentials(), nil
+	}
+	authorities, err := os.ReadFile(filepath.Join(identity, "ca.crt"))
+	if err != nil {
+		return nil, err
+	}
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(authorities)
+	own, err := tls.LoadX509KeyPair(filepath.Join(identity, "tls.crt"), filepath.Join(identity, "tls.key"))
+	return credentials.NewTLS(&tls.Config{RootCAs: roots, Certificates: []tls.Certificate{own}}), err
 }

@@ -1,0 +1,118 @@
+//go:build e2e && unix
+
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/keytext"
+	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/testutil"
+)
+
+// TestReleasedJoinedClusters reads what aac153e8 wrote on each backend: three nodes of `viewline start --join` (n1 to
+// n3) that grew to four shards by moves and were then killed, a backup with an increment (b), and two exports. The
+// nodes also have 40 keys late/N, which with VR are only in the journals.
+func TestReleasedJoinedClusters(t *testing.T) {
+	defer network.PinToMemory()()
+	archive := testutil.Unpack(t, filepath.Join("testdata", "aac153e8-joined.tar.gz"))
+	for backend, firstPort := range map[string]int{"vr": 27601, "raft": 27701} {
+		directory := filepath.Join(archive, backend)
+		run := func(name string, test func(t *testing.T)) {
+			testutil.RunVirtual(t, backend+"/"+name, func(t *testing.T) {
+				time.Sleep(time.Until(time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC))) // after the archive was made
+				test(t)
+			})
+		}
+		run("nodes", func(t *testing.T) { testReleasedNodes(t, directory, firstPort) })
+		for _, load := range [][2]string{{"restore", "b"}, {"import", "export.jsonl"}, {"import", "export.csv"}} {
+			run(load[1], func(t *testing.T) {
+				const address = "127.0.0.1:9001"
+				t.Setenv("VIEWLINE_COORDINATORS", address)
+				startInProcess(t, t.TempDir(), address, fmt.Sprint("--for-restore=", load[0] == "restore"))
+				succeed(t, "", load[0], filepath.Join(directory, load[1]))
+				requireReleasedKeys(t, directory, 0)
+			})
+		}
+	}
+}
+
+// testReleasedNodes starts the nodes twice, so that what this version writes, also in an upgrade, is read too.
+func testReleasedNodes(t *testing.T, directory string, firstPort int) {
+	var addresses []string
+	for i := range 3 {
+		addresses = append(addresses, fmt.Sprint("127.0.0.1:", firstPort+i))
+	}
+	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(addresses, ","))
+	for range 2 {
+		var stops []func()
+		for i, address := range addresses {
+			stops = append(stops, startInProcess(t, filepath.Join(directory, fmt.Sprint("n", i+1)), address,
+				"--zone", fmt.Sprint("z", i+1), "--join", strings.Join(addresses, ","), "--expect", "3"))
+		}
+		eventually(t, "plan", "--wait")
+		time.Sleep(10 * time.Second) // cluster time catches up once the coordinator has compared the clocks
+		requireReleasedKeys(t, directory, 40)
+		require.Equal(t, result{out: "10.0.0.1\n"}, execute(t, "get /new/db\n", "shell", "--tree", "config"))
+		succeed(t, "", "put", "k1", "v1")
+		eventually(t, "upgrade")
+		for _, stop := range stops {
+			stop()
+		}
+	}
+}
+
+// requireReleasedKeys compares the store with the file expected, whose lines are [key, base64 value, expiry].
+func requireReleasedKeys(t *testing.T, directory string, late int) {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(directory, "expected"))
+	require.NoError(t, err)
+	var want []string
+	for line := range strings.Lines(string(text)) {
+		var (
+			key     string
+			value   []byte
+			expires time.Time
+		)
+		require.NoError(t, json.Unmarshal([]byte(line), &[]any{&key, &value, &expires}))
+		want = append(want, fmt.Sprintf("%s %q %v", key, value, expires))
+	}
+	got := storedKeys(t)
+	early := slices.DeleteFunc(slices.Clone(got), func(line string) bool { return strings.HasPrefix(line, "late/") })
+	require.Equal(t, slices.Sorted(slices.Values(want)), slices.Sorted(slices.Values(early)))
+	require.Len(t, got, len(want)+late)
+}
+
+// storedKeys describes each key of the store in the notation of requireReleasedKeys.
+func storedKeys(t *testing.T) (lines []string) {
+	c, err := clerk.Dial(t.Context(), clerk.Options{
+		Coordinators: strings.Split(os.Getenv("VIEWLINE_COORDINATORS"), ","), DialOptions: server.DialThrough(network, ""),
+	})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, c.Close()) }()
+	require.NoError(t, c.View(t.Context(), func(s *clerk.Snapshot) error {
+		lines = nil
+		for object, err := range s.Scan(t.Context(), clerk.Range{}, clerk.ScanOptions{}) {
+			if err != nil {
+				return err
+			}
+			var expires time.Time
+			if object.Expires != 0 {
+				expires = time.UnixMilli(int64(object.Expires.Millis())).UTC()
+			}
+			lines = append(lines, fmt.Sprintf("%s %q %v", keytext.Format(object.OID), object.Value, expires))
+		}
+		return nil
+	}))
+	return lines
+}
