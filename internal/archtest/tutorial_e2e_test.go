@@ -49,9 +49,11 @@ func localizer(t *testing.T) (localize *strings.Replacer, coordinators string) {
 	checkout, err := filepath.Abs(root(t))
 	require.NoError(t, err)
 	pairs := []string{
-		// These two commands are not run: this checkout is the clone, and its tests are running already.
+		// These commands are not run: this checkout is the clone, its tests are running already, and CI runs the demo.
 		"git clone https://github.com/viewline/viewline ~/viewline\n", "true\n",
-		"go test -C ~/viewline ./...\n", "true\n",
+		"go run ./cmd/viewline demo", "true",
+		"go test ./...\n", "true\n",
+		"go install ./cmd/viewline", "go install -C '" + checkout + "' ./cmd/viewline",
 		"~/viewline", "'" + checkout + "'",
 	}
 	addresses := make([]string, 3)
@@ -60,7 +62,7 @@ func localizer(t *testing.T) (localize *strings.Replacer, coordinators string) {
 		require.NoError(t, err)
 		pairs = append(pairs, fmt.Sprintf("127.0.0.1:%d", 7001+i), addresses[i])
 	}
-	pairs = append(pairs, "viewline start", "viewline start --listen "+addresses[0])
+	pairs = append(pairs, "viewline start >", "viewline start --listen "+addresses[0]+" >")
 	return strings.NewReplacer(pairs...), strings.Join(addresses, ",")
 }
 

@@ -23,7 +23,7 @@ func generateDocs(root string) (map[string]string, error) {
 		"docs/plots/contention.svg": contention.plot("commits per second by Zipf skew: 64 callers", "commits/s", "64,%s,%s",
 			[]string{"0", "0.6", "0.9", "0.99", "1.2"}, [][2]string{{"1", "one shard"}, {"2", "two shards"}}),
 		"docs/plots/replication.svg": replication.plot("operations per second by proposers: 3 replicas, 128 bytes, synced", "ops/s",
-			"throughput,sync,3,128,%s,%s", []string{"1", "16", "64", "256"}, [][2]string{{"vr", "vr"}, {"raft", "raft"}, {"vr/wal", "vr/wal"}, {"register", "register"}}),
+			"throughput,sync,3,128,%s,%s", []string{"1", "16", "64", "256"}, [][2]string{{"vr", "vr"}, {"raft", "hashicorp/raft"}, {"vr/wal", "vr/wal"}, {"register", "register"}}),
 	}
 	blocks := map[string]string{
 		"machine":     regexp.MustCompile(`Machine: .*`).FindString(contention.notes) + ".\n" + r.describeBuild(),
@@ -124,7 +124,7 @@ func contentionTable(f resultFile) string {
 
 func backendsTable(healthy, failure resultFile) string {
 	var rows [][]string
-	for _, r := range [][2]string{{"raft+bbolt+false,0", "Raft, bbolt"}, {"vr+bbolt+false,0", "VR, bbolt"}, {"vr+wal+true,0", "VR, wal, leases"}} {
+	for _, r := range [][2]string{{"raft+bbolt+false,0", "hashicorp/raft, bbolt"}, {"vr+bbolt+false,0", "VR, bbolt"}, {"vr+wal+true,0", "VR, wal, leases"}} {
 		rows = append(rows, []string{r[1], healthy.get(r[0], "commits/s").Text(), failure.get(r[0], "max ms").Text()})
 	}
 	return runner.MarkdownTable([]string{"backend", "commits/s", "longest wait, ms"}, rows) + sources(healthy, failure)
@@ -167,7 +167,7 @@ func replicationTable(f resultFile) string {
 		}
 		rows = append(rows, []string{r[0], f.median(r[1]+"vr", r[2]), f.median(r[1]+"raft", r[2]), f.ratio(r[1]+"vr : raft", r[2]), register})
 	}
-	return runner.MarkdownTable([]string{"figure", "vr", "raft", "vr : raft", "register"}, rows) + sources(f)
+	return runner.MarkdownTable([]string{"figure", "vr", "hashicorp/raft", "vr : hashicorp/raft", "register"}, rows) + sources(f)
 }
 
 // shardsSetting is a setting of the sweep over shard counts. Without tags, a transaction touches two shards if there are two.
