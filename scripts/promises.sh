@@ -294,9 +294,10 @@ joined() { # joined RELEASE OLD-BINARY NEW-BINARY BACKEND
   joining=("${joining[@]:0:4}")
   start "$2" 4
   everybody+=,127.0.0.1:${ports[4]}
-  timeout 60 bash -c 'until "$0" nodes | grep -q "$1"; do sleep 0.1; done' "$2" "127.0.0.1:${ports[4]}"
+  timeout 60 bash -c 'until grep -q "Ready at $1;" "$0"; do sleep 0.1; done' "$directory/log" "127.0.0.1:${ports[4]}"
   timeout 120 "$2" plan --wait
   replace "$3" 4
+  timeout 120 "$3" plan --wait
   "$3" upgrade
   check_histories
   test "$("$2" scan '{tag}/' | grep -c value)" = 3
