@@ -21,3 +21,10 @@ type Histogram struct {
 type Measurer interface {
 	Measure() Measures
 }
+
+// DiskMeter measures disk space for a backend's storage, for example to apply a quota, or to simulate a full disk.
+type DiskMeter interface {
+	// Measure returns the bytes that may still be written in a directory, and the size of its disk. It is called
+	// concurrently.
+	Measure(directory string) (free, total uint64, known bool)
+}

@@ -8,7 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/filestore"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
@@ -33,6 +35,8 @@ type Options struct {
 	InitialMapBytes int
 	// Journal, if set, shares the fsyncs of this log with those of other replicas. It may change between runs.
 	Journal *Journal
+	// DiskSpace, if set, measures the free space in place of the file system.
+	DiskSpace replication.DiskMeter
 
 	segments segmentOptions // tests may change the defaults
 	fs       filestore.FS   // tests may intercept the file operations of checkpoints
@@ -80,7 +84,7 @@ type Disk struct {
 	publishMu   sync.Mutex
 	newestFiles *filestore.Checkpoint // of the newest checkpoint, or nil; guarded by publishMu
 
-	space spaceCache
+	space diskspace.Gauge
 
 	// closing stops the goroutines that truncate removed files, and truncators waits for them.
 	closing    chan struct{}
@@ -124,6 +128,7 @@ func Open(directory string, options Options) (vr.Storage, error) {
 // openDisk opens a directory, without the wrapper for a weaker durability mode.
 func openDisk(directory string, options Options) (*Disk, error) {
 	d := &Disk{directory: directory, durability: options.Durability, closing: make(chan struct{}), files: map[string]*fileRefs{}}
+	d.space.Directory, d.space.Meter = directory, options.DiskSpace
 	if d.fs = options.fs; d.fs == nil {
 		d.fs = filestore.Dir(directory)
 	}

@@ -51,7 +51,7 @@ func (l *segmentLog) putJournalRef(state *bbolt.Bucket, id uint64) error {
 func (l *segmentLog) linkJournal() uint64 {
 	j := &l.journal
 	if j.link == nil && l.options.journal != nil {
-		err := l.disk.checkSpace(1, journalSpaceFactor*uint64(l.options.journalBytes))
+		err := asDiskFull(l.disk.space.Admit(journalSpaceFactor * uint64(l.options.journalBytes)))
 		if err == nil {
 			j.link, err = l.options.journal.link(l.directory, l.options)
 		}

@@ -1,4 +1,4 @@
-package storage
+package diskspace
 
 import (
 	"testing"
@@ -9,6 +9,6 @@ import (
 // The numbers are those of docs/FAILURES.md, as literals: 32 MiB, or a sixteenth of a small disk.
 func TestDocumentedReserveOfADisk(t *testing.T) {
 	for total, want := range map[uint64]uint64{512<<20 - 16: 32<<20 - 1, 512 << 20: 32 << 20, 512<<20 + 16: 32 << 20} {
-		require.Equal(t, want, (&spaceCache{total: total}).reserved(1), "a disk of %d bytes", total)
+		require.Equal(t, want, Reserved(total), "a disk of %d bytes", total)
 	}
 }

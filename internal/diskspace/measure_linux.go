@@ -1,12 +1,12 @@
-package storage
+package diskspace
 
 import (
 	"os"
 	"syscall"
 )
 
-// diskSpace returns how much space this process may still use in a directory's file system, and the total space.
-func diskSpace(directory string) (free, total uint64, known bool) {
+// Measure returns how much space this process may still use in a directory's file system, and the total space.
+func Measure(directory string) (free, total uint64, known bool) {
 	var status syscall.Statfs_t
 	if err := syscall.Statfs(directory, &status); err != nil {
 		return 0, 0, false

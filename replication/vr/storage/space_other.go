@@ -1,6 +1,0 @@
-//go:build !linux
-
-package storage
-
-// diskSpace reports that the free space is unknown on this platform. A full disk is detected when a write fails.
-func diskSpace(string) (free, total uint64, known bool) { return 0, 0, false }
