@@ -83,8 +83,6 @@
 //   - A joining replica receives the log as a non-voting server. Adding it takes one log entry, and so does removing
 //     it after it has sent no join request for 10 ViewChangeTimeouts.
 //   - There are no witnesses (Reconfigure returns an ErrMembership).
-//   - A replica with DurabilityMemory that was once the only member of the group cannot be opened after a crash, even
-//     if the group has grown since (ErrLogLost). It must rejoin with a larger Incarnation.
 //
 // Each incarnation of a replica is a separate server to hashicorp/raft, so the acknowledgements and votes of one do not
 // count for another. Unlike the library, a replica also votes for candidates that are not in its configuration yet
@@ -103,8 +101,10 @@
 // There is no async: the library cannot acknowledge entries before its log store has them, and has no protocol to
 // recover lost entries. Each entry and each block of a snapshot has a CRC-32C, which the library's own stores lack;
 // docs/FORMATS.md describes the files. Corruption is not repaired: a replica with a corrupt log or snapshot stops or
-// cannot be opened (ErrDamaged), and must stay out of the group. A full disk only fails a snapshot; any other disk
-// error stops the replica.
+// cannot be opened (ErrDamaged), and must stay out of the group. A failed write of the log stops the replica too.
+//
+// With sync, a replica stops accepting entries before its disk is full, and Status().Reason says so. A full leader hands
+// over; if no majority has space, operations fail with replication.ErrOverloaded and reads continue (disk_space.go).
 //
 // If the state machine is a replication.FileRestorer and returns a replication.FileSnapshot, consecutive snapshots
 // share their unchanged files, in both durabilities (snapshot_files.go). A follower is sent all files, and writes only
@@ -146,8 +146,8 @@
 //     heartbeats (heartbeats.go).
 //   - An idle leader sends each follower about 35 requests per second, at random times. Here heartbeats are less frequent
 //     and aligned across groups (rpc.alignHeartbeat), and an unchanged commit index is not repeated (type pipeline).
-//   - A server does not vote for a candidate that is not in its own configuration. So a server that was down while the
-//     others were replaced cannot help to elect a leader (election.go).
+//   - A server does not vote for a candidate that is not a voter in its own configuration. So a server that was down
+//     while others were added cannot help to elect a leader (election.go).
 //   - Because of backoff, a server that was unreachable gets no entries for up to 10 seconds after it returns. Here
 //     calls to it block until it is heard from (rpc.awaitContact).
 //   - A pipelined call that times out counts as contact, which extends the leader's lease. Here a timeout closes the

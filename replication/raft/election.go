@@ -12,14 +12,14 @@ import (
 
 // A server must vote for a candidate with an up-to-date log even if it does not know the candidate: the server's own
 // configuration may be stale, and its vote may be needed for a majority (Raft dissertation, 4.1). hashicorp/raft
-// rejects candidates that are not in its configuration. So such a vote request is passed to the library without the ID
-// that the library would look up, and a pre-vote, which promises nothing, is decided here. A candidate that was removed
-// while it was unreachable is notified. It cannot disrupt the group, because replicas that hear from a leader grant no
-// pre-vote.
+// rejects candidates that are not voters in its configuration. So such a vote request is passed to the library without
+// the ID that the library would look up, and a pre-vote, which promises nothing, is decided here. A candidate that was
+// removed while it was unreachable is notified. It cannot disrupt the group, because replicas that hear from a leader
+// grant no pre-vote.
 
 // electionState is the replica state that rpc needs to handle votes and heartbeats.
 type electionState interface {
-	// inConfiguration reports whether the library knows a peer.
+	// inConfiguration reports whether the library knows a peer as a voter.
 	inConfiguration(p peer) bool
 	// epoch returns the newest applied epoch. outdated reports whether a candidate from an earlier epoch is no longer a
 	// member.
@@ -64,7 +64,7 @@ func (r *Replica) inConfiguration(p peer) bool {
 	servers := r.raft.GetConfiguration().Configuration().Servers
 	for _, server := range servers {
 		if server.ID == p.server() {
-			return true
+			return server.Suffrage == hraft.Voter
 		}
 	}
 	return len(servers) == 0
@@ -112,8 +112,8 @@ func extendTimeouts(config *hraft.Config) {
 	config.ElectionTimeout *= firstPrimaryTimeoutFactor
 }
 
-// awaitFirstLeader waits until there is a leader, and then restores the normal timeouts.
-func (r *Replica) awaitFirstLeader() {
+// restoreTimeouts waits until the replica has a leader and its whole log, and then restores the normal timeouts.
+func (r *Replica) restoreTimeouts() {
 	poll := time.NewTicker(firstLeaderPoll)
 	defer poll.Stop()
 	for {
@@ -122,7 +122,7 @@ func (r *Replica) awaitFirstLeader() {
 			return
 		case <-poll.C:
 		}
-		if _, leader := r.raft.LeaderWithID(); leader == "" {
+		if _, leader := r.raft.LeaderWithID(); leader == "" || r.lostLog.recovering() {
 			continue
 		}
 		config := r.raft.ReloadableConfig()

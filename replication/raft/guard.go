@@ -27,6 +27,7 @@ type guard struct {
 	voteTerm atomic.Uint64 // the term of the vote that is stored next
 
 	retention retention
+	epochs    loggedEpochs
 
 	writing sync.Mutex // serializes log changes: one goroutine truncates the prefix, another changes the tail
 
@@ -126,6 +127,7 @@ func (g *guard) GetLog(index uint64, log *hraft.Log) error {
 		err = fmt.Errorf("%w: checksum mismatch in log entry %d", ErrDamaged, index)
 	}
 	if err == nil {
+		g.epochs.observe(log)
 		return nil
 	}
 	if errors.Is(err, hraft.ErrLogNotFound) {
@@ -162,6 +164,12 @@ func (g *guard) StoreLogs(logs []*hraft.Log) error {
 	if err := g.stores.markJoined(); err != nil {
 		return g.stopReplica("write the marker file", err)
 	}
+	for _, log := range logs {
+		g.epochs.observe(log)
+		if err := g.recordGrowth(log); err != nil {
+			return err
+		}
+	}
 	stored := logs
 	if g.stores.checksummed {
 		stored = make([]*hraft.Log, len(logs))
@@ -189,6 +197,17 @@ func (g *guard) StoreLogs(logs []*hraft.Log) error {
 	g.mu.Unlock()
 	g.lostLog.observeTerm(newest.Term)
 	return nil
+}
+
+// recordGrowth clears keySoleVoter before a configuration with a second voter is stored.
+func (g *guard) recordGrowth(log *hraft.Log) error {
+	if log.Type != hraft.LogConfiguration || !g.stores.isSoleVoter() {
+		return nil
+	}
+	if configuration, err := decodeConfiguration(log.Data); err == nil && len(voters(configuration)) == 1 {
+		return nil
+	}
+	return g.writeStable(func() error { return g.stores.stable.SetUint64([]byte(keySoleVoter), 0) })
 }
 
 // truncateEntriesMax is the most entries of a prefix that one transaction removes, because appends wait meanwhile.
@@ -272,6 +291,9 @@ const (
 	keyLastVoteTerm  = "LastVoteTerm"
 	keyLastCandidate = "LastVoteCand"
 )
+
+// keySoleVoter is 1 while no other replica can restore a log that DurabilityMemory loses in a crash.
+const keySoleVoter = "SoleVoter"
 
 // Set stores a vote: the candidate, together with the term from the preceding SetUint64.
 func (g *guard) Set(key, value []byte) error {

@@ -213,10 +213,11 @@ func (r *Replica) lag(p peer, term uint64) uint64 {
 }
 
 // needsRetainedLog reports whether a follower that is sent a snapshot in a term still lacks entries up to an index, and is still
-// reachable.
+// reachable and not full.
 func (r *Replica) needsRetainedLog(id hraft.ServerID, term, index uint64) bool {
 	peers := r.rpc.peers
-	return r.rpc.leads(term) && peers.match(id, term) <= index && peers.heardWithin(peerOf(id), retentionExpiryTimeouts*r.options.ViewChangeTimeout)
+	return r.rpc.leads(term) && peers.match(id, term) <= index && !peers.isFull(peerOf(id)) &&
+		peers.heardWithin(peerOf(id), retentionExpiryTimeouts*r.options.ViewChangeTimeout)
 }
 
 // sendTimeoutNow asks a server to start an election, and waits until this replica is no longer the leader.
@@ -253,6 +254,10 @@ func (r *Replica) successorPicker(to replication.ReplicaID) (func() peer, error)
 		return id == r.options.self().server() || !members.has(peerOf(id))
 	})
 	if to == 0 && len(others) > 0 {
+		isFull := func(id hraft.ServerID) bool { return r.rpc.peers.isFull(peerOf(id)) }
+		if withSpace := slices.DeleteFunc(slices.Clone(others), isFull); len(withSpace) > 0 {
+			others = withSpace
+		}
 		return func() peer { return peerOf(r.reads.heardLast(others)) }, nil
 	}
 	member, found := members.member(to)

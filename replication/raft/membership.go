@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 	"unicode/utf8"
 
@@ -178,6 +179,46 @@ func membershipFromConfiguration(configuration hraft.Configuration) *membership 
 		ids = append(ids, replicaID(id))
 	}
 	return firstMembership(ids)
+}
+
+// loggedEpochsMax is the number of epochs that loggedEpochs keeps. The library's configuration trails by one, rarely more.
+const loggedEpochsMax = 4
+
+// loggedEpochs has the newest memberships in the log, committed or not. The library uses a configuration as soon as it
+// is logged, and after a restart nothing is applied before an election. So the addresses of the voters must come from
+// here. The library reads the log above the snapshot when it starts.
+type loggedEpochs struct {
+	mu     sync.Mutex
+	newest []*membership // ascending by index; guarded by mu
+}
+
+// observe records an entry that is stored or read, if it starts an epoch.
+func (l *loggedEpochs) observe(log *hraft.Log) {
+	if log.Type != hraft.LogCommand || !proposedInTerm(log) || log.Extensions[0] != extensionMembers {
+		return
+	}
+	members, err := decodeMembership(log.Data)
+	if err != nil {
+		return // it has no effect
+	}
+	members.index = log.Index
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	all := append(slices.DeleteFunc(l.newest, func(m *membership) bool { return m.index == log.Index }), members)
+	slices.SortFunc(all, func(a, b *membership) int { return cmp.Compare(a.index, b.index) })
+	l.newest = all[max(0, len(all)-loggedEpochsMax):]
+}
+
+// address returns the last address that the log has for a replica, and the index of that entry; 0: there is none.
+func (l *loggedEpochs) address(id replication.ReplicaID) (address string, index uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, members := range slices.Backward(l.newest) {
+		if member, found := members.member(id); found {
+			return member.Address, members.index
+		}
+	}
+	return "", 0
 }
 
 // reportedMembership is the membership that a peer has reported to a non-member: a learner, a replica that is being

@@ -68,6 +68,8 @@ type Options struct {
 	Storage *Storage
 	// Durability must match the storage's; zero: DurabilitySync.
 	Durability Durability
+	// DiskSpace, if set, measures the free space of the storage in place of the file system.
+	DiskSpace replication.DiskMeter
 	// StateMachine is the program that the group replicates, in its state before operation 1. Open restores it from
 	// the newest snapshot.
 	StateMachine replication.StateMachine

@@ -86,6 +86,7 @@ type peerTracker struct {
 	heard        map[peer]time.Time
 	joinRequests map[peer]time.Time
 	progress     map[hraft.ServerID]progress
+	full         map[peer]bool // its last response reported a full disk
 }
 
 // progress is a follower's match index in a term, and when the follower last reported that it was busy.
@@ -95,7 +96,10 @@ type progress struct {
 }
 
 func newPeerTracker() *peerTracker {
-	return &peerTracker{heard: map[peer]time.Time{}, joinRequests: map[peer]time.Time{}, progress: map[hraft.ServerID]progress{}}
+	return &peerTracker{
+		heard: map[peer]time.Time{}, joinRequests: map[peer]time.Time{}, progress: map[hraft.ServerID]progress{},
+		full: map[peer]bool{},
+	}
 }
 
 // recordContact records that a peer was heard from now.
@@ -106,6 +110,7 @@ func (h *peerTracker) recordContact(from peer) {
 	if len(h.heard) > trackedPeersMax {
 		oldest := slices.MinFunc(slices.Collect(maps.Keys(h.heard)), func(a, b peer) int { return h.heard[a].Compare(h.heard[b]) })
 		delete(h.heard, oldest)
+		delete(h.full, oldest)
 	}
 }
 
@@ -115,6 +120,20 @@ func (h *peerTracker) heardWithin(p peer, limit time.Duration) bool {
 	defer h.mu.Unlock()
 	at, ever := h.heard[p]
 	return ever && time.Since(at) < limit
+}
+
+// recordSpace records whether a peer that was just heard from has a full disk.
+func (h *peerTracker) recordSpace(from peer, full bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.full[from] = full
+}
+
+// isFull reports whether the last response of a peer reported a full disk.
+func (h *peerTracker) isFull(p peer) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.full[p]
 }
 
 // recordJoinRequest records that a peer requests to join. For each id only the latest incarnation counts.

@@ -30,7 +30,11 @@ func (r *Replica) Submit(view replication.ViewNumber, operation []byte, done fun
 		done(replication.Result{Err: err})
 		return
 	}
-	if err := r.queue.put(proposal{view: view, operation: operation, done: done}); err != nil {
+	err := r.rpc.space.admitProposal(len(operation))
+	if err == nil {
+		err = r.queue.put(proposal{view: view, operation: operation, done: done})
+	}
+	if err != nil {
 		r.countRefusal(err)
 		done(replication.Result{Err: err})
 	}

@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -29,7 +30,8 @@ func (r *Replica) reconcileLoop() {
 	interval := r.options.ViewChangeTimeout / reconcilesPerTimeout
 	tick := time.NewTimer(untilSlot(time.Now(), interval)) // all groups of a process wake together
 	defer tick.Stop()
-	reached, incarnations := r.contacts(), map[replication.ReplicaID]uint64(nil)
+	var reached map[replication.ReplicaID]string
+	var incarnations map[replication.ReplicaID]uint64
 	for {
 		select {
 		case <-tick.C:
@@ -45,6 +47,7 @@ func (r *Replica) reconcileLoop() {
 			reached = contacts
 		}
 		incarnations = r.publishIncarnations(incarnations)
+		r.watchSpace()
 		for r.stopErr() == nil && r.reconcileOnce() {
 		}
 	}
@@ -83,14 +86,19 @@ func (r *Replica) contacts() map[replication.ReplicaID]string {
 	for _, id := range r.options.Members {
 		contacts[id] = ""
 	}
-	if r.raft != nil {
-		for _, server := range r.raft.GetConfiguration().Configuration().Servers {
-			contacts[replicaID(server.ID)] = ""
-		}
-	}
-	for _, members := range [][]replication.Member{r.invited(), r.machine.members.Load().Members, r.newestMembers().Members} {
+	applied, newest := r.machine.members.Load(), r.newestMembers()
+	for _, members := range [][]replication.Member{r.invited(), applied.Members, newest.Members} {
 		for _, member := range members {
 			contacts[member.ID] = member.Address
+		}
+	}
+	if r.raft != nil {
+		for _, server := range r.raft.GetConfiguration().Configuration().Servers {
+			id := replicaID(server.ID)
+			address, index := r.guard.epochs.address(id)
+			if contacts[id] == "" || index > max(r.machine.applied.Load(), newest.index) {
+				contacts[id] = cmp.Or(address, contacts[id])
+			}
 		}
 	}
 	delete(contacts, r.options.Self)

@@ -127,7 +127,10 @@ func (r *Replica) build() error {
 	config := o.config()
 	config.Logger = newSlogger(o.Logger)
 	defers, err := r.defersToFirstPrimary()
-	if defers {
+	recovers := r.lostLog.recovering()
+	if recovers { // it may receive old entries in which it is the only voter, and would then elect itself
+		config.HeartbeatTimeout, config.ElectionTimeout = never, never
+	} else if defers {
 		extendTimeouts(config)
 	}
 	if err == nil {
@@ -143,8 +146,8 @@ func (r *Replica) build() error {
 		return r.abortOpen(errors.Join(cause, err))
 	}
 	r.logOpened()
-	if defers {
-		r.running.Go(r.awaitFirstLeader)
+	if recovers || defers {
+		r.running.Go(r.restoreTimeouts)
 	}
 	r.running.Go(r.propose)
 	r.running.Go(r.completeProposals)
@@ -306,6 +309,8 @@ func (r *Replica) Status() replication.Status {
 	}
 	if r.lostLog.recovering() {
 		status.Reason = r.reason
+	} else if full := r.rpc.space.full(); full != nil && status.Failure == nil {
+		status.Reason = full.Error()
 	}
 	status.Counters["fsyncs"] = o.Storage.Syncs()
 	status.Counters["log_retained_bytes"] = r.retained()

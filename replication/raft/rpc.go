@@ -29,6 +29,7 @@ type rpc struct {
 	reads    *readQuorum
 	peers    *peerTracker
 	lostLog  *lostLog
+	space    *diskSpace
 	notices  *telemetry.Notices
 	counters *counters
 
@@ -90,6 +91,7 @@ func newRPC(o Options, r *readQuorum, f *lostLog, n *telemetry.Notices, c *count
 		requests:   newInbox(o.MessagesMax, o.MessagesBytesMax),
 		heartbeats: newInbox(heartbeatsMax, o.MessagesBytesMax),
 	}
+	t.space = &diskSpace{storage: o.Storage}
 	t.onSnapshot = func(hraft.ServerID, uint64, uint64) {}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	return t
@@ -156,6 +158,9 @@ func (t *rpc) end(c *call) {
 
 func (t *rpc) send(to peer, m *pb.RaftMessage) error {
 	m.Incarnation, m.ToIncarnation, m.Opened = t.self.incarnation, to.incarnation, t.runID
+	if reportsSpace(m) {
+		m.DiskFull = t.space.full() != nil
+	}
 	payload, err := proto.Marshal(m)
 	if err != nil {
 		return fmt.Errorf("raft: encode: %w", err)
@@ -171,6 +176,12 @@ func (t *rpc) send(to peer, m *pb.RaftMessage) error {
 		t.options.Transport.Send(to.id, payload)
 	}
 	return nil
+}
+
+// reportsSpace reports whether a message is a follower's response to its leader.
+func reportsSpace(m *pb.RaftMessage) bool {
+	kind := m.GetKind()
+	return m.GetAnswer() && (kind == pb.RaftKind_RAFT_KIND_APPEND_ENTRIES || kind == pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT)
 }
 
 // await waits for the response to a call, at most for timeout plus one second per MiB of the request. ctx must be t.ctx
@@ -211,9 +222,15 @@ func (t *rpc) AppendEntries(id hraft.ServerID, _ hraft.ServerAddress, a *hraft.A
 	}
 	limitAppend(a, t.options.BatchBytesMax)
 	sent := t.reads.now()
-	m, err := t.call(id, encodeAppend(a))
-	if errors.Is(err, errTimeout) && !isHeartbeatRequest(a) {
+	request := encodeAppend(a)
+	request.DiskFull = t.space.needsReserve(a)
+	m, err := t.call(id, request)
+	switch {
+	case err == nil || isHeartbeatRequest(a):
+	case errors.Is(err, errTimeout):
 		t.awaitContact(peerOf(id), a.Term)
+	default:
+		t.awaitSpace(peerOf(id), a.Term, func() bool { return t.space.needsReserve(a) })
 	}
 	if err != nil {
 		return err
@@ -379,6 +396,9 @@ func (t *rpc) receive(from replication.ReplicaID, payload []byte) {
 	t.heardFrom(sender, m.GetOpened())
 	t.peers.recordContact(sender)
 	t.counters.recordMessage(m)
+	if reportsSpace(m) {
+		t.peers.recordSpace(sender, m.GetDiskFull())
+	}
 	if m.GetAnswer() {
 		t.deliverResponse(sender, m)
 		return
@@ -474,6 +494,9 @@ func (t *rpc) prepare(in incoming) (call hraft.RPC, end func(), err error) {
 	store := t.options.Storage.snapshots
 	switch in.message.GetKind() {
 	case pb.RaftKind_RAFT_KIND_APPEND_ENTRIES:
+		if err := t.space.admitEntries(in); err != nil {
+			return call, nil, err
+		}
 		store.trimAppend(call.Command)
 	case pb.RaftKind_RAFT_KIND_REQUEST_VOTE, pb.RaftKind_RAFT_KIND_PRE_VOTE, pb.RaftKind_RAFT_KIND_TIMEOUT_NOW:
 		if t.lostLog.recovering() {
@@ -485,6 +508,9 @@ func (t *rpc) prepare(in incoming) (call hraft.RPC, end func(), err error) {
 		if in.message.GetIndex() <= max(store.newestIndex(), t.appliedIndex()) {
 			call.Command = emptyAppend(in.from, in.message)
 			return call, func() {}, nil
+		}
+		if err := t.space.admitSnapshot(in.message); err != nil {
+			return call, nil, err
 		}
 		fetch, err := t.fetch(in.from.id, in.message)
 		if err != nil {

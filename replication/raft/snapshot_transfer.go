@@ -63,6 +63,7 @@ func (t *rpc) InstallSnapshot(id hraft.ServerID, _ hraft.ServerAddress, r *hraft
 	}
 	m, err := t.awaitInstalled(c, o)
 	if err != nil {
+		t.awaitSpace(o.to, r.Term, func() bool { return false })
 		return err
 	}
 	if m.GetAgree() {
@@ -160,7 +161,10 @@ func (r *offerReader) Next() (replication.Chunk, error) {
 	n, err := io.ReadFull(o.data, r.buffer)
 	o.signalProgress()
 	if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, io.EOF) {
-		return replication.Chunk{}, fmt.Errorf("raft: read the snapshot: %w", err)
+		if err = fmt.Errorf("raft: read the snapshot: %w", err); errors.Is(err, ErrDamaged) {
+			r.rpc.options.Storage.snapshots.fail(err) // as the leader, it would keep the follower from catching up
+		}
+		return replication.Chunk{}, err
 	}
 	if n == 0 {
 		o.complete = true

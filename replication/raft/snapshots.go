@@ -77,6 +77,16 @@ func (s *snapshotStore) newestIndex() uint64 {
 	return index
 }
 
+// newestSize returns the size of the newest snapshot; 0: there is none.
+func (s *snapshotStore) newestSize() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.newest == nil {
+		return 0
+	}
+	return s.newest.Size
+}
+
 // lastEntry returns index and term of the newest snapshot's last entry; 0: there is none.
 func (s *snapshotStore) lastEntry() (index, term uint64) {
 	s.mu.Lock()

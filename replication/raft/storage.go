@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -17,8 +18,10 @@ import (
 	bbolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/viewline/viewline/internal/boltfile"
+	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/replication"
+	"github.com/viewline/viewline/replication/internal/filestore"
 )
 
 const (
@@ -36,6 +39,7 @@ type Storage struct {
 	marker    marker
 	bolt      *raftboltdb.BoltStore // nil without a directory
 	disk      *fileBackend          // nil without a directory
+	space     *diskspace.Gauge      // nil with DurabilityMemory
 	crashed   bool                  // Crash was called
 
 	logs        hraft.LogStore
@@ -155,7 +159,8 @@ func openStorage(directory string, durability Durability, unsynced bool) (*Stora
 	}
 	s.stable = s.bolt
 	if durability == DurabilitySync {
-		s.logs, s.checksummed = s.bolt, true
+		s.logs, s.checksummed, s.space = s.bolt, true, &diskspace.Gauge{Directory: directory}
+		s.disk = newFileBackend(directory, reservingFS{filestore.Dir(directory), s.space})
 		s.snapshots = &snapshotStore{backend: s.disk}
 	} else {
 		s.logs, s.inMemory = hraft.NewInmemStore(), true
@@ -306,6 +311,10 @@ func (s *Storage) begin(o Options) (lost uint64, err error) {
 	if s.bolt != nil { // opening it was a transaction, so every copy from before this start is refused from now on
 		boltfile.RecordGeneration(filepath.Join(s.directory, databaseName))
 	}
+	if o.DiskSpace != nil && o.Durability == DurabilitySync {
+		s.space = cmp.Or(s.space, &diskspace.Gauge{})
+		s.space.Meter = o.DiskSpace
+	}
 	blank := last == 0 && s.snapshots.newest == nil
 	switch {
 	case s.marker.state == stateFresh && o.joins():
@@ -320,7 +329,7 @@ func (s *Storage) begin(o Options) (lost uint64, err error) {
 	case s.marker.state == stateClean:
 		return 0, s.setState(stateRunning)
 	case s.marker.durability == DurabilityMemory:
-		return s.beginRecovery(o)
+		return s.beginRecovery()
 	case blank:
 		return 0, fmt.Errorf("%w: the log is empty, but the storage was used before", ErrDamaged)
 	}
@@ -351,6 +360,9 @@ func (s *Storage) bootstrap(members []replication.ReplicaID) error {
 		entry = addChecksum(entry)
 	}
 	err := s.stable.SetUint64([]byte(keyCurrentTerm), 1)
+	if err == nil && len(members) == 1 && s.marker.durability == DurabilityMemory {
+		err = s.stable.SetUint64([]byte(keySoleVoter), 1)
+	}
 	if err == nil {
 		err = s.logs.StoreLog(entry)
 	}
@@ -363,8 +375,8 @@ func (s *Storage) bootstrap(members []replication.ReplicaID) error {
 }
 
 // beginRecovery increments the term of a replica that has lost its log, and returns the old term; see lostLog.
-func (s *Storage) beginRecovery(o Options) (uint64, error) {
-	if len(o.Members) == 1 && !o.joins() {
+func (s *Storage) beginRecovery() (uint64, error) {
+	if s.isSoleVoter() {
 		return 0, fmt.Errorf("%w: the only replica of the group crashed with durability memory", ErrLogLost)
 	}
 	term, err := s.stable.GetUint64([]byte(keyCurrentTerm))
@@ -376,6 +388,15 @@ func (s *Storage) beginRecovery(o Options) (uint64, error) {
 	}
 	s.countWrite(true)
 	return max(term, 1), nil
+}
+
+// isSoleVoter reports whether a replica with DurabilityMemory has always been the only voter of its group.
+func (s *Storage) isSoleVoter() bool {
+	if s.marker.durability != DurabilityMemory {
+		return false
+	}
+	sole, err := s.stable.GetUint64([]byte(keySoleVoter))
+	return err == nil && sole == 1 // most storages lack the key
 }
 
 // HasStorage reports whether the directory contains a Raft storage, including one from an interrupted Create.
