@@ -56,8 +56,8 @@ func fill(t *testing.T, directory string) (free func()) {
 	return func() { require.NoError(t, os.Remove(path)) }
 }
 
-// A replica stops on a full disk, and is reopened when there is free space. The other replicas of its process keep running. The
-// test uses Raft, which does not detect a full disk in advance.
+// A replica stops if its disk fills up without warning, and is reopened when there is free space. The other replicas of its
+// process keep running.
 func TestFullDiskRestartsOnlyItsReplica(t *testing.T) {
 	for _, group := range []uint32{config.CoordinatorGroup, 1} {
 		testutil.RunVirtual(t, config.GroupName(group), func(t *testing.T) { testFullDiskRestartsOnlyItsReplica(t, group) })
@@ -82,7 +82,9 @@ func testFullDiskRestartsOnlyItsReplica(t *testing.T, group uint32) {
 	log, ended := &logText{}, make(chan error, 1)
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
-		ended <- RunReplicas(ctx, readAll(t, set.Nodes...), NodeOptions{Network: network, Logger: slog.New(slog.NewTextHandler(log, nil))}, time.Second)
+		ended <- RunReplicas(ctx, readAll(t, set.Nodes...), NodeOptions{
+			Network: network, Logger: slog.New(slog.NewTextHandler(log, nil)), diskSpace: &fakeDisk{},
+		}, time.Second)
 	}()
 	t.Cleanup(func() {
 		cancel()

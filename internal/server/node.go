@@ -24,6 +24,7 @@ import (
 	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/transport"
 )
 
@@ -51,6 +52,8 @@ type NodeOptions struct {
 	withoutTap bool // for the baseline of BenchmarkTrace
 	// In tests, memoryBudget replaces the budget of MemoryAuto, and movePartBytes the default of coordinator.Options.
 	memoryBudget, movePartBytes int64
+	// diskSpace, if set, measures the node's disk in tests.
+	diskSpace replication.DiskMeter
 }
 
 // Tuning holds the timeouts and sizes that tests and experiments change. A zero field selects the default.
@@ -160,7 +163,13 @@ func (n *RunningNode) start() error {
 	if err := n.checkAdmin(); err != nil {
 		return err
 	}
-	if err := n.forAll((*localReplica).openStorage); err != nil {
+	err := n.forAll(func(r *localReplica) error {
+		if r.storageErr = r.openStorage(); r.storageErr != nil && !n.tolerates(r.storageErr) {
+			return r.storageErr
+		}
+		return nil
+	})
+	if err != nil {
 		return err
 	}
 	if err := n.openRPC(); err != nil {
@@ -169,8 +178,8 @@ func (n *RunningNode) start() error {
 	if err := n.openRouter(); err != nil {
 		return err
 	}
-	err := n.forAll(func(r *localReplica) error {
-		replica, err := r.open()
+	err = n.forAll(func(r *localReplica) error {
+		replica, err := r.openOrFail()
 		if err == nil {
 			err = n.rpc.AddReplica(*replica)
 		}

@@ -37,8 +37,10 @@ type localReplica struct {
 	addresses addressBook // of the members of the replica's group
 	directory *datadir.Directory
 	storage   backend.Storage
-	probe     *trace.Probe
-	hosted    atomic.Pointer[rpc.Replica] // nil until it is open
+	// storageErr is why the storage could not be opened at the start of a node that tolerates that.
+	storageErr error
+	probe      *trace.Probe
+	hosted     atomic.Pointer[rpc.Replica] // nil until it is open
 	// closers stop the replica's components, in this order.
 	closers []func() error
 	// tasks run until the replica is removed, or the node stops.
@@ -97,7 +99,10 @@ func (r *localReplica) openStorage() error {
 	if err := awaitLeases(r.config.Data, r.config.Timeouts.ViewChange, r.options.Logger); err != nil {
 		return err
 	}
-	r.storage, err = impl.OpenStorage(backend.StorageOptions{Directory: r.config.Data, Durability: r.config.Durability, Log: r.config.Log, Journal: r.journal()})
+	r.storage, err = impl.OpenStorage(backend.StorageOptions{
+		Directory: r.config.Data, Durability: r.config.Durability, Log: r.config.Log, Journal: r.journal(),
+		DiskSpace: r.options.diskSpace,
+	})
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}

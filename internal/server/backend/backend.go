@@ -7,12 +7,17 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/viewline/viewline/internal/trace"
 	"github.com/viewline/viewline/replication"
+	"github.com/viewline/viewline/replication/raft"
 	"github.com/viewline/viewline/replication/transport"
+	"github.com/viewline/viewline/replication/vr"
+	"github.com/viewline/viewline/replication/vr/core"
+	"github.com/viewline/viewline/replication/vr/storage"
 )
 
 // The names of the backends in configuration files. A group cannot change its backend.
@@ -39,6 +44,13 @@ func Lookup(name string) (Backend, error) {
 		known = append(known, b.Name())
 	}
 	return nil, fmt.Errorf("%w: unknown backend %q; the backends are %s", ErrConfig, name, strings.Join(known, " and "))
+}
+
+// IsDamaged reports whether opening a replica has failed because its storage lacks data that it once had.
+func IsDamaged(err error) bool {
+	return slices.ContainsFunc([]error{
+		vr.ErrDamaged, core.ErrRestored, storage.ErrNotFormatted, raft.ErrDamaged, raft.ErrLogLost, raft.ErrNoStorage,
+	}, func(damage error) bool { return errors.Is(err, damage) })
 }
 
 // Backend is a replication protocol with its storage.
@@ -95,6 +107,8 @@ type StorageOptions struct {
 	Directory, Durability, Log string
 	// Journal is shared by the replicas of a node, or nil. Only VR uses it.
 	Journal *Journal
+	// DiskSpace replaces the file system's own figures, or is nil.
+	DiskSpace replication.DiskMeter
 }
 
 // ReplicaOptions are the arguments for opening a replica. Zero durations and counts select the backend's defaults.

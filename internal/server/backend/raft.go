@@ -69,12 +69,13 @@ func (raftBackend) OpenStorage(o StorageOptions) (Storage, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &raftStorage{disk: disk, durability: durability}, nil
+	return &raftStorage{disk: disk, durability: durability, diskSpace: o.DiskSpace}, nil
 }
 
 type raftStorage struct {
 	disk           *raft.Storage
 	durability     raft.Durability
+	diskSpace      replication.DiskMeter
 	ownedByReplica bool // a replica was opened, and closes disk
 }
 
@@ -95,7 +96,7 @@ func (s *raftStorage) OpenReplica(o *ReplicaOptions) (replication.Replicator, er
 		Members: o.memberIDs(), Joining: o.Joining, FirstPrimary: firstPrimary(o),
 		Transport: streams.Of(o.Transport), Storage: s.disk, Durability: s.durability, StateMachine: o.StateMachine, Logger: o.Logger,
 		ViewChangeTimeout: timeout, CommitInterval: o.HeartbeatInterval, CheckpointEvery: o.CheckpointEvery,
-		CheckpointEveryMax: o.checkpointEveryMax(), Trace: raftHook(o.Trace),
+		CheckpointEveryMax: o.checkpointEveryMax(), Trace: raftHook(o.Trace), DiskSpace: s.diskSpace,
 	})
 	if err != nil {
 		return nil, err

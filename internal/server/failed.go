@@ -1,0 +1,90 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"syscall"
+	"time"
+
+	"github.com/viewline/viewline/internal/server/backend"
+	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/server/rpc"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/replication"
+)
+
+// tolerates reports whether the node starts although a replica cannot be opened. That needs a planner, which replaces
+// the replica, and an error of its disk or files. A wrong setting or release must not cause a replacement.
+func (n *RunningNode) tolerates(err error) bool {
+	s := n.standalone
+	if s == nil || s.record == nil || !s.record.Formed || n.options.RefuseDamage && !isDiskFull(err) {
+		return false
+	}
+	return backend.IsDamaged(err) || isDiskFull(err) || errors.Is(err, datadir.ErrNotInitialized) ||
+		errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EROFS)
+}
+
+// openOrFail is open, but returns a failedReplica if the node tolerates the error of that, or of openStorage.
+func (r *localReplica) openOrFail() (*rpc.Replica, error) {
+	err := r.storageErr
+	if err == nil {
+		var replica *rpc.Replica
+		if replica, err = r.open(); err == nil || !r.node.tolerates(err) {
+			return replica, err
+		}
+	}
+	r.options.Logger.Error("the replica cannot be opened; the node runs without it", "error", errors.Join(err, r.close()))
+	failed := &failedReplica{replication.Status{
+		Group: replication.GroupID(r.config.Group), Replica: replication.ReplicaID(r.config.Replica), Protocol: "stopped",
+		Backend: r.config.Backend, Durability: r.config.Durability, Failure: err,
+	}}
+	hosted := &rpc.Replica{
+		Group: r.config.Group, Replica: r.config.Replica, Incarnation: max(r.config.Incarnation, 1),
+		AddressOf: r.addresses.lookup, Handler: failed, Replicator: failed,
+	}
+	r.hosted.Store(hosted)
+	return hosted, nil
+}
+
+// failedReplica stands in for a replica that cannot be opened, and for its server. The node reports it like any
+// replica that has stopped.
+type failedReplica struct{ status replication.Status }
+
+func (f *failedReplica) closedError() error {
+	return fmt.Errorf("%w: %w", replication.ErrClosed, f.status.Failure)
+}
+
+// Submit implements replication.Replicator.
+func (f *failedReplica) Submit(_ replication.ViewNumber, _ []byte, done func(replication.Result)) {
+	done(replication.Result{Err: f.closedError()})
+}
+
+// ReadBarrier implements replication.Replicator.
+func (f *failedReplica) ReadBarrier(_ replication.ViewNumber, done func(error)) {
+	done(f.closedError())
+}
+
+// Checkpoint implements replication.Replicator.
+func (f *failedReplica) Checkpoint(context.Context) error { return f.closedError() }
+
+// Events implements replication.Replicator.
+func (*failedReplica) Events() <-chan replication.Event { return nil }
+
+// Status implements replication.Replicator.
+func (f *failedReplica) Status() replication.Status { return f.status }
+
+// Close implements replication.Replicator.
+func (*failedReplica) Close() error { return nil }
+
+// Settled returns false, because the group may have other members.
+func (*failedReplica) Settled() bool { return false }
+
+// Handle implements rpc.Handler.
+func (f *failedReplica) Handle(_ *pb.Request, _ time.Time, respond func(*pb.Response)) {
+	rejection := &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: f.closedError().Error()}
+	respond(&pb.Response{Body: &pb.Response_Error{Error: rejection}})
+}
+
+// Describe implements rpc.Handler.
+func (*failedReplica) Describe(*pb.ReplicaStatus, bool) {}
