@@ -32,14 +32,26 @@ const (
 	activityTimeout  = 2 * time.Minute
 )
 
+// target is what the load and the final checks need of a cluster.
+type target interface {
+	Coordinators() []string
+	Shards() []uint32
+	AwaitHealthy(ctx context.Context) error
+	SurveyStates(ctx context.Context) []operator.Replica
+}
+
 // run is the state of one chaos test.
 type run struct {
 	options     Options
 	result      Result
 	network     *network
-	cluster     *process.Cluster
-	random      *rand.Rand   // chooses the faults
-	victim      process.Node // the backup that is down during a link fault, if any
+	target      target
+	cluster     *process.Cluster // nil with Options.Joined
+	joined      *joinedRun       // nil without Options.Joined
+	identity    string           // of the administrator; "" without TLS
+	pause       time.Duration    // after each step of the clients that otherwise run at full speed
+	random      *rand.Rand       // chooses the faults
+	victim      process.Node     // the backup that is down during a link fault, if any
 	clerks      []*clerk.Clerk
 	ledger      *bank.Ledger
 	checker     *stalenessChecker
@@ -58,13 +70,13 @@ type run struct {
 	conflicts   atomic.Uint64
 	// remoteCommits counts the commits of the remote clerks.
 	remoteCommits atomic.Uint64
-	manager       *manage.Client // nil without Options.Moves
+	manager       *manage.Client // nil without Options.Moves or Joined
 	moves         atomic.Int64   // that the coordinator has accepted
 }
 
 // Run runs the test in a temporary directory. At the end it removes the directory and all processes. If something
 // failed, and not because ctx ended, the directory is kept and the error names it. Errors are ErrOptions, ErrVoid,
-// ErrStale, ErrDiverged, ErrStuck, ErrMoves, bank.ErrAudit, registers.ErrNotLinearizable, registers.ErrUndecided,
+// ErrStale, ErrDiverged, ErrStuck, ErrMoves, ErrRule, bank.ErrAudit, registers.ErrNotLinearizable, registers.ErrUndecided,
 // mixed.ErrViolation, and those of starting the cluster.
 func Run(ctx context.Context, options Options) (Result, error) {
 	if err := options.Validate(); err != nil {
@@ -81,6 +93,12 @@ func Run(ctx context.Context, options Options) (Result, error) {
 	}
 	began := time.Now()
 	err = r.run(ctx, directory)
+	if r.joined != nil {
+		if err != nil && ctx.Err() == nil {
+			err = r.joined.explain(ctx, err)
+		}
+		err = errors.Join(err, r.joined.fleet.close(err != nil && ctx.Err() == nil))
+	}
 	err = errors.Join(err, r.close())
 	r.result.Took = time.Since(began)
 	if err != nil && ctx.Err() == nil {
@@ -96,11 +114,15 @@ func (r *run) say(format string, arguments ...any) {
 }
 
 func (r *run) run(ctx context.Context, directory string) error {
-	if err := r.start(ctx, directory); err != nil {
+	start, injectAll := r.start, r.runRounds
+	if r.options.Joined {
+		start, injectAll = r.startJoined, func(ctx context.Context) error { return r.joined.runSteps(ctx) }
+	}
+	if err := start(ctx, directory); err != nil {
 		return err
 	}
 	r.startLoad(ctx)
-	err := r.runRounds(ctx)
+	err := injectAll(ctx)
 	r.stopLoad()
 	r.result.Commits, r.result.Conflicts, r.result.Gets = r.commits.Load(), r.conflicts.Load(), int(r.checker.gets.Load())
 	r.result.Fails, r.result.Registers, r.result.Mixed = r.ledger.Failures(), r.registers.Counts(), r.mixed.Counts()
@@ -159,7 +181,7 @@ func (r *run) awaitMinimumActivity(ctx context.Context) error {
 func (r *run) check(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, auditTimeout)
 	defer cancel()
-	if err := r.cluster.AwaitHealthy(limited); err != nil {
+	if err := r.target.AwaitHealthy(limited); err != nil {
 		return err
 	}
 	if err := errors.Join(r.awaitMoves(limited), r.checkMoved()); err != nil {
@@ -178,7 +200,7 @@ func (r *run) check(ctx context.Context) error {
 	}
 	var times []time.Duration
 	for _, fault := range r.result.Faults {
-		if isProcessFault(fault.Kind) {
+		if isProcessFault(fault.Kind) && !r.options.Joined {
 			times = append(times, fault.NextCommit)
 		}
 	}
@@ -257,7 +279,7 @@ func (r *run) close() error {
 func (r *run) compareStates(ctx context.Context) error {
 	return operator.Poll(ctx, func() error {
 		first := map[uint32]operator.Replica{}
-		for _, replica := range r.cluster.SurveyStates(ctx) {
+		for _, replica := range r.target.SurveyStates(ctx) {
 			if replica.Error != "" {
 				return fmt.Errorf("chaos: %s", replica.Error)
 			}

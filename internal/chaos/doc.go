@@ -6,7 +6,8 @@
 //   - Disks: the data of a replica is deleted.
 //   - Outages: a whole shard is unavailable for minutes, and the throughput of the other shards is measured.
 //
-// With Options.Moves, slots move between the shards throughout.
+// With Options.Moves, slots move between the shards throughout. With Options.Joined, the nodes run `viewline start
+// --join`, and the steps of joinedsteps.go replace these faults; joinedchecks.go has what is checked on the way.
 //
 // The workloads are in load.go. At the end, every result that a clerk returned is compared with the stored data, the
 // replicas of each group must have equal states, the history of single keys must be linearizable, and the history of

@@ -382,9 +382,13 @@ func (o *Options) requests(kind string) bool {
 }
 
 func (o *Options) validateKinds() error {
+	kinds := Kinds()
+	if o.Joined {
+		kinds = JoinedKinds()
+	}
 	for _, asked := range o.Kinds {
-		if !slices.ContainsFunc(Kinds(), func(kind string) bool { return matches(kind, asked) }) {
-			return fmt.Errorf("%w: unknown kind of fault %q; the kinds are %s", ErrOptions, asked, strings.Join(Kinds(), ", "))
+		if !slices.ContainsFunc(kinds, func(kind string) bool { return matches(kind, asked) }) {
+			return fmt.Errorf("%w: unknown kind of fault %q; the kinds are %s", ErrOptions, asked, strings.Join(kinds, ", "))
 		}
 	}
 	return nil

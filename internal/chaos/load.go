@@ -80,7 +80,7 @@ func (r *run) setUpLoad(ctx context.Context) error {
 		}
 	}
 	r.jobs = []job{
-		{r.ledger, workload.Options{Clerks: r.clerks, Timeout: transferTimeout}},
+		{r.ledger, workload.Options{Clerks: r.clerks, Timeout: transferTimeout, Pause: 4 * r.pause}},
 		{r.registers, workload.Options{Clerks: r.clerks, Clients: registerClients, Timeout: registerTimeout, Pause: registerPause}},
 		{r.mixed, workload.Options{Clerks: r.mixedClerks, Clients: mixedClients, Timeout: mixed.StepTimeout, Pause: mixedPause}},
 	}
@@ -101,8 +101,8 @@ func (r *run) startLoad(ctx context.Context) {
 		r.driver.Start(j.workload.Step, j.options)
 	}
 	own := []*clerk.Clerk{r.checker.clerk}
-	r.driver.Start(r.checker.step, workload.Options{Clerks: own, Clients: len(r.checker.counters) * (1 + readersPerKey), CancelOnStop: true})
-	r.driver.Start(r.crashClerk, workload.Options{Clerks: own, Seed: r.options.Seed + r.loadSeeds, Pause: crashPause, CancelOnStop: true})
+	r.driver.Start(r.checker.step, workload.Options{Clerks: own, Clients: len(r.checker.counters) * (1 + readersPerKey), Pause: r.pause, CancelOnStop: true})
+	r.driver.Start(r.crashClerk, workload.Options{Clerks: own, Seed: r.options.Seed + r.loadSeeds, Pause: max(crashPause, 50*r.pause), CancelOnStop: true})
 	if r.options.Moves {
 		r.driver.Start(r.moveSlots, workload.Options{Clerks: own, Seed: r.options.Seed + r.loadSeeds, Pause: movePause, CancelOnStop: true})
 	}

@@ -44,6 +44,7 @@ type network struct {
 	partitions string
 	namespaces *namespaces.Network // nil if not available
 	seed       uint64
+	direct     bool // no link has a proxy
 
 	mu             sync.Mutex     // guards the fields below
 	initial        []process.Node // the nodes of the layout
@@ -171,7 +172,7 @@ func compareNodes(a, b process.Node) int {
 func (n *network) hasProxy(l link) bool {
 	switch n.partitions {
 	case PartitionsNamespaces:
-		return l.from != l.to
+		return l.from != l.to && !n.direct
 	case PartitionsProxy:
 		named := slices.Contains(n.initial, l.from) && slices.Contains(n.initial, l.to)
 		return l.from == remote() || named && l.from.Group == l.to.Group && l.from != l.to
@@ -273,13 +274,15 @@ func (n *network) dialOptions() []grpc.DialOption {
 	if n.namespaces == nil {
 		return nil
 	}
-	return dialer(func(ctx context.Context, address string) (c net.Conn, err error) {
-		err = n.outside(func() (err error) {
-			c, err = (&net.Dialer{}).DialContext(ctx, "tcp", address)
-			return err
-		})
-		return c, err
+	return dialer(n.dialOutside)
+}
+
+func (n *network) dialOutside(ctx context.Context, address string) (c net.Conn, err error) {
+	err = n.outside(func() (err error) {
+		c, err = (&net.Dialer{}).DialContext(ctx, "tcp", address)
+		return err
 	})
+	return c, err
 }
 
 // remoteDialOptions returns the dial options of the remote clerks, which connect through their links.

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -17,33 +16,41 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/process"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/proc"
 )
 
 // commandTimeout is the --timeout of the commands.
 const commandTimeout = 20 * time.Second
 
-// runCommand runs a viewline command from outside all partitions, as an operator would, and decodes its JSON output.
-func (r *run) runCommand(ctx context.Context, into any, arguments ...string) error {
-	command := exec.CommandContext(ctx, r.options.Binary, append(arguments, "--output", "json", "--timeout", commandTimeout.String(),
-		"--coordinators", strings.Join(r.cluster.Coordinators(), ","))...)
-	if r.network.namespaces != nil {
+// execute runs a viewline command from outside all partitions, as an operator would.
+func (r *run) execute(ctx context.Context, arguments ...string) (stdout, stderr []byte, err error) {
+	command := exec.CommandContext(ctx, r.options.Binary, slices.Concat(arguments, []string{
+		"--timeout", commandTimeout.String(), "--coordinators", strings.Join(r.target.Coordinators(), ","),
+	})...)
+	if r.identity != "" {
+		command.Args = append(command.Args, "--identity", r.identity)
+	} else if r.network.namespaces != nil {
 		command.Args = append(command.Args, "--insecure")
 	}
-	command.Env = slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, "VIEWLINE_") })
-	var stdout, stderr bytes.Buffer
-	command.Stdout, command.Stderr = &stdout, &stderr
-	err := r.network.outside(command.Start)
-	if err == nil {
+	var output, errorOutput bytes.Buffer
+	command.Env, command.Stdout, command.Stderr = proc.EnvironWithout("VIEWLINE_"), &output, &errorOutput
+	if err = r.network.outside(command.Start); err == nil {
 		err = command.Wait()
 	}
+	return output.Bytes(), errorOutput.Bytes(), err
+}
+
+// runCommand is execute for a command that must succeed. It decodes the JSON output.
+func (r *run) runCommand(ctx context.Context, into any, arguments ...string) error {
+	stdout, stderr, err := r.execute(ctx, append(arguments, "--output", "json")...)
 	if err != nil {
-		return fmt.Errorf("chaos: viewline %s: %w: %s", strings.Join(arguments, " "), err, strings.TrimSpace(stderr.String()))
+		return fmt.Errorf("chaos: viewline %s: %w: %s", strings.Join(arguments, " "), err, bytes.TrimSpace(stderr))
 	}
 	if into == nil {
 		return nil
 	}
-	if err := json.Unmarshal(stdout.Bytes(), into); err != nil {
-		return fmt.Errorf("chaos: viewline %s printed %.200q: %w", strings.Join(arguments, " "), stdout.String(), err)
+	if err := json.Unmarshal(stdout, into); err != nil {
+		return fmt.Errorf("chaos: viewline %s printed %.200q: %w", strings.Join(arguments, " "), stdout, err)
 	}
 	return nil
 }

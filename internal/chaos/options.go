@@ -71,6 +71,9 @@ type Options struct {
 	// Moves keeps moving slots between the shards during the faults, except for shard-away. It does not support durability
 	// async, and needs ten accounts for each shard.
 	Moves bool
+	// Joined runs nodes of `viewline start --join`, and mixes the faults with an operator's commands; see JoinedKinds. It
+	// supports only the defaults of Replicas, Durability, Witness, Log, Placement and Moves.
+	Joined bool
 	// Partitions are PartitionsNamespaces (default), PartitionsProxy or PartitionsOff.
 	Partitions string
 	// Kinds are the requested kinds or families of faults; see the function Kinds. Empty means all. If a requested
@@ -78,7 +81,7 @@ type Options struct {
 	Kinds []string
 	// Clerks and Accounts determine the load; defaults 16 and 1,000.
 	Clerks, Accounts int
-	// Seed determines the operations of the workloads and the link faults.
+	// Seed determines the operations of the workloads, the link faults, and all steps with Joined.
 	Seed uint64
 	// Say receives each progress message, one line without a newline; may be nil.
 	Say func(line string)
@@ -98,6 +101,8 @@ var (
 	ErrMembers = errors.New("chaos: membership change failed")
 	// ErrMoves: a move was refused, or did not finish after the faults were healed.
 	ErrMoves = errors.New("chaos: moves failed")
+	// ErrRule: a joined cluster lost copies, misreported its health, kept a clone, or did not finish a command or a repair.
+	ErrRule = errors.New("chaos: the joined cluster broke a rule")
 	// ErrStuck: no transaction committed within 40 s after a fault.
 	ErrStuck = errors.New("chaos: no commit after a fault")
 	// ErrSlowdown: while one shard was unavailable, the throughput of the other shards fell by more than a fifth.
@@ -142,7 +147,18 @@ func (o *Options) Validate() error {
 	if o.Rounds < 0 || o.Duration < 0 || o.Away < 0 || o.Clerks < 0 || o.Accounts < 0 || o.Accounts == 1 {
 		return fmt.Errorf("%w: Rounds %d, Duration %v, Away %v, Clerks %d, Accounts %d", ErrOptions, o.Rounds, o.Duration, o.Away, o.Clerks, o.Accounts)
 	}
-	return cmp.Or(o.validateMoves(), o.validateKinds())
+	return cmp.Or(o.validateJoined(), o.validateMoves(), o.validateKinds())
+}
+
+func (o *Options) validateJoined() error {
+	given, defaults := *o, Options{Backend: o.Backend}
+	given.setDefaults()
+	defaults.setDefaults()
+	if o.Joined && (given.Replicas != defaults.Replicas || given.Durability != defaults.Durability || given.Log != defaults.Log ||
+		given.Placement != defaults.Placement || o.Witness || o.Moves) {
+		return fmt.Errorf("%w: --joined excludes --replicas, --durability, --log, --placement, --witness and --moves", ErrOptions)
+	}
+	return nil
 }
 
 // movesAccountsMin is the number of accounts for each shard with which no shard runs out of them.

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/cluster/process"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/testkit/workload"
 	"github.com/viewline/viewline/txn"
@@ -39,7 +38,7 @@ type counter struct {
 }
 
 // newStalenessChecker uses, for each shard, the first key that name generates on that shard.
-func newStalenessChecker(ctx context.Context, cluster *process.Cluster, options clerk.Options, name func(n int) string) (*stalenessChecker, error) {
+func newStalenessChecker(ctx context.Context, cluster target, options clerk.Options, name func(n int) string) (*stalenessChecker, error) {
 	w := &stalenessChecker{}
 	var err error
 	options.Hooks = clerk.Hooks{Committed: func(c clerk.Committed) { w.observe(c.Attempt.TS) }}

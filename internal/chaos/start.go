@@ -37,28 +37,36 @@ func (r *run) start(ctx context.Context, directory string) error {
 	if err != nil {
 		return err
 	}
-	if r.options.Moves {
+	if r.target = r.cluster; r.options.Moves {
 		if err := r.enableMoves(limited); err != nil {
 			return err
 		}
 	}
-	if r.checker, err = newStalenessChecker(limited, r.cluster, r.clerkOptions(), func(n int) string {
+	if err := r.dialClerks(limited); err != nil {
+		return err
+	}
+	r.say("Started %d coordinator replicas and %d shards of %d replicas, one process each (backend %s, durability %s, log %s). "+
+		"%d clerks transfer money between %d accounts (placement %s).",
+		r.options.Replicas, r.options.Shards, r.options.Replicas, r.options.Backend, r.options.Durability, r.options.Log, r.options.Clerks, r.options.Accounts, r.options.Placement)
+	return r.setUpLoad(limited)
+}
+
+// dialClerks connects the staleness checker and the clerks of the bank and register workloads.
+func (r *run) dialClerks(ctx context.Context) (err error) {
+	if r.checker, err = newStalenessChecker(ctx, r.target, r.clerkOptions(), func(n int) string {
 		return r.options.spreadKey(n, fmt.Sprintf("staleness/%d", n))
 	}); err != nil {
 		return err
 	}
 	r.checker.moving = r.options.Moves
 	for n := range r.options.Clerks {
-		c, err := r.dial(limited, n%2 == 1)
+		c, err := r.dial(ctx, n%2 == 1)
 		if err != nil {
 			return err
 		}
 		r.clerks = append(r.clerks, c)
 	}
-	r.say("Started %d coordinator replicas and %d shards of %d replicas, one process each (backend %s, durability %s, log %s). "+
-		"%d clerks transfer money between %d accounts (placement %s).",
-		r.options.Replicas, r.options.Shards, r.options.Replicas, r.options.Backend, r.options.Durability, r.options.Log, r.options.Clerks, r.options.Accounts, r.options.Placement)
-	return r.setUpLoad(limited)
+	return nil
 }
 
 // openNetwork creates the links, and reports their kind.
@@ -86,7 +94,9 @@ func (r *run) openNetwork(layout *cluster.Layout) error {
 
 // clerkOptions returns the options of a clerk outside all partitions.
 func (r *run) clerkOptions() clerk.Options {
-	return r.network.clerkOptions(r.cluster.Coordinators(), r.network.dialOptions())
+	options := r.network.clerkOptions(r.target.Coordinators(), r.network.dialOptions())
+	options.Identity = r.identity
+	return options
 }
 
 // dial returns a clerk for the bank and register workloads. The links of a remote clerk are subject to faults.

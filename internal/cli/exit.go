@@ -137,7 +137,7 @@ func resultErrors() []errorClass {
 		{[]error{clerk.ErrOutcomeForgotten}, ExitUnknown, "its shards no longer have a record of the transaction: read the keys that it would have written"},
 		{
 			[]error{
-				chaos.ErrStale, chaos.ErrDiverged, chaos.ErrVoid, chaos.ErrStuck, chaos.ErrSlowdown, chaos.ErrMoves,
+				chaos.ErrStale, chaos.ErrDiverged, chaos.ErrVoid, chaos.ErrStuck, chaos.ErrSlowdown, chaos.ErrMoves, chaos.ErrRule,
 				registers.ErrNotLinearizable, registers.ErrUndecided, mixed.ErrViolation,
 				backup.ErrDamaged, backup.ErrDiffers,
 				listing.ErrDiffers, listing.ErrFormat, tree.ErrCorrupt, bank.ErrAudit, backends.ErrPolicy, backends.ErrVoid, backends.ErrDiffers,

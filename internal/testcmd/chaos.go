@@ -46,6 +46,14 @@ their normal throughput.
 With --moves, random slots move between the shards all the time, except during shard-away. Every
 move must finish once the faults are healed.
 
+With --joined, three to five nodes run viewline start --join with a join token instead. Each round
+takes these steps in random order: nodes join, are drained, lost, wiped, cloned and moved to a new
+address; the cluster is upgraded; shards are added, moved and removed; and a node is killed, paused
+or partitioned, or its disk fills up or fails. Such faults also strike during the commands. Any
+majority must serve, a clone must exit, no group may lose a copy, status and /readyz must agree,
+and every command must reach its goal. --seed fixes the steps, and a failure prints them.
+Partitions and full disks need root on Linux.
+
 At the end, every acknowledged transaction is compared with the stored data, and the replicas'
 states are compared with each other. Single-key reads and writes must be linearizable. A mixed
 workload of scans, inserts, deletes, counters, appends, expiring leases and historical reads must be
@@ -84,12 +92,13 @@ func (a *app) chaosCommand() *cobra.Command {
 	flags.StringVar(&options.Log, "log", "", "log store: wal or bbolt (default: wal; raft supports only bbolt)")
 	flags.StringVar(&options.Placement, "placement", cluster.PlacementHash, "key placement: hash or range")
 	flags.BoolVar(&options.Moves, "moves", false, "keep moving slots between the shards during the faults")
+	flags.BoolVar(&options.Joined, "joined", false, "run joined nodes, and mix the faults with an operator's commands")
 	flags.StringVar(&options.Partitions, "partitions", chaos.PartitionsNamespaces, "how to partition the network: namespaces, proxy or off")
 	flags.StringSliceVar(&options.Kinds, "kinds", nil, "inject only these kinds of faults: "+strings.Join(chaos.Kinds(), ", ")+
-		"; or a whole family: clerks, coordinator, shards")
+		"; or a whole family: clerks, coordinator, shards; with --joined: "+strings.Join(chaos.JoinedKinds(), ", "))
 	flags.IntVar(&options.Clerks, "clerks", 16, "number of clients that transfer money")
 	flags.IntVar(&options.Accounts, "accounts", 1000, "number of accounts")
-	flags.Uint64Var(&options.Seed, "seed", 1, "random seed of the transfers")
+	flags.Uint64Var(&options.Seed, "seed", 1, "random seed of the transfers, and of the steps of --joined")
 	return command
 }
 
