@@ -17,7 +17,7 @@ const module = "github.com/viewline/viewline/"
 var layers = [][]string{
 	{"internal", "proto", "keys", "txn"},
 	{"check", "txn/commit", "txn/history", "txn/terminate", "replication", "internal/telemetry", "coordinator/state", "internal/plan"},
-	{"internal/route", "internal/wire", "internal/service", "internal/operator", "internal/metrics", "internal/access/roles", "internal/plan/planwire", "internal/trace"},
+	{"internal/route", "internal/wire", "internal/service", "internal/operator", "internal/metrics", "internal/access/roles", "internal/plan/planwire", "internal/trace", "internal/health/local"},
 	{"clerk", "coordinator", "shardserver", "manage"},
 	{"internal/server", "cluster", "internal/gateway"},
 	{"bench", "sim", "recipes", "tree", "examples", "internal/testkit"},
@@ -56,7 +56,7 @@ var pure = []string{
 	"txn", "txn/commit", "txn/terminate", "txn/history", "txn/internal/delivery", "check", "keys",
 	"replication/vr/core", "replication/vr/transfer", "replication/vr/force", "coordinator/state",
 	"replication/sessions/table", "replication/register/internal/core", "internal/access/grants",
-	"internal/omit", "internal/placement", "internal/spec", "internal/roster", "internal/plan",
+	"internal/omit", "internal/placement", "internal/spec", "internal/roster", "internal/plan", "internal/health",
 }
 
 // impure lists what a pure package may not import, with the reason for the error message.

@@ -60,6 +60,8 @@ type Options struct {
 	Restoring func() bool
 	// Expired, if set, returns an error while the node's certificate is expired.
 	Expired func() error
+	// Joining, if set, returns why the node has not finished joining its cluster, or "".
+	Joining func() string
 }
 
 // Validate returns an ErrOptions for the first invalid option, or nil.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/viewline/viewline/internal/health/local"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
@@ -106,6 +107,7 @@ func (r *Replica) report() *replicaReport {
 		asked.measures.Values = map[string]uint64{}
 	}
 	r.Describe(asked.server, false)
+	asked.problem = local.Problem(r.Replicator, &asked.status, asked.server.GetServing())
 	return asked
 }
 

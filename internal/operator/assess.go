@@ -4,11 +4,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-)
 
-// lagMax is the largest lag, in operations, of a healthy replica. The nodes are not queried at exactly the same time, and a
-// loaded group commits thousands of operations per second.
-const lagMax = 10_000
+	"github.com/viewline/viewline/internal/health"
+)
 
 // Health is the condition of a group or of a cluster.
 type Health string
@@ -208,6 +206,8 @@ func (r *Replica) nonMemberState() string {
 	switch {
 	case r.Error != "" || r.Failure != "":
 		return ""
+	case r.Status == "transitioning" && r.managed:
+		return "does not vote yet: viewline plan shows the progress"
 	case r.Status == "transitioning":
 		return "was recreated and is not a member yet: run viewline member replace"
 	case r.Status == "leaving":
@@ -225,6 +225,7 @@ func (r *Replica) isRecovering() bool {
 
 // problem describes what is wrong with a replica, given the latest view of its group, or returns "".
 func (r *Replica) problem(newest viewID) string {
+	observed := health.Replica{Failure: r.Failure, State: r.Status, Reason: r.Reason, Lag: r.Lag}.Problem()
 	switch {
 	case r.foreignCluster != "":
 		return "is unreachable: a node of another cluster is using its address, stop that node"
@@ -232,26 +233,22 @@ func (r *Replica) problem(newest viewID) string {
 		return "is unreachable"
 	case r.hasWrongBackend(newest):
 		return fmt.Sprintf("was created with backend %s, but its group uses %s: it cannot participate, put back its original directory", r.Backend, newest.backend)
-	case r.Failure != "":
-		return "has stopped: " + r.Failure
 	case r.isRecovering() && r.Reason != "":
 		return "is recovering from the others: " + r.Reason
 	case r.isRecovering():
 		return "is recovering from the others"
-	case r.nonMemberState() != "":
+	case r.nonMemberState() != "" && r.Reason == "":
 		return r.nonMemberState()
-	case r.Reason != "":
-		return "is rejecting operations: " + r.Reason
-	case r.Status != "normal":
-		return "is in state " + r.Status
+	case observed != "":
+		return observed
 	case r.Epoch < newest.epoch:
 		return fmt.Sprintf("is still in epoch %d of %d", r.Epoch, newest.epoch)
 	case r.View < newest.view:
 		return fmt.Sprintf("is still in view %d of %d", r.View, newest.view)
-	case r.Lag > lagMax:
-		return fmt.Sprintf("lags by %d operations", r.Lag)
-	default:
+	case r.Role == "primary": // one that does not serve yet makes its group Waiting
 		return ""
+	default:
+		return r.ownProblem
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/health"
 )
 
 // cluster returns a coordinator and two shards of three replicas, all healthy, with replica 1 as primary.
@@ -85,7 +87,7 @@ func TestAssess(t *testing.T) {
 			"The coordinator can lose no more replicas (replica 3 lags by 20100 operations); every other group can lose 1 replica and go on.",
 		},
 		{
-			"a little behind", cluster(change(2, func(r *Replica) { r.Lag = lagMax })), Healthy,
+			"a little behind", cluster(change(2, func(r *Replica) { r.Lag = health.LagMax })), Healthy,
 			"Every group can lose 1 replica and go on.",
 		},
 		{

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/health"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -194,7 +195,7 @@ func (c *reconfiguration) dryRun(ctx context.Context) (retryAction, error) {
 	then, err := c.request(ctx, true)
 	for _, row := range c.result.Report {
 		before, was := c.before.Member(row.Replica)
-		if comes := row.Will && (!was || before.Incarnation < row.Incarnation); err == nil && comes && row.Lag > lagMax {
+		if comes := row.Will && (!was || before.Incarnation < row.Incarnation); err == nil && comes && row.Lag > health.LagMax {
 			then, err = retryLater, fmt.Errorf("%w: replica %d lags by %d operations", ErrNotChanged, row.Replica, row.Lag)
 		}
 	}

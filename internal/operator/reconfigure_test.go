@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
@@ -147,7 +148,7 @@ func TestChangeMembers(t *testing.T) {
 	}{
 		{"at once", nil, nil, 1},
 		{"when the newcomer is ready", []step{refused(pb.Code_CODE_UNAVAILABLE), refused(pb.Code_CODE_OVERLOADED), refused(pb.Code_CODE_DEADLINE)}, nil, 1},
-		{"when it lags no more", []step{{dry: true, lag: lagMax + 1}, {dry: true, lag: lagMax}}, nil, 1},
+		{"when it lags no more", []step{{dry: true, lag: health.LagMax + 1}, {dry: true, lag: health.LagMax}}, nil, 1},
 		{"by the next primary", []step{refused(pb.Code_CODE_NOT_PRIMARY), dryOK, {code: pb.Code_CODE_NOT_PRIMARY}}, nil, 1},
 		{"when the question was lost", []step{{dry: true, broken: true}}, nil, 1},
 		{"when the first attempt was too early", []step{dryOK, {code: pb.Code_CODE_UNAVAILABLE}, {code: pb.Code_CODE_OVERLOADED}}, nil, 1},

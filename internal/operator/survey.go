@@ -100,6 +100,10 @@ type Replica struct {
 
 	clock         clockOffset
 	supportsMoves bool
+	// managed is set if the planner places the replicas of its node.
+	managed bool
+	// ownProblem is why the replica considers itself unhealthy. Older releases do not say.
+	ownProblem string
 	// foreignCluster is the cluster of the node at Address, if it is not the expected one.
 	foreignCluster string
 }
@@ -180,7 +184,7 @@ func (r *Replica) setStatus(response *pb.NodeStatusResponse, cluster string, err
 	r.Epoch, r.View, r.Op, r.Commit = status.GetEpoch(), status.GetView(), status.GetOp(), status.GetCommit()
 	r.Applied, r.Checkpoint, r.Settings = status.GetApplied(), status.GetCheckpoint(), status.GetSettings()
 	r.StateHash, r.Counters = hex.EncodeToString(status.GetStateHash()), status.GetCounters()
-	r.supportsMoves = response.GetSupportsMoves()
+	r.supportsMoves, r.ownProblem = response.GetSupportsMoves(), status.GetProblem()
 	r.Format, r.DirectoryFormat, r.NewestFormat = status.GetFormat(), status.GetDirectoryFormat(), response.GetNewestFormat()
 	if r.Group == coordinatorGroup {
 		r.NewestFormat = status.GetNewestFormat()
@@ -189,6 +193,7 @@ func (r *Replica) setStatus(response *pb.NodeStatusResponse, cluster string, err
 		at := time.Unix(expiry, 0).UTC()
 		r.CertificateEnds = &at
 	}
+	r.managed = response.GetManaged()
 	r.NodeCounters, r.CPUSeconds = response.GetCounters(), response.GetCpuSeconds()
 	r.Restoring, r.Restored = response.GetRestoring(), response.GetRestored()
 }

@@ -240,6 +240,7 @@ func (n *RunningNode) openRPC() (err error) {
 		Transport:  transport.Options{Pass: n.options.Pass, Dial: n.dialOptions()},
 		EndRestore: n.endRestoreFunc(), Restored: n.restored(), Forming: n.standalone != nil && n.standalone.Forming,
 		Certificates: n.certificates, PreferTLS: config.AllowsPlaintext(n.process.TLS), Enroll: n.enrollFunc(),
+		Managed: func() bool { return n.agent.Load() != nil },
 	}
 	if n.process.Audit != "" {
 		if n.audit, err = openAudit(n.process.Audit, auditBytesMax, n.options.Logger); err != nil {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/viewline/viewline/internal/health/local"
 	"github.com/viewline/viewline/internal/platform"
 	"github.com/viewline/viewline/internal/server/datadir"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -35,6 +36,7 @@ func (a *adminServer) NodeStatus(_ context.Context, request *pb.NodeStatusReques
 		Clock: time.Now().UnixMicro(), NewestFormat: datadir.FormatNewest, SupportsMoves: true, Restoring: n.restoring.Load(),
 		Restored: !n.restoring.Load() && (n.options.Restored || n.options.EndRestore != nil),
 	}
+	response.Managed = n.options.Managed != nil && n.options.Managed()
 	if n.options.Certificates != nil {
 		response.CertificateEnds = n.options.Certificates.Identity().Expires.Unix()
 	}
@@ -62,6 +64,7 @@ func (r *Replica) describe(stateHash bool) *pb.ReplicaStatus {
 	}
 	maps.Copy(described.Counters, s.Counters)
 	r.Handler.Describe(described, stateHash)
+	described.Problem = local.Problem(r.Replicator, &s, described.GetServing())
 	return described
 }
 

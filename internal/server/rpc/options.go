@@ -117,6 +117,8 @@ type Options struct {
 	Restored bool
 	// Forming makes the node refuse reads and commits until EndFormation.
 	Forming bool
+	// Managed, if set, reports whether the coordinator assigns the node's replicas.
+	Managed func() bool
 }
 
 // Validate returns an ErrOptions or *InsecureListenError for the first invalid option, or nil.

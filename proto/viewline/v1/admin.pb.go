@@ -492,6 +492,7 @@ type NodeStatusResponse struct {
 	CertificateEnds int64                  `protobuf:"varint,9,opt,name=certificate_ends,json=certificateEnds,proto3" json:"certificate_ends,omitempty"`                                      // expiry of the node's certificate, in seconds since the Unix epoch; 0: no TLS
 	Restored        bool                   `protobuf:"varint,10,opt,name=restored,proto3" json:"restored,omitempty"`                                                                          // the node was in restore mode, and the restore has ended
 	SupportsMoves   bool                   `protobuf:"varint,20,opt,name=supports_moves,json=supportsMoves,proto3" json:"supports_moves,omitempty"`                                           // the program also supports the formats of moves, which newest_format omits
+	Managed         bool                   `protobuf:"varint,21,opt,name=managed,proto3" json:"managed,omitempty"`                                                                            // the coordinator assigns the node's replicas
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -599,6 +600,13 @@ func (x *NodeStatusResponse) GetRestored() bool {
 func (x *NodeStatusResponse) GetSupportsMoves() bool {
 	if x != nil {
 		return x.SupportsMoves
+	}
+	return false
+}
+
+func (x *NodeStatusResponse) GetManaged() bool {
+	if x != nil {
+		return x.Managed
 	}
 	return false
 }
@@ -1840,7 +1848,7 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf0\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8a\x04\n" +
 	"\x12NodeStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x126\n" +
@@ -1854,7 +1862,8 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x10certificate_ends\x18\t \x01(\x03R\x0fcertificateEnds\x12\x1a\n" +
 	"\brestored\x18\n" +
 	" \x01(\bR\brestored\x12%\n" +
-	"\x0esupports_moves\x18\x14 \x01(\bR\rsupportsMoves\x1a;\n" +
+	"\x0esupports_moves\x18\x14 \x01(\bR\rsupportsMoves\x12\x18\n" +
+	"\amanaged\x18\x15 \x01(\bR\amanaged\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\">\n" +

@@ -1,0 +1,52 @@
+// Package health defines a healthy replica: one that its group can rely on if another fails now.
+//
+// A node evaluates its own replicas (package local), and gives the same result to /readyz, to viewline status and, in
+// its heartbeats, to the planner, which also decides viewline nodes stop. Those that see a whole group also require
+// that the replica responds, and measure its lag against the other members.
+package health
+
+import "fmt"
+
+const (
+	// LagMax is the largest lag, in operations, of a healthy replica. A loaded group commits thousands per second.
+	LagMax = 10_000
+	// stalenessMaxMillis detects a backup that is isolated, which stays in its view and shows no lag. Its primary
+	// refreshes the bound several times a second.
+	stalenessMaxMillis = 10_000
+)
+
+// Replica is what is known about a replica.
+type Replica struct {
+	// Failure, State and Reason are as in replication.Status. A full disk is a Reason.
+	Failure, State, Reason string
+	// IdlePrimary is set for a primary that does not serve.
+	IdlePrimary bool
+	Lag         uint64
+	// StalenessMillis bounds the age of a backup's state. NeverCurrent is set until it has such a bound.
+	StalenessMillis uint64
+	NeverCurrent    bool
+}
+
+// Problem returns "" for a healthy replica, and otherwise the rest of a sentence that begins with the replica's name.
+func (r Replica) Problem() string {
+	switch {
+	case r.Failure != "":
+		return "has stopped: " + r.Failure
+	case r.State != "normal" && r.Reason != "":
+		return "is " + r.State + ": " + r.Reason
+	case r.State != "normal":
+		return "is in state " + r.State
+	case r.Reason != "":
+		return "is rejecting operations: " + r.Reason
+	case r.IdlePrimary:
+		return "is the primary, but is not serving: it is waiting for a majority or for the coordinator"
+	case r.Lag > LagMax:
+		return fmt.Sprintf("lags by %d operations", r.Lag)
+	case r.NeverCurrent:
+		return "has not caught up with a primary since it started"
+	case r.StalenessMillis > stalenessMaxMillis:
+		return fmt.Sprintf("has not heard from its primary for %d s", r.StalenessMillis/1000)
+	default:
+		return ""
+	}
+}

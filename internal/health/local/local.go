@@ -1,0 +1,28 @@
+// Package local applies package health to a replica in this process. It is separate because clients link that package,
+// and must not link replication.
+package local
+
+import (
+	"github.com/viewline/viewline/internal/health"
+	"github.com/viewline/viewline/replication"
+)
+
+// Problem returns why a replica is not healthy, or "". status is its current status, and serving that of its server.
+func Problem(replicator replication.Replicator, status *replication.Status, serving bool) string {
+	values := status.Counters
+	if measurer, ok := replicator.(replication.Measurer); ok {
+		values = measurer.Measure().Values
+	}
+	r := health.Replica{
+		State: status.Protocol, Reason: status.Reason, Lag: values["lag"],
+		IdlePrimary: status.Role == replication.RolePrimary && !serving,
+	}
+	if status.Failure != nil {
+		r.Failure = status.Failure.Error()
+	}
+	if status.Role == replication.RoleBackup { // Raft has no such bound, but an isolated follower starts an election
+		age, known := values["state_age_milliseconds"]
+		r.StalenessMillis, r.NeverCurrent = age, !known && status.Backend == "vr"
+	}
+	return r.Problem()
+}
