@@ -62,6 +62,9 @@ type Options struct {
 	// Timestamps follow this machine's clock only while a majority agrees with it. Clocks is called at least every two
 	// seconds while this replica is the primary. It must not block or call the server.
 	Clocks func() []time.Time
+	// ClockWait is how long a new primary waits for the clocks of a majority before it serves; by default it does not.
+	// Without them it continues from the inherited time, which after a shutdown of all members is far behind.
+	ClockWait time.Duration
 	// TickInterval is how often the deadlines of waiting requests are checked, how often a backup with watchers checks
 	// for a new primary, and how long the primary waits before it retries a failed operation. The default is 100 ms,
 	// and the maximum one second.

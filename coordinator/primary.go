@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/viewline/viewline/coordinator/state"
@@ -15,12 +16,15 @@ import (
 // term is the state of this replica while it is the primary of one view. Callbacks compare terms by pointer, to ignore
 // results that arrive after their term has ended.
 type term struct {
-	view replication.ViewNumber
+	view  replication.ViewNumber
+	began time.Time
 	// Each of these is set while an operation of its kind is in flight.
 	bootstrapping, raisingMark      bool
 	changingUser, recordingSettings bool
 	changingSlots                   bool
 	mover                           *mover // nil unless it runs
+	// forced are the shards that are deleted when they are lost, even if transactions wait for them.
+	forced []uint32
 	// serving is set if there is a map, and the high-water mark allows timestamps to be issued.
 	serving bool
 	// waiting are the requests for the next read barrier; round are those that share the one in flight.
@@ -31,6 +35,9 @@ type term struct {
 	memberChanges map[uint32][]*waiter
 	planning      *planning // nil until it is first needed
 }
+
+// clockCheckInterval is how often a new primary looks for the readings of Options.Clocks.
+const clockCheckInterval = 5 * time.Millisecond
 
 // onEvent starts or ends a term when the group reports a change of role or view.
 func (s *Server) onEvent(event replication.Event) {
@@ -44,7 +51,7 @@ func (s *Server) onEvent(event replication.Event) {
 			s.common.Lead(mark)
 			s.sampleClocks()
 			s.time.Begin(mark, s.readClocks())
-			s.term = &term{view: event.View, memberChanges: map[uint32][]*waiter{}}
+			s.term = &term{view: event.View, began: s.run.Now(), memberChanges: map[uint32][]*waiter{}}
 			s.counts.terms++
 			s.options.Logger.Info("became the coordinator's primary", "view", event.View, "mark", uint64(mark))
 			s.run.Then(func() { s.options.Leads(event.View) })
@@ -113,6 +120,10 @@ func (s *Server) maintain() {
 	s.changeOwnMembers(t)
 	if early := time.Duration(s.time.MicrosToMark(s.readClocks())) * time.Microsecond; early > 0 {
 		s.refreshWithin(min(early, s.options.TickInterval))
+		return
+	}
+	if !t.serving && s.readClocks().Earliest == math.MinInt64 && s.run.Now().Sub(t.began) < s.options.ClockWait {
+		s.refreshWithin(clockCheckInterval)
 		return
 	}
 	s.raiseMark(t, now)

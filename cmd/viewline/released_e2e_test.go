@@ -61,7 +61,6 @@ func testReleasedNodes(t *testing.T, directory string, firstPort int) {
 				"--zone", fmt.Sprint("z", i+1), "--join", strings.Join(addresses, ","), "--expect", "3"))
 		}
 		eventually(t, "plan", "--wait")
-		time.Sleep(10 * time.Second) // cluster time catches up once the coordinator has compared the clocks
 		requireReleasedKeys(t, directory, 40)
 		require.Equal(t, result{out: "10.0.0.1\n"}, execute(t, "get /new/db\n", "shell", "--tree", "config"))
 		succeed(t, "", "put", "k1", "v1")

@@ -16,13 +16,15 @@ const (
 	clockRetryInterval = time.Second
 	// clockReadingTTL is how long a reading is used.
 	clockReadingTTL = 30 * time.Second
+	// clockWait limits a new primary's wait for readings, which nodes of older releases never give.
+	clockWait = 500 * time.Millisecond
 )
 
 // peerClocks polls the clocks of the coordinator's other members, against which the coordinator checks its own. Nodes of older
 // releases report no clock.
 type peerClocks struct {
-	poller sync.WaitGroup
-	cancel context.CancelFunc
+	polls  tasks
+	others func() []string
 	dial   []grpc.DialOption
 
 	mu       sync.Mutex
@@ -34,10 +36,8 @@ type clockReading struct{ remote, local time.Time }
 
 // startPeerClocks polls the nodes that others returns, until close. It calls others for each poll.
 func startPeerClocks(others func() []string, dial ...grpc.DialOption) *peerClocks {
-	c := &peerClocks{dial: dial, readings: map[string]clockReading{}}
-	ctx, cancel := context.WithCancel(context.Background())
-	c.cancel = cancel
-	c.poller.Go(func() {
+	c := &peerClocks{others: others, dial: dial, readings: map[string]clockReading{}}
+	c.polls.start(func(ctx context.Context) {
 		for ctx.Err() == nil {
 			delay := clockPollInterval
 			if !c.pollAll(ctx, others()) {
@@ -47,6 +47,11 @@ func startPeerClocks(others func() []string, dial ...grpc.DialOption) *peerClock
 		}
 	})
 	return c
+}
+
+// pollNow starts an extra poll, for a new primary: the periodic one may have run before the other members started.
+func (c *peerClocks) pollNow() {
+	c.polls.start(func(ctx context.Context) { c.pollAll(ctx, c.others()) })
 }
 
 // pollAll polls all nodes once, and reports whether all responded.
@@ -95,7 +100,6 @@ func (c *peerClocks) now() []time.Time {
 }
 
 func (c *peerClocks) close() error {
-	c.cancel()
-	c.poller.Wait()
+	c.polls.stop()
 	return nil
 }

@@ -235,7 +235,11 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 		serving, err := coordinator.New(coordinator.Options{
 			Layout: layout, Cluster: id, AddressOf: r.addresses.lookup, Logger: r.options.Logger,
 			Clocks: clocks.now, Format: r.directory.Identity().Format, Administered: r.node.hasStaticAdministrator(),
-			Leads: r.auditPrimary, CallShard: r.shardCaller(id), MovePartBytes: r.node.options.movePartBytes, Trace: r.probe,
+			ClockWait: clockWait, Leads: func(view replication.ViewNumber) {
+				clocks.pollNow()
+				r.auditPrimary(view)
+			},
+			CallShard: r.shardCaller(id), MovePartBytes: r.node.options.movePartBytes, Trace: r.probe,
 		})
 		if err != nil {
 			return nil, nil, fmt.Errorf("cluster: %w", err)
