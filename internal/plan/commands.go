@@ -40,7 +40,7 @@ type Command struct {
 }
 
 // ErrNotReady means that a command cannot be checked for a few seconds: until, in a new term, all nodes have reported or are
-// suspect, or until a node has deleted a former replica.
+// suspect, until the nodes have reported a change of a group, or until a node has deleted a former replica.
 var ErrNotReady = errors.New("the coordinator is waiting for reports from the nodes; retry")
 
 // Command returns the change that a command asks for, which may be empty, and the cluster after it. Any error other than
@@ -104,8 +104,8 @@ func (r *round) changeNode(command Command) (changed []roster.Node, err error) {
 		if err = r.checkMajorities(h, command.Force); err == nil && !command.DryRun {
 			r.planner.observation(h.ID).stoppingUntil = r.planner.now + stoppingMillis
 		}
-	case command.Action == Remove && h.health == Up && h.replicas+h.leftovers > 0:
-		err = fmt.Errorf("%s is up and has %d replicas: drain it first", h.Address, h.replicas+h.leftovers)
+	case command.Action == Remove && h.health == Up && h.copies > 0:
+		err = fmt.Errorf("%s is up and has %d replicas: drain it first", h.Address, h.copies)
 	case command.Action == Remove:
 		node.Removed, err = true, r.checkMajorities(h, command.Force)
 	default:
@@ -140,15 +140,36 @@ func (r *round) groupsOn(h *host) (groups []*group) {
 	return groups
 }
 
-// checkMajorities returns an error if a group needs the node for its majority.
+// checkMajorities returns an error if groups need the node for their majority. A new shard that has only its founder
+// does not count, because it is replaced if that is lost.
 func (r *round) checkMajorities(h *host, force bool) error {
+	var names []string
 	for _, g := range r.groupsOn(h) {
-		if g.spare(h) < 0 && !force {
-			return fmt.Errorf("%s has no healthy majority without %s", groupName(g.ID), h.Address)
+		known := r.Map.Group(g.ID)
+		switch {
+		case force || g.spare(h) >= 0:
+		case known != nil && known.Epoch == 0 && len(known.Members) == 1 && r.isEmpty(g):
+		case r.changing(g):
+			return ErrNotReady
+		default:
+			names = append(names, groupName(g.ID))
 		}
 	}
-	return nil
+	if len(names) == 0 {
+		return nil
+	}
+	others := ""
+	if len(names) > 1 {
+		others = "; nor has " + strings.Join(names[1:min(len(names), namedMax)], ", ")
+	}
+	if len(names) > namedMax {
+		others += fmt.Sprintf(", or any of %d more", len(names)-namedMax)
+	}
+	return fmt.Errorf("%s has no healthy majority without %s%s", names[0], h.Address, others)
 }
+
+// namedMax is how many groups an error names.
+const namedMax = 10
 
 // checkDrain returns an error unless every replica of a node has a target, in addition to the replicas that must leave
 // other nodes.
@@ -159,15 +180,18 @@ func (r *round) checkDrain(h *host) error {
 	h.Draining = true
 	defer func() { h.Draining = false }()
 	for _, g := range r.groupsOn(h) {
+		if g.report == nil && r.changing(g) {
+			return ErrNotReady
+		}
 		if g.report == nil || g.unassigned != 0 {
-			return fmt.Errorf("the members of %s cannot be changed now; the plan says why", groupName(g.ID))
+			return fmt.Errorf("the members of %s cannot be changed now; viewline plan says why", groupName(g.ID))
 		}
 		next := g.members
 		for at, s := range g.members {
 			if !s.host.Draining && !s.lost {
 				continue
 			}
-			best, found := r.best(g, next, func(o option) bool { return o.at == at && !o.joining.host.Draining })
+			best, found := r.best(g, next, func(o option) bool { return o.at == at && !o.joining.host.Draining && !o.joining.stalled })
 			if !found && r.clearing(g) {
 				return ErrNotReady
 			}
@@ -176,6 +200,7 @@ func (r *round) checkDrain(h *host) error {
 			}
 			if next = best.apply(next); best.joining.Replica == 0 {
 				best.joining.host.add(g)
+				best.joining.host.pendingBytes += g.report.DataBytes
 			}
 		}
 	}
@@ -222,4 +247,34 @@ func (p *Planner) Describe(c Cluster) (nodes []Summary, incomplete []uint32) {
 		}
 	}
 	return nodes, incomplete
+}
+
+// Shard is what the mover needs to know about a shard.
+type Shard struct {
+	// Missing says why the shard may not get slots, or is empty.
+	Missing string
+	// Lost is set if it has no slots, and has lost its majority.
+	Lost bool
+}
+
+// Shards describes the shards that may not get slots. One may if it is complete, and has as many members as any shard with
+// slots, or as the policy asks for.
+func (p *Planner) Shards(c Cluster) map[uint32]Shard {
+	r, size := p.survey(c), 0
+	for _, shard := range c.Map.Shards {
+		if slices.Contains(c.Map.Slots[:], shard.ID) {
+			size = max(size, min(len(shard.Members), int(c.Roster.Policy.Replicas)))
+		}
+	}
+	shards := map[uint32]Shard{}
+	for _, g := range r.groups {
+		switch {
+		case g.ID == coordinatorGroup || c.Map.Group(g.ID) == nil:
+		case !r.complete(g):
+			shards[g.ID] = Shard{Missing: "viewline plan shows the progress", Lost: r.isLost(g) && r.isEmpty(g)}
+		case len(g.members) < size: // rule: TargetHasCopies
+			shards[g.ID] = Shard{Missing: fmt.Sprintf("it has %d of %d; %s", len(g.members), size, addNode)}
+		}
+	}
+	return shards
 }

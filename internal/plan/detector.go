@@ -43,6 +43,9 @@ type Planner struct {
 	nodes           map[roster.NodeID]*observation
 	// pinnedUntil is, for each group, the time before which its primary does not move for load again.
 	pinnedUntil map[uint32]uint64
+	// waited has the time spent in each wait that has not ended, and views what is known of each group's primary.
+	waited map[wait]uint64
+	views  map[uint32]view
 }
 
 // observation is the soft state of a node. Times are those of Planner.now.
@@ -59,7 +62,7 @@ type observation struct {
 
 // New returns the Planner of a new term.
 func New(Options) *Planner {
-	return &Planner{nodes: map[roster.NodeID]*observation{}, pinnedUntil: map[uint32]uint64{}}
+	return &Planner{nodes: map[roster.NodeID]*observation{}, pinnedUntil: map[uint32]uint64{}, views: map[uint32]view{}}
 }
 
 func (p *Planner) observation(id roster.NodeID) *observation {
@@ -124,6 +127,7 @@ func (p *Planner) Tick(c Cluster, elapsedMillis, unixMillis uint64) (*Plan, []Ev
 	p.now, p.unixMillis = p.now+elapsedMillis, unixMillis
 	var events []Event
 	r := p.survey(c)
+	r.noteViews()
 	mean := r.meanLoad()
 	for _, h := range r.hosts {
 		if h.Removed {
@@ -138,5 +142,7 @@ func (p *Planner) Tick(c Cluster, elapsedMillis, unixMillis uint64) (*Plan, []Ev
 			o.calmAt = p.now
 		}
 	}
-	return r.next(), events
+	plan := r.next()
+	r.advanceWaits(elapsedMillis)
+	return plan, events
 }

@@ -10,8 +10,9 @@
 //  1. The roster assigns a new replica id to a node, which creates the replica as a learner ([Inventory]).
 //  2. The group's primary is ordered to swap it for a member. The order names its epoch, and the primary waits until the
 //     learner has caught up.
-//  3. The assignment of the former member is retired, once a primary serves without it.
+//  3. The assignment of the former member is retired, once a primary serves without it and its replacement is healthy.
 //  4. Its node deletes it, and the assignment is dropped.
 //
-// A wrong suspicion therefore costs a copy, and never data.
+// A wrong suspicion therefore costs a copy, and never data. A step that does not finish in time gives way to another, or
+// says what blocks it (waits.go).
 package plan

@@ -15,6 +15,8 @@ type Response struct {
 	Change      roster.Change
 	Assignments []roster.Assignment
 	Orders      []Order
+	// Unready says what the node must take over before it is ready, or is empty.
+	Unready string
 }
 
 // Heartbeat registers a node, or records its report and returns its part of the current plan.
@@ -32,7 +34,7 @@ func (p *Planner) Heartbeat(c Cluster, current *Plan, report *Report) Response {
 		return Response{Pending: "the coordinator is registering this node", Change: change}
 	}
 	p.observe(c.Roster, report)
-	var response Response
+	response := Response{Unready: current.unready(report.Node)}
 	for _, a := range c.Roster.Assignments {
 		if a.Node == report.Node {
 			response.Assignments = append(response.Assignments, a)

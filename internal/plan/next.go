@@ -18,6 +18,16 @@ type Plan struct {
 	Steps []Step
 	// Moves are the former addresses of nodes that the map still has.
 	Moves []Move
+	// readiness has an entry for each node that is up: what it must take over, or "".
+	readiness map[roster.NodeID]string
+}
+
+// unready returns why a node is not ready, or "".
+func (p *Plan) unready(node roster.NodeID) string {
+	if reason, up := p.readiness[node]; up {
+		return reason
+	}
+	return "the planner has not seen this node yet"
 }
 
 // Order tells the primary of a group to change the members or, if TransferTo is set, to transfer its role.
@@ -116,6 +126,7 @@ func (r *round) next() *Plan {
 		{roster.Repair, r.grow},
 		{roster.Repair, r.drain},
 		{roster.Repair, r.finish},
+		{roster.Off, r.explain},
 		{roster.On, r.spreadZones},
 		{roster.On, r.balance},
 		{roster.On, r.relieve},
@@ -129,6 +140,7 @@ func (r *round) next() *Plan {
 	if mode >= roster.Repair {
 		r.removeDisplaced()
 	}
+	r.findUnready()
 	return &r.plan
 }
 
@@ -145,10 +157,8 @@ func (r *round) inspect(g *group) bool {
 		r.found(g)
 	case len(g.assignments) == 0:
 		r.step(g, GoalRepair, Blocked, "none of its replicas is on a node that runs with viewline start --join")
-	case g.report == nil && g.LastReplica == 1 && r.lost(g.assignments[0]):
-		r.step(g, GoalRepair, Blocked, "its only replica is lost, and a group is never founded twice")
 	case g.report == nil:
-		r.step(g, GoalRepair, Blocked, "no primary has reported; it needs a majority of its members")
+		r.explainNoPrimary(g)
 	case g.unassigned != 0:
 		r.step(g, GoalRepair, Blocked, "replica %d is not on a node that runs with viewline start --join", g.unassigned)
 	default:
@@ -160,16 +170,17 @@ func (r *round) inspect(g *group) bool {
 // found assigns the only initial member of a new shard. That adds the shard to the map, so it happens once.
 func (r *round) found(g *group) {
 	var best *host
+	cost := func(h *host) []int { return []int{rank(h.stalled), h.replicas} }
 	for _, h := range r.hosts {
-		if h.accepts() && (best == nil || h.replicas < best.replicas) {
+		if h.accepts() && !h.report.full() && (best == nil || slices.Compare(cost(h), cost(best)) < 0) {
 			best = h
 		}
 	}
 	switch {
 	case r.Roster.Policy.Mode == roster.Off:
-		r.step(g, GoalFound, Blocked, "the plan is off")
+		r.step(g, GoalFound, Blocked, "the plan is off: run viewline plan on")
 	case best == nil:
-		r.step(g, GoalFound, Blocked, "no node is up and not draining")
+		r.step(g, GoalFound, Blocked, "no node is up, not draining and has disk space: "+addNode)
 	default:
 		best.replicas++
 		r.plan.Change.Assign = append(r.plan.Change.Assign, roster.Assignment{Group: g.ID, Replica: 1, Incarnation: 1, Node: best.ID})
@@ -188,6 +199,8 @@ func (r *round) cleanUp(g *group) {
 		case g.report == nil || g.report.has(a.Replica):
 		case a.Replica > g.report.LargestReplica: // an order that is still in flight could add it. rule: RetireSpentID
 		case !g.report.Settled: // rule: RetireSettled
+		case !r.lost(a) && g.awaitedReplacement(a) != nil: // rule: RetireReplaced
+			r.explainKept(g, a)
 		default:
 			r.plan.Change.Retire = append(r.plan.Change.Retire, a)
 			r.awaitDeletion(a)
@@ -197,8 +210,41 @@ func (r *round) cleanUp(g *group) {
 
 // awaitDeletion adds a step that does not keep its group from having another.
 func (r *round) awaitDeletion(a roster.Assignment) {
-	if h := r.host(a.Node); h.health == Up {
-		r.plan.Steps = append(r.plan.Steps, Step{Group: a.Group, Goal: GoalDelete, State: Running, Detail: fmt.Sprintf("delete replica %d on %s", a.Replica, h.Address)})
+	h := r.host(a.Node)
+	if h.health != Up {
+		return
+	}
+	step := Step{Group: a.Group, Goal: GoalDelete, State: Running}
+	step.Detail = fmt.Sprintf("delete replica %d on %s", a.Replica, h.Address)
+	if r.await(wait{waitDeletion, a.Group, a.Replica}) >= stallMillis {
+		step.State = Blocked
+		step.Detail += fmt.Sprintf(": %s; repair the node's disk, or run viewline nodes remove %s",
+			cmp.Or(h.report.Problem, "the node has not done so"), h.Address)
+	}
+	r.plan.Steps = append(r.plan.Steps, step)
+}
+
+// findUnready records what each node must take over before it is ready: the replicas of repairs and growth that it is
+// about to get, and the lost members at its address.
+func (r *round) findUnready() {
+	predecessors := map[string]string{}
+	for _, g := range r.groups {
+		for _, a := range g.assignments {
+			member := !a.Retired && (g.report == nil || g.report.has(a.Replica))
+			if member && r.lost(a) && r.Roster.Policy.Mode >= roster.Repair {
+				predecessors[r.host(a.Node).Address] = "the lost replica of " + groupName(g.ID) + " is not replaced yet"
+			}
+		}
+	}
+	forming := ""
+	if r.Roster.Policy.Expect > 0 {
+		forming = "the cluster is still forming"
+	}
+	r.plan.readiness = map[roster.NodeID]string{}
+	for _, h := range r.hosts {
+		if h.health == Up {
+			r.plan.readiness[h.ID] = cmp.Or(forming, h.unready, predecessors[h.Address])
+		}
 	}
 }
 
@@ -282,7 +328,7 @@ func (r *round) shrink(g *group) {
 		next = slices.Delete(next, worst, worst+1)
 	}
 	if slices.ContainsFunc(next, func(s seat) bool { return !s.healthy }) { // rule: ShrinkToHealthy
-		r.step(g, GoalShrink, Blocked, "fewer than %d members are healthy", size)
+		r.step(g, GoalShrink, Blocked, "fewer than %d members are healthy; viewline status says why", size)
 		return
 	}
 	if r.distinct(next) {
@@ -290,15 +336,22 @@ func (r *round) shrink(g *group) {
 	}
 }
 
-// repair replaces a member that is dead or has lost its directory.
+// repair replaces a member that is lost.
 func (r *round) repair(g *group) {
 	at := slices.IndexFunc(g.members, func(s seat) bool { return s.lost })
 	if at >= 0 && !r.replace(g, GoalRepair, func(o option) bool { return o.leaving.lost }) {
-		r.step(g, GoalRepair, Blocked, "replica %d on %s is lost, and %s", g.members[at].Replica, g.members[at].Address, noTarget)
+		s, alternative := &g.members[at], ""
+		if s.host.health == Up && s.host.report.replicaOf(g.ID).Present {
+			alternative = "; or " + s.remedy(g)
+		}
+		r.step(g, GoalRepair, Blocked, "%s, and %s%s", s.problem(g), noTarget, alternative)
 	}
 }
 
-const noTarget = "no other node is up, not draining and has memory for it: start another node"
+const (
+	addNode  = "start another node with viewline start --join"
+	noTarget = "no other node is up, not draining and has memory and disk space for it: " + addNode
+)
 
 // grow takes a group to the next odd size in one change.
 func (r *round) grow(g *group) {
@@ -310,7 +363,8 @@ func (r *round) grow(g *group) {
 	for len(next) < size {
 		best, found := r.best(g, next, func(o option) bool { return o.leaving == nil })
 		if !found {
-			r.step(g, GoalGrow, Blocked, "%d replicas need %d nodes that are up, not draining and have memory", size, size)
+			r.step(g, GoalGrow, Blocked, "%d replicas need %d nodes that are up, not draining and have memory and disk space: %s",
+				size, size, addNode)
 			return
 		}
 		next = best.apply(next)
@@ -362,12 +416,13 @@ func (r *round) grown(g *group) bool { return len(g.members) >= int(r.Roster.Pol
 // spreadZones moves a replica to a zone in which the group has fewer.
 func (r *round) spreadZones(g *group) {
 	crowded := slices.ContainsFunc(g.members, func(s seat) bool { return neighbors(g.members, -1, s.host.Zone) > 1 })
-	if !crowded || r.zones < 2 || !g.stable() || !r.grown(g) || r.replace(g, GoalZones, func(o option) bool { return o.crowding < 0 }) {
+	if !crowded || r.zones < 2 || !g.stable() || !r.grown(g) || r.replace(g, GoalZones, func(o option) bool { return o.crowding < 0 && !o.joining.host.stalled }) {
 		return
 	}
 	for at, s := range g.members {
 		if count := 1 + neighbors(g.members, at, s.host.Zone); count > 1 && count > len(g.members)/2 && r.zones >= 3 {
-			r.step(g, GoalZones, Blocked, "%d of its %d replicas are in zone %s, and no node elsewhere can take one", count, len(g.members), s.host.Zone)
+			r.step(g, GoalZones, Blocked, "%d of its %d replicas are in zone %s, and no node elsewhere can take one: %s",
+				count, len(g.members), s.host.Zone, addNode)
 			return
 		}
 	}
@@ -388,7 +443,9 @@ func (r *round) countZones() int {
 func (r *round) balance(g *group) {
 	most := slices.MaxFunc(g.members, func(a, b seat) int { return a.host.replicas - b.host.replicas }).host.replicas
 	if g.stable() && r.grown(g) && slices.ContainsFunc(r.hosts, func(h *host) bool { return h.replicas+2 <= most && h.accepts() }) {
-		r.replace(g, GoalBalance, func(o option) bool { return o.crowding <= 0 && o.leaving.host.replicas >= o.joining.host.replicas+2 })
+		r.replace(g, GoalBalance, func(o option) bool {
+			return o.crowding <= 0 && o.leaving.host.replicas >= o.joining.host.replicas+2 && !o.joining.host.stalled
+		})
 	}
 }
 
@@ -417,9 +474,13 @@ func (r *round) change(g *group, goal Goal, next []seat) {
 		default:
 			parts, ready = append(parts, "add a replica on "+s.host.Address), ready && s.running
 		}
+		if (goal == GoalRepair || goal == GoalGrow) && !g.report.has(s.Replica) {
+			s.host.unready = "this node has yet to receive its replica of " + groupName(g.ID)
+		}
 		if s.Replica != 0 {
 			continue
 		}
+		s.host.pendingBytes += g.report.DataBytes
 		if s.host.add(g); state == Running {
 			id++
 			s.host.copyBytes += g.copyBytes()
@@ -433,10 +494,33 @@ func (r *round) change(g *group, goal Goal, next []seat) {
 			parts = append(parts, fmt.Sprintf("remove replica %d on %s", s.Replica, s.Address))
 		}
 	}
-	r.step(g, goal, state, "%s", strings.Join(parts, ", "))
+	r.progress(g, goal, state, strings.Join(parts, ", "), next)
 	if ready {
 		r.order(g, next)
 	}
+}
+
+// progress adds the step of a change or a transfer, which is blocked once it has stalled. next are the members after it.
+func (r *round) progress(g *group, goal Goal, state StepState, detail string, next []seat) {
+	joins := false
+	for i := range next {
+		s := &next[i]
+		if g.report.has(s.Replica) {
+			continue
+		}
+		if joins = true; s.Replica != 0 {
+			r.awaitLearner(g, s)
+		}
+		if s.stalled {
+			state, detail = Blocked, fmt.Sprintf("%s: %s; %s", detail, s.problem(g), s.remedy(g))
+		}
+	}
+	if !joins && r.await(wait{kind: waitOrder, group: g.ID}) >= stallMillis {
+		obstacle := cmp.Or(g.report.Obstacle, "the primary has not carried it out")
+		state, detail = Blocked, fmt.Sprintf("%s: %s; viewline status shows the members", detail, obstacle)
+	}
+	r.step(g, goal, state, "%s", detail)
+	g.planned = true
 }
 
 func (r *round) order(g *group, next []seat) {

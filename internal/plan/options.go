@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"math"
 	"slices"
 
 	"github.com/viewline/viewline/internal/roster"
@@ -35,15 +36,30 @@ func (o option) apply(members []seat) []seat {
 	return slices.Replace(slices.Clone(members), o.at, o.at+1, *o.joining)
 }
 
-// cost orders options, the best first: use an existing learner, spread the zones, start at once, remove an unhealthy
+// cost orders options, the best first: use the best kind of seat, spread the zones, start at once, remove an unhealthy
 // member, even out the nodes, and keep the primary.
-func (o option) cost(g *group) [6]int {
-	isNew := o.joining.Replica == 0
-	cost := [6]int{rank(isNew), o.crowding, rank(isNew && o.joining.host.busy(g)), 0, o.joining.host.replicas}
+func (o option) cost(g *group, now uint64) [6]int {
+	waits := o.joining.Replica == 0 && o.joining.host.busy(g)
+	cost := [6]int{o.joining.preference(now), o.crowding, rank(waits), 0, o.joining.host.replicas}
 	if o.leaving != nil {
 		cost[3], cost[4], cost[5] = rank(o.leaving.healthy), cost[4]-o.leaving.host.replicas, rank(o.leaving.host == g.primary)
 	}
 	return cost
+}
+
+// preference prefers a learner to a new replica, and both to anything that has stalled. Stalled learners take turns, in
+// a pseudorandom order, so that one that has only been slow is not kept waiting by one that cannot succeed.
+func (s *seat) preference(now uint64) int {
+	switch {
+	case s.stalled && !s.running:
+		return math.MaxInt
+	case s.stalled:
+		return 3 + int((uint64(s.Replica)*(now/turnMillis+1)*0x9e3779b97f4a7c15)>>48)
+	case s.Replica != 0:
+		return 0
+	default:
+		return 1 + rank(s.host.stalled)
+	}
 }
 
 // rank sorts false before true.
@@ -68,7 +84,7 @@ func (r *round) best(g *group, members []seat, acceptable func(option) bool) (be
 			if !acceptable(o) {
 				continue
 			}
-			if cost := o.cost(g); (!found || slices.Compare(cost[:], lowest[:]) < 0) && r.distinct(o.apply(members)) {
+			if cost := o.cost(g, r.planner.now); (!found || slices.Compare(cost[:], lowest[:]) < 0) && r.distinct(o.apply(members)) {
 				best, lowest, found = o, cost, true
 			}
 		}
@@ -88,9 +104,14 @@ func (r *round) candidates(g *group) []seat {
 	return candidates
 }
 
-// fits reports whether a node has memory for another replica.
+// fits reports whether a node has the memory and the disk space for another replica. On disk, a replica needs room for
+// its checkpoint and for the next one.
 func (r *round) fits(g *group, h *host) bool {
-	return g.report.DataBytes == 0 || h.report.MemoryBytes == 0 || h.bytes+g.report.DataBytes <= h.report.MemoryBytes // rule: FreeMemory (true)
+	node, bytes := h.report, g.report.DataBytes
+	if bytes > 0 && node.MemoryBytes > 0 && h.bytes+bytes > node.MemoryBytes { // rule: FreeMemory
+		return false
+	}
+	return node.DiskBytes == 0 || 2*(h.pendingBytes+bytes)+copyBytesMin <= node.DiskFreeBytes // rule: FreeDisk (true)
 }
 
 // distinct reports whether the seats have different nodes and addresses. A learner can share either with a lost member.

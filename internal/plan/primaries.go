@@ -46,7 +46,7 @@ func (r *round) relieve(g *group) {
 func (r *round) transferTarget(g *group) (target *seat) {
 	for i := range g.members {
 		s := &g.members[i]
-		if s.host != g.primary && s.healthy && s.Current && s.host.accepts() && (target == nil || s.host.weight < target.host.weight) {
+		if s.host != g.primary && s.healthy && s.host.accepts() && (target == nil || s.host.weight < target.host.weight) {
 			target = s
 		}
 	}
@@ -57,5 +57,5 @@ func (r *round) transfer(g *group, goal Goal, target *seat) {
 	g.primary.weight -= g.weight()
 	target.host.weight += g.weight()
 	r.plan.Orders = append(r.plan.Orders, Order{Node: g.primary.ID, Group: g.ID, TransferTo: target.Replica})
-	r.step(g, goal, Running, "transfer the primary from %s to %s", g.primary.Address, target.host.Address)
+	r.progress(g, goal, Running, "transfer the primary from "+g.primary.Address+" to "+target.host.Address, g.members)
 }

@@ -15,6 +15,8 @@ type Report struct {
 	Address, Zone     string
 	// MemoryBytes is the memory available to shards, or 0 if it is unknown.
 	MemoryBytes uint64
+	// DiskBytes is the size of its file system, or 0 if that is unknown. Replicas may still use DiskFreeBytes of it.
+	DiskBytes, DiskFreeBytes uint64
 	// ShardFormat and CoordinatorFormat are the newest formats that the node's release supports.
 	ShardFormat, CoordinatorFormat uint32
 	// Replicas has the last replica that the node has created of each group, ascending by group.
@@ -31,6 +33,8 @@ type Replica struct {
 	Incarnation    uint64
 	// Present is set while its directory exists, and Failed if it has stopped or cannot be opened.
 	Present, Failed bool
+	// Problem says why it is not healthy; see package health.
+	Problem string
 	// Report is set while it is the serving primary.
 	Report *GroupReport
 }
@@ -50,6 +54,8 @@ type GroupReport struct {
 	DataBytes uint64
 	// Load is in requests per second.
 	Load uint64
+	// Obstacle says why the last order in this epoch failed, unless that only waits for a copy.
+	Obstacle string
 }
 
 // Member is a member of a group.
@@ -57,7 +63,8 @@ type Member struct {
 	Replica     uint32
 	Incarnation uint64
 	Address     string
-	// Heard is set if the primary has recently received a message from it, and Current if it is also nearly up to date.
+	// Heard is set if the primary has recently received a message from it, and Current if it is also nearly up to date,
+	// and has the log up to the beginning of the primary's view.
 	Heard, Current bool
 }
 
@@ -92,6 +99,9 @@ func (r *Report) runs(a roster.Assignment) bool {
 	last := r.replicaOf(a.Group)
 	return last.Replica == a.Replica && last.Present && !last.Failed
 }
+
+// full reports whether the node has no disk space left.
+func (r *Report) full() bool { return r != nil && r.DiskBytes > 0 && r.DiskFreeBytes == 0 }
 
 // supports reports whether the node's release can run a group in a format.
 func (r *Report) supports(group, format uint32) bool {

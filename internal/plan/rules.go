@@ -36,6 +36,18 @@ const (
 	RuleDrainHasTargets
 	// RuleTransferGains: a primary moves for load only if that lowers the larger load of the two nodes.
 	RuleTransferGains
+	// RuleFreeDisk: a replica is assigned only to a node that has disk space for it.
+	RuleFreeDisk
+	// RuleRetireReplaced: a former member is retired only when the members that may have replaced it are healthy.
+	RuleRetireReplaced
+	// RuleOwnProblemCounts: a member that reports a problem is not healthy, even if its primary hears it.
+	RuleOwnProblemCounts
+	// RuleFailedIsLost: a member that has stopped, or whose disk is full, is replaced like one on a dead node.
+	RuleFailedIsLost
+	// RuleLearnerStalls: a learner that does not become a member in time gives way to another.
+	RuleLearnerStalls
+	// RuleTargetHasCopies: slots move only to a shard that has as many replicas as the shards with slots.
+	RuleTargetHasCopies
 	ruleCount
 )
 

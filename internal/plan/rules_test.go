@@ -3,10 +3,12 @@ package plan
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/coordinator/state"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/roster"
 )
@@ -36,15 +38,28 @@ func (w *world) backup() *modelNode {
 
 // noRepair checks that a fault, in a cluster of three nodes and a spare one, causes no assignment.
 func noRepair(options Options, fault func(w *world, n *modelNode)) *world {
-	w := grownWorld(options, 1, "b", "c")
-	w.check(w.command(Command{Action: SetPolicy, Policy: roster.Policy{Mode: roster.Repair}}) == nil, "policy")
-	w.addNode("c")
-	w.run(5)
+	w := spareWorld(options)
 	before := w.assigned
 	fault(w, w.backup())
 	w.run(5)
 	w.check(w.assigned == before, "%d replicas were rebuilt", w.assigned-before)
 	return w
+}
+
+// spareWorld returns three nodes with all replicas, and a fourth that gets some only for a repair or a drain.
+func spareWorld(options Options) *world {
+	w := grownWorld(options, 1, "b", "c")
+	w.check(w.command(Command{Action: SetPolicy, Policy: roster.Policy{Mode: roster.Repair}}) == nil, "policy")
+	w.addNode("d")
+	w.run(5)
+	return w
+}
+
+// checkBlocked checks that a step is blocked, and names a cause and a remedy.
+func (w *world) checkBlocked(cause, remedy string) {
+	w.check(slices.ContainsFunc(w.primary.plan.Steps, func(step Step) bool {
+		return step.State == Blocked && strings.Contains(step.Detail, cause) && strings.Contains(step.Detail, remedy)
+	}), "no step is blocked by %q: %+v", cause, w.primary.plan.Steps)
 }
 
 var scenarios = map[omit.Rule]func(Options) *world{
@@ -142,6 +157,74 @@ var scenarios = map[omit.Rule]func(Options) *world{
 		small.MemoryBytes, w.backup().down = 999, true
 		w.run(60)
 		w.check(replicaOf(small.Replicas, 0).Present && !replicaOf(small.Replicas, 1).Present, "a node that is too small has %+v", small.Replicas)
+		return w
+	},
+	RuleFreeDisk: func(options Options) *world {
+		w := grownWorld(options, 1, "b", "c")
+		w.groups[1].DataBytes = 30 << 20
+		small := w.addNode("d")
+		small.DiskBytes, small.DiskFreeBytes, w.backup().down = 24<<20, 22<<20, true
+		w.run(60)
+		w.check(replicaOf(small.Replicas, 0).Present && !replicaOf(small.Replicas, 1).Present, "a small disk has %+v", small.Replicas)
+		return w
+	},
+	RuleRetireReplaced: func(options Options) *world {
+		w := spareWorld(options)
+		drained, spare := w.backup(), w.nodes[3]
+		w.check(w.command(Command{Action: Drain, Node: drained.Address}) == nil, "drain")
+		for replicaOf(spare.Replicas, 1).Replica == 0 || !w.groups[1].has(replicaOf(spare.Replicas, 1).Replica) {
+			w.step()
+		}
+		spare.unreachable = true
+		w.run(40)
+		w.check(replicaOf(drained.Replicas, 1).Present, "the drained node has lost its replica")
+		w.checkBlocked("keep replica", "viewline nodes drain "+spare.Address)
+		spare.unreachable = false
+		w.run(40)
+		w.checkConverged()
+		return w
+	},
+	RuleOwnProblemCounts: func(options Options) *world {
+		w := grownWorld(options, 1, "b", "c")
+		w.backup().Replicas[1].Problem = "is rejecting operations: the disk is full"
+		w.run(40)
+		w.check(w.command(Command{Action: Stop, Node: w.nodes[0].Address}) != nil, "the group needs both other nodes")
+		w.checkBlocked("the disk is full", "viewline nodes drain")
+		return w
+	},
+	RuleFailedIsLost: func(options Options) *world {
+		w := spareWorld(options)
+		damaged := w.backup()
+		damaged.Replicas[1].Failed = true
+		w.run(5)
+		w.check(len(w.nodes[3].Replicas) == 0, "a failure may be transient")
+		w.run(40)
+		w.check(!replicaOf(damaged.Replicas, 1).Present, "the failed replica is not replaced")
+		w.checkConverged()
+		return w
+	},
+	RuleLearnerStalls: func(options Options) *world {
+		w := spareWorld(options)
+		w.nodes[3].unreachable, w.backup().down = true, true
+		w.run(60)
+		w.checkBlocked("add a replica on "+w.nodes[3].Address, "viewline nodes remove "+w.nodes[3].Address)
+		w.addNode("e")
+		w.run(30)
+		w.checkConverged()
+		return w
+	},
+	RuleTargetHasCopies: func(options Options) *world {
+		w := grownWorld(options, 1, "b", "c")
+		lost := w.backup()
+		lost.down = true
+		w.run(5)
+		w.check(w.command(Command{Action: Remove, Node: lost.Address}) == nil, "remove")
+		w.check(w.state.Apply(state.SetGoal{Seen: w.state.Moves().Version, Adding: []uint32{2}}) == nil, "add a shard")
+		w.run(20)
+		w.check(w.primary.planner.Shards(w.cluster())[2].Missing != "", "a single replica may get slots")
+		w.addNode("d")
+		w.run(40)
+		w.check(len(w.primary.planner.Shards(w.cluster())) == 0, "three replicas may not")
 		return w
 	},
 	RuleDrainHasTargets: func(options Options) *world {
@@ -287,6 +370,55 @@ func TestARepairPassesOverANodeThatCannotCreateReplicas(t *testing.T) {
 	_, incomplete = w.primary.planner.Describe(w.cluster())
 	require.Empty(t, incomplete)
 	require.NoError(t, w.violation)
+}
+
+func TestAHealthyDrainBlocksNoStep(t *testing.T) {
+	w := spareWorld(Options{})
+	require.NoError(t, w.command(Command{Action: Drain, Node: w.nodes[0].Address}))
+	for range 40 {
+		w.step()
+		require.Zero(t, w.primary.plan.Count(Blocked), "%+v", w.primary.plan.Steps)
+	}
+	w.checkConverged()
+	require.NoError(t, w.violation)
+}
+
+func TestANodeThatCannotDeleteItsFailedReplicasCanBeRemoved(t *testing.T) {
+	w := spareWorld(Options{})
+	n := w.backup()
+	n.Problem, n.Replicas[0].Failed, n.Replicas[1].Failed = "file too large", true, true
+	w.run(80)
+	w.checkBlocked("file too large", "viewline nodes remove "+n.Address)
+	require.NoError(t, w.command(Command{Action: Remove, Node: n.Address}))
+	w.run(5)
+	w.checkConverged()
+	require.NoError(t, w.violation)
+}
+
+func TestProblemsAndMissingReportsDoNotReleaseTheThrottle(t *testing.T) {
+	w := newWorld(Options{}, 1, 64)
+	w.addNode("b").Problem = "timeout"
+	w.addNode("c").unreachable = true
+	for i := range 20 {
+		w.nodes[0].cut = i%8 > 2
+		w.step()
+	}
+	require.Equal(t, 65+2*copyBytesMax/copyBytesMin, w.assigned)
+}
+
+func TestALargeCopyGetsMoreTime(t *testing.T) {
+	w := spareWorld(Options{})
+	w.groups[1].DataBytes = 1 << 30
+	source := w.backup()
+	w.nodes[3].unreachable = true
+	require.NoError(t, w.command(Command{Action: Drain, Node: source.Address}))
+	blocked := func() bool {
+		return slices.ContainsFunc(w.primary.plan.Steps, func(step Step) bool { return step.Group == 1 && step.State == Blocked })
+	}
+	w.run(300)
+	require.False(t, blocked())
+	w.run(300)
+	require.True(t, blocked())
 }
 
 // BenchmarkNext measures a plan, which the coordinator's primary makes within its event loop.

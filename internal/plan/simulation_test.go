@@ -63,7 +63,7 @@ func simulate(options Options, seed uint64) *world {
 	w.check(err == nil, "cannot turn the plan on: %v", err)
 	w.run(30)
 	for _, step := range w.primary.plan.Steps { // the operator gives up a new shard whose founder was wiped before it could start
-		if w.groups[step.Group] == nil && strings.Contains(step.Detail, "never founded twice") {
+		if w.groups[step.Group] == nil && strings.Contains(step.Detail, "viewline shard remove") {
 			w.check(w.removeShard(step.Group) == nil, "cannot remove shard %d", step.Group)
 		}
 	}

@@ -25,6 +25,7 @@ type round struct {
 	groups []*group // ascending by id
 	zones  int      // see countZones
 	plan   Plan
+	waits  []waitRate // see Planner.waited
 }
 
 // host is a node, with totals that include the steps planned so far.
@@ -32,11 +33,18 @@ type host struct {
 	roster.Node
 	health Health
 	report *Report // nil if there is none
-	// replicas and bytes count the replicas that are or may become members, and copyBytes the learners among them.
-	replicas         int
-	bytes, copyBytes uint64
-	// leftovers counts its former members that may still vote, or that it is about to delete.
+	// replicas and bytes count the replicas that are or may become members. copyBytes counts the learners among them,
+	// and pendingBytes also those that are queued.
+	replicas                       int
+	bytes, copyBytes, pendingBytes uint64
+	// leftovers counts its former members that are still needed, or that it is about to delete.
 	leftovers int
+	// copies counts the replicas whose data a group may need, and that have not failed.
+	copies int
+	// stalled is set if one of its learners is.
+	stalled bool
+	// unready is what it must take over, or "".
+	unready string
 	// primaries, load and weight count the groups whose primary it has.
 	primaries    int
 	load, weight uint64
@@ -58,7 +66,7 @@ type group struct {
 	awaited  bool
 	// unassigned is a member that has no assignment, or 0.
 	unassigned uint32
-	// planned is set once the group has a step that is not blocked.
+	// planned is set once the group has a step that keeps it from having another.
 	planned bool
 }
 
@@ -66,9 +74,11 @@ type group struct {
 type seat struct {
 	Member
 	host *host
-	// lost is set if the replica must be replaced, running if its node is up and runs it, and healthy if it also is a member
-	// that the primary hears.
+	// lost is set if the replica must be replaced, running if its node is up and runs it, and healthy if it also is a
+	// member that is current and reports no problem.
 	lost, running, healthy bool
+	// stalled is set for a learner that has failed, or has not become a member in time.
+	stalled bool
 }
 
 // address returns the address that the replica should have in the next epoch.
@@ -134,18 +144,8 @@ func (r *round) findPrimary(g *group) {
 // findSeats classifies the assignments of a group, and adds them to the totals of their nodes.
 func (r *round) findSeats(g *group) {
 	if g.report == nil {
-		for _, a := range g.assignments {
-			if !a.Retired {
-				r.host(a.Node).replicas++
-			}
-		}
+		r.countUnreported(g)
 		return
-	}
-	seatOf := func(a roster.Assignment, member Member) seat {
-		h := r.host(a.Node)
-		s := seat{Member: member, host: h, lost: r.lost(a), running: h.health == Up && h.report.runs(a)}
-		s.healthy = s.running && member.Heard
-		return s
 	}
 	for _, member := range g.report.Members {
 		a, assigned := r.Roster.Assignment(g.ID, member.Replica)
@@ -153,40 +153,122 @@ func (r *round) findSeats(g *group) {
 			g.unassigned = member.Replica
 			continue
 		}
-		g.members = append(g.members, seatOf(a, member))
+		g.members = append(g.members, r.memberSeat(a, member))
 		r.host(a.Node).add(g)
 	}
 	for _, a := range g.assignments {
-		s := seatOf(a, Member{Replica: a.Replica, Incarnation: a.Incarnation})
-		if s.lost || g.report.has(a.Replica) {
-			continue
-		}
-		if a.Retired || a.Replica <= g.report.LargestReplica {
-			s.host.leftovers += rank(!a.Retired && !g.report.Settled || s.host.health == Up && r.Roster.Policy.Mode != roster.Off)
-			continue
-		}
-		s.host.add(g)
-		if s.host.health != Up {
+		switch h := r.host(a.Node); {
+		case r.lost(a) || g.report.has(a.Replica):
+		case a.Retired || a.Replica <= g.report.LargestReplica:
+			needed := !a.Retired && (!g.report.Settled || g.awaitedReplacement(a) != nil)
+			h.copies += rank(needed && h.report.runs(a))
+			h.leftovers += rank(needed || h.health == Up && r.Roster.Policy.Mode != roster.Off)
+		case h.health != Up:
+			h.add(g)
 			g.awaited = true
-		} else if !s.host.report.fails(a) {
-			g.learners = append(g.learners, s)
-			s.host.copyBytes += g.copyBytes()
+		default:
+			h.add(g)
+			g.learners = append(g.learners, r.learnerSeat(g, a))
 		}
 	}
 }
 
-// fails reports whether a node's replica has stopped, or the node has a problem and has not created it.
-func (r *Report) fails(a roster.Assignment) bool {
-	if last := r.replicaOf(a.Group); last.Replica == a.Replica {
-		return last.Failed
+// countUnreported counts the replicas of a group without a report. Its learners still limit the copies to their nodes:
+// otherwise an overload, which delays reports, would start even more.
+func (r *round) countUnreported(g *group) {
+	var largest uint32
+	if known := r.Map.Group(g.ID); known != nil {
+		largest = known.Members[len(known.Members)-1].Replica
 	}
-	return r.Problem != ""
+	for _, a := range g.assignments {
+		if a.Retired {
+			continue
+		}
+		h := r.host(a.Node)
+		h.replicas++
+		h.copies += rank(h.report.runs(a))
+		if a.Replica > largest && !r.lost(a) {
+			h.copyBytes += copyBytesMin
+		}
+		r.pause(wait{waitMember, g.ID, a.Replica})
+		r.pause(wait{waitLearner, g.ID, a.Replica})
+	}
+}
+
+func (r *round) memberSeat(a roster.Assignment, member Member) seat {
+	h := r.host(a.Node)
+	own := h.report.replicaOf(a.Group)
+	s := seat{Member: member, host: h, lost: r.lost(a), running: h.health == Up && h.report.runs(a)}
+	s.healthy = s.running && member.Heard && member.Current
+	if own.Problem != "" { // rule: OwnProblemCounts
+		s.healthy = false
+	}
+	h.copies += rank(h.report.runs(a))
+	if h.health != Up || s.healthy || s.lost {
+		return s
+	}
+	waited := r.await(wait{waitMember, a.Group, a.Replica})
+	unusable := own.Failed || own.Problem != "" && h.report.full()
+	if unusable && waited >= r.Roster.Policy.DeadAfterMillis { // rule: FailedIsLost
+		s.lost = r.planner.unixMillis >= h.HeldUntilMillis
+	}
+	return s
+}
+
+func (r *round) learnerSeat(g *group, a roster.Assignment) seat {
+	h := r.host(a.Node)
+	s := seat{Member: Member{Replica: a.Replica, Incarnation: a.Incarnation}, host: h, running: h.report.runs(a)}
+	failed, waited := h.report.fails(a), r.pause(wait{waitLearner, g.ID, a.Replica})
+	if failed || h.report.full() || waited >= stallMillis { // rule: LearnerStalls
+		s.stalled, h.stalled = true, true
+	}
+	if !failed {
+		h.copyBytes += g.copyBytes()
+		h.pendingBytes += g.report.DataBytes
+	}
+	return s
+}
+
+// awaitedReplacement returns a member that may have replaced a former one and is not healthy yet, or nil. A lost member
+// is not awaited, because its repair may need the former member's node.
+func (g *group) awaitedReplacement(former roster.Assignment) *seat {
+	for i := range g.members {
+		if s := &g.members[i]; s.Replica > former.Replica && !s.healthy && !s.lost {
+			return s
+		}
+	}
+	return nil
 }
 
 // lost reports whether a replica is on a dead node, or its directory is missing.
 func (r *round) lost(a roster.Assignment) bool {
 	h := r.host(a.Node)
 	return h.health == Dead || h.report.lacks(a)
+}
+
+// isEmpty reports whether a group is a shard without slots.
+func (r *round) isEmpty(g *group) bool {
+	return g.ID != coordinatorGroup && !slices.Contains(r.Map.Slots[:], g.ID)
+}
+
+// isLost reports whether a group has no primary, and too many lost or failed members to elect one.
+func (r *round) isLost(g *group) bool {
+	known := r.Map.Group(g.ID)
+	if g.report != nil || known == nil {
+		return false
+	}
+	left := 0
+	for _, member := range known.Members {
+		a, assigned := r.Roster.Assignment(g.ID, member.Replica)
+		left += rank(!assigned || !r.lost(a) && !r.host(a.Node).report.fails(a))
+	}
+	return left <= len(known.Members)/2
+}
+
+// fails reports whether a node's replica has stopped, or cannot be opened.
+func (r *Report) fails(a roster.Assignment) bool {
+	last := r.replicaOf(a.Group)
+	return last.Replica == a.Replica && last.Failed
 }
 
 func (h *host) add(g *group) {

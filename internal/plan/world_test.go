@@ -50,6 +50,8 @@ type modelNode struct {
 	Report
 	// A node that is cut cannot reach the coordinator. One that is down or wiped reaches nothing.
 	cut, down, wiped bool
+	// An unreachable node sends heartbeats, but no primary hears its replicas.
+	unreachable bool
 }
 
 type modelGroup struct {
@@ -210,7 +212,7 @@ func (w *world) holder(group, replica uint32) *modelNode {
 
 func (w *world) alive(group, replica uint32) bool {
 	n := w.holder(group, replica)
-	return n != nil && !n.down
+	return n != nil && !n.down && !n.unreachable && !replicaOf(n.Replicas, group).Failed
 }
 
 // survives returns how many more directories a membership can lose, if those on the node except are lost too.
@@ -282,9 +284,11 @@ func (w *world) receive(n *modelNode, response Response) {
 		return
 	}
 	for _, task := range NewInventory(w.options).Tasks(n.Replicas, response.Assignments) {
-		if task.Retired {
+		switch {
+		case n.Problem != "":
+		case task.Retired:
 			w.delete(n, task)
-		} else if n.Problem == "" {
+		default:
 			w.create(n, task)
 		}
 	}

@@ -60,6 +60,8 @@ type Policy struct {
 	DeadAfterMillis uint64
 	// Expect is the number of nodes for which a new cluster waits before it serves clients, or 0 once it has formed.
 	Expect uint32
+	// MovesOnDemand lets the first new shard enable moves. Older releases drop it, so it is not part of Append.
+	MovesOnDemand bool
 }
 
 // Validate returns an error for the first invalid field, or nil.

@@ -36,7 +36,7 @@ func (n *RunningNode) openAdmin() (err error) {
 	}
 	options := metrics.Options{
 		Listen: n.process.Admin, Insecure: n.options.Insecure, Logger: n.options.Logger, Node: n.counters, Replicas: n.metricsReplicas,
-		Restoring: n.rpc.Restoring,
+		Restoring: n.rpc.Restoring, Joining: n.joining,
 	}
 	if n.certificates != nil {
 		options.Expired = n.certificates.Expired

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/plan"
@@ -44,6 +45,8 @@ type agent struct {
 	// mode is the planner's mode in the last response, or 0. registered is closed at the first response.
 	mode       atomic.Uint32
 	registered chan struct{}
+	// unready is what the node must take over before it is ready, or nil before the first response. Once empty, it stays so.
+	unready atomic.Pointer[string]
 	// Only run uses these.
 	sequence, memoryBytes uint64
 	warned                bool
@@ -120,6 +123,9 @@ func (a *agent) report(ctx context.Context) *plan.Report {
 		Node: a.id, Process: a.node.processID, Sequence: a.sequence, Address: a.store.Address, Zone: a.store.zone(), MemoryBytes: a.memoryBytes,
 		ShardFormat: datadir.FormatMoves, CoordinatorFormat: datadir.FormatMovesCoordinator, InitialPolicy: a.initialPolicy(),
 	}
+	if free, total, known := diskspace.Of(a.store.options.Directory, a.node.options.diskSpace); known {
+		report.DiskBytes, report.DiskFreeBytes = total, free-min(free, diskspace.Reserved(total))
+	}
 	a.reconciler.Report(ctx, report)
 	return report
 }
@@ -130,6 +136,7 @@ func (a *agent) initialPolicy() roster.Policy {
 	if !a.currentRecord().Formed {
 		policy.Expect = uint32(a.store.options.Expect)
 	}
+	policy.MovesOnDemand = a.mode.Load() == 0 && provision.HasMovesOnDemand(a.store.options.Directory)
 	if a.mode.Load() == 0 && !a.isFounder() {
 		policy.Mode = roster.Off
 		for _, r := range a.node.local() {
@@ -173,7 +180,22 @@ func (a *agent) apply(response *pb.HeartbeatResponse) {
 	if a.mode.Swap(uint32(max(policy.Mode, roster.Off))) == 0 {
 		close(a.registered)
 	}
+	if before := a.unready.Load(); before == nil || *before != "" {
+		a.unready.Store(new(response.GetUnready()))
+	}
 	a.reconciler.Apply(response)
+}
+
+// joining returns why a node whose replicas the coordinator assigns is not ready yet, or "". Otherwise an empty node would
+// be ready at once, and a rolling restart would stop the next one while groups lack a member.
+func (n *RunningNode) joining() string {
+	if n.standalone == nil || !n.standalone.isManaged() {
+		return ""
+	}
+	if a := n.agent.Load(); a != nil && a.unready.Load() != nil {
+		return *a.unready.Load()
+	}
+	return "the coordinator has not registered this node yet"
 }
 
 func (a *agent) endFormation() error {
@@ -257,10 +279,14 @@ func (a *agent) Replica(group uint32) *reconcile.Replica {
 	if r == nil {
 		return nil
 	}
-	return &reconcile.Replica{
+	replica := &reconcile.Replica{
 		Replica: r.hosted.Load(), MembersMin: config.MembersMin(r.config.Durability),
 		CheckMembers: func(members []replication.Member) error { return config.CheckMembers(r.config, members) },
 	}
+	if formats, can := replica.Formats.(*formatUpgrader); can {
+		replica.UpgradeLearners = formats.upgradeLearners
+	}
+	return replica
 }
 
 // Go implements reconcile.Host.

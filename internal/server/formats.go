@@ -194,12 +194,8 @@ func (f *formatUpgrader) confirmOthers(ctx context.Context, at *replication.Stat
 			continue
 		}
 		wg.Go(func() {
-			address := f.addressOf(member.ID)
-			err := operator.ConfirmFormat(ctx, address, &pb.ConfirmFormatRequest{
-				Cluster: self.Cluster[:], Group: self.Group, Replica: uint32(member.ID), Incarnation: member.Incarnation + 1, Format: format,
-			}, f.dial...)
-			if err != nil {
-				errs[i] = fmt.Errorf("%w: replica %d at %s: %v", rpc.ErrUnconfirmed, member.ID, address, err) //nolint:errorlint // the cause must not determine the response's code
+			if err := f.confirmAt(ctx, f.addressOf(member.ID), member, format); err != nil {
+				errs[i] = fmt.Errorf("%w: %w", rpc.ErrUnconfirmed, err)
 			}
 		})
 	}
@@ -224,6 +220,37 @@ func (f *formatUpgrader) Reconfigure(ctx context.Context, change replication.Cha
 	return report, err
 }
 
+// newMembers returns those of members that are not members now.
+func (f *formatUpgrader) newMembers(members []replication.Member) []replication.Member {
+	now := f.members.Membership().Members
+	return slices.DeleteFunc(slices.Clone(members), func(member replication.Member) bool {
+		return slices.ContainsFunc(now, func(m replication.Member) bool { return m.ID == member.ID && m.Incarnation == member.Incarnation })
+	})
+}
+
+// upgradeLearners makes new members confirm the format of this directory. A learner has an older one if the group was
+// upgraded after it was created.
+func (f *formatUpgrader) upgradeLearners(ctx context.Context, members []replication.Member) error {
+	for _, member := range f.newMembers(members) {
+		if err := f.confirmAt(ctx, member.Address, member, f.Directory()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// confirmAt makes the replica at an address confirm a format.
+func (f *formatUpgrader) confirmAt(ctx context.Context, address string, member replication.Member, format uint32) error {
+	self := f.directory.Identity()
+	err := operator.ConfirmFormat(ctx, address, &pb.ConfirmFormatRequest{
+		Cluster: self.Cluster[:], Group: self.Group, Replica: uint32(member.ID), Incarnation: member.Incarnation + 1, Format: format,
+	}, f.dial...)
+	if err != nil {
+		return fmt.Errorf("replica %d at %s: %v", member.ID, address, err) //nolint:errorlint // the cause must not determine the response's code
+	}
+	return nil
+}
+
 // checkNewMembers rejects new members whose directories have an older format than this one. It queries their nodes itself,
 // because the client that requests the change may be an older release.
 func (f *formatUpgrader) checkNewMembers(ctx context.Context, members []replication.Member) error {
@@ -231,11 +258,7 @@ func (f *formatUpgrader) checkNewMembers(ctx context.Context, members []replicat
 	if format == datadir.FormatFirst {
 		return nil
 	}
-	now := f.members.Membership().Members
-	for _, member := range members {
-		if slices.ContainsFunc(now, func(m replication.Member) bool { return m.ID == member.ID && m.Incarnation == member.Incarnation }) {
-			continue
-		}
+	for _, member := range f.newMembers(members) {
 		learner, err := operator.FetchMembership(ctx, self.Group, member.Address, f.dial...)
 		switch {
 		case err != nil:

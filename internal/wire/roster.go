@@ -66,13 +66,19 @@ func ParseRosterChange(m *pb.RosterChange) roster.Change {
 
 // Policy converts a policy to its message.
 func Policy(p roster.Policy) *pb.RosterPolicy {
-	return &pb.RosterPolicy{Mode: pb.PlanMode(p.Mode), Replicas: p.Replicas, DeadAfterMillis: p.DeadAfterMillis, Expect: p.Expect}
+	return &pb.RosterPolicy{
+		Mode: pb.PlanMode(p.Mode), Replicas: p.Replicas, DeadAfterMillis: p.DeadAfterMillis, Expect: p.Expect,
+		MovesOnDemand: p.MovesOnDemand,
+	}
 }
 
 // ParsePolicy is the inverse of Policy.
 func ParsePolicy(m *pb.RosterPolicy) roster.Policy {
 	mode := roster.Mode(min(uint32(m.GetMode()), math.MaxUint8))
-	return roster.Policy{Mode: mode, Replicas: m.GetReplicas(), DeadAfterMillis: m.GetDeadAfterMillis(), Expect: m.GetExpect()}
+	return roster.Policy{
+		Mode: mode, Replicas: m.GetReplicas(), DeadAfterMillis: m.GetDeadAfterMillis(), Expect: m.GetExpect(),
+		MovesOnDemand: m.GetMovesOnDemand(),
+	}
 }
 
 // RosterNode converts a node to its message.

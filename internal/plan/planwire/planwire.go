@@ -4,6 +4,7 @@ package planwire
 import (
 	"fmt"
 	"math"
+	"strings"
 
 	"github.com/viewline/viewline/internal/plan"
 	"github.com/viewline/viewline/internal/roster"
@@ -17,17 +18,28 @@ const ProblemBytesMax = 1024
 // quantityMax limits sizes and loads, so that their sums cannot overflow.
 const quantityMax = 1 << 46
 
+// reasonBytesMax limits the texts of which a heartbeat has one for each replica.
+const reasonBytesMax = 300
+
+func shorten(reason string) string {
+	return strings.ToValidUTF8(reason[:min(len(reason), reasonBytesMax)], "")
+}
+
 // Report converts a report to its message.
 func Report(r *plan.Report) *pb.HeartbeatRequest {
 	return &pb.HeartbeatRequest{
 		Node: uint64(r.Node), Process: r.Process, Sequence: r.Sequence, Address: r.Address, Zone: r.Zone, MemoryBytes: r.MemoryBytes,
 		NewestShardFormat: r.ShardFormat, NewestCoordinatorFormat: r.CoordinatorFormat, InitialPolicy: wire.Policy(r.InitialPolicy), Problem: r.Problem,
+		DiskBytes: r.DiskBytes, DiskFreeBytes: r.DiskFreeBytes,
 		Replicas: wire.Each(r.Replicas, func(r plan.Replica) *pb.HostedReplica {
-			m := &pb.HostedReplica{Group: r.Group, Replica: r.Replica, Incarnation: r.Incarnation, Present: r.Present, Failed: r.Failed}
+			m := &pb.HostedReplica{
+				Group: r.Group, Replica: r.Replica, Incarnation: r.Incarnation, Present: r.Present, Failed: r.Failed,
+				Problem: shorten(r.Problem),
+			}
 			if g := r.Report; g != nil {
 				m.Report = &pb.GroupReport{
 					Epoch: g.Epoch, View: g.View, LargestReplica: g.LargestReplica, Settled: g.Settled, Members: wire.Each(g.Members, member),
-					MembersMin: g.MembersMin, Format: g.Format, DataBytes: g.DataBytes, Load: g.Load,
+					MembersMin: g.MembersMin, Format: g.Format, DataBytes: g.DataBytes, Load: g.Load, Obstacle: shorten(g.Obstacle),
 				}
 			}
 			return m
@@ -44,10 +56,12 @@ func ParseReport(m *pb.HeartbeatRequest) (*plan.Report, error) {
 		Node: roster.NodeID(m.GetNode()), Process: m.GetProcess(), Sequence: m.GetSequence(), Address: m.GetAddress(), Zone: m.GetZone(),
 		MemoryBytes: m.GetMemoryBytes(), ShardFormat: m.GetNewestShardFormat(), CoordinatorFormat: m.GetNewestCoordinatorFormat(),
 		InitialPolicy: wire.ParsePolicy(m.GetInitialPolicy()), Problem: m.GetProblem(),
+		DiskBytes: m.GetDiskBytes(), DiskFreeBytes: m.GetDiskFreeBytes(),
 	}
 	for i, hosted := range m.GetReplicas() {
 		replica := plan.Replica{
 			Group: hosted.GetGroup(), Replica: hosted.GetReplica(), Incarnation: hosted.GetIncarnation(), Present: hosted.GetPresent(), Failed: hosted.GetFailed(),
+			Problem: shorten(hosted.GetProblem()),
 		}
 		g := hosted.GetReport()
 		if i > 0 && replica.Group <= r.Replicas[i-1].Group || len(g.GetMembers()) > roster.ReplicasMax {
@@ -58,6 +72,7 @@ func ParseReport(m *pb.HeartbeatRequest) (*plan.Report, error) {
 				Epoch: g.GetEpoch(), View: g.GetView(), LargestReplica: g.GetLargestReplica(), Settled: g.GetSettled(),
 				Members: wire.Each(g.GetMembers(), parseMember), MembersMin: g.GetMembersMin(), Format: g.GetFormat(),
 				DataBytes: min(g.GetDataBytes(), quantityMax), Load: min(g.GetLoad(), quantityMax),
+				Obstacle: shorten(g.GetObstacle()),
 			}
 		}
 		r.Replicas = append(r.Replicas, replica)
@@ -80,7 +95,8 @@ func Response(r plan.Response, current *plan.Plan, policy roster.Policy) *pb.Hea
 	}
 	return &pb.HeartbeatResponse{
 		Assignments: wire.Each(r.Assignments, wire.Assignment), Policy: wire.Policy(policy), Busy: current.Count(plan.Running) > 0 || !current.Change.Empty(),
-		Moves: wire.Each(current.Moves, func(m plan.Move) *pb.AddressChange { return &pb.AddressChange{From: m.From, To: m.To} }),
+		Unready: r.Unready,
+		Moves:   wire.Each(current.Moves, func(m plan.Move) *pb.AddressChange { return &pb.AddressChange{From: m.From, To: m.To} }),
 		Orders: wire.Each(r.Orders, func(o plan.Order) *pb.GroupOrder {
 			return &pb.GroupOrder{Group: o.Group, Epoch: o.Epoch, Members: wire.Each(o.Members, member), TransferTo: o.TransferTo}
 		}),

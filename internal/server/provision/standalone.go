@@ -160,7 +160,7 @@ func CreateStandalone(directory, address string, forRestore bool, store StoreLay
 	if peeked, err := config.ReadNodeConfig(files[0]); err == nil {
 		address = peeked.Address()
 	}
-	if err := datadir.WriteFile(filepath.Join(directory, standaloneFile), []byte("viewline start and cluster.Open run this directory\n")); err != nil {
+	if err := datadir.WriteFile(filepath.Join(directory, standaloneFile), []byte(standaloneText(store))); err != nil {
 		return false, err
 	}
 	if store.Cluster != "" && !datadir.Exists(directory, idFile) {
@@ -172,6 +172,24 @@ func CreateStandalone(directory, address string, forRestore bool, store StoreLay
 	layout.ForRestore = forRestore
 	_, err = Initialise(layout)
 	return err == nil, err
+}
+
+// movesOnDemand is a line of standaloneFile. Older releases did not write it, so a cluster that has it never had clients
+// of its own that moves would break.
+const movesOnDemand = "the first new shard enables moves\n"
+
+func standaloneText(store StoreLayout) string {
+	text := "viewline start and cluster.Open run this directory\n"
+	if config.MembersMin(store.Durability) == 1 { // durability sync
+		text += movesOnDemand
+	}
+	return text
+}
+
+// HasMovesOnDemand reports whether the store that was created in a directory may enable moves when it gets a new shard.
+func HasMovesOnDemand(directory string) bool {
+	text, _ := config.ReadText(filepath.Join(directory, standaloneFile)) // without the file, the operator enables them
+	return strings.Contains(text, movesOnDemand)
 }
 
 // standaloneExists reports whether the creation of a store has finished.

@@ -28,8 +28,10 @@ const (
 	JobTimeout = 15 * time.Second
 	// problemTTL is how long the last failure of a job is reported.
 	problemTTL = 10 * time.Second
-	// lagMax is the number of operations by which a replica may trail and still become a member, or the primary.
-	lagMax = 10_000
+	// catchUpTimeout is the time within which a learner must reach the primary's commit number to become a member. Unlike a
+	// number of operations, it limits the lag whatever their size. catchUpInterval is the time between two checks.
+	catchUpTimeout  = 2 * time.Second
+	catchUpInterval = 20 * time.Millisecond
 )
 
 // Host is a node. Calls for one group do not overlap, except with Replica.
@@ -55,6 +57,8 @@ type Replica struct {
 	MembersMin uint32
 	// CheckMembers rejects a membership that the group's configuration does not allow.
 	CheckMembers func([]replication.Member) error
+	// UpgradeLearners, if set, makes the new ones of these members confirm the group's format.
+	UpgradeLearners func(context.Context, []replication.Member) error
 }
 
 func (r *Replica) group() replication.Reconfigurer { return r.Replicator.(replication.Reconfigurer) }
@@ -79,6 +83,9 @@ type Reconciler struct {
 type groupState struct {
 	plan.Replica
 	busy bool
+	// obstacle is why the last order failed, and obstacleEpoch the epoch in which it did.
+	obstacle      string
+	obstacleEpoch uint64
 }
 
 // New returns the Reconciler of a node whose recorded replicas are open if they are present.
@@ -135,7 +142,10 @@ func (r *Reconciler) Apply(response *pb.HeartbeatResponse) {
 		}
 	}
 	for _, order := range response.GetOrders() {
-		r.startJob(order.GetGroup(), func(ctx context.Context) error { return r.execute(ctx, order) })
+		r.startJob(order.GetGroup(), func(ctx context.Context) error {
+			r.execute(ctx, order)
+			return nil // the next report shows the outcome
+		})
 	}
 }
 
@@ -193,63 +203,28 @@ func (r *Reconciler) create(ctx context.Context, task roster.Assignment) error {
 
 func (r *Reconciler) open(task roster.Assignment) error {
 	err := r.host.Open(task)
-	r.update(task.Group, func(g *groupState) { g.Failed = err != nil })
+	r.update(task.Group, func(g *groupState) {
+		if g.Failed, g.Problem = err != nil, ""; err != nil {
+			g.Problem = "cannot be opened: " + err.Error()
+		}
+	})
 	return err
 }
 
-// delete records a replica as retired, and then deletes it.
+// delete records a replica as retired, and then deletes it. On a full disk, only the deletion makes room for the record.
+// That order is safe for a replica that is recorded already, because a missing directory is never created again.
 func (r *Reconciler) delete(task roster.Assignment) error {
-	if err := r.record(task); err != nil {
-		return err
+	unrecorded, exists := r.record(task), false
+	r.update(task.Group, func(g *groupState) { exists = g.Replica.Replica == task.Replica })
+	if !exists {
+		return unrecorded
 	}
 	if err := r.host.Delete(task); err != nil {
-		return err
+		return errors.Join(unrecorded, err)
 	}
-	r.update(task.Group, func(g *groupState) { g.Present = false })
+	r.update(task.Group, func(g *groupState) { g.Present, g.Failed = false, false })
+	if unrecorded != nil {
+		return r.record(task)
+	}
 	return nil
-}
-
-// execute carries out an order, if this node still has the group's primary and the new members have caught up.
-func (r *Reconciler) execute(ctx context.Context, order *pb.GroupOrder) error {
-	replica := r.host.Replica(order.GetGroup())
-	if replica == nil || !replica.Replicator.Status().Leading {
-		return nil
-	}
-	prepareHandover := func() {
-		if replica.Handover != nil {
-			replica.Handover.PrepareHandover(ctx)
-		}
-	}
-	if primary, can := replica.Replicator.(replication.PrimaryTransferer); can && order.GetTransferTo() != 0 {
-		prepareHandover()
-		err := primary.TransferPrimary(ctx, replication.ReplicaID(order.GetTransferTo()))
-		r.logger.Info("primary transfer ordered by the planner", "group", order.GetGroup(), "to", order.GetTransferTo(), "error", err)
-		return nil
-	}
-	change := replication.Change{Epoch: order.GetEpoch(), DryRun: true, Members: wire.Each(order.GetMembers(), func(m *pb.MemberReport) replication.Member {
-		return replication.Member{ID: replication.ReplicaID(m.GetReplica()), Incarnation: m.GetIncarnation() - 1, Address: m.GetAddress()}
-	})}
-	isCurrent := func() bool { return change.Epoch == replica.group().Membership().Epoch+1 }
-	if !isCurrent() {
-		return nil
-	}
-	if err := replica.CheckMembers(change.Members); err != nil {
-		return err
-	}
-	report, err := replica.Formats.Reconfigure(ctx, change)
-	if errors.Is(err, replication.ErrMembership) && isCurrent() {
-		return err
-	}
-	for _, row := range report.Replicas {
-		if row.Will && !row.Was && row.Lag > lagMax {
-			err = replication.ErrNewcomer
-		}
-	}
-	if err == nil {
-		prepareHandover()
-		change.DryRun = false
-		_, err = replica.Formats.Reconfigure(ctx, change)
-	}
-	r.logger.Debug("membership change ordered by the planner", "group", order.GetGroup(), "epoch", change.Epoch, "error", err)
-	return nil // the next report shows the outcome
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/health"
+	"github.com/viewline/viewline/internal/health/local"
 	"github.com/viewline/viewline/internal/plan"
 	"github.com/viewline/viewline/internal/plan/planwire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -26,6 +28,8 @@ type primaryHistory struct {
 	view  replication.ViewNumber
 	// settledAt is the end of the log when the voters were first seen to be the members, or 0.
 	settledAt replication.OpNumber
+	// inherited is the commit number when it was first seen to lead.
+	inherited replication.OpNumber
 	// requests is the total at countedAt, and load the rate in the window before.
 	requests, load uint64
 	countedAt      time.Time
@@ -46,22 +50,26 @@ func (r *Reconciler) Report(ctx context.Context, report *plan.Report) {
 			continue
 		}
 		status := replica.Replicator.Status()
+		described := &pb.ReplicaStatus{Counters: map[string]uint64{}}
+		if status.Leading {
+			replica.Handler.Describe(described, false)
+		}
+		recorded.Problem = local.Problem(replica.Replicator, &status, described.GetServing())
 		if recorded.Failed = status.Failure != nil; !status.Leading {
 			continue
 		}
 		history := r.primaries[recorded.Group]
 		if history == nil || history.epoch != status.Epoch || history.view != status.View {
-			history = &primaryHistory{epoch: status.Epoch, view: status.View}
+			history = &primaryHistory{epoch: status.Epoch, view: status.View, inherited: status.Commit}
 		}
-		primaries[recorded.Group], recorded.Report = history, r.groupReport(ctx, replica, history)
+		primaries[recorded.Group], recorded.Report = history, r.groupReport(ctx, replica, described, history)
 	}
 	r.primaries = primaries
 }
 
 // groupReport describes the group of a primary. It returns nil unless the replica serves in the epoch and view of history.
-func (r *Reconciler) groupReport(ctx context.Context, replica *Replica, history *primaryHistory) *plan.GroupReport {
-	membership, described := replica.group().Membership(), &pb.ReplicaStatus{Counters: map[string]uint64{}}
-	replica.Handler.Describe(described, false)
+func (r *Reconciler) groupReport(ctx context.Context, replica *Replica, described *pb.ReplicaStatus, history *primaryHistory) *plan.GroupReport {
+	membership := replica.group().Membership()
 	self := slices.IndexFunc(membership.Members, func(m replication.Member) bool { return uint32(m.ID) == replica.Replica.Replica })
 	if self < 0 || replica.Formats == nil || !described.GetServing() && described.GetCounters()["in_term"] == 0 { // a new shard has no slots to serve
 		return nil
@@ -87,10 +95,16 @@ func (r *Reconciler) groupReport(ctx context.Context, replica *Replica, history 
 		MembersMin: replica.MembersMin, Format: replica.Formats.Directory(),
 		DataBytes: described.GetCounters()["data_bytes"], Load: history.measureLoad(described.GetCounters(), r.env.Now()),
 	}
+	r.update(replica.Group, func(g *groupState) {
+		if g.obstacleEpoch == report.Epoch {
+			report.Obstacle = g.obstacle
+		}
+	})
 	for i, m := range membership.Members {
 		member := plan.Member{Replica: uint32(m.ID), Incarnation: m.Incarnation + 1, Address: replica.AddressOf(m.ID), Heard: i == self, Current: i == self}
 		if at := slices.IndexFunc(rows, func(row replication.ReplicaReport) bool { return row.ID == m.ID }); at >= 0 && i != self {
-			member.Heard, member.Current = rows[at].Heard, rows[at].Ready && rows[at].Lag <= lagMax
+			row := rows[at]
+			member.Heard, member.Current = row.Heard, row.Ready && row.Lag <= health.LagMax && row.Op >= history.inherited
 		}
 		report.Members = append(report.Members, member)
 	}
