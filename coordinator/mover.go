@@ -12,6 +12,7 @@ import (
 
 	"github.com/viewline/viewline/coordinator/state"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/plan"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -151,18 +152,24 @@ func (m *mover) step(move *state.Move, step pb.MoveStep, slots []uint16) *pb.Mov
 }
 
 func (m *mover) beginNext(ctx context.Context) {
-	s, next := m.server, state.BeginMove{}
-	s.run.Step(func() { next = m.moves.Next(m.layout, s.readyForSlots()) })
+	unready := m.unready()
+	if m.replaceLostTarget(ctx, unready) {
+		return
+	}
+	next := m.moves.Next(m.layout, func(shard uint32) bool { return unready[shard].Missing == "" })
 	if next.Number != 0 {
 		m.beginPart(ctx, next)
 		return
 	}
+	removed, stage := m.removeUnused(ctx, unready)
 	if next.Target != 0 {
-		m.report(0, "waiting until shard %d has all its replicas", next.Target)
+		m.reportUnready(next.Target, unready)
 	} else {
-		m.report(0, "")
+		m.report(0, "%s", stage)
 	}
-	m.removeUnused(ctx)
+	if !removed {
+		m.pause(ctx, idleTicks*m.server.options.TickInterval)
+	}
 }
 
 // beginPart asks the source for its size, and begins the move of one part. That bounds the keys that both shards have, and
@@ -170,7 +177,7 @@ func (m *mover) beginNext(ctx context.Context) {
 func (m *mover) beginPart(ctx context.Context, next state.BeginMove) {
 	size, err := m.request(ctx, next.Source, stepTimeout, &pb.MoveRequest{Step: pb.MoveStep_MOVE_STEP_EXPORT, Source: next.Source})
 	if err != nil {
-		m.report(0, "waiting for shard %d: %v", next.Source, err)
+		m.report(0, "%s", waitingFor(next.Source, err))
 		m.pause(ctx, m.server.options.TickInterval)
 		return
 	}
@@ -207,8 +214,8 @@ func (m *mover) reachesCut(copied, released *pb.MoveResponse) bool {
 	return copied.GetPosition().GetUpTo() >= released.GetCut() // rule: CopyReachesCut (true)
 }
 
-// catchUp copies all keys, and then the changes up to the time at which that was finished. It returns how long the last
-// page took.
+// catchUp copies all keys, and then the changes up to the time at which that was finished and the target had all its
+// replicas. It returns how long the last page took.
 func (m *mover) catchUp(ctx context.Context, move *state.Move, page *pb.MoveRequest) (round time.Duration, _ error) {
 	progress, goal := copyProgress{at: m.env.Now()}, uint64(0)
 	for m.refresh() && m.moves.WantsCurrent() {
@@ -227,11 +234,17 @@ func (m *mover) catchUp(ctx context.Context, move *state.Move, page *pb.MoveRequ
 		case !copied.GetDone(): // the copy is behind the writes, so a pause would only add to its work
 		case !next.GetAllKeys():
 			m.pause(ctx, m.pace(round))
+		case next.GetUpTo() < cmp.Or(goal, copied.GetNewest()):
+			goal = cmp.Or(goal, copied.GetNewest())
+			m.pause(ctx, pollInterval)
 		default:
-			if goal = cmp.Or(goal, copied.GetNewest()); next.GetUpTo() >= goal {
+			unready := m.unready() // the target may have lost a replica during the copy
+			if unready[move.Target].Missing == "" {
 				return round, nil
 			}
-			m.pause(ctx, pollInterval)
+			m.reportUnready(move.Target, unready)
+			m.pause(ctx, m.server.options.TickInterval)
+			progress.at, goal = m.env.Now(), 0
 		}
 	}
 	return 0, errNotWanted
@@ -292,10 +305,10 @@ func (m *mover) settle(ctx context.Context, move *state.Move) {
 	// compact meanwhile.
 	dropped := false
 	if taken.GetDone() || move.Decision == state.MoveCancelled {
-		dropped = m.isAbandoned(other) || m.drop(ctx, move, other, taken.GetDone())
+		dropped = m.unready()[other].Lost || m.drop(ctx, move, other, taken.GetDone())
 	}
 	if err != nil {
-		m.report(0, "waiting for shard %d: %v", owner, err)
+		m.report(0, "%s", waitingFor(owner, err))
 	}
 	if !taken.GetDone() || !dropped {
 		m.pause(ctx, pollInterval)
@@ -314,7 +327,7 @@ func (m *mover) drop(ctx context.Context, move *state.Move, shard uint32, all bo
 		began := m.env.Now()
 		response, err := m.request(ctx, shard, stepTimeout, page)
 		if err != nil {
-			m.report(0, "waiting for shard %d: %v", shard, err)
+			m.report(0, "%s", waitingFor(shard, err))
 			return false
 		}
 		if m.report(0, "deleting the keys at shard %d", shard); response.GetDone() || !all {
@@ -325,37 +338,22 @@ func (m *mover) drop(ctx context.Context, move *state.Move, shard uint32, all bo
 	return false
 }
 
-func (m *mover) isAbandoned(shard uint32) (abandoned bool) {
-	m.server.run.Step(func() { abandoned = m.server.state.IsAbandoned(shard) })
-	return abandoned
+// unready returns the shards that may not get slots. Without a planner there are none.
+func (m *mover) unready() (shards map[uint32]plan.Shard) {
+	s := m.server
+	s.run.Step(func() {
+		if p := s.planning(); p != nil && s.state.Roster().Version > 0 {
+			shards = p.planner.Shards(s.cluster())
+		}
+	})
+	return shards
 }
 
-// removeUnused removes a shard that has given up its slots, once no transaction can need it.
-func (m *mover) removeUnused(ctx context.Context) {
-	for _, id := range m.moves.Removing {
-		if m.layout.Group(id) != nil && !m.isAbandoned(id) { // without a group, it was never founded
-			response, err := m.request(ctx, id, stepTimeout, &pb.MoveRequest{Step: pb.MoveStep_MOVE_STEP_CHECK_UNUSED})
-			if err != nil {
-				m.report(0, "waiting for shard %d: %v", id, err)
-			}
-			if !response.GetDone() {
-				continue
-			}
-		}
-		if m.propose(ctx, state.RemoveUnusedShard{Seen: m.moves.Version, ID: id}) {
-			m.server.options.Logger.Info("removed a shard", "shard", id)
-		}
-		return
-	}
-	m.pause(ctx, idleTicks*m.server.options.TickInterval)
+func (m *mover) reportUnready(shard uint32, unready map[uint32]plan.Shard) {
+	reason := cmp.Or(unready[shard].Missing, "viewline plan shows the progress")
+	m.report(0, "waiting until shard %d has all its replicas: %s", shard, reason)
 }
 
-// readyForSlots returns a function that reports whether a shard may get slots: the planner, if there is one, has given it all
-// its replicas.
-func (s *Server) readyForSlots() func(shard uint32) bool {
-	var incomplete []uint32
-	if p := s.planning(); p != nil && s.state.Roster().Version > 0 {
-		_, incomplete = p.planner.Describe(s.cluster())
-	}
-	return func(shard uint32) bool { return !slices.Contains(incomplete, shard) }
+func waitingFor(shard uint32, err error) string {
+	return fmt.Sprintf("waiting for shard %d: %v; viewline status says what it needs", shard, err)
 }

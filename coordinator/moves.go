@@ -21,6 +21,7 @@ func (s *Server) movesResponse() *pb.Response {
 	response := &pb.MovesResponse{Enabled: s.state.Format() >= state.FormatMoves, Map: mapMessage(s.state.Map()), State: movesMessage(s.state.Moves())}
 	if s.state.Roster().Version > 0 {
 		response.Planned, response.NextShard = s.state.PlannedShards(), s.state.NextShard()
+		response.EnableOnDemand = s.state.Roster().Policy.MovesOnDemand
 	}
 	if m := s.term.mover; m != nil && s.state.Moves().HasWork() {
 		response.Stage, response.CopiedBytes = validText(m.stage), m.copiedBytes
@@ -47,7 +48,12 @@ func (s *Server) changeSlots(w *waiter, request *pb.ChangeSlotsRequest) {
 	default:
 		t.changingSlots = true
 		s.propose(t, operation, func(applied bool) {
-			t.changingSlots = false
+			if t.changingSlots = false; applied {
+				t.forced = slices.DeleteFunc(slices.Concat(t.forced, request.GetForced()), func(id uint32) bool {
+					return !slices.Contains(s.state.Moves().Removing, id)
+				})
+				t.forced = slices.Compact(slices.Sorted(slices.Values(t.forced)))
+			}
 			if w.response = s.movesResponse(); !applied || w.response == nil {
 				w.response = errorResponse(&pb.Error{Code: pb.Code_CODE_OUTCOME_UNKNOWN, Message: "the coordinator has not confirmed the change of the slots"})
 			}

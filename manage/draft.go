@@ -19,8 +19,8 @@ type draft struct {
 	// slots has the shard of each slot now, and goal after all moves.
 	slots, goal []uint32
 	// shards are ascending, and include those that are being added or removed.
-	shards, added, removing []uint32
-	rangesChanged           bool
+	shards, added, removing, forced []uint32
+	rangesChanged                   bool
 }
 
 func newDraft(current *pb.MovesResponse) (*draft, error) {
@@ -44,10 +44,24 @@ func newDraft(current *pb.MovesResponse) (*draft, error) {
 
 func (d *draft) request() *pb.ChangeSlotsRequest {
 	request := &pb.ChangeSlotsRequest{Seen: d.current.GetState().GetVersion(), Slots: d.goal, Removing: d.removing, Adding: d.added}
+	request.Forced = d.forced
 	if d.rangesChanged {
 		request.Placement = wire.Placement(&d.plan)
 	}
 	return request
+}
+
+// reaches reports whether the slots that an earlier draft was to move are at their goal. A target that is gone may have
+// been replaced by the coordinator, and then it is enough that a slot has left its source.
+func (d *draft) reaches(requested *draft) bool {
+	staying := d.staying()
+	for slot, target := range requested.goal {
+		source, now := requested.slots[slot], d.slots[slot]
+		if source != target && now != target && (now == source || slices.Contains(staying, target)) {
+			return false
+		}
+	}
+	return true
 }
 
 // usedSlots returns how many slots can have keys that are not pinned. With range placement the others have no range.

@@ -16,7 +16,8 @@ type Layout struct {
 	Ranges []Range `json:"ranges"`
 	// Moves run one at a time, and a large one in several parts. The part that has begun comes first, as a Move of its own.
 	Moves []Move `json:"moves"`
-	// Stage says, for people, what the first move is doing or waiting for. CopiedBytes is what it has copied.
+	// Stage says, for people, what the first move, or else a removal, is doing or waiting for.
+	// CopiedBytes is what it has copied.
 	Stage       string `json:"stage,omitempty"`
 	CopiedBytes uint64 `json:"copied_bytes"`
 	// Failure is why the last move was cancelled. While there are Moves, the coordinator retries.

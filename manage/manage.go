@@ -1,5 +1,5 @@
 // Package manage administers the nodes of a cluster that `viewline start --join` has formed. It does what the commands
-// `viewline nodes` and `viewline plan` do.
+// `viewline nodes`, `viewline plan` and `viewline shard` do.
 //
 // A method that changes something logs a goal at the coordinator, whose planner then works towards it. The work continues
 // if the caller exits, and repeating a call is safe. [Client.Wait] waits for a goal.
@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -55,6 +56,8 @@ type Options struct {
 type Client struct {
 	router *route.Router
 	dial   []grpc.DialOption
+	// requested is the result of the last change of the slots, until WaitForMoves takes it.
+	requested atomic.Pointer[draft]
 }
 
 // Dial connects to a cluster. ctx limits only this call. An invalid option is a clerk.ErrOptions.

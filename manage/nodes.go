@@ -23,7 +23,8 @@ const probeTimeout = 2 * time.Second
 type ChangeOptions struct {
 	// DryRun makes the same checks, and returns the status that would follow, but changes nothing.
 	DryRun bool
-	// Force lets Stop and Remove proceed even if a group has no healthy majority without the node.
+	// Force lets Stop and Remove proceed even if a group has no healthy majority without the node. It lets
+	// RemoveShards delete a lost shard even if that aborts transactions which it may have committed.
 	Force bool
 }
 
@@ -70,7 +71,7 @@ func (c *Client) Hold(ctx context.Context, node string, duration time.Duration, 
 	return c.change(ctx, &pb.ManageNodesRequest{Action: pb.NodeAction_NODE_ACTION_HOLD, Node: node, HoldMillis: uint64(duration.Milliseconds())}, options)
 }
 
-// Remove removes a node that is drained or not up. Its replicas are replaced at once, and its directory can never join again.
+// Remove removes a node that is not up, or has no data that a group needs. Its replicas are replaced at once, and its directory can never join again.
 func (c *Client) Remove(ctx context.Context, node string, options ChangeOptions) (*Status, error) {
 	return c.change(ctx, &pb.ManageNodesRequest{Action: pb.NodeAction_NODE_ACTION_REMOVE, Node: node}, options)
 }

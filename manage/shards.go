@@ -1,6 +1,7 @@
 package manage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,20 +48,27 @@ func (c *Client) Layout(ctx context.Context) (*Layout, error) {
 	return d.layout(), nil
 }
 
-// WaitForMoves waits until no move is pending. It calls progress, unless that is nil, several times a second. The error is an
-// ErrRefused if the coordinator has abandoned the moves, for example because a shard is full. Slots that have moved by then
-// stay, and the Layout shows where they are.
+// WaitForMoves waits until no move is pending. It calls progress, unless that is nil, several times a second. It succeeds
+// only if the slots are where this client's last change wanted them or, without one, where they were to go when the wait
+// began. The error is an ErrRefused if the moves were cancelled or changed, or if the coordinator has abandoned them, for
+// example because a shard is full. Slots that have moved by then stay, and the Layout shows where they are.
 func (c *Client) WaitForMoves(ctx context.Context, progress func(*Layout)) (*Layout, error) {
-	for {
-		layout, err := c.Layout(ctx)
-		switch {
-		case err != nil:
+	const cancelled = "%w: the remaining moves were cancelled, and slots that have moved stay: %s"
+	for requested := c.requested.Swap(nil); ; {
+		d, err := c.fetchDraft(ctx)
+		if err != nil {
 			return nil, err
+		}
+		requested = cmp.Or(requested, d)
+		layout := d.layout()
+		switch {
 		case layout.Moving() && progress != nil:
 			progress(layout)
 		case layout.Moving():
 		case layout.Failure != "":
-			return layout, fmt.Errorf("%w: the remaining moves were cancelled, and slots that have moved stay: %s", ErrRefused, layout.Failure)
+			return layout, fmt.Errorf(cancelled, ErrRefused, layout.Failure)
+		case !d.reaches(requested):
+			return layout, fmt.Errorf(cancelled, ErrRefused, "another command has changed the goal")
 		default:
 			return layout, nil
 		}
@@ -71,15 +79,32 @@ func (c *Client) WaitForMoves(ctx context.Context, progress func(*Layout)) (*Lay
 }
 
 // AddShards adds shards, which the planner places on the nodes, and rebalances the slots. Unlike the other changes it is not
-// safe to repeat: after ErrOutcomeUnknown, look at the Layout.
+// safe to repeat: after ErrOutcomeUnknown, look at the Layout. In a cluster with durability sync that this release or a
+// later one has created, it first calls EnableMoves if necessary.
 func (c *Client) AddShards(ctx context.Context, count int, options ChangeOptions) (*Layout, error) {
-	return c.changeSlots(ctx, options, func(d *draft) error { return d.add(count) })
+	add := func(d *draft) error { return d.add(count) }
+	d, err := c.fetchDraft(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if !d.current.GetEnabled() && d.current.GetEnableOnDemand() && !options.DryRun && add(d) == nil {
+		if err := c.EnableMoves(ctx, ChangeOptions{}); err != nil {
+			return nil, err
+		}
+	}
+	return c.changeSlots(ctx, options, add)
 }
 
 // RemoveShards moves the slots of shards to the others. The shards are deleted when their transaction records have expired,
-// about ten minutes after the last move.
+// about ten minutes after the last move. One that has lost its majority is deleted once no other shard has a transaction that
+// waits for it; Layout.Stage names those.
 func (c *Client) RemoveShards(ctx context.Context, shards []uint32, options ChangeOptions) (*Layout, error) {
-	return c.changeSlots(ctx, options, func(d *draft) error { return d.remove(shards) })
+	return c.changeSlots(ctx, options, func(d *draft) error {
+		if options.Force {
+			d.forced = shards
+		}
+		return d.remove(shards)
+	})
 }
 
 // Rebalance gives all shards equally many slots, or ranges, with the fewest moves. Slots with pinned keys stay.
@@ -193,6 +218,7 @@ func (c *Client) changeSlots(ctx context.Context, options ChangeOptions, edits .
 		if d, err = newDraft(response.GetMoves()); err != nil {
 			return nil, err
 		}
+		c.requested.Store(d)
 		return d.layout(), nil
 	}
 }

@@ -116,9 +116,12 @@ func (s *Status) Node(name string) (found *Node) {
 	return found
 }
 
-// Settled reports whether the cluster serves, all groups are complete, and no step is running or queued.
+// Settled reports whether the cluster serves, all groups are complete, and no step is left, apart from those that
+// only ask for more nodes or zones.
 func (s *Status) Settled() bool {
-	return s.Expect == 0 && len(s.Incomplete) == 0 && !slices.ContainsFunc(s.Steps, func(step Step) bool { return step.State != Blocked })
+	return s.Expect == 0 && len(s.Incomplete) == 0 && !slices.ContainsFunc(s.Steps, func(step Step) bool {
+		return step.State != Blocked || step.Goal != "grow" && step.Goal != "zones"
+	})
 }
 
 // word returns the name of an enum value without its prefix, in lower case.

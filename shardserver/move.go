@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/viewline/viewline/internal/placement"
@@ -34,7 +35,7 @@ type moveCall struct {
 }
 
 func (c *call) parseMove(request *pb.MoveRequest) (*moveCall, error) {
-	if step := request.GetStep(); step < pb.MoveStep_MOVE_STEP_COPY || step > pb.MoveStep_MOVE_STEP_CHECK_UNUSED {
+	if step := request.GetStep(); step < pb.MoveStep_MOVE_STEP_COPY || step > pb.MoveStep_MOVE_STEP_CHECK_UNNEEDED {
 		return nil, fmt.Errorf("%w: unknown step %d of a move", wire.ErrMalformed, step)
 	}
 	own, err := parseAssignSlots(request.GetOwn())
@@ -54,7 +55,14 @@ func (m *moveCall) begin() {
 	if !m.requireFormat(history.FormatMoves) {
 		return
 	}
+	if m.needsDurability() && s.loop.Replicator().Status().Durability == "async" {
+		m.fail(pb.Code_CODE_LIMIT, "shard %d has durability async, so a power cut could undo a copy whose source is already deleted",
+			s.options.Shard)
+		return
+	}
 	switch m.request.GetStep() {
+	case pb.MoveStep_MOVE_STEP_CHECK_UNNEEDED:
+		s.loop.ReadBarrier(s.term.view, m.checkUnneeded)
 	case pb.MoveStep_MOVE_STEP_COPY:
 		m.fetchPage()
 	case pb.MoveStep_MOVE_STEP_EXPORT:
@@ -70,6 +78,31 @@ func (m *moveCall) begin() {
 	default: // MOVE_STEP_CHECK_UNUSED
 		s.loop.ReadBarrier(s.term.view, m.checkUnused) // a replaced primary may have the state from before the shard got slots
 	}
+}
+
+// needsDurability reports whether the step is one that a move takes before its decision. Later steps are never refused.
+func (m *moveCall) needsDurability() bool {
+	step := m.request.GetStep()
+	return step == pb.MoveStep_MOVE_STEP_COPY || step == pb.MoveStep_MOVE_STEP_RELEASE
+}
+
+// waitingMax is how many transactions checkUnneeded lists.
+const waitingMax = 3
+
+// checkUnneeded lists the prepared transactions whose outcome may be recorded only at the request's source.
+func (m *moveCall) checkUnneeded(barrier error) {
+	if barrier != nil {
+		m.failNotServing()
+		return
+	}
+	var waiting []string
+	m.server.state.Prepared(func(p history.Prepared) bool {
+		if slices.Contains(p.Txn.Participants, txn.ShardID(m.request.GetSource())) {
+			waiting = append(waiting, p.Txn.String())
+		}
+		return len(waiting) < waitingMax
+	})
+	m.replyMove(&pb.MoveResponse{Done: len(waiting) == 0, Waiting: waiting})
 }
 
 func (m *moveCall) checkUnused(barrier error) {

@@ -92,8 +92,8 @@ type DecideMove struct {
 // EndMove ends the current move, which both shards have settled.
 type EndMove struct{ Number uint64 }
 
-// RemoveUnusedShard removes one of Moves.Removing. That shard must have reported, at version Seen, that
-// it has no slots and no transaction records.
+// RemoveUnusedShard removes one of Moves.Removing. That shard must have no slots at version Seen, and no
+// transaction record that another shard needs.
 type RemoveUnusedShard struct {
 	Seen uint64
 	ID   uint32
@@ -240,6 +240,8 @@ func (s *State) hasShard(id uint32) bool {
 
 // IsAbandoned reports whether the operator has given up a shard that can never respond again: it has no slots, is being
 // removed, and has no majority outside of removed nodes.
+//
+// Deprecated: The coordinator asks its planner, which also knows of dead nodes and failed replicas.
 func (s *State) IsAbandoned(shard uint32) bool {
 	group, left := s.current.Group(shard), 0
 	if group == nil || !slices.Contains(s.Moves().Removing, shard) || slices.Contains(s.current.Slots[:], shard) {

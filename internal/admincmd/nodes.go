@@ -87,6 +87,21 @@ func (c *nodeChange) addForce(command *cobra.Command) {
 	cli.CommandLineOnly(command.Flags(), "force")
 }
 
+// nodeOperation is manage.Client.Stop or Remove.
+type nodeOperation func(context.Context, string, manage.ChangeOptions) (*manage.Status, error)
+
+// warnOfForce says what a forced change puts at risk, before it is made. The change itself reports any other error.
+func (a *app) warnOfForce(ctx context.Context, change nodeOperation, node string, o manage.ChangeOptions, loss string) {
+	if !o.Force {
+		return
+	}
+	if _, err := change(ctx, node, manage.ChangeOptions{DryRun: true}); errors.Is(err, manage.ErrRefused) {
+		if reason := strings.TrimPrefix(err.Error(), manage.ErrRefused.Error()+": "); strings.Contains(reason, "majority") {
+			fmt.Fprintf(a.Err, "warning: %s; %s\n", reason, loss)
+		}
+	}
+}
+
 func (a *app) drainCommand() *cobra.Command {
 	var cancel, noWait bool
 	change := &nodeChange{}
@@ -154,6 +169,7 @@ func (a *app) stopCommand() *cobra.Command {
 replicas until it is dead; for a longer absence, hold it first. A service manager may restart it.`,
 	}, change)
 	change.run = func(ctx context.Context, c *manage.Client, node string) (*manage.Status, string, error) {
+		a.warnOfForce(ctx, c.Stop, node, change.options, "they stop serving until it returns")
 		status, err := c.Stop(ctx, node, change.options)
 		return status, node + " has stopped.", err
 	}
@@ -165,10 +181,13 @@ func (a *app) removeNodeCommand() *cobra.Command {
 	change := &nodeChange{}
 	command := a.changeNodeCommand(&cobra.Command{
 		Use: "remove NODE", Short: "Remove a drained or failed node permanently",
-		Long: `Remove a node that is drained or not up. Its replicas are rebuilt elsewhere at once. If it is running,
-it exits. Its directory can never join again, but the machine can with an empty one.`,
+		Long: `Remove a node that is not up, or has no data that a group needs: it is drained, or its replicas have
+failed or are not members yet. Its replicas are rebuilt elsewhere at once. If it is running, it exits.
+Its directory can never join again, but the machine can with an empty one.`,
 	}, change)
 	change.run = func(ctx context.Context, c *manage.Client, node string) (*manage.Status, string, error) {
+		a.warnOfForce(ctx, c.Remove, node, change.options,
+			"its replicas can never return, so these groups lose their data unless enough of their other members do")
 		status, err := c.Remove(ctx, node, change.options)
 		return status, node + " is removed.", err
 	}

@@ -49,7 +49,7 @@ a setting, change that first.
 	flags.IntVar(&f.policy.Replicas, "replicas", 0, "set the size of every group: 1, 3, 5 or 7")
 	flags.DurationVar(&f.policy.DeadAfter, "dead-after", 0, "set how long a node is suspect before its replicas are rebuilt elsewhere")
 	flags.BoolVar(&f.options.DryRun, "dry-run", false, "show the plan that would follow, but change nothing (VIEWLINE_DRY_RUN)")
-	flags.BoolVar(&f.wait, "wait", false, "wait, regardless of --timeout, until no step is running or queued, and each group has as many healthy replicas as the nodes allow")
+	flags.BoolVar(&f.wait, "wait", false, "wait, regardless of --timeout, until no step is left that the nodes allow, and each group has its healthy replicas")
 	cli.CommandLineOnly(flags, "replicas", "dead-after", "wait")
 	return command
 }
@@ -105,7 +105,7 @@ func blocker(s *manage.Status) string {
 		return cli.GroupTitle(s.Steps[at].Group) + " is blocked: " + s.Steps[at].Detail
 	}
 	if at := slices.IndexFunc(s.Nodes, func(n manage.Node) bool { return n.Health == manage.Suspect && n.Replicas > 0 }); at >= 0 {
-		return s.Nodes[at].Address + " is suspect, and keeps its replicas until it returns, is dead or is removed"
+		return s.Nodes[at].Address + " is suspect, and keeps its replicas until it returns, is dead or is removed: viewline nodes remove " + s.Nodes[at].Address
 	}
 	return ""
 }

@@ -1,15 +1,18 @@
 package admincmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/manage"
 )
@@ -26,13 +29,14 @@ func (a *app) shardCommand() *cobra.Command {
 	}
 	command := &cobra.Command{
 		Use: "shard", GroupID: "run", Short: "List, add and remove shards, and move slots between them",
-		Long: `List the shards and the pending moves, or change them while the cluster serves. Changes need
-viewline upgrade --moves once.
+		Long: `List the shards and the pending moves, or change them while the cluster serves. Moves must be enabled
+once: in a new cluster with durability sync by the first viewline shard add, and otherwise by
+viewline upgrade --moves.
 
 A change logs a goal at the coordinator, which then moves the slots, one part at a time. The command
 shows the progress. Interrupting it stops nothing, and --timeout does not limit the wait; viewline
-shard cancel does stop the moves. A refused change exits with code 3. So does a move into a full
-shard; the parts that have moved stay, and the command lists the shards as they are then.`,
+shard cancel does stop the moves. A refused change exits with code 3. So do moves that are cancelled,
+or would overfill a shard; the parts that have moved stay, and the command lists the shards as they are then.`,
 		Args: cli.RejectUnknownCommand, RunE: list,
 	}
 	command.AddCommand(
@@ -63,9 +67,12 @@ func (a *app) changeSlotsCommand(command *cobra.Command, change slotChange) *cob
 	command.RunE = func(cmd *cobra.Command, arguments []string) error {
 		return a.withManager(cmd, func(ctx context.Context, c *manage.Client) error {
 			progress := a.Progress()
+			if command.Name() != "cancel" {
+				a.warnOfDurability(ctx)
+			}
 			layout, err := change(ctx, c, arguments, options)
 			if err == nil && !options.DryRun && !noWait {
-				layout, err = c.WaitForMoves(cmd.Context(), showMoves(progress))
+				layout, err = c.WaitForMoves(cmd.Context(), a.showMoves(progress))
 			}
 			switch progress.Clear(); {
 			case layout != nil && errors.Is(err, manage.ErrRefused): // abandoned: show what has moved
@@ -86,8 +93,29 @@ func (a *app) changeSlotsCommand(command *cobra.Command, change slotChange) *cob
 	return command
 }
 
-func showMoves(progress cli.Progress) func(*manage.Layout) {
+// warnOfDurability prints what a move can lose, if anything. The change itself reports an unreachable cluster.
+func (a *app) warnOfDurability(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	defer cancel()
+	if groups, err := a.Groups(ctx); err == nil {
+		if warning := operator.MovesWarning(operator.Survey(ctx, groups, a.DialOptions...)); warning != "" {
+			fmt.Fprintln(a.Err, "warning:", a.WithProgramName(warning))
+		}
+	}
+}
+
+// surveyTimeout keeps a silent node from using up the time of a change.
+const surveyTimeout = time.Second
+
+// showMoves shows the progress of moves. It prints each new reason why they wait, also if standard error is not a terminal.
+func (a *app) showMoves(progress cli.Progress) func(*manage.Layout) {
+	printed := ""
 	return func(l *manage.Layout) {
+		if reason := cmp.Or(waitingStage(l), l.Failure); reason != "" && reason != printed {
+			progress.Clear()
+			fmt.Fprintln(a.Err, a.WithProgramName(cmp.Or(waitingStage(l), "retrying after: "+l.Failure)))
+			printed = reason
+		}
 		first, retry, left := l.Moves[0], "", map[int]bool{} // the slots of a cancelled move are also in its retry
 		for _, move := range l.Moves {
 			for _, slot := range move.Slots {
@@ -102,15 +130,32 @@ func showMoves(progress cli.Progress) func(*manage.Layout) {
 	}
 }
 
+// waitingStage returns the stage if it is a wait for a node or an operator, and otherwise "".
+func waitingStage(l *manage.Layout) string {
+	if strings.HasPrefix(l.Stage, "waiting") {
+		return l.Stage
+	}
+	return ""
+}
+
 func (a *app) addShardCommand() *cobra.Command {
 	var count int
 	command := a.changeSlotsCommand(&cobra.Command{
 		Use: "add", Short: "Add shards and rebalance the slots", Args: cobra.NoArgs,
 		Long: `Add shards and rebalance the slots. The planner places their replicas, so the nodes must run with
 viewline start --join. With range placement, a shard stays empty while there are fewer ranges than
-shards; viewline shard split gives it one.`,
+shards; viewline shard split gives it one.
+
+In a new cluster with durability sync, the first use enables moves, as viewline upgrade --moves does.`,
 	}, func(ctx context.Context, c *manage.Client, _ []string, o manage.ChangeOptions) (*manage.Layout, error) {
+		before, err := c.Layout(ctx)
+		if err != nil {
+			return nil, err
+		}
 		layout, err := c.AddShards(ctx, count, o)
+		if err == nil && layout.MovesEnabled && !before.MovesEnabled {
+			fmt.Fprintln(a.Err, a.WithProgramName("Moves are now enabled. Clients of releases without viewline shard cannot scan, watch or back up."))
+		}
 		if errors.Is(err, manage.ErrOutcomeUnknown) { // unlike the other changes, it is not safe to repeat
 			err = cli.WithHint(err, "before you repeat the command, check whether the shards were added: viewline shard")
 		}
@@ -123,10 +168,15 @@ shards; viewline shard split gives it one.`,
 
 func (a *app) removeShardCommand() *cobra.Command {
 	var shards []uint32
-	return a.changeSlotsCommand(&cobra.Command{
+	var force bool
+	command := a.changeSlotsCommand(&cobra.Command{
 		Use: "remove SHARD...", Short: "Move the slots of shards to the others, and delete them",
 		Long: `Move the slots of shards to the others. The command returns when they are empty. Their replicas are
-deleted within about ten minutes, when their transaction records have expired.`,
+deleted within about ten minutes, when their transaction records have expired.
+
+An empty shard that has lost its majority is deleted once no other shard has a transaction that waits
+for it; viewline shard names those. --force deletes it anyway. That aborts these transactions, even
+if they were acknowledged and their other writes have taken effect.`,
 		Args: cobra.MatchAll(cobra.MinimumNArgs(1), func(_ *cobra.Command, arguments []string) error {
 			for _, argument := range arguments {
 				id, err := cli.ParseGroup(argument)
@@ -137,8 +187,28 @@ deleted within about ten minutes, when their transaction records have expired.`,
 			return nil
 		}),
 	}, func(ctx context.Context, c *manage.Client, _ []string, o manage.ChangeOptions) (*manage.Layout, error) {
+		if o.Force = force; force {
+			if err := a.warnOfLostRecords(ctx, c); err != nil {
+				return nil, err
+			}
+		}
 		return c.RemoveShards(ctx, shards, o)
 	})
+	command.Flags().BoolVar(&force, "force", false, "delete a lost shard even if transactions at other shards wait for it")
+	cli.CommandLineOnly(command.Flags(), "force")
+	return command
+}
+
+func (a *app) warnOfLostRecords(ctx context.Context, c *manage.Client) error {
+	layout, err := c.Layout(ctx)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintln(a.Err, "warning: transactions that wait for a lost shard will be aborted, which can undo a part of an acknowledged one")
+	if stage := waitingStage(layout); stage != "" {
+		fmt.Fprintln(a.Err, a.WithProgramName("warning: the coordinator is "+stage))
+	}
+	return nil
 }
 
 func (a *app) moveSlotsCommand() *cobra.Command {
@@ -232,7 +302,7 @@ func (a *app) mergeCommand() *cobra.Command {
 		}
 		progress := a.Progress()
 		defer progress.Clear()
-		return c.Merge(command.Context(), keys[0], o, showMoves(progress))
+		return c.Merge(command.Context(), keys[0], o, a.showMoves(progress))
 	})
 }
 
@@ -263,11 +333,14 @@ func (a *app) writeLayout(l *manage.Layout) error {
 		fmt.Fprintln(a.Out)
 		err = a.WriteTable([]string{"from", "to", "slots", "pinned keys", "stage"}, moves)
 	}
+	if len(moves) == 0 && l.Stage != "" {
+		fmt.Fprintln(a.Out, a.WithProgramName("A removal is "+l.Stage+"."))
+	}
 	if l.Failure != "" {
 		fmt.Fprintf(a.Out, "The last move was cancelled: %s\n", l.Failure)
 	}
 	if !l.MovesEnabled {
-		fmt.Fprintln(a.Out, a.WithProgramName("Slots cannot move until you run: viewline upgrade --moves"))
+		fmt.Fprintln(a.Out, a.WithProgramName("Slots cannot move until you run: viewline upgrade --moves. A new cluster does that at its first viewline shard add."))
 	}
 	return err
 }

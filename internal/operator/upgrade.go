@@ -52,7 +52,7 @@ type UpgradeResult struct {
 	Groups      []GroupFormat `json:"groups"`
 	// Blockers are the replicas that must become reachable, or run a newer release, before the upgrade can start.
 	Blockers []Blocker `json:"hindrances"`
-	// Warning is set if the check for older clients covers less than a day.
+	// Warning is set if the check for older clients covers less than a day, or the durability makes moves risky.
 	Warning string `json:"warning,omitempty"`
 }
 
@@ -106,7 +106,8 @@ func Upgrade(ctx context.Context, groups []Group, options UpgradeOptions) (Upgra
 		if err := checkMoves(replicas, options.Force, time.Now()); err != nil {
 			return done, err
 		}
-		done.Warning = observationWarning(replicas, time.Now())
+		warnings := []string{observationWarning(replicas, time.Now()), MovesWarning(replicas)}
+		done.Warning = strings.Join(slices.DeleteFunc(warnings, func(w string) bool { return w == "" }), "; also, ")
 	}
 	if options.DryRun {
 		return done, nil
@@ -162,6 +163,16 @@ func observationWarning(replicas []Replica, now time.Time) string {
 	}
 	return fmt.Sprintf("the check for older clients covers only the last %v, since a replica started; it misses a job that ran earlier, such as a nightly backup",
 		max(observed, 0).Round(time.Second))
+}
+
+// MovesWarning returns what a move can lose with the durability of the replicas, or "".
+func MovesWarning(replicas []Replica) string {
+	at := slices.IndexFunc(replicas, func(r Replica) bool { return r.Durability == "memory" })
+	if at < 0 {
+		return ""
+	}
+	return groupTitle(replicas[at].Group) + " has durability memory: if most replicas of a group crash together after a move, " +
+		"viewline force can return to a state before it, and only a restore recovers the moved keys"
 }
 
 // checkMoves returns an ErrMovesRefused unless moves may be enabled.

@@ -99,9 +99,8 @@ func TestShardsAreAddedAndRemovedUnderLoad(t *testing.T) {
 		c, none := f.manager(all...), manage.ChangeOptions{}
 		f.settle(c)
 		finishLoad, finishObserver := f.load(all...), f.observe(all...)
-		_, err := c.AddShards(f.ctx, 2, none)
+		_, err := c.Rebalance(f.ctx, none)
 		require.ErrorContains(f, err, "viewline upgrade --moves")
-		require.NoError(f, c.EnableMoves(f.ctx, none))
 		require.Equal(f, []int{256, 256, 256, 256}, f.moved(c)(c.AddShards(f.ctx, 2, none)))
 		require.Equal(f, 12, f.copiesOf("shard-"))
 
