@@ -1,0 +1,278 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/manage"
+	"github.com/viewline/viewline/txn"
+)
+
+// Each of these commands of TestOperations reproduces a fault of its own, so it must not depend on the choice of a seed.
+func TestOperatorCommands(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	for name, command := range map[string]func(*site){
+		"a repair passes over an unreachable node":         (*site).loseMachineBesideUnreachable,
+		"a wiped node is ready when it has its replicas":   (*site).wipeInTurn,
+		"a damaged replica is replaced":                    (*site).damageReplica,
+		"a full disk is unhealthy everywhere":              (*site).fillDisk,
+		"a learner is upgraded with its group":             (*site).upgradeDuringCopy,
+		"slots wait for all replicas":                      (*site).addShardWithoutNode,
+		"a shard that is founded on a dead node is redone": (*site).addShardOnDyingNode,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			onSites(t, provision.StoreLayout{}, func(s *site) {
+				s.random = rand.New(rand.NewPCG(1, 1))
+				command(s)
+				s.converge()
+			})
+		})
+	}
+}
+
+func blockedBy(cause string) func(*manage.Status) bool {
+	return func(status *manage.Status) bool {
+		return slices.ContainsFunc(status.Steps, func(step manage.Step) bool {
+			return step.State == manage.Blocked && strings.Contains(step.Detail, cause)
+		})
+	}
+}
+
+func TestADrainWaitsForTheCopy(t *testing.T) {
+	onSites(t, provision.StoreLayout{}, func(s *site) {
+		target := s.addNode(func(m *machine) { m.mute.Store(true) })
+		kept, id := s.replicasOn(3), s.nodes[3].Node
+		s.mustChange("drain", s.client.Drain, id)
+		s.until("it has a learner", func(*manage.Status) bool { return len(s.replicasOn(target)) > 0 })
+		s.machine[target].disk.full.Store(true)
+		s.machine[target].mute.Store(false)
+		s.until("the plan names the disk", blockedBy("has a full disk"))
+		require.False(s, s.pass(5*time.Second).Settled())
+		require.Equal(s, kept, s.replicasOn(3))
+		require.Equal(s, operator.Healthy, s.assess().Health)
+		s.machine[target].disk.full.Store(false)
+		s.until("it is drained", func(status *manage.Status) bool { return status.Node(id).Replicas == 0 })
+	})
+}
+
+func TestAWaitForCancelledMovesFails(t *testing.T) {
+	runFleet(t, config.BackendVR, func(f *fleet) {
+		f.layout.Shards = 2
+		all := f.found(3)
+		c, none := f.manager(all...), manage.ChangeOptions{}
+		f.settle(c)
+		require.NoError(f, c.EnableMoves(f.ctx, none))
+		require.NoError(f, f.stop(3))
+		f.await(c, "the shards are incomplete", func(s *manage.Status) bool { return len(s.Incomplete) == 3 })
+		_, err := c.RemoveShards(f.ctx, []uint32{2}, none)
+		require.NoError(f, err)
+		_, err = f.manager(all...).CancelMoves(f.ctx, none)
+		require.NoError(f, err)
+		layout, err := c.WaitForMoves(f.ctx, nil)
+		require.ErrorIs(f, err, manage.ErrRefused)
+		require.Equal(f, 512, layout.Shards[1].Slots)
+	})
+}
+
+func TestOnlyANewSyncClusterEnablesMovesOnDemand(t *testing.T) {
+	add := func(f *fleet) error {
+		f.start(1, 1)
+		c := f.manager(1)
+		f.settle(c)
+		_, err := c.AddShards(f.ctx, 1, manage.ChangeOptions{})
+		return err
+	}
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		f.start(1)
+		require.NoError(f, f.stop(1))
+		require.NoError(f, add(f))
+		require.Equal(f, []int{512, 512}, f.moved(f.manager(1))(nil, nil))
+	})
+	runFleet(t, config.BackendVR, func(f *fleet) {
+		f.start(1)
+		require.NoError(f, f.stop(1))
+		released := []byte("viewline start and cluster.Open run this directory\n")
+		require.NoError(f, os.WriteFile(filepath.Join(f.directory(1), "STANDALONE"), released, 0o600))
+		require.ErrorContains(f, add(f), "viewline upgrade --moves")
+	})
+}
+
+// With durability memory a cluster survives the crash of one node, even of the one that has just founded a shard.
+func TestTheFounderOfAShardCrashes(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	onSites(t, provision.StoreLayout{Durability: "memory"}, func(s *site) {
+		_, err := s.client.AddShards(s.ctx, 1, manage.ChangeOptions{})
+		require.ErrorContains(s, err, "viewline upgrade --moves")
+		s.enableMoves()
+		s.beginShard()
+		founder := 0
+		for ; founder == 0; time.Sleep(10 * time.Millisecond) {
+			founder = 1 + slices.IndexFunc(s.running(), func(i int) bool {
+				r := s.nodes[i].node.localOf(2)
+				return r != nil && r.describe().GetApplied() > 0
+			})
+		}
+		s.halt(founder)
+		s.boot(founder)
+		s.awaitMoves()
+		s.converge()
+	})
+}
+
+func TestSlotsDoNotMoveAfterAChangeToAsync(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	runFleet(t, config.BackendVR, func(f *fleet) {
+		f.layout = provision.StoreLayout{Shards: 2, Durability: "memory"}
+		all := f.found(3)
+		c := f.manager(all...)
+		f.settle(c)
+		require.NoError(f, c.EnableMoves(f.ctx, manage.ChangeOptions{}))
+		for _, i := range all {
+			require.NoError(f, f.stop(i))
+			for _, name := range f.replicasOn(i) {
+				file := filepath.Join(f.directory(i), name, config.NodeFile)
+				text, err := os.ReadFile(file)
+				require.NoError(f, err)
+				changed := strings.Replace(string(text), `durability = "memory"`, `durability = "async"`, 1)
+				require.NoError(f, os.WriteFile(file, []byte(changed), 0o600))
+			}
+		}
+		for _, i := range all {
+			f.start(i, all...)
+		}
+		_, err := c.MoveSlots(f.ctx, []int{0, 1023}, 2, manage.ChangeOptions{})
+		require.NoError(f, err)
+		layout, err := c.WaitForMoves(f.ctx, nil)
+		require.ErrorContains(f, err, "has durability async")
+		require.Equal(f, 512, layout.Shards[1].Slots)
+	})
+}
+
+// Shard 3 is down before it learns that a transfer has committed. Shard 2, which knows, gives its slots away and is lost.
+func TestRemovingALostShardWaitsForItsTransactions(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		c, none := f.threeSingleReplicaShards(), manage.ChangeOptions{}
+		lost, late := f.holderOf(2), f.holderOf(3)
+		require.ElementsMatch(f, []int{2, 3}, []int{lost, late})
+		to := f.interruptTransfer(late)
+		var slots []int
+		for slot, current := 0, f.nodes[1].node.router.connected().Map(); slot < txn.SlotCount; slot++ {
+			if current.Owner(uint16(slot)) == 2 {
+				slots = append(slots, slot)
+			}
+		}
+		require.Zero(f, f.moved(c)(c.MoveSlots(f.ctx, slots, 1, none))[1])
+		f.wipe(lost)
+		_, err := c.RemoveShards(f.ctx, []uint32{2}, none)
+		require.NoError(f, err)
+		f.await(c, "the node is suspect", func(s *manage.Status) bool { return s.Node(f.address(lost)).Health == manage.Suspect })
+		_, err = c.Remove(f.ctx, f.address(lost), manage.ChangeOptions{Force: true})
+		require.NoError(f, err)
+		stage := func() string {
+			time.Sleep(10 * time.Second)
+			layout, err := c.Layout(f.ctx)
+			require.NoError(f, err)
+			return fmt.Sprintf("%d shards: %s", len(layout.Shards), layout.Stage)
+		}
+		require.Contains(f, stage(), "3 shards: waiting for shard 3, whose transactions may need the records")
+		f.start(late, 1)
+		require.Regexp(f, "3 shards: waiting for the lost shard 2, .* at shard 3; .*viewline shard remove 2 --force", stage())
+		reader := f.clerk(clerk.Hooks{}, 1)
+		limited, cancel := context.WithTimeout(f.ctx, 3*time.Second)
+		defer cancel()
+		_, err = reader.Get(limited, to)
+		require.Error(f, err, "the transfer is undecided, and not undone")
+
+		_, err = c.RemoveShards(f.ctx, []uint32{2}, manage.ChangeOptions{Force: true})
+		require.NoError(f, err)
+		require.Equal(f, "2 shards: ", stage())
+		_, err = reader.Get(f.ctx, to)
+		require.ErrorIs(f, err, clerk.ErrNotFound)
+	})
+}
+
+func (f *fleet) threeSingleReplicaShards() *manage.Client {
+	f.start(1)
+	require.NoError(f, f.stop(1))
+	f.start(1, 1)
+	f.start(2, 1)
+	c, none := f.manager(1), manage.ChangeOptions{}
+	f.settle(c)
+	_, err := c.SetPolicy(f.ctx, manage.Policy{Mode: manage.Repair, Replicas: 1}, none)
+	require.NoError(f, err)
+	f.start(3, 1)
+	f.settle(c)
+	f.moved(c)(c.AddShards(f.ctx, 2, none))
+	f.settle(c)
+	return c
+}
+
+func (f *fleet) holderOf(shard uint32) int {
+	for i, n := range f.nodes {
+		if n.node.localOf(shard) != nil {
+			return i
+		}
+	}
+	return 0
+}
+
+// interruptTransfer commits a transaction on shards 2 and 3, and kills the node of shard 3 as it is acknowledged. It
+// returns the key at that shard.
+func (f *fleet) interruptTransfer(late int) string {
+	var armed atomic.Bool
+	c := f.clerk(clerk.Hooks{Committed: func(clerk.Committed) {
+		if armed.Swap(false) {
+			f.network.Pause(f.address(late))
+		}
+	}}, 1)
+	keyOn := func(shard uint32) string {
+		for i := 0; ; i++ {
+			if key := fmt.Sprint("key", i); c.ShardOf(key) == shard {
+				return key
+			}
+		}
+	}
+	armed.Store(true)
+	require.NoError(f, c.Update(f.ctx, func(tx *clerk.Txn) error {
+		require.NoError(f, tx.Put(keyOn(2), []byte("0")))
+		return tx.Put(keyOn(3), []byte("100"))
+	}))
+	f.kill(late)
+	_ = c.Close() // it cannot deliver the decision
+	return keyOn(3)
+}
+
+func TestTimeIsCurrentAfterAShutdownOfAllNodes(t *testing.T) {
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		all := f.found(3)
+		c := f.clerk(clerk.Hooks{}, all...)
+		require.NoError(f, c.PutFor(f.ctx, "brief", nil, time.Minute))
+		require.NoError(f, c.Close())
+		for _, i := range all {
+			f.kill(i)
+		}
+		time.Sleep(3 * time.Minute)
+		for _, i := range all {
+			f.start(i, all...)
+		}
+		_, err := f.clerk(clerk.Hooks{}, all...).Get(f.ctx, "brief")
+		require.ErrorIs(f, err, clerk.ErrNotFound)
+	})
+}
