@@ -30,6 +30,9 @@ var ErrPeer = errors.New("the node is not trusted")
 // ErrPeerExpired is an ErrPeer for a node whose certificate, or a CA above it, has expired.
 var ErrPeerExpired = errors.New("the node's certificate needs to be renewed")
 
+// ErrPeerAddress is an ErrPeer for a node of the right cluster whose certificate is for another address.
+var ErrPeerAddress = errors.New("another node of the cluster has this address")
+
 // ClientOptions control which servers a client trusts.
 type ClientOptions struct {
 	// Cluster is the cluster that the nodes must belong to. The default is the cluster of the client's certificate. Without a
@@ -139,7 +142,7 @@ func (i *Identity) checkServer(chain []*x509.Certificate, address, host string, 
 	case options.AnyAddress, names.HasAddress(address), !options.Exact && chain[0].VerifyHostname(host) == nil:
 		return nil
 	}
-	return fmt.Errorf("%w: %s presents the certificate of %v", ErrPeer, address, names)
+	return fmt.Errorf("%w: %s presents the certificate of %v: %w", ErrPeer, address, names, ErrPeerAddress)
 }
 
 // ServerHandshake always fails.

@@ -173,7 +173,8 @@ func (r *Router) foreignCluster(address string, err error) string {
 		if id, own := r.nodeStatus(address).GetCluster(), r.Cluster(); len(id) > 0 && string(id) != string(own[:]) {
 			return fmt.Sprintf("%s: this is cluster %x, not %x", address, id, own)
 		}
-	case strings.Contains(message, certs.ErrPeer.Error()) && !strings.Contains(message, certs.ErrPeerExpired.Error()):
+	case strings.Contains(message, certs.ErrPeerExpired.Error()), strings.Contains(message, certs.ErrPeerAddress.Error()):
+	case strings.Contains(message, certs.ErrPeer.Error()):
 		return fmt.Sprintf("%s, so it may not be of cluster %x", r.classify(address, err).text, r.Cluster())
 	}
 	return ""

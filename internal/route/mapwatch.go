@@ -234,7 +234,7 @@ func (r *Router) coordinators() (epoch uint64, addresses []string) {
 	return g.epoch, g.members // the slice is immutable
 }
 
-// noPrimaryTimeout is how long a mapWatcher stays with a replica that knows no primary.
+// noPrimaryTimeout is how long a mapWatcher stays with a replica that knows no reachable primary.
 const noPrimaryTimeout = 5 * time.Second
 
 // primaryRetryDelay is how long a mapWatcher stays with its replica after the coordinator's primary was unreachable.
@@ -248,6 +248,8 @@ type mapWatcher struct {
 	// primary is the last reported primary; notBefore is when it may be tried again.
 	primary   string
 	notBefore time.Duration
+	// unreachable is set if the last stream from primary has failed.
+	unreachable bool
 	// noPrimarySince is since when no replica has named a primary, if noPrimary is set.
 	noPrimarySince time.Duration
 	noPrimary      bool
@@ -284,7 +286,7 @@ func (w *mapWatcher) setAddresses(members, configured []string) {
 // another replica should be used instead.
 func (w *mapWatcher) heard(from, primary string, member bool, now time.Duration) bool {
 	if primary != "" && primary != w.primary {
-		w.primary, w.notBefore = primary, 0
+		w.primary, w.notBefore, w.unreachable = primary, 0, false
 	}
 	if !member {
 		// A former member knows its successors, but nothing else that is new.
@@ -299,10 +301,13 @@ func (w *mapWatcher) heard(from, primary string, member bool, now time.Duration)
 		w.moves = 0
 		return w.noPrimaryExpired(from, now)
 	}
-	w.noPrimary = false
 	if primary == from {
-		w.moves = 0
+		w.noPrimary, w.unreachable, w.moves = false, false, 0
 		return false
+	}
+	// A replica that was removed while it was down names its last primary forever.
+	if w.noPrimary = w.noPrimary && w.unreachable; w.unreachable && w.noPrimaryExpired(from, now) {
+		return true
 	}
 	if at := slices.Index(w.addresses, from); at >= 0 {
 		w.cursor = at // use this replica if the primary cannot be reached
@@ -320,7 +325,7 @@ func (w *mapWatcher) ended(address string, moved bool, now time.Duration, pause 
 		return 0
 	}
 	if address == w.primary {
-		w.notBefore = now + primaryRetryDelay
+		w.notBefore, w.unreachable = now+primaryRetryDelay, true
 	}
 	w.skip(address)
 	w.failures++
