@@ -56,6 +56,8 @@ type observation struct {
 	stoppingUntil               uint64
 	// calmAt is the last time at which it was not overloaded.
 	calmAt uint64
+	// rivals has the time of the first heartbeat of each process that has claimed its identity at another address.
+	rivals map[uint64]uint64
 	// announced is the health in the last Event.
 	announced Health
 }

@@ -11,6 +11,10 @@ type Response struct {
 	// Refusal says why the node can never be part of the cluster, and Pending why it is not registered yet. With either, there
 	// are no assignments or orders.
 	Refusal, Pending string
+	// Copy is set with the Refusal of a process that runs beside the registered one.
+	Copy bool
+	// Locations are the replicas on other nodes that this one talks to.
+	Locations []Location
 	// Change is for the coordinator's log.
 	Change      roster.Change
 	Assignments []roster.Assignment
@@ -19,10 +23,19 @@ type Response struct {
 	Unready string
 }
 
+// Location is the address of the registered process of a replica.
+type Location struct {
+	Group, Replica uint32
+	Address        string
+}
+
 // Heartbeat registers a node, or records its report and returns its part of the current plan.
 func (p *Planner) Heartbeat(c Cluster, current *Plan, report *Report) Response {
 	if refusal := p.refusal(c, report); refusal != "" {
 		return Response{Refusal: refusal}
+	}
+	if node, _ := c.Roster.Node(report.Node); p.observeRival(node, c.Roster.Policy, report) {
+		return Response{Refusal: fmt.Sprintf("node %s is running at %s", node.ID, node.Address), Copy: true}
 	}
 	change, pending := p.register(c, report)
 	switch _, err := applyIfAny(c.Roster, change); {
@@ -40,6 +53,7 @@ func (p *Planner) Heartbeat(c Cluster, current *Plan, report *Report) Response {
 			response.Assignments = append(response.Assignments, a)
 		}
 	}
+	response.Locations = p.locations(c.Roster, report.Node, response.Assignments)
 	for _, order := range current.Orders {
 		if order.Node != report.Node {
 			continue
@@ -50,6 +64,48 @@ func (p *Planner) Heartbeat(c Cluster, current *Plan, report *Report) Response {
 		}
 	}
 	return response
+}
+
+// locations returns the replicas of the coordinator, and of the groups of a node's assignments, on other nodes that are up.
+// A node that is not may have moved, and its peers may know where to.
+func (p *Planner) locations(r *roster.Roster, self roster.NodeID, own []roster.Assignment) (found []Location) {
+	groups, addresses := map[uint32]bool{0: true}, map[roster.NodeID]string{}
+	for _, a := range own {
+		groups[a.Group] = true
+	}
+	for _, node := range r.Nodes {
+		if node.ID != self && p.health(node, r.Policy) == Up {
+			addresses[node.ID] = node.Address
+		}
+	}
+	for _, a := range r.Assignments {
+		if address := addresses[a.Node]; address != "" && groups[a.Group] {
+			found = append(found, Location{Group: a.Group, Replica: a.Replica, Address: address})
+		}
+	}
+	return found
+}
+
+// rivalsMax limits the processes that are remembered for claiming the identity of one node.
+const rivalsMax = 16
+
+// observeRival records a process that claims the identity of a node which is up at another address. It reports whether
+// both are certainly running: the node has been heard more than its timeout after the rival first was, which is too
+// late for a delayed heartbeat.
+func (p *Planner) observeRival(node roster.Node, policy roster.Policy, report *Report) bool {
+	if node.Address == report.Address || p.health(node, policy) != Up {
+		return false
+	}
+	o := p.observation(node.ID)
+	since, seen := o.rivals[report.Process]
+	if seen {
+		return o.heardAt > since+o.timeout
+	}
+	if o.rivals == nil || len(o.rivals) >= rivalsMax {
+		o.rivals = map[uint64]uint64{}
+	}
+	o.rivals[report.Process] = p.now
+	return false
 }
 
 func applyIfAny(r *roster.Roster, change roster.Change) (*roster.Roster, error) {
@@ -89,11 +145,11 @@ func (p *Planner) register(c Cluster, report *Report) (change roster.Change, pen
 	if r.Version == 0 {
 		change.Policy = &report.InitialPolicy
 	}
-	known, _ := r.Node(report.Node)
+	known, registered := r.Node(report.Node)
 	node := known
 	node.ID, node.Address, node.Zone, node.Displaced = report.Node, report.Address, report.Zone, false
-	if node.Address != known.Address && p.health(known, r.Policy) == Up {
-		return change, fmt.Sprintf("node %s is still up at %s; two processes may run copies of its directory", node.ID, known.Address)
+	if registered && node.Address != known.Address && p.health(known, r.Policy) < Suspect {
+		return change, fmt.Sprintf("node %s may still be up at %s; two processes may run copies of its directory", node.ID, known.Address)
 	}
 	if other, taken := r.NodeAt(node.Address); taken && other.ID != node.ID {
 		if p.health(other, r.Policy) < Suspect { // rule: DisplaceSilent

@@ -4,8 +4,10 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/viewline/viewline/internal/access"
+	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/metrics"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/rpc"
@@ -19,14 +21,64 @@ func (n *RunningNode) checkAdmin() error {
 	if n.process.Admin == "" {
 		return nil
 	}
-	_, err := metrics.Resolve(n.process.Admin, n.options.Insecure || n.adminUsesTLS())
+	return checkAdminAddress(n.process.Admin, n.options.Insecure || n.adminUsesTLS())
+}
+
+func checkAdminAddress(address string, anyHost bool) error {
+	_, err := metrics.Resolve(address, anyHost)
 	switch {
 	case errors.Is(err, metrics.ErrInsecure):
-		return fmt.Errorf("cluster: admin port: %w", &rpc.InsecureListenError{Address: n.process.Admin})
+		return fmt.Errorf("cluster: admin port: %w", &rpc.InsecureListenError{Address: address})
 	case err != nil:
 		return fmt.Errorf("%w: admin port: %w", config.ErrConfig, err)
 	}
 	return nil
+}
+
+// openWaitingAdmin opens the admin port of a node that may have to wait for others before it can start. It is alive but
+// not ready. With TLS it may have no certificate yet, and then presents an untrusted one.
+func (s *Standalone) openWaitingAdmin() (err error) {
+	o := s.options
+	if o.Admin == "" {
+		return nil
+	}
+	if err := checkAdminAddress(o.Admin, o.Node.Insecure || s.TLS); err != nil {
+		return err
+	}
+	var reason atomic.Pointer[string]
+	reason.Store(new("the node is starting"))
+	notify := o.Waiting
+	o.Waiting = func(why string) {
+		if reason.Store(new("the node is waiting to join: " + why)); notify != nil {
+			notify(why)
+		}
+	}
+	options := metrics.Options{
+		Listen: o.Admin, Insecure: o.Node.Insecure, Node: func() map[string]uint64 { return nil },
+		Joining: func() string { return *reason.Load() },
+	}
+	if source := s.tls.source; s.TLS {
+		if source == nil {
+			if source, err = certs.Untrusted(); err != nil {
+				return err
+			}
+		}
+		deny := func(*tls.ConnectionState) error { return errors.New("the node has not joined its cluster yet") }
+		options.TLS, options.MayRead, options.MayProfile = source.HTTP(), deny, deny
+	}
+	if o.Node.Network != nil {
+		options.ListenFunc = o.Node.Network.Listen
+	}
+	if s.waitingAdmin, err = metrics.Open(options); err != nil {
+		return fmt.Errorf("%w: %w", ErrAdminPort, err)
+	}
+	return nil
+}
+
+func (s *Standalone) closeWaitingAdmin() {
+	if s.waitingAdmin != nil {
+		_ = s.waitingAdmin.Close() // if the address stays in use, openAdmin says so
+	}
 }
 
 // openAdmin opens the admin port, if one is configured.
@@ -46,6 +98,9 @@ func (n *RunningNode) openAdmin() (err error) {
 	}
 	if n.options.Network != nil {
 		options.ListenFunc = n.options.Network.Listen
+	}
+	if n.standalone != nil {
+		n.standalone.closeWaitingAdmin()
 	}
 	n.admin, err = metrics.Open(options)
 	if err != nil {

@@ -50,6 +50,8 @@ type agent struct {
 	// Only run uses these.
 	sequence, memoryBytes uint64
 	warned                bool
+	locations             locations
+	moves                 []*pb.AddressChange // that the dialer follows
 
 	writeMu sync.Mutex                       // serializes changes of the record
 	record  atomic.Pointer[provision.Record] // immutable, and as on disk
@@ -57,14 +59,15 @@ type agent struct {
 
 // startAgent starts the agent of a node whose recorded replicas are open, unless their directories are lost.
 func (n *RunningNode) startAgent(record *provision.Record) *agent {
-	a := &agent{node: n, store: n.standalone, id: record.ID(), registered: make(chan struct{})}
+	a := &agent{node: n, store: n.standalone, id: record.ID(), registered: make(chan struct{}), locations: locations{}}
 	a.record.Store(record)
 	a.reconciler = reconcile.New(a, env.Machine(), n.options.Logger, wire.Each(record.Replicas, func(r provision.RecordedReplica) plan.Replica {
 		return plan.Replica{Group: r.Group, Replica: r.Replica, Incarnation: r.Incarnation, Present: n.localOf(r.Group) != nil}
 	}))
-	a.store.setMoves(n.ownMoves())
+	a.applyLocations(n.ownMoves())
 	n.agent.Store(a)
 	n.agentTasks.start(a.run)
+	n.agentTasks.start(a.watchForOriginal)
 	return a
 }
 
@@ -83,7 +86,12 @@ func (a *agent) run(ctx context.Context) {
 				a.upgradeCoordinator(ctx)
 			}
 			logger.Debug("a heartbeat failed", "error", err)
-			a.findMovedNodes(ctx)
+			if a.hasLostFounder(a.locateFromProbes(ctx)) {
+				waiting += ", and the cluster has not formed: " + lostFounderAdvice(a.store.options.Join[0])
+			}
+		case response.GetCopy():
+			a.node.end(a.store.markAsCopy(response.GetRefusal()))
+			return
 		case response.GetRefusal() != "":
 			a.node.end(refusalError(response.GetRefusal()))
 			return
@@ -168,7 +176,8 @@ func (a *agent) currentRecord() *provision.Record { return a.record.Load() }
 // apply acts on the response to a heartbeat.
 func (a *agent) apply(response *pb.HeartbeatResponse) {
 	policy := wire.ParsePolicy(response.GetPolicy())
-	a.store.setMoves(append(response.GetMoves(), a.node.ownMoves()...))
+	a.locateFromCoordinator(response)
+	a.reconciler.Fail(a.recordAddress())
 	if policy.Expect == 0 && !a.currentRecord().Formed {
 		a.reconciler.Fail(a.endFormation())
 	}

@@ -154,6 +154,7 @@ func (s *Standalone) awaitCluster(ctx context.Context, founders []string, own st
 		if err != nil || waiting == "" {
 			return cluster, err
 		}
+		waiting = s.explainWait(waiting, results)
 		if waiting != logged {
 			s.options.waiting(waiting)
 		}
@@ -205,6 +206,36 @@ func decideJoin(self string, founders []string, results []probeResult) (cluster,
 	}
 }
 
+// explainWait adds the likely cause to a reason from decideJoin.
+func (s *Standalone) explainWait(reason string, results []probeResult) string {
+	switch o := s.options; {
+	case o.Expect == 0:
+	case !slices.Contains(o.Join, s.Address):
+		return fmt.Sprintf("this node's address %s is not in --join, so it can only join a running cluster; "+
+			"if it is one of the first nodes, pass --advertise with its address as --join has it (%s)", s.Address, reason)
+	case o.Join[0] == s.Address && slices.ContainsFunc(results, func(r probeResult) bool { return errors.Is(r.err, enroll.ErrRetry) }):
+		return reason + "; if the other nodes say that the cluster has not formed: " + lostFounderAdvice(s.Address)
+	}
+	return reason
+}
+
+// hasLostFounder reports whether no node knows that the cluster has formed, and the founder does not respond with its
+// replica of the coordinator. Until the groups have grown, that is the only one.
+func (a *agent) hasLostFounder(others []probeResult) bool {
+	o := a.store.options
+	if o.Expect == 0 || a.currentRecord().Formed || o.Join[0] == a.store.Address && a.node.localOf(config.CoordinatorGroup) != nil {
+		return false
+	}
+	return !slices.ContainsFunc(others, func(r probeResult) bool {
+		isCoordinator := func(l *pb.ReplicaLocation) bool { return l.GetGroup() == config.CoordinatorGroup }
+		return !r.response.GetForming() || r.address == o.Join[0] && slices.ContainsFunc(r.response.GetLocations(), isCoordinator)
+	})
+}
+
+func lostFounderAdvice(founder string) string {
+	return "if its founder " + founder + " has lost its directory, stop the nodes, empty all their directories, and start them again"
+}
+
 // checkCluster returns an error if the --join addresses lead only to other clusters. Unless strict is set, an address that does not
 // respond may be of the right one: a single node that was set up again must not keep the others from restarting.
 func checkCluster(own string, results []probeResult, strict bool) (err error) {
@@ -226,13 +257,16 @@ func (s *Standalone) openManaged(ctx context.Context, record *provision.Record) 
 	if err := s.loadTLS(record); err != nil {
 		return err
 	}
-	switch {
-	case first:
+	if first || s.tls.tokens && s.tls.source == nil {
+		if err := s.openWaitingAdmin(); err != nil {
+			return err
+		}
+		defer s.closeWaitingAdmin()
+	}
+	if first {
 		record, err = s.firstJoin(ctx)
-	case len(o.Join) > 0:
-		err = s.checkOthers(ctx, record.Cluster, false)
-	case record.Joined || !s.loopback && !s.tls.tokens: // a new cluster would have another CA, which nobody trusts
-		err = fmt.Errorf("%w: this node must be started with --join, because this command would create a new cluster if the directory were lost", ErrCannotJoin)
+	} else {
+		err = s.checkRestart(ctx, record)
 	}
 	if err != nil {
 		return err
@@ -274,6 +308,19 @@ func (s *Standalone) openManaged(ctx context.Context, record *provision.Record) 
 	})
 	s.Forming = !a.currentRecord().Formed
 	return err
+}
+
+// checkRestart returns an error if a node may not run from a directory that has a record.
+func (s *Standalone) checkRestart(ctx context.Context, record *provision.Record) error {
+	switch err := s.refuseCopy(ctx, record); {
+	case err != nil:
+		return err
+	case len(s.options.Join) > 0:
+		return s.checkOthers(ctx, record.Cluster, false)
+	case record.Joined || !s.loopback && !s.tls.tokens: // a new cluster would have another CA, which nobody trusts
+		return fmt.Errorf("%w: this node must be started with --join, because this command would create a new cluster if the directory were lost", ErrCannotJoin)
+	}
+	return nil
 }
 
 // failure returns an operator.Final if a replica has stopped, and otherwise nil.

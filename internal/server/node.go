@@ -95,6 +95,7 @@ type RunningNode struct {
 	// certificates is nil without TLS. dial holds the options for connections to other nodes.
 	certificates *certs.Source
 	dial         []grpc.DialOption
+	redirects    redirector
 	// replicasMu guards replicas once the node serves; see local.
 	replicasMu sync.Mutex
 	// agent is nil unless the coordinator assigns the node's replicas. processID is random.
@@ -237,7 +238,7 @@ func (n *RunningNode) openRPC() (err error) {
 		Guard: n.guard, Tap: n.tap,
 		Listener: n.options.Listener, Advertise: n.process.Address, Cluster: id, Logger: n.options.Logger, Insecure: n.options.Insecure,
 		Version: n.options.Version, SessionsMax: n.process.SessionsMax,
-		Transport:  transport.Options{Pass: n.options.Pass, Dial: n.dialOptions()},
+		Transport:  transport.Options{Pass: n.options.Pass, Dial: DialThrough(n.options.Network, n.process.Address)},
 		EndRestore: n.endRestoreFunc(), Restored: n.restored(), Forming: n.standalone != nil && n.standalone.Forming,
 		Certificates: n.certificates, PreferTLS: config.AllowsPlaintext(n.process.TLS), Enroll: n.enrollFunc(),
 		Managed: func() bool { return n.agent.Load() != nil },

@@ -19,7 +19,6 @@ import (
 	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
-	"github.com/viewline/viewline/replication"
 )
 
 // probeTimeout limits one round of probes.
@@ -34,7 +33,12 @@ type probeResult struct {
 
 // probeOthers probes the --join addresses other than the node's own, in parallel.
 func (s *Standalone) probeOthers(ctx context.Context, request *pb.ProbeRequest) []probeResult {
-	others := slices.DeleteFunc(slices.Clone(s.options.Join), func(address string) bool { return address == s.Address })
+	return s.probeAll(ctx, s.options.Join, request)
+}
+
+// probeAll is probeOthers for any addresses.
+func (s *Standalone) probeAll(ctx context.Context, addresses []string, request *pb.ProbeRequest) []probeResult {
+	others := slices.DeleteFunc(slices.Clone(addresses), func(address string) bool { return address == s.Address })
 	results := make([]probeResult, len(others))
 	var wg sync.WaitGroup
 	for i, address := range others {
@@ -61,12 +65,28 @@ func (p nodeService) Probe(_ context.Context, request *pb.ProbeRequest) (*pb.Pro
 		return nil, status.Error(codes.Internal, err.Error())
 	}
 	response := &pb.ProbeResponse{Cluster: cluster[:], Moves: n.ownMoves(), Process: n.processID}
+	if record := n.currentRecord(); record != nil {
+		response.Node, response.Locations, response.Forming = uint64(record.ID()), n.ownLocations(), !record.Formed
+	}
 	if request.GetJoiner() != "" {
 		if response.Refusal, err = n.admit(request.GetJoiner()); err != nil {
 			return nil, status.Error(codes.Unavailable, err.Error())
 		}
 	}
 	return response, nil
+}
+
+// currentRecord returns the record of a managed node, and otherwise nil.
+func (n *RunningNode) currentRecord() *provision.Record {
+	if a := n.agent.Load(); a != nil {
+		return a.currentRecord()
+	}
+	if n.standalone == nil {
+		return nil
+	}
+	n.standalone.mu.Lock()
+	defer n.standalone.mu.Unlock()
+	return n.standalone.record
 }
 
 // admit returns why a node cannot join through this one, or "". An error is transient.
@@ -145,63 +165,4 @@ func serveAsFounder(listener net.Listener, founders []string, options []grpc.Ser
 		server.Stop()
 		serving.Wait()
 	}
-}
-
-// A group stores the addresses of its members, so a node that returns at another address is unreachable until the planner has
-// changed them, which needs a majority of that group and of the coordinator. Until then every node dials the new address in place
-// of the old one. It learns of moves from the coordinator or, while that is unreachable, from the --join addresses.
-
-// ownMoves returns the former addresses by which the node's groups know it.
-func (n *RunningNode) ownMoves() (moves []*pb.AddressChange) {
-	for _, r := range n.local() {
-		known := r.addresses.lookup(replication.ReplicaID(r.config.Replica))
-		if known != "" && known != n.process.Address && !slices.ContainsFunc(moves, func(m *pb.AddressChange) bool { return m.GetFrom() == known }) {
-			moves = append(moves, &pb.AddressChange{From: known, To: n.process.Address})
-		}
-	}
-	return moves
-}
-
-// findMovedNodes adds the moves that the --join addresses report.
-func (a *agent) findMovedNodes(ctx context.Context) {
-	moves := slices.Clone(*a.store.moves.Load())
-	var reachable []string
-	for _, result := range a.store.probeOthers(ctx, &pb.ProbeRequest{}) {
-		if fmt.Sprintf("%x", result.response.GetCluster()) == a.store.Cluster {
-			moves, reachable = append(result.response.GetMoves(), moves...), append(reachable, result.address)
-		}
-	}
-	a.store.setMoves(slices.DeleteFunc(append(moves, a.node.ownMoves()...), func(m *pb.AddressChange) bool { return slices.Contains(reachable, m.GetFrom()) }))
-}
-
-// setMoves replaces the known moves. The first one from each address counts.
-func (s *Standalone) setMoves(moves []*pb.AddressChange) {
-	seen := map[string]bool{s.Address: true}
-	moves = slices.DeleteFunc(slices.Clone(moves), func(m *pb.AddressChange) bool {
-		repeated := seen[m.GetFrom()]
-		seen[m.GetFrom()] = true
-		return repeated
-	})
-	s.moves.Store(&moves)
-}
-
-// dialOptions returns the options for the node's connections, apart from TLS.
-func (n *RunningNode) dialOptions() []grpc.DialOption {
-	if n.standalone == nil {
-		return DialThrough(n.options.Network, n.process.Address)
-	}
-	return []grpc.DialOption{grpc.WithContextDialer(n.dialMoved)}
-}
-
-// dialMoved connects to the node that has, or had, an address.
-func (n *RunningNode) dialMoved(ctx context.Context, address string) (net.Conn, error) {
-	if moves := n.standalone.moves.Load(); moves != nil {
-		if at := slices.IndexFunc(*moves, func(m *pb.AddressChange) bool { return m.GetFrom() == address }); at >= 0 {
-			address = (*moves)[at].GetTo()
-		}
-	}
-	if n.options.Network != nil {
-		return n.options.Network.Dial(ctx, n.process.Address, address)
-	}
-	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }

@@ -40,7 +40,8 @@ type localReplica struct {
 	// storageErr is why the storage could not be opened at the start of a node that tolerates that.
 	storageErr error
 	probe      *trace.Probe
-	hosted     atomic.Pointer[rpc.Replica] // nil until it is open
+	hosted     atomic.Pointer[rpc.Replica]     // nil until it is open
+	transport  atomic.Pointer[transport.Group] // likewise
 	// closers stop the replica's components, in this order.
 	closers []func() error
 	// tasks run until the replica is removed, or the node stops.
@@ -140,7 +141,7 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 	}
 	local := transport.Local{
 		Group: r.config.Group, Replica: r.config.Replica, Incarnation: identity.Incarnation, Detours: addressesOf(r.config.Peers),
-		Backend: impl.HandshakeName(),
+		FirstIncarnation: 1, Backend: impl.HandshakeName(),
 	}
 	group, err := r.node.rpc.Transport().Group(local, r.addresses.configured)
 	if err != nil {
@@ -150,6 +151,10 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 		group.Close()
 		return nil
 	})
+	if s := r.node.standalone; s != nil && s.isManaged() {
+		group.Locate(nil)
+	}
+	r.transport.Store(group)
 	r.addresses.group.Store(nil) // use node.toml until the replica is open
 	r.probe = r.node.tap.Probe(local.Group, local.Replica)
 	serving, machine, err := r.newServer(identity.Cluster)

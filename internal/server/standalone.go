@@ -16,13 +16,13 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/internal/enroll"
+	"github.com/viewline/viewline/internal/metrics"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/roster"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/server/rpc"
-	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -88,7 +88,8 @@ type Standalone struct {
 
 	tls     nodeTLS
 	options *StandaloneOptions
-	moves   atomic.Pointer[[]*pb.AddressChange] // see setMoves
+	// waitingAdmin is the admin port until the node opens its own, or nil.
+	waitingAdmin *metrics.Admin
 	// mu guards record, which is nil until the node is managed, and opened, once the node serves.
 	mu     sync.Mutex
 	record *provision.Record

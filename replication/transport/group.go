@@ -46,10 +46,11 @@ type Group struct {
 
 	// peers are the open connections. The map is copy-on-write, as are members, incarnations and rejoined.
 	peers atomic.Pointer[map[uint32]*peer]
-	// members has the contacts' addresses as their group knows them, ignoring Local.Detours.
+	// members has the contacts' addresses as their group knows them or as Locate has set them, ignoring Local.Detours.
 	members  atomic.Pointer[map[uint32]string]
 	routesMu sync.Mutex // guards routes, and serializes updates of the copy-on-write maps
 	routes   routeTable
+	located  atomic.Bool // Locate has been called
 	// incarnations has the contacts' incarnations, and rejoined their later ones; see rejoinedPeer.
 	incarnations atomic.Pointer[map[uint32]uint64]
 	rejoined     atomic.Pointer[map[uint32]*rejoinedPeer]

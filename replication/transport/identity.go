@@ -112,13 +112,14 @@ func (t *Transport) authorizeHandshake(from *inboundStream, hello *pb.PeerHello)
 	return problem
 }
 
-// authorized reports whether a stream's certificate allows it to send as a replica.
+// authorized reports whether a stream's certificate and, after Locate, its address allow it to send as a replica.
 func (g *Group) authorized(from *inboundStream, replica uint32) bool {
-	if !from.identity.checked {
+	located := g.located.Load() && from.address != ""
+	if !from.identity.checked && !located {
 		return true
 	}
 	expected := g.expectedAddress(replica, from.replicas[replicaKey{g.local.Group, replica}].incarnation, from.address)
-	return expected != "" && from.identity.covers(expected)
+	return expected != "" && from.identity.covers(expected) && (!located || strings.EqualFold(expected, from.address))
 }
 
 // authorizeFetch rejects a checkpoint request unless the certificate covers the replica's address as a member, or the

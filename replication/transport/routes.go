@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -23,6 +24,8 @@ type routeTable struct {
 	// none is known.
 	contacts map[uint32]string
 	unknown  map[uint32]*unknownPeer
+	// reached and locations are the last arguments of Reach and Locate.
+	reached, locations map[uint32]string
 }
 
 // unknownPeer is a replica that sends to this one without being a contact.
@@ -43,21 +46,39 @@ func checkAddress(address string) error {
 
 // Reach sets the replicas that can be reached, with their addresses. It replaces the previous set and the
 // configuration. For an empty address, the configured one is used, or the one in the replica's own handshake;
-// Local.Detours takes precedence over all. Connections to other replicas are closed. The next Send to an unknown peer
+// Locate and Local.Detours take precedence. Connections to other replicas are closed. The next Send to an unknown peer
 // reopens its connection.
 func (g *Group) Reach(addresses map[uint32]string) {
-	contacts, members := make(map[uint32]string, len(addresses)), make(map[uint32]string, len(addresses))
-	for replica, address := range addresses {
-		if address == "" {
-			address = g.configured[replica]
-		}
+	g.routesMu.Lock()
+	defer g.routesMu.Unlock()
+	g.routes.reached = maps.Clone(addresses)
+	g.connect()
+}
+
+// Locate sets the addresses of replicas whose processes are known to run there, in place of those from Reach. It
+// replaces the previous set. From the first call on, the frames of a replica whose address is known are accepted only
+// from a node that advertises that address, or a later incarnation. So a copy of a replica cannot act in its name.
+func (g *Group) Locate(addresses map[uint32]string) {
+	g.routesMu.Lock()
+	defer g.routesMu.Unlock()
+	if !maps.Equal(addresses, g.routes.locations) {
+		g.routes.locations = maps.Clone(addresses)
+		g.connect()
+	}
+	g.located.Store(true)
+}
+
+// connect makes the connections agree with the route table. The caller holds routesMu.
+func (g *Group) connect() {
+	contacts, members := map[uint32]string{}, map[uint32]string{}
+	maps.Copy(members, g.routes.locations)
+	for replica, address := range g.routes.reached {
+		address = cmp.Or(g.routes.locations[replica], address, g.configured[replica])
 		members[replica] = address
 		if replica != g.local.Replica {
 			contacts[replica] = g.detour(replica, address)
 		}
 	}
-	g.routesMu.Lock()
-	defer g.routesMu.Unlock()
 	g.routes.contacts = contacts
 	before, after := *g.peers.Load(), map[uint32]*peer{}
 	for replica, address := range contacts {
@@ -200,6 +221,9 @@ type rejoinedPeer struct {
 // later incarnation, at the address in its handshake. That does not apply to replicas that are missing from the map.
 func (g *Group) SetIncarnations(incarnations map[uint32]uint64) {
 	incarnations = maps.Clone(incarnations)
+	for replica := range incarnations {
+		incarnations[replica] += g.local.FirstIncarnation
+	}
 	g.routesMu.Lock()
 	defer g.routesMu.Unlock()
 	g.incarnations.Store(&incarnations)

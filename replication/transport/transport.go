@@ -22,6 +22,8 @@ type Local struct {
 	Replica uint32 // not 0
 	// Incarnation is sent in the handshake and in every frame.
 	Incarnation uint64
+	// FirstIncarnation is the Incarnation of a replica to which SetIncarnations gives 0. It is the same in the whole group.
+	FirstIncarnation uint64
 	// Detours overrides the addresses at which this node dials some replicas of the group, for example to use a proxy
 	// or a separate network. They take precedence over Reach and over advertised addresses. The map is copied.
 	Detours map[uint32]string
@@ -113,6 +115,7 @@ func (t *Transport) Group(local Local, peers map[uint32]string) (*Group, error) 
 	}
 	local.Detours = maps.Clone(local.Detours)
 	g := &Group{transport: t, local: local, configured: maps.Clone(peers)}
+	g.routes.reached = g.configured
 	g.routes.contacts, g.routes.unknown = map[uint32]string{}, map[uint32]*unknownPeer{}
 	for replica, address := range peers {
 		if replica != local.Replica {

@@ -91,7 +91,7 @@ func parseMember(m *pb.MemberReport) plan.Member {
 // Response returns the response to a heartbeat.
 func Response(r plan.Response, current *plan.Plan, policy roster.Policy) *pb.HeartbeatResponse {
 	if r.Refusal != "" || r.Pending != "" {
-		return &pb.HeartbeatResponse{Refusal: r.Refusal, Pending: r.Pending}
+		return &pb.HeartbeatResponse{Refusal: r.Refusal, Pending: r.Pending, Copy: r.Copy}
 	}
 	return &pb.HeartbeatResponse{
 		Assignments: wire.Each(r.Assignments, wire.Assignment), Policy: wire.Policy(policy), Busy: current.Count(plan.Running) > 0 || !current.Change.Empty(),
@@ -99,6 +99,9 @@ func Response(r plan.Response, current *plan.Plan, policy roster.Policy) *pb.Hea
 		Moves:   wire.Each(current.Moves, func(m plan.Move) *pb.AddressChange { return &pb.AddressChange{From: m.From, To: m.To} }),
 		Orders: wire.Each(r.Orders, func(o plan.Order) *pb.GroupOrder {
 			return &pb.GroupOrder{Group: o.Group, Epoch: o.Epoch, Members: wire.Each(o.Members, member), TransferTo: o.TransferTo}
+		}),
+		Locations: wire.Each(r.Locations, func(l plan.Location) *pb.ReplicaLocation {
+			return &pb.ReplicaLocation{Group: l.Group, Replica: l.Replica, Address: l.Address}
 		}),
 	}
 }

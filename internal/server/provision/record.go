@@ -28,6 +28,8 @@ type Record struct {
 	Format  int    `json:"format"`
 	Cluster string `json:"cluster"`
 	Node    string `json:"node"`
+	// Address is where the coordinator has last registered the node, if that is known.
+	Address string `json:"address,omitempty"`
 	// Joined is set once the node has run with --join, which it then requires.
 	Joined bool `json:"joined"`
 	// Formed is set once the node knows that the cluster serves clients.

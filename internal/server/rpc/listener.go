@@ -114,7 +114,7 @@ func (c *limitListener) Accept() (net.Conn, error) {
 			return nil, err
 		}
 		if accepted := c.add(raw); accepted != nil {
-			setUserTimeout(raw, keepaliveTimeout)
+			SetUserTimeout(raw, keepaliveTimeout)
 			return accepted, nil
 		}
 		_ = raw.Close() // nothing was sent on it

@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// setUserTimeout makes the kernel close a TCP connection whose sent data stays unacknowledged for this long. gRPC sets the option
+// SetUserTimeout makes the kernel close a TCP connection whose sent data stays unacknowledged for this long. gRPC sets the option
 // only on a *net.TCPConn, and the listener wraps its connections. Errors are ignored: pings also detect a dead client, only later.
-func setUserTimeout(connection net.Conn, timeout time.Duration) {
+func SetUserTimeout(connection net.Conn, timeout time.Duration) {
 	tcp, ok := connection.(*net.TCPConn)
 	if !ok {
 		return

@@ -7,5 +7,5 @@ import (
 	"time"
 )
 
-// setUserTimeout does nothing: only Linux has TCP_USER_TIMEOUT.
-func setUserTimeout(net.Conn, time.Duration) {}
+// SetUserTimeout does nothing: only Linux has TCP_USER_TIMEOUT.
+func SetUserTimeout(net.Conn, time.Duration) {}

@@ -1,0 +1,100 @@
+package server
+
+import (
+	"context"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/manage"
+)
+
+// copyDirectory copies the directory of an idle or stopped node.
+func (f *fleet) copyDirectory(from, to int) {
+	require.NoError(f, os.CopyFS(f.directory(to), os.DirFS(f.directory(from))))
+}
+
+// requireEndsAsCopy starts a node, and fails unless it refuses to start, or stops within half a minute, as a copy.
+func (f *fleet) requireEndsAsCopy(i int, options StandaloneOptions) {
+	f.Helper()
+	err := f.launch(i, options)()
+	if err == nil {
+		select {
+		case err = <-f.nodes[i].ended:
+			delete(f.nodes, i)
+		case <-time.After(30 * time.Second):
+		}
+	}
+	require.ErrorIs(f, err, ErrCannotJoin)
+	require.ErrorContains(f, err, "is a copy")
+}
+
+func TestAnUnregisteredCopyDoesNotCountInAQuorum(t *testing.T) {
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		all, _ := f.foundWithData()
+		c := f.clerk(clerk.Hooks{}, all...)
+		f.killAll(2, 3)
+		f.copyDirectory(3, 4)
+		f.start(4, all...)
+		ctx, cancel := context.WithTimeout(f.ctx, 15*time.Second)
+		defer cancel()
+		require.Error(f, c.Put(ctx, "lost", nil), "only one registered node runs")
+		require.Positive(f, f.nodes[1].node.rpc.Transport().Counters()["dropped_identity"], "its messages are not even read")
+	})
+}
+
+func TestACopyBesideItsOriginalExitsForGood(t *testing.T) {
+	for name, prepare := range map[string]func(*fleet){
+		"it reaches the original":         func(*fleet) {},
+		"it reaches only the coordinator": func(f *fleet) { f.network.Partition(f.address(3), f.address(4)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+				all, c := f.foundWithData()
+				f.copyDirectory(3, 4)
+				id := f.nodes[3].Node
+				require.NoError(f, f.stop(3)) // so that it is not the coordinator's primary
+				f.start(3, all...)
+				f.settle(c)
+				prepare(f)
+				f.requireEndsAsCopy(4, f.options(4, all...))
+				f.kill(3)
+				f.requireEndsAsCopy(4, f.options(4, all...))
+				f.start(3, all...)
+				require.Equal(f, id, f.settle(c).Node(f.address(3)).ID)
+			})
+		})
+	}
+}
+
+func TestAStoppedNodeMovesAndItsOldDirectoryIsThenTheCopy(t *testing.T) {
+	runFleet(t, config.BackendVR, func(f *fleet) {
+		all, c := f.foundWithData()
+		id, replicas := f.nodes[3].Node, f.replicasOn(3)
+		f.kill(3)
+		f.copyDirectory(3, 4)
+		f.start(4, all...)
+		f.await(c, "it is registered", func(s *manage.Status) bool { return s.Node(f.address(4)) != nil })
+		require.Equal(f, id, f.settle(c).Node(f.address(4)).ID)
+		require.Equal(f, replicas, f.replicasOn(4))
+		f.requireEndsAsCopy(3, f.options(3, all...))
+		f.kill(1)
+		f.requireWrites(2, 4)
+	})
+}
+
+func TestACopyThatAdvertisesTheAddressOfItsOriginalExits(t *testing.T) {
+	runFleet(t, config.BackendVR, func(f *fleet) {
+		all, c := f.foundWithData()
+		f.copyDirectory(3, 4)
+		options := f.options(4, all...)
+		options.Advertise = f.address(3)
+		f.requireEndsAsCopy(4, options)
+		f.settle(c)
+	})
+}

@@ -1,0 +1,92 @@
+package server
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/manage"
+	"github.com/viewline/viewline/replication"
+)
+
+// fakeDisk is a NodeOptions.diskSpace of 512 MiB. It is empty, or has only a part of its reserve left.
+type fakeDisk struct{ full atomic.Bool }
+
+func (d *fakeDisk) Measure(string) (free, total uint64, known bool) {
+	if d.full.Load() {
+		return 6 << 20, 512 << 20, true
+	}
+	return 512 << 20, 512 << 20, true
+}
+
+func (f *fleet) shardStatus(i int) replication.Status {
+	return f.nodes[i].node.localOf(1).hosted.Load().Replicator.Status()
+}
+
+func TestReplicasSurviveFullDisks(t *testing.T) {
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		var disks [4]fakeDisk
+		for i := 1; i <= 3; i++ {
+			f.launchFounder(i, func(o *StandaloneOptions) { o.Node.diskSpace = &disks[i] })
+		}
+		time.Sleep(10 * time.Second)
+		f.put(1, 2, 3)
+		first := 1
+		for !f.shardStatus(first).Leading {
+			first++
+		}
+		second := 1 + first%3
+		disks[first].full.Store(true)
+		time.Sleep(3 * time.Second)
+		require.Contains(f, f.shardStatus(first).Reason, "the disk is full")
+		require.False(f, f.shardStatus(first).Leading, "a full primary hands over")
+		before := f.shardStatus(first).Op
+		f.put(1, 2, 3)
+		time.Sleep(time.Second)
+		require.Equal(f, before, f.shardStatus(first).Op, "a full backup stores nothing")
+
+		c := f.clerk(clerk.Hooks{}, 1, 2, 3)
+		disks[second].full.Store(true)
+		time.Sleep(3 * time.Second)
+		ctx, cancel := context.WithTimeout(f.ctx, 2*time.Second)
+		defer cancel()
+		require.Error(f, c.Put(ctx, "k", []byte("refused")))
+
+		disks[first].full.Store(false)
+		time.Sleep(2 * time.Second)
+		require.Empty(f, f.shardStatus(first).Reason)
+		f.requireWrites(1, 2, 3)
+		for i := range f.nodes {
+			require.NoError(f, f.shardStatus(i).Failure)
+		}
+	})
+}
+
+func TestADamagedReplicaDoesNotStopItsNode(t *testing.T) {
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		all, c := f.foundWithData()
+		_, err := c.SetPolicy(f.ctx, manage.Policy{Mode: manage.Off}, manage.ChangeOptions{})
+		require.NoError(f, err)
+		require.NoError(f, f.stop(1))
+		databases, err := filepath.Glob(filepath.Join(f.directory(1), "shard-1-1", config.DataDirectory, "*.db"))
+		require.NoError(f, err)
+		require.NoError(f, os.WriteFile(databases[0], make([]byte, 64<<10), 0o600))
+		refusing := f.options(1, all...)
+		refusing.Node.RefuseDamage = true
+		require.ErrorContains(f, f.launch(1, refusing)(), "damaged")
+
+		f.start(1, all...)
+		time.Sleep(3 * time.Second)
+		require.ErrorContains(f, f.shardStatus(1).Failure, "damaged")
+		require.Equal(f, "normal", f.nodes[1].node.localOf(0).hosted.Load().Replicator.Status().Protocol)
+		f.requireWrites(1)
+	})
+}
