@@ -2,6 +2,8 @@ package raft_test
 
 import (
 	"context"
+	"os"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -148,5 +150,30 @@ func TestAFullFollowerCatchesUpFromASnapshotOnceItHasSpace(t *testing.T) {
 		disks[follower].full.Store(false)
 		time.Sleep(time.Second)
 		require.Contains(t, g.machines[follower].read(), "c")
+	})
+}
+
+func TestALeaderReplacesADamagedSnapshotThatAFollowerNeeds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		directory := t.TempDir()
+		require.NoError(t, raft.Create(directory, raft.DurabilitySync))
+		store, err := raft.OpenStorage(directory, raft.DurabilitySync)
+		require.NoError(t, err)
+		g := newChanging(t, 1, func(o *raft.Options) {
+			if o.Self == 1 {
+				o.Storage = store
+			}
+		})
+		for _, operation := range []string{"a", "b", "c"} {
+			g.commit(operation)
+			require.NoError(t, g.replicas[0].Checkpoint(g.ctx))
+		}
+		files, err := filepath.Glob(filepath.Join(directory, "snapshot-*"))
+		require.NoError(t, err)
+		data, err := os.ReadFile(files[0])
+		require.NoError(t, err)
+		data[len(data)-13]++ // the last byte of the state
+		require.NoError(t, os.WriteFile(files[0], data, 0o600))
+		g.has("c", g.join())
 	})
 }

@@ -122,7 +122,7 @@ func (r *Replica) build() error {
 		return made != nil && made.State() == hraft.Leader && made.CurrentTerm() == term
 	}
 	r.guard.retention.bytesMax, r.guard.retention.needed = uint64(o.RetainedBytesMax), r.needsRetainedLog
-	r.rpc.onSnapshot = r.guard.retention.recordSnapshot
+	r.rpc.onSnapshot, r.rpc.onDamagedSnapshot = r.guard.retention.recordSnapshot, r.replaceDamagedSnapshot
 	r.rpc.appliedIndex = func() uint64 { return library.Load().AppliedIndex() }
 	config := o.config()
 	config.Logger = newSlogger(o.Logger)

@@ -46,6 +46,8 @@ type rpc struct {
 	appliedIndex func() uint64
 	// onSnapshot is called for each snapshot that is sent to a follower.
 	onSnapshot func(id hraft.ServerID, term, index uint64)
+	// onDamagedSnapshot is called if such a snapshot cannot be read. It must not block.
+	onDamagedSnapshot func(error)
 	// onAsk and onAskResponse handle a membership request (ASK) and its response. They must not block.
 	election             electionState
 	onAsk, onAskResponse func(from peer, m *pb.RaftMessage)
@@ -92,7 +94,7 @@ func newRPC(o Options, r *readQuorum, f *lostLog, n *telemetry.Notices, c *count
 		heartbeats: newInbox(heartbeatsMax, o.MessagesBytesMax),
 	}
 	t.space = &diskSpace{storage: o.Storage}
-	t.onSnapshot = func(hraft.ServerID, uint64, uint64) {}
+	t.onSnapshot, t.onDamagedSnapshot = func(hraft.ServerID, uint64, uint64) {}, func(error) {}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	return t
 }

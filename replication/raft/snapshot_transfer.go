@@ -162,7 +162,7 @@ func (r *offerReader) Next() (replication.Chunk, error) {
 	o.signalProgress()
 	if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, io.EOF) {
 		if err = fmt.Errorf("raft: read the snapshot: %w", err); errors.Is(err, ErrDamaged) {
-			r.rpc.options.Storage.snapshots.fail(err) // as the leader, it would keep the follower from catching up
+			r.rpc.onDamagedSnapshot(err)
 		}
 		return replication.Chunk{}, err
 	}

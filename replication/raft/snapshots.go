@@ -379,6 +379,13 @@ func (r *Replica) requestSnapshot() {
 	}
 }
 
+// replaceDamagedSnapshot requests a snapshot in place of one that cannot be sent to a follower. The state is still in
+// memory. The follower's next attempt repeats the request, which has an effect once another entry is applied.
+func (r *Replica) replaceDamagedSnapshot(err error) {
+	r.rpc.notices.Warn("the snapshot is damaged; a new one is written", "", "group", r.options.Group, "error", err)
+	r.requestSnapshot()
+}
+
 // writeSnapshots writes a snapshot whenever one is requested.
 func (r *Replica) writeSnapshots() {
 	for {
