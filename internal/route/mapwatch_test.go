@@ -120,3 +120,17 @@ func TestMapWatcherPrefersCurrentMembers(t *testing.T) {
 	w.setAddresses([]string{"a", "b"}, []string{"x", "b"})
 	require.Equal(t, []string{"a", "b", "x"}, w.addresses)
 }
+
+// A replica that was removed while it was down does not know that, and names a primary that is gone.
+func TestMapWatcherLeavesAReplicaWhosePrimaryStaysUnreachable(t *testing.T) {
+	w := &mapWatcher{}
+	w.setAddresses([]string{"gone", "stale"}, []string{"new"})
+	now := time.Duration(0)
+	for at := w.next(now); at != "new"; at = w.next(now) {
+		require.Less(t, now, 2*noPrimaryTimeout)
+		for at == "stale" && !w.heard(at, "gone", true, now) {
+			now += time.Second
+		}
+		w.ended(at, at == "stale", now, backoff{min: time.Millisecond, max: time.Millisecond}, 0)
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/manage"
 )
 
@@ -41,7 +42,7 @@ func TestAnUnregisteredCopyDoesNotCountInAQuorum(t *testing.T) {
 		f.killAll(2, 3)
 		f.copyDirectory(3, 4)
 		f.start(4, all...)
-		ctx, cancel := context.WithTimeout(f.ctx, 15*time.Second)
+		ctx, cancel := context.WithTimeout(f.ctx, 10*time.Second)
 		defer cancel()
 		require.Error(f, c.Put(ctx, "lost", nil), "only one registered node runs")
 		require.Positive(f, f.nodes[1].node.rpc.Transport().Counters()["dropped_identity"], "its messages are not even read")
@@ -54,6 +55,9 @@ func TestACopyBesideItsOriginalExitsForGood(t *testing.T) {
 		"it reaches only the coordinator": func(f *fleet) { f.network.Partition(f.address(3), f.address(4)) },
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "it reaches the original" {
+				testutil.SkipUnlessFull(t)
+			}
 			onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 				all, c := f.foundWithData()
 				f.copyDirectory(3, 4)

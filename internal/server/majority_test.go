@@ -10,13 +10,17 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/manage"
 )
 
@@ -85,6 +89,9 @@ func TestAMajorityReturnsAtOtherAddresses(t *testing.T) {
 		"two swapped":         {2: 3, 3: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "two swapped" {
+				testutil.SkipUnlessFull(t)
+			}
 			onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 				all, c := f.foundWithData()
 				require.NoError(f, c.Close())
@@ -95,7 +102,6 @@ func TestAMajorityReturnsAtOtherAddresses(t *testing.T) {
 					moved = append(moved, to)
 				}
 				f.startAll(moved...)
-				time.Sleep(15 * time.Second)
 				f.requireWrites(moved...)
 				if len(moved) == len(all) {
 					f.settle(f.manager(moved...))
@@ -106,6 +112,7 @@ func TestAMajorityReturnsAtOtherAddresses(t *testing.T) {
 }
 
 func TestAMemberThatMissedAMoveFormsAMajorityWithTheMovedOne(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		all, c := f.foundWithData()
 		f.killAll(2, 3)
@@ -146,6 +153,7 @@ func TestTheFounderOfAClusterRestartsAfterACrash(t *testing.T) {
 }
 
 func TestANodeReturnsAfterAllItsPeersWereReplaced(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		all, c := f.foundWithData()
 		_, err := c.SetPolicy(f.ctx, manage.Policy{Mode: manage.Repair, DeadAfter: time.Second}, manage.ChangeOptions{})
@@ -166,6 +174,33 @@ func TestANodeReturnsAfterAllItsPeersWereReplaced(t *testing.T) {
 		f.killAll(1, 5-last)
 		f.start(last, 4, 5, 6)
 		f.await(c, "it deletes its retired replicas", func(*manage.Status) bool { return len(f.replicasOn(last)) == 0 })
+	})
+}
+
+func TestAClientWaitsWhileHostNamesLeadToOtherNodesOfItsCluster(t *testing.T) {
+	runFleet(t, config.BackendVR, func(f *fleet) {
+		f.useNewToken()
+		all := f.found(3)
+		var stale atomic.Bool
+		rotated := map[string]string{f.address(1): f.address(2), f.address(2): f.address(3), f.address(3): f.address(1)}
+		resolve := grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) {
+			if stale.Load() {
+				to = rotated[to]
+			}
+			return f.network.Dial(ctx, "", to)
+		})
+		c, err := clerk.Dial(f.ctx, clerk.Options{
+			Coordinators: f.addresses(all...), Identity: f.identity, DialOptions: []grpc.DialOption{resolve},
+		})
+		require.NoError(f, err)
+		defer c.Close()
+		stale.Store(true)
+		for _, i := range all {
+			f.network.Reset(f.address(i))
+		}
+		time.AfterFunc(3*time.Second, func() { stale.Store(false) })
+		time.Sleep(time.Second)
+		require.NoError(f, c.Put(f.ctx, "k", nil))
 	})
 }
 
@@ -193,7 +228,7 @@ func TestNodesSayThatTheFounderWasLostBeforeTheClusterFormed(t *testing.T) {
 			}
 			f.wipe(1)
 			reasons[0] = f.launchFounder(1, nil)
-			time.Sleep(20 * time.Second)
+			time.Sleep(12 * time.Second)
 			for i, text := range reasons {
 				require.Contains(f, text.String(), "empty all their directories", "node %d", i+1)
 			}
