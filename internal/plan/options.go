@@ -55,8 +55,8 @@ func (s *seat) preference(now uint64) int {
 		return math.MaxInt
 	case s.stalled:
 		return 3 + int((uint64(s.Replica)*(now/turnMillis+1)*0x9e3779b97f4a7c15)>>48)
-	case s.Replica != 0:
-		return 0
+	case s.Replica != 0: // a later one may have replaced one that stalled in an earlier term
+		return -int(s.Replica)
 	default:
 		return 1 + rank(s.host.stalled)
 	}

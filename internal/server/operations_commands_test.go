@@ -127,6 +127,7 @@ func (s *site) wipeInTurn() {
 }
 
 func (s *site) damageReplica() {
+	s.converge() // a node that has not heard that its cluster has formed exits instead
 	s.makeRoom()
 	i := s.anyHolder()
 	names := s.replicasOn(i)

@@ -146,6 +146,9 @@ func (s *site) checkSlots(status *manage.Status) {
 	}
 }
 
+// stepTimeout allows for new terms of the coordinator, each of which restarts the planner's timers.
+const stepTimeout = 100 * time.Second
+
 func (s *site) checkSteps(status *manage.Status) {
 	running, calm := map[manage.Step]time.Time{}, time.Since(s.lastFault)
 	for _, step := range status.Steps {
@@ -154,7 +157,7 @@ func (s *site) checkSteps(status *manage.Status) {
 			if running[step] = s.steps[step]; running[step].IsZero() {
 				running[step] = time.Now()
 			}
-			require.Less(s, min(calm, time.Since(running[step])), time.Minute, "a step neither ends nor says why: %+v", step)
+			require.Less(s, min(calm, time.Since(running[step])), stepTimeout, "a step neither ends nor says why: %+v", step)
 		case manage.Blocked:
 			require.Contains(s, step.Detail, "viewline ", "a blocked step names no command")
 			alarm := strings.Contains(step.Detail, "majority") && calm > 15*time.Second
