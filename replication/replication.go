@@ -113,7 +113,7 @@ type Status struct {
 	Reason string
 	// Failure is the error that stopped the replica permanently, or nil.
 	Failure error
-	// Counters are totals since the start: fsyncs, messages, bytes, view changes ...
+	// Counters are totals since the start: fsyncs, messages, bytes, view changes ... A few are gauges, such as lag.
 	Counters map[string]uint64
 }
 

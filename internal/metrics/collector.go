@@ -107,7 +107,7 @@ func (r *Replica) report() *replicaReport {
 		asked.measures.Values = map[string]uint64{}
 	}
 	r.Describe(asked.server, false)
-	asked.problem = local.Problem(r.Replicator, &asked.status, asked.server.GetServing())
+	asked.problem = local.Problem(&asked.status, asked.measures.Values, asked.server.GetServing())
 	return asked
 }
 

@@ -137,7 +137,11 @@ func survey(ctx context.Context, groups []Group, states bool, dial []grpc.DialOp
 		wg.Go(func() {
 			defer func() { <-slots }()
 			asked := time.Now()
-			response, err := nodeStatus(ctx, address, states, dial)
+			request := &pb.NodeStatusRequest{StateHash: states}
+			for _, i := range replica {
+				request.Groups = append(request.Groups, replicas[i].Group)
+			}
+			response, err := nodeStatus(ctx, address, request, dial)
 			clock := readClock(response, asked, time.Now())
 			for _, i := range replica {
 				replicas[i].clock = clock
@@ -213,18 +217,23 @@ func OnePerProcess(replicas []Replica) []Replica {
 
 // NodeStatus fetches the status of all replicas of one node, with a timeout of 2 s.
 func NodeStatus(ctx context.Context, address string, dial ...grpc.DialOption) (*pb.NodeStatusResponse, error) {
-	return nodeStatus(ctx, address, false, dial)
+	return nodeStatus(ctx, address, &pb.NodeStatusRequest{}, dial)
 }
 
-func nodeStatus(ctx context.Context, address string, states bool, dial []grpc.DialOption) (*pb.NodeStatusResponse, error) {
+// CoordinatorStatus is NodeStatus without the shards, which are costly to describe if there are hundreds.
+func CoordinatorStatus(ctx context.Context, address string, dial ...grpc.DialOption) (*pb.NodeStatusResponse, error) {
+	return nodeStatus(ctx, address, &pb.NodeStatusRequest{Groups: []uint32{coordinatorGroup}}, dial)
+}
+
+func nodeStatus(ctx context.Context, address string, request *pb.NodeStatusRequest, dial []grpc.DialOption) (*pb.NodeStatusResponse, error) {
 	timeout := requestTimeout
-	if states {
+	if request.GetStateHash() {
 		timeout = statesTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return callAdmin(address, dial, func(client pb.AdminServiceClient) (*pb.NodeStatusResponse, error) {
-		return client.NodeStatus(ctx, &pb.NodeStatusRequest{StateHash: states})
+		return client.NodeStatus(ctx, request)
 	})
 }
 

@@ -58,7 +58,7 @@ func (r *Router) startSurvey() {
 func (r *Router) surveyAddress(address string) {
 	pause := backoff{min: surveyGrace, max: surveyBackoffMax}
 	for failures := 0; ; failures++ {
-		answered := r.noteID(address, r.nodeStatus(address).GetCluster())
+		answered := r.noteID(address, r.nodeStatus(address, CoordinatorGroup).GetCluster())
 		if failures == 0 && r.survey.pending.Add(-1) == 0 {
 			close(r.survey.done)
 		}
@@ -143,7 +143,7 @@ func (r *Router) compareIDs() {
 }
 
 // nodeStatus returns the status of the node at an address, or nil if it does not respond.
-func (r *Router) nodeStatus(address string) *pb.NodeStatusResponse {
+func (r *Router) nodeStatus(address string, groups ...uint32) *pb.NodeStatusResponse {
 	connection, err := r.connect(address)
 	if err != nil {
 		return nil
@@ -151,7 +151,7 @@ func (r *Router) nodeStatus(address string) *pb.NodeStatusResponse {
 	defer connection.Close() //nolint:errcheck // the only possible error is that it is already closed
 	ctx, cancel := env.WithTimeout(r.ctx, r.env, r.connecting.of(address))
 	defer cancel()
-	node, _ := pb.NewAdminServiceClient(connection).NodeStatus(ctx, &pb.NodeStatusRequest{}) // nil after an error
+	node, _ := pb.NewAdminServiceClient(connection).NodeStatus(ctx, &pb.NodeStatusRequest{Groups: groups}) // nil after an error
 	return node
 }
 
@@ -170,7 +170,7 @@ func (r *Router) foreignCluster(address string, err error) string {
 	case status.Code(err) == codes.FailedPrecondition:
 		return address + ": " + message
 	case status.Code(err) == codes.Unimplemented:
-		if id, own := r.nodeStatus(address).GetCluster(), r.Cluster(); len(id) > 0 && string(id) != string(own[:]) {
+		if id, own := r.nodeStatus(address, CoordinatorGroup).GetCluster(), r.Cluster(); len(id) > 0 && string(id) != string(own[:]) {
 			return fmt.Sprintf("%s: this is cluster %x, not %x", address, id, own)
 		}
 	case strings.Contains(message, certs.ErrPeerExpired.Error()), strings.Contains(message, certs.ErrPeerAddress.Error()):

@@ -71,7 +71,7 @@ func (c *peerClocks) pollAll(ctx context.Context, addresses []string) bool {
 
 func (c *peerClocks) poll(ctx context.Context, address string) bool {
 	asked := time.Now()
-	status, err := operator.NodeStatus(ctx, address, c.dial...)
+	status, err := operator.CoordinatorStatus(ctx, address, c.dial...)
 	if err != nil {
 		return false
 	}

@@ -188,10 +188,15 @@ func (r *Replica) Measure() replication.Measures {
 	heartbeats, more := r.rpc.heartbeats.load()
 	values["queue_messages"], values["queue_message_bytes"] = messages+heartbeats, bytes+more
 	values["epoch"], values["learners"] = r.Membership().Epoch, r.rpc.peers.learnerCount()
-	applied := r.raft.AppliedIndex()
-	heard := max(c.commitHeard.Load(), r.raft.CommitIndex(), applied)
-	values["commit_heard"], values["lag"] = heard, heard-applied
+	values["commit_heard"], values["lag"] = r.commitLag()
 	return replication.Measures{Values: values, Histograms: map[string]replication.Histogram{"durable_write_seconds": c.durableWrites.Histogram()}}
+}
+
+// commitLag returns the highest commit index that the replica has heard of, and how far it is from applying that.
+func (r *Replica) commitLag() (heard, lag uint64) {
+	applied := r.raft.AppliedIndex()
+	heard = max(r.counters.commitHeard.Load(), r.raft.CommitIndex(), applied)
+	return heard, heard - applied
 }
 
 // kinds is the number of kinds of messages; 0 is for unknown ones.

@@ -314,6 +314,7 @@ func (r *Replica) Status() replication.Status {
 	}
 	status.Counters["fsyncs"] = o.Storage.Syncs()
 	status.Counters["log_retained_bytes"] = r.retained()
+	_, status.Counters["lag"] = r.commitLag()
 	return status
 }
 

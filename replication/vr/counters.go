@@ -128,14 +128,10 @@ func (r *Replica) Measure() replication.Measures {
 	r.mailbox.describe(values)
 	values["checkpoints_held"] = uint64(r.checkpointServer.count())
 	r.mu.Lock()
-	applied, transferring, lease := r.applied.Load(), r.status.Transferring || r.restoring.Load(), r.lease
+	transferring, lease := r.status.Transferring || r.restoring.Load(), r.lease
 	values["epoch"], values["learners"] = uint64(r.status.Epoch), uint64(r.status.Learners)
 	r.mu.Unlock()
-	heard := max(c.commitHeard.Load(), applied)
-	values["commit_heard"], values["lag"] = heard, heard-applied
-	if age, known := r.age(); known {
-		values["state_age_milliseconds"] = uint64(age.Milliseconds())
-	}
+	values["commit_heard"] = r.describeLag(values)
 	values["transferring"], values["lease"] = oneIf(transferring), oneIf(lease)
 	return replication.Measures{Values: values, Histograms: map[string]replication.Histogram{"durable_write_seconds": c.durableWrites.Histogram()}}
 }
@@ -203,6 +199,17 @@ func (c *kindCounts) describe(values map[string]uint64, direction string) {
 		values["messages_"+direction+"."+name] = c[kind].messages.Load()
 		values["bytes_"+direction+"."+name] = c[kind].bytes.Load()
 	}
+}
+
+// describeLag adds how far the replica is behind, and returns the highest commit-number that it has heard of.
+func (r *Replica) describeLag(values map[string]uint64) (heard uint64) {
+	applied := r.applied.Load()
+	heard = max(r.counters.commitHeard.Load(), applied)
+	values["lag"] = heard - applied
+	if age, known := r.age(); known {
+		values["state_age_milliseconds"] = uint64(age.Milliseconds())
+	}
+	return heard
 }
 
 // viewChangeReason is why a replica moved to a later view.

@@ -225,6 +225,7 @@ func (r *Replica) Status() replication.Status {
 		Failure: failure, Counters: r.counters.all(),
 	}
 	described.Counters["fsyncs"] = r.options.Storage.Syncs()
+	r.describeLag(described.Counters)
 	switch {
 	case failure != nil:
 		described.Protocol = core.StatusStopped.String()

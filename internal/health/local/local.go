@@ -7,12 +7,9 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// Problem returns why a replica is not healthy, or "". status is its current status, and serving that of its server.
-func Problem(replicator replication.Replicator, status *replication.Status, serving bool) string {
-	values := status.Counters
-	if measurer, ok := replicator.(replication.Measurer); ok {
-		values = measurer.Measure().Values
-	}
+// Problem returns why a replica is not healthy, or "". values are its counters or its measures, and serving is the
+// state of its server.
+func Problem(status *replication.Status, values map[string]uint64, serving bool) string {
 	r := health.Replica{
 		State: status.Protocol, Reason: status.Reason, Lag: values["lag"],
 		IdlePrimary: status.Role == replication.RolePrimary && !serving,

@@ -24,7 +24,7 @@ type adminServer struct {
 	node *Node
 }
 
-// NodeStatus describes every replica, in ascending order of groups, and the process.
+// NodeStatus describes the requested replicas, in ascending order of groups, and the process.
 func (a *adminServer) NodeStatus(_ context.Context, request *pb.NodeStatusRequest) (*pb.NodeStatusResponse, error) {
 	n := a.node
 	used, err := platform.CPUTime()
@@ -41,8 +41,11 @@ func (a *adminServer) NodeStatus(_ context.Context, request *pb.NodeStatusReques
 		response.CertificateEnds = n.options.Certificates.Identity().Expires.Unix()
 	}
 	replicas := *n.replicas.Load()
+	wanted := slices.Sorted(slices.Values(request.GetGroups()))
 	for _, group := range slices.Sorted(maps.Keys(replicas)) {
-		response.Replicas = append(response.Replicas, replicas[group].describe(request.GetStateHash()))
+		if _, is := slices.BinarySearch(wanted, group); is || len(wanted) == 0 {
+			response.Replicas = append(response.Replicas, replicas[group].describe(request.GetStateHash()))
+		}
 	}
 	return response, nil
 }
@@ -64,7 +67,7 @@ func (r *Replica) describe(stateHash bool) *pb.ReplicaStatus {
 	}
 	maps.Copy(described.Counters, s.Counters)
 	r.Handler.Describe(described, stateHash)
-	described.Problem = local.Problem(r.Replicator, &s, described.GetServing())
+	described.Problem = local.Problem(&s, s.Counters, described.GetServing())
 	return described
 }
 

@@ -208,6 +208,7 @@ func (x *ResetHistoryResponse) GetStart() uint64 {
 type NodeStatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	StateHash     bool                   `protobuf:"varint,1,opt,name=state_hash,json=stateHash,proto3" json:"state_hash,omitempty"` // include each replica's state hash, which requires reading its whole state
+	Groups        []uint32               `protobuf:"varint,2,rep,packed,name=groups,proto3" json:"groups,omitempty"`                 // unless empty, only their replicas are needed; an older release describes all
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -247,6 +248,13 @@ func (x *NodeStatusRequest) GetStateHash() bool {
 		return x.StateHash
 	}
 	return false
+}
+
+func (x *NodeStatusRequest) GetGroups() []uint32 {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
 }
 
 type ReplicaStatus struct {
@@ -1808,10 +1816,11 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x05floor\x18\x02 \x01(\x04R\x05floor\"V\n" +
 	"\x14ResetHistoryResponse\x12(\n" +
 	"\x05error\x18\x01 \x01(\v2\x12.viewline.v1.ErrorR\x05error\x12\x14\n" +
-	"\x05start\x18\x02 \x01(\x04R\x05start\"2\n" +
+	"\x05start\x18\x02 \x01(\x04R\x05start\"J\n" +
 	"\x11NodeStatusRequest\x12\x1d\n" +
 	"\n" +
-	"state_hash\x18\x01 \x01(\bR\tstateHash\"\xd0\x06\n" +
+	"state_hash\x18\x01 \x01(\bR\tstateHash\x12\x16\n" +
+	"\x06groups\x18\x02 \x03(\rR\x06groups\"\xd0\x06\n" +
 	"\rReplicaStatus\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\rR\areplica\x12\x12\n" +
