@@ -383,6 +383,17 @@ func TestAHealthyDrainBlocksNoStep(t *testing.T) {
 	require.NoError(t, w.violation)
 }
 
+func TestANodeIsNotDrainedWhileANewTermAwaitsItsReport(t *testing.T) {
+	w := spareWorld(Options{})
+	n := w.backup()
+	n.Problem = "slow"
+	require.NoError(t, w.command(Command{Action: Drain, Node: n.Address}))
+	w.run(40)
+	w.newTerm()
+	nodes, _ := w.primary.planner.Describe(w.cluster())
+	require.Equal(t, 2, nodes[slices.IndexFunc(nodes, func(s Summary) bool { return s.ID == n.Node })].Replicas)
+}
+
 func TestANodeThatCannotDeleteItsFailedReplicasCanBeRemoved(t *testing.T) {
 	w := spareWorld(Options{})
 	n := w.backup()

@@ -162,7 +162,7 @@ func (r *round) findSeats(g *group) {
 		case a.Retired || a.Replica <= g.report.LargestReplica:
 			needed := !a.Retired && (!g.report.Settled || g.awaitedReplacement(a) != nil)
 			h.copies += rank(needed && h.report.runs(a))
-			h.leftovers += rank(needed || h.health == Up && r.Roster.Policy.Mode != roster.Off)
+			h.leftovers += rank(needed || r.deletes(h))
 		case h.health != Up:
 			h.add(g)
 			g.awaited = true
@@ -173,6 +173,9 @@ func (r *round) findSeats(g *group) {
 	}
 }
 
+// deletes reports whether a node is expected to delete its former members soon.
+func (r *round) deletes(h *host) bool { return h.health <= Up && r.Roster.Policy.Mode != roster.Off }
+
 // countUnreported counts the replicas of a group without a report. Its learners still limit the copies to their nodes:
 // otherwise an overload, which delays reports, would start even more.
 func (r *round) countUnreported(g *group) {
@@ -181,10 +184,11 @@ func (r *round) countUnreported(g *group) {
 		largest = known.Members[len(known.Members)-1].Replica
 	}
 	for _, a := range g.assignments {
+		h := r.host(a.Node)
 		if a.Retired {
+			h.leftovers += rank(r.deletes(h) && !r.lost(a))
 			continue
 		}
-		h := r.host(a.Node)
 		h.replicas++
 		h.copies += rank(h.report.runs(a))
 		if a.Replica > largest && !r.lost(a) {
