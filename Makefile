@@ -7,9 +7,10 @@ TOOLS := $(CURDIR)/bin
 UNOPTIMIZED := -gcflags='all=-N -l -dwarf=false'
 SEEDS ?= 500000
 FUZZ ?= 20000x
+MINUTES ?= 30
 MUTANTS ?= $$(grep -rlE --include='*_test.go' 'omit\.(Of|Enabled)\b|SkipUnlessMutants' . | sed 's|/[^/]*$$||' | sort -u)
 
-.PHONY: help build test full mutants e2e browser screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sustained-state growth chaos benchmarks readme bench bench-load bench-import bench-trace bench-scale bench-moves bench-replication bench-peers bench-release bench-peers-replication
+.PHONY: help build test full mutants e2e browser screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins operations sustained-state growth chaos benchmarks readme bench bench-load bench-import bench-trace bench-scale bench-moves bench-shards bench-replication bench-peers bench-release bench-peers-replication
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
@@ -80,6 +81,9 @@ sim-joins: build ## 100,000 seeds of clusters whose nodes join and are lost whil
 		$(TOOLS)/viewline sim cluster --profile joins --start $$start --seeds 1000 -o json >$$result.part && mv $$result.part $$result || exit; \
 	done
 
+operations: ## random operator commands and faults on real nodes in virtual time, for $(MINUTES) minutes on each backend; resumable
+	scripts/operations.sh $(MINUTES)
+
 sustained-state: ## one state machine under ten minutes of load in virtual time: its memory, and outcomes at 100,000 commits/s
 	VIEWLINE_TEST_LONG=1 go test ./txn/history -run '^TestLong' -v -timeout 30m
 
@@ -112,6 +116,9 @@ bench-scale: build ## measure costs on real nodes, simulate 3, 12 and 48 nodes, 
 
 bench-moves: ## move slots between real processes, and print the commit rate that remains, the longest wait, the time and the memory: twelve minutes; needs Linux
 	go test -tags e2e ./cmd/viewline -run '^$$' -bench '^BenchmarkMoves$$' -benchtime 1x -timeout 30m
+
+bench-shards: ## form a cluster of 64 and of 256 shards, add a node, and print both times on each backend: six minutes
+	go test -tags e2e ./cmd/viewline -run '^$$' -bench '^BenchmarkManyShards$$' -benchtime 1x -timeout 1h
 
 bench-peers: build ## compare with etcd in interleaved runs: half an hour; PEERS="--help" lists flags, PEERS="--rows put1" sets one
 	cd bench/peers && go build -o $(TOOLS)/bench-peers ./etcd

@@ -142,7 +142,8 @@ func (r *Router) compareIDs() {
 	r.failOpen()
 }
 
-// nodeStatus returns the status of the node at an address, or nil if it does not respond.
+// nodeStatus returns the status of the node at an address, or nil if it does not respond. groups, if any,
+// select its replicas.
 func (r *Router) nodeStatus(address string, groups ...uint32) *pb.NodeStatusResponse {
 	connection, err := r.connect(address)
 	if err != nil {
