@@ -198,7 +198,14 @@ var scenarios = map[omit.Rule]func(Options) *world{
 		damaged.Replicas[1].Failed = true
 		w.run(5)
 		w.check(len(w.nodes[3].Replicas) == 0, "a failure may be transient")
-		w.run(40)
+		for range 5 { // /healthz fails, so its supervisor restarts it
+			damaged.down = true
+			w.run(5)
+			damaged.down, damaged.Process = false, w.random.Uint64()
+			w.run(3)
+		}
+		w.check(len(w.nodes[3].Replicas) > 0, "restarts keep the repair from starting")
+		w.run(20)
 		w.check(!replicaOf(damaged.Replicas, 1).Present, "the failed replica is not replaced")
 		w.checkConverged()
 		return w

@@ -208,7 +208,11 @@ func (r *round) memberSeat(a roster.Assignment, member Member) seat {
 		s.healthy = false
 	}
 	h.copies += rank(h.report.runs(a))
-	if h.health != Up || s.healthy || s.lost {
+	if s.healthy || s.lost {
+		return s
+	}
+	if h.health != Up { // a supervisor may keep restarting a node whose replica has failed
+		r.pause(wait{waitMember, a.Group, a.Replica})
 		return s
 	}
 	waited := r.await(wait{waitMember, a.Group, a.Replica})
