@@ -19,6 +19,8 @@ func (i Inventory) Tasks(replicas []Replica, assignments []roster.Assignment) (t
 			continue
 		}
 		switch last := replicaOf(replicas, a.Group); {
+		case last.Damaged && a.Replica > last.Replica && !a.Retired:
+			tasks = append(tasks, a)
 		case last.Present:
 			if last.Replica == a.Replica && a.Retired {
 				tasks = append(tasks, a)

@@ -40,16 +40,16 @@ func (o option) apply(members []seat) []seat {
 // member, even out the nodes, and keep the primary.
 func (o option) cost(g *group, now uint64) [6]int {
 	waits := o.joining.Replica == 0 && o.joining.host.busy(g)
-	cost := [6]int{o.joining.preference(now), o.crowding, rank(waits), 0, o.joining.host.replicas}
+	cost := [6]int{o.joining.preference(g, now), o.crowding, rank(waits), 0, o.joining.host.replicas}
 	if o.leaving != nil {
 		cost[3], cost[4], cost[5] = rank(o.leaving.healthy), cost[4]-o.leaving.host.replicas, rank(o.leaving.host == g.primary)
 	}
 	return cost
 }
 
-// preference prefers a learner to a new replica, and both to anything that has stalled. Stalled learners take turns, in
-// a pseudorandom order, so that one that has only been slow is not kept waiting by one that cannot succeed.
-func (s *seat) preference(now uint64) int {
+// preference prefers a learner to a new replica, and both to anything that has stalled or is damaged. Stalled learners take
+// turns, in a pseudorandom order, so that one that has only been slow is not kept waiting by one that cannot succeed.
+func (s *seat) preference(g *group, now uint64) int {
 	switch {
 	case s.stalled && !s.running:
 		return math.MaxInt
@@ -58,7 +58,7 @@ func (s *seat) preference(now uint64) int {
 	case s.Replica != 0: // a later one may have replaced one that stalled in an earlier term
 		return -int(s.Replica)
 	default:
-		return 1 + rank(s.host.stalled)
+		return 1 + rank(s.host.stalled || s.host.report.replicaOf(g.ID).Damaged)
 	}
 }
 
@@ -96,12 +96,20 @@ func (r *round) best(g *group, members []seat, acceptable func(option) bool) (be
 func (r *round) candidates(g *group) []seat {
 	candidates := append(make([]seat, 0, len(g.learners)+len(r.hosts)), g.learners...)
 	for _, h := range r.hosts {
-		if h.accepts() && h.report.supports(g.ID, g.report.Format) && r.fits(g, h) && !h.report.replicaOf(g.ID).Present &&
-			!slices.ContainsFunc(g.assignments, func(a roster.Assignment) bool { return a.Node == h.ID && !h.report.lacks(a) }) {
+		if h.accepts() && h.report.supports(g.ID, g.report.Format) && r.fits(g, h) && h.isVacant(g) {
 			candidates = append(candidates, seat{host: h})
 		}
 	}
 	return candidates
+}
+
+// isVacant reports whether a node neither has nor is about to create a replica of a group, other than a damaged member.
+func (h *host) isVacant(g *group) bool {
+	own := h.report.replicaOf(g.ID)
+	damaged := own.Damaged && g.report.has(own.Replica)
+	return (!own.Present || damaged) && !slices.ContainsFunc(g.assignments, func(a roster.Assignment) bool {
+		return a.Node == h.ID && !h.report.lacks(a) && !(damaged && a.Replica == own.Replica)
+	})
 }
 
 // fits reports whether a node has the memory and the disk space for another replica. On disk, a replica needs room for

@@ -202,7 +202,8 @@ func (r *round) countUnreported(g *group) {
 func (r *round) memberSeat(a roster.Assignment, member Member) seat {
 	h := r.host(a.Node)
 	own := h.report.replicaOf(a.Group)
-	s := seat{Member: member, host: h, lost: r.lost(a), running: h.health == Up && h.report.runs(a)}
+	s := seat{Member: member, host: h, running: h.health == Up && h.report.runs(a)}
+	s.lost = r.lost(a) || own.Replica == a.Replica && own.Damaged
 	s.healthy = s.running && member.Heard && member.Current
 	if own.Problem != "" { // rule: OwnProblemCounts
 		s.healthy = false

@@ -16,6 +16,7 @@ import (
 	"github.com/viewline/viewline/internal/plan/planwire"
 	"github.com/viewline/viewline/internal/roster"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
@@ -52,6 +53,9 @@ type agent struct {
 	warned                bool
 	locations             locations
 	moves                 []*pb.AddressChange // that the dialer follows
+
+	// deleting is set while deleteSuperseded has work in the background.
+	deleting atomic.Bool
 
 	writeMu sync.Mutex                       // serializes changes of the record
 	record  atomic.Pointer[provision.Record] // immutable, and as on disk
@@ -135,6 +139,7 @@ func (a *agent) report(ctx context.Context) *plan.Report {
 		report.DiskBytes, report.DiskFreeBytes = total, free-min(free, diskspace.Reserved(total))
 	}
 	a.reconciler.Report(ctx, report)
+	a.deleteSuperseded(report.Replicas)
 	return report
 }
 
@@ -265,6 +270,11 @@ func (a *agent) Open(task roster.Assignment) error {
 	if err != nil {
 		return err
 	}
+	if damaged := a.node.localOf(task.Group); damaged != nil {
+		if err := a.node.removeReplica(damaged); err != nil {
+			damaged.options.Logger.Warn("closing a damaged replica", "error", err)
+		}
+	}
 	return a.node.addReplica(cfg)
 }
 
@@ -292,6 +302,7 @@ func (a *agent) Replica(group uint32) *reconcile.Replica {
 		Replica: r.hosted.Load(), MembersMin: config.MembersMin(r.config.Durability),
 		CheckMembers: func(members []replication.Member) error { return config.CheckMembers(r.config, members) },
 	}
+	replica.Damaged = backend.IsDamaged(replica.Replicator.Status().Failure)
 	if formats, can := replica.Formats.(*formatUpgrader); can {
 		replica.UpgradeLearners = formats.upgradeLearners
 	}

@@ -4,10 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
+	"github.com/viewline/viewline/internal/plan"
 	"github.com/viewline/viewline/internal/server/backend"
+	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/rpc"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -88,3 +94,36 @@ func (f *failedReplica) Handle(_ *pb.Request, _ time.Time, respond func(*pb.Resp
 
 // Describe implements rpc.Handler.
 func (*failedReplica) Describe(*pb.ReplicaStatus, bool) {}
+
+// deleteSuperseded deletes the directory of a damaged replica once the node's later replica of that group is healthy, or
+// has been replaced in turn.
+func (a *agent) deleteSuperseded(replicas []plan.Replica) {
+	replaced := map[string]uint32{} // the later replica, by the name of its directory without the id
+	for _, r := range replicas {
+		if r.Present && !r.Failed && r.Problem == "" {
+			replaced[directoryPrefix(config.NodeName(r.Group, r.Replica))] = r.Replica
+		}
+	}
+	for _, r := range a.currentRecord().Replicas {
+		if r.Deleted {
+			replaced[directoryPrefix(config.NodeName(r.Group, r.Replica))] = r.Replica
+		}
+	}
+	entries, _ := os.ReadDir(a.store.options.Directory) // the next heartbeat tries again
+	for _, entry := range entries {
+		prefix, path := directoryPrefix(entry.Name()), filepath.Join(a.store.options.Directory, entry.Name())
+		id, err := strconv.ParseUint(entry.Name()[len(prefix):], 10, 32)
+		if err != nil || uint32(id) >= replaced[prefix] || !a.deleting.CompareAndSwap(false, true) {
+			continue
+		}
+		a.Go(func(context.Context) {
+			defer a.deleting.Store(false)
+			err := os.RemoveAll(path)
+			if a.reconciler.Fail(err); err == nil {
+				a.node.options.Logger.Info("deleted a replica that has been rebuilt", "directory", path)
+			}
+		})
+	}
+}
+
+func directoryPrefix(name string) string { return name[:strings.LastIndexByte(name, '-')+1] }

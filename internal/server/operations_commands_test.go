@@ -30,6 +30,7 @@ func operatorCommands() []operatorCommand {
 		{"lose a machine", (*site).loseMachine},
 		{"lose a machine beside an unreachable one", (*site).loseMachineBesideUnreachable},
 		{"wipe two nodes in turn", (*site).wipeInTurn},
+		{"fail a replica", (*site).failReplica},
 		{"damage a replica", (*site).damageReplica},
 		{"fill a disk", (*site).fillDisk},
 		{"restart a majority", (*site).restartMajority},
@@ -126,17 +127,34 @@ func (s *site) wipeInTurn() {
 	s.requireServes()
 }
 
-func (s *site) damageReplica() {
+// spoilReplica changes the files of a replica while its node is down. It returns the node, and the replica's name.
+func (s *site) spoilReplica(spoil func(data string) error) (i int, name string) {
 	s.converge() // a node that has not heard that its cluster has formed exits instead
-	s.makeRoom()
-	i := s.anyHolder()
+	i = s.anyHolder()
 	names := s.replicasOn(i)
-	name := names[s.random.IntN(len(names))]
+	name = names[s.random.IntN(len(names))]
 	s.halt(i)
-	s.note("damage %s", name)
-	require.NoError(s, os.RemoveAll(filepath.Join(s.directory(i), name, config.DataDirectory)))
+	s.note("spoil %s", name)
+	require.NoError(s, spoil(filepath.Join(s.directory(i), name, config.DataDirectory)))
 	s.boot(i)
+	return i, name
+}
+
+// failReplica makes a replica fail as if its volume were missing. That may be transient, so it needs another node.
+func (s *site) failReplica() {
+	s.makeRoom()
+	i, name := s.spoilReplica(os.RemoveAll)
 	s.addNode(nil)
+	s.until("it is replaced", func(*manage.Status) bool { return !slices.Contains(s.replicasOn(i), name) })
+}
+
+// damageReplica deletes the database of a replica. It is rebuilt even if there is no other node.
+func (s *site) damageReplica() {
+	i, name := s.spoilReplica(func(data string) error {
+		files, err := filepath.Glob(filepath.Join(data, "*.db"))
+		require.Len(s, files, 1)
+		return errors.Join(err, os.Remove(files[0]))
+	})
 	s.until("it is replaced", func(*manage.Status) bool { return !slices.Contains(s.replicasOn(i), name) })
 }
 

@@ -29,7 +29,8 @@ func TestOperatorCommands(t *testing.T) {
 	for name, command := range map[string]func(*site){
 		"a repair passes over an unreachable node":         (*site).loseMachineBesideUnreachable,
 		"a wiped node is ready when it has its replicas":   (*site).wipeInTurn,
-		"a damaged replica is replaced":                    (*site).damageReplica,
+		"a failed replica is replaced":                     (*site).failReplica,
+		"a damaged replica is rebuilt in place":            (*site).damageReplica,
 		"a full disk is unhealthy everywhere":              (*site).fillDisk,
 		"a learner is upgraded with its group":             (*site).upgradeDuringCopy,
 		"slots wait for all replicas":                      (*site).addShardWithoutNode,

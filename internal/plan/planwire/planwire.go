@@ -34,7 +34,7 @@ func Report(r *plan.Report) *pb.HeartbeatRequest {
 		Replicas: wire.Each(r.Replicas, func(r plan.Replica) *pb.HostedReplica {
 			m := &pb.HostedReplica{
 				Group: r.Group, Replica: r.Replica, Incarnation: r.Incarnation, Present: r.Present, Failed: r.Failed,
-				Problem: shorten(r.Problem),
+				Damaged: r.Damaged, Problem: shorten(r.Problem),
 			}
 			if g := r.Report; g != nil {
 				m.Report = &pb.GroupReport{
@@ -61,7 +61,7 @@ func ParseReport(m *pb.HeartbeatRequest) (*plan.Report, error) {
 	for i, hosted := range m.GetReplicas() {
 		replica := plan.Replica{
 			Group: hosted.GetGroup(), Replica: hosted.GetReplica(), Incarnation: hosted.GetIncarnation(), Present: hosted.GetPresent(), Failed: hosted.GetFailed(),
-			Problem: shorten(hosted.GetProblem()),
+			Damaged: hosted.GetDamaged(), Problem: shorten(hosted.GetProblem()),
 		}
 		g := hosted.GetReport()
 		if i > 0 && replica.Group <= r.Replicas[i-1].Group || len(g.GetMembers()) > roster.ReplicasMax {

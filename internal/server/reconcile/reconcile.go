@@ -40,7 +40,7 @@ type Host interface {
 	Create(ctx context.Context, a roster.Assignment) error
 	// Record durably makes a replica the node's last one of its group. If it is retired, a restart must delete its directory.
 	Record(a roster.Assignment) error
-	// Open opens a recorded replica.
+	// Open opens a recorded replica, in place of a damaged one if that is open.
 	Open(a roster.Assignment) error
 	// Delete closes a replica if it is open, and deletes its directory if it has one.
 	Delete(a roster.Assignment) error
@@ -55,6 +55,8 @@ type Replica struct {
 	*rpc.Replica
 	// MembersMin is the smallest size that the group's durability allows.
 	MembersMin uint32
+	// Damaged is as in plan.Replica.
+	Damaged bool
 	// CheckMembers rejects a membership that the group's configuration does not allow.
 	CheckMembers func([]replication.Member) error
 	// UpgradeLearners, if set, makes the new ones of these members confirm the group's format.
@@ -222,7 +224,7 @@ func (r *Reconciler) delete(task roster.Assignment) error {
 	if err := r.host.Delete(task); err != nil {
 		return errors.Join(unrecorded, err)
 	}
-	r.update(task.Group, func(g *groupState) { g.Present, g.Failed = false, false })
+	r.update(task.Group, func(g *groupState) { g.Present, g.Failed, g.Damaged = false, false, false })
 	if unrecorded != nil {
 		return r.record(task)
 	}

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -47,7 +48,13 @@ func (r *Reconciler) Report(ctx context.Context, report *plan.Report) {
 		recorded := &report.Replicas[i]
 		replica := r.host.Replica(recorded.Group)
 		if replica == nil || replica.Replica.Replica != recorded.Replica {
+			if recorded.Present {
+				recorded.Problem = cmp.Or(recorded.Problem, "is not open yet")
+			}
 			continue
+		}
+		if recorded.Damaged = replica.Damaged; recorded.Damaged {
+			r.update(recorded.Group, func(g *groupState) { g.Damaged = g.Present && g.Replica.Replica == recorded.Replica })
 		}
 		status := replica.Replicator.Status()
 		described := &pb.ReplicaStatus{Counters: map[string]uint64{}}

@@ -1248,10 +1248,11 @@ type HostedReplica struct {
 	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
 	Replica       uint32                 `protobuf:"varint,2,opt,name=replica,proto3" json:"replica,omitempty"`
 	Incarnation   uint64                 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	Present       bool                   `protobuf:"varint,4,opt,name=present,proto3" json:"present,omitempty"` // its directory exists
-	Failed        bool                   `protobuf:"varint,5,opt,name=failed,proto3" json:"failed,omitempty"`   // it has stopped, or cannot be opened
-	Report        *GroupReport           `protobuf:"bytes,6,opt,name=report,proto3" json:"report,omitempty"`    // set while it is the serving primary
-	Problem       string                 `protobuf:"bytes,20,opt,name=problem,proto3" json:"problem,omitempty"` // why it is not healthy, if it is not
+	Present       bool                   `protobuf:"varint,4,opt,name=present,proto3" json:"present,omitempty"`  // its directory exists
+	Failed        bool                   `protobuf:"varint,5,opt,name=failed,proto3" json:"failed,omitempty"`    // it has stopped, or cannot be opened
+	Report        *GroupReport           `protobuf:"bytes,6,opt,name=report,proto3" json:"report,omitempty"`     // set while it is the serving primary
+	Problem       string                 `protobuf:"bytes,20,opt,name=problem,proto3" json:"problem,omitempty"`  // why it is not healthy, if it is not
+	Damaged       bool                   `protobuf:"varint,21,opt,name=damaged,proto3" json:"damaged,omitempty"` // it has failed because its files lack data; the node can create a later replica beside it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1333,6 +1334,13 @@ func (x *HostedReplica) GetProblem() string {
 		return x.Problem
 	}
 	return ""
+}
+
+func (x *HostedReplica) GetDamaged() bool {
+	if x != nil {
+		return x.Damaged
+	}
+	return false
 }
 
 // GroupReport is a group as its serving primary sees it.
@@ -2161,7 +2169,7 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\aproblem\x18\v \x01(\tR\aproblem\x12\x1d\n" +
 	"\n" +
 	"disk_bytes\x18\x14 \x01(\x04R\tdiskBytes\x12&\n" +
-	"\x0fdisk_free_bytes\x18\x15 \x01(\x04R\rdiskFreeBytes\"\xdf\x01\n" +
+	"\x0fdisk_free_bytes\x18\x15 \x01(\x04R\rdiskFreeBytes\"\xf9\x01\n" +
 	"\rHostedReplica\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\rR\areplica\x12 \n" +
@@ -2169,7 +2177,8 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\apresent\x18\x04 \x01(\bR\apresent\x12\x16\n" +
 	"\x06failed\x18\x05 \x01(\bR\x06failed\x120\n" +
 	"\x06report\x18\x06 \x01(\v2\x18.viewline.v1.GroupReportR\x06report\x12\x18\n" +
-	"\aproblem\x18\x14 \x01(\tR\aproblem\"\xb7\x02\n" +
+	"\aproblem\x18\x14 \x01(\tR\aproblem\x12\x18\n" +
+	"\adamaged\x18\x15 \x01(\bR\adamaged\"\xb7\x02\n" +
 	"\vGroupReport\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x12\n" +
 	"\x04view\x18\x02 \x01(\x04R\x04view\x12'\n" +
