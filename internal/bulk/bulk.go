@@ -23,8 +23,8 @@ const (
 	bufferedMax = 32 << 20
 )
 
-// Writer groups writes by shard, and keeps one single-shard transaction in flight for each. The writes of a key
-// therefore commit in order. A Writer must be used by one goroutine.
+// Writer groups writes by shard, and keeps one transaction in flight for each. The writes of a key commit in order,
+// also if its slot moves. A Writer must be used by one goroutine.
 type Writer struct {
 	ctx      context.Context // ends when a transaction has failed
 	fail     context.CancelCauseFunc
@@ -33,6 +33,15 @@ type Writer struct {
 	shards   map[uint32]*shardQueue
 	buffered int // bytes in all unsent batches
 	senders  sync.WaitGroup
+
+	mu      sync.Mutex
+	pending map[string]pendingKey
+}
+
+// pendingKey counts the uncommitted writes of a key, which are all in one queue.
+type pendingKey struct {
+	queue  *shardQueue
+	writes int
 }
 
 // shardQueue holds the writes for one shard.
@@ -45,7 +54,7 @@ type shardQueue struct {
 
 // NewWriter returns a Writer that the caller must close. timeout limits each transaction; 0 means no limit.
 func NewWriter(ctx context.Context, c *clerk.Clerk, timeout time.Duration) *Writer {
-	w := &Writer{clerk: c, timeout: timeout, shards: map[uint32]*shardQueue{}}
+	w := &Writer{clerk: c, timeout: timeout, shards: map[uint32]*shardQueue{}, pending: map[string]pendingKey{}}
 	w.ctx, w.fail = context.WithCancelCause(ctx)
 	return w
 }
@@ -58,14 +67,45 @@ func (w *Writer) Put(key string, value []byte, expires txn.Timestamp) error {
 // Delete queues the deletion of a key.
 func (w *Writer) Delete(key string) error { return w.add(txn.WriteEntry{OID: key, Kind: txn.Delete}) }
 
-func (w *Writer) add(write txn.WriteEntry) error {
-	shard := w.clerk.ShardOf(write.OID)
+// assign returns the queue for a write of a key: that of its earlier writes until they have committed, and otherwise
+// that of its shard.
+func (w *Writer) assign(key string) *shardQueue {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	pending, found := w.pending[key]
+	if !found {
+		pending.queue = w.queueOf(w.clerk.ShardOf(key))
+	}
+	pending.writes++
+	w.pending[key] = pending
+	return pending.queue
+}
+
+// release undoes assign for the writes of a batch that has ended.
+func (w *Writer) release(batch []txn.WriteEntry) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, write := range batch {
+		if pending := w.pending[write.OID]; pending.writes > 1 {
+			w.pending[write.OID] = pendingKey{pending.queue, pending.writes - 1}
+		} else {
+			delete(w.pending, write.OID)
+		}
+	}
+}
+
+func (w *Writer) queueOf(shard uint32) *shardQueue {
 	to := w.shards[shard]
 	if to == nil {
 		to = &shardQueue{queue: make(chan []txn.WriteEntry, 1)}
 		w.shards[shard] = to
 		w.senders.Go(func() { w.send(to) })
 	}
+	return to
+}
+
+func (w *Writer) add(write txn.WriteEntry) error {
+	to := w.assign(write.OID)
 	size := len(write.OID) + len(write.Value) + writeOverhead
 	to.batch, to.bytes, w.buffered = append(to.batch, write), to.bytes+size, w.buffered+size
 	if len(to.batch) >= batchKeys || to.bytes >= BatchBytes {
@@ -131,6 +171,7 @@ func (w *Writer) send(to *shardQueue) {
 				w.fail(err)
 			}
 		}
+		w.release(batch)
 		to.inFlight.Done()
 	}
 }
