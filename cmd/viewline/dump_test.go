@@ -16,6 +16,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/bulk"
 	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
@@ -28,6 +29,7 @@ func TestExportAndImportUsage(t *testing.T) {
 		{"export . --format csv", "is a directory"},
 		{"import /does/not/exist", "no such file"},
 		{"import . --dry-run", "is a directory"},
+		{"import - --cells raw", "must be auto, export or literal"},
 		{"delete --prefix a b", "only one prefix"},
 		{"delete a --all", "--all requires --prefix"},
 	})
@@ -91,6 +93,28 @@ func testLastRecordWins(t *testing.T) {
 	require.Equal(t, "deleted 1001 keys\n", succeed(t, "", "delete", "--prefix", "d/"))
 }
 
+func TestLastRecordWinsDuringAMove(t *testing.T) {
+	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
+		testutil.RunVirtual(t, backend, func(t *testing.T) {
+			c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1, Backend: backend})
+			t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
+			succeed(t, "", "upgrade", "--moves")
+			connected := clustertest.Clerk(t, c)
+			target := 3 - connected.ShardOf("k")
+			writer := bulk.NewWriter(t.Context(), connected, 0)
+			require.NoError(t, writer.Put("k", []byte("old"), 0))
+			succeed(t, "", "shard", "move", "--slots", "0-1023", "--to", fmt.Sprint(target))
+			time.Sleep(time.Second)
+			require.Equal(t, target, connected.ShardOf("k"))
+			require.NoError(t, writer.Put("k", []byte("new"), 0))
+			require.NoError(t, writer.Put("large", make([]byte, bulk.BatchBytes), 0)) // it sends the target's batch
+			time.Sleep(time.Second)
+			require.NoError(t, writer.Close())
+			require.Equal(t, "new\n", succeed(t, "", "get", "k"))
+		})
+	}
+}
+
 // A file descriptor is appended to, and a replaced file keeps its mode.
 func testExportToAnExistingFile(t *testing.T) {
 	const record = `{"key":"f/1","value":"1"}` + "\n"
@@ -118,7 +142,7 @@ func testImportInvalidRecord(t *testing.T) {
 	require.Equal(t, cli.ExitUsage, got.code)
 	require.Contains(t, got.err, "standard input, line 4: ")
 	require.Contains(t, got.err, `ignored the columns ["notes"]`)
-	require.Contains(t, got.err, "the records before that line were imported (2), and no others")
+	require.Contains(t, got.err, "the records before it were imported (2), and no others")
 	require.Equal(t, "OID\ne/1\ne/2\n", succeed(t, "", "scan", "e/", "--keys-only"))
 }
 
@@ -142,7 +166,7 @@ func testInterruptedImport(t *testing.T) {
 		time.Sleep(1500 * time.Millisecond)
 		io.WriteString(writer, "i/2,2\ni/3,trunc")
 	}()
-	require.Contains(t, interruptAfter(t, 2*time.Second, input, "import", "-").err, "the records up to line 3 were imported")
+	require.Contains(t, interruptAfter(t, 2*time.Second, input, "import", "-").err, "the first 2 records were imported (the last on line 3)")
 	require.Equal(t, "2\n", succeed(t, "", "scan", "i/", "--count"))
 }
 

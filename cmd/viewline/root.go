@@ -34,7 +34,8 @@ number of keys and shards. Each group of replicas runs Viewstamped Replication o
   viewline demo     watch a cluster survive failures
 
 Flags can also be set with environment variables: --log-level is VIEWLINE_LOG_LEVEL. The exceptions
-are --prefix, --all, --count, the --format of export, and the flags of start that describe a new cluster.
+are --prefix, --all, --count, --cells, the --format of export, and the flags of start that describe a
+new cluster.
 
 ` + cli.ExitCodesHelp,
 		Args: cli.RejectUnknownCommand,

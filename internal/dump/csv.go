@@ -3,170 +3,148 @@ package dump
 import (
 	"bufio"
 	"encoding/csv"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/viewline/viewline/internal/strictjson"
 )
 
-// separators are the field separators that spreadsheets use.
-const separators = ",;\t"
-
-// formulaSigns are the characters with which a spreadsheet formula can begin.
-const formulaSigns = "=+-@＝＋－＠"
-
-// mapFormulas applies change to each part of a cell that a spreadsheet could take for a formula. A part also begins after
-// a semicolon, tab or line break, because a spreadsheet that expects another separator splits the text there. Leading
-// apostrophes are skipped, so that adding one and removing one are inverse.
-func mapFormulas(cell string, change func(part string) string) string {
-	var result strings.Builder
-	for cell != "" {
-		end := len(cell)
-		if i := strings.IndexAny(cell, ";\t\n"); i >= 0 {
-			end = i + 1
-		}
-		part := cell[:end]
-		first, _ := utf8.DecodeRuneInString(strings.TrimLeftFunc(part, func(r rune) bool { return r == '\'' || r == '"' || unicode.IsSpace(r) }))
-		if strings.ContainsRune(formulaSigns, first) {
-			part = change(part)
-		}
-		result.WriteString(part)
-		cell = cell[end:]
-	}
-	return result.String()
-}
-
-func isBase64Cell(cell string) bool {
-	return strings.HasPrefix(cell, `{"base64":"`) && strings.HasSuffix(cell, `"}`) && strings.Count(cell, `"`) == 4
-}
-
-// encodeCell returns the cell for a key or value. It uses base64 for whatever a reader would drop or normalize.
-func encodeCell(text string) string {
-	unsafe := func(r rune) bool { return unicode.IsControl(r) && r != '\t' && r != '\n' || r == '\ufeff' }
-	if !utf8.ValidString(text) || strings.ContainsFunc(text, unsafe) || text != "" && isBlank(text) || isBase64Cell(text) {
-		return strictjson.FormatBase64([]byte(text))
-	}
-	return mapFormulas(text, func(part string) string { return "'" + part })
-}
-
-// decodeCell is the inverse of encodeCell.
-func decodeCell(cell string) (data strictjson.Bytes, err error) {
-	switch {
-	case isBase64Cell(cell):
-		err = data.UnmarshalJSON([]byte(cell))
-		return data, err
-	case strings.Contains(cell, "'"):
-		return strictjson.Bytes(mapFormulas(cell, func(part string) string { return strings.TrimPrefix(part, "'") })), nil
-	default:
-		return strictjson.Bytes(cell), nil
-	}
-}
-
-func isBlank(text string) bool { return strings.TrimSpace(text) == "" }
+const (
+	// separators are the field separators that spreadsheets use.
+	separators = ",;\t"
+	// exportHeader begins every export. Without the byte-order mark, Excel assumes a legacy encoding.
+	exportHeader = byteOrderMark + "key,value,expires\n"
+)
 
 // csvDecoder reads the rows after the header.
 type csvDecoder struct {
-	reader  *Reader
-	rows    *csv.Reader
-	columns []string // the names in the header; "" for an unused column
-	pending string   // the unread part of the current line
-	bytes   int      // of the current row
+	*Reader
+	rowParser
+	columns  []string // the names in the header, without empty ones at the end
+	lineEnd  string   // of the header
+	isExport bool     // the file begins with exportHeader
 }
 
-// beginCSV parses the header. The separator is the one that yields the required columns.
-func (r *Reader) beginCSV(header string) error {
-	for _, separator := range separators {
-		rows := csv.NewReader(strings.NewReader(header))
-		rows.Comma, rows.TrimLeadingSpace = separator, separator != '\t'
-		columns, _ := rows.Read() // an error leaves columns missing
+// beginCSV reports whether a line is a header, and then selects the decoder. The separator is the one that yields the
+// required columns.
+func (r *Reader) beginCSV(line, end string, isExport bool) (found bool, err error) {
+	for _, separator := range []byte(separators) {
+		header := rowParser{
+			separator: separator, padded: func(int) bool { return true },
+			more: func() (string, string, error) { return "", "", io.EOF },
+		}
+		columns, _ := header.parse(line, end) // an error leaves no columns
 		for i, name := range columns {
 			columns[i] = strings.ToLower(strings.TrimSpace(name))
 		}
 		if !slices.Contains(columns, "key") || !slices.Contains(columns, "value") {
 			continue
 		}
-		for i, name := range columns {
-			switch known := name == "key" || name == "value" || name == "expires"; {
-			case known && slices.Index(columns, name) != i:
-				return fmt.Errorf("the column %q is repeated", name)
-			case !known && name != "":
-				r.ignored = append(r.ignored, name)
-			}
+		for columns[len(columns)-1] == "" {
+			columns = columns[:len(columns)-1]
 		}
-		d := &csvDecoder{reader: r, columns: columns}
-		d.rows = csv.NewReader(d)
-		d.rows.Comma, d.rows.FieldsPerRecord, d.rows.ReuseRecord = separator, -1, true
-		// Spaces after separators are padding only if the header has them too.
-		d.rows.TrimLeadingSpace = separator != '\t' && strings.Contains(header, string(separator)+" ")
+		// Spaces after a separator are padding only if the header has them too.
+		padded := func(column int) bool {
+			_, is := slices.BinarySearch(header.trimmed, column)
+			return is && column > 0 && separator != '\t'
+		}
+		d := &csvDecoder{
+			Reader: r, rowParser: rowParser{separator: separator, padded: padded, more: r.text.readLine},
+			columns: columns, lineEnd: end, isExport: isExport,
+		}
 		r.decode = d.next
-		return nil
+		return true, d.checkColumns()
 	}
-	return fmt.Errorf("expected a JSON object, or a CSV header with the columns key and value, but found %.50q", header)
+	return false, nil
 }
 
-// Read passes the lines to package csv one at a time. It bounds a row, which an unclosed quote would extend to the end
-// of the file, and records the line on which the row begins.
-func (d *csvDecoder) Read(buffer []byte) (int, error) {
-	if d.pending == "" {
-		line, err := d.reader.lines.next()
-		if d.bytes == 0 {
-			d.reader.line = d.reader.lines.number
+func (d *csvDecoder) checkColumns() error {
+	var ignored []string
+	for i, name := range d.columns {
+		switch known := name == "key" || name == "value" || name == "expires"; {
+		case known && slices.Index(d.columns, name) != i:
+			return fmt.Errorf("the column %q is repeated", name)
+		case !known && name != "" && len(ignored) < 20:
+			ignored = append(ignored, name)
 		}
-		if err != nil {
-			return 0, err
-		}
-		if d.bytes > 0 || line != "" {
-			d.bytes += len(line) + 1
-		}
-		if d.bytes > recordBytesMax {
-			return 0, fmt.Errorf("%w, or a quote is not closed", errTooLong)
-		}
-		d.pending = line + "\n"
 	}
-	n := copy(buffer, d.pending)
-	d.pending = d.pending[n:]
-	return n, nil
+	if len(ignored) > 0 {
+		d.warn(fmt.Sprintf("ignored the columns %.50q; only key, value and expires are imported", ignored))
+	}
+	return nil
 }
 
+// next skips empty rows, comments, and notes below the table. A note is a row of one cell that follows an empty row and
+// that no record follows; any other incomplete row is an error.
 func (d *csvDecoder) next() (Record, error) {
+	afterEmptyRow, noteLine := false, 0
 	for {
-		d.bytes = 0
-		row, err := d.rows.Read()
-		if syntax, ok := errors.AsType[*csv.ParseError](err); ok {
-			return Record{}, fmt.Errorf("%w; put the cell in double quotes, and double the quotes inside it", syntax.Err)
-		}
-		if err != nil {
+		row, err := d.nextRow()
+		switch {
+		case err != nil:
 			return Record{}, err
-		}
-		if slices.ContainsFunc(row, func(cell string) bool { return !isBlank(cell) }) {
-			return d.decodeRow(row)
+		case !slices.ContainsFunc(row, func(cell string) bool { return !isBlank(cell) }):
+			afterEmptyRow = true
+		case len(row) == 1 && d.comment.MatchString(row[0]):
+			d.warn(skippedText)
+		case len(row) == 1 && afterEmptyRow && !strings.ContainsAny(row[0], ";\t") && !d.isExport:
+			if d.warn(skippedText); noteLine == 0 {
+				noteLine = d.line
+			}
+		case noteLine != 0:
+			d.line = noteLine
+			return Record{}, d.incompleteRow()
+		default:
+			record, err := d.decodeRow(row)
+			isSparse := len(record.Value) == 0 || len(row) < len(d.columns)
+			isNote := afterEmptyRow && isSparse || strings.HasPrefix(record.Key, "# ")
+			if isNote || strings.EqualFold(record.Key, "key") && strings.EqualFold(string(record.Value), "value") {
+				d.warnUnlessExport("imported a row that looks like a note or a header; if it is one, delete its key")
+			}
+			return record, err
 		}
 	}
+}
+
+func (d *csvDecoder) nextRow() ([]string, error) {
+	d.line = d.text.line
+	line, end, err := d.text.readLine()
+	if err != nil || strings.Trim(line, string(d.separator)) == "" {
+		return nil, err
+	}
+	return d.parse(strings.TrimLeft(line, byteOrderMark), end) // concatenated files have a mark in the middle
+}
+
+func (d *csvDecoder) incompleteRow() error {
+	return fmt.Errorf("the row has no key or no value; the header separates cells with %q", d.separator)
 }
 
 func (d *csvDecoder) decodeRow(row []string) (record Record, err error) {
-	if slices.Index(d.columns, "key") >= len(row) || slices.Index(d.columns, "value") >= len(row) {
-		return Record{}, fmt.Errorf("the row has no key or no value; the header separates cells with %q", d.rows.Comma)
+	keyColumn, valueColumn := slices.Index(d.columns, "key"), slices.Index(d.columns, "value")
+	if max(keyColumn, valueColumn) >= len(row) {
+		return Record{}, d.incompleteRow()
+	}
+	if slices.Contains(d.trimmed, keyColumn) || slices.Contains(d.trimmed, valueColumn) {
+		d.warn("removed the spaces after a separator, because the header has them too; to keep them, quote the cell")
 	}
 	for i, cell := range row {
 		switch {
-		case i >= len(d.columns) || d.columns[i] == "":
-			if !isBlank(cell) {
-				err = fmt.Errorf("cell %d has no column in the header; put text that contains %q in double quotes", i+1, d.rows.Comma)
-			}
-		case d.columns[i] == "key":
+		case i == keyColumn:
 			var key strictjson.Bytes
-			key, err = decodeCell(cell)
+			key, err = d.decodeCell(cell)
 			record.Key = string(key)
-		case d.columns[i] == "value":
-			record.Value, err = decodeCell(cell)
-		case d.columns[i] == "expires":
-			record.Expires, err = parseExpiry(cell)
+		case i == valueColumn:
+			record.Value, err = d.decodeCell(cell)
+		case i < len(d.columns) && d.columns[i] == "expires":
+			record.Expires, err = d.parseExpiry(cell)
+		case isBlank(cell) || i < len(d.columns) && d.columns[i] != "":
+		case i < min(keyColumn, valueColumn): // the index that pandas and R write
+			d.warn("ignored a column without a name")
+		default:
+			err = fmt.Errorf("cell %d has no column in the header; put text that contains %q in double quotes",
+				i+1, d.separator)
 		}
 		if err != nil {
 			return Record{}, err
@@ -177,16 +155,15 @@ func (d *csvDecoder) decodeRow(row []string) (record Record, err error) {
 
 type csvWriter struct{ rows *csv.Writer }
 
-// NewCSVWriter returns a Writer of CSV. The file begins with a byte-order mark, without which Excel assumes a legacy
-// encoding. The expiry is a time, because spreadsheets round 64-bit numbers.
+// NewCSVWriter returns a Writer of CSV. The expiry is a time, because spreadsheets round 64-bit numbers.
 func NewCSVWriter(output io.Writer) Writer {
 	buffered := bufio.NewWriterSize(output, 64<<10)
-	_, _ = buffered.WriteString("\ufeffkey,value,expires\n") // it fits in the buffer
-	return csvWriter{csv.NewWriter(buffered)}                // it shares the buffer
+	_, _ = buffered.WriteString(exportHeader) // it fits in the buffer
+	return csvWriter{csv.NewWriter(buffered)} // it shares the buffer
 }
 
 func (w csvWriter) Write(record Record) error {
-	return w.rows.Write([]string{encodeCell(record.Key), encodeCell(string(record.Value)), FormatExpiry(record.Expires)})
+	return w.rows.Write([]string{encodeCell(record.Key), encodeValue(string(record.Value)), FormatExpiry(record.Expires)})
 }
 
 func (w csvWriter) Flush() error {

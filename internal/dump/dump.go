@@ -1,19 +1,17 @@
 // Package dump implements the file formats of `viewline export` and `viewline import`: JSON Lines (jsonl.go) and CSV
-// (csv.go). Both preserve any key and value, and the expiry to the millisecond. docs/BACKUP.md describes them.
+// (csv.go, cell.go). Both preserve any key and value, and the expiry to the millisecond. docs/BACKUP.md describes them.
+//
+// A Reader also reads the files of other programs. Wherever it has to interpret one, it records a warning.
 package dump
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io"
-	"math"
-	"strconv"
+	"regexp"
+	"slices"
 	"strings"
-	"time"
-	"unicode/utf8"
 
-	"github.com/viewline/viewline/internal/textfile"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -34,35 +32,67 @@ type Writer interface {
 // Incomplete is a line that is invalid in both formats. It marks a stream that ends early and cannot be removed.
 const Incomplete = "\n\"this export is incomplete\n"
 
-// recordBytesMax bounds a record in a file. JSON needs up to six bytes for each byte of a key or value.
-const recordBytesMax = 8 << 20
+// preambleLinesMax is the number of lines with text that may precede the header of a table.
+const preambleLinesMax = 100
 
 // ErrInput matches every error of a Reader except io.EOF.
 var ErrInput = errors.New("invalid input")
 
-var errTooLong = fmt.Errorf("the record is longer than %d MiB; a value has at most 1 MiB", recordBytesMax>>20)
+const (
+	// jsonStartPattern matches the first line of objects or of an array of them, but not a title in brackets.
+	jsonStartPattern = `^[\s\x1e]*(\{|\[\s*(\{|\]|$))`
+	// commentPattern matches a comment, a Markdown code fence, and the last line of psql's output.
+	commentPattern = "^\\s*(#|//|```|\\(\\d+ rows?\\)$)"
+)
 
-// Reader reads records. It detects the format and the text encoding, and skips empty lines.
+// Reader reads records. It detects the compression, the text encoding and the format.
 type Reader struct {
-	name    string
-	lines   *lineReader
-	decode  func() (Record, error) // nil until the format is known
-	line    int
-	ignored []string
+	// Cells says how CSV cells are decoded. Set it before the first Read.
+	Cells Cells
+
+	name     string
+	input    io.Reader
+	text     *source
+	decode   func() (Record, error) // nil until the format is known
+	line     int
+	warnings []warning
+	comment  *regexp.Regexp
+}
+
+// warning is one kind of interpretation, and how often it was made.
+type warning struct {
+	text        string
+	line, count int // line is that of the first
 }
 
 // NewReader returns a Reader whose errors contain the name of the file.
 func NewReader(name string, input io.Reader) *Reader {
-	scanner := textfile.NewScanner(input)
-	scanner.Buffer(make([]byte, 64<<10), recordBytesMax)
-	return &Reader{name: name, lines: &lineReader{scanner: scanner}}
+	return &Reader{name: name, input: input, line: 1, comment: regexp.MustCompile(commentPattern)}
 }
 
 // Line returns the line on which the last record or error begins.
 func (r *Reader) Line() int { return r.line }
 
-// IgnoredColumns returns the CSV columns other than key, value and expires, once Read has been called.
-func (r *Reader) IgnoredColumns() []string { return r.ignored }
+// Warnings describes what the Reader has skipped, changed or found ambiguous so far.
+func (r *Reader) Warnings() (texts []string) {
+	for _, w := range r.warnings {
+		more := ""
+		if w.count > 1 {
+			more = fmt.Sprintf(" and %d more", w.count-1)
+		}
+		texts = append(texts, fmt.Sprintf("%s, line %d%s: %s", r.name, w.line, more, w.text))
+	}
+	return texts
+}
+
+// warn records a warning for the current line. The text must not vary with the record, which bounds the warnings.
+func (r *Reader) warn(text string) {
+	if i := slices.IndexFunc(r.warnings, func(w warning) bool { return w.text == text }); i >= 0 {
+		r.warnings[i].count++
+		return
+	}
+	r.warnings = append(r.warnings, warning{text, r.line, 1})
+}
 
 // Read returns the next record, which is within the limits of the store, or io.EOF. It must not be called after an error.
 func (r *Reader) Read() (record Record, err error) {
@@ -75,10 +105,17 @@ func (r *Reader) Read() (record Record, err error) {
 	if err == nil {
 		err = record.check()
 	}
-	if err != nil && !errors.Is(err, io.EOF) {
+	if errors.Is(err, io.EOF) {
+		return Record{}, err
+	}
+	if err != nil {
 		return Record{}, fmt.Errorf("%s, line %d: %w: %w", r.name, r.line, ErrInput, err)
 	}
-	return record, err
+	if r.text.wasUTF16 && strings.ContainsRune(record.Key+string(record.Value), '\ufffd') {
+		r.warn("the text has U+FFFD, which also replaces invalid UTF-16")
+	}
+	r.text.gapBytes, r.text.gapLines = 0, 0
+	return record, nil
 }
 
 func (r Record) check() error {
@@ -91,91 +128,45 @@ func (r Record) check() error {
 	return nil
 }
 
-// detectFormat chooses the decoder by the first line with content.
-func (r *Reader) detectFormat() error {
-	for {
-		line, err := r.nextLine()
-		switch {
-		case err != nil:
-			return err
-		case strings.Trim(line, separators+`" `) == "", len(line) == len("sep=;") && strings.HasPrefix(line, "sep="): // Excel's hint
-		case strings.HasPrefix(strings.TrimSpace(line), "["):
-			return errors.New("expected one JSON object per line, not an array; convert it with: jq -c '.[]'")
-		case strings.HasPrefix(strings.TrimSpace(line), "{"):
-			r.decode = func() (Record, error) {
-				r.decode = r.nextJSON
-				return decodeJSON(line)
-			}
+// detectFormat skips to the first JSON value or CSV header, and chooses the decoder. Any text may precede a header,
+// but only comments may precede JSON, because other text is probably a damaged record.
+func (r *Reader) detectFormat() (err error) {
+	if r.text, err = openSource(r.input); err != nil {
+		return err
+	}
+	isExport := hasPrefix(r.text.Reader, exportHeader) && !r.text.wasUTF16
+	jsonStart, firstText, firstLine := regexp.MustCompile(jsonStartPattern), "", 0
+	for skipped := 0; skipped <= preambleLinesMax; {
+		r.line = r.text.line
+		if start := r.text.peekLine(); firstLine == 0 && jsonStart.Match(start) {
+			r.decode = (&jsonDecoder{Reader: r}).next
 			return nil
-		default:
-			return r.beginCSV(line)
 		}
-	}
-}
-
-// nextLine returns the next line that is not blank.
-func (r *Reader) nextLine() (string, error) {
-	for {
-		line, err := r.lines.next()
-		if r.line = r.lines.number; err != nil || strings.TrimSpace(line) != "" {
-			return line, err
+		line, end, err := r.text.readLine()
+		if errors.Is(err, io.EOF) && firstLine != 0 {
+			break
 		}
-	}
-}
-
-// lineReader counts and validates lines.
-type lineReader struct {
-	scanner *bufio.Scanner
-	number  int
-}
-
-func (l *lineReader) next() (string, error) {
-	l.number++
-	found := l.scanner.Scan()
-	switch err := l.scanner.Err(); { // after a read error, Scan returns a truncated line
-	case errors.Is(err, bufio.ErrTooLong):
-		return "", errTooLong
-	case err != nil:
-		return "", err
-	case !found:
-		return "", io.EOF
-	}
-	line := l.scanner.Text()
-	if !utf8.ValidString(line) || strings.ContainsRune(line, 0) {
-		return "", fmt.Errorf("not CSV or JSON Lines in UTF-8, or in UTF-16 with a byte-order mark: %w", textfile.ErrEncoding)
-	}
-	return line, nil
-}
-
-// FormatExpiry returns an expiry in RFC 3339 format, or "" for none.
-func FormatExpiry(expires txn.Timestamp) string {
-	if expires == 0 {
-		return ""
-	}
-	return time.UnixMilli(int64(expires.Millis())).UTC().Format("2006-01-02T15:04:05.000Z07:00")
-}
-
-// The range of an expiry. Unix time in seconds, milliseconds or microseconds is below it when read as a timestamp, and
-// would delete the key if it were accepted.
-const (
-	expiryYearMin = 1990
-	expiryYearMax = 4199 // the largest timestamp is in this year
-)
-
-// parseExpiry parses a decimal timestamp, an RFC 3339 time, or "" for none.
-func parseExpiry(text string) (txn.Timestamp, error) {
-	if text = strings.TrimSpace(text); text == "" {
-		return 0, nil
-	}
-	if number, err := strconv.ParseUint(text, 10, 64); err == nil {
-		if expires := txn.Timestamp(number); time.UnixMilli(int64(expires.Millis())).UTC().Year() >= expiryYearMin {
-			return expires, nil
+		if err != nil {
+			return err
 		}
-	} else if at, err := time.Parse(time.RFC3339, strings.Replace(text, " ", "T", 1)); err == nil && at.UTC().Year() >= expiryYearMin {
-		if millis := uint64(at.UnixMilli()); millis <= txn.Timestamp(math.MaxUint64).Millis() {
-			return txn.TimestampAt(millis), nil
+		line = strings.TrimLeft(line, byteOrderMark)
+		if strings.Trim(line, separators+`" `) == "" || len(line) == len("sep=;") && strings.HasPrefix(line, "sep=") {
+			continue // an empty row, or Excel's hint
 		}
+		if line == strings.TrimSpace(Incomplete) {
+			return errors.New("the export that wrote this file is incomplete")
+		}
+		if found, err := r.beginCSV(line, end, isExport); found || err != nil {
+			return err
+		}
+		if firstLine == 0 && !r.comment.MatchString(line) {
+			firstText, firstLine = line, r.line
+		}
+		r.warn(skippedText)
+		skipped++
 	}
-	return 0, fmt.Errorf("expires is %.50q; it must be empty, a viewline timestamp, or a time with a zone such as 2031-12-31T23:59:00Z, in the years %d to %d",
-		text, expiryYearMin, expiryYearMax)
+	r.line, r.warnings = max(firstLine, 1), nil
+	return fmt.Errorf("expected JSON objects, or a CSV header with the columns key and value, but found %.50q", firstText)
 }
+
+const skippedText = "skipped text that is not a record"

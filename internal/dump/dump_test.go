@@ -100,7 +100,7 @@ func TestReadsFilesAsTheyAreSaved(t *testing.T) {
 	for name, file := range map[string]string{
 		"tabs":                       tabs,
 		"UTF-16":                     utf16,
-		"semicolons and empty rows":  "\ufeffsep=;\r\n;;\r\nKey;Value ;Expires;\r\n\r\né;\"1,5;\r\n'tis\";;\r\n;;;\r\n  \r\nb;'-2;2031-01-01 01:00:00+01:00;",
+		"semicolons and empty rows":  "\ufeffsep=;\r\n;;\r\nKey;Value ;Expires;\r\n\r\né;\"1,5;\r\n'tis\";;\r\n;;;\r\n  \r\nb;-2;2031-01-01 01:00:00+01:00;",
 		"other order, padding, CR":   ", expires, \"value\", key\r, , \"1,5;\r'tis\", é\r, 504625102848000000, -2, b\r",
 		"no trailing cell for empty": "key,value,expires\né,\"1,5;\n'tis\"\nb,-2,2031-01-01T00:00:00Z\n",
 		"JSON Lines": "\ufeff\r\n" + ` {"value": "1,5;\n'tis", "key": "\u00e9", "expires": null}` + "\r\n \r\n" +
@@ -142,7 +142,7 @@ func TestErrorsNameTheLineAndTheCause(t *testing.T) {
 		{table + "caf\xe9,1\n", "line 5: .*save it as UTF-8"},
 		{"\na,1\n", "line 2: .*header with the columns key and value"},
 		{"key,value,key\n", `line 1: .*"key" is repeated`},
-		{"[\n", "line 1: .*not an array"},
+		{"[\n1]", "line 2: .*unexpected \"1\""},
 	} {
 		records, err := readAll(strings.NewReader(c.file))
 		require.ErrorIs(t, err, ErrInput, c.want)

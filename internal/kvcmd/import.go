@@ -24,6 +24,7 @@ const (
 
 func (a *app) importCommand() *cobra.Command {
 	var dryRun bool
+	var cells dump.Cells
 	command := &cobra.Command{
 		Use: "import FILE|-", GroupID: "use", Short: "Write the keys in a JSON Lines or CSV file",
 		Long: `Write the keys in a JSON Lines or CSV file; the format is detected. Existing keys are overwritten,
@@ -32,8 +33,13 @@ and the last record of a key wins. A record that has already expired deletes its
   {"key": "alice", "value": "100"}
   {"key": "logo", "value": {"base64": "iVBORw=="}, "expires": "2031-12-31T23:59:00Z"}
 
-CSV needs a header with the columns key, value and, optionally, expires. Commas, semicolons or tabs
-separate the cells.
+The objects may also be indented, or in an array. CSV needs a header with the columns key, value and,
+optionally, expires. Commas, semicolons or tabs separate the cells. The file may be compressed with
+gzip. A warning names any text that was skipped, and any cell that is ambiguous.
+
+Export puts an apostrophe before text that a spreadsheet would take for a formula. Import removes it
+only if the file begins exactly as an export does. Pass --cells export for an export that another
+program has saved again, or --cells literal to take every cell as it is.
 
 The import is not atomic: it commits in batches, and --timeout limits each one. It is safe to run
 again after an interruption. At an invalid record it stops with exit code 1, and has then imported
@@ -42,7 +48,7 @@ exactly the records before it. --dry-run checks a file without a cluster.
 With -o json, the result has the fields records, expired, bytes, seconds and dry_run.`,
 		Example: `  viewline import users.csv --dry-run
   viewline import users.csv
-  gzip -dc all.jsonl.gz | viewline import -`,
+  zstd -dc all.jsonl.zst | viewline import -`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			name, input := arguments[0], a.In
@@ -57,10 +63,12 @@ With -o json, the result has the fields records, expired, bytes, seconds and dry
 				defer func() { _ = file.Close() }() // it is only read
 				input = file
 			}
-			return a.runImport(cmd.Context(), name, input, dryRun)
+			return a.runImport(cmd.Context(), name, input, cells, dryRun)
 		},
 	}
 	command.Flags().BoolVar(&dryRun, "dry-run", false, "check the file, and write nothing")
+	command.Flags().Var(&cells, "cells", "how to read CSV cells: auto, export or literal")
+	cli.CommandLineOnly(command.Flags(), "cells")
 	return command
 }
 
@@ -76,12 +84,14 @@ type importReport struct {
 // importJob is an import in progress.
 type importJob struct {
 	importReport
-	writer    *bulk.Writer // nil in a dry run
-	progress  cli.Progress
-	committed int // the records up to this line have committed
+	writer   *bulk.Writer // nil in a dry run
+	progress cli.Progress
+	// committed is the number of records that have certainly committed, and committedLine the line of the last.
+	committed     int64
+	committedLine int
 }
 
-func (a *app) runImport(ctx context.Context, name string, input io.Reader, dryRun bool) (err error) {
+func (a *app) runImport(ctx context.Context, name string, input io.Reader, cells dump.Cells, dryRun bool) (err error) {
 	job := &importJob{importReport: importReport{DryRun: dryRun}, progress: a.Progress()}
 	if !dryRun {
 		c, dialErr := a.Dial(ctx)
@@ -95,6 +105,7 @@ func (a *app) runImport(ctx context.Context, name string, input io.Reader, dryRu
 	reading, stop := context.WithCancel(ctx)
 	defer stop()
 	reader := dump.NewReader(name, cancelableReader(reading, input))
+	reader.Cells = cells
 	err = job.copy(reader, began)
 	if job.writer != nil {
 		if failed := job.writer.Close(); failed != nil {
@@ -102,8 +113,8 @@ func (a *app) runImport(ctx context.Context, name string, input io.Reader, dryRu
 		}
 	}
 	job.progress.Clear()
-	if ignored := reader.IgnoredColumns(); len(ignored) > 0 {
-		fmt.Fprintf(a.Err, "warning: %s: ignored the columns %.50q; only key, value and expires are imported\n", name, ignored)
+	for _, warning := range reader.Warnings() {
+		fmt.Fprintln(a.Err, "warning:", warning)
 	}
 	if err != nil {
 		hint := job.outcome(err)
@@ -139,8 +150,8 @@ func (j *importJob) copy(reader *dump.Reader, began time.Time) error {
 				return err
 			}
 		}
-		j.committed, flushedAt, flushedBytes = reader.Line(), time.Now(), j.Bytes
-		j.progress.Show("%d records, %s; at line %d", j.Records, cli.FormatBytes(j.Bytes), j.committed)
+		j.committed, j.committedLine, flushedAt, flushedBytes = j.Records, reader.Line(), time.Now(), j.Bytes
+		j.progress.Show("%d records, %s; at line %d", j.Records, cli.FormatBytes(j.Bytes), j.committedLine)
 	}
 }
 
@@ -150,11 +161,12 @@ func (j *importJob) outcome(err error) string {
 	case j.DryRun, invalid && j.Records == 0:
 		return "nothing was imported"
 	case invalid:
-		return fmt.Sprintf("the records before that line were imported (%d), and no others; correct the file and run the command again", j.Records)
+		return fmt.Sprintf("the records before it were imported (%d), and no others; correct the file and run the command again", j.Records)
 	case j.committed == 0:
 		return "some records may have been imported; it is safe to run the command again"
 	default:
-		return fmt.Sprintf("the records up to line %d were imported, and some later ones may have been; it is safe to run the command again", j.committed)
+		return fmt.Sprintf("the first %d records were imported (the last on line %d), and some later ones may "+
+			"have been; it is safe to run the command again", j.committed, j.committedLine)
 	}
 }
 

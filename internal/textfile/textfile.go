@@ -19,13 +19,20 @@ const byteOrderMark = "\ufeff"
 // ErrEncoding means that a file is not in a supported encoding.
 var ErrEncoding = errors.New("save it as UTF-8 (in Notepad: Save as, Encoding: UTF-8)")
 
-// NewScanner returns a scanner of the lines in r. It passes invalid UTF-8 through, for formats that allow any bytes.
-func NewScanner(r io.Reader) *bufio.Scanner {
+// NewReader returns r in UTF-8, and whether it was UTF-16. Invalid UTF-16 becomes U+FFFD; invalid UTF-8 is passed
+// through.
+func NewReader(r io.Reader) (text io.Reader, wasUTF16 bool) {
 	buffered := bufio.NewReader(r)
 	mark, _ := buffered.Peek(2) // the next read returns an error again
-	if r = buffered; string(mark) == "\xff\xfe" || string(mark) == "\xfe\xff" {
-		r = unicode.UTF16(unicode.LittleEndian, unicode.ExpectBOM).NewDecoder().Reader(buffered)
+	if string(mark) == "\xff\xfe" || string(mark) == "\xfe\xff" {
+		return unicode.UTF16(unicode.LittleEndian, unicode.ExpectBOM).NewDecoder().Reader(buffered), true
 	}
+	return buffered, false
+}
+
+// NewScanner returns a scanner of the lines in r. It passes invalid UTF-8 through, for formats that allow any bytes.
+func NewScanner(r io.Reader) *bufio.Scanner {
+	r, _ = NewReader(r)
 	lines := bufio.NewScanner(r)
 	lines.Split(func(data []byte, atEOF bool) (int, []byte, error) {
 		advance, line := nextLine(data, atEOF)

@@ -1,0 +1,92 @@
+package dump
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+)
+
+// cellsMax is the number of columns of a spreadsheet.
+const cellsMax = 16384
+
+const quotingAdvice = "put the cell in double quotes, and double the quotes inside it"
+
+// rowParser splits a row into cells. Package csv cannot do this: it either rejects a quote within an unquoted cell or
+// accepts an unclosed one, and it changes CRLF in a cell.
+type rowParser struct {
+	separator byte
+	// padded reports whether the spaces at the start of a column's cells are padding.
+	padded func(column int) bool
+	// more returns the next line, for a quoted cell with a line break.
+	more func() (line, end string, err error)
+
+	rest, end string // the unread part of the current line, and its line end
+	bytes     int    // of the current row
+	trimmed   []int  // the columns of the last row that had padding
+}
+
+// parse returns the cells of the row that begins with a line.
+func (p *rowParser) parse(line, end string) (cells []string, err error) {
+	p.rest, p.end, p.bytes, p.trimmed = line, end, len(line), p.trimmed[:0]
+	for len(cells) < cellsMax {
+		cell, err := p.cell(len(cells))
+		if err != nil {
+			return nil, err
+		}
+		if cells = append(cells, cell); p.rest == "" {
+			return cells, nil
+		}
+		p.rest = p.rest[1:]
+	}
+	return nil, fmt.Errorf("the row has more than %d cells", cellsMax)
+}
+
+// cell reads up to the next separator or the end of the row.
+func (p *rowParser) cell(column int) (cell string, err error) {
+	if unpadded := strings.TrimLeft(p.rest, " "); unpadded != p.rest {
+		if p.padded(column) {
+			p.rest, p.trimmed = unpadded, append(p.trimmed, column)
+		} else if strings.HasPrefix(unpadded, `"`) {
+			return "", fmt.Errorf("cell %d has spaces before a quote; remove them, or %s", column+1, quotingAdvice)
+		}
+	}
+	if !strings.HasPrefix(p.rest, `"`) {
+		end := strings.IndexByte(p.rest, p.separator)
+		if end < 0 {
+			end = len(p.rest)
+		}
+		cell, p.rest = p.rest[:end], p.rest[end:]
+		return cell, nil
+	}
+	if cell, err = p.quoted(); err == nil && p.rest != "" && p.rest[0] != p.separator {
+		err = fmt.Errorf("cell %d has text after its closing quote; %s", column+1, quotingAdvice)
+	}
+	return cell, err
+}
+
+// quoted reads from an opening quote to the closing one.
+func (p *rowParser) quoted() (_ string, err error) {
+	var cell strings.Builder
+	for p.rest = p.rest[1:]; ; {
+		text, rest, found := strings.Cut(p.rest, `"`)
+		cell.WriteString(text)
+		if found {
+			if p.rest, found = strings.CutPrefix(rest, `"`); !found {
+				return cell.String(), nil
+			}
+			cell.WriteByte('"')
+			continue
+		}
+		cell.WriteString(p.end)
+		p.rest, p.end, err = p.more()
+		switch p.bytes += len(p.rest) + len(p.end); {
+		case errors.Is(err, io.EOF):
+			return "", errors.New("a quote is not closed: the file is truncated, or else " + quotingAdvice)
+		case err != nil:
+			return "", err
+		case p.bytes > recordBytesMax:
+			return "", fmt.Errorf("%w, or a quote is not closed", errTooLong)
+		}
+	}
+}

@@ -1,0 +1,180 @@
+package dump
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"compress/flate"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/viewline/viewline/internal/textfile"
+)
+
+const (
+	// recordBytesMax bounds a record in a file. JSON needs up to six bytes for each byte of a key or value.
+	recordBytesMax = 8 << 20
+	// gapBytesMax and gapLinesMax bound the text from one record to the next, so that compressed padding cannot keep a
+	// Reader busy. They fit a spreadsheet's million empty rows, and a value that consists of line breaks.
+	gapBytesMax = 3 * recordBytesMax
+	gapLinesMax = 3_000_000
+
+	byteOrderMark = "\ufeff"
+	gzipSignature = "\x1f\x8b"
+	tarOffset     = 257 // of the signature
+)
+
+var (
+	errTooLong = fmt.Errorf("the record is longer than %d MiB; a value has at most 1 MiB", recordBytesMax>>20)
+	errGap     = fmt.Errorf("the file has %d lines or %d MiB without a record", gapLinesMax, gapBytesMax>>20)
+)
+
+// source is the text of a file, decompressed and in UTF-8.
+type source struct {
+	*bufio.Reader
+	wasUTF16 bool
+	line     int // of the next byte
+	last     byte
+	// gapBytes and gapLines have been read since the last record.
+	gapBytes, gapLines int
+}
+
+func openSource(input io.Reader) (*source, error) {
+	raw := bufio.NewReader(input)
+	if hasPrefix(raw, gzipSignature) {
+		decompressed, err := gzip.NewReader(raw)
+		if err != nil {
+			return nil, explainGzip(err)
+		}
+		raw = bufio.NewReader(gzipReader{decompressed})
+	}
+	if kind := binaryKind(raw); kind != "" {
+		return nil, fmt.Errorf("the file is %s", kind)
+	}
+	text, wasUTF16 := textfile.NewReader(raw)
+	return &source{Reader: bufio.NewReaderSize(text, 64<<10), wasUTF16: wasUTF16, line: 1}, nil
+}
+
+// hasPrefix reports whether the unread input begins with prefix. It waits for more input only while that is undecided.
+func hasPrefix(r *bufio.Reader, prefix string) bool {
+	for n := 1; n <= len(prefix); n++ {
+		if start, _ := r.Peek(n); string(start) != prefix[:n] { // the next read returns an error again
+			return false
+		}
+	}
+	return true
+}
+
+// binaryKind names a well-known binary format and the remedy, or returns "".
+func binaryKind(r *bufio.Reader) string {
+	for _, kind := range []struct{ signature, text string }{
+		{gzipSignature, "compressed twice; use: gzip -dc FILE | viewline import -"},
+		{"\x28\xb5\x2f\xfd", "compressed with zstd; use: zstd -dc FILE | viewline import -"},
+		{"\xfd7zXZ\x00", "compressed with xz; use: xz -dc FILE | viewline import -"},
+		{"BZh91AY&SY", "compressed with bzip2; use: bzip2 -dc FILE | viewline import -"},
+		{"PK\x03\x04", "a zip archive, or a workbook (.xlsx, .ods); extract it, or save the sheet as CSV"},
+		{"\xd0\xcf\x11\xe0", "an Excel workbook (.xls); save the sheet as CSV"},
+		{"PAR1\x15", "a Parquet file; convert it to CSV"},
+		{"SQLite format 3\x00", "an SQLite database; export the table as CSV"},
+		{"PGDMP\x01", "an archive of pg_dump; export the table with COPY ... (FORMAT csv, HEADER)"},
+	} {
+		if hasPrefix(r, kind.signature) {
+			return kind.text
+		}
+	}
+	start, _ := r.Peek(r.Buffered())
+	if len(start) > tarOffset && bytes.HasPrefix(start[tarOffset-1:], []byte("\x00ustar")) {
+		return "a tar archive; extract it"
+	}
+	return ""
+}
+
+// gzipReader explains the errors of package gzip.
+type gzipReader struct{ decompressed *gzip.Reader }
+
+// Read implements io.Reader.
+func (r gzipReader) Read(into []byte) (int, error) {
+	n, err := r.decompressed.Read(into)
+	return n, explainGzip(err)
+}
+
+func explainGzip(err error) error {
+	_, corrupt := errors.AsType[flate.CorruptInputError](err)
+	corrupt = corrupt || errors.Is(err, gzip.ErrHeader) || errors.Is(err, gzip.ErrChecksum)
+	if corrupt || errors.Is(err, io.ErrUnexpectedEOF) {
+		return fmt.Errorf("the gzip data is truncated or damaged, which may also affect earlier records: %w", err)
+	}
+	return err
+}
+
+// next returns the next byte, and counts lines.
+func (s *source) next() (byte, error) {
+	if s.gapBytes++; s.gapBytes > gapBytesMax || s.gapLines > gapLinesMax {
+		return 0, errGap
+	}
+	c, err := s.ReadByte()
+	if c == '\r' || c == '\n' && s.last != '\r' {
+		s.line, s.gapLines = s.line+1, s.gapLines+1
+	}
+	s.last = c
+	return c, err
+}
+
+// peekLine returns the unread text up to the end of the line, or up to the first visible ASCII character other than
+// "[", without a byte-order mark.
+func (s *source) peekLine() (start []byte) {
+	for n := 1; ; n++ {
+		peeked, err := s.Peek(n)
+		start = bytes.TrimLeft(peeked, byteOrderMark)
+		if err != nil || bytes.ContainsAny(peeked[n-1:], "\r\n") {
+			return start
+		}
+		if last := peeked[n-1]; last > ' ' && last < utf8.RuneSelf && last != '[' {
+			return start
+		}
+	}
+}
+
+// readLine returns a line of valid text and its line end, which is empty at the end of the file.
+func (s *source) readLine() (line, end string, err error) {
+	var text []byte
+	for end == "" {
+		c, err := s.next()
+		switch {
+		case errors.Is(err, io.EOF) && len(text) > 0:
+			return string(text), "", checkText(string(text))
+		case err != nil:
+			return "", "", err
+		case c == '\r' && hasPrefix(s.Reader, "\n"):
+			end = "\r\n"
+			_, _ = s.next() // it is buffered
+		case c == '\r' || c == '\n':
+			end = string(c)
+		case len(text) == recordBytesMax-1:
+			return "", "", cmp.Or(checkZeroBytes(string(text)), errTooLong)
+		default:
+			text = append(text, c)
+		}
+	}
+	line = string(text)
+	return line, end, checkText(line)
+}
+
+func checkText(text string) error {
+	if err := checkZeroBytes(text); err != nil || utf8.ValidString(text) {
+		return err
+	}
+	return fmt.Errorf("the text is not in UTF-8, or in UTF-16 with a byte-order mark: %w", textfile.ErrEncoding)
+}
+
+func checkZeroBytes(text string) error {
+	if strings.ContainsRune(text, 0) {
+		return fmt.Errorf("the text has a zero byte; remove it or, if the file is in UTF-16 or UTF-32, %w",
+			textfile.ErrEncoding)
+	}
+	return nil
+}
