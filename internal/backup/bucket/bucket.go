@@ -26,9 +26,8 @@ const (
 	connectTimeout = 10 * time.Second
 	backoffMin     = 250 * time.Millisecond
 	backoffMax     = 15 * time.Second
-	// requestTimeout bounds an attempt without a large body, and transferTimeout one with it: 20 MiB at 70 kB/s.
-	requestTimeout  = time.Minute
-	transferTimeout = 5 * time.Minute
+	// requestTimeout bounds a request for credentials.
+	requestTimeout = time.Minute
 )
 
 // Bucket is a backup.Store.
@@ -46,7 +45,7 @@ func (b *Bucket) String() string { return Scheme + b.name + "/" + b.prefix }
 
 // Write is part of backup.Store.
 func (b *Bucket) Write(ctx context.Context, name string, data []byte) error {
-	return b.retry(ctx, transferTimeout, func(ctx context.Context, client *minio.Client) error {
+	return b.retry(ctx, func(ctx context.Context, client *minio.Client) error {
 		return b.put(ctx, client, name, data, minio.PutObjectOptions{})
 	})
 }
@@ -61,7 +60,7 @@ func (b *Bucket) put(ctx context.Context, client *minio.Client, name string, dat
 // Replace is part of backup.Store. It reads the object, and writes on the condition that the ETag is still the same. It is not atomic
 // on a store that ignores or rejects conditions.
 func (b *Bucket) Replace(ctx context.Context, name string, old, data []byte) error {
-	return b.retry(ctx, transferTimeout, func(ctx context.Context, client *minio.Client) error {
+	return b.retry(ctx, func(ctx context.Context, client *minio.Client) error {
 		for conditional := true; ; conditional = false {
 			found, etag, err := b.get(ctx, client, name, int64(max(len(old), len(data))))
 			switch {
@@ -89,7 +88,7 @@ func (b *Bucket) Replace(ctx context.Context, name string, old, data []byte) err
 
 // Read is part of backup.Store.
 func (b *Bucket) Read(ctx context.Context, name string, most int64) (data []byte, err error) {
-	err = b.retry(ctx, transferTimeout, func(ctx context.Context, client *minio.Client) (err error) {
+	err = b.retry(ctx, func(ctx context.Context, client *minio.Client) (err error) {
 		data, _, err = b.get(ctx, client, name, most)
 		return err
 	})
@@ -108,7 +107,7 @@ func (b *Bucket) get(ctx context.Context, client *minio.Client, name string, mos
 
 // List is part of backup.Store.
 func (b *Bucket) List(ctx context.Context) (sizes map[string]int64, err error) {
-	err = b.retry(ctx, transferTimeout, func(ctx context.Context, client *minio.Client) error {
+	err = b.retry(ctx, func(ctx context.Context, client *minio.Client) error {
 		sizes = map[string]int64{}
 		for object := range client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix}) {
 			if object.Err != nil {
@@ -125,16 +124,16 @@ func (b *Bucket) List(ctx context.Context) (sizes map[string]int64, err error) {
 
 // Remove is part of backup.Store.
 func (b *Bucket) Remove(ctx context.Context, name string) error {
-	return b.retry(ctx, requestTimeout, func(ctx context.Context, client *minio.Client) error {
+	return b.retry(ctx, func(ctx context.Context, client *minio.Client) error {
 		return client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})
 	})
 }
 
-// retry repeats an idempotent operation with exponential backoff while it fails transiently. Each attempt has a timeout.
-func (b *Bucket) retry(ctx context.Context, timeout time.Duration, operation func(context.Context, *minio.Client) error) error {
+// retry repeats an idempotent operation with exponential backoff while it fails transiently. A stall is such a failure.
+func (b *Bucket) retry(ctx context.Context, operation func(context.Context, *minio.Client) error) error {
 	var failingSince time.Time
 	for backoff := backoffMin; ; backoff = min(2*backoff, backoffMax) {
-		err := b.attempt(ctx, timeout, operation)
+		err := b.attempt(ctx, operation)
 		if err == nil || responseOf(err).StatusCode != 0 {
 			b.responded.Store(true)
 		}
@@ -167,9 +166,14 @@ func (b *Bucket) retry(ctx context.Context, timeout time.Duration, operation fun
 	}
 }
 
-func (b *Bucket) attempt(ctx context.Context, timeout time.Duration, operation func(context.Context, *minio.Client) error) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
+func (b *Bucket) attempt(ctx context.Context, operation func(context.Context, *minio.Client) error) (err error) {
+	ctx, stop := withWatchdog(ctx)
+	defer stop()
+	defer func() {
+		if err != nil && errors.Is(context.Cause(ctx), errStalled) {
+			err = errStalled
+		}
+	}()
 	if b.chosen.Load() == nil {
 		_, err := b.located.GetBucketLocation(ctx, b.name)
 		switch {

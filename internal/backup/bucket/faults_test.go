@@ -148,6 +148,53 @@ func TestRetries(t *testing.T) {
 	}
 }
 
+// slowBody delays each byte.
+type slowBody struct {
+	io.ReadCloser
+	ctx   context.Context
+	delay time.Duration
+}
+
+func (b slowBody) Read(into []byte) (int, error) {
+	select {
+	case <-time.After(b.delay):
+		return b.ReadCloser.Read(into[:1])
+	case <-b.ctx.Done():
+		return 0, b.ctx.Err()
+	}
+}
+
+func TestOnlyAStalledTransferIsRetried(t *testing.T) {
+	store := mock(t)
+	synctest.Test(t, func(t *testing.T) {
+		delay, data := 20*time.Second, []byte(strings.Repeat("x", 30))
+		b := store.open(t, "s3://backups?region=r", func(r *http.Request, store transport) (*http.Response, error) {
+			if r.Method == http.MethodPut {
+				r.Body = slowBody{r.Body, r.Context(), delay}
+			}
+			response, err := store(r)
+			response.Body = slowBody{response.Body, r.Context(), delay}
+			return response, err
+		})
+		b.retrying = func(err error, _ time.Duration) { t.Error("a steady transfer was retried:", err) }
+		require.NoError(t, b.Write(t.Context(), "x", data))
+		_, err := b.Read(t.Context(), "x", 30)
+		require.NoError(t, err)
+
+		began, warnings := time.Now(), 0
+		b.retrying = func(err error, _ time.Duration) {
+			require.ErrorContains(t, err, "no progress for 30s")
+			delay, warnings = 0, warnings+1
+		}
+		delay = time.Hour
+		got, err := b.Read(t.Context(), "x", 30)
+		require.NoError(t, err)
+		require.Equal(t, data, got)
+		require.Equal(t, 1, warnings)
+		require.InDelta(t, 30, time.Since(began).Seconds(), 1)
+	})
+}
+
 // TestQuickFailures: a wrong address and a refusal are not retried for minutes.
 func TestQuickFailures(t *testing.T) {
 	store := mock(t)

@@ -74,7 +74,8 @@ func Open(address string, options Options) (*Bucket, error) {
 	connect := func(region string) (*minio.Client, error) {
 		// minio-go needs a second attempt to correct the region. All other retries are those of Bucket.retry.
 		return minio.New(endpoint.Host, &minio.Options{
-			Creds: source, Secure: endpoint.Scheme == "https", Transport: options.transport, Region: region, MaxRetries: 2,
+			Creds: source, Secure: endpoint.Scheme == "https", Transport: watchedTransport{options.transport},
+			Region: region, MaxRetries: 2,
 		})
 	}
 	if b.located, err = connect(region); err == nil {
