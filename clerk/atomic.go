@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -40,7 +41,8 @@ func (t *Txn) AddWithin(ctx context.Context, oid string, n, least, most int64) (
 		return 0, &UnfitError{OID: oid, Change: change, Found: values[0].Bytes}
 	}
 	if sum, _ = txn.Number(result); sum < least || sum > most {
-		return 0, fmt.Errorf("%w: %.100q would become %d, outside the range %d to %d", ErrBounds, oid, sum, least, most)
+		return 0, fmt.Errorf("%w: %s would become %d, outside the range %d to %d",
+			ErrBounds, keytext.Quote(oid), sum, least, most)
 	}
 	return sum, t.Add(oid, n)
 }
@@ -84,7 +86,7 @@ func (t *Txn) PutUntil(oid string, value []byte, expires txn.Timestamp) error {
 	}
 	defer t.leave()
 	if expires == 0 {
-		return t.poison(fmt.Errorf("%w: %.100q would expire at timestamp 0", ErrExpiry, oid))
+		return t.poison(fmt.Errorf("%w: %s would expire at timestamp 0", ErrExpiry, keytext.Quote(oid)))
 	}
 	return t.add(txn.WriteEntry{OID: oid, Kind: txn.Put, Value: value, Until: expires})
 }
@@ -95,7 +97,8 @@ func (t *Txn) writeFor(entry txn.WriteEntry, lasts time.Duration) error {
 	}
 	defer t.leave()
 	if lasts <= 0 {
-		return t.poison(fmt.Errorf("%w: %.100q has a time to live of %v; it must be positive", ErrExpiry, entry.OID, lasts))
+		return t.poison(fmt.Errorf("%w: %s has a time to live of %v; it must be positive",
+			ErrExpiry, keytext.Quote(entry.OID), lasts))
 	}
 	entry.Lasts = uint64((lasts-1)/time.Millisecond) + 1
 	return t.add(entry)

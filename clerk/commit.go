@@ -28,7 +28,7 @@ func (t *Txn) Commit(ctx context.Context) (txn.Timestamp, error) {
 	defer t.prefetch.discard()
 	t.done, t.commitCalled = true, true
 	t.reportSnapshots()
-	t.committed, t.result = t.commit(ctx)
+	t.committed, t.result = t.commitDespiteRenewals(ctx)
 	return t.committed, t.result
 }
 

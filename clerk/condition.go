@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -28,7 +29,8 @@ func (t *Txn) Expect(oid string, value []byte) error {
 	condition := txn.Condition{OID: oid, Present: value != nil, Value: bytes.Clone(value)}
 	if old, again := t.conditions[oid]; again {
 		if !holds(old, Value{Present: condition.Present, Bytes: value}) {
-			return t.poison(fmt.Errorf("%w: %.100q is expected to have two different values", ErrCondition, oid))
+			return t.poison(fmt.Errorf("%w: %s is expected to have two different values",
+				ErrCondition, keytext.Quote(oid)))
 		}
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -75,6 +76,17 @@ var (
 	ErrOutcomeForgotten = errors.New("clerk: outcome forgotten")
 )
 
+// notFoundError is the ErrNotFound of a key. Most callers never print it, so it formats the key only on demand.
+type notFoundError struct{ oid string }
+
+// Error names the key.
+func (e notFoundError) Error() string {
+	return fmt.Sprintf("%v: %s", ErrNotFound, keytext.Quote(e.oid))
+}
+
+// Unwrap returns ErrNotFound.
+func (notFoundError) Unwrap() error { return ErrNotFound }
+
 // AbortedError describes why a transaction certainly did not commit.
 type AbortedError struct {
 	// Attempt is the last attempt, or zero if no attempt was sent.
@@ -115,7 +127,11 @@ func verdictText(v txn.Verdict) (text string) {
 		text = v.Reason.String()
 	}
 	if len(v.OIDs) > 0 {
-		text += fmt.Sprintf(" on %.100q", v.OIDs[:min(len(v.OIDs), keysInErrorMax)])
+		var keys []string
+		for _, oid := range v.OIDs[:min(len(v.OIDs), keysInErrorMax)] {
+			keys = append(keys, keytext.Quote(oid))
+		}
+		text += fmt.Sprintf(" on %v", keys)
 	}
 	if more := len(v.OIDs) - keysInErrorMax; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
@@ -177,9 +193,9 @@ type ConditionError struct {
 // Error names the key and the start of its value.
 func (e *ConditionError) Error() string {
 	if !e.Found.Present {
-		return fmt.Sprintf("%v: %.100q is absent", ErrCondition, e.OID)
+		return fmt.Sprintf("%v: %s is absent", ErrCondition, keytext.Quote(e.OID))
 	}
-	return fmt.Sprintf("%v: %.100q is %.100q", ErrCondition, e.OID, e.Found.Bytes)
+	return fmt.Sprintf("%v: %s is %.100q", ErrCondition, keytext.Quote(e.OID), e.Found.Bytes)
 }
 
 // Is reports that every ConditionError is an ErrCondition and an ErrAborted.
@@ -197,9 +213,9 @@ type UnfitError struct {
 // Error names the key, the operation, the start of the value, and any exceeded limit.
 func (e *UnfitError) Error() string {
 	if limit := e.Unwrap(); limit != nil {
-		return fmt.Sprintf("%v: append to %.100q: %v", ErrUnfit, e.OID, limit)
+		return fmt.Sprintf("%v: append to %s: %v", ErrUnfit, keytext.Quote(e.OID), limit)
 	}
-	text := fmt.Sprintf("%v: %v %s: %.100q is %.100q", ErrUnfit, e.Change.Kind, e.Change.Value, e.OID, e.Found)
+	text := fmt.Sprintf("%v: %v %s: %s is %.100q", ErrUnfit, e.Change.Kind, e.Change.Value, keytext.Quote(e.OID), e.Found)
 	if _, isNumber := txn.Number(e.Found); isNumber { // so the sum has overflowed
 		text += ", and the sum must be from -2^63 to 2^63-1"
 	}

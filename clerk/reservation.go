@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/viewline/viewline/internal/renewal"
 	"github.com/viewline/viewline/internal/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -27,6 +28,8 @@ type reservations struct {
 	clerk *Clerk
 	claim uint64
 	began time.Time
+	// isRenewal gives the call the first place in all queues after renewal.Patience.
+	isRenewal bool
 
 	mu sync.Mutex // a goroutine that the function has started may outlive its run
 	// priority is the cluster's time at began. It is provisional until the clerk has seen a timestamp.
@@ -76,6 +79,9 @@ func (r *reservations) annotate(request *pb.Request) *pb.Request {
 	}
 	request.Priority, request.ReserveAll = uint64(r.priority), r.reserveAll
 	request.LeaseMillis = uint32(min(2*(r.roundTrip+r.longestRun)+min(2*r.blockedFor, blockedExtensionMax), leaseMax).Milliseconds())
+	if r.isRenewal && r.clerk.env.Now().Sub(r.began) >= renewal.Patience {
+		request.Priority = uint64(renewal.Priority)
+	}
 	return request
 }
 

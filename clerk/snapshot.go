@@ -99,7 +99,7 @@ func (s *Snapshot) Get(ctx context.Context, oid string) ([]byte, error) {
 		return nil, err
 	}
 	if !values[0].Present {
-		return nil, fmt.Errorf("%w: %.100q", ErrNotFound, oid)
+		return nil, notFoundError{oid}
 	}
 	return values[0].Bytes, nil
 }
@@ -178,7 +178,7 @@ func (c *Clerk) Get(ctx context.Context, oid string) ([]byte, error) {
 		return nil, err
 	}
 	if !values[0].Present {
-		return nil, fmt.Errorf("%w: %.100q", ErrNotFound, oid)
+		return nil, notFoundError{oid}
 	}
 	return values[0].Bytes, nil
 }
@@ -217,7 +217,7 @@ func (c *Clerk) GetLatest(ctx context.Context, oid string) ([]byte, error) {
 		return nil, err
 	}
 	if !found.GetPresent() {
-		return nil, fmt.Errorf("%w: %.100q", ErrNotFound, oid)
+		return nil, notFoundError{oid}
 	}
 	return valueOf(true, found.GetValue()).Bytes, nil
 }

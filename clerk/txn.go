@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/viewline/viewline/internal/renewal"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -34,6 +35,7 @@ type Txn struct {
 	snapshotted  bool                // Snapshot was called
 	snapshots    []func()            // report each snapshot's reads to Hooks.Viewed
 	reservations *reservations       // of the call of Update, or nil
+	tolerated    renewal.Format      // see noteTolerance
 	// known holds the values that this run need not read again, and newest those for the next run.
 	known, newest map[string]readValue
 	cache         *cache       // nil if this run must not read from the cache
@@ -89,7 +91,7 @@ func (t *Txn) Get(ctx context.Context, oid string) ([]byte, error) {
 		return nil, err
 	}
 	if !values[0].Present {
-		return nil, fmt.Errorf("%w: %.100q", ErrNotFound, oid)
+		return nil, notFoundError{oid}
 	}
 	return values[0].Bytes, nil
 }
@@ -104,6 +106,7 @@ func (t *Txn) GetMulti(ctx context.Context, oids ...string) ([]Value, error) {
 		return nil, err
 	}
 	defer t.leave()
+	t.noteTolerance(ctx)
 	missing := make([]string, 0, len(oids))
 	for _, oid := range oids {
 		if err := txn.CheckOID(oid); err != nil {

@@ -23,6 +23,7 @@ type rangeRead struct {
 type scannedKey struct {
 	oid         string
 	fingerprint uint64 // see txn.KeyFingerprint
+	expiring    []byte // the value, if it expires and the transaction tolerates renewals
 }
 
 // entries calls add for each shard that can have a key in the scanned range. It divides the keys by the current map, so
@@ -81,6 +82,7 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 		return nil, err
 	}
 	defer t.leave()
+	t.noteTolerance(ctx)
 	if err := options.check(within); err != nil {
 		return nil, t.poison(err)
 	}
@@ -175,7 +177,11 @@ func (s *txnScan) recordRead(found *scanResult) error {
 		t.scanned = map[string]struct{}{}
 	}
 	t.scanned[found.OID] = struct{}{}
-	s.read.found = append(s.read.found, scannedKey{found.OID, txn.KeyFingerprint(found.OID, found.fingerprint)})
+	key := scannedKey{oid: found.OID, fingerprint: txn.KeyFingerprint(found.OID, found.fingerprint)}
+	if t.tolerated != nil && found.Expires != 0 {
+		key.expiring = found.Value
+	}
+	s.read.found = append(s.read.found, key)
 	if t.clerk.options.Hooks.Committed != nil {
 		s.read.reads = append(s.read.reads, Read{OID: found.OID, Version: found.Version, Value: Value{Present: true, Bytes: found.Value}})
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/renewal"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/commit"
@@ -45,6 +46,7 @@ func (c *Clerk) update(ctx context.Context, course *updateTrace, update func(*Tx
 	var before *AbortedError
 	t := c.begin(nil, nil, course)
 	t.reservations = c.newReservations(t.began)
+	t.reservations.isRenewal = renewal.IsMarked(ctx)
 	defer t.reservations.release()
 	t.cache = c.cache // only the first run uses the cache: retries queue at the shards, which prevents starvation
 	for ; ; t = c.begin(t.reservations, t.newest, course) {
@@ -172,7 +174,7 @@ func (t *Txn) validateReads(ctx context.Context) error {
 // commitReads commits only the reads. It returns the timestamp at which they were valid, or 0 if there are none.
 func (t *Txn) commitReads(ctx context.Context) (txn.Timestamp, error) {
 	check := t.clerk.begin(t.reservations, nil, t.trace)
-	check.began, check.reads, check.scans = t.began, t.reads, t.scans
+	check.began, check.reads, check.scans, check.tolerated = t.began, t.reads, t.scans, t.tolerated
 	timestamp, err := check.Commit(ctx)
 	t.newest = check.newest
 	return timestamp, err

@@ -5,6 +5,7 @@ import (
 	"hash/fnv"
 	"time"
 
+	"github.com/viewline/viewline/internal/renewal"
 	"github.com/viewline/viewline/internal/waitqueue"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -109,7 +110,7 @@ func (c *contender) identify() (hasPriority bool) {
 		c.owner.ID = waitqueue.ID{Session: c.caller.Session, Claim: c.claim}
 	}
 	own := c.reservation()
-	if c.server.isPlausible(c.priority) {
+	if c.priority == renewal.Priority || c.server.isPlausible(c.priority) {
 		if own != nil && own.Priority() != c.owner.Priority { // renewing it with its old priority could cause a deadlock
 			c.server.queues.Release(own)
 		}

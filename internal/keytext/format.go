@@ -29,6 +29,14 @@ func Format(key string) string {
 	return key
 }
 
+// Quote formats a key for an error message: as a tuple if it is one, and otherwise quoted. It keeps 100 characters.
+func Quote(key string) string {
+	if text, is := Tuple(key); is {
+		return fmt.Sprintf("%.100s", text)
+	}
+	return fmt.Sprintf("%.100q", key)
+}
+
 // IsLiteral reports whether a key is its own text form, so that it means the same with and without --key-format text.
 func IsLiteral(key string) bool {
 	return printable(key) && !strings.Contains(key, `\`) && strings.Trim(key, " ") == key && !strings.HasPrefix(key, "(") && !strings.HasPrefix(key, `"`)
