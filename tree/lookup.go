@@ -85,7 +85,7 @@ func (r *Reader) lookup(ctx context.Context, from source, path names, readRecord
 				keys = append(keys, r.keys.record(guessed[len(guessed)-1]))
 			}
 			var err error
-			if values, err = from.GetMulti(ctx, keys...); err != nil {
+			if values, err = from.GetMulti(tolerateRenewals(ctx), keys...); err != nil {
 				return nil, err
 			}
 		}

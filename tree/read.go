@@ -50,7 +50,8 @@ func (r *Reader) Get(ctx context.Context, path string) (node Node, err error) {
 type Info struct {
 	Node
 	Children int
-	// Expires is when an ephemeral node expires unless its session is renewed, and otherwise 0.
+	// Expires is when an ephemeral node expires unless its session is renewed, and otherwise 0. In a transaction
+	// it is a lower bound, because a renewal is no conflict.
 	Expires txn.Timestamp
 }
 
@@ -102,6 +103,7 @@ func (r *Reader) list(ctx context.Context, from source, path, id string, options
 	if options.After != "" {
 		within.From = txn.Successor(within.From + options.After)
 	}
+	ctx = tolerateRenewals(ctx)
 	for object, err := range from.Scan(ctx, within, clerk.ScanOptions{Limit: options.Limit, KeysOnly: options.NamesOnly}) {
 		var child record
 		if err == nil && !options.NamesOnly {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/renewal"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -23,11 +24,11 @@ const TTLMin = time.Second
 type Session struct {
 	tree    *Tree
 	id      string
-	renewal atomic.Pointer[renewal] // the last successful one
+	renewal atomic.Pointer[sessionWrite] // the last successful one
 }
 
-// renewal is a write of the session, which therefore lasts at least ttl from began.
-type renewal struct {
+// sessionWrite is a write of the session, which therefore lasts at least ttl from began.
+type sessionWrite struct {
 	began time.Time
 	ttl   time.Duration
 }
@@ -58,14 +59,14 @@ func (t *Tree) ResumeSession(ctx context.Context, id string) (*Session, error) {
 func (s *Session) ID() string { return s.id }
 
 // Renew restarts the time to live of the session and its nodes, in one transaction. It returns ErrSessionExpired if
-// the session has ended.
+// the session has ended. It does not wait for slow transactions that use the nodes, and does not abort them.
 func (s *Session) Renew(ctx context.Context) error {
 	return s.extend(ctx, func(tx *clerk.Txn) (sessionRecord, error) { return s.tree.readSession(ctx, tx, s.id) })
 }
 
 // extend writes the session that read returns, and its nodes, with a new expiry.
 func (s *Session) extend(ctx context.Context, read func(*clerk.Txn) (sessionRecord, error)) error {
-	done, err := clerk.Do(ctx, s.tree.clerk, func(tx *clerk.Txn) (*renewal, error) {
+	done, err := clerk.Do(renewal.Mark(ctx), s.tree.clerk, func(tx *clerk.Txn) (*sessionWrite, error) {
 		began := time.Now()
 		now, err := tx.Snapshot(ctx)
 		if err != nil {
@@ -86,7 +87,7 @@ func (s *Session) extend(ctx context.Context, read func(*clerk.Txn) (sessionReco
 				return nil, err
 			}
 		}
-		return &renewal{began, stored.ttl}, tx.PutUntil(s.tree.keys.session(s.id), stored.encode(), stored.expires)
+		return &sessionWrite{began, stored.ttl}, tx.PutUntil(s.tree.keys.session(s.id), stored.encode(), stored.expires)
 	})
 	if err == nil {
 		s.renewal.Store(done)

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
@@ -120,5 +122,102 @@ func TestLargestSessionCanBeRenewed(t *testing.T) {
 		}))
 		require.ErrorContains(t, create(&f.Writer, SessionNodesMax), "nodes of a session is 1001")
 		require.NoError(t, errors.Join(f.Remove(f.ctx, path(0)), create(&f.Writer, SessionNodesMax), s.Renew(f.ctx)))
+	})
+}
+
+// keepAlive renews a session until the test ends, and fails the test if it expires.
+func (f *fixture) keepAlive(s *Session) {
+	done := make(chan error, 1)
+	go func() { done <- s.KeepAlive(f.ctx) }()
+	f.t.Cleanup(func() { assert.ErrorIs(f.t, <-done, context.Canceled) })
+}
+
+// Renewals and functions that outlast the time to live do not hold each other up.
+func TestSlowTransactionsAndRenewals(t *testing.T) {
+	runOnBothBackends(t, func(t *testing.T, f *fixture) {
+		f.create("/dir", "/dir/plain")
+		other := f.Tree
+		f.Tree = open(t, clustertest.Clerk(t, f.cluster))
+		var s *Session
+		for _, path := range []string{"/dir/a", "/dir/b", "/dir/c"} {
+			s = f.session(path)
+			f.keepAlive(s)
+			time.Sleep(ttl / 9)
+		}
+		ctx, cancel := context.WithTimeout(f.ctx, 10*ttl)
+		defer cancel()
+		runs := 0
+		require.NoError(t, other.clerk.Update(ctx, func(tx *clerk.Txn) error {
+			w := other.In(tx)
+			f.paths(w.List(ctx, "/dir", ListOptions{}))
+			err := errors.Join(errOf(w.Get(ctx, "/dir/a")), errOf(w.Set(ctx, "/dir/b", []byte("set"))),
+				errOf(w.CreateWith(ctx, "/dir/d", nil, CreateOptions{Session: s.ID()})))
+			if runs++; runs == 1 { // a real conflict, after which the retry reserves all that it reads
+				require.NoError(t, errOf(f.Set(ctx, "/dir/c", []byte("changed"))))
+			}
+			time.Sleep(ttl + ttl/10)
+			return err
+		}))
+		require.Equal(t, 2, runs)
+		time.Sleep(ttl)
+		require.Equal(t, []string{"/dir", "/dir/a", "/dir/b", "/dir/c", "/dir/d", "/dir/plain"}, f.all())
+	})
+}
+
+// A commit overlooks a renewal, but no change that came with it.
+func TestRenewalHidesNoConflict(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		s := f.session("/a", "/b", "/c")
+		list := func(w *Writer) error { f.paths(w.List(f.ctx, "/", ListOptions{})); return nil }
+		get := func(w *Writer) error { return errOf(w.Get(f.ctx, "/a")) }
+		set := func(w *Writer) error { return errOf(w.Set(f.ctx, "/a", nil)) }
+		create := func(path string) func(*Writer) error {
+			return func(w *Writer) error { return errOf(w.CreateWith(f.ctx, path, nil, CreateOptions{Session: s.ID()})) }
+		}
+		nothing := func(*Writer) error { return nil }
+		for i, c := range []struct {
+			use, change func(*Writer) error
+			want        error
+		}{
+			{list, nothing, nil},
+			{set, nothing, nil},
+			{get, set, clerk.ErrAborted},
+			{list, set, clerk.ErrAborted},
+			{list, create("/d"), clerk.ErrAborted},
+			{create("/e"), create("/f"), clerk.ErrAborted},
+			{list, func(w *Writer) error { return w.Remove(f.ctx, "/b") }, clerk.ErrAborted},
+		} {
+			tx := f.clerk.Begin()
+			require.NoError(t, errors.Join(c.use(f.In(tx)), c.change(&f.Writer)))
+			time.Sleep(10 * time.Millisecond)
+			require.NoError(t, s.Renew(f.ctx))
+			require.ErrorIs(t, errOf(tx.Commit(f.ctx)), c.want, "case %d", i)
+			a, errA := f.Stat(f.ctx, "/a")
+			c, errC := f.Stat(f.ctx, "/c")
+			require.NoError(t, errors.Join(errA, errC))
+			require.Equal(t, c.Expires, a.Expires, "case %d", i)
+		}
+	})
+}
+
+func TestSessionSurvivesContentionForItsNode(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		s := f.session("/hot")
+		f.keepAlive(s)
+		ctx, cancel := context.WithTimeout(f.ctx, 2*ttl)
+		defer cancel()
+		var writers sync.WaitGroup
+		for range 50 { // on the session's own clerk; the queue is longer than the time to live
+			writers.Go(func() {
+				f.clerk.Update(ctx, func(tx *clerk.Txn) error {
+					defer time.Sleep(ttl / 20)
+					return errOf(f.In(tx).Set(ctx, "/hot", nil))
+				})
+			})
+		}
+		writers.Wait()
+		node, err := f.Get(f.ctx, "/hot")
+		require.NoError(t, err)
+		require.Greater(t, node.Revision, uint64(10))
 	})
 }

@@ -31,7 +31,19 @@ type fixture struct {
 
 func run(t *testing.T, test func(*testing.T, *fixture)) {
 	t.Helper()
-	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {
+	runOn(t, cluster.BackendVR, test)
+}
+
+func runOnBothBackends(t *testing.T, test func(*testing.T, *fixture)) {
+	t.Helper()
+	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
+		t.Run(backend, func(t *testing.T) { runOn(t, backend, test) })
+	}
+}
+
+func runOn(t *testing.T, backend string, test func(*testing.T, *fixture)) {
+	t.Helper()
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1, Backend: backend}, func(t *testing.T, c *cluster.Cluster) {
 		test(t, &fixture{Tree: open(t, clustertest.Clerk(t, c)), t: t, ctx: t.Context(), cluster: c})
 	})
 }

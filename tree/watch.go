@@ -1,6 +1,7 @@
 package tree
 
 import (
+	"bytes"
 	"context"
 	"iter"
 	"maps"
@@ -172,7 +173,7 @@ func (w *watcher) deliver(ctx context.Context, at txn.Timestamp, changes changeS
 	}
 	events := nodeEvents(w.path.String(), before, w.current.node)
 	if w.current.exists() && before.id == w.current.node.id {
-		children, err := w.tree.keys.childEvents(w.path.String(), before.id, changes)
+		children, err := w.childEvents(ctx, at, changes)
 		if err != nil {
 			return false, err
 		}
@@ -210,25 +211,87 @@ func nodeEvents(path string, before, after record) (events []Event) {
 	return events
 }
 
-// childEvents derives the events of a node's children from the changes alone, so a watch keeps no state for each child.
-func (k keyspace) childEvents(path, id string, changes changeSet) (events []Event, err error) {
-	records := k.records(id)
+// childEvents returns the net effect of one timestamp's changes on each child. A watch keeps no state for each child,
+// so it reads the previous state of those that were created, removed or renamed.
+func (w *watcher) childEvents(ctx context.Context, at txn.Timestamp, changes changeSet) (events []Event, err error) {
+	keys, parent := w.tree.keys, w.current.node.id
+	var changed, relinked []location
 	for _, key := range slices.Sorted(maps.Keys(changes)) {
-		name := lastName(key)
-		link, linked := changes[k.entry(locate(id, name))]
-		if !records.Contains(key) || isRenewal(link) {
+		child := locate(parent, lastName(key))
+		link, linked := changes[keys.entry(child)]
+		if !keys.records(parent).Contains(key) || isRenewal(link) {
 			continue
 		}
-		kind, child := Removed, record{}
-		if changes[key].Present {
-			if child, err = decodeRecord(key, changes[key].Bytes); err != nil {
+		if changed = append(changed, child); linked {
+			relinked = append(relinked, child)
+		}
+	}
+	previous, err := w.readPrevious(ctx, at, relinked, changes)
+	if err != nil {
+		return nil, err
+	}
+	for _, child := range changed {
+		var after record
+		if change := changes[keys.record(child)]; change.Present {
+			if after, err = decodeRecord(keys.record(child), change.Bytes); err != nil {
 				return nil, err
 			}
-			if kind = Changed; linked {
-				kind = Created
-			}
 		}
-		events = append(events, Event{Kind: kind, Node: child.node(join(path, name))})
+		before, linked := previous[child]
+		if !linked { // only its value was set
+			before.id = after.id
+		}
+		events = append(events, nodeEvents(join(w.path.String(), lastName(string(child))), before, after)...)
 	}
 	return events, nil
+}
+
+// previousBatch is the number of entries that readPrevious reads at once.
+const previousBatch = 1000
+
+// readPrevious returns the children as they were just before a timestamp. It reads a child's record only if the child
+// is there both before and after, so that the revisions can be compared.
+func (w *watcher) readPrevious(
+	ctx context.Context, at txn.Timestamp, children []location, changes changeSet,
+) (map[location]record, error) {
+	keys, previous := w.tree.keys, map[location]record{}
+	if len(children) == 0 {
+		return previous, nil
+	}
+	return previous, w.tree.clerk.ViewAt(ctx, at-1, func(s *clerk.Snapshot) error {
+		for batch := range slices.Chunk(children, previousBatch) {
+			entries := make([]string, len(batch))
+			for i, child := range batch {
+				entries[i] = keys.entry(child)
+			}
+			values, err := s.GetMulti(ctx, entries...)
+			for i := 0; i < len(batch) && err == nil; i++ {
+				previous[batch[i]], err = keys.previousNode(ctx, s, batch[i], values[i], changes[entries[i]])
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// previousNode returns the node that a location had in a snapshot, given its entry then and now.
+func (k keyspace) previousNode(
+	ctx context.Context, s *clerk.Snapshot, at location, then, now clerk.Value,
+) (record, error) {
+	if !then.Present {
+		return record{}, nil
+	}
+	e, err := decodeEntry(k.entry(at), then.Bytes)
+	if err != nil || !bytes.HasPrefix(now.Bytes, []byte(e.id)) {
+		return record{entry: e}, err
+	}
+	data, err := s.Get(ctx, k.record(at))
+	if err != nil {
+		return record{}, err
+	}
+	node, err := decodeRecord(k.record(at), data)
+	node.value = nil
+	return node, err
 }

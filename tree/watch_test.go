@@ -93,3 +93,21 @@ func TestWatchAcrossRenameAbove(t *testing.T) {
 		absent.expect("created /retired/db /live/db", "created /retired/db/late /retired/db/late", "removed /retired/db")
 	})
 }
+
+func TestWatchOfChildrenReportsNetEffects(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		root := f.watch("/", WatchOptions{Children: true})
+		create := func(w *Writer, path string) error { return errOf(w.Create(f.ctx, path, nil)) }
+		awayAndBack := func(w *Writer) error { return errors.Join(w.Rename(f.ctx, "/a", "/b"), w.Rename(f.ctx, "/b", "/a")) }
+		for _, change := range []func(w *Writer) error{
+			func(w *Writer) error { return errors.Join(create(w, "/draft"), w.Rename(f.ctx, "/draft", "/a")) },
+			func(w *Writer) error { return errors.Join(w.Remove(f.ctx, "/a"), create(w, "/a")) },
+			awayAndBack,
+			func(w *Writer) error { return errors.Join(errOf(w.Set(f.ctx, "/a", []byte("1"))), awayAndBack(w)) },
+			func(w *Writer) error { return errors.Join(create(w, "/c"), w.Remove(f.ctx, "/c")) },
+		} {
+			require.NoError(t, f.clerk.Update(f.ctx, func(tx *clerk.Txn) error { return change(f.In(tx)) }))
+		}
+		root.expect("created /a", "removed /a", "created /a", "changed /a 1")
+	})
+}
