@@ -37,6 +37,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/recipes/internal/cleanup"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -183,7 +184,7 @@ func (l *Lease) startTerm(ctx context.Context, isFirst func(context.Context, *cl
 	case errors.Is(err, clerk.ErrCondition):
 		return nil, ErrHeld
 	case committed || errors.Is(err, clerk.ErrOutcomeUnknown):
-		go t.abandon(err)
+		cleanup.Run(func() { t.abandon(err) })
 	}
 	return nil, err
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/renewal"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -139,7 +140,7 @@ func (t *Term) endIfOverdue() {
 
 // renew rewrites the key if it still belongs to the term, and returns when that write began.
 func (t *Term) renew(ctx context.Context) (began time.Time, err error) {
-	err = t.lease.clerk.Update(ctx, func(tx *clerk.Txn) error {
+	err = t.lease.clerk.Update(renewal.Mark(ctx), func(tx *clerk.Txn) error {
 		began = time.Now()
 		return errors.Join(t.Guard(tx), tx.PutFor(t.lease.name, t.value, t.lease.options.Lasts))
 	})

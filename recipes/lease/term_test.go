@@ -2,6 +2,7 @@ package lease_test
 
 import (
 	"context"
+	"errors"
 	"math"
 	"sync"
 	"testing"
@@ -70,6 +71,38 @@ func TestCancelledAcquireReleases(t *testing.T) {
 		require.Less(t, time.Since(began), time.Second)
 		time.Sleep(time.Second)
 		require.NoError(t, term.Release(within(t)), "the background release must not end a later term")
+	})
+}
+
+func TestCancelledAcquireReleasesBeforeTheClerkIsClosed(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
+		faults := clustertest.NewFaults(t, c)
+		closing := clustertest.ClerkWith(t, c, faults.Options())
+		ctx, cancel := context.WithCancel(t.Context())
+		faults.NextOutcomeUnknown(true, cancel)
+		_, err := open(t, closing, "l", lease.Options{Lasts: time.Minute}).Acquire(ctx)
+		require.ErrorIs(t, err, context.Canceled)
+		require.NoError(t, closing.Close())
+		require.Empty(t, storedKeys(t, clustertest.Clerk(t, c)))
+	})
+}
+
+func TestSlowGuardedTransactionDoesNotEndTheTerm(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
+		ctx, connected := within(t), clustertest.Clerk(t, c)
+		term, err := open(t, connected, "l", lease.Options{Lasts: 2 * time.Second}).Acquire(ctx)
+		require.NoError(t, err)
+		runs := 0
+		require.NoError(t, connected.Update(ctx, func(tx *clerk.Txn) error {
+			_, err := tx.GetMulti(ctx, "data")
+			if runs++; runs == 1 { // after this conflict, the retry has a reservation of the lease's key
+				require.NoError(t, connected.Put(ctx, "data", nil))
+			}
+			time.Sleep(3 * time.Second)
+			return errors.Join(err, term.Guard(tx), tx.Put("data", nil))
+		}))
+		require.NoError(t, term.Context().Err())
+		require.NoError(t, term.Release(ctx))
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/recipes/internal/cleanup"
 )
 
 const (
@@ -61,7 +62,8 @@ type Job struct {
 // Claim waits for an item until ctx ends, and hides it from other workers. The caller ends the claim with Ack, AckIn, Retry or
 // Release. If it times out instead, the attempt has failed, and the item is delivered again.
 //
-// The errors are ErrOptions, and those of Update and View. An item that was claimed just as ctx ended is released in the background.
+// The errors are ErrOptions, and those of Update and View. An item that was claimed just as ctx ended is released
+// before Claim returns. If that takes more than two seconds, it continues in the background.
 //
 // Claims work while a shard's memory is full, so that workers can drain the queue. They return txn.ErrMemory only if open claims
 // exceed the limit by a further sixteenth.
@@ -90,7 +92,7 @@ func (q *Queue) Claim(ctx context.Context, options ClaimOptions) (*Job, error) {
 		case err == nil:
 			return job, nil
 		case committed || job != nil && errors.Is(err, clerk.ErrOutcomeUnknown):
-			go job.abandon(err, options.Timeout)
+			cleanup.Run(func() { job.abandon(err, options.Timeout) })
 		}
 		return nil, err
 	}

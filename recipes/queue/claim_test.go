@@ -160,8 +160,10 @@ func TestCancelledClaim(t *testing.T) {
 		add(t, q, "a")
 		ctx, cancel := context.WithCancel(t.Context())
 		faults.NextOutcomeUnknown(true, cancel)
-		_, err := open(t, clustertest.ClerkWith(t, c, faults.Options()), "q/").Claim(ctx, queue.ClaimOptions{MaxAttempts: 1})
+		worker := clustertest.ClerkWith(t, c, faults.Options())
+		_, err := open(t, worker, "q/").Claim(ctx, queue.ClaimOptions{MaxAttempts: 1})
 		require.ErrorIs(t, err, context.Canceled)
+		require.NoError(t, worker.Close()) // as a worker does that shuts down
 		began := time.Now()
 		require.Equal(t, 1, claim(t, q, queue.ClaimOptions{}).Attempt)
 		require.Less(t, time.Since(began), time.Second)
