@@ -3,8 +3,10 @@ package gateway
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
@@ -117,20 +119,10 @@ func (w *write) apply(tx *clerk.Txn, n int64) error {
 // compile validates the request, and returns the steps of its transaction. The reads come first, so that they do not
 // see the writes.
 func (r *commitRequest) compile() (steps []step, err error) {
-	var keys []string
 	for _, seen := range r.Seen {
 		if seen == nil {
 			return nil, errorf(codeInvalid, "%v", errReadSet)
 		}
-		keys = append(keys, seen.keys...)
-	}
-	if len(r.Seen) > 1 { // one round trip for the keys of all read sets
-		steps = append(steps, func(ctx context.Context, tx *clerk.Txn) error {
-			_, err := tx.GetMulti(ctx, keys...)
-			return err
-		})
-	}
-	for _, seen := range r.Seen {
 		steps = append(steps, seen.validate)
 	}
 	for i, c := range r.Expect {
@@ -177,6 +169,9 @@ func (c *call) commit() error {
 		return err
 	}
 	at, err := c.execute([]string{"commit"}, body, func(ctx context.Context, tx *clerk.Txn) error {
+		if err := c.prefetch(ctx, tx, request.Seen); err != nil {
+			return err
+		}
 		for _, s := range steps {
 			if err := s(ctx, tx); err != nil {
 				return err
@@ -188,6 +183,47 @@ func (c *call) commit() error {
 		return err
 	}
 	return c.sendJSON(http.StatusOK, commitResponse{At: at})
+}
+
+// prefetchBytesMax limits the values that one commit holds while it validates its read sets.
+const prefetchBytesMax = bufferedBytesMax / 2
+
+// prefetch reads the keys of all read sets: in one round trip, or in smaller batches if the values exceed a response.
+func (c *call) prefetch(ctx context.Context, tx *clerk.Txn, seen []*readSet) error {
+	var keys []string
+	for _, s := range seen {
+		keys = append(keys, s.keys...)
+	}
+	slices.Sort(keys)
+	keys = slices.Compact(keys)
+	if len(keys) > txn.KeysMax {
+		return &txn.LimitError{Name: "keys of a transaction", Limit: txn.KeysMax, Actual: uint64(len(keys))}
+	}
+	for size, bytes := len(keys), 0; len(keys) > 0; {
+		size = min(size, len(keys))
+		values, err := tx.GetMulti(ctx, keys[:size]...)
+		if errors.Is(err, txn.ErrLimit) && size > 1 {
+			size /= 2
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		for _, value := range values {
+			bytes += len(value.Bytes)
+		}
+		if bytes > prefetchBytesMax {
+			return errorf(codeLimit, "the values of the keys in seen exceed the limit of %d bytes", prefetchBytesMax)
+		}
+		if bytes > c.prefetched { // a retry replaces the values of the previous run
+			if err := c.reserve(bytes - c.prefetched); err != nil {
+				return err
+			}
+			c.prefetched = bytes
+		}
+		keys = keys[size:]
+	}
+	return nil
 }
 
 // update runs a transaction and returns its timestamp.

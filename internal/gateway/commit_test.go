@@ -3,6 +3,8 @@ package gateway
 import (
 	"encoding/base64"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -10,7 +12,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -220,5 +224,54 @@ func FuzzReadSet(f *testing.F) {
 		require.NoError(t, err)
 		require.NoError(t, second.UnmarshalText(text))
 		require.Equal(t, first, second)
+	})
+}
+
+func TestReadsOfACommitMayExceedOneResponse(t *testing.T) {
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {
+		f := serve(t, c, Options{Clerk: c.ClerkOptions()})
+		var keys, seen []string
+		for i := range 17 {
+			keys = append(keys, fmt.Sprint(i))
+		}
+		absent := f.read(`{"keys": ["` + strings.Join(keys, `","`) + `"]}`).Seen
+		value, connected := make([]byte, txn.ValueBytesMax), clustertest.Clerk(t, c)
+		for _, key := range keys {
+			require.NoError(t, connected.Put(t.Context(), key, value))
+			found := newFingerprint() // as /v1/read does, without the cost of its JSON
+			found.addItem(key, value, true)
+			text, err := (&readSet{keys: []string{key}, sum: found.sum()}).MarshalText()
+			require.NoError(t, err)
+			seen = append(seen, string(text))
+		}
+		f.commit(200, dependent(seen...))
+		f.commit(409, dependent(absent))
+	})
+}
+
+func TestIdempotencyKeyChangesNoResultOnAFullShard(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {
+		path := filepath.Join(c.NodeDirectory(1, 1), cluster.NodeFile)
+		settings, err := os.ReadFile(path)
+		require.NoError(t, err)
+		require.NoError(t, c.Kill(1, 1))
+		require.NoError(t, os.WriteFile(path, append([]byte("memory = \"32MiB\"\n"), settings...), 0o600))
+		require.NoError(t, c.Restart(1, 1))
+		f, connected := serve(t, c, Options{Clerk: c.ClerkOptions()}), clustertest.Clerk(t, c)
+		f.put("n", "1")
+		for i, size := 0, txn.ValueBytesMax; size > 0; i++ {
+			if err := connected.Put(t.Context(), fmt.Sprint(i), make([]byte, size)); err != nil {
+				require.ErrorIs(t, err, txn.ErrMemory)
+				size /= 2
+			}
+		}
+		for range 2 {
+			f.do(200, "PUT", "/v1/keys/n", "2", "Idempotency-Key: put")
+			f.commit(200, `{"writes": [{"op": "add", "key": "n", "number": 1}]}`, "Idempotency-Key: add")
+			f.commit(412, `{"expect": [{"key": "n", "value": null}]}`, "Idempotency-Key: expect")
+			f.do(507, "PUT", "/v1/keys/new", "a new value", "Idempotency-Key: new")
+			require.Equal(t, "3", f.get("n"))
+		}
 	})
 }

@@ -104,7 +104,7 @@ func New(options Options) *Gateway {
 		{http.MethodDelete, "/v1/keys", []string{"key"}, false, (*call).deleteKey},
 		{http.MethodPost, "/v1/read", nil, false, (*call).read},
 		{http.MethodPost, "/v1/commit", nil, false, (*call).commit},
-		{http.MethodGet, "/v1/watch", []string{"key", "prefix", "after", "keys_only"}, false, (*call).watch},
+		{http.MethodGet, watchPath, []string{"key", "prefix", "after", "keys_only"}, false, (*call).watch},
 		{http.MethodGet, "/openapi.json", nil, true, func(c *call) error { return c.send(http.StatusOK, jsonType, []byte(openAPI)) }},
 		{http.MethodGet, "/healthz", nil, true, func(c *call) error { return c.send(http.StatusOK, "text/plain", []byte("ok\n")) }},
 	}
@@ -120,12 +120,13 @@ func (g *Gateway) Close() {
 // call is one request in flight.
 type call struct {
 	*Gateway
-	w        http.ResponseWriter
-	r        *http.Request
-	query    url.Values
-	user     string // empty if the cluster has no TLS
-	clerk    *clerk.Clerk
-	reserved int64 // this call's share of Gateway.buffered
+	w          http.ResponseWriter
+	r          *http.Request
+	query      url.Values
+	user       string // empty if the cluster has no TLS
+	clerk      *clerk.Clerk
+	reserved   int64 // this call's share of Gateway.buffered
+	prefetched int   // the part of reserved that is for the values of a commit's reads
 }
 
 // ServeHTTP implements http.Handler. It does not use http.ServeMux, which redirects paths with "//" or "..", and would
@@ -135,7 +136,7 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer func() { g.buffered.Add(-c.reserved) }()
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.Header().Set("Cache-Control", "no-store")
-	if err := c.serve(); err != nil {
+	if err := c.serve(); err != nil && !c.sendErrorEvent(err) {
 		c.sendError(err)
 	}
 }
@@ -180,7 +181,7 @@ func (c *call) findRoute() (*route, error) {
 	if strings.HasPrefix(path, "/v1/keys/") {
 		path = keyPath
 	}
-	if method == http.MethodHead && path != "/v1/watch" {
+	if method == http.MethodHead && path != watchPath {
 		method = http.MethodGet
 	}
 	var allowed []string
@@ -206,11 +207,14 @@ func (c *call) checkOrigin() error {
 	if _, err := netip.ParseAddr(host); err != nil && c.r.TLS == nil && host != "" && !named("localhost") && !slices.ContainsFunc(c.options.Hosts, named) {
 		return errorf(codeForeignOrigin, "Host %.100q is not a name of this gateway; use its IP address, or start it with --allow-host", host)
 	}
-	if origin := c.r.Header.Get("Origin"); origin != "" && origin != "http://"+c.r.Host && origin != "https://"+c.r.Host {
-		return errorf(codeForeignOrigin, "cross-origin requests are not allowed: Origin is %.100q", origin)
-	}
-	if site := c.r.Header.Get("Sec-Fetch-Site"); site == "cross-site" || site == "same-site" {
+	switch site, origin := c.r.Header.Get("Sec-Fetch-Site"), c.r.Header.Get("Origin"); {
+	case site == "same-origin": // only the browser can set it, and it holds even if a proxy has rewritten Host
+		return nil
+	case site == "cross-site" || site == "same-site":
 		return errorf(codeForeignOrigin, "cross-origin requests are not allowed: Sec-Fetch-Site is %s", site)
+	case origin != "" && origin != "http://"+c.r.Host && origin != "https://"+c.r.Host:
+		return errorf(codeForeignOrigin, "cross-origin requests are not allowed: Origin is %.100q, but Host is %.100q; "+
+			"a reverse proxy must forward Host with its port (nginx: proxy_set_header Host $http_host)", origin, c.r.Host)
 	}
 	return nil
 }
@@ -254,6 +258,9 @@ func (c *call) reserve(bytes int) error {
 func (c *call) readBody(limit int) ([]byte, error) {
 	if encoding := c.r.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
 		return nil, errorf(codeInvalid, "Content-Encoding %.50q is not supported", encoding)
+	}
+	if c.r.Header["Content-Range"] != nil { // RFC 9110, section 14.5
+		return nil, errorf(codeInvalid, "Content-Range is not supported; send the whole value")
 	}
 	body := make([]byte, 0, 512)
 	for c.r.ContentLength <= int64(limit) && len(body) <= limit {

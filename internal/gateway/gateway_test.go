@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -108,6 +109,8 @@ func TestBadRequests(t *testing.T) {
 			{"PUT /v1/keys/k", "v", "Origin: http://localhost:3000", 403, "cross-origin"},
 			{"PUT /v1/keys/k", "v", "Origin: null", 403, "cross-origin"},
 			{"GET /v1/keys/k", "", "Sec-Fetch-Site: cross-site", 403, "cross-origin"},
+			{"POST /v1/read", "{}", "Origin: http://app.test:8080", 403, `Host is "localhost"; a reverse proxy must`},
+			{"PUT /v1/keys/k", "6789", "Content-Range: bytes 6-9/10", 400, "send the whole value"},
 			{"POST /v1/keys/k", "v", "", 405, "GET, PUT, DELETE"},
 			{"GET /v2/keys/k", "", "", 404, "/openapi.json"},
 			{"GET /v1/watch", "", "", 400, "at least one key or prefix"},
@@ -130,6 +133,9 @@ func TestOwnNamesAreAllowed(t *testing.T) {
 		for _, header := range []string{"Host: Gateway.test:80", "Host: [::1]:80", "Origin: http://localhost"} {
 			f.do(200, "GET", "/healthz", "", header)
 		}
+		proxied := []string{"Origin: https://app.test:8443", "Sec-Fetch-Site: same-origin"}
+		f.do(200, "GET", "/healthz", "", proxied...)
+		f.do(403, "GET", "/healthz", "", append(proxied, "Host: rebound.test")...)
 	})
 }
 
@@ -286,6 +292,31 @@ func TestOpenAPIMatchesTheHandlers(t *testing.T) {
 	require.ElementsMatch(t, codes, schemas["Error"].Properties["code"].Enum)
 	for _, match := range regexp.MustCompile(`"#/components/(\w+)/(\w+)"`).FindAllStringSubmatch(openAPI, -1) {
 		require.Contains(t, map[string]any{"schemas": schemas, "parameters": document.Components.Parameters, "responses": document.Components.Responses}[match[1]], match[2])
+	}
+}
+
+// These are the rules that code generators and linters have beyond the specification.
+func TestOpenAPISuitsGenerators(t *testing.T) {
+	var document struct {
+		Servers    []any
+		Paths      map[string]map[string]struct{ OperationID string }
+		Components struct {
+			Schemas map[string]struct {
+				GoName string `json:"x-go-name"`
+			}
+		}
+	}
+	require.NoError(t, json.Unmarshal([]byte(openAPI), &document))
+	assert.NotEmpty(t, document.Servers)
+	assert.NotRegexp(t, `"default": [^{]`, openAPI, "a default makes the field required in TypeScript")
+	for name, schema := range document.Components.Schemas {
+		assert.True(t, strings.Contains(openAPI, `"#/components/schemas/`+name+`"`), "%s is unused", name)
+		for _, operations := range document.Paths {
+			for _, operation := range operations {
+				assert.False(t, strings.EqualFold(cmp.Or(schema.GoName, name), operation.OperationID+"Response"),
+					"%s collides with the Go type of an operation", name)
+			}
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/hex"
@@ -73,15 +74,19 @@ func (c *call) once(ctx context.Context, key string, result *record, run step) (
 		return 0, err
 	}
 	var stored []byte
-	at, err := c.update(ctx, func(ctx context.Context, tx *clerk.Txn) (err error) {
-		if stored, err = tx.Get(ctx, key); !errors.Is(err, clerk.ErrNotFound) {
+	runOnce := func(ctx context.Context, tx *clerk.Txn) (err error) {
+		if stored, err = readRecord(ctx, tx, key); stored != nil || err != nil {
 			return err
 		}
 		if err := run(ctx, tx); err != nil {
 			return err
 		}
 		return tx.PutFor(key, encoded, c.options.IdempotencyTTL)
-	})
+	}
+	at, err := c.update(ctx, runOnce)
+	if errors.Is(err, txn.ErrMemory) && c.allocateRecord(ctx, key, len(encoded)) == nil {
+		at, err = c.update(ctx, runOnce)
+	}
 	if errors.Is(err, clerk.ErrDenied) && !errors.Is(err, clerk.ErrUnauthenticated) {
 		return 0, fmt.Errorf("%w; a request with an %s also needs the grant write:%s", err, idempotencyHeader, c.recordPrefix())
 	}
@@ -100,4 +105,26 @@ func (c *call) once(ctx context.Context, key string, result *record, run step) (
 		return err
 	})
 	return at, err
+}
+
+// readRecord returns the record at a key, or nil if there is none or only a placeholder.
+func readRecord(ctx context.Context, tx *clerk.Txn, key string) ([]byte, error) {
+	values, err := tx.GetMulti(ctx, key)
+	if err != nil || len(bytes.TrimLeft(values[0].Bytes, " ")) == 0 {
+		return nil, err
+	}
+	return values[0].Bytes, nil
+}
+
+// allocateRecord makes room for a record on a full shard, with a placeholder of spaces that lasts as long as a request.
+// The request then only overwrites it, and so fails only if its own writes do not fit. The delete of an unused key
+// admits the placeholder to the shard's reserve.
+func (c *call) allocateRecord(ctx context.Context, key string, size int) error {
+	return c.clerk.Update(ctx, func(tx *clerk.Txn) error {
+		if stored, err := readRecord(ctx, tx, key); stored != nil || err != nil {
+			return err
+		}
+		placeholder := bytes.Repeat([]byte(" "), size)
+		return errors.Join(tx.Delete(c.recordPrefix()), tx.PutFor(key, placeholder, c.options.Timeout))
+	})
 }

@@ -8,11 +8,14 @@ import (
 	"io"
 	"net/http"
 	"strconv"
+	"strings"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/strictjson"
 	"github.com/viewline/viewline/txn"
 )
+
+const watchPath = "/v1/watch"
 
 // watchesMax leaves connections for other requests.
 const watchesMax = connectionsMax / 2
@@ -78,8 +81,7 @@ func (c *call) watch() error {
 			return err
 		}
 		if c.extendWriteDeadline(); !started {
-			c.w.Header().Set("Content-Type", "text/event-stream")
-			c.w.Header().Set("X-Accel-Buffering", "no") // for nginx
+			c.beginStream()
 			started = true
 		}
 		if err != nil {
@@ -95,6 +97,38 @@ func (c *call) watch() error {
 		}
 	}
 	return nil
+}
+
+const eventStreamType = "text/event-stream"
+
+func (c *call) beginStream() {
+	c.w.Header().Set("Content-Type", eventStreamType)
+	c.w.Header().Set("X-Accel-Buffering", "no") // for nginx
+}
+
+// sendErrorEvent sends a transient error of a watch as a stream with one event, if the client may be an EventSource,
+// which never reconnects after another status than 200. It reports whether it did.
+func (c *call) sendErrorEvent(err error) bool {
+	accepted := strings.Contains(strings.Join(c.r.Header["Accept"], ","), eventStreamType)
+	if c.r.URL.Path != watchPath || !accepted && c.r.Header.Get("Last-Event-ID") == "" {
+		return false
+	}
+	if body, _ := classify(err); body.Code != codeUnavailable && body.Code != codeOverloaded {
+		return false
+	}
+	request, invalid := c.parseWatch()
+	if invalid != nil {
+		return false
+	}
+	c.extendWriteDeadline()
+	c.beginStream()
+	stream := eventWriter{w: c.w}
+	if request.after != 0 { // an event without an id, as the first of a stream, would reset the client's position
+		stream.printf("id: %d\n", uint64(request.after))
+	}
+	body, _ := c.describe(err)
+	stream.writeError(body)
+	return true
 }
 
 // eventWriter groups the changes of each timestamp into one server-sent event, whose id is that timestamp. It does not

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/testutil"
 )
 
@@ -115,4 +116,24 @@ id: 8
 
 event: change
 data: {"at":"9","changes":[{"key":"d","value":null,"deleted":true}`, out.String())
+}
+
+// An EventSource gives up at any status other than 200, and takes its position from the last event, whatever its kind.
+func TestEventSourceOutlastsAnOutage(t *testing.T) {
+	const accept = "Accept: text/event-stream"
+	run(t, func(t *testing.T, f *fixture) {
+		at := f.put("k", "1").field("at")
+		f.put("k", "2")
+		heal := clustertest.Unreachable(t, f.cluster, clustertest.Clerk(t, f.cluster).ShardOf("k"))
+		unconnected := serve(t, nil, Options{Clerk: f.options.Clerk, Timeout: time.Nanosecond})
+		for _, gateway := range []*fixture{f, unconnected} {
+			failure := gateway.watch("?key=k", accept, "Last-Event-ID: "+at).next("error")
+			require.Contains(t, failure.data, `"code":"unavailable"`)
+			require.Equal(t, at, failure.id)
+		}
+		unconnected.do(503, "GET", "/v1/watch?key=k", "")
+		f.do(400, "GET", "/v1/watch", "", accept)
+		heal()
+		require.Contains(t, f.watch("?key=k", accept, "Last-Event-ID: "+at).next("change").data, `"value":"2"`)
+	})
 }
