@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
@@ -86,6 +87,39 @@ func testCommandsAcceptTheKeysThatTheyPrint(t *testing.T) {
 	}
 }
 
+func TestCommandsWithoutKeyFormat(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
+		t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
+		key, err := keys.Pack("event", "gig")
+		require.NoError(t, err)
+		connected := clustertest.Clerk(t, c)
+		_, err = connected.Get(t.Context(), key)
+		assert.ErrorContains(t, err, `not found: ("event","gig")`)
+		require.NoError(t, connected.Put(t.Context(), key, []byte("v")))
+		assert.ErrorContains(t, connected.Add(t.Context(), key, 1), `("event","gig") is "v"`)
+		for _, c := range []struct{ line, out, err string }{
+			{"add n -5", "", ""},
+			{"add --timeout 1s n -5 -o table", "", ""},
+			{"put (1) -1.5", "", ""},
+			{"get n", "-10\n", ""},
+			{"scan --keys-only", "OID\n(\"event\",\"gig\")\n\"(1)\"\nn\n", ""},
+			{"scan --prefix n --count", "1\n", ""},
+			{`scan ("event")`, "OID  VALUE\n", "--key-format text"},
+			{`scan ("event") --count`, "0\n", "--key-format text"},
+			{`delete --prefix ("event")`, "deleted 0 keys\n", "--key-format text"},
+			{`export - --prefix ("event")`, "", "--key-format text"},
+			{`get ("event","gig")`, "", "--key-format text"},
+			{"scan (1 --count", "1\n", ""},
+		} {
+			got := execute(t, "", strings.Fields(c.line)...)
+			assert.Equal(t, c.out, got.out, c.line)
+			assert.Contains(t, got.err, c.err, c.line)
+			assert.Equal(t, c.err == "", got.err == "", "%s: %s", c.line, got.err)
+		}
+	})
+}
+
 func TestKeyFormatUsageErrors(t *testing.T) {
 	t.Setenv("VIEWLINE_COORDINATORS", "none") // nothing may connect
 	t.Setenv("VIEWLINE_KEY_FORMAT", "text")
@@ -99,7 +133,7 @@ func TestKeyFormatUsageErrors(t *testing.T) {
 		{"watch --key (", "invalid key"},
 		{"where (", "invalid key"},
 		{`user grant shop read:\x02order\x00`, "need double quotes"},
-		{`add --key-format text ("n") -1`, `viewline add --key-format text -- '("n")' -1`},
+		{`put --key-format text ("n") -x`, `viewline put --key-format text -- '("n")' -x`},
 	})
 	require.Contains(t, execute(t, "get a\nget (1)x", "txn").err, "line 2: no space after")
 }

@@ -176,7 +176,7 @@ func testScan(t *testing.T) {
 	require.JSONEq(t, `[{"oid":"scan/a"},{"oid":"scan/b c"},{"oid_base64":"c2Nhbi//"}]`, execute(t, "", "scan", "scan/", "--keys-only", "-o", "json").out)
 	require.Equal(t, result{out: "[]\n"}, execute(t, "", "scan", "scan/none", "-o", "json"))
 	require.Equal(t, cli.ExitUsage, execute(t, "", "scan", "scan/", "--limit", "-1").code)
-	require.Equal(t, cli.ExitUsage, execute(t, "", "scan").code)
+	require.Equal(t, cli.ExitUsage, execute(t, "", "scan", "a", "b").code)
 }
 
 // The write certainly did not commit, and the hint says how to diagnose the cluster.

@@ -84,11 +84,11 @@ func testUnavailable(t *testing.T) {
 
 // If every address refuses connections, a command fails after cli.RefusedTimeout, even with --timeout 0.
 func TestRefusedConnectionsFailFast(t *testing.T) {
-	for _, line := range []string{"get a", "status"} {
+	for _, line := range []string{"get a", "status", "nodes"} {
 		testutil.RunVirtual(t, line, func(t *testing.T) {
 			got := execute(t, "", append(strings.Fields(line), "--coordinators", "127.0.0.1:1", "--timeout", "0")...)
 			require.Equal(t, cli.ExitUnavailable, got.code, got.err)
-			require.Contains(t, got.err, "connection refused")
+			require.Contains(t, got.err, "viewline: no coordinator is reachable at 127.0.0.1:1: connection refused\n")
 		})
 	}
 }

@@ -86,7 +86,7 @@ func Run(ctx context.Context, arguments []string, streams Streams, newRoot func(
 	a.Out = out
 	root := newRoot(a)
 	a.configure(root)
-	root.SetArgs(arguments)
+	root.SetArgs(protectNegativeNumbers(root, arguments))
 	command, err := root.ExecuteContextC(ctx)
 	var interrupt interruptedError
 	// A failed write cancels some commands. A closed pipe, as with `| head -1`, counts as an interrupt; any other write error,

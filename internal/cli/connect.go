@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -35,7 +36,7 @@ func (a *App) Dial(ctx context.Context) (*clerk.Clerk, error) {
 	defer a.NoteConnecting()()
 	c, err := clerk.Dial(bounded, a.ClerkOptions())
 	if errors.Is(err, clerk.ErrUnavailable) && !errors.Is(err, clerk.ErrNoCoordinator) && !errors.Is(err, clerk.ErrWrongCluster) {
-		err = fmt.Errorf("%w at %s: %w", ErrNoCoordinator, strings.Join(a.Coordinators, ", "), err)
+		err = unreachableError{a.Coordinators, err}
 	}
 	return c, err
 }
@@ -163,6 +164,25 @@ func (a *App) loadIdentity(warnWithin time.Duration) error {
 // ErrNoCoordinator means that no replica of the coordinator could be reached.
 var ErrNoCoordinator = errors.New("no coordinator is reachable")
 
+// connectionLayers matches what the clerk, the router and the dialer put before the reason of a failed connection.
+const connectionLayers = `clerk: unavailable: |manage: the coordinator is unavailable: |` +
+	`route: (open|not connected): |\S+ dial tcp( \S+ connect)?: `
+
+// unreachableError is an ErrNoCoordinator with its cause.
+type unreachableError struct {
+	addresses []string
+	cause     error
+}
+
+// Error omits the layers that a failure to connect has passed through.
+func (e unreachableError) Error() string {
+	reason := regexp.MustCompile(connectionLayers).ReplaceAllString(e.cause.Error(), "")
+	return fmt.Sprintf("%v at %s: %s", ErrNoCoordinator, strings.Join(e.addresses, ", "), reason)
+}
+
+// Unwrap returns ErrNoCoordinator and the cause.
+func (e unreachableError) Unwrap() []error { return []error{ErrNoCoordinator, e.cause} }
+
 // Groups fetches the groups and their members from the coordinator. The first group is the coordinator.
 func (a *App) Groups(ctx context.Context) ([]operator.Group, error) {
 	groups, _, err := a.Topology(ctx)
@@ -200,7 +220,11 @@ func (a *App) DialManager(ctx context.Context) (*manage.Client, error) {
 	defer cancel()
 	defer a.NoteConnecting()()
 	// PrepareConnection has checked that plaintext is allowed.
-	return manage.Dial(ctx, manage.Options{Coordinators: a.Coordinators, Insecure: true, RefusedTimeout: RefusedTimeout, DialOptions: a.DialOptions})
+	client, err := manage.Dial(ctx, manage.Options{Coordinators: a.Coordinators, Insecure: true, RefusedTimeout: RefusedTimeout, DialOptions: a.DialOptions})
+	if errors.Is(err, manage.ErrUnavailable) && errors.Is(err, route.ErrNotConnected) {
+		err = unreachableError{a.Coordinators, err}
+	}
+	return client, err
 }
 
 func (a *App) openRouter(ctx context.Context) (*route.Router, error) {
@@ -215,7 +239,7 @@ func (a *App) openRouter(ctx context.Context) (*route.Router, error) {
 	case errors.Is(err, route.ErrDenied):
 		return nil, CoordinatorError(err)
 	default:
-		return nil, fmt.Errorf("%w at %s: %w", ErrNoCoordinator, strings.Join(a.Coordinators, ", "), err)
+		return nil, unreachableError{a.Coordinators, err}
 	}
 }
 

@@ -31,9 +31,10 @@ func (f KeyFormat) JSON(oid string) JSONKey {
 }
 
 // quoteIfNeeded formats a key as in a txn script: bare if possible, otherwise quoted, so that no key can corrupt a
-// table or a terminal.
+// table or a terminal, or look like a tuple.
 func quoteIfNeeded(oid string) string {
-	if quoted := strconv.Quote(oid); len(quoted) != len(oid)+2 || strings.ContainsAny(oid, " #`") {
+	quoted := strconv.Quote(oid)
+	if len(quoted) != len(oid)+2 || strings.ContainsAny(oid, " #`") || strings.HasPrefix(oid, "(") {
 		return quoted
 	}
 	return oid
@@ -44,6 +45,7 @@ type KeyFormat int
 
 const (
 	// RawKeys takes an argument as the bytes of the key, and prints keys quoted or in base64 where necessary.
+	// Tables and messages show a tuple as such.
 	RawKeys KeyFormat = iota
 	// TextKeys uses the notation of package keytext for input and output.
 	TextKeys
@@ -109,8 +111,24 @@ func (f KeyFormat) LooksEscaped(prefix string) bool {
 	return f == RawKeys && (truncated || strings.Contains(prefix, `\x`) || strings.HasPrefix(prefix, "("))
 }
 
+// HintIfEscaped suggests --key-format text if an argument that has matched no key looks as if it needs that flag.
+func (a *App) HintIfEscaped(argument string) {
+	if a.KeyFormat.LooksEscaped(argument) {
+		fmt.Fprintf(a.Err, "note: %.100q was taken byte for byte; for a tuple or escapes, add --key-format text\n",
+			argument)
+	}
+}
+
 // Display formats a key for a table or a line of text.
 func (f KeyFormat) Display(key string) string {
+	if text, is := keytext.Tuple(key); is {
+		return text
+	}
+	return f.Word(key)
+}
+
+// Word formats a key so that a script in this format accepts it.
+func (f KeyFormat) Word(key string) string {
 	if f == RawKeys {
 		return quoteIfNeeded(key)
 	}
@@ -120,7 +138,7 @@ func (f KeyFormat) Display(key string) string {
 // Quote formats a key for an error message.
 func (f KeyFormat) Quote(key string) string {
 	if f == RawKeys {
-		return fmt.Sprintf("%.100q", key)
+		return keytext.Quote(key)
 	}
 	return keytext.Format(key)
 }

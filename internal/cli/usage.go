@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -18,14 +19,18 @@ func RejectUnknownCommand(parent *cobra.Command, arguments []string) error {
 	if len(arguments) == 0 {
 		return nil
 	}
-	// The largest edit distance between an unknown command and a suggestion.
-	parent.SuggestionsMinimumDistance = 2
-	err := Usagef("unknown command %q", arguments[0])
-	if matches := parent.SuggestionsFor(arguments[0]); len(matches) > 0 {
-		err = Usagef("unknown command %q; did you mean %s?", arguments[0], strings.Join(matches, " or "))
+	// Only the closest commands are suggested. Those that list the word in SuggestFor match at distance 0.
+	for distance := range min(suggestionDistanceMax+1, len(arguments[0])) {
+		parent.SuggestionsMinimumDistance = distance
+		if matches := parent.SuggestionsFor(arguments[0]); len(matches) > 0 {
+			return Usagef("unknown command %q; did you mean %s?", arguments[0], strings.Join(matches, " or "))
+		}
 	}
-	return err
+	return Usagef("unknown command %q", arguments[0])
 }
+
+// suggestionDistanceMax is the largest edit distance between an unknown command and a suggestion.
+const suggestionDistanceMax = 2
 
 // wrapArgumentErrors marks errors about the arguments of all subcommands as usage errors.
 func wrapArgumentErrors(root *cobra.Command) {
@@ -68,6 +73,54 @@ func helpCommand() *cobra.Command {
 	}
 }
 
+// freeFormArgument reports whether a command has arguments that may start with -, and what they are.
+func freeFormArgument(cmd *cobra.Command) (kind string, has bool) {
+	kind, has = map[string]string{
+		"put": "a value", "add": "a number", "get": "a key", "scan": "a prefix", "watch": "a prefix",
+		"delete": "a key", "where": "a key",
+	}[cmd.Name()]
+	return kind, has
+}
+
+func isNegativeNumber(word string) bool {
+	return len(word) > 1 && word[0] == '-' && word[1] >= '0' && word[1] <= '9'
+}
+
+// protectNegativeNumbers moves the free-form arguments of a command line behind --, if one is a negative number, which
+// would otherwise be parsed as a flag. No flag is a digit.
+func protectNegativeNumbers(root *cobra.Command, line []string) []string {
+	if !slices.ContainsFunc(line, isNegativeNumber) {
+		return line
+	}
+	cmd, rest, err := root.Find(line)
+	if _, freeForm := freeFormArgument(cmd); err != nil || !freeForm || cmd.Parent() != root {
+		return line
+	}
+	flags, arguments := []string{cmd.Name()}, []string{"--"}
+	for ; len(rest) > 0 && rest[0] != "--"; rest = rest[1:] {
+		switch word := rest[0]; {
+		case word == "-" || !strings.HasPrefix(word, "-") || isNegativeNumber(word):
+			arguments = append(arguments, word)
+		case !takesValue(cmd, word):
+			flags = append(flags, word)
+		case len(rest) == 1:
+			return append(flags, word) // its value is missing
+		default:
+			flags, rest = append(flags, word, rest[1]), rest[1:]
+		}
+	}
+	return slices.Concat(flags, arguments, rest[min(1, len(rest)):])
+}
+
+// takesValue reports whether a word is a flag whose value is the next word.
+func takesValue(cmd *cobra.Command, word string) bool {
+	flag := cmd.Flag(strings.TrimPrefix(word, "--"))
+	if len(word) == len("-o") {
+		flag = cmp.Or(cmd.Flags().ShorthandLookup(word[1:]), cmd.InheritedFlags().ShorthandLookup(word[1:]))
+	}
+	return flag != nil && flag.NoOptDefVal == ""
+}
+
 // FlagError turns a flag parsing error into a usage error. If the command takes free-form arguments, the unknown flag
 // may be one of them, and the error suggests using --.
 func (a *App) FlagError(cmd *cobra.Command, err error) error {
@@ -77,9 +130,7 @@ func (a *App) FlagError(cmd *cobra.Command, err error) error {
 	}
 	err = ExplainFlagError(err)
 	var unknown *pflag.NotExistError
-	argumentKind, freeForm := map[string]string{
-		"put": "a value", "add": "a number", "get": "a key", "scan": "a prefix", "watch": "a prefix", "delete": "a key", "where": "a key",
-	}[cmd.Name()]
+	argumentKind, freeForm := freeFormArgument(cmd)
 	if !freeForm || !errors.As(err, &unknown) {
 		return usageError{err}
 	}

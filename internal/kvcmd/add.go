@@ -18,7 +18,7 @@ missing key counts as 0. Any number of clients can add to the same key concurren
 The command prints nothing, except with -o json:
   {"committed": true, "timestamp": "...", "objects": [{"oid": ...}]}`,
 		Example: `  viewline add visitors 1
-  viewline add -- stock -3                    # use -- before a negative number`,
+  viewline add stock -3`,
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			oids, err := a.KeyFormat.ParseKeys(arguments[0])

@@ -19,6 +19,7 @@ func (a *app) deleteCommand() *cobra.Command {
 	var prefix, all bool
 	command := &cobra.Command{
 		Use: "delete KEY...", GroupID: "use", Short: "Delete keys atomically, or by prefix",
+		SuggestFor: []string{"rm", "remove", "unset"},
 		Long: `Delete keys in one transaction. Deleting a key that does not exist is not an error.
 
 The command prints nothing, except with -o json:
@@ -77,6 +78,9 @@ func (a *app) deletePrefix(ctx context.Context, arguments []string, all bool) (e
 	if err != nil {
 		hint := fmt.Sprintf("at least %d keys were deleted; run the command again to delete the rest", deleted)
 		return cli.Interrupted(ctx, cli.WithHint(err, hint), hint)
+	}
+	if deleted == 0 {
+		a.HintIfEscaped(arguments[0])
 	}
 	if a.Output == "json" {
 		return a.WriteJSON(map[string]int{"deleted": deleted})

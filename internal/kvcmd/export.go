@@ -34,7 +34,8 @@ long it takes. It needs temporary space for a copy of the data, next to FILE or,
 FILE is created or replaced only when the export is complete. Once it has started, the export waits
 for unavailable shards, unless --timeout is set explicitly.
 
-In CSV, an apostrophe precedes text that a spreadsheet would take for a formula. Import removes it.
+In CSV, an apostrophe precedes text that a spreadsheet would take for a formula. Import removes it;
+if another program has saved the file again, import needs --cells export for that.
 
 With -o json, the result has the fields keys, bytes and timestamp. With -, only the data is printed.`,
 		Example: `  viewline export all.jsonl
@@ -58,7 +59,10 @@ With -o json, the result has the fields keys, bytes and timestamp. With -, only 
 				defer cancel()
 				ctx = limited
 			}
-			return cli.Interrupted(cmd.Context(), job.run(ctx, arguments[0]), "the export is incomplete; run the command again")
+			if err = job.run(ctx, arguments[0]); err == nil && job.report.Keys == 0 {
+				a.HintIfEscaped(prefix)
+			}
+			return cli.Interrupted(cmd.Context(), err, "the export is incomplete; run the command again")
 		},
 	}
 	command.Flags().StringVar(&prefix, "prefix", "", "export only the keys with this prefix")

@@ -126,6 +126,7 @@ func isText(value []byte) bool {
 func (a *app) checkFound(oids []string, values []clerk.Value) error {
 	for i, value := range values {
 		if !value.Present {
+			a.HintIfEscaped(oids[i])
 			return fmt.Errorf("%w: %s", clerk.ErrNotFound, a.KeyFormat.Quote(oids[i]))
 		}
 	}

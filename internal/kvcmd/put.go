@@ -16,6 +16,7 @@ func (a *app) putCommand() *cobra.Command {
 	var ttl time.Duration
 	command := &cobra.Command{
 		Use: "put KEY VALUE|-", GroupID: "use", Short: "Set the value of a key",
+		SuggestFor: []string{"set", "write", "insert"},
 		Long: `Set the value of a key, overwriting any previous value. If VALUE is -, the value is all of standard
 input, including a trailing newline.
 
@@ -23,7 +24,7 @@ The command prints nothing, except with -o json:
   {"committed": true, "timestamp": "...", "objects": [{"oid": ...}]}
 The timestamp can be passed to --at and --from of other commands.`,
 		Example: `  viewline put alice 100
-  viewline put -- alice -100                  # use -- before a value that starts with -
+  viewline put -- flags -v                    # use -- before text that starts with -
   viewline put lease/7 me --for 10s           # expires after 10 seconds
   viewline put picture - <picture.png
   viewline get picture --raw >picture.png     # read it back`,

@@ -33,7 +33,7 @@ func (s *session) complete(ctx context.Context, m mode, head string) (completed,
 			}
 		}
 	case "KEY", "PREFIX":
-		candidates, display = s.keysWithPrefix(ctx, word), s.KeyFormat.Display
+		candidates, display = s.keysWithPrefix(ctx, word), s.KeyFormat.Word
 	case "PATH":
 		candidates, suffix = s.pathsWithPrefix(ctx, word), "" // a slash may follow
 	}
