@@ -1,6 +1,7 @@
 package shell
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -90,6 +91,8 @@ func (b *batch) read(a *cli.App, file string, visit func(number int, text string
 // parse adds the statements of one script, which must end every transaction that it begins.
 func (b *batch) parse(a *cli.App, file string, m mode) error {
 	open, begun := false, ""
+	var size transactionSize
+	var exceeded error // a limit has its own exit code, so it is not returned as a syntax error
 	err := b.read(a, file, func(number int, text string) error {
 		st, err := m.parse(text)
 		if st == nil {
@@ -97,12 +100,16 @@ func (b *batch) parse(a *cli.App, file string, m mode) error {
 		}
 		st.position = fmt.Sprintf("%s:%d", displayName(file), number)
 		if !open {
-			begun = st.position
+			begun, size = st.position, transactionSize{}
 		} else if st.name() == "exit" {
 			return errors.New("exit in a transaction: commit or abort first")
 		}
 		for _, warning := range st.line.Warnings(number) {
 			b.warnings = append(b.warnings, displayName(file)+": "+warning)
+		}
+		if err := cmp.Or(st.checkSizes(), size.add(st.step)); err != nil {
+			exceeded = cli.WithHint(fmt.Errorf("%s: %w", st.position, err), "nothing was run")
+			return err
 		}
 		b.statements = append(b.statements, st)
 		open, err = st.transition(open)
@@ -111,7 +118,7 @@ func (b *batch) parse(a *cli.App, file string, m mode) error {
 	if err == nil && open {
 		return syntaxError(begun, "begin without commit or abort")
 	}
-	return err
+	return cmp.Or(exceeded, err)
 }
 
 // run executes the statements until one fails.

@@ -2,6 +2,7 @@ package shell
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/memnet"
+	"github.com/viewline/viewline/txn"
 )
 
 // fixture is a cluster in virtual time.
@@ -102,6 +104,47 @@ func TestScriptErrorsAreFoundBeforeConnecting(t *testing.T) {
 		require.Contains(t, got.err, c.want)
 		require.Contains(t, got.err, "nothing was run")
 	}
+}
+
+func TestLimitsAreCheckedBeforeConnecting(t *testing.T) {
+	large := strings.Repeat("v", txn.ValueBytesMax)
+	transaction := func(lines int, format string) string {
+		var text strings.Builder
+		for i := range lines {
+			fmt.Fprintf(&text, format, i)
+		}
+		return "begin\n" + text.String() + "commit\n"
+	}
+	for _, c := range []struct{ name, text, want string }{
+		{"a.txt", "put first 1\nput \"\" 2\n", "a.txt:2: "},
+		{"a.txt", "append a v" + large, "a.txt:1: "},
+		{"a.txt", "watch " + large, "a.txt:1: "},
+		{"a.tst", "create /a " + large, "a.tst:1: "},
+		{"a.txt", transaction(txn.KeysMax+1, "get %d\n"), "a.txt:10002: "},
+		{"a.txt", transaction(16, "put %d "+large+"\n"), "a.txt:17: "},
+	} {
+		got := fixture{}.shell(t, "", writeFile(t, c.name, c.text))
+		require.Equal(t, cli.ExitRefused, got.code, got.err)
+		require.Contains(t, got.err, c.want)
+		require.Contains(t, got.err, "nothing was run")
+	}
+}
+
+func TestRejectedWriteBlocksTheCommit(t *testing.T) {
+	withCluster(t, cluster.BackendVR, func(t *testing.T, f fixture) {
+		const move = "begin\ncreate /archive/old v\nremove /old\ncommit\n"
+		got := f.shell(t, "create /old v\n"+move+"remove /old\n", "--tree", "t")
+		require.Equal(t, cli.ExitAborted, got.code, got.out)
+		require.Equal(t, "CREATED\nNO PARENT\nREMOVED\n", got.out)
+		require.Contains(t, got.err, "stdin:5: the transaction was aborted, because the write at stdin:3 was rejected")
+
+		u := f.console(t, options{tree: "t"})
+		require.Contains(t, u.press(strings.ReplaceAll(move, "\n", "\r")), "a line of this transaction has failed")
+		u.exit()
+
+		got = f.shell(t, "set /none v\nbegin\nset /none v\nabort\nbegin\nget /none\nget /old\ncommit\n", "--tree", "t")
+		require.Equal(t, result{out: "KEY NOT FOUND\nKEY NOT FOUND\nABORTED\nKEY NOT FOUND\nv\nCOMMITTED\n"}, got)
+	})
 }
 
 func TestScripts(t *testing.T) {

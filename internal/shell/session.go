@@ -21,6 +21,8 @@ type session struct {
 	tx       *clerk.Txn // nil outside begin and commit
 	rejected error      // the last conflict or rejection, for why
 	exited   bool
+	// rejectedWrite is the first write of the open transaction that the tree has rejected, or nil.
+	rejectedWrite *statement
 }
 
 func sessionVerbs() []verb {
@@ -51,18 +53,25 @@ func (s *session) execute(ctx context.Context, st *statement) error {
 	}
 	err := st.run(s, bounded, st)
 	if word := rejectionWord(err); word != "" {
-		s.rejected = err
+		if s.rejected = err; s.tx != nil && s.rejectedWrite == nil && st.writesNode() {
+			s.rejectedWrite = st
+		}
 		return s.print(word)
 	}
 	return cli.InterruptedRequest(ctx, err)
 }
 
 func (s *session) begin(context.Context, *statement) error {
-	s.tx = s.clerk.Begin()
+	s.tx, s.rejectedWrite = s.clerk.Begin(), nil
 	return nil
 }
 
 func (s *session) commit(ctx context.Context, _ *statement) error {
+	if s.rejectedWrite != nil {
+		s.abortOpen()
+		text := fmt.Sprintf("the transaction was aborted, because the write at %s was rejected", s.rejectedWrite.position)
+		return cli.NewError(cli.ExitAborted, text, "none of its writes took effect")
+	}
 	tx := s.tx
 	s.tx = nil
 	timestamp, err := tx.Commit(ctx)

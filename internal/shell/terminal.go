@@ -129,7 +129,8 @@ func (c *console) runLine(ctx context.Context, text string) error {
 
 // report records the result of a line, and prints its error if it has one.
 func (c *console) report(err error) {
-	c.failed = c.tx != nil && (c.failed || err != nil) && !errors.Is(err, errIncomplete)
+	c.failed = c.tx != nil && (c.failed || err != nil || c.rejectedWrite != nil) && !errors.Is(err, errIncomplete)
+	c.rejectedWrite = nil // failed takes its place, so that the user can still choose to commit
 	c.Report(err, "viewline shell")
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"unicode/utf8"
 
 	"github.com/viewline/viewline/tree"
@@ -21,6 +22,11 @@ func treeVerbs() []verb {
 		{"stat PATH", "print a node's revision, size and number of children", (*session).stat},
 		{"watch PATH", "print the changes to a node and its children, until Ctrl-C", (*session).watchNode},
 	}
+}
+
+// writesNode reports whether a statement changes the tree.
+func (st *statement) writesNode() bool {
+	return st.mode.tree && slices.Contains([]string{"create", "set", "remove", "rename"}, st.name())
 }
 
 // rejectionWord returns the output for an operation that the tree rejected, and "" for any other result.

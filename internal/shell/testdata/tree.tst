@@ -35,7 +35,7 @@ abort
 get /navy/n3
 begin
 remove /navy/n1
-create /navy/n2 taken
+get /navy/n1
 commit
 list /navy
 exit
