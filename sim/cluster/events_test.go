@@ -19,6 +19,13 @@ func TestRecordingDoesNotChangeASeed(t *testing.T) {
 		events, err := trace.ReadRecording(&recording)
 		require.NoError(t, err)
 		checkEvents(t, events, seen)
+		faults := map[string]int{} // the console counts them to know whether a replica is cut off
+		for _, e := range events {
+			if e.Fault != nil {
+				faults[e.Fault.Type]++
+			}
+		}
+		require.Equal(t, faults["partition"], faults["heal"], "seed %d", seed)
 	}
 	for _, what := range []string{
 		"crash", "restart", "PREPARE", "read", "prepare_txn", "commit_txn", "raise_mark", "begin_term", "view reason", "cause", "assigned timestamp",

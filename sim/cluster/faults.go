@@ -160,6 +160,8 @@ func (c *cluster) cut(m *virtual.Machine, in, out bool, duration time.Duration) 
 		change(c.world.Unblock)
 		if c.cuts[m]--; c.cuts[m] == 0 {
 			c.traceFault(m, "heal", "is connected again")
+		} else {
+			c.traceFault(m, "heal", "has one cut less")
 		}
 	})
 }
