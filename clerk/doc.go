@@ -82,7 +82,8 @@
 // A Clerk is safe for concurrent use. A Txn or a Snapshot must be used by one goroutine.
 //
 // The package depends only on gRPC and protobuf. gRPC registers handlers on http.DefaultServeMux (/debug/requests and
-// /debug/events), so a program that registers "GET /" there panics; give such a program a mux of its own.
+// /debug/events), so a program that registers "GET /" there panics; give such a program a mux of its own, or build it
+// with -tags grpcnotrace.
 //
 // # Implementation
 //

@@ -10,4 +10,7 @@
 //
 // A Cluster and a RunningNode are safe for concurrent use. The functions that set up directories must not run concurrently on the same
 // directory.
+//
+// gRPC registers /debug/requests on http.DefaultServeMux, where registering "GET /" then panics. Use a mux of your own,
+// or build with -tags grpcnotrace.
 package cluster
