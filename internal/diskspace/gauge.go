@@ -103,7 +103,8 @@ func (g *Gauge) admit(divisor, bytes uint64) error {
 		g.free -= min(g.free, bytes)
 		return nil
 	}
-	return fmt.Errorf("%w: the file system of %s has %d bytes free; %d are reserved", ErrFull, g.Directory, g.free, reserved)
+	return fmt.Errorf("%w: the file system of %s has %d bytes free; %d are reserved",
+		ErrFull, g.Directory, g.free, reserved)
 }
 
 // ttl returns how long the measurement stays valid.

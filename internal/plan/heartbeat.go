@@ -66,8 +66,8 @@ func (p *Planner) Heartbeat(c Cluster, current *Plan, report *Report) Response {
 	return response
 }
 
-// locations returns the replicas of the coordinator, and of the groups of a node's assignments, on other nodes that are up.
-// A node that is not may have moved, and its peers may know where to.
+// locations returns the replicas of the coordinator, and of the groups of a node's assignments, on other nodes that
+// are up. A node that is not may have moved, and its peers may know where to.
 func (p *Planner) locations(r *roster.Roster, self roster.NodeID, own []roster.Assignment) (found []Location) {
 	groups, addresses := map[uint32]bool{0: true}, map[roster.NodeID]string{}
 	for _, a := range own {
@@ -149,7 +149,8 @@ func (p *Planner) register(c Cluster, report *Report) (change roster.Change, pen
 	node := known
 	node.ID, node.Address, node.Zone, node.Displaced = report.Node, report.Address, report.Zone, false
 	if registered && node.Address != known.Address && p.health(known, r.Policy) < Suspect {
-		return change, fmt.Sprintf("node %s may still be up at %s; two processes may run copies of its directory", node.ID, known.Address)
+		return change, fmt.Sprintf("node %s may still be up at %s; two processes may run copies of its directory",
+			node.ID, known.Address)
 	}
 	if other, taken := r.NodeAt(node.Address); taken && other.ID != node.ID {
 		if p.health(other, r.Policy) < Suspect { // rule: DisplaceSilent

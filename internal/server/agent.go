@@ -71,7 +71,8 @@ func (n *RunningNode) startAgent(record *provision.Record) *agent {
 	a.applyLocations(n.ownMoves())
 	n.agent.Store(a)
 	n.agentTasks.start(a.run)
-	n.agentTasks.start(a.watchForOriginal)
+	n.agentTasks.start(a.watchOwnAddress)
+	n.agentTasks.start(a.watchFormerAddress)
 	return a
 }
 

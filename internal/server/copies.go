@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"time"
 
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
@@ -17,6 +18,9 @@ import (
 
 // copyFile marks a node's directory as a copy. It holds the evidence, for the operator.
 const copyFile = "COPY"
+
+// ownProbeInterval is the time between the probes of a node that has not reached itself at its address yet.
+const ownProbeInterval = 5 * time.Second
 
 func (s *Standalone) copyError(evidence string) error {
 	return refusalError(fmt.Sprintf("%s is a copy of another node's directory: %s; to join as a new node, start with "+
@@ -34,36 +38,49 @@ func (s *Standalone) refuseCopy(ctx context.Context, record *provision.Record) e
 	if datadir.Exists(s.options.Directory, copyFile) {
 		return s.copyError("it has run beside the original, as its file " + copyFile + " says")
 	}
-	if record.Address != s.Address && s.runsElsewhere(ctx, record, record.Address, 0) {
+	if record.Address != s.Address && s.processAt(ctx, record, record.Address) != 0 {
 		return s.markAsCopy(runningAt(record, record.Address))
 	}
 	return nil
 }
 
-// runsElsewhere reports whether a process other than own responds as the node of a record. address may be "".
-func (s *Standalone) runsElsewhere(ctx context.Context, record *provision.Record, address string, own uint64) bool {
+// processAt returns the process that responds at an address as the node of a record, or 0. address may be "".
+func (s *Standalone) processAt(ctx context.Context, record *provision.Record, address string) uint64 {
 	if address == "" {
-		return false
+		return 0
 	}
 	response, err := s.probe(ctx, address, &pb.ProbeRequest{})
-	return err == nil && response.GetNode() == uint64(record.ID()) && response.GetProcess() != own
+	if err != nil || response.GetNode() != uint64(record.ID()) {
+		return 0
+	}
+	return response.GetProcess()
 }
 
 func runningAt(record *provision.Record, address string) string {
 	return fmt.Sprintf("node %s is running at %s", record.Node, address)
 }
 
-// watchForOriginal stops the node if its original responds at the address that it advertises or, until it is
-// registered, at the address that it had before.
-func (a *agent) watchForOriginal(ctx context.Context) {
+// watchOwnAddress stops the node if its original responds at the address that it advertises. It returns once the node
+// has reached itself there, so that an original is never the one to give way.
+func (a *agent) watchOwnAddress(ctx context.Context) {
 	s, record := a.store, a.currentRecord()
-	if s.runsElsewhere(ctx, record, s.Address, a.node.processID) {
-		a.node.end(s.markAsCopy(runningAt(record, s.Address)))
-		return
+	for ; ctx.Err() == nil; sleep(ctx, ownProbeInterval) {
+		if process := s.processAt(ctx, record, s.Address); process == a.node.processID {
+			return
+		} else if process != 0 {
+			a.node.end(s.markAsCopy(runningAt(record, s.Address)))
+			return
+		}
 	}
+}
+
+// watchFormerAddress stops the node if its original responds at the former address before the new one is registered.
+func (a *agent) watchFormerAddress(ctx context.Context) {
+	s, record := a.store, a.currentRecord()
 	isRegistered := func() bool { return a.mode.Load() != 0 }
 	for ; record.Address != s.Address && !isRegistered() && ctx.Err() == nil; sleep(ctx, heartbeatInterval) {
-		if s.runsElsewhere(ctx, record, record.Address, a.node.processID) && !isRegistered() {
+		process := s.processAt(ctx, record, record.Address)
+		if process != 0 && process != a.node.processID && !isRegistered() {
 			a.node.end(s.markAsCopy(runningAt(record, record.Address)))
 			return
 		}

@@ -98,6 +98,8 @@ func TestACopyThatAdvertisesTheAddressOfItsOriginalExits(t *testing.T) {
 		f.copyDirectory(3, 4)
 		options := f.options(4, all...)
 		options.Advertise = f.address(3)
+		f.network.Partition(f.address(3), f.address(4)) // the first probe fails
+		time.AfterFunc(4*time.Second, f.network.Heal)
 		f.requireEndsAsCopy(4, options)
 		f.settle(c)
 	})

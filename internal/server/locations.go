@@ -77,7 +77,9 @@ func (n *RunningNode) locationsAfter(moves []*pb.AddressChange) (found []*pb.Rep
 		for _, r := range n.local() {
 			for _, member := range r.addresses.membership().Members {
 				if r.addresses.lookup(member.ID) == move.GetFrom() {
-					found = append(found, &pb.ReplicaLocation{Group: r.config.Group, Replica: uint32(member.ID), Address: move.GetTo()})
+					found = append(found, &pb.ReplicaLocation{
+						Group: r.config.Group, Replica: uint32(member.ID), Address: move.GetTo(),
+					})
 				}
 			}
 		}

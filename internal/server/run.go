@@ -103,7 +103,7 @@ func (r *localReplica) awaitFullDisk(ctx context.Context) error {
 }
 
 // reopen waits for free space, and then closes and reopens the replica. It retries until ctx ends. An error other than a full
-// disk is returned only if this is the node's only replica, because it shuts the node down.
+// disk is returned only if this is the node's only replica and no planner replaces it, because it shuts the node down.
 func (r *localReplica) reopen(ctx context.Context, delay *time.Duration) error {
 	logger := r.options.Logger.With("data", r.config.Data)
 	for sleep(ctx, *delay); ctx.Err() == nil; sleep(ctx, *delay) {
@@ -120,7 +120,7 @@ func (r *localReplica) reopen(ctx context.Context, delay *time.Duration) error {
 			logger.Info("the replica has restarted")
 			return nil
 		}
-		if !isDiskFull(err) && len(r.node.local()) == 1 {
+		if !isDiskFull(err) && !r.node.tolerates(err) && len(r.node.local()) == 1 {
 			return err
 		}
 		logger.Error("cannot restart the replica; retrying", "error", errors.Join(err, r.close()))

@@ -103,8 +103,9 @@
 // docs/FORMATS.md describes the files. Corruption is not repaired: a replica with a corrupt log or snapshot stops or
 // cannot be opened (ErrDamaged), and must stay out of the group. A failed write of the log stops the replica too.
 //
-// With sync, a replica stops accepting entries before its disk is full, and Status().Reason says so. A full leader hands
-// over; if no majority has space, operations fail with replication.ErrOverloaded and reads continue (disk_space.go).
+// With sync, a replica stops accepting entries before its disk is full, and Status().Reason says so. A full leader
+// hands over; if no majority has space, operations fail with replication.ErrOverloaded and reads continue
+// (disk_space.go).
 //
 // If the state machine is a replication.FileRestorer and returns a replication.FileSnapshot, consecutive snapshots
 // share their unchanged files, in both durabilities (snapshot_files.go). A follower is sent all files, and writes only

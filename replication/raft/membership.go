@@ -181,7 +181,7 @@ func membershipFromConfiguration(configuration hraft.Configuration) *membership 
 	return firstMembership(ids)
 }
 
-// loggedEpochsMax is the number of epochs that loggedEpochs keeps. The library's configuration trails by one, rarely more.
+// loggedEpochsMax limits loggedEpochs. The library's configuration trails by one, rarely more.
 const loggedEpochsMax = 4
 
 // loggedEpochs has the newest memberships in the log, committed or not. The library uses a configuration as soon as it

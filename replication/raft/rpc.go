@@ -183,7 +183,8 @@ func (t *rpc) send(to peer, m *pb.RaftMessage) error {
 // reportsSpace reports whether a message is a follower's response to its leader.
 func reportsSpace(m *pb.RaftMessage) bool {
 	kind := m.GetKind()
-	return m.GetAnswer() && (kind == pb.RaftKind_RAFT_KIND_APPEND_ENTRIES || kind == pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT)
+	return m.GetAnswer() &&
+		(kind == pb.RaftKind_RAFT_KIND_APPEND_ENTRIES || kind == pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT)
 }
 
 // await waits for the response to a call, at most for timeout plus one second per MiB of the request. ctx must be t.ctx

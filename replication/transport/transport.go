@@ -22,7 +22,7 @@ type Local struct {
 	Replica uint32 // not 0
 	// Incarnation is sent in the handshake and in every frame.
 	Incarnation uint64
-	// FirstIncarnation is the Incarnation of a replica to which SetIncarnations gives 0. It is the same in the whole group.
+	// FirstIncarnation is the Incarnation of a replica to which SetIncarnations gives 0. A group has only one.
 	FirstIncarnation uint64
 	// Detours overrides the addresses at which this node dials some replicas of the group, for example to use a proxy
 	// or a separate network. They take precedence over Reach and over advertised addresses. The map is copied.
