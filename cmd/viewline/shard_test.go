@@ -47,7 +47,8 @@ func testShardCommands(t *testing.T) {
 	keys := run("export -")
 
 	const even = "SHARD  REPLICAS  SLOTS  GOAL  STATE\n    1         1    512   512  serving\n    2         1    512   512  serving\n"
-	require.Equal(t, even+"Slots cannot move until you run: viewline upgrade --moves\n", run("shard"))
+	require.Equal(t, even+"Slots cannot move until you run: viewline upgrade --moves\n"+
+		"In a new cluster of joined nodes, viewline shard add does that.\n", run("shard"))
 	requireRefused(t, "shard move --slots 0-63 --to 2", "run viewline upgrade --moves first")
 	require.Contains(t, run("upgrade --moves --dry-run"), "shard 2 has format 6, and would get format 7\n")
 	require.Contains(t, execute(t, "", "upgrade", "--moves", "--dry-run").err, "warning: the check for older clients covers only the last ")

@@ -340,7 +340,8 @@ func (a *app) writeLayout(l *manage.Layout) error {
 		fmt.Fprintf(a.Out, "The last move was cancelled: %s\n", l.Failure)
 	}
 	if !l.MovesEnabled {
-		fmt.Fprintln(a.Out, a.WithProgramName("Slots cannot move until you run: viewline upgrade --moves. A new cluster does that at its first viewline shard add."))
+		fmt.Fprintln(a.Out, a.WithProgramName("Slots cannot move until you run: viewline upgrade --moves"))
+		fmt.Fprintln(a.Out, a.WithProgramName("In a new cluster of joined nodes, viewline shard add does that."))
 	}
 	return err
 }
