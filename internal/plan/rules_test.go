@@ -417,9 +417,11 @@ func TestProblemsAndMissingReportsDoNotReleaseTheThrottle(t *testing.T) {
 	w := newWorld(Options{}, 1, 64)
 	w.addNode("b").Problem = "timeout"
 	w.addNode("c").unreachable = true
-	for i := range 20 {
-		w.nodes[0].cut = i%8 > 2
+	for range 20 {
 		w.step()
+		for id, g := range w.groups {
+			g.slow = len(w.state.Roster().AssignmentsOf(id)) > 1 && w.now > 10_000
+		}
 	}
 	require.Equal(t, 65+2*copyBytesMax/copyBytesMin, w.assigned)
 }

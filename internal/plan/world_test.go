@@ -57,6 +57,8 @@ type modelNode struct {
 type modelGroup struct {
 	GroupReport
 	primary uint32
+	// The primary of a slow group is missing from heartbeats.
+	slow bool
 	// voters are the former members that still vote, until settleAt.
 	voters   []Member
 	settleAt uint64
@@ -257,7 +259,7 @@ func (w *world) heartbeat(n *modelNode, to *term) {
 	report := n.Report
 	report.Replicas = slices.Clone(n.Replicas)
 	for i, r := range report.Replicas {
-		if g := w.groups[r.Group]; r.Present && g.primary == r.Replica {
+		if g := w.groups[r.Group]; r.Present && g.primary == r.Replica && !g.slow {
 			seen := g.GroupReport
 			seen.Settled, seen.Members = len(g.voters) == 0, slices.Clone(g.Members)
 			for j, m := range seen.Members {

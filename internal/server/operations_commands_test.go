@@ -88,12 +88,32 @@ func (s *site) drainToFullDisk() {
 	source, target := s.anyHolder(), s.addNode(func(m *machine) { m.mute.Store(true) })
 	s.retire(source, func() {
 		s.pass(s.span(time.Second, 3*time.Second))
-		s.note("fill the disk of %d", target)
-		s.machine[target].disk.full.Store(true)
-		s.machine[target].mute.Store(false)
+		s.fillBehindLearners(target)
 		s.pass(s.span(5*time.Second, 15*time.Second))
 		s.machine[target].disk.full.Store(false)
 	})
+}
+
+// fillBehindLearners lets the learners of a mute node copy a part of the log, and then fills its disk. The plan is off
+// meanwhile, as if the rest were still to come.
+func (s *site) fillBehindLearners(i int) {
+	setMode := func(mode manage.Mode) {
+		s.must("plan "+string(mode), func(ctx context.Context) error {
+			_, err := s.client.SetPolicy(ctx, manage.Policy{Mode: mode}, manage.ChangeOptions{})
+			return err
+		})
+	}
+	setMode(manage.Off)
+	s.pass(time.Second)
+	s.machine[i].mute.Store(false)
+	s.pass(2 * time.Second)
+	s.note("fill the disk of %d", i)
+	s.machine[i].disk.full.Store(true)
+	s.pass(time.Second)
+	for range commitSlack + 2 {
+		s.requireServes()
+	}
+	setMode(manage.On)
 }
 
 func (s *site) loseMachine() {

@@ -49,6 +49,8 @@ type replicaCopy struct {
 	// commit is its commit number, and memberCommit the last one that it had as a working member.
 	commit, memberCommit replication.OpNumber
 	membership           replication.Membership
+	// largestPeer is the largest id in its last epoch as a member. Its replacement has a larger one.
+	largestPeer replication.ReplicaID
 }
 
 // observe checks the rules that hold at all times. It returns the planner's status, or nil if that is unavailable.
@@ -90,7 +92,7 @@ func (s *site) checkCopies() {
 		}
 		for _, m := range s.newestMembership(id.group).Members {
 			require.NotEqual(s, id.replica, uint32(m.ID), "a member of group %d was deleted", id.group)
-			if c := s.copies[copyID{id.group, uint32(m.ID)}]; c != nil && uint32(m.ID) > id.replica {
+			if c := s.copies[copyID{id.group, uint32(m.ID)}]; c != nil && m.ID > gone.largestPeer {
 				require.GreaterOrEqual(s, c.commit+commitSlack, gone.memberCommit, "%+v was deleted before replica %d was current", id, m.ID)
 			}
 		}
@@ -109,8 +111,9 @@ func (s *site) updateCopy(machine int, id copyID, replicator replication.Replica
 	if membership := replicator.(replication.Reconfigurer).Membership(); membership.Epoch >= c.membership.Epoch {
 		c.membership = membership
 	}
-	if status.Protocol == "normal" {
-		c.memberCommit = status.Commit
+	isSelf := func(m replication.Member) bool { return uint32(m.ID) == id.replica }
+	if status.Protocol == "normal" && slices.ContainsFunc(c.membership.Members, isSelf) {
+		c.memberCommit, c.largestPeer = status.Commit, c.membership.LargestID
 	}
 }
 
@@ -262,7 +265,6 @@ func (s *site) requireServes() {
 		return err
 	})
 	require.NoError(s, err, "nodes %v do not serve", s.running())
-	s.note("nodes %v serve", s.running())
 }
 
 // requireCopyExits starts the copy of a directory, and checks that it exits.

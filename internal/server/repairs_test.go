@@ -61,8 +61,7 @@ func TestADrainWaitsForTheCopy(t *testing.T) {
 		kept, id := s.replicasOn(3), s.nodes[3].Node
 		s.mustChange("drain", s.client.Drain, id)
 		s.until("it has a learner", func(*manage.Status) bool { return len(s.replicasOn(target)) > 0 })
-		s.machine[target].disk.full.Store(true)
-		s.machine[target].mute.Store(false)
+		s.fillBehindLearners(target)
 		s.until("the plan names the disk", blockedBy("has a full disk"))
 		require.False(s, s.pass(5*time.Second).Settled())
 		require.Equal(s, kept, s.replicasOn(3))
