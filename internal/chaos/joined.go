@@ -41,8 +41,7 @@ type joinedRun struct {
 	*fleet
 	nodeDial []grpc.DialOption // with TLS
 	// shards are those that have not been removed.
-	shards       []uint32
-	largestShard uint32
+	shards []uint32
 	// lostCopies is the number of copies of each group that the current step may have destroyed.
 	lostCopies atomic.Int32
 	// actions are the commands and faults so far, for the report of a failure.
@@ -118,9 +117,8 @@ func (j *joinedRun) found(ctx context.Context) error {
 		}
 		j.replace(nil, m)
 	}
-	for range j.options.Shards {
-		j.largestShard++
-		j.shards = append(j.shards, j.largestShard)
+	for shard := range j.options.Shards {
+		j.shards = append(j.shards, uint32(shard+1))
 	}
 	for _, m := range j.list() {
 		err := j.fleet.start(m, "--expect", strconv.Itoa(joinedReplicas), "--backend", j.options.Backend,

@@ -353,16 +353,26 @@ func (j *joinedRun) addShard(ctx context.Context) error {
 			return err
 		}
 	}
-	j.largestShard++
-	added := j.largestShard
-	j.shards = append(j.shards, added)
+	// The id is not known in advance: the planner replaces a new shard whose founder is lost.
+	added := func(layout *manage.Layout) (ids []uint32) {
+		for _, shard := range layout.Shards {
+			if !shard.Removing && !slices.Contains(j.shards, shard.ID) {
+				ids = append(ids, shard.ID)
+			}
+		}
+		return ids
+	}
 	return j.changeShards(ctx, func() []string {
 		// The command is not idempotent, and an attempt that failed may have added the shard.
-		if layout, err := j.layout(ctx); err == nil && layout.Shards[len(layout.Shards)-1].ID == added {
+		if layout, err := j.layout(ctx); err == nil && len(added(layout)) > 0 {
 			return []string{"shard", "rebalance"}
 		}
 		return []string{"shard", "add"}
-	}, func(layout *manage.Layout) bool { return slotsOf(layout, added) >= placement.SlotCount/len(j.shards) })
+	}, func(layout *manage.Layout) bool {
+		ids := added(layout)
+		j.shards = append(j.shards, ids...)
+		return len(ids) == 1 && slotsOf(layout, ids[0]) >= placement.SlotCount/len(j.shards)
+	})
 }
 
 func (j *joinedRun) moveSome(ctx context.Context) error {
