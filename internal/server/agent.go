@@ -16,7 +16,6 @@ import (
 	"github.com/viewline/viewline/internal/plan/planwire"
 	"github.com/viewline/viewline/internal/roster"
 	"github.com/viewline/viewline/internal/route"
-	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
@@ -303,7 +302,7 @@ func (a *agent) Replica(group uint32) *reconcile.Replica {
 		Replica: r.hosted.Load(), MembersMin: config.MembersMin(r.config.Durability),
 		CheckMembers: func(members []replication.Member) error { return config.CheckMembers(r.config, members) },
 	}
-	replica.Damaged = backend.IsDamaged(replica.Replicator.Status().Failure)
+	replica.Damaged = isDamaged(replica.Replicator.Status().Failure)
 	if formats, can := replica.Formats.(*formatUpgrader); can {
 		replica.UpgradeLearners = formats.upgradeLearners
 	}

@@ -90,3 +90,17 @@ func TestADamagedReplicaDoesNotStopItsNode(t *testing.T) {
 		f.requireWrites(1)
 	})
 }
+
+func TestAReplicaWithADamagedIdentityIsRebuilt(t *testing.T) {
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		all, _ := f.foundWithData()
+		require.NoError(f, f.stop(1))
+		damaged := filepath.Join(f.directory(1), "shard-1-1")
+		require.NoError(f, os.WriteFile(filepath.Join(damaged, config.DataDirectory, "IDENTITY"), nil, 0o600))
+		f.start(1, all...)
+		time.Sleep(20 * time.Second)
+		require.NoError(f, f.shardStatus(1).Failure)
+		require.NoDirExists(f, damaged)
+		f.requireWrites(1)
+	})
+}

@@ -27,9 +27,12 @@ func (n *RunningNode) tolerates(err error) bool {
 	if s == nil || s.record == nil || !s.record.Formed || n.options.RefuseDamage && !isDiskFull(err) {
 		return false
 	}
-	return backend.IsDamaged(err) || isDiskFull(err) || errors.Is(err, datadir.ErrNotInitialized) ||
+	return isDamaged(err) || isDiskFull(err) || errors.Is(err, datadir.ErrNotInitialized) ||
 		errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EROFS)
 }
+
+// isDamaged reports whether a replica has failed because its files lack data that they once had.
+func isDamaged(err error) bool { return backend.IsDamaged(err) || errors.Is(err, datadir.ErrDamaged) }
 
 // openOrFail is open, but returns a failedReplica if the node tolerates the error of that, or of openStorage.
 func (r *localReplica) openOrFail() (*rpc.Replica, error) {

@@ -206,6 +206,9 @@ func ReadIdentity(path string) (Identity, error) {
 		return Identity{}, fmt.Errorf("node: reading %s: %w", name, err)
 	}
 	identity, err := decodeIdentity(data)
+	if err != nil && !hasValidChecksum(data) {
+		return Identity{}, fmt.Errorf("%s: %w: %w", name, ErrIdentity, ErrDamaged)
+	}
 	if err != nil {
 		return Identity{}, fmt.Errorf("%s: %w", name, err)
 	}
@@ -251,6 +254,8 @@ var (
 	ErrInUse = errors.New("node: directory is in use")
 	// ErrIdentity matches every error about the content of an identity file.
 	ErrIdentity = errors.New("node: invalid IDENTITY file")
+	// ErrDamaged accompanies ErrIdentity if the file fails its checksum, unlike a file of a newer release.
+	ErrDamaged = errors.New("the file is damaged")
 )
 
 // IdentityError means that a directory belongs to another replica.

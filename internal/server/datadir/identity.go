@@ -77,7 +77,17 @@ func (i Identity) validate() error {
 func (i Identity) encode() []byte {
 	text := fmt.Sprintf("viewline identity\nformat %d\ncluster %s\ngroup %d\nreplica %d\nincarnation %d\n",
 		max(i.Format, FormatFirst), hex.EncodeToString(i.Cluster[:]), i.Group, i.Replica, i.Incarnation)
+	return withChecksum(text)
+}
+
+func withChecksum(text string) []byte {
 	return fmt.Appendf(nil, "%schecksum %08x\n", text, crc32.Checksum([]byte(text), castagnoli))
+}
+
+// hasValidChecksum reports whether the last line of a file is the checksum of the others, whatever they mean.
+func hasValidChecksum(data []byte) bool {
+	end := strings.LastIndex(string(data), "checksum ")
+	return end >= 0 && string(withChecksum(string(data[:end]))) == string(data)
 }
 
 // decodeIdentity accepts only the exact output of encode. Every error is an ErrIdentity.

@@ -2,9 +2,12 @@ package datadir
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"math"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -49,6 +52,25 @@ func TestDecodeIdentityDetectsCorruption(t *testing.T) {
 		}
 		_, err := decodeIdentity(whole[:at])
 		require.ErrorIs(t, err, ErrIdentity)
+	}
+}
+
+// A damaged replica is rebuilt and deleted, which must not happen to that of a newer release.
+func TestReadIdentityDistinguishesDamageFromANewerRelease(t *testing.T) {
+	whole := string(testIdentity().encode())
+	text, _, _ := strings.Cut(whole, "checksum")
+	for content, damaged := range map[string]bool{
+		"":         true,
+		whole[:40]: true,
+		strings.Replace(whole, "format 1", "format 9", 1):                true,
+		string(signed(strings.Replace(text, "format 1", "format 9", 1))): false,
+		string(signed(text + "surplus 1\n")):                             false,
+	} {
+		path := t.TempDir()
+		require.NoError(t, os.WriteFile(filepath.Join(path, identityFile), []byte(content), 0o600))
+		_, err := ReadIdentity(path)
+		require.ErrorIs(t, err, ErrIdentity)
+		require.Equal(t, damaged, errors.Is(err, ErrDamaged), "%q", content)
 	}
 }
 
