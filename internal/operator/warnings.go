@@ -85,7 +85,7 @@ func HistoryNote(replicas []Replica) string {
 	if shards == "" {
 		return ""
 	}
-	return "Memory used by old versions, for watches and historical reads: " + shards + ". To change the retention, set history in node.toml."
+	return "Memory used by old versions, for watches and historical reads: " + shards + ". To change the retention, restart with another --history (history in node.toml)."
 }
 
 // megabytes lists the shards whose counter is at least 1 MB, each with the largest value among its replicas.
@@ -121,7 +121,7 @@ func MemoryWarning(replicas []Replica) string {
 	if shards == "" {
 		return ""
 	}
-	return "Memory is nearly full; at the limit, writes that add data are rejected: " + shards + ". Delete keys, or raise memory in node.toml and restart."
+	return "Memory is nearly full; at the limit, writes that add data are rejected: " + shards + ". Delete keys, or restart with a higher --memory (memory in node.toml)."
 }
 
 // ShortHistoryWarning lists the shards whose memory limit has shortened their history, or returns "".
@@ -135,7 +135,7 @@ func ShortHistoryWarning(replicas []Replica) string {
 	if shards == "" {
 		return ""
 	}
-	return "History is shortened to fit the memory limit; older snapshots and watch positions fail: " + shards + ". To keep more, raise memory in node.toml and restart."
+	return "History is shortened to fit the memory limit; older snapshots and watch positions fail: " + shards + ". To keep more, restart with a higher --memory (memory in node.toml)."
 }
 
 // DecisionsNote reports the memory of decision records, their budget and how far back outcomes reach. It lists the shards with at

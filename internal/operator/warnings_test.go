@@ -55,7 +55,7 @@ func TestMemoryWarning(t *testing.T) {
 	}
 	require.Empty(t, MemoryWarning([]Replica{used(1, 899_999_999, 1e9), used(2, 5e9, 0), {Group: 3}}))
 	require.Equal(t, "Memory is nearly full; at the limit, writes that add data are rejected: shard 1 (93 % of 2000 MB), shard 2 (100 % of 1000 MB). "+
-		"Delete keys, or raise memory in node.toml and restart.",
+		"Delete keys, or restart with a higher --memory (memory in node.toml).",
 		MemoryWarning([]Replica{used(2, 1e9, 1e9), used(1, 1_860_000_000, 2e9), used(1, 1_860_000_000, 4e9), used(3, 1, 1e9)}))
 }
 
@@ -65,7 +65,7 @@ func TestHistoryNote(t *testing.T) {
 		return Replica{Group: group, Counters: map[string]uint64{"history_bytes": bytes}}
 	}
 	require.Empty(t, HistoryNote([]Replica{kept(1, 999_999), {Group: 2}}))
-	require.Equal(t, "Memory used by old versions, for watches and historical reads: shard 1 (58 MB), shard 2 (690 MB). To change the retention, set history in node.toml.",
+	require.Equal(t, "Memory used by old versions, for watches and historical reads: shard 1 (58 MB), shard 2 (690 MB). To change the retention, restart with another --history (history in node.toml).",
 		HistoryNote([]Replica{kept(2, 690_000_000), kept(1, 57_000_000), kept(1, 58_000_000), kept(3, 5)}))
 }
 
@@ -128,7 +128,7 @@ func TestShortHistoryWarning(t *testing.T) {
 	replicas := []Replica{shortened(false, 9000), shortened(true, 7200), {Group: 2}}
 	require.Empty(t, MemoryWarning(replicas))
 	require.Equal(t, "History is shortened to fit the memory limit; older snapshots and watch positions fail: shard 1 (7s available in 1000 MB). "+
-		"To keep more, raise memory in node.toml and restart.", ShortHistoryWarning(replicas))
+		"To keep more, restart with a higher --memory (memory in node.toml).", ShortHistoryWarning(replicas))
 	require.Empty(t, ShortHistoryWarning(replicas[2:]))
 }
 
