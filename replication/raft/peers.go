@@ -122,6 +122,13 @@ func (h *peerTracker) heardWithin(p peer, limit time.Duration) bool {
 	return ever && time.Since(at) < limit
 }
 
+// heardTimes returns the time at which each peer was last heard from.
+func (h *peerTracker) heardTimes() map[peer]time.Time {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return maps.Clone(h.heard)
+}
+
 // recordSpace records whether a peer that was just heard from has a full disk.
 func (h *peerTracker) recordSpace(from peer, full bool) {
 	h.mu.Lock()

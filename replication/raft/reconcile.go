@@ -130,6 +130,7 @@ func (r *Replica) reconcileState(term uint64) *reconcileState {
 	return &reconcileState{
 		self: o.self(), members: members, configuration: r.raft.GetConfiguration().Configuration(),
 		learners: peers.learners(learnerExpiryTimeouts*o.ViewChangeTimeout, members.admits),
+		heardAt:  peers.heardTimes(),
 		heard:    func(p peer) bool { return peers.heardWithin(p, o.ViewChangeTimeout) },
 		caughtUp: func(p peer) bool {
 			return peers.heardWithin(p, o.ViewChangeTimeout) && r.lag(p, term) <= o.inFlightEntriesMax() && peers.match(p.server(), term) > 0
@@ -190,6 +191,7 @@ type reconcileState struct {
 	self          peer
 	members       *membership
 	configuration hraft.Configuration
+	heardAt       map[peer]time.Time
 	learners      []peer          // live replicas that request to join
 	heard         func(peer) bool // the peer was heard from recently
 	caughtUp      func(peer) bool // the peer is live and has almost the whole log
@@ -267,7 +269,8 @@ func admitMembers(s *reconcileState) step {
 	return step{}
 }
 
-// removeFormerMembers removes servers that are not members, once all members vote.
+// removeFormerMembers removes servers that are not members, once all members vote. The one that has been silent
+// longest is first: it may just have crashed, and then the quorum needs the others.
 func removeFormerMembers(s *reconcileState) step {
 	for _, member := range s.members.Members {
 		if server, found := s.server(memberPeer(member)); !found || server.Suffrage != hraft.Voter {
@@ -275,7 +278,8 @@ func removeFormerMembers(s *reconcileState) step {
 		}
 	}
 	if leavers := s.nonMembers(hraft.Voter); len(leavers) > 0 {
-		return step{stepRemove, leavers[0]}
+		byLastHeard := func(a, b peer) int { return s.heardAt[a].Compare(s.heardAt[b]) }
+		return step{stepRemove, slices.MinFunc(leavers, byLastHeard)}
 	}
 	return step{}
 }

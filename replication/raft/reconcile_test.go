@@ -80,6 +80,16 @@ func TestNextStep(t *testing.T) {
 	require.Equal(t, step{stepAdd, peer{2, 3}}, nextStep(s))
 }
 
+// Replicas 3 and 5 have just crashed. Without 4, the voters would have no majority, although the members have one.
+func TestTheFormerMemberThatWasHeardLastIsRemovedLast(t *testing.T) {
+	all, now := func(peer) bool { return true }, time.Now()
+	s := &reconcileState{
+		self: peer{id: 1}, members: firstMembership(three()), configuration: configurationOf(1, 2, 3, 4, 5),
+		heard: all, caughtUp: all, heardAt: map[peer]time.Time{{id: 4}: now, {id: 5}: now.Add(-time.Millisecond)},
+	}
+	require.Equal(t, step{stepRemove, peer{id: 5}}, nextStep(s))
+}
+
 // TestStepsConverge checks that from any configuration the steps reach the membership if all members are up, and that
 // there are never fewer voters than both before and after.
 func TestStepsConverge(t *testing.T) {
