@@ -24,7 +24,7 @@ import (
 func (r *localReplica) newFormatUpgrader(serving replicaServer) *formatUpgrader {
 	overrides := addressesOf(r.config.Peers)
 	f := &formatUpgrader{
-		directory: r.directory, describe: serving.Describe, dial: r.node.dial,
+		directory: r.directory, describe: serving.Describe, dial: r.node.dial, dialLearner: r.node.directDialOptions(),
 		addressOf: func(id replication.ReplicaID) string { return r.addresses.dialAddress(uint32(id), overrides) },
 	}
 	if can, has := serving.(upgradableServer); has {
@@ -72,6 +72,8 @@ type formatUpgrader struct {
 	// addressOf returns the address at which this node reaches a member.
 	addressOf func(replication.ReplicaID) string
 	dial      []grpc.DialOption // for connections to the members
+	// dialLearner follows no moves, because a learner may have the address that the group still stores for a member.
+	dialLearner []grpc.DialOption
 
 	// changeMu is held exclusively by Raise and Confirm, and shared by calls of Reconfigure.
 	changeMu sync.RWMutex
@@ -194,7 +196,7 @@ func (f *formatUpgrader) confirmOthers(ctx context.Context, at *replication.Stat
 			continue
 		}
 		wg.Go(func() {
-			if err := f.confirmAt(ctx, f.addressOf(member.ID), member, format); err != nil {
+			if err := f.confirmAt(ctx, f.addressOf(member.ID), member, format, f.dial); err != nil {
 				errs[i] = fmt.Errorf("%w: %w", rpc.ErrUnconfirmed, err)
 			}
 		})
@@ -232,7 +234,7 @@ func (f *formatUpgrader) newMembers(members []replication.Member) []replication.
 // upgraded after it was created.
 func (f *formatUpgrader) upgradeLearners(ctx context.Context, members []replication.Member) error {
 	for _, member := range f.newMembers(members) {
-		if err := f.confirmAt(ctx, member.Address, member, f.Directory()); err != nil {
+		if err := f.confirmAt(ctx, member.Address, member, f.Directory(), f.dialLearner); err != nil {
 			return err
 		}
 	}
@@ -240,11 +242,13 @@ func (f *formatUpgrader) upgradeLearners(ctx context.Context, members []replicat
 }
 
 // confirmAt makes the replica at an address confirm a format.
-func (f *formatUpgrader) confirmAt(ctx context.Context, address string, member replication.Member, format uint32) error {
+func (f *formatUpgrader) confirmAt(ctx context.Context, address string, member replication.Member, format uint32,
+	dial []grpc.DialOption,
+) error {
 	self := f.directory.Identity()
 	err := operator.ConfirmFormat(ctx, address, &pb.ConfirmFormatRequest{
 		Cluster: self.Cluster[:], Group: self.Group, Replica: uint32(member.ID), Incarnation: member.Incarnation + 1, Format: format,
-	}, f.dial...)
+	}, dial...)
 	if err != nil {
 		return fmt.Errorf("replica %d at %s: %v", member.ID, address, err) //nolint:errorlint // the cause must not determine the response's code
 	}
@@ -259,7 +263,7 @@ func (f *formatUpgrader) checkNewMembers(ctx context.Context, members []replicat
 		return nil
 	}
 	for _, member := range f.newMembers(members) {
-		learner, err := operator.FetchMembership(ctx, self.Group, member.Address, f.dial...)
+		learner, err := operator.FetchMembership(ctx, self.Group, member.Address, f.dialLearner...)
 		switch {
 		case err != nil:
 			return fmt.Errorf("%w: %v", replication.ErrNewcomer, err) //nolint:errorlint // the cause must not determine the response's code

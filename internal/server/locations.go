@@ -253,14 +253,25 @@ func (n *RunningNode) dialOptions() []grpc.DialOption {
 	return []grpc.DialOption{grpc.WithContextDialer(n.dialMoved)}
 }
 
-// dialMoved connects to the node that has, or had, an address.
-func (n *RunningNode) dialMoved(ctx context.Context, address string) (conn net.Conn, err error) {
-	target := n.redirects.target(address)
-	if n.options.Network != nil {
-		conn, err = n.options.Network.Dial(ctx, n.process.Address, target)
-	} else {
-		conn, err = new(net.Dialer).DialContext(ctx, "tcp", target)
+// directDialOptions returns all options for requests to an address that is current, and must not be redirected.
+func (n *RunningNode) directDialOptions() []grpc.DialOption {
+	if n.standalone == nil {
+		return n.dial
 	}
+	return append(slices.Clone(n.dial), grpc.WithContextDialer(n.dialDirect))
+}
+
+func (n *RunningNode) dialDirect(ctx context.Context, address string) (net.Conn, error) {
+	if n.options.Network != nil {
+		return n.options.Network.Dial(ctx, n.process.Address, address)
+	}
+	return new(net.Dialer).DialContext(ctx, "tcp", address)
+}
+
+// dialMoved connects to the node that has, or had, an address.
+func (n *RunningNode) dialMoved(ctx context.Context, address string) (net.Conn, error) {
+	target := n.redirects.target(address)
+	conn, err := n.dialDirect(ctx, target)
 	if err != nil {
 		return nil, err
 	}
