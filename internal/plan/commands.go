@@ -210,6 +210,9 @@ func (r *round) checkDrain(h *host) error {
 // clearing reports whether a node still has a former replica of a group, and will soon be able to take a new one.
 func (r *round) clearing(g *group) bool {
 	return slices.ContainsFunc(g.assignments, func(a roster.Assignment) bool {
+		if s := g.awaitedReplacement(a); !a.Retired && s != nil && r.overdue(g, s) {
+			return false
+		}
 		return a.Replica <= g.report.LargestReplica && !g.report.has(a.Replica) && r.host(a.Node).accepts() && !r.lost(a)
 	})
 }

@@ -128,11 +128,28 @@ func (p *Planner) refusal(c Cluster, report *Report) string {
 		}
 	}
 	if known {
-		return ""
+		return outdated(c, report)
 	}
 	for _, g := range p.survey(c).groups {
 		if g.report != nil && !report.supports(g.ID, g.report.Format) {
 			return fmt.Sprintf("this release is too old: it does not support format %d of %s", g.report.Format, groupName(g.ID))
+		}
+	}
+	return ""
+}
+
+// outdated returns a refusal if a node has not created a replica that has become a member. The node would create it
+// again, without its log and its votes.
+func outdated(c Cluster, report *Report) string {
+	for _, a := range c.Roster.Assignments {
+		if a.Node != report.Node || a.Founds() || report.replicaOf(a.Group).Replica >= a.Replica {
+			continue
+		}
+		if group := c.Map.Group(a.Group); group != nil {
+			if _, member := group.Member(a.Replica); member {
+				return fmt.Sprintf("this directory is an old copy: it lacks replica %d of %s; put the current one "+
+					"back, or join as a new node with an empty directory", a.Replica, groupName(a.Group))
+			}
 		}
 	}
 	return ""

@@ -178,7 +178,7 @@ func (r *round) found(g *group) {
 	}
 	switch {
 	case r.Roster.Policy.Mode == roster.Off:
-		r.step(g, GoalFound, Blocked, "the plan is off: run viewline plan on")
+		r.step(g, GoalFound, Blocked, planOff)
 	case best == nil:
 		r.step(g, GoalFound, Blocked, "no node is up, not draining and has disk space: "+addNode)
 	default:
@@ -350,6 +350,7 @@ func (r *round) repair(g *group) {
 
 const (
 	addNode  = "start another node with viewline start --join"
+	planOff  = "the plan is off: run viewline plan on"
 	noTarget = "no other node is up, not draining and has memory and disk space for it: " + addNode
 )
 
@@ -461,7 +462,7 @@ func (r *round) replace(g *group, goal Goal, acceptable func(option) bool) bool 
 // change plans the next step towards a membership: it assigns the new replicas, or orders the change once they run.
 func (r *round) change(g *group, goal Goal, next []seat) {
 	state, ready := Running, true
-	if slices.ContainsFunc(next, func(s seat) bool { return s.Replica == 0 && s.host.busy(g) }) {
+	if g.mustQueue(next) {
 		state = Queued
 	}
 	var parts []string
@@ -502,10 +503,10 @@ func (r *round) change(g *group, goal Goal, next []seat) {
 
 // progress adds the step of a change or a transfer, which is blocked once it has stalled. next are the members after it.
 func (r *round) progress(g *group, goal Goal, state StepState, detail string, next []seat) {
-	joins := false
+	joins, obstructed := false, slices.ContainsFunc(next, g.obstructs)
 	for i := range next {
 		s := &next[i]
-		if g.report.has(s.Replica) {
+		if g.report.has(s.Replica) || obstructed && !g.obstructs(*s) { // it only waits for another learner
 			continue
 		}
 		if joins = true; s.Replica != 0 {

@@ -18,6 +18,13 @@ func (h *host) busy(g *group) bool {
 	return h.copyBytes > 0 && h.copyBytes+g.copyBytes() > copyBytesMax
 }
 
+// mustQueue reports whether a change waits for other copies. One that has a learner already does not: that keeps its
+// own node busy, so two groups could wait for each other.
+func (g *group) mustQueue(next []seat) bool {
+	return slices.ContainsFunc(next, func(s seat) bool { return s.Replica == 0 && s.host.busy(g) }) &&
+		!slices.ContainsFunc(next, func(s seat) bool { return s.Replica != 0 && !g.report.has(s.Replica) })
+}
+
 // option is a way to add a replica to a membership, or to exchange a member for it.
 type option struct {
 	joining *seat
@@ -103,10 +110,14 @@ func (r *round) candidates(g *group) []seat {
 	return candidates
 }
 
-// isVacant reports whether a node neither has nor is about to create a replica of a group, other than a damaged member.
+// isVacant reports whether a node neither has nor is about to create a replica of a group, other than a damaged member
+// or learner. A second damaged learner is not replaced, because the node may damage all of them.
 func (h *host) isVacant(g *group) bool {
 	own := h.report.replicaOf(g.ID)
-	damaged := own.Damaged && g.report.has(own.Replica)
+	damaged := own.Damaged && (g.report.has(own.Replica) || own.Replica > g.report.LargestReplica &&
+		!slices.ContainsFunc(g.assignments, func(a roster.Assignment) bool {
+			return a.Node == h.ID && a.Replica > g.report.LargestReplica && a.Replica < own.Replica
+		}))
 	return (!own.Present || damaged) && !slices.ContainsFunc(g.assignments, func(a roster.Assignment) bool {
 		return a.Node == h.ID && !h.report.lacks(a) && !(damaged && a.Replica == own.Replica)
 	})

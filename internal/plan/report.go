@@ -57,7 +57,8 @@ type GroupReport struct {
 	DataBytes uint64
 	// Load is in requests per second.
 	Load uint64
-	// Obstacle says why the last order in this epoch failed, unless that only waits for a copy.
+	// Obstacle says why the last order in this epoch failed, unless that only waits for a copy. If a learner is the
+	// cause, it begins with "replica", a space and that id.
 	Obstacle string
 }
 

@@ -153,8 +153,13 @@ func (r *round) findSeats(g *group) {
 			g.unassigned = member.Replica
 			continue
 		}
-		g.members = append(g.members, r.memberSeat(a, member))
-		r.host(a.Node).add(g)
+		s := r.memberSeat(a, member)
+		g.members = append(g.members, s)
+		if s.lost && !s.running && s.host.health == Up {
+			s.host.replicas++ // its memory is free for a replacement
+		} else {
+			s.host.add(g)
+		}
 	}
 	for _, a := range g.assignments {
 		switch h := r.host(a.Node); {

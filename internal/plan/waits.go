@@ -3,6 +3,8 @@ package plan
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/viewline/viewline/internal/roster"
 )
@@ -107,6 +109,17 @@ func (r *round) noteViews() {
 // changing reports whether a group has changed so recently that the reports may not show its state.
 func (r *round) changing(g *group) bool { return r.planner.now-r.viewSince(g) < reportMillis }
 
+// overdue reports whether an unhealthy member is no longer expected to recover by itself.
+func (r *round) overdue(g *group, s *seat) bool {
+	return s.host.health > Up || r.planner.waited[wait{waitMember, g.ID, s.Replica}] >= stallMillis
+}
+
+// obstructs reports whether a learner is known to hold up the change that adds it.
+func (g *group) obstructs(s seat) bool {
+	named := strings.HasPrefix(g.report.Obstacle, fmt.Sprintf("replica %d ", s.Replica))
+	return !g.report.has(s.Replica) && (named || !s.running || s.host.report.full())
+}
+
 // problem says why a member is not healthy, or why a learner is not a member.
 func (s *seat) problem(g *group) string {
 	own, name := s.host.report.replicaOf(g.ID), fmt.Sprintf("replica %d on %s", s.Replica, s.host.Address)
@@ -138,28 +151,39 @@ func (s *seat) problem(g *group) string {
 // remedy says what an operator can do about the problem of a seat.
 func (s *seat) remedy(g *group) string {
 	own, node := s.host.report.replicaOf(g.ID), s.host.Address
+	evict := "run viewline nodes drain " + node
+	if !g.report.has(s.Replica) && s.host.copies == 0 { // a drain would wait for the learner
+		evict = "run viewline nodes remove " + node
+	}
 	switch {
 	case s.host.health != Up:
 		return "start the node, or run viewline nodes remove " + node
 	case s.host.report.full():
-		return "free disk space, or run viewline nodes drain " + node
+		return "free disk space, or " + evict
 	case own.Replica == s.Replica && own.Failed:
 		return "run viewline nodes stop " + node + ", repair its disk or delete the replica's directory, and start it"
-	case g.report.has(s.Replica) || s.host.copies > 0:
-		return "check the node's disk, network and --advertise, or run viewline nodes drain " + node
 	default:
-		return "check the node's disk, network and --advertise, or run viewline nodes remove " + node
+		return "check the node's disk, network and --advertise, or " + evict
 	}
 }
 
-// explain adds a blocked step for a member that has failed, or has been unhealthy for long although its node is up.
+// explain adds a blocked step for a member that has failed, or has been unhealthy for long although its node is up,
+// or that would be replaced if the plan were on.
 func (r *round) explain(g *group) {
 	for i := range g.members {
 		s := &g.members[i]
+		switch off := r.Roster.Policy.Mode == roster.Off; {
+		case off && s.lost:
+			r.step(g, GoalRepair, Blocked, "%s, and %s", s.problem(g), planOff)
+			return
+		case off && s.host.Draining:
+			r.step(g, GoalDrain, Blocked, "replica %d must leave %s, and %s", s.Replica, s.Address, planOff)
+			return
+		}
 		if s.healthy || s.lost || s.host.health != Up {
 			continue
 		}
-		if !s.running || r.planner.waited[wait{waitMember, g.ID, s.Replica}] >= stallMillis {
+		if !s.running || r.overdue(g, s) {
 			r.step(g, GoalRepair, Blocked, "%s; %s", s.problem(g), s.remedy(g))
 			return
 		}
@@ -168,6 +192,10 @@ func (r *round) explain(g *group) {
 
 // explainNoPrimary adds the step of a group without a report.
 func (r *round) explainNoPrimary(g *group) {
+	full := slices.IndexFunc(g.assignments, func(a roster.Assignment) bool {
+		h := r.host(a.Node)
+		return !a.Retired && h.health == Up && h.report.full()
+	})
 	switch lost := r.isLost(g); {
 	case lost && r.isEmpty(g):
 		r.step(g, GoalRepair, Blocked, "it has lost its majority, and has no slots: run viewline shard remove %d, "+
@@ -177,6 +205,9 @@ func (r *round) explainNoPrimary(g *group) {
 			"or see viewline force and viewline restore")
 	case r.changing(g):
 		r.step(g, GoalRepair, Queued, "waiting for the report of its primary")
+	case full >= 0:
+		r.step(g, GoalRepair, Blocked, "no primary has reported, and %s has a full disk: free disk space; "+
+			"viewline status shows the other members", r.host(g.assignments[full].Node).Address)
 	default:
 		r.step(g, GoalRepair, Blocked, "no primary has reported; it needs a majority of its members: "+
 			"start those that viewline status lists, or run viewline nodes remove for nodes that are lost")
@@ -188,7 +219,7 @@ func (r *round) explainKept(g *group, a roster.Assignment) {
 	s := g.awaitedReplacement(a)
 	step := Step{Group: g.ID, Goal: GoalDelete, State: Queued}
 	step.Detail = fmt.Sprintf("keep replica %d on %s, because %s", a.Replica, r.host(a.Node).Address, s.problem(g))
-	if s.host.health > Up || r.planner.waited[wait{waitMember, g.ID, s.Replica}] >= stallMillis {
+	if r.overdue(g, s) {
 		step.State, step.Detail = Blocked, step.Detail+"; "+s.remedy(g)
 	}
 	r.plan.Steps = append(r.plan.Steps, step)

@@ -274,7 +274,9 @@ func (w *world) heartbeat(n *modelNode, to *term) {
 		}
 		response := to.planner.Heartbeat(to.cluster, to.plan, &report)
 		w.propose(response.Change)
-		w.send(func() { w.receive(n, response) })
+		if response.Refusal == "" || report.Sequence == n.Sequence { // a node awaits only its last heartbeat
+			w.send(func() { w.receive(n, response) })
+		}
 	})
 }
 

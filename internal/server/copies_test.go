@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -102,5 +103,43 @@ func TestACopyThatAdvertisesTheAddressOfItsOriginalExits(t *testing.T) {
 		time.AfterFunc(4*time.Second, f.network.Heal)
 		f.requireEndsAsCopy(4, options)
 		f.settle(c)
+	})
+}
+
+// The node would otherwise create its members again, without their logs and votes.
+func TestADirectoryFromBeforeItsMembersIsRefused(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	onSites(t, provision.StoreLayout{}, func(s *site) {
+		s.must("stop balancing", func(ctx context.Context) error {
+			_, err := s.client.SetPolicy(ctx, manage.Policy{Mode: manage.Repair}, manage.ChangeOptions{})
+			return err
+		})
+		i, old := s.addNode(nil), filepath.Join(s.root, "old")
+		s.copyDirectory(i, old)
+		s.retire(3, func() {})
+		s.converge()
+		s.destroy(i)
+		require.NoError(s, os.Rename(old, s.directory(i)))
+		s.requireCopyExits(i, func() {})
+		require.Empty(s, s.replicasOn(i))
+		s.destroy(i)
+		s.boot(i)
+		s.converge()
+	})
+}
+
+// The groups cannot store the moved node's address before the lost member is replaced, so its former address means two
+// nodes: the moved one, and the new one.
+func TestALearnerIsReachedAtTheFormerAddressOfAMember(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	onSites(t, provision.StoreLayout{}, func(s *site) {
+		s.destroy(1)
+		s.halt(2)
+		s.forget(2)
+		require.NoError(s, os.Rename(s.directory(2), s.directory(1)))
+		s.boot(1)
+		s.requireServes()
+		s.boot(2)
+		s.converge()
 	})
 }

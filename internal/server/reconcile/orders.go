@@ -3,6 +3,7 @@ package reconcile
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/viewline/viewline/internal/env"
@@ -11,11 +12,8 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-var (
-	// errCopying is no obstacle: the order is repeated until the copy is done.
-	errCopying = errors.New("a learner has not caught up")
-	errSilent  = errors.New("it does not respond to the primary")
-)
+// errCopying is no obstacle: the order is repeated until the copy is done.
+var errCopying = errors.New("a learner has not caught up")
 
 // execute carries out an order if this node still has the group's primary, and records why that fails.
 func (r *Reconciler) execute(ctx context.Context, order *pb.GroupOrder) {
@@ -78,9 +76,9 @@ func (r *Reconciler) awaitLearners(ctx context.Context, replica *Replica, change
 	for change.DryRun = true; ; {
 		report, err := replica.group().Reconfigure(ctx, change)
 		learners := slices.DeleteFunc(report.Replicas, func(row replication.ReplicaReport) bool { return row.Was })
-		switch {
-		case slices.ContainsFunc(learners, func(row replication.ReplicaReport) bool { return !row.Heard }):
-			return errSilent
+		switch silent := slices.IndexFunc(learners, func(row replication.ReplicaReport) bool { return !row.Heard }); {
+		case silent >= 0:
+			return fmt.Errorf("replica %d does not respond to the primary", learners[silent].ID)
 		case !slices.ContainsFunc(learners, func(row replication.ReplicaReport) bool { return !row.Ready || row.Op < committed }):
 			return err
 		case r.env.Now().After(deadline) || env.Sleep(ctx, r.env, catchUpInterval) != nil:

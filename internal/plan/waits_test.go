@@ -1,0 +1,146 @@
+package plan
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/roster"
+)
+
+func (w *world) setPolicy(policy roster.Policy) {
+	w.check(w.command(Command{Action: SetPolicy, Policy: policy}) == nil, "cannot set the policy %+v", policy)
+}
+
+func (w *world) drain(n *modelNode) error { return w.command(Command{Action: Drain, Node: n.Address}) }
+
+func TestAWaitSaysThatThePlanIsOff(t *testing.T) {
+	w := spareWorld(Options{})
+	n := w.backup()
+	require.NoError(t, w.drain(n))
+	w.setPolicy(roster.Policy{Mode: roster.Off})
+	w.run(5)
+	w.checkBlocked("must leave "+n.Address, "viewline plan on")
+	require.NoError(t, w.command(Command{Action: CancelDrain, Node: n.Address}))
+	n.down = true
+	w.run(20)
+	w.checkBlocked("is on a node that is dead", "viewline plan on")
+	require.NoError(t, w.violation)
+}
+
+func TestALostReplicaLeavesItsMemoryToItsReplacement(t *testing.T) {
+	w := grownWorld(Options{}, 1, "b", "c")
+	n := w.backup()
+	w.groups[1].DataBytes, n.MemoryBytes, n.Replicas[1].Present = 600<<20, 1<<30, false
+	w.run(40)
+	w.checkConverged()
+	require.NoError(t, w.violation)
+}
+
+// Each shard has a learner on one node, and needs its second one on the node that the other shard's learner keeps busy.
+func TestGrowingGroupsDoNotWaitForEachOther(t *testing.T) {
+	w := grownWorld(Options{}, 2, "a", "a")
+	w.setPolicy(roster.Policy{Mode: roster.Repair})
+	w.groups[1].DataBytes, w.groups[2].DataBytes = copyBytesMax, copyBytesMax
+	for range 6 {
+		w.addNode("a").unreachable = true
+	}
+	w.run(5)
+	w.setPolicy(roster.Policy{Replicas: 5})
+	w.run(5)
+	var kept []*modelNode
+	for _, n := range w.nodes[3:] {
+		n.down = true
+	}
+	for shard := uint32(1); shard <= 2; shard++ {
+		kept = append(kept, w.holder(shard, 4))
+	}
+	w.run(5)
+	for _, n := range kept {
+		n.down, n.unreachable = false, false
+	}
+	w.run(60)
+	require.Len(t, w.groups[1].Members, 5, "%+v", w.primary.plan.Steps)
+	require.Len(t, w.groups[2].Members, 5)
+	require.NoError(t, w.violation)
+}
+
+// A drain cannot end before the node's learners are members, which they cannot become on a full disk.
+func TestALearnerOnAFullDiskNeedsARemoval(t *testing.T) {
+	w := spareWorld(Options{})
+	source, target := w.backup(), w.nodes[3]
+	target.unreachable = true
+	require.NoError(t, w.drain(source))
+	w.run(5)
+	target.DiskBytes = 1 << 30
+	require.NoError(t, w.command(Command{Action: CancelDrain, Node: source.Address}))
+	w.run(5)
+	w.checkBlocked("has a full disk", "viewline nodes remove "+target.Address)
+	require.NoError(t, w.command(Command{Action: Remove, Node: target.Address}))
+	w.run(5)
+	w.checkConverged()
+	require.NoError(t, w.violation)
+}
+
+// The only node that could take the replicas keeps its former ones until the node to be drained is healthy.
+func TestADrainDoesNotWaitForACopyThatIsKept(t *testing.T) {
+	w := spareWorld(Options{})
+	source, target := w.backup(), w.nodes[3]
+	require.NoError(t, w.drain(source))
+	for w.groups[1].LargestReplica < 4 {
+		w.step()
+	}
+	target.unreachable = true
+	require.NoError(t, w.command(Command{Action: CancelDrain, Node: source.Address}))
+	w.run(60)
+	w.checkBlocked("keep replica", "viewline nodes drain "+target.Address)
+	require.NoError(t, w.violation)
+	require.ErrorContains(t, w.drain(target), addNode)
+}
+
+func TestADamagedLearnerIsRebuilt(t *testing.T) {
+	w := grownWorld(Options{}, 1, "b", "c")
+	n := w.wipe(w.backup())
+	for len(n.Replicas) < 2 {
+		w.step()
+	}
+	n.Replicas[1].Failed, n.Replicas[1].Damaged = true, true
+	w.run(40)
+	require.False(t, n.Replicas[1].Damaged, "%+v", w.primary.plan.Steps)
+	w.checkConverged()
+	require.NoError(t, w.violation)
+}
+
+func TestAGroupWithoutAPrimaryNamesAFullDisk(t *testing.T) {
+	w := grownWorld(Options{}, 1, "b", "c")
+	for _, n := range w.nodes {
+		n.DiskBytes, n.unreachable = 1<<30, true
+	}
+	w.run(10)
+	w.checkBlocked("has a full disk", "free disk space")
+	require.NoError(t, w.violation)
+}
+
+func TestABlockedGrowthNamesOnlyTheNodeAtFault(t *testing.T) {
+	for cause, fault := range map[string]func(*modelNode){
+		"is not created":   func(n *modelNode) { n.Problem = "read-only file system" },
+		"does not respond": func(n *modelNode) { n.unreachable = true },
+	} {
+		w := spareWorld(Options{})
+		sound, faulty := w.nodes[3], w.addNode("e")
+		fault(faulty)
+		w.run(5)
+		w.setPolicy(roster.Policy{Replicas: 5})
+		w.run(5)
+		for id, g := range w.groups {
+			if faulty.unreachable {
+				g.Obstacle = fmt.Sprintf("replica %d does not respond", replicaOf(faulty.Replicas, id).Replica)
+			}
+		}
+		w.run(40)
+		w.checkBlocked(cause, "viewline nodes remove "+faulty.Address)
+		require.NoError(t, w.violation)
+		require.NotContains(t, fmt.Sprint(w.primary.plan.Steps), "viewline nodes remove "+sound.Address)
+	}
+}
