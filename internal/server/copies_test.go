@@ -143,3 +143,17 @@ func TestALearnerIsReachedAtTheFormerAddressOfAMember(t *testing.T) {
 		s.converge()
 	})
 }
+
+func TestAReplicaThatIsAnOldCopyIsRebuilt(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	onSites(t, provision.StoreLayout{}, func(s *site) {
+		old := filepath.Join(s.root, "old")
+		s.copyDirectory(3, old)
+		s.requireServes()
+		s.pass(time.Second)
+		s.destroy(3)
+		require.NoError(s, os.Rename(old, s.directory(3)))
+		s.boot(3)
+		s.converge()
+	})
+}

@@ -46,10 +46,11 @@ func Lookup(name string) (Backend, error) {
 	return nil, fmt.Errorf("%w: unknown backend %q; the backends are %s", ErrConfig, name, strings.Join(known, " and "))
 }
 
-// IsDamaged reports whether opening a replica has failed because its storage lacks data that it once had.
+// IsDamaged reports whether a replica has failed because its storage lacks data that it once had.
 func IsDamaged(err error) bool {
 	return slices.ContainsFunc([]error{
-		vr.ErrDamaged, core.ErrRestored, storage.ErrNotFormatted, raft.ErrDamaged, raft.ErrLogLost, raft.ErrNoStorage,
+		vr.ErrDamaged, core.ErrRestored, core.ErrForgotten, storage.ErrNotFormatted,
+		raft.ErrDamaged, raft.ErrLogLost, raft.ErrNoStorage,
 	}, func(damage error) bool { return errors.Is(err, damage) })
 }
 
