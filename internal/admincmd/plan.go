@@ -114,7 +114,8 @@ func (a *app) writeSteps(status *manage.Status) error {
 	if len(status.Steps) == 0 {
 		sentence := "Nothing to do."
 		if len(status.Incomplete) > 0 {
-			sentence = fmt.Sprintf("No step is planned, but %d groups are incomplete: %s.", len(status.Incomplete), cmp.Or(blocker(status), "some replicas do not respond"))
+			reason := cmp.Or(blocker(status), "some replicas are not healthy; viewline status shows why")
+			sentence = fmt.Sprintf("No step is planned, but %d groups are incomplete: %s.", len(status.Incomplete), reason)
 		}
 		_, err := fmt.Fprintln(a.Out, sentence)
 		return err

@@ -14,8 +14,8 @@ func TestAPlanWithoutStepsSaysWhatIsMissing(t *testing.T) {
 	suspect := []manage.Node{{Address: "db2:7001", Health: manage.Suspect, Replicas: 2}}
 	for want, status := range map[string]manage.Status{
 		"Nothing to do.": {},
-		"2 groups are incomplete: db2:7001 is suspect":          {Incomplete: []uint32{0, 1}, Nodes: suspect},
-		"2 groups are incomplete: some replicas do not respond": {Incomplete: []uint32{0, 1}},
+		"2 groups are incomplete: db2:7001 is suspect":           {Incomplete: []uint32{0, 1}, Nodes: suspect},
+		"2 groups are incomplete: some replicas are not healthy": {Incomplete: []uint32{0, 1}},
 	} {
 		var out strings.Builder
 		a := &app{&cli.App{}}
