@@ -97,7 +97,7 @@ func assessGroup(replicas []Replica) GroupHealth {
 			g.recovering = append(g.recovering, r.Replica)
 		case r.Error == "" && r.Failure == "" && r.Reason != "":
 			g.full = append(g.full, r.Replica)
-		case r.nonMemberState() == "" && !r.hasWrongBackend(newest):
+		case (r.Error != "" || r.Failure != "") && r.nonMemberState() == "" && !r.hasWrongBackend(newest):
 			g.stopped = append(g.stopped, r.Replica)
 		}
 	}
