@@ -208,9 +208,12 @@ func (r *round) explainNoPrimary(g *group) {
 	case full >= 0:
 		r.step(g, GoalRepair, Blocked, "no primary has reported, and %s has a full disk: free disk space; "+
 			"viewline status shows the other members", r.host(g.assignments[full].Node).Address)
-	default:
+	case r.isEmpty(g):
 		r.step(g, GoalRepair, Blocked, "no primary has reported; it needs a majority of its members: "+
 			"start those that viewline status lists, or run viewline nodes remove for nodes that are lost")
+	default: // removing a node would destroy a copy that the group may need
+		r.step(g, GoalRepair, Blocked, "no primary has reported; it needs a majority of its members: "+
+			"start those that viewline status lists; if they are lost, see viewline force and viewline restore")
 	}
 }
 

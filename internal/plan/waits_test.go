@@ -144,3 +144,12 @@ func TestABlockedGrowthNamesOnlyTheNodeAtFault(t *testing.T) {
 		require.NotContains(t, fmt.Sprint(w.primary.plan.Steps), "viewline nodes remove "+sound.Address)
 	}
 }
+
+// Removing a node cannot restore a majority, and destroys a copy of the slots.
+func TestAShardWithoutAPrimaryIsNotToldToRemoveNodes(t *testing.T) {
+	w := grownWorld(Options{}, 1, "b", "c")
+	w.groups[1].slow = true
+	w.run(20)
+	w.checkBlocked("no primary has reported", "viewline restore")
+	require.NoError(t, w.violation)
+}
