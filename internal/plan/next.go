@@ -405,7 +405,9 @@ func (r *round) drain(g *group) {
 // replica can be deleted. Its best option never crowds a zone more than before. A group that must still grow keeps the
 // learner for that, unless the learner's node is draining.
 func (r *round) finish(g *group) {
-	if len(g.learners) > 0 && !g.awaited {
+	if g.awaited {
+		r.step(g, GoalMove, Queued, "a new replica is on a node that is not up; it waits until that is up, dead or removed")
+	} else if len(g.learners) > 0 {
 		r.replace(g, GoalMove, func(o option) bool { return o.joining.Replica != 0 && (r.grown(g) || o.joining.host.Draining) })
 	}
 }

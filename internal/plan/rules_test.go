@@ -401,6 +401,17 @@ func TestANodeIsNotDrainedWhileANewTermAwaitsItsReport(t *testing.T) {
 	require.Equal(t, 2, nodes[slices.IndexFunc(nodes, func(s Summary) bool { return s.ID == n.Node })].Replicas)
 }
 
+func TestALearnerOnASuspectNodeHasAStep(t *testing.T) {
+	w := grownWorld(Options{}, 3, "b", "c")
+	n := w.addNode("d")
+	n.unreachable = true
+	w.run(5)
+	n.down = true
+	w.run(5)
+	require.NotEmpty(t, n.Replicas)
+	require.Len(t, w.primary.plan.Steps, len(n.Replicas), "a wait for the plan would end")
+}
+
 func TestANodeThatCannotDeleteItsFailedReplicasCanBeRemoved(t *testing.T) {
 	w := spareWorld(Options{})
 	n := w.backup()
