@@ -41,6 +41,10 @@ func (s *Standalone) refuseCopy(ctx context.Context, record *provision.Record) e
 	if record.Address != s.Address && s.processAt(ctx, record, record.Address) != 0 {
 		return s.markAsCopy(runningAt(record, record.Address))
 	}
+	// Peers cannot tell such a copy from its original, so it must not send anything. This node does not respond yet.
+	if s.Address != s.options.Listen && s.options.Advertise != "" && s.processAt(ctx, record, s.Address) != 0 {
+		return s.markAsCopy(runningAt(record, s.Address))
+	}
 	return nil
 }
 

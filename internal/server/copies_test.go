@@ -99,6 +99,8 @@ func TestACopyThatAdvertisesTheAddressOfItsOriginalExits(t *testing.T) {
 		f.copyDirectory(3, 4)
 		options := f.options(4, all...)
 		options.Advertise = f.address(3)
+		require.ErrorContains(f, f.launch(4, options)(), "is a copy", "it opens no replica")
+		require.NoError(f, os.Remove(filepath.Join(f.directory(4), copyFile)))
 		f.network.Partition(f.address(3), f.address(4)) // the first probe fails
 		time.AfterFunc(4*time.Second, f.network.Heal)
 		f.requireEndsAsCopy(4, options)
