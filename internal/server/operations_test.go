@@ -238,7 +238,7 @@ func (s *site) destroy(i int) {
 func (s *site) disturb(mayCrash bool) {
 	s.pass(s.span(0, 1500*time.Millisecond))
 	i, duration, kind := s.pick(s.running()), s.span(300*time.Millisecond, 12*time.Second), s.random.IntN(5)
-	heal := func() {}
+	var heal func()
 	switch {
 	case kind == 0 && (mayCrash || s.layout.Durability != "memory"):
 		s.halt(i)
