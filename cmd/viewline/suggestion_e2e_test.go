@@ -59,7 +59,7 @@ func TestSuggestedCommandsWorkInAShell(t *testing.T) {
 		require.Equal(t, cli.ExitRefused, as(0, "get", other).code, other)
 	}
 
-	_, suggested, _ := strings.Cut(execute(t, "", "add", "--key-format", "text", `("$n")`, "-3").err, "must follow --: ")
+	_, suggested, _ := strings.Cut(execute(t, "", "put", "--key-format", "text", `("$n")`, "-x").err, "must follow --: ")
 	require.Equal(t, result{}, paste(t, strings.Split(suggested, "\n")[0]))
-	require.Equal(t, result{out: "-3\n"}, execute(t, "", "get", "--key-format=text", `("$n")`))
+	require.Equal(t, result{out: "-x\n"}, execute(t, "", "get", "--key-format=text", `("$n")`))
 }

@@ -243,8 +243,10 @@ func (j *joinedRun) checkCopies(ctx context.Context, _ *workload.Client) error {
 		}
 	}
 	for _, group := range groups {
-		// A count is not atomic, so it can miss both ends of a change.
-		if j.missingCopies(group) > 0 && j.missingCopies(group) > 0 {
+		if j.missingCopies(group) <= 0 {
+			continue
+		}
+		if j.missingCopies(group) > 0 { // a count is not atomic, so the first can have missed both ends of a change
 			return fmt.Errorf("%w: at %s, group %d had too few copies", ErrRule, time.Now().UTC().Format(time.TimeOnly), group)
 		}
 	}

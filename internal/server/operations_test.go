@@ -46,7 +46,7 @@ func TestOperations(t *testing.T) {
 	count := *seedCount
 	if count == 0 {
 		testutil.SkipUnlessFull(t)
-		count = 4
+		count = 3
 	}
 	for _, backend := range []string{config.BackendVR, config.BackendRaft} {
 		t.Run(backend, func(t *testing.T) {

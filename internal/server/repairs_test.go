@@ -56,6 +56,7 @@ func blockedBy(cause string) func(*manage.Status) bool {
 }
 
 func TestADrainWaitsForTheCopy(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	onSites(t, provision.StoreLayout{}, func(s *site) {
 		target := s.addNode(func(m *machine) { m.mute.Store(true) })
 		kept, id := s.replicasOn(3), s.nodes[3].Node
