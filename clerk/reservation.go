@@ -28,7 +28,7 @@ type reservations struct {
 	clerk *Clerk
 	claim uint64
 	began time.Time
-	// isRenewal gives the call the first place in all queues after renewal.Patience.
+	// isRenewal gives the call the first place in all queues after renewal.PriorityDelay.
 	isRenewal bool
 
 	mu sync.Mutex // a goroutine that the function has started may outlive its run
@@ -79,7 +79,7 @@ func (r *reservations) annotate(request *pb.Request) *pb.Request {
 	}
 	request.Priority, request.ReserveAll = uint64(r.priority), r.reserveAll
 	request.LeaseMillis = uint32(min(2*(r.roundTrip+r.longestRun)+min(2*r.blockedFor, blockedExtensionMax), leaseMax).Milliseconds())
-	if r.isRenewal && r.clerk.env.Now().Sub(r.began) >= renewal.Patience {
+	if r.isRenewal && r.clerk.env.Now().Sub(r.began) >= renewal.PriorityDelay {
 		request.Priority = uint64(renewal.Priority)
 	}
 	return request
