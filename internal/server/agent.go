@@ -87,6 +87,7 @@ func (a *agent) run(ctx context.Context) {
 			waiting = "the coordinator is unreachable"
 			if refusal := (*route.Error)(nil); errors.As(err, &refusal) && refusal.Code == pb.Code_CODE_VERSION {
 				waiting = refusal.Message
+				a.unready.Store(new("")) // without a roster there is nothing to take over, and the upgrade needs every node
 				a.upgradeCoordinator(ctx)
 			}
 			logger.Debug("a heartbeat failed", "error", err)
