@@ -305,7 +305,7 @@ func (m *mover) settle(ctx context.Context, move *state.Move) {
 	// compact meanwhile.
 	dropped := false
 	if taken.GetDone() || move.Decision == state.MoveCancelled {
-		dropped = m.unready()[other].Lost || m.drop(ctx, move, other, taken.GetDone())
+		dropped = m.givesUp(ctx, other) || m.drop(ctx, move, other, taken.GetDone())
 	}
 	if err != nil {
 		m.report(0, "%s", waitingFor(owner, err))

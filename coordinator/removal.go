@@ -77,6 +77,20 @@ func (m *mover) findDependent(ctx context.Context, lost uint32, unready map[uint
 	return ""
 }
 
+// givesUp reports whether a move may end although one of its shards has not dropped its keys. That shard must be lost
+// and about to be removed: if it returned, it would refuse every later move.
+func (m *mover) givesUp(ctx context.Context, shard uint32) bool {
+	unready := m.unready()
+	if !unready[shard].Lost {
+		return false
+	}
+	if slices.Contains(m.moves.Removing, shard) {
+		return true
+	}
+	m.replaceLostTarget(ctx, unready)
+	return false
+}
+
 // replaceLostTarget gives the goal of a lost shard without slots to a new shard, because a group is never founded twice.
 // It reports whether there is such a shard.
 func (m *mover) replaceLostTarget(ctx context.Context, unready map[uint32]plan.Shard) bool {

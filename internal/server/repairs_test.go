@@ -173,13 +173,7 @@ func TestRemovingALostShardWaitsForItsTransactions(t *testing.T) {
 		lost, late := f.holderOf(2), f.holderOf(3)
 		require.ElementsMatch(f, []int{2, 3}, []int{lost, late})
 		to := f.interruptTransfer(late)
-		var slots []int
-		for slot, current := 0, f.nodes[1].node.router.connected().Map(); slot < txn.SlotCount; slot++ {
-			if current.Owner(uint16(slot)) == 2 {
-				slots = append(slots, slot)
-			}
-		}
-		require.Zero(f, f.moved(c)(c.MoveSlots(f.ctx, slots, 1, none))[1])
+		require.Zero(f, f.moved(c)(c.MoveSlots(f.ctx, f.slotsOf(2), 1, none))[1])
 		f.wipe(lost)
 		_, err := c.RemoveShards(f.ctx, []uint32{2}, none)
 		require.NoError(f, err)
@@ -276,4 +270,51 @@ func TestTimeIsCurrentAfterAShutdownOfAllNodes(t *testing.T) {
 		_, err := f.clerk(clerk.Hooks{}, all...).Get(f.ctx, "brief")
 		require.ErrorIs(f, err, clerk.ErrNotFound)
 	})
+}
+
+// A target that has not dropped its copy refuses every later move, so the cancelled one must not end without it.
+func TestADeadTargetThatReturnsCanGetSlots(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		c, none := f.threeSingleReplicaShards(), manage.ChangeOptions{}
+		_, err := c.SetPolicy(f.ctx, manage.Policy{DeadAfter: 2 * time.Second}, none)
+		require.NoError(f, err)
+		target, slots := f.holderOf(3), f.slotsOf(3)
+		f.moved(c)(c.MoveSlots(f.ctx, slots, 1, none))
+		writer := f.clerk(clerk.Hooks{}, 1)
+		for i := range 20 {
+			require.NoError(f, writer.Put(f.ctx, fmt.Sprint("key", i), nil))
+		}
+		f.network.SetLatency(20 * time.Millisecond)
+		dataBytes := func() uint64 { return f.nodes[target].node.localOf(3).describe().GetCounters()["data_bytes"] }
+		empty := dataBytes()
+		_, err = c.MoveSlots(f.ctx, slots, 3, none)
+		require.NoError(f, err)
+		for dataBytes() == empty {
+			time.Sleep(5 * time.Millisecond)
+		}
+		f.kill(target)
+		_, err = c.CancelMoves(f.ctx, none)
+		require.NoError(f, err)
+		f.await(c, "the plan names the remedy", blockedBy("viewline shard remove 3"))
+		time.Sleep(30 * time.Second)
+
+		f.start(target, 1)
+		f.settle(c)
+		ctx, cancel := context.WithTimeout(f.ctx, 30*time.Second)
+		defer cancel()
+		_, err = c.MoveSlots(ctx, slots, 3, none)
+		require.NoError(f, err)
+		_, err = c.WaitForMoves(ctx, nil)
+		require.NoError(f, err)
+	})
+}
+
+func (f *fleet) slotsOf(shard txn.ShardID) (slots []int) {
+	for slot, current := 0, f.nodes[1].node.router.connected().Map(); slot < txn.SlotCount; slot++ {
+		if current.Owner(uint16(slot)) == shard {
+			slots = append(slots, slot)
+		}
+	}
+	return slots
 }
