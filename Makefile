@@ -32,10 +32,10 @@ e2e: ## the tests with real processes, signals, sockets and the largest sizes
 	scripts/e2e.sh
 
 browser: build ## the tests of the console in headless Chromium; needs chromium and npm
-	scripts/browser.sh --test --test-reporter=spec internal/console/browser/console.test.mjs
+	scripts/browser.sh --test --test-reporter=spec cmd/viewline/internal/console/browser/console.test.mjs
 
 screenshot: build ## regenerate docs/images/console.png; needs chromium, npm and the font Inter
-	scripts/browser.sh internal/console/browser/screenshot.mjs docs/images/console.png
+	scripts/browser.sh cmd/viewline/internal/console/browser/screenshot.mjs docs/images/console.png
 
 race: ## the tests of `make test` under the race detector
 	scripts/race.sh
@@ -106,7 +106,7 @@ bench-load: ## load 10^6 and 10^7 keys into one replica, and print the costs per
 	for keys in $(or $(LOAD_KEYS),1000000 10000000); do go test ./shardserver -run '^$$' -bench '^BenchmarkLoad$$' -benchtime $${keys}x -timeout 1h || exit; done
 
 bench-import: ## import 10^5 and 10^6 lines, and print the ratio to one caller's puts and the peak memory: a few minutes; IMPORT_LINES sets the sizes
-	go test ./internal/dump -run '^$$' -bench '^BenchmarkImport$$' -benchtime 1x -timeout 1h -lines '$(or $(IMPORT_LINES),100000 1000000)'
+	go test ./cmd/viewline/internal/dump -run '^$$' -bench '^BenchmarkImport$$' -benchtime 1x -timeout 1h -lines '$(or $(IMPORT_LINES),100000 1000000)'
 
 bench-trace: ## print the CPU time of a commit with an unused tap and with a subscriber, as ratios to nodes without one: five minutes; TRACE_ROUNDS and TRACE_CALLERS set the size
 	go test ./internal/server -run '^$$' -bench '^BenchmarkTrace$$' -benchtime $(or $(TRACE_ROUNDS),12)x -timeout 1h -callers $(or $(TRACE_CALLERS),64)

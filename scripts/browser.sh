@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs node with playwright-core, for the scripts in internal/console/browser. They need bin/viewline, and chromium on the PATH.
+# Runs node with playwright-core, for the scripts in cmd/viewline/internal/console/browser. They need bin/viewline, and chromium on the PATH.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -11,5 +11,5 @@ $tools/node_modules/.bin/pyright --warnings --pythonversion 3.9 examples/http/*.
 tsc --target es2022 --lib es2022 --module nodenext --typeRoots $tools/node_modules/@types --types node examples/http/*.mjs
 sh -n examples/http/curl.sh
 
-tsc --target es2024 --lib es2024,dom internal/console/page/*.js
-$tools/node_modules/.bin/eslint --max-warnings 0 --config internal/console/eslint.config.mjs internal/console
+tsc --target es2024 --lib es2024,dom cmd/viewline/internal/console/page/*.js
+$tools/node_modules/.bin/eslint --max-warnings 0 --config cmd/viewline/internal/console/eslint.config.mjs cmd/viewline/internal/console

@@ -24,7 +24,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/cli"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 )
 
 // TestBenchWithFaults kills one primary and isolates another while transactions run over delayed links. The result must

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/console"
+	"github.com/viewline/viewline/cmd/viewline/internal/console"
 	"github.com/viewline/viewline/internal/trace"
 )
 

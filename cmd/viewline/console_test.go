@@ -13,8 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/console"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/cmd/viewline/internal/console"
 )
 
 const oneEvent = `{"kind":"request","time":1,"group":1,"request":{"type":"read","micros":1,"reads":["</script>"]}}` + "\n"

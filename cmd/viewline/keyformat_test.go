@@ -12,7 +12,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/cli"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/keys"
 )
 

@@ -38,8 +38,8 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/viewline/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/threads"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/cmd/viewline/internal/threads"
 )
 
 func main() {

@@ -15,7 +15,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/cli"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/testutil"

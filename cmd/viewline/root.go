@@ -6,14 +6,14 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/viewline/viewline/internal/admincmd"
-	"github.com/viewline/viewline/internal/benchcmd"
-	"github.com/viewline/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/consolecmd"
-	"github.com/viewline/viewline/internal/kvcmd"
-	"github.com/viewline/viewline/internal/servercmd"
-	"github.com/viewline/viewline/internal/shell"
-	"github.com/viewline/viewline/internal/testcmd"
+	"github.com/viewline/viewline/cmd/viewline/internal/admincmd"
+	"github.com/viewline/viewline/cmd/viewline/internal/benchcmd"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/cmd/viewline/internal/consolecmd"
+	"github.com/viewline/viewline/cmd/viewline/internal/kvcmd"
+	"github.com/viewline/viewline/cmd/viewline/internal/servercmd"
+	"github.com/viewline/viewline/cmd/viewline/internal/shell"
+	"github.com/viewline/viewline/cmd/viewline/internal/testcmd"
 )
 
 // run executes one command line and returns its exit code.

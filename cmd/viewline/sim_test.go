@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/cli"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 )
 
 func TestSim(t *testing.T) {

@@ -120,9 +120,18 @@ func TestFilesAndFunctionsAreShort(t *testing.T) {
 // declare as constants. Do not add a new one without need, because state should belong to a value that a caller
 // creates.
 var globals = []string{
-	"bench/report.files", "coordinator.noEffect", "coordinator.tookEffect",
-	"internal/console.pageFiles",
-	"internal/gateway.openAPI", "internal/route.sentinels", "internal/server/datadir.castagnoli", "replication/raft.castagnoli", "replication/transport.castagnoli", "replication/vr/storage.castagnoli", "replication/vr/storage.zeroBuffer", "shardserver.reasonCounters",
+	"bench/report.files",
+	"cmd/viewline/internal/console.pageFiles",
+	"cmd/viewline/internal/gateway.openAPI",
+	"coordinator.noEffect",
+	"coordinator.tookEffect",
+	"internal/route.sentinels",
+	"internal/server/datadir.castagnoli",
+	"replication/raft.castagnoli",
+	"replication/transport.castagnoli",
+	"replication/vr/storage.castagnoli",
+	"replication/vr/storage.zeroBuffer",
+	"shardserver.reasonCounters",
 }
 
 func TestNoGlobalsThatChangeAndNoInit(t *testing.T) {

@@ -16,16 +16,12 @@ const module = "github.com/viewline/viewline/"
 // its own layer and the layers below. An entry also covers the packages below it, and the longest entry wins.
 var layers = [][]string{
 	{"internal", "proto", "keys", "txn"},
-	{"check", "txn/commit", "txn/history", "txn/terminate", "replication", "internal/telemetry", "coordinator/state", "internal/plan"},
-	{"internal/route", "internal/wire", "internal/service", "internal/operator", "internal/metrics", "internal/access/roles", "internal/plan/planwire", "internal/trace", "internal/health/local"},
+	{"check", "txn/commit", "txn/history", "txn/terminate", "replication", "coordinator/state", "internal/plan"},
+	{"internal/route", "internal/wire", "internal/service", "internal/operator", "internal/access/roles", "internal/plan/planwire", "internal/trace", "internal/health/local"},
 	{"clerk", "coordinator", "shardserver", "manage"},
-	{"internal/server", "cluster", "internal/gateway"},
-	{"bench", "sim", "recipes", "tree", "examples", "internal/testkit"},
-	{
-		"cmd", "internal/cli", "internal/kvcmd", "internal/admincmd", "internal/servercmd", "internal/benchcmd", "internal/testcmd",
-		"internal/backup", "internal/bulk", "internal/dump", "internal/shell", "internal/threads", "internal/chaos", "internal/demo",
-		"internal/console", "internal/consolecmd",
-	},
+	{"internal/server", "cluster"},
+	{"bench", "sim", "recipes", "tree", "examples", "internal/testkit", "internal/listing"},
+	{"cmd", "internal/backup", "internal/bulk"},
 }
 
 // bans lists what the layers would allow but the design does not. They apply to indirect imports too.
@@ -166,7 +162,7 @@ func TestOnlyMetricsImportsPrometheus(t *testing.T) {
 			packages = append(packages, strings.TrimPrefix(p.ImportPath, module))
 		}
 	}
-	require.Equal(t, []string{"internal/metrics"}, packages)
+	require.Equal(t, []string{"internal/server/metrics"}, packages)
 }
 
 // TestServersLinkNoPacketFilter: namespaces and packet filters are only for fault injection, never for the

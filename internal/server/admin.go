@@ -8,8 +8,8 @@ import (
 
 	"github.com/viewline/viewline/internal/access"
 	"github.com/viewline/viewline/internal/certs"
-	"github.com/viewline/viewline/internal/metrics"
 	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/metrics"
 	"github.com/viewline/viewline/internal/server/rpc"
 )
 

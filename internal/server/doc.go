@@ -28,5 +28,5 @@
 //     docs/CONFIGURATION.md and, with its files, to docs/FORMATS.md.
 //
 // After step 3, `backend = "NAME"` works in cluster.toml and in cluster.Options. The shard server, the coordinator and the clerk
-// need no change. The test and benchmark tools list the backends themselves: internal/chaos, internal/demo and bench.
+// need no change. The test and benchmark tools list the backends themselves: cmd/viewline/internal/chaos, cmd/viewline/internal/demo and bench.
 package server

@@ -14,11 +14,11 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/internal/certs"
-	"github.com/viewline/viewline/internal/metrics"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/server/metrics"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/server/reconcile"
 	"github.com/viewline/viewline/internal/server/rpc"

@@ -16,11 +16,11 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/internal/enroll"
-	"github.com/viewline/viewline/internal/metrics"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/roster"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/server/metrics"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/replication"

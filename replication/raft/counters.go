@@ -4,9 +4,9 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/viewline/viewline/internal/telemetry"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
+	"github.com/viewline/viewline/replication/internal/telemetry"
 )
 
 // counters are totals since Open, named as in the VR backend. The storage counts fsyncs. Counting takes no lock and

@@ -9,8 +9,8 @@ import (
 	hraft "github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/telemetry"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/replication/internal/telemetry"
 )
 
 // follower1 is an electionState that follows replica 1 in term 3.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/viewline/viewline/internal/telemetry"
+	"github.com/viewline/viewline/replication/internal/telemetry"
 )
 
 // slogger passes the log messages of hashicorp/raft to log/slog. The library logs much, and reports normal events as

@@ -12,9 +12,9 @@ import (
 	hraft "github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/telemetry"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
+	"github.com/viewline/viewline/replication/internal/telemetry"
 )
 
 // configurationOf returns a configuration with these voters. A negative id is a non-voter.

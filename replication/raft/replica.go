@@ -8,8 +8,8 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/viewline/viewline/internal/telemetry"
 	"github.com/viewline/viewline/replication"
+	"github.com/viewline/viewline/replication/internal/telemetry"
 )
 
 var (

@@ -13,9 +13,9 @@ import (
 	hraft "github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/viewline/viewline/internal/telemetry"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
+	"github.com/viewline/viewline/replication/internal/telemetry"
 )
 
 // heartbeatsMax bounds the waiting heartbeats; a dropped one is replaced by the next.

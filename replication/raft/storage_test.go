@@ -13,9 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/bbolt"
 
-	"github.com/viewline/viewline/internal/boltfile"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
+	"github.com/viewline/viewline/replication/internal/boltfile"
 )
 
 func TestCreateRejectsExistingStorage(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/telemetry"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/replication/internal/telemetry"
 )
 
 // Local is a replica of this node.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/viewline/viewline/internal/telemetry"
 	"github.com/viewline/viewline/replication"
+	"github.com/viewline/viewline/replication/internal/telemetry"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 

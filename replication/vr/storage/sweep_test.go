@@ -13,8 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/boltfile"
 	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/replication/internal/boltfile"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )

@@ -1,0 +1,296 @@
+package admincmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/backup"
+	"github.com/viewline/viewline/internal/backup/bucket"
+)
+
+// locationHelp is the help text for the LOCATION argument.
+const locationHelp = `LOCATION is a directory, or s3://BUCKET/PREFIX for an S3-compatible object store. Configure S3 with
+AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL and AWS_CA_BUNDLE, or in the
+URL:
+  s3://BUCKET/PREFIX?endpoint=https://HOST:PORT&region=NAME&credentials=env|profile|role`
+
+// urlPattern matches an argument that looks like a URL or like HOST:/PATH. One letter before the colon is a Windows drive.
+const urlPattern = `^\s*[A-Za-z0-9][A-Za-z0-9+.@_-]+:/|^(?i:s3):`
+
+// megabyte is the unit of --rate.
+const megabyte = 1e6
+
+func (a *app) backupCommand() *cobra.Command {
+	var incremental bool
+	var rate float64
+	var metricsFile string
+	command := &cobra.Command{
+		Use: "backup LOCATION", GroupID: "run", Short: "Back up a running cluster at one timestamp",
+		Long: `Back up all keys as of one timestamp while the cluster keeps serving, however long the backup takes.
+--incremental saves only the changes since the last backup in LOCATION; if a file of that backup is
+missing or truncated, a full backup is made instead. An interrupted backup leaves the existing
+backups intact. A concurrent backup to the same location is refused.
+
+` + locationHelp + `
+
+--timeout applies to connecting and to the shards' first response.`,
+		Example: `  viewline backup /mnt/backups
+  viewline backup /mnt/backups --incremental
+  viewline backup verify /mnt/backups`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, arguments []string) error {
+			if rate != 0 && !(rate*megabyte >= backup.RateMin && rate <= math.MaxInt64/megabyte) {
+				return cli.Usagef("invalid --rate %v: must be at least %v, or 0 for no limit", rate, backup.RateMin/megabyte)
+			}
+			store, err := a.openLocation(arguments[0])
+			if err != nil {
+				return err
+			}
+			return a.backup(cmd.Context(), store, backup.Options{Incremental: incremental, Rate: int64(rate * megabyte)}, metricsFile)
+		},
+	}
+	command.Flags().BoolVar(&incremental, "incremental", false, "save only the changes since the last backup in LOCATION (VIEWLINE_INCREMENTAL)")
+	command.Flags().Float64Var(&rate, "rate", 12, "read limit in MB/s, counting 1000 extra bytes per key; 0 means no limit (VIEWLINE_RATE)")
+	command.Flags().StringVar(&metricsFile, "metrics-file", "", "after a successful backup, write Prometheus metrics to this file (VIEWLINE_METRICS_FILE)")
+	command.AddCommand(a.backupListCommand(), a.backupVerifyCommand(), a.backupPruneCommand())
+	return command
+}
+
+// openLocation returns the backup store for a LOCATION argument.
+func (a *app) openLocation(argument string) (backup.Store, error) {
+	switch {
+	case strings.HasPrefix(argument, bucket.Scheme):
+		return bucket.Open(argument, bucket.Options{Insecure: a.Insecure, Retrying: func(err error, delay time.Duration) {
+			fmt.Fprintf(a.Err, "warning: retrying in %v: %q\n", delay.Round(time.Millisecond), err)
+		}})
+	case regexp.MustCompile(urlPattern).MatchString(argument):
+		return nil, cli.Usagef("%q is not a directory or %sBUCKET/PREFIX; to use a directory of that name, prefix it with ./", argument, bucket.Scheme)
+	case argument == "":
+		return nil, cli.Usagef("the location is empty: pass a directory or %sBUCKET/PREFIX", bucket.Scheme)
+	default:
+		return backup.NewDirectory(argument), nil
+	}
+}
+
+func (a *app) backup(ctx context.Context, store backup.Store, options backup.Options, metricsFile string) (err error) {
+	defer func() { err = cli.Interrupted(ctx, err, "the existing backups are intact") }()
+	c, err := a.Dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	if err := a.CheckShardsServe(ctx, c, clerk.Range{}); err != nil {
+		return err
+	}
+	progress := a.Progress()
+	options.Program = cli.BuildVersion().Version
+	options.BrokenChain = func(err error) {
+		fmt.Fprintf(a.Err, "warning: making a full backup, because the last one cannot be restored: %v\n", err)
+	}
+	options.Progress = func(p backup.Progress) {
+		where := "catching up with recent changes"
+		if p.Name != "" {
+			where = "at " + a.KeyFormat.Display(p.Name)
+		}
+		progress.Show("%d keys, %s; %s", p.Objects, cli.FormatBytes(p.Bytes), where)
+	}
+	result, err := backup.Run(ctx, c, store, options)
+	progress.Clear()
+	if err != nil {
+		return err
+	}
+	if metricsFile != "" {
+		if err := backup.WriteMetrics(metricsFile, c.Cluster(), result); err != nil {
+			return fmt.Errorf("the backup succeeded, but --metrics-file could not be written: %w", err)
+		}
+	}
+	if a.Output == "json" {
+		return a.WriteJSON(result)
+	}
+	_, err = fmt.Fprintf(a.Out, "saved the state as of %s, timestamp %d: %d keys, %s\n", formatTime(result.Time), result.Timestamp, result.Objects, cli.FormatBytes(result.Bytes))
+	return err
+}
+
+func formatTime(t time.Time) string { return t.UTC().Format(backup.TimeLayout) }
+
+// errBackupAge means that the newest backup is older than --max-age.
+var errBackupAge = cli.NewError(cli.ExitVerification, "the newest backup is too old", "")
+
+func (a *app) backupListCommand() *cobra.Command {
+	var maxAge time.Duration
+	command := &cobra.Command{
+		Use: "list LOCATION", Short: "List the backups in a location",
+		Long: `List the backups in LOCATION, oldest first. An incremental backup depends on all earlier backups
+back to the last full one. With --max-age, the command fails if the newest backup is older than
+that, or if a file that it depends on is missing or truncated.
+
+` + locationHelp,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, arguments []string) error {
+			if maxAge < 0 {
+				return cli.Usagef("invalid --max-age %v: must be positive", maxAge)
+			}
+			store, err := a.openLocation(arguments[0])
+			if err != nil {
+				return err
+			}
+			return cli.Interrupted(cmd.Context(), a.listBackups(cmd.Context(), store, maxAge), cli.NoHint)
+		},
+	}
+	command.Flags().DurationVar(&maxAge, "max-age", 0, "exit with code 8 unless the newest backup is complete and at most this old (VIEWLINE_MAX_AGE)")
+	return command
+}
+
+func (a *app) listBackups(ctx context.Context, store backup.Store, maxAge time.Duration) error {
+	manifest, err := backup.ReadManifest(ctx, store)
+	if err != nil {
+		return err
+	}
+	if a.Output == "json" {
+		err = a.WriteJSON(manifest)
+	} else {
+		err = a.writeBackups(manifest.Backups)
+	}
+	if err != nil {
+		return err
+	}
+	chain, err := manifest.Until(math.MaxUint64)
+	if err == nil {
+		err = backup.CheckListed(ctx, store, chain)
+	}
+	age := time.Since(manifest.Backups[len(manifest.Backups)-1].Time)
+	switch {
+	case maxAge == 0 && errors.Is(err, backup.ErrDamaged):
+		fmt.Fprintf(a.Err, "warning: the newest backup cannot be restored: %v\n", err)
+	case maxAge > 0 && err != nil:
+		return err
+	case maxAge > 0 && age > maxAge:
+		return fmt.Errorf("%w: its age is %v, and --max-age is %v", errBackupAge, age.Round(time.Second), maxAge)
+	}
+	return nil
+}
+
+func (a *app) writeBackups(backups []backup.Backup) error {
+	rows := make([][]any, len(backups))
+	for i, b := range backups {
+		rows[i] = []any{formatTime(b.Time), strconv.FormatUint(uint64(b.Timestamp), 10), backupKind(b), b.Objects, cli.FormatBytes(b.Bytes)}
+	}
+	return a.WriteTable([]string{"time", "timestamp", "kind", "objects", "size"}, rows)
+}
+
+func backupKind(b backup.Backup) string {
+	if b.Incremental {
+		return "incremental"
+	}
+	return "full"
+}
+
+func (a *app) backupVerifyCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "verify LOCATION", Short: "Verify the checksums of all backups in a location",
+		Long: `Read all backups in LOCATION, and report each file that is missing, truncated, corrupt or written by
+a newer release. No cluster is needed.
+
+` +
+			locationHelp,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, arguments []string) error {
+			store, err := a.openLocation(arguments[0])
+			if err != nil {
+				return err
+			}
+			files, bytes, progress := 0, int64(0), a.Progress()
+			manifest, damage, err := backup.Verify(cmd.Context(), store, func(file backup.File) {
+				files, bytes = files+1, bytes+file.Bytes
+				progress.Show("%d files, %s", files, cli.FormatBytes(bytes))
+			})
+			progress.Clear()
+			if err = errors.Join(append(damage, err)...); err != nil {
+				return cli.Interrupted(cmd.Context(), err, cli.NoHint)
+			}
+			if a.Output == "json" {
+				return a.WriteJSON(map[string]any{"backups": len(manifest.Backups), "files": files, "bytes": bytes})
+			}
+			_, err = fmt.Fprintf(a.Out, "%d backups, %d files, %s: all checksums match\n", len(manifest.Backups), files, cli.FormatBytes(bytes))
+			return err
+		},
+	}
+}
+
+func (a *app) backupPruneCommand() *cobra.Command {
+	var options backup.PruneOptions
+	var within time.Duration
+	command := &cobra.Command{
+		Use: "prune LOCATION", Short: "Remove old backups",
+		Long: `Remove old full backups and their incremental backups. A backup is kept if --keep-full or
+--keep-within requires it, and the newest intact full backup is always kept. A full backup counts as
+kept only after its checksums are verified. If one is damaged, prune still removes what it safely
+can, reports the damaged files, and exits with code 8. No cluster is needed.
+
+` + locationHelp,
+		Example: `  viewline backup prune /mnt/backups --keep-full 4
+  viewline backup prune /mnt/backups --keep-within 720h --dry-run`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, arguments []string) error {
+			if options.KeepFull < 0 || within < 0 || options.KeepFull == 0 && within == 0 {
+				return cli.Usagef("a retention policy is required: --keep-full of at least 1, a positive --keep-within, or both")
+			}
+			store, err := a.openLocation(arguments[0])
+			if err != nil {
+				return err
+			}
+			if within > 0 {
+				options.KeepSince = time.Now().Add(-within)
+			}
+			verified, progress := int64(0), a.Progress()
+			options.Progress = func(file backup.File) {
+				verified += file.Bytes
+				progress.Show("%s verified", cli.FormatBytes(verified))
+			}
+			pruned, err := backup.Prune(cmd.Context(), store, options)
+			progress.Clear()
+			if err != nil {
+				return cli.Interrupted(cmd.Context(), err, "every listed backup is complete; rerun the command")
+			}
+			if err := a.writePruned(pruned, options.DryRun); err != nil || len(pruned.Damage) == 0 {
+				return err
+			}
+			return cli.WithHint(errors.Join(pruned.Damage...), "a damaged full backup does not count as kept; make a new one: viewline backup LOCATION")
+		},
+	}
+	command.Flags().IntVar(&options.KeepFull, "keep-full", 0, "keep this many full backups, and all later backups (VIEWLINE_KEEP_FULL)")
+	command.Flags().DurationVar(&within, "keep-within", 0, "keep the backups needed to restore any time within this duration (VIEWLINE_KEEP_WITHIN)")
+	command.Flags().BoolVar(&options.DryRun, "dry-run", false, "show what would be removed without removing it (VIEWLINE_DRY_RUN)")
+	return command
+}
+
+func (a *app) writePruned(pruned *backup.Pruned, dryRun bool) error {
+	if a.Output == "json" {
+		return a.WriteJSON(pruned)
+	}
+	verb, bytes := "removed", int64(0)
+	if dryRun {
+		verb = "would remove"
+	}
+	for _, b := range pruned.Removed {
+		bytes += b.Bytes
+	}
+	if len(pruned.Removed) > 0 {
+		if err := a.writeBackups(pruned.Removed); err != nil {
+			return err
+		}
+	}
+	_, err := fmt.Fprintf(a.Out, "%s %d backups, %s; %d remain, the oldest from %s\n",
+		verb, len(pruned.Removed), cli.FormatBytes(bytes), len(pruned.Kept), formatTime(pruned.Kept[0].Time))
+	return err
+}

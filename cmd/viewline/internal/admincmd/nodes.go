@@ -1,0 +1,243 @@
+package admincmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/manage"
+)
+
+func (a *app) nodesCommand() *cobra.Command {
+	list := func(cmd *cobra.Command, _ []string) error {
+		return a.withManager(cmd, func(ctx context.Context, c *manage.Client) error {
+			status, err := c.Status(ctx)
+			if err != nil {
+				return err
+			}
+			return a.writeNodes(status)
+		})
+	}
+	command := &cobra.Command{
+		Use: "nodes", GroupID: "run", Short: "List, drain, hold, stop and remove the nodes that have joined",
+		Long: `List the nodes that have joined with viewline start --join, or change one. NODE is an address or an id.
+
+A node is suspect when its heartbeats stop, and dead when it has been suspect for the --dead-after of
+viewline plan. The replicas of a dead node are rebuilt on other nodes. LOAD is the requests per second
+that a node's primaries serve. A refused change exits with code 3.`,
+		Args: cli.RejectUnknownCommand, RunE: list,
+	}
+	command.AddCommand(
+		&cobra.Command{Use: "list", Short: "List the nodes", Long: "List the nodes, like viewline nodes without a command.", Args: cobra.NoArgs, RunE: list},
+		a.drainCommand(), a.holdCommand(), a.stopCommand(), a.removeNodeCommand(), a.joinTokenCommand())
+	return command
+}
+
+// withManager connects a client and calls use. --timeout limits both.
+func (a *app) withManager(cmd *cobra.Command, use func(context.Context, *manage.Client) error) (err error) {
+	defer func() {
+		err = cli.Interrupted(cmd.Context(), err, "a change that was accepted continues; see viewline plan")
+	}()
+	ctx, cancel := a.WithTimeout(cmd.Context())
+	defer cancel()
+	c, err := a.DialManager(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	return use(ctx, c)
+}
+
+// nodeChange is a command that changes one node.
+type nodeChange struct {
+	options manage.ChangeOptions
+	// run returns the status after the change, and a sentence about it.
+	run func(ctx context.Context, c *manage.Client, node string) (*manage.Status, string, error)
+}
+
+func (a *app) changeNodeCommand(command *cobra.Command, change *nodeChange) *cobra.Command {
+	command.Args = cobra.ExactArgs(1)
+	command.RunE = func(cmd *cobra.Command, arguments []string) error {
+		return a.withManager(cmd, func(ctx context.Context, c *manage.Client) error {
+			status, sentence, err := change.run(ctx, c, strings.TrimSpace(arguments[0]))
+			switch {
+			case err != nil:
+				return err
+			case a.Output == "json":
+				return a.WriteJSON(status)
+			case change.options.DryRun:
+				fmt.Fprintln(a.Out, "This is allowed; nothing was changed. The plan would be:")
+				return a.writeSteps(status)
+			}
+			_, err = fmt.Fprintln(a.Out, a.WithProgramName(sentence))
+			return err
+		})
+	}
+	command.Flags().BoolVar(&change.options.DryRun, "dry-run", false, "check the change and show the plan that would follow, but change nothing (VIEWLINE_DRY_RUN)")
+	return command
+}
+
+func (c *nodeChange) addForce(command *cobra.Command) {
+	command.Flags().BoolVar(&c.options.Force, "force", false, "proceed even if a group has no healthy majority without the node")
+	cli.CommandLineOnly(command.Flags(), "force")
+}
+
+// nodeOperation is manage.Client.Stop or Remove.
+type nodeOperation func(context.Context, string, manage.ChangeOptions) (*manage.Status, error)
+
+// warnOfForce says what a forced change puts at risk, before it is made. The change itself reports any other error.
+func (a *app) warnOfForce(ctx context.Context, change nodeOperation, node string, o manage.ChangeOptions, loss string) {
+	if !o.Force {
+		return
+	}
+	if _, err := change(ctx, node, manage.ChangeOptions{DryRun: true}); errors.Is(err, manage.ErrRefused) {
+		if reason := strings.TrimPrefix(err.Error(), manage.ErrRefused.Error()+": "); strings.Contains(reason, "majority") {
+			fmt.Fprintf(a.Err, "warning: %s; %s\n", reason, loss)
+		}
+	}
+}
+
+func (a *app) drainCommand() *cobra.Command {
+	var cancel, noWait bool
+	change := &nodeChange{}
+	command := a.changeNodeCommand(&cobra.Command{
+		Use: "drain NODE", Short: "Move all replicas off a node",
+		Long: `Move all primaries and replicas off a node, and wait until it can be switched off. The drain is refused
+if some replica has no other node to go to. Interrupting the command does not stop the drain, and
+--timeout does not limit the wait.`,
+	}, change)
+	change.run = func(ctx context.Context, c *manage.Client, node string) (*manage.Status, string, error) {
+		if cancel {
+			status, err := c.CancelDrain(ctx, node, change.options)
+			return status, node + " can get replicas again.", err
+		}
+		status, err := c.Drain(ctx, node, change.options)
+		if err != nil || noWait || change.options.DryRun {
+			return status, node + " is draining. To see the progress: viewline plan", err
+		}
+		status, err = a.awaitDrained(command.Context(), c, status.Node(node).ID)
+		return status, node + " has no replicas, and can be switched off. To forget it: viewline nodes remove " + node, err
+	}
+	command.Flags().BoolVar(&cancel, "cancel", false, "end the drain, so that the node can get replicas again")
+	command.Flags().BoolVar(&noWait, "no-wait", false, "return once the drain has begun (VIEWLINE_NO_WAIT)")
+	cli.CommandLineOnly(command.Flags(), "cancel")
+	return command
+}
+
+func (a *app) awaitDrained(ctx context.Context, c *manage.Client, id string) (*manage.Status, error) {
+	status, err := a.awaitPlan(ctx, c, func(s *manage.Status) bool {
+		node := s.Node(id)
+		return node == nil || !node.Draining || node.Replicas == 0
+	}, func(s *manage.Status) string {
+		return fmt.Sprintf("draining %s: %d replicas left", s.Node(id).Address, s.Node(id).Replicas)
+	})
+	if err == nil && status.Node(id) != nil && !status.Node(id).Draining {
+		return nil, fmt.Errorf("%w: the drain was canceled", manage.ErrRefused)
+	}
+	return status, err
+}
+
+func (a *app) holdCommand() *cobra.Command {
+	var duration time.Duration
+	change := &nodeChange{}
+	command := a.changeNodeCommand(&cobra.Command{
+		Use: "hold NODE", Short: "Keep a node's replicas in place during maintenance",
+		Long: "Keep a silent node from being declared dead for a time, so that its replicas are not rebuilt elsewhere.",
+	}, change)
+	change.run = func(ctx context.Context, c *manage.Client, node string) (*manage.Status, string, error) {
+		status, err := c.Hold(ctx, node, duration, change.options)
+		if duration == 0 {
+			return status, node + " is no longer held.", err
+		}
+		return status, fmt.Sprintf("%s is held for %v.", node, duration), err
+	}
+	command.Flags().DurationVar(&duration, "for", time.Hour, "duration of the hold, at most 720h; 0 ends a hold")
+	cli.CommandLineOnly(command.Flags(), "for")
+	return command
+}
+
+func (a *app) stopCommand() *cobra.Command {
+	change := &nodeChange{}
+	command := a.changeNodeCommand(&cobra.Command{
+		Use: "stop NODE", Short: "Shut a node down gracefully",
+		Long: `Shut a node down as SIGTERM does, unless a group needs it for its majority. The node keeps its
+replicas until it is dead; for a longer absence, hold it first. A service manager may restart it.`,
+	}, change)
+	change.run = func(ctx context.Context, c *manage.Client, node string) (*manage.Status, string, error) {
+		a.warnOfForce(ctx, c.Stop, node, change.options, "they stop serving until it returns")
+		status, err := c.Stop(ctx, node, change.options)
+		return status, node + " has stopped.", err
+	}
+	change.addForce(command)
+	return command
+}
+
+func (a *app) removeNodeCommand() *cobra.Command {
+	change := &nodeChange{}
+	command := a.changeNodeCommand(&cobra.Command{
+		Use: "remove NODE", Short: "Remove a drained or failed node permanently",
+		Long: `Remove a node that is not up, or has no data that a group needs: it is drained, or its replicas have
+failed or are not members yet. Its replicas are rebuilt elsewhere at once. If it is running, it exits.
+Its directory can never join again, but the machine can with an empty one.`,
+	}, change)
+	change.run = func(ctx context.Context, c *manage.Client, node string) (*manage.Status, string, error) {
+		a.warnOfForce(ctx, c.Remove, node, change.options,
+			"its replicas can never return, so these groups lose their data unless enough of their other members do")
+		status, err := c.Remove(ctx, node, change.options)
+		return status, node + " is removed.", err
+	}
+	change.addForce(command)
+	return command
+}
+
+func (a *app) writeNodes(status *manage.Status) error {
+	if a.Output == "json" {
+		return a.WriteJSON(status)
+	}
+	var rows [][]any
+	notes := ""
+	for _, n := range status.Nodes {
+		memory := cli.FormatBytes(int64(n.DataBytes))
+		if n.MemoryBytes > 0 {
+			memory += " of " + cli.FormatBytes(int64(n.MemoryBytes))
+		}
+		rows = append(rows, []any{n.ID, n.Address, n.Zone, nodeState(&n), n.Replicas, n.Primaries, n.Load, memory})
+		if n.Problem != "" {
+			notes += fmt.Sprintf("%s: %s\n", n.Address, n.Problem)
+		}
+	}
+	if err := a.WriteTable([]string{"id", "address", "zone", "state", "replicas", "primaries", "load", "memory"}, rows); err != nil {
+		return err
+	}
+	if status.Expect > 0 {
+		notes += fmt.Sprintf("The cluster refuses clients until %d nodes have joined and all groups are complete.\n", status.Expect)
+	}
+	if len(status.Steps) > 0 {
+		notes += a.WithProgramName("The planner has work to do, or is blocked: viewline plan\n")
+	}
+	_, err := fmt.Fprint(a.Out, notes)
+	return err
+}
+
+func nodeState(n *manage.Node) string {
+	state := string(n.Health)
+	switch {
+	case n.Removed:
+		state = "removed"
+	case n.Displaced:
+		state += ", displaced"
+	case n.Draining && n.Replicas == 0:
+		state += ", drained"
+	case n.Draining:
+		state += ", draining"
+	}
+	if !n.HeldUntil.IsZero() {
+		state += ", held until " + n.HeldUntil.Format("2006-01-02 15:04 MST")
+	}
+	return state
+}

@@ -1,0 +1,126 @@
+package admincmd
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/server/config"
+)
+
+// errNotServing means that at least one group is not serving.
+var errNotServing = cli.NewError(cli.ExitUnavailable, "not every group is serving", "")
+
+func (a *app) statusCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "status", GroupID: "use", Short: "Show the state of every replica and the cluster's fault tolerance",
+		Long: `Show the state of every replica: its role, its view, the last operation in its log (OP), the last
+committed operation (COMMIT), and its lag. EPOCH, the number of membership changes, appears once a
+group has had one. BACKEND appears if a group uses Raft. If the nodes are on several machines, a
+line shows the number of primaries on each.
+
+The last line states which further failures the cluster can tolerate. The exit code is 2 if a group
+is not serving.`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			defer func() { err = cli.InterruptedRequest(cmd.Context(), err) }()
+			ctx, cancel := a.WithTimeout(cmd.Context())
+			defer cancel()
+			groups, placement, err := a.Topology(ctx)
+			if err != nil {
+				return err
+			}
+			replicas := operator.Survey(ctx, groups, a.DialOptions...)
+			assessment := operator.Assess(replicas)
+			if err := a.writeStatus(replicas, assessment, placement); err != nil {
+				return err
+			}
+			if assessment.Health == operator.Waiting || assessment.Health == operator.Down {
+				return errNotServing
+			}
+			return nil
+		},
+	}
+}
+
+func (a *app) writeStatus(replicas []operator.Replica, assessment operator.Assessment, placement *cli.Placement) error {
+	if a.Output == "json" {
+		result := map[string]any{"replicas": replicas, "assessment": assessment, "machines": operator.Machines(replicas)}
+		if placement.Text(a.KeyFormat) != "" {
+			result["placement"] = placement.JSON(a.KeyFormat)
+		}
+		return a.WriteJSON(result)
+	}
+	columns := []string{"group", "replica", "address", "role", "state", "durability", "log", "view", "op", "commit", "lag"}
+	// Most clusters have one backend, and most groups still have their initial members.
+	showBackend := slices.ContainsFunc(replicas, func(r operator.Replica) bool { return r.Backend != "" && r.Backend != config.BackendVR })
+	showEpoch := slices.ContainsFunc(replicas, func(r operator.Replica) bool { return r.Epoch > 0 })
+	if showEpoch {
+		columns = slices.Insert(columns, epochColumn, "epoch")
+	}
+	if showBackend {
+		columns = slices.Insert(columns, backendColumn, "backend")
+	}
+	rows := make([][]any, len(replicas))
+	for i := range replicas {
+		if rows[i] = statusRow(&replicas[i]); showEpoch {
+			rows[i] = slices.Insert(rows[i], epochColumn, epochOf(&replicas[i]))
+		}
+		if showBackend {
+			rows[i] = slices.Insert(rows[i], backendColumn, any(cli.OrDash(replicas[i].Backend)))
+		}
+	}
+	if err := a.WriteTable(columns, rows); err != nil {
+		return err
+	}
+	text := assessment.Sentence
+	for _, line := range operator.Warnings(replicas, assessment, time.Now()) {
+		text = line + "\n" + text
+	}
+	_, err := fmt.Fprintf(a.Out, "\n%s\n", placement.Text(a.KeyFormat)+a.WithProgramName(text))
+	return err
+}
+
+// The columns of the epoch and the backend, if present. The epoch is inserted first.
+const (
+	epochColumn   = 7
+	backendColumn = 5
+)
+
+func epochOf(r *operator.Replica) any {
+	if r.Error != "" {
+		return "-"
+	}
+	return r.Epoch
+}
+
+func statusRow(r *operator.Replica) []any {
+	group := fmt.Sprintf("shard %d", r.Group)
+	if r.Group == route.CoordinatorGroup {
+		group = "coordinator"
+	}
+	if r.Error != "" {
+		return []any{group, r.Replica, r.Address, "-", "no answer", "-", "-", "-", "-", "-", "-"}
+	}
+	state := r.Status
+	switch {
+	case r.Failure != "":
+		state += ": " + r.Failure
+	case r.Reason != "":
+		state += ": " + r.Reason
+	case r.Serving:
+		state += ", serving"
+	}
+	if total := r.Counters["checkpoint_fetch_total_bytes"]; total > 0 {
+		state += fmt.Sprintf(", fetched %s of a %s checkpoint", cli.FormatBytes(int64(r.Counters["checkpoint_fetch_done_bytes"])), cli.FormatBytes(int64(total)))
+	}
+	if r.Counters["forced"] > 0 {
+		state += ", was forced"
+	}
+	return []any{group, r.Replica, r.Address, r.Role, state, r.Durability, r.Log, r.View, r.Op, r.Commit, r.Lag}
+}

@@ -1,0 +1,141 @@
+package admincmd
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/access/grants"
+	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/wire"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+)
+
+// withTokens runs a test on a cluster with a user "job" that may write under job/. issue creates a token as `viewline
+// user token job` does.
+func withTokens(t *testing.T, test func(t *testing.T, c *cluster.Cluster, issue func(ttl time.Duration) (string, error))) {
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1, TLS: true}, func(t *testing.T, c *cluster.Cluster) {
+		router, err := route.Open(t.Context(), route.Options{Coordinators: c.Endpoints(), Dial: c.DialOptions()})
+		require.NoError(t, err)
+		defer router.Close()
+		table := &userClient{router: router}
+		_, err = table.update(t.Context(), "job", func(*grants.User) (*grants.User, error) {
+			return &grants.User{Name: "job", Grants: []grants.Grant{{Right: grants.Write, Prefix: "job/"}}}, nil
+		})
+		require.NoError(t, err)
+		test(t, c, func(ttl time.Duration) (string, error) {
+			var out strings.Builder
+			err := (&app{&cli.App{Streams: cli.Streams{Out: &out}}}).newToken(t.Context(), table, "job", ttl)
+			return strings.TrimSpace(out.String()), err
+		})
+	})
+}
+
+func TestExpiredTokensDoNotCountTowardsTheLimit(t *testing.T) {
+	withTokens(t, func(t *testing.T, _ *cluster.Cluster, issue func(time.Duration) (string, error)) {
+		requireCapacity := func(tokens int) {
+			for range tokens {
+				_, err := issue(2 * time.Second)
+				require.NoError(t, err)
+			}
+			_, err := issue(time.Second)
+			require.ErrorContains(t, err, "17 tokens")
+		}
+		for _, ttl := range []time.Duration{0, time.Hour} {
+			_, err := issue(ttl)
+			require.NoError(t, err)
+		}
+		requireCapacity(grants.TokensMax - 2)
+		time.Sleep(3 * time.Second)
+		requireCapacity(grants.TokensMax - 2)
+	})
+}
+
+func TestBadCredentialsDifferFromAMissingGrant(t *testing.T) {
+	withTokens(t, func(t *testing.T, c *cluster.Cluster, issue func(time.Duration) (string, error)) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		token, err := issue(10 * time.Second)
+		require.NoError(t, err)
+		time.Sleep(2 * grants.AskMillis * time.Millisecond)
+		options := c.ClerkOptions()
+		options.Token = grants.TokenText("job", "unknown")
+		_, err = clerk.Dial(ctx, options)
+		require.ErrorIs(t, err, clerk.ErrUnauthenticated)
+		require.ErrorIs(t, err, clerk.ErrDenied)
+
+		options.Token = token
+		job, err := clerk.Dial(ctx, options)
+		require.NoError(t, err)
+		defer job.Close()
+		require.NoError(t, job.Put(ctx, "job/1", nil))
+		watch := func(key string) error {
+			for _, err := range job.Watch(ctx, 0, clerk.WatchOptions{}, clerk.Key(key)) {
+				return err
+			}
+			return nil
+		}
+		use := func(key string) map[string]error {
+			_, get := job.Get(ctx, key)
+			_, latest := job.GetLatest(ctx, key)
+			return map[string]error{
+				"Get": get, "GetLatest": latest, "Put": job.Put(ctx, key, nil), "CompareAndSet": job.CompareAndSet(ctx, key, nil, []byte("v")), "Watch": watch(key),
+			}
+		}
+		for call, err := range use("other") {
+			require.ErrorIs(t, err, clerk.ErrDenied, call)
+			require.NotErrorIs(t, err, clerk.ErrUnauthenticated, call)
+		}
+
+		running := watch("job/1") // until the token expires
+		failures := use("job/1")
+		failures["a running watch"] = running
+		for call, err := range failures {
+			require.ErrorIs(t, err, clerk.ErrUnauthenticated, call)
+			require.ErrorIs(t, err, clerk.ErrDenied, call)
+		}
+	})
+}
+
+// lossyCoordinator applies every change, but loses the response to the first one.
+type lossyCoordinator struct {
+	table *grants.Table
+	lost  bool
+}
+
+func (f *lossyCoordinator) Do(_ context.Context, call route.Call) (*pb.Response, error) {
+	request := call.Request.GetChangeUser()
+	if request == nil {
+		return &pb.Response{Body: &pb.Response_Users{Users: wire.Users(f.table)}}, nil
+	}
+	change, err := wire.ParseChangeUser(request)
+	if err == nil {
+		f.table, err = f.table.Change(change)
+	}
+	if err == nil && !f.lost {
+		f.lost, err = true, route.ErrOutcomeUnknown
+	}
+	return &pb.Response{}, err
+}
+
+// The retry must recognize the applied change, even if it leaves the user without grants.
+func TestUpdateSucceedsWhenItsResponseIsLost(t *testing.T) {
+	grant := grants.Grant{Right: grants.Read}
+	table, err := grants.NewTable(1, []grants.User{grants.User{Name: "ann"}.Grant(grant)})
+	require.NoError(t, err)
+	coordinator := &lossyCoordinator{table: table}
+	_, err = (&userClient{router: coordinator}).update(t.Context(), "ann", func(user *grants.User) (*grants.User, error) {
+		require.Contains(t, user.Grants, grant, "the change was computed twice")
+		changed := user.Revoke(grant)
+		return &changed, nil
+	})
+	require.NoError(t, err)
+	require.EqualValues(t, 2, coordinator.table.Version())
+}

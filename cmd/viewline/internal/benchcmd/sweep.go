@@ -1,0 +1,424 @@
+package benchcmd
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/keytext"
+)
+
+// The defaults under --quick. Explicit flags override them.
+const (
+	quickRuns     = 30 // total budget of runs; each combination still runs once
+	quickKeys     = 10_000
+	quickDuration = time.Second
+	quickSkews    = "theta=0,0.6,0.9,0.99,1.2"
+	// bothBackends measures VR configured like Raft, VR with its defaults, and Raft.
+	bothBackends = "backend+log+leases=vr+bbolt+false,vr+wal+true,raft+bbolt+false"
+)
+
+// sweepFlags are the flags of `viewline bench sweep`, including those of a single run.
+type sweepFlags struct {
+	benchFlags
+	vary    []string
+	repeats int
+	quick   bool
+	note    func(string) // reports ignored properties of a YCSB file; may be nil
+}
+
+func (a *app) benchSweepCommand() *cobra.Command {
+	var f sweepFlags
+	command := &cobra.Command{
+		Use: "sweep DIR", Short: "Benchmark many configurations repeatedly, and save the results",
+		Long: `Measure every combination of the --vary values --repeats times, and save the results in DIR. Any
+flag of a run, including the cluster flags, can be varied or fixed.
+
+The runs are interleaved: each round runs every combination once, in a different order, so that a
+drift in machine speed affects all of them equally. Each cluster configuration gets its own
+temporary cluster, one at a time. Every run starts with no stored keys, and is verified as in
+viewline bench.
+
+After an interrupt or a crash, the same command resumes the sweep. DIR accepts only comparable runs:
+the same flags, the same machine, and the same versions of Go and viewline.
+
+The final table shows medians with 95% confidence intervals, which need six repeats. For a flag with
+two values, or with non-numeric values such as vr and raft, further tables show the ratio of the
+first value to each other value, paired by round.
+
+By default VR uses the wal log and leases, and Raft uses bbolt and no leases. The examples therefore
+also measure VR configured like Raft, and the results show that comparison first.`,
+		Example: `  viewline bench sweep results --quick          # both backends at five skews, within two minutes
+  viewline bench sweep results --vary ` + quickSkews + ` --vary callers=1,16,64 --duration 3s \
+    --vary ` + bothBackends,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, arguments []string) error {
+			defer a.CancelOnClosedOutput(cmd)()
+			return a.benchSweep(cmd, &f, arguments[0])
+		},
+	}
+	command.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		var invalid *pflag.InvalidValueError
+		if errors.As(err, &invalid) && strings.Contains(invalid.GetValue(), ",") {
+			return cli.Usagef("%w; for several values, use --vary %s=%s", err, invalid.GetFlag().Name, invalid.GetValue())
+		}
+		return a.FlagError(cmd, err)
+	})
+	flags := command.Flags()
+	f.addSingle(flags)
+	flags.StringArrayVar(&f.vary, "vary", nil, "flag to vary and its values, such as theta=0,0.9; repeat to run all combinations; join flags that change together with +, as in backend+log=vr+wal,raft+bbolt (default: callers=1,16,64 and theta=0,0.9,1.2)")
+	flags.IntVar(&f.repeats, "repeats", 6, "number of runs per combination")
+	flags.BoolVar(&f.quick, "quick", false, "default to at most 3 repeats of 1s on 10,000 keys; "+
+		"without --vary, run both backends at five skews; with it, only the first and last values, but every backend")
+	return command
+}
+
+func (a *app) benchSweep(cmd *cobra.Command, f *sweepFlags, directory string) error {
+	if a.CoordinatorsExplicit {
+		return cli.Usagef("a sweep starts its own clusters: omit --coordinators")
+	}
+	fixed := map[string][]string{}
+	single := newSingleRun()
+	cmd.Flags().Visit(func(flag *pflag.Flag) {
+		if single.flags.Lookup(flag.Name) != nil {
+			fixed[flag.Name] = valuesOf(flag)
+		}
+	})
+	axes, err := f.axes(cmd.Flags().Changed)
+	if err != nil {
+		return cli.Usage(err)
+	}
+	if f.quick && !cmd.Flags().Changed("repeats") {
+		f.repeats = quickRepeats(axes)
+	}
+	noted := map[string]bool{}
+	f.note = func(note string) {
+		if !noted[note] {
+			noted[note] = true
+			fmt.Fprint(a.Err, note)
+		}
+	}
+	progress := a.Progress()
+	defer progress.Clear()
+	options := sweep.Options{Directory: directory, Axes: axes, Repeats: f.repeats}
+	options.Setting = func(knobs map[string]string) (sweep.Setting, error) {
+		setting, err := f.setting(fixed, knobs)
+		setting.Load.Progress = a.reportMinutes(progress, sweep.KnobsOf(knobs))
+		return setting, err
+	}
+	if options.Binary, err = os.Executable(); err != nil {
+		return err
+	}
+	if options.Viewline, err = measuredVersion(options.Binary); err != nil {
+		return err
+	}
+	options.Progress = func(s sweep.Step) {
+		line := fmt.Sprintf("run %d of %d: %s, repeat %d; about %v left", s.Number, s.Of, sweep.KnobsOf(s.Knobs), s.Repeat, s.Left.Round(time.Second))
+		if !cli.IsTerminal(a.Err) {
+			fmt.Fprintln(a.Err, line)
+			return
+		}
+		progress.Show("%s", line)
+	}
+	header, runs, err := sweep.Measure(cmd.Context(), options)
+	progress.Clear()
+	if errors.Is(err, bench.ErrVoid) && len(runs) > 0 && cmd.Context().Err() == nil {
+		return errors.Join(a.writeSweep(directory, header, runs), fmt.Errorf(
+			"%w\n%d runs are saved in %s; the same command retries the missing runs, and a longer --duration needs a new directory", err, len(runs), directory))
+	}
+	if err != nil {
+		resume := cli.NoHint
+		if header != nil {
+			resume = fmt.Sprintf("%d runs are saved in %s; run the same command to resume", len(runs), directory)
+		}
+		return withResumeNote(cli.Interrupted(cmd.Context(), err, resume), resume)
+	}
+	return a.writeSweep(directory, header, runs)
+}
+
+// withResumeNote appends to an error how to resume the sweep. An interrupt already carries that as its hint.
+func withResumeNote(err error, resume string) error {
+	if resume == "" || cli.IsInterrupted(err) {
+		return err
+	}
+	return fmt.Errorf("%w\n%s", err, resume)
+}
+
+// axes parses --vary.
+func (f *sweepFlags) axes(changed func(flag string) bool) ([]sweep.Axis, error) {
+	vary := f.vary
+	if len(vary) == 0 {
+		vary = f.defaultVary(changed)
+	}
+	axes, varied := make([]sweep.Axis, 0, len(vary)), map[string]bool{}
+	for _, text := range vary {
+		axis, err := parseAxis(text)
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range flagsOf(axis.Knob) {
+			if changed(name) {
+				return nil, fmt.Errorf("--%s is both fixed and varied: use either the flag or --vary", name)
+			}
+			if varied[name] {
+				return nil, fmt.Errorf("%s is varied twice: name it in only one --vary", name)
+			}
+			varied[name] = true
+		}
+		if f.quick && len(f.vary) > 0 && len(axis.Values) > 2 && !slices.Contains(flagsOf(axis.Knob), "backend") {
+			axis.Values = []string{axis.Values[0], axis.Values[len(axis.Values)-1]}
+		}
+		axes = append(axes, axis)
+	}
+	return axes, nil
+}
+
+// defaultVary returns the default of --vary, which leaves out the flags that are set explicitly.
+func (f *sweepFlags) defaultVary(changed func(flag string) bool) (vary []string) {
+	skews := "theta=0,0.9,1.2"
+	if f.quick {
+		skews = quickSkews
+	}
+	switch {
+	case !f.quick && !changed("callers"):
+		vary = append(vary, "callers=1,16,64")
+	case f.quick && !slices.ContainsFunc([]string{"backend", "log", "leases"}, changed):
+		vary = append(vary, bothBackends)
+	}
+	if !changed("theta") && !changed("ycsb") && !strings.EqualFold(f.kind, string(bench.Queue)) {
+		vary = append(vary, skews)
+	}
+	return vary
+}
+
+// quickRepeats returns three repeats, or fewer if there are many combinations.
+func quickRepeats(axes []sweep.Axis) int {
+	combinations := 1
+	for _, axis := range axes {
+		combinations *= len(axis.Values)
+	}
+	return max(1, min(3, quickRuns/combinations))
+}
+
+// singleRun is a flag set for one run. A sweep applies its fixed and varied values to a new one for each combination.
+type singleRun struct {
+	benchFlags
+	flags *pflag.FlagSet
+}
+
+func newSingleRun() *singleRun {
+	s := &singleRun{flags: pflag.NewFlagSet("", pflag.ContinueOnError)}
+	s.addSingle(s.flags)
+	return s
+}
+
+// setting returns the validated cluster and workload options of one combination.
+func (f *sweepFlags) setting(fixed map[string][]string, knobs map[string]string) (sweep.Setting, error) {
+	s := newSingleRun()
+	if f.quick {
+		s.Keys, s.Duration = quickKeys, quickDuration
+	}
+	flags := map[string][]string{}
+	maps.Copy(flags, fixed)
+	for knob, value := range knobs {
+		parts := partsOf(knob, value)
+		for i, name := range flagsOf(knob) {
+			flags[name] = []string{parts[i]}
+		}
+	}
+	for name, values := range flags {
+		for _, value := range values {
+			if err := s.flags.Set(name, value); err != nil {
+				return sweep.Setting{}, cli.Usage(err)
+			}
+		}
+	}
+	err := errors.Join(rejectZeros(s.flags), s.applyWorkload(s.flags.Changed), s.applyFaults(true))
+	if note := s.applyYCSBFile(s.flags.Changed, true); note != "" && f.note != nil {
+		f.note(note)
+	}
+	err = errors.Join(err, s.applyPlacement(true))
+	if err == nil {
+		err = s.checkCluster(s.flags.Changed, true)
+	}
+	if err == nil {
+		s.Clerks = min(s.Clerks, s.Callers)
+		err = s.Validate()
+	}
+	if err != nil {
+		return sweep.Setting{}, cli.Usage(err)
+	}
+	return sweep.Setting{Cluster: s.cluster, Load: s.WithDefaults()}, nil
+}
+
+// measuredVersion identifies the binary by version and content hash, because development builds share a version.
+func measuredVersion(binary string) (string, error) {
+	build := cli.BuildVersion()
+	file, err := os.Open(binary)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = file.Close() }()
+	digest := sha256.New()
+	if _, err := io.Copy(digest, file); err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%s (%s), program %x", build.Version, build.Revision, digest.Sum(nil)[:6]), nil
+}
+
+// writeSweep prints the medians and ratios of a sweep.
+func (a *app) writeSweep(directory string, header *sweep.Header, runs []sweep.Run) error {
+	points, ratios := sweep.Summarise(runs), [][]sweep.Ratio{}
+	var caveats []string
+	names := make([]string, len(header.Plan.Axes))
+	for i, axis := range header.Plan.Axes {
+		names[i] = axis.Knob
+		if len(axis.Values) > 2 && axis.Numbers() {
+			continue
+		}
+		for _, c := range sweep.Comparisons(runs, axis) {
+			ratios, caveats = append(ratios, sweep.Ratios(runs, c.Knob, c.Values[0], c.Values[1])), append(caveats, c.Caveat())
+		}
+	}
+	if a.Output == "json" {
+		return a.WriteJSON(map[string]any{"machine": header.Machine, "plan": header.Plan, "points": points, "ratios": slices.Concat(ratios...)})
+	}
+	rows := make([][]any, len(points))
+	for i, p := range points {
+		rows[i] = append(knobCells(names, p.Knobs), p.Runs, formatInterval(p.Throughput, 0), formatInterval(p.P50, 2), formatInterval(p.P99, 2), formatInterval(p.AbortsPerCommit, 2), formatIntervalOrDash(p.CPU))
+	}
+	columns := slices.Concat(names, []string{"runs", "commits/s", "p50 ms", "p99 ms", "aborts/commit", "cpu ms/commit"})
+	if err := a.WriteTable(columns, rows); err != nil {
+		return err
+	}
+	if err := a.writeReads(names, readRows(names, points)); err != nil {
+		return err
+	}
+	for i, of := range ratios {
+		if err := a.writeRatios(names, of, caveats[i]); err != nil {
+			return err
+		}
+	}
+	interval := "95% confidence interval"
+	if header.Plan.Repeats < sweep.RepeatsForInterval {
+		interval = fmt.Sprintf("smallest to largest value; a confidence interval needs %d repeats", sweep.RepeatsForInterval)
+	}
+	_, err := fmt.Fprintf(a.Out, "\nmedian (%s)\nfor a report with plots: viewline bench report %s\n", interval, keytext.ShellQuote(directory))
+	return err
+}
+
+// readRows returns the rows of writeReads for the settings that have a staleness.
+func readRows(names []string, points []sweep.Point) (rows [][]any) {
+	for _, p := range points {
+		if r := p.Reads; r != nil {
+			rows = append(rows, append(knobCells(names, p.Knobs),
+				formatInterval(r.P50, 2), formatInterval(r.P99, 2), formatInterval(r.Max, 2), formatInterval(r.Served, 0), formatInterval(r.Failed, 0)))
+		}
+	}
+	return rows
+}
+
+// writeRatios prints the ratios between two values of a varied flag.
+func (a *app) writeRatios(names []string, ratios []sweep.Ratio, caveat string) error {
+	if len(ratios) == 0 {
+		return nil
+	}
+	knob := ratios[0].Knob
+	others := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == knob })
+	rows := make([][]any, len(ratios))
+	for i, r := range ratios {
+		rows[i] = append(knobCells(others, r.Others), r.Pairs, formatIntervalOrDash(r.Throughput), formatIntervalOrDash(r.P50), formatIntervalOrDash(r.P99), formatIntervalOrDash(r.CPU))
+	}
+	title := fmt.Sprintf("%s: %s divided by %s", knob, cmp.Or(ratios[0].First, sweep.None), cmp.Or(ratios[0].Second, sweep.None))
+	if caveat != "" {
+		title += " (" + caveat + ")"
+	}
+	if _, err := fmt.Fprintf(a.Out, "\n%s\n", title); err != nil {
+		return err
+	}
+	return a.WriteTable(slices.Concat(others, []string{"pairs", "commits/s", "p50", "p99", "cpu/commit"}), rows)
+}
+
+func knobCells(names []string, knobs map[string]string) []any {
+	var cells []any
+	for _, name := range names {
+		cells = append(cells, cmp.Or(knobs[name], sweep.None))
+	}
+	return cells
+}
+
+// formatInterval formats a median, followed by its interval unless that is a single point.
+func formatInterval(i sweep.Interval, digits int) string {
+	if i.Low == i.High {
+		return fmt.Sprintf("%.*f", digits, i.Median)
+	}
+	return fmt.Sprintf("%.*f (%.*f to %.*f)", digits, i.Median, digits, i.Low, digits, i.High)
+}
+
+// formatIntervalOrDash is formatInterval for a quantity where 0 means not measured, such as the CPU time of a run with
+// faults.
+func formatIntervalOrDash(i sweep.Interval) string {
+	if i.High == 0 {
+		return "-"
+	}
+	return formatInterval(i, 2)
+}
+
+// parseAxis parses a value of --vary, such as theta=0,0.9. Flags that change together form one axis:
+// backend+log=vr+wal,raft+bbolt.
+func parseAxis(text string) (sweep.Axis, error) {
+	knob, values, found := strings.Cut(text, "=")
+	if !found {
+		return sweep.Axis{}, fmt.Errorf("--vary %s has no values; for example: theta=0,0.9", text)
+	}
+	names := flagsOf(knob)
+	axis := sweep.Axis{Knob: strings.Join(names, "+")}
+	for _, value := range strings.Split(values, ",") {
+		parts := partsOf(knob, value)
+		if len(parts) != len(names) {
+			return sweep.Axis{}, fmt.Errorf("--vary %s: %q has %d values for %d flags", text, value, len(parts), len(names))
+		}
+		single := newSingleRun()
+		for i, name := range names {
+			if single.flags.Lookup(name) == nil {
+				return sweep.Axis{}, fmt.Errorf("--vary %s: unknown flag --%s", text, name)
+			}
+			if err := single.flags.Set(name, strings.TrimSpace(parts[i])); err != nil {
+				return sweep.Axis{}, fmt.Errorf("--vary %s: %w", text, cli.ExplainFlagError(err))
+			}
+			parts[i] = strings.Join(valuesOf(single.flags.Lookup(name)), "") // normalize, so that 0.90 equals 0.9
+		}
+		axis.Values = append(axis.Values, strings.Join(parts, "+"))
+	}
+	return axis, nil
+}
+
+// flagsOf returns the flags that an axis changes.
+func flagsOf(knob string) []string {
+	names := strings.Split(knob, "+")
+	for i, name := range names {
+		names[i] = strings.TrimLeft(strings.TrimSpace(name), "-")
+	}
+	return names
+}
+
+// partsOf splits a value of an axis into one value per flag.
+func partsOf(knob, value string) []string {
+	if !strings.Contains(knob, "+") {
+		return []string{value} // the value itself may contain a +
+	}
+	return strings.Split(value, "+")
+}

@@ -1,0 +1,144 @@
+package cli
+
+import (
+	"bytes"
+	"io"
+	"runtime/debug"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/spf13/pflag"
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/access/grants"
+	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/listing"
+)
+
+func TestFlagsOverrideTheEnvironment(t *testing.T) {
+	flags := pflag.NewFlagSet("test", pflag.ContinueOnError)
+	both := flags.String("log-level", "info", "")
+	variable := flags.Int("rounds", 1, "")
+	neither := flags.String("listen", "standard", "")
+	require.NoError(t, flags.Parse([]string{"--log-level", "warn"}))
+	lookup := func(name string) (string, bool) {
+		value, ok := map[string]string{"VIEWLINE_LOG_LEVEL": "debug", "VIEWLINE_ROUNDS": "3"}[name]
+		return value, ok
+	}
+	require.NoError(t, setFromEnvironment(flags, lookup))
+	require.Equal(t, []any{"warn", 3, "standard"}, []any{*both, *variable, *neither})
+	flags.Int("accounts", 1, "")
+	err := setFromEnvironment(flags, func(string) (string, bool) { return "many", true })
+	code, _ := Classify(err, "viewline")
+	require.Equal(t, ExitUsage, code)
+}
+
+func TestWarnsOfAnExpiringCertificate(t *testing.T) {
+	const someCluster = "00112233445566778899aabbccddeeff"
+	directory := t.TempDir()
+	authority, err := certs.NewAuthority(someCluster)
+	require.NoError(t, err)
+	require.NoError(t, authority.Issue(directory, certs.Names{Cluster: someCluster, User: "ann"}, false))
+	for left, warned := range map[time.Duration]bool{400 * 24 * time.Hour: true, 300 * 24 * time.Hour: false} {
+		var errs bytes.Buffer
+		a := &App{Streams: Streams{Err: &errs}, Identity: directory}
+		require.NoError(t, a.loadIdentity(left))
+		require.Equal(t, warned, strings.Contains(errs.String(), "renew it with: viewline cert"), errs.String())
+	}
+}
+
+func TestGrantPrefixLimitCountsDecodedBytes(t *testing.T) {
+	grant := func(bytes int) string { return `read:"` + strings.Repeat(`\xff`, bytes) + `"` }
+	_, err := TextKeys.ParseGrant(grant(grants.PrefixBytesMax))
+	require.NoError(t, err)
+	_, err = TextKeys.ParseGrant(grant(grants.PrefixBytesMax + 1))
+	require.ErrorIs(t, err, grants.ErrGrant)
+}
+
+func TestFormatting(t *testing.T) {
+	for oid, want := range map[string]string{"a/b": "a/b", "é": "é", "a b": `"a b"`, "a\nb": `"a\nb"`, "\x1b[31m": `"\x1b[31m"`, `"`: `"\""`, "#": `"#"`, "\xff": `"\xff"`} {
+		require.Equal(t, want, quoteIfNeeded(oid))
+	}
+	for bytes, want := range map[int64]string{0: "0 bytes", 999: "999 bytes", 1500: "1.5 kB", 127_600_000: "127.6 MB", 3_000_000_000: "3.0 GB"} {
+		require.Equal(t, want, FormatBytes(bytes))
+	}
+	var bar bytes.Buffer
+	Progress{&bar}.ShowTree(listing.Report{Directories: 3, Files: 12}, 20)
+	require.Equal(t, "\r\x1b[K[======================        ]  75 %  3 directories, 12 files", bar.String())
+}
+
+func TestVersionOf(t *testing.T) {
+	build := func(version string, settings ...debug.BuildSetting) *debug.BuildInfo {
+		return &debug.BuildInfo{GoVersion: "go1", Main: debug.Module{Version: version}, Settings: settings}
+	}
+	for _, c := range []struct {
+		name string
+		info *debug.BuildInfo
+		want Version
+	}{
+		{"nothing is known", nil, Version{"(devel)", "unknown revision", ""}},
+		{"a release", build("v1.2.3"), Version{"v1.2.3", "unknown revision", "go1"}},
+		{"a release candidate", build("v1.2.3-rc.1-x"), Version{"v1.2.3-rc.1-x", "unknown revision", "go1"}},
+		{"go install ...@commit", build("v0.0.0-20261218103000-80e8a3a1b2c3"), Version{"v0.0.0-20261218103000-80e8a3a1b2c3", "80e8a3a1b2c3", "go1"}},
+		{"the same after a release", build("v1.2.4-0.20261218103000-80e8a3a1b2c3"), Version{"v1.2.4-0.20261218103000-80e8a3a1b2c3", "80e8a3a1b2c3", "go1"}},
+		{
+			"built in a checkout", build("v0.0.0-20261218103000-80e8a3a1b2c3+dirty", debug.BuildSetting{Key: "vcs.revision", Value: "80e8a3a1b2c3d4"}),
+			Version{"v0.0.0-20261218103000-80e8a3a1b2c3+dirty", "80e8a3a1b2c3d4", "go1"},
+		},
+	} {
+		require.Equal(t, c.want, versionOf(c.info), c.name)
+	}
+}
+
+// TestNotice checks that a notice appears only after noticeDelay, and is erased before other output.
+func TestNotice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var written bytes.Buffer
+		shown := &lockedBuffer{}
+		n := &Notice{to: Progress{shown}}
+		out := &outputWriter{Writer: io.MultiWriter(&written, shown), notice: n}
+		n.Start("waiting for one")
+		time.Sleep(noticeDelay / 2)
+		n.Start("waiting for another")
+		time.Sleep(noticeDelay / 2)
+		synctest.Wait()
+		require.Empty(t, shown.String(), "neither took long")
+		time.Sleep(noticeDelay)
+		synctest.Wait()
+		require.Equal(t, "\r\x1b[Kwaiting for another; press Ctrl-C to cancel", shown.String())
+		_, err := out.Write([]byte("result"))
+		require.NoError(t, err)
+		require.Equal(t, "\r\x1b[Kwaiting for another; press Ctrl-C to cancel\r\x1b[Kresult", shown.String())
+		n.Stop()
+		require.Equal(t, "result", written.String())
+	})
+}
+
+// lockedBuffer is a buffer that a timer's goroutine may write to.
+type lockedBuffer struct {
+	mu   sync.Mutex
+	text bytes.Buffer
+}
+
+func (b *lockedBuffer) Write(text []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.Write(text)
+}
+
+func (b *lockedBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.String()
+}
+
+func TestCommandLineOnlyFlagsIgnoreTheEnvironment(t *testing.T) {
+	flags := pflag.NewFlagSet("delete", pflag.ContinueOnError)
+	prefix := flags.Bool("prefix", false, "")
+	CommandLineOnly(flags, "prefix")
+	require.NoError(t, setFromEnvironment(flags, func(string) (string, bool) { return "true", true }))
+	require.False(t, *prefix)
+}

@@ -1,0 +1,397 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/backends"
+	"github.com/viewline/viewline/bench/report"
+	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/cmd/viewline/internal/chaos"
+	"github.com/viewline/viewline/cmd/viewline/internal/demo"
+	"github.com/viewline/viewline/cmd/viewline/internal/dump"
+	"github.com/viewline/viewline/internal/backup"
+	"github.com/viewline/viewline/internal/backup/bucket"
+	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/keytext"
+	"github.com/viewline/viewline/internal/listing"
+	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/script"
+	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/internal/testkit/bank"
+	"github.com/viewline/viewline/internal/testkit/mixed"
+	"github.com/viewline/viewline/internal/testkit/registers"
+	"github.com/viewline/viewline/manage"
+	"github.com/viewline/viewline/tree"
+	"github.com/viewline/viewline/txn"
+)
+
+// classifyCertificateError is Classify for certificate errors. code is 0 for other errors.
+func classifyCertificateError(err error) (code int, hint string) {
+	var file *certs.FileError
+	switch {
+	case errors.Is(err, certs.ErrExists):
+		return ExitRefused, "to replace it, pass --renew"
+	case errors.As(err, &file):
+		return ExitUsage, "inspect the directory with: viewline cert show " + filepath.Dir(file.File)
+	case errors.Is(err, certs.ErrName):
+		return ExitUsage, ""
+	case errors.Is(err, ErrNoCoordinator) && strings.Contains(err.Error(), certs.ErrPeerExpired.Error()):
+		return ExitUnavailable, "renew the node's certificate and copy it to the node: viewline cert node HOST:PORT --renew; if its CA has expired, see docs/SECURITY.md"
+	case errors.Is(err, ErrNoCoordinator) && strings.Contains(err.Error(), certs.ErrPeer.Error()): // gRPC does not preserve the wrapped error
+		return ExitUnavailable, "pass an identity directory of that cluster with --identity; its ca.crt lists the trusted CAs"
+	}
+	return 0, ""
+}
+
+// The exit codes. Scripts rely on them; ExitCodesHelp documents them.
+const (
+	ExitOK = iota
+	ExitUsage
+	ExitUnavailable
+	ExitRefused
+	ExitAborted
+	ExitServer
+	ExitUnknown
+	ExitNotFound
+	ExitVerification
+	ExitInterrupted = 130
+)
+
+// ExitCodesHelp is the help text for the exit codes.
+const ExitCodesHelp = `Exit codes:
+  0    success
+  1    usage error: invalid command line, configuration, script or input
+  2    unavailable: no primary responded in time; nothing was changed
+  3    refused: for example a limit, an insecure or occupied address, another replica's directory
+  4    aborted: the transaction did not commit
+  5    other error, on a server or on this machine, such as unwritable output
+  6    outcome unknown: the transaction may have committed
+  7    not found
+  8    verification failed
+  130  interrupted`
+
+// usageError is an error in the command line.
+type usageError struct{ err error }
+
+// Error returns the text of the wrapped error.
+func (e usageError) Error() string { return e.err.Error() }
+
+// Unwrap returns the wrapped error.
+func (e usageError) Unwrap() error { return e.err }
+
+// Usagef formats an error in the command line.
+func Usagef(format string, arguments ...any) error {
+	return usageError{fmt.Errorf(format, arguments...)}
+}
+
+// Usage marks err as an error in the command line.
+func Usage(err error) error { return usageError{err} }
+
+// commandError is a sentinel error that carries its exit code and hint.
+type commandError struct {
+	code       int
+	text, hint string
+}
+
+// Error implements error.
+func (e *commandError) Error() string { return e.text }
+
+// NewError returns a sentinel error for a command's own failures, with an exit code and an optional hint.
+func NewError(code int, text, hint string) error { return &commandError{code, text, hint} }
+
+// WithHint replaces the hint of err. The exit code does not change.
+func WithHint(err error, hint string) error { return hintedError{err, hint} }
+
+// errorClass maps sentinel errors of other packages to an exit code and a hint.
+type errorClass struct {
+	errors []error
+	code   int
+	hint   string
+}
+
+// errorClasses returns the table of exit codes. An error may wrap several sentinels, so the order matters: the first
+// match wins.
+func errorClasses() []errorClass {
+	return slices.Concat(resultErrors(), unavailableErrors(), refusedErrors(), inputErrors())
+}
+
+// resultErrors are failures that a cluster or a checker reported.
+func resultErrors() []errorClass {
+	return []errorClass{
+		{[]error{clerk.ErrOutcomeForgotten}, ExitUnknown, "its shards no longer have a record of the transaction: read the keys that it would have written"},
+		{
+			[]error{
+				chaos.ErrStale, chaos.ErrDiverged, chaos.ErrVoid, chaos.ErrStuck, chaos.ErrSlowdown, chaos.ErrMoves, chaos.ErrRule,
+				registers.ErrNotLinearizable, registers.ErrUndecided, mixed.ErrViolation,
+				backup.ErrDamaged, backup.ErrDiffers,
+				listing.ErrDiffers, listing.ErrFormat, tree.ErrCorrupt, bank.ErrAudit, backends.ErrPolicy, backends.ErrVoid, backends.ErrDiffers,
+			},
+			ExitVerification, "",
+		},
+		{[]error{listing.ErrNoTree}, ExitNotFound, "load it first, with the same --name and --tree: viewline load DIR"},
+		{[]error{clerk.ErrNotFound, tree.ErrNotFound, tree.ErrNoParent}, ExitNotFound, ""},
+		{[]error{clerk.ErrUnauthenticated}, ExitRefused, "pass a valid --identity or --token; a new token takes effect within 10 seconds"},
+		{[]error{clerk.ErrDenied, operator.ErrDenied}, ExitRefused, "ask a cluster administrator for access; a new grant takes effect within 10 seconds"},
+		{[]error{backup.ErrNone}, ExitNotFound, "check the location, or create a full backup: viewline backup LOCATION"},
+		{[]error{backup.ErrEarlier}, ExitNotFound, "list the backups with: viewline backup list LOCATION"},
+		{[]error{operator.ErrRestoreBlocked}, ExitUnavailable, "start the unreachable nodes, and retry"},
+		{[]error{operator.ErrRestoreNotEnded}, ExitUnavailable, "start the unreachable nodes, and retry: the data is restored, and they only need to be notified"},
+		{[]error{clerk.ErrCondition, clerk.ErrUnfit}, ExitRefused, ""},
+		{[]error{txn.ErrMemory}, ExitRefused, "nothing was written; delete keys, or raise --memory (memory in node.toml); viewline status shows which shard is full"},
+		{[]error{operator.ErrNoPrimary}, ExitUnavailable, "check the group with: viewline status"},
+		{[]error{operator.ErrTransferUnknown}, ExitUnknown, "check which replica is the primary with: viewline status"},
+		{[]error{operator.ErrChangeUnknown}, ExitUnknown, "check the membership with: viewline member list"},
+		{[]error{operator.ErrConcurrentChange}, ExitRefused, "check the current membership with: viewline member list; then retry if the change is still needed"},
+		{[]error{operator.ErrNotChanged}, ExitUnavailable, "nothing was changed; check that the members are running with: viewline member list; or increase --timeout"},
+		{[]error{operator.ErrUpgradeBlocked}, ExitUnavailable, "nothing was changed; start those nodes, or upgrade them to the new release, and retry"},
+		{[]error{operator.ErrNotUpgraded}, ExitUnavailable, "retry to resume; check the group with: viewline status"},
+		{[]error{operator.ErrNotTransferred}, ExitUnavailable, "check that the target is reachable and up to date with: viewline status"},
+	}
+}
+
+// unavailableErrors mean that a node could not be reached. ErrAborted comes last, so that an abort caused by an
+// unreachable node counts as unavailable.
+func unavailableErrors() []errorClass {
+	return []errorClass{
+		{
+			[]error{bench.ErrUnmeasured},
+			ExitUnavailable,
+			"check which replicas are reachable with: viewline status",
+		},
+		{
+			[]error{clerk.ErrNoCoordinator, route.ErrNoCoordinator},
+			ExitUnavailable,
+			"pass the addresses of the coordinator, not of a shard: --coordinators HOST:PORT,...",
+		},
+		{
+			[]error{ErrNoCoordinator},
+			ExitUnavailable,
+			"start the coordinator's nodes, or pass their addresses: --coordinators HOST:PORT,...; to run a store on this machine: viewline start",
+		},
+		{
+			[]error{clerk.ErrUnavailable, route.ErrUnavailable, route.ErrNotPrimary, route.ErrNotConnected},
+			ExitUnavailable,
+			"check which nodes are reachable with: viewline status",
+		},
+		{
+			[]error{clerk.ErrAborted},
+			ExitAborted,
+			"the transaction had no effect, and is safe to retry",
+		},
+	}
+}
+
+// refusedErrors are requests that viewline rejects on purpose.
+func refusedErrors() []errorClass {
+	return []errorClass{
+		{
+			[]error{provision.ErrDataMissing, datadir.ErrNotInitialized},
+			ExitRefused,
+			"create a new cluster with: viewline init CLUSTER.toml; a replica that has lost its data must rejoin with: viewline init --join GROUP --replica N, never from an old copy",
+		},
+		{[]error{clerk.ErrUpgrade}, ExitRefused, "once all nodes run this release, run: viewline upgrade"},
+		{[]error{operator.ErrNotForRestore}, ExitRefused, "nothing was changed; restore into a new store: viewline start --for-restore --dir NEW, or viewline init --for-restore CLUSTER.toml"},
+		{[]error{backup.ErrClock}, ExitRefused, "upgrade all nodes to this release, or correct their clocks, and retry"},
+		{[]error{backup.ErrFormat}, ExitRefused, "use the release that created the backup, or a later one"},
+		{[]error{backup.ErrOther}, ExitRefused, "nothing was changed; choose another location"},
+		{[]error{backup.ErrCluster}, ExitRefused, "use a separate location for each cluster"},
+		{[]error{backup.ErrBusy}, ExitRefused, "wait for it to finish, or choose another location"},
+		{[]error{bucket.ErrInsecure}, ExitRefused, "pass --insecure if only trusted machines can reach that network"},
+		{
+			[]error{provision.ErrForce},
+			ExitRefused,
+			"pass the directories of all surviving nodes of the group; see: viewline force --help",
+		},
+		{
+			[]error{provision.ErrForceBackend},
+			ExitRefused,
+			"restore the disks of a majority and start their nodes; if those disks are lost, the group cannot be recovered: create a new cluster",
+		},
+		{
+			[]error{provision.ErrBackend},
+			ExitRefused,
+			"restore the original backend in node.toml, or point --data at the right directory",
+		},
+		{
+			[]error{operator.ErrUnchangeable},
+			ExitRefused,
+			"this group's membership cannot change; for other members, create a new cluster; see: viewline init --help",
+		},
+		{[]error{datadir.ErrInUse}, ExitRefused, "another process is running this replica: stop it first"},
+		{[]error{syscall.EADDRINUSE}, ExitRefused, "another program is listening there: stop it, or use another address for this node"},
+		{[]error{errInsecure}, ExitRefused, "pass --insecure if only trusted machines can reach that network"},
+		{
+			[]error{clerk.ErrSnapshotTooOld},
+			ExitRefused,
+			"history in node.toml sets how long old versions are kept (docs/CONFIGURATION.md); a shard at its memory limit keeps less, and a restore discards all earlier history",
+		},
+		{
+			[]error{txn.ErrLimit},
+			ExitRefused,
+			"the limits are 1 to 4,096 bytes per key, 1 MiB per value, and 10,000 keys and 16 MiB per transaction",
+		},
+		{
+			[]error{provision.ErrLayoutChanged},
+			ExitRefused,
+			"change the members of an existing cluster with: viewline member; or use the original layout, or another directory",
+		},
+		{
+			[]error{operator.ErrClusterMismatch},
+			ExitRefused,
+			"stop the node that belongs to another cluster, and start the correct replica at its address",
+		},
+		{[]error{operator.ErrNoReplica}, ExitRefused, "list the replicas with: viewline member list"},
+		{
+			[]error{sweep.ErrIncompatible, report.ErrIncomparable, clerk.ErrRefused, operator.ErrChange, provision.ErrJoin, datadir.ErrNotEmpty, datadir.ErrIdentity},
+			ExitRefused, "",
+		},
+	}
+}
+
+// inputErrors are errors in the input.
+func inputErrors() []errorClass {
+	return []errorClass{
+		{[]error{clerk.ErrScan, clerk.ErrExpiry, clerk.ErrWatch, bucket.ErrAddress, dump.ErrInput}, ExitUsage, ""},
+		{
+			[]error{clerk.ErrOptions},
+			ExitUsage,
+			"pass the coordinator's addresses: --coordinators HOST:PORT,...",
+		},
+		{
+			[]error{config.ErrConfig},
+			ExitUsage,
+			"docs/CONFIGURATION.md describes node.toml; for the format of a cluster file, see: viewline init --help",
+		},
+		{[]error{keytext.ErrSyntax}, ExitUsage, "for the syntax of --key-format text, see: viewline get --help"},
+		{[]error{clerk.ErrFutureTimestamp}, ExitUsage, ""},
+		{
+			[]error{txn.ErrMalformedID},
+			ExitUsage,
+			"copy the ID from the \"outcome unknown\" error, or from: viewline txns",
+		},
+		{
+			[]error{script.ErrSyntax},
+			ExitUsage,
+			"nothing was run; see: viewline txn --help",
+		},
+		{
+			[]error{listing.ErrSource},
+			ExitUsage,
+			"fix the cause and retry; entries that are already stored are kept",
+		},
+		{[]error{tree.ErrName}, ExitUsage, "choose another name with --tree NAME"},
+		{
+			[]error{listing.ErrName},
+			ExitUsage,
+			"choose another name with --name NAME",
+		},
+		{[]error{manage.ErrRefused, operator.ErrMovesRefused}, ExitRefused, ""},
+		{[]error{manage.ErrNotManaged}, ExitRefused, "to see its replicas, run viewline status"},
+		{[]error{manage.ErrUnavailable}, ExitUnavailable, "check --coordinators, and that a majority of the coordinator's replicas is running"},
+		{[]error{manage.ErrOutcomeUnknown}, ExitUnknown, "repeating the command is safe"},
+		{
+			[]error{cluster.ErrOptions, rpc.ErrOptions, chaos.ErrOptions, demo.ErrOptions, bench.ErrOptions, sweep.ErrDirectory, report.ErrNothing, backends.ErrOptions, backends.ErrResults},
+			ExitUsage, "",
+		},
+	}
+}
+
+const permissionHint = "run the command as the user who owns these files, or change their owner"
+
+// isPermissionDenied reports whether err is a file permission error.
+func isPermissionDenied(err error) bool {
+	var file *fs.PathError
+	return errors.As(err, &file) && errors.Is(file, fs.ErrPermission)
+}
+
+// isTransientAtBoot reports whether a node failed to start because DNS or the clock is not ready, which is common at
+// boot. The exit code must not be ExitUsage, after which the service manager does not restart the node.
+func isTransientAtBoot(err error) bool {
+	var lookup *net.DNSError
+	starting := errors.Is(err, config.ErrConfig) || errors.Is(err, rpc.ErrOptions)
+	return starting && (errors.As(err, &lookup) || errors.Is(err, certs.ErrNotYetValid))
+}
+
+// hintedError is an error with its own hint. It has the exit code of the wrapped error.
+type hintedError struct {
+	error
+	hint string
+}
+
+// Unwrap returns the wrapped error.
+func (e hintedError) Unwrap() error { return e.error }
+
+// Classify returns the exit code for an error, and a hint on what to do next, if there is one. command is the path of
+// the command that failed, such as "viewline get".
+func Classify(err error, command string) (code int, hint string) {
+	var usage usageError
+	var insecure *rpc.InsecureListenError
+	var identity *datadir.IdentityError
+	var interrupt interruptedError
+	var hinted hintedError
+	var initialized *provision.InitDirectoryError
+	var coded *commandError
+	var unknown *clerk.UnknownError
+	switch {
+	case err == nil:
+		return ExitOK, ""
+	case errors.As(err, &interrupt):
+		return ExitInterrupted, interrupt.hint
+	case errors.As(err, &hinted):
+		code, _ = Classify(hinted.error, command)
+		return code, hinted.hint
+	case errors.As(err, &initialized), errors.Is(err, server.ErrJoined), errors.Is(err, server.ErrCannotJoin):
+		return ExitRefused, ""
+	case errors.Is(err, bench.ErrNotSerializable), errors.Is(err, bench.ErrVoid) && !errors.Is(err, clerk.ErrUnavailable):
+		return ExitVerification, ""
+	case errors.As(err, &unknown) && !errors.Is(err, clerk.ErrOutcomeForgotten):
+		return ExitUnknown, "find its outcome with: viewline outcome " + unknown.Attempt.String()
+	case errors.Is(err, clerk.ErrWrongCluster) && !errors.Is(err, clerk.ErrOutcomeUnknown):
+		return ExitRefused, "stop the node that belongs to another cluster, or pass the addresses of only one cluster: --coordinators HOST:PORT,..."
+	case errors.As(err, &usage):
+		return ExitUsage, "see: " + command + " --help"
+	case errors.As(err, &insecure):
+		return ExitRefused, "pass --insecure if only trusted machines can reach that network"
+	case errors.As(err, &coded):
+		return coded.code, coded.hint
+	case errors.As(err, &identity):
+		return ExitRefused, "point --data at this replica's own directory"
+	case isTransientAtBoot(err):
+		return ExitServer, "this may be temporary: restart the node once the machine's clock is set and its network is up"
+	case isPermissionDenied(err) && errors.Is(err, config.ErrConfig):
+		return ExitUsage, permissionHint
+	}
+	if code, hint := classifyCertificateError(err); code != 0 {
+		return code, hint
+	}
+	for _, class := range errorClasses() {
+		for _, target := range class.errors {
+			if errors.Is(err, target) {
+				return class.code, class.hint
+			}
+		}
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return ExitUnavailable, "increase --timeout"
+	}
+	if isPermissionDenied(err) {
+		return ExitServer, permissionHint
+	}
+	return ExitServer, ""
+}

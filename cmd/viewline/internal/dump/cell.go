@@ -1,0 +1,151 @@
+package dump
+
+import (
+	"encoding/json"
+	"errors"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/viewline/viewline/cmd/viewline/internal/strictjson"
+)
+
+// Cells says whether the cells of a CSV file have the escapes of an export: the formula guard, base64, and LF for every
+// line break. It implements pflag.Value.
+type Cells int
+
+const (
+	// CellsAuto undoes the formula guard only in a file that begins exactly as an export does, and warns of every cell
+	// that could mean something else.
+	CellsAuto Cells = iota
+	// CellsExport undoes all escapes.
+	CellsExport
+	// CellsLiteral undoes none.
+	CellsLiteral
+)
+
+// String implements pflag.Value.
+func (c Cells) String() string { return []string{"auto", "export", "literal"}[c] }
+
+// Type implements pflag.Value.
+func (Cells) Type() string { return "mode" }
+
+// Set implements pflag.Value.
+func (c *Cells) Set(text string) error {
+	for _, cells := range []Cells{CellsAuto, CellsExport, CellsLiteral} {
+		if strings.EqualFold(text, cells.String()) {
+			*c = cells
+			return nil
+		}
+	}
+	return errors.New("must be auto, export or literal")
+}
+
+// formulaSigns are the characters with which a spreadsheet formula can begin.
+const formulaSigns = "=+-@＝＋－＠"
+
+// mapFormulas applies change to each part of a cell that a spreadsheet could take for a formula. A part also begins after
+// a semicolon, tab or line break, because a spreadsheet that expects another separator splits the text there. Leading
+// apostrophes are skipped, so that adding one and removing one are inverse.
+func mapFormulas(cell string, change func(part string) string) string {
+	var result strings.Builder
+	for cell != "" {
+		end := len(cell)
+		if i := strings.IndexAny(cell, ";\t\n"); i >= 0 {
+			end = i + 1
+		}
+		part := cell[:end]
+		first, _ := utf8.DecodeRuneInString(strings.TrimLeftFunc(part, func(r rune) bool { return r == '\'' || r == '"' || unicode.IsSpace(r) }))
+		if strings.ContainsRune(formulaSigns, first) {
+			part = change(part)
+		}
+		result.WriteString(part)
+		cell = cell[end:]
+	}
+	return result.String()
+}
+
+func isBase64Cell(cell string) bool {
+	return strings.HasPrefix(cell, `{"base64":"`) && strings.HasSuffix(cell, `"}`) && strings.Count(cell, `"`) == 4
+}
+
+// encodeCell returns the cell for a key or value. It uses base64 for whatever a reader would drop or normalize.
+func encodeCell(text string) string {
+	unsafe := func(r rune) bool { return unicode.IsControl(r) && r != '\t' && r != '\n' || r == '\ufeff' }
+	if !utf8.ValidString(text) || strings.ContainsFunc(text, unsafe) || text != "" && isBlank(text) || isBase64Cell(text) {
+		return strictjson.FormatBase64([]byte(text))
+	}
+	return mapFormulas(text, func(part string) string { return "'" + part })
+}
+
+// encodeValue is encodeCell, but leaves a number as it is. A key needs the guard even then: it begins the row, which is
+// a single cell to a spreadsheet that expects another separator.
+func encodeValue(text string) string {
+	if strings.HasPrefix(text, "-") && text == strings.TrimSpace(text) && json.Valid([]byte(text)) {
+		return text
+	}
+	return encodeCell(text)
+}
+
+// decodeCell returns the key or value in a cell. For an export, it is the inverse of encodeCell.
+func (d *csvDecoder) decodeCell(cell string) (data strictjson.Bytes, err error) {
+	if d.Cells == CellsLiteral {
+		return strictjson.Bytes(cell), nil
+	}
+	if isBase64Cell(cell) {
+		d.warnUnlessExport(`decoded a cell of the form {"base64":"..."}; to keep it as text, pass --cells literal`)
+		err = data.UnmarshalJSON([]byte(cell))
+		return data, err
+	}
+	if d.separator == '\t' && hasCopyEscape(cell) {
+		d.warnUnlessExport("kept a backslash; if it is an escape of PostgreSQL, use COPY ... (FORMAT csv, HEADER)")
+	}
+	return strictjson.Bytes(d.removeGuard(d.normalizeLineBreaks(cell))), nil
+}
+
+// hasCopyEscape reports whether a cell has an escape of the text format of PostgreSQL's COPY.
+func hasCopyEscape(cell string) bool {
+	contains := func(escape string) bool { return strings.Contains(cell, escape) }
+	return cell == `\N` || slices.ContainsFunc([]string{`\\`, `\n`, `\r`, `\t`}, contains)
+}
+
+// normalizeLineBreaks replaces the line breaks in a cell with LF if they may stem from a conversion of the whole file:
+// if all of them are like the one that ends the header.
+func (d *csvDecoder) normalizeLineBreaks(cell string) string {
+	switch {
+	case !strings.Contains(cell, "\r"):
+		return cell
+	case d.Cells == CellsExport:
+		return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(cell)
+	case strings.ContainsAny(strings.ReplaceAll(cell, d.lineEnd, ""), "\r\n"):
+		return cell
+	}
+	d.warn("changed a line break in a cell to LF; to keep it, pass --cells literal")
+	return strings.ReplaceAll(cell, d.lineEnd, "\n")
+}
+
+func (d *csvDecoder) removeGuard(cell string) string {
+	if !strings.Contains(cell, "'") {
+		return cell
+	}
+	unguarded := mapFormulas(cell, func(part string) string { return strings.TrimPrefix(part, "'") })
+	switch {
+	case unguarded == cell, d.Cells == CellsExport:
+	case d.isExport: // another program can write the same header
+		d.warn("removed the apostrophe that export puts before = + - or @; if this is no export, pass --cells literal")
+	default:
+		d.warn("kept an apostrophe before = + - or @; if this is an edited export, pass --cells export to remove it")
+		return cell
+	}
+	return unguarded
+}
+
+// warnUnlessExport warns of an ambiguity that neither Cells nor the header has resolved.
+func (d *csvDecoder) warnUnlessExport(text string) {
+	if d.Cells == CellsAuto && !d.isExport {
+		d.warn(text)
+	}
+}
+
+func isBlank(text string) bool { return strings.TrimSpace(text) == "" }

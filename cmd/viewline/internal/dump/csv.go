@@ -1,0 +1,172 @@
+package dump
+
+import (
+	"bufio"
+	"encoding/csv"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/viewline/viewline/cmd/viewline/internal/strictjson"
+)
+
+const (
+	// separators are the field separators that spreadsheets use.
+	separators = ",;\t"
+	// exportHeader begins every export. Without the byte-order mark, Excel assumes a legacy encoding.
+	exportHeader = byteOrderMark + "key,value,expires\n"
+)
+
+// csvDecoder reads the rows after the header.
+type csvDecoder struct {
+	*Reader
+	rowParser
+	columns  []string // the names in the header, without empty ones at the end
+	lineEnd  string   // of the header
+	isExport bool     // the file begins with exportHeader
+}
+
+// beginCSV reports whether a line is a header, and then selects the decoder. The separator is the one that yields the
+// required columns.
+func (r *Reader) beginCSV(line, end string, isExport bool) (found bool, err error) {
+	for _, separator := range []byte(separators) {
+		header := rowParser{
+			separator: separator, padded: func(int) bool { return true },
+			more: func() (string, string, error) { return "", "", io.EOF },
+		}
+		columns, _ := header.parse(line, end) // an error leaves no columns
+		for i, name := range columns {
+			columns[i] = strings.ToLower(strings.TrimSpace(name))
+		}
+		if !slices.Contains(columns, "key") || !slices.Contains(columns, "value") {
+			continue
+		}
+		for columns[len(columns)-1] == "" {
+			columns = columns[:len(columns)-1]
+		}
+		// Spaces after a separator are padding only if the header has them too.
+		padded := func(column int) bool {
+			_, is := slices.BinarySearch(header.trimmed, column)
+			return is && column > 0 && separator != '\t'
+		}
+		d := &csvDecoder{
+			Reader: r, rowParser: rowParser{separator: separator, padded: padded, more: r.text.readLine},
+			columns: columns, lineEnd: end, isExport: isExport,
+		}
+		r.decode = d.next
+		return true, d.checkColumns()
+	}
+	return false, nil
+}
+
+func (d *csvDecoder) checkColumns() error {
+	var ignored []string
+	for i, name := range d.columns {
+		switch known := name == "key" || name == "value" || name == "expires"; {
+		case known && slices.Index(d.columns, name) != i:
+			return fmt.Errorf("the column %q is repeated", name)
+		case !known && name != "" && len(ignored) < 20:
+			ignored = append(ignored, name)
+		}
+	}
+	if len(ignored) > 0 {
+		d.warn(fmt.Sprintf("ignored the columns %.50q; only key, value and expires are imported", ignored))
+	}
+	return nil
+}
+
+// next skips empty rows, comments, and notes below the table. A note is a row of one cell that follows an empty row and
+// that no record follows; any other incomplete row is an error.
+func (d *csvDecoder) next() (Record, error) {
+	afterEmptyRow, noteLine := false, 0
+	for {
+		row, err := d.nextRow()
+		switch {
+		case err != nil:
+			return Record{}, err
+		case !slices.ContainsFunc(row, func(cell string) bool { return !isBlank(cell) }):
+			afterEmptyRow = true
+		case len(row) == 1 && d.comment.MatchString(row[0]):
+			d.warn(skippedText)
+		case len(row) == 1 && afterEmptyRow && !strings.ContainsAny(row[0], ";\t") && !d.isExport:
+			if d.warn(skippedText); noteLine == 0 {
+				noteLine = d.line
+			}
+		case noteLine != 0:
+			d.line = noteLine
+			return Record{}, d.incompleteRow()
+		default:
+			record, err := d.decodeRow(row)
+			isSparse := len(record.Value) == 0 || len(row) < len(d.columns)
+			isNote := afterEmptyRow && isSparse || strings.HasPrefix(record.Key, "# ")
+			if isNote || strings.EqualFold(record.Key, "key") && strings.EqualFold(string(record.Value), "value") {
+				d.warnUnlessExport("imported a row that looks like a note or a header; if it is one, delete its key")
+			}
+			return record, err
+		}
+	}
+}
+
+func (d *csvDecoder) nextRow() ([]string, error) {
+	d.line = d.text.line
+	line, end, err := d.text.readLine()
+	if err != nil || strings.Trim(line, string(d.separator)) == "" {
+		return nil, err
+	}
+	return d.parse(strings.TrimLeft(line, byteOrderMark), end) // concatenated files have a mark in the middle
+}
+
+func (d *csvDecoder) incompleteRow() error {
+	return fmt.Errorf("the row has no key or no value; the header separates cells with %q", d.separator)
+}
+
+func (d *csvDecoder) decodeRow(row []string) (record Record, err error) {
+	keyColumn, valueColumn := slices.Index(d.columns, "key"), slices.Index(d.columns, "value")
+	if max(keyColumn, valueColumn) >= len(row) {
+		return Record{}, d.incompleteRow()
+	}
+	if slices.Contains(d.trimmed, keyColumn) || slices.Contains(d.trimmed, valueColumn) {
+		d.warn("removed the spaces after a separator, because the header has them too; to keep them, quote the cell")
+	}
+	for i, cell := range row {
+		switch {
+		case i == keyColumn:
+			var key strictjson.Bytes
+			key, err = d.decodeCell(cell)
+			record.Key = string(key)
+		case i == valueColumn:
+			record.Value, err = d.decodeCell(cell)
+		case i < len(d.columns) && d.columns[i] == "expires":
+			record.Expires, err = d.parseExpiry(cell)
+		case isBlank(cell) || i < len(d.columns) && d.columns[i] != "":
+		case i < min(keyColumn, valueColumn): // the index that pandas and R write
+			d.warn("ignored a column without a name")
+		default:
+			err = fmt.Errorf("cell %d has no column in the header; put text that contains %q in double quotes",
+				i+1, d.separator)
+		}
+		if err != nil {
+			return Record{}, err
+		}
+	}
+	return record, nil
+}
+
+type csvWriter struct{ rows *csv.Writer }
+
+// NewCSVWriter returns a Writer of CSV. The expiry is a time, because spreadsheets round 64-bit numbers.
+func NewCSVWriter(output io.Writer) Writer {
+	buffered := bufio.NewWriterSize(output, 64<<10)
+	_, _ = buffered.WriteString(exportHeader) // it fits in the buffer
+	return csvWriter{csv.NewWriter(buffered)} // it shares the buffer
+}
+
+func (w csvWriter) Write(record Record) error {
+	return w.rows.Write([]string{encodeCell(record.Key), encodeValue(string(record.Value)), FormatExpiry(record.Expires)})
+}
+
+func (w csvWriter) Flush() error {
+	w.rows.Flush()
+	return w.rows.Error()
+}

@@ -1,0 +1,165 @@
+package dump
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/viewline/viewline/cmd/viewline/internal/strictjson"
+	"github.com/viewline/viewline/txn"
+)
+
+// jsonRecord is a line of a JSON Lines file.
+type jsonRecord struct {
+	Key     strictjson.Bytes `json:"key"`
+	Value   strictjson.Bytes `json:"value"`
+	Expires string           `json:"expires,omitempty"`
+}
+
+// jsonSpace is white space, and the record separator of `jq --seq`.
+const jsonSpace = " \t\r\n\x1e"
+
+// jsonDecoder reads a sequence of objects, or of arrays of objects, in any layout. It finds the end of each object
+// itself, because json.Decoder neither bounds a value nor counts lines.
+type jsonDecoder struct {
+	*Reader
+	inArray    bool
+	needsComma bool // an element of the array has just ended
+	object     []byte
+}
+
+func (d *jsonDecoder) next() (Record, error) {
+	if err := d.skipToObject(); err != nil {
+		return Record{}, err
+	}
+	object, err := d.readObject()
+	if err == nil {
+		err = checkText(object)
+	}
+	if err != nil {
+		return Record{}, err
+	}
+	record, err := d.decodeObject(object)
+	if d.needsComma = d.inArray; err == nil && !d.inArray {
+		err = d.checkRestOfLine()
+	}
+	return record, err
+}
+
+// skipToObject reads up to and including the brace that opens the next record.
+func (d *jsonDecoder) skipToObject() error {
+	for {
+		d.line = d.text.line
+		c, err := d.text.next()
+		switch {
+		case errors.Is(err, io.EOF) && d.inArray:
+			return errors.New("the array is not closed; the file may be truncated")
+		case err != nil:
+			return err
+		case strings.IndexByte(jsonSpace, c) >= 0:
+		case c == '{' && !d.needsComma:
+			return nil
+		case c == ',' && d.needsComma:
+			d.needsComma = false
+		case c == '[' && !d.inArray, c == ']' && d.inArray:
+			d.inArray, d.needsComma = !d.inArray, false
+		case c == byteOrderMark[0] && hasPrefix(d.text.Reader, byteOrderMark[1:]): // of each concatenated file
+			_, _ = d.text.Discard(len(byteOrderMark) - 1) // it is buffered
+		case strings.IndexByte("#/`", c) >= 0:
+			rest, _, err := d.text.readLine()
+			if err != nil && !errors.Is(err, io.EOF) {
+				return err
+			}
+			if !d.comment.MatchString(string(c) + rest) {
+				return unexpectedByte(c)
+			}
+			d.warn(skippedText)
+		default:
+			return unexpectedByte(c)
+		}
+	}
+}
+
+const jsonAdvice = `each record must be like {"key": "k", "value": "v"}, optionally with "expires"`
+
+func unexpectedByte(c byte) error { return fmt.Errorf("unexpected %q; %s", []byte{c}, jsonAdvice) }
+
+// readObject returns the object whose opening brace has been read. It also ends at the end of the file and at a line
+// break in a string, which decodeObject then reports.
+func (d *jsonDecoder) readObject() (string, error) {
+	d.object = append(d.object[:0], '{')
+	for depth, quoted, escaped := 1, false, false; depth > 0; {
+		c, err := d.text.next()
+		switch {
+		case errors.Is(err, io.EOF), quoted && (c == '\n' || c == '\r'):
+			return string(d.object), nil
+		case err != nil:
+			return "", err
+		case len(d.object) == recordBytesMax:
+			return "", fmt.Errorf("%w, or a brace is not closed", errTooLong)
+		case quoted:
+			quoted, escaped = escaped || c != '"', !escaped && c == '\\'
+		case c == '"':
+			quoted = true
+		case c == '{':
+			depth++
+		case c == '}':
+			depth--
+		}
+		d.object = append(d.object, c)
+	}
+	return string(d.object), nil
+}
+
+// checkRestOfLine rejects an object outside an array unless the end of the line or another value follows it.
+func (d *jsonDecoder) checkRestOfLine() error {
+	rest := bytes.Trim(d.text.peekLine(), jsonSpace)
+	if len(rest) == 0 || rest[0] == '{' || rest[0] == '[' {
+		return nil
+	}
+	return fmt.Errorf("unexpected %.20q after the object; %s", rest, jsonAdvice)
+}
+
+func (d *jsonDecoder) decodeObject(object string) (Record, error) {
+	var record jsonRecord
+	err := strictjson.Decode(object, &record)
+	if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // its message names Go types
+		err = fmt.Errorf("%s must be a string", mismatch.Field)
+	}
+	if err == nil && (record.Key == nil || record.Value == nil) {
+		err = errors.New("key or value is missing or null")
+	}
+	if err != nil && strings.Contains(object, `{"0":`) {
+		return Record{}, fmt.Errorf(`%w; in pandas, use to_json(orient="records")`, err)
+	}
+	if err != nil {
+		return Record{}, fmt.Errorf("%w; %s", err, jsonAdvice)
+	}
+	expires, err := d.parseExpiry(record.Expires)
+	return Record{Key: string(record.Key), Value: record.Value, Expires: expires}, err
+}
+
+type jsonWriter struct {
+	*bufio.Writer
+	encoder *json.Encoder
+}
+
+// NewJSONWriter returns a Writer of JSON Lines.
+func NewJSONWriter(output io.Writer) Writer {
+	w := &jsonWriter{Writer: bufio.NewWriterSize(output, 64<<10)}
+	w.encoder = json.NewEncoder(w.Writer)
+	w.encoder.SetEscapeHTML(false)
+	return w
+}
+
+func (w *jsonWriter) Write(record Record) error {
+	line := jsonRecord{Key: strictjson.Bytes(record.Key), Value: record.Value}
+	if record.Expires != 0 { // a write cannot set the counter bits, so exports of the same data would differ in them
+		line.Expires = fmt.Sprint(uint64(txn.TimestampAt(record.Expires.Millis())))
+	}
+	return w.encoder.Encode(line)
+}

@@ -1,0 +1,240 @@
+package gateway
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cmd/viewline/internal/strictjson"
+	"github.com/viewline/viewline/txn"
+)
+
+type commitRequest struct {
+	Seen   []*readSet  `json:"seen"`
+	Expect []condition `json:"expect"`
+	Writes []write     `json:"writes"`
+}
+
+type commitResponse struct {
+	At timestamp `json:"at"`
+}
+
+// condition requires a key to have a value, or to be absent if the value is null.
+type condition struct {
+	Key   strictjson.Bytes `json:"key"`
+	Value expectedValue    `json:"value"`
+}
+
+// expectedValue distinguishes null from a missing field, which JavaScript sends for undefined.
+type expectedValue struct {
+	bytes strictjson.Bytes
+	set   bool
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (v *expectedValue) UnmarshalJSON(data []byte) error {
+	v.set = true
+	return v.bytes.UnmarshalJSON(data)
+}
+
+type write struct {
+	Op     string           `json:"op"`
+	Key    strictjson.Bytes `json:"key"`
+	Value  strictjson.Bytes `json:"value"`
+	Number json.Number      `json:"number"`
+	TTL    duration         `json:"ttl"`
+	keyRange
+}
+
+// step is a part of a transaction.
+type step func(context.Context, *clerk.Txn) error
+
+// compile validates a write, and returns the step that performs it.
+func (w *write) compile() (step, error) {
+	var hasValue, hasNumber, allowsTTL bool
+	var fields string
+	switch w.Op {
+	case "put", "set_if_absent":
+		fields, hasValue, allowsTTL = "key, value and optionally ttl", true, true
+	case "append":
+		fields, hasValue = "key and value", true
+	case "add", "min", "max":
+		fields, hasNumber = "key and number", true
+	case "delete":
+		fields = "key"
+	case "delete_range":
+		fields = "prefix, or from and to"
+	default:
+		return nil, errorf(codeInvalid, "op is %.50q; it must be put, delete, delete_range, add, min, max, append or set_if_absent", w.Op)
+	}
+	ranged := w.Op == "delete_range"
+	if (w.Key != nil) == ranged || w.isSet() != ranged || (w.Value != nil) != hasValue || (w.Number != "") != hasNumber || w.TTL != 0 && !allowsTTL {
+		return nil, errorf(codeInvalid, "%s takes exactly these fields: %s", w.Op, fields)
+	}
+	if ranged && (w.From == nil) != (w.To == nil) { // a forgotten bound would delete to the end of the key space
+		return nil, errorf(codeInvalid, `delete_range needs both from and to; "" means no bound`)
+	}
+	if ranged {
+		return func(ctx context.Context, tx *clerk.Txn) error {
+			_, err := tx.DeleteRange(ctx, w.bounds())
+			return err
+		}, w.validate()
+	}
+	n, err := w.Number.Int64()
+	if hasNumber && err != nil {
+		return nil, errorf(codeInvalid, "number %.50s is not a 64-bit integer", w.Number)
+	}
+	return func(_ context.Context, tx *clerk.Txn) error { return w.apply(tx, n) }, validateKey(w.Key)
+}
+
+// apply performs a valid write of one key.
+func (w *write) apply(tx *clerk.Txn, n int64) error {
+	switch key, ttl := string(w.Key), time.Duration(w.TTL); {
+	case w.Op == "put" && ttl > 0:
+		return tx.PutFor(key, w.Value, ttl)
+	case w.Op == "put":
+		return tx.Put(key, w.Value)
+	case w.Op == "set_if_absent" && ttl > 0:
+		return tx.SetIfAbsentFor(key, w.Value, ttl)
+	case w.Op == "set_if_absent":
+		return tx.SetIfAbsent(key, w.Value)
+	case w.Op == "append":
+		return tx.Append(key, w.Value)
+	case w.Op == "add":
+		return tx.Add(key, n)
+	case w.Op == "min":
+		return tx.Min(key, n)
+	case w.Op == "max":
+		return tx.Max(key, n)
+	default:
+		return tx.Delete(key)
+	}
+}
+
+// compile validates the request, and returns the steps of its transaction. The reads come first, so that they do not
+// see the writes.
+func (r *commitRequest) compile() (steps []step, err error) {
+	for _, seen := range r.Seen {
+		if seen == nil {
+			return nil, errorf(codeInvalid, "%v", errReadSet)
+		}
+		steps = append(steps, seen.validate)
+	}
+	for i, c := range r.Expect {
+		if err := validateKey(c.Key); err != nil {
+			return nil, fmt.Errorf("expect[%d]: %w", i, err)
+		}
+		if !c.Value.set {
+			return nil, errorf(codeInvalid, "expect[%d]: the value is missing; null requires the key to be absent", i)
+		}
+		steps = append(steps, func(_ context.Context, tx *clerk.Txn) error { return tx.Expect(string(c.Key), c.Value.bytes) })
+	}
+	for i := range r.Writes {
+		s, err := r.Writes[i].compile()
+		if err != nil {
+			return nil, fmt.Errorf("writes[%d]: %w", i, err)
+		}
+		steps = append(steps, s)
+	}
+	if len(steps) == 0 {
+		return nil, errorf(codeInvalid, "the commit has no seen, expect or writes")
+	}
+	return steps, nil
+}
+
+func (c *call) commit() error {
+	for _, name := range []string{"If-Match", "If-None-Match"} {
+		if c.r.Header[name] != nil {
+			return errorf(codeInvalid, "%s applies only to /v1/keys; use expect", name)
+		}
+	}
+	var request commitRequest
+	body, err := c.readBody(bodyBytesMax)
+	if err != nil {
+		return err
+	}
+	if err := decodeRequest(body, &request); err != nil {
+		return err
+	}
+	if len(request.Seen) > txn.RangesMax {
+		return errorf(codeLimit, "seen has %d strings; the limit is %d", len(request.Seen), txn.RangesMax)
+	}
+	steps, err := request.compile()
+	if err != nil {
+		return err
+	}
+	at, err := c.execute([]string{"commit"}, body, func(ctx context.Context, tx *clerk.Txn) error {
+		if err := c.prefetch(ctx, tx, request.Seen); err != nil {
+			return err
+		}
+		for _, s := range steps {
+			if err := s(ctx, tx); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return c.sendJSON(http.StatusOK, commitResponse{At: at})
+}
+
+// prefetchBytesMax limits the values that one commit holds while it validates its read sets.
+const prefetchBytesMax = bufferedBytesMax / 2
+
+// prefetch reads the keys of all read sets: in one round trip, or in smaller batches if the values exceed a response.
+func (c *call) prefetch(ctx context.Context, tx *clerk.Txn, seen []*readSet) error {
+	var keys []string
+	for _, s := range seen {
+		keys = append(keys, s.keys...)
+	}
+	slices.Sort(keys)
+	keys = slices.Compact(keys)
+	if len(keys) > txn.KeysMax {
+		return &txn.LimitError{Name: "keys of a transaction", Limit: txn.KeysMax, Actual: uint64(len(keys))}
+	}
+	for size, bytes := len(keys), 0; len(keys) > 0; {
+		size = min(size, len(keys))
+		values, err := tx.GetMulti(ctx, keys[:size]...)
+		if errors.Is(err, txn.ErrLimit) && size > 1 {
+			size /= 2
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		for _, value := range values {
+			bytes += len(value.Bytes)
+		}
+		if bytes > prefetchBytesMax {
+			return errorf(codeLimit, "the values of the keys in seen exceed the limit of %d bytes", prefetchBytesMax)
+		}
+		if bytes > c.prefetched { // a retry replaces the values of the previous run
+			if err := c.reserve(bytes - c.prefetched); err != nil {
+				return err
+			}
+			c.prefetched = bytes
+		}
+		keys = keys[size:]
+	}
+	return nil
+}
+
+// update runs a transaction and returns its timestamp.
+func (c *call) update(ctx context.Context, run step) (timestamp, error) {
+	var last *clerk.Txn
+	err := c.clerk.Update(ctx, func(tx *clerk.Txn) error {
+		last = tx
+		return run(ctx, tx)
+	})
+	if err != nil {
+		return 0, err
+	}
+	return timestamp(last.Timestamp()), nil
+}

@@ -1,0 +1,117 @@
+package kvcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/txn"
+)
+
+// deleteBatchKeys is the number of keys that delete --prefix deletes in one transaction.
+const deleteBatchKeys = 1000
+
+func (a *app) deleteCommand() *cobra.Command {
+	var prefix, all bool
+	command := &cobra.Command{
+		Use: "delete KEY...", GroupID: "use", Short: "Delete keys atomically, or by prefix",
+		SuggestFor: []string{"rm", "remove", "unset"},
+		Long: `Delete keys in one transaction. Deleting a key that does not exist is not an error.
+
+The command prints nothing, except with -o json:
+  {"committed": true, "timestamp": "...", "objects": [{"oid": ...}, ...]}
+
+With --prefix, it deletes all keys that start with the argument, and prints their number; with
+-o json, as {"deleted": N}. That is atomic only up to 1,000 keys: it runs one transaction for each
+1,000, in key order, and --timeout limits each one. It is safe to run again after an interruption.`,
+		Example: `  viewline delete alice bob
+  viewline delete --prefix session/
+  viewline delete --prefix "" --all     # every key`,
+		Args: cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, arguments []string) error {
+			if prefix {
+				return a.deletePrefix(cmd.Context(), arguments, all)
+			}
+			if all {
+				return cli.Usagef("--all requires --prefix")
+			}
+			oids, err := a.KeyFormat.ParseKeys(arguments...)
+			if err != nil {
+				return err
+			}
+			return a.commitWrites(cmd.Context(), func(t *clerk.Txn) error {
+				var err error
+				for _, oid := range oids {
+					err = errors.Join(err, t.Delete(oid))
+				}
+				return err
+			}, oids...)
+		},
+	}
+	command.Flags().BoolVar(&prefix, "prefix", false, "delete all keys that start with the argument")
+	command.Flags().BoolVar(&all, "all", false, "allow an empty prefix, which deletes every key")
+	cli.CommandLineOnly(command.Flags(), "prefix", "all")
+	return command
+}
+
+func (a *app) deletePrefix(ctx context.Context, arguments []string, all bool) (err error) {
+	if len(arguments) > 1 {
+		return cli.Usagef("--prefix accepts only one prefix")
+	}
+	within, err := a.KeyFormat.ParsePrefix(arguments[0])
+	if err != nil {
+		return err
+	}
+	if within.From == "" && !all { // probably an unset shell variable
+		return cli.Usagef("an empty prefix deletes every key; pass --all to confirm")
+	}
+	c, err := a.Dial(ctx)
+	if err != nil {
+		return cli.Interrupted(ctx, err, "nothing was deleted")
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	deleted, err := a.deleteRange(ctx, c, within)
+	if err != nil {
+		hint := fmt.Sprintf("at least %d keys were deleted; run the command again to delete the rest", deleted)
+		return cli.Interrupted(ctx, cli.WithHint(err, hint), hint)
+	}
+	if deleted == 0 {
+		a.HintIfEscaped(arguments[0])
+	}
+	if a.Output == "json" {
+		return a.WriteJSON(map[string]int{"deleted": deleted})
+	}
+	_, err = fmt.Fprintf(a.Out, "deleted %d keys\n", deleted)
+	return err
+}
+
+// deleteRange is Clerk.DeleteRange with progress and a timeout for each transaction.
+func (a *app) deleteRange(ctx context.Context, c *clerk.Clerk, within clerk.Range) (deleted int, err error) {
+	progress := a.Progress()
+	defer progress.Clear()
+	for {
+		limited, cancel := a.WithTimeout(ctx)
+		batch, err := clerk.Do(limited, c, func(t *clerk.Txn) (batch []string, err error) {
+			for object, err := range t.Scan(limited, within, clerk.ScanOptions{Limit: deleteBatchKeys, KeysOnly: true}) {
+				if err == nil {
+					err = t.Delete(object.OID)
+				}
+				if err != nil {
+					return nil, err
+				}
+				batch = append(batch, object.OID)
+			}
+			return batch, nil
+		})
+		cancel()
+		if deleted += len(batch); len(batch) < deleteBatchKeys {
+			return deleted, err
+		}
+		within.From = txn.Successor(batch[len(batch)-1])
+		progress.Show("deleted %d keys", deleted)
+	}
+}

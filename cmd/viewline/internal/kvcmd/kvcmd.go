@@ -1,0 +1,196 @@
+// Package kvcmd implements the commands that read and write keys: get, scan, watch, put, add, delete, txn, outcome,
+// where, export, import, load and verify. Each has a file of its name; this file has what they share.
+package kvcmd
+
+import (
+	"context"
+	"encoding/base64"
+	"fmt"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/cmd/viewline/internal/dump"
+	"github.com/viewline/viewline/txn"
+)
+
+// app adds this package's commands to the shared state.
+type app struct{ *cli.App }
+
+// Commands returns the commands of this package.
+func Commands(shared *cli.App) []*cobra.Command {
+	a := &app{shared}
+	return []*cobra.Command{
+		a.getCommand(),
+		a.scanCommand(),
+		a.watchCommand(),
+		a.putCommand(),
+		a.addCommand(),
+		a.deleteCommand(),
+		a.txnCommand(),
+		a.outcomeCommand(),
+		a.whereCommand(),
+		a.exportCommand(),
+		a.importCommand(),
+		a.loadCommand(),
+		a.verifyCommand(),
+	}
+}
+
+// jsonEntry is a key and its value in JSON output. ValueBase64 is set for every value, so that scripts can read all
+// values in the same way.
+type jsonEntry struct {
+	cli.JSONKey
+	Present     bool    `json:"present"`
+	Value       *string `json:"value,omitempty"`
+	ValueBase64 *string `json:"value_base64,omitempty"`
+	// Expires and ExpiresAt are the expiry as a timestamp and as a time. Only get and scan set them.
+	Expires   txn.Timestamp `json:"expires,omitempty,string"`
+	ExpiresAt string        `json:"expires_at,omitempty"`
+}
+
+func (a *app) entry(oid string, value clerk.Value) jsonEntry {
+	o := jsonEntry{JSONKey: a.KeyFormat.JSON(oid), Present: value.Present}
+	if !value.Present {
+		return o
+	}
+	encoded := base64.StdEncoding.EncodeToString(value.Bytes)
+	o.ValueBase64 = &encoded
+	if utf8.Valid(value.Bytes) {
+		text := string(value.Bytes)
+		o.Value = &text
+	}
+	return o
+}
+
+// writeEntries prints keys and values. expiries has the keys that expire, and may be nil.
+func (a *app) writeEntries(oids []string, values []clerk.Value, expiries map[string]txn.Timestamp) error {
+	if a.Output == "json" {
+		objects := make([]jsonEntry, len(oids))
+		for i, value := range values {
+			objects[i] = a.entry(oids[i], value)
+			objects[i].Expires = expiries[oids[i]]
+			objects[i].ExpiresAt = dump.FormatExpiry(objects[i].Expires)
+		}
+		return a.WriteJSON(objects)
+	}
+	rows := make([][]any, len(oids))
+	for i, value := range values {
+		shown := "(not found)"
+		if value.Present {
+			shown = fmt.Sprintf("%q", value.Bytes)
+		}
+		rows[i] = []any{a.KeyFormat.Display(oids[i]), shown}
+	}
+	return a.WriteTable([]string{"oid", "value"}, rows)
+}
+
+// commitWrites runs a write transaction. It prints the result only with -o json; otherwise the exit code is the only
+// output.
+func (a *app) commitWrites(ctx context.Context, change func(*clerk.Txn) error, oids ...string) error {
+	return a.WithClerk(ctx, func(ctx context.Context, c *clerk.Clerk) error {
+		committed, err := clerk.Do(ctx, c, func(t *clerk.Txn) (*clerk.Txn, error) { return t, change(t) })
+		if err != nil {
+			return err
+		}
+		return a.writeCommitted(committed.Timestamp(), oids)
+	})
+}
+
+func (a *app) writeCommitted(timestamp txn.Timestamp, oids []string) error {
+	if a.Output != "json" {
+		return nil
+	}
+	names := make([]cli.JSONKey, len(oids))
+	for i, oid := range oids {
+		names[i] = a.KeyFormat.JSON(oid)
+	}
+	return committedOutputError(a.WriteJSON(struct {
+		Committed bool          `json:"committed"`
+		Timestamp txn.Timestamp `json:"timestamp,string"`
+		Objects   []cli.JSONKey `json:"objects"`
+	}{true, timestamp, names}))
+}
+
+// committedOutputError wraps an error in writing the result of a committed transaction. The message must say that it
+// committed, because rerunning the command would repeat the transaction.
+func committedOutputError(err error) error {
+	if err != nil {
+		return fmt.Errorf("the transaction committed, but its result could not be written: %w", err)
+	}
+	return nil
+}
+
+// awaitInput runs a blocking read that cannot be canceled, such as one from a terminal. If ctx ends first, it abandons
+// the goroutine; the process exits soon afterwards.
+func awaitInput[T any](ctx context.Context, do func() (T, error)) (T, error) {
+	type result struct {
+		value T
+		err   error
+	}
+	results := make(chan result, 1)
+	go func() {
+		value, err := do()
+		results <- result{value, err}
+	}()
+	select {
+	case got := <-results:
+		return got.value, got.err
+	case <-ctx.Done():
+		var none T
+		return none, cli.Interrupted(ctx, context.Cause(ctx), cli.NoHint)
+	}
+}
+
+const keyFormatHelp = `With --key-format text, all commands accept and print keys, prefixes and grants in one notation,
+also with -o json:
+  user/7          printable text
+  "a b\x00"       any bytes, as a Go string literal
+  ("order",12)    a tuple of package keys, with elements "text", b"bytes", 12, 1.5, float32(1.5),
+                  true, false, nil, uuid(...) or (nested)
+Quote them for the shell: viewline get --key-format text '("order",12)'`
+
+// snapshotHelp is the help text for --at and --age.
+const snapshotHelp = `--at reads at an earlier timestamp, such as one that viewline put -o json prints, or a program's
+Txn.Timestamp or Snapshot.Timestamp. A timestamp is Unix time in milliseconds, times 262144. --age
+does a stale read, which any replica of a shard can serve, even for about that long after the shard
+has lost its quorum. Old versions are kept for about two minutes; see history in
+docs/CONFIGURATION.md.`
+
+// snapshotFlags are --at and --age, which select the snapshot that a command reads.
+type snapshotFlags struct {
+	command *cobra.Command
+	at      uint64
+	age     time.Duration
+}
+
+func addSnapshotFlags(command *cobra.Command) *snapshotFlags {
+	p := &snapshotFlags{command: command}
+	command.Flags().Uint64Var(&p.at, "at", 0, "read at this timestamp (VIEWLINE_AT)")
+	command.Flags().DurationVar(&p.age, "age", 0, "read the state as of this long ago, from any replica (stale read)")
+	return p
+}
+
+func (p *snapshotFlags) changed(flag string) bool { return p.command.Flags().Changed(flag) }
+
+func (p *snapshotFlags) validate() error {
+	if p.changed("at") && p.changed("age") {
+		return cli.Usagef("--at and --age cannot be used together")
+	}
+	return nil
+}
+
+// view calls read with the selected snapshot, or with a current one if neither flag is set.
+func (p *snapshotFlags) view(ctx context.Context, c *clerk.Clerk, read func(*clerk.Snapshot) error) error {
+	switch {
+	case p.changed("at"):
+		return c.ViewAt(ctx, txn.Timestamp(p.at), read)
+	case p.changed("age"):
+		return c.ViewAgo(ctx, p.age, read)
+	default:
+		return c.View(ctx, read)
+	}
+}

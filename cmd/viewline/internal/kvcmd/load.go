@@ -1,0 +1,174 @@
+package kvcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/listing"
+)
+
+// hintResumeLoad is the hint after an interrupted load or verify.
+const hintResumeLoad = "rerun the command to resume; stored entries are kept"
+
+func (a *app) loadCommand() *cobra.Command {
+	var place listingFlags
+	command := &cobra.Command{
+		Use: "load [DIR]", GroupID: "use", Short: "Store the listing of a directory tree",
+		Long: `Store the listing of a directory tree: every directory, file and symbolic link, with the size, mode
+and SHA-256 of each file. File contents are hashed but not stored, so this is not a backup; the
+listing is for viewline verify.
+
+Each directory is stored in one transaction. The command can be interrupted and rerun: unchanged
+entries are not rewritten, and entries that no longer exist are removed.
+
+The listing is stored under the directory's base name. Loading another directory with the same base
+name replaces it, with a warning; use --name to keep both. DIR defaults to the source tree of the Go
+installation.
+
+With --tree, the listing is stored in that metadata tree instead, with a node for each entry below
+the node /NAME. Programs can read it with package tree. The tree's other nodes are not changed.`,
+		Example: `  viewline load ./docs
+  viewline load ./old/docs --name old-docs
+  viewline load ./docs --tree files`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, arguments []string) error {
+			return a.withTree(cmd, arguments, place, func(ctx context.Context, job *treeJob) error {
+				if err := a.warnIfReplacing(ctx, job); err != nil {
+					return err
+				}
+				report, err := job.stored.Load(ctx, job.source, listing.LoadOptions{Progress: job.progress, Origin: job.directory})
+				job.line.Clear()
+				if err != nil {
+					return err
+				}
+				return a.writeLoaded(job, report)
+			})
+		},
+	}
+	place.register(command)
+	return command
+}
+
+// listingFlags say where a listing is stored.
+type listingFlags struct{ name, tree string }
+
+func (f *listingFlags) register(command *cobra.Command) {
+	command.Flags().StringVar(&f.name, "name", "", "name of the listing (default: the directory's base name) (VIEWLINE_NAME)")
+	command.Flags().StringVar(&f.tree, "tree", "", "metadata tree that holds the listing, as a node for each entry (VIEWLINE_TREE)")
+}
+
+// warnIfReplacing warns before a listing replaces that of a different directory with the same base name.
+func (a *app) warnIfReplacing(ctx context.Context, job *treeJob) error {
+	origin, err := job.stored.Origin(ctx)
+	if err != nil || job.explicitName || origin == "" || origin == job.directory {
+		return err
+	}
+	fmt.Fprintf(a.Err, "warning: the listing %q of %s is replaced by that of %s; use --name NAME to keep both\n", job.name, origin, job.directory)
+	return nil
+}
+
+// treeJob is a load or a verification in progress.
+type treeJob struct {
+	directory, name string
+	explicitName    bool   // --name was set
+	tree            string // --tree
+	stored          listing.Store
+	source          *listing.Source
+	total           int // number of entries in the directory
+	line            cli.Progress
+	began           time.Time
+}
+
+// open returns the stored listing, in the format that the flags select.
+func (j *treeJob) open(c *clerk.Clerk) (listing.Store, error) {
+	if j.tree != "" {
+		return listing.NewMirror(c, j.tree, j.name)
+	}
+	return listing.New(c, j.name)
+}
+
+// withTree runs a load or a verification. These may take long, so --timeout limits them only if it was set
+// explicitly.
+func (a *app) withTree(cmd *cobra.Command, arguments []string, place listingFlags, use func(context.Context, *treeJob) error) (err error) {
+	ctx := cmd.Context()
+	defer func() { err = cli.Interrupted(cmd.Context(), err, hintResumeLoad) }()
+	if cmd.Flags().Changed("timeout") {
+		limited, cancel := a.WithTimeout(ctx)
+		defer cancel()
+		ctx = limited
+	}
+	job := &treeJob{explicitName: place.name != "", tree: place.tree}
+	if job.directory, err = cli.TreeDirectory(ctx, arguments); err != nil {
+		return err
+	}
+	if job.source, err = listing.Open(job.directory); err != nil {
+		return err
+	}
+	job.name = cmp.Or(place.name, filepath.Base(job.directory))
+	if _, err = job.open(nil); err != nil { // a bad name needs no connection
+		return err
+	}
+	c, err := a.Dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	if job.stored, err = job.open(c); err != nil {
+		return err
+	}
+	if job.total, err = job.source.Count(); err != nil {
+		return err
+	}
+	job.line, job.began = a.Progress(), time.Now()
+	return use(ctx, job)
+}
+
+// title names the listing in the output.
+func (j *treeJob) title() string {
+	if j.tree != "" {
+		return fmt.Sprintf("%q in the tree %q", j.name, j.tree)
+	}
+	return fmt.Sprintf("%q", j.name)
+}
+
+func (j *treeJob) progress(done listing.Report) { j.line.ShowTree(done, j.total) }
+
+// treeReport is the JSON output of a load or a verification.
+type treeReport struct {
+	Directory string `json:"directory"`
+	Name      string `json:"name"`
+	Tree      string `json:"tree,omitempty"`
+	listing.Report
+	Seconds float64 `json:"seconds"`
+}
+
+func (j *treeJob) report(report listing.Report) treeReport {
+	return treeReport{j.directory, j.name, j.tree, report, time.Since(j.began).Seconds()}
+}
+
+// formatCounts formats the counts that both load and verify print.
+func formatCounts(r treeReport) string {
+	text := fmt.Sprintf("%d directories, %d files, %d links; hashed %s in %.1f s\n", r.Directories, r.Files, r.Links, cli.FormatBytes(r.Bytes), r.Seconds)
+	if r.Skipped > 0 {
+		text += fmt.Sprintf("skipped %d entries that are not directories, files or links\n", r.Skipped)
+	}
+	return text
+}
+
+func (a *app) writeLoaded(job *treeJob, done listing.Report) error {
+	report := job.report(done)
+	if a.Output == "json" {
+		return a.WriteJSON(report)
+	}
+	_, err := fmt.Fprintf(a.Out, "stored the listing of %s as %s, with each file's SHA-256 (not its bytes): %s%d write transactions, %d entries removed\n",
+		job.directory, job.title(), formatCounts(report), report.Transactions, report.Removed)
+	return err
+}

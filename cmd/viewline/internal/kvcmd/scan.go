@@ -1,0 +1,139 @@
+package kvcmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/txn"
+)
+
+func (a *app) scanCommand() *cobra.Command {
+	var options clerk.ScanOptions
+	var count bool
+	var prefix string
+	var from *snapshotFlags
+	command := &cobra.Command{
+		Use: "scan [PREFIX]", GroupID: "use", Short: "List the keys with a prefix, and their values",
+		SuggestFor: []string{"ls", "list", "keys", "range"},
+		Long: `List the keys that start with PREFIX and their values, in key order, from one snapshot that includes
+every previously acknowledged write. Without a prefix, it lists all keys. An empty result is not an
+error.
+
+` + snapshotHelp + `
+
+With -o json, the entries have the same fields as in viewline get; with --keys-only, only the key.
+With --count, the result is {"count": N}.
+
+` + keyFormatHelp,
+		Example: `  viewline scan user/
+  viewline scan user/ --limit 10 --reverse     # the last ten
+  viewline scan user/ --age 5s                 # from the nearest replicas
+  viewline scan --key-format text '("order")'  # tuples whose first element is "order"
+  viewline scan --keys-only --key-format text -o json | jq -r '.[].oid'`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, arguments []string) error {
+			if err := from.validate(); err != nil {
+				return err
+			}
+			if len(arguments) > 0 {
+				if cmd.Flags().Changed("prefix") {
+					return cli.Usagef("pass the prefix either as an argument or with --prefix")
+				}
+				prefix = arguments[0]
+			}
+			within, err := a.KeyFormat.ParsePrefix(prefix)
+			if err != nil {
+				return err
+			}
+			write := a.writeScan
+			if count {
+				write = a.writeCount
+			}
+			return a.WithClerk(cmd.Context(), func(ctx context.Context, c *clerk.Clerk) error {
+				found, err := write(ctx, c, from, within, options)
+				if err == nil && found == 0 {
+					a.HintIfEscaped(prefix)
+				}
+				return err
+			})
+		},
+	}
+	from = addSnapshotFlags(command)
+	command.Flags().IntVar(&options.Limit, "limit", 0, "maximum number of keys to list (0: no limit) (VIEWLINE_LIMIT)")
+	command.Flags().BoolVar(&options.Reverse, "reverse", false, "list in descending key order")
+	command.Flags().BoolVar(&options.KeysOnly, "keys-only", false, "list keys without their values")
+	command.Flags().BoolVar(&count, "count", false, "print only the number of keys, up to --limit")
+	command.Flags().StringVar(&prefix, "prefix", "", "the same as the argument PREFIX")
+	cli.CommandLineOnly(command.Flags(), "count", "prefix")
+	return command
+}
+
+// writeScan prints the keys in a range, and returns their number.
+func (a *app) writeScan(
+	ctx context.Context, c *clerk.Clerk, from *snapshotFlags, within clerk.Range, options clerk.ScanOptions,
+) (int, error) {
+	oids, values, expiries := []string{}, []clerk.Value{}, map[string]txn.Timestamp{}
+	err := from.view(ctx, c, func(s *clerk.Snapshot) error {
+		for entry, err := range s.Scan(ctx, within, options) {
+			if err != nil {
+				return err
+			}
+			oids, values = append(oids, entry.OID), append(values, clerk.Value{Present: true, Bytes: entry.Value})
+			if entry.Expires != 0 {
+				expiries[entry.OID] = entry.Expires
+			}
+		}
+		return nil
+	})
+	switch {
+	case err != nil:
+		return 0, err
+	case options.KeysOnly:
+		return len(oids), a.writeKeys(oids)
+	default:
+		return len(oids), a.writeEntries(oids, values, expiries)
+	}
+}
+
+// writeCount prints and returns the number of keys in a range.
+func (a *app) writeCount(
+	ctx context.Context, c *clerk.Clerk, from *snapshotFlags, within clerk.Range, options clerk.ScanOptions,
+) (int, error) {
+	count := 0
+	err := from.view(ctx, c, func(s *clerk.Snapshot) error {
+		for _, err := range s.Scan(ctx, within, clerk.ScanOptions{KeysOnly: true, Limit: options.Limit}) {
+			if err != nil {
+				return err
+			}
+			count++
+		}
+		return nil
+	})
+	if err != nil {
+		return 0, err
+	}
+	if a.Output == "json" {
+		return count, a.WriteJSON(map[string]int{"count": count})
+	}
+	_, err = fmt.Fprintln(a.Out, count)
+	return count, err
+}
+
+func (a *app) writeKeys(oids []string) error {
+	if a.Output == "json" {
+		names := make([]cli.JSONKey, len(oids))
+		for i, oid := range oids {
+			names[i] = a.KeyFormat.JSON(oid)
+		}
+		return a.WriteJSON(names)
+	}
+	rows := make([][]any, len(oids))
+	for i, oid := range oids {
+		rows[i] = []any{a.KeyFormat.Display(oid)}
+	}
+	return a.WriteTable([]string{"oid"}, rows)
+}

@@ -1,0 +1,126 @@
+package kvcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/script"
+	"github.com/viewline/viewline/txn"
+)
+
+func (a *app) txnCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "txn [FILE|-]", GroupID: "use", Short: "Run a script as one transaction",
+		Long: `Run a script as one strictly serializable transaction. Each line is one operation:
+
+  get KEY
+  scan PREFIX
+  put KEY VALUE
+  add KEY NUMBER
+  append KEY VALUE
+  delete KEY
+
+Quote a word that contains spaces as in Go: "two words", "a \"quote\"", "\x00". Back quotes work too,
+and have no escapes. Other quotes are part of the word. # starts a comment. The script is UTF-8, or
+UTF-16 as written by Windows. With --key-format text, a KEY or PREFIX may also be a tuple, as in
+get ("order", 12).
+
+Reads see the script's earlier writes. On a conflict the whole script is retried. The results of the
+reads are printed only after the commit, as a table or, with -o json, with the fields of viewline
+get.`,
+		Example: `  printf 'get alice\nput bob 7\n' | viewline txn
+  viewline txn steps.txt -o json`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, arguments []string) error {
+			parsed, err := awaitInput(cmd.Context(), func() (script.Script, error) { return a.readScript(arguments) })
+			if err != nil {
+				return err
+			}
+			for _, warning := range parsed.Warnings {
+				fmt.Fprintf(a.Err, "%s\n", warning)
+			}
+			return a.WithClerk(cmd.Context(), func(ctx context.Context, c *clerk.Clerk) error {
+				var oids []string
+				var values []clerk.Value
+				err := c.Update(ctx, func(t *clerk.Txn) (err error) {
+					oids, values, err = runScript(ctx, t, parsed.Steps)
+					return err
+				})
+				if err != nil || len(oids) == 0 && a.Output == "table" {
+					return err
+				}
+				return committedOutputError(a.writeEntries(oids, values, nil))
+			})
+		},
+	}
+}
+
+func (a *app) readScript(arguments []string) (script.Script, error) {
+	source := a.In
+	if len(arguments) == 1 && arguments[0] != "-" {
+		file, err := os.Open(arguments[0])
+		if err != nil {
+			return script.Script{}, cli.Usage(err)
+		}
+		defer func() { _ = file.Close() }() // it was only read
+		source = file
+	} else {
+		a.PromptStdin("the script")
+	}
+	parse := script.Parse
+	if a.KeyFormat == cli.TextKeys {
+		parse = script.ParseTextKeys
+	}
+	parsed, err := parse(source)
+	if err != nil && !errors.Is(err, script.ErrSyntax) {
+		err = cli.Usagef("cannot read the script: %w", err)
+	}
+	return parsed, err
+}
+
+// runScript runs the steps in a transaction and returns what they have read. If a step exceeds a limit, the
+// error has its line number.
+func runScript(ctx context.Context, t *clerk.Txn, steps []script.Step) (oids []string, values []clerk.Value, err error) {
+	for _, step := range steps {
+		switch step.Verb {
+		case script.Get:
+			found, err := t.GetMulti(ctx, step.OID)
+			if err != nil {
+				return nil, nil, withScriptLine(step, err)
+			}
+			oids, values = append(oids, step.OID), append(values, found[0])
+		case script.Scan:
+			for entry, err := range t.Scan(ctx, step.Range(), clerk.ScanOptions{}) {
+				if err != nil {
+					return nil, nil, withScriptLine(step, err)
+				}
+				oids, values = append(oids, entry.OID), append(values, clerk.Value{Present: true, Bytes: entry.Value})
+			}
+		case script.Put:
+			err = t.Put(step.OID, []byte(step.Value))
+		case script.Add:
+			err = t.Add(step.OID, step.Number)
+		case script.Append:
+			err = t.Append(step.OID, []byte(step.Value))
+		case script.Delete:
+			err = t.Delete(step.OID)
+		}
+		if err != nil {
+			return nil, nil, withScriptLine(step, err)
+		}
+	}
+	return oids, values, nil
+}
+
+func withScriptLine(step script.Step, err error) error {
+	if step.Line > 0 && errors.Is(err, txn.ErrLimit) {
+		return fmt.Errorf("line %d of the script: %w", step.Line, err)
+	}
+	return err
+}

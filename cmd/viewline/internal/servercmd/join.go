@@ -1,0 +1,91 @@
+package servercmd
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/provision"
+)
+
+// waitingGrace is how long a starting node waits for others before it says why.
+const waitingGrace = 2 * time.Second
+
+// clusterFlags are the flags of start for forming a cluster.
+type clusterFlags struct {
+	addresses []string
+	expect    int
+	zone      string
+	tokenFile string
+	layout    provision.StoreLayout
+}
+
+func (f *clusterFlags) add(flags *pflag.FlagSet) {
+	flags.StringSliceVar(&f.addresses, "join", nil, "join the cluster that has a node at one of these addresses: HOST:PORT,... (VIEWLINE_JOIN)")
+	flags.IntVar(&f.expect, "expect", 0, "found a cluster once all N nodes of --join are running and empty (VIEWLINE_EXPECT)")
+	flags.StringVar(&f.tokenFile, "token-file", "", "use TLS, and found or join the cluster with the join token in this file; see viewline nodes token (VIEWLINE_TOKEN_FILE)")
+	flags.StringVar(&f.zone, "zone", "", "failure domain of this node, such as a rack; the default is its host (VIEWLINE_ZONE)")
+	flags.IntVar(&f.layout.Shards, "shards", 1, "number of shards of a new cluster")
+	flags.StringVar(&f.layout.Backend, "backend", config.BackendVR, "replication backend of a new cluster: vr or raft")
+	flags.StringVar(&f.layout.Durability, "durability", "sync", "durability of a new cluster: sync or, with --expect 3 or more, async or memory")
+	flags.StringVar(&f.layout.Placement, "placement", config.PlacementHash, "key placement of a new cluster: hash, hashtag or range")
+	flags.StringArrayVar(&f.layout.Splits, "split", nil, "with --placement range: a key at which a range begins; repeat it for each shard after the first")
+	// Other commands read these variables, which must not change a store that start creates.
+	cli.CommandLineOnly(flags, "shards", "backend", "durability", "placement", "split")
+}
+
+// withJoin adds the flags to the options of the node. done must be called when the node has opened.
+func (a *app) withJoin(f *clusterFlags, options *server.StandaloneOptions) (done func(), err error) {
+	if f.layout.Shards < 1 {
+		return nil, cli.Usagef("--shards must be from 1 to %d", config.ShardsMax)
+	}
+	if f.layout.Splits, err = a.KeyFormat.ParseKeys(f.layout.Splits...); err != nil {
+		return nil, fmt.Errorf("--split: %w", err)
+	}
+	config.NormalizeKeywords(&f.layout.Backend, &f.layout.Durability, &f.layout.Placement)
+	options.Join, options.Expect, options.Zone, options.Layout = f.addresses, f.expect, strings.TrimSpace(f.zone), f.layout
+	var mu sync.Mutex
+	var timer *time.Timer
+	opened := false
+	options.Waiting = func(reason string) {
+		mu.Lock()
+		defer mu.Unlock()
+		if timer != nil {
+			timer.Stop()
+		}
+		timer = time.AfterFunc(waitingGrace, func() {
+			mu.Lock()
+			defer mu.Unlock()
+			if !opened {
+				a.Notice.Stop()
+				fmt.Fprintf(a.Err, "viewline: waiting to join: %s\n", reason)
+			}
+		})
+	}
+	return func() {
+		mu.Lock()
+		defer mu.Unlock()
+		opened = true
+	}, nil
+}
+
+// writeManaged is writeStarted for a node whose replicas the coordinator assigns.
+func (a *app) writeManaged(directory string, store *server.Standalone, next string, console *storeConsole) error {
+	state := "Ready"
+	if store.Forming {
+		state = "It refuses clients until all expected nodes have joined. Listening"
+	}
+	insecure, _ := insecureFlag(store.Address)
+	if store.TLS {
+		insecure, next = "", next+identityAdvice(store)
+	}
+	_, err := fmt.Fprintf(a.Out, "Node %s of cluster %s, in %s. %s at %s; Ctrl-C stops it.\nIn another terminal, try:\n%s%s\n%s",
+		store.Node, store.Cluster, directory, state, store.Address, next, a.WithProgramName("  viewline nodes"+insecure), console.text())
+	return err
+}

@@ -1,0 +1,94 @@
+// Package servercmd implements the commands that create and run nodes: start, init, force, gateway, and node with
+// its single-replica forms coordinator and shardserver. They parse flags and print instructions; the work is in
+// internal/server and cmd/viewline/internal/gateway. This file builds the command lines that those instructions contain.
+package servercmd
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/keytext"
+	"github.com/viewline/viewline/internal/server/config"
+)
+
+// app adds this package's commands to the shared state.
+type app struct{ *cli.App }
+
+// Commands returns the commands of this package.
+func Commands(shared *cli.App) []*cobra.Command {
+	a := &app{shared}
+	return []*cobra.Command{
+		a.startCommand(),
+		a.initCommand(),
+		a.nodeCommand(),
+		a.replicaCommand("coordinator"),
+		a.replicaCommand("shardserver"),
+		a.gatewayCommand(),
+		a.forceCommand(),
+	}
+}
+
+// runCommands returns one command line per process. A process that is not on loopback gets a comment with its host.
+func (a *app) runCommands(processes []*config.Process) (text string) {
+	for _, process := range processes {
+		cfg := process.Configs[0]
+		insecure, _ := insecureFlag(cfg.Address())
+		remote := insecure != ""
+		if cfg.TLS != nil {
+			insecure = ""
+		}
+		command := runCommand(insecure, cfg.Group, process.Files...)
+		if host, _, _ := net.SplitHostPort(cfg.Address()); remote {
+			text += fmt.Sprintf("  %s    # on %s\n", command, keytext.ShellQuote(host))
+		} else {
+			text += "  " + a.WithProgramName(command) + "\n"
+		}
+	}
+	return text
+}
+
+// runCommand returns the command line that runs the replicas of these node files in one process. group is the group of
+// the first file.
+func runCommand(insecure string, group uint32, files ...string) string {
+	verb := "node"
+	if len(files) == 1 {
+		verb = replicaVerb(group)
+	}
+	command := "viewline " + verb + insecure
+	for _, file := range files {
+		command += " --config " + keytext.ShellQuote(file)
+	}
+	return command
+}
+
+// insecureFlag returns " --insecure" and a line that explains it, or two empty strings if all addresses are on
+// loopback.
+func insecureFlag(addresses ...string) (flag, why string) {
+	options := clerk.Options{Coordinators: addresses}
+	if options.Validate() == nil {
+		return "", ""
+	}
+	return " --insecure", "These addresses are reachable from other machines, and connections are not encrypted. --insecure (or VIEWLINE_INSECURE=1) confirms that the network is trusted.\n"
+}
+
+// ignoreSignals keeps a node running after the SIGHUP of a certificate renewal hook, and after the reader of its log has exited.
+func ignoreSignals() (stop func()) {
+	ignored := make(chan os.Signal, 1)
+	signal.Notify(ignored, syscall.SIGHUP, syscall.SIGPIPE)
+	return func() { signal.Stop(ignored) }
+}
+
+// replicaVerb returns the command that runs a single replica of a group.
+func replicaVerb(group uint32) string {
+	if group == config.CoordinatorGroup {
+		return "coordinator"
+	}
+	return "shardserver"
+}

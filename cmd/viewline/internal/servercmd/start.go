@@ -1,0 +1,250 @@
+package servercmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/cmd/viewline/internal/gateway"
+	"github.com/viewline/viewline/cmd/viewline/internal/threads"
+	"github.com/viewline/viewline/internal/keytext"
+	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/replication/raft"
+	"github.com/viewline/viewline/replication/vr"
+)
+
+// startFlags are the flags of start.
+type startFlags struct {
+	nodeFlags
+	directory, advertise string
+	forRestore           bool
+	memory, history      string // empty keeps the replicas' values
+	http                 httpFlags
+	console              storeConsole
+	join                 clusterFlags
+}
+
+func (a *app) startCommand() *cobra.Command {
+	var f startFlags
+	command := &cobra.Command{
+		Use: "start", GroupID: "run", Short: "Run a persistent store, alone or as a node of a cluster",
+		Long: `Run a single-node store in the foreground. The command creates --dir, or reopens it with its data,
+and prints what to try next. Every acknowledged write is on disk. On the default address, the other
+commands need no flags.
+
+With --join, the node becomes part of a cluster, whose coordinator assigns replicas to it. With the
+third node, every group has three. To found a cluster of three machines, run on each:
+
+  viewline start --listen HOST:7001 --join db1:7001,db2:7001,db3:7001 --expect 3 --token-file token
+
+The file has the output of viewline nodes token --new, and enables TLS. For certificates from your own
+CA, pass --join and the node's --identity instead. Without TLS, a non-loopback address requires
+--insecure. The address may change between runs.
+
+--memory and --history apply to all replicas of this node, which keep them until you pass other
+values. Give all nodes the same.
+
+If --dir was created by viewline init, start without --join leaves it unchanged, prints the command
+that runs it, and exits with code 3.`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return a.start(cmd.Context(), &f) },
+	}
+	flags := command.Flags()
+	flags.StringVar(&f.directory, "dir", "viewline-data", "data directory (VIEWLINE_DIR)")
+	flags.StringVar(&f.listen, "listen", cli.DefaultCoordinators()[0], "listen on this HOST:PORT; port 0 picks a free port (VIEWLINE_LISTEN)")
+	flags.StringVar(&f.advertise, "advertise", "", "HOST:PORT that clients connect to, if different from --listen (VIEWLINE_ADVERTISE)")
+	flags.BoolVar(&f.forRestore, "for-restore", false, "create a store that rejects clients until viewline restore completes (VIEWLINE_FOR_RESTORE)")
+	flags.StringVar(&f.http.address, "http", "", "also serve HTTP and JSON on this HOST:PORT; see viewline gateway --help (VIEWLINE_HTTP)")
+	flags.StringVar(&f.memory, "memory", "",
+		"memory limit of each shard on this node: a size such as 4GiB, auto (at first), or 0 for none (VIEWLINE_MEMORY)")
+	flags.StringVar(&f.history, "history", "",
+		"how long this node's shards keep old versions: 2m (at first) to 24h (VIEWLINE_HISTORY)")
+	f.http.add(flags)
+	f.console.add(flags)
+	f.join.add(flags)
+	f.addProcess(flags, "warn")
+	return command
+}
+
+func (a *app) start(ctx context.Context, f *startFlags) error {
+	logger, err := f.logger(a)
+	if err != nil {
+		return err
+	}
+	var listener net.Listener
+	url := ""
+	if f.http.address != "" {
+		if listener, err = a.listenHTTP(&f.http, "--http", false); err != nil {
+			return err
+		}
+		defer listener.Close() //nolint:errcheck // the gateway has closed it, unless the store did not open
+		url = "http://" + listener.Addr().String()
+	}
+	defer ignoreSignals()()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	go threads.Adapt(ctx)
+	go server.PaceCollector(ctx)
+	store, err := a.openStore(ctx, f, server.StandaloneOptions{
+		Directory: f.directory, Listen: f.listen, Advertise: f.advertise, Admin: f.admin, ForRestore: f.forRestore,
+		Node: server.NodeOptions{
+			Logger: logger, Insecure: a.Insecure, Version: cli.BuildVersion().Version, Network: a.Network,
+			RefuseDamage: f.refuseDamage,
+		},
+	})
+	if err != nil {
+		return cli.Interrupted(ctx, a.addStartHint(f, err), "no data was lost; rerun the command")
+	}
+	server.SetGoMemoryLimit(store.Configs())
+	defer f.console.serve(ctx, a.App, store)()
+	if err = a.writeStarted(f.directory, store, url, &f.console); err != nil {
+		stop()
+	}
+	if listener == nil {
+		return errors.Join(err, store.Run(ctx, f.drain))
+	}
+	options := f.http.options
+	options.Clerk, options.Logger = clerk.Options{Coordinators: []string{store.Address}, Insecure: a.Insecure, Logger: logger}, logger
+	// The store stops after the gateway, whose requests in flight need it.
+	running, stopStore := context.WithCancel(context.WithoutCancel(ctx))
+	served := make(chan error, 1)
+	go func() {
+		defer stopStore()
+		served <- gateway.New(options).Serve(ctx, listener, nil, f.drain)
+	}()
+	err = errors.Join(err, store.Run(running, f.drain))
+	stop()
+	return errors.Join(err, <-served)
+}
+
+func (a *app) openStore(ctx context.Context, f *startFlags, options server.StandaloneOptions) (*server.Standalone, error) {
+	if err := a.withTLS(f, &options); err != nil {
+		return nil, err
+	}
+	var err error
+	if options.Settings, err = f.settings(); err != nil {
+		return nil, err
+	}
+	opened, err := a.withJoin(&f.join, &options)
+	if err != nil {
+		return nil, err
+	}
+	a.Notice.Start("opening " + f.directory)
+	defer a.Notice.Stop()
+	defer opened()
+	return server.OpenStandalone(ctx, options)
+}
+
+// settings returns the keys of node.toml that the flags set.
+func (f *startFlags) settings() (map[string]string, error) {
+	settings := map[string]string{}
+	for key, value := range map[string]string{"memory": f.memory, "history": f.history} {
+		if value = strings.TrimSpace(value); value == "" {
+			continue
+		}
+		if err := config.ValidateSettings(map[string]string{key: value}); err != nil {
+			return nil, cli.Usagef("--%s: %v", key, err)
+		}
+		settings[key] = value
+	}
+	return settings, nil
+}
+
+// addStartHint replaces the hint of a startup error with one that fits a single-node store.
+func (a *app) addStartHint(f *startFlags, err error) error {
+	var initialized *provision.InitDirectoryError
+	switch {
+	case errors.As(err, &initialized) && len(initialized.Processes) == 0:
+		return cli.WithHint(err, "it contains no replica: rerun viewline init, or pass another --dir")
+	case errors.As(err, &initialized):
+		return cli.WithHint(err, "pass another --dir, or run this cluster with:\n"+strings.TrimRight(a.runCommands(initialized.Processes), "\n"))
+	case errors.As(err, new(*rpc.InsecureListenError)):
+		return cli.WithHint(err, "for TLS, pass --token-file (see viewline nodes token --help); or pass --insecure if only trusted machines can reach that network")
+	case errors.Is(err, server.ErrJoined):
+		insecure, _ := insecureFlag(f.listen)
+		return cli.WithHint(err, "run it with: viewline node"+insecure+" "+keytext.ShellQuote(f.directory))
+	case errors.Is(err, operator.ErrNotForRestore):
+		return cli.WithHint(err, "nothing was changed; restore into a new --dir, or run this store without --for-restore")
+	case errors.Is(err, datadir.ErrInUse):
+		return cli.WithHint(err, "another process is running this store: use it, stop it, or pass another --dir")
+	case errors.Is(err, syscall.EADDRINUSE) && errors.Is(err, server.ErrAdminPort):
+		return cli.WithHint(err, "another program is listening there: stop it, or pass another address with --admin HOST:PORT")
+	case errors.Is(err, syscall.EADDRINUSE):
+		return cli.WithHint(err, "another program is listening there: stop it, or pass another address with --listen HOST:PORT")
+	case isUnusableReplica(err) && len(f.join.addresses) > 0:
+		return cli.WithHint(err, "if the other nodes serve its group, move that replica's directory (such as shard-1-2) out of "+
+			keytext.ShellQuote(f.directory)+" and start again: the cluster replaces the replica")
+	case errors.Is(err, provision.ErrDataMissing), errors.Is(err, datadir.ErrNotInitialized), errors.Is(err, datadir.ErrNotEmpty):
+		return cli.WithHint(err, "nothing was changed; for a new store, pass another --dir")
+	}
+	return err
+}
+
+// isUnusableReplica reports whether the files of a replica are damaged, incomplete or outdated.
+func isUnusableReplica(err error) bool {
+	return errors.Is(err, vr.ErrDamaged) || errors.Is(err, raft.ErrDamaged) || errors.Is(err, datadir.ErrNotInitialized)
+}
+
+func (a *app) writeStarted(directory string, store *server.Standalone, url string, console *storeConsole) error {
+	if a.Output == "json" {
+		started := map[string]any{
+			"cluster": store.Cluster, "directory": directory, "address": store.Address, "created": store.Created, "restoring": store.Restoring,
+		}
+		if store.Node != "" {
+			started["node"], started["forming"] = store.Node, store.Forming
+		}
+		if store.TLS {
+			started["tls"] = true
+		}
+		if store.AdminIdentity != "" {
+			started["admin_identity"] = store.AdminIdentity
+		}
+		if url != "" {
+			started["http"] = url
+		}
+		return a.WriteJSON(console.addTo(started))
+	}
+	verb := "Reopened the"
+	if store.Created {
+		verb = "Created a"
+	}
+	next := ""
+	if !slices.Equal(a.Coordinators, cli.DefaultCoordinators()) || store.Address != a.Coordinators[0] {
+		next = "  export VIEWLINE_COORDINATORS=" + keytext.ShellQuote(store.Address) + "\n"
+	}
+	for _, name := range []string{cli.EnvName("identity"), cli.EnvName("token")} { // they belong to another cluster
+		if os.Getenv(name) != "" && !store.TLS {
+			next += "  unset " + name + "\n"
+		}
+	}
+	if store.Node != "" {
+		return a.writeManaged(directory, store, next, console)
+	}
+	insecure, _ := insecureFlag(store.Address)
+	intro, commands := "In another terminal, try", []string{"put%s greeting hello", "get%s greeting", "status%s"}
+	if store.Restoring {
+		intro, commands = "It rejects other clients until a backup is restored. In another terminal, run", []string{"restore%s LOCATION"}
+	}
+	for _, command := range commands {
+		next += a.WithProgramName("  viewline ") + fmt.Sprintf(command, insecure) + "\n"
+	}
+	if url != "" && !store.Restoring {
+		next += "  curl " + keytext.ShellQuote(url+"/v1/keys/greeting") + "\n"
+	}
+	_, err := fmt.Fprintf(a.Out, "%s store in %s. Ready at %s; Ctrl-C stops it.\n%s:\n%s", verb, directory, store.Address, intro, next+console.text())
+	return err
+}

@@ -1,0 +1,42 @@
+package shell
+
+import (
+	"context"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cmd/viewline/internal/kvcmd"
+)
+
+func keyVerbs() []verb {
+	return []verb{
+		{"get KEY", "print a key and its value", (*session).step},
+		{"scan PREFIX", `print the keys with a prefix, if at most 10,000; "" matches all`, (*session).step},
+		{"put KEY VALUE", "write a key", (*session).step},
+		{"add KEY NUMBER", "add to a number atomically", (*session).step},
+		{"append KEY VALUE", "append to a value atomically", (*session).step},
+		{"delete KEY", "delete a key", (*session).step},
+		{"watch PREFIX", "print the changes to the keys with a prefix, until Ctrl-C", (*session).watchKeys},
+	}
+}
+
+// step runs a verb of `viewline txn`, in the open transaction or in its own.
+func (s *session) step(ctx context.Context, st *statement) (err error) {
+	var write func() error
+	run := func(tx *clerk.Txn) (err error) {
+		write, err = kvcmd.RunStep(ctx, s.App, tx, st.step)
+		return err
+	}
+	if s.tx != nil {
+		err = run(s.tx)
+	} else {
+		err = s.clerk.Update(ctx, run)
+	}
+	if err != nil {
+		return err
+	}
+	return write()
+}
+
+func (s *session) watchKeys(ctx context.Context, st *statement) error {
+	return kvcmd.Watch(ctx, s.App, s.clerk, st.line.Prefix())
+}

@@ -1,0 +1,36 @@
+// Package testcmd implements the commands that test viewline itself: demo and chaos, which inject faults into a local
+// cluster of processes, and sim, which runs the deterministic simulators. They only parse flags and print results; the
+// work is in cmd/viewline/internal/demo, cmd/viewline/internal/chaos and sim.
+package testcmd
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+)
+
+// app adds this package's commands to the shared state.
+type app struct{ *cli.App }
+
+// Commands returns the commands of this package.
+func Commands(shared *cli.App) []*cobra.Command {
+	a := &app{shared}
+	return []*cobra.Command{
+		a.demoCommand(),
+		a.chaosCommand(),
+		a.simCommand(),
+	}
+}
+
+// linePrinter returns a function that prints one progress message per line, or nil if the output is JSON.
+func (a *app) linePrinter(progress cli.Progress) func(string) {
+	if a.Output == "json" {
+		return nil
+	}
+	return func(line string) {
+		progress.Clear()
+		fmt.Fprintf(a.Out, "%s\n", line)
+	}
+}
