@@ -96,7 +96,7 @@ chaos: ## kill, stop and divide real processes under load
 benchmarks: ## measure again and rewrite docs/results and the figures in the docs: under 90 minutes, resumable; needs etcd; PUBLISH="--help" lists flags
 	go run ./bench/internal/publish $(PUBLISH)
 
-readme: ## regenerate the tables and plots of docs/BENCHMARKS.md and README.md from docs/results
+readme: ## regenerate the tables and plots of docs/reference/BENCHMARKS.md and README.md from docs/results
 	go run ./bench/internal/publish --docs
 
 bench: ## run only the short sweeps of `make benchmarks`, and publish nothing: half an hour, resumable
@@ -111,7 +111,7 @@ bench-import: ## import 10^5 and 10^6 lines, and print the ratio to one caller's
 bench-trace: ## print the CPU time of a commit with an unused tap and with a subscriber, as ratios to nodes without one: five minutes; TRACE_ROUNDS and TRACE_CALLERS set the size
 	go test ./internal/server -run '^$$' -bench '^BenchmarkTrace$$' -benchtime $(or $(TRACE_ROUNDS),12)x -timeout 1h -callers $(or $(TRACE_CALLERS),64)
 
-bench-scale: build ## measure costs on real nodes, simulate 3, 12 and 48 nodes, and rewrite "Scale-out" in docs/BENCHMARKS.md: five minutes, Linux; SCALE="--help" lists flags
+bench-scale: build ## measure costs on real nodes, simulate 3, 12 and 48 nodes, and rewrite "Scale-out" in docs/reference/BENCHMARKS.md: five minutes, Linux; SCALE="--help" lists flags
 	go run ./bench/internal/scale --viewline $(TOOLS)/viewline --commit $$(git describe --always --dirty --abbrev=8) $(SCALE)
 
 bench-moves: ## move slots between real processes, and print the commit rate that remains, the longest wait, the time and the memory: twelve minutes; needs Linux

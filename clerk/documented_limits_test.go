@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// The numbers in this file are those of docs/TRANSACTIONS.md, as literals. The largest transactions are committed in
+// The numbers in this file are those of docs/guide/TRANSACTIONS.md, as literals. The largest transactions are committed in
 // limits_e2e_test.go.
 
 func TestLimitOfScans(t *testing.T) {

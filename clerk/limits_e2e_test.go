@@ -19,7 +19,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// The numbers in this file are those of docs/TRANSACTIONS.md, as literals. All keys are on one shard, so that a transaction is one
+// The numbers in this file are those of docs/guide/TRANSACTIONS.md, as literals. All keys are on one shard, so that a transaction is one
 // message and one log entry.
 
 func onOneShard(t *testing.T, backend string, test func(ctx context.Context, t *testing.T, c *clerk.Clerk)) {

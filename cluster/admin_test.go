@@ -28,7 +28,7 @@ import (
 )
 
 // metricsDocument lists every metric.
-const metricsDocument = "../docs/METRICS.md"
+const metricsDocument = "../docs/reference/METRICS.md"
 
 // The reasons why a metric need not change.
 const (
@@ -205,7 +205,7 @@ func (s scraped) rows(t *testing.T) (rows []string) {
 	return rows
 }
 
-// TestEveryMetricIsDocumentedAndMoves: a real cluster exports exactly the metrics in docs/METRICS.md, and work and
+// TestEveryMetricIsDocumentedAndMoves: a real cluster exports exactly the metrics in docs/reference/METRICS.md, and work and
 // faults change them.
 func TestEveryMetricIsDocumentedAndMoves(t *testing.T) {
 	inVirtualTime(t, testEveryMetricIsDocumentedAndMoves)

@@ -18,7 +18,7 @@ import (
 	"github.com/viewline/viewline/internal/memnet"
 )
 
-// The four steps of docs/SECURITY.md, under a running watch. Afterwards no old key is in use, and an old identity is refused.
+// The four steps of docs/operate/SECURITY.md, under a running watch. Afterwards no old key is in use, and an old identity is refused.
 func TestReplacingTheCA(t *testing.T) {
 	directory := t.TempDir()
 	clustertest.Run(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 1, Replicas: 3, TLS: true}, func(t *testing.T, c *cluster.Cluster) {

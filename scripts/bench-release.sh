@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds this tree and a release, and compares them in interleaved runs; see docs/MEASURING.md.
+# Builds this tree and a release, and compares them in interleaved runs; see docs/guide/MEASURING.md.
 # usage: scripts/bench-release.sh [RELEASE [PAIRS [FLAG...]]]
 # The FLAGs are passed to `viewline bench`. Variables: ROWS (all; with FLAGs: txn1), DURATION (10s), RESULTS (bench-results).
 # The same command resumes, as long as the tree builds the same program.

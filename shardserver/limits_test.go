@@ -15,7 +15,7 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// The tests in this file use default options, and the numbers of docs/TRANSACTIONS.md as literals.
+// The tests in this file use default options, and the numbers of docs/guide/TRANSACTIONS.md as literals.
 
 func TestLimitsOfARead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -34,7 +34,7 @@ type location string
 
 func locate(parent, name string) location { return location(parent + "/" + name) }
 
-// keyspace is the prefix of all keys of a tree. docs/FORMATS.md describes them.
+// keyspace is the prefix of all keys of a tree. docs/internals/FORMATS.md describes them.
 type keyspace string
 
 func (k keyspace) entry(at location) string  { return string(k) + "e/" + string(at) }

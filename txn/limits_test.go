@@ -9,7 +9,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// The numbers in this file are those of docs/TRANSACTIONS.md, as literals: changing a constant must fail a test.
+// The numbers in this file are those of docs/guide/TRANSACTIONS.md, as literals: changing a constant must fail a test.
 
 func TestDocumentedSizes(t *testing.T) {
 	require.NoError(t, txn.CheckOID("k"))

@@ -92,7 +92,7 @@ func TestInitWithTLSOnAnExistingCluster(t *testing.T) {
 	for i, arguments := range [][]string{{"init", file}, {"init", "--tls", file}, {"init", "--tls", file}} {
 		got := execute(t, "", arguments...)
 		require.Zero(t, got.code, got.err)
-		require.Equal(t, i > 0, strings.Contains(got.out, "To enable TLS on the running cluster, see docs/SECURITY.md"), got.out)
+		require.Equal(t, i > 0, strings.Contains(got.out, "To enable TLS on the running cluster, see docs/operate/SECURITY.md"), got.out)
 	}
 	require.Contains(t, execute(t, "", "init", "--for-restore", file).out, "To create a new one, set another directory in the file")
 }

@@ -1,5 +1,5 @@
 # Prometheus alerting rules for viewline. The job that scrapes the nodes' admin ports must be named viewline. If it
-# scrapes several clusters, label the targets of each with `cluster`. See docs/OPERATING.md for the procedures.
+# scrapes several clusters, label the targets of each with `cluster`. See docs/operate/OPERATING.md for the procedures.
 groups:
   - name: viewline
     rules:
@@ -145,7 +145,7 @@ groups:
           summary: "A move makes no progress, and {{ $value }} slots wait."
           description: "`viewline shard` names the shard that it waits for: restore that shard."
 
-      # The metric comes from `viewline backup --metrics-file`, through the textfile collector of node_exporter: see docs/BACKUP.md.
+      # The metric comes from `viewline backup --metrics-file`, through the textfile collector of node_exporter: see docs/operate/BACKUP.md.
       - alert: ViewlineBackupTooOld
         expr: time() - max by (cluster) (viewline_backup_last_success_timestamp_seconds) > 26 * 3600
         for: 5m

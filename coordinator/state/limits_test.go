@@ -9,7 +9,7 @@ import (
 	"github.com/viewline/viewline/internal/placement"
 )
 
-// The numbers are those of README.md and docs/FORMATS.md, as literals.
+// The numbers are those of README.md and docs/internals/FORMATS.md, as literals.
 func TestLimitsOfAMap(t *testing.T) {
 	validate := func(shards, members, addressBytes int) error {
 		var group Group

@@ -91,7 +91,7 @@ func TestGuideSnippetsAreCompiled(t *testing.T) {
 	for i := range sources {
 		sources[i] = goTokens(sources[i])
 	}
-	blocks := codeBlocks(readDocument(t, "docs/TRANSACTIONS.md"))
+	blocks := codeBlocks(readDocument(t, "docs/guide/TRANSACTIONS.md"))
 	require.Greater(t, len(blocks), 5, "too few matches")
 	for _, block := range blocks {
 		var parts []string
@@ -120,7 +120,7 @@ func goTokens(code string) string {
 // documents returns the paths of all pages of the manual, relative to the repository.
 func documents(t *testing.T) []string {
 	var all []string
-	for _, pattern := range []string{"*.md", "docs/*.md"} {
+	for _, pattern := range []string{"*.md", "docs/*.md", "docs/*/*.md"} {
 		paths, err := fs.Glob(os.DirFS(root(t)), pattern)
 		require.NoError(t, err)
 		all = append(all, paths...)

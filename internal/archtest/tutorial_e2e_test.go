@@ -27,7 +27,7 @@ import (
 //   - A block whose first line is a comment with a file name is saved under that name.
 func TestTutorialCommandsRun(t *testing.T) {
 	bin := t.TempDir() // shared, so that the binary is linked once
-	for _, page := range []string{"README.md", "docs/GETTING-STARTED.md"} {
+	for _, page := range []string{"README.md", "docs/guide/GETTING-STARTED.md"} {
 		t.Run(page, func(t *testing.T) {
 			outputs := t.TempDir()
 			localize, coordinators := localizer(t)

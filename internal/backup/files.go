@@ -15,7 +15,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// A file is a header and records, as docs/FORMATS.md says.
+// A file is a header and records, as docs/internals/FORMATS.md says.
 const (
 	fileMagic    = "viewback"
 	headerBytes  = len(fileMagic) + 4

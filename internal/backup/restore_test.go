@@ -54,7 +54,7 @@ func puts(value []byte, expires txn.Timestamp, oids ...string) *part {
 	return p
 }
 
-// TestRestoreMatchesModel restores random chains, with indexes that hold a few keys or all. The model follows docs/FORMATS.md.
+// TestRestoreMatchesModel restores random chains, with indexes that hold a few keys or all. The model follows docs/internals/FORMATS.md.
 func TestRestoreMatchesModel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		into := target(t, cluster.Options{Replicas: 1, Coordinators: 1})

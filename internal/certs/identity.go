@@ -53,7 +53,7 @@ func validityOf(chains [][]*x509.Certificate) (best Validity) {
 // Remedy says how to get an identity that lasts longer.
 func (v Validity) Remedy() string {
 	if v.ExpiresWithCA {
-		return "the CA is what expires: replace it (docs/SECURITY.md)"
+		return "the CA is what expires: replace it (docs/operate/SECURITY.md)"
 	}
 	return "renew it with: viewline cert ... --renew"
 }

@@ -4,7 +4,7 @@
 // The protocol runs over TLS 1.3 without verifying certificates. Each proof is an HMAC of the session's exported keying material
 // (RFC 8446, section 7.5), so it is useless in any other session: it can be neither replayed, nor relayed by a host that terminates
 // TLS. The two sides use different labels, so neither can return the other's proof. A token has 256 random bits, so a proof
-// allows no offline guessing. docs/FORMATS.md has the messages.
+// allows no offline guessing. docs/internals/FORMATS.md has the messages.
 package enroll
 
 import (

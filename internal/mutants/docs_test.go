@@ -17,14 +17,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var update = flag.Bool("update", false, "rewrite the generated part of docs/MUTATIONS.md")
+var update = flag.Bool("update", false, "rewrite the generated part of docs/internals/MUTATIONS.md")
 
 const (
-	page          = "../../docs/MUTATIONS.md"
+	page          = "../../docs/internals/MUTATIONS.md"
 	generatedMark = "<!-- Generated from the comments in rules.go by `go test ./internal/mutants -update`. -->\n"
 )
 
-// TestEveryRuleHasATestAndIsDocumented fails if no test disables some rule, or if docs/MUTATIONS.md is out of date.
+// TestEveryRuleHasATestAndIsDocumented fails if no test disables some rule, or if docs/internals/MUTATIONS.md is out of date.
 func TestEveryRuleHasATestAndIsDocumented(t *testing.T) {
 	module := os.DirFS("../..")
 	packages, err := loadPackages(module)

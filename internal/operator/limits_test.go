@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The numbers in this file are those of docs/FAILURES.md, as literals.
+// The numbers in this file are those of docs/operate/FAILURES.md, as literals.
 
 func TestClockSkewThreshold(t *testing.T) {
 	const limit = 2 * time.Second

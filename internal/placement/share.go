@@ -4,7 +4,7 @@ import "encoding/binary"
 
 // A share is the fingerprint of the set of keys that a shard serves. It does not depend on the numbers of the slots, so
 // splitting and merging ranges does not change it. It is never 0, which in a request means that the client sends none.
-// docs/FORMATS.md defines it, because clients and servers of all releases must agree.
+// docs/internals/FORMATS.md defines it, because clients and servers of all releases must agree.
 
 // The kinds of elements of a share.
 const (

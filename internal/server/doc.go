@@ -25,7 +25,7 @@
 //  3. Implement [backend.Backend] in backend/NAME.go, and add it to [backend.All]. Validate rejects the settings that the backend
 //     lacks, and CanForce returns false, because provision.PlanForce reads only the storage of VR.
 //  4. Export the name next to BackendRaft in packages config and cluster, and add it to the help of --backend, to
-//     docs/CONFIGURATION.md and, with its files, to docs/FORMATS.md.
+//     docs/reference/CONFIGURATION.md and, with its files, to docs/internals/FORMATS.md.
 //
 // After step 3, `backend = "NAME"` works in cluster.toml and in cluster.Options. The shard server, the coordinator and the clerk
 // need no change. The test and benchmark tools list the backends themselves: cmd/viewline/internal/chaos, cmd/viewline/internal/demo and bench.

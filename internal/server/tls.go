@@ -188,7 +188,7 @@ func (s *Standalone) checkAlone(record *provision.Record) error {
 	switch {
 	case len(replicas) < len(record.Replicas) || !s.node.isOnlyMember():
 		return operator.Final{Err: fmt.Errorf("%w: other nodes have replicas of this cluster, and do not use TLS: start this one without --token-file; "+
-			"docs/SECURITY.md says how to move a cluster to TLS", ErrCannotJoin)}
+			"docs/operate/SECURITY.md says how to move a cluster to TLS", ErrCannotJoin)}
 	case replaying:
 		return errors.Join(s.node.failure(), errors.New("cluster: the replicas have not replayed their logs"))
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// A shard enforces the limits of docs/TRANSACTIONS.md itself, whatever the clerk has checked.
+// A shard enforces the limits of docs/guide/TRANSACTIONS.md itself, whatever the clerk has checked.
 func TestDocumentedLimitsOfATransaction(t *testing.T) {
 	key := func(i int) string { return fmt.Sprintf("%05d", i) }
 	value := make([]byte, 1<<20)

@@ -13,7 +13,7 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// TestFormats checks that the stored bytes match docs/FORMATS.md.
+// TestFormats checks that the stored bytes match docs/internals/FORMATS.md.
 func TestFormats(t *testing.T) {
 	require.Equal(t, "010700000000000000", hex.EncodeToString(extension(7)))
 	require.Equal(t, "020700000000000000", hex.EncodeToString(extensionOf(extensionMembers, 7)))

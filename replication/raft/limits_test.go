@@ -14,7 +14,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// The numbers in this file are those of docs/FORMATS.md, as literals.
+// The numbers in this file are those of docs/internals/FORMATS.md, as literals.
 
 func TestLimitOfEntriesInAMessage(t *testing.T) {
 	for entries, want := range map[int]error{1024: nil, 1025: errMalformed} {

@@ -21,7 +21,7 @@ import (
 
 // The format of a snapshot file: the magic; a header, preceded by its length and checksum; blocks of the state, each
 // preceded by its length, index and checksum; and an empty block, whose index is the number of blocks. See
-// docs/FORMATS.md.
+// docs/internals/FORMATS.md.
 const (
 	snapshotMagic = "VLRAFT01"
 	// snapshotMagicFiles marks a snapshot whose state lists shared files, so that earlier releases refuse it.

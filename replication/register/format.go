@@ -9,7 +9,7 @@ import (
 	"github.com/viewline/viewline/replication/register/internal/core"
 )
 
-// docs/FORMATS.md specifies these encodings.
+// docs/internals/FORMATS.md specifies these encodings.
 const (
 	formatVersion      = 1
 	writeHeaderBytes   = 27

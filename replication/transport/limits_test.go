@@ -11,7 +11,7 @@ import (
 	"github.com/viewline/viewline/replication/transport"
 )
 
-// The numbers in this file are those of docs/FORMATS.md, as literals.
+// The numbers in this file are those of docs/internals/FORMATS.md, as literals.
 
 func TestLimitOfAPayload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// The numbers in this file are those of docs/FORMATS.md and docs/CONFIGURATION.md, as literals.
+// The numbers in this file are those of docs/internals/FORMATS.md and docs/reference/CONFIGURATION.md, as literals.
 
 func TestLimitOfEntriesInAMessage(t *testing.T) {
 	encode := func(entries int) []byte {

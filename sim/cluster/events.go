@@ -9,7 +9,7 @@ import (
 	"github.com/viewline/viewline/sim/virtual"
 )
 
-// Record is Run that writes every event of the replicas, and the injected faults, to w as a recording (docs/FORMATS.md). The report
+// Record is Run that writes every event of the replicas, and the injected faults, to w as a recording (docs/internals/FORMATS.md). The report
 // is the same as that of Run. The error is the first one of w.
 func Record(seed uint64, params Params, w io.Writer) (report Report, err error) {
 	params.sink = &eventSink{deliver: func(e trace.Event) {

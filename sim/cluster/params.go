@@ -97,7 +97,7 @@ type Params struct {
 }
 
 // Omitted are the safety rules that a test disables. They have an effect only in the mutant build; see
-// docs/MUTATIONS.md.
+// docs/internals/MUTATIONS.md.
 type Omitted struct {
 	History, Commit, Terminator, Shard, Coordinator omit.Set
 }

@@ -26,7 +26,7 @@ type image struct {
 // checksummed record in a segment), a crash loses only a suffix of the batches, and whatever Load has returned
 // survives. In both, entries that a batch removed from the start of the log may still exist. The segmented log may lose
 // more in one case, which is not simulated: acknowledged batches that are damaged on disk before its mark covers them
-// (docs/FORMATS.md).
+// (docs/internals/FORMATS.md).
 //
 // With DurabilityAsync and DurabilityMemory the image is the written state, and afterCrash is the state that survives a
 // crash. With DurabilityAsync a prefix of the later batches also survives. With DurabilityMemory it is the state at the

@@ -14,7 +14,7 @@ type Options struct {
 	// Seed determines the run.
 	Seed uint64
 	// Omit disables safety rules of the core, to test that the checker notices. The Omit options have an effect only in
-	// the mutant build; see docs/MUTATIONS.md.
+	// the mutant build; see docs/internals/MUTATIONS.md.
 	Omit omit.Set
 	// OmitTransfer disables rules of checkpoint transfer.
 	OmitTransfer omit.Set

@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// The numbers in this file are those of docs/TRANSACTIONS.md and docs/FORMATS.md, as literals. Limits that would need
+// The numbers in this file are those of docs/guide/TRANSACTIONS.md and docs/internals/FORMATS.md, as literals. Limits that would need
 // gigabytes are tested with a smaller option, and their defaults here.
 func TestDocumentedDefaults(t *testing.T) {
 	state, primary := Options{}.withDefaults(), PrimaryOptions{}.withDefaults()

@@ -39,7 +39,7 @@ func generateDocs(root string) (map[string]string, error) {
 	speed := speedTable(etcd) + sustainedSummary(long)
 	var readmeErr, pageErr error
 	files["README.md"], readmeErr = withBlocks(filepath.Join(root, "README.md"), map[string]string{"speed": speed})
-	files["docs/BENCHMARKS.md"], pageErr = withBlocks(filepath.Join(root, "docs/BENCHMARKS.md"), blocks)
+	files["docs/reference/BENCHMARKS.md"], pageErr = withBlocks(filepath.Join(root, "docs/reference/BENCHMARKS.md"), blocks)
 	return files, errors.Join(r.err, readmeErr, pageErr)
 }
 
@@ -193,7 +193,7 @@ func shardsTable(f resultFile) string {
 		rows = append(rows, row)
 	}
 	return runner.MarkdownTable([]string{"shards", "commits/s", "p99 ms", "with hash tags: commits/s", "p99 ms"}, rows) + sources(f) +
-		"\n![Commits per second by shard count, with and without hash tags](plots/shards.svg)\n"
+		"\n![Commits per second by shard count, with and without hash tags](../plots/shards.svg)\n"
 }
 
 func shardsPlot(f resultFile) string {
@@ -217,7 +217,7 @@ func sustainedTable(f resultFile) string {
 		})
 	}
 	return runner.MarkdownTable([]string{"backend", "first minute, puts/s", "last minute", "ratio", "p99 ms", "peak RSS of a node, MiB"}, rows) + sources(f) +
-		"\n![Puts per second over time](plots/sustained-rate.svg)\n\n![Memory of the largest node over time](plots/sustained-memory.svg)\n"
+		"\n![Puts per second over time](../plots/sustained-rate.svg)\n\n![Memory of the largest node over time](../plots/sustained-memory.svg)\n"
 }
 
 func sustainedSummary(f resultFile) string {

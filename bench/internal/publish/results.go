@@ -146,7 +146,7 @@ func sources(files ...resultFile) string {
 		if f.name != "replication" {
 			text += ", " + plural(cmp.Or(f.find(`--(?:clerks|clients) (\d+)`), "1"), "client")
 		}
-		parts = append(parts, fmt.Sprintf("[%s.csv](results/%[1]s.csv): %s, %s.", f.name, f.find(`(\d{4}-\d\d-\d\d)`), text))
+		parts = append(parts, fmt.Sprintf("[%s.csv](../results/%[1]s.csv): %s, %s.", f.name, f.find(`(\d{4}-\d\d-\d\d)`), text))
 	}
 	return "\n" + strings.Join(parts, " ") + "\n"
 }

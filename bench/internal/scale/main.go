@@ -1,6 +1,6 @@
 // Command scale estimates how throughput grows with the number of nodes. It measures CPU and disk costs on real
 // processes, and runs the shipped servers and clerks in virtual time on hosts that pay those costs. It writes
-// docs/results/scale.json and the section "Scale-out" of docs/BENCHMARKS.md, which describes the method.
+// docs/results/scale.json and the section "Scale-out" of docs/reference/BENCHMARKS.md, which describes the method.
 package main
 
 import (
@@ -20,7 +20,7 @@ import (
 
 const (
 	resultsPath = "docs/results/scale.json"
-	pagePath    = "docs/BENCHMARKS.md"
+	pagePath    = "docs/reference/BENCHMARKS.md"
 )
 
 // results is the content of resultsPath.

@@ -12,7 +12,7 @@ import (
 // markdown returns the generated part of the section "Scale-out".
 func (r results) markdown() string {
 	return strings.Join([]string{r.throughput(), r.model(), r.ceiling(), fmt.Sprintf(
-		"[scale.json](results/scale.json): %s, commit %s, %s, load average %s before the run.\n", r.Date, r.Machine.Viewline, r.Machine.CPU, r.LoadAverage,
+		"[scale.json](../results/scale.json): %s, commit %s, %s, load average %s before the run.\n", r.Date, r.Machine.Viewline, r.Machine.CPU, r.LoadAverage,
 	)}, "\n")
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The numbers are those of docs/SECURITY.md, as literals.
+// The numbers are those of docs/operate/SECURITY.md, as literals.
 func TestDocumentedLimits(t *testing.T) {
 	grant := func(number, size int) Grant { return Grant{Right: Read, Prefix: fmt.Sprintf("%0*d", size, number)} }
 	for _, c := range []struct {

@@ -139,7 +139,7 @@ func TestFreeAddressesDoNotRepeat(t *testing.T) {
 	}
 }
 
-// The numbers in this file are those of docs/CONFIGURATION.md and docs/SECURITY.md, as literals.
+// The numbers in this file are those of docs/reference/CONFIGURATION.md and docs/operate/SECURITY.md, as literals.
 
 // layoutOfSize returns a valid layout whose groups share their nodes.
 func layoutOfSize(shards, replicas int) *Layout {

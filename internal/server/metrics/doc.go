@@ -3,7 +3,7 @@
 // nothing itself: for each request it reads the status, measurements and counters of the replicators, handlers and
 // the node.
 //
-// table.go lists the metrics. docs/METRICS.md is generated from it, and a test compares that page with a running cluster.
+// table.go lists the metrics. docs/reference/METRICS.md is generated from it, and a test compares that page with a running cluster.
 //
 // This is the only package that imports Prometheus. An Admin is safe for concurrent use.
 package metrics

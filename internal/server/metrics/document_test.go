@@ -11,9 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestMetricsPageIsCurrent compares the tables of docs/METRICS.md with table.go. With VIEWLINE_UPDATE_DOCS=1 it rewrites them.
+// TestMetricsPageIsCurrent compares the tables of docs/reference/METRICS.md with table.go. With VIEWLINE_UPDATE_DOCS=1 it rewrites them.
 func TestMetricsPageIsCurrent(t *testing.T) {
-	const path, marker = "../../../docs/METRICS.md", "<!-- The rest of this page is generated from internal/server/metrics/table.go. -->\n"
+	const path, marker = "../../../docs/reference/METRICS.md", "<!-- The rest of this page is generated from internal/server/metrics/table.go. -->\n"
 	page, err := os.ReadFile(path)
 	require.NoError(t, err)
 	introduction, got, found := strings.Cut(string(page), marker)

@@ -12,7 +12,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// The numbers in this file are those of docs/TRANSACTIONS.md and docs/FORMATS.md, as literals.
+// The numbers in this file are those of docs/guide/TRANSACTIONS.md and docs/internals/FORMATS.md, as literals.
 
 // TestTooManySessions tests this limit with a smaller option.
 func TestDefaultSessionLimit(t *testing.T) {

@@ -1281,7 +1281,7 @@ type RaftEntry struct {
 	Term          uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
 	Type          uint32                 `protobuf:"varint,2,opt,name=type,proto3" json:"type,omitempty"` // as hashicorp/raft numbers them: 0 a command, 1 a no-op, 4 a barrier, 5 a configuration
 	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
-	Extensions    []byte                 `protobuf:"bytes,4,opt,name=extensions,proto3" json:"extensions,omitempty"` // of a command: data added by viewline (docs/FORMATS.md)
+	Extensions    []byte                 `protobuf:"bytes,4,opt,name=extensions,proto3" json:"extensions,omitempty"` // of a command: data added by viewline (docs/internals/FORMATS.md)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

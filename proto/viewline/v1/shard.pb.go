@@ -517,7 +517,7 @@ type ScanRequest struct {
 	ChangedSince uint64 `protobuf:"varint,8,opt,name=changed_since,json=changedSince,proto3" json:"changed_since,omitempty"`
 	Estimated    bool   `protobuf:"varint,9,opt,name=estimated,proto3" json:"estimated,omitempty"` // as in SnapshotRequest
 	Claim        uint64 `protobuf:"varint,10,opt,name=claim,proto3" json:"claim,omitempty"`        // without a timestamp: as in ReadRequest
-	// The fingerprint of the slots that the client expects the shard to serve; see docs/FORMATS.md. If the shard serves
+	// The fingerprint of the slots that the client expects the shard to serve; see docs/internals/FORMATS.md. If the shard serves
 	// others, the error is CODE_WRONG_SHARD. Older clients send none, and get CODE_VERSION once slots can move.
 	Share         uint64 `protobuf:"fixed64,11,opt,name=share,proto3" json:"share,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -102,7 +102,7 @@ func (x *TraceRequest) GetHeartbeats() bool {
 // membership, and the current state of each replica.
 type TraceResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Events        []byte                 `protobuf:"bytes,1,opt,name=events,proto3" json:"events,omitempty"` // JSON Lines, as in a recording (docs/FORMATS.md)
+	Events        []byte                 `protobuf:"bytes,1,opt,name=events,proto3" json:"events,omitempty"` // JSON Lines, as in a recording (docs/internals/FORMATS.md)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

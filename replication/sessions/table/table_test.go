@@ -206,7 +206,7 @@ func TestOptionsAreValidated(t *testing.T) {
 	}
 }
 
-// TestFormatOne checks that the bytes of version 1 match docs/FORMATS.md.
+// TestFormatOne checks that the bytes of version 1 match docs/internals/FORMATS.md.
 func TestFormatOne(t *testing.T) {
 	require.Equal(t, "0101"+"0700000000000000", hex.EncodeToString(Register(7)))
 	require.Equal(t, "0102"+"0100000000000000"+"0700000000000000"+"0300000000000000"+"0200000000000000"+"616263", hex.EncodeToString(ask(3, 2, "abc")))

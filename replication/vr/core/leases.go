@@ -1,7 +1,7 @@
 package core
 
 // A lease lets a primary serve reads without contacting other replicas. The paper only sketches leases, in section 6.3
-// (docs/PAPER.md).
+// (docs/internals/PAPER.md).
 //
 // A backup grants a lease in its response to a COMMIT. It promises to join no view change for some time after it
 // received the COMMIT. The primary measures from when it sent the COMMIT, and subtracts a margin for clock drift.

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The numbers are those of docs/PAPER.md, as literals. Replica 3 is the slower backup.
+// The numbers are those of docs/internals/PAPER.md, as literals. Replica 3 is the slower backup.
 func TestLimitsOfEntriesDelayedForALazyBackup(t *testing.T) {
 	for name, c := range map[string]struct{ entries, bytes int }{"512 entries": {512, 1}, "128 KiB": {2, 64 << 10}} {
 		b := joined2(t)

@@ -114,7 +114,7 @@ func (b *progress) mayResendStartView(resendTicks int) bool {
 
 // tracker has the progress of all backups, in ascending order of id, and computes what a quorum of them has reached.
 //
-// It also divides them into eager and lazy backups, like the thrifty optimization of EPaxos (docs/PAPER.md). A commit
+// It also divides them into eager and lazy backups, like the thrifty optimization of EPaxos (docs/internals/PAPER.md). A commit
 // needs only f backups, so only the f fastest get new entries at once. A lazy backup gets one batch per period of
 // Config.LazyTicks: the backlog, or else the first entries of the period. A backup that no client waits for thus works
 // once per period instead of once per batch, while a nearly idle group still sends everything at once. Safety does not

@@ -110,7 +110,7 @@ func (l *log) restore(restored Restored, lastNormalView ViewNumber) (truncateBel
 }
 
 // restart rejoins the group with a log that has every acknowledged operation, which needs no recovery protocol
-// (docs/PAPER.md).
+// (docs/internals/PAPER.md).
 func (r *Replica) restart() {
 	r.status = StatusNormal
 	r.resetTimeout()

@@ -3,7 +3,7 @@ package core
 import "github.com/viewline/viewline/internal/omit"
 
 // The safety rules that protect committed operations. A mutation test disables one of them through Config.Omit and
-// checks that the resulting failure is detected (docs/MUTATIONS.md).
+// checks that the resulting failure is detected (docs/internals/MUTATIONS.md).
 const (
 	// RulePrepareOKDurable: a backup sends PREPAREOK only after its log is durable up to that op-number.
 	RulePrepareOKDurable omit.Rule = iota

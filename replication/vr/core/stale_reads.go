@@ -8,7 +8,7 @@ import (
 )
 
 // Any active replica can serve a stale read from its own state, with an upper bound on the age of that state. Stale
-// reads are not in the paper (docs/PAPER.md). Clocks of different replicas are never compared.
+// reads are not in the paper (docs/internals/PAPER.md). Clocks of different replicas are never compared.
 //
 // A backup puts a reading of its own clock into each COMMITOK. The primary keeps the reading until it has confirmed
 // that it was still primary at some moment after the reading arrived: by a lease, or by a quorum's response to a round

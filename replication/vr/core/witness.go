@@ -12,7 +12,7 @@ var ErrWitness = errors.New("vr: this replica is a witness")
 // witness stores log entries and counts in every quorum, but never applies, serves or leads. It keeps the entries above
 // the floor, the lowest checkpoint reported by the active members. An active member therefore finds any entry above the
 // floor in every quorum, and has everything below the floor in its own storage. A group has at most one witness,
-// because with two, each could continue without entries that the other has dropped (docs/PAPER.md).
+// because with two, each could continue without entries that the other has dropped (docs/internals/PAPER.md).
 const (
 	witnessesMax = 1
 	// activeMax bounds the active members of a group with a witness. With more, one member's log could begin at a

@@ -4,7 +4,7 @@
 // had, or that no replica has any more, are lost.
 //
 // The package has no side effects: `viewline force` and the simulator execute its plans. Start with NewPlan. The paper
-// does not cover more than f failures (docs/PAPER.md).
+// does not cover more than f failures (docs/internals/PAPER.md).
 package force
 
 import (
@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// The safety rules of a force. Mutation tests disable them (docs/MUTATIONS.md).
+// The safety rules of a force. Mutation tests disable them (docs/internals/MUTATIONS.md).
 const (
 	// RuleLogView: a possibly incomplete log is ranked by the view of its last operation, not by its last-normal view.
 	RuleLogView omit.Rule = iota

@@ -5,7 +5,7 @@
 // A replica's directory contains a bbolt file, replica.db, and a file for the newest checkpoint. With LogWAL, the log
 // entries are in separate segment files, and a batch costs one fsync instead of two. CreateLog chooses the kind of log,
 // which cannot be changed later. All storages implement vr.FileStorage: the checkpoint file then holds a manifest, and
-// the head and the immutable files lie next to it. docs/FORMATS.md specifies all files.
+// the head and the immutable files lie next to it. docs/internals/FORMATS.md specifies all files.
 //
 // # Durability
 //

@@ -71,7 +71,7 @@ func TestLostLogIsNotRecreated(t *testing.T) {
 	require.ErrorContains(t, err, "replica 2 of group 3")
 }
 
-// TestOwnerFormat checks the bytes that docs/FORMATS.md shows.
+// TestOwnerFormat checks the bytes that docs/internals/FORMATS.md shows.
 func TestOwnerFormat(t *testing.T) {
 	data := encodeOwner(goldenOwner())
 	require.Equal(t, "viewline owner\nformat 1\ncluster 0102030405060708090a0b0c0d0e0f10\ngroup 3\nreplica 2\nincarnation 0\nwitness false\nchecksum ff70f96e\n", string(data))

@@ -2,7 +2,7 @@ package storage
 
 import "github.com/viewline/viewline/internal/omit"
 
-// The rules for removing the files of checkpoints, and for the journal. Mutation tests disable them (docs/MUTATIONS.md).
+// The rules for removing the files of checkpoints, and for the journal. Mutation tests disable them (docs/internals/MUTATIONS.md).
 const (
 	// RuleSyncBeforeRemoval: a new checkpoint's name is durable before the previous checkpoint and its files are removed.
 	RuleSyncBeforeRemoval omit.Rule = iota

@@ -4,5 +4,5 @@
 // them.
 //
 // The package has no side effects: the driver and the simulator execute its decisions. Nothing in it is safe for
-// concurrent use. The paper leaves these details of state transfer open (VRR 5.2, 5.3; docs/PAPER.md).
+// concurrent use. The paper leaves these details of state transfer open (VRR 5.2, 5.3; docs/internals/PAPER.md).
 package transfer

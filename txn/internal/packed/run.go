@@ -1,5 +1,5 @@
 // Package packed stores transaction decisions in immutable, bit-packed runs of about 12 bytes per decision. A run has
-// the same bytes in memory and in a checkpoint file; docs/FORMATS.md describes them.
+// the same bytes in memory and in a checkpoint file; docs/internals/FORMATS.md describes them.
 package packed
 
 import (

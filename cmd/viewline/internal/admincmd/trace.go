@@ -18,7 +18,7 @@ import (
 )
 
 var (
-	errNoTrace    = cli.NewError(cli.ExitRefused, "every node runs an older release, which cannot be traced", "upgrade the nodes; see docs/UPGRADING.md")
+	errNoTrace    = cli.NewError(cli.ExitRefused, "every node runs an older release, which cannot be traced", "upgrade the nodes; see docs/operate/UPGRADING.md")
 	errNoneTraced = cli.NewError(cli.ExitUnavailable, "no node could be traced", "check the nodes with: viewline status")
 )
 

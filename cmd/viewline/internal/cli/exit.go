@@ -52,7 +52,7 @@ func classifyCertificateError(err error) (code int, hint string) {
 	case errors.Is(err, certs.ErrName):
 		return ExitUsage, ""
 	case errors.Is(err, ErrNoCoordinator) && strings.Contains(err.Error(), certs.ErrPeerExpired.Error()):
-		return ExitUnavailable, "renew the node's certificate and copy it to the node: viewline cert node HOST:PORT --renew; if its CA has expired, see docs/SECURITY.md"
+		return ExitUnavailable, "renew the node's certificate and copy it to the node: viewline cert node HOST:PORT --renew; if its CA has expired, see docs/operate/SECURITY.md"
 	case errors.Is(err, ErrNoCoordinator) && strings.Contains(err.Error(), certs.ErrPeer.Error()): // gRPC does not preserve the wrapped error
 		return ExitUnavailable, "pass an identity directory of that cluster with --identity; its ca.crt lists the trusted CAs"
 	}
@@ -239,7 +239,7 @@ func refusedErrors() []errorClass {
 		{
 			[]error{clerk.ErrSnapshotTooOld},
 			ExitRefused,
-			"history in node.toml sets how long old versions are kept (docs/CONFIGURATION.md); a shard at its memory limit keeps less, and a restore discards all earlier history",
+			"history in node.toml sets how long old versions are kept (docs/reference/CONFIGURATION.md); a shard at its memory limit keeps less, and a restore discards all earlier history",
 		},
 		{
 			[]error{txn.ErrLimit},
@@ -276,7 +276,7 @@ func inputErrors() []errorClass {
 		{
 			[]error{config.ErrConfig},
 			ExitUsage,
-			"docs/CONFIGURATION.md describes node.toml; for the format of a cluster file, see: viewline init --help",
+			"docs/reference/CONFIGURATION.md describes node.toml; for the format of a cluster file, see: viewline init --help",
 		},
 		{[]error{keytext.ErrSyntax}, ExitUsage, "for the syntax of --key-format text, see: viewline get --help"},
 		{[]error{clerk.ErrFutureTimestamp}, ExitUsage, ""},

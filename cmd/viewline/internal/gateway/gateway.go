@@ -1,4 +1,4 @@
-// Package gateway serves a cluster's keys, transactions and watches over HTTP and JSON. docs/HTTP.md is the manual, and
+// Package gateway serves a cluster's keys, transactions and watches over HTTP and JSON. docs/guide/HTTP.md is the manual, and
 // openapi.json describes the API.
 //
 // A gateway keeps no transaction state, so any request may go to any gateway. A read returns a fingerprint of its read

@@ -27,7 +27,7 @@ printed to standard error every 10 seconds.
 After an interrupt (exit code 130), the last line gives the --from value that resumes without a gap.
 --from also accepts a commit timestamp, as viewline put -o json prints it, or a program's
 Snapshot.Timestamp. The exit code is 3 if the shards no longer have the changes since then; see
-history in docs/CONFIGURATION.md.
+history in docs/reference/CONFIGURATION.md.
 
 With -o json, each change is one line with the fields of viewline get and two strings: timestamp,
 the commit timestamp, and mark, the resolved timestamp to pass to --from.`,

@@ -181,7 +181,7 @@ func certificateAdvice(result *provision.InitResult, useTLS bool) string {
 	case created == nil:
 		return ""
 	case !useTLS: // repeated until the nodes use the certificates
-		return fmt.Sprintf("The certificates are in %s and %s, but the node.toml files do not use them yet. To enable TLS on the running cluster, see docs/SECURITY.md.\n",
+		return fmt.Sprintf("The certificates are in %s and %s, but the node.toml files do not use them yet. To enable TLS on the running cluster, see docs/operate/SECURITY.md.\n",
 			created.Nodes, filepath.Dir(created.User))
 	case !created.Changed:
 		return ""
