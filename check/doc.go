@@ -1,5 +1,7 @@
 // Package check tests whether a recorded history of committed transactions is strictly serializable.
 //
+// This is an implementation package. Use it through `viewline bench`.
+//
 // [Serializable] replays a history in timestamp order, which is the order that the store claims, and compares every
 // read with the state at that point. It evaluates atomic operations and TTLs during the replay. [RealTime] checks that
 // the order agrees with the times at which the transactions ran. [Strict] does both; start reading there. [Stream]

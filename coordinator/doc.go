@@ -1,6 +1,8 @@
 // Package coordinator serves timestamps, the shard map, and the cluster's users and settings. A Server is one replica
 // of group 0. It drives package coordinator/state, which holds the replicated state and the timestamp oracle.
 //
+// This is an implementation package. Applications run a store with package cluster.
+//
 // The primary issues timestamps from memory, up to a high-water mark that it replicates ahead of the clock
 // (primary.go). So a request for timestamps needs no log entry, only proof that this replica is still the primary: a
 // read barrier that starts after the request arrived and is shared by all waiting requests (timestamps.go).

@@ -2,6 +2,8 @@
 // handles the requests of clerks and of other shards, terminates transactions whose clerk has failed, and advances the
 // threshold and the horizons.
 //
+// This is an implementation package. Applications run a store with package cluster.
+//
 // Package history validates transactions, and package terminate derives the outcome of an abandoned one. This package
 // decides when a replica may serve, which requests wait and for how long, which transactions to terminate, and how far
 // the threshold advances. The invariants that it must maintain for safety are the rules in rules.go.

@@ -2,6 +2,8 @@
 // batch limits and durability, in interleaved runs. `viewline bench replication` is its command. Start reading at
 // Compare. To add a backend, write a constructor like the one in raft.go and list it in registry.
 //
+// This is an implementation package. Use it through `viewline bench`.
+//
 // Each replica is a child process that Options.Command starts and that calls Serve. It reads requests from its standard
 // input and exits when that is closed, so it never outlives its parent. The load runs in the primary's process, as in a
 // program that embeds the replication library. Each proposer has one operation in flight.

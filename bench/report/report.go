@@ -1,6 +1,8 @@
 // Package report presents a sweep's results: as a self-contained HTML page with plots and their conclusions (Of,
 // Compare), as Markdown tables (Insert), or as CSV. Start reading at Of. Go computes each Plot, and page.js draws it in
 // the browser.
+//
+// This is an implementation package. Use it through `viewline bench`.
 package report
 
 import (

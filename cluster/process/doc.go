@@ -3,6 +3,8 @@
 // `coordinator --config FILE` and `shardserver --config FILE`, and `node --config FILE --config FILE ...` if replicas
 // of several groups share an address.
 //
+// This is an implementation package. Applications run a store with package cluster.
+//
 // Start reading at Start. A Cluster is safe for concurrent use. Close kills all processes; on Linux they also die with
 // this process.
 package process

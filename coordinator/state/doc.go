@@ -1,6 +1,8 @@
 // Package state is the coordinator's logic: the replicated shard map, users and settings (state.go), the timestamp
 // oracle (oracle.go; start reading there), and the clock that timestamps follow (clock.go).
 //
+// This is an implementation package. Applications run a store with package cluster.
+//
 // # Timestamps
 //
 // [State] holds a replicated high-water mark. [Oracle] is volatile and runs only on the primary. It never issues a

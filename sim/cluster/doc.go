@@ -2,6 +2,8 @@
 // several callers, in virtual time (package sim/virtual). All of them run production code. Only the clock, network,
 // disk and randomness are replaced, which a test enforces.
 //
+// This is an implementation package. Use it through `viewline sim`.
+//
 // Run runs one seed with a fault profile: machines that crash between any two steps, pause or have wrong clocks,
 // partitioned and slow links, failing disks, crashing clerks, callers that time out, and handovers. Then all faults are
 // healed, and all work must finish. Finally the checker compares the logs of all shards with what the callers saw: the

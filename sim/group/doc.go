@@ -2,6 +2,8 @@
 // replication/vr/core, with a network, disks and clocks that fail in every way that the protocol must survive. A
 // simulation runs in one goroutine, and the same seed gives the same run, event by event.
 //
+// This is an implementation package. Use it through `viewline sim`.
+//
 // A run has up to three phases. In the safety phase, the seed determines a fault profile and the replicas' limits,
 // replicas crash between any two steps of handling a Ready, and a checker with a global view verifies every invariant
 // after each event. In the liveness phase, a random quorum is healed while the other replicas stay down or partitioned,

@@ -2,6 +2,8 @@
 // coordinator, shard servers, backends, gRPC sessions and clerks are real; the network, disks and clocks are simulated.
 // Start with world_test.go, which builds the cluster, and scenario_test.go.
 //
+// This is an implementation package. It exports nothing.
+//
 // TestHistories injects random faults from a seed, and checks the history that the clerks observed:
 //
 //	go test ./sim/servers -run TestHistories -seed 1 -seeds 20 -raft=false -lasts 40s

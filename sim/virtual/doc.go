@@ -2,6 +2,8 @@
 // one run of a machine, from its start to its crash. A Process is an env.Env: production code gets its clock,
 // goroutines, blocking, random numbers and gRPC connections from it, and runs unchanged.
 //
+// This is an implementation package. Use it through `viewline sim`.
+//
 // A World is deterministic. Only one goroutine runs at a time; when it blocks, the seed chooses the next one, and time
 // advances when none is runnable. So seconds of virtual time take milliseconds, and the same seed always gives the same
 // run. Code must block only through its Env. Start reading at World.Run.

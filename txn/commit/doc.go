@@ -1,6 +1,8 @@
 // Package commit is the clerk's side of two-phase commit: a state machine that takes one transaction through all its
 // attempts, from the first timestamp to the last CommitTxn.
 //
+// This is an implementation package. Applications use package clerk.
+//
 // An attempt gets a timestamp and sends PrepareTxn to every participant, or CommitOnePhase if there is only one
 // (prepare.go; start reading there). The votes then decide it (decide.go):
 //

@@ -1,6 +1,8 @@
 // Package history is the transactional state of one shard. It validates commits, and stores the versions of keys, the
 // prepared transactions and the decisions.
 //
+// This is an implementation package. Applications use package clerk.
+//
 // Concurrency control is optimistic, after Adya, Gruber, Liskov and Maheshwari (SIGMOD 1995), with several versions
 // of each key. Timestamps define the serial order. An attempt prepares only if its reads are current at its timestamp
 // and no later reader would miss its writes. A transaction is committed as soon as every participant has logged it as

@@ -1,5 +1,7 @@
 // Package terminate finishes transactions whose clerk has crashed or lost its connection.
 //
+// This is an implementation package. Applications use package clerk.
+//
 // # What happens when the clerk dies
 //
 // The clerk coordinates two-phase commit but logs nothing: an attempt is committed exactly if every participant has

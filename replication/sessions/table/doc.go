@@ -1,6 +1,8 @@
 // Package table implements the client-table of Viewstamped Replication (Liskov and Cowling, sections 4.1 and 4.5) as a
 // pure state machine: it records which requests of which sessions were executed, and caches their replies.
 //
+// This is an implementation package. Applications use replication/sessions.
+//
 // The table sits between a log and a state machine. Table.Apply, the place to start reading, takes operations in log
 // order, executes each request once, and responds to duplicates with the first reply. Duplicates are detected at apply
 // time, because two primaries may both have logged the same request. The decisions depend only on the operations and

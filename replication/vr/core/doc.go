@@ -1,6 +1,8 @@
 // Package core is Viewstamped Replication as a pure state machine (Liskov and Cowling, "Viewstamped Replication
 // Revisited", 2012; "VRR" in the comments).
 //
+// This is an implementation package. Applications use replication/vr.
+//
 // A driver passes messages, ticks and calls such as Propose and ReadBarrier to Replica.Process, which returns a Ready:
 // the messages to send, the changes to persist and the entries to apply. Step, Tick, Ready and Advance are the parts of
 // Process. The core has no goroutine, clock, network, disk or lock, and takes randomness only from its Config, so the

@@ -3,6 +3,8 @@
 // best log among themselves in an ordinary view change. The others recover from them. Operations that only the others
 // had, or that no replica has any more, are lost.
 //
+// This is an implementation package. Applications use replication/vr.
+//
 // The package has no side effects: `viewline force` and the simulator execute its plans. Start with NewPlan. The paper
 // does not cover more than f failures (docs/internals/PAPER.md).
 package force

@@ -3,6 +3,8 @@
 // verifies the chunks. The invariant is that all installed chunks belong to one checkpoint, whichever replicas sent
 // them.
 //
+// This is an implementation package. Applications use replication/vr.
+//
 // The package has no side effects: the driver and the simulator execute its decisions. Nothing in it is safe for
 // concurrent use. The paper leaves these details of state transfer open (VRR 5.2, 5.3; docs/internals/PAPER.md).
 package transfer
