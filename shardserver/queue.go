@@ -13,7 +13,7 @@ import (
 )
 
 // This file drives the wait queues of package waitqueue: it decides which requests reserve keys, with which priority and
-// lease, and what a blocked request does. ARCHITECTURE.md, "Hot keys", has the protocol.
+// lease, and what a blocked request does. docs/internals/HOT-KEYS.md has the protocol.
 
 const (
 	// A lease lasts leaseMin from the last request of its transaction, plus what the clerk asks for, up to leaseMax.

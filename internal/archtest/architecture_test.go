@@ -4,7 +4,6 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -13,14 +12,18 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestArchitectureNamesExistingCode checks the files and functions that ARCHITECTURE.md refers to.
+// TestArchitectureNamesExistingCode checks the files and functions that ARCHITECTURE.md and docs/internals refer to.
 func TestArchitectureNamesExistingCode(t *testing.T) {
-	text, err := os.ReadFile("../../ARCHITECTURE.md")
-	require.NoError(t, err)
-	for _, file := range regexp.MustCompile("`([a-z_/]+\\.go)`").FindAllStringSubmatch(string(text), -1) {
+	text := readDocument(t, "ARCHITECTURE.md")
+	for _, page := range documents(t) {
+		if strings.HasPrefix(page, "docs/internals/") {
+			text += readDocument(t, page)
+		}
+	}
+	for _, file := range regexp.MustCompile("`([a-z_/]+\\.go)`").FindAllStringSubmatch(text, -1) {
 		require.FileExists(t, filepath.Join("../..", file[1]))
 	}
-	places := regexp.MustCompile("`([a-z_/]+\\.go)`: ((?:`\\w+`(?:, )?)+)").FindAllStringSubmatch(string(text), -1)
+	places := regexp.MustCompile("`([a-z_/]+\\.go)`: ((?:`\\w+`(?:, )?)+)").FindAllStringSubmatch(text, -1)
 	require.Greater(t, len(places), 15, "the table is gone")
 	for _, place := range places {
 		file, err := parser.ParseFile(token.NewFileSet(), filepath.Join("../..", place[1]), nil, parser.SkipObjectResolution)
