@@ -1,5 +1,5 @@
 // Package listing stores the listing of a directory tree in viewline, and compares a directory with a stored listing.
-// It implements `viewline load` and `viewline verify`, and the demo's Mover workload. There are two formats.
+// It implements `viewline load` and `viewline verify`. There are two formats.
 //
 // A Tree is the default format, which all releases read. Each entry is stored under a random ID. The value of a
 // directory holds the names, kinds and IDs of its entries; that of a file its size, mode and SHA-256; that of a symbolic

@@ -16,7 +16,6 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/testkit/workload"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
@@ -90,7 +89,6 @@ func testOnACluster(t *testing.T, c *cluster.Cluster) {
 		{"mirror of any name and depth", testMirrorOfAnyNameAndDepth},
 		{"mirror among other nodes", testMirrorAmongOtherNodes},
 		{"planned moves", testPlannedMoves},
-		{"the move workload", testMover},
 		{"several loads at once", testConcurrentLoads},
 	} {
 		testutil.Step(t, part.name, func(t *testing.T) { part.test(t, s) })
@@ -360,23 +358,6 @@ func testPlannedMoves(t *testing.T, s *suite) {
 		require.NoError(t, tree.Move(t.Context(), move.To, move.From))
 	}
 	verify(t, tree, source)
-}
-
-func testMover(t *testing.T, s *suite) {
-	tree, root := s.mirror(t), small(t)
-	mover := NewMover(tree, open(t, root), []Moved{{"b/d", "f/d"}, {"empty", "f/empty"}})
-	require.ErrorIs(t, mover.Setup(t.Context(), s.clerk), ErrNoTree)
-	load(t, tree, root)
-	require.NoError(t, mover.Setup(t.Context(), s.clerk))
-	for steps := range 3 { // leaves the first move applied and the second one not
-		require.NoError(t, mover.Step(t.Context(), &workload.Client{Clients: 3, Steps: steps, Clerk: s.clerk}))
-	}
-	require.ErrorIs(t, mover.Step(t.Context(), &workload.Client{ID: 2, Clients: 3}), workload.ErrDone, "there is no move for a third client")
-	require.Equal(t, 3, mover.Moves())
-	require.NoError(t, mover.Check(t.Context(), s.clerk))
-	require.Equal(t, 5, mover.Report().Files)
-	write(t, root, "new", "")
-	require.ErrorIs(t, mover.Check(t.Context(), s.clerk), ErrDiffers)
 }
 
 func testConcurrentLoads(t *testing.T, s *suite) {

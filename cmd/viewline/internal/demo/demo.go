@@ -52,7 +52,7 @@ type demo struct {
 	clerks    []*clerk.Clerk
 	tree      *listing.Mirror
 	source    *listing.Source
-	mover     *listing.Mover
+	mover     *mover
 	ledger    *bank.Ledger
 	commits   atomic.Uint64
 	conflicts atomic.Uint64
@@ -171,7 +171,7 @@ func (d *demo) load(ctx context.Context) (err error) {
 	d.say("Stored %s in a metadata tree: %d directories and %d files with their SHA-256, %d transactions in %s (%.0f/s).",
 		d.options.Tree, load.Directories, load.Files, load.Transactions, seconds(d.result.Loaded),
 		float64(load.Transactions)/d.result.Loaded.Seconds())
-	d.mover, d.ledger = listing.NewMover(d.tree, d.source, moves), bank.NewLedger(accounts)
+	d.mover, d.ledger = newMover(d.tree, d.source, moves), bank.NewLedger(accounts)
 	if err := d.mover.Setup(ctx, d.clerks[0]); err != nil {
 		return fmt.Errorf("demo: after the load: %w", err)
 	}

@@ -1,4 +1,4 @@
-package listing
+package demo
 
 import (
 	"context"
@@ -6,32 +6,33 @@ import (
 	"sync/atomic"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/listing"
 	"github.com/viewline/viewline/internal/testkit/workload"
 )
 
-// Mover is a workload that renames directories of a Mirror back and forth. Each client has its own share of the moves.
-type Mover struct {
-	tree    *Mirror
-	source  *Source
-	moves   []Moved
+// mover is a workload that renames directories of a Mirror back and forth. Each client has its own share of the moves.
+type mover struct {
+	tree    *listing.Mirror
+	source  *listing.Source
+	moves   []listing.Moved
 	applied []bool // by move: the directory is at its destination
 	count   atomic.Int64
-	report  Report
+	report  listing.Report
 }
 
-// NewMover returns a workload for a tree that was loaded from source. The moves come from Source.PlanMoves.
-func NewMover(tree *Mirror, source *Source, moves []Moved) *Mover {
-	return &Mover{tree: tree, source: source, moves: moves, applied: make([]bool, len(moves))}
+// newMover returns a workload for a tree that was loaded from source. The moves come from Source.PlanMoves.
+func newMover(tree *listing.Mirror, source *listing.Source, moves []listing.Moved) *mover {
+	return &mover{tree: tree, source: source, moves: moves, applied: make([]bool, len(moves))}
 }
 
 // Setup verifies that the stored tree equals the source.
-func (m *Mover) Setup(ctx context.Context, c *clerk.Clerk) error {
-	_, err := m.tree.With(c).Verify(ctx, m.source, VerifyOptions{})
+func (m *mover) Setup(ctx context.Context, c *clerk.Clerk) error {
+	_, err := m.tree.With(c).Verify(ctx, m.source, listing.VerifyOptions{})
 	return err
 }
 
 // Step applies or reverts the client's next move.
-func (m *Mover) Step(ctx context.Context, client *workload.Client) error {
+func (m *mover) Step(ctx context.Context, client *workload.Client) error {
 	share := (len(m.moves) - client.ID + client.Clients - 1) / client.Clients
 	if share == 0 {
 		return workload.ErrDone
@@ -41,7 +42,7 @@ func (m *Mover) Step(ctx context.Context, client *workload.Client) error {
 }
 
 // set moves a directory to its destination or its origin, unless it is there.
-func (m *Mover) set(ctx context.Context, c *clerk.Clerk, i int, applied bool) error {
+func (m *mover) set(ctx context.Context, c *clerk.Clerk, i int, applied bool) error {
 	if m.applied[i] == applied {
 		return nil
 	}
@@ -58,7 +59,7 @@ func (m *Mover) set(ctx context.Context, c *clerk.Clerk, i int, applied bool) er
 }
 
 // Check verifies the stored tree twice: with all moves applied, and with all moves reverted.
-func (m *Mover) Check(ctx context.Context, c *clerk.Clerk) (err error) {
+func (m *mover) Check(ctx context.Context, c *clerk.Clerk) (err error) {
 	if m.report, err = m.verify(ctx, c, m.source.WithMoves(m.moves), true); err != nil {
 		return fmt.Errorf("with all moves applied: %w", err)
 	}
@@ -68,17 +69,17 @@ func (m *Mover) Check(ctx context.Context, c *clerk.Clerk) (err error) {
 	return nil
 }
 
-func (m *Mover) verify(ctx context.Context, c *clerk.Clerk, want *Source, applied bool) (Report, error) {
+func (m *mover) verify(ctx context.Context, c *clerk.Clerk, want *listing.Source, applied bool) (listing.Report, error) {
 	for i := range m.moves {
 		if err := m.set(ctx, c, i, applied); err != nil {
-			return Report{}, err
+			return listing.Report{}, err
 		}
 	}
-	return m.tree.With(c).Verify(ctx, want, VerifyOptions{})
+	return m.tree.With(c).Verify(ctx, want, listing.VerifyOptions{})
 }
 
 // Moves returns the number of moves that have committed.
-func (m *Mover) Moves() int { return int(m.count.Load()) }
+func (m *mover) Moves() int { return int(m.count.Load()) }
 
 // Report returns the entries that Check verified with all moves applied.
-func (m *Mover) Report() Report { return m.report }
+func (m *mover) Report() listing.Report { return m.report }
