@@ -45,6 +45,11 @@ var bans = []struct {
 	{[]string{"check", "internal/spec"}, []string{"txn/history", "txn/commit", "txn/terminate"}, "the checker is independent of what it checks"},
 	{[]string{"recipes/lease", "recipes/election", "recipes/counter", "recipes/queue", "tree"}, []string{"cluster"}, "a recipe needs only the clerk"},
 	{[]string{"internal/backup/order", "internal/testkit/faultproxy", "internal/testkit/namespaces"}, []string{"clerk"}, "it needs no cluster"},
+	{
+		[]string{"cmd/viewline/internal/cli", "cmd/viewline/internal/kvcmd", "cmd/viewline/internal/admincmd"},
+		[]string{"bench", "sim", "internal/testkit", "cmd/viewline/internal/chaos", "cmd/viewline/internal/demo"},
+		"everyday commands need no benchmark or test tool",
+	},
 }
 
 // pure lists the packages that make decisions and have no side effects.

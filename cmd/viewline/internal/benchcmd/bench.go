@@ -23,6 +23,7 @@ type app struct{ *cli.App }
 // Commands returns the commands of this package.
 func Commands(shared *cli.App) []*cobra.Command {
 	a := &app{shared}
+	a.ToolErrors = append(a.ToolErrors, toolErrors())
 	return []*cobra.Command{
 		a.benchCommand(),
 	}

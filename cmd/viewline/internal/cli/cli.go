@@ -75,7 +75,8 @@ type App struct {
 	DialOptions          []grpc.DialOption // for connections to nodes; complete after PrepareConnection
 	authenticated        bool              // DialOptions has the credentials of Identity
 	Notice               Notice
-	Restoring            bool // clerks may write to a cluster that is being restored
+	Restoring            bool         // clerks may write to a cluster that is being restored
+	ToolErrors           []ToolErrors // the exit codes that command packages add
 }
 
 // Run builds a command tree with newRoot, adds the global flags, executes one command line, and returns its exit code.
@@ -99,7 +100,7 @@ func Run(ctx context.Context, arguments []string, streams Streams, newRoot func(
 
 // Report prints an error, if there is one, with its hint, and returns its exit code. command is as for Classify.
 func (a *App) Report(err error, command string) int {
-	code, hint := Classify(err, command)
+	code, hint := Classify(err, command, a.ToolErrors...)
 	if err != nil {
 		fmt.Fprintf(a.Err, "viewline: %s\n", enroll.Redact(a.KeyFormat.errorText(err))) // errors quote misplaced arguments
 		if hint != "" {

@@ -11,14 +11,8 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/bench/backends"
-	"github.com/viewline/viewline/bench/report"
-	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cmd/viewline/internal/chaos"
-	"github.com/viewline/viewline/cmd/viewline/internal/demo"
 	"github.com/viewline/viewline/cmd/viewline/internal/dump"
 	"github.com/viewline/viewline/internal/backup"
 	"github.com/viewline/viewline/internal/backup/bucket"
@@ -33,9 +27,6 @@ import (
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/server/rpc"
-	"github.com/viewline/viewline/internal/testkit/bank"
-	"github.com/viewline/viewline/internal/testkit/mixed"
-	"github.com/viewline/viewline/internal/testkit/registers"
 	"github.com/viewline/viewline/manage"
 	"github.com/viewline/viewline/tree"
 	"github.com/viewline/viewline/txn"
@@ -125,23 +116,45 @@ type errorClass struct {
 	hint   string
 }
 
+// ToolErrors lists the errors of a benchmark or test tool by exit code. The tool's commands supply them, so that this
+// package does not depend on the tool. Because an error may wrap several sentinels, each list has a fixed place in
+// errorClasses.
+type ToolErrors struct {
+	// IsVerdict, if not nil, reports whether an error means ExitVerification whatever cause it wraps.
+	IsVerdict                                 func(error) bool
+	Verification, Unavailable, Refused, Usage []error
+}
+
 // errorClasses returns the table of exit codes. An error may wrap several sentinels, so the order matters: the first
 // match wins.
-func errorClasses() []errorClass {
-	return slices.Concat(resultErrors(), unavailableErrors(), refusedErrors(), inputErrors())
+func errorClasses(tools []ToolErrors) []errorClass {
+	var verification, unavailable, refused, usage []errorClass
+	for _, tool := range tools {
+		const statusHint = "check which replicas are reachable with: viewline status"
+		verification = append(verification, errorClass{tool.Verification, ExitVerification, ""})
+		unavailable = append(unavailable, errorClass{tool.Unavailable, ExitUnavailable, statusHint})
+		refused = append(refused, errorClass{tool.Refused, ExitRefused, ""})
+		usage = append(usage, errorClass{tool.Usage, ExitUsage, ""})
+	}
+	forgotten := errorClass{
+		[]error{clerk.ErrOutcomeForgotten},
+		ExitUnknown,
+		"its shards no longer have a record of the transaction: read the keys that it would have written",
+	}
+	return slices.Concat(
+		[]errorClass{forgotten},
+		verification, resultErrors(),
+		unavailable, unavailableErrors(),
+		refusedErrors(), refused,
+		inputErrors(), usage,
+	)
 }
 
 // resultErrors are failures that a cluster or a checker reported.
 func resultErrors() []errorClass {
 	return []errorClass{
-		{[]error{clerk.ErrOutcomeForgotten}, ExitUnknown, "its shards no longer have a record of the transaction: read the keys that it would have written"},
 		{
-			[]error{
-				chaos.ErrStale, chaos.ErrDiverged, chaos.ErrVoid, chaos.ErrStuck, chaos.ErrSlowdown, chaos.ErrMoves, chaos.ErrRule,
-				registers.ErrNotLinearizable, registers.ErrUndecided, mixed.ErrViolation,
-				backup.ErrDamaged, backup.ErrDiffers,
-				listing.ErrDiffers, listing.ErrFormat, tree.ErrCorrupt, bank.ErrAudit, backends.ErrPolicy, backends.ErrVoid, backends.ErrDiffers,
-			},
+			[]error{backup.ErrDamaged, backup.ErrDiffers, listing.ErrDiffers, listing.ErrFormat, tree.ErrCorrupt},
 			ExitVerification, "",
 		},
 		{[]error{listing.ErrNoTree}, ExitNotFound, "load it first, with the same --name and --tree: viewline load DIR"},
@@ -169,11 +182,6 @@ func resultErrors() []errorClass {
 // unreachable node counts as unavailable.
 func unavailableErrors() []errorClass {
 	return []errorClass{
-		{
-			[]error{bench.ErrUnmeasured},
-			ExitUnavailable,
-			"check which replicas are reachable with: viewline status",
-		},
 		{
 			[]error{clerk.ErrNoCoordinator, route.ErrNoCoordinator},
 			ExitUnavailable,
@@ -258,7 +266,7 @@ func refusedErrors() []errorClass {
 		},
 		{[]error{operator.ErrNoReplica}, ExitRefused, "list the replicas with: viewline member list"},
 		{
-			[]error{sweep.ErrIncompatible, report.ErrIncomparable, clerk.ErrRefused, operator.ErrChange, provision.ErrJoin, datadir.ErrNotEmpty, datadir.ErrIdentity},
+			[]error{clerk.ErrRefused, operator.ErrChange, provision.ErrJoin, datadir.ErrNotEmpty, datadir.ErrIdentity},
 			ExitRefused, "",
 		},
 	}
@@ -305,10 +313,7 @@ func inputErrors() []errorClass {
 		{[]error{manage.ErrNotManaged}, ExitRefused, "to see its replicas, run viewline status"},
 		{[]error{manage.ErrUnavailable}, ExitUnavailable, "check --coordinators, and that a majority of the coordinator's replicas is running"},
 		{[]error{manage.ErrOutcomeUnknown}, ExitUnknown, "repeating the command is safe"},
-		{
-			[]error{cluster.ErrOptions, rpc.ErrOptions, chaos.ErrOptions, demo.ErrOptions, bench.ErrOptions, sweep.ErrDirectory, report.ErrNothing, backends.ErrOptions, backends.ErrResults},
-			ExitUsage, "",
-		},
+		{[]error{cluster.ErrOptions, rpc.ErrOptions}, ExitUsage, ""},
 	}
 }
 
@@ -339,7 +344,7 @@ func (e hintedError) Unwrap() error { return e.error }
 
 // Classify returns the exit code for an error, and a hint on what to do next, if there is one. command is the path of
 // the command that failed, such as "viewline get".
-func Classify(err error, command string) (code int, hint string) {
+func Classify(err error, command string, tools ...ToolErrors) (code int, hint string) {
 	var usage usageError
 	var insecure *rpc.InsecureListenError
 	var identity *datadir.IdentityError
@@ -354,11 +359,11 @@ func Classify(err error, command string) (code int, hint string) {
 	case errors.As(err, &interrupt):
 		return ExitInterrupted, interrupt.hint
 	case errors.As(err, &hinted):
-		code, _ = Classify(hinted.error, command)
+		code, _ = Classify(hinted.error, command, tools...)
 		return code, hinted.hint
 	case errors.As(err, &initialized), errors.Is(err, server.ErrJoined), errors.Is(err, server.ErrCannotJoin):
 		return ExitRefused, ""
-	case errors.Is(err, bench.ErrNotSerializable), errors.Is(err, bench.ErrVoid) && !errors.Is(err, clerk.ErrUnavailable):
+	case slices.ContainsFunc(tools, func(tool ToolErrors) bool { return tool.IsVerdict != nil && tool.IsVerdict(err) }):
 		return ExitVerification, ""
 	case errors.As(err, &unknown) && !errors.Is(err, clerk.ErrOutcomeForgotten):
 		return ExitUnknown, "find its outcome with: viewline outcome " + unknown.Attempt.String()
@@ -380,7 +385,7 @@ func Classify(err error, command string) (code int, hint string) {
 	if code, hint := classifyCertificateError(err); code != 0 {
 		return code, hint
 	}
-	for _, class := range errorClasses() {
+	for _, class := range errorClasses(tools) {
 		for _, target := range class.errors {
 			if errors.Is(err, target) {
 				return class.code, class.hint

@@ -12,10 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cmd/viewline/internal/chaos"
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/listing"
 	"github.com/viewline/viewline/internal/operator"
@@ -24,7 +22,6 @@ import (
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/rpc"
-	"github.com/viewline/viewline/internal/testkit/bank"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -64,16 +61,10 @@ func TestClassify(t *testing.T) {
 		{clerk.ErrNotFound, ExitNotFound, ""},
 		{listing.ErrNoTree, ExitNotFound, "viewline load"},
 		{listing.ErrDiffers, ExitVerification, ""},
-		{bank.ErrAudit, ExitVerification, ""},
-		{chaos.ErrStale, ExitVerification, ""},
-		{bench.ErrNotSerializable, ExitVerification, ""},
-		{fmt.Errorf("%w: nothing committed", bench.ErrVoid), ExitVerification, ""},
-		{fmt.Errorf("%w: 3 operations failed, the first: %w", bench.ErrVoid, clerk.ErrUnavailable), ExitUnavailable, "viewline status"},
 		{interruptedError{errors.New("x"), ""}, ExitInterrupted, ""},
 		{Interrupted(canceledContext(), clerk.ErrUnavailable, "retry"), ExitInterrupted, "retry"},
 		{InterruptedRequest(canceledContext(), clerk.ErrUnavailable), ExitInterrupted, ""},
 		{InterruptedRequest(canceledContext(), &clerk.UnknownError{Attempt: attempt, Cause: context.Canceled}), ExitUnknown, "viewline outcome " + attempt.String()},
-		{bench.ErrUnmeasured, ExitUnavailable, "viewline status"},
 		{ErrNoCoordinator, ExitUnavailable, "start the coordinator's nodes"},
 		{fmt.Errorf("%w: %s", ErrNoCoordinator, certs.ErrPeer.Error()), ExitUnavailable, "pass an identity directory of that cluster"},
 		{&net.OpError{Err: os.NewSyscallError("bind", syscall.EADDRINUSE)}, ExitRefused, "another address"},

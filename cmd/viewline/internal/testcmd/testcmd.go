@@ -8,7 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/viewline/viewline/cmd/viewline/internal/chaos"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/cmd/viewline/internal/demo"
+	"github.com/viewline/viewline/internal/testkit/bank"
+	"github.com/viewline/viewline/internal/testkit/mixed"
+	"github.com/viewline/viewline/internal/testkit/registers"
 )
 
 // app adds this package's commands to the shared state.
@@ -17,10 +22,22 @@ type app struct{ *cli.App }
 // Commands returns the commands of this package.
 func Commands(shared *cli.App) []*cobra.Command {
 	a := &app{shared}
+	a.ToolErrors = append(a.ToolErrors, toolErrors())
 	return []*cobra.Command{
 		a.demoCommand(),
 		a.chaosCommand(),
 		a.simCommand(),
+	}
+}
+
+// toolErrors returns the exit codes of the errors of the demo, of chaos and of their workloads.
+func toolErrors() cli.ToolErrors {
+	return cli.ToolErrors{
+		Verification: []error{
+			chaos.ErrStale, chaos.ErrDiverged, chaos.ErrVoid, chaos.ErrStuck, chaos.ErrSlowdown, chaos.ErrMoves,
+			chaos.ErrRule, registers.ErrNotLinearizable, registers.ErrUndecided, mixed.ErrViolation, bank.ErrAudit,
+		},
+		Usage: []error{chaos.ErrOptions, demo.ErrOptions},
 	}
 }
 

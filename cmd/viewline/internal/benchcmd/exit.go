@@ -1,0 +1,28 @@
+package benchcmd
+
+import (
+	"errors"
+
+	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/backends"
+	"github.com/viewline/viewline/bench/report"
+	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+)
+
+// toolErrors returns the exit codes of the benchmarks' errors.
+func toolErrors() cli.ToolErrors {
+	return cli.ToolErrors{
+		IsVerdict: func(err error) bool {
+			return errors.Is(err, bench.ErrNotSerializable) ||
+				errors.Is(err, bench.ErrVoid) && !errors.Is(err, clerk.ErrUnavailable)
+		},
+		Verification: []error{backends.ErrPolicy, backends.ErrVoid, backends.ErrDiffers},
+		Unavailable:  []error{bench.ErrUnmeasured},
+		Refused:      []error{sweep.ErrIncompatible, report.ErrIncomparable},
+		Usage: []error{
+			bench.ErrOptions, sweep.ErrDirectory, report.ErrNothing, backends.ErrOptions, backends.ErrResults,
+		},
+	}
+}
