@@ -4,7 +4,8 @@
 // has what all commands share: global flags, connections, output and exit codes. The commands are in:
 //
 //	internal/kvcmd      get, scan, watch, put, add, delete, txn, outcome, where, export, import, load, verify
-//	internal/admincmd   status, txns, hot, trace, member, transfer, upgrade, user, cert, backup, restore
+//	internal/admincmd   status, nodes, shard, plan, txns, hot, trace, member, transfer, upgrade, user, cert, backup,
+//	                    restore
 //	internal/servercmd  start, init, node, coordinator, shardserver, gateway, force
 //	internal/consolecmd console
 //	internal/benchcmd   bench and its subcommands
@@ -17,15 +18,15 @@
 // internal/kvcmd/where.go is an example that uses a clerk, and internal/admincmd/transfer.go one that uses the admin API.
 //
 //  1. In one of the packages above, create NAME.go with a method `func (a *app) NAMECommand() *cobra.Command`, and add it
-//     to that package's Commands. GroupID selects the section of the help: "use" (data), "run" (cluster) or "try" (testing).
+//     to that package's Commands. List its name in groupByTask, which selects the section of the help.
 //  2. Define flags on the command. Each one can then also be set with the environment variable VIEWLINE_FLAG_NAME.
 //  3. Connect with a.WithClerk to use keys or, in admincmd, with a.withGroups and a.DialOptions to use package
 //     internal/operator. Both apply --coordinators, the credentials and --timeout. Parse and print keys with a.KeyFormat.
 //  4. Print the result with a.WriteJSON if a.Output is "json", and otherwise with a.WriteTable or to a.Out. Warnings and
 //     progress go to a.Err. JSON keys, table columns, flags and exit codes must stay compatible across releases.
 //  5. Return errors instead of printing them. Use cli.Usagef for a bad command line, and cli.NewError for a failure with
-//     its own exit code. For a sentinel error of another package, add a row to the table in internal/cli/exit.go; an error
-//     that is not listed exits with code 5.
+//     its own exit code. For a sentinel error of another package, add a row to the table in internal/cli/exit.go, or
+//     to the toolErrors of a benchmark or test tool. An error that is not listed exits with code 5.
 //  6. Add a test to this package. In main_test.go, execute runs a command line, and startCluster starts a cluster, which
 //     runs in memory inside synctest.Test. Test formatting in the command's own package.
 //  7. Add a line to CHANGELOG.md.

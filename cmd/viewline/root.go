@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -33,9 +35,8 @@ number of keys and shards. Each group of replicas runs Viewstamped Replication o
   viewline start    run a store on this machine
   viewline demo     watch a cluster survive failures
 
-Flags can also be set with environment variables: --log-level is VIEWLINE_LOG_LEVEL. The exceptions
-are --prefix, --all, --count, --cells, the --format of export, and the flags of start that describe a
-new cluster.
+Flags can also be set with environment variables: --log-level is VIEWLINE_LOG_LEVEL. The exceptions,
+such as --prefix, are marked "command line only" in the help of their commands.
 
 ` + cli.ExitCodesHelp,
 		Args: cli.RejectUnknownCommand,
@@ -47,9 +48,6 @@ new cluster.
 		},
 	}
 	root.Flags().BoolVar(&showVersion, "version", false, "print the version")
-	root.AddGroup(
-		&cobra.Group{ID: "use", Title: "Data commands:"}, &cobra.Group{ID: "run", Title: "Cluster commands:"},
-		&cobra.Group{ID: "try", Title: "Testing and benchmarking commands:"})
 	root.AddCommand(kvcmd.Commands(a)...)
 	root.AddCommand(shell.Command(a))
 	root.AddCommand(admincmd.Commands(a)...)
@@ -58,7 +56,26 @@ new cluster.
 	root.AddCommand(benchcmd.Commands(a)...)
 	root.AddCommand(testcmd.Commands(a)...)
 	root.AddCommand(versionCommand(a))
+	groupByTask(root)
 	return root
+}
+
+// groupByTask divides the commands into the sections of the help.
+func groupByTask(root *cobra.Command) {
+	for _, section := range []struct{ title, commands string }{
+		{"Read and write data:", "get put add delete scan watch txn shell import export"},
+		{"Run a cluster:", "start status nodes shard plan user cert backup restore upgrade gateway"},
+		{"Troubleshoot:", "console trace txns hot where outcome transfer force"},
+		{"Place replicas manually:", "init node member"},
+		{"Test and benchmark:", "demo bench chaos sim load verify"},
+	} {
+		root.AddGroup(&cobra.Group{ID: section.title, Title: section.title})
+		for _, command := range root.Commands() {
+			if slices.Contains(strings.Fields(section.commands), command.Name()) {
+				command.GroupID = section.title
+			}
+		}
+	}
 }
 
 func versionCommand(a *cli.App) *cobra.Command {

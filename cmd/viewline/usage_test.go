@@ -106,6 +106,18 @@ func TestVersionAndHelp(t *testing.T) {
 	}
 }
 
+func TestHelpGroupsEveryCommand(t *testing.T) {
+	var ungrouped []string
+	for _, command := range rootCommand(&cli.App{}).Commands() {
+		if command.GroupID == "" && !command.Hidden {
+			ungrouped = append(ungrouped, command.Name())
+		}
+	}
+	require.Equal(t, []string{"version"}, ungrouped, "list the command in groupByTask")
+	require.Regexp(t, `Place replicas manually:\n  init .*\n  member .*\n  node .*\n\n`, execute(t, "", "--help").out)
+	require.Regexp(t, `--shards .*\(command line only\)`, execute(t, "", "start", "--help").out)
+}
+
 // TestInterrupt: a command that waits, for a cluster or for standard input, ends immediately.
 func TestInterrupt(t *testing.T) {
 	silent, writer := io.Pipe()

@@ -35,7 +35,7 @@ func (a *app) backupCommand() *cobra.Command {
 	var rate float64
 	var metricsFile string
 	command := &cobra.Command{
-		Use: "backup LOCATION", GroupID: "run", Short: "Back up a running cluster at one timestamp",
+		Use: "backup LOCATION", Short: "Back up a running cluster at one timestamp",
 		Long: `Back up all keys as of one timestamp while the cluster keeps serving, however long the backup takes.
 --incremental saves only the changes since the last backup in LOCATION; if a file of that backup is
 missing or truncated, a full backup is made instead. An interrupted backup leaves the existing

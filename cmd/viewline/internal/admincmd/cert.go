@@ -21,7 +21,7 @@ type certFlags struct {
 
 func (a *app) certCommand() *cobra.Command {
 	command := &cobra.Command{
-		Use: "cert", GroupID: "run", Short: "Create and inspect the certificates of nodes and users",
+		Use: "cert", Short: "Create and inspect the certificates of nodes and users",
 		Long: `Create and inspect the certificates that authenticate nodes and users. viewline init --tls creates
 those of a new cluster.
 

@@ -16,7 +16,7 @@ const hotKeysMax = 20
 
 func (a *app) hotCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "hot", GroupID: "run", Short: "Show the keys with the most conflicts",
+		Use: "hot", Short: "Show the keys with the most conflicts",
 		Long: `Show the 20 keys with the most conflicts in the last 30 to 60 seconds. REFUSALS/S is the rate of
 transactions aborted because of the key, and WAITS/S the rate of transactions that queued for it.
 Only a shard's primary keeps these counters, so they restart at zero after a failover.

@@ -17,7 +17,7 @@ import (
 
 func (a *app) memberCommand() *cobra.Command {
 	command := &cobra.Command{
-		Use: "member", GroupID: "run", Short: "List and change the members of a group",
+		Use: "member", Short: "List and change the members of a group",
 		Long: `List and change the members of a group while the cluster keeps serving. GROUP is a shard number or
 "coordinator".
 

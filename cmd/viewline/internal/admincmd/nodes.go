@@ -24,7 +24,7 @@ func (a *app) nodesCommand() *cobra.Command {
 		})
 	}
 	command := &cobra.Command{
-		Use: "nodes", GroupID: "run", Short: "List, drain, hold, stop and remove the nodes that have joined",
+		Use: "nodes", Short: "List, drain, hold, stop and remove the nodes that have joined",
 		Long: `List the nodes that have joined with viewline start --join, or change one. NODE is an address or an id.
 
 A node is suspect when its heartbeats stop, and dead when it has been suspect for the --dead-after of

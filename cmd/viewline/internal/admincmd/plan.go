@@ -22,7 +22,7 @@ type planFlags struct {
 func (a *app) planCommand() *cobra.Command {
 	var f planFlags
 	command := &cobra.Command{
-		Use: "plan [on|repair|off]", GroupID: "run", Short: "Show or configure the planner, which places replicas on nodes",
+		Use: "plan [on|repair|off]", Short: "Show or configure the planner, which places replicas on nodes",
 		Long: `Show the steps of the planner: what runs, what is queued, and what is blocked and why. With a mode or
 a setting, change that first.
 

@@ -47,7 +47,7 @@ func (a *app) withRestoreClerk(ctx context.Context, use func(*clerk.Clerk) error
 func (a *app) restoreCommand() *cobra.Command {
 	var at string
 	command := &cobra.Command{
-		Use: "restore LOCATION", GroupID: "run", Short: "Restore a backup into a new cluster",
+		Use: "restore LOCATION", Short: "Restore a backup into a new cluster",
 		Long: `Restore the newest backup, or the newest at or before --at, into a new cluster, and verify the
 result. The cluster may have any number of shards, any backend and any placement. It must have been
 created for a restore, and all of its nodes must be running:

@@ -28,7 +28,7 @@ func (a *app) shardCommand() *cobra.Command {
 		})
 	}
 	command := &cobra.Command{
-		Use: "shard", GroupID: "run", Short: "List, add and remove shards, and move slots between them",
+		Use: "shard", Short: "List, add and remove shards, and move slots between them",
 		Long: `List the shards and the pending moves, or change them while the cluster serves. Moves must be enabled
 once: in a new cluster with durability sync by the first viewline shard add, and otherwise by
 viewline upgrade --moves.

@@ -18,7 +18,7 @@ var errNotServing = cli.NewError(cli.ExitUnavailable, "not every group is servin
 
 func (a *app) statusCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "status", GroupID: "use", Short: "Show the state of every replica and the cluster's fault tolerance",
+		Use: "status", Short: "Show the state of every replica and the cluster's fault tolerance",
 		Long: `Show the state of every replica: its role, its view, the last operation in its log (OP), the last
 committed operation (COMMIT), and its lag. EPOCH, the number of membership changes, appears once a
 group has had one. BACKEND appears if a group uses Raft. If the nodes are on several machines, a

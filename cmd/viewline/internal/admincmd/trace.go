@@ -29,7 +29,7 @@ func (a *app) traceCommand() *cobra.Command {
 		duration      time.Duration
 	)
 	cmd := &cobra.Command{
-		Use: "trace", GroupID: "run", Short: "Print what the replicas do, as it happens",
+		Use: "trace", Short: "Print what the replicas do, as it happens",
 		Long: `Print the events of all nodes until Ctrl-C: changes of a replica's state, replication messages, log
 entries and requests. It starts with each node's recent view changes. Events show keys, but never
 values. With -o json, the output is a recording in JSON Lines.

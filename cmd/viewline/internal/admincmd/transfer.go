@@ -13,7 +13,7 @@ import (
 
 func (a *app) transferCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "transfer GROUP REPLICA", GroupID: "run", Short: "Transfer the primary role of a group to another replica",
+		Use: "transfer GROUP REPLICA", Short: "Transfer the primary role of a group to another replica",
 		Long: `Transfer the primary role of a group to another replica. GROUP is a shard number or "coordinator".
 REPLICA is a replica number, or 0 for the most up-to-date replica.
 

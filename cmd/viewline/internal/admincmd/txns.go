@@ -18,7 +18,7 @@ var errShardsMissing = cli.NewError(cli.ExitUnavailable, "some shards are missin
 
 func (a *app) txnsCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "txns", GroupID: "run", Short: "List undecided transactions",
+		Use: "txns", Short: "List undecided transactions",
 		Long: `List the cross-shard transactions that are prepared but not yet decided, oldest first. Each shard
 reports up to 100, and the number of further ones. A transaction has one row per shard, with the
 number of keys that it writes there and the first three of them.

@@ -14,7 +14,7 @@ import (
 func (a *app) upgradeCommand() *cobra.Command {
 	var dryRun, moves, force bool
 	command := &cobra.Command{
-		Use: "upgrade", GroupID: "run", Short: "Finalize an upgrade by switching to the newest log format",
+		Use: "upgrade", Short: "Finalize an upgrade by switching to the newest log format",
 		Long: `Switch the logs of the coordinator and all shards to the newest format that the nodes support. Run
 this once every node runs the new release and you no longer need to roll back: older releases cannot
 read the new format, and refuse to open the data directories afterwards.

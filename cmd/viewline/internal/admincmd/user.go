@@ -33,7 +33,7 @@ var (
 
 func (a *app) userCommand() *cobra.Command {
 	command := &cobra.Command{
-		Use: "user", GroupID: "run", Short: "Manage users, grants and tokens",
+		Use: "user", Short: "Manage users, grants and tokens",
 		Long: `Manage users, their grants and their tokens. Access control applies only to TLS connections;
 plaintext connections have full access. A grant is one of the following, where PREFIX may be empty:
 

@@ -32,7 +32,7 @@ func Commands(shared *cli.App) []*cobra.Command {
 func (a *app) benchCommand() *cobra.Command {
 	var f benchFlags
 	command := &cobra.Command{
-		Use: "bench", GroupID: "try", Short: "Benchmark transactions under contention, and verify every run",
+		Use: "bench", Short: "Benchmark transactions under contention, and verify every run",
 		Long: `Run one benchmark for each combination of --callers and --theta. The load is a closed loop: each
 caller starts an operation when its previous one completes. An operation is a transaction that reads
 and writes keys on --spread shards, a single put, or a single get.

@@ -26,7 +26,9 @@ const commandLineOnly = "command-line-only"
 // whose names a user may have set for another purpose.
 func CommandLineOnly(flags *pflag.FlagSet, names ...string) {
 	for _, name := range names {
-		flags.Lookup(name).Annotations = map[string][]string{commandLineOnly: {"true"}}
+		flag := flags.Lookup(name)
+		flag.Annotations = map[string][]string{commandLineOnly: {"true"}}
+		flag.Usage += " (command line only)"
 	}
 }
 

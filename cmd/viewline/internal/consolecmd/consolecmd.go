@@ -44,7 +44,7 @@ type flags struct {
 func Command(a *cli.App) *cobra.Command {
 	var f flags
 	command := &cobra.Command{
-		Use: "console [FILE]", GroupID: "run", Short: "Show a cluster, a replay or a playground in the browser", Long: help,
+		Use: "console [FILE]", Short: "Show a cluster, a replay or a playground in the browser", Long: help,
 		Example: `  viewline console
   viewline console --play
   viewline console --seed 4711 --out page.html`,

@@ -11,7 +11,7 @@ import (
 
 func (a *app) addCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "add KEY NUMBER", GroupID: "use", Short: "Atomically add to the integer value of a key",
+		Use: "add KEY NUMBER", Short: "Atomically add to the integer value of a key",
 		Long: `Atomically add NUMBER to the value of a key, which must be a decimal integer from -2^63 to 2^63-1. A
 missing key counts as 0. Any number of clients can add to the same key concurrently.
 

@@ -18,7 +18,7 @@ const deleteBatchKeys = 1000
 func (a *app) deleteCommand() *cobra.Command {
 	var prefix, all bool
 	command := &cobra.Command{
-		Use: "delete KEY...", GroupID: "use", Short: "Delete keys atomically, or by prefix",
+		Use: "delete KEY...", Short: "Delete keys atomically, or by prefix",
 		SuggestFor: []string{"rm", "remove", "unset"},
 		Long: `Delete keys in one transaction. Deleting a key that does not exist is not an error.
 

@@ -26,7 +26,7 @@ const exportProgressKeys = 50_000
 func (a *app) exportCommand() *cobra.Command {
 	var prefix, format string
 	command := &cobra.Command{
-		Use: "export FILE|-", GroupID: "use", Short: "Write keys to a JSON Lines or CSV file",
+		Use: "export FILE|-", Short: "Write keys to a JSON Lines or CSV file",
 		Long: `Write all keys, or those with a prefix, with their values and expiry, in a format that viewline
 import reads. The export is one snapshot that includes every previously acknowledged write, however
 long it takes. It needs temporary space for a copy of the data, next to FILE or, for -, in $TMPDIR.

@@ -20,7 +20,7 @@ func (a *app) getCommand() *cobra.Command {
 	var latest, raw bool
 	var from *snapshotFlags
 	command := &cobra.Command{
-		Use: "get KEY...", GroupID: "use", Short: "Read keys from one snapshot",
+		Use: "get KEY...", Short: "Read keys from one snapshot",
 		Long: `Read keys from one snapshot that includes every previously acknowledged write. The exit code is 7 if
 a key does not exist.
 

@@ -26,7 +26,7 @@ func (a *app) importCommand() *cobra.Command {
 	var dryRun bool
 	var cells dump.Cells
 	command := &cobra.Command{
-		Use: "import FILE|-", GroupID: "use", Short: "Write the keys in a JSON Lines or CSV file",
+		Use: "import FILE|-", Short: "Write the keys in a JSON Lines or CSV file",
 		Long: `Write the keys in a JSON Lines or CSV file; the format is detected. Existing keys are overwritten,
 and the last record of a key wins. A record that has already expired deletes its key.
 

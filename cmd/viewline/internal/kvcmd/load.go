@@ -21,7 +21,7 @@ const hintResumeLoad = "rerun the command to resume; stored entries are kept"
 func (a *app) loadCommand() *cobra.Command {
 	var place listingFlags
 	command := &cobra.Command{
-		Use: "load [DIR]", GroupID: "use", Short: "Store the listing of a directory tree",
+		Use: "load [DIR]", Short: "Store the listing of a directory tree",
 		Long: `Store the listing of a directory tree: every directory, file and symbolic link, with the size, mode
 and SHA-256 of each file. File contents are hashed but not stored, so this is not a backup; the
 listing is for viewline verify.

@@ -13,7 +13,7 @@ import (
 
 func (a *app) outcomeCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "outcome ID", Aliases: []string{"resolve"}, GroupID: "use", Short: "Resolve a transaction with an unknown outcome (alias: resolve)",
+		Use: "outcome ID", Aliases: []string{"resolve"}, Short: "Resolve a transaction with an unknown outcome (alias: resolve)",
 		Long: `Report whether a transaction committed, aborted, or is forgotten. Its ID is in the error message of
 the command that exited with code 6 (outcome unknown), or in the output of viewline txns.
 

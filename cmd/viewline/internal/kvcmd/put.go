@@ -15,7 +15,7 @@ import (
 func (a *app) putCommand() *cobra.Command {
 	var ttl time.Duration
 	command := &cobra.Command{
-		Use: "put KEY VALUE|-", GroupID: "use", Short: "Set the value of a key",
+		Use: "put KEY VALUE|-", Short: "Set the value of a key",
 		SuggestFor: []string{"set", "write", "insert"},
 		Long: `Set the value of a key, overwriting any previous value. If VALUE is -, the value is all of standard
 input, including a trailing newline.

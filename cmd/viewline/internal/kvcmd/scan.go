@@ -17,7 +17,7 @@ func (a *app) scanCommand() *cobra.Command {
 	var prefix string
 	var from *snapshotFlags
 	command := &cobra.Command{
-		Use: "scan [PREFIX]", GroupID: "use", Short: "List the keys with a prefix, and their values",
+		Use: "scan [PREFIX]", Short: "List the keys with a prefix, and their values",
 		SuggestFor: []string{"ls", "list", "keys", "range"},
 		Long: `List the keys that start with PREFIX and their values, in key order, from one snapshot that includes
 every previously acknowledged write. Without a prefix, it lists all keys. An empty result is not an

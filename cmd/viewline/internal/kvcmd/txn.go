@@ -16,7 +16,7 @@ import (
 
 func (a *app) txnCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "txn [FILE|-]", GroupID: "use", Short: "Run a script as one transaction",
+		Use: "txn [FILE|-]", Short: "Run a script as one transaction",
 		Long: `Run a script as one strictly serializable transaction. Each line is one operation:
 
   get KEY

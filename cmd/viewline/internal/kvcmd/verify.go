@@ -13,7 +13,7 @@ import (
 func (a *app) verifyCommand() *cobra.Command {
 	var place listingFlags
 	command := &cobra.Command{
-		Use: "verify [DIR]", GroupID: "use", Short: "Compare a directory tree with its stored listing",
+		Use: "verify [DIR]", Short: "Compare a directory tree with its stored listing",
 		Long: `Compare a directory tree with the listing that viewline load stored: every entry, size, mode,
 SHA-256 and link target. The exit code is 8 if anything differs. Nothing is written. Pass the
 same --name and --tree as to viewline load.

@@ -18,7 +18,7 @@ func (a *app) watchCommand() *cobra.Command {
 	var keys []string
 	var from uint64
 	command := &cobra.Command{
-		Use: "watch [PREFIX...]", GroupID: "use", Short: "Stream the changes to keys or prefixes",
+		Use: "watch [PREFIX...]", Short: "Stream the changes to keys or prefixes",
 		Long: `Print every change to the keys that start with a PREFIX, in commit order, until interrupted. Each
 line has the key and its new value, (deleted) or (expired). The prefix "" matches all keys.
 --timeout applies only to connecting. While the watch cannot advance, a warning with the reason is

@@ -12,7 +12,7 @@ import (
 
 func (a *app) whereCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "where KEY", GroupID: "use", Short: "Show the shard and replicas that serve a key",
+		Use: "where KEY", Short: "Show the shard and replicas that serve a key",
 		Long: `Show the shard that serves a key, and the shard's replicas. The key need not exist. Roles are shown
 only if the coordinator knows the shard's primary.`,
 		Args: cobra.ExactArgs(1),

@@ -19,7 +19,7 @@ var errNotForced = cli.NewError(cli.ExitRefused, "nothing was changed", "review 
 func (a *app) forceCommand() *cobra.Command {
 	var accept bool
 	command := &cobra.Command{
-		Use: "force NODE...", GroupID: "run", Short: "Force a group to restart after losing its quorum (may lose data)",
+		Use: "force NODE...", Short: "Force a group to restart after losing its quorum (may lose data)",
 		Long: `Force a group to restart from its surviving data. This is the last resort for a group that stays
 down because more than a minority of its replicas may have lost acknowledged operations: all of them
 crashed at once with async or memory durability, or too many disks are damaged. Stop all nodes of

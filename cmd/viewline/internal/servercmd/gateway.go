@@ -75,7 +75,7 @@ type gatewayFlags struct {
 func (a *app) gatewayCommand() *cobra.Command {
 	var f gatewayFlags
 	command := &cobra.Command{
-		Use: "gateway", GroupID: "run", Short: "Serve keys, transactions and watches over HTTP and JSON",
+		Use: "gateway", Short: "Serve keys, transactions and watches over HTTP and JSON",
 		Long: `Run an HTTP gateway to a cluster in the foreground. It keeps no state, so you can run any number of
 gateways behind a load balancer. /openapi.json describes the API.
 

@@ -22,7 +22,7 @@ func (a *app) initCommand() *cobra.Command {
 	var backend string
 	var useTLS bool
 	command := &cobra.Command{
-		Use: "init CLUSTER.toml | --join GROUP", GroupID: "run", Short: "Create the directories of a new cluster, or of a node that joins one",
+		Use: "init CLUSTER.toml | --join GROUP", Short: "Create the directories of a new cluster, or of a node that joins one",
 		Long: `Create a new cluster: generate its ID and, for each replica, a directory with its configuration
 (node.toml) and an empty data directory. The command is idempotent. CLUSTER.toml lists the replicas.
 Replicas of different groups may share an address, and then run in one process:

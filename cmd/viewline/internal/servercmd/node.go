@@ -43,11 +43,12 @@ shows this.
 Without [tls] in node.toml, the node uses plaintext, and refuses a non-loopback address unless
 --insecure is set.`
 
-// replicaCommand returns the command that runs a node with one replica; verb is coordinator or shardserver.
+// replicaCommand returns the command that runs a node with one replica; verb is coordinator or shardserver. The help
+// does not list it, because `viewline node` does the same.
 func (a *app) replicaCommand(verb string) *cobra.Command {
 	var f nodeFlags
 	command := &cobra.Command{
-		Use: verb + " --config FILE", GroupID: "run", Short: "Run one replica of " + map[string]string{
+		Use: verb + " --config FILE", Hidden: true, Short: "Run one replica of " + map[string]string{
 			"coordinator": "the coordinator", "shardserver": "a shard",
 		}[verb],
 		Long: "Run a node with one replica in the foreground, from the node.toml that viewline init created.\n\n" + nodeHelp,
@@ -72,7 +73,7 @@ func (a *app) replicaCommand(verb string) *cobra.Command {
 func (a *app) nodeCommand() *cobra.Command {
 	var f nodeFlags
 	command := &cobra.Command{
-		Use: "node DIRECTORY... | --config FILE...", GroupID: "run", Short: "Run replicas of several groups in one process",
+		Use: "node DIRECTORY... | --config FILE...", Short: "Run replicas of several groups in one process",
 		Long: `Run a node with replicas of several groups in the foreground, from the directories that viewline
 init created. Pass the replicas' directories, their parent directory, or their node.toml files:
 

@@ -41,7 +41,7 @@ type startFlags struct {
 func (a *app) startCommand() *cobra.Command {
 	var f startFlags
 	command := &cobra.Command{
-		Use: "start", GroupID: "run", Short: "Run a persistent store, alone or as a node of a cluster",
+		Use: "start", Short: "Run a persistent store, alone or as a node of a cluster",
 		Long: `Run a single-node store in the foreground. The command creates --dir, or reopens it with its data,
 and prints what to try next. Every acknowledged write is on disk. On the default address, the other
 commands need no flags.

@@ -26,7 +26,7 @@ type options struct{ tree, expect, historyFile string }
 func Command(a *cli.App) *cobra.Command {
 	var o options
 	command := &cobra.Command{
-		Use: "shell [SCRIPT...]", GroupID: "use", Short: "Run commands on keys or a tree, interactively or from scripts",
+		Use: "shell [SCRIPT...]", Short: "Run commands on keys or a tree, interactively or from scripts",
 		Long: `Run commands from a terminal, with history and Tab completion, or from scripts. Without a terminal,
 or for the SCRIPT -, the script is standard input. Words are quoted as for viewline txn.
 

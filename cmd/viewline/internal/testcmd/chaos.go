@@ -63,7 +63,7 @@ is 0 only if all checks pass and enough operations committed for the result to b
 func (a *app) chaosCommand() *cobra.Command {
 	var options chaos.Options
 	command := &cobra.Command{
-		Use: "chaos", GroupID: "try", Short: "Inject faults into a local cluster under load, and verify every result",
+		Use: "chaos", Short: "Inject faults into a local cluster under load, and verify every result",
 		Long: chaosHelp,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

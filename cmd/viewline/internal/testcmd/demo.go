@@ -20,7 +20,7 @@ func (a *app) demoCommand() *cobra.Command {
 	var directory, backend string
 	var seed uint64
 	command := &cobra.Command{
-		Use: "demo", GroupID: "try", Short: "Run a local cluster, inject faults, and verify that no data is lost",
+		Use: "demo", Short: "Run a local cluster, inject faults, and verify that no data is lost",
 		Long: `Start a cluster of nine processes on free loopback ports, with its data in a temporary directory,
 inject faults, and verify that no data is lost:
 

@@ -29,7 +29,7 @@ type simFlags struct {
 
 func (a *app) simCommand() *cobra.Command {
 	command := &cobra.Command{
-		Use: "sim", GroupID: "try", Short: "Run deterministic simulations with fault injection",
+		Use: "sim", Short: "Run deterministic simulations with fault injection",
 		Long: `Run the production code of a replica group or a whole cluster on a single thread, with a simulated
 network, disks and clocks that inject faults. The simulation is deterministic: the same seed always
 produces the same run.`,
