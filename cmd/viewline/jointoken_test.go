@@ -19,6 +19,7 @@ func TestMisusedJoinTokensAreRefusedAndNotPrinted(t *testing.T) {
 	const start = "start --dir data --listen 127.0.0.1:0 "
 	for line, want := range map[string]string{
 		"nodes token":                              "exactly one of",
+		"nodes token --new --ttl 1h":               "exactly one of",
 		"nodes token --new --for 1h":               "exactly one of",
 		"nodes token --list " + token:              "exactly one of",
 		start + "--token-file missing":             "--token-file: open missing",

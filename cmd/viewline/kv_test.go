@@ -132,7 +132,7 @@ func testWritesAsJSON(t *testing.T) {
 	}
 }
 
-// testAddAndExpire checks that add works on decimal text, and that a key written with --for expires.
+// testAddAndExpire checks that add works on decimal text, and that a key written with --for or --ttl expires.
 func testAddAndExpire(t *testing.T) {
 	require.Equal(t, result{}, execute(t, "", "add", "visitors", "41"))
 	require.Equal(t, result{}, execute(t, "", "add", "visitors", "+2"))
@@ -146,7 +146,7 @@ func testAddAndExpire(t *testing.T) {
 
 	require.Equal(t, result{}, execute(t, "", "put", "short", "x", "--for", "1ms"))
 	require.Eventually(t, func() bool { return execute(t, "", "get", "short").code == cli.ExitNotFound }, time.Minute, time.Millisecond)
-	require.Equal(t, result{}, execute(t, "", "put", "long", "x", "--for", "1h"))
+	require.Equal(t, result{}, execute(t, "", "put", "long", "--ttl", "1h", "x"))
 	require.Equal(t, result{out: "x\n"}, execute(t, "", "get", "long"))
 	for _, command := range []string{"get", "scan"} {
 		var entries []struct {

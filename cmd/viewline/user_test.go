@@ -85,6 +85,7 @@ func TestUserUsageErrors(t *testing.T) {
 		{"user add bob reads:a", "valid grants are read:PREFIX, write:PREFIX and administer"},
 		{"user grant bob", "wrong number of arguments (1); usage: viewline user grant NAME GRANT..."},
 		{"user token bob --for -1h", "must be greater than 0"},
+		{"user token bob --ttl -1h", "must be greater than 0"},
 		{"user token bob --for 1h --revoke 00", "--for and --revoke cannot be used together"},
 	})
 }

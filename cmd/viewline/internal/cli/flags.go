@@ -32,6 +32,18 @@ func CommandLineOnly(flags *pflag.FlagSet, names ...string) {
 	}
 }
 
+// AliasTTL makes --ttl another name of the flag --for.
+func AliasTTL(flags *pflag.FlagSet) {
+	flag := flags.Lookup("for")
+	flag.Usage += " (alias: --ttl)"
+	flags.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		if name == "ttl" {
+			name = flag.Name
+		}
+		return pflag.NormalizedName(name)
+	})
+}
+
 // setFromEnvironment sets every flag that is not on the command line from its environment variable. VIEWLINE_HELP
 // and VIEWLINE_VERSION are ignored, because such names are common for other purposes.
 func setFromEnvironment(flags *pflag.FlagSet, lookup func(string) (string, bool)) error {

@@ -50,7 +50,8 @@ The timestamp can be passed to --at and --from of other commands.`,
 			}, oids...)
 		},
 	}
-	command.Flags().DurationVar(&ttl, "for", 0, "time to live of the key (default: no expiry) (VIEWLINE_FOR)")
+	command.Flags().DurationVar(&ttl, "for", 0, "time to live (TTL) of the key (default: no expiry) (VIEWLINE_FOR)")
+	cli.AliasTTL(command.Flags())
 	return command
 }
 
