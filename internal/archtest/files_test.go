@@ -31,6 +31,7 @@ type goPackage struct {
 	Imports    []string
 	Deps       []string
 	Standard   bool
+	Export     string // the file with export data, if requested
 }
 
 func listPackages(t *testing.T) []goPackage { return goList(t, "./...") }
