@@ -23,7 +23,7 @@
 //  3. Connect with a.WithClerk to use keys or, in admincmd, with a.withGroups and a.DialOptions to use package
 //     internal/operator. Both apply --coordinators, the credentials and --timeout. Parse and print keys with a.KeyFormat.
 //  4. Print the result with a.WriteJSON if a.Output is "json", and otherwise with a.WriteTable or to a.Out. Warnings and
-//     progress go to a.Err. JSON keys, table columns, flags and exit codes must stay compatible across releases.
+//     progress go to a.Err. JSON keys, the order of columns, flags and exit codes must stay compatible across releases.
 //  5. Return errors instead of printing them. Use cli.Usagef for a bad command line, and cli.NewError for a failure with
 //     its own exit code. For a sentinel error of another package, add a row to the table in internal/cli/exit.go, or
 //     to the toolErrors of a benchmark or test tool. An error that is not listed exits with code 5.

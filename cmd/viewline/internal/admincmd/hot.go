@@ -17,8 +17,8 @@ const hotKeysMax = 20
 func (a *app) hotCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "hot", Short: "Show the keys with the most conflicts",
-		Long: `Show the 20 keys with the most conflicts in the last 30 to 60 seconds. REFUSALS/S is the rate of
-transactions aborted because of the key, and WAITS/S the rate of transactions that queued for it.
+		Long: `Show the 20 keys with the most conflicts in the last 30 to 60 seconds. REJECTIONS/S is the rate of
+commits rejected because of the key, and WAITS/S the rate of transactions that queued for it.
 Only a shard's primary keeps these counters, so they restart at zero after a failover.
 
 The exit code is 2 if a shard cannot be queried. The other shards are still shown.`,
@@ -35,9 +35,9 @@ The exit code is 2 if a shard cannot be queried. The other shards are still show
 // hotRow is a hot key in JSON output.
 type hotRow struct {
 	cli.JSONKey
-	Shard    uint32  `json:"shard"`
-	Refusals float64 `json:"refusals_per_second"`
-	Waits    float64 `json:"waits_per_second"`
+	Shard      uint32  `json:"shard"`
+	Rejections float64 `json:"refusals_per_second"`
+	Waits      float64 `json:"waits_per_second"`
 }
 
 func (a *app) writeHot(keys []operator.HotObject, missing []operator.ShardError) error {
@@ -55,7 +55,7 @@ func (a *app) writeHot(keys []operator.HotObject, missing []operator.ShardError)
 	for i, o := range keys {
 		rows[i] = []any{a.KeyFormat.Display(o.OID), o.Shard, perSecond(o.Refusals), perSecond(o.Waits)}
 	}
-	return a.WriteTable([]string{"oid", "shard", "refusals/s", "waits/s"}, rows)
+	return a.WriteTable([]string{"oid", "shard", "rejections/s", "waits/s"}, rows)
 }
 
 // perSecond is a rate that the table shows with one decimal place.

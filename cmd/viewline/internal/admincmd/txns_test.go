@@ -56,9 +56,9 @@ func TestWriteHot(t *testing.T) {
 	table, text := renderBoth(t, func(a *app) error {
 		return a.writeHot([]operator.HotObject{{OID: "counter", Shard: 2, Refusals: 12.34, Waits: 1000}, {OID: "\xfe", Shard: 1, Waits: 0.04}}, []operator.ShardError{})
 	})
-	require.Equal(t, `OID      SHARD  REFUSALS/S  WAITS/S
-counter      2        12.3   1000.0
-"\xfe"       1         0.0      0.0
+	require.Equal(t, `OID      SHARD  REJECTIONS/S  WAITS/S
+counter      2          12.3   1000.0
+"\xfe"       1           0.0      0.0
 `, table)
 	require.JSONEq(t, `{"objects": [
 		{"oid": "counter", "shard": 2, "refusals_per_second": 12.34, "waits_per_second": 1000},

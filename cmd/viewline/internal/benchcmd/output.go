@@ -125,7 +125,7 @@ func formatRSS(bytes uint64) string {
 func (a *app) benchTable(results []*bench.Result) error {
 	header := []string{
 		"kind", "callers", "theta", "commits/s", "p50 ms", "p99 ms", "aborts/commit", "fsyncs/commit", "frames/commit",
-		"cpu s/1000", "why again", "verdict",
+		"cpu s/1000", "abort reasons", "verdict",
 	}
 	rows := make([][]any, len(results))
 	for i, r := range results {
