@@ -36,7 +36,7 @@ func (r *resultSet) describeBuild() string {
 	if len(commits) > 1 || commit == "" {
 		r.fail(fmt.Errorf("the results are from different builds: %q; run make benchmarks", commits))
 	}
-	return fmt.Sprintf("All tables are from one build, of commit %s.\n", commit)
+	return fmt.Sprintf("Unless a section has its own build, its tables are from one build, of commit %s.\n", commit)
 }
 
 // resultFile is a file that runner.Results.CSV wrote.

@@ -1,5 +1,5 @@
 // Package dump implements the file formats of `viewline export` and `viewline import`: JSON Lines (jsonl.go) and CSV
-// (csv.go, cell.go). Both preserve any key and value, and the expiry to the millisecond. docs/operate/BACKUP.md describes them.
+// (csv.go, cell.go). Both preserve any key and value, and the expiry to the millisecond. docs/guide/EXPORT.md describes them.
 //
 // A Reader also reads the files of other programs. Wherever it has to interpret one, it records a warning.
 package dump
