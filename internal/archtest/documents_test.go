@@ -76,6 +76,64 @@ func TestDocumentsLinkToWhatExists(t *testing.T) {
 	require.Greater(t, count, 20, "too few matches")
 }
 
+// TestSourcesNamePagesThatExist checks the pages that comments, help texts, scripts and configuration files mention.
+func TestSourcesNamePagesThatExist(t *testing.T) {
+	mention := regexp.MustCompile(`\b(docs/[\w/-]+\.md|(?:ARCHITECTURE|CONTRIBUTING)\.md)(?:#([\w-]+))?`)
+	pages, count := documents(t), 0
+	for _, pattern := range []string{
+		"*.go", "*.proto", "*.yml", "*.service", "*.toml", "*.sh", "*.py", "*.js", "openapi.*", "Makefile",
+	} {
+		for _, text := range filesNamed(t, pattern) {
+			for line := range strings.Lines(text) {
+				if !strings.Contains(line, ".md") { // much faster than the regular expression
+					continue
+				}
+				for _, found := range mention.FindAllStringSubmatch(line, -1) {
+					require.Contains(t, pages, found[1], line)
+					if count++; found[2] != "" {
+						require.Contains(t, anchors(readDocument(t, found[1])), found[2], line)
+					}
+				}
+			}
+		}
+	}
+	require.Greater(t, count, 50, "too few matches")
+}
+
+func TestIndexListsEveryPage(t *testing.T) {
+	index := readDocument(t, "docs/README.md")
+	for _, document := range documents(t) {
+		if page, inDocs := strings.CutPrefix(document, "docs/"); inDocs && page != "README.md" {
+			require.True(t, strings.Contains(index, "]("+page+")"), "docs/README.md does not list %s", page)
+		}
+	}
+}
+
+// TestPagesForNewcomersAreShort counts words as wc does, including code and markup.
+func TestPagesForNewcomersAreShort(t *testing.T) {
+	words := 0
+	for _, page := range []string{
+		"README.md", "docs/guide/GETTING-STARTED.md", "docs/guide/CONCEPTS.md", "docs/guide/TRANSACTIONS.md",
+		"docs/operate/OPERATING.md",
+	} {
+		words += len(strings.Fields(readDocument(t, page)))
+	}
+	require.Less(t, words, 8000, "move details to another page; do not compress sentences")
+}
+
+func TestTableCellsAreShort(t *testing.T) {
+	tableRow, count := regexp.MustCompile(`(?m)^ *\|.*`), 0
+	for _, document := range documents(t) {
+		for _, row := range tableRow.FindAllString(codeFence.ReplaceAllString(readDocument(t, document), ""), -1) {
+			for cell := range strings.SplitSeq(strings.ReplaceAll(row, `\|`, "/"), "|") {
+				require.LessOrEqual(t, len(strings.Fields(cell)), 30, "%s needs a paragraph for: %s", document, cell)
+			}
+			count++
+		}
+	}
+	require.Greater(t, count, 500, "too few matches")
+}
+
 // TestReadmeShowsTheVisitsExample ties the program in README.md to examples/visits, which is compiled and tested.
 func TestReadmeShowsTheVisitsExample(t *testing.T) {
 	_, code, found := strings.Cut(readDocument(t, "examples/visits/main.go"), "package main\n")
@@ -83,7 +141,7 @@ func TestReadmeShowsTheVisitsExample(t *testing.T) {
 	require.Contains(t, codeBlocks(readDocument(t, "README.md")), codeBlock{"go", "package main\n" + code})
 }
 
-// TestGuideSnippetsAreCompiled checks that each Go block of the programming guide is an excerpt of an example file.
+// TestGuideSnippetsAreCompiled checks that each Go block of the programming guides is an excerpt of an example file.
 // Comments and spacing may differ, and "// ..." stands for omitted code.
 func TestGuideSnippetsAreCompiled(t *testing.T) {
 	// The fault helpers need a *testing.T, so their examples are tests.
@@ -91,8 +149,12 @@ func TestGuideSnippetsAreCompiled(t *testing.T) {
 	for i := range sources {
 		sources[i] = goTokens(sources[i])
 	}
-	blocks := codeBlocks(readDocument(t, "docs/guide/TRANSACTIONS.md"))
-	require.Greater(t, len(blocks), 5, "too few matches")
+	var blocks []codeBlock
+	for _, page := range []string{"docs/guide/TRANSACTIONS.md", "docs/guide/REPLICATION.md"} {
+		snippets := codeBlocks(readDocument(t, page))
+		require.Greater(t, len(snippets), 5, "too few matches in %s", page)
+		blocks = append(blocks, snippets...)
+	}
 	for _, block := range blocks {
 		var parts []string
 		for part := range strings.SplitSeq(block.text, "// ...\n") {
@@ -136,7 +198,10 @@ func readDocument(t *testing.T, path string) string {
 
 // filesNamed returns the contents of all files in the repository whose base name matches a pattern.
 func filesNamed(t *testing.T, pattern string) (texts []string) {
-	require.NoError(t, fs.WalkDir(os.DirFS(root(t)), ".", func(path string, _ fs.DirEntry, err error) error {
+	require.NoError(t, fs.WalkDir(os.DirFS(root(t)), ".", func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.IsDir() && entry.Name() == "node_modules" {
+			return fs.SkipDir
+		}
 		if matches, _ := filepath.Match(pattern, filepath.Base(path)); matches {
 			texts = append(texts, readDocument(t, path))
 		}
