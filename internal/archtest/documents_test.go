@@ -43,10 +43,10 @@ func TestDocumentsNameCasesThatExist(t *testing.T) {
 		exists[found[1]] = true
 	}
 	require.Greater(t, len(exists), 50)
-	count := 0
+	reference, count := regexp.MustCompile(`TestConformance\s+\(([\w,\s]+)\)`), 0
 	for _, document := range documents(t) {
-		for _, named := range regexp.MustCompile(`TestConformance \(([\w, ]+)\)`).FindAllStringSubmatch(readDocument(t, document), -1) {
-			for name := range strings.SplitSeq(named[1], ", ") {
+		for _, named := range reference.FindAllStringSubmatch(readDocument(t, document), -1) {
+			for name := range strings.FieldsSeq(strings.ReplaceAll(named[1], ",", " ")) {
 				require.True(t, exists[name], "%s names the case %s", document, name)
 				count++
 			}
