@@ -73,39 +73,39 @@ func output(t *testing.T, name string, arguments ...string) string {
 
 // With the metrics of real nodes, no alert fires for a healthy cluster, and the right ones fire when a shard loses one and then
 // two of its three replicas. /readyz agrees.
-func TestAlertsOfARealCluster(t *testing.T) { onBackends(t, testAlerts) }
+func TestAlertsOfARealCluster(t *testing.T) {
+	onBackends(t, func(t *testing.T, backend string) {
+		promtool := tool(t, "promtool")
+		c := startOn(t, backend, cluster.Options{Admin: true, Coordinators: 1, Shards: 1})
+		put(t, clustertest.Clerk(t, c), "key", "value")
+		all := c.AdminAddrs()
+		for name, address := range all {
+			awaitReady(t, address, http.StatusOK, name)
+		}
+		cases := []any{alertCase(t, "well", all, nil)}
 
-func testAlerts(t *testing.T, backend string) {
-	promtool := tool(t, "promtool")
-	c := startOn(t, backend, cluster.Options{Admin: true, Coordinators: 1, Shards: 1})
-	put(t, clustertest.Clerk(t, c), "key", "value")
-	all := c.AdminAddrs()
-	for name, address := range all {
-		awaitReady(t, address, http.StatusOK, name)
-	}
-	cases := []any{alertCase(t, "well", all, nil)}
+		primary, err := c.Primary(within(t), 1)
+		require.NoError(t, err)
+		require.NoError(t, c.Kill(1, primary%3+1))
+		cases = append(cases, alertCase(t, "one is gone", all, map[string]int{"ViewlineNodeDown": 1, "ViewlineNoneToSpare": 1}))
 
-	primary, err := c.Primary(within(t), 1)
-	require.NoError(t, err)
-	require.NoError(t, c.Kill(1, primary%3+1))
-	cases = append(cases, alertCase(t, "one is gone", all, map[string]int{"ViewlineNodeDown": 1, "ViewlineNoneToSpare": 1}))
+		require.NoError(t, c.Kill(1, primary))
+		left := all[cluster.NodeName(1, (primary+1)%3+1)]
+		awaitReady(t, left, http.StatusServiceUnavailable, "two are gone")
+		code, text := ask(t, left, "/healthz")
+		require.Equal(t, http.StatusOK, code, "%s", text)
+		cases = append(cases, alertCase(t, "two are gone", all, map[string]int{
+			"ViewlineNodeDown": 2, "ViewlineReplicaDown": 1, "ViewlineNoneToSpare": 1, "ViewlineNoPrimary": 1,
+		}))
 
-	require.NoError(t, c.Kill(1, primary))
-	left := all[cluster.NodeName(1, (primary+1)%3+1)]
-	awaitReady(t, left, http.StatusServiceUnavailable, "two are gone")
-	code, text := ask(t, left, "/healthz")
-	require.Equal(t, http.StatusOK, code, "%s", text)
-	cases = append(cases, alertCase(t, "two are gone", all, map[string]int{
-		"ViewlineNodeDown": 2, "ViewlineReplicaDown": 1, "ViewlineNoneToSpare": 1, "ViewlineNoPrimary": 1,
-	}))
-
-	rules, err := filepath.Abs(filepath.Join(contrib, "prometheus", "alerts.yml"))
-	require.NoError(t, err)
-	tests, err := json.Marshal(map[string]any{"rule_files": []string{rules}, "evaluation_interval": "15s", "tests": cases}) // JSON is YAML
-	require.NoError(t, err)
-	file := filepath.Join(t.TempDir(), "tests.yml")
-	require.NoError(t, os.WriteFile(file, tests, 0o600))
-	output(t, promtool, "test", "rules", file)
+		rules, err := filepath.Abs(filepath.Join(contrib, "prometheus", "alerts.yml"))
+		require.NoError(t, err)
+		tests, err := json.Marshal(map[string]any{"rule_files": []string{rules}, "evaluation_interval": "15s", "tests": cases}) // JSON is YAML
+		require.NoError(t, err)
+		file := filepath.Join(t.TempDir(), "tests.yml")
+		require.NoError(t, os.WriteFile(file, tests, 0o600))
+		output(t, promtool, "test", "rules", file)
+	})
 }
 
 // awaitReady waits until /readyz answers with this code.

@@ -96,23 +96,23 @@ func testAllNodesMove(t *testing.T, backend string) {
 
 // TestALostMemberComesBackElsewhere: a member whose machine is lost with its disk returns with its own number on
 // another machine. The others have checkpoints, and still know the address of the lost machine.
-func TestALostMemberComesBackElsewhere(t *testing.T) { onBackends(t, testALostMemberComesBack) }
-
-func testALostMemberComesBack(t *testing.T, backend string) {
-	c := startOn(t, backend, cluster.Options{Coordinators: 1, Shards: 1, Tuning: cluster.Tuning{CheckpointEvery: 5}})
-	connected := clustertest.Clerk(t, c)
-	for n := range 20 {
-		put(t, connected, fmt.Sprint("before ", n), "1")
-	}
-	require.NoError(t, c.Kill(1, 3))
-	directory, to := c.NodeDirectory(1, 3), freeAddress(t)
-	require.NoError(t, os.RemoveAll(directory))
-	_, err := cluster.Join(within(t), cluster.JoinOptions{Dial: onNetwork, Groups: c.Groups(), Group: 1, Replica: 3, Address: to, Parent: filepath.Dir(directory)})
-	require.NoError(t, err)
-	require.NoError(t, c.Restart(1, 3))
-	require.NoError(t, c.ChangeMembers(within(t), 1, []uint32{3}, []uint32{3}))
-	require.Equal(t, to, c.Groups()[1].Members[2].Address)
-	require.NoError(t, c.AwaitHealthy(within(t)))
-	put(t, connected, "after", "2")
-	requireSameStates(t, c, 3)
+func TestALostMemberComesBackElsewhere(t *testing.T) {
+	onBackends(t, func(t *testing.T, backend string) {
+		c := startOn(t, backend, cluster.Options{Coordinators: 1, Shards: 1, Tuning: cluster.Tuning{CheckpointEvery: 5}})
+		connected := clustertest.Clerk(t, c)
+		for n := range 20 {
+			put(t, connected, fmt.Sprint("before ", n), "1")
+		}
+		require.NoError(t, c.Kill(1, 3))
+		directory, to := c.NodeDirectory(1, 3), freeAddress(t)
+		require.NoError(t, os.RemoveAll(directory))
+		_, err := cluster.Join(within(t), cluster.JoinOptions{Dial: onNetwork, Groups: c.Groups(), Group: 1, Replica: 3, Address: to, Parent: filepath.Dir(directory)})
+		require.NoError(t, err)
+		require.NoError(t, c.Restart(1, 3))
+		require.NoError(t, c.ChangeMembers(within(t), 1, []uint32{3}, []uint32{3}))
+		require.Equal(t, to, c.Groups()[1].Members[2].Address)
+		require.NoError(t, c.AwaitHealthy(within(t)))
+		put(t, connected, "after", "2")
+		requireSameStates(t, c, 3)
+	})
 }

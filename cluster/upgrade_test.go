@@ -46,60 +46,60 @@ func askForFormat(t *testing.T, c *cluster.Cluster) pb.Code {
 
 // A group gets a newer format only with all its members, keeps the old one through every restart until then, and afterwards
 // takes only new members whose directories have it.
-func TestUpgradeOfARunningCluster(t *testing.T) { onBackendsInFull(t, testUpgrade) }
-
-func testUpgrade(t *testing.T, backend string) {
-	c := startOlder(t, backend, cluster.Options{Coordinators: 1, Shards: 1, Tuning: cluster.Tuning{CheckpointEvery: 20}})
-	connected := clustertest.Clerk(t, c)
-	wrote := 0
-	write := func(format uint32) {
-		t.Helper()
-		for range 30 {
-			put(t, connected, fmt.Sprint("object/", wrote), fmt.Sprint(wrote))
-			wrote++
+func TestUpgradeOfARunningCluster(t *testing.T) {
+	onBackendsInFull(t, func(t *testing.T, backend string) {
+		c := startOlder(t, backend, cluster.Options{Coordinators: 1, Shards: 1, Tuning: cluster.Tuning{CheckpointEvery: 20}})
+		connected := clustertest.Clerk(t, c)
+		wrote := 0
+		write := func(format uint32) {
+			t.Helper()
+			for range 30 {
+				put(t, connected, fmt.Sprint("object/", wrote), fmt.Sprint(wrote))
+				wrote++
+			}
+			requireFormat(t, c.Groups(), format, onNetwork)
 		}
-		requireFormat(t, c.Groups(), format, onNetwork)
-	}
-	restart := func() {
-		for replica := uint32(1); replica <= 3; replica++ {
-			require.NoError(t, c.Kill(1, replica))
+		restart := func() {
+			for replica := uint32(1); replica <= 3; replica++ {
+				require.NoError(t, c.Kill(1, replica))
+			}
+			for replica := uint32(1); replica <= 3; replica++ {
+				require.NoError(t, c.Restart(1, replica))
+			}
+			require.NoError(t, c.AwaitHealthy(within(t)))
 		}
-		for replica := uint32(1); replica <= 3; replica++ {
-			require.NoError(t, c.Restart(1, replica))
-		}
-		require.NoError(t, c.AwaitHealthy(within(t)))
-	}
-	write(1)
-	older, err := c.AddNode(within(t), 1)
-	require.NoError(t, err)
-
-	require.NoError(t, c.Kill(1, 3))
-	_, err = operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{Dial: onNetwork})
-	require.ErrorIs(t, err, operator.ErrUpgradeBlocked)
-	require.Equal(t, pb.Code_CODE_UNAVAILABLE, askForFormat(t, c), "two have confirmed by now")
-	write(1)
-	require.NoError(t, c.Restart(1, 3))
-	restart()
-	write(1)
-
-	for range 2 {
-		_, err = operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{Dial: onNetwork})
+		write(1)
+		older, err := c.AddNode(within(t), 1)
 		require.NoError(t, err)
+
+		require.NoError(t, c.Kill(1, 3))
+		_, err = operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{Dial: onNetwork})
+		require.ErrorIs(t, err, operator.ErrUpgradeBlocked)
+		require.Equal(t, pb.Code_CODE_UNAVAILABLE, askForFormat(t, c), "two have confirmed by now")
+		write(1)
+		require.NoError(t, c.Restart(1, 3))
+		restart()
+		write(1)
+
+		for range 2 {
+			_, err = operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{Dial: onNetwork})
+			require.NoError(t, err)
+			write(datadir.FormatNewest)
+		}
+		restart()
 		write(datadir.FormatNewest)
-	}
-	restart()
-	write(datadir.FormatNewest)
-	require.ErrorContains(t, c.ChangeMembers(within(t), 1, []uint32{older}, nil), "has format 1")
-	newer, err := c.AddNode(within(t), 1)
-	require.NoError(t, err)
-	require.NoError(t, c.ChangeMembers(within(t), 1, []uint32{newer}, []uint32{1}))
-	require.NoError(t, c.Kill(1, 1))
-	require.NoError(t, c.AwaitHealthy(within(t)))
-	write(datadir.FormatNewest)
-	for n := range wrote {
-		requireValue(t, connected, fmt.Sprint("object/", n), fmt.Sprint(n))
-	}
-	requireSameStates(t, c, 3)
+		require.ErrorContains(t, c.ChangeMembers(within(t), 1, []uint32{older}, nil), "has format 1")
+		newer, err := c.AddNode(within(t), 1)
+		require.NoError(t, err)
+		require.NoError(t, c.ChangeMembers(within(t), 1, []uint32{newer}, []uint32{1}))
+		require.NoError(t, c.Kill(1, 1))
+		require.NoError(t, c.AwaitHealthy(within(t)))
+		write(datadir.FormatNewest)
+		for n := range wrote {
+			requireValue(t, connected, fmt.Sprint("object/", n), fmt.Sprint(n))
+		}
+		requireSameStates(t, c, 3)
+	})
 }
 
 // Shards with an older format reject atomic operations without partial effects, and the same clerk works after the upgrade.

@@ -23,18 +23,16 @@ import (
 // selects another seed, and more rounds.
 func TestReconfigurationUnderFaults(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, testMembersChangeWhileReplicasDie)
-}
-
-func testMembersChangeWhileReplicasDie(t *testing.T) {
-	rounds, seed := testutil.Size(3, 6), uint64(3)
-	if given, err := strconv.ParseUint(os.Getenv("VIEWLINE_SEED"), 10, 64); err == nil {
-		rounds, seed = 15, given
-	}
-	c := &chaos{changingGroup: newChanging(t, 3, func(o *raft.Options) { o.CheckpointEvery = 200 }), random: rand.New(rand.NewPCG(seed, 7)), members: []int{0, 1, 2}}
-	for round := range rounds {
-		c.round(fmt.Sprint("round ", round))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		rounds, seed := testutil.Size(3, 6), uint64(3)
+		if given, err := strconv.ParseUint(os.Getenv("VIEWLINE_SEED"), 10, 64); err == nil {
+			rounds, seed = 15, given
+		}
+		c := &chaos{changingGroup: newChanging(t, 3, func(o *raft.Options) { o.CheckpointEvery = 200 }), random: rand.New(rand.NewPCG(seed, 7)), members: []int{0, 1, 2}}
+		for round := range rounds {
+			c.round(fmt.Sprint("round ", round))
+		}
+	})
 }
 
 // chaos is a group whose members change at random.

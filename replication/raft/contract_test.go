@@ -76,17 +76,15 @@ func TestContractViolationStopsReplica(t *testing.T) {
 }
 
 func TestOpenFailsIfRestoreLeavesBytesUnread(t *testing.T) {
-	synctest.Test(t, testRestoreThatLeavesBytesFailsOpen)
-}
-
-func testRestoreThatLeavesBytesFailsOpen(t *testing.T) {
-	storage := NewMemoryStorage()
-	replica, view := lone(t, storage, &recordingMachine{}, nil)
-	mustPropose(t, replica, view, "xyz")
-	require.NoError(t, replica.Checkpoint(t.Context()))
-	require.NoError(t, replica.Close())
-	_, err := Open(Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &recordingMachine{leaveBytes: true}})
-	require.ErrorContains(t, err, "left 2 bytes")
+	synctest.Test(t, func(t *testing.T) {
+		storage := NewMemoryStorage()
+		replica, view := lone(t, storage, &recordingMachine{}, nil)
+		mustPropose(t, replica, view, "xyz")
+		require.NoError(t, replica.Checkpoint(t.Context()))
+		require.NoError(t, replica.Close())
+		_, err := Open(Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &recordingMachine{leaveBytes: true}})
+		require.ErrorContains(t, err, "left 2 bytes")
+	})
 }
 
 // TestFailedWriteStopsTheReplica checks that an operation whose entry cannot be written has an unknown outcome. The
@@ -117,58 +115,54 @@ func testFailedWriteStopsTheReplica(t *testing.T) {
 
 // TestFailedTermWriteStopsReplica checks that the failure stops the replica, not the process.
 func TestFailedTermWriteStopsReplica(t *testing.T) {
-	synctest.Test(t, testATermThatCannotBeKeptStopsTheReplica)
-}
-
-func testATermThatCannotBeKeptStopsTheReplica(t *testing.T) {
-	storage := NewMemoryStorage()
-	replica, _ := lone(t, storage, &recordingMachine{}, nil)
-	require.NoError(t, replica.Close())
-	broken := errors.New("the disk is gone")
-	stable := &failingStable{StableStore: storage.stable, fail: broken}
-	storage.stable = stable
-	options := Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &recordingMachine{}, ViewChangeTimeout: 50 * time.Millisecond}
-	_, err := Open(options)
-	require.ErrorIs(t, err, broken, "the library writes the term when it begins")
-	// The next write is the term of its election, followed by its vote.
-	for allow := 1; allow <= 2; allow++ {
-		stable.set(allow)
-		replica, err = Open(options)
-		require.NoError(t, err)
-		require.Eventually(t, func() bool { return replica.Status().Failure != nil }, waitTimeout, time.Millisecond)
-		require.ErrorIs(t, replica.Status().Failure, broken)
-		require.False(t, replica.Status().Leading)
+	synctest.Test(t, func(t *testing.T) {
+		storage := NewMemoryStorage()
+		replica, _ := lone(t, storage, &recordingMachine{}, nil)
 		require.NoError(t, replica.Close())
-	}
+		broken := errors.New("the disk is gone")
+		stable := &failingStable{StableStore: storage.stable, fail: broken}
+		storage.stable = stable
+		options := Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &recordingMachine{}, ViewChangeTimeout: 50 * time.Millisecond}
+		_, err := Open(options)
+		require.ErrorIs(t, err, broken, "the library writes the term when it begins")
+		// The next write is the term of its election, followed by its vote.
+		for allow := 1; allow <= 2; allow++ {
+			stable.set(allow)
+			replica, err = Open(options)
+			require.NoError(t, err)
+			require.Eventually(t, func() bool { return replica.Status().Failure != nil }, waitTimeout, time.Millisecond)
+			require.ErrorIs(t, replica.Status().Failure, broken)
+			require.False(t, replica.Status().Leading)
+			require.NoError(t, replica.Close())
+		}
+	})
 }
 
 // TestFailedEntryReadStopsReplica checks that a follower stops if it cannot read back a stored entry once that is
 // committed.
 func TestFailedEntryReadStopsReplica(t *testing.T) {
-	synctest.Test(t, testAnEntryThatCannotBeReadStopsTheReplica)
-}
-
-func testAnEntryThatCannotBeReadStopsTheReplica(t *testing.T) {
-	storage := NewMemoryStorage()
-	replica, view := lone(t, storage, &recordingMachine{}, nil)
-	mustPropose(t, replica, view, "a", "b")
-	require.NoError(t, replica.Close())
-	logs := &failingLogs{LogStore: storage.logs}
-	storage.logs = logs
-	broken := errors.New("bad sector")
-	logs.set(nil, broken)
-	_, err := Open(Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &recordingMachine{}})
-	require.ErrorIs(t, err, broken, "the library reads the log when it begins")
-	// This entry is readable at startup, but not when it is applied.
-	logs.set(nil, nil)
-	replica, err = Open(Options{
-		Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &recordingMachine{}, ViewChangeTimeout: 100 * time.Millisecond,
+	synctest.Test(t, func(t *testing.T) {
+		storage := NewMemoryStorage()
+		replica, view := lone(t, storage, &recordingMachine{}, nil)
+		mustPropose(t, replica, view, "a", "b")
+		require.NoError(t, replica.Close())
+		logs := &failingLogs{LogStore: storage.logs}
+		storage.logs = logs
+		broken := errors.New("bad sector")
+		logs.set(nil, broken)
+		_, err := Open(Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &recordingMachine{}})
+		require.ErrorIs(t, err, broken, "the library reads the log when it begins")
+		// This entry is readable at startup, but not when it is applied.
+		logs.set(nil, nil)
+		replica, err = Open(Options{
+			Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &recordingMachine{}, ViewChangeTimeout: 100 * time.Millisecond,
+		})
+		require.NoError(t, err)
+		logs.set(nil, broken)
+		require.Eventually(t, func() bool { return replica.Status().Failure != nil }, waitTimeout, time.Millisecond)
+		require.ErrorIs(t, replica.Status().Failure, broken)
+		require.NoError(t, replica.Close())
 	})
-	require.NoError(t, err)
-	logs.set(nil, broken)
-	require.Eventually(t, func() bool { return replica.Status().Failure != nil }, waitTimeout, time.Millisecond)
-	require.ErrorIs(t, replica.Status().Failure, broken)
-	require.NoError(t, replica.Close())
 }
 
 // TestTheLogIsBounded checks that each snapshot truncates the log to the previous snapshot.
@@ -197,20 +191,18 @@ func testTheLogIsBounded(t *testing.T) {
 
 // TestOperationCountTriggersSnapshot checks that a snapshot is written after CheckpointEvery operations.
 func TestOperationCountTriggersSnapshot(t *testing.T) {
-	synctest.Test(t, testOperationsMakeASnapshotDue)
-}
-
-func testOperationsMakeASnapshotDue(t *testing.T) {
-	replica, view := lone(t, NewMemoryStorage(), &recordingMachine{}, func(o *Options) { o.CheckpointEvery = 3 })
-	mustPropose(t, replica, view, "a", "b", "c")
-	require.Eventually(t, func() bool { return replica.Status().Checkpoint > 0 }, waitTimeout, time.Millisecond)
+	synctest.Test(t, func(t *testing.T) {
+		replica, view := lone(t, NewMemoryStorage(), &recordingMachine{}, func(o *Options) { o.CheckpointEvery = 3 })
+		mustPropose(t, replica, view, "a", "b", "c")
+		require.Eventually(t, func() bool { return replica.Status().Checkpoint > 0 }, waitTimeout, time.Millisecond)
+	})
 }
 
 // TestOperationBytesTriggerSnapshot checks that a few large operations trigger a snapshot.
-func TestOperationBytesTriggerSnapshot(t *testing.T) { synctest.Test(t, testBytesMakeASnapshotDue) }
-
-func testBytesMakeASnapshotDue(t *testing.T) {
-	replica, view := lone(t, NewMemoryStorage(), &recordingMachine{}, func(o *Options) { o.CheckpointBytes = 1000 })
-	mustPropose(t, replica, view, string(make([]byte, 2000)))
-	require.Eventually(t, func() bool { return replica.Status().Checkpoint > 0 }, waitTimeout, time.Millisecond)
+func TestOperationBytesTriggerSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		replica, view := lone(t, NewMemoryStorage(), &recordingMachine{}, func(o *Options) { o.CheckpointBytes = 1000 })
+		mustPropose(t, replica, view, string(make([]byte, 2000)))
+		require.Eventually(t, func() bool { return replica.Status().Checkpoint > 0 }, waitTimeout, time.Millisecond)
+	})
 }

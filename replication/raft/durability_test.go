@@ -138,71 +138,67 @@ func (g *memoryGroup) commit(word byte, among ...int) int {
 // it; one of them loses its log, and the other is partitioned. The remaining two are a majority, but must not continue
 // without the operation.
 func TestReplicaWithLostLogNeitherVotesNorLeads(t *testing.T) {
-	synctest.Test(t, testWhoHasForgottenNeitherVotesNorLeads)
-}
-
-func testWhoHasForgottenNeitherVotesNorLeads(t *testing.T) {
-	g := newForgetful(t)
-	g.commit('a', 0, 1, 2)
-	require.Eventually(t, func() bool { // a replica that is partitioned too early never starts
-		return !slices.ContainsFunc(g.machines, func(w *byteMachine) bool { return w.all() == "" })
-	}, 30*time.Second, time.Millisecond)
-	leader := g.commit('b', 0, 1, 2)
-	away, forgets := (leader+1)%3, (leader+2)%3
-	g.network.Isolate(replication.ReplicaID(away + 1))
-	had := g.commit('x', leader, forgets)
-	if had != leader { // on a busy machine the other replica may have won the election
-		leader, forgets = forgets, leader
-	}
-	g.crash(forgets)
-	g.network.Isolate(replication.ReplicaID(leader + 1))
-	g.network.Heal()
-	for _, other := range []int{away, forgets} {
-		g.network.Cut(replication.ReplicaID(leader+1), replication.ReplicaID(other+1))
-		g.network.Cut(replication.ReplicaID(other+1), replication.ReplicaID(leader+1))
-	}
-	g.start(forgets)
-	require.Equal(t, "recovering", g.replicas[forgets].Status().Protocol)
-	require.NotEmpty(t, g.replicas[forgets].Status().Reason)
-	for end := time.Now().Add(15 * forgetfulTimeout); time.Now().Before(end); {
-		require.False(t, g.replicas[away].Status().Leading)
-		require.False(t, g.replicas[forgets].Status().Leading)
-		<-time.After(time.Millisecond)
-	}
-	g.network.Heal()
-	g.commit('c', 0, 1, 2)
-	for i := range 3 {
-		require.Eventually(t, func() bool {
-			all := g.machines[i].all()
-			return len(all) >= 4 && all[len(all)-1] == 'c'
+	synctest.Test(t, func(t *testing.T) {
+		g := newForgetful(t)
+		g.commit('a', 0, 1, 2)
+		require.Eventually(t, func() bool { // a replica that is partitioned too early never starts
+			return !slices.ContainsFunc(g.machines, func(w *byteMachine) bool { return w.all() == "" })
 		}, 30*time.Second, time.Millisecond)
-		require.Contains(t, g.machines[i].all(), "x", "acknowledged operations survive")
-		require.Eventually(t, func() bool { return g.replicas[i].Status().Reason == "" }, 30*time.Second, time.Millisecond)
-	}
+		leader := g.commit('b', 0, 1, 2)
+		away, forgets := (leader+1)%3, (leader+2)%3
+		g.network.Isolate(replication.ReplicaID(away + 1))
+		had := g.commit('x', leader, forgets)
+		if had != leader { // on a busy machine the other replica may have won the election
+			leader, forgets = forgets, leader
+		}
+		g.crash(forgets)
+		g.network.Isolate(replication.ReplicaID(leader + 1))
+		g.network.Heal()
+		for _, other := range []int{away, forgets} {
+			g.network.Cut(replication.ReplicaID(leader+1), replication.ReplicaID(other+1))
+			g.network.Cut(replication.ReplicaID(other+1), replication.ReplicaID(leader+1))
+		}
+		g.start(forgets)
+		require.Equal(t, "recovering", g.replicas[forgets].Status().Protocol)
+		require.NotEmpty(t, g.replicas[forgets].Status().Reason)
+		for end := time.Now().Add(15 * forgetfulTimeout); time.Now().Before(end); {
+			require.False(t, g.replicas[away].Status().Leading)
+			require.False(t, g.replicas[forgets].Status().Leading)
+			<-time.After(time.Millisecond)
+		}
+		g.network.Heal()
+		g.commit('c', 0, 1, 2)
+		for i := range 3 {
+			require.Eventually(t, func() bool {
+				all := g.machines[i].all()
+				return len(all) >= 4 && all[len(all)-1] == 'c'
+			}, 30*time.Second, time.Millisecond)
+			require.Contains(t, g.machines[i].all(), "x", "acknowledged operations survive")
+			require.Eventually(t, func() bool { return g.replicas[i].Status().Reason == "" }, 30*time.Second, time.Millisecond)
+		}
+	})
 }
 
 // TestMajorityWithLostLogsElectsNoLeader checks that there is no leader, and no replica starts a new log.
 func TestMajorityWithLostLogsElectsNoLeader(t *testing.T) {
-	synctest.Test(t, testWhenAMajorityHasForgotten)
-}
-
-func testWhenAMajorityHasForgotten(t *testing.T) {
-	g := newForgetful(t)
-	g.commit('a', 0, 1, 2)
-	for i := range 3 {
-		g.crash(i)
-	}
-	for i := range 3 {
-		g.start(i)
-	}
-	for end := time.Now().Add(10 * forgetfulTimeout); time.Now().Before(end); {
-		for _, replica := range g.replicas {
-			status := replica.Status()
-			require.False(t, status.Leading)
-			require.Equal(t, "recovering", status.Protocol)
-			result := replication.Propose(g.ctx, replica, status.View, []byte{'b'})
-			require.True(t, errors.Is(result.Err, replication.ErrNotPrimary), result.Err)
+	synctest.Test(t, func(t *testing.T) {
+		g := newForgetful(t)
+		g.commit('a', 0, 1, 2)
+		for i := range 3 {
+			g.crash(i)
 		}
-		<-time.After(time.Millisecond)
-	}
+		for i := range 3 {
+			g.start(i)
+		}
+		for end := time.Now().Add(10 * forgetfulTimeout); time.Now().Before(end); {
+			for _, replica := range g.replicas {
+				status := replica.Status()
+				require.False(t, status.Leading)
+				require.Equal(t, "recovering", status.Protocol)
+				result := replication.Propose(g.ctx, replica, status.View, []byte{'b'})
+				require.True(t, errors.Is(result.Err, replication.ErrNotPrimary), result.Err)
+			}
+			<-time.After(time.Millisecond)
+		}
+	})
 }

@@ -69,18 +69,16 @@ func TestGoexitInStateMachineStopsReplica(t *testing.T) {
 
 // TestGoexitInCallbackAffectsNoOtherCaller checks that other callers get their results, and Close returns.
 func TestGoexitInCallbackAffectsNoOtherCaller(t *testing.T) {
-	synctest.Test(t, testAnAnswerThatEndsItsGoroutine)
-}
-
-func testAnAnswerThatEndsItsGoroutine(t *testing.T) {
-	replica, view := lone(t, NewMemoryStorage(), &recordingMachine{}, nil)
-	for range 3 {
-		replica.Submit(view, []byte("a"), func(replication.Result) { runtime.Goexit() })
-		mustPropose(t, replica, view, "b")
-		replica.ReadBarrier(view, func(error) { runtime.Goexit() })
-		require.NoError(t, replication.AwaitReadBarrier(t.Context(), replica, view))
-	}
-	require.NoError(t, replica.Close())
+	synctest.Test(t, func(t *testing.T) {
+		replica, view := lone(t, NewMemoryStorage(), &recordingMachine{}, nil)
+		for range 3 {
+			replica.Submit(view, []byte("a"), func(replication.Result) { runtime.Goexit() })
+			mustPropose(t, replica, view, "b")
+			replica.ReadBarrier(view, func(error) { runtime.Goexit() })
+			require.NoError(t, replication.AwaitReadBarrier(t.Context(), replica, view))
+		}
+		require.NoError(t, replica.Close())
+	})
 }
 
 // slowMachine is a state machine with slow Apply and Restore.
@@ -108,28 +106,26 @@ func (s *slowMachine) Restore(r io.Reader) error {
 
 // TestCloseDoesNotWaitForApply checks that pending operations have an unknown outcome, and are applied after a restart.
 func TestCloseDoesNotWaitForApply(t *testing.T) {
-	synctest.Test(t, testCloseDoesNotWaitForAllThatIsCommitted)
-}
-
-func testCloseDoesNotWaitForAllThatIsCommitted(t *testing.T) {
-	storage, machine := NewMemoryStorage(), &slowMachine{each: 200 * time.Millisecond, started: make(chan struct{})}
-	replica, view := lone(t, storage, machine, func(o *Options) { o.BatchEntriesMax = 1 })
-	const count = 100 // 20 seconds
-	results := make(chan replication.Result, count)
-	for range count {
-		replica.Submit(view, []byte("a"), func(result replication.Result) { results <- result })
-	}
-	<-machine.started
-	require.Eventually(t, func() bool { return replica.raft.CommitIndex() >= count }, waitTimeout, time.Millisecond)
-	began := time.Now()
-	require.NoError(t, replica.Close())
-	require.Less(t, time.Since(began), 10*time.Second)
-	require.Len(t, results, count)
-	done := len(machine.all())
-	again := &recordingMachine{}
-	replica, _ = lone(t, storage, again, nil)
-	require.Greater(t, len(again.all()), done)
-	require.NoError(t, replica.Close())
+	synctest.Test(t, func(t *testing.T) {
+		storage, machine := NewMemoryStorage(), &slowMachine{each: 200 * time.Millisecond, started: make(chan struct{})}
+		replica, view := lone(t, storage, machine, func(o *Options) { o.BatchEntriesMax = 1 })
+		const count = 100 // 20 seconds
+		results := make(chan replication.Result, count)
+		for range count {
+			replica.Submit(view, []byte("a"), func(result replication.Result) { results <- result })
+		}
+		<-machine.started
+		require.Eventually(t, func() bool { return replica.raft.CommitIndex() >= count }, waitTimeout, time.Millisecond)
+		began := time.Now()
+		require.NoError(t, replica.Close())
+		require.Less(t, time.Since(began), 10*time.Second)
+		require.Len(t, results, count)
+		done := len(machine.all())
+		again := &recordingMachine{}
+		replica, _ = lone(t, storage, again, nil)
+		require.Greater(t, len(again.all()), done)
+		require.NoError(t, replica.Close())
+	})
 }
 
 // TestCloseDoesNotWaitForRestore checks that Close makes the reader given to Restore fail.

@@ -113,62 +113,58 @@ func (o *agreeingTransport) FetchCheckpoint(ctx context.Context, from replicatio
 // TestDeposedLeaderStopsCommittingOnInstallSnapshot checks that a deposed leader steps down before it fetches a
 // snapshot. Operations that it committed during the fetch would be acknowledged, and then be missing from its state.
 func TestDeposedLeaderStopsCommittingOnInstallSnapshot(t *testing.T) {
-	synctest.Test(t, testALeaderThatIsSentASnapshotCommitsNoMore)
-}
+	synctest.Test(t, func(t *testing.T) {
+		transport, machine := &agreeingTransport{scriptedTransport: newPuppet(t)}, &recordingMachine{}
+		replica, err := Open(Options{
+			Self: 2, Members: three(), Storage: left(t), StateMachine: machine, Transport: transport, ViewChangeTimeout: 100 * time.Millisecond,
+		})
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, replica.Close()) })
+		require.Eventually(t, func() bool { return replica.leading.Load() != 0 }, waitTimeout, time.Millisecond)
+		view := replication.ViewNumber(replica.leading.Load())
+		mustPropose(t, replica, view, "a")
+		committed := replica.raft.LastIndex()
+		transport.mu.Lock()
+		transport.holding = true
+		transport.mu.Unlock()
+		results := make(chan replication.Result, 2)
+		for _, operation := range []string{"b", "c"} {
+			replica.Submit(view, []byte(operation), func(result replication.Result) { results <- result })
+		}
+		require.Eventually(t, func() bool { return replica.raft.LastIndex() == committed+2 }, waitTimeout, time.Millisecond)
 
-func testALeaderThatIsSentASnapshotCommitsNoMore(t *testing.T) {
-	transport, machine := &agreeingTransport{scriptedTransport: newPuppet(t)}, &recordingMachine{}
-	replica, err := Open(Options{
-		Self: 2, Members: three(), Storage: left(t), StateMachine: machine, Transport: transport, ViewChangeTimeout: 100 * time.Millisecond,
+		transport.state = stateOf("a", "b")
+		transport.say(3, &pb.RaftMessage{
+			Kind: pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT, Call: 1, Term: uint64(view) + 1, Index: committed + 1, IndexTerm: uint64(view),
+			Size: uint64(len(transport.state)), Configuration: hraft.EncodeConfiguration(bootstrap(three())), ConfigurationIndex: 1,
+		})
+		for range 2 {
+			require.ErrorIs(t, (<-results).Err, replication.ErrOutcomeUnknown)
+		}
+		requireNotes(t, machine, "a", "b")
 	})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, replica.Close()) })
-	require.Eventually(t, func() bool { return replica.leading.Load() != 0 }, waitTimeout, time.Millisecond)
-	view := replication.ViewNumber(replica.leading.Load())
-	mustPropose(t, replica, view, "a")
-	committed := replica.raft.LastIndex()
-	transport.mu.Lock()
-	transport.holding = true
-	transport.mu.Unlock()
-	results := make(chan replication.Result, 2)
-	for _, operation := range []string{"b", "c"} {
-		replica.Submit(view, []byte(operation), func(result replication.Result) { results <- result })
-	}
-	require.Eventually(t, func() bool { return replica.raft.LastIndex() == committed+2 }, waitTimeout, time.Millisecond)
-
-	transport.state = stateOf("a", "b")
-	transport.say(3, &pb.RaftMessage{
-		Kind: pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT, Call: 1, Term: uint64(view) + 1, Index: committed + 1, IndexTerm: uint64(view),
-		Size: uint64(len(transport.state)), Configuration: hraft.EncodeConfiguration(bootstrap(three())), ConfigurationIndex: 1,
-	})
-	for range 2 {
-		require.ErrorIs(t, (<-results).Err, replication.ErrOutcomeUnknown)
-	}
-	requireNotes(t, machine, "a", "b")
 }
 
 // TestTransferWaitsForLateTimeoutNowResponse checks that no operation is accepted while the successor may be a
 // candidate.
 func TestTransferWaitsForLateTimeoutNowResponse(t *testing.T) {
-	synctest.Test(t, testWhoIsToTakeOverMayAnswerLate)
-}
-
-func testWhoIsToTakeOverMayAnswerLate(t *testing.T) {
-	transport := &agreeingTransport{scriptedTransport: newPuppet(t)}
-	replica, err := Open(Options{
-		Self: 2, Members: three(), Storage: left(t), StateMachine: &recordingMachine{}, Transport: transport,
-		ViewChangeTimeout: time.Hour, RequestTimeout: time.Millisecond,
+	synctest.Test(t, func(t *testing.T) {
+		transport := &agreeingTransport{scriptedTransport: newPuppet(t)}
+		replica, err := Open(Options{
+			Self: 2, Members: three(), Storage: left(t), StateMachine: &recordingMachine{}, Transport: transport,
+			ViewChangeTimeout: time.Hour, RequestTimeout: time.Millisecond,
+		})
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, replica.Close()) })
+		answered := make(chan error, 1)
+		go func() {
+			answered <- replica.rpc.TimeoutNow(peer{id: 1}.server(), "", &hraft.TimeoutNowRequest{}, &hraft.TimeoutNowResponse{})
+		}()
+		called := func() bool { _, held := transport.newest(); return held != nil }
+		require.Eventually(t, called, waitTimeout, time.Millisecond)
+		require.Never(t, func() bool { return len(answered) > 0 }, 50*time.Millisecond, time.Millisecond)
+		_, held := transport.newest()
+		transport.say(1, &pb.RaftMessage{Kind: held.GetKind(), Answer: true, Call: held.GetCall()})
+		require.NoError(t, <-answered)
 	})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, replica.Close()) })
-	answered := make(chan error, 1)
-	go func() {
-		answered <- replica.rpc.TimeoutNow(peer{id: 1}.server(), "", &hraft.TimeoutNowRequest{}, &hraft.TimeoutNowResponse{})
-	}()
-	called := func() bool { _, held := transport.newest(); return held != nil }
-	require.Eventually(t, called, waitTimeout, time.Millisecond)
-	require.Never(t, func() bool { return len(answered) > 0 }, 50*time.Millisecond, time.Millisecond)
-	_, held := transport.newest()
-	transport.say(1, &pb.RaftMessage{Kind: held.GetKind(), Answer: true, Call: held.GetCall()})
-	require.NoError(t, <-answered)
 }

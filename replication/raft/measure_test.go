@@ -83,25 +83,25 @@ func testMeasures(t *testing.T) {
 }
 
 // TestQueueLengthsAreMeasured checks that a leader that gets no responses reports its queue lengths.
-func TestQueueLengthsAreMeasured(t *testing.T) { synctest.Test(t, testWhatWaitsIsMeasured) }
-
-func testWhatWaitsIsMeasured(t *testing.T) {
-	g := newChanging(t, 3, nil)
-	g.commit("a")
-	g.eventually("three operations are pending", func() bool {
-		leader, view := g.primary()
-		for other := range 3 {
-			g.network.Cut(replication.ReplicaID(other+1), replication.ReplicaID(leader+1))
-		}
-		answered := make(chan replication.Result, 3)
-		for range 3 {
-			g.replicas[leader].Submit(view, []byte("waits"), func(result replication.Result) { answered <- result })
-		}
-		values := g.replicas[leader].Measure().Values
-		g.network.Heal()
-		if len(answered) > 0 {
-			return false // it was deposed
-		}
-		return values["queue_operations"] == 3 && values["queue_operation_bytes"] == 15
+func TestQueueLengthsAreMeasured(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newChanging(t, 3, nil)
+		g.commit("a")
+		g.eventually("three operations are pending", func() bool {
+			leader, view := g.primary()
+			for other := range 3 {
+				g.network.Cut(replication.ReplicaID(other+1), replication.ReplicaID(leader+1))
+			}
+			answered := make(chan replication.Result, 3)
+			for range 3 {
+				g.replicas[leader].Submit(view, []byte("waits"), func(result replication.Result) { answered <- result })
+			}
+			values := g.replicas[leader].Measure().Values
+			g.network.Heal()
+			if len(answered) > 0 {
+				return false // it was deposed
+			}
+			return values["queue_operations"] == 3 && values["queue_operation_bytes"] == 15
+		})
 	})
 }

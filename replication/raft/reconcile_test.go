@@ -179,38 +179,36 @@ func TestEpochsAreConsecutive(t *testing.T) {
 // TestPeerRestartFailsPendingCalls checks that calls from before a restart fail early. Otherwise, if a follower died
 // after fetching a snapshot, the leader would send it nothing for a minute.
 func TestPeerRestartFailsPendingCalls(t *testing.T) {
-	synctest.Test(t, testWhoWasOpenedAgainDoesNotAnswer)
-}
-
-func testWhoWasOpenedAgainDoesNotAnswer(t *testing.T) {
-	p := newPuppet(t)
-	o := Options{Self: 1, Members: three(), Transport: p}.withDefaults()
-	r := newRPC(o, newReadQuorum(1), &lostLog{}, telemetry.NewNotices(slog.New(slog.DiscardHandler)), &counters{})
-	defer r.disconnect()
-	r.receive(2, mustMarshal(t, &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_APPEND_ENTRIES, Answer: true, Opened: 1}))
-	ended := make(chan error, 1)
-	go func() {
-		request := &hraft.InstallSnapshotRequest{Term: 1, LastLogIndex: 9, Size: 5}
-		ended <- r.InstallSnapshot("2", "2", request, &hraft.InstallSnapshotResponse{}, bytes.NewReader([]byte("state")))
-	}()
-	var chunks replication.ChunkReader
-	require.Eventually(t, func() bool {
-		r.mu.Lock()
-		number := r.last
-		r.mu.Unlock()
-		var err error
-		_, chunks, err = r.openOffer(2, replication.CheckpointRequest{Resume: callToken(number)})
-		return err == nil
-	}, waitTimeout, time.Millisecond)
-	_, err := chunks.Next()
-	require.NoError(t, err)
-	_, err = chunks.Next()
-	require.ErrorIs(t, err, io.EOF)
-	r.receive(2, mustMarshal(t, &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_APPEND_ENTRIES, Answer: true, Opened: 2}))
-	select {
-	case err := <-ended:
-		require.ErrorContains(t, err, "peer restarted")
-	case <-time.After(waitTimeout):
-		require.Fail(t, "the call is still blocked")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		p := newPuppet(t)
+		o := Options{Self: 1, Members: three(), Transport: p}.withDefaults()
+		r := newRPC(o, newReadQuorum(1), &lostLog{}, telemetry.NewNotices(slog.New(slog.DiscardHandler)), &counters{})
+		defer r.disconnect()
+		r.receive(2, mustMarshal(t, &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_APPEND_ENTRIES, Answer: true, Opened: 1}))
+		ended := make(chan error, 1)
+		go func() {
+			request := &hraft.InstallSnapshotRequest{Term: 1, LastLogIndex: 9, Size: 5}
+			ended <- r.InstallSnapshot("2", "2", request, &hraft.InstallSnapshotResponse{}, bytes.NewReader([]byte("state")))
+		}()
+		var chunks replication.ChunkReader
+		require.Eventually(t, func() bool {
+			r.mu.Lock()
+			number := r.last
+			r.mu.Unlock()
+			var err error
+			_, chunks, err = r.openOffer(2, replication.CheckpointRequest{Resume: callToken(number)})
+			return err == nil
+		}, waitTimeout, time.Millisecond)
+		_, err := chunks.Next()
+		require.NoError(t, err)
+		_, err = chunks.Next()
+		require.ErrorIs(t, err, io.EOF)
+		r.receive(2, mustMarshal(t, &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_APPEND_ENTRIES, Answer: true, Opened: 2}))
+		select {
+		case err := <-ended:
+			require.ErrorContains(t, err, "peer restarted")
+		case <-time.After(waitTimeout):
+			require.Fail(t, "the call is still blocked")
+		}
+	})
 }

@@ -62,12 +62,10 @@ func catchUp(t *testing.T, retained int) uint64 {
 // TestLogIsRetainedDuringSlowRestore checks that the follower gets the log above its snapshot, within the retention
 // limit. Another snapshot would be stale again once restored, so under load the follower would never catch up.
 func TestLogIsRetainedDuringSlowRestore(t *testing.T) {
-	synctest.Test(t, testAFollowerThatRestoresForLong)
-}
-
-func testAFollowerThatRestoresForLong(t *testing.T) {
-	require.EqualValues(t, 1, catchUp(t, 0))
-	require.Greater(t, catchUp(t, 1), uint64(1), "the log was kept beyond the bound")
+	synctest.Test(t, func(t *testing.T) {
+		require.EqualValues(t, 1, catchUp(t, 0))
+		require.Greater(t, catchUp(t, 1), uint64(1), "the log was kept beyond the bound")
+	})
 }
 
 // slowRestoreMachine is a state machine whose Restore takes three minutes.

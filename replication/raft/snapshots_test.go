@@ -99,34 +99,32 @@ func TestOpenAlignsLogWithSnapshot(t *testing.T) {
 // TestAppendSkipsEntriesCoveredBySnapshot checks that such entries are skipped, and that a message that conflicts with
 // the snapshot's last entry is rejected.
 func TestAppendSkipsEntriesCoveredBySnapshot(t *testing.T) {
-	synctest.Test(t, testWhatTheSnapshotHasIsNotCompared)
-}
-
-func testWhatTheSnapshotHasIsNotCompared(t *testing.T) {
-	_, p, machine := follower(t, left(t, 1, 1, 2, 2))
-	require.True(t, p.install(8, 3, "a").GetAgree())
-	require.True(t, p.extend(5, 1, 6, "old").GetAgree())
-	require.True(t, p.extend(0, 0, 6, "old", "old").GetAgree())
-	require.False(t, p.extend(8, 2, 9, "b").GetAgree())
-	require.True(t, p.extend(5, 1, 9, "old", "old", "old", "b").GetAgree())
-	requireNotes(t, machine, "a", "b")
+	synctest.Test(t, func(t *testing.T) {
+		_, p, machine := follower(t, left(t, 1, 1, 2, 2))
+		require.True(t, p.install(8, 3, "a").GetAgree())
+		require.True(t, p.extend(5, 1, 6, "old").GetAgree())
+		require.True(t, p.extend(0, 0, 6, "old", "old").GetAgree())
+		require.False(t, p.extend(8, 2, 9, "b").GetAgree())
+		require.True(t, p.extend(5, 1, 9, "old", "old", "old", "b").GetAgree())
+		requireNotes(t, machine, "a", "b")
+	})
 }
 
 // TestExistingSnapshotIsNotFetched checks that the follower reports success without fetching the snapshot again.
-func TestExistingSnapshotIsNotFetched(t *testing.T) { synctest.Test(t, testASnapshotThatItHas) }
-
-func testASnapshotThatItHas(t *testing.T) {
-	replica, p, machine := follower(t, left(t, 1, 2))
-	require.True(t, p.install(8, 3, "a").GetAgree())
-	require.True(t, p.extend(8, 3, 9, "b").GetAgree())
-	require.True(t, p.install(8, 3, "a").GetAgree())
-	require.True(t, p.install(7, 3, "older").GetAgree())
-	require.True(t, p.extend(9, 3, 10, "c").GetAgree())
-	requireNotes(t, machine, "a", "b", "c")
-	require.EqualValues(t, 1, replica.Status().Counters["checkpoint_fetches"])
-	late := p.call(&pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT, Term: 1, Index: 7, Configuration: hraft.EncodeConfiguration(bootstrap(three()))})
-	require.False(t, late.GetAgree(), "the sender's term is stale")
-	require.EqualValues(t, 3, late.GetTerm())
+func TestExistingSnapshotIsNotFetched(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		replica, p, machine := follower(t, left(t, 1, 2))
+		require.True(t, p.install(8, 3, "a").GetAgree())
+		require.True(t, p.extend(8, 3, 9, "b").GetAgree())
+		require.True(t, p.install(8, 3, "a").GetAgree())
+		require.True(t, p.install(7, 3, "older").GetAgree())
+		require.True(t, p.extend(9, 3, 10, "c").GetAgree())
+		requireNotes(t, machine, "a", "b", "c")
+		require.EqualValues(t, 1, replica.Status().Counters["checkpoint_fetches"])
+		late := p.call(&pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT, Term: 1, Index: 7, Configuration: hraft.EncodeConfiguration(bootstrap(three()))})
+		require.False(t, late.GetAgree(), "the sender's term is stale")
+		require.EqualValues(t, 3, late.GetTerm())
+	})
 }
 
 // TestAnOlderSnapshotIsNotRestored checks that the state never moves back. A leader that has missed a follower's
@@ -150,80 +148,76 @@ func testAnOlderSnapshotIsNotRestored(t *testing.T) {
 
 // TestLocalSnapshotDoesNotReplaceLaterOne checks that a snapshot that is written while a later one is installed is
 // discarded without an error.
-func TestLocalSnapshotDoesNotReplaceLaterOne(t *testing.T) { synctest.Test(t, testALaterSnapshotStays) }
-
-func testALaterSnapshotStays(t *testing.T) {
-	directory, storage := created(t, DurabilitySync)
-	g, err := newGuard(storage, 1000, &lostLog{}, &counters{}, func(err error) { t.Error(err) })
-	require.NoError(t, err)
-	s := storage.snapshots
-	s.lostLog, s.fail, s.halted, s.align, s.markJoined = g.lostLog, g.fail, &g.halted, g.alignLog, storage.markJoined
-	create := func(index, term uint64) hraft.SnapshotSink {
-		made, err := s.Create(hraft.SnapshotVersionMax, index, term, bootstrap(three()), 1, nil)
+func TestLocalSnapshotDoesNotReplaceLaterOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		directory, storage := created(t, DurabilitySync)
+		g, err := newGuard(storage, 1000, &lostLog{}, &counters{}, func(err error) { t.Error(err) })
 		require.NoError(t, err)
-		_, err = made.Write([]byte("state"))
+		s := storage.snapshots
+		s.lostLog, s.fail, s.halted, s.align, s.markJoined = g.lostLog, g.fail, &g.halted, g.alignLog, storage.markJoined
+		create := func(index, term uint64) hraft.SnapshotSink {
+			made, err := s.Create(hraft.SnapshotVersionMax, index, term, bootstrap(three()), 1, nil)
+			require.NoError(t, err)
+			_, err = made.Write([]byte("state"))
+			require.NoError(t, err)
+			return made
+		}
+		slow, same, fast := create(5, 1), create(9, 2), create(9, 2)
+		require.NoError(t, fast.Close())
+		require.ErrorIs(t, slow.Close(), errSuperseded)
+		require.ErrorIs(t, same.Close(), errSuperseded)
+		files, err := filepath.Glob(filepath.Join(directory, snapshotPrefix+"*"))
 		require.NoError(t, err)
-		return made
-	}
-	slow, same, fast := create(5, 1), create(9, 2), create(9, 2)
-	require.NoError(t, fast.Close())
-	require.ErrorIs(t, slow.Close(), errSuperseded)
-	require.ErrorIs(t, same.Close(), errSuperseded)
-	files, err := filepath.Glob(filepath.Join(directory, snapshotPrefix+"*"))
-	require.NoError(t, err)
-	require.Equal(t, []string{filepath.Join(directory, snapshotPrefix+snapshotID(9, 2))}, files)
-	require.EqualValues(t, 9, s.newestIndex())
-	create(12, 2) // an incomplete snapshot is removed at the next Open
-	require.NoError(t, storage.Close())
-	storage = reopened(t, directory, DurabilitySync)
-	require.EqualValues(t, 9, storage.snapshots.newestIndex())
-	files, err = filepath.Glob(filepath.Join(directory, snapshotPrefix+"*"))
-	require.NoError(t, err)
-	require.Len(t, files, 1)
-	require.NoError(t, storage.Close())
+		require.Equal(t, []string{filepath.Join(directory, snapshotPrefix+snapshotID(9, 2))}, files)
+		require.EqualValues(t, 9, s.newestIndex())
+		create(12, 2) // an incomplete snapshot is removed at the next Open
+		require.NoError(t, storage.Close())
+		storage = reopened(t, directory, DurabilitySync)
+		require.EqualValues(t, 9, storage.snapshots.newestIndex())
+		files, err = filepath.Glob(filepath.Join(directory, snapshotPrefix+"*"))
+		require.NoError(t, err)
+		require.Len(t, files, 1)
+		require.NoError(t, storage.Close())
+	})
 }
 
 // TestLogIsKeptBackToPreviousSnapshot checks that this holds however much the log grows during a snapshot, and that
 // another leader cannot truncate committed entries.
 func TestLogIsKeptBackToPreviousSnapshot(t *testing.T) {
-	synctest.Test(t, testTheLogIsKeptToTheSnapshotBefore)
-}
-
-func testTheLogIsKeptToTheSnapshotBefore(t *testing.T) {
-	storage := NewMemoryStorage()
-	var failure error
-	g, err := newGuard(storage, 1000, &lostLog{}, &counters{}, func(err error) { failure = err })
-	require.NoError(t, err)
-	require.NoError(t, g.StoreLogs(entries(1, 100, 1)))
-	bounds := func() [2]uint64 { first, last := g.bounds(); return [2]uint64{first, last} }
-	s := storage.snapshots
-	s.newest = &hraft.SnapshotMeta{Index: 50, Term: 1}
-	require.NoError(t, g.DeleteRange(1, 50))
-	require.Equal(t, [2]uint64{1, 100}, bounds(), "it is the first snapshot")
-	s.newest, s.previous = &hraft.SnapshotMeta{Index: 80, Term: 1}, 50
-	require.NoError(t, g.DeleteRange(1, 80))
-	require.Equal(t, [2]uint64{51, 100}, bounds())
-	require.NoError(t, g.DeleteRange(1, 80), "again")
-	require.NoError(t, g.DeleteRange(91, 100))
-	require.Equal(t, [2]uint64{51, 90}, bounds())
-	require.NoError(t, failure)
-	require.ErrorIs(t, g.DeleteRange(80, 90), ErrDamaged)
-	require.ErrorIs(t, failure, ErrDamaged)
-	require.Equal(t, [2]uint64{51, 90}, bounds())
+	synctest.Test(t, func(t *testing.T) {
+		storage := NewMemoryStorage()
+		var failure error
+		g, err := newGuard(storage, 1000, &lostLog{}, &counters{}, func(err error) { failure = err })
+		require.NoError(t, err)
+		require.NoError(t, g.StoreLogs(entries(1, 100, 1)))
+		bounds := func() [2]uint64 { first, last := g.bounds(); return [2]uint64{first, last} }
+		s := storage.snapshots
+		s.newest = &hraft.SnapshotMeta{Index: 50, Term: 1}
+		require.NoError(t, g.DeleteRange(1, 50))
+		require.Equal(t, [2]uint64{1, 100}, bounds(), "it is the first snapshot")
+		s.newest, s.previous = &hraft.SnapshotMeta{Index: 80, Term: 1}, 50
+		require.NoError(t, g.DeleteRange(1, 80))
+		require.Equal(t, [2]uint64{51, 100}, bounds())
+		require.NoError(t, g.DeleteRange(1, 80), "again")
+		require.NoError(t, g.DeleteRange(91, 100))
+		require.Equal(t, [2]uint64{51, 90}, bounds())
+		require.NoError(t, failure)
+		require.ErrorIs(t, g.DeleteRange(80, 90), ErrDamaged)
+		require.ErrorIs(t, failure, ErrDamaged)
+		require.Equal(t, [2]uint64{51, 90}, bounds())
+	})
 }
 
 // TestCommitIndexIsLimitedToMessage checks that a follower does not commit entries beyond the message, which may
 // conflict with the leader's.
 func TestCommitIndexIsLimitedToMessage(t *testing.T) {
-	synctest.Test(t, testCommitGoesNoFurtherThanTheMessage)
-}
-
-func testCommitGoesNoFurtherThanTheMessage(t *testing.T) {
-	_, p, machine := follower(t, left(t, 1, 1, 2, 2))
-	require.True(t, p.extend(3, 1, 5).GetAgree())
-	require.True(t, p.extend(3, 1, 5, "a").GetAgree())
-	requireNotes(t, machine, "its own", "its own", "a")
-	made, err := command(peer{id: 1}, &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_APPEND_ENTRIES, Term: 3, Index: 7, IndexTerm: 2, Commit: 9, Entries: []*pb.RaftEntry{{Term: 3}}})
-	require.NoError(t, err)
-	require.EqualValues(t, 8, made.(*hraft.AppendEntriesRequest).LeaderCommitIndex)
+	synctest.Test(t, func(t *testing.T) {
+		_, p, machine := follower(t, left(t, 1, 1, 2, 2))
+		require.True(t, p.extend(3, 1, 5).GetAgree())
+		require.True(t, p.extend(3, 1, 5, "a").GetAgree())
+		requireNotes(t, machine, "its own", "its own", "a")
+		made, err := command(peer{id: 1}, &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_APPEND_ENTRIES, Term: 3, Index: 7, IndexTerm: 2, Commit: 9, Entries: []*pb.RaftEntry{{Term: 3}}})
+		require.NoError(t, err)
+		require.EqualValues(t, 8, made.(*hraft.AppendEntriesRequest).LeaderCommitIndex)
+	})
 }

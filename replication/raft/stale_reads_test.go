@@ -106,71 +106,67 @@ func testAStaleReadAfterASnapshot(t *testing.T) {
 // TestReadIndexServesOnlyEarlierReads checks that a read that arrives after the read index request does not use its
 // response, which may be too old.
 func TestReadIndexServesOnlyEarlierReads(t *testing.T) {
-	synctest.Test(t, testAnAnswerIsForThoseWhoWaitedBeforeItsQuestion)
-}
-
-func testAnAnswerIsForThoseWhoWaitedBeforeItsQuestion(t *testing.T) {
-	replica, p, _ := follower(t, left(t))
-	p.extend(1, 1, 2, "a")
-	first := askStale(t, replica, 0)
-	question := p.question()
-	second := askStale(t, replica, 0)
-	p.tell(question, 2, "")
-	require.NoError(t, <-first)
-	second.mustWait(t)
-	p.tell(p.question(), 2, "")
-	require.NoError(t, <-second)
-	staleness, err := replica.ReadStale(t.Context(), time.Hour)
-	require.NoError(t, err, "the known bound suffices")
-	require.Positive(t, staleness.Age)
-	require.Empty(t, p.reads, "no read index request is needed")
-	values := replica.Measure().Values
-	require.Equal(t, []uint64{1, 2, 0}, []uint64{values["stale_reads.at_once"], values["stale_reads.waited"], values["stale_reads.too_old"]})
+	synctest.Test(t, func(t *testing.T) {
+		replica, p, _ := follower(t, left(t))
+		p.extend(1, 1, 2, "a")
+		first := askStale(t, replica, 0)
+		question := p.question()
+		second := askStale(t, replica, 0)
+		p.tell(question, 2, "")
+		require.NoError(t, <-first)
+		second.mustWait(t)
+		p.tell(p.question(), 2, "")
+		require.NoError(t, <-second)
+		staleness, err := replica.ReadStale(t.Context(), time.Hour)
+		require.NoError(t, err, "the known bound suffices")
+		require.Positive(t, staleness.Age)
+		require.Empty(t, p.reads, "no read index request is needed")
+		values := replica.Measure().Values
+		require.Equal(t, []uint64{1, 2, 0}, []uint64{values["stale_reads.at_once"], values["stale_reads.waited"], values["stale_reads.too_old"]})
+	})
 }
 
 // TestReadIndexRequestIsRetried checks that the request is retried if its receiver is no longer the leader.
-func TestReadIndexRequestIsRetried(t *testing.T) { synctest.Test(t, testAQuestionIsAskedAgain) }
-
-func testAQuestionIsAskedAgain(t *testing.T) {
-	replica, p, _ := follower(t, left(t))
-	p.extend(1, 1, 2, "a")
-	read := askStale(t, replica, 0)
-	for range 3 {
-		p.tell(p.question(), 0, "raft: not primary")
-		read.mustWait(t)
-	}
-	p.tell(p.question(), 2, "")
-	require.NoError(t, <-read)
+func TestReadIndexRequestIsRetried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		replica, p, _ := follower(t, left(t))
+		p.extend(1, 1, 2, "a")
+		read := askStale(t, replica, 0)
+		for range 3 {
+			p.tell(p.question(), 0, "raft: not primary")
+			read.mustWait(t)
+		}
+		p.tell(p.question(), 2, "")
+		require.NoError(t, <-read)
+	})
 }
 
 // TestWaitingStaleReadsAreBounded checks that the limit is enforced, and that a read that does not wait sends no
 // request.
 func TestWaitingStaleReadsAreBounded(t *testing.T) {
-	synctest.Test(t, testStaleReadsThatWaitAreBounded)
-}
-
-func testStaleReadsThatWaitAreBounded(t *testing.T) {
-	replica, p, _ := follower(t, left(t))
-	ended, end := context.WithCancel(t.Context())
-	end()
-	_, err := replica.ReadStale(ended, time.Hour)
-	var tooStale *replication.TooStaleError
-	require.ErrorAs(t, err, &tooStale)
-	require.ErrorIs(t, err, context.Canceled)
-	require.Zero(t, tooStale.Age, "the age is unknown")
-	p.extend(1, 1, 2, "a")
-	require.Empty(t, p.reads)
-	replica.stale.max = 2
-	waiting := []pendingStaleRead{askStale(t, replica, 0), askStale(t, replica, time.Nanosecond)}
-	_, err = replica.ReadStale(t.Context(), 0)
-	require.ErrorIs(t, err, replication.ErrOverloaded)
-	require.Equal(t, uint64(2), replica.Measure().Values["queue_stale_reads"])
-	require.NoError(t, replica.Close())
-	for _, read := range waiting {
-		require.ErrorIs(t, <-read, replication.ErrClosed)
-	}
-	_, err = replica.ReadStale(t.Context(), time.Hour)
-	require.ErrorIs(t, err, replication.ErrClosed)
+	synctest.Test(t, func(t *testing.T) {
+		replica, p, _ := follower(t, left(t))
+		ended, end := context.WithCancel(t.Context())
+		end()
+		_, err := replica.ReadStale(ended, time.Hour)
+		var tooStale *replication.TooStaleError
+		require.ErrorAs(t, err, &tooStale)
+		require.ErrorIs(t, err, context.Canceled)
+		require.Zero(t, tooStale.Age, "the age is unknown")
+		p.extend(1, 1, 2, "a")
+		require.Empty(t, p.reads)
+		replica.stale.max = 2
+		waiting := []pendingStaleRead{askStale(t, replica, 0), askStale(t, replica, time.Nanosecond)}
+		_, err = replica.ReadStale(t.Context(), 0)
+		require.ErrorIs(t, err, replication.ErrOverloaded)
+		require.Equal(t, uint64(2), replica.Measure().Values["queue_stale_reads"])
+		require.NoError(t, replica.Close())
+		for _, read := range waiting {
+			require.ErrorIs(t, <-read, replication.ErrClosed)
+		}
+		_, err = replica.ReadStale(t.Context(), time.Hour)
+		require.ErrorIs(t, err, replication.ErrClosed)
+	})
 }
 
 // blockingMachine is a state machine that waits before it applies.
@@ -186,52 +182,50 @@ func (h *blockingMachine) Apply(first replication.OpNumber, operations [][]byte)
 
 // TestReadIndexIsCommitIndex checks that the read index covers entries that the leader has not applied yet: a client
 // may have read them at another replica.
-func TestReadIndexIsCommitIndex(t *testing.T) { synctest.Test(t, testALeaderTellsWhatIsCommitted) }
-
-func testALeaderTellsWhatIsCommitted(t *testing.T) {
-	machine := &blockingMachine{gate: make(chan struct{})}
-	replica, view := lone(t, NewMemoryStorage(), machine, nil)
-	open := sync.OnceFunc(func() { close(machine.gate) })
-	t.Cleanup(open)
-	done := make(chan replication.Result, 1)
-	before := replica.raft.CommitIndex()
-	replica.Submit(view, []byte("a"), func(result replication.Result) { done <- result })
-	require.Eventually(t, func() bool { return replica.raft.CommitIndex() > before }, waitTimeout, time.Millisecond)
-	told := make(chan uint64, 1)
-	replica.readIndex(func(index uint64, err error) {
-		require.NoError(t, err)
-		told <- index
+func TestReadIndexIsCommitIndex(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		machine := &blockingMachine{gate: make(chan struct{})}
+		replica, view := lone(t, NewMemoryStorage(), machine, nil)
+		open := sync.OnceFunc(func() { close(machine.gate) })
+		t.Cleanup(open)
+		done := make(chan replication.Result, 1)
+		before := replica.raft.CommitIndex()
+		replica.Submit(view, []byte("a"), func(result replication.Result) { done <- result })
+		require.Eventually(t, func() bool { return replica.raft.CommitIndex() > before }, waitTimeout, time.Millisecond)
+		told := make(chan uint64, 1)
+		replica.readIndex(func(index uint64, err error) {
+			require.NoError(t, err)
+			told <- index
+		})
+		require.Equal(t, before+1, <-told)
+		require.Empty(t, machine.all())
+		read := askStale(t, replica, 0)
+		read.mustWait(t)
+		open()
+		require.NoError(t, (<-done).Err)
+		require.NoError(t, <-read)
+		require.Equal(t, []string{"a"}, machine.all())
 	})
-	require.Equal(t, before+1, <-told)
-	require.Empty(t, machine.all())
-	read := askStale(t, replica, 0)
-	read.mustWait(t)
-	open()
-	require.NoError(t, (<-done).Err)
-	require.NoError(t, <-read)
-	require.Equal(t, []string{"a"}, machine.all())
 }
 
 // TestAgesAllowForClockDrift checks that ages are safe even if this replica's clock is slower by the whole margin.
 func TestAgesAllowForClockDrift(t *testing.T) {
-	synctest.Test(t, testAgesAllowForClocksThatAreApart)
-}
-
-func testAgesAllowForClocksThatAreApart(t *testing.T) {
-	s := newStaleReads(1)
-	_, known := s.age(time.Hour)
-	require.False(t, known)
-	s.advance(time.Second)
-	s.advance(time.Millisecond) // that does not increase the age
-	age, known := s.age(time.Second + 100*time.Millisecond)
-	require.True(t, known)
-	require.Equal(t, 110*time.Millisecond, age)
-	read, err := s.add(2*time.Second, 110*time.Millisecond)
-	require.NoError(t, err)
-	s.advance(2*time.Second - 101*time.Millisecond)
-	require.Empty(t, read.done)
-	s.advance(2*time.Second - 100*time.Millisecond)
-	require.Equal(t, 110*time.Millisecond, <-read.done)
+	synctest.Test(t, func(t *testing.T) {
+		s := newStaleReads(1)
+		_, known := s.age(time.Hour)
+		require.False(t, known)
+		s.advance(time.Second)
+		s.advance(time.Millisecond) // that does not increase the age
+		age, known := s.age(time.Second + 100*time.Millisecond)
+		require.True(t, known)
+		require.Equal(t, 110*time.Millisecond, age)
+		read, err := s.add(2*time.Second, 110*time.Millisecond)
+		require.NoError(t, err)
+		s.advance(2*time.Second - 101*time.Millisecond)
+		require.Empty(t, read.done)
+		s.advance(2*time.Second - 100*time.Millisecond)
+		require.Equal(t, 110*time.Millisecond, <-read.done)
+	})
 }
 
 // TestAStaleReadAfterARestart checks that a read does not wait for log entries below the restored snapshot, which are

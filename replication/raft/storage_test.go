@@ -241,14 +241,12 @@ func TestBoltDeleteRangeSkipsNoEntry(t *testing.T) {
 
 // TestDatabaseLockTimesOut checks that the wait for a locked database is bounded.
 func TestDatabaseLockTimesOut(t *testing.T) {
-	synctest.Test(t, testADatabaseThatIsHeldIsWaitedFor)
-}
-
-func testADatabaseThatIsHeldIsWaitedFor(t *testing.T) {
-	directory, storage := created(t, DurabilitySync)
-	defer time.AfterFunc(lockTimeout/4, func() { _ = storage.Close() }).Stop()
-	again := reopened(t, directory, DurabilitySync)
-	require.NoError(t, again.Close())
+	synctest.Test(t, func(t *testing.T) {
+		directory, storage := created(t, DurabilitySync)
+		defer time.AfterFunc(lockTimeout/4, func() { _ = storage.Close() }).Stop()
+		again := reopened(t, directory, DurabilitySync)
+		require.NoError(t, again.Close())
+	})
 }
 
 // metaAt is the offset of the transaction id in a bbolt meta page. The checksum follows it.

@@ -67,87 +67,83 @@ func secured(t *testing.T, with identities) *testNode {
 }
 
 func TestCertificateAuthorizesOnlyItsAddresses(t *testing.T) {
-	synctest.Test(t, testNodesWithIdentitiesSpeakForTheirOwnPlacesOnly)
-}
+	synctest.Test(t, func(t *testing.T) {
+		with := newIdentities(t)
+		a, b := secured(t, with), secured(t, with)
+		peers := map[uint32]string{1: a.address, 2: b.address}
+		one, two := a.join(t, 5, 1, peers), b.join(t, 5, 2, peers)
+		var in inbox
+		two.Receive(in.receive)
+		sendUntil(t, one, 2, "good", &in)
 
-func testNodesWithIdentitiesSpeakForTheirOwnPlacesOnly(t *testing.T) {
-	with := newIdentities(t)
-	a, b := secured(t, with), secured(t, with)
-	peers := map[uint32]string{1: a.address, 2: b.address}
-	one, two := a.join(t, 5, 1, peers), b.join(t, 5, 2, peers)
-	var in inbox
-	two.Receive(in.receive)
-	sendUntil(t, one, 2, "good", &in)
+		other := "10.0.0.9:1"
+		for _, test := range []struct {
+			what    string
+			with    credentials.TransportCredentials
+			address string // in the handshake
+			replica uint32
+			life    uint64
+			want    string // empty: the node is authorized
+		}{
+			{"plaintext", insecure.NewCredentials(), "", 1, 7, "this node requires TLS"},
+			{"a user", with.client(t, certs.Names{User: "ann"}), "", 1, 7, "only nodes may replicate, and this is the certificate of user ann"},
+			{"a member at another place", with.client(t, certs.Names{Addresses: []string{other}}), other, 1, 7, "but replica 1 of group 5 is at \"" + a.address},
+			{"a member without a handshake's address", with.client(t, certs.Names{Addresses: []string{other}}), "", 1, 7, "but replica 1 of group 5 is at"},
+			{"another address than the certificate's", with.client(t, certs.Names{Addresses: []string{other}}), a.address, 1, 7, "not for " + a.address},
+			{"one that joins", with.client(t, certs.Names{Addresses: []string{other}}), other, 9, 7, ""},
+			{"one that has lost its disk", with.client(t, certs.Names{Addresses: []string{other}}), other, 1, 8, ""},
+		} {
+			testutil.Step(t, test.what, func(t *testing.T) {
+				two.SetIncarnations(map[uint32]uint64{1: 7, 2: 7})
+				connection, err := grpc.NewClient("passthrough:///"+b.address, network.DialOption(), grpc.WithTransportCredentials(test.with), grpc.WithNoProxy())
+				require.NoError(t, err)
+				defer func() { require.NoError(t, connection.Close()) }()
+				client := pb.NewPeerServiceClient(connection)
+				ctx, cancel := context.WithTimeout(t.Context(), patience)
+				defer cancel()
+				stream, err := client.Exchange(ctx)
+				require.NoError(t, err)
+				greeting := hello()
+				greeting.Address, greeting.Replicas = test.address, []*pb.PeerReplica{{Group: 5, Replica: test.replica, Incarnation: test.life}}
+				f := seal(&pb.PeerFrame{Group: 5, From: test.replica, To: 2, Incarnation: test.life, Payload: []byte(test.what)})
+				_ = stream.Send(&pb.ExchangeRequest{Hello: greeting, Frames: []*pb.PeerFrame{f}}) // the response has the reason
+				if test.want == "" {
+					testutil.Eventually(t, "the frame arrives", func() bool { return in.has(test.what) })
+					return
+				}
+				refused, err := stream.Recv()
+				require.NoError(t, err)
+				require.Contains(t, refused.GetRefused(), test.want)
+				require.False(t, in.has(test.what))
 
-	other := "10.0.0.9:1"
-	for _, test := range []struct {
-		what    string
-		with    credentials.TransportCredentials
-		address string // in the handshake
-		replica uint32
-		life    uint64
-		want    string // empty: the node is authorized
-	}{
-		{"plaintext", insecure.NewCredentials(), "", 1, 7, "this node requires TLS"},
-		{"a user", with.client(t, certs.Names{User: "ann"}), "", 1, 7, "only nodes may replicate, and this is the certificate of user ann"},
-		{"a member at another place", with.client(t, certs.Names{Addresses: []string{other}}), other, 1, 7, "but replica 1 of group 5 is at \"" + a.address},
-		{"a member without a handshake's address", with.client(t, certs.Names{Addresses: []string{other}}), "", 1, 7, "but replica 1 of group 5 is at"},
-		{"another address than the certificate's", with.client(t, certs.Names{Addresses: []string{other}}), a.address, 1, 7, "not for " + a.address},
-		{"one that joins", with.client(t, certs.Names{Addresses: []string{other}}), other, 9, 7, ""},
-		{"one that has lost its disk", with.client(t, certs.Names{Addresses: []string{other}}), other, 1, 8, ""},
-	} {
-		testutil.Step(t, test.what, func(t *testing.T) {
-			two.SetIncarnations(map[uint32]uint64{1: 7, 2: 7})
-			connection, err := grpc.NewClient("passthrough:///"+b.address, network.DialOption(), grpc.WithTransportCredentials(test.with), grpc.WithNoProxy())
-			require.NoError(t, err)
-			defer func() { require.NoError(t, connection.Close()) }()
-			client := pb.NewPeerServiceClient(connection)
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
-			defer cancel()
-			stream, err := client.Exchange(ctx)
-			require.NoError(t, err)
-			greeting := hello()
-			greeting.Address, greeting.Replicas = test.address, []*pb.PeerReplica{{Group: 5, Replica: test.replica, Incarnation: test.life}}
-			f := seal(&pb.PeerFrame{Group: 5, From: test.replica, To: 2, Incarnation: test.life, Payload: []byte(test.what)})
-			_ = stream.Send(&pb.ExchangeRequest{Hello: greeting, Frames: []*pb.PeerFrame{f}}) // the response has the reason
-			if test.want == "" {
-				testutil.Eventually(t, "the frame arrives", func() bool { return in.has(test.what) })
-				return
-			}
-			refused, err := stream.Recv()
-			require.NoError(t, err)
-			require.Contains(t, refused.GetRefused(), test.want)
-			require.False(t, in.has(test.what))
-
-			id := cluster(1)
-			checkpoint, err := client.FetchCheckpoint(ctx, &pb.FetchCheckpointRequest{Version: transport.Version, Cluster: id[:], Group: 5, From: 1, To: 2})
-			require.NoError(t, err)
-			_, err = checkpoint.Recv()
-			require.Equal(t, codes.PermissionDenied, status.Code(err), "%v", err)
-		})
-	}
+				id := cluster(1)
+				checkpoint, err := client.FetchCheckpoint(ctx, &pb.FetchCheckpointRequest{Version: transport.Version, Cluster: id[:], Group: 5, From: 1, To: 2})
+				require.NoError(t, err)
+				_, err = checkpoint.Recv()
+				require.Equal(t, codes.PermissionDenied, status.Code(err), "%v", err)
+			})
+		}
+	})
 }
 
 // TestFramesOfReplacedMemberAreDropped checks that authorization also applies to a stream that was accepted before the
 // member was replaced.
 func TestFramesOfReplacedMemberAreDropped(t *testing.T) {
-	synctest.Test(t, testAMemberThatWasReplacedIsNotHeardAnyMore)
-}
-
-func testAMemberThatWasReplacedIsNotHeardAnyMore(t *testing.T) {
-	with := newIdentities(t)
-	a, b := secured(t, with), secured(t, with)
-	peers := map[uint32]string{1: a.address, 2: b.address}
-	one, two := a.join(t, 5, 1, peers), b.join(t, 5, 2, peers)
-	var in inbox
-	two.Receive(in.receive)
-	sendUntil(t, one, 2, "good", &in)
-	two.Reach(map[uint32]string{1: "127.0.0.1:1", 2: b.address})
-	testutil.Eventually(t, "its frames are dropped", func() bool {
-		one.Send(2, []byte("late"))
-		return b.Counters()["dropped_identity"] > 0
+	synctest.Test(t, func(t *testing.T) {
+		with := newIdentities(t)
+		a, b := secured(t, with), secured(t, with)
+		peers := map[uint32]string{1: a.address, 2: b.address}
+		one, two := a.join(t, 5, 1, peers), b.join(t, 5, 2, peers)
+		var in inbox
+		two.Receive(in.receive)
+		sendUntil(t, one, 2, "good", &in)
+		two.Reach(map[uint32]string{1: "127.0.0.1:1", 2: b.address})
+		testutil.Eventually(t, "its frames are dropped", func() bool {
+			one.Send(2, []byte("late"))
+			return b.Counters()["dropped_identity"] > 0
+		})
+		require.False(t, in.has("late"))
 	})
-	require.False(t, in.has("late"))
 }
 
 func TestIdentityOfAnotherNodeIsRejected(t *testing.T) {

@@ -26,38 +26,38 @@ func openNamed(t *testing.T) *testNode {
 }
 
 // TestUnknownPeerIsReachable checks that an unknown peer gets responses and checkpoints while its stream is open.
-func TestUnknownPeerIsReachable(t *testing.T) { synctest.Test(t, testAStrangerIsAnswered) }
+func TestUnknownPeerIsReachable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := open(t, transport.Options{}), openNamed(t)
+		one := a.join(t, 5, 1, nil)
+		nine := b.join(t, 5, 9, map[uint32]string{1: a.address})
+		var atOne, atNine inbox
+		one.Receive(atOne.receive)
+		nine.Receive(atNine.receive)
+		one.ServeCheckpoints(func(from uint32, _ replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
+			return []byte("for a stranger"), &emptyChunks{}, nil
+		})
+		_, _, err := nine.FetchCheckpoint(t.Context(), 1, replication.CheckpointRequest{})
+		require.Equal(t, codes.PermissionDenied, status.Code(errorsCause(err)), "the peer has never sent a frame: %v", err)
+		one.Send(9, []byte("nobody is there"))
+		require.EqualValues(t, 1, a.Counters()["dropped_not_a_member"])
 
-func testAStrangerIsAnswered(t *testing.T) {
-	a, b := open(t, transport.Options{}), openNamed(t)
-	one := a.join(t, 5, 1, nil)
-	nine := b.join(t, 5, 9, map[uint32]string{1: a.address})
-	var atOne, atNine inbox
-	one.Receive(atOne.receive)
-	nine.Receive(atNine.receive)
-	one.ServeCheckpoints(func(from uint32, _ replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
-		return []byte("for a stranger"), &emptyChunks{}, nil
-	})
-	_, _, err := nine.FetchCheckpoint(t.Context(), 1, replication.CheckpointRequest{})
-	require.Equal(t, codes.PermissionDenied, status.Code(errorsCause(err)), "the peer has never sent a frame: %v", err)
-	one.Send(9, []byte("nobody is there"))
-	require.EqualValues(t, 1, a.Counters()["dropped_not_a_member"])
+		sendUntil(t, nine, 1, "a newcomer", &atOne)
+		require.EqualValues(t, 9, atOne.senders()[0])
+		sendUntil(t, one, 9, "an answer", &atNine)
+		header, reader, err := nine.FetchCheckpoint(t.Context(), 1, replication.CheckpointRequest{})
+		require.NoError(t, err)
+		require.Equal(t, "for a stranger", string(header))
+		_, err = reader.Next()
+		require.ErrorIs(t, err, io.EOF)
+		require.NoError(t, reader.Close())
 
-	sendUntil(t, nine, 1, "a newcomer", &atOne)
-	require.EqualValues(t, 9, atOne.senders()[0])
-	sendUntil(t, one, 9, "an answer", &atNine)
-	header, reader, err := nine.FetchCheckpoint(t.Context(), 1, replication.CheckpointRequest{})
-	require.NoError(t, err)
-	require.Equal(t, "for a stranger", string(header))
-	_, err = reader.Next()
-	require.ErrorIs(t, err, io.EOF)
-	require.NoError(t, reader.Close())
-
-	b.stop(t)
-	before := a.Counters()["dropped_not_a_member"]
-	testutil.Eventually(t, "the peer is forgotten after its stream ends", func() bool {
-		one.Send(9, []byte("are you there?"))
-		return a.Counters()["dropped_not_a_member"] > before
+		b.stop(t)
+		before := a.Counters()["dropped_not_a_member"]
+		testutil.Eventually(t, "the peer is forgotten after its stream ends", func() bool {
+			one.Send(9, []byte("are you there?"))
+			return a.Counters()["dropped_not_a_member"] > before
+		})
 	})
 }
 
@@ -122,53 +122,51 @@ func testReach(t *testing.T) {
 }
 
 // TestUnknownPeersAreBounded checks that a group accepts at most unknownPeersMax unknown peers at a time.
-func TestUnknownPeersAreBounded(t *testing.T) { synctest.Test(t, testStrangersAreBounded) }
-
-func testStrangersAreBounded(t *testing.T) {
-	a := open(t, transport.Options{})
-	one := a.join(t, 5, 1, nil)
-	var in inbox
-	one.Receive(in.receive)
-	id := cluster(1)
-	greeting := &pb.PeerHello{Version: transport.Version, Cluster: id[:], Address: "127.0.0.1:1"}
-	var frames []*pb.PeerFrame
-	const many = 100
-	for replica := uint32(0); replica < many; replica++ {
-		greeting.Replicas = append(greeting.Replicas, &pb.PeerReplica{Group: 5, Replica: replica})
-		frames = append(frames, seal(&pb.PeerFrame{Group: 5, From: replica, To: 1, Payload: []byte("x")}))
-	}
-	for range 3 { // each iteration frees the slots again
-		stream, err := dial(t, a.address).Exchange(t.Context())
-		require.NoError(t, err)
-		arrived, dropped := len(in.all()), a.Counters()["dropped_not_a_member"]
-		require.NoError(t, stream.Send(&pb.ExchangeRequest{Hello: greeting, Frames: frames}))
-		require.NoError(t, stream.Send(&pb.ExchangeRequest{Frames: frames}))
-		testutil.Eventually(t, "all frames are delivered or dropped", func() bool {
-			return len(in.all())-arrived+int(a.Counters()["dropped_not_a_member"]-dropped) == 2*many
-		})
-		require.Equal(t, 2*64, len(in.all())-arrived)
-		require.NotContains(t, in.senders(), uint32(0), "replica 0 is invalid")
-		require.NotContains(t, in.senders(), uint32(1), "the replica itself")
-		require.NoError(t, stream.CloseSend())
-		_, err = stream.Recv()
-		require.ErrorIs(t, err, io.EOF)
-	}
+func TestUnknownPeersAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := open(t, transport.Options{})
+		one := a.join(t, 5, 1, nil)
+		var in inbox
+		one.Receive(in.receive)
+		id := cluster(1)
+		greeting := &pb.PeerHello{Version: transport.Version, Cluster: id[:], Address: "127.0.0.1:1"}
+		var frames []*pb.PeerFrame
+		const many = 100
+		for replica := uint32(0); replica < many; replica++ {
+			greeting.Replicas = append(greeting.Replicas, &pb.PeerReplica{Group: 5, Replica: replica})
+			frames = append(frames, seal(&pb.PeerFrame{Group: 5, From: replica, To: 1, Payload: []byte("x")}))
+		}
+		for range 3 { // each iteration frees the slots again
+			stream, err := dial(t, a.address).Exchange(t.Context())
+			require.NoError(t, err)
+			arrived, dropped := len(in.all()), a.Counters()["dropped_not_a_member"]
+			require.NoError(t, stream.Send(&pb.ExchangeRequest{Hello: greeting, Frames: frames}))
+			require.NoError(t, stream.Send(&pb.ExchangeRequest{Frames: frames}))
+			testutil.Eventually(t, "all frames are delivered or dropped", func() bool {
+				return len(in.all())-arrived+int(a.Counters()["dropped_not_a_member"]-dropped) == 2*many
+			})
+			require.Equal(t, 2*64, len(in.all())-arrived)
+			require.NotContains(t, in.senders(), uint32(0), "replica 0 is invalid")
+			require.NotContains(t, in.senders(), uint32(1), "the replica itself")
+			require.NoError(t, stream.CloseSend())
+			_, err = stream.Recv()
+			require.ErrorIs(t, err, io.EOF)
+		}
+	})
 }
 
 func TestInvalidAddressesAreRejected(t *testing.T) {
-	synctest.Test(t, testAddressesThatNobodyIsReachedAt)
-}
-
-func testAddressesThatNobodyIsReachedAt(t *testing.T) {
-	id := cluster(1)
-	for _, address := range []string{
-		"nowhere", "host:", "host:0", "unix:7", "a/b:7", "unix:/a:7", string(make([]byte, 256)) + ":7",
-	} {
-		require.ErrorIs(t, transport.Options{Cluster: id, Address: address}.Validate(), transport.ErrOptions, address)
-	}
-	for _, address := range []string{"host:7", "127.0.0.1:65535", "[::1]:7", ":7", "host:http"} {
-		require.NoError(t, transport.Options{Cluster: id, Address: address}.Validate(), address)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		id := cluster(1)
+		for _, address := range []string{
+			"nowhere", "host:", "host:0", "unix:7", "a/b:7", "unix:/a:7", string(make([]byte, 256)) + ":7",
+		} {
+			require.ErrorIs(t, transport.Options{Cluster: id, Address: address}.Validate(), transport.ErrOptions, address)
+		}
+		for _, address := range []string{"host:7", "127.0.0.1:65535", "[::1]:7", ":7", "host:http"} {
+			require.NoError(t, transport.Options{Cluster: id, Address: address}.Validate(), address)
+		}
+	})
 }
 
 // TestDetours: a replica with a detour is never contacted at its address, whatever the source of that address.
@@ -224,42 +222,40 @@ func testClosedGroupsNeedNoConnections(t *testing.T) {
 // before its group knows that address. The member's own incarnation is reached only at the member's address, because
 // another process may be a clone.
 func TestLaterIncarnationIsReachedAtNewAddress(t *testing.T) {
-	synctest.Test(t, testALaterLifeIsAnsweredElsewhere)
-}
+	synctest.Test(t, func(t *testing.T) {
+		a, b, later, clone := open(t, transport.Options{}), open(t, transport.Options{}), openNamed(t), openNamed(t)
+		one := a.join(t, 5, 1, map[uint32]string{2: b.address})
+		var atOne, atB, atLater, atClone inbox
+		one.Receive(atOne.receive)
+		b.join(t, 5, 2, map[uint32]string{1: a.address}).Receive(atB.receive)
+		copied := clone.join(t, 5, 2, map[uint32]string{1: a.address})
+		copied.Receive(atClone.receive)
+		returns, err := later.Group(transport.Local{Group: 5, Replica: 2, Incarnation: 8}, map[uint32]string{1: a.address})
+		require.NoError(t, err)
+		returns.Receive(atLater.receive)
 
-func testALaterLifeIsAnsweredElsewhere(t *testing.T) {
-	a, b, later, clone := open(t, transport.Options{}), open(t, transport.Options{}), openNamed(t), openNamed(t)
-	one := a.join(t, 5, 1, map[uint32]string{2: b.address})
-	var atOne, atB, atLater, atClone inbox
-	one.Receive(atOne.receive)
-	b.join(t, 5, 2, map[uint32]string{1: a.address}).Receive(atB.receive)
-	copied := clone.join(t, 5, 2, map[uint32]string{1: a.address})
-	copied.Receive(atClone.receive)
-	returns, err := later.Group(transport.Local{Group: 5, Replica: 2, Incarnation: 8}, map[uint32]string{1: a.address})
-	require.NoError(t, err)
-	returns.Receive(atLater.receive)
+		sendUntil(t, returns, 1, "nobody knows of lives", &atOne)
+		sendUntil(t, one, 2, "so the member is answered", &atB)
+		require.Empty(t, atLater.all())
 
-	sendUntil(t, returns, 1, "nobody knows of lives", &atOne)
-	sendUntil(t, one, 2, "so the member is answered", &atB)
-	require.Empty(t, atLater.all())
+		one.SetIncarnations(map[uint32]uint64{2: 7})
+		sendUntil(t, returns, 1, "a later life", &atOne)
+		sendUntil(t, copied, 1, "a clone", &atOne)
+		sendUntil(t, one, 2, "an answer", &atLater)
+		sendUntil(t, one, 2, "an answer too", &atB)
+		require.Empty(t, atClone.all())
 
-	one.SetIncarnations(map[uint32]uint64{2: 7})
-	sendUntil(t, returns, 1, "a later life", &atOne)
-	sendUntil(t, copied, 1, "a clone", &atOne)
-	sendUntil(t, one, 2, "an answer", &atLater)
-	sendUntil(t, one, 2, "an answer too", &atB)
-	require.Empty(t, atClone.all())
-
-	ways := a.Counters()["ways"]
-	one.SetIncarnations(map[uint32]uint64{2: 8})
-	require.Equal(t, ways-1, a.Counters()["ways"], "the incarnation is now the member, at the address given to Reach")
-	one.SetIncarnations(map[uint32]uint64{2: 7})
-	later.stop(t)
-	again := openNamed(t)
-	returns, err = again.Group(transport.Local{Group: 5, Replica: 2, Incarnation: 9}, map[uint32]string{1: a.address})
-	require.NoError(t, err)
-	sendUntil(t, returns, 1, "one more life", &atOne)
-	require.Equal(t, ways, a.Counters()["ways"])
-	again.stop(t)
-	testutil.Eventually(t, "the connection to the stopped incarnation is removed", func() bool { return a.Counters()["ways"] == ways-1 })
+		ways := a.Counters()["ways"]
+		one.SetIncarnations(map[uint32]uint64{2: 8})
+		require.Equal(t, ways-1, a.Counters()["ways"], "the incarnation is now the member, at the address given to Reach")
+		one.SetIncarnations(map[uint32]uint64{2: 7})
+		later.stop(t)
+		again := openNamed(t)
+		returns, err = again.Group(transport.Local{Group: 5, Replica: 2, Incarnation: 9}, map[uint32]string{1: a.address})
+		require.NoError(t, err)
+		sendUntil(t, returns, 1, "one more life", &atOne)
+		require.Equal(t, ways, a.Counters()["ways"])
+		again.stop(t)
+		testutil.Eventually(t, "the connection to the stopped incarnation is removed", func() bool { return a.Counters()["ways"] == ways-1 })
+	})
 }

@@ -65,39 +65,37 @@ func testGroupsShareOneStreamToAnAddress(t *testing.T) {
 
 // TestNewLocalReplicaIsAnnounced checks that peers learn of a newly registered replica from a new handshake.
 func TestNewLocalReplicaIsAnnounced(t *testing.T) {
-	synctest.Test(t, testAReplicaThatComesLaterIsAnnounced)
-}
-
-func testAReplicaThatComesLaterIsAnnounced(t *testing.T) {
-	a, b, one, two := pair(t, transport.Options{})
-	var in, later inbox
-	two.Receive(in.receive)
-	sendUntil(t, one, 2, "first", &in)
-	peers := map[uint32]string{1: a.address, 2: b.address}
-	b.join(t, 6, 2, peers).Receive(later.receive)
-	sendUntil(t, a.join(t, 6, 1, peers), 2, "second", &later)
-	require.EqualValues(t, 2, a.Counters()["streams_opened"])
-	require.Zero(t, a.Counters()["streams_lost"])
-	require.Zero(t, b.Counters()["dropped_unknown_sender"])
-}
-
-func TestClosedReplica(t *testing.T) { synctest.Test(t, testAReplicaThatLeft) }
-
-func testAReplicaThatLeft(t *testing.T) {
-	a, b, one, two := pair(t, transport.Options{})
-	var in inbox
-	two.Receive(in.receive)
-	sendUntil(t, one, 2, "before", &in)
-	two.Close()
-	two.Close()
-	testutil.Eventually(t, "the frame is dropped", func() bool {
-		one.Send(2, []byte("after"))
-		return b.Counters()["dropped_unknown_receiver"] > 0
+	synctest.Test(t, func(t *testing.T) {
+		a, b, one, two := pair(t, transport.Options{})
+		var in, later inbox
+		two.Receive(in.receive)
+		sendUntil(t, one, 2, "first", &in)
+		peers := map[uint32]string{1: a.address, 2: b.address}
+		b.join(t, 6, 2, peers).Receive(later.receive)
+		sendUntil(t, a.join(t, 6, 1, peers), 2, "second", &later)
+		require.EqualValues(t, 2, a.Counters()["streams_opened"])
+		require.Zero(t, a.Counters()["streams_lost"])
+		require.Zero(t, b.Counters()["dropped_unknown_sender"])
 	})
-	require.False(t, in.has("after"))
-	again := b.join(t, 5, 2, map[uint32]string{1: a.address})
-	again.Receive(in.receive)
-	sendUntil(t, one, 2, "again", &in)
+}
+
+func TestClosedReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b, one, two := pair(t, transport.Options{})
+		var in inbox
+		two.Receive(in.receive)
+		sendUntil(t, one, 2, "before", &in)
+		two.Close()
+		two.Close()
+		testutil.Eventually(t, "the frame is dropped", func() bool {
+			one.Send(2, []byte("after"))
+			return b.Counters()["dropped_unknown_receiver"] > 0
+		})
+		require.False(t, in.has("after"))
+		again := b.join(t, 5, 2, map[uint32]string{1: a.address})
+		again.Receive(in.receive)
+		sendUntil(t, one, 2, "again", &in)
+	})
 }
 
 // This test uses real time, because a goroutine that waits for a mutex stops the virtual clock.
@@ -136,16 +134,16 @@ func TestReceiveNilWaitsForRunningCallback(t *testing.T) {
 	require.Equal(t, calls.Load(), finished.Load())
 }
 
-func TestSendToUnknownReplicas(t *testing.T) { synctest.Test(t, testSendToStrangers) }
-
-func testSendToStrangers(t *testing.T) {
-	a, _, one, _ := pair(t, transport.Options{PayloadBytesMax: 100})
-	one.Send(1, []byte("to oneself"))
-	one.Send(3, []byte("to nobody"))
-	require.EqualValues(t, 2, a.Counters()["dropped_not_a_member"])
-	one.Send(2, make([]byte, 101))
-	require.EqualValues(t, 1, a.Counters()["dropped_oversized"])
-	require.Zero(t, a.Counters()["frames_sent"])
+func TestSendToUnknownReplicas(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, _, one, _ := pair(t, transport.Options{PayloadBytesMax: 100})
+		one.Send(1, []byte("to oneself"))
+		one.Send(3, []byte("to nobody"))
+		require.EqualValues(t, 2, a.Counters()["dropped_not_a_member"])
+		one.Send(2, make([]byte, 101))
+		require.EqualValues(t, 1, a.Counters()["dropped_oversized"])
+		require.Zero(t, a.Counters()["frames_sent"])
+	})
 }
 
 func TestALargestPayloadArrives(t *testing.T) { synctest.Test(t, testALargestPayloadArrives) }
@@ -190,56 +188,52 @@ func TestAFullQueueDrops(t *testing.T) {
 }
 
 // TestNoWarningsDuringStartup checks that nodes that start one after another log no warnings about each other.
-func TestNoWarningsDuringStartup(t *testing.T) { synctest.Test(t, testPeersThatStartLater) }
-
-func testPeersThatStartLater(t *testing.T) {
-	a := open(t, transport.Options{})
-	one := a.join(t, 5, 1, map[uint32]string{2: "127.0.0.1:1"}) // no process listens there
-	testutil.Eventually(t, "frames dropped", func() bool {
-		one.Send(2, []byte("early"))
-		return a.Counters()["dropped_not_connected"] > 20
+func TestNoWarningsDuringStartup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := open(t, transport.Options{})
+		one := a.join(t, 5, 1, map[uint32]string{2: "127.0.0.1:1"}) // no process listens there
+		testutil.Eventually(t, "frames dropped", func() bool {
+			one.Send(2, []byte("early"))
+			return a.Counters()["dropped_not_connected"] > 20
+		})
+		require.Zero(t, a.log.count("peer unreachable"))
 	})
-	require.Zero(t, a.log.count("peer unreachable"))
 }
 
 func TestNothingIsBufferedForUnreachablePeer(t *testing.T) {
-	synctest.Test(t, testNothingIsKeptForAPeerThatIsNotReached)
-}
-
-func testNothingIsKeptForAPeerThatIsNotReached(t *testing.T) {
-	a, b, one, two := pair(t, transport.Options{})
-	var first inbox
-	two.Receive(first.receive)
-	sendUntil(t, one, 2, "first", &first)
-	b.stop(t)
-	testutil.Eventually(t, "frames dropped", func() bool {
-		one.Send(2, []byte("old"))
-		return a.Counters()["dropped_not_connected"] > 100
+	synctest.Test(t, func(t *testing.T) {
+		a, b, one, two := pair(t, transport.Options{})
+		var first inbox
+		two.Receive(first.receive)
+		sendUntil(t, one, 2, "first", &first)
+		b.stop(t)
+		testutil.Eventually(t, "frames dropped", func() bool {
+			one.Send(2, []byte("old"))
+			return a.Counters()["dropped_not_connected"] > 100
+		})
+		require.Equal(t, 1, a.log.count("peer unreachable"), "the warning is logged once a minute")
+		back := openAt(t, transport.Options{}, b.address)
+		var in inbox
+		back.join(t, 5, 2, map[uint32]string{1: a.address}).Receive(in.receive)
+		sendUntil(t, one, 2, "new", &in)
+		require.False(t, in.has("old"))
 	})
-	require.Equal(t, 1, a.log.count("peer unreachable"), "the warning is logged once a minute")
-	back := openAt(t, transport.Options{}, b.address)
-	var in inbox
-	back.join(t, 5, 2, map[uint32]string{1: a.address}).Receive(in.receive)
-	sendUntil(t, one, 2, "new", &in)
-	require.False(t, in.has("old"))
 }
 
 func TestStreamsReconnectAfterPeerRestart(t *testing.T) {
-	synctest.Test(t, testStreamsComeBackAfterAPeersRestart)
-}
-
-func testStreamsComeBackAfterAPeersRestart(t *testing.T) {
-	a, b, one, two := pair(t, transport.Options{})
-	var in inbox
-	two.Receive(in.receive)
-	for round := range 3 {
-		sendUntil(t, one, 2, fmt.Sprint("round ", round), &in)
-		b.stop(t)
-		b = openAt(t, transport.Options{}, b.address)
-		b.join(t, 5, 2, map[uint32]string{1: a.address}).Receive(in.receive)
-	}
-	sendUntil(t, one, 2, "last", &in)
-	require.GreaterOrEqual(t, a.Counters()["streams_lost"], uint64(3))
+	synctest.Test(t, func(t *testing.T) {
+		a, b, one, two := pair(t, transport.Options{})
+		var in inbox
+		two.Receive(in.receive)
+		for round := range 3 {
+			sendUntil(t, one, 2, fmt.Sprint("round ", round), &in)
+			b.stop(t)
+			b = openAt(t, transport.Options{}, b.address)
+			b.join(t, 5, 2, map[uint32]string{1: a.address}).Receive(in.receive)
+		}
+		sendUntil(t, one, 2, "last", &in)
+		require.GreaterOrEqual(t, a.Counters()["streams_lost"], uint64(3))
+	})
 }
 
 func TestPartition(t *testing.T) { synctest.Test(t, testPartition) }
@@ -317,14 +311,12 @@ func TestOptions(t *testing.T) {
 }
 
 func TestGroupRejectsInvalidArguments(t *testing.T) {
-	synctest.Test(t, testGroupRefusesWhatMakesNoSense)
-}
-
-func testGroupRefusesWhatMakesNoSense(t *testing.T) {
-	a := open(t, transport.Options{})
-	_, err := a.Group(transport.Local{Group: 1}, nil)
-	require.ErrorIs(t, err, transport.ErrOptions)
-	a.join(t, 1, 1, nil)
-	_, err = a.Group(transport.Local{Group: 1, Replica: 1}, nil)
-	require.ErrorIs(t, err, transport.ErrDuplicate)
+	synctest.Test(t, func(t *testing.T) {
+		a := open(t, transport.Options{})
+		_, err := a.Group(transport.Local{Group: 1}, nil)
+		require.ErrorIs(t, err, transport.ErrOptions)
+		a.join(t, 1, 1, nil)
+		_, err = a.Group(transport.Local{Group: 1, Replica: 1}, nil)
+		require.ErrorIs(t, err, transport.ErrDuplicate)
+	})
 }

@@ -224,43 +224,41 @@ func testManyGroupsOverOneListener(t *testing.T) {
 // TestLearnerJoinsFromAdvertisedAddress checks that a learner that no member is configured with is reached at its
 // advertised address, gets the state and replaces a member, which learns of its removal.
 func TestLearnerJoinsFromAdvertisedAddress(t *testing.T) {
-	synctest.Test(t, testANewcomerThatNobodyWasToldOf)
-}
-
-func testANewcomerThatNobodyWasToldOf(t *testing.T) {
-	nodes := newNodes(t)
-	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
-	defer cancel()
-	leader := commit(ctx, t, nodes, 0, 1, 20)
-	addresses := map[uint32]string{}
-	for _, n := range nodes {
-		addresses[uint32(n.id)] = n.address
-	}
-	listener, err := network.Listen("127.0.0.1:0")
-	require.NoError(t, err)
-	fresh := newNode(t, 4, listener, addresses)
-	fresh.start(t, 0)
-	goes := nodes[int(leader.id)%3]
-	var members []replication.Member
-	for _, n := range append(nodes, fresh) {
-		if n != goes {
-			members = append(members, replication.Member{ID: n.id, Address: n.address})
-		}
-	}
-	testutil.Eventually(t, "the members change", func() bool {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := newNodes(t)
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+		defer cancel()
+		leader := commit(ctx, t, nodes, 0, 1, 20)
+		addresses := map[uint32]string{}
 		for _, n := range nodes {
-			_, err := n.replicas[0].Reconfigure(ctx, replication.Change{Epoch: 1, Members: members})
-			if err == nil || n.replicas[0].Membership().Epoch == 1 {
-				return true
+			addresses[uint32(n.id)] = n.address
+		}
+		listener, err := network.Listen("127.0.0.1:0")
+		require.NoError(t, err)
+		fresh := newNode(t, 4, listener, addresses)
+		fresh.start(t, 0)
+		goes := nodes[int(leader.id)%3]
+		var members []replication.Member
+		for _, n := range append(nodes, fresh) {
+			if n != goes {
+				members = append(members, replication.Member{ID: n.id, Address: n.address})
 			}
 		}
-		return false
+		testutil.Eventually(t, "the members change", func() bool {
+			for _, n := range nodes {
+				_, err := n.replicas[0].Reconfigure(ctx, replication.Change{Epoch: 1, Members: members})
+				if err == nil || n.replicas[0].Membership().Epoch == 1 {
+					return true
+				}
+			}
+			return false
+		})
+		testutil.Eventually(t, "the new member has joined and the old one has left", func() bool {
+			return fresh.replicas[0].Status().Protocol == "normal" && goes.replicas[0].Status().Protocol == "left"
+		})
+		goes.stop(t, 0)
+		all := append(nodes, fresh)
+		commit(ctx, t, all, 0, 21, 30)
+		testutil.Eventually(t, "the new member has applied all operations", func() bool { return fresh.machines[0].read() == 30 })
 	})
-	testutil.Eventually(t, "the new member has joined and the old one has left", func() bool {
-		return fresh.replicas[0].Status().Protocol == "normal" && goes.replicas[0].Status().Protocol == "left"
-	})
-	goes.stop(t, 0)
-	all := append(nodes, fresh)
-	commit(ctx, t, all, 0, 21, 30)
-	testutil.Eventually(t, "the new member has applied all operations", func() bool { return fresh.machines[0].read() == 30 })
 }
