@@ -128,12 +128,12 @@ type keyTable struct {
 	oids    []string
 }
 
-func (n *keyTable) number(oid string) int32 {
-	if number, ok := n.numbers[oid]; ok {
+func (t *keyTable) number(oid string) int32 {
+	if number, ok := t.numbers[oid]; ok {
 		return number
 	}
-	number := int32(len(n.oids))
-	n.numbers[oid] = number
-	n.oids = append(n.oids, oid)
+	number := int32(len(t.oids))
+	t.numbers[oid] = number
+	t.oids = append(t.oids, oid)
 	return number
 }

@@ -23,32 +23,32 @@ type keyState struct {
 }
 
 // at returns the state for a reader at a timestamp.
-func (n *keyState) at(ts txn.Timestamp) keyState {
-	now := *n
-	if n.expires != 0 && n.expires <= ts {
+func (s *keyState) at(ts txn.Timestamp) keyState {
+	now := *s
+	if s.expires != 0 && s.expires <= ts {
 		now.present, now.value, now.bytes = false, 0, nil
 	}
 	return now
 }
 
 // write applies a write, and reports whether it fits the value before it.
-func (n *keyState) write(w *Write, ts txn.Timestamp, writer *Transaction) (fits bool) {
-	before, e := n.at(ts), w.Entry
-	*n = keyState{writer: writer, version: ts, present: !w.Delete, value: w.Value}
+func (s *keyState) write(w *Write, ts txn.Timestamp, writer *Transaction) (fits bool) {
+	before, e := s.at(ts), w.Entry
+	*s = keyState{writer: writer, version: ts, present: !w.Delete, value: w.Value}
 	if e == nil {
 		return true
 	}
 	if before.present && e.Kind != txn.Put && e.Kind != txn.Delete { // an atomic operation keeps the expiry
-		n.expires = before.expires
+		s.expires = before.expires
 	} else {
-		n.expires = spec.Expiry(ts, e.Lasts)
+		s.expires = spec.Expiry(ts, e.Lasts)
 	}
 	if before.present && before.bytes == nil && e.Kind != txn.Put && e.Kind != txn.Delete { // the result is unknown too
-		n.present = true
+		s.present = true
 		return true
 	}
-	n.bytes, fits = spec.Apply(before.bytes, e)
-	n.present = n.bytes != nil
+	s.bytes, fits = spec.Apply(before.bytes, e)
+	s.present = s.bytes != nil
 	return fits
 }
 
@@ -162,35 +162,35 @@ func (r *replay) verifyScan(t *Transaction, within txn.Range) (err error) {
 }
 
 // matches reports whether a read matches this state.
-func (n *keyState) matches(read Read) bool {
-	if !n.present || !read.Present {
-		return n.present == read.Present
+func (s *keyState) matches(read Read) bool {
+	if !s.present || !read.Present {
+		return s.present == read.Present
 	}
-	return (read.Version == n.version || read.AnyVersion) && (read.Value == 0 || n.value == 0 || read.Value == n.value) &&
-		(read.Bytes == nil || n.bytes == nil || bytes.Equal(*read.Bytes, n.bytes))
+	return (read.Version == s.version || read.AnyVersion) && (read.Value == 0 || s.value == 0 || read.Value == s.value) &&
+		(read.Bytes == nil || s.bytes == nil || bytes.Equal(*read.Bytes, s.bytes))
 }
 
-func (n *keyState) counterexample(t *Transaction, read Read) *Counterexample {
+func (s *keyState) counterexample(t *Transaction, read Read) *Counterexample {
 	found := &Counterexample{
-		Transaction: *t, Other: n.writer, OID: read.OID, Read: read,
-		Want: Read{OID: read.OID, Version: n.version, Present: n.present, Value: n.value},
+		Transaction: *t, Other: s.writer, OID: read.OID, Read: read,
+		Want: Read{OID: read.OID, Version: s.version, Present: s.present, Value: s.value},
 	}
-	if read.Bytes != nil && n.bytes != nil {
-		found.Want.Bytes = new(n.bytes)
+	if read.Bytes != nil && s.bytes != nil {
+		found.Want.Bytes = new(s.bytes)
 	}
-	if n.writer == nil && n.version != 0 {
-		found.Other = &Transaction{TS: n.version}
+	if s.writer == nil && s.version != 0 {
+		found.Other = &Transaction{TS: s.version}
 	}
 	switch {
 	case read.Version > t.TS || read.Version == t.TS && !t.Snapshot:
 		found.Why = "it read a version from its future"
-	case read.Present && !n.present && n.expires != 0 && (read.Version == n.version || read.AnyVersion):
+	case read.Present && !s.present && s.expires != 0 && (read.Version == s.version || read.AnyVersion):
 		found.Why = "it read an expired value"
-	case read.Present && n.present && (read.Version == n.version || read.AnyVersion) && read.Bytes != nil && n.bytes != nil:
+	case read.Present && s.present && (read.Version == s.version || read.AnyVersion) && read.Bytes != nil && s.bytes != nil:
 		found.Why = "it read a value that the preceding writes do not produce"
-	case read.Version == n.version:
+	case read.Version == s.version:
 		found.Why = "it read a value that no transaction wrote"
-	case read.Version < n.version:
+	case read.Version < s.version:
 		found.Why = "it missed a write"
 	default:
 		found.Why = "it read a write that is not in the history"

@@ -20,11 +20,11 @@ type membership struct {
 	removed bool
 }
 
-func (s membership) equal(other membership) bool {
-	if s.group == nil || other.group == nil {
-		return s == other
+func (m membership) equal(other membership) bool {
+	if m.group == nil || other.group == nil {
+		return m == other
 	}
-	return s.removed == other.removed && s.group.Epoch == other.group.Epoch && slices.Equal(s.group.Members, other.group.Members)
+	return m.removed == other.removed && m.group.Epoch == other.group.Epoch && slices.Equal(m.group.Members, other.group.Members)
 }
 
 // readMembership asks the group for its members. It must not be called within a step.

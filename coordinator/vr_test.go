@@ -33,34 +33,34 @@ type cable struct {
 	deliver func(core.ReplicaID, []byte)
 }
 
-func (w *cable) Send(to core.ReplicaID, payload []byte) {
-	w.wires.mu.Lock()
-	other := w.wires.ends[to]
-	if w.wires.off == to || w.wires.off == w.id {
+func (c *cable) Send(to core.ReplicaID, payload []byte) {
+	c.wires.mu.Lock()
+	other := c.wires.ends[to]
+	if c.wires.off == to || c.wires.off == c.id {
 		other = nil
 	}
-	w.wires.mu.Unlock()
+	c.wires.mu.Unlock()
 	if other == nil {
 		return
 	}
 	other.mu.RLock()
 	defer other.mu.RUnlock()
 	if other.deliver != nil {
-		other.deliver(w.id, payload)
+		other.deliver(c.id, payload)
 	}
 }
 
-func (w *cable) Receive(deliver func(core.ReplicaID, []byte)) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.deliver = deliver
+func (c *cable) Receive(deliver func(core.ReplicaID, []byte)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.deliver = deliver
 }
 
-func (w *cable) Reach([]core.Member) {}
+func (c *cable) Reach([]core.Member) {}
 
-func (w *cable) ServeCheckpoints(vr.OpenFunc) {}
+func (c *cable) ServeCheckpoints(vr.OpenFunc) {}
 
-func (w *cable) FetchCheckpoint(context.Context, core.ReplicaID, replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
+func (c *cable) FetchCheckpoint(context.Context, core.ReplicaID, replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
 	return nil, nil, errors.ErrUnsupported
 }
 

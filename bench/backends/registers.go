@@ -105,7 +105,7 @@ func (r *registers) Snapshot() (replication.Snapshot, error) {
 }
 
 // WriteTo writes the state; equal states give equal bytes.
-func (c *registersSnapshot) WriteTo(w io.Writer) (int64, error) {
+func (s *registersSnapshot) WriteTo(w io.Writer) (int64, error) {
 	total := int64(0)
 	write := func(data []byte) error {
 		n, err := w.Write(data)
@@ -113,10 +113,10 @@ func (c *registersSnapshot) WriteTo(w io.Writer) (int64, error) {
 		return err
 	}
 	head := []uint64{
-		c.state.Operations, uint64(c.state.Hash), c.state.Repeated, c.state.Malformed, uint64(len(c.last)), uint64(len(c.values)),
+		s.state.Operations, uint64(s.state.Hash), s.state.Repeated, s.state.Malformed, uint64(len(s.last)), uint64(len(s.values)),
 	}
-	for _, proposer := range slices.Sorted(maps.Keys(c.last)) {
-		head = append(head, uint64(proposer), c.last[proposer])
+	for _, proposer := range slices.Sorted(maps.Keys(s.last)) {
+		head = append(head, uint64(proposer), s.last[proposer])
 	}
 	var data []byte
 	for _, number := range head {
@@ -125,9 +125,9 @@ func (c *registersSnapshot) WriteTo(w io.Writer) (int64, error) {
 	if err := write(data); err != nil {
 		return total, err
 	}
-	for _, register := range slices.Sorted(maps.Keys(c.values)) {
-		data = binary.AppendUvarint(binary.AppendUvarint(data[:0], uint64(register)), uint64(len(c.values[register])))
-		if err := write(append(data, c.values[register]...)); err != nil {
+	for _, register := range slices.Sorted(maps.Keys(s.values)) {
+		data = binary.AppendUvarint(binary.AppendUvarint(data[:0], uint64(register)), uint64(len(s.values[register])))
+		if err := write(append(data, s.values[register]...)); err != nil {
 			return total, err
 		}
 	}

@@ -29,10 +29,10 @@ type Environment struct {
 }
 
 // String describes the machine and the program.
-func (p Environment) String() string {
-	text := fmt.Sprintf("%d cores, %s, %s", p.CPU, p.OS, p.Go)
-	if p.Revision != "" {
-		text += ", revision " + p.Revision
+func (e Environment) String() string {
+	text := fmt.Sprintf("%d cores, %s, %s", e.CPU, e.OS, e.Go)
+	if e.Revision != "" {
+		text += ", revision " + e.Revision
 	}
 	return text
 }

@@ -19,18 +19,18 @@ type option struct{ name, value string }
 const faultSeparator = "; "
 
 // String writes the flag as a shell and the command accept it.
-func (f option) String() string {
-	switch f.name {
+func (o option) String() string {
+	switch o.name {
 	case "leases", "together", "tls":
-		return "--" + f.name + "=" + quoted(f.value)
+		return "--" + o.name + "=" + quoted(o.value)
 	case "fault":
 		var flags []string
-		for fault := range strings.SplitSeq(f.value, faultSeparator) {
+		for fault := range strings.SplitSeq(o.value, faultSeparator) {
 			flags = append(flags, "--fault "+quoted(fault))
 		}
 		return strings.Join(flags, " ")
 	default:
-		return "--" + f.name + " " + quoted(f.value)
+		return "--" + o.name + " " + quoted(o.value)
 	}
 }
 

@@ -50,21 +50,21 @@ type system interface {
 type localCluster struct{ *bench.Cluster }
 
 // run measures once and then deletes its keys, so that every run starts from the same state.
-func (o localCluster) run(ctx context.Context, load bench.Options) (*bench.Result, error) {
+func (c localCluster) run(ctx context.Context, load bench.Options) (*bench.Result, error) {
 	if load.Prefix == "" {
 		load.Prefix = bench.NewPrefix()
 	}
-	result, err := bench.Run(ctx, o.Target, load)
+	result, err := bench.Run(ctx, c.Target, load)
 	if err == nil && result.Unmeasured != "" { // a report compares these figures too
 		err = fmt.Errorf("%w: %s", bench.ErrUnmeasured, result.Unmeasured)
 	}
 	if err != nil {
 		return result, err
 	}
-	if err := bench.Delete(ctx, o.Target, load); err != nil {
+	if err := bench.Delete(ctx, c.Target, load); err != nil {
 		return nil, fmt.Errorf("deleting the run's keys: %w", err)
 	}
-	count, err := bench.Count(ctx, o.Target, load)
+	count, err := bench.Count(ctx, c.Target, load)
 	if err == nil && count > 0 {
 		err = fmt.Errorf("%w: %d keys still exist after they were deleted", bench.ErrNotSerializable, count)
 	}

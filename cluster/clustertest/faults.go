@@ -113,13 +113,13 @@ func (f *Faults) faultFor(part *txn.Transaction) *fault {
 }
 
 // settle records that a shard's outcome is certain, and returns the callback to run after unlocking. The caller holds the lock.
-func (m *fault) settle(shard uint32) (then func()) {
-	_, first := m.unsettled[shard]
-	delete(m.unsettled, shard)
-	if !first || len(m.unsettled) > 0 || m.then == nil {
+func (f *fault) settle(shard uint32) (then func()) {
+	_, first := f.unsettled[shard]
+	delete(f.unsettled, shard)
+	if !first || len(f.unsettled) > 0 || f.then == nil {
 		return func() {}
 	}
-	return m.then
+	return f.then
 }
 
 // passes reports whether a transaction's messages are delivered. After the test all are, so that the clerk can close.

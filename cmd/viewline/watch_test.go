@@ -25,11 +25,11 @@ type lineLimitWriter struct {
 	cancel context.CancelFunc
 }
 
-func (u *lineLimitWriter) Write(text []byte) (int, error) {
-	if u.lines -= bytes.Count(text, []byte("\n")); u.lines <= 0 {
-		u.cancel()
+func (w *lineLimitWriter) Write(text []byte) (int, error) {
+	if w.lines -= bytes.Count(text, []byte("\n")); w.lines <= 0 {
+		w.cancel()
 	}
-	return u.Buffer.Write(text)
+	return w.Buffer.Write(text)
 }
 
 // watchLines runs `viewline watch` until it has printed a number of lines.

@@ -176,10 +176,10 @@ type lossyTransport struct {
 	asked, lost atomic.Uint64
 }
 
-func (f *lossyTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	response, err := f.RoundTripper.RoundTrip(r)
-	if err == nil && r.Method == http.MethodPost && f.asked.Add(1)%5 == 0 {
-		f.lost.Add(1)
+func (l *lossyTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	response, err := l.RoundTripper.RoundTrip(r)
+	if err == nil && r.Method == http.MethodPost && l.asked.Add(1)%5 == 0 {
+		l.lost.Add(1)
 		return nil, errors.Join(errors.New("the answer is lost"), response.Body.Close())
 	}
 	return response, err

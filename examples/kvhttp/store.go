@@ -160,17 +160,17 @@ func readBytes(in *bufio.Reader, limit uint64) ([]byte, error) {
 // in key order.
 type snapshot map[string][]byte
 
-func (f snapshot) WriteTo(w io.Writer) (written int64, err error) {
+func (s snapshot) WriteTo(w io.Writer) (written int64, err error) {
 	out := bufio.NewWriter(w)
 	put := func(data []byte) {
 		n, _ := out.Write(data) // Flush returns the error
 		written += int64(n)
 	}
-	put(binary.AppendUvarint(nil, uint64(len(f))))
-	for _, key := range slices.Sorted(maps.Keys(f)) {
+	put(binary.AppendUvarint(nil, uint64(len(s))))
+	for _, key := range slices.Sorted(maps.Keys(s)) {
 		put(append(binary.AppendUvarint(nil, uint64(len(key))), key...))
-		put(binary.AppendUvarint(nil, uint64(len(f[key]))))
-		put(f[key])
+		put(binary.AppendUvarint(nil, uint64(len(s[key]))))
+		put(s[key])
 	}
 	return written, out.Flush()
 }

@@ -144,8 +144,8 @@ func (t *Tree) Restore(r io.Reader) error {
 // snapshot is the snapshot: a JSON object, whose keys are in order.
 type snapshot map[string]string
 
-func (f snapshot) WriteTo(w io.Writer) (int64, error) {
-	text, err := json.Marshal(map[string]string(f))
+func (s snapshot) WriteTo(w io.Writer) (int64, error) {
+	text, err := json.Marshal(map[string]string(s))
 	if err != nil {
 		return 0, fmt.Errorf("metadata: checkpoint: %w", err)
 	}

@@ -62,27 +62,27 @@ func readIndex(ctx context.Context, store Store, files []File, from string, byte
 	return x, nil
 }
 
-func (x *index) apply(at position, p *pb.BackupPart) {
+func (idx *index) apply(at position, p *pb.BackupPart) {
 	if p.GetCovers() {
-		x.deleteOmitted(p)
+		idx.deleteOmitted(p)
 	}
 	for _, object := range p.GetObjects() {
 		oid := string(object.GetOid())
 		switch {
-		case !x.within.Contains(oid):
+		case !idx.within.Contains(oid):
 		case object.GetState() == pb.BackupState_BACKUP_STATE_PRESENT:
-			x.set(oid, entry{at: at, hash: x.hash(object.GetValue()), expires: txn.Timestamp(object.GetExpires())})
+			idx.set(oid, entry{at: at, hash: idx.hash(object.GetValue()), expires: txn.Timestamp(object.GetExpires())})
 		case object.GetState() == pb.BackupState_BACKUP_STATE_ABSENT:
-			x.delete(oid)
+			idx.delete(oid)
 		}
 	}
 }
 
 // deleteOmitted deletes the keys that a record's range covers and the record does not name.
-func (x *index) deleteOmitted(p *pb.BackupPart) {
+func (idx *index) deleteOmitted(p *pb.BackupPart) {
 	covered := txn.Range{From: string(p.GetFrom()), To: string(p.GetTo())}
 	var omitted []string
-	x.entries.Ascend(covered.From, func(oid string, _ entry) bool {
+	idx.entries.Ascend(covered.From, func(oid string, _ entry) bool {
 		if !covered.Contains(oid) {
 			return false
 		}
@@ -95,32 +95,32 @@ func (x *index) deleteOmitted(p *pb.BackupPart) {
 		return true
 	})
 	for _, oid := range omitted {
-		x.delete(oid)
+		idx.delete(oid)
 	}
 }
 
-func (x *index) set(oid string, e entry) {
-	if _, replaced := x.entries.Set(oid, e); !replaced {
-		x.bytes += len(oid) + entryBytes
+func (idx *index) set(oid string, e entry) {
+	if _, replaced := idx.entries.Set(oid, e); !replaced {
+		idx.bytes += len(oid) + entryBytes
 	}
-	for x.bytes > x.bytesMax && x.entries.Len() > 1 {
-		x.within.To, _, _ = x.entries.Max()
-		x.delete(x.within.To)
-	}
-}
-
-func (x *index) delete(oid string) {
-	if _, found := x.entries.Delete(oid); found {
-		x.bytes -= len(oid) + entryBytes
+	for idx.bytes > idx.bytesMax && idx.entries.Len() > 1 {
+		idx.within.To, _, _ = idx.entries.Max()
+		idx.delete(idx.within.To)
 	}
 }
 
-func (x *index) hash(value []byte) uint64 { return maphash.Bytes(x.seed, value) }
+func (idx *index) delete(oid string) {
+	if _, found := idx.entries.Delete(oid); found {
+		idx.bytes -= len(oid) + entryBytes
+	}
+}
+
+func (idx *index) hash(value []byte) uint64 { return maphash.Bytes(idx.seed, value) }
 
 // values calls do with the last value of each indexed key. It skips files that have none.
-func (x *index) values(ctx context.Context, store Store, files []File, progress func(files int), do func(*pb.BackupObject, entry) error) error {
+func (idx *index) values(ctx context.Context, store Store, files []File, progress func(files int), do func(*pb.BackupObject, entry) error) error {
 	needed := make([]bool, len(files))
-	x.entries.Scan(func(_ string, e entry) bool {
+	idx.entries.Scan(func(_ string, e entry) bool {
 		needed[e.at.file] = true
 		return true
 	})
@@ -131,7 +131,7 @@ func (x *index) values(ctx context.Context, store Store, files []File, progress 
 		at := position{file: int32(i)}
 		err := each(ctx, store, file, func(p *pb.BackupPart) error {
 			for _, object := range p.GetObjects() {
-				if e, found := x.entries.Get(string(object.GetOid())); found && e.at == at {
+				if e, found := idx.entries.Get(string(object.GetOid())); found && e.at == at {
 					if err := do(object, e); err != nil {
 						return err
 					}

@@ -51,37 +51,37 @@ func run(t *testing.T, scenario func(*testbed)) {
 	})
 }
 
-func (b *testbed) listen(address string, serve func(*tls.Conn)) {
+func (bed *testbed) listen(address string, serve func(*tls.Conn)) {
 	source, err := certs.Untrusted()
-	require.NoError(b, err)
-	listener, err := b.network.Listen(address)
-	require.NoError(b, err)
-	b.Cleanup(func() { listener.Close() })
-	b.running.Go(func() {
+	require.NoError(bed, err)
+	listener, err := bed.network.Listen(address)
+	require.NoError(bed, err)
+	bed.Cleanup(func() { listener.Close() })
+	bed.running.Go(func() {
 		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
-			b.running.Go(func() { source.Server(certs.ServerOptions{Enroll: serve}).ServerHandshake(conn) })
+			bed.running.Go(func() { source.Server(certs.ServerOptions{Enroll: serve}).ServerHandshake(conn) })
 		}
 	})
 }
 
-func (b *testbed) dial(address string) net.Conn {
-	conn, err := b.network.Dial(b.Context(), "", address)
-	require.NoError(b, err)
+func (bed *testbed) dial(address string) net.Conn {
+	conn, err := bed.network.Dial(bed.Context(), "", address)
+	require.NoError(bed, err)
 	return conn
 }
 
 // session returns a TLS session with the server, and the hello that is valid in it.
-func (b *testbed) session() (*tls.Conn, []byte) {
-	conn := tls.Client(b.dial("server:1"), clientConfig())
-	b.Cleanup(func() { conn.Close() })
-	require.NoError(b, conn.Handshake())
-	own, err := proof(conn, b.key, clientLabel)
-	require.NoError(b, err)
-	return conn, append(binary.BigEndian.AppendUint64(nil, b.key.ID()), own...)
+func (bed *testbed) session() (*tls.Conn, []byte) {
+	conn := tls.Client(bed.dial("server:1"), clientConfig())
+	bed.Cleanup(func() { conn.Close() })
+	require.NoError(bed, conn.Handshake())
+	own, err := proof(conn, bed.key, clientLabel)
+	require.NoError(bed, err)
+	return conn, append(binary.BigEndian.AppendUint64(nil, bed.key.ID()), own...)
 }
 
-func (b *testbed) call(address string, key Key) ([]byte, error) {
-	return Call(b.Context(), b.dial(address), key, []byte("request"))
+func (bed *testbed) call(address string, key Key) ([]byte, error) {
+	return Call(bed.Context(), bed.dial(address), key, []byte("request"))
 }
 
 // send sends a hello and a request without waiting for the verdict, and returns the verdict.

@@ -193,9 +193,9 @@ type contextReader struct {
 	io.Reader
 }
 
-func (b contextReader) Read(into []byte) (int, error) {
-	if err := context.Cause(b.ctx); err != nil {
+func (r contextReader) Read(into []byte) (int, error) {
+	if err := context.Cause(r.ctx); err != nil {
 		return 0, err
 	}
-	return b.Reader.Read(into)
+	return r.Reader.Read(into)
 }

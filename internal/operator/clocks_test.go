@@ -18,10 +18,10 @@ type skewedNode struct {
 	ahead  *time.Duration
 }
 
-func (o *skewedNode) NodeStatus(context.Context, *pb.NodeStatusRequest) (*pb.NodeStatusResponse, error) {
-	response := &pb.NodeStatusResponse{Replicas: []*pb.ReplicaStatus{o.status}}
-	if o.ahead != nil {
-		response.Clock = time.Now().Add(*o.ahead).UnixMicro()
+func (n *skewedNode) NodeStatus(context.Context, *pb.NodeStatusRequest) (*pb.NodeStatusResponse, error) {
+	response := &pb.NodeStatusResponse{Replicas: []*pb.ReplicaStatus{n.status}}
+	if n.ahead != nil {
+		response.Clock = time.Now().Add(*n.ahead).UnixMicro()
 	}
 	return response, nil
 }

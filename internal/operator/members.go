@@ -191,20 +191,20 @@ type memberSearch struct {
 }
 
 // queryNew queries the known members that were not queried yet, and reports whether there were any.
-func (f *memberSearch) queryNew(ctx context.Context, timeout time.Duration, dial []grpc.DialOption) bool {
+func (s *memberSearch) queryNew(ctx context.Context, timeout time.Duration, dial []grpc.DialOption) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var addresses []string
 	add := func(address string) {
-		_, responded := f.responses[address]
-		if address != "" && !responded && f.failures[address] == nil && !slices.Contains(addresses, address) && len(addresses) < concurrentRequestsMax {
+		_, responded := s.responses[address]
+		if address != "" && !responded && s.failures[address] == nil && !slices.Contains(addresses, address) && len(addresses) < concurrentRequestsMax {
 			addresses = append(addresses, address)
 		}
 	}
-	for _, member := range f.group.Members {
+	for _, member := range s.group.Members {
 		add(member.Address)
 	}
-	for _, m := range f.responses {
+	for _, m := range s.responses {
 		for _, member := range m.Members {
 			add(member.Address)
 		}
@@ -212,14 +212,14 @@ func (f *memberSearch) queryNew(ctx context.Context, timeout time.Duration, dial
 	responses, failures := make([]Membership, len(addresses)), make([]error, len(addresses))
 	var wg sync.WaitGroup
 	for i, address := range addresses {
-		wg.Go(func() { responses[i], failures[i] = FetchMembership(ctx, f.group.ID, address, dial...) })
+		wg.Go(func() { responses[i], failures[i] = FetchMembership(ctx, s.group.ID, address, dial...) })
 	}
 	wg.Wait()
 	for i, address := range addresses {
 		if failures[i] == nil {
-			f.responses[address] = responses[i]
+			s.responses[address] = responses[i]
 		} else {
-			f.failures[address] = failures[i]
+			s.failures[address] = failures[i]
 		}
 	}
 	return len(addresses) > 0
@@ -227,8 +227,8 @@ func (f *memberSearch) queryNew(ctx context.Context, timeout time.Duration, dial
 
 // newest returns the newest epoch. Addresses that it lacks are taken from the replicas whose configuration has
 // them: the initial members of a group may know each other only through their configuration.
-func (f *memberSearch) newest() (newest Membership, err error) {
-	for address, m := range f.responses {
+func (s *memberSearch) newest() (newest Membership, err error) {
+	for address, m := range s.responses {
 		if newest.Members != nil && m.Cluster != newest.Cluster {
 			return Membership{}, fmt.Errorf("%w: %s is in cluster %s, %s is in %s", ErrClusterMismatch, address, m.Cluster, newest.Self.Address, newest.Cluster)
 		}
@@ -237,11 +237,11 @@ func (f *memberSearch) newest() (newest Membership, err error) {
 		}
 	}
 	if newest.Members == nil {
-		return Membership{}, f.noResponseError()
+		return Membership{}, s.noResponseError()
 	}
 	for i := range newest.Members {
 		if member := &newest.Members[i]; member.Address == "" {
-			for _, known := range f.group.Members {
+			for _, known := range s.group.Members {
 				if known.Replica == member.Replica {
 					member.Address = known.Address
 				}
@@ -253,16 +253,16 @@ func (f *memberSearch) newest() (newest Membership, err error) {
 
 // reachableGroup returns the members at their recorded addresses. A member that has moved, and does not respond there, gets the
 // address at which it was found.
-func (f *memberSearch) reachableGroup(newest *Membership) Group {
+func (s *memberSearch) reachableGroup(newest *Membership) Group {
 	group := newest.AsGroup()
 	for i := range group.Members {
 		member := &group.Members[i]
 		recorded, _ := newest.Member(member.Replica)
-		if m, responded := f.responses[member.Address]; responded && m.Self.Replica == member.Replica {
+		if m, responded := s.responses[member.Address]; responded && m.Self.Replica == member.Replica {
 			continue
 		}
-		for _, address := range slices.Sorted(maps.Keys(f.responses)) {
-			if self := f.responses[address].Self; self.Replica == recorded.Replica && self.Incarnation == recorded.Incarnation {
+		for _, address := range slices.Sorted(maps.Keys(s.responses)) {
+			if self := s.responses[address].Self; self.Replica == recorded.Replica && self.Incarnation == recorded.Incarnation {
 				member.Address = address
 			}
 		}
@@ -290,11 +290,11 @@ func (m *Membership) fromMember() bool {
 }
 
 // noResponseError returns the error when no replica of the group responded.
-func (f *memberSearch) noResponseError() error {
+func (s *memberSearch) noResponseError() error {
 	var reasons []string
 	others := 0
-	for _, address := range slices.Sorted(maps.Keys(f.failures)) {
-		reason := f.failures[address]
+	for _, address := range slices.Sorted(maps.Keys(s.failures)) {
+		reason := s.failures[address]
 		if errors.Is(reason, ErrUnchangeable) {
 			return reason
 		}
@@ -307,5 +307,5 @@ func (f *memberSearch) noResponseError() error {
 	if others > 0 && others == len(reasons) {
 		why = ErrNoReplica
 	}
-	return fmt.Errorf("%w: no replica of group %d responded (%s)", why, f.group.ID, strings.Join(reasons, "; "))
+	return fmt.Errorf("%w: no replica of group %d responded (%s)", why, s.group.ID, strings.Join(reasons, "; "))
 }

@@ -112,33 +112,33 @@ const (
 )
 
 // plan determines the current and the future members.
-func (c *reconfiguration) plan(ctx context.Context, group Group, change *Change) (err error) {
-	if c.before, err = AwaitMembers(ctx, c.withMoved(ctx, group, change), c.options.Dial...); err != nil {
+func (rc *reconfiguration) plan(ctx context.Context, group Group, change *Change) (err error) {
+	if rc.before, err = AwaitMembers(ctx, rc.withMoved(ctx, group, change), rc.options.Dial...); err != nil {
 		return err
 	}
 	learners := make([]Membership, len(change.Add))
 	for i, address := range change.Add {
-		if learners[i], err = c.identifyLearner(ctx, group.ID, address); err != nil {
+		if learners[i], err = rc.identifyLearner(ctx, group.ID, address); err != nil {
 			return err
 		}
 	}
-	next, err := change.plan(&c.before.Membership, learners, group.Members)
+	next, err := change.plan(&rc.before.Membership, learners, group.Members)
 	if err != nil {
 		return err
 	}
-	c.result = ChangeResult{
-		Group: group.ID, Epoch: c.before.Epoch + 1, Members: next, DryRun: c.options.DryRun, Advice: Advice(c.before.Members, next),
+	rc.result = ChangeResult{
+		Group: group.ID, Epoch: rc.before.Epoch + 1, Members: next, DryRun: rc.options.DryRun, Advice: Advice(rc.before.Members, next),
 	}
-	c.primary = c.before.primaryAddress()
+	rc.primary = rc.before.primaryAddress()
 	return nil
 }
 
 // withMoved adds the members that have moved, and those that they list, to the replicas to query. If all members have moved,
 // none responds at the addresses that the cluster knows.
-func (c *reconfiguration) withMoved(ctx context.Context, group Group, change *Change) Group {
+func (rc *reconfiguration) withMoved(ctx context.Context, group Group, change *Change) Group {
 	group.Members = slices.Clone(group.Members)
 	for _, address := range change.Add {
-		m, err := FetchMembership(ctx, group.ID, address, c.options.Dial...)
+		m, err := FetchMembership(ctx, group.ID, address, rc.options.Dial...)
 		if err != nil || !change.moves(m.Self) || !m.fromMember() {
 			continue // the search for new replicas reports the error
 		}
@@ -152,26 +152,26 @@ func (c *reconfiguration) withMoved(ctx context.Context, group Group, change *Ch
 const startupGrace = 3 * time.Second
 
 // identifyLearner fetches a new replica's identity from its node, which may still be starting.
-func (c *reconfiguration) identifyLearner(ctx context.Context, group uint32, address string) (self Membership, err error) {
+func (rc *reconfiguration) identifyLearner(ctx context.Context, group uint32, address string) (self Membership, err error) {
 	start := time.Now()
-	err = c.retry(ctx, retryLater, func(ctx context.Context) (retryAction, error) {
-		self, err = FetchMembership(ctx, group, address, c.options.Dial...)
+	err = rc.retry(ctx, retryLater, func(ctx context.Context) (retryAction, error) {
+		self, err = FetchMembership(ctx, group, address, rc.options.Dial...)
 		switch {
 		case err == nil:
 			return noRetry, nil
 		case errors.Is(err, ErrNoReplica), errors.Is(err, ErrUnchangeable):
 			then := noRetry
-			if errors.Is(err, ErrNoReplica) && !c.options.DryRun && time.Since(start) < startupGrace {
+			if errors.Is(err, ErrNoReplica) && !rc.options.DryRun && time.Since(start) < startupGrace {
 				then = retryLater
 			}
 			return then, fmt.Errorf("%w: %w: create its node with viewline init --join", ErrChange, err)
 		}
 		err = fmt.Errorf("%w: the node of a new replica must be created with viewline init --join, and be running: %w", ErrNotChanged, err)
-		if c.options.DryRun {
+		if rc.options.DryRun {
 			return noRetry, err
 		}
-		if c.options.Progress != nil {
-			c.options.Progress(nil, err)
+		if rc.options.Progress != nil {
+			rc.options.Progress(nil, err)
 		}
 		return retryLater, err
 	})
@@ -179,7 +179,7 @@ func (c *reconfiguration) identifyLearner(ctx context.Context, group uint32, add
 }
 
 // retry repeats a step while it fails with an action up to worst, other than noRetry.
-func (c *reconfiguration) retry(ctx context.Context, worst retryAction, step func(context.Context) (retryAction, error)) error {
+func (rc *reconfiguration) retry(ctx context.Context, worst retryAction, step func(context.Context) (retryAction, error)) error {
 	return Poll(ctx, func() error {
 		then, err := step(ctx)
 		if err != nil && (then == noRetry || then > worst) {
@@ -191,31 +191,31 @@ func (c *reconfiguration) retry(ctx context.Context, worst retryAction, step fun
 
 // dryRun checks that the primary would accept the change, and that the learners have nearly caught up, so that the change is
 // fast.
-func (c *reconfiguration) dryRun(ctx context.Context) (retryAction, error) {
-	then, err := c.request(ctx, true)
-	for _, row := range c.result.Report {
-		before, was := c.before.Member(row.Replica)
+func (rc *reconfiguration) dryRun(ctx context.Context) (retryAction, error) {
+	then, err := rc.request(ctx, true)
+	for _, row := range rc.result.Report {
+		before, was := rc.before.Member(row.Replica)
 		if comes := row.Will && (!was || before.Incarnation < row.Incarnation); err == nil && comes && row.Lag > health.LagMax {
 			then, err = retryLater, fmt.Errorf("%w: replica %d lags by %d operations", ErrNotChanged, row.Replica, row.Lag)
 		}
 	}
-	if c.options.Progress != nil {
-		c.options.Progress(c.result.Report, err)
+	if rc.options.Progress != nil {
+		rc.options.Progress(rc.result.Report, err)
 	}
 	return then, err
 }
 
 // commit makes the change. If the result is unknown, it repeats the request. That is safe, because the request can
 // only start this one epoch with these members.
-func (c *reconfiguration) commit(ctx context.Context) (retryAction, error) {
-	if c.unknownOutcome != nil {
-		c.primary = "" // check the membership first
+func (rc *reconfiguration) commit(ctx context.Context) (retryAction, error) {
+	if rc.unknownOutcome != nil {
+		rc.primary = "" // check the membership first
 	}
-	then, err := c.request(ctx, false)
+	then, err := rc.request(ctx, false)
 	if errors.Is(err, errEpochStarted) {
 		return noRetry, nil
 	}
-	if c.unknownOutcome != nil && then == noRetry && !errors.Is(err, ErrConcurrentChange) {
+	if rc.unknownOutcome != nil && then == noRetry && !errors.Is(err, ErrConcurrentChange) {
 		then = retryLater
 	}
 	return then, err
@@ -225,25 +225,25 @@ func (c *reconfiguration) commit(ctx context.Context) (retryAction, error) {
 var errEpochStarted = errors.New("operator: the epoch has begun")
 
 // request sends a request to the presumed primary.
-func (c *reconfiguration) request(ctx context.Context, dryRun bool) (retryAction, error) {
-	if c.primary == "" {
-		if then, err := c.findPrimary(ctx); err != nil {
+func (rc *reconfiguration) request(ctx context.Context, dryRun bool) (retryAction, error) {
+	if rc.primary == "" {
+		if then, err := rc.findPrimary(ctx); err != nil {
 			return then, err
 		}
 	}
-	asked := c.primary
-	response, err := c.reconfigure(ctx, dryRun)
+	asked := rc.primary
+	response, err := rc.reconfigure(ctx, dryRun)
 	if errors.Is(err, ErrDenied) {
 		return noRetry, err
 	}
 	if err != nil {
-		if c.primary = ""; !dryRun {
-			c.unknownOutcome = err
+		if rc.primary = ""; !dryRun {
+			rc.unknownOutcome = err
 		}
 		return retryElsewhere, fmt.Errorf("%w: %w", ErrNotChanged, err)
 	}
 	if len(response.GetReplicas()) > 0 {
-		c.result.Report = readReport(response.GetReplicas())
+		rc.result.Report = readReport(response.GetReplicas())
 	}
 	rejection := response.GetError()
 	if rejection == nil {
@@ -252,92 +252,92 @@ func (c *reconfiguration) request(ctx context.Context, dryRun bool) (retryAction
 	err = fmt.Errorf("%w: %s", ErrNotChanged, rejection.GetMessage())
 	switch rejection.GetCode() {
 	case pb.Code_CODE_NOT_PRIMARY:
-		if c.primary = rejection.GetPrimaryAddress(); c.primary == asked {
-			c.primary = ""
+		if rc.primary = rejection.GetPrimaryAddress(); rc.primary == asked {
+			rc.primary = ""
 		}
 		return retryElsewhere, err
 	case pb.Code_CODE_UNAVAILABLE, pb.Code_CODE_OVERLOADED, pb.Code_CODE_DEADLINE:
 		return retryLater, err
 	case pb.Code_CODE_OUTCOME_UNKNOWN, pb.Code_CODE_INTERNAL:
-		if c.primary = ""; !dryRun {
-			c.unknownOutcome = errors.New(rejection.GetMessage())
+		if rc.primary = ""; !dryRun {
+			rc.unknownOutcome = errors.New(rejection.GetMessage())
 		}
 		return retryElsewhere, err
 	default:
 		// If the epoch has changed meanwhile, that is the cause. This is checked before an error is returned.
-		if then, missed := c.findPrimary(ctx); missed != nil {
-			c.primary = ""
+		if then, missed := rc.findPrimary(ctx); missed != nil {
+			rc.primary = ""
 			return then, missed
 		}
 		return noRetry, fmt.Errorf("%w: %s", ErrChange, rejection.GetMessage())
 	}
 }
 
-func (c *reconfiguration) reconfigure(ctx context.Context, dryRun bool) (*pb.ReconfigureResponse, error) {
+func (rc *reconfiguration) reconfigure(ctx context.Context, dryRun bool) (*pb.ReconfigureResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, reconfigureTimeout)
 	defer cancel()
-	request := &pb.ReconfigureRequest{Group: c.result.Group, Epoch: c.result.Epoch, DryRun: dryRun}
-	for _, member := range c.result.Members {
+	request := &pb.ReconfigureRequest{Group: rc.result.Group, Epoch: rc.result.Epoch, DryRun: dryRun}
+	for _, member := range rc.result.Members {
 		request.Members = append(request.Members, &pb.GroupMember{
 			Replica: member.Replica, Address: member.Address, Incarnation: member.Incarnation, Witness: member.Witness,
 		})
 	}
-	return callAdmin(c.primary, c.options.Dial, func(client pb.AdminServiceClient) (*pb.ReconfigureResponse, error) {
+	return callAdmin(rc.primary, rc.options.Dial, func(client pb.AdminServiceClient) (*pb.ReconfigureResponse, error) {
 		return client.Reconfigure(ctx, request)
 	})
 }
 
-// findPrimary sets c.primary, or reports that a new epoch has started in the meantime.
-func (c *reconfiguration) findPrimary(ctx context.Context) (retryAction, error) {
-	found, err := findMembers(ctx, c.oldAndNewMembers(), probeTimeout, c.options.Dial)
+// findPrimary sets rc.primary, or reports that a new epoch has started in the meantime.
+func (rc *reconfiguration) findPrimary(ctx context.Context) (retryAction, error) {
+	found, err := findMembers(ctx, rc.oldAndNewMembers(), probeTimeout, rc.options.Dial)
 	switch {
 	case err != nil:
 		return retryElsewhere, fmt.Errorf("%w: %w", ErrNotChanged, err)
-	case found.Epoch == c.result.Epoch && c.unknownOutcome != nil && slices.Equal(found.Members, c.result.Members):
+	case found.Epoch == rc.result.Epoch && rc.unknownOutcome != nil && slices.Equal(found.Members, rc.result.Members):
 		return noRetry, errEpochStarted
-	case found.Epoch > c.result.Epoch && c.unknownOutcome != nil:
+	case found.Epoch > rc.result.Epoch && rc.unknownOutcome != nil:
 		return noRetry, fmt.Errorf("%w: %w: the group is now in epoch %d, with %s", ErrChangeUnknown, ErrConcurrentChange, found.Epoch, idsOf(found.Members))
-	case found.Epoch >= c.result.Epoch:
+	case found.Epoch >= rc.result.Epoch:
 		return noRetry, fmt.Errorf("%w: %w: the group is in epoch %d, with %s", ErrNotChanged, ErrConcurrentChange, found.Epoch, idsOf(found.Members))
 	case found.Primary == 0:
 		return retryElsewhere, fmt.Errorf("%w: %w", ErrNotChanged, ErrNoPrimary)
 	}
-	c.primary = found.primaryAddress()
+	rc.primary = found.primaryAddress()
 	return noRetry, nil
 }
 
 // oldAndNewMembers returns the members before and after the change.
-func (c *reconfiguration) oldAndNewMembers() Group {
-	group := c.before.AsGroup()
-	for _, member := range c.result.Members {
+func (rc *reconfiguration) oldAndNewMembers() Group {
+	group := rc.before.AsGroup()
+	for _, member := range rc.result.Members {
 		group.Members = append(group.Members, Member{Replica: member.Replica, Address: member.Address, Witness: member.Witness})
 	}
 	return group
 }
 
 // commitError returns the error for a failed commit: ErrChangeUnknown if an attempt may have succeeded.
-func (c *reconfiguration) commitError(err error) error {
-	if c.unknownOutcome == nil || errors.Is(err, ErrConcurrentChange) {
+func (rc *reconfiguration) commitError(err error) error {
+	if rc.unknownOutcome == nil || errors.Is(err, ErrConcurrentChange) {
 		return err
 	}
-	return fmt.Errorf("%w: %w", ErrChangeUnknown, c.unknownOutcome)
+	return fmt.Errorf("%w: %w", ErrChangeUnknown, rc.unknownOutcome)
 }
 
 // statusLeft is the status of a removed replica that the new epoch no longer needs.
 const statusLeft = "left"
 
 // awaitEpoch waits until a primary serves in the new epoch and the former members are no longer needed.
-func (c *reconfiguration) awaitEpoch(ctx context.Context) error {
+func (rc *reconfiguration) awaitEpoch(ctx context.Context) error {
 	err := Poll(ctx, func() error {
-		found, err := findMembers(ctx, c.oldAndNewMembers(), probeTimeout, c.options.Dial)
+		found, err := findMembers(ctx, rc.oldAndNewMembers(), probeTimeout, rc.options.Dial)
 		if err != nil {
 			return err
 		}
-		if found.Epoch < c.result.Epoch || found.Primary == 0 {
+		if found.Epoch < rc.result.Epoch || found.Primary == 0 {
 			return errors.New("the new epoch has no serving primary yet")
 		}
-		c.result.Primary = found.Primary
-		return c.checkRemoved(ctx)
+		rc.result.Primary = found.Primary
+		return rc.checkRemoved(ctx)
 	})
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrUnsettled, err)
@@ -347,28 +347,28 @@ func (c *reconfiguration) awaitEpoch(ctx context.Context) error {
 
 // checkRemoved returns an error while a removed member is still needed. It does not wait for unreachable nodes, because the new
 // epoch already has a serving primary.
-func (c *reconfiguration) checkRemoved(ctx context.Context) error {
-	gone := Group{ID: c.result.Group}
+func (rc *reconfiguration) checkRemoved(ctx context.Context) error {
+	gone := Group{ID: rc.result.Group}
 	stays := map[string]bool{}
-	for _, member := range c.result.Members {
+	for _, member := range rc.result.Members {
 		stays[member.Address] = true
 	}
-	next := Membership{Members: c.result.Members}
-	for _, member := range c.before.Members {
+	next := Membership{Members: rc.result.Members}
+	for _, member := range rc.before.Members {
 		now, present := next.Member(member.Replica)
 		if !stays[member.Address] && !(present && now.Incarnation == member.Incarnation) {
 			gone.Members = append(gone.Members, Member{Replica: member.Replica, Address: member.Address})
 		}
 	}
-	c.result.Left, c.result.Silent = nil, nil
-	for _, r := range Survey(ctx, []Group{gone}, c.options.Dial...) {
+	rc.result.Left, rc.result.Silent = nil, nil
+	for _, r := range Survey(ctx, []Group{gone}, rc.options.Dial...) {
 		switch {
 		case r.Error != "" || r.Failure != "":
-			c.result.Silent = append(c.result.Silent, r.Replica)
+			rc.result.Silent = append(rc.result.Silent, r.Replica)
 		case r.Status != statusLeft:
 			return fmt.Errorf("replica %d is in state %s and is still needed", r.Replica, r.Status)
 		default:
-			c.result.Left = append(c.result.Left, r.Replica)
+			rc.result.Left = append(rc.result.Left, r.Replica)
 		}
 	}
 	return nil

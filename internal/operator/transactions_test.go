@@ -18,12 +18,12 @@ type transactionsNode struct {
 	hot       *pb.HotObjectsResponse
 }
 
-func (c *transactionsNode) UndecidedTxns(context.Context, *pb.UndecidedTxnsRequest) (*pb.UndecidedTxnsResponse, error) {
-	return c.undecided, nil
+func (n *transactionsNode) UndecidedTxns(context.Context, *pb.UndecidedTxnsRequest) (*pb.UndecidedTxnsResponse, error) {
+	return n.undecided, nil
 }
 
-func (c *transactionsNode) HotObjects(context.Context, *pb.HotObjectsRequest) (*pb.HotObjectsResponse, error) {
-	return c.hot, nil
+func (n *transactionsNode) HotObjects(context.Context, *pb.HotObjectsRequest) (*pb.HotObjectsResponse, error) {
+	return n.hot, nil
 }
 
 // An older release, a shard without a primary and an error response are each reported, and the other shards' results are

@@ -116,19 +116,19 @@ func (r *Router) handleDue(q *request, now int64) {
 func after(now, while int64) int64 { return now + min(while, never-now) }
 
 // noteNodeFailure attributes the node's last failure to a queued request that has no error of its own.
-func (q *request) noteNodeFailure() {
-	if n := q.group.node; q.queue != nil && n != nil && q.last == nil {
-		q.last, q.lastAt = n.lastFailure.err, n.address
+func (r *request) noteNodeFailure() {
+	if n := r.group.node; r.queue != nil && n != nil && r.last == nil {
+		r.last, r.lastAt = n.lastFailure.err, n.address
 	}
 }
 
 // address returns the node that has the request or will get it, if that is known.
-func (q *request) address() string {
+func (r *request) address() string {
 	switch {
-	case q.node != nil:
-		return q.node.address
-	case q.queue != nil && q.group.node != nil:
-		return q.group.node.address
+	case r.node != nil:
+		return r.node.address
+	case r.queue != nil && r.group.node != nil:
+		return r.group.node.address
 	default:
 		return ""
 	}

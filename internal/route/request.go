@@ -115,20 +115,20 @@ func appendKeys(objects []string, request *pb.Request) []string {
 
 // failure returns the caller's error for a request that fails with err. It names the group, the last node, and the
 // previous error.
-func (q *request) failure(err error, address string) error {
-	place := groupName(q.group.id)
+func (r *request) failure(err error, address string) error {
+	place := groupName(r.group.id)
 	switch {
-	case q.last == nil || errors.Is(err, q.last):
-		err = fmt.Errorf("%s: %w", at(place, cmp.Or(address, q.lastAt)), err)
-	case address == "" || address == q.lastAt:
-		err = fmt.Errorf("%s: %w: %w", at(place, q.lastAt), err, q.last)
+	case r.last == nil || errors.Is(err, r.last):
+		err = fmt.Errorf("%s: %w", at(place, cmp.Or(address, r.lastAt)), err)
+	case address == "" || address == r.lastAt:
+		err = fmt.Errorf("%s: %w: %w", at(place, r.lastAt), err, r.last)
 	default:
-		err = fmt.Errorf("%s: %w; before, at %s: %w", at(place, address), err, q.lastAt, q.last)
+		err = fmt.Errorf("%s: %w; before, at %s: %w", at(place, address), err, r.lastAt, r.last)
 	}
 	switch {
-	case !q.retry.unknown:
+	case !r.retry.unknown:
 		return err
-	case isReadOnly(q.body):
+	case isReadOnly(r.body):
 		return fmt.Errorf("%w: %w", noResponseError{}, err)
 	default:
 		return unknown(err)
@@ -183,18 +183,18 @@ func (t *table) Pop() any {
 // queue is an intrusive FIFO list. A request is in at most one queue.
 type queue struct{ first, last *request }
 
-func (l *queue) push(q *request) { l.insertAfter(l.last, q) }
+func (list *queue) push(q *request) { list.insertAfter(list.last, q) }
 
 // insertAfter inserts q after prev, or first if prev is nil.
-func (l *queue) insertAfter(prev, q *request) {
-	q.queue, q.prev = l, prev
+func (list *queue) insertAfter(prev, q *request) {
+	q.queue, q.prev = list, prev
 	if prev == nil {
-		q.next, l.first = l.first, q
+		q.next, list.first = list.first, q
 	} else {
 		q.next, prev.next = prev.next, q
 	}
 	if q.next == nil {
-		l.last = q
+		list.last = q
 	} else {
 		q.next.prev = q
 	}
@@ -202,25 +202,25 @@ func (l *queue) insertAfter(prev, q *request) {
 
 // insertByPriority inserts q into a queue that is sorted by priority, after its equals. It searches from both ends, because
 // a new transaction belongs near the end and a repeated read near the start.
-func (l *queue) insertByPriority(q *request) {
-	front, back := l.first, l.last
+func (list *queue) insertByPriority(q *request) {
+	front, back := list.first, list.last
 	for ; back != nil && back.priority.Compare(q.priority) > 0; front, back = front.next, back.prev {
 		if front.priority.Compare(q.priority) > 0 {
 			back = front.prev
 			break
 		}
 	}
-	l.insertAfter(back, q)
+	list.insertAfter(back, q)
 }
 
-func (l *queue) remove(q *request) {
+func (list *queue) remove(q *request) {
 	if q.prev == nil {
-		l.first = q.next
+		list.first = q.next
 	} else {
 		q.prev.next = q.next
 	}
 	if q.next == nil {
-		l.last = q.prev
+		list.last = q.prev
 	} else {
 		q.next.prev = q.prev
 	}

@@ -84,23 +84,23 @@ type retryState struct {
 
 // next decides how a request continues after an event, and updates its group. All redirects, retries, backoffs and
 // unknown outcomes are decided here, without I/O or a clock. random is a random number.
-func (t *retryState) next(g *group, e event, pause backoff, random uint64) step {
+func (r *retryState) next(g *group, e event, pause backoff, random uint64) step {
 	redirect, news := g.observe(e)
 	s := step{newPrimary: news}
 	again := func(kind stepKind) step {
 		if kind == stepRetry {
-			t.hops++
+			r.hops++
 		}
-		if s.kind = kind; kind == stepBackoff || t.hops > hopsMax {
-			s.kind, s.delay = stepBackoff, pause.delay(t.backoffs, random)
-			t.hops, t.backoffs = 0, t.backoffs+1
+		if s.kind = kind; kind == stepBackoff || r.hops > hopsMax {
+			s.kind, s.delay = stepBackoff, pause.delay(r.backoffs, random)
+			r.hops, r.backoffs = 0, r.backoffs+1
 		}
 		return s
 	}
 	switch e.kind {
 	case eventRejected:
 		// Unless the error says otherwise, a rejected attempt had no effect.
-		t.unknown = t.unknown || !Certain(e.refusal)
+		r.unknown = r.unknown || !Certain(e.refusal)
 		switch e.refusal.Code {
 		case pb.Code_CODE_NOT_PRIMARY:
 			if redirect != "" && redirect != e.address && !e.unreachable {
@@ -110,21 +110,21 @@ func (t *retryState) next(g *group, e event, pause backoff, random uint64) step 
 		case pb.Code_CODE_UNAVAILABLE, pb.Code_CODE_OVERLOADED, pb.Code_CODE_UNKNOWN_GROUP:
 			return again(stepBackoff)
 		case pb.Code_CODE_OUTCOME_UNKNOWN, pb.Code_CODE_DEADLINE:
-			if t.resend {
+			if r.resend {
 				return again(stepBackoff)
 			}
 		default:
 		}
 	case eventBroken, eventTimeout:
-		if t.unknown = true; t.resend {
+		if r.unknown = true; r.resend {
 			return again(stepRetry)
 		}
 	case eventNoSession:
-		if t.sessionRejections++; t.sessionRejections < sessionRejectionsMax {
+		if r.sessionRejections++; r.sessionRejections < sessionRejectionsMax {
 			return again(stepBackoff)
 		}
 	case eventDeadline, eventClosed:
-		t.unknown = t.unknown || e.written
+		r.unknown = r.unknown || e.written
 	case eventResponse:
 	}
 	return s

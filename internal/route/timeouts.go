@@ -29,34 +29,34 @@ type rttEstimator struct {
 }
 
 // timeout returns the timeout for a request of this size.
-func (p *rttEstimator) timeout(bytes int) time.Duration {
-	return max(p.current, timeoutMin) + time.Duration(bytes)*max(p.perMiB, timeoutPerMiB)/(1<<20)
+func (e *rttEstimator) timeout(bytes int) time.Duration {
+	return max(e.current, timeoutMin) + time.Duration(bytes)*max(e.perMiB, timeoutPerMiB)/(1<<20)
 }
 
 // observe adds a response time.
-func (p *rttEstimator) observe(took time.Duration, bytes int) {
+func (e *rttEstimator) observe(took time.Duration, bytes int) {
 	if bytes > sampleBytesMax {
-		p.perMiB = min(2*took*(1<<20)/time.Duration(bytes), timeoutPerMiBMax)
+		e.perMiB = min(2*took*(1<<20)/time.Duration(bytes), timeoutPerMiBMax)
 		return
 	}
-	if p.smoothed == 0 {
-		p.smoothed, p.jitter = took, took/2
+	if e.smoothed == 0 {
+		e.smoothed, e.jitter = took, took/2
 	} else {
-		p.jitter += ((p.smoothed - took).Abs() - p.jitter) / 4
-		p.smoothed += (took - p.smoothed) / 8
+		e.jitter += ((e.smoothed - took).Abs() - e.jitter) / 4
+		e.smoothed += (took - e.smoothed) / 8
 	}
-	p.current = min(p.smoothed+4*p.jitter, timeoutMax)
+	e.current = min(e.smoothed+4*e.jitter, timeoutMax)
 }
 
 // backOff doubles the timeout after a request has timed out. Requests sent before the last doubling say nothing about
 // the new timeout.
-func (p *rttEstimator) backOff(asked, now int64, bytes int) {
-	if p.raised != 0 && asked <= p.raised {
+func (e *rttEstimator) backOff(asked, now int64, bytes int) {
+	if e.raised != 0 && asked <= e.raised {
 		return
 	}
-	p.current, p.raised = min(2*max(p.current, timeoutMin), timeoutMax), now
+	e.current, e.raised = min(2*max(e.current, timeoutMin), timeoutMax), now
 	if bytes > sampleBytesMax {
-		p.perMiB = min(2*max(p.perMiB, timeoutPerMiB), timeoutPerMiBMax)
+		e.perMiB = min(2*max(e.perMiB, timeoutPerMiB), timeoutPerMiBMax)
 	}
 }
 
@@ -72,37 +72,37 @@ type MinRTT struct {
 }
 
 // Add adds a sample.
-func (s *MinRTT) Add(now time.Time, took time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.rotate(now)
-	if took = max(took, 1); s.current == 0 || took < s.current {
-		s.current = took
+func (r *MinRTT) Add(now time.Time, took time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.rotate(now)
+	if took = max(took, 1); r.current == 0 || took < r.current {
+		r.current = took
 	}
 }
 
 // At returns the recent minimum, or 0 if there is no recent sample.
-func (s *MinRTT) At(now time.Time) time.Duration {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.rotate(now)
-	if s.previous == 0 || s.current == 0 {
-		return max(s.previous, s.current)
+func (r *MinRTT) At(now time.Time) time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.rotate(now)
+	if r.previous == 0 || r.current == 0 {
+		return max(r.previous, r.current)
 	}
-	return min(s.previous, s.current)
+	return min(r.previous, r.current)
 }
 
 // rotate starts a new window when the current one has ended. The caller holds the lock.
-func (s *MinRTT) rotate(now time.Time) {
-	passed := now.Sub(s.since)
+func (r *MinRTT) rotate(now time.Time) {
+	passed := now.Sub(r.since)
 	if passed < minRTTWindow {
 		return
 	}
-	s.previous = s.current
+	r.previous = r.current
 	if passed >= 2*minRTTWindow {
-		s.previous = 0
+		r.previous = 0
 	}
-	s.since, s.current = now, 0
+	r.since, r.current = now, 0
 }
 
 // connectGrowthMax limits a connect timeout to this multiple of Options.ConnectTimeout. Requests wait that long for an address that

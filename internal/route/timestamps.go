@@ -90,8 +90,8 @@ func (r *Router) PrefetchTimestamp() PendingTimestamp {
 }
 
 // Wait returns the timestamp, which was issued after PrefetchTimestamp was called. Errors are those of Timestamp.
-func (a PendingTimestamp) Wait(ctx context.Context) (txn.Timestamp, error) {
-	answer, place, err := a.batcher.wait(ctx, a.batch, 1)
+func (t PendingTimestamp) Wait(ctx context.Context) (txn.Timestamp, error) {
+	answer, place, err := t.batcher.wait(ctx, t.batch, 1)
 	if err != nil {
 		return 0, err
 	}
@@ -99,9 +99,9 @@ func (a PendingTimestamp) Wait(ctx context.Context) (txn.Timestamp, error) {
 }
 
 // Ready reports whether Wait would return without blocking.
-func (a PendingTimestamp) Ready() bool {
+func (t PendingTimestamp) Ready() bool {
 	select {
-	case <-a.batch.ready:
+	case <-t.batch.ready:
 		return true
 	default:
 		return false
@@ -109,13 +109,13 @@ func (a PendingTimestamp) Ready() bool {
 }
 
 // Discard abandons the timestamp. If its batch has not been sent, it is removed from the batch.
-func (a PendingTimestamp) Discard() {
-	if a.batch == nil {
+func (t PendingTimestamp) Discard() {
+	if t.batch == nil {
 		return
 	}
-	a.batcher.mu.Lock()
-	defer a.batcher.mu.Unlock()
-	a.batcher.leave(a.batch, 1)
+	t.batcher.mu.Lock()
+	defer t.batcher.mu.Unlock()
+	t.batcher.leave(t.batch, 1)
 }
 
 // Bound returns the highest known upper bound on issued timestamps. It holds until the coordinator raises it.
@@ -155,72 +155,72 @@ type batch struct {
 
 // do returns the result of a request that is sent after the call, and the first of count offsets that are unique within
 // its batch.
-func (s *batcher) do(ctx context.Context, count int) (answer uint64, place int, err error) {
+func (b *batcher) do(ctx context.Context, count int) (answer uint64, place int, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return 0, 0, err
 	}
-	mine, err := s.join(count)
+	mine, err := b.join(count)
 	if err != nil {
 		return 0, 0, err
 	}
-	return s.wait(ctx, mine, count)
+	return b.wait(ctx, mine, count)
 }
 
 // wait waits for the result of a batch that the caller has joined.
-func (s *batcher) wait(ctx context.Context, mine *batch, count int) (answer uint64, place int, err error) {
-	env.Receive(ctx, s.router.env, mine.ready)
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (b *batcher) wait(ctx context.Context, mine *batch, count int) (answer uint64, place int, err error) {
+	env.Receive(ctx, b.router.env, mine.ready)
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	select {
 	case <-mine.ready:
 		mine.taken += count
 		return mine.result, mine.taken - count, mine.err
 	default:
 	}
-	s.leave(mine, count)
-	return 0, 0, fmt.Errorf("%w: %w", context.Cause(ctx), s.sent.pendingError())
+	b.leave(mine, count)
+	return 0, 0, fmt.Errorf("%w: %w", context.Cause(ctx), b.sent.pendingError())
 }
 
 // leave removes a caller from a batch that has not been sent. A sent batch just has unused values. The caller holds the
 // lock.
-func (s *batcher) leave(mine *batch, count int) {
-	if s.next == mine {
+func (b *batcher) leave(mine *batch, count int) {
+	if b.next == mine {
 		mine.callers -= count
 	}
 }
 
 // join adds a caller that needs count values to the next batch.
-func (s *batcher) join(count int) (*batch, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	mine := s.next
+func (b *batcher) join(count int) (*batch, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	mine := b.next
 	if mine.callers+count > txn.TimestampsMax {
 		return nil, fmt.Errorf("%w: %d timestamp requests are pending", ErrOverloaded, mine.callers)
 	}
 	mine.callers += count
-	if s.sent == nil {
-		s.send()
+	if b.sent == nil {
+		b.send()
 	}
 	return mine, nil
 }
 
 // send sends the next batch. Retries are safe, because the result of a lost attempt is never used. The caller holds the
 // lock.
-func (s *batcher) send() {
-	mine, callers := s.next, s.next.callers
-	s.next = &batch{ready: make(chan struct{})}
-	sent := s.router.Send(Call{Group: CoordinatorGroup, Request: s.request(callers), Resend: true, Paced: true}, func(response *pb.Response, err error) {
-		s.mu.Lock()
-		defer s.mu.Unlock()
+func (b *batcher) send() {
+	mine, callers := b.next, b.next.callers
+	b.next = &batch{ready: make(chan struct{})}
+	sent := b.router.Send(Call{Group: CoordinatorGroup, Request: b.request(callers), Resend: true, Paced: true}, func(response *pb.Response, err error) {
+		b.mu.Lock()
+		defer b.mu.Unlock()
 		if mine.err = err; err == nil {
-			mine.result, mine.err = s.parse(response, callers)
+			mine.result, mine.err = b.parse(response, callers)
 		}
 		close(mine.ready)
-		if s.sent = nil; s.next.callers > 0 {
-			s.send()
+		if b.sent = nil; b.next.callers > 0 {
+			b.send()
 		}
 	})
-	s.sent = &sent
+	b.sent = &sent
 }
 
 // newTimestampBatcher batches timestamp requests, and checks that the timestamps increase.

@@ -86,9 +86,9 @@ func encodeCoordinators(epoch uint64, addresses []string) string {
 }
 
 // addresses returns the saved addresses, followed by the configured ones.
-func (m *coordinatorCache) addresses() []string {
-	all := slices.Clone(m.saved)
-	for _, address := range m.configured {
+func (c *coordinatorCache) addresses() []string {
+	all := slices.Clone(c.saved)
+	for _, address := range c.configured {
 		if !slices.Contains(all, address) {
 			all = append(all, address)
 		}
@@ -111,14 +111,14 @@ func latestCoordinators(caches []*coordinatorCache) (epoch uint64, addresses []s
 }
 
 // save stores the coordinator's members if they are of a later epoch. It must not be called concurrently.
-func (m *coordinatorCache) save(epoch uint64, addresses []string) {
-	if epoch <= m.epoch {
+func (c *coordinatorCache) save(epoch uint64, addresses []string) {
+	if epoch <= c.epoch {
 		return
 	}
-	if err := datadir.WriteFile(m.path, []byte(encodeCoordinators(epoch, addresses))); err != nil {
-		m.logger.Warn("cannot save the new coordinator addresses", "epoch", epoch, "coordinators", addresses, "error", err)
+	if err := datadir.WriteFile(c.path, []byte(encodeCoordinators(epoch, addresses))); err != nil {
+		c.logger.Warn("cannot save the new coordinator addresses", "epoch", epoch, "coordinators", addresses, "error", err)
 		return // the next call retries
 	}
-	m.logger.Info("coordinator membership changed", "epoch", epoch, "coordinators", addresses)
-	m.epoch, m.saved = epoch, slices.Clone(addresses)
+	c.logger.Info("coordinator membership changed", "epoch", epoch, "coordinators", addresses)
+	c.epoch, c.saved = epoch, slices.Clone(addresses)
 }

@@ -30,32 +30,32 @@ type fakeReplica struct {
 	unsettled bool
 }
 
-func (a *fakeReplica) Settled() bool { return !a.unsettled }
+func (r *fakeReplica) Settled() bool { return !r.unsettled }
 
-func (a *fakeReplica) Status() replication.Status {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.status
+func (r *fakeReplica) Status() replication.Status {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.status
 }
 
-func (a *fakeReplica) Membership() replication.Membership {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.members
+func (r *fakeReplica) Membership() replication.Membership {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.members
 }
 
-func (a *fakeReplica) set(epoch uint64, view replication.ViewNumber, leading bool) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.status.Epoch, a.status.View, a.status.Leading, a.members.Epoch = epoch, view, leading, epoch
+func (r *fakeReplica) set(epoch uint64, view replication.ViewNumber, leading bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.status.Epoch, r.status.View, r.status.Leading, r.members.Epoch = epoch, view, leading, epoch
 }
 
-func (a *fakeReplica) Reconfigure(context.Context, replication.Change) (replication.Report, error) {
-	a.changes++
-	if a.change == nil {
+func (r *fakeReplica) Reconfigure(context.Context, replication.Change) (replication.Report, error) {
+	r.changes++
+	if r.change == nil {
 		return replication.Report{}, nil
 	}
-	return replication.Report{}, a.change()
+	return replication.Report{}, r.change()
 }
 
 // upgradeGroup is a group with real directories and nodes, whose first replica is the primary.

@@ -58,8 +58,8 @@ type nodeService struct {
 }
 
 // Probe describes the node. The first joiner makes a single-node store start its agent.
-func (p nodeService) Probe(_ context.Context, request *pb.ProbeRequest) (*pb.ProbeResponse, error) {
-	n := p.node
+func (s nodeService) Probe(_ context.Context, request *pb.ProbeRequest) (*pb.ProbeResponse, error) {
+	n := s.node
 	cluster, err := n.clusterID()
 	if err != nil {
 		return nil, status.Error(codes.Internal, err.Error())
@@ -130,13 +130,13 @@ func isLoopback(address string) bool {
 }
 
 // StopNode starts a graceful shutdown.
-func (p nodeService) StopNode(_ context.Context, request *pb.StopNodeRequest) (*pb.StopNodeResponse, error) {
-	if a := p.node.agent.Load(); a == nil || uint64(a.id) != request.GetNode() {
+func (s nodeService) StopNode(_ context.Context, request *pb.StopNodeRequest) (*pb.StopNodeResponse, error) {
+	if a := s.node.agent.Load(); a == nil || uint64(a.id) != request.GetNode() {
 		return nil, status.Error(codes.FailedPrecondition, "another node has this address")
 	}
-	p.node.options.Logger.Warn("stopping, as viewline nodes stop has requested")
-	p.node.end(nil)
-	return &pb.StopNodeResponse{Process: p.node.processID}, nil
+	s.node.options.Logger.Warn("stopping, as viewline nodes stop has requested")
+	s.node.end(nil)
+	return &pb.StopNodeResponse{Process: s.node.processID}, nil
 }
 
 // founderService answers probes while a node waits for the other founders.

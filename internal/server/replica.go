@@ -295,9 +295,9 @@ type hashReportingServer struct {
 }
 
 // Describe implements rpc.Handler.
-func (d hashReportingServer) Describe(status *pb.ReplicaStatus, stateHash bool) {
-	d.replicaServer.Describe(status, stateHash)
-	if at, hash := d.hasher.Newest(); at > 0 {
+func (s hashReportingServer) Describe(status *pb.ReplicaStatus, stateHash bool) {
+	s.replicaServer.Describe(status, stateHash)
+	if at, hash := s.hasher.Newest(); at > 0 {
 		status.Counters["state_hash_at"], status.Counters["state_hash"] = uint64(at), hash
 	}
 }

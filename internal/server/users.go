@@ -36,13 +36,13 @@ type userPoller struct {
 }
 
 // run polls until ctx ends.
-func (f *userPoller) run(ctx context.Context) {
+func (p *userPoller) run(ctx context.Context) {
 	for synced := false; ctx.Err() == nil; {
 		asked := time.Now()
-		err := f.refresh(ctx, asked, synced)
+		err := p.refresh(ctx, asked, synced)
 		// After a failure, fetch the whole table: a forced coordinator may have lost changes and reused their version numbers.
 		if synced = err == nil; !synced {
-			f.logger.Debug("cannot fetch the users from the coordinator", "error", err)
+			p.logger.Debug("cannot fetch the users from the coordinator", "error", err)
 			sleep(ctx, usersRetryInterval)
 			continue
 		}
@@ -51,15 +51,15 @@ func (f *userPoller) run(ctx context.Context) {
 }
 
 // refresh fetches the table once. If synced is set, the response omits the users when the version is unchanged.
-func (f *userPoller) refresh(ctx context.Context, asked time.Time, synced bool) error {
+func (p *userPoller) refresh(ctx context.Context, asked time.Time, synced bool) error {
 	ctx, cancel := context.WithTimeout(ctx, usersPollInterval)
 	defer cancel()
-	table, request := f.guard.Users(), &pb.UsersRequest{}
+	table, request := p.guard.Users(), &pb.UsersRequest{}
 	if synced {
 		have := table.Version()
 		request.Have = &have
 	}
-	response, err := f.fetch(ctx, request)
+	response, err := p.fetch(ctx, request)
 	if err != nil {
 		return err
 	}
@@ -68,7 +68,7 @@ func (f *userPoller) refresh(ctx context.Context, asked time.Time, synced bool) 
 			return err
 		}
 	}
-	f.guard.Renew(table, asked)
+	p.guard.Renew(table, asked)
 	return nil
 }
 

@@ -145,12 +145,12 @@ func (f reservingFile) Write(data []byte) (int, error) {
 
 // awaitSpace blocks while a follower reports a full disk, unless isNeeded. Like awaitContact, it avoids the library's
 // backoff.
-func (t *rpc) awaitSpace(p peer, term uint64, isNeeded func() bool) {
-	timeout := t.options.ViewChangeTimeout
-	for t.peers.isFull(p) && t.peers.heardWithin(p, timeout) && t.leads(term) && !isNeeded() {
+func (rpcs *rpc) awaitSpace(p peer, term uint64, isNeeded func() bool) {
+	timeout := rpcs.options.ViewChangeTimeout
+	for rpcs.peers.isFull(p) && rpcs.peers.heardWithin(p, timeout) && rpcs.leads(term) && !isNeeded() {
 		select {
 		case <-time.After(timeout / heartbeatsPerTimeout):
-		case <-t.ctx.Done():
+		case <-rpcs.ctx.Done():
 			return
 		}
 	}

@@ -69,13 +69,13 @@ type lostLog struct {
 }
 
 // recovering reports whether the replica may lack entries.
-func (f *lostLog) recovering() bool { return f.term.Load() > 0 }
+func (l *lostLog) recovering() bool { return l.term.Load() > 0 }
 
 // observeTerm ends recovery if term is late enough. One goroutine calls it with the last term of each log write or
 // snapshot.
-func (f *lostLog) observeTerm(term uint64) {
-	if lost := f.term.Load(); lost > 0 && term > lost {
-		f.term.Store(0)
+func (l *lostLog) observeTerm(term uint64) {
+	if lost := l.term.Load(); lost > 0 && term > lost {
+		l.term.Store(0)
 	}
 }
 

@@ -23,28 +23,28 @@ type byteMachine struct {
 	told []byte // guarded by mu
 }
 
-func (w *byteMachine) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (m *byteMachine) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	for _, operation := range operations {
-		w.told = append(w.told, operation[0])
+		m.told = append(m.told, operation[0])
 	}
 	return operations
 }
 
-func (w *byteMachine) all() string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return string(w.told)
+func (m *byteMachine) all() string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return string(m.told)
 }
 
-func (w *byteMachine) Snapshot() (replication.Snapshot, error) { return byteSnapshot(w.all()), nil }
+func (m *byteMachine) Snapshot() (replication.Snapshot, error) { return byteSnapshot(m.all()), nil }
 
-func (w *byteMachine) Restore(r io.Reader) error {
+func (m *byteMachine) Restore(r io.Reader) error {
 	data, err := io.ReadAll(r)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.told = data
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.told = data
 	return err
 }
 

@@ -33,28 +33,28 @@ type electionState interface {
 
 // handlePreVote responds to a pre-vote request from a candidate that the library does not know. It returns nil for any
 // other message, which the library must handle.
-func (t *rpc) handlePreVote(in incoming) *pb.RaftMessage {
+func (rpcs *rpc) handlePreVote(in incoming) *pb.RaftMessage {
 	m := in.message
-	if m.GetKind() != pb.RaftKind_RAFT_KIND_PRE_VOTE || t.lostLog.recovering() || t.election.inConfiguration(in.from) {
+	if m.GetKind() != pb.RaftKind_RAFT_KIND_PRE_VOTE || rpcs.lostLog.recovering() || rpcs.election.inConfiguration(in.from) {
 		return nil
 	}
-	t.notifyIfRemoved(in)
-	term, granted := t.election.wouldVote(m)
+	rpcs.notifyIfRemoved(in)
+	term, granted := rpcs.election.wouldVote(m)
 	return encodeResponse(m, &hraft.RequestPreVoteResponse{Term: term, Granted: granted}, nil)
 }
 
 // allowUnknownCandidate keeps the library from looking up an unknown candidate in its configuration.
-func (t *rpc) allowUnknownCandidate(in incoming, command any) {
-	if vote, ok := command.(*hraft.RequestVoteRequest); ok && !t.election.inConfiguration(in.from) {
-		t.notifyIfRemoved(in)
+func (rpcs *rpc) allowUnknownCandidate(in incoming, command any) {
+	if vote, ok := command.(*hraft.RequestVoteRequest); ok && !rpcs.election.inConfiguration(in.from) {
+		rpcs.notifyIfRemoved(in)
 		vote.ID = nil
 	}
 }
 
 // notifyIfRemoved tells a candidate that it is no longer a member.
-func (t *rpc) notifyIfRemoved(in incoming) {
-	if t.election.outdated(in.from, in.message.GetEpoch()) {
-		t.onAsk(in.from, in.message)
+func (rpcs *rpc) notifyIfRemoved(in incoming) {
+	if rpcs.election.outdated(in.from, in.message.GetEpoch()) {
+		rpcs.onAsk(in.from, in.message)
 	}
 }
 

@@ -62,25 +62,25 @@ type fsm struct {
 var _ hraft.BatchingFSM = (*fsm)(nil)
 
 // halt stops the replica; nothing more is applied.
-func (m *fsm) halt(err error) error {
-	m.failed.CompareAndSwap(nil, &err)
-	m.fail(err)
+func (f *fsm) halt(err error) error {
+	f.failed.CompareAndSwap(nil, &err)
+	f.fail(err)
 	return err
 }
 
 // haltReason returns why nothing more is applied, or nil.
-func (m *fsm) haltReason() error {
-	if cause := m.failed.Load(); cause != nil {
+func (f *fsm) haltReason() error {
+	if cause := f.failed.Load(); cause != nil {
 		return *cause
 	}
-	return m.stopErr()
+	return f.stopErr()
 }
 
 // Apply applies one entry.
-func (m *fsm) Apply(log *hraft.Log) any { return m.ApplyBatch([]*hraft.Log{log})[0] }
+func (f *fsm) Apply(log *hraft.Log) any { return f.ApplyBatch([]*hraft.Log{log})[0] }
 
 // ApplyBatch applies committed entries, in runs of consecutive commands.
-func (m *fsm) ApplyBatch(logs []*hraft.Log) []any {
+func (f *fsm) ApplyBatch(logs []*hraft.Log) []any {
 	results := make([]any, len(logs))
 	for begin := 0; begin < len(logs); {
 		end := begin + 1
@@ -88,29 +88,29 @@ func (m *fsm) ApplyBatch(logs []*hraft.Log) []any {
 			for end < len(logs) && isCommand(logs[end]) && logs[end].Index == logs[end-1].Index+1 {
 				end++
 			}
-			m.applyOperations(logs[begin:end], results[begin:end])
+			f.applyOperations(logs[begin:end], results[begin:end])
 		} else {
-			results[begin] = m.applyOther(logs[begin])
+			results[begin] = f.applyOther(logs[begin])
 		}
 		begin = end
 	}
-	if len(logs) > 0 && m.haltReason() == nil {
-		storeMax(&m.applied, logs[len(logs)-1].Index)
+	if len(logs) > 0 && f.haltReason() == nil {
+		storeMax(&f.applied, logs[len(logs)-1].Index)
 	}
-	if m.snapshotDue() {
-		m.operationsSince, m.bytesSince = 0, 0
-		m.requestSnapshot()
+	if f.snapshotDue() {
+		f.operationsSince, f.bytesSince = 0, 0
+		f.requestSnapshot()
 	}
 	return results
 }
 
 // snapshotDue implements the schedule that Options.CheckpointEvery describes.
-func (m *fsm) snapshotDue() bool {
-	every := m.every
-	if m.bytesSince < m.snapshotBytes.Load() {
-		every = max(every, m.everyMax)
+func (f *fsm) snapshotDue() bool {
+	every := f.every
+	if f.bytesSince < f.snapshotBytes.Load() {
+		every = max(every, f.everyMax)
 	}
-	return m.operationsSince >= every || m.bytesSince >= m.bytes
+	return f.operationsSince >= every || f.bytesSince >= f.bytes
 }
 
 // isCommand reports whether the entry is an operation that was logged in the term in which it was proposed.
@@ -119,49 +119,49 @@ func isCommand(log *hraft.Log) bool {
 }
 
 // applyOther applies an entry that is not an operation, or that has no effect.
-func (m *fsm) applyOther(log *hraft.Log) any {
+func (f *fsm) applyOther(log *hraft.Log) any {
 	switch {
 	case log.Type == hraft.LogConfiguration:
 		if configuration, err := decodeConfiguration(log.Data); err == nil {
-			m.applyConfiguration(configuration)
+			f.applyConfiguration(configuration)
 		}
 		return nil
 	case log.Type != hraft.LogCommand:
 		return nil
-	case m.haltReason() != nil:
-		return applyResult{failed: m.haltReason()}
+	case f.haltReason() != nil:
+		return applyResult{failed: f.haltReason()}
 	case proposedInTerm(log) && log.Extensions[0] == extensionMembers:
-		return m.applyEpoch(log)
+		return f.applyEpoch(log)
 	default:
 		return applyResult{stale: true}
 	}
 }
 
 // applyConfiguration records a committed configuration. The first one of a log lists the group's first members.
-func (m *fsm) applyConfiguration(configuration hraft.Configuration) {
-	m.configuration.Store(&configuration)
-	if !m.members.Load().known() {
-		m.members.Store(membershipFromConfiguration(configuration))
+func (f *fsm) applyConfiguration(configuration hraft.Configuration) {
+	f.configuration.Store(&configuration)
+	if !f.members.Load().known() {
+		f.members.Store(membershipFromConfiguration(configuration))
 	}
-	m.changed()
+	f.changed()
 }
 
 // applyEpoch starts an epoch if it is the next one. The decision is the same on every replica.
-func (m *fsm) applyEpoch(log *hraft.Log) any {
+func (f *fsm) applyEpoch(log *hraft.Log) any {
 	next, err := decodeMembership(log.Data)
-	if err != nil || next.Epoch != m.members.Load().Epoch+1 {
+	if err != nil || next.Epoch != f.members.Load().Epoch+1 {
 		return applyResult{stale: true}
 	}
 	next.index, next.term = log.Index, log.Term
-	m.members.Store(next)
-	m.counters.epochsEntered.Add(1)
-	m.changed()
+	f.members.Store(next)
+	f.counters.epochsEntered.Add(1)
+	f.changed()
 	return applyResult{began: true}
 }
 
 // applyOperations applies consecutive operations in one call to the state machine.
-func (m *fsm) applyOperations(logs []*hraft.Log, results []any) {
-	if err := m.haltReason(); err != nil {
+func (f *fsm) applyOperations(logs []*hraft.Log, results []any) {
+	if err := f.haltReason(); err != nil {
 		for i := range results {
 			results[i] = applyResult{failed: err}
 		}
@@ -170,13 +170,13 @@ func (m *fsm) applyOperations(logs []*hraft.Log, results []any) {
 	operations := make([][]byte, len(logs))
 	for i, log := range logs {
 		operations[i] = log.Data
-		m.bytesSince += uint64(len(log.Data))
+		f.bytesSince += uint64(len(log.Data))
 	}
-	m.operationsSince += uint64(len(logs))
+	f.operationsSince += uint64(len(logs))
 	var values [][]byte
-	err := m.call("Apply", func() { values = m.inner.Apply(replication.OpNumber(logs[0].Index), operations) })
+	err := f.call("Apply", func() { values = f.inner.Apply(replication.OpNumber(logs[0].Index), operations) })
 	if err == nil && len(values) != len(operations) {
-		err = m.halt(fmt.Errorf("%w: %d results for %d operations", errStateMachine, len(values), len(operations)))
+		err = f.halt(fmt.Errorf("%w: %d results for %d operations", errStateMachine, len(values), len(operations)))
 	}
 	if err != nil {
 		for i := range results {
@@ -187,28 +187,28 @@ func (m *fsm) applyOperations(logs []*hraft.Log, results []any) {
 	for i, value := range values {
 		results[i] = applyResult{value: value}
 	}
-	m.counters.operationsApplied.Add(uint64(len(logs)))
+	f.counters.operationsApplied.Add(uint64(len(logs)))
 }
 
 // Snapshot captures the state.
-func (m *fsm) Snapshot() (hraft.FSMSnapshot, error) {
-	if err := m.haltReason(); err != nil {
+func (f *fsm) Snapshot() (hraft.FSMSnapshot, error) {
+	if err := f.haltReason(); err != nil {
 		return nil, err
 	}
-	m.counters.checkpointsBegun.Add(1)
+	f.counters.checkpointsBegun.Add(1)
 	var inner replication.Snapshot
 	var err error
-	if exitErr := m.call("Snapshot", func() { inner, err = m.inner.Snapshot() }); exitErr != nil {
+	if exitErr := f.call("Snapshot", func() { inner, err = f.inner.Snapshot() }); exitErr != nil {
 		return nil, exitErr
 	}
 	if err != nil {
-		return nil, m.halt(fmt.Errorf("%w: snapshot: %w", errStateMachine, err))
+		return nil, f.halt(fmt.Errorf("%w: snapshot: %w", errStateMachine, err))
 	}
 	if inner == nil {
-		return nil, m.halt(fmt.Errorf("%w: Snapshot returned neither a snapshot nor an error", errStateMachine))
+		return nil, f.halt(fmt.Errorf("%w: Snapshot returned neither a snapshot nor an error", errStateMachine))
 	}
-	m.operationsSince, m.bytesSince = 0, 0
-	return &fsmSnapshot{machine: m, inner: inner, members: m.members.Load()}, nil
+	f.operationsSince, f.bytesSince = 0, 0
+	return &fsmSnapshot{machine: f, inner: inner, members: f.members.Load()}, nil
 }
 
 // fsmSnapshot implements hraft.FSMSnapshot.
@@ -220,9 +220,9 @@ type fsmSnapshot struct {
 
 // Persist writes the state. An error of the state machine stops the replica; an error of the disk is handled by the
 // snapshot store.
-func (c *fsmSnapshot) Persist(to hraft.SnapshotSink) error {
-	m, k := c.machine, to.(*sink) // the library has no other snapshot store
-	written, err := c.write(k)
+func (s *fsmSnapshot) Persist(to hraft.SnapshotSink) error {
+	m, k := s.machine, to.(*sink) // the library has no other snapshot store
+	written, err := s.write(k)
 	if err != nil {
 		if k.broken == nil {
 			err = m.halt(fmt.Errorf("%w: write the state: %w", errStateMachine, err))
@@ -244,59 +244,59 @@ func (c *fsmSnapshot) Persist(to hraft.SnapshotSink) error {
 
 // write returns the number of bytes written. It uses files only if the state machine can restore them: a wrapper may
 // return the FileSnapshot of its inner machine.
-func (c *fsmSnapshot) write(k *sink) (written int64, err error) {
-	source, hasFiles := c.inner.(replication.FileSnapshot)
-	if _, restores := c.machine.inner.(replication.FileRestorer); hasFiles && restores {
-		return k.writeFiles(encodePrefix(stateVersionFiles, c.members), source, c.machine)
+func (s *fsmSnapshot) write(k *sink) (written int64, err error) {
+	source, hasFiles := s.inner.(replication.FileSnapshot)
+	if _, restores := s.machine.inner.(replication.FileRestorer); hasFiles && restores {
+		return k.writeFiles(encodePrefix(stateVersionFiles, s.members), source, s.machine)
 	}
-	if _, err := k.Write(encodePrefix(stateVersion, c.members)); err != nil {
+	if _, err := k.Write(encodePrefix(stateVersion, s.members)); err != nil {
 		return 0, err
 	}
-	if exitErr := c.machine.call("WriteTo of a Snapshot", func() { _, err = c.inner.WriteTo(k) }); exitErr != nil {
+	if exitErr := s.machine.call("WriteTo of a Snapshot", func() { _, err = s.inner.WriteTo(k) }); exitErr != nil {
 		return 0, exitErr
 	}
 	return k.meta.Size, err
 }
 
 // Release releases the state.
-func (c *fsmSnapshot) Release() { _ = c.machine.call("Release of a Snapshot", c.inner.Release) } // an error has stopped the replica already
+func (s *fsmSnapshot) Release() { _ = s.machine.call("Release of a Snapshot", s.inner.Release) } // an error has stopped the replica already
 
 // Restore replaces the state. After an error the state machine is unusable.
-func (m *fsm) Restore(from io.ReadCloser) (err error) {
-	if err := m.haltReason(); err != nil {
+func (f *fsm) Restore(from io.ReadCloser) (err error) {
+	if err := f.haltReason(); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, from.Close()) }()
 	files := filesOf(from)
 	members, err := readMembers(from, files != nil)
 	if err != nil {
-		return m.halt(fmt.Errorf("%w: %w", ErrDamaged, err))
+		return f.halt(fmt.Errorf("%w: %w", ErrDamaged, err))
 	}
-	method, restore := "Restore", func() { err = m.restoreStream(from) }
+	method, restore := "Restore", func() { err = f.restoreStream(from) }
 	if files != nil {
-		method, restore = "RestoreFiles", func() { err = m.restoreFiles(files) }
+		method, restore = "RestoreFiles", func() { err = f.restoreFiles(files) }
 	}
-	if exitErr := m.call(method, restore); exitErr != nil {
+	if exitErr := f.call(method, restore); exitErr != nil {
 		return exitErr
 	}
-	if ended := m.stopErr(); ended != nil {
+	if ended := f.stopErr(); ended != nil {
 		return ended // the state is incomplete, and no longer needed
 	}
 	if err != nil {
-		return m.halt(fmt.Errorf("raft: restore the state: %w", err))
+		return f.halt(fmt.Errorf("raft: restore the state: %w", err))
 	}
-	m.members.Store(members)
-	index, configuration := m.restoring()
-	m.configuration.Store(configuration)
-	storeMax(&m.applied, index)
-	m.changed()
+	f.members.Store(members)
+	index, configuration := f.restoring()
+	f.configuration.Store(configuration)
+	storeMax(&f.applied, index)
+	f.changed()
 	return nil
 }
 
 // restoreStream restores the state machine from a snapshot without files.
-func (m *fsm) restoreStream(from io.Reader) error {
-	from = abortableReader{from, m.stopErr}
-	if err := m.inner.Restore(from); err != nil {
+func (f *fsm) restoreStream(from io.Reader) error {
+	from = abortableReader{from, f.stopErr}
+	if err := f.inner.Restore(from); err != nil {
 		return err
 	}
 	// The checksums are verified only when the stream has been read to its end.
@@ -330,7 +330,7 @@ func readMembers(from io.Reader, hasFiles bool) (*membership, error) {
 // call runs a state machine method on its own goroutine. A method that calls runtime.Goexit, as t.FailNow and testify's
 // require do, would otherwise kill one of the library's goroutines and hang the replica. Instead, the replica stops
 // with an error that names the method.
-func (m *fsm) call(name string, function func()) error {
+func (f *fsm) call(name string, function func()) error {
 	returned, finished := false, make(chan struct{})
 	go func() {
 		defer close(finished)
@@ -341,7 +341,7 @@ func (m *fsm) call(name string, function func()) error {
 	if returned {
 		return nil
 	}
-	return m.halt(fmt.Errorf("%w: %s did not return: it ended its goroutine, as t.FailNow does", errStateMachine, name))
+	return f.halt(fmt.Errorf("%w: %s did not return: it ended its goroutine, as t.FailNow does", errStateMachine, name))
 }
 
 // abortableReader feeds a snapshot to Restore, and fails once the replica is stopping.
@@ -351,9 +351,9 @@ type abortableReader struct {
 }
 
 // Read implements io.Reader.
-func (u abortableReader) Read(data []byte) (int, error) {
-	if err := u.stopErr(); err != nil {
+func (r abortableReader) Read(data []byte) (int, error) {
+	if err := r.stopErr(); err != nil {
 		return 0, err
 	}
-	return u.Reader.Read(data)
+	return r.Reader.Read(data)
 }

@@ -21,23 +21,23 @@ type exitingMachine struct {
 	apply, snapshot, write, nothing bool
 }
 
-func (l *exitingMachine) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
-	if l.apply {
+func (m *exitingMachine) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
+	if m.apply {
 		runtime.Goexit()
 	}
-	return l.recordingMachine.Apply(first, operations)
+	return m.recordingMachine.Apply(first, operations)
 }
 
-func (l *exitingMachine) Snapshot() (replication.Snapshot, error) {
+func (m *exitingMachine) Snapshot() (replication.Snapshot, error) {
 	switch {
-	case l.snapshot:
+	case m.snapshot:
 		runtime.Goexit()
-	case l.write:
+	case m.write:
 		return exitingSnapshot{}, nil
-	case l.nothing:
+	case m.nothing:
 		return nil, nil //nolint:nilnil // the bug under test
 	}
-	return l.recordingMachine.Snapshot()
+	return m.recordingMachine.Snapshot()
 }
 
 type exitingSnapshot struct{}

@@ -27,33 +27,33 @@ type recordingMachine struct {
 	shortApply, failSnapshot, failWrite, leaveBytes bool
 }
 
-func (n *recordingMachine) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+func (m *recordingMachine) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	for _, operation := range operations {
-		n.operations = append(n.operations, string(operation))
+		m.operations = append(m.operations, string(operation))
 	}
-	if n.shortApply {
+	if m.shortApply {
 		return operations[1:]
 	}
 	return operations
 }
 
-func (n *recordingMachine) all() []string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return append([]string(nil), n.operations...)
+func (m *recordingMachine) all() []string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return append([]string(nil), m.operations...)
 }
 
-func (n *recordingMachine) Snapshot() (replication.Snapshot, error) {
-	if n.failSnapshot {
+func (m *recordingMachine) Snapshot() (replication.Snapshot, error) {
+	if m.failSnapshot {
 		return nil, errors.New("no snapshot today")
 	}
 	var out bytes.Buffer
-	for _, operation := range n.all() {
+	for _, operation := range m.all() {
 		fmt.Fprintln(&out, operation)
 	}
-	return recordingSnapshot{&out, n.failWrite}, nil
+	return recordingSnapshot{&out, m.failWrite}, nil
 }
 
 type recordingSnapshot struct {
@@ -61,17 +61,17 @@ type recordingSnapshot struct {
 	fails bool
 }
 
-func (n recordingSnapshot) WriteTo(w io.Writer) (int64, error) {
-	if n.fails {
+func (s recordingSnapshot) WriteTo(w io.Writer) (int64, error) {
+	if s.fails {
 		return 0, errors.New("cannot be written")
 	}
-	return n.Buffer.WriteTo(w)
+	return s.Buffer.WriteTo(w)
 }
 
 func (recordingSnapshot) Release() {}
 
-func (n *recordingMachine) Restore(r io.Reader) error {
-	if n.leaveBytes {
+func (m *recordingMachine) Restore(r io.Reader) error {
+	if m.leaveBytes {
 		_, err := io.ReadFull(r, make([]byte, 2))
 		return err
 	}
@@ -79,11 +79,11 @@ func (n *recordingMachine) Restore(r io.Reader) error {
 	if err != nil {
 		return err
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.operations = nil
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.operations = nil
 	for _, line := range bytes.Split(bytes.TrimSuffix(data, []byte("\n")), []byte("\n")) {
-		n.operations = append(n.operations, string(line))
+		m.operations = append(m.operations, string(line))
 	}
 	return nil
 }

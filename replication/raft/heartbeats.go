@@ -22,28 +22,28 @@ const heartbeatsPerTimeout = 4
 // sends heartbeats at random times. Slots are multiples of the interval on the wall clock, so the heartbeats of all
 // groups to one node share a network write and a wakeup. The delay never makes the gap between two heartbeats longer
 // than the interval.
-func (t *rpc) alignHeartbeat(to peer) {
-	interval := t.options.ViewChangeTimeout / heartbeatsPerTimeout
-	needed := t.reads.roundNeeded()
-	t.mu.Lock()
-	wait := time.Until(t.heartbeatDue[to])
-	t.mu.Unlock()
+func (rpcs *rpc) alignHeartbeat(to peer) {
+	interval := rpcs.options.ViewChangeTimeout / heartbeatsPerTimeout
+	needed := rpcs.reads.roundNeeded()
+	rpcs.mu.Lock()
+	wait := time.Until(rpcs.heartbeatDue[to])
+	rpcs.mu.Unlock()
 	if wait > 0 {
 		timer := time.NewTimer(wait)
 		defer timer.Stop()
 		select {
 		case <-timer.C:
 		case <-needed:
-		case <-t.ctx.Done():
+		case <-rpcs.ctx.Done():
 		}
 	}
 	now := time.Now()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if len(t.heartbeatDue) >= trackedPeersMax {
-		clear(t.heartbeatDue)
+	rpcs.mu.Lock()
+	defer rpcs.mu.Unlock()
+	if len(rpcs.heartbeatDue) >= trackedPeersMax {
+		clear(rpcs.heartbeatDue)
 	}
-	t.heartbeatDue[to] = now.Add(untilSlot(now, interval)) // keeps the monotonic reading
+	rpcs.heartbeatDue[to] = now.Add(untilSlot(now, interval)) // keeps the monotonic reading
 }
 
 // untilSlot returns the time until the next multiple of interval on the wall clock.
@@ -61,52 +61,52 @@ func (r *Replica) sendHeartbeats() {
 }
 
 // setBusy records that the library has started or finished handling a request.
-func (t *rpc) setBusy(with *pb.RaftMessage, busy bool) {
+func (rpcs *rpc) setBusy(with *pb.RaftMessage, busy bool) {
 	switch with.GetKind() {
 	case pb.RaftKind_RAFT_KIND_APPEND_ENTRIES, pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT:
 	default:
 		return
 	}
-	t.busy.Store(busy)
+	rpcs.busy.Store(busy)
 	if busy {
 		select {
-		case t.becameBusy <- struct{}{}:
+		case rpcs.becameBusy <- struct{}{}:
 		default: // already signaled
 		}
 	}
 }
 
 // handleHeartbeat passes a heartbeat to the library, or responds directly while the library is busy.
-func (t *rpc) handleHeartbeat(in incoming) {
+func (rpcs *rpc) handleHeartbeat(in incoming) {
 	command, err := command(in.from, in.message)
 	if err != nil {
-		t.refuse(in.from.id, err)
+		rpcs.refuse(in.from.id, err)
 		return
 	}
 	for {
-		if t.busy.Load() && t.election.follows(in.from, in.message.GetTerm()) {
+		if rpcs.busy.Load() && rpcs.election.follows(in.from, in.message.GetTerm()) {
 			response := &hraft.AppendEntriesResponse{Term: in.message.GetTerm(), Success: true}
-			_ = t.send(in.from, encodeResponse(in.message, response, nil)) // the next heartbeat will follow
+			_ = rpcs.send(in.from, encodeResponse(in.message, response, nil)) // the next heartbeat will follow
 			return
 		}
 		responses := make(chan hraft.RPCResponse, 1)
 		select {
-		case t.consumer <- hraft.RPC{Command: command, RespChan: responses}:
-			t.sendResponse(in, responses)
+		case rpcs.consumer <- hraft.RPC{Command: command, RespChan: responses}:
+			rpcs.sendResponse(in, responses)
 			return
-		case <-t.becameBusy: // check again
-		case <-t.ctx.Done():
+		case <-rpcs.becameBusy: // check again
+		case <-rpcs.ctx.Done():
 			return
 		}
 	}
 }
 
 // sendResponse waits for the library's response and sends it.
-func (t *rpc) sendResponse(in incoming, responses <-chan hraft.RPCResponse) {
+func (rpcs *rpc) sendResponse(in incoming, responses <-chan hraft.RPCResponse) {
 	select {
 	case response := <-responses:
-		_ = t.send(in.from, encodeResponse(in.message, response.Response, response.Error)) // the caller has a timeout
-	case <-t.ctx.Done():
+		_ = rpcs.send(in.from, encodeResponse(in.message, response.Response, response.Error)) // the caller has a timeout
+	case <-rpcs.ctx.Done():
 	}
 }
 

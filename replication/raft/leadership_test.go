@@ -28,36 +28,36 @@ type agreeingTransport struct {
 	late       []func()        // guarded by mu
 }
 
-func (o *agreeingTransport) Send(to replication.ReplicaID, payload []byte) {
+func (a *agreeingTransport) Send(to replication.ReplicaID, payload []byte) {
 	m, err := decode(payload)
-	if err != nil || m.GetAnswer() || to != 1 && !(o.thirdBeats && isHeartbeat(m)) {
+	if err != nil || m.GetAnswer() || to != 1 && !(a.thirdBeats && isHeartbeat(m)) {
 		return
 	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.term = max(o.term, m.GetTerm())
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.term = max(a.term, m.GetTerm())
 	if m.GetKind() == pb.RaftKind_RAFT_KIND_TIMEOUT_NOW {
-		o.held = m
+		a.held = m
 		return
 	}
 	answer := &pb.RaftMessage{Kind: m.GetKind(), Answer: true, Call: m.GetCall(), Term: m.GetTerm(), Agree: true, Index: m.GetIndex() + uint64(len(m.GetEntries()))}
-	if o.holding && len(m.GetEntries()) > 0 {
-		o.late = append(o.late, func() { o.say(to, answer) })
+	if a.holding && len(m.GetEntries()) > 0 {
+		a.late = append(a.late, func() { a.say(to, answer) })
 		return
 	}
-	go o.say(to, answer)
+	go a.say(to, answer)
 }
 
-func (o *agreeingTransport) say(from replication.ReplicaID, m *pb.RaftMessage) {
+func (a *agreeingTransport) say(from replication.ReplicaID, m *pb.RaftMessage) {
 	payload, err := proto.Marshal(m)
-	require.NoError(o.t, err)
-	o.deliver(from, payload)
+	require.NoError(a.t, err)
+	a.deliver(from, payload)
 }
 
-func (o *agreeingTransport) newest() (uint64, *pb.RaftMessage) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.term, o.held
+func (a *agreeingTransport) newest() (uint64, *pb.RaftMessage) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.term, a.held
 }
 
 // TestFailedTransfersDoNotBlockWrites checks that repeated transfers to a replica that cannot take over are rejected,
@@ -99,15 +99,15 @@ func TestFailedTransfersDoNotBlockWrites(t *testing.T) {
 }
 
 // FetchCheckpoint delivers the delayed responses, so that they arrive between a snapshot's offer and its data.
-func (o *agreeingTransport) FetchCheckpoint(ctx context.Context, from replication.ReplicaID, request replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
-	o.mu.Lock()
-	late := o.late
-	o.mu.Unlock()
+func (a *agreeingTransport) FetchCheckpoint(ctx context.Context, from replication.ReplicaID, request replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
+	a.mu.Lock()
+	late := a.late
+	a.mu.Unlock()
 	for _, answer := range late {
 		answer()
 	}
 	time.Sleep(50 * time.Millisecond) // the duration of the snapshot transfer
-	return o.scriptedTransport.FetchCheckpoint(ctx, from, request)
+	return a.scriptedTransport.FetchCheckpoint(ctx, from, request)
 }
 
 // TestDeposedLeaderStopsCommittingOnInstallSnapshot checks that a deposed leader steps down before it fetches a

@@ -103,120 +103,120 @@ func newPeerTracker() *peerTracker {
 }
 
 // recordContact records that a peer was heard from now.
-func (h *peerTracker) recordContact(from peer) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.heard[from] = time.Now()
-	if len(h.heard) > trackedPeersMax {
-		oldest := slices.MinFunc(slices.Collect(maps.Keys(h.heard)), func(a, b peer) int { return h.heard[a].Compare(h.heard[b]) })
-		delete(h.heard, oldest)
-		delete(h.full, oldest)
+func (t *peerTracker) recordContact(from peer) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.heard[from] = time.Now()
+	if len(t.heard) > trackedPeersMax {
+		oldest := slices.MinFunc(slices.Collect(maps.Keys(t.heard)), func(a, b peer) int { return t.heard[a].Compare(t.heard[b]) })
+		delete(t.heard, oldest)
+		delete(t.full, oldest)
 	}
 }
 
 // heardWithin reports whether a peer was heard from within this time.
-func (h *peerTracker) heardWithin(p peer, limit time.Duration) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	at, ever := h.heard[p]
+func (t *peerTracker) heardWithin(p peer, limit time.Duration) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	at, ever := t.heard[p]
 	return ever && time.Since(at) < limit
 }
 
 // heardTimes returns the time at which each peer was last heard from.
-func (h *peerTracker) heardTimes() map[peer]time.Time {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return maps.Clone(h.heard)
+func (t *peerTracker) heardTimes() map[peer]time.Time {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return maps.Clone(t.heard)
 }
 
 // recordSpace records whether a peer that was just heard from has a full disk.
-func (h *peerTracker) recordSpace(from peer, full bool) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.full[from] = full
+func (t *peerTracker) recordSpace(from peer, full bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.full[from] = full
 }
 
 // isFull reports whether the last response of a peer reported a full disk.
-func (h *peerTracker) isFull(p peer) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.full[p]
+func (t *peerTracker) isFull(p peer) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.full[p]
 }
 
 // recordJoinRequest records that a peer requests to join. For each id only the latest incarnation counts.
-func (h *peerTracker) recordJoinRequest(from peer) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for p := range h.joinRequests {
+func (t *peerTracker) recordJoinRequest(from peer) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for p := range t.joinRequests {
 		if p.id == from.id && p.incarnation > from.incarnation {
 			return
 		}
 	}
-	maps.DeleteFunc(h.joinRequests, func(p peer, _ time.Time) bool { return p.id == from.id && p != from })
-	if _, found := h.joinRequests[from]; found || len(h.joinRequests) < learnersMax {
-		h.joinRequests[from] = time.Now()
+	maps.DeleteFunc(t.joinRequests, func(p peer, _ time.Time) bool { return p.id == from.id && p != from })
+	if _, found := t.joinRequests[from]; found || len(t.joinRequests) < learnersMax {
+		t.joinRequests[from] = time.Now()
 	}
 }
 
 // learners returns the admissible replicas that have sent a join request within limit, in ascending order, and forgets
 // the others.
-func (h *peerTracker) learners(limit time.Duration, admits func(peer) bool) []peer {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	maps.DeleteFunc(h.joinRequests, func(p peer, at time.Time) bool { return time.Since(at) >= limit || !admits(p) })
-	return slices.SortedFunc(maps.Keys(h.joinRequests), func(a, b peer) int { return int(a.id) - int(b.id) })
+func (t *peerTracker) learners(limit time.Duration, admits func(peer) bool) []peer {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(t.joinRequests, func(p peer, at time.Time) bool { return time.Since(at) >= limit || !admits(p) })
+	return slices.SortedFunc(maps.Keys(t.joinRequests), func(a, b peer) int { return int(a.id) - int(b.id) })
 }
 
 // learnerCount returns the number of replicas that request to join.
-func (h *peerTracker) learnerCount() uint64 {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return uint64(len(h.joinRequests))
+func (t *peerTracker) learnerCount() uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return uint64(len(t.joinRequests))
 }
 
 // recordMatch records that a follower's log matches its leader's up to index.
-func (h *peerTracker) recordMatch(id hraft.ServerID, term, index uint64) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	switch before := h.progress[id]; {
+func (t *peerTracker) recordMatch(id hraft.ServerID, term, index uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch before := t.progress[id]; {
 	case term > before.term:
-		h.progress[id] = progress{term, index, before.busy}
+		t.progress[id] = progress{term, index, before.busy}
 	case term == before.term:
-		h.progress[id] = progress{term, max(index, before.match), before.busy}
+		t.progress[id] = progress{term, max(index, before.match), before.busy}
 	}
 }
 
 // recordBusy records that a follower is busy with a call now.
-func (h *peerTracker) recordBusy(id hraft.ServerID) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	p := h.progress[id]
+func (t *peerTracker) recordBusy(id hraft.ServerID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.progress[id]
 	p.busy = time.Now()
-	h.progress[id] = p
+	t.progress[id] = p
 }
 
 // busyWithin reports whether a follower was busy within this time.
-func (h *peerTracker) busyWithin(id hraft.ServerID, limit time.Duration) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return time.Since(h.progress[id].busy) < limit
+func (t *peerTracker) busyWithin(id hraft.ServerID, limit time.Duration) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return time.Since(t.progress[id].busy) < limit
 }
 
 // match returns a follower's match index in a term, or 0 if it is unknown.
-func (h *peerTracker) match(id hraft.ServerID, term uint64) uint64 {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if p := h.progress[id]; p.term == term {
+func (t *peerTracker) match(id hraft.ServerID, term uint64) uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p := t.progress[id]; p.term == term {
 		return p.match
 	}
 	return 0
 }
 
 // retainOnly drops the progress of all replicas except servers.
-func (h *peerTracker) retainOnly(servers []hraft.Server) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	maps.DeleteFunc(h.progress, func(id hraft.ServerID, _ progress) bool {
+func (t *peerTracker) retainOnly(servers []hraft.Server) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(t.progress, func(id hraft.ServerID, _ progress) bool {
 		return !slices.ContainsFunc(servers, func(server hraft.Server) bool { return server.ID == id })
 	})
 }

@@ -164,8 +164,8 @@ func (r *Replica) stepDownFor(successor peer) error {
 }
 
 // String returns the step's name for the log.
-func (d stepKind) String() string {
-	return [...]string{"none", "hand over", "add", "promote", "remove"}[d]
+func (k stepKind) String() string {
+	return [...]string{"none", "hand over", "add", "promote", "remove"}[k]
 }
 
 // stepKind is a kind of change by which the leader moves hashicorp/raft's configuration towards the membership.

@@ -20,10 +20,10 @@ type blockingMachine struct {
 	begun, goOn chan struct{}
 }
 
-func (h *blockingMachine) Restore(r io.Reader) error {
-	h.begun <- struct{}{}
-	<-h.goOn
-	return h.lineMachine.Restore(r)
+func (m *blockingMachine) Restore(r io.Reader) error {
+	m.begun <- struct{}{}
+	<-m.goOn
+	return m.lineMachine.Restore(r)
 }
 
 // catchUp has a replica fetch a snapshot while many more are written, and returns how many it fetched until it had everything.

@@ -100,82 +100,82 @@ func newRPC(o Options, r *readQuorum, f *lostLog, n *telemetry.Notices, c *count
 }
 
 // start begins to receive. From now on hashicorp/raft reads from the consumer.
-func (t *rpc) start() {
-	t.running.Go(func() { t.serve(t.requests, t.handle) })
-	t.running.Go(func() { t.serve(t.heartbeats, t.handleHeartbeat) })
-	t.options.Transport.ServeCheckpoints(t.openOffer)
-	t.options.Transport.Receive(t.receive)
+func (rpcs *rpc) start() {
+	rpcs.running.Go(func() { rpcs.serve(rpcs.requests, rpcs.handle) })
+	rpcs.running.Go(func() { rpcs.serve(rpcs.heartbeats, rpcs.handleHeartbeat) })
+	rpcs.options.Transport.ServeCheckpoints(rpcs.openOffer)
+	rpcs.options.Transport.Receive(rpcs.receive)
 }
 
 // disconnect cancels all calls and fetches, and stops sending and receiving. It does not wait.
-func (t *rpc) disconnect() { t.cancel() }
+func (rpcs *rpc) disconnect() { rpcs.cancel() }
 
 // stop waits until all its goroutines have ended.
-func (t *rpc) stop() {
-	t.disconnect()
-	t.options.Transport.Receive(nil)
-	t.options.Transport.ServeCheckpoints(nil)
-	t.running.Wait()
+func (rpcs *rpc) stop() {
+	rpcs.disconnect()
+	rpcs.options.Transport.Receive(nil)
+	rpcs.options.Transport.ServeCheckpoints(nil)
+	rpcs.running.Wait()
 }
 
 // Consumer returns the requests from other replicas.
-func (t *rpc) Consumer() <-chan hraft.RPC { return t.consumer }
+func (rpcs *rpc) Consumer() <-chan hraft.RPC { return rpcs.consumer }
 
 // LocalAddr returns this replica's name.
-func (t *rpc) LocalAddr() hraft.ServerAddress { return t.self.address() }
+func (rpcs *rpc) LocalAddr() hraft.ServerAddress { return rpcs.self.address() }
 
 // EncodePeer is used only by the library.
-func (t *rpc) EncodePeer(id hraft.ServerID, _ hraft.ServerAddress) []byte { return []byte(id) }
+func (rpcs *rpc) EncodePeer(id hraft.ServerID, _ hraft.ServerAddress) []byte { return []byte(id) }
 
 // DecodePeer is used only by the library.
-func (t *rpc) DecodePeer(name []byte) hraft.ServerAddress { return hraft.ServerAddress(name) }
+func (rpcs *rpc) DecodePeer(name []byte) hraft.ServerAddress { return hraft.ServerAddress(name) }
 
 // SetHeartbeatHandler ignores the handler, which would be called outside the library's main loop (heartbeats.go).
-func (t *rpc) SetHeartbeatHandler(func(hraft.RPC)) {}
+func (rpcs *rpc) SetHeartbeatHandler(func(hraft.RPC)) {}
 
 // begin registers a call and sends its request.
-func (t *rpc) begin(id hraft.ServerID, m *pb.RaftMessage) (*call, error) {
-	if t.ctx.Err() != nil {
+func (rpcs *rpc) begin(id hraft.ServerID, m *pb.RaftMessage) (*call, error) {
+	if rpcs.ctx.Err() != nil {
 		return nil, errDisconnected
 	}
 	c := &call{to: peerOf(id), kind: m.GetKind(), response: make(chan *pb.RaftMessage, 1)}
 	c.extraTimeout = time.Duration(proto.Size(m)) * time.Second >> 20
-	t.mu.Lock()
-	t.last++
-	c.number, m.Call, c.runID = t.last, t.last, t.peerRunIDs[c.to]
-	t.calls[c.number] = c
-	t.mu.Unlock()
-	if err := t.send(c.to, m); err != nil {
-		t.end(c)
+	rpcs.mu.Lock()
+	rpcs.last++
+	c.number, m.Call, c.runID = rpcs.last, rpcs.last, rpcs.peerRunIDs[c.to]
+	rpcs.calls[c.number] = c
+	rpcs.mu.Unlock()
+	if err := rpcs.send(c.to, m); err != nil {
+		rpcs.end(c)
 		return nil, err
 	}
 	return c, nil
 }
 
-func (t *rpc) end(c *call) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	delete(t.calls, c.number)
+func (rpcs *rpc) end(c *call) {
+	rpcs.mu.Lock()
+	defer rpcs.mu.Unlock()
+	delete(rpcs.calls, c.number)
 }
 
-func (t *rpc) send(to peer, m *pb.RaftMessage) error {
-	m.Incarnation, m.ToIncarnation, m.Opened = t.self.incarnation, to.incarnation, t.runID
+func (rpcs *rpc) send(to peer, m *pb.RaftMessage) error {
+	m.Incarnation, m.ToIncarnation, m.Opened = rpcs.self.incarnation, to.incarnation, rpcs.runID
 	if reportsSpace(m) {
-		m.DiskFull = t.space.full() != nil
+		m.DiskFull = rpcs.space.full() != nil
 	}
 	payload, err := proto.Marshal(m)
 	if err != nil {
 		return fmt.Errorf("raft: encode: %w", err)
 	}
-	if t.ctx.Err() != nil {
+	if rpcs.ctx.Err() != nil {
 		return errDisconnected
 	}
-	t.counters.sent.add(m, len(payload))
-	t.trace(to.id, m, true)
-	if ahead, is := t.options.Transport.(AheadSender); is && isHeartbeat(m) {
+	rpcs.counters.sent.add(m, len(payload))
+	rpcs.trace(to.id, m, true)
+	if ahead, is := rpcs.options.Transport.(AheadSender); is && isHeartbeat(m) {
 		ahead.SendAhead(to.id, payload)
 	} else {
-		t.options.Transport.Send(to.id, payload)
+		rpcs.options.Transport.Send(to.id, payload)
 	}
 	return nil
 }
@@ -187,10 +187,10 @@ func reportsSpace(m *pb.RaftMessage) bool {
 		(kind == pb.RaftKind_RAFT_KIND_APPEND_ENTRIES || kind == pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT)
 }
 
-// await waits for the response to a call, at most for timeout plus one second per MiB of the request. ctx must be t.ctx
-// or derived from it.
-func (t *rpc) await(ctx context.Context, c *call, timeout time.Duration) (*pb.RaftMessage, error) {
-	defer t.end(c)
+// await waits for the response to a call, at most for timeout plus one second per MiB of the request. ctx must be
+// rpcs.ctx or derived from it.
+func (rpcs *rpc) await(ctx context.Context, c *call, timeout time.Duration) (*pb.RaftMessage, error) {
+	defer rpcs.end(c)
 	timer := time.NewTimer(timeout + c.extraTimeout)
 	defer timer.Stop()
 	select {
@@ -206,39 +206,39 @@ func (t *rpc) await(ctx context.Context, c *call, timeout time.Duration) (*pb.Ra
 	}
 }
 
-func (t *rpc) call(id hraft.ServerID, m *pb.RaftMessage) (*pb.RaftMessage, error) {
-	return t.callWithin(id, m, t.options.RequestTimeout)
+func (rpcs *rpc) call(id hraft.ServerID, m *pb.RaftMessage) (*pb.RaftMessage, error) {
+	return rpcs.callWithin(id, m, rpcs.options.RequestTimeout)
 }
 
-func (t *rpc) callWithin(id hraft.ServerID, m *pb.RaftMessage, timeout time.Duration) (*pb.RaftMessage, error) {
-	c, err := t.begin(id, m)
+func (rpcs *rpc) callWithin(id hraft.ServerID, m *pb.RaftMessage, timeout time.Duration) (*pb.RaftMessage, error) {
+	c, err := rpcs.begin(id, m)
 	if err != nil {
 		return nil, err
 	}
-	return t.await(t.ctx, c, timeout)
+	return rpcs.await(rpcs.ctx, c, timeout)
 }
 
 // AppendEntries sends entries or a heartbeat. It records the send time and the response for waiting reads.
-func (t *rpc) AppendEntries(id hraft.ServerID, _ hraft.ServerAddress, a *hraft.AppendEntriesRequest, response *hraft.AppendEntriesResponse) error {
+func (rpcs *rpc) AppendEntries(id hraft.ServerID, _ hraft.ServerAddress, a *hraft.AppendEntriesRequest, response *hraft.AppendEntriesResponse) error {
 	if isHeartbeatRequest(a) {
-		t.alignHeartbeat(peerOf(id))
+		rpcs.alignHeartbeat(peerOf(id))
 	}
-	limitAppend(a, t.options.BatchBytesMax)
-	sent := t.reads.now()
+	limitAppend(a, rpcs.options.BatchBytesMax)
+	sent := rpcs.reads.now()
 	request := encodeAppend(a)
-	request.DiskFull = t.space.needsReserve(a)
-	m, err := t.call(id, request)
+	request.DiskFull = rpcs.space.needsReserve(a)
+	m, err := rpcs.call(id, request)
 	switch {
 	case err == nil || isHeartbeatRequest(a):
 	case errors.Is(err, errTimeout):
-		t.awaitContact(peerOf(id), a.Term)
+		rpcs.awaitContact(peerOf(id), a.Term)
 	default:
-		t.awaitSpace(peerOf(id), a.Term, func() bool { return t.space.needsReserve(a) })
+		rpcs.awaitSpace(peerOf(id), a.Term, func() bool { return rpcs.space.needsReserve(a) })
 	}
 	if err != nil {
 		return err
 	}
-	t.handleAppendResponse(id, a, m, sent, response)
+	rpcs.handleAppendResponse(id, a, m, sent, response)
 	return nil
 }
 
@@ -249,22 +249,22 @@ func isHeartbeatRequest(a *hraft.AppendEntriesRequest) bool {
 
 // awaitContact blocks until an unresponsive replica is heard from again; heartbeats continue meanwhile. This avoids the
 // library's exponential backoff, with which a replica would get no entries for 10 seconds after a long outage.
-func (t *rpc) awaitContact(from peer, term uint64) {
-	t.mu.Lock()
-	contact := t.awaited[from]
+func (rpcs *rpc) awaitContact(from peer, term uint64) {
+	rpcs.mu.Lock()
+	contact := rpcs.awaited[from]
 	if contact == nil {
 		contact = make(chan struct{})
-		t.awaited[from] = contact
+		rpcs.awaited[from] = contact
 	}
-	t.mu.Unlock()
-	poll := time.NewTicker(t.options.ViewChangeTimeout)
+	rpcs.mu.Unlock()
+	poll := time.NewTicker(rpcs.options.ViewChangeTimeout)
 	defer poll.Stop()
-	for t.leads(term) {
+	for rpcs.leads(term) {
 		select {
 		case <-contact:
 			return
 		case <-poll.C:
-		case <-t.ctx.Done():
+		case <-rpcs.ctx.Done():
 			return
 		}
 	}
@@ -272,70 +272,70 @@ func (t *rpc) awaitContact(from peer, term uint64) {
 
 // heardFrom wakes the calls that wait in awaitContact for a replica. If the replica has restarted, it also fails the
 // calls to its previous run.
-func (t *rpc) heardFrom(from peer, runID uint64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if before, known := t.peerRunIDs[from]; !known || before != runID {
-		t.recordRestart(from, runID)
+func (rpcs *rpc) heardFrom(from peer, runID uint64) {
+	rpcs.mu.Lock()
+	defer rpcs.mu.Unlock()
+	if before, known := rpcs.peerRunIDs[from]; !known || before != runID {
+		rpcs.recordRestart(from, runID)
 	}
-	if contact := t.awaited[from]; contact != nil {
+	if contact := rpcs.awaited[from]; contact != nil {
 		close(contact)
-		delete(t.awaited, from)
+		delete(rpcs.awaited, from)
 	}
 }
 
 // runIDOf returns the last runID seen from a peer; 0: unknown.
-func (t *rpc) runIDOf(p peer) uint64 {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.peerRunIDs[p]
+func (rpcs *rpc) runIDOf(p peer) uint64 {
+	rpcs.mu.Lock()
+	defer rpcs.mu.Unlock()
+	return rpcs.peerRunIDs[p]
 }
 
 // recordRestart records a restart of a replica. The caller holds mu.
-func (t *rpc) recordRestart(from peer, runID uint64) {
-	if len(t.peerRunIDs) >= trackedPeersMax {
-		clear(t.peerRunIDs)
+func (rpcs *rpc) recordRestart(from peer, runID uint64) {
+	if len(rpcs.peerRunIDs) >= trackedPeersMax {
+		clear(rpcs.peerRunIDs)
 	}
-	t.peerRunIDs[from] = runID
-	for number, c := range t.calls {
+	rpcs.peerRunIDs[from] = runID
+	for number, c := range rpcs.calls {
 		switch {
 		case c.to != from:
 		case c.runID == 0:
 			c.runID = runID
 		case c.runID != runID:
-			delete(t.calls, number)
-			delete(t.offers, number)
+			delete(rpcs.calls, number)
+			delete(rpcs.offers, number)
 			c.response <- &pb.RaftMessage{Error: "raft: peer restarted"}
 		}
 	}
 }
 
-func (t *rpc) handleAppendResponse(id hraft.ServerID, a *hraft.AppendEntriesRequest, m *pb.RaftMessage, sent uint64, response *hraft.AppendEntriesResponse) {
+func (rpcs *rpc) handleAppendResponse(id hraft.ServerID, a *hraft.AppendEntriesRequest, m *pb.RaftMessage, sent uint64, response *hraft.AppendEntriesResponse) {
 	*response = hraft.AppendEntriesResponse{
 		RPCHeader: header(peerOf(id)), Term: m.GetTerm(), LastLog: m.GetIndex(), Success: m.GetAgree(), NoRetryBackoff: m.GetNoRetryBackoff(),
 	}
-	storeMax(&t.followerTerm, m.GetTerm())
+	storeMax(&rpcs.followerTerm, m.GetTerm())
 	if m.GetTerm() == a.Term {
-		t.reads.acknowledged(id, a.Term, sent)
+		rpcs.reads.acknowledged(id, a.Term, sent)
 		switch {
 		case !isHeartbeatRequest(a):
 			if m.GetAgree() {
-				t.peers.recordMatch(id, a.Term, a.PrevLogEntry+uint64(len(a.Entries)))
+				rpcs.peers.recordMatch(id, a.Term, a.PrevLogEntry+uint64(len(a.Entries)))
 			}
 		case m.GetIndex() == 0: // the follower's rpc responded, not its library (heartbeats.go)
-			t.peers.recordBusy(id)
+			rpcs.peers.recordBusy(id)
 		}
 	}
 }
 
 // RequestVote requests a vote. A replica that is recovering a lost log requests none.
-func (t *rpc) RequestVote(id hraft.ServerID, _ hraft.ServerAddress, v *hraft.RequestVoteRequest, response *hraft.RequestVoteResponse) error {
-	if t.lostLog.recovering() {
+func (rpcs *rpc) RequestVote(id hraft.ServerID, _ hraft.ServerAddress, v *hraft.RequestVoteRequest, response *hraft.RequestVoteResponse) error {
+	if rpcs.lostLog.recovering() {
 		return ErrLogLost
 	}
-	m, err := t.call(id, &pb.RaftMessage{
+	m, err := rpcs.call(id, &pb.RaftMessage{
 		Kind: pb.RaftKind_RAFT_KIND_REQUEST_VOTE, Term: v.Term, Index: v.LastLogIndex, IndexTerm: v.LastLogTerm, Transfer: v.LeadershipTransfer,
-		Epoch: t.election.epoch(),
+		Epoch: rpcs.election.epoch(),
 	})
 	if err == nil {
 		*response = hraft.RequestVoteResponse{RPCHeader: header(peerOf(id)), Term: m.GetTerm(), Granted: m.GetAgree()}
@@ -344,12 +344,12 @@ func (t *rpc) RequestVote(id hraft.ServerID, _ hraft.ServerAddress, v *hraft.Req
 }
 
 // RequestPreVote requests a pre-vote.
-func (t *rpc) RequestPreVote(id hraft.ServerID, _ hraft.ServerAddress, v *hraft.RequestPreVoteRequest, response *hraft.RequestPreVoteResponse) error {
-	if t.lostLog.recovering() {
+func (rpcs *rpc) RequestPreVote(id hraft.ServerID, _ hraft.ServerAddress, v *hraft.RequestPreVoteRequest, response *hraft.RequestPreVoteResponse) error {
+	if rpcs.lostLog.recovering() {
 		return ErrLogLost
 	}
-	m, err := t.call(id, &pb.RaftMessage{
-		Kind: pb.RaftKind_RAFT_KIND_PRE_VOTE, Term: v.Term, Index: v.LastLogIndex, IndexTerm: v.LastLogTerm, Epoch: t.election.epoch(),
+	m, err := rpcs.call(id, &pb.RaftMessage{
+		Kind: pb.RaftKind_RAFT_KIND_PRE_VOTE, Term: v.Term, Index: v.LastLogIndex, IndexTerm: v.LastLogTerm, Epoch: rpcs.election.epoch(),
 	})
 	if err == nil {
 		*response = hraft.RequestPreVoteResponse{RPCHeader: header(peerOf(id)), Term: m.GetTerm(), Granted: m.GetAgree()}
@@ -359,16 +359,16 @@ func (t *rpc) RequestPreVote(id hraft.ServerID, _ hraft.ServerAddress, v *hraft.
 
 // requestReadIndex requests a read index from the leader. After a timeout the caller retries, possibly at another
 // replica.
-func (t *rpc) requestReadIndex(leader hraft.ServerID) (uint64, error) {
-	m, err := t.callWithin(leader, &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_READ}, t.options.ViewChangeTimeout)
+func (rpcs *rpc) requestReadIndex(leader hraft.ServerID) (uint64, error) {
+	m, err := rpcs.callWithin(leader, &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_READ}, rpcs.options.ViewChangeTimeout)
 	return m.GetIndex(), err
 }
 
 // TimeoutNow asks a replica to start an election. If the response is late, the replica may already be a candidate. No
 // operations, whose outcome would become unknown, are accepted during the call, so it may take as long as an election.
-func (t *rpc) TimeoutNow(id hraft.ServerID, _ hraft.ServerAddress, _ *hraft.TimeoutNowRequest, response *hraft.TimeoutNowResponse) error {
-	timeout := max(t.options.RequestTimeout, t.options.ViewChangeTimeout)
-	_, err := t.callWithin(id, &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_TIMEOUT_NOW}, timeout)
+func (rpcs *rpc) TimeoutNow(id hraft.ServerID, _ hraft.ServerAddress, _ *hraft.TimeoutNowRequest, response *hraft.TimeoutNowResponse) error {
+	timeout := max(rpcs.options.RequestTimeout, rpcs.options.ViewChangeTimeout)
+	_, err := rpcs.callWithin(id, &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_TIMEOUT_NOW}, timeout)
 	if err == nil {
 		*response = hraft.TimeoutNowResponse{RPCHeader: header(peerOf(id))}
 	}
@@ -376,87 +376,87 @@ func (t *rpc) TimeoutNow(id hraft.ServerID, _ hraft.ServerAddress, _ *hraft.Time
 }
 
 // receive handles a message, on any goroutine of the transport.
-func (t *rpc) receive(from replication.ReplicaID, payload []byte) {
-	if t.ctx.Err() != nil {
+func (rpcs *rpc) receive(from replication.ReplicaID, payload []byte) {
+	if rpcs.ctx.Err() != nil {
 		return
 	}
 	m, err := decode(payload)
-	t.counters.received.add(m, len(payload))
+	rpcs.counters.received.add(m, len(payload))
 	if err != nil {
-		t.refuse(from, err)
+		rpcs.refuse(from, err)
 		return
 	}
-	t.trace(from, m, false)
+	rpcs.trace(from, m, false)
 	sender := peer{from, m.GetIncarnation()}
 	switch {
 	case m.GetKind() == pb.RaftKind_RAFT_KIND_ASK:
-		t.handleAsk(sender, m)
+		rpcs.handleAsk(sender, m)
 		return
-	case m.GetToIncarnation() != t.self.incarnation:
-		t.refuse(from, errIncarnation)
+	case m.GetToIncarnation() != rpcs.self.incarnation:
+		rpcs.refuse(from, errIncarnation)
 		return
 	}
-	t.heardFrom(sender, m.GetOpened())
-	t.peers.recordContact(sender)
-	t.counters.recordMessage(m)
+	rpcs.heardFrom(sender, m.GetOpened())
+	rpcs.peers.recordContact(sender)
+	rpcs.counters.recordMessage(m)
 	if reportsSpace(m) {
-		t.peers.recordSpace(sender, m.GetDiskFull())
+		rpcs.peers.recordSpace(sender, m.GetDiskFull())
 	}
 	if m.GetAnswer() {
-		t.deliverResponse(sender, m)
+		rpcs.deliverResponse(sender, m)
 		return
 	}
 	if m.GetKind() == pb.RaftKind_RAFT_KIND_READ {
-		t.readIndex(func(index uint64, err error) {
-			_ = t.send(sender, encodeResponse(m, index, err)) // the caller has a timeout
+		rpcs.readIndex(func(index uint64, err error) {
+			_ = rpcs.send(sender, encodeResponse(m, index, err)) // the caller has a timeout
 		})
 		return
 	}
-	box := t.requests
+	box := rpcs.requests
 	if isHeartbeat(m) {
-		box = t.heartbeats
+		box = rpcs.heartbeats
 	}
 	if !box.put(incoming{from: sender, message: m, bytes: len(payload)}) {
-		t.counters.messagesDropped.Add(1)
+		rpcs.counters.messagesDropped.Add(1)
 	}
 }
 
 // handleAsk dispatches a membership request (ASK) or its response.
-func (t *rpc) handleAsk(from peer, m *pb.RaftMessage) {
+func (rpcs *rpc) handleAsk(from peer, m *pb.RaftMessage) {
 	switch {
 	case !m.GetAnswer():
-		t.peers.recordContact(from)
-		t.onAsk(from, m)
-	case m.GetToIncarnation() == t.self.incarnation:
-		t.onAskResponse(from, m)
+		rpcs.peers.recordContact(from)
+		rpcs.onAsk(from, m)
+	case m.GetToIncarnation() == rpcs.self.incarnation:
+		rpcs.onAskResponse(from, m)
 	}
 }
 
-func (t *rpc) refuse(from replication.ReplicaID, err error) {
-	t.notices.Warn("message refused", fmt.Sprint(from), "from", from, "error", err)
+func (rpcs *rpc) refuse(from replication.ReplicaID, err error) {
+	rpcs.notices.Warn("message refused", fmt.Sprint(from), "from", from, "error", err)
 	if errors.Is(err, errIncarnation) {
-		t.counters.refusedIncarnation.Add(1)
+		rpcs.counters.refusedIncarnation.Add(1)
 	} else {
-		t.counters.refusedMalformed.Add(1)
+		rpcs.counters.refusedMalformed.Add(1)
 	}
 }
 
 // deliverResponse passes a response to the waiting call. Late responses are dropped.
-func (t *rpc) deliverResponse(from peer, m *pb.RaftMessage) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	c := t.calls[m.GetCall()]
+func (rpcs *rpc) deliverResponse(from peer, m *pb.RaftMessage) {
+	rpcs.mu.Lock()
+	defer rpcs.mu.Unlock()
+	c := rpcs.calls[m.GetCall()]
 	if c == nil || c.to != from || c.kind != m.GetKind() {
 		return
 	}
-	delete(t.calls, c.number)
+	delete(rpcs.calls, c.number)
 	c.response <- m
 }
 
 // serve handles the requests in an inbox serially.
-func (t *rpc) serve(box *inbox, handle func(incoming)) {
+func (rpcs *rpc) serve(box *inbox, handle func(incoming)) {
 	for {
-		in, ok := box.take(t.ctx)
+		in, ok := box.take(rpcs.ctx)
 		if !ok {
 			return
 		}
@@ -465,57 +465,57 @@ func (t *rpc) serve(box *inbox, handle func(incoming)) {
 }
 
 // handle passes a request to hashicorp/raft and sends the response.
-func (t *rpc) handle(in incoming) {
-	if response := t.handlePreVote(in); response != nil {
-		_ = t.send(in.from, response) // the caller has a timeout
+func (rpcs *rpc) handle(in incoming) {
+	if response := rpcs.handlePreVote(in); response != nil {
+		_ = rpcs.send(in.from, response) // the caller has a timeout
 		return
 	}
-	call, end, err := t.prepare(in)
+	call, end, err := rpcs.prepare(in)
 	if err != nil {
-		_ = t.send(in.from, encodeResponse(in.message, nil, err)) // the caller has a timeout
+		_ = rpcs.send(in.from, encodeResponse(in.message, nil, err)) // the caller has a timeout
 		return
 	}
 	defer end()
 	responses := make(chan hraft.RPCResponse, 1)
 	call.RespChan = responses
 	select {
-	case t.consumer <- call:
-	case <-t.ctx.Done():
+	case rpcs.consumer <- call:
+	case <-rpcs.ctx.Done():
 		return
 	}
-	t.setBusy(in.message, true)
-	defer t.setBusy(in.message, false)
-	t.sendResponse(in, responses)
+	rpcs.setBusy(in.message, true)
+	defer rpcs.setBusy(in.message, false)
+	rpcs.sendResponse(in, responses)
 }
 
 // prepare converts a message to a request for the library. end releases the request's resources.
-func (t *rpc) prepare(in incoming) (call hraft.RPC, end func(), err error) {
+func (rpcs *rpc) prepare(in incoming) (call hraft.RPC, end func(), err error) {
 	if call.Command, err = command(in.from, in.message); err != nil {
-		t.refuse(in.from.id, err)
+		rpcs.refuse(in.from.id, err)
 		return call, nil, err
 	}
-	store := t.options.Storage.snapshots
+	store := rpcs.options.Storage.snapshots
 	switch in.message.GetKind() {
 	case pb.RaftKind_RAFT_KIND_APPEND_ENTRIES:
-		if err := t.space.admitEntries(in); err != nil {
+		if err := rpcs.space.admitEntries(in); err != nil {
 			return call, nil, err
 		}
 		store.trimAppend(call.Command)
 	case pb.RaftKind_RAFT_KIND_REQUEST_VOTE, pb.RaftKind_RAFT_KIND_PRE_VOTE, pb.RaftKind_RAFT_KIND_TIMEOUT_NOW:
-		if t.lostLog.recovering() {
+		if rpcs.lostLog.recovering() {
 			return call, nil, ErrLogLost
 		}
-		t.allowUnknownCandidate(in, call.Command)
+		rpcs.allowUnknownCandidate(in, call.Command)
 	case pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT:
-		t.follow(in)
-		if in.message.GetIndex() <= max(store.newestIndex(), t.appliedIndex()) {
+		rpcs.follow(in)
+		if in.message.GetIndex() <= max(store.newestIndex(), rpcs.appliedIndex()) {
 			call.Command = emptyAppend(in.from, in.message)
 			return call, func() {}, nil
 		}
-		if err := t.space.admitSnapshot(in.message); err != nil {
+		if err := rpcs.space.admitSnapshot(in.message); err != nil {
 			return call, nil, err
 		}
-		fetch, err := t.fetch(in.from.id, in.message)
+		fetch, err := rpcs.fetch(in.from.id, in.message)
 		if err != nil {
 			return call, nil, err
 		}
@@ -529,14 +529,14 @@ func (t *rpc) prepare(in incoming) (call hraft.RPC, end func(), err error) {
 // follow makes the library follow the sender of a snapshot before the applied index is checked, because a deposed
 // leader may continue to commit until it learns of the later term. The sender gets a heartbeat response. If it
 // addressed an earlier incarnation of this replica, it then abandons the call before the snapshot is fetched.
-func (t *rpc) follow(in incoming) {
+func (rpcs *rpc) follow(in incoming) {
 	responses := make(chan hraft.RPCResponse, 1)
 	select {
-	case t.consumer <- hraft.RPC{Command: emptyAppend(in.from, in.message), RespChan: responses}:
-	case <-t.ctx.Done():
+	case rpcs.consumer <- hraft.RPC{Command: emptyAppend(in.from, in.message), RespChan: responses}:
+	case <-rpcs.ctx.Done():
 		return
 	}
-	t.sendResponse(incoming{from: in.from, message: &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_APPEND_ENTRIES}}, responses)
+	rpcs.sendResponse(incoming{from: in.from, message: &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_APPEND_ENTRIES}}, responses)
 }
 
 // callToken identifies a call when its snapshot is fetched.
@@ -564,54 +564,54 @@ func newInbox(maximum, bytesMax int) *inbox {
 }
 
 // put adds a request. It returns false if the inbox is full.
-func (b *inbox) put(in incoming) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if len(b.waiting) >= b.max || b.bytes > 0 && b.bytes+in.bytes > b.bytesMax {
+func (i *inbox) put(in incoming) bool {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if len(i.waiting) >= i.max || i.bytes > 0 && i.bytes+in.bytes > i.bytesMax {
 		return false
 	}
-	b.waiting = append(b.waiting, in)
-	b.bytes += in.bytes
+	i.waiting = append(i.waiting, in)
+	i.bytes += in.bytes
 	select {
-	case b.wake <- struct{}{}:
+	case i.wake <- struct{}{}:
 	default: // already signaled
 	}
 	return true
 }
 
 // load returns the number and total size of the queued requests.
-func (b *inbox) load() (calls, bytes uint64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return uint64(len(b.waiting)), uint64(b.bytes)
+func (i *inbox) load() (calls, bytes uint64) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return uint64(len(i.waiting)), uint64(i.bytes)
 }
 
 // take waits for the oldest request. It returns false if ctx is done.
-func (b *inbox) take(ctx context.Context) (incoming, bool) {
+func (i *inbox) take(ctx context.Context) (incoming, bool) {
 	for {
-		if in, ok := b.pop(); ok {
+		if in, ok := i.pop(); ok {
 			return in, ctx.Err() == nil
 		}
 		select {
-		case <-b.wake:
+		case <-i.wake:
 		case <-ctx.Done():
 			return incoming{}, false
 		}
 	}
 }
 
-func (b *inbox) pop() (incoming, bool) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if len(b.waiting) == 0 {
+func (i *inbox) pop() (incoming, bool) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if len(i.waiting) == 0 {
 		return incoming{}, false
 	}
-	in := b.waiting[0]
-	b.waiting[0] = incoming{}
-	if b.waiting = b.waiting[1:]; len(b.waiting) == 0 {
-		b.waiting = nil
+	in := i.waiting[0]
+	i.waiting[0] = incoming{}
+	if i.waiting = i.waiting[1:]; len(i.waiting) == 0 {
+		i.waiting = nil
 	}
-	b.bytes -= in.bytes
+	i.bytes -= in.bytes
 	return in, true
 }
 
@@ -648,11 +648,11 @@ func (f *appendFuture) Request() *hraft.AppendEntriesRequest   { return f.reques
 func (f *appendFuture) Response() *hraft.AppendEntriesResponse { return f.response }
 
 // AppendEntriesPipeline begins a pipeline.
-func (t *rpc) AppendEntriesPipeline(id hraft.ServerID, _ hraft.ServerAddress) (hraft.AppendPipeline, error) {
+func (rpcs *rpc) AppendEntriesPipeline(id hraft.ServerID, _ hraft.ServerAddress) (hraft.AppendPipeline, error) {
 	p := &pipeline{
-		rpc: t, id: id, inFlight: make(chan *appendFuture, t.options.InFlightMax-2), done: make(chan hraft.AppendFuture, t.options.InFlightMax),
+		rpc: rpcs, id: id, inFlight: make(chan *appendFuture, rpcs.options.InFlightMax-2), done: make(chan hraft.AppendFuture, rpcs.options.InFlightMax),
 	}
-	p.ctx, p.cancel = context.WithCancel(t.ctx)
+	p.ctx, p.cancel = context.WithCancel(rpcs.ctx)
 	p.ended.Go(p.receiveResponses)
 	return p, nil
 }

@@ -30,24 +30,24 @@ func newPuppet(t *testing.T) *scriptedTransport {
 	return &scriptedTransport{t: t, answers: make(chan *pb.RaftMessage, 1000), reads: make(chan *pb.RaftMessage, 1000)}
 }
 
-func (p *scriptedTransport) Send(_ replication.ReplicaID, payload []byte) {
+func (s *scriptedTransport) Send(_ replication.ReplicaID, payload []byte) {
 	switch m, err := decode(payload); {
 	case err != nil:
 	case m.GetAnswer():
-		p.answers <- m
+		s.answers <- m
 	case m.GetKind() == pb.RaftKind_RAFT_KIND_READ:
-		p.reads <- m
+		s.reads <- m
 	}
 }
 
-func (p *scriptedTransport) Reach(map[replication.ReplicaID]string) {}
+func (s *scriptedTransport) Reach(map[replication.ReplicaID]string) {}
 
-func (p *scriptedTransport) Receive(deliver func(replication.ReplicaID, []byte)) { p.deliver = deliver }
+func (s *scriptedTransport) Receive(deliver func(replication.ReplicaID, []byte)) { s.deliver = deliver }
 
-func (p *scriptedTransport) ServeCheckpoints(OpenFunc) {}
+func (s *scriptedTransport) ServeCheckpoints(OpenFunc) {}
 
-func (p *scriptedTransport) FetchCheckpoint(context.Context, replication.ReplicaID, replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
-	return nil, &singleChunk{data: p.state}, nil
+func (s *scriptedTransport) FetchCheckpoint(context.Context, replication.ReplicaID, replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
+	return nil, &singleChunk{data: s.state}, nil
 }
 
 // singleChunk is a snapshot in one chunk.
@@ -65,55 +65,55 @@ func (c *singleChunk) Next() (replication.Chunk, error) {
 func (c *singleChunk) Close() error { return nil }
 
 // ask sends a request from replica 1.
-func (p *scriptedTransport) ask(m *pb.RaftMessage) {
-	p.t.Helper()
-	p.calls++
-	m.Call = p.calls
+func (s *scriptedTransport) ask(m *pb.RaftMessage) {
+	s.t.Helper()
+	s.calls++
+	m.Call = s.calls
 	payload, err := proto.Marshal(m)
-	require.NoError(p.t, err)
-	p.deliver(1, payload)
+	require.NoError(s.t, err)
+	s.deliver(1, payload)
 }
 
 // call sends a request from replica 1, and returns the response.
-func (p *scriptedTransport) call(m *pb.RaftMessage) *pb.RaftMessage {
-	p.t.Helper()
-	p.ask(m)
+func (s *scriptedTransport) call(m *pb.RaftMessage) *pb.RaftMessage {
+	s.t.Helper()
+	s.ask(m)
 	for {
 		select {
-		case answer := <-p.answers:
+		case answer := <-s.answers:
 			if answer.GetCall() == m.GetCall() {
-				require.Empty(p.t, answer.GetError())
+				require.Empty(s.t, answer.GetError())
 				return answer
 			}
 		case <-time.After(waitTimeout):
-			require.FailNow(p.t, "no answer")
+			require.FailNow(s.t, "no answer")
 		}
 	}
 }
 
 // install has replica 1 send a snapshot, as the leader of term 3.
-func (p *scriptedTransport) install(index, term uint64, notes ...string) *pb.RaftMessage {
-	p.t.Helper()
-	return p.call(p.snapshot(index, term, notes...))
+func (s *scriptedTransport) install(index, term uint64, notes ...string) *pb.RaftMessage {
+	s.t.Helper()
+	return s.call(s.snapshot(index, term, notes...))
 }
 
 // snapshot prepares a snapshot for fetching, and returns the message that offers it.
-func (p *scriptedTransport) snapshot(index, term uint64, notes ...string) *pb.RaftMessage {
-	p.state = stateOf(notes...)
+func (s *scriptedTransport) snapshot(index, term uint64, notes ...string) *pb.RaftMessage {
+	s.state = stateOf(notes...)
 	return &pb.RaftMessage{
-		Kind: pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT, Term: 3, Index: index, IndexTerm: term, Size: uint64(len(p.state)),
+		Kind: pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT, Term: 3, Index: index, IndexTerm: term, Size: uint64(len(s.state)),
 		Configuration: hraft.EncodeConfiguration(bootstrap(three())), ConfigurationIndex: 1,
 	}
 }
 
 // extend has replica 1 send entries of term 3, as its leader.
-func (p *scriptedTransport) extend(index, term, commit uint64, notes ...string) *pb.RaftMessage {
-	p.t.Helper()
+func (s *scriptedTransport) extend(index, term, commit uint64, notes ...string) *pb.RaftMessage {
+	s.t.Helper()
 	m := &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_APPEND_ENTRIES, Term: 3, Index: index, IndexTerm: term, Commit: commit}
 	for _, note := range notes {
 		m.Entries = append(m.Entries, &pb.RaftEntry{Term: 3, Data: []byte(note), Extensions: extension(3)})
 	}
-	return p.call(m)
+	return s.call(m)
 }
 
 // stateOf returns a snapshot's state with the group's initial membership.

@@ -34,30 +34,30 @@ func (f *sharedFiles) release() error {
 }
 
 // loadFiles verifies and holds the files that the state in a snapshot file lists.
-func (k *fileBackend) loadFiles(id string, state io.Reader) (*sharedFiles, error) {
+func (b *fileBackend) loadFiles(id string, state io.Reader) (*sharedFiles, error) {
 	data, err := io.ReadAll(state)
 	if err != nil {
 		return nil, err
 	}
 	length, err := prefixLength(data)
 	if err != nil || length > len(data) || data[0] != stateVersionFiles {
-		return nil, fmt.Errorf("%w: %s has an invalid state", ErrDamaged, k.path(id))
+		return nil, fmt.Errorf("%w: %s has an invalid state", ErrDamaged, b.path(id))
 	}
 	manifest, err := filestore.DecodeManifest(data[length:])
 	if err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, k.path(id), err)
+		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, b.path(id), err)
 	}
-	checkpoint, err := k.files.Load(manifest)
+	checkpoint, err := b.files.Load(manifest)
 	if err != nil {
-		return nil, k.wrapDamage(err)
+		return nil, b.wrapDamage(err)
 	}
 	return &sharedFiles{prefix: data[:length:length], checkpoint: checkpoint}, nil
 }
 
 // wrapDamage turns the damage of a shared file into an ErrDamaged.
-func (k *fileBackend) wrapDamage(err error) error {
+func (b *fileBackend) wrapDamage(err error) error {
 	if errors.Is(err, filestore.ErrDamaged) {
-		return fmt.Errorf("%w: %s: %w", ErrDamaged, k.directory, err)
+		return fmt.Errorf("%w: %s: %w", ErrDamaged, b.directory, err)
 	}
 	return err
 }
@@ -70,10 +70,10 @@ type filesReader struct {
 	checkpoint *filestore.Checkpoint
 }
 
-func (k *fileBackend) openFiles(f *sharedFiles) *filesReader {
+func (b *fileBackend) openFiles(f *sharedFiles) *filesReader {
 	stream := f.checkpoint.OpenStream()
 	state := io.MultiReader(bytes.NewReader(f.prefix), io.NewSectionReader(stream, 0, stream.Size()))
-	return &filesReader{backend: k, state: state, stream: stream, checkpoint: f.checkpoint}
+	return &filesReader{backend: b, state: state, stream: stream, checkpoint: f.checkpoint}
 }
 
 // Read implements io.Reader.
@@ -95,12 +95,12 @@ func filesOf(state io.ReadCloser) *filesReader {
 }
 
 // restoreFiles restores the state machine from a snapshot of shared files.
-func (m *fsm) restoreFiles(from *filesReader) error {
-	machine, ok := m.inner.(replication.FileRestorer)
+func (f *fsm) restoreFiles(from *filesReader) error {
+	machine, ok := f.inner.(replication.FileRestorer)
 	if !ok {
-		return fmt.Errorf("the snapshot consists of files, but the StateMachine (%T) does not implement replication.FileRestorer", m.inner)
+		return fmt.Errorf("the snapshot consists of files, but the StateMachine (%T) does not implement replication.FileRestorer", f.inner)
 	}
-	err := from.checkpoint.Restore(machine, m.stopErr)
+	err := from.checkpoint.Restore(machine, f.stopErr)
 	if errors.Is(err, filestore.ErrUnread) {
 		return fmt.Errorf("%w: %w", errStateMachine, err)
 	}
@@ -202,26 +202,26 @@ func (w *snapshotWriter) abort() {
 
 // writeFiles writes a local snapshot as shared files, and returns the number of bytes written. After an error of the
 // storage, broken is set.
-func (k *sink) writeFiles(prefix []byte, source replication.FileSnapshot, m *fsm) (written int64, err error) {
-	files := k.snapshots.backend.files.NewWriter()
+func (s *sink) writeFiles(prefix []byte, source replication.FileSnapshot, m *fsm) (written int64, err error) {
+	files := s.snapshots.backend.files.NewWriter()
 	if damage := files.Damage(); damage != nil {
 		m.fileDamaged(damage)
 	}
-	counted := countedFiles{sink: k, files: files, counters: m.counters}
-	if exitErr := m.call("WriteFiles of a Snapshot", func() { err = source.WriteFiles(haltingWriter{k, files.Head()}, counted) }); exitErr != nil {
+	counted := countedFiles{sink: s, files: files, counters: m.counters}
+	if exitErr := m.call("WriteFiles of a Snapshot", func() { err = source.WriteFiles(haltingWriter{s, files.Head()}, counted) }); exitErr != nil {
 		err = exitErr
 	}
-	if k.broken != nil || err != nil && files.Err() == nil {
+	if s.broken != nil || err != nil && files.Err() == nil {
 		_ = files.Abort() // the rest is removed when the storage is opened
-		return 0, errors.Join(err, k.broken)
+		return 0, errors.Join(err, s.broken)
 	}
 	checkpoint, err := files.Finish()
 	if err != nil {
-		k.broken = k.snapshots.failed(err)
-		return 0, k.broken
+		s.broken = s.snapshots.failed(err)
+		return 0, s.broken
 	}
-	k.writer.files = &sharedFiles{prefix: prefix, checkpoint: checkpoint}
-	k.meta.Size = k.writer.files.size()
+	s.writer.files = &sharedFiles{prefix: prefix, checkpoint: checkpoint}
+	s.meta.Size = s.writer.files.size()
 	return files.Written(), nil
 }
 

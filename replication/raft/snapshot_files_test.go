@@ -37,8 +37,8 @@ func (operationFiles) WriteTo(io.Writer) (int64, error) { return 0, errors.ErrUn
 
 func (operationFiles) Release() {}
 
-func (s operationFiles) WriteFiles(head io.Writer, files replication.FileWriter) error {
-	for _, operation := range s {
+func (f operationFiles) WriteFiles(head io.Writer, files replication.FileWriter) error {
+	for _, operation := range f {
 		id := replication.FileID(sha256.Sum256([]byte(operation)))
 		if !files.Keep(id) {
 			if _, err := files.Create(func(w io.Writer) error { _, err := io.WriteString(w, operation); return err }); err != nil {

@@ -36,46 +36,46 @@ type offer struct {
 }
 
 // InstallSnapshot makes a replica fetch and restore a snapshot.
-func (t *rpc) InstallSnapshot(id hraft.ServerID, _ hraft.ServerAddress, r *hraft.InstallSnapshotRequest, response *hraft.InstallSnapshotResponse, data io.Reader) error {
+func (rpcs *rpc) InstallSnapshot(id hraft.ServerID, _ hraft.ServerAddress, r *hraft.InstallSnapshotRequest, response *hraft.InstallSnapshotResponse, data io.Reader) error {
 	o := &offer{to: peerOf(id), data: data, progressed: make(chan struct{}, 1)}
-	t.mu.Lock()
-	t.last++
-	number := t.last
+	rpcs.mu.Lock()
+	rpcs.last++
+	number := rpcs.last
 	c := &call{number: number, to: o.to, kind: pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT, response: make(chan *pb.RaftMessage, 1)}
-	c.runID = t.peerRunIDs[c.to]
-	t.calls[number], t.offers[number] = c, o
-	t.mu.Unlock()
+	c.runID = rpcs.peerRunIDs[c.to]
+	rpcs.calls[number], rpcs.offers[number] = c, o
+	rpcs.mu.Unlock()
 	defer func() {
-		t.end(c)
-		t.mu.Lock()
-		delete(t.offers, number)
-		t.mu.Unlock()
+		rpcs.end(c)
+		rpcs.mu.Lock()
+		delete(rpcs.offers, number)
+		rpcs.mu.Unlock()
 		o.close()
 	}()
-	t.counters.serves.Add(1)
-	t.onSnapshot(id, r.Term, r.LastLogIndex)
-	err := t.send(o.to, &pb.RaftMessage{
+	rpcs.counters.serves.Add(1)
+	rpcs.onSnapshot(id, r.Term, r.LastLogIndex)
+	err := rpcs.send(o.to, &pb.RaftMessage{
 		Kind: pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT, Call: number, Term: r.Term, Index: r.LastLogIndex, IndexTerm: r.LastLogTerm,
 		Configuration: r.Configuration, ConfigurationIndex: r.ConfigurationIndex, Size: uint64(r.Size),
 	})
 	if err != nil {
 		return err
 	}
-	m, err := t.awaitInstalled(c, o)
+	m, err := rpcs.awaitInstalled(c, o)
 	if err != nil {
-		t.awaitSpace(o.to, r.Term, func() bool { return false })
+		rpcs.awaitSpace(o.to, r.Term, func() bool { return false })
 		return err
 	}
 	if m.GetAgree() {
-		t.peers.recordMatch(id, r.Term, r.LastLogIndex)
+		rpcs.peers.recordMatch(id, r.Term, r.LastLogIndex)
 	}
 	*response = hraft.InstallSnapshotResponse{RPCHeader: header(o.to), Term: m.GetTerm(), Success: m.GetAgree()}
 	return nil
 }
 
 // awaitInstalled waits for the response. It times out if the fetch does not start or stops making progress.
-func (t *rpc) awaitInstalled(c *call, o *offer) (*pb.RaftMessage, error) {
-	deadline := time.NewTimer(t.options.RequestTimeout)
+func (rpcs *rpc) awaitInstalled(c *call, o *offer) (*pb.RaftMessage, error) {
+	deadline := time.NewTimer(rpcs.options.RequestTimeout)
 	defer deadline.Stop()
 	for {
 		select {
@@ -88,14 +88,14 @@ func (t *rpc) awaitInstalled(c *call, o *offer) (*pb.RaftMessage, error) {
 			if o.isComplete() {
 				deadline.Reset(restoreTimeout)
 			} else {
-				deadline.Reset(t.options.FetchTimeout)
+				deadline.Reset(rpcs.options.FetchTimeout)
 			}
 		case <-deadline.C:
-			if !o.isComplete() || !t.peers.busyWithin(c.to.server(), t.options.RequestTimeout) {
+			if !o.isComplete() || !rpcs.peers.busyWithin(c.to.server(), rpcs.options.RequestTimeout) {
 				return nil, errTimeout
 			}
-			deadline.Reset(t.options.RequestTimeout) // the follower is still restoring
-		case <-t.ctx.Done():
+			deadline.Reset(rpcs.options.RequestTimeout) // the follower is still restoring
+		case <-rpcs.ctx.Done():
 			return nil, errDisconnected
 		}
 	}
@@ -122,13 +122,13 @@ func (o *offer) signalProgress() {
 }
 
 // openOffer opens a snapshot for the replica to which it is offered.
-func (t *rpc) openOffer(from replication.ReplicaID, request replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
+func (rpcs *rpc) openOffer(from replication.ReplicaID, request replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
 	if len(request.Resume) != 8 || request.First != 0 {
 		return nil, nil, replication.ErrCheckpointGone
 	}
-	t.mu.Lock()
-	o := t.offers[binary.LittleEndian.Uint64(request.Resume)]
-	t.mu.Unlock()
+	rpcs.mu.Lock()
+	o := rpcs.offers[binary.LittleEndian.Uint64(request.Resume)]
+	rpcs.mu.Unlock()
 	if o == nil || o.to.id != from {
 		return nil, nil, replication.ErrCheckpointGone
 	}
@@ -139,7 +139,7 @@ func (t *rpc) openOffer(from replication.ReplicaID, request replication.Checkpoi
 	}
 	o.opened = true
 	o.signalProgress()
-	return request.Resume, &offerReader{rpc: t, offer: o, buffer: make([]byte, chunkBytes)}, nil
+	return request.Resume, &offerReader{rpc: rpcs, offer: o, buffer: make([]byte, chunkBytes)}, nil
 }
 
 // offerReader reads an offer in chunks.
@@ -195,22 +195,22 @@ type snapshotFetch struct {
 }
 
 // fetch opens the snapshot that a call offers.
-func (t *rpc) fetch(from replication.ReplicaID, m *pb.RaftMessage) (*snapshotFetch, error) {
-	ctx, cancel := context.WithCancel(t.ctx)
-	idle := time.AfterFunc(t.options.FetchTimeout, cancel)
+func (rpcs *rpc) fetch(from replication.ReplicaID, m *pb.RaftMessage) (*snapshotFetch, error) {
+	ctx, cancel := context.WithCancel(rpcs.ctx)
+	idle := time.AfterFunc(rpcs.options.FetchTimeout, cancel)
 	token := callToken(m.GetCall())
-	t.counters.fetchesBegun.Add(1)
-	t.counters.fetchDone.Store(0)
-	t.counters.fetchTotal.Store(m.GetSize())
-	_, chunks, err := t.options.Transport.FetchCheckpoint(ctx, from, replication.CheckpointRequest{Resume: token})
+	rpcs.counters.fetchesBegun.Add(1)
+	rpcs.counters.fetchDone.Store(0)
+	rpcs.counters.fetchTotal.Store(m.GetSize())
+	_, chunks, err := rpcs.options.Transport.FetchCheckpoint(ctx, from, replication.CheckpointRequest{Resume: token})
 	if err != nil {
 		idle.Stop()
 		cancel()
-		t.counters.fetchesFailed.Add(1)
-		t.counters.fetchTotal.Store(0)
+		rpcs.counters.fetchesFailed.Add(1)
+		rpcs.counters.fetchTotal.Store(0)
 		return nil, fmt.Errorf("raft: fetch a snapshot: %w", err)
 	}
-	return &snapshotFetch{rpc: t, cancel: cancel, idle: idle, chunks: chunks}, nil
+	return &snapshotFetch{rpc: rpcs, cancel: cancel, idle: idle, chunks: chunks}, nil
 }
 
 // Read returns verified bytes only.

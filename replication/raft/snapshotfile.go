@@ -64,11 +64,11 @@ func newDiskBackend(directory string) *fileBackend {
 
 func newMemoryBackend() *fileBackend { return newFileBackend("memory", filestore.NewMemory()) }
 
-func (k *fileBackend) path(id string) string { return filepath.Join(k.directory, snapshotPrefix+id) }
+func (b *fileBackend) path(id string) string { return filepath.Join(b.directory, snapshotPrefix+id) }
 
-func (k *fileBackend) syncNames() error {
-	k.syncs.Add(1)
-	return k.fs.Sync()
+func (b *fileBackend) syncNames() error {
+	b.syncs.Add(1)
+	return b.fs.Sync()
 }
 
 // fileWriter writes a snapshot file under a temporary name.
@@ -81,15 +81,15 @@ type fileWriter struct {
 	index     uint32
 }
 
-func (k *fileBackend) create(magic string, meta hraft.SnapshotMeta) (*fileWriter, error) {
+func (b *fileBackend) create(magic string, meta hraft.SnapshotMeta) (*fileWriter, error) {
 	header, err := json.Marshal(snapshotHeader{
 		Index: meta.Index, Term: meta.Term, Configuration: hraft.EncodeConfiguration(meta.Configuration), ConfigurationIndex: meta.ConfigurationIndex,
 	})
 	if err != nil {
 		return nil, err
 	}
-	d := &fileWriter{backend: k, id: meta.ID, temporary: fmt.Sprintf("%s%s.%d%s", snapshotPrefix, meta.ID, k.temporaries.Add(1), temporarySuffix)}
-	if d.file, err = k.fs.Create(d.temporary); err != nil {
+	d := &fileWriter{backend: b, id: meta.ID, temporary: fmt.Sprintf("%s%s.%d%s", snapshotPrefix, meta.ID, b.temporaries.Add(1), temporarySuffix)}
+	if d.file, err = b.fs.Create(d.temporary); err != nil {
 		return nil, err
 	}
 	head := binary.LittleEndian.AppendUint32([]byte(magic), uint32(len(header)))
@@ -102,13 +102,13 @@ func (k *fileBackend) create(magic string, meta hraft.SnapshotMeta) (*fileWriter
 }
 
 // Write buffers data for the next block.
-func (d *fileWriter) Write(data []byte) (int, error) {
+func (w *fileWriter) Write(data []byte) (int, error) {
 	written := 0
 	for len(data) > 0 {
-		n := min(len(data), snapshotBlockMax-len(d.block))
-		d.block, data = append(d.block, data[:n]...), data[n:]
-		if written += n; len(d.block) == snapshotBlockMax {
-			if err := d.flush(); err != nil {
+		n := min(len(data), snapshotBlockMax-len(w.block))
+		w.block, data = append(w.block, data[:n]...), data[n:]
+		if written += n; len(w.block) == snapshotBlockMax {
+			if err := w.flush(); err != nil {
 				return written, err
 			}
 		}
@@ -117,18 +117,18 @@ func (d *fileWriter) Write(data []byte) (int, error) {
 }
 
 // flush writes the collected block.
-func (d *fileWriter) flush() error {
-	head := blockHead(len(d.block), d.index)
-	sum := crc32.Update(crc32.Checksum(head, castagnoli), castagnoli, d.block)
-	_, err := d.file.Write(binary.LittleEndian.AppendUint32(head, sum))
-	isEnd := len(d.block) == 0
+func (w *fileWriter) flush() error {
+	head := blockHead(len(w.block), w.index)
+	sum := crc32.Update(crc32.Checksum(head, castagnoli), castagnoli, w.block)
+	_, err := w.file.Write(binary.LittleEndian.AppendUint32(head, sum))
+	isEnd := len(w.block) == 0
 	if err == nil && !isEnd {
-		_, err = d.file.Write(d.block)
+		_, err = w.file.Write(w.block)
 	}
-	d.block, d.index = d.block[:0], d.index+1
-	if err == nil && (isEnd || d.index%snapshotSyncBlocks == 0) {
-		d.backend.syncs.Add(1)
-		err = d.file.Sync()
+	w.block, w.index = w.block[:0], w.index+1
+	if err == nil && (isEnd || w.index%snapshotSyncBlocks == 0) {
+		w.backend.syncs.Add(1)
+		err = w.file.Sync()
 	}
 	return err
 }
@@ -138,28 +138,28 @@ func blockHead(length int, index uint32) []byte {
 }
 
 // finish ends, syncs and closes the file.
-func (d *fileWriter) finish() error {
+func (w *fileWriter) finish() error {
 	var err error
-	if len(d.block) > 0 {
-		err = d.flush()
+	if len(w.block) > 0 {
+		err = w.flush()
 	}
 	if err == nil {
-		err = d.flush() // the end marker
+		err = w.flush() // the end marker
 	}
-	return errors.Join(err, d.file.Close())
+	return errors.Join(err, w.file.Close())
 }
 
 // rename gives the finished file its name.
-func (d *fileWriter) rename() error { return d.backend.fs.Rename(d.temporary, snapshotPrefix+d.id) }
+func (w *fileWriter) rename() error { return w.backend.fs.Rename(w.temporary, snapshotPrefix+w.id) }
 
-func (d *fileWriter) abort() {
-	_ = d.file.Close()
-	_ = d.backend.fs.Remove(d.temporary) // if that fails, it is removed when the storage is opened
+func (w *fileWriter) abort() {
+	_ = w.file.Close()
+	_ = w.backend.fs.Remove(w.temporary) // if that fails, it is removed when the storage is opened
 }
 
 // names returns the names of all snapshots, oldest first, and of unfinished files.
-func (k *fileBackend) names() (complete, partial []string, err error) {
-	entries, err := k.fs.List()
+func (b *fileBackend) names() (complete, partial []string, err error) {
+	entries, err := b.fs.List()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -177,46 +177,46 @@ func (k *fileBackend) names() (complete, partial []string, err error) {
 }
 
 // remove removes snapshots by their names, except one.
-func (k *fileBackend) remove(names []string, except string) error {
+func (b *fileBackend) remove(names []string, except string) error {
 	var err error
 	for _, name := range names {
 		if name != except {
-			err = errors.Join(err, k.fs.Remove(snapshotPrefix+name))
+			err = errors.Join(err, b.fs.Remove(snapshotPrefix+name))
 		}
 	}
 	return err
 }
 
 // removeOthers removes all complete snapshots but one.
-func (k *fileBackend) removeOthers(id string) error {
-	complete, _, err := k.names()
-	return errors.Join(err, k.remove(complete, id))
+func (b *fileBackend) removeOthers(id string) error {
+	complete, _, err := b.names()
+	return errors.Join(err, b.remove(complete, id))
 }
 
 // newest verifies the newest snapshot, and returns its metadata and its shared files. Either is nil if there is none.
-func (k *fileBackend) newest() (meta *hraft.SnapshotMeta, files *sharedFiles, err error) {
-	complete, _, err := k.names()
+func (b *fileBackend) newest() (meta *hraft.SnapshotMeta, files *sharedFiles, err error) {
+	complete, _, err := b.names()
 	if err != nil || len(complete) == 0 {
 		return nil, nil, err
 	}
 	id := complete[len(complete)-1]
-	header, reader, err := k.read(id)
+	header, reader, err := b.read(id)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer func() { _ = reader.Close() }() // it was only read
 	if snapshotID(header.Index, header.Term) != id {
-		return nil, nil, fmt.Errorf("%w: %s does not match its header", ErrDamaged, k.path(id))
+		return nil, nil, fmt.Errorf("%w: %s does not match its header", ErrDamaged, b.path(id))
 	}
 	meta = &hraft.SnapshotMeta{
 		Version: hraft.SnapshotVersionMax, ID: id, Index: header.Index, Term: header.Term, ConfigurationIndex: header.ConfigurationIndex,
 	}
 	if meta.Configuration, err = decodeConfiguration(header.Configuration); err != nil {
-		return nil, nil, fmt.Errorf("%w: %s: %w", ErrDamaged, k.path(id), err)
+		return nil, nil, fmt.Errorf("%w: %s: %w", ErrDamaged, b.path(id), err)
 	}
 	if !header.hasFiles {
 		meta.Size, err = io.Copy(io.Discard, reader)
-	} else if files, err = k.loadFiles(id, reader); err == nil {
+	} else if files, err = b.loadFiles(id, reader); err == nil {
 		meta.Size = files.size()
 	}
 	if err != nil {
@@ -226,11 +226,11 @@ func (k *fileBackend) newest() (meta *hraft.SnapshotMeta, files *sharedFiles, er
 }
 
 // open opens the state of a snapshot. files is nil if it has none.
-func (k *fileBackend) open(id string, files *sharedFiles) (io.ReadCloser, error) {
+func (b *fileBackend) open(id string, files *sharedFiles) (io.ReadCloser, error) {
 	if files != nil {
-		return k.openFiles(files), nil
+		return b.openFiles(files), nil
 	}
-	_, reader, err := k.read(id)
+	_, reader, err := b.read(id)
 	return reader, err
 }
 
@@ -245,16 +245,16 @@ type snapshotReader struct {
 	err    error
 }
 
-func (k *fileBackend) read(id string) (header snapshotHeader, reader io.ReadCloser, err error) {
-	file, err := k.fs.Open(snapshotPrefix + id)
+func (b *fileBackend) read(id string) (header snapshotHeader, reader io.ReadCloser, err error) {
+	file, err := b.fs.Open(snapshotPrefix + id)
 	if err != nil {
 		return header, nil, err
 	}
 	in := bufio.NewReader(io.NewSectionReader(file, 0, math.MaxInt64))
 	if err := readHeader(in, &header); err != nil {
-		return header, nil, errors.Join(fmt.Errorf("%w: %s: %w", ErrDamaged, k.path(id), err), file.Close())
+		return header, nil, errors.Join(fmt.Errorf("%w: %s: %w", ErrDamaged, b.path(id), err), file.Close())
 	}
-	return header, &snapshotReader{path: k.path(id), file: file, in: in}, nil
+	return header, &snapshotReader{path: b.path(id), file: file, in: in}, nil
 }
 
 func readHeader(in io.Reader, header *snapshotHeader) error {

@@ -177,35 +177,35 @@ type sink struct {
 	broken    error // why a write failed
 }
 
-func (k *sink) ID() string { return k.meta.ID }
+func (s *sink) ID() string { return s.meta.ID }
 
 // Write writes a part of the state.
-func (k *sink) Write(data []byte) (int, error) {
-	if k.snapshots.halted.Load() {
-		k.broken = errHalted
+func (s *sink) Write(data []byte) (int, error) {
+	if s.snapshots.halted.Load() {
+		s.broken = errHalted
 		return 0, errHalted
 	}
-	n, err := k.writer.Write(data)
-	if k.meta.Size += int64(n); err != nil {
-		k.broken = k.snapshots.failed(err)
-		return n, k.broken
+	n, err := s.writer.Write(data)
+	if s.meta.Size += int64(n); err != nil {
+		s.broken = s.snapshots.failed(err)
+		return n, s.broken
 	}
 	return n, nil
 }
 
 // Close commits the snapshot.
-func (k *sink) Close() error {
-	if k.ended {
+func (s *sink) Close() error {
+	if s.ended {
 		return nil
 	}
-	if k.snapshots.halted.Load() || k.broken != nil {
-		return k.cancel(errHalted)
+	if s.snapshots.halted.Load() || s.broken != nil {
+		return s.cancel(errHalted)
 	}
-	k.ended = true
-	if err := k.snapshots.install(k.writer, k.meta); err != nil {
+	s.ended = true
+	if err := s.snapshots.install(s.writer, s.meta); err != nil {
 		return err
 	}
-	return k.snapshots.align(k.meta.Index, k.meta.Term)
+	return s.snapshots.align(s.meta.Index, s.meta.Term)
 }
 
 // install commits a snapshot, unless a later one was installed meanwhile, and removes the previous one.
@@ -236,12 +236,12 @@ func (s *snapshotStore) install(w *snapshotWriter, meta hraft.SnapshotMeta) erro
 }
 
 // Cancel discards the snapshot.
-func (k *sink) Cancel() error { return k.cancel(nil) }
+func (s *sink) Cancel() error { return s.cancel(nil) }
 
-func (k *sink) cancel(err error) error {
-	if !k.ended {
-		k.ended = true
-		k.writer.abort()
+func (s *sink) cancel(err error) error {
+	if !s.ended {
+		s.ended = true
+		s.writer.abort()
 	}
 	return err
 }

@@ -34,35 +34,35 @@ func askStale(t *testing.T, r *Replica, atMost time.Duration) pendingStaleRead {
 	return ended
 }
 
-func (a pendingStaleRead) mustWait(t *testing.T) {
+func (r pendingStaleRead) mustWait(t *testing.T) {
 	t.Helper()
 	select {
-	case err := <-a:
+	case err := <-r:
 		require.FailNow(t, "a stale read did not wait", "%v", err)
 	case <-time.After(20 * time.Millisecond):
 	}
 }
 
 // question returns the next read index request to the leader.
-func (p *scriptedTransport) question() *pb.RaftMessage {
-	p.t.Helper()
+func (s *scriptedTransport) question() *pb.RaftMessage {
+	s.t.Helper()
 	select {
-	case m := <-p.reads:
+	case m := <-s.reads:
 		return m
 	case <-time.After(waitTimeout):
-		require.FailNow(p.t, "no read index request was sent")
+		require.FailNow(s.t, "no read index request was sent")
 		return nil
 	}
 }
 
 // tell sends replica 1's response to a read index request.
-func (p *scriptedTransport) tell(question *pb.RaftMessage, index uint64, refusal string) {
-	p.t.Helper()
+func (s *scriptedTransport) tell(question *pb.RaftMessage, index uint64, refusal string) {
+	s.t.Helper()
 	payload, err := proto.Marshal(&pb.RaftMessage{
 		Kind: pb.RaftKind_RAFT_KIND_READ, Answer: true, Call: question.GetCall(), Index: index, Error: refusal,
 	})
-	require.NoError(p.t, err)
-	p.deliver(1, payload)
+	require.NoError(s.t, err)
+	s.deliver(1, payload)
 }
 
 // TestAStaleReadWaitsForItsStateMachine checks that a read waits for operations, but not for entries that the state
@@ -175,9 +175,9 @@ type blockingMachine struct {
 	gate chan struct{}
 }
 
-func (h *blockingMachine) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
-	<-h.gate
-	return h.recordingMachine.Apply(first, operations)
+func (m *blockingMachine) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
+	<-m.gate
+	return m.recordingMachine.Apply(first, operations)
 }
 
 // TestReadIndexIsCommitIndex checks that the read index covers entries that the leader has not applied yet: a client

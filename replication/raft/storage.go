@@ -431,8 +431,8 @@ const (
 )
 
 // String returns the name used in the marker file.
-func (l storageState) String() string {
-	switch l {
+func (s storageState) String() string {
+	switch s {
 	case stateFresh:
 		return "fresh"
 	case stateJoining:

@@ -20,9 +20,9 @@ type TraceEvent struct {
 	Status *replication.Status
 }
 
-func (t *rpc) trace(peer replication.ReplicaID, m *pb.RaftMessage, sent bool) {
-	if t.options.Trace != nil {
-		t.options.Trace(TraceEvent{Message: m, Peer: peer, Sent: sent})
+func (rpcs *rpc) trace(peer replication.ReplicaID, m *pb.RaftMessage, sent bool) {
+	if rpcs.options.Trace != nil {
+		rpcs.options.Trace(TraceEvent{Message: m, Peer: peer, Sent: sent})
 	}
 }
 

@@ -133,12 +133,12 @@ type failingReader struct {
 var errBroken = errors.New("replicationtest: injected connection failure")
 
 // Next returns the inner reader's chunk, or an error.
-func (b *failingReader) Next() (replication.Chunk, error) {
-	if b.left.Add(-1) < 0 {
-		b.broken.Add(1)
+func (r *failingReader) Next() (replication.Chunk, error) {
+	if r.left.Add(-1) < 0 {
+		r.broken.Add(1)
 		return replication.Chunk{}, errBroken
 	}
-	return b.ChunkReader.Next()
+	return r.ChunkReader.Next()
 }
 
 // interruptedFetch checks that a failed fetch is retried, repeatedly and after a restart.

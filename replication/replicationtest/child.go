@@ -208,11 +208,11 @@ func toWireError(err error) (r wireError) {
 	return r
 }
 
-func (r wireError) err() error {
-	if r.Text == "" {
+func (e wireError) err() error {
+	if e.Text == "" {
 		return nil
 	}
-	return &remoteError{r}
+	return &remoteError{e}
 }
 
 // remoteError is an error from a child process.

@@ -124,11 +124,11 @@ func (g *group) newOutcomes(capacity int) *outcomes {
 }
 
 // submit proposes an operation at a replica, and records its outcome.
-func (a *outcomes) submit(i int, view replication.ViewNumber, operation []byte) {
-	a.pending++
+func (o *outcomes) submit(i int, view replication.ViewNumber, operation []byte) {
+	o.pending++
 	var told atomic.Bool
-	errorf := a.g.t.Errorf
-	a.g.replicas[i].Submit(view, operation, func(result replication.Result) {
+	errorf := o.g.t.Errorf
+	o.g.replicas[i].Submit(view, operation, func(result replication.Result) {
 		if told.Swap(true) {
 			errorf("%q has two outcomes", operation)
 			return
@@ -136,21 +136,21 @@ func (a *outcomes) submit(i int, view replication.ViewNumber, operation []byte) 
 		if (result.Err == nil) != (result.Op > 0) || errors.Is(result.Err, replication.ErrOutcomeUnknown) == replication.DidNotHappen(result.Err) && result.Err != nil {
 			errorf("%q has an outcome outside the contract: %+v", operation, result)
 		}
-		a.done <- proposal{operation, result}
+		o.done <- proposal{operation, result}
 	})
 }
 
 // wait returns all outcomes.
-func (a *outcomes) wait() []proposal {
-	a.g.t.Helper()
+func (o *outcomes) wait() []proposal {
+	o.g.t.Helper()
 	var all []proposal
-	for ; a.pending > 0; a.pending-- {
+	for ; o.pending > 0; o.pending-- {
 		select {
-		case p := <-a.done:
+		case p := <-o.done:
 			all = append(all, p)
-		case <-a.g.ctx.Done():
-			a.g.logStatus()
-			require.FailNow(a.g.t, "an operation has no outcome")
+		case <-o.g.ctx.Done():
+			o.g.logStatus()
+			require.FailNow(o.g.t, "an operation has no outcome")
 		}
 	}
 	return all

@@ -55,18 +55,18 @@ func Try(t *testing.T, b Backend, name string) string {
 }
 
 // runCleanups runs the cleanups in reverse order.
-func (a *recordingT) runCleanups() {
-	a.cancel()
+func (t *recordingT) runCleanups() {
+	t.cancel()
 	for {
-		a.mu.Lock()
-		last := len(a.cleanups) - 1
+		t.mu.Lock()
+		last := len(t.cleanups) - 1
 		if last < 0 {
-			a.mu.Unlock()
+			t.mu.Unlock()
 			return
 		}
-		f := a.cleanups[last]
-		a.cleanups = a.cleanups[:last]
-		a.mu.Unlock()
+		f := t.cleanups[last]
+		t.cleanups = t.cleanups[:last]
+		t.mu.Unlock()
 		f()
 	}
 }
@@ -78,31 +78,31 @@ func (*recordingT) Helper() {}
 func (*recordingT) Logf(string, ...any) {}
 
 // Errorf records the message.
-func (a *recordingT) Errorf(format string, arguments ...any) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.failures = append(a.failures, fmt.Sprintf(format, arguments...))
+func (t *recordingT) Errorf(format string, arguments ...any) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.failures = append(t.failures, fmt.Sprintf(format, arguments...))
 }
 
 // FailNow ends the case.
-func (a *recordingT) FailNow() { runtime.Goexit() }
+func (t *recordingT) FailNow() { runtime.Goexit() }
 
 // Failed reports whether the case has failed.
-func (a *recordingT) Failed() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return len(a.failures) > 0
+func (t *recordingT) Failed() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.failures) > 0
 }
 
 // Cleanup registers a function to run after the case.
-func (a *recordingT) Cleanup(f func()) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.cleanups = append(a.cleanups, f)
+func (t *recordingT) Cleanup(f func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.cleanups = append(t.cleanups, f)
 }
 
 // Context ends with the case, before the cleanups run.
-func (a *recordingT) Context() context.Context { return a.ctx }
+func (t *recordingT) Context() context.Context { return t.ctx }
 
 // TempDir returns a directory of the surrounding test.
-func (a *recordingT) TempDir() string { return a.outer.TempDir() }
+func (t *recordingT) TempDir() string { return t.outer.TempDir() }

@@ -43,9 +43,9 @@ const (
 
 // classify evaluates the result of one attempt. success is the status that a successful first attempt has. The error
 // says why the request was not executed, or why its outcome is unknown.
-func (c *retryState) classify(success table.Status, result replication.Result) (verdict, table.Result, error) {
+func (s *retryState) classify(success table.Status, result replication.Result) (verdict, table.Result, error) {
 	if result.Err != nil {
-		return c.classifyError(result.Err), table.Result{}, result.Err
+		return s.classifyError(result.Err), table.Result{}, result.Err
 	}
 	response, ok := table.ReadResult(result.Value)
 	happened := response.Status == success || success == table.StatusExecuted && response.Status == table.StatusReplyDropped
@@ -54,21 +54,21 @@ func (c *retryState) classify(success table.Status, result replication.Result) (
 	}
 	reason := refusal(response)
 	if !ok || reason == nil {
-		c.unknown = true // the replica may have executed the bytes as another operation
+		s.unknown = true // the replica may have executed the bytes as another operation
 		return verdictUnknown, response, ErrNoTable
 	}
-	return c.finalVerdict(), response, reason
+	return s.finalVerdict(), response, reason
 }
 
 // classifyError evaluates an attempt that the replicator did not execute, or may not have executed.
-func (c *retryState) classifyError(err error) verdict {
+func (s *retryState) classifyError(err error) verdict {
 	switch {
 	case !replication.DidNotHappen(err), isTransportError(err):
-		c.unknown = true
+		s.unknown = true
 		return verdictRetry
-	case errors.Is(err, replication.ErrNotPrimary), c.unknown && errors.Is(err, replication.ErrOverloaded):
+	case errors.Is(err, replication.ErrNotPrimary), s.unknown && errors.Is(err, replication.ErrOverloaded):
 		return verdictRetry
-	case c.unknown:
+	case s.unknown:
 		return verdictUnknown
 	}
 	return verdictNotExecuted
@@ -87,8 +87,8 @@ func isTransportError(err error) bool {
 }
 
 // finalVerdict returns the verdict if the last attempt had no effect and there will be no other.
-func (c *retryState) finalVerdict() verdict {
-	if c.unknown {
+func (s *retryState) finalVerdict() verdict {
+	if s.unknown {
 		return verdictUnknown
 	}
 	return verdictNotExecuted

@@ -24,22 +24,22 @@ type request struct {
 
 // take assigns an operation its number. If the window is full, it returns a channel that is closed when the window
 // changes, or nil if the window is stuck.
-func (l *clientSession) take(operation []byte) (r request, wait <-chan struct{}, ok bool) {
-	l.mu.Lock()
-	number, acknowledged, ok := l.window.take()
+func (s *clientSession) take(operation []byte) (r request, wait <-chan struct{}, ok bool) {
+	s.mu.Lock()
+	number, acknowledged, ok := s.window.take()
 	if !ok {
-		defer l.mu.Unlock()
-		if l.window.stuck() {
+		defer s.mu.Unlock()
+		if s.window.stuck() {
 			return request{}, nil, false
 		}
-		if l.changed == nil {
-			l.changed = make(chan struct{})
+		if s.changed == nil {
+			s.changed = make(chan struct{})
 		}
-		return request{}, l.changed, false
+		return request{}, s.changed, false
 	}
-	l.mu.Unlock()
-	encoded := table.Request{Session: l.id, Nonce: l.nonce, Number: number, Acknowledged: acknowledged, Operation: operation}.Encode()
-	return request{session: l, number: number, operation: encoded}, nil, true
+	s.mu.Unlock()
+	encoded := table.Request{Session: s.id, Nonce: s.nonce, Number: number, Acknowledged: acknowledged, Operation: operation}.Encode()
+	return request{session: s, number: number, operation: encoded}, nil, true
 }
 
 // close closes the request's number, because its outcome is known.
@@ -52,13 +52,13 @@ func (r request) close() {
 // abandon records that no caller waits for the request any more, although its outcome is not known.
 func (r request) abandon() { r.session.update(func(n *requestWindow) { n.abandon(r.number) }) }
 
-func (l *clientSession) update(how func(*requestWindow)) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	how(&l.window)
-	if l.changed != nil {
-		close(l.changed)
-		l.changed = nil
+func (s *clientSession) update(how func(*requestWindow)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	how(&s.window)
+	if s.changed != nil {
+		close(s.changed)
+		s.changed = nil
 	}
 }
 
@@ -89,42 +89,42 @@ func newRequestWindow(window int) requestWindow {
 	return requestWindow{lowest: 1, next: 1, states: make([]numberState, window)}
 }
 
-func (n *requestWindow) at(number uint64) *numberState {
-	return &n.states[number%uint64(len(n.states))]
+func (w *requestWindow) at(number uint64) *numberState {
+	return &w.states[number%uint64(len(w.states))]
 }
 
 // take opens the next number; ok is false if the window is full.
-func (n *requestWindow) take() (number, acknowledged uint64, ok bool) {
-	if n.next-n.lowest >= uint64(len(n.states)) {
+func (w *requestWindow) take() (number, acknowledged uint64, ok bool) {
+	if w.next-w.lowest >= uint64(len(w.states)) {
 		return 0, 0, false
 	}
-	number = n.next
-	n.next++
-	*n.at(number) = numberOpen
-	return number, n.lowest, true
+	number = w.next
+	w.next++
+	*w.at(number) = numberOpen
+	return number, w.lowest, true
 }
 
 // close closes a number whose outcome is known. It is idempotent.
-func (n *requestWindow) close(number uint64) {
-	if number < n.lowest || number >= n.next {
+func (w *requestWindow) close(number uint64) {
+	if number < w.lowest || number >= w.next {
 		return
 	}
-	*n.at(number) = numberDone
-	for n.lowest < n.next && *n.at(n.lowest) == numberDone {
-		n.lowest++
+	*w.at(number) = numberDone
+	for w.lowest < w.next && *w.at(w.lowest) == numberDone {
+		w.lowest++
 	}
 }
 
 // abandon records that no caller waits for a number whose outcome is not known. The number stays open, because Ask does
 // not work for acknowledged numbers.
-func (n *requestWindow) abandon(number uint64) {
-	if number >= n.lowest && number < n.next {
-		*n.at(number) = numberAbandoned
+func (w *requestWindow) abandon(number uint64) {
+	if number >= w.lowest && number < w.next {
+		*w.at(number) = numberAbandoned
 	}
 }
 
 // stuck reports whether the window is full and starts with an abandoned number. The session is then useful only for
 // Ask.
-func (n *requestWindow) stuck() bool {
-	return n.next-n.lowest >= uint64(len(n.states)) && *n.at(n.lowest) == numberAbandoned
+func (w *requestWindow) stuck() bool {
+	return w.next-w.lowest >= uint64(len(w.states)) && *w.at(w.lowest) == numberAbandoned
 }

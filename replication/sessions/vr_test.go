@@ -29,32 +29,34 @@ type tally struct {
 	times []byte // by operation id
 }
 
-func (m *tally) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (machine *tally) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
+	machine.mu.Lock()
+	defer machine.mu.Unlock()
 	for _, operation := range operations {
 		id := int(binary.BigEndian.Uint32(operation))
-		if id >= len(m.times) {
-			m.times = append(m.times, make([]byte, id+1-len(m.times))...)
+		if id >= len(machine.times) {
+			machine.times = append(machine.times, make([]byte, id+1-len(machine.times))...)
 		}
-		m.times[id]++
+		machine.times[id]++
 	}
 	return operations
 }
 
-func (m *tally) state() []byte {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return bytes.Clone(m.times)
+func (machine *tally) state() []byte {
+	machine.mu.Lock()
+	defer machine.mu.Unlock()
+	return bytes.Clone(machine.times)
 }
 
-func (m *tally) Snapshot() (replication.Snapshot, error) { return tallySnapshot(m.state()), nil }
+func (machine *tally) Snapshot() (replication.Snapshot, error) {
+	return tallySnapshot(machine.state()), nil
+}
 
-func (m *tally) Restore(r io.Reader) error {
+func (machine *tally) Restore(r io.Reader) error {
 	data, err := io.ReadAll(r)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.times = data
+	machine.mu.Lock()
+	defer machine.mu.Unlock()
+	machine.times = data
 	return err
 }
 
@@ -90,20 +92,20 @@ type crashingStorage struct {
 }
 
 // MarkClean does nothing, so that every shutdown is a crash.
-func (m *crashingStorage) MarkClean() error { return nil }
+func (s *crashingStorage) MarkClean() error { return nil }
 
-func (m *crashingStorage) Close() error {
-	switch m.durability {
+func (s *crashingStorage) Close() error {
+	switch s.durability {
 	case vr.DurabilityMemory:
-		loaded, err := m.Load()
+		loaded, err := s.Load()
 		if err != nil {
 			return err
 		}
-		m.Memory = storage.NewMemory()
+		s.Memory = storage.NewMemory()
 		promised := core.HardState{View: loaded.HardState.View, LastNormalView: loaded.HardState.LastNormalView}
-		return m.Write(vr.Batch{HardState: &promised, Sync: true})
+		return s.Write(vr.Batch{HardState: &promised, Sync: true})
 	default:
-		m.PowerCut()
+		s.PowerCut()
 		return nil
 	}
 }

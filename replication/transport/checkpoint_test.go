@@ -40,19 +40,19 @@ type testChunks struct {
 	closed *atomic.Int32
 }
 
-func (p *testChunks) Next() (replication.Chunk, error) {
+func (c *testChunks) Next() (replication.Chunk, error) {
 	data := make([]byte, 256<<10)
-	n, err := io.ReadFull(p.body, data)
+	n, err := io.ReadFull(c.body, data)
 	if err != nil && n == 0 || err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
 		return replication.Chunk{}, err
 	}
-	p.next++
-	return replication.Chunk{Index: p.next - 1, Checksum: uint32(p.next) * 7, Data: data[:n]}, nil
+	c.next++
+	return replication.Chunk{Index: c.next - 1, Checksum: uint32(c.next) * 7, Data: data[:n]}, nil
 }
 
-func (p *testChunks) Close() error {
-	if p.closed != nil {
-		p.closed.Add(1)
+func (c *testChunks) Close() error {
+	if c.closed != nil {
+		c.closed.Add(1)
 	}
 	return nil
 }
@@ -323,8 +323,8 @@ type scriptedServer struct {
 	script []*pb.FetchCheckpointResponse
 }
 
-func (f *scriptedServer) FetchCheckpoint(_ *pb.FetchCheckpointRequest, stream pb.PeerService_FetchCheckpointServer) error {
-	for _, message := range f.script {
+func (s *scriptedServer) FetchCheckpoint(_ *pb.FetchCheckpointRequest, stream pb.PeerService_FetchCheckpointServer) error {
+	for _, message := range s.script {
 		if err := stream.Send(message); err != nil {
 			return err
 		}

@@ -103,15 +103,15 @@ func openAt(t *testing.T, options transport.Options, address string) *testNode {
 	return s
 }
 
-func (s *testNode) stop(t *testing.T) {
-	require.NoError(t, s.Close())
-	s.server.Stop()
+func (n *testNode) stop(t *testing.T) {
+	require.NoError(t, n.Close())
+	n.server.Stop()
 }
 
 // join registers a replica on a node.
-func (s *testNode) join(t *testing.T, group, replica uint32, peers map[uint32]string) *transport.Group {
+func (n *testNode) join(t *testing.T, group, replica uint32, peers map[uint32]string) *transport.Group {
 	t.Helper()
-	g, err := s.Group(transport.Local{Group: group, Replica: replica, Incarnation: 7}, peers)
+	g, err := n.Group(transport.Local{Group: group, Replica: replica, Incarnation: 7}, peers)
 	require.NoError(t, err)
 	return g
 }

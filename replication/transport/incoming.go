@@ -35,46 +35,46 @@ func newIncoming() *incoming {
 }
 
 // ProtoReflect is called by package proto.
-func (m *incoming) ProtoReflect() protoreflect.Message { return m.reflection }
+func (i *incoming) ProtoReflect() protoreflect.Message { return i.reflection }
 
 // ProtoMethods returns the custom Unmarshal method.
 func (r *reflection) ProtoMethods() *protoiface.Methods { return &r.methods }
 
 // read decodes data into an empty message. Each payload is copied, because a receiver may keep it.
-func (m *incoming) read(data []byte) error {
+func (i *incoming) read(data []byte) error {
 	count := 0
 	for rest := data; len(rest) > 0; count++ {
 		if rest[0] != byte(protowire.EncodeTag(fieldFrames, protowire.BytesType)) {
-			return m.readGenerated(data)
+			return i.readGenerated(data)
 		}
 		encoded, n := protowire.ConsumeBytes(rest[1:])
-		if count == len(m.framePool) {
-			m.framePool = append(m.framePool, &pb.PeerFrame{})
+		if count == len(i.framePool) {
+			i.framePool = append(i.framePool, &pb.PeerFrame{})
 		}
-		if n < 0 || !readFrame(encoded, m.framePool[count]) {
-			return m.readGenerated(data)
+		if n < 0 || !readFrame(encoded, i.framePool[count]) {
+			return i.readGenerated(data)
 		}
 		rest = rest[1+n:]
 	}
-	m.Frames = m.framePool[:count]
+	i.Frames = i.framePool[:count]
 	return nil
 }
 
 // readGenerated is the fallback to the generated code, for a handshake or an unexpected encoding.
-func (m *incoming) readGenerated(data []byte) error {
-	return proto.UnmarshalOptions{Merge: true}.Unmarshal(data, &m.ExchangeRequest)
+func (i *incoming) readGenerated(data []byte) error {
+	return proto.UnmarshalOptions{Merge: true}.Unmarshal(data, &i.ExchangeRequest)
 }
 
 // framePoolMax bounds the frames that are kept for later messages.
 const framePoolMax = 1024
 
 // release drops the references to delivered payloads, which may be large.
-func (m *incoming) release() {
-	for _, f := range m.Frames {
+func (i *incoming) release() {
+	for _, f := range i.Frames {
 		f.Payload = nil
 	}
-	if m.Reset(); len(m.framePool) > framePoolMax {
-		m.framePool = nil
+	if i.Reset(); len(i.framePool) > framePoolMax {
+		i.framePool = nil
 	}
 }
 

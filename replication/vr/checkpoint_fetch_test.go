@@ -42,9 +42,9 @@ type corruptingReader struct {
 	bad func(index uint64) bool
 }
 
-func (a *corruptingReader) Next() (replication.Chunk, error) {
-	chunk, err := a.ChunkReader.Next()
-	if err == nil && a.bad(chunk.Index) {
+func (r *corruptingReader) Next() (replication.Chunk, error) {
+	chunk, err := r.ChunkReader.Next()
+	if err == nil && r.bad(chunk.Index) {
 		chunk.Data = append([]byte(nil), chunk.Data...)
 		chunk.Data[len(chunk.Data)/2] ^= 1
 	}

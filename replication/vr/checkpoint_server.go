@@ -302,18 +302,18 @@ type rateLimiter struct {
 }
 
 // wait waits until that many bytes are allowed, or until ctx ends.
-func (p *rateLimiter) wait(ctx context.Context, e env.Env, bytes int) error {
-	if p.bytesPerSecond == 0 {
+func (l *rateLimiter) wait(ctx context.Context, e env.Env, bytes int) error {
+	if l.bytesPerSecond == 0 {
 		return nil
 	}
-	p.mu.Lock()
+	l.mu.Lock()
 	now := e.Now()
 	due := now
-	if p.next.After(due) {
-		due = p.next
+	if l.next.After(due) {
+		due = l.next
 	}
-	p.next = due.Add(time.Duration(bytes) * time.Second / time.Duration(p.bytesPerSecond))
-	p.mu.Unlock()
+	l.next = due.Add(time.Duration(bytes) * time.Second / time.Duration(l.bytesPerSecond))
+	l.mu.Unlock()
 	if env.Sleep(ctx, e, due.Sub(now)) != nil {
 		return replication.ErrClosed
 	}

@@ -36,8 +36,8 @@ type slowSnapshotMachine struct{ replication.StateMachine }
 
 type slowSnapshot struct{ replication.Snapshot }
 
-func (l slowSnapshotMachine) Snapshot() (replication.Snapshot, error) {
-	snapshot, err := l.StateMachine.Snapshot()
+func (m slowSnapshotMachine) Snapshot() (replication.Snapshot, error) {
+	snapshot, err := m.StateMachine.Snapshot()
 	return slowSnapshot{snapshot}, err
 }
 

@@ -40,28 +40,28 @@ func (l *eventLoop) writeDeferred(batch Batch) {
 }
 
 // run writes until nothing is left, or until a write fails.
-func (b *entryWriter) run(r *Replica) {
+func (w *entryWriter) run(r *Replica) {
 	for more := true; more; {
 		// Yield first, so that the PREPAREs with these entries are sent before this thread blocks on the disk, and so
 		// that more batches can arrive.
 		env.Yield(r.env)
-		b.mu.Lock()
-		batch, batches := b.next, b.batches
-		b.next, b.batches, b.spare = Batch{Entries: b.spare}, 0, nil
-		b.mu.Unlock()
+		w.mu.Lock()
+		batch, batches := w.next, w.batches
+		w.next, w.batches, w.spare = Batch{Entries: w.spare}, 0, nil
+		w.mu.Unlock()
 		began := r.env.Now()
 		err := r.options.Storage.Write(batch)
 		if err == nil {
 			r.counters.durableWrites.Add(r.env.Now().Sub(began))
 			r.counters.entriesPersisted.Add(uint64(len(batch.Entries)))
 		}
-		b.mu.Lock()
-		b.written, b.last, b.failure = b.written+batches, batch.Entries[len(batch.Entries)-1].Op, err
+		w.mu.Lock()
+		w.written, w.last, w.failure = w.written+batches, batch.Entries[len(batch.Entries)-1].Op, err
 		clear(batch.Entries)
-		b.spare = batch.Entries[:0]
-		more = b.batches > 0 && err == nil
-		b.writing = more || err != nil
-		b.mu.Unlock()
+		w.spare = batch.Entries[:0]
+		more = w.batches > 0 && err == nil
+		w.writing = more || err != nil
+		w.mu.Unlock()
 		r.mailbox.post(func(*work) {})
 	}
 }

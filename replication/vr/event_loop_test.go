@@ -60,7 +60,7 @@ func TestProposalQueueAgainstASlice(t *testing.T) {
 // fixedResults is a state machine that returns these results.
 type fixedResults [][]byte
 
-func (a fixedResults) Apply(replication.OpNumber, [][]byte) [][]byte { return a }
+func (r fixedResults) Apply(replication.OpNumber, [][]byte) [][]byte { return r }
 func (fixedResults) Snapshot() (replication.Snapshot, error)         { return nil, nil }
 func (fixedResults) Restore(io.Reader) error                         { return nil }
 

@@ -31,8 +31,8 @@ func (c *counter) Restore(r io.Reader) error { return binary.Read(r, binary.BigE
 // counterSnapshot is the counter's snapshot.
 type counterSnapshot uint64
 
-func (f counterSnapshot) WriteTo(w io.Writer) (int64, error) {
-	return 8, binary.Write(w, binary.BigEndian, f)
+func (s counterSnapshot) WriteTo(w io.Writer) (int64, error) {
+	return 8, binary.Write(w, binary.BigEndian, s)
 }
 func (counterSnapshot) Release() {}
 

@@ -34,24 +34,24 @@ type resultSet struct {
 func newResultSet(n int) *resultSet { return &resultSet{results: make(chan replication.Result, 2*n)} }
 
 // submit submits an operation whose callback must run once.
-func (a *resultSet) submit(r *vr.Replica, view replication.ViewNumber, operation []byte) {
+func (s *resultSet) submit(r *vr.Replica, view replication.ViewNumber, operation []byte) {
 	var once atomic.Bool
 	r.Submit(view, operation, func(result replication.Result) {
 		if once.Swap(true) {
 			result.Err = errors.Join(result.Err, errors.New("answered twice"))
 		}
-		a.calls.Add(1)
-		a.results <- result
+		s.calls.Add(1)
+		s.results <- result
 	})
 }
 
 // wait returns n results.
-func (a *resultSet) wait(t *testing.T, n int) []replication.Result {
+func (s *resultSet) wait(t *testing.T, n int) []replication.Result {
 	t.Helper()
 	var results []replication.Result
 	for range n {
 		select {
-		case result := <-a.results:
+		case result := <-s.results:
 			results = append(results, result)
 		case <-time.After(waitTimeout):
 			require.FailNow(t, "not everything was answered", "%d of %d", len(results), n)

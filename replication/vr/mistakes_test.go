@@ -103,12 +103,12 @@ type doubleApplier struct {
 	left int
 }
 
-func (m *doubleApplier) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
-	if m.left > 0 {
-		m.left--
-		m.StateMachine.Apply(first, operations[:1])
+func (a *doubleApplier) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
+	if a.left > 0 {
+		a.left--
+		a.StateMachine.Apply(first, operations[:1])
 	}
-	return m.StateMachine.Apply(first, operations)
+	return a.StateMachine.Apply(first, operations)
 }
 
 // wrongApplier replaces the first operation that it receives with another.
@@ -117,13 +117,13 @@ type wrongApplier struct {
 	left int
 }
 
-func (m *wrongApplier) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
-	if m.left > 0 {
-		m.left--
-		m.StateMachine.Apply(first, append([][]byte{[]byte("something else")}, operations[1:]...))
+func (a *wrongApplier) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
+	if a.left > 0 {
+		a.left--
+		a.StateMachine.Apply(first, append([][]byte{[]byte("something else")}, operations[1:]...))
 		return operations // the results are correct
 	}
-	return m.StateMachine.Apply(first, operations)
+	return a.StateMachine.Apply(first, operations)
 }
 
 // forgetful makes a crash lose all stored data, so that the replica restarts empty.

@@ -27,26 +27,26 @@ type killableStorage struct {
 	volatile atomic.Bool
 }
 
-func (m *killableStorage) Write(batch vr.Batch) error {
-	if m.volatile.Load() {
+func (s *killableStorage) Write(batch vr.Batch) error {
+	if s.volatile.Load() {
 		return nil
 	}
-	return m.Storage.Write(batch)
+	return s.Storage.Write(batch)
 }
 
-func (m *killableStorage) WriteFileCheckpoint(meta core.CheckpointMeta, write func(io.Writer, replication.FileWriter) error) error {
-	return m.Storage.(vr.FileStorage).WriteFileCheckpoint(meta, write)
+func (s *killableStorage) WriteFileCheckpoint(meta core.CheckpointMeta, write func(io.Writer, replication.FileWriter) error) error {
+	return s.Storage.(vr.FileStorage).WriteFileCheckpoint(meta, write)
 }
 
-func (m *killableStorage) ReadFileCheckpoint(read func(core.CheckpointMeta, io.Reader, replication.FileReader) error) error {
-	return m.Storage.(vr.FileStorage).ReadFileCheckpoint(read)
+func (s *killableStorage) ReadFileCheckpoint(read func(core.CheckpointMeta, io.Reader, replication.FileReader) error) error {
+	return s.Storage.(vr.FileStorage).ReadFileCheckpoint(read)
 }
 
-func (m *killableStorage) MarkClean() error {
-	if m.dead {
+func (s *killableStorage) MarkClean() error {
+	if s.dead {
 		return nil
 	}
-	return m.Storage.MarkClean()
+	return s.Storage.MarkClean()
 }
 
 // lossyGroup is a group on disk, in a durability mode in which a crash loses data.

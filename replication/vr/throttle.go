@@ -21,21 +21,21 @@ type throttle struct {
 }
 
 // sleep waits in proportion to work that took the given time. It returns the context's cause if ctx ends first.
-func (d *throttle) sleep(ctx context.Context, e env.Env, took time.Duration) error {
-	if pause := d.delay(took); pause > 0 {
+func (t *throttle) sleep(ctx context.Context, e env.Env, took time.Duration) error {
+	if pause := t.delay(took); pause > 0 {
 		return env.Sleep(ctx, e, pause)
 	}
 	return nil
 }
 
 // delay returns how long to sleep now. Short delays accumulate until they are worth a timer.
-func (d *throttle) delay(took time.Duration) time.Duration {
-	d.debt += took * time.Duration(100-d.percent) / time.Duration(d.percent)
-	if d.debt < throttleSleepMin {
+func (t *throttle) delay(took time.Duration) time.Duration {
+	t.debt += took * time.Duration(100-t.percent) / time.Duration(t.percent)
+	if t.debt < throttleSleepMin {
 		return 0
 	}
-	pause := min(d.debt, d.sleepMax)
-	d.debt = 0
+	pause := min(t.debt, t.sleepMax)
+	t.debt = 0
 	return pause
 }
 

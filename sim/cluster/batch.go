@@ -38,17 +38,17 @@ type Totals struct {
 const repeatEvery = 50
 
 // Run runs the seeds on all cores until all are done, enough have failed, or the context ends.
-func (p Batch) Run(ctx context.Context) *Totals {
-	if p.Params == nil {
-		p.Params = DrawParams
+func (b Batch) Run(ctx context.Context) *Totals {
+	if b.Params == nil {
+		b.Params = DrawParams
 	}
 	var totals Totals
 	seeds.Range[Report]{
-		Start: p.Start, Count: p.Count, RepeatEvery: repeatEvery, FailuresMax: p.FailuresMax,
+		Start: b.Start, Count: b.Count, RepeatEvery: repeatEvery, FailuresMax: b.FailuresMax,
 		NewWorker: func() (func(uint64) (Report, uint64), func()) {
 			var pool virtual.Pool
 			return func(seed uint64) (Report, uint64) {
-				report := runSeed(seed, p.Params(seed), nil, &pool)
+				report := runSeed(seed, b.Params(seed), nil, &pool)
 				return report, report.Hash
 			}, pool.Close
 		},
@@ -56,8 +56,8 @@ func (p Batch) Run(ctx context.Context) *Totals {
 			if totals.add(report); !deterministic {
 				totals.TwoWays = append(totals.TwoWays, report.Seed)
 			}
-			if p.Progress != nil && totals.Seeds%p.ProgressEvery == 0 {
-				p.Progress(&totals)
+			if b.Progress != nil && totals.Seeds%b.ProgressEvery == 0 {
+				b.Progress(&totals)
 			}
 			return len(totals.Failures) + len(totals.TwoWays)
 		},

@@ -128,8 +128,8 @@ func (c *cluster) findLastEntry(g *group) *core.Entry {
 }
 
 // replay applies a shard's log to a fresh state machine and records the results.
-func (r *checker) replay(g *group) {
-	c := r.cluster
+func (chk *checker) replay(g *group) {
+	c := chk.cluster
 	last := cmp.Or(g.lastEntry, c.findLastEntry(g))
 	log := g.log(last.Op, last.Hash)
 	if log == nil {
@@ -156,21 +156,21 @@ func (r *checker) replay(g *group) {
 		phase := state.Move().Phase
 		result := state.Apply(txn.OpNumber(e.Op), operation)
 		c.moves.count(operation, phase, state)
-		r.applied(uint8(1)<<(g.id-1), operation, result)
+		chk.applied(uint8(1)<<(g.id-1), operation, result)
 		c.chains.count(operation, &result, state)
-		r.checkMonotonic(g, &rising, state)
+		chk.checkMonotonic(g, &rising, state)
 	}
 	if breaks := state.Counters().InvariantBreaks; breaks > 0 {
 		c.problem("shard %d counts %d broken invariants", g.id, breaks)
 	}
 	c.checkSlots(g.id, state)
-	r.compare(g, state)
+	chk.compare(g, state)
 }
 
 // compare checks that each replica, which may have started from a checkpoint, has the state that the whole log
 // produces.
-func (r *checker) compare(g *group, state *history.State) {
-	c := r.cluster
+func (chk *checker) compare(g *group, state *history.State) {
+	c := chk.cluster
 	hash := state.Hash()
 	for _, n := range g.nodes {
 		status := n.describe(true)
@@ -187,11 +187,11 @@ func (r *checker) compare(g *group, state *history.State) {
 }
 
 // checkMonotonic checks that the floor, the threshold and the horizons never decrease.
-func (r *checker) checkMonotonic(g *group, last *[4]txn.Timestamp, state *history.State) {
+func (chk *checker) checkMonotonic(g *group, last *[4]txn.Timestamp, state *history.State) {
 	now := [...]txn.Timestamp{state.Floor(), state.Threshold(), state.VersionHorizon(), state.RecordHorizon()}
 	for i, name := range [...]string{"floor", "threshold", "version horizon", "record horizon"} {
 		if now[i] < last[i] {
-			r.cluster.problem("the %s of shard %d decreases from %d to %d", name, g.id, last[i], now[i])
+			chk.cluster.problem("the %s of shard %d decreases from %d to %d", name, g.id, last[i], now[i])
 		}
 	}
 	*last = now
@@ -225,31 +225,31 @@ func decodeOperation(encoded []byte) history.Operation {
 }
 
 // applied records the result of one operation.
-func (r *checker) applied(shard uint8, operation history.Operation, result history.Result) {
+func (chk *checker) applied(shard uint8, operation history.Operation, result history.Result) {
 	installs := false
 	switch o := operation.(type) {
 	case history.CommitMany:
-		r.cluster.covered[EventCommitMany]++
+		chk.cluster.covered[EventCommitMany]++
 		for i, attempt := range o.Attempts {
-			r.applied(shard, history.CommitTxn{Attempt: attempt}, result.Each[i])
+			chk.applied(shard, history.CommitTxn{Attempt: attempt}, result.Each[i])
 		}
 		return
 	case history.PrepareTxn:
-		r.sent(o.Txn)
+		chk.sent(o.Txn)
 	case history.CommitOnePhase:
-		r.sent(o.Txn)
+		chk.sent(o.Txn)
 		installs = true
 	case history.CommitTxn:
 		installs = true
 	case history.Fence:
-		if result.TookEffect && r.known[result.Verdict.Attempt] == nil {
-			r.cluster.covered[EventFence]++
+		if result.TookEffect && chk.known[result.Verdict.Attempt] == nil {
+			chk.cluster.covered[EventFence]++
 		}
 	}
 	for _, attempt := range result.Cascaded {
-		r.known[attempt].aborted |= shard
+		chk.known[attempt].aborted |= shard
 	}
-	a := r.known[result.Verdict.Attempt]
+	a := chk.known[result.Verdict.Attempt]
 	if a == nil {
 		return
 	}
@@ -260,7 +260,7 @@ func (r *checker) applied(shard uint8, operation history.Operation, result histo
 		a.committed |= shard
 		if installs && result.TookEffect {
 			if a.installed&shard != 0 {
-				r.cluster.problem("%v is installed twice", a)
+				chk.cluster.problem("%v is installed twice", a)
 			}
 			a.installed |= shard
 		}
@@ -271,12 +271,12 @@ func (r *checker) applied(shard uint8, operation history.Operation, result histo
 }
 
 // sent records one participant's part of an attempt.
-func (r *checker) sent(t *txn.Transaction) {
-	a := r.known[t.Attempt]
+func (chk *checker) sent(t *txn.Transaction) {
+	a := chk.known[t.Attempt]
 	if a == nil {
 		a = &attempt{Attempt: t.Attempt}
-		r.known[t.Attempt] = a
-		r.attempts = append(r.attempts, a)
+		chk.known[t.Attempt] = a
+		chk.attempts = append(chk.attempts, a)
 	}
 	for _, shard := range t.Participants {
 		a.participants |= 1 << (shard - 1)
@@ -289,14 +289,14 @@ func (r *checker) sent(t *txn.Transaction) {
 		a.writes = append(a.writes, write)
 		written := observation{oid: write.OID, value: string(write.Entry.Value)}
 		if number := written.writer(); number > 0 {
-			a.run = r.cluster.runs[number-1]
+			a.run = chk.cluster.runs[number-1]
 		}
 	}
 }
 
-func (r *checker) checkAttempts() {
-	c, reader := r.cluster, r.cluster.readOnlyRunFinder()
-	for _, a := range r.attempts {
+func (chk *checker) checkAttempts() {
+	c, reader := chk.cluster, chk.cluster.readOnlyRunFinder()
+	for _, a := range chk.attempts {
 		switch {
 		case a.committed != 0 && a.aborted != 0:
 			c.problem("%v is committed at shards %b and aborted at shards %b", a, a.committed, a.aborted)
@@ -331,10 +331,10 @@ func (r *checker) checkAttempts() {
 		}
 		if a.run == nil {
 			c.problem("%v is committed, but no client sent it", a)
-		} else if other := r.committed[a.run]; other != nil {
+		} else if other := chk.committed[a.run]; other != nil {
 			c.problem("%v and %v of run %d both committed", other, a, a.run.number)
 		}
-		r.committed[a.run] = a
+		chk.committed[a.run] = a
 	}
 }
 
@@ -354,12 +354,12 @@ func (c *cluster) readOnlyRunFinder() func(txn.Attempt) *run {
 }
 
 // checkCalls checks that every reported outcome is true, and that no update took effect twice.
-func (r *checker) checkCalls() {
-	c := r.cluster
+func (chk *checker) checkCalls() {
+	c := chk.cluster
 	for i, u := range c.calls {
 		var last *attempt
 		for at, run := range u.runs {
-			a := r.committed[run]
+			a := chk.committed[run]
 			if a != nil && at < len(u.runs)-1 {
 				c.problem("update %d was retried, but %v is committed", i, a)
 			}
@@ -379,24 +379,24 @@ func (r *checker) checkCalls() {
 }
 
 // checkInquiries checks the results of Outcome calls for other callers' transactions.
-func (r *checker) checkInquiries() {
+func (chk *checker) checkInquiries() {
 	committed := map[txn.TxnID]bool{}
-	for _, a := range r.attempts {
+	for _, a := range chk.attempts {
 		committed[a.ID] = committed[a.ID] || a.committed != 0
 	}
-	for _, i := range r.cluster.inquiries {
+	for _, i := range chk.cluster.inquiries {
 		if committed[i.attempt.ID] != i.committed {
-			r.cluster.problem("Outcome of %v wrongly reported committed: %t", i.attempt, i.committed)
+			chk.cluster.problem("Outcome of %v wrongly reported committed: %t", i.attempt, i.committed)
 		}
 	}
 }
 
 // version returns the timestamp at which a run committed; 0 if it did not.
-func (r *checker) version(writer int) txn.Timestamp {
-	if writer < 1 || writer > len(r.cluster.runs) {
+func (chk *checker) version(writer int) txn.Timestamp {
+	if writer < 1 || writer > len(chk.cluster.runs) {
 		return 0
 	}
-	if a := r.committed[r.cluster.runs[writer-1]]; a != nil {
+	if a := chk.committed[chk.cluster.runs[writer-1]]; a != nil {
 		return a.TS
 	}
 	return 0
@@ -404,15 +404,15 @@ func (r *checker) version(writer int) txn.Timestamp {
 
 // reads converts observations to reads. With atomic operations only the value identifies what was read, not its last
 // writer.
-func (r *checker) reads(seen []observation) []check.Read {
+func (chk *checker) reads(seen []observation) []check.Read {
 	reads := make([]check.Read, len(seen))
 	for i := range seen {
 		s := &seen[i]
 		reads[i] = check.Read{OID: s.oid, Present: s.present, AnyVersion: true}
 		if s.present && !s.keyOnly {
 			reads[i].Bytes = new(s.bytes())
-			if r.cluster.params.Changes == 0 {
-				reads[i].Version, reads[i].AnyVersion = r.version(s.writer()), false
+			if chk.cluster.params.Changes == 0 {
+				reads[i].Version, reads[i].AnyVersion = chk.version(s.writer()), false
 			}
 		}
 	}
@@ -421,36 +421,36 @@ func (r *checker) reads(seen []observation) []check.Read {
 
 // history returns the committed transactions from the logs, with the reads that the callers observed and that the hooks
 // reported.
-func (r *checker) history() (recorded []check.Transaction) {
-	c := r.cluster
-	for _, a := range r.attempts {
+func (chk *checker) history() (recorded []check.Transaction) {
+	c := chk.cluster
+	for _, a := range chk.attempts {
 		if a.committed == 0 || a.run == nil {
 			continue
 		}
 		t := check.Transaction{
-			Name: fmt.Sprintf("run %d", a.run.number), TS: a.TS, Start: a.run.start, End: a.run.end, Reads: r.reads(a.run.seen), Writes: a.writes,
+			Name: fmt.Sprintf("run %d", a.run.number), TS: a.TS, Start: a.run.start, End: a.run.end, Reads: chk.reads(a.run.seen), Writes: a.writes,
 		}
-		r.addScans(&t, a.run.scans, false)
-		r.addDeletedRanges(&t, a)
+		chk.addScans(&t, a.run.scans, false)
+		chk.addDeletedRanges(&t, a)
 		hook, known := c.hookCommitted[a.Attempt]
 		addHookReads(&t, hook.Reads, hook.Ranges)
 		if known && !a.wrote(hook.Writes) {
 			c.problem("a hook wrongly reported that %v wrote %v", a, hook.Writes)
 		}
 		for _, condition := range hook.Conditions {
-			t.Reads = append(t.Reads, r.reads([]observation{{oid: condition.OID, present: condition.Present, value: string(condition.Value)}})...)
+			t.Reads = append(t.Reads, chk.reads([]observation{{oid: condition.OID, present: condition.Present, value: string(condition.Value)}})...)
 		}
 		recorded = append(recorded, t)
 		// A transaction's reads of its own writes must equal a snapshot right after it.
-		after := check.Transaction{Name: fmt.Sprintf("after run %d", a.run.number), TS: a.TS, Snapshot: true, Reads: r.reads(a.run.after)}
-		if r.addScans(&after, a.run.scans, true); len(after.Reads)+len(after.Ranges) > 0 {
+		after := check.Transaction{Name: fmt.Sprintf("after run %d", a.run.number), TS: a.TS, Snapshot: true, Reads: chk.reads(a.run.after)}
+		if chk.addScans(&after, a.run.scans, true); len(after.Reads)+len(after.Ranges) > 0 {
 			recorded = append(recorded, after)
 		}
 	}
 	for i := range c.views {
 		v := &c.views[i]
-		t := check.Transaction{TS: v.timestamp, Snapshot: true, Start: v.start, End: v.end, Reads: r.reads(v.seen)}
-		r.addScans(&t, v.scans, false)
+		t := check.Transaction{TS: v.timestamp, Snapshot: true, Start: v.start, End: v.end, Reads: chk.reads(v.seen)}
+		chk.addScans(&t, v.scans, false)
 		hook := c.hookViewed[v.timestamp]
 		addHookReads(&t, hook.Reads, hook.Ranges)
 		recorded = append(recorded, t)
@@ -468,7 +468,7 @@ func (a *attempt) wrote(writes []txn.WriteEntry) bool {
 
 // addDeletedRanges adds the ranges that a run deleted as reads: the run must have deleted exactly the keys that were
 // present.
-func (r *checker) addDeletedRanges(t *check.Transaction, a *attempt) {
+func (chk *checker) addDeletedRanges(t *check.Transaction, a *attempt) {
 	for _, within := range a.run.deletedRanges {
 		var others []string
 		for _, w := range a.writes {
@@ -529,13 +529,13 @@ func versionsByKey(recorded []check.Transaction) map[string][]keyVersion {
 
 // checkLatestReads checks that each GetLatest returned a state that the key had during the call, and that is no older
 // than any transaction acknowledged before the call.
-func (r *checker) checkLatestReads(recorded []check.Transaction) {
-	if len(r.cluster.latestReads) == 0 {
+func (chk *checker) checkLatestReads(recorded []check.Transaction) {
+	if len(chk.cluster.latestReads) == 0 {
 		return
 	}
 	all := versionsByKey(recorded)
-	for i := range r.cluster.latestReads {
-		l, low := &r.cluster.latestReads[i], txn.Timestamp(0)
+	for i := range chk.cluster.latestReads {
+		l, low := &chk.cluster.latestReads[i], txn.Timestamp(0)
 		var last *check.Transaction
 		for k := range recorded {
 			if t := &recorded[k]; t.End != 0 && t.End < l.start && t.TS >= low && concerns(t, l.seen.oid) {
@@ -546,8 +546,8 @@ func (r *checker) checkLatestReads(recorded []check.Transaction) {
 		if len(versions) == 0 {
 			versions = []keyVersion{{expires: forever}}
 		}
-		if earliest, latest := r.cluster.timestampsBetween(l.start, l.end); !l.fits(versions, low, earliest, latest) {
-			r.cluster.problem("GetLatest of %s returned %v, which the key did not hold after %v", l.seen.oid, l.seen, last)
+		if earliest, latest := chk.cluster.timestampsBetween(l.start, l.end); !l.fits(versions, low, earliest, latest) {
+			chk.cluster.problem("GetLatest of %s returned %v, which the key did not hold after %v", l.seen.oid, l.seen, last)
 		}
 	}
 }

@@ -83,52 +83,52 @@ type scriptedClerk struct {
 	commits  []check.Transaction
 }
 
-func (k *scriptedClerk) start() {
-	process := k.machine.Start()
-	origin := process.Now().Add(-k.world.Now() - time.Nanosecond) // no time of a history is 0
+func (s *scriptedClerk) start() {
+	process := s.machine.Start()
+	origin := process.Now().Add(-s.world.Now() - time.Nanosecond) // no time of a history is 0
 	committed := func(c clerk.Committed) {
 		t := check.Transaction{
-			Name: fmt.Sprintf("clerk %s's transaction %d", k.name, len(k.commits)+1), TS: c.Attempt.TS,
+			Name: fmt.Sprintf("clerk %s's transaction %d", s.name, len(s.commits)+1), TS: c.Attempt.TS,
 			Start: uint64(c.Began.Sub(origin)), End: uint64(c.Answered.Sub(origin)), Writes: check.WritesOf(c.Writes),
 		}
 		addHookReads(&t, c.Reads, c.Ranges)
-		k.commits, k.commands[k.next].Attempt = append(k.commits, t), describeAttempt(c.Attempt)
+		s.commits, s.commands[s.next].Attempt = append(s.commits, t), describeAttempt(c.Attempt)
 	}
 	process.Go(func() {
 		options := clerk.Options{Coordinators: []string{address(0, 1)}, Hooks: clerk.Hooks{Committed: committed}}
-		client := clerk.Over(k.connect(process), options, k.params.Omitted.Commit, k.params.Omitted.Terminator)
-		for ; ; k.next++ {
-			process.Block(func() bool { return k.next < len(k.commands) })
-			c := k.commands[k.next]
+		client := clerk.Over(s.connect(process), options, s.params.Omitted.Commit, s.params.Omitted.Terminator)
+		for ; ; s.next++ {
+			process.Block(func() bool { return s.next < len(s.commands) })
+			c := s.commands[s.next]
 			c.State = statePending
-			output, err := k.execute(client, c)
-			k.finishCommand(c, output, err)
+			output, err := s.execute(client, c)
+			s.finishCommand(c, output, err)
 		}
 	})
 }
 
-func (k *scriptedClerk) kill() {
-	k.machine.Crash()
-	for _, c := range k.commands[k.next:] {
-		c.State, c.Ended = stateKilled, k.micros()
+func (s *scriptedClerk) kill() {
+	s.machine.Crash()
+	for _, c := range s.commands[s.next:] {
+		c.State, c.Ended = stateKilled, s.micros()
 	}
-	k.next, k.tx = len(k.commands), nil
+	s.next, s.tx = len(s.commands), nil
 }
 
-func (k *scriptedClerk) submit(text string) error {
-	process := k.machine.Process()
+func (s *scriptedClerk) submit(text string) error {
+	process := s.machine.Process()
 	if process == nil {
-		return fmt.Errorf("clerk %s is dead: restart it first", k.name)
+		return fmt.Errorf("clerk %s is dead: restart it first", s.name)
 	}
 	step, err := parseCommand(text)
 	if err != nil {
 		return err
 	}
-	c := &command{PlayCommand{Command: text, State: stateQueued, At: k.micros()}, step}
+	c := &command{PlayCommand{Command: text, State: stateQueued, At: s.micros()}, step}
 	if step.OID != "" {
-		c.Shard = k.layout.Slots[k.plan.Slot(step.OID)]
+		c.Shard = s.layout.Slots[s.plan.Slot(step.OID)]
 	}
-	k.commands = append(k.commands, c)
+	s.commands = append(s.commands, c)
 	process.AfterFunc(0, func() {}) // wakes the process
 	return nil
 }
@@ -163,13 +163,13 @@ func parseCommand(text string) (step script.Step, err error) {
 }
 
 // execute runs a command as `viewline shell` does: outside begin and commit, it is a transaction that is retried.
-func (k *scriptedClerk) execute(client *clerk.Clerk, c *command) (output string, err error) {
-	ctx, tx := context.Background(), k.tx
+func (s *scriptedClerk) execute(client *clerk.Clerk, c *command) (output string, err error) {
+	ctx, tx := context.Background(), s.tx
 	switch {
 	case c.Verb == "begin" && tx != nil:
 		return "", errors.New("begin is not allowed in a transaction: commit or abort first")
 	case c.Verb == "begin":
-		k.tx = client.Begin()
+		s.tx = client.Begin()
 		return "OK", nil
 	case c.OID != "" && tx != nil:
 		return executeStep(ctx, tx, c.Step)
@@ -182,7 +182,7 @@ func (k *scriptedClerk) execute(client *clerk.Clerk, c *command) (output string,
 	case tx == nil:
 		return "", fmt.Errorf("%s without begin", c.Verb)
 	}
-	if k.tx = nil; c.Verb == "abort" {
+	if s.tx = nil; c.Verb == "abort" {
 		tx.Abort()
 		return "ABORTED", nil
 	}
@@ -204,8 +204,8 @@ func executeStep(ctx context.Context, tx *clerk.Txn, step script.Step) (string, 
 	return fmt.Sprintf("%q", value), err
 }
 
-func (k *scriptedClerk) finishCommand(c *command, output string, err error) {
-	c.State, c.Ended, c.Output = stateDone, k.micros(), output
+func (s *scriptedClerk) finishCommand(c *command, output string, err error) {
+	c.State, c.Ended, c.Output = stateDone, s.micros(), output
 	if err == nil {
 		return
 	}
@@ -227,14 +227,14 @@ func describeAttempt(a txn.Attempt) *trace.Attempt {
 	return &trace.Attempt{Txn: id, Number: a.Number, Timestamp: uint64(a.TS)}
 }
 
-func (k *scriptedClerk) describe() PlayClerk {
-	described := PlayClerk{Name: k.name, State: "idle", InTransaction: k.tx != nil, Transcript: []PlayCommand{}}
-	if k.machine.Process() == nil {
+func (s *scriptedClerk) describe() PlayClerk {
+	described := PlayClerk{Name: s.name, State: "idle", InTransaction: s.tx != nil, Transcript: []PlayCommand{}}
+	if s.machine.Process() == nil {
 		described.State = "dead"
-	} else if k.next < len(k.commands) {
+	} else if s.next < len(s.commands) {
 		described.State = "busy"
 	}
-	for _, c := range k.commands {
+	for _, c := range s.commands {
 		described.Transcript = append(described.Transcript, c.PlayCommand)
 	}
 	return described

@@ -61,97 +61,97 @@ type playNetwork struct {
 }
 
 // send is called right after the replica has traced the message as sent.
-func (w *playNetwork) send(from, to *node, payload []byte) {
-	event := len(w.events) - 1
-	w.launch(&packet{PlayMessage: PlayMessage{Group: from.group.id, Event: event, Message: *w.events[event].Message}, from: from, to: to, payload: payload})
+func (n *playNetwork) send(from, to *node, payload []byte) {
+	event := len(n.events) - 1
+	n.launch(&packet{PlayMessage: PlayMessage{Group: from.group.id, Event: event, Message: *n.events[event].Message}, from: from, to: to, payload: payload})
 }
 
 // launch gives a packet its id and puts it in flight.
-func (w *playNetwork) launch(m *packet) {
-	w.packets = append(w.packets, m)
-	m.ID, m.Sent = len(w.packets), w.micros()
-	w.schedule(m, playLatency)
+func (n *playNetwork) launch(m *packet) {
+	n.packets = append(n.packets, m)
+	m.ID, m.Sent = len(n.packets), n.micros()
+	n.schedule(m, playLatency)
 }
 
 // schedule makes a packet arrive after a delay, and after the packets that are already in flight on its link.
-func (w *playNetwork) schedule(m *packet, delay time.Duration) {
-	if w.lastArrival == nil {
-		w.lastArrival = map[[2]*node]int64{}
+func (n *playNetwork) schedule(m *packet, delay time.Duration) {
+	if n.lastArrival == nil {
+		n.lastArrival = map[[2]*node]int64{}
 	}
 	link := [2]*node{m.from, m.to}
-	m.State, m.Arrives = stateInFlight, max(w.micros()+delay.Microseconds(), w.lastArrival[link]+1)
-	w.lastArrival[link] = m.Arrives
+	m.State, m.Arrives = stateInFlight, max(n.micros()+delay.Microseconds(), n.lastArrival[link]+1)
+	n.lastArrival[link] = m.Arrives
 	arrives := m.Arrives
-	w.operator.AfterFunc(time.Duration(arrives)*time.Microsecond-w.world.Now(), func() {
+	n.operator.AfterFunc(time.Duration(arrives)*time.Microsecond-n.world.Now(), func() {
 		switch {
 		case m.State != stateInFlight || m.Arrives != arrives: // an action has taken it
-		case !w.matchesHold(m):
-			w.deliver(m)
-		case len(w.held) < heldMax:
-			m.State, w.held = stateHeld, append(w.held, m)
+		case !n.matchesHold(m):
+			n.deliver(m)
+		case len(n.held) < heldMax:
+			m.State, n.held = stateHeld, append(n.held, m)
 		default:
 			m.State = stateLost
 		}
 	})
 }
 
-func (w *playNetwork) matchesHold(m *packet) bool {
-	return slices.ContainsFunc(w.faults, func(f activeFault) bool {
+func (n *playNetwork) matchesHold(m *packet) bool {
+	return slices.ContainsFunc(n.faults, func(f activeFault) bool {
 		rule := f.Undo
 		return rule.Do == "release" && rule.Clerk == "" && rule.Group == m.Group && (rule.Type == "" || rule.Type == m.Message.Type) &&
 			(rule.From == 0 || rule.From == m.from.id) && (rule.To == 0 || rule.To == m.to.id)
 	})
 }
 
-func (w *playNetwork) deliver(m *packet) {
+func (n *playNetwork) deliver(m *packet) {
 	t := m.to.transport
-	m.State, m.Arrives = stateLost, w.micros()
-	if t.deliver != nil && !t.process.Dead() && !w.world.Blocked(m.from.machine, m.to.machine) {
+	m.State, m.Arrives = stateLost, n.micros()
+	if t.deliver != nil && !t.process.Dead() && !n.world.Blocked(m.from.machine, m.to.machine) {
 		m.State = stateDelivered
 		t.process.AfterFunc(0, func() { t.deliver(core.ReplicaID(m.from.id), m.payload) })
 	}
 }
 
 // release sends the held packets on that no rule holds any more.
-func (w *playNetwork) release() {
-	w.held = slices.DeleteFunc(w.held, func(m *packet) bool {
-		if m.pinned || w.matchesHold(m) {
+func (n *playNetwork) release() {
+	n.held = slices.DeleteFunc(n.held, func(m *packet) bool {
+		if m.pinned || n.matchesHold(m) {
 			return false
 		}
-		w.schedule(m, 0)
+		n.schedule(m, 0)
 		return true
 	})
 }
 
-func (w *playNetwork) releaseAll() {
-	for _, m := range w.held {
+func (n *playNetwork) releaseAll() {
+	for _, m := range n.held {
 		m.pinned = false
 	}
-	w.release()
+	n.release()
 }
 
 // apply performs an action on one message.
-func (w *playNetwork) apply(a Action) error {
-	if a.Message < 1 || a.Message > len(w.packets) {
+func (n *playNetwork) apply(a Action) error {
+	if a.Message < 1 || a.Message > len(n.packets) {
 		return fmt.Errorf("message %d has not been sent", a.Message)
 	}
-	m := w.packets[a.Message-1]
+	m := n.packets[a.Message-1]
 	if m.State != stateInFlight && m.State != stateHeld {
 		return fmt.Errorf("message %d is already %s", m.ID, m.State)
 	}
 	record := func(result string) {
 		text := fmt.Sprintf("%s from replica %d to replica %d of %s is %s.", m.Message.Type, m.from.id, m.to.id, groupName(m.Group), result)
-		w.recordFault(Action{Group: m.Group}, trace.Fault{Type: a.Do, Text: text})
+		n.recordFault(Action{Group: m.Group}, trace.Fault{Type: a.Do, Text: text})
 	}
-	take := func() { w.held = slices.DeleteFunc(w.held, func(other *packet) bool { return other == m }) }
+	take := func() { n.held = slices.DeleteFunc(n.held, func(other *packet) bool { return other == m }) }
 	switch a.Do {
 	case "hold":
 		take()
-		m.State, m.pinned, w.held = stateHeld, true, append(w.held, m)
+		m.State, m.pinned, n.held = stateHeld, true, append(n.held, m)
 		record(stateHeld)
 	case "deliver":
 		take()
-		w.deliver(m)
+		n.deliver(m)
 		record(m.State)
 	case "drop":
 		take()
@@ -160,7 +160,7 @@ func (w *playNetwork) apply(a Action) error {
 	case "duplicate":
 		duplicate := *m
 		duplicate.pinned = false
-		w.launch(&duplicate)
+		n.launch(&duplicate)
 		record("duplicated")
 	default:
 		return errors.New("an action on a message must be hold, deliver, drop or duplicate")
@@ -168,9 +168,9 @@ func (w *playNetwork) apply(a Action) error {
 	return nil
 }
 
-func (w *playNetwork) list() []PlayMessage {
+func (n *playNetwork) list() []PlayMessage {
 	messages, recent := []PlayMessage{}, 0
-	for _, m := range slices.Backward(w.packets) {
+	for _, m := range slices.Backward(n.packets) {
 		if m.State != stateInFlight && m.State != stateHeld {
 			if recent++; recent > recentMax {
 				continue

@@ -92,18 +92,18 @@ func (c *client) runRaw(p *virtual.Process) {
 	c.busy--
 }
 
-func (o *rawClient) pause(most time.Duration) {
-	_ = env.Sleep(context.Background(), o.process, o.cluster.random.Span(0, most))
+func (rc *rawClient) pause(most time.Duration) {
+	_ = env.Sleep(context.Background(), rc.process, rc.cluster.random.Span(0, most))
 }
 
-func (o *rawClient) withTimeout() (context.Context, context.CancelFunc) {
-	return env.WithTimeout(context.Background(), o.process, o.cluster.params.Patience)
+func (rc *rawClient) withTimeout() (context.Context, context.CancelFunc) {
+	return env.WithTimeout(context.Background(), rc.process, rc.cluster.params.Patience)
 }
 
 // transact runs one transaction, or two at the same timestamp.
-func (o *rawClient) transact() {
-	c, params := o.cluster, &o.cluster.params.Others
-	ctx, cancel := o.withTimeout()
+func (rc *rawClient) transact() {
+	c, params := rc.cluster, &rc.cluster.params.Others
+	ctx, cancel := rc.withTimeout()
 	defer cancel()
 	var ts txn.Timestamp
 	var err error
@@ -113,42 +113,42 @@ func (o *rawClient) transact() {
 	}
 	started := c.now()
 	if early {
-		if ts, err = o.router.Timestamp(ctx); err != nil {
+		if ts, err = rc.router.Timestamp(ctx); err != nil {
 			return
 		}
 	}
 	var intents []*rawTxn
 	for range count {
-		t := o.begin(ctx, started)
+		t := rc.begin(ctx, started)
 		if t == nil {
 			return
 		}
 		intents = append(intents, t)
 	}
 	if !early {
-		if ts, err = o.router.Timestamp(ctx); err != nil {
+		if ts, err = rc.router.Timestamp(ctx); err != nil {
 			return
 		}
 	}
 	if c.random.Chance(params.Peeks) {
-		o.peek(ctx, ts, intents[0])
+		rc.peek(ctx, ts, intents[0])
 	}
 	if c.random.Chance(params.Slow) && !c.healing {
-		o.pause(params.SlowMax)
+		rc.pause(params.SlowMax)
 	}
 	left := len(intents)
 	for _, t := range intents {
-		o.process.Go(func() {
-			o.commit(t, ts)
+		rc.process.Go(func() {
+			rc.commit(t, ts)
 			left--
 		})
 	}
-	o.process.Block(func() bool { return left == 0 })
+	rc.process.Block(func() bool { return left == 0 })
 }
 
 // begin reads some keys and chooses the writes. It returns nil if a read fails.
-func (o *rawClient) begin(ctx context.Context, started uint64) *rawTxn {
-	c := o.cluster
+func (rc *rawClient) begin(ctx context.Context, started uint64) *rawTxn {
+	c := rc.cluster
 	u := &call{}
 	r := &run{call: u, number: len(c.runs) + 1, start: started}
 	u.runs = append(u.runs, r)
@@ -156,13 +156,13 @@ func (o *rawClient) begin(ctx context.Context, started uint64) *rawTxn {
 	t := &rawTxn{call: u, run: r}
 	if !c.random.Chance(c.params.Blind) {
 		for _, oid := range sorted(c.randomKeys(c.params.ReadsMax)) {
-			k, ok := o.read(ctx, oid)
+			k, ok := rc.read(ctx, oid)
 			if !ok {
 				return nil
 			}
 			r.seen = append(r.seen, k.seen)
-			part := t.part(o.router.Map().Locate(oid))
-			part.Reads = append(part.Reads, o.claim(k.entry))
+			part := t.part(rc.router.Map().Locate(oid))
+			part.Reads = append(part.Reads, rc.claim(k.entry))
 		}
 	}
 	writes, deletes, misled := sorted(c.randomKeys(c.params.WritesMax)), 0, txn.ShardID(0)
@@ -177,7 +177,7 @@ func (o *rawClient) begin(ctx context.Context, started uint64) *rawTxn {
 		if i < deletes {
 			write.Kind, write.Value = txn.Delete, nil
 		}
-		part := t.part(cmp.Or(misled, o.router.Map().Locate(oid)))
+		part := t.part(cmp.Or(misled, rc.router.Map().Locate(oid)))
 		part.Writes = append(part.Writes, write)
 	}
 	return t
@@ -198,29 +198,29 @@ func (t *rawTxn) part(shard txn.ShardID) *commit.Part {
 }
 
 // read reads a key from the cache or from its shard.
-func (o *rawClient) read(ctx context.Context, oid string) (cacheEntry, bool) {
-	c, params := o.cluster, &o.cluster.params.Others
-	if k, known := o.cache[oid]; known && c.random.Chance(params.Cached) && c.world.Now()-k.since <= params.CacheAge {
+func (rc *rawClient) read(ctx context.Context, oid string) (cacheEntry, bool) {
+	c, params := rc.cluster, &rc.cluster.params.Others
+	if k, known := rc.cache[oid]; known && c.random.Chance(params.Cached) && c.world.Now()-k.since <= params.CacheAge {
 		if c.random.Chance(params.LatestAt) {
-			k.entry.At = o.latestPosition[k.entry.Shard]
+			k.entry.At = rc.latestPosition[k.entry.Shard]
 		}
 		c.covered[EventCached]++
 		return k, true
 	}
-	shard := o.router.Map().Locate(oid)
-	response, err := o.router.Do(ctx, route.Call{Group: uint32(shard), Resend: true, Paced: true, Request: &pb.Request{
+	shard := rc.router.Map().Locate(oid)
+	response, err := rc.router.Do(ctx, route.Call{Group: uint32(shard), Resend: true, Paced: true, Request: &pb.Request{
 		Body: &pb.Request_Read{Read: &pb.ReadRequest{Mode: pb.ReadMode_READ_MODE_UPDATE, Oids: [][]byte{[]byte(oid)}}},
 	}})
 	if err != nil || len(response.GetRead().GetValues()) != 1 {
 		return cacheEntry{}, false
 	}
 	value, at := response.GetRead().GetValues()[0], txn.OpNumber(response.GetRead().GetAt())
-	o.latestPosition[shard] = max(o.latestPosition[shard], at)
+	rc.latestPosition[shard] = max(rc.latestPosition[shard], at)
 	k := cacheEntry{
 		entry: txn.ReadEntry{OID: oid, Version: txn.Timestamp(value.GetVersion()), At: at, Shard: shard},
 		seen:  observeProto(oid, value), since: c.world.Now(),
 	}
-	o.cache[oid] = k
+	rc.cache[oid] = k
 	return k, true
 }
 
@@ -229,21 +229,21 @@ func observeProto(oid string, value *pb.Value) observation {
 }
 
 // claim returns the read entry that the client sends, which may name the wrong shard.
-func (o *rawClient) claim(entry txn.ReadEntry) txn.ReadEntry {
-	if o.cluster.random.Chance(o.cluster.params.Others.ForeignAt) {
-		entry.Shard = entry.Shard%txn.ShardID(o.cluster.params.Shards) + 1
-		entry.At = o.latestPosition[entry.Shard]
+func (rc *rawClient) claim(entry txn.ReadEntry) txn.ReadEntry {
+	if rc.cluster.random.Chance(rc.cluster.params.Others.ForeignAt) {
+		entry.Shard = entry.Shard%txn.ShardID(rc.cluster.params.Shards) + 1
+		entry.At = rc.latestPosition[entry.Shard]
 	}
 	return entry
 }
 
 // peek reads the keys that a transaction writes, in a snapshot at the transaction's own timestamp.
-func (o *rawClient) peek(ctx context.Context, ts txn.Timestamp, t *rawTxn) {
-	c := o.cluster
+func (rc *rawClient) peek(ctx context.Context, ts txn.Timestamp, t *rawTxn) {
+	c := rc.cluster
 	v := view{timestamp: ts, start: t.run.start}
 	for _, part := range t.parts {
 		for _, write := range part.Writes {
-			response, err := o.router.Do(ctx, route.Call{Group: uint32(part.Shard), Resend: true, Paced: true, Request: &pb.Request{
+			response, err := rc.router.Do(ctx, route.Call{Group: uint32(part.Shard), Resend: true, Paced: true, Request: &pb.Request{
 				Body: &pb.Request_Snapshot{Snapshot: &pb.SnapshotRequest{Timestamp: uint64(ts), Oids: [][]byte{[]byte(write.OID)}}},
 			}})
 			if err != nil || len(response.GetSnapshot().GetValues()) != 1 {
@@ -257,19 +257,19 @@ func (o *rawClient) peek(ctx context.Context, ts txn.Timestamp, t *rawTxn) {
 }
 
 // commit commits a transaction, first at the given timestamp.
-func (o *rawClient) commit(t *rawTxn, ts txn.Timestamp) {
-	ctx, cancel := o.withTimeout()
+func (rc *rawClient) commit(t *rawTxn, ts txn.Timestamp) {
+	ctx, cancel := rc.withTimeout()
 	defer cancel()
-	o.sequence++
-	id := txn.TxnID{Clerk: o.id, Sequence: o.sequence, Home: t.parts[0].Shard}
-	machine, err := commit.New(commit.Options{TriesMax: 3, CopiesMax: o.cluster.params.Others.Copies, Omit: o.cluster.params.Omitted.Commit}, id, t.parts, o.router.Map().Version)
+	rc.sequence++
+	id := txn.TxnID{Clerk: rc.id, Sequence: rc.sequence, Home: t.parts[0].Shard}
+	machine, err := commit.New(commit.Options{TriesMax: 3, CopiesMax: rc.cluster.params.Others.Copies, Omit: rc.cluster.params.Omitted.Commit}, id, t.parts, rc.router.Map().Version)
 	if err != nil {
 		panic(err) // a bug of the simulator
 	}
-	d := &driver{rawClient: o, rawTxn: t, commit: machine, ts: ts, shardAssigned: o.cluster.random.Chance(o.cluster.params.Others.Undated)}
+	d := &driver{rawClient: rc, rawTxn: t, commit: machine, ts: ts, shardAssigned: rc.cluster.random.Chance(rc.cluster.params.Others.Undated)}
 	d.perform(ctx, machine.Start())
 	for gaveUp := false; !d.done; {
-		o.process.Block(func() bool { return len(d.events) > 0 || !gaveUp && ctx.Err() != nil })
+		rc.process.Block(func() bool { return len(d.events) > 0 || !gaveUp && ctx.Err() != nil })
 		if len(d.events) == 0 {
 			gaveUp = true
 			d.events = append(d.events, commit.Cancelled{})

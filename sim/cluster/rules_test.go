@@ -30,13 +30,13 @@ type mutant struct {
 	seed    uint64 // the first that failed when the table was last made
 }
 
-func (r *mutant) params(seed uint64) Params {
+func (m *mutant) params(seed uint64) Params {
 	p := DrawBaseParams(seed)
-	if r.profile != nil {
-		r.profile(&p)
+	if m.profile != nil {
+		m.profile(&p)
 	}
-	if r.omit != nil {
-		r.omit(&p.Omitted)
+	if m.omit != nil {
+		m.omit(&p.Omitted)
 	}
 	return p
 }

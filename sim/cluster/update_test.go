@@ -14,9 +14,9 @@ import (
 var update = flag.Bool("update", false, "write the seeds that TestEveryRuleIsMissed searches for into its table")
 
 // record writes the first seed that detects the mutant into the table.
-func (r *mutant) record(t *testing.T, seed uint64) {
+func (m *mutant) record(t *testing.T, seed uint64) {
 	t.Helper()
-	pkg, rule, _ := strings.Cut(r.name, ".")
+	pkg, rule, _ := strings.Cut(m.name, ".")
 	rewrite(t, "rules_test.go", `(\n\t+\{"`+pkg+`\.`+rule+`", [^\n]*, )\d+(\},\n)`, func(parts []string) string {
 		return fmt.Sprint(parts[1], seed, parts[2])
 	})

@@ -113,9 +113,9 @@ func (c *cluster) stopWatchers() {
 }
 
 // checkWatchers compares the watchers' events with the history.
-func (r *checker) checkWatchers(recorded []check.Transaction) {
+func (chk *checker) checkWatchers(recorded []check.Transaction) {
 	var watches []check.Watch
-	for _, client := range r.cluster.clients {
+	for _, client := range chk.cluster.clients {
 		if client.watcher == nil {
 			continue
 		}
@@ -136,6 +136,6 @@ func (r *checker) checkWatchers(recorded []check.Transaction) {
 		return
 	}
 	if err := check.Watches(recorded, watches...); err != nil {
-		r.cluster.problem("%v", err)
+		chk.cluster.problem("%v", err)
 	}
 }

@@ -219,14 +219,14 @@ func (c *cluster) write(ctx context.Context, tx *clerk.Txn, r *run, plan *update
 }
 
 // writesOnce reports whether the plan writes a key exactly once and does not delete it before.
-func (w *updatePlan) writesOnce(oid string) bool {
+func (p *updatePlan) writesOnce(oid string) bool {
 	count := 0
-	for i := range w.writes {
-		if w.writes[i].oid == oid {
+	for i := range p.writes {
+		if p.writes[i].oid == oid {
 			count++
 		}
 	}
-	return count == 1 && !slices.ContainsFunc(w.deletedRanges, func(r txn.Range) bool { return r.Contains(oid) })
+	return count == 1 && !slices.ContainsFunc(p.deletedRanges, func(r txn.Range) bool { return r.Contains(oid) })
 }
 
 func (c *cluster) readIn(ctx context.Context, tx *clerk.Txn, oids []string) (seen []observation, err error) {
@@ -269,7 +269,7 @@ func (w *write) do(tx *clerk.Txn, run int) error {
 
 // observedInError returns the value that an update's error reports for a key. The key must have had that value at some
 // time during the last run.
-func (u *call) observedInError(err error, plan *updatePlan) (seen observation, found bool) {
+func (c *call) observedInError(err error, plan *updatePlan) (seen observation, found bool) {
 	var condition *clerk.ConditionError
 	var unfit *clerk.UnfitError
 	switch {
@@ -279,7 +279,7 @@ func (u *call) observedInError(err error, plan *updatePlan) (seen observation, f
 		// With several writes, the value may come from the transaction's own writes.
 		return observe(unfit.OID, clerk.Value{Present: true, Bytes: unfit.Found}), plan.writesOnce(unfit.OID)
 	case errors.Is(err, clerk.ErrBounds):
-		seen = u.runs[len(u.runs)-1].outOfBounds
+		seen = c.runs[len(c.runs)-1].outOfBounds
 		return seen, seen.oid != ""
 	default:
 		return observation{}, false
@@ -300,33 +300,33 @@ func observe(oid string, value clerk.Value) observation {
 }
 
 // bytes returns the value, which is nil only if the key is absent.
-func (s *observation) bytes() []byte {
-	if !s.present {
+func (o *observation) bytes() []byte {
+	if !o.present {
 		return nil
 	}
-	return append([]byte{}, s.value...)
+	return append([]byte{}, o.value...)
 }
 
 // writer returns the number of the last run that has written or appended a value; 0 if there is none.
-func (s *observation) writer() int {
-	if isNumber(s.oid) || len(s.value) < 4 {
+func (o *observation) writer() int {
+	if isNumber(o.oid) || len(o.value) < 4 {
 		return 0
 	}
-	return int(binary.BigEndian.Uint32([]byte(s.value[len(s.value)-4:])))
+	return int(binary.BigEndian.Uint32([]byte(o.value[len(o.value)-4:])))
 }
 
 // String formats the observation for the trace.
-func (s observation) String() string {
+func (o observation) String() string {
 	switch {
-	case !s.present:
-		return s.oid + ":absent"
-	case s.keyOnly:
-		return s.oid
-	case isNumber(s.oid):
-		return fmt.Sprintf("%s:%.40s", s.oid, s.value)
+	case !o.present:
+		return o.oid + ":absent"
+	case o.keyOnly:
+		return o.oid
+	case isNumber(o.oid):
+		return fmt.Sprintf("%s:%.40s", o.oid, o.value)
 	}
-	text, sign := s.oid, ":"
-	for rest := []byte(s.value); len(rest) >= 4; rest = rest[4:] {
+	text, sign := o.oid, ":"
+	for rest := []byte(o.value); len(rest) >= 4; rest = rest[4:] {
 		text, sign = text+fmt.Sprintf("%srun%d", sign, binary.BigEndian.Uint32(rest)), "+"
 	}
 	return text
@@ -412,10 +412,10 @@ func subtractKeys(r txn.Range, oids []string) (left []txn.Range) {
 }
 
 // addScans adds scans to the reads of a transaction.
-func (r *checker) addScans(t *check.Transaction, scans []scan, after bool) {
+func (chk *checker) addScans(t *check.Transaction, scans []scan, after bool) {
 	for i := range scans {
 		if scans[i].after == after {
-			t.Reads = append(t.Reads, r.reads(scans[i].seen)...)
+			t.Reads = append(t.Reads, chk.reads(scans[i].seen)...)
 			t.Ranges = append(t.Ranges, scans[i].covers...)
 		}
 	}

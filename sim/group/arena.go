@@ -13,24 +13,24 @@ type arena struct {
 }
 
 // reset takes back the memory of a run, and its hosts.
-func (m *arena) reset(hosts []*host) {
-	m.events.reset()
-	m.hosts = append(m.hosts, hosts...)
-	m.bytes.reset()
-	m.entries.reset()
+func (a *arena) reset(hosts []*host) {
+	a.events.reset()
+	a.hosts = append(a.hosts, hosts...)
+	a.bytes.reset()
+	a.entries.reset()
 }
 
 // newHost returns an empty host, possibly one of an earlier run.
-func (m *arena) newHost() *host {
-	last := len(m.hosts) - 1
+func (a *arena) newHost() *host {
+	last := len(a.hosts) - 1
 	if last < 0 {
 		return &host{
 			proposals: map[core.OpNumber]operation{}, reads: map[uint64]core.OpNumber{},
 			stale: map[uint64]pendingStaleRead{}, held: map[uint64]*chunkedCheckpoint{},
 		}
 	}
-	h := m.hosts[last]
-	m.hosts = m.hosts[:last]
+	h := a.hosts[last]
+	a.hosts = a.hosts[:last]
 	clear(h.proposals)
 	clear(h.reads)
 	clear(h.stale)

@@ -49,16 +49,16 @@ func (t *Totals) add(report *Report) {
 const repeatEvery = 100
 
 // Run runs the seeds on all cores until all are done, enough have failed, or the context ends.
-func (p Batch) Run(ctx context.Context) *Totals {
+func (b Batch) Run(ctx context.Context) *Totals {
 	var totals Totals
 	seeds.Range[Report]{
-		Start: p.Start, Count: p.Count, RepeatEvery: repeatEvery, FailuresMax: p.FailuresMax, NewWorker: p.Options.newWorker,
+		Start: b.Start, Count: b.Count, RepeatEvery: repeatEvery, FailuresMax: b.FailuresMax, NewWorker: b.Options.newWorker,
 		Add: func(report *Report, deterministic bool) int {
 			if totals.add(report); !deterministic {
 				totals.TwoWays = append(totals.TwoWays, report.Seed)
 			}
-			if p.Progress != nil && totals.Seeds%p.ProgressEvery == 0 {
-				p.Progress(&totals)
+			if b.Progress != nil && totals.Seeds%b.ProgressEvery == 0 {
+				b.Progress(&totals)
 			}
 			return len(totals.Failures) + len(totals.TwoWays)
 		},

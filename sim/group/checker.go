@@ -365,8 +365,8 @@ func (c *checker) observe(h *host) {
 	c.s.countIf(left && slices.Contains(now.Members, h.id), EventOutlived)
 }
 
-func (r epochView) before(other epochView) bool {
-	return r.epoch < other.epoch || r.epoch == other.epoch && r.view < other.view
+func (v epochView) before(other epochView) bool {
+	return v.epoch < other.epoch || v.epoch == other.epoch && v.view < other.view
 }
 
 // sent checks an outgoing message: only the primary of a view sends the primary's messages, and every promise is

@@ -140,96 +140,96 @@ func (d *disk) emptied() disk {
 }
 
 // clone copies an image, reusing the memory of entries that are no longer needed.
-func (d *image) clone(into []core.Entry) image {
-	return image{hardState: d.hardState, checkpoint: d.checkpoint, entries: append(into[:0], d.entries...), end: d.end, damage: d.damage}
+func (img *image) clone(into []core.Entry) image {
+	return image{hardState: img.hardState, checkpoint: img.checkpoint, entries: append(into[:0], img.entries...), end: img.end, damage: img.damage}
 }
 
 // applyBatch applies one batch. It returns an error for a batch that no log store could apply.
-func (d *image) applyBatch(b *core.Batch) error {
+func (img *image) applyBatch(b *core.Batch) error {
 	if b.HardState != nil {
-		d.hardState = *b.HardState
+		img.hardState = *b.HardState
 	}
 	if b.Replace != nil {
-		d.entries, d.damage, d.end = d.entries[:0], damage{}, b.Replace.Op
+		img.entries, img.damage, img.end = img.entries[:0], damage{}, b.Replace.Op
 	}
 	if b.Truncate {
-		d.keepTo(b.TruncateAbove)
-		d.end = min(d.end, b.TruncateAbove)
+		img.keepTo(b.TruncateAbove)
+		img.end = min(img.end, b.TruncateAbove)
 	}
-	if b.TruncateBelow > d.end+1 && (len(b.Entries) == 0 || b.Entries[0].Op != d.end+1) {
-		d.entries, d.end = d.entries[:0], b.TruncateBelow-1 // the log continues from a checkpoint
+	if b.TruncateBelow > img.end+1 && (len(b.Entries) == 0 || b.Entries[0].Op != img.end+1) {
+		img.entries, img.end = img.entries[:0], b.TruncateBelow-1 // the log continues from a checkpoint
 	}
 	if len(b.Entries) > 0 {
-		if first := b.Entries[0].Op; first != d.end+1 {
-			return fmt.Errorf("entry %d written where %d belongs", first, d.end+1)
+		if first := b.Entries[0].Op; first != img.end+1 {
+			return fmt.Errorf("entry %d written where %d belongs", first, img.end+1)
 		}
-		d.end = b.Entries[len(b.Entries)-1].Op
+		img.end = b.Entries[len(b.Entries)-1].Op
 	}
-	joint := len(d.entries)
-	d.entries = append(d.entries, b.Entries...)
-	for i := max(joint, 1); i < len(d.entries); i++ {
-		if d.entries[i].Op != d.entries[i-1].Op+1 {
-			return fmt.Errorf("entry %d written after entry %d", d.entries[i].Op, d.entries[i-1].Op)
+	joint := len(img.entries)
+	img.entries = append(img.entries, b.Entries...)
+	for i := max(joint, 1); i < len(img.entries); i++ {
+		if img.entries[i].Op != img.entries[i-1].Op+1 {
+			return fmt.Errorf("entry %d written after entry %d", img.entries[i].Op, img.entries[i-1].Op)
 		}
 	}
 	if b.TruncateBelow > 0 {
-		d.keepFrom(b.TruncateBelow)
+		img.keepFrom(b.TruncateBelow)
 	}
-	if len(d.entries) > 0 && d.entries[0].Op > d.checkpoint.meta.Op+1 {
-		return fmt.Errorf("the log begins at entry %d with nothing below but checkpoint %d", d.entries[0].Op, d.checkpoint.meta.Op)
+	if len(img.entries) > 0 && img.entries[0].Op > img.checkpoint.meta.Op+1 {
+		return fmt.Errorf("the log begins at entry %d with nothing below but checkpoint %d", img.entries[0].Op, img.checkpoint.meta.Op)
 	}
 	return nil
 }
 
-func (d *image) keepTo(op core.OpNumber) {
-	for len(d.entries) > 0 && d.entries[len(d.entries)-1].Op > op {
-		d.entries = d.entries[:len(d.entries)-1]
+func (img *image) keepTo(op core.OpNumber) {
+	for len(img.entries) > 0 && img.entries[len(img.entries)-1].Op > op {
+		img.entries = img.entries[:len(img.entries)-1]
 	}
 }
 
-func (d *image) keepFrom(op core.OpNumber) {
+func (img *image) keepFrom(op core.OpNumber) {
 	drop := 0
-	for drop < len(d.entries) && d.entries[drop].Op < op {
+	for drop < len(img.entries) && img.entries[drop].Op < op {
 		drop++
 	}
-	d.entries = d.entries[:copy(d.entries, d.entries[drop:])] // no other reader exists: a restart gets a copy
+	img.entries = img.entries[:copy(img.entries, img.entries[drop:])] // no other reader exists: a restart gets a copy
 }
 
 // last is the op-number of the last entry.
-func (d *image) last() (op core.OpNumber, any bool) {
-	if len(d.entries) == 0 {
+func (img *image) last() (op core.OpNumber, any bool) {
+	if len(img.entries) == 0 {
 		return 0, false
 	}
-	return d.entries[len(d.entries)-1].Op, true
+	return img.entries[len(img.entries)-1].Op, true
 }
 
 // entry returns the entry of an op-number, or nil.
-func (d *image) entry(op core.OpNumber) *core.Entry {
-	if len(d.entries) == 0 || op < d.entries[0].Op {
+func (img *image) entry(op core.OpNumber) *core.Entry {
+	if len(img.entries) == 0 || op < img.entries[0].Op {
 		return nil
 	}
-	at := int(op - d.entries[0].Op)
-	if at >= len(d.entries) {
+	at := int(op - img.entries[0].Op)
+	if at >= len(img.entries) {
 		return nil
 	}
-	return &d.entries[at]
+	return &img.entries[at]
 }
 
 // holds reports whether the disk has the operation with this hash, in the log or in the checkpoint.
-func (d *image) holds(op core.OpNumber, hash core.Hash) bool {
-	if op <= d.checkpoint.meta.Op {
+func (img *image) holds(op core.OpNumber, hash core.Hash) bool {
+	if op <= img.checkpoint.meta.Op {
 		return true
 	}
-	entry := d.entry(op)
+	entry := img.entry(op)
 	return entry != nil && entry.Hash == hash
 }
 
 // durableTo returns the op-number up to which nothing is missing.
-func (d *image) durableTo() core.OpNumber {
-	if last, any := d.last(); any {
-		return max(last, d.checkpoint.meta.Op)
+func (img *image) durableTo() core.OpNumber {
+	if last, any := img.last(); any {
+		return max(last, img.checkpoint.meta.Op)
 	}
-	return d.checkpoint.meta.Op
+	return img.checkpoint.meta.Op
 }
 
 // restored returns the state that a replica starts from.

@@ -279,25 +279,25 @@ func (s *simulation) mayDamage(h *host) bool {
 }
 
 // install makes a checkpoint the newest. A damaged one of a later operation stays too.
-func (d *image) install(c checkpoint) {
-	d.checkpoint = c
-	if c.meta.Op >= d.checkpointAt {
-		d.checkpointAt = 0
+func (img *image) install(c checkpoint) {
+	img.checkpoint = c
+	if c.meta.Op >= img.checkpointAt {
+		img.checkpointAt = 0
 	}
 }
 
 // readIntact returns the entries before the damage. If the checkpoint is damaged there are none, because there is no
 // state to apply them to.
-func (d *image) readIntact() (entries []core.Entry, damaged bool) {
-	damaged = d.damage != damage{}
-	if d.checkpointAt > 0 {
-		d.checkpoint = checkpoint{}
+func (img *image) readIntact() (entries []core.Entry, damaged bool) {
+	damaged = img.damage != damage{}
+	if img.checkpointAt > 0 {
+		img.checkpoint = checkpoint{}
 	}
-	entries = d.entries
-	for d.entryFrom > 0 && len(entries) > 0 && entries[len(entries)-1].Op >= d.entryFrom {
+	entries = img.entries
+	for img.entryFrom > 0 && len(entries) > 0 && entries[len(entries)-1].Op >= img.entryFrom {
 		entries = entries[:len(entries)-1]
 	}
-	if len(entries) > 0 && entries[0].Op > d.checkpoint.meta.Op+1 {
+	if len(entries) > 0 && entries[0].Op > img.checkpoint.meta.Op+1 {
 		return nil, true
 	}
 	return entries, damaged

@@ -34,10 +34,10 @@ const clockRate = 1000
 
 // drawLeases draws the lease profile. Leases that are longer than the view-change timeout delay view changes, and
 // expose bugs best.
-func (m *faultProfile) drawLeases(options *Options) {
+func (p *faultProfile) drawLeases(options *Options) {
 	s := newStream(options.Seed, streamLeases)
 	on, long, focused := s.chance(750), s.chance(400), s.chance(250)
-	config := &m.limits.config
+	config := &p.limits.config
 	least, most := config.HeartbeatTicks, config.ViewChangeTicksMin
 	switch {
 	case focused:
@@ -59,29 +59,29 @@ func (m *faultProfile) drawLeases(options *Options) {
 	if options.Leases == LeasesOff || options.Leases == LeasesDrawn && !on {
 		return
 	}
-	m.leases = drawn
+	p.leases = drawn
 	if focused {
-		m.focusOnLeases(&s)
+		p.focusOnLeases(&s)
 	}
 }
 
 // focusOnLeases disables almost all faults except those that endanger leases. A stale read needs a primary that is
 // paused for just the right time while the others are fast, which is very rare among other faults.
-func (m *faultProfile) focusOnLeases(s *stream) {
+func (p *faultProfile) focusOnLeases(s *stream) {
 	if s.chance(500) {
-		m.members = 3
+		p.members = 3
 	}
-	m.leases.frozen, m.leases.restarted = s.between(10, 40), s.between(0, 500)
-	m.network = networkProfile{delayMax: m.network.delayMax, partitionTickMax: 1}
-	if m.network.delayMax > momentsPerTick {
-		m.network.delayMax = momentsPerTick
+	p.leases.frozen, p.leases.restarted = s.between(10, 40), s.between(0, 500)
+	p.network = networkProfile{delayMax: p.network.delayMax, partitionTickMax: 1}
+	if p.network.delayMax > momentsPerTick {
+		p.network.delayMax = momentsPerTick
 	}
-	m.disk.slow = 0
-	m.damage = damageProfile{}
-	m.process = processProfile{crash: sometimes(s, 10, 60), downTickMax: s.between(1, 6), drift: m.process.drift, gather: m.process.gather}
-	m.client.everyTickMax, m.client.reads, m.client.misdirected = s.between(1, 2), s.between(200, 600), 0
-	m.handover.rate = sometimes(s, 3, 20)
-	m.limits.inboxMax, m.limits.inputsMax = 64, 64
+	p.disk.slow = 0
+	p.damage = damageProfile{}
+	p.process = processProfile{crash: sometimes(s, 10, 60), downTickMax: s.between(1, 6), drift: p.process.drift, gather: p.process.gather}
+	p.client.everyTickMax, p.client.reads, p.client.misdirected = s.between(1, 2), s.between(200, 600), 0
+	p.handover.rate = sometimes(s, 3, 20)
+	p.limits.inboxMax, p.limits.inputsMax = 64, 64
 }
 
 // drawClock draws the rate and the offset of one host's clock. Clocks are independent, except that their rates differ

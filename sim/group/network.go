@@ -221,32 +221,32 @@ type slowProfile struct {
 func (s *slowProfile) on() bool { return s.oneWay > 0 }
 
 // drawSlow draws links with a round trip of 1 to 4 times ResendTicks or, for a single replica, up to 20 times.
-func (m *faultProfile) drawSlow(seed uint64) {
+func (p *faultProfile) drawSlow(seed uint64) {
 	s := newStream(seed, streamSlow)
-	on, alone, resend := s.chance(150), s.chance(500), instant(m.limits.config.ResendTicks)*momentsPerTick
-	drawn := slowProfile{alone: s.below(m.members), spread: s.between(0, 500)}
+	on, alone, resend := s.chance(150), s.chance(500), instant(p.limits.config.ResendTicks)*momentsPerTick
+	drawn := slowProfile{alone: s.below(p.members), spread: s.between(0, 500)}
 	most := s.span(2*resend, min(10*resend, 30*momentsPerTick))
-	if !alone || m.members < 3 || m.reconfiguration.rate > 0 {
+	if !alone || p.members < 3 || p.reconfiguration.rate > 0 {
 		drawn.alone, most = -1, s.span(resend*2/3, 2*resend)
 	}
 	if drawn.oneWay = most; on {
-		m.slow = drawn
+		p.slow = drawn
 	}
 }
 
 // adaptLimitsToSlowLinks sets the limits as an operator would: large batches and, if all links are slow, timeouts above
 // the round-trip time.
-func (m *faultProfile) adaptLimitsToSlowLinks() {
-	if !m.slow.on() {
+func (p *faultProfile) adaptLimitsToSlowLinks() {
+	if !p.slow.on() {
 		return
 	}
-	config := &m.limits.config
+	config := &p.limits.config
 	config.BatchEntriesMax, config.BatchBytesMax = max(config.BatchEntriesMax, 64), max(config.BatchBytesMax, 1<<16)
-	if m.slow.alone >= 0 {
+	if p.slow.alone >= 0 {
 		return
 	}
-	m.network.delayMax = min(m.network.delayMax, momentsPerTick)
-	trip := int(2*m.slow.oneWay/momentsPerTick) + config.HeartbeatTicks + 4
+	p.network.delayMax = min(p.network.delayMax, momentsPerTick)
+	trip := int(2*p.slow.oneWay/momentsPerTick) + config.HeartbeatTicks + 4
 	spread := config.ViewChangeTicksMax - config.ViewChangeTicksMin
 	config.ViewChangeTicksMin = max(config.ViewChangeTicksMin, trip+trip/2)
 	config.ViewChangeTicksMax = config.ViewChangeTicksMin + spread
@@ -254,9 +254,9 @@ func (m *faultProfile) adaptLimitsToSlowLinks() {
 
 // slowerThanTimeouts makes the round-trip time one and a half times the shortest timeout. It allows large batches,
 // because a replica would otherwise need a round trip for each entry.
-func (m *faultProfile) slowerThanTimeouts() {
-	config := &m.limits.config
-	m.slow = slowProfile{alone: -1, oneWay: instant(config.ViewChangeTicksMin) * momentsPerTick * 3 / 4}
+func (p *faultProfile) slowerThanTimeouts() {
+	config := &p.limits.config
+	p.slow = slowProfile{alone: -1, oneWay: instant(config.ViewChangeTicksMin) * momentsPerTick * 3 / 4}
 	config.BatchEntriesMax, config.BatchBytesMax = max(config.BatchEntriesMax, 64), max(config.BatchBytesMax, 1<<16)
 }
 

@@ -153,7 +153,7 @@ const (
 
 // drawDurability draws the durability mode and its faults. It has its own random stream, so that it does not change the
 // runs with DurabilitySync.
-func (m *faultProfile) drawDurability(seed uint64, choice Choice) {
+func (p *faultProfile) drawDurability(seed uint64, choice Choice) {
 	s := newStream(seed, streamDurability)
 	drawn, which := s.chance(500), core.DurabilityAsync+core.Durability(s.below(2))
 	switch {
@@ -162,28 +162,28 @@ func (m *faultProfile) drawDurability(seed uint64, choice Choice) {
 	case choice == ChoiceAsync || choice == ChoiceMemory:
 		which = core.DurabilityAsync + core.Durability(choice-ChoiceAsync)
 	}
-	m.durability = which
-	m.disk.flush = s.between(0, 500)
-	m.process.stop = sometimes(&s, 1, 10)
+	p.durability = which
+	p.disk.flush = s.between(0, 500)
+	p.process.stop = sometimes(&s, 1, 10)
 	if s.chance(300) {
-		m.network.starved[s.between(int(core.KindRecovery), int(core.KindRecoveryResponse))] = true
+		p.network.starved[s.between(int(core.KindRecovery), int(core.KindRecoveryResponse))] = true
 	}
 }
 
 // drawThrift disables thrifty replication in some seeds: their primaries send every entry to all backups at once.
-func (m *faultProfile) drawThrift(seed uint64) {
+func (p *faultProfile) drawThrift(seed uint64) {
 	s := newStream(seed, streamThrift)
-	m.limits.config.AllAtOnce = s.chance(300)
+	p.limits.config.AllAtOnce = s.chance(300)
 }
 
 // intensify makes the faults that cause view changes more frequent and shorter.
-func (m *faultProfile) intensify(factor int) {
+func (p *faultProfile) intensify(factor int) {
 	for _, rate := range []*int{
-		&m.network.partition, &m.network.oneWay, &m.network.isolatePrimary, &m.process.crash, &m.process.crashPrimary, &m.process.pause,
+		&p.network.partition, &p.network.oneWay, &p.network.isolatePrimary, &p.process.crash, &p.process.crashPrimary, &p.process.pause,
 	} {
 		*rate *= factor
 	}
-	for _, length := range []*int{&m.network.partitionTickMax, &m.process.downTickMax, &m.process.pauseTickMax} {
+	for _, length := range []*int{&p.network.partitionTickMax, &p.process.downTickMax, &p.process.pauseTickMax} {
 		*length = max(*length/factor, 2)
 	}
 }

@@ -225,11 +225,11 @@ type writeBehindProfile struct {
 	latencyMax  instant // until such a write is durable
 }
 
-func (m *faultProfile) drawBehind(seed uint64) {
+func (p *faultProfile) drawBehind(seed uint64) {
 	s := newStream(seed, streamBehind)
 	on, drawn := s.chance(600), writeBehindProfile{inFlightMax: s.between(1, 8), latencyMax: s.span(1, 6*momentsPerTick)}
 	if on {
-		m.behind = drawn
+		p.behind = drawn
 	}
 }
 

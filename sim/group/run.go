@@ -109,7 +109,7 @@ func Run(options Options) Report { return new(Runner).Run(options) }
 type Runner struct{ last *simulation }
 
 // Run runs one seed, like the function Run.
-func (p *Runner) Run(options Options) Report {
+func (r *Runner) Run(options Options) Report {
 	drawn := drawProfile(options.Seed)
 	drawn.drawDurability(options.Seed, options.Durability)
 	drawn.drawLeases(&options)
@@ -133,11 +133,11 @@ func (p *Runner) Run(options Options) Report {
 	if options.TroubleTicks > 0 {
 		drawn.safetyTicks = min(drawn.safetyTicks, options.TroubleTicks)
 	}
-	s := newSimulation(p.last, options, drawn)
-	p.last = nil // the state of an aborted run is undefined
+	s := newSimulation(r.last, options, drawn)
+	r.last = nil // the state of an aborted run is undefined
 	report := s.run()
 	if report.Violation == nil {
-		p.last = s
+		r.last = s
 	}
 	return report
 }

@@ -24,7 +24,7 @@ type staleProfile struct {
 }
 
 // drawStale draws the profile of stale reads. It must be called after drawLeases, because both use the same clocks.
-func (m *faultProfile) drawStale(options *Options) {
+func (p *faultProfile) drawStale(options *Options) {
 	s := newStream(options.Seed, streamStaleness)
 	on, margin := s.chance(400), s.between(50, 400)
 	drawn := staleProfile{
@@ -34,11 +34,11 @@ func (m *faultProfile) drawStale(options *Options) {
 	if !on {
 		return
 	}
-	m.stale = drawn
-	if m.leases.duration == 0 {
-		m.leases.margin, m.leases.drift = margin, margin
+	p.stale = drawn
+	if p.leases.duration == 0 {
+		p.leases.margin, p.leases.drift = margin, margin
 		if options.ClocksApart {
-			m.leases.drift += 300
+			p.leases.drift += 300
 		}
 	}
 }

@@ -434,7 +434,7 @@ type chunkedCheckpoint struct {
 	idleSince instant
 }
 
-func (p *chunkedCheckpoint) bytes() uint64 { return uint64(len(p.chunks)) * chunkBytes }
+func (c *chunkedCheckpoint) bytes() uint64 { return uint64(len(c.chunks)) * chunkBytes }
 
 // splitCheckpoint splits a checkpoint with one replica's encoding. The state is computed from all chunks, so no chunk
 // fits another checkpoint.

@@ -123,80 +123,80 @@ func (t *Tracer) Run(ctx context.Context, filter trace.Filter) (err error) {
 }
 
 // followMembers starts and stops streams, so that each node with a selected group has one.
-func (r *tracing) followMembers(ctx context.Context) error {
-	wanted, changed := operator.AddressesOf(slices.DeleteFunc(slices.Clone(r.Groups()), func(g operator.Group) bool {
-		return len(r.filter.Groups) > 0 && !slices.Contains(r.filter.Groups, g.ID)
+func (t *tracing) followMembers(ctx context.Context) error {
+	wanted, changed := operator.AddressesOf(slices.DeleteFunc(slices.Clone(t.Groups()), func(g operator.Group) bool {
+		return len(t.filter.Groups) > 0 && !slices.Contains(t.filter.Groups, g.ID)
 	})), false
-	for address, cancel := range r.cancels {
+	for address, cancel := range t.cancels {
 		if _, is := wanted[address]; !is {
 			cancel()
-			delete(r.cancels, address)
-			delete(r.states, address)
-			delete(r.lost, address)
+			delete(t.cancels, address)
+			delete(t.states, address)
+			delete(t.lost, address)
 			changed = true
 		}
 	}
 	for address, cluster := range wanted {
-		if r.cancels[address] == nil {
+		if t.cancels[address] == nil {
 			ctx, cancel := context.WithCancel(ctx)
-			r.cancels[address], r.states[address], changed = cancel, ErrConnecting, true
-			r.streams.Go(func() { r.follow(ctx, address, cluster) })
+			t.cancels[address], t.states[address], changed = cancel, ErrConnecting, true
+			t.streams.Go(func() { t.follow(ctx, address, cluster) })
 		}
 	}
 	if !changed {
 		return nil
 	}
-	return r.Nodes(r.states)
+	return t.Nodes(t.states)
 }
 
-func (r *tracing) setState(update traceUpdate) error {
-	before, followed := r.states[update.address]
+func (t *tracing) setState(update traceUpdate) error {
+	before, followed := t.states[update.address]
 	if !followed || fmt.Sprint(before) == fmt.Sprint(update.err) {
 		return nil
 	}
-	r.states[update.address] = update.err
-	return r.Nodes(r.states)
+	t.states[update.address] = update.err
+	return t.Nodes(t.states)
 }
 
 // faults returns an event if an update loses or regains a node. Without it, a replay would show a dead node in its last state.
-func (r *tracing) faults(update traceUpdate) []trace.Event {
-	before, followed := r.states[update.address]
+func (t *tracing) faults(update traceUpdate) []trace.Event {
+	before, followed := t.states[update.address]
 	e := trace.Event{Kind: trace.KindFault, Time: time.Now().UnixMicro(), Node: update.address}
 	switch {
-	case !followed, r.filter.Txn != "", len(r.filter.Kinds) > 0 && !slices.Contains(r.filter.Kinds, trace.KindFault):
+	case !followed, t.filter.Txn != "", len(t.filter.Kinds) > 0 && !slices.Contains(t.filter.Kinds, trace.KindFault):
 		return nil
-	case update.err == nil && r.lost[update.address]:
+	case update.err == nil && t.lost[update.address]:
 		e.Fault = &trace.Fault{Type: "reconnect", Text: fmt.Sprintf("Node %s responds again.", update.address)}
 	case update.err != nil && before == nil && !errors.Is(update.err, operator.ErrDenied):
 		e.Fault = &trace.Fault{Type: "disconnect", Text: fmt.Sprintf("Node %s has stopped responding.", update.address)}
 	default:
 		return nil
 	}
-	r.lost[update.address] = update.err != nil
+	t.lost[update.address] = update.err != nil
 	return []trace.Event{e}
 }
 
 // newEvents returns the events of an update without the history that was delivered before.
-func (r *tracing) newEvents(update traceUpdate) []trace.Event {
-	last := r.lastChange[update.address]
+func (t *tracing) newEvents(update traceUpdate) []trace.Event {
+	last := t.lastChange[update.address]
 	return slices.DeleteFunc(update.events, func(e trace.Event) bool {
 		if e.State == nil {
 			return false
 		}
-		r.lastChange[update.address] = max(r.lastChange[update.address], e.Time)
+		t.lastChange[update.address] = max(t.lastChange[update.address], e.Time)
 		return update.first && e.Time <= last && e.State.Changed != trace.ChangedNothing
 	})
 }
 
 // follow keeps a stream to one node open until ctx ends.
-func (r *tracing) follow(ctx context.Context, address, cluster string) {
-	request := &pb.TraceRequest{Groups: r.filter.Groups, Txn: r.filter.Txn, Heartbeats: r.filter.Heartbeats}
+func (t *tracing) follow(ctx context.Context, address, cluster string) {
+	request := &pb.TraceRequest{Groups: t.filter.Groups, Txn: t.filter.Txn, Heartbeats: t.filter.Heartbeats}
 	request.Cluster, _ = hex.DecodeString(cluster) // not checked if it is empty
-	for _, kind := range r.filter.Kinds {
+	for _, kind := range t.filter.Kinds {
 		request.Kinds = append(request.Kinds, string(kind))
 	}
 	for ctx.Err() == nil {
-		err := operator.StreamAdmin(address, r.Dial, func(admin pb.AdminServiceClient) error { return r.stream(ctx, admin, address, request) })
+		err := operator.StreamAdmin(address, t.Dial, func(admin pb.AdminServiceClient) error { return t.stream(ctx, admin, address, request) })
 		wait := traceRetryInterval
 		var failure interface{ GRPCStatus() *status.Status }
 		switch {
@@ -207,7 +207,7 @@ func (r *tracing) follow(ctx context.Context, address, cluster string) {
 		case errors.As(err, &failure):
 			err = errors.New(failure.GRPCStatus().Message())
 		}
-		r.send(ctx, traceUpdate{address: address, err: err})
+		t.send(ctx, traceUpdate{address: address, err: err})
 		select {
 		case <-time.After(wait):
 		case <-ctx.Done():
@@ -215,18 +215,18 @@ func (r *tracing) follow(ctx context.Context, address, cluster string) {
 	}
 }
 
-func (r *tracing) send(ctx context.Context, update traceUpdate) {
+func (t *tracing) send(ctx context.Context, update traceUpdate) {
 	if ctx.Err() != nil {
 		return
 	}
 	select {
-	case r.updates <- update:
+	case t.updates <- update:
 	case <-ctx.Done():
 	}
 }
 
 // stream reads one stream until it fails.
-func (r *tracing) stream(ctx context.Context, admin pb.AdminServiceClient, address string, request *pb.TraceRequest) error {
+func (t *tracing) stream(ctx context.Context, admin pb.AdminServiceClient, address string, request *pb.TraceRequest) error {
 	// A node that was told the deadline could end the stream just before ctx does, which would look like a failure.
 	detached, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
@@ -252,6 +252,6 @@ func (r *tracing) stream(ctx context.Context, admin pb.AdminServiceClient, addre
 				update.events = append(update.events, e)
 			}
 		}
-		r.send(ctx, update)
+		t.send(ctx, update)
 	}
 }

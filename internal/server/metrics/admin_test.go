@@ -26,7 +26,7 @@ type fakeReplicator struct {
 	status replication.Status
 }
 
-func (s fakeReplicator) Status() replication.Status { return s.status }
+func (r fakeReplicator) Status() replication.Status { return r.status }
 
 type measuring struct {
 	fakeReplicator

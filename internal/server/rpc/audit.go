@@ -40,9 +40,9 @@ func truncateValues(attributes []any) []any {
 }
 
 // audit records a requested change and its result in the node's log and, if there is one, in the audit log.
-func (n *Sessions) audit(ctx context.Context, who *caller, what string, rejection *pb.Error, attributes ...any) {
+func (srv *Sessions) audit(ctx context.Context, who *caller, what string, rejection *pb.Error, attributes ...any) {
 	if code := rejection.GetCode(); code == pb.Code_CODE_DENIED || code == pb.Code_CODE_UNAVAILABLE {
-		suppressed, ok := n.denials.Allow(n.options.Env.Now(), denialsPerMinute)
+		suppressed, ok := srv.denials.Allow(srv.options.Env.Now(), denialsPerMinute)
 		if !ok {
 			return
 		}
@@ -57,16 +57,16 @@ func (n *Sessions) audit(ctx context.Context, who *caller, what string, rejectio
 	if from, ok := peer.FromContext(ctx); ok && from.Addr != nil {
 		address = from.Addr.String()
 	}
-	n.writeAudit(ctx, append([]any{"audit", what, "who", who.String(), "from", address, "result", result}, attributes...))
+	srv.writeAudit(ctx, append([]any{"audit", what, "who", who.String(), "from", address, "result", result}, attributes...))
 }
 
 // AuditPrimary records that a replica of this node has become its group's primary, also after a failure.
-func (n *Sessions) AuditPrimary(group, replica uint32, view uint64) {
-	n.writeAudit(context.Background(), []any{"audit", "primary", "group", group, "replica", replica, "view", view})
+func (srv *Sessions) AuditPrimary(group, replica uint32, view uint64) {
+	srv.writeAudit(context.Background(), []any{"audit", "primary", "group", group, "replica", replica, "view", view})
 }
 
-func (n *Sessions) writeAudit(ctx context.Context, attributes []any) {
-	for _, logger := range []*slog.Logger{n.options.Logger, n.options.Audit} {
+func (srv *Sessions) writeAudit(ctx context.Context, attributes []any) {
+	for _, logger := range []*slog.Logger{srv.options.Logger, srv.options.Audit} {
 		if logger != nil {
 			logger.InfoContext(ctx, "audit", attributes...)
 		}
@@ -74,7 +74,7 @@ func (n *Sessions) writeAudit(ctx context.Context, attributes []any) {
 }
 
 // auditCall records a call of an admin method that changes the cluster.
-func (n *Sessions) auditCall(ctx context.Context, who *caller, request, response any, err error) {
+func (srv *Sessions) auditCall(ctx context.Context, who *caller, request, response any, err error) {
 	var rejection *pb.Error
 	answer, responded := response.(interface{ GetError() *pb.Error })
 	switch {
@@ -88,52 +88,52 @@ func (n *Sessions) auditCall(ctx context.Context, who *caller, request, response
 	}
 	switch body := request.(type) {
 	case *pb.TransferPrimaryRequest:
-		n.audit(ctx, who, auditTransfer, rejection, "group", body.GetGroup(), "to", body.GetTo())
+		srv.audit(ctx, who, auditTransfer, rejection, "group", body.GetGroup(), "to", body.GetTo())
 	case *pb.ReconfigureRequest:
 		if !body.GetDryRun() || rejection.GetCode() == pb.Code_CODE_DENIED { // commands start with a dry run, so a denial shows only there
 			var members []string
 			for _, member := range body.GetMembers() {
 				members = append(members, validUTF8(member.GetAddress()))
 			}
-			n.audit(ctx, who, auditMembers, rejection, "group", body.GetGroup(), "members", members)
+			srv.audit(ctx, who, auditMembers, rejection, "group", body.GetGroup(), "members", members)
 		}
 	case *pb.RaiseFormatRequest:
-		n.audit(ctx, who, auditFormat, rejection, "group", body.GetGroup(), "format", body.GetFormat())
+		srv.audit(ctx, who, auditFormat, rejection, "group", body.GetGroup(), "format", body.GetFormat())
 	}
 }
 
 // authenticateUnary rejects a caller that has neither a valid certificate nor a valid token. The request has not been read, so the
 // audit record has no details.
-func (n *Sessions) authenticateUnary(ctx context.Context, method string) error {
+func (srv *Sessions) authenticateUnary(ctx context.Context, method string) error {
 	if access.Of(ctx).Kind != access.Stranger {
 		return nil
 	}
-	who := n.options.Guard.callerOf(ctx)
+	who := srv.options.Guard.callerOf(ctx)
 	err := who.authorizeCall(method, nil)
 	if !errors.Is(err, errUnauthenticated) && !errors.Is(err, errUsersStale) {
 		return nil
 	}
 	switch method {
 	case pb.AdminService_TransferPrimary_FullMethodName:
-		n.audit(ctx, who, auditTransfer, deniedError(err))
+		srv.audit(ctx, who, auditTransfer, deniedError(err))
 	case pb.AdminService_Reconfigure_FullMethodName:
-		n.audit(ctx, who, auditMembers, deniedError(err))
+		srv.audit(ctx, who, auditMembers, deniedError(err))
 	case pb.AdminService_RaiseFormat_FullMethodName:
-		n.audit(ctx, who, auditFormat, deniedError(err))
+		srv.audit(ctx, who, auditFormat, deniedError(err))
 	}
 	return deniedStatus(err)
 }
 
 // guardUnary is the interceptor that authorizes and audits unary calls.
-func (n *Sessions) guardUnary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-	who := n.options.Guard.callerOf(ctx)
+func (srv *Sessions) guardUnary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+	who := srv.options.Guard.callerOf(ctx)
 	if err := who.authorizeCall(info.FullMethod, request); err != nil {
 		err = deniedStatus(err)
-		n.auditCall(ctx, who, request, nil, err)
+		srv.auditCall(ctx, who, request, nil, err)
 		return nil, err
 	}
 	response, err := handle(ctx, request)
-	n.auditCall(ctx, who, request, response, err)
+	srv.auditCall(ctx, who, request, response, err)
 	return response, err
 }
 

@@ -20,19 +20,19 @@ type fakeFormats struct {
 	err    error
 }
 
-func (r *fakeFormats) Directory() uint32 { return r.format }
+func (f *fakeFormats) Directory() uint32 { return f.format }
 
-func (r *fakeFormats) Confirm(format uint32) error {
-	if r.err == nil {
-		r.format = format
+func (f *fakeFormats) Confirm(format uint32) error {
+	if f.err == nil {
+		f.format = format
 	}
-	return r.err
+	return f.err
 }
 
-func (r *fakeFormats) Raise(_ context.Context, format uint32) error { return r.Confirm(format) }
+func (f *fakeFormats) Raise(_ context.Context, format uint32) error { return f.Confirm(format) }
 
-func (r *fakeFormats) Reconfigure(context.Context, replication.Change) (replication.Report, error) {
-	return replication.Report{Epoch: 77}, r.err
+func (f *fakeFormats) Reconfigure(context.Context, replication.Change) (replication.Report, error) {
+	return replication.Report{Epoch: 77}, f.err
 }
 
 func TestFormatResponses(t *testing.T) { synctest.Test(t, testFormatResponses) }

@@ -28,7 +28,7 @@ type fakeAuthInfo struct {
 
 func (fakeAuthInfo) AuthType() string { return "test" }
 
-func (s fakeAuthInfo) Identity() access.Identity { return s.identity }
+func (i fakeAuthInfo) Identity() access.Identity { return i.identity }
 
 // calls returns the context of a call over a connection with this identity.
 func calls(identity access.Identity, level credentials.SecurityLevel, token string) context.Context {

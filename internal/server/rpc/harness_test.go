@@ -85,39 +85,39 @@ func newHoldingHandler() *holdingHandler {
 	return k
 }
 
-func (k *holdingHandler) Handle(request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.echo != nil {
-		respond(k.echo(request))
+func (h *holdingHandler) Handle(request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.echo != nil {
+		respond(h.echo(request))
 		return
 	}
-	k.kept = append(k.kept, heldRequest{request, deadline, respond})
-	k.arrived.Broadcast()
+	h.kept = append(h.kept, heldRequest{request, deadline, respond})
+	h.arrived.Broadcast()
 }
 
-func (k *holdingHandler) Describe(status *pb.ReplicaStatus, _ bool) {
+func (h *holdingHandler) Describe(status *pb.ReplicaStatus, _ bool) {
 	status.Serving = true
 	status.Counters["handled"] = 7
 	status.StateHash = []byte{1, 2, 3}
 }
 
 // answer makes the handler answer all further requests immediately.
-func (k *holdingHandler) answer(echo func(*pb.Request) *pb.Response) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.echo = echo
+func (h *holdingHandler) answer(echo func(*pb.Request) *pb.Response) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.echo = echo
 }
 
 // take waits for this many requests and returns them.
-func (k *holdingHandler) take(count int) []heldRequest {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for len(k.kept) < count {
-		k.arrived.Wait()
+func (h *holdingHandler) take(count int) []heldRequest {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for len(h.kept) < count {
+		h.arrived.Wait()
 	}
-	taken := slices.Clone(k.kept[:count])
-	k.kept = k.kept[count:]
+	taken := slices.Clone(h.kept[:count])
+	h.kept = h.kept[count:]
 	return taken
 }
 

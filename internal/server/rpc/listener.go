@@ -107,13 +107,13 @@ func newLimitListener(listener net.Listener, limit int) *limitListener {
 }
 
 // Accept returns the next connection within the limit, and closes those above it.
-func (c *limitListener) Accept() (net.Conn, error) {
+func (l *limitListener) Accept() (net.Conn, error) {
 	for {
-		raw, err := c.Listener.Accept()
+		raw, err := l.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
-		if accepted := c.add(raw); accepted != nil {
+		if accepted := l.add(raw); accepted != nil {
 			SetUserTimeout(raw, keepaliveTimeout)
 			return accepted, nil
 		}
@@ -121,15 +121,15 @@ func (c *limitListener) Accept() (net.Conn, error) {
 	}
 }
 
-func (c *limitListener) add(raw net.Conn) *trackedConn {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.closed || len(c.open) >= c.max {
-		c.refused++
+func (l *limitListener) add(raw net.Conn) *trackedConn {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed || len(l.open) >= l.max {
+		l.refused++
 		return nil
 	}
-	accepted := &trackedConn{Conn: raw, owner: c}
-	c.open[accepted] = struct{}{}
+	accepted := &trackedConn{Conn: raw, owner: l}
+	l.open[accepted] = struct{}{}
 	return accepted
 }
 
@@ -142,20 +142,20 @@ func (c *trackedConn) Close() error {
 }
 
 // closeAll closes every connection and accepts no more.
-func (c *limitListener) closeAll() {
-	c.mu.Lock()
-	c.closed = true
-	open := c.open
-	c.open = map[*trackedConn]struct{}{}
-	c.mu.Unlock()
+func (l *limitListener) closeAll() {
+	l.mu.Lock()
+	l.closed = true
+	open := l.open
+	l.open = map[*trackedConn]struct{}{}
+	l.mu.Unlock()
 	for accepted := range open {
 		_ = accepted.Conn.Close() // the connection is closed in any case
 	}
 }
 
 // count returns the number of open and of refused connections.
-func (c *limitListener) count() (open, refused uint64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return uint64(len(c.open)), c.refused
+func (l *limitListener) count() (open, refused uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return uint64(len(l.open)), l.refused
 }

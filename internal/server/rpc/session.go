@@ -116,42 +116,42 @@ func fromNode(ctx context.Context, who *caller) bool {
 }
 
 // openSession registers a session and starts its reader.
-func (n *Sessions) openSession(stream pb.SessionService_SessionServer) (*session, error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.closed {
+func (srv *Sessions) openSession(stream pb.SessionService_SessionServer) (*session, error) {
+	srv.mu.Lock()
+	defer srv.mu.Unlock()
+	if srv.closed {
 		return nil, shutdownError()
 	}
-	who := n.options.Guard.callerOf(stream.Context())
-	taken, limit := &n.openCounts.clients, n.options.SessionsMax
+	who := srv.options.Guard.callerOf(stream.Context())
+	taken, limit := &srv.openCounts.clients, srv.options.SessionsMax
 	if fromNode(stream.Context(), who) {
-		taken, limit = &n.openCounts.nodes, nodeSessionsMax
+		taken, limit = &srv.openCounts.nodes, nodeSessionsMax
 	}
 	if *taken >= limit {
-		n.counters.sessionsRejected.Add(1)
+		srv.counters.sessionsRejected.Add(1)
 		return nil, sessionLimitError(*taken)
 	}
 	*taken++
 	s := &session{
-		id: n.counters.sessions.Add(1), node: n, stream: stream, caller: who, isRestore: isRestore(stream.Context()), openCount: taken,
+		id: srv.counters.sessions.Add(1), node: srv, stream: stream, caller: who, isRestore: isRestore(stream.Context()), openCount: taken,
 		pending: map[uint64]struct{}{},
 	}
-	n.sessions[s] = struct{}{}
-	s.ended, s.end = context.WithCancelCause(n.stopping)
+	srv.sessions[s] = struct{}{}
+	s.ended, s.end = context.WithCancelCause(srv.stopping)
 	s.aborted, s.cancelWrites = context.WithCancel(context.Background())
 	// A client that opens sessions and sends nothing must not exhaust the session limit.
-	s.handshakeTimer = n.options.Env.AfterFunc(n.options.HandshakeTimeout, func() {
+	s.handshakeTimer = srv.options.Env.AfterFunc(srv.options.HandshakeTimeout, func() {
 		s.end(status.Error(codes.DeadlineExceeded, "timed out waiting for the first frame"))
 	})
-	s.writeTimer = n.options.Env.AfterFunc(n.options.ResponseTimeout, s.abort)
+	s.writeTimer = srv.options.Env.AfterFunc(srv.options.ResponseTimeout, s.abort)
 	s.writeTimer.Stop()
 	s.writer = frame.NewWriter(frame.Options[*pb.Response]{
-		Env: n.options.Env, ItemsMax: n.options.responsesMax() + sessionWatchesMax, BytesMax: n.options.ResponseBytesMax,
+		Env: srv.options.Env, ItemsMax: srv.options.responsesMax() + sessionWatchesMax, BytesMax: srv.options.ResponseBytesMax,
 		FlushBytesMax: flushBytesMax, Size: responseBytes,
 	}, s.flush)
 	// Recv returns only when the stream ends, and the stream ends only when its handler returns. Reading therefore has
 	// its own goroutine, so that the node can end both when it closes.
-	n.running.Go(n.options.Env, func() {
+	srv.running.Go(srv.options.Env, func() {
 		s.end(s.receive())
 		s.notifyHandlers()
 	})
@@ -170,14 +170,14 @@ func (s *session) notifyHandlers() {
 
 // closeSession lets the client read its remaining responses, and removes the session. The writer of an aborted session is
 // blocked on the stream until the gRPC handler, which calls closeSession, returns; so another goroutine waits for the writer.
-func (n *Sessions) closeSession(s *session) {
+func (srv *Sessions) closeSession(s *session) {
 	s.handshakeTimer.Stop()
-	n.running.Go(n.options.Env, s.release)
-	env.Receive(s.aborted, n.options.Env, s.writer.Done())
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	srv.running.Go(srv.options.Env, s.release)
+	env.Receive(s.aborted, srv.options.Env, s.writer.Done())
+	srv.mu.Lock()
+	defer srv.mu.Unlock()
 	*s.openCount--
-	delete(n.sessions, s)
+	delete(srv.sessions, s)
 }
 
 // release waits for the writer to stop, and returns the session's bytes to the node's budgets.
@@ -251,17 +251,17 @@ func (s *session) handshake(first *pb.SessionRequest) error {
 }
 
 // checkHandshake returns an error if a session with this first frame must be refused.
-func (n *Sessions) checkHandshake(first *pb.SessionRequest) *pb.Error {
+func (srv *Sessions) checkHandshake(first *pb.SessionRequest) *pb.Error {
 	if version := first.GetVersion(); version != SessionVersion {
 		return &pb.Error{
 			Code:    pb.Code_CODE_VERSION,
 			Message: fmt.Sprintf("unsupported session version %d; this node supports %d", version, SessionVersion),
 		}
 	}
-	if id := first.GetCluster(); len(id) > 0 && string(id) != string(n.options.Cluster[:]) {
+	if id := first.GetCluster(); len(id) > 0 && string(id) != string(srv.options.Cluster[:]) {
 		return &pb.Error{
 			Code:    pb.Code_CODE_WRONG_CLUSTER,
-			Message: "this is cluster " + hex.EncodeToString(n.options.Cluster[:]),
+			Message: "this is cluster " + hex.EncodeToString(srv.options.Cluster[:]),
 		}
 	}
 	return nil

@@ -62,63 +62,63 @@ func newSessions(options Options) *Sessions {
 }
 
 // RegisterSessionService registers the service for clients' requests.
-func (n *Sessions) RegisterSessionService(registrar grpc.ServiceRegistrar) {
-	pb.RegisterSessionServiceServer(registrar, &sessionServer{sessions: n})
+func (srv *Sessions) RegisterSessionService(registrar grpc.ServiceRegistrar) {
+	pb.RegisterSessionServiceServer(registrar, &sessionServer{sessions: srv})
 }
 
 // AddReplica adds a replica. Errors are ErrOptions and ErrDuplicate.
-func (n *Sessions) AddReplica(r Replica) error { return n.setReplica(r, false) }
+func (srv *Sessions) AddReplica(r Replica) error { return srv.setReplica(r, false) }
 
 // ReplaceReplica routes a group's further requests to a replica that was reopened. Every error is an ErrOptions.
-func (n *Sessions) ReplaceReplica(r Replica) error { return n.setReplica(r, true) }
+func (srv *Sessions) ReplaceReplica(r Replica) error { return srv.setReplica(r, true) }
 
-func (n *Sessions) setReplica(r Replica, again bool) error {
+func (srv *Sessions) setReplica(r Replica, again bool) error {
 	if err := r.validate(); err != nil {
 		return err
 	}
 	if r.AddressOf == nil {
 		r.AddressOf = func(replication.ReplicaID) string { return "" }
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	replicas := maps.Clone(*n.replicas.Load())
+	srv.mu.Lock()
+	defer srv.mu.Unlock()
+	replicas := maps.Clone(*srv.replicas.Load())
 	if replicas[r.Group] != nil && !again {
 		return fmt.Errorf("%w: group %d", ErrDuplicate, r.Group)
 	}
 	replicas[r.Group] = &r
-	n.replicas.Store(&replicas)
-	n.options.Logger.Info("hosting a replica", "group", r.Group, "replica", r.Replica, "incarnation", r.Incarnation)
+	srv.replicas.Store(&replicas)
+	srv.options.Logger.Info("hosting a replica", "group", r.Group, "replica", r.Replica, "incarnation", r.Incarnation)
 	return nil
 }
 
 // RemoveReplica makes the node reject a group's further requests. The caller then closes the replica.
-func (n *Sessions) RemoveReplica(group uint32) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	replicas := maps.Clone(*n.replicas.Load())
+func (srv *Sessions) RemoveReplica(group uint32) {
+	srv.mu.Lock()
+	defer srv.mu.Unlock()
+	replicas := maps.Clone(*srv.replicas.Load())
 	delete(replicas, group)
-	n.replicas.Store(&replicas)
+	srv.replicas.Store(&replicas)
 }
 
 // EndFormation makes a node that was opened with Options.Forming serve all requests.
-func (n *Sessions) EndFormation() { n.forming.Store(false) }
+func (srv *Sessions) EndFormation() { srv.forming.Store(false) }
 
 // replica returns the hosted replica of a group, or nil.
-func (n *Sessions) replica(group uint32) *Replica { return (*n.replicas.Load())[group] }
+func (srv *Sessions) replica(group uint32) *Replica { return (*srv.replicas.Load())[group] }
 
 // Close ends all sessions, abandoning requests in flight, and waits for their goroutines. It may be called repeatedly.
-func (n *Sessions) Close() error {
-	n.end()
-	n.running.Wait(n.options.Env)
+func (srv *Sessions) Close() error {
+	srv.end()
+	srv.running.Wait(srv.options.Env)
 	return nil
 }
 
 // end refuses new sessions and ends the present ones.
-func (n *Sessions) end() {
-	n.mu.Lock()
-	n.closed = true
-	n.mu.Unlock()
-	n.stop(shutdownError())
+func (srv *Sessions) end() {
+	srv.mu.Lock()
+	srv.closed = true
+	srv.mu.Unlock()
+	srv.stop(shutdownError())
 }
 
 // counters are totals since the start.
@@ -141,22 +141,22 @@ func (c *counters) countRejection(code pb.Code) {
 }
 
 // Counters returns the totals since the start, and the number of open sessions, by name.
-func (n *Sessions) Counters() map[string]uint64 {
-	c := &n.counters
-	n.mu.Lock()
-	open := uint64(n.openCounts.clients)
-	n.mu.Unlock()
+func (srv *Sessions) Counters() map[string]uint64 {
+	c := &srv.counters
+	srv.mu.Lock()
+	open := uint64(srv.openCounts.clients)
+	srv.mu.Unlock()
 	counters := map[string]uint64{
 		"sessions_open":        open,
 		"sessions":             c.sessions.Load(),
-		"sessions_max":         uint64(n.options.SessionsMax),
+		"sessions_max":         uint64(srv.options.SessionsMax),
 		"sessions_refused":     c.sessionsRejected.Load(),
 		"requests":             c.requests.Load(),
 		"request_frames":       c.frames.Load(),
 		"response_frames":      c.framesSent.Load(),
 		"answers_repeated":     c.duplicateResponses.Load(),
 		"answers_lost":         c.droppedResponses.Load(),
-		"answer_bytes_waiting": uint64(n.budgets[readClass].used.Load() + n.budgets[controlClass].used.Load()),
+		"answer_bytes_waiting": uint64(srv.budgets[readClass].used.Load() + srv.budgets[controlClass].used.Load()),
 	}
 	for code := range c.rejected {
 		if count, known := c.rejected[code].Load(), pb.Code_name[int32(code)]; count > 0 || known != "" {

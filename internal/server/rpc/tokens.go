@@ -18,13 +18,13 @@ func LimitListener(listener net.Listener, limit int) net.Listener {
 
 // AuditJoin records an attempt to join with a token. address is the joiner's, or "" if its token was refused. refusal is "" if
 // the joiner was admitted.
-func (n *Sessions) AuditJoin(from net.Addr, token uint64, address, refusal string) {
+func (srv *Sessions) AuditJoin(from net.Addr, token uint64, address, refusal string) {
 	var rejection *pb.Error
 	if refusal != "" {
 		rejection = &pb.Error{Code: pb.Code_CODE_DENIED, Message: refusal}
 	}
 	stranger := &caller{identity: access.Identity{Kind: access.Stranger}}
-	n.audit(peer.NewContext(context.Background(), &peer.Peer{Addr: from}), stranger, "join", rejection, "token", tokenID(token), "address", address)
+	srv.audit(peer.NewContext(context.Background(), &peer.Peer{Addr: from}), stranger, "join", rejection, "token", tokenID(token), "address", address)
 }
 
 // auditJoinTokens records a change of the join tokens. The request has a key, so only the id is logged.

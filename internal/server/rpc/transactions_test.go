@@ -14,15 +14,15 @@ import (
 // fakeTransactions is a fake Transactions of a shard that may or may not be serving.
 type fakeTransactions struct{ serves bool }
 
-func (c fakeTransactions) UndecidedTxns() *pb.UndecidedTxnsResponse {
-	if !c.serves {
+func (f fakeTransactions) UndecidedTxns() *pb.UndecidedTxnsResponse {
+	if !f.serves {
 		return nil
 	}
 	return &pb.UndecidedTxnsResponse{Count: 1, Txns: []*pb.UndecidedTxn{{Id: "one", Oids: [][]byte{{0xff}}}}}
 }
 
-func (c fakeTransactions) HotObjects() *pb.HotObjectsResponse {
-	if !c.serves {
+func (f fakeTransactions) HotObjects() *pb.HotObjectsResponse {
+	if !f.serves {
 		return nil
 	}
 	return &pb.HotObjectsResponse{Objects: []*pb.HotObject{{Oid: []byte{0xff}, Waits: 3}}}

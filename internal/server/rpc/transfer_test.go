@@ -25,10 +25,10 @@ func newFakeTransferer() *fakeTransferer {
 	return &fakeTransferer{asked: make(chan replication.ReplicaID, 10), ends: make(chan error, 10)}
 }
 
-func (r *fakeTransferer) TransferPrimary(ctx context.Context, to replication.ReplicaID) error {
-	r.asked <- to
+func (f *fakeTransferer) TransferPrimary(ctx context.Context, to replication.ReplicaID) error {
+	f.asked <- to
 	select {
-	case err := <-r.ends:
+	case err := <-f.ends:
 		return err
 	case <-ctx.Done():
 		return context.Cause(ctx)

@@ -100,15 +100,15 @@ func (c *connPair) halfClose() (done bool) {
 }
 
 // read reads incoming data. When the buffer is full it waits, which blocks the sender.
-func (w *pipe) read() {
-	defer close(w.chunks)
+func (buf *pipe) read() {
+	defer close(buf.chunks)
 	for {
 		data := make([]byte, chunkBytes)
-		n, err := w.from.Read(data)
+		n, err := buf.from.Read(data)
 		if n > 0 {
 			select {
-			case w.chunks <- chunk{data[:n], time.Now()}:
-			case <-w.pair.done:
+			case buf.chunks <- chunk{data[:n], time.Now()}:
+			case <-buf.pair.done:
 				return
 			}
 		}
@@ -119,76 +119,76 @@ func (w *pipe) read() {
 }
 
 // write transmits the data according to the conditions, and finally closes the direction.
-func (w *pipe) write() {
-	defer w.end()
+func (buf *pipe) write() {
+	defer buf.end()
 	for {
 		select {
-		case next, more := <-w.chunks:
-			if !more || !w.transmit(next) {
+		case next, more := <-buf.chunks:
+			if !more || !buf.transmit(next) {
 				return
 			}
-		case <-w.cut:
+		case <-buf.cut:
 			return
-		case <-w.pair.done:
+		case <-buf.pair.done:
 			return
 		}
 	}
 }
 
 // end closes one direction. Data that the sender still sends is read and discarded.
-func (w *pipe) end() {
+func (buf *pipe) end() {
 	select {
-	case <-w.pair.done:
+	case <-buf.pair.done:
 		return // it was reset and not closed normally
 	default:
 	}
-	if half, ok := w.to.(interface{ CloseWrite() error }); ok {
+	if half, ok := buf.to.(interface{ CloseWrite() error }); ok {
 		_ = half.CloseWrite() // it may be closed already
 	} else {
-		_ = w.to.Close()
+		_ = buf.to.Close()
 	}
-	for p := range w.chunks {
-		w.pair.proxy.counts.discarded.Add(uint64(len(p.data)))
+	for p := range buf.chunks {
+		buf.pair.proxy.counts.discarded.Add(uint64(len(p.data)))
 	}
 }
 
 // transmit sends one chunk and reports whether the direction is still open.
-func (w *pipe) transmit(p chunk) bool {
-	condition, alive := w.await(p)
-	counts := &w.pair.proxy.counts
+func (buf *pipe) transmit(p chunk) bool {
+	condition, alive := buf.await(p)
+	counts := &buf.pair.proxy.counts
 	switch {
 	case !alive:
 		return false
 	case condition.Discard:
 		counts.discarded.Add(uint64(len(p.data)))
-		w.damaged.Store(true)
+		buf.damaged.Store(true)
 		return true
 	case condition.CorruptEvery > 0:
-		counts.corrupted.Add(uint64(w.corrupt(p.data, condition.CorruptEvery)))
+		counts.corrupted.Add(uint64(buf.corrupt(p.data, condition.CorruptEvery)))
 	}
-	if _, err := w.to.Write(p.data); err != nil {
-		w.pair.reset()
+	if _, err := buf.to.Write(p.data); err != nil {
+		buf.pair.reset()
 		return false
 	}
-	if w.forward {
+	if buf.forward {
 		counts.forward.Add(uint64(len(p.data)))
 	} else {
 		counts.backward.Add(uint64(len(p.data)))
 	}
 	if condition.BytesPerSecond > 0 {
-		return w.sleep(time.Duration(len(p.data)) * time.Second / time.Duration(condition.BytesPerSecond))
+		return buf.sleep(time.Duration(len(p.data)) * time.Second / time.Duration(condition.BytesPerSecond))
 	}
 	return true
 }
 
 // await waits until a chunk is due. The conditions may change meanwhile; await returns the final ones.
-func (w *pipe) await(p chunk) (Condition, bool) {
-	jitter := w.random.Float64()
-	held, delayed := &w.pair.proxy.counts.held, &w.pair.proxy.counts.delayed // nil once this chunk has been counted
+func (buf *pipe) await(p chunk) (Condition, bool) {
+	jitter := buf.random.Float64()
+	held, delayed := &buf.pair.proxy.counts.held, &buf.pair.proxy.counts.delayed // nil once this chunk has been counted
 	for {
-		conditions, changed := w.pair.proxy.currentConditions()
+		conditions, changed := buf.pair.proxy.currentConditions()
 		condition := conditions.Backward
-		if w.forward {
+		if buf.forward {
 			condition = conditions.Forward
 		}
 		due := p.arrived.Add(condition.Delay + time.Duration(jitter*float64(condition.Jitter)))
@@ -206,10 +206,10 @@ func (w *pipe) await(p chunk) (Condition, bool) {
 		select {
 		case <-expired:
 		case <-changed:
-		case <-w.cut:
+		case <-buf.cut:
 			timer.Stop()
 			return condition, false
-		case <-w.pair.done:
+		case <-buf.pair.done:
 			timer.Stop()
 			return condition, false
 		}
@@ -225,33 +225,33 @@ func countOnce(counter *atomic.Uint64) *atomic.Uint64 {
 	return nil
 }
 
-func (w *pipe) sleep(d time.Duration) bool {
+func (buf *pipe) sleep(d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
 		return true
-	case <-w.cut:
-	case <-w.pair.done:
+	case <-buf.cut:
+	case <-buf.pair.done:
 	}
 	return false
 }
 
 // corrupt flips one bit per the given number of bytes, on average, and returns the number of changed bytes.
-func (w *pipe) corrupt(data []byte, every int) int {
+func (buf *pipe) corrupt(data []byte, every int) int {
 	altered := 0
 	for at := 0; ; {
-		if w.toFlip == 0 {
-			w.toFlip = 1 + w.random.IntN(2*every)
+		if buf.toFlip == 0 {
+			buf.toFlip = 1 + buf.random.IntN(2*every)
 		}
-		if at+w.toFlip > len(data) {
-			w.toFlip -= len(data) - at
+		if at+buf.toFlip > len(data) {
+			buf.toFlip -= len(data) - at
 			return altered
 		}
-		at += w.toFlip
-		w.toFlip = 0
-		data[at-1] ^= 1 << w.random.IntN(8)
-		w.damaged.Store(true)
+		at += buf.toFlip
+		buf.toFlip = 0
+		data[at-1] ^= 1 << buf.random.IntN(8)
+		buf.damaged.Store(true)
 		altered++
 	}
 }

@@ -50,19 +50,19 @@ func newRedirects(namespace netns.NsHandle) (*redirects, error) {
 
 // set redirects the connections to an address to a port; 0 removes the redirection. All rules are replaced
 // atomically.
-func (t *redirects) set(address string, port uint16) error {
-	if t.ports[address] == port {
+func (r *redirects) set(address string, port uint16) error {
+	if r.ports[address] == port {
 		return nil
 	}
-	t.ports[address] = port
+	r.ports[address] = port
 	if port == 0 {
-		delete(t.ports, address)
+		delete(r.ports, address)
 	}
-	t.netlink.FlushChain(t.chain)
-	for _, address := range slices.Sorted(maps.Keys(t.ports)) {
-		t.netlink.AddRule(&nftables.Rule{Table: t.table, Chain: t.chain, Exprs: rule(address, t.ports[address])})
+	r.netlink.FlushChain(r.chain)
+	for _, address := range slices.Sorted(maps.Keys(r.ports)) {
+		r.netlink.AddRule(&nftables.Rule{Table: r.table, Chain: r.chain, Exprs: rule(address, r.ports[address])})
 	}
-	return t.netlink.Flush()
+	return r.netlink.Flush()
 }
 
 // rule matches TCP packets to an address without the mark.

@@ -85,12 +85,12 @@ func Check(file io.ReaderAt, size int64) (Contents, error) {
 	return Contents{Transaction: s.meta.transaction, Pages: s.seen}, nil
 }
 
-func (s *checker) readMetas() error {
-	first, err := s.readMeta(0)
+func (c *checker) readMetas() error {
+	first, err := c.readMeta(0)
 	if err != nil {
 		return fmt.Errorf("meta page 0: %w", err)
 	}
-	second, err := s.readMeta(first.pageBytes)
+	second, err := c.readMeta(first.pageBytes)
 	if err != nil {
 		return fmt.Errorf("meta page 1: %w", err)
 	}
@@ -98,25 +98,25 @@ func (s *checker) readMetas() error {
 		return errors.New("the meta pages are inconsistent")
 	}
 	older := first
-	if s.meta = second; first.transaction > second.transaction {
-		s.meta, older = first, second
+	if c.meta = second; first.transaction > second.transaction {
+		c.meta, older = first, second
 	}
-	if s.meta.transaction != older.transaction+1 {
+	if c.meta.transaction != older.transaction+1 {
 		return errors.New("the meta pages are more than one transaction apart")
 	}
-	if s.meta.freeList != math.MaxUint64 {
+	if c.meta.freeList != math.MaxUint64 {
 		// The freelist is never stored: bbolt rebuilds it from the tree.
 		return errors.New("unexpected freelist")
 	}
-	if s.meta.highWater > uint64(s.bytes/s.meta.pageBytes) {
-		return fmt.Errorf("%d pages in a file of %d bytes", s.meta.highWater, s.bytes)
+	if c.meta.highWater > uint64(c.bytes/c.meta.pageBytes) {
+		return fmt.Errorf("%d pages in a file of %d bytes", c.meta.highWater, c.bytes)
 	}
 	return nil
 }
 
-func (s *checker) readMeta(offset int64) (meta, error) {
+func (c *checker) readMeta(offset int64) (meta, error) {
 	page := make([]byte, pageHeaderBytes+metaBytes)
-	if _, err := s.file.ReadAt(page, offset); err != nil {
+	if _, err := c.file.ReadAt(page, offset); err != nil {
 		return meta{}, err
 	}
 	data, order := page[pageHeaderBytes:], binary.NativeEndian
@@ -139,8 +139,8 @@ func (s *checker) readMeta(offset int64) (meta, error) {
 
 // walk checks a page and everything below it. All keys must be at or above least and, unless limit is nil, below
 // limit. The root contains only buckets, and these are not nested.
-func (s *checker) walk(number uint64, least, limit []byte, root bool) error {
-	page, err := s.readPage(number)
+func (c *checker) walk(number uint64, least, limit []byte, root bool) error {
+	page, err := c.readPage(number)
 	if err != nil {
 		return fmt.Errorf("page %d: %w", number, err)
 	}
@@ -159,9 +159,9 @@ func (s *checker) walk(number uint64, least, limit []byte, root bool) error {
 		}
 		switch {
 		case flags == branchPage:
-			err = s.walk(element.page, element.key, below, root)
+			err = c.walk(element.page, element.key, below, root)
 		case element.bucket && root:
-			err = s.walkBucket(element.value)
+			err = c.walkBucket(element.value)
 		case element.bucket:
 			err = errors.New("nested bucket")
 		case root:
@@ -175,12 +175,12 @@ func (s *checker) walk(number uint64, least, limit []byte, root bool) error {
 }
 
 // walkBucket checks a bucket, which has its own page or, if it is small, is stored inline.
-func (s *checker) walkBucket(value []byte) error {
+func (c *checker) walkBucket(value []byte) error {
 	if len(value) < bucketBytes {
 		return errShort
 	}
 	if page := binary.NativeEndian.Uint64(value); page != 0 {
-		return s.walk(page, nil, nil, false)
+		return c.walk(page, nil, nil, false)
 	}
 	page := value[bucketBytes:]
 	if len(page) < pageHeaderBytes {
@@ -203,29 +203,29 @@ func (s *checker) walkBucket(value []byte) error {
 }
 
 // readPage reads a page with its overflow pages and marks them as used. No page may be used twice.
-func (s *checker) readPage(number uint64) ([]byte, error) {
-	if number >= s.meta.highWater {
-		return nil, fmt.Errorf("above the high-water mark %d", s.meta.highWater)
+func (c *checker) readPage(number uint64) ([]byte, error) {
+	if number >= c.meta.highWater {
+		return nil, fmt.Errorf("above the high-water mark %d", c.meta.highWater)
 	}
 	header := make([]byte, pageHeaderBytes)
-	if _, err := s.file.ReadAt(header, int64(number)*s.meta.pageBytes); err != nil {
+	if _, err := c.file.ReadAt(header, int64(number)*c.meta.pageBytes); err != nil {
 		return nil, err
 	}
 	if found := binary.NativeEndian.Uint64(header); found != number {
 		return nil, fmt.Errorf("the header has page id %d", found)
 	}
 	count := uint64(binary.NativeEndian.Uint32(header[12:])) + 1
-	if number+count > s.meta.highWater {
-		return nil, fmt.Errorf("overflow pages exceed the high-water mark %d", s.meta.highWater)
+	if number+count > c.meta.highWater {
+		return nil, fmt.Errorf("overflow pages exceed the high-water mark %d", c.meta.highWater)
 	}
 	for i := number; i < number+count; i++ {
-		if s.seen[i] {
+		if c.seen[i] {
 			return nil, fmt.Errorf("page %d is referenced twice", i)
 		}
-		s.seen[i] = true
+		c.seen[i] = true
 	}
-	page := make([]byte, int64(count)*s.meta.pageBytes)
-	_, err := s.file.ReadAt(page, int64(number)*s.meta.pageBytes)
+	page := make([]byte, int64(count)*c.meta.pageBytes)
+	_, err := c.file.ReadAt(page, int64(number)*c.meta.pageBytes)
 	return page, err
 }
 

@@ -179,8 +179,8 @@ func TestWriterErrors(t *testing.T) {
 
 type restorer func(io.Reader, replication.FileReader) error
 
-func (f restorer) RestoreFiles(head io.Reader, files replication.FileReader) error {
-	return f(head, files)
+func (r restorer) RestoreFiles(head io.Reader, files replication.FileReader) error {
+	return r(head, files)
 }
 
 func TestRestoreErrors(t *testing.T) {

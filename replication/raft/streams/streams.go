@@ -35,52 +35,52 @@ var (
 )
 
 // Send queues a message.
-func (e adapter) Send(to replication.ReplicaID, payload []byte) { e.group.Send(uint32(to), payload) }
+func (a adapter) Send(to replication.ReplicaID, payload []byte) { a.group.Send(uint32(to), payload) }
 
 // SendAhead sends a short message ahead of large ones.
-func (e adapter) SendAhead(to replication.ReplicaID, payload []byte) {
-	e.group.SendAhead(uint32(to), payload)
+func (a adapter) SendAhead(to replication.ReplicaID, payload []byte) {
+	a.group.SendAhead(uint32(to), payload)
 }
 
 // Reach sets the replicas to be reached, and their addresses.
-func (e adapter) Reach(members map[replication.ReplicaID]string) {
+func (a adapter) Reach(members map[replication.ReplicaID]string) {
 	addresses := make(map[uint32]string, len(members))
 	for id, address := range members {
 		addresses[uint32(id)] = address
 	}
-	e.group.Reach(addresses)
+	a.group.Reach(addresses)
 }
 
 // Lives sets the members' incarnations.
-func (e adapter) Lives(members map[replication.ReplicaID]uint64) {
+func (a adapter) Lives(members map[replication.ReplicaID]uint64) {
 	incarnations := make(map[uint32]uint64, len(members))
 	for id, incarnation := range members {
 		incarnations[uint32(id)] = incarnation
 	}
-	e.group.SetIncarnations(incarnations)
+	a.group.SetIncarnations(incarnations)
 }
 
 // Receive sets the receiver.
-func (e adapter) Receive(deliver func(from replication.ReplicaID, payload []byte)) {
+func (a adapter) Receive(deliver func(from replication.ReplicaID, payload []byte)) {
 	if deliver == nil {
-		e.group.Receive(nil)
+		a.group.Receive(nil)
 		return
 	}
-	e.group.Receive(func(from uint32, payload []byte) { deliver(replication.ReplicaID(from), payload) })
+	a.group.Receive(func(from uint32, payload []byte) { deliver(replication.ReplicaID(from), payload) })
 }
 
 // ServeCheckpoints sets the function that opens snapshots for peers.
-func (e adapter) ServeCheckpoints(open raft.OpenFunc) {
+func (a adapter) ServeCheckpoints(open raft.OpenFunc) {
 	if open == nil {
-		e.group.ServeCheckpoints(nil)
+		a.group.ServeCheckpoints(nil)
 		return
 	}
-	e.group.ServeCheckpoints(func(from uint32, request replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
+	a.group.ServeCheckpoints(func(from uint32, request replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
 		return open(replication.ReplicaID(from), request)
 	})
 }
 
 // FetchCheckpoint asks a peer for a snapshot.
-func (e adapter) FetchCheckpoint(ctx context.Context, from replication.ReplicaID, request replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
-	return e.group.FetchCheckpoint(ctx, uint32(from), request)
+func (a adapter) FetchCheckpoint(ctx context.Context, from replication.ReplicaID, request replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
+	return a.group.FetchCheckpoint(ctx, uint32(from), request)
 }

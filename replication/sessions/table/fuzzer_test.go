@@ -94,60 +94,60 @@ func newPlayer(seed uint64, omitted omit.Set) *fuzzer {
 }
 
 // play runs a number of batches, and returns the first mismatch.
-func (p *fuzzer) play(batches int) (err error) {
+func (f *fuzzer) play(batches int) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = fmt.Errorf("panic: %v", r)
 		}
 	}()
 	for range batches {
-		if err := p.batch(); err != nil {
+		if err := f.batch(); err != nil {
 			return err
 		}
-		if p.random.IntN(6) == 0 {
-			if err := p.checkpoint(); err != nil {
+		if f.random.IntN(6) == 0 {
+			if err := f.checkpoint(); err != nil {
 				return err
 			}
 		}
 	}
-	for _, at := range p.frozen {
+	for _, at := range f.frozen {
 		if got := frozenBytes(at.frozen); !bytes.Equal(at.bytes, got) {
 			return fmt.Errorf("a snapshot changed after it was taken")
 		}
-		p.seen["snapshots"]++
+		f.seen["snapshots"]++
 	}
-	return p.bounds()
+	return f.bounds()
 }
 
-func (p *fuzzer) batch() error {
-	operations := make([][]byte, 1+p.random.IntN(12))
-	first := p.op + 1 + uint64(p.random.IntN(2)) // a log may have entries that are not for the machine
+func (f *fuzzer) batch() error {
+	operations := make([][]byte, 1+f.random.IntN(12))
+	first := f.op + 1 + uint64(f.random.IntN(2)) // a log may have entries that are not for the machine
 	for i := range operations {
-		operations[i] = p.draw()
+		operations[i] = f.draw()
 	}
-	p.op = first + uint64(len(operations)) - 1
+	f.op = first + uint64(len(operations)) - 1
 	want := make([][]byte, len(operations))
 	for i, operation := range operations {
-		want[i] = p.model.apply(first+uint64(i), operation, func(op uint64, operation []byte) []byte {
-			p.sum++
-			return countedReply(p.sum, op, operation)
+		want[i] = f.model.apply(first+uint64(i), operation, func(op uint64, operation []byte) []byte {
+			f.sum++
+			return countedReply(f.sum, op, operation)
 		})
 	}
-	for which, t := range p.tables {
+	for which, t := range f.tables {
 		var got [][]byte
 		for from := 0; from < len(operations); {
 			to := len(operations)
 			if which == 1 {
-				to = from + 1 + p.random.IntN(len(operations)-from)
+				to = from + 1 + f.random.IntN(len(operations)-from)
 			}
-			results, err := t.Apply(first+uint64(from), operations[from:to], p.machines[which].apply)
+			results, err := t.Apply(first+uint64(from), operations[from:to], f.machines[which].apply)
 			if err != nil {
 				return err
 			}
 			got, from = append(got, results...), to
 		}
-		if p.machines[which].failed != nil {
-			return p.machines[which].failed
+		if f.machines[which].failed != nil {
+			return f.machines[which].failed
 		}
 		for i := range want {
 			if !bytes.Equal(want[i], got[i]) {
@@ -155,33 +155,33 @@ func (p *fuzzer) batch() error {
 			}
 		}
 	}
-	p.old = append(p.old, operations...)
-	p.learn(first, operations, want)
-	if one, other := frozenBytes(p.tables[0].Freeze()), frozenBytes(p.tables[1].Freeze()); !bytes.Equal(one, other) {
-		return fmt.Errorf("at operation %d the tables differ", p.op)
+	f.old = append(f.old, operations...)
+	f.learn(first, operations, want)
+	if one, other := frozenBytes(f.tables[0].Freeze()), frozenBytes(f.tables[1].Freeze()); !bytes.Equal(one, other) {
+		return fmt.Errorf("at operation %d the tables differ", f.op)
 	}
-	return p.bounds()
+	return f.bounds()
 }
 
 // draw makes one operation.
-func (p *fuzzer) draw() []byte {
-	switch n := p.random.IntN(100); {
-	case n < 1 || len(p.clients) == 0:
-		return Register(p.random.Uint64())
+func (f *fuzzer) draw() []byte {
+	switch n := f.random.IntN(100); {
+	case n < 1 || len(f.clients) == 0:
+		return Register(f.random.Uint64())
 	case n < 3:
-		junk := make([]byte, p.random.IntN(50))
+		junk := make([]byte, f.random.IntN(50))
 		for i := range junk {
-			junk[i] = byte(p.random.IntN(4))
+			junk[i] = byte(f.random.IntN(4))
 		}
 		return junk
-	case n < 15 && len(p.old) > 0: // a duplicate of any age
-		return p.old[max(0, len(p.old)-1-p.random.IntN(40))]
+	case n < 15 && len(f.old) > 0: // a duplicate of any age
+		return f.old[max(0, len(f.old)-1-f.random.IntN(40))]
 	}
-	c := p.clients[len(p.clients)-1-p.random.IntN(min(len(p.clients), p.options.SessionsMax+1))]
-	r := Request{Session: c.session, Nonce: c.nonce, Number: c.low + uint64(p.random.IntN(p.options.WindowMax+2))}
-	switch p.random.IntN(20) {
+	c := f.clients[len(f.clients)-1-f.random.IntN(min(len(f.clients), f.options.SessionsMax+1))]
+	r := Request{Session: c.session, Nonce: c.nonce, Number: c.low + uint64(f.random.IntN(f.options.WindowMax+2))}
+	switch f.random.IntN(20) {
 	case 0, 1, 2, 3, 4, 5: // responses arrived: the window advances
-		c.low += uint64(p.random.IntN(p.options.WindowMax + 3))
+		c.low += uint64(f.random.IntN(f.options.WindowMax + 3))
 	case 6, 7, 8, 9, 10, 11:
 		c.next = max(c.next, c.low)
 		r.Number = c.next
@@ -190,70 +190,70 @@ func (p *fuzzer) draw() []byte {
 		r.Nonce++
 	}
 	r.Acknowledged = min(c.low, r.Number)
-	if p.random.IntN(4) == 0 {
-		r.Acknowledged = uint64(p.random.IntN(int(r.Acknowledged) + 1))
+	if f.random.IntN(4) == 0 {
+		r.Acknowledged = uint64(f.random.IntN(int(r.Acknowledged) + 1))
 	}
 	r.Operation = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, r.Session), r.Number)
-	r.Operation = append(r.Operation, byte(p.random.IntN(90)))
+	r.Operation = append(r.Operation, byte(f.random.IntN(90)))
 	return r.Encode()
 }
 
-func (p *fuzzer) learn(first uint64, operations, results [][]byte) {
+func (f *fuzzer) learn(first uint64, operations, results [][]byte) {
 	for i, data := range results {
 		result, _ := ReadResult(data)
 		switch result.Status {
 		case StatusRegistered:
 			_, r := decodeOperation(operations[i])
-			p.clients = append(p.clients, &fuzzClient{session: result.Session, nonce: r.Nonce, low: 1, next: 1})
-			p.seen["registered"]++
+			f.clients = append(f.clients, &fuzzClient{session: result.Session, nonce: r.Nonce, low: 1, next: 1})
+			f.seen["registered"]++
 		case StatusExecuted:
 			if result.Op == first+uint64(i) {
-				p.seen["executed"]++
+				f.seen["executed"]++
 			} else {
-				p.seen["repeated"]++
+				f.seen["repeated"]++
 			}
 		case StatusReplyDropped:
-			p.seen["reply dropped"]++
+			f.seen["reply dropped"]++
 		case StatusSessionDropped:
-			p.seen["session dropped"]++
+			f.seen["session dropped"]++
 		case StatusBelowWindow:
-			p.seen["below"]++
+			f.seen["below"]++
 		case StatusAboveWindow:
-			p.seen["above"]++
+			f.seen["above"]++
 		case StatusMalformed:
-			p.seen["malformed"]++
+			f.seen["malformed"]++
 		}
 	}
 }
 
 // checkpoint takes a snapshot for later verification, and replaces one table with a restored copy.
-func (p *fuzzer) checkpoint() error {
-	which := p.random.IntN(2)
-	frozen := p.tables[which].Freeze()
+func (f *fuzzer) checkpoint() error {
+	which := f.random.IntN(2)
+	frozen := f.tables[which].Freeze()
 	data := frozenBytes(frozen)
-	p.frozen = append(p.frozen, frozenAt{frozen: frozen, bytes: data})
-	if len(p.frozen) > 8 {
-		p.frozen = p.frozen[1:]
+	f.frozen = append(f.frozen, frozenAt{frozen: frozen, bytes: data})
+	if len(f.frozen) > 8 {
+		f.frozen = f.frozen[1:]
 	}
-	if p.random.IntN(2) == 0 {
+	if f.random.IntN(2) == 0 {
 		return nil
 	}
-	restored, err := Restore(p.options, bufio.NewReader(bytes.NewReader(data)))
+	restored, err := Restore(f.options, bufio.NewReader(bytes.NewReader(data)))
 	if err != nil {
 		return err
 	}
 	if !bytes.Equal(data, frozenBytes(restored.Freeze())) {
 		return fmt.Errorf("a restored table differs")
 	}
-	p.seen["evicted"] += int(p.tables[which].Counts().SessionsDropped)
-	p.tables[which] = restored
-	p.seen["restored"]++
+	f.seen["evicted"] += int(f.tables[which].Counts().SessionsDropped)
+	f.tables[which] = restored
+	f.seen["restored"]++
 	return nil
 }
 
 // bounds recomputes the tables' sizes, and checks them against the options.
-func (p *fuzzer) bounds() error {
-	for _, t := range p.tables {
+func (f *fuzzer) bounds() error {
+	for _, t := range f.tables {
 		sum := 0
 		for s := t.used.oldest; s != nil; s = s.links[byUse].newer {
 			own := 0
@@ -269,7 +269,7 @@ func (p *fuzzer) bounds() error {
 			return fmt.Errorf("%d bytes of %d in %d sessions", sum, t.bytes, len(t.sessions))
 		}
 	}
-	p.seen["runs"] = p.machines[0].calls
+	f.seen["runs"] = f.machines[0].calls
 	return nil
 }
 

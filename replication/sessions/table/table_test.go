@@ -27,33 +27,33 @@ func newDesk(t *testing.T, options Options) *harness {
 	return d
 }
 
-func (d *harness) execute(first uint64, operations [][]byte) [][]byte {
-	d.runs = append(d.runs, len(operations))
+func (h *harness) execute(first uint64, operations [][]byte) [][]byte {
+	h.runs = append(h.runs, len(operations))
 	replies := make([][]byte, len(operations))
 	for i, operation := range operations {
-		d.executed = append(d.executed, fmt.Sprintf("%d %s", first+uint64(i), operation))
+		h.executed = append(h.executed, fmt.Sprintf("%d %s", first+uint64(i), operation))
 		replies[i] = []byte(strings.ToUpper(string(operation)))
 	}
 	return replies
 }
 
-func (d *harness) batch(operations ...[]byte) []Result {
-	d.t.Helper()
-	answers, err := d.Apply(d.applied+1, operations, d.execute)
-	require.NoError(d.t, err)
-	require.Len(d.t, answers, len(operations))
+func (h *harness) batch(operations ...[]byte) []Result {
+	h.t.Helper()
+	answers, err := h.Apply(h.applied+1, operations, h.execute)
+	require.NoError(h.t, err)
+	require.Len(h.t, answers, len(operations))
 	results := make([]Result, len(answers))
 	for i, answer := range answers {
 		var ok bool
 		results[i], ok = ReadResult(answer)
-		require.True(d.t, ok, "%x", answer)
+		require.True(h.t, ok, "%x", answer)
 	}
 	return results
 }
 
-func (d *harness) one(operation []byte) Result {
-	d.t.Helper()
-	return d.batch(operation)[0]
+func (h *harness) one(operation []byte) Result {
+	h.t.Helper()
+	return h.batch(operation)[0]
 }
 
 // ask returns a request of session 1.

@@ -53,63 +53,63 @@ func newHarness(t *testing.T, self ReplicaID, restored Restored, rules ...omit.R
 	return b
 }
 
-func (b *harness) restart(restored Restored) {
-	b.Helper()
-	replica, err := New(b.config, restored)
-	require.NoError(b, err)
-	b.Replica = replica
+func (h *harness) restart(restored Restored) {
+	h.Helper()
+	replica, err := New(h.config, restored)
+	require.NoError(h, err)
+	h.Replica = replica
 }
 
 // crash restarts the replica from what it had made durable.
-func (b *harness) crash() { b.restart(Restored{HardState: b.hard, Entries: b.log}) }
+func (h *harness) crash() { h.restart(Restored{HardState: h.hard, Entries: h.log}) }
 
 // step delivers a message, handles the resulting Readies, and returns the messages sent.
-func (b *harness) step(m Message) []Outgoing {
-	b.Helper()
-	m.To = b.config.Self
-	require.NoError(b, b.Step(m))
-	return b.drain()
+func (h *harness) step(m Message) []Outgoing {
+	h.Helper()
+	m.To = h.config.Self
+	require.NoError(h, h.Step(m))
+	return h.drain()
 }
 
 // drain handles all pending Readies and returns the messages sent.
-func (b *harness) drain() []Outgoing {
+func (h *harness) drain() []Outgoing {
 	var sent []Outgoing
-	for rounds := 0; b.HasReady(); rounds++ {
-		require.Less(b, rounds, 1000, "the replica never becomes idle")
-		ready := b.Ready()
-		b.persist(&ready)
+	for rounds := 0; h.HasReady(); rounds++ {
+		require.Less(h, rounds, 1000, "the replica never becomes idle")
+		ready := h.Ready()
+		h.persist(&ready)
 		sent = append(sent, ready.Messages...)
-		b.committed = append(b.committed, ready.Committed...)
-		b.reads = append(b.reads, ready.Reads...)
-		b.stale = append(b.stale, ready.StaleReads...)
-		b.dropped = append(b.dropped, ready.Dropped...)
+		h.committed = append(h.committed, ready.Committed...)
+		h.reads = append(h.reads, ready.Reads...)
+		h.stale = append(h.stale, ready.StaleReads...)
+		h.dropped = append(h.dropped, ready.Dropped...)
 		if ready.Leadership != nil {
-			b.leads = ready.Leadership.Leading
+			h.leads = ready.Leadership.Leading
 		}
-		b.Advance()
+		h.Advance()
 	}
 	return sent
 }
 
-func (b *harness) persist(ready *Ready) {
+func (h *harness) persist(ready *Ready) {
 	if ready.HardState != nil {
-		b.hard = *ready.HardState
+		h.hard = *ready.HardState
 	}
 	if ready.Replace != nil {
-		b.log, b.replaced = nil, append(b.replaced, *ready.Replace)
+		h.log, h.replaced = nil, append(h.replaced, *ready.Replace)
 	}
 	if ready.Truncate {
-		b.log = b.log[:ready.TruncateAbove]
+		h.log = h.log[:ready.TruncateAbove]
 	}
-	b.log = append(b.log[:len(b.log):len(b.log)], ready.Entries...)
-	b.first = max(b.first, ready.TruncateBelow)
+	h.log = append(h.log[:len(h.log):len(h.log)], ready.Entries...)
+	h.first = max(h.first, ready.TruncateBelow)
 }
 
-func (b *harness) ticks(n int) []Outgoing {
+func (h *harness) ticks(n int) []Outgoing {
 	var sent []Outgoing
 	for range n {
-		b.Tick()
-		sent = append(sent, b.drain()...)
+		h.Tick()
+		sent = append(sent, h.drain()...)
 	}
 	return sent
 }

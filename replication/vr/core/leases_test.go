@@ -45,29 +45,29 @@ func leasedBackup(t *testing.T, rules ...omit.Rule) *harness {
 }
 
 // heartbeat ticks until the primary sends its next COMMIT, and returns it.
-func (b *harness) heartbeat() Message {
-	b.Helper()
-	sent := ofKind(b.ticks(b.config.withDefaults().HeartbeatTicks), KindCommit)
-	require.NotEmpty(b, sent)
+func (h *harness) heartbeat() Message {
+	h.Helper()
+	sent := ofKind(h.ticks(h.config.withDefaults().HeartbeatTicks), KindCommit)
+	require.NotEmpty(h, sent)
 	return sent[0]
 }
 
 // grantLease responds to a COMMIT as replica 1.
-func (b *harness) grantLease(asked Message) {
-	b.Helper()
-	b.step(Message{Kind: KindCommitOK, From: 1, View: asked.View, Round: asked.Round, Op: asked.Op, Lease: asked.Lease})
+func (h *harness) grantLease(asked Message) {
+	h.Helper()
+	h.step(Message{Kind: KindCommitOK, From: 1, View: asked.View, Round: asked.Round, Op: asked.Op, Lease: asked.Lease})
 }
 
 // read starts a read in view 1 and reports whether a lease served it at once.
-func (b *harness) read() bool {
-	b.Helper()
-	before := len(b.reads)
-	_ = b.ReadBarrier(1, 7)
-	b.drain()
-	if len(b.reads) == before {
+func (h *harness) read() bool {
+	h.Helper()
+	before := len(h.reads)
+	_ = h.ReadBarrier(1, 7)
+	h.drain()
+	if len(h.reads) == before {
 		return false
 	}
-	return b.reads[before].OK && b.reads[before].Lease
+	return h.reads[before].OK && h.reads[before].Lease
 }
 
 func TestLeaseIsCountedFromSending(t *testing.T) {

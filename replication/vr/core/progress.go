@@ -41,74 +41,74 @@ type lossCheck struct {
 }
 
 // canSend reports whether the log has unsent entries for the backup, and its window has space for a PREPARE.
-func (b *progress) canSend(l *log, inFlightMax int) bool {
-	return b.joined && b.sent < l.last() && len(b.inFlight) < inFlightMax && b.sent >= l.base.Op
+func (p *progress) canSend(l *log, inFlightMax int) bool {
+	return p.joined && p.sent < l.last() && len(p.inFlight) < inFlightMax && p.sent >= l.base.Op
 }
 
 // recordPrepare records that a PREPARE with the next entries was sent.
-func (b *progress) recordPrepare(entries int) {
-	b.sent += OpNumber(entries)
-	b.inFlight = append(b.inFlight, b.sent)
+func (p *progress) recordPrepare(entries int) {
+	p.sent += OpNumber(entries)
+	p.inFlight = append(p.inFlight, p.sent)
 }
 
 // ack records that the backup's log is durable up to op.
-func (b *progress) ack(op OpNumber, resendTicks int) {
-	if b.idleTicks >= resendTicks {
+func (p *progress) ack(op OpNumber, resendTicks int) {
+	if p.idleTicks >= resendTicks {
 		// The backup was unreachable, so messages were probably lost. Check at the next tick.
-		b.check.timer = retryTimer{ticks: resendTicks}
+		p.check.timer = retryTimer{ticks: resendTicks}
 	}
-	b.idleTicks = 0
-	if !b.joined {
-		b.joined, b.match, b.sent, b.inFlight = true, op, op, nil
+	p.idleTicks = 0
+	if !p.joined {
+		p.joined, p.match, p.sent, p.inFlight = true, op, op, nil
 	}
-	if op > b.match {
-		b.match, b.check.timer = op, retryTimer{}
+	if op > p.match {
+		p.match, p.check.timer = op, retryTimer{}
 	}
-	b.sent = max(b.sent, b.match)
-	for len(b.inFlight) > 0 && b.inFlight[0] <= b.match {
-		b.inFlight = b.inFlight[1:]
+	p.sent = max(p.sent, p.match)
+	for len(p.inFlight) > 0 && p.inFlight[0] <= p.match {
+		p.inFlight = p.inFlight[1:]
 	}
 }
 
 // willCatchUp reports whether the backup's missing entries are in flight or queued, so that it needs no state transfer.
-func (b *progress) willCatchUp(l *log) bool {
-	return (len(b.inFlight) > 0 || b.joined && b.sent < l.last()) && b.match >= l.base.Op
+func (p *progress) willCatchUp(l *log) bool {
+	return (len(p.inFlight) > 0 || p.joined && p.sent < l.last()) && p.match >= l.base.Op
 }
 
 // lossCheckDue counts a tick, and reports whether to send or resend a loss check.
-func (b *progress) lossCheckDue(resendTicks int) bool {
-	return len(b.inFlight) > 0 && b.check.timer.due(resendTicks)
+func (p *progress) lossCheckDue(resendTicks int) bool {
+	return len(p.inFlight) > 0 && p.check.timer.due(resendTicks)
 }
 
 // startLossCheck starts a check with the given round. It returns false if a check is already pending.
-func (b *progress) startLossCheck(round uint64) bool {
-	if b.check.round != 0 {
+func (p *progress) startLossCheck(round uint64) bool {
+	if p.check.round != 0 {
 		return false
 	}
-	b.check.round, b.check.upTo = round, b.sent
+	p.check.round, p.check.upTo = round, p.sent
 	return true
 }
 
 // finishLossCheck handles the response to a round, after ack. If that round is the pending check and entries are
 // missing, sending restarts from the first of them.
-func (b *progress) finishLossCheck(round uint64) {
-	if b.check.round == 0 || round != b.check.round {
+func (p *progress) finishLossCheck(round uint64) {
+	if p.check.round == 0 || round != p.check.round {
 		return
 	}
-	if b.check.round = 0; b.match < b.check.upTo {
-		b.sent, b.inFlight = b.match, nil
+	if p.check.round = 0; p.match < p.check.upTo {
+		p.sent, p.inFlight = p.match, nil
 	}
 }
 
 // mayResendStartView rate-limits STARTVIEW with exponential backoff, and counts a resend if it allows one.
-func (b *progress) mayResendStartView(resendTicks int) bool {
-	if b.startViewTicks >= resendTicks<<resendDoublingsMax {
-		b.startViewResends = 0 // the last resend was long ago
+func (p *progress) mayResendStartView(resendTicks int) bool {
+	if p.startViewTicks >= resendTicks<<resendDoublingsMax {
+		p.startViewResends = 0 // the last resend was long ago
 	}
-	if b.startViewResends > 0 && b.startViewTicks < resendTicks<<(b.startViewResends-1) {
+	if p.startViewResends > 0 && p.startViewTicks < resendTicks<<(p.startViewResends-1) {
 		return false
 	}
-	b.startViewTicks, b.startViewResends = 0, min(b.startViewResends+1, resendDoublingsMax)
+	p.startViewTicks, p.startViewResends = 0, min(p.startViewResends+1, resendDoublingsMax)
 	return true
 }
 

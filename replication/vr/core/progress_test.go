@@ -17,11 +17,11 @@ func joined2(t *testing.T) *harness {
 }
 
 // receivers proposes an operation and returns the backups that are sent it at once.
-func (b *harness) receivers(payload string) (to []ReplicaID) {
-	b.Helper()
-	_, err := b.Propose(1, [][]byte{[]byte(payload)})
-	require.NoError(b, err)
-	for _, m := range ofKind(b.drain(), KindPrepare) {
+func (h *harness) receivers(payload string) (to []ReplicaID) {
+	h.Helper()
+	_, err := h.Propose(1, [][]byte{[]byte(payload)})
+	require.NoError(h, err)
+	for _, m := range ofKind(h.drain(), KindPrepare) {
 		to = append(to, m.To)
 	}
 	return to

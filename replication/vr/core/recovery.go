@@ -150,24 +150,24 @@ type recovery struct {
 }
 
 // responseFrom returns a member's response to this attempt, or nil.
-func (c *recovery) responseFrom(member ReplicaID) *Message {
-	if at := slices.IndexFunc(c.responses, func(m Message) bool { return m.From == member }); at >= 0 {
-		return &c.responses[at]
+func (r *recovery) responseFrom(member ReplicaID) *Message {
+	if at := slices.IndexFunc(r.responses, func(m Message) bool { return m.From == member }); at >= 0 {
+		return &r.responses[at]
 	}
 	return nil
 }
 
 // record keeps each member's response with the latest view. It returns false for a response to another attempt, or
 // from a view before the promised one.
-func (c *recovery) record(m *Message, promised ViewNumber) bool {
-	if m.Nonce != c.nonce { // rule: RecoveryNonce
+func (r *recovery) record(m *Message, promised ViewNumber) bool {
+	if m.Nonce != r.nonce { // rule: RecoveryNonce
 		return false
 	}
 	if m.View < promised { // rule: RecoveryLeastView
 		return false
 	}
-	if known := c.responseFrom(m.From); known == nil {
-		c.responses = append(c.responses, *m)
+	if known := r.responseFrom(m.From); known == nil {
+		r.responses = append(r.responses, *m)
 	} else if known.View <= m.View {
 		*known = *m
 	}
@@ -176,13 +176,13 @@ func (c *recovery) record(m *Message, promised ViewNumber) bool {
 
 // choose returns the response from the primary of the largest reported view, once enough (f+1) other replicas have
 // responded; until then it returns nil. As in acceptsView, a view far ahead counts only if that many members name it.
-func (c *recovery) choose(enough int, promised ViewNumber, active *activeSet) *Message {
-	if len(c.responses) < enough { // rule: RecoveryQuorum
+func (r *recovery) choose(enough int, promised ViewNumber, active *activeSet) *Message {
+	if len(r.responses) < enough { // rule: RecoveryQuorum
 		return nil
 	}
-	best, votes := &c.responses[0], 0
-	for i := range c.responses {
-		switch m := &c.responses[i]; {
+	best, votes := &r.responses[0], 0
+	for i := range r.responses {
+		switch m := &r.responses[i]; {
 		case m.View > best.View:
 			best, votes = m, 1
 		case m.View == best.View:

@@ -44,8 +44,8 @@ type DurableState struct {
 }
 
 // String describes it in one phrase.
-func (p DurableState) String() string {
-	return fmt.Sprintf("view %d and operation %d of view %d", p.View, p.Op, p.Normal)
+func (s DurableState) String() string {
+	return fmt.Sprintf("view %d and operation %d of view %d", s.View, s.Op, s.Normal)
 }
 
 // peerState is the durable state that another member has reported. reportedIn is the latest view in which the member

@@ -20,17 +20,17 @@ func withClock(b *harness) *harness {
 }
 
 // readStale starts a stale read. It returns the messages sent and the result, which is nil while the read waits.
-func (b *harness) readStale(token, atMost uint64) (sent []Outgoing, answer *StaleRead) {
-	b.Helper()
-	require.NoError(b, b.ReadStale(token, atMost))
-	sent = b.drain()
-	return sent, b.staleResult(token)
+func (h *harness) readStale(token, atMost uint64) (sent []Outgoing, answer *StaleRead) {
+	h.Helper()
+	require.NoError(h, h.ReadStale(token, atMost))
+	sent = h.drain()
+	return sent, h.staleResult(token)
 }
 
-func (b *harness) staleResult(token uint64) *StaleRead {
-	for i := range b.stale {
-		if b.stale[i].Token == token {
-			return &b.stale[i]
+func (h *harness) staleResult(token uint64) *StaleRead {
+	for i := range h.stale {
+		if h.stale[i].Token == token {
+			return &h.stale[i]
 		}
 	}
 	return nil
@@ -170,15 +170,15 @@ func commitOKWithReading(from ReplicaID, round, stamp uint64) Message {
 }
 
 // echoFor returns the clock reading that the primary's next heartbeat echoes to a backup.
-func (b *harness) echoFor(backup ReplicaID) uint64 {
-	b.Helper()
-	for _, m := range ofKind(b.ticks(b.config.withDefaults().HeartbeatTicks), KindCommit) {
+func (h *harness) echoFor(backup ReplicaID) uint64 {
+	h.Helper()
+	for _, m := range ofKind(h.ticks(h.config.withDefaults().HeartbeatTicks), KindCommit) {
 		if m.To == backup {
-			require.True(b, m.Stamp == 0 || m.Clock == 10+uint64(backup))
+			require.True(h, m.Stamp == 0 || m.Clock == 10+uint64(backup))
 			return m.Stamp
 		}
 	}
-	b.Fatal("no COMMIT")
+	h.Fatal("no COMMIT")
 	return 0
 }
 

@@ -30,51 +30,51 @@ type timeoutBackoff struct {
 }
 
 // onProbeOK lengthens the timeouts if a suspected primary responds to a probe after the view has changed.
-func (p *timeoutBackoff) onProbeOK(m *Message) {
-	if m.From == p.suspect && slices.Contains(p.probeNonces, m.Nonce) {
-		p.suspect, p.probeNonces = 0, nil
-		p.raiseTo(p.doublings + 1)
+func (b *timeoutBackoff) onProbeOK(m *Message) {
+	if m.From == b.suspect && slices.Contains(b.probeNonces, m.Nonce) {
+		b.suspect, b.probeNonces = 0, nil
+		b.raiseTo(b.doublings + 1)
 	}
 }
 
 // onCommitOK lengthens the timeouts if a backup responds after this primary has stepped down.
-func (p *timeoutBackoff) onCommitOK(m *Message) {
-	if p.abandonedView > 0 && m.View == p.abandonedView && !m.Agree {
-		p.abandonedView = 0
-		p.raiseTo(p.doublings + 1)
+func (b *timeoutBackoff) onCommitOK(m *Message) {
+	if b.abandonedView > 0 && m.View == b.abandonedView && !m.Agree {
+		b.abandonedView = 0
+		b.raiseTo(b.doublings + 1)
 	}
 }
 
 // raiseTo raises the number of doublings, up to timeoutDoublingsMax.
-func (p *timeoutBackoff) raiseTo(doublings int) {
-	if doublings = min(doublings, timeoutDoublingsMax); doublings > p.doublings {
-		p.doublings, p.ticks = doublings, 0
+func (b *timeoutBackoff) raiseTo(doublings int) {
+	if doublings = min(doublings, timeoutDoublingsMax); doublings > b.doublings {
+		b.doublings, b.ticks = doublings, 0
 	}
 }
 
 // scale lengthens a configured timeout by the current backoff, failed view changes included.
-func (p *timeoutBackoff) scale(ticks int) int {
-	return ticks << max(p.doublings, min(p.attempts-1, timeoutDoublingsMax))
+func (b *timeoutBackoff) scale(ticks int) int {
+	return ticks << max(b.doublings, min(b.attempts-1, timeoutDoublingsMax))
 }
 
 // resetAttempts records that the present view works.
-func (p *timeoutBackoff) resetAttempts() {
-	p.raiseTo(p.attempts - 1)
-	p.attempts = 0
+func (b *timeoutBackoff) resetAttempts() {
+	b.raiseTo(b.attempts - 1)
+	b.attempts = 0
 }
 
 // tick halves the timeouts after a period in which no gap between messages came close to the halved timeout. Close
 // means more than halfway from the heartbeat interval to that timeout. silent is the current gap, in ticks.
-func (p *timeoutBackoff) tick(silent int, config *Config) {
-	if p.doublings == 0 {
+func (b *timeoutBackoff) tick(silent int, config *Config) {
+	if b.doublings == 0 {
 		return
 	}
-	if shorter := config.ViewChangeTicksMin << (p.doublings - 1); 2*silent > shorter+config.HeartbeatTicks {
-		p.ticks = 0
+	if shorter := config.ViewChangeTicksMin << (b.doublings - 1); 2*silent > shorter+config.HeartbeatTicks {
+		b.ticks = 0
 		return
 	}
-	if p.ticks++; p.ticks >= backoffDecayTimeouts*config.ViewChangeTicksMax {
-		p.doublings, p.ticks = p.doublings-1, 0
+	if b.ticks++; b.ticks >= backoffDecayTimeouts*config.ViewChangeTicksMax {
+		b.doublings, b.ticks = b.doublings-1, 0
 	}
 }
 
@@ -92,25 +92,25 @@ type retryTimer struct {
 }
 
 // due counts a tick, and reports whether it is time to resend.
-func (p *retryTimer) due(wait int) bool {
-	p.ticks++
-	p.age++
-	if p.ticks < wait<<min(p.retries, resendDoublingsMax) {
+func (t *retryTimer) due(wait int) bool {
+	t.ticks++
+	t.age++
+	if t.ticks < wait<<min(t.retries, resendDoublingsMax) {
 		return false
 	}
-	p.ticks = 0
-	p.retries++
+	t.ticks = 0
+	t.retries++
 	return true
 }
 
 // recordResponse resets the timer. The next request waits at least as long as this response took, up to the backoff
 // limit.
-func (p *retryTimer) recordResponse(wait int) {
+func (t *retryTimer) recordResponse(wait int) {
 	doublings := 0
-	for doublings < resendDoublingsMax && wait<<doublings <= p.age {
+	for doublings < resendDoublingsMax && wait<<doublings <= t.age {
 		doublings++
 	}
-	*p = retryTimer{retries: doublings}
+	*t = retryTimer{retries: doublings}
 }
 
 // pendingRequest is a request for entries that is retried with one replica after another. Its nonce stays the same as
@@ -122,19 +122,19 @@ type pendingRequest struct {
 }
 
 // open starts or resends a request for the entries from first on.
-func (q *pendingRequest) open(first OpNumber, rand func() uint64) {
-	if q.nonce == 0 || q.first != first {
-		q.nonce, q.first, q.age = rand(), first, 0
+func (r *pendingRequest) open(first OpNumber, rand func() uint64) {
+	if r.nonce == 0 || r.first != first {
+		r.nonce, r.first, r.age = rand(), first, 0
 	}
-	q.ticks = 0
+	r.ticks = 0
 }
 
 // accept reports whether a message responds to the request, and completes the request if so.
-func (q *pendingRequest) accept(m *Message, wait int) bool {
-	if q.nonce == 0 || m.Nonce != q.nonce {
+func (r *pendingRequest) accept(m *Message, wait int) bool {
+	if r.nonce == 0 || m.Nonce != r.nonce {
 		return false
 	}
-	q.nonce = 0
-	q.recordResponse(wait)
+	r.nonce = 0
+	r.recordResponse(wait)
 	return true
 }

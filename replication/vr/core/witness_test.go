@@ -51,23 +51,23 @@ func primaryWithFloor2(t *testing.T, rules ...omit.Rule) *harness {
 	return b
 }
 
-func (b *harness) commitOps(count int) {
-	b.Helper()
+func (h *harness) commitOps(count int) {
+	h.Helper()
 	for range count {
-		_, err := b.Propose(1, [][]byte{[]byte("a")})
-		require.NoError(b, err)
-		b.drain()
-		b.step(Message{Kind: KindPrepareOK, From: 3, View: 1, Op: b.Status().Op})
+		_, err := h.Propose(1, [][]byte{[]byte("a")})
+		require.NoError(h, err)
+		h.drain()
+		h.step(Message{Kind: KindPrepareOK, From: 3, View: 1, Op: h.Status().Op})
 	}
 }
 
 // checkpoint has the replica make a checkpoint.
-func (b *harness) checkpoint(op OpNumber) {
-	b.Helper()
-	meta, ok := b.MetaAt(op)
-	require.True(b, ok)
-	b.CheckpointCreated(meta)
-	b.drain()
+func (h *harness) checkpoint(op OpNumber) {
+	h.Helper()
+	meta, ok := h.MetaAt(op)
+	require.True(h, ok)
+	h.CheckpointCreated(meta)
+	h.drain()
 }
 
 // Only active members are primaries or handover targets, and a witness applies nothing.

@@ -58,39 +58,39 @@ func UnreadableDisk(replica uint32, incarnation uint64) DiskState {
 }
 
 // SetLog records the intact part of the log, as a starting replica would load it.
-func (r *DiskState) SetLog(checkpoint core.CheckpointMeta, entries []core.Entry) {
-	r.Checkpoint = checkpoint
-	r.Op, r.LastView, r.Base, r.Hashes = checkpoint.Op, checkpoint.View, checkpoint.Op, []core.Hash{checkpoint.Hash}
+func (s *DiskState) SetLog(checkpoint core.CheckpointMeta, entries []core.Entry) {
+	s.Checkpoint = checkpoint
+	s.Op, s.LastView, s.Base, s.Hashes = checkpoint.Op, checkpoint.View, checkpoint.Op, []core.Hash{checkpoint.Hash}
 	last := len(entries) - 1
 	if last < 0 || entries[last].Op <= checkpoint.Op {
 		return
 	}
-	r.Op, r.LastView = entries[last].Op, entries[last].View
+	s.Op, s.LastView = entries[last].Op, entries[last].View
 	if entries[0].Op != checkpoint.Op+1 {
-		r.Base, r.Hashes = entries[0].Op, nil
+		s.Base, s.Hashes = entries[0].Op, nil
 	}
 	for i := range entries {
-		r.Hashes = append(r.Hashes, entries[i].Hash)
+		s.Hashes = append(s.Hashes, entries[i].Hash)
 	}
 }
 
 // LogView returns the view by which the log is ranked within the disk's epoch. The parameter is for mutation tests.
-func (r *DiskState) LogView(_ omit.Set) core.ViewNumber {
-	if r.Whole { // rule: LogView
-		return r.HardState.LastNormalView
+func (s *DiskState) LogView(_ omit.Set) core.ViewNumber {
+	if s.Whole { // rule: LogView
+		return s.HardState.LastNormalView
 	}
-	return r.LastView
+	return s.LastView
 }
 
 // reaches reports whether an active replica's surviving log reaches the start of a witness's log, and matches it there.
-func (r *DiskState) reaches(witness *DiskState) bool {
-	if r.Checkpoint.Op >= witness.Base {
+func (s *DiskState) reaches(witness *DiskState) bool {
+	if s.Checkpoint.Op >= witness.Base {
 		return true
 	}
-	if witness.Base < r.Base || witness.Base > r.Op || len(witness.Hashes) == 0 {
+	if witness.Base < s.Base || witness.Base > s.Op || len(witness.Hashes) == 0 {
 		return false
 	}
-	return r.Hashes[witness.Base-r.Base] == witness.Hashes[0]
+	return s.Hashes[witness.Base-s.Base] == witness.Hashes[0]
 }
 
 // Plan is the plan of a force.

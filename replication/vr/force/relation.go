@@ -23,19 +23,19 @@ const (
 )
 
 // counts reports whether the replica is one of the 2f+1.
-func (s Relation) counts() bool { return s <= Behind }
+func (r Relation) counts() bool { return r <= Behind }
 
 // String describes the relation for an operator.
-func (s Relation) String() string {
+func (r Relation) String() string {
 	return [...]string{
 		"a member", "a member that has not entered this epoch", "a learner that has not participated yet", "not a member of this epoch",
 		"an earlier incarnation of a member",
-	}[s]
+	}[r]
 }
 
 // promised returns the membership in the disk's hard state, or false if the replica never knew one.
-func (r *DiskState) promised() (core.Membership, bool) {
-	m, err := r.HardState.Membership.Decode()
+func (s *DiskState) promised() (core.Membership, bool) {
+	m, err := s.HardState.Membership.Decode()
 	return m, err == nil
 }
 
@@ -65,18 +65,18 @@ func newest(first core.Membership, found []DiskState) core.Membership {
 }
 
 // relationTo returns the relation of a disk to an epoch.
-func (r *DiskState) relationTo(m *core.Membership) Relation {
-	member, found := m.Member(r.Replica)
-	promised, known := r.promised()
-	before, was := promised.Member(r.Replica)
+func (s *DiskState) relationTo(m *core.Membership) Relation {
+	member, found := m.Member(s.Replica)
+	promised, known := s.promised()
+	before, was := promised.Member(s.Replica)
 	switch {
-	case !found || member.Incarnation < r.Incarnation:
+	case !found || member.Incarnation < s.Incarnation:
 		return NonMember
-	case member.Incarnation > r.Incarnation:
+	case member.Incarnation > s.Incarnation:
 		return Superseded
-	case r.Unusable || m.Epoch == 0 || known && promised.Epoch == m.Epoch:
+	case s.Unusable || m.Epoch == 0 || known && promised.Epoch == m.Epoch:
 		return Member
-	case known && was && before.Incarnation == r.Incarnation:
+	case known && was && before.Incarnation == s.Incarnation:
 		return Behind
 	default:
 		return Learning

@@ -286,56 +286,56 @@ type servedFile struct {
 }
 
 // computeDigest counts the chunks and computes their digest.
-func (h *servedFile) computeDigest() error {
-	status, err := h.file.Stat()
+func (f *servedFile) computeDigest() error {
+	status, err := f.file.Stat()
 	if err != nil {
 		return err
 	}
-	size := status.Size() - checkpointHeader{meta: h.identity.Meta}.size() - checkpointEndBytes
+	size := status.Size() - checkpointHeader{meta: f.identity.Meta}.size() - checkpointEndBytes
 	if size < 0 {
 		return errShort
 	}
-	h.chunks = uint64((size + fullChunkBytes - 1) / fullChunkBytes)
-	h.bytes = uint64(size) - h.chunks*chunkHeaderBytes
-	if err := h.checkEnd(status.Size()); err != nil {
+	f.chunks = uint64((size + fullChunkBytes - 1) / fullChunkBytes)
+	f.bytes = uint64(size) - f.chunks*chunkHeaderBytes
+	if err := f.checkEnd(status.Size()); err != nil {
 		return err
 	}
 	sums, header := sha256.New(), make([]byte, chunkHeaderBytes)
-	for index := range h.chunks {
-		if err := h.readAt(header, index); err != nil {
+	for index := range f.chunks {
+		if err := f.readAt(header, index); err != nil {
 			return err
 		}
-		if binary.LittleEndian.Uint32(header) != h.length(index) || uint64(binary.LittleEndian.Uint32(header[4:])) != index {
+		if binary.LittleEndian.Uint32(header) != f.length(index) || uint64(binary.LittleEndian.Uint32(header[4:])) != index {
 			return fmt.Errorf("chunk %d: %w", index, errShortChunk)
 		}
 		_, _ = sums.Write(header[8:]) // a hash never fails
 	}
-	sums.Sum(h.identity.Digest[:0])
+	sums.Sum(f.identity.Digest[:0])
 	return nil
 }
 
 // checkEnd verifies the end record, and compares its chunk and byte counts with the file's size.
-func (h *servedFile) checkEnd(size int64) error {
+func (f *servedFile) checkEnd(size int64) error {
 	end := make([]byte, checkpointEndBytes)
-	if _, err := h.file.ReadAt(end, size-checkpointEndBytes); err != nil {
+	if _, err := f.file.ReadAt(end, size-checkpointEndBytes); err != nil {
 		return err
 	}
 	if err := verifyRecord(end, checkpointEndBytes); err != nil {
 		return err
 	}
-	if uint64(binary.LittleEndian.Uint32(end[4:])) != h.chunks || binary.LittleEndian.Uint64(end[8:]) != h.bytes {
+	if uint64(binary.LittleEndian.Uint32(end[4:])) != f.chunks || binary.LittleEndian.Uint64(end[8:]) != f.bytes {
 		return fmt.Errorf("the end record has %d chunks and %d bytes: %w", binary.LittleEndian.Uint32(end[4:]), binary.LittleEndian.Uint64(end[8:]), errShortChunk)
 	}
 	return nil
 }
 
 // length returns the length of a chunk, computed from the size of the file.
-func (h *servedFile) length(index uint64) uint32 {
-	return uint32(min(h.bytes-index*chunkBytesMax, chunkBytesMax))
+func (f *servedFile) length(index uint64) uint32 {
+	return uint32(min(f.bytes-index*chunkBytesMax, chunkBytesMax))
 }
 
-func (h *servedFile) readAt(data []byte, index uint64) error {
-	_, err := h.file.ReadAt(data, checkpointHeader{meta: h.identity.Meta}.size()+int64(index)*fullChunkBytes)
+func (f *servedFile) readAt(data []byte, index uint64) error {
+	_, err := f.file.ReadAt(data, checkpointHeader{meta: f.identity.Meta}.size()+int64(index)*fullChunkBytes)
 	if errors.Is(err, io.EOF) {
 		return errShort
 	}
@@ -343,30 +343,30 @@ func (h *servedFile) readAt(data []byte, index uint64) error {
 }
 
 // Identity returns the checkpoint's identity.
-func (h *servedFile) Identity() vr.CheckpointIdentity { return h.identity }
+func (f *servedFile) Identity() vr.CheckpointIdentity { return f.identity }
 
 // Bytes is the length of the state.
-func (h *servedFile) Bytes() uint64 { return h.bytes }
+func (f *servedFile) Bytes() uint64 { return f.bytes }
 
 // Chunk reads and verifies a chunk.
-func (h *servedFile) Chunk(index uint64) (replication.Chunk, error) {
-	if index >= h.chunks {
+func (f *servedFile) Chunk(index uint64) (replication.Chunk, error) {
+	if index >= f.chunks {
 		return replication.Chunk{}, io.EOF
 	}
-	data := make([]byte, chunkHeaderBytes+h.length(index))
-	if err := h.readAt(data, index); err != nil {
-		return replication.Chunk{}, h.reader.wrapError(h.identity.Meta.Op, err)
+	data := make([]byte, chunkHeaderBytes+f.length(index))
+	if err := f.readAt(data, index); err != nil {
+		return replication.Chunk{}, f.reader.wrapError(f.identity.Meta.Op, err)
 	}
 	chunk := replication.Chunk{Index: index, Checksum: binary.LittleEndian.Uint32(data[8:]), Data: data[chunkHeaderBytes:]}
-	if binary.LittleEndian.Uint32(data) != h.length(index) || uint64(binary.LittleEndian.Uint32(data[4:])) != index ||
+	if binary.LittleEndian.Uint32(data) != f.length(index) || uint64(binary.LittleEndian.Uint32(data[4:])) != index ||
 		chunk.Checksum != chunkSum(uint32(index), chunk.Data) {
-		return replication.Chunk{}, h.reader.wrapError(h.identity.Meta.Op, fmt.Errorf("chunk %d: %w", index, errChecksum))
+		return replication.Chunk{}, f.reader.wrapError(f.identity.Meta.Op, fmt.Errorf("chunk %d: %w", index, errChecksum))
 	}
 	return chunk, nil
 }
 
 // Close closes the file.
-func (h *servedFile) Close() (err error) {
-	h.close.Do(func() { err = h.reader.Close() })
+func (f *servedFile) Close() (err error) {
+	f.close.Do(func() { err = f.reader.Close() })
 	return err
 }

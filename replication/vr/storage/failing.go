@@ -318,16 +318,16 @@ type failingOutput struct {
 	failing *Failing
 }
 
-func (w failingOutput) Write(data []byte) (int, error) {
-	failure, torn := w.failing.nextFault(CallCheckpointWrite)
+func (o failingOutput) Write(data []byte) (int, error) {
+	failure, torn := o.failing.nextFault(CallCheckpointWrite)
 	switch {
 	case torn:
-		n, err := w.writer.Write(data[:len(data)/2])
+		n, err := o.writer.Write(data[:len(data)/2])
 		return n, errors.Join(failure, err)
 	case failure != nil:
 		return 0, failure
 	}
-	return w.writer.Write(data)
+	return o.writer.Write(data)
 }
 
 func (w *failingWriter) Commit() error {

@@ -121,51 +121,51 @@ func (m *Memory) sync() {
 }
 
 // withBatch returns the contents after a batch is applied.
-func (i contents) withBatch(batch *vr.Batch) (contents, error) {
+func (c contents) withBatch(batch *vr.Batch) (contents, error) {
 	if base := batch.Replace; base != nil {
-		if base.Op > i.checkpoint.Op {
-			return i, fmt.Errorf("%w: the log would start after operation %d, but the newest checkpoint is at %d", ErrGap, base.Op, i.checkpoint.Op)
+		if base.Op > c.checkpoint.Op {
+			return c, fmt.Errorf("%w: the log would start after operation %d, but the newest checkpoint is at %d", ErrGap, base.Op, c.checkpoint.Op)
 		}
-		i.entries, i.extent, i.fileDamage = nil, emptyExtent(*base), nil
+		c.entries, c.extent, c.fileDamage = nil, emptyExtent(*base), nil
 	}
-	if batch.Truncate && batch.TruncateAbove < i.extent.last {
-		if batch.TruncateAbove < i.extent.base {
-			return i, fmt.Errorf("%w: the log starts after operation %d, so it cannot end at %d", ErrGap, i.extent.base, batch.TruncateAbove)
+	if batch.Truncate && batch.TruncateAbove < c.extent.last {
+		if batch.TruncateAbove < c.extent.base {
+			return c, fmt.Errorf("%w: the log starts after operation %d, so it cannot end at %d", ErrGap, c.extent.base, batch.TruncateAbove)
 		}
-		i.entries = slices.Clip(i.entries[:batch.TruncateAbove-i.extent.base])
-		i.extent.setEnd(i.entries)
+		c.entries = slices.Clip(c.entries[:batch.TruncateAbove-c.extent.base])
+		c.extent.setEnd(c.entries)
 	}
-	if batch.TruncateBelow > i.extent.last+1 && (len(batch.Entries) == 0 || batch.Entries[0].Op != i.extent.last+1) {
-		base := i.checkpoint
+	if batch.TruncateBelow > c.extent.last+1 && (len(batch.Entries) == 0 || batch.Entries[0].Op != c.extent.last+1) {
+		base := c.checkpoint
 		if batch.TruncateBelow-1 != base.Op {
-			return i, fmt.Errorf("%w: the log would start after operation %d, but the newest checkpoint is at %d", ErrGap, batch.TruncateBelow-1, base.Op)
+			return c, fmt.Errorf("%w: the log would start after operation %d, but the newest checkpoint is at %d", ErrGap, batch.TruncateBelow-1, base.Op)
 		}
-		i.entries, i.extent = nil, emptyExtent(base)
+		c.entries, c.extent = nil, emptyExtent(base)
 	}
 	for n := range batch.Entries {
-		if want := i.extent.last + 1 + core.OpNumber(n); batch.Entries[n].Op != want {
-			return i, fmt.Errorf("%w: got operation %d, want %d", ErrGap, batch.Entries[n].Op, want)
+		if want := c.extent.last + 1 + core.OpNumber(n); batch.Entries[n].Op != want {
+			return c, fmt.Errorf("%w: got operation %d, want %d", ErrGap, batch.Entries[n].Op, want)
 		}
 	}
-	i.entries = append(i.entries, batch.Entries...)
-	i.extent.setEnd(i.entries)
-	if keep := batch.TruncateBelow; keep > i.extent.base+1 {
-		if keep > i.extent.last+1 {
-			return i, fmt.Errorf("%w: the log ends at operation %d, so it cannot start at %d", ErrGap, i.extent.last, keep)
+	c.entries = append(c.entries, batch.Entries...)
+	c.extent.setEnd(c.entries)
+	if keep := batch.TruncateBelow; keep > c.extent.base+1 {
+		if keep > c.extent.last+1 {
+			return c, fmt.Errorf("%w: the log ends at operation %d, so it cannot start at %d", ErrGap, c.extent.last, keep)
 		}
-		dropped := int(keep - 1 - i.extent.base)
-		below := i.entries[dropped-1]
-		if i.entries = i.entries[dropped:]; dropped >= len(i.entries) {
-			i.entries = slices.Clone(i.entries) // releases the memory of the removed entries
+		dropped := int(keep - 1 - c.extent.base)
+		below := c.entries[dropped-1]
+		if c.entries = c.entries[dropped:]; dropped >= len(c.entries) {
+			c.entries = slices.Clone(c.entries) // releases the memory of the removed entries
 		}
-		i.extent.base, i.extent.baseHash = below.Op, below.Hash
+		c.extent.base, c.extent.baseHash = below.Op, below.Hash
 	}
-	i.extent.alignWith(i.checkpoint)
+	c.extent.alignWith(c.checkpoint)
 	if batch.HardState != nil {
-		i.hardState = *batch.HardState
+		c.hardState = *batch.HardState
 	}
-	i.status = statusRunning
-	return i, nil
+	c.status = statusRunning
+	return c, nil
 }
 
 // setEnd sets the end of the log from its entries.
@@ -321,19 +321,19 @@ type servedState struct {
 	identity vr.CheckpointIdentity
 }
 
-func (h *servedState) Identity() vr.CheckpointIdentity { return h.identity }
+func (s *servedState) Identity() vr.CheckpointIdentity { return s.identity }
 
-func (h *servedState) Bytes() uint64 { return uint64(len(h.state)) }
+func (s *servedState) Bytes() uint64 { return uint64(len(s.state)) }
 
-func (h *servedState) Chunk(index uint64) (replication.Chunk, error) {
-	if index >= uint64(len(h.sums)) {
+func (s *servedState) Chunk(index uint64) (replication.Chunk, error) {
+	if index >= uint64(len(s.sums)) {
 		return replication.Chunk{}, io.EOF
 	}
-	data := h.state[index*chunkBytesMax:]
-	return replication.Chunk{Index: index, Checksum: h.sums[index], Data: data[:min(len(data), chunkBytesMax)]}, nil
+	data := s.state[index*chunkBytesMax:]
+	return replication.Chunk{Index: index, Checksum: s.sums[index], Data: data[:min(len(data), chunkBytesMax)]}, nil
 }
 
-func (h *servedState) Close() error { return nil }
+func (s *servedState) Close() error { return nil }
 
 // partialState is a partly received checkpoint of another replica.
 type partialState struct {

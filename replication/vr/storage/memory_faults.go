@@ -128,18 +128,18 @@ func encodeContents(i *contents) *encodedContents {
 	return s
 }
 
-func (s *encodedContents) find(record Record, op core.OpNumber) *[]byte {
+func (c *encodedContents) find(record Record, op core.OpNumber) *[]byte {
 	if record < RecordEntry {
-		return &s.metadata[record]
+		return &c.metadata[record]
 	}
 	if record == RecordCheckpoint {
-		return &s.checkpoint
+		return &c.checkpoint
 	}
-	n := slices.IndexFunc(s.keys, func(key []byte) bool { return bytes.Equal(key, runKey(op)) })
+	n := slices.IndexFunc(c.keys, func(key []byte) bool { return bytes.Equal(key, runKey(op)) })
 	if n < 0 {
 		return nil
 	}
-	return &s.runs[n]
+	return &c.runs[n]
 }
 
 // loadEncoded decodes the contents after Corrupt, and records any damage in loaded. findings is the damage of the
@@ -170,8 +170,8 @@ func (m *Memory) loadEncoded(loaded *vr.Loaded, findings []*DamageError) error {
 }
 
 // verifyCheckpoint reads the whole checkpoint.
-func (s *encodedContents) verifyCheckpoint(meta core.CheckpointMeta) []*DamageError {
-	_, body, err := s.openCheckpoint(meta)
+func (c *encodedContents) verifyCheckpoint(meta core.CheckpointMeta) []*DamageError {
+	_, body, err := c.openCheckpoint(meta)
 	if err == nil {
 		_, err = io.Copy(io.Discard, body)
 	}
@@ -182,26 +182,26 @@ func (s *encodedContents) verifyCheckpoint(meta core.CheckpointMeta) []*DamageEr
 	return nil
 }
 
-func (s *encodedContents) read() (i contents, err error) {
+func (c *encodedContents) read() (i contents, err error) {
 	var m shutdownMarker
-	if i.hardState, err = decodeHardState(s.metadata[RecordHardState]); err != nil {
+	if i.hardState, err = decodeHardState(c.metadata[RecordHardState]); err != nil {
 		return i, damagedRecord(memoryName, keyHardState, err)
 	}
-	i.hardState.Membership = s.membership
-	if i.extent, err = decodeExtent(s.metadata[RecordExtent]); err != nil {
+	i.hardState.Membership = c.membership
+	if i.extent, err = decodeExtent(c.metadata[RecordExtent]); err != nil {
 		return i, damagedRecord(memoryName, keyExtent, err)
 	}
-	if m, err = decodeMarker(s.metadata[RecordShutdownMarker]); err != nil {
+	if m, err = decodeMarker(c.metadata[RecordShutdownMarker]); err != nil {
 		return i, damagedRecord(memoryName, keyMarker, err)
 	}
 	i.status = m.status
 	return i, nil
 }
 
-func (s *encodedContents) all() iter.Seq2[[]byte, []byte] {
+func (c *encodedContents) all() iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
-		for n := range s.keys {
-			if !yield(s.keys[n], s.runs[n]) {
+		for n := range c.keys {
+			if !yield(c.keys[n], c.runs[n]) {
 				return
 			}
 		}
@@ -209,9 +209,9 @@ func (s *encodedContents) all() iter.Seq2[[]byte, []byte] {
 }
 
 // openCheckpoint decodes the checkpoint as if it were a file.
-func (s *encodedContents) openCheckpoint(meta core.CheckpointMeta) (core.CheckpointMeta, io.ReadCloser, error) {
+func (c *encodedContents) openCheckpoint(meta core.CheckpointMeta) (core.CheckpointMeta, io.ReadCloser, error) {
 	reader := &checkpointReader{
-		decoder: checkpointDecoder{source: bufio.NewReader(bytes.NewReader(s.checkpoint))}, meta: meta, path: memoryName,
+		decoder: checkpointDecoder{source: bufio.NewReader(bytes.NewReader(c.checkpoint))}, meta: meta, path: memoryName,
 		file: io.NopCloser(nil),
 	}
 	found, err := reader.decoder.header()

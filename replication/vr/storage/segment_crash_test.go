@@ -43,75 +43,75 @@ func newCrashFS(t *testing.T, random *rand.Rand) *crashFS {
 }
 
 // call counts a call, and returns its injected error, if any.
-func (m *crashFS) call() error {
-	m.calls++
-	if m.failIn--; m.failIn == 0 {
-		return m.err
+func (f *crashFS) call() error {
+	f.calls++
+	if f.failIn--; f.failIn == 0 {
+		return f.err
 	}
 	return nil
 }
 
-func (m *crashFS) create(path string) (file, error) {
-	if err := m.call(); err != nil {
+func (f *crashFS) create(path string) (file, error) {
+	if err := f.call(); err != nil {
 		return nil, err
 	}
 	name := filepath.Base(path)
-	m.created[name], m.disk[name] = true, nil
-	delete(m.lost, name) // another file
-	defer m.after()
-	return m.wrap(osFileSystem{}.create(path))
+	f.created[name], f.disk[name] = true, nil
+	delete(f.lost, name) // another file
+	defer f.after()
+	return f.wrap(osFileSystem{}.create(path))
 }
 
-func (m *crashFS) open(path string) (file, error) {
-	if err := m.call(); err != nil {
+func (f *crashFS) open(path string) (file, error) {
+	if err := f.call(); err != nil {
 		return nil, err
 	}
-	return m.wrap(osFileSystem{}.open(path))
+	return f.wrap(osFileSystem{}.open(path))
 }
 
-func (m *crashFS) wrap(real file, err error) (file, error) {
+func (f *crashFS) wrap(real file, err error) (file, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &crashFile{file: real, all: m, name: filepath.Base(real.(dataFile).Name()), written: map[int64][]byte{}}, nil
+	return &crashFile{file: real, all: f, name: filepath.Base(real.(dataFile).Name()), written: map[int64][]byte{}}, nil
 }
 
-func (m *crashFS) link(open file, source, path string) error {
-	if err := m.call(); err != nil {
+func (f *crashFS) link(open file, source, path string) error {
+	if err := f.call(); err != nil {
 		return err
 	}
-	defer m.after()
-	m.created[filepath.Base(path)] = true
+	defer f.after()
+	f.created[filepath.Base(path)] = true
 	return osFileSystem{}.link(open, source, path)
 }
 
-func (m *crashFS) remove(path string) error {
-	if err := m.call(); err != nil {
+func (f *crashFS) remove(path string) error {
+	if err := f.call(); err != nil {
 		return err
 	}
-	defer m.after()
+	defer f.after()
 	name := filepath.Base(path)
-	m.removed[name] = m.disk[name]
-	delete(m.disk, name)
-	delete(m.created, name)
+	f.removed[name] = f.disk[name]
+	delete(f.disk, name)
+	delete(f.created, name)
 	return osFileSystem{}.remove(path)
 }
 
-func (m *crashFS) truncate(path string, size int64) error {
-	if err := m.call(); err != nil {
+func (f *crashFS) truncate(path string, size int64) error {
+	if err := f.call(); err != nil {
 		return err
 	}
-	defer m.after()
-	m.dirty[filepath.Base(path)] = true
+	defer f.after()
+	f.dirty[filepath.Base(path)] = true
 	return osFileSystem{}.truncate(path, size)
 }
 
-func (m *crashFS) syncDirectory(path string) error {
-	if err := m.call(); err != nil {
+func (f *crashFS) syncDirectory(path string) error {
+	if err := f.call(); err != nil {
 		return err
 	}
-	defer m.after()
-	m.created, m.removed = map[string]bool{}, map[string][]byte{}
+	defer f.after()
+	f.created, f.removed = map[string]bool{}, map[string][]byte{}
 	return osFileSystem{}.syncDirectory(path)
 }
 
@@ -164,37 +164,37 @@ func (f *crashFile) Sync() error {
 }
 
 // powerCut returns a copy of the directory as a power loss would leave it now.
-func (m *crashFS) powerCut(directory string) string {
-	cut := fastDirectory(m.t)
-	written := readFiles(m.t, directory)
+func (f *crashFS) powerCut(directory string) string {
+	cut := fastDirectory(f.t)
+	written := readFiles(f.t, directory)
 	for _, name := range slices.Sorted(maps.Keys(written)) {
 		data := written[name]
 		if _, is := segmentID(name); is || isJournalName(name) {
-			if m.created[name] && m.random.IntN(3) == 0 {
+			if f.created[name] && f.random.IntN(3) == 0 {
 				continue
 			}
-			data = string(m.torn(m.disk[name], []byte(data)))
+			data = string(f.torn(f.disk[name], []byte(data)))
 		}
-		require.NoError(m.t, os.WriteFile(filepath.Join(cut, name), []byte(data), 0o600))
+		require.NoError(f.t, os.WriteFile(filepath.Join(cut, name), []byte(data), 0o600))
 	}
-	for _, name := range slices.Sorted(maps.Keys(m.removed)) {
-		if m.random.IntN(2) == 0 {
-			require.NoError(m.t, os.WriteFile(filepath.Join(cut, name), m.removed[name], 0o600))
+	for _, name := range slices.Sorted(maps.Keys(f.removed)) {
+		if f.random.IntN(2) == 0 {
+			require.NoError(f.t, os.WriteFile(filepath.Join(cut, name), f.removed[name], 0o600))
 		}
 	}
 	return cut
 }
 
 // torn returns a random intermediate state of a file between old and new.
-func (m *crashFS) torn(old, new []byte) []byte {
+func (f *crashFS) torn(old, new []byte) []byte {
 	if slices.Equal(old, new) {
 		return new
 	}
-	length := len(old) + m.random.IntN(max(len(new)-len(old), 0)+1)
+	length := len(old) + f.random.IntN(max(len(new)-len(old), 0)+1)
 	if len(new) < len(old) {
-		length = []int{len(old), len(new)}[m.random.IntN(2)]
+		length = []int{len(old), len(new)}[f.random.IntN(2)]
 	}
-	left, mood := make([]byte, length), m.random.IntN(4)
+	left, mood := make([]byte, length), f.random.IntN(4)
 	copy(left, old)
 	for at := 0; at < length; at += sectorBytes {
 		end := min(at+sectorBytes, length)
@@ -202,12 +202,12 @@ func (m *crashFS) torn(old, new []byte) []byte {
 		if slices.Equal(is, was) {
 			continue
 		}
-		switch pick := m.random.IntN(3); {
+		switch pick := f.random.IntN(3); {
 		case mood == 0 || mood == 1 && pick < 2:
 			copy(left[at:end], is)
 		case mood == 2 && pick == 0:
 			for i := at; i < end; i++ {
-				left[i] = byte(m.random.Uint32())
+				left[i] = byte(f.random.Uint32())
 			}
 		}
 	}

@@ -51,8 +51,8 @@ func (l *ledger) read() uint64 {
 
 type written uint64
 
-func (s written) WriteTo(w io.Writer) (int64, error) {
-	return 8, binary.Write(w, binary.BigEndian, uint64(s))
+func (data written) WriteTo(w io.Writer) (int64, error) {
+	return 8, binary.Write(w, binary.BigEndian, uint64(data))
 }
 
 func (written) Release() {}

@@ -62,4 +62,4 @@ func (a *app) writeHot(keys []operator.HotObject, missing []operator.ShardError)
 type perSecond float64
 
 // String returns the rate as text.
-func (r perSecond) String() string { return fmt.Sprintf("%.1f", float64(r)) }
+func (s perSecond) String() string { return fmt.Sprintf("%.1f", float64(s)) }

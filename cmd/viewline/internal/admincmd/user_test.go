@@ -110,17 +110,17 @@ type lossyCoordinator struct {
 	lost  bool
 }
 
-func (f *lossyCoordinator) Do(_ context.Context, call route.Call) (*pb.Response, error) {
+func (c *lossyCoordinator) Do(_ context.Context, call route.Call) (*pb.Response, error) {
 	request := call.Request.GetChangeUser()
 	if request == nil {
-		return &pb.Response{Body: &pb.Response_Users{Users: wire.Users(f.table)}}, nil
+		return &pb.Response{Body: &pb.Response_Users{Users: wire.Users(c.table)}}, nil
 	}
 	change, err := wire.ParseChangeUser(request)
 	if err == nil {
-		f.table, err = f.table.Change(change)
+		c.table, err = c.table.Change(change)
 	}
-	if err == nil && !f.lost {
-		f.lost, err = true, route.ErrOutcomeUnknown
+	if err == nil && !c.lost {
+		c.lost, err = true, route.ErrOutcomeUnknown
 	}
 	return &pb.Response{}, err
 }

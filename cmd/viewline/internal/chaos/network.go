@@ -391,11 +391,11 @@ type linkEffects struct {
 }
 
 // dropped returns the effect of a partition, with its unit.
-func (h linkEffects) dropped() (uint64, string) {
-	if h.packets > 0 {
-		return h.packets, "packets were dropped"
+func (e linkEffects) dropped() (uint64, string) {
+	if e.packets > 0 {
+		return e.packets, "packets were dropped"
 	}
-	return h.discarded, "bytes were discarded"
+	return e.discarded, "bytes were discarded"
 }
 
 func (n *network) effects() (linkEffects, error) {

@@ -93,18 +93,18 @@ func newOutageLoad(clerks []*clerk.Clerk, shards []uint32, away uint32, name fun
 }
 
 // run applies the load for this duration.
-func (t *outageLoad) run(ctx context.Context, span time.Duration) phase {
+func (l *outageLoad) run(ctx context.Context, span time.Duration) phase {
 	ctx, end := context.WithTimeout(ctx, span)
 	defer end()
-	phases := make(chan phase, 2*len(t.clerks))
+	phases := make(chan phase, 2*len(l.clerks))
 	var sending sync.WaitGroup
-	for i, c := range t.clerks {
+	for i, c := range l.clerks {
 		for n := range uint64(2) {
 			random := rand.New(rand.NewPCG(uint64(i), n))
-			go func() { phases <- t.runHealthyClient(ctx, c, random) }()
+			go func() { phases <- l.runHealthyClient(ctx, c, random) }()
 		}
 		random := rand.New(rand.NewPCG(uint64(i), 2))
-		sending.Go(func() { t.runFailingClient(ctx, c, random) })
+		sending.Go(func() { l.runFailingClient(ctx, c, random) })
 	}
 	all := phase{}
 	for range cap(phases) {
@@ -116,14 +116,14 @@ func (t *outageLoad) run(ctx context.Context, span time.Duration) phase {
 }
 
 // runHealthyClient runs transactions in sequence, each on one or two of the healthy shards.
-func (t *outageLoad) runHealthyClient(ctx context.Context, c *clerk.Clerk, random *rand.Rand) (done phase) {
+func (l *outageLoad) runHealthyClient(ctx context.Context, c *clerk.Clerk, random *rand.Rand) (done phase) {
 	for next := time.Now(); pauseUntil(ctx, next); {
 		var oids []string
-		for _, shard := range random.Perm(len(t.healthy))[:1+random.IntN(2)] {
-			oids = append(oids, t.healthy[shard][random.IntN(outageKeys)])
+		for _, shard := range random.Perm(len(l.healthy))[:1+random.IntN(2)] {
+			oids = append(oids, l.healthy[shard][random.IntN(outageKeys)])
 		}
 		began := time.Now()
-		next = began.Add(t.interval)
+		next = began.Add(l.interval)
 		err := c.Update(ctx, func(tx *clerk.Txn) error {
 			_, err := tx.GetMulti(ctx, oids...)
 			for _, oid := range oids {
@@ -142,12 +142,12 @@ func (t *outageLoad) runHealthyClient(ctx context.Context, c *clerk.Clerk, rando
 }
 
 // runFailingClient sends requests that involve the failing shard. With an interval, it does not wait for the responses.
-func (t *outageLoad) runFailingClient(ctx context.Context, c *clerk.Clerk, random *rand.Rand) {
+func (l *outageLoad) runFailingClient(ctx context.Context, c *clerk.Clerk, random *rand.Rand) {
 	var sent sync.WaitGroup
 	defer sent.Wait()
 	for next := time.Now(); pauseUntil(ctx, next); {
-		next = time.Now().Add(t.interval)
-		away, mixed, kind := t.failing[random.IntN(len(t.failing))], t.linked[random.IntN(len(t.linked))], random.IntN(4)
+		next = time.Now().Add(l.interval)
+		away, mixed, kind := l.failing[random.IntN(len(l.failing))], l.linked[random.IntN(len(l.linked))], random.IntN(4)
 		request := func() {
 			limited, cancel := context.WithTimeout(ctx, outageTimeout)
 			defer cancel()
@@ -163,7 +163,7 @@ func (t *outageLoad) runFailingClient(ctx context.Context, c *clerk.Clerk, rando
 				_ = c.Update(limited, func(tx *clerk.Txn) error { return errors.Join(tx.Put(away, nil), tx.Put(mixed, nil)) })
 			}
 		}
-		if t.interval == 0 {
+		if l.interval == 0 {
 			request()
 		} else {
 			sent.Go(request)

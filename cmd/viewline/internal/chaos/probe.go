@@ -40,8 +40,8 @@ type lowerBound struct{ acked, highest uint64 }
 
 // openProbe opens the session and sends a first request, so that the node knows the session. ctx limits the lifetime of
 // the probe.
-func (w *stalenessChecker) openProbe(ctx context.Context, address string, group uint32, dial []grpc.DialOption) (*probe, error) {
-	p := &probe{checker: w, group: group, counter: w.counterOn(group), inFlight: map[uint64]lowerBound{}}
+func (c *stalenessChecker) openProbe(ctx context.Context, address string, group uint32, dial []grpc.DialOption) (*probe, error) {
+	p := &probe{checker: c, group: group, counter: c.counterOn(group), inFlight: map[uint64]lowerBound{}}
 	var err error
 	dial = append([]grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy()}, dial...)
 	if p.connection, err = grpc.NewClient("passthrough:///"+address, dial...); err != nil {

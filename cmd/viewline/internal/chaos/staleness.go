@@ -58,9 +58,9 @@ func newStalenessChecker(ctx context.Context, cluster target, options clerk.Opti
 
 // counterOn returns a counter that is on a shard now. If all have moved away it returns the one that began there, which the
 // shard must not serve from a stale copy. For the coordinator it returns nil.
-func (w *stalenessChecker) counterOn(group uint32) (found *counter) {
-	for _, candidate := range w.counters {
-		if w.clerk.ShardOf(candidate.oid) == group {
+func (c *stalenessChecker) counterOn(group uint32) (found *counter) {
+	for _, candidate := range c.counters {
+		if c.clerk.ShardOf(candidate.oid) == group {
 			return candidate
 		}
 		if uint32(candidate.shard) == group {
@@ -71,29 +71,29 @@ func (w *stalenessChecker) counterOn(group uint32) (found *counter) {
 }
 
 // observe records an issued timestamp.
-func (w *stalenessChecker) observe(timestamp txn.Timestamp) {
+func (c *stalenessChecker) observe(timestamp txn.Timestamp) {
 	for {
-		known := w.highest.Load()
-		if uint64(timestamp) <= known || w.highest.CompareAndSwap(known, uint64(timestamp)) {
+		known := c.highest.Load()
+		if uint64(timestamp) <= known || c.highest.CompareAndSwap(known, uint64(timestamp)) {
 			return
 		}
 	}
 }
 
 // step writes or reads one key. The first client of each key is its only writer.
-func (w *stalenessChecker) step(ctx context.Context, client *workload.Client) error {
-	p := w.counters[client.ID%len(w.counters)]
-	if client.ID < len(w.counters) {
-		return w.write(ctx, p)
+func (c *stalenessChecker) step(ctx context.Context, client *workload.Client) error {
+	p := c.counters[client.ID%len(c.counters)]
+	if client.ID < len(c.counters) {
+		return c.write(ctx, p)
 	}
-	return w.read(ctx, p)
+	return c.read(ctx, p)
 }
 
 // write increases the number by one. The transaction reads the number first, because validation against an old
 // version would be as wrong as returning one.
-func (w *stalenessChecker) write(ctx context.Context, p *counter) error {
+func (c *stalenessChecker) write(ctx context.Context, p *counter) error {
 	began, acked := time.Now(), p.acked.Load()
-	err := w.clerk.Update(ctx, func(tx *clerk.Txn) error {
+	err := c.clerk.Update(ctx, func(tx *clerk.Txn) error {
 		values, err := tx.GetMulti(ctx, p.oid)
 		if err != nil {
 			return err
@@ -112,11 +112,11 @@ func (w *stalenessChecker) write(ctx context.Context, p *counter) error {
 }
 
 // read compares one snapshot with what was acknowledged before the request.
-func (w *stalenessChecker) read(ctx context.Context, p *counter) error {
-	acked, highest := p.acked.Load(), w.highest.Load()
+func (c *stalenessChecker) read(ctx context.Context, p *counter) error {
+	acked, highest := p.acked.Load(), c.highest.Load()
 	var number uint64
 	var timestamp txn.Timestamp
-	err := w.clerk.View(ctx, func(s *clerk.Snapshot) error {
+	err := c.clerk.View(ctx, func(s *clerk.Snapshot) error {
 		timestamp = s.Timestamp()
 		value, err := s.Get(ctx, p.oid)
 		if errors.Is(err, clerk.ErrNotFound) {
@@ -128,8 +128,8 @@ func (w *stalenessChecker) read(ctx context.Context, p *counter) error {
 	if err != nil {
 		return fmt.Errorf("chaos: staleness checker: %w", err)
 	}
-	w.observe(timestamp)
-	w.gets.Add(1)
+	c.observe(timestamp)
+	c.gets.Add(1)
 	if err := checkFresh(p.oid, number, acked); err != nil {
 		return err
 	}
@@ -159,9 +159,9 @@ func checkIncreasing(timestamp, highest uint64) error {
 }
 
 // awaitWrites waits until every counter has an acknowledged write that began after since.
-func (w *stalenessChecker) awaitWrites(ctx context.Context, since time.Time) error {
+func (c *stalenessChecker) awaitWrites(ctx context.Context, since time.Time) error {
 	return operator.Poll(ctx, func() error {
-		for _, p := range w.counters {
+		for _, p := range c.counters {
 			if p.began.Load() <= since.UnixNano() {
 				return fmt.Errorf("chaos: staleness checker: no write of %s was acknowledged", p.oid)
 			}
@@ -170,4 +170,4 @@ func (w *stalenessChecker) awaitWrites(ctx context.Context, since time.Time) err
 	})
 }
 
-func (w *stalenessChecker) close() error { return w.clerk.Close() }
+func (c *stalenessChecker) close() error { return c.clerk.Close() }

@@ -140,47 +140,47 @@ type eventWriter struct {
 	err      error         // of the first failed write
 }
 
-func (s *eventWriter) printf(format string, arguments ...any) {
-	if s.err == nil {
-		_, s.err = fmt.Fprintf(s.w, format, arguments...)
+func (w *eventWriter) printf(format string, arguments ...any) {
+	if w.err == nil {
+		_, w.err = fmt.Fprintf(w.w, format, arguments...)
 	}
 }
 
-func (s *eventWriter) printJSON(format string, value any) {
+func (w *eventWriter) printJSON(format string, value any) {
 	encoded, err := json.Marshal(value)
-	s.err = cmp.Or(s.err, err)
-	s.printf(format, encoded)
+	w.err = cmp.Or(w.err, err)
+	w.printf(format, encoded)
 }
 
-func (s *eventWriter) write(event clerk.Event) {
+func (w *eventWriter) write(event clerk.Event) {
 	if event.OID != "" {
-		if event.Timestamp == s.open {
-			s.printf(",")
+		if event.Timestamp == w.open {
+			w.printf(",")
 		} else {
-			s.end()
-			s.open = event.Timestamp
-			s.printf("event: change\ndata: {\"at\":\"%d\",\"changes\":[", uint64(s.open))
+			w.end()
+			w.open = event.Timestamp
+			w.printf("event: change\ndata: {\"at\":\"%d\",\"changes\":[", uint64(w.open))
 		}
-		s.printJSON("%s", change{strictjson.Bytes(event.OID), optionalBytes(event.Bytes, event.Present && !s.keysOnly), !event.Present, event.Expired})
+		w.printJSON("%s", change{strictjson.Bytes(event.OID), optionalBytes(event.Bytes, event.Present && !w.keysOnly), !event.Present, event.Expired})
 	}
-	if event.Mark < s.open {
+	if event.Mark < w.open {
 		return
 	}
-	if s.end(); event.OID == "" {
-		s.printf("event: progress\ndata: {\"at\":\"%d\"}\nid: %[1]d\n\n", uint64(event.Mark))
+	if w.end(); event.OID == "" {
+		w.printf("event: progress\ndata: {\"at\":\"%d\"}\nid: %[1]d\n\n", uint64(event.Mark))
 	}
 }
 
-func (s *eventWriter) end() {
-	if s.open != 0 {
-		s.printf("]}\nid: %d\n\n", uint64(s.open))
-		s.open = 0
+func (w *eventWriter) end() {
+	if w.open != 0 {
+		w.printf("]}\nid: %d\n\n", uint64(w.open))
+		w.open = 0
 	}
 }
 
 // writeError reports why the stream ends, unless that would complete a partial change event.
-func (s *eventWriter) writeError(body apiError) {
-	if s.open == 0 {
-		s.printJSON("event: error\ndata: %s\n\n", body)
+func (w *eventWriter) writeError(body apiError) {
+	if w.open == 0 {
+		w.printJSON("event: error\ndata: %s\n\n", body)
 	}
 }

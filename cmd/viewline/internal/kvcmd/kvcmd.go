@@ -174,22 +174,22 @@ func addSnapshotFlags(command *cobra.Command) *snapshotFlags {
 	return p
 }
 
-func (p *snapshotFlags) changed(flag string) bool { return p.command.Flags().Changed(flag) }
+func (f *snapshotFlags) changed(flag string) bool { return f.command.Flags().Changed(flag) }
 
-func (p *snapshotFlags) validate() error {
-	if p.changed("at") && p.changed("age") {
+func (f *snapshotFlags) validate() error {
+	if f.changed("at") && f.changed("age") {
 		return cli.Usagef("--at and --age cannot be used together")
 	}
 	return nil
 }
 
 // view calls read with the selected snapshot, or with a current one if neither flag is set.
-func (p *snapshotFlags) view(ctx context.Context, c *clerk.Clerk, read func(*clerk.Snapshot) error) error {
+func (f *snapshotFlags) view(ctx context.Context, c *clerk.Clerk, read func(*clerk.Snapshot) error) error {
 	switch {
-	case p.changed("at"):
-		return c.ViewAt(ctx, txn.Timestamp(p.at), read)
-	case p.changed("age"):
-		return c.ViewAgo(ctx, p.age, read)
+	case f.changed("at"):
+		return c.ViewAt(ctx, txn.Timestamp(f.at), read)
+	case f.changed("age"):
+		return c.ViewAgo(ctx, f.age, read)
 	default:
 		return c.View(ctx, read)
 	}

@@ -13,9 +13,9 @@ import (
 
 // previous returns a replica's status at the previous survey, or nil if its counters cannot be compared with it: the replica
 // missed one of the surveys, or has restarted.
-func (z *summarizer) previous(r *operator.Replica) *operator.Replica {
-	last := z.last[replicaID{r.Group, r.Replica}]
-	if r.Error != "" || last.Replica == nil || !last.at.Equal(z.at) || r.CPUSeconds < last.CPUSeconds ||
+func (sum *summarizer) previous(r *operator.Replica) *operator.Replica {
+	last := sum.last[replicaID{r.Group, r.Replica}]
+	if r.Error != "" || last.Replica == nil || !last.at.Equal(sum.at) || r.CPUSeconds < last.CPUSeconds ||
 		r.Counters["txn_committed"] < last.Counters["txn_committed"] {
 		return nil
 	}
@@ -24,8 +24,8 @@ func (z *summarizer) previous(r *operator.Replica) *operator.Replica {
 
 // addRates computes a group's rates and adds them to the cluster's. Every replica counts what it applies, also while it replays
 // its log or catches up, so those counters come from the one that had applied the most. Only a primary counts rejections.
-func (z *summarizer) addRates(total *Point, g *Group, members []operator.Replica, now time.Time) {
-	seconds, newest := now.Sub(z.at).Seconds(), uint64(0)
+func (sum *summarizer) addRates(total *Point, g *Group, members []operator.Replica, now time.Time) {
+	seconds, newest := now.Sub(sum.at).Seconds(), uint64(0)
 	if seconds <= 0 {
 		return
 	}
@@ -46,10 +46,10 @@ func (z *summarizer) addRates(total *Point, g *Group, members []operator.Replica
 	var best, bestBefore *operator.Replica
 	for i := range members {
 		r := &members[i]
-		if last := z.last[replicaID{r.Group, r.Replica}]; last.Replica != nil {
+		if last := sum.last[replicaID{r.Group, r.Replica}]; last.Replica != nil {
 			newest = max(newest, last.Applied)
 		}
-		before := z.previous(r)
+		before := sum.previous(r)
 		if before == nil || r.Witness {
 			continue
 		}

@@ -145,7 +145,7 @@ type summarizer struct {
 	at   time.Time // of the previous survey
 }
 
-func (z *summarizer) summarize(replicas []operator.Replica, now time.Time) *Summary {
+func (sum *summarizer) summarize(replicas []operator.Replica, now time.Time) *Summary {
 	assessment := operator.Assess(replicas)
 	s := &Summary{
 		Point: Point{Time: now.UnixMicro()}, Health: assessment.Health, Sentence: assessment.Sentence,
@@ -156,11 +156,11 @@ func (z *summarizer) summarize(replicas []operator.Replica, now time.Time) *Summ
 		members := replicas[:health.Members]
 		replicas = replicas[health.Members:]
 		g := Group{Group: health.Group, Backend: health.Backend, Health: health.Health, Spare: health.Spare, Primary: health.Primary}
-		z.addRates(&s.Point, &g, members, now)
+		sum.addRates(&s.Point, &g, members, now)
 		for i := range members {
 			r := &members[i]
 			id := replicaID{r.Group, r.Replica}
-			if known[id] = z.last[id]; r.Error == "" {
+			if known[id] = sum.last[id]; r.Error == "" {
 				known[id] = observation{r, now}
 			}
 			described := describeReplica(r, known[id].Replica)
@@ -181,7 +181,7 @@ func (z *summarizer) summarize(replicas []operator.Replica, now time.Time) *Summ
 		s.Nodes = append(s.Nodes, *node)
 	}
 	slices.SortFunc(s.Nodes, func(a, b Node) int { return cmp.Compare(a.Address, b.Address) })
-	z.last, z.at = known, now
+	sum.last, sum.at = known, now
 	return s
 }
 
