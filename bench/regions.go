@@ -114,10 +114,10 @@ func (r *Regions) validate() error {
 	if r.Primaries != "" && r.primaryReplica() == 0 {
 		return fmt.Errorf("%w: the primaries cannot be in %s, which has no replica", ErrOptions, r.Primaries)
 	}
-	inhabited := append(slices.Sorted(maps.Values(r.Replicas)), r.Clients)
+	usedRegions := append(slices.Sorted(maps.Values(r.Replicas)), r.Clients)
 	var missing error
-	for i, a := range inhabited {
-		for _, b := range inhabited[i+1:] {
+	for i, a := range usedRegions {
+		for _, b := range usedRegions[i+1:] {
 			if _, known := r.RoundTrips[regionPair(a, b)]; a != b && !known {
 				missing = fmt.Errorf("%w: the regions lack the round-trip time for %s", ErrOptions, regionPair(a, b))
 			}
@@ -125,7 +125,7 @@ func (r *Regions) validate() error {
 	}
 	for pair := range r.RoundTrips {
 		var a, b string
-		if _, err := fmt.Sscan(pair, &a, &b); err != nil || !slices.Contains(inhabited, a) || !slices.Contains(inhabited, b) {
+		if _, err := fmt.Sscan(pair, &a, &b); err != nil || !slices.Contains(usedRegions, a) || !slices.Contains(usedRegions, b) {
 			missing = errors.Join(missing, fmt.Errorf("%w: the round trip %s names a region without replicas or clients", ErrOptions, pair))
 		}
 	}

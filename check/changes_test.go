@@ -14,8 +14,8 @@ import (
 )
 
 // does adds a write of any kind.
-func (b builder) does(kind txn.WriteKind, oid, value string, lasts uint64) builder {
-	entry := txn.WriteEntry{OID: oid, Kind: kind, Lasts: lasts}
+func (b builder) does(kind txn.WriteKind, oid, value string, ttl uint64) builder {
+	entry := txn.WriteEntry{OID: oid, Kind: kind, Lasts: ttl}
 	if kind != txn.Delete {
 		entry.Value = []byte(value)
 	}
@@ -161,16 +161,16 @@ func storeHistory(random *rand.Rand) (history []Transaction, some *Read) {
 			if random.IntN(2) == 0 {
 				continue
 			}
-			kind, lasts := txn.WriteKind(1+random.IntN(int(txn.SetIfAbsent))), uint64(0)
+			kind, ttl := txn.WriteKind(1+random.IntN(int(txn.SetIfAbsent))), uint64(0)
 			if kind == txn.Put || kind == txn.SetIfAbsent {
-				lasts = uint64(random.IntN(4)) * 1000
+				ttl = uint64(random.IntN(4)) * 1000
 			}
-			b = b.does(kind, oid, strconv.Itoa(random.IntN(10)), lasts)
+			b = b.does(kind, oid, strconv.Itoa(random.IntN(10)), ttl)
 			value, exists, _ := b.Writes[len(b.Writes)-1].Entry.Apply(o.value, present)
 			next := object{value: value, version: ts, expires: o.expires}
 			if !present || kind == txn.Put {
-				if next.expires = ^txn.Timestamp(0); lasts > 0 {
-					next.expires = ts + txn.TimestampAt(lasts)
+				if next.expires = ^txn.Timestamp(0); ttl > 0 {
+					next.expires = ts + txn.TimestampAt(ttl)
 				}
 			}
 			if store[oid] = next; !exists {

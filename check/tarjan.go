@@ -93,16 +93,16 @@ func (g *graph) cycle(component []int32) *Cycle {
 		from int32
 		arc  arc
 	}
-	came := map[int32]step{}
+	reachedBy := map[int32]step{}
 	for queue := []int32{start}; len(queue) > 0; queue = queue[1:] {
 		for _, a := range g.arcs[queue[0]] {
-			if _, seen := came[a.to]; seen || !inside[a.to] {
+			if _, seen := reachedBy[a.to]; seen || !inside[a.to] {
 				continue
 			}
-			came[a.to] = step{from: queue[0], arc: a}
+			reachedBy[a.to] = step{from: queue[0], arc: a}
 			queue = append(queue, a.to)
 		}
-		if _, back := came[start]; back {
+		if _, back := reachedBy[start]; back {
 			break
 		}
 	}
@@ -110,7 +110,7 @@ func (g *graph) cycle(component []int32) *Cycle {
 	found := &Cycle{}
 	to := &g.history[start]
 	for node := start; ; {
-		s := came[node]
+		s := reachedBy[node]
 		if int(s.from) < len(g.history) {
 			edge := Edge{From: &g.history[s.from], To: to, Kind: s.arc.kind}
 			if s.arc.object >= 0 {

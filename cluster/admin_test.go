@@ -295,11 +295,11 @@ func membersChange(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
 	primary, err := c.Primary(within(t), 2)
 	require.NoError(t, err)
-	newcomer, err := c.AddNode(within(t), 2)
+	learner, err := c.AddNode(within(t), 2)
 	require.NoError(t, err)
 	awaitMoved(t, c, "viewline_replication_learners")
-	leaver := primary%3 + 1
-	require.NoError(t, c.ChangeMembers(within(t), 2, []uint32{newcomer}, []uint32{leaver}))
+	departing := primary%3 + 1
+	require.NoError(t, c.ChangeMembers(within(t), 2, []uint32{learner}, []uint32{departing}))
 	require.NoError(t, c.AwaitHealthy(within(t)))
 }
 

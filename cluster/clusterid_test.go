@@ -79,10 +79,10 @@ func TestAClerkOfTheWrongClusterFailsWhenTheOthersAnswer(t *testing.T) {
 		other, _ := impostor(t, c, 1)
 		require.NoError(t, c.Kill(cluster.CoordinatorGroup, 2))
 		require.NoError(t, c.Kill(cluster.CoordinatorGroup, 3))
-		misled := clustertest.Clerk(t, c)
+		staleClerk := clustertest.Clerk(t, c)
 		require.NoError(t, c.Restart(cluster.CoordinatorGroup, 2))
 		time.Sleep(6 * time.Second)
-		requireBothIDs(t, misled.Put(aMinute(t), "k", nil), own, other)
+		requireBothIDs(t, staleClerk.Put(aMinute(t), "k", nil), own, other)
 	})
 }
 

@@ -15,11 +15,11 @@ import (
 	"github.com/viewline/viewline/internal/testutil"
 )
 
-// TestObjectsAreLinearizable reads single keys with Get and GetLatest while primaries are killed, cut off and
+// TestKeysAreLinearizable reads single keys with Get and GetLatest while primaries are killed, cut off and
 // paused. Every value is written only once, so each read identifies its writer.
-func TestObjectsAreLinearizable(t *testing.T) { onBackendsInFull(t, testObjectsAreLinearizable) }
+func TestKeysAreLinearizable(t *testing.T) { onBackendsInFull(t, testKeysAreLinearizable) }
 
-func testObjectsAreLinearizable(t *testing.T, backend string) {
+func testKeysAreLinearizable(t *testing.T, backend string) {
 	c := startOn(t, backend, cluster.Options{})
 	oids := []string{onShard(clustertest.Clerk(t, c), 1, "x"), onShard(clustertest.Clerk(t, c), 2, "y"), onShard(clustertest.Clerk(t, c), 1, "z")}
 	h := registers.New(func(r *rand.Rand) string { return oids[r.IntN(len(oids))] }, time.Minute)
@@ -33,9 +33,9 @@ func testObjectsAreLinearizable(t *testing.T, backend string) {
 		group := []uint32{1, cluster.CoordinatorGroup, 2, 1}[round]
 		primary, err := c.Primary(within(t), group)
 		require.NoError(t, err)
-		mend := fault(group, primary)
+		heal := fault(group, primary)
 		awaitProgress(t, h, 150)
-		mend()
+		heal()
 		awaitProgress(t, h, 50)
 		require.NoError(t, c.AwaitHealthy(within(t)))
 	}
@@ -53,7 +53,7 @@ func awaitProgress(t *testing.T, h *registers.History, more int) {
 }
 
 // faultsOf returns faults of a primary, each with the function that ends it.
-func faultsOf(t *testing.T, c *cluster.Cluster) []func(group, primary uint32) (mend func()) {
+func faultsOf(t *testing.T, c *cluster.Cluster) []func(group, primary uint32) (heal func()) {
 	must := func(err error) {
 		t.Helper()
 		require.NoError(t, err)

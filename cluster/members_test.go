@@ -27,12 +27,12 @@ func testMembersChange(t *testing.T, backend string) {
 		}
 	}
 	write()
-	newcomers := make([]uint32, 2)
-	for i := range newcomers {
+	learners := make([]uint32, 2)
+	for i := range learners {
 		replica, err := c.AddNode(within(t), 1)
 		require.NoError(t, err)
 		require.EqualValues(t, 4+i, replica)
-		newcomers[i] = replica
+		learners[i] = replica
 		require.NoError(t, c.ChangeMembers(within(t), 1, []uint32{replica}, nil))
 		write()
 	}

@@ -33,13 +33,13 @@ func testEveryMemberIsReplaced(t *testing.T, backend string) {
 	driver.Start(ledger.Step, workload.Options{Clerks: []*clerk.Clerk{connected}, Clients: 4, Pause: 50 * time.Millisecond, Timeout: 8 * testTimeout})
 	replace := func(group uint32, gone ...uint32) {
 		t.Helper()
-		var newcomers []uint32
+		var learners []uint32
 		for range gone {
 			replica, err := c.AddNode(ctx, group)
 			require.NoError(t, err)
-			newcomers = append(newcomers, replica)
+			learners = append(learners, replica)
 		}
-		require.NoError(t, c.ChangeMembers(ctx, group, newcomers, gone))
+		require.NoError(t, c.ChangeMembers(ctx, group, learners, gone))
 		awaitTransfers(t, ledger, 20)
 	}
 	for _, group := range []uint32{1, cluster.CoordinatorGroup} {
@@ -52,13 +52,13 @@ func testEveryMemberIsReplaced(t *testing.T, backend string) {
 	require.NoError(t, c.Kill(1, 3))
 	require.NoError(t, c.AwaitHealthy(ctx))
 
-	newcomer, err := clerk.Dial(ctx, clerk.Options{DialOptions: onNetwork, Coordinators: first})
+	learner, err := clerk.Dial(ctx, clerk.Options{DialOptions: onNetwork, Coordinators: first})
 	require.NoError(t, err)
-	defer func() { require.NoError(t, newcomer.Close()) }()
-	total, err := ledger.CheckTotal(ctx, newcomer)
+	defer func() { require.NoError(t, learner.Close()) }()
+	total, err := ledger.CheckTotal(ctx, learner)
 	require.NoError(t, err)
 	require.EqualValues(t, accounts*bank.Initial, total)
-	require.NoError(t, bank.NewTransfer(newcomer, "newcomer", 1, 2, 5).Do(ctx, newcomer))
+	require.NoError(t, bank.NewTransfer(learner, "newcomer", 1, 2, 5).Do(ctx, learner))
 
 	require.NoError(t, c.Kill(cluster.CoordinatorGroup, 3)) // the last coordinator that is in the shards' files
 	for replica := uint32(1); replica <= 3; replica++ {

@@ -16,7 +16,7 @@ import (
 // data at the right time. This holds whether the members exchange their clock readings, or the others are of a version
 // that does not report its clock.
 func TestOneWrongClockDoesNotAffectTimestamps(t *testing.T) {
-	for name, told := range map[string]bool{"clocks are compared": true, "the others report no clock": false} {
+	for name, announced := range map[string]bool{"clocks are compared": true, "the others report no clock": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var off [3]atomic.Int64
@@ -28,7 +28,7 @@ func TestOneWrongClockDoesNotAffectTimestamps(t *testing.T) {
 					o.Now = func() time.Time { return clock(self) }
 					o.Clocks = func() (others []time.Time) {
 						for i := range off {
-							if told && i != self {
+							if announced && i != self {
 								others = append(others, clock(i))
 							}
 						}
@@ -38,14 +38,14 @@ func TestOneWrongClockDoesNotAffectTimestamps(t *testing.T) {
 				next := func(m *member) int64 {
 					return int64(txn.Timestamp((<-m.ask(timestamps(1), time.Time{})).GetTimestamps().GetFirst()).Millis())
 				}
-				g.lead(g.members[0], false)
+				g.elect(g.members[0], false)
 				last := next(g.members[0])
 				for i, ahead := range []time.Duration{0, -8 * time.Hour, 8 * time.Hour, 0} {
 					synctest.Wait()
 					off[(i+2)%3].Store(0)
 					off[i%3].Store(int64(ahead))
 					time.Sleep(time.Second)
-					g.lead(g.members[i%3], false)
+					g.elect(g.members[i%3], false)
 					for range 60 {
 						time.Sleep(time.Minute)
 						next(g.members[i%3])

@@ -29,7 +29,7 @@ func TestCommonTimestamp(t *testing.T) {
 			return answer.GetTimestamps()
 		}
 		old, next := g.members[0], g.members[1]
-		g.lead(old, false)
+		g.elect(old, false)
 		earlier := ask(old, timestamps(1)).GetFirst()
 		first := ask(old, common(1, earlier))
 		between := ask(old, timestamps(1)).GetFirst()
@@ -39,7 +39,7 @@ func TestCommonTimestamp(t *testing.T) {
 		require.Equal(t, first.GetFirst(), ask(old, common(1, earlier)).GetFirst())
 		require.Greater(t, ask(old, common(2, earlier)).GetFirst(), between)
 
-		g.lead(next, false)
+		g.elect(next, false)
 		require.Zero(t, ask(next, common(1, earlier)).GetFirst())
 		require.NotZero(t, ask(next, common(3, ask(next, timestamps(1)).GetFirst())).GetFirst())
 

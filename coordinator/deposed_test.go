@@ -18,7 +18,7 @@ import (
 // successor issues after that response.
 func deposed(t *testing.T, g *group) (before uint64, answer *pb.Response, after uint64) {
 	old, next := g.members[0], g.members[1]
-	g.lead(old, false)
+	g.elect(old, false)
 	require.NotNil(t, (<-old.ask(timestamps(1), time.Time{})).GetTimestamps())
 	old.holds(true)
 	asked := old.ask(timestamps(1), time.Time{})
@@ -33,7 +33,7 @@ func deposed(t *testing.T, g *group) (before uint64, answer *pb.Response, after 
 	g.mu.Unlock()
 
 	time.Sleep(5 * time.Second) // longer than the headroom
-	g.lead(next, true)
+	g.elect(next, true)
 	before = (<-next.ask(timestamps(1), time.Time{})).GetTimestamps().GetFirst()
 
 	g.mu.Lock()

@@ -24,7 +24,7 @@ func TestTimestampsKeepRealTimeAcrossFailovers(t *testing.T) {
 		g := newGroup(t, 3, nil)
 		for round := range 100 {
 			m := g.members[round%3]
-			g.lead(m, false)
+			g.elect(m, false)
 			if round%4 == 3 { // three of four primaries fail before they serve
 				issued, took := timestampTime(m)
 				require.WithinRange(t, issued, time.Now().Add(-2*time.Millisecond), time.Now(), "round %d", round)
@@ -39,7 +39,7 @@ func TestTimestampsKeepRealTimeAcrossFailovers(t *testing.T) {
 func TestAPreparedHandoverDoesNotInterruptTimestamps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 3, nil)
-		g.lead(g.members[0], false)
+		g.elect(g.members[0], false)
 		for round := range 10 {
 			old, next := g.members[round%3], g.members[(round+1)%3]
 			time.Sleep(time.Duration(round) * 70 * time.Millisecond)
@@ -49,7 +49,7 @@ func TestAPreparedHandoverDoesNotInterruptTimestamps(t *testing.T) {
 				require.Zero(t, took)
 				time.Sleep(time.Millisecond)
 			}
-			g.lead(next, false)
+			g.elect(next, false)
 			issued, took := timestampTime(next)
 			require.LessOrEqual(t, took, 20*time.Millisecond)
 			require.False(t, issued.After(time.Now()))
@@ -67,9 +67,9 @@ func TestAClockFarBehindDelaysAFailoverBy3Seconds(t *testing.T) {
 				o.Now = func() time.Time { return time.Now().Add(-time.Hour) }
 			}
 		})
-		g.lead(g.members[0], false)
+		g.elect(g.members[0], false)
 		before, _ := timestampTime(g.members[0])
-		g.lead(g.members[1], false)
+		g.elect(g.members[1], false)
 		after, took := timestampTime(g.members[1])
 		require.Equal(t, 3*time.Second, took)
 		require.True(t, after.After(before))
@@ -84,7 +84,7 @@ func TestASlowGroupSetsTheMarkFurtherAhead(t *testing.T) {
 		m.mu.Lock()
 		m.holdOps = true
 		m.mu.Unlock()
-		g.lead(m, false)
+		g.elect(m, false)
 		answer := m.ask(timestamps(1), time.Time{})
 		for range 2 {
 			time.Sleep(time.Second)

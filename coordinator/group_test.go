@@ -57,16 +57,16 @@ type member struct {
 	server *Server
 	events chan replication.Event
 
-	mu       sync.Mutex // guards the fields below; locked after the group's mutex
-	believes bool       // that it is the primary; only its events and status report it
-	view     replication.ViewNumber
-	hold     bool // read barriers are delayed
-	holdOps  bool // operations are delayed
-	held     []func()
-	failures []error // of the next operations and read barriers
-	rounds   int
-	submits  int
-	looks    int // calls of Status
+	mu            sync.Mutex // guards the fields below; locked after the group's mutex
+	claimsPrimary bool       // that it is the primary; only its events and status report it
+	view          replication.ViewNumber
+	hold          bool // read barriers are delayed
+	holdOps       bool // operations are delayed
+	held          []func()
+	failures      []error // of the next operations and read barriers
+	rounds        int
+	submits       int
+	looks         int // calls of Status
 }
 
 func newGroup(t *testing.T, size int, change func(*Options)) *group {
@@ -98,8 +98,8 @@ func newGroup(t *testing.T, size int, change func(*Options)) *group {
 	return g
 }
 
-// lead makes a member the primary of the next view. If deaf is set, former primaries are not notified.
-func (g *group) lead(m *member, deaf bool) {
+// elect makes a member the primary of the next view. If deaf is set, former primaries are not notified.
+func (g *group) elect(m *member, deaf bool) {
 	g.mu.Lock()
 	before := g.primary
 	g.primary = m
@@ -116,7 +116,7 @@ func (g *group) lead(m *member, deaf bool) {
 
 func (m *member) tell(leads bool, view replication.ViewNumber) {
 	m.mu.Lock()
-	m.believes, m.view = leads, view
+	m.claimsPrimary, m.view = leads, view
 	m.mu.Unlock()
 	select {
 	case <-m.events:
@@ -235,11 +235,11 @@ func (m *member) Status() replication.Status {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.looks++
-	status := replication.Status{Replica: m.id, View: m.view, Leading: m.believes}
+	status := replication.Status{Replica: m.id, View: m.view, Leading: m.claimsPrimary}
 	if m.group.primary != nil {
 		status.Primary = m.group.primary.id
 	}
-	if m.believes {
+	if m.claimsPrimary {
 		status.Primary = m.id
 	}
 	return status

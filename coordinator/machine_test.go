@@ -96,13 +96,13 @@ func TestRestoreRejectsMalformedCheckpoints(t *testing.T) {
 		require.NoError(t, err)
 		return encoded
 	}
-	spoilt := layoutMessage()
-	spoilt.Slots[3] = 99
+	corrupted := layoutMessage()
+	corrupted.Slots[3] = 99
 	for name, encoded := range map[string][]byte{
 		"nothing":            nil,
 		"rubbish":            []byte("rubbish"),
 		"another version":    marshal(&pb.CoordinatorCheckpoint{Version: 2}),
-		"a malformed layout": marshal(&pb.CoordinatorCheckpoint{Version: 1, Map: spoilt}),
+		"a malformed layout": marshal(&pb.CoordinatorCheckpoint{Version: 1, Map: corrupted}),
 	} {
 		require.ErrorIs(t, newMachine(t).Restore(bytes.NewReader(encoded)), ErrCheckpoint, name)
 	}

@@ -24,10 +24,10 @@ func TestAReportChangesTheMembers(t *testing.T) {
 		g := newGroup(t, 2, nil)
 		n := newNetwork(t, g)
 		primary := g.members[0]
-		g.lead(primary, false)
+		g.elect(primary, false)
 		require.Nil(t, (<-primary.ask(report(1, 4, 1, "a1"), time.Time{})).GetError())
-		news, _ := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1})
-		require.EqualValues(t, 1, (<-news).GetMap().GetVersion())
+		update, _ := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1})
+		require.EqualValues(t, 1, (<-update).GetMap().GetVersion())
 
 		require.Nil(t, (<-primary.ask(successor(1, 7), time.Time{})).GetError())
 		for _, m := range g.members {
@@ -39,19 +39,19 @@ func TestAReportChangesTheMembers(t *testing.T) {
 		known, _ := primary.server.primaries.Of(1)
 		require.EqualValues(t, 4, known.Replica)
 		var changed *pb.ShardMap
-		var told *pb.Primary
-		for changed == nil || told == nil {
-			next := <-news
+		var announced *pb.Primary
+		for changed == nil || announced == nil {
+			next := <-update
 			if next.GetMap() != nil {
 				changed = next.GetMap()
 			}
 			for _, each := range next.GetPrimaries() {
-				told = each
+				announced = each
 			}
 		}
 		require.EqualValues(t, 2, changed.GetVersion())
 		require.EqualValues(t, 1, changed.GetShards()[0].GetEpoch())
-		require.Equal(t, "a4", told.GetAddress())
+		require.Equal(t, "a4", announced.GetAddress())
 
 		_, before := primary.asked()
 		for _, late := range []*pb.Request{report(1, 5, 1, "a1"), report(1, 99, 2, "a2"), reportOf(&pb.Primary{Group: 1, Epoch: 2, View: 9, Replica: 1, Address: "a1"}, memberAt(2, "a2"))} {
@@ -62,7 +62,7 @@ func TestAReportChangesTheMembers(t *testing.T) {
 		require.Equal(t, before, after, "a report that changes nothing is not logged")
 		require.EqualValues(t, 2, primary.state().Map().Version)
 
-		g.lead(g.members[1], false) // the next primary of the coordinator continues from there
+		g.elect(g.members[1], false) // the next primary of the coordinator continues from there
 		require.Nil(t, (<-g.members[1].ask(successor(1, 9), time.Time{})).GetError())
 		require.EqualValues(t, 2, primary.state().Map().Version)
 	})
@@ -74,7 +74,7 @@ func TestReportsShareAChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1, nil)
 		m := g.members[0]
-		g.lead(m, false)
+		g.elect(m, false)
 		_, before := m.asked()
 		m.holdsOps(true)
 		began := time.Now()
@@ -103,7 +103,7 @@ func TestFailedMembershipChangeMustBeRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2, nil)
 		m := g.members[0]
-		g.lead(m, false)
+		g.elect(m, false)
 		for _, failure := range []error{replication.ErrOverloaded, errors.Join(replication.ErrOutcomeUnknown)} {
 			m.fails(failure)
 			require.Equal(t, pb.Code_CODE_UNAVAILABLE, (<-m.ask(successor(1, 7), time.Time{})).GetError().GetCode())
@@ -111,7 +111,7 @@ func TestFailedMembershipChangeMustBeRetried(t *testing.T) {
 		}
 		m.holdsOps(true)
 		waiting := m.ask(successor(1, 7), time.Time{})
-		g.lead(g.members[1], false)
+		g.elect(g.members[1], false)
 		require.Equal(t, pb.Code_CODE_NOT_PRIMARY, (<-waiting).GetError().GetCode(), "it is no longer the primary")
 		m.holdsOps(false)
 		require.Empty(t, waiting)
@@ -128,7 +128,7 @@ func TestTheCoordinatorsOwnMembers(t *testing.T) {
 		})
 		n := newNetwork(t, g)
 		g.reconfigured(0, replication.Member{ID: 1}, replication.Member{ID: 2}, replication.Member{ID: 3})
-		g.lead(g.members[0], false)
+		g.elect(g.members[0], false)
 		left, _ := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1})
 		first := <-left
 		require.False(t, first.GetNotMember())
@@ -138,7 +138,7 @@ func TestTheCoordinatorsOwnMembers(t *testing.T) {
 		_, before := g.members[0].asked()
 
 		g.reconfigured(4, replication.Member{ID: 2}, replication.Member{ID: 3})
-		g.lead(g.members[1], false)
+		g.elect(g.members[1], false)
 		require.NotNil(t, (<-g.members[1].ask(timestamps(1), time.Time{})).GetTimestamps())
 		time.Sleep(DefaultTickInterval)
 		for _, m := range g.members {
@@ -147,13 +147,13 @@ func TestTheCoordinatorsOwnMembers(t *testing.T) {
 			require.Len(t, group.Members, 2)
 			require.EqualValues(t, 2, m.state().Map().Version)
 		}
-		var told *pb.WatchMapResponse
-		for told.GetCoordinator() == nil {
-			told = <-left
+		var announced *pb.WatchMapResponse
+		for announced.GetCoordinator() == nil {
+			announced = <-left
 		}
-		require.True(t, told.GetNotMember())
-		require.EqualValues(t, 4, told.GetCoordinator().GetEpoch())
-		require.Equal(t, "c2", told.GetCoordinator().GetMembers()[0].GetAddress())
+		require.True(t, announced.GetNotMember())
+		require.EqualValues(t, 4, announced.GetCoordinator().GetEpoch())
+		require.Equal(t, "c2", announced.GetCoordinator().GetMembers()[0].GetAddress())
 
 		time.Sleep(10 * DefaultTickInterval)
 		_, submits := g.members[1].asked()
@@ -171,7 +171,7 @@ func TestAMemberWithoutAnAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1, func(o *Options) { o.AddressOf = func(replication.ReplicaID) string { return "" } })
 		g.reconfigured(1, replication.Member{ID: 1}, replication.Member{ID: 2})
-		g.lead(g.members[0], false)
+		g.elect(g.members[0], false)
 		time.Sleep(time.Second)
 		require.Zero(t, g.members[0].state().Map().Coordinator.Epoch)
 		require.Nil(t, g.members[0].server.membership.group)

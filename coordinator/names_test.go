@@ -76,9 +76,9 @@ func TestRangeMapEncoding(t *testing.T) {
 			o.Body = &pb.CoordinatorOperation_RaiseMark{RaiseMark: &pb.RaiseMark{Mark: 1}}
 		},
 	} {
-		spoilt := proto.Clone(&message).(*pb.CoordinatorOperation)
-		spoil(spoilt)
-		bytes, err := proto.Marshal(spoilt)
+		corrupted := proto.Clone(&message).(*pb.CoordinatorOperation)
+		spoil(corrupted)
+		bytes, err := proto.Marshal(corrupted)
 		require.NoError(t, err)
 		_, err = decodeOperation(bytes)
 		require.ErrorIs(t, err, ErrOperation, name)
@@ -90,13 +90,13 @@ func TestOlderWatchersAreRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1, func(o *Options) { o.Layout = namesMessage() })
 		n := newNetwork(t, g)
-		g.lead(g.members[0], false)
+		g.elect(g.members[0], false)
 		_, end := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1})
 		err := <-end
 		require.Equal(t, codes.FailedPrecondition, status.Code(err))
 		require.ErrorContains(t, err, "use a newer release")
-		news, _ := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1, Placement: true})
-		require.Equal(t, pb.Technique_TECHNIQUE_NAMES, (<-news).GetMap().GetTechnique())
+		update, _ := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1, Placement: true})
+		require.Equal(t, pb.Technique_TECHNIQUE_NAMES, (<-update).GetMap().GetTechnique())
 	})
 }
 
@@ -107,12 +107,12 @@ func TestWatchersWithoutHashTagsAreRefused(t *testing.T) {
 		layout.Technique, layout.Placement = pb.Technique_TECHNIQUE_TAGS, &pb.Placement{Tags: true}
 		g := newGroup(t, 1, func(o *Options) { o.Layout = layout })
 		n := newNetwork(t, g)
-		g.lead(g.members[0], false)
+		g.elect(g.members[0], false)
 		maps, end := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1, Placement: true})
 		require.Nil(t, <-maps)
 		require.ErrorContains(t, <-end, "places keys by hash tags, which this client does not support")
-		news, _ := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1, Tags: true})
-		require.True(t, (<-news).GetMap().GetPlacement().GetTags())
+		update, _ := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1, Tags: true})
+		require.True(t, (<-update).GetMap().GetPlacement().GetTags())
 
 		layout.Technique = pb.Technique_TECHNIQUE_NAMES
 		_, err := parseMap(layout)

@@ -37,7 +37,7 @@ func TestFirstPrimaryBootstraps(t *testing.T) {
 		primary, backup := g.members[0], g.members[1]
 		synctest.Wait()
 		require.Equal(t, pb.Code_CODE_UNAVAILABLE, (<-primary.ask(timestamps(1), time.Time{})).GetError().GetCode(), "there is no primary")
-		g.lead(primary, false)
+		g.elect(primary, false)
 		response := <-primary.ask(timestamps(3), time.Time{})
 		require.Equal(t, uint32(3), response.GetTimestamps().GetCount())
 		require.Equal(t, txn.TimestampAt(uint64(time.Now().UnixMilli())), txn.Timestamp(response.GetTimestamps().GetFirst()))
@@ -52,7 +52,7 @@ func TestFirstPrimaryBootstraps(t *testing.T) {
 		require.Equal(t, "c1", refusal.GetPrimaryAddress())
 		require.Equal(t, uint64(1), refusal.GetView())
 
-		g.lead(backup, false)
+		g.elect(backup, false)
 		<-backup.ask(timestamps(1), time.Time{})
 		_, submits = backup.asked()
 		require.Equal(t, 1, submits, "only the high-water mark: the layout already exists")
@@ -65,7 +65,7 @@ func TestWaitingRequestsShareAReadBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1, nil)
 		m := g.members[0]
-		g.lead(m, false)
+		g.elect(m, false)
 		m.holds(true)
 		first := m.ask(timestamps(1), time.Time{})
 		var rest []<-chan *pb.Response
@@ -103,14 +103,14 @@ func TestDeposedPrimaryIssuesNoTimestamps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 3, nil)
 		old, next := g.members[0], g.members[1]
-		g.lead(old, false)
+		g.elect(old, false)
 		before := (<-old.ask(timestamps(1), time.Time{})).GetTimestamps().GetFirst()
-		g.lead(next, true)
+		g.elect(next, true)
 		after := (<-next.ask(timestamps(1), time.Time{})).GetTimestamps().GetFirst()
 		require.Greater(t, after, before)
 		require.NotNil(t, (<-old.ask(timestamps(1), time.Time{})).GetError(), "unaware of the view change")
 
-		g.lead(old, false)
+		g.elect(old, false)
 		time.Sleep(time.Second) // until the clock has reached the inherited high-water mark
 		old.holds(true)
 		pending := old.ask(timestamps(1), time.Time{})
@@ -123,7 +123,7 @@ func TestDeposedPrimaryIssuesNoTimestamps(t *testing.T) {
 		require.NotNil(t, (<-pending).GetError())
 		late()
 		require.Empty(t, pending, "exactly one response")
-		g.lead(old, false)
+		g.elect(old, false)
 		fresh := old.ask(timestamps(1), time.Time{})
 		late()
 		require.Empty(t, pending, "nor again as primary of the next view")
@@ -145,7 +145,7 @@ func TestTimestampsRiseOverFailovers(t *testing.T) {
 		last := uint64(0)
 		for round := range 6 {
 			m := g.members[round%3]
-			g.lead(m, false)
+			g.elect(m, false)
 			for range 5 {
 				got := (<-m.ask(timestamps(10), time.Time{})).GetTimestamps()
 				require.Greater(t, got.GetFirst(), last)
@@ -162,7 +162,7 @@ func TestMarkIsRaisedInTheBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1, nil)
 		m := g.members[0]
-		g.lead(m, false)
+		g.elect(m, false)
 		for range 3600 {
 			require.NotNil(t, (<-m.ask(timestamps(1), time.Time{})).GetTimestamps())
 			time.Sleep(time.Second)
@@ -178,7 +178,7 @@ func TestMarkIsRaisedInTheBackground(t *testing.T) {
 func TestIdleCoordinatorRarelyWakes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2, nil)
-		g.lead(g.members[0], false)
+		g.elect(g.members[0], false)
 		looks := func(m *member) int {
 			m.mu.Lock()
 			defer m.mu.Unlock()
@@ -204,16 +204,16 @@ func TestRequestsWaitForTheHighWaterMark(t *testing.T) {
 			o.TickInterval = time.Second
 		})
 		m := g.members[0]
-		g.lead(m, false)
+		g.elect(m, false)
 		<-m.ask(timestamps(1), time.Time{})
 		synctest.Wait()
 		jump = time.Minute
 		time.Sleep(10 * time.Millisecond)
 		m.fails(nil, replication.ErrOutcomeUnknown, replication.ErrOverloaded) // read barriers succeed, raising the mark fails
-		hurried := m.ask(timestamps(1), time.Now().Add(500*time.Millisecond))
-		patient := m.ask(timestamps(1), time.Time{})
-		require.Equal(t, pb.Code_CODE_DEADLINE, (<-hurried).GetError().GetCode())
-		require.Greater(t, txn.Timestamp((<-patient).GetTimestamps().GetFirst()).Millis(), uint64(time.Now().Add(30*time.Second).UnixMilli()))
+		withDeadline := m.ask(timestamps(1), time.Now().Add(500*time.Millisecond))
+		withoutDeadline := m.ask(timestamps(1), time.Time{})
+		require.Equal(t, pb.Code_CODE_DEADLINE, (<-withDeadline).GetError().GetCode())
+		require.Greater(t, txn.Timestamp((<-withoutDeadline).GetTimestamps().GetFirst()).Millis(), uint64(time.Now().Add(30*time.Second).UnixMilli()))
 		require.Positive(t, m.lowMarks())
 	})
 }
@@ -223,16 +223,16 @@ func TestDeadlineEndsAStalledReadBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1, nil)
 		m := g.members[0]
-		g.lead(m, false)
+		g.elect(m, false)
 		m.holds(true)
 		began := time.Now()
 		inRound, behind := m.ask(timestamps(1), began.Add(time.Second)), m.ask(bound(), began.Add(2*time.Second))
 		require.Equal(t, pb.Code_CODE_DEADLINE, (<-inRound).GetError().GetCode())
 		require.InDelta(t, time.Second, time.Since(began), float64(DefaultTickInterval))
 		require.Equal(t, pb.Code_CODE_DEADLINE, (<-behind).GetError().GetCode())
-		patient := m.ask(timestamps(1), time.Time{})
+		withoutDeadline := m.ask(timestamps(1), time.Time{})
 		m.holds(false)
-		require.NotNil(t, (<-patient).GetTimestamps())
+		require.NotNil(t, (<-withoutDeadline).GetTimestamps())
 		require.Empty(t, inRound)
 	})
 }
@@ -241,7 +241,7 @@ func TestInvalidRequestsAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1, func(o *Options) { o.WaitingMax = 5 })
 		m := g.members[0]
-		g.lead(m, false)
+		g.elect(m, false)
 		long := string(make([]byte, txn.OIDBytesMax+1))
 		many := whoServes(make([]string, txn.WhoServesOIDsMax+1)...)
 		for i, c := range []struct {
@@ -283,7 +283,7 @@ func TestWhoServes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2, nil)
 		m := g.members[0]
-		g.lead(m, false)
+		g.elect(m, false)
 		require.Nil(t, (<-m.ask(report(1, 4, 2, "a2"), time.Time{})).GetError())
 		require.Nil(t, (<-m.ask(report(1, 3, 1, "a1"), time.Time{})).GetError(), "an outdated report is accepted but ignored")
 		var oids []string
@@ -309,7 +309,7 @@ func TestCloseFailsWaitingRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1, nil)
 		m := g.members[0]
-		g.lead(m, false)
+		g.elect(m, false)
 		m.holds(true)
 		inRound, waiting := m.ask(timestamps(1), time.Time{}), m.ask(bound(), time.Time{})
 		require.NoError(t, m.server.Close())
@@ -324,7 +324,7 @@ func TestCloseFailsWaitingRequests(t *testing.T) {
 func TestDescribe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2, nil)
-		g.lead(g.members[0], false)
+		g.elect(g.members[0], false)
 		<-g.members[0].ask(timestamps(7), time.Time{})
 		var primary, backup pb.ReplicaStatus
 		g.members[0].server.Describe(&primary, true)

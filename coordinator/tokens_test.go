@@ -18,7 +18,7 @@ func TestTheKeyOfATokenNeedsANodeAndAReadBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1, func(o *Options) { o.Format = state.FormatRoster })
 		primary, key := g.members[0], bytes.Repeat([]byte{7}, roster.TokenKeyBytes)
-		g.lead(primary, false)
+		g.elect(primary, false)
 		<-primary.ask(timestamps(1), time.Time{})
 		primary.server.run.Step(func() {
 			policy := &roster.Policy{Mode: roster.Off, Replicas: 1, DeadAfterMillis: roster.DeadAfterMillisMin}

@@ -72,7 +72,7 @@ func TestUsers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1, nil)
 		m := g.members[0]
-		g.lead(m, false)
+		g.elect(m, false)
 		ask := func(request *pb.Request) *pb.Response { return <-m.ask(request, time.Time{}) }
 		code := func(request *pb.Request) pb.Code { return ask(request).GetError().GetCode() }
 		require.Equal(t, pb.Code_CODE_VERSION, code(changeUser(0, root(), false)), "the log has no users yet")
@@ -111,7 +111,7 @@ func TestUsersNeedAReadBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1, nil)
 		m := g.members[0]
-		g.lead(m, false)
+		g.elect(m, false)
 		synctest.Wait()
 		m.holds(true)
 		answer := m.ask(usersSince(), time.Time{})

@@ -63,19 +63,19 @@ func (n *network) watch(t *testing.T, address string, request *pb.WatchMapReques
 	t.Cleanup(func() { require.NoError(t, connection.Close()) })
 	stream, err := pb.NewMapServiceClient(connection).WatchMap(t.Context(), request)
 	require.NoError(t, err)
-	news, end := make(chan *pb.WatchMapResponse, 1000), make(chan error, 1)
+	update, end := make(chan *pb.WatchMapResponse, 1000), make(chan error, 1)
 	go func() {
-		defer close(news)
+		defer close(update)
 		for {
 			one, err := stream.Recv()
 			if err != nil {
 				end <- err
 				return
 			}
-			news <- one
+			update <- one
 		}
 	}()
-	return news, end
+	return update, end
 }
 
 // sessions is the session service, with one response in each frame; the first frame is the handshake.
@@ -115,11 +115,11 @@ func TestWatchMap(t *testing.T) {
 		require.Equal(t, theCluster[:], first.GetCluster())
 		require.Nil(t, first.GetMap(), "there is none yet")
 		require.Empty(t, first.GetCoordinatorPrimary())
-		g.lead(primary, false)
+		g.elect(primary, false)
 		<-primary.ask(report(1, 4, 2, "a2"), time.Time{})
 
-		news, _ := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1, Cluster: theCluster[:]})
-		all := <-news
+		update, _ := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1, Cluster: theCluster[:]})
+		all := <-update
 		require.Equal(t, uint64(1), all.GetMap().GetVersion())
 		require.Len(t, all.GetMap().GetSlots(), 1024)
 		require.Equal(t, "c1", all.GetCoordinatorPrimary())
@@ -130,15 +130,15 @@ func TestWatchMap(t *testing.T) {
 
 		<-primary.ask(report(1, 4, 3, "a3"), time.Time{}) // nothing new, because a view has one primary
 		<-primary.ask(report(2, 7, 1, "b1"), time.Time{})
-		one := <-news
+		one := <-update
 		require.Nil(t, one.GetMap(), "only what changed")
 		require.Len(t, one.GetPrimaries(), 1)
 		require.Equal(t, "b1", one.GetPrimaries()[0].GetAddress())
 
 		time.Sleep(3 * time.Second) // the high-water mark is raised meanwhile
 		raised := false
-		for len(news) > 0 {
-			next := <-news
+		for len(update) > 0 {
+			next := <-update
 			require.GreaterOrEqual(t, next.GetBound(), one.GetBound())
 			raised = raised || next.GetBound() > one.GetBound()
 		}
@@ -156,16 +156,16 @@ func TestWatchersLearnOfANewPrimary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2, nil)
 		n := newNetwork(t, g)
-		g.lead(g.members[0], false)
-		news, _ := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1})
-		require.Equal(t, "c1", (<-news).GetCoordinatorPrimary())
+		g.elect(g.members[0], false)
+		update, _ := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1})
+		require.Equal(t, "c1", (<-update).GetCoordinatorPrimary())
 		g.mu.Lock()
 		g.primary = g.members[1]
 		g.view++
 		g.mu.Unlock()
 		g.members[0].tell(false, g.view)
 		began := time.Now()
-		next := <-news
+		next := <-update
 		require.Equal(t, "c2", next.GetCoordinatorPrimary())
 		require.Equal(t, uint64(2), next.GetPrimaries()[0].GetView())
 		require.LessOrEqual(t, time.Since(began), DefaultTickInterval)
@@ -183,17 +183,17 @@ func TestABackupNamesThePrimary(t *testing.T) {
 			defer g.mu.Unlock()
 			g.primary = g.members[primary]
 		}
-		g.lead(g.members[0], false)
+		g.elect(g.members[0], false)
 		replace(1)
 		time.Sleep(time.Hour)
-		news, _ := n.watch(t, "c3", &pb.WatchMapRequest{Version: 1})
-		require.Equal(t, "c2", (<-news).GetCoordinatorPrimary())
+		update, _ := n.watch(t, "c3", &pb.WatchMapRequest{Version: 1})
+		require.Equal(t, "c2", (<-update).GetCoordinatorPrimary())
 		replace(0)
 		time.Sleep(DefaultTickInterval)
 		synctest.Wait()
 		last := &pb.WatchMapResponse{}
-		for len(news) > 0 {
-			last = <-news
+		for len(update) > 0 {
+			last = <-update
 		}
 		require.Equal(t, "c1", last.GetCoordinatorPrimary())
 	})
@@ -210,16 +210,16 @@ func TestWatchersLearnOfAPrimaryDespiteALateStatus(t *testing.T) {
 		g.mu.Unlock()
 		m.events <- replication.Event{Leading: true, View: 1}
 		time.Sleep(time.Millisecond)
-		news, _ := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1})
-		require.Empty(t, (<-news).GetCoordinatorPrimary())
+		update, _ := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1})
+		require.Empty(t, (<-update).GetCoordinatorPrimary())
 		m.mu.Lock()
-		m.believes, m.view = true, 1
+		m.claimsPrimary, m.view = true, 1
 		m.mu.Unlock()
 		time.Sleep(DefaultTickInterval)
 		synctest.Wait()
 		last := &pb.WatchMapResponse{}
-		for len(news) > 0 {
-			last = <-news
+		for len(update) > 0 {
+			last = <-update
 		}
 		require.Equal(t, "c1", last.GetCoordinatorPrimary())
 	})
@@ -230,9 +230,9 @@ func TestWatchersLearnOfAPrimaryDespiteALateStatus(t *testing.T) {
 func TestWatchersGetHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t, newGroup(t, 1, nil)) // there is no primary, so nothing changes
-		news, _ := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1})
+		update, _ := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1})
 		time.Sleep(10*time.Second + time.Millisecond)
-		require.Len(t, news, 11)
+		require.Len(t, update, 11)
 	})
 }
 
@@ -251,8 +251,8 @@ func TestWatchRefusals(t *testing.T) {
 			_, end := n.watch(t, "c1", c.request)
 			require.Equal(t, c.code, status.Code(<-end))
 		}
-		news, end := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1})
-		<-news
+		update, end := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1})
+		<-update
 		_, turned := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1})
 		require.Equal(t, codes.ResourceExhausted, status.Code(<-turned))
 		require.NoError(t, g.members[0].server.Close())
@@ -267,12 +267,12 @@ func TestRouterAndCoordinator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 3, nil)
 		n := newNetwork(t, g)
-		g.lead(g.members[0], false)
+		g.elect(g.members[0], false)
 		r := n.router(t, "c2")
 		require.Equal(t, theCluster, r.Cluster())
 		last := txn.Timestamp(0)
 		for round := range 9 {
-			g.lead(g.members[round%3], round%2 == 0) // every other time, the old primary does not learn of it
+			g.elect(g.members[round%3], round%2 == 0) // every other time, the old primary does not learn of it
 			var working sync.WaitGroup
 			got := make(chan txn.Timestamp, 20)
 			for range 20 {

@@ -19,7 +19,7 @@ import (
 )
 
 // shown opens a page in a browser, and returns the document that its scripts have built, and their error messages.
-func shown(t *testing.T, text string, flags ...string) (document, complaints string) {
+func shown(t *testing.T, text string, flags ...string) (document, failures string) {
 	t.Helper()
 	browser := ""
 	for _, name := range []string{"chromium", "chromium-browser", "google-chrome"} {
@@ -49,10 +49,10 @@ func shown(t *testing.T, text string, flags ...string) (document, complaints str
 	require.NoError(t, command.Run(), errors.String())
 	for line := range strings.Lines(errors.String()) {
 		if strings.Contains(line, "CONSOLE") {
-			complaints += line
+			failures += line
 		}
 	}
-	return output.String(), complaints
+	return output.String(), failures
 }
 
 // TestEveryPlotIsDrawn: a browser draws each plot, with marks in it, in a wide and in a narrow window, and has no complaint.
@@ -60,8 +60,8 @@ func TestEveryPlotIsDrawn(t *testing.T) {
 	header, runs := whole().sweep(t)
 	page, text := pageOf(t, "whole.html", header, runs)
 	for _, size := range []string{"1400,900", "390,800"} {
-		document, complaints := shown(t, text, "--window-size="+size)
-		require.Empty(t, complaints, size)
+		document, failures := shown(t, text, "--window-size="+size)
+		require.Empty(t, failures, size)
 		body, _, _ := strings.Cut(document, "<footer>")
 		sections := strings.Split(body, "<section ")[1:]
 		require.Len(t, sections, len(page.Plots))
@@ -88,8 +88,8 @@ func TestSavedPlots(t *testing.T) {
 		HTMLAnchorElement.prototype.click = () => {};
 		setTimeout(() => document.querySelectorAll("[data-save]").forEach((button) => button.click()), 1000);
 	</script></body>`, 1)
-	document, complaints := shown(t, text)
-	require.Empty(t, complaints)
+	document, failures := shown(t, text)
+	require.Empty(t, failures)
 	_, saved, _ := strings.Cut(document, `<ol id="saved">`)
 	items := regexp.MustCompile(`<li>([^<]*)</li>`).FindAllStringSubmatch(saved, -1)
 	require.Len(t, items, 2*len(page.Plots))

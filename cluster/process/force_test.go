@@ -167,9 +167,9 @@ func TestForceAfterTheMembersHaveChanged(t *testing.T) {
 	t.Cleanup(func() { require.NoError(t, connected.Close()) })
 	w := write(t, connected)
 	w.more(t)
-	leaver := process.Node{Group: 1, Replica: 1}
-	newcomer := replace(t, c, layout, leaver)
-	require.NoError(t, c.Terminate(within(t), leaver))
+	departing := process.Node{Group: 1, Replica: 1}
+	learner := replace(t, c, layout, departing)
+	require.NoError(t, c.Terminate(within(t), departing))
 	for w.count() <= 120 {
 		w.more(t)
 	}
@@ -181,7 +181,7 @@ func TestForceAfterTheMembersHaveChanged(t *testing.T) {
 	require.NoError(t, connected.Put(within(t), since[0], []byte(since[0])))
 	all(t, c, c.Kill)
 
-	paths := append(pathsOf(c, layout), filepath.Join(layout.Directory, leaver.String()))
+	paths := append(pathsOf(c, layout), filepath.Join(layout.Directory, departing.String()))
 	require.Len(t, paths, 4)
 	for n, needed := range []bool{true, false} {
 		plan := planForce(t, paths)
@@ -189,7 +189,7 @@ func TestForceAfterTheMembersHaveChanged(t *testing.T) {
 		require.EqualValues(t, 1, plan.Epoch)
 		require.Equal(t, 3, plan.Members)
 		last := plan.Replicas[3]
-		require.Equal(t, leaver.Replica, last.Replica)
+		require.Equal(t, departing.Replica, last.Replica)
 		require.True(t, last.Whole && !last.Member && !last.Chosen, "%+v", last)
 		require.NoError(t, errors.Join(plan.Execute(time.Now()), plan.Close()))
 	}
@@ -200,31 +200,31 @@ func TestForceAfterTheMembersHaveChanged(t *testing.T) {
 	require.NoError(t, connected.Put(within(t), "late", []byte("late")))
 	requireEqualStates(t, c)
 	requireForced(t, c, layout)
-	require.NoFileExists(t, filepath.Join(layout.Directory, leaver.String(), "data", "FORCED"))
-	require.NoError(t, c.Kill(newcomer))
+	require.NoFileExists(t, filepath.Join(layout.Directory, departing.String(), "data", "FORCED"))
+	require.NoError(t, c.Kill(learner))
 	require.NoError(t, connected.Put(within(t), "later", []byte("later")))
 }
 
 // replace replaces a node by a new replica, and returns that.
-func replace(t *testing.T, c *process.Cluster, layout *cluster.Layout, leaver process.Node) process.Node {
+func replace(t *testing.T, c *process.Cluster, layout *cluster.Layout, departing process.Node) process.Node {
 	t.Helper()
 	address, err := cluster.FreeAddress()
 	require.NoError(t, err)
-	joined, err := cluster.Join(within(t), cluster.JoinOptions{Groups: c.Groups(), Group: leaver.Group, Address: address, Parent: layout.Directory})
+	joined, err := cluster.Join(within(t), cluster.JoinOptions{Groups: c.Groups(), Group: departing.Group, Address: address, Parent: layout.Directory})
 	require.NoError(t, err)
-	newcomer, err := c.Adopt(joined.Node)
+	learner, err := c.Adopt(joined.Node)
 	require.NoError(t, err)
 	var changed operator.ChangeResult
 	require.NoError(t, operator.Poll(within(t), func() (err error) { // it takes a moment until the node listens
-		changing := operator.Change{Add: []string{address}, Remove: []uint32{leaver.Replica}}
-		changed, err = operator.ChangeMembers(t.Context(), c.Groups()[leaver.Group], changing, operator.ChangeOptions{})
+		changing := operator.Change{Add: []string{address}, Remove: []uint32{departing.Replica}}
+		changed, err = operator.ChangeMembers(t.Context(), c.Groups()[departing.Group], changing, operator.ChangeOptions{})
 		return err
 	}))
 	var members []cluster.GroupMember
 	for _, m := range changed.Members {
 		members = append(members, cluster.GroupMember{Replica: m.Replica, Address: m.Address, Witness: m.Witness})
 	}
-	c.SetMembers(leaver.Group, members)
+	c.SetMembers(departing.Group, members)
 	require.NoError(t, c.AwaitHealthy(within(t)))
-	return newcomer
+	return learner
 }

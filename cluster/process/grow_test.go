@@ -119,13 +119,13 @@ func (r *room) change(t *testing.T, group uint32, add, remove []process.Node) er
 // grow adds two new replicas to shard 1 while one of the original members is dead.
 func (r *room) grow(t *testing.T, w *writers) {
 	t.Helper()
-	newcomers := []process.Node{r.add(t, process.Node{Group: 1, Replica: 4}), r.add(t, process.Node{Group: 1, Replica: 5})}
+	learners := []process.Node{r.add(t, process.Node{Group: 1, Replica: 4}), r.add(t, process.Node{Group: 1, Replica: 5})}
 	w.more(t)
 	primary, err := r.Primary(within(t), 1)
 	require.NoError(t, err)
 	dead := process.Node{Group: 1, Replica: primary.Replica%3 + 1}
 	require.NoError(t, r.Kill(dead))
-	require.NoError(t, r.change(t, 1, newcomers, nil))
+	require.NoError(t, r.change(t, 1, learners, nil))
 	require.Len(t, r.Nodes(1), 5)
 	w.more(t)
 	require.NoError(t, r.Restart(dead))
@@ -136,10 +136,10 @@ func (r *room) grow(t *testing.T, w *writers) {
 // replacePrimary replaces a group's primary by a new replica.
 func (r *room) replacePrimary(t *testing.T, w *writers, group uint32) {
 	t.Helper()
-	newcomer := r.add(t, process.Node{Group: group})
+	learner := r.add(t, process.Node{Group: group})
 	primary, err := r.Primary(within(t), group)
 	require.NoError(t, err)
-	require.NoError(t, r.change(t, group, []process.Node{newcomer}, []process.Node{primary}))
+	require.NoError(t, r.change(t, group, []process.Node{learner}, []process.Node{primary}))
 	w.more(t)
 	require.NoError(t, r.AwaitHealthy(within(t)))
 }

@@ -31,13 +31,13 @@ func TestNodesJoinAndLeave(t *testing.T) {
 		require.NoError(t, err)
 		joined, err := cluster.Join(within(t), cluster.JoinOptions{Groups: c.Groups(), Group: group, Address: address, Parent: layout.Directory})
 		require.NoError(t, err)
-		newcomer, err := c.Adopt(joined.Node)
+		learner, err := c.Adopt(joined.Node)
 		require.NoError(t, err)
-		require.Equal(t, process.Node{Group: group, Replica: 4}, newcomer)
+		require.Equal(t, process.Node{Group: group, Replica: 4}, learner)
 		_, err = c.Adopt(joined.Node)
 		require.Error(t, err, "the node is already running")
 		require.Len(t, c.Nodes(group), 3, "it is not a member yet")
-		require.Equal(t, address, c.Address(newcomer))
+		require.Equal(t, address, c.Address(learner))
 
 		var changed operator.ChangeResult
 		require.NoError(t, operator.Poll(within(t), func() (err error) { // it takes a moment until the node listens
@@ -51,16 +51,16 @@ func TestNodesJoinAndLeave(t *testing.T) {
 		}
 		c.SetMembers(group, members)
 		require.NotContains(t, c.Nodes(group), process.Node{Group: group, Replica: 1})
-		require.Contains(t, c.Nodes(group), newcomer)
+		require.Contains(t, c.Nodes(group), learner)
 		require.NoError(t, c.AwaitHealthy(within(t)))
 
-		leaver := process.Node{Group: group, Replica: 1}
-		require.NoError(t, c.Terminate(within(t), leaver))
-		require.NoError(t, c.Forget(leaver))
-		require.NoError(t, os.RemoveAll(filepath.Join(layout.Directory, leaver.String())))
-		require.ErrorIs(t, c.Kill(leaver), process.ErrNotRunning)
-		require.ErrorIs(t, c.Forget(leaver), process.ErrNotRunning)
-		killUnderLoad(t, c, w, newcomer)
+		departing := process.Node{Group: group, Replica: 1}
+		require.NoError(t, c.Terminate(within(t), departing))
+		require.NoError(t, c.Forget(departing))
+		require.NoError(t, os.RemoveAll(filepath.Join(layout.Directory, departing.String())))
+		require.ErrorIs(t, c.Kill(departing), process.ErrNotRunning)
+		require.ErrorIs(t, c.Forget(departing), process.ErrNotRunning)
+		killUnderLoad(t, c, w, learner)
 	}
 	w.end()
 	requireAll(t, connected, w.acknowledged)

@@ -36,7 +36,7 @@ type machines struct {
 
 func newMachines(t *testing.T, count int) *machines {
 	m := &machines{t: t, real: 1_800_000_000 * second, off: make([]int64, count), mute: make([]bool, count), state: New(Options{})}
-	m.lead(0)
+	m.elect(0)
 	return m
 }
 
@@ -50,8 +50,8 @@ func (m *machines) reading() Reading {
 	return Read(m.real+int64(m.leader)*hour, m.real+m.off[m.leader], others, len(m.off))
 }
 
-// lead makes a replica primary.
-func (m *machines) lead(leader int) {
+// elect makes a replica primary.
+func (m *machines) elect(leader int) {
 	m.leader, m.oracle = leader, NewOracle(Options{})
 	m.oracle.Lead(m.state.Mark())
 	m.time.Begin(m.state.Mark(), m.reading())
@@ -93,7 +93,7 @@ func TestTimestampsAdvanceWithRealTime(t *testing.T) {
 				}
 				m.mute = []bool{random.IntN(3) == 0, random.IntN(3) == 0, random.IntN(3) == 0}
 				if random.IntN(2) == 0 {
-					m.lead(random.IntN(3))
+					m.elect(random.IntN(3))
 				}
 				rose := m.pass(10 * minute)
 				require.GreaterOrEqual(t, rose, 7*minute, "off %v, mute %v, leader %d", m.off, m.mute, m.leader)
@@ -123,7 +123,7 @@ func TestTimestampsCatchUpAfterAWeekOfDowntime(t *testing.T) {
 			m.pass(minute)
 			m.real += week
 			m.off, m.mute = c.off, c.mute
-			m.lead(0)
+			m.elect(0)
 			m.pass(minute)
 			require.InDelta(t, -c.late, m.ahead(), float64(minute))
 		})
@@ -151,7 +151,7 @@ func TestFirstTimestamps(t *testing.T) {
 	for _, off := range []int64{0, week, -week, -1_800_000_000 * second} {
 		m := newMachines(t, 3)
 		m.off[0] = off
-		m.lead(0)
+		m.elect(0)
 		m.pass(minute)
 		require.InDelta(t, 0, m.ahead(), float64(minute))
 	}
@@ -162,7 +162,7 @@ func TestFirstTimestamps(t *testing.T) {
 func TestFailoversDoNotDriveTimestampsAhead(t *testing.T) {
 	m := newMachines(t, 3)
 	for i := range 1000 {
-		m.lead(i % 3)
+		m.elect(i % 3)
 		m.pass(10 * second)
 		require.Less(t, m.ahead(), 10*second)
 	}

@@ -33,7 +33,7 @@ func (c *Common) Of(id txn.TxnID, placeholder txn.Timestamp, next func() (txn.Ti
 	if known, ok := c.issued[id]; ok {
 		return known, nil
 	}
-	if placeholder <= c.floor { // rule: CommonOfThisLead
+	if placeholder <= c.floor { // rule: AssignedInThisTerm
 		return 0, nil
 	}
 	issued, err := next()
@@ -44,7 +44,7 @@ func (c *Common) Of(id txn.TxnID, placeholder txn.Timestamp, next func() (txn.Ti
 		delete(c.issued, c.order[0])
 		c.order = c.order[1:]
 	}
-	if issued-placeholder > txn.AttemptSpan { // rule: CommonIsYoung
+	if issued-placeholder > txn.AttemptSpan { // rule: AssignedRecently
 		return 0, nil
 	}
 	if len(c.order) >= commonTimestampsMax {

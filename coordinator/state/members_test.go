@@ -122,9 +122,9 @@ func TestCheckOfAReport(t *testing.T) {
 			if change != nil {
 				require.NoError(t, s.Apply(*change))
 			}
-			news, err := p.Report(s.Map(), c.primary)
+			isNew, err := p.Report(s.Map(), c.primary)
 			require.Equal(t, c.err == nil, err == nil, err)
-			require.Equal(t, c.err == nil, news)
+			require.Equal(t, c.err == nil, isNew)
 		})
 	}
 }

@@ -101,7 +101,7 @@ func (o *Oracle) millisToMark(nowMillis uint64) uint64 {
 // behind that of an earlier primary, or if all counter values of a millisecond are used, the timestamps simply run
 // ahead of the clock.
 func (o *Oracle) Allocate(nowMillis uint64, count uint32) (first txn.Timestamp, err error) {
-	if !o.leading { // rule: OwnLead
+	if !o.leading { // rule: OwnTerm
 		return 0, ErrNotLeading
 	}
 	if count == 0 || count > txn.TimestampsMax { // rule: Count

@@ -73,7 +73,7 @@ func (p *Primaries) Check(current *Map, primary Primary, members *Group) (*Chang
 // checkReporter returns an error if the reporter is not a member of the group that may be primary.
 func (p *Primaries) checkReporter(group *Group, primary Primary) error {
 	member, found := group.Member(primary.Replica)
-	if !found || member.Address != primary.Address || member.Witness { // rule: ReporterBelongs
+	if !found || member.Address != primary.Address || member.Witness { // rule: ReporterIsMember
 		return ErrNotMember
 	}
 	return nil
@@ -102,7 +102,7 @@ func (p *Primaries) DropStale(current *Map) {
 	if current == nil {
 		return
 	}
-	// rule: PresentEpoch
+	// rule: CurrentEpoch
 	p.known = slices.DeleteFunc(p.known, func(k Primary) bool {
 		group := current.Group(k.Group)
 		return group == nil || group.Epoch != k.Epoch

@@ -15,7 +15,7 @@ func TestPrimariesNewestWins(t *testing.T) {
 		name     string
 		known    Primary
 		reported Primary
-		news     bool
+		isNew    bool
 	}{
 		{"later view", of(5, 1), of(6, 2), true},
 		{"earlier view", of(5, 1), of(4, 2), false},
@@ -23,14 +23,14 @@ func TestPrimariesNewestWins(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var p Primaries
-			news, err := p.Report(layout(), c.known)
+			isNew, err := p.Report(layout(), c.known)
 			require.NoError(t, err)
-			require.True(t, news)
-			news, err = p.Report(layout(), c.reported)
+			require.True(t, isNew)
+			isNew, err = p.Report(layout(), c.reported)
 			require.NoError(t, err)
-			require.Equal(t, c.news, news)
+			require.Equal(t, c.isNew, isNew)
 			want := c.known
-			if c.news {
+			if c.isNew {
 				want = c.reported
 			}
 			require.Equal(t, []Primary{want}, p.All())
@@ -50,13 +50,13 @@ func TestPrimariesAcceptOnlyMembers(t *testing.T) {
 		m.Shards[0].Members = append(slices.Clone(m.Shards[0].Members), Member{Replica: 4, Address: "d:1", Witness: true})
 		return m
 	}
-	for name, stranger := range map[string]Primary{
+	for name, outsider := range map[string]Primary{
 		"unknown group":   {Group: 9, Replica: 1, Address: "a:1"},
 		"unknown replica": {Group: 1, Replica: 9, Address: "a:1"},
 		"another address": {Group: 1, Replica: 1, Address: "b:1"},
 		"a witness":       {Group: 1, Replica: 4, Address: "d:1"},
 	} {
-		_, err := p.Report(layout(), stranger)
+		_, err := p.Report(layout(), outsider)
 		require.ErrorIs(t, err, ErrNotMember, name)
 	}
 	_, err := p.Report(nil, Primary{Group: 1, Replica: 1, Address: "a:1"})

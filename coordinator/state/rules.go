@@ -16,27 +16,27 @@ const (
 	RuleAboveInherited
 	// RuleIncreasing: every timestamp is larger than the last one, regardless of the clock.
 	RuleIncreasing
-	// RuleOwnLead: only the primary's oracle issues timestamps.
-	RuleOwnLead
+	// RuleOwnTerm: only the primary's oracle issues timestamps.
+	RuleOwnTerm
 	// RuleCount: a request is for 1 to 65,536 timestamps.
 	RuleCount
 	// RuleRange: timestamps stop at the largest possible value instead of wrapping around.
 	RuleRange
 	// RuleLaterEpoch: the members in the map are replaced only by those of a later epoch.
 	RuleLaterEpoch
-	// RuleChangeIsNews: a change of members increases the map's version, so that clients with the old map notice it.
-	RuleChangeIsNews
-	// RuleReporterBelongs: a report about a group is accepted only from a member of it that can be primary.
-	RuleReporterBelongs
-	// RulePresentEpoch: the primary of a past epoch is not announced.
-	RulePresentEpoch
+	// RuleChangeRaisesVersion: a change of members increases the map's version, so that clients with the old map notice it.
+	RuleChangeRaisesVersion
+	// RuleReporterIsMember: a report about a group is accepted only from a member of it that can be primary.
+	RuleReporterIsMember
+	// RuleCurrentEpoch: the primary of a past epoch is not announced.
+	RuleCurrentEpoch
 	// RuleUsersSeen: a change of the users takes effect only if it is based on their current version.
 	RuleUsersSeen
-	// RuleCommonOfThisLead: a transaction that may have got a shard-assigned timestamp in an earlier term gets no
+	// RuleAssignedInThisTerm: a transaction that may have got a shard-assigned timestamp in an earlier term gets no
 	// second one.
-	RuleCommonOfThisLead
-	// RuleCommonIsYoung: a transaction whose shard-assigned timestamp may have left the cache gets no second one.
-	RuleCommonIsYoung
+	RuleAssignedInThisTerm
+	// RuleAssignedRecently: a transaction whose shard-assigned timestamp may have left the cache gets no second one.
+	RuleAssignedRecently
 	// RuleFirstDecision: a move keeps its first decision.
 	RuleFirstDecision
 	// RuleRangesKeepOwners: splitting and merging ranges gives no key to another shard.

@@ -148,7 +148,7 @@ var scenarios = map[omit.Rule]func(Options) error{
 		}
 		return nil
 	},
-	RuleOwnLead: func(options Options) error {
+	RuleOwnTerm: func(options Options) error {
 		p := newPrimary(options, New(options))
 		p.raise(1000)
 		p.oracle.StepDown()
@@ -194,7 +194,7 @@ var scenarios = map[omit.Rule]func(Options) error{
 		}
 		return nil
 	},
-	RuleChangeIsNews: func(options Options) error {
+	RuleChangeRaisesVersion: func(options Options) error {
 		before := changed(options).Map()
 		after := changed(options, epoch(2, 1, 2, 3, 4)).Map()
 		if after.Version <= before.Version {
@@ -202,7 +202,7 @@ var scenarios = map[omit.Rule]func(Options) error{
 		}
 		return nil
 	},
-	RuleReporterBelongs: func(options Options) error {
+	RuleReporterIsMember: func(options Options) error {
 		p, s := NewPrimaries(options), changed(options)
 		named := epoch(1, 1, 2, 3)
 		change, err := p.Check(s.Map(), Primary{Group: 1, Epoch: 1, View: 7, Replica: 9, Address: "nine:1"}, &named)
@@ -211,7 +211,7 @@ var scenarios = map[omit.Rule]func(Options) error{
 		}
 		return nil
 	},
-	RulePresentEpoch: func(options Options) error {
+	RuleCurrentEpoch: func(options Options) error {
 		p, s := NewPrimaries(options), changed(options)
 		if _, err := p.Report(s.Map(), Primary{Group: 1, View: 7, Replica: 1, Address: "a:1"}); err != nil {
 			return err
@@ -240,7 +240,7 @@ var scenarios = map[omit.Rule]func(Options) error{
 	},
 	RuleFirstDecision:    decideTwice,
 	RuleRangesKeepOwners: shiftABoundary,
-	RuleCommonOfThisLead: func(options Options) error {
+	RuleAssignedInThisTerm: func(options Options) error {
 		s := New(options)
 		old := newPrimary(options, s)
 		earlier, err := old.next(1000, 1)
@@ -258,7 +258,7 @@ var scenarios = map[omit.Rule]func(Options) error{
 	},
 	RuleRosterSeen:   staleChangeOfTheRoster,
 	RuleShardIDIsNew: lateAdditionOfAShard,
-	RuleCommonIsYoung: func(options Options) error {
+	RuleAssignedRecently: func(options Options) error {
 		p, spanMillis := newPrimary(options, New(options)), txn.AttemptSpan.Millis()
 		earlier, err := p.next(1000, 1)
 		if err != nil {

@@ -191,6 +191,6 @@ func (s *State) changeGroup(group Group) error {
 	if s.current.Version == math.MaxUint64 {
 		return malformed("the map version would overflow")
 	}
-	s.current = s.current.withGroup(group) // rule: ChangeIsNews
+	s.current = s.current.withGroup(group) // rule: ChangeRaisesVersion
 	return nil
 }

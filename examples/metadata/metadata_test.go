@@ -192,13 +192,13 @@ func TestBasicAndAll(t *testing.T) {
 func TestPrimaryDies(t *testing.T) {
 	onBothBackends(t, func(t *testing.T, s *service) {
 		ctx := s.within()
-		for life := range 4 {
-			key := fmt.Sprintf("/life-%d", life)
+		for incarnation := range 4 {
+			key := fmt.Sprintf("/life-%d", incarnation)
 			require.NoError(t, s.Create(ctx, key, key))
 			primary, _, err := s.group.Primary(ctx)
 			require.NoError(t, err)
 			require.NoError(t, s.group.Kill(primary))
-			for before := range life + 1 {
+			for before := range incarnation + 1 {
 				key := fmt.Sprintf("/life-%d", before)
 				s.has(key, key)
 			}

@@ -45,8 +45,8 @@ func TestPackagesOnEnvUseNothingElse(t *testing.T) {
 	}
 }
 
-// TestWhatIsBesideEnvIsFound checks the helper function of the test above.
-func TestWhatIsBesideEnvIsFound(t *testing.T) {
+// TestEffectsOutsideEnvAreFound checks the helper function of the test above.
+func TestEffectsOutsideEnvAreFound(t *testing.T) {
 	const source = `package p
 import ("context"; "math/rand/v2"; "sync"; clock "time"; random "crypto/rand")
 type s struct { c chan clock.Time; group sync.WaitGroup }

@@ -148,8 +148,8 @@ func BenchmarkBackup(b *testing.B) {
 	var during, duringCPU, took, memory float64
 	for b.Loop() {
 		with, withCPU := rate(func() {
-			lasted, most := viewline(b, binary, source.Coordinators(), "backup", place)
-			took, memory = took+lasted.Seconds(), max(memory, most)
+			elapsed, most := viewline(b, binary, source.Coordinators(), "backup", place)
+			took, memory = took+elapsed.Seconds(), max(memory, most)
 		})
 		after, afterCPU := rate(alone)
 		b.Logf("moves in a second: %.0f during the backup, %.0f after it", with, after)
@@ -171,8 +171,8 @@ func BenchmarkBackup(b *testing.B) {
 	require.NoError(b, err)
 	layout.Backend, layout.ForRestore = cluster.BackendRaft, true
 	restored, into := processes(b, binary, layout)
-	lasted, most := viewline(b, binary, restored.Coordinators(), "restore", place)
-	b.ReportMetric(lasted.Seconds(), "s/restore")
+	elapsed, most := viewline(b, binary, restored.Coordinators(), "restore", place)
+	b.ReportMetric(elapsed.Seconds(), "s/restore")
 	b.ReportMetric(most, "MiB/restore")
 	require.Equal(b, 100**benchObjects, total(b, into))
 }

@@ -273,10 +273,10 @@ func testIncrementAfterTheHistory(t *testing.T, source *cluster.Cluster) {
 	require.Equal(t, stateNow(t, connected), stateNow(t, into.clerk))
 }
 
-// TestBackupGoesOn: a backup that spans several snapshots survives changes of primary and the crash of a node.
-func TestBackupGoesOn(t *testing.T) { clustertest.Run(t, cluster.Options{}, testBackupGoesOn) }
+// TestBackupResumes: a backup that spans several snapshots survives changes of primary and the crash of a node.
+func TestBackupResumes(t *testing.T) { clustertest.Run(t, cluster.Options{}, testBackupResumes) }
 
-func testBackupGoesOn(t *testing.T, source *cluster.Cluster) {
+func testBackupResumes(t *testing.T, source *cluster.Cluster) {
 	connected := clustertest.Clerk(t, source)
 	fill(t, connected, some)
 	stop, store := busy(t, connected), NewDirectory(t.TempDir())

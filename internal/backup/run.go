@@ -64,18 +64,18 @@ type Progress struct {
 
 // backupRun is a backup in progress.
 type backupRun struct {
-	options   Options
-	clerk     *clerk.Clerk
-	within    clerk.Range // the keys to read
-	copy      *order.Copy
-	out       *writer
-	due       time.Time // when the rate limit allows the next read
-	shown     time.Time
-	hold      time.Duration // how long one snapshot is read
-	advanced  bool          // since the last snapshot that was too old
-	fruitless int
-	lost      int // watches
-	snapshots int // that were read
+	options         Options
+	clerk           *clerk.Clerk
+	within          clerk.Range // the keys to read
+	copy            *order.Copy
+	out             *writer
+	due             time.Time // when the rate limit allows the next read
+	shown           time.Time
+	hold            time.Duration // how long one snapshot is read
+	advanced        bool          // since the last snapshot that was too old
+	stalledAttempts int
+	lost            int // watches
+	snapshots       int // that were read
 }
 
 // errWatch means that the shards no longer retain changes that the backup has not seen.
@@ -215,9 +215,9 @@ func (r *backupRun) tooOld(ctx context.Context, err error) error {
 		}
 		r.copy.Lost(now)
 	case r.advanced:
-		r.fruitless = 0
+		r.stalledAttempts = 0
 	default:
-		if r.fruitless++; r.fruitless == stalledRoundsMax {
+		if r.stalledAttempts++; r.stalledAttempts == stalledRoundsMax {
 			return err
 		}
 		return env.Sleep(ctx, env.Machine(), time.Second)

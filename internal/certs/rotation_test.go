@@ -70,10 +70,10 @@ func TestTheDirectoryIsUsableAtEachStepOfAKeyChange(t *testing.T) {
 }
 
 // shortened returns the CA's certificate, signed again with a shorter lifetime.
-func shortened(t *testing.T, a *Authority, lasts time.Duration) []byte {
+func shortened(t *testing.T, a *Authority, lifetime time.Duration) []byte {
 	t.Helper()
 	template := *a.certificate
-	template.NotAfter = time.Now().Add(lasts)
+	template.NotAfter = time.Now().Add(lifetime)
 	signed, err := a.sign(&template, a.key.Public())
 	require.NoError(t, err)
 	return encode("CERTIFICATE", signed.Raw)

@@ -18,7 +18,7 @@ func BenchmarkWriter(b *testing.B) {
 	}
 }
 
-type parcel struct {
+type testItem struct {
 	caller  byte
 	payload [127]byte
 }
@@ -33,7 +33,7 @@ func benchmarkWriter(b *testing.B, callers int) {
 	var reader sync.WaitGroup
 	reader.Go(func() { receiveParcels(far, answered) })
 	frames, buffer := 0, make([]byte, 0, 1<<16)
-	w := frame.NewWriter(frame.Options[parcel]{}, func(items []parcel) error {
+	w := frame.NewWriter(frame.Options[testItem]{}, func(items []testItem) error {
 		frames++
 		buffer = buffer[:0]
 		for i := range items {
@@ -49,7 +49,7 @@ func benchmarkWriter(b *testing.B, callers int) {
 	for caller := range callers {
 		all.Go(func() {
 			for range b.N/callers + 1 {
-				w.Put(parcel{caller: byte(caller)})
+				w.Put(testItem{caller: byte(caller)})
 				<-answered[caller]
 			}
 		})

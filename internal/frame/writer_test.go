@@ -51,7 +51,7 @@ func (g *gate) seen() [][]int {
 
 func size(item int) int { return item }
 
-func TestWriterFlushesWhatWaitsAsOneFrame(t *testing.T) {
+func TestWriterFlushesQueuedItemsAsOneFrame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGate()
 		w := frame.NewWriter(frame.Options[int]{}, g.flush)
@@ -240,7 +240,7 @@ func TestPutWaitOfAnItemThatNeverFits(t *testing.T) {
 	require.NoError(t, w.PutWait(t.Context(), 10))
 }
 
-func TestCloseFlushesWhatWasTaken(t *testing.T) {
+func TestCloseFlushesAcceptedItems(t *testing.T) {
 	total := 0
 	w := frame.NewWriter(frame.Options[int]{}, func(items []int) error {
 		for _, item := range items {

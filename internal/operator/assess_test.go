@@ -289,7 +289,7 @@ func TestAssessBackends(t *testing.T) {
 		}
 	}
 	all := []int{0, 1, 2, 3, 4, 5, 6, 7, 8}
-	stranger := func(r *Replica) { r.Backend, r.View, r.Epoch = "raft", 99, 3 }
+	outsider := func(r *Replica) { r.Backend, r.View, r.Epoch = "raft", 99, 3 }
 	for _, c := range []struct {
 		name     string
 		replicas []Replica
@@ -298,20 +298,20 @@ func TestAssessBackends(t *testing.T) {
 	}{
 		{"a backend for each group", cluster(backend("vr", 0, 1, 2, 6, 7, 8), backend("raft", 3, 4, 5)), Healthy, "Every group can lose 1 replica and go on."},
 		{
-			"a stranger", cluster(backend("vr", all...), change(5, stranger)), Reduced,
+			"a stranger", cluster(backend("vr", all...), change(5, outsider)), Reduced,
 			"Shard 1 can lose no more replicas (replica 3 was created with backend raft, but its group uses vr: it cannot participate, " +
 				"put back its original directory); every other group can lose 1 replica and go on.",
 		},
 		{
 			"a stranger as the first", cluster(backend("vr", all...), change(4, func(r *Replica) { r.Serving, r.Role = true, "primary" }), change(3, func(r *Replica) {
-				stranger(r)
+				outsider(r)
 				r.Serving, r.Role = false, "backup"
 			})), Reduced,
 			"Shard 1 can lose no more replicas (replica 1 was created with backend raft, but its group uses vr: it cannot participate, " +
 				"put back its original directory); every other group can lose 1 replica and go on.",
 		},
 		{
-			"a stranger, and one lost", cluster(backend("vr", all...), change(5, stranger), lost(4)), Down,
+			"a stranger, and one lost", cluster(backend("vr", all...), change(5, outsider), lost(4)), Down,
 			"Shard 1 is down: it needs 2 of its 3 replicas and has 1 (replica 2 is unreachable, replica 3 was created with backend raft, " +
 				"but its group uses vr: it cannot participate, put back its original directory); start replica 2; every other group can lose 1 replica and go on.",
 		},

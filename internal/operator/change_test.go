@@ -19,8 +19,8 @@ func withIncarnation(replica uint32, address string, incarnation uint64) EpochMe
 func TestPlan(t *testing.T) {
 	now := &Membership{Group: 2, Cluster: "c", Backend: "raft", Largest: 5, Members: []EpochMember{member(1, "a"), member(2, "b"), withIncarnation(5, "e", 7)}}
 	known := []Member{{Replica: 1, Address: "old"}, {Replica: 2, Address: "b"}} // the address of replica 1 before it moved
-	newcomer := func(self EpochMember) Membership { return Membership{Cluster: "c", Backend: "raft", Self: self} }
-	six, seven := newcomer(withIncarnation(6, "f", 90)), newcomer(withIncarnation(7, "g", 91))
+	learner := func(self EpochMember) Membership { return Membership{Cluster: "c", Backend: "raft", Self: self} }
+	six, seven := learner(withIncarnation(6, "f", 90)), learner(withIncarnation(7, "g", 91))
 	for _, c := range []struct {
 		name      string
 		add       []Membership
@@ -33,25 +33,25 @@ func TestPlan(t *testing.T) {
 		{"two more, in any order", []Membership{seven, six}, nil, false, append(now.Members[:3:3], six.Self, seven.Self), ""},
 		{"one less", nil, []uint32{2}, false, []EpochMember{now.Members[0], now.Members[2]}, ""},
 		{"one for another", []Membership{six}, []uint32{1}, true, []EpochMember{now.Members[1], now.Members[2], six.Self}, ""},
-		{"a later life", []Membership{newcomer(withIncarnation(2, "bb", 80))}, []uint32{2}, true, []EpochMember{now.Members[0], withIncarnation(2, "bb", 80), now.Members[2]}, ""},
-		{"an even later one at its address", []Membership{newcomer(withIncarnation(5, "e", 80))}, []uint32{5}, true, []EpochMember{now.Members[0], now.Members[1], withIncarnation(5, "e", 80)}, ""},
+		{"a later life", []Membership{learner(withIncarnation(2, "bb", 80))}, []uint32{2}, true, []EpochMember{now.Members[0], withIncarnation(2, "bb", 80), now.Members[2]}, ""},
+		{"an even later one at its address", []Membership{learner(withIncarnation(5, "e", 80))}, []uint32{5}, true, []EpochMember{now.Members[0], now.Members[1], withIncarnation(5, "e", 80)}, ""},
 
-		{"a new address", []Membership{newcomer(member(2, "bb"))}, []uint32{2}, true, []EpochMember{now.Members[0], member(2, "bb"), now.Members[2]}, ""},
-		{"an address that only the group knows", []Membership{newcomer(member(1, "a"))}, []uint32{1}, true, now.Members, ""},
+		{"a new address", []Membership{learner(member(2, "bb"))}, []uint32{2}, true, []EpochMember{now.Members[0], member(2, "bb"), now.Members[2]}, ""},
+		{"an address that only the group knows", []Membership{learner(member(1, "a"))}, []uint32{1}, true, now.Members, ""},
 
 		{"nobody", nil, []uint32{1, 2, 5}, false, nil, "would have no members"},
 		{"one who is none", nil, []uint32{3}, false, nil, "replica 3 is not a member of group 2 (its members: replicas 1, 2 and 5)"},
 		{"another cluster", []Membership{{Cluster: "d", Self: withIncarnation(6, "f", 90)}}, nil, false, nil, "cluster d, not c"},
 		{"another backend", []Membership{{Cluster: "c", Backend: "vr", Self: withIncarnation(6, "f", 90)}}, nil, false, nil, "created with backend vr, but group 2 uses raft"},
-		{"a member", []Membership{newcomer(member(2, "b"))}, nil, false, nil, "already a member"},
-		{"a member that has moved", []Membership{newcomer(member(2, "bb"))}, nil, false, nil, "whose address was b: viewline member replace --group 2 2 at0"},
-		{"a life that is over", []Membership{newcomer(withIncarnation(5, "e", 6))}, []uint32{5}, true, nil, "obsolete incarnation"},
-		{"a later life beside the earlier", []Membership{newcomer(withIncarnation(2, "bb", 80))}, nil, false, nil, "viewline member replace --group 2 2 at0"},
-		{"a later life for another", []Membership{newcomer(withIncarnation(2, "bb", 80))}, []uint32{1}, true, nil, "viewline member replace --group 2 2 at0"},
-		{"an id of somebody who left", []Membership{newcomer(withIncarnation(4, "d", 80))}, nil, false, nil, "never reused"},
-		{"one id twice", []Membership{six, newcomer(withIncarnation(6, "x", 99))}, nil, false, nil, "f and x are both replica 6"},
-		{"one address twice", []Membership{newcomer(withIncarnation(6, "a", 99))}, nil, false, nil, "replicas 1 and 6 both advertise"},
-		{"no address", []Membership{newcomer(withIncarnation(6, "", 99))}, nil, false, nil, "advertises no address"},
+		{"a member", []Membership{learner(member(2, "b"))}, nil, false, nil, "already a member"},
+		{"a member that has moved", []Membership{learner(member(2, "bb"))}, nil, false, nil, "whose address was b: viewline member replace --group 2 2 at0"},
+		{"a life that is over", []Membership{learner(withIncarnation(5, "e", 6))}, []uint32{5}, true, nil, "obsolete incarnation"},
+		{"a later life beside the earlier", []Membership{learner(withIncarnation(2, "bb", 80))}, nil, false, nil, "viewline member replace --group 2 2 at0"},
+		{"a later life for another", []Membership{learner(withIncarnation(2, "bb", 80))}, []uint32{1}, true, nil, "viewline member replace --group 2 2 at0"},
+		{"an id of somebody who left", []Membership{learner(withIncarnation(4, "d", 80))}, nil, false, nil, "never reused"},
+		{"one id twice", []Membership{six, learner(withIncarnation(6, "x", 99))}, nil, false, nil, "f and x are both replica 6"},
+		{"one address twice", []Membership{learner(withIncarnation(6, "a", 99))}, nil, false, nil, "replicas 1 and 6 both advertise"},
+		{"no address", []Membership{learner(withIncarnation(6, "", 99))}, nil, false, nil, "advertises no address"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			before := append([]EpochMember(nil), now.Members...)

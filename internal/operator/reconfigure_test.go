@@ -126,9 +126,9 @@ func serveGroup(t *testing.T, script ...step) (*group, string) {
 		g.members = append(g.members, node.self)
 		g.original.Members = append(g.original.Members, Member{Replica: replica, Address: node.self.GetAddress()})
 	}
-	newcomer := &groupNode{group: g, self: &pb.GroupMember{Replica: 4, Incarnation: 9}}
-	newcomer.self.Address = serveAdmin(t, newcomer)
-	return g, newcomer.self.GetAddress()
+	learner := &groupNode{group: g, self: &pb.GroupMember{Replica: 4, Incarnation: 9}}
+	learner.self.Address = serveAdmin(t, learner)
+	return g, learner.self.GetAddress()
 }
 
 func idsIn(members []*pb.GroupMember) (ids []uint32) {
@@ -162,10 +162,10 @@ func TestChangeMembers(t *testing.T) {
 		{"since somebody was faster, after an attempt", []step{dryOK, {before: (*group).others, broken: true}}, ErrConcurrentChange, 1},
 	} {
 		testutil.RunVirtual(t, c.name, func(t *testing.T) {
-			g, newcomer := serveGroup(t, c.script...)
+			g, learner := serveGroup(t, c.script...)
 			g.leaving = 2
 			asked := 0
-			done, err := ChangeMembers(t.Context(), g.original, Change{Add: []string{newcomer}, Remove: []uint32{3}}, ChangeOptions{
+			done, err := ChangeMembers(t.Context(), g.original, Change{Add: []string{learner}, Remove: []uint32{3}}, ChangeOptions{
 				Dial:     onNetwork,
 				Progress: func([]ReplicaReport, error) { asked++ },
 			})
@@ -189,8 +189,8 @@ func TestChangeMembers(t *testing.T) {
 func TestDryRun(t *testing.T) { synctest.Test(t, testDryRun) }
 
 func testDryRun(t *testing.T) {
-	g, newcomer := serveGroup(t)
-	changing := Change{Add: []string{newcomer}}
+	g, learner := serveGroup(t)
+	changing := Change{Add: []string{learner}}
 	done, err := ChangeMembers(t.Context(), g.original, changing, ChangeOptions{Dial: onNetwork, DryRun: true})
 	require.NoError(t, err)
 	require.True(t, done.DryRun)
@@ -216,8 +216,8 @@ func testChangeWithUnknownOutcome(t *testing.T) {
 		cancel()
 		g.primary = 0
 	}
-	g, newcomer := serveGroup(t, step{dry: true}, step{before: silence, broken: true})
-	_, err := ChangeMembers(ctx, g.original, Change{Add: []string{newcomer}}, ChangeOptions{Dial: onNetwork})
+	g, learner := serveGroup(t, step{dry: true}, step{before: silence, broken: true})
+	_, err := ChangeMembers(ctx, g.original, Change{Add: []string{learner}}, ChangeOptions{Dial: onNetwork})
 	require.ErrorIs(t, err, ErrChangeUnknown)
 	require.NotErrorIs(t, err, ErrNotChanged)
 
@@ -226,8 +226,8 @@ func testChangeWithUnknownOutcome(t *testing.T) {
 		g.apply(request)
 		g.others(request)
 	}
-	g, newcomer = serveGroup(t, step{dry: true}, step{before: twice, broken: true})
-	_, err = ChangeMembers(t.Context(), g.original, Change{Add: []string{newcomer}}, ChangeOptions{Dial: onNetwork})
+	g, learner = serveGroup(t, step{dry: true}, step{before: twice, broken: true})
+	_, err = ChangeMembers(t.Context(), g.original, Change{Add: []string{learner}}, ChangeOptions{Dial: onNetwork})
 	require.ErrorIs(t, err, ErrChangeUnknown)
 	require.ErrorIs(t, err, ErrConcurrentChange)
 }
@@ -235,14 +235,14 @@ func testChangeWithUnknownOutcome(t *testing.T) {
 func TestInvalidChangesAreNotSent(t *testing.T) { synctest.Test(t, testInvalidChangesAreNotSent) }
 
 func testInvalidChangesAreNotSent(t *testing.T) {
-	g, newcomer := serveGroup(t)
+	g, learner := serveGroup(t)
 	other := &groupNode{group: g, self: &pb.GroupMember{Replica: 5, Incarnation: 9}, cluster: []byte{2}}
 	foreign := serveAdmin(t, other)
 	other.self.Address = foreign
 	twin := &groupNode{group: g, self: &pb.GroupMember{Replica: 4, Incarnation: 8}}
 	twin.self.Address = serveAdmin(t, twin)
 	for name, add := range map[string][]string{
-		"of another cluster": {foreign}, "two with one id": {newcomer, twin.self.GetAddress()}, "a member": {g.members[0].GetAddress()},
+		"of another cluster": {foreign}, "two with one id": {learner, twin.self.GetAddress()}, "a member": {g.members[0].GetAddress()},
 		"of other groups": {serve(t)},
 	} {
 		_, err := ChangeMembers(t.Context(), g.original, Change{Add: add}, ChangeOptions{Dial: onNetwork})
@@ -258,7 +258,7 @@ func testInvalidChangesAreNotSent(t *testing.T) {
 		require.ErrorIs(t, err, ErrNotChanged)
 		require.ErrorContains(t, err, "and be running")
 	}
-	_, err := ChangeMembers(t.Context(), Group{ID: 2, Members: g.original.Members}, Change{Add: []string{newcomer}}, ChangeOptions{Dial: onNetwork})
+	_, err := ChangeMembers(t.Context(), Group{ID: 2, Members: g.original.Members}, Change{Add: []string{learner}}, ChangeOptions{Dial: onNetwork})
 	require.ErrorIs(t, err, ErrNoReplica)
 	require.Empty(t, g.asked)
 }
@@ -268,14 +268,14 @@ func testInvalidChangesAreNotSent(t *testing.T) {
 func TestFindMembers(t *testing.T) { synctest.Test(t, testFindMembers) }
 
 func testFindMembers(t *testing.T) {
-	g, newcomer := serveGroup(t)
+	g, learner := serveGroup(t)
 	g.apply(&pb.ReconfigureRequest{Epoch: 1, Members: []*pb.GroupMember{
-		{Replica: 2, Incarnation: 1}, {Replica: 4, Incarnation: 9, Address: newcomer},
+		{Replica: 2, Incarnation: 1}, {Replica: 4, Incarnation: 9, Address: learner},
 	}})
 	found, err := FindMembers(t.Context(), Group{ID: 1, Members: g.original.Members[1:2]}, onNetwork...)
 	require.NoError(t, err)
 	require.Equal(t, []EpochMember{
-		{Replica: 2, Incarnation: 1, Address: g.original.Members[1].Address}, {Replica: 4, Incarnation: 9, Address: newcomer},
+		{Replica: 2, Incarnation: 1, Address: g.original.Members[1].Address}, {Replica: 4, Incarnation: 9, Address: learner},
 	}, found.Members)
 	require.EqualValues(t, 2, found.Primary)
 	require.Equal(t, map[uint32]uint64{2: 1, 4: 9}, found.Incarnations)

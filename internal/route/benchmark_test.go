@@ -19,12 +19,12 @@ import (
 type echoServer struct {
 	pb.UnimplementedSessionServiceServer
 	pb.UnimplementedMapServiceServer
-	news *pb.WatchMapResponse
-	next uint64
+	update *pb.WatchMapResponse
+	next   uint64
 }
 
 func (s *echoServer) WatchMap(_ *pb.WatchMapRequest, stream grpc.ServerStreamingServer[pb.WatchMapResponse]) error {
-	if err := stream.Send(s.news); err != nil {
+	if err := stream.Send(s.update); err != nil {
 		return err
 	}
 	<-stream.Context().Done()
@@ -62,7 +62,7 @@ func benchRouter(b *testing.B) *route.Router {
 	wire := theMap(1)
 	wire.Coordinator.Members = []*pb.Member{{Replica: 1, Address: address}}
 	wire.Shards[0].Members = wire.Coordinator.Members
-	s := &echoServer{news: &pb.WatchMapResponse{Cluster: theCluster[:], Map: wire, Primaries: []*pb.Primary{shardPrimary(1, address)}}}
+	s := &echoServer{update: &pb.WatchMapResponse{Cluster: theCluster[:], Map: wire, Primaries: []*pb.Primary{shardPrimary(1, address)}}}
 	server := grpc.NewServer()
 	pb.RegisterSessionServiceServer(server, s)
 	pb.RegisterMapServiceServer(server, s)

@@ -215,7 +215,7 @@ func (r *Router) enqueueAt(q *request, now int64) {
 	case q.deadline <= now:
 		r.schedule(q, now)
 		return
-	case chosen != nil && chosen.backingOff && (chosen.lastFailure.kind == eventNoSession || g.single != nil):
+	case chosen != nil && chosen.backingOff && (chosen.lastFailure.kind == eventNoStream || g.single != nil):
 		r.handleEvent(q, chosen.lastFailure)
 		return
 	case q.endsTxn:

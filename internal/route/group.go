@@ -111,18 +111,18 @@ func (g *group) learn(primary Primary) bool {
 
 // redirected handles a not-primary error, which has an epoch, a view, and possibly the address of that view's primary.
 // It returns the address if it is recent enough, and whether the view is newer than the known one.
-func (g *group) redirected(from string, told Primary) (redirect string, news bool) {
+func (g *group) redirected(from string, announced Primary) (redirect string, update bool) {
 	g.failed(from)
-	known := g.compare(told.Epoch, told.View)
-	if told.Address == "" || told.Address == from || told.Epoch < g.epoch || known > 0 {
+	known := g.compare(announced.Epoch, announced.View)
+	if announced.Address == "" || announced.Address == from || announced.Epoch < g.epoch || known > 0 {
 		return "", false
 	}
 	if known == 0 && g.hasPrimary() {
 		return g.primary.Address, false
 	}
-	told.Group = g.primary.Group
-	g.primary, g.suspected = told, false
-	return told.Address, known < 0
+	announced.Group = g.primary.Group
+	g.primary, g.suspected = announced, false
+	return announced.Address, known < 0
 }
 
 // failed records that an address is unreachable or not serving. Many requests often fail together; only the first moves
@@ -163,7 +163,7 @@ func (g *group) compare(epoch, view uint64) int {
 
 // observe updates the group after an event of a request. It returns the redirect to follow, if any, and whether a
 // newer view became known.
-func (g *group) observe(e event) (redirect string, news bool) {
+func (g *group) observe(e event) (redirect string, update bool) {
 	switch e.kind {
 	case eventRejected:
 		switch e.refusal.Code {
@@ -178,7 +178,7 @@ func (g *group) observe(e event) (redirect string, news bool) {
 		if g.silentSince = 0; !e.anywhere {
 			g.served(e.address)
 		}
-	case eventBroken, eventNoSession:
+	case eventBroken, eventNoStream:
 		g.failed(e.address)
 	case eventTimeout, eventDeadline:
 		if e.silent {
@@ -287,6 +287,6 @@ func silent(waited, sinceHeard time.Duration) bool {
 	return waited >= suspectAfter && sinceHeard >= waited
 }
 
-// stalledAt returns when to close a stream that has had an unanswered request since owedSince and last received data at
+// stalledAt returns when to close a stream that has had an unanswered request since pendingSince and last received data at
 // heard. A stream that was idle before the request gets the full timeout.
-func stalledAt(owedSince, heard, timeout int64) int64 { return max(owedSince, heard) + timeout }
+func stalledAt(pendingSince, heard, timeout int64) int64 { return max(pendingSince, heard) + timeout }

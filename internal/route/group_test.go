@@ -36,11 +36,11 @@ func TestGroupChoosesThePrimaryElseRoundRobin(t *testing.T) {
 
 func TestGroupNewestViewWins(t *testing.T) {
 	for _, c := range []struct {
-		name  string
-		known Primary
-		told  Primary
-		news  bool
-		asked string
+		name      string
+		known     Primary
+		announced Primary
+		update    bool
+		asked     string
 	}{
 		{"first", Primary{}, primaryAt(0, 0, "b"), true, "b"},
 		{"later view", primaryAt(1, 4, "a"), primaryAt(1, 5, "b"), true, "b"},
@@ -53,7 +53,7 @@ func TestGroupNewestViewWins(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			g := members()
 			g.primary = c.known
-			require.Equal(t, c.news, g.learn(c.told))
+			require.Equal(t, c.update, g.learn(c.announced))
 			require.Equal(t, c.asked, g.choose())
 		})
 	}
@@ -74,14 +74,14 @@ func TestGroupRedirects(t *testing.T) {
 		return Primary{Epoch: epoch, View: view, Address: address}
 	}
 	for _, c := range []struct {
-		name    string
-		known   Primary
-		suspect bool
-		from    string
-		told    Primary
-		follow  string
-		news    bool
-		asked   string
+		name      string
+		known     Primary
+		suspect   bool
+		from      string
+		announced Primary
+		follow    string
+		update    bool
+		asked     string
 	}{
 		{"to the first primary known", Primary{}, false, "a", to(0, 3, "b"), "b", true, "b"},
 		{"into a newer view", primaryAt(1, 3, "a"), false, "a", to(1, 4, "b"), "b", true, "b"},
@@ -99,19 +99,19 @@ func TestGroupRedirects(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			g := members()
 			g.epoch = 1
-			if c.told.Epoch == 0 && c.known == (Primary{}) {
+			if c.announced.Epoch == 0 && c.known == (Primary{}) {
 				g.epoch = 0
 			}
 			g.primary, g.suspected = c.known, c.suspect
-			follow, news := g.observe(event{kind: eventRejected, address: c.from, refusal: &Error{
-				Code: pb.Code_CODE_NOT_PRIMARY, Epoch: c.told.Epoch, View: c.told.View, PrimaryAddress: c.told.Address,
+			follow, update := g.observe(event{kind: eventRejected, address: c.from, refusal: &Error{
+				Code: pb.Code_CODE_NOT_PRIMARY, Epoch: c.announced.Epoch, View: c.announced.View, PrimaryAddress: c.announced.Address,
 			}})
 			require.Equal(t, c.follow, follow)
-			require.Equal(t, c.news, news)
+			require.Equal(t, c.update, update)
 			require.Equal(t, c.asked, g.choose())
 			require.GreaterOrEqual(t, g.compare(c.known.Epoch, c.known.View), 0, "(epoch, view) never decreases")
-			if c.news {
-				require.False(t, g.learn(primaryAt(c.told.Epoch, c.told.View-1, "z")), "an update older than a redirect does not undo it")
+			if c.update {
+				require.False(t, g.learn(primaryAt(c.announced.Epoch, c.announced.View-1, "z")), "an update older than a redirect does not undo it")
 				require.Equal(t, c.asked, g.choose())
 			}
 		})
@@ -183,7 +183,7 @@ func TestGroupSuspects(t *testing.T) {
 		suspect bool
 	}{
 		{"broken", event{kind: eventBroken}, true},
-		{"client limit reached", event{kind: eventNoSession}, true},
+		{"client limit reached", event{kind: eventNoStream}, true},
 		{"silent", event{kind: eventDeadline, silent: true}, true},
 		{"expired, not silent", event{kind: eventDeadline}, false},
 		{"late and silent", event{kind: eventTimeout, silent: true}, true},

@@ -79,18 +79,18 @@ type fakeNode struct {
 
 	mu      sync.Mutex
 	handle  func(received)
-	news    []*pb.WatchMapResponse
+	update  []*pb.WatchMapResponse
 	changed chan struct{}
 	frames  []*pb.SessionRequest
-	// greetings are the first frames of the streams. If mute is set, the node sends no handshake.
-	greetings []*pb.SessionRequest
-	mute      bool
-	denies    error // the handshake for new streams
-	cluster   []byte
-	streams   int
-	live      int
-	watches   int
-	deaf      chan struct{} // streams are not read until it is closed; nil: they are read
+	// handshakes are the first frames of the streams. If mute is set, the node sends no handshake.
+	handshakes []*pb.SessionRequest
+	mute       bool
+	denies     error // the handshake for new streams
+	cluster    []byte
+	streams    int
+	live       int
+	watches    int
+	deaf       chan struct{} // streams are not read until it is closed; nil: they are read
 }
 
 // node starts a node that serves the coordinator's map, and serves requests with handle.
@@ -133,11 +133,11 @@ func (n *fakeNode) handler(handle func(received)) {
 }
 
 // tell sends an update to all current and future watchers.
-func (n *fakeNode) tell(news *pb.WatchMapResponse) {
+func (n *fakeNode) tell(update *pb.WatchMapResponse) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	news.Cluster = n.cluster
-	n.news = append(n.news, news)
+	update.Cluster = n.cluster
+	n.update = append(n.update, update)
 	close(n.changed)
 	n.changed = make(chan struct{})
 }
@@ -148,14 +148,14 @@ func (n *fakeNode) WatchMap(_ *pb.WatchMapRequest, stream grpc.ServerStreamingSe
 	n.mu.Unlock()
 	for next := 0; ; {
 		n.mu.Lock()
-		news, changed := n.news[next:], n.changed
+		update, changed := n.update[next:], n.changed
 		n.mu.Unlock()
-		for _, one := range news {
+		for _, one := range update {
 			if err := stream.Send(one); err != nil {
 				return err
 			}
 		}
-		next += len(news)
+		next += len(update)
 		select {
 		case <-changed:
 		case <-stream.Context().Done():
@@ -180,7 +180,7 @@ func (n *fakeNode) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb
 		return err
 	}
 	n.mu.Lock()
-	n.greetings = append(n.greetings, greeting)
+	n.handshakes = append(n.handshakes, greeting)
 	mute, denies := n.mute, n.denies
 	n.mu.Unlock()
 	if denies != nil {

@@ -59,17 +59,17 @@ func (r *Router) subscribe(w *mapWatcher, address string) (moved bool, err error
 	request := &pb.WatchMapRequest{Version: version, Cluster: r.clusterBytes(), Placement: w.placement, Tags: w.placement}
 	stream, err := pb.NewMapServiceClient(connection).WatchMap(ctx, request)
 	for err == nil {
-		var news *pb.WatchMapResponse
-		if news, err = stream.Recv(); err != nil {
+		var update *pb.WatchMapResponse
+		if update, err = stream.Recv(); err != nil {
 			break
 		}
 		if !connected {
 			connected = true
-			r.noteID(address, news.GetCluster())
+			r.noteID(address, update.GetCluster())
 			r.connecting.observe(address, time.Duration(r.now()-began), true)
 		}
 		silence.Reset(r.options.StallTimeout)
-		if err = r.applyUpdate(w, news); err == nil && w.heard(address, r.coordinatorPrimary(news), !news.GetNotMember(), time.Duration(r.now())) {
+		if err = r.applyUpdate(w, update); err == nil && w.heard(address, r.coordinatorPrimary(update), !update.GetNotMember(), time.Duration(r.now())) {
 			return true, nil
 		}
 	}
@@ -93,30 +93,30 @@ func requiresPlacement(err error) bool {
 
 // coordinatorPrimary returns the most recent information about the coordinator's primary. A primary that was
 // replaced may announce itself for a while longer; requests find its successor earlier.
-func (r *Router) coordinatorPrimary(news *pb.WatchMapResponse) string {
+func (r *Router) coordinatorPrimary(update *pb.WatchMapResponse) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if g := r.groups[CoordinatorGroup]; g.hasPrimary() {
 		return g.primary.Address
 	}
-	return news.GetCoordinatorPrimary()
+	return update.GetCoordinatorPrimary()
 }
 
 // applyUpdate applies one update.
-func (r *Router) applyUpdate(w *mapWatcher, news *pb.WatchMapResponse) error {
-	cluster, err := r.checkCluster(news.GetCluster())
+func (r *Router) applyUpdate(w *mapWatcher, update *pb.WatchMapResponse) error {
+	cluster, err := r.checkCluster(update.GetCluster())
 	if err != nil {
 		return err
 	}
-	if news.GetMap() != nil {
-		m, err := newMap(cluster, news.GetMap())
+	if update.GetMap() != nil {
+		m, err := newMap(cluster, update.GetMap())
 		if err != nil {
 			return err
 		}
 		r.updateMap(m)
 	}
-	if news.GetCoordinator() != nil {
-		known, err := newMembership(news.GetCoordinator())
+	if update.GetCoordinator() != nil {
+		known, err := newMembership(update.GetCoordinator())
 		if err != nil {
 			return err
 		}
@@ -127,12 +127,12 @@ func (r *Router) applyUpdate(w *mapWatcher, news *pb.WatchMapResponse) error {
 	if r.options.KeepCoordinators != nil {
 		r.options.KeepCoordinators(epoch, coordinators)
 	}
-	if news.GetCoordinatorPrimary() != "" && !news.GetNotMember() {
+	if update.GetCoordinatorPrimary() != "" && !update.GetNotMember() {
 		r.endRound(&w.takeover, "")
 	}
-	r.updatePrimaries(news.GetPrimaries())
-	r.raiseBound(txn.Timestamp(news.GetBound()))
-	r.clock.Store(new(w.clock.observe(news.GetClockMillis(), r.env.Now())))
+	r.updatePrimaries(update.GetPrimaries())
+	r.raiseBound(txn.Timestamp(update.GetBound()))
+	r.clock.Store(new(w.clock.observe(update.GetClockMillis(), r.env.Now())))
 	return nil
 }
 

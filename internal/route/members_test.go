@@ -49,7 +49,7 @@ func TestMembersAreReplaced(t *testing.T) {
 		w, c, r := start(t, "", nil)
 		gone := deny(&pb.Error{Code: pb.Code_CODE_NOT_PRIMARY})
 		old := []*fakeNode{w.node("a", gone), w.node("b", gone), w.node("c", gone)}
-		newcomer, other, witness := w.node("d", echo), w.node("e", echo), w.node("f", echo)
+		learner, other, witness := w.node("d", echo), w.node("e", echo), w.node("f", echo)
 		waiting := send(r, read("x"))
 		time.Sleep(10 * time.Second)
 		require.Empty(t, waiting, "the known members know no primary")
@@ -62,7 +62,7 @@ func TestMembersAreReplaced(t *testing.T) {
 		c.tell(&pb.WatchMapResponse{Map: replaced(2, 1, "d", "e", "f")})
 		require.NoError(t, (<-waiting).err)
 		require.Zero(t, time.Since(began), "the backoff is cut short")
-		newcomer.handler(deny(&pb.Error{Code: pb.Code_CODE_UNAVAILABLE}))
+		learner.handler(deny(&pb.Error{Code: pb.Code_CODE_UNAVAILABLE}))
 		require.EqualValues(t, 1, r.Map().Epoch(1))
 		for range 5 {
 			_, err := r.Do(t.Context(), read("y"))
@@ -75,7 +75,7 @@ func TestMembersAreReplaced(t *testing.T) {
 			require.Zero(t, n.open(), "the former member receives no more requests")
 		}
 		require.LessOrEqual(t, after, before+1, "one may have been in flight")
-		require.LessOrEqual(t, len(newcomer.requests()), 2)
+		require.LessOrEqual(t, len(learner.requests()), 2)
 		require.Len(t, other.requests(), 5)
 		require.Empty(t, witness.requests())
 		require.Equal(t, "e", r.Primaries()[0].Address)

@@ -131,9 +131,9 @@ func (r *Router) run(n *node) {
 		_ = env.Sleep(r.ctx, r.env, r.disconnected(n, lived, err)) // the only error is that the Router is closed
 		r.mu.Lock()
 		n.backingOff, n.running = false, n.hasQueued() && !r.closed
-		goesOn := n.running
+		alive := n.running
 		r.mu.Unlock()
-		if !goesOn {
+		if !alive {
 			return
 		}
 	}
@@ -374,12 +374,12 @@ func (r *Router) disconnected(n *node, lived bool, err error) time.Duration {
 		}
 		r.handleEvent(q, event{kind: eventBroken, address: n.address, err: fmt.Errorf("route: the stream to %s broke: %w", n.address, err)})
 	}
-	n.lastFailure = event{kind: eventNoSession, address: n.address, err: err}
+	n.lastFailure = event{kind: eventNoStream, address: n.address, err: err}
 	if !errors.Is(err, ErrFull) && !errors.Is(err, ErrDenied) {
 		n.lastFailure = event{kind: eventBroken, address: n.address, err: fmt.Errorf("%w: %s: %w", ErrNotConnected, n.address, err)}
 	}
 	for _, g := range groups {
-		for q := g.first(); q != nil && (n.lastFailure.kind == eventNoSession || g.single != nil); q = g.first() {
+		for q := g.first(); q != nil && (n.lastFailure.kind == eventNoStream || g.single != nil); q = g.first() {
 			r.handleEvent(q, n.lastFailure)
 		}
 		g.failed(n.address)

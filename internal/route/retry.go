@@ -25,8 +25,8 @@ const (
 	eventBroken
 	// eventTimeout: the attempt was written and has timed out.
 	eventTimeout
-	// eventNoSession: the node is at its limit of sessions, or denies this client one.
-	eventNoSession
+	// eventNoStream: the node is at its limit of sessions, or denies this client one.
+	eventNoStream
 	// eventDeadline: the request's deadline has passed.
 	eventDeadline
 	// eventClosed: the Router is closed, or its addresses belong to another cluster.
@@ -85,8 +85,8 @@ type retryState struct {
 // next decides how a request continues after an event, and updates its group. All redirects, retries, backoffs and
 // unknown outcomes are decided here, without I/O or a clock. random is a random number.
 func (r *retryState) next(g *group, e event, pause backoff, random uint64) step {
-	redirect, news := g.observe(e)
-	s := step{newPrimary: news}
+	redirect, update := g.observe(e)
+	s := step{newPrimary: update}
 	again := func(kind stepKind) step {
 		if kind == stepRetry {
 			r.hops++
@@ -119,7 +119,7 @@ func (r *retryState) next(g *group, e event, pause backoff, random uint64) step 
 		if r.unknown = true; r.resend {
 			return again(stepRetry)
 		}
-	case eventNoSession:
+	case eventNoStream:
 		if r.sessionRejections++; r.sessionRejections < sessionRejectionsMax {
 			return again(stepBackoff)
 		}

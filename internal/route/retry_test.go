@@ -39,7 +39,7 @@ func TestRetryDecisionForEveryEvent(t *testing.T) {
 		{"answered", event{kind: eventResponse}, result{finish, false}, result{finish, false}},
 		{"written, and then its stream broke", event{kind: eventBroken}, result{finish, true}, result{again, true}},
 		{"written, then timed out", event{kind: eventTimeout}, result{finish, true}, result{again, true}},
-		{"client limit reached", event{kind: eventNoSession}, result{rest, false}, result{rest, false}},
+		{"client limit reached", event{kind: eventNoStream}, result{rest, false}, result{rest, false}},
 		{"expired unwritten", event{kind: eventDeadline}, result{finish, false}, result{finish, false}},
 		{"expired and written", event{kind: eventDeadline, written: true}, result{finish, true}, result{finish, true}},
 		{"closed unwritten", event{kind: eventClosed}, result{finish, false}, result{finish, false}},
@@ -95,7 +95,7 @@ func TestRetryDecisionsInSequence(t *testing.T) {
 	}{
 		{"replicas that redirect to each other", redirectedTo("b"), []stepKind{again, again, again, rest, again}},
 		{"streams that break", event{kind: eventBroken}, []stepKind{again, again, again, rest, again}},
-		{"a node that stays overloaded", event{kind: eventNoSession}, []stepKind{rest, rest, rest, rest, finish}},
+		{"a node that stays overloaded", event{kind: eventNoStream}, []stepKind{rest, rest, rest, rest, finish}},
 	} {
 		way, g := retryState{resend: true}, members()
 		var steps []stepKind

@@ -20,11 +20,11 @@ import (
 func start(t *testing.T, primary string, change func(*route.Options)) (*world, *fakeNode, *route.Router) {
 	w := newWorld(t)
 	c := w.node("c1", never)
-	news := &pb.WatchMapResponse{Map: theMap(1), Bound: 7, CoordinatorPrimary: "c1"}
+	update := &pb.WatchMapResponse{Map: theMap(1), Bound: 7, CoordinatorPrimary: "c1"}
 	if primary != "" {
-		news.Primaries = []*pb.Primary{shardPrimary(1, primary)}
+		update.Primaries = []*pb.Primary{shardPrimary(1, primary)}
 	}
-	c.tell(news)
+	c.tell(update)
 	r := w.router(change)
 	synctest.Wait() // for the remaining updates
 	return w, c, r
@@ -312,10 +312,10 @@ func TestOrder(t *testing.T) {
 			require.False(t, ids[request.GetId()])
 			ids[request.GetId()] = true
 		}
-		require.Len(t, a.greetings, 1)
-		require.Equal(t, uint32(1), a.greetings[0].GetVersion())
-		require.Equal(t, theCluster[:], a.greetings[0].GetCluster())
-		require.Empty(t, a.greetings[0].GetRequests())
+		require.Len(t, a.handshakes, 1)
+		require.Equal(t, uint32(1), a.handshakes[0].GetVersion())
+		require.Equal(t, theCluster[:], a.handshakes[0].GetCluster())
+		require.Empty(t, a.handshakes[0].GetRequests())
 		require.Empty(t, a.frames[0].GetCluster())
 	})
 }
@@ -339,7 +339,7 @@ func TestNothingIsWrittenBeforeTheHandshake(t *testing.T) {
 				require.ErrorIs(t, o.err, route.ErrDeadline)
 				require.True(t, route.Certain(o.err))
 				require.Empty(t, a.requests())
-				require.NotEmpty(t, a.greetings)
+				require.NotEmpty(t, a.handshakes)
 				b := w.node("b", echo)
 				call.Deadline = time.Now().Add(5 * time.Second)
 				require.NoError(t, (<-send(r, call)).err)
@@ -424,11 +424,11 @@ func TestIdleStreamSurvivesOneLateResponse(t *testing.T) {
 		require.NoError(t, err)
 		time.Sleep(time.Minute)
 		a.handler(never)
-		slow, hurried := read("slow"), read("hurried")
+		slow, withDeadline := read("slow"), read("hurried")
 		slow.Resend = false
 		outcomes := send(r, slow)
-		hurried.Deadline = time.Now().Add(20 * time.Millisecond)
-		require.ErrorIs(t, (<-send(r, hurried)).err, route.ErrDeadline)
+		withDeadline.Deadline = time.Now().Add(20 * time.Millisecond)
+		require.ErrorIs(t, (<-send(r, withDeadline)).err, route.ErrDeadline)
 		time.Sleep(time.Second)
 		require.Empty(t, outcomes, "the other request is still in flight")
 		time.Sleep(route.DefaultStallTimeout)

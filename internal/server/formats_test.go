@@ -188,8 +188,8 @@ func TestNewMembersMustHaveTheFormat(t *testing.T) {
 	g := newUpgradeGroup(t, 2)
 	older, newer := g.host(3, 1), g.host(4, 2)
 	first := g.agreed.members.Members
-	join := func(newcomer replication.Member) error {
-		_, err := g.hosted[1].Reconfigure(t.Context(), replication.Change{Members: append(slices.Clone(first), newcomer)})
+	join := func(learner replication.Member) error {
+		_, err := g.hosted[1].Reconfigure(t.Context(), replication.Change{Members: append(slices.Clone(first), learner)})
 		return err
 	}
 	require.NoError(t, join(older), "there is only one format yet")

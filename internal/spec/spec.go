@@ -49,9 +49,9 @@ func arithmetic(kind txn.WriteKind, before, operand []byte) (after []byte, fits 
 }
 
 // Expiry returns when a value written at ts expires, or 0 if it does not.
-func Expiry(ts txn.Timestamp, lastsMillis uint64) txn.Timestamp {
-	if lastsMillis == 0 || lastsMillis > uint64(math.MaxUint64-ts)>>txn.CounterBits {
+func Expiry(ts txn.Timestamp, ttlMillis uint64) txn.Timestamp {
+	if ttlMillis == 0 || ttlMillis > uint64(math.MaxUint64-ts)>>txn.CounterBits {
 		return 0
 	}
-	return ts + txn.Timestamp(lastsMillis<<txn.CounterBits)
+	return ts + txn.Timestamp(ttlMillis<<txn.CounterBits)
 }

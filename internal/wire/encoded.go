@@ -50,7 +50,7 @@ const (
 	writeOID protowire.Number = iota + 1
 	writeKind
 	writeValue
-	writeLasts
+	writeTTL
 )
 
 // EncodedTransaction is the fast variant of Transaction. The returned message is opaque: it holds the encoded
@@ -141,7 +141,7 @@ func appendTransaction(data []byte, t *txn.Transaction) []byte {
 		data = protofield.AppendBytes(data, writeOID, write.OID)
 		data = protofield.AppendVarint(data, writeKind, uint64(write.Kind))
 		data = protofield.AppendBytes(data, writeValue, write.Value)
-		data = protofield.AppendVarint(data, writeLasts, write.Lasts)
+		data = protofield.AppendVarint(data, writeTTL, write.Lasts)
 	}
 	data = protofield.AppendVarint(data, transactionMapVersion, t.MapVersion)
 	for i := range t.Dependencies {
@@ -185,7 +185,7 @@ func readBytes(read *txn.ReadEntry) int {
 
 func writeBytes(write *txn.WriteEntry) int {
 	return protofield.SizeBytes(writeOID, len(write.OID)) + protofield.SizeVarint(writeKind, uint64(write.Kind)) +
-		protofield.SizeBytes(writeValue, len(write.Value)) + protofield.SizeVarint(writeLasts, write.Lasts)
+		protofield.SizeBytes(writeValue, len(write.Value)) + protofield.SizeVarint(writeTTL, write.Lasts)
 }
 
 // ParseEncodedTransaction is ParseTransaction for an encoded message.
@@ -294,7 +294,7 @@ func readWrites(fields *Fields, t *txn.Transaction, count int) bool {
 	for i := range t.Writes {
 		entry := ReadFields(fields.Bytes(transactionWrites))
 		oid, kind, value := entry.Bytes(writeOID), entry.Number(writeKind), entry.Bytes(writeValue)
-		lasts := entry.Number(writeLasts)
+		ttl := entry.Number(writeTTL)
 		if !entry.Complete() || kind > uint64(txn.SetIfAbsent) {
 			return false
 		}
@@ -307,7 +307,7 @@ func readWrites(fields *Fields, t *txn.Transaction, count int) bool {
 		} else {
 			write.OID = string(oid)
 		}
-		write.Kind, write.Value, write.Lasts = txn.WriteKind(kind), slices.Clone(value), lasts
+		write.Kind, write.Value, write.Lasts = txn.WriteKind(kind), slices.Clone(value), ttl
 	}
 	return true
 }

@@ -115,7 +115,7 @@ func TestFastPathCoversEveryField(t *testing.T) {
 		{&pb.Attempt{}, attemptTimestamp},
 		{&pb.TxnID{}, idHome},
 		{&pb.ReadEntry{}, readPrint},
-		{&pb.WriteEntry{}, writeLasts + 1}, // until, which the generated code handles
+		{&pb.WriteEntry{}, writeTTL + 1}, // until, which the generated code handles
 	} {
 		require.Equal(t, int(known.last), known.message.ProtoReflect().Descriptor().Fields().Len())
 	}

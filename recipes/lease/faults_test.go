@@ -45,7 +45,7 @@ func TestRandomFaults(t *testing.T) {
 	for seed := range testutil.Size[uint64](1, 15) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			clustertest.Run(t, cluster.Options{Shards: 1, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {
-				const callers, lasts = 4, time.Second
+				const callers, ttl = 4, time.Second
 				network := c.Network().(*memnet.Network)
 				ctx, stop := context.WithCancel(within(t))
 				defer stop()
@@ -53,13 +53,13 @@ func TestRandomFaults(t *testing.T) {
 				var all sync.WaitGroup
 				for caller := range uint64(callers) {
 					connected := clustertest.ClerkWith(t, c, clerk.Options{DialOptions: []grpc.DialOption{network.DialOption(fmt.Sprint(caller))}})
-					l, random := open(t, connected, "l", lease.Options{Lasts: lasts}), rand.New(rand.NewPCG(seed, caller))
+					l, random := open(t, connected, "l", lease.Options{Lasts: ttl}), rand.New(rand.NewPCG(seed, caller))
 					all.Go(func() {
 						for ctx.Err() == nil {
-							waiting, cancel := context.WithTimeout(ctx, time.Duration(random.Int64N(int64(lasts))))
+							waiting, cancel := context.WithTimeout(ctx, time.Duration(random.Int64N(int64(ttl))))
 							if term, err := l.Acquire(waiting); err == nil {
 								terms.begin(t, term)
-								time.Sleep(time.Duration(random.Int64N(int64(2 * lasts))))
+								time.Sleep(time.Duration(random.Int64N(int64(2 * ttl))))
 								_ = term.Release(within(t)) // it may be lost
 							}
 							cancel()
@@ -72,14 +72,14 @@ func TestRandomFaults(t *testing.T) {
 					network.Pause(stalled)
 					_, err := c.Transfer(ctx, 0, 0)
 					require.NoError(t, err)
-					time.Sleep(time.Duration(random.Int64N(int64(2 * lasts))))
+					time.Sleep(time.Duration(random.Int64N(int64(2 * ttl))))
 					network.Resume(stalled)
 				}
 				stop()
 				all.Wait()
 				require.Greater(t, terms.terms, 3)
 
-				time.Sleep(lasts + lasts/10)
+				time.Sleep(ttl + ttl/10)
 				term, err := open(t, clustertest.Clerk(t, c), "l", lease.Options{}).TryAcquire(within(t))
 				require.NoError(t, err)
 				terms.begin(t, term)

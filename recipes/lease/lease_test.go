@@ -117,15 +117,15 @@ func TestLostLeaseFencesTheHolder(t *testing.T) {
 // A lease that is not renewed becomes free after its TTL, and not before.
 func TestCrashedHolderExpires(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
-		const lasts = 500 * time.Millisecond
+		const ttl = 500 * time.Millisecond
 		ctx, dies := within(t), clustertest.Clerk(t, c)
 		began := time.Now()
-		term, err := open(t, dies, "dead", lease.Options{Lasts: lasts}).Acquire(ctx)
+		term, err := open(t, dies, "dead", lease.Options{Lasts: ttl}).Acquire(ctx)
 		require.NoError(t, err)
 		require.NoError(t, dies.Close())
 		next, err := open(t, clustertest.Clerk(t, c), "dead", lease.Options{}).Acquire(ctx)
 		require.NoError(t, err)
-		require.GreaterOrEqual(t, time.Since(began), lasts)
+		require.GreaterOrEqual(t, time.Since(began), ttl)
 		require.Greater(t, next.Token(), term.Token())
 		require.ErrorIs(t, context.Cause(term.Context()), lease.ErrLost)
 		require.NoError(t, next.Release(ctx))

@@ -147,8 +147,8 @@ func TestLimitsOfLasts(t *testing.T) {
 		connected := clustertest.Clerk(t, c)
 		_, err := lease.New(connected, "l", lease.Options{Lasts: lease.LastsMin - 1})
 		require.ErrorIs(t, err, lease.ErrOptions)
-		for _, lasts := range []time.Duration{lease.LastsMin, math.MaxInt64} {
-			new(exclusion).hold(t, open(t, connected, "l", lease.Options{Lasts: lasts}), "", time.Second)
+		for _, ttl := range []time.Duration{lease.LastsMin, math.MaxInt64} {
+			new(exclusion).hold(t, open(t, connected, "l", lease.Options{Lasts: ttl}), "", time.Second)
 		}
 	})
 }

@@ -62,11 +62,11 @@ type changingGroup struct {
 	first   []replication.ReplicaID
 	options func(*raft.Options)
 
-	stores   []*raft.Storage
-	lives    []uint64
-	ask      [][]replication.ReplicaID // the first members that each replica was given
-	machines []*lineMachine
-	replicas []*raft.Replica // nil: not running
+	stores       []*raft.Storage
+	incarnations []uint64
+	ask          [][]replication.ReplicaID // the first members that each replica was given
+	machines     []*lineMachine
+	replicas     []*raft.Replica // nil: not running
 }
 
 func newChanging(t *testing.T, n int, options func(*raft.Options)) *changingGroup {
@@ -92,7 +92,7 @@ func newChanging(t *testing.T, n int, options func(*raft.Options)) *changingGrou
 
 // grow adds a slot for one more replica and returns its index.
 func (g *changingGroup) grow() int {
-	g.stores, g.lives, g.ask = append(g.stores, raft.NewMemoryStorage()), append(g.lives, 0), append(g.ask, g.first)
+	g.stores, g.incarnations, g.ask = append(g.stores, raft.NewMemoryStorage()), append(g.incarnations, 0), append(g.ask, g.first)
 	g.machines, g.replicas = append(g.machines, nil), append(g.replicas, nil)
 	return len(g.replicas) - 1
 }
@@ -111,7 +111,7 @@ func (g *changingGroup) start(i int) {
 	id := replication.ReplicaID(i + 1)
 	g.machines[i] = &lineMachine{}
 	options := raft.Options{
-		Self: id, Members: g.ask[i], Joining: i >= len(g.first), Incarnation: g.lives[i], Storage: g.stores[i], StateMachine: g.machines[i],
+		Self: id, Members: g.ask[i], Joining: i >= len(g.first), Incarnation: g.incarnations[i], Storage: g.stores[i], StateMachine: g.machines[i],
 		Transport: g.network.Join(id), ViewChangeTimeout: 300 * time.Millisecond, RequestTimeout: 300 * time.Millisecond, Logger: testLogger(),
 	}
 	if g.options != nil {
@@ -134,7 +134,7 @@ func (g *changingGroup) wipe(i int) {
 	leader, _ := g.primary()
 	g.ask[i] = g.replicas[leader].Status().Members
 	g.stores[i] = raft.NewMemoryStorage()
-	g.lives[i]++
+	g.incarnations[i]++
 }
 
 // show reports each replica's status, for a failed test.
@@ -190,7 +190,7 @@ func (g *changingGroup) commit(operation string) {
 func (g *changingGroup) at(places ...int) []replication.Member {
 	members := make([]replication.Member, len(places))
 	for i, place := range places {
-		members[i] = replication.Member{ID: replication.ReplicaID(place + 1), Incarnation: g.lives[place], Address: fmt.Sprintf("host-%d:1", place+1)}
+		members[i] = replication.Member{ID: replication.ReplicaID(place + 1), Incarnation: g.incarnations[place], Address: fmt.Sprintf("host-%d:1", place+1)}
 	}
 	return members
 }

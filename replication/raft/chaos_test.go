@@ -46,16 +46,16 @@ type chaos struct {
 func (c *chaos) round(name string) {
 	callers := c.underLoad(name, 3)
 	c.more(callers, 10)
-	next, goes, wiped := c.draw()
-	trouble, kind := next[c.random.IntN(len(next))], c.random.IntN(4)
-	c.t.Log(name, c.members, next, c.lives, trouble, kind)
+	next, departing, wiped := c.draw()
+	faulty, kind := next[c.random.IntN(len(next))], c.random.IntN(4)
+	c.t.Log(name, c.members, next, c.incarnations, faulty, kind)
 	done := make(chan error, 1)
 	go func() { done <- c.insist(next) }()
 	leader, _ := c.primary()
 	switch {
-	case kind == 0 && slices.Contains(c.members, trouble) && !wiped: // that would be two faults
-		c.network.Isolate(replication.ReplicaID(trouble + 1))
-		c.primaryBut(trouble)
+	case kind == 0 && slices.Contains(c.members, faulty) && !wiped: // that would be two faults
+		c.network.Isolate(replication.ReplicaID(faulty + 1))
+		c.primaryBut(faulty)
 		c.network.Heal()
 	case kind == 1:
 		_ = c.replicas[leader].TransferPrimary(c.ctx, 0) // it may be refused
@@ -64,24 +64,24 @@ func (c *chaos) round(name string) {
 	c.became(next)
 	c.more(callers, 10)
 	c.end(callers, next...)
-	for _, place := range goes {
+	for _, place := range departing {
 		c.protocol(place, "left")
 		c.stop(place)
 	}
 	c.members = next
 	if kind == 2 {
-		c.stop(trouble)
+		c.stop(faulty)
 		c.commit(name + ", without one")
-		c.start(trouble)
+		c.start(faulty)
 	}
 }
 
 // draw picks the next members and the removed ones, and starts the new replicas.
-func (c *chaos) draw() (next, goes []int, wiped bool) {
+func (c *chaos) draw() (next, departing []int, wiped bool) {
 	next = slices.Clone(c.members)
 	one := c.random.IntN(len(next))
 	leave := func() {
-		goes = []int{next[one]}
+		departing = []int{next[one]}
 		next = slices.Delete(slices.Clone(next), one, one+1)
 	}
 	switch kind := c.random.IntN(3); {
@@ -92,14 +92,14 @@ func (c *chaos) draw() (next, goes []int, wiped bool) {
 		return next, nil, true
 	case kind == 1 && len(next) > 3:
 		leave()
-		return next, goes, false
+		return next, departing, false
 	case kind == 1:
 		return append(next, c.join(), c.join()), nil, false
 	}
 	if len(next) > 2 && c.random.IntN(3) > 0 {
 		leave()
 	}
-	return append(next, c.join()), goes, false
+	return append(next, c.join()), departing, false
 }
 
 // insist retries a change at the primary until it has started.

@@ -19,15 +19,15 @@ import (
 
 // byteMachine is a state machine that records one byte per operation.
 type byteMachine struct {
-	mu   sync.Mutex
-	told []byte // guarded by mu
+	mu       sync.Mutex
+	reported []byte // guarded by mu
 }
 
 func (m *byteMachine) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, operation := range operations {
-		m.told = append(m.told, operation[0])
+		m.reported = append(m.reported, operation[0])
 	}
 	return operations
 }
@@ -35,7 +35,7 @@ func (m *byteMachine) Apply(_ replication.OpNumber, operations [][]byte) [][]byt
 func (m *byteMachine) all() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return string(m.told)
+	return string(m.reported)
 }
 
 func (m *byteMachine) Snapshot() (replication.Snapshot, error) { return byteSnapshot(m.all()), nil }
@@ -44,7 +44,7 @@ func (m *byteMachine) Restore(r io.Reader) error {
 	data, err := io.ReadAll(r)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.told = data
+	m.reported = data
 	return err
 }
 

@@ -132,7 +132,7 @@ func TestCloseDoesNotWaitForApply(t *testing.T) {
 func TestCloseDoesNotWaitForRestore(t *testing.T) { synctest.Test(t, testCloseDoesNotWaitForRestore) }
 
 func testCloseDoesNotWaitForRestore(t *testing.T) {
-	machine, p := &slowMachine{each: 20 * time.Millisecond, started: make(chan struct{})}, newPuppet(t)
+	machine, p := &slowMachine{each: 20 * time.Millisecond, started: make(chan struct{})}, newScriptedTransport(t)
 	replica, err := Open(Options{
 		Self: 2, Members: three(), Storage: left(t), StateMachine: machine, Transport: p, ViewChangeTimeout: time.Hour,
 	})

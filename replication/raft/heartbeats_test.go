@@ -27,7 +27,7 @@ func (follower1) follows(p peer, term uint64) bool         { return p.id == 1 &&
 // state. See heartbeats.go for the races that this avoids.
 func TestHeartbeatsGoThroughMainLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPuppet(t)
+		p := newScriptedTransport(t)
 		r := newRPC(Options{Self: 2, Members: three(), Transport: p, StateMachine: &recordingMachine{}, Storage: NewMemoryStorage()}.withDefaults(),
 			newReadQuorum(1), &lostLog{}, telemetry.NewNotices(slog.New(slog.DiscardHandler)), &counters{})
 		r.election = follower1{}

@@ -65,7 +65,7 @@ func (a *agreeingTransport) newest() (uint64, *pb.RaftMessage) {
 func TestFailedTransfersDoNotBlockWrites(t *testing.T) {
 	for name, beats := range map[string]bool{"to one that is down": false, "to one that answers heartbeats only": true} {
 		testutil.RunVirtual(t, name, func(t *testing.T) {
-			transport := &agreeingTransport{scriptedTransport: newPuppet(t), thirdBeats: beats}
+			transport := &agreeingTransport{scriptedTransport: newScriptedTransport(t), thirdBeats: beats}
 			replica, err := Open(Options{
 				Self: 2, Members: three(), Storage: left(t), StateMachine: &recordingMachine{}, Transport: transport,
 				ViewChangeTimeout: 100 * time.Millisecond, RequestTimeout: 10 * time.Millisecond,
@@ -114,7 +114,7 @@ func (a *agreeingTransport) FetchCheckpoint(ctx context.Context, from replicatio
 // snapshot. Operations that it committed during the fetch would be acknowledged, and then be missing from its state.
 func TestDeposedLeaderStopsCommittingOnInstallSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		transport, machine := &agreeingTransport{scriptedTransport: newPuppet(t)}, &recordingMachine{}
+		transport, machine := &agreeingTransport{scriptedTransport: newScriptedTransport(t)}, &recordingMachine{}
 		replica, err := Open(Options{
 			Self: 2, Members: three(), Storage: left(t), StateMachine: machine, Transport: transport, ViewChangeTimeout: 100 * time.Millisecond,
 		})
@@ -149,7 +149,7 @@ func TestDeposedLeaderStopsCommittingOnInstallSnapshot(t *testing.T) {
 // candidate.
 func TestTransferWaitsForLateTimeoutNowResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		transport := &agreeingTransport{scriptedTransport: newPuppet(t)}
+		transport := &agreeingTransport{scriptedTransport: newScriptedTransport(t)}
 		replica, err := Open(Options{
 			Self: 2, Members: three(), Storage: left(t), StateMachine: &recordingMachine{}, Transport: transport,
 			ViewChangeTimeout: time.Hour, RequestTimeout: time.Millisecond,

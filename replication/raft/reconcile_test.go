@@ -38,7 +38,7 @@ func TestNextStep(t *testing.T) {
 		members       []replication.ReplicaID
 		configuration []int
 		silent, slow  []replication.ReplicaID
-		newcomers     []replication.ReplicaID
+		learners      []replication.ReplicaID
 		want          string
 	}{
 		{name: "nothing to do", self: 1, members: three(), configuration: []int{1, 2, 3}, want: "none"},
@@ -50,10 +50,10 @@ func TestNextStep(t *testing.T) {
 		{name: "a removed member is dropped last", self: 1, members: []replication.ReplicaID{1, 4}, configuration: []int{1, 2, 4}, want: "remove 2"},
 		{name: "a removed leader transfers leadership", self: 1, members: []replication.ReplicaID{2, 3}, configuration: []int{1, 2, 3}, slow: []replication.ReplicaID{2}, want: "hand over 3"},
 		{name: "a removed leader first promotes a successor", self: 1, members: []replication.ReplicaID{4, 5}, configuration: []int{1, 2, 3, -4}, want: "promote 4"},
-		{name: "a learner is added", self: 1, members: three(), configuration: []int{1, 2, 3}, newcomers: []replication.ReplicaID{4}, want: "add 4"},
-		{name: "an active learner stays", self: 1, members: three(), configuration: []int{1, 2, 3, -4}, newcomers: []replication.ReplicaID{4}, want: "none"},
+		{name: "a learner is added", self: 1, members: three(), configuration: []int{1, 2, 3}, learners: []replication.ReplicaID{4}, want: "add 4"},
+		{name: "an active learner stays", self: 1, members: three(), configuration: []int{1, 2, 3, -4}, learners: []replication.ReplicaID{4}, want: "none"},
 		{name: "an idle learner is removed", self: 1, members: three(), configuration: []int{1, 2, 3, -4}, want: "remove 4"},
-		{name: "a learner cannot reuse an id", self: 1, members: three(), configuration: []int{1, 2, 3}, newcomers: []replication.ReplicaID{2}, want: "none"},
+		{name: "a learner cannot reuse an id", self: 1, members: three(), configuration: []int{1, 2, 3}, learners: []replication.ReplicaID{2}, want: "none"},
 	} {
 		is := func(ids []replication.ReplicaID) func(peer) bool {
 			return func(p peer) bool { return !slices.Contains(ids, p.id) }
@@ -62,7 +62,7 @@ func TestNextStep(t *testing.T) {
 			self: peer{id: test.self}, members: firstMembership(test.members), configuration: configurationOf(test.configuration...),
 			heard: is(test.silent), caughtUp: is(append(test.slow, test.silent...)),
 		}
-		for _, id := range test.newcomers {
+		for _, id := range test.learners {
 			s.learners = append(s.learners, peer{id: id})
 		}
 		got := nextStep(s)
@@ -180,7 +180,7 @@ func TestEpochsAreConsecutive(t *testing.T) {
 // after fetching a snapshot, the leader would send it nothing for a minute.
 func TestPeerRestartFailsPendingCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPuppet(t)
+		p := newScriptedTransport(t)
 		o := Options{Self: 1, Members: three(), Transport: p}.withDefaults()
 		r := newRPC(o, newReadQuorum(1), &lostLog{}, telemetry.NewNotices(slog.New(slog.DiscardHandler)), &counters{})
 		defer r.disconnect()

@@ -17,18 +17,18 @@ func TestRestartRestoresMembership(t *testing.T) {
 		fresh, waits := g.join(), g.join()
 		leader, _ := g.primary()
 		leaves := (leader + 1) % 3
-		stay := slices.DeleteFunc([]int{0, 1, 2, fresh}, func(i int) bool { return i == leaves })
-		g.become(stay...)
+		remaining := slices.DeleteFunc([]int{0, 1, 2, fresh}, func(i int) bool { return i == leaves })
+		g.become(remaining...)
 		g.protocol(leaves, "left")
 		g.eventually("only the members vote", func() bool {
 			leader, _ := g.primary()
 			return g.replicas[leader].Settled()
 		})
 		g.commit("b")
-		g.has("b", stay...)
+		g.has("b", remaining...)
 		for _, checkpoint := range []bool{false, true} {
 			if checkpoint {
-				for _, i := range stay {
+				for _, i := range remaining {
 					require.NoError(t, g.replicas[i].Checkpoint(g.ctx))
 				}
 			}
@@ -38,16 +38,16 @@ func TestRestartRestoresMembership(t *testing.T) {
 			for i := range g.replicas {
 				g.start(i)
 			}
-			g.awaitEpoch(1, stay...)
+			g.awaitEpoch(1, remaining...)
 			g.protocol(leaves, "left")
 			g.protocol(waits, "transitioning")
 			g.commit("c")
-			g.has("c", stay...)
+			g.has("c", remaining...)
 		}
 		leader, _ = g.primary()
-		require.Equal(t, g.at(stay...), g.replicas[leader].Membership().Members)
+		require.Equal(t, g.at(remaining...), g.replicas[leader].Membership().Members)
 		require.EqualValues(t, fresh+1, g.replicas[leader].Membership().LargestID)
-		g.become(append(stay, waits)...)
+		g.become(append(remaining, waits)...)
 		g.has("c", waits)
 	})
 }

@@ -626,7 +626,7 @@ type pipeline struct {
 	inFlight chan *appendFuture
 	done     chan hraft.AppendFuture
 	ended    sync.WaitGroup
-	told     appendPosition // by the last request
+	reported appendPosition // by the last request
 }
 
 // appendPosition is what a follower knows after it has accepted an AppendEntries request. It forgets the commit index
@@ -669,10 +669,10 @@ func (p *pipeline) AppendEntries(request *hraft.AppendEntriesRequest, response *
 	limitAppend(request, p.rpc.options.BatchBytesMax)
 	f := &appendFuture{sent: p.rpc.reads.now(), start: time.Now(), request: request, response: response}
 	position := appendPosition{p.rpc.runIDOf(peerOf(p.id)), request.PrevLogEntry + uint64(len(request.Entries)), request.LeaderCommitIndex}
-	if len(request.Entries) == 0 && position == p.told && p.rpc.followerTerm.Load() <= request.Term {
+	if len(request.Entries) == 0 && position == p.reported && p.rpc.followerTerm.Load() <= request.Term {
 		return f, nil
 	}
-	p.told = position
+	p.reported = position
 	var err error
 	if f.call, err = p.rpc.begin(p.id, encodeAppend(request)); err != nil {
 		return nil, err

@@ -26,7 +26,7 @@ type scriptedTransport struct {
 	state   []byte // of the snapshot that is fetched next
 }
 
-func newPuppet(t *testing.T) *scriptedTransport {
+func newScriptedTransport(t *testing.T) *scriptedTransport {
 	return &scriptedTransport{t: t, answers: make(chan *pb.RaftMessage, 1000), reads: make(chan *pb.RaftMessage, 1000)}
 }
 
@@ -128,7 +128,7 @@ func three() []replication.ReplicaID { return []replication.ReplicaID{1, 2, 3} }
 // follower opens replica 2 on a storage. The test acts as its leader.
 func follower(t *testing.T, storage *Storage) (*Replica, *scriptedTransport, *recordingMachine) {
 	t.Helper()
-	p, machine := newPuppet(t), &recordingMachine{}
+	p, machine := newScriptedTransport(t), &recordingMachine{}
 	replica, err := Open(Options{
 		Self: 2, Members: three(), Storage: storage, StateMachine: machine, Transport: p, ViewChangeTimeout: time.Hour,
 	})

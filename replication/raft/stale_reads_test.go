@@ -43,8 +43,8 @@ func (r pendingStaleRead) mustWait(t *testing.T) {
 	}
 }
 
-// question returns the next read index request to the leader.
-func (s *scriptedTransport) question() *pb.RaftMessage {
+// nextReadIndex returns the next read index request to the leader.
+func (s *scriptedTransport) nextReadIndex() *pb.RaftMessage {
 	s.t.Helper()
 	select {
 	case m := <-s.reads:
@@ -56,10 +56,10 @@ func (s *scriptedTransport) question() *pb.RaftMessage {
 }
 
 // tell sends replica 1's response to a read index request.
-func (s *scriptedTransport) tell(question *pb.RaftMessage, index uint64, refusal string) {
+func (s *scriptedTransport) tell(nextReadIndex *pb.RaftMessage, index uint64, refusal string) {
 	s.t.Helper()
 	payload, err := proto.Marshal(&pb.RaftMessage{
-		Kind: pb.RaftKind_RAFT_KIND_READ, Answer: true, Call: question.GetCall(), Index: index, Error: refusal,
+		Kind: pb.RaftKind_RAFT_KIND_READ, Answer: true, Call: nextReadIndex.GetCall(), Index: index, Error: refusal,
 	})
 	require.NoError(s.t, err)
 	s.deliver(1, payload)
@@ -75,7 +75,7 @@ func testAStaleReadWaitsForItsStateMachine(t *testing.T) {
 	replica, p, machine := follower(t, left(t))
 	p.extend(1, 1, 1, "a", "b") // 2 and 3
 	read := askStale(t, replica, 0)
-	p.tell(p.question(), 3, "")
+	p.tell(p.nextReadIndex(), 3, "")
 	read.mustWait(t)
 	p.extend(3, 3, 3)
 	require.NoError(t, <-read)
@@ -85,7 +85,7 @@ func testAStaleReadWaitsForItsStateMachine(t *testing.T) {
 		Entries: []*pb.RaftEntry{{Term: 3, Type: uint32(hraft.LogNoop)}, {Term: 3, Type: uint32(hraft.LogBarrier)}},
 	})
 	read = askStale(t, replica, 0)
-	p.tell(p.question(), 5, "")
+	p.tell(p.nextReadIndex(), 5, "")
 	require.NoError(t, <-read)
 }
 
@@ -98,7 +98,7 @@ func testAStaleReadAfterASnapshot(t *testing.T) {
 	require.True(t, p.install(9, 2, "a", "b").GetAgree())
 	p.extend(9, 2, 9)
 	read := askStale(t, replica, 0)
-	p.tell(p.question(), 9, "")
+	p.tell(p.nextReadIndex(), 9, "")
 	require.NoError(t, <-read)
 	require.Equal(t, []string{"a", "b"}, machine.all())
 }
@@ -110,12 +110,12 @@ func TestReadIndexServesOnlyEarlierReads(t *testing.T) {
 		replica, p, _ := follower(t, left(t))
 		p.extend(1, 1, 2, "a")
 		first := askStale(t, replica, 0)
-		question := p.question()
+		nextReadIndex := p.nextReadIndex()
 		second := askStale(t, replica, 0)
-		p.tell(question, 2, "")
+		p.tell(nextReadIndex, 2, "")
 		require.NoError(t, <-first)
 		second.mustWait(t)
-		p.tell(p.question(), 2, "")
+		p.tell(p.nextReadIndex(), 2, "")
 		require.NoError(t, <-second)
 		staleness, err := replica.ReadStale(t.Context(), time.Hour)
 		require.NoError(t, err, "the known bound suffices")
@@ -133,10 +133,10 @@ func TestReadIndexRequestIsRetried(t *testing.T) {
 		p.extend(1, 1, 2, "a")
 		read := askStale(t, replica, 0)
 		for range 3 {
-			p.tell(p.question(), 0, "raft: not primary")
+			p.tell(p.nextReadIndex(), 0, "raft: not primary")
 			read.mustWait(t)
 		}
-		p.tell(p.question(), 2, "")
+		p.tell(p.nextReadIndex(), 2, "")
 		require.NoError(t, <-read)
 	})
 }
@@ -192,12 +192,12 @@ func TestReadIndexIsCommitIndex(t *testing.T) {
 		before := replica.raft.CommitIndex()
 		replica.Submit(view, []byte("a"), func(result replication.Result) { done <- result })
 		require.Eventually(t, func() bool { return replica.raft.CommitIndex() > before }, waitTimeout, time.Millisecond)
-		told := make(chan uint64, 1)
+		reported := make(chan uint64, 1)
 		replica.readIndex(func(index uint64, err error) {
 			require.NoError(t, err)
-			told <- index
+			reported <- index
 		})
-		require.Equal(t, before+1, <-told)
+		require.Equal(t, before+1, <-reported)
 		require.Empty(t, machine.all())
 		read := askStale(t, replica, 0)
 		read.mustWait(t)

@@ -144,9 +144,9 @@ func concurrentChanges(t T, b Backend) {
 		var errs [2]error
 		var callers sync.WaitGroup
 		for i := range errs {
-			changes, stay := g.reconfigurer(primary), members(without([]int{0, 1, 2}, backups[i])...)
+			changes, remaining := g.reconfigurer(primary), members(without([]int{0, 1, 2}, backups[i])...)
 			callers.Go(func() {
-				_, errs[i] = changes.Reconfigure(g.ctx, replication.Change{Epoch: before.Epoch + 1, Members: stay})
+				_, errs[i] = changes.Reconfigure(g.ctx, replication.Change{Epoch: before.Epoch + 1, Members: remaining})
 			})
 		}
 		callers.Wait()
@@ -181,19 +181,19 @@ func secondChange(t T, b Backend, canceled bool) {
 	for _, i := range g.backups(primary) {
 		g.network.cut(g.id(i), g.id(primary)) // their acknowledgements do not arrive
 	}
-	stay := without([]int{0, 1, 2}, g.backups(primary)[0])
+	remaining := without([]int{0, 1, 2}, g.backups(primary)[0])
 	changes, first := g.reconfigurer(primary), make(chan error, 1)
 	ctx, giveUp := context.WithCancel(g.ctx)
 	defer giveUp()
 	go func() {
-		_, err := changes.Reconfigure(ctx, replication.Change{Members: members(stay...)})
+		_, err := changes.Reconfigure(ctx, replication.Change{Members: members(remaining...)})
 		first <- err
 	}()
 	g.eventually("the second change is rejected", func() bool {
-		_, err := changes.Reconfigure(g.ctx, replication.Change{Members: members(stay...), DryRun: true})
+		_, err := changes.Reconfigure(g.ctx, replication.Change{Members: members(remaining...), DryRun: true})
 		return errors.Is(err, replication.ErrReconfiguring)
 	})
-	_, err := changes.Reconfigure(g.ctx, replication.Change{Members: members(stay...)})
+	_, err := changes.Reconfigure(g.ctx, replication.Change{Members: members(remaining...)})
 	require.ErrorIs(t, err, replication.ErrReconfiguring)
 	require.ErrorIs(t, g.asPrimary(primary).TransferPrimary(g.ctx, 0), replication.ErrReconfiguring)
 	require.Empty(t, first)
@@ -207,7 +207,7 @@ func secondChange(t T, b Backend, canceled bool) {
 		g.network.heal()
 		require.NoError(t, <-first)
 	}
-	g.awaitEpoch(1, stay...)
+	g.awaitEpoch(1, remaining...)
 	g.mustCommit(6, 10)
 }
 
@@ -253,23 +253,23 @@ func changeWithACrash(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 10)
 	fresh := g.join()
-	everybody := []int{0, 1, 2, fresh}
+	allReplicas := []int{0, 1, 2, fresh}
 	last := 10
 	for made := false; !made; last += 5 {
 		var primary int
-		primary, made = g.crashWhileChanging(0, func(int) []int { return everybody })
+		primary, made = g.crashWhileChanging(0, func(int) []int { return allReplicas })
 		g.mustCommit(last+1, last+5)
 		g.start(primary)
 		g.awaitRecovered(primary)
 	}
-	g.awaitEpoch(1, everybody...)
+	g.awaitEpoch(1, allReplicas...)
 	for made := false; !made; last += 5 {
 		var primary int
-		primary, made = g.crashWhileChanging(1, func(primary int) []int { return without(everybody, primary) })
+		primary, made = g.crashWhileChanging(1, func(primary int) []int { return without(allReplicas, primary) })
 		g.mustCommit(last+1, last+5)
 		if g.start(primary); made {
-			g.awaitLeft(primary, 2, without(everybody, primary)...)
-			g.awaitEpoch(2, without(everybody, primary)...)
+			g.awaitLeft(primary, 2, without(allReplicas, primary)...)
+			g.awaitEpoch(2, without(allReplicas, primary)...)
 		} else {
 			g.awaitRecovered(primary)
 		}
@@ -282,17 +282,17 @@ func changeWithACrash(t T, b Backend) {
 func (g *group) crashWhileChanging(epoch uint64, next func(primary int) []int) (primary int, made bool) {
 	g.t.Helper()
 	var changes replication.Reconfigurer
-	var stay []replication.Member
+	var remaining []replication.Member
 	g.eventually("a dry run succeeds", func() bool {
 		primary, _ = g.primary()
-		changes, stay = g.reconfigurer(primary), members(next(primary)...)
-		_, err := changes.Reconfigure(g.ctx, replication.Change{Members: stay, DryRun: true})
+		changes, remaining = g.reconfigurer(primary), members(next(primary)...)
+		_, err := changes.Reconfigure(g.ctx, replication.Change{Members: remaining, DryRun: true})
 		return err == nil
 	})
 	ended := make(chan error, 1)
 	op := g.replicas[primary].Status().Op
 	go func() {
-		_, err := changes.Reconfigure(g.ctx, replication.Change{Epoch: epoch + 1, Members: stay})
+		_, err := changes.Reconfigure(g.ctx, replication.Change{Epoch: epoch + 1, Members: remaining})
 		ended <- err
 	}()
 	g.eventually("the change is proposed or rejected", func() bool { return g.replicas[primary].Status().Op > op || len(ended) > 0 })
@@ -301,7 +301,7 @@ func (g *group) crashWhileChanging(epoch uint64, next func(primary int) []int) (
 	got := g.reconfigurer(g.read()).Membership()
 	made = got.Epoch == epoch+1
 	if made {
-		require.Equal(g.t, stay, got.Members)
+		require.Equal(g.t, remaining, got.Members)
 		require.False(g.t, replication.DidNotHappen(err), "%v", err)
 		return primary, true
 	}

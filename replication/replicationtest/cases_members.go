@@ -55,10 +55,10 @@ func removeABackup(t T, b Backend) {
 	g.mustCommit(1, 10)
 	primary, _ := g.primary()
 	leaves := g.backups(primary)[0]
-	stay := without([]int{0, 1, 2}, leaves)
-	g.reconfigure(stay...)
-	g.awaitEpoch(1, stay...)
-	g.awaitLeft(leaves, 1, stay...)
+	remaining := without([]int{0, 1, 2}, leaves)
+	g.reconfigure(remaining...)
+	g.awaitEpoch(1, remaining...)
+	g.awaitLeft(leaves, 1, remaining...)
 	g.mustCommit(11, 20)
 	g.verify(20)
 }
@@ -94,17 +94,17 @@ func replaceThePrimary(t T, b Backend) {
 	fresh := g.join()
 	for epoch := uint64(1); epoch <= 2; epoch++ {
 		old, view := g.primary()
-		stay := g.backups(old)
+		remaining := g.backups(old)
 		if epoch == 1 { // the second time, the removed primary is not closed
-			g.reconfigureFrom(&old, &view, &stay, fresh)
+			g.reconfigureFrom(&old, &view, &remaining, fresh)
 		} else {
-			g.reconfigureFrom(&old, &view, &stay)
+			g.reconfigureFrom(&old, &view, &remaining)
 		}
-		g.awaitEpoch(epoch, stay...)
+		g.awaitEpoch(epoch, remaining...)
 		now, later := g.primary()
 		require.NotEqual(t, old, now)
 		require.Greater(t, later, view)
-		g.awaitLeft(old, epoch, stay...)
+		g.awaitLeft(old, epoch, remaining...)
 		g.mustCommit(21*int(epoch), 21*int(epoch)+9)
 	}
 	g.awaitConverged(40)
@@ -112,19 +112,19 @@ func replaceThePrimary(t T, b Backend) {
 
 // reconfigureFrom removes the current primary and keeps the other members. It retries, because the view may change
 // meanwhile.
-func (g *group) reconfigureFrom(old *int, view *replication.ViewNumber, stay *[]int, learners ...int) {
+func (g *group) reconfigureFrom(old *int, view *replication.ViewNumber, remaining *[]int, learners ...int) {
 	g.t.Helper()
 	g.eventually("the primary removes itself", func() bool {
 		*old, *view = g.primary()
 		present := g.reconfigurer(*old).Membership()
-		*stay = slices.Clone(learners)
+		*remaining = slices.Clone(learners)
 		for _, member := range present.Members {
 			if member.ID != g.id(*old) {
-				*stay = append(*stay, int(member.ID)-1)
+				*remaining = append(*remaining, int(member.ID)-1)
 			}
 		}
-		slices.Sort(*stay)
-		_, err := g.reconfigurer(*old).Reconfigure(g.ctx, replication.Change{Epoch: present.Epoch + 1, Members: members(*stay...)})
+		slices.Sort(*remaining)
+		_, err := g.reconfigurer(*old).Reconfigure(g.ctx, replication.Change{Epoch: present.Epoch + 1, Members: members(*remaining...)})
 		require.True(g.t, err == nil || isRetryable(err), "%v", err)
 		return err == nil
 	})
@@ -143,14 +143,14 @@ func threeToFiveAndBack(t T, b Backend) {
 	l.awaitMore(20)
 	primary, view := g.primary()
 	rest := g.backups(primary)
-	stay := rest[1:]
-	g.reconfigure(stay...)
-	g.awaitEpoch(2, stay...)
+	remaining := rest[1:]
+	g.reconfigure(remaining...)
+	g.awaitEpoch(2, remaining...)
 	_, later := g.primary()
 	require.Greater(t, later, view)
 	l.awaitMore(20)
-	g.awaitLeft(primary, 2, stay...)
-	g.awaitLeft(rest[0], 2, stay...)
+	g.awaitLeft(primary, 2, remaining...)
+	g.awaitLeft(rest[0], 2, remaining...)
 	require.Zero(t, countUnknown(g.verifyLoad(l)), "accepted operations must complete in the old epoch")
 }
 
@@ -158,18 +158,18 @@ func threeToFiveAndBack(t T, b Backend) {
 func fiveToThreeToOne(t T, b Backend) {
 	g := newGroup(t, b, 5, Options{Patient: true})
 	l := g.underLoad(4)
-	stay := []int{0, 1, 2, 3, 4}
-	for epoch := uint64(1); len(stay) > 1; epoch++ {
+	remaining := []int{0, 1, 2, 3, 4}
+	for epoch := uint64(1); len(remaining) > 1; epoch++ {
 		l.awaitMore(20)
 		primary, view := g.primary()
-		leave := []int{primary, without(stay, primary)[0]}
-		stay = without(without(stay, leave[0]), leave[1])
-		g.reconfigure(stay...)
-		g.awaitEpoch(epoch, stay...)
+		leave := []int{primary, without(remaining, primary)[0]}
+		remaining = without(without(remaining, leave[0]), leave[1])
+		g.reconfigure(remaining...)
+		g.awaitEpoch(epoch, remaining...)
 		_, later := g.primary()
 		require.Greater(t, later, view)
 		for _, i := range leave {
-			g.awaitLeft(i, epoch, stay...)
+			g.awaitLeft(i, epoch, remaining...)
 		}
 	}
 	l.awaitMore(20)
@@ -223,27 +223,27 @@ func restartsFindTheNewestEpoch(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 10)
 	primary, _ := g.primary()
-	stay := append(g.backups(primary), g.join())
-	g.reconfigure(stay...)
-	g.awaitEpoch(1, stay...)
+	remaining := append(g.backups(primary), g.join())
+	g.reconfigure(remaining...)
+	g.awaitEpoch(1, remaining...)
 	g.mustCommit(11, 20)
-	g.awaitLeft(primary, 1, stay...)
-	for _, i := range stay {
+	g.awaitLeft(primary, 1, remaining...)
+	for _, i := range remaining {
 		g.stop(i)
 	}
-	for _, i := range stay {
+	for _, i := range remaining {
 		g.start(i)
 	}
-	g.awaitEpoch(1, stay...)
+	g.awaitEpoch(1, remaining...)
 	last := 20
-	for _, i := range stay {
+	for _, i := range remaining {
 		g.stop(i)
 		g.mustCommit(last+1, last+10)
 		last += 10
 		g.start(i)
 		g.awaitRecovered(i)
 	}
-	g.awaitEpoch(1, stay...)
+	g.awaitEpoch(1, remaining...)
 	g.verify(last)
 }
 
@@ -256,11 +256,11 @@ func memberMissesEpochs(t T, b Backend) {
 	for epoch := range uint64(2) {
 		fresh := g.join()
 		g.network.isolate(g.id(away))
-		everybody := []int{0, 1, 2, 3}
+		allReplicas := []int{0, 1, 2, 3}
 		if epoch == 1 {
-			everybody = append(everybody, fresh)
+			allReplicas = append(allReplicas, fresh)
 		}
-		g.reconfigure(everybody...)
+		g.reconfigure(allReplicas...)
 		g.awaitEpochWithout(away, epoch+1)
 	}
 	g.mustCommit(11, 20, away)

@@ -143,8 +143,8 @@ type acknowledgement struct {
 func staleReadsMeetBound(t T, b Backend) {
 	g := newGroup(t, b, 3, Options{})
 	g.mustCommit(1, 1)
-	var told atomic.Pointer[[]acknowledgement]
-	told.Store(&[]acknowledgement{{time.Now(), 1}})
+	var reported atomic.Pointer[[]acknowledgement]
+	reported.Store(&[]acknowledgement{{time.Now(), 1}})
 	bounds := []time.Duration{0, time.Millisecond, 40 * time.Millisecond, time.Second}
 	answered := make([]atomic.Int64, len(bounds))
 	ctx, cancel := context.WithCancel(g.ctx)
@@ -155,7 +155,7 @@ func staleReadsMeetBound(t T, b Backend) {
 		for kind, atMost := range bounds {
 			reading.Go(func() {
 				for pause := time.NewTicker(time.Millisecond); ctx.Err() == nil; <-pause.C {
-					answered[kind].Add(staleRead(ctx, t, reader, state, atMost, &told))
+					answered[kind].Add(staleRead(ctx, t, reader, state, atMost, &reported))
 				}
 			})
 		}
@@ -166,8 +166,8 @@ func staleReadsMeetBound(t T, b Backend) {
 		for range 20 {
 			count++
 			g.mustCommit(count, count)
-			more := append(slices.Clone(*told.Load()), acknowledgement{time.Now(), count})
-			told.Store(&more)
+			more := append(slices.Clone(*reported.Load()), acknowledgement{time.Now(), count})
+			reported.Store(&more)
 		}
 		g.network.isolate(g.id(leader))
 		g.eventually("another leads", func() bool { _, later := g.primary(leader); return later > view })
@@ -179,10 +179,10 @@ func staleReadsMeetBound(t T, b Backend) {
 }
 
 // staleRead reads once, and returns 1 if the read succeeded.
-func staleRead(ctx context.Context, t T, reader replication.StaleReader, state machine, atMost time.Duration, told *atomic.Pointer[[]acknowledgement]) int64 {
+func staleRead(ctx context.Context, t T, reader replication.StaleReader, state machine, atMost time.Duration, reported *atomic.Pointer[[]acknowledgement]) int64 {
 	short, done := context.WithTimeout(ctx, 50*time.Millisecond)
 	defer done()
-	before, called := *told.Load(), time.Now()
+	before, called := *reported.Load(), time.Now()
 	staleness, err := reader.ReadStale(short, atMost)
 	if err != nil {
 		if !errors.Is(err, replication.ErrTooStale) {

@@ -103,8 +103,8 @@ type replicaService struct {
 	journal *journal
 	end     func() error
 
-	mu         sync.Mutex // guards complaints
-	complaints []string
+	mu       sync.Mutex // guards complaints
+	failures []string
 }
 
 // The RPC types between the suite and its child processes. They are exported only because net/rpc requires it.
@@ -133,7 +133,7 @@ type (
 func (s *replicaService) errorf(format string, arguments ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.complaints = append(s.complaints, fmt.Sprintf(format, arguments...))
+	s.failures = append(s.failures, fmt.Sprintf(format, arguments...))
 }
 
 // Propose proposes an operation and waits for its outcome.
@@ -166,7 +166,7 @@ func (s *replicaService) Report(_ RPCRequest, out *RPCReport) error {
 	out.Applied, out.Hash = s.journal.state()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out.Complaints = slices.Clone(s.complaints)
+	out.Complaints = slices.Clone(s.failures)
 	return nil
 }
 

@@ -126,10 +126,10 @@ func (g *group) newOutcomes(capacity int) *outcomes {
 // submit proposes an operation at a replica, and records its outcome.
 func (o *outcomes) submit(i int, view replication.ViewNumber, operation []byte) {
 	o.pending++
-	var told atomic.Bool
+	var reported atomic.Bool
 	errorf := o.g.t.Errorf
 	o.g.replicas[i].Submit(view, operation, func(result replication.Result) {
-		if told.Swap(true) {
+		if reported.Swap(true) {
 			errorf("%q has two outcomes", operation)
 			return
 		}

@@ -34,7 +34,7 @@ func TestReportedOutcomesMatchStateMachine(t *testing.T) {
 	all := map[string]int{}
 	for seed := range seeds {
 		synctest.Test(t, func(t *testing.T) {
-			g := newShaky(t, seed, Options{
+			g := newFlakyGroup(t, seed, Options{
 				SessionsMax: 3 + 3*int(seed%4), WindowMax: 6, SessionReplyBytesMax: 18 * 3, ReplyBytesMax: 18 * 8,
 			})
 			outcomes := g.load(3, 8, 12)
@@ -70,13 +70,13 @@ func (g *flakyGroup) load(clients, goroutines, requests int) (outcomes []outcome
 					o := outcome{id: id}
 					mu.Unlock()
 					g.mu.Lock()
-					patience := time.Duration(1+g.random.IntN(60)) * time.Millisecond
-					stranger := g.random.IntN(50) == 0
+					timeout := time.Duration(1+g.random.IntN(60)) * time.Millisecond
+					outsider := g.random.IntN(50) == 0
 					g.mu.Unlock()
-					if stranger {
+					if outsider {
 						g.evictSessions(2)
 					}
-					ctx, cancel := context.WithTimeout(g.t.Context(), patience)
+					ctx, cancel := context.WithTimeout(g.t.Context(), timeout)
 					o.reply, o.err = c.Do(ctx, named(o.id))
 					cancel()
 					o = g.askSometimes(c, o)
@@ -112,7 +112,7 @@ func (g *flakyGroup) check(outcomes []outcome) map[string]int {
 	for id, times := range g.inner.times {
 		require.Equal(g.t, 1, times, "request %d", id)
 	}
-	asker := g.client(ClientOptions{})
+	requester := g.client(ClientOptions{})
 	for _, o := range outcomes {
 		var unknown *UnknownError
 		switch {
@@ -124,7 +124,7 @@ func (g *flakyGroup) check(outcomes []outcome) map[string]int {
 			seen["unknown"]++
 			require.ErrorIs(g.t, o.err, replication.ErrOutcomeUnknown)
 			require.False(g.t, replication.DidNotHappen(o.err))
-			reply, err := asker.Ask(g.t.Context(), unknown)
+			reply, err := requester.Ask(g.t.Context(), unknown)
 			if err == nil {
 				seen["asked: happened"]++
 				require.Equal(g.t, 1, g.times(o.id))
@@ -169,7 +169,7 @@ func failing(err error) func([]byte) replication.Result {
 }
 
 func script(t *testing.T, options Options, answers ...func([]byte) replication.Result) (*scripted, *Client) {
-	s := &scripted{flakyGroup: newShaky(t, 0, options), answers: answers}
+	s := &scripted{flakyGroup: newFlakyGroup(t, 0, options), answers: answers}
 	c, err := NewClient(s.propose, ClientOptions{})
 	require.NoError(t, err)
 	return s, c
@@ -363,7 +363,7 @@ func TestUnknownRegistrationMeansRequestNotSent(t *testing.T) {
 func TestInFlightIsBounded(t *testing.T) {
 	for _, test := range []struct{ inFlight, window, most int }{{3, 8, 3}, {8, 3, 3}} {
 		synctest.Test(t, func(t *testing.T) {
-			s := newShaky(t, 1, Options{WindowMax: test.window})
+			s := newFlakyGroup(t, 1, Options{WindowMax: test.window})
 			s.calm = true
 			under, most := 0, 0
 			c, err := NewClient(func(ctx context.Context, operation []byte) replication.Result {

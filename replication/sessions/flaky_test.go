@@ -32,7 +32,7 @@ type flakyGroup struct {
 	calm bool
 }
 
-func newShaky(t *testing.T, seed uint64, options Options) *flakyGroup {
+func newFlakyGroup(t *testing.T, seed uint64, options Options) *flakyGroup {
 	inner := newCounter()
 	return &flakyGroup{
 		t: t, random: rand.New(rand.NewPCG(seed, 2)), inner: inner, machine: newMachine(t, inner, options), options: options,
@@ -50,13 +50,13 @@ func (g *flakyGroup) propose(ctx context.Context, operation []byte) replication.
 	select {
 	case <-time.After(pause):
 	case <-ctx.Done():
-		return g.fate(operation, context.Cause(ctx))
+		return g.outcome(operation, context.Cause(ctx))
 	}
-	return g.fate(operation, nil)
+	return g.outcome(operation, nil)
 }
 
-// fate picks the fault for one attempt.
-func (g *flakyGroup) fate(operation []byte, ended error) replication.Result {
+// outcome picks the fault for one attempt.
+func (g *flakyGroup) outcome(operation []byte, ended error) replication.Result {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.calm && ended == nil {
@@ -71,12 +71,12 @@ func (g *flakyGroup) fate(operation []byte, ended error) replication.Result {
 		g.log(g.late[i])
 		g.late = append(g.late[:i], g.late[i+1:]...)
 	}
-	fate := g.random.IntN(10)
+	outcome := g.random.IntN(10)
 	if ended != nil {
-		fate %= 3
+		outcome %= 3
 	}
 	unknown := replication.Result{Err: fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, errDoubt)}
-	switch fate {
+	switch outcome {
 	case 0:
 		g.seen["lost"]++
 		return unknown

@@ -3,7 +3,7 @@ package transport
 // Lives is the former name of SetIncarnations.
 //
 // Deprecated: Use SetIncarnations.
-func (g *Group) Lives(lives map[uint32]uint64) { g.SetIncarnations(lives) }
+func (g *Group) Lives(incarnations map[uint32]uint64) { g.SetIncarnations(incarnations) }
 
 // SpeakersOf is the former name of AddressesOf.
 //

@@ -20,10 +20,10 @@ func FuzzExchange(f *testing.F) {
 	f.Cleanup(func() { require.NoError(f, t.Close()) })
 	g, err := t.Group(Local{Group: 5, Replica: 2}, map[uint32]string{1: "127.0.0.1:1"})
 	require.NoError(f, err)
-	delivered, wrongly, stranger := 0, 0, false
+	delivered, wrongly, outsider := 0, 0, false
 	g.Receive(func(from uint32, payload []byte) {
 		delivered++
-		if from != 1 && (!stranger || from == 2 || from == 0) || len(payload) > 100 {
+		if from != 1 && (!outsider || from == 2 || from == 0) || len(payload) > 100 {
 			wrongly++
 		}
 	})
@@ -58,7 +58,7 @@ func FuzzExchange(f *testing.F) {
 			require.Nil(test, known)
 			return
 		}
-		stranger = request.GetHello().GetAddress() != ""
+		outsider = request.GetHello().GetAddress() != ""
 		before, dropped := delivered, total(&t.counters)
 		from := &inboundStream{host: "a fuzzer", replicas: known, address: request.GetHello().GetAddress(), unknownPeers: map[groupReplica]bool{}, rejoined: map[groupReplica]bool{}}
 		for _, frame := range request.GetFrames() {

@@ -25,7 +25,7 @@ var network = memnet.NewHybrid()
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-const patience = 20 * time.Second
+const timeout = 20 * time.Second
 
 // testNode is one node of a test: a transport and the server that carries it.
 type testNode struct {

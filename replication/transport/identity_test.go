@@ -78,12 +78,12 @@ func TestCertificateAuthorizesOnlyItsAddresses(t *testing.T) {
 
 		other := "10.0.0.9:1"
 		for _, test := range []struct {
-			what    string
-			with    credentials.TransportCredentials
-			address string // in the handshake
-			replica uint32
-			life    uint64
-			want    string // empty: the node is authorized
+			what        string
+			with        credentials.TransportCredentials
+			address     string // in the handshake
+			replica     uint32
+			incarnation uint64
+			want        string // empty: the node is authorized
 		}{
 			{"plaintext", insecure.NewCredentials(), "", 1, 7, "this node requires TLS"},
 			{"a user", with.client(t, certs.Names{User: "ann"}), "", 1, 7, "only nodes may replicate, and this is the certificate of user ann"},
@@ -99,13 +99,13 @@ func TestCertificateAuthorizesOnlyItsAddresses(t *testing.T) {
 				require.NoError(t, err)
 				defer func() { require.NoError(t, connection.Close()) }()
 				client := pb.NewPeerServiceClient(connection)
-				ctx, cancel := context.WithTimeout(t.Context(), patience)
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
 				defer cancel()
 				stream, err := client.Exchange(ctx)
 				require.NoError(t, err)
 				greeting := hello()
-				greeting.Address, greeting.Replicas = test.address, []*pb.PeerReplica{{Group: 5, Replica: test.replica, Incarnation: test.life}}
-				f := seal(&pb.PeerFrame{Group: 5, From: test.replica, To: 2, Incarnation: test.life, Payload: []byte(test.what)})
+				greeting.Address, greeting.Replicas = test.address, []*pb.PeerReplica{{Group: 5, Replica: test.replica, Incarnation: test.incarnation}}
+				f := seal(&pb.PeerFrame{Group: 5, From: test.replica, To: 2, Incarnation: test.incarnation, Payload: []byte(test.what)})
 				_ = stream.Send(&pb.ExchangeRequest{Hello: greeting, Frames: []*pb.PeerFrame{f}}) // the response has the reason
 				if test.want == "" {
 					testutil.Eventually(t, "the frame arrives", func() bool { return in.has(test.what) })

@@ -194,8 +194,8 @@ func testDetours(t *testing.T) {
 
 	var atOne inbox
 	one.Receive(atOne.receive)
-	stranger := open(t, transport.Options{Address: b.address}).join(t, 5, 4, map[uint32]string{1: a.address})
-	sendUntil(t, stranger, 1, "who is at b, it says", &atOne)
+	outsider := open(t, transport.Options{Address: b.address}).join(t, 5, 4, map[uint32]string{1: a.address})
+	sendUntil(t, outsider, 1, "who is at b, it says", &atOne)
 	sendUntil(t, one, 4, "instead of a stranger's", &atD)
 	require.Empty(t, wrong.all())
 }

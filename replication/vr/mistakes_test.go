@@ -83,13 +83,13 @@ func withMistake(made mistake) func(replicationtest.Backend) replicationtest.Bac
 }
 
 // withFaultyMachines wraps the state machines of a correct backend. incarnations counts the starts in a directory.
-func withFaultyMachines(wrong func(inner replication.StateMachine, self replication.ReplicaID, lives int) replication.StateMachine) func(replicationtest.Backend) replicationtest.Backend {
+func withFaultyMachines(wrong func(inner replication.StateMachine, self replication.ReplicaID, incarnations int) replication.StateMachine) func(replicationtest.Backend) replicationtest.Backend {
 	return func(b replicationtest.Backend) replicationtest.Backend {
-		right, lives, mu := b.Open, map[string]int{}, sync.Mutex{}
+		right, incarnations, mu := b.Open, map[string]int{}, sync.Mutex{}
 		b.Open = func(directory string, o replicationtest.Options) (replication.Replicator, func(), error) {
 			mu.Lock()
-			lives[directory]++
-			o.StateMachine = wrong(o.StateMachine, o.Self, lives[directory])
+			incarnations[directory]++
+			o.StateMachine = wrong(o.StateMachine, o.Self, incarnations[directory])
 			mu.Unlock()
 			return right(directory, o)
 		}
@@ -205,11 +205,11 @@ func mistakesOfReplicas() []mistakeCase {
 // mistakesOfStates are faults in applying, in storage and in the description of the backend.
 func mistakesOfStates() []mistakeCase {
 	return []mistakeCase{
-		{"it applies an operation twice after a restart", withFaultyMachines(func(inner replication.StateMachine, _ replication.ReplicaID, lives int) replication.StateMachine {
-			return &doubleApplier{inner, min(lives-1, 1)}
+		{"it applies an operation twice after a restart", withFaultyMachines(func(inner replication.StateMachine, _ replication.ReplicaID, incarnations int) replication.StateMachine {
+			return &doubleApplier{inner, min(incarnations-1, 1)}
 		}), map[string]string{"FailedReplica/batched": "the state machine got", "RestartOfAll": "the state machine got"}},
-		{"one replica applies something else after a restart", withFaultyMachines(func(inner replication.StateMachine, self replication.ReplicaID, lives int) replication.StateMachine {
-			if lives == 1 || self != 1 {
+		{"one replica applies something else after a restart", withFaultyMachines(func(inner replication.StateMachine, self replication.ReplicaID, incarnations int) replication.StateMachine {
+			if incarnations == 1 || self != 1 {
 				return inner
 			}
 			return &wrongApplier{inner, 1}

@@ -173,17 +173,17 @@ func testUnknownPeersAreRefused(t *testing.T) {
 	g := newChangingGroup(t, 3, nil)
 	g.mustCommit(1, 5)
 	g.primary()
-	stranger := g.grow()
-	g.first, g.seeds[stranger] = 4, nil // it believes that it is one of four members
-	g.start(stranger)
+	outsider := g.grow()
+	g.first, g.seeds[outsider] = 4, nil // it believes that it is one of four members
+	g.start(outsider)
 	g.eventually("the unknown peer's messages are rejected", func() bool {
 		return slices.ContainsFunc([]int{0, 1, 2}, func(i int) bool { return g.measured(i, "messages_refused.stranger") > 0 })
 	})
-	g.mustCommit(6, 10, stranger)
+	g.mustCommit(6, 10, outsider)
 	for i := range 3 {
 		require.Zero(t, g.measured(i, "learners"))
 	}
-	require.Zero(t, g.operations(stranger))
+	require.Zero(t, g.operations(outsider))
 }
 
 // isolated returns a group of three whose primary has proposed a change without getting acknowledgements, and the

@@ -52,12 +52,12 @@ func (s *killableStorage) MarkClean() error {
 // lossyGroup is a group on disk, in a durability mode in which a crash loses data.
 type lossyGroup struct {
 	*group
-	mortals []*killableStorage
+	killable []*killableStorage
 }
 
 func newLossyGroup(t *testing.T, n int, durability vr.Durability) *lossyGroup {
 	t.Helper()
-	g := &lossyGroup{mortals: make([]*killableStorage, n)}
+	g := &lossyGroup{killable: make([]*killableStorage, n)}
 	directories := make([]string, n)
 	for i := range directories {
 		directories[i] = t.TempDir() // removed after the group is closed
@@ -77,15 +77,15 @@ func (g *lossyGroup) open(i int, durability vr.Durability) {
 	g.t.Helper()
 	disk, err := storage.Open(g.directories[i], storage.Options{Durability: durability})
 	require.NoError(g.t, err)
-	g.mortals[i] = &killableStorage{Storage: disk}
-	g.storages[i] = g.mortals[i]
+	g.killable[i] = &killableStorage{Storage: disk}
+	g.storages[i] = g.killable[i]
 	g.start(i)
 }
 
 // kill stops a replica as if its process were killed, without a clean shutdown.
 func (g *lossyGroup) kill(i int) {
 	g.t.Helper()
-	g.mortals[i].dead = true
+	g.killable[i].dead = true
 	g.stop(i)
 }
 
@@ -191,30 +191,30 @@ func TestRecoveryAfterAPowerCut(t *testing.T) {
 
 func testRecoveryAfterAPowerCut(t *testing.T) {
 	memories := make([]*storage.Memory, 3)
-	mortals := make([]*killableStorage, 3)
+	killable := make([]*killableStorage, 3)
 	storages := make([]vr.Storage, 3)
 	for i := range storages {
 		memories[i] = storage.NewMemory()
-		mortals[i] = &killableStorage{Storage: memories[i]}
-		storages[i] = mortals[i]
+		killable[i] = &killableStorage{Storage: memories[i]}
+		storages[i] = killable[i]
 	}
 	g := newGroupOver(t, storages, func(options *vr.Options) { options.Durability = vr.DurabilityAsync })
 	g.mustCommit(1, 50)
 	lost := 0
 	for i := range 3 {
-		mortals[i].volatile.Store(true)
+		killable[i].volatile.Store(true)
 		g.mustCommit(51+20*i, 60+20*i)
 		g.converged(uint64(60 + 20*i))
 		had := int(g.replicas[i].Status().Op)
-		mortals[i].dead = true
+		killable[i].dead = true
 		g.stop(i)
 		memories[i].PowerCut()
 		loaded, err := memories[i].Load()
 		require.NoError(t, err)
 		require.False(t, loaded.Clean)
 		lost += had - len(loaded.Entries)
-		mortals[i].dead = false
-		mortals[i].volatile.Store(false)
+		killable[i].dead = false
+		killable[i].volatile.Store(false)
 		g.start(i)
 		g.eventually("it has recovered", func() bool { return g.replicas[i].Status().Protocol == "normal" })
 		g.mustCommit(61+20*i, 70+20*i)

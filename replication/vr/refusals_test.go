@@ -77,11 +77,11 @@ func testRefusedMessagesAreCountedAndLoggedOnce(t *testing.T) {
 		g.eventually(c.reason+" is counted", func() bool {
 			return counted(g.replicas[leader], "messages_refused."+c.reason) == before+times
 		})
-		told := 1
+		reported := 1
 		if c.reason == "epoch" {
-			told = 0 // members enter an epoch at different times, so there is no warning
+			reported = 0 // members enter an epoch at different times, so there is no warning
 		}
-		require.Equal(t, told, log.count("reason="+c.reason), c.reason)
+		require.Equal(t, reported, log.count("reason="+c.reason), c.reason)
 	}
 	require.EqualValues(t, 5*times, g.replicas[leader].Status().Counters["messages_refused"])
 	require.Equal(t, 4, log.count(`msg="message refused"`))

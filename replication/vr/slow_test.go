@@ -74,8 +74,8 @@ func inVirtualTime(t *testing.T, link vrtest.Link, machine func() replication.St
 }
 
 // load runs closed-loop callers with operations of one size for a duration, and returns the number completed.
-func (g slowGroup) load(callers, bytes int, lasts time.Duration) int {
-	ctx, cancel := context.WithTimeout(g.Context(), lasts)
+func (g slowGroup) load(callers, bytes int, duration time.Duration) int {
+	ctx, cancel := context.WithTimeout(g.Context(), duration)
 	defer cancel()
 	var done atomic.Int64
 	var all sync.WaitGroup
@@ -251,11 +251,11 @@ func TestRestoringPrimaryYields(t *testing.T) {
 }
 
 // loadSteadily runs callers that write 1 MB/s each.
-func (g slowGroup) loadSteadily(callers int, lasts time.Duration) {
+func (g slowGroup) loadSteadily(callers int, duration time.Duration) {
 	var all sync.WaitGroup
 	for range callers {
 		all.Go(func() {
-			for range lasts / (100 * time.Millisecond) {
+			for range duration / (100 * time.Millisecond) {
 				time.Sleep(100 * time.Millisecond)
 				require.NoError(g, g.Group.Propose(g.Context(), make([]byte, 100_000)).Err)
 			}

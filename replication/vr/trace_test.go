@@ -112,25 +112,25 @@ func (t *trace) all() []vr.TraceEvent {
 
 // summarize describes how operation 1 was replicated. At the primary that ends with the quorum, which includes its own
 // disk or the second backup; a backup learns of the commit later.
-func summarize(events []vr.TraceEvent) (story string) {
+func summarize(events []vr.TraceEvent) (transcript string) {
 	backup, acknowledged := events[len(events)-1].Kind == vr.TraceSent, false
 	for _, event := range events {
 		switch m, state := event.Message, event.State; {
 		case m != nil && m.Op == 1 && m.Kind == core.KindPrepareOK && acknowledged:
 		case m != nil && m.Op == 1 && (m.Kind == core.KindPrepare || m.Kind == core.KindPrepareOK) && (backup || state.Commit == 0):
 			acknowledged = m.Kind == core.KindPrepareOK
-			story += fmt.Sprintf("  %v %v %d\n", event.Kind, m.Kind, m.Op)
+			transcript += fmt.Sprintf("  %v %v %d\n", event.Kind, m.Kind, m.Op)
 		case event.Kind == vr.TraceOp:
-			story += fmt.Sprintf("  op %d\n", state.Op)
+			transcript += fmt.Sprintf("  op %d\n", state.Op)
 		case event.Kind == vr.TraceDurable && event.Durable > 0 && backup:
-			story += fmt.Sprintf("  durable %d\n", event.Durable)
+			transcript += fmt.Sprintf("  durable %d\n", event.Durable)
 		case event.Kind == vr.TraceCommit && !backup:
-			story += fmt.Sprintf("  commit %d\n", state.Commit)
+			transcript += fmt.Sprintf("  commit %d\n", state.Commit)
 		case event.Kind == vr.TraceApplied && !backup:
-			story += fmt.Sprintf("  applied %d\n", state.Applied)
+			transcript += fmt.Sprintf("  applied %d\n", state.Applied)
 		}
 	}
-	return story
+	return transcript
 }
 
 // TestTraceMissesNothing: every received message was sent before, by one common clock; the traced changes lead to the
@@ -179,12 +179,12 @@ func testTraceMissesNothing(t *testing.T) {
 // checkTrace checks every event against the previous state.
 func checkTrace(t *testing.T, events []vr.TraceEvent) {
 	t.Helper()
-	told := map[vr.TraceKind]int{}
+	reported := map[vr.TraceKind]int{}
 	var state core.ReplicaStatus
 	for i, event := range events {
-		told[event.Kind]++
+		reported[event.Kind]++
 		changes := event.Kind >= vr.TraceStatus && event.Kind <= vr.TraceLeading
-		if !changes && told[vr.TraceView] > 0 {
+		if !changes && reported[vr.TraceView] > 0 {
 			require.Equal(t, state, event.State, "before event %d, %v, was an untraced change", i, event.Kind)
 		}
 		message := event.Kind == vr.TraceReceived || event.Kind == vr.TraceRefused || event.Kind == vr.TraceSent
@@ -192,7 +192,7 @@ func checkTrace(t *testing.T, events []vr.TraceEvent) {
 		state = event.State
 	}
 	for kind := vr.TraceReceived; kind <= vr.TraceCheckpoint; kind++ {
-		require.Equal(t, kind != vr.TraceRefused, told[kind] > 0, kind)
+		require.Equal(t, kind != vr.TraceRefused, reported[kind] > 0, kind)
 	}
 }
 
@@ -200,16 +200,16 @@ func checkTrace(t *testing.T, events []vr.TraceEvent) {
 func TestTraceReportsRefusalAndStop(t *testing.T) { synctest.Test(t, testTraceReportsRefusalAndStop) }
 
 func testTraceReportsRefusalAndStop(t *testing.T) {
-	told, broken := newTrace(), storage.NewFailing(storage.NewMemory())
+	reported, broken := newTrace(), storage.NewFailing(storage.NewMemory())
 	g := newGroupOver(t, []vr.Storage{storage.NewMemory(), broken, storage.NewMemory()}, func(o *vr.Options) {
 		if o.Self == 2 {
-			o.Trace = told.add
+			o.Trace = reported.add
 		}
 	})
 	g.mustCommit(1, 1)
 	ofView0 := []byte{8, byte(core.KindPrepareOK)}
 	g.network.route(99, 2).receive(1, ofView0)
-	events := told.until(func(event vr.TraceEvent) bool { return event.Kind == vr.TraceRefused })
+	events := reported.until(func(event vr.TraceEvent) bool { return event.Kind == vr.TraceRefused })
 	last := events[len(events)-1]
 	require.ErrorIs(t, last.Err, core.ErrRefused)
 	require.Equal(t, core.KindPrepareOK, last.Message.Kind)
@@ -217,6 +217,6 @@ func testTraceReportsRefusalAndStop(t *testing.T) {
 
 	broken.Fail(storage.Fault{Call: storage.CallWrite, Nth: 1})
 	g.mustCommit(2, 2)
-	events = told.until(func(event vr.TraceEvent) bool { return event.Kind == vr.TraceStopped })
+	events = reported.until(func(event vr.TraceEvent) bool { return event.Kind == vr.TraceStopped })
 	require.ErrorIs(t, events[len(events)-1].Err, storage.ErrInjected)
 }

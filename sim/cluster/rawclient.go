@@ -165,9 +165,9 @@ func (rc *rawClient) begin(ctx context.Context, started uint64) *rawTxn {
 			part.Reads = append(part.Reads, rc.claim(k.entry))
 		}
 	}
-	writes, deletes, misled := sorted(c.randomKeys(c.params.WritesMax)), 0, txn.ShardID(0)
+	writes, deletes, wrongShard := sorted(c.randomKeys(c.params.WritesMax)), 0, txn.ShardID(0)
 	if c.random.Chance(c.params.Others.Misled) {
-		misled = txn.ShardID(c.random.Between(1, c.params.Shards))
+		wrongShard = txn.ShardID(c.random.Between(1, c.params.Shards))
 	}
 	if c.random.Chance(c.params.Deletes) {
 		deletes = c.random.Below(len(writes)) // at least one value is written, which identifies the run
@@ -177,7 +177,7 @@ func (rc *rawClient) begin(ctx context.Context, started uint64) *rawTxn {
 		if i < deletes {
 			write.Kind, write.Value = txn.Delete, nil
 		}
-		part := t.part(cmp.Or(misled, rc.router.Map().Locate(oid)))
+		part := t.part(cmp.Or(wrongShard, rc.router.Map().Locate(oid)))
 		part.Writes = append(part.Writes, write)
 	}
 	return t

@@ -358,8 +358,8 @@ func (s *simulation) coverSent(h *host, m *core.Message) {
 			h.lastNonce, h.responders = m.Nonce, 0
 		}
 	case core.KindRecoveryResponse:
-		if asker := s.hosts[m.To-1]; asker.lastNonce == m.Nonce {
-			asker.responders |= 1 << h.number
+		if requester := s.hosts[m.To-1]; requester.lastNonce == m.Nonce {
+			requester.responders |= 1 << h.number
 		}
 	default:
 	}

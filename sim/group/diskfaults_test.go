@@ -59,7 +59,7 @@ func TestOldCopiesOfDisks(t *testing.T) {
 	}
 	forgotten, replaced, lost := run(0)
 	t.Logf("%d were kept out, %d times the newer history stopped, %d lost something before that", forgotten, replaced, lost)
-	without, more, worse := run(omit.Of(core.RuleReminded))
+	without, more, worse := run(omit.Of(core.RuleOldStorageStops))
 	t.Logf("without the rule: %d, %d and %d", without, more, worse)
 	require.Zero(t, without)
 	require.Greater(t, forgotten, 10*(replaced+lost))

@@ -55,8 +55,8 @@ func (s *simulation) partition(kind Event, set int, oneWay bool) {
 	s.covered.count(kind)
 	number := s.network.cut(func(replica int) bool { return set&(1<<replica) != 0 }, oneWay)
 	s.trace(nil, "%s %d: replicas %07b", kind, number, set)
-	lasts := s.faultRandom.span(1, instant(s.profile.network.partitionTickMax))
-	s.events.push(event{at: s.now + lasts*momentsPerTick, kind: eventHealPartition, argument: number})
+	duration := s.faultRandom.span(1, instant(s.profile.network.partitionTickMax))
+	s.events.push(event{at: s.now + duration*momentsPerTick, kind: eventHealPartition, argument: number})
 }
 
 func (s *simulation) healPartition(number int) {

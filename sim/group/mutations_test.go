@@ -65,7 +65,7 @@ func mutants() []mutant {
 		{name: "RulePrepareView", rule: core.RulePrepareView, directed: "TestPrepareOfALaterViewIsNotAppended"},
 		{name: "RuleWholeInherited", rule: core.RuleWholeInherited, seed: 1198},
 		{name: "RuleReadRound", rule: core.RuleReadRound, seed: 714},
-		{name: "RuleLeadInherited", rule: core.RuleLeadInherited},
+		{name: "RuleInheritedLogCommitted", rule: core.RuleInheritedLogCommitted},
 		{name: "RuleCheckQuorum", rule: core.RuleCheckQuorum},
 		{name: "RuleProbe", rule: core.RuleProbe},
 		{name: "RuleRecover", rule: core.RuleRecover, lossy: true},
@@ -88,7 +88,7 @@ func mutants() []mutant {
 		{name: "RuleReconfigurationIsLast", rule: core.RuleReconfigurationIsLast},
 		{name: "RuleOneReconfiguration", rule: core.RuleOneReconfiguration},
 		{name: "RuleEpochIsCommitted", rule: core.RuleEpochIsCommitted},
-		{name: "RuleNewcomersReady", rule: core.RuleNewcomersReady, directed: "TestLearnersMustCatchUpFirst"},
+		{name: "RuleLearnersReady", rule: core.RuleLearnersReady, directed: "TestLearnersMustCatchUpFirst"},
 		{name: "RuleNextQuorum", rule: core.RuleNextQuorum, directed: "TestTheNextEpochHasAQuorum"},
 		{name: "RuleEpochOfMessage", rule: core.RuleEpochOfMessage},
 		{name: "RuleEpochDurable", rule: core.RuleEpochDurable},
@@ -96,7 +96,7 @@ func mutants() []mutant {
 		{name: "RuleLearnCommitted", rule: core.RuleLearnCommitted},
 		{name: "RuleIDsAreNew", rule: core.RuleIDsAreNew, directed: "TestNoIDIsUsedTwice"},
 		{name: "RuleIncarnation", rule: core.RuleIncarnation, directed: "TestEarlierIncarnationIsRefused"},
-		{name: "RuleWipedStays", rule: core.RuleWipedStays},
+		{name: "RuleWipedNeedsIncarnation", rule: core.RuleWipedNeedsIncarnation},
 		{name: "RuleStaleConfirmed", rule: core.RuleStaleConfirmed, stale: true, seed: 111},
 		{name: "RuleStaleRound", rule: core.RuleStaleRound, stale: true, directed: "TestRoundConfirmsOnlyEarlierReadings"},
 		{name: "RuleStaleLeads", rule: core.RuleStaleLeads, stale: true, directed: "TestOnlyALeadingPrimaryConfirmsReadings"},
@@ -113,7 +113,7 @@ func mutants() []mutant {
 		{name: "RuleFloorStands", rule: core.RuleFloorStands, witness: true, directed: "TestFloorIsFrozenDuringReconfiguration"},
 		{name: "RuleOwnLogDurable", rule: core.RuleOwnLogDurable, behind: true},
 		{name: "RuleWitnessOwn", rule: core.RuleWitnessOwn, witness: true, directed: "TestWitnessKeepsEntriesBelowTheSourceLog"},
-		{name: "RuleReminded", rule: core.RuleReminded, directed: "TestRolledBackReplicaStops"},
+		{name: "RuleOldStorageStops", rule: core.RuleOldStorageStops, directed: "TestRolledBackReplicaStops"},
 	}
 }
 

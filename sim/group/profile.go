@@ -170,9 +170,9 @@ func (p *faultProfile) drawDurability(seed uint64, choice Choice) {
 	}
 }
 
-// drawThrift disables thrifty replication in some seeds: their primaries send every entry to all backups at once.
-func (p *faultProfile) drawThrift(seed uint64) {
-	s := newStream(seed, streamThrift)
+// drawThrifty disables thrifty replication in some seeds: their primaries send every entry to all backups at once.
+func (p *faultProfile) drawThrifty(seed uint64) {
+	s := newStream(seed, streamThrifty)
 	p.limits.config.AllAtOnce = s.chance(300)
 }
 

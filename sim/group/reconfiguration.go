@@ -219,11 +219,11 @@ func (s *simulation) coverChange(h *host, before []core.ReplicaID, after []core.
 			left--
 		}
 	}
-	came := len(after) - stays
-	s.countIf(left == 0 && came > 0, EventGrow)
-	s.countIf(came == 0 && left > 0, EventShrink)
+	added := len(after) - stays
+	s.countIf(left == 0 && added > 0, EventGrow)
+	s.countIf(added == 0 && left > 0, EventShrink)
 	s.countIf(s.checker.newest().raised(after) > 0, EventLifeRaised)
-	s.countIf(came > 0 && left > 0, EventReplace)
+	s.countIf(added > 0 && left > 0, EventReplace)
 	s.countIf(stays == 0, EventReplaceAll)
 	s.countIf(removed, EventPrimaryRemoved)
 	s.countIf(len(after) == 1, EventShrinkToOne)

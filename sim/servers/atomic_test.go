@@ -22,7 +22,7 @@ type atomicHistory struct{ *history }
 
 // write applies a random kind of write to a key. Keys that begin with n hold numbers.
 func (h atomicHistory) write(w *world, tx *clerk.Txn, oid string) (txn.WriteEntry, error) {
-	n, lasts := int64(w.below(100)-50), w.between(time.Millisecond, 3*time.Second).Truncate(time.Millisecond)
+	n, duration := int64(w.below(100)-50), w.between(time.Millisecond, 3*time.Second).Truncate(time.Millisecond)
 	entry := txn.WriteEntry{OID: oid, Value: fmt.Append(nil, n)}
 	switch kind := w.below(9); {
 	case kind == 0:
@@ -32,11 +32,11 @@ func (h atomicHistory) write(w *world, tx *clerk.Txn, oid string) (txn.WriteEntr
 		entry.Kind = txn.Put
 		return entry, tx.Put(oid, entry.Value)
 	case kind == 2:
-		entry.Kind, entry.Lasts = txn.Put, uint64(lasts.Milliseconds())
-		return entry, tx.PutFor(oid, entry.Value, lasts)
+		entry.Kind, entry.Lasts = txn.Put, uint64(duration.Milliseconds())
+		return entry, tx.PutFor(oid, entry.Value, duration)
 	case kind == 3:
-		entry.Kind, entry.Lasts = txn.SetIfAbsent, uint64(lasts.Milliseconds())
-		return entry, tx.SetIfAbsentFor(oid, entry.Value, lasts)
+		entry.Kind, entry.Lasts = txn.SetIfAbsent, uint64(duration.Milliseconds())
+		return entry, tx.SetIfAbsentFor(oid, entry.Value, duration)
 	case oid[0] != 'n':
 		entry.Kind = txn.Append
 		return entry, tx.Append(oid, entry.Value)
@@ -52,8 +52,8 @@ func (h atomicHistory) write(w *world, tx *clerk.Txn, oid string) (txn.WriteEntr
 	}
 }
 
-func (h atomicHistory) work(living context.Context, w *world, c *clerk.Clerk, oids []string) {
-	ctx, cancel := context.WithTimeout(living, []time.Duration{30 * time.Millisecond, 400 * time.Millisecond, 5 * time.Second}[w.below(3)])
+func (h atomicHistory) work(aliveCtx context.Context, w *world, c *clerk.Clerk, oids []string) {
+	ctx, cancel := context.WithTimeout(aliveCtx, []time.Duration{30 * time.Millisecond, 400 * time.Millisecond, 5 * time.Second}[w.below(3)])
 	defer cancel()
 	first := w.below(len(oids))
 	some := oids[first : first+1+w.below(min(3, len(oids)-first))]
@@ -135,7 +135,7 @@ func runAtomicHistory(t *testing.T, seed uint64) {
 			require.NoError(t, c.Close())
 		})
 	}
-	injectFaults(running, t, w, h.history, *lasts)
+	injectFaults(running, t, w, h.history, *duration)
 	stop()
 	callers.Wait()
 	time.Sleep(15 * time.Second)

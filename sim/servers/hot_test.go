@@ -146,7 +146,7 @@ func add(ctx context.Context, tx *clerk.Txn, oids ...string) error {
 // commits, without waiting again.
 func TestHotKeysOnTwoShards(t *testing.T) {
 	testutil.SkipUnlessFull(t)
-	const callers, lasts = 48, 2 * time.Second
+	const callers, duration = 48, 2 * time.Second
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, 2)
 		w.start()
@@ -160,7 +160,7 @@ func TestHotKeysOnTwoShards(t *testing.T) {
 		}
 		var work sync.WaitGroup
 		var commits, runs, longest atomic.Int64
-		until := time.Now().Add(lasts)
+		until := time.Now().Add(duration)
 		for caller := range callers {
 			random := rand.New(rand.NewPCG(1, uint64(caller)))
 			draw := func(of []string) string { return of[int(math.Pow(float64(len(of)), random.Float64()))-1] } // the i-th with 1/i
@@ -180,7 +180,7 @@ func TestHotKeysOnTwoShards(t *testing.T) {
 			})
 		}
 		work.Wait()
-		perCommit, rate := float64(runs.Load())/float64(commits.Load()), float64(commits.Load())/lasts.Seconds()
+		perCommit, rate := float64(runs.Load())/float64(commits.Load()), float64(commits.Load())/duration.Seconds()
 		t.Logf("%.0f commits in a second, %.2f runs for each, the longest took %v", rate, perCommit, time.Duration(longest.Load()))
 		require.Greater(t, rate, 850.0)
 		require.Less(t, time.Duration(longest.Load()), time.Second)

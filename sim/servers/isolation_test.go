@@ -140,21 +140,21 @@ func TestInDoubtKeyDoesNotSlowOtherKeys(t *testing.T) {
 				defer w.close()
 				c := w.clerk(t, "service")
 				quiet, two := keyOn(c, 1, "quiet"), keyOn(c, 2, "b")
-				var doubtful []string
+				var inDoubt []string
 				for i := range objects {
-					doubtful = append(doubtful, keyOn(c, 1, fmt.Sprint("doubtful", i)))
+					inDoubt = append(inDoubt, keyOn(c, 1, fmt.Sprint("doubtful", i)))
 				}
-				_, err := put(t, c, 30*time.Second, append(doubtful, quiet, two)...)
+				_, err := put(t, c, 30*time.Second, append(inDoubt, quiet, two)...)
 				require.NoError(t, err)
 				w.isolate(2)
-				_, err = put(t, c, 500*time.Millisecond, append(doubtful, two)...)
+				_, err = put(t, c, 500*time.Millisecond, append(inDoubt, two)...)
 				require.ErrorIs(t, err, clerk.ErrOutcomeUnknown)
 
 				ctx, stop := context.WithCancel(t.Context())
 				defer stop()
 				var reading sync.WaitGroup
 				for i := range 600 {
-					oid := doubtful[i%objects]
+					oid := inDoubt[i%objects]
 					reading.Go(func() {
 						var err error
 						switch i / objects % 3 {

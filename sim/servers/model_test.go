@@ -105,12 +105,12 @@ func differs(what, got, want string) string {
 }
 
 func (r *replay) write(w *world, tx *clerk.Txn, oid string, plain bool) error {
-	n, lasts := int64(w.below(2000)-1000), time.Duration(0)
+	n, duration := int64(w.below(2000)-1000), time.Duration(0)
 	text, kind := fmt.Sprint(n), w.below(10)
 	if plain {
 		kind = w.below(3)
 	} else if len(oid) == 3 {
-		lasts = time.Duration(1+w.below([]int{20, 300, 8000}[w.below(3)])) * time.Millisecond
+		duration = time.Duration(1+w.below([]int{20, 300, 8000}[w.below(3)])) * time.Millisecond
 	}
 	r.steps = append(r.steps, func(m *model) string {
 		c, present := m.now[oid]
@@ -120,8 +120,8 @@ func (r *replay) write(w *world, tx *clerk.Txn, oid string, plain bool) error {
 			delete(m.now, oid)
 			return ""
 		case kind <= 2, kind == 3 && !present:
-			if c = (cell{value: text}); lasts > 0 {
-				c.expires = m.ts + txn.TimestampAt(uint64(lasts.Milliseconds()))
+			if c = (cell{value: text}); duration > 0 {
+				c.expires = m.ts + txn.TimestampAt(uint64(duration.Milliseconds()))
 			}
 		case kind == 3:
 		case oid[1] == 't' || !present:
@@ -139,12 +139,12 @@ func (r *replay) write(w *world, tx *clerk.Txn, oid string, plain bool) error {
 	switch {
 	case kind == 0:
 		return tx.Delete(oid)
-	case kind <= 2 && lasts > 0:
-		return tx.PutFor(oid, []byte(text), lasts)
+	case kind <= 2 && duration > 0:
+		return tx.PutFor(oid, []byte(text), duration)
 	case kind <= 2:
 		return tx.Put(oid, []byte(text))
-	case kind == 3 && lasts > 0:
-		return tx.SetIfAbsentFor(oid, []byte(text), lasts)
+	case kind == 3 && duration > 0:
+		return tx.SetIfAbsentFor(oid, []byte(text), duration)
 	case kind == 3:
 		return tx.SetIfAbsent(oid, []byte(text))
 	case oid[1] == 't':
@@ -346,7 +346,7 @@ func runModel(t *testing.T, seed uint64) {
 		injectFaults(running, t, w, h, 4*time.Second)
 		w.upgradeShards(h)
 	}
-	injectFaults(running, t, w, h, *lasts)
+	injectFaults(running, t, w, h, *duration)
 	stop()
 	callers.Wait()
 	for _, r := range replays {

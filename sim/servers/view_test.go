@@ -18,7 +18,7 @@ import (
 // A view can last almost as long as the shards keep versions, under concurrent writes.
 func TestViewLastsUntilVersionHorizon(t *testing.T) {
 	testutil.SkipUnlessFull(t)
-	for keeps, lasts := range map[time.Duration]time.Duration{0: 115 * time.Second, 3 * time.Minute: 175 * time.Second} {
+	for keeps, duration := range map[time.Duration]time.Duration{0: 115 * time.Second, 3 * time.Minute: 175 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, 1, 2)
 			w.tune = func(o *shardserver.Options) { o.VersionHorizonLag = keeps }
@@ -29,21 +29,21 @@ func TestViewLastsUntilVersionHorizon(t *testing.T) {
 			oids := []string{keyOn(c, 1, "a"), keyOn(c, 2, "b")}
 			_, err := put(t, c, 30*time.Second, oids...)
 			require.NoError(t, err)
-			view := func(lasts time.Duration) error {
+			view := func(duration time.Duration) error {
 				return c.View(t.Context(), func(s *clerk.Snapshot) error {
 					ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 					defer cancel()
 					_, err := s.Get(ctx, oids[0])
 					require.NoError(t, err)
-					for began := time.Now(); time.Since(began) < lasts; time.Sleep(5 * time.Second) {
+					for began := time.Now(); time.Since(began) < duration; time.Sleep(5 * time.Second) {
 						require.NoError(t, c.Put(ctx, oids[1], []byte("later")))
 					}
 					_, err = s.Get(ctx, oids[1])
 					return err
 				})
 			}
-			require.NoError(t, view(lasts))
-			require.ErrorIs(t, view(lasts+10*time.Second), clerk.ErrSnapshotTooOld)
+			require.NoError(t, view(duration))
+			require.ErrorIs(t, view(duration+10*time.Second), clerk.ErrSnapshotTooOld)
 		})
 	}
 }

@@ -52,10 +52,10 @@ func (m *Machine) Process() *Process { return m.process }
 func (m *Machine) Stutter(permille int, most time.Duration) { m.stutter, m.stutterMax = permille, most }
 
 // Freeze pauses the machine for a duration, as if its process were not scheduled.
-func (m *Machine) Freeze(lasts time.Duration) {
-	m.frozen = max(m.frozen, m.world.now+int64(lasts))
+func (m *Machine) Freeze(duration time.Duration) {
+	m.frozen = max(m.frozen, m.world.now+int64(duration))
 	if p := m.process; p != nil {
-		m.world.after(lasts, p, true, func() {})
+		m.world.after(duration, p, true, func() {})
 	}
 }
 

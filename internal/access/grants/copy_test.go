@@ -11,8 +11,8 @@ import (
 	"github.com/viewline/viewline/internal/testutil"
 )
 
-// question is a node's request for the users. answer is the coordinator's response.
-type question struct {
+// query is a node's request for the users. answer is the coordinator's response.
+type query struct {
 	asked, arrives, returns int64
 	answer                  *Table
 }
@@ -25,7 +25,7 @@ type distribution struct {
 	// changed has the time at which the change to each version was acknowledged.
 	changed map[uint64]int64
 	copy    *Copy
-	under   []*question
+	under   []*query
 	cut     int64 // the end of the current partition
 	// deposed is the table of a former primary, which responds without confirming its view with a quorum.
 	deposed *Table
@@ -53,7 +53,7 @@ func (d *distribution) step(now int64) error {
 	}
 	if now%AskMillis == 0 && now >= d.cut {
 		arrives := now + d.delay()
-		d.under = append(d.under, &question{asked: now, arrives: arrives, returns: arrives + d.delay()})
+		d.under = append(d.under, &query{asked: now, arrives: arrives, returns: arrives + d.delay()})
 	}
 	for _, q := range d.under {
 		if q.arrives == now {
@@ -108,8 +108,8 @@ func TestAChangeIsInForceInTime(t *testing.T) {
 	require.Error(t, play(0, true), "the coordinator must confirm with a quorum that it is the primary before it responds")
 }
 
-// TestACopyGoesOnWhileItIsAnswered: a node's copy of the users never expires while its requests get timely responses.
-func TestACopyGoesOnWhileItIsAnswered(t *testing.T) {
+// TestCopyContinuesWhileItGetsResponses: a node's copy of the users never expires while its requests get timely responses.
+func TestCopyContinuesWhileItGetsResponses(t *testing.T) {
 	c := NewCopy()
 	require.False(t, c.Valid(0))
 	for now := int64(0); now < 100_000; now++ {

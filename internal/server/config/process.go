@@ -46,10 +46,10 @@ func MergeProcessSettings(names []string, configs []*NodeConfig) (*ProcessSettin
 	var p ProcessSettings
 	var cluster, sessions, tlsSettings string
 	for _, setting := range []struct {
-		key  string
-		of   func(*NodeConfig) string
-		into *string
-		mend string
+		key    string
+		of     func(*NodeConfig) string
+		into   *string
+		remedy string
 	}{
 		{"cluster", func(c *NodeConfig) string { return c.Cluster }, &cluster, "run each cluster in its own processes"},
 		{"address", (*NodeConfig).Address, &p.Address, "run replicas with different addresses in separate processes"},
@@ -66,7 +66,7 @@ func MergeProcessSettings(names []string, configs []*NodeConfig) (*ProcessSettin
 			case *setting.into == "":
 				*setting.into, first = value, names[i]
 			default:
-				return nil, fmt.Errorf("%w: %s is %s in %s and %s in %s: %s", ErrConfig, setting.key, *setting.into, first, value, names[i], setting.mend)
+				return nil, fmt.Errorf("%w: %s is %s in %s and %s in %s: %s", ErrConfig, setting.key, *setting.into, first, value, names[i], setting.remedy)
 			}
 		}
 	}

@@ -156,14 +156,14 @@ func TestTokens(t *testing.T) {
 		alice := grants.User{Name: "alice", Tokens: []grants.Token{{Hash: sha256.Sum256([]byte("5ec4e7")), Ends: uint64(time.Now().Add(5 * time.Second).UnixMilli())}}}
 		alice = alice.Grant(grants.Grant{Right: grants.Write})
 		g.Renew(tableOf(t, 1, alice), time.Now())
-		stranger := access.Identity{Kind: access.Stranger}
-		with := func(token string) *caller { return g.callerOf(calls(stranger, credentials.PrivacyAndIntegrity, token)) }
+		outsider := access.Identity{Kind: access.Stranger}
+		with := func(token string) *caller { return g.callerOf(calls(outsider, credentials.PrivacyAndIntegrity, token)) }
 		require.NoError(t, with(secret).authorizeCall(session, nil))
 		require.Nil(t, with(secret).authorizeRequest(readOf("a")))
 		for _, wrong := range []string{"vl_alice_5ec4e8", "vl_bob_5ec4e7", "vl_alice_", "alice", "vl__x"} {
 			require.Equal(t, codes.Unauthenticated, status.Code(deniedStatus(with(wrong).authorizeCall(session, nil))), wrong)
 		}
-		plain := g.callerOf(calls(stranger, credentials.NoSecurity, secret))
+		plain := g.callerOf(calls(outsider, credentials.NoSecurity, secret))
 		require.Error(t, plain.authorizeCall(session, nil), "a token that everybody could read on its way")
 
 		open := with(secret)

@@ -190,12 +190,12 @@ func (h *host) session(t *testing.T) *client {
 	t.Helper()
 	c := h.bare(t)
 	require.NoError(t, c.Send(&pb.SessionRequest{Version: 1, Cluster: clusterOne[:]}))
-	c.greeted()
+	c.awaitHandshake()
 	return c
 }
 
-// greeted receives the first frame, which has the server's handshake.
-func (c *client) greeted() {
+// awaitHandshake receives the first frame, which has the server's handshake.
+func (c *client) awaitHandshake() {
 	c.t.Helper()
 	message, err := c.Recv()
 	require.NoError(c.t, err)

@@ -149,12 +149,12 @@ func TestReconfigureRejectsInvalidRequests(t *testing.T) {
 func testReconfigureRejectsInvalidRequests(t *testing.T) {
 	admin, r, _ := startReconfigurable(t)
 	member := func(replica uint32) *pb.GroupMember { return &pb.GroupMember{Replica: replica, Incarnation: 1} }
-	crowd := make([]*pb.GroupMember, 100)
-	for i := range crowd {
-		crowd[i] = member(uint32(i + 1))
+	manyMembers := make([]*pb.GroupMember, 100)
+	for i := range manyMembers {
+		manyMembers[i] = member(uint32(i + 1))
 	}
 	for name, members := range map[string][]*pb.GroupMember{
-		"replica 0": {member(0)}, "incarnation 0": {{Replica: 1}}, "nobody said": {nil}, "a crowd": crowd,
+		"replica 0": {member(0)}, "incarnation 0": {{Replica: 1}}, "nobody said": {nil}, "a crowd": manyMembers,
 		"what the cluster's rules refuse": {member(1), member(2), member(3), member(4)},
 	} {
 		response, err := admin.Reconfigure(t.Context(), &pb.ReconfigureRequest{Group: 6, Members: members})

@@ -77,24 +77,24 @@ func FuzzSession(f *testing.F) {
 			return
 		}
 		stream := &scriptedStream{frames: []*pb.SessionRequest{first, second}}
-		owed := map[uint64]int{}
+		unanswered := map[uint64]int{}
 		taken := []*pb.SessionRequest{first, second}
 		if n.checkHandshake(first) != nil {
 			taken = taken[:1]
 		}
 		for _, frame := range taken {
 			for _, request := range frame.GetRequests() {
-				owed[request.GetId()]++
+				unanswered[request.GetId()]++
 			}
 		}
 		err := (&sessionServer{sessions: n.Sessions}).Session(stream)
 		require.Equal(t, len(taken) == 1, err != nil)
 		for _, answer := range stream.answers {
 			require.NotNil(t, answer.GetBody())
-			if owed[answer.GetId()]--; owed[answer.GetId()] == 0 {
-				delete(owed, answer.GetId())
+			if unanswered[answer.GetId()]--; unanswered[answer.GetId()] == 0 {
+				delete(unanswered, answer.GetId())
 			}
 		}
-		require.Empty(t, owed)
+		require.Empty(t, unanswered)
 	})
 }

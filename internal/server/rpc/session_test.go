@@ -253,7 +253,7 @@ func testHandshakeRejectsWrongClusterOrVersion(t *testing.T) {
 			c := h.bare(t)
 			test.first.Requests = []*pb.Request{bound(1), bound(2)}
 			require.NoError(t, c.Send(test.first))
-			c.greeted()
+			c.awaitHandshake()
 			require.Equal(t, test.code, c.refused(1))
 			require.Equal(t, test.code, c.refused(2))
 			_, err := c.Recv()
@@ -272,7 +272,7 @@ func testHandshakeWithoutClusterID(t *testing.T) {
 	h.handler.answer(func(*pb.Request) *pb.Response { return boundResponse(1) })
 	c := h.bare(t)
 	require.NoError(t, c.Send(&pb.SessionRequest{Version: 1, Requests: []*pb.Request{bound(1)}}))
-	c.greeted()
+	c.awaitHandshake()
 	require.EqualValues(t, 1, c.next().GetId())
 }
 
@@ -287,9 +287,9 @@ func testSilentSessionsTimeOut(t *testing.T) {
 	require.Equal(t, codes.DeadlineExceeded, status.Code(err))
 	require.Eventually(t, func() bool { return h.counter("sessions_open") == 1 }, testTimeout, time.Millisecond)
 	other := h.session(t)
-	for _, greeted := range []*client{c, other} {
-		greeted.send(bound(1)) // although there was no request for longer than that
-		require.EqualValues(t, 1, greeted.next().GetId())
+	for _, awaitHandshake := range []*client{c, other} {
+		awaitHandshake.send(bound(1)) // although there was no request for longer than that
+		require.EqualValues(t, 1, awaitHandshake.next().GetId())
 	}
 }
 

@@ -33,7 +33,7 @@ func simulate(t *testing.T, seed uint64) (hash uint64) {
 		c := &client{SessionService_SessionClient: stream, t: t}
 		for _, first := range greeting {
 			require.NoError(t, c.Send(first))
-			c.greeted()
+			c.awaitHandshake()
 		}
 		return c
 	}

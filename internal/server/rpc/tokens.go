@@ -23,8 +23,8 @@ func (srv *Sessions) AuditJoin(from net.Addr, token uint64, address, refusal str
 	if refusal != "" {
 		rejection = &pb.Error{Code: pb.Code_CODE_DENIED, Message: refusal}
 	}
-	stranger := &caller{identity: access.Identity{Kind: access.Stranger}}
-	srv.audit(peer.NewContext(context.Background(), &peer.Peer{Addr: from}), stranger, "join", rejection, "token", tokenID(token), "address", address)
+	outsider := &caller{identity: access.Identity{Kind: access.Stranger}}
+	srv.audit(peer.NewContext(context.Background(), &peer.Peer{Addr: from}), outsider, "join", rejection, "token", tokenID(token), "address", address)
 }
 
 // auditJoinTokens records a change of the join tokens. The request has a key, so only the id is logged.

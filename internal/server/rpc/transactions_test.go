@@ -28,9 +28,9 @@ func (f fakeTransactions) HotObjects() *pb.HotObjectsResponse {
 	return &pb.HotObjectsResponse{Objects: []*pb.HotObject{{Oid: []byte{0xff}, Waits: 3}}}
 }
 
-func TestUndecidedTxnsAndHotObjects(t *testing.T) { synctest.Test(t, testUndecidedTxnsAndHotObjects) }
+func TestUndecidedTxnsAndHotKeys(t *testing.T) { synctest.Test(t, testUndecidedTxnsAndHotKeys) }
 
-func testUndecidedTxnsAndHotObjects(t *testing.T) {
+func testUndecidedTxnsAndHotKeys(t *testing.T) {
 	h := start(t, nil) // its group 5 has none
 	for group, serves := range map[uint32]bool{6: true, 7: false} {
 		backup := &replicator{}

@@ -72,10 +72,10 @@ type Transfer struct {
 // unless the cluster has only one or uses range placement.
 func NewTransfer(c *clerk.Clerk, id string, from, to int, amount int64) Transfer {
 	t := Transfer{ID: id, From: from, To: to, Amount: amount}
-	payer, paid := shardOf(c, account(from)), shardOf(c, account(to))
+	payer, payee := shardOf(c, account(from)), shardOf(c, account(to))
 	t.markers[0] = findMarkerKey(c, KeyNextTo(from, "transfer/"+id+"/0"), func(s txn.ShardID) bool { return s == payer })
-	t.markers[1] = findMarkerKey(c, KeyNextTo(to, "transfer/"+id+"/1"), func(s txn.ShardID) bool { return s != payer && (s == paid || paid == payer) })
-	for _, shard := range []txn.ShardID{payer, paid, shardOf(c, t.markers[0]), shardOf(c, t.markers[1])} {
+	t.markers[1] = findMarkerKey(c, KeyNextTo(to, "transfer/"+id+"/1"), func(s txn.ShardID) bool { return s != payer && (s == payee || payee == payer) })
+	for _, shard := range []txn.ShardID{payer, payee, shardOf(c, t.markers[0]), shardOf(c, t.markers[1])} {
 		if !slices.Contains(t.shards, shard) {
 			t.shards = append(t.shards, shard)
 		}

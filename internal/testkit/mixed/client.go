@@ -210,17 +210,17 @@ func (c *client) write(tx *clerk.Txn) error {
 // apply adds a write to a transaction.
 func (c *client) apply(tx *clerk.Txn, w txn.WriteEntry) error {
 	c.written = append(c.written, w)
-	lasts := time.Duration(w.Lasts) * time.Millisecond
+	ttl := time.Duration(w.Lasts) * time.Millisecond
 	number, _ := txn.Number(w.Value)
 	switch {
 	case w.Kind == txn.Put && w.Lasts > 0:
-		return tx.PutFor(w.OID, w.Value, lasts)
+		return tx.PutFor(w.OID, w.Value, ttl)
 	case w.Kind == txn.Put:
 		return tx.Put(w.OID, w.Value)
 	case w.Kind == txn.Delete:
 		return tx.Delete(w.OID)
 	case w.Kind == txn.SetIfAbsent && w.Lasts > 0:
-		return tx.SetIfAbsentFor(w.OID, w.Value, lasts)
+		return tx.SetIfAbsentFor(w.OID, w.Value, ttl)
 	case w.Kind == txn.SetIfAbsent:
 		return tx.SetIfAbsent(w.OID, w.Value)
 	case w.Kind == txn.Append:

@@ -237,10 +237,10 @@ func TestLearnerJoinsFromAdvertisedAddress(t *testing.T) {
 		require.NoError(t, err)
 		fresh := newNode(t, 4, listener, addresses)
 		fresh.start(t, 0)
-		goes := nodes[int(leader.id)%3]
+		departing := nodes[int(leader.id)%3]
 		var members []replication.Member
 		for _, n := range append(nodes, fresh) {
-			if n != goes {
+			if n != departing {
 				members = append(members, replication.Member{ID: n.id, Address: n.address})
 			}
 		}
@@ -254,9 +254,9 @@ func TestLearnerJoinsFromAdvertisedAddress(t *testing.T) {
 			return false
 		})
 		testutil.Eventually(t, "the new member has joined and the old one has left", func() bool {
-			return fresh.replicas[0].Status().Protocol == "normal" && goes.replicas[0].Status().Protocol == "left"
+			return fresh.replicas[0].Status().Protocol == "normal" && departing.replicas[0].Status().Protocol == "left"
 		})
-		goes.stop(t, 0)
+		departing.stop(t, 0)
 		all := append(nodes, fresh)
 		commit(ctx, t, all, 0, 21, 30)
 		testutil.Eventually(t, "the new member has applied all operations", func() bool { return fresh.machines[0].read() == 30 })

@@ -20,7 +20,7 @@ type harness struct {
 	runs     []int
 }
 
-func newDesk(t *testing.T, options Options) *harness {
+func newHarness(t *testing.T, options Options) *harness {
 	require.NoError(t, options.Validate())
 	d := &harness{Table: New(options), t: t}
 	require.Equal(t, Result{Status: StatusRegistered, Session: 1, Window: d.options.WindowMax}, d.one(Register(7)))
@@ -100,13 +100,13 @@ func TestRulesOfARequest(t *testing.T) {
 		"a Register with something after":         {[][]byte{append(Register(1), 0)}, Result{Status: StatusMalformed}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := newDesk(t, Options{WindowMax: 4})
+			d := newHarness(t, Options{WindowMax: 4})
 			for _, operation := range test.operations[:len(test.operations)-1] {
 				d.one(operation)
 			}
 			require.Equal(t, test.last, d.one(test.operations[len(test.operations)-1]))
 			require.Len(t, d.executed, test.executed)
-			together := newDesk(t, Options{WindowMax: 4})
+			together := newHarness(t, Options{WindowMax: 4})
 			results := together.batch(test.operations...)
 			require.Equal(t, test.last, results[len(results)-1], "in one batch")
 			require.Equal(t, d.executed, together.executed)
@@ -118,7 +118,7 @@ func TestRulesOfARequest(t *testing.T) {
 // TestConsecutiveRequestsAreBatched checks that each batch reaches the state machine with the op-number of its first
 // request.
 func TestConsecutiveRequestsAreBatched(t *testing.T) {
-	d := newDesk(t, Options{WindowMax: 4})
+	d := newHarness(t, Options{WindowMax: 4})
 	d.batch(
 		ask(1, 1, "a"), ask(2, 1, "b"), // 2, 3
 		ask(1, 1, "a"),                                 // a duplicate within the same batch
@@ -133,7 +133,7 @@ func TestConsecutiveRequestsAreBatched(t *testing.T) {
 }
 
 func TestLeastRecentlyUsedSessionIsEvicted(t *testing.T) {
-	d := newDesk(t, Options{SessionsMax: 3})
+	d := newHarness(t, Options{SessionsMax: 3})
 	d.batch(Register(8), Register(9)) // 2, 3
 	d.one(ask(1, 1, "a"))
 	require.Equal(t, StatusRegistered, d.one(Register(10)).Status) // drops 2
@@ -152,7 +152,7 @@ func TestLeastRecentlyUsedSessionIsEvicted(t *testing.T) {
 }
 
 func TestReplyBytesAreBounded(t *testing.T) {
-	d := newDesk(t, Options{SessionReplyBytesMax: 40, ReplyBytesMax: 60})
+	d := newHarness(t, Options{SessionReplyBytesMax: 40, ReplyBytesMax: 60})
 	require.Equal(t, StatusExecuted, d.one(ask(1, 1, strings.Repeat("a", 31))).Status)
 	require.Equal(t, Result{Status: StatusReplyDropped, Op: 2}, d.one(ask(1, 1, "")), "the reply exceeds the session's limit")
 	d.batch(ask(2, 1, "bbbbb"), ask(3, 1, "ccccc"), ask(4, 1, "ddddd"))
@@ -179,12 +179,12 @@ func TestBrokenContractsStopTheTable(t *testing.T) {
 			return err
 		},
 	} {
-		d := newDesk(t, Options{})
+		d := newHarness(t, Options{})
 		require.ErrorIs(t, broken(d), ErrInvariant, name)
 		_, err := d.Apply(5, [][]byte{Register(1)}, d.execute)
 		require.ErrorIs(t, err, ErrInvariant, "%s: it stays stopped", name)
 	}
-	d := newDesk(t, Options{})
+	d := newHarness(t, Options{})
 	results, err := d.Apply(0, nil, d.execute)
 	require.NoError(t, err)
 	require.Empty(t, results)
@@ -210,7 +210,7 @@ func TestOptionsAreValidated(t *testing.T) {
 func TestFormatOne(t *testing.T) {
 	require.Equal(t, "0101"+"0700000000000000", hex.EncodeToString(Register(7)))
 	require.Equal(t, "0102"+"0100000000000000"+"0700000000000000"+"0300000000000000"+"0200000000000000"+"616263", hex.EncodeToString(ask(3, 2, "abc")))
-	d := newDesk(t, Options{SessionReplyBytesMax: 23, ReplyBytesMax: 40})
+	d := newHarness(t, Options{SessionReplyBytesMax: 23, ReplyBytesMax: 40})
 	answers, err := d.Apply(2, [][]byte{
 		ask(2, 2, "abcd"), ask(3, 2, "abc"), ask(2, 2, "abcd"), ask(1, 1, ""), ask(66, 2, ""), Register(8),
 		Request{Session: 9}.Encode(), ask(9, 2, ""),
@@ -236,7 +236,7 @@ func TestFormatOne(t *testing.T) {
 }
 
 func TestRestoreRefuses(t *testing.T) {
-	d := newDesk(t, Options{SessionReplyBytesMax: 100})
+	d := newHarness(t, Options{SessionReplyBytesMax: 100})
 	d.batch(Register(8), ask(1, 1, "first"), ask(3, 1, "third"))
 	good := frozenBytes(d.Freeze())
 	restore := func(data []byte, options Options) error {

@@ -65,7 +65,7 @@ func TestWipedReplicaIsALearnerUntilReadmitted(t *testing.T) {
 	}
 
 	if omit.Enabled {
-		broken := wiped3(t, Restored{}, RuleWipedStays)
+		broken := wiped3(t, Restored{}, RuleWipedNeedsIncarnation)
 		require.Equal(t, StatusNormal, broken.Status().Status, "it votes as if it had promised nothing")
 	}
 }
@@ -88,7 +88,7 @@ func TestUnadmittedIncarnationDoesNotCount(t *testing.T) {
 	require.ErrorIs(t, err, ErrNewcomer, "the learner has another incarnation")
 
 	if omit.Enabled {
-		broken := primary2(t, RuleWipedStays)
+		broken := primary2(t, RuleWipedNeedsIncarnation)
 		_, err = broken.Propose(1, [][]byte{[]byte("a")})
 		require.NoError(t, err)
 		broken.drain()

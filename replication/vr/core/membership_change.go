@@ -98,7 +98,7 @@ func (c *membershipChange) checkReadiness() error {
 		if m.Raised && slices.Contains(c.running, m.ID) {
 			return fmt.Errorf("%w: replica %d needs no new incarnation: its current one is still running", ErrNewcomer, m.ID)
 		}
-		if (!m.Was || m.Raised) && !m.Ready { // rule: NewcomersReady
+		if (!m.Was || m.Raised) && !m.Ready { // rule: LearnersReady
 			return fmt.Errorf("%w: replica %d (reachable: %v) is at op-number %d, and must reach the checkpoint at %d",
 				ErrNewcomer, m.ID, m.Heard, m.Op, c.checkpoint)
 		}

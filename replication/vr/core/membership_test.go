@@ -50,16 +50,16 @@ func TestMembershipEncodingRoundTrips(t *testing.T) {
 		"the members do not ascend":          func(m *Membership) { m.Members[0].ID = 4 },
 		"an epoch that has no beginning":     func(m *Membership) { m.Op = 0 },
 	} {
-		spoilt := m
-		spoilt.Members = append([]Member{}, m.Members...)
-		spoil(&spoilt)
-		_, err := spoilt.Encode().Decode()
+		corrupted := m
+		corrupted.Members = append([]Member{}, m.Members...)
+		spoil(&corrupted)
+		_, err := corrupted.Encode().Decode()
 		require.ErrorIs(t, err, errMembership, name)
 	}
 	for name, at := range map[string]int{"version 0": membershipHead, "version 3": membershipHead, "an unknown flag": membershipHead + 14 + 12} {
-		spoilt := []byte(data)
-		spoilt[at] = map[string]byte{"version 0": 0, "version 3": 3, "an unknown flag": 2}[name]
-		_, err := EncodedMembership(spoilt).Decode()
+		corrupted := []byte(data)
+		corrupted[at] = map[string]byte{"version 0": 0, "version 3": 3, "an unknown flag": 2}[name]
+		_, err := EncodedMembership(corrupted).Decode()
 		require.ErrorIs(t, err, errMembership, name)
 	}
 }

@@ -291,7 +291,7 @@ func (r *Replica) maybeCommit() {
 		return // the epoch is over
 	}
 	p.slowDisk = p.slowDisk && p.durable < r.commit
-	if r.commit >= p.inherited && !p.steppedDown && !r.leads { // rule: LeadInherited
+	if r.commit >= p.inherited && !p.steppedDown && !r.leads { // rule: InheritedLogCommitted
 		r.leads = true
 		p.backups.chooseEager(r.quorum-1, r.config.Self, &r.membership)
 		r.backoff.resetAttempts()

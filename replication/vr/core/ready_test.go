@@ -272,9 +272,9 @@ func TestLogShorterThanTheCommitNumberIsDetected(t *testing.T) {
 	vote.LastNormalView = 1
 	require.NotEmpty(t, ofKind(primary.step(vote), KindStartView))
 	primary.ticks(10) // wait out the STARTVIEW backoff
-	told := ofKind(primary.step(asked[0]), KindStartView)
-	require.Len(t, told, 1)
-	require.NoError(t, returns.Step(told[0]))
+	responses := ofKind(primary.step(asked[0]), KindStartView)
+	require.Len(t, responses, 1)
+	require.NoError(t, returns.Step(responses[0]))
 	var lost *ReplacedError
 	require.ErrorAs(t, returns.Failure(), &lost)
 	require.Equal(t, ReplacedError{First: 3, Last: 3, View: 2}, *lost)

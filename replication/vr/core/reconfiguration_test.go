@@ -94,8 +94,8 @@ func TestAnEpochBeginsWhenTheOldGroupHasCommittedIt(t *testing.T) {
 	sent := b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 2})
 	require.Equal(t, EpochNumber(1), b.Status().Epoch)
 	require.Equal(t, []ReplicaID{2, 3, 4}, b.Status().Members)
-	told := ofKind(sent, KindCommit)[0]
-	require.Equal(t, Message{Kind: KindCommit, From: 2, To: 1, View: 1, Op: 2, Commit: 2, Past: DurableState{View: 1, Normal: 1, Op: 2}}, told, "the old members are notified in their own epoch")
+	responses := ofKind(sent, KindCommit)[0]
+	require.Equal(t, Message{Kind: KindCommit, From: 2, To: 1, View: 1, Op: 2, Commit: 2, Past: DurableState{View: 1, Normal: 1, Op: 2}}, responses, "the old members are notified in their own epoch")
 	if omit.Enabled {
 		broken := reconfiguring2(t, membersOf(2, 3, 4), RuleEpochIsCommitted)
 		require.Equal(t, EpochNumber(1), broken.Status().Epoch)
@@ -130,7 +130,7 @@ func TestLearnersMustCatchUpFirst(t *testing.T) {
 	require.ErrorIs(t, err, ErrNotPrimary, "the primary has lost its quorum by now")
 
 	if omit.Enabled {
-		broken := primary2(t, RuleNewcomersReady)
+		broken := primary2(t, RuleLearnersReady)
 		_, err = broken.Reconfigure(membersOf(1, 2, 3, 4), false)
 		require.NotErrorIs(t, err, ErrNewcomer)
 	}
@@ -554,11 +554,11 @@ func TestRemovedMembersStayContactsForAWhile(t *testing.T) {
 // A replica that hears of an epoch can reach the members that have the entries it needs.
 func TestMembersOfANewerEpochAreContacts(t *testing.T) {
 	b := newHarness(t, 1, Restored{})
-	told := Membership{
+	responses := Membership{
 		Epoch: 2, Op: 9, View: 5, Hash: 7, Members: []Member{{ID: 1}, {ID: 2, Address: "moved:1"}, {ID: 7, Address: "host-7:1"}},
 		Previous: []ReplicaID{2, 5}, LargestID: 7,
 	}
-	b.step(Message{Kind: KindStartEpoch, From: 7, Epoch: 2, View: 5, Membership: told.Encode()})
+	b.step(Message{Kind: KindStartEpoch, From: 7, Epoch: 2, View: 5, Membership: responses.Encode()})
 	require.Zero(t, b.Status().Epoch)
 	require.Equal(t, []Member{{ID: 2, Address: "moved:1"}, {ID: 7, Address: "host-7:1"}, {ID: 3}, {ID: 5}}, b.Contacts())
 }

@@ -38,7 +38,7 @@ func (r *Replica) restoreEpoch(restored Restored) error {
 func (r *Replica) firstMembership() error {
 	first := Membership{}
 	for _, id := range r.config.Members {
-		if !r.config.Joining || id != r.config.Self { // rule: WipedStays (true)
+		if !r.config.Joining || id != r.config.Self { // rule: WipedNeedsIncarnation (true)
 			first.Members = append(first.Members, Member{ID: id, Witness: id == r.config.FirstWitness})
 			first.LargestID = id
 		}

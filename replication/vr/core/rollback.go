@@ -101,7 +101,7 @@ func (d *rollbackDetector) record(m *Message) {
 // attach adds the receiver's reported state to a message. A PREPARE has none, so that it is identical for all
 // backups; a backup that lacks earlier entries ignores it anyway.
 func (d *rollbackDetector) attach(m *Message) {
-	if m.Kind == KindPrepare || m.Kind >= KindStartEpoch { // rule: Reminded (true)
+	if m.Kind == KindPrepare || m.Kind >= KindStartEpoch { // rule: OldStorageStops (true)
 		return
 	}
 	if known := d.find(m.To); known != nil {
@@ -115,7 +115,7 @@ func (d *rollbackDetector) attach(m *Message) {
 func (d *rollbackDetector) checkOwn(m *Message, current DurableState, checkpoint OpNumber, recovering bool) error {
 	reported := m.Past
 	shorter := reported.Normal == current.Normal && reported.Op > current.Op && current.Op != checkpoint && !recovering
-	if reported.View > current.View || reported.Normal > current.Normal || shorter { // rule: Reminded
+	if reported.View > current.View || reported.Normal > current.Normal || shorter { // rule: OldStorageStops
 		return &ForgottenError{By: m.From, Said: reported, Has: current}
 	}
 	return nil
@@ -126,7 +126,7 @@ func (d *rollbackDetector) checkOwn(m *Message, current DurableState, checkpoint
 // same view, the local log must prove that it is the same branch.
 func (d *rollbackDetector) hasRolledBack(m *Message, own *log, lastNormalView ViewNumber) bool {
 	known := d.find(m.From)
-	if m.Kind != KindDoViewChange || known == nil || m.View <= known.reportedIn { // rule: Reminded (true)
+	if m.Kind != KindDoViewChange || known == nil || m.View <= known.reportedIn { // rule: OldStorageStops (true)
 		return false
 	}
 	if m.LastNormalView != known.Normal {

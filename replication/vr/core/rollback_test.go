@@ -11,7 +11,7 @@ import (
 // had promised nothing.
 func TestRolledBackReplicaStops(t *testing.T) {
 	for _, broken := range mutantModes() {
-		rules := omitIf(broken, RuleReminded)
+		rules := omitIf(broken, RuleOldStorageStops)
 		primary := primary2(t, rules...)
 		_, err := primary.Propose(1, [][]byte{[]byte("a"), []byte("b")})
 		require.NoError(t, err)
@@ -24,8 +24,8 @@ func TestRolledBackReplicaStops(t *testing.T) {
 			{},                                                                   // it has forgotten the view
 		} {
 			copied := newHarness(t, 1, old, rules...)
-			told := ofKind(primary.ticks(5), KindCommit)
-			err := copied.Step(told[0])
+			responses := ofKind(primary.ticks(5), KindCommit)
+			err := copied.Step(responses[0])
 			require.NoError(t, err)
 			require.Equal(t, !broken, copied.Failure() != nil)
 			if !broken {
@@ -46,7 +46,7 @@ func TestRolledBackReplicaStops(t *testing.T) {
 // state.
 func TestVoteOfARolledBackReplicaIsIgnored(t *testing.T) {
 	for _, broken := range mutantModes() {
-		rules := omitIf(broken, RuleReminded)
+		rules := omitIf(broken, RuleOldStorageStops)
 		b := primary2(t, rules...)
 		_, err := b.Propose(1, [][]byte{[]byte("a"), []byte("b")})
 		require.NoError(t, err)

@@ -33,8 +33,8 @@ const (
 	RuleWholeInherited
 	// RuleReadRound: a read without a lease waits for a quorum to confirm a round that started after the read arrived.
 	RuleReadRound
-	// RuleLeadInherited: a primary leads only after a quorum of its own view has acknowledged the inherited log.
-	RuleLeadInherited
+	// RuleInheritedLogCommitted: a primary leads only after a quorum of its own view has acknowledged the inherited log.
+	RuleInheritedLogCommitted
 	// RuleCheckQuorum: a primary that loses contact with a quorum stops leading.
 	RuleCheckQuorum
 	// RuleProbe: a timeout starts a view change only if a majority has lost contact with the primary.
@@ -81,8 +81,8 @@ const (
 	RuleOneReconfiguration
 	// RuleEpochIsCommitted: an epoch begins only when the old group has committed its RECONFIGURATION.
 	RuleEpochIsCommitted
-	// RuleNewcomersReady: a learner becomes a member only if it is reachable and has reached the primary's checkpoint.
-	RuleNewcomersReady
+	// RuleLearnersReady: a learner becomes a member only if it is reachable and has reached the primary's checkpoint.
+	RuleLearnersReady
 	// RuleNextQuorum: a quorum of the next epoch is ready before the RECONFIGURATION is proposed.
 	RuleNextQuorum
 	// RuleEpochOfMessage: a message counts only in its own epoch.
@@ -97,8 +97,8 @@ const (
 	RuleIDsAreNew
 	// RuleIncarnation: an earlier incarnation of a member is no member, and its messages are refused.
 	RuleIncarnation
-	// RuleWipedStays: a replica that lost its storage participates only in an epoch that names its new incarnation.
-	RuleWipedStays
+	// RuleWipedNeedsIncarnation: a replica that lost its storage participates only in an epoch that names its new incarnation.
+	RuleWipedNeedsIncarnation
 	// RuleStaleConfirmed: the primary echoes a clock reading only after confirming that it was still primary when the
 	// reading arrived.
 	RuleStaleConfirmed
@@ -134,7 +134,7 @@ const (
 	RuleOwnLogDurable
 	// RuleWitnessOwn: a witness keeps its own entries if another log begins above them.
 	RuleWitnessOwn
-	// RuleReminded: a replica whose storage is older than what it reported to others stops, and does not count in a
+	// RuleOldStorageStops: a replica whose storage is older than what it reported to others stops, and does not count in a
 	// view change.
-	RuleReminded
+	RuleOldStorageStops
 )

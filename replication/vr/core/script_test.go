@@ -160,8 +160,8 @@ func (m *Message) line() string {
 			text += fmt.Sprintf(" %s %d", field.name, field.value)
 		}
 	}
-	if told, err := m.Membership.Decode(); err == nil {
-		text += fmt.Sprintf(" epoch %d of %v", told.Epoch, told.IDs())
+	if responses, err := m.Membership.Decode(); err == nil {
+		text += fmt.Sprintf(" epoch %d of %v", responses.Epoch, responses.IDs())
 	}
 	if m.Agree {
 		text += " agree"

@@ -69,11 +69,11 @@ func TestSlowNewStateIsAccepted(t *testing.T) {
 	asked := b.step(suffix(KindPrepare, 3, 2, whole, 3))
 	const late = 35 // the response time in ticks; the first timeouts are 10 and 20
 	due := map[int]Message{late: newStateFor(t, asked, whole)}
-	questions := 1
+	requests := 1
 	for tick := 1; b.Status().View != 2 || b.Status().Status != StatusNormal; tick++ {
 		require.Less(t, tick, 200, "every answer is too late")
 		if sent := b.ticks(1); len(ofKind(sent, KindGetState)) > 0 {
-			questions++
+			requests++
 			due[tick+late] = newStateFor(t, sent, whole)
 		}
 		if response, arrives := due[tick]; arrives {
@@ -81,7 +81,7 @@ func TestSlowNewStateIsAccepted(t *testing.T) {
 		}
 	}
 	require.Equal(t, whole, b.log)
-	require.LessOrEqual(t, questions, 5, "retries do not saturate the link")
+	require.LessOrEqual(t, requests, 5, "retries do not saturate the link")
 }
 
 // A commit-number of a later view says nothing about the log of this one.

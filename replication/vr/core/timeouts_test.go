@@ -114,9 +114,9 @@ func TestLateResponseIsAccepted(t *testing.T) {
 			require.Equal(t, first.Nonce, m.Nonce, "a retry keeps its nonce")
 		}
 	}
-	stranger := first
-	stranger.Nonce++
-	b.step(stranger)
+	outsider := first
+	outsider.Nonce++
+	b.step(outsider)
 	require.Equal(t, ViewNumber(1), b.Status().View)
 	b.step(first)
 	require.Equal(t, ViewNumber(2), b.Status().View)
@@ -138,16 +138,16 @@ func TestViewChangeResendsBackOff(t *testing.T) {
 	require.GreaterOrEqual(t, len(ofKind(sent, KindDoViewChange)), 3)
 
 	p := primary2(t)
-	told := 0
+	responses := 0
 	for tick := range ticks * resend {
 		if tick%resend == 0 {
-			told += len(ofKind(p.step(Message{Kind: KindStartViewChange, From: 3, View: 1}), KindStartView))
+			responses += len(ofKind(p.step(Message{Kind: KindStartViewChange, From: 3, View: 1}), KindStartView))
 		}
 		p.step(Message{Kind: KindCommitOK, From: 1, View: 1})
 		p.ticks(1)
 	}
-	require.LessOrEqual(t, told, 6)
-	require.GreaterOrEqual(t, told, 3)
+	require.LessOrEqual(t, responses, 6)
+	require.GreaterOrEqual(t, responses, 3)
 	p.step(Message{Kind: KindCommitOK, From: 3, View: 1})
 	for range ticks * resend {
 		p.step(Message{Kind: KindCommitOK, From: 1, View: 1})
@@ -160,7 +160,7 @@ func TestViewChangeResendsBackOff(t *testing.T) {
 func TestLearnerReportsProgressDuringBackoff(t *testing.T) {
 	b := wiped3(t, Restored{})
 	resend := b.Replica.config.ResendTicks
-	requests, told, nonce := 0, 0, uint64(0)
+	requests, responses, nonce := 0, 0, uint64(0)
 	for range 20 {
 		sent := b.ticks(resend)
 		require.NotEmpty(t, ofKind(sent, KindGetCommitted))
@@ -169,10 +169,10 @@ func TestLearnerReportsProgressDuringBackoff(t *testing.T) {
 			require.True(t, nonce == 0 || nonce == m.Nonce, "a retry keeps its nonce")
 			nonce = m.Nonce
 		}
-		told += len(ofKind(sent, KindGetCommitted))
+		responses += len(ofKind(sent, KindGetCommitted))
 	}
 	require.LessOrEqual(t, requests, 5)
-	require.GreaterOrEqual(t, told, 2*20)
+	require.GreaterOrEqual(t, responses, 2*20)
 }
 
 // Each recovery attempt has a longer timeout. Otherwise, on a slow link, every response would belong to an earlier

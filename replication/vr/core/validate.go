@@ -55,7 +55,7 @@ func checkIncarnation(m *Message, members *Membership) error {
 		return nil
 	case m.Incarnation < member.Incarnation: // rule: Incarnation
 		return fmt.Errorf("%w: %w: %d of replica %d, which is in incarnation %d", ErrRefused, ErrIncarnation, m.Incarnation, m.From, member.Incarnation)
-	case m.Epoch == members.Epoch && m.Kind < KindStartEpoch: // rule: WipedStays
+	case m.Epoch == members.Epoch && m.Kind < KindStartEpoch: // rule: WipedNeedsIncarnation
 		return fmt.Errorf("%w: %w: replica %d is a member in incarnation %d, not in %d yet", ErrRefused, ErrUnknownPeer, m.From, member.Incarnation, m.Incarnation)
 	default:
 		return nil

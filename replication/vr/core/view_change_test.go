@@ -113,7 +113,7 @@ func TestRestartKeepsThePromise(t *testing.T) {
 // Inherited operations are committed by PREPAREOKs of the new view, and the primary leads only then.
 func TestLeadsOnlyWithEverythingInherited(t *testing.T) {
 	for _, broken := range mutantModes() {
-		b := newHarness(t, 2, Restored{}, omitIf(broken, RuleLeadInherited)...)
+		b := newHarness(t, 2, Restored{}, omitIf(broken, RuleInheritedLogCommitted)...)
 		b.step(Message{Kind: KindStartViewChange, From: 1, View: 4})
 		m := suffix(KindDoViewChange, 1, 4, entries("a", 1, 1), 1)
 		m.LastNormalView = 1

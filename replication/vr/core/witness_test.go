@@ -263,8 +263,8 @@ func TestRestartPreservesTheLogBase(t *testing.T) {
 		after.restart(Restored{HardState: b.hard, Checkpoint: meta, Entries: b.log[max(b.first, 1)-1:]})
 		return after.Status().FirstRetained
 	}
-	for _, at := range []struct{ told, checkpoint, first OpNumber }{{0, 2, 1}, {2, 4, 3}, {3, 5, 4}} {
-		b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 6, Kept: at.told})
+	for _, at := range []struct{ responses, checkpoint, first OpNumber }{{0, 2, 1}, {2, 4, 3}, {3, 5, 4}} {
+		b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 6, Kept: at.responses})
 		b.ticks(5)
 		b.checkpoint(at.checkpoint)
 		require.Equal(t, at.first, b.Status().FirstRetained)
@@ -384,14 +384,14 @@ func TestANewPrimaryTakesTheLogOfAWitness(t *testing.T) {
 	w.step(suffix(KindStartView, 2, 1, log, 1))
 	w.step(Message{Kind: KindCommit, From: 2, View: 1, Op: 3, Commit: 3})
 	sent := w.step(Message{Kind: KindStartViewChange, From: 1, View: 2})
-	told := ofKind(sent, KindDoViewChange)[0]
-	require.Equal(t, ReplicaID(1), told.To)
-	require.Equal(t, OpNumber(3), told.Op)
+	responses := ofKind(sent, KindDoViewChange)[0]
+	require.Equal(t, ReplicaID(1), responses.To)
+	require.Equal(t, OpNumber(3), responses.Op)
 	b := newHarness(t, 1, Restored{})
 	b.config.FirstWitness = 3
 	b.restart(Restored{HardState: HardState{View: 1, LastNormalView: 1}, Entries: log[:1]})
 	b.step(Message{Kind: KindStartViewChange, From: 3, View: 2})
-	sent = b.step(told)
+	sent = b.step(responses)
 	ask := ofKind(sent, KindGetState)[0]
 	require.Equal(t, ReplicaID(3), ask.To)
 	ask.From = 1
@@ -411,9 +411,9 @@ func TestANewPrimaryAddsItsOwnToTheLogOfAWitness(t *testing.T) {
 		b.log = slices.Clone(own)
 		b.restart(Restored{HardState: HardState{View: 1, LastNormalView: 1}, Entries: own})
 		b.step(Message{Kind: KindStartViewChange, From: 3, View: 2})
-		told := suffix(KindDoViewChange, 3, 2, log, 4)
-		told.LastNormalView, told.Commit = 1, 3
-		ask := ofKind(b.step(told), KindGetState)[0]
+		responses := suffix(KindDoViewChange, 3, 2, log, 4)
+		responses.LastNormalView, responses.Commit = 1, 3
+		ask := ofKind(b.step(responses), KindGetState)[0]
 		require.Equal(t, OpNumber(1), ask.First)
 		w := witness3(t, Restored{
 			Checkpoint: CheckpointMeta{Op: 2, View: 1, Hash: hashOf(log, 2)}, HardState: HardState{View: 2, LastNormalView: 1, Commit: 3}, Entries: log[2:],

@@ -132,7 +132,7 @@ func (test *epochCase) run(t *testing.T) {
 // The members are those of the newest epoch on any disk, whatever the group began with.
 func TestPlanOfALaterEpoch(t *testing.T) {
 	first, second, third := epoch(0, 0, 1, 2, 3), epoch(1, 4, 1, 2, 3, 4, 5), epoch(2, 8, 3, 4, 5)
-	lives := epoch(2, 8, 1, 21, 3) // replica 2 in incarnation 1
+	incarnations := epoch(2, 8, 1, 21, 3) // replica 2 in incarnation 1
 	second2 := disk(2, 5, 9, 3)
 	second2.Incarnation = 1
 	for _, test := range []epochCase{
@@ -170,7 +170,7 @@ func TestPlanOfALaterEpoch(t *testing.T) {
 		},
 		{
 			"a superseded incarnation is not chosen",
-			[]DiskState{in(first, disk(2, 4, 20, 3)), in(lives, disk(1, 3, 9, 3)), in(lives, disk(3, 3, 8, 3)), in(lives, second2)},
+			[]DiskState{in(first, disk(2, 4, 20, 3)), in(incarnations, disk(1, 3, 9, 3)), in(incarnations, disk(3, 3, 8, 3)), in(incarnations, second2)},
 			nil,
 			[]int{1, 3, 2, 0},
 			2, 9,

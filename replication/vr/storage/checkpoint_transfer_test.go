@@ -118,8 +118,8 @@ func TestCheckpointTransferResumes(t *testing.T) {
 // An invalid chunk is rejected without losing the chunks already received.
 func TestInvalidChunkIsRejected(t *testing.T) {
 	identity, chunks := chunked(core.CheckpointMeta{Op: 9}, randomBytes(2*chunkBytesMax+5))
-	spoilt := bytes.Clone(chunks[1].Data)
-	spoilt[1000] ^= 4
+	corrupted := bytes.Clone(chunks[1].Data)
+	corrupted[1000] ^= 4
 	forEachStorage(t, func(t *testing.T, storage vr.Storage, _ func(vr.Storage) vr.Storage) {
 		r := receiver(t, storage, identity)
 		require.NoError(t, r.Write(chunks[0]))
@@ -129,8 +129,8 @@ func TestInvalidChunkIsRejected(t *testing.T) {
 			{},
 			{Index: 1, Checksum: chunks[1].Checksum},
 			{Index: 1, Checksum: chunks[1].Checksum + 1, Data: chunks[1].Data},
-			{Index: 1, Checksum: chunks[1].Checksum, Data: spoilt},
-			{Index: 1, Checksum: chunks[1].Checksum, Data: spoilt[1:]},
+			{Index: 1, Checksum: chunks[1].Checksum, Data: corrupted},
+			{Index: 1, Checksum: chunks[1].Checksum, Data: corrupted[1:]},
 			{Index: 1, Data: make([]byte, chunkBytesMax+1)},
 			{Index: 1 << 40},
 		} {

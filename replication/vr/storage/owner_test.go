@@ -83,9 +83,9 @@ func TestOwnerFormat(t *testing.T) {
 		require.Error(t, err)
 	}
 	for at := range data {
-		spoilt := append([]byte(nil), data...)
-		spoilt[at] ^= 1
-		_, err := decodeOwner(spoilt)
+		corrupted := append([]byte(nil), data...)
+		corrupted[at] ^= 1
+		_, err := decodeOwner(corrupted)
 		require.Error(t, err, "byte %d", at)
 	}
 	directory := t.TempDir()

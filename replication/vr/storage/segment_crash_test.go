@@ -194,7 +194,7 @@ func (f *crashFS) torn(old, new []byte) []byte {
 	if len(new) < len(old) {
 		length = []int{len(old), len(new)}[f.random.IntN(2)]
 	}
-	left, mood := make([]byte, length), f.random.IntN(4)
+	left, pattern := make([]byte, length), f.random.IntN(4)
 	copy(left, old)
 	for at := 0; at < length; at += sectorBytes {
 		end := min(at+sectorBytes, length)
@@ -203,9 +203,9 @@ func (f *crashFS) torn(old, new []byte) []byte {
 			continue
 		}
 		switch pick := f.random.IntN(3); {
-		case mood == 0 || mood == 1 && pick < 2:
+		case pattern == 0 || pattern == 1 && pick < 2:
 			copy(left[at:end], is)
-		case mood == 2 && pick == 0:
+		case pattern == 2 && pick == 0:
 			for i := at; i < end; i++ {
 				left[i] = byte(f.random.Uint32())
 			}

@@ -94,11 +94,11 @@ func ExampleOf() {
 		}
 		addresses[id], listeners[id] = listener.Addr().String(), listener
 	}
-	type lead struct {
+	type leadership struct {
 		replica *vr.Replica
 		view    replication.ViewNumber
 	}
-	leads := make(chan lead, 100)
+	leads := make(chan leadership, 100)
 	for id := uint32(1); id <= 3; id++ {
 		directory, err := os.MkdirTemp("", "tally")
 		if err != nil {
@@ -113,7 +113,7 @@ func ExampleOf() {
 		go func() {
 			for event := range p.replica.Events() {
 				if event.Leading {
-					leads <- lead{p.replica, event.View}
+					leads <- leadership{p.replica, event.View}
 				}
 			}
 		}()

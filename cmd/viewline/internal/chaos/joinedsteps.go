@@ -113,8 +113,8 @@ func (j *joinedRun) outlast(ctx context.Context, kind string) error {
 	return heal()
 }
 
-// amidFault runs a task while a random machine other than spared is briefly faulty.
-func (j *joinedRun) amidFault(ctx context.Context, spared *machine, task func() error) error {
+// duringFault runs a task while a random machine other than spared is briefly faulty.
+func (j *joinedRun) duringFault(ctx context.Context, spared *machine, task func() error) error {
 	kinds := machineFaults()
 	others := slices.DeleteFunc(slices.Clone(j.list()), func(m *machine) bool { return m == spared })
 	kind, m := kinds[j.random.IntN(len(kinds))], others[j.random.IntN(len(others))]
@@ -190,7 +190,7 @@ func (j *joinedRun) joinDuring(ctx context.Context, task func() error) error {
 	if err != nil {
 		return err
 	}
-	return j.amidFault(ctx, m, func() error {
+	return j.duringFault(ctx, m, func() error {
 		if err := j.awaitRegistered(ctx, m); err != nil {
 			return err
 		}
@@ -214,7 +214,7 @@ func (j *joinedRun) drain(ctx context.Context) error {
 			return err
 		}
 	}
-	err := j.amidFault(ctx, m, func() error {
+	err := j.duringFault(ctx, m, func() error {
 		if err := j.operate(ctx, "nodes", "drain", m.address); err != nil {
 			return err
 		}
@@ -325,7 +325,7 @@ func (j *joinedRun) changeAddress(ctx context.Context) error {
 // changeShards runs a `viewline shard` command during a fault. After exit code 0, no move may be left, and the layout must
 // be at the goal.
 func (j *joinedRun) changeShards(ctx context.Context, command func() []string, goal func(*manage.Layout) bool) error {
-	return j.amidFault(ctx, nil, func() error {
+	return j.duringFault(ctx, nil, func() error {
 		if err := j.operateWith(ctx, command); err != nil {
 			return err
 		}
