@@ -12,7 +12,7 @@ import (
 )
 
 // TestNodesBypassClientSessionLimit: a shard cannot serve without the coordinator. So clients that use up all
-// sessions there must not keep the shard out.
+// streams there must not keep the shard out.
 func TestNodesBypassClientSessionLimit(t *testing.T) {
 	inVirtualTime(t, testNodesBypassClientSessionLimit)
 }
@@ -26,7 +26,7 @@ func testNodesBypassClientSessionLimit(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(path, append([]byte("sessions_max = 1\n"), text...), 0o600))
 	require.NoError(t, c.Restart(cluster.CoordinatorGroup, 1))
-	connected := clustertest.Clerk(t, c) // uses the only session
+	connected := clustertest.Clerk(t, c) // uses the only stream
 	require.NoError(t, c.Restart(1, 1))
 	put(t, connected, "key", "value")
 }

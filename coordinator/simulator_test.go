@@ -45,7 +45,7 @@ func simulate(t *testing.T, seed uint64) (stamps []txn.Timestamp, hash uint64) {
 	require.NoError(t, err)
 	group := &alone{machine: s.StateMachine(), events: make(chan replication.Event, 1)}
 	group.events <- replication.Event{Leading: true, View: 1}
-	sessions, err := rpc.NewSessions(rpc.Options{Cluster: theCluster, Env: here})
+	sessions, err := rpc.NewStreamServer(rpc.Options{Cluster: theCluster, Env: here})
 	require.NoError(t, err)
 	require.NoError(t, sessions.AddReplica(rpc.Replica{Replica: 1, Handler: s, Replicator: group}))
 	here.Go(func() {

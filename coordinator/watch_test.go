@@ -19,7 +19,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// network connects to the members of a group by their addresses. Each has a minimal session service in primary of its
+// network connects to the members of a group by their addresses. Each has a minimal stream service in primary of its
 // server.
 type network struct {
 	*memnet.Network
@@ -78,7 +78,7 @@ func (n *network) watch(t *testing.T, address string, request *pb.WatchMapReques
 	return update, end
 }
 
-// sessions is the session service, with one response in each frame; the first frame is the handshake.
+// streams is the stream service, with one response in each frame; the first frame is the handshake.
 type sessions struct {
 	pb.UnimplementedSessionServiceServer
 	server *Server

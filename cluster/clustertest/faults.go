@@ -178,11 +178,11 @@ func (f *Faults) intercept(
 	if err != nil {
 		return nil, err
 	}
-	return &session{ClientStream: stream, faults: f, inFlight: map[uint64]inFlightRequest{}}, nil
+	return &faultyStream{ClientStream: stream, faults: f, inFlight: map[uint64]inFlightRequest{}}, nil
 }
 
-// session is a stream of the program's clerk.
-type session struct {
+// faultyStream is a stream of the program's clerk.
+type faultyStream struct {
 	grpc.ClientStream
 	faults   *Faults
 	inFlight map[uint64]inFlightRequest // requests whose responses may be dropped, by id; guarded by faults.mu
@@ -194,7 +194,7 @@ type inFlightRequest struct {
 }
 
 // SendMsg sends the requests that are not dropped.
-func (s *session) SendMsg(message any) error {
+func (s *faultyStream) SendMsg(message any) error {
 	frame, requests := message.(*pb.SessionRequest)
 	if !requests || len(frame.GetRequests()) == 0 {
 		return s.ClientStream.SendMsg(message)
@@ -212,7 +212,7 @@ func (s *session) SendMsg(message any) error {
 }
 
 // filterRequest returns the request to send in place of the given one, or nil to drop it.
-func (s *session) filterRequest(request *pb.Request) *pb.Request {
+func (s *faultyStream) filterRequest(request *pb.Request) *pb.Request {
 	switch body := request.GetBody().(type) {
 	case *pb.Request_PrepareTxn:
 		return s.filterCommit(request, body.PrepareTxn.GetTransaction())
@@ -234,7 +234,7 @@ func (s *session) filterRequest(request *pb.Request) *pb.Request {
 }
 
 // filterCommit is filterRequest for one shard's part of a commit.
-func (s *session) filterCommit(request *pb.Request, message *pb.Transaction) *pb.Request {
+func (s *faultyStream) filterCommit(request *pb.Request, message *pb.Transaction) *pb.Request {
 	part, err := wire.ParseTransaction(message)
 	if err != nil {
 		return request // let the shard report the error
@@ -259,7 +259,7 @@ func (s *session) filterCommit(request *pb.Request, message *pb.Transaction) *pb
 
 // filterFollowUp is filterRequest for a decision or a fence. last is set for a fence of all later attempts, which only Outcome
 // sends.
-func (s *session) filterFollowUp(request *pb.Request, message *pb.Attempt, last bool) *pb.Request {
+func (s *faultyStream) filterFollowUp(request *pb.Request, message *pb.Attempt, last bool) *pb.Request {
 	attempt, err := wire.ParseAttempt(message)
 	if err != nil {
 		return request
@@ -277,7 +277,7 @@ func (s *session) filterFollowUp(request *pb.Request, message *pb.Attempt, last 
 }
 
 // RecvMsg receives the responses that are not dropped.
-func (s *session) RecvMsg(message any) error {
+func (s *faultyStream) RecvMsg(message any) error {
 	err := s.ClientStream.RecvMsg(message)
 	if frame, responses := message.(*pb.SessionResponse); responses && err == nil {
 		frame.Responses = slices.DeleteFunc(frame.GetResponses(), s.dropsResponse)
@@ -287,7 +287,7 @@ func (s *session) RecvMsg(message any) error {
 
 // dropsResponse reports whether to drop a response: a shard's yes vote for a commit whose outcome is to be unknown. If a shard
 // rejects the commit, the fault moves to the next commit.
-func (s *session) dropsResponse(response *pb.Response) bool {
+func (s *faultyStream) dropsResponse(response *pb.Response) bool {
 	f, then := s.faults, func() {}
 	defer func() { then() }()
 	f.mu.Lock()

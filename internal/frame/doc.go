@@ -6,5 +6,5 @@
 // because a frame costs far more than an item in it. With a single caller it costs nothing, because no other
 // goroutine is ready to run. No timer is involved.
 //
-// A Writer is safe for concurrent use. The streams between nodes and the session service use this package.
+// A Writer is safe for concurrent use. The streams between nodes and those of clients use this package.
 package frame

@@ -75,7 +75,7 @@ type Replica struct {
 	// StateHash is the hash of the state machine at Applied, if available.
 	StateHash string            `json:"state_hash,omitempty"`
 	Counters  map[string]uint64 `json:"counters,omitempty"`
-	// NodeCounters are the counters of the replica's process: sessions, rejections, and frames to and from other nodes.
+	// NodeCounters are the counters of the replica's process: streams, rejections, and frames to and from other nodes.
 	// Replicas with the same Address share a process and report the same counters.
 	NodeCounters map[string]uint64 `json:"node_counters,omitempty"`
 	// CPUSeconds is the CPU time that the replica's process has used so far.

@@ -43,7 +43,7 @@ func Machines(replicas []Replica) []Machine {
 // Warnings returns all warnings and notes that apply to a survey.
 func Warnings(replicas []Replica, assessment Assessment, now time.Time) []string {
 	return slices.DeleteFunc([]string{
-		PrimariesNote(Machines(replicas)), SessionLimitWarning(replicas), DecisionsNote(replicas), HistoryNote(replicas),
+		PrimariesNote(Machines(replicas)), StreamLimitWarning(replicas), DecisionsNote(replicas), HistoryNote(replicas),
 		RetainedVersionsWarning(replicas), ShortHistoryWarning(replicas), MemoryWarning(replicas),
 		CertificatesWarning(replicas, now), UpgradeNote(assessment.Groups), DivergenceWarning(replicas),
 		ForeignClusterWarning(replicas), SettingsWarning(replicas), RestoreNote(replicas),
@@ -56,8 +56,8 @@ func (r *Replica) atSessionLimit() bool {
 	return limit > 0 && r.NodeCounters["sessions_open"] >= limit
 }
 
-// SessionLimitWarning lists the nodes that are at their session limit, or returns "".
-func SessionLimitWarning(replicas []Replica) string {
+// StreamLimitWarning lists the nodes that are at their stream limit, or returns "".
+func StreamLimitWarning(replicas []Replica) string {
 	var nodes []string
 	for _, r := range OnePerProcess(replicas) {
 		if r.atSessionLimit() {
@@ -67,7 +67,7 @@ func SessionLimitWarning(replicas []Replica) string {
 	if len(nodes) == 0 {
 		return ""
 	}
-	return "At the session limit and refusing new clients: " + strings.Join(nodes, ", ") + ". To allow more, raise sessions_max in node.toml and restart."
+	return "At the stream limit and refusing new clients: " + strings.Join(nodes, ", ") + ". To allow more, raise sessions_max in node.toml and restart."
 }
 
 // RetainedVersionsWarning lists the shards that retain old versions because of an undecided transaction, or returns "".

@@ -15,8 +15,8 @@ func TestSessionLimitWarning(t *testing.T) {
 		{Address: "c:1", NodeCounters: map[string]uint64{"sessions_open": 6, "sessions_max": 6}},
 		{Group: 1, Address: "c:1", NodeCounters: map[string]uint64{"sessions_open": 6, "sessions_max": 6}},
 	}
-	require.Empty(t, SessionLimitWarning(replicas[:2]))
-	require.Equal(t, "At the session limit and refusing new clients: c:1 (6 clients). To allow more, raise sessions_max in node.toml and restart.", SessionLimitWarning(replicas))
+	require.Empty(t, StreamLimitWarning(replicas[:2]))
+	require.Equal(t, "At the stream limit and refusing new clients: c:1 (6 clients). To allow more, raise sessions_max in node.toml and restart.", StreamLimitWarning(replicas))
 }
 
 // TestMachines: the status shows the number of primaries on each machine, and gives advice if one machine has all

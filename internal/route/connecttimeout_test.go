@@ -14,7 +14,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// The connect timeout grows from 1 s to 4 s, for the coordinator's updates and for sessions.
+// The connect timeout grows from 1 s to 4 s, for the coordinator's updates and for streams.
 func TestADistantClientConnects(t *testing.T) {
 	for _, test := range []struct {
 		name               string

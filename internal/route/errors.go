@@ -57,7 +57,7 @@ var (
 
 type fullError struct{}
 
-func (fullError) Error() string        { return "route: the node has reached its session limit" }
+func (fullError) Error() string        { return "route: the node has reached its stream limit" }
 func (fullError) Is(target error) bool { return target == ErrOverloaded }
 
 // Error is an error response of a server.

@@ -124,7 +124,7 @@ func (r *Router) connect(address string) (Connection, error) {
 // run connects to a node as long as requests wait for it. It is the node's goroutine.
 func (r *Router) run(n *node) {
 	for {
-		lived, err := r.session(n)
+		lived, err := r.runStream(n)
 		if r.ctx.Err() == nil {
 			r.options.Logger.Debug("stream to node ended", "node", n.address, "error", err)
 		}
@@ -139,9 +139,9 @@ func (r *Router) run(n *node) {
 	}
 }
 
-// session connects once, and exchanges requests and responses until the stream ends. It reports whether a response was
+// runStream connects once, and exchanges requests and responses until the stream ends. It reports whether a response was
 // received.
-func (r *Router) session(n *node) (lived bool, err error) {
+func (r *Router) runStream(n *node) (lived bool, err error) {
 	connection, err := r.connect(n.address)
 	if err != nil {
 		return false, err
@@ -185,7 +185,7 @@ func (r *Router) session(n *node) (lived bool, err error) {
 }
 
 // handshake opens a stream and exchanges handshakes within the connect timeout. No request is sent earlier, because its
-// outcome would be unknown if the server belongs to another cluster or rejects the session.
+// outcome would be unknown if the server belongs to another cluster or rejects the stream.
 func (r *Router) handshake(
 	ctx context.Context, end context.CancelCauseFunc, address string, connection Connection,
 ) (pb.SessionService_SessionClient, *pb.SessionResponse, error) {

@@ -9,9 +9,9 @@ import (
 // hopsMax is the number of consecutive retries without a backoff. It breaks redirect loops.
 const hopsMax = 3
 
-// sessionRejectionsMax is how often a request is tried at a node that rejects the session. A few retries help while old
-// sessions end or a new certificate is installed; after that the caller gets the error.
-const sessionRejectionsMax = 5
+// streamRejectionsMax is how often a request is tried at a node that rejects the stream. A few retries help while old
+// streams end or a new certificate is installed; after that the caller gets the error.
+const streamRejectionsMax = 5
 
 // eventKind is what has happened to a request.
 type eventKind uint8
@@ -25,7 +25,7 @@ const (
 	eventBroken
 	// eventTimeout: the attempt was written and has timed out.
 	eventTimeout
-	// eventNoStream: the node is at its limit of sessions, or denies this client one.
+	// eventNoStream: the node is at its limit of streams, or denies this client one.
 	eventNoStream
 	// eventDeadline: the request's deadline has passed.
 	eventDeadline
@@ -76,8 +76,8 @@ type retryState struct {
 	resend bool
 	// unknown is set if some attempt may have had an effect, or may still have one. It is never reset, because the
 	// result of a later attempt says nothing about an earlier one.
-	unknown                           bool
-	backoffs, hops, sessionRejections int
+	unknown                          bool
+	backoffs, hops, streamRejections int
 	// silences counts the attempts during which the group did not respond at all.
 	silences int
 }
@@ -120,7 +120,7 @@ func (r *retryState) next(g *group, e event, pause backoff, random uint64) step 
 			return again(stepRetry)
 		}
 	case eventNoStream:
-		if r.sessionRejections++; r.sessionRejections < sessionRejectionsMax {
+		if r.streamRejections++; r.streamRejections < streamRejectionsMax {
 			return again(stepBackoff)
 		}
 	case eventDeadline, eventClosed:

@@ -6,7 +6,7 @@
 // store of `viewline start`, or joins a cluster (join.go), whose coordinator then assigns the replicas (agent.go). The subpackages, from the bottom up:
 //
 //	datadir    identity, format and lock of a data directory
-//	rpc        listener, client sessions, authorization, admin service
+//	rpc        listener, client streams, authorization, admin service
 //	backend    one adapter for each replication backend
 //	config     cluster.toml and node.toml
 //	provision  init, join and force

@@ -163,7 +163,7 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 	}
 	formats := r.newFormatUpgrader(serving)
 	transactions, _ := serving.(rpc.Transactions) // only a shard has them
-	sessions, _ := serving.(rpc.SessionHandler)   // only a shard has one
+	sessions, _ := serving.(rpc.StreamHandler)    // only a shard has one
 	history, _ := serving.(rpc.History)           // a witness has none
 	handover, _ := serving.(rpc.HandoverPreparer) // only the coordinator has one
 	if machine != nil {
@@ -190,7 +190,7 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 	serving.Attach(replica)
 	hosted := &rpc.Replica{
 		Group: local.Group, Replica: local.Replica, Incarnation: local.Incarnation, AddressOf: r.addresses.lookup, Handler: serving, Replicator: replica,
-		Shared: r.groupSettings(), SessionHandler: sessions, Transactions: transactions, History: history, Handover: handover, Trace: r.probe,
+		Shared: r.groupSettings(), StreamHandler: sessions, Transactions: transactions, History: history, Handover: handover, Trace: r.probe,
 	}
 	if formats != nil && formats.attach(replica) {
 		hosted.Formats = formats

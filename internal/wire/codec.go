@@ -8,7 +8,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// Codec is gRPC's protobuf codec, with this package's fast paths for the frames of sessions.
+// Codec is gRPC's protobuf codec, with this package's fast paths for the frames of streams.
 type Codec struct{ encoding.CodecV2 }
 
 // NewCodec returns a Codec.

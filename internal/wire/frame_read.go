@@ -10,7 +10,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// This file decodes the frames of sessions, and the common requests and responses in them, without the generated code.
+// This file decodes the frames of streams, and the common requests and responses in them, without the generated code.
 
 // The field numbers of SessionRequest and SessionResponse.
 const (

@@ -11,7 +11,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// This file encodes the frames of sessions, and the common requests and responses in them, without the generated code.
+// This file encodes the frames of streams, and the common requests and responses in them, without the generated code.
 // The output equals that of proto.Marshal.
 
 const (

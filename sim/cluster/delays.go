@@ -29,7 +29,7 @@ type delayingHandler struct {
 	process *virtual.Process
 }
 
-// HandleFrom implements rpc.SessionHandler.
+// HandleFrom implements rpc.StreamHandler.
 func (d *delayingHandler) HandleFrom(caller service.Caller, request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
 	c := d.node.cluster
 	handle := func() {

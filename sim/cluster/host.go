@@ -45,7 +45,7 @@ type host struct {
 
 	// The state of the current process. created has the directories that are not recorded yet, by group.
 	process  *virtual.Process
-	sessions *rpc.Sessions
+	sessions *rpc.StreamServer
 	router   *route.Router
 	created  map[uint32]*node
 }

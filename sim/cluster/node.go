@@ -220,7 +220,7 @@ func (n *node) runShard(p *virtual.Process) error {
 func (n *node) serve(p *virtual.Process, replica *vr.Replica, handler rpc.Handler) error {
 	n.replica = replica
 	n.hosted = &rpc.Replica{Group: n.group.id, Replica: n.id, Handler: handler, Replicator: replica, Trace: n.probe, AddressOf: n.addressOf}
-	n.hosted.SessionHandler, _ = handler.(rpc.SessionHandler)
+	n.hosted.StreamHandler, _ = handler.(rpc.StreamHandler)
 	if n.host != nil {
 		n.hosted.Formats = fixedFormat{replica, n.cluster.params.Format}
 		n.hosted.Handover, _ = handler.(rpc.HandoverPreparer)
@@ -233,8 +233,8 @@ func (n *node) serve(p *virtual.Process, replica *vr.Replica, handler rpc.Handle
 	return sessions.AddReplica(*n.hosted)
 }
 
-func newSessions(p *virtual.Process) (*rpc.Sessions, error) {
-	sessions, err := rpc.NewSessions(rpc.Options{Cluster: clusterID(), Env: p})
+func newSessions(p *virtual.Process) (*rpc.StreamServer, error) {
+	sessions, err := rpc.NewStreamServer(rpc.Options{Cluster: clusterID(), Env: p})
 	if err == nil {
 		sessions.RegisterSessionService(p)
 	}

@@ -30,7 +30,7 @@ func address(node int) string { return fmt.Sprintf("node%d:1", node) }
 type node struct {
 	*host
 	cluster  *simulation
-	sessions *rpc.Sessions
+	sessions *rpc.StreamServer
 	journal  *frame.Writer[*syncedWrite]
 	diskBusy time.Duration
 	links    map[linkKey]*frame.Writer[peerFrame]
@@ -41,7 +41,7 @@ type node struct {
 func (n *node) start() (err error) {
 	n.links, n.deliver = map[linkKey]*frame.Writer[peerFrame]{}, map[uint32]func(core.ReplicaID, []byte){}
 	n.journal = frame.NewWriter(frame.Options[*syncedWrite]{Env: n.host, Size: func(w *syncedWrite) int { return w.bytes }}, n.sync)
-	if n.sessions, err = rpc.NewSessions(rpc.Options{Cluster: clusterID(), Env: n.host}); err != nil {
+	if n.sessions, err = rpc.NewStreamServer(rpc.Options{Cluster: clusterID(), Env: n.host}); err != nil {
 		return err
 	}
 	n.sessions.RegisterSessionService(n.host)
@@ -180,9 +180,9 @@ func (r *replica) serve(s server, machine replication.StateMachine) error {
 		return err
 	}
 	s.Attach(replicator)
-	sessionHandler, _ := s.(rpc.SessionHandler)
+	sessionHandler, _ := s.(rpc.StreamHandler)
 	return r.node.sessions.AddReplica(rpc.Replica{
-		Group: r.group, Replica: uint32(r.id), Handler: s, SessionHandler: sessionHandler, Replicator: replicator, AddressOf: r.addressOf,
+		Group: r.group, Replica: uint32(r.id), Handler: s, StreamHandler: sessionHandler, Replicator: replicator, AddressOf: r.addressOf,
 	})
 }
 

@@ -104,7 +104,7 @@ func (c *check) request(request *pb.Request) error {
 		return c.owns(body.Fence.GetAttempt().GetId())
 	case *pb.Request_EndTxn:
 		return c.owns(body.EndTxn.GetIds()...)
-	case *pb.Request_Reserve: // it names no keys, and affects only the session's own reservation
+	case *pb.Request_Reserve: // it names no keys, and affects only the stream's own reservation
 		return nil
 	default:
 		return &DeniedError{User: c.user, What: "send such a request"}

@@ -81,7 +81,7 @@ func Deed(method string) string {
 	}
 }
 
-// OfRequest returns who may send a request of a session.
+// OfRequest returns who may send a request of a stream.
 func OfRequest(request *pb.Request) Role {
 	switch request.GetBody().(type) {
 	case *pb.Request_Read, *pb.Request_Snapshot, *pb.Request_Scan, *pb.Request_Watch, *pb.Request_PrepareTxn, *pb.Request_PrepareNow,

@@ -32,7 +32,7 @@ func TestEveryMethodHasARole(t *testing.T) {
 	require.Equal(t, roles.Unstated, roles.OfMethod("/viewline.v1.AdminService/Other"))
 }
 
-// TestEveryRequestHasARole is the same for the requests of a session.
+// TestEveryRequestHasARole is the same for the requests of a stream.
 func TestEveryRequestHasARole(t *testing.T) {
 	bodies := (&pb.Request{}).ProtoReflect().Descriptor().Oneofs().ByName("body").Fields()
 	require.GreaterOrEqual(t, bodies.Len(), 16)

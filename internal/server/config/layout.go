@@ -45,7 +45,7 @@ type Layout struct {
 	// Log is the format of the replicas' logs: bbolt or wal; see storage.Log. init creates the directories with it, and it
 	// cannot be changed later. By default new groups have wal; Raft supports only bbolt.
 	Log string `toml:"log,omitempty"`
-	// SessionsMax limits the concurrent client sessions of a node; 0 means 4,096. Each client uses one session.
+	// SessionsMax limits the concurrent client streams of a node; 0 means 4,096. Each client uses one stream.
 	SessionsMax int `toml:"sessions_max,omitzero"`
 	// Memory limits the memory of each shard replica; see NodeConfig. ReadLayout defaults it to MemoryAuto.
 	Memory Size `toml:"memory,omitzero"`

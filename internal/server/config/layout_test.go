@@ -192,8 +192,8 @@ func TestLayoutLimits(t *testing.T) {
 			l.Placement, l.Splits = PlacementRange, []string{strings.Repeat("s", n-63*4096-len("pin"))}
 		}},
 		{"least memory", 32 << 20, 32<<20 - 1, func(l *Layout, n int) { l.Memory = Size(n) }},
-		{"fewest sessions", 1, -1, func(l *Layout, n int) { l.SessionsMax = n }}, // 0 is the default
-		{"most sessions", 1_048_576, 1_048_577, func(l *Layout, n int) { l.SessionsMax = n }},
+		{"fewest streams", 1, -1, func(l *Layout, n int) { l.SessionsMax = n }}, // 0 is the default
+		{"most streams", 1_048_576, 1_048_577, func(l *Layout, n int) { l.SessionsMax = n }},
 		{"shortest history", 120 * second, 120*second - 1, func(l *Layout, n int) { l.History = time.Duration(n) }},
 		{"longest history", 24 * 3600 * second, 24*3600*second + 1, func(l *Layout, n int) { l.History = time.Duration(n) }},
 		{"shortest snapshot", 120 * second, 120*second - 1, func(l *Layout, n int) { l.Timeouts.Snapshot = time.Duration(n) }},

@@ -40,7 +40,7 @@ func truncateValues(attributes []any) []any {
 }
 
 // audit records a requested change and its result in the node's log and, if there is one, in the audit log.
-func (srv *Sessions) audit(ctx context.Context, who *caller, what string, rejection *pb.Error, attributes ...any) {
+func (srv *StreamServer) audit(ctx context.Context, who *caller, what string, rejection *pb.Error, attributes ...any) {
 	if code := rejection.GetCode(); code == pb.Code_CODE_DENIED || code == pb.Code_CODE_UNAVAILABLE {
 		suppressed, ok := srv.denials.Allow(srv.options.Env.Now(), denialsPerMinute)
 		if !ok {
@@ -61,11 +61,11 @@ func (srv *Sessions) audit(ctx context.Context, who *caller, what string, reject
 }
 
 // AuditPrimary records that a replica of this node has become its group's primary, also after a failure.
-func (srv *Sessions) AuditPrimary(group, replica uint32, view uint64) {
+func (srv *StreamServer) AuditPrimary(group, replica uint32, view uint64) {
 	srv.writeAudit(context.Background(), []any{"audit", "primary", "group", group, "replica", replica, "view", view})
 }
 
-func (srv *Sessions) writeAudit(ctx context.Context, attributes []any) {
+func (srv *StreamServer) writeAudit(ctx context.Context, attributes []any) {
 	for _, logger := range []*slog.Logger{srv.options.Logger, srv.options.Audit} {
 		if logger != nil {
 			logger.InfoContext(ctx, "audit", attributes...)
@@ -74,7 +74,7 @@ func (srv *Sessions) writeAudit(ctx context.Context, attributes []any) {
 }
 
 // auditCall records a call of an admin method that changes the cluster.
-func (srv *Sessions) auditCall(ctx context.Context, who *caller, request, response any, err error) {
+func (srv *StreamServer) auditCall(ctx context.Context, who *caller, request, response any, err error) {
 	var rejection *pb.Error
 	answer, responded := response.(interface{ GetError() *pb.Error })
 	switch {
@@ -104,7 +104,7 @@ func (srv *Sessions) auditCall(ctx context.Context, who *caller, request, respon
 
 // authenticateUnary rejects a caller that has neither a valid certificate nor a valid token. The request has not been read, so the
 // audit record has no details.
-func (srv *Sessions) authenticateUnary(ctx context.Context, method string) error {
+func (srv *StreamServer) authenticateUnary(ctx context.Context, method string) error {
 	if access.Of(ctx).Kind != access.Stranger {
 		return nil
 	}
@@ -125,7 +125,7 @@ func (srv *Sessions) authenticateUnary(ctx context.Context, method string) error
 }
 
 // guardUnary is the interceptor that authorizes and audits unary calls.
-func (srv *Sessions) guardUnary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+func (srv *StreamServer) guardUnary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	who := srv.options.Guard.callerOf(ctx)
 	if err := who.authorizeCall(info.FullMethod, request); err != nil {
 		err = deniedStatus(err)
@@ -139,7 +139,7 @@ func (srv *Sessions) guardUnary(ctx context.Context, request any, info *grpc.Una
 
 // wrapRespond adds the checks that run when a response is ready. A change of a user is audited. A read, which may have waited
 // for a long time, is authorized again.
-func (s *session) wrapRespond(request *pb.Request, respond func(*pb.Response)) func(*pb.Response) {
+func (s *clientStream) wrapRespond(request *pb.Request, respond func(*pb.Response)) func(*pb.Response) {
 	switch body := request.GetBody().(type) {
 	case *pb.Request_Read, *pb.Request_Snapshot, *pb.Request_Scan, *pb.Request_Watch:
 		if s.caller == nil || s.caller.identity.Kind == access.Node {
@@ -175,7 +175,7 @@ func (s *session) wrapRespond(request *pb.Request, respond func(*pb.Response)) f
 
 // auditDenial records a denied request to change or list users. Listing is included because commands read a user before they
 // change it, and stop at the first denial.
-func (s *session) auditDenial(request *pb.Request, rejection *pb.Error) {
+func (s *clientStream) auditDenial(request *pb.Request, rejection *pb.Error) {
 	switch body := request.GetBody().(type) {
 	case *pb.Request_ChangeUser:
 		s.auditUser(body.ChangeUser, rejection)
@@ -186,7 +186,7 @@ func (s *session) auditDenial(request *pb.Request, rejection *pb.Error) {
 	}
 }
 
-func (s *session) auditUser(request *pb.ChangeUserRequest, rejection *pb.Error) {
+func (s *clientStream) auditUser(request *pb.ChangeUserRequest, rejection *pb.Error) {
 	if rejection.GetCode() == pb.Code_CODE_NOT_PRIMARY {
 		return // the primary records it
 	}

@@ -19,7 +19,7 @@ import (
 func TestDeniedCallersDoNotFillTheAuditLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var audit bytes.Buffer
-		n, err := NewSessions(Options{Cluster: [16]byte{1}, Audit: slog.New(slog.NewJSONHandler(&audit, nil))})
+		n, err := NewStreamServer(Options{Cluster: [16]byte{1}, Audit: slog.New(slog.NewJSONHandler(&audit, nil))})
 		require.NoError(t, err)
 		member := &pb.GroupMember{Address: strings.Repeat("x", 10_000)}
 		ask := func(times int) {

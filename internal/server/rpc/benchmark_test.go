@@ -18,7 +18,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// BenchmarkEcho compares a session with plain unary gRPC calls: callers send 128 bytes each and wait for 128
+// BenchmarkEcho compares a stream with plain unary gRPC calls: callers send 128 bytes each and wait for 128
 // bytes, client and server in one process over TCP. cpu-us/op is the CPU of both ends.
 func BenchmarkEcho(b *testing.B) {
 	for _, callers := range []int{1, 64, 256} {

@@ -8,9 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// fill lets sessions take pieces until none can get another one, and returns the total of each.
-func fill(b *budget, sessions, piece int) []int {
-	held := make([]int, sessions)
+// fill lets streams take pieces until none can get another one, and returns the total of each.
+func fill(b *budget, streams, piece int) []int {
+	held := make([]int, streams)
 	for more := true; more; {
 		more = false
 		for i := range held {
@@ -23,24 +23,24 @@ func fill(b *budget, sessions, piece int) []int {
 	return held
 }
 
-// TestBudgetIsShared: sessions that start at the same time get equal shares, and leave eight times the share of one
+// TestBudgetIsShared: streams that start at the same time get equal shares, and leave eight times the share of one
 // free.
 func TestBudgetIsShared(t *testing.T) {
 	const most, piece = 256 << 20, 1 << 10
-	for _, sessions := range []int{1, 2, 3, 8, 100} {
+	for _, streams := range []int{1, 2, 3, 8, 100} {
 		b := budget{max: most}
-		held := fill(&b, sessions, piece)
+		held := fill(&b, streams, piece)
 		total := 0
 		for i, has := range held {
 			total += has
-			require.InDelta(t, most/(sessions+shareDivisor), has, 2*piece, "%d of %d", i, sessions)
+			require.InDelta(t, most/(streams+shareDivisor), has, 2*piece, "%d of %d", i, streams)
 		}
 		require.EqualValues(t, total, b.used.Load())
 		require.True(t, b.acquire(0, held[0]*shareDivisor/(shareDivisor+1)-piece), "a newcomer has nearly as much at once")
 	}
 }
 
-// TestBudgetIsNotExhausted: sessions start one after another, each when the previous ones have taken as much as
+// TestBudgetIsNotExhausted: streams start one after another, each when the previous ones have taken as much as
 // possible.
 func TestBudgetIsNotExhausted(t *testing.T) {
 	const most, piece = 256 << 20, 1 << 10

@@ -31,7 +31,7 @@ func TestDrainCompletesRequestsInFlightAndRejectsNewOnes(t *testing.T) {
 
 func testDrainCompletesRequestsInFlightAndRejectsNewOnes(t *testing.T) {
 	h := start(t, nil)
-	c := h.session(t)
+	c := h.clientStream(t)
 	c.send(bound(1), bound(2))
 	requests := h.handler.take(2)
 	drained := make(chan error, 1)
@@ -61,7 +61,7 @@ func TestDrainFlushesFinalResponses(t *testing.T) {
 
 func testDrainFlushesFinalResponses(t *testing.T) {
 	h := start(t, nil)
-	c := h.session(t)
+	c := h.clientStream(t)
 	for i := range uint64(200) {
 		c.send(bound(i))
 	}
@@ -81,7 +81,7 @@ func TestDrainEndsWithItsContext(t *testing.T) { synctest.Test(t, testDrainEndsW
 
 func testDrainEndsWithItsContext(t *testing.T) {
 	h := start(t, nil)
-	c := h.session(t)
+	c := h.clientStream(t)
 	c.send(bound(1))
 	request := h.handler.take(1)[0]
 	cause := errors.New("no more patience")
@@ -97,7 +97,7 @@ func TestDrainIdleNode(t *testing.T) { synctest.Test(t, testDrainIdleNode) }
 
 func testDrainIdleNode(t *testing.T) {
 	h := start(t, nil)
-	h.session(t)
+	h.clientStream(t)
 	require.NoError(t, h.Drain(t.Context()))
 	require.NoError(t, h.Drain(t.Context()))
 }
@@ -108,7 +108,7 @@ func TestCloseDoesNotWaitForResponses(t *testing.T) {
 
 func testCloseDoesNotWaitForResponses(t *testing.T) {
 	h := start(t, nil)
-	c := h.session(t)
+	c := h.clientStream(t)
 	c.send(bound(1))
 	request := h.handler.take(1)[0]
 	require.NoError(t, h.Close())
@@ -118,14 +118,14 @@ func testCloseDoesNotWaitForResponses(t *testing.T) {
 	require.ErrorIs(t, h.AddReplica(rpc.Replica{Group: 5, Replica: 1, Handler: h.handler, Replicator: h.replicator}), rpc.ErrDuplicate)
 }
 
-// TestCloseWhileAClientDoesNotRead: the session's writer is blocked until the connection is closed.
+// TestCloseWhileAClientDoesNotRead: the stream's writer is blocked until the connection is closed.
 func TestCloseWhileAClientDoesNotRead(t *testing.T) {
 	synctest.Test(t, testCloseWhileAClientDoesNotRead)
 }
 
 func testCloseWhileAClientDoesNotRead(t *testing.T) {
 	h := start(t, nil)
-	c := h.session(t)
+	c := h.clientStream(t)
 	for i := range uint64(10) {
 		c.send(bound(i))
 	}

@@ -65,7 +65,7 @@ var (
 	errUsersStale = fmt.Errorf("this node cannot check permissions: it has not reached the coordinator for %d s", grants.ValidMillis/1000)
 )
 
-// caller is the client of a call or a session. A nil caller has full access.
+// caller is the client of a call or a stream. A nil caller has full access.
 type caller struct {
 	guard    *Guard
 	identity access.Identity
@@ -188,7 +188,7 @@ func (c *caller) authorizeCall(method string, request any) error {
 	}
 }
 
-// authorizeRequest returns an error if the caller may not send a session request.
+// authorizeRequest returns an error if the caller may not send a stream request.
 func (c *caller) authorizeRequest(request *pb.Request) *pb.Error {
 	if c == nil || c.identity.Kind == access.Node || request.GetBody() == nil {
 		return nil
@@ -203,13 +203,13 @@ func (c *caller) authorizeRequest(request *pb.Request) *pb.Error {
 	return deniedError(err)
 }
 
-// describe returns the caller of a session request for its handler.
-func (c *caller) describe(session uint64) service.Caller {
+// describe returns the caller of a stream request for its handler.
+func (c *caller) describe(clientStream uint64) service.Caller {
 	if c == nil || c.identity.Kind == access.Node {
-		return service.Caller{Session: session}
+		return service.Caller{Session: clientStream}
 	}
 	rights, err := c.rights()
-	return service.Caller{Session: session, User: c.identity.Name, ReadOnly: err != nil || !rights.WritesAny()}
+	return service.Caller{Session: clientStream, User: c.identity.Name, ReadOnly: err != nil || !rights.WritesAny()}
 }
 
 // deniedError converts an authorization error to the wire format.

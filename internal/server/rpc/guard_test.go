@@ -56,13 +56,13 @@ func readOf(oid string) *pb.Request {
 
 // TestAuthorizeCall has each kind of caller call a method of each role.
 func TestAuthorizeCall(t *testing.T) {
-	const health, session, reconfigure, exchange = "/grpc.health.v1.Health/Check", pb.SessionService_Session_FullMethodName,
+	const health, clientStream, reconfigure, exchange = "/grpc.health.v1.Health/Check", pb.SessionService_Session_FullMethodName,
 		pb.AdminService_Reconfigure_FullMethodName, pb.PeerService_Exchange_FullMethodName
 	g := NewGuard([]string{"root"}, nil)
 	g.Renew(tableOf(t, 1, grants.User{Name: "alice"}.Grant(grants.Grant{Right: grants.Administer}), grants.User{Name: "bob"}), time.Now())
 	for name, row := range map[string]struct {
 		ctx     context.Context
-		allowed []bool // health, session, reconfigure, exchange, and a method that nobody knows
+		allowed []bool // health, stream, reconfigure, exchange, and a method that nobody knows
 		code    codes.Code
 	}{
 		"plaintext, where that is allowed": {context.Background(), []bool{true, true, true, true, true}, codes.OK},
@@ -74,7 +74,7 @@ func TestAuthorizeCall(t *testing.T) {
 		"a stranger":                       {as(access.Stranger, ""), []bool{true, false, false, false, false}, codes.Unauthenticated},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for i, method := range []string{health, session, reconfigure, exchange, "/other/Method"} {
+			for i, method := range []string{health, clientStream, reconfigure, exchange, "/other/Method"} {
 				err := g.callerOf(row.ctx).authorizeCall(method, nil)
 				require.Equal(t, row.allowed[i], err == nil, "%s: %v", method, err)
 				if err != nil {
@@ -85,7 +85,7 @@ func TestAuthorizeCall(t *testing.T) {
 		})
 	}
 	refused := access.Identity{Kind: access.Stranger, Refusal: "its certificate ended on Monday"}
-	require.ErrorContains(t, g.callerOf(calls(refused, credentials.PrivacyAndIntegrity, "")).authorizeCall(session, nil), "its certificate ended on Monday")
+	require.ErrorContains(t, g.callerOf(calls(refused, credentials.PrivacyAndIntegrity, "")).authorizeCall(clientStream, nil), "its certificate ended on Monday")
 }
 
 // Any user may read a node's status, but only an administrator may make it hash its whole state.
@@ -103,7 +103,7 @@ func TestStateHashRequiresAdministrator(t *testing.T) {
 
 // A user can access only the granted keys, and a change applies from the next request. After ten seconds without a fresh user
 // table, only nodes and the administrators in node.toml are served.
-func TestGrantsInASession(t *testing.T) {
+func TestGrantsInAStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard([]string{"root"}, nil)
 		alice, root, node := g.callerOf(as(access.User, "alice")), g.callerOf(as(access.User, "root")), g.callerOf(as(access.Node, ""))
@@ -151,20 +151,20 @@ func TestUserGetsLimitErrors(t *testing.T) {
 func TestTokens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard(nil, nil)
-		const session = pb.SessionService_Session_FullMethodName
+		const clientStream = pb.SessionService_Session_FullMethodName
 		secret := grants.TokenText("alice", "5ec4e7")
 		alice := grants.User{Name: "alice", Tokens: []grants.Token{{Hash: sha256.Sum256([]byte("5ec4e7")), Ends: uint64(time.Now().Add(5 * time.Second).UnixMilli())}}}
 		alice = alice.Grant(grants.Grant{Right: grants.Write})
 		g.Renew(tableOf(t, 1, alice), time.Now())
 		outsider := access.Identity{Kind: access.Stranger}
 		with := func(token string) *caller { return g.callerOf(calls(outsider, credentials.PrivacyAndIntegrity, token)) }
-		require.NoError(t, with(secret).authorizeCall(session, nil))
+		require.NoError(t, with(secret).authorizeCall(clientStream, nil))
 		require.Nil(t, with(secret).authorizeRequest(readOf("a")))
 		for _, wrong := range []string{"vl_alice_5ec4e8", "vl_bob_5ec4e7", "vl_alice_", "alice", "vl__x"} {
-			require.Equal(t, codes.Unauthenticated, status.Code(deniedStatus(with(wrong).authorizeCall(session, nil))), wrong)
+			require.Equal(t, codes.Unauthenticated, status.Code(deniedStatus(with(wrong).authorizeCall(clientStream, nil))), wrong)
 		}
 		plain := g.callerOf(calls(outsider, credentials.NoSecurity, secret))
-		require.Error(t, plain.authorizeCall(session, nil), "a token that everybody could read on its way")
+		require.Error(t, plain.authorizeCall(clientStream, nil), "a token that everybody could read on its way")
 
 		open := with(secret)
 		time.Sleep(5 * time.Second)

@@ -170,14 +170,14 @@ func connect(t testing.TB, address string) *grpc.ClientConn {
 	return connection
 }
 
-// client is the client's end of a session.
+// client is the client's end of a stream.
 type client struct {
 	pb.SessionService_SessionClient
 	t        *testing.T
 	received []*pb.Response
 }
 
-// bare opens a session and sends nothing.
+// bare opens a stream and sends nothing.
 func (h *host) bare(t *testing.T) *client {
 	t.Helper()
 	stream, err := pb.NewSessionServiceClient(connect(t, h.Addr())).Session(t.Context())
@@ -185,8 +185,8 @@ func (h *host) bare(t *testing.T) *client {
 	return &client{SessionService_SessionClient: stream, t: t}
 }
 
-// session opens a session and sends the handshake.
-func (h *host) session(t *testing.T) *client {
+// clientStream opens a stream and sends the handshake.
+func (h *host) clientStream(t *testing.T) *client {
 	t.Helper()
 	c := h.bare(t)
 	require.NoError(t, c.Send(&pb.SessionRequest{Version: 1, Cluster: clusterOne[:]}))

@@ -22,13 +22,13 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// stillServes sends a request over a session that was opened before.
+// stillServes sends a request over a stream that was opened before.
 func stillServes(t *testing.T, h *host, c *client) {
 	t.Helper()
 	h.handler.answer(func(*pb.Request) *pb.Response { return boundResponse(1) })
 	c.send(bound(1))
 	require.NotNil(t, c.next().GetBound())
-	fresh := h.session(t)
+	fresh := h.clientStream(t)
 	fresh.send(bound(1))
 	require.NotNil(t, fresh.next().GetBound())
 }
@@ -48,7 +48,7 @@ func TestRandomBytesOnThePort(t *testing.T) { synctest.Test(t, testRandomBytesOn
 func testRandomBytesOnThePort(t *testing.T) {
 	log := &lineCount{}
 	h := start(t, func(o *rpc.Options) { o.Logger = slog.New(slog.NewTextHandler(log, nil)) })
-	c := h.session(t)
+	c := h.clientStream(t)
 	random := rand.NewChaCha8([32]byte{1})
 	preface := []byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
 	for i := range 50 {
@@ -90,12 +90,12 @@ func testSilentConnectionsDoNotDelayClose(t *testing.T) {
 	require.Less(t, time.Since(before), 5*time.Second)
 }
 
-// TestConnectionsWithoutAStream: connections without streams are closed after a while; an idle session is not.
+// TestConnectionsWithoutAStream: connections without streams are closed after a while; an idle stream is not.
 func TestConnectionsWithoutAStream(t *testing.T) { synctest.Test(t, testConnectionsWithoutAStream) }
 
 func testConnectionsWithoutAStream(t *testing.T) {
 	h := start(t, func(o *rpc.Options) { o.IdleTimeout = 50 * time.Millisecond })
-	c, idle := h.session(t), connect(t, h.Addr())
+	c, idle := h.clientStream(t), connect(t, h.Addr())
 	idle.Connect()
 	require.Eventually(t, func() bool { return idle.GetState() == connectivity.Ready }, testTimeout, time.Millisecond)
 	require.Eventually(t, func() bool { return h.counter("connections_open") == 1 }, testTimeout, time.Millisecond)
@@ -107,7 +107,7 @@ func TestTooManyConnections(t *testing.T) { synctest.Test(t, testTooManyConnecti
 func testTooManyConnections(t *testing.T) {
 	h := start(t, func(o *rpc.Options) { o.ConnectionsMax = 2 })
 	h.handler.answer(func(*pb.Request) *pb.Response { return boundResponse(1) })
-	c := h.session(t)
+	c := h.clientStream(t)
 	c.send(bound(1))
 	require.NotNil(t, c.next().GetBound())
 	idle, err := network.Dial(t.Context(), "", h.Addr())
@@ -142,7 +142,7 @@ func TestMalformedMessages(t *testing.T) { synctest.Test(t, testMalformedMessage
 
 func testMalformedMessages(t *testing.T) {
 	h := start(t, nil)
-	c := h.session(t)
+	c := h.clientStream(t)
 	connection := connect(t, h.Addr())
 	for _, method := range []string{pb.SessionService_Session_FullMethodName, pb.PeerService_Exchange_FullMethodName} {
 		for _, message := range [][]byte{{0xff}, {0x1a, 0x05, 0x01}, bytes.Repeat([]byte{0x0f}, 1000)} {
@@ -161,7 +161,7 @@ func TestOversizedMessage(t *testing.T) { synctest.Test(t, testOversizedMessage)
 
 func testOversizedMessage(t *testing.T) {
 	h := start(t, nil)
-	c, big := h.session(t), h.session(t)
+	c, big := h.clientStream(t), h.clientStream(t)
 	request := &pb.Request{Id: 1, Group: 5, Body: &pb.Request_Read{Read: &pb.ReadRequest{Oids: [][]byte{make([]byte, 21<<20)}}}}
 	_ = big.Send(&pb.SessionRequest{Requests: []*pb.Request{request}})
 	_, err := big.Recv()
@@ -177,7 +177,7 @@ func testLargestMessageIsAccepted(t *testing.T) {
 		values := []*pb.Value{{Present: true, Value: r.GetRead().GetOids()[0]}}
 		return &pb.Response{Body: &pb.Response_Read{Read: &pb.ReadResponse{Values: values}}}
 	})
-	c := h.session(t)
+	c := h.clientStream(t)
 	large := make([]byte, rpc.MessageBytesMax-1000)
 	c.send(&pb.Request{Id: 1, Group: 5, Body: &pb.Request_Read{Read: &pb.ReadRequest{Oids: [][]byte{large}}}})
 	require.True(t, bytes.Equal(large, c.next().GetRead().GetValues()[0].GetValue()))
@@ -195,7 +195,7 @@ func TestOversizedResponse(t *testing.T) { synctest.Test(t, testOversizedRespons
 
 func testOversizedResponse(t *testing.T) {
 	h := start(t, nil)
-	c := h.session(t)
+	c := h.clientStream(t)
 	c.send(bound(1), bound(2))
 	requests := h.handler.take(2)
 	requests[0].respond(reading(rpc.MessageBytesMax + 1))
@@ -204,14 +204,14 @@ func testOversizedResponse(t *testing.T) {
 	require.Equal(t, pb.Code_CODE_INTERNAL, c.refused(2), "it may have had an effect")
 }
 
-// The client's reads are rejected first. The session ends when a control response no longer fits.
+// The client's reads are rejected first. The stream ends when a control response no longer fits.
 func TestNonReadingClientIsRejectedThenAborted(t *testing.T) {
 	synctest.Test(t, testNonReadingClientIsRejectedThenAborted)
 }
 
 func testNonReadingClientIsRejectedThenAborted(t *testing.T) {
 	h := start(t, func(o *rpc.Options) { o.ResponseBytesMax = 24 << 20 })
-	c, other := h.session(t), h.session(t)
+	c, other := h.clientStream(t), h.clientStream(t)
 	for i := range uint64(100) {
 		c.send(bound(i))
 	}

@@ -14,8 +14,8 @@ import (
 
 // The numbers in this file are those of docs/guide/TRANSACTIONS.md and docs/internals/FORMATS.md, as literals.
 
-// TestTooManySessions tests this limit with a smaller option.
-func TestDefaultSessionLimit(t *testing.T) {
+// TestTooManyStreams tests this limit with a smaller option.
+func TestDefaultStreamLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		require.EqualValues(t, 4096, start(t, nil).counter("sessions_max"))
 	})
@@ -32,7 +32,7 @@ func ofSize[M proto.Message](t *testing.T, size int, build func(padding int) M) 
 func TestResponseSizeLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := start(t, nil)
-		c := h.session(t)
+		c := h.clientStream(t)
 		for size, want := range map[int]pb.Code{20 << 20: 0, 20<<20 + 1: pb.Code_CODE_LIMIT} {
 			id := uint64(1 + size%2)
 			c.send(bound(id))
@@ -52,7 +52,7 @@ func TestIncomingMessageSizeLimit(t *testing.T) {
 		h := start(t, nil)
 		h.handler.answer(func(*pb.Request) *pb.Response { return reading(0) })
 		for size, want := range map[int]codes.Code{20<<20 + 128<<10: codes.OK, 20<<20 + 128<<10 + 1: codes.ResourceExhausted} {
-			c := h.session(t)
+			c := h.clientStream(t)
 			_ = c.Send(ofSize(t, size, func(padding int) *pb.SessionRequest { // Recv has the error
 				read := &pb.Request_Read{Read: &pb.ReadRequest{Oids: [][]byte{make([]byte, padding)}}}
 				return &pb.SessionRequest{Requests: []*pb.Request{{Id: 1, Group: 5, Body: read}}}

@@ -47,9 +47,9 @@ func TestConnectionLimitReservesFileDescriptors(t *testing.T) {
 }
 
 // However many clients sessions_max allows, they can all connect, and so can all other nodes.
-func TestConnectionsSufficeForAllSessions(t *testing.T) {
-	for _, sessions := range []int{0, 1, 16_385, 1_048_576} {
-		options := Options{SessionsMax: sessions}.withDefaults()
-		require.Greater(t, options.ConnectionsMax, options.SessionsMax+nodeSessionsMax)
+func TestConnectionsSufficeForAllStreams(t *testing.T) {
+	for _, streams := range []int{0, 1, 16_385, 1_048_576} {
+		options := Options{SessionsMax: streams}.withDefaults()
+		require.Greater(t, options.ConnectionsMax, options.SessionsMax+nodeStreamsMax)
 	}
 }

@@ -36,7 +36,7 @@ const (
 // Node is one listener and the replicas behind it. Create it with Open, add replicas, and call Serve; end it with
 // Drain or Close. The node does not close replicators and handlers; their owner must do that afterwards.
 type Node struct {
-	*Sessions
+	*StreamServer
 	listener  *limitListener
 	server    *grpc.Server
 	transport *transport.Transport
@@ -69,7 +69,7 @@ func Open(options Options) (*Node, error) {
 	if connections < options.ConnectionsMax {
 		options.Logger.Info("lowering the connection limit to fit the limit on open files", "most", connections, "wanted", options.ConnectionsMax)
 	}
-	n := &Node{Sessions: newSessions(options), listener: newLimitListener(listener, connections), transport: streams}
+	n := &Node{StreamServer: newStreamServer(options), listener: newLimitListener(listener, connections), transport: streams}
 	n.server = grpc.NewServer(n.serverOptions()...)
 	n.health = newHealth(n)
 	streams.RegisterServer(n.server)
@@ -106,7 +106,7 @@ func (n *Node) serverOptions() []grpc.ServerOption {
 			defer cancel()
 			defer context.AfterFunc(n.stopping, cancel)()
 			guarded := &guardedStream{ServerStream: stream, ctx: ctx}
-			if info.FullMethod != pb.SessionService_Session_FullMethodName { // a session authorizes each request instead
+			if info.FullMethod != pb.SessionService_Session_FullMethodName { // a stream authorizes each request instead
 				guarded.caller, guarded.method = who, info.FullMethod
 			}
 			return handle(service, guarded)
@@ -208,12 +208,12 @@ func (n *Node) Close() error {
 	return nil
 }
 
-// awaitResponses waits until no session has a request in flight.
+// awaitResponses waits until no stream has a request in flight.
 func (n *Node) awaitResponses(ctx context.Context) error {
 	n.mu.Lock()
-	sessions := slices.Collect(maps.Keys(n.sessions))
+	streams := slices.Collect(maps.Keys(n.streams))
 	n.mu.Unlock()
-	for _, s := range sessions {
+	for _, s := range streams {
 		select {
 		case <-s.idleSignal():
 		case <-ctx.Done():
@@ -313,9 +313,9 @@ func (n *Node) transferPrimaries(ctx context.Context) {
 	}
 }
 
-// Counters returns the counters of Sessions, of the listener and, with the prefix "peers_", of the transport.
+// Counters returns the counters of the StreamServer, of the listener and, with the prefix "peers_", of the transport.
 func (n *Node) Counters() map[string]uint64 {
-	counters := n.Sessions.Counters()
+	counters := n.StreamServer.Counters()
 	counters["connections_open"], counters["connections_turned_away"] = n.listener.count()
 	for name, count := range n.transport.Counters() {
 		counters["peers_"+name] = count

@@ -26,15 +26,15 @@ var (
 	ErrDuplicate = errors.New("node: a replica of this group is already hosted")
 )
 
-// SessionVersion is the version of the session protocol.
-const SessionVersion = 1
+// StreamVersion is the version of the stream protocol.
+const StreamVersion = 1
 
-// NodeUserAgent is the prefix of the gRPC user agent with which nodes connect to each other. Nodes have a separate session
+// NodeUserAgent is the prefix of the gRPC user agent with which nodes connect to each other. Nodes have a separate stream
 // limit, so that clients cannot lock them out: nodes must be able to finish transactions that clients have abandoned.
 const NodeUserAgent = "viewline-node"
 
-// nodeSessionsMax limits the sessions of other nodes: the number of replicas in the largest cluster.
-const nodeSessionsMax = 1024 * 7
+// nodeStreamsMax limits the streams of other nodes: the number of replicas in the largest cluster.
+const nodeStreamsMax = 1024 * 7
 
 // MessageBytesMax is the size limit of a response. A frame may exceed it by FrameOverhead.
 const (
@@ -81,33 +81,33 @@ type Options struct {
 	// Audit, if set, receives the audit records in addition to Logger. They cover changes of users, members, primaries and
 	// formats.
 	Audit *slog.Logger
-	// Env provides time and goroutines to sessions. The default is the real environment.
+	// Env provides time and goroutines to streams. The default is the real environment.
 	Env env.Env
 	// Version is the version of the program, for NodeStatus.
 	Version string
 	// Transport configures the connections to other nodes. Its Cluster and Logger are set by the node, and so is its
 	// Address if it is empty.
 	Transport transport.Options
-	// RequestsMax limits the requests in flight on one session. Further requests get CODE_OVERLOADED.
+	// RequestsMax limits the requests in flight on one stream. Further requests get CODE_OVERLOADED.
 	RequestsMax int
 	// ResponseBytesMax limits the size of the responses queued for one slow client, and ResponseBytesTotal the size for all
-	// sessions. Half of the total is for read results and half for all other responses. A session may always use 64 KiB of each
+	// streams. Half of the total is for read results and half for all other responses. A stream may always use 64 KiB of each
 	// half, and beyond that an eighth of what is free. A read over these limits gets CODE_OVERLOADED; if another response does
-	// not fit, the session ends. Actual memory use is higher: a frame that is being sent also exists in marshaled form, and
-	// gRPC buffers up to 128 KiB per session.
+	// not fit, the stream ends. Actual memory use is higher: a frame that is being sent also exists in marshaled form, and
+	// gRPC buffers up to 128 KiB per stream.
 	ResponseBytesMax   int
 	ResponseBytesTotal int
 	// ResponseTimeout is how long a client may take to read one frame of responses, plus the same time for each MiB of the
-	// frame. After that its session ends.
+	// frame. After that its stream ends.
 	ResponseTimeout time.Duration
-	// HandshakeTimeout is how long a session may be open before its first frame arrives.
+	// HandshakeTimeout is how long a stream may be open before its first frame arrives.
 	HandshakeTimeout time.Duration
 	// IdleTimeout is how long a connection may have no streams. The connections of clients and nodes always have
 	// one.
 	IdleTimeout time.Duration
-	// SessionsMax and ConnectionsMax limit the concurrent sessions and connections; more are refused. If the process
+	// SessionsMax and ConnectionsMax limit the concurrent streams and connections; more are refused. If the process
 	// may not open enough files, the limit for connections is lower. By default it grows with SessionsMax, since each
-	// session needs a connection.
+	// stream needs a connection.
 	SessionsMax    int
 	ConnectionsMax int
 	// EndRestore is set if the node is waiting for a restore to finish. It durably records that the restore has finished, so
@@ -131,11 +131,11 @@ func (o Options) Validate() error {
 			return fmt.Errorf("%w: %w", ErrOptions, err)
 		}
 	}
-	return o.validateSessions()
+	return o.validateStreams()
 }
 
-// validateSessions is Validate without the listener.
-func (o Options) validateSessions() error {
+// validateStreams is Validate without the listener.
+func (o Options) validateStreams() error {
 	if o.Cluster == [16]byte{} {
 		return fmt.Errorf("%w: Cluster is not set", ErrOptions)
 	}
@@ -161,12 +161,12 @@ func (o Options) validateSessions() error {
 		return fmt.Errorf("%w: AnswerBytesMax is %d; the largest response and the reserve for small ones need %d", ErrOptions, o.ResponseBytesMax, minimum)
 	}
 	if minimum := int(classCount) * (shareDivisor + 1) * MessageBytesMax; o.ResponseBytesTotal < minimum {
-		return fmt.Errorf("%w: AnswerBytesTotal is %d; a session's share fits the largest response only from %d", ErrOptions, o.ResponseBytesTotal, minimum)
+		return fmt.Errorf("%w: AnswerBytesTotal is %d; a stream's share fits the largest response only from %d", ErrOptions, o.ResponseBytesTotal, minimum)
 	}
 	return nil
 }
 
-// responsesMax limits the queued responses of a session: one for each request in flight, and as many rejections.
+// responsesMax limits the queued responses of a stream: one for each request in flight, and as many rejections.
 func (o Options) responsesMax() int { return 2 * o.RequestsMax }
 
 // controlReserveBytes is the part of ResponseBytesMax that read results cannot use.
@@ -215,8 +215,8 @@ func (o Options) withDefaults() Options {
 
 // Handler serves the requests for one replica's group.
 type Handler interface {
-	// Handle handles a request and must not block. The requests of one session arrive in the order in which the
-	// client sent them; those of different sessions arrive concurrently. deadline is when the client stops waiting;
+	// Handle handles a request and must not block. The requests of one stream arrive in the order in which the
+	// client sent them; those of different streams arrive concurrently. deadline is when the client stops waiting;
 	// zero means never. Handle must lead to one call of respond, from any goroutine, possibly before Handle returns.
 	// respond takes ownership of the response, and the node sets its Id. Further calls are ignored.
 	Handle(request *pb.Request, deadline time.Time, respond func(*pb.Response))
@@ -226,12 +226,12 @@ type Handler interface {
 	Describe(status *pb.ReplicaStatus, stateHash bool)
 }
 
-// SessionHandler is a Handler that keeps state for sessions.
-type SessionHandler interface {
+// StreamHandler is a Handler that keeps state for streams.
+type StreamHandler interface {
 	// HandleFrom is Handle with the sender of the request.
 	HandleFrom(caller service.Caller, request *pb.Request, deadline time.Time, respond func(*pb.Response))
-	// EndSession is called after the last request of a session. It must not block.
-	EndSession(session uint64)
+	// EndSession is called after the last request of a stream. It must not block.
+	EndSession(clientStream uint64)
 }
 
 // Replica is one replica that a node hosts.
@@ -246,8 +246,8 @@ type Replica struct {
 	AddressOf  func(replication.ReplicaID) string
 	Handler    Handler
 	Replicator replication.Replicator
-	// SessionHandler, if set, serves the requests of sessions instead of Handler.
-	SessionHandler SessionHandler
+	// StreamHandler, if set, serves the requests of streams instead of Handler.
+	StreamHandler StreamHandler
 	// Formats upgrades the replica's format. If it is nil, the replica stays at datadir.FormatFirst.
 	Formats Formats
 	// Transactions reports on a shard's transactions. It is nil for the coordinator and for a witness.
@@ -256,7 +256,7 @@ type Replica struct {
 	History History
 	// Handover, if set, is called before a primary transfer.
 	Handover HandoverPreparer
-	// Trace, if set, receives the requests of sessions.
+	// Trace, if set, receives the requests of streams.
 	Trace *trace.Probe
 	// Shared is the configuration that all members of the group share.
 	Shared GroupSettings

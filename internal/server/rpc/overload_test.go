@@ -38,10 +38,10 @@ func testNonReadingClientsUseBoundedMemory(t *testing.T) {
 		return reading(size)
 	})
 	before := heap()
-	var sessions []*client
+	var streams []*client
 	for range hogs {
-		c := h.session(t)
-		sessions = append(sessions, c)
+		c := h.clientStream(t)
+		streams = append(streams, c)
 		for i := range uint64(requests) {
 			c.send(bound(i))
 		}
@@ -56,7 +56,7 @@ func testNonReadingClientsUseBoundedMemory(t *testing.T) {
 	require.Positive(t, h.counter("refused_overloaded"))
 	require.Zero(t, h.counter("answers_lost"))
 
-	other := h.session(t)
+	other := h.clientStream(t)
 	for _, answer := range []func(int) *pb.Response{reading, verdict} {
 		h.handler.answer(func(*pb.Request) *pb.Response { return answer(10_000) })
 		for i := range uint64(100) {
@@ -65,7 +65,7 @@ func testNonReadingClientsUseBoundedMemory(t *testing.T) {
 		}
 	}
 	read, refused := 0, 0
-	for _, c := range sessions {
+	for _, c := range streams {
 		for range requests {
 			response := c.next()
 			if response.GetRead() == nil {
@@ -82,7 +82,7 @@ func testNonReadingClientsUseBoundedMemory(t *testing.T) {
 	t.Logf("held at most %d bytes, heap grew by %d, %d reads answered, %d refused", highest.Load(), grown, read, refused)
 }
 
-// TestNonReadingClientTimesOut: such a client loses its session, whether it continues to send requests or has
+// TestNonReadingClientTimesOut: such a client loses its stream, whether it continues to send requests or has
 // finished.
 func TestNonReadingClientTimesOut(t *testing.T) {
 	synctest.Test(t, testNonReadingClientTimesOut)
@@ -92,7 +92,7 @@ func testNonReadingClientTimesOut(t *testing.T) {
 	for _, last := range []bool{false, true} {
 		h := start(t, func(o *rpc.Options) { o.ResponseTimeout = 50 * time.Millisecond })
 		h.handler.answer(func(*pb.Request) *pb.Response { return reading(1 << 20) })
-		c := h.session(t)
+		c := h.clientStream(t)
 		for i := range uint64(20) {
 			c.send(bound(i))
 		}
@@ -111,16 +111,16 @@ func testNonReadingClientTimesOut(t *testing.T) {
 	}
 }
 
-// TestSlowReaderKeepsItsSession: in total, the client needs many times the timeout of a single frame.
-func TestSlowReaderKeepsItsSession(t *testing.T) {
-	synctest.Test(t, testSlowReaderKeepsItsSession)
+// TestSlowReaderKeepsItsStream: in total, the client needs many times the timeout of a single frame.
+func TestSlowReaderKeepsItsStream(t *testing.T) {
+	synctest.Test(t, testSlowReaderKeepsItsStream)
 }
 
-func testSlowReaderKeepsItsSession(t *testing.T) {
+func testSlowReaderKeepsItsStream(t *testing.T) {
 	const pause, answers = 10 * time.Millisecond, 200
 	h := start(t, func(o *rpc.Options) { o.ResponseTimeout = answers * pause / 2 })
 	h.handler.answer(func(*pb.Request) *pb.Response { return reading(100 << 10) })
-	c := h.session(t)
+	c := h.clientStream(t)
 	for i := range uint64(answers) {
 		c.send(bound(i))
 	}

@@ -14,11 +14,11 @@ import (
 
 // call is one request that a handler is working on.
 type call struct {
-	session   *session
-	replica   *Replica
-	id        uint64
-	watch     bool
-	responded atomic.Bool
+	clientStream *clientStream
+	replica      *Replica
+	id           uint64
+	watch        bool
+	responded    atomic.Bool
 	// These are nil unless the request is traced.
 	arrival *trace.Arrival
 	request *pb.Request
@@ -27,10 +27,10 @@ type call struct {
 // respond queues the handler's response. Further calls are ignored.
 func (c *call) respond(response *pb.Response) {
 	if !c.responded.CompareAndSwap(false, true) {
-		c.session.node.counters.duplicateResponses.Add(1)
+		c.clientStream.node.counters.duplicateResponses.Add(1)
 		return
 	}
-	s := c.session
+	s := c.clientStream
 	if c.arrival != nil {
 		c.replica.Trace.Respond(c.arrival, c.request, response)
 		c.request = nil // the other calls of the frame may last long
@@ -57,8 +57,8 @@ func (c *call) respond(response *pb.Response) {
 }
 
 // enqueue queues a response. If it does not fit and the request had no side effects, the client gets CODE_OVERLOADED instead.
-// Otherwise the session is aborted, because the client must not conclude that nothing happened. The caller holds the lock.
-func (s *session) enqueue(response *pb.Response) {
+// Otherwise the stream is aborted, because the client must not conclude that nothing happened. The caller holds the lock.
+func (s *clientStream) enqueue(response *pb.Response) {
 	if s.tryEnqueue(response) {
 		return
 	}
@@ -74,8 +74,8 @@ func (s *session) enqueue(response *pb.Response) {
 	s.abort()
 }
 
-// tryEnqueue passes a response to the writer if it fits the limits of the session and the node. The caller holds the lock.
-func (s *session) tryEnqueue(response *pb.Response) bool {
+// tryEnqueue passes a response to the writer if it fits the limits of the stream and the node. The caller holds the lock.
+func (s *clientStream) tryEnqueue(response *pb.Response) bool {
 	k, size, limit := classOf(response), responseBytes(response), s.node.options.ResponseBytesMax
 	if k == readClass {
 		limit -= s.node.options.controlReserveBytes()
@@ -91,8 +91,8 @@ func (s *session) tryEnqueue(response *pb.Response) bool {
 	return true
 }
 
-// abort ends the session of a client that does not read its responses.
-func (s *session) abort() {
+// abort ends the stream of a client that does not read its responses.
+func (s *clientStream) abort() {
 	s.end(status.Error(codes.ResourceExhausted, "the client is not reading its responses"))
 	s.cancelWrites()
 }
@@ -197,7 +197,7 @@ const (
 	// readClass responses can be large, and the client can retry the request, so they can be replaced by an error.
 	readClass responseClass = iota
 	// controlClass is everything else: errors, and the results of requests that may have had side effects. If one does not fit,
-	// the session ends, so this class has capacity that reads cannot use.
+	// the stream ends, so this class has capacity that reads cannot use.
 	controlClass
 	classCount
 )
@@ -212,11 +212,11 @@ func classOf(response *pb.Response) responseClass {
 }
 
 const (
-	// controlResponseBytes is the size reserved in a session's limit for each response of controlClass.
+	// controlResponseBytes is the size reserved in a stream's limit for each response of controlClass.
 	controlResponseBytes = 1 << 10
-	// guaranteedBytes is the size that every session may use in each class, regardless of other sessions.
+	// guaranteedBytes is the size that every stream may use in each class, regardless of other streams.
 	guaranteedBytes = 64 << 10
-	// A session may use at most 1/shareDivisor of the free capacity.
+	// A stream may use at most 1/shareDivisor of the free capacity.
 	shareDivisor = 8
 )
 
@@ -229,17 +229,17 @@ func newBudgets(total int) *[classCount]budget {
 	return b
 }
 
-// budget limits the size of the queued responses of one class, over all sessions.
+// budget limits the size of the queued responses of one class, over all streams.
 //
-// Above guaranteedBytes, a session may use only a fraction of the free capacity (the dynamic threshold of Choudhury and Hahne,
+// Above guaranteedBytes, a stream may use only a fraction of the free capacity (the dynamic threshold of Choudhury and Hahne,
 // "Dynamic queue length thresholds in a shared memory ATM switch", 1996). A few clients that do not read therefore cannot
 // starve the others.
 type budget struct {
 	max  int64
-	used atomic.Int64 // at most max, plus guaranteedBytes for each session
+	used atomic.Int64 // at most max, plus guaranteedBytes for each stream
 }
 
-// acquire reserves more bytes for a session that already holds held bytes, and reports whether they fit.
+// acquire reserves more bytes for a stream that already holds held bytes, and reports whether they fit.
 func (b *budget) acquire(held, more int) bool {
 	for {
 		used := b.used.Load()

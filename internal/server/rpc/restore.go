@@ -13,11 +13,11 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// restoreKey is the gRPC metadata key that marks the sessions of a restore.
+// restoreKey is the gRPC metadata key that marks the streams of a restore.
 const restoreKey = "viewline-restore"
 
-// AsRestore marks the sessions of a clerk as belonging to a restore. A node that is waiting for a restore serves only such
-// sessions, and any other node rejects them.
+// AsRestore marks the streams of a clerk as belonging to a restore. A node that is waiting for a restore serves only such
+// streams, and any other node rejects them.
 func AsRestore() grpc.DialOption {
 	return grpc.WithChainStreamInterceptor(func(
 		ctx context.Context, of *grpc.StreamDesc, connection *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption,
@@ -30,9 +30,9 @@ func isRestore(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, restoreKey)) > 0
 }
 
-// checkRestore rejects reads and commits unless the session and the node agree on whether a restore is in progress, and
+// checkRestore rejects reads and commits unless the stream and the node agree on whether a restore is in progress, and
 // while the cluster is forming. The requests that nodes send to each other always pass.
-func (s *session) checkRestore(request *pb.Request) *pb.Error {
+func (s *clientStream) checkRestore(request *pb.Request) *pb.Error {
 	restoring, forming := s.node.restoring.Load(), s.node.forming.Load()
 	if restoring == s.isRestore && !forming {
 		return nil

@@ -80,7 +80,7 @@ func testUnauthenticatedCallersGetOnlyHealthChecks(t *testing.T) {
 			_, unary := pb.NewAdminServiceClient(connection).NodeStatus(ctx, &pb.NodeStatusRequest{})
 			stream, err := pb.NewSessionServiceClient(connection).Session(ctx)
 			require.NoError(t, err)
-			_ = stream.Send(&pb.SessionRequest{Version: rpc.SessionVersion}) // the response says why it failed
+			_ = stream.Send(&pb.SessionRequest{Version: rpc.StreamVersion}) // the response says why it failed
 			_, streaming := stream.Recv()
 			for _, err := range []error{unary, streaming} {
 				if test.want == "" {

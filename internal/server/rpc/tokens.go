@@ -18,7 +18,7 @@ func LimitListener(listener net.Listener, limit int) net.Listener {
 
 // AuditJoin records an attempt to join with a token. address is the joiner's, or "" if its token was refused. refusal is "" if
 // the joiner was admitted.
-func (srv *Sessions) AuditJoin(from net.Addr, token uint64, address, refusal string) {
+func (srv *StreamServer) AuditJoin(from net.Addr, token uint64, address, refusal string) {
 	var rejection *pb.Error
 	if refusal != "" {
 		rejection = &pb.Error{Code: pb.Code_CODE_DENIED, Message: refusal}
@@ -28,7 +28,7 @@ func (srv *Sessions) AuditJoin(from net.Addr, token uint64, address, refusal str
 }
 
 // auditJoinTokens records a change of the join tokens. The request has a key, so only the id is logged.
-func (s *session) auditJoinTokens(request *pb.JoinTokensRequest, rejection *pb.Error) {
+func (s *clientStream) auditJoinTokens(request *pb.JoinTokensRequest, rejection *pb.Error) {
 	switch code := rejection.GetCode(); {
 	case code == pb.Code_CODE_NOT_PRIMARY, code == pb.Code_CODE_OVERLOADED: // the retry is recorded
 	case request.GetAdd() != nil:

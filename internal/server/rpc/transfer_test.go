@@ -90,7 +90,7 @@ func TestDrainHandsOverFirst(t *testing.T) { synctest.Test(t, testDrainHandsOver
 func testDrainHandsOverFirst(t *testing.T) {
 	h, r := startTransferable(t)
 	r.set(replication.Status{View: 7, Primary: 1, Leading: true})
-	c := h.session(t)
+	c := h.clientStream(t)
 	drained := make(chan error, 1)
 	go func() { drained <- h.Drain(t.Context()) }()
 	require.Equal(t, replication.ReplicaID(0), <-r.asked)

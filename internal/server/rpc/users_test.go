@@ -47,9 +47,9 @@ func (r *records) String() string {
 
 // Over TLS a user can access the granted keys, a waiting request fails when its grant is revoked, and attempts to change users
 // are audited.
-func TestUserSessionOverTLS(t *testing.T) { synctest.Test(t, testUserSessionOverTLS) }
+func TestUserStreamOverTLS(t *testing.T) { synctest.Test(t, testUserStreamOverTLS) }
 
-func testUserSessionOverTLS(t *testing.T) {
+func testUserStreamOverTLS(t *testing.T) {
 	authority := newAuthority(t)
 	guard := rpc.NewGuard(nil, nil)
 	alice := grants.User{Name: "alice"}.Grant(grants.Grant{Right: grants.Read, Prefix: "a/"})
@@ -71,7 +71,7 @@ func testUserSessionOverTLS(t *testing.T) {
 	require.NoError(t, err)
 	ask := func(id uint64, request *pb.Request) {
 		request.Id, request.Group = id, 5
-		require.NoError(t, stream.Send(&pb.SessionRequest{Version: rpc.SessionVersion, Requests: []*pb.Request{request}}))
+		require.NoError(t, stream.Send(&pb.SessionRequest{Version: rpc.StreamVersion, Requests: []*pb.Request{request}}))
 	}
 	answer := func(id uint64) *pb.Response {
 		for {
@@ -179,11 +179,11 @@ func testStreamEndsWithItsToken(t *testing.T) {
 }
 
 // A client that sends the user agent of a node still counts against the client limit.
-func TestUsersCannotUseNodeSessionLimit(t *testing.T) {
-	synctest.Test(t, testUsersCannotUseNodeSessionLimit)
+func TestUsersCannotUseNodeStreamLimit(t *testing.T) {
+	synctest.Test(t, testUsersCannotUseNodeStreamLimit)
 }
 
-func testUsersCannotUseNodeSessionLimit(t *testing.T) {
+func testUsersCannotUseNodeStreamLimit(t *testing.T) {
 	authority := newAuthority(t)
 	h := startTLS(t, authority, func(o *rpc.Options) { o.SessionsMax = 1 })
 	with := identity(t, authority, certs.Names{User: "alice"}).Client(certs.ClientOptions{})
@@ -194,7 +194,7 @@ func testUsersCannotUseNodeSessionLimit(t *testing.T) {
 	open := func() error {
 		stream, err := pb.NewSessionServiceClient(connection).Session(t.Context())
 		require.NoError(t, err)
-		require.NoError(t, stream.Send(&pb.SessionRequest{Version: rpc.SessionVersion}))
+		require.NoError(t, stream.Send(&pb.SessionRequest{Version: rpc.StreamVersion}))
 		_, err = stream.Recv()
 		return err
 	}
@@ -202,7 +202,7 @@ func testUsersCannotUseNodeSessionLimit(t *testing.T) {
 	require.Equal(t, codes.ResourceExhausted, status.Code(open()))
 }
 
-// callerRecorder is a SessionHandler that reports the callers of its requests, and the sessions that end.
+// callerRecorder is a StreamHandler that reports the callers of its requests, and the streams that end.
 type callerRecorder struct {
 	callers chan service.Caller
 	ended   chan uint64
@@ -213,15 +213,15 @@ func (r callerRecorder) HandleFrom(caller service.Caller, _ *pb.Request, _ time.
 	respond(&pb.Response{Body: &pb.Response_Reserve{Reserve: &pb.ReserveResponse{}}})
 }
 
-func (r callerRecorder) EndSession(session uint64) { r.ended <- session }
+func (r callerRecorder) EndSession(clientStream uint64) { r.ended <- clientStream }
 
-// A shard learns the user of each request, whether that user currently has a write grant, and when the session ends.
-func TestSessionHandlerKnowsItsCallers(t *testing.T) {
+// A shard learns the user of each request, whether that user currently has a write grant, and when the stream ends.
+func TestStreamHandlerKnowsItsCallers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		authority, guard := newAuthority(t), rpc.NewGuard(nil, nil)
 		h := startTLS(t, authority, func(o *rpc.Options) { o.Guard = guard })
 		recorder := callerRecorder{make(chan service.Caller, 1), make(chan uint64, 1)}
-		require.NoError(t, h.AddReplica(rpc.Replica{Group: 6, Replica: 1, Handler: h.handler, SessionHandler: recorder, Replicator: h.replicator}))
+		require.NoError(t, h.AddReplica(rpc.Replica{Group: 6, Replica: 1, Handler: h.handler, StreamHandler: recorder, Replicator: h.replicator}))
 		with := identity(t, authority, certs.Names{User: "alice"}).Client(certs.ClientOptions{})
 		connection, err := grpc.NewClient("passthrough:///"+h.Addr(), network.DialOption(), grpc.WithTransportCredentials(with), grpc.WithNoProxy())
 		require.NoError(t, err)
@@ -232,7 +232,7 @@ func TestSessionHandlerKnowsItsCallers(t *testing.T) {
 			require.NoError(t, err)
 			guard.Renew(table, time.Now())
 			request := &pb.Request{Id: uint64(i + 1), Group: 6, Body: &pb.Request_Reserve{Reserve: &pb.ReserveRequest{Claim: 1}}}
-			require.NoError(t, stream.Send(&pb.SessionRequest{Version: rpc.SessionVersion, Requests: []*pb.Request{request}}))
+			require.NoError(t, stream.Send(&pb.SessionRequest{Version: rpc.StreamVersion, Requests: []*pb.Request{request}}))
 			require.Equal(t, service.Caller{Session: 1, User: "alice", ReadOnly: right == grants.Read}, <-recorder.callers)
 		}
 		require.Empty(t, recorder.ended)

@@ -29,7 +29,7 @@ func testStatusWithInvalidUTF8(t *testing.T) {
 }
 
 // TestErrorResponseWithInvalidUTF8: if a request is refused because of such an error, the client gets the refusal and
-// keeps its session.
+// keeps its stream.
 func TestErrorResponseWithInvalidUTF8(t *testing.T) {
 	synctest.Test(t, testErrorResponseWithInvalidUTF8)
 }
@@ -38,7 +38,7 @@ func testErrorResponseWithInvalidUTF8(t *testing.T) {
 	h := start(t, nil)
 	again := &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: munich}
 	h.handler.answer(func(*pb.Request) *pb.Response { return &pb.Response{Body: &pb.Response_Error{Error: again}} })
-	c := h.session(t)
+	c := h.clientStream(t)
 	for id := range uint64(2) {
 		c.send(bound(id))
 		require.Equal(t, `storage: damaged: /srv/m\xfcnchen/replica.db`, c.next().GetError().GetMessage())

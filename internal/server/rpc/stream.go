@@ -31,71 +31,71 @@ const (
 	flushBytesMax = 1 << 20
 	// creditBytes is gRPC's write quota for a stream. gRPC accepts a message of any size while some of the quota is left.
 	creditBytes = 64 << 10
-	// sessionWatchesMax limits the watch requests in flight on a session. They wait for seconds, so they do not count against
+	// streamWatchesMax limits the watch requests in flight on a stream. They wait for seconds, so they do not count against
 	// RequestsMax. Each shard has its own limit too.
-	sessionWatchesMax = 1 << 16
+	streamWatchesMax = 1 << 16
 )
 
 // sessionServer is the SessionService.
 type sessionServer struct {
 	pb.UnimplementedSessionServiceServer
-	sessions *Sessions
+	streams *StreamServer
 }
 
-// session is one client's stream. It uses three goroutines: the reader dispatches requests, the writer sends responses, and
-// gRPC's handler goroutine waits for the session to end.
-type session struct {
+// clientStream is one client's stream. It uses three goroutines: the reader dispatches requests, the writer sends responses, and
+// gRPC's handler goroutine waits for the stream to end.
+type clientStream struct {
 	id     uint64
-	node   *Sessions
+	node   *StreamServer
 	stream pb.SessionService_SessionServer
 	writer *frame.Writer[*pb.Response]
 	caller *caller
 	name   string // see traceName; only the reader uses it
 	// isRestore is set if the client is `viewline restore`.
 	isRestore bool
-	openCount *int // the field of node.openCounts that counts this session; guarded by node.mu
+	openCount *int // the field of node.openCounts that counts this stream; guarded by node.mu
 	// ended is canceled by end, or when the node closes. Its cause is the status for the client, or errFinished.
 	ended context.Context
 	end   context.CancelCauseFunc
 	// aborted is canceled when queued responses exceed the limits or are not read in time; see abort.
 	aborted      context.Context
 	cancelWrites context.CancelFunc
-	// handshakeTimer ends the session if no first frame arrives. writeTimer runs while a frame is being sent, and aborts the
-	// session if that takes too long.
+	// handshakeTimer ends the stream if no first frame arrives. writeTimer runs while a frame is being sent, and aborts the
+	// stream if that takes too long.
 	handshakeTimer, writeTimer env.Timer
 
 	mu          sync.Mutex
 	pending     map[uint64]struct{} // ids of the requests in flight; at most RequestsMax, not counting watches
-	watches     int                 // watches among them; at most sessionWatchesMax
-	unsent      int                 // requests whose responses are not sent yet; at most responsesMax+sessionWatchesMax
+	watches     int                 // watches among them; at most streamWatchesMax
+	unsent      int                 // requests whose responses are not sent yet; at most responsesMax+streamWatchesMax
 	queuedBytes [classCount]int     // size of the queued responses by class; at most ResponseBytesMax in total
 	drained     chan struct{}       // closed when unsent decreases; nil if nothing waits for that
 	idle        chan struct{}       // closed when pending becomes empty; nil if nothing waits for that
 }
 
 // errFinished means that the client has closed its side of the stream, and all its requests have completed.
-var errFinished = errors.New("node: the session is finished")
+var errFinished = errors.New("node: the stream is finished")
 
 // Session serves one client's stream until either side ends it.
 func (s *sessionServer) Session(stream pb.SessionService_SessionServer) error {
-	c, err := s.sessions.openSession(stream)
+	c, err := s.streams.openStream(stream)
 	if err != nil {
 		return err
 	}
-	env.Receive(context.Background(), s.sessions.options.Env, c.ended.Done())
-	s.sessions.closeSession(c)
+	env.Receive(context.Background(), s.streams.options.Env, c.ended.Done())
+	s.streams.closeStream(c)
 	if err := context.Cause(c.ended); !errors.Is(err, errFinished) {
 		return err
 	}
 	return nil
 }
 
-// sessionLimitError rejects a client at the session limit. The status has a *pb.Error in its details, so that the client can
+// streamLimitError rejects a client at the stream limit. The status has a *pb.Error in its details, so that the client can
 // try another node and report the reason.
-func sessionLimitError(sessions int) error {
-	message := fmt.Sprintf("this node has reached its limit of %d client sessions (sessions_max in its node.toml)", sessions)
+func streamLimitError(streams int) error {
+	message := fmt.Sprintf("this node has reached its limit of %d client streams (sessions_max in its node.toml)", streams)
 	full, err := status.New(codes.ResourceExhausted, message).WithDetails(&pb.Error{
-		Code: pb.Code_CODE_OVERLOADED, Message: message, LimitName: "sessions", Limit: uint64(sessions), Actual: uint64(sessions) + 1,
+		Code: pb.Code_CODE_OVERLOADED, Message: message, LimitName: "sessions", Limit: uint64(streams), Actual: uint64(streams) + 1,
 	})
 	if err != nil {
 		return status.Error(codes.ResourceExhausted, message)
@@ -115,8 +115,8 @@ func fromNode(ctx context.Context, who *caller) bool {
 	})
 }
 
-// openSession registers a session and starts its reader.
-func (srv *Sessions) openSession(stream pb.SessionService_SessionServer) (*session, error) {
+// openStream registers a stream and starts its reader.
+func (srv *StreamServer) openStream(stream pb.SessionService_SessionServer) (*clientStream, error) {
 	srv.mu.Lock()
 	defer srv.mu.Unlock()
 	if srv.closed {
@@ -125,28 +125,28 @@ func (srv *Sessions) openSession(stream pb.SessionService_SessionServer) (*sessi
 	who := srv.options.Guard.callerOf(stream.Context())
 	taken, limit := &srv.openCounts.clients, srv.options.SessionsMax
 	if fromNode(stream.Context(), who) {
-		taken, limit = &srv.openCounts.nodes, nodeSessionsMax
+		taken, limit = &srv.openCounts.nodes, nodeStreamsMax
 	}
 	if *taken >= limit {
-		srv.counters.sessionsRejected.Add(1)
-		return nil, sessionLimitError(*taken)
+		srv.counters.streamsRejected.Add(1)
+		return nil, streamLimitError(*taken)
 	}
 	*taken++
-	s := &session{
-		id: srv.counters.sessions.Add(1), node: srv, stream: stream, caller: who, isRestore: isRestore(stream.Context()), openCount: taken,
+	s := &clientStream{
+		id: srv.counters.streams.Add(1), node: srv, stream: stream, caller: who, isRestore: isRestore(stream.Context()), openCount: taken,
 		pending: map[uint64]struct{}{},
 	}
-	srv.sessions[s] = struct{}{}
+	srv.streams[s] = struct{}{}
 	s.ended, s.end = context.WithCancelCause(srv.stopping)
 	s.aborted, s.cancelWrites = context.WithCancel(context.Background())
-	// A client that opens sessions and sends nothing must not exhaust the session limit.
+	// A client that opens streams and sends nothing must not exhaust the stream limit.
 	s.handshakeTimer = srv.options.Env.AfterFunc(srv.options.HandshakeTimeout, func() {
 		s.end(status.Error(codes.DeadlineExceeded, "timed out waiting for the first frame"))
 	})
 	s.writeTimer = srv.options.Env.AfterFunc(srv.options.ResponseTimeout, s.abort)
 	s.writeTimer.Stop()
 	s.writer = frame.NewWriter(frame.Options[*pb.Response]{
-		Env: srv.options.Env, ItemsMax: srv.options.responsesMax() + sessionWatchesMax, BytesMax: srv.options.ResponseBytesMax,
+		Env: srv.options.Env, ItemsMax: srv.options.responsesMax() + streamWatchesMax, BytesMax: srv.options.ResponseBytesMax,
 		FlushBytesMax: flushBytesMax, Size: responseBytes,
 	}, s.flush)
 	// Recv returns only when the stream ends, and the stream ends only when its handler returns. Reading therefore has
@@ -158,30 +158,30 @@ func (srv *Sessions) openSession(stream pb.SessionService_SessionServer) (*sessi
 	return s, nil
 }
 
-// notifyHandlers tells the replicas that the session has ended.
-func (s *session) notifyHandlers() {
+// notifyHandlers tells the replicas that the stream has ended.
+func (s *clientStream) notifyHandlers() {
 	replicas := *s.node.replicas.Load()
 	for _, group := range slices.Sorted(maps.Keys(replicas)) {
-		if handler := replicas[group].SessionHandler; handler != nil {
+		if handler := replicas[group].StreamHandler; handler != nil {
 			handler.EndSession(s.id)
 		}
 	}
 }
 
-// closeSession lets the client read its remaining responses, and removes the session. The writer of an aborted session is
-// blocked on the stream until the gRPC handler, which calls closeSession, returns; so another goroutine waits for the writer.
-func (srv *Sessions) closeSession(s *session) {
+// closeStream lets the client read its remaining responses, and removes the stream. The writer of an aborted stream is
+// blocked on the stream until the gRPC handler, which calls closeStream, returns; so another goroutine waits for the writer.
+func (srv *StreamServer) closeStream(s *clientStream) {
 	s.handshakeTimer.Stop()
 	srv.running.Go(srv.options.Env, s.release)
 	env.Receive(s.aborted, srv.options.Env, s.writer.Done())
 	srv.mu.Lock()
 	defer srv.mu.Unlock()
 	*s.openCount--
-	delete(srv.sessions, s)
+	delete(srv.streams, s)
 }
 
-// release waits for the writer to stop, and returns the session's bytes to the node's budgets.
-func (s *session) release() {
+// release waits for the writer to stop, and returns the stream's bytes to the node's budgets.
+func (s *clientStream) release() {
 	s.writer.Close()
 	s.cancelWrites()
 	s.mu.Lock()
@@ -193,7 +193,7 @@ func (s *session) release() {
 }
 
 // idleSignal returns a channel that is closed once no request is in flight.
-func (s *session) idleSignal() <-chan struct{} {
+func (s *clientStream) idleSignal() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.idle == nil {
@@ -205,15 +205,15 @@ func (s *session) idleSignal() <-chan struct{} {
 }
 
 // signalIdle closes idle if nothing is pending. The caller holds the lock.
-func (s *session) signalIdle() {
+func (s *clientStream) signalIdle() {
 	if s.idle != nil && len(s.pending) == 0 {
 		close(s.idle)
 		s.idle = nil
 	}
 }
 
-// receive handles the client's frames in order. It returns why the session is over.
-func (s *session) receive() error {
+// receive handles the client's frames in order. It returns why the stream is over.
+func (s *clientStream) receive() error {
 	for first := true; ; first = false {
 		message, err := s.stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -235,8 +235,8 @@ func (s *session) receive() error {
 }
 
 // handshake sends the server's first frame, and rejects a client with another protocol version or cluster id.
-func (s *session) handshake(first *pb.SessionRequest) error {
-	greeting := &pb.SessionResponse{Version: SessionVersion, Cluster: s.node.options.Cluster[:], WatchesMax: sessionWatchesMax}
+func (s *clientStream) handshake(first *pb.SessionRequest) error {
+	greeting := &pb.SessionResponse{Version: StreamVersion, Cluster: s.node.options.Cluster[:], WatchesMax: streamWatchesMax}
 	if err := s.stream.Send(greeting); err != nil {
 		return err
 	}
@@ -250,12 +250,12 @@ func (s *session) handshake(first *pb.SessionRequest) error {
 	return status.Error(codes.FailedPrecondition, bad.GetMessage())
 }
 
-// checkHandshake returns an error if a session with this first frame must be refused.
-func (srv *Sessions) checkHandshake(first *pb.SessionRequest) *pb.Error {
-	if version := first.GetVersion(); version != SessionVersion {
+// checkHandshake returns an error if a stream with this first frame must be refused.
+func (srv *StreamServer) checkHandshake(first *pb.SessionRequest) *pb.Error {
+	if version := first.GetVersion(); version != StreamVersion {
 		return &pb.Error{
 			Code:    pb.Code_CODE_VERSION,
-			Message: fmt.Sprintf("unsupported session version %d; this node supports %d", version, SessionVersion),
+			Message: fmt.Sprintf("unsupported stream version %d; this node supports %d", version, StreamVersion),
 		}
 	}
 	if id := first.GetCluster(); len(id) > 0 && string(id) != string(srv.options.Cluster[:]) {
@@ -268,7 +268,7 @@ func (srv *Sessions) checkHandshake(first *pb.SessionRequest) *pb.Error {
 }
 
 // handle dispatches the requests of a frame to their handlers in order, or rejects them.
-func (s *session) handle(requests []*pb.Request) {
+func (s *clientStream) handle(requests []*pb.Request) {
 	now, from := s.node.options.Env.Now(), s.caller.describe(s.id)
 	// One allocation for all calls of a frame. The slice never grows, because there are pointers to its elements.
 	calls := make([]call, 0, min(len(requests), s.node.options.RequestsMax))
@@ -286,7 +286,7 @@ func (s *session) handle(requests []*pb.Request) {
 		if len(calls) == cap(calls) {
 			calls = make([]call, 0, s.node.options.RequestsMax)
 		}
-		calls = append(calls, call{session: s, replica: host, id: request.GetId(), watch: request.GetWatch() != nil})
+		calls = append(calls, call{clientStream: s, replica: host, id: request.GetId(), watch: request.GetWatch() != nil})
 		var deadline time.Time
 		if millis := request.GetRemainingMillis(); millis > 0 {
 			deadline = now.Add(time.Duration(millis) * time.Millisecond)
@@ -300,8 +300,8 @@ func (s *session) handle(requests []*pb.Request) {
 			c.arrival, c.request = arrival, request
 		}
 		respond := s.wrapRespond(request, c.respond)
-		if host.SessionHandler != nil {
-			host.SessionHandler.HandleFrom(from, request, deadline, respond)
+		if host.StreamHandler != nil {
+			host.StreamHandler.HandleFrom(from, request, deadline, respond)
 		} else {
 			host.Handler.Handle(request, deadline, respond)
 		}
@@ -309,7 +309,7 @@ func (s *session) handle(requests []*pb.Request) {
 }
 
 // traceName names the client in traces: "node" or the user's name, if any, and the address.
-func (s *session) traceName() string {
+func (s *clientStream) traceName() string {
 	if s.name != "" {
 		return s.name
 	}
@@ -326,7 +326,7 @@ func (s *session) traceName() string {
 }
 
 // admit registers a request as in flight and returns its replica, or rejects it and returns nil.
-func (s *session) admit(request *pb.Request) *Replica {
+func (s *clientStream) admit(request *pb.Request) *Replica {
 	host := s.node.replica(request.GetGroup())
 	s.lockWithCapacity()
 	defer s.mu.Unlock()
@@ -343,11 +343,11 @@ func (s *session) admit(request *pb.Request) *Replica {
 }
 
 // checkRequest returns the reason to reject a request, or nil. The caller holds the lock.
-func (s *session) checkRequest(request *pb.Request, host *Replica) *pb.Error {
+func (s *clientStream) checkRequest(request *pb.Request, host *Replica) *pb.Error {
 	_, repeated := s.pending[request.GetId()]
 	limit, pending, most := "requests_in_flight", len(s.pending)-s.watches, s.node.options.RequestsMax
 	if request.GetWatch() != nil {
-		limit, pending, most = wire.WatchLimit+" of a session", s.watches, sessionWatchesMax
+		limit, pending, most = wire.WatchLimit+" of a stream", s.watches, streamWatchesMax
 	}
 	switch {
 	case repeated:
@@ -360,16 +360,16 @@ func (s *session) checkRequest(request *pb.Request, host *Replica) *pb.Error {
 		return &pb.Error{Code: pb.Code_CODE_UNKNOWN_GROUP, Message: fmt.Sprintf("this node has no replica of group %d", request.GetGroup())}
 	case pending >= most:
 		return &pb.Error{
-			Code: pb.Code_CODE_OVERLOADED, Message: "too many requests in flight on one session",
+			Code: pb.Code_CODE_OVERLOADED, Message: "too many requests in flight on one stream",
 			LimitName: limit, Limit: uint64(most), Actual: uint64(pending) + 1,
 		}
 	}
 	return s.checkRestore(request)
 }
 
-// lockWithCapacity takes the lock once the session can queue another response, or has ended. This applies backpressure to a
+// lockWithCapacity takes the lock once the stream can queue another response, or has ended. This applies backpressure to a
 // client that sends requests but does not read responses.
-func (s *session) lockWithCapacity() {
+func (s *clientStream) lockWithCapacity() {
 	s.mu.Lock()
 	for s.unsent-s.watches >= s.node.options.responsesMax() && s.ended.Err() == nil {
 		if s.drained == nil {
@@ -383,7 +383,7 @@ func (s *session) lockWithCapacity() {
 }
 
 // reject responds to a request with an error, without dispatching it.
-func (s *session) reject(id uint64, reason *pb.Error) {
+func (s *clientStream) reject(id uint64, reason *pb.Error) {
 	s.lockWithCapacity()
 	defer s.mu.Unlock()
 	s.unsent++
@@ -391,7 +391,7 @@ func (s *session) reject(id uint64, reason *pb.Error) {
 }
 
 // enqueueRejection queues an error response. The caller holds the lock and has incremented unsent.
-func (s *session) enqueueRejection(id uint64, reason *pb.Error) {
+func (s *clientStream) enqueueRejection(id uint64, reason *pb.Error) {
 	s.node.counters.countRejection(reason.GetCode())
 	s.enqueue(&pb.Response{Id: id, Body: &pb.Response_Error{Error: reason}})
 }
@@ -399,7 +399,7 @@ func (s *session) enqueueRejection(id uint64, reason *pb.Error) {
 // flush sends responses as one frame, and returns only when gRPC has released most of it, so that queuedBytes covers gRPC's
 // buffer too. To wait for that, it follows a large frame with an empty one, which gRPC accepts only when nearly all of the
 // first has been sent.
-func (s *session) flush(responses []*pb.Response) error {
+func (s *clientStream) flush(responses []*pb.Response) error {
 	var sent [classCount]int
 	for _, response := range responses {
 		sent[classOf(response)] += responseBytes(response)

@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// scriptedStream is a session's stream that delivers given frames and records the responses. Its other methods are never
+// scriptedStream is a stream's stream that delivers given frames and records the responses. Its other methods are never
 // called.
 type scriptedStream struct {
 	grpc.ServerStream
@@ -62,9 +62,9 @@ func FuzzSession(f *testing.F) {
 	require.NoError(f, n.AddReplica(Replica{Group: 5, Replica: 1, Handler: immediateHandler{}, Replicator: immediateHandler{}}))
 	request := &pb.Request{Id: 1, Group: 5, Body: &pb.Request_Bound{Bound: &pb.BoundRequest{}}}
 	for _, frame := range []*pb.SessionRequest{
-		{Version: SessionVersion, Requests: []*pb.Request{request, request, {Id: 2, Group: 5}, {Id: 3, Group: 6, Body: request.GetBody()}}},
-		{Version: SessionVersion, Cluster: []byte{1}, Requests: []*pb.Request{request}},
-		{Version: SessionVersion + 1, Requests: []*pb.Request{request, request}},
+		{Version: StreamVersion, Requests: []*pb.Request{request, request, {Id: 2, Group: 5}, {Id: 3, Group: 6, Body: request.GetBody()}}},
+		{Version: StreamVersion, Cluster: []byte{1}, Requests: []*pb.Request{request}},
+		{Version: StreamVersion + 1, Requests: []*pb.Request{request, request}},
 		{},
 	} {
 		seed, err := proto.Marshal(frame)
@@ -87,7 +87,7 @@ func FuzzSession(f *testing.F) {
 				unanswered[request.GetId()]++
 			}
 		}
-		err := (&sessionServer{sessions: n.Sessions}).Session(stream)
+		err := (&sessionServer{streams: n.StreamServer}).Session(stream)
 		require.Equal(t, len(taken) == 1, err != nil)
 		for _, answer := range stream.answers {
 			require.NotNil(t, answer.GetBody())

@@ -25,7 +25,7 @@ func TestRequestsAreOrderedAndResponsesAreNot(t *testing.T) {
 
 func testRequestsAreOrderedAndResponsesAreNot(t *testing.T) {
 	h := start(t, nil)
-	c := h.session(t)
+	c := h.clientStream(t)
 	c.send(bound(10), bound(11))
 	c.send(bound(12), bound(13))
 	requests := h.handler.take(4)
@@ -48,7 +48,7 @@ func TestFirstFrameIsServerHandshake(t *testing.T) { synctest.Test(t, testFirstF
 func testFirstFrameIsServerHandshake(t *testing.T) {
 	h := start(t, nil)
 	h.handler.answer(func(*pb.Request) *pb.Response { return boundResponse(1) })
-	c := h.session(t)
+	c := h.clientStream(t)
 	for i := range uint64(3) {
 		c.send(bound(i))
 		message, err := c.Recv()
@@ -68,7 +68,7 @@ func testRemainingTimeBecomesDeadline(t *testing.T) {
 	request := bound(1)
 	request.RemainingMillis = 60_000
 	before := time.Now()
-	h.session(t).send(request)
+	h.clientStream(t).send(request)
 	deadline := h.handler.take(1)[0].deadline
 	require.False(t, deadline.Before(before.Add(time.Minute)))
 	require.False(t, deadline.After(time.Now().Add(time.Minute)))
@@ -81,7 +81,7 @@ func TestRequestIDIsReusableAfterResponse(t *testing.T) {
 func testRequestIDIsReusableAfterResponse(t *testing.T) {
 	h := start(t, nil)
 	h.handler.answer(func(*pb.Request) *pb.Response { return boundResponse(1) })
-	c := h.session(t)
+	c := h.clientStream(t)
 	for range 1000 {
 		c.send(bound(7))
 		require.NotNil(t, c.next().GetBound())
@@ -92,7 +92,7 @@ func TestInvalidRequestsAreRejected(t *testing.T) { synctest.Test(t, testInvalid
 
 func testInvalidRequestsAreRejected(t *testing.T) {
 	h := start(t, nil)
-	c := h.session(t)
+	c := h.clientStream(t)
 	c.send(&pb.Request{Id: 1, Group: 5})
 	require.Equal(t, pb.Code_CODE_INVALID_ARGUMENT, c.refused(1))
 	unknown := bound(2)
@@ -111,7 +111,7 @@ func TestTooManyRequestsInFlight(t *testing.T) { synctest.Test(t, testTooManyReq
 
 func testTooManyRequestsInFlight(t *testing.T) {
 	h := start(t, func(o *rpc.Options) { o.RequestsMax = 4 })
-	c := h.session(t)
+	c := h.clientStream(t)
 	for i := range uint64(6) {
 		c.send(bound(i))
 	}
@@ -155,13 +155,13 @@ func testBackpressureOnNonReadingClient(t *testing.T) {
 		return last > 0 && last == before
 	}, testTimeout, 100*time.Millisecond, "the client is never stopped")
 	require.Less(t, h.counter("refused_overloaded"), last)
-	other := h.session(t)
+	other := h.clientStream(t)
 	h.handler.answer(func(*pb.Request) *pb.Response { return boundResponse(1) })
 	other.send(bound(1))
 	require.NotNil(t, other.next().GetBound())
 	select {
 	case <-stopped:
-		require.Fail(t, "the session was ended")
+		require.Fail(t, "the stream was ended")
 	default:
 	}
 	cancel()
@@ -172,7 +172,7 @@ func TestDuplicateResponseIsIgnored(t *testing.T) { synctest.Test(t, testDuplica
 
 func testDuplicateResponseIsIgnored(t *testing.T) {
 	h := start(t, nil)
-	c := h.session(t)
+	c := h.clientStream(t)
 	c.send(bound(1))
 	request := h.handler.take(1)[0]
 	var all sync.WaitGroup
@@ -191,7 +191,7 @@ func TestEmptyResponseBecomesError(t *testing.T) { synctest.Test(t, testEmptyRes
 
 func testEmptyResponseBecomesError(t *testing.T) {
 	h := start(t, nil)
-	c := h.session(t)
+	c := h.clientStream(t)
 	for i, response := range []*pb.Response{nil, {}} {
 		c.send(bound(uint64(i)))
 		h.handler.take(1)[0].respond(response)
@@ -199,11 +199,11 @@ func testEmptyResponseBecomesError(t *testing.T) {
 	}
 }
 
-func TestResponsesToEndedSessionAreDropped(t *testing.T) {
-	synctest.Test(t, testResponsesToEndedSessionAreDropped)
+func TestResponsesToEndedStreamAreDropped(t *testing.T) {
+	synctest.Test(t, testResponsesToEndedStreamAreDropped)
 }
 
-func testResponsesToEndedSessionAreDropped(t *testing.T) {
+func testResponsesToEndedStreamAreDropped(t *testing.T) {
 	h := start(t, nil)
 	ctx, cancel := context.WithCancel(t.Context())
 	stream, err := pb.NewSessionServiceClient(connect(t, h.Addr())).Session(ctx)
@@ -217,13 +217,13 @@ func testResponsesToEndedSessionAreDropped(t *testing.T) {
 	require.EqualValues(t, 2, h.counter("answers_lost"))
 }
 
-func TestHalfClosedSessionGetsItsResponses(t *testing.T) {
-	synctest.Test(t, testHalfClosedSessionGetsItsResponses)
+func TestHalfClosedStreamGetsItsResponses(t *testing.T) {
+	synctest.Test(t, testHalfClosedStreamGetsItsResponses)
 }
 
-func testHalfClosedSessionGetsItsResponses(t *testing.T) {
+func testHalfClosedStreamGetsItsResponses(t *testing.T) {
 	h := start(t, nil)
-	c := h.session(t)
+	c := h.clientStream(t)
 	c.send(bound(1))
 	require.NoError(t, c.CloseSend())
 	h.handler.take(1)[0].respond(boundResponse(1))
@@ -276,17 +276,17 @@ func testHandshakeWithoutClusterID(t *testing.T) {
 	require.EqualValues(t, 1, c.next().GetId())
 }
 
-// Silent sessions do not exhaust the session limit.
-func TestSilentSessionsTimeOut(t *testing.T) { synctest.Test(t, testSilentSessionsTimeOut) }
+// Silent streams do not exhaust the stream limit.
+func TestSilentStreamsTimeOut(t *testing.T) { synctest.Test(t, testSilentStreamsTimeOut) }
 
-func testSilentSessionsTimeOut(t *testing.T) {
+func testSilentStreamsTimeOut(t *testing.T) {
 	h := start(t, func(o *rpc.Options) { o.SessionsMax = 2; o.HandshakeTimeout = 50 * time.Millisecond })
 	h.handler.answer(func(*pb.Request) *pb.Response { return boundResponse(1) })
-	c, mute := h.session(t), h.bare(t)
+	c, mute := h.clientStream(t), h.bare(t)
 	_, err := mute.Recv()
 	require.Equal(t, codes.DeadlineExceeded, status.Code(err))
 	require.Eventually(t, func() bool { return h.counter("sessions_open") == 1 }, testTimeout, time.Millisecond)
-	other := h.session(t)
+	other := h.clientStream(t)
 	for _, awaitHandshake := range []*client{c, other} {
 		awaitHandshake.send(bound(1)) // although there was no request for longer than that
 		require.EqualValues(t, 1, awaitHandshake.next().GetId())
@@ -294,16 +294,16 @@ func testSilentSessionsTimeOut(t *testing.T) {
 }
 
 // A client over the limit is rejected at once, with a message and machine-readable details, and the node counts it.
-func TestTooManySessions(t *testing.T) { synctest.Test(t, testTooManySessions) }
+func TestTooManyStreams(t *testing.T) { synctest.Test(t, testTooManyStreams) }
 
-func testTooManySessions(t *testing.T) {
+func testTooManyStreams(t *testing.T) {
 	h := start(t, func(o *rpc.Options) { o.SessionsMax = 1 })
-	c := h.session(t)
+	c := h.clientStream(t)
 	c.send(bound(1))
 	h.handler.take(1)
 	_, err := h.bare(t).Recv()
 	require.Equal(t, codes.ResourceExhausted, status.Code(err))
-	require.ErrorContains(t, err, "reached its limit of 1 client sessions")
+	require.ErrorContains(t, err, "reached its limit of 1 client streams")
 	require.Len(t, status.Convert(err).Details(), 1)
 	full, typed := status.Convert(err).Details()[0].(*pb.Error)
 	require.True(t, typed)
@@ -320,7 +320,7 @@ func testNotPrimaryErrorHasPrimaryAddress(t *testing.T) {
 	h := start(t, nil)
 	refusal := &pb.Error{Code: pb.Code_CODE_NOT_PRIMARY, View: 3} // the handler uses it again
 	h.handler.answer(func(*pb.Request) *pb.Response { return &pb.Response{Body: &pb.Response_Error{Error: refusal}} })
-	c := h.session(t)
+	c := h.clientStream(t)
 	for primary, address := range map[replication.ReplicaID]string{0: "", 1: "", 2: "other:1", 3: ""} {
 		h.replicator.set(replication.Status{Primary: primary})
 		c.send(bound(1))

@@ -16,16 +16,16 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// Sessions serves client sessions. It has no listener or gRPC server, so that it also runs in the simulator. It is safe for
+// StreamServer serves client streams. It has no listener or gRPC server, so that it also runs in the simulator. It is safe for
 // concurrent use.
-type Sessions struct {
+type StreamServer struct {
 	options  Options
 	counters counters
 	budgets  *[classCount]budget
 	denials  lograte.Limiter
 	replicas atomic.Pointer[map[uint32]*Replica] // by group; the map is immutable and is replaced as a whole
 	draining atomic.Bool                         // new requests are refused
-	// restoring is set while the node serves only the sessions of a restore.
+	// restoring is set while the node serves only the streams of a restore.
 	restoring atomic.Bool
 	// forming is set while a new cluster waits for its nodes.
 	forming atomic.Bool
@@ -36,24 +36,24 @@ type Sessions struct {
 	running  env.Group
 
 	mu     sync.Mutex
-	closed bool // guarded by mu; once it is set, no sessions are added
-	// sessions are the open sessions. openCounts counts those of clients (at most SessionsMax) and of nodes (at most
-	// nodeSessionsMax). Guarded by mu.
-	sessions   map[*session]struct{}
+	closed bool // guarded by mu; once it is set, no streams are added
+	// streams are the open streams. openCounts counts those of clients (at most SessionsMax) and of nodes (at most
+	// nodeStreamsMax). Guarded by mu.
+	streams    map[*clientStream]struct{}
 	openCounts struct{ clients, nodes int }
 }
 
-// NewSessions returns Sessions without replicas. Options for listeners, connections and the transport have no effect.
+// NewStreamServer returns a StreamServer without replicas. Options for listeners, connections and the transport have no effect.
 // Every error is an ErrOptions.
-func NewSessions(options Options) (*Sessions, error) {
-	if err := options.validateSessions(); err != nil {
+func NewStreamServer(options Options) (*StreamServer, error) {
+	if err := options.validateStreams(); err != nil {
 		return nil, err
 	}
-	return newSessions(options.withDefaults()), nil
+	return newStreamServer(options.withDefaults()), nil
 }
 
-func newSessions(options Options) *Sessions {
-	s := &Sessions{options: options, sessions: map[*session]struct{}{}, budgets: newBudgets(options.ResponseBytesTotal)}
+func newStreamServer(options Options) *StreamServer {
+	s := &StreamServer{options: options, streams: map[*clientStream]struct{}{}, budgets: newBudgets(options.ResponseBytesTotal)}
 	s.stopping, s.stop = context.WithCancelCause(context.Background())
 	s.replicas.Store(&map[uint32]*Replica{})
 	s.restoring.Store(options.EndRestore != nil)
@@ -62,17 +62,17 @@ func newSessions(options Options) *Sessions {
 }
 
 // RegisterSessionService registers the service for clients' requests.
-func (srv *Sessions) RegisterSessionService(registrar grpc.ServiceRegistrar) {
-	pb.RegisterSessionServiceServer(registrar, &sessionServer{sessions: srv})
+func (srv *StreamServer) RegisterSessionService(registrar grpc.ServiceRegistrar) {
+	pb.RegisterSessionServiceServer(registrar, &sessionServer{streams: srv})
 }
 
 // AddReplica adds a replica. Errors are ErrOptions and ErrDuplicate.
-func (srv *Sessions) AddReplica(r Replica) error { return srv.setReplica(r, false) }
+func (srv *StreamServer) AddReplica(r Replica) error { return srv.setReplica(r, false) }
 
 // ReplaceReplica routes a group's further requests to a replica that was reopened. Every error is an ErrOptions.
-func (srv *Sessions) ReplaceReplica(r Replica) error { return srv.setReplica(r, true) }
+func (srv *StreamServer) ReplaceReplica(r Replica) error { return srv.setReplica(r, true) }
 
-func (srv *Sessions) setReplica(r Replica, again bool) error {
+func (srv *StreamServer) setReplica(r Replica, again bool) error {
 	if err := r.validate(); err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func (srv *Sessions) setReplica(r Replica, again bool) error {
 }
 
 // RemoveReplica makes the node reject a group's further requests. The caller then closes the replica.
-func (srv *Sessions) RemoveReplica(group uint32) {
+func (srv *StreamServer) RemoveReplica(group uint32) {
 	srv.mu.Lock()
 	defer srv.mu.Unlock()
 	replicas := maps.Clone(*srv.replicas.Load())
@@ -101,20 +101,20 @@ func (srv *Sessions) RemoveReplica(group uint32) {
 }
 
 // EndFormation makes a node that was opened with Options.Forming serve all requests.
-func (srv *Sessions) EndFormation() { srv.forming.Store(false) }
+func (srv *StreamServer) EndFormation() { srv.forming.Store(false) }
 
 // replica returns the hosted replica of a group, or nil.
-func (srv *Sessions) replica(group uint32) *Replica { return (*srv.replicas.Load())[group] }
+func (srv *StreamServer) replica(group uint32) *Replica { return (*srv.replicas.Load())[group] }
 
-// Close ends all sessions, abandoning requests in flight, and waits for their goroutines. It may be called repeatedly.
-func (srv *Sessions) Close() error {
+// Close ends all streams, abandoning requests in flight, and waits for their goroutines. It may be called repeatedly.
+func (srv *StreamServer) Close() error {
 	srv.end()
 	srv.running.Wait(srv.options.Env)
 	return nil
 }
 
-// end refuses new sessions and ends the present ones.
-func (srv *Sessions) end() {
+// end refuses new streams and ends the present ones.
+func (srv *StreamServer) end() {
 	srv.mu.Lock()
 	srv.closed = true
 	srv.mu.Unlock()
@@ -123,8 +123,8 @@ func (srv *Sessions) end() {
 
 // counters are totals since the start.
 type counters struct {
-	sessions                             atomic.Uint64 // opened
-	sessionsRejected                     atomic.Uint64 // rejected at the limit
+	streams                              atomic.Uint64 // opened
+	streamsRejected                      atomic.Uint64 // rejected at the limit
 	requests, frames, framesSent         atomic.Uint64
 	duplicateResponses, droppedResponses atomic.Uint64
 	// rejected counts the requests that the node itself rejected, by code. Unknown codes count as code 0.
@@ -140,17 +140,17 @@ func (c *counters) countRejection(code pb.Code) {
 	c.rejected[code].Add(1)
 }
 
-// Counters returns the totals since the start, and the number of open sessions, by name.
-func (srv *Sessions) Counters() map[string]uint64 {
+// Counters returns the totals since the start, and the number of open streams, by name.
+func (srv *StreamServer) Counters() map[string]uint64 {
 	c := &srv.counters
 	srv.mu.Lock()
 	open := uint64(srv.openCounts.clients)
 	srv.mu.Unlock()
 	counters := map[string]uint64{
 		"sessions_open":        open,
-		"sessions":             c.sessions.Load(),
+		"sessions":             c.streams.Load(),
 		"sessions_max":         uint64(srv.options.SessionsMax),
-		"sessions_refused":     c.sessionsRejected.Load(),
+		"sessions_refused":     c.streamsRejected.Load(),
 		"requests":             c.requests.Load(),
 		"request_frames":       c.frames.Load(),
 		"response_frames":      c.framesSent.Load(),

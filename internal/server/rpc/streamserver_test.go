@@ -15,18 +15,18 @@ import (
 	"github.com/viewline/viewline/sim/virtual"
 )
 
-// simulate runs three clients of Sessions in virtual time: a normal one, one that sends nothing, and one that reads nothing.
-// Sessions then closes while a fourth client is waiting.
+// simulate runs three clients of StreamServer in virtual time: a normal one, one that sends nothing, and one that reads nothing.
+// StreamServer then closes while a fourth client is waiting.
 func simulate(t *testing.T, seed uint64) (hash uint64) {
 	w := virtual.New(virtual.Options{Seed: seed, Network: virtual.Network{LatencyMin: time.Millisecond, LatencyMax: 3 * time.Millisecond}})
 	defer w.Close()
 	server, p := w.Machine("server", virtual.Clock{}).Start(), w.Machine("client", virtual.Clock{}).Start()
-	sessions, err := rpc.NewSessions(rpc.Options{Cluster: clusterOne, Env: server})
+	streams, err := rpc.NewStreamServer(rpc.Options{Cluster: clusterOne, Env: server})
 	require.NoError(t, err)
 	handler := newHoldingHandler()
 	handler.answer(func(*pb.Request) *pb.Response { return reading(1 << 20) })
-	require.NoError(t, sessions.AddReplica(rpc.Replica{Group: 5, Replica: 1, Handler: handler, Replicator: &replicator{}}))
-	sessions.RegisterSessionService(server)
+	require.NoError(t, streams.AddReplica(rpc.Replica{Group: 5, Replica: 1, Handler: handler, Replicator: &replicator{}}))
+	streams.RegisterSessionService(server)
 	open := func(greeting ...*pb.SessionRequest) *client {
 		stream, err := pb.NewSessionServiceClient(p.Connect("server")).Session(t.Context())
 		require.NoError(t, err)
@@ -57,19 +57,19 @@ func simulate(t *testing.T, seed uint64) (hash uint64) {
 	p.Go(func() {
 		clients.Wait(p)
 		c := open(&pb.SessionRequest{Version: 1})
-		server.Go(func() { require.NoError(t, sessions.Close()) })
+		server.Go(func() { require.NoError(t, streams.Close()) })
 		require.Equal(t, codes.Unavailable, status.Code(c.ended()))
 		w.Stop()
 	})
 	require.NoError(t, w.Run(time.Hour))
 	require.Less(t, w.Now(), time.Hour, "they are not done")
-	require.EqualValues(t, 4, sessions.Counters()["sessions"])
-	require.Zero(t, sessions.Counters()["sessions_open"])
-	require.Zero(t, sessions.Counters()["answer_bytes_waiting"])
+	require.EqualValues(t, 4, streams.Counters()["sessions"])
+	require.Zero(t, streams.Counters()["sessions_open"])
+	require.Zero(t, streams.Counters()["answer_bytes_waiting"])
 	return w.Hash()
 }
 
-// ended reads until the session ends, and returns why.
+// ended reads until the stream ends, and returns why.
 func (c *client) ended() error {
 	for {
 		if _, err := c.Recv(); err != nil {
@@ -78,7 +78,7 @@ func (c *client) ended() error {
 	}
 }
 
-func TestSessionsInTheSimulator(t *testing.T) {
+func TestStreamsInTheSimulator(t *testing.T) {
 	for seed := range uint64(20) {
 		require.Equal(t, simulate(t, seed), simulate(t, seed))
 	}
