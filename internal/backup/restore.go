@@ -182,7 +182,7 @@ func (r *restore) compare(ctx context.Context, x *index) error {
 		return true
 	})
 	if differences > 0 {
-		return fmt.Errorf("%w in %d objects; the first is %.100q", ErrDiffers, differences, first)
+		return fmt.Errorf("%w in %d keys; the first is %.100q", ErrDiffers, differences, first)
 	}
 	return nil
 }

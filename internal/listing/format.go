@@ -10,7 +10,7 @@ import (
 )
 
 // ErrFormat means that a stored value does not have the format that its place in the tree requires.
-var ErrFormat = errors.New("tree: malformed object")
+var ErrFormat = errors.New("tree: malformed entry")
 
 // Kind is the kind of an entry.
 type Kind byte

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"math/bits"
+	"strings"
 	"text/tabwriter"
 
 	"github.com/viewline/viewline/replication/vr/core"
@@ -212,7 +213,7 @@ const (
 	eventCount
 )
 
-// String returns the event's name in the coverage table. The names are also JSON keys, so they must not change.
+// String returns the event's name. The names are JSON keys, so they must not change.
 func (e Event) String() string {
 	if e >= 0 && e < eventCount {
 		return eventNames()[e]
@@ -300,11 +301,41 @@ func (c *Coverage) MarshalJSON() ([]byte, error) {
 	return json.Marshal(counts)
 }
 
+// glossaryTerms translates the names of events, which are frozen as JSON keys, into the terms of the glossary.
+func glossaryTerms() *strings.Replacer {
+return strings.NewReplacer(
+"earlier life hears that it is over", "superseded incarnation notified",
+"earlier life", "earlier incarnation",
+"later life", "later incarnation",
+"newcomer", "learner",
+"only leavers", "only removals",
+"everybody", "all members",
+"goes on", "resumes",
+"begins anew", "restarts",
+"begun anew", "restarted",
+"let go", "released",
+"spoiled", "corrupted",
+"given up", "abandoned",
+"senseless", "invalid",
+"only tried", "dry run",
+"fate", "outcome",
+"what it learnt", "fetched entries",
+"one who leaves", "a departing member",
+"wanted", "requested",
+"left deaf", "left unable to receive",
+"left mute", "left unable to send",
+"calm watched", "fault-free phase checked",
+"calm with", "fault-free phase with",
+)
+}
+
 // WriteTable writes one line for each event: its total count, and the count per thousand seeds.
 func (c *Coverage) WriteTable(w io.Writer, seeds uint64) error {
+	terms := glossaryTerms()
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
 	for e := range c {
-		fmt.Fprintf(table, "%s\t%d\t%.1f per 1000 seeds\t\n", Event(e), c[e], float64(c[e])*1000/float64(max(seeds, 1)))
+		fmt.Fprintf(table, "%s\t%d\t%.1f per 1000 seeds\t\n", terms.Replace(Event(e).String()), c[e],
+ float64(c[e])*1000/float64(max(seeds, 1)))
 	}
 	return table.Flush()
 }
