@@ -65,7 +65,7 @@ func testTraceFollowsACluster(t *testing.T, backend string) {
 		`entry   proposed commit_one_phase op=\d+ txn=`,
 		`entry   applied commit_one_phase op=\d+ txn=\S+ -> committed`,
 		`request read from \S+ claim=\d+ reads=\["<b>\\xff"\]`,
-		`-> refused \(stale read\) keys=\["<b>\\xff"\] cause=[0-9a-f]{32}-`,
+		`-> rejected \(stale read\) keys=\["<b>\\xff"\] cause=[0-9a-f]{32}-`,
 		`replica view: .*\((A majority lost contact|Replica \d heard from no leader)`,
 		`replica progress: normal`,
 		`replica members: .*members=\[1 2 3 4\]`,

@@ -111,7 +111,7 @@ func (l *line) entry(e *Entry) {
 	l.addIf(e.Op > 0, "op=%d", e.Op)
 	l.attempts(e.Attempt, e.Attempts, e.Count)
 	l.addIf(e.Threshold > 0, "threshold=%d", e.Threshold)
-	l.addIf(e.Result != "", "-> %s", e.Result)
+	l.addIf(e.Result != "", "-> %s", statusText(e.Result))
 	l.addIf(e.Reason != "", "(%s)", e.Reason)
 }
 
@@ -130,10 +130,18 @@ func (l *line) request(r *Request) {
 	l.add("took=%v", time.Duration(r.Micros)*time.Microsecond)
 	l.addIf(r.Error != "", "-> error %s", r.Error)
 	if v := r.Verdict; v != nil {
-		l.add("-> %s", v.Status)
+		l.add("-> %s", statusText(v.Status))
 		l.addIf(v.Reason != "", "(%s)", v.Reason)
 		l.list("keys", v.Keys, 0)
 		l.addIf(v.Other != nil, "cause=%v", v.Other)
 		l.addIf(v.Op > 0, "op=%d", v.Op)
 	}
+}
+
+// statusText returns the glossary's word for the status of a verdict. JSON keeps the protocol's word.
+func statusText(status string) string {
+	if status == "refused" {
+		return "rejected"
+	}
+	return status
 }

@@ -136,7 +136,7 @@ func TestRejectedWriteBlocksTheCommit(t *testing.T) {
 		got := f.shell(t, "create /old v\n"+move+"remove /old\n", "--tree", "t")
 		require.Equal(t, cli.ExitAborted, got.code, got.out)
 		require.Equal(t, "CREATED\nNO PARENT\nREMOVED\n", got.out)
-		require.Contains(t, got.err, "stdin:5: the transaction was aborted, because the write at stdin:3 was rejected")
+		require.Contains(t, got.err, "stdin:5: the transaction was aborted, because the write at stdin:3 was refused")
 
 		u := f.console(t, options{tree: "t"})
 		require.Contains(t, u.press(strings.ReplaceAll(move, "\n", "\r")), "a line of this transaction has failed")

@@ -15,14 +15,14 @@ import (
 // session is the state that statements share.
 type session struct {
 	*cli.App
-	clerk    *clerk.Clerk
-	tree     *tree.Tree
-	treeName string
-	tx       *clerk.Txn // nil outside begin and commit
-	rejected error      // the last conflict or rejection, for why
-	exited   bool
-	// rejectedWrite is the first write of the open transaction that the tree has rejected, or nil.
-	rejectedWrite *statement
+	clerk       *clerk.Clerk
+	tree        *tree.Tree
+	treeName    string
+	tx          *clerk.Txn // nil outside begin and commit
+	lastFailure error      // the last conflict or refusal, for why
+	exited      bool
+	// refusedWrite is the first write of the open transaction that the tree has refused, or nil.
+	refusedWrite *statement
 }
 
 func sessionVerbs() []verb {
@@ -30,7 +30,7 @@ func sessionVerbs() []verb {
 		{"begin", "start a transaction; its reads see its writes", (*session).begin},
 		{"commit", "commit it; a conflict is reported, not retried", (*session).commit},
 		{"abort", "discard it", (*session).abort},
-		{"why", "explain the last conflict or rejection", (*session).why},
+		{"why", "explain the last conflict or refusal", (*session).why},
 		{"status", "print the mode, and whether a transaction is open", (*session).status},
 		{"echo WORD...", "print the words", (*session).echo},
 		{"help", "list the commands", (*session).help},
@@ -52,9 +52,9 @@ func (s *session) execute(ctx context.Context, st *statement) error {
 		defer s.Notice.Stop()
 	}
 	err := st.run(s, bounded, st)
-	if word := rejectionWord(err); word != "" {
-		if s.rejected = err; s.tx != nil && s.rejectedWrite == nil && st.writesNode() {
-			s.rejectedWrite = st
+	if word := refusalWord(err); word != "" {
+		if s.lastFailure = err; s.tx != nil && s.refusedWrite == nil && st.writesNode() {
+			s.refusedWrite = st
 		}
 		return s.print(word)
 	}
@@ -62,21 +62,21 @@ func (s *session) execute(ctx context.Context, st *statement) error {
 }
 
 func (s *session) begin(context.Context, *statement) error {
-	s.tx, s.rejectedWrite = s.clerk.Begin(), nil
+	s.tx, s.refusedWrite = s.clerk.Begin(), nil
 	return nil
 }
 
 func (s *session) commit(ctx context.Context, _ *statement) error {
-	if s.rejectedWrite != nil {
+	if s.refusedWrite != nil {
 		s.abortOpen()
-		text := fmt.Sprintf("the transaction was aborted, because the write at %s was rejected", s.rejectedWrite.position)
+		text := fmt.Sprintf("the transaction was aborted, because the write at %s was refused", s.refusedWrite.position)
 		return cli.NewError(cli.ExitAborted, text, "none of its writes took effect")
 	}
 	tx := s.tx
 	s.tx = nil
 	timestamp, err := tx.Commit(ctx)
 	if aborted, is := errors.AsType[*clerk.AbortedError](err); is && aborted.Verdict.Reason != txn.ReasonNone {
-		s.rejected = err
+		s.lastFailure = err
 	}
 	if err != nil {
 		return err
@@ -100,12 +100,12 @@ func (s *session) abortOpen() {
 }
 
 func (s *session) why(context.Context, *statement) error {
-	if s.rejected == nil {
-		return s.print("no conflict or rejection so far")
+	if s.lastFailure == nil {
+		return s.print("no conflict or refusal so far")
 	}
-	aborted, is := errors.AsType[*clerk.AbortedError](s.rejected)
+	aborted, is := errors.AsType[*clerk.AbortedError](s.lastFailure)
 	if !is {
-		return s.print(s.rejected.Error())
+		return s.print(s.lastFailure.Error())
 	}
 	verdict := aborted.Verdict
 	lines := []string{"reason: " + explain(verdict.Reason), fmt.Sprintf("shard: %d", verdict.Shard)}

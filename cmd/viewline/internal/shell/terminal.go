@@ -49,7 +49,7 @@ type console struct {
 	screen   io.Writer // standard output, without escaping
 	size     func() (width, height int, err error)
 	history  *history
-	// failed is set if a line of the open transaction has failed. The next commit is then rejected, because it may be the rest
+	// failed is set if a line of the open transaction has failed. The next commit is then refused, because it may be the rest
 	// of a paste.
 	failed bool
 }
@@ -120,7 +120,7 @@ func (c *console) runLine(ctx context.Context, text string) error {
 		return nil
 	case cli.IsInterrupted(err): // an unknown outcome is never marked as interrupted
 		return cli.Interrupted(ctx, err, "the command had no effect")
-	case errors.Is(err, clerk.ErrAborted) && errors.Is(err, c.rejected):
+	case errors.Is(err, clerk.ErrAborted) && errors.Is(err, c.lastFailure):
 		return cli.WithHint(err, "the transaction had no effect; type why for details, or begin to retry")
 	default:
 		return err
@@ -129,8 +129,8 @@ func (c *console) runLine(ctx context.Context, text string) error {
 
 // report records the result of a line, and prints its error if it has one.
 func (c *console) report(err error) {
-	c.failed = c.tx != nil && (c.failed || err != nil || c.rejectedWrite != nil) && !errors.Is(err, errIncomplete)
-	c.rejectedWrite = nil // failed takes its place, so that the user can still choose to commit
+	c.failed = c.tx != nil && (c.failed || err != nil || c.refusedWrite != nil) && !errors.Is(err, errIncomplete)
+	c.refusedWrite = nil // failed takes its place, so that the user can still choose to commit
 	c.Report(err, "viewline shell")
 }
 

@@ -29,9 +29,9 @@ func (st *statement) writesNode() bool {
 	return st.mode.tree && slices.Contains([]string{"create", "set", "remove", "rename"}, st.name())
 }
 
-// rejectionWord returns the output for an operation that the tree rejected, and "" for any other result.
-func rejectionWord(err error) string {
-	for _, rejection := range []struct {
+// refusalWord returns the output for an operation that the tree refused, and "" for any other result.
+func refusalWord(err error) string {
+	for _, refusal := range []struct {
 		err  error
 		word string
 	}{
@@ -43,8 +43,8 @@ func rejectionWord(err error) string {
 		{tree.ErrIntoItself, "INTO OWN SUBTREE"},
 		{tree.ErrEphemeral, "EPHEMERAL NODE"},
 	} {
-		if errors.Is(err, rejection.err) {
-			return rejection.word
+		if errors.Is(err, refusal.err) {
+			return refusal.word
 		}
 	}
 	return ""
