@@ -16,6 +16,7 @@ import (
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/replication"
 )
 
 const (
@@ -44,15 +45,18 @@ var (
 	errNotWanted = errors.New("the goal has changed")
 	errInherited = errors.New("the coordinator's primary has changed")
 	errWriteRate = errors.New("clients write to the moving slots faster than they are copied; move fewer slots, or wait for less load")
+	errAsync     = errors.New("the coordinator has durability async, " +
+		"so a power cut could undo a move whose source is already deleted")
 )
 
 // mover moves slots until the map has reached the goal. It runs on a goroutine of the primary, and takes every step from
 // the replicated state of the coordinator and the shards. Safety does not depend on there being only one: the first
 // decision in the log counts, and only that is told to the shards. Until then, any failure cancels the move.
 type mover struct {
-	server *Server
-	term   *term
-	env    env.Env
+	server     *Server
+	term       *term
+	env        env.Env
+	replicator replication.Replicator
 	// moves and layout are the applied state at the last refresh.
 	moves  *state.Moves
 	layout *state.Map
@@ -69,7 +73,7 @@ func (s *Server) startMover(t *term) {
 	if t.mover != nil || !t.serving || s.options.CallShard == nil || !s.state.Moves().HasWork() {
 		return
 	}
-	m := &mover{server: s, term: t, env: s.options.Env, ticks: 1}
+	m := &mover{server: s, term: t, env: s.options.Env, replicator: s.run.Replicator(), ticks: 1}
 	t.mover = m
 	s.run.Call(moverLifetime, func(ctx context.Context) func() {
 		m.run(ctx)
@@ -189,6 +193,9 @@ func (m *mover) beginPart(ctx context.Context, next state.BeginMove) {
 
 // transfer copies the slots, has the source release them, and copies the rest. It returns nil if the move can be done.
 func (m *mover) transfer(ctx context.Context, move *state.Move) error {
+	if m.replicator.Status().Durability == "async" { // the shards check their own
+		return errAsync
+	}
 	m.server.options.Logger.Info("moving slots", "move", move.Number, "slots", len(move.Slots), "from", move.Source, "to", move.Target)
 	page := m.step(move, pb.MoveStep_MOVE_STEP_COPY, move.Slots)
 	round, err := m.catchUp(ctx, move, page)
@@ -279,7 +286,7 @@ func (p *copyProgress) observe(copied *pb.MoveResponse, now time.Time) error {
 
 // decide logs the move as done if failure is nil, and otherwise as cancelled.
 func (m *mover) decide(ctx context.Context, move *state.Move, failure error) {
-	decision := state.DecideMove{Number: move.Number, Done: failure == nil}
+	decision := state.DecideMove{Number: move.Number, Done: failure == nil, Abandon: errors.Is(failure, errAsync)}
 	if m.ticks = min(2*m.ticks, backoffTicksMax); failure == nil || errors.Is(failure, errNotWanted) || errors.Is(failure, errInherited) {
 		m.ticks = 1
 	}

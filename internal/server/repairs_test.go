@@ -136,33 +136,36 @@ func TestTheFounderOfAShardCrashes(t *testing.T) {
 	})
 }
 
+// Each group has its own durability, and a move depends on three. Raft has no durability async.
 func TestSlotsDoNotMoveAfterAChangeToAsync(t *testing.T) {
 	testutil.SkipUnlessFull(t)
-	runFleet(t, config.BackendVR, func(f *fleet) {
-		f.layout = provision.StoreLayout{Shards: 2, Durability: "memory"}
-		all := f.found(3)
-		c := f.manager(all...)
-		f.settle(c)
-		require.NoError(f, c.EnableMoves(f.ctx, manage.ChangeOptions{}))
-		for _, i := range all {
-			require.NoError(f, f.stop(i))
-			for _, name := range f.replicasOn(i) {
-				file := filepath.Join(f.directory(i), name, config.NodeFile)
+	for _, group := range []string{"coordinator", "shard 1", "shard 2"} {
+		testutil.RunVirtual(t, group, func(t *testing.T) {
+			f := newFleet(t, provision.StoreLayout{Shards: 2, Durability: "memory"})
+			all := f.found(3)
+			c := f.manager(all...)
+			f.settle(c)
+			require.NoError(f, c.EnableMoves(f.ctx, manage.ChangeOptions{}))
+			for _, i := range all {
+				require.NoError(f, f.stop(i))
+			}
+			pattern := filepath.Join(f.root, "*", strings.ReplaceAll(group, " ", "-")+"-*", config.NodeFile)
+			files, err := filepath.Glob(pattern)
+			require.NoError(f, err)
+			for _, file := range files {
 				text, err := os.ReadFile(file)
 				require.NoError(f, err)
 				changed := strings.Replace(string(text), `durability = "memory"`, `durability = "async"`, 1)
 				require.NoError(f, os.WriteFile(file, []byte(changed), 0o600))
 			}
-		}
-		for _, i := range all {
-			f.start(i, all...)
-		}
-		_, err := c.MoveSlots(f.ctx, []int{0, 1023}, 2, manage.ChangeOptions{})
-		require.NoError(f, err)
-		layout, err := c.WaitForMoves(f.ctx, nil)
-		require.ErrorContains(f, err, "has durability async")
-		require.Equal(f, 512, layout.Shards[1].Slots)
-	})
+			f.startAll(all...)
+			_, err = c.MoveSlots(f.ctx, []int{0, 1023}, 2, manage.ChangeOptions{})
+			require.NoError(f, err)
+			layout, err := c.WaitForMoves(f.ctx, nil)
+			require.ErrorContains(f, err, group+" has durability async")
+			require.Equal(f, 512, layout.Shards[1].Slots)
+		})
+	}
 }
 
 // Shard 3 is down before it learns that a transfer has committed. Shard 2, which knows, gives its slots away and is lost.
