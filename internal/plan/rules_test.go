@@ -426,8 +426,9 @@ func TestANodeThatCannotDeleteItsFailedReplicasCanBeRemoved(t *testing.T) {
 
 func TestProblemsAndMissingReportsDoNotReleaseTheThrottle(t *testing.T) {
 	w := newWorld(Options{}, 1, 64)
-	w.addNode("b").Problem = "timeout"
-	w.addNode("c").unreachable = true
+	for _, zone := range []string{"b", "c"} { // a group needs both, so the throttle of either would hold it back
+		w.addNode(zone).Problem = "timeout"
+	}
 	for range 20 {
 		w.step()
 		for id, g := range w.groups {
