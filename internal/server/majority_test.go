@@ -178,7 +178,7 @@ func TestANodeReturnsAfterAllItsPeersWereReplaced(t *testing.T) {
 }
 
 func TestAClientWaitsWhileHostNamesLeadToOtherNodesOfItsCluster(t *testing.T) {
-	runFleet(t, config.BackendVR, func(f *fleet) {
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		f.useNewToken()
 		all := f.found(3)
 		var stale atomic.Bool
@@ -194,6 +194,16 @@ func TestAClientWaitsWhileHostNamesLeadToOtherNodesOfItsCluster(t *testing.T) {
 		})
 		require.NoError(f, err)
 		defer c.Close()
+		watched, events := make(chan error, 1), c.Watch(f.ctx, 0, clerk.WatchOptions{}, clerk.Key("k"))
+		go func() {
+			for event, err := range events {
+				if err != nil || event.Present {
+					watched <- err
+					return
+				}
+			}
+		}()
+		time.Sleep(time.Second)
 		stale.Store(true)
 		for _, i := range all {
 			f.network.Reset(f.address(i))
@@ -201,6 +211,7 @@ func TestAClientWaitsWhileHostNamesLeadToOtherNodesOfItsCluster(t *testing.T) {
 		time.AfterFunc(3*time.Second, func() { stale.Store(false) })
 		time.Sleep(time.Second)
 		require.NoError(f, c.Put(f.ctx, "k", nil))
+		require.NoError(f, <-watched)
 	})
 }
 

@@ -177,7 +177,10 @@ func (s *site) assess() operator.Assessment {
 	if current == nil {
 		return operator.Assessment{Health: operator.Down}
 	}
-	var groups []operator.Group
+	return operator.Assess(operator.Survey(s.ctx, groupsOfMap(current), DialThrough(s.network, "")...))
+}
+
+func groupsOfMap(current *route.Map) (groups []operator.Group) {
 	for _, id := range append([]txn.ShardID{route.CoordinatorGroup}, current.Shards()...) {
 		group := operator.Group{ID: uint32(id)}
 		for _, m := range current.Members(group.ID) {
@@ -185,7 +188,7 @@ func (s *site) assess() operator.Assessment {
 		}
 		groups = append(groups, group)
 	}
-	return operator.Assess(operator.Survey(s.ctx, groups, DialThrough(s.network, "")...))
+	return groups
 }
 
 func (s *site) adminAddress(i int) string { return strings.Replace(s.address(i), ":7001", ":9101", 1) }

@@ -73,8 +73,7 @@ func TestADrainWaitsForTheCopy(t *testing.T) {
 }
 
 func TestAWaitForCancelledMovesFails(t *testing.T) {
-	runFleet(t, config.BackendVR, func(f *fleet) {
-		f.layout.Shards = 2
+	onBothBackends(t, provision.StoreLayout{Shards: 2}, func(f *fleet) {
 		all := f.found(3)
 		c, none := f.manager(all...), manage.ChangeOptions{}
 		f.settle(c)
@@ -133,6 +132,16 @@ func TestTheFounderOfAShardCrashes(t *testing.T) {
 		s.boot(founder)
 		s.awaitMoves()
 		s.converge()
+	})
+}
+
+func TestEnablingMovesWarnsOfDurabilityMemory(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	onSites(t, provision.StoreLayout{Durability: "memory"}, func(s *site) {
+		options := operator.UpgradeOptions{Moves: true, Dial: DialThrough(s.network, "")}
+		result, err := operator.Upgrade(s.ctx, groupsOfMap(s.currentMap()), options)
+		require.NoError(s, err)
+		require.Contains(s, result.Warning, "has durability memory")
 	})
 }
 

@@ -131,6 +131,19 @@ func testNodeStatus(t *testing.T) {
 	require.Equal(t, []byte{1, 2, 3}, r.GetStateHash())
 }
 
+// A node is surveyed for each new replica, so describing all of them would make forming a cluster quadratic.
+func TestNodeStatusDescribesOnlyTheRequestedGroups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := start(t, nil)
+		require.NoError(t, h.AddReplica(rpc.Replica{Replica: 4, Handler: h.handler, Replicator: &replicator{}}))
+		request := &pb.NodeStatusRequest{Groups: []uint32{9, 0}}
+		response, err := pb.NewAdminServiceClient(connect(t, h.Addr())).NodeStatus(t.Context(), request)
+		require.NoError(t, err)
+		require.Len(t, response.GetReplicas(), 1)
+		require.Zero(t, response.GetReplicas()[0].GetGroup())
+	})
+}
+
 func TestHealth(t *testing.T) { synctest.Test(t, testHealth) }
 
 func testHealth(t *testing.T) {
