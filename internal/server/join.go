@@ -208,13 +208,19 @@ func decideJoin(self string, founders []string, results []probeResult) (cluster,
 
 // explainWait adds the likely cause to a reason from decideJoin.
 func (s *Standalone) explainWait(reason string, results []probeResult) string {
-	switch o := s.options; {
+	o := s.options
+	cannotEnroll := func(r probeResult) bool { return errors.Is(r.err, enroll.ErrRetry) }
+	isEmptyFounder := func(r probeResult) bool {
+		return r.address == o.Join[0] && r.err == nil && len(r.response.GetCluster()) == 0
+	}
+	switch {
 	case o.Expect == 0:
 	case !slices.Contains(o.Join, s.Address):
 		return fmt.Sprintf("this node's address %s is not in --join, so it can only join a running cluster; "+
 			"if it is one of the first nodes, pass --advertise with its address as --join has it (%s)", s.Address, reason)
-	case o.Join[0] == s.Address && slices.ContainsFunc(results, func(r probeResult) bool { return errors.Is(r.err, enroll.ErrRetry) }):
-		return reason + "; if the other nodes say that the cluster has not formed: " + lostFounderAdvice(s.Address)
+	case !slices.ContainsFunc(results, cannotEnroll):
+	case o.Join[0] == s.Address || slices.ContainsFunc(results, isEmptyFounder):
+		return reason + "; if the other nodes say that the cluster has not formed: " + lostFounderAdvice(o.Join[0])
 	}
 	return reason
 }

@@ -227,9 +227,9 @@ func (f *fleet) launchFounder(i int, change func(*StandaloneOptions)) (reasons *
 }
 
 func TestNodesSayThatTheFounderWasLostBeforeTheClusterFormed(t *testing.T) {
-	for _, tokens := range []bool{false, true} {
-		runFleet(t, config.BackendVR, func(f *fleet) {
-			if tokens {
+	for _, c := range []struct{ tokens, thirdIsEmpty bool }{{false, false}, {true, false}, {true, true}} {
+		onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+			if c.tokens {
 				f.useNewToken()
 			}
 			reasons := []*syncText{nil, f.launchFounder(2, nil), f.launchFounder(3, nil)}
@@ -238,6 +238,10 @@ func TestNodesSayThatTheFounderWasLostBeforeTheClusterFormed(t *testing.T) {
 				time.Sleep(time.Millisecond)
 			}
 			f.wipe(1)
+			if c.thirdIsEmpty { // as if it had not got its certificate in time
+				f.wipe(3)
+				reasons[2] = f.launchFounder(3, nil)
+			}
 			reasons[0] = f.launchFounder(1, nil)
 			time.Sleep(12 * time.Second)
 			for i, text := range reasons {
