@@ -87,12 +87,6 @@ type Decision struct {
 	Closed bool
 }
 
-// ReadStamp is a key's read timestamp: the highest timestamp of a committed transaction that read it.
-type ReadStamp struct {
-	OID string
-	TS  txn.Timestamp
-}
-
 func (Header) record()    {}
 func (Object) record()    {}
 func (Prepared) record()  {}
@@ -526,15 +520,5 @@ func (r *restorer) decision(d Decision) error {
 		return checkpointError("a decision below the record horizon: %v", d.Attempt)
 	}
 	s.records.seal()
-	return nil
-}
-
-func (r *restorer) readTimestamp(read ReadStamp) error {
-	table := &r.state.keyReads
-	if r.state.primaryValidates() || read.OID <= r.lastOID || read.TS <= table.lowWater || table.byTS.len() >= table.max {
-		return checkpointError("an invalid or misplaced read timestamp: %q at %d", read.OID, read.TS)
-	}
-	r.lastOID = read.OID
-	table.raise(read.OID, read.TS)
 	return nil
 }

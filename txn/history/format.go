@@ -56,31 +56,6 @@ func FormatForPlan(plan *placement.Plan) uint32 {
 	}
 }
 
-// primaryValidates reports whether validation happens only on the primary, and not again in Apply.
-func (s *State) primaryValidates() bool { return s.format > formatFirst }
-
-// raiseFormat switches to a newer format and drops the replicated reads. That is safe because all reads so far are at
-// or below the new term's floor, where no transaction can write.
-func (s *State) raiseFormat(format uint32) {
-	s.format = format
-	s.keyReads.clear()
-	var readers []*pendingTxn
-	s.line.byTS.Scan(func(e lineEntry) bool {
-		if len(e.pending.txn.Reads) > 0 {
-			readers = append(readers, e.pending)
-		}
-		return true
-	})
-	for _, reader := range readers {
-		record := s.records.get(reader.txn.ID)
-		next := *record
-		next.prepared = &pendingTxn{txn: withoutReads(reader.txn), op: reader.op}
-		s.line.remove(reader)
-		s.line.add(next.prepared)
-		s.setRecord(reader.txn.ID, record, next)
-	}
-}
-
 func withoutReads(t *txn.Transaction) *txn.Transaction {
 	if len(t.Reads)+len(t.Ranges)+len(t.Conditions) == 0 {
 		return t
