@@ -49,7 +49,7 @@ func (p *Primary) admit(t *txn.Transaction, onePhase, prefetched bool) (verdict 
 	default:
 		s.objects.prefetch(t.Writes)
 		s.objects.flushPrefetch()
-		found, dependencies = s.validate(t, p)
+		found, dependencies = p.validate(t)
 		// An atomic operation that does not fit here may fit the value at a later timestamp.
 		if prefetched && (found.reason == txn.ReasonNone || found.reason == txn.Unfit) {
 			if later := p.checkPrefetched(t); later.reason != txn.ReasonNone {

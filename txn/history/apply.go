@@ -84,7 +84,8 @@ func (s *State) applyBeginTerm(o BeginTerm) {
 	s.floor, s.commits = max(s.floor, o.Floor), 0
 	s.line.dropIndex()
 	if o.Format > s.format {
-		s.raiseFormat(o.Format)
+		s.format = o.Format
+		s.dropReplicatedReads()
 	}
 	if o.Reassign != nil {
 		s.reassign(o.Reassign)
@@ -252,13 +253,11 @@ func (s *State) applyPrepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.
 	return s.preparedVerdict(m)
 }
 
-// checkEntry validates a log entry, as far as the primary has not.
-func (s *State) checkEntry(o *PrepareTxn) (found refusal) {
-	if !o.Decided { // otherwise the primary has checked ownership too, and slots change only with the term
-		if found = s.checkOwnership(o.Txn); found.reason == txn.ReasonNone {
-			found, _ = s.validate(o.Txn, nil)
-		}
-		return found
+// checkEntry checks what can have changed since the primary validated a log entry. That excludes the slots, which
+// change only with the term.
+func (s *State) checkEntry(o *PrepareTxn) refusal {
+	if !o.Decided {
+		return s.validateFormat1(o.Txn)
 	}
 	if s.tooOld(o.Txn.TS) {
 		return refusal{reason: txn.TooOld}
@@ -348,9 +347,7 @@ func (s *State) install(op txn.OpNumber, t *txn.Transaction, record *txnRecord) 
 		w := &t.Writes[i]
 		s.versions.install(w.OID, Version{TS: t.TS, Installed: op, Kind: w.Kind, Value: w.Value, Expires: w.Expires(t.TS)})
 	}
-	for i := range t.Reads {
-		s.keyReads.raise(t.Reads[i].OID, t.TS) // rule: StampsRaisedAtCommit
-	}
+	s.raiseReplicatedReadTimestamps(t)
 	// rule: RememberCommit
 	s.setRecord(t.ID, record, txnRecord{
 		number: t.Number, ts: t.TS, status: txn.StatusCommitted, op: op, participants: compactParticipants(t.Participants),

@@ -2,13 +2,66 @@ package history
 
 import "github.com/viewline/viewline/txn"
 
+// Log format 1 is that of the first release, and a group keeps it until it is upgraded. Its log entries and checkpoints
+// include the reads. The primary validates as in any format, and then every replica validates again in Apply, where it
+// may use only the replicated state. Replicas of different releases must agree, so these verdicts can never change.
+
 // primaryValidates reports whether validation happens only on the primary, and not again in Apply.
 func (s *State) primaryValidates() bool { return s.format > formatFirst }
 
-// raiseFormat switches to a newer format and drops the replicated reads. That is safe because all reads so far are at
-// or below the new term's floor, where no transaction can write.
-func (s *State) raiseFormat(format uint32) {
-	s.format = format
+// validateFormat1 runs checks 2 to 4 of validate.go against the replicated state. Format 1 has no ranges, conditions or
+// atomic operations.
+func (s *State) validateFormat1(t *txn.Transaction) refusal {
+	if found := s.checkOwnership(t); found.reason != txn.ReasonNone {
+		return found
+	}
+	if s.tooOld(t.TS) {
+		return refusal{reason: txn.TooOld}
+	}
+	if other, found := s.findSameTimestamp(t, &s.line); found {
+		return refusal{reason: txn.NeedsNewerTimestamp, other: other}
+	}
+	c := conflictFinder{state: s, txn: t}
+	for i := range t.Reads {
+		read := &t.Reads[i]
+		c.checkVersionOrder(read)                        // 3a, rule: Absent
+		c.checkInstalledVersions(read, s.applied, false) // 3b
+		c.checkPreparedWriters(read.OID)                 // 3c
+	}
+	for i := range t.Writes {
+		oid := t.Writes[i].OID
+		c.checkReplicatedReadTimestamp(oid)                             // 4a, rule: StampOfWrites
+		c.checkLaterReaders(oid, s.line.accessOf(oid).prepared.readers) // 4b
+	}
+	return c.found
+}
+
+// checkPreparedWriters is check 3c without the primary's knowledge of the decisions in flight.
+func (c *conflictFinder) checkPreparedWriters(oid string) {
+	writers := c.state.line.accessOf(oid).prepared.writers
+	if m := firstOther(writers, 0, c.txn.TS, c.txn.ID); m != nil { // rule: ConflictWithPrepared
+		c.found.add(txn.ConflictWithPrepared, oid, m.txn.Attempt)
+	}
+}
+
+// checkReplicatedReadTimestamp is check 4a for the reads of committed transactions. It finds nothing in later formats.
+func (c *conflictFinder) checkReplicatedReadTimestamp(oid string) {
+	if read := c.state.keyReads.get(oid); c.precedesRead(read) { // rule: ReadStamp
+		reader, _ := c.state.records.committedAt(read)
+		c.found.add(txn.ReadByLater, oid, reader)
+	}
+}
+
+// raiseReplicatedReadTimestamps records the reads of a committed transaction. Entries of later formats have none.
+func (s *State) raiseReplicatedReadTimestamps(t *txn.Transaction) {
+	for i := range t.Reads {
+		s.keyReads.raise(t.Reads[i].OID, t.TS) // rule: StampsRaisedAtCommit
+	}
+}
+
+// dropReplicatedReads removes all reads from the state when a term begins with a newer format. That is safe because
+// they are at or below the new term's floor, where no transaction can write.
+func (s *State) dropReplicatedReads() {
 	s.keyReads.clear()
 	var readers []*pendingTxn
 	s.line.byTS.Scan(func(e lineEntry) bool {
@@ -27,7 +80,8 @@ func (s *State) raiseFormat(format uint32) {
 	}
 }
 
-// ReadStamp is a key's read timestamp: the highest timestamp of a committed transaction that read it.
+// ReadStamp is the checkpoint record of a key's read timestamp in log format 1: the highest timestamp of a committed
+// transaction that read it.
 type ReadStamp struct {
 	OID string
 	TS  txn.Timestamp
@@ -35,7 +89,8 @@ type ReadStamp struct {
 
 func (r *restorer) readTimestamp(read ReadStamp) error {
 	table := &r.state.keyReads
-	if r.state.primaryValidates() || read.OID <= r.lastOID || read.TS <= table.lowWater || table.byTS.len() >= table.max {
+	full := table.byTS.len() >= table.max
+	if r.state.primaryValidates() || read.OID <= r.lastOID || read.TS <= table.lowWater || full {
 		return checkpointError("an invalid or misplaced read timestamp: %q at %d", read.OID, read.TS)
 	}
 	r.lastOID = read.OID

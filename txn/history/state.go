@@ -44,7 +44,7 @@ type State struct {
 	recordLimits recordLimits
 	objects      *objectTable
 	versions     versionStore
-	keyReads     keyReadTimestamps // used only in format 1
+	keyReads     keyReadTimestamps // see format1.go
 
 	invariantBreaks uint64
 

@@ -24,34 +24,51 @@ import (
 // Thor also aborts T if a later transaction writes a key that T read. That check is unnecessary here, because a shard
 // keeps versions in timestamp order. For the same reason two writes of a key never conflict, unless one of them is an
 // atomic operation that can fail (validate_atomic.go).
+//
+// The plain algorithm compares version timestamps, and rejects T until every earlier writer of its reads is applied.
+// Four optimizations build on it:
+//
+//   - Only the primary validates, and it keeps the read timestamps in memory. Otherwise every read would go into the
+//     log, and every replica would repeat the checks, as in format1.go.
+//   - Commits in flight count as installed (proposed.go). Otherwise a hot key would allow one commit per round of
+//     replication.
+//   - Reads are compared by fingerprint (checkReadByValue). Otherwise a read would need the log position of its value,
+//     so a cached or undecided write could not be used, and a scan would have to list all its keys.
+//   - T may depend on undecided writers (dependencies.go). Otherwise its replication could begin only after their
+//     decision.
 
-// validator checks one attempt. On the primary it sees the operations in flight and the read timestamps in memory.
-// In Apply, which validates only in log format 1, it sees only the replicated state, so all replicas agree.
+// validator checks one attempt against the proposed state and the primary's read timestamps.
 type validator struct {
-	state   *State
-	primary *Primary // nil in Apply
-	txn     *txn.Transaction
-	found   refusal
+	conflictFinder
+	primary *Primary
 	// dependencies are the undecided writers whose writes T has read, and undecided is the result of check 3c if T
 	// cannot depend on them.
 	dependencies []txn.Attempt
 	undecided    refusal
 }
 
+// conflictFinder collects the conflicts of an attempt. Its methods are the checks that need only the replicated state.
+type conflictFinder struct {
+	state *State
+	txn   *txn.Transaction
+	found refusal
+}
+
 // validate runs checks 2 to 4. It does not stop at the first conflict, so the verdict can name every conflicting key.
-func (s *State) validate(t *txn.Transaction, primary *Primary) (found refusal, dependencies []txn.Attempt) {
+func (p *Primary) validate(t *txn.Transaction) (found refusal, dependencies []txn.Attempt) {
+	s := p.state
 	if s.tooOld(t.TS) {
 		return refusal{reason: txn.TooOld}, nil
 	}
-	if primary != nil && t.TS <= primary.closed { // rule: Closed
+	if t.TS <= p.closed { // rule: Closed
 		// TooOld would promise that no copy can ever prepare, even under another primary. Only an applied threshold
 		// guarantees that, and this one is merely proposed.
 		return refusal{reason: txn.NeedsNewerTimestamp}, nil
 	}
-	v := validator{state: s, primary: primary, txn: t}
-	if other, found := v.findSameTimestamp(); found { // rule: UniqueTimestamp
+	if other, found := s.findSameTimestamp(t, &s.line, &p.inFlight); found {
 		return refusal{reason: txn.NeedsNewerTimestamp, other: other}, nil
 	}
+	v := validator{conflictFinder: conflictFinder{state: s, txn: t}, primary: p}
 	for i := range t.Reads {
 		v.checkRead(&t.Reads[i])
 	}
@@ -63,7 +80,7 @@ func (s *State) validate(t *txn.Transaction, primary *Primary) (found refusal, d
 	}
 	for i := range t.Writes {
 		v.checkWrite(t.Writes[i].OID)
-		if primary != nil && s.format >= FormatAtomicOps {
+		if s.format >= FormatAtomicOps {
 			v.checkFits(&t.Writes[i])
 		}
 	}
@@ -80,58 +97,67 @@ func (s *State) tooOld(ts txn.Timestamp) bool {
 	return ts <= s.floor // rule: Floor
 }
 
-// findSameTimestamp returns another transaction with T's timestamp. The coordinator never issues a timestamp twice;
-// if it did, the order of the two transactions would be undefined.
-func (v *validator) findSameTimestamp() (txn.Attempt, bool) {
-	ts := v.txn.TS
-	if m := v.state.line.otherAt(ts, v.txn.ID); m != nil {
-		return m.txn.Attempt, true
-	}
-	if v.primary != nil {
-		if m := v.primary.inFlight.otherAt(ts, v.txn.ID); m != nil {
+// findSameTimestamp returns another transaction with T's timestamp that is on one of the lines or committed. The
+// coordinator never issues a timestamp twice; if it did, the order of the two transactions would be undefined.
+func (s *State) findSameTimestamp(t *txn.Transaction, lines ...*line) (txn.Attempt, bool) {
+	for _, l := range lines {
+		if m := l.otherAt(t.TS, t.ID); m != nil { // rule: UniqueTimestamp
 			return m.txn.Attempt, true
 		}
 	}
-	other, found := v.state.records.committedAt(ts)
-	return other, found && other.ID != v.txn.ID
+	other, found := s.records.committedAt(t.TS)
+	return other, found && other.ID != t.ID // rule: UniqueTimestamp
 }
 
-// checkRead is check 3 for one key. It compares version timestamps unless checkReadByValue applies.
+// checkRead is check 3 for one key. Older clerks and log formats have no fingerprints, so their reads are checked by
+// version, unless the key has a TTL.
 func (v *validator) checkRead(read *txn.ReadEntry) {
-	if v.primary != nil && v.state.format >= FormatAtomicOps && v.checkReadByValue(read) {
-		return
+	access := v.state.line.accessOf(read.OID)
+	if v.state.format >= FormatAtomicOps {
+		current := v.primary.proposedVersionOf(access, read.OID, v.txn.TS, v.txn.ID, false)
+		if read.Printed || current.expiry() != 0 {
+			v.checkReadByValue(read, access, &current)
+			return
+		}
 	}
 	// An absent key has version 0 and is validated like any other. rule: Absent
-	access := v.state.line.accessOf(read.OID)
-	if read.Version >= v.txn.TS { // 3a, rule: NeedsNewer
-		v.found.add(txn.NeedsNewerTimestamp, read.OID, txn.Attempt{})
-	}
-	if writer, stale := v.isStale(read, access); stale { // 3b
-		v.found.add(txn.StaleRead, read.OID, writer)
-	}
+	v.checkVersionOrder(read)              // 3a
+	v.checkCurrentVersion(read, access)    // 3b
 	v.checkEarlierWriter(access, read.OID) // 3c
 }
 
-// isStale is the current-version check (3b) by version timestamps. It also returns the transaction whose write T
-// missed, if that is still known. On the primary, the proposed state counts as installed.
+// checkVersionOrder is check 3a by version timestamps.
+func (c *conflictFinder) checkVersionOrder(read *txn.ReadEntry) {
+	if read.Version >= c.txn.TS { // rule: NeedsNewer
+		c.found.add(txn.NeedsNewerTimestamp, read.OID, txn.Attempt{})
+	}
+}
+
+// checkCurrentVersion is check 3b by version timestamps. The commits in flight count, because they precede T in the
+// log.
+func (v *validator) checkCurrentVersion(read *txn.ReadEntry, access *keyAccess) {
+	missed := access.proposedBetween(read.Version, v.txn.TS, v.txn.ID) // rule: InFlight
+	if missed != nil {                                                 // rule: StaleRead
+		v.found.add(txn.StaleRead, read.OID, missed.txn.Attempt)
+		return
+	}
+	v.checkInstalledVersions(read, v.primary.ProposedOp(), access.hasProposedAt(read.Version))
+}
+
+// checkInstalledVersions is the part of check 3b for the applied state. lastOp is the end of the log, and proposed is
+// set if the version that T read is still in flight.
 //
 // The read is stale if a version below T is newer than the version that was read. It is also stale if a version that
 // contributes to the value was installed after the read: an atomic operation depends on all versions down to the
 // nearest Put or Delete.
-func (v *validator) isStale(read *txn.ReadEntry, access *keyAccess) (writer txn.Attempt, stale bool) {
-	s, ts := v.state, v.txn.TS
-	lastOp, exists := s.applied, false
-	if v.seesInFlight() {
-		lastOp, exists = v.primary.ProposedOp(), access.hasProposedAt(read.Version)
-		if m := access.proposedBetween(read.Version, ts, v.txn.ID); m != nil { // rule: StaleRead
-			return m.txn.Attempt, true
-		}
-	}
+func (c *conflictFinder) checkInstalledVersions(read *txn.ReadEntry, lastOp txn.OpNumber, proposed bool) {
+	s, ts := c.state, c.txn.TS
 	// A position in another shard's log, or beyond the end of this log, proves nothing.
 	if read.Shard != s.options.Shard || read.At > lastOp { // rule: ReadHere
-		return txn.Attempt{}, true
+		c.found.add(txn.StaleRead, read.OID, txn.Attempt{})
+		return
 	}
-	var missed txn.Timestamp
+	missed, exists := txn.Timestamp(0), proposed
 	s.objects.get(read.OID).each(max(ts-1, read.Version), func(w *version) bool {
 		switch {
 		case w.ts >= ts: // left to 3a
@@ -143,32 +169,26 @@ func (v *validator) isStale(read *txn.ReadEntry, access *keyAccess) (writer txn.
 		exists = exists || w.ts == read.Version
 		return (w.ts > read.Version || w.isAtomicOp()) && missed == 0
 	})
-	if missed != 0 {
-		writer, _ = s.records.committedAt(missed)
-		return writer, true
-	}
+	switch {
+	case missed != 0:
+		writer, _ := s.records.committedAt(missed)
+		c.found.add(txn.StaleRead, read.OID, writer)
 	// Compaction drops a version only if it has expired or a newer one replaces it.
-	return txn.Attempt{}, read.Version != 0 && !exists // rule: VersionGone
+	case read.Version != 0 && !exists: // rule: VersionGone
+		c.found.add(txn.StaleRead, read.OID, txn.Attempt{})
+	}
 }
 
-// checkReadByValue is check 3 on the primary from FormatAtomicOps on: it compares what T read with the proposed state
-// at T's timestamp. A match stays valid, because admitting T raises the key's read timestamp.
-//
-// It compares fingerprints. Old clerks send none, so for a key with a TTL it compares version timestamps, which
-// change when the key expires. For their other reads it does nothing and returns false.
-func (v *validator) checkReadByValue(read *txn.ReadEntry) (checked bool) {
+// checkReadByValue is check 3 by fingerprints: it compares what T read with current, the key's version in the proposed
+// state at T's timestamp. A match stays valid, because admitting T raises the key's read timestamp.
+func (v *validator) checkReadByValue(read *txn.ReadEntry, access *keyAccess, current *version) {
 	p, ts := v.primary, v.txn.TS
-	access := v.state.line.accessOf(read.OID)
-	current := p.proposedVersionOf(access, read.OID, ts, v.txn.ID, false)
-	if !read.Printed && current.expiry() == 0 {
-		return false
-	}
 	if v.dependOnWriters(access, read) || v.checkEarlierWriter(access, read.OID) { // 3c
-		return true
+		return
 	}
 	value := current.read(ts)     // rule: ExpiryOfReader
 	if matchesRead(value, read) { // rule: Print (true)
-		return true
+		return
 	}
 	newest := p.proposedVersion(read.OID, latest, v.txn.ID, false)
 	if matchesRead(newest.read(p.MaxObserved()), read) { // 3a
@@ -176,9 +196,10 @@ func (v *validator) checkReadByValue(read *txn.ReadEntry) (checked bool) {
 	} else { // 3b
 		v.found.add(txn.StaleRead, read.OID, v.writerAt(access, current.ts))
 	}
-	return true
 }
 
+// matchesRead reports whether T read this value. Without a fingerprint it compares the version timestamp, which changes
+// when the key expires.
 func matchesRead(value Value, read *txn.ReadEntry) bool {
 	if read.Printed {
 		return value.Print == read.Print
@@ -247,10 +268,7 @@ func (v *validator) checkEarlierWriter(access *keyAccess, oid string) (conflict 
 // earlierWriter returns a transaction at or before T that writes the key and may still abort. T's own older attempt
 // does not count: the arrival of a new attempt proves that the older one can never commit.
 func (v *validator) earlierWriter(access *keyAccess) (found *pendingTxn) {
-	if !v.seesInFlight() {
-		return firstOther(access.prepared.writers, 0, v.txn.TS, v.txn.ID)
-	}
-	for _, writers := range access.writers() {
+	for _, writers := range access.writers() { // rule: InFlight
 		eachBetween(writers, 0, v.txn.TS, func(m *pendingTxn) bool {
 			if m.txn.ID != v.txn.ID && !v.primary.inProposedState(m) && v.primary.mayCommit(m) {
 				found = m
@@ -264,21 +282,16 @@ func (v *validator) earlierWriter(access *keyAccess) (found *pendingTxn) {
 // checkWrite is check 4 for one key: a reader after T would have missed T's write.
 func (v *validator) checkWrite(oid string) {
 	number := v.state.line.find(oid)
-	v.checkReadTimestamps(oid, number)                                       // 4a, rule: StampOfWrites
-	if m := v.laterReader(v.state.line.objects.accessOf(number)); m != nil { // 4b, rule: PreparedReader
-		v.found.add(txn.ReadByLater, oid, m.txn.Attempt)
-	}
+	access := v.state.line.objects.accessOf(number)
+	v.checkReadTimestamps(oid, number)                // 4a, rule: StampOfWrites
+	v.checkLaterReaders(oid, access.prepared.readers) // 4b
+	v.checkLaterReaders(oid, access.inFlight.readers) // 4b, rule: InFlight
 }
 
-// checkReadTimestamps is check 4a. In log format 1 the read timestamps of committed transactions are replicated.
-// Those of snapshots and ranges, and from format 2 on all of them, are in the primary's memory.
+// checkReadTimestamps is check 4a, for the reads of the key and of the ranges that contain it.
 func (v *validator) checkReadTimestamps(oid string, number uint32) {
-	committed := v.state.keyReads.get(oid)
+	v.checkReplicatedReadTimestamp(oid)
 	switch p := v.primary; {
-	case v.precedesRead(committed): // rule: ReadStamp
-		reader, _ := v.state.records.committedAt(committed)
-		v.found.add(txn.ReadByLater, oid, reader)
-	case p == nil:
 	case v.precedesRead(p.keyReads.getByNumber(number)): // rule: SnapStamp
 		v.found.add(txn.ReadByLater, oid, txn.Attempt{})
 	case v.precedesRead(p.rangeReads.get(oid)): // rule: RangeStamp
@@ -288,23 +301,15 @@ func (v *validator) checkReadTimestamps(oid string, number uint32) {
 
 // precedesRead reports whether a read at this timestamp must see T's writes. That includes T's own timestamp,
 // because a snapshot can be taken at any issued timestamp.
-func (v *validator) precedesRead(read txn.Timestamp) bool {
-	return v.txn.TS <= read // rule: StampEqual
+func (c *conflictFinder) precedesRead(read txn.Timestamp) bool {
+	return c.txn.TS <= read // rule: StampEqual
 }
 
-// laterReader returns another undecided transaction at or after T that has read the key (4b).
-func (v *validator) laterReader(access *keyAccess) *pendingTxn {
-	m := firstOther(access.prepared.readers, v.txn.TS, latest, v.txn.ID)
-	if m == nil && v.seesInFlight() {
-		m = firstOther(access.inFlight.readers, v.txn.TS, latest, v.txn.ID)
+// checkLaterReaders is check 4b, for the undecided readers of a key on one line.
+func (c *conflictFinder) checkLaterReaders(oid string, readers []*pendingTxn) {
+	if m := firstOther(readers, c.txn.TS, latest, c.txn.ID); m != nil { // rule: PreparedReader
+		c.found.add(txn.ReadByLater, oid, m.txn.Attempt)
 	}
-	return m
-}
-
-// seesInFlight reports whether the operations that are proposed but not yet applied count. On the primary they must,
-// because they precede T in the log.
-func (v *validator) seesInFlight() bool {
-	return v.primary != nil // rule: InFlight
 }
 
 // checkOwnership refuses a transaction with keys whose slots this shard does not serve, or with ranges for another share.

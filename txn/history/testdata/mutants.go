@@ -10,7 +10,7 @@ type omitSet = omit.Set
 
 func (s *State) omits(rule omit.Rule) bool           { return s.options.Omit.Has(rule) }
 func (p *Primary) omits(rule omit.Rule) bool         { return p.options.Omit.Has(rule) }
-func (v *validator) omits(rule omit.Rule) bool       { return v.state.omits(rule) }
+func (c *conflictFinder) omits(rule omit.Rule) bool  { return c.state.omits(rule) }
 func (c *changeCollector) omits(rule omit.Rule) bool { return c.state.omits(rule) }
 func (s *versionStore) omits(rule omit.Rule) bool    { return s.omit.Has(rule) }
 func (t *recordTable) omits(rule omit.Rule) bool     { return t.omit.Has(rule) }
@@ -26,11 +26,11 @@ func (t recordTable) omitting(rules omit.Set) recordTable {
 }
 
 // ignoredID is the transaction whose prepared attempt is no conflict. No transaction has the zero id.
-func (v *validator) ignoredID() txn.TxnID {
-	if v.omits(RuleTakeOffOlder) {
+func (c *conflictFinder) ignoredID() txn.TxnID {
+	if c.omits(RuleTakeOffOlder) {
 		return txn.TxnID{}
 	}
-	return v.txn.ID
+	return c.txn.ID
 }
 
 func (w versionWriter) omits(rule omit.Rule) bool { return w.source.omits(rule) }
