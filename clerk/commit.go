@@ -40,7 +40,7 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 	if err != nil || len(all.reads)+len(all.writes)+len(all.conditions)+len(all.scans) == 0 {
 		return 0, err
 	}
-	defer t.trace.spend(stageCommit, t.trace.now())
+	defer t.trace().spend(stageCommit, t.trace().now())
 	d, outcome, err := t.runCommit(ctx, all)
 	if err != nil {
 		return 0, err
@@ -62,7 +62,7 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 		}
 		return outcome.Attempt.TS, nil
 	case commit.Aborted:
-		t.newest = t.knownForRetry(d)
+		t.keepForRetry(t.knownForRetry(d))
 		t.clerk.cache.recordStale(&t.reads, outcome.Verdict)
 		if hooks.Aborted != nil {
 			hooks.Aborted(outcome.Verdict)
@@ -83,16 +83,16 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 // reads and writes.
 func (t *Txn) runCommit(ctx context.Context, all content) (*commitCall, commit.Outcome, error) {
 	t.dropUnusableTimestamps()
-	t.reservations.beginCommit()
+	t.reservations().beginCommit()
 	for restarts := 0; ; restarts++ {
-		d, err := t.clerk.startCommit(ctx, t.reservations, all)
+		d, err := t.clerk.startCommit(ctx, t.reservations(), all)
 		if err != nil {
 			return nil, commit.Outcome{}, err
 		}
 		d.restarts = restarts
 		outcome := d.wait(ctx, t)
-		t.reservations.endCommit(d.shards, outcome.Kind == commit.Committed)
-		t.trace.recordCommit(outcome, d.lastRefusal())
+		t.reservations().endCommit(d.shards, outcome.Kind == commit.Committed)
+		t.trace().recordCommit(outcome, d.lastRefusal())
 		if !d.restarting || outcome.Kind != commit.Aborted || !d.awaitAborts(ctx) {
 			return d, outcome, nil
 		}

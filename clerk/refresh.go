@@ -30,8 +30,8 @@ func (t *Txn) commitDespiteRenewals(ctx context.Context) (txn.Timestamp, error) 
 		if conflict == nil {
 			return 0, err
 		}
-		if t.reservations != nil && t.reservations.isGranted() {
-			t.reservations.awaitUnblocked(ctx)
+		if t.call != nil && t.reservations().isGranted() {
+			t.reservations().awaitUnblocked(ctx)
 		} else if refreshes > 0 && t.clerk.backoff(ctx, t.clerk.options.BackoffMin<<refreshes) != nil {
 			return 0, err
 		}
@@ -70,7 +70,7 @@ type refresher struct {
 // refresh repeats the reads of expiring keys. If at most renewals have changed them, it replaces the reads, gives the
 // transaction's writes the new expiries, and returns ok.
 func (t *Txn) refresh(ctx context.Context) (changed, ok bool) {
-	r := refresher{Txn: t.clerk.begin(t.reservations, nil, t.trace), expiries: map[string]txn.Timestamp{}}
+	r := refresher{Txn: t.beginAuxiliary(), expiries: map[string]txn.Timestamp{}}
 	defer r.Abort()
 	r.tolerated = t.tolerated
 	oids, scans := t.expiringReads(), slices.Clone(t.scans)

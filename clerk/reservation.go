@@ -52,8 +52,9 @@ type reservedShard struct {
 	renewed time.Time
 }
 
-func (c *Clerk) newReservations(now time.Time) *reservations {
-	return &reservations{clerk: c, claim: c.claims.Add(1), began: now, runBegan: now, provisional: true}
+func (c *Clerk) newReservations(isRenewal bool) reservations {
+	now, claim := c.env.Now(), c.claims.Add(1)
+	return reservations{clerk: c, claim: claim, began: now, isRenewal: isRenewal, runBegan: now, provisional: true}
 }
 
 // id returns the claim that requests carry, or 0.

@@ -102,9 +102,9 @@ func (d *commitCall) supplyTimestamp(ctx context.Context, t *Txn) {
 		d.cancel(nil, nil)
 		return
 	}
-	began := t.trace.now()
+	began := t.trace().now()
 	timestamp, prefetched, err := t.timestampFrom(ctx, source)
-	t.trace.spend(stageTimestamp, began)
+	t.trace().spend(stageTimestamp, began)
 	switch {
 	case err != nil && ctx.Err() == nil:
 		d.cancel(&d.permanentErr, d.clerk.unavailable(ctx, err))

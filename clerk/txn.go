@@ -21,6 +21,8 @@ import (
 // afterwards, because the transaction lacks the rejected call.
 type Txn struct {
 	clerk         *Clerk
+	call          *updateCall // nil for a transaction from Begin
+	local         localValues
 	began         time.Time
 	prefetch      timestampPrefetch
 	piggybacked   txn.Timestamp // sent by a shard with a read response, or 0
@@ -28,21 +30,16 @@ type Txn struct {
 	reads         keyed[readValue]
 	writes        keyed[txn.WriteEntry]
 	// laterWrites are the writes of a key that follow the one in writes and cannot be merged with it.
-	laterWrites  map[string][]txn.WriteEntry
-	conditions   map[string]txn.Condition
-	scans        []*rangeRead
-	scanned      map[string]struct{} // the keys that scans have returned
-	snapshotted  bool                // Snapshot was called
-	snapshots    []func()            // report each snapshot's reads to Hooks.Viewed
-	reservations *reservations       // of the call of Update, or nil
-	tolerated    renewal.Format      // see noteTolerance
-	// known holds the values that this run need not read again, and newest those for the next run.
-	known, newest map[string]readValue
-	cache         *cache       // nil if this run must not read from the cache
-	trace         *updateTrace // nil unless slow calls of Update are logged
-	keys          int          // distinct keys in reads, scans, writes and conditions
-	bytes         int          // size of the keys, values and range bounds to send
-	done          bool
+	laterWrites map[string][]txn.WriteEntry
+	conditions  map[string]txn.Condition
+	scans       []*rangeRead
+	scanned     map[string]struct{} // the keys that scans have returned
+	snapshotted bool                // Snapshot was called
+	snapshots   []func()            // report each snapshot's reads to Hooks.Viewed
+	tolerated   renewal.Format      // see noteTolerance
+	keys        int                 // distinct keys in reads, scans, writes and conditions
+	bytes       int                 // size of the keys, values and range bounds to send
+	done        bool
 	// limitErr is the first limit error of a read or write. Commit returns it.
 	limitErr error
 	// commitCalled is set by Commit; committed and result are its return values.
@@ -81,6 +78,29 @@ func valueOf(present bool, bytes []byte) Value {
 // retries after a conflict.
 func (c *Clerk) Begin() *Txn {
 	return &Txn{clerk: c, began: c.env.Now()}
+}
+
+// beginAuxiliary starts a transaction that repeats or validates the reads of t, with the same place in the wait queues.
+func (t *Txn) beginAuxiliary() *Txn {
+	auxiliary := t.clerk.Begin()
+	auxiliary.call = t.call
+	return auxiliary
+}
+
+// reservations returns those of the call of Update, or nil.
+func (t *Txn) reservations() *reservations {
+	if t.call == nil {
+		return nil
+	}
+	return &t.call.reservations
+}
+
+// trace returns that of the call of Update, or nil.
+func (t *Txn) trace() *updateTrace {
+	if t.call == nil {
+		return nil
+	}
+	return t.call.trace
 }
 
 // Get returns the value of a key, including the transaction's own writes. It returns ErrNotFound if the key is absent,
@@ -150,17 +170,17 @@ func (t *Txn) fetch(ctx context.Context, oids []string) error {
 		return t.poison(err)
 	}
 	t.prefetchTimestamp()
-	began, stage := t.trace.now(), stageReads
-	defer func() { t.trace.spend(stage, began) }()
+	began, stage := t.trace().now(), stageReads
+	defer func() { t.trace().spend(stage, began) }()
 	for {
-		t.reservations.renew()
+		t.reservations().renew()
 		blocked, queued, err := t.readOnce(ctx, oids)
 		if queued {
 			stage = stageQueued
 		}
 		if err != nil {
 			for _, p := range t.clerk.split(oids) { // a read that was abandoned may have reserved its keys
-				t.reservations.record(p.shard, nil)
+				t.reservations().record(p.shard, nil)
 			}
 		}
 		if err != nil || !blocked {
@@ -176,13 +196,13 @@ func (t *Txn) fetch(ctx context.Context, oids []string) error {
 func (t *Txn) readOnce(ctx context.Context, oids []string) (blocked, queued bool, err error) {
 	sent := t.clerk.env.Now()
 	err = t.clerk.readAll(ctx, oids, func(part []string) *pb.Request {
-		return t.reservations.annotate(&pb.Request{Body: &pb.Request_Read{Read: &pb.ReadRequest{
-			Mode: pb.ReadMode_READ_MODE_UPDATE, Oids: oidBytes(part), Claim: t.reservations.id(),
+		return t.reservations().annotate(&pb.Request{Body: &pb.Request_Read{Read: &pb.ReadRequest{
+			Mode: pb.ReadMode_READ_MODE_UPDATE, Oids: oidBytes(part), Claim: t.reservations().id(),
 		}}})
 	}, func(p *readPart) error {
-		t.reservations.record(p.shard, p.response)
+		t.reservations().record(p.shard, p.response)
 		response := p.response.GetRead()
-		if p.response.GetBlocked() && t.reservations != nil {
+		if p.response.GetBlocked() && t.call != nil {
 			blocked, queued = true, true
 			return nil
 		}
@@ -203,8 +223,8 @@ func (t *Txn) readOnce(ctx context.Context, oids []string) (blocked, queued bool
 		}
 		return nil
 	})
-	if queued && t.reservations != nil {
-		t.reservations.recordWait(t.clerk.env.Now().Sub(sent), blocked)
+	if queued && t.call != nil {
+		t.reservations().recordWait(t.clerk.env.Now().Sub(sent), blocked)
 	}
 	return blocked, queued, err
 }

@@ -35,41 +35,103 @@ const panicValidationTimeout = time.Second
 //
 // If ctx ends after conflicts, the error describes the last one.
 func (c *Clerk) Update(ctx context.Context, update func(*Txn) error) error {
-	course := c.newTrace(ctx)
-	err := c.update(ctx, course, update)
-	c.logIfSlow(ctx, course, err)
+	u := c.newUpdateCall(ctx)
+	err := u.run(ctx, update)
+	c.logIfSlow(ctx, u.trace, err)
 	return err
 }
 
-func (c *Clerk) update(ctx context.Context, course *updateTrace, update func(*Txn) error) error {
-	pause := c.options.BackoffMin
-	var before *AbortedError
-	t := c.begin(nil, nil, course)
-	t.reservations = c.newReservations(t.began)
-	t.reservations.isRenewal = renewal.IsMarked(ctx)
-	defer t.reservations.release()
-	t.cache = c.cache // only the first run uses the cache: retries queue at the shards, which prevents starvation
-	for ; ; t = c.begin(t.reservations, t.newest, course) {
-		conflict, err := t.run(ctx, update)
-		course.recordRun(conflict)
+// updateCall is a call of Update in progress. Each run of its function has a Txn of its own.
+//
+// The plain protocol is optimistic: run the function, send its reads and writes to the shards, and if one of them
+// rejects the commit, back off and run the function again. Four optimizations build on it:
+//
+//   - The call keeps its place in the wait queues of contended keys (reservation.go), and a retry waits for its turn.
+//     With backoff alone, most runs on a hot key would be wasted, and a slow function could starve.
+//   - If it is already the call's turn, the rejection includes the current values. That saves the retry a round trip,
+//     during which it would block the queue.
+//   - The first run may read from the clerk's cache (cache.go), which saves the round trips of its reads. Retries
+//     bypass the cache, so that they join the queues.
+//   - The commit timestamp is fetched during the reads, or by the shard (timestamp.go), which saves a round trip to the
+//     coordinator.
+//
+// In BENCHMARKS.md, "Contention" measures the first two, and "Across regions" the last.
+type updateCall struct {
+	clerk        *Clerk
+	reservations reservations
+	trace        *updateTrace  // nil unless slow calls are logged
+	backoff      time.Duration // the next delay of retryAfterBackoff
+	// newest holds the values that came with the rejection of the current run, or nil. See knownForRetry.
+	newest map[string]readValue
+}
+
+func (c *Clerk) newUpdateCall(ctx context.Context) *updateCall {
+	return &updateCall{
+		clerk: c, trace: c.newTrace(ctx), backoff: c.options.BackoffMin,
+		reservations: c.newReservations(renewal.IsMarked(ctx)),
+	}
+}
+
+// run runs the function until it ends without a conflict, or ctx ends.
+func (u *updateCall) run(ctx context.Context, update func(*Txn) error) error {
+	defer u.reservations.release()
+	var previous *AbortedError
+	local := localValues{cache: u.clerk.cache}
+	for {
+		conflict, err := u.begin(local).run(ctx, update)
+		u.trace.recordRun(conflict)
 		if conflict == nil {
-			return withConflict(ctx, before, err)
+			return withConflict(ctx, previous, err)
 		}
-		switch began := course.now(); {
-		case t.newest != nil: // the transaction is first in its queues
-		case t.reservations.isGranted():
-			t.reservations.awaitUnblocked(ctx)
-			course.spend(stageQueued, began)
-		default:
-			_ = c.backoff(ctx, pause) // it fails only if ctx has ended
-			course.spend(stageBackoff, began)
-			pause = min(2*pause, c.options.BackoffMax)
-		}
+		u.awaitRetry(ctx)
 		if conflict.Cause = context.Cause(ctx); conflict.Cause != nil {
 			return conflict
 		}
-		before = conflict
-		t.reservations.beginRetry()
+		previous, local = conflict, localValues{known: u.newest}
+		u.reservations.beginRetry()
+	}
+}
+
+// begin starts the transaction of one run.
+func (u *updateCall) begin(local localValues) *Txn {
+	u.newest = nil
+	t := u.clerk.Begin()
+	t.call, t.local = u, local
+	return t
+}
+
+// retryMode says when the function runs again after a conflict.
+type retryMode uint8
+
+const (
+	retryNow           retryMode = iota // the call is first in its queues, and has the current values
+	retryWhenUnblocked                  // the call has a reservation, which may be behind older ones
+	retryAfterBackoff                   // no shard has reported a reservation
+)
+
+func (u *updateCall) chooseRetry() retryMode {
+	switch {
+	case u.newest != nil:
+		return retryNow
+	case u.reservations.isGranted():
+		return retryWhenUnblocked
+	default:
+		return retryAfterBackoff
+	}
+}
+
+// awaitRetry returns when the function should run again, or ctx has ended.
+func (u *updateCall) awaitRetry(ctx context.Context) {
+	began := u.trace.now()
+	switch u.chooseRetry() {
+	case retryNow:
+	case retryWhenUnblocked:
+		u.reservations.awaitUnblocked(ctx)
+		u.trace.spend(stageQueued, began)
+	case retryAfterBackoff:
+		_ = u.clerk.backoff(ctx, u.backoff) // it fails only if ctx has ended
+		u.trace.spend(stageBackoff, began)
+		u.backoff = min(2*u.backoff, u.clerk.options.BackoffMax)
 	}
 }
 
@@ -173,11 +235,10 @@ func (t *Txn) validateReads(ctx context.Context) error {
 
 // commitReads commits only the reads. It returns the timestamp at which they were valid, or 0 if there are none.
 func (t *Txn) commitReads(ctx context.Context) (txn.Timestamp, error) {
-	check := t.clerk.begin(t.reservations, nil, t.trace)
+	check := t.beginAuxiliary()
 	check.began, check.reads, check.scans, check.tolerated = t.began, t.reads, t.scans, t.tolerated
-	timestamp, err := check.Commit(ctx)
-	t.newest = check.newest
-	return timestamp, err
+	t.keepForRetry(nil) // the result of this commit supersedes an earlier rejection
+	return check.Commit(ctx)
 }
 
 // unvalidatedError returns the error of Update when the function failed and its reads could not be validated. It wraps
@@ -247,25 +308,25 @@ func DoView[T any](ctx context.Context, c *Clerk, read func(*Snapshot) (T, error
 	return result, nil
 }
 
-// begin starts one run of Update, with the values that it need not read again.
-func (c *Clerk) begin(reserved *reservations, known map[string]readValue, course *updateTrace) *Txn {
-	t := c.Begin()
-	t.reservations, t.known, t.trace = reserved, known, course
-	return t
+// localValues holds the values that one run can read without a request. Each run has its own copy, because a goroutine
+// that the function has started may still read during the next run.
+type localValues struct {
+	cache *cache               // only for the first run
+	known map[string]readValue // from the rejection of the previous run
 }
 
 // readLocally adds the known and cached values to the reads, and returns the remaining keys.
 func (t *Txn) readLocally(oids []string) (others []string) {
-	if len(t.known) == 0 && t.cache == nil {
+	if len(t.local.known) == 0 && t.local.cache == nil {
 		return oids
 	}
 	for _, oid := range oids {
 		if t.reads.has(oid) {
 			continue
 		}
-		read, known := t.known[oid]
+		read, known := t.local.known[oid]
 		if !known {
-			if read, known = t.cache.get(oid, t.clerk.env); known {
+			if read, known = t.local.cache.get(oid, t.clerk.env); known {
 				t.prefetchTimestamp()
 			}
 		}
@@ -331,4 +392,11 @@ func (t *Txn) knownForRetry(d *commitCall) map[string]readValue {
 		return nil
 	}
 	return known
+}
+
+// keepForRetry sets the values that the next run of Update need not read again.
+func (t *Txn) keepForRetry(values map[string]readValue) {
+	if t.call != nil {
+		t.call.newest = values
+	}
 }
