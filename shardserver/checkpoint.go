@@ -255,7 +255,7 @@ func headerMessage(header history.Header) *pb.CheckpointHeader {
 		RecordHorizon: uint64(header.RecordHorizon), ReadStampLow: uint64(header.ReadStampLow), Applied: uint64(header.Applied),
 		Owns: header.Owned, MapVersion: header.MapVersion, Slots: slotNumbers(header.Slots), InvariantBreaks: header.InvariantBreaks,
 	}
-	if header.Format > 1 {
+	if header.Format >= formatPrimaryValidates {
 		message.Version, message.Format, message.Commits = decidedCheckpointVersion, header.Format, header.Commits
 		message.Placement = wire.Placement(&header.Plan)
 	}
@@ -318,7 +318,7 @@ func parseHeader(message *pb.CheckpointHeader) (history.Record, error) {
 	switch message.GetVersion() {
 	case checkpointVersion:
 	case decidedCheckpointVersion:
-		if format, commits = message.GetFormat(), message.GetCommits(); format < 2 {
+		if format, commits = message.GetFormat(), message.GetCommits(); format < formatPrimaryValidates {
 			return nil, malformedCheckpoint("version %d is invalid for log format %d", decidedCheckpointVersion, format)
 		}
 	default:

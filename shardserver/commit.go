@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/viewline/viewline/internal/waitqueue"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -63,7 +64,7 @@ func (p *prepareCall) parse(message *pb.Transaction, operation func(uint64, *pb.
 	case p.onePhase && !t.OnePhase():
 		return fmt.Errorf("%w: transaction %v has %d participants and cannot commit in one phase",
 			wire.ErrMalformed, t.Attempt, len(t.Participants))
-	case shardAssigned && p.format < 2:
+	case shardAssigned && p.format < formatPrimaryValidates:
 		return fmt.Errorf("%w: the log format of shard %d has no shard-assigned timestamps; run `viewline upgrade`", wire.ErrMalformed, p.server.options.Shard)
 	case shardAssigned:
 		p.placeholder, p.writes, t.Writes = t.TS, t.Writes, txn.WritesAt(t.Writes, t.TS)
@@ -83,7 +84,7 @@ func (p *prepareCall) parse(message *pb.Transaction, operation func(uint64, *pb.
 		p.bytes += entryBytes + len(t.Conditions[i].OID) + len(t.Conditions[i].Value)
 	}
 	p.txn = t
-	if p.format > 1 {
+	if p.format >= formatPrimaryValidates {
 		p.encoded = encodeDecided(t, p.onePhase)
 	} else {
 		p.encoded, err = encodeWithoutTerm(operation(0, message))
@@ -102,14 +103,26 @@ func (p *prepareCall) begin() {
 // proceed admits the transaction, or first fetches its shard-assigned timestamp. It is called again after each wait for
 // other transactions.
 func (p *prepareCall) proceed() {
-	switch {
-	case p.placeholder == 0, !p.onePhase && p.txn.TS != p.placeholder: // all participants share one timestamp, which is fetched once
+	if !p.needsTimestamp() {
 		p.admit()
-	// A timestamp fetched before a wait would be too old. A multi-shard transaction does not wait, and its rejection must
-	// have the timestamp, or the clerk could not abort it at the other shards.
-	case !p.onePhase || !p.waitsInQueue():
-		p.server.timestamps.assign(p)
+		return
 	}
+	// A timestamp fetched before a wait would be too old. A multi-shard transaction does not wait, and its rejection
+	// must have the timestamp, or the clerk could not abort it at the other shards.
+	if p.onePhase {
+		p.enqueue()
+		if blocker := p.queueBlocker(); blocker.Found() {
+			p.act(p.decideBlocked(blocker))
+			return
+		}
+	}
+	p.server.timestamps.assign(p)
+}
+
+// needsTimestamp reports whether the shard must fetch a timestamp. A single-shard commit gets a new one after each
+// wait. The participants of a multi-shard commit share one, so they fetch it only once.
+func (p *prepareCall) needsTimestamp() bool {
+	return p.placeholder != 0 && (p.onePhase || p.txn.TS == p.placeholder)
 }
 
 // setTimestamp gives the transaction its shard-assigned timestamp and encodes it again. It runs outside the event loop.
@@ -126,58 +139,157 @@ func (p *prepareCall) refuseWithoutTimestamp() {
 	p.reply(&pb.Response{Reserved: p.renew(), Body: &pb.Response_Verdict{Verdict: wire.Verdict(verdict)}})
 }
 
-// admit validates the transaction and proposes it if it passes. history.Primary counts it as in flight from this step
-// on, so it is safe that the proposal is submitted only after the step. If the transaction must first wait for hot
-// keys, admit is called again later.
+// admit validates the transaction, and proposes it if it passes.
+//
+// The plain protocol has two outcomes. A transaction that passes validation is proposed, and gets its response when the
+// operation is applied. Any other is rejected without a log entry, and its clerk retries it. The other outcomes are
+// optimizations for hot keys, which "Contention" in BENCHMARKS.md measures:
+//
+//   - A commit yields to older transactions that have reserved its keys (queue.go). Otherwise it would invalidate their
+//     reads, and a slow or distant transaction could starve.
+//   - A commit that conflicts only with undecided writers waits once for their decisions. It has often read their
+//     writes already, so a rejection would waste a run of its function.
+//   - A multi-shard commit that has read undecided writes is proposed at once, and only its vote waits (votes.go).
+//     Otherwise each transaction on a hot key would need its own round of replication.
+//
+// A commit that has waited in a queue or for writers starts again at proceed.
 func (p *prepareCall) admit() {
 	s := p.server
-	mapVersion, owned := s.state.Owned()
-	if p.term = s.servingTerm(); p.term == nil {
-		p.failNotServing()
+	if err := p.checkServable(); err != nil {
+		p.fail(err)
 		return
 	}
-	if !owned {
-		p.failNoSlots()
-		return
+	if p.isShareless() {
+		s.recordShareless()
 	}
-	if !p.mayValidateRanges() || history.NeedsAtomicOps(p.txn) && !p.mayUseAtomicOps() || p.waitsInQueue() {
-		return
+	p.term = s.servingTerm()
+	p.enqueue()
+	p.act(p.decide())
+}
+
+// checkServable checks that this replica serves, and supports the features that the transaction uses. Validation checks
+// the slots of its keys and ranges.
+func (p *prepareCall) checkServable() error {
+	s := p.server
+	err := s.checkServing()
+	if err == nil && len(p.txn.Ranges) > 0 {
+		err = s.checkFormat(history.FormatScans)
 	}
-	if p.waitsInsteadOfDepending() {
-		s.queues.resume()
-		return
+	if err == nil && p.isShareless() {
+		err = s.checkSharelessAllowed()
 	}
-	if s.state.Format() > 1 && (len(s.proposed) >= proposedMax || s.proposedBytes >= proposedBytesMax) {
-		s.counters.overloaded++
-		p.fail(pb.Code_CODE_OVERLOADED, "%d operations of %d bytes are waiting for replication", len(s.proposed), s.proposedBytes)
-		return
+	if err == nil && history.NeedsAtomicOps(p.txn) {
+		err = s.checkFormat(history.FormatAtomicOps)
 	}
-	s.resolver.observeArrival(p.txn.TS, p.placeholder)
-	verdict, admitted := p.validate()
-	switch {
+	return err
+}
+
+// isShareless reports whether the transaction has a range without a share, as older clerks send.
+func (p *prepareCall) isShareless() bool {
+	return slices.ContainsFunc(p.txn.Ranges, func(r txn.RangeEntry) bool { return r.Share == 0 })
+}
+
+// admission is the decision about a commit: an action, and its arguments.
+type admission struct {
+	action  admitAction
+	verdict txn.Verdict
+	blocker waitqueue.Blocker // also set for a rejection, if the commit can wait no longer
+	oids    []string
+	err     error
+}
+
+type admitAction uint8
+
+const (
+	actionPropose      admitAction = iota + 1 // log the transaction
+	actionReject                              // respond with verdict
+	actionFail                                // respond with err
+	actionWaitInQueue                         // wait for blocker
+	actionAwaitWriters                        // wait for the decisions of the earlier writers of oids
+	actionAwaitVote                           // wait for the vote of the same attempt, which is already prepared
+)
+
+// decide chooses the action for a commit. It neither responds nor suspends the request. Validation counts a transaction
+// that passes as in flight, so the caller must act in the same step.
+func (p *prepareCall) decide() admission {
+	s := p.server
+	if blocker := p.queueBlocker(); blocker.Found() {
+		return p.decideBlocked(blocker)
+	}
+	if p.avoidsDependencies() {
+		if oids := p.undecidedReads(); len(oids) > 0 {
+			return admission{action: actionAwaitWriters, oids: oids}
+		}
+	}
+	if err := s.checkProposalCapacity(); err != nil {
+		return admission{action: actionFail, err: err}
+	}
+	switch verdict, admitted := p.validate(); {
 	case admitted:
+		return admission{action: actionPropose}
+	case verdict.Status == txn.StatusUnknown:
+		return admission{action: actionAwaitVote, verdict: verdict}
+	case verdict.Reason == txn.ConflictWithPrepared && p.mayAwaitWriters():
+		return admission{action: actionAwaitWriters, oids: verdict.OIDs}
+	case verdict.Status == txn.StatusRefused && verdict.Reason == txn.WrongShard && len(verdict.OIDs) > 0:
+		return admission{action: actionFail, err: s.notOwnedError(verdict.OIDs[0])}
+	default:
+		return admission{action: actionReject, verdict: verdict}
+	}
+}
+
+// decideBlocked chooses the action for a commit that conflicts with the reservation of an older transaction.
+func (p *prepareCall) decideBlocked(blocker waitqueue.Blocker) admission {
+	switch {
+	case !p.onePhase: // it may be prepared at a shard where the older one waits for it, so waiting could deadlock
+		return admission{action: actionReject, verdict: p.conflictOn(blocker.Key)}
+	case p.owner.Kind == waitqueue.Inferred && len(p.txn.Reads) > 0: // its reads did not queue, and will be stale
+		return admission{action: actionReject, verdict: p.conflictOn(blocker.Key)}
+	case !p.mayWait(queueTimeout):
+		return admission{action: actionReject, verdict: p.conflictOn(blocker.Key), blocker: blocker}
+	default:
+		return admission{action: actionWaitInQueue, blocker: blocker}
+	}
+}
+
+// conflictOn returns the verdict for a commit that must yield a key to an older transaction.
+func (p *prepareCall) conflictOn(oid string) txn.Verdict {
+	return txn.Verdict{
+		Status: txn.StatusRefused, Reason: txn.ConflictWithPrepared, OIDs: []string{oid},
+		Attempt: p.txn.Attempt, Shard: p.server.options.Shard,
+	}
+}
+
+// act carries out a decision: it proposes the commit, responds to it or suspends it.
+func (p *prepareCall) act(decision admission) {
+	s := p.server
+	if decision.blocker.Found() {
+		p.recordBlocked(decision.blocker)
+	}
+	switch decision.action {
+	case actionPropose:
 		s.terminator.recordHints(p.txn.Attempt, p.hints)
 		p.propose()
 		p.leaveQueues()
-	case verdict.Status == txn.StatusUnknown: // a duplicate of a prepared attempt
-		s.votes.await(p, verdict.Attempt)
-	case p.waitsForDecisions(verdict):
-	case verdict.Status == txn.StatusRefused && verdict.Reason == txn.WrongShard && len(verdict.OIDs) > 0:
-		p.failWrongShard(verdict.OIDs[0], mapVersion)
-	default:
-		p.refuse(verdict)
+	case actionReject:
+		p.refuse(decision.verdict)
+	case actionFail:
+		p.fail(decision.err)
+	case actionWaitInQueue:
+		p.reserve()
+		p.await(decision.blocker, queueTimeout, p.proceed)
+	case actionAwaitWriters:
+		p.reserve()
+		p.awaitWriters(decision.oids)
+	case actionAwaitVote:
+		s.votes.await(p, decision.verdict.Attempt)
 	}
 	s.queues.resume()
 }
 
-// mayValidateRanges fails the request and returns false if the log format has no scans, or if a range lacks a required share.
-func (p *prepareCall) mayValidateRanges() bool {
-	shareless := slices.ContainsFunc(p.txn.Ranges, func(r txn.RangeEntry) bool { return r.Share == 0 })
-	return len(p.txn.Ranges) == 0 || p.mayScan() && (!shareless || p.allowShareless())
-}
-
 // validate runs the optimistic validation of history.Primary that matches the origin of the timestamp.
 func (p *prepareCall) validate() (verdict txn.Verdict, admitted bool) {
+	p.server.resolver.observeArrival(p.txn.TS, p.placeholder)
 	if p.deletes {
 		p.server.primary.SetDeletes(p.txn.ID)
 	}
@@ -213,12 +325,11 @@ func (p *prepareCall) refuse(verdict txn.Verdict) {
 	s.hurryProposals()           // a transaction whose commit is deferred still counts as prepared
 	if verdict.Exceeded != nil { // a retry cannot succeed
 		s.counters.overloaded++
-		p.failArgument(verdict.Exceeded)
+		p.fail(verdict.Exceeded)
 		return
 	}
 	if verdict.Detail != "" { // clerks back off longer after an error than after a verdict
-		s.counters.overloaded++
-		p.fail(pb.Code_CODE_OVERLOADED, "%s%s", verdict.Detail, s.clockSkewNote())
+		p.failf(pb.Code_CODE_OVERLOADED, "%s%s", verdict.Detail, s.clockSkewNote())
 		return
 	}
 	response := &pb.Response{Body: &pb.Response_Verdict{Verdict: wire.Verdict(verdict)}}

@@ -44,20 +44,8 @@ func (c *call) parseMove(request *pb.MoveRequest) (*moveCall, error) {
 
 func (m *moveCall) begin() {
 	s := m.server
-	if s.servingTerm() == nil {
-		m.failNotServing()
-		return
-	}
-	if _, owned := s.state.Owned(); !owned {
-		m.failNoSlots()
-		return
-	}
-	if !m.requireFormat(history.FormatMoves) {
-		return
-	}
-	if m.needsDurability() && s.loop.Replicator().Status().Durability == "async" {
-		m.fail(pb.Code_CODE_LIMIT, "shard %d has durability async, so a power cut could undo a copy whose source is already deleted",
-			s.options.Shard)
+	if err := m.checkServable(); err != nil {
+		m.fail(err)
 		return
 	}
 	switch m.request.GetStep() {
@@ -78,6 +66,20 @@ func (m *moveCall) begin() {
 	default: // MOVE_STEP_CHECK_UNUSED
 		s.loop.ReadBarrier(s.term.view, m.checkUnused) // a replaced primary may have the state from before the shard got slots
 	}
+}
+
+// checkServable checks that this replica serves a shard whose slots can move safely.
+func (m *moveCall) checkServable() error {
+	s := m.server
+	if err := cmp.Or(s.checkServing(), s.checkFormat(history.FormatMoves)); err != nil {
+		return err
+	}
+	if m.needsDurability() && s.loop.Replicator().Status().Durability == "async" {
+		return errorf(pb.Code_CODE_LIMIT,
+			"shard %d has durability async, so a power cut could undo a copy whose source is already deleted",
+			s.options.Shard)
+	}
+	return nil
 }
 
 // needsDurability reports whether the step is one that a move takes before its decision. Later steps are never refused.
@@ -127,7 +129,7 @@ func (m *moveCall) replyMove(response *pb.MoveResponse) { m.reply(moveResponse(r
 
 func (m *moveCall) failMismatch() {
 	move := m.server.state.Move()
-	m.fail(pb.Code_CODE_STALE, "shard %d cannot take this step of move %d: its slots differ from the map's, or it is in phase %d of move %d",
+	m.failf(pb.Code_CODE_STALE, "shard %d cannot take this step of move %d: its slots differ from the map's, or it is in phase %d of move %d",
 		m.server.options.Shard, m.number, move.Phase, move.Number)
 }
 
@@ -164,7 +166,7 @@ func (m *moveCall) failExport(err error) {
 	if refusal := (*route.Error)(nil); errors.As(err, &refusal) && (refusal.Code == pb.Code_CODE_STALE || refusal.Code == pb.Code_CODE_SNAPSHOT_TOO_OLD) {
 		code = refusal.Code
 	}
-	m.fail(code, "cannot read from the source: %v", err)
+	m.failf(code, "cannot read from the source: %v", err)
 }
 
 // importPage logs a page, if the shard has the memory for it.
@@ -176,7 +178,7 @@ func (m *moveCall) importPage(exported *pb.MoveResponse, page history.Import, en
 		return
 	}
 	if bytes := s.state.DataBytes() + int64(len(encoded)); limit > 0 && bytes > limit && len(page.Objects) > 0 {
-		m.fail(pb.Code_CODE_LIMIT, "shard %d is full: a move may fill it to %d bytes, seven eighths of its memory setting; raise that, or move fewer slots",
+		m.failf(pb.Code_CODE_LIMIT, "shard %d is full: a move may fill it to %d bytes, seven eighths of its memory setting; raise that, or move fewer slots",
 			s.options.Shard, limit)
 		return
 	}
@@ -227,9 +229,9 @@ func (m *moveCall) export() {
 	case errors.Is(err, history.ErrNotSource):
 		m.failMismatch()
 	case errors.Is(err, history.ErrSnapshotTooOld):
-		m.fail(pb.Code_CODE_SNAPSHOT_TOO_OLD, "the copy has fallen behind the history of shard %d", s.options.Shard)
+		m.failf(pb.Code_CODE_SNAPSHOT_TOO_OLD, "the copy has fallen behind the history of shard %d", s.options.Shard)
 	case err != nil:
-		m.fail(pb.Code_CODE_UNAVAILABLE, "%v", err)
+		m.failf(pb.Code_CODE_UNAVAILABLE, "%v", err)
 	default:
 		done, newest := page.To.UpTo == s.state.Resolved(), uint64(s.primary.MaxObserved())
 		m.replyWith(func() *pb.Response {

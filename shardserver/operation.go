@@ -15,6 +15,10 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
+// formatPrimaryValidates is the first log format in which only the primary validates, so that operations and
+// checkpoints contain no reads.
+const formatPrimaryValidates = 2
+
 // The versions of a ShardOperation. An operation has operationVersion unless it is a transaction that the primary has
 // decided (decidedVersion), a CommitMany (manyVersion), an AssignSlots with a placement plan (planVersion), or a
 // PrepareTxn with dependencies or an AbortDependent (dependentVersion). Those of a move have moveVersion.

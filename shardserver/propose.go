@@ -60,6 +60,16 @@ type commitBatch struct {
 	done     []func(outcome)
 }
 
+// checkProposalCapacity checks that the Replicator has room for another transaction; see proposedMax.
+func (s *Server) checkProposalCapacity() error {
+	full := len(s.proposed) >= proposedMax || s.proposedBytes >= proposedBytesMax
+	if full && s.state.Format() >= formatPrimaryValidates {
+		return errorf(pb.Code_CODE_OVERLOADED, "%d operations of %d bytes are waiting for replication",
+			len(s.proposed), s.proposedBytes)
+	}
+	return nil
+}
+
 // propose submits an operation, after any deferred ones, and calls done in a later step.
 func (s *Server) propose(view replication.ViewNumber, encoded []byte, parsed history.Operation, done func(outcome)) {
 	s.enqueue(view, encoded, parsed, done)

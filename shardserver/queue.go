@@ -1,6 +1,7 @@
 package shardserver
 
 import (
+	"cmp"
 	"fmt"
 	"hash/fnv"
 	"time"
@@ -172,22 +173,34 @@ func (c *contender) blockedTimeout() time.Duration {
 	return c.lease() / 2
 }
 
-// await suspends the request until its blocker changes or it has been blocked for the timeout, and then calls resume. It returns
-// false instead if the request has used up that time, or too many are waiting.
-func (c *contender) await(blocker waitqueue.Blocker, timeout time.Duration, resume func()) bool {
-	s, q, now := c.server, c.server.queues, c.server.loop.Now()
-	if c.queuedAt.IsZero() {
-		c.queuedAt = now
+// recordBlocked starts the request's time in the queues, and counts it, when it is first blocked.
+func (c *contender) recordBlocked(blocker waitqueue.Blocker) {
+	if s := c.server; c.queuedAt.IsZero() {
+		c.queuedAt = s.loop.Now()
 		s.counters.queued++
-		s.hot.waits(now, []string{blocker.Key})
+		s.hot.waits(c.queuedAt, []string{blocker.Key})
 	}
+}
+
+// waitDeadline returns when a blocked request must stop waiting. The timeout covers all its waits together.
+func (c *contender) waitDeadline(timeout time.Duration) time.Time {
+	since := cmp.Or(c.queuedAt, c.server.loop.Now())
 	if !c.deadline.IsZero() { // leave time to respond
-		timeout = min(timeout, c.deadline.Sub(c.queuedAt)/2)
+		timeout = min(timeout, c.deadline.Sub(since)/2)
 	}
-	until := c.queuedAt.Add(timeout)
-	if !now.Before(until) || len(q.waiters) >= s.options.WaitsMax {
-		return false
-	}
+	return since.Add(timeout)
+}
+
+// mayWait reports whether a blocked request has time left, and the queues have room for it.
+func (c *contender) mayWait(timeout time.Duration) bool {
+	s := c.server
+	return s.loop.Now().Before(c.waitDeadline(timeout)) && len(s.queues.waiters) < s.options.WaitsMax
+}
+
+// await suspends the request until its blocker changes or the timeout ends, and then calls resume. The caller has
+// called recordBlocked and checked mayWait.
+func (c *contender) await(blocker waitqueue.Blocker, timeout time.Duration, resume func()) {
+	q, now := c.server.queues, c.server.loop.Now()
 	q.lastID++
 	id, w := q.lastID, &waiter{call: c.call, resume: resume}
 	q.waiters[id] = w
@@ -197,9 +210,8 @@ func (c *contender) await(blocker waitqueue.Blocker, timeout time.Duration, resu
 		delete(q.waiters, id)
 		w.wake()
 	}
-	w.cancelAt(until)
+	w.cancelAt(c.waitDeadline(timeout))
 	q.resume()
-	return true
 }
 
 // replyBlocked tells the clerk that its request is still blocked, so that it renews its other leases and asks again.
@@ -210,10 +222,10 @@ func (c *contender) replyBlocked(response *pb.Response) {
 	s := c.server
 	switch {
 	case len(s.queues.waiters) >= s.options.WaitsMax:
-		(&waiter{call: c.call, reason: waitReservation}).reject()
+		c.fail(s.tooManyWaitsError(waitReservation))
 	case c.owner.Kind != waitqueue.Declared:
 		s.counters.readsReturned++
-		c.fail(pb.Code_CODE_DEADLINE, "the request timed out in the wait queue of a hot key")
+		c.failf(pb.Code_CODE_DEADLINE, "the request timed out in the wait queue of a hot key")
 	default:
 		s.counters.readsReturned++
 		response.Reserved, response.Blocked = c.renew(), true
@@ -221,31 +233,28 @@ func (c *contender) replyBlocked(response *pb.Response) {
 	}
 }
 
-// waitsInQueue reports whether a read for update is blocked by an older transaction. If so, awaitWriters is called again, or
-// the read has its response.
-func (r *readCall) waitsInQueue() bool {
-	s := r.server
+// queueBlocker returns the older transaction that blocks a read for update, if there is one.
+func (r *readCall) queueBlocker() (blocker waitqueue.Blocker) {
 	if r.claim == 0 {
-		return false
+		return blocker
 	}
-	if !r.enqueued {
-		r.reserveKeys()
+	if own := r.reservation(); own != nil {
+		blocker = r.server.queues.ReadBlocker(own, r.oids)
 	}
-	own := r.reservation()
-	if own == nil {
-		return false
-	}
-	blocker := s.queues.ReadBlocker(own, r.oids)
-	if !blocker.Found() {
-		return false
-	}
+	return blocker
+}
+
+// waitInQueue suspends a blocked read, which continues at awaitWriters. If it can wait no longer, it responds.
+func (r *readCall) waitInQueue(blocker waitqueue.Blocker) {
 	if r.queuedAt.IsZero() {
-		s.timestamps.prefetch()
+		r.server.timestamps.prefetch()
 	}
-	if !r.await(blocker, r.blockedTimeout(), r.awaitWriters) {
+	r.recordBlocked(blocker)
+	if timeout := r.blockedTimeout(); r.mayWait(timeout) {
+		r.await(blocker, timeout, r.awaitWriters)
+	} else {
 		r.replyBlocked(&pb.Response{Body: &pb.Response_Read{Read: &pb.ReadResponse{}}})
 	}
-	return true
 }
 
 // reserveKeys reserves the keys of a read that are likely to be contended: all of them if reservesAll, and otherwise
@@ -296,70 +305,62 @@ func (r *readCall) reserveRange(covered txn.Range) (reserved bool) {
 	return r.renew()
 }
 
-// yieldsToWriter reports whether a snapshot read waits for a writer that such reads have overtaken. If so, bindTerm is called
-// again.
-func (r *readCall) yieldsToWriter() bool {
-	var scanned *txn.Range
-	if r.scan != nil {
-		scanned = &r.scan.Range
+// overtakenWriter returns a writer that later reads have overtaken, if the read is a snapshot that would do so again.
+func (r *readCall) overtakenWriter() waitqueue.Blocker {
+	switch {
+	case r.kind != asOf:
+		return waitqueue.Blocker{}
+	case r.scan != nil:
+		return r.server.queues.SnapshotBlocker(nil, &r.scan.Range)
+	default:
+		return r.server.queues.SnapshotBlocker(r.oids, nil)
 	}
-	blocker := r.server.queues.SnapshotBlocker(r.oids, scanned)
-	return blocker.Found() && r.await(blocker, queueTimeout, r.bindTerm)
 }
 
-// needsTimestamp reports whether a read that was queued must still wait for a commit timestamp. If so, finish is called
-// again when it arrives. Piggybacking the timestamp saves the clerk a coordinator round trip while other transactions
-// wait for its commit. A prefetched timestamp is usually available; it must be above the keys' writes and reads.
+// needsTimestamp reports whether a read that was queued still lacks a commit timestamp. Piggybacking one saves the
+// clerk a coordinator round trip while other transactions wait for its commit.
 func (r *readCall) needsTimestamp() bool {
+	return r.kind == forUpdate && !r.queuedAt.IsZero() && !r.timestamped
+}
+
+// awaitTimestamp gets a commit timestamp, and continues at finish. A prefetched one is usually available; it must be
+// above the keys' writes and reads.
+func (r *readCall) awaitTimestamp() {
 	s := r.server
-	if r.kind != forUpdate || r.queuedAt.IsZero() || r.timestamped {
-		return false
-	}
 	r.timestamped = true
 	above := txn.Timestamp(0)
 	for _, oid := range r.oids {
 		above = max(above, s.primary.LastWrite(oid), s.primary.LastRead(oid))
 	}
 	if r.commitTS = s.timestamps.takePrefetched(above, r.queuedAt); r.commitTS != 0 {
-		return false
+		r.finish()
+		return
 	}
 	s.timestamps.fetch(func(ts txn.Timestamp, _ error) {
-		if r.commitTS = ts; !r.failIfExpired() {
-			r.finish()
+		if err := r.checkDeadline(); err != nil {
+			r.fail(err)
+			return
 		}
+		r.commitTS = ts
+		r.finish()
 	})
-	return true
 }
 
-// waitsInQueue reports whether a commit is blocked by an older transaction. If so, proceed is called again, or the commit
-// has been rejected. A multi-shard transaction never waits: it may be prepared at a shard where the older one waits for it.
-func (p *prepareCall) waitsInQueue() bool {
-	s := p.server
-	if !p.enqueued {
-		p.enqueue()
+// queueBlocker returns the older transaction that blocks an enqueued commit, if there is one.
+func (p *prepareCall) queueBlocker() waitqueue.Blocker {
+	if p.server.queues.Empty() {
+		return waitqueue.Blocker{}
 	}
-	if s.queues.Empty() {
-		return false
-	}
-	blocker := s.queues.CommitBlocker(p.owner, p.txn)
-	if !blocker.Found() {
-		return false
-	}
-	p.reserve()
-	// The reads of an older clerk have not waited, so they will probably be stale.
-	worthWaiting := p.onePhase && (p.owner.Kind != waitqueue.Inferred || len(p.txn.Reads) == 0)
-	if !worthWaiting || !p.await(blocker, queueTimeout, p.proceed) {
-		p.refuse(txn.Verdict{
-			Status: txn.StatusRefused, Reason: txn.ConflictWithPrepared, Attempt: p.txn.Attempt, Shard: s.options.Shard, OIDs: []string{blocker.Key},
-		})
-	}
-	return true
+	return p.server.queues.CommitBlocker(p.owner, p.txn)
 }
 
 // enqueue determines the priority of a commit, and updates the queues with its keys. Without a priority of its own, a
 // transaction is as old as its first attempt, which all its shards have seen. One without a claim cannot wait before it
 // reads, so it counts as one lease older.
 func (p *prepareCall) enqueue() {
+	if p.enqueued { // before a wait
+		return
+	}
 	s := p.server
 	if !p.identify() {
 		p.owner.Priority.Start = max(p.txn.TS, s.primary.MaxObserved().Before(uint64(priorityWindow.Milliseconds())))
@@ -433,18 +434,17 @@ func (p *prepareCall) reserveForRetry(reason txn.Reason, response *pb.Response) 
 	}
 }
 
-// waitsForDecisions reports whether the transaction waits for the decisions of prepared transactions that write keys it
-// has read. They have lower timestamps, so such waits cannot form a cycle.
-func (p *prepareCall) waitsForDecisions(verdict txn.Verdict) bool {
+// mayAwaitWriters reports whether a commit may wait for undecided writers. One with a claim may do so once.
+func (p *prepareCall) mayAwaitWriters() bool { return p.claim != 0 && !p.awaitedDecisions }
+
+// awaitWriters suspends a commit until the earlier writers of these keys are decided, and continues at proceed. They
+// have lower timestamps, so such waits cannot form a cycle.
+func (p *prepareCall) awaitWriters(oids []string) {
 	s := p.server
-	if verdict.Reason != txn.ConflictWithPrepared || p.claim == 0 || p.awaitedDecisions {
-		return false
-	}
 	p.awaitedDecisions = true
-	p.reserve()
-	s.hot.waits(s.loop.Now(), verdict.OIDs)
-	p.awaitNewest(s.primary.UndecidedBelow(verdict.OIDs, p.txn.TS), max(s.options.ReadWait, min(p.lease()/2, 2*queueTimeout)), p.proceed)
-	return true
+	s.hot.waits(s.loop.Now(), oids)
+	timeout := max(s.options.ReadWait, min(p.lease()/2, 2*queueTimeout))
+	p.awaitNewest(s.primary.UndecidedBelow(oids, p.txn.TS), timeout, p.proceed)
 }
 
 // newest returns the current values of the keys that the transaction read, or nil if they are too large.
@@ -489,8 +489,12 @@ func (r *reserveCall) finish() {
 	if own := r.reservation(); own != nil && r.action == pb.ReserveAction_RESERVE_ACTION_WAIT {
 		blocker = r.server.queues.RetryBlocker(own)
 	}
-	if blocker.Found() && r.await(blocker, r.blockedTimeout(), r.finish) {
-		return
+	if blocker.Found() {
+		r.recordBlocked(blocker)
+		if timeout := r.blockedTimeout(); r.mayWait(timeout) {
+			r.await(blocker, timeout, r.finish)
+			return
+		}
 	}
 	response := &pb.Response{Body: &pb.Response_Reserve{Reserve: &pb.ReserveResponse{}}}
 	if blocker.Found() {

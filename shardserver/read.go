@@ -1,6 +1,7 @@
 package shardserver
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -34,8 +35,17 @@ const (
 	stalledBlockerWait = 10 * time.Millisecond
 )
 
-// readCall is a read or one page of a scan in progress. Its steps are begin, bindTerm, confirmPrimary (except for
-// forUpdate), awaitWriters and finish.
+// readCall is a read or one page of a scan in progress.
+//
+// In the plain protocol, the primary records the read's timestamp (bindTerm), proves that it is still the primary
+// (confirmPrimary), waits for the undecided writers of the keys (awaitWriters), and responds (finish). There are four
+// optimizations:
+//
+//   - A read for update skips confirmPrimary, which can cost a round trip to the backups. Its commit is validated.
+//   - A read for update of a hot key waits for its turn (queue.go), instead of returning a value that will be stale.
+//   - A read for update can see undecided writes (readsUndecided), instead of waiting for their replication.
+//   - Any replica can serve a snapshot at a resolved timestamp (beginAtAnyReplica), which saves the trip to a distant
+//     primary.
 type readCall struct {
 	contender     // a forUpdate read with a claim also sees proposed versions
 	kind          readKind
@@ -100,31 +110,47 @@ func (r *readCall) parseOIDs(messages [][]byte) error {
 
 func (r *readCall) begin() {
 	r.server.counters.reads[r.kind]++
-	switch {
-	case r.anyReplica && r.beginAtAnyReplica():
-	case r.server.timestamps.isIssued(r.ts): // ts is 0 unless the read is a snapshot
-		r.bindTerm()
-	default:
-		r.server.timestamps.awaitIssued(r.call, r.ts, r.bindTerm)
+	if r.anyReplica {
+		r.beginAtAnyReplica()
+	} else {
+		r.beginAtPrimary()
 	}
 }
 
-// mayRead fails the read and returns false if the shard does not own its keys, or if the log format has no scans.
-func (r *readCall) mayRead() bool {
+func (r *readCall) beginAtPrimary() {
+	if t := r.server.timestamps; t.isIssued(r.ts) { // ts is 0 unless the read is a snapshot
+		r.bindTerm()
+	} else {
+		t.awaitIssued(r.call, r.ts, r.bindTerm)
+	}
+}
+
+// checkServable checks that this replica may serve the read, and that the shard has its keys.
+func (r *readCall) checkServable() error {
 	s := r.server
-	mapVersion, owned := s.state.Owned()
-	if !owned {
-		r.failNoSlots()
-		return false
+	if !r.resolved && s.servingTerm() == nil {
+		return ErrNotServing
+	}
+	if err := s.checkSlotsAssigned(); err != nil {
+		return err
 	}
 	for _, oid := range r.oids {
 		if !s.state.Owns(oid) {
-			r.failWrongShard(oid, mapVersion)
-			return false
+			return s.notOwnedError(oid)
 		}
 	}
-	return r.scan == nil || r.mayScan() && (r.isFeatureProbe() || r.checkShare(r.share))
+	switch {
+	case r.scan == nil:
+		return nil
+	case r.isFeatureProbe():
+		return s.checkFormat(history.FormatScans)
+	default:
+		return cmp.Or(s.checkFormat(history.FormatScans), s.checkShare(r.share))
+	}
 }
+
+// isShareless reports whether the read is a scan of an older client.
+func (r *readCall) isShareless() bool { return r.scan != nil && r.share == 0 && !r.isFeatureProbe() }
 
 // isFeatureProbe reports whether the read is the scan with which clerks test for atomic operations. They ignore its result.
 func (r *readCall) isFeatureProbe() bool {
@@ -136,12 +162,20 @@ func (r *readCall) isFeatureProbe() bool {
 // the barrier or for writers, so that validation refuses later writes at or below that timestamp.
 func (r *readCall) bindTerm() {
 	s := r.server
-	if r.term = s.servingTerm(); r.term == nil {
-		r.failNotServing()
+	if err := r.checkServable(); err != nil {
+		r.fail(err)
 		return
 	}
-	if !r.mayRead() || r.kind == asOf && r.yieldsToWriter() {
-		return
+	if r.isShareless() {
+		s.recordShareless()
+	}
+	r.term = s.servingTerm()
+	if writer := r.overtakenWriter(); writer.Found() {
+		r.recordBlocked(writer)
+		if r.mayWait(queueTimeout) {
+			r.await(writer, queueTimeout, r.bindTerm)
+			return
+		}
 	}
 	r.maxObserved = s.primary.MaxObserved()
 	if r.kind == asOf { // rule: RaiseFirst
@@ -189,33 +223,41 @@ func (r *readCall) awaitWriters() {
 		r.readPage()
 		return
 	}
-	if r.waitsInQueue() {
+	if r.claim != 0 && !r.enqueued {
+		r.reserveKeys()
+	}
+	if blocker := r.queueBlocker(); blocker.Found() {
+		r.waitInQueue(blocker)
 		return
 	}
-	var blockers []txn.Attempt
-	switch {
-	case r.kind == asOf:
-		blockers = s.primary.BlockersAt(r.oids, r.ts)
-	case r.readsUndecided():
-	case r.claim != 0:
-		blockers = s.primary.Undecided(r.oids)
-	default:
-		blockers = s.primary.Blockers(r.oids)
-	}
-	if len(blockers) == 0 {
+	writers := r.blockingWriters()
+	if len(writers) == 0 {
 		r.finish()
 		return
 	}
 	s.hot.waits(s.loop.Now(), r.contended())
-	if r.kind == forUpdate && r.claim != 0 {
-		r.awaitNewest(blockers, s.options.ReadWait, r.finish)
-		return
+	switch {
+	case r.kind != forUpdate:
+		r.awaitOrReturn(writers, r.finish)
+	case r.claim != 0:
+		r.awaitNewest(writers, s.options.ReadWait, r.finish)
+	default:
+		r.awaitDecisions(writers, s.options.ReadWait, r.finish, r.finish)
 	}
-	if r.kind == forUpdate {
-		r.awaitDecisions(blockers, s.options.ReadWait, r.finish, r.finish)
-		return
+}
+
+// blockingWriters returns the undecided transactions for which the read must wait.
+func (r *readCall) blockingWriters() []txn.Attempt {
+	switch primary := r.server.primary; {
+	case r.kind == asOf:
+		return primary.BlockersAt(r.oids, r.ts)
+	case r.readsUndecided():
+		return nil
+	case r.claim != 0:
+		return primary.Undecided(r.oids)
+	default:
+		return primary.Blockers(r.oids)
 	}
-	r.awaitOrReturn(blockers, r.finish)
 }
 
 // awaitOrReturn waits until the blockers are decided, and then calls resume. After a timeout it returns the read to the
@@ -226,7 +268,7 @@ func (r *readCall) awaitOrReturn(blockers []txn.Attempt, resume func()) {
 	// could block all its other requests to the shard.
 	giveUp := func() {
 		s.counters.readsReturned++
-		r.fail(pb.Code_CODE_DEADLINE, "the read is blocked by undecided transaction %v", blockers[0])
+		r.failf(pb.Code_CODE_DEADLINE, "the read is blocked by undecided transaction %v", blockers[0])
 	}
 	timeout := s.options.HandBackAfter
 	if s.terminator.anyOlderThan(blockers, timeout) && s.congested() {
@@ -258,6 +300,7 @@ func (r *readCall) finish() {
 		return
 	}
 	if r.needsTimestamp() {
+		r.awaitTimestamp()
 		return
 	}
 	values, size, composed, expires := make([]*pb.Value, len(r.oids)), 0, false, txn.Timestamp(0)
@@ -268,7 +311,8 @@ func (r *readCall) finish() {
 			return
 		}
 		if size += len(value.Value); size > s.options.ReplyBytesMax {
-			r.failArgument(&txn.LimitError{Name: "bytes of a read's values", Limit: uint64(s.options.ReplyBytesMax), Actual: uint64(size)})
+			limit := uint64(s.options.ReplyBytesMax)
+			r.fail(&txn.LimitError{Name: "bytes of a read's values", Limit: limit, Actual: uint64(size)})
 			return
 		}
 		values[i], composed, expires = valueOf(value), composed || value.Composed, minNonZero(expires, value.Expires)
@@ -353,28 +397,44 @@ func valueOf(value history.Value) *pb.Value {
 // Stale reads. Any replica whose resolved timestamp covers a snapshot can serve it, without a read barrier and without
 // recording read timestamps. Otherwise the primary serves it like any other snapshot.
 
-// beginAtAnyReplica serves a stale read from the applied state, or fails it if this backup is too far behind. It
-// returns false if the read must continue as a normal snapshot at the primary.
-func (r *readCall) beginAtAnyReplica() bool {
+// beginAtAnyReplica begins a stale read. A backup that is too far behind redirects it to the primary.
+func (r *readCall) beginAtAnyReplica() {
 	s := r.server
-	switch r.resolved = s.state.ReadableAt(r.ts); {
-	case !r.resolved && s.servingTerm() != nil:
-		s.resolver.activate() // so that backups can serve the next ones
-		if !r.estimated {
-			return false
-		}
-		// The timestamp may not have been issued, so the floor of the next term would not protect the read.
-		r.fail(pb.Code_CODE_UNAVAILABLE, "the coordinator issued no timestamp for the snapshot, and shard %d has not resolved the estimated one", s.options.Shard)
-	case !r.resolved:
-		r.failNotServing()
-	case !r.mayRead(): // the read has failed
-	case r.scan != nil:
-		page := s.primary.PageAt(*r.scan)
-		r.replyWith(func() *pb.Response { return pageOf(page, r.scan) })
-	default:
-		r.finish()
+	if r.resolved = s.state.ReadableAt(r.ts); r.resolved {
+		r.readResolved()
+		return
 	}
-	return true
+	if s.servingTerm() == nil {
+		r.failNotServing()
+		return
+	}
+	s.resolver.activate() // so that backups can serve the next ones
+	if r.estimated {
+		// The timestamp may not have been issued, so the floor of the next term would not protect the read.
+		r.failf(pb.Code_CODE_UNAVAILABLE,
+			"the coordinator issued no timestamp for the snapshot, and shard %d has not resolved the estimated one",
+			s.options.Shard)
+		return
+	}
+	r.beginAtPrimary()
+}
+
+// readResolved serves a stale read from the applied state.
+func (r *readCall) readResolved() {
+	s := r.server
+	if err := r.checkServable(); err != nil {
+		r.fail(err)
+		return
+	}
+	if r.scan == nil {
+		r.finish()
+		return
+	}
+	if r.isShareless() {
+		s.recordShareless()
+	}
+	page := s.primary.PageAt(*r.scan)
+	r.replyWith(func() *pb.Response { return pageOf(page, r.scan) })
 }
 
 // Expiry. A read without a timestamp compares TTLs with the largest timestamp that the primary has observed, which can
@@ -421,26 +481,6 @@ func (c *call) parseScan(request *pb.ScanRequest) (*readCall, error) {
 		r.kind, r.claim = forUpdate, request.GetClaim()
 	}
 	return r, scan.Range.Check()
-}
-
-// mayScan fails the request and returns false if the log format has no scans.
-func (c *call) mayScan() bool {
-	return c.requireFormat(history.FormatScans)
-}
-
-// requireFormat fails the request and returns false if the log format is older than needed.
-func (c *call) requireFormat(needed uint32) bool {
-	format := c.server.state.Format()
-	if format < needed {
-		c.fail(pb.Code_CODE_VERSION, "shard %d has log format %d, but this request needs format %d; run `viewline upgrade`",
-			c.server.options.Shard, format, needed)
-	}
-	return format >= needed
-}
-
-// mayUseAtomicOps fails the request and returns false if the log format has no atomic operations, conditions and TTLs.
-func (c *call) mayUseAtomicOps() bool {
-	return c.requireFormat(history.FormatAtomicOps)
 }
 
 // readPage reads one page and responds, or first waits for undecided writers.

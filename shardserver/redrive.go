@@ -95,18 +95,19 @@ func (r *redriver) unreachableShards(now time.Time) map[txn.ShardID]bool {
 // mayRedrive reports whether resending a commit can succeed now. Once per RedriveAge it lets one commit through to an
 // unreachable shard, as a probe.
 func (r *redriver) mayRedrive(participants []txn.ShardID, now time.Time) bool {
-	if slices.ContainsFunc(participants, func(shard txn.ShardID) bool {
+	return !slices.ContainsFunc(participants, func(shard txn.ShardID) bool {
 		at, unreachable := r.unreachable[shard]
 		return unreachable && now.Sub(at) < r.age
-	}) {
-		return false
-	}
+	})
+}
+
+// recordProbe postpones the next probe of the participants that are unreachable.
+func (r *redriver) recordProbe(participants []txn.ShardID, now time.Time) {
 	for _, shard := range participants {
 		if _, unreachable := r.unreachable[shard]; unreachable {
 			r.unreachable[shard] = now
 		}
 	}
-	return true
 }
 
 // scheduleRedrive schedules the next scan of the commits without an EndTxn.
@@ -153,6 +154,7 @@ func (t *terminator) redriveOne(commit history.Unended, now time.Time) bool {
 		return false
 	}
 	if r.mayRedrive(commit.Participants, now) {
+		r.recordProbe(commit.Participants, now)
 		t.begin(&termination{attempt: commit.Attempt, isRedrive: true}, commit.Participants)
 	}
 	return true

@@ -1,6 +1,7 @@
 package shardserver
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -10,7 +11,6 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
-	"github.com/viewline/viewline/txn/history"
 )
 
 // Handle serves one request without blocking. It calls respond exactly once, from any goroutine, possibly before Handle
@@ -26,15 +26,14 @@ func (s *Server) HandleFrom(caller service.Caller, request *pb.Request, deadline
 		server: s, caller: caller, deadline: deadline, respond: respond, bytes: callBytes, priority: txn.Timestamp(request.GetPriority()),
 		leaseExtension: time.Duration(request.GetLeaseMillis()) * time.Millisecond, reserveAll: request.GetReserveAll(),
 	}
-	work, err := c.parse(request)
+	work, parseErr := c.parse(request)
 	s.loop.Step(func() {
-		switch {
-		case !c.acquire() || c.failIfExpired(): // the request has failed
-		case err != nil:
-			c.failArgument(err)
-		default:
-			work.begin()
+		inFlight := c.addBytes(c.bytes)
+		if err := cmp.Or(s.checkRequestBytes(inFlight), c.checkDeadline(), parseErr); err != nil {
+			c.fail(err)
+			return
 		}
+		work.begin()
 	})
 }
 
@@ -103,18 +102,8 @@ const (
 	entryBytes = 64
 )
 
-// acquire charges a new request to Options.UnderWayBytesMax, and fails it if that is exceeded. Requests that end
-// transactions have a separate budget, or the requests that wait for them could starve them.
-func (c *call) acquire() bool {
-	if c.addBytes(c.bytes) <= c.server.options.UnderWayBytesMax {
-		return true
-	}
-	c.server.counters.overloaded++
-	c.fail(pb.Code_CODE_OVERLOADED, "more than %d bytes of requests are in flight", c.server.options.UnderWayBytesMax)
-	return false
-}
-
-// addBytes adjusts the request's budget and returns the new total.
+// addBytes adjusts the request's budget and returns the new total. Requests that end transactions have a separate
+// budget, or the requests that wait for them could starve them.
 func (c *call) addBytes(bytes int) (total int64) {
 	counter := &c.server.requestBytes
 	if c.endsTxn {
@@ -140,41 +129,45 @@ func (c *call) replyWith(response func() *pb.Response) {
 // replyVerdict responds with the verdict of an applied operation.
 func (c *call) replyVerdict(verdict *pb.Verdict) {
 	if verdict == nil {
-		c.fail(pb.Code_CODE_INTERNAL, "cannot decode the result of the operation")
+		c.failf(pb.Code_CODE_INTERNAL, "cannot decode the result of the operation")
 		return
 	}
 	c.reply(&pb.Response{Body: &pb.Response_Verdict{Verdict: verdict}})
-}
-
-func refusal(code pb.Code, format string, arguments ...any) *pb.Response {
-	return errorResponse(&pb.Error{Code: code, Message: fmt.Sprintf(format, arguments...)})
 }
 
 func errorResponse(message *pb.Error) *pb.Response {
 	return &pb.Response{Body: &pb.Response_Error{Error: message}}
 }
 
-func (c *call) fail(code pb.Code, format string, arguments ...any) {
-	c.reply(refusal(code, format, arguments...))
-}
-
-// failArgument fails a request that is invalid or exceeds a limit.
-func (c *call) failArgument(err error) {
-	var limit *txn.LimitError
-	if errors.As(err, &limit) {
-		c.reply(errorResponse(&pb.Error{
-			Code: pb.Code_CODE_LIMIT, Message: err.Error(), LimitName: limit.Name, Limit: limit.Limit, Actual: limit.Actual,
-		}))
+// fail responds with the error of a check or of parsing, and counts it.
+func (c *call) fail(err error) {
+	if errors.Is(err, ErrNotServing) {
+		c.failNotServing()
 		return
 	}
-	c.fail(pb.Code_CODE_INVALID_ARGUMENT, "%v", err)
+	s, message := c.server, errorMessage(err)
+	switch {
+	case message.GetCode() == pb.Code_CODE_OVERLOADED:
+		s.counters.overloaded++
+	case message.GetCode() == pb.Code_CODE_WRONG_SHARD:
+		s.counters.wrongShard++
+	case errors.Is(err, errDeadline):
+		s.counters.deadlines++
+	case errors.Is(err, errShareRequired):
+		s.recordShareless()
+	}
+	c.reply(errorResponse(message))
+}
+
+func (c *call) failf(code pb.Code, format string, arguments ...any) {
+	c.fail(errorf(code, format, arguments...))
 }
 
 // failNotServing fails a request that only a serving primary can handle, with a redirect to the current primary.
 func (c *call) failNotServing() {
 	replicator := c.server.loop.Replicator()
 	if replicator == nil {
-		c.fail(pb.Code_CODE_UNAVAILABLE, "the replica is not running")
+		c.failf(pb.Code_CODE_UNAVAILABLE, "the replica is not running")
 		return
 	}
 	options := &c.server.options
@@ -196,69 +189,15 @@ func (c *call) failNotServing() {
 func (c *call) failReplication(err error) {
 	switch {
 	case !replication.DidNotHappen(err):
-		c.fail(pb.Code_CODE_OUTCOME_UNKNOWN, "%v", err)
+		c.failf(pb.Code_CODE_OUTCOME_UNKNOWN, "%v", err)
 	case errors.Is(err, replication.ErrOverloaded):
-		c.server.counters.overloaded++
-		c.fail(pb.Code_CODE_OVERLOADED, "%v", err)
+		c.failf(pb.Code_CODE_OVERLOADED, "%v", err)
 	case errors.Is(err, replication.ErrTooLarge):
-		c.fail(pb.Code_CODE_LIMIT, "%v", err)
+		c.failf(pb.Code_CODE_LIMIT, "%v", err)
 	default:
 		c.failNotServing()
 	}
 }
 
-// failWrongShard fails a request for a key of another shard. mapVersion is the version of the shard map that assigned
-// this shard's slots.
-func (c *call) failWrongShard(oid string, mapVersion uint64) {
-	c.server.counters.wrongShard++
-	c.reply(errorResponse(&pb.Error{
-		Code: pb.Code_CODE_WRONG_SHARD, MapVersion: mapVersion,
-		Message: fmt.Sprintf("shard %d does not own key %.100q", c.server.options.Shard, oid),
-	}))
-}
-
-// checkShare fails a scan or watch and returns false unless the shard serves the slots that the client expects. The
-// client has chosen the shards by its map, and would otherwise miss keys without noticing.
-func (c *call) checkShare(share uint64) bool {
-	s := c.server
-	if share == 0 {
-		return c.allowShareless()
-	}
-	if share != s.state.Share() { // rule: Share
-		s.counters.wrongShard++
-		mapVersion, _ := s.state.Owned()
-		c.reply(errorResponse(&pb.Error{
-			Code: pb.Code_CODE_WRONG_SHARD, MapVersion: mapVersion,
-			Message: fmt.Sprintf("shard %d serves other slots than the client's map says; slots may be moving", s.options.Shard),
-		}))
-		return false
-	}
-	return true
-}
-
-// allowShareless handles a scan, watch or scanned range of an older client. Once slots can move, it fails the request and
-// returns false.
-func (c *call) allowShareless() bool {
-	s := c.server
-	s.lastShareless = s.loop.Now()
-	if s.sharesRequired || s.state.Format() >= history.FormatMoves { // rule: ShareRequired
-		c.fail(pb.Code_CODE_VERSION, "this client is too old to scan or watch a cluster whose slots can move: upgrade the client, not the cluster")
-		return false
-	}
-	return true
-}
-
-// failNoSlots fails a request because no slots have been assigned to the shard yet.
-func (c *call) failNoSlots() {
-	c.fail(pb.Code_CODE_UNAVAILABLE, "shard %d has no slots assigned yet", c.server.options.Shard)
-}
-
-// failIfExpired fails the request and returns true if its deadline has passed.
-func (c *call) failIfExpired() bool {
-	if c.deadline.IsZero() || c.server.loop.Now().Before(c.deadline) {
-		return false
-	}
-	c.server.counters.deadlines++
-	c.fail(pb.Code_CODE_DEADLINE, "request deadline exceeded")
-	return true
-}
+// recordShareless records that an older client scans or watches, so that `viewline upgrade --moves` can detect it.
+func (s *Server) recordShareless() { s.lastShareless = s.loop.Now() }

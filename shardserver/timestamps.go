@@ -92,24 +92,24 @@ func (t *timestamps) fetch(done func(txn.Timestamp, error)) {
 	})
 }
 
-// reserve charges a waiter to the budget of its reason. If that is exhausted, it rejects the request and returns false.
-func (t *timestamps) reserve(w *waiter) bool {
-	if t.waiting[w.reason] >= t.server.options.WaitsMax {
-		w.reject()
-		return false
+// charge counts a waiter against the budget of its reason, or returns an error if that is exhausted.
+func (t *timestamps) charge(reason waitReason) error {
+	if t.waiting[reason] >= t.server.options.WaitsMax {
+		return t.server.tooManyWaitsError(reason)
 	}
-	t.waiting[w.reason]++
-	return true
+	t.waiting[reason]++
+	return nil
 }
 
 // afterFetch ends a wait for a timestamp, with the error of the request to the coordinator.
 func (w *waiter) afterFetch(err error) {
-	switch {
-	case w.failIfExpired():
+	switch expired := w.checkDeadline(); {
+	case expired != nil:
+		w.fail(expired)
 	case err != nil && w.reason == waitExpiryCheck:
-		w.fail(pb.Code_CODE_UNAVAILABLE, "failed to fetch a timestamp to check whether a key has expired: %v", err)
+		w.failf(pb.Code_CODE_UNAVAILABLE, "failed to fetch a timestamp to check whether a key has expired: %v", err)
 	case err != nil:
-		w.fail(pb.Code_CODE_UNAVAILABLE, "failed to fetch a commit timestamp: %v", err)
+		w.failf(pb.Code_CODE_UNAVAILABLE, "failed to fetch a commit timestamp: %v", err)
 	default:
 		w.resume()
 	}
@@ -141,9 +141,13 @@ func (t *timestamps) awaitIssued(c *call, ts txn.Timestamp, resume func()) {
 	}
 	if t.server.loop.Replicator() == nil {
 		c.failNotServing()
-	} else if t.reserve(&w) {
-		t.bounds.add(boundWaiter{w, ts})
+		return
 	}
+	if err := t.charge(w.reason); err != nil {
+		c.fail(err)
+		return
+	}
+	t.bounds.add(boundWaiter{w, ts})
 }
 
 func (t *timestamps) refreshBound(batch []boundWaiter) {
@@ -158,10 +162,10 @@ func (t *timestamps) refreshBound(batch []boundWaiter) {
 				case w.ts <= bound:
 					w.resume()
 				case err != nil:
-					w.fail(pb.Code_CODE_UNAVAILABLE, "cannot verify that the coordinator issued the timestamp: %v", err)
+					w.failf(pb.Code_CODE_UNAVAILABLE, "cannot verify that the coordinator issued the timestamp: %v", err)
 				default:
 					s.counters.futureTimestamps++
-					w.fail(pb.Code_CODE_FUTURE_TIMESTAMP, "timestamp %d has not been issued; the known upper bound is %d", w.ts, bound)
+					w.failf(pb.Code_CODE_FUTURE_TIMESTAMP, "timestamp %d has not been issued; the known upper bound is %d", w.ts, bound)
 				}
 			}
 			t.bounds.done()
@@ -172,13 +176,17 @@ func (t *timestamps) refreshBound(batch []boundWaiter) {
 // assign fetches the timestamp of a commit, and then admits the commit.
 func (t *timestamps) assign(p *prepareCall) {
 	w := commitWaiter{waiter{call: p.call, reason: waitTimestamp, resume: p.admit}, p}
-	switch {
-	case t.server.servingTerm() == nil:
+	if t.server.servingTerm() == nil {
 		p.failNotServing()
-	case !t.reserve(&w.waiter): // rejected
-	case p.onePhase:
+		return
+	}
+	if err := t.charge(w.reason); err != nil {
+		p.fail(err)
+		return
+	}
+	if p.onePhase {
 		t.commits.add(w)
-	default:
+	} else {
 		t.assignCommon(w)
 	}
 }
@@ -248,7 +256,8 @@ func (t *timestamps) finishCommon(w commitWaiter, ts txn.Timestamp, err error) {
 // awaitCurrent suspends a read until it has a new timestamp.
 func (t *timestamps) awaitCurrent(c *call, resume func(txn.Timestamp)) {
 	w := &waiter{call: c, reason: waitExpiryCheck}
-	if !t.reserve(w) {
+	if err := t.charge(w.reason); err != nil {
+		c.fail(err)
 		return
 	}
 	t.fetch(func(ts txn.Timestamp, err error) {

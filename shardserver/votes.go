@@ -43,27 +43,27 @@ func newDeferredVotes(s *Server) *deferredVotes {
 	return v
 }
 
-// waitsInsteadOfDepending reports whether a retry waits for the undecided writers of the keys that it has read. If so,
-// proceed is called again.
+// avoidsDependencies reports whether a retry should wait for undecided writers instead of depending on them.
 //
 // An abort cascades from shard to shard through the clerks. A retry that joins the chain at a shard that the abort has
 // not reached yet aborts again, and that can repeat forever. So a transaction risks this only once at each shard. One
 // without a reservation, where that would be recorded, does not risk it.
-func (p *prepareCall) waitsInsteadOfDepending() bool {
-	s := p.server
-	if p.onePhase || !p.reservesAll() || p.awaitedDecisions || s.state.Format() < history.FormatDependencies {
+func (p *prepareCall) avoidsDependencies() bool {
+	if p.onePhase || !p.reservesAll() || !p.mayAwaitWriters() || p.server.state.Format() < history.FormatDependencies {
 		return false
 	}
-	if own := p.reservation(); own != nil && !own.Cascaded {
-		return false
-	}
-	var oids []string
+	own := p.reservation()
+	return own == nil || own.Cascaded
+}
+
+// undecidedReads returns the keys that the transaction has read and that earlier, undecided transactions write.
+func (p *prepareCall) undecidedReads() (oids []string) {
 	for i := range p.txn.Reads {
-		if oid := p.txn.Reads[i].OID; len(s.primary.UndecidedBelow([]string{oid}, p.txn.TS)) > 0 {
+		if oid := p.txn.Reads[i].OID; len(p.server.primary.UndecidedBelow([]string{oid}, p.txn.TS)) > 0 {
 			oids = append(oids, oid)
 		}
 	}
-	return len(oids) > 0 && p.waitsForDecisions(txn.Verdict{Reason: txn.ConflictWithPrepared, OIDs: oids})
+	return oids
 }
 
 // concernsDependencies reports whether the result of a PrepareTxn says that the attempt waits for a dependency, or has
@@ -121,7 +121,7 @@ func (p *prepareCall) replyVote(verdict txn.Verdict) {
 // clerk would retry the transaction, and a terminator could commit this attempt too.
 func (p *prepareCall) failWithoutVote() {
 	// rule: NoVoteIsUnknown
-	p.fail(pb.Code_CODE_OUTCOME_UNKNOWN, "the transaction has read the writes of another one, which is still undecided")
+	p.failf(pb.Code_CODE_OUTCOME_UNKNOWN, "the transaction has read the writes of another one, which is still undecided")
 }
 
 // failWhere fails the waiting requests that match, in timestamp order.

@@ -63,15 +63,16 @@ func (w *waiter) cancelAt(at time.Time) {
 // wake ends the wait. It resumes the request, or fails it if its deadline has passed.
 func (w *waiter) wake() {
 	w.server.stopTimer(&w.timer)
-	if !w.failIfExpired() {
-		w.resume()
+	if err := w.checkDeadline(); err != nil {
+		w.fail(err)
+		return
 	}
+	w.resume()
 }
 
-// reject fails the request because the budget of its reason, Options.WaitsMax, is exhausted.
-func (w *waiter) reject() {
-	w.server.counters.overloaded++
-	w.fail(pb.Code_CODE_OVERLOADED, "%d requests wait for %v", w.server.options.WaitsMax, w.reason)
+// tooManyWaitsError means that the budget of a reason, Options.WaitsMax, is exhausted.
+func (s *Server) tooManyWaitsError(reason waitReason) error {
+	return errorf(pb.Code_CODE_OVERLOADED, "%d requests wait for %v", s.options.WaitsMax, reason)
 }
 
 // awaitDecisions suspends a request until the blockers are decided, and then calls resume. After the timeout it calls timedOut
@@ -95,7 +96,7 @@ func (c *call) awaitBlockers(
 	s.lastBlockedID++
 	id := s.lastBlockedID
 	if !register(id, blockers) {
-		w.reject()
+		c.fail(s.tooManyWaitsError(waitDecision))
 		return
 	}
 	s.counters.waits++

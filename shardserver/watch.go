@@ -1,6 +1,7 @@
 package shardserver
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -86,18 +87,16 @@ func (w *watchCall) begin() {
 // start needs no read barrier: the changes up to the resolved timestamp are the same on every replica.
 func (w *watchCall) start() {
 	s := w.server
-	if s.servingTerm() == nil {
-		w.failNotServing()
+	// The slots change only with the term, which fails all watches, so one check suffices.
+	if err := cmp.Or(s.checkServing(), s.checkFormat(history.FormatScans), s.checkShare(w.share)); err != nil {
+		w.fail(err)
 		return
 	}
-	if _, owned := s.state.Owned(); !owned {
-		w.failNoSlots()
-		return
+	if w.share == 0 {
+		s.recordShareless()
 	}
 	w.setTimeout(s.longPollTimeout())
-	if w.requireFormat(history.FormatScans) && w.checkShare(w.share) { // the slots change only with the term, which fails all watches
-		w.poll(false)
-	}
+	w.poll(false)
 }
 
 // longPollTimeout returns how long a watch request may wait. Its client resumes from the last response after a reconnect
@@ -253,7 +252,9 @@ func (x *watchIndex) serveWoken() {
 		}
 		w := x.woken[0]
 		x.woken[0], x.woken = nil, x.woken[1:]
-		if !w.failIfExpired() {
+		if err := w.checkDeadline(); err != nil {
+			w.fail(err)
+		} else {
 			steps += 1 + w.poll(false)
 		}
 	}
