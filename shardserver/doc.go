@@ -18,7 +18,7 @@
 //
 //  1. Server.Handle (request.go) parses the request outside the event loop.
 //  2. If the commit has no timestamp, timestamps.assign (timestamps.go) fetches one from the coordinator.
-//  3. prepareCall.admit (commit.go) validates the transaction with history.Primary, and proposes it (propose.go).
+//  3. prepareCall.admit (admit.go) validates the transaction with history.Primary, and proposes it (propose.go).
 //  4. Every replica applies the operation (apply.go), which resumes the requests that waited for it.
 //  5. prepareCall.finish responds with the result. If the transaction has read undecided writes, its vote waits for
 //     their commit (votes.go).
