@@ -33,27 +33,28 @@ type admissionLimiter struct {
 	idle     chan struct{} // closed once the limiter is closed and has no permits
 }
 
-func newAdmissionLimiter(most int, router *route.Router) *admissionLimiter {
+func newAdmissionLimiter(limit int, router *route.Router) *admissionLimiter {
 	return &admissionLimiter{
-		limit: most, router: router, used: map[txn.ShardID]int{}, deferred: map[txn.ShardID]txn.Attempt{}, idle: make(chan struct{}),
+		limit: limit, router: router,
+		used: map[txn.ShardID]int{}, deferred: map[txn.ShardID]txn.Attempt{}, idle: make(chan struct{}),
 	}
 }
 
 // acquire returns a permit for a machine that involves these shards; the caller must end it. The error is ErrClosed, or
 // an ErrOverloaded that names the full shards and wraps the context's cause if that has ended.
-func (r *admissionLimiter) acquire(ctx context.Context, shards []txn.ShardID) (*permit, error) {
+func (l *admissionLimiter) acquire(ctx context.Context, shards []txn.ShardID) (*permit, error) {
 	for {
-		admitted, full, err := r.tryAcquire(shards)
+		admitted, full, err := l.tryAcquire(shards)
 		if admitted != nil || err != nil {
 			return admitted, err
 		}
 		// A reachable shard will soon have capacity again; an unreachable one will not.
 		for _, f := range full {
-			if r.router.Unreachable(uint32(f.shard)) {
+			if l.router.Unreachable(uint32(f.shard)) {
 				return nil, fmt.Errorf("%w: %d earlier commits are pending at shard %d, which is unreachable", ErrOverloaded, f.used, f.shard)
 			}
 		}
-		if err := env.Sleep(ctx, r.router.Env(), admissionRetryInterval); err != nil {
+		if err := env.Sleep(ctx, l.router.Env(), admissionRetryInterval); err != nil {
 			err = fmt.Errorf("%w: %w", err, ErrOverloaded)
 			for _, f := range full {
 				err = fmt.Errorf("%w: %d earlier commits are pending at shard %d", err, f.used, f.shard)
@@ -70,73 +71,73 @@ type fullShard struct {
 }
 
 // tryAcquire returns a permit, or the shards that are at their limit.
-func (r *admissionLimiter) tryAcquire(shards []txn.ShardID) (admitted *permit, full []fullShard, err error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.closed {
+func (l *admissionLimiter) tryAcquire(shards []txn.ShardID) (admitted *permit, full []fullShard, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed {
 		return nil, nil, ErrClosed
 	}
 	for _, shard := range shards {
-		if taken := r.used[shard]; taken >= r.limit {
+		if taken := l.used[shard]; taken >= l.limit {
 			full = append(full, fullShard{shard, taken})
 		}
 	}
 	if len(full) > 0 {
 		return nil, full, nil
 	}
-	admitted = &permit{limiter: r, index: len(r.permits), woken: make(chan struct{}, 1)}
+	admitted = &permit{limiter: l, index: len(l.permits), woken: make(chan struct{}, 1)}
 	admitted.shards = admitted.first[:0]
-	r.permits = append(r.permits, admitted)
+	l.permits = append(l.permits, admitted)
 	return admitted, nil, nil
 }
 
 // allowDeferral reports whether a shard may delay its response to the CommitTxn of an attempt. It may not if Close or
 // a new commit could have to wait for that response.
-func (r *admissionLimiter) allowDeferral(shard txn.ShardID, attempt txn.Attempt) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	allowed := !r.closed && r.used[shard] < r.limit/2
+func (l *admissionLimiter) allowDeferral(shard txn.ShardID, attempt txn.Attempt) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	allowed := !l.closed && l.used[shard] < l.limit/2
 	if allowed {
-		r.deferred[shard] = attempt
+		l.deferred[shard] = attempt
 	}
 	return allowed
 }
 
 // takeDeferred returns one commit for each shard that may still be deferring some, in ascending order of shard.
-func (r *admissionLimiter) takeDeferred() (commits []commit.Send) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, shard := range slices.Sorted(maps.Keys(r.deferred)) {
-		if r.used[shard] > 0 {
-			commits = append(commits, commit.Send{Kind: commit.CommitTxn, Shard: shard, Attempt: r.deferred[shard]})
+func (l *admissionLimiter) takeDeferred() (commits []commit.Send) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, shard := range slices.Sorted(maps.Keys(l.deferred)) {
+		if l.used[shard] > 0 {
+			commits = append(commits, commit.Send{Kind: commit.CommitTxn, Shard: shard, Attempt: l.deferred[shard]})
 		}
 	}
-	clear(r.deferred)
+	clear(l.deferred)
 	return commits
 }
 
 // close stops admitting machines. The channel idle is closed when all permits have ended.
-func (r *admissionLimiter) close() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.closed {
-		r.closed = true
-		r.signal()
+func (l *admissionLimiter) close() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.closed {
+		l.closed = true
+		l.signal()
 	}
 }
 
-func (r *admissionLimiter) signal() {
-	if r.closed && len(r.permits) == 0 {
-		close(r.idle)
+func (l *admissionLimiter) signal() {
+	if l.closed && len(l.permits) == 0 {
+		close(l.idle)
 	}
 }
 
 // wake notifies all callers that the clerk's connections are closed.
-func (r *admissionLimiter) wake() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, s := range r.permits {
-		s.wake()
+func (l *admissionLimiter) wake() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, p := range l.permits {
+		p.wake()
 	}
 }
 
@@ -152,64 +153,64 @@ type permit struct {
 }
 
 // wait blocks the caller until it is woken. It returns false if ctx has ended or the clerk's connections are closed.
-func (s *permit) wait(ctx context.Context) bool {
-	_, goesOn := env.Receive(ctx, s.limiter.router.Env(), s.woken)
-	return goesOn && !s.limiter.router.Closed()
+func (p *permit) wait(ctx context.Context) bool {
+	_, alive := env.Receive(ctx, p.limiter.router.Env(), p.woken)
+	return alive && !p.limiter.router.Closed()
 }
 
-func (s *permit) wake() {
+func (p *permit) wake() {
 	select {
-	case s.woken <- struct{}{}:
+	case p.woken <- struct{}{}:
 	default:
 	}
 }
 
 // count adjusts the usage of these shards.
-func (s *permit) count(change int, shards ...txn.ShardID) {
-	if !s.detached {
+func (p *permit) count(change int, shards ...txn.ShardID) {
+	if !p.detached {
 		return
 	}
-	s.limiter.mu.Lock()
-	defer s.limiter.mu.Unlock()
+	p.limiter.mu.Lock()
+	defer p.limiter.mu.Unlock()
 	for _, shard := range shards {
-		if s.limiter.used[shard] += change; s.limiter.used[shard] == 0 {
-			delete(s.limiter.used, shard)
+		if p.limiter.used[shard] += change; p.limiter.used[shard] == 0 {
+			delete(p.limiter.used, shard)
 		}
 	}
 }
 
 // awaitShard records a request that the machine retries until the shard responds.
-func (s *permit) awaitShard(shard txn.ShardID) {
-	if !slices.Contains(s.shards, shard) {
-		s.shards = append(s.shards, shard)
-		s.count(1, shard)
+func (p *permit) awaitShard(shard txn.ShardID) {
+	if !slices.Contains(p.shards, shard) {
+		p.shards = append(p.shards, shard)
+		p.count(1, shard)
 	}
 }
 
 // release records that the machine has no request pending at a shard.
-func (s *permit) release(shard txn.ShardID) {
-	if i := slices.Index(s.shards, shard); i >= 0 {
-		s.shards = slices.Delete(s.shards, i, i+1)
-		s.count(-1, shard)
+func (p *permit) release(shard txn.ShardID) {
+	if i := slices.Index(p.shards, shard); i >= 0 {
+		p.shards = slices.Delete(p.shards, i, i+1)
+		p.count(-1, shard)
 	}
 }
 
 // detach wakes the caller for its outcome, and starts counting against the limit.
-func (s *permit) detach() {
-	s.wake()
-	s.detached = true
-	s.count(1, s.shards...)
+func (p *permit) detach() {
+	p.wake()
+	p.detached = true
+	p.count(1, p.shards...)
 }
 
 // end is called when the machine is done.
-func (s *permit) end() {
-	s.count(-1, s.shards...)
-	s.shards = nil
-	s.limiter.mu.Lock()
-	defer s.limiter.mu.Unlock()
-	last := len(s.limiter.permits) - 1
-	s.limiter.permits[s.index] = s.limiter.permits[last]
-	s.limiter.permits[s.index].index = s.index
-	s.limiter.permits[last], s.limiter.permits = nil, s.limiter.permits[:last]
-	s.limiter.signal()
+func (p *permit) end() {
+	p.count(-1, p.shards...)
+	p.shards = nil
+	p.limiter.mu.Lock()
+	defer p.limiter.mu.Unlock()
+	last := len(p.limiter.permits) - 1
+	p.limiter.permits[p.index] = p.limiter.permits[last]
+	p.limiter.permits[p.index].index = p.index
+	p.limiter.permits[last], p.limiter.permits = nil, p.limiter.permits[:last]
+	p.limiter.signal()
 }

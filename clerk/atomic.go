@@ -28,9 +28,9 @@ func (t *Txn) Add(oid string, n int64) error { return t.number(oid, txn.Add, n) 
 // ErrBounds means that the sum of AddWithin would be out of bounds. Nothing was added.
 var ErrBounds = errors.New("clerk: out of bounds")
 
-// AddWithin adds n to a key's value and returns the sum, if that is between least and most inclusive. Otherwise it
+// AddWithin adds n to a key's value and returns the sum, if that is between lower and upper inclusive. Otherwise it
 // returns ErrBounds and adds nothing. It reads the key, so it conflicts with concurrent writers.
-func (t *Txn) AddWithin(ctx context.Context, oid string, n, least, most int64) (sum int64, err error) {
+func (t *Txn) AddWithin(ctx context.Context, oid string, n, lower, upper int64) (sum int64, err error) {
 	values, err := t.GetMulti(ctx, oid)
 	if err != nil {
 		return 0, err
@@ -40,9 +40,9 @@ func (t *Txn) AddWithin(ctx context.Context, oid string, n, least, most int64) (
 	if !fits {
 		return 0, &UnfitError{OID: oid, Change: change, Found: values[0].Bytes}
 	}
-	if sum, _ = txn.Number(result); sum < least || sum > most {
+	if sum, _ = txn.Number(result); sum < lower || sum > upper {
 		return 0, fmt.Errorf("%w: %s would become %d, outside the range %d to %d",
-			ErrBounds, keytext.Quote(oid), sum, least, most)
+			ErrBounds, keytext.Quote(oid), sum, lower, upper)
 	}
 	return sum, t.Add(oid, n)
 }
@@ -69,13 +69,13 @@ func (t *Txn) SetIfAbsent(oid string, value []byte) error {
 
 // PutFor is Put with a time to live, which counts from the transaction's timestamp and is rounded up to a millisecond.
 // The key expires at the same timestamp for every reader. A later Put clears the expiry; atomic operations keep it.
-func (t *Txn) PutFor(oid string, value []byte, lasts time.Duration) error {
-	return t.writeFor(txn.WriteEntry{OID: oid, Kind: txn.Put, Value: value}, lasts)
+func (t *Txn) PutFor(oid string, value []byte, ttl time.Duration) error {
+	return t.writeFor(txn.WriteEntry{OID: oid, Kind: txn.Put, Value: value}, ttl)
 }
 
 // SetIfAbsentFor is SetIfAbsent with a time to live, as in PutFor. An existing key keeps its own expiry.
-func (t *Txn) SetIfAbsentFor(oid string, value []byte, lasts time.Duration) error {
-	return t.writeFor(txn.WriteEntry{OID: oid, Kind: txn.SetIfAbsent, Value: value}, lasts)
+func (t *Txn) SetIfAbsentFor(oid string, value []byte, ttl time.Duration) error {
+	return t.writeFor(txn.WriteEntry{OID: oid, Kind: txn.SetIfAbsent, Value: value}, ttl)
 }
 
 // PutUntil is PutFor with an absolute expiry of millisecond precision, such as Object.Expires. If that has passed when
@@ -91,16 +91,16 @@ func (t *Txn) PutUntil(oid string, value []byte, expires txn.Timestamp) error {
 	return t.add(txn.WriteEntry{OID: oid, Kind: txn.Put, Value: value, Until: expires})
 }
 
-func (t *Txn) writeFor(entry txn.WriteEntry, lasts time.Duration) error {
+func (t *Txn) writeFor(entry txn.WriteEntry, ttl time.Duration) error {
 	if err := t.enter(); err != nil {
 		return err
 	}
 	defer t.leave()
-	if lasts <= 0 {
+	if ttl <= 0 {
 		return t.poison(fmt.Errorf("%w: %s has a time to live of %v; it must be positive",
-			ErrExpiry, keytext.Quote(entry.OID), lasts))
+			ErrExpiry, keytext.Quote(entry.OID), ttl))
 	}
-	entry.Lasts = uint64((lasts-1)/time.Millisecond) + 1
+	entry.Lasts = uint64((ttl-1)/time.Millisecond) + 1
 	return t.add(entry)
 }
 
@@ -110,8 +110,8 @@ func (c *Clerk) Add(ctx context.Context, oid string, n int64) error {
 }
 
 // AddWithin is Txn.AddWithin in its own transaction.
-func (c *Clerk) AddWithin(ctx context.Context, oid string, n, least, most int64) (sum int64, err error) {
-	return Do(ctx, c, func(t *Txn) (int64, error) { return t.AddWithin(ctx, oid, n, least, most) })
+func (c *Clerk) AddWithin(ctx context.Context, oid string, n, lower, upper int64) (sum int64, err error) {
+	return Do(ctx, c, func(t *Txn) (int64, error) { return t.AddWithin(ctx, oid, n, lower, upper) })
 }
 
 // Append is Txn.Append in its own transaction.
@@ -120,8 +120,8 @@ func (c *Clerk) Append(ctx context.Context, oid string, value []byte) error {
 }
 
 // PutFor is Txn.PutFor in its own transaction.
-func (c *Clerk) PutFor(ctx context.Context, oid string, value []byte, lasts time.Duration) error {
-	return c.Update(ctx, func(t *Txn) error { return t.PutFor(oid, value, lasts) })
+func (c *Clerk) PutFor(ctx context.Context, oid string, value []byte, ttl time.Duration) error {
+	return c.Update(ctx, func(t *Txn) error { return t.PutFor(oid, value, ttl) })
 }
 
 // mergeWrites returns one write that is equivalent to two consecutive writes of a key, or the second if there is none.

@@ -42,7 +42,7 @@ func TestAtomicOperationsSendNoRead(t *testing.T) {
 		require.NoError(t, errors.Join(c.Add(t.Context(), "n", -3), c.Append(t.Context(), "log", []byte("!")), c.PutFor(t.Context(), "n2", nil, time.Second)))
 		require.Equal(t, "40", string(s.objects["n"].value))
 		require.Equal(t, "lineline!", string(s.objects["log"].value))
-		require.Equal(t, 2*time.Second, s.lasting("n2"))
+		require.Equal(t, 2*time.Second, s.expiresAfter("n2"))
 	})
 }
 
@@ -236,11 +236,11 @@ func TestInvalidAtomicOperations(t *testing.T) {
 
 // TestExpiryRoundsUp: a key with a very short TTL still exists briefly.
 func TestExpiryRoundsUp(t *testing.T) {
-	for lasts, want := range map[time.Duration]uint64{
+	for ttl, want := range map[time.Duration]uint64{
 		1: 1, time.Millisecond: 1, time.Millisecond + 1: 2, 10 * time.Second: 10_000, math.MaxInt64: 9_223_372_036_855,
 	} {
 		tx := unconnected().Begin()
-		require.NoError(t, tx.PutFor("a", nil, lasts))
+		require.NoError(t, tx.PutFor("a", nil, ttl))
 		write, _ := tx.writes.get("a")
 		require.Equal(t, want, write.Lasts)
 	}

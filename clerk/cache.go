@@ -28,11 +28,11 @@ type cache struct {
 	list    list.List                // of *readValue, most recently used first
 }
 
-func newCache(most int) *cache {
-	if most == 0 {
+func newCache(limit int) *cache {
+	if limit == 0 {
 		return nil
 	}
-	return &cache{capacity: most, entries: map[string]*list.Element{}}
+	return &cache{capacity: limit, entries: map[string]*list.Element{}}
 }
 
 func (r *readValue) cachedBytes() int { return cacheEntryOverhead + len(r.entry.OID) + len(r.value) }
@@ -163,27 +163,27 @@ type stalenessLevels [1024]atomic.Uint32
 
 const stalenessLevelMax = 7
 
-func (c *stalenessLevels) slot(oid string) *atomic.Uint32 {
+func (l *stalenessLevels) slot(oid string) *atomic.Uint32 {
 	hash := uint32(2166136261) // FNV-1a
 	for i := range len(oid) {
 		hash = (hash ^ uint32(oid[i])) * 16777619
 	}
-	return &c[hash%uint32(len(c))]
+	return &l[hash%uint32(len(l))]
 }
 
 // sample decides whether a read of a key uses the cache.
-func (c *stalenessLevels) sample(oid string, e env.Env) bool {
-	level := c.slot(oid).Load()
+func (l *stalenessLevels) sample(oid string, e env.Env) bool {
+	level := l.slot(oid).Load()
 	return level == 0 || e.Uint64()%(1<<level) == 0
 }
 
-func (c *stalenessLevels) raise(oid string) {
-	slot := c.slot(oid)
+func (l *stalenessLevels) raise(oid string) {
+	slot := l.slot(oid)
 	slot.Store(min(slot.Load()+4, stalenessLevelMax))
 }
 
-func (c *stalenessLevels) lower(oid string) {
-	slot := c.slot(oid)
+func (l *stalenessLevels) lower(oid string) {
+	slot := l.slot(oid)
 	if level := slot.Load(); level > 0 {
 		slot.Store(level - 1)
 	}

@@ -105,11 +105,11 @@ func TestStaleCacheEntriesCauseARetry(t *testing.T) {
 
 			c.cache.forget("a")
 			s.overtake("a", "good")
-			mine, runs := errors.New("it is not good"), 0
+			own, runs := errors.New("it is not good"), 0
 			check := func(tx *Txn) error {
 				runs++
 				if value, err := tx.Get(t.Context(), "a"); err != nil || string(value) != "good" {
-					return errors.Join(err, mine)
+					return errors.Join(err, own)
 				}
 				return nil
 			}
@@ -117,7 +117,7 @@ func TestStaleCacheEntriesCauseARetry(t *testing.T) {
 			require.Equal(t, 2, runs)
 			c.cache.forget("a")
 			s.overtake("a", "bad")
-			require.ErrorIs(t, c.Update(t.Context(), check), mine)
+			require.ErrorIs(t, c.Update(t.Context(), check), own)
 			require.Equal(t, 4, runs, "the first run read the stale value")
 		}
 	})
@@ -208,7 +208,7 @@ func TestCacheOfAWriteThatKeepsItsExpiry(t *testing.T) {
 		s, c := startCached(t)
 		s.objects["a"] = stored{value: []byte("1"), version: 1, expires: 5000}
 		require.NoError(t, c.Update(t.Context(), func(tx *Txn) error { return errors.Join(tx.Add("a", 1), tx.Max("a", 7), tx.Put("b", nil)) }))
-		require.Equal(t, 5*time.Second, s.lasting("a"))
+		require.Equal(t, 5*time.Second, s.expiresAfter("a"))
 		require.Len(t, c.cache.entries, 1)
 	})
 }
@@ -219,20 +219,22 @@ func valueFor(oid string, size int) readValue {
 
 // TestUncacheableValues: such a value also evicts the key's previous entry.
 func TestUncacheableValues(t *testing.T) {
-	const most = 1000
-	unprinted, expiring := valueFor("a", 1), valueFor("a", 1)
-	unprinted.entry.Printed, expiring.expires = false, 5
+	const limit = 1000
+	noFingerprint, expiring := valueFor("a", 1), valueFor("a", 1)
+	noFingerprint.entry.Printed, expiring.expires = false, 5
 	for name, bring := range map[string]func(*cache){
 		"a value that expires":      func(c *cache) { c.addRead(expiring) },
-		"one without a fingerprint": func(c *cache) { c.addRead(unprinted) },
-		"a value that is too large": func(c *cache) { c.addRead(valueFor("a", most)) },
+		"one without a fingerprint": func(c *cache) { c.addRead(noFingerprint) },
+		"a value that is too large": func(c *cache) { c.addRead(valueFor("a", limit)) },
 		"a put that expires":        func(c *cache) { c.addWrites(5, []txn.WriteEntry{{OID: "a", Kind: txn.Put, Lasts: 1}}) },
-		"a put too large":           func(c *cache) { c.addWrites(5, []txn.WriteEntry{{OID: "a", Kind: txn.Put, Value: make([]byte, most)}}) },
-		"a delete":                  func(c *cache) { c.addWrites(5, []txn.WriteEntry{{OID: "a", Kind: txn.Delete}}) },
-		"a change":                  func(c *cache) { c.addWrites(5, []txn.WriteEntry{{OID: "a", Kind: txn.Add, Value: []byte("1")}}) },
+		"a put too large": func(c *cache) {
+			c.addWrites(5, []txn.WriteEntry{{OID: "a", Kind: txn.Put, Value: make([]byte, limit)}})
+		},
+		"a delete": func(c *cache) { c.addWrites(5, []txn.WriteEntry{{OID: "a", Kind: txn.Delete}}) },
+		"a change": func(c *cache) { c.addWrites(5, []txn.WriteEntry{{OID: "a", Kind: txn.Add, Value: []byte("1")}}) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newCache(most)
+			c := newCache(limit)
 			c.put(valueFor("a", 1))
 			bring(c)
 			_, found := c.get("a", env.Machine())

@@ -131,6 +131,6 @@ func (c *Clerk) afterDelay(millis uint32, do func()) {
 }
 
 // backoff sleeps for a random time up to limit. It returns the context's cause if the context ends first.
-func (c *Clerk) backoff(ctx context.Context, most time.Duration) error {
-	return env.Sleep(ctx, c.env, time.Duration(c.env.Uint64()%uint64(most))+1)
+func (c *Clerk) backoff(ctx context.Context, limit time.Duration) error {
+	return env.Sleep(ctx, c.env, time.Duration(c.env.Uint64()%uint64(limit))+1)
 }

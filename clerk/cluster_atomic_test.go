@@ -88,14 +88,14 @@ func testAddWithin(t *testing.T, c *cluster.Cluster) {
 
 // testCompareAndSet: many clients increment a number with CompareAndSet. Exactly one succeeds for each expected value.
 func testCompareAndSet(t *testing.T, c *cluster.Cluster) {
-	const callers, most = 4, 60
-	won := make([]atomic.Int64, most)
+	const callers, limit = 4, 60
+	won := make([]atomic.Int64, limit)
 	var work sync.WaitGroup
 	for range callers {
 		connected := clustertest.Clerk(t, c)
 		work.Go(func() {
 			var old []byte
-			for n := 0; n < most; {
+			for n := 0; n < limit; {
 				err := connected.CompareAndSet(within(t), "cas", old, []byte(strconv.Itoa(n+1)))
 				var other *clerk.ConditionError
 				if err == nil {
@@ -119,7 +119,7 @@ func testCompareAndSet(t *testing.T, c *cluster.Cluster) {
 
 // testLease: in serial order a lease has one holder at a time, although no holder releases it.
 func testLease(t *testing.T, c *cluster.Cluster) {
-	const lasts = 5 * time.Millisecond
+	const ttl = 5 * time.Millisecond
 	var mu sync.Mutex
 	var taken []txn.Timestamp
 	var work sync.WaitGroup
@@ -128,7 +128,7 @@ func testLease(t *testing.T, c *cluster.Cluster) {
 		work.Go(func() {
 			for n := 0; n < 10; {
 				held, err := clerk.Do(within(t), connected, func(tx *clerk.Txn) (*clerk.Txn, error) {
-					return tx, errors.Join(tx.Expect("lease", nil), tx.PutFor("lease", []byte("mine"), lasts))
+					return tx, errors.Join(tx.Expect("lease", nil), tx.PutFor("lease", []byte("mine"), ttl))
 				})
 				if errors.Is(err, clerk.ErrCondition) {
 					continue
@@ -147,18 +147,18 @@ func testLease(t *testing.T, c *cluster.Cluster) {
 	work.Wait()
 	slices.Sort(taken)
 	for i := range taken[1:] {
-		require.GreaterOrEqual(t, taken[i+1], taken[i]+txn.TimestampAt(uint64(lasts.Milliseconds())))
+		require.GreaterOrEqual(t, taken[i+1], taken[i]+txn.TimestampAt(uint64(ttl.Milliseconds())))
 	}
 }
 
-// testMixedChanges covers operations on one key that cannot be merged, the key's expiry, and an update that read the
+// testMixedAtomicOps covers operations on one key that cannot be merged, the key's expiry, and an update that read the
 // key before it expired.
-func testMixedChanges(t *testing.T, c *cluster.Cluster) {
+func testMixedAtomicOps(t *testing.T, c *cluster.Cluster) {
 	connected := clustertest.Clerk(t, c)
 	var value []byte
-	for lasts := 200 * time.Millisecond; string(value) != "7"; lasts *= 2 { // on a busy machine it may expire before it is changed
-		require.Less(t, lasts, time.Minute, "it is %q", value)
-		require.NoError(t, connected.PutFor(within(t), "mixed", []byte("5"), lasts))
+	for ttl := 200 * time.Millisecond; string(value) != "7"; ttl *= 2 { // on a busy machine it may expire before it is changed
+		require.Less(t, ttl, time.Minute, "it is %q", value)
+		require.NoError(t, connected.PutFor(within(t), "mixed", []byte("5"), ttl))
 		require.NoError(t, connected.Update(within(t), func(tx *clerk.Txn) error { return errors.Join(tx.Add("mixed", 3), tx.Min("mixed", 7)) }))
 		value, _ = connected.Get(within(t), "mixed")
 	}
@@ -170,7 +170,7 @@ func testMixedChanges(t *testing.T, c *cluster.Cluster) {
 			require.Eventually(t, func() bool {
 				_, err := connected.Get(within(t), "mixed")
 				return errors.Is(err, clerk.ErrNotFound) && time.Since(began) > 150*time.Millisecond
-			}, patience, time.Millisecond)
+			}, testTimeout, time.Millisecond)
 			require.NoError(t, tx.Put("mixed/seen", nil))
 		}
 		return err
@@ -179,8 +179,8 @@ func testMixedChanges(t *testing.T, c *cluster.Cluster) {
 	require.ErrorIs(t, err, clerk.ErrNotFound, "what was read had expired when the transaction committed")
 }
 
-// testChangeErrors: a real shard's rejection of an atomic operation is reported with the correct cause.
-func testChangeErrors(t *testing.T, c *cluster.Cluster) {
+// testAtomicOpErrors: a real shard's rejection of an atomic operation is reported with the correct cause.
+func testAtomicOpErrors(t *testing.T, c *cluster.Cluster) {
 	connected := clustertest.Clerk(t, c)
 	require.NoError(t, connected.Put(within(t), "word", []byte("cheap")))
 	err := connected.Update(within(t), func(tx *clerk.Txn) error { return errors.Join(tx.Put("word/other", nil), tx.Add("word", 1)) })

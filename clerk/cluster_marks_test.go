@@ -23,9 +23,9 @@ import (
 // watchSlowUplink is a connection that sends 10 Mbit/s.
 type watchSlowUplink struct{ net.Conn }
 
-func (c watchSlowUplink) Write(data []byte) (int, error) {
+func (u watchSlowUplink) Write(data []byte) (int, error) {
 	time.Sleep(time.Duration(len(data)) * 800 * time.Nanosecond)
-	return c.Conn.Write(data)
+	return u.Conn.Write(data)
 }
 
 // watchEvery calls a function in the background until the test ends.

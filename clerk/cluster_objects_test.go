@@ -13,8 +13,9 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// testObjects: a key's value and expiry can be read and written back, which preserves the expiry to the millisecond.
-func testObjects(t *testing.T, c *cluster.Cluster) {
+// testCopyWithExpiry: a key's value and expiry can be read and written back, which preserves the expiry to the
+// millisecond.
+func testCopyWithExpiry(t *testing.T, c *cluster.Cluster) {
 	connected := clustertest.Clerk(t, c)
 	require.NoError(t, connected.Put(within(t), "objects/old", []byte("old")))
 	require.NoError(t, connected.PutFor(within(t), "objects/short", []byte("short"), time.Hour))

@@ -19,12 +19,12 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// patience is the timeout for operations that normally take much less time.
-const patience = 30 * time.Second
+// testTimeout is the timeout for operations that normally take much less time.
+const testTimeout = 30 * time.Second
 
 func within(t *testing.T) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -51,11 +51,11 @@ func testOnACluster(t *testing.T, c *cluster.Cluster) {
 		{"values", testValues},
 		{"the function's own error", testOwnError},
 		{"snapshots", testSnapshots},
-		{"reruns on conflict", testReruns},
+		{"retries on conflict", testRetries},
 		{"a conflict with Begin and Commit", testConflict},
 		{"write skew", testWriteSkew},
 		{"blind writes do not conflict", testBlindWrites},
-		{"transfers between shards", testMoney},
+		{"transfers between shards", testTransfers},
 		{"many pages", testManyPages},
 		{"a queue", testQueue},
 		{"a cache", testCache},
@@ -64,10 +64,10 @@ func testOnACluster(t *testing.T, c *cluster.Cluster) {
 		{"adding within bounds", testAddWithin},
 		{"compare and set", testCompareAndSet},
 		{"a lease", testLease},
-		{"mixed changes", testMixedChanges},
-		{"errors of atomic operations", testChangeErrors},
+		{"mixed atomic operations", testMixedAtomicOps},
+		{"errors of atomic operations", testAtomicOpErrors},
 		{"deleting a range", testDeleteRange},
-		{"copies of keys", testObjects},
+		{"copies of keys", testCopyWithExpiry},
 		{"watches", testWatch},
 		{"the largest transactions", testLargest},
 		{"an ended context", testEndedContext},
@@ -108,17 +108,17 @@ func testValues(t *testing.T, c *cluster.Cluster) {
 
 func testOwnError(t *testing.T, c *cluster.Cluster) {
 	connected := clustertest.Clerk(t, c)
-	mine := errors.New("mine")
+	own := errors.New("mine")
 	runs := 0
 	err := connected.Update(within(t), func(tx *clerk.Txn) error {
 		runs++
-		return errors.Join(tx.Put("own", nil), mine)
+		return errors.Join(tx.Put("own", nil), own)
 	})
-	require.ErrorIs(t, err, mine)
+	require.ErrorIs(t, err, own)
 	require.Equal(t, 1, runs)
 	_, err = connected.Get(within(t), "own")
 	require.ErrorIs(t, err, clerk.ErrNotFound)
-	require.ErrorIs(t, connected.View(within(t), func(*clerk.Snapshot) error { return mine }), mine)
+	require.ErrorIs(t, connected.View(within(t), func(*clerk.Snapshot) error { return own }), own)
 
 	// An error that is based on stale reads is not returned: the function is retried.
 	runs = 0
@@ -165,7 +165,7 @@ func testSnapshots(t *testing.T, c *cluster.Cluster) {
 	require.Less(t, viewed[0].Timestamp, viewed[1].Reads[0].Version)
 }
 
-func testReruns(t *testing.T, c *cluster.Cluster) {
+func testRetries(t *testing.T, c *cluster.Cluster) {
 	const callers, each = 8, 25
 	var conflicts, runs atomic.Int64
 	connected := clustertest.ClerkWith(t, c, clerk.Options{Hooks: clerk.Hooks{Aborted: func(txn.Verdict) { conflicts.Add(1) }}})
@@ -264,8 +264,8 @@ func testBlindWrites(t *testing.T, c *cluster.Cluster) {
 	require.Equal(t, "2", string(value))
 }
 
-// testMoney moves money between two shards with several clerks, while others compute the total from one snapshot.
-func testMoney(t *testing.T, c *cluster.Cluster) {
+// testTransfers moves money between two shards with several clerks, while others compute the total from one snapshot.
+func testTransfers(t *testing.T, c *cluster.Cluster) {
 	connected := clustertest.Clerk(t, c)
 	accounts := []string{onShard(connected, 1, "money/a"), onShard(connected, 2, "money/b")}
 	for _, account := range accounts {

@@ -36,7 +36,7 @@ func testWatchOfACluster(t *testing.T, c *cluster.Cluster) {
 			}
 		}
 	}}})
-	ctx, cancel := context.WithTimeout(t.Context(), 10*patience) // for more than a thousand updates
+	ctx, cancel := context.WithTimeout(t.Context(), 10*testTimeout) // for more than a thousand updates
 	defer cancel()
 	var began txn.Timestamp
 	require.NoError(t, connected.View(ctx, func(s *clerk.Snapshot) error {

@@ -41,15 +41,15 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 		return 0, err
 	}
 	defer t.trace().spend(stageCommit, t.trace().now())
-	d, outcome, err := t.runCommit(ctx, all)
+	call, outcome, err := t.runCommit(ctx, all)
 	if err != nil {
 		return 0, err
 	}
-	cause, last := d.failure(ctx, outcome)
+	cause, last := call.failure(ctx, outcome)
 	hooks := t.clerk.options.Hooks
 	switch outcome.Kind {
 	case commit.Committed:
-		d.recordLatency(outcome.Attempt)
+		call.recordLatency(outcome.Attempt)
 		writes := txn.WritesAt(all.writes, outcome.Attempt.TS)
 		t.clerk.cache.recordValid(&t.reads)
 		t.clerk.cache.addWrites(outcome.Attempt.TS, writes)
@@ -62,7 +62,7 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 		}
 		return outcome.Attempt.TS, nil
 	case commit.Aborted:
-		t.keepForRetry(t.knownForRetry(d))
+		t.keepForRetry(t.knownForRetry(call))
 		t.clerk.cache.recordStale(&t.reads, outcome.Verdict)
 		if hooks.Aborted != nil {
 			hooks.Aborted(outcome.Verdict)
@@ -85,16 +85,16 @@ func (t *Txn) runCommit(ctx context.Context, all content) (*commitCall, commit.O
 	t.dropUnusableTimestamps()
 	t.reservations().beginCommit()
 	for restarts := 0; ; restarts++ {
-		d, err := t.clerk.startCommit(ctx, t.reservations(), all)
+		call, err := t.clerk.startCommit(ctx, t.reservations(), all)
 		if err != nil {
 			return nil, commit.Outcome{}, err
 		}
-		d.restarts = restarts
-		outcome := d.wait(ctx, t)
-		t.reservations().endCommit(d.shards, outcome.Kind == commit.Committed)
-		t.trace().recordCommit(outcome, d.lastRefusal())
-		if !d.restarting || outcome.Kind != commit.Aborted || !d.awaitAborts(ctx) {
-			return d, outcome, nil
+		call.restarts = restarts
+		outcome := call.wait(ctx, t)
+		t.reservations().endCommit(call.shards, outcome.Kind == commit.Committed)
+		t.trace().recordCommit(outcome, call.lastRefusal())
+		if !call.restarting || outcome.Kind != commit.Aborted || !call.awaitAborts(ctx) {
+			return call, outcome, nil
 		}
 	}
 }
@@ -113,19 +113,19 @@ func (c *Clerk) startCommit(ctx context.Context, reserved *reservations, all con
 	if err != nil {
 		return nil, err
 	}
-	stay, err := c.limiter.acquire(ctx, shards)
+	permit, err := c.limiter.acquire(ctx, shards)
 	if err != nil {
 		if !errors.Is(err, ErrClosed) {
 			err = &AbortedError{Cause: err}
 		}
 		return nil, err
 	}
-	d := &commitCall{clerk: c, machine: machine, parts: parts, permit: stay, shards: shards, reservations: reserved}
-	d.prepares = make([]inFlightPrepare, 0, len(parts))
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.perform(machine.Start())
-	return d, nil
+	call := &commitCall{clerk: c, machine: machine, parts: parts, permit: permit, shards: shards, reservations: reserved}
+	call.prepares = make([]inFlightPrepare, 0, len(parts))
+	call.mu.Lock()
+	defer call.mu.Unlock()
+	call.perform(machine.Start())
+	return call, nil
 }
 
 // splitParts splits a transaction by shard, in ascending order.
@@ -204,75 +204,75 @@ type commitCall struct {
 }
 
 // wait supplies the timestamps that the machine requests, within the caller's context, until there is an outcome.
-func (d *commitCall) wait(ctx context.Context, t *Txn) commit.Outcome {
+func (call *commitCall) wait(ctx context.Context, t *Txn) commit.Outcome {
 	for {
-		goesOn := d.permit.wait(ctx)
-		d.mu.Lock()
-		outcome, wanted := d.outcome, d.needsTimestamp
-		goesOn = goesOn && !errors.Is(d.permanentErr, ErrWrongCluster) // no shard can report the outcome
-		d.needsTimestamp = false
-		d.mu.Unlock()
+		alive := call.permit.wait(ctx)
+		call.mu.Lock()
+		outcome, wanted := call.outcome, call.needsTimestamp
+		alive = alive && !errors.Is(call.permanentErr, ErrWrongCluster) // no shard can report the outcome
+		call.needsTimestamp = false
+		call.mu.Unlock()
 		switch {
 		case outcome.Kind != 0:
 			return outcome
-		case !goesOn:
-			d.cancel(nil, nil)
+		case !alive:
+			call.cancel(nil, nil)
 		case wanted:
-			d.supplyTimestamp(ctx, t)
+			call.supplyTimestamp(ctx, t)
 		}
 	}
 }
 
 // cancel stores the reason and makes the machine report what is certain so far. It first withdraws the prepares that
 // have not been sent, so that an unreachable shard does not make the outcome unknown.
-func (d *commitCall) cancel(reason *error, err error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+func (call *commitCall) cancel(reason *error, err error) {
+	call.mu.Lock()
+	defer call.mu.Unlock()
 	if reason != nil {
 		*reason = err
 	}
-	for _, p := range slices.Clone(d.prepares) {
+	for _, p := range slices.Clone(call.prepares) {
 		if err := p.sent.Withdraw(); err != nil {
-			d.handleResponse(p.send, nil, err)
+			call.handleResponse(p.send, nil, err)
 		}
 	}
-	d.step(commit.Cancelled{})
+	call.step(commit.Cancelled{})
 }
 
-func (d *commitCall) post(event commit.Event) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.step(event)
+func (call *commitCall) post(event commit.Event) {
+	call.mu.Lock()
+	defer call.mu.Unlock()
+	call.step(event)
 }
 
-func (d *commitCall) lastRefusal() *txn.Verdict {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.refusal
+func (call *commitCall) lastRefusal() *txn.Verdict {
+	call.mu.Lock()
+	defer call.mu.Unlock()
+	return call.refusal
 }
 
 // failure returns why a transaction that did not commit is not retried, and the error of the last request that got no
 // verdict. Both are nil for a plain conflict.
-func (d *commitCall) failure(ctx context.Context, outcome commit.Outcome) (cause, last error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+func (call *commitCall) failure(ctx context.Context, outcome commit.Outcome) (cause, last error) {
+	call.mu.Lock()
+	defer call.mu.Unlock()
 	if outcome.Verdict.Reason == txn.ReasonNone { // otherwise the verdict is more specific
-		last = d.lastErr
+		last = call.lastErr
 	}
 	switch {
 	case outcome.Kind == commit.Committed || outcome.Kind == commit.Aborted && outcome.Rerun:
 		return nil, last
 	case outcome.Forgotten:
 		return ErrOutcomeForgotten, last
-	case d.permanentErr != nil && outcome.Kind == commit.Aborted:
-		return d.permanentErr, last
-	case errors.Is(d.permanentErr, ErrWrongCluster):
+	case call.permanentErr != nil && outcome.Kind == commit.Aborted:
+		return call.permanentErr, last
+	case errors.Is(call.permanentErr, ErrWrongCluster):
 		return ErrWrongCluster, last
-	case d.timestampErr != nil:
-		return d.timestampErr, last
+	case call.timestampErr != nil:
+		return call.timestampErr, last
 	case ctx.Err() != nil:
 		return context.Cause(ctx), last
-	case d.clerk.closed.Load():
+	case call.clerk.closed.Load():
 		return ErrClosed, last
 	default:
 		return ErrRefused, last
@@ -282,52 +282,53 @@ func (d *commitCall) failure(ctx context.Context, outcome commit.Outcome) (cause
 // step passes an event to the machine; the caller holds the lock. A shard stops counting against the permit once it has
 // responded or certainly did not receive a prepare, unless the machine sends it another request. Failed decisions and
 // fences are retried, so they keep counting.
-func (d *commitCall) step(event commit.Event) {
-	var over commit.Send
+func (call *commitCall) step(event commit.Event) {
+	var finished commit.Send
 	switch event := event.(type) {
 	case commit.Reply:
-		over = event.Send
+		finished = event.Send
 	case commit.Failed:
 		if event.Send.Kind == commit.PrepareTxn || event.Send.Kind == commit.CommitOnePhase {
-			over = event.Send
+			finished = event.Send
 		}
 	}
-	actions := d.machine.Step(event)
-	if over.Kind != 0 && !slices.ContainsFunc(actions, func(a commit.Action) bool {
+	actions := call.machine.Step(event)
+	if finished.Kind != 0 && !slices.ContainsFunc(actions, func(a commit.Action) bool {
 		next, again := a.(commit.Send)
-		return again && next.Shard == over.Shard && next.Kind != commit.EndTxn
+		return again && next.Shard == finished.Shard && next.Kind != commit.EndTxn
 	}) {
-		d.permit.release(over.Shard)
+		call.permit.release(finished.Shard)
 	}
-	d.perform(actions)
+	call.perform(actions)
 }
 
-func (d *commitCall) perform(actions []commit.Action) {
+func (call *commitCall) perform(actions []commit.Action) {
 	for _, action := range actions {
 		switch action := action.(type) {
 		case commit.Send:
 			if action.Kind != commit.EndTxn {
-				d.permit.awaitShard(action.Shard)
+				call.permit.awaitShard(action.Shard)
 			}
-			d.send(action)
+			call.send(action)
 		case commit.WantTimestamp:
-			d.needsTimestamp = true
-			d.permit.wake()
+			call.needsTimestamp = true
+			call.permit.wake()
 		case commit.WantTimer:
-			d.clerk.afterDelay(action.Millis, func() { d.post(commit.Timer{Token: action.Token}) })
+			call.clerk.afterDelay(action.Millis, func() { call.post(commit.Timer{Token: action.Token}) })
 		case commit.Answer:
-			d.outcome = action.Outcome
-			d.permit.detach()
-			for i := range d.parts { // release the values: no attempt follows
-				d.parts[i] = commit.Part{Shard: d.parts[i].Shard}
+			call.outcome = action.Outcome
+			call.permit.detach()
+			for i := range call.parts { // release the values: no attempt follows
+				call.parts[i] = commit.Part{Shard: call.parts[i].Shard}
 			}
 		case commit.Done:
 			if action.Contradiction {
-				d.clerk.options.Logger.Error("shards contradict each other about a transaction", "attempt", d.machine.Attempt().String())
+				call.clerk.options.Logger.Error("shards contradict each other about a transaction",
+					"attempt", call.machine.Attempt().String())
 			}
-			d.done = true
-			d.permit.wake()
-			d.permit.end()
+			call.done = true
+			call.permit.wake()
+			call.permit.end()
 		}
 	}
 }
@@ -338,9 +339,9 @@ type inFlightPrepare struct {
 	sent route.Sent
 }
 
-func (d *commitCall) send(send commit.Send) {
+func (call *commitCall) send(send commit.Send) {
 	if send.Kind == commit.EndTxn {
-		d.clerk.ends.add(send.Shard, send.Attempt.ID)
+		call.clerk.ends.add(send.Shard, send.Attempt.ID)
 		return
 	}
 	if send.Txn != nil && !send.Undated && txn.HasUntil(send.Txn.Writes) {
@@ -348,68 +349,69 @@ func (d *commitCall) send(send commit.Send) {
 		part.Writes = txn.WritesAt(part.Writes, part.TS)
 		send.Txn = &part
 	}
-	request, claim := commitRequest(send), d.reservations.id()
+	request, claim := commitRequest(send), call.reservations.id()
 	if send.Txn != nil {
-		d.reservations.annotate(request)
+		call.reservations.annotate(request)
 	}
 	switch body := request.GetBody().(type) {
 	case *pb.Request_PrepareTxn:
-		d.addSizeHints(body.PrepareTxn)
-		body.PrepareTxn.Claim, body.PrepareTxn.Prefetched = claim, d.prefetched
+		call.addSizeHints(body.PrepareTxn)
+		body.PrepareTxn.Claim, body.PrepareTxn.Prefetched = claim, call.prefetched
 	case *pb.Request_PrepareNow:
-		d.addSizeHints(body.PrepareNow)
+		call.addSizeHints(body.PrepareNow)
 		body.PrepareNow.Claim = claim
 	case *pb.Request_CommitOnePhase:
-		body.CommitOnePhase.Claim, body.CommitOnePhase.Prefetched = claim, d.prefetched
+		body.CommitOnePhase.Claim, body.CommitOnePhase.Prefetched = claim, call.prefetched
 	case *pb.Request_CommitNow:
 		body.CommitNow.Claim = claim
 	case *pb.Request_CommitTxn:
-		body.CommitTxn.Deferrable = d.clerk.limiter.allowDeferral(send.Shard, send.Attempt)
+		body.CommitTxn.Deferrable = call.clerk.limiter.allowDeferral(send.Shard, send.Attempt)
 	}
-	sent := d.clerk.router.Send(route.Call{Group: uint32(send.Shard), Request: request, Paced: true}, func(response *pb.Response, err error) {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		d.handleResponse(send, response, err)
+	routed := route.Call{Group: uint32(send.Shard), Request: request, Paced: true}
+	sent := call.clerk.router.Send(routed, func(response *pb.Response, err error) {
+		call.mu.Lock()
+		defer call.mu.Unlock()
+		call.handleResponse(send, response, err)
 	})
 	if send.Txn != nil {
-		d.prepares = append(d.prepares, inFlightPrepare{send: send, sent: sent})
+		call.prepares = append(call.prepares, inFlightPrepare{send: send, sent: sent})
 	}
 }
 
 // handleResponse passes the result of a request to the machine.
-func (d *commitCall) handleResponse(send commit.Send, response *pb.Response, err error) {
+func (call *commitCall) handleResponse(send commit.Send, response *pb.Response, err error) {
 	if send.Txn != nil {
-		i := slices.IndexFunc(d.prepares, func(p inFlightPrepare) bool { return p.send.Copy == send.Copy })
+		i := slices.IndexFunc(call.prepares, func(p inFlightPrepare) bool { return p.send.Copy == send.Copy })
 		if i < 0 {
 			return // it was withdrawn
 		}
-		d.prepares = slices.Delete(d.prepares, i, i+1)
+		call.prepares = slices.Delete(call.prepares, i, i+1)
 	}
 	if err == nil {
 		var verdict txn.Verdict
 		if verdict, err = wire.ParseVerdict(response.GetVerdict(), send.Attempt.ID); err == nil {
 			if verdict.Status == txn.StatusRefused || verdict.Status == txn.StatusAborted {
 				refusal := verdict // copied, so that only rejections escape to the heap
-				d.refusal = &refusal
+				call.refusal = &refusal
 			}
-			d.reservations.record(send.Shard, response)
-			d.recordNewest(send, verdict, response.GetNewest())
-			d.step(commit.Reply{Send: send, Verdict: verdict})
+			call.reservations.record(send.Shard, response)
+			call.recordNewest(send, verdict, response.GetNewest())
+			call.step(commit.Reply{Send: send, Verdict: verdict})
 			return
 		}
 	}
-	if d.fallBackFromShardAssigned(send, err) {
+	if call.fallBackFromShardAssigned(send, err) {
 		return
 	}
 	event := failureEvent(send, err)
 	if event.Hopeless {
-		if d.permanentErr = d.clerk.clientError(err); errors.Is(err, ErrWrongCluster) {
-			d.permit.wake()
+		if call.permanentErr = call.clerk.clientError(err); errors.Is(err, ErrWrongCluster) {
+			call.permit.wake()
 		}
 	} else {
-		d.lastErr = wrapCommitError(err)
+		call.lastErr = wrapCommitError(err)
 	}
-	d.step(event)
+	call.step(event)
 }
 
 // requestBytes returns the approximate size of a request.
@@ -456,13 +458,13 @@ func failureEvent(send commit.Send, err error) commit.Failed {
 // addSizeHints adds the size of the whole transaction and the longest timeout of any of its parts to a prepare. A shard
 // uses them so that it does not treat the transaction as abandoned while another part is still in flight. It also says
 // whether any part deletes a key, which a full shard needs to know.
-func (d *commitCall) addSizeHints(prepare *pb.PrepareTxnRequest) {
+func (call *commitCall) addSizeHints(prepare *pb.PrepareTxnRequest) {
 	whole, slowest := 0, time.Duration(0)
-	for _, part := range d.parts {
+	for _, part := range call.parts {
 		bytes := requestBytes(&txn.Transaction{Reads: part.Reads, Writes: part.Writes, Ranges: part.Ranges, Conditions: part.Conditions})
 		whole += bytes
 		prepare.Deletes = prepare.Deletes || slices.ContainsFunc(part.Writes, func(w txn.WriteEntry) bool { return w.Kind == txn.Delete })
-		slowest = max(slowest, d.clerk.router.Timeout(uint32(part.Shard), bytes))
+		slowest = max(slowest, call.clerk.router.Timeout(uint32(part.Shard), bytes))
 	}
 	prepare.WholeBytes, prepare.PatienceMillis = uint64(whole), uint32(slowest.Milliseconds())
 }

@@ -68,7 +68,7 @@ const diagnosedKeysMax = 8
 // diagnose turns a failed condition or atomic operation into a specific error. The shard evaluated it against values
 // that may never commit, so diagnose reads the keys at a timestamp at which the transaction's reads were valid. If it
 // finds no fault there, it returns the rejection, and a retry may succeed.
-func (t *Txn) diagnose(ctx context.Context, refusal *AbortedError) error {
+func (t *Txn) diagnose(ctx context.Context, rejection *AbortedError) error {
 	timestamp, err := t.commitReads(ctx)
 	if err == nil && timestamp == 0 { // the transaction has read nothing
 		timestamp, err = t.clerk.timestamp(ctx)
@@ -76,13 +76,13 @@ func (t *Txn) diagnose(ctx context.Context, refusal *AbortedError) error {
 	if conflict, _ := splitConflict(err); conflict != nil {
 		return conflict
 	}
-	oids := refusal.Verdict.OIDs[:min(len(refusal.Verdict.OIDs), diagnosedKeysMax)]
+	oids := rejection.Verdict.OIDs[:min(len(rejection.Verdict.OIDs), diagnosedKeysMax)]
 	var values []Value
 	if err == nil {
 		values, err = (&Snapshot{clerk: t.clerk, timestamp: timestamp}).GetMulti(ctx, oids...)
 	}
 	if err != nil {
-		return undiagnosedError(refusal, err)
+		return undiagnosedError(rejection, err)
 	}
 	for i, oid := range oids {
 		if condition, ok := t.conditions[oid]; ok && !holds(condition, values[i]) {
@@ -94,17 +94,17 @@ func (t *Txn) diagnose(ctx context.Context, refusal *AbortedError) error {
 			}
 		}
 	}
-	return refusal
+	return rejection
 }
 
 // undiagnosedError returns the error when diagnose could not read the keys.
-func undiagnosedError(refusal *AbortedError, why error) error {
+func undiagnosedError(rejection *AbortedError, why error) error {
 	var unknown *UnknownError
 	if errors.As(why, &unknown) { // only the validation of the reads is unknown
 		why = unknown.Cause
 	}
-	refusal.Cause = why
-	return refusal
+	rejection.Cause = why
+	return rejection
 }
 
 // checkFeatures returns ErrUpgrade unless the shards support the transaction's atomic operations, conditions and
@@ -113,17 +113,17 @@ func undiagnosedError(refusal *AbortedError, why error) error {
 // denies access supports them as well, and the commit then gets the proper error.
 func (c *Clerk) checkFeatures(ctx context.Context, all content) error {
 	var oids []string
-	ask := func(oid string) {
+	probe := func(oid string) {
 		if _, known := c.upgraded.Load(c.ShardOf(oid)); !known {
 			oids = append(oids, oid)
 		}
 	}
 	for i := range all.conditions {
-		ask(all.conditions[i].OID)
+		probe(all.conditions[i].OID)
 	}
 	for i := range all.writes {
 		if write := &all.writes[i]; write.Kind > txn.Delete || write.Lasts > 0 || write.Until > 0 {
-			ask(write.OID)
+			probe(write.OID)
 		}
 	}
 	err := c.readAll(ctx, oids, func(oids []string) *pb.Request {

@@ -90,15 +90,15 @@ func mapOf(version uint64, shard uint32) *pb.ShardMap {
 }
 
 func (f *fake) WatchMap(_ *pb.WatchMapRequest, stream grpc.ServerStreamingServer[pb.WatchMapResponse]) error {
-	news := mapOf(1, 1)
+	shardMap := mapOf(1, 1)
 	for {
-		if err := stream.Send(&pb.WatchMapResponse{Cluster: fakeCluster[:], Map: news}); err != nil {
+		if err := stream.Send(&pb.WatchMapResponse{Cluster: fakeCluster[:], Map: shardMap}); err != nil {
 			return err
 		}
 		select {
-		case news = <-f.maps:
+		case shardMap = <-f.maps:
 		case <-time.After(time.Second):
-			news = nil
+			shardMap = nil
 		case <-stream.Context().Done():
 			return nil
 		}

@@ -122,7 +122,7 @@ func testCountingWhilePrimariesChange(t *testing.T, c *cluster.Cluster) {
 		primary, err := c.Primary(within(t), shard)
 		require.NoError(t, err)
 		require.NoError(t, c.Kill(shard, primary))
-		require.Eventually(t, func() bool { return added.Load() > before+20 }, patience, time.Millisecond)
+		require.Eventually(t, func() bool { return added.Load() > before+20 }, testTimeout, time.Millisecond)
 		require.NoError(t, c.Restart(shard, primary))
 		require.NoError(t, c.AwaitHealthy(within(t)))
 	}

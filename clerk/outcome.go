@@ -40,22 +40,22 @@ func (c *Clerk) Outcome(ctx context.Context, attempt txn.Attempt) (Outcome, erro
 	if err != nil {
 		return Outcome{}, err
 	}
-	stay, err := c.limiter.acquire(ctx, []txn.ShardID{attempt.ID.Home})
+	permit, err := c.limiter.acquire(ctx, []txn.ShardID{attempt.ID.Home})
 	if err != nil {
 		return Outcome{}, c.unavailable(ctx, err)
 	}
-	a := &outcomeCall{clerk: c, machine: machine, permit: stay}
-	a.mu.Lock()
-	a.perform(machine.Start())
-	a.mu.Unlock()
-	outcome, refused := a.wait(ctx)
+	call := &outcomeCall{clerk: c, machine: machine, permit: permit}
+	call.mu.Lock()
+	call.perform(machine.Start())
+	call.mu.Unlock()
+	outcome, refused := call.wait(ctx)
 	if refused != nil && outcome.Kind == terminate.Unknown {
 		return Outcome{}, fmt.Errorf("%w (transaction %v)", refused, attempt)
 	}
-	return c.outcome(ctx, outcome, a.unresponsive)
+	return c.outcome(ctx, outcome, call.unresponsive)
 }
 
-func (c *Clerk) outcome(ctx context.Context, outcome terminate.Outcome, silent []txn.ShardID) (Outcome, error) {
+func (c *Clerk) outcome(ctx context.Context, outcome terminate.Outcome, unresponsive []txn.ShardID) (Outcome, error) {
 	switch outcome.Kind {
 	case terminate.Committed:
 		return Outcome{Committed: true, Attempt: outcome.Attempt}, nil
@@ -65,7 +65,7 @@ func (c *Clerk) outcome(ctx context.Context, outcome terminate.Outcome, silent [
 		return Outcome{}, fmt.Errorf("%w: %v", ErrOutcomeForgotten, outcome.Attempt)
 	default:
 		err := ErrOutcomeUnknown
-		for _, shard := range silent {
+		for _, shard := range unresponsive {
 			err = fmt.Errorf("%w: shard %d did not respond", err, shard)
 		}
 		return Outcome{}, c.unavailable(ctx, err)
@@ -85,82 +85,83 @@ type outcomeCall struct {
 }
 
 // wait returns the outcome, and the permanent error that stopped the call, if any.
-func (a *outcomeCall) wait(ctx context.Context) (terminate.Outcome, error) {
+func (call *outcomeCall) wait(ctx context.Context) (terminate.Outcome, error) {
 	for {
-		goesOn := a.permit.wait(ctx)
-		a.mu.Lock()
-		if a.outcome.Kind == 0 && (!goesOn || a.permanentErr != nil) {
-			a.unresponsive = slices.Clone(a.permit.shards)
-			a.step(terminate.Cancelled{})
+		alive := call.permit.wait(ctx)
+		call.mu.Lock()
+		if call.outcome.Kind == 0 && (!alive || call.permanentErr != nil) {
+			call.unresponsive = slices.Clone(call.permit.shards)
+			call.step(terminate.Cancelled{})
 		}
-		outcome, refused := a.outcome, a.permanentErr
-		a.mu.Unlock()
+		outcome, refused := call.outcome, call.permanentErr
+		call.mu.Unlock()
 		if outcome.Kind != 0 {
 			return outcome, refused
 		}
 	}
 }
 
-func (a *outcomeCall) post(event terminate.Event) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.step(event)
+func (call *outcomeCall) post(event terminate.Event) {
+	call.mu.Lock()
+	defer call.mu.Unlock()
+	call.step(event)
 }
 
 // step passes an event to the machine; the caller holds the lock. A shard stops counting against the permit once it has
 // responded, unless the machine sends it another request.
-func (a *outcomeCall) step(event terminate.Event) {
-	actions := a.machine.Step(event)
+func (call *outcomeCall) step(event terminate.Event) {
+	actions := call.machine.Step(event)
 	if reply, ok := event.(terminate.Reply); ok && !slices.ContainsFunc(actions, func(action terminate.Action) bool {
 		next, again := action.(terminate.Send)
 		return again && next.Shard == reply.Send.Shard && next.Kind != terminate.EndTxn
 	}) {
-		a.permit.release(reply.Send.Shard)
+		call.permit.release(reply.Send.Shard)
 	}
-	a.perform(actions)
+	call.perform(actions)
 }
 
-func (a *outcomeCall) perform(actions []terminate.Action) {
+func (call *outcomeCall) perform(actions []terminate.Action) {
 	for _, action := range actions {
 		switch action := action.(type) {
 		case terminate.Send:
 			if action.Kind != terminate.EndTxn {
-				a.permit.awaitShard(action.Shard)
+				call.permit.awaitShard(action.Shard)
 			}
-			a.send(action)
+			call.send(action)
 		case terminate.WantTimer:
-			a.clerk.afterDelay(action.Millis, func() { a.post(terminate.Timer{Token: action.Token}) })
+			call.clerk.afterDelay(action.Millis, func() { call.post(terminate.Timer{Token: action.Token}) })
 		case terminate.Answer:
-			a.outcome = action.Outcome
-			a.permit.detach()
+			call.outcome = action.Outcome
+			call.permit.detach()
 		case terminate.Done:
 			if action.Contradiction {
-				a.clerk.options.Logger.Error("shards contradict each other about a transaction", "machine", a.machine.String())
+				call.clerk.options.Logger.Error("shards contradict each other about a transaction",
+					"machine", call.machine.String())
 			}
-			a.permit.end()
+			call.permit.end()
 		}
 	}
 }
 
-func (a *outcomeCall) send(send terminate.Send) {
-	call := route.Call{Group: uint32(send.Shard), Request: terminationRequest(send), Paced: true}
-	a.clerk.router.Send(call, func(response *pb.Response, err error) {
+func (call *outcomeCall) send(send terminate.Send) {
+	routed := route.Call{Group: uint32(send.Shard), Request: terminationRequest(send), Paced: true}
+	call.clerk.router.Send(routed, func(response *pb.Response, err error) {
 		if send.Kind == terminate.EndTxn {
 			return
 		}
 		if err == nil {
 			if verdict, malformed := wire.ParseVerdict(response.GetVerdict(), send.Attempt.ID); malformed == nil {
-				a.post(terminate.Reply{Send: send, Verdict: verdict})
+				call.post(terminate.Reply{Send: send, Verdict: verdict})
 				return
 			}
 		}
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		if final := a.clerk.permanentError(err); final != nil && a.permanentErr == nil {
-			a.permanentErr = final
-			a.permit.wake()
+		call.mu.Lock()
+		defer call.mu.Unlock()
+		if final := call.clerk.permanentError(err); final != nil && call.permanentErr == nil {
+			call.permanentErr = final
+			call.permit.wake()
 		}
-		a.step(terminate.Failed{Send: send})
+		call.step(terminate.Failed{Send: send})
 	})
 }
 

@@ -72,7 +72,7 @@ func TestErrorsNameTheShard(t *testing.T) {
 			return &pb.Response{Body: &pb.Response_Error{Error: &pb.Error{Code: code, Message: "its words"}}}
 		}
 	}
-	silent := func(*pb.Request) *pb.Response { return nil }
+	unresponsive := func(*pb.Request) *pb.Response { return nil }
 	get := func(ctx context.Context, c *Clerk) error {
 		_, err := c.GetLatest(ctx, "x")
 		return err
@@ -84,12 +84,12 @@ func TestErrorsNameTheShard(t *testing.T) {
 		is                 error
 		parts              []string
 	}{
-		"an unresponsive shard":            {shard: silent, do: get, is: ErrUnavailable, parts: []string{"shard 1 at 127.0.0.1:1"}},
+		"an unresponsive shard":            {shard: unresponsive, do: get, is: ErrUnavailable, parts: []string{"shard 1 at 127.0.0.1:1"}},
 		"a shard that rejects the request": {shard: refuse(pb.Code_CODE_UNAVAILABLE), do: get, is: ErrUnavailable, parts: []string{"shard 1 at 127.0.0.1:1", "its words"}},
 		"a permanent rejection":            {shard: refuse(pb.Code_CODE_INVALID_ARGUMENT), do: get, is: ErrRefused, parts: []string{"shard 1 at 127.0.0.1:1", "its words"}},
-		"an unresponsive coordinator":      {coordinator: silent, do: put, is: ErrAborted, parts: []string{"coordinator at 127.0.0.1:1"}},
+		"an unresponsive coordinator":      {coordinator: unresponsive, do: put, is: ErrAborted, parts: []string{"coordinator at 127.0.0.1:1"}},
 		"a rejection by the coordinator":   {coordinator: refuse(pb.Code_CODE_UNAVAILABLE), do: put, is: ErrAborted, parts: []string{"coordinator at 127.0.0.1:1", "its words"}},
-		"a commit without a response":      {shard: silent, do: put, is: ErrOutcomeUnknown, parts: []string{"shard 1 at 127.0.0.1:1"}},
+		"a commit without a response":      {shard: unresponsive, do: put, is: ErrOutcomeUnknown, parts: []string{"shard 1 at 127.0.0.1:1"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 func TestRetryWaitsOrBacksOff(t *testing.T) {
 	for _, reserves := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			s, c := startStamped(t)
+			s, c := startTimestampShard(t)
 			s.refuse = []pb.Reason{pb.Reason_REASON_STALE_READ}
 			var actions []pb.ReserveAction
 			s.shard = func(request *pb.Request) *pb.Response {
@@ -49,7 +49,7 @@ func TestRetryWaitsOrBacksOff(t *testing.T) {
 // The priority follows the coordinator's time and not the local clock, and stays the same while the lease grows.
 func TestPriorityAndLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, c := startStamped(t)
+		s, c := startTimestampShard(t)
 		s.last = uint64(txn.TimestampAt(5000))
 		s.change(t, c, "a")
 		time.Sleep(time.Second)
@@ -78,7 +78,7 @@ func TestPriorityAndLease(t *testing.T) {
 // The lease, and with it the shard's wait before the next "blocked", grows with the time blocked, up to a limit.
 func TestLeaseGrowsWhileBlocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, c := startStamped(t)
+		s, c := startTimestampShard(t)
 		s.change(t, c, "a") // the clerk measures its round trip
 		var leases []uint32
 		s.shard = func(request *pb.Request) *pb.Response {

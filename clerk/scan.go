@@ -183,9 +183,9 @@ func (m *scanMerger) start(ctx context.Context) {
 		return
 	}
 	for _, shard := range m.layout.Holding(rest.From, rest.To) {
-		p := &shardScan{scanMerger: m, shard: shard, rest: rest} // rule: Rescan
-		m.shards = append(m.shards, p)
-		p.requestPage(ctx)
+		s := &shardScan{scanMerger: m, shard: shard, rest: rest} // rule: Rescan
+		m.shards = append(m.shards, s)
+		s.requestPage(ctx)
 	}
 }
 
@@ -196,9 +196,9 @@ func (c *Clerk) hasMoved(shard txn.ShardID, since *route.Map) bool {
 
 // stop cancels the requests in flight.
 func (m *scanMerger) stop() {
-	for _, p := range m.shards {
-		if p.next != nil {
-			p.next.sent.Cancel()
+	for _, s := range m.shards {
+		if s.next != nil {
+			s.next.sent.Cancel()
 		}
 	}
 }
@@ -229,14 +229,14 @@ func (m *scanMerger) next(ctx context.Context) (*scanResult, error) {
 // awaitFirst returns the shard with the next result, or nil at the end. It needs a buffered result or the end of the range
 // from every shard.
 func (m *scanMerger) awaitFirst(ctx context.Context) (first *shardScan, _ error) {
-	for _, p := range m.shards {
-		for len(p.found) == 0 && p.next != nil {
-			if err := p.awaitPage(ctx); err != nil {
+	for _, s := range m.shards {
+		for len(s.found) == 0 && s.next != nil {
+			if err := s.awaitPage(ctx); err != nil {
 				return nil, err
 			}
 		}
-		if len(p.found) > 0 && (first == nil || (p.found[0].OID < first.found[0].OID) != m.options.Reverse) {
-			first = p
+		if len(s.found) > 0 && (first == nil || (s.found[0].OID < first.found[0].OID) != m.options.Reverse) {
+			first = s
 		}
 	}
 	return first, nil
@@ -258,30 +258,31 @@ func (m *scanMerger) covered() []Range {
 }
 
 // requestPage requests the next page, unless the buffered results reach the limit.
-func (p *shardScan) requestPage(ctx context.Context) {
-	p.next = nil
-	limit := p.wanted - len(p.found)
+func (s *shardScan) requestPage(ctx context.Context) {
+	s.next = nil
+	limit := s.wanted - len(s.found)
 	if limit <= 0 {
 		return
 	}
 	if uint64(limit) > math.MaxUint32 {
 		limit = 0
 	}
-	p.reservations.renew()
+	s.reservations.renew()
 	next := &pageRequest{result: make(chan pageResult, 1)}
 	deadline, _ := ctx.Deadline()
-	next.sent = p.clerk.router.Send(route.Call{
-		Group: uint32(p.shard), Deadline: deadline, Resend: true, Paced: true,
-		Request: p.reservations.annotate(&pb.Request{Body: &pb.Request_Scan{Scan: &pb.ScanRequest{
-			Timestamp: uint64(p.timestamp), From: []byte(p.rest.From), To: []byte(p.rest.To),
-			Reverse: p.options.Reverse, NamesOnly: p.options.KeysOnly, Limit: uint32(limit), Anywhere: p.anywhere, Estimated: p.estimated,
-			ChangedSince: p.changedSince(), Claim: p.reservations.id(), Share: p.layout.Share(p.shard),
+	next.sent = s.clerk.router.Send(route.Call{
+		Group: uint32(s.shard), Deadline: deadline, Resend: true, Paced: true,
+		Request: s.reservations.annotate(&pb.Request{Body: &pb.Request_Scan{Scan: &pb.ScanRequest{
+			Timestamp: uint64(s.timestamp), From: []byte(s.rest.From), To: []byte(s.rest.To),
+			Reverse: s.options.Reverse, NamesOnly: s.options.KeysOnly, Limit: uint32(limit),
+			Anywhere: s.anywhere, Estimated: s.estimated,
+			ChangedSince: s.changedSince(), Claim: s.reservations.id(), Share: s.layout.Share(s.shard),
 		}}}),
 	}, func(response *pb.Response, err error) {
-		p.reservations.record(p.shard, response)
+		s.reservations.record(s.shard, response)
 		next.result <- pageResult{response, err}
 	})
-	p.next = next
+	s.next = next
 }
 
 // changedSince returns 0 for a transaction, which needs all values.
@@ -299,21 +300,21 @@ func objectOf(oid string, value *pb.Value) Object {
 }
 
 // awaitPage waits for the next page and requests the one after it. After a failover it retries until ctx ends.
-func (p *shardScan) awaitPage(ctx context.Context) error {
-	c := p.clerk
+func (s *shardScan) awaitPage(ctx context.Context) error {
+	c := s.clerk
 	for pause := c.options.BackoffMin; ; pause = min(2*pause, c.options.BackoffMax) {
-		a, inTime := env.Receive(ctx, c.env, p.next.result)
+		a, inTime := env.Receive(ctx, c.env, s.next.result)
 		if !inTime {
-			p.next.sent.Cancel()
-			a, _ = env.Receive(context.Background(), c.env, p.next.result) // a cancelled request completes promptly
+			s.next.sent.Cancel()
+			a, _ = env.Receive(context.Background(), c.env, s.next.result) // a cancelled request completes promptly
 		}
 		switch {
 		case a.err == nil:
-			if err := p.addPage(a.response.GetScan()); err != nil {
+			if err := s.addPage(a.response.GetScan()); err != nil {
 				return err
 			}
-			if p.next != nil {
-				p.requestPage(ctx)
+			if s.next != nil {
+				s.requestPage(ctx)
 			}
 			return nil
 		case !retryable(a.err):
@@ -322,40 +323,40 @@ func (p *shardScan) awaitPage(ctx context.Context) error {
 		if err := c.backoff(ctx, pause); err != nil {
 			return c.unavailable(ctx, a.err)
 		}
-		if c.hasMoved(p.shard, p.layout) {
+		if c.hasMoved(s.shard, s.layout) {
 			return errRerouted
 		}
-		p.requestPage(ctx)
+		s.requestPage(ctx)
 	}
 }
 
 // addPage validates and buffers a page.
-func (p *shardScan) addPage(response *pb.ScanResponse) error {
+func (s *shardScan) addPage(response *pb.ScanResponse) error {
 	oids, values := response.GetOids(), response.GetValues()
-	if !p.options.KeysOnly && len(values) != len(oids) {
+	if !s.options.KeysOnly && len(values) != len(oids) {
 		return fmt.Errorf("%w: %d values for %d keys", ErrRefused, len(values), len(oids))
 	}
-	p.found = make([]scanResult, len(oids))
+	s.found = make([]scanResult, len(oids))
 	for i, oid := range oids {
-		p.found[i].OID = string(oid)
-		if !p.options.KeysOnly {
-			p.found[i].Object, p.found[i].fingerprint = objectOf(string(oid), values[i]), values[i].GetPrint()
-			if p.timestamp != 0 && p.found[i].Version <= p.options.ChangedSince { // older servers ignore ChangedSince
-				p.found[i].Value = nil
+		s.found[i].OID = string(oid)
+		if !s.options.KeysOnly {
+			s.found[i].Object, s.found[i].fingerprint = objectOf(string(oid), values[i]), values[i].GetPrint()
+			if s.timestamp != 0 && s.found[i].Version <= s.options.ChangedSince { // older servers ignore ChangedSince
+				s.found[i].Value = nil
 			}
 		}
 	}
 	if !response.GetMore() {
-		p.next = nil
+		s.next = nil
 		return nil
 	}
-	next, before := string(response.GetNext()), p.rest
-	if p.options.Reverse {
-		p.rest.To = next
+	next, before := string(response.GetNext()), s.rest
+	if s.options.Reverse {
+		s.rest.To = next
 	} else {
-		p.rest.From = next
+		s.rest.From = next
 	}
-	if next == "" || p.rest == before || p.rest.Check() != nil {
+	if next == "" || s.rest == before || s.rest.Check() != nil {
 		return fmt.Errorf("%w: a page of %q ends at %.100q", ErrRefused, before, next)
 	}
 	return nil

@@ -22,22 +22,22 @@ import (
 
 // paging fakes two shards that return scans in small pages and reject many requests.
 type paging struct {
-	random *rand.Rand
-	names  [3][]string // of each shard, ascending
-	print  *uint64     // the fingerprint of all values; nil for an older server
-	sent   int         // keys
+	random      *rand.Rand
+	names       [3][]string // of each shard, ascending
+	fingerprint *uint64     // the fingerprint of all values; nil for an older server
+	sent        int         // keys
 }
 
-func (s *paging) answer(request *pb.Request) *pb.Response {
-	if s.random.IntN(4) == 0 {
-		return refuse([]pb.Code{pb.Code_CODE_UNAVAILABLE, pb.Code_CODE_DEADLINE, pb.Code_CODE_OVERLOADED}[s.random.IntN(3)])(request)
+func (p *paging) answer(request *pb.Request) *pb.Response {
+	if p.random.IntN(4) == 0 {
+		return refuse([]pb.Code{pb.Code_CODE_UNAVAILABLE, pb.Code_CODE_DEADLINE, pb.Code_CODE_OVERLOADED}[p.random.IntN(3)])(request)
 	}
 	scan, page := request.GetScan(), &pb.ScanResponse{}
-	within, names := Range{From: string(scan.GetFrom()), To: string(scan.GetTo())}, slices.Clone(s.names[request.GetGroup()])
+	within, names := Range{From: string(scan.GetFrom()), To: string(scan.GetTo())}, slices.Clone(p.names[request.GetGroup()])
 	if scan.GetReverse() {
 		slices.Reverse(names)
 	}
-	most := s.random.IntN(4)
+	most := p.random.IntN(4)
 	if limit := int(scan.GetLimit()); limit > 0 {
 		most = min(most, limit)
 	}
@@ -57,10 +57,10 @@ func (s *paging) answer(request *pb.Request) *pb.Response {
 		}
 		page.Oids = append(page.Oids, []byte(name))
 		if !scan.GetNamesOnly() {
-			page.Values = append(page.Values, &pb.Value{Present: true, Value: []byte("value of " + name), Version: 7, Print: s.print})
+			page.Values = append(page.Values, &pb.Value{Present: true, Value: []byte("value of " + name), Version: 7, Print: p.fingerprint})
 		}
 	}
-	s.sent += len(page.GetOids())
+	p.sent += len(page.GetOids())
 	return &pb.Response{Body: &pb.Response_Scan{Scan: page}}
 }
 
@@ -76,17 +76,17 @@ func halves() *pb.ShardMap {
 // TestScanMergesThePagesOfAllShards, in both directions, with limits, and when the loop ends early.
 func TestScanMergesThePagesOfAllShards(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &paging{random: rand.New(rand.NewPCG(1, 1))}
-		f := &fake{shard: s.answer, maps: make(chan *pb.ShardMap, 1)}
+		p := &paging{random: rand.New(rand.NewPCG(1, 1))}
+		f := &fake{shard: p.answer, maps: make(chan *pb.ShardMap, 1)}
 		f.maps <- halves()
 		c := dialFake(t, f)
 		time.Sleep(time.Second)
 		var names []string
 		for i := range 60 {
 			name := fmt.Sprintf("%02d", i)
-			names, s.names[c.ShardOf(name)] = append(names, name), append(s.names[c.ShardOf(name)], name)
+			names, p.names[c.ShardOf(name)] = append(names, name), append(p.names[c.ShardOf(name)], name)
 		}
-		require.Greater(t, min(len(s.names[1]), len(s.names[2])), 10)
+		require.Greater(t, min(len(p.names[1]), len(p.names[2])), 10)
 		random := rand.New(rand.NewPCG(2, 2))
 		for range 300 {
 			options := ScanOptions{Limit: random.IntN(3) * random.IntN(40), Reverse: random.IntN(2) == 0, KeysOnly: random.IntN(2) == 0}
@@ -100,7 +100,7 @@ func TestScanMergesThePagesOfAllShards(t *testing.T) {
 			}
 			want = want[:min(len(want), stop+1)]
 			got := []string{}
-			before := s.sent
+			before := p.sent
 			require.NoError(t, c.View(t.Context(), func(snapshot *Snapshot) error {
 				for object, err := range snapshot.Scan(t.Context(), within, options) {
 					require.NoError(t, err)
@@ -114,7 +114,7 @@ func TestScanMergesThePagesOfAllShards(t *testing.T) {
 			}))
 			require.Equal(t, want, got, "%v %+v", within, options)
 			if synctest.Wait(); options.Limit > 0 {
-				require.LessOrEqual(t, s.sent-before, 2*options.Limit, "each shard sends no more than the limit")
+				require.LessOrEqual(t, p.sent-before, 2*options.Limit, "each shard sends no more than the limit")
 			}
 		}
 	})
@@ -196,10 +196,10 @@ func TestALimitedScanCommitsWhereItHasRead(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			asked := map[uint32]bool{}
-			s := &paging{random: rand.New(rand.NewPCG(1, 1)), names: [3][]string{1: {"a", "c"}, 2: {"x"}}}
+			p := &paging{random: rand.New(rand.NewPCG(1, 1)), names: [3][]string{1: {"a", "c"}, 2: {"x"}}}
 			f := &fake{maps: make(chan *pb.ShardMap, 1), shard: func(request *pb.Request) *pb.Response {
 				if request.GetScan() != nil {
-					return s.answer(request)
+					return p.answer(request)
 				}
 				asked[request.GetGroup()] = true
 				return refuse(pb.Code_CODE_INVALID_ARGUMENT)(request)
@@ -223,21 +223,21 @@ func TestALimitedScanCommitsWhereItHasRead(t *testing.T) {
 // TestScanOfAnUpdateSeesItsOwnWrites, and records exactly what it read from the shards.
 func TestScanOfAnUpdateSeesItsOwnWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, seen := &paging{random: rand.New(rand.NewPCG(3, 1))}, uint64(9)
-		s.print = &seen
-		f := &fake{shard: s.answer, maps: make(chan *pb.ShardMap, 1)}
+		p, seen := &paging{random: rand.New(rand.NewPCG(3, 1))}, uint64(9)
+		p.fingerprint = &seen
+		f := &fake{shard: p.answer, maps: make(chan *pb.ShardMap, 1)}
 		f.maps <- halves()
 		c := dialFake(t, f)
 		time.Sleep(time.Second)
 		for i := range 40 {
 			name := fmt.Sprintf("%02d", 2*i)
-			s.names[c.ShardOf(name)] = append(s.names[c.ShardOf(name)], name)
+			p.names[c.ShardOf(name)] = append(p.names[c.ShardOf(name)], name)
 		}
 		random := rand.New(rand.NewPCG(4, 2))
 		for range 300 {
 			options := ScanOptions{Limit: []int{0, 1 + random.IntN(40), math.MaxInt}[random.IntN(3)], Reverse: random.IntN(2) == 0, KeysOnly: random.IntN(2) == 0}
 			within, stop, tx, state := Range{From: fmt.Sprint(random.IntN(7)), To: "7"}, random.IntN(50), c.Begin(), map[string]string{}
-			for _, name := range slices.Concat(s.names[1], s.names[2]) {
+			for _, name := range slices.Concat(p.names[1], p.names[2]) {
 				state[name] = "value of " + name
 			}
 			for range random.IntN(30) {
@@ -274,7 +274,7 @@ func TestScanOfAnUpdateSeesItsOwnWrites(t *testing.T) {
 				require.True(t, read.covers.Contains(name))
 			}
 			read.entries(tx.clerk.router.Map(), func(shard txn.ShardID, entry txn.RangeEntry) {
-				for _, name := range s.names[shard] {
+				for _, name := range p.names[shard] {
 					if read.covers.Contains(name) {
 						entry.Print -= txn.KeyFingerprint(name, map[bool]uint64{false: 9}[options.KeysOnly])
 					}

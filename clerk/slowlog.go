@@ -50,57 +50,57 @@ func (c *Clerk) newTrace(ctx context.Context) *updateTrace {
 }
 
 // now returns the start of a stage, for spend.
-func (s *updateTrace) now() (now time.Time) {
-	if s != nil {
-		now = s.env.Now()
+func (t *updateTrace) now() (now time.Time) {
+	if t != nil {
+		now = t.env.Now()
 	}
 	return now
 }
 
-func (s *updateTrace) spend(on stage, since time.Time) {
-	if s != nil {
-		s.spent[on].Add(int64(s.env.Now().Sub(since)))
+func (t *updateTrace) spend(on stage, since time.Time) {
+	if t != nil {
+		t.spent[on].Add(int64(t.env.Now().Sub(since)))
 	}
 }
 
 // recordCommit records the outcome of a commit and its last rejection, which may be nil.
-func (s *updateTrace) recordCommit(outcome commit.Outcome, refusal *txn.Verdict) {
-	if s == nil {
+func (t *updateTrace) recordCommit(outcome commit.Outcome, refusal *txn.Verdict) {
+	if t == nil {
 		return
 	}
-	s.newest = outcome.Attempt
-	s.attempts += outcome.Attempt.Number
+	t.newest = outcome.Attempt
+	t.attempts += outcome.Attempt.Number
 	if outcome.Kind == commit.Aborted && outcome.Verdict.Reason != txn.ReasonNone {
 		refusal = &outcome.Verdict // the deciding rejection
 	}
 	if refusal != nil {
-		s.refusal = *refusal
+		t.refusal = *refusal
 	}
 }
 
 // recordRun records the end of a run of the function.
-func (s *updateTrace) recordRun(conflict *AbortedError) {
-	if s == nil {
+func (t *updateTrace) recordRun(conflict *AbortedError) {
+	if t == nil {
 		return
 	}
-	s.runs++
+	t.runs++
 	if conflict != nil {
-		s.conflicts[min(conflict.Verdict.Reason, txn.ReasonMax)]++
+		t.conflicts[min(conflict.Verdict.Reason, txn.ReasonMax)]++
 	}
 }
 
 // logIfSlow logs a call of Update that took longer than Options.SlowUpdate.
-func (c *Clerk) logIfSlow(ctx context.Context, s *updateTrace, err error) {
-	if s == nil {
+func (c *Clerk) logIfSlow(ctx context.Context, t *updateTrace, err error) {
+	if t == nil {
 		return
 	}
 	now := c.env.Now()
-	took := now.Sub(s.began)
+	took := now.Sub(t.began)
 	if took <= c.options.SlowUpdate {
 		return
 	}
 	if suppressed, ok := c.slow.Allow(now, slowLogsPerMinute); ok {
-		attributes := s.describe(took, err)
+		attributes := t.describe(took, err)
 		if suppressed > 0 {
 			attributes = append(attributes, slog.Int("held_back", suppressed))
 		}
@@ -108,8 +108,8 @@ func (c *Clerk) logIfSlow(ctx context.Context, s *updateTrace, err error) {
 	}
 }
 
-func (s *updateTrace) describe(took time.Duration, err error) []slog.Attr {
-	spent := func(on stage) time.Duration { return time.Duration(s.spent[on].Load()) }
+func (t *updateTrace) describe(took time.Duration, err error) []slog.Attr {
+	spent := func(on stage) time.Duration { return time.Duration(t.spent[on].Load()) }
 	duration := func(name string, d time.Duration) slog.Attr {
 		return slog.Duration(name, max(d, 0).Round(100*time.Microsecond))
 	}
@@ -118,13 +118,13 @@ func (s *updateTrace) describe(took time.Duration, err error) []slog.Attr {
 		duration("function", took-spent(stageReads)-spent(stageQueued)-spent(stageBackoff)-spent(stageCommit)),
 		duration("reads", spent(stageReads)), duration("turn", spent(stageQueued)), duration("pauses", spent(stageBackoff)),
 		duration("timestamp", spent(stageTimestamp)), duration("commit", spent(stageCommit)-spent(stageTimestamp)),
-		slog.String("result", resultOf(err)), slog.Int("runs", s.runs), slog.Uint64("attempts", uint64(s.attempts)),
+		slog.String("result", resultOf(err)), slog.Int("runs", t.runs), slog.Uint64("attempts", uint64(t.attempts)),
 	}
-	if s.newest != (txn.Attempt{}) {
-		attributes = append(attributes, slog.String("id", s.newest.String()))
+	if t.newest != (txn.Attempt{}) {
+		attributes = append(attributes, slog.String("id", t.newest.String()))
 	}
 	var conflicts []string
-	for reason, count := range s.conflicts {
+	for reason, count := range t.conflicts {
 		if count > 0 {
 			conflicts = append(conflicts, fmt.Sprintf("%v: %d", txn.Reason(reason), count))
 		}
@@ -132,8 +132,8 @@ func (s *updateTrace) describe(took time.Duration, err error) []slog.Attr {
 	if len(conflicts) > 0 {
 		attributes = append(attributes, slog.String("conflicts", strings.Join(conflicts, ", ")))
 	}
-	if s.refusal.Status != txn.StatusUnknown {
-		attributes = append(attributes, slog.String("last_refusal", verdictText(s.refusal)))
+	if t.refusal.Status != txn.StatusUnknown {
+		attributes = append(attributes, slog.String("last_refusal", verdictText(t.refusal)))
 	}
 	return attributes
 }

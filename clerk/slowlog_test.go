@@ -33,13 +33,13 @@ func logTo(c *Clerk) *bytes.Buffer {
 func TestASlowUpdateIsLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		other := txn.Attempt{ID: txn.TxnID{Home: 1, Sequence: 77}, Number: 1, TS: 5}
-		commits, turn := 0, uint64(0)
+		commits, piggybacked := 0, uint64(0)
 		c := dialFake(t, &fake{shard: func(request *pb.Request) *pb.Response { // called with the fake's lock held
 			part := request.GetCommitOnePhase().GetTransaction()
 			if part == nil {
 				time.Sleep(300 * time.Millisecond)
 				answer := found(nil)(request)
-				answer.GetRead().Timestamp, turn = turn, 1000 // every read after the first had to wait
+				answer.GetRead().Timestamp, piggybacked = piggybacked, 1000 // every read after the first had to wait
 				return answer
 			}
 			time.Sleep(200 * time.Millisecond)
@@ -105,11 +105,11 @@ func TestOnlySlowUpdatesAreLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := dialFake(t, &fake{shard: found(nil)})
 		lines := logTo(c)
-		take := func(most time.Duration, times int, want ...string) {
+		take := func(limit time.Duration, times int, want ...string) {
 			t.Helper()
 			for range times {
 				require.EqualError(t, c.Update(t.Context(), func(*Txn) error {
-					time.Sleep(most)
+					time.Sleep(limit)
 					return errors.New("mine")
 				}), "mine")
 			}

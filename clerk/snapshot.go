@@ -114,7 +114,7 @@ func (s *Snapshot) GetMulti(ctx context.Context, oids ...string) ([]Value, error
 		if err := txn.CheckOID(oid); err != nil {
 			return nil, err
 		}
-		if _, twice := places[oid]; !twice {
+		if _, duplicate := places[oid]; !duplicate {
 			places[oid] = len(different)
 			different = append(different, oid)
 		}

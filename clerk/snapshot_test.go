@@ -18,13 +18,13 @@ import (
 func TestViewAgoRefreshesItsTimestampInTheBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked, away := 0, false
-		stamp := func() txn.Timestamp { return txn.TimestampAt(uint64(time.Now().UnixMilli())) }
+		ts := func() txn.Timestamp { return txn.TimestampAt(uint64(time.Now().UnixMilli())) }
 		var seen []txn.Timestamp
 		f := &fake{coordinator: func(*pb.Request) *pb.Response {
 			if asked++; away {
 				return nil
 			}
-			return &pb.Response{Body: &pb.Response_Timestamps{Timestamps: &pb.TimestampsResponse{First: uint64(stamp()) + uint64(asked), Count: 1}}}
+			return &pb.Response{Body: &pb.Response_Timestamps{Timestamps: &pb.TimestampsResponse{First: uint64(ts()) + uint64(asked), Count: 1}}}
 		}, shard: func(request *pb.Request) *pb.Response {
 			if scan := request.GetScan(); scan != nil {
 				require.True(t, scan.GetAnywhere())
@@ -49,7 +49,7 @@ func TestViewAgoRefreshesItsTimestampInTheBackground(t *testing.T) {
 			}))
 			require.Len(t, seen, 3)
 			require.Equal(t, []txn.Timestamp{seen[0], seen[0]}, seen[1:])
-			require.InDelta(t, stamp().Millis()-uint64(age.Milliseconds()), seen[0].Millis(), 3)
+			require.InDelta(t, ts().Millis()-uint64(age.Milliseconds()), seen[0].Millis(), 3)
 		}
 		for range 600 { // a minute
 			view()

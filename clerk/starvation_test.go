@@ -57,9 +57,9 @@ func testWritersDoNotStarveUnderViews(t *testing.T, c *cluster.Cluster) {
 	}
 	writes := 0
 	for ; writes < 20; writes++ {
-		oids, patient := hot[:1+writes%2], within(t)
-		require.NoError(t, writer.Update(patient, func(tx *clerk.Txn) error {
-			if _, err := tx.GetMulti(patient, oids...); err != nil {
+		oids, longCtx := hot[:1+writes%2], within(t)
+		require.NoError(t, writer.Update(longCtx, func(tx *clerk.Txn) error {
+			if _, err := tx.GetMulti(longCtx, oids...); err != nil {
 				return err
 			}
 			for _, oid := range oids {

@@ -41,11 +41,11 @@ func startStoreWith(t *testing.T, options Options) (*store, *Clerk) {
 	return s, dialFakeWith(t, s.fake, options)
 }
 
-func (o stored) print() uint64 {
-	if o.version == 0 {
+func (s stored) fingerprint() uint64 {
+	if s.version == 0 {
 		return 0
 	}
-	return txn.WriteFingerprint(txn.Timestamp(o.version))
+	return txn.WriteFingerprint(txn.Timestamp(s.version))
 }
 
 func (s *store) put(oid, value string) {
@@ -91,7 +91,7 @@ func (s *store) values(oids [][]byte) (values []*pb.Value) {
 	for _, oid := range oids {
 		value := &pb.Value{Print: new(uint64)}
 		if object, present := s.objects[string(oid)]; present {
-			value = &pb.Value{Present: true, Value: object.value, Version: object.version, Print: proto.Uint64(object.print())}
+			value = &pb.Value{Present: true, Value: object.value, Version: object.version, Print: proto.Uint64(object.fingerprint())}
 			value.Expires = uint64(txn.TimestampAt(object.expires))
 		}
 		values = append(values, value)
@@ -135,7 +135,7 @@ func (s *store) commit(part *pb.Transaction) (reason pb.Reason, oids [][]byte) {
 		}
 	}
 	for _, read := range part.GetReads() {
-		if read.Print == nil || s.objects[string(read.GetOid())].print() != read.GetPrint() {
+		if read.Print == nil || s.objects[string(read.GetOid())].fingerprint() != read.GetPrint() {
 			return pb.Reason_REASON_STALE_READ, [][]byte{read.GetOid()}
 		}
 	}
@@ -144,9 +144,9 @@ func (s *store) commit(part *pb.Transaction) (reason pb.Reason, oids [][]byte) {
 		oid := string(write.GetOid())
 		object, present := objects[oid]
 		entry := txn.WriteEntry{Kind: txn.WriteKind(write.GetKind()), Value: write.GetValue()}
-		lasts := write.GetLastsMillis()
+		ttl := write.GetLastsMillis()
 		if write.GetKind() == pb.WriteKind_WRITE_KIND_PUT_UNTIL {
-			entry.Kind, lasts = txn.Put, txn.Timestamp(write.GetUntil()).Millis()-now.Millis()
+			entry.Kind, ttl = txn.Put, txn.Timestamp(write.GetUntil()).Millis()-now.Millis()
 		}
 		value, exists, fits := entry.Apply(object.value, present)
 		if !fits {
@@ -154,8 +154,8 @@ func (s *store) commit(part *pb.Transaction) (reason pb.Reason, oids [][]byte) {
 		}
 		if entry.Kind <= txn.Delete || !present {
 			object.expires = 0
-			if lasts > 0 {
-				object.expires = now.Millis() + lasts
+			if ttl > 0 {
+				object.expires = now.Millis() + ttl
 			}
 		}
 		object.value, object.version = value, uint64(now)
@@ -167,7 +167,7 @@ func (s *store) commit(part *pb.Transaction) (reason pb.Reason, oids [][]byte) {
 	return 0, nil
 }
 
-// lasting returns a key's expiry, relative to the start of the fake's clock.
-func (s *store) lasting(oid string) time.Duration {
+// expiresAfter returns a key's expiry, relative to the start of the fake's clock.
+func (s *store) expiresAfter(oid string) time.Duration {
 	return time.Duration(s.objects[oid].expires) * time.Millisecond
 }

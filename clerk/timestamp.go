@@ -95,11 +95,11 @@ func chooseTimestamp(s timestampState) timestampSource {
 }
 
 // supplyTimestamp passes the machine a timestamp for its next attempt, or cancels it.
-func (d *commitCall) supplyTimestamp(ctx context.Context, t *Txn) {
-	source := chooseTimestamp(d.timestampState(t))
+func (call *commitCall) supplyTimestamp(ctx context.Context, t *Txn) {
+	source := chooseTimestamp(call.timestampState(t))
 	if source == sourceRestart {
-		d.restarting = true
-		d.cancel(nil, nil)
+		call.restarting = true
+		call.cancel(nil, nil)
 		return
 	}
 	began := t.trace().now()
@@ -107,46 +107,47 @@ func (d *commitCall) supplyTimestamp(ctx context.Context, t *Txn) {
 	t.trace().spend(stageTimestamp, began)
 	switch {
 	case err != nil && ctx.Err() == nil:
-		d.cancel(&d.permanentErr, d.clerk.unavailable(ctx, err))
+		call.cancel(&call.permanentErr, call.clerk.unavailable(ctx, err))
 	case err != nil:
-		d.cancel(&d.timestampErr, err)
+		call.cancel(&call.timestampErr, err)
 	case source == sourceShard:
-		d.shardAssigned = true
-		d.post(commit.Timestamp{TS: timestamp, Earlier: true})
+		call.shardAssigned = true
+		call.post(commit.Timestamp{TS: timestamp, Earlier: true})
 	default:
-		d.lastSent = d.clerk.env.Now()
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		d.prefetched = prefetched
-		d.step(commit.Timestamp{TS: timestamp})
+		call.lastSent = call.clerk.env.Now()
+		call.mu.Lock()
+		defer call.mu.Unlock()
+		call.prefetched = prefetched
+		call.step(commit.Timestamp{TS: timestamp})
 	}
 }
 
 // timestampState collects the input of chooseTimestamp. For the first attempt it starts the latency measurement.
-func (d *commitCall) timestampState(t *Txn) timestampState {
-	d.mu.Lock()
-	attempt, refusal, shard := d.machine.Attempt().Number, d.refusal, d.parts[0].Shard
-	if len(d.parts) > 1 {
+func (call *commitCall) timestampState(t *Txn) timestampState {
+	call.mu.Lock()
+	attempt, refusal, shard := call.machine.Attempt().Number, call.refusal, call.parts[0].Shard
+	if len(call.parts) > 1 {
 		shard = multiShard
 	}
-	onDemand := !d.prefetched && !d.lastSent.IsZero()
-	d.mu.Unlock()
+	onDemand := !call.prefetched && !call.lastSent.IsZero()
+	call.mu.Unlock()
 
-	c, now := d.clerk, d.clerk.env.Now()
+	c, now := call.clerk, call.clerk.env.Now()
 	s := timestampState{
-		firstAttempt: attempt == 0, restarted: d.restarts > 0, piggybacked: t.piggybacked != 0,
+		firstAttempt: attempt == 0, restarted: call.restarts > 0, piggybacked: t.piggybacked != 0,
 		prefetchRequested: t.prefetch.requested(), prefetchReady: t.prefetch.requested() && t.prefetch.pending.Ready(),
 	}
 	if !s.firstAttempt {
 		s.arrivedLate = onDemand && refusal != nil && refusal.Attempt.Number == attempt &&
 			(refusal.Reason == txn.ReadByLater || refusal.Reason == txn.TooOld || refusal.Reason == txn.NeedsNewerTimestamp)
-		s.mayRestart = d.restarts < restartsMax && !d.latency.unsupportedAt(now)
+		s.mayRestart = call.restarts < restartsMax && !call.latency.unsupportedAt(now)
 		return s
 	}
-	d.latency, d.firstSent = c.latencyOf(shard), now
+	call.latency, call.firstSent = c.latencyOf(shard), now
 	if !s.restarted && !s.piggybacked && !s.prefetchReady { // otherwise skip the locks of the statistics
 		rtt := c.router.TimestampRTT()
-		s.shardIsFaster = !t.prefetch.isDue(now, rtt) && d.latency.shardAssignedIsFaster(now, rtt) && c.placeholder() != 0
+		s.shardIsFaster = !t.prefetch.isDue(now, rtt) && call.latency.shardAssignedIsFaster(now, rtt) &&
+			c.placeholder() != 0
 	}
 	return s
 }
@@ -286,22 +287,22 @@ func (l *commitLatency) unsupportedAt(now time.Time) bool {
 
 // recordLatency records the latency of a successful commit, and keeps a shard-assigned timestamp as the next
 // placeholder.
-func (d *commitCall) recordLatency(attempt txn.Attempt) {
-	if d.latency == nil || attempt.Number > 1 && !d.shardAssigned {
+func (call *commitCall) recordLatency(attempt txn.Attempt) {
+	if call.latency == nil || attempt.Number > 1 && !call.shardAssigned {
 		return
 	}
-	c := d.clerk
+	c := call.clerk
 	now := c.env.Now()
-	if !d.shardAssigned || attempt.Number > 1 {
-		d.latency.withTimestamp.Add(now, now.Sub(d.lastSent))
+	if !call.shardAssigned || attempt.Number > 1 {
+		call.latency.withTimestamp.Add(now, now.Sub(call.lastSent))
 	}
-	if !d.shardAssigned {
+	if !call.shardAssigned {
 		return
 	}
-	if !d.latency.unsupportedAt(now) { // such a sample would not apply to an upgraded shard
-		d.latency.shardAssigned.Add(now, now.Sub(d.firstSent)) // includes any retries
+	if !call.latency.unsupportedAt(now) { // such a sample would not apply to an upgraded shard
+		call.latency.shardAssigned.Add(now, now.Sub(call.firstSent)) // includes any retries
 	}
-	c.router.ObserveTimestamp(attempt.TS, d.firstSent)
+	c.router.ObserveTimestamp(attempt.TS, call.firstSent)
 	c.placeholders.used.Store(now.UnixNano())
 	if !c.placeholders.running.Swap(true) {
 		c.afterDelay(uint32(placeholderInterval.Milliseconds()), c.refreshPlaceholder)
@@ -337,16 +338,16 @@ func (c *Clerk) refreshPlaceholder() {
 
 // fallBackFromShardAssigned handles the error of a shard whose release does not support sourceShard, by retrying with a
 // timestamp from the clerk. It reports whether the error was of that kind.
-func (d *commitCall) fallBackFromShardAssigned(send commit.Send, err error) bool {
-	if !d.shardAssigned || !errors.Is(err, route.ErrInvalidArgument) && !errors.Is(err, route.ErrDenied) {
+func (call *commitCall) fallBackFromShardAssigned(send commit.Send, err error) bool {
+	if !call.shardAssigned || !errors.Is(err, route.ErrInvalidArgument) && !errors.Is(err, route.ErrDenied) {
 		return false
 	}
 	if !send.Undated { // the retry failed too, so the timestamp was not the cause
-		d.latency.unsupportedSince.Store(0)
+		call.latency.unsupportedSince.Store(0)
 		return false
 	}
-	d.latency.unsupportedSince.Store(d.clerk.env.Now().UnixNano())
-	d.step(commit.Reply{Send: send, Verdict: txn.Verdict{
+	call.latency.unsupportedSince.Store(call.clerk.env.Now().UnixNano())
+	call.step(commit.Reply{Send: send, Verdict: txn.Verdict{
 		Status: txn.StatusRefused, Reason: txn.NeedsNewerTimestamp, Attempt: send.Attempt, Shard: send.Shard,
 	}})
 	return true
@@ -354,15 +355,15 @@ func (d *commitCall) fallBackFromShardAssigned(send commit.Send, err error) bool
 
 // awaitAborts waits until the shards have dropped the aborted attempt, which would conflict with the restarted commit.
 // It reports whether the commit may continue.
-func (d *commitCall) awaitAborts(ctx context.Context) bool {
-	bounded, cancel := env.WithTimeout(ctx, d.clerk.env, abortWait)
+func (call *commitCall) awaitAborts(ctx context.Context) bool {
+	bounded, cancel := env.WithTimeout(ctx, call.clerk.env, abortWait)
 	defer cancel()
 	for {
-		d.mu.Lock()
-		done := d.done
-		d.mu.Unlock()
-		if done || !d.permit.wait(bounded) {
-			return ctx.Err() == nil && !d.clerk.closed.Load()
+		call.mu.Lock()
+		done := call.done
+		call.mu.Unlock()
+		if done || !call.permit.wait(bounded) {
+			return ctx.Err() == nil && !call.clerk.closed.Load()
 		}
 	}
 }

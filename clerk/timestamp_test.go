@@ -14,22 +14,22 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// stamped is a fake shard that records the timestamps of the attempts.
-type stamped struct {
+// timestampShard is a fake shard that records the timestamps of the attempts.
+type timestampShard struct {
 	*fake
 	overtake bool        // another client writes a key just before it is read
 	refuse   []pb.Reason // for the next attempts
 	attempts []uint64
 }
 
-func startStamped(t *testing.T) (*stamped, *Clerk) {
-	s := &stamped{fake: &fake{}}
+func startTimestampShard(t *testing.T) (*timestampShard, *Clerk) {
+	s := &timestampShard{fake: &fake{}}
 	s.shard = s.serve
 	return s, dialFake(t, s.fake)
 }
 
 // serve is called with the fake's lock held.
-func (s *stamped) serve(request *pb.Request) *pb.Response {
+func (s *timestampShard) serve(request *pb.Request) *pb.Response {
 	commit := request.GetCommitOnePhase()
 	if commit == nil {
 		value := &pb.Value{Present: true}
@@ -49,14 +49,14 @@ func (s *stamped) serve(request *pb.Request) *pb.Response {
 	return verdictOn(request, pb.Status_STATUS_COMMITTED, 0, attempt)
 }
 
-func (s *stamped) issued() uint64 {
+func (s *timestampShard) issued() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.last
 }
 
 // change reads and writes a key. It reports whether the timestamp was requested before the commit.
-func (s *stamped) change(t *testing.T, c *Clerk, oid string) (early bool) {
+func (s *timestampShard) change(t *testing.T, c *Clerk, oid string) (early bool) {
 	t.Helper()
 	before := s.issued()
 	require.NoError(t, c.Update(t.Context(), func(tx *Txn) error {
@@ -71,7 +71,7 @@ func (s *stamped) change(t *testing.T, c *Clerk, oid string) (early bool) {
 // TestTimestampIsPrefetchedWithTheFirstRead: it is requested before the commit, once for each transaction.
 func TestTimestampIsPrefetchedWithTheFirstRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, c := startStamped(t)
+		s, c := startTimestampShard(t)
 		require.True(t, s.change(t, c, "a"))
 		tx := c.Begin()
 		for _, oid := range []string{"a", "b"} {
@@ -91,7 +91,7 @@ func TestTimestampIsPrefetchedWithTheFirstRead(t *testing.T) {
 // a later transaction could be ordered before one that its caller has seen.
 func TestEachRunFetchesItsOwnTimestamp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, c := startStamped(t)
+		s, c := startTimestampShard(t)
 		for _, end := range []func(*Txn) error{
 			func(*Txn) error { return ErrClosed },
 			func(tx *Txn) error { tx.Abort(); return ErrClosed },
@@ -120,7 +120,7 @@ func TestEachRunFetchesItsOwnTimestamp(t *testing.T) {
 // uses a newer timestamp instead of sending an attempt that the shard would reject.
 func TestTimestampIsAboveTheVersionsRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, c := startStamped(t)
+		s, c := startTimestampShard(t)
 		require.NoError(t, c.Update(t.Context(), func(tx *Txn) error {
 			_, err := tx.Get(t.Context(), "a")
 			synctest.Wait()
@@ -135,7 +135,7 @@ func TestTimestampIsAboveTheVersionsRead(t *testing.T) {
 // TestTimestampOfASlowFunction: the timestamp is issued after the function returns.
 func TestTimestampOfASlowFunction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, c := startStamped(t)
+		s, c := startTimestampShard(t)
 		var after uint64
 		require.NoError(t, c.Update(t.Context(), func(tx *Txn) error {
 			_, err := tx.Get(t.Context(), "a")
@@ -151,7 +151,7 @@ func TestTimestampOfASlowFunction(t *testing.T) {
 // After a rejection, the next attempt uses a timestamp issued after it.
 func TestRejectedPrefetchIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, c := startStamped(t)
+		s, c := startTimestampShard(t)
 		s.refuse = []pb.Reason{pb.Reason_REASON_READ_BY_LATER}
 		require.True(t, s.change(t, c, "a"))
 		require.Equal(t, []uint64{1, 2}, s.attempts)
@@ -164,7 +164,7 @@ type commits struct {
 	refuse   []*pb.Error // for the next commits
 }
 
-func (s *commits) serve(request *pb.Request) *pb.Response {
+func (c *commits) serve(request *pb.Request) *pb.Response {
 	body := request.GetCommitOnePhase()
 	if body == nil && request.GetCommitNow() != nil {
 		return refuse(pb.Code_CODE_INVALID_ARGUMENT)(request)
@@ -173,10 +173,10 @@ func (s *commits) serve(request *pb.Request) *pb.Response {
 		return &pb.Response{Body: &pb.Response_Scan{Scan: &pb.ScanResponse{}}}
 	}
 	attempt := body.GetTransaction().GetAttempt()
-	s.attempts = append(s.attempts, attempt)
-	if len(s.refuse) > 0 {
-		refusal := s.refuse[0]
-		s.refuse = s.refuse[1:]
+	c.attempts = append(c.attempts, attempt)
+	if len(c.refuse) > 0 {
+		refusal := c.refuse[0]
+		c.refuse = c.refuse[1:]
 		return &pb.Response{Body: &pb.Response_Error{Error: refusal}}
 	}
 	return verdictOn(request, pb.Status_STATUS_COMMITTED, 0, attempt)
@@ -242,7 +242,7 @@ func TestCachedMultiShardFunctionInOneRoundTrip(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				stamps, refused := map[uint64]bool{}, 0 // of the commits
+				timestamps, refused := map[uint64]bool{}, 0 // of the commits
 				f := &fake{far: far, old: old != nil, maps: make(chan *pb.ShardMap, 1), shard: func(request *pb.Request) *pb.Response {
 					switch body := request.GetBody().(type) {
 					case *pb.Request_Read:
@@ -250,7 +250,7 @@ func TestCachedMultiShardFunctionInOneRoundTrip(t *testing.T) {
 					case *pb.Request_PrepareTxn:
 						return verdictOn(request, pb.Status_STATUS_PREPARED, 0, body.PrepareTxn.GetTransaction().GetAttempt())
 					case *pb.Request_CommitTxn:
-						stamps[body.CommitTxn.GetAttempt().GetTimestamp()] = true
+						timestamps[body.CommitTxn.GetAttempt().GetTimestamp()] = true
 						return verdictOn(request, pb.Status_STATUS_COMMITTED, 0, body.CommitTxn.GetAttempt())
 					case *pb.Request_PrepareNow:
 						refused++
@@ -279,8 +279,8 @@ func TestCachedMultiShardFunctionInOneRoundTrip(t *testing.T) {
 					}))
 					took := time.Since(began)
 					synctest.Wait()
-					require.Equal(t, map[uint64]bool{uint64(tx.Timestamp()): true}, stamps)
-					clear(stamps)
+					require.Equal(t, map[uint64]bool{uint64(tx.Timestamp()): true}, timestamps)
+					clear(timestamps)
 					return took
 				}
 				takes()
@@ -316,9 +316,9 @@ func TestCommitNearTheCoordinator(t *testing.T) {
 		for range 10 {
 			require.NoError(t, c.Put(t.Context(), "a", nil))
 		}
-		undated, question := c.latencyOf(1).shardAssigned.At(time.Now()), c.router.TimestampRTT()
-		require.Equal(t, []time.Duration{1, 1}, []time.Duration{undated, question}, "the clerk tries both commit paths")
-		require.False(t, c.latencyOf(1).shardAssignedIsFaster(time.Now(), question))
+		shardAssigned, timestampRTT := c.latencyOf(1).shardAssigned.At(time.Now()), c.router.TimestampRTT()
+		require.Equal(t, []time.Duration{1, 1}, []time.Duration{shardAssigned, timestampRTT}, "the clerk tries both commit paths")
+		require.False(t, c.latencyOf(1).shardAssignedIsFaster(time.Now(), timestampRTT))
 	})
 }
 
@@ -328,7 +328,7 @@ func TestPrefetchDelayedByLoadIsAwaited(t *testing.T) {
 	const distance, loaded = 10 * time.Millisecond, 50 * time.Millisecond
 	for function, want := range map[time.Duration]time.Duration{15 * time.Millisecond: 15 * time.Millisecond, 25 * time.Millisecond: loaded} {
 		synctest.Test(t, func(t *testing.T) {
-			s, c := startStamped(t)
+			s, c := startTimestampShard(t)
 			s.far = distance
 			require.NoError(t, c.Put(t.Context(), "a", nil))
 			synctest.Wait()
@@ -367,15 +367,15 @@ func TestCommitOnAnOldShard(t *testing.T) {
 // the commit by it.
 func TestUnknownWithoutATimestamp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, silent := &commits{}, false
+		s, unresponsive := &commits{}, false
 		var committed *pb.Attempt
 		f := &fake{far: time.Second, shard: func(request *pb.Request) *pb.Response {
-			if fence := request.GetFence(); fence != nil && !silent {
+			if fence := request.GetFence(); fence != nil && !unresponsive {
 				require.Less(t, fence.GetAttempt().GetTimestamp(), committed.GetTimestamp())
 				return verdictOn(request, pb.Status_STATUS_COMMITTED, 0, committed)
 			}
 			answer := s.serve(request)
-			if silent {
+			if unresponsive {
 				committed = s.attempts[len(s.attempts)-1]
 				return nil
 			}
@@ -385,7 +385,7 @@ func TestUnknownWithoutATimestamp(t *testing.T) {
 		answers := func(yes bool) {
 			f.mu.Lock()
 			defer f.mu.Unlock()
-			silent = !yes
+			unresponsive = !yes
 		}
 		require.NoError(t, c.Put(t.Context(), "a", nil))
 		require.NoError(t, c.Put(t.Context(), "a", nil))

@@ -364,8 +364,8 @@ func (t *Txn) Abort() {
 
 // reportSnapshots reports the reads of the transaction's snapshots to Hooks.Viewed.
 func (t *Txn) reportSnapshots() {
-	for _, tell := range t.snapshots {
-		tell()
+	for _, report := range t.snapshots {
+		report()
 	}
 	t.snapshots = nil
 }

@@ -256,17 +256,17 @@ const deleteBatchMax = 1000
 // After an error, deleted is the number of keys that were certainly deleted.
 func (c *Clerk) DeleteRange(ctx context.Context, within Range) (deleted int, err error) {
 	for {
-		some, last := 0, ""
+		count, last := 0, ""
 		err := c.Update(ctx, func(t *Txn) (err error) {
-			some, last, err = t.deleteFirst(ctx, within, deleteBatchMax)
+			count, last, err = t.deleteFirst(ctx, within, deleteBatchMax)
 			return err
 		})
 		if err != nil {
 			return deleted, err
 		}
-		deleted += some
+		deleted += count
 		within.From = txn.Successor(last)
-		if some < deleteBatchMax || within.To != "" && within.From >= within.To {
+		if count < deleteBatchMax || within.To != "" && within.From >= within.To {
 			return deleted, nil
 		}
 	}

@@ -342,21 +342,21 @@ func (t *Txn) readLocally(oids []string) (others []string) {
 }
 
 // recordNewest keeps the current values that a shard returns when it rejects its part of the transaction.
-func (d *commitCall) recordNewest(send commit.Send, verdict txn.Verdict, newest *pb.ReadResponse) {
+func (call *commitCall) recordNewest(send commit.Send, verdict txn.Verdict, newest *pb.ReadResponse) {
 	if send.Txn == nil || verdict.Status != txn.StatusRefused && verdict.Status != txn.StatusAborted || verdict.Reason.Retimeable() {
 		return
 	}
-	if d.newest == nil {
-		d.newest = map[string]*readValue{}
+	if call.newest == nil {
+		call.newest = map[string]*readValue{}
 	}
 	for i, read := range send.Txn.Reads {
-		d.newest[read.OID] = nil // must be read again
+		call.newest[read.OID] = nil // must be read again
 		if len(newest.GetValues()) == len(send.Txn.Reads) {
 			value := readOf(read.OID, send.Shard, newest.GetValues()[i], newest.GetAt())
-			d.newest[read.OID] = &value
-			d.clerk.cache.addRead(value)
+			call.newest[read.OID] = &value
+			call.clerk.cache.addRead(value)
 		} else {
-			d.clerk.cache.drop(read.OID)
+			call.clerk.cache.drop(read.OID)
 		}
 	}
 }
@@ -372,23 +372,23 @@ func readOf(oid string, shard txn.ShardID, value *pb.Value, at uint64) readValue
 
 // knownForRetry returns the values that the retry need not read again, or nil if the shard sent no newer ones. A
 // multi-shard transaction reads everything again, because it may be behind older transactions at another shard.
-func (t *Txn) knownForRetry(d *commitCall) map[string]readValue {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if len(d.parts) > 1 {
+func (t *Txn) knownForRetry(call *commitCall) map[string]readValue {
+	call.mu.Lock()
+	defer call.mu.Unlock()
+	if len(call.parts) > 1 {
 		return nil
 	}
-	known, news := map[string]readValue{}, false
+	known, changed := map[string]readValue{}, false
 	for oid, read := range t.reads.all {
-		newer, refused := d.newest[oid]
+		newer, refused := call.newest[oid]
 		if newer != nil {
-			read, news = *newer, true
+			read, changed = *newer, true
 		}
 		if newer != nil || !refused {
 			known[oid] = read
 		}
 	}
-	if !news {
+	if !changed {
 		return nil
 	}
 	return known

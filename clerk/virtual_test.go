@@ -22,12 +22,12 @@ type virtualFake struct {
 }
 
 func (f virtualFake) WatchMap(_ *pb.WatchMapRequest, stream grpc.ServerStreamingServer[pb.WatchMapResponse]) error {
-	news := &pb.WatchMapResponse{Cluster: fakeCluster[:], Map: mapOf(1, 1)}
+	response := &pb.WatchMapResponse{Cluster: fakeCluster[:], Map: mapOf(1, 1)}
 	for {
-		if err := stream.Send(news); err != nil {
+		if err := stream.Send(response); err != nil {
 			return err
 		}
-		news = &pb.WatchMapResponse{Cluster: fakeCluster[:]}
+		response = &pb.WatchMapResponse{Cluster: fakeCluster[:]}
 		if err := env.Sleep(stream.Context(), f.env, time.Second); err != nil {
 			return err
 		}

@@ -27,29 +27,29 @@ type changing struct {
 	marks   [3]uint64
 }
 
-func (s *changing) change() {
-	s.last += uint64(1 + s.random.IntN(3))
+func (c *changing) change() {
+	c.last += uint64(1 + c.random.IntN(3))
 	for shard := range 3 {
-		for _, name := range s.names[shard] {
-			if s.random.IntN(4) == 0 {
-				s.changes[shard] = append(s.changes[shard], &pb.Change{Timestamp: s.last, Oid: []byte(name), Present: s.random.IntN(3) > 0})
+		for _, name := range c.names[shard] {
+			if c.random.IntN(4) == 0 {
+				c.changes[shard] = append(c.changes[shard], &pb.Change{Timestamp: c.last, Oid: []byte(name), Present: c.random.IntN(3) > 0})
 			}
 		}
 	}
 }
 
-func (s *changing) answer(request *pb.Request) *pb.Response {
-	if s.random.IntN(5) == 0 {
-		return refuse([]pb.Code{pb.Code_CODE_UNAVAILABLE, pb.Code_CODE_DEADLINE, pb.Code_CODE_OVERLOADED}[s.random.IntN(3)])(request)
+func (c *changing) answer(request *pb.Request) *pb.Response {
+	if c.random.IntN(5) == 0 {
+		return refuse([]pb.Code{pb.Code_CODE_UNAVAILABLE, pb.Code_CODE_DEADLINE, pb.Code_CODE_OVERLOADED}[c.random.IntN(3)])(request)
 	}
-	if s.random.IntN(3) == 0 {
-		s.change()
+	if c.random.IntN(3) == 0 {
+		c.change()
 	}
-	watch, mark := request.GetWatch(), &s.marks[request.GetGroup()]
-	s.last = max(s.last, watch.GetReach()) // nothing changes at a closed timestamp
-	*mark = max(*mark, watch.GetReach(), s.last-min(s.last, s.random.Uint64N(20)))
+	watch, mark := request.GetWatch(), &c.marks[request.GetGroup()]
+	c.last = max(c.last, watch.GetReach()) // nothing changes at a closed timestamp
+	*mark = max(*mark, watch.GetReach(), c.last-min(c.last, c.random.Uint64N(20)))
 	page := &pb.WatchResponse{Mark: max(*mark, watch.GetAfter())}
-	for _, change := range s.changes[request.GetGroup()] {
+	for _, change := range c.changes[request.GetGroup()] {
 		ts, last := change.GetTimestamp(), len(page.GetChanges())-1
 		if last > 4 && page.GetChanges()[last].GetTimestamp() != ts {
 			page.Mark = page.GetChanges()[last].GetTimestamp()

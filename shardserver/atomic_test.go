@@ -99,10 +99,10 @@ func TestCheckpointKeepsAtomicOps(t *testing.T) {
 		require.Equal(t, inStep(server, server.state.Hash), inStep(other, other.state.Hash))
 	})
 
-	folded := history.Object{OID: "x", Versions: []history.Version{{TS: 9, Installed: 3, Kind: txn.Put, Value: []byte("ab"), Expires: 20, Print: 1 << 63}}}
-	message, err := checkpointRecord(folded)
+	compacted := history.Object{OID: "x", Versions: []history.Version{{TS: 9, Installed: 3, Kind: txn.Put, Value: []byte("ab"), Expires: 20, Print: 1 << 63}}}
+	message, err := checkpointRecord(compacted)
 	require.NoError(t, err)
 	record, err := parseCheckpointRecord(message)
 	require.NoError(t, err)
-	require.Equal(t, folded, record)
+	require.Equal(t, compacted, record)
 }

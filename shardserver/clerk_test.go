@@ -47,55 +47,55 @@ func newClerk(c *cluster, id uint64, value string, dieAt int) *clerk {
 }
 
 // run drives the transaction to its end, and reports whether the clerk survived.
-func (k *clerk) run() (lived bool) {
-	actions := k.machine.Start()
+func (c *clerk) run() (lived bool) {
+	actions := c.machine.Start()
 	for {
 		for _, action := range actions {
 			switch action := action.(type) {
 			case commit.Send:
-				if !k.message() {
+				if !c.message() {
 					return false
 				}
-				k.send(action)
+				c.send(action)
 			case commit.WantTimestamp:
-				k.events <- commit.Timestamp{TS: k.cluster.newTimestamp()}
+				c.events <- commit.Timestamp{TS: c.cluster.newTimestamp()}
 			case commit.WantTimer:
-				time.AfterFunc(time.Duration(action.Millis)*time.Millisecond, func() { k.events <- commit.Timer{Token: action.Token} })
+				time.AfterFunc(time.Duration(action.Millis)*time.Millisecond, func() { c.events <- commit.Timer{Token: action.Token} })
 			case commit.Answer:
-				k.outcome = &action.Outcome
+				c.outcome = &action.Outcome
 			case commit.Done:
-				require.False(k.cluster.t, action.Contradiction)
+				require.False(c.cluster.t, action.Contradiction)
 				return true
 			}
 		}
-		event := <-k.events
-		if _, timer := event.(commit.Timer); !timer && !k.message() {
+		event := <-c.events
+		if _, timer := event.(commit.Timer); !timer && !c.message() {
 			return false
 		}
-		actions = k.machine.Step(event)
+		actions = c.machine.Step(event)
 	}
 }
 
-func (k *clerk) message() bool {
-	k.messages++
-	return k.dieAt < 0 || k.messages <= k.dieAt
+func (c *clerk) message() bool {
+	c.messages++
+	return c.dieAt < 0 || c.messages <= c.dieAt
 }
 
-func (k *clerk) send(send commit.Send) {
-	k.cluster.shards[send.Shard].primary().Handle(clerkRequest(send), time.Time{}, func(response *pb.Response) {
+func (c *clerk) send(send commit.Send) {
+	c.cluster.shards[send.Shard].primary().Handle(clerkRequest(send), time.Time{}, func(response *pb.Response) {
 		if send.Kind == commit.EndTxn {
 			return
 		}
 		if refusal := response.GetError(); refusal != nil {
-			k.events <- commit.Failed{
+			c.events <- commit.Failed{
 				Send: send, Certain: refusal.GetCode() != pb.Code_CODE_OUTCOME_UNKNOWN && refusal.GetCode() != pb.Code_CODE_INTERNAL,
 				WrongShard: refusal.GetCode() == pb.Code_CODE_WRONG_SHARD,
 			}
 			return
 		}
 		verdict, err := wire.ParseVerdict(response.GetVerdict(), send.Attempt.ID)
-		require.NoError(k.cluster.t, err)
-		k.events <- commit.Reply{Send: send, Verdict: verdict}
+		require.NoError(c.cluster.t, err)
+		c.events <- commit.Reply{Send: send, Verdict: verdict}
 	})
 }
 

@@ -109,7 +109,7 @@ func TestManyCallersWhilePrimariesChange(t *testing.T) {
 		for caller := range 8 {
 			callers.Go(func() {
 				s := &sequence{last: uint64(caller) << 32}
-				for i, mine := 0, 0; i < 60 || mine < 15; i++ { // the number of conflicts depends on the scheduler
+				for i, own := 0, 0; i < 60 || own < 15; i++ { // the number of conflicts depends on the scheduler
 					shard := c.shards[txn.ShardID(i%2+1)]
 					oid := c.key(shard.id, i%3)
 					for _, request := range []*pb.Request{
@@ -123,7 +123,7 @@ func TestManyCallersWhilePrimariesChange(t *testing.T) {
 						answers.Add(1)
 						if response.GetVerdict().GetStatus() == pb.Status_STATUS_COMMITTED {
 							committed.Add(1)
-							mine++
+							own++
 						}
 					}
 					time.Sleep(time.Millisecond)

@@ -106,13 +106,13 @@ func (m *member) catchUp() [][]byte {
 }
 
 // elect makes a member the primary of the next view, and waits until that has taken effect. It notifies former
-// primaries, except for the deaf ones.
-func (g *group) elect(m *member, deaf ...*member) {
-	g.change(m, deaf...)
+// primaries, except for the unnotified ones.
+func (g *group) elect(m *member, unnotified ...*member) {
+	g.change(m, unnotified...)
 	synctest.Wait()
 }
 
-func (g *group) change(m *member, deaf ...*member) {
+func (g *group) change(m *member, unnotified ...*member) {
 	g.mu.Lock()
 	g.view++
 	before := g.primary
@@ -121,7 +121,7 @@ func (g *group) change(m *member, deaf ...*member) {
 	m.lagging = false
 	g.mu.Unlock()
 	g.do(func() { m.catchUp() })
-	if before != nil && before != m && !slices.Contains(deaf, before) {
+	if before != nil && before != m && !slices.Contains(unnotified, before) {
 		before.notify(replication.Event{View: view})
 	}
 	m.notify(replication.Event{Leading: true, View: view})

@@ -35,16 +35,16 @@ type hotKey struct {
 	inherited       uint64
 }
 
-func (o *hotKey) weight() uint64 { return o.refusals + o.waits + o.inherited }
+func (k *hotKey) weight() uint64 { return k.refusals + k.waits + k.inherited }
 
 // refused counts a refusal that these keys caused.
 func (h *hotKeyCounter) refused(now time.Time, oids []string) {
-	h.count(now, oids, func(o *hotKey) { o.refusals++ })
+	h.count(now, oids, func(k *hotKey) { k.refusals++ })
 }
 
 // waits counts a wait for these keys.
 func (h *hotKeyCounter) waits(now time.Time, oids []string) {
-	h.count(now, oids, func(o *hotKey) { o.waits++ })
+	h.count(now, oids, func(k *hotKey) { k.waits++ })
 }
 
 func (h *hotKeyCounter) count(now time.Time, oids []string, add func(*hotKey)) {
@@ -93,12 +93,12 @@ func (h *hotKeyCounter) hottest(now time.Time) (keys []hotKey, since time.Time) 
 		since = h.previous.began
 	}
 	keys = slices.Clone(h.current.keys)
-	for _, o := range h.previous.keys {
-		if i := slices.IndexFunc(keys, func(other hotKey) bool { return other.oid == o.oid }); i >= 0 {
-			keys[i].refusals += o.refusals
-			keys[i].waits += o.waits
+	for _, k := range h.previous.keys {
+		if i := slices.IndexFunc(keys, func(other hotKey) bool { return other.oid == k.oid }); i >= 0 {
+			keys[i].refusals += k.refusals
+			keys[i].waits += k.waits
 		} else {
-			keys = append(keys, o)
+			keys = append(keys, k)
 		}
 	}
 	slices.SortFunc(keys, func(a, b hotKey) int {
@@ -115,8 +115,9 @@ func (s *Server) HotObjects() (response *pb.HotObjectsResponse) {
 		}
 		keys, since := s.hot.hottest(s.loop.Now())
 		response = &pb.HotObjectsResponse{Millis: uint64(s.loop.Now().Sub(since).Milliseconds())}
-		for _, o := range keys[:min(len(keys), hotReportedMax)] {
-			response.Objects = append(response.Objects, &pb.HotObject{Oid: []byte(o.oid), Refusals: o.refusals, Waits: o.waits})
+		for _, k := range keys[:min(len(keys), hotReportedMax)] {
+			response.Objects = append(response.Objects,
+				&pb.HotObject{Oid: []byte(k.oid), Refusals: k.refusals, Waits: k.waits})
 		}
 	})
 	return response

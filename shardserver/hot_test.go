@@ -37,14 +37,14 @@ func TestHotKeyCounterMatchesModel(t *testing.T) {
 		require.Equal(t, began, since)
 		require.LessOrEqual(t, len(found), hotMax)
 		there := map[string]bool{}
-		for _, o := range found {
-			there[o.oid] = true
-			exact := all[o.oid]
-			require.LessOrEqual(t, o.refusals, exact[0], "seed %d: counts never exceed the true total", seed)
-			require.LessOrEqual(t, o.waits, exact[1], "seed %d", seed)
-			require.GreaterOrEqual(t, o.weight(), exact[0]+exact[1], "seed %d: %s", seed, o.oid)
+		for _, k := range found {
+			there[k.oid] = true
+			exact := all[k.oid]
+			require.LessOrEqual(t, k.refusals, exact[0], "seed %d: counts never exceed the true total", seed)
+			require.LessOrEqual(t, k.waits, exact[1], "seed %d", seed)
+			require.GreaterOrEqual(t, k.weight(), exact[0]+exact[1], "seed %d: %s", seed, k.oid)
 			if len(all) <= hotMax {
-				require.Equal(t, exact, [2]uint64{o.refusals, o.waits}, "seed %d", seed)
+				require.Equal(t, exact, [2]uint64{k.refusals, k.waits}, "seed %d", seed)
 			}
 		}
 		for oid, exact := range all {
@@ -61,8 +61,8 @@ func TestHotKeyCountsExpire(t *testing.T) {
 	seen := func(now int) string {
 		text := ""
 		objects, since := hot.hottest(at(now))
-		for _, o := range objects {
-			text += fmt.Sprintf("%s %d %d, ", o.oid, o.refusals, o.waits)
+		for _, k := range objects {
+			text += fmt.Sprintf("%s %d %d, ", k.oid, k.refusals, k.waits)
 		}
 		return text + fmt.Sprint("since ", since.Sub(began).Seconds())
 	}

@@ -232,9 +232,9 @@ func TestOptionsAreChecked(t *testing.T) {
 		"memory":        func(o *Options) { o.MemoryMax = -1 },
 		"history's own": func(o *Options) { o.PreparedMax = -1 },
 	} {
-		bad := good
-		change(&bad)
-		_, err := New(bad)
+		invalid := good
+		change(&invalid)
+		_, err := New(invalid)
 		require.ErrorIs(t, err, ErrOptions, name)
 	}
 }

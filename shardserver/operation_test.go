@@ -34,7 +34,7 @@ func someOperations() map[string]struct {
 	single := someTransaction()
 	single.Participants = []txn.ShardID{1}
 	fence := &pb.FenceRequest{Attempt: wire.Attempt(t.Attempt), EveryLater: true}
-	lead := history.BeginTerm{Number: 3, View: 8, Floor: 1 << 30}
+	term := history.BeginTerm{Number: 3, View: 8, Floor: 1 << 30}
 	advance := history.Advance{Lead: 3, Threshold: 30, VersionHorizon: 20, RecordHorizon: 10}
 	own := history.AssignSlots{MapVersion: 2, Shard: 1, Slots: []uint16{0, 5, 1023}}
 	planned := own
@@ -58,7 +58,7 @@ func someOperations() map[string]struct {
 		"abort":     {abortOperation(wire.Attempt(t.Attempt)), history.AbortTxn{Attempt: t.Attempt}},
 		"fence":     {fenceOperation(fence), history.Fence{Attempt: t.Attempt, EveryLater: true}},
 		"end":       {endOperation(&pb.EndTxnRequest{Ids: []*pb.TxnID{wire.ID(t.ID)}}), history.EndTxn{IDs: []txn.TxnID{t.ID}}},
-		"lead":      {beginTermOperation(lead), lead},
+		"lead":      {beginTermOperation(term), term},
 		"upgrade":   {beginTermOperation(newest), newest},
 		"advance":   {advanceOperation(advance), advance},
 		"decided": {
@@ -142,7 +142,7 @@ func TestInvalidLogEntryHasAResult(t *testing.T) {
 		attempts := slices.Repeat([]*pb.Attempt{wire.Attempt(someTransaction().Attempt)}, count)
 		return &pb.ShardOperation{Version: 3, Body: &pb.ShardOperation_CommitMany{CommitMany: &pb.CommitManyRequest{Attempts: attempts}}}
 	}
-	nonsense := map[string][]byte{
+	invalid := map[string][]byte{
 		"nothing":         {},
 		"not a message":   {0xff, 0xff, 0xff},
 		"no body":         encode(&pb.ShardOperation{Version: operationVersion}),
@@ -175,7 +175,7 @@ func TestInvalidLogEntryHasAResult(t *testing.T) {
 	require.NoError(t, err)
 	awaitResults(server)
 	op := uint64(0)
-	for name, operation := range nonsense {
+	for name, operation := range invalid {
 		_, err := DecodeOperation(operation)
 		require.ErrorIs(t, err, errOperation, name)
 		op++
@@ -228,11 +228,11 @@ func FuzzApply(f *testing.F) {
 	f.Fuzz(func(t *testing.T, first, second []byte) {
 		own, err := encodeOperation(assignSlotsOperation(history.AssignSlots{MapVersion: 1, Shard: 1, Slots: []uint16{1, 2, 3}}))
 		require.NoError(t, err)
-		lead, err := encodeOperation(beginTermOperation(history.BeginTerm{Number: 1, View: 1, Floor: 5}))
+		term, err := encodeOperation(beginTermOperation(history.BeginTerm{Number: 1, View: 1, Floor: 5}))
 		require.NoError(t, err)
 		newest, err := encodeOperation(beginTermOperation(history.BeginTerm{Number: 2, View: 1, Floor: 5, Format: history.FormatNewest}))
 		require.NoError(t, err)
-		log := [][]byte{own, lead, first, second, first, newest, second, first, second}
+		log := [][]byte{own, term, first, second, first, newest, second, first, second}
 		var results [2][][]byte
 		var hashes [2][32]byte
 		for i := range results {

@@ -153,32 +153,32 @@ var ErrOptions = errors.New("shardserver: bad options")
 // Validate returns an error for the first invalid option, or nil.
 func (o Options) Validate() error {
 	o = o.withDefaults()
-	bad := func(format string, arguments ...any) error {
+	invalid := func(format string, arguments ...any) error {
 		return fmt.Errorf("%w: %s", ErrOptions, fmt.Sprintf(format, arguments...))
 	}
 	switch {
 	case o.Shard == 0:
-		return bad("Shard is 0, which is the coordinator's group")
+		return invalid("Shard is 0, which is the coordinator's group")
 	case o.Replica == 0:
-		return bad("Replica is 0; replicas are numbered from 1")
+		return invalid("Replica is 0; replicas are numbered from 1")
 	case o.Router == nil:
-		return bad("Router is nil")
+		return invalid("Router is nil")
 	case o.Format > history.FormatMoves:
-		return bad("Format is %d; the maximum is %d", o.Format, history.FormatMoves)
+		return invalid("Format is %d; the maximum is %d", o.Format, history.FormatMoves)
 	case o.VersionHorizonLag < o.ThresholdLag, o.RecordHorizonLag < o.ThresholdLag:
-		return bad("VersionHorizonLag %v and RecordHorizonLag %v may not be smaller than ThresholdLag %v",
+		return invalid("VersionHorizonLag %v and RecordHorizonLag %v may not be smaller than ThresholdLag %v",
 			o.VersionHorizonLag, o.RecordHorizonLag, o.ThresholdLag)
 	case o.UnderWayBytesMax < 1:
-		return bad("UnderWayBytesMax is %d; it must be positive", o.UnderWayBytesMax)
+		return invalid("UnderWayBytesMax is %d; it must be positive", o.UnderWayBytesMax)
 	}
 	for _, field := range o.durations() {
 		if *field.value <= 0 && field.value != &o.TerminateEarlyAfter {
-			return bad("%s is %v; it must be positive", field.name, *field.value)
+			return invalid("%s is %v; it must be positive", field.name, *field.value)
 		}
 	}
 	for _, field := range o.numbers() {
 		if *field.value < 1 {
-			return bad("%s is %d; it must be positive", field.name, *field.value)
+			return invalid("%s is %d; it must be positive", field.name, *field.value)
 		}
 	}
 	return nil

@@ -385,12 +385,12 @@ func (r *readCall) settle() {
 
 func valueOf(value history.Value) *pb.Value {
 	both := &struct { // one allocation
-		message pb.Value
-		print   uint64
-	}{print: value.Print}
+		message     pb.Value
+		fingerprint uint64
+	}{fingerprint: value.Print}
 	message := &both.message
 	message.Present, message.Value, message.Version = value.Present, value.Value, uint64(value.Version)
-	message.Print, message.Expires = &both.print, uint64(value.Expires)
+	message.Print, message.Expires = &both.fingerprint, uint64(value.Expires)
 	return message
 }
 

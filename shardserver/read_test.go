@@ -302,13 +302,13 @@ func TestAnyReplicaReadsTheSame(t *testing.T) {
 			answers, wrong := 0, ""
 			for seed := range uint64(60) {
 				synctest.Test(t, func(t *testing.T) {
-					p := newStaleReadWorkload(t, seed, omitted)
-					defer p.cluster.close()
+					w := newStaleReadWorkload(t, seed, omitted)
+					defer w.cluster.close()
 					for range 400 {
-						p.step()
+						w.step()
 					}
-					answers += p.atBackups
-					if found := p.wrong(); found != "" {
+					answers += w.atBackups
+					if found := w.wrong(); found != "" {
 						wrong = fmt.Sprintf("seed %d: %s", seed, found)
 					}
 				})
@@ -348,33 +348,33 @@ func newStaleReadWorkload(t *testing.T, seed uint64, omitted omit.Set) *staleRea
 }
 
 // take removes a random transaction from a list.
-func (p *staleReadWorkload) take(from *[]*txn.Transaction) *txn.Transaction {
-	i := p.random.IntN(len(*from))
+func (w *staleReadWorkload) take(from *[]*txn.Transaction) *txn.Transaction {
+	i := w.random.IntN(len(*from))
 	taken := (*from)[i]
 	(*from)[i] = (*from)[len(*from)-1]
 	*from = (*from)[:len(*from)-1]
 	return taken
 }
 
-func (p *staleReadWorkload) step() {
-	group, servers := p.cluster.shards[1].group, p.cluster.shards[1].servers
-	oid := fmt.Sprint("object ", p.random.IntN(3))
-	switch n := p.random.IntN(20); {
+func (w *staleReadWorkload) step() {
+	group, servers := w.cluster.shards[1].group, w.cluster.shards[1].servers
+	oid := fmt.Sprint("object ", w.random.IntN(3))
+	switch n := w.random.IntN(20); {
 	case n < 5:
 		participants := []txn.ShardID{1}
-		if p.random.IntN(3) == 0 {
+		if w.random.IntN(3) == 0 {
 			participants = []txn.ShardID{1, 2}
 		}
-		p.slow = append(p.slow, p.sequence.transaction(p.cluster.newTimestamp(), participants, fmt.Sprint(p.sequence.last), oid))
-	case n < 9 && len(p.slow) > 0:
-		p.write(p.take(&p.slow))
-	case n < 11 && len(p.prepared) > 0:
-		decided := p.take(&p.prepared)
-		requireStatus(p.t, txn.StatusCommitted, txn.ReasonNone, ask(p.t, p.cluster.shards[1].primary(), commitRequest(decided.Attempt)))
-		p.committed = append(p.committed, decided)
+		w.slow = append(w.slow, w.sequence.transaction(w.cluster.newTimestamp(), participants, fmt.Sprint(w.sequence.last), oid))
+	case n < 9 && len(w.slow) > 0:
+		w.write(w.take(&w.slow))
+	case n < 11 && len(w.prepared) > 0:
+		decided := w.take(&w.prepared)
+		requireStatus(w.t, txn.StatusCommitted, txn.ReasonNone, ask(w.t, w.cluster.shards[1].primary(), commitRequest(decided.Attempt)))
+		w.committed = append(w.committed, decided)
 	case n == 11:
-		group.members[p.random.IntN(3)].lag()
-		group.elect(group.members[p.random.IntN(3)])
+		group.members[w.random.IntN(3)].lag()
+		group.elect(group.members[w.random.IntN(3)])
 	case n == 12:
 		for _, m := range group.members {
 			group.mu.Lock()
@@ -383,51 +383,51 @@ func (p *staleReadWorkload) step() {
 			group.do(func() { m.catchUp() })
 		}
 	case n < 16:
-		time.Sleep(time.Duration(p.random.IntN(20)) * time.Millisecond)
+		time.Sleep(time.Duration(w.random.IntN(20)) * time.Millisecond)
 	default:
-		p.read(servers, p.cluster.newTimestamp().Before(p.random.Uint64N(300)), oid)
+		w.read(servers, w.cluster.newTimestamp().Before(w.random.Uint64N(300)), oid)
 	}
 }
 
-func (p *staleReadWorkload) write(t *txn.Transaction) {
+func (w *staleReadWorkload) write(t *txn.Transaction) {
 	request := onePhaseRequest(t)
 	if !t.OnePhase() {
 		request = prepareRequest(t)
 	}
-	switch txn.Status(ask(p.t, p.cluster.shards[1].primary(), request).GetVerdict().GetStatus()) {
+	switch txn.Status(ask(w.t, w.cluster.shards[1].primary(), request).GetVerdict().GetStatus()) {
 	case txn.StatusCommitted:
-		p.committed = append(p.committed, t)
+		w.committed = append(w.committed, t)
 	case txn.StatusPrepared:
-		p.prepared = append(p.prepared, t)
+		w.prepared = append(w.prepared, t)
 	default:
 	}
 }
 
-func (p *staleReadWorkload) read(servers []*Server, ts txn.Timestamp, oid string) {
-	server := p.random.IntN(3)
-	response := ask(p.t, servers[server], anyReplicaRequest(ts, oid))
-	if p.random.IntN(2) == 0 {
-		response = ask(p.t, servers[server], scanRequest(&pb.ScanRequest{Timestamp: uint64(ts), From: []byte(oid), To: []byte(oid + "\x00"), Anywhere: true}))
+func (w *staleReadWorkload) read(servers []*Server, ts txn.Timestamp, oid string) {
+	server := w.random.IntN(3)
+	response := ask(w.t, servers[server], anyReplicaRequest(ts, oid))
+	if w.random.IntN(2) == 0 {
+		response = ask(w.t, servers[server], scanRequest(&pb.ScanRequest{Timestamp: uint64(ts), From: []byte(oid), To: []byte(oid + "\x00"), Anywhere: true}))
 	}
 	if response.GetError() != nil {
 		return
 	}
-	if servers[server] != p.cluster.shards[1].primary() {
-		p.atBackups++
+	if servers[server] != w.cluster.shards[1].primary() {
+		w.atBackups++
 	}
 	values := append(response.GetSnapshot().GetValues(), response.GetScan().GetValues()...)
 	found := observedRead{ts: ts, oid: oid, server: server}
 	if len(values) > 0 {
 		found.value = string(values[0].GetValue())
 	}
-	p.seen = append(p.seen, found)
+	w.seen = append(w.seen, found)
 }
 
 // wrong describes a read that did not return the value at its timestamp, or returns "".
-func (p *staleReadWorkload) wrong() string {
-	for _, read := range p.seen {
+func (w *staleReadWorkload) wrong() string {
+	for _, read := range w.seen {
 		want, newest := "", txn.Timestamp(0)
-		for _, t := range p.committed {
+		for _, t := range w.committed {
 			if t.TS <= read.ts && t.TS > newest && t.Writes[0].OID == read.oid {
 				want, newest = string(t.Writes[0].Value), t.TS
 			}

@@ -65,18 +65,18 @@ func TestBadTransactionsAreRefused(t *testing.T) {
 		defer c.close()
 		server, member, s := c.shards[1].primary(), c.shards[1].group.members[0], &sequence{}
 		logged := member.submissions()
-		for name, bad := range badTransactions() {
+		for name, invalid := range badTransactions() {
 			good := onePhaseRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, "value", c.key(1, 0)))
-			bad.change(good.GetCommitOnePhase().GetTransaction())
-			refusal := requireCode(t, bad.code, ask(t, server, good))
-			if bad.code == pb.Code_CODE_LIMIT {
+			invalid.change(good.GetCommitOnePhase().GetTransaction())
+			refusal := requireCode(t, invalid.code, ask(t, server, good))
+			if invalid.code == pb.Code_CODE_LIMIT {
 				require.NotEmpty(t, refusal.GetLimitName(), name)
 				require.NotEqual(t, refusal.GetLimit(), refusal.GetActual(), name)
 			}
 			prepare := &pb.Request{Body: &pb.Request_PrepareTxn{PrepareTxn: &pb.PrepareTxnRequest{
 				Transaction: good.GetCommitOnePhase().GetTransaction(),
 			}}}
-			requireCode(t, bad.code, ask(t, server, prepare))
+			requireCode(t, invalid.code, ask(t, server, prepare))
 		}
 		several := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "value", c.key(1, 0))
 		requireCode(t, pb.Code_CODE_INVALID_ARGUMENT, ask(t, server, onePhaseRequest(several)))
@@ -197,10 +197,10 @@ func TestWrongShard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, nil)
 		defer c.close()
-		server, mine, other, s := c.shards[1].primary(), c.key(1, 0), c.key(2, 0), &sequence{}
+		server, own, other, s := c.shards[1].primary(), c.key(1, 0), c.key(2, 0), &sequence{}
 		logged := c.shards[1].group.members[0].submissions()
 		writer := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "value", other)
-		reader := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "value", mine)
+		reader := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "value", own)
 		reader.Reads = []txn.ReadEntry{{OID: other, Shard: 1}}
 		for _, request := range append(everyRead(c, other), prepareRequest(writer), onePhaseRequest(reader)) {
 			refusal := requireCode(t, pb.Code_CODE_WRONG_SHARD, ask(t, server, request))
@@ -217,7 +217,7 @@ func TestDefiniteProposalFailures(t *testing.T) {
 		c := newCluster(t, 2, 3, nil)
 		defer c.close()
 		server, x, s := c.shards[1].primary(), c.key(1, 0), &sequence{}
-		lead := termOf(server)
+		term := termOf(server)
 		for err, code := range map[error]pb.Code{
 			replication.ErrOverloaded: pb.Code_CODE_OVERLOADED,
 			replication.ErrTooLarge:   pb.Code_CODE_LIMIT,
@@ -233,7 +233,7 @@ func TestDefiniteProposalFailures(t *testing.T) {
 			}
 		}
 		require.Zero(t, inStep(server, server.primary.InFlight))
-		require.Same(t, lead, termOf(server))
+		require.Same(t, term, termOf(server))
 		c.shards[1].group.members[0].setRefuse(nil)
 		requireAbsent(t, ask(t, server, snapshotRequest(c.newTimestamp(), x)))
 	})

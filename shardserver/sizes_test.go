@@ -75,7 +75,7 @@ func benchmarkSize(b *testing.B, objects int) {
 	file, err := os.Create(filepath.Join(b.TempDir(), "checkpoint"))
 	require.NoError(b, err)
 	defer file.Close()
-	stands, longest, took := s.checkpoint(file, update)
+	stalled, longest, took := s.checkpoint(file, update)
 	_, err = file.Seek(0, io.SeekStart)
 	require.NoError(b, err)
 	began := time.Now()
@@ -84,7 +84,7 @@ func benchmarkSize(b *testing.B, objects int) {
 	require.Equal(b, uint64(s.count), countersOf(s.server).committed)
 	b.ReportMetric(float64(used.Nanoseconds())/float64(b.N), "cpu-ns/txn")
 	b.ReportMetric(float64(perObject), "B/object")
-	b.ReportMetric(float64(stands.Microseconds())/1000, "ms-snapshot")
+	b.ReportMetric(float64(stalled.Microseconds())/1000, "ms-snapshot")
 	b.ReportMetric(float64(longest.Microseconds())/1000, "ms-longest-txn")
 	b.ReportMetric(took.Seconds(), "s-write")
 	b.ReportMetric(restored.Seconds(), "s-restore")
@@ -106,10 +106,10 @@ func (s *sizedReplica) fill() {
 
 // checkpoint writes a checkpoint concurrently with transactions. It returns the initial pause, the CPU time of the
 // slowest concurrent transaction, and the duration of the write.
-func (s *sizedReplica) checkpoint(into io.Writer, update func() time.Duration) (stands, longest, took time.Duration) {
+func (s *sizedReplica) checkpoint(into io.Writer, update func() time.Duration) (stalled, longest, took time.Duration) {
 	began := threadTime(s.b)
 	snapshot, err := s.machine.Snapshot()
-	stands = threadTime(s.b) - began
+	stalled = threadTime(s.b) - began
 	require.NoError(s.b, err)
 	done := make(chan time.Duration)
 	go func() {
@@ -121,7 +121,7 @@ func (s *sizedReplica) checkpoint(into io.Writer, update func() time.Duration) (
 	for {
 		select {
 		case took = <-done:
-			return stands, longest, took
+			return stalled, longest, took
 		default:
 			longest = max(longest, update())
 		}

@@ -250,13 +250,13 @@ func (s *Server) describeGroup(replicator replication.Replicator, view replicati
 	primary route.Primary, members []route.Member, ok bool,
 ) {
 	membership, epoch := replication.Membership{}, uint64(0)
-	changes, can := replicator.(replication.Reconfigurer) // other backends have fixed members
-	if can {
+	changes, reconfigurable := replicator.(replication.Reconfigurer) // other backends have fixed members
+	if reconfigurable {
 		membership = changes.Membership()
 		epoch = membership.Epoch
 	}
 	status := replicator.Status()
-	if status.View != view || can && epoch != status.Epoch {
+	if status.View != view || reconfigurable && epoch != status.Epoch {
 		return primary, nil, false
 	}
 	primary = route.Primary{

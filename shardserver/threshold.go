@@ -78,8 +78,8 @@ func (s *Server) sampleTimestamp(term *term) {
 }
 
 // issuedBefore returns the newest timestamp known to have been issued by the given time, or 0.
-func (l *term) issuedBefore(when time.Time) (newest txn.Timestamp) {
-	for _, one := range l.samples {
+func (t *term) issuedBefore(when time.Time) (newest txn.Timestamp) {
+	for _, one := range t.samples {
 		if !one.at.After(when) {
 			newest = one.newest
 		}
@@ -101,8 +101,9 @@ func (s *Server) shouldAdvance(term *term, target history.Advance) bool {
 		if traffic {
 			step = min(step, s.options.AdvanceInterval)
 		}
-		slowly := traffic && level.target > level.current && s.loop.Now().Sub(term.advancedAt) >= s.options.ThresholdLag/idleLagDivisor
-		if before(level.target, step) > level.current || slowly {
+		overdue := traffic && level.target > level.current &&
+			s.loop.Now().Sub(term.advancedAt) >= s.options.ThresholdLag/idleLagDivisor
+		if before(level.target, step) > level.current || overdue {
 			return true
 		}
 	}

@@ -145,9 +145,9 @@ func (m *lagModel) pass(d time.Duration) {
 // attempt sends a transaction that takes some time to arrive, and reports whether it is admitted.
 func (m *lagModel) attempt(takes time.Duration) bool {
 	m.pass(time.Millisecond)
-	stamp := m.now
+	ts := m.now
 	m.pass(takes)
-	admitted := stamp.After(m.mark)
+	admitted := ts.After(m.mark)
 	m.observe(m.now, takes, !admitted)
 	return admitted
 }

@@ -120,7 +120,7 @@ func TestTheLogRefusesADecidedCommit(t *testing.T) {
 		defer c.close()
 		server, member, s, x := c.shards[1].primary(), c.shards[1].group.members[0], &sequence{}, c.key(1, 0)
 		s.put(t, c, 1, x, "old")
-		lead := termOf(server)
+		term := termOf(server)
 
 		lost, next := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "lost", x), s.transaction(c.newTimestamp(), []txn.ShardID{1}, "next", x)
 		next.Reads = []txn.ReadEntry{{OID: x, Version: lost.TS, Shard: 1, At: inStep(server, server.state.Applied) + 1}}
@@ -144,7 +144,7 @@ func TestTheLogRefusesADecidedCommit(t *testing.T) {
 		}
 		member.setRefuse(nil)
 		s.put(t, c, 1, x, "new")
-		require.Same(t, lead, termOf(server))
+		require.Same(t, term, termOf(server))
 		requireEqualStates(t, c.shards[1])
 	})
 }
@@ -255,10 +255,10 @@ func TestBytesOfFormat3(t *testing.T) {
 	many := history.CommitMany{Attempts: []txn.Attempt{attempt, other}}
 	require.Equal(t, "08034a460a210a160a1001000000000000000000000000000000100118011001188080808080200a210a160a100100000000000000000000"+
 		"000000000010021801100118818080808020", hex.EncodeToString(encodeMany(many)))
-	lead, err := encodeOperation(beginTermOperation(history.BeginTerm{Number: 1, View: 1, Floor: 5, Format: 3}))
+	term, err := encodeOperation(beginTermOperation(history.BeginTerm{Number: 1, View: 1, Floor: 5, Format: 3}))
 	require.NoError(t, err)
 	server := otherReplica(t)
-	server.Machine().Apply(1, [][]byte{lead})
+	server.Machine().Apply(1, [][]byte{term})
 	require.Equal(t, "100a0e08021001180120012805500178030432020801", hex.EncodeToString(checkpointOf(t, server).Bytes()))
 }
 
@@ -268,9 +268,9 @@ func TestBytesOfFormat4(t *testing.T) {
 	own, err := encodeOperation(assignSlotsOperation(history.AssignSlots{MapVersion: 1, Shard: 1, Slots: []uint16{0}, Plan: plan}))
 	require.NoError(t, err)
 	require.Equal(t, "0804920113080110011a0100220a0a016d12050a01621001", hex.EncodeToString(own))
-	lead, err := encodeOperation(beginTermOperation(history.BeginTerm{Number: 1, View: 1, Floor: 5, Format: 4}))
+	term, err := encodeOperation(beginTermOperation(history.BeginTerm{Number: 1, View: 1, Floor: 5, Format: 4}))
 	require.NoError(t, err)
 	server := otherReplica(t)
-	server.Machine().Apply(1, [][]byte{lead, own})
+	server.Machine().Apply(1, [][]byte{term, own})
 	require.Equal(t, "240a22080210011801200128055002580160016a010078048a010a0a016d12050a016210010432020801", hex.EncodeToString(checkpointOf(t, server).Bytes()))
 }

@@ -37,19 +37,19 @@ type endpoint struct {
 	open    vr.OpenFunc
 }
 
-func (w *network) to(from, id core.ReplicaID) *endpoint {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.cut == from || w.cut == id {
+func (n *network) to(from, id core.ReplicaID) *endpoint {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.cut == from || n.cut == id {
 		return nil
 	}
-	return w.ends[id]
+	return n.ends[id]
 }
 
-func (w *network) cutOff(id core.ReplicaID) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.cut = id
+func (n *network) cutOff(id core.ReplicaID) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.cut = id
 }
 
 func (e *endpoint) Send(to core.ReplicaID, payload []byte) {

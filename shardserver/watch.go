@@ -138,26 +138,26 @@ func changesOf(page history.Changes, keysOnly bool) *pb.Response {
 	return &pb.Response{Body: &pb.Response_Watch{Watch: response}}
 }
 
-func (x *watchIndex) count() int { return len(x.idle) + len(x.woken) }
+func (index *watchIndex) count() int { return len(index.idle) + len(index.woken) }
 
 // add suspends a request that has no changes up to its After.
-func (x *watchIndex) add(w *watchCall) {
-	s := x.server
-	if x.count() >= watchesMax || x.bytes+w.bytes > watchBytesMax {
+func (index *watchIndex) add(w *watchCall) {
+	s := index.server
+	if index.count() >= watchesMax || index.bytes+w.bytes > watchBytesMax {
 		s.counters.overloaded++
-		w.reply(errorResponse(x.overloaded(w)))
+		w.reply(errorResponse(index.overloaded(w)))
 		return
 	}
-	if len(x.idle) == 0 {
-		x.checkedUpTo, x.undecided = s.state.Closed(), nil
+	if len(index.idle) == 0 {
+		index.checkedUpTo, index.undecided = s.state.Closed(), nil
 	}
-	if w.undecided != (txn.Attempt{}) && !slices.Contains(x.undecided, w.undecided) {
-		x.undecided = append(x.undecided, w.undecided)
+	if w.undecided != (txn.Attempt{}) && !slices.Contains(index.undecided, w.undecided) {
+		index.undecided = append(index.undecided, w.undecided)
 	}
 	s.hurryProposals() // a deferred commit holds back the resolved timestamp
-	w.index, x.idle, x.bytes = len(x.idle), append(x.idle, w), x.bytes+w.bytes
+	w.index, index.idle, index.bytes = len(index.idle), append(index.idle, w), index.bytes+w.bytes
 	w.cancel = func() {
-		x.remove(w)
+		index.remove(w)
 		w.poll(true)
 	}
 	w.cancelAt(w.until)
@@ -165,32 +165,33 @@ func (x *watchIndex) add(w *watchCall) {
 }
 
 // overloaded returns the error for a request that would exceed a limit of the index.
-func (x *watchIndex) overloaded(w *watchCall) *pb.Error {
+func (index *watchIndex) overloaded(w *watchCall) *pb.Error {
 	refusal := &pb.Error{
 		Code: pb.Code_CODE_OVERLOADED, Message: "too many watches wait for " + w.reason.String(),
-		LimitName: wire.WatchLimit + " of a shard", Limit: watchesMax, Actual: uint64(x.count() + 1),
+		LimitName: wire.WatchLimit + " of a shard", Limit: watchesMax, Actual: uint64(index.count() + 1),
 	}
-	if x.count() < watchesMax {
-		refusal.LimitName, refusal.Limit, refusal.Actual = refusal.GetLimitName()+" in bytes", watchBytesMax, uint64(x.bytes+w.bytes)
+	if index.count() < watchesMax {
+		refusal.LimitName += " in bytes"
+		refusal.Limit, refusal.Actual = watchBytesMax, uint64(index.bytes+w.bytes)
 	}
 	return refusal
 }
 
 // remove takes a request out of the index, and advances it past the changes known not to affect it.
-func (x *watchIndex) remove(w *watchCall) {
+func (index *watchIndex) remove(w *watchCall) {
 	if w.undecided == (txn.Attempt{}) {
-		w.watch.After = max(w.watch.After, x.checkedUpTo)
+		w.watch.After = max(w.watch.After, index.checkedUpTo)
 	}
-	last := x.idle[len(x.idle)-1]
-	x.idle[w.index], last.index = last, w.index
-	x.idle[len(x.idle)-1] = nil
-	x.idle, x.bytes = x.idle[:len(x.idle)-1], x.bytes-w.bytes
-	x.server.stopTimer(&w.timer)
+	last := index.idle[len(index.idle)-1]
+	index.idle[w.index], last.index = last, w.index
+	index.idle[len(index.idle)-1] = nil
+	index.idle, index.bytes = index.idle[:len(index.idle)-1], index.bytes-w.bytes
+	index.server.stopTimer(&w.timer)
 }
 
 // minReach returns the smallest reach of an idle request that exceeds above, or 0.
-func (x *watchIndex) minReach(above txn.Timestamp) (lowest txn.Timestamp) {
-	for _, w := range x.idle {
+func (index *watchIndex) minReach(above txn.Timestamp) (lowest txn.Timestamp) {
+	for _, w := range index.idle {
 		if w.reach > above && (lowest == 0 || w.reach < lowest) {
 			lowest = w.reach
 		}
@@ -199,39 +200,43 @@ func (x *watchIndex) minReach(above txn.Timestamp) (lowest txn.Timestamp) {
 }
 
 // update wakes the watches that newly applied operations affect.
-func (x *watchIndex) update() {
-	s := x.server
-	if x.count() == 0 {
+func (index *watchIndex) update() {
+	s := index.server
+	if index.count() == 0 {
 		return
 	}
 	s.resolver.schedule()
-	before := len(x.undecided)
-	x.undecided = slices.DeleteFunc(x.undecided, func(attempt txn.Attempt) bool { return !s.state.IsPrepared(attempt) })
-	if len(x.undecided) < before {
-		x.wakeMatching(func(w *watchCall) bool { return w.undecided != txn.Attempt{} && !s.state.IsPrepared(w.undecided) })
+	before := len(index.undecided)
+	index.undecided = slices.DeleteFunc(index.undecided, func(attempt txn.Attempt) bool {
+		return !s.state.IsPrepared(attempt)
+	})
+	if len(index.undecided) < before {
+		index.wakeMatching(func(w *watchCall) bool {
+			return w.undecided != txn.Attempt{} && !s.state.IsPrepared(w.undecided)
+		})
 	}
-	if s.state.Closed() > x.checkedUpTo && len(x.idle) > 0 {
-		keys, upTo, err := s.state.Touched(x.checkedUpTo)
-		x.wakeMatching(func(w *watchCall) bool {
+	if s.state.Closed() > index.checkedUpTo && len(index.idle) > 0 {
+		keys, upTo, err := s.state.Touched(index.checkedUpTo)
+		index.wakeMatching(func(w *watchCall) bool {
 			return w.undecided == txn.Attempt{} && (err != nil || w.reach > 0 && w.reach <= upTo || w.matchesAny(keys))
 		})
-		if x.checkedUpTo = upTo; upTo < s.state.Closed() {
-			s.setTimer(&x.timer, s.loop.Now().Add(watchYield))
+		if index.checkedUpTo = upTo; upTo < s.state.Closed() {
+			s.setTimer(&index.timer, s.loop.Now().Add(watchYield))
 		}
 	}
-	x.serveWoken()
+	index.serveWoken()
 }
 
 // wakeMatching moves the matching idle requests to woken.
-func (x *watchIndex) wakeMatching(matches func(*watchCall) bool) {
-	first := len(x.woken)
-	for _, w := range x.idle {
+func (index *watchIndex) wakeMatching(matches func(*watchCall) bool) {
+	first := len(index.woken)
+	for _, w := range index.idle {
 		if matches(w) {
-			x.woken = append(x.woken, w)
+			index.woken = append(index.woken, w)
 		}
 	}
-	for _, w := range x.woken[first:] {
-		x.remove(w)
+	for _, w := range index.woken[first:] {
+		index.remove(w)
 	}
 }
 
@@ -244,28 +249,28 @@ func (w *watchCall) matchesAny(keys []string) bool {
 }
 
 // serveWoken polls the woken requests, up to watchStepsMax at a time.
-func (x *watchIndex) serveWoken() {
-	for steps := 0; len(x.woken) > 0; {
+func (index *watchIndex) serveWoken() {
+	for steps := 0; len(index.woken) > 0; {
 		if steps >= watchStepsMax {
-			x.server.setTimer(&x.timer, x.server.loop.Now().Add(watchYield))
+			index.server.setTimer(&index.timer, index.server.loop.Now().Add(watchYield))
 			return
 		}
-		w := x.woken[0]
-		x.woken[0], x.woken = nil, x.woken[1:]
+		w := index.woken[0]
+		index.woken[0], index.woken = nil, index.woken[1:]
 		if err := w.checkDeadline(); err != nil {
 			w.fail(err)
 		} else {
 			steps += 1 + w.poll(false)
 		}
 	}
-	x.woken = nil
+	index.woken = nil
 }
 
 // failAll fails all requests at the end of a term. Their clerks continue at the next primary.
-func (x *watchIndex) failAll() {
-	for _, w := range slices.Concat(x.woken, x.idle) {
-		x.server.stopTimer(&w.timer)
+func (index *watchIndex) failAll() {
+	for _, w := range slices.Concat(index.woken, index.idle) {
+		index.server.stopTimer(&w.timer)
 		w.failNotServing()
 	}
-	x.woken, x.idle, x.undecided, x.bytes, x.checkedUpTo = nil, nil, nil, 0, 0
+	index.woken, index.idle, index.undecided, index.bytes, index.checkedUpTo = nil, nil, nil, 0, 0
 }

@@ -86,7 +86,7 @@ var ErrMalformedID = errors.New("txn: malformed transaction id")
 // ParseAttempt parses the result of Attempt.String. Every error is an ErrMalformedID.
 func ParseAttempt(text string) (Attempt, error) {
 	malformed := func() (Attempt, error) { return Attempt{}, fmt.Errorf("%w: %.80q", ErrMalformedID, text) }
-	id, stamp, ok := strings.Cut(text, "@")
+	id, timestamp, ok := strings.Cut(text, "@")
 	if !ok {
 		return malformed()
 	}
@@ -108,7 +108,7 @@ func ParseAttempt(text string) (Attempt, error) {
 	for i, field := range []struct {
 		text string
 		bits int
-	}{{parts[1], 64}, {parts[2], 32}, {number, 32}, {stamp, 64}} {
+	}{{parts[1], 64}, {parts[2], 32}, {number, 32}, {timestamp, 64}} {
 		if numbers[i], err = strconv.ParseUint(field.text, 10, field.bits); err != nil {
 			return malformed()
 		}

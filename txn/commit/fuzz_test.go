@@ -24,76 +24,76 @@ type fuzzDriver struct {
 	done    bool
 }
 
-func (h *fuzzDriver) take(actions []Action) {
-	require.False(h.t, h.done && len(actions) > 0, "an action after Done")
-	require.Less(h.t, len(actions), 20)
+func (d *fuzzDriver) take(actions []Action) {
+	require.False(d.t, d.done && len(actions) > 0, "an action after Done")
+	require.Less(d.t, len(actions), 20)
 	for _, action := range actions {
 		switch action := action.(type) {
 		case Send:
-			h.sends = append(h.sends, action)
+			d.sends = append(d.sends, action)
 			if action.Kind != EndTxn {
-				h.open = append(h.open, action)
+				d.open = append(d.open, action)
 			}
 		case WantTimestamp:
-			h.wants = true
+			d.wants = true
 		case WantTimer:
-			h.timers = append(h.timers, Timer{Token: action.Token})
+			d.timers = append(d.timers, Timer{Token: action.Token})
 		case Answer:
-			h.answers = append(h.answers, action.Outcome)
+			d.answers = append(d.answers, action.Outcome)
 		case Done:
-			h.done = true
+			d.done = true
 		}
 	}
-	require.LessOrEqual(h.t, len(h.answers), 1)
-	require.False(h.t, h.done && len(h.answers) == 0, "Done without an Answer")
+	require.LessOrEqual(d.t, len(d.answers), 1)
+	require.False(d.t, d.done && len(d.answers) == 0, "Done without an Answer")
 }
 
-func (h *fuzzDriver) step(what, which, how byte) {
+func (d *fuzzDriver) step(what, which, how byte) {
 	switch {
 	case what < 16:
-		h.stamp += txn.Timestamp(how)
-		h.wants = false
-		h.take(h.machine.Step(Timestamp{TS: h.stamp}))
+		d.stamp += txn.Timestamp(how)
+		d.wants = false
+		d.take(d.machine.Step(Timestamp{TS: d.stamp}))
 	case what < 32:
-		h.take(h.machine.Step(Timer{Token: uint64(which % 16)}))
+		d.take(d.machine.Step(Timer{Token: uint64(which % 16)}))
 	case what < 34:
-		h.take(h.machine.Step(Cancelled{}))
-	case len(h.sends) == 0:
+		d.take(d.machine.Step(Cancelled{}))
+	case len(d.sends) == 0:
 	case what < 80:
-		send := h.sends[int(which)%len(h.sends)]
-		h.close(send)
-		h.take(h.machine.Step(Failed{Send: send, Certain: how&1 != 0, WrongShard: how&6 == 6, Hopeless: how&24 == 24}))
+		send := d.sends[int(which)%len(d.sends)]
+		d.close(send)
+		d.take(d.machine.Step(Failed{Send: send, Certain: how&1 != 0, WrongShard: how&6 == 6, Hopeless: how&24 == 24}))
 	default:
-		send := h.sends[int(which)%len(h.sends)]
-		h.close(send)
+		send := d.sends[int(which)%len(d.sends)]
+		d.close(send)
 		status := txn.Status(how % 7) // one more than the valid statuses
-		h.take(h.machine.Step(Reply{Send: send, Verdict: txn.Verdict{Status: status, Reason: txn.Reason(how / 7 % 14), Attempt: send.Attempt}}))
+		d.take(d.machine.Step(Reply{Send: send, Verdict: txn.Verdict{Status: status, Reason: txn.Reason(how / 7 % 14), Attempt: send.Attempt}}))
 	}
 }
 
-func (h *fuzzDriver) close(send Send) {
-	h.open = slices.DeleteFunc(h.open, func(other Send) bool { return other.Copy == send.Copy })
+func (d *fuzzDriver) close(send Send) {
+	d.open = slices.DeleteFunc(d.open, func(other Send) bool { return other.Copy == send.Copy })
 }
 
 // finish cancels, and lets all requests fail and all timers fire: the machine must finish.
-func (h *fuzzDriver) finish() {
-	h.take(h.machine.Step(Cancelled{}))
+func (d *fuzzDriver) finish() {
+	d.take(d.machine.Step(Cancelled{}))
 	for range 10_000 {
 		switch {
-		case len(h.open) > 0:
-			send := h.open[0]
-			h.open = h.open[1:]
-			h.take(h.machine.Step(Failed{Send: send}))
-		case len(h.timers) > 0:
-			timer := h.timers[0]
-			h.timers = h.timers[1:]
-			h.take(h.machine.Step(timer))
+		case len(d.open) > 0:
+			send := d.open[0]
+			d.open = d.open[1:]
+			d.take(d.machine.Step(Failed{Send: send}))
+		case len(d.timers) > 0:
+			timer := d.timers[0]
+			d.timers = d.timers[1:]
+			d.take(d.machine.Step(timer))
 		default:
-			require.True(h.t, h.done, "nothing is outstanding, and it is not done: %v", h.machine)
+			require.True(d.t, d.done, "nothing is outstanding, and it is not done: %v", d.machine)
 			return
 		}
 	}
-	require.Fail(h.t, "no end", "%v", h.machine)
+	require.Fail(d.t, "no end", "%v", d.machine)
 }
 
 func playHostile(t *testing.T, data []byte) Outcome {
@@ -103,13 +103,13 @@ func playHostile(t *testing.T, data []byte) Outcome {
 	parts := []Part{{Shard: 1}, {Shard: 2}, {Shard: 3}}[:1+data[0]%3]
 	machine, err := New(Options{AttemptsMax: 1 + int(data[1]%4), CopiesMax: 1 + int(data[2]%3), TriesMax: 3}, txn.TxnID{Home: 1}, parts, 1)
 	require.NoError(t, err)
-	h := &fuzzDriver{t: t, machine: machine}
-	h.take(machine.Start())
+	d := &fuzzDriver{t: t, machine: machine}
+	d.take(machine.Start())
 	for data = data[3:]; len(data) >= 3; data = data[3:] {
-		h.step(data[0], data[1], data[2])
+		d.step(data[0], data[1], data[2])
 	}
-	h.finish()
-	return h.answers[0]
+	d.finish()
+	return d.answers[0]
 }
 
 func FuzzStep(f *testing.F) {

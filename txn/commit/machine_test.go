@@ -257,16 +257,16 @@ func cancelling() []scriptTest {
 }
 
 func TestPrepareTxnCarriesThePartAndTheWholeList(t *testing.T) {
-	p := newScriptRunner(t, Options{}, 1, 2)
-	p.machine.Start()
-	for i, action := range p.machine.Step(Timestamp{TS: 10}) {
+	r := newScriptRunner(t, Options{}, 1, 2)
+	r.machine.Start()
+	for i, action := range r.machine.Step(Timestamp{TS: 10}) {
 		send := action.(Send)
 		require.Equal(t, []txn.ShardID{1, 2}, send.Txn.Participants)
-		require.Equal(t, p.machine.parts[i].Writes, send.Txn.Writes)
+		require.Equal(t, r.machine.parts[i].Writes, send.Txn.Writes)
 		require.Equal(t, txn.Attempt{ID: txn.TxnID{Sequence: 7, Home: 1}, Number: 1, TS: 10}, send.Txn.Attempt)
 		require.EqualValues(t, 3, send.Txn.MapVersion)
 	}
-	require.EqualValues(t, 10, p.machine.Attempt().TS)
+	require.EqualValues(t, 10, r.machine.Attempt().TS)
 }
 
 func TestNewRejectsInvalidArguments(t *testing.T) {

@@ -32,9 +32,9 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 	t.Run("whole list", func(t *testing.T) {
 		testutil.SkipUnlessMutants(t)
-		p := newScriptRunner(t, Options{Omit: omit.Of(RuleWholeList)}, 1, 2)
-		p.machine.Start()
-		for _, action := range p.machine.Step(Timestamp{TS: 10}) {
+		r := newScriptRunner(t, Options{Omit: omit.Of(RuleWholeList)}, 1, 2)
+		r.machine.Start()
+		for _, action := range r.machine.Step(Timestamp{TS: 10}) {
 			require.Len(t, action.(Send).Txn.Participants, 1) // TestPrepareTxnCarriesThePartAndTheWholeList wants two
 		}
 	})

@@ -48,34 +48,34 @@ func newScriptRunner(t *testing.T, options Options, shards ...txn.ShardID) *scri
 // runScript returns the first difference between the machine's behaviour and the script.
 func runScript(t *testing.T, options Options, shards []txn.ShardID, script script) error {
 	t.Helper()
-	p := newScriptRunner(t, options, shards...)
-	p.showTimestamps = strings.HasPrefix(script[0].in, "earlier")
-	if got := p.show(p.machine.Start()); got != "WantTimestamp" {
+	r := newScriptRunner(t, options, shards...)
+	r.showTimestamps = strings.HasPrefix(script[0].in, "earlier")
+	if got := r.show(r.machine.Start()); got != "WantTimestamp" {
 		return fmt.Errorf("start: %s", got)
 	}
 	for i, line := range script {
-		event, err := p.event(line.in)
+		event, err := r.event(line.in)
 		if err != nil {
 			return fmt.Errorf("line %d: %w", i, err)
 		}
-		if got := p.show(p.machine.Step(event)); got != line.out {
+		if got := r.show(r.machine.Step(event)); got != line.out {
 			return fmt.Errorf("line %d, %s:\n got %s\nwant %s", i, line.in, got, line.out)
 		}
 	}
 	return nil
 }
 
-func (p *scriptRunner) show(actions []Action) string {
+func (r *scriptRunner) show(actions []Action) string {
 	var lines []string
 	for _, action := range actions {
 		switch action := action.(type) {
 		case Send:
-			p.sends = append(p.sends, action)
+			r.sends = append(r.sends, action)
 			text := fmt.Sprintf("%v %d", action.Kind, action.Shard)
 			if action.Attempt.Number > 1 {
 				text += fmt.Sprintf(" attempt %d", action.Attempt.Number)
 			}
-			if p.showTimestamps {
+			if r.showTimestamps {
 				text += fmt.Sprintf("@%d", action.Attempt.TS)
 			}
 			if action.Undated {
@@ -85,7 +85,7 @@ func (p *scriptRunner) show(actions []Action) string {
 		case WantTimestamp:
 			lines = append(lines, "WantTimestamp")
 		case WantTimer:
-			p.timers = append(p.timers, Timer{Token: action.Token})
+			r.timers = append(r.timers, Timer{Token: action.Token})
 			lines = append(lines, fmt.Sprintf("WantTimer %d", action.Millis))
 		case Answer:
 			text := fmt.Sprintf("Answer %v", action.Outcome.Kind)
@@ -110,26 +110,26 @@ func (p *scriptRunner) show(actions []Action) string {
 	return strings.Join(lines, ", ")
 }
 
-func (p *scriptRunner) event(in string) (Event, error) {
+func (r *scriptRunner) event(in string) (Event, error) {
 	switch word, rest, _ := strings.Cut(in, " "); word {
 	case "timestamp":
-		stamp, err := strconv.ParseUint(rest, 10, 64)
-		return Timestamp{TS: txn.Timestamp(stamp)}, err
+		timestamp, err := strconv.ParseUint(rest, 10, 64)
+		return Timestamp{TS: txn.Timestamp(timestamp)}, err
 	case "earlier":
-		stamp, err := strconv.ParseUint(rest, 10, 64)
-		return Timestamp{TS: txn.Timestamp(stamp), Earlier: true}, err
+		timestamp, err := strconv.ParseUint(rest, 10, 64)
+		return Timestamp{TS: txn.Timestamp(timestamp), Earlier: true}, err
 	case "timer":
-		if len(p.timers) == 0 {
+		if len(r.timers) == 0 {
 			return nil, fmt.Errorf("no timer")
 		}
-		timer := p.timers[0]
-		p.timers = p.timers[1:]
+		timer := r.timers[0]
+		r.timers = r.timers[1:]
 		return timer, nil
 	case "cancelled":
 		return Cancelled{}, nil
 	}
 	i := strings.LastIndex(in, " ")
-	send, err := p.send(in[i+1:])
+	send, err := r.send(in[i+1:])
 	if err != nil {
 		return nil, err
 	}
@@ -143,20 +143,20 @@ func (p *scriptRunner) event(in string) (Event, error) {
 	case "hopeless":
 		return Failed{Send: send, Hopeless: true}, nil
 	default:
-		what, stamp, dated := strings.Cut(what, "@")
+		what, timestamp, hasTimestamp := strings.Cut(what, "@")
 		verdict, err := parseVerdict(what)
-		if verdict.Attempt = send.Attempt; dated {
-			ts, _ := strconv.ParseUint(stamp, 10, 64)
+		if verdict.Attempt = send.Attempt; hasTimestamp {
+			ts, _ := strconv.ParseUint(timestamp, 10, 64)
 			verdict.Attempt.TS = txn.Timestamp(ts)
 		}
 		return Reply{Send: send, Verdict: verdict}, err
 	}
 }
 
-func (p *scriptRunner) send(which string) (Send, error) {
+func (r *scriptRunner) send(which string) (Send, error) {
 	shard, copied, exact := strings.Cut(which, "#")
-	for i := len(p.sends) - 1; i >= 0; i-- {
-		send := p.sends[i]
+	for i := len(r.sends) - 1; i >= 0; i-- {
+		send := r.sends[i]
 		if fmt.Sprint(send.Shard) == shard && (!exact || fmt.Sprint(send.Copy) == copied) {
 			return send, nil
 		}

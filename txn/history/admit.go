@@ -84,10 +84,10 @@ func (p *Primary) isDuplicate(t *txn.Transaction) bool {
 func (p *Primary) addInFlight(t *txn.Transaction, onePhase bool) {
 	p.admitted++
 	o := p.newOperation(t)
-	m := &pendingTxn{txn: o.Txn, sequence: p.admitted, committing: onePhase, after: o.After}
-	p.inFlight.add(m)
-	m.widenEnvelopes()
-	p.copies[t.Attempt] = append(p.copies[t.Attempt], m)
+	pending := &pendingTxn{txn: o.Txn, sequence: p.admitted, committing: onePhase, after: o.After}
+	p.inFlight.add(pending)
+	pending.widenEnvelopes()
+	p.copies[t.Attempt] = append(p.copies[t.Attempt], pending)
 	if !onePhase {
 		p.lastOperation = o
 		return
@@ -215,10 +215,10 @@ func (p *Primary) AdmitShardAssigned(t *txn.Transaction, placeholder txn.Timesta
 }
 
 // forgetPlaceholder is called when the last copy of an attempt leaves the in-flight list.
-func (p *Primary) forgetPlaceholder(m *pendingTxn) {
-	if m.placeholder != 0 {
-		alias := m.txn.Attempt
-		alias.TS = m.placeholder
+func (p *Primary) forgetPlaceholder(pending *pendingTxn) {
+	if pending.placeholder != 0 {
+		alias := pending.txn.Attempt
+		alias.TS = pending.placeholder
 		delete(p.shardAssigned, alias)
 	}
 }

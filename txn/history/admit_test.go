@@ -11,8 +11,8 @@ import (
 )
 
 // admitShardAssigned admits a transaction whose timestamp the shard has assigned.
-func (f *shard) admitShardAssigned(b *txnBuilder, before txn.Timestamp) string {
-	verdict, admitted := f.primary.AdmitShardAssigned(b.Transaction, before, b.OnePhase())
+func (s *shard) admitShardAssigned(b *txnBuilder, before txn.Timestamp) string {
+	verdict, admitted := s.primary.AdmitShardAssigned(b.Transaction, before, b.OnePhase())
 	if admitted {
 		return "admitted"
 	}
@@ -20,52 +20,52 @@ func (f *shard) admitShardAssigned(b *txnBuilder, before txn.Timestamp) string {
 }
 
 func shardAssignedRules() []ruleTest {
-	add := func(f *shard, ts txn.Timestamp) *txnBuilder {
-		return f.txn(1, ts).write(txn.WriteEntry{OID: "x", Kind: txn.Add, Value: []byte("1")})
+	add := func(s *shard, ts txn.Timestamp) *txnBuilder {
+		return s.txn(1, ts).write(txn.WriteEntry{OID: "x", Kind: txn.Add, Value: []byte("1")})
 	}
 	return []ruleTest{{
 		// The clerk has lost its connection, and sends another copy.
 		rule: RuleOneCopyNow, name: "two copies with different timestamps",
-		run: func(f *shard) string {
-			f.upgraded(0)
-			first := f.admitShardAssigned(add(f, 15), 10)
-			second := f.admitShardAssigned(add(f, 16), 10)
-			return fmt.Sprintf("%s, %s, others read %s", first, second, text(f.primary.Read("x")))
+		run: func(s *shard) string {
+			s.upgraded(0)
+			first := s.admitShardAssigned(add(s, 15), 10)
+			second := s.admitShardAssigned(add(s, 16), 10)
+			return fmt.Sprintf("%s, %s, others read %s", first, second, text(s.primary.Read("x")))
 		},
 		with: "admitted, refused: other lead, others read 1", without: "admitted, admitted, others read 2",
 	}, {
 		rule: RuleYoungNow, name: "a copy arrives after the first copy's commit is forgotten",
-		run: func(f *shard) string {
-			f.upgraded(0)
-			f.admitShardAssigned(add(f, 15), 10)
-			f.applyAdmitted(f.primary.Operation())
-			f.advance(20, 20, 20)
-			return f.admitShardAssigned(add(f, 25), 10) + ", others read " + text(f.primary.Read("x"))
+		run: func(s *shard) string {
+			s.upgraded(0)
+			s.admitShardAssigned(add(s, 15), 10)
+			s.applyAdmitted(s.primary.Operation())
+			s.advance(20, 20, 20)
+			return s.admitShardAssigned(add(s, 25), 10) + ", others read " + text(s.primary.Read("x"))
 		},
 		with: "refused: needs newer timestamp, others read 1", without: "admitted, others read 2",
 	}, {
 		// A primary counts only the pending fences of its own term, and this one is from an earlier term.
 		rule: RuleYoungNow, name: "a fence is applied and forgotten while a copy is in flight",
-		run: func(f *shard) string {
-			f.upgraded(0)
-			f.primary.CloseTimestamp(20)
-			told := f.admitShardAssigned(add(f, 25), 10)
-			if told != "admitted" {
-				return told
+		run: func(s *shard) string {
+			s.upgraded(0)
+			s.primary.CloseTimestamp(20)
+			reported := s.admitShardAssigned(add(s, 25), 10)
+			if reported != "admitted" {
+				return reported
 			}
-			commit := f.primary.Operation()
-			told = describe(f.fence(f.txn(1, 10)))
-			f.advance(20, 0, 20)
-			return told + ", and then " + describe(f.applyAdmitted(commit))
+			commit := s.primary.Operation()
+			reported = describe(s.fence(s.txn(1, 10)))
+			s.advance(20, 0, 20)
+			return reported + ", and then " + describe(s.applyAdmitted(commit))
 		},
 		with: "refused: needs newer timestamp", without: "aborted: fenced, and then committed",
 	}, {
 		// From 'too old' a clerk concludes that no copy can commit.
 		rule: RuleNeverTooOldNow, name: "a copy is too old, and the next one is not", also: []omit.Rule{RuleYoungNow},
-		run: func(f *shard) string {
-			f.upgraded(0)
-			f.advance(20, 0, 0)
-			return f.admitShardAssigned(add(f, 15), 10) + ", then " + f.admitShardAssigned(add(f, 25), 10)
+		run: func(s *shard) string {
+			s.upgraded(0)
+			s.advance(20, 0, 0)
+			return s.admitShardAssigned(add(s, 15), 10) + ", then " + s.admitShardAssigned(add(s, 25), 10)
 		},
 		with: "refused: needs newer timestamp, then admitted", without: "refused: too old, then admitted",
 	}}
@@ -80,44 +80,44 @@ func TestAdmitShardAssigned(t *testing.T) {
 		want   string
 	}{
 		"nothing is known":               {want: "admitted"},
-		"committed":                      {before: func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(1, 12).put("x", "1"))) }, want: "committed"},
-		"fenced":                         {before: func(f *shard) { f.fence(f.txn(1, 10)) }, want: "aborted: fenced"},
-		"a fence is in flight":           {before: func(f *shard) { f.primary.AddPendingFence(f.txn(1, 10).Attempt) }, want: "refused: other lead"},
-		"another primary":                {before: func(f *shard) { f.primary.StopServing() }, want: "refused: other lead"},
+		"committed":                      {before: func(s *shard) { s.applyAdmitted(s.mustAdmit(s.txn(1, 12).put("x", "1"))) }, want: "committed"},
+		"fenced":                         {before: func(s *shard) { s.fence(s.txn(1, 10)) }, want: "aborted: fenced"},
+		"a fence is in flight":           {before: func(s *shard) { s.primary.AddPendingFence(s.txn(1, 10).Attempt) }, want: "refused: other lead"},
+		"another primary":                {before: func(s *shard) { s.primary.StopServing() }, want: "refused: other lead"},
 		"not the first attempt":          {with: func(b *txnBuilder) *txnBuilder { return b.nextAttempt(15) }, want: "refused: invariant"},
 		"a timestamp that is not older":  {after: 15, want: "refused: invariant"},
 		"a condition that does not hold": {with: func(b *txnBuilder) *txnBuilder { b.Conditions = []txn.Condition{{OID: "x", Present: true}}; return b }, want: "refused: condition failed"},
 		"with another shard as well":     {with: func(b *txnBuilder) *txnBuilder { b.Participants = []txn.ShardID{1, 2}; return b }, want: "admitted"},
-		"the first attempt was admitted": {before: func(f *shard) { f.admitShardAssigned(f.txn(1, 14).put("x", "1"), 10) }, want: "refused: other lead"},
-		"its timestamp was read already": {before: func(f *shard) { f.primary.RecordSnapshotRead([]string{"x"}, 16) }, want: "refused: read by later"},
+		"the first attempt was admitted": {before: func(s *shard) { s.admitShardAssigned(s.txn(1, 14).put("x", "1"), 10) }, want: "refused: other lead"},
+		"its timestamp was read already": {before: func(s *shard) { s.primary.RecordSnapshotRead([]string{"x"}, 16) }, want: "refused: read by later"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newShard(t).upgraded(0)
+			s := newShard(t).upgraded(0)
 			if test.before != nil {
-				test.before(f)
+				test.before(s)
 			}
-			b, after := f.txn(1, 15).put("x", "1"), txn.Timestamp(10)
+			b, after := s.txn(1, 15).put("x", "1"), txn.Timestamp(10)
 			if test.with != nil {
 				b = test.with(b)
 			}
 			if test.after != 0 {
 				after = test.after
 			}
-			require.Equal(t, test.want, f.admitShardAssigned(b, after))
+			require.Equal(t, test.want, s.admitShardAssigned(b, after))
 		})
 	}
 }
 
 // TestPlaceholderIsDroppedWithItsCopy: the primary keeps a placeholder only while its copy is in flight.
 func TestPlaceholderIsDroppedWithItsCopy(t *testing.T) {
-	f := newShard(t).upgraded(0)
+	s := newShard(t).upgraded(0)
 	for n := range 10 {
-		require.Equal(t, "admitted", f.admitShardAssigned(f.txn(n, txn.Timestamp(20+n)).put("x", "1"), 10))
-		operation := f.primary.Operation()
-		require.Len(t, f.primary.shardAssigned, 1)
-		f.applyAdmitted(operation)
+		require.Equal(t, "admitted", s.admitShardAssigned(s.txn(n, txn.Timestamp(20+n)).put("x", "1"), 10))
+		operation := s.primary.Operation()
+		require.Len(t, s.primary.shardAssigned, 1)
+		s.applyAdmitted(operation)
 	}
-	require.Empty(t, f.primary.shardAssigned)
+	require.Empty(t, s.primary.shardAssigned)
 }
 
 // TestAPrefetchedTimestampIsRefusedBelowALaterWrite: with a timestamp that was issued at the commit, each of these is
@@ -137,14 +137,14 @@ func TestAPrefetchedTimestampIsRefusedBelowALaterWrite(t *testing.T) {
 	} {
 		for _, state := range []string{"applied", "in flight", "prepared"} {
 			t.Run(name+", "+state, func(t *testing.T) {
-				f := newShard(t).upgraded(2)
-				own := c.own(f.txn(1, 10))
-				f.runStep(2, step{20, c.later, "1", state})
-				verdict, admitted := f.primary.AdmitPrefetched(own.Transaction, true)
+				s := newShard(t).upgraded(2)
+				own := c.own(s.txn(1, 10))
+				s.runStep(2, step{20, c.later, "1", state})
+				verdict, admitted := s.primary.AdmitPrefetched(own.Transaction, true)
 				require.Equal(t, c.admitted, admitted)
 				if !admitted {
 					require.Equal(t, "refused: needs newer timestamp", describe(verdict))
-					_, admitted = f.admit(own)
+					_, admitted = s.admit(own)
 					require.True(t, admitted)
 				}
 			})
@@ -155,11 +155,11 @@ func TestAPrefetchedTimestampIsRefusedBelowALaterWrite(t *testing.T) {
 // TestAPrefetchedOperationAppliesToTheValueAtTheCommit: the value below its timestamp has been replaced, or may have
 // expired.
 func TestAPrefetchedOperationAppliesToTheValueAtTheCommit(t *testing.T) {
-	f := newShard(t).upgraded(2)
-	f.admitAndApply(f.txn(1, 5).put("replaced", "word").putWithTTL("expiring", "1", 50).putWithTTL("lasting", "1", 5000))
-	f.admitAndApply(f.txn(2, 20).put("replaced", "5"))
+	s := newShard(t).upgraded(2)
+	s.admitAndApply(s.txn(1, 5).put("replaced", "word").putWithTTL("expiring", "1", 50).putWithTTL("lasting", "1", 5000))
+	s.admitAndApply(s.txn(2, 20).put("replaced", "5"))
 	for i, key := range []string{"replaced", "expiring", "lasting"} {
-		verdict, admitted := f.primary.AdmitPrefetched(f.txn(3+i, 10).atomicOp(txn.Add, key, "1").Transaction, true)
+		verdict, admitted := s.primary.AdmitPrefetched(s.txn(3+i, 10).atomicOp(txn.Add, key, "1").Transaction, true)
 		if require.Equal(t, key == "lasting", admitted, key); !admitted {
 			require.Equal(t, "refused: needs newer timestamp", describe(verdict), key)
 		}

@@ -247,10 +247,10 @@ func (s *State) applyPrepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.
 		}
 		return s.verdict(txn.StatusCommitted, txn.ReasonNone, t.Attempt, op)
 	}
-	m := &pendingTxn{txn: t, op: op}
-	s.addToLine(m)
-	s.setRecord(t.ID, record, txnRecord{prepared: m})
-	return s.preparedVerdict(m)
+	pending := &pendingTxn{txn: t, op: op}
+	s.addToLine(pending)
+	s.setRecord(t.ID, record, txnRecord{prepared: pending})
+	return s.preparedVerdict(pending)
 }
 
 // checkEntry checks what can have changed since the primary validated a log entry. That excludes the slots, which
@@ -331,12 +331,12 @@ func (s *State) removePrepared(id txn.TxnID, record *txnRecord, next txnRecord) 
 	return s.records.get(id)
 }
 
-func (s *State) removeFromLine(m *pendingTxn) {
-	s.line.remove(m)
-	s.unlinkDependent(m)
+func (s *State) removeFromLine(pending *pendingTxn) {
+	s.line.remove(pending)
+	s.unlinkDependent(pending)
 	if s.primary != nil {
-		s.primary.recheckVotes(m)
-		s.leftLine = append(s.leftLine, m.txn.Attempt)
+		s.primary.recheckVotes(pending)
+		s.leftLine = append(s.leftLine, pending.txn.Attempt)
 	}
 }
 
@@ -390,8 +390,8 @@ func (s *State) applyCommitMany(op txn.OpNumber, o CommitMany) Result {
 		return Result{Verdict: s.noVerdict(op)}
 	}
 	for _, attempt := range o.Attempts {
-		if m := s.findPrepared(attempt); m != nil {
-			s.objects.prefetch(m.txn.Writes)
+		if pending := s.findPrepared(attempt); pending != nil {
+			s.objects.prefetch(pending.txn.Writes)
 		}
 	}
 	s.objects.flushPrefetch()

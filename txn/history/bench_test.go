@@ -189,15 +189,15 @@ func (s *benchmarkShard) commitDecided(attempt txn.Attempt) {
 // BenchmarkPrimary keeps 64 transactions in flight.
 func BenchmarkPrimary(b *testing.B) {
 	forSizes(b, formatFirst, func(s *benchmarkShard, n int) {
-		var flying []*txn.Transaction
+		var inFlight []*txn.Transaction
 		for range n {
 			if t := s.update(); s.admitted(t) {
-				flying = append(flying, t)
+				inFlight = append(inFlight, t)
 			}
-			if len(flying) == 64 {
-				s.apply(CommitOnePhase{Lead: 1, Txn: flying[0]})
-				s.primary.RemoveInFlight(1, flying[0].Attempt)
-				flying = flying[1:]
+			if len(inFlight) == 64 {
+				s.apply(CommitOnePhase{Lead: 1, Txn: inFlight[0]})
+				s.primary.RemoveInFlight(1, inFlight[0].Attempt)
+				inFlight = inFlight[1:]
 			}
 			s.advanceAndSnapshot()
 		}

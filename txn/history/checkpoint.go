@@ -129,15 +129,15 @@ func (s *State) snapshotData() snapshotData {
 // Snapshot captures the current state. It is cheap, because pages and trees are copied on write. It must not be called
 // concurrently with other methods.
 func (s *State) Snapshot() *Snapshot {
-	c := s.snapshotData()
-	c.objects = s.objects.pages.copy()
+	d := s.snapshotData()
+	d.objects = s.objects.pages.copy()
 	if s.format < FormatFiles {
-		c.order = s.objects.order.copyLeaves()
+		d.order = s.objects.order.copyLeaves()
 	} else {
 		s.versions.journal.start()
 	}
-	c.line, c.records = c.line.Copy(), s.records.snapshot()
-	return &Snapshot{data: c, source: s, journal: s.versions.journal, compactedBytes: s.versions.compactedBytes}
+	d.line, d.records = d.line.Copy(), s.records.snapshot()
+	return &Snapshot{data: d, source: s, journal: s.versions.journal, compactedBytes: s.versions.compactedBytes}
 }
 
 // Applied returns the op-number at which the snapshot was taken.
@@ -147,14 +147,14 @@ func (snap *Snapshot) Applied() txn.OpNumber { return snap.data.header.Applied }
 // returns. The Versions of an Object are valid until fn returns.
 func (snap *Snapshot) Each(fn func(Record) error) error { return snap.data.each(fn) }
 
-func (c *snapshotData) each(fn func(Record) error) error {
-	if err := fn(c.header); err != nil {
+func (d *snapshotData) each(fn func(Record) error) error {
+	if err := fn(d.header); err != nil {
 		return err
 	}
 	var reads []ReadStamp
 	var versions []Version // reused for all keys
 	var err error
-	c.eachObject(func(o *object) bool {
+	d.eachObject(func(o *object) bool {
 		if o.readTS != 0 {
 			reads = append(reads, ReadStamp{OID: o.oid, TS: o.readTS})
 		}
@@ -164,7 +164,7 @@ func (c *snapshotData) each(fn func(Record) error) error {
 	if err != nil {
 		return err
 	}
-	if err := c.eachTransaction(fn, allRecords); err != nil {
+	if err := d.eachTransaction(fn, allRecords); err != nil {
 		return err
 	}
 	for _, read := range reads {
@@ -177,24 +177,25 @@ func (c *snapshotData) each(fn func(Record) error) error {
 
 // eachObject calls fn for the objects in key order, until fn returns false. From FormatFiles on it sorts the keys of a
 // snapshot. Checkpoints of files do not need the order, so they do not pay for a copy of the index.
-func (c *snapshotData) eachObject(fn func(*object) bool) {
-	if c.order != nil {
-		for _, leaf := range c.order { // sorts a copy, because a snapshot may have several readers
-			if slices.ContainsFunc(leaf.sort(&c.objects), func(number uint32) bool { return !fn(c.objects.at(number)) }) {
+func (d *snapshotData) eachObject(fn func(*object) bool) {
+	if d.order != nil {
+		for _, leaf := range d.order { // sorts a copy, because a snapshot may have several readers
+			numbers := leaf.sort(&d.objects)
+			if slices.ContainsFunc(numbers, func(number uint32) bool { return !fn(d.objects.at(number)) }) {
 				break
 			}
 		}
 		return
 	}
-	sorted := make([]prefixedKey, 0, len(c.objects.all)*pageItems)
+	sorted := make([]prefixedKey, 0, len(d.objects.all)*pageItems)
 	for number := range uint32(cap(sorted)) {
-		if oid := c.objects.at(number).oid; oid != "" {
+		if oid := d.objects.at(number).oid; oid != "" {
 			sorted = append(sorted, newPrefixedKey(oid, number))
 		}
 	}
 	slices.SortFunc(sorted, prefixedKey.compare)
 	for _, n := range sorted {
-		if !fn(c.objects.at(n.number)) {
+		if !fn(d.objects.at(n.number)) {
 			return
 		}
 	}
@@ -220,18 +221,18 @@ func (o *object) eachRecord(buffer []Version, fn func(Record) error) (used []Ver
 }
 
 // eachTransaction passes the prepared transactions and the decisions in scope to fn.
-func (c *snapshotData) eachTransaction(fn func(Record) error, scope recordScope) error {
+func (d *snapshotData) eachTransaction(fn func(Record) error, scope recordScope) error {
 	var err error
-	c.line.Scan(func(e lineEntry) bool {
+	d.line.Scan(func(e lineEntry) bool {
 		err = fn(Prepared{Txn: e.pending.txn, Op: e.pending.op})
 		return err == nil
 	})
 	if err != nil {
 		return err
 	}
-	ownShard := []txn.ShardID{c.header.Shard}
-	for m := range c.records.byID(scope) {
-		if decision, ok := m.decision(ownShard); ok {
+	ownShard := []txn.ShardID{d.header.Shard}
+	for entry := range d.records.byID(scope) {
+		if decision, ok := entry.decision(ownShard); ok {
 			if err := fn(decision); err != nil {
 				return err
 			}
@@ -484,9 +485,9 @@ func (r *restorer) prepared(p Prepared) error {
 		return checkpointError("the prepared transactions are not in order at %v", p.Txn.Attempt)
 	}
 	r.lastTS = p.Txn.TS
-	m := &pendingTxn{txn: p.Txn, op: p.Op}
-	s.addToLine(m)
-	s.records.set(p.Txn.ID, nil, txnRecord{prepared: m})
+	pending := &pendingTxn{txn: p.Txn, op: p.Op}
+	s.addToLine(pending)
+	s.records.set(p.Txn.ID, nil, txnRecord{prepared: pending})
 	return nil
 }
 

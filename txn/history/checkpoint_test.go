@@ -54,53 +54,53 @@ func restore(t testing.TB, s *State) *State {
 
 // shardWithEveryRecord returns a shard with every kind of record.
 func shardWithEveryRecord(t testing.TB) *shard {
-	f := newShard(t)
-	f.commit(f.txn(1, 5).put("a", "1").put("b", "1").put("c", "1"))
-	f.commit(f.txn(2, 7).read("a").del("c"))
-	f.commit(f.txn(3, 9).read("b").put("a", "2"))
-	f.advance(8, 6, 6)
-	f.prepared(f.txn(4, 20, 1, 2).read("a").put("d", "1"))
-	f.prepared(f.txn(5, 21, 1, 3).read("b").put("e", "1"))
-	f.apply(Fence{Attempt: f.txn(5, 21, 1, 3).Attempt, EveryLater: true})
-	f.fence(f.txn(5, 21, 1, 3).nextAttempt(40).nextAttempt(50))
-	ended, open := f.prepared(f.txn(6, 22, 1, 2).put("f", "1")), f.prepared(f.txn(7, 23, 1, 2).put("g", "1"))
-	f.commitTxn(ended)
-	f.commitTxn(open)
-	f.apply(EndTxn{IDs: []txn.TxnID{ended.ID}})
-	f.fence(f.txn(8, 24, 1, 2))
-	f.prepared(f.txn(9, 25, 1, 2))
-	f.fence(f.txn(9, 25, 1, 2).nextAttempt(26).nextAttempt(27))
-	f.commitTxn(f.txn(8, 24, 1, 2)) // a contradiction, counted
-	return f
+	s := newShard(t)
+	s.commit(s.txn(1, 5).put("a", "1").put("b", "1").put("c", "1"))
+	s.commit(s.txn(2, 7).read("a").del("c"))
+	s.commit(s.txn(3, 9).read("b").put("a", "2"))
+	s.advance(8, 6, 6)
+	s.prepared(s.txn(4, 20, 1, 2).read("a").put("d", "1"))
+	s.prepared(s.txn(5, 21, 1, 3).read("b").put("e", "1"))
+	s.apply(Fence{Attempt: s.txn(5, 21, 1, 3).Attempt, EveryLater: true})
+	s.fence(s.txn(5, 21, 1, 3).nextAttempt(40).nextAttempt(50))
+	ended, open := s.prepared(s.txn(6, 22, 1, 2).put("f", "1")), s.prepared(s.txn(7, 23, 1, 2).put("g", "1"))
+	s.commitTxn(ended)
+	s.commitTxn(open)
+	s.apply(EndTxn{IDs: []txn.TxnID{ended.ID}})
+	s.fence(s.txn(8, 24, 1, 2))
+	s.prepared(s.txn(9, 25, 1, 2))
+	s.fence(s.txn(9, 25, 1, 2).nextAttempt(26).nextAttempt(27))
+	s.commitTxn(s.txn(8, 24, 1, 2)) // a contradiction, counted
+	return s
 }
 
 func TestRestoreIsTheSameState(t *testing.T) {
-	f := shardWithEveryRecord(t)
-	check(t, f.State)
-	restored := restore(t, f.State)
+	s := shardWithEveryRecord(t)
+	check(t, s.State)
+	restored := restore(t, s.State)
 	check(t, restored)
-	require.Equal(t, f.Hash(), restored.Hash())
-	require.Equal(t, f.Counters(), restored.Counters())
-	require.Equal(t, f.Unended(txn.Attempt{}, 10), restored.Unended(txn.Attempt{}, 10))
+	require.Equal(t, s.Hash(), restored.Hash())
+	require.Equal(t, s.Counters(), restored.Counters())
+	require.Equal(t, s.Unended(txn.Attempt{}, 10), restored.Unended(txn.Attempt{}, 10))
 	for _, o := range []Operation{
-		CommitTxn{f.txn(4, 20, 1, 2).Attempt},
-		CommitTxn{f.txn(5, 21, 1, 3).Attempt},
-		AbortTxn{f.txn(9, 25, 1, 2).Attempt},
-		PrepareTxn{Lead: 1, Txn: f.txn(10, 30, 1, 2).read("a").put("b", "x").Transaction},
-		CommitOnePhase{Lead: 1, Txn: f.txn(11, 19).put("a", "below a prepared reader").Transaction},
+		CommitTxn{s.txn(4, 20, 1, 2).Attempt},
+		CommitTxn{s.txn(5, 21, 1, 3).Attempt},
+		AbortTxn{s.txn(9, 25, 1, 2).Attempt},
+		PrepareTxn{Lead: 1, Txn: s.txn(10, 30, 1, 2).read("a").put("b", "x").Transaction},
+		CommitOnePhase{Lead: 1, Txn: s.txn(11, 19).put("a", "below a prepared reader").Transaction},
 		Advance{Lead: 1, Threshold: 30, VersionHorizon: 30, RecordHorizon: 30},
 	} {
-		op := f.Applied() + 1
-		require.Equal(t, f.Apply(op, o), restored.Apply(op, o), "%T", o)
-		require.Equal(t, f.Hash(), restored.Hash(), "%T", o)
+		op := s.Applied() + 1
+		require.Equal(t, s.Apply(op, o), restored.Apply(op, o), "%T", o)
+		require.Equal(t, s.Hash(), restored.Hash(), "%T", o)
 	}
 }
 
 // TestHashCoversEverything: no record can change without the hash.
 func TestHashCoversEverything(t *testing.T) {
-	f := shardWithEveryRecord(t)
-	base := f.Hash()
-	all := records(t, f.Snapshot())
+	s := shardWithEveryRecord(t)
+	base := s.Hash()
+	all := records(t, s.Snapshot())
 	kinds := map[string]bool{}
 	for i := range all {
 		changed := slices.Clone(all)
@@ -116,7 +116,7 @@ func TestHashCoversEverything(t *testing.T) {
 				h := r
 				change(&h)
 				changed[0] = h
-				requireOtherHash(t, f, base, changed)
+				requireOtherHash(t, s, base, changed)
 			}
 			continue
 		case Object:
@@ -144,7 +144,7 @@ func TestHashCoversEverything(t *testing.T) {
 			r.TS++
 			changed[i] = r
 		}
-		requireOtherHash(t, f, base, changed)
+		requireOtherHash(t, s, base, changed)
 	}
 	require.Len(t, kinds, 5)
 }
@@ -210,27 +210,27 @@ func TestEachStopsAtAnError(t *testing.T) {
 
 // TestManyVersionsAreSplitIntoRecords: a key with many versions is split into records of limited size.
 func TestManyVersionsAreSplitIntoRecords(t *testing.T) {
-	f := newShard(t)
+	s := newShard(t)
 	for i := range 600 {
-		f.commit(f.txn(i+1, txn.Timestamp(10+i)).put("hot", "x"))
+		s.commit(s.txn(i+1, txn.Timestamp(10+i)).put("hot", "x"))
 	}
 	large := strings.Repeat("x", 400<<10)
 	for i := range 4 {
-		f.commit(f.txn(700+i, txn.Timestamp(700+i)).put("large", large))
+		s.commit(s.txn(700+i, txn.Timestamp(700+i)).put("large", large))
 	}
 	var sizes []int
-	for _, r := range records(t, f.Snapshot()) {
+	for _, r := range records(t, s.Snapshot()) {
 		if o, ok := r.(Object); ok {
 			sizes = append(sizes, len(o.Versions))
 		}
 	}
 	require.Equal(t, []int{256, 256, 88, 2, 2}, sizes)
-	require.Equal(t, f.Hash(), restore(t, f.State).Hash())
+	require.Equal(t, s.Hash(), restore(t, s.State).Hash())
 }
 
 func TestRestoreRejectsMalformedCheckpoints(t *testing.T) {
-	f := shardWithEveryRecord(t)
-	all := records(t, f.Snapshot())
+	s := shardWithEveryRecord(t)
+	all := records(t, s.Snapshot())
 	at := func(match func(Record) bool) int { return slices.IndexFunc(all, match) }
 	object := at(func(r Record) bool { _, ok := r.(Object); return ok })
 	prepared := at(func(r Record) bool { _, ok := r.(Prepared); return ok })
@@ -262,7 +262,7 @@ func TestRestoreRejectsMalformedCheckpoints(t *testing.T) {
 		"a tombstone below the horizon":      change(0, header(func(h *Header) { h.VersionHorizon = 7 })),
 		"two versions below the horizon":     change(object, Object{OID: "A", Versions: []Version{{TS: 6, Kind: txn.Put}, {TS: 5, Kind: txn.Put}}}),
 		"a version at timestamp 0":           change(object, Object{OID: "A", Versions: []Version{{TS: 0, Kind: txn.Put}}}),
-		"prepared below horizon":             change(prepared, Prepared{Txn: f.txn(50, 6, 1, 2).Transaction, Op: 3}),
+		"prepared below horizon":             change(prepared, Prepared{Txn: s.txn(50, 6, 1, 2).Transaction, Op: 3}),
 		"nil":                                change(object, nil),
 		"no versions":                        change(object, Object{OID: "a"}),
 		"no oid":                             change(object, Object{Versions: all[object].(Object).Versions}),
@@ -272,7 +272,7 @@ func TestRestoreRejectsMalformedCheckpoints(t *testing.T) {
 		"a key too late":                     append(slices.Clone(all), Object{OID: "z", Versions: []Version{{TS: 5, Kind: txn.Put}}}),
 		"prepared twice":                     slices.Insert(slices.Clone(all), prepared, all[prepared]),
 		"prepared nothing":                   change(prepared, Prepared{}),
-		"prepared out of order":              slices.Insert(slices.Clone(all), prepared+1, Record(Prepared{Txn: f.txn(50, 10, 1, 2).Transaction, Op: 3})),
+		"prepared out of order":              slices.Insert(slices.Clone(all), prepared+1, Record(Prepared{Txn: s.txn(50, 10, 1, 2).Transaction, Op: 3})),
 		"decided and prepared":               change(decision, decided(func(d *Decision) { d.Status = txn.StatusPrepared })),
 		"decided nothing":                    change(decision, decided(func(d *Decision) { d.Status = txn.StatusUnknown })),
 		"decision without an attempt number": change(decision, decided(func(d *Decision) { d.Attempt.Number = 0 })),
@@ -282,11 +282,11 @@ func TestRestoreRejectsMalformedCheckpoints(t *testing.T) {
 		"a read timestamp twice":             slices.Insert(slices.Clone(all), readStamp, all[readStamp]),
 		"a read timestamp too low":           change(readStamp, ReadStamp{OID: "a", TS: 0}),
 	} {
-		_, err := Restore(f.options, recordReader(damaged))
+		_, err := Restore(s.options, recordReader(damaged))
 		require.ErrorIs(t, err, ErrCheckpoint, name)
 	}
 	broken := errors.New("the disk is broken")
-	_, err := Restore(f.options, func() (Record, error) { return nil, broken })
+	_, err := Restore(s.options, func() (Record, error) { return nil, broken })
 	require.ErrorIs(t, err, broken)
 	_, err = Restore(Options{}, recordReader(all))
 	require.ErrorIs(t, err, ErrOptions)

@@ -55,10 +55,10 @@ func (v *validator) dependOnWriters(access *keyAccess, read *txn.ReadEntry) (che
 		return true
 	}
 	writers := p.contributors(access, read.OID, t.TS, t.ID)
-	for _, m := range writers {
-		if !p.inProposedState(m) { // rule: DependOnAllWriters
-			v.dependencies = append(v.dependencies, m.txn.Attempt)
-			v.undecided.add(txn.ConflictWithPrepared, read.OID, m.txn.Attempt)
+	for _, pending := range writers {
+		if !p.inProposedState(pending) { // rule: DependOnAllWriters
+			v.dependencies = append(v.dependencies, pending.txn.Attempt)
+			v.undecided.add(txn.ConflictWithPrepared, read.OID, pending.txn.Attempt)
 		}
 	}
 	return true
@@ -67,13 +67,14 @@ func (v *validator) dependOnWriters(access *keyAccess, read *txn.ReadEntry) (che
 // contributors returns a key's writers on both lines at or below at, newest first, down to the first that is not an
 // atomic operation. It ignores those that versionWith ignores.
 func (p *Primary) contributors(access *keyAccess, oid string, at txn.Timestamp, self txn.TxnID) (found []*pendingTxn) {
-	replaces := func(m *pendingTxn) bool { return !isAtomicOp(m.writeOf(oid).Kind) }
+	replaces := func(pending *pendingTxn) bool { return !isAtomicOp(pending.writeOf(oid).Kind) }
 	for _, writers := range access.writers() {
-		for _, m := range slices.Backward(writers) {
-			if m.txn.TS > at || m.txn.ID == self || m.txn.TS <= p.state.versions.horizon || !p.mayCommit(m) {
+		for _, writer := range slices.Backward(writers) {
+			if writer.txn.TS > at || writer.txn.ID == self ||
+				writer.txn.TS <= p.state.versions.horizon || !p.mayCommit(writer) {
 				continue
 			}
-			if found = append(found, m); replaces(m) {
+			if found = append(found, writer); replaces(writer) {
 				break
 			}
 		}
@@ -106,14 +107,14 @@ func (p *Primary) mayDependOn(dependencies []txn.Attempt, ts txn.Timestamp) bool
 	ancestors := buffer[:0]
 	for visited := 0; ; visited++ {
 		for _, attempt := range dependencies {
-			m := p.findUndecided(attempt)
-			if m == nil || m.committing || slices.Contains(ancestors, m) {
+			pending := p.findUndecided(attempt)
+			if pending == nil || pending.committing || slices.Contains(ancestors, pending) {
 				continue
 			}
 			if len(ancestors) == ancestorsMax || attempt.TS < ts.Before(ancestorMillisMax) {
 				return false
 			}
-			ancestors = append(ancestors, m)
+			ancestors = append(ancestors, pending)
 		}
 		if visited == len(ancestors) {
 			return true
@@ -124,8 +125,8 @@ func (p *Primary) mayDependOn(dependencies []txn.Attempt, ts txn.Timestamp) bool
 
 // findUndecided returns an attempt from the history line or else from the in-flight list, or nil.
 func (p *Primary) findUndecided(attempt txn.Attempt) *pendingTxn {
-	if m := p.state.findPrepared(attempt); m != nil {
-		return m
+	if pending := p.state.findPrepared(attempt); pending != nil {
+		return pending
 	}
 	if copies := p.copies[attempt]; len(copies) > 0 {
 		return copies[0]
@@ -166,17 +167,17 @@ func (s *State) lostDependency(t *txn.Transaction) (txn.Attempt, bool) {
 }
 
 // addToLine puts an attempt on the history line, and lists it as a dependent of its dependencies.
-func (s *State) addToLine(m *pendingTxn) {
-	s.line.add(m)
-	for _, attempt := range m.txn.Dependencies {
-		s.dependents[attempt] = insertPending(s.dependents[attempt], m)
+func (s *State) addToLine(pending *pendingTxn) {
+	s.line.add(pending)
+	for _, attempt := range pending.txn.Dependencies {
+		s.dependents[attempt] = insertPending(s.dependents[attempt], pending)
 	}
 }
 
 // unlinkDependent undoes the second part of addToLine.
-func (s *State) unlinkDependent(m *pendingTxn) {
-	for _, attempt := range m.txn.Dependencies {
-		if rest := removePending(s.dependents[attempt], m); len(rest) > 0 {
+func (s *State) unlinkDependent(pending *pendingTxn) {
+	for _, attempt := range pending.txn.Dependencies {
+		if rest := removePending(s.dependents[attempt], pending); len(rest) > 0 {
 			s.dependents[attempt] = rest
 		} else {
 			delete(s.dependents, attempt)
@@ -185,16 +186,16 @@ func (s *State) unlinkDependent(m *pendingTxn) {
 }
 
 // isWaiting reports whether a prepared attempt has a dependency that is not yet committed in the log.
-func (s *State) isWaiting(m *pendingTxn) bool {
-	return slices.ContainsFunc(m.txn.Dependencies, s.IsPrepared)
+func (s *State) isWaiting(pending *pendingTxn) bool {
+	return slices.ContainsFunc(pending.txn.Dependencies, s.IsPrepared)
 }
 
 // preparedVerdict returns the vote of a prepared attempt, which is unknown while the attempt waits.
-func (s *State) preparedVerdict(m *pendingTxn) txn.Verdict {
-	if s.isWaiting(m) { // rule: VoteWaits
-		return s.verdict(txn.StatusUnknown, txn.ConflictWithPrepared, m.txn.Attempt, 0)
+func (s *State) preparedVerdict(pending *pendingTxn) txn.Verdict {
+	if s.isWaiting(pending) { // rule: VoteWaits
+		return s.verdict(txn.StatusUnknown, txn.ConflictWithPrepared, pending.txn.Attempt, 0)
 	}
-	return s.verdict(txn.StatusPrepared, txn.ReasonNone, m.txn.Attempt, m.op)
+	return s.verdict(txn.StatusPrepared, txn.ReasonNone, pending.txn.Attempt, pending.op)
 }
 
 // fenceVerdict turns an unknown vote into a refusal, after which the clerks and terminators of all releases retry.
@@ -212,9 +213,9 @@ func (s *State) abortDependents(op txn.OpNumber, aborted txn.Attempt) {
 		return
 	}
 	for queue := []txn.Attempt{aborted}; len(queue) > 0; queue = queue[1:] { // rule: Cascade
-		for _, m := range slices.Clone(s.dependents[queue[0]]) {
-			s.recordAbort(op, s.records.get(m.txn.ID), txn.StaleRead)
-			queue, s.cascaded = append(queue, m.txn.Attempt), append(s.cascaded, m.txn.Attempt)
+		for _, dependent := range slices.Clone(s.dependents[queue[0]]) {
+			s.recordAbort(op, s.records.get(dependent.txn.ID), txn.StaleRead)
+			queue, s.cascaded = append(queue, dependent.txn.Attempt), append(s.cascaded, dependent.txn.Attempt)
 		}
 	}
 }
@@ -225,11 +226,11 @@ func (s *State) applyAbortDependent(op txn.OpNumber, o AbortDependent) txn.Verdi
 	if s.format < FormatDependencies || !wellFormed(o.Attempt) {
 		return s.invariantViolation(o.Attempt)
 	}
-	m := s.findPrepared(o.Attempt)
-	if m == nil {
+	pending := s.findPrepared(o.Attempt)
+	if pending == nil {
 		return s.noVerdict(op)
 	}
-	if o.Lead != s.term || !s.isWaiting(m) { // rule: AbortOnlyWaiting
+	if o.Lead != s.term || !s.isWaiting(pending) { // rule: AbortOnlyWaiting
 		return s.noVerdict(op)
 	}
 	return s.abortPrepared(op, s.records.get(o.Attempt.ID), txn.ConflictWithPrepared)
@@ -262,8 +263,8 @@ func (p *Primary) AddPendingAbort(attempt txn.Attempt) {
 // a later TakeVotes returns the vote, unless the primary stops serving first.
 func (p *Primary) AwaitVote(attempt txn.Attempt) txn.Verdict {
 	s := p.state
-	m := s.findPrepared(attempt)
-	if m == nil {
+	pending := s.findPrepared(attempt)
+	if pending == nil {
 		record := s.records.get(attempt.ID)
 		status := statusOf(record, attempt)
 		if status == attemptUnknown {
@@ -273,26 +274,26 @@ func (p *Primary) AwaitVote(attempt txn.Attempt) txn.Verdict {
 		verdict.Participants = nil
 		return verdict
 	}
-	verdict := s.preparedVerdict(m)
-	if verdict.Status == txn.StatusUnknown && p.mayVoteEarly(m) {
-		verdict = s.verdict(txn.StatusPrepared, txn.ReasonNone, attempt, m.op)
+	verdict := s.preparedVerdict(pending)
+	if verdict.Status == txn.StatusUnknown && p.mayVoteEarly(pending) {
+		verdict = s.verdict(txn.StatusPrepared, txn.ReasonNone, attempt, pending.op)
 	}
-	m.vote.awaited = verdict.Status == txn.StatusUnknown || m.vote.awaited
-	m.vote.given = verdict.Status == txn.StatusPrepared || m.vote.given
+	pending.vote.awaited = verdict.Status == txn.StatusUnknown || pending.vote.awaited
+	pending.vote.given = verdict.Status == txn.StatusPrepared || pending.vote.given
 	return verdict
 }
 
 // mayVoteEarly reports whether the primary may report a waiting attempt as prepared.
-func (p *Primary) mayVoteEarly(m *pendingTxn) bool {
-	if m.vote.aborting { // rule: VoteOrAbort
+func (p *Primary) mayVoteEarly(pending *pendingTxn) bool {
+	if pending.vote.aborting { // rule: VoteOrAbort
 		return false
 	}
-	return !p.hasUndecidedDependency(m)
+	return !p.hasUndecidedDependency(pending)
 }
 
 // hasUndecidedDependency reports whether a dependency of a prepared attempt may still abort.
-func (p *Primary) hasUndecidedDependency(m *pendingTxn) bool {
-	return slices.ContainsFunc(m.txn.Dependencies, func(attempt txn.Attempt) bool {
+func (p *Primary) hasUndecidedDependency(pending *pendingTxn) bool {
+	return slices.ContainsFunc(pending.txn.Dependencies, func(attempt txn.Attempt) bool {
 		dependency := p.state.findPrepared(attempt)
 		return dependency != nil && !dependency.committing
 	})
@@ -303,9 +304,9 @@ func (p *Primary) recheckVotes(decided *pendingTxn) {
 	if decided.vote.awaited {
 		p.votesDue = append(p.votesDue, decided)
 	}
-	for _, m := range p.state.dependents[decided.txn.Attempt] {
-		if m.vote.awaited {
-			p.votesDue = append(p.votesDue, m)
+	for _, pending := range p.state.dependents[decided.txn.Attempt] {
+		if pending.vote.awaited {
+			p.votesDue = append(p.votesDue, pending)
 		}
 	}
 }
@@ -313,12 +314,12 @@ func (p *Primary) recheckVotes(decided *pendingTxn) {
 // TakeVotes returns the awaited votes that have become known since the last call. Call it after every Apply and
 // AddPendingCommit.
 func (p *Primary) TakeVotes() (votes []txn.Verdict) {
-	for _, m := range p.votesDue {
-		if !m.vote.awaited {
+	for _, pending := range p.votesDue {
+		if !pending.vote.awaited {
 			continue
 		}
-		if verdict := p.AwaitVote(m.txn.Attempt); verdict.Status != txn.StatusUnknown {
-			m.vote.awaited, votes = false, append(votes, verdict)
+		if verdict := p.AwaitVote(pending.txn.Attempt); verdict.Status != txn.StatusUnknown {
+			pending.vote.awaited, votes = false, append(votes, verdict)
 		}
 	}
 	clear(p.votesDue)
@@ -332,9 +333,10 @@ func (p *Primary) ChainHeads() (heads []txn.Attempt) {
 	if p.state.line.dependents == 0 {
 		return nil
 	}
-	p.state.line.each(func(m *pendingTxn) {
-		if !m.committing && len(p.state.dependents[m.txn.Attempt]) > 0 && !p.hasUndecidedDependency(m) {
-			heads = append(heads, m.txn.Attempt)
+	p.state.line.each(func(pending *pendingTxn) {
+		if !pending.committing && len(p.state.dependents[pending.txn.Attempt]) > 0 &&
+			!p.hasUndecidedDependency(pending) {
+			heads = append(heads, pending.txn.Attempt)
 		}
 	})
 	return heads
@@ -343,12 +345,12 @@ func (p *Primary) ChainHeads() (heads []txn.Attempt) {
 // AbortDependents returns the operations that abort the dependents of an attempt, which the caller should propose. It
 // omits those for which this primary has voted, or an earlier one may have.
 func (p *Primary) AbortDependents(attempt txn.Attempt) (operations []AbortDependent) {
-	for _, m := range p.state.dependents[attempt] {
-		if m.vote.given || m.op <= p.termStart { // rule: VoteOrAbort
+	for _, pending := range p.state.dependents[attempt] {
+		if pending.vote.given || pending.op <= p.termStart { // rule: VoteOrAbort
 			continue
 		}
-		m.vote.aborting = true
-		operations = append(operations, AbortDependent{Lead: p.term, Attempt: m.txn.Attempt})
+		pending.vote.aborting = true
+		operations = append(operations, AbortDependent{Lead: p.term, Attempt: pending.txn.Attempt})
 	}
 	return operations
 }

@@ -51,40 +51,40 @@ type chainProposal struct {
 const chainAttemptSpan = 12
 
 func newChainModel(t testing.TB, seed uint64, counts map[string]int, omitted ...omit.Rule) *chainModel {
-	w := &chainModel{
+	m := &chainModel{
 		t: t, random: rand.New(rand.NewPCG(seed, 5)), clock: 2, faults: true, counts: counts,
 		parts: map[txn.TxnID][]commit.Part{}, reported: map[txn.TxnID][]bool{},
 	}
 	for i, key := range []string{"x", "y"} {
 		options := Options{Shard: txn.ShardID(i + 1), SlotOf: slotOf, AttemptSpan: chainAttemptSpan, Omit: omit.Of(omitted...)}
-		w.shards[i] = &chainShard{shard: newShardWith(t, options).upgraded(w.clock), key: key}
+		m.shards[i] = &chainShard{shard: newShardWith(t, options).upgraded(m.clock), key: key}
 	}
-	return w
+	return m
 }
 
-func (w *chainModel) now() txn.Timestamp { w.clock++; return w.clock }
+func (m *chainModel) now() txn.Timestamp { m.clock++; return m.clock }
 
-func (w *chainModel) fault(percent int) bool { return w.faults && w.random.IntN(100) < percent }
+func (m *chainModel) fault(percent int) bool { return m.faults && m.random.IntN(100) < percent }
 
-func (w *chainModel) later(event func()) { w.events = append(w.events, event) }
+func (m *chainModel) later(event func()) { m.events = append(m.events, event) }
 
-func (w *chainModel) expect(ok bool, format string, arguments ...any) {
+func (m *chainModel) expect(ok bool, format string, arguments ...any) {
 	if !ok {
-		w.problems = append(w.problems, fmt.Sprintf(format, arguments...))
+		m.problems = append(m.problems, fmt.Sprintf(format, arguments...))
 	}
 }
 
 // send delivers a request, perhaps late or twice, and calls done once.
-func (w *chainModel) send(shard txn.ShardID, p chainProposal, done func(txn.Verdict)) {
-	s, ignored := w.shards[shard-1], p
+func (m *chainModel) send(shard txn.ShardID, p chainProposal, done func(txn.Verdict)) {
+	s, ignored := m.shards[shard-1], p
 	ignored.respond = func(txn.Verdict) {}
-	p.respond = func(verdict txn.Verdict) { w.later(func() { done(verdict) }) }
-	if w.fault(10) {
-		w.later(func() { s.handle(ignored) })
+	p.respond = func(verdict txn.Verdict) { m.later(func() { done(verdict) }) }
+	if m.fault(10) {
+		m.later(func() { s.handle(ignored) })
 		p.respond(txn.Verdict{})
 		return
 	}
-	w.later(func() { s.handle(p) })
+	m.later(func() { s.handle(p) })
 }
 
 func (s *chainShard) handle(p chainProposal) {
@@ -127,7 +127,7 @@ func (s *chainShard) sendVotes() {
 }
 
 // replicate applies or loses the oldest proposal.
-func (w *chainModel) replicate(s *chainShard, lose bool) {
+func (m *chainModel) replicate(s *chainShard, lose bool) {
 	p := s.proposals[0]
 	s.proposals = s.proposals[1:]
 	var result Result
@@ -138,7 +138,7 @@ func (w *chainModel) replicate(s *chainShard, lose bool) {
 	case PrepareTxn:
 		s.primary.RemoveInFlight(o.Lead, p.attempt)
 		if result.TookEffect && result.Verdict.Status == txn.StatusUnknown {
-			w.counts["dependents"]++
+			m.counts["dependents"]++
 		}
 	case CommitTxn:
 		s.primary.RemovePendingCommit(p.attempt)
@@ -146,10 +146,10 @@ func (w *chainModel) replicate(s *chainShard, lose bool) {
 			s.installed = append(s.installed, p.attempt)
 		}
 	case AbortDependent:
-		w.counts["timeouts"] += boolToInt(result.TookEffect)
+		m.counts["timeouts"] += boolToInt(result.TookEffect)
 	}
-	w.counts["cascading aborts"] += len(result.Cascaded)
-	w.counts["forgotten"] += boolToInt(result.Verdict.Status == txn.StatusForgotten)
+	m.counts["cascading aborts"] += len(result.Cascaded)
+	m.counts["forgotten"] += boolToInt(result.Verdict.Status == txn.StatusForgotten)
 	if s.sendVotes(); lose {
 		p.respond(txn.Verdict{})
 	} else {
@@ -158,27 +158,27 @@ func (w *chainModel) replicate(s *chainShard, lose bool) {
 }
 
 // failOver replaces the primary with one that has restored a checkpoint.
-func (w *chainModel) failOver(s *chainShard) {
-	w.counts["inherited dependents"] += s.Counters().Dependents
+func (m *chainModel) failOver(s *chainShard) {
+	m.counts["inherited dependents"] += s.Counters().Dependents
 	for _, p := range slices.Concat(s.proposals, s.awaiting) {
 		p.respond(txn.Verdict{})
 	}
-	s.proposals, s.awaiting, s.State = nil, nil, restore(w.t, s.State)
+	s.proposals, s.awaiting, s.State = nil, nil, restore(m.t, s.State)
 	var err error
 	s.primary, err = NewPrimary(s.State, PrimaryOptions{Omit: s.options.Omit})
-	require.NoError(w.t, err)
-	s.upgraded(w.now())
+	require.NoError(m.t, err)
+	s.upgraded(m.now())
 }
 
 // begin starts a transaction that reads, writes or does both on each shard.
-func (w *chainModel) begin() {
-	id, parts := idOf(len(w.parts)+1), make([]commit.Part, len(w.shards))
-	for i, s := range w.shards {
+func (m *chainModel) begin() {
+	id, parts := idOf(len(m.parts)+1), make([]commit.Part, len(m.shards))
+	for i, s := range m.shards {
 		b := s.txn(0, 0)
-		if w.random.IntN(3) > 0 {
+		if m.random.IntN(3) > 0 {
 			b.readAhead(s.key)
 		}
-		switch w.random.IntN(5) {
+		switch m.random.IntN(5) {
 		case 0, 1:
 			b.atomicOp(txn.Append, s.key, "a")
 		case 2:
@@ -189,14 +189,14 @@ func (w *chainModel) begin() {
 		parts[i] = commit.Part{Shard: s.options.Shard, Reads: b.Reads, Writes: b.Writes}
 	}
 	machine, err := commit.New(commit.Options{CopiesMax: 2, AttemptSpan: chainAttemptSpan}, id, parts, 1)
-	require.NoError(w.t, err)
-	w.parts[id] = parts
-	w.runClerk(machine, machine.Start())
+	require.NoError(m.t, err)
+	m.parts[id] = parts
+	m.runClerk(machine, machine.Start())
 }
 
-func (w *chainModel) runClerk(m *commit.Machine, actions []commit.Action) {
-	step := func(event commit.Event) { w.runClerk(m, m.Step(event)) }
-	if w.fault(1) && w.fault(50) { // the clerk dies, or at least loses these actions
+func (m *chainModel) runClerk(machine *commit.Machine, actions []commit.Action) {
+	step := func(event commit.Event) { m.runClerk(machine, machine.Step(event)) }
+	if m.fault(1) && m.fault(50) { // the clerk dies, or at least loses these actions
 		return
 	}
 	for _, action := range slices.Clone(actions) {
@@ -206,34 +206,34 @@ func (w *chainModel) runClerk(m *commit.Machine, actions []commit.Action) {
 				commit.PrepareTxn: PrepareTxn{Txn: a.Txn}, commit.CommitTxn: CommitTxn{a.Attempt}, commit.AbortTxn: AbortTxn{a.Attempt},
 				commit.Fence: Fence{Attempt: a.Attempt}, commit.EndTxn: EndTxn{IDs: []txn.TxnID{a.Attempt.ID}},
 			}[a.Kind]
-			w.send(a.Shard, chainProposal{operation: operation, attempt: a.Attempt}, func(v txn.Verdict) { step(commit.Reply{Send: a, Verdict: v}) })
+			m.send(a.Shard, chainProposal{operation: operation, attempt: a.Attempt}, func(v txn.Verdict) { step(commit.Reply{Send: a, Verdict: v}) })
 		case commit.WantTimestamp:
-			step(commit.Timestamp{TS: w.now()})
+			step(commit.Timestamp{TS: m.now()})
 		case commit.WantTimer:
-			w.later(func() { step(commit.Timer{Token: a.Token}) })
+			m.later(func() { step(commit.Timer{Token: a.Token}) })
 		case commit.Answer:
 			if id := a.Outcome.Attempt.ID; a.Outcome.Kind != commit.Unknown {
-				w.reported[id] = append(w.reported[id], a.Outcome.Kind == commit.Committed)
+				m.reported[id] = append(m.reported[id], a.Outcome.Kind == commit.Committed)
 			}
-			w.counts["later attempts"] += boolToInt(a.Outcome.Kind == commit.Committed && a.Outcome.Attempt.Number > 1)
+			m.counts["later attempts"] += boolToInt(a.Outcome.Kind == commit.Committed && a.Outcome.Attempt.Number > 1)
 		case commit.Done:
-			w.expect(!a.Contradiction, "the shards contradict the clerk: %v", m)
+			m.expect(!a.Contradiction, "the shards contradict the clerk: %v", machine)
 		}
 	}
 }
 
 // terminate starts a terminator for a prepared attempt, or a clerk's Outcome.
-func (w *chainModel) terminate(s *chainShard, t *txn.Transaction, outcome bool) {
-	m, err := terminate.New(terminate.Options{TriesMax: 2}, s.options.Shard, t.Attempt, t.Participants)
+func (m *chainModel) terminate(s *chainShard, t *txn.Transaction, outcome bool) {
+	machine, err := terminate.New(terminate.Options{TriesMax: 2}, s.options.Shard, t.Attempt, t.Participants)
 	if outcome {
-		m, err = terminate.NewOutcome(terminate.Options{}, t.Attempt)
+		machine, err = terminate.NewOutcome(terminate.Options{}, t.Attempt)
 	}
-	require.NoError(w.t, err)
-	w.runTerminator(m, outcome, m.Start())
+	require.NoError(m.t, err)
+	m.runTerminator(machine, outcome, machine.Start())
 }
 
-func (w *chainModel) runTerminator(m *terminate.Machine, outcome bool, actions []terminate.Action) {
-	step := func(event terminate.Event) { w.runTerminator(m, outcome, m.Step(event)) }
+func (m *chainModel) runTerminator(machine *terminate.Machine, outcome bool, actions []terminate.Action) {
+	step := func(event terminate.Event) { m.runTerminator(machine, outcome, machine.Step(event)) }
 	for _, action := range slices.Clone(actions) {
 		switch a := action.(type) {
 		case terminate.Send:
@@ -241,15 +241,15 @@ func (w *chainModel) runTerminator(m *terminate.Machine, outcome bool, actions [
 				terminate.CommitTxn: CommitTxn{a.Attempt}, terminate.AbortTxn: AbortTxn{a.Attempt},
 				terminate.Fence: Fence{Attempt: a.Attempt, EveryLater: a.EveryLater}, terminate.EndTxn: EndTxn{IDs: []txn.TxnID{a.Attempt.ID}},
 			}[a.Kind]
-			w.send(a.Shard, chainProposal{operation: operation, attempt: a.Attempt}, func(v txn.Verdict) { step(terminate.Reply{Send: a, Verdict: v}) })
+			m.send(a.Shard, chainProposal{operation: operation, attempt: a.Attempt}, func(v txn.Verdict) { step(terminate.Reply{Send: a, Verdict: v}) })
 		case terminate.WantTimer:
-			w.later(func() { step(terminate.Timer{Token: a.Token}) })
+			m.later(func() { step(terminate.Timer{Token: a.Token}) })
 		case terminate.Answer:
 			if id, kind := a.Outcome.Attempt.ID, a.Outcome.Kind; kind == terminate.Committed || outcome && kind == terminate.Aborted {
-				w.reported[id] = append(w.reported[id], kind == terminate.Committed)
+				m.reported[id] = append(m.reported[id], kind == terminate.Committed)
 			}
 		case terminate.Done:
-			w.expect(!a.Contradiction, "the shards contradict a terminator: %v", m)
+			m.expect(!a.Contradiction, "the shards contradict a terminator: %v", machine)
 		}
 	}
 }
@@ -263,75 +263,75 @@ func (s *chainShard) undecided() (prepared []*txn.Transaction) {
 }
 
 // step performs one random event.
-func (w *chainModel) step() {
-	s, n := w.shards[w.random.IntN(len(w.shards))], w.random.IntN(200)
+func (m *chainModel) step() {
+	s, n := m.shards[m.random.IntN(len(m.shards))], m.random.IntN(200)
 	switch prepared := s.undecided(); {
-	case n < 8 && w.faults:
-		w.begin()
-	case n < 9 && w.faults:
-		w.failOver(s)
-	case n < 11 && w.faults:
-		old := w.clock - txn.Timestamp(w.random.IntN(3))
+	case n < 8 && m.faults:
+		m.begin()
+	case n < 9 && m.faults:
+		m.failOver(s)
+	case n < 11 && m.faults:
+		old := m.clock - txn.Timestamp(m.random.IntN(3))
 		s.advance(old, old, old)
-	case n < 15 && len(prepared) > 0 && w.faults:
-		w.terminate(s, prepared[w.random.IntN(len(prepared))], n == 11)
-	case n < 20 && w.faults:
+	case n < 15 && len(prepared) > 0 && m.faults:
+		m.terminate(s, prepared[m.random.IntN(len(prepared))], n == 11)
+	case n < 20 && m.faults:
 		for _, head := range s.primary.ChainHeads() {
 			for _, o := range s.primary.AbortDependents(head) {
 				s.handle(chainProposal{operation: o, respond: func(txn.Verdict) {}})
 			}
 		}
-	case n < 22 && len(prepared) > 0 && !w.faults: // the oldest attempt alone must be enough for progress
-		w.terminate(s, prepared[0], false)
+	case n < 22 && len(prepared) > 0 && !m.faults: // the oldest attempt alone must be enough for progress
+		m.terminate(s, prepared[0], false)
 	case n < 90 && len(s.proposals) > 0:
-		w.replicate(s, w.fault(8))
-	case len(w.events) > 0:
-		i := w.random.IntN(len(w.events))
-		event := w.events[i]
-		w.events = slices.Delete(w.events, i, i+1)
+		m.replicate(s, m.fault(8))
+	case len(m.events) > 0:
+		i := m.random.IntN(len(m.events))
+		event := m.events[i]
+		m.events = slices.Delete(m.events, i, i+1)
 		event()
 	}
 }
 
-func (w *chainModel) idle() bool {
-	return len(w.events) == 0 && !slices.ContainsFunc(w.shards[:], func(s *chainShard) bool {
+func (m *chainModel) idle() bool {
+	return len(m.events) == 0 && !slices.ContainsFunc(m.shards[:], func(s *chainShard) bool {
 		return len(s.proposals)+len(s.awaiting)+s.line.len() > 0
 	})
 }
 
 // run returns the violations of atomicity, serializability and progress.
-func (w *chainModel) run() []string {
+func (m *chainModel) run() []string {
 	for range 600 {
-		w.step()
+		m.step()
 	}
-	w.faults = false
-	for steps := 0; !w.idle() && steps < 50_000; steps++ {
-		w.step()
+	m.faults = false
+	for steps := 0; !m.idle() && steps < 50_000; steps++ {
+		m.step()
 	}
-	w.expect(w.idle(), "some transactions never finish")
-	for i, s := range w.shards {
-		w.expect(s.Counters().InvariantBreaks == 0 && len(s.dependents)+len(s.primary.doomed) == 0, "shard %d is inconsistent", i+1)
+	m.expect(m.idle(), "some transactions never finish")
+	for i, s := range m.shards {
+		m.expect(s.Counters().InvariantBreaks == 0 && len(s.dependents)+len(s.primary.doomed) == 0, "shard %d is inconsistent", i+1)
 		slices.SortFunc(s.installed, func(a, b txn.Attempt) int { return cmp.Compare(a.TS, b.TS) })
 		var value keyState
 		for _, attempt := range s.installed {
-			part := w.parts[attempt.ID][i]
-			w.expect(len(part.Reads) == 0 || part.Reads[0].Print == value.fingerprint, "%v read a value that %s never had", attempt, s.key)
+			part := m.parts[attempt.ID][i]
+			m.expect(len(part.Reads) == 0 || part.Reads[0].Print == value.fingerprint, "%v read a value that %s never had", attempt, s.key)
 			for _, write := range part.Writes {
 				value = applyWrite(value, &Version{TS: attempt.TS, Kind: write.Kind, Value: write.Value})
 			}
 		}
 	}
-	w.expect(slices.Equal(w.shards[0].installed, w.shards[1].installed), "the shards have installed different attempts")
+	m.expect(slices.Equal(m.shards[0].installed, m.shards[1].installed), "the shards have installed different attempts")
 	installs := map[txn.TxnID]int{}
-	for _, attempt := range w.shards[0].installed {
+	for _, attempt := range m.shards[0].installed {
 		installs[attempt.ID]++
 	}
-	for id := range w.parts {
-		w.expect(installs[id] <= 1 && !slices.Contains(w.reported[id], installs[id] == 0),
-			"%v is installed %d times; reported as committed: %v", id, installs[id], w.reported[id])
+	for id := range m.parts {
+		m.expect(installs[id] <= 1 && !slices.Contains(m.reported[id], installs[id] == 0),
+			"%v is installed %d times; reported as committed: %v", id, installs[id], m.reported[id])
 	}
-	w.counts["commits"] += len(installs)
-	return w.problems
+	m.counts["commits"] += len(installs)
+	return m.problems
 }
 
 func TestRandomChains(t *testing.T) {

@@ -23,26 +23,26 @@ func (b *txnBuilder) readAhead(oid string) *txnBuilder {
 }
 
 // link returns a transaction of two shards that reads x ahead and overwrites it.
-func (f *shard) link(number int) *txnBuilder {
-	return f.txn(number, txn.Timestamp(10*number), 1, 2).readAhead("x").put("x", fmt.Sprint(number))
+func (s *shard) link(number int) *txnBuilder {
+	return s.txn(number, txn.Timestamp(10*number), 1, 2).readAhead("x").put("x", fmt.Sprint(number))
 }
 
 // chain prepares transactions 1 to length in the newest format, each of which depends on the one before.
-func (f *shard) chain(length int) (links []*txnBuilder) {
-	f.upgraded(2)
+func (s *shard) chain(length int) (links []*txnBuilder) {
+	s.upgraded(2)
 	for number := 1; number <= length; number++ {
-		links = append(links, f.link(number))
-		f.applyAdmitted(f.mustAdmit(links[number-1]))
+		links = append(links, s.link(number))
+		s.applyAdmitted(s.mustAdmit(links[number-1]))
 	}
 	return links
 }
 
-func (f *shard) vote(b *txnBuilder) string { return describe(f.primary.AwaitVote(b.Attempt)) }
+func (s *shard) vote(b *txnBuilder) string { return describe(s.primary.AwaitVote(b.Attempt)) }
 
 // timeOut applies the operations that abort the dependents of a transaction.
-func (f *shard) timeOut(head *txnBuilder) {
-	for _, o := range f.primary.AbortDependents(head.Attempt) {
-		f.apply(o)
+func (s *shard) timeOut(head *txnBuilder) {
+	for _, o := range s.primary.AbortDependents(head.Attempt) {
+		s.apply(o)
 	}
 }
 
@@ -56,62 +56,62 @@ const (
 func dependencyRules() []ruleTest {
 	return []ruleTest{{
 		rule: RuleDependOnAllWriters, name: "the older of two appends aborts",
-		run: func(f *shard) string {
-			f.upgraded(2)
-			older, newer := f.txn(1, 10, 1, 2).atomicOp(txn.Append, "x", "a"), f.txn(2, 20, 1, 2).atomicOp(txn.Append, "x", "b")
-			f.applyAdmitted(f.mustAdmit(older))
-			f.applyAdmitted(f.mustAdmit(newer))
-			reader := f.link(3)
-			f.applyAdmitted(f.mustAdmit(reader))
-			f.commitTxn(newer)
-			f.abortTxn(older)
-			return f.vote(reader)
+		run: func(s *shard) string {
+			s.upgraded(2)
+			older, newer := s.txn(1, 10, 1, 2).atomicOp(txn.Append, "x", "a"), s.txn(2, 20, 1, 2).atomicOp(txn.Append, "x", "b")
+			s.applyAdmitted(s.mustAdmit(older))
+			s.applyAdmitted(s.mustAdmit(newer))
+			reader := s.link(3)
+			s.applyAdmitted(s.mustAdmit(reader))
+			s.commitTxn(newer)
+			s.abortTxn(older)
+			return s.vote(reader)
 		},
 		with: cascaded, without: "prepared",
 	}, {
 		rule: RuleDuplicateDependencies, name: "only the duplicate of a dependent is logged",
-		run: func(f *shard) string {
-			f.chain(1)
-			reader := f.link(2)
-			f.mustAdmit(reader)
-			duplicate := f.mustAdmit(reader)
-			f.primary.RemoveInFlight(f.Term(), reader.Attempt)
-			return describe(f.applyAdmitted(duplicate))
+		run: func(s *shard) string {
+			s.chain(1)
+			reader := s.link(2)
+			s.mustAdmit(reader)
+			duplicate := s.mustAdmit(reader)
+			s.primary.RemoveInFlight(s.Term(), reader.Attempt)
+			return describe(s.applyAdmitted(duplicate))
 		},
 		with: noVote, without: "prepared",
 	}, {
 		rule: RuleDependencyExists, name: "the entry of a dependency is lost",
-		run: func(f *shard) string {
-			writer := f.upgraded(2).link(1)
-			f.mustAdmit(writer)
-			reader := f.mustAdmit(f.link(2))
-			f.primary.RemoveInFlight(f.Term(), writer.Attempt)
-			return describe(f.applyAdmitted(reader))
+		run: func(s *shard) string {
+			writer := s.upgraded(2).link(1)
+			s.mustAdmit(writer)
+			reader := s.mustAdmit(s.link(2))
+			s.primary.RemoveInFlight(s.Term(), writer.Attempt)
+			return describe(s.applyAdmitted(reader))
 		},
 		with: cascaded, without: "prepared",
 	}, {
 		rule: RuleDependencyExists, name: "an attempt depends on a dependent of the attempt that it replaces",
-		run: func(f *shard) string {
-			first := f.chain(1)[0]
-			f.applyAdmitted(f.mustAdmit(f.txn(2, 20, 1, 2).readAhead("x").del("x")))
-			return describe(f.applyAdmitted(f.mustAdmit(first.nextAttempt(30))))
+		run: func(s *shard) string {
+			first := s.chain(1)[0]
+			s.applyAdmitted(s.mustAdmit(s.txn(2, 20, 1, 2).readAhead("x").del("x")))
+			return describe(s.applyAdmitted(s.mustAdmit(first.nextAttempt(30))))
 		},
 		with: cascaded, without: "prepared",
 	}, {
 		rule: RuleVoteWaits, name: "a duplicate and fences of a dependent",
-		run: func(f *shard) string {
-			reader := f.chain(2)[1]
-			outcome := f.apply(Fence{Attempt: reader.Attempt, EveryLater: true}).Verdict
-			return describe(first(f.admit(reader))) + ", " + describe(f.fence(reader)) + ", " + describe(outcome)
+		run: func(s *shard) string {
+			reader := s.chain(2)[1]
+			outcome := s.apply(Fence{Attempt: reader.Attempt, EveryLater: true}).Verdict
+			return describe(first(s.admit(reader))) + ", " + describe(s.fence(reader)) + ", " + describe(outcome)
 		},
 		with: noVote + ", " + askAgain + ", " + askAgain, without: "prepared, prepared, prepared",
 	}, {
 		rule: RuleFenceWaits, name: "a fence after an early vote and a failover",
-		run: func(f *shard) string {
-			links := f.chain(2)
-			f.primary.AddPendingCommit(links[0].Attempt)
-			vote := f.vote(links[1])
-			return vote + ", " + describe(f.upgraded(30).fence(links[1]))
+		run: func(s *shard) string {
+			links := s.chain(2)
+			s.primary.AddPendingCommit(links[0].Attempt)
+			vote := s.vote(links[1])
+			return vote + ", " + describe(s.upgraded(30).fence(links[1]))
 		},
 		with: "prepared, " + askAgain, without: "prepared, aborted: fenced",
 	}}
@@ -120,34 +120,34 @@ func dependencyRules() []ruleTest {
 func cascadeRules() []ruleTest {
 	return []ruleTest{{
 		rule: RuleCascade, name: "the head of a chain aborts",
-		run: func(f *shard) string {
-			links := f.chain(3)
-			f.abortTxn(links[0])
-			return f.vote(links[1]) + ", " + f.vote(links[2])
+		run: func(s *shard) string {
+			links := s.chain(3)
+			s.abortTxn(links[0])
+			return s.vote(links[1]) + ", " + s.vote(links[2])
 		},
 		with: cascaded + ", " + cascaded, without: "prepared, " + noVote,
 	}, {
 		rule: RuleIgnoreOnlyDoomed, name: "an unrelated writer follows an aborting chain",
-		run: func(f *shard) string {
-			links := f.chain(2)
-			f.mustAdmit(f.link(3))
-			missed := f.txn(5, 50).readAhead("y")
-			f.mustAdmit(f.txn(4, 40, 1, 2).put("y", "4"))
-			f.primary.AddPendingAbort(links[0].Attempt)
-			f.mustAdmit(f.txn(6, 60).readAhead("x"))
-			_, admitted := f.admit(missed)
-			return fmt.Sprintf("x is %s, a reader without y is admitted: %t", text(f.primary.ReadUndecided("x")), admitted)
+		run: func(s *shard) string {
+			links := s.chain(2)
+			s.mustAdmit(s.link(3))
+			missed := s.txn(5, 50).readAhead("y")
+			s.mustAdmit(s.txn(4, 40, 1, 2).put("y", "4"))
+			s.primary.AddPendingAbort(links[0].Attempt)
+			s.mustAdmit(s.txn(6, 60).readAhead("x"))
+			_, admitted := s.admit(missed)
+			return fmt.Sprintf("x is %s, a reader without y is admitted: %t", text(s.primary.ReadUndecided("x")), admitted)
 		},
 		with: "x is -, a reader without y is admitted: false", without: "x is -, a reader without y is admitted: true",
 	}, {
 		rule: RuleCascade, name: "the head of a chain is replaced by its next attempt",
-		run: func(f *shard) string {
-			writer := f.upgraded(2).txn(1, 10, 1, 2).put("x", "1")
-			f.applyAdmitted(f.mustAdmit(writer))
-			reader := f.link(2)
-			f.applyAdmitted(f.mustAdmit(reader))
-			f.applyAdmitted(f.mustAdmit(writer.nextAttempt(30)))
-			return f.vote(reader)
+		run: func(s *shard) string {
+			writer := s.upgraded(2).txn(1, 10, 1, 2).put("x", "1")
+			s.applyAdmitted(s.mustAdmit(writer))
+			reader := s.link(2)
+			s.applyAdmitted(s.mustAdmit(reader))
+			s.applyAdmitted(s.mustAdmit(writer.nextAttempt(30)))
+			return s.vote(reader)
 		},
 		with: cascaded, without: "prepared",
 	}}
@@ -155,134 +155,134 @@ func cascadeRules() []ruleTest {
 
 func dependencyTimeoutRules() []ruleTest {
 	// The primary votes because of a CommitTxn that is then lost.
-	afterVote := func(lose func(f *shard, head txn.Attempt)) func(f *shard) string {
-		return func(f *shard) string {
-			links := f.chain(2)
-			f.primary.AddPendingCommit(links[0].Attempt)
-			vote := f.vote(links[1])
-			lose(f, links[0].Attempt)
-			f.timeOut(links[0])
-			return vote + ", " + describe(f.fence(links[1]))
+	afterVote := func(lose func(s *shard, head txn.Attempt)) func(s *shard) string {
+		return func(s *shard) string {
+			links := s.chain(2)
+			s.primary.AddPendingCommit(links[0].Attempt)
+			vote := s.vote(links[1])
+			lose(s, links[0].Attempt)
+			s.timeOut(links[0])
+			return vote + ", " + describe(s.fence(links[1]))
 		}
 	}
 	// The dependent votes while its abort is in flight.
-	duringAbort := func(decide func(f *shard, head *txnBuilder)) func(f *shard) string {
-		return func(f *shard) string {
-			links := f.chain(2)
-			abort := f.primary.AbortDependents(links[0].Attempt)[0]
-			decide(f, links[0])
-			vote := f.vote(links[1])
-			f.apply(abort)
-			return fmt.Sprintf("%s, on the line: %t", vote, f.IsPrepared(links[1].Attempt))
+	duringAbort := func(decide func(s *shard, head *txnBuilder)) func(s *shard) string {
+		return func(s *shard) string {
+			links := s.chain(2)
+			abort := s.primary.AbortDependents(links[0].Attempt)[0]
+			decide(s, links[0])
+			vote := s.vote(links[1])
+			s.apply(abort)
+			return fmt.Sprintf("%s, on the line: %t", vote, s.IsPrepared(links[1].Attempt))
 		}
 	}
 	return []ruleTest{{
 		rule: RuleVoteOrAbort, name: "a timeout after an early vote",
-		run:  afterVote(func(f *shard, head txn.Attempt) { f.primary.RemovePendingCommit(head) }),
+		run:  afterVote(func(s *shard, head txn.Attempt) { s.primary.RemovePendingCommit(head) }),
 		with: "prepared, " + askAgain, without: "prepared, " + timedOut,
 	}, {
 		rule: RuleVoteOrAbort, name: "a timeout after an earlier primary has voted",
-		run:  afterVote(func(f *shard, _ txn.Attempt) { f.upgraded(30) }),
+		run:  afterVote(func(s *shard, _ txn.Attempt) { s.upgraded(30) }),
 		with: "prepared, " + askAgain, without: "prepared, " + timedOut,
 	}, {
 		rule: RuleVoteOrAbort, name: "an early vote after a timeout",
-		run:  duringAbort(func(f *shard, head *txnBuilder) { f.primary.AddPendingCommit(head.Attempt) }),
+		run:  duringAbort(func(s *shard, head *txnBuilder) { s.primary.AddPendingCommit(head.Attempt) }),
 		with: noVote + ", on the line: false", without: "prepared, on the line: false",
 	}, {
 		rule: RuleAbortOnlyWaiting, name: "the dependency commits before the timeout is applied",
-		run:  duringAbort(func(f *shard, head *txnBuilder) { f.commitTxn(head) }),
+		run:  duringAbort(func(s *shard, head *txnBuilder) { s.commitTxn(head) }),
 		with: "prepared, on the line: true", without: "prepared, on the line: false",
 	}, {
 		rule: RuleAbortOnlyWaiting, name: "the next primary votes before the timeout is applied",
-		run:  duringAbort(func(f *shard, head *txnBuilder) { f.upgraded(30).primary.AddPendingCommit(head.Attempt) }),
+		run:  duringAbort(func(s *shard, head *txnBuilder) { s.upgraded(30).primary.AddPendingCommit(head.Attempt) }),
 		with: "prepared, on the line: true", without: "prepared, on the line: false",
 	}}
 }
 
 func TestVotesFollowTheChain(t *testing.T) {
-	f := newShard(t)
-	links := f.chain(4)
+	s := newShard(t)
+	links := s.chain(4)
 	taken := func() (votes []string) {
-		for _, vote := range f.primary.TakeVotes() {
+		for _, vote := range s.primary.TakeVotes() {
 			votes = append(votes, fmt.Sprintf("%d %s", vote.Attempt.TS, describe(vote)))
 		}
 		return votes
 	}
 	for _, link := range links[1:] {
-		require.Equal(t, noVote, f.vote(link))
+		require.Equal(t, noVote, s.vote(link))
 	}
-	require.Equal(t, []txn.Attempt{links[0].Attempt}, f.primary.ChainHeads())
+	require.Equal(t, []txn.Attempt{links[0].Attempt}, s.primary.ChainHeads())
 
-	f.primary.AddPendingCommit(links[0].Attempt)
+	s.primary.AddPendingCommit(links[0].Attempt)
 	require.Equal(t, []string{"20 prepared"}, taken())
-	require.Equal(t, []txn.Attempt{links[1].Attempt}, f.primary.ChainHeads())
-	f.commitTxn(links[0])
+	require.Equal(t, []txn.Attempt{links[1].Attempt}, s.primary.ChainHeads())
+	s.commitTxn(links[0])
 	require.Empty(t, taken(), "a vote is returned once")
 
-	result := f.apply(AbortTxn{links[1].Attempt})
+	result := s.apply(AbortTxn{links[1].Attempt})
 	require.Equal(t, []txn.Attempt{links[2].Attempt, links[3].Attempt}, result.Cascaded)
 	require.Equal(t, []string{"30 " + cascaded, "40 " + cascaded}, taken())
-	require.Empty(t, f.dependents)
-	require.Equal(t, Counters{Versions: 1, Decisions: 4, Unended: 1}, f.Counters())
+	require.Empty(t, s.dependents)
+	require.Equal(t, Counters{Versions: 1, Decisions: 4, Unended: 1}, s.Counters())
 }
 
 // The CommitTxn of a dependency may be lost after it has released the vote of its dependent.
 func TestDependentCommitsFirst(t *testing.T) {
-	f := newShard(t)
-	links := f.chain(2)
-	f.advance(30, 30, 30)
-	require.Equal(t, "committed", describe(f.commitTxn(links[1])))
-	require.EqualValues(t, 9, f.Resolved())
-	f.commitTxn(links[0])
-	require.Equal(t, "1 2", f.valueAt("x", 15)+" "+f.value("x"))
-	check(t, f.State)
+	s := newShard(t)
+	links := s.chain(2)
+	s.advance(30, 30, 30)
+	require.Equal(t, "committed", describe(s.commitTxn(links[1])))
+	require.EqualValues(t, 9, s.Resolved())
+	s.commitTxn(links[0])
+	require.Equal(t, "1 2", s.valueAt("x", 15)+" "+s.value("x"))
+	check(t, s.State)
 }
 
 func TestCheckpointKeepsDependencies(t *testing.T) {
-	f := newShard(t)
-	links := f.chain(3)
-	restored := restore(t, f.State)
-	require.Equal(t, f.Hash(), restored.Hash())
-	require.Equal(t, askAgain, describe(restored.Apply(f.Applied()+1, Fence{Attempt: links[2].Attempt}).Verdict))
-	require.Len(t, restored.Apply(f.Applied()+2, AbortTxn{links[0].Attempt}).Cascaded, 2)
+	s := newShard(t)
+	links := s.chain(3)
+	restored := restore(t, s.State)
+	require.Equal(t, s.Hash(), restored.Hash())
+	require.Equal(t, askAgain, describe(restored.Apply(s.Applied()+1, Fence{Attempt: links[2].Attempt}).Verdict))
+	require.Len(t, restored.Apply(s.Applied()+2, AbortTxn{links[0].Attempt}).Cascaded, 2)
 
 	blind := newShard(t).upgraded(2)
 	for _, link := range links {
 		link.Reads = nil
 		blind.applyAdmitted(blind.mustAdmit(link))
 	}
-	require.NotEqual(t, f.Hash(), blind.Hash())
+	require.NotEqual(t, s.Hash(), blind.Hash())
 }
 
 func TestWhatCannotDependIsRefused(t *testing.T) {
-	for name, next := range map[string]func(f *shard) *txnBuilder{
-		"one participant": func(f *shard) *txnBuilder {
-			f.chain(1)
-			return f.txn(2, 20).readAhead("x")
+	for name, next := range map[string]func(s *shard) *txnBuilder{
+		"one participant": func(s *shard) *txnBuilder {
+			s.chain(1)
+			return s.txn(2, 20).readAhead("x")
 		},
-		"older format": func(f *shard) *txnBuilder {
-			f.apply(BeginTerm{Number: 2, Format: FormatDependencies - 1})
-			f.primary.StartServing(2)
-			f.applyAdmitted(f.mustAdmit(f.link(1)))
-			return f.link(2)
+		"older format": func(s *shard) *txnBuilder {
+			s.apply(BeginTerm{Number: 2, Format: FormatDependencies - 1})
+			s.primary.StartServing(2)
+			s.applyAdmitted(s.mustAdmit(s.link(1)))
+			return s.link(2)
 		},
-		"long chain": func(f *shard) *txnBuilder { return f.link(len(f.chain(ancestorsMax+1)) + 1) },
-		"old head": func(f *shard) *txnBuilder {
-			f.chain(1)
-			f.applyAdmitted(f.mustAdmit(f.txn(2, txn.TimestampAt(ancestorMillisMax), 1, 2).readAhead("x").put("x", "2")))
-			return f.txn(3, txn.TimestampAt(ancestorMillisMax+1), 1, 2).readAhead("x")
+		"long chain": func(s *shard) *txnBuilder { return s.link(len(s.chain(ancestorsMax+1)) + 1) },
+		"old head": func(s *shard) *txnBuilder {
+			s.chain(1)
+			s.applyAdmitted(s.mustAdmit(s.txn(2, txn.TimestampAt(ancestorMillisMax), 1, 2).readAhead("x").put("x", "2")))
+			return s.txn(3, txn.TimestampAt(ancestorMillisMax+1), 1, 2).readAhead("x")
 		},
-		"many dependents": func(f *shard) *txnBuilder {
-			f.chain(1)
+		"many dependents": func(s *shard) *txnBuilder {
+			s.chain(1)
 			for i := range dependentsMax {
-				f.mustAdmit(f.txn(2+i, txn.Timestamp(20+i), 1, 2).readAhead("x"))
+				s.mustAdmit(s.txn(2+i, txn.Timestamp(20+i), 1, 2).readAhead("x"))
 			}
-			return f.txn(5000, 5000, 1, 2).readAhead("x")
+			return s.txn(5000, 5000, 1, 2).readAhead("x")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newShard(t)
-			verdict, _ := f.admit(next(f))
+			s := newShard(t)
+			verdict, _ := s.admit(next(s))
 			require.Equal(t, "refused: conflict with prepared", describe(verdict))
 			require.Equal(t, []string{"x"}, verdict.OIDs)
 		})
@@ -290,15 +290,15 @@ func TestWhatCannotDependIsRefused(t *testing.T) {
 }
 
 func TestMalformedDependencies(t *testing.T) {
-	f := newShard(t)
-	links := f.chain(2)
+	s := newShard(t)
+	links := s.chain(2)
 	a, b := links[0].Attempt, links[1].Attempt
 	for name, dependencies := range map[string][]txn.Attempt{
-		"descending": {b, a}, "repeated": {a, a}, "empty": {{}}, "later": {f.link(4).Attempt}, "its own": {{ID: idOf(3), Number: 1, TS: 5}},
+		"descending": {b, a}, "repeated": {a, a}, "empty": {{}}, "later": {s.link(4).Attempt}, "its own": {{ID: idOf(3), Number: 1, TS: 5}},
 	} {
-		entry := PrepareTxn{Lead: f.Term(), Decided: true, Txn: withDependencies(withoutReads(f.link(3).Transaction), dependencies)}
-		require.Equal(t, txn.Invariant, f.apply(entry).Verdict.Reason, name)
+		entry := PrepareTxn{Lead: s.Term(), Decided: true, Txn: withDependencies(withoutReads(s.link(3).Transaction), dependencies)}
+		require.Equal(t, txn.Invariant, s.apply(entry).Verdict.Reason, name)
 	}
-	verdict, _ := f.primary.Admit(withDependencies(f.link(3).Transaction, []txn.Attempt{b}), false)
+	verdict, _ := s.primary.Admit(withDependencies(s.link(3).Transaction, []txn.Attempt{b}), false)
 	require.Equal(t, txn.Invariant, verdict.Reason, "only the primary sets dependencies")
 }

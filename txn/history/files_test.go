@@ -107,10 +107,10 @@ func (s *fileStorage) compare(f *shard) string {
 }
 
 // logged commits a transaction without the primary.
-func (f *shard) logged(b *txnBuilder) {
-	f.t.Helper()
-	o := CommitOnePhase{Lead: f.Term(), Txn: b.Transaction, Decided: true, After: f.commits}
-	require.Equal(f.t, txn.StatusCommitted, f.Apply(f.Applied()+1, o).Verdict.Status)
+func (s *shard) logged(b *txnBuilder) {
+	s.t.Helper()
+	o := CommitOnePhase{Lead: s.Term(), Txn: b.Transaction, Decided: true, After: s.commits}
+	require.Equal(s.t, txn.StatusCommitted, s.Apply(s.Applied()+1, o).Verdict.Status)
 }
 
 // randomLog produces operations with every kind of write, out of timestamp order.
@@ -122,12 +122,12 @@ type randomLog struct {
 	prepared []txn.Attempt
 }
 
-func (l *randomLog) next(f *shard) Operation {
+func (l *randomLog) next(s *shard) Operation {
 	l.now += uint64(l.IntN(3))
 	switch n := l.IntN(20); {
 	case n < 4:
 		threshold := txn.TimestampAt(l.now).Before(uint64(l.IntN(20)))
-		return Advance{Lead: f.Term(), Threshold: threshold, VersionHorizon: threshold.Before(uint64(l.IntN(10))), RecordHorizon: threshold.Before(40)}
+		return Advance{Lead: s.Term(), Threshold: threshold, VersionHorizon: threshold.Before(uint64(l.IntN(10))), RecordHorizon: threshold.Before(40)}
 	case n < 7 && len(l.prepared) > 0:
 		attempt := l.prepared[0]
 		if l.prepared = l.prepared[1:]; n == 4 {
@@ -135,22 +135,22 @@ func (l *randomLog) next(f *shard) Operation {
 		}
 		return CommitTxn{attempt}
 	case n < 9:
-		t := l.transaction(f, 1, 2)
+		t := l.transaction(s, 1, 2)
 		l.prepared = append(l.prepared, t.Attempt)
-		return PrepareTxn{Lead: f.Term(), Txn: t, Decided: true, After: f.commits}
+		return PrepareTxn{Lead: s.Term(), Txn: t, Decided: true, After: s.commits}
 	case n == 9:
 		return EndTxn{IDs: []txn.TxnID{idOf(l.txns - l.IntN(8)), idOf(l.txns - l.IntN(8))}}
 	case n == 10:
 		return Fence{Attempt: txn.Attempt{ID: idOf(max(1, l.txns-l.IntN(20))), Number: 2, TS: txn.TimestampAt(l.now)}, EveryLater: true}
 	default:
-		return CommitOnePhase{Lead: f.Term(), Txn: l.transaction(f), Decided: true, After: f.commits}
+		return CommitOnePhase{Lead: s.Term(), Txn: l.transaction(s), Decided: true, After: s.commits}
 	}
 }
 
 // transaction sometimes repeats a timestamp, as a faulty clock would.
-func (l *randomLog) transaction(f *shard, participants ...txn.ShardID) *txn.Transaction {
+func (l *randomLog) transaction(s *shard, participants ...txn.ShardID) *txn.Transaction {
 	l.txns++
-	b := f.txn(l.txns, txn.TimestampAt(l.now+uint64(l.IntN(30))).Before(10), participants...)
+	b := s.txn(l.txns, txn.TimestampAt(l.now+uint64(l.IntN(30))).Before(10), participants...)
 	for range 1 + l.IntN(3) {
 		w := txn.WriteEntry{OID: fmt.Sprint("k", l.IntN(l.keys)), Kind: txn.Put + txn.WriteKind(l.IntN(int(txn.SetIfAbsent)))}
 		if w.Kind != txn.Delete {
@@ -171,23 +171,23 @@ func TestFilesRestoreTheSameState(t *testing.T) {
 	for seed := range uint64(testutil.Size(18, 120)) {
 		l := &randomLog{Rand: rand.New(rand.NewPCG(seed, 1)), keys: 1 << (seed % 6), now: 100}
 		options := Options{Shard: 1, SlotOf: slotOf, DecisionRunMax: 2 + int(seed%7)}
-		reference, f, storage := newShard(t).upgraded(2), newShardWith(t, options).upgraded(2), &fileStorage{}
+		reference, s, storage := newShard(t).upgraded(2), newShardWith(t, options).upgraded(2), &fileStorage{}
 		var snap *Snapshot
 		var want []Record
 		for range 400 {
 			o := l.next(reference)
-			require.Equal(t, reference.apply(o), f.apply(o), "seed %d", seed)
+			require.Equal(t, reference.apply(o), s.apply(o), "seed %d", seed)
 			if l.IntN(2+int(seed%9)) > 0 {
 				continue
 			}
 			if snap == nil {
-				snap, want = f.Snapshot(), records(t, reference.Snapshot())
+				snap, want = s.Snapshot(), records(t, reference.Snapshot())
 				continue
 			}
 			if l.IntN(20) == 0 {
 				storage.files = nil
 			}
-			head := storage.write(t, f.State, snap)
+			head := storage.write(t, s.State, snap)
 			if layouts := snap.written; len(layouts) == 2 && layouts[0].base != layouts[1].base {
 				rebased++
 			} else if len(layouts) == 2 {
@@ -202,7 +202,7 @@ func TestFilesRestoreTheSameState(t *testing.T) {
 					replaced++
 				}
 			}
-			restored, err := storage.restore(f.options)
+			restored, err := storage.restore(s.options)
 			require.NoError(t, err, "seed %d", seed)
 			requireRecords(t, want, records(t, restored.Snapshot()), seed)
 			if l.IntN(5) == 0 { // restart, and replay the log
@@ -210,11 +210,11 @@ func TestFilesRestoreTheSameState(t *testing.T) {
 				for _, o := range reference.log[restored.Applied():] {
 					restored.Apply(restored.Applied()+1, o)
 				}
-				f.State = restored
+				s.State = restored
 			}
 		}
-		require.Equal(t, reference.Hash(), f.Hash(), "seed %d", seed)
-		check(t, f.State)
+		require.Equal(t, reference.Hash(), s.Hash(), "seed %d", seed)
+		check(t, s.State)
 	}
 	require.Greater(t, rebased, 50)
 	require.Greater(t, extended, 50)
@@ -225,9 +225,9 @@ func TestFilesRestoreTheSameState(t *testing.T) {
 // versions with its state.
 func TestFilesAreWrittenWhileTheStateChanges(t *testing.T) {
 	l := &randomLog{Rand: rand.New(rand.NewPCG(1, 2)), keys: 8, now: 100}
-	f, storage := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, DecisionRunMax: 8}).upgraded(2), &fileStorage{}
+	s, storage := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, DecisionRunMax: 8}).upgraded(2), &fileStorage{}
 	for range 20 {
-		snap, hash, done := f.Snapshot(), f.Hash(), make(chan error)
+		snap, hash, done := s.Snapshot(), s.Hash(), make(chan error)
 		var head []Record
 		storage.pending = map[[32]byte][]byte{}
 		go func() {
@@ -237,12 +237,12 @@ func TestFilesAreWrittenWhileTheStateChanges(t *testing.T) {
 			})
 		}()
 		for range 50 {
-			f.apply(l.next(f))
+			s.apply(l.next(s))
 		}
 		require.NoError(t, <-done)
-		f.Checkpointed(snap)
+		s.Checkpointed(snap)
 		storage.commit(head)
-		restored, err := storage.restore(f.options)
+		restored, err := storage.restore(s.options)
 		require.NoError(t, err)
 		require.Equal(t, hash, restored.Hash())
 	}
@@ -267,54 +267,54 @@ func fileRules() []ruleTest {
 	large := strings.Repeat("x", 200)
 	return []ruleTest{{
 		rule: RuleStoredFiles, name: "a checkpoint after a discarded one",
-		run: func(f *shard) string {
+		run: func(s *shard) string {
 			storage := &fileStorage{}
-			f.upgraded(2).logged(f.txn(1, 10).put("x", "1"))
-			storage.write(f.t, f.State, f.Snapshot())
-			storage.checkpoint(f.t, f.State)
-			return storage.compare(f)
+			s.upgraded(2).logged(s.txn(1, 10).put("x", "1"))
+			storage.write(s.t, s.State, s.Snapshot())
+			storage.checkpoint(s.t, s.State)
+			return storage.compare(s)
 		},
 		with: "equal", without: "no such file",
 	}, {
 		rule: RuleRecentDeltas, name: "a new base between two writes of one delta file",
-		run: func(f *shard) string {
+		run: func(s *shard) string {
 			storage := &fileStorage{}
-			f.upgraded(2).logged(f.txn(1, 5).put("x", large))
-			storage.checkpoint(f.t, f.State)
-			f.logged(f.txn(2, 12).put("x", large))
-			f.logged(f.txn(3, 10).put("x", "10"))
-			storage.checkpoint(f.t, f.State)
-			f.advance(11, 11, 0)
-			storage.checkpoint(f.t, f.State)
-			return storage.compare(f)
+			s.upgraded(2).logged(s.txn(1, 5).put("x", large))
+			storage.checkpoint(s.t, s.State)
+			s.logged(s.txn(2, 12).put("x", large))
+			s.logged(s.txn(3, 10).put("x", "10"))
+			storage.checkpoint(s.t, s.State)
+			s.advance(11, 11, 0)
+			storage.checkpoint(s.t, s.State)
+			return storage.compare(s)
 		},
 		with: "equal", without: "different",
 	}, {
 		rule: RuleSkipWritesInBase, name: "an addition that is in the base and in a delta file",
-		run: func(f *shard) string {
+		run: func(s *shard) string {
 			storage := &fileStorage{}
-			f.upgraded(2).logged(f.txn(1, 5).put("x", "100").put("y", large))
-			storage.checkpoint(f.t, f.State)
-			f.logged(f.txn(2, 10).atomicOp(txn.Add, "x", "1").del("y"))
-			f.logged(f.txn(3, 12).put("z", "1"))
-			storage.checkpoint(f.t, f.State)
-			f.advance(11, 11, 0)
-			storage.checkpoint(f.t, f.State)
-			return storage.compare(f)
+			s.upgraded(2).logged(s.txn(1, 5).put("x", "100").put("y", large))
+			storage.checkpoint(s.t, s.State)
+			s.logged(s.txn(2, 10).atomicOp(txn.Add, "x", "1").del("y"))
+			s.logged(s.txn(3, 12).put("z", "1"))
+			storage.checkpoint(s.t, s.State)
+			s.advance(11, 11, 0)
+			storage.checkpoint(s.t, s.State)
+			return storage.compare(s)
 		},
 		with: "equal", without: "different",
 	}, {
 		// The first compaction drops the expired put and its op-number, which is higher than that of the other put.
 		rule: RuleReplayCompactions, name: "two compactions in one checkpoint interval",
-		run: func(f *shard) string {
+		run: func(s *shard) string {
 			storage := &fileStorage{}
-			storage.checkpoint(f.t, f.upgraded(2).State)
-			f.logged(f.txn(1, txn.TimestampAt(9)).put("x", large))
-			f.logged(f.txn(2, txn.TimestampAt(5)).putWithTTL("x", "1", 2))
-			f.advance(txn.TimestampAt(8), txn.TimestampAt(8), 0)
-			f.advance(txn.TimestampAt(10), txn.TimestampAt(10), 0)
-			storage.checkpoint(f.t, f.State)
-			return storage.compare(f)
+			storage.checkpoint(s.t, s.upgraded(2).State)
+			s.logged(s.txn(1, txn.TimestampAt(9)).put("x", large))
+			s.logged(s.txn(2, txn.TimestampAt(5)).putWithTTL("x", "1", 2))
+			s.advance(txn.TimestampAt(8), txn.TimestampAt(8), 0)
+			s.advance(txn.TimestampAt(10), txn.TimestampAt(10), 0)
+			storage.checkpoint(s.t, s.State)
+			return storage.compare(s)
 		},
 		with: "equal", without: "different",
 	}}
@@ -329,102 +329,102 @@ func TestCheckpointCost(t *testing.T) {
 		amplification float64
 	}{"new keys": {writes, 1.1}, "one key": {1, 1.1}, "few keys": {100, 2.1}, "many keys": {1000, 2.1}} {
 		t.Run(name, func(t *testing.T) {
-			f, storage := newShard(t).upgraded(2), &fileStorage{}
+			s, storage := newShard(t).upgraded(2), &fileStorage{}
 			for i := range writes {
 				ts := txn.Timestamp(1000 + i)
-				if f.logged(f.txn(i+1, ts).put(fmt.Sprintf("%05d", i%load.keys), value)); i%interval == interval-1 {
-					f.advance(ts-history, ts-history, ts-history)
-					storage.checkpoint(t, f.State)
+				if s.logged(s.txn(i+1, ts).put(fmt.Sprintf("%05d", i%load.keys), value)); i%interval == interval-1 {
+					s.advance(ts-history, ts-history, ts-history)
+					storage.checkpoint(t, s.State)
 					require.Less(t, storage.versionBytes(), (2*min(i, load.keys)+history+interval)*writeBytes*12/10)
 				}
 			}
 			require.Less(t, float64(storage.written), load.amplification*writes*writeBytes)
-			require.Equal(t, "equal", storage.compare(f))
+			require.Equal(t, "equal", storage.compare(s))
 
-			f.advance(10_000, 10_000, 10_000)
-			storage.checkpoint(t, f.State)
-			f.advance(20_000, 20_000, 20_000)
-			require.Zero(t, storage.checkpoint(t, f.State), "an idle shard writes no file")
+			s.advance(10_000, 10_000, 10_000)
+			storage.checkpoint(t, s.State)
+			s.advance(20_000, 20_000, 20_000)
+			require.Zero(t, storage.checkpoint(t, s.State), "an idle shard writes no file")
 
 			for i := range load.keys {
-				f.logged(f.txn(writes+i+1, txn.Timestamp(30_000+i)).del(fmt.Sprintf("%05d", i)))
+				s.logged(s.txn(writes+i+1, txn.Timestamp(30_000+i)).del(fmt.Sprintf("%05d", i)))
 			}
-			f.advance(40_000, 40_000, 40_000)
-			storage.checkpoint(t, f.State)
+			s.advance(40_000, 40_000, 40_000)
+			storage.checkpoint(t, s.State)
 			require.Less(t, storage.versionBytes(), 20, "deletes free the space")
 		})
 	}
 }
 
 func TestDeltaFilesAreLimited(t *testing.T) {
-	f, storage := newShard(t).upgraded(2), &fileStorage{}
+	s, storage := newShard(t).upgraded(2), &fileStorage{}
 	most := 0
 	for i := range deltaFilesMax + 10 {
 		ts := txn.Timestamp(10 + i)
-		f.logged(f.txn(i+1, ts).put(fmt.Sprint(i), "v"))
-		f.advance(ts-1, ts-1, ts-1)
-		storage.checkpoint(t, f.State)
+		s.logged(s.txn(i+1, ts).put(fmt.Sprint(i), "v"))
+		s.advance(ts-1, ts-1, ts-1)
+		storage.checkpoint(t, s.State)
 		most = max(most, len(storage.versionFiles()))
 	}
 	require.Equal(t, 1+deltaFilesMax, most)
 	require.Len(t, storage.versionFiles(), 11)
-	require.Equal(t, "equal", storage.compare(f))
+	require.Equal(t, "equal", storage.compare(s))
 }
 
 func TestADiscardedCheckpointOrARestartCausesNoRewrite(t *testing.T) {
-	f, storage := newShard(t).upgraded(2), &fileStorage{}
-	f.logged(f.txn(1, 5).put("large", strings.Repeat("x", 10_000)))
-	f.advance(5, 5, 5)
-	require.Greater(t, storage.checkpoint(t, f.State), 10_000)
+	s, storage := newShard(t).upgraded(2), &fileStorage{}
+	s.logged(s.txn(1, 5).put("large", strings.Repeat("x", 10_000)))
+	s.advance(5, 5, 5)
+	require.Greater(t, storage.checkpoint(t, s.State), 10_000)
 	for i := range 3 {
-		f.logged(f.txn(2+i, txn.Timestamp(10+i)).put("x", "1"))
-		storage.write(t, f.State, f.Snapshot())
+		s.logged(s.txn(2+i, txn.Timestamp(10+i)).put("x", "1"))
+		storage.write(t, s.State, s.Snapshot())
 	}
-	require.Less(t, storage.checkpoint(t, f.State), 100)
+	require.Less(t, storage.checkpoint(t, s.State), 100)
 
-	old := f.Snapshot()
-	restored, err := storage.restore(f.options)
+	old := s.Snapshot()
+	restored, err := storage.restore(s.options)
 	require.NoError(t, err)
-	f.State = restored
+	s.State = restored
 	storage.write(t, restored, old) // its journal is that of the replaced state
-	f.logged(f.txn(9, 20).put("x", "2"))
-	require.Less(t, storage.checkpoint(t, f.State), 100)
-	require.Equal(t, "equal", storage.compare(f))
+	s.logged(s.txn(9, 20).put("x", "2"))
+	require.Less(t, storage.checkpoint(t, s.State), 100)
+	require.Equal(t, "equal", storage.compare(s))
 }
 
 func TestJournalIsBoundedWithoutCheckpoints(t *testing.T) {
-	f, storage := newShard(t).upgraded(2), &fileStorage{}
-	storage.checkpoint(t, f.State)
+	s, storage := newShard(t).upgraded(2), &fileStorage{}
+	storage.checkpoint(t, s.State)
 	value := make([]byte, txn.ValueBytesMax)
 	for i := range journalSlackBytes/len(value) + 2 {
-		require.Len(t, f.versions.journal.layouts, 1, "after %d MiB", i)
+		require.Len(t, s.versions.journal.layouts, 1, "after %d MiB", i)
 		ts := txn.Timestamp(10 + i)
-		f.logged(f.txn(i+1, ts).write(txn.WriteEntry{OID: "x", Kind: txn.Put, Value: value}))
-		if f.advance(ts, ts, ts); len(f.versions.journal.layouts) == 0 && i >= journalSlackBytes/len(value) {
+		s.logged(s.txn(i+1, ts).write(txn.WriteEntry{OID: "x", Kind: txn.Put, Value: value}))
+		if s.advance(ts, ts, ts); len(s.versions.journal.layouts) == 0 && i >= journalSlackBytes/len(value) {
 			break
 		}
 	}
-	require.Empty(t, f.versions.journal.layouts)
-	storage.checkpoint(t, f.State)
-	require.Equal(t, "equal", storage.compare(f))
+	require.Empty(t, s.versions.journal.layouts)
+	storage.checkpoint(t, s.State)
+	require.Equal(t, "equal", storage.compare(s))
 }
 
 // storageWithEveryEntry returns a checkpoint with a base file and a delta file.
 func storageWithEveryEntry(t testing.TB) (*shard, *fileStorage) {
-	f, storage, ms := newShard(t).upgraded(2), &fileStorage{}, txn.TimestampAt
-	f.logged(f.txn(1, ms(1)).put("a", "1").putWithTTL("b", "2", 9))
-	f.logged(f.txn(2, ms(2)).atomicOp(txn.Add, "a", "5"))
-	f.advance(ms(2), ms(2), ms(2))
-	storage.checkpoint(t, f.State)
-	f.logged(f.txn(3, ms(5)).atomicOp(txn.Append, "a", "7").del("b"))
-	f.logged(f.txn(4, ms(3)).put("c", ""))
-	f.advance(ms(4), ms(4), ms(4))
-	storage.checkpoint(t, f.State)
-	return f, storage
+	s, storage, ms := newShard(t).upgraded(2), &fileStorage{}, txn.TimestampAt
+	s.logged(s.txn(1, ms(1)).put("a", "1").putWithTTL("b", "2", 9))
+	s.logged(s.txn(2, ms(2)).atomicOp(txn.Add, "a", "5"))
+	s.advance(ms(2), ms(2), ms(2))
+	storage.checkpoint(t, s.State)
+	s.logged(s.txn(3, ms(5)).atomicOp(txn.Append, "a", "7").del("b"))
+	s.logged(s.txn(4, ms(3)).put("c", ""))
+	s.advance(ms(4), ms(4), ms(4))
+	storage.checkpoint(t, s.State)
+	return s, storage
 }
 
 func TestVersionFileBytes(t *testing.T) {
-	f, storage := storageWithEveryEntry(t)
+	s, storage := storageWithEveryEntry(t)
 	var files []string
 	for _, file := range storage.versionFiles() {
 		files = append(files, hex.EncodeToString(file))
@@ -433,7 +433,7 @@ func TestVersionFileBytes(t *testing.T) {
 		"018180802006418080400a01610136009980ca9bcd99f3f48e0141ffff1f01016201328080a0010000",
 		"01068080a0010e0161013702000001620001ffff3f020163008080804000",
 	}, files)
-	require.Equal(t, "equal", storage.compare(f))
+	require.Equal(t, "equal", storage.compare(s))
 }
 
 // restoreVersionFiles restores a state from a header and the given files.
@@ -447,7 +447,7 @@ func restoreVersionFiles(options Options, header Record, files ...[]byte) (*Stat
 }
 
 func TestRestoreFilesRejectsMalformedCheckpoints(t *testing.T) {
-	f, storage := storageWithEveryEntry(t)
+	s, storage := storageWithEveryEntry(t)
 	header, base, delta := storage.head[0].(Header), storage.versionFiles()[0], storage.versionFiles()[1]
 	encode := func(at *basePoint, changes ...change) []byte {
 		var file bytes.Buffer
@@ -489,26 +489,26 @@ func TestRestoreFilesRejectsMalformedCheckpoints(t *testing.T) {
 		cases[fmt.Sprint("truncated to ", n)] = [][]byte{base, delta[:n]}
 	}
 	for name, files := range cases {
-		_, err := restoreVersionFiles(f.options, header, files...)
+		_, err := restoreVersionFiles(s.options, header, files...)
 		require.ErrorIs(t, err, ErrCheckpoint, name)
 	}
 
 	older := header
 	older.Format = FormatFiles - 1
-	_, err := restoreVersionFiles(f.options, older, base)
+	_, err := restoreVersionFiles(s.options, older, base)
 	require.ErrorIs(t, err, ErrCheckpoint, "an older format")
-	_, err = Restore(f.options, recordReader(storage.head))
+	_, err = Restore(s.options, recordReader(storage.head))
 	require.ErrorIs(t, err, ErrCheckpoint, "a head without its files")
-	_, err = RestoreFiles(f.options, recordReader(records(t, f.Snapshot())), storage.open)
+	_, err = RestoreFiles(s.options, recordReader(records(t, s.Snapshot())), storage.open)
 	require.ErrorIs(t, err, ErrCheckpoint, "a whole checkpoint as a head")
 }
 
 // TestRestoreFilesReportsDamage: a storage detects damage at the end of a file, after the decoder may have failed.
 func TestRestoreFilesReportsDamage(t *testing.T) {
-	f, storage := storageWithEveryEntry(t)
+	s, storage := storageWithEveryEntry(t)
 	damaged := errors.New("wrong checksum")
 	for _, content := range [][]byte{storage.versionFiles()[0], make([]byte, 2*fileBufferBytes)} {
-		_, err := RestoreFiles(f.options, recordReader(storage.head), func([32]byte) (io.ReadCloser, error) {
+		_, err := RestoreFiles(s.options, recordReader(storage.head), func([32]byte) (io.ReadCloser, error) {
 			return io.NopCloser(io.MultiReader(bytes.NewReader(content), iotest.ErrReader(damaged))), nil
 		})
 		require.ErrorIs(t, err, damaged)

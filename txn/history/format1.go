@@ -39,8 +39,8 @@ func (s *State) validateFormat1(t *txn.Transaction) refusal {
 // checkPreparedWriters is check 3c without the primary's knowledge of the decisions in flight.
 func (c *conflictFinder) checkPreparedWriters(oid string) {
 	writers := c.state.line.accessOf(oid).prepared.writers
-	if m := firstOther(writers, 0, c.txn.TS, c.txn.ID); m != nil { // rule: ConflictWithPrepared
-		c.found.add(txn.ConflictWithPrepared, oid, m.txn.Attempt)
+	if pending := firstOther(writers, 0, c.txn.TS, c.txn.ID); pending != nil { // rule: ConflictWithPrepared
+		c.found.add(txn.ConflictWithPrepared, oid, pending.txn.Attempt)
 	}
 }
 

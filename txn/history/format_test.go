@@ -13,25 +13,25 @@ import (
 )
 
 // upgraded starts a term in the newest format.
-func (f *shard) upgraded(floor txn.Timestamp) *shard {
-	f.apply(BeginTerm{Number: f.Term() + 1, View: 7, Floor: floor, Format: FormatNewest})
-	f.primary.StartServing(f.Term())
-	return f
+func (s *shard) upgraded(floor txn.Timestamp) *shard {
+	s.apply(BeginTerm{Number: s.Term() + 1, View: 7, Floor: floor, Format: FormatNewest})
+	s.primary.StartServing(s.Term())
+	return s
 }
 
 // mustAdmit admits a transaction or fails the test, and returns the operation for the log.
-func (f *shard) mustAdmit(b *txnBuilder) Operation {
-	f.t.Helper()
-	verdict, admitted := f.admit(b)
-	require.True(f.t, admitted, "%+v", verdict)
-	f.primary.SetProposedOp(f.Applied() + 1)
-	return f.primary.Operation()
+func (s *shard) mustAdmit(b *txnBuilder) Operation {
+	s.t.Helper()
+	verdict, admitted := s.admit(b)
+	require.True(s.t, admitted, "%+v", verdict)
+	s.primary.SetProposedOp(s.Applied() + 1)
+	return s.primary.Operation()
 }
 
 // applyAdmitted applies an admitted operation and removes it from the in-flight list.
-func (f *shard) applyAdmitted(o Operation) txn.Verdict {
-	verdict := f.apply(o).Verdict
-	f.primary.RemoveInFlight(f.Term(), verdict.Attempt)
+func (s *shard) applyAdmitted(o Operation) txn.Verdict {
+	verdict := s.apply(o).Verdict
+	s.primary.RemoveInFlight(s.Term(), verdict.Attempt)
 	return verdict
 }
 
@@ -95,34 +95,34 @@ func formatRules() []ruleTest {
 
 // In format 1 an operation with Decided has no effect: its primary has not checked the replicated read timestamps.
 func TestDecidedOperationHasNoEffectInFormat1(t *testing.T) {
-	f := newShard(t)
-	writer := f.txn(1, 10).put("x", "1")
-	require.Equal(t, "refused: other lead", describe(f.apply(CommitOnePhase{Lead: 1, Txn: writer.Transaction, Decided: true}).Verdict))
-	require.Equal(t, "refused: other lead", describe(f.apply(PrepareTxn{Lead: 1, Txn: writer.Transaction, Decided: true}).Verdict))
-	require.Equal(t, "-", f.value("x"))
-	require.Zero(t, f.Counters().InvariantBreaks)
+	s := newShard(t)
+	writer := s.txn(1, 10).put("x", "1")
+	require.Equal(t, "refused: other lead", describe(s.apply(CommitOnePhase{Lead: 1, Txn: writer.Transaction, Decided: true}).Verdict))
+	require.Equal(t, "refused: other lead", describe(s.apply(PrepareTxn{Lead: 1, Txn: writer.Transaction, Decided: true}).Verdict))
+	require.Equal(t, "-", s.value("x"))
+	require.Zero(t, s.Counters().InvariantBreaks)
 }
 
 // After a lost commit, admission resumes only when the in-flight list has drained.
 func TestAdmissionResumesAfterALostCommitDrains(t *testing.T) {
-	f := newShard(t).upgraded(2)
-	f.applyAdmitted(f.mustAdmit(f.txn(1, 5).put("x", "1")))
-	lost, reader, several := f.txn(2, 10).put("x", "S"), f.txn(3, 20), f.txn(4, 21, 1, 2).put("z", "1")
-	f.mustAdmit(lost)
-	commit, prepare := f.mustAdmit(reader.readProposed("x").put("x", "S+T")), f.mustAdmit(several)
-	f.primary.RemoveInFlight(f.Term(), lost.Attempt)
-	late := f.txn(5, 30).put("w", "1")
-	verdict, admitted := f.admit(late)
+	s := newShard(t).upgraded(2)
+	s.applyAdmitted(s.mustAdmit(s.txn(1, 5).put("x", "1")))
+	lost, reader, several := s.txn(2, 10).put("x", "S"), s.txn(3, 20), s.txn(4, 21, 1, 2).put("z", "1")
+	s.mustAdmit(lost)
+	commit, prepare := s.mustAdmit(reader.readProposed("x").put("x", "S+T")), s.mustAdmit(several)
+	s.primary.RemoveInFlight(s.Term(), lost.Attempt)
+	late := s.txn(5, 30).put("w", "1")
+	verdict, admitted := s.admit(late)
 	require.Equal(t, "refused: other lead", describe(verdict))
 	require.False(t, admitted)
-	require.Equal(t, "refused: other lead", describe(f.applyAdmitted(commit)))
-	_, admitted = f.admit(late)
+	require.Equal(t, "refused: other lead", describe(s.applyAdmitted(commit)))
+	_, admitted = s.admit(late)
 	require.False(t, admitted)
-	require.Equal(t, "refused: other lead", describe(f.applyAdmitted(prepare)))
-	require.Equal(t, "committed", describe(f.applyAdmitted(f.mustAdmit(late))))
-	require.Equal(t, "committed", describe(f.applyAdmitted(f.mustAdmit(reader.nextAttempt(40).read("x").put("x", "1+T")))))
-	require.Equal(t, "1+T", f.value("x"))
-	checkPrimary(t, f.primary)
+	require.Equal(t, "refused: other lead", describe(s.applyAdmitted(prepare)))
+	require.Equal(t, "committed", describe(s.applyAdmitted(s.mustAdmit(late))))
+	require.Equal(t, "committed", describe(s.applyAdmitted(s.mustAdmit(reader.nextAttempt(40).read("x").put("x", "1+T")))))
+	require.Equal(t, "1+T", s.value("x"))
+	checkPrimary(t, s.primary)
 }
 
 // A copy that follows a fence in the log would have no effect.
@@ -165,66 +165,66 @@ func TestCopiesOfADecidedCommit(t *testing.T) {
 
 // The first term of a newer format drops all replicated reads. Its floor protects them instead.
 func TestUpgrade(t *testing.T) {
-	f := shardWithEveryRecord(t)
-	before := f.Hash()
-	require.NotZero(t, f.Counters().ReadStamps)
-	f.upgraded(60)
-	require.NotEqual(t, before, f.Hash())
-	require.Equal(t, uint32(FormatNewest), f.Format())
-	require.Zero(t, f.Counters().ReadStamps)
-	require.Empty(t, f.line.accessOf("a").prepared.readers)
-	check(t, f.State)
-	require.Equal(t, "refused: too old", describe(first(f.admit(f.txn(20, 19).put("a", "below a prepared reader")))))
-	require.Equal(t, "committed", describe(f.commitTxn(f.txn(4, 20, 1, 2))))
-	require.Zero(t, f.Counters().ReadStamps)
-	f.applyAdmitted(f.mustAdmit(f.txn(21, 61).read("a").put("b", "1")))
-	f.applyAdmitted(f.mustAdmit(f.txn(22, 62, 1, 2).read("a").read("b"))) // only reads here
-	f.beginTerm(f.Term()+1, 63)
-	require.Equal(t, uint32(FormatNewest), f.Format(), "the format never decreases")
-	f.applyAdmitted(f.mustAdmit(f.txn(23, 64).put("b", "2")))
-	restored := restore(t, f.State)
+	s := shardWithEveryRecord(t)
+	before := s.Hash()
+	require.NotZero(t, s.Counters().ReadStamps)
+	s.upgraded(60)
+	require.NotEqual(t, before, s.Hash())
+	require.Equal(t, uint32(FormatNewest), s.Format())
+	require.Zero(t, s.Counters().ReadStamps)
+	require.Empty(t, s.line.accessOf("a").prepared.readers)
+	check(t, s.State)
+	require.Equal(t, "refused: too old", describe(first(s.admit(s.txn(20, 19).put("a", "below a prepared reader")))))
+	require.Equal(t, "committed", describe(s.commitTxn(s.txn(4, 20, 1, 2))))
+	require.Zero(t, s.Counters().ReadStamps)
+	s.applyAdmitted(s.mustAdmit(s.txn(21, 61).read("a").put("b", "1")))
+	s.applyAdmitted(s.mustAdmit(s.txn(22, 62, 1, 2).read("a").read("b"))) // only reads here
+	s.beginTerm(s.Term()+1, 63)
+	require.Equal(t, uint32(FormatNewest), s.Format(), "the format never decreases")
+	s.applyAdmitted(s.mustAdmit(s.txn(23, 64).put("b", "2")))
+	restored := restore(t, s.State)
 	check(t, restored)
-	require.Equal(t, f.Hash(), restored.Hash())
-	o := f.mustAdmit(f.txn(24, 65).read("b").put("b", "3"))
-	require.Equal(t, f.Apply(f.Applied()+1, o), restored.Apply(restored.Applied()+1, o))
-	require.Equal(t, f.Hash(), restored.Hash())
+	require.Equal(t, s.Hash(), restored.Hash())
+	o := s.mustAdmit(s.txn(24, 65).read("b").put("b", "3"))
+	require.Equal(t, s.Apply(s.Applied()+1, o), restored.Apply(restored.Applied()+1, o))
+	require.Equal(t, s.Hash(), restored.Hash())
 
-	breaks := f.Counters().InvariantBreaks
-	f.apply(BeginTerm{Number: f.Term() + 1, Format: FormatMoves + 1})
-	f.apply(PrepareTxn{Lead: f.Term(), Txn: f.txn(25, 70).read("a").Transaction, Decided: true, After: 2})
-	require.Equal(t, breaks+2, f.Counters().InvariantBreaks)
-	require.Equal(t, uint32(FormatNewest), f.Format())
+	breaks := s.Counters().InvariantBreaks
+	s.apply(BeginTerm{Number: s.Term() + 1, Format: FormatMoves + 1})
+	s.apply(PrepareTxn{Lead: s.Term(), Txn: s.txn(25, 70).read("a").Transaction, Decided: true, After: 2})
+	require.Equal(t, breaks+2, s.Counters().InvariantBreaks)
+	require.Equal(t, uint32(FormatNewest), s.Format())
 }
 
 // A CommitMany is equivalent to applying its commits in sequence.
 func TestCommitMany(t *testing.T) {
 	begin := func(format uint32) (*shard, []txn.Attempt) {
-		f := newShard(t)
-		f.apply(BeginTerm{Number: 2, View: 7, Floor: 2, Format: format})
-		f.primary.StartServing(2)
+		s := newShard(t)
+		s.apply(BeginTerm{Number: 2, View: 7, Floor: 2, Format: format})
+		s.primary.StartServing(2)
 		var attempts []txn.Attempt
 		for i, oid := range []string{"a", "b", "c"} {
-			b := f.txn(i+1, txn.Timestamp(10+i), 1, 2).put(oid, "new")
-			require.Equal(t, "prepared", describe(f.applyAdmitted(f.mustAdmit(b))))
+			b := s.txn(i+1, txn.Timestamp(10+i), 1, 2).put(oid, "new")
+			require.Equal(t, "prepared", describe(s.applyAdmitted(s.mustAdmit(b))))
 			attempts = append(attempts, b.Attempt)
 		}
-		f.apply(AbortTxn{attempts[1]})
-		return f, append(attempts, attempts[0], f.txn(9, 20, 1, 2).Attempt, txn.Attempt{})
+		s.apply(AbortTxn{attempts[1]})
+		return s, append(attempts, attempts[0], s.txn(9, 20, 1, 2).Attempt, txn.Attempt{})
 	}
 	single, attempts := begin(FormatNewest)
 	many, _ := begin(FormatNewest)
 	result := many.apply(CommitMany{Attempts: attempts})
-	var told []string
+	var reported []string
 	for i, attempt := range attempts {
 		want := single.apply(CommitTxn{Attempt: attempt})
 		got := result.Each[i]
 		want.Verdict.Op, got.Verdict.Op = 0, 0
 		require.Equal(t, want, got)
-		told = append(told, describe(got.Verdict))
+		reported = append(reported, describe(got.Verdict))
 	}
 	require.Equal(t, []string{
 		"committed", "refused: invariant", "committed", "committed", "refused: invariant", "refused: invariant",
-	}, told)
+	}, reported)
 	require.True(t, result.TookEffect)
 	require.Equal(t, "new - new", many.value("a")+" "+many.value("b")+" "+many.value("c"))
 	require.Equal(t, single.Counters(), many.Counters())
@@ -233,14 +233,14 @@ func TestCommitMany(t *testing.T) {
 	require.False(t, many.apply(CommitMany{Attempts: attempts[:1]}).TookEffect)
 
 	older, _ := begin(FormatCommitMany - 1)
-	for _, f := range []*shard{older, many} {
-		breaks := f.Counters().InvariantBreaks
+	for _, s := range []*shard{older, many} {
+		breaks := s.Counters().InvariantBreaks
 		o := CommitMany{Attempts: attempts}
-		if f == many {
+		if s == many {
 			o.Attempts = make([]txn.Attempt, CommitManyMax+1)
 		}
-		require.Equal(t, Result{Verdict: f.noVerdict(f.Applied() + 1)}, f.apply(o))
-		require.Equal(t, breaks+1, f.Counters().InvariantBreaks)
+		require.Equal(t, Result{Verdict: s.noVerdict(s.Applied() + 1)}, s.apply(o))
+		require.Equal(t, breaks+1, s.Counters().InvariantBreaks)
 	}
 	require.Equal(t, "-", older.value("a"))
 }
@@ -250,23 +250,23 @@ func first(v txn.Verdict, _ bool) txn.Verdict { return v }
 // TestEqualTimestampsCountOnce: of two versions with the same timestamp, which only a faulty clock produces, the one
 // installed later counts.
 func TestEqualTimestampsCountOnce(t *testing.T) {
-	f := newShard(t).upgraded(2)
+	s := newShard(t).upgraded(2)
 	for i, value := range []string{"a long value", "short", "of medium size"} {
-		writer := f.txn(i+1, 10).put("x", value).Transaction
-		verdict := f.apply(CommitOnePhase{Lead: f.Term(), Txn: writer, Decided: true, After: uint64(i)}).Verdict
+		writer := s.txn(i+1, 10).put("x", value).Transaction
+		verdict := s.apply(CommitOnePhase{Lead: s.Term(), Txn: writer, Decided: true, After: uint64(i)}).Verdict
 		require.Equal(t, txn.StatusCommitted, verdict.Status)
-		require.Equal(t, value, f.value("x"))
-		check(t, f.State)
+		require.Equal(t, value, s.value("x"))
+		check(t, s.State)
 	}
-	f.advance(20, 20, 20)
-	require.Zero(t, f.versions.recentBytes)
-	check(t, f.State)
+	s.advance(20, 20, 20)
+	require.Zero(t, s.versions.recentBytes)
+	check(t, s.State)
 }
 
 // TestRestoreRefusesAnotherFormat: a checkpoint must not contain records that its format lacks.
 func TestRestoreRefusesAnotherFormat(t *testing.T) {
-	f := shardWithEveryRecord(t).upgraded(60)
-	all := records(t, f.Snapshot())
+	s := shardWithEveryRecord(t).upgraded(60)
+	all := records(t, s.Snapshot())
 	header := func(change func(*Header)) []Record {
 		h := all[0].(Header)
 		change(&h)
@@ -283,37 +283,37 @@ func TestRestoreRefusesAnotherFormat(t *testing.T) {
 		"a delete with a TTL":                    {all[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Delete, Expires: 80}}}},
 		"an atomic operation below the horizon":  {all[0], Object{OID: "a", Versions: []Version{{TS: 3, Kind: txn.Append}}}},
 		"a fingerprint on an atomic operation":   {all[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Append, Print: 1}}}},
-		"reads":                                  {all[0], Prepared{Txn: f.txn(50, 70, 1, 2).read("a").Transaction, Op: 3}},
+		"reads":                                  {all[0], Prepared{Txn: s.txn(50, 70, 1, 2).read("a").Transaction, Op: 3}},
 	} {
-		_, err := Restore(f.options, recordReader(damaged))
+		_, err := Restore(s.options, recordReader(damaged))
 		require.ErrorIs(t, err, ErrCheckpoint, name)
 	}
-	changed, err := Restore(f.options, recordReader(header(func(h *Header) { h.Commits++ })))
+	changed, err := Restore(s.options, recordReader(header(func(h *Header) { h.Commits++ })))
 	require.NoError(t, err)
-	require.NotEqual(t, f.Hash(), changed.Hash())
+	require.NotEqual(t, s.Hash(), changed.Hash())
 }
 
 // newestFormatModel returns a model that switches to the newest format at once or at some change of primary.
 func newestFormatModel(t testing.TB, seed uint64, omitted ...omit.Rule) *model {
-	w := newModel(t, seed, omitted...)
-	w.newest = true
+	m := newModel(t, seed, omitted...)
+	m.newest = true
 	if seed%2 == 0 {
 		for _, id := range []txn.ShardID{1, 2} {
-			w.shards[id].upgraded(w.now())
+			m.shards[id].upgraded(m.now())
 		}
 	}
-	return w
+	return m
 }
 
 func TestRandomHistoriesOfTheNewestFormat(t *testing.T) {
 	commits, upgrades := 0, 0
 	seeds := testutil.Size(500, 5_000)
 	for seed := range uint64(seeds) {
-		w := newestFormatModel(t, seed)
-		require.Empty(t, w.run(), "seed %d", seed)
-		require.Zero(t, w.broken, "seed %d", seed)
+		m := newestFormatModel(t, seed)
+		require.Empty(t, m.run(), "seed %d", seed)
+		require.Zero(t, m.broken, "seed %d", seed)
 		for _, id := range []txn.ShardID{1, 2} {
-			s := w.shards[id]
+			s := m.shards[id]
 			check(t, s.State)
 			checkPrimary(t, s.primary)
 			require.Zero(t, s.Counters().Prepared)
@@ -323,7 +323,7 @@ func TestRandomHistoriesOfTheNewestFormat(t *testing.T) {
 			}
 			require.Equal(t, s.Hash(), restore(t, s.State).Hash())
 		}
-		commits += len(w.done)
+		commits += len(m.done)
 	}
 	t.Logf("%d commits, %d shards in the newest format", commits, upgrades)
 	require.Greater(t, commits, seeds)

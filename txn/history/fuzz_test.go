@@ -63,8 +63,8 @@ func (s *source) participants() []txn.ShardID {
 }
 
 func (s *source) transaction() *txn.Transaction {
-	nonsense := s.below(32)
-	if nonsense == 31 {
+	invalid := s.below(32)
+	if invalid == 31 {
 		return nil
 	}
 	t := &txn.Transaction{Attempt: s.attempt(), Participants: s.participants(), MapVersion: uint64(s.below(2))}
@@ -89,7 +89,7 @@ func (s *source) transaction() *txn.Transaction {
 		}
 		t.Writes = append(t.Writes, w)
 	}
-	switch nonsense {
+	switch invalid {
 	case 30:
 		t.Writes = append(t.Writes, txn.WriteEntry{OID: "", Kind: txn.Put})
 	case 29:
@@ -116,13 +116,13 @@ func (s *source) slots() []uint16 {
 }
 
 // operation returns any operation, including invalid ones.
-func (s *source) operation(lead uint64) Operation {
+func (s *source) operation(term uint64) Operation {
 	if s.below(16) == 15 {
-		lead += uint64(s.below(3)) - 1
+		term += uint64(s.below(3)) - 1
 	}
 	switch s.below(20) {
 	case 0:
-		o := BeginTerm{Number: lead + uint64(s.below(3)), View: uint64(s.below(9)), Floor: txn.Timestamp(s.below(64) / 4)}
+		o := BeginTerm{Number: term + uint64(s.below(3)), View: uint64(s.below(9)), Floor: txn.Timestamp(s.below(64) / 4)}
 		if o.Format = uint32(o.View / 4); o.View == 8 { // mostly none, and now and then the newest
 			o.Format = FormatNewest
 		}
@@ -130,7 +130,7 @@ func (s *source) operation(lead uint64) Operation {
 	case 1:
 		return AssignSlots{MapVersion: uint64(1 + s.below(2)), Shard: txn.ShardID(1 + s.below(8)/7), Slots: s.slots()}
 	case 2, 3:
-		return Advance{Lead: lead, Threshold: txn.Timestamp(s.below(160) / 4), VersionHorizon: s.ts(), RecordHorizon: s.ts()}
+		return Advance{Lead: term, Threshold: txn.Timestamp(s.below(160) / 4), VersionHorizon: s.ts(), RecordHorizon: s.ts()}
 	case 4:
 		return EndTxn{IDs: []txn.TxnID{s.attempt().ID, s.attempt().ID}}
 	case 5:
@@ -142,11 +142,11 @@ func (s *source) operation(lead uint64) Operation {
 	case 9:
 		return CommitMany{[]txn.Attempt{s.attempt(), s.attempt()}}
 	case 10, 11, 12:
-		return CommitOnePhase{Lead: lead, Txn: s.transaction()}
+		return CommitOnePhase{Lead: term, Txn: s.transaction()}
 	case 19:
 		return nil
 	default:
-		return PrepareTxn{Lead: lead, Txn: s.transaction()}
+		return PrepareTxn{Lead: term, Txn: s.transaction()}
 	}
 }
 

@@ -12,22 +12,22 @@ import (
 // Hash returns a hash of the whole replicated state. It is equal on all replicas that have applied the same operations.
 // It takes time linear in the state; Snapshot().Hash() returns the same and may run concurrently with other methods.
 func (s *State) Hash() [sha256.Size]byte {
-	c := s.snapshotData()
-	c.order = s.objects.order.copyLeaves()
-	return c.hash()
+	d := s.snapshotData()
+	d.order = s.objects.order.copyLeaves()
+	return d.hash()
 }
 
 // Hash returns the State's Hash at the time of the snapshot.
 func (snap *Snapshot) Hash() [sha256.Size]byte { return snap.data.hash() }
 
-func (c *snapshotData) hash() [sha256.Size]byte {
-	d := digest{hash: sha256.New()}
+func (d *snapshotData) hash() [sha256.Size]byte {
+	sum := digest{hash: sha256.New()}
 	// The digest takes every record and cannot fail.
-	_ = c.each(func(r Record) error {
-		d.record(r)
+	_ = d.each(func(r Record) error {
+		sum.record(r)
 		return nil
 	})
-	return [sha256.Size]byte(d.hash.Sum(nil))
+	return [sha256.Size]byte(sum.hash.Sum(nil))
 }
 
 // digest hashes records in an unambiguous encoding: fields cannot run into each other.

@@ -27,10 +27,10 @@ func check(t testing.TB, s *State) {
 func checkLine(t testing.TB, s *State) {
 	t.Helper()
 	counted := newLine(newObjectTable())
-	s.line.each(func(m *pendingTxn) {
-		counted.updateUsage(m.txn, usage.plus)
-		require.True(t, s.IsPrepared(m.txn.Attempt), "%v is on the history line but has no record", m.txn.Attempt)
-		require.Greater(t, m.txn.TS, s.versions.horizon, "compacted over a prepared transaction")
+	s.line.each(func(pending *pendingTxn) {
+		counted.updateUsage(pending.txn, usage.plus)
+		require.True(t, s.IsPrepared(pending.txn.Attempt), "%v is on the history line but has no record", pending.txn.Attempt)
+		require.Greater(t, pending.txn.TS, s.versions.horizon, "compacted over a prepared transaction")
 	})
 	require.Equal(t, counted.total, s.line.total)
 	require.Equal(t, counted.byParticipant, s.line.byParticipant)
@@ -46,27 +46,27 @@ func checkAccessLists(t testing.TB, l *line) {
 	}
 	want, got := map[list][]*pendingTxn{}, map[list][]*pendingTxn{}
 	if l.indexed {
-		l.each(func(m *pendingTxn) {
-			for _, w := range m.txn.Writes {
-				want[list{oid: w.OID}] = append(want[list{oid: w.OID}], m)
+		l.each(func(pending *pendingTxn) {
+			for _, w := range pending.txn.Writes {
+				want[list{oid: w.OID}] = append(want[list{oid: w.OID}], pending)
 			}
-			for _, r := range m.txn.Reads {
-				want[list{oid: r.OID, reads: true}] = append(want[list{oid: r.OID, reads: true}], m)
+			for _, r := range pending.txn.Reads {
+				want[list{oid: r.OID, reads: true}] = append(want[list{oid: r.OID, reads: true}], pending)
 			}
 		})
 	}
-	for number, u := range l.objects.access {
-		if u == nil {
+	for number, a := range l.objects.access {
+		if a == nil {
 			continue
 		}
-		require.False(t, u.isEmpty(), "it has no users")
-		require.Equal(t, uint32(number), u.number)
-		oid := l.objects.pages.at(u.number).oid
-		require.Equal(t, u.number, l.objects.find(oid))
-		if of := u.listsOf(l.inFlight); len(of.writers) > 0 {
+		require.False(t, a.isEmpty(), "it has no users")
+		require.Equal(t, uint32(number), a.number)
+		oid := l.objects.pages.at(a.number).oid
+		require.Equal(t, a.number, l.objects.find(oid))
+		if of := a.listsOf(l.inFlight); len(of.writers) > 0 {
 			got[list{oid: oid}] = of.writers
 		}
-		if of := u.listsOf(l.inFlight); len(of.readers) > 0 {
+		if of := a.listsOf(l.inFlight); len(of.readers) > 0 {
 			got[list{oid: oid, reads: true}] = of.readers
 		}
 	}
@@ -151,8 +151,8 @@ func checkVersions(t testing.TB, s *State) {
 	require.Equal(t, ordered, s.objects.numbers.Len())
 }
 
-func (l *timeIndex) has(t timeEntry) (found bool) {
-	l.ascend(t.ts, func(other timeEntry) bool {
+func (index *timeIndex) has(t timeEntry) (found bool) {
+	index.ascend(t.ts, func(other timeEntry) bool {
 		found = other == t
 		return other.ts == t.ts && !found
 	})
@@ -201,16 +201,16 @@ func checkDecisions(t testing.TB, s *State) {
 
 func checkReadTimestamps(t testing.TB, table *keyReadTimestamps) {
 	t.Helper()
-	stamps := 0
+	timestamps := 0
 	for _, number := range numbersOf(table.objects) {
 		if o := table.objects.pages.at(number); o.readTS != 0 {
 			require.Greater(t, o.readTS, table.lowWater)
 			require.True(t, table.byTS.has(timeEntry{ts: o.readTS, number: number}))
-			stamps++
+			timestamps++
 		}
 	}
-	require.Equal(t, stamps, table.byTS.len())
-	require.LessOrEqual(t, stamps, table.max)
+	require.Equal(t, timestamps, table.byTS.len())
+	require.LessOrEqual(t, timestamps, table.max)
 }
 
 // checkPrimary checks the invariants of a primary.

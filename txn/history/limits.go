@@ -20,8 +20,8 @@ const (
 // usage is a number of transactions and their size in bytes.
 type usage struct{ txns, bytes int }
 
-func (l usage) plus(other usage) usage  { return usage{l.txns + other.txns, l.bytes + other.bytes} }
-func (l usage) minus(other usage) usage { return usage{l.txns - other.txns, l.bytes - other.bytes} }
+func (u usage) plus(other usage) usage  { return usage{u.txns + other.txns, u.bytes + other.bytes} }
+func (u usage) minus(other usage) usage { return usage{u.txns - other.txns, u.bytes - other.bytes} }
 
 func usageOf(t *txn.Transaction) usage {
 	bytes := entryBytes * (len(t.Reads) + len(t.Writes))

@@ -24,12 +24,12 @@ func TestDocumentedDefaults(t *testing.T) {
 }
 
 // limitPrimary replaces the shard's primary with one that has these options.
-func (f *shard) limitPrimary(options PrimaryOptions) {
-	f.t.Helper()
+func (s *shard) limitPrimary(options PrimaryOptions) {
+	s.t.Helper()
 	var err error
-	f.primary, err = NewPrimary(f.State, options)
-	require.NoError(f.t, err)
-	require.True(f.t, f.primary.StartServing(f.Term()))
+	s.primary, err = NewPrimary(s.State, options)
+	require.NoError(s.t, err)
+	require.True(s.t, s.primary.StartServing(s.Term()))
 }
 
 // Transactions that involve one other shard may take about half of the capacity; the last one admitted may exceed that.
@@ -50,10 +50,10 @@ func TestLimitsOfPreparedTransactions(t *testing.T) {
 		{"bytes for one other shard, one less", 0, 99*size - 1, same, 49},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, PreparedMax: c.count})
-			f.limitPrimary(PrimaryOptions{PreparedBytesMax: c.size})
+			s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, PreparedMax: c.count})
+			s.limitPrimary(PrimaryOptions{PreparedBytesMax: c.size})
 			for i := range c.want + 1 {
-				verdict, admitted := f.admit(f.txn(i+1, txn.Timestamp(i+1), 1, c.other(i)).put("x", "1"))
+				verdict, admitted := s.admit(s.txn(i+1, txn.Timestamp(i+1), 1, c.other(i)).put("x", "1"))
 				require.Equal(t, i < c.want, admitted, "transaction %d: %+v", i+1, verdict)
 				require.True(t, admitted || verdict.Reason == txn.Limit, "%+v", verdict)
 			}
@@ -62,37 +62,37 @@ func TestLimitsOfPreparedTransactions(t *testing.T) {
 }
 
 func TestLimitOfHeldBackVersions(t *testing.T) {
-	f := newShard(t)
-	f.prepared(f.txn(1, 10, 1, 2).put("x", "1"))
-	f.commit(f.txn(2, 20).put("y", "1"))
-	f.commit(f.txn(3, 30).put("y", "2"))
-	f.advance(25, 25, 0)
-	require.Greater(t, f.HeldBack(), int64(1))
-	f.limitPrimary(PrimaryOptions{HeldBackBytesMax: f.HeldBack()})
-	verdict, admitted := f.admit(f.txn(4, 40).put("z", "1"))
+	s := newShard(t)
+	s.prepared(s.txn(1, 10, 1, 2).put("x", "1"))
+	s.commit(s.txn(2, 20).put("y", "1"))
+	s.commit(s.txn(3, 30).put("y", "2"))
+	s.advance(25, 25, 0)
+	require.Greater(t, s.HeldBack(), int64(1))
+	s.limitPrimary(PrimaryOptions{HeldBackBytesMax: s.HeldBack()})
+	verdict, admitted := s.admit(s.txn(4, 40).put("z", "1"))
 	require.True(t, admitted, "%+v", verdict)
-	f.limitPrimary(PrimaryOptions{HeldBackBytesMax: f.HeldBack() - 1})
-	verdict, _ = f.admit(f.txn(4, 40).put("z", "1"))
+	s.limitPrimary(PrimaryOptions{HeldBackBytesMax: s.HeldBack() - 1})
+	verdict, _ = s.admit(s.txn(4, 40).put("z", "1"))
 	require.Equal(t, "refused: limit", describe(verdict))
 }
 
 func TestLimitOfMemory(t *testing.T) {
-	f := newShard(t)
-	f.commit(f.txn(1, 10).put("x", "1"))
-	next := f.txn(2, 20).put("y", "1")
-	needed := 2 * f.DataBytes()
-	f.limitPrimary(PrimaryOptions{MemoryMax: needed})
-	verdict, admitted := f.admit(next)
+	s := newShard(t)
+	s.commit(s.txn(1, 10).put("x", "1"))
+	next := s.txn(2, 20).put("y", "1")
+	needed := 2 * s.DataBytes()
+	s.limitPrimary(PrimaryOptions{MemoryMax: needed})
+	verdict, admitted := s.admit(next)
 	require.True(t, admitted, "%+v", verdict)
-	f.limitPrimary(PrimaryOptions{MemoryMax: needed - 1})
-	verdict, _ = f.admit(next)
+	s.limitPrimary(PrimaryOptions{MemoryMax: needed - 1})
+	verdict, _ = s.admit(next)
 	require.Equal(t, &txn.LimitError{Name: txn.ShardMemory, Limit: uint64(needed - 1), Actual: uint64(needed)}, verdict.Exceeded)
 }
 
 func TestWritesAtTheLimitOfMemory(t *testing.T) {
-	f := newShard(t).upgraded(2)
-	require.Equal(t, "committed", f.admitAndApply(f.txn(1, 10).put("text", "1").put("number", "9")))
-	f.limitPrimary(PrimaryOptions{MemoryMax: 1})
+	s := newShard(t).upgraded(2)
+	require.Equal(t, "committed", s.admitAndApply(s.txn(1, 10).put("text", "1").put("number", "9")))
+	s.limitPrimary(PrimaryOptions{MemoryMax: 1})
 	for i, c := range []struct {
 		kind       txn.WriteKind
 		oid, value string
@@ -106,54 +106,54 @@ func TestWritesAtTheLimitOfMemory(t *testing.T) {
 		{txn.Add, "number", "1", true},
 		{txn.Add, "absent", "1", false},
 	} {
-		verdict, admitted := f.admit(f.txn(2+i, txn.Timestamp(20+i)).atomicOp(c.kind, c.oid, c.value))
+		verdict, admitted := s.admit(s.txn(2+i, txn.Timestamp(20+i)).atomicOp(c.kind, c.oid, c.value))
 		require.Equal(t, c.admitted, admitted, "%+v: %+v", c, verdict)
 		require.Equal(t, c.admitted, verdict.Exceeded == nil, "%+v: %+v", c, verdict)
 	}
 }
 
 func TestLimitOfKeysInAPage(t *testing.T) {
-	f := newShard(t)
-	all := f.txn(1, 10)
+	s := newShard(t)
+	all := s.txn(1, 10)
 	for i := range 4096 {
 		all.Writes = append(all.Writes, txn.WriteEntry{OID: fmt.Sprintf("%04d", i), Kind: txn.Put})
 	}
-	f.commit(all)
+	s.commit(all)
 	requirePage := func(at txn.Timestamp, more bool) {
 		t.Helper()
-		page, _, err := f.primary.Scan(Scan{At: at, Bytes: 1 << 20})
+		page, _, err := s.primary.Scan(Scan{At: at, Bytes: 1 << 20})
 		require.NoError(t, err)
 		require.Equal(t, 4096, len(page.Found))
 		require.Equal(t, more, page.More)
 	}
 	requirePage(10, false)
-	f.commit(f.txn(2, 20).put("4096", ""))
+	s.commit(s.txn(2, 20).put("4096", ""))
 	requirePage(20, true)
 }
 
 func TestReadsAtTheVersionHorizon(t *testing.T) {
-	f := newShard(t)
-	f.commit(f.txn(1, 10).put("x", "old"))
-	f.commit(f.txn(2, 41).put("x", "new"))
-	f.advance(50, 40, 30)
-	require.Equal(t, "old", f.valueAt("x", 40))
-	_, err := f.ReadAt("x", 39)
+	s := newShard(t)
+	s.commit(s.txn(1, 10).put("x", "old"))
+	s.commit(s.txn(2, 41).put("x", "new"))
+	s.advance(50, 40, 30)
+	require.Equal(t, "old", s.valueAt("x", 40))
+	_, err := s.ReadAt("x", 39)
 	require.ErrorIs(t, err, ErrSnapshotTooOld)
 
-	changes, err := f.Changes(Watch{After: 40, Ranges: []txn.Range{{}}, Bytes: 1 << 20})
+	changes, err := s.Changes(Watch{After: 40, Ranges: []txn.Range{{}}, Bytes: 1 << 20})
 	require.NoError(t, err)
 	require.Len(t, changes.Found, 1)
-	_, err = f.Changes(Watch{After: 39, Ranges: []txn.Range{{}}, Bytes: 1 << 20})
+	_, err = s.Changes(Watch{After: 39, Ranges: []txn.Range{{}}, Bytes: 1 << 20})
 	require.ErrorIs(t, err, ErrSnapshotTooOld)
 }
 
 func TestLimitOfBytesInAnObjectRecord(t *testing.T) {
 	for bytes, want := range map[int][]int{1 << 20: {2}, 1<<20 + 1: {1, 1}} {
-		f := newShard(t)
-		f.commit(f.txn(1, 10).put("x", strings.Repeat("v", 1000)))
-		f.commit(f.txn(2, 20).put("x", strings.Repeat("v", bytes-1000)))
+		s := newShard(t)
+		s.commit(s.txn(1, 10).put("x", strings.Repeat("v", 1000)))
+		s.commit(s.txn(2, 20).put("x", strings.Repeat("v", bytes-1000)))
 		var versions []int
-		for _, record := range records(t, f.Snapshot()) {
+		for _, record := range records(t, s.Snapshot()) {
 			if object, ok := record.(Object); ok {
 				versions = append(versions, len(object.Versions))
 			}
@@ -165,10 +165,10 @@ func TestLimitOfBytesInAnObjectRecord(t *testing.T) {
 // Only a few transactions may prepare if they involve an unreachable shard, because they block their keys until it
 // returns. Other transactions continue, and so do those of that shard when it is back.
 func TestUnreachableShardLimitsPrepares(t *testing.T) {
-	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
+	s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
 	admitted := func(from, count int, participants ...txn.ShardID) (passed int, last txn.Verdict) {
 		for i := range count {
-			verdict, ok := f.admit(f.txn(from+i, txn.Timestamp(from+i), participants...).put("x", "1"))
+			verdict, ok := s.admit(s.txn(from+i, txn.Timestamp(from+i), participants...).put("x", "1"))
 			if ok {
 				passed++
 			} else {
@@ -177,14 +177,14 @@ func TestUnreachableShardLimitsPrepares(t *testing.T) {
 		}
 		return passed, last
 	}
-	f.primary.SetUnreachable(map[txn.ShardID]bool{3: true})
+	s.primary.SetUnreachable(map[txn.ShardID]bool{3: true})
 	passed, last := admitted(10, 2000, 1, 3)
 	require.Equal(t, unreachableTxnsMax, passed)
 	require.Equal(t, "refused: limit", describe(last))
 	require.Equal(t, "1024 transactions wait for shard 3, which is unreachable", last.Detail)
 	passed, _ = admitted(3000, 100, 1, 2)
 	require.Equal(t, 100, passed)
-	f.primary.SetUnreachable(nil)
+	s.primary.SetUnreachable(nil)
 	passed, _ = admitted(4000, 100, 1, 3)
 	require.Equal(t, 100, passed)
 }
@@ -192,41 +192,41 @@ func TestUnreachableShardLimitsPrepares(t *testing.T) {
 // At the limit of records, space remains for fences and aborts of unknown attempts. Without them, other shards could
 // not terminate their prepared transactions.
 func TestRecordsAreReservedForFences(t *testing.T) {
-	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, DecisionsMax: 2 * fenceReserveRatio})
+	s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, DecisionsMax: 2 * fenceReserveRatio})
 	next := 1
 	for ; ; next++ {
-		transaction := f.txn(next, txn.Timestamp(next)).put("x", "1")
-		if _, passed := f.admit(transaction); !passed {
+		transaction := s.txn(next, txn.Timestamp(next)).put("x", "1")
+		if _, passed := s.admit(transaction); !passed {
 			break
 		}
-		require.Equal(t, "committed", describe(f.onePhase(transaction)))
-		f.primary.RemoveInFlight(f.primary.Term(), transaction.Attempt)
+		require.Equal(t, "committed", describe(s.onePhase(transaction)))
+		s.primary.RemoveInFlight(s.primary.Term(), transaction.Attempt)
 	}
 	require.Equal(t, 2*fenceReserveRatio-1, next)
-	require.Equal(t, "aborted: fenced", describe(f.fence(f.txn(next, txn.Timestamp(next)))))
+	require.Equal(t, "aborted: fenced", describe(s.fence(s.txn(next, txn.Timestamp(next)))))
 }
 
 // Old versions that a transaction has held back no longer count from the moment of its decision, even before they
 // are dropped.
 func TestDecidedTransactionHoldsNothingBack(t *testing.T) {
-	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
-	primary, err := NewPrimary(f.State, PrimaryOptions{HeldBackBytesMax: 1})
+	s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
+	primary, err := NewPrimary(s.State, PrimaryOptions{HeldBackBytesMax: 1})
 	require.NoError(t, err)
-	require.True(t, primary.StartServing(f.Term()))
-	stuck := f.prepared(f.txn(1, 10, 1, 2).put("x", "1"))
-	f.commit(f.txn(2, 20).put("y", "1"))
-	f.commit(f.txn(3, 30).put("y", "2"))
-	f.advance(25, 25, 0)
-	require.Positive(t, f.HeldBack())
-	verdict, passed := primary.Admit(f.txn(4, 40).put("z", "1").Transaction, true)
+	require.True(t, primary.StartServing(s.Term()))
+	stuck := s.prepared(s.txn(1, 10, 1, 2).put("x", "1"))
+	s.commit(s.txn(2, 20).put("y", "1"))
+	s.commit(s.txn(3, 30).put("y", "2"))
+	s.advance(25, 25, 0)
+	require.Positive(t, s.HeldBack())
+	verdict, passed := primary.Admit(s.txn(4, 40).put("z", "1").Transaction, true)
 	require.False(t, passed)
 	require.Contains(t, verdict.Detail, stuck.String())
-	f.commitTxn(stuck)
-	require.Zero(t, f.HeldBack())
-	_, passed = primary.Admit(f.txn(4, 40).put("z", "1").Transaction, true)
+	s.commitTxn(stuck)
+	require.Zero(t, s.HeldBack())
+	_, passed = primary.Admit(s.txn(4, 40).put("z", "1").Transaction, true)
 	require.True(t, passed)
-	later := f.prepared(f.txn(5, 50, 1, 2).put("x", "1"))
-	require.Zero(t, f.HeldBack(), "%v holds nothing back yet", later.Attempt)
+	later := s.prepared(s.txn(5, 50, 1, 2).put("x", "1"))
+	require.Zero(t, s.HeldBack(), "%v holds nothing back yet", later.Attempt)
 }
 
 func heapBytes() int64 {
@@ -241,15 +241,15 @@ func TestBytesMatchesTheHeap(t *testing.T) {
 	const objects = 50_000
 	for _, versions := range []int{1, 4} {
 		before := heapBytes()
-		f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
+		s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
 		for i := range objects * versions {
 			w := txn.WriteEntry{OID: fmt.Sprintf("object-%08d", i%objects), Kind: txn.Put, Value: make([]byte, 128)}
-			f.Apply(f.Applied()+1, CommitOnePhase{Lead: 1, Txn: f.txn(i+1, txn.Timestamp(i+1)).write(w).Transaction})
+			s.Apply(s.Applied()+1, CommitOnePhase{Lead: 1, Txn: s.txn(i+1, txn.Timestamp(i+1)).write(w).Transaction})
 		}
-		ratio := float64(f.Bytes()+f.DecisionBytes()) / float64(heapBytes()-before)
+		ratio := float64(s.Bytes()+s.DecisionBytes()) / float64(heapBytes()-before)
 		t.Logf("%d versions of each key: %.2f of the heap", versions, ratio)
 		require.InDelta(t, 1, ratio, 0.25)
-		runtime.KeepAlive(f)
+		runtime.KeepAlive(s)
 	}
 }
 
@@ -271,11 +271,11 @@ func TestMemoryIsFlatWhileKeysAreOverwritten(t *testing.T) {
 func overwriteForAWeek(t *testing.T, keep uint64) (firstDay, rest, heap int64) {
 	const step, day, begin = 20_000, 24 * 60 * 60_000, 1 << 40 // milliseconds
 	random := rand.New(rand.NewPCG(7, 7))
-	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, AttemptSpan: txn.AttemptSpan})
-	apply := func(o Operation) txn.Verdict { return f.Apply(f.Applied()+1, o).Verdict }
+	s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, AttemptSpan: txn.AttemptSpan})
+	apply := func(o Operation) txn.Verdict { return s.Apply(s.Applied()+1, o).Verdict }
 	for at, number := uint64(0), 1; at < 7*day; at, number = at+step, number+1 {
 		now := txn.TimestampAt(begin + at)
-		b := f.txn(0, now)
+		b := s.txn(0, now)
 		b.ID.Sequence = uint64(number)
 		for range 1 + random.IntN(4) {
 			b.put(fmt.Sprint(random.IntN(200)), string(make([]byte, random.IntN(200))))
@@ -286,33 +286,33 @@ func overwriteForAWeek(t *testing.T, keep uint64) (firstDay, rest, heap int64) {
 		require.Equal(t, txn.StatusCommitted, apply(CommitOnePhase{Lead: 1, Txn: b.Transaction}).Status)
 		apply(Advance{Lead: 1, Threshold: now.Before(60_000), VersionHorizon: now.Before(keep), RecordHorizon: now.Before(10 * 60_000)})
 		if at < day {
-			firstDay = max(firstDay, f.Bytes()+f.DecisionBytes())
+			firstDay = max(firstDay, s.Bytes()+s.DecisionBytes())
 		} else {
-			rest = max(rest, f.Bytes()+f.DecisionBytes())
+			rest = max(rest, s.Bytes()+s.DecisionBytes())
 		}
 		if at == day {
 			heap = heapBytes()
 		}
 	}
 	heap = heapBytes() - heap
-	runtime.KeepAlive(f)
+	runtime.KeepAlive(s)
 	return firstDay, rest, heap
 }
 
 // TestFullShardRefusesOnlyGrowth: above its memory limit a shard admits writes that add no data, and finishes prepared
 // transactions. It refuses other writes, reporting the limit and the usage, until memory is freed.
 func TestFullShardRefusesOnlyGrowth(t *testing.T) {
-	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
-	f.commit(f.txn(1, 10).put("large", string(make([]byte, 10_000))).put("small", "12"))
-	prepared := f.prepared(f.txn(2, 11, 1, 2).put("more", string(make([]byte, 1000))))
-	primary, err := NewPrimary(f.State, PrimaryOptions{MemoryMax: f.DataBytes() + keyBytes("more", make([]byte, 1000))})
+	s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
+	s.commit(s.txn(1, 10).put("large", string(make([]byte, 10_000))).put("small", "12"))
+	prepared := s.prepared(s.txn(2, 11, 1, 2).put("more", string(make([]byte, 1000))))
+	primary, err := NewPrimary(s.State, PrimaryOptions{MemoryMax: s.DataBytes() + keyBytes("more", make([]byte, 1000))})
 	require.NoError(t, err)
 	require.True(t, primary.StartServing(1))
 	admit := func(b *txnBuilder) *txn.LimitError {
 		verdict, admitted := primary.Admit(b.Transaction, true)
 		require.Equal(t, admitted, verdict.Exceeded == nil, "%+v", verdict)
 		if admitted {
-			f.apply(primary.Operation())
+			s.apply(primary.Operation())
 			primary.RemoveInFlight(1, b.Attempt)
 		}
 		return verdict.Exceeded
@@ -325,29 +325,29 @@ func TestFullShardRefusesOnlyGrowth(t *testing.T) {
 		require.Equal(t, uint64(primary.options.MemoryMax), exceeded.Limit)
 		require.Greater(t, exceeded.Actual, exceeded.Limit)
 	}
-	full(f.txn(3, 20).put("new", ""))
-	full(f.txn(4, 21).put("small", "123"))
-	require.Nil(t, admit(f.txn(5, 22).put("small", "ab")))
-	require.Nil(t, admit(f.txn(6, 23).read("small")))
-	require.Equal(t, txn.StatusCommitted, f.commitTxn(prepared).Status)
-	require.Nil(t, admit(f.txn(7, 24).del("large").del("absent")))
-	require.Nil(t, admit(f.txn(9, 26).put("new", string(make([]byte, 5000)))))
-	check(t, f.State)
+	full(s.txn(3, 20).put("new", ""))
+	full(s.txn(4, 21).put("small", "123"))
+	require.Nil(t, admit(s.txn(5, 22).put("small", "ab")))
+	require.Nil(t, admit(s.txn(6, 23).read("small")))
+	require.Equal(t, txn.StatusCommitted, s.commitTxn(prepared).Status)
+	require.Nil(t, admit(s.txn(7, 24).del("large").del("absent")))
+	require.Nil(t, admit(s.txn(9, 26).put("new", string(make([]byte, 5000)))))
+	check(t, s.State)
 }
 
 // TestDuplicateNeedsNoMemory: transactions in flight count toward the limit, but their duplicates are not refused for
 // it.
 func TestDuplicateNeedsNoMemory(t *testing.T) {
-	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
-	first := f.txn(1, 10).put("x", string(make([]byte, 1000)))
-	primary, err := NewPrimary(f.State, PrimaryOptions{MemoryMax: keyBytes("x", first.Writes[0].Value)})
+	s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
+	first := s.txn(1, 10).put("x", string(make([]byte, 1000)))
+	primary, err := NewPrimary(s.State, PrimaryOptions{MemoryMax: keyBytes("x", first.Writes[0].Value)})
 	require.NoError(t, err)
 	require.True(t, primary.StartServing(1))
 	for range 2 {
 		_, admitted := primary.Admit(first.Transaction, true)
 		require.True(t, admitted)
 	}
-	verdict, admitted := primary.Admit(f.txn(2, 11).put("y", "").Transaction, true)
+	verdict, admitted := primary.Admit(s.txn(2, 11).put("y", "").Transaction, true)
 	require.False(t, admitted)
 	require.ErrorIs(t, verdict.Exceeded, txn.ErrMemory)
 }
@@ -375,43 +375,43 @@ func TestOptionsAreValidated(t *testing.T) {
 // TestDecisionsAreBounded: the oldest decisions are forgotten early, but never above the threshold; after that, new
 // transactions must wait.
 func TestDecisionsAreBounded(t *testing.T) {
-	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, DecisionsMax: 4})
+	s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, DecisionsMax: 4})
 	for i := range 4 {
-		f.commit(f.txn(i+1, txn.Timestamp(10+i)).put("x", "1"))
+		s.commit(s.txn(i+1, txn.Timestamp(10+i)).put("x", "1"))
 	}
-	fresh := f.txn(5, 20).put("x", "1")
-	require.Equal(t, "refused: limit", describe(f.onePhase(fresh)))
-	require.Equal(t, "refused: limit", describe(f.prepare(fresh)))
-	require.Equal(t, "refused: limit", describe(f.fence(fresh)), "a fence that cannot be recorded must fail")
-	v, passed := f.admit(fresh)
+	fresh := s.txn(5, 20).put("x", "1")
+	require.Equal(t, "refused: limit", describe(s.onePhase(fresh)))
+	require.Equal(t, "refused: limit", describe(s.prepare(fresh)))
+	require.Equal(t, "refused: limit", describe(s.fence(fresh)), "a fence that cannot be recorded must fail")
+	v, passed := s.admit(fresh)
 	require.False(t, passed)
 	require.Equal(t, "refused: limit", describe(v))
-	require.Equal(t, "committed", describe(f.onePhase(f.txn(1, 10).put("x", "1"))), "a known transaction gets its recorded verdict")
+	require.Equal(t, "committed", describe(s.onePhase(s.txn(1, 10).put("x", "1"))), "a known transaction gets its recorded verdict")
 
-	f.advance(11, 0, 0)
-	_, passed = f.admit(fresh)
+	s.advance(11, 0, 0)
+	_, passed = s.admit(fresh)
 	require.True(t, passed)
-	require.Equal(t, "committed", describe(f.onePhase(fresh)))
-	require.Equal(t, txn.Timestamp(10), f.RecordHorizon(), "only as much as necessary")
-	require.Equal(t, "forgotten: forgotten", describe(f.fence(f.txn(1, 10))))
-	require.Equal(t, "committed", describe(f.fence(f.txn(2, 11))))
-	require.Equal(t, "committed", describe(f.onePhase(f.txn(6, 21).put("x", "1"))))
-	require.Equal(t, "refused: limit", describe(f.onePhase(f.txn(7, 22).put("x", "1"))), "12 is above the threshold")
-	require.Equal(t, 4, f.Counters().Decisions)
-	check(t, f.State)
+	require.Equal(t, "committed", describe(s.onePhase(fresh)))
+	require.Equal(t, txn.Timestamp(10), s.RecordHorizon(), "only as much as necessary")
+	require.Equal(t, "forgotten: forgotten", describe(s.fence(s.txn(1, 10))))
+	require.Equal(t, "committed", describe(s.fence(s.txn(2, 11))))
+	require.Equal(t, "committed", describe(s.onePhase(s.txn(6, 21).put("x", "1"))))
+	require.Equal(t, "refused: limit", describe(s.onePhase(s.txn(7, 22).put("x", "1"))), "12 is above the threshold")
+	require.Equal(t, 4, s.Counters().Decisions)
+	check(t, s.State)
 }
 
 // TestFullTableKeepsUnendedCommits: commits that await EndTxn are kept even if the table is full.
 func TestFullTableKeepsUnendedCommits(t *testing.T) {
-	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, DecisionsMax: 3})
+	s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, DecisionsMax: 3})
 	for i := range 3 {
-		b := f.prepared(f.txn(i+1, txn.Timestamp(10+i), 1, 2).put("x", "1"))
-		f.commitTxn(b)
+		b := s.prepared(s.txn(i+1, txn.Timestamp(10+i), 1, 2).put("x", "1"))
+		s.commitTxn(b)
 	}
-	f.advance(50, 0, 0)
-	require.Equal(t, "refused: limit", describe(f.onePhase(f.txn(5, 60).put("x", "1"))))
+	s.advance(50, 0, 0)
+	require.Equal(t, "refused: limit", describe(s.onePhase(s.txn(5, 60).put("x", "1"))))
 	after := func(ts txn.Timestamp, id, limit int) (found []txn.Timestamp) {
-		for _, commit := range f.Unended(txn.Attempt{ID: idOf(id), TS: ts}, limit) {
+		for _, commit := range s.Unended(txn.Attempt{ID: idOf(id), TS: ts}, limit) {
 			found = append(found, commit.Attempt.TS)
 		}
 		return found
@@ -422,27 +422,27 @@ func TestFullTableKeepsUnendedCommits(t *testing.T) {
 	require.Equal(t, []txn.Timestamp{12}, after(11, 7, 9), "the starting transaction need not exist")
 	require.Empty(t, after(12, 3, 9))
 	require.Empty(t, after(0, 0, 0))
-	require.Equal(t, txn.Timestamp(12), f.NewestUnended())
-	f.apply(EndTxn{IDs: []txn.TxnID{idOf(2)}})
-	require.Equal(t, "committed", describe(f.onePhase(f.txn(5, 60).put("x", "1"))))
+	require.Equal(t, txn.Timestamp(12), s.NewestUnended())
+	s.apply(EndTxn{IDs: []txn.TxnID{idOf(2)}})
+	require.Equal(t, "committed", describe(s.onePhase(s.txn(5, 60).put("x", "1"))))
 	require.Equal(t, []txn.Timestamp{10, 12}, after(0, 0, 9))
-	check(t, f.State)
+	check(t, s.State)
 }
 
 func TestTheHistoryLineIsBounded(t *testing.T) {
-	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, PreparedMax: 2})
-	first := f.prepared(f.txn(1, 10, 1, 2).put("a", "1"))
-	_, passed := f.admit(f.txn(2, 11, 1, 2).put("b", "1"))
+	s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, PreparedMax: 2})
+	first := s.prepared(s.txn(1, 10, 1, 2).put("a", "1"))
+	_, passed := s.admit(s.txn(2, 11, 1, 2).put("b", "1"))
 	require.True(t, passed)
-	v, passed := f.admit(f.txn(3, 12, 1, 2).put("c", "1"))
+	v, passed := s.admit(s.txn(3, 12, 1, 2).put("c", "1"))
 	require.False(t, passed, "a transaction in flight may become prepared")
 	require.Equal(t, "refused: limit", describe(v))
-	_, passed = f.admit(f.txn(4, 13).put("d", "1"))
+	_, passed = s.admit(s.txn(4, 13).put("d", "1"))
 	require.True(t, passed, "a one-phase commit does not use the history line")
-	f.prepared(f.txn(2, 11, 1, 2).put("b", "1"))
-	require.Equal(t, "refused: limit", describe(f.prepare(f.txn(3, 12, 1, 2).put("c", "1"))))
-	require.Equal(t, "prepared", describe(f.prepare(first.nextAttempt(20))), "it replaces attempt 1")
-	require.Equal(t, "committed", describe(f.onePhase(f.txn(5, 14).put("e", "1"))))
-	f.abortTxn(first.nextAttempt(20))
-	require.Equal(t, "prepared", describe(f.prepare(f.txn(3, 12, 1, 2).put("c", "1"))), "a rejection at a limit is not recorded")
+	s.prepared(s.txn(2, 11, 1, 2).put("b", "1"))
+	require.Equal(t, "refused: limit", describe(s.prepare(s.txn(3, 12, 1, 2).put("c", "1"))))
+	require.Equal(t, "prepared", describe(s.prepare(first.nextAttempt(20))), "it replaces attempt 1")
+	require.Equal(t, "committed", describe(s.onePhase(s.txn(5, 14).put("e", "1"))))
+	s.abortTxn(first.nextAttempt(20))
+	require.Equal(t, "prepared", describe(s.prepare(s.txn(3, 12, 1, 2).put("c", "1"))), "a rejection at a limit is not recorded")
 }

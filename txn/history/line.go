@@ -76,59 +76,59 @@ func boolToInt(b bool) int {
 
 func (l *line) len() int { return l.byTS.Len() }
 
-func (l *line) add(m *pendingTxn) {
-	l.updateUsage(m.txn, usage.plus)
-	l.dependents += min(len(m.txn.Dependencies), 1)
-	l.byTS.Set(lineEntry{ts: m.txn.TS, pending: m})
+func (l *line) add(pending *pendingTxn) {
+	l.updateUsage(pending.txn, usage.plus)
+	l.dependents += min(len(pending.txn.Dependencies), 1)
+	l.byTS.Set(lineEntry{ts: pending.txn.TS, pending: pending})
 	if l.indexed {
-		l.index(m)
+		l.index(pending)
 	}
 }
 
-func (l *line) remove(m *pendingTxn) {
-	l.updateUsage(m.txn, usage.minus)
-	l.dependents -= min(len(m.txn.Dependencies), 1)
-	l.byTS.Delete(lineEntry{ts: m.txn.TS, pending: m})
+func (l *line) remove(pending *pendingTxn) {
+	l.updateUsage(pending.txn, usage.minus)
+	l.dependents -= min(len(pending.txn.Dependencies), 1)
+	l.byTS.Delete(lineEntry{ts: pending.txn.TS, pending: pending})
 	if l.indexed {
-		l.unindex(m)
+		l.unindex(pending)
 	}
 }
 
 // index adds a transaction to the access lists of its keys.
-func (l *line) index(m *pendingTxn) {
-	m.access = make([]*keyAccess, 0, len(m.txn.Writes)+len(m.txn.Reads))
-	for i := range m.txn.Writes {
-		u := l.objects.acquireAccess(m.txn.Writes[i].OID)
-		m.access = append(m.access, u)
-		of := u.listsOf(l.inFlight)
-		of.writers = insertPending(of.writers, m)
+func (l *line) index(pending *pendingTxn) {
+	pending.access = make([]*keyAccess, 0, len(pending.txn.Writes)+len(pending.txn.Reads))
+	for i := range pending.txn.Writes {
+		a := l.objects.acquireAccess(pending.txn.Writes[i].OID)
+		pending.access = append(pending.access, a)
+		of := a.listsOf(l.inFlight)
+		of.writers = insertPending(of.writers, pending)
 	}
-	for i := range m.txn.Reads {
-		u := l.objects.acquireAccess(m.txn.Reads[i].OID)
-		m.access = append(m.access, u)
-		of := u.listsOf(l.inFlight)
-		of.readers = insertPending(of.readers, m)
+	for i := range pending.txn.Reads {
+		a := l.objects.acquireAccess(pending.txn.Reads[i].OID)
+		pending.access = append(pending.access, a)
+		of := a.listsOf(l.inFlight)
+		of.readers = insertPending(of.readers, pending)
 	}
 }
 
-func (l *line) unindex(m *pendingTxn) {
-	for i, u := range m.access {
-		of := u.listsOf(l.inFlight)
-		if i < len(m.txn.Writes) {
-			of.writers = removePending(of.writers, m)
+func (l *line) unindex(pending *pendingTxn) {
+	for i, a := range pending.access {
+		of := a.listsOf(l.inFlight)
+		if i < len(pending.txn.Writes) {
+			of.writers = removePending(of.writers, pending)
 		} else {
-			of.readers = removePending(of.readers, m)
+			of.readers = removePending(of.readers, pending)
 		}
 	}
-	for _, u := range m.access {
-		l.objects.releaseAccess(u)
+	for _, a := range pending.access {
+		l.objects.releaseAccess(a)
 	}
-	m.access = nil
+	pending.access = nil
 }
 
 // useObjects switches the line to another index by key, and forgets what the primary has proposed and voted.
 func (l *line) useObjects(objects *objectTable) {
-	l.each(func(m *pendingTxn) { m.committing, m.vote, m.access = false, voteState{}, nil })
+	l.each(func(pending *pendingTxn) { pending.committing, pending.vote, pending.access = false, voteState{}, nil })
 	l.objects, l.indexed = objects, false
 }
 
@@ -191,29 +191,29 @@ type keyAccess struct {
 // accessLists are a key's writers and readers on one line.
 type accessLists struct{ writers, readers []*pendingTxn }
 
-func (u *keyAccess) isEmpty() bool {
-	return len(u.prepared.writers)+len(u.prepared.readers)+len(u.inFlight.writers)+len(u.inFlight.readers) == 0
+func (a *keyAccess) isEmpty() bool {
+	return len(a.prepared.writers)+len(a.prepared.readers)+len(a.inFlight.writers)+len(a.inFlight.readers) == 0
 }
 
 // writers returns the writers on the history line and those in flight.
-func (u *keyAccess) writers() [2][]*pendingTxn {
-	return [2][]*pendingTxn{u.prepared.writers, u.inFlight.writers}
+func (a *keyAccess) writers() [2][]*pendingTxn {
+	return [2][]*pendingTxn{a.prepared.writers, a.inFlight.writers}
 }
 
 // eachWriterAbove calls fn for the writers on both lines with a timestamp above ts.
-func (u *keyAccess) eachWriterAbove(ts txn.Timestamp, fn func(*pendingTxn)) {
-	for _, writers := range u.writers() {
+func (a *keyAccess) eachWriterAbove(ts txn.Timestamp, fn func(*pendingTxn)) {
+	for _, writers := range a.writers() {
 		for i := len(writers) - 1; i >= 0 && writers[i].txn.TS > ts; i-- {
 			fn(writers[i])
 		}
 	}
 }
 
-func (u *keyAccess) listsOf(inFlight bool) *accessLists {
+func (a *keyAccess) listsOf(inFlight bool) *accessLists {
 	if inFlight {
-		return &u.inFlight
+		return &a.inFlight
 	}
-	return &u.prepared
+	return &a.prepared
 }
 
 // acquireAccess returns a key's access lists, creating them if necessary. The caller must add a transaction at once.
@@ -235,20 +235,20 @@ func (t *objectTable) newAccess() *keyAccess {
 	if last < 0 {
 		return &keyAccess{}
 	}
-	u := t.spareAccess[last]
+	a := t.spareAccess[last]
 	t.spareAccess = t.spareAccess[:last]
-	return u
+	return a
 }
 
 // releaseAccess returns a key's access lists to the pool if they are empty.
-func (t *objectTable) releaseAccess(u *keyAccess) {
-	if !u.isEmpty() || t.access[u.number] != u {
+func (t *objectTable) releaseAccess(a *keyAccess) {
+	if !a.isEmpty() || t.access[a.number] != a {
 		return
 	}
-	t.access[u.number], u.envelope = nil, nil
-	t.removeIfUnused(u.number)
+	t.access[a.number], a.envelope = nil, nil
+	t.removeIfUnused(a.number)
 	if len(t.spareAccess) < spareAccessMax {
-		t.spareAccess = append(t.spareAccess, u)
+		t.spareAccess = append(t.spareAccess, a)
 	}
 }
 
@@ -260,20 +260,20 @@ func (t *objectTable) accessOf(number uint32) *keyAccess {
 	return &t.noAccess
 }
 
-func insertPending(list []*pendingTxn, m *pendingTxn) []*pendingTxn {
-	if last := len(list) - 1; last < 0 || comparePending(list[last], m) < 0 {
-		return append(list, m)
+func insertPending(list []*pendingTxn, pending *pendingTxn) []*pendingTxn {
+	if last := len(list) - 1; last < 0 || comparePending(list[last], pending) < 0 {
+		return append(list, pending)
 	}
-	pos, found := slices.BinarySearchFunc(list, m, comparePending)
+	pos, found := slices.BinarySearchFunc(list, pending, comparePending)
 	if found {
-		list[pos] = m
+		list[pos] = pending
 		return list
 	}
-	return slices.Insert(list, pos, m)
+	return slices.Insert(list, pos, pending)
 }
 
-func removePending(list []*pendingTxn, m *pendingTxn) []*pendingTxn {
-	if pos, found := slices.BinarySearchFunc(list, m, comparePending); found {
+func removePending(list []*pendingTxn, pending *pendingTxn) []*pendingTxn {
+	if pos, found := slices.BinarySearchFunc(list, pending, comparePending); found {
 		return slices.Delete(list, pos, pos+1)
 	}
 	return list
@@ -288,9 +288,11 @@ func comparePending(a, b *pendingTxn) int {
 
 // eachBetween calls fn for the transactions in list with timestamps in [from, to], ascending, until fn returns false.
 func eachBetween(list []*pendingTxn, from, to txn.Timestamp, fn func(*pendingTxn) bool) {
-	pos, _ := slices.BinarySearchFunc(list, from, func(m *pendingTxn, ts txn.Timestamp) int { return cmp.Compare(m.txn.TS, ts) })
-	for _, m := range list[pos:] {
-		if m.txn.TS > to || !fn(m) {
+	pos, _ := slices.BinarySearchFunc(list, from, func(pending *pendingTxn, ts txn.Timestamp) int {
+		return cmp.Compare(pending.txn.TS, ts)
+	})
+	for _, pending := range list[pos:] {
+		if pending.txn.TS > to || !fn(pending) {
 			return
 		}
 	}
@@ -298,9 +300,9 @@ func eachBetween(list []*pendingTxn, from, to txn.Timestamp, fn func(*pendingTxn
 
 // firstOther returns the first transaction other than self with a timestamp in [from, to], or nil.
 func firstOther(list []*pendingTxn, from, to txn.Timestamp, self txn.TxnID) (found *pendingTxn) {
-	eachBetween(list, from, to, func(m *pendingTxn) bool {
-		if m.txn.ID != self {
-			found = m
+	eachBetween(list, from, to, func(pending *pendingTxn) bool {
+		if pending.txn.ID != self {
+			found = pending
 		}
 		return found == nil
 	})

@@ -126,9 +126,9 @@ func (p *Primary) checkMemory(t *txn.Transaction) *txn.LimitError {
 	bytes := p.state.DataBytes() + growth
 	for _, l := range []*line{&p.inFlight, &p.state.line} {
 		if bytes <= limit {
-			l.each(func(m *pendingTxn) {
-				if m.txn.ID != t.ID { // t replaces its older attempt
-					growth, _ := growthOf(m.txn, p.ReadApplied)
+			l.each(func(pending *pendingTxn) {
+				if pending.txn.ID != t.ID { // t replaces its older attempt
+					growth, _ := growthOf(pending.txn, p.ReadApplied)
 					bytes += max(growth, 0)
 				}
 			})

@@ -16,15 +16,15 @@ func atSecond(second int) txn.Timestamp { return txn.TimestampAt(uint64(1000 * s
 func TestHistoryBytesExcludeLiveData(t *testing.T) {
 	const size = 10_000
 	value := strings.Repeat("v", size)
-	f := newShard(t)
-	f.commit(f.txn(1, 10).put("x", value).put("y", value))
-	require.Zero(t, f.HistoryBytes())
-	f.commit(f.txn(2, 20).put("x", value))
-	require.InEpsilon(t, size, f.HistoryBytes(), 0.05)
-	f.commit(f.txn(3, 30).del("y"))
-	require.InEpsilon(t, 2*size, f.HistoryBytes(), 0.05)
-	f.advance(30, 30, 0)
-	require.Zero(t, f.HistoryBytes())
+	s := newShard(t)
+	s.commit(s.txn(1, 10).put("x", value).put("y", value))
+	require.Zero(t, s.HistoryBytes())
+	s.commit(s.txn(2, 20).put("x", value))
+	require.InEpsilon(t, size, s.HistoryBytes(), 0.05)
+	s.commit(s.txn(3, 30).del("y"))
+	require.InEpsilon(t, 2*size, s.HistoryBytes(), 0.05)
+	s.advance(30, 30, 0)
+	require.Zero(t, s.HistoryBytes())
 }
 
 // TestHorizonForMemory: ten keys of 10 kB are written once a second, one after another, starting in second 1.
@@ -49,29 +49,29 @@ func TestHorizonForMemory(t *testing.T) {
 			func(b *txnBuilder, _ string) *txnBuilder { return b.put("small", "1") }, 10 * size, 30, 0,
 		},
 	} {
-		f := newShard(t)
+		s := newShard(t)
 		for i := range 10 {
-			f.commit(f.txn(i, atSecond(1+i)).put(fmt.Sprint(i), value))
+			s.commit(s.txn(i, atSecond(1+i)).put(fmt.Sprint(i), value))
 		}
 		for i := range 10 {
-			f.commit(c.later(f.txn(10+i, atSecond(11+i)), fmt.Sprint(i)))
+			s.commit(c.later(s.txn(10+i, atSecond(11+i)), fmt.Sprint(i)))
 		}
-		f.limitPrimary(PrimaryOptions{MemoryMax: c.limit})
-		horizon := f.primary.HorizonForMemory(atSecond(c.upTo))
+		s.limitPrimary(PrimaryOptions{MemoryMax: c.limit})
+		horizon := s.primary.HorizonForMemory(atSecond(c.upTo))
 		require.EqualValues(t, c.want, horizon.Millis()/1000, name)
-		f.advance(horizon, horizon, 0)
-		require.Zero(t, f.primary.HorizonForMemory(atSecond(c.upTo)), name)
+		s.advance(horizon, horizon, 0)
+		require.Zero(t, s.primary.HorizonForMemory(atSecond(c.upTo)), name)
 	}
 }
 
 func TestHorizonForMemoryStaysBelowPrepared(t *testing.T) {
-	f := newShard(t)
+	s := newShard(t)
 	for i := 1; i <= 9; i++ {
-		f.commit(f.txn(i, atSecond(i)).put("x", "1"))
+		s.commit(s.txn(i, atSecond(i)).put("x", "1"))
 	}
-	f.prepared(f.txn(10, atSecond(4)+1, 1, 2).put("y", "1"))
-	f.limitPrimary(PrimaryOptions{MemoryMax: 1})
-	require.Equal(t, atSecond(4), f.primary.HorizonForMemory(atSecond(20)))
+	s.prepared(s.txn(10, atSecond(4)+1, 1, 2).put("y", "1"))
+	s.limitPrimary(PrimaryOptions{MemoryMax: 1})
+	require.Equal(t, atSecond(4), s.primary.HorizonForMemory(atSecond(20)))
 }
 
 // TestLiveDataIsWhatCompactionLeaves: DataBytes ignores history, deleted keys and expired keys, and shortening the
@@ -79,7 +79,7 @@ func TestHorizonForMemoryStaysBelowPrepared(t *testing.T) {
 func TestLiveDataIsWhatCompactionLeaves(t *testing.T) {
 	for seed := range uint64(10) {
 		random := rand.New(rand.NewPCG(seed, 5))
-		f := newShard(t).upgraded(2)
+		s := newShard(t).upgraded(2)
 		for i := 1; i <= 100; i++ {
 			w := txn.WriteEntry{OID: fmt.Sprint(random.IntN(20)), Kind: txn.Put, Value: make([]byte, random.IntN(1000))}
 			switch random.IntN(4) {
@@ -90,48 +90,48 @@ func TestLiveDataIsWhatCompactionLeaves(t *testing.T) {
 			case 2:
 				w.Lasts = uint64(1 + random.IntN(30_000))
 			}
-			require.Equal(t, "committed", f.admitAndApply(f.txn(i, atSecond(i)).write(w)))
-			f.advance(atSecond(i), atSecond(max(0, i-60)), 0)
+			require.Equal(t, "committed", s.admitAndApply(s.txn(i, atSecond(i)).write(w)))
+			s.advance(atSecond(i), atSecond(max(0, i-60)), 0)
 		}
-		check(t, f.State)
-		live, limit := f.DataBytes(), 2*f.DataBytes()
-		f.limitPrimary(PrimaryOptions{MemoryMax: limit})
-		horizon := f.primary.HorizonForMemory(atSecond(100))
-		f.advance(horizon, horizon, 0)
-		require.LessOrEqual(t, f.Bytes(), limit)
-		require.Greater(t, f.Bytes(), limit-5000, "more history was dropped than necessary")
-		f.advance(atSecond(100), atSecond(100), 0)
-		check(t, f.State)
-		require.Equal(t, f.Bytes(), f.DataBytes())
-		require.InEpsilon(t, live, f.DataBytes(), 0.05)
+		check(t, s.State)
+		live, limit := s.DataBytes(), 2*s.DataBytes()
+		s.limitPrimary(PrimaryOptions{MemoryMax: limit})
+		horizon := s.primary.HorizonForMemory(atSecond(100))
+		s.advance(horizon, horizon, 0)
+		require.LessOrEqual(t, s.Bytes(), limit)
+		require.Greater(t, s.Bytes(), limit-5000, "more history was dropped than necessary")
+		s.advance(atSecond(100), atSecond(100), 0)
+		check(t, s.State)
+		require.Equal(t, s.Bytes(), s.DataBytes())
+		require.InEpsilon(t, live, s.DataBytes(), 0.05)
 	}
 }
 
 // TestOnlyLiveDataCountAgainstTheLimit: neither decisions, nor history, nor reads, nor overwrites in flight make a
 // nearly empty shard refuse a new key.
 func TestOnlyLiveDataCountAgainstTheLimit(t *testing.T) {
-	f := newShard(t).upgraded(2)
-	f.limitPrimary(PrimaryOptions{MemoryMax: 5000})
+	s := newShard(t).upgraded(2)
+	s.limitPrimary(PrimaryOptions{MemoryMax: 5000})
 	value := strings.Repeat("v", 1000)
 	for i := 10; i < 200; i++ {
-		require.Equal(t, "committed", f.admitAndApply(f.txn(i, txn.Timestamp(i)).read(fmt.Sprint(i)).put("x", value)))
+		require.Equal(t, "committed", s.admitAndApply(s.txn(i, txn.Timestamp(i)).read(fmt.Sprint(i)).put("x", value)))
 	}
 	for i := 200; i < 220; i++ {
-		f.mustAdmit(f.txn(i, txn.Timestamp(i)).put("x", value))
+		s.mustAdmit(s.txn(i, txn.Timestamp(i)).put("x", value))
 	}
-	require.Greater(t, f.DecisionBytes(), int64(5000))
-	f.mustAdmit(f.txn(300, 300).put("new", value))
+	require.Greater(t, s.DecisionBytes(), int64(5000))
+	s.mustAdmit(s.txn(300, 300).put("new", value))
 }
 
 // TestOverwriteOfACommitInFlightIsNoGrowth: the clerk has reported the commit, so its key exists.
 func TestOverwriteOfACommitInFlightIsNoGrowth(t *testing.T) {
-	f := newShard(t).upgraded(2)
-	f.limitPrimary(PrimaryOptions{MemoryMax: keyBytes("x", []byte("1"))})
-	first := f.txn(1, 10, 1, 2).put("x", "1")
-	require.Equal(t, "prepared", f.admitAndApply(first))
-	f.primary.AddPendingCommit(first.Attempt)
-	f.mustAdmit(f.txn(2, 11).put("x", "2"))
-	verdict, _ := f.admit(f.txn(3, 12).put("x", "22"))
+	s := newShard(t).upgraded(2)
+	s.limitPrimary(PrimaryOptions{MemoryMax: keyBytes("x", []byte("1"))})
+	first := s.txn(1, 10, 1, 2).put("x", "1")
+	require.Equal(t, "prepared", s.admitAndApply(first))
+	s.primary.AddPendingCommit(first.Attempt)
+	s.mustAdmit(s.txn(2, 11).put("x", "2"))
+	verdict, _ := s.admit(s.txn(3, 12).put("x", "22"))
 	require.ErrorIs(t, verdict.Exceeded, txn.ErrMemory)
 }
 
@@ -149,14 +149,14 @@ func TestMovesUseTheReserve(t *testing.T) {
 		"a much larger move":     {change: func(b *txnBuilder) *txnBuilder { return b.del("old").put("new", value).put("copy", value) }},
 		"a delete elsewhere":     {change: func(b *txnBuilder) *txnBuilder { return b.put("new", "") }, elsewhere: true, admitted: true},
 	} {
-		f := newShard(t)
-		f.commit(f.txn(1, 10).put("old", value))
-		f.limitPrimary(PrimaryOptions{MemoryMax: f.DataBytes()})
-		b := c.change(f.txn(2, 20, 1, 2))
+		s := newShard(t)
+		s.commit(s.txn(1, 10).put("old", value))
+		s.limitPrimary(PrimaryOptions{MemoryMax: s.DataBytes()})
+		b := c.change(s.txn(2, 20, 1, 2))
 		if c.elsewhere {
-			f.primary.SetDeletes(b.ID)
+			s.primary.SetDeletes(b.ID)
 		}
-		verdict, admitted := f.admit(b)
+		verdict, admitted := s.admit(b)
 		require.Equal(t, c.admitted, admitted, name)
 		require.Equal(t, c.admitted, verdict.Exceeded == nil, name)
 	}

@@ -36,7 +36,7 @@ type model struct {
 
 // actor takes one step at a time and reports when it is finished.
 type actor interface {
-	step(w *model) (finished bool)
+	step(m *model) (finished bool)
 }
 
 type modelShard struct {
@@ -61,38 +61,38 @@ func shardOf(oid string) txn.ShardID {
 }
 
 func newModel(t testing.TB, seed uint64, omitted ...omit.Rule) *model {
-	w := &model{t: t, random: rand.New(rand.NewPCG(seed, 1)), clock: 10, shards: map[txn.ShardID]*modelShard{}}
+	m := &model{t: t, random: rand.New(rand.NewPCG(seed, 1)), clock: 10, shards: map[txn.ShardID]*modelShard{}}
 	for _, id := range []txn.ShardID{1, 2} {
-		w.shards[id] = &modelShard{shard: newShardNamed(t, id, omitted...)}
+		m.shards[id] = &modelShard{shard: newShardNamed(t, id, omitted...)}
 	}
-	for i := range 3 + w.random.IntN(3) {
-		w.actors = append(w.actors, newModelTxn(w, i+1))
+	for i := range 3 + m.random.IntN(3) {
+		m.actors = append(m.actors, newModelTxn(m, i+1))
 	}
-	for range w.random.IntN(3) {
-		w.actors = append(w.actors, &modelView{oids: w.someObjects()})
+	for range m.random.IntN(3) {
+		m.actors = append(m.actors, &modelView{oids: m.someObjects()})
 	}
-	return w
+	return m
 }
 
-func (w *model) now() txn.Timestamp {
-	w.clock += w.ticks(1)
-	return w.clock
+func (m *model) now() txn.Timestamp {
+	m.clock += m.ticks(1)
+	return m.clock
 }
 
 // ticks returns the time between some timestamps.
-func (w *model) ticks(n int) txn.Timestamp {
-	if w.atomicOps {
+func (m *model) ticks(n int) txn.Timestamp {
+	if m.atomicOps {
 		return txn.TimestampAt(uint64(n))
 	}
 	return txn.Timestamp(n)
 }
 
-func (w *model) chance(percent int) bool { return w.random.IntN(100) < percent }
+func (m *model) chance(percent int) bool { return m.random.IntN(100) < percent }
 
 // someObjects returns one to three random keys, ascending.
-func (w *model) someObjects() []string {
+func (m *model) someObjects() []string {
 	for {
-		oids := slices.DeleteFunc(slices.Clone(modelObjects), func(string) bool { return w.chance(50) })
+		oids := slices.DeleteFunc(slices.Clone(modelObjects), func(string) bool { return m.chance(50) })
 		if len(oids) > 0 {
 			return oids
 		}
@@ -100,57 +100,57 @@ func (w *model) someObjects() []string {
 }
 
 // run steps the actors and shards until all are finished, and returns the error in the history, or "".
-func (w *model) run() string {
-	for len(w.actors) > 0 || w.busy() {
-		if i := w.random.IntN(len(w.actors) + 2); i < len(w.actors) {
-			if w.actors[i].step(w) {
-				w.actors = slices.Delete(w.actors, i, i+1)
+func (m *model) run() string {
+	for len(m.actors) > 0 || m.busy() {
+		if i := m.random.IntN(len(m.actors) + 2); i < len(m.actors) {
+			if m.actors[i].step(m) {
+				m.actors = slices.Delete(m.actors, i, i+1)
 			}
 			continue
 		}
-		w.shards[txn.ShardID(1+w.random.IntN(2))].step(w)
+		m.shards[txn.ShardID(1+m.random.IntN(2))].step(m)
 	}
 	for _, id := range []txn.ShardID{1, 2} {
-		w.broken += w.shards[id].Counters().InvariantBreaks
+		m.broken += m.shards[id].Counters().InvariantBreaks
 	}
-	return w.checkHistory()
+	return m.checkHistory()
 }
 
-func (w *model) busy() bool {
+func (m *model) busy() bool {
 	for _, id := range []txn.ShardID{1, 2} {
-		if s := w.shards[id]; len(s.delayed)+len(s.queue) > 0 || s.nextTerm != 0 {
+		if s := m.shards[id]; len(s.delayed)+len(s.queue) > 0 || s.nextTerm != 0 {
 			return true
 		}
 	}
 	return false
 }
 
-func (s *modelShard) step(w *model) {
+func (s *modelShard) step(m *model) {
 	switch {
-	case len(s.delayed) > 0 && w.chance(40):
-		i := w.random.IntN(len(s.delayed))
-		if w.newest && w.chance(90) {
+	case len(s.delayed) > 0 && m.chance(40):
+		i := m.random.IntN(len(s.delayed))
+		if m.newest && m.chance(90) {
 			i = 0
 		}
 		next := s.delayed[i]
 		s.delayed = slices.Delete(s.delayed, i, i+1)
-		if w.newest && next.applied != nil && w.chance(10) { // the log refuses it
+		if m.newest && next.applied != nil && m.chance(10) { // the log refuses it
 			next.applied(Result{Verdict: s.refuse(txn.OtherLead, txn.Attempt{})})
 			return
 		}
 		s.queue = append(s.queue, next)
-	case len(s.queue) > 0 && w.chance(60):
+	case len(s.queue) > 0 && m.chance(60):
 		next := s.queue[0]
 		s.queue = s.queue[1:]
 		if r := s.apply(next.operation); next.applied != nil {
 			next.applied(r)
 		}
-	case s.nextTerm == 0 && w.chance(3):
-		s.changePrimary(w)
-	case s.nextTerm == 0 && w.chance(3):
-		at := w.clock - min(w.clock, w.ticks(w.random.IntN(8)))
+	case s.nextTerm == 0 && m.chance(3):
+		s.changePrimary(m)
+	case s.nextTerm == 0 && m.chance(3):
+		at := m.clock - min(m.clock, m.ticks(m.random.IntN(8)))
 		s.queue = append(s.queue, modelOperation{operation: Advance{
-			Lead: s.Term(), Threshold: at, VersionHorizon: at - min(at, w.ticks(w.random.IntN(3))),
+			Lead: s.Term(), Threshold: at, VersionHorizon: at - min(at, m.ticks(m.random.IntN(3))),
 		}})
 	}
 }
@@ -158,16 +158,16 @@ func (s *modelShard) step(w *model) {
 // changePrimary makes another replica the primary. The read timestamps and the in-flight list are lost. The new floor
 // is fetched before BeginTerm is logged, and the new primary serves once that is applied. Until then the old primary
 // may not have noticed the change, and may continue to admit transactions.
-func (s *modelShard) changePrimary(w *model) {
-	if w.chance(50) {
+func (s *modelShard) changePrimary(m *model) {
+	if m.chance(50) {
 		s.primary.StopServing()
 	}
 	s.nextTerm = s.Term() + 1
-	lead := BeginTerm{Number: s.nextTerm, View: s.nextTerm, Floor: w.now()}
-	if w.newest {
-		lead.Format = FormatNewest
+	term := BeginTerm{Number: s.nextTerm, View: s.nextTerm, Floor: m.now()}
+	if m.newest {
+		term.Format = FormatNewest
 	}
-	s.queue = append(s.queue, modelOperation{operation: lead, applied: func(Result) {
+	s.queue = append(s.queue, modelOperation{operation: term, applied: func(Result) {
 		s.nextTerm = 0
 		s.primary.StartServing(s.Term())
 	}})
@@ -183,23 +183,23 @@ type modelView struct {
 	failed bool
 }
 
-func (v *modelView) step(w *model) bool {
+func (v *modelView) step(m *model) bool {
 	if v.at == 0 {
-		v.at, v.raised, v.seen, v.values = w.now(), map[txn.ShardID]uint64{}, map[string]txn.Timestamp{}, map[string]string{}
-		w.views = append(w.views, v)
+		v.at, v.raised, v.seen, v.values = m.now(), map[txn.ShardID]uint64{}, map[string]txn.Timestamp{}, map[string]string{}
+		m.views = append(m.views, v)
 		return false
 	}
 	for _, oid := range v.oids {
 		if _, ok := v.seen[oid]; ok {
 			continue
 		}
-		s := w.shards[shardOf(oid)]
-		lead, raised := v.raised[shardOf(oid)]
+		s := m.shards[shardOf(oid)]
+		term, raised := v.raised[shardOf(oid)]
 		switch {
 		case !raised && s.primary.Serving() && s.nextTerm == 0: // as confirmed by a read barrier
 			s.primary.RecordSnapshotRead(v.oids, v.at)
 			v.raised[shardOf(oid)] = s.primary.Term()
-		case raised && (!s.primary.Serving() || lead != s.primary.Term()):
+		case raised && (!s.primary.Serving() || term != s.primary.Term()):
 			v.failed = true
 			return true
 		case raised && len(s.primary.BlockersAt([]string{oid}, v.at)) == 0:
@@ -216,21 +216,21 @@ func (v *modelView) step(w *model) bool {
 }
 
 // checkHistory replays the committed transactions in timestamp order.
-func (w *model) checkHistory() string {
-	slices.SortFunc(w.done, func(a, b *modelTxn) int { return compareAttempts(a.attempt, b.attempt) })
-	if w.atomicOps {
-		return w.checkValues()
+func (m *model) checkHistory() string {
+	slices.SortFunc(m.done, func(a, b *modelTxn) int { return compareAttempts(a.attempt, b.attempt) })
+	if m.atomicOps {
+		return m.checkValues()
 	}
 	current := map[string]txn.Timestamp{}
 	versionsAt := func(oid string, ts txn.Timestamp) (newest txn.Timestamp) {
-		for _, t := range w.done {
+		for _, t := range m.done {
 			if t.attempt.TS <= ts && slices.Contains(t.writes, oid) {
 				newest = t.attempt.TS
 			}
 		}
 		return newest
 	}
-	for _, t := range w.done {
+	for _, t := range m.done {
 		for _, oid := range t.reads {
 			if t.seen[oid].Version != current[oid] {
 				return fmt.Sprintf("%v read %s@%d, in the order of timestamps it is @%d", t.attempt, oid, t.seen[oid].Version, current[oid])
@@ -240,7 +240,7 @@ func (w *model) checkHistory() string {
 			current[oid] = t.attempt.TS
 		}
 	}
-	for _, v := range w.views {
+	for _, v := range m.views {
 		for _, oid := range v.oids {
 			if want := versionsAt(oid, v.at); !v.failed && v.seen[oid] != want {
 				return fmt.Sprintf("a view at %d saw %s@%d, it is @%d", v.at, oid, v.seen[oid], want)
@@ -256,17 +256,17 @@ func TestRandomHistoriesAreSerializable(t *testing.T) {
 	commits, attempts := 0, uint32(0)
 	seeds := testutil.Size(300, 3_000)
 	for seed := range uint64(seeds) {
-		w := newModel(t, seed)
-		require.Empty(t, w.run(), "seed %d", seed)
-		require.Zero(t, w.broken, "seed %d", seed)
+		m := newModel(t, seed)
+		require.Empty(t, m.run(), "seed %d", seed)
+		require.Zero(t, m.broken, "seed %d", seed)
 		for _, id := range []txn.ShardID{1, 2} {
-			check(t, w.shards[id].State)
-			checkPrimary(t, w.shards[id].primary)
-			require.Zero(t, w.shards[id].Counters().Prepared)
-			require.Zero(t, w.shards[id].primary.InFlight())
+			check(t, m.shards[id].State)
+			checkPrimary(t, m.shards[id].primary)
+			require.Zero(t, m.shards[id].Counters().Prepared)
+			require.Zero(t, m.shards[id].primary.InFlight())
 		}
-		commits += len(w.done)
-		for _, d := range w.done {
+		commits += len(m.done)
+		for _, d := range m.done {
 			attempts = max(attempts, d.attempt.Number)
 		}
 	}
@@ -318,17 +318,17 @@ type modelTxn struct {
 
 // modelPart is one participant's state as the clerk knows it.
 type modelPart struct {
-	sent, answered, told bool
-	verdict              txn.Verdict
+	sent, answered, notified bool
+	verdict                  txn.Verdict
 }
 
-func newModelTxn(w *model, number int) *modelTxn {
+func newModelTxn(m *model, number int) *modelTxn {
 	t := &modelTxn{attempt: txn.Attempt{ID: idOf(number)}, seen: map[string]txn.ReadEntry{}, values: map[string]Value{}, writeKinds: map[string]txn.WriteEntry{}}
-	if w.chance(80) {
-		t.reads = w.someObjects()
+	if m.chance(80) {
+		t.reads = m.someObjects()
 	}
-	if len(t.reads) == 0 || w.chance(80) {
-		t.writes = w.someObjects()
+	if len(t.reads) == 0 || m.chance(80) {
+		t.writes = m.someObjects()
 	}
 	for _, oid := range append(slices.Clone(t.reads), t.writes...) {
 		if !slices.Contains(t.order, shardOf(oid)) {
@@ -340,14 +340,14 @@ func newModelTxn(w *model, number int) *modelTxn {
 	return t
 }
 
-func (t *modelTxn) step(w *model) bool {
+func (t *modelTxn) step(m *model) bool {
 	for _, oid := range t.reads {
-		if _, ok := t.seen[oid]; !ok && w.atomicOps {
-			return t.readOrAddCondition(w, oid)
+		if _, ok := t.seen[oid]; !ok && m.atomicOps {
+			return t.readOrAddCondition(m, oid)
 		}
 		if _, ok := t.seen[oid]; !ok {
-			s := w.shards[shardOf(oid)]
-			if w.newest && s.primary.Serving() {
+			s := m.shards[shardOf(oid)]
+			if m.newest && s.primary.Serving() {
 				if len(s.primary.Undecided([]string{oid})) == 0 {
 					t.seen[oid] = txn.ReadEntry{OID: oid, Version: s.primary.Read(oid).Version, At: s.primary.ProposedOp(), Shard: shardOf(oid)}
 				}
@@ -358,24 +358,24 @@ func (t *modelTxn) step(w *model) bool {
 		}
 	}
 	if t.parts == nil {
-		t.begin(w)
+		t.begin(m)
 		return false
 	}
 	// One participant at a time, in random order.
-	start := w.random.IntN(len(t.order))
+	start := m.random.IntN(len(t.order))
 	for i := range t.order {
 		id := t.order[(start+i)%len(t.order)]
 		if p := t.parts[id]; !p.sent && !t.dead() {
-			t.prepare(w, id, p)
+			t.prepare(m, id, p)
 			return false
 		}
 	}
-	return t.decide(w)
+	return t.decide(m)
 }
 
-func (t *modelTxn) begin(w *model) {
+func (t *modelTxn) begin(m *model) {
 	t.attempt.Number++
-	t.attempt.TS = w.now()
+	t.attempt.TS = m.now()
 	t.parts = map[txn.ShardID]*modelPart{}
 	for _, id := range t.order {
 		t.parts[id] = &modelPart{}
@@ -405,19 +405,19 @@ func (t *modelTxn) part(id txn.ShardID) *txn.Transaction {
 	return part
 }
 
-func (t *modelTxn) prepare(w *model, id txn.ShardID, p *modelPart) {
-	s, part, onePhase := w.shards[id], t.part(id), len(t.order) == 1
+func (t *modelTxn) prepare(m *model, id txn.ShardID, p *modelPart) {
+	s, part, onePhase := m.shards[id], t.part(id), len(t.order) == 1
 	p.sent = true
 	verdict, admitted := s.primary.Admit(part, onePhase)
 	if !admitted {
 		p.answered, p.verdict = true, verdict
 		return
 	}
-	lead := s.primary.Term()
+	term := s.primary.Term()
 	attempt := t.attempt
 	s.primary.SetProposedOp(s.Applied() + txn.OpNumber(len(s.queue)+len(s.delayed)+1))
 	s.delayed = append(s.delayed, modelOperation{operation: s.primary.Operation(), applied: func(r Result) {
-		s.primary.RemoveInFlight(lead, attempt)
+		s.primary.RemoveInFlight(term, attempt)
 		p.answered, p.verdict = true, r.Verdict
 	}})
 }
@@ -432,9 +432,9 @@ func (t *modelTxn) dead() bool {
 	return false
 }
 
-func (t *modelTxn) decide(w *model) bool {
+func (t *modelTxn) decide(m *model) bool {
 	if t.dead() {
-		return t.abort(w)
+		return t.abort(m)
 	}
 	for _, id := range t.order {
 		if !t.parts[id].answered {
@@ -443,31 +443,31 @@ func (t *modelTxn) decide(w *model) bool {
 	}
 	for _, id := range t.order {
 		if len(t.order) > 1 {
-			t.sendDecision(w, id, CommitTxn{t.attempt})
+			t.sendDecision(m, id, CommitTxn{t.attempt})
 		}
 	}
-	w.done = append(w.done, t)
+	m.done = append(m.done, t)
 	return true
 }
 
-func (t *modelTxn) sendDecision(w *model, id txn.ShardID, o Operation) {
-	if p := t.parts[id]; !p.told {
-		p.told = true
-		if commit, ok := o.(CommitTxn); ok && w.newest {
-			w.shards[id].primary.AddPendingCommit(commit.Attempt)
+func (t *modelTxn) sendDecision(m *model, id txn.ShardID, o Operation) {
+	if p := t.parts[id]; !p.notified {
+		p.notified = true
+		if commit, ok := o.(CommitTxn); ok && m.newest {
+			m.shards[id].primary.AddPendingCommit(commit.Attempt)
 		}
-		w.shards[id].delayed = append(w.shards[id].delayed, modelOperation{operation: o})
+		m.shards[id].delayed = append(m.shards[id].delayed, modelOperation{operation: o})
 	}
 }
 
 // abort sends an abort to all participants that may have prepared an aborted attempt, or may still do so. The next
 // attempt need not wait for that.
-func (t *modelTxn) abort(w *model) bool {
+func (t *modelTxn) abort(m *model) bool {
 	retime := t.attempt.Number < 4
 	for _, id := range t.order {
 		p := t.parts[id]
 		if p.sent && (!p.answered || p.verdict.Status == txn.StatusPrepared) {
-			t.sendDecision(w, id, AbortTxn{t.attempt})
+			t.sendDecision(m, id, AbortTxn{t.attempt})
 		}
 		retime = retime && (!p.answered || p.verdict.Status == txn.StatusPrepared || p.verdict.Reason.Retimeable())
 	}
@@ -477,36 +477,36 @@ func (t *modelTxn) abort(w *model) bool {
 
 // atomicOpsModel is a newestFormatModel with atomic operations, TTLs, and conditions in place of some reads.
 func atomicOpsModel(t testing.TB, seed uint64, omitted ...omit.Rule) *model {
-	w := newModel(t, seed, omitted...)
-	w.newest, w.atomicOps = true, true
+	m := newModel(t, seed, omitted...)
+	m.newest, m.atomicOps = true, true
 	for _, id := range []txn.ShardID{1, 2} {
-		w.shards[id].upgraded(w.now())
+		m.shards[id].upgraded(m.now())
 	}
-	for _, actor := range w.actors {
+	for _, actor := range m.actors {
 		if t, ok := actor.(*modelTxn); ok {
 			for _, oid := range t.writes {
-				t.writeKinds[oid] = w.someWrite(t, oid)
+				t.writeKinds[oid] = m.someWrite(t, oid)
 			}
 		}
 	}
-	return w
+	return m
 }
 
-func (w *model) someWrite(t *modelTxn, oid string) txn.WriteEntry {
-	write := txn.WriteEntry{OID: oid, Kind: txn.Put + txn.WriteKind(w.random.IntN(7)), Value: fmt.Append(nil, t.attempt.ID.Sequence)}
+func (m *model) someWrite(t *modelTxn, oid string) txn.WriteEntry {
+	write := txn.WriteEntry{OID: oid, Kind: txn.Put + txn.WriteKind(m.random.IntN(7)), Value: fmt.Append(nil, t.attempt.ID.Sequence)}
 	switch write.Kind {
 	case txn.Delete:
 		write.Value = nil
 	case txn.Put, txn.SetIfAbsent:
-		write.Lasts = uint64(w.random.IntN(12)) // 0: it does not expire
+		write.Lasts = uint64(m.random.IntN(12)) // 0: it does not expire
 	default:
 	}
 	return write
 }
 
 // readOrAddCondition reads a key, or adds a condition on its value for the primary to validate.
-func (t *modelTxn) readOrAddCondition(w *model, oid string) bool {
-	s := w.shards[shardOf(oid)]
+func (t *modelTxn) readOrAddCondition(m *model, oid string) bool {
+	s := m.shards[shardOf(oid)]
 	value := s.Read(oid)
 	if s.primary.Serving() {
 		if len(s.primary.Undecided([]string{oid})) > 0 {
@@ -515,14 +515,14 @@ func (t *modelTxn) readOrAddCondition(w *model, oid string) bool {
 		value = s.primary.Read(oid)
 	}
 	t.values[oid], t.seen[oid] = value, txn.ReadEntry{OID: oid, Print: value.Print, Printed: true}
-	if w.chance(20) {
+	if m.chance(20) {
 		t.seen[oid] = txn.ReadEntry{}
 	}
 	return false
 }
 
 // checkValues is like checkHistory, but compares values instead of version timestamps.
-func (w *model) checkValues() string {
+func (m *model) checkValues() string {
 	type object struct {
 		text    string
 		expires txn.Timestamp
@@ -534,7 +534,7 @@ func (w *model) checkValues() string {
 		}
 		return "-"
 	}
-	views := slices.Clone(w.views)
+	views := slices.Clone(m.views)
 	slices.SortFunc(views, func(a, b *modelView) int { return int(a.at) - int(b.at) })
 	look := func(before txn.Timestamp) string {
 		for ; len(views) > 0 && views[0].at < before; views = views[1:] {
@@ -546,7 +546,7 @@ func (w *model) checkValues() string {
 		}
 		return ""
 	}
-	for _, t := range w.done {
+	for _, t := range m.done {
 		ts := t.attempt.TS
 		if wrong := look(ts); wrong != "" {
 			return wrong
@@ -584,17 +584,17 @@ func TestRandomHistoriesWithAtomicOps(t *testing.T) {
 	commits := 0
 	seeds := testutil.Size(600, 6_000)
 	for seed := range uint64(seeds) {
-		w := atomicOpsModel(t, seed)
-		require.Empty(t, w.run(), "seed %d", seed)
-		require.Zero(t, w.broken, "seed %d", seed)
+		m := atomicOpsModel(t, seed)
+		require.Empty(t, m.run(), "seed %d", seed)
+		require.Zero(t, m.broken, "seed %d", seed)
 		for _, id := range []txn.ShardID{1, 2} {
-			check(t, w.shards[id].State)
-			checkPrimary(t, w.shards[id].primary)
-			restored := restore(t, w.shards[id].State)
+			check(t, m.shards[id].State)
+			checkPrimary(t, m.shards[id].primary)
+			restored := restore(t, m.shards[id].State)
 			check(t, restored)
-			require.Equal(t, w.shards[id].Hash(), restored.Hash())
+			require.Equal(t, m.shards[id].Hash(), restored.Hash())
 		}
-		commits += len(w.done)
+		commits += len(m.done)
 	}
 	t.Logf("%d commits", commits)
 	require.Greater(t, commits, seeds)

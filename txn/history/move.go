@@ -234,13 +234,13 @@ func (s *versionStore) importVersions(op txn.OpNumber, object Object) {
 }
 
 // asWrite returns the Put or Delete at ts that results in this state.
-func (c keyState) asWrite(ts txn.Timestamp) Version {
-	if !c.present {
+func (k keyState) asWrite(ts txn.Timestamp) Version {
+	if !k.present {
 		return Version{TS: ts, Kind: txn.Delete}
 	}
-	w := Version{TS: ts, Kind: txn.Put, Value: slices.Clip(c.value), Expires: c.expires}
-	if c.fingerprint != txn.WriteFingerprint(ts) {
-		w.Print = c.fingerprint
+	w := Version{TS: ts, Kind: txn.Put, Value: slices.Clip(k.value), Expires: k.expires}
+	if k.fingerprint != txn.WriteFingerprint(ts) {
+		w.Print = k.fingerprint
 	}
 	return w
 }

@@ -32,18 +32,18 @@ func movable(t testing.TB, options Options, slots []uint16) *shard {
 	require.NoError(t, err)
 	primary, err := NewPrimary(state, PrimaryOptions{Omit: options.Omit})
 	require.NoError(t, err)
-	f := &shard{State: state, primary: primary, t: t}
-	f.apply(BeginTerm{Number: 1, Floor: 1, Format: FormatMoves})
-	f.apply(AssignSlots{MapVersion: 1, Shard: options.Shard, Slots: slots})
-	f.primary.StartServing(1)
-	return f
+	s := &shard{State: state, primary: primary, t: t}
+	s.apply(BeginTerm{Number: 1, Floor: 1, Format: FormatMoves})
+	s.apply(AssignSlots{MapVersion: 1, Shard: options.Shard, Slots: slots})
+	s.primary.StartServing(1)
+	return s
 }
 
 // movingAll prepares a move of all slots from a new shard, with the options of f, to an empty one.
-func movingAll(f *shard) *transfer {
-	source, target := f.options, f.options
+func movingAll(s *shard) *transfer {
+	source, target := s.options, s.options
 	target.Shard = 2
-	return newTransfer(movable(f.t, source, allSlots()), movable(f.t, target, nil), 1, allSlots())
+	return newTransfer(movable(s.t, source, allSlots()), movable(s.t, target, nil), 1, allSlots())
 }
 
 func newTransfer(source, target *shard, number uint64, part []uint16) *transfer {
@@ -67,9 +67,9 @@ func (m *transfer) copyPage() error {
 	return err
 }
 
-func (f *shard) reassignTo(number uint64, final bool, floor txn.Timestamp, slots []uint16) {
-	f.apply(BeginTerm{Number: f.Term() + 1, Floor: floor, Reassign: &Reassignment{Move: number, Final: final, Slots: slots}})
-	f.primary.StartServing(f.Term())
+func (s *shard) reassignTo(number uint64, final bool, floor txn.Timestamp, slots []uint16) {
+	s.apply(BeginTerm{Number: s.Term() + 1, Floor: floor, Reassign: &Reassignment{Move: number, Final: final, Slots: slots}})
+	s.primary.StartServing(s.Term())
 }
 
 func (m *transfer) release(floor txn.Timestamp) {
@@ -86,9 +86,9 @@ func (m *transfer) take(floor txn.Timestamp) {
 	m.target.reassignTo(m.number, true, floor, slices.Sorted(slices.Values(slices.Concat(m.target.slots, m.part))))
 }
 
-func (f *shard) dropAll(number uint64) {
-	for !f.InMove(number, MoveSettled) {
-		f.apply(f.NextDrop(number, 100))
+func (s *shard) dropAll(number uint64) {
+	for !s.InMove(number, MoveSettled) {
+		s.apply(s.NextDrop(number, 100))
 	}
 }
 
@@ -102,9 +102,9 @@ func (m *transfer) finish(floor txn.Timestamp) {
 	m.source.dropAll(m.number)
 }
 
-func (f *shard) keys() string {
+func (s *shard) keys() string {
 	var keys []string
-	for _, found := range f.primary.PageAt(Scan{At: latest - 1, Bytes: 1 << 20}).Found {
+	for _, found := range s.primary.PageAt(Scan{At: latest - 1, Bytes: 1 << 20}).Found {
 		keys = append(keys, found.OID)
 	}
 	return "[" + strings.Join(keys, " ") + "]"
@@ -115,20 +115,20 @@ func millis(n uint64) txn.Timestamp { return txn.TimestampAt(n) }
 func exportRules() []ruleTest {
 	return []ruleTest{{
 		rule: RuleExportOwnKeys, name: "an export from a replica that does not have the part yet",
-		run: func(f *shard) string {
-			m := movingAll(f)
-			m.source = movable(f.t, f.options, nil)
+		run: func(s *shard) string {
+			m := movingAll(s)
+			m.source = movable(s.t, s.options, nil)
 			return fmt.Sprint(m.copyPage())
 		},
 		with: ErrNotSource.Error(), without: "<nil>",
 	}, {
 		rule: RuleExportResolved, name: "a transaction that is prepared at the cut",
-		run: func(f *shard) string {
-			m := movingAll(f)
+		run: func(s *shard) string {
+			m := movingAll(s)
 			b := m.source.txn(1, 10, 1, 3).put("x", "1")
 			m.source.apply(PrepareTxn{Lead: 1, Txn: b.Transaction, Decided: true})
 			m.release(20)
-			require.NoError(f.t, m.copyPage())
+			require.NoError(s.t, m.copyPage())
 			m.source.commitTxn(b)
 			m.finish(30)
 			return m.target.value("x")
@@ -136,11 +136,11 @@ func exportRules() []ruleTest {
 		with: "1", without: "-",
 	}, {
 		rule: RuleExportRetained, name: "a delete that is compacted between two pages",
-		run: func(f *shard) string {
-			m := movingAll(f)
+		run: func(s *shard) string {
+			m := movingAll(s)
 			m.source.logged(m.source.txn(1, 5).put("x", "1"))
 			m.source.advance(6, 0, 0)
-			require.NoError(f.t, m.copyPage())
+			require.NoError(s.t, m.copyPage())
 			m.source.logged(m.source.txn(2, 10).del("x"))
 			m.source.advance(11, 11, 0)
 			if err := m.copyPage(); err != nil {
@@ -152,14 +152,14 @@ func exportRules() []ruleTest {
 		with: "cancelled", without: "1",
 	}, {
 		rule: RuleRepeatKeyState, name: "a key is deleted and compacted between two of its pages",
-		run: func(f *shard) string {
-			m := movingAll(f)
+		run: func(s *shard) string {
+			m := movingAll(s)
 			m.source.logged(m.source.txn(1, 5).put("x", "1"))
 			m.source.logged(m.source.txn(2, 6).put("x", "2"))
 			m.source.logged(m.source.txn(3, 7).del("x"))
 			m.source.advance(8, 0, 0)
 			m.bytes = 1
-			require.NoError(f.t, m.copyPage())
+			require.NoError(s.t, m.copyPage())
 			m.source.advance(8, 8, 0)
 			m.finish(20)
 			return m.target.value("x")
@@ -171,12 +171,12 @@ func exportRules() []ruleTest {
 func importRules() []ruleTest {
 	return []ruleTest{{
 		rule: RuleImportInOrder, name: "a page that follows a lost one",
-		run: func(f *shard) string {
-			m := movingAll(f)
+		run: func(s *shard) string {
+			m := movingAll(s)
 			m.source.logged(m.source.txn(1, 5).put("x", "1"))
 			m.source.advance(6, 0, 0)
 			lost, err := m.export()
-			require.NoError(f.t, err)
+			require.NoError(s.t, err)
 			m.target.apply(Import{Move: 1, From: lost.To, To: lost.To})
 			m.finish(20)
 			return m.target.value("x")
@@ -184,11 +184,11 @@ func importRules() []ruleTest {
 		with: "1", without: "-",
 	}, {
 		rule: RuleCompactCompleteCopy, name: "an append to a value that the target has seen expire",
-		run: func(f *shard) string {
-			m := movingAll(f)
+		run: func(s *shard) string {
+			m := movingAll(s)
 			m.source.logged(m.source.txn(1, millis(5)).putWithTTL("x", "a", 5))
 			m.source.advance(millis(6), 0, 0)
-			require.NoError(f.t, m.copyPage())
+			require.NoError(s.t, m.copyPage())
 			m.source.logged(m.source.txn(2, millis(8)).atomicOp(txn.Append, "x", "b"))
 			m.target.advance(millis(12), millis(12), 0)
 			m.finish(millis(20))
@@ -201,18 +201,18 @@ func importRules() []ruleTest {
 func handoverRules() []ruleTest {
 	return []ruleTest{{
 		rule: RuleHideUnserved, name: "a scan of the target during the copy",
-		run: func(f *shard) string {
-			m := movingAll(f)
+		run: func(s *shard) string {
+			m := movingAll(s)
 			m.source.logged(m.source.txn(1, 5).put("x", "1"))
 			m.source.advance(6, 0, 0)
-			require.NoError(f.t, m.copyPage())
+			require.NoError(s.t, m.copyPage())
 			return m.source.keys() + m.target.keys()
 		},
 		with: "[x][]", without: "[x][x]",
 	}, {
 		rule: RuleRangeShare, name: "a range that was scanned before it moved",
-		run: func(f *shard) string {
-			m := movingAll(f)
+		run: func(s *shard) string {
+			m := movingAll(s)
 			m.finish(5)
 			m.target.logged(m.target.txn(1, 10).put("x", "phantom"))
 			b := m.source.txn(2, 20)
@@ -223,8 +223,8 @@ func handoverRules() []ruleTest {
 		with: "false wrong shard", without: "true none",
 	}, {
 		rule: RuleMoveNumber, name: "a release after the cancellation",
-		run: func(f *shard) string {
-			m := movingAll(f)
+		run: func(s *shard) string {
+			m := movingAll(s)
 			m.source.dropAll(1)
 			m.release(10)
 			return fmt.Sprint("x is served: ", m.source.Owns("x"))
@@ -232,8 +232,8 @@ func handoverRules() []ruleTest {
 		with: "x is served: true", without: "x is served: false",
 	}, {
 		rule: RuleCutAboveWrites, name: "a write above the floor of the release",
-		run: func(f *shard) string {
-			m := movingAll(f)
+		run: func(s *shard) string {
+			m := movingAll(s)
 			m.source.logged(m.source.txn(1, 25).put("x", "1"))
 			m.finish(20)
 			return m.target.value("x")
@@ -241,8 +241,8 @@ func handoverRules() []ruleTest {
 		with: "1", without: "-",
 	}, {
 		rule: RuleFloorAboveCopy, name: "a write below the source's threshold",
-		run: func(f *shard) string {
-			m := movingAll(f)
+		run: func(s *shard) string {
+			m := movingAll(s)
 			m.source.advance(25, 0, 0) // a watch has passed it
 			m.finish(20)
 			return m.target.admitAndApply(m.target.txn(1, 22).put("x", "1"))
@@ -250,8 +250,8 @@ func handoverRules() []ruleTest {
 		with: "refused: too old", without: "committed",
 	}, {
 		rule: RuleImportHorizon, name: "a snapshot below the source's horizon",
-		run: func(f *shard) string {
-			m := movingAll(f)
+		run: func(s *shard) string {
+			m := movingAll(s)
 			m.source.logged(m.source.txn(1, 5).put("x", "old"))
 			m.source.logged(m.source.txn(2, 15).put("x", "new"))
 			m.source.advance(16, 16, 0)
@@ -264,16 +264,16 @@ func handoverRules() []ruleTest {
 
 func dropRules() []ruleTest {
 	// latePage applies a page between the choice of a Drop and its application, and returns the versions that remain.
-	latePage := func(earlierPages int) func(f *shard) string {
-		return func(f *shard) string {
-			m := movingAll(f)
+	latePage := func(earlierPages int) func(s *shard) string {
+		return func(s *shard) string {
+			m := movingAll(s)
 			for range earlierPages {
-				require.NoError(f.t, m.copyPage())
+				require.NoError(s.t, m.copyPage())
 			}
 			m.source.logged(m.source.txn(1, 5).put("x", "1"))
 			m.source.advance(6, 0, 0)
 			drop := m.target.NextDrop(1, 100)
-			require.NoError(f.t, m.copyPage())
+			require.NoError(s.t, m.copyPage())
 			m.target.apply(drop)
 			m.target.dropAll(1)
 			return fmt.Sprint(m.target.Counters().Versions)
@@ -284,28 +284,28 @@ func dropRules() []ruleTest {
 		{rule: RuleDropAfterImport, name: "a later page overtakes a drop", run: latePage(1), with: "0", without: "1"},
 		{
 			rule: RuleJournalDrops, name: "a checkpoint after a drop",
-			run: func(f *shard) string {
-				m, storage := movingAll(f), &fileStorage{}
+			run: func(s *shard) string {
+				m, storage := movingAll(s), &fileStorage{}
 				m.source.logged(m.source.txn(1, 5).put("x", "1"))
-				storage.checkpoint(f.t, m.source.State)
+				storage.checkpoint(s.t, m.source.State)
 				m.finish(10)
-				storage.checkpoint(f.t, m.source.State)
+				storage.checkpoint(s.t, m.source.State)
 				return storage.compare(m.source)
 			},
 			with: "equal", without: "different",
 		},
 		{
 			rule: RuleDropOnlyOlder, name: "a key returns, and enters the base file before its drop is obsolete",
-			run: func(f *shard) string {
-				m, storage := movingAll(f), &fileStorage{}
+			run: func(s *shard) string {
+				m, storage := movingAll(s), &fileStorage{}
 				m.source.logged(m.source.txn(1, 4).put("y", strings.Repeat("y", 500)))
-				storage.checkpoint(f.t, m.source.State)
+				storage.checkpoint(s.t, m.source.State)
 				m.source.logged(m.source.txn(2, 5).put("x", "1").del("y"))
 				m.source.logged(m.source.txn(3, 9).put("x", "2"))
 				m.finish(10)
 				m.back().finish(20)
 				m.source.advance(21, 6, 0)
-				storage.checkpoint(f.t, m.source.State)
+				storage.checkpoint(s.t, m.source.State)
 				return storage.compare(m.source)
 			},
 			with: "equal", without: "different",
@@ -335,14 +335,14 @@ func (m *moveModel) fresh() txn.Timestamp {
 func (m *moveModel) write() {
 	t := m.transaction(m.reference, 1, 2)
 	t.Writes, t.TS = t.Writes[:1], millis(m.now).Before(uint64(m.IntN(5)))+txn.Timestamp(m.txns)
-	for _, f := range m.shards {
-		if !f.Owns(t.Writes[0].OID) || f.tooOld(t.TS) {
+	for _, s := range m.shards {
+		if !s.Owns(t.Writes[0].OID) || s.tooOld(t.TS) {
 			continue
 		}
-		f.apply(PrepareTxn{Lead: f.Term(), Txn: t, Decided: true, After: f.commits})
+		s.apply(PrepareTxn{Lead: s.Term(), Txn: t, Decided: true, After: s.commits})
 		m.reference.apply(PrepareTxn{Lead: 1, Txn: t, Decided: true})
 		m.undecided = append(m.undecided, func() {
-			f.apply(CommitTxn{t.Attempt})
+			s.apply(CommitTxn{t.Attempt})
 			m.reference.apply(CommitTxn{t.Attempt})
 		})
 	}
@@ -390,25 +390,25 @@ func (m *moveModel) advanceMove() {
 // compare checks all reads and changes that the shards can still serve.
 func (m *moveModel) compare() {
 	m.decide(0)
-	for _, f := range m.shards {
-		check(m.t, f.State)
-		for ts := f.OldestReadable(); ts <= millis(m.now+40); ts = max(ts, millis(m.now).Before(90)) + millis(3) {
+	for _, s := range m.shards {
+		check(m.t, s.State)
+		for ts := s.OldestReadable(); ts <= millis(m.now+40); ts = max(ts, millis(m.now).Before(90)) + millis(3) {
 			var want []Found
 			for _, found := range m.reference.primary.PageAt(Scan{At: ts, Bytes: 1 << 30}).Found {
-				if f.Owns(found.OID) {
+				if s.Owns(found.OID) {
 					want = append(want, found)
 				}
 			}
-			require.Equal(m.t, describeFound(want), describeFound(f.primary.PageAt(Scan{At: ts, Bytes: 1 << 30}).Found), "at %d", ts)
+			require.Equal(m.t, describeFound(want), describeFound(s.primary.PageAt(Scan{At: ts, Bytes: 1 << 30}).Found), "at %d", ts)
 		}
-		watch := Watch{After: f.OldestReadable(), Ranges: []txn.Range{{}}, Bytes: 1 << 30}
-		got, err := f.Changes(watch)
+		watch := Watch{After: s.OldestReadable(), Ranges: []txn.Range{{}}, Bytes: 1 << 30}
+		got, err := s.Changes(watch)
 		require.NoError(m.t, err)
 		m.reference.threshold = got.Mark
 		want, err := m.reference.Changes(watch)
 		m.reference.threshold = 0
 		require.NoError(m.t, err)
-		want.Found = slices.DeleteFunc(want.Found, func(c Change) bool { return !f.Owns(c.OID) })
+		want.Found = slices.DeleteFunc(want.Found, func(c Change) bool { return !s.Owns(c.OID) })
 		require.True(m.t, slices.EqualFunc(want.Found, got.Found, func(a, b Change) bool {
 			return a.Expired == b.Expired && describeFound([]Found{a.Found}) == describeFound([]Found{b.Found})
 		}), "want %v, got %v", want.Found, got.Found)
@@ -424,14 +424,14 @@ func describeFound(all []Found) (text string) {
 
 // restart replaces a shard by its restored checkpoint, or only compares the two.
 func (m *moveModel) restart(i int) {
-	f := m.shards[i]
-	m.storages[i].checkpoint(m.t, f.State)
-	restored, err := m.storages[i].restore(f.options)
+	s := m.shards[i]
+	m.storages[i].checkpoint(m.t, s.State)
+	restored, err := m.storages[i].restore(s.options)
 	require.NoError(m.t, err)
-	require.Equal(m.t, f.Hash(), restored.Hash())
+	require.Equal(m.t, s.Hash(), restored.Hash())
 	if m.IntN(3) == 0 {
-		f.State = restored
-		f.primary, err = NewPrimary(restored, PrimaryOptions{})
+		s.State = restored
+		s.primary, err = NewPrimary(restored, PrimaryOptions{})
 		require.NoError(m.t, err)
 	}
 }
@@ -478,17 +478,17 @@ func TestMalformedImportsHaveNoEffect(t *testing.T) {
 		"an add that is no sum":  {OID: "x", Versions: []Version{{TS: 1, Kind: txn.Add, Value: []byte("v")}}},
 		"an expiry before a put": {OID: "x", Versions: []Version{{TS: 5, Kind: txn.Put, Expires: 4}}},
 	} {
-		f := movable(t, Options{Shard: 1, SlotOf: slotOf}, []uint16{slotOf("served")})
-		require.False(t, f.apply(Import{Move: 1, To: CopyPosition{UpTo: 10}, Objects: []Object{object}}).TookEffect, name)
-		require.EqualValues(t, 1, f.Counters().InvariantBreaks, name)
+		s := movable(t, Options{Shard: 1, SlotOf: slotOf}, []uint16{slotOf("served")})
+		require.False(t, s.apply(Import{Move: 1, To: CopyPosition{UpTo: 10}, Objects: []Object{object}}).TookEffect, name)
+		require.EqualValues(t, 1, s.Counters().InvariantBreaks, name)
 	}
 }
 
 func TestOlderFormatsHaveNoMoves(t *testing.T) {
-	f := newShard(t).upgraded(2)
-	require.False(t, f.apply(Import{Move: 1, To: CopyPosition{UpTo: 10}}).TookEffect)
-	require.False(t, f.apply(Drop{Move: 1, Last: true}).TookEffect)
-	f.reassignTo(1, false, 3, nil)
-	require.Equal(t, Move{}, f.Move())
-	require.Equal(t, new(placement.Plan).Share(allSlots()), f.Share())
+	s := newShard(t).upgraded(2)
+	require.False(t, s.apply(Import{Move: 1, To: CopyPosition{UpTo: 10}}).TookEffect)
+	require.False(t, s.apply(Drop{Move: 1, Last: true}).TookEffect)
+	s.reassignTo(1, false, 3, nil)
+	require.Equal(t, Move{}, s.Move())
+	require.Equal(t, new(placement.Plan).Share(allSlots()), s.Share())
 }

@@ -135,9 +135,9 @@ func (o PrimaryOptions) withDefaults() PrimaryOptions {
 	return o
 }
 
-func orDefault(value, otherwise int) int {
+func orDefault(value, fallback int) int {
 	if value == 0 {
-		return otherwise
+		return fallback
 	}
 	return value
 }

@@ -117,8 +117,8 @@ func (p *Primary) ReadTimestampCount() int { return p.keyReads.byTS.len() }
 // order. A snapshot read at r must wait for them.
 func (p *Primary) BlockersAt(oids []string, r txn.Timestamp) []txn.Attempt {
 	var blockers []txn.Attempt
-	note := func(m *pendingTxn) bool {
-		blockers = append(blockers, m.txn.Attempt)
+	note := func(pending *pendingTxn) bool {
+		blockers = append(blockers, pending.txn.Attempt)
 		return true
 	}
 	for _, oid := range oids {

@@ -9,23 +9,23 @@ import (
 )
 
 func TestPrimaryServesOnlyInItsTerm(t *testing.T) {
-	f := newShard(t)
-	require.True(t, f.primary.Serving())
-	require.Equal(t, uint64(1), f.primary.Term())
-	f.primary.StopServing()
-	require.False(t, f.primary.Serving())
-	require.Zero(t, f.primary.Term())
-	v, passed := f.admit(f.txn(1, 10).put("x", "1"))
+	s := newShard(t)
+	require.True(t, s.primary.Serving())
+	require.Equal(t, uint64(1), s.primary.Term())
+	s.primary.StopServing()
+	require.False(t, s.primary.Serving())
+	require.Zero(t, s.primary.Term())
+	v, passed := s.admit(s.txn(1, 10).put("x", "1"))
 	require.False(t, passed)
 	require.Equal(t, "refused: other lead", describe(v))
-	require.False(t, f.primary.StartServing(0))
-	require.False(t, f.primary.StartServing(2))
-	require.True(t, f.primary.StartServing(1))
-	f.apply(BeginTerm{Number: 2, View: 2, Floor: 5}) // another primary's
-	require.False(t, f.primary.Serving())
-	_, passed = f.admit(f.txn(1, 10).put("x", "1"))
+	require.False(t, s.primary.StartServing(0))
+	require.False(t, s.primary.StartServing(2))
+	require.True(t, s.primary.StartServing(1))
+	s.apply(BeginTerm{Number: 2, View: 2, Floor: 5}) // another primary's
+	require.False(t, s.primary.Serving())
+	_, passed = s.admit(s.txn(1, 10).put("x", "1"))
 	require.False(t, passed)
-	_, passed = f.primary.Admit(nil, false)
+	_, passed = s.primary.Admit(nil, false)
 	require.False(t, passed)
 	empty, err := New(Options{Shard: 1, SlotOf: slotOf})
 	require.NoError(t, err)
@@ -37,136 +37,136 @@ func TestPrimaryServesOnlyInItsTerm(t *testing.T) {
 
 // TestCopiesInFlight: each admitted copy stays in flight until it is removed with its own term.
 func TestCopiesInFlight(t *testing.T) {
-	f := newShard(t)
-	b := f.txn(1, 10, 1, 2).read("r").put("x", "1")
+	s := newShard(t)
+	b := s.txn(1, 10, 1, 2).read("r").put("x", "1")
 	for range 2 {
-		_, passed := f.admit(b)
+		_, passed := s.admit(b)
 		require.True(t, passed)
 	}
-	require.Equal(t, 2, f.primary.InFlight())
-	require.Equal(t, []txn.Attempt{b.Attempt}, f.primary.Blockers([]string{"x", "x"}), "named once")
-	f.prepared(b)
-	f.abortTxn(b)
-	f.primary.RemoveInFlight(1, b.Attempt)
-	require.Equal(t, []txn.Attempt{b.Attempt}, f.primary.Blockers([]string{"x"}), "a copy is still in flight")
-	f.primary.RemoveInFlight(1, b.Attempt)
-	require.Empty(t, f.primary.Blockers([]string{"x"}))
-	f.primary.RemoveInFlight(1, b.Attempt) // once too often
-	checkPrimary(t, f.primary)
+	require.Equal(t, 2, s.primary.InFlight())
+	require.Equal(t, []txn.Attempt{b.Attempt}, s.primary.Blockers([]string{"x", "x"}), "named once")
+	s.prepared(b)
+	s.abortTxn(b)
+	s.primary.RemoveInFlight(1, b.Attempt)
+	require.Equal(t, []txn.Attempt{b.Attempt}, s.primary.Blockers([]string{"x"}), "a copy is still in flight")
+	s.primary.RemoveInFlight(1, b.Attempt)
+	require.Empty(t, s.primary.Blockers([]string{"x"}))
+	s.primary.RemoveInFlight(1, b.Attempt) // once too often
+	checkPrimary(t, s.primary)
 
 	// A copy from an earlier term does not remove anything from the current list.
 	again := b.nextAttempt(60)
-	_, passed := f.admit(again)
+	_, passed := s.admit(again)
 	require.True(t, passed)
-	f.beginTerm(2, 50)
-	require.Zero(t, f.primary.InFlight())
-	_, passed = f.admit(again)
+	s.beginTerm(2, 50)
+	require.Zero(t, s.primary.InFlight())
+	_, passed = s.admit(again)
 	require.True(t, passed)
-	f.primary.RemoveInFlight(1, again.Attempt)
-	require.Equal(t, 1, f.primary.InFlight())
-	f.primary.RemoveInFlight(2, again.Attempt)
-	require.Zero(t, f.primary.InFlight())
-	checkPrimary(t, f.primary)
+	s.primary.RemoveInFlight(1, again.Attempt)
+	require.Equal(t, 1, s.primary.InFlight())
+	s.primary.RemoveInFlight(2, again.Attempt)
+	require.Zero(t, s.primary.InFlight())
+	checkPrimary(t, s.primary)
 }
 
 // TestInFlightCountsAsPrepared: admission treats in-flight transactions as prepared.
 func TestInFlightCountsAsPrepared(t *testing.T) {
-	f := newShard(t)
-	flying := f.txn(1, 20, 1, 2).read("r").put("w", "1")
-	_, passed := f.admit(flying)
+	s := newShard(t)
+	inFlight := s.txn(1, 20, 1, 2).read("r").put("w", "1")
+	_, passed := s.admit(inFlight)
 	require.True(t, passed)
 	for want, b := range map[string]*txnBuilder{
-		"refused: conflict with prepared": f.txn(2, 30).read("w"),
-		"refused: read by later":          f.txn(3, 10).put("r", "1"),
-		"refused: needs newer timestamp":  f.txn(4, 20).put("other", "1"),
+		"refused: conflict with prepared": s.txn(2, 30).read("w"),
+		"refused: read by later":          s.txn(3, 10).put("r", "1"),
+		"refused: needs newer timestamp":  s.txn(4, 20).put("other", "1"),
 	} {
-		v, passed := f.admit(b)
+		v, passed := s.admit(b)
 		require.False(t, passed)
 		require.Equal(t, want, describe(v))
-		require.Equal(t, flying.Attempt, v.Other)
+		require.Equal(t, inFlight.Attempt, v.Other)
 		require.Zero(t, v.Op)
 	}
-	_, passed = f.admit(f.txn(5, 10).read("w").put("w", "earlier, and blind to nothing"))
+	_, passed = s.admit(s.txn(5, 10).read("w").put("w", "earlier, and blind to nothing"))
 	require.True(t, passed)
 }
 
 func TestInFlightIsBounded(t *testing.T) {
-	f := newShard(t)
-	primary, err := NewPrimary(f.State, PrimaryOptions{InFlightMax: 2})
+	s := newShard(t)
+	primary, err := NewPrimary(s.State, PrimaryOptions{InFlightMax: 2})
 	require.NoError(t, err)
-	f.primary = primary
+	s.primary = primary
 	require.True(t, primary.StartServing(1))
 	for i := range 2 {
-		_, passed := f.admit(f.txn(i+1, txn.Timestamp(10+i)).put("x", "1"))
+		_, passed := s.admit(s.txn(i+1, txn.Timestamp(10+i)).put("x", "1"))
 		require.True(t, passed)
 	}
-	v, passed := f.admit(f.txn(3, 12).put("y", "1"))
+	v, passed := s.admit(s.txn(3, 12).put("y", "1"))
 	require.False(t, passed)
 	require.Equal(t, "refused: limit", describe(v))
-	primary.RemoveInFlight(1, f.txn(1, 10).Attempt)
-	_, passed = f.admit(f.txn(3, 12).put("y", "1"))
+	primary.RemoveInFlight(1, s.txn(1, 10).Attempt)
+	_, passed = s.admit(s.txn(3, 12).put("y", "1"))
 	require.True(t, passed)
 }
 
 func TestPrimaryReadTimestampsAreBounded(t *testing.T) {
-	f := newShard(t)
-	primary, err := NewPrimary(f.State, PrimaryOptions{SnapStampsMax: 2})
+	s := newShard(t)
+	primary, err := NewPrimary(s.State, PrimaryOptions{SnapStampsMax: 2})
 	require.NoError(t, err)
-	f.primary = primary
+	s.primary = primary
 	require.True(t, primary.StartServing(1))
 	primary.RecordSnapshotRead([]string{"a"}, 20)
 	primary.RecordSnapshotRead([]string{"b"}, 30)
 	primary.RecordSnapshotRead([]string{"c"}, 40)
 	checkPrimary(t, primary)
-	for number, b := range []*txnBuilder{f.txn(1, 20).put("a", "1"), f.txn(2, 19).put("never read", "1"), f.txn(3, 30).put("b", "1")} {
-		_, passed := f.admit(b)
+	for number, b := range []*txnBuilder{s.txn(1, 20).put("a", "1"), s.txn(2, 19).put("never read", "1"), s.txn(3, 30).put("b", "1")} {
+		_, passed := s.admit(b)
 		require.False(t, passed, "%d", number)
 	}
-	_, passed := f.admit(f.txn(4, 21).put("a", "1"))
+	_, passed := s.admit(s.txn(4, 21).put("a", "1"))
 	require.True(t, passed)
 }
 
 func TestWaits(t *testing.T) {
-	f := newShard(t)
-	first, second, third := f.txn(1, 10, 1, 2).put("a", "1"), f.txn(2, 20, 1, 2).put("b", "1"), f.txn(3, 30, 1, 2).put("c", "1")
-	f.prepared(first)
-	f.prepared(second)
-	_, passed := f.admit(third)
+	s := newShard(t)
+	first, second, third := s.txn(1, 10, 1, 2).put("a", "1"), s.txn(2, 20, 1, 2).put("b", "1"), s.txn(3, 30, 1, 2).put("c", "1")
+	s.prepared(first)
+	s.prepared(second)
+	_, passed := s.admit(third)
 	require.True(t, passed)
-	all := f.primary.Blockers([]string{"a", "b", "c"})
+	all := s.primary.Blockers([]string{"a", "b", "c"})
 	require.Equal(t, []txn.Attempt{first.Attempt, second.Attempt, third.Attempt}, all)
-	require.True(t, f.primary.Wait(9, all))
-	require.True(t, f.primary.Wait(8, all[:1]))
-	require.True(t, f.primary.Wait(7, all[1:2]))
-	require.True(t, f.primary.Wait(6, nil), "nothing to wait for")
-	require.False(t, f.primary.Wait(9, all), "it waits already")
-	require.Equal(t, []uint64{6}, f.primary.TakeReleased())
-	require.Equal(t, 3, f.primary.Waiting())
-	checkPrimary(t, f.primary)
+	require.True(t, s.primary.Wait(9, all))
+	require.True(t, s.primary.Wait(8, all[:1]))
+	require.True(t, s.primary.Wait(7, all[1:2]))
+	require.True(t, s.primary.Wait(6, nil), "nothing to wait for")
+	require.False(t, s.primary.Wait(9, all), "it waits already")
+	require.Equal(t, []uint64{6}, s.primary.TakeReleased())
+	require.Equal(t, 3, s.primary.Waiting())
+	checkPrimary(t, s.primary)
 
-	f.commitTxn(second)
-	f.abortTxn(first)
-	checkPrimary(t, f.primary)
-	require.Equal(t, []uint64{8, 7}, f.primary.TakeReleased(), "in order of arrival, not of the decisions")
-	require.Empty(t, f.primary.TakeReleased())
-	f.prepared(third)
-	f.primary.RemoveInFlight(1, third.Attempt)
-	require.Empty(t, f.primary.TakeReleased(), "prepared now")
-	require.Equal(t, "committed", describe(f.commitTxn(third)))
-	require.Equal(t, []uint64{9}, f.primary.TakeReleased())
-	require.True(t, f.primary.Wait(9, all), "all decided: released at once")
-	require.Equal(t, []uint64{9}, f.primary.TakeReleased())
-	require.Zero(t, f.primary.Waiting())
-	checkPrimary(t, f.primary)
+	s.commitTxn(second)
+	s.abortTxn(first)
+	checkPrimary(t, s.primary)
+	require.Equal(t, []uint64{8, 7}, s.primary.TakeReleased(), "in order of arrival, not of the decisions")
+	require.Empty(t, s.primary.TakeReleased())
+	s.prepared(third)
+	s.primary.RemoveInFlight(1, third.Attempt)
+	require.Empty(t, s.primary.TakeReleased(), "prepared now")
+	require.Equal(t, "committed", describe(s.commitTxn(third)))
+	require.Equal(t, []uint64{9}, s.primary.TakeReleased())
+	require.True(t, s.primary.Wait(9, all), "all decided: released at once")
+	require.Equal(t, []uint64{9}, s.primary.TakeReleased())
+	require.Zero(t, s.primary.Waiting())
+	checkPrimary(t, s.primary)
 }
 
 func TestWaitsEndWithTheTermOrWhenDropped(t *testing.T) {
-	f := newShard(t)
-	primary, err := NewPrimary(f.State, PrimaryOptions{WaitsMax: 3})
+	s := newShard(t)
+	primary, err := NewPrimary(s.State, PrimaryOptions{WaitsMax: 3})
 	require.NoError(t, err)
-	f.primary = primary
+	s.primary = primary
 	require.True(t, primary.StartServing(1))
-	blockers := []txn.Attempt{f.prepared(f.txn(1, 10, 1, 2).put("a", "1")).Attempt}
+	blockers := []txn.Attempt{s.prepared(s.txn(1, 10, 1, 2).put("a", "1")).Attempt}
 	for id := range uint64(3) {
 		require.True(t, primary.Wait(id, blockers))
 	}
@@ -195,25 +195,25 @@ func TestWaitsEndWithTheTermOrWhenDropped(t *testing.T) {
 func TestAdmitAgreesWithApply(t *testing.T) {
 	agreed := 0
 	for seed := range uint64(300) {
-		f := newShard(t)
+		s := newShard(t)
 		random := &source{data: randomBytes(seed, 900)}
 		for !random.done() {
-			o := random.plausibleOperation(f.State)
-			if lead, ok := o.(BeginTerm); ok {
-				lead.Format = 0 // from format 2 on, Apply does not validate
-				o = lead
+			o := random.plausibleOperation(s.State)
+			if term, ok := o.(BeginTerm); ok {
+				term.Format = 0 // from format 2 on, Apply does not validate
+				o = term
 			}
 			prepare, ok := o.(PrepareTxn)
-			if !ok || prepare.Lead != f.Term() || prepare.Txn == nil {
-				f.apply(o)
-				f.primary.StartServing(f.Term())
+			if !ok || prepare.Lead != s.Term() || prepare.Txn == nil {
+				s.apply(o)
+				s.primary.StartServing(s.Term())
 				continue
 			}
-			v, passed := f.primary.Admit(prepare.Txn, false)
-			r := f.apply(o)
-			f.primary.RemoveInFlight(f.primary.Term(), prepare.Txn.Attempt)
-			f.primary.TakeReleased()
-			checkPrimary(t, f.primary)
+			v, passed := s.primary.Admit(prepare.Txn, false)
+			r := s.apply(o)
+			s.primary.RemoveInFlight(s.primary.Term(), prepare.Txn.Attempt)
+			s.primary.TakeReleased()
+			checkPrimary(t, s.primary)
 			require.Equal(t, r.Verdict.Status == txn.StatusPrepared, passed || v.Status == txn.StatusPrepared, "%+v %+v", v, r.Verdict)
 			if !passed && !v.Logged() {
 				require.Equal(t, r.Verdict.Reason, v.Reason)

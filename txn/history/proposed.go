@@ -20,13 +20,13 @@ const latest = ^txn.Timestamp(0)
 
 // eachProposed calls fn for a key's writers in the proposed state, one line after the other, newest first. If fn
 // returns false, the rest of that line is skipped.
-func (u *keyAccess) eachProposed(fn func(*pendingTxn) bool) { u.eachWriter(isProposed, fn) }
+func (a *keyAccess) eachProposed(fn func(*pendingTxn) bool) { a.eachWriter(isProposed, fn) }
 
-func isProposed(m *pendingTxn) bool { return m.committing }
+func isProposed(pending *pendingTxn) bool { return pending.committing }
 
 // eachWriter is eachProposed for the writers that include selects.
-func (u *keyAccess) eachWriter(include, fn func(*pendingTxn) bool) {
-	for _, writers := range u.writers() {
+func (a *keyAccess) eachWriter(include, fn func(*pendingTxn) bool) {
+	for _, writers := range a.writers() {
 		for i := len(writers) - 1; i >= 0; i-- {
 			if include(writers[i]) && !fn(writers[i]) {
 				break
@@ -36,31 +36,31 @@ func (u *keyAccess) eachWriter(include, fn func(*pendingTxn) bool) {
 }
 
 // proposedBetween returns the newest proposed writer other than self with a timestamp in (above, below), or nil.
-func (u *keyAccess) proposedBetween(above, below txn.Timestamp, self txn.TxnID) (newest *pendingTxn) {
-	u.eachProposed(func(m *pendingTxn) bool {
-		if ts := m.txn.TS; ts > above && ts < below && m.txn.ID != self {
-			newest, above = m, ts
+func (a *keyAccess) proposedBetween(above, below txn.Timestamp, self txn.TxnID) (newest *pendingTxn) {
+	a.eachProposed(func(pending *pendingTxn) bool {
+		if ts := pending.txn.TS; ts > above && ts < below && pending.txn.ID != self {
+			newest, above = pending, ts
 		}
-		return m.txn.TS > above
+		return pending.txn.TS > above
 	})
 	return newest
 }
 
 // hasProposedAt reports whether a proposed writer has exactly this timestamp.
-func (u *keyAccess) hasProposedAt(ts txn.Timestamp) (found bool) {
-	u.eachProposed(func(m *pendingTxn) bool {
-		found = found || m.txn.TS == ts
-		return m.txn.TS > ts
+func (a *keyAccess) hasProposedAt(ts txn.Timestamp) (found bool) {
+	a.eachProposed(func(pending *pendingTxn) bool {
+		found = found || pending.txn.TS == ts
+		return pending.txn.TS > ts
 	})
 	return found
 }
 
 // writeOf returns the transaction's write to a key, which must be in its write set.
-func (m *pendingTxn) writeOf(oid string) Version {
-	writes := m.txn.Writes
+func (pending *pendingTxn) writeOf(oid string) Version {
+	writes := pending.txn.Writes
 	i, _ := slices.BinarySearchFunc(writes, oid, func(w txn.WriteEntry, oid string) int { return strings.Compare(w.OID, oid) })
 	w := &writes[i]
-	return Version{TS: m.txn.TS, Kind: w.Kind, Value: slices.Clip(w.Value), Expires: w.Expires(m.txn.TS)}
+	return Version{TS: pending.txn.TS, Kind: w.Kind, Value: slices.Clip(w.Value), Expires: w.Expires(pending.txn.TS)}
 }
 
 // proposedVersion returns a key's newest version at or below at in the proposed state, ignoring the writes of self. If
@@ -82,14 +82,14 @@ func (p *Primary) versionWith(include func(*pendingTxn) bool, access *keyAccess,
 	}
 	var buffer [4]Version
 	writes := buffer[:0]
-	access.eachWriter(include, func(m *pendingTxn) bool {
-		if m.txn.TS > at || m.txn.ID == self {
+	access.eachWriter(include, func(pending *pendingTxn) bool {
+		if pending.txn.TS > at || pending.txn.ID == self {
 			return true
 		}
-		if m.txn.TS <= p.state.versions.horizon {
+		if pending.txn.TS <= p.state.versions.horizon {
 			return false // a duplicate of a write that is already applied
 		}
-		writes = append(writes, m.writeOf(oid))
+		writes = append(writes, pending.writeOf(oid))
 		return isAtomicOp(writes[len(writes)-1].Kind)
 	})
 	if len(writes) == 0 {
@@ -151,8 +151,8 @@ func (p *Primary) ReadUndecided(oid string) Value {
 }
 
 // mayCommit reports whether an undecided transaction is not known to abort; see AddPendingAbort.
-func (p *Primary) mayCommit(m *pendingTxn) bool {
-	return len(p.doomed) == 0 || !p.doomed[m.txn.Attempt]
+func (p *Primary) mayCommit(pending *pendingTxn) bool {
+	return len(p.doomed) == 0 || !p.doomed[pending.txn.Attempt]
 }
 
 // LastWrite returns the highest timestamp at which a key is written, by an applied or an undecided transaction.
@@ -190,28 +190,28 @@ func (p *Primary) UndecidedBelow(oids []string, ts txn.Timestamp) []txn.Attempt 
 // AddPendingCommit records that an attempt's CommitTxn has been proposed, which adds its writes to the proposed state.
 // That is safe because the sender of a CommitTxn has proof that the transaction is committed.
 func (p *Primary) AddPendingCommit(attempt txn.Attempt) {
-	if m := p.state.findPrepared(attempt); m != nil && !m.committing && p.Serving() {
-		m.committing = true
+	if pending := p.state.findPrepared(attempt); pending != nil && !pending.committing && p.Serving() {
+		pending.committing = true
 		p.waits.unblock(attempt)
-		p.recheckVotes(m)
+		p.recheckVotes(pending)
 	}
 }
 
 // RemovePendingCommit undoes AddPendingCommit, when the CommitTxn has been applied or may have been lost.
 func (p *Primary) RemovePendingCommit(attempt txn.Attempt) {
-	if m := p.state.findPrepared(attempt); m != nil {
-		m.committing = false
+	if pending := p.state.findPrepared(attempt); pending != nil {
+		pending.committing = false
 	}
 }
 
 func (p *Primary) isCommitting(attempt txn.Attempt) bool {
-	m := p.state.findPrepared(attempt)
-	return m != nil && m.committing
+	pending := p.state.findPrepared(attempt)
+	return pending != nil && pending.committing
 }
 
 // inProposedState reports whether a transaction's writes are part of the proposed state.
-func (p *Primary) inProposedState(m *pendingTxn) bool {
-	return m.committing || p.isCommitting(m.txn.Attempt)
+func (p *Primary) inProposedState(pending *pendingTxn) bool {
+	return pending.committing || p.isCommitting(pending.txn.Attempt)
 }
 
 // SetProposedOp sets the expected op-number of the last proposed operation; see ProposedOp.

@@ -85,15 +85,15 @@ func TestPreparedValuesAreReadableWhenCommitted(t *testing.T) {
 
 // Proposed versions are ordered by timestamp, not by their position in the log.
 func TestProposedVersionsAreOrderedByTimestamp(t *testing.T) {
-	f := newShard(t)
+	s := newShard(t)
 	for i, ts := range []txn.Timestamp{30, 10, 20} {
-		_, passed := f.admit(f.txn(i+1, ts).put("x", string(rune('a'+i))))
+		_, passed := s.admit(s.txn(i+1, ts).put("x", string(rune('a'+i))))
 		require.True(t, passed)
 	}
-	require.Equal(t, txn.Timestamp(30), f.primary.Read("x").Version)
-	v, passed := f.admit(f.txn(4, 25).readAs("x", 10, f.primary.ProposedOp()).put("y", ""))
+	require.Equal(t, txn.Timestamp(30), s.primary.Read("x").Version)
+	v, passed := s.admit(s.txn(4, 25).readAs("x", 10, s.primary.ProposedOp()).put("y", ""))
 	require.False(t, passed)
 	require.Equal(t, txn.Timestamp(20), v.Other.TS)
-	f.beginTerm(2, 5)
-	require.Equal(t, "-", text(f.primary.Read("x")), "in another term they have no effect")
+	s.beginTerm(2, 5)
+	require.Equal(t, "-", text(s.primary.Read("x")), "in another term they have no effect")
 }

@@ -100,61 +100,61 @@ func newRangeReadTimestamps(max int) rangeReadTimestamps {
 }
 
 // get returns the highest timestamp at which a range containing the key was read.
-func (s *rangeReadTimestamps) get(oid string) txn.Timestamp {
-	if len(s.spans) == 1 { // no range was read
-		return s.spans[0].readTS
+func (t *rangeReadTimestamps) get(oid string) txn.Timestamp {
+	if len(t.spans) == 1 { // no range was read
+		return t.spans[0].readTS
 	}
-	pos, found := s.find(oid)
+	pos, found := t.find(oid)
 	if !found {
 		pos--
 	}
-	return s.spans[pos].readTS
+	return t.spans[pos].readTS
 }
 
-func (s *rangeReadTimestamps) find(name string) (pos int, found bool) {
-	return slices.BinarySearchFunc(s.spans, name, func(e readSpan, name string) int { return cmp.Compare(e.from, name) })
+func (t *rangeReadTimestamps) find(name string) (pos int, found bool) {
+	return slices.BinarySearchFunc(t.spans, name, func(e readSpan, name string) int { return cmp.Compare(e.from, name) })
 }
 
 // raise records a read of a range at ts.
-func (s *rangeReadTimestamps) raise(r txn.Range, ts txn.Timestamp) {
-	first, last := s.splitAt(r.From), len(s.spans)
+func (t *rangeReadTimestamps) raise(r txn.Range, ts txn.Timestamp) {
+	first, last := t.splitAt(r.From), len(t.spans)
 	if r.To != "" {
-		last = s.splitAt(r.To)
+		last = t.splitAt(r.To)
 	}
-	for i := range s.spans[first:last] {
-		s.spans[first+i].readTS = max(s.spans[first+i].readTS, ts)
+	for i := range t.spans[first:last] {
+		t.spans[first+i].readTS = max(t.spans[first+i].readTS, ts)
 	}
-	s.mergeEqual(max(first-1, 0), min(last+1, len(s.spans)))
-	if len(s.spans) > s.max {
-		s.shrink()
+	t.mergeEqual(max(first-1, 0), min(last+1, len(t.spans)))
+	if len(t.spans) > t.max {
+		t.shrink()
 	}
 }
 
 // splitAt returns the index of the span that starts at a key, splitting a span if necessary.
-func (s *rangeReadTimestamps) splitAt(name string) int {
-	pos, found := s.find(name)
+func (t *rangeReadTimestamps) splitAt(name string) int {
+	pos, found := t.find(name)
 	if !found {
-		s.spans = slices.Insert(s.spans, pos, readSpan{from: name, readTS: s.spans[pos-1].readTS})
+		t.spans = slices.Insert(t.spans, pos, readSpan{from: name, readTS: t.spans[pos-1].readTS})
 	}
 	return pos
 }
 
 // mergeEqual merges neighbors with equal timestamps in spans[first:last].
-func (s *rangeReadTimestamps) mergeEqual(first, last int) {
-	left := slices.CompactFunc(s.spans[first:last], func(a, b readSpan) bool { return a.readTS == b.readTS })
-	s.spans = slices.Delete(s.spans, first+len(left), last)
+func (t *rangeReadTimestamps) mergeEqual(first, last int) {
+	left := slices.CompactFunc(t.spans[first:last], func(a, b readSpan) bool { return a.readTS == b.readTS })
+	t.spans = slices.Delete(t.spans, first+len(left), last)
 }
 
 // shrink removes about half of the spans, by raising every timestamp to at least the 75th percentile.
-func (s *rangeReadTimestamps) shrink() {
-	timestamps := make([]txn.Timestamp, len(s.spans))
-	for i := range s.spans {
-		timestamps[i] = s.spans[i].readTS
+func (t *rangeReadTimestamps) shrink() {
+	timestamps := make([]txn.Timestamp, len(t.spans))
+	for i := range t.spans {
+		timestamps[i] = t.spans[i].readTS
 	}
 	slices.Sort(timestamps)
 	low := timestamps[len(timestamps)*3/4]
-	for i := range s.spans {
-		s.spans[i].readTS = max(s.spans[i].readTS, low)
+	for i := range t.spans {
+		t.spans[i].readTS = max(t.spans[i].readTS, low)
 	}
-	s.mergeEqual(0, len(s.spans))
+	t.mergeEqual(0, len(t.spans))
 }

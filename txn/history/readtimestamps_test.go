@@ -15,17 +15,17 @@ import (
 // TestReadTimestampsAreBounded: the lowest read timestamps are evicted, and a key without one counts as read at the
 // highest evicted timestamp.
 func TestReadTimestampsAreBounded(t *testing.T) {
-	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, ReadStampsMax: 4})
+	s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, ReadStampsMax: 4})
 	for i := range 10 {
-		f.commit(f.txn(i+1, txn.Timestamp(10+2*i)).read(fmt.Sprintf("k%d", i)))
+		s.commit(s.txn(i+1, txn.Timestamp(10+2*i)).read(fmt.Sprintf("k%d", i)))
 	}
-	require.Equal(t, 4, f.Counters().ReadStamps)
-	require.Equal(t, txn.Timestamp(20), f.keyReads.lowWater)
-	require.Equal(t, "aborted: read by later", describe(f.onePhase(f.txn(20, 15).put("k3", "read at 16"))))
-	require.Equal(t, "aborted: read by later", describe(f.onePhase(f.txn(21, 19).put("never read", "who knows"))))
-	require.Equal(t, "aborted: read by later", describe(f.onePhase(f.txn(22, 27).put("k9", "read at 28"))))
-	require.Equal(t, "committed", describe(f.onePhase(f.txn(23, 30).put("k9", "1"))))
-	check(t, f.State)
+	require.Equal(t, 4, s.Counters().ReadStamps)
+	require.Equal(t, txn.Timestamp(20), s.keyReads.lowWater)
+	require.Equal(t, "aborted: read by later", describe(s.onePhase(s.txn(20, 15).put("k3", "read at 16"))))
+	require.Equal(t, "aborted: read by later", describe(s.onePhase(s.txn(21, 19).put("never read", "who knows"))))
+	require.Equal(t, "aborted: read by later", describe(s.onePhase(s.txn(22, 27).put("k9", "read at 28"))))
+	require.Equal(t, "committed", describe(s.onePhase(s.txn(23, 30).put("k9", "1"))))
+	check(t, s.State)
 }
 
 // TestKeyReadTimestampsAgainstAMap: a bounded table never returns less than an unbounded one, and the same above
@@ -85,15 +85,15 @@ func TestRangeReadTimestampsAgainstAList(t *testing.T) {
 	for seed := range uint64(seeds) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		room := []int{3, 8, 20, 1000}[seed%4]
-		stamps, readers := newRangeReadTimestamps(room), []reader(nil)
+		timestamps, readers := newRangeReadTimestamps(room), []reader(nil)
 		for step := range 60 {
 			next := reader{of: randomRange(random), ts: txn.Timestamp(1 + step/2 + random.IntN(20))}
 			readers = append(readers, next)
-			stamps.raise(next.of, next.ts)
-			require.LessOrEqual(t, len(stamps.spans), room)
-			for i := range stamps.spans[1:] {
-				require.Less(t, stamps.spans[i].from, stamps.spans[i+1].from)
-				require.NotEqual(t, stamps.spans[i].readTS, stamps.spans[i+1].readTS)
+			timestamps.raise(next.of, next.ts)
+			require.LessOrEqual(t, len(timestamps.spans), room)
+			for i := range timestamps.spans[1:] {
+				require.Less(t, timestamps.spans[i].from, timestamps.spans[i+1].from)
+				require.NotEqual(t, timestamps.spans[i].readTS, timestamps.spans[i+1].readTS)
 			}
 			for _, name := range names {
 				latest := txn.Timestamp(0)
@@ -102,7 +102,7 @@ func TestRangeReadTimestampsAgainstAList(t *testing.T) {
 						latest = max(latest, r.ts)
 					}
 				}
-				if got := stamps.get(name); room == 1000 {
+				if got := timestamps.get(name); room == 1000 {
 					require.Equal(t, latest, got, "seed %d, %q", seed, name)
 				} else {
 					require.GreaterOrEqual(t, got, latest, "seed %d, %q", seed, name)
@@ -114,10 +114,10 @@ func TestRangeReadTimestampsAgainstAList(t *testing.T) {
 
 // TestRecentRangeReadsStayExact: after many scans of other keys, a write to an unread key is refused only if it is old.
 func TestRecentRangeReadsStayExact(t *testing.T) {
-	stamps := newRangeReadTimestamps(100)
+	timestamps := newRangeReadTimestamps(100)
 	for ts := txn.Timestamp(1); ts < 1000; ts++ {
-		stamps.raise(txn.Prefix(fmt.Sprintf("%03d", ts*37%1000)), ts)
-		require.Less(t, stamps.get("x"), max(2, ts-10))
-		require.Equal(t, ts, stamps.get(fmt.Sprintf("%03d", ts*37%1000)))
+		timestamps.raise(txn.Prefix(fmt.Sprintf("%03d", ts*37%1000)), ts)
+		require.Less(t, timestamps.get("x"), max(2, ts-10))
+		require.Equal(t, ts, timestamps.get(fmt.Sprintf("%03d", ts*37%1000)))
 	}
 }

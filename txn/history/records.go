@@ -380,9 +380,9 @@ func (s *State) mayBeForgotten(attempt txn.Attempt) bool {
 func (s *State) recordedVerdict(record *txnRecord, status attemptStatus, attempt txn.Attempt) txn.Verdict {
 	switch status {
 	case attemptPrepared:
-		m := record.prepared
-		v := s.preparedVerdict(m)
-		v.Participants = m.txn.Participants
+		pending := record.prepared
+		v := s.preparedVerdict(pending)
+		v.Participants = pending.txn.Participants
 		return v
 	case attemptCommitted:
 		v := s.verdict(txn.StatusCommitted, txn.ReasonNone, record.attempt(attempt.ID), record.op)

@@ -65,47 +65,47 @@ type logGenerator struct {
 
 func runRandomLog(t *testing.T, seed uint64, runRows int, states, primaries hash.Hash) {
 	random := rand.New(rand.NewPCG(seed, 11))
-	p := &logGenerator{
+	g := &logGenerator{
 		t: t, random: random, states: states, primaries: primaries, clock: 1 << 40, objects: 1 + random.IntN(1+random.IntN(200)),
 		stride: 1 << random.IntN(28), lag: 1 + random.IntN(300), kept: map[*Snapshot][32]byte{},
 	}
 	if seed%4 == 0 { // keys with hundreds of versions
-		p.objects, p.lag = 1+random.IntN(2), 300+random.IntN(1000)
+		g.objects, g.lag = 1+random.IntN(2), 300+random.IntN(1000)
 	}
 	options := Options{
 		Shard: 1, SlotOf: slotOf, ReadStampsMax: 1 + random.IntN(100), DecisionsMax: 20 + random.IntN(400),
-		PreparedMax: 1 + random.IntN(30), AttemptSpan: txn.Timestamp(p.stride * random.IntN(20)), DecisionRunMax: runRows,
+		PreparedMax: 1 + random.IntN(30), AttemptSpan: txn.Timestamp(g.stride * random.IntN(20)), DecisionRunMax: runRows,
 	}
 	state, err := New(options)
 	require.NoError(t, err)
-	p.serve(state)
-	p.apply(AssignSlots{MapVersion: 1, Shard: 1, Slots: allSlots()})
-	p.apply(BeginTerm{Number: 1, View: 1})
+	g.serve(state)
+	g.apply(AssignSlots{MapVersion: 1, Shard: 1, Slots: allSlots()})
+	g.apply(BeginTerm{Number: 1, View: 1})
 	for range 100 + random.IntN(900) {
-		p.step()
+		g.step()
 	}
-	for snapshot, hash := range p.kept {
+	for snapshot, hash := range g.kept {
 		require.Equal(t, hash, snapshot.Hash(), "a snapshot stays as it was")
 	}
 }
 
 // serve continues with this state.
-func (p *logGenerator) serve(state *State) {
-	primary, err := NewPrimary(state, PrimaryOptions{SnapStampsMax: 1 + p.random.IntN(20), HeldBackBytesMax: 1 << 14})
-	require.NoError(p.t, err)
-	p.state, p.primary = state, primary
+func (g *logGenerator) serve(state *State) {
+	primary, err := NewPrimary(state, PrimaryOptions{SnapStampsMax: 1 + g.random.IntN(20), HeldBackBytesMax: 1 << 14})
+	require.NoError(g.t, err)
+	g.state, g.primary = state, primary
 	primary.StartServing(state.Term())
 }
 
-func (p *logGenerator) apply(o Operation) Result {
-	p.past = append(p.past, o)
-	result := p.state.Apply(p.state.Applied()+1, o)
-	c := p.state.Counters()
-	writeVerdict(p.states, result.Verdict, result.TookEffect)
-	fmt.Fprintf(p.states, "%x %d %d %d %d\n", p.state.Hash(), c.Versions, c.Decisions, c.Unended, c.ReadStamps)
-	fmt.Fprintln(p.primaries, p.state.HeldBack(), p.state.NewestUnended())
-	if p.primary.Term() != p.state.Term() {
-		p.primary.StartServing(p.state.Term())
+func (g *logGenerator) apply(o Operation) Result {
+	g.past = append(g.past, o)
+	result := g.state.Apply(g.state.Applied()+1, o)
+	c := g.state.Counters()
+	writeVerdict(g.states, result.Verdict, result.TookEffect)
+	fmt.Fprintf(g.states, "%x %d %d %d %d\n", g.state.Hash(), c.Versions, c.Decisions, c.Unended, c.ReadStamps)
+	fmt.Fprintln(g.primaries, g.state.HeldBack(), g.state.NewestUnended())
+	if g.primary.Term() != g.state.Term() {
+		g.primary.StartServing(g.state.Term())
 	}
 	return result
 }
@@ -117,72 +117,72 @@ func writeVerdict(to hash.Hash, v txn.Verdict, effect bool) {
 }
 
 // oid prefers some keys.
-func (p *logGenerator) oid() string {
-	return fmt.Sprintf("object %d", p.random.IntN(1+p.random.IntN(p.objects)))
+func (g *logGenerator) oid() string {
+	return fmt.Sprintf("object %d", g.random.IntN(1+g.random.IntN(g.objects)))
 }
 
 // near returns a timestamp some strides before the clock.
-func (p *logGenerator) near(strides int) txn.Timestamp {
-	return p.clock - txn.Timestamp(p.random.IntN(p.stride*strides+1))
+func (g *logGenerator) near(strides int) txn.Timestamp {
+	return g.clock - txn.Timestamp(g.random.IntN(g.stride*strides+1))
 }
 
-func (p *logGenerator) step() {
-	p.clock += txn.Timestamp(1 + p.random.IntN(2*p.stride))
-	switch n := p.random.IntN(100); {
+func (g *logGenerator) step() {
+	g.clock += txn.Timestamp(1 + g.random.IntN(2*g.stride))
+	switch n := g.random.IntN(100); {
 	case n < 60:
-		p.begin(p.transaction())
-	case n < 78 && len(p.open) > 0:
-		p.decide()
+		g.begin(g.transaction())
+	case n < 78 && len(g.open) > 0:
+		g.decide()
 	case n < 84:
-		p.view()
+		g.view()
 	case n < 90:
-		lag := txn.Timestamp(p.stride * p.lag)
-		p.apply(Advance{
-			Lead: p.state.Term(), Threshold: p.near(10) - lag/2, VersionHorizon: p.near(10) - lag, RecordHorizon: p.near(10) - lag,
+		lag := txn.Timestamp(g.stride * g.lag)
+		g.apply(Advance{
+			Lead: g.state.Term(), Threshold: g.near(10) - lag/2, VersionHorizon: g.near(10) - lag, RecordHorizon: g.near(10) - lag,
 		})
-	case n < 93 && len(p.ended) > 0:
-		p.apply(EndTxn{IDs: p.ended})
-		p.ended = nil
+	case n < 93 && len(g.ended) > 0:
+		g.apply(EndTxn{IDs: g.ended})
+		g.ended = nil
 	case n < 94:
-		p.apply(p.past[p.random.IntN(len(p.past))])
+		g.apply(g.past[g.random.IntN(len(g.past))])
 	case n < 95:
-		p.unknownAttempt()
+		g.unknownAttempt()
 	case n < 96:
-		number := p.state.Term() + 1
-		p.apply(BeginTerm{Number: number, View: number, Floor: p.near(5)})
+		number := g.state.Term() + 1
+		g.apply(BeginTerm{Number: number, View: number, Floor: g.near(5)})
 	case n < 97:
-		if p.state.Applied()%2 == 0 {
-			p.serve(restore(p.t, p.state))
+		if g.state.Applied()%2 == 0 {
+			g.serve(restore(g.t, g.state))
 		} else {
-			p.serve(restoreWithRuns(p.t, p.state))
+			g.serve(restoreWithRuns(g.t, g.state))
 		}
-		checkSealed(p.t, &p.state.records)
+		checkSealed(g.t, &g.state.records)
 	case n < 98:
-		p.kept[p.state.Snapshot()] = p.state.Hash()
+		g.kept[g.state.Snapshot()] = g.state.Hash()
 	default:
-		fmt.Fprintf(p.primaries, "%d\n", p.state.Unended(txn.Attempt{TS: p.near(p.lag)}, 5))
+		fmt.Fprintf(g.primaries, "%d\n", g.state.Unended(txn.Attempt{TS: g.near(g.lag)}, 5))
 	}
 }
 
 // transaction reads and writes a few keys. Its timestamp may be late, and its reads may be stale.
-func (p *logGenerator) transaction() *txn.Transaction {
-	p.next++
+func (g *logGenerator) transaction() *txn.Transaction {
+	g.next++
 	t := &txn.Transaction{
-		Attempt:      txn.Attempt{ID: idOf(p.next), Number: uint32(1 + p.random.IntN(2)), TS: p.near(p.random.IntN(4))},
-		Participants: [][]txn.ShardID{{1}, {1}, {1, 2}, {1, 2, 3}}[p.random.IntN(4)],
+		Attempt:      txn.Attempt{ID: idOf(g.next), Number: uint32(1 + g.random.IntN(2)), TS: g.near(g.random.IntN(4))},
+		Participants: [][]txn.ShardID{{1}, {1}, {1, 2}, {1, 2, 3}}[g.random.IntN(4)],
 	}
-	for range p.random.IntN(4) {
-		read := txn.ReadEntry{OID: p.oid(), At: p.state.Applied(), Shard: 1}
-		if read.Version = p.state.Read(read.OID).Version; p.random.IntN(10) == 0 {
-			old, _ := p.state.ReadAt(read.OID, p.near(p.lag))
-			read.Version, read.At = old.Version, read.At-txn.OpNumber(p.random.IntN(2))
+	for range g.random.IntN(4) {
+		read := txn.ReadEntry{OID: g.oid(), At: g.state.Applied(), Shard: 1}
+		if read.Version = g.state.Read(read.OID).Version; g.random.IntN(10) == 0 {
+			old, _ := g.state.ReadAt(read.OID, g.near(g.lag))
+			read.Version, read.At = old.Version, read.At-txn.OpNumber(g.random.IntN(2))
 		}
 		t.Reads = append(t.Reads, read)
 	}
-	for range p.random.IntN(4) {
-		w := txn.WriteEntry{OID: p.oid(), Kind: txn.Delete}
-		if p.random.IntN(5) > 0 {
-			w.Kind, w.Value = txn.Put, make([]byte, p.random.IntN(100))
+	for range g.random.IntN(4) {
+		w := txn.WriteEntry{OID: g.oid(), Kind: txn.Delete}
+		if g.random.IntN(5) > 0 {
+			w.Kind, w.Value = txn.Put, make([]byte, g.random.IntN(100))
 		}
 		t.Writes = append(t.Writes, w)
 	}
@@ -194,70 +194,70 @@ func (p *logGenerator) transaction() *txn.Transaction {
 }
 
 // begin validates the transaction on the primary, and logs it even if it is rejected.
-func (p *logGenerator) begin(t *txn.Transaction) {
-	onePhase, lead := t.OnePhase(), p.state.Term()
-	verdict, admitted := p.primary.Admit(t, onePhase)
-	writeVerdict(p.primaries, verdict, admitted)
-	if p.random.IntN(3) == 0 {
-		p.begin(p.transaction()) // validated while this one is in flight
+func (g *logGenerator) begin(t *txn.Transaction) {
+	onePhase, term := t.OnePhase(), g.state.Term()
+	verdict, admitted := g.primary.Admit(t, onePhase)
+	writeVerdict(g.primaries, verdict, admitted)
+	if g.random.IntN(3) == 0 {
+		g.begin(g.transaction()) // validated while this one is in flight
 	}
 	if onePhase {
-		p.apply(CommitOnePhase{Lead: lead, Txn: t})
-	} else if p.apply(PrepareTxn{Lead: lead, Txn: t}).Verdict.Status == txn.StatusPrepared {
-		p.open = append(p.open, t)
+		g.apply(CommitOnePhase{Lead: term, Txn: t})
+	} else if g.apply(PrepareTxn{Lead: term, Txn: t}).Verdict.Status == txn.StatusPrepared {
+		g.open = append(g.open, t)
 	}
 	if admitted {
-		p.primary.RemoveInFlight(lead, t.Attempt)
+		g.primary.RemoveInFlight(term, t.Attempt)
 	}
 }
 
 // decide ends an open transaction, or restarts it with a new timestamp.
-func (p *logGenerator) decide() {
-	i := p.random.IntN(len(p.open))
-	t := p.open[i]
-	p.open = slices.Delete(p.open, i, i+1)
-	switch p.random.IntN(8) {
+func (g *logGenerator) decide() {
+	i := g.random.IntN(len(g.open))
+	t := g.open[i]
+	g.open = slices.Delete(g.open, i, i+1)
+	switch g.random.IntN(8) {
 	case 0:
-		p.apply(AbortTxn{t.Attempt})
+		g.apply(AbortTxn{t.Attempt})
 	case 1:
-		p.apply(Fence{Attempt: t.Attempt, EveryLater: p.random.IntN(2) == 0})
-		p.apply(AbortTxn{t.Attempt})
+		g.apply(Fence{Attempt: t.Attempt, EveryLater: g.random.IntN(2) == 0})
+		g.apply(AbortTxn{t.Attempt})
 	case 2:
 		again := *t
-		again.Number, again.TS = t.Number+uint32(p.random.IntN(3)), p.near(3)
-		p.begin(&again)
+		again.Number, again.TS = t.Number+uint32(g.random.IntN(3)), g.near(3)
+		g.begin(&again)
 	default:
-		p.apply(CommitTxn{t.Attempt})
-		if p.random.IntN(4) > 0 {
-			p.ended = append(p.ended, t.ID)
+		g.apply(CommitTxn{t.Attempt})
+		if g.random.IntN(4) > 0 {
+			g.ended = append(g.ended, t.ID)
 		}
 	}
 }
 
 // unknownAttempt queries an attempt that may be unknown, or decides it although that is not allowed.
-func (p *logGenerator) unknownAttempt() {
-	attempt := txn.Attempt{ID: idOf(1 + p.random.IntN(p.next+5)), Number: uint32(1 + p.random.IntN(3)), TS: p.near(2 * p.lag)}
-	p.apply([]Operation{
+func (g *logGenerator) unknownAttempt() {
+	attempt := txn.Attempt{ID: idOf(1 + g.random.IntN(g.next+5)), Number: uint32(1 + g.random.IntN(3)), TS: g.near(2 * g.lag)}
+	g.apply([]Operation{
 		CommitTxn{attempt},
 		AbortTxn{attempt},
 		Fence{Attempt: attempt},
 		Fence{Attempt: attempt, EveryLater: true},
 		EndTxn{IDs: []txn.TxnID{attempt.ID}},
 		nil,
-	}[p.random.IntN(6)])
+	}[g.random.IntN(6)])
 }
 
 // view reads a few keys as of a timestamp.
-func (p *logGenerator) view() {
-	oids, at := []string{p.oid(), p.oid()}, p.near(2*p.lag)
-	if p.random.IntN(2) == 0 {
-		p.primary.RecordSnapshotRead(oids, p.near(2))
+func (g *logGenerator) view() {
+	oids, at := []string{g.oid(), g.oid()}, g.near(2*g.lag)
+	if g.random.IntN(2) == 0 {
+		g.primary.RecordSnapshotRead(oids, g.near(2))
 	}
-	fmt.Fprintf(p.primaries, "%d %d\n", p.primary.BlockersAt(oids, at), p.primary.Blockers(oids))
+	fmt.Fprintf(g.primaries, "%d %d\n", g.primary.BlockersAt(oids, at), g.primary.Blockers(oids))
 	for _, oid := range oids {
-		value, err := p.state.ReadAt(oid, at)
-		newest := p.state.Read(oid)
-		fmt.Fprintf(p.states, "%t %x %d ", newest.Present, newest.Value, newest.Version)
-		fmt.Fprintf(p.states, "%t %x %d %t\n", value.Present, value.Value, value.Version, err == nil)
+		value, err := g.state.ReadAt(oid, at)
+		newest := g.state.Read(oid)
+		fmt.Fprintf(g.states, "%t %x %d ", newest.Present, newest.Value, newest.Version)
+		fmt.Fprintf(g.states, "%t %x %d %t\n", value.Present, value.Value, value.Version, err == nil)
 	}
 }

@@ -113,9 +113,9 @@ func (s *State) eachObjectIn(r txn.Range, reverse bool, fn func(*object) bool) {
 // If undecided is set, it returns only those that may still abort.
 func (p *Primary) writersIn(within txn.Range, at txn.Timestamp, undecided bool) []txn.Attempt {
 	var writers []txn.Attempt
-	p.eachWriterIn(within, at, func(m *pendingTxn, _ int) {
-		if !undecided || !p.inProposedState(m) {
-			writers = append(writers, m.txn.Attempt)
+	p.eachWriterIn(within, at, func(pending *pendingTxn, _ int) {
+		if !undecided || !p.inProposedState(pending) {
+			writers = append(writers, pending.txn.Attempt)
 		}
 	})
 	slices.SortFunc(writers, compareAttempts)
@@ -174,11 +174,11 @@ func compareKeys(a, b string, reverse bool) int {
 // proposedKeysIn returns the keys in a range that have a proposed write at or below at, in scan order.
 func (p *Primary) proposedKeysIn(r txn.Range, at txn.Timestamp, reverse bool) []string {
 	var names []string
-	p.eachWriterIn(r, at, func(m *pendingTxn, first int) {
-		if !p.inProposedState(m) {
+	p.eachWriterIn(r, at, func(pending *pendingTxn, first int) {
+		if !p.inProposedState(pending) {
 			return
 		}
-		for _, w := range m.txn.Writes[first:] {
+		for _, w := range pending.txn.Writes[first:] {
 			if !r.Contains(w.OID) {
 				return
 			}
@@ -191,7 +191,7 @@ func (p *Primary) proposedKeysIn(r txn.Range, at txn.Timestamp, reverse bool) []
 
 // eachWriterIn calls fn for the prepared and in-flight transactions that write into a range at or below at, with the
 // index of their first write in the range.
-func (p *Primary) eachWriterIn(r txn.Range, at txn.Timestamp, fn func(m *pendingTxn, first int)) {
+func (p *Primary) eachWriterIn(r txn.Range, at txn.Timestamp, fn func(pending *pendingTxn, first int)) {
 	visit := func(e lineEntry) bool {
 		if e.ts > at {
 			return false

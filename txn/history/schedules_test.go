@@ -52,41 +52,41 @@ func TestScheduleLaterReaderEarlierWriter(t *testing.T) {
 // The primary admits and proposes T@10, which writes x. A View at 20 finds no T on the line; T is applied
 // after the View has read.
 func TestScheduleSnapshotAgainstProposed(t *testing.T) {
-	f := newShard(t)
-	slow := f.txn(1, 10).put("x", "1")
-	_, passed := f.admit(slow)
+	s := newShard(t)
+	slow := s.txn(1, 10).put("x", "1")
+	_, passed := s.admit(slow)
 	require.True(t, passed)
-	f.primary.RecordSnapshotRead([]string{"x"}, 20)
-	blockers := f.primary.BlockersAt([]string{"x"}, 20)
+	s.primary.RecordSnapshotRead([]string{"x"}, 20)
+	blockers := s.primary.BlockersAt([]string{"x"}, 20)
 	require.Equal(t, []txn.Attempt{slow.Attempt}, blockers)
-	require.True(t, f.primary.Wait(7, blockers))
-	require.Empty(t, f.primary.TakeReleased())
-	f.onePhase(slow)
-	require.Empty(t, f.primary.TakeReleased(), "applied, but still in flight")
-	f.primary.RemoveInFlight(1, slow.Attempt)
-	require.Equal(t, []uint64{7}, f.primary.TakeReleased())
-	require.Equal(t, "1", f.valueAt("x", 20))
+	require.True(t, s.primary.Wait(7, blockers))
+	require.Empty(t, s.primary.TakeReleased())
+	s.onePhase(slow)
+	require.Empty(t, s.primary.TakeReleased(), "applied, but still in flight")
+	s.primary.RemoveInFlight(1, slow.Attempt)
+	require.Equal(t, []uint64{7}, s.primary.TakeReleased())
+	require.Equal(t, "1", s.valueAt("x", 20))
 }
 
 // If a View waits for writers first and raises the read timestamps afterwards, S@15 can prepare in between.
 func TestScheduleRaiseThenWait(t *testing.T) {
-	f := newShard(t)
-	between := f.txn(1, 15).put("x", "1")
+	s := newShard(t)
+	between := s.txn(1, 15).put("x", "1")
 	wrongOrder := func() (before string) {
-		require.Empty(t, f.primary.BlockersAt([]string{"x"}, 20))
-		_, passed := f.admit(between)
+		require.Empty(t, s.primary.BlockersAt([]string{"x"}, 20))
+		_, passed := s.admit(between)
 		require.True(t, passed)
-		f.primary.RecordSnapshotRead([]string{"x"}, 20)
-		before = f.valueAt("x", 20)
-		f.onePhase(between)
-		f.primary.RemoveInFlight(1, between.Attempt)
+		s.primary.RecordSnapshotRead([]string{"x"}, 20)
+		before = s.valueAt("x", 20)
+		s.onePhase(between)
+		s.primary.RemoveInFlight(1, between.Attempt)
 		return before
 	}
-	require.NotEqual(t, wrongOrder(), f.valueAt("x", 20), "the wrong order reads what changes")
+	require.NotEqual(t, wrongOrder(), s.valueAt("x", 20), "the wrong order reads what changes")
 
-	f.primary.RecordSnapshotRead([]string{"x"}, 30)
-	require.Empty(t, f.primary.BlockersAt([]string{"x"}, 30))
-	v, passed := f.admit(f.txn(2, 25).put("x", "2"))
+	s.primary.RecordSnapshotRead([]string{"x"}, 30)
+	require.Empty(t, s.primary.BlockersAt([]string{"x"}, 30))
+	v, passed := s.admit(s.txn(2, 25).put("x", "2"))
 	require.False(t, passed)
 	require.Equal(t, "refused: read by later", describe(v))
 	require.Equal(t, []string{"x"}, v.OIDs)
@@ -94,12 +94,12 @@ func TestScheduleRaiseThenWait(t *testing.T) {
 
 // The timestamp of a snapshot may be one that was also issued to a writer, which then comes too late.
 func TestScheduleWriteAtTheReadTimestamp(t *testing.T) {
-	f := newShard(t)
-	f.primary.RecordSnapshotRead([]string{"x"}, 10)
-	v, passed := f.admit(f.txn(1, 10).put("x", "1"))
+	s := newShard(t)
+	s.primary.RecordSnapshotRead([]string{"x"}, 10)
+	v, passed := s.admit(s.txn(1, 10).put("x", "1"))
 	require.False(t, passed)
 	require.Equal(t, "refused: read by later", describe(v))
-	_, passed = f.admit(f.txn(2, 11).put("x", "1"))
+	_, passed = s.admit(s.txn(2, 11).put("x", "1"))
 	require.True(t, passed)
 }
 
@@ -162,55 +162,55 @@ func TestScheduleGetWithoutTimestamp(t *testing.T) {
 
 // T reads the absent x; S prepares an insert of x. Only one of them may commit.
 func TestScheduleAbsentKey(t *testing.T) {
-	f := newShard(t)
-	reader := f.txn(1, 20).read("x").put("y", "x is absent")
-	insert := f.prepared(f.txn(2, 10, 1, 2).put("x", "here"))
-	v := f.prepare(reader)
+	s := newShard(t)
+	reader := s.txn(1, 20).read("x").put("y", "x is absent")
+	insert := s.prepared(s.txn(2, 10, 1, 2).put("x", "here"))
+	v := s.prepare(reader)
 	require.Equal(t, "aborted: conflict with prepared", describe(v))
 	require.Equal(t, insert.Attempt, v.Other)
-	f.commitTxn(insert)
-	v = f.prepare(f.txn(3, 30).readAs("x", 0, 1).put("y", "x is absent"))
+	s.commitTxn(insert)
+	v = s.prepare(s.txn(3, 30).readAs("x", 0, 1).put("y", "x is absent"))
 	require.Equal(t, "aborted: stale read", describe(v))
 	require.Equal(t, insert.Attempt, v.Other, "the writer is named")
 
 	// The opposite case: the reader is prepared first, and the insert has a lower timestamp.
-	f.prepared(f.txn(4, 50, 1, 2).read("z"))
-	require.Equal(t, "aborted: read by later", describe(f.prepare(f.txn(5, 40).put("z", "here"))))
+	s.prepared(s.txn(4, 50, 1, 2).read("z"))
+	require.Equal(t, "aborted: read by later", describe(s.prepare(s.txn(5, 40).put("z", "here"))))
 }
 
 // T@10 is prepared when a reader at 15 arrives. The reader has to wait, at the primary and at a backup.
 func TestScheduleReaderAbovePrepared(t *testing.T) {
-	f := newShard(t)
-	writer := f.prepared(f.txn(1, 10, 1, 2).put("x", "1"))
-	require.Equal(t, []txn.Attempt{writer.Attempt}, f.primary.BlockersAt([]string{"w", "x"}, 15))
-	require.Equal(t, []txn.Attempt{writer.Attempt}, f.primary.BlockersAt([]string{"x"}, 10))
-	require.Empty(t, f.primary.BlockersAt([]string{"x"}, 9))
-	require.Empty(t, f.primary.BlockersAt([]string{"y"}, 15))
-	require.True(t, f.primary.Wait(1, f.primary.BlockersAt([]string{"x"}, 15)))
-	f.commitTxn(writer)
-	require.Equal(t, []uint64{1}, f.primary.TakeReleased())
-	require.Equal(t, "1", f.valueAt("x", 15))
-	require.Equal(t, "-", f.valueAt("x", 9))
+	s := newShard(t)
+	writer := s.prepared(s.txn(1, 10, 1, 2).put("x", "1"))
+	require.Equal(t, []txn.Attempt{writer.Attempt}, s.primary.BlockersAt([]string{"w", "x"}, 15))
+	require.Equal(t, []txn.Attempt{writer.Attempt}, s.primary.BlockersAt([]string{"x"}, 10))
+	require.Empty(t, s.primary.BlockersAt([]string{"x"}, 9))
+	require.Empty(t, s.primary.BlockersAt([]string{"y"}, 15))
+	require.True(t, s.primary.Wait(1, s.primary.BlockersAt([]string{"x"}, 15)))
+	s.commitTxn(writer)
+	require.Equal(t, []uint64{1}, s.primary.TakeReleased())
+	require.Equal(t, "1", s.valueAt("x", 15))
+	require.Equal(t, "-", s.valueAt("x", 9))
 }
 
 // A tombstone and the version before it are dropped. A transaction that read that version must fail, one that read
 // the absence may commit, and reads below the horizon are refused.
 func TestScheduleCompaction(t *testing.T) {
-	f := newShard(t)
-	absent := f.txn(9, 40).read("x").put("z", "x was absent")
-	f.commit(f.txn(1, 5).put("x", "1"))
-	alive := f.txn(2, 30).read("x").put("y", "x is alive")
-	f.commit(f.txn(3, 7).del("x"))
-	dead := f.txn(4, 31).read("x").put("y", "x was deleted at 7")
-	f.advance(10, 10, 0)
-	require.Zero(t, f.Counters().Versions)
-	require.Equal(t, Value{}, f.Read("x"))
-	require.Equal(t, "aborted: stale read", describe(f.onePhase(alive)))
-	require.Equal(t, "aborted: stale read", describe(f.onePhase(dead)), "its reads can no longer be validated")
-	require.Equal(t, "committed", describe(f.onePhase(absent)), "the key was absent when it was read, and still is")
-	_, err := f.ReadAt("x", 9)
+	s := newShard(t)
+	absent := s.txn(9, 40).read("x").put("z", "x was absent")
+	s.commit(s.txn(1, 5).put("x", "1"))
+	alive := s.txn(2, 30).read("x").put("y", "x is alive")
+	s.commit(s.txn(3, 7).del("x"))
+	dead := s.txn(4, 31).read("x").put("y", "x was deleted at 7")
+	s.advance(10, 10, 0)
+	require.Zero(t, s.Counters().Versions)
+	require.Equal(t, Value{}, s.Read("x"))
+	require.Equal(t, "aborted: stale read", describe(s.onePhase(alive)))
+	require.Equal(t, "aborted: stale read", describe(s.onePhase(dead)), "its reads can no longer be validated")
+	require.Equal(t, "committed", describe(s.onePhase(absent)), "the key was absent when it was read, and still is")
+	_, err := s.ReadAt("x", 9)
 	require.ErrorIs(t, err, ErrSnapshotTooOld)
-	_, err = f.ReadAt("x", 10)
+	_, err = s.ReadAt("x", 10)
 	require.NoError(t, err)
 }
 
@@ -218,19 +218,19 @@ func TestScheduleCompaction(t *testing.T) {
 // timestamp with the coordinator before it raises a read timestamp. Primary itself only ensures that no other keys are
 // blocked, and that the block ends with the term.
 func TestScheduleTimestampThatWasNeverIssued(t *testing.T) {
-	f := newShard(t)
+	s := newShard(t)
 	const nowhere = txn.Timestamp(1) << 63
-	f.primary.RecordSnapshotRead([]string{"x"}, nowhere)
-	_, passed := f.admit(f.txn(1, 100).put("x", "1"))
+	s.primary.RecordSnapshotRead([]string{"x"}, nowhere)
+	_, passed := s.admit(s.txn(1, 100).put("x", "1"))
 	require.False(t, passed)
-	_, passed = f.admit(f.txn(2, 100).put("y", "1"))
+	_, passed = s.admit(s.txn(2, 100).put("y", "1"))
 	require.True(t, passed, "other keys are unaffected")
-	f.beginTerm(2, 150)
-	_, passed = f.admit(f.txn(1, 200).put("x", "1"))
+	s.beginTerm(2, 150)
+	_, passed = s.admit(s.txn(1, 200).put("x", "1"))
 	require.True(t, passed, "read timestamps are not replicated, and end with the term")
-	f.advance(300, nowhere, nowhere)
-	require.Equal(t, txn.Timestamp(300), f.VersionHorizon())
-	require.Equal(t, txn.Timestamp(300), f.RecordHorizon())
+	s.advance(300, nowhere, nowhere)
+	require.Equal(t, txn.Timestamp(300), s.VersionHorizon())
+	require.Equal(t, txn.Timestamp(300), s.RecordHorizon())
 }
 
 // Two copies of a PrepareTxn reach B, and copy 2 is refused without a log entry. If the clerk aborted everywhere
@@ -301,127 +301,127 @@ func TestScheduleTwoAttemptsCommit(t *testing.T) {
 
 // Attempt 2 of a transaction does not conflict with attempt 1, whether that is on the line or in flight.
 func TestScheduleAttemptTwoAgainstAttemptOne(t *testing.T) {
-	f := newShard(t)
-	first := f.txn(1, 10, 1, 2).read("x").put("x", "1")
-	_, passed := f.admit(first)
+	s := newShard(t)
+	first := s.txn(1, 10, 1, 2).read("x").put("x", "1")
+	_, passed := s.admit(first)
 	require.True(t, passed)
 	second := first.nextAttempt(20)
-	_, passed = f.admit(second)
+	_, passed = s.admit(second)
 	require.True(t, passed, "attempt 1 in flight does not conflict")
-	f.prepared(first)
-	f.primary.RemoveInFlight(1, first.Attempt)
-	require.True(t, f.primary.Wait(5, []txn.Attempt{first.Attempt}))
-	require.Equal(t, "prepared", describe(f.prepare(second)))
-	require.Equal(t, "2@20", f.onLine())
-	require.Equal(t, []uint64{5}, f.primary.TakeReleased(), "attempt 1 is gone")
-	require.Equal(t, "aborted: superseded", describe(f.fence(first)))
-	require.Equal(t, "aborted: superseded", describe(f.abortTxn(first)))
-	require.Equal(t, "refused: invariant", describe(f.commitTxn(first)))
+	s.prepared(first)
+	s.primary.RemoveInFlight(1, first.Attempt)
+	require.True(t, s.primary.Wait(5, []txn.Attempt{first.Attempt}))
+	require.Equal(t, "prepared", describe(s.prepare(second)))
+	require.Equal(t, "2@20", s.onLine())
+	require.Equal(t, []uint64{5}, s.primary.TakeReleased(), "attempt 1 is gone")
+	require.Equal(t, "aborted: superseded", describe(s.fence(first)))
+	require.Equal(t, "aborted: superseded", describe(s.abortTxn(first)))
+	require.Equal(t, "refused: invariant", describe(s.commitTxn(first)))
 
 	// Attempt 1 is removed although attempt 2 is refused, because attempt 2 proves that attempt 1 can never commit.
-	reader := f.prepared(f.txn(2, 40, 1, 2).read("y"))
-	first = f.prepared(f.txn(3, 25, 1, 2).put("z", "1"))
+	reader := s.prepared(s.txn(2, 40, 1, 2).read("y"))
+	first = s.prepared(s.txn(3, 25, 1, 2).put("z", "1"))
 	second = first.nextAttempt(30).put("y", "1")
-	require.Equal(t, "aborted: read by later", describe(f.prepare(second)))
-	require.Equal(t, "2@201@40", f.onLine())
-	require.Equal(t, "aborted: superseded", describe(f.fence(first)))
-	f.commitTxn(reader)
+	require.Equal(t, "aborted: read by later", describe(s.prepare(second)))
+	require.Equal(t, "2@201@40", s.onLine())
+	require.Equal(t, "aborted: superseded", describe(s.fence(first)))
+	s.commitTxn(reader)
 }
 
 // A commit is dropped after EndTxn. With one shard, a repeated CommitOnePhase must get the same response as the first
 // time. With two shards, a late PrepareTxn must not prepare again. And the outcome of a transaction that was
 // committed and forgotten is never 'aborted'.
 func TestScheduleCommitDroppedAtEnd(t *testing.T) {
-	f := newShard(t)
-	one := f.commit(f.txn(1, 10).read("x").put("x", "1"))
-	two := f.prepared(f.txn(2, 20, 1, 2).put("y", "1"))
-	f.commitTxn(two)
-	f.apply(EndTxn{IDs: []txn.TxnID{one.ID, two.ID, idOf(99)}})
-	first := f.onePhase(one)
+	s := newShard(t)
+	one := s.commit(s.txn(1, 10).read("x").put("x", "1"))
+	two := s.prepared(s.txn(2, 20, 1, 2).put("y", "1"))
+	s.commitTxn(two)
+	s.apply(EndTxn{IDs: []txn.TxnID{one.ID, two.ID, idOf(99)}})
+	first := s.onePhase(one)
 	require.Equal(t, "committed", describe(first))
 	require.Equal(t, txn.OpNumber(3), first.Op, "the recorded verdict is returned")
-	require.Equal(t, "committed", describe(f.prepare(two)))
-	require.Equal(t, "committed", describe(f.fence(two)))
-	require.Zero(t, f.Counters().Prepared)
+	require.Equal(t, "committed", describe(s.prepare(two)))
+	require.Equal(t, "committed", describe(s.fence(two)))
+	require.Zero(t, s.Counters().Prepared)
 
-	open := f.prepared(f.txn(3, 30, 1, 2).put("z", "1"))
-	f.commitTxn(open)
-	require.Equal(t, []Unended{{Attempt: open.Attempt, Participants: []txn.ShardID{1, 2}}}, f.Unended(txn.Attempt{}, 10))
-	f.advance(50, 0, 50)
+	open := s.prepared(s.txn(3, 30, 1, 2).put("z", "1"))
+	s.commitTxn(open)
+	require.Equal(t, []Unended{{Attempt: open.Attempt, Participants: []txn.ShardID{1, 2}}}, s.Unended(txn.Attempt{}, 10))
+	s.advance(50, 0, 50)
 	for _, forgotten := range []*txnBuilder{one, two} {
-		require.Equal(t, "forgotten: forgotten", describe(f.fence(forgotten)))
-		require.Equal(t, "forgotten: forgotten", describe(f.prepare(forgotten)))
-		require.Equal(t, "forgotten: forgotten", describe(f.commitTxn(forgotten)), "late, harmless")
-		require.Equal(t, "forgotten: forgotten", describe(f.abortTxn(forgotten)))
-		v, passed := f.admit(forgotten)
+		require.Equal(t, "forgotten: forgotten", describe(s.fence(forgotten)))
+		require.Equal(t, "forgotten: forgotten", describe(s.prepare(forgotten)))
+		require.Equal(t, "forgotten: forgotten", describe(s.commitTxn(forgotten)), "late, harmless")
+		require.Equal(t, "forgotten: forgotten", describe(s.abortTxn(forgotten)))
+		v, passed := s.admit(forgotten)
 		require.False(t, passed)
 		require.Equal(t, "forgotten: forgotten", describe(v))
 	}
-	require.Equal(t, "committed", describe(f.fence(open)), "it has not been ended")
-	f.apply(EndTxn{IDs: []txn.TxnID{open.ID}})
-	require.Equal(t, "forgotten: forgotten", describe(f.fence(open)))
-	require.Zero(t, f.Counters().Decisions)
-	require.Zero(t, f.Counters().InvariantBreaks)
+	require.Equal(t, "committed", describe(s.fence(open)), "it has not been ended")
+	s.apply(EndTxn{IDs: []txn.TxnID{open.ID}})
+	require.Equal(t, "forgotten: forgotten", describe(s.fence(open)))
+	require.Zero(t, s.Counters().Decisions)
+	require.Zero(t, s.Counters().InvariantBreaks)
 }
 
 // Whether a fence or an in-flight PrepareTxn comes first is decided by the order in the log, not by what the
 // primary knows.
 func TestScheduleFenceAgainstInFlight(t *testing.T) {
 	for _, fenceFirst := range []bool{true, false} {
-		f := newShard(t)
-		b := f.txn(1, 10, 1, 2).put("x", "1")
-		_, passed := f.admit(b)
+		s := newShard(t)
+		b := s.txn(1, 10, 1, 2).put("x", "1")
+		_, passed := s.admit(b)
 		require.True(t, passed)
 		if fenceFirst {
-			require.Equal(t, "aborted: fenced", describe(f.fence(b)))
-			require.Equal(t, "aborted: fenced", describe(f.prepare(b)))
+			require.Equal(t, "aborted: fenced", describe(s.fence(b)))
+			require.Equal(t, "aborted: fenced", describe(s.prepare(b)))
 		} else {
-			require.Equal(t, "prepared", describe(f.prepare(b)))
-			require.Equal(t, "prepared", describe(f.fence(b)))
+			require.Equal(t, "prepared", describe(s.prepare(b)))
+			require.Equal(t, "prepared", describe(s.fence(b)))
 		}
-		f.primary.RemoveInFlight(1, b.Attempt)
-		require.Zero(t, f.primary.InFlight())
+		s.primary.RemoveInFlight(1, b.Attempt)
+		require.Zero(t, s.primary.InFlight())
 	}
 }
 
 // The home shard's response to a fence against every later attempt is about the relevant attempt.
 func TestFenceEveryLater(t *testing.T) {
-	later := func(f *shard, b *txnBuilder) txn.Verdict {
-		return f.apply(Fence{Attempt: b.Attempt, EveryLater: true}).Verdict
+	later := func(s *shard, b *txnBuilder) txn.Verdict {
+		return s.apply(Fence{Attempt: b.Attempt, EveryLater: true}).Verdict
 	}
-	f := newShard(t)
-	first := f.txn(1, 10, 1, 2).put("x", "1")
-	f.prepared(first)
+	s := newShard(t)
+	first := s.txn(1, 10, 1, 2).put("x", "1")
+	s.prepared(first)
 	third := first.nextAttempt(20).nextAttempt(30)
-	v := later(f, third)
+	v := later(s, third)
 	require.Equal(t, "prepared", describe(v))
 	require.Equal(t, first.Attempt, v.Attempt, "the prepared attempt, although the request named a later one")
 	require.Equal(t, []txn.ShardID{1, 2}, v.Participants)
-	require.Equal(t, "aborted: fenced", describe(f.prepare(first.nextAttempt(15))), "closed")
-	restored := restore(t, f.State)
-	require.Equal(t, f.Hash(), restored.Hash(), "a closed transaction without a decision survives a checkpoint")
-	f.commitTxn(first)
-	v = later(f, third)
+	require.Equal(t, "aborted: fenced", describe(s.prepare(first.nextAttempt(15))), "closed")
+	restored := restore(t, s.State)
+	require.Equal(t, s.Hash(), restored.Hash(), "a closed transaction without a decision survives a checkpoint")
+	s.commitTxn(first)
+	v = later(s, third)
 	require.Equal(t, "committed", describe(v))
 	require.Equal(t, first.Attempt, v.Attempt)
 	require.Equal(t, []txn.ShardID{1, 2}, v.Participants)
-	require.Equal(t, "aborted: superseded", describe(f.fence(third)), "a plain fence is about its own attempt")
+	require.Equal(t, "aborted: superseded", describe(s.fence(third)), "a plain fence is about its own attempt")
 
 	// A transaction that was closed while it was prepared stays closed when that attempt is aborted.
-	f = newShard(t)
-	f.prepared(first)
-	require.Equal(t, "prepared", describe(later(f, first)))
-	require.Equal(t, "aborted: fenced", describe(f.abortTxn(first)))
-	require.Equal(t, "aborted: fenced", describe(f.prepare(third)))
+	s = newShard(t)
+	s.prepared(first)
+	require.Equal(t, "prepared", describe(later(s, first)))
+	require.Equal(t, "aborted: fenced", describe(s.abortTxn(first)))
+	require.Equal(t, "aborted: fenced", describe(s.prepare(third)))
 
-	f = newShard(t)
-	f.abortTxn(first)
-	v = later(f, first)
+	s = newShard(t)
+	s.abortTxn(first)
+	v = later(s, first)
 	require.Equal(t, "aborted: fenced", describe(v))
 	require.Equal(t, first.Attempt, v.Attempt)
-	v = later(f, third)
+	v = later(s, third)
 	require.Equal(t, "aborted: fenced", describe(v))
 	require.Equal(t, third.Attempt, v.Attempt)
-	require.Equal(t, "aborted: fenced", describe(f.prepare(third)))
-	require.Equal(t, "aborted: fenced", describe(f.prepare(third.nextAttempt(40))))
+	require.Equal(t, "aborted: fenced", describe(s.prepare(third)))
+	require.Equal(t, "aborted: fenced", describe(s.prepare(third.nextAttempt(40))))
 }

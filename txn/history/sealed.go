@@ -312,29 +312,29 @@ type recordSnapshot struct {
 
 // view returns the table's content, which is valid until the table changes.
 func (t *recordTable) view() recordSnapshot {
-	v := recordSnapshot{open: t.entries, horizon: t.horizon}
+	s := recordSnapshot{open: t.entries, horizon: t.horizon}
 	for _, r := range t.sealed.runs {
 		if r.live > 0 {
-			v.sealed = append(v.sealed, *r)
+			s.sealed = append(s.sealed, *r)
 		}
 	}
-	return v
+	return s
 }
 
 // snapshot returns an immutable copy of the table's content.
 func (t *recordTable) snapshot() recordSnapshot {
-	v := t.view()
-	v.open = t.entries.copy()
-	for i := range v.sealed {
-		v.sealed[i].replaced = slices.Clone(v.sealed[i].replaced)
+	s := t.view()
+	s.open = t.entries.copy()
+	for i := range s.sealed {
+		s.sealed[i].replaced = slices.Clone(s.sealed[i].replaced)
 	}
-	return v
+	return s
 }
 
 // runs returns the runs that have live rows, oldest first.
-func (v *recordSnapshot) runs() []DecisionRun {
-	runs := make([]DecisionRun, len(v.sealed))
-	for i, r := range v.sealed {
+func (s *recordSnapshot) runs() []DecisionRun {
+	runs := make([]DecisionRun, len(s.sealed))
+	for i, r := range s.sealed {
 		runs[i] = DecisionRun{ID: r.Sum(), Data: r.Data(), Replaced: r.replaced}
 	}
 	return runs
@@ -349,20 +349,20 @@ const (
 )
 
 // byID returns the records ascending by id. Each is valid until the next is returned.
-func (v *recordSnapshot) byID(scope recordScope) iter.Seq[*recordEntry] {
+func (s *recordSnapshot) byID(scope recordScope) iter.Seq[*recordEntry] {
 	if scope == openRecords {
-		return recordsByID(&v.open)
+		return recordsByID(&s.open)
 	}
 	return func(yield func(*recordEntry) bool) {
 		var cursors runCursors
-		for i := range v.sealed {
-			if c := (&runCursor{run: &v.sealed[i], row: -1, clerkIndex: -1}); c.next(v.horizon) {
+		for i := range s.sealed {
+			if c := (&runCursor{run: &s.sealed[i], row: -1, clerkIndex: -1}); c.next(s.horizon) {
 				heap.Push(&cursors, c)
 			}
 		}
-		for open := range recordsByID(&v.open) {
+		for open := range recordsByID(&s.open) {
 			for len(cursors) > 0 && cursors[0].entry.id.Compare(open.id) < 0 {
-				if !cursors.yieldFirst(yield, v.horizon) {
+				if !cursors.yieldFirst(yield, s.horizon) {
 					return
 				}
 			}
@@ -370,7 +370,7 @@ func (v *recordSnapshot) byID(scope recordScope) iter.Seq[*recordEntry] {
 				return
 			}
 		}
-		for len(cursors) > 0 && cursors.yieldFirst(yield, v.horizon) {
+		for len(cursors) > 0 && cursors.yieldFirst(yield, s.horizon) {
 		}
 	}
 }
@@ -401,27 +401,27 @@ func (c *runCursor) next(horizon txn.Timestamp) bool {
 // runCursors is a min-heap by id.
 type runCursors []*runCursor
 
-func (h runCursors) Len() int           { return len(h) }
-func (h runCursors) Less(i, j int) bool { return h[i].entry.id.Compare(h[j].entry.id) < 0 }
-func (h runCursors) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *runCursors) Push(c any)        { *h = append(*h, c.(*runCursor)) }
+func (c runCursors) Len() int           { return len(c) }
+func (c runCursors) Less(i, j int) bool { return c[i].entry.id.Compare(c[j].entry.id) < 0 }
+func (c runCursors) Swap(i, j int)      { c[i], c[j] = c[j], c[i] }
+func (c *runCursors) Push(cursor any)   { *c = append(*c, cursor.(*runCursor)) }
 
-func (h *runCursors) Pop() any {
-	last := (*h)[len(*h)-1]
-	*h = (*h)[:len(*h)-1]
+func (c *runCursors) Pop() any {
+	last := (*c)[len(*c)-1]
+	*c = (*c)[:len(*c)-1]
 	return last
 }
 
 // yieldFirst yields the smallest record and moves past it.
-func (h *runCursors) yieldFirst(yield func(*recordEntry) bool, horizon txn.Timestamp) bool {
-	first := (*h)[0]
+func (c *runCursors) yieldFirst(yield func(*recordEntry) bool, horizon txn.Timestamp) bool {
+	first := (*c)[0]
 	if !yield(&first.entry) {
 		return false
 	}
 	if first.next(horizon) {
-		heap.Fix(h, 0)
+		heap.Fix(c, 0)
 	} else {
-		heap.Pop(h)
+		heap.Pop(c)
 	}
 	return true
 }

@@ -101,81 +101,81 @@ func TestLayoutIsNotState(t *testing.T) {
 }
 
 // sealAll seals what can be sealed, in runs of two.
-func (f *shard) sealAll() {
-	f.records.runRowsMax = 2
+func (s *shard) sealAll() {
+	s.records.runRowsMax = 2
 	for range 100 {
-		f.records.seal()
+		s.records.seal()
 	}
 }
 
 func sealRules() []ruleTest {
-	fenceAll := func(f *shard, b *txnBuilder) { f.apply(Fence{Attempt: b.Attempt, EveryLater: true}) }
+	fenceAll := func(s *shard, b *txnBuilder) { s.apply(Fence{Attempt: b.Attempt, EveryLater: true}) }
 	return []ruleTest{{
 		rule: RuleSealSettled, name: "a commit without its EndTxn in a run below the horizon",
-		run: func(f *shard) string {
-			t := f.prepared(f.txn(1, 10, 1, 2).put("x", "1"))
-			f.commitTxn(t)
-			f.commit(f.txn(2, 11))
-			f.commit(f.txn(3, 12))
-			f.sealAll()
-			f.advance(20, 0, 20)
-			return describe(f.fence(t))
+		run: func(s *shard) string {
+			t := s.prepared(s.txn(1, 10, 1, 2).put("x", "1"))
+			s.commitTxn(t)
+			s.commit(s.txn(2, 11))
+			s.commit(s.txn(3, 12))
+			s.sealAll()
+			s.advance(20, 0, 20)
+			return describe(s.fence(t))
 		},
 		with: "committed", without: "forgotten: forgotten",
 	}, {
 		rule: RuleSealUnchanged, name: "a fence while the run is being built",
-		run: func(f *shard) string {
-			t := f.txn(1, 10).put("x", "1")
-			f.abortTxn(t)
-			f.commit(f.txn(2, 11))
-			for f.records.runRowsMax = 2; !f.records.sealer.copied; {
-				f.records.seal()
+		run: func(s *shard) string {
+			t := s.txn(1, 10).put("x", "1")
+			s.abortTxn(t)
+			s.commit(s.txn(2, 11))
+			for s.records.runRowsMax = 2; !s.records.sealer.copied; {
+				s.records.seal()
 			}
-			fenceAll(f, t)
-			f.sealAll()
-			return describe(f.onePhase(t.nextAttempt(12)))
+			fenceAll(s, t)
+			s.sealAll()
+			return describe(s.onePhase(t.nextAttempt(12)))
 		},
 		with: "aborted: fenced", without: "committed",
 	}, {
 		rule: RuleReplaceSealed, name: "a commit after a sealed abort",
-		run: func(f *shard) string {
-			t := f.txn(1, 10).put("x", "1")
-			f.abortTxn(t)
-			f.commit(f.txn(2, 11))
-			f.sealAll()
-			second := f.commit(t.nextAttempt(12))
-			f.commit(f.txn(3, 13))
-			f.sealAll()
-			return describe(f.fence(second)) + ", x is " + f.value("x")
+		run: func(s *shard) string {
+			t := s.txn(1, 10).put("x", "1")
+			s.abortTxn(t)
+			s.commit(s.txn(2, 11))
+			s.sealAll()
+			second := s.commit(t.nextAttempt(12))
+			s.commit(s.txn(3, 13))
+			s.sealAll()
+			return describe(s.fence(second)) + ", x is " + s.value("x")
 		},
 		with: "committed, x is 1", without: "aborted: fenced, x is 1",
 	}, {
 		rule: RuleCutAtHorizon, name: "a run that straddles the horizon",
-		run: func(f *shard) string {
-			t := f.commit(f.txn(1, 10))
-			f.commit(f.txn(2, 30))
-			f.sealAll()
-			f.advance(20, 0, 20)
-			return describe(f.fence(t)) // a replica without the run has forgotten it
+		run: func(s *shard) string {
+			t := s.commit(s.txn(1, 10))
+			s.commit(s.txn(2, 30))
+			s.sealAll()
+			s.advance(20, 0, 20)
+			return describe(s.fence(t)) // a replica without the run has forgotten it
 		},
 		with: "forgotten: forgotten", without: "committed",
 	}, {
 		rule: RuleDecisionsMaxOfFormat, name: "more records than an older release keeps",
-		run: func(f *shard) string {
-			f.recordLimits = recordLimits{before: 1, from: 2}
-			f.commit(f.txn(1, 10))
-			return describe(f.onePhase(f.txn(2, 11))) // an older replica refuses it
+		run: func(s *shard) string {
+			s.recordLimits = recordLimits{before: 1, from: 2}
+			s.commit(s.txn(1, 10))
+			return describe(s.onePhase(s.txn(2, 11))) // an older replica refuses it
 		},
 		with: "refused: limit", without: "committed",
 	}}
 }
 
 func TestRestoreRejectsInvalidRuns(t *testing.T) {
-	f := newShard(t)
-	first := f.commit(f.txn(1, 10))
-	f.commit(f.txn(2, 11))
-	f.sealAll()
-	valid := recordsWithRuns(t, f.Snapshot())
+	s := newShard(t)
+	first := s.commit(s.txn(1, 10))
+	s.commit(s.txn(2, 11))
+	s.sealAll()
+	valid := recordsWithRuns(t, s.Snapshot())
 	require.Len(t, valid, 2)
 	header, run := valid[0].(Header), valid[1].(DecisionRun)
 	early := header
@@ -197,13 +197,13 @@ func TestRestoreRejectsInvalidRuns(t *testing.T) {
 		"after the last op":    {early, run},
 		"a commit without End": {header, DecisionRun{Data: unended.Data()}},
 	} {
-		_, err := Restore(f.options, recordReader(all))
+		_, err := Restore(s.options, recordReader(all))
 		require.ErrorIs(t, err, ErrCheckpoint, name)
 	}
-	restored, err := Restore(f.options, recordReader([]Record{header, DecisionRun{Data: run.Data, Replaced: []byte{3}}, run}))
+	restored, err := Restore(s.options, recordReader([]Record{header, DecisionRun{Data: run.Data, Replaced: []byte{3}}, run}))
 	require.NoError(t, err)
 	checkSealed(t, &restored.records)
-	require.Equal(t, f.Hash(), restored.Hash())
+	require.Equal(t, s.Hash(), restored.Hash())
 }
 
 // loadID returns the id of the i-th transaction of a load in which the given number of clerks take turns.
@@ -228,11 +228,11 @@ func fillTable(table *recordTable, from, to, clerks int) {
 
 // TestRestorePacksAsItReads: a checkpoint of an earlier release does not pass through memory unpacked.
 func TestRestorePacksAsItReads(t *testing.T) {
-	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, DecisionRunMax: 256})
-	fillTable(&f.records, 0, 5000, 10)
-	f.applied = 5000
-	restored := restore(t, f.State)
-	require.Equal(t, f.Hash(), restored.Hash())
+	s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, DecisionRunMax: 256})
+	fillTable(&s.records, 0, 5000, 10)
+	s.applied = 5000
+	restored := restore(t, s.State)
+	require.Equal(t, s.Hash(), restored.Hash())
 	require.Less(t, restored.records.numbers.Len()+len(restored.records.free), 2*256)
 }
 

@@ -52,68 +52,68 @@ func newShardWith(t testing.TB, options Options) *shard {
 	require.NoError(t, err)
 	primary, err := NewPrimary(state, PrimaryOptions{Omit: options.Omit})
 	require.NoError(t, err)
-	f := &shard{State: state, primary: primary, t: t}
-	f.apply(AssignSlots{MapVersion: 1, Shard: options.Shard, Slots: allSlots()})
-	f.beginTerm(1, 0)
-	return f
+	s := &shard{State: state, primary: primary, t: t}
+	s.apply(AssignSlots{MapVersion: 1, Shard: options.Shard, Slots: allSlots()})
+	s.beginTerm(1, 0)
+	return s
 }
 
-func (f *shard) apply(o Operation) Result {
-	f.log = append(f.log, o)
-	return f.Apply(f.Applied()+1, o)
+func (s *shard) apply(o Operation) Result {
+	s.log = append(s.log, o)
+	return s.Apply(s.Applied()+1, o)
 }
 
 // beginTerm applies a BeginTerm and starts serving in that term.
-func (f *shard) beginTerm(number uint64, floor txn.Timestamp) {
-	f.apply(BeginTerm{Number: number, View: 10 * number, Floor: floor})
-	f.primary.StartServing(f.Term())
+func (s *shard) beginTerm(number uint64, floor txn.Timestamp) {
+	s.apply(BeginTerm{Number: number, View: 10 * number, Floor: floor})
+	s.primary.StartServing(s.Term())
 }
 
-func (f *shard) prepare(b *txnBuilder) txn.Verdict {
-	return f.apply(PrepareTxn{Lead: f.Term(), Txn: b.Transaction}).Verdict
+func (s *shard) prepare(b *txnBuilder) txn.Verdict {
+	return s.apply(PrepareTxn{Lead: s.Term(), Txn: b.Transaction}).Verdict
 }
 
-func (f *shard) onePhase(b *txnBuilder) txn.Verdict {
-	return f.apply(CommitOnePhase{Lead: f.Term(), Txn: b.Transaction}).Verdict
+func (s *shard) onePhase(b *txnBuilder) txn.Verdict {
+	return s.apply(CommitOnePhase{Lead: s.Term(), Txn: b.Transaction}).Verdict
 }
 
 // commit commits in one operation and fails the test if that does not work.
-func (f *shard) commit(b *txnBuilder) *txnBuilder {
-	f.t.Helper()
-	verdict := f.onePhase(b)
-	require.Equal(f.t, txn.StatusCommitted, verdict.Status, "%+v", verdict)
+func (s *shard) commit(b *txnBuilder) *txnBuilder {
+	s.t.Helper()
+	verdict := s.onePhase(b)
+	require.Equal(s.t, txn.StatusCommitted, verdict.Status, "%+v", verdict)
 	return b
 }
 
 // prepared prepares and fails the test if that does not work.
-func (f *shard) prepared(b *txnBuilder) *txnBuilder {
-	f.t.Helper()
-	verdict := f.prepare(b)
-	require.Equal(f.t, txn.StatusPrepared, verdict.Status, "%+v", verdict)
+func (s *shard) prepared(b *txnBuilder) *txnBuilder {
+	s.t.Helper()
+	verdict := s.prepare(b)
+	require.Equal(s.t, txn.StatusPrepared, verdict.Status, "%+v", verdict)
 	return b
 }
 
-func (f *shard) commitTxn(b *txnBuilder) txn.Verdict { return f.apply(CommitTxn{b.Attempt}).Verdict }
+func (s *shard) commitTxn(b *txnBuilder) txn.Verdict { return s.apply(CommitTxn{b.Attempt}).Verdict }
 
-func (f *shard) abortTxn(b *txnBuilder) txn.Verdict { return f.apply(AbortTxn{b.Attempt}).Verdict }
+func (s *shard) abortTxn(b *txnBuilder) txn.Verdict { return s.apply(AbortTxn{b.Attempt}).Verdict }
 
-func (f *shard) fence(b *txnBuilder) txn.Verdict { return f.apply(Fence{Attempt: b.Attempt}).Verdict }
+func (s *shard) fence(b *txnBuilder) txn.Verdict { return s.apply(Fence{Attempt: b.Attempt}).Verdict }
 
-func (f *shard) advance(threshold, versions, records txn.Timestamp) {
-	f.apply(Advance{Lead: f.Term(), Threshold: threshold, VersionHorizon: versions, RecordHorizon: records})
+func (s *shard) advance(threshold, versions, records txn.Timestamp) {
+	s.apply(Advance{Lead: s.Term(), Threshold: threshold, VersionHorizon: versions, RecordHorizon: records})
 }
 
 // admit validates a transaction; passed reports whether it may be proposed.
-func (f *shard) admit(b *txnBuilder) (verdict txn.Verdict, passed bool) {
-	return f.primary.Admit(b.Transaction, b.OnePhase())
+func (s *shard) admit(b *txnBuilder) (verdict txn.Verdict, passed bool) {
+	return s.primary.Admit(b.Transaction, b.OnePhase())
 }
 
 // value returns the newest value, or "-" if there is none.
-func (f *shard) value(oid string) string { return text(f.Read(oid)) }
+func (s *shard) value(oid string) string { return text(s.Read(oid)) }
 
 // valueAt reads a snapshot.
-func (f *shard) valueAt(oid string, ts txn.Timestamp) string {
-	value, err := f.ReadAt(oid, ts)
+func (s *shard) valueAt(oid string, ts txn.Timestamp) string {
+	value, err := s.ReadAt(oid, ts)
 	if err != nil {
 		return err.Error()
 	}
@@ -146,13 +146,13 @@ func idOf(number int) txn.TxnID {
 }
 
 // txn begins attempt 1 of a transaction of this shard alone, or of the given shards.
-func (f *shard) txn(number int, ts txn.Timestamp, participants ...txn.ShardID) *txnBuilder {
+func (s *shard) txn(number int, ts txn.Timestamp, participants ...txn.ShardID) *txnBuilder {
 	if len(participants) == 0 {
-		participants = []txn.ShardID{f.options.Shard}
+		participants = []txn.ShardID{s.options.Shard}
 	}
 	id := idOf(number)
 	id.Home = participants[0]
-	return &txnBuilder{shard: f, Transaction: &txn.Transaction{
+	return &txnBuilder{shard: s, Transaction: &txn.Transaction{
 		Attempt: txn.Attempt{ID: id, Number: 1, TS: ts}, Participants: participants,
 	}}
 }

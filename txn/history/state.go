@@ -178,8 +178,8 @@ func (s *State) findPrepared(attempt txn.Attempt) *pendingTxn {
 // attempt need not be one of them; the zero Attempt starts at the beginning.
 func (s *State) Unended(after txn.Attempt, limit int) []Unended {
 	var unended []Unended
-	for _, m := range s.records.unendedAfter(after.TS, after.ID, limit) {
-		unended = append(unended, Unended{Attempt: m.attempt(m.id), Participants: m.participants})
+	for _, entry := range s.records.unendedAfter(after.TS, after.ID, limit) {
+		unended = append(unended, Unended{Attempt: entry.attempt(entry.id), Participants: entry.participants})
 	}
 	return unended
 }

@@ -31,10 +31,10 @@ type steadyLoad struct {
 }
 
 func newSteadyLoad(t *testing.T, format uint32, rate, clerks, keys int) *steadyLoad {
-	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, AttemptSpan: txn.AttemptSpan})
-	f.apply(BeginTerm{Number: 2, View: 2, Format: format})
-	f.primary.StartServing(2)
-	return &steadyLoad{shard: f, rate: rate, clerks: clerks, keys: keys, random: rand.New(rand.NewPCG(1, 2))}
+	s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, AttemptSpan: txn.AttemptSpan})
+	s.apply(BeginTerm{Number: 2, View: 2, Format: format})
+	s.primary.StartServing(2)
+	return &steadyLoad{shard: s, rate: rate, clerks: clerks, keys: keys, random: rand.New(rand.NewPCG(1, 2))}
 }
 
 // attempt returns the i-th transaction's attempt.

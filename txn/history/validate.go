@@ -101,8 +101,8 @@ func (s *State) tooOld(ts txn.Timestamp) bool {
 // coordinator never issues a timestamp twice; if it did, the order of the two transactions would be undefined.
 func (s *State) findSameTimestamp(t *txn.Transaction, lines ...*line) (txn.Attempt, bool) {
 	for _, l := range lines {
-		if m := l.otherAt(t.TS, t.ID); m != nil { // rule: UniqueTimestamp
-			return m.txn.Attempt, true
+		if pending := l.otherAt(t.TS, t.ID); pending != nil { // rule: UniqueTimestamp
+			return pending.txn.Attempt, true
 		}
 	}
 	other, found := s.records.committedAt(t.TS)
@@ -212,8 +212,8 @@ func (v *validator) writerAt(access *keyAccess, ts txn.Timestamp) txn.Attempt {
 	if ts == 0 {
 		return txn.Attempt{}
 	}
-	if m := access.proposedBetween(ts-1, ts+1, v.txn.ID); m != nil {
-		return m.txn.Attempt
+	if pending := access.proposedBetween(ts-1, ts+1, v.txn.ID); pending != nil {
+		return pending.txn.Attempt
 	}
 	writer, _ := v.state.records.committedAt(ts)
 	return writer
@@ -223,9 +223,9 @@ func (v *validator) writerAt(access *keyAccess, ts txn.Timestamp) txn.Attempt {
 // proposed state at T's timestamp. This also detects phantoms: keys that were inserted or deleted.
 func (v *validator) checkRange(read *txn.RangeEntry) {
 	p, ts := v.primary, v.txn.TS
-	p.eachWriterIn(read.Range, ts, func(m *pendingTxn, first int) {
-		if m.txn.ID != v.txn.ID && !p.inProposedState(m) { // 3c, rule: ConflictWithPrepared
-			v.found.add(txn.ConflictWithPrepared, m.txn.Writes[first].OID, m.txn.Attempt)
+	p.eachWriterIn(read.Range, ts, func(pending *pendingTxn, first int) {
+		if pending.txn.ID != v.txn.ID && !p.inProposedState(pending) { // 3c, rule: ConflictWithPrepared
+			v.found.add(txn.ConflictWithPrepared, pending.txn.Writes[first].OID, pending.txn.Attempt)
 		}
 	})
 	fingerprint, oid := p.rangeFingerprint(read, ts)
@@ -258,8 +258,8 @@ func (v *validator) checkCondition(c *txn.Condition) {
 // checkEarlierWriter is check 3c. While an earlier writer of a key can still commit or abort, the key's value at T's
 // timestamp is unknown.
 func (v *validator) checkEarlierWriter(access *keyAccess, oid string) (conflict bool) {
-	if m := v.earlierWriter(access); m != nil { // rule: ConflictWithPrepared
-		v.found.add(txn.ConflictWithPrepared, oid, m.txn.Attempt)
+	if pending := v.earlierWriter(access); pending != nil { // rule: ConflictWithPrepared
+		v.found.add(txn.ConflictWithPrepared, oid, pending.txn.Attempt)
 		return true
 	}
 	return false
@@ -269,9 +269,9 @@ func (v *validator) checkEarlierWriter(access *keyAccess, oid string) (conflict 
 // does not count: the arrival of a new attempt proves that the older one can never commit.
 func (v *validator) earlierWriter(access *keyAccess) (found *pendingTxn) {
 	for _, writers := range access.writers() { // rule: InFlight
-		eachBetween(writers, 0, v.txn.TS, func(m *pendingTxn) bool {
-			if m.txn.ID != v.txn.ID && !v.primary.inProposedState(m) && v.primary.mayCommit(m) {
-				found = m
+		eachBetween(writers, 0, v.txn.TS, func(pending *pendingTxn) bool {
+			if pending.txn.ID != v.txn.ID && !v.primary.inProposedState(pending) && v.primary.mayCommit(pending) {
+				found = pending
 			}
 			return found == nil
 		})
@@ -307,8 +307,8 @@ func (c *conflictFinder) precedesRead(read txn.Timestamp) bool {
 
 // checkLaterReaders is check 4b, for the undecided readers of a key on one line.
 func (c *conflictFinder) checkLaterReaders(oid string, readers []*pendingTxn) {
-	if m := firstOther(readers, c.txn.TS, latest, c.txn.ID); m != nil { // rule: PreparedReader
-		c.found.add(txn.ReadByLater, oid, m.txn.Attempt)
+	if pending := firstOther(readers, c.txn.TS, latest, c.txn.ID); pending != nil { // rule: PreparedReader
+		c.found.add(txn.ReadByLater, oid, pending.txn.Attempt)
 	}
 }
 

@@ -58,8 +58,8 @@ func (p *Primary) hasWriteAbove(t *txn.Transaction, oid string, matches func(txn
 		found = v.ts > t.TS && matches(v.write().Kind)
 		return v.ts > t.TS && !found
 	})
-	p.state.line.accessOf(oid).eachWriterAbove(t.TS, func(m *pendingTxn) {
-		found = found || m.txn.ID != t.ID && matches(m.writeOf(oid).Kind)
+	p.state.line.accessOf(oid).eachWriterAbove(t.TS, func(pending *pendingTxn) {
+		found = found || pending.txn.ID != t.ID && matches(pending.writeOf(oid).Kind)
 	})
 	return found
 }
@@ -127,8 +127,8 @@ func envelopeOf(oid string, access *keyAccess, object *object, ts txn.Timestamp)
 		e.set.include(base.value)
 	}
 	e.absent = e.absent || !base.present || base.expires != 0
-	access.eachWriterAbove(e.from, func(m *pendingTxn) {
-		write := m.writeOf(oid)
+	access.eachWriterAbove(e.from, func(pending *pendingTxn) {
+		write := pending.writeOf(oid)
 		e.include(&write)
 	})
 	return e
@@ -188,15 +188,15 @@ func (e envelope) fitsWith(w *Version) bool {
 
 // widenEnvelopes adds the writes of an admitted transaction to the cached envelopes of their keys. The cache makes the
 // check of a hot key independent of the number of its undecided writers.
-func (m *pendingTxn) widenEnvelopes() {
-	for i := range m.txn.Writes {
-		switch u := m.access[i]; {
-		case u.envelope == nil:
-		case m.txn.TS > u.envelope.from:
-			write := m.writeOf(m.txn.Writes[i].OID)
-			u.envelope.include(&write)
+func (pending *pendingTxn) widenEnvelopes() {
+	for i := range pending.txn.Writes {
+		switch a := pending.access[i]; {
+		case a.envelope == nil:
+		case pending.txn.TS > a.envelope.from:
+			write := pending.writeOf(pending.txn.Writes[i].OID)
+			a.envelope.include(&write)
 		default:
-			u.envelope = nil
+			a.envelope = nil
 		}
 	}
 }

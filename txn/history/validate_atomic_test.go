@@ -23,16 +23,16 @@ type step struct {
 	state string // "applied", "in flight" or "prepared"
 }
 
-func (f *shard) runStep(number int, s step) string {
-	b := f.txn(number, s.ts)
-	if s.state == "prepared" {
-		b = f.txn(number, s.ts, 1, 2)
+func (s *shard) runStep(number int, next step) string {
+	b := s.txn(number, next.ts)
+	if next.state == "prepared" {
+		b = s.txn(number, next.ts, 1, 2)
 	}
-	b.atomicOp(s.kind, "x", s.value)
-	if s.state != "in flight" {
-		return f.admitAndApply(b)
+	b.atomicOp(next.kind, "x", next.value)
+	if next.state != "in flight" {
+		return s.admitAndApply(b)
 	}
-	if verdict, admitted := f.admit(b); !admitted {
+	if verdict, admitted := s.admit(b); !admitted {
 		return describe(verdict)
 	}
 	return "in flight"
@@ -109,7 +109,7 @@ func TestEveryOperationFitsWhicheverTransactionsCommit(t *testing.T) {
 		if seed%50 == 0 {
 			kinds = []txn.WriteKind{txn.Append, txn.Append, txn.Append, txn.Put, txn.Delete}
 		}
-		f := newShard(t).upgraded(2)
+		s := newShard(t).upgraded(2)
 		var committed, undecided []*txnBuilder
 		for i, place := range random.Perm(14) {
 			w := txn.WriteEntry{OID: "x", Kind: kinds[random.IntN(len(kinds))], Value: fmt.Append(nil, numbers[random.IntN(len(numbers))])}
@@ -121,8 +121,8 @@ func TestEveryOperationFitsWhicheverTransactionsCommit(t *testing.T) {
 			case w.Kind == txn.Put || w.Kind == txn.SetIfAbsent:
 				w.Lasts = uint64(random.IntN(2) * random.IntN(8))
 			}
-			b := f.txn(i+1, txn.TimestampAt(uint64(1+i+place/2))+txn.Timestamp(i), 1, 2).write(w)
-			verdict := f.admitAndApply(b)
+			b := s.txn(i+1, txn.TimestampAt(uint64(1+i+place/2))+txn.Timestamp(i), 1, 2).write(w)
+			verdict := s.admitAndApply(b)
 			if verdicts[verdict]++; verdict == "prepared" {
 				undecided = append(undecided, b)
 			}
@@ -138,9 +138,9 @@ func TestEveryOperationFitsWhicheverTransactionsCommit(t *testing.T) {
 			if len(undecided) > random.IntN(4) {
 				k := random.IntN(len(undecided))
 				if random.IntN(4) == 0 {
-					f.abortTxn(undecided[k])
+					s.abortTxn(undecided[k])
 				} else {
-					f.commitTxn(undecided[k])
+					s.commitTxn(undecided[k])
 					committed = append(committed, undecided[k])
 				}
 				undecided = slices.Delete(undecided, k, k+1)
@@ -168,22 +168,22 @@ func TestOperationsThatFitInAnyOrderNeverConflict(t *testing.T) {
 // TestALoggedOperationThatDoesNotFitIsSkipped: release 9fa2822 logged such operations, and its logs replay to the same
 // state.
 func TestALoggedOperationThatDoesNotFitIsSkipped(t *testing.T) {
-	f := newShard(t).upgraded(2)
-	f.admitAndApply(f.txn(1, 10).put("bob", "closed"))
-	transfer := f.txn(2, 20).atomicOp(txn.Add, "alice", "-30").atomicOp(txn.Add, "bob", "30")
-	verdict := f.apply(CommitOnePhase{Lead: f.Term(), Txn: transfer.Transaction, Decided: true, After: 1}).Verdict
-	require.Equal(t, []string{"committed", "-30", "closed"}, []string{describe(verdict), f.value("alice"), f.value("bob")})
+	s := newShard(t).upgraded(2)
+	s.admitAndApply(s.txn(1, 10).put("bob", "closed"))
+	transfer := s.txn(2, 20).atomicOp(txn.Add, "alice", "-30").atomicOp(txn.Add, "bob", "30")
+	verdict := s.apply(CommitOnePhase{Lead: s.Term(), Txn: transfer.Transaction, Decided: true, After: 1}).Verdict
+	require.Equal(t, []string{"committed", "-30", "closed"}, []string{describe(verdict), s.value("alice"), s.value("bob")})
 }
 
 // BenchmarkAddToAHotKey admits and applies Adds while others of the same key are prepared.
 func BenchmarkAddToAHotKey(b *testing.B) {
 	for _, undecided := range []int{0, 1000} {
 		b.Run(fmt.Sprint(undecided, " undecided"), func(b *testing.B) {
-			f, number := newShard(b).upgraded(2), 0
+			s, number := newShard(b).upgraded(2), 0
 			add := func(state string) {
 				number++
-				f.log = nil
-				f.runStep(number, step{txn.Timestamp(10 + number), txn.Add, "1", state})
+				s.log = nil
+				s.runStep(number, step{txn.Timestamp(10 + number), txn.Add, "1", state})
 			}
 			for range undecided {
 				add("prepared")

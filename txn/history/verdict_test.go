@@ -11,41 +11,41 @@ import (
 // TestVerdictDescribesTheWholeConflict: a verdict has the rule, every key, the other transaction, shard, view and
 // op-number.
 func TestVerdictDescribesTheWholeConflict(t *testing.T) {
-	f := newShard(t)
-	writer := f.commit(f.txn(1, 5).put("a", "1").put("b", "1").put("c", "1"))
-	stale := f.txn(2, 30).read("a").read("b").read("d").put("z", "1")
-	f.commit(f.txn(3, 8).put("a", "2"))
-	second := f.commit(f.txn(4, 9).put("b", "2"))
-	op := f.Applied() + 1
+	s := newShard(t)
+	writer := s.commit(s.txn(1, 5).put("a", "1").put("b", "1").put("c", "1"))
+	stale := s.txn(2, 30).read("a").read("b").read("d").put("z", "1")
+	s.commit(s.txn(3, 8).put("a", "2"))
+	second := s.commit(s.txn(4, 9).put("b", "2"))
+	op := s.Applied() + 1
 	require.Equal(t, txn.Verdict{
 		Status: txn.StatusAborted, Reason: txn.StaleRead, Attempt: stale.Attempt, OIDs: []string{"a", "b"},
-		Other: f.txn(3, 8).Attempt, Shard: 1, View: 10, Op: op,
-	}, f.prepare(stale))
+		Other: s.txn(3, 8).Attempt, Shard: 1, View: 10, Op: op,
+	}, s.prepare(stale))
 
-	reader := f.prepared(f.txn(5, 40, 1, 2).read("a").read("c"))
-	v := f.prepare(f.txn(6, 35, 1, 2).put("a", "3").put("b", "3").put("c", "3"))
+	reader := s.prepared(s.txn(5, 40, 1, 2).read("a").read("c"))
+	v := s.prepare(s.txn(6, 35, 1, 2).put("a", "3").put("b", "3").put("c", "3"))
 	require.Equal(t, []string{"a", "c"}, v.OIDs)
 	require.Equal(t, reader.Attempt, v.Other)
-	f.commitTxn(reader)
-	v = f.prepare(f.txn(7, 35, 1, 2).put("a", "3").put("b", "3").put("c", "3"))
+	s.commitTxn(reader)
+	v = s.prepare(s.txn(7, 35, 1, 2).put("a", "3").put("b", "3").put("c", "3"))
 	require.Equal(t, "aborted: read by later", describe(v))
 	require.Equal(t, []string{"a", "c"}, v.OIDs)
 	require.Equal(t, reader.Attempt, v.Other, "the committed reader, while its record exists")
 
-	line := f.prepared(f.txn(8, 50, 1, 2).put("a", "4").put("c", "4"))
-	v = f.prepare(f.txn(9, 60, 1, 2).read("a").read("b").read("c"))
+	line := s.prepared(s.txn(8, 50, 1, 2).put("a", "4").put("c", "4"))
+	v = s.prepare(s.txn(9, 60, 1, 2).read("a").read("b").read("c"))
 	require.Equal(t, "aborted: conflict with prepared", describe(v))
 	require.Equal(t, []string{"a", "c"}, v.OIDs)
 	require.Equal(t, line.Attempt, v.Other)
 
-	v = f.prepare(f.txn(10, 7, 1, 2).read("a").read("b").read("c"))
+	v = s.prepare(s.txn(10, 7, 1, 2).read("a").read("b").read("c"))
 	require.Equal(t, "aborted: needs newer timestamp", describe(v))
 	require.Equal(t, []string{"a", "b"}, v.OIDs)
 	require.NotEqual(t, writer.Attempt, v.Other)
 	require.NotEqual(t, second.Attempt, v.Other)
 
-	f.served[slotOf("b")], f.served[slotOf("q")], f.servesAll = false, false, false
-	v = f.prepare(f.txn(11, 70, 1, 2).read("b").read("a").put("q", "1").put("b", "1"))
+	s.served[slotOf("b")], s.served[slotOf("q")], s.servesAll = false, false, false
+	v = s.prepare(s.txn(11, 70, 1, 2).read("b").read("a").put("q", "1").put("b", "1"))
 	require.Equal(t, "aborted: wrong shard", describe(v))
 	require.Equal(t, []string{"b", "q"}, v.OIDs)
 }
@@ -53,13 +53,13 @@ func TestVerdictDescribesTheWholeConflict(t *testing.T) {
 // TestReasonWithHighestPrecedenceIsReported: a reason that requires retrying the function takes precedence over one
 // that a new timestamp resolves.
 func TestReasonWithHighestPrecedenceIsReported(t *testing.T) {
-	f := newShard(t)
-	f.commit(f.txn(1, 5).put("stale", "1"))
-	b := f.txn(2, 20, 1, 2).read("stale").put("w", "1")
-	f.commit(f.txn(3, 6).put("stale", "2"))
-	f.commit(f.txn(4, 25).put("newer", "1"))
-	f.prepared(f.txn(5, 15, 1, 2).put("prepared", "1"))
-	f.commit(f.txn(6, 30).read("w"))
+	s := newShard(t)
+	s.commit(s.txn(1, 5).put("stale", "1"))
+	b := s.txn(2, 20, 1, 2).read("stale").put("w", "1")
+	s.commit(s.txn(3, 6).put("stale", "2"))
+	s.commit(s.txn(4, 25).put("newer", "1"))
+	s.prepared(s.txn(5, 15, 1, 2).put("prepared", "1"))
+	s.commit(s.txn(6, 30).read("w"))
 	steps := []struct {
 		want string
 		oids []string
@@ -70,7 +70,7 @@ func TestReasonWithHighestPrecedenceIsReported(t *testing.T) {
 		{"aborted: stale read", []string{"stale"}},
 	}
 	reads := []string{"", "newer", "prepared", "stale"}
-	attempt := f.txn(10, 20, 1, 2).put("w", "1")
+	attempt := s.txn(10, 20, 1, 2).put("w", "1")
 	for i, step := range steps {
 		if reads[i] == "stale" {
 			attempt.Reads = append(attempt.Reads, b.Reads...)
@@ -78,7 +78,7 @@ func TestReasonWithHighestPrecedenceIsReported(t *testing.T) {
 			attempt.read(reads[i])
 		}
 		attempt.ID = idOf(10 + i)
-		v := f.prepare(attempt)
+		v := s.prepare(attempt)
 		require.Equal(t, step.want, describe(v))
 		require.Equal(t, step.oids, v.OIDs)
 	}
@@ -86,38 +86,38 @@ func TestReasonWithHighestPrecedenceIsReported(t *testing.T) {
 
 // TestACopyIsAnsweredFromTheRecord: a copy gets the recorded decision with its original op-number, in any term.
 func TestACopyIsAnsweredFromTheRecord(t *testing.T) {
-	f := newShard(t)
-	b := f.prepared(f.txn(1, 10, 1, 2).put("x", "1"))
-	first := f.Applied()
-	f.beginTerm(2, 50)
-	v := f.apply(PrepareTxn{Lead: 1, Txn: b.Transaction}).Verdict
+	s := newShard(t)
+	b := s.prepared(s.txn(1, 10, 1, 2).put("x", "1"))
+	first := s.Applied()
+	s.beginTerm(2, 50)
+	v := s.apply(PrepareTxn{Lead: 1, Txn: b.Transaction}).Verdict
 	require.Equal(t, "prepared", describe(v))
 	require.Equal(t, first, v.Op)
 	require.Nil(t, v.Participants, "the sender of the prepare already knows the participants")
-	v, passed := f.admit(b)
+	v, passed := s.admit(b)
 	require.False(t, passed)
 	require.Equal(t, "prepared", describe(v))
-	f.commitTxn(b)
-	require.Equal(t, "committed", describe(f.commitTxn(b)))
-	v, _ = f.admit(b)
+	s.commitTxn(b)
+	require.Equal(t, "committed", describe(s.commitTxn(b)))
+	v, _ = s.admit(b)
 	require.Equal(t, "committed", describe(v))
 
-	refused := f.txn(2, 30, 1, 2).put("x", "1")
-	require.Equal(t, "aborted: too old", describe(f.prepare(refused)))
-	v = f.prepare(refused)
+	refused := s.txn(2, 30, 1, 2).put("x", "1")
+	require.Equal(t, "aborted: too old", describe(s.prepare(refused)))
+	v = s.prepare(refused)
 	require.Equal(t, "aborted: too old", describe(v))
-	require.Equal(t, f.Applied()-1, v.Op)
-	v, _ = f.admit(refused)
+	require.Equal(t, s.Applied()-1, v.Op)
+	v, _ = s.admit(refused)
 	require.Equal(t, "aborted: too old", describe(v))
 	require.True(t, v.Logged())
 }
 
 // TestContradictionsAreCountedAndHaveNoEffect.
 func TestContradictionsAreCountedAndHaveNoEffect(t *testing.T) {
-	f := newShard(t)
-	done, gone := f.commit(f.txn(1, 10).put("x", "1")), f.txn(2, 11, 1, 2).put("y", "1")
-	line := f.prepared(f.txn(3, 12, 1, 2).put("z", "1"))
-	f.fence(gone)
+	s := newShard(t)
+	done, gone := s.commit(s.txn(1, 10).put("x", "1")), s.txn(2, 11, 1, 2).put("y", "1")
+	line := s.prepared(s.txn(3, 12, 1, 2).put("z", "1"))
+	s.fence(gone)
 	moved := *line.Transaction
 	moved.TS = 13
 	doneElsewhere := done.Attempt
@@ -125,7 +125,7 @@ func TestContradictionsAreCountedAndHaveNoEffect(t *testing.T) {
 	operations := []Operation{
 		AbortTxn{done.Attempt},
 		CommitTxn{gone.Attempt},
-		CommitTxn{f.txn(4, 15, 1, 2).Attempt},
+		CommitTxn{s.txn(4, 15, 1, 2).Attempt},
 		CommitTxn{line.nextAttempt(20).Attempt},
 		CommitTxn{moved.Attempt},
 		AbortTxn{moved.Attempt},
@@ -137,54 +137,54 @@ func TestContradictionsAreCountedAndHaveNoEffect(t *testing.T) {
 		AssignSlots{MapVersion: 1, Shard: 1, Slots: []uint16{2, 1}},
 		nil,
 		PrepareTxn{Lead: 1},
-		CommitOnePhase{Lead: 1, Txn: f.txn(5, 30, 1, 2).put("x", "2").Transaction},
-		PrepareTxn{Lead: 1, Txn: f.txn(5, 30, 2, 3).put("x", "2").Transaction},
-		PrepareTxn{Lead: 1, Txn: f.txn(5, 30).put("", "2").Transaction},
+		CommitOnePhase{Lead: 1, Txn: s.txn(5, 30, 1, 2).put("x", "2").Transaction},
+		PrepareTxn{Lead: 1, Txn: s.txn(5, 30, 2, 3).put("x", "2").Transaction},
+		PrepareTxn{Lead: 1, Txn: s.txn(5, 30).put("", "2").Transaction},
 		CommitTxn{},
 		AbortTxn{},
 		Fence{},
 	}
 	for i, o := range operations {
-		before := f.snapshotData()
-		r := f.apply(o)
+		before := s.snapshotData()
+		r := s.apply(o)
 		require.False(t, r.TookEffect, "%T", o)
-		require.Equal(t, uint64(i+1), f.Counters().InvariantBreaks, "%T %+v", o, o)
-		after := f.snapshotData()
+		require.Equal(t, uint64(i+1), s.Counters().InvariantBreaks, "%T %+v", o, o)
+		after := s.snapshotData()
 		after.header.Applied, after.header.InvariantBreaks = before.header.Applied, before.header.InvariantBreaks
 		require.Equal(t, before.hash(), after.hash(), "%T", o)
 	}
-	require.Equal(t, "prepared", describe(f.fence(line)))
-	r := f.apply(AssignSlots{MapVersion: 1, Shard: 1, Slots: allSlots()})
+	require.Equal(t, "prepared", describe(s.fence(line)))
+	r := s.apply(AssignSlots{MapVersion: 1, Shard: 1, Slots: allSlots()})
 	require.False(t, r.TookEffect)
-	require.Equal(t, uint64(len(operations)), f.Counters().InvariantBreaks, "the same AssignSlots again is harmless")
-	before := f.snapshotData()
-	r = f.apply(AssignSlots{MapVersion: 2, Shard: 1, Slots: allSlots()})
+	require.Equal(t, uint64(len(operations)), s.Counters().InvariantBreaks, "the same AssignSlots again is harmless")
+	before := s.snapshotData()
+	r = s.apply(AssignSlots{MapVersion: 2, Shard: 1, Slots: allSlots()})
 	require.False(t, r.TookEffect)
-	require.Equal(t, uint64(len(operations)), f.Counters().InvariantBreaks,
+	require.Equal(t, uint64(len(operations)), s.Counters().InvariantBreaks,
 		"the members of a group changed between what two primaries proposed; the slots did not")
-	after := f.snapshotData()
+	after := s.snapshotData()
 	after.header.Applied = before.header.Applied
 	require.Equal(t, before.hash(), after.hash())
 }
 
 // TestFenceOfANonexistentAttemptIsHarmless: a caller may query the outcome of an attempt that never existed.
 func TestFenceOfANonexistentAttemptIsHarmless(t *testing.T) {
-	f := newShard(t)
-	real := f.prepared(f.txn(1, 10, 1, 2).put("x", "1"))
+	s := newShard(t)
+	real := s.prepared(s.txn(1, 10, 1, 2).put("x", "1"))
 	mangled := real.nextAttempt(10_000)
 	mangled.Number = 7
-	require.Equal(t, "aborted: fenced", describe(f.fence(mangled)))
-	require.True(t, f.IsPrepared(real.Attempt), "it may be prepared everywhere")
-	v := f.fence(real)
+	require.Equal(t, "aborted: fenced", describe(s.fence(mangled)))
+	require.True(t, s.IsPrepared(real.Attempt), "it may be prepared everywhere")
+	v := s.fence(real)
 	require.Equal(t, "prepared", describe(v))
-	stamped := real.Attempt
-	stamped.TS = 11
-	v = f.apply(Fence{Attempt: stamped}).Verdict
+	otherTimestamp := real.Attempt
+	otherTimestamp.TS = 11
+	v = s.apply(Fence{Attempt: otherTimestamp}).Verdict
 	require.Equal(t, "prepared", describe(v))
 	require.Equal(t, real.Attempt, v.Attempt, "the response has the right timestamp")
-	require.Equal(t, "committed", describe(f.commitTxn(real)))
-	require.Equal(t, "1", f.value("x"))
-	require.Zero(t, f.Counters().InvariantBreaks)
+	require.Equal(t, "committed", describe(s.commitTxn(real)))
+	require.Equal(t, "1", s.value("x"))
+	require.Zero(t, s.Counters().InvariantBreaks)
 }
 
 func TestBeginTermAndAssignSlots(t *testing.T) {
@@ -218,22 +218,22 @@ func TestBeginTermAndAssignSlots(t *testing.T) {
 
 // TestThresholdMayPassAPreparedTransaction: the transaction stays prepared and can still commit.
 func TestThresholdMayPassAPreparedTransaction(t *testing.T) {
-	f := newShard(t)
-	b := f.prepared(f.txn(1, 10, 1, 2).read("y").put("x", "1"))
-	f.advance(100, 100, 100)
-	require.Equal(t, txn.Timestamp(9), f.VersionHorizon())
-	require.Equal(t, txn.Timestamp(100), f.RecordHorizon())
-	require.Equal(t, "prepared", describe(f.fence(b)))
-	require.Equal(t, "committed", describe(f.commitTxn(b)))
-	require.Equal(t, "1", f.valueAt("x", 10))
-	require.Equal(t, "committed", describe(f.fence(b)), "kept until EndTxn")
-	f.advance(100, 100, 100)
-	require.Equal(t, txn.Timestamp(100), f.VersionHorizon())
-	aborted := f.prepared(f.txn(2, 110, 1, 2).put("x", "2"))
-	f.advance(200, 0, 200)
-	require.Equal(t, "aborted: fenced", describe(f.abortTxn(aborted)))
-	require.Equal(t, "forgotten: forgotten", describe(f.abortTxn(aborted)), "no reason to keep a record")
-	check(t, f.State)
+	s := newShard(t)
+	b := s.prepared(s.txn(1, 10, 1, 2).read("y").put("x", "1"))
+	s.advance(100, 100, 100)
+	require.Equal(t, txn.Timestamp(9), s.VersionHorizon())
+	require.Equal(t, txn.Timestamp(100), s.RecordHorizon())
+	require.Equal(t, "prepared", describe(s.fence(b)))
+	require.Equal(t, "committed", describe(s.commitTxn(b)))
+	require.Equal(t, "1", s.valueAt("x", 10))
+	require.Equal(t, "committed", describe(s.fence(b)), "kept until EndTxn")
+	s.advance(100, 100, 100)
+	require.Equal(t, txn.Timestamp(100), s.VersionHorizon())
+	aborted := s.prepared(s.txn(2, 110, 1, 2).put("x", "2"))
+	s.advance(200, 0, 200)
+	require.Equal(t, "aborted: fenced", describe(s.abortTxn(aborted)))
+	require.Equal(t, "forgotten: forgotten", describe(s.abortTxn(aborted)), "no reason to keep a record")
+	check(t, s.State)
 }
 
 // TestARefusalNamesTheFirstKnownWriter: the writer of the first key may be forgotten already.

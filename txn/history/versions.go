@@ -374,7 +374,7 @@ func isAtomicOp(kind txn.WriteKind) bool { return kind != txn.Put && kind != txn
 func (v *version) isAtomicOp() bool { return v.meta != nil && isAtomicOp(v.meta.kind) }
 
 // isPlainPut reports whether a write needs no versionMeta.
-func (w *Version) isPlainPut() bool { return w.Kind == txn.Put && w.Expires == 0 && w.Print == 0 }
+func (v *Version) isPlainPut() bool { return v.Kind == txn.Put && v.Expires == 0 && v.Print == 0 }
 
 func (v *version) state() keyState {
 	if v.meta == nil {
@@ -384,11 +384,11 @@ func (v *version) state() keyState {
 }
 
 // asOf returns the state at ts: absent if the key has expired by then.
-func (c keyState) asOf(ts txn.Timestamp) keyState {
-	if c.expires != 0 && ts >= c.expires {
+func (k keyState) asOf(ts txn.Timestamp) keyState {
+	if k.expires != 0 && ts >= k.expires {
 		return keyState{}
 	}
-	return c
+	return k
 }
 
 // expiry returns when the key expires, or 0.
@@ -458,21 +458,21 @@ func applyWrite(below keyState, w *Version) keyState {
 		return keyState{}
 	default:
 	}
-	c := below.asOf(w.TS)
-	if w.Kind == txn.SetIfAbsent && !c.present {
-		c.expires = w.Expires
+	k := below.asOf(w.TS)
+	if w.Kind == txn.SetIfAbsent && !k.present {
+		k.expires = w.Expires
 	}
 	if w.Kind != txn.Append {
 		change := txn.WriteEntry{Kind: w.Kind, Value: w.Value}
-		c.value, c.present, _ = change.Apply(c.value, c.present)
-	} else if len(c.value)+len(w.Value) <= txn.ValueBytesMax {
-		c.value, c.present = append(c.value, w.Value...), true
+		k.value, k.present, _ = change.Apply(k.value, k.present)
+	} else if len(k.value)+len(w.Value) <= txn.ValueBytesMax {
+		k.value, k.present = append(k.value, w.Value...), true
 	}
-	if !c.present {
+	if !k.present {
 		return keyState{}
 	}
-	c.fingerprint += fingerprint // rule: PrintOfAll
-	return c
+	k.fingerprint += fingerprint // rule: PrintOfAll
+	return k
 }
 
 // evaluate computes the value and metadata of a version that is not a plain put. If it will be the newest version, an
@@ -489,20 +489,20 @@ func (s *versionStore) evaluate(v *version, w *Version, o *object, newest bool) 
 		}
 	}
 	w.Value = v.value
-	c := applyWrite(below, w)
-	v.value = c.value
+	k := applyWrite(below, w)
+	v.value = k.value
 	v.meta = &versionMeta{kind: w.Kind, ownExpiry: w.Expires, bytes: uint32(versionMetaBytes + len(w.Value))}
 	if isAtomicOp(w.Kind) {
 		v.meta.argument = w.Value
 	}
 	if w.Kind == txn.Append {
-		v.meta.bytes += uint32(len(w.Value) + len(c.value)/blockVersions)
+		v.meta.bytes += uint32(len(w.Value) + len(k.value)/blockVersions)
 	}
-	v.meta.setResult(c)
+	v.meta.setResult(k)
 }
 
-func (m *versionMeta) setResult(c keyState) {
-	m.present, m.fingerprint, m.expires = c.present, c.fingerprint, c.expires
+func (m *versionMeta) setResult(k keyState) {
+	m.present, m.fingerprint, m.expires = k.present, k.fingerprint, k.expires
 }
 
 // nextIsAtomicOp reports whether the first version above ts is an atomic operation.
@@ -568,15 +568,17 @@ func (s *versionStore) isCompacted(v *version) bool {
 // compactVersion returns the Put that replaces a version and all below it, or false if the key is absent at the
 // horizon.
 func (s *versionStore) compactVersion(v *version) (version, bool) {
-	c := v.state().asOf(s.horizon)
-	if !v.isAtomicOp() || !c.present {
-		return *v, c.present
+	k := v.state().asOf(s.horizon)
+	if !v.isAtomicOp() || !k.present {
+		return *v, k.present
 	}
 	// rule: FoldKeepsPrint
-	compacted := version{ts: v.ts, installed: v.installed, value: c.value}
-	if c.expires != 0 || c.fingerprint != txn.WriteFingerprint(v.ts) {
-		compacted.meta = &versionMeta{kind: txn.Put, ownExpiry: c.expires, bytes: uint32(versionMetaBytes + len(c.value))}
-		compacted.meta.setResult(c)
+	compacted := version{ts: v.ts, installed: v.installed, value: k.value}
+	if k.expires != 0 || k.fingerprint != txn.WriteFingerprint(v.ts) {
+		compacted.meta = &versionMeta{
+			kind: txn.Put, ownExpiry: k.expires, bytes: uint32(versionMetaBytes + len(k.value)),
+		}
+		compacted.meta.setResult(k)
 	}
 	return compacted, true
 }

@@ -123,8 +123,8 @@ func (b *txnBuilder) atomicOp(kind txn.WriteKind, oid, value string) *txnBuilder
 }
 
 // putWithTTL puts a key that expires after some milliseconds.
-func (b *txnBuilder) putWithTTL(oid, value string, lasts uint64) *txnBuilder {
-	return b.write(txn.WriteEntry{OID: oid, Kind: txn.Put, Value: []byte(value), Lasts: lasts})
+func (b *txnBuilder) putWithTTL(oid, value string, ttl uint64) *txnBuilder {
+	return b.write(txn.WriteEntry{OID: oid, Kind: txn.Put, Value: []byte(value), Lasts: ttl})
 }
 
 func (b *txnBuilder) condition(oid, value string) *txnBuilder {
@@ -133,23 +133,23 @@ func (b *txnBuilder) condition(oid, value string) *txnBuilder {
 }
 
 // admitAndApply admits a transaction and, if it passes, applies it.
-func (f *shard) admitAndApply(b *txnBuilder) string {
-	verdict, admitted := f.admit(b)
+func (s *shard) admitAndApply(b *txnBuilder) string {
+	verdict, admitted := s.admit(b)
 	if admitted {
-		verdict = f.applyAdmitted(f.primary.Operation())
+		verdict = s.applyAdmitted(s.primary.Operation())
 	}
 	return describe(verdict)
 }
 
 func atomicOpRules() []ruleTest {
 	// An atomic operation commits below the one that was read. The newest version is unchanged, but the value differs.
-	below := func(f *shard) string {
-		f.upgraded(2)
-		f.admitAndApply(f.txn(1, 5).put("x", "a"))
-		f.admitAndApply(f.txn(2, 20).atomicOp(txn.Append, "x", "c"))
-		reader := f.txn(3, 30).readByFingerprint("x").put("y", f.value("x"))
-		f.admitAndApply(f.txn(4, 10).atomicOp(txn.Append, "x", "b"))
-		return f.admitAndApply(reader) + ", x is " + f.value("x") + ", y is " + f.value("y")
+	below := func(s *shard) string {
+		s.upgraded(2)
+		s.admitAndApply(s.txn(1, 5).put("x", "a"))
+		s.admitAndApply(s.txn(2, 20).atomicOp(txn.Append, "x", "c"))
+		reader := s.txn(3, 30).readByFingerprint("x").put("y", s.value("x"))
+		s.admitAndApply(s.txn(4, 10).atomicOp(txn.Append, "x", "b"))
+		return s.admitAndApply(reader) + ", x is " + s.value("x") + ", y is " + s.value("y")
 	}
 	const good, bad = "refused: stale read, x is abc, y is -", "committed, x is abc, y is ac"
 	return []ruleTest{
@@ -157,33 +157,33 @@ func atomicOpRules() []ruleTest {
 		{rule: RulePrintOfAll, name: "a fingerprint of only the newest write", run: below, with: good, without: bad},
 		{
 			rule: RuleFoldKeepsPrint, name: "a put and an append are mistaken for the append alone",
-			run: func(f *shard) string {
-				f.upgraded(2)
-				f.admitAndApply(f.txn(1, 7).atomicOp(txn.Append, "x", "b"))
-				reader := f.txn(2, 30).readByFingerprint("x").put("y", f.value("x"))
-				f.admitAndApply(f.txn(3, 5).put("x", "a"))
-				f.advance(10, 10, 10)
-				return f.admitAndApply(reader) + ", x is " + f.value("x") + ", y is " + f.value("y")
+			run: func(s *shard) string {
+				s.upgraded(2)
+				s.admitAndApply(s.txn(1, 7).atomicOp(txn.Append, "x", "b"))
+				reader := s.txn(2, 30).readByFingerprint("x").put("y", s.value("x"))
+				s.admitAndApply(s.txn(3, 5).put("x", "a"))
+				s.advance(10, 10, 10)
+				return s.admitAndApply(reader) + ", x is " + s.value("x") + ", y is " + s.value("y")
 			},
 			with: "refused: stale read, x is ab, y is -", without: "committed, x is ab, y is b",
 		},
 		{
 			// The reader saw the lease, and has exactly the timestamp at which the lease expires.
 			rule: RuleExpiryOfReader, name: "a lease that has expired since it was read",
-			run: func(f *shard) string {
-				f.upgraded(2)
-				f.admitAndApply(f.txn(1, 5).putWithTTL("x", "held", 1))
-				reader := f.txn(2, 5+txn.TimestampAt(1)).readByFingerprint("x").put("y", f.value("x"))
-				return f.admitAndApply(reader) + ", x is " + f.valueAt("x", 5+txn.TimestampAt(1))
+			run: func(s *shard) string {
+				s.upgraded(2)
+				s.admitAndApply(s.txn(1, 5).putWithTTL("x", "held", 1))
+				reader := s.txn(2, 5+txn.TimestampAt(1)).readByFingerprint("x").put("y", s.value("x"))
+				return s.admitAndApply(reader) + ", x is " + s.valueAt("x", 5+txn.TimestampAt(1))
 			},
 			with: "refused: stale read, x is -", without: "committed, x is -",
 		},
 		{
 			rule: RuleConditionIsRead, name: "a write below a condition",
-			run: func(f *shard) string {
-				f.upgraded(2)
-				first := f.admitAndApply(f.txn(1, 20).condition("x", "-").put("y", "there is no x"))
-				return first + ", " + f.admitAndApply(f.txn(2, 10).put("x", "1")) + ", at 20 x is " + f.valueAt("x", 20)
+			run: func(s *shard) string {
+				s.upgraded(2)
+				first := s.admitAndApply(s.txn(1, 20).condition("x", "-").put("y", "there is no x"))
+				return first + ", " + s.admitAndApply(s.txn(2, 10).put("x", "1")) + ", at 20 x is " + s.valueAt("x", 20)
 			},
 			with: "committed, refused: read by later, at 20 x is -", without: "committed, committed, at 20 x is 1",
 		},
@@ -193,23 +193,23 @@ func atomicOpRules() []ruleTest {
 // boundRules: x is 10 and must not fall below 0, so a transaction reads x before it subtracts. Two transactions that
 // have read 10 do not both commit, in either order, and no write commits below them.
 func boundRules() []ruleTest {
-	play := func(first, second func(f *shard) *txnBuilder) func(f *shard) string {
-		return func(f *shard) string {
-			f.upgraded(2)
-			f.admitAndApply(f.txn(1, 5).put("x", "10"))
-			a, b := first(f), second(f)
-			said := f.admitAndApply(a) + ", " + f.admitAndApply(b)
+	play := func(first, second func(s *shard) *txnBuilder) func(s *shard) string {
+		return func(s *shard) string {
+			s.upgraded(2)
+			s.admitAndApply(s.txn(1, 5).put("x", "10"))
+			a, b := first(s), second(s)
+			verdicts := s.admitAndApply(a) + ", " + s.admitAndApply(b)
 			for _, prepared := range []*txnBuilder{a, b} {
 				if len(prepared.Participants) > 1 {
-					f.commitTxn(prepared)
+					s.commitTxn(prepared)
 				}
 			}
-			return said + ", x is " + f.value("x")
+			return verdicts + ", x is " + s.value("x")
 		}
 	}
-	take := func(number int, ts txn.Timestamp, n string, participants ...txn.ShardID) func(f *shard) *txnBuilder {
-		return func(f *shard) *txnBuilder {
-			return f.txn(number, ts, participants...).readByFingerprint("x").atomicOp(txn.Add, "x", n)
+	take := func(number int, ts txn.Timestamp, n string, participants ...txn.ShardID) func(s *shard) *txnBuilder {
+		return func(s *shard) *txnBuilder {
+			return s.txn(number, ts, participants...).readByFingerprint("x").atomicOp(txn.Add, "x", n)
 		}
 	}
 	return []ruleTest{{
@@ -223,7 +223,7 @@ func boundRules() []ruleTest {
 		with: "committed, refused: read by later, x is 5", without: "committed, committed, x is -3",
 	}, {
 		rule: RuleStampsRaisedAtAdmission, name: "a put below a decrement",
-		run:  play(take(2, 20, "-8"), func(f *shard) *txnBuilder { return f.txn(3, 15).put("x", "0") }),
+		run:  play(take(2, 20, "-8"), func(s *shard) *txnBuilder { return s.txn(3, 15).put("x", "0") }),
 		with: "committed, refused: read by later, x is 2", without: "committed, committed, x is -8",
 	}}
 }
@@ -234,7 +234,7 @@ func TestAtomicOpsAgainstAModel(t *testing.T) {
 	seeds := testutil.Size(40, 400)
 	for seed := range uint64(seeds) {
 		random := rand.New(rand.NewPCG(seed, 5))
-		f := newShard(t).upgraded(2)
+		s := newShard(t).upgraded(2)
 		writes := map[txn.Timestamp]txn.WriteEntry{}
 		expected := func(at txn.Timestamp) string {
 			text, expires := "-", txn.Timestamp(0)
@@ -264,7 +264,7 @@ func TestAtomicOpsAgainstAModel(t *testing.T) {
 			if random.IntN(3) > 0 { // mostly in order
 				ts = txn.TimestampAt(uint64(1 + i))
 			}
-			if _, taken := writes[ts]; taken || ts <= f.Threshold() {
+			if _, taken := writes[ts]; taken || ts <= s.Threshold() {
 				continue
 			}
 			w := txn.WriteEntry{OID: "x", Kind: txn.Add + txn.WriteKind(random.IntN(5)), Value: fmt.Append(nil, random.IntN(10))}
@@ -279,23 +279,23 @@ func TestAtomicOpsAgainstAModel(t *testing.T) {
 			}
 			writes[ts] = w
 			// The primary is bypassed: logs of release 9fa2822 have operations that do not fit.
-			logged := CommitOnePhase{Lead: f.Term(), Txn: f.txn(i+1, ts).write(w).Transaction, Decided: true, After: f.commits}
-			require.Equal(t, "committed", describe(f.apply(logged).Verdict), "seed %d", seed)
+			logged := CommitOnePhase{Lead: s.Term(), Txn: s.txn(i+1, ts).write(w).Transaction, Decided: true, After: s.commits}
+			require.Equal(t, "committed", describe(s.apply(logged).Verdict), "seed %d", seed)
 			if i%25 == 24 {
 				if snapshot != nil {
 					require.Equal(t, hash, snapshot.Hash())
 				}
-				snapshot, hash = f.Snapshot(), f.Hash()
+				snapshot, hash = s.Snapshot(), s.Hash()
 				horizon := ts.Before(uint64(random.IntN(20)))
-				f.advance(horizon, horizon, 0)
+				s.advance(horizon, horizon, 0)
 			}
 		}
-		check(t, f.State)
-		for millis := f.VersionHorizon().Millis(); millis < 130; millis++ {
+		check(t, s.State)
+		for millis := s.VersionHorizon().Millis(); millis < 130; millis++ {
 			ts := txn.TimestampAt(millis)
-			require.Equal(t, expected(ts), f.valueAt("x", ts), "seed %d, at %d ms", seed, millis)
+			require.Equal(t, expected(ts), s.valueAt("x", ts), "seed %d, at %d ms", seed, millis)
 		}
-		require.Equal(t, f.Hash(), restore(t, f.State).Hash())
+		require.Equal(t, s.Hash(), restore(t, s.State).Hash())
 	}
 }
 
@@ -303,15 +303,15 @@ func TestAtomicOpsAgainstAModel(t *testing.T) {
 func TestManyAppends(t *testing.T) {
 	const appends, length = 10_000, 50
 	before := heapBytes()
-	f := newShard(t).upgraded(2)
-	f.log = nil
+	s := newShard(t).upgraded(2)
+	s.log = nil
 	item := strings.Repeat("x", length)
 	read := make(chan []Record, 1)
 	for i := range appends {
-		b := f.txn(i+1, txn.Timestamp(10+i)).atomicOp(txn.Append, "x", item)
-		f.Apply(f.Applied()+1, CommitOnePhase{Lead: f.Term(), Txn: b.Transaction, Decided: true, After: uint64(i)})
+		b := s.txn(i+1, txn.Timestamp(10+i)).atomicOp(txn.Append, "x", item)
+		s.Apply(s.Applied()+1, CommitOnePhase{Lead: s.Term(), Txn: b.Transaction, Decided: true, After: uint64(i)})
 		if i == appends/2 {
-			snapshot := f.Snapshot()
+			snapshot := s.Snapshot()
 			go func() { // at the same time
 				var all []Record
 				_ = snapshot.Each(func(r Record) error {
@@ -322,7 +322,7 @@ func TestManyAppends(t *testing.T) {
 			}()
 		}
 	}
-	require.Len(t, f.Read("x").Value, appends*length)
+	require.Len(t, s.Read("x").Value, appends*length)
 	needed := heapBytes() - before
 	t.Logf("%d bytes for %d", needed, appends*length)
 	require.Less(t, needed, int64(appends*(length+1500)))
@@ -338,36 +338,36 @@ func TestManyAppends(t *testing.T) {
 // TestReadSeesProposedAtomicOps: a reader sees each proposed atomic operation once and in timestamp order, including
 // those below an applied one.
 func TestReadSeesProposedAtomicOps(t *testing.T) {
-	f := newShard(t).upgraded(2)
-	f.admitAndApply(f.txn(1, 5).put("x", "a"))
-	f.admitAndApply(f.txn(2, 20).atomicOp(txn.Append, "x", "d"))
-	c := f.txn(3, 15).atomicOp(txn.Append, "x", "c")
-	operation, again := f.mustAdmit(c), f.mustAdmit(c)
-	f.mustAdmit(f.txn(4, 10).atomicOp(txn.Append, "x", "b"))
-	f.mustAdmit(f.txn(5, 30).atomicOp(txn.Append, "x", "e"))
-	value := f.primary.Read("x")
+	s := newShard(t).upgraded(2)
+	s.admitAndApply(s.txn(1, 5).put("x", "a"))
+	s.admitAndApply(s.txn(2, 20).atomicOp(txn.Append, "x", "d"))
+	c := s.txn(3, 15).atomicOp(txn.Append, "x", "c")
+	operation, again := s.mustAdmit(c), s.mustAdmit(c)
+	s.mustAdmit(s.txn(4, 10).atomicOp(txn.Append, "x", "b"))
+	s.mustAdmit(s.txn(5, 30).atomicOp(txn.Append, "x", "e"))
+	value := s.primary.Read("x")
 	require.Equal(t, "abcde", text(value))
 	require.Equal(t, txn.Timestamp(30), value.Version)
-	require.Equal(t, "ad", f.value("x"))
-	f.apply(operation)
-	require.Equal(t, value, f.primary.Read("x"), "a copy of what is applied is still in flight")
-	f.primary.RemoveInFlight(f.Term(), c.Attempt)
-	f.apply(again)
-	require.Equal(t, value, f.primary.Read("x"))
-	page, _ := f.primary.ScanNewest(Scan{Limit: 10, Bytes: 100})
+	require.Equal(t, "ad", s.value("x"))
+	s.apply(operation)
+	require.Equal(t, value, s.primary.Read("x"), "a copy of what is applied is still in flight")
+	s.primary.RemoveInFlight(s.Term(), c.Attempt)
+	s.apply(again)
+	require.Equal(t, value, s.primary.Read("x"))
+	page, _ := s.primary.ScanNewest(Scan{Limit: 10, Bytes: 100})
 	require.Equal(t, []Found{{OID: "x", Value: value}}, page.Found)
-	require.Equal(t, "acd", f.value("x"))
+	require.Equal(t, "acd", s.value("x"))
 }
 
 // TestExpired: each expiry is listed once at its timestamp, unless the key was overwritten first.
 func TestExpired(t *testing.T) {
-	f := newShard(t).upgraded(2)
+	s := newShard(t).upgraded(2)
 	at := func(millis uint64) txn.Timestamp { return txn.TimestampAt(millis) }
-	f.admitAndApply(f.txn(1, at(1)).putWithTTL("a", "1", 4).putWithTTL("b", "1", 9).putWithTTL("c", "1", 4).put("d", "1"))
-	f.admitAndApply(f.txn(2, at(2)).atomicOp(txn.Add, "a", "1").putWithTTL("b", "2", 2))
-	f.admitAndApply(f.txn(3, at(3)).put("c", "2"))
+	s.admitAndApply(s.txn(1, at(1)).putWithTTL("a", "1", 4).putWithTTL("b", "1", 9).putWithTTL("c", "1", 4).put("d", "1"))
+	s.admitAndApply(s.txn(2, at(2)).atomicOp(txn.Add, "a", "1").putWithTTL("b", "2", 2))
+	s.admitAndApply(s.txn(3, at(3)).put("c", "2"))
 	expired := func(after, upTo uint64) (found []string) {
-		f.Expired(at(after), at(upTo), func(oid string, ts txn.Timestamp) bool {
+		s.Expired(at(after), at(upTo), func(oid string, ts txn.Timestamp) bool {
 			found = append(found, fmt.Sprintf("%s@%d", oid, ts.Millis()))
 			return true
 		})
@@ -376,14 +376,14 @@ func TestExpired(t *testing.T) {
 	require.Equal(t, []string{"b@4", "a@5"}, expired(0, 20))
 	require.Equal(t, []string{"a@5"}, expired(4, 5))
 	require.Empty(t, expired(5, 20))
-	f.advance(at(4), at(4), 0)
+	s.advance(at(4), at(4), 0)
 	require.Equal(t, []string{"a@5"}, expired(0, 20))
-	require.NotContains(t, numbersOf(f.objects), "b", "forgotten")
-	f.advance(at(5), at(5), 0)
+	require.NotContains(t, numbersOf(s.objects), "b", "forgotten")
+	s.advance(at(5), at(5), 0)
 	require.Empty(t, expired(0, 20))
-	check(t, f.State)
+	check(t, s.State)
 	require.Equal(t, []string{"c", "d"}, slices.Sorted(func(yield func(string) bool) {
-		for oid := range numbersOf(f.objects) {
+		for oid := range numbersOf(s.objects) {
 			if !yield(oid) {
 				return
 			}
@@ -393,38 +393,38 @@ func TestExpired(t *testing.T) {
 
 // TestConditions: a condition is evaluated at the transaction's timestamp.
 func TestConditions(t *testing.T) {
-	f := newShard(t).upgraded(2)
-	require.Equal(t, "committed", f.admitAndApply(f.txn(1, 10).condition("x", "-").put("x", "1")))
-	require.Equal(t, "refused: condition failed", f.admitAndApply(f.txn(2, 20).condition("x", "-").put("x", "2")))
-	require.Equal(t, "refused: condition failed", f.admitAndApply(f.txn(3, 9).condition("x", "1").put("y", "2")), "as of 9")
-	require.Equal(t, "committed", f.admitAndApply(f.txn(4, 21).condition("x", "1").put("x", "2")))
-	f.admitAndApply(f.txn(5, 30, 1, 2).put("x", "3"))
-	require.Equal(t, "refused: conflict with prepared", f.admitAndApply(f.txn(6, 31).condition("x", "2").put("y", "2")))
+	s := newShard(t).upgraded(2)
+	require.Equal(t, "committed", s.admitAndApply(s.txn(1, 10).condition("x", "-").put("x", "1")))
+	require.Equal(t, "refused: condition failed", s.admitAndApply(s.txn(2, 20).condition("x", "-").put("x", "2")))
+	require.Equal(t, "refused: condition failed", s.admitAndApply(s.txn(3, 9).condition("x", "1").put("y", "2")), "as of 9")
+	require.Equal(t, "committed", s.admitAndApply(s.txn(4, 21).condition("x", "1").put("x", "2")))
+	s.admitAndApply(s.txn(5, 30, 1, 2).put("x", "3"))
+	require.Equal(t, "refused: conflict with prepared", s.admitAndApply(s.txn(6, 31).condition("x", "2").put("y", "2")))
 }
 
 func TestAtomicOpsThatDoNotFit(t *testing.T) {
-	f := newShard(t).upgraded(2)
+	s := newShard(t).upgraded(2)
 	full := strings.Repeat("y", txn.ValueBytesMax)
-	require.Equal(t, "committed", f.admitAndApply(f.txn(7, 39).atomicOp(txn.Add, "x", "1").atomicOp(txn.Append, "y", full)))
-	require.Equal(t, "refused: change does not fit", f.admitAndApply(f.txn(9, 40).atomicOp(txn.Append, "y", "y")))
-	require.Equal(t, "committed", f.admitAndApply(f.txn(8, 40).put("z", "text")))
-	verdict, _ := f.admit(f.txn(10, 41).atomicOp(txn.Add, "z", "1"))
+	require.Equal(t, "committed", s.admitAndApply(s.txn(7, 39).atomicOp(txn.Add, "x", "1").atomicOp(txn.Append, "y", full)))
+	require.Equal(t, "refused: change does not fit", s.admitAndApply(s.txn(9, 40).atomicOp(txn.Append, "y", "y")))
+	require.Equal(t, "committed", s.admitAndApply(s.txn(8, 40).put("z", "text")))
+	verdict, _ := s.admit(s.txn(10, 41).atomicOp(txn.Add, "z", "1"))
 	require.Equal(t, "refused: change does not fit [z]", describe(verdict)+" "+fmt.Sprint(verdict.OIDs))
 }
 
 // TestOlderFormatsHaveNoAtomicOps: they have no fingerprints either.
 func TestOlderFormatsHaveNoAtomicOps(t *testing.T) {
-	f := newShard(t)
-	for _, b := range []*txnBuilder{f.txn(1, 10).atomicOp(txn.Add, "x", "1"), f.txn(2, 11).putWithTTL("x", "1", 1), f.txn(3, 12).condition("x", "-")} {
+	s := newShard(t)
+	for _, b := range []*txnBuilder{s.txn(1, 10).atomicOp(txn.Add, "x", "1"), s.txn(2, 11).putWithTTL("x", "1", 1), s.txn(3, 12).condition("x", "-")} {
 		require.True(t, NeedsAtomicOps(b.Transaction))
-		require.Equal(t, "refused: invariant", describe(f.onePhase(b)))
-		_, admitted := f.admit(b)
+		require.Equal(t, "refused: invariant", describe(s.onePhase(b)))
+		_, admitted := s.admit(b)
 		require.False(t, admitted)
 	}
-	reader := f.txn(4, 20).read("x").put("y", "1")
+	reader := s.txn(4, 20).read("x").put("y", "1")
 	reader.Reads[0].Print, reader.Reads[0].Printed = 1, true
 	require.False(t, NeedsAtomicOps(reader.Transaction))
-	_, admitted := f.admit(reader)
+	_, admitted := s.admit(reader)
 	require.True(t, admitted)
 }
 

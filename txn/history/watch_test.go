@@ -13,8 +13,8 @@ import (
 )
 
 // watched returns the changes of all keys above a timestamp, and the resolved timestamp.
-func (f *shard) watched(after txn.Timestamp, bytes int) (changes string, mark txn.Timestamp) {
-	page, err := f.Changes(Watch{After: after, Ranges: []txn.Range{{}}, Bytes: bytes})
+func (s *shard) watched(after txn.Timestamp, bytes int) (changes string, mark txn.Timestamp) {
+	page, err := s.Changes(Watch{After: after, Ranges: []txn.Range{{}}, Bytes: bytes})
 	if err != nil {
 		return "an error", after
 	}
@@ -26,61 +26,61 @@ func (f *shard) watched(after txn.Timestamp, bytes int) (changes string, mark tx
 
 func watchRules() []ruleTest {
 	// resume reads a page, runs between, and reads the following pages.
-	resume := func(f *shard, bytes int, between func()) string {
-		first, mark := f.watched(1, bytes)
+	resume := func(s *shard, bytes int, between func()) string {
+		first, mark := s.watched(1, bytes)
 		between()
-		second, _ := f.watched(mark, bytes)
+		second, _ := s.watched(mark, bytes)
 		return first + "| " + second
 	}
 	return []ruleTest{{
 		rule: RuleThreshold, name: "a commit below a watcher's resolved timestamp",
-		run: func(f *shard) string {
-			f.commit(f.txn(1, 10).put("a", "1"))
-			f.advance(20, 0, 0)
-			return resume(f, 100, func() { f.onePhase(f.txn(2, 15).put("b", "1")) }) + f.value("b")
+		run: func(s *shard) string {
+			s.commit(s.txn(1, 10).put("a", "1"))
+			s.advance(20, 0, 0)
+			return resume(s, 100, func() { s.onePhase(s.txn(2, 15).put("b", "1")) }) + s.value("b")
 		},
 		with: "a@10 | -", without: "a@10 | 1",
 	}, {
 		rule: RuleClosed, name: "a commit below a proposed resolved timestamp",
-		run: func(f *shard) string {
-			f.upgraded(0)
-			f.primary.CloseTimestamp(20)
-			slow := f.txn(2, 15).put("b", "1")
-			verdict, passed := f.admit(slow)
+		run: func(s *shard) string {
+			s.upgraded(0)
+			s.primary.CloseTimestamp(20)
+			slow := s.txn(2, 15).put("b", "1")
+			verdict, passed := s.admit(slow)
 			if !passed {
 				return describe(verdict)
 			}
-			seen := f.primary.Read("b")
-			f.advance(20, 0, 0)
-			return "others read " + text(seen) + ", then it is " + describe(f.apply(f.primary.Operation()).Verdict)
+			seen := s.primary.Read("b")
+			s.advance(20, 0, 0)
+			return "others read " + text(seen) + ", then it is " + describe(s.apply(s.primary.Operation()).Verdict)
 		},
 		with: "refused: needs newer timestamp", without: "others read 1, then it is aborted: too old",
 	}, {
 		// The watcher receives the change at 20 and resumes there. Then T@15, which was prepared all along, commits.
 		rule: RuleResolvedBelowPrepared, name: "a watcher passes a prepared transaction",
-		run: func(f *shard) string {
-			f.commit(f.txn(1, 10).put("a", "1"))
-			slow := f.prepared(f.txn(2, 15, 1, 2).put("b", "1"))
-			f.advance(20, 0, 0)
-			return resume(f, 100, func() { f.commitTxn(slow) })
+		run: func(s *shard) string {
+			s.commit(s.txn(1, 10).put("a", "1"))
+			slow := s.prepared(s.txn(2, 15, 1, 2).put("b", "1"))
+			s.advance(20, 0, 0)
+			return resume(s, 100, func() { s.commitTxn(slow) })
 		},
 		with: "a@10 | b@15 ", without: "a@10 | ",
 	}, {
 		rule: RuleWholeTransactions, name: "a page that ends within a transaction",
-		run: func(f *shard) string {
-			f.commit(f.txn(1, 10).put("a", "1").put("b", "1"))
-			f.commit(f.txn(2, 15).put("c", "1").put("d", "1"))
-			f.advance(20, 0, 0)
-			return resume(f, 3, func() {})
+		run: func(s *shard) string {
+			s.commit(s.txn(1, 10).put("a", "1").put("b", "1"))
+			s.commit(s.txn(2, 15).put("c", "1").put("d", "1"))
+			s.advance(20, 0, 0)
+			return resume(s, 3, func() {})
 		},
 		with: "a@10 b@10 | c@15 d@15 ", without: "a@10 | c@15 ",
 	}, {
 		rule: RuleSnapshotHorizon, name: "a watcher that was disconnected for too long",
-		run: func(f *shard) string {
-			f.commit(f.txn(1, 10).put("a", "1"))
-			f.commit(f.txn(2, 15).put("a", "2"))
-			f.advance(20, 20, 0)
-			changes, _ := f.watched(5, 100)
+		run: func(s *shard) string {
+			s.commit(s.txn(1, 10).put("a", "1"))
+			s.commit(s.txn(2, 15).put("a", "2"))
+			s.advance(20, 20, 0)
+			changes, _ := s.watched(5, 100)
 			return changes
 		},
 		with: "an error", without: "",
@@ -93,7 +93,7 @@ func TestChanges(t *testing.T) {
 	seeds := testutil.Size(30, 300)
 	for seed := range uint64(seeds) {
 		random := rand.New(rand.NewPCG(seed, 7))
-		f := newShard(t)
+		s := newShard(t)
 		var want, got []string
 		var waiting []*txnBuilder
 		within := []txn.Range{{From: "c", To: "h"}, {From: "f", To: "k"}}
@@ -106,30 +106,30 @@ func TestChanges(t *testing.T) {
 			}
 		}
 		for number := 1; number < 200; number++ {
-			b := f.txn(number, newest+10-txn.Timestamp(random.IntN(20)), 1, 2)
+			b := s.txn(number, newest+10-txn.Timestamp(random.IntN(20)), 1, 2)
 			for range 1 + random.IntN(6) {
 				b.put(string(rune('a'+random.IntN(14))), fmt.Sprint(number))
 			}
-			if f.prepare(b).Status == txn.StatusPrepared {
+			if s.prepare(b).Status == txn.StatusPrepared {
 				newest, waiting = max(newest, b.TS), append(waiting, b)
 			}
 			for len(waiting) > random.IntN(4) {
 				i := random.IntN(len(waiting))
-				require.Equal(t, txn.StatusCommitted, f.commitTxn(waiting[i]).Status)
+				require.Equal(t, txn.StatusCommitted, s.commitTxn(waiting[i]).Status)
 				commit(waiting[i])
 				waiting = slices.Delete(waiting, i, i+1)
 			}
 			if random.IntN(3) == 0 {
-				f.advance(newest-min(newest, txn.Timestamp(random.IntN(20))), 0, 0)
+				s.advance(newest-min(newest, txn.Timestamp(random.IntN(20))), 0, 0)
 			}
 			if random.IntN(20) == 0 {
-				f.advance(0, after, 0)
+				s.advance(0, after, 0)
 			}
 			if random.IntN(20) == 0 {
-				f.State = restore(t, f.State)
-				f.primary, _ = NewPrimary(f.State, PrimaryOptions{})
+				s.State = restore(t, s.State)
+				s.primary, _ = NewPrimary(s.State, PrimaryOptions{})
 			}
-			page, err := f.Changes(Watch{After: after, Ranges: within, Bytes: random.IntN(12)})
+			page, err := s.Changes(Watch{After: after, Ranges: within, Bytes: random.IntN(12)})
 			require.NoError(t, err)
 			require.GreaterOrEqual(t, page.Mark, after)
 			for _, found := range page.Found {
@@ -150,16 +150,16 @@ func TestChanges(t *testing.T) {
 // an atomic operation has the whole resulting value.
 func TestExpiriesAreChanges(t *testing.T) {
 	const second = txn.Timestamp(1000 << txn.CounterBits)
-	f := newShard(t).upgraded(0)
-	f.applyAdmitted(f.mustAdmit(f.txn(1, 1).putWithTTL("a", "1", 2000).putWithTTL("b", "1", 3000).put("c", "1")))
-	f.applyAdmitted(f.mustAdmit(f.txn(2, second).atomicOp(txn.Append, "c", "2").putWithTTL("a", "2", 4000)))
+	s := newShard(t).upgraded(0)
+	s.applyAdmitted(s.mustAdmit(s.txn(1, 1).putWithTTL("a", "1", 2000).putWithTTL("b", "1", 3000).put("c", "1")))
+	s.applyAdmitted(s.mustAdmit(s.txn(2, second).atomicOp(txn.Append, "c", "2").putWithTTL("a", "2", 4000)))
 	for i := range 3 * pageStepsMax {
-		f.applyAdmitted(f.mustAdmit(f.txn(3+i, 2*second+txn.Timestamp(i)).putWithTTL(fmt.Sprint(i), "", 5000)))
+		s.applyAdmitted(s.mustAdmit(s.txn(3+i, 2*second+txn.Timestamp(i)).putWithTTL(fmt.Sprint(i), "", 5000)))
 	}
-	f.advance(10*second, 0, 0)
+	s.advance(10*second, 0, 0)
 	got, pages := []string{}, 0
 	for after := txn.Timestamp(0); after < 10*second; pages++ {
-		page, err := f.Changes(Watch{After: after, Ranges: []txn.Range{{}}, Bytes: 1 << 20})
+		page, err := s.Changes(Watch{After: after, Ranges: []txn.Range{{}}, Bytes: 1 << 20})
 		require.NoError(t, err)
 		require.LessOrEqual(t, page.Steps, 2*pageStepsMax)
 		for _, found := range page.Found {
@@ -179,20 +179,20 @@ func TestExpiriesAreChanges(t *testing.T) {
 // TestResolvingTimestampsLeavesTheHorizons: an Advance that only resolves timestamps moves only the threshold, and does
 // not reset HeldBack.
 func TestResolvingTimestampsLeavesTheHorizons(t *testing.T) {
-	f := newShard(t)
-	f.commit(f.txn(1, 10).put("a", "1"))
-	f.advance(11, 5, 5)
-	f.prepared(f.txn(2, 15, 1, 2).put("b", "1"))
+	s := newShard(t)
+	s.commit(s.txn(1, 10).put("a", "1"))
+	s.advance(11, 5, 5)
+	s.prepared(s.txn(2, 15, 1, 2).put("b", "1"))
 	for ts := txn.Timestamp(20); ts < 50; ts++ {
-		f.commit(f.txn(int(ts), ts).put("a", "12345"))
+		s.commit(s.txn(int(ts), ts).put("a", "12345"))
 	}
-	f.advance(40, 30, 30)
-	held, horizon := f.HeldBack(), f.VersionHorizon()
+	s.advance(40, 30, 30)
+	held, horizon := s.HeldBack(), s.VersionHorizon()
 	require.Positive(t, held)
-	f.advance(45, 0, 0)
-	require.Equal(t, txn.Timestamp(45), f.Threshold())
-	require.Equal(t, held, f.HeldBack())
-	require.Equal(t, horizon, f.VersionHorizon())
+	s.advance(45, 0, 0)
+	require.Equal(t, txn.Timestamp(45), s.Threshold())
+	require.Equal(t, held, s.HeldBack())
+	require.Equal(t, horizon, s.VersionHorizon())
 }
 
 // TestSplitPages: pages stay within their size, and together have every change once, with expiries first within a
@@ -200,22 +200,22 @@ func TestResolvingTimestampsLeavesTheHorizons(t *testing.T) {
 func TestSplitPages(t *testing.T) {
 	const milli = txn.Timestamp(1 << txn.CounterBits)
 	for seed := range uint64(100) {
-		random, f := rand.New(rand.NewPCG(seed, 7)), newShard(t).upgraded(0)
+		random, s := rand.New(rand.NewPCG(seed, 7)), newShard(t).upgraded(0)
 		var want, got []txn.ChangePosition
 		for number := 1; number < 20; number++ {
-			b := f.txn(number, txn.Timestamp(number)*milli)
+			b := s.txn(number, txn.Timestamp(number)*milli)
 			for _, letter := range random.Perm(26)[:1+random.IntN(8)] {
 				oid := fmt.Sprintf("%c%d", 'a'+letter, number)
 				b.putWithTTL(oid, "value", 3)
 				want = append(want, txn.ChangePosition{TS: b.TS, OID: oid}, txn.ChangePosition{TS: b.TS + 3*milli, Expired: true, OID: oid})
 			}
-			f.applyAdmitted(f.mustAdmit(b))
+			s.applyAdmitted(s.mustAdmit(b))
 		}
-		f.advance(100*milli, 0, 0)
+		s.advance(100*milli, 0, 0)
 		slices.SortFunc(want, txn.ChangePosition.Compare)
 		for watch := (Watch{Ranges: []txn.Range{{}}, Split: true}); watch.After < 100*milli; {
 			watch.Bytes = 8 + random.IntN(60)
-			page, err := f.Changes(watch)
+			page, err := s.Changes(watch)
 			require.NoError(t, err)
 			size := 0
 			for _, change := range page.Found {
@@ -233,15 +233,15 @@ func TestSplitPages(t *testing.T) {
 
 // TestPreparedTransactionHoldsOnlyRangesThatItWrites, and Touched names its keys.
 func TestPreparedTransactionHoldsOnlyRangesThatItWrites(t *testing.T) {
-	f := newShard(t)
-	b := f.txn(1, 15, 1, 2).put("b", "1").put("d", "1")
-	f.prepared(b)
-	f.commit(f.txn(2, 17).put("c", "1"))
-	f.advance(20, 0, 0)
+	s := newShard(t)
+	b := s.txn(1, 15, 1, 2).put("b", "1").put("d", "1")
+	s.prepared(b)
+	s.commit(s.txn(2, 17).put("c", "1"))
+	s.advance(20, 0, 0)
 	for within, held := range map[txn.Range]bool{
 		{}: true, {To: "b"}: false, {To: "b\x00"}: true, {From: "b\x00", To: "d"}: false, {From: "c"}: true, {From: "d\x00"}: false,
 	} {
-		page, err := f.Changes(Watch{After: 1, Ranges: []txn.Range{{From: "x"}, within}, Bytes: 100})
+		page, err := s.Changes(Watch{After: 1, Ranges: []txn.Range{{From: "x"}, within}, Bytes: 100})
 		require.NoError(t, err)
 		if held {
 			require.Equal(t, Changes{Mark: 14, Undecided: b.Attempt, Steps: 1}, page, "%q", within)
@@ -249,7 +249,7 @@ func TestPreparedTransactionHoldsOnlyRangesThatItWrites(t *testing.T) {
 			require.Equal(t, txn.Timestamp(20), page.Mark, "%q", within)
 		}
 	}
-	names, upTo, err := f.Touched(1)
+	names, upTo, err := s.Touched(1)
 	require.NoError(t, err)
 	require.Equal(t, []string{"b", "c", "d"}, names)
 	require.Equal(t, txn.Timestamp(20), upTo)
@@ -261,16 +261,16 @@ func TestChangesAtTheHorizon(t *testing.T) {
 	const at = txn.Timestamp(10 + 1<<txn.CounterBits)
 	for _, expires := range []bool{false, true} {
 		for _, horizon := range []txn.Timestamp{at - 1, at, at + 1} {
-			f := newShard(t).upgraded(0)
+			s := newShard(t).upgraded(0)
 			if expires {
-				f.applyAdmitted(f.mustAdmit(f.txn(1, 10).putWithTTL("k", "1", 1)))
+				s.applyAdmitted(s.mustAdmit(s.txn(1, 10).putWithTTL("k", "1", 1)))
 			} else {
-				f.applyAdmitted(f.mustAdmit(f.txn(1, 10).put("k", "1")))
-				f.applyAdmitted(f.mustAdmit(f.txn(2, at).atomicOp(txn.Delete, "k", "")))
+				s.applyAdmitted(s.mustAdmit(s.txn(1, 10).put("k", "1")))
+				s.applyAdmitted(s.mustAdmit(s.txn(2, at).atomicOp(txn.Delete, "k", "")))
 			}
-			f.applyAdmitted(f.mustAdmit(f.txn(3, at+5).put("k", "2")))
-			f.advance(at+10, horizon, 0)
-			for _, state := range []*State{f.State, restore(t, f.State)} {
+			s.applyAdmitted(s.mustAdmit(s.txn(3, at+5).put("k", "2")))
+			s.advance(at+10, horizon, 0)
+			for _, state := range []*State{s.State, restore(t, s.State)} {
 				_, err := state.Changes(Watch{After: horizon - 1, Ranges: []txn.Range{{}}})
 				require.ErrorIs(t, err, ErrSnapshotTooOld)
 				page, err := state.Changes(Watch{After: horizon, Ranges: []txn.Range{{}}, Bytes: 100})
@@ -291,14 +291,14 @@ func TestChangesAtTheHorizon(t *testing.T) {
 // TestUndecidedWriteHoldsBackAnExpiry, which does not happen if the write commits.
 func TestUndecidedWriteHoldsBackAnExpiry(t *testing.T) {
 	const milli = txn.Timestamp(1 << txn.CounterBits)
-	f := newShard(t).upgraded(0)
-	f.applyAdmitted(f.mustAdmit(f.txn(1, milli).putWithTTL("k", "1", 2)))
-	renewal := f.txn(2, 2*milli, 1, 2).put("k", "2")
-	f.applyAdmitted(f.mustAdmit(renewal))
-	f.advance(10*milli, 0, 0)
-	changes, mark := f.watched(milli, 100)
+	s := newShard(t).upgraded(0)
+	s.applyAdmitted(s.mustAdmit(s.txn(1, milli).putWithTTL("k", "1", 2)))
+	renewal := s.txn(2, 2*milli, 1, 2).put("k", "2")
+	s.applyAdmitted(s.mustAdmit(renewal))
+	s.advance(10*milli, 0, 0)
+	changes, mark := s.watched(milli, 100)
 	require.Empty(t, changes)
-	f.commitTxn(renewal)
-	changes, _ = f.watched(mark, 100)
+	s.commitTxn(renewal)
+	changes, _ = s.watched(mark, 100)
 	require.Equal(t, fmt.Sprintf("k@%d ", 2*milli), changes)
 }

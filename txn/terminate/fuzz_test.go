@@ -22,72 +22,72 @@ type fuzzDriver struct {
 	done    bool
 }
 
-func (h *fuzzDriver) take(actions []Action) {
-	require.False(h.t, h.done && len(actions) > 0, "an action after Done")
-	require.Less(h.t, len(actions), 20)
+func (d *fuzzDriver) take(actions []Action) {
+	require.False(d.t, d.done && len(actions) > 0, "an action after Done")
+	require.Less(d.t, len(actions), 20)
 	for _, action := range actions {
 		switch action := action.(type) {
 		case Send:
-			h.sends = append(h.sends, action)
+			d.sends = append(d.sends, action)
 			if action.Kind != EndTxn {
-				h.open = append(h.open, action)
+				d.open = append(d.open, action)
 			}
 		case WantTimer:
-			h.timers = append(h.timers, Timer{Token: action.Token})
+			d.timers = append(d.timers, Timer{Token: action.Token})
 		case Answer:
-			h.answers = append(h.answers, action.Outcome)
+			d.answers = append(d.answers, action.Outcome)
 		case Done:
-			h.done = true
+			d.done = true
 		}
 	}
-	require.LessOrEqual(h.t, len(h.answers), 1)
-	require.False(h.t, h.done && len(h.answers) == 0, "Done without an Answer")
+	require.LessOrEqual(d.t, len(d.answers), 1)
+	require.False(d.t, d.done && len(d.answers) == 0, "Done without an Answer")
 }
 
-func (h *fuzzDriver) step(what, which, how byte) {
-	send := h.sends[int(which)%len(h.sends)]
+func (d *fuzzDriver) step(what, which, how byte) {
+	send := d.sends[int(which)%len(d.sends)]
 	switch {
 	case what < 32:
-		h.take(h.machine.Step(Timer{Token: uint64(which % 16)}))
+		d.take(d.machine.Step(Timer{Token: uint64(which % 16)}))
 	case what < 34:
-		h.take(h.machine.Step(Cancelled{}))
+		d.take(d.machine.Step(Cancelled{}))
 	case what < 80:
-		h.close(send)
-		h.take(h.machine.Step(Failed{Send: send}))
+		d.close(send)
+		d.take(d.machine.Step(Failed{Send: send}))
 	default:
-		h.close(send)
+		d.close(send)
 		verdict := txn.Verdict{Status: txn.Status(how % 7), Reason: txn.Reason(how / 7 % 14), Attempt: send.Attempt}
 		verdict.Attempt.Number += uint32(how >> 7)
 		if which&1 != 0 {
 			verdict.Participants = []txn.ShardID{1, 2, 3}[:1+which%3]
 		}
-		h.take(h.machine.Step(Reply{Send: send, Verdict: verdict}))
+		d.take(d.machine.Step(Reply{Send: send, Verdict: verdict}))
 	}
 }
 
-func (h *fuzzDriver) close(send Send) {
-	h.open = slices.DeleteFunc(h.open, func(other Send) bool { return other.Copy == send.Copy })
+func (d *fuzzDriver) close(send Send) {
+	d.open = slices.DeleteFunc(d.open, func(other Send) bool { return other.Copy == send.Copy })
 }
 
 // finish cancels, and lets all requests fail and all timers fire: the machine must finish.
-func (h *fuzzDriver) finish() {
-	h.take(h.machine.Step(Cancelled{}))
+func (d *fuzzDriver) finish() {
+	d.take(d.machine.Step(Cancelled{}))
 	for range 10_000 {
 		switch {
-		case len(h.open) > 0:
-			send := h.open[0]
-			h.open = h.open[1:]
-			h.take(h.machine.Step(Failed{Send: send}))
-		case len(h.timers) > 0:
-			timer := h.timers[0]
-			h.timers = h.timers[1:]
-			h.take(h.machine.Step(timer))
+		case len(d.open) > 0:
+			send := d.open[0]
+			d.open = d.open[1:]
+			d.take(d.machine.Step(Failed{Send: send}))
+		case len(d.timers) > 0:
+			timer := d.timers[0]
+			d.timers = d.timers[1:]
+			d.take(d.machine.Step(timer))
 		default:
-			require.True(h.t, h.done, "nothing is outstanding, and it is not done: %v", h.machine)
+			require.True(d.t, d.done, "nothing is outstanding, and it is not done: %v", d.machine)
 			return
 		}
 	}
-	require.Fail(h.t, "no end", "%v", h.machine)
+	require.Fail(d.t, "no end", "%v", d.machine)
 }
 
 func playHostile(t *testing.T, data []byte) Outcome {
@@ -104,13 +104,13 @@ func playHostile(t *testing.T, data []byte) Outcome {
 		machine, err = NewOutcome(options, asked)
 	}
 	require.NoError(t, err)
-	h := &fuzzDriver{t: t, machine: machine}
-	h.take(machine.Start())
+	d := &fuzzDriver{t: t, machine: machine}
+	d.take(machine.Start())
 	for data = data[2:]; len(data) >= 3; data = data[3:] {
-		h.step(data[0], data[1], data[2])
+		d.step(data[0], data[1], data[2])
 	}
-	h.finish()
-	return h.answers[0]
+	d.finish()
+	return d.answers[0]
 }
 
 func FuzzStep(f *testing.F) {

@@ -55,8 +55,8 @@ const (
 	slow              // it arrives at once, and the clerk learns the response after round 1
 	late              // it arrives after round 1, and the clerk learns the response
 	lost
-	unheard // it arrives at once, but the clerk sees an immediate failure
-	astray  // it arrives after round 1, and the clerk sees an immediate failure
+	failedButArrives // it arrives at once, but the clerk sees an immediate failure
+	failedAndLate    // it arrives after round 1, and the clerk sees an immediate failure
 	fates
 )
 
@@ -81,7 +81,7 @@ type dyingClerk struct {
 	alive    bool
 	outcome  commit.OutcomeKind
 	later    []commit.Send // requests that arrive after round 1
-	heard    []commit.Reply
+	replies  []commit.Reply
 
 	terminators []*terminator
 	rounds      int // the most that a terminator needed to unblock its shard
@@ -159,11 +159,11 @@ func (d *dyingClerk) perform(actions []commit.Action) {
 		d.perform(append([]commit.Action(nil), d.machine.Step(commit.Timestamp{TS: d.ts})...))
 	}
 	for _, event := range events {
-		d.hear(event)
+		d.deliver(event)
 	}
 }
 
-func (d *dyingClerk) hear(event commit.Event) {
+func (d *dyingClerk) deliver(event commit.Event) {
 	if d.alive {
 		d.perform(append([]commit.Action(nil), d.machine.Step(event)...))
 	}
@@ -177,7 +177,7 @@ func (d *dyingClerk) send(send commit.Send) (event commit.Event, now bool) {
 		fate = answered + d.choose(2)*lost
 	case d.faults == 0:
 	case d.failures == 0 || send.Txn == nil:
-		fate = d.choose(unheard)
+		fate = d.choose(failedButArrives)
 	default:
 		fate = d.choose(fates)
 	}
@@ -185,11 +185,11 @@ func (d *dyingClerk) send(send commit.Send) (event commit.Event, now bool) {
 		d.faults--
 	}
 	switch fate {
-	case unheard:
+	case failedButArrives:
 		d.failures--
 		d.arrive(send)
 		return commit.Failed{Send: send}, true
-	case astray:
+	case failedAndLate:
 		d.failures--
 		d.later = append(d.later, send)
 		return commit.Failed{Send: send}, true
@@ -200,7 +200,7 @@ func (d *dyingClerk) send(send commit.Send) (event commit.Event, now bool) {
 	default:
 		reply := commit.Reply{Send: send, Verdict: d.arrive(send)}
 		if fate == slow {
-			d.heard = append(d.heard, reply)
+			d.replies = append(d.replies, reply)
 		}
 		return reply, fate == answered
 	}
@@ -294,15 +294,15 @@ func (d *dyingClerk) finish(without omit.Set) {
 	for again := true; again; {
 		d.inDoubt(without)
 		again = d.round()
-		later, heard := d.later, d.heard
-		d.later, d.heard = nil, nil
+		later, replies := d.later, d.replies
+		d.later, d.replies = nil, nil
 		for _, send := range later {
-			heard = append(heard, commit.Reply{Send: send, Verdict: d.arrive(send)})
+			replies = append(replies, commit.Reply{Send: send, Verdict: d.arrive(send)})
 		}
-		for _, reply := range heard {
-			d.hear(reply)
+		for _, reply := range replies {
+			d.deliver(reply)
 		}
-		again = again || len(heard) > 0
+		again = again || len(replies) > 0
 		for _, state := range d.states {
 			again = again || state.Counters().Prepared > 0
 		}

@@ -108,11 +108,11 @@ func (t *Tracker) findPending(d Decision) *entry {
 	return nil
 }
 
-// BackoffMillis returns the wait after a number of failed tries. It starts at least and doubles up to most.
-func BackoffMillis(tries int, least, most uint32) uint32 {
-	millis := least
+// BackoffMillis returns the wait after a number of failed tries. It starts at initial and doubles up to limit.
+func BackoffMillis(tries int, initial, limit uint32) uint32 {
+	millis := initial
 	for range min(tries-1, 31) {
-		millis = min(2*millis, most)
+		millis = min(2*millis, limit)
 	}
 	return millis
 }

@@ -44,39 +44,39 @@ const None = ^uint32(0)
 func New() Index { return Index{seed: maphash.MakeSeed()} }
 
 // Len returns the count of numbers in the index.
-func (x *Index) Len() int { return x.count }
+func (index *Index) Len() int { return index.count }
 
 // Hash is the hash of a key. It is valid only for the index that computed it.
 type Hash struct{ value uint64 }
 
 // HashString returns the hash of a string.
-func (x *Index) HashString(key string) Hash { return Hash{maphash.String(x.seed, key)} }
+func (index *Index) HashString(key string) Hash { return Hash{maphash.String(index.seed, key)} }
 
 // HashID returns the hash of a transaction id. Consecutive ids of a clerk get adjacent slots, so that their lookups share
 // a cache line.
-func (x *Index) HashID(id txn.TxnID) Hash {
+func (index *Index) HashID(id txn.TxnID) Hash {
 	const slotsPerLine = 8
 	offset := id.Sequence % slotsPerLine
 	id.Sequence -= offset
-	return Hash{maphash.Comparable(x.seed, id)&^(slotsPerLine-1) | offset}
+	return Hash{maphash.Comparable(index.seed, id)&^(slotsPerLine-1) | offset}
 }
 
 // locate returns the part for a hash, and the form in which that stores the hash.
-func (x *Index) locate(hash Hash) (part *table, short uint32) {
-	return &x.parts[hash.value>>(64-partBits)], uint32(hash.value) | 1<<31
+func (index *Index) locate(hash Hash) (part *table, short uint32) {
+	return &index.parts[hash.value>>(64-partBits)], uint32(hash.value) | 1<<31
 }
 
 // Find returns the number with this hash for which matches is true, or None.
-func (x *Index) Find(hash Hash, matches func(number uint32) bool) uint32 {
-	if x.count == 0 {
+func (index *Index) Find(hash Hash, matches func(number uint32) bool) uint32 {
+	if index.count == 0 {
 		return None
 	}
-	p, short := x.locate(hash)
-	if p.count == 0 {
+	t, short := index.locate(hash)
+	if t.count == 0 {
 		return None
 	}
-	for i := p.wrap(short); p.slots[i].hash != 0; i = p.wrap(i + 1) {
-		if slot := p.slots[i]; slot.hash == short && matches(slot.number) {
+	for i := t.wrap(short); t.slots[i].hash != 0; i = t.wrap(i + 1) {
+		if slot := t.slots[i]; slot.hash == short && matches(slot.number) {
 			return slot.number
 		}
 	}
@@ -84,67 +84,67 @@ func (x *Index) Find(hash Hash, matches func(number uint32) bool) uint32 {
 }
 
 // Prefetch loads the slots of the hashes into the CPU cache, with their cache misses overlapping.
-func (x *Index) Prefetch(hashes []Hash) {
-	if x.count == 0 {
+func (index *Index) Prefetch(hashes []Hash) {
+	if index.count == 0 {
 		return
 	}
 	for _, hash := range hashes {
-		if p, short := x.locate(hash); p.count > 0 {
-			x.loaded += p.slots[p.wrap(short)].number
+		if t, short := index.locate(hash); t.count > 0 {
+			index.loaded += t.slots[t.wrap(short)].number
 		}
 	}
 }
 
 // Insert adds a number that is not in the index.
-func (x *Index) Insert(hash Hash, number uint32) {
-	if x.parts == nil {
-		x.parts = make([]table, 1<<partBits)
+func (index *Index) Insert(hash Hash, number uint32) {
+	if index.parts == nil {
+		index.parts = make([]table, 1<<partBits)
 	}
-	p, short := x.locate(hash)
-	if 4*p.count >= 3*len(p.slots) {
-		p.grow()
+	t, short := index.locate(hash)
+	if 4*t.count >= 3*len(t.slots) {
+		t.grow()
 	}
-	p.place(entry{hash: short, number: number})
-	p.count++
-	x.count++
+	t.place(entry{hash: short, number: number})
+	t.count++
+	index.count++
 }
 
 // Delete removes a number that is in the index. It moves later slots into the gap if a probe would otherwise miss them.
-func (x *Index) Delete(hash Hash, number uint32) {
-	p, short := x.locate(hash)
-	gap := p.wrap(short)
-	for p.slots[gap] != (entry{hash: short, number: number}) {
-		if p.slots[gap].hash == 0 {
+func (index *Index) Delete(hash Hash, number uint32) {
+	t, short := index.locate(hash)
+	gap := t.wrap(short)
+	for t.slots[gap] != (entry{hash: short, number: number}) {
+		if t.slots[gap].hash == 0 {
 			return
 		}
-		gap = p.wrap(gap + 1)
+		gap = t.wrap(gap + 1)
 	}
-	for i := p.wrap(gap + 1); p.slots[i].hash != 0; i = p.wrap(i + 1) {
-		if p.wrap(i-p.slots[i].hash) >= p.wrap(i-gap) { // its probe begins at or before the gap
-			p.slots[gap], gap = p.slots[i], i
+	for i := t.wrap(gap + 1); t.slots[i].hash != 0; i = t.wrap(i + 1) {
+		if t.wrap(i-t.slots[i].hash) >= t.wrap(i-gap) { // its probe begins at or before the gap
+			t.slots[gap], gap = t.slots[i], i
 		}
 	}
-	p.slots[gap] = entry{}
-	p.count--
-	x.count--
+	t.slots[gap] = entry{}
+	t.count--
+	index.count--
 }
 
-func (p *table) wrap(i uint32) uint32 { return i & uint32(len(p.slots)-1) }
+func (t *table) wrap(i uint32) uint32 { return i & uint32(len(t.slots)-1) }
 
-func (p *table) place(slot entry) {
-	i := p.wrap(slot.hash)
-	for p.slots[i].hash != 0 {
-		i = p.wrap(i + 1)
+func (t *table) place(slot entry) {
+	i := t.wrap(slot.hash)
+	for t.slots[i].hash != 0 {
+		i = t.wrap(i + 1)
 	}
-	p.slots[i] = slot
+	t.slots[i] = slot
 }
 
-func (p *table) grow() {
-	old := p.slots
-	p.slots = make([]entry, max(2*len(old), slotsMin))
+func (t *table) grow() {
+	old := t.slots
+	t.slots = make([]entry, max(2*len(old), slotsMin))
 	for _, slot := range old {
 		if slot.hash != 0 {
-			p.place(slot)
+			t.place(slot)
 		}
 	}
 }
