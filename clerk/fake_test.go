@@ -135,7 +135,7 @@ func (f *fake) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb.Ses
 				late.Go(func() {
 					select {
 					case <-time.After(f.far):
-						_ = answer(request) // it fails when the session has ended
+						_ = answer(request) // it fails when the stream has ended
 					case <-stream.Context().Done():
 					}
 				})

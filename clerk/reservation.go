@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	// renewalInterval is the age at which a read renews the leases at other shards. A blocked read returns after half a
-	// lease, and a lease lasts at least 200 ms.
+	// renewalInterval is the age at which a read renews the reservations at other shards. A blocked read returns after
+	// half the timeout of its reservation, which is at least 200 ms.
 	renewalInterval = 40 * time.Millisecond
-	// blockedExtensionMax limits how much the time that a transaction has been blocked adds to its lease.
+	// blockedExtensionMax limits how much the time that a transaction has been blocked adds to its timeout.
 	blockedExtensionMax = 2 * time.Second
-	// leaseMax is the longest lease that a shard grants.
-	leaseMax = 10 * time.Second
+	// reservationTimeoutMax is the longest timeout that a shard grants.
+	reservationTimeoutMax = 10 * time.Second
 )
 
 // reservations is the state that one call of Update has in the shards' wait queues. It lasts for all runs of the function.
@@ -38,7 +38,7 @@ type reservations struct {
 	roundTrip   time.Duration
 	reserveAll  bool // see pb.Request
 	// runBegan is when the current run began, plus the time that it has been blocked. longestRun is the duration of the
-	// longest run that a lease could cover.
+	// longest run that a timeout could cover.
 	runBegan   time.Time
 	longestRun time.Duration
 	blockedFor time.Duration // the total time of the requests that returned "blocked"
@@ -65,9 +65,9 @@ func (r *reservations) id() uint64 {
 	return r.claim
 }
 
-// annotate adds the priority and the lease to a request. The lease covers twice the longest run so far, so every retry of a
-// slow function is protected for longer than the run that failed. It also grows with the time blocked, so the reads in a long
-// queue are repeated with exponential backoff.
+// annotate adds the priority and the reservation timeout to a request. The timeout covers twice the longest run so far,
+// so every retry of a slow function is protected for longer than the run that failed. It also grows with the time
+// blocked, so the reads in a long queue are repeated with exponential backoff.
 func (r *reservations) annotate(request *pb.Request) *pb.Request {
 	if r == nil {
 		return request
@@ -79,7 +79,8 @@ func (r *reservations) annotate(request *pb.Request) *pb.Request {
 		r.roundTrip = r.clerk.router.TimestampRTT()
 	}
 	request.Priority, request.ReserveAll = uint64(r.priority), r.reserveAll
-	request.LeaseMillis = uint32(min(2*(r.roundTrip+r.longestRun)+min(2*r.blockedFor, blockedExtensionMax), leaseMax).Milliseconds())
+	extension := 2*(r.roundTrip+r.longestRun) + min(2*r.blockedFor, blockedExtensionMax)
+	request.LeaseMillis = uint32(min(extension, reservationTimeoutMax).Milliseconds())
 	if r.isRenewal && r.clerk.env.Now().Sub(r.began) >= renewal.PriorityDelay {
 		request.Priority = uint64(renewal.Priority)
 	}
@@ -123,14 +124,15 @@ func (r *reservations) recordWait(waited time.Duration, blocked bool) {
 	}
 }
 
-// beginCommit ends the measurement of a run. A run that is longer than any lease would block other transactions in vain.
+// beginCommit ends the measurement of a run. A run that is longer than any timeout would block other transactions in
+// vain.
 func (r *reservations) beginCommit() {
 	if r == nil {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.longestRun = max(r.longestRun, r.clerk.env.Now().Sub(r.runBegan)); r.longestRun > leaseMax {
+	if r.longestRun = max(r.longestRun, r.clerk.env.Now().Sub(r.runBegan)); r.longestRun > reservationTimeoutMax {
 		r.longestRun = 0
 	}
 	r.granted = false
@@ -166,7 +168,8 @@ func (r *reservations) beginRetry() {
 	r.reserveAll, r.runBegan = true, r.clerk.env.Now()
 }
 
-// shardsRenewedBefore returns the shards whose leases were last renewed at least minAge ago, and marks them as renewed.
+// shardsRenewedBefore returns the shards whose reservations were last renewed at least minAge ago, and marks them as
+// renewed.
 func (r *reservations) shardsRenewedBefore(minAge time.Duration) (shards []txn.ShardID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -182,14 +185,14 @@ func (r *reservations) request(action pb.ReserveAction) *pb.Request {
 	return r.annotate(&pb.Request{Body: &pb.Request_Reserve{Reserve: &pb.ReserveRequest{Claim: r.claim, Action: action}}})
 }
 
-// notify sends a request to the shards without waiting for responses. If one is lost, the lease expires.
+// notify sends a request to the shards without waiting for responses. If one is lost, the reservation expires.
 func (r *reservations) notify(shards []txn.ShardID, action pb.ReserveAction) {
 	for _, shard := range shards {
 		r.clerk.router.Send(route.Call{Group: uint32(shard), Request: r.request(action), Paced: true}, func(*pb.Response, error) {})
 	}
 }
 
-// renew renews the leases that could otherwise expire during the next read.
+// renew renews the reservations that could otherwise expire during the next read.
 func (r *reservations) renew() {
 	if r != nil {
 		r.notify(r.shardsRenewedBefore(renewalInterval), pb.ReserveAction_RESERVE_ACTION_RENEW)

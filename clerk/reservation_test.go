@@ -46,8 +46,8 @@ func TestRetryWaitsOrBacksOff(t *testing.T) {
 	}
 }
 
-// The priority follows the coordinator's time and not the local clock, and stays the same while the lease grows.
-func TestPriorityAndLease(t *testing.T) {
+// The priority follows the coordinator's time and not the local clock, and stays the same while the timeout grows.
+func TestPriorityAndReservationTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startTimestampShard(t)
 		s.last = uint64(txn.TimestampAt(5000))
@@ -75,17 +75,17 @@ func TestPriorityAndLease(t *testing.T) {
 	})
 }
 
-// The lease, and with it the shard's wait before the next "blocked", grows with the time blocked, up to a limit.
-func TestLeaseGrowsWhileBlocked(t *testing.T) {
+// The timeout, and with it the shard's wait before the next "blocked", grows with the time blocked, up to a limit.
+func TestReservationTimeoutGrowsWhileBlocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startTimestampShard(t)
 		s.change(t, c, "a") // the clerk measures its round trip
-		var leases []uint32
+		var timeouts []uint32
 		s.shard = func(request *pb.Request) *pb.Response {
 			if request.GetRead() == nil {
 				return s.serve(request)
 			}
-			if leases = append(leases, request.GetLeaseMillis()); len(leases) == 9 {
+			if timeouts = append(timeouts, request.GetLeaseMillis()); len(timeouts) == 9 {
 				return s.serve(request)
 			}
 			time.Sleep(150 * time.Millisecond)
@@ -95,6 +95,6 @@ func TestLeaseGrowsWhileBlocked(t *testing.T) {
 			_, err := tx.Get(t.Context(), "a")
 			return errors.Join(err, tx.Put("a", nil))
 		}))
-		require.Equal(t, []uint32{0, 300, 600, 900, 1200, 1500, 1800, 2000, 2000}, leases)
+		require.Equal(t, []uint32{0, 300, 600, 900, 1200, 1500, 1800, 2000, 2000}, timeouts)
 	})
 }

@@ -14,18 +14,19 @@ import (
 )
 
 // This file drives the wait queues of package waitqueue: it decides which requests reserve keys, with which priority and
-// lease, and what a blocked request does. docs/internals/HOT-KEYS.md has the protocol.
+// timeout, and what a blocked request does. docs/internals/HOT-KEYS.md has the protocol.
 
 const (
-	// A lease lasts leaseMin from the last request of its transaction, plus what the clerk asks for, up to leaseMax.
-	leaseMin, leaseMax = 200 * time.Millisecond, 10 * time.Second
-	// inferredLeaseMax replaces leaseMax if the shard has inferred the priority. After a failover two shards can infer
-	// different ones, and the resulting deadlock lasts until a lease expires.
-	inferredLeaseMax = time.Second
-	// anonymousLease is the lease after a response to a client without a claim, which may never retry.
-	anonymousLease = 5 * time.Millisecond
+	// A reservation expires reservationTimeoutMin after the last request of its transaction, plus what the clerk asks
+	// for, up to reservationTimeoutMax.
+	reservationTimeoutMin, reservationTimeoutMax = 200 * time.Millisecond, 10 * time.Second
+	// inferredTimeoutMax replaces reservationTimeoutMax if the shard has inferred the priority. After a failover two
+	// shards can infer different ones, and the resulting deadlock lasts until a reservation expires.
+	inferredTimeoutMax = time.Second
+	// anonymousTimeout is the timeout after a response to a client without a claim, which may never retry.
+	anonymousTimeout = 5 * time.Millisecond
 	// queueTimeout limits the wait of a commit or a snapshot read. See also blockedTimeout.
-	queueTimeout = leaseMin / 2
+	queueTimeout = reservationTimeoutMin / 2
 	// priorityWindow is how far a priority may be from the present. It bounds the delay that a wrong one can cause.
 	priorityWindow = 30 * time.Second
 	// recentWrite is how long after a write the readers of a key reserve it.
@@ -75,10 +76,10 @@ func (q *waitQueues) resume() {
 	}
 }
 
-// EndSession releases the reservations of a session that has ended. See HandleFrom.
-func (s *Server) EndSession(session uint64) {
+// EndSession releases the reservations of a client's stream that has ended. See HandleFrom.
+func (s *Server) EndSession(stream uint64) {
 	s.loop.Step(func() {
-		s.queues.ReleaseSession(session)
+		s.queues.ReleaseStream(stream)
 		s.queues.resume()
 	})
 }
@@ -108,7 +109,7 @@ func (c *contender) identify() (hasPriority bool) {
 	c.enqueued = true
 	c.owner = waitqueue.Owner{User: c.caller.User, Priority: waitqueue.Priority{Start: c.priority, Claim: c.claim}}
 	if !c.caller.ReadOnly {
-		c.owner.ID = waitqueue.ID{Session: c.caller.Session, Claim: c.claim}
+		c.owner.ID = waitqueue.ID{Stream: c.caller.Session, Claim: c.claim}
 	}
 	own := c.reservation()
 	if c.priority == renewal.Priority || c.server.isPlausible(c.priority) {
@@ -129,48 +130,50 @@ func (c *contender) identify() (hasPriority bool) {
 // reservation returns the reservation of the request's transaction, or nil.
 func (c *contender) reservation() *waitqueue.Reservation { return c.server.queues.Get(c.owner.ID) }
 
-// open returns the reservation with a new lease, and creates it if necessary. It returns nil if the request may not have one.
+// open returns the reservation with a new timeout, and creates it if necessary. It returns nil if the request may not
+// have one.
 func (c *contender) open() *waitqueue.Reservation {
 	if c.owner.ID.Claim == 0 || c.server.servingTerm() == nil {
 		return nil
 	}
-	return c.server.queues.Open(c.owner, c.server.loop.Now(), c.lease())
+	return c.server.queues.Open(c.owner, c.server.loop.Now(), c.reservationTimeout())
 }
 
-// lease returns the duration of the request's lease. An older clerk asks for no extension, so its lease grows with its age.
-func (c *contender) lease() time.Duration {
-	extension := c.leaseExtension
+// reservationTimeout returns the timeout of the request's reservation. An older clerk asks for no extension, so its
+// timeout grows with its age.
+func (c *contender) reservationTimeout() time.Duration {
+	extension := c.timeoutExtension
 	if c.priority == 0 && c.claim != 0 {
 		if own := c.reservation(); own != nil {
 			extension = 2 * c.server.loop.Now().Sub(own.Created())
 		}
 	}
 	if c.owner.Kind == waitqueue.Inferred {
-		return min(leaseMin+extension, inferredLeaseMax)
+		return min(reservationTimeoutMin+extension, inferredTimeoutMax)
 	}
-	return min(leaseMin+extension, leaseMax)
+	return min(reservationTimeoutMin+extension, reservationTimeoutMax)
 }
 
-// renew restarts the lease before a response, and reports whether there is a reservation for the clerk to use.
+// renew restarts the timeout before a response, and reports whether there is a reservation for the clerk to use.
 func (c *contender) renew() (reserved bool) {
-	own, lease := c.reservation(), anonymousLease
+	own, timeout := c.reservation(), anonymousTimeout
 	if own == nil {
 		return false
 	}
 	if c.claim != 0 {
-		lease = c.lease()
+		timeout = c.reservationTimeout()
 	}
-	c.server.queues.Renew(own, c.server.loop.Now(), lease)
+	c.server.queues.Renew(own, c.server.loop.Now(), timeout)
 	return c.claim != 0
 }
 
-// blockedTimeout returns how long a request waits before replyBlocked: half its lease, so that its clerk can renew the leases
-// at other shards in time.
+// blockedTimeout returns how long a request waits before replyBlocked: half the timeout of its reservation, so that its
+// clerk can renew those at other shards in time.
 func (c *contender) blockedTimeout() time.Duration {
 	if c.owner.Kind != waitqueue.Declared {
 		return queueTimeout
 	}
-	return c.lease() / 2
+	return c.reservationTimeout() / 2
 }
 
 // recordBlocked starts the request's time in the queues, and counts it, when it is first blocked.
@@ -214,10 +217,11 @@ func (c *contender) await(blocker waitqueue.Blocker, timeout time.Duration, resu
 	q.resume()
 }
 
-// replyBlocked tells the clerk that its request is still blocked, so that it renews its other leases and asks again.
+// replyBlocked tells the clerk that its request is still blocked, so that it renews its other reservations and asks
+// again.
 //
 // A priority that this shard inferred may order two transactions differently than another shard does. Such a request
-// fails instead: its retry renews only this lease, so a deadlock ends when the other one expires.
+// fails instead: its retry renews only this reservation, so a deadlock ends when the other one expires.
 func (c *contender) replyBlocked(response *pb.Response) {
 	s := c.server
 	switch {
@@ -295,7 +299,7 @@ func (c *contender) reopen() *waitqueue.Reservation {
 	return own
 }
 
-// reserveRange reserves the range that a page of a scan covers, if reservesAll, and renews the lease.
+// reserveRange reserves the range that a page of a scan covers, if reservesAll, and renews the reservation.
 func (r *readCall) reserveRange(covered txn.Range) (reserved bool) {
 	if r.claim != 0 && r.identify() && r.reservesAll() {
 		if own := r.reopen(); own != nil {
@@ -356,7 +360,7 @@ func (p *prepareCall) queueBlocker() waitqueue.Blocker {
 
 // enqueue determines the priority of a commit, and updates the queues with its keys. Without a priority of its own, a
 // transaction is as old as its first attempt, which all its shards have seen. One without a claim cannot wait before it
-// reads, so it counts as one lease older.
+// reads, so it counts as reservationTimeoutMin older.
 func (p *prepareCall) enqueue() {
 	if p.enqueued { // before a wait
 		return
@@ -366,7 +370,8 @@ func (p *prepareCall) enqueue() {
 		p.owner.Priority.Start = max(p.txn.TS, s.primary.MaxObserved().Before(uint64(priorityWindow.Milliseconds())))
 	}
 	if p.claim == 0 {
-		p.owner.Kind, p.owner.Priority.Start = waitqueue.Anonymous, p.owner.Priority.Start.Before(uint64(leaseMin.Milliseconds()))
+		p.owner.Kind = waitqueue.Anonymous
+		p.owner.Priority.Start = p.owner.Priority.Start.Before(uint64(reservationTimeoutMin.Milliseconds()))
 		if !p.caller.ReadOnly {
 			p.owner.ID.Claim = claimFor(p.txn)
 		}
@@ -443,7 +448,7 @@ func (p *prepareCall) awaitWriters(oids []string) {
 	s := p.server
 	p.awaitedDecisions = true
 	s.hot.waits(s.loop.Now(), oids)
-	timeout := max(s.options.ReadWait, min(p.lease()/2, 2*queueTimeout))
+	timeout := max(s.options.ReadWait, min(p.reservationTimeout()/2, 2*queueTimeout))
 	p.awaitNewest(s.primary.UndecidedBelow(oids, p.txn.TS), timeout, p.proceed)
 }
 

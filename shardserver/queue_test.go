@@ -25,14 +25,14 @@ type run struct {
 	oid      string
 	claim    uint64
 	priority txn.Timestamp
-	lease    time.Duration
+	timeout  time.Duration
 	value    *pb.Value
 	at       uint64
 	ts       txn.Timestamp // from the shard, or 0
 }
 
 func (r *run) send(request *pb.Request) *pending {
-	request.Priority, request.LeaseMillis = uint64(r.priority), uint32(r.lease.Milliseconds())
+	request.Priority, request.LeaseMillis = uint64(r.priority), uint32(r.timeout.Milliseconds())
 	p := &pending{}
 	r.c.shards[1].primary().HandleFrom(r.caller, request, time.Time{}, p.respond)
 	return p
@@ -217,11 +217,11 @@ func TestReadOfUndecidedWrite(t *testing.T) {
 	}
 }
 
-// A blocked read returns in time for its clerk to renew its leases, and keeps its position.
+// A blocked read returns in time for its clerk to renew its reservations, and keeps its position.
 func TestBlockedReadKeepsItsPosition(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		runs := newRuns(t, c, 3)
-		runs[0].lease = time.Second
+		runs[0].timeout = time.Second
 		runs[0].mustRead(t)
 		first, second := runs[1].read(), runs[2].read()
 		pass(queueTimeout)
@@ -246,25 +246,25 @@ func waitUntilServed(t *testing.T, r *run, meanwhile func()) time.Duration {
 func TestReservationEnds(t *testing.T) {
 	renew := func(r *run) { r.reserve(pb.ReserveAction_RESERVE_ACTION_RENEW) }
 	for name, c := range map[string]struct {
-		lease     time.Duration
+		timeout   time.Duration
 		meanwhile func(holder *run)
 		lasts     time.Duration
 	}{
-		"default lease":    {0, func(*run) {}, leaseMin},
-		"longer lease":     {time.Second, func(*run) {}, leaseMin + time.Second},
-		"longest lease":    {time.Hour, func(*run) {}, leaseMax},
+		"default timeout":  {0, func(*run) {}, reservationTimeoutMin},
+		"longer timeout":   {time.Second, func(*run) {}, reservationTimeoutMin + time.Second},
+		"longest timeout":  {time.Hour, func(*run) {}, reservationTimeoutMax},
 		"renewed always":   {0, renew, priorityWindow},
 		"released":         {time.Second, func(r *run) { r.reserve(pb.ReserveAction_RESERVE_ACTION_RELEASE) }, queueTimeout},
-		"session ended":    {time.Second, func(r *run) { r.c.shards[1].primary().EndSession(r.caller.Session) }, queueTimeout},
+		"stream ended":     {time.Second, func(r *run) { r.c.shards[1].primary().EndSession(r.caller.Session) }, queueTimeout},
 		"priority changed": {time.Second, func(r *run) { r.priority = r.c.newTimestamp(); renew(r) }, queueTimeout},
-		"released by another session": {time.Second, func(r *run) {
+		"released by another stream": {time.Second, func(r *run) {
 			(&run{c: r.c, claim: r.claim, priority: r.priority}).reserve(pb.ReserveAction_RESERVE_ACTION_RELEASE)
-		}, leaseMin + time.Second},
+		}, reservationTimeoutMin + time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withCluster(t, func(t *testing.T, cluster *cluster) {
 				runs := newRuns(t, cluster, 2)
-				runs[0].lease, runs[0].caller.Session = c.lease, 7
+				runs[0].timeout, runs[0].caller.Session = c.timeout, 7
 				runs[0].mustRead(t)
 				require.InDelta(t, c.lasts, waitUntilServed(t, runs[1], func() { c.meanwhile(runs[0]) }), float64(5*time.Millisecond))
 			})
@@ -363,7 +363,7 @@ func TestSnapshotsYieldToOvertakenWriter(t *testing.T) {
 	}
 }
 
-// An older clerk asks for no lease, so the shard extends it with each conflict, even if the previous one has expired.
+// An older clerk asks for no timeout, so the shard extends it with each conflict, even if the previous one has expired.
 func TestSlowFunctionOfOlderClerk(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		slow := contenders(t, c, 1)[0]
@@ -395,7 +395,7 @@ func TestClientWithoutClaims(t *testing.T) {
 		require.True(t, rejection.GetNewest() == nil && !rejection.GetReserved())
 		read := runs[2].read()
 		require.False(t, read.done())
-		pass(anonymousLease)
+		pass(anonymousTimeout)
 		require.True(t, read.done())
 	})
 }

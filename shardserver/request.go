@@ -23,8 +23,9 @@ func (s *Server) Handle(request *pb.Request, deadline time.Time, respond func(*p
 // limit of its user, and last at most until EndSession.
 func (s *Server) HandleFrom(caller service.Caller, request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
 	c := &call{
-		server: s, caller: caller, deadline: deadline, respond: respond, bytes: callBytes, priority: txn.Timestamp(request.GetPriority()),
-		leaseExtension: time.Duration(request.GetLeaseMillis()) * time.Millisecond, reserveAll: request.GetReserveAll(),
+		server: s, caller: caller, deadline: deadline, respond: respond, bytes: callBytes,
+		priority: txn.Timestamp(request.GetPriority()), reserveAll: request.GetReserveAll(),
+		timeoutExtension: time.Duration(request.GetLeaseMillis()) * time.Millisecond,
 	}
 	work, parseErr := c.parse(request)
 	s.loop.Step(func() {
@@ -89,9 +90,9 @@ type call struct {
 	// endsTxn is set if the request decides or ends a transaction, so that other requests may be waiting for it.
 	endsTxn bool
 	// These are the fields of pb.Request for the wait queues.
-	reserveAll     bool
-	priority       txn.Timestamp
-	leaseExtension time.Duration
+	reserveAll       bool
+	priority         txn.Timestamp
+	timeoutExtension time.Duration
 
 	respond func(*pb.Response)
 }

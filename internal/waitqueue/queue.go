@@ -181,7 +181,7 @@ func (t *Table) RetryBlocker(r *Reservation) Blocker {
 		}
 	}
 	for _, scanned := range r.ranges {
-		if blocker := rangeBlocker(s, t.leases, scanned); blocker.Found() {
+		if blocker := rangeBlocker(s, t.byExpiry, scanned); blocker.Found() {
 			return blocker
 		}
 	}

@@ -31,8 +31,8 @@ func (p Priority) Compare(other Priority) int {
 	return cmp.Or(cmp.Compare(p.Start, other.Start), cmp.Compare(p.Claim, other.Claim))
 }
 
-// ID identifies a reservation. It includes the session, so a client cannot name the reservation of another.
-type ID struct{ Session, Claim uint64 }
+// ID identifies a reservation. It includes the client's stream, so a client cannot name the reservation of another.
+type ID struct{ Stream, Claim uint64 }
 
 // Kind says where the priority of a reservation comes from.
 type Kind uint8
@@ -40,7 +40,7 @@ type Kind uint8
 const (
 	// Declared means that the client sends the priority with every request.
 	Declared Kind = iota
-	// Inferred means that the shard chose the priority. The table remembers it after the lease has expired.
+	// Inferred means that the shard chose the priority. The table remembers it after the reservation has expired.
 	Inferred
 	// Anonymous means that the client does not identify its retries. Such transactions do not block each other, because
 	// they back off instead of waiting, which would leave the key idle.
@@ -75,7 +75,7 @@ const (
 // Stats describes a Table. Expired and Refused only increase.
 type Stats struct {
 	Reservations, Queues, Waiting, Bytes int
-	Expired                              uint64 // leases that expired
+	Expired                              uint64 // reservations that timed out
 	Refused                              uint64 // reservations, keys and ranges that exceeded a limit
 }
 
@@ -83,7 +83,7 @@ type Stats struct {
 type Table struct {
 	limits       Limits
 	reservations map[ID]*Reservation
-	leases       leaseHeap // all reservations
+	byExpiry     expiryHeap // all reservations
 	queues       map[string]*queue
 	prepared     map[txn.TxnID]*Reservation // the suspended reservations
 	scanners     []*Reservation             // those with ranges
@@ -114,7 +114,7 @@ type Reservation struct {
 	overtaken bool
 
 	created, blocked, expires time.Time // blocked is when it last had to wait, or else created
-	index                     int       // in Table.leases
+	index                     int       // in Table.byExpiry
 }
 
 // Priority returns the priority of the reservation.
@@ -133,11 +133,14 @@ func New(limits Limits) *Table {
 
 // Stats returns the sizes and counters of the table.
 func (t *Table) Stats() Stats {
-	return Stats{Reservations: len(t.leases), Queues: len(t.queues), Waiting: len(t.waiting), Bytes: t.bytes, Expired: t.expired, Refused: t.refused}
+	return Stats{
+		Reservations: len(t.byExpiry), Queues: len(t.queues), Waiting: len(t.waiting), Bytes: t.bytes,
+		Expired: t.expired, Refused: t.refused,
+	}
 }
 
 // Empty reports whether there are no reservations.
-func (t *Table) Empty() bool { return len(t.leases) == 0 }
+func (t *Table) Empty() bool { return len(t.byExpiry) == 0 }
 
 // Get returns a reservation, or nil.
 func (t *Table) Get(id ID) *Reservation { return t.reservations[id] }
@@ -145,31 +148,31 @@ func (t *Table) Get(id ID) *Reservation { return t.reservations[id] }
 // HasQueue reports whether any transaction has reserved a key.
 func (t *Table) HasQueue(key string) bool { return t.queues[key] != nil }
 
-// Open returns the active reservation of a transaction with a new lease, or nil at a limit. It creates the reservation
-// if there is none with the owner's priority.
-func (t *Table) Open(owner Owner, now time.Time, lease time.Duration) *Reservation {
+// Open returns the active reservation of a transaction with a new timeout, or nil at a limit. It creates the
+// reservation if there is none with the owner's priority.
+func (t *Table) Open(owner Owner, now time.Time, timeout time.Duration) *Reservation {
 	r := t.reservations[owner.ID]
 	if r != nil && r.owner.Priority != owner.Priority {
 		t.Release(r)
 		r = nil
 	}
 	if r == nil {
-		r = &Reservation{owner: owner, created: now, blocked: now, expires: now.Add(lease)}
+		r = &Reservation{owner: owner, created: now, blocked: now, expires: now.Add(timeout)}
 		if r.queues = r.first[:0]; !t.charge(r, reservationBytes) {
 			return nil
 		}
 		t.reservations[owner.ID] = r
-		heap.Push(&t.leases, r)
+		heap.Push(&t.byExpiry, r)
 	}
 	t.reactivate(r)
-	t.Renew(r, now, lease)
+	t.Renew(r, now, timeout)
 	return r
 }
 
-// Renew replaces the lease of a reservation.
-func (t *Table) Renew(r *Reservation, now time.Time, lease time.Duration) {
-	r.expires = now.Add(min(lease, t.holdLeft(r, now)))
-	heap.Fix(&t.leases, r.index)
+// Renew replaces the timeout of a reservation.
+func (t *Table) Renew(r *Reservation, now time.Time, timeout time.Duration) {
+	r.expires = now.Add(min(timeout, t.holdLeft(r, now)))
+	heap.Fix(&t.byExpiry, r.index)
 }
 
 // holdLeft returns how much of Limits.Hold remains for a reservation.
@@ -280,7 +283,7 @@ func (t *Table) SetOvertaken(r *Reservation, overtaken bool) {
 // in case the attempt aborts, but blocks nothing until then.
 func (t *Table) Suspend(r *Reservation, attempt txn.Attempt) {
 	t.reactivate(r)
-	t.reactivate(t.prepared[attempt.ID]) // from an earlier session of the same client
+	t.reactivate(t.prepared[attempt.ID]) // from an earlier stream of the same client
 	r.attempt, r.suspended, t.prepared[attempt.ID] = attempt, true, r
 	t.wake(r)
 }
@@ -310,7 +313,7 @@ func (t *Table) Release(r *Reservation) {
 	}
 	t.vacate(r)
 	t.charge(r, -r.bytes)
-	heap.Remove(&t.leases, r.index)
+	heap.Remove(&t.byExpiry, r.index)
 	delete(t.reservations, r.owner.ID)
 }
 
@@ -330,10 +333,10 @@ func (t *Table) removeRanges(r *Reservation) {
 	}
 }
 
-// ReleaseSession ends the reservations of a session.
-func (t *Table) ReleaseSession(session uint64) {
-	for _, r := range slices.Clone(t.leases) {
-		if r.owner.ID.Session == session {
+// ReleaseStream ends the reservations of a stream.
+func (t *Table) ReleaseStream(stream uint64) {
+	for _, r := range slices.Clone(t.byExpiry) {
+		if r.owner.ID.Stream == stream {
 			t.Release(r)
 		}
 	}
@@ -342,18 +345,18 @@ func (t *Table) ReleaseSession(session uint64) {
 // ReleaseAll ends all reservations.
 func (t *Table) ReleaseAll() {
 	for !t.Empty() {
-		t.Release(t.leases[len(t.leases)-1])
+		t.Release(t.byExpiry[len(t.byExpiry)-1])
 	}
 }
 
 // NextExpiry returns when Expire must be called next. The table must not be empty.
-func (t *Table) NextExpiry() time.Time { return t.leases[0].expires }
+func (t *Table) NextExpiry() time.Time { return t.byExpiry[0].expires }
 
-// Expire ends the reservations whose leases have expired. One with an Inferred priority loses its keys, but remains
+// Expire ends the reservations that have timed out. One with an Inferred priority loses its keys, but remains
 // until Limits.Hold has passed, so that the transaction's retry gets the same priority.
 func (t *Table) Expire(now time.Time) {
 	for !t.Empty() && !t.NextExpiry().After(now) {
-		r := t.leases[0]
+		r := t.byExpiry[0]
 		if r.owner.Kind != Anonymous && len(r.queues)+len(r.ranges) > 0 {
 			t.expired++
 		}
@@ -408,29 +411,29 @@ func without[T comparable](list []T, element T) []T {
 	return list
 }
 
-// leaseHeap orders reservations by the expiry of their leases.
-type leaseHeap []*Reservation
+// expiryHeap orders reservations by expiry.
+type expiryHeap []*Reservation
 
 // Len implements heap.Interface.
-func (h leaseHeap) Len() int { return len(h) }
+func (h expiryHeap) Len() int { return len(h) }
 
 // Less implements heap.Interface.
-func (h leaseHeap) Less(i, j int) bool { return h[i].expires.Before(h[j].expires) }
+func (h expiryHeap) Less(i, j int) bool { return h[i].expires.Before(h[j].expires) }
 
 // Swap implements heap.Interface.
-func (h leaseHeap) Swap(i, j int) {
+func (h expiryHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
 	h[i].index, h[j].index = i, j
 }
 
 // Push implements heap.Interface.
-func (h *leaseHeap) Push(r any) {
+func (h *expiryHeap) Push(r any) {
 	r.(*Reservation).index = len(*h)
 	*h = append(*h, r.(*Reservation))
 }
 
 // Pop implements heap.Interface.
-func (h *leaseHeap) Pop() any {
+func (h *expiryHeap) Pop() any {
 	last := len(*h) - 1
 	r := (*h)[last]
 	(*h)[last], *h = nil, (*h)[:last]

@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-const lease = time.Second
+const timeout = time.Second
 
 func start() time.Time { return time.Unix(1000, 0) }
 
@@ -45,7 +45,7 @@ func commitOf(accesses string) *txn.Transaction {
 }
 
 func declare(table *Table, owner Owner, accesses string) *Reservation {
-	r := table.Open(owner, start(), lease)
+	r := table.Open(owner, start(), timeout)
 	table.Declare(r, commitOf(accesses))
 	return r
 }
@@ -93,7 +93,7 @@ func TestHandoverResumesOnlyTheNextWaiter(t *testing.T) {
 	table, keys := newTable(), []string{"a"}
 	var all []*Reservation
 	for n := 1; n <= 4; n++ {
-		r := table.Open(ownerOf(n), start(), lease)
+		r := table.Open(ownerOf(n), start(), timeout)
 		table.AddRead(r, "a")
 		if all = append(all, r); n > 1 {
 			table.Wait(uint64(n), r, table.ReadBlocker(r, keys).Reservation, start())
@@ -126,14 +126,14 @@ func TestAnonymousTransactionsDoNotBlockEachOther(t *testing.T) {
 	require.False(t, table.CommitBlocker(younger, commitOf("w:a")).Found())
 }
 
-func TestInferredPriorityOutlivesItsLease(t *testing.T) {
+func TestInferredPriorityOutlivesItsReservation(t *testing.T) {
 	table, inferred := newTable(), ownerOf(1)
 	inferred.Kind = Inferred
 	declare(table, inferred, "r:a")
 	declare(table, ownerOf(2), "r:a")
-	table.Expire(start().Add(lease - 1))
+	table.Expire(start().Add(timeout - 1))
 	require.True(t, table.HasQueue("a"))
-	table.Expire(start().Add(lease))
+	table.Expire(start().Add(timeout))
 	require.Equal(t, Stats{Reservations: 1, Bytes: reservationBytes, Expired: 2}, table.Stats())
 	require.Equal(t, inferred.Priority, table.Get(inferred.ID).Priority())
 	table.Expire(start().Add(time.Minute))
@@ -145,8 +145,8 @@ func TestOnlyWaitingExtendsTheHoldLimit(t *testing.T) {
 	holder, waiter := declare(table, ownerOf(1), "r:a"), declare(table, ownerOf(2), "w:a")
 	late := start().Add(time.Minute - 1)
 	table.Wait(1, waiter, holder, late)
-	table.Renew(holder, late, lease)
-	table.Renew(waiter, late, lease)
+	table.Renew(holder, late, timeout)
+	table.Renew(waiter, late, timeout)
 	table.Expire(late.Add(1))
 	require.Equal(t, []*Reservation{nil, waiter}, []*Reservation{table.Get(ownerOf(1).ID), table.Get(ownerOf(2).ID)})
 }
@@ -156,7 +156,7 @@ func TestLimits(t *testing.T) {
 	fill := func(n int, user string) int {
 		owner, before := ownerOf(n), table.Stats()
 		owner.User = user
-		r := table.Open(owner, start(), lease)
+		r := table.Open(owner, start(), timeout)
 		for i := 0; r != nil && table.Stats().Refused == before.Refused; i++ {
 			table.AddRead(r, fmt.Sprint(n, "/", i))
 		}
@@ -174,10 +174,10 @@ func TestLimits(t *testing.T) {
 // change that unblocks it.
 func TestRandomOperations(t *testing.T) {
 	for seed := range uint64(testutil.Size(30, 600)) {
-		random, table, now := rand.New(rand.NewPCG(seed, 1)), New(Limits{Bytes: 100 << 10, UserBytes: 40 << 10, Hold: 5 * lease}), start()
+		random, table, now := rand.New(rand.NewPCG(seed, 1)), New(Limits{Bytes: 100 << 10, UserBytes: 40 << 10, Hold: 5 * timeout}), start()
 		waits := map[uint64]*Reservation{}
 		for id := range uint64(400) {
-			now = now.Add(lease / 30)
+			now = now.Add(timeout / 30)
 			mutate(random, table, now)
 			for _, released := range takeAll(table) {
 				require.Contains(t, waits, released)
@@ -193,9 +193,9 @@ func TestRandomOperations(t *testing.T) {
 				require.True(t, blocker == table.Get(blocker.owner.ID) && !blocker.suspended, "seed %d", seed)
 			}
 			if !table.Empty() {
-				r := table.leases[random.IntN(len(table.leases))]
+				r := table.byExpiry[random.IntN(len(table.byExpiry))]
 				blocker := table.RetryBlocker(r)
-				require.Equal(t, slices.ContainsFunc(table.leases, func(other *Reservation) bool { return blocks(other, r) }), blocker.Found(), "seed %d", seed)
+				require.Equal(t, slices.ContainsFunc(table.byExpiry, func(other *Reservation) bool { return blocks(other, r) }), blocker.Found(), "seed %d", seed)
 				if blocker.Found() {
 					require.True(t, blocks(blocker.Reservation, r), "seed %d", seed)
 					table.Wait(id, r, blocker.Reservation, now)
@@ -213,15 +213,15 @@ func TestRandomOperations(t *testing.T) {
 func mutate(random *rand.Rand, table *Table, now time.Time) {
 	key := func() string { return string(rune('a' + random.IntN(5))) }
 	owner := ownerOf(1 + random.IntN(8))
-	owner.ID.Session, owner.Kind = random.Uint64N(2), Kind(random.IntN(2))
-	owner.User = fmt.Sprint(owner.ID.Session)
+	owner.ID.Stream, owner.Kind = random.Uint64N(2), Kind(random.IntN(2))
+	owner.User = fmt.Sprint(owner.ID.Stream)
 	owner.Priority.Start += txn.Timestamp(random.IntN(20) / 19)
 	attempt := txn.Attempt{ID: txn.TxnID{Sequence: owner.ID.Claim}, Number: 1}
 	commit := commitOf(fmt.Sprintf("%c:%s w:%s", "rcs"[random.IntN(3)], key(), key()))
-	switch r := table.Open(owner, now, lease); {
+	switch r := table.Open(owner, now, timeout); {
 	case r == nil:
 	case random.IntN(50) == 0:
-		table.ReleaseSession(owner.ID.Session)
+		table.ReleaseStream(owner.ID.Stream)
 	default:
 		[]func(){
 			func() { table.AddRead(r, key()) },
