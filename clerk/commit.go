@@ -92,7 +92,7 @@ func (t *Txn) runCommit(ctx context.Context, all content) (*commitCall, commit.O
 		call.restarts = restarts
 		outcome := call.wait(ctx, t)
 		t.reservations().endCommit(call.shards, outcome.Kind == commit.Committed)
-		t.trace().recordCommit(outcome, call.lastRefusal())
+		t.trace().recordCommit(outcome, call.lastRejection())
 		if !call.restarting || outcome.Kind != commit.Aborted || !call.awaitAborts(ctx) {
 			return call, outcome, nil
 		}
@@ -198,7 +198,7 @@ type commitCall struct {
 	permanentErr   error                 // an error that every retry would get too
 	timestampErr   error                 // set if the context ended while fetching a timestamp
 	lastErr        error                 // the error of the last request that got no verdict
-	refusal        *txn.Verdict          // the last rejection of any attempt
+	rejection      *txn.Verdict          // the last rejection of any attempt
 	prefetched     bool                  // the current attempt's timestamp was issued before Commit was called
 	done           bool                  // the machine has nothing left to send
 }
@@ -245,10 +245,10 @@ func (call *commitCall) post(event commit.Event) {
 	call.step(event)
 }
 
-func (call *commitCall) lastRefusal() *txn.Verdict {
+func (call *commitCall) lastRejection() *txn.Verdict {
 	call.mu.Lock()
 	defer call.mu.Unlock()
-	return call.refusal
+	return call.rejection
 }
 
 // failure returns why a transaction that did not commit is not retried, and the error of the last request that got no
@@ -391,8 +391,8 @@ func (call *commitCall) handleResponse(send commit.Send, response *pb.Response, 
 		var verdict txn.Verdict
 		if verdict, err = wire.ParseVerdict(response.GetVerdict(), send.Attempt.ID); err == nil {
 			if verdict.Status == txn.StatusRefused || verdict.Status == txn.StatusAborted {
-				refusal := verdict // copied, so that only rejections escape to the heap
-				call.refusal = &refusal
+				rejection := verdict // copied, so that only rejections escape to the heap
+				call.rejection = &rejection
 			}
 			call.reservations.record(send.Shard, response)
 			call.recordNewest(send, verdict, response.GetNewest())

@@ -163,9 +163,9 @@ func TestConditionFailureCannotBeDiagnosed(t *testing.T) {
 	})
 }
 
-// TestOldClusterRejectsUnsupportedFeatures: an old server would ignore a condition or an expiry, and commit the rest.
+// TestOldClusterRefusesUnsupportedFeatures: an old server would ignore a condition or an expiry, and commit the rest.
 // The clerk therefore never sends it such a transaction.
-func TestOldClusterRejectsUnsupportedFeatures(t *testing.T) {
+func TestOldClusterRefusesUnsupportedFeatures(t *testing.T) {
 	for name, update := range map[string]func(*Txn) error{
 		"expect":    func(tx *Txn) error { return errors.Join(tx.Expect("a", nil), tx.Put("b", nil)) },
 		"put for":   func(tx *Txn) error { return tx.PutFor("a", nil, time.Second) },

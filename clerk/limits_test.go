@@ -23,7 +23,7 @@ func requireLimit(t *testing.T, err error, name string, limit, actual uint64) {
 	require.Equal(t, txn.LimitError{Name: name, Limit: limit, Actual: actual}, *limited)
 }
 
-func TestLimitsOfOIDsAndValues(t *testing.T) {
+func TestLimitsOfKeysAndValues(t *testing.T) {
 	tx := unconnected().Begin()
 	long := strings.Repeat("x", txn.OIDBytesMax+1)
 	requireLimit(t, tx.Put("", nil), "oid in bytes", 1, 0)

@@ -31,7 +31,7 @@ type Outcome struct {
 //
 // Errors are ErrOutcomeForgotten if the shards no longer retain the decision; ErrUnavailable if they did not respond
 // before ctx ended; txn.ErrMalformedID if the id names no shard of this cluster or a timestamp that was never issued;
-// and ErrRefused if a shard rejects the request as malformed.
+// and ErrRefused if a shard refuses the request as malformed.
 func (c *Clerk) Outcome(ctx context.Context, attempt txn.Attempt) (Outcome, error) {
 	if current := c.router.Map(); attempt.Number == 0 || attempt.TS == 0 || !current.Has(attempt.ID.Home) && !current.WasRemoved(attempt.ID.Home) {
 		return Outcome{}, fmt.Errorf("%w: %v", txn.ErrMalformedID, attempt)

@@ -39,7 +39,7 @@ type updateTrace struct {
 	attempts  uint32                    // of all runs
 	conflicts [txn.ReasonMax + 1]uint32 // runs that ended with a conflict, by its reason
 	newest    txn.Attempt
-	refusal   txn.Verdict // the last rejection of any attempt
+	rejection txn.Verdict // the last rejection of any attempt
 }
 
 func (c *Clerk) newTrace(ctx context.Context) *updateTrace {
@@ -64,17 +64,17 @@ func (t *updateTrace) spend(on stage, since time.Time) {
 }
 
 // recordCommit records the outcome of a commit and its last rejection, which may be nil.
-func (t *updateTrace) recordCommit(outcome commit.Outcome, refusal *txn.Verdict) {
+func (t *updateTrace) recordCommit(outcome commit.Outcome, rejection *txn.Verdict) {
 	if t == nil {
 		return
 	}
 	t.newest = outcome.Attempt
 	t.attempts += outcome.Attempt.Number
 	if outcome.Kind == commit.Aborted && outcome.Verdict.Reason != txn.ReasonNone {
-		refusal = &outcome.Verdict // the deciding rejection
+		rejection = &outcome.Verdict // the deciding rejection
 	}
-	if refusal != nil {
-		t.refusal = *refusal
+	if rejection != nil {
+		t.rejection = *rejection
 	}
 }
 
@@ -132,8 +132,8 @@ func (t *updateTrace) describe(took time.Duration, err error) []slog.Attr {
 	if len(conflicts) > 0 {
 		attributes = append(attributes, slog.String("conflicts", strings.Join(conflicts, ", ")))
 	}
-	if t.refusal.Status != txn.StatusUnknown {
-		attributes = append(attributes, slog.String("last_refusal", verdictText(t.refusal)))
+	if t.rejection.Status != txn.StatusUnknown {
+		attributes = append(attributes, slog.String("last_refusal", verdictText(t.rejection)))
 	}
 	return attributes
 }

@@ -125,7 +125,7 @@ func (call *commitCall) supplyTimestamp(ctx context.Context, t *Txn) {
 // timestampState collects the input of chooseTimestamp. For the first attempt it starts the latency measurement.
 func (call *commitCall) timestampState(t *Txn) timestampState {
 	call.mu.Lock()
-	attempt, refusal, shard := call.machine.Attempt().Number, call.refusal, call.parts[0].Shard
+	attempt, rejection, shard := call.machine.Attempt().Number, call.rejection, call.parts[0].Shard
 	if len(call.parts) > 1 {
 		shard = multiShard
 	}
@@ -138,8 +138,9 @@ func (call *commitCall) timestampState(t *Txn) timestampState {
 		prefetchRequested: t.prefetch.requested(), prefetchReady: t.prefetch.requested() && t.prefetch.pending.Ready(),
 	}
 	if !s.firstAttempt {
-		s.arrivedLate = onDemand && refusal != nil && refusal.Attempt.Number == attempt &&
-			(refusal.Reason == txn.ReadByLater || refusal.Reason == txn.TooOld || refusal.Reason == txn.NeedsNewerTimestamp)
+		s.arrivedLate = onDemand && rejection != nil && rejection.Attempt.Number == attempt &&
+			(rejection.Reason == txn.ReadByLater || rejection.Reason == txn.TooOld ||
+				rejection.Reason == txn.NeedsNewerTimestamp)
 		s.mayRestart = call.restarts < restartsMax && !call.latency.unsupportedAt(now)
 		return s
 	}

@@ -380,11 +380,11 @@ func (t *Txn) knownForRetry(call *commitCall) map[string]readValue {
 	}
 	known, changed := map[string]readValue{}, false
 	for oid, read := range t.reads.all {
-		newer, refused := call.newest[oid]
+		newer, rejected := call.newest[oid]
 		if newer != nil {
 			read, changed = *newer, true
 		}
-		if newer != nil || !refused {
+		if newer != nil || !rejected {
 			known[oid] = read
 		}
 	}

@@ -141,7 +141,7 @@ func (p *prepareCall) act(decision admission) {
 		p.propose()
 		p.leaveQueues()
 	case actionReject:
-		p.refuse(decision.verdict)
+		p.reject(decision.verdict)
 	case actionFail:
 		p.fail(decision.err)
 	case actionWaitInQueue:

@@ -131,10 +131,10 @@ func (p *prepareCall) setTimestamp(ts txn.Timestamp) {
 	p.txn, p.encoded = &t, encodeDecided(&t, p.onePhase)
 }
 
-// refuseWithoutTimestamp tells the clerk to retry with a timestamp of its own.
-func (p *prepareCall) refuseWithoutTimestamp() {
+// rejectWithoutTimestamp tells the clerk to retry with a timestamp of its own.
+func (p *prepareCall) rejectWithoutTimestamp() {
 	verdict := txn.Verdict{Status: txn.StatusRefused, Reason: txn.NeedsNewerTimestamp, Attempt: p.txn.Attempt, Shard: p.server.options.Shard}
-	p.server.counters.refused(verdict)
+	p.server.counters.rejected(verdict)
 	p.reply(&pb.Response{Reserved: p.renew(), Body: &pb.Response_Verdict{Verdict: wire.Verdict(verdict)}})
 }
 
@@ -152,11 +152,11 @@ func (p *prepareCall) propose() {
 	s.propose(p.term.view, prependTerm(p.encoded, fields), operation, p.finish)
 }
 
-// refuse responds to a transaction that failed validation.
-func (p *prepareCall) refuse(verdict txn.Verdict) {
+// reject responds to a transaction that failed validation.
+func (p *prepareCall) reject(verdict txn.Verdict) {
 	s := p.server
-	s.counters.refused(verdict)
-	s.hot.refused(s.loop.Now(), verdict.OIDs)
+	s.counters.rejected(verdict)
+	s.hot.rejected(s.loop.Now(), verdict.OIDs)
 	s.hurryProposals()           // a transaction whose commit is deferred still counts as prepared
 	if verdict.Exceeded != nil { // a retry cannot succeed
 		s.counters.overloaded++

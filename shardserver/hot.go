@@ -17,7 +17,7 @@ const (
 	hotMax, hotPerRequestMax, hotReportedMax = 64, 64, 20
 )
 
-// hotKeyCounter counts, for each key, the refusals and waits that conflicts cause at the primary. Requests without a
+// hotKeyCounter counts, for each key, the rejections and waits that conflicts cause at the primary. Requests without a
 // conflict do not touch it.
 type hotKeyCounter struct{ previous, current conflictWindow }
 
@@ -30,16 +30,16 @@ type conflictWindow struct {
 }
 
 type hotKey struct {
-	oid             string
-	refusals, waits uint64 // since the key entered the table
-	inherited       uint64
+	oid               string
+	rejections, waits uint64 // since the key entered the table
+	inherited         uint64
 }
 
-func (k *hotKey) weight() uint64 { return k.refusals + k.waits + k.inherited }
+func (k *hotKey) weight() uint64 { return k.rejections + k.waits + k.inherited }
 
-// refused counts a refusal that these keys caused.
-func (h *hotKeyCounter) refused(now time.Time, oids []string) {
-	h.count(now, oids, func(k *hotKey) { k.refusals++ })
+// rejected counts a rejection that these keys caused.
+func (h *hotKeyCounter) rejected(now time.Time, oids []string) {
+	h.count(now, oids, func(k *hotKey) { k.rejections++ })
 }
 
 // waits counts a wait for these keys.
@@ -95,14 +95,14 @@ func (h *hotKeyCounter) hottest(now time.Time) (keys []hotKey, since time.Time) 
 	keys = slices.Clone(h.current.keys)
 	for _, k := range h.previous.keys {
 		if i := slices.IndexFunc(keys, func(other hotKey) bool { return other.oid == k.oid }); i >= 0 {
-			keys[i].refusals += k.refusals
+			keys[i].rejections += k.rejections
 			keys[i].waits += k.waits
 		} else {
 			keys = append(keys, k)
 		}
 	}
 	slices.SortFunc(keys, func(a, b hotKey) int {
-		return cmp.Or(cmp.Compare(b.refusals+b.waits, a.refusals+a.waits), cmp.Compare(a.oid, b.oid))
+		return cmp.Or(cmp.Compare(b.rejections+b.waits, a.rejections+a.waits), cmp.Compare(a.oid, b.oid))
 	})
 	return keys, since
 }
@@ -117,7 +117,7 @@ func (s *Server) HotObjects() (response *pb.HotObjectsResponse) {
 		response = &pb.HotObjectsResponse{Millis: uint64(s.loop.Now().Sub(since).Milliseconds())}
 		for _, k := range keys[:min(len(keys), hotReportedMax)] {
 			response.Objects = append(response.Objects,
-				&pb.HotObject{Oid: []byte(k.oid), Refusals: k.refusals, Waits: k.waits})
+				&pb.HotObject{Oid: []byte(k.oid), Refusals: k.rejections, Waits: k.waits})
 		}
 	})
 	return response

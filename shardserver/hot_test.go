@@ -25,7 +25,7 @@ func TestHotKeyCounterMatchesModel(t *testing.T) {
 			oid, now := fmt.Sprint("object-", skewed.Uint64()), began.Add(time.Duration(i)*time.Millisecond)
 			counted := all[oid]
 			if random.IntN(3) == 0 {
-				hot.refused(now, []string{oid})
+				hot.rejected(now, []string{oid})
 				counted[0]++
 			} else {
 				hot.waits(now, []string{oid})
@@ -40,11 +40,11 @@ func TestHotKeyCounterMatchesModel(t *testing.T) {
 		for _, k := range found {
 			there[k.oid] = true
 			exact := all[k.oid]
-			require.LessOrEqual(t, k.refusals, exact[0], "seed %d: counts never exceed the true total", seed)
+			require.LessOrEqual(t, k.rejections, exact[0], "seed %d: counts never exceed the true total", seed)
 			require.LessOrEqual(t, k.waits, exact[1], "seed %d", seed)
 			require.GreaterOrEqual(t, k.weight(), exact[0]+exact[1], "seed %d: %s", seed, k.oid)
 			if len(all) <= hotMax {
-				require.Equal(t, exact, [2]uint64{k.refusals, k.waits}, "seed %d", seed)
+				require.Equal(t, exact, [2]uint64{k.rejections, k.waits}, "seed %d", seed)
 			}
 		}
 		for oid, exact := range all {
@@ -62,11 +62,11 @@ func TestHotKeyCountsExpire(t *testing.T) {
 		text := ""
 		objects, since := hot.hottest(at(now))
 		for _, k := range objects {
-			text += fmt.Sprintf("%s %d %d, ", k.oid, k.refusals, k.waits)
+			text += fmt.Sprintf("%s %d %d, ", k.oid, k.rejections, k.waits)
 		}
 		return text + fmt.Sprint("since ", since.Sub(began).Seconds())
 	}
-	hot.refused(at(0), []string{"a", "b"})
+	hot.rejected(at(0), []string{"a", "b"})
 	hot.waits(at(29), []string{"a"})
 	require.Equal(t, "a 1 1, b 1 0, since 0", seen(29))
 	hot.waits(at(31), []string{"b", "c"})
@@ -84,8 +84,8 @@ func TestOnlyContendedKeysAreHot(t *testing.T) {
 		runs[0].commit("a").await(t)
 		runs[0].s.put(t, c, 1, c.key(1, 1), "alone")
 		require.Empty(t, server.HotObjects().GetObjects())
-		refused := runs[1].commit("b").await(t)
-		requireStatus(t, txn.StatusRefused, txn.StaleRead, refused)
+		rejected := runs[1].commit("b").await(t)
+		requireStatus(t, txn.StatusRefused, txn.StaleRead, rejected)
 		waits := runs[2].commit("c") // blocked by the reservation of the rejected transaction
 		pass(time.Second)
 		waits.await(t)

@@ -159,7 +159,7 @@ func (r *readCall) isFeatureProbe() bool {
 }
 
 // bindTerm ties the read to the current term. A snapshot read records its timestamp on its keys before it waits for
-// the barrier or for writers, so that validation refuses later writes at or below that timestamp.
+// the barrier or for writers, so that validation rejects later writes at or below that timestamp.
 func (r *readCall) bindTerm() {
 	s := r.server
 	if err := r.checkServable(); err != nil {
@@ -211,7 +211,7 @@ func (r *readCall) confirmPrimary() {
 }
 
 // awaitWriters waits for the undecided transactions that write the keys and may commit before the read, and then reads.
-// Later writers do not matter: the read timestamps refuse them for a snapshot, they are concurrent with a latest read,
+// Later writers do not matter: the read timestamps reject them for a snapshot, they are concurrent with a latest read,
 // and validation detects them for an update.
 func (r *readCall) awaitWriters() {
 	s := r.server

@@ -15,7 +15,7 @@ import (
 // counters are this replica's totals since the process started. They are not replicated.
 type counters struct {
 	prepared, committed, aborted uint64
-	abortedFor, refusedFor       [txn.ReasonMax + 1]uint64
+	abortedFor, rejectedFor      [txn.ReasonMax + 1]uint64
 	ended                        [terminate.Unknown + 1]uint64
 	reads                        [asOf + 1]uint64
 
@@ -62,10 +62,10 @@ func (c *counters) applied(operation history.Operation, result *history.Result) 
 	}
 }
 
-// refused counts a transaction that the primary refused without logging it.
-func (c *counters) refused(verdict txn.Verdict) {
+// rejected counts a transaction that the primary rejected without logging it.
+func (c *counters) rejected(verdict txn.Verdict) {
 	if verdict.Status == txn.StatusRefused {
-		c.refusedFor[min(verdict.Reason, txn.ReasonMax)]++
+		c.rejectedFor[min(verdict.Reason, txn.ReasonMax)]++
 	}
 }
 
@@ -127,10 +127,10 @@ func (s *Server) describeState(into map[string]uint64) {
 }
 
 // reasonCounters are the names of the counters of each reason, such as txn_aborted.too_old.
-var reasonCounters = func() (names [txn.ReasonMax + 1]struct{ aborted, refused string }) {
+var reasonCounters = func() (names [txn.ReasonMax + 1]struct{ aborted, rejected string }) {
 	for reason := range names {
 		name := strings.ToLower(strings.TrimPrefix(pb.Reason(reason).String(), "REASON_"))
-		names[reason].aborted, names[reason].refused = "txn_aborted."+name, "txn_refused."+name
+		names[reason].aborted, names[reason].rejected = "txn_aborted."+name, "txn_refused."+name
 	}
 	return names
 }()
@@ -161,7 +161,7 @@ func (c *counters) describe(into map[string]uint64) {
 	into["contradictions"] = c.contradictions
 	for reason := txn.TooOld; reason <= txn.ReasonMax; reason++ {
 		into[reasonCounters[reason].aborted] = c.abortedFor[reason]
-		into[reasonCounters[reason].refused] = c.refusedFor[reason]
+		into[reasonCounters[reason].rejected] = c.rejectedFor[reason]
 	}
 	for outcome := terminate.Committed; outcome <= terminate.Unknown; outcome++ {
 		into["terminations."+outcome.String()] = c.ended[outcome]

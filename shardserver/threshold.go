@@ -303,7 +303,7 @@ func (r *resolver) observeArrival(ts, placeholder txn.Timestamp) {
 type lagEstimator struct {
 	current  time.Duration
 	neededAt time.Time // when current last decayed, or a transaction needed more than half of it
-	// late is the largest age of a recent late transaction. It was refused at lateAt, and is forgotten at lateUntil.
+	// late is the largest age of a recent late transaction. It was rejected at lateAt, and is forgotten at lateUntil.
 	late              time.Duration
 	lateAt, lateUntil time.Time
 }

@@ -16,7 +16,7 @@ import (
 const (
 	// timestampBatchMax limits the commit timestamps in one request to the coordinator.
 	timestampBatchMax = 4096
-	// poolAgeMax is how long a prefetched timestamp is kept. An older one makes a refusal more likely, because other
+	// poolAgeMax is how long a prefetched timestamp is kept. An older one makes a rejection more likely, because other
 	// transactions have used the keys since.
 	poolAgeMax = 20 * time.Millisecond
 	// poolRetention bounds the pool while no queued read completes, and so none applies poolAgeMax.
@@ -226,7 +226,7 @@ func setTimestamps(ctx context.Context, router Router, batch []commitWaiter) err
 }
 
 // assignCommon fetches the timestamp of a multi-shard commit. The request names the transaction, so it cannot be batched. If the
-// coordinator issues none, the shard refuses the commit, and the clerk fetches a timestamp itself.
+// coordinator issues none, the shard rejects the commit, and the clerk fetches a timestamp itself.
 func (t *timestamps) assignCommon(w commitWaiter) {
 	s, p := t.server, w.commit
 	router, ok := s.options.Router.(commonRouter)
@@ -247,7 +247,7 @@ func (t *timestamps) finishCommon(w commitWaiter, ts txn.Timestamp, err error) {
 	t.waiting[waitTimestamp]--
 	unsupported := errors.Is(err, route.ErrInvalidArgument) || errors.Is(err, route.ErrDenied) // by an older coordinator
 	if ts == 0 && (err == nil || unsupported) {
-		w.commit.refuseWithoutTimestamp()
+		w.commit.rejectWithoutTimestamp()
 	} else {
 		w.afterFetch(err)
 	}

@@ -116,7 +116,7 @@ func TestParticipantsShareAssignedTimestamp(t *testing.T) {
 }
 
 // A transaction for which the coordinator issues no timestamp is refused, so that its clerk fetches one.
-func TestPrepareIsRefusedWithoutCommonTimestamp(t *testing.T) {
+func TestPrepareIsRejectedWithoutCommonTimestamp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) {
 			withNewestFormat(o)
@@ -136,7 +136,7 @@ func TestPrepareIsRefusedWithoutCommonTimestamp(t *testing.T) {
 		c.commonErr = &route.Error{Code: pb.Code_CODE_INVALID_ARGUMENT, Message: "the coordinator does not serve requests of this kind"}
 		c.mu.Unlock()
 		requireStatus(t, txn.StatusRefused, txn.NeedsNewerTimestamp, ask(t, server, prepare()))
-		server.loop.Step(func() { require.Equal(t, uint64(2), server.counters.refusedFor[txn.NeedsNewerTimestamp]) })
+		server.loop.Step(func() { require.Equal(t, uint64(2), server.counters.rejectedFor[txn.NeedsNewerTimestamp]) })
 		c.mu.Lock()
 		c.commonErr = errors.New("no primary")
 		c.mu.Unlock()

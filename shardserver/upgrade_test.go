@@ -150,7 +150,7 @@ func TestTheLogRefusesADecidedCommit(t *testing.T) {
 }
 
 // A commit that arrives after its fence is refused before other transactions can read its writes.
-func TestCommitAfterFenceIsRefused(t *testing.T) {
+func TestCommitAfterFenceIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, withNewestFormat)
 		defer c.close()

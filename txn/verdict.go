@@ -25,7 +25,7 @@ func (s Status) String() string {
 	return fmt.Sprintf("status %d", uint8(s))
 }
 
-// Reason says why an attempt was refused or aborted.
+// Reason says why an attempt was rejected or aborted.
 type Reason uint8
 
 // The reasons. Their values are part of the wire format.

@@ -256,7 +256,7 @@ func cancelling() []scriptTest {
 	}
 }
 
-func TestPrepareTxnCarriesThePartAndTheWholeList(t *testing.T) {
+func TestPrepareTxnCarriesItsPartAndAllParticipants(t *testing.T) {
 	r := newScriptRunner(t, Options{}, 1, 2)
 	r.machine.Start()
 	for i, action := range r.machine.Step(Timestamp{TS: 10}) {

@@ -19,7 +19,7 @@ type copyState uint8
 const (
 	copyInFlight copyState = iota
 	copyLost               // it may have had an effect, or still have one
-	copyRefused            // it had no effect and will have none
+	copyRejected           // it had no effect and will have none
 )
 
 type sentCopy struct {
@@ -30,7 +30,7 @@ type sentCopy struct {
 // participant is the state of one shard in the current attempt.
 type participant struct {
 	vote vote
-	// verdict explains the vote, or the last refusal.
+	// verdict explains the vote, or the last rejection.
 	verdict txn.Verdict
 	copies  []sentCopy
 	first   [1]sentCopy // backs copies, which usually has one element
@@ -43,19 +43,19 @@ type participant struct {
 	wrongShard bool
 }
 
-// setCopyState records the state of a copy. The state copyRefused is final.
+// setCopyState records the state of a copy. The state copyRejected is final.
 func (p *participant) setCopyState(number uint32, state copyState) {
 	for i := range p.copies {
-		if p.copies[i].number == number && p.copies[i].state != copyRefused {
+		if p.copies[i].number == number && p.copies[i].state != copyRejected {
 			p.copies[i].state = state
 		}
 	}
 }
 
-// allCopiesRefused reports whether no copy had or can have an effect.
-func (p *participant) allCopiesRefused() bool {
+// allCopiesRejected reports whether no copy had or can have an effect.
+func (p *participant) allCopiesRejected() bool {
 	for _, sent := range p.copies {
-		if sent.state != copyRefused {
+		if sent.state != copyRejected {
 			return false
 		}
 	}
@@ -73,7 +73,7 @@ func (p *participant) hasCopyInFlight() bool {
 
 // mayHavePrepared reports whether the participant may have prepared the attempt, or may still do so.
 func (p *participant) mayHavePrepared() bool {
-	return p.vote == votePrepared || p.vote != voteAborted && !p.allCopiesRefused()
+	return p.vote == votePrepared || p.vote != voteAborted && !p.allCopiesRejected()
 }
 
 // needsOnlyNewTimestamp reports whether the participant may accept the same reads and writes with a new timestamp. That
@@ -174,7 +174,7 @@ func (m *Machine) onVerdict(i int, send Send, verdict txn.Verdict) {
 			return
 		}
 		p.wrongShard = p.wrongShard || verdict.Reason == txn.WrongShard
-		m.onRefused(p, send, verdict)
+		m.onRejected(p, send, verdict)
 	default:
 		m.onLost(i, send)
 	}
@@ -192,18 +192,18 @@ func (m *Machine) learnTimestamp(attempt txn.Attempt) {
 func (m *Machine) recordVote(p *participant, vote vote, verdict txn.Verdict) {
 	if p.vote == voteUnknown || p.vote == votePrepared {
 		if vote == voteAborted && p.verdict.Status == txn.StatusRefused && verdict.Reason == txn.Fenced {
-			verdict = p.verdict // the reason for the refusal is more useful than Fenced
+			verdict = p.verdict // the reason for the rejection is more useful than Fenced
 		}
 		p.vote, p.verdict = vote, verdict
 	}
 	p.mustFence = false
 }
 
-// onRefused handles a refusal that was not logged, which shows only that this copy had no effect. It counts as a vote
-// to abort if the reason is TooOld, which applies to every copy, or if all other copies were refused too. Otherwise the
-// participant must be fenced.
-func (m *Machine) onRefused(p *participant, send Send, verdict txn.Verdict) {
-	p.setCopyState(send.Copy, copyRefused)
+// onRejected handles a rejection that was not logged, which shows only that this copy had no effect. It counts as a
+// vote to abort if the reason is TooOld, which applies to every copy, or if all other copies were rejected too.
+// Otherwise the participant must be fenced.
+func (m *Machine) onRejected(p *participant, send Send, verdict txn.Verdict) {
+	p.setCopyState(send.Copy, copyRejected)
 	if p.vote != voteUnknown {
 		return
 	}
@@ -213,7 +213,7 @@ func (m *Machine) onRefused(p *participant, send Send, verdict txn.Verdict) {
 	switch {
 	case p.wrongShard: // rule: WrongShardFenced
 		p.mustFence = true
-	case verdict.Reason == txn.TooOld, p.allCopiesRefused(): // rule: EveryCopyRefused
+	case verdict.Reason == txn.TooOld, p.allCopiesRejected(): // rule: EveryCopyRefused
 		p.vote, p.mustFence = voteAborted, false
 	default:
 		p.mustFence = true
@@ -236,7 +236,7 @@ func (m *Machine) onFailed(event Failed) {
 			if event.WrongShard {
 				verdict.Reason = txn.WrongShard
 			}
-			m.onRefused(p, event.Send, verdict)
+			m.onRejected(p, event.Send, verdict)
 		default:
 			m.onLost(i, event.Send)
 		}

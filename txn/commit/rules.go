@@ -8,8 +8,8 @@ const (
 	RuleEveryPrepared omit.Rule = iota
 	// RuleLostCopyFenced: a request without a response may have been logged, so its participant is fenced.
 	RuleLostCopyFenced
-	// RuleEveryCopyRefused: a refusal that was not logged aborts the attempt only if every other copy sent to that
-	// participant was refused too.
+	// RuleEveryCopyRefused: a rejection that was not logged aborts the attempt only if every other copy sent to that
+	// participant was rejected too.
 	RuleEveryCopyRefused
 	// RuleDeadBeforeNext: the next attempt starts only when the previous one can never commit.
 	RuleDeadBeforeNext

@@ -35,7 +35,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		r := newScriptRunner(t, Options{Omit: omit.Of(RuleWholeList)}, 1, 2)
 		r.machine.Start()
 		for _, action := range r.machine.Step(Timestamp{TS: 10}) {
-			require.Len(t, action.(Send).Txn.Participants, 1) // TestPrepareTxnCarriesThePartAndTheWholeList wants two
+			require.Len(t, action.(Send).Txn.Participants, 1) // TestPrepareTxnCarriesItsPartAndAllParticipants wants two
 		}
 	})
 	for rule := range ruleCount {

@@ -23,9 +23,9 @@ func (p *Primary) admit(t *txn.Transaction, onePhase, prefetched bool) (verdict 
 	s := p.state
 	switch {
 	case !s.wellFormedTxn(t) || onePhase && !t.OnePhase() || len(t.Dependencies) > 0:
-		return s.refuse(txn.Invariant, attemptOf(t)), false
+		return s.reject(txn.Invariant, attemptOf(t)), false
 	case !p.Serving():
-		return s.refuse(txn.OtherLead, t.Attempt), false
+		return s.reject(txn.OtherLead, t.Attempt), false
 	}
 	p.maxObserved = max(p.maxObserved, t.TS)
 	record := s.records.get(t.ID)
@@ -33,12 +33,12 @@ func (p *Primary) admit(t *txn.Transaction, onePhase, prefetched bool) (verdict 
 		return verdict, false
 	}
 	if why := p.checkCapacity(t, record, onePhase); why != "" {
-		verdict = s.refuse(txn.Limit, t.Attempt)
+		verdict = s.reject(txn.Limit, t.Attempt)
 		verdict.Detail = why
 		return verdict, false
 	}
 	if p.isDraining() || p.state.primaryValidates() && p.pendingFences[withoutTimestamp(t.Attempt)] > 0 {
-		return s.refuse(txn.OtherLead, t.Attempt), false
+		return s.reject(txn.OtherLead, t.Attempt), false
 	}
 	found := s.checkOwnership(t)
 	var dependencies []txn.Attempt
@@ -58,12 +58,12 @@ func (p *Primary) admit(t *txn.Transaction, onePhase, prefetched bool) (verdict 
 		}
 	}
 	if found.reason != txn.ReasonNone {
-		verdict = s.refuse(found.reason, t.Attempt)
+		verdict = s.reject(found.reason, t.Attempt)
 		verdict.OIDs, verdict.Other = found.oids, found.other
 		return verdict, false
 	}
 	if exceeded := p.checkMemory(t); exceeded != nil {
-		verdict = s.refuse(txn.Limit, t.Attempt)
+		verdict = s.reject(txn.Limit, t.Attempt)
 		verdict.Exceeded = exceeded
 		return verdict, false
 	}
@@ -185,9 +185,9 @@ func (p *Primary) AdmitShardAssigned(t *txn.Transaction, placeholder txn.Timesta
 	alias.TS = placeholder
 	switch {
 	case !wellFormed(alias) || alias.Number != 1 || t.TS <= placeholder:
-		return s.refuse(txn.Invariant, alias), false
+		return s.reject(txn.Invariant, alias), false
 	case !p.Serving():
-		return s.refuse(txn.OtherLead, alias), false
+		return s.reject(txn.OtherLead, alias), false
 	}
 	record := s.records.get(t.ID)
 	if status := statusOf(record, alias); status != attemptUnknown {
@@ -197,10 +197,10 @@ func (p *Primary) AdmitShardAssigned(t *txn.Transaction, placeholder txn.Timesta
 	}
 	switch {
 	case placeholder <= s.recordHorizonMaxAt(max(s.threshold, p.closed)): // rule: YoungNow
-		return s.refuse(txn.NeedsNewerTimestamp, alias), false
+		return s.reject(txn.NeedsNewerTimestamp, alias), false
 	// Each copy gets a different timestamp, so a second one is not recognized as a duplicate.
 	case p.shardAssigned[alias]: // rule: OneCopyNow
-		return s.refuse(txn.OtherLead, alias), false
+		return s.reject(txn.OtherLead, alias), false
 	}
 	verdict, admitted = p.Admit(t, onePhase)
 	switch {
@@ -228,14 +228,14 @@ const prefetchedMillisMax = 1000
 
 // AdmitPrefetched is Admit for an attempt whose timestamp was issued before the application asked to commit.
 // Transactions with later timestamps may have finished in between. If one of them writes a key that the attempt reads
-// or writes, the attempt is refused. It therefore has the same effect as with a timestamp issued at the commit.
+// or writes, the attempt is rejected. It therefore has the same effect as with a timestamp issued at the commit.
 func (p *Primary) AdmitPrefetched(t *txn.Transaction, onePhase bool) (verdict txn.Verdict, admitted bool) {
 	return p.admit(t, onePhase, true)
 }
 
 // checkPrefetched finds the keys of t that another transaction writes with a later timestamp, or that may have expired
 // since t's timestamp. An Add, Max or Min commutes with operations of the same kind, so those do not count.
-func (p *Primary) checkPrefetched(t *txn.Transaction) (found refusal) {
+func (p *Primary) checkPrefetched(t *txn.Transaction) (found rejection) {
 	for i := range t.Reads {
 		if p.hasWriteAbove(t, t.Reads[i].OID, func(txn.WriteKind) bool { return true }) {
 			found.add(txn.NeedsNewerTimestamp, t.Reads[i].OID, txn.Attempt{})

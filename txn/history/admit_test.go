@@ -120,9 +120,9 @@ func TestPlaceholderIsDroppedWithItsCopy(t *testing.T) {
 	require.Empty(t, s.primary.shardAssigned)
 }
 
-// TestAPrefetchedTimestampIsRefusedBelowALaterWrite: with a timestamp that was issued at the commit, each of these is
+// TestPrefetchedTimestampIsRejectedBelowALaterWrite: with a timestamp that was issued at the commit, each of these is
 // admitted.
-func TestAPrefetchedTimestampIsRefusedBelowALaterWrite(t *testing.T) {
+func TestPrefetchedTimestampIsRejectedBelowALaterWrite(t *testing.T) {
 	for name, c := range map[string]struct {
 		later    txn.WriteKind
 		own      func(*txnBuilder) *txnBuilder

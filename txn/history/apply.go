@@ -180,15 +180,15 @@ func (s *State) verdict(status txn.Status, reason txn.Reason, attempt txn.Attemp
 	}
 }
 
-// refuse returns the verdict that this copy of a request had no effect.
-func (s *State) refuse(reason txn.Reason, attempt txn.Attempt) txn.Verdict {
+// reject returns the verdict that this copy of a request had no effect.
+func (s *State) reject(reason txn.Reason, attempt txn.Attempt) txn.Verdict {
 	return s.verdict(txn.StatusRefused, reason, attempt, 0)
 }
 
-// invariantViolation counts and refuses an operation that a correct clerk or primary never sends.
+// invariantViolation counts and rejects an operation that a correct clerk or primary never sends.
 func (s *State) invariantViolation(attempt txn.Attempt) txn.Verdict {
 	s.invariantBreaks++
-	return s.refuse(txn.Invariant, attempt)
+	return s.reject(txn.Invariant, attempt)
 }
 
 // setRecord replaces a transaction's current record, which may be nil, with next.
@@ -200,14 +200,14 @@ func (s *State) setRecord(id txn.TxnID, record *txnRecord, next txnRecord) {
 // applyPrepare applies a PrepareTxn or CommitOnePhase. The order of its steps matters:
 //
 //  1. A known attempt gets its recorded verdict. That is safe in any term, because it has no effect.
-//  2. An operation from another term, or one that depends on a lost commit, is refused.
+//  2. An operation from another term, or one that depends on a lost commit, is rejected.
 //  3. An older attempt leaves the line, with its dependents: this attempt proves that it can never commit.
 //  4. The attempt is validated, unless the primary has done so. It may depend on an attempt that step 3 has aborted.
 func (s *State) applyPrepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.Verdict {
 	t := o.Txn
 	if !s.wellFormedTxn(t) || onePhase && !t.OnePhase() || o.Decided && len(t.Reads) > 0 || len(t.Ranges)+len(t.Conditions) > 0 {
 		s.invariantBreaks++
-		return s.refuse(txn.Invariant, attemptOf(t))
+		return s.reject(txn.Invariant, attemptOf(t))
 	}
 	record := s.records.get(t.ID)
 	if verdict, answered := s.answerFromRecord(record, t); answered {
@@ -224,10 +224,10 @@ func (s *State) applyPrepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.
 		return verdict
 	}
 	if !s.mayTakeEffect(o) {
-		return s.refuse(txn.OtherLead, t.Attempt)
+		return s.reject(txn.OtherLead, t.Attempt)
 	}
 	if !s.reserveRecord(record) || !onePhase && s.lineIsFull(record) {
-		return s.refuse(txn.Limit, t.Attempt)
+		return s.reject(txn.Limit, t.Attempt)
 	}
 	if record != nil && record.prepared != nil { // rule: TakeOffOlder
 		older := record.prepared.txn.Attempt
@@ -236,7 +236,7 @@ func (s *State) applyPrepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.
 		record = s.records.get(t.ID)
 	}
 	if found := s.checkEntry(o); found.reason != txn.ReasonNone {
-		return s.reject(op, record, t, found)
+		return s.recordRejection(op, record, t, found)
 	}
 	if onePhase {
 		s.objects.prefetch(t.Writes)
@@ -255,17 +255,17 @@ func (s *State) applyPrepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.
 
 // checkEntry checks what can have changed since the primary validated a log entry. That excludes the slots, which
 // change only with the term.
-func (s *State) checkEntry(o *PrepareTxn) refusal {
+func (s *State) checkEntry(o *PrepareTxn) rejection {
 	if !o.Decided {
 		return s.validateFormat1(o.Txn)
 	}
 	if s.tooOld(o.Txn.TS) {
-		return refusal{reason: txn.TooOld}
+		return rejection{reason: txn.TooOld}
 	}
 	if other, lost := s.lostDependency(o.Txn); lost { // rule: DependencyExists
-		return refusal{reason: txn.StaleRead, other: other}
+		return rejection{reason: txn.StaleRead, other: other}
 	}
-	return refusal{}
+	return rejection{}
 }
 
 func attemptOf(t *txn.Transaction) txn.Attempt {
@@ -285,13 +285,13 @@ func (s *State) answerFromRecord(record *txnRecord, t *txn.Transaction) (txn.Ver
 	case attemptPrepared, attemptCommitted:
 		verdict := s.recordedVerdict(record, status, t.Attempt)
 		if verdict.Attempt.TS != t.TS {
-			return s.refuse(txn.Invariant, t.Attempt), true
+			return s.reject(txn.Invariant, t.Attempt), true
 		}
 		verdict.Participants = nil
 		return verdict, true // rule: KnownAnswer
 	case otherAttemptCommitted:
 		if t.Number > record.number {
-			return s.refuse(txn.Invariant, t.Attempt), true // rule: OneCommit
+			return s.reject(txn.Invariant, t.Attempt), true // rule: OneCommit
 		}
 	case attemptSuperseded: // rule: Superseded
 	case attemptAborted, attemptFenced:
@@ -307,8 +307,8 @@ func (s *State) lineIsFull(record *txnRecord) bool {
 	return s.line.len() >= s.options.PreparedMax && (record == nil || record.prepared == nil)
 }
 
-// reject records that the attempt can never prepare on this shard, and returns the verdict.
-func (s *State) reject(op txn.OpNumber, record *txnRecord, t *txn.Transaction, found refusal) txn.Verdict {
+// recordRejection records that the attempt can never prepare on this shard, and returns the verdict.
+func (s *State) recordRejection(op txn.OpNumber, record *txnRecord, t *txn.Transaction, found rejection) txn.Verdict {
 	next := txnRecord{
 		number: t.Number, ts: t.TS, status: txn.StatusAborted, reason: found.reason, op: op,
 		participants: compactParticipants(t.Participants),
@@ -452,7 +452,7 @@ func (s *State) recordTombstone(op txn.OpNumber, record *txnRecord, attempt txn.
 		return s.verdict(txn.StatusForgotten, txn.Forgotten, attempt, op)
 	}
 	if !s.reserveRecord(record) {
-		return s.refuse(txn.Limit, attempt)
+		return s.reject(txn.Limit, attempt)
 	}
 	next := txnRecord{
 		number: attempt.Number, ts: attempt.TS, status: txn.StatusAborted, reason: txn.Fenced, op: op, closed: everyLater,

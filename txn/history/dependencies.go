@@ -21,7 +21,7 @@ import (
 //
 // Dependencies have lower timestamps than their dependents, so they form no cycle.
 
-// An attempt that would exceed one of these limits is refused with ConflictWithPrepared, as in older formats.
+// An attempt that would exceed one of these limits is rejected with ConflictWithPrepared, as in older formats.
 const (
 	// ancestorsMax limits the undecided attempts on which an attempt depends, directly or through others.
 	ancestorsMax = txn.DependenciesMax
@@ -86,7 +86,7 @@ func (p *Primary) contributors(access *keyAccess, oid string, at txn.Timestamp, 
 	return found
 }
 
-// checkDependencies sorts the dependencies that validation has found, and refuses T if they exceed a limit.
+// checkDependencies sorts the dependencies that validation has found, and rejects T if they exceed a limit.
 func (v *validator) checkDependencies() {
 	if len(v.dependencies) == 0 || v.found.reason != txn.ReasonNone {
 		return
@@ -198,7 +198,7 @@ func (s *State) preparedVerdict(pending *pendingTxn) txn.Verdict {
 	return s.verdict(txn.StatusPrepared, txn.ReasonNone, pending.txn.Attempt, pending.op)
 }
 
-// fenceVerdict turns an unknown vote into a refusal, after which the clerks and terminators of all releases retry.
+// fenceVerdict turns an unknown vote into StatusRefused, after which the clerks and terminators of all releases retry.
 func fenceVerdict(verdict txn.Verdict) txn.Verdict {
 	if verdict.Status == txn.StatusUnknown {
 		verdict.Status, verdict.Participants = txn.StatusRefused, nil

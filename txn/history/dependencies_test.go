@@ -254,7 +254,7 @@ func TestCheckpointKeepsDependencies(t *testing.T) {
 	require.NotEqual(t, s.Hash(), blind.Hash())
 }
 
-func TestWhatCannotDependIsRefused(t *testing.T) {
+func TestCommitThatCannotHaveDependenciesIsRejected(t *testing.T) {
 	for name, next := range map[string]func(s *shard) *txnBuilder{
 		"one participant": func(s *shard) *txnBuilder {
 			s.chain(1)

@@ -11,15 +11,15 @@ func (s *State) primaryValidates() bool { return s.format > formatFirst }
 
 // validateFormat1 runs checks 2 to 4 of validate.go against the replicated state. Format 1 has no ranges, conditions or
 // atomic operations.
-func (s *State) validateFormat1(t *txn.Transaction) refusal {
+func (s *State) validateFormat1(t *txn.Transaction) rejection {
 	if found := s.checkOwnership(t); found.reason != txn.ReasonNone {
 		return found
 	}
 	if s.tooOld(t.TS) {
-		return refusal{reason: txn.TooOld}
+		return rejection{reason: txn.TooOld}
 	}
 	if other, found := s.findSameTimestamp(t, &s.line); found {
-		return refusal{reason: txn.NeedsNewerTimestamp, other: other}
+		return rejection{reason: txn.NeedsNewerTimestamp, other: other}
 	}
 	c := conflictFinder{state: s, txn: t}
 	for i := range t.Reads {

@@ -135,7 +135,7 @@ func (s *modelShard) step(m *model) {
 		next := s.delayed[i]
 		s.delayed = slices.Delete(s.delayed, i, i+1)
 		if m.newest && next.applied != nil && m.chance(10) { // the log refuses it
-			next.applied(Result{Verdict: s.refuse(txn.OtherLead, txn.Attempt{})})
+			next.applied(Result{Verdict: s.reject(txn.OtherLead, txn.Attempt{})})
 			return
 		}
 		s.queue = append(s.queue, next)

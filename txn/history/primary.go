@@ -93,7 +93,7 @@ func (p *Primary) Serving() bool { return p.term != 0 && p.term == p.state.term 
 func (p *Primary) Term() uint64 { return p.term }
 
 // MaxObserved returns the highest timestamp that this primary has seen. Reads of the newest version treat keys that
-// have expired by then as absent. So a transaction that was refused because of an expiry sees it when it retries.
+// have expired by then as absent. So a transaction that was rejected because of an expiry sees it when it retries.
 func (p *Primary) MaxObserved() txn.Timestamp {
 	return max(p.maxObserved, p.state.floor, p.state.threshold)
 }

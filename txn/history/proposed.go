@@ -166,7 +166,7 @@ func (p *Primary) LastWrite(oid string) txn.Timestamp {
 	return last
 }
 
-// LastRead returns a key's read timestamp. A write at or below it is refused.
+// LastRead returns a key's read timestamp. A write at or below it is rejected.
 func (p *Primary) LastRead(oid string) txn.Timestamp {
 	return max(p.keyReads.get(oid), p.rangeReads.get(oid))
 }

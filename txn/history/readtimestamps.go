@@ -9,7 +9,7 @@ import (
 
 // keyReadTimestamps holds the read timestamp of each key: the highest timestamp at which the key was read. Beyond max
 // keys it evicts the lowest timestamps and raises lowWater to them; a key without an entry counts as read at lowWater.
-// Eviction can refuse a write unnecessarily, but never admits a conflicting one.
+// Eviction can reject a write unnecessarily, but never admits a conflicting one.
 //
 // Invariant: byTS has exactly the keys with an entry. There are at most max, all above lowWater.
 type keyReadTimestamps struct {
@@ -82,7 +82,7 @@ func (t *keyReadTimestamps) evict() {
 
 // rangeReadTimestamps holds the read timestamps of scanned ranges, which also cover keys that do not exist. Each span
 // extends to the start of the next. Beyond max spans, the lower timestamps are raised to a common value and their spans
-// merge. That can refuse a write unnecessarily, but never admits a conflicting one.
+// merge. That can reject a write unnecessarily, but never admits a conflicting one.
 //
 // Invariant: the spans ascend, the first starts at the empty key, and neighbors have different timestamps.
 type rangeReadTimestamps struct {

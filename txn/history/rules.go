@@ -27,8 +27,8 @@ const (
 	RuleReadStamp
 	// RuleStampOfWrites: read timestamps are checked for the write set, not for the read set (4a).
 	RuleStampOfWrites
-	// RuleStampEqual: a write at exactly the read timestamp is refused, because a snapshot can use any issued timestamp
-	// (4a).
+	// RuleStampEqual: a write at exactly the read timestamp is rejected, because a snapshot can use any issued
+	// timestamp (4a).
 	RuleStampEqual
 	// RuleSnapStamp: no transaction writes a key below its read timestamp on the primary (4a).
 	RuleSnapStamp
@@ -45,7 +45,7 @@ const (
 	RuleInFlight
 	// RuleKnownAnswer: a duplicate of a known attempt gets the recorded verdict.
 	RuleKnownAnswer
-	// RuleSuperseded: an attempt below the highest known one is refused.
+	// RuleSuperseded: an attempt below the highest known one is rejected.
 	RuleSuperseded
 	// RuleTakeOffOlder: a new attempt removes the older one from the line before it is validated.
 	RuleTakeOffOlder
@@ -53,7 +53,7 @@ const (
 	RuleOneCommit
 	// RuleTombstone: a fence or abort of an unknown attempt is recorded.
 	RuleTombstone
-	// RuleCloseLater: a fence with EveryLater refuses every later attempt.
+	// RuleCloseLater: a fence with EveryLater rejects every later attempt.
 	RuleCloseLater
 	// RuleForgotten: an unknown attempt at or below the record horizon is Forgotten, never aborted.
 	RuleForgotten
@@ -117,7 +117,7 @@ const (
 	RuleYoungNow
 	// RuleOneCopyNow: only one copy of an attempt with a shard-assigned timestamp is in flight.
 	RuleOneCopyNow
-	// RuleNeverTooOldNow: an attempt with a shard-assigned timestamp is never refused as TooOld, because its next copy
+	// RuleNeverTooOldNow: an attempt with a shard-assigned timestamp is never rejected as TooOld, because its next copy
 	// gets a newer timestamp.
 	RuleNeverTooOldNow
 	// RuleSealSettled: a commit that awaits its EndTxn is not sealed, because the record horizon drops whole runs.

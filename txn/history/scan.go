@@ -43,7 +43,7 @@ type Found struct {
 // transactions write or insert keys there at or below scan.At, Scan returns them instead, and the caller retries when
 // they are decided.
 //
-// Both happen in one step. Raising the read timestamp before the page is known would refuse writes outside the page;
+// Both happen in one step. Raising the read timestamp before the page is known would reject writes outside the page;
 // raising it later would let a writer commit unseen.
 func (p *Primary) Scan(scan Scan) (Page, []txn.Attempt, error) {
 	if scan.At < p.state.OldestReadable() { // rule: SnapshotHorizon

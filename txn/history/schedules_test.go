@@ -69,7 +69,7 @@ func TestScheduleSnapshotAgainstProposed(t *testing.T) {
 }
 
 // If a View waits for writers first and raises the read timestamps afterwards, S@15 can prepare in between.
-func TestScheduleRaiseThenWait(t *testing.T) {
+func TestScheduleReadTimestampBeforeWait(t *testing.T) {
 	s := newShard(t)
 	between := s.txn(1, 15).put("x", "1")
 	wrongOrder := func() (before string) {

@@ -54,7 +54,7 @@ func (l *steadyLoad) runUntil(seconds int) txn.Verdict {
 				t.Writes = []txn.WriteEntry{{OID: fmt.Sprintf("object-%08d", l.random.IntN(l.keys)), Kind: txn.Put, Value: make([]byte, 128)}}
 			}
 			if why := l.primary.checkCapacity(t, nil, true); why != "" {
-				return l.refuse(txn.Limit, t.Attempt)
+				return l.reject(txn.Limit, t.Attempt)
 			}
 			if v := l.Apply(l.Applied()+1, CommitOnePhase{Lead: 2, Txn: t, Decided: true, After: l.commits}).Verdict; v.Status != txn.StatusCommitted {
 				return v

@@ -44,29 +44,29 @@ type validator struct {
 	// dependencies are the undecided writers whose writes T has read, and undecided is the result of check 3c if T
 	// cannot depend on them.
 	dependencies []txn.Attempt
-	undecided    refusal
+	undecided    rejection
 }
 
 // conflictFinder collects the conflicts of an attempt. Its methods are the checks that need only the replicated state.
 type conflictFinder struct {
 	state *State
 	txn   *txn.Transaction
-	found refusal
+	found rejection
 }
 
 // validate runs checks 2 to 4. It does not stop at the first conflict, so the verdict can name every conflicting key.
-func (p *Primary) validate(t *txn.Transaction) (found refusal, dependencies []txn.Attempt) {
+func (p *Primary) validate(t *txn.Transaction) (found rejection, dependencies []txn.Attempt) {
 	s := p.state
 	if s.tooOld(t.TS) {
-		return refusal{reason: txn.TooOld}, nil
+		return rejection{reason: txn.TooOld}, nil
 	}
 	if t.TS <= p.closed { // rule: Closed
 		// TooOld would promise that no copy can ever prepare, even under another primary. Only an applied threshold
 		// guarantees that, and this one is merely proposed.
-		return refusal{reason: txn.NeedsNewerTimestamp}, nil
+		return rejection{reason: txn.NeedsNewerTimestamp}, nil
 	}
 	if other, found := s.findSameTimestamp(t, &s.line, &p.inFlight); found {
-		return refusal{reason: txn.NeedsNewerTimestamp, other: other}, nil
+		return rejection{reason: txn.NeedsNewerTimestamp, other: other}, nil
 	}
 	v := validator{conflictFinder: conflictFinder{state: s, txn: t}, primary: p}
 	for i := range t.Reads {
@@ -312,8 +312,9 @@ func (c *conflictFinder) checkLaterReaders(oid string, readers []*pendingTxn) {
 	}
 }
 
-// checkOwnership refuses a transaction with keys whose slots this shard does not serve, or with ranges for another share.
-func (s *State) checkOwnership(t *txn.Transaction) refusal {
+// checkOwnership rejects a transaction with keys whose slots this shard does not serve, or with ranges for another
+// share.
+func (s *State) checkOwnership(t *txn.Transaction) rejection {
 	var oids []string
 	for i := range t.Reads {
 		if !s.Owns(t.Reads[i].OID) {
@@ -338,21 +339,21 @@ func (s *State) checkOwnership(t *txn.Transaction) refusal {
 	}
 	if len(oids) > 0 { // rule: OwnSlots
 		slices.Sort(oids)
-		return refusal{reason: txn.WrongShard, oids: slices.Compact(oids)}
+		return rejection{reason: txn.WrongShard, oids: slices.Compact(oids)}
 	}
-	return refusal{}
+	return rejection{}
 }
 
-// refusal is the result of validation: the reason, every key to which it applies, and the first conflicting
+// rejection is the result of validation: the reason, every key to which it applies, and the first conflicting
 // transaction that is known. The zero value means that the attempt may prepare.
-type refusal struct {
+type rejection struct {
 	reason txn.Reason
 	oids   []string
 	other  txn.Attempt
 }
 
 // add records a conflict. Only the conflicts of the reason with the highest precedence are kept.
-func (r *refusal) add(reason txn.Reason, oid string, other txn.Attempt) {
+func (r *rejection) add(reason txn.Reason, oid string, other txn.Attempt) {
 	switch {
 	case precedence(reason) < precedence(r.reason):
 	case reason == r.reason:
@@ -363,7 +364,7 @@ func (r *refusal) add(reason txn.Reason, oid string, other txn.Attempt) {
 			r.other = other
 		}
 	default:
-		*r = refusal{reason: reason, oids: []string{oid}, other: other}
+		*r = rejection{reason: reason, oids: []string{oid}, other: other}
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 // key's possible values (an envelope) prove that neither happens in any order, and the write conflicts with nothing.
 // Otherwise the order matters, and the operation is validated like a read of the key.
 
-// checkFits refuses a write that could break the invariant.
+// checkFits rejects a write that could break the invariant.
 func (v *validator) checkFits(entry *txn.WriteEntry) {
 	if !canFail(entry.Kind) && !v.primary.hasWriteAbove(v.txn, entry.OID, canFail) {
 		return

@@ -38,7 +38,7 @@ func (s *shard) runStep(number int, next step) string {
 	return "in flight"
 }
 
-func TestAWriteThatCouldMakeAnOperationFailIsRefused(t *testing.T) {
+func TestWriteThatCouldMakeAnOperationFailIsRejected(t *testing.T) {
 	const applied, inFlight, prepared = "applied", "in flight", "prepared"
 	const unfit, conflict, late = "refused: change does not fit", "refused: conflict with prepared", "refused: read by later"
 	most, least := fmt.Sprint(int64(math.MaxInt64)), fmt.Sprint(int64(math.MinInt64))

@@ -236,12 +236,12 @@ func TestThresholdMayPassAPreparedTransaction(t *testing.T) {
 	check(t, s.State)
 }
 
-// TestARefusalNamesTheFirstKnownWriter: the writer of the first key may be forgotten already.
-func TestARefusalNamesTheFirstKnownWriter(t *testing.T) {
+// TestRejectionNamesTheFirstKnownWriter: the writer of the first key may be forgotten already.
+func TestRejectionNamesTheFirstKnownWriter(t *testing.T) {
 	writer := func(sequence uint64) txn.Attempt { return txn.Attempt{ID: txn.TxnID{Sequence: sequence}} }
-	var found refusal
+	var found rejection
 	found.add(txn.StaleRead, "a", txn.Attempt{})
 	found.add(txn.StaleRead, "b", writer(2))
 	found.add(txn.StaleRead, "c", writer(3))
-	require.Equal(t, refusal{reason: txn.StaleRead, oids: []string{"a", "b", "c"}, other: writer(2)}, found)
+	require.Equal(t, rejection{reason: txn.StaleRead, oids: []string{"a", "b", "c"}, other: writer(2)}, found)
 }

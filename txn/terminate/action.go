@@ -34,7 +34,7 @@ type Send struct {
 	Kind    Kind
 	Shard   txn.ShardID
 	Attempt txn.Attempt
-	// EveryLater tells a Fence to refuse every later attempt of the transaction too. It is used at the home shard
+	// EveryLater tells a Fence to reject every later attempt of the transaction too. It is used at the home shard
 	// only.
 	EveryLater bool
 	// Copy numbers the machine's sends, starting at 1.

@@ -7,8 +7,8 @@ import (
 
 func (m *Machine) omits(rule omit.Rule) bool { return m.options.Omit.Has(rule) }
 
-// anyRefused reports whether a participant needs a fence before its vote is known.
-func (m *Machine) anyRefused() bool {
+// anyRejected reports whether a participant needs a fence before its vote is known.
+func (m *Machine) anyRejected() bool {
 	for i := range m.participants {
 		if m.participants[i].vote == voteUnknown && m.participants[i].mustFence {
 			return true
