@@ -193,7 +193,7 @@ func (p *prepareCall) finish(result outcome) {
 	case result.Err == nil:
 		p.replyVerdict(result.verdict)
 		return
-	case replication.DidNotHappen(result.Err): // rule: UnknownEndsLead (true)
+	case replication.DidNotHappen(result.Err): // rule: UnknownEndsTerm (true)
 		s.primary.RemoveInFlight(p.term.number, p.txn.Attempt)
 		s.resumeUnblocked()
 	default:

@@ -178,7 +178,7 @@ func (r *readCall) bindTerm() {
 		}
 	}
 	r.maxObserved = s.primary.MaxObserved()
-	if r.kind == asOf { // rule: RaiseFirst
+	if r.kind == asOf { // rule: ReadTimestampFirst
 		s.primary.RecordSnapshotRead(r.oids, r.ts)
 	}
 	if r.kind != forUpdate { // rule: Barrier

@@ -5,17 +5,17 @@ import "github.com/viewline/viewline/internal/omit"
 // The safety rules of the server. In the build of `make mutants`, Options.Omit disables them, so that tests can show
 // that each is needed.
 const (
-	// RuleRaiseFirst: a snapshot read records its timestamp on its keys before it waits for anything.
-	RuleRaiseFirst omit.Rule = iota
+	// RuleReadTimestampFirst: a snapshot read records its timestamp on its keys before it waits for anything.
+	RuleReadTimestampFirst omit.Rule = iota
 	// RuleBarrier: a latest read or a snapshot read responds only after a read barrier that began after the read
 	// arrived.
 	RuleBarrier
-	// RuleOwnLead: a primary serves only after a BeginTerm that it proposed in its own view has been applied.
-	RuleOwnLead
+	// RuleOwnTerm: a primary serves only after a BeginTerm that it proposed in its own view has been applied.
+	RuleOwnTerm
 	// RuleFloorInView: the floor of a term is fetched after the view began.
 	RuleFloorInView
-	// RuleUnknownEndsLead: a proposal with an unknown outcome ends the term in which it was made.
-	RuleUnknownEndsLead
+	// RuleUnknownEndsTerm: a proposal with an unknown outcome ends the term in which it was made.
+	RuleUnknownEndsTerm
 	// RuleIssued: a request with a timestamp that the coordinator has not issued is refused.
 	RuleIssued
 	// RuleSettle: a latest read of a key with atomic operations or a TTL is served as a snapshot, so that no write can

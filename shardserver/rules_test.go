@@ -25,11 +25,11 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		rule omit.Rule
 		play func(*testing.T, *cluster) (wrong string)
 	}{
-		{"a snapshot records its read timestamp first", RuleRaiseFirst, writeWhileASnapshotWaits},
+		{"a snapshot records its read timestamp first", RuleReadTimestampFirst, writeWhileASnapshotWaits},
 		{"a read has a barrier", RuleBarrier, readAtAReplacedPrimary},
-		{"a primary serves only in its own term", RuleOwnLead, serveInAnInheritedTerm},
+		{"a primary serves only in its own term", RuleOwnTerm, serveInAnInheritedTerm},
 		{"the floor was fetched in the view", RuleFloorInView, writeBelowAnEarlierSnapshot},
-		{"an unknown outcome ends the term", RuleUnknownEndsLead, readPastAnUnknownOutcome},
+		{"an unknown outcome ends the term", RuleUnknownEndsTerm, readPastAnUnknownOutcome},
 		{"timestamps were issued", RuleIssued, readInTheFuture},
 		{"a latest read of a list stays a prefix", RuleSettle, appendBelowALatestRead},
 		{"a run's timestamp is from after it began", RuleFreshPiggyback, commitWithEarlyTimestamp},

@@ -64,7 +64,7 @@ func (s *Server) onEvent(event replication.Event) {
 	s.endTerm(s.term)
 	if event.Leading {
 		s.view = &view{number: event.View, backoff: termBackoffMin}
-		s.fetchFloor(s.view) // rule: OwnLead
+		s.fetchFloor(s.view) // rule: OwnTerm
 	}
 }
 

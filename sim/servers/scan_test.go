@@ -87,8 +87,8 @@ func drain(scan iter.Seq2[clerk.Object, error]) error {
 // Scans are serializable with concurrent inserts and deletes, but not if one of the rules for ranges is disabled.
 func TestScansMissRules(t *testing.T) {
 	for name, rule := range map[string]omit.Set{
-		"none": 0, "RuleWritersOfRange": omit.Of(shard.RuleWritersOfRange), "RuleRangeStamp": omit.Of(shard.RuleRangeStamp),
-		"RuleRangePrint": omit.Of(shard.RuleRangePrint),
+		"none": 0, "RuleWritersOfRange": omit.Of(shard.RuleWritersOfRange), "RuleRangeReadTimestamp": omit.Of(shard.RuleRangeReadTimestamp),
+		"RuleRangeFingerprint": omit.Of(shard.RuleRangeFingerprint),
 	} {
 		t.Run(name, func(t *testing.T) {
 			if rule != 0 {

@@ -26,7 +26,7 @@ func (m *Machine) decide() {
 	case anyCommitted || everyPrepared:
 		m.commit()
 		return
-	case anyAborted: // rule: DeadBeforeNext
+	case anyAborted: // rule: AbortedBeforeNext
 		m.abort()
 		return
 	case anyForgotten: // rule: ForgottenUnknown

@@ -116,7 +116,7 @@ func (m *Machine) sendPrepare(i int) {
 	if len(m.parts) == 1 {
 		kind = CommitOnePhase
 	}
-	// rule: WholeList
+	// rule: AllParticipants
 	sent := m.send(kind, part.Shard, m.attempt, &txn.Transaction{
 		Attempt: m.attempt, Participants: m.shards, MapVersion: m.mapVersion,
 		Reads: part.Reads, Writes: part.Writes, Ranges: part.Ranges, Conditions: part.Conditions,
@@ -213,7 +213,7 @@ func (m *Machine) onRejected(p *participant, send Send, verdict txn.Verdict) {
 	switch {
 	case p.wrongShard: // rule: WrongShardFenced
 		p.mustFence = true
-	case verdict.Reason == txn.TooOld, p.allCopiesRejected(): // rule: EveryCopyRefused
+	case verdict.Reason == txn.TooOld, p.allCopiesRejected(): // rule: EveryCopyRejected
 		p.vote, p.mustFence = voteAborted, false
 	default:
 		p.mustFence = true

@@ -8,16 +8,16 @@ const (
 	RuleEveryPrepared omit.Rule = iota
 	// RuleLostCopyFenced: a request without a response may have been logged, so its participant is fenced.
 	RuleLostCopyFenced
-	// RuleEveryCopyRefused: a rejection that was not logged aborts the attempt only if every other copy sent to that
+	// RuleEveryCopyRejected: a rejection that was not logged aborts the attempt only if every other copy sent to that
 	// participant was rejected too.
-	RuleEveryCopyRefused
-	// RuleDeadBeforeNext: the next attempt starts only when the previous one can never commit.
-	RuleDeadBeforeNext
+	RuleEveryCopyRejected
+	// RuleAbortedBeforeNext: the next attempt starts only when the previous one can never commit.
+	RuleAbortedBeforeNext
 	// RuleWrongShardFenced: a shard that does not serve a key is fenced before the transaction is retried at another
 	// shard.
 	RuleWrongShardFenced
-	// RuleWholeList: every PrepareTxn names all participants, for the terminators.
-	RuleWholeList
+	// RuleAllParticipants: every PrepareTxn names all participants, for the terminators.
+	RuleAllParticipants
 	// RuleForgottenUnknown: a forgotten attempt may have committed, so it is never reported as aborted.
 	RuleForgottenUnknown
 	// RuleCancelledUnknown: cancellation does not stop requests in flight, so it is reported as an abort only if the

@@ -20,7 +20,7 @@ type ruleTest struct {
 }
 
 func TestEachRuleIsNeeded(t *testing.T) {
-	covered := map[omit.Rule]bool{RuleWholeList: true} // below
+	covered := map[omit.Rule]bool{RuleAllParticipants: true} // below
 	for _, test := range ruleTests() {
 		covered[test.rule] = true
 		t.Run(test.name, func(t *testing.T) {
@@ -32,7 +32,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 	t.Run("whole list", func(t *testing.T) {
 		testutil.SkipUnlessMutants(t)
-		r := newScriptRunner(t, Options{Omit: omit.Of(RuleWholeList)}, 1, 2)
+		r := newScriptRunner(t, Options{Omit: omit.Of(RuleAllParticipants)}, 1, 2)
 		r.machine.Start()
 		for _, action := range r.machine.Step(Timestamp{TS: 10}) {
 			require.Len(t, action.(Send).Txn.Participants, 1) // TestPrepareTxnCarriesItsPartAndAllParticipants wants two
@@ -54,14 +54,14 @@ func ruleTests() []ruleTest {
 			{"lost 2", "Fence 2"},
 		}},
 		// Two copies reach shard 2; the second is refused, the first one passes.
-		{"every copy refused", RuleEveryCopyRefused, 2, both(), script{
+		{"every copy refused", RuleEveryCopyRejected, 2, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"prepared 1", ""},
 			{"lost 2", "PrepareTxn 2"},
 			{"refused:read by later 2", "Fence 2"},
 			{"prepared 2", commitBoth},
 		}},
-		{"aborted before the next attempt", RuleDeadBeforeNext, 2, []txn.ShardID{1}, script{
+		{"aborted before the next attempt", RuleAbortedBeforeNext, 2, []txn.ShardID{1}, script{
 			{"timestamp 10", "CommitOnePhase 1"},
 			{"lost 1", "CommitOnePhase 1"},
 			{"refused:read by later 1", "Fence 1"},

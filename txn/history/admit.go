@@ -103,13 +103,13 @@ func (p *Primary) newOperation(t *txn.Transaction) PrepareTxn {
 		return PrepareTxn{Lead: p.term, Txn: t}
 	}
 	for i := range t.Reads {
-		p.keyReads.raise(t.Reads[i].OID, t.TS) // rule: StampsRaisedAtAdmission
+		p.keyReads.raise(t.Reads[i].OID, t.TS) // rule: ReadTimestampAtAdmission
 	}
 	for i := range t.Conditions {
 		p.keyReads.raise(t.Conditions[i].OID, t.TS) // rule: ConditionIsRead
 	}
 	for i := range t.Ranges {
-		p.rangeReads.raise(t.Ranges[i].Range, t.TS) // rule: StampsRaisedAtAdmission
+		p.rangeReads.raise(t.Ranges[i].Range, t.TS) // rule: ReadTimestampAtAdmission
 	}
 	return PrepareTxn{Lead: p.term, Txn: withoutReads(t), Decided: true, After: p.commits}
 }
@@ -196,10 +196,10 @@ func (p *Primary) AdmitShardAssigned(t *txn.Transaction, placeholder txn.Timesta
 		return verdict, false
 	}
 	switch {
-	case placeholder <= s.recordHorizonMaxAt(max(s.threshold, p.closed)): // rule: YoungNow
+	case placeholder <= s.recordHorizonMaxAt(max(s.threshold, p.closed)): // rule: RecentPlaceholder
 		return s.reject(txn.NeedsNewerTimestamp, alias), false
 	// Each copy gets a different timestamp, so a second one is not recognized as a duplicate.
-	case p.shardAssigned[alias]: // rule: OneCopyNow
+	case p.shardAssigned[alias]: // rule: ShardAssignedOneCopy
 		return s.reject(txn.OtherLead, alias), false
 	}
 	verdict, admitted = p.Admit(t, onePhase)
@@ -208,7 +208,7 @@ func (p *Primary) AdmitShardAssigned(t *txn.Transaction, placeholder txn.Timesta
 		p.shardAssigned[alias] = true
 		p.copies[t.Attempt][0].placeholder = placeholder
 	// TooOld would promise that no copy can prepare, but the next copy gets a newer timestamp.
-	case verdict.Reason == txn.TooOld: // rule: NeverTooOldNow
+	case verdict.Reason == txn.TooOld: // rule: ShardAssignedNeverTooOld
 		verdict.Reason = txn.NeedsNewerTimestamp
 	}
 	return verdict, admitted

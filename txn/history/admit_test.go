@@ -25,7 +25,7 @@ func shardAssignedRules() []ruleTest {
 	}
 	return []ruleTest{{
 		// The clerk has lost its connection, and sends another copy.
-		rule: RuleOneCopyNow, name: "two copies with different timestamps",
+		rule: RuleShardAssignedOneCopy, name: "two copies with different timestamps",
 		run: func(s *shard) string {
 			s.upgraded(0)
 			first := s.admitShardAssigned(add(s, 15), 10)
@@ -34,7 +34,7 @@ func shardAssignedRules() []ruleTest {
 		},
 		with: "admitted, refused: other lead, others read 1", without: "admitted, admitted, others read 2",
 	}, {
-		rule: RuleYoungNow, name: "a copy arrives after the first copy's commit is forgotten",
+		rule: RuleRecentPlaceholder, name: "a copy arrives after the first copy's commit is forgotten",
 		run: func(s *shard) string {
 			s.upgraded(0)
 			s.admitShardAssigned(add(s, 15), 10)
@@ -45,7 +45,7 @@ func shardAssignedRules() []ruleTest {
 		with: "refused: needs newer timestamp, others read 1", without: "admitted, others read 2",
 	}, {
 		// A primary counts only the pending fences of its own term, and this one is from an earlier term.
-		rule: RuleYoungNow, name: "a fence is applied and forgotten while a copy is in flight",
+		rule: RuleRecentPlaceholder, name: "a fence is applied and forgotten while a copy is in flight",
 		run: func(s *shard) string {
 			s.upgraded(0)
 			s.primary.CloseTimestamp(20)
@@ -61,7 +61,7 @@ func shardAssignedRules() []ruleTest {
 		with: "refused: needs newer timestamp", without: "aborted: fenced, and then committed",
 	}, {
 		// From 'too old' a clerk concludes that no copy can commit.
-		rule: RuleNeverTooOldNow, name: "a copy is too old, and the next one is not", also: []omit.Rule{RuleYoungNow},
+		rule: RuleShardAssignedNeverTooOld, name: "a copy is too old, and the next one is not", also: []omit.Rule{RuleRecentPlaceholder},
 		run: func(s *shard) string {
 			s.upgraded(0)
 			s.advance(20, 0, 0)

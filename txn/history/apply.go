@@ -76,7 +76,7 @@ func (s *State) applyBeginTerm(o BeginTerm) {
 		s.invariantBreaks++
 		return
 	}
-	if o.Number != s.term+1 { // rule: LeadSuccession
+	if o.Number != s.term+1 { // rule: TermSuccession
 		return
 	}
 	s.changed = true
@@ -132,7 +132,7 @@ func (s *State) setSlots(mapVersion uint64, slots []uint16, plan placement.Plan)
 // applyAdvance raises the threshold and the horizons. The threshold may pass a prepared transaction, which stays
 // prepared. The version horizon may not, because the transaction may still install a version there.
 func (s *State) applyAdvance(o Advance) {
-	if o.Lead != s.term { // rule: Lead
+	if o.Lead != s.term { // rule: Term
 		return
 	}
 	if o.Threshold > s.threshold {
@@ -143,7 +143,7 @@ func (s *State) applyAdvance(o Advance) {
 	versions, records := min(o.VersionHorizon, s.threshold), min(o.RecordHorizon, s.recordHorizonMax())
 	compacts := o.VersionHorizon > 0 // otherwise only the threshold rises, to resolve timestamps for watches
 	s.horizonBlocked = s.horizonBlocked && !compacts
-	if smallest, ok := s.line.minTimestamp(); ok && smallest <= versions { // rule: FoldBelowPrepared
+	if smallest, ok := s.line.minTimestamp(); ok && smallest <= versions { // rule: CompactBelowPrepared
 		versions, s.horizonBlocked = smallest-1, true
 	}
 	if s.move.Phase == MoveImporting { // rule: CompactCompleteCopy
@@ -229,7 +229,7 @@ func (s *State) applyPrepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.
 	if !s.reserveRecord(record) || !onePhase && s.lineIsFull(record) {
 		return s.reject(txn.Limit, t.Attempt)
 	}
-	if record != nil && record.prepared != nil { // rule: TakeOffOlder
+	if record != nil && record.prepared != nil { // rule: RemoveOlderAttempt
 		older := record.prepared.txn.Attempt
 		s.removePrepared(t.ID, record, *record)
 		s.abortDependents(op, older)
@@ -288,7 +288,7 @@ func (s *State) answerFromRecord(record *txnRecord, t *txn.Transaction) (txn.Ver
 			return s.reject(txn.Invariant, t.Attempt), true
 		}
 		verdict.Participants = nil
-		return verdict, true // rule: KnownAnswer
+		return verdict, true // rule: RecordedVerdict
 	case otherAttemptCommitted:
 		if t.Number > record.number {
 			return s.reject(txn.Invariant, t.Attempt), true // rule: OneCommit

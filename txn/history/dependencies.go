@@ -50,7 +50,7 @@ func (v *validator) dependOnWriters(access *keyAccess, read *txn.ReadEntry) (che
 		return false
 	}
 	ahead := p.versionWith(p.mayCommit, access, read.OID, t.TS, t.ID, false)
-	if ahead.read(t.TS).Print != read.Print { // rule: Print
+	if ahead.read(t.TS).Print != read.Print { // rule: Fingerprint
 		v.found.add(txn.StaleRead, read.OID, txn.Attempt{})
 		return true
 	}

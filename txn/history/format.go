@@ -68,7 +68,7 @@ func withoutReads(t *txn.Transaction) *txn.Transaction {
 // mayTakeEffect reports whether an entry's admission is still valid: it was admitted in the current term and format,
 // and every CommitOnePhase whose writes it may have read has committed.
 func (s *State) mayTakeEffect(o *PrepareTxn) bool {
-	if o.Lead != s.term { // rule: Lead
+	if o.Lead != s.term { // rule: Term
 		return false
 	}
 	if o.Decided != s.primaryValidates() { // rule: Format

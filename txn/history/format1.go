@@ -30,7 +30,7 @@ func (s *State) validateFormat1(t *txn.Transaction) rejection {
 	}
 	for i := range t.Writes {
 		oid := t.Writes[i].OID
-		c.checkReplicatedReadTimestamp(oid)                             // 4a, rule: StampOfWrites
+		c.checkReplicatedReadTimestamp(oid)                             // 4a, rule: ReadTimestampOfWrites
 		c.checkLaterReaders(oid, s.line.accessOf(oid).prepared.readers) // 4b
 	}
 	return c.found
@@ -46,7 +46,7 @@ func (c *conflictFinder) checkPreparedWriters(oid string) {
 
 // checkReplicatedReadTimestamp is check 4a for the reads of committed transactions. It finds nothing in later formats.
 func (c *conflictFinder) checkReplicatedReadTimestamp(oid string) {
-	if read := c.state.keyReads.get(oid); c.precedesRead(read) { // rule: ReadStamp
+	if read := c.state.keyReads.get(oid); c.precedesRead(read) { // rule: ReplicatedReadTimestamp
 		reader, _ := c.state.records.committedAt(read)
 		c.found.add(txn.ReadByLater, oid, reader)
 	}
@@ -55,7 +55,7 @@ func (c *conflictFinder) checkReplicatedReadTimestamp(oid string) {
 // raiseReplicatedReadTimestamps records the reads of a committed transaction. Entries of later formats have none.
 func (s *State) raiseReplicatedReadTimestamps(t *txn.Transaction) {
 	for i := range t.Reads {
-		s.keyReads.raise(t.Reads[i].OID, t.TS) // rule: StampsRaisedAtCommit
+		s.keyReads.raise(t.Reads[i].OID, t.TS) // rule: ReadTimestampAtCommit
 	}
 }
 

@@ -37,7 +37,7 @@ func (s *shard) applyAdmitted(o Operation) txn.Verdict {
 
 func formatRules() []ruleTest {
 	return []ruleTest{{
-		rule: RuleStampsRaisedAtAdmission, name: "4a, an admission that raises no read timestamp",
+		rule: RuleReadTimestampAtAdmission, name: "4a, an admission that raises no read timestamp",
 		run: func(f *shard) string {
 			f.upgraded(2)
 			f.applyAdmitted(f.mustAdmit(f.txn(1, 5).put("x", "1")))
@@ -333,8 +333,8 @@ func TestRandomHistoriesOfTheNewestFormat(t *testing.T) {
 func TestRandomHistoriesOfTheNewestFormatCatchMutants(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	for name, omitted := range map[string]omit.Rule{
-		"raised at admission": RuleStampsRaisedAtAdmission, "after": RuleAfter, "3c": RuleConflictWithPrepared,
-		"floor": RuleFloor, "term": RuleLead, "in flight": RuleInFlight,
+		"raised at admission": RuleReadTimestampAtAdmission, "after": RuleAfter, "3c": RuleConflictWithPrepared,
+		"floor": RuleFloor, "term": RuleTerm, "in flight": RuleInFlight,
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(20_000) {

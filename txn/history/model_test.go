@@ -280,14 +280,14 @@ func TestRandomHistoriesCatchMutants(t *testing.T) {
 	for name, omitted := range map[string][]omit.Rule{
 		"3b":                   {RuleStaleRead, RuleInstalledAfter},
 		"3c":                   {RuleConflictWithPrepared},
-		"4a, read timestamps":  {RuleReadStamp},
-		"4a, raised at commit": {RuleStampsRaisedAtCommit},
-		"4a, snapshot reads":   {RuleSnapStamp},
+		"4a, read timestamps":  {RuleReplicatedReadTimestamp},
+		"4a, raised at commit": {RuleReadTimestampAtCommit},
+		"4a, snapshot reads":   {RuleKeyReadTimestamp},
 		"4b":                   {RulePreparedReader},
 		"absent keys":          {RuleAbsent},
 		"in flight":            {RuleInFlight},
 		"as printed":           asPrinted(),
-		"term":                 {RuleLead},
+		"term":                 {RuleTerm},
 		"floor":                {RuleFloor},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -603,8 +603,8 @@ func TestRandomHistoriesWithAtomicOps(t *testing.T) {
 func TestRandomHistoriesWithAtomicOpsCatchMutants(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	for name, omitted := range map[string]omit.Rule{
-		"fingerprints": RulePrint, "of all writes": RulePrintOfAll, "expiry": RuleExpiryOfReader, "conditions": RuleConditionIsRead,
-		"3c": RuleConflictWithPrepared, "raised at admission": RuleStampsRaisedAtAdmission, "after": RuleAfter,
+		"fingerprints": RuleFingerprint, "of all writes": RuleFingerprintOfAllWrites, "expiry": RuleExpiryOfReader, "conditions": RuleConditionIsRead,
+		"3c": RuleConflictWithPrepared, "raised at admission": RuleReadTimestampAtAdmission, "after": RuleAfter,
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(30_000) {

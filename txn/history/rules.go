@@ -23,32 +23,32 @@ const (
 	RuleAbsent
 	// RuleConflictWithPrepared: no earlier undecided transaction writes a key that was read (3c).
 	RuleConflictWithPrepared
-	// RuleReadStamp: no transaction writes a key below a committed reader of it (4a).
-	RuleReadStamp
-	// RuleStampOfWrites: read timestamps are checked for the write set, not for the read set (4a).
-	RuleStampOfWrites
-	// RuleStampEqual: a write at exactly the read timestamp is rejected, because a snapshot can use any issued
+	// RuleReplicatedReadTimestamp: no transaction writes a key below a committed reader of it (4a).
+	RuleReplicatedReadTimestamp
+	// RuleReadTimestampOfWrites: read timestamps are checked for the write set, not for the read set (4a).
+	RuleReadTimestampOfWrites
+	// RuleEqualReadTimestamp: a write at exactly the read timestamp is rejected, because a snapshot can use any issued
 	// timestamp (4a).
-	RuleStampEqual
-	// RuleSnapStamp: no transaction writes a key below its read timestamp on the primary (4a).
-	RuleSnapStamp
+	RuleEqualReadTimestamp
+	// RuleKeyReadTimestamp: no transaction writes a key below its read timestamp on the primary (4a).
+	RuleKeyReadTimestamp
 	// RulePreparedReader: no transaction writes a key below an undecided reader of it (4b).
 	RulePreparedReader
 	// RuleUniqueTimestamp: no two transactions prepare with the same timestamp, which would leave their order
 	// undefined.
 	RuleUniqueTimestamp
-	// RuleLead: an operation from another term has no effect.
-	RuleLead
-	// RuleLeadSuccession: a BeginTerm takes effect only if its number follows the current term.
-	RuleLeadSuccession
+	// RuleTerm: an operation from another term has no effect.
+	RuleTerm
+	// RuleTermSuccession: a BeginTerm takes effect only if its number follows the current term.
+	RuleTermSuccession
 	// RuleInFlight: the primary treats operations in flight as prepared or applied.
 	RuleInFlight
-	// RuleKnownAnswer: a duplicate of a known attempt gets the recorded verdict.
-	RuleKnownAnswer
+	// RuleRecordedVerdict: a duplicate of a known attempt gets the recorded verdict.
+	RuleRecordedVerdict
 	// RuleSuperseded: an attempt below the highest known one is rejected.
 	RuleSuperseded
-	// RuleTakeOffOlder: a new attempt removes the older one from the line before it is validated.
-	RuleTakeOffOlder
+	// RuleRemoveOlderAttempt: a new attempt removes the older one from the line before it is validated.
+	RuleRemoveOlderAttempt
 	// RuleOneCommit: no attempt prepares after another attempt of its transaction has committed.
 	RuleOneCommit
 	// RuleTombstone: a fence or abort of an unknown attempt is recorded.
@@ -65,10 +65,10 @@ const (
 	RuleCommitUntilEnd
 	// RuleSnapshotHorizon: a snapshot below the version horizon is refused.
 	RuleSnapshotHorizon
-	// RuleFoldBelowPrepared: the version horizon stays below every prepared transaction.
-	RuleFoldBelowPrepared
-	// RuleFoldKeepsInstalled: compaction keeps the highest op-number at which a merged version was installed.
-	RuleFoldKeepsInstalled
+	// RuleCompactBelowPrepared: the version horizon stays below every prepared transaction.
+	RuleCompactBelowPrepared
+	// RuleCompactionKeepsInstalled: compaction keeps the highest op-number at which a merged version was installed.
+	RuleCompactionKeepsInstalled
 	// RuleHorizonsBelowThreshold: the horizons stay at or below the threshold.
 	RuleHorizonsBelowThreshold
 	// RuleAttemptSpan: the record horizon stays an attempt span below the threshold, so a fenced transaction keeps its
@@ -76,10 +76,10 @@ const (
 	RuleAttemptSpan
 	// RuleOwnSlots: a shard prepares only keys in the slots that its log assigns to it.
 	RuleOwnSlots
-	// RuleStampsRaisedAtCommit: in format 1 a commit raises the read timestamps of the keys that it read.
-	RuleStampsRaisedAtCommit
-	// RuleStampsRaisedAtAdmission: from format 2 on, admitting a transaction raises the read timestamps of its reads.
-	RuleStampsRaisedAtAdmission
+	// RuleReadTimestampAtCommit: in format 1 a commit raises the read timestamps of the keys that it read.
+	RuleReadTimestampAtCommit
+	// RuleReadTimestampAtAdmission: from format 2 on, admitting a transaction raises the read timestamps of its reads.
+	RuleReadTimestampAtAdmission
 	// RuleAfter: an admitted operation takes effect only if every CommitOnePhase proposed earlier in its term has
 	// committed.
 	RuleAfter
@@ -90,10 +90,11 @@ const (
 	// RuleWritersOfRange: a scan waits for undecided writers in its page, including those of keys that do not exist
 	// yet.
 	RuleWritersOfRange
-	// RuleRangeStamp: no transaction writes or inserts a key below the read timestamp of a range that contains it (4a).
-	RuleRangeStamp
-	// RuleRangePrint: a scanned range has the same fingerprint at the transaction's timestamp (3b).
-	RuleRangePrint
+	// RuleRangeReadTimestamp: no transaction writes or inserts a key below the read timestamp of a range that contains
+	// it (4a).
+	RuleRangeReadTimestamp
+	// RuleRangeFingerprint: a scanned range has the same fingerprint at the transaction's timestamp (3b).
+	RuleRangeFingerprint
 	// RuleResolved: a replica serves reads without the primary only at or below its resolved timestamp.
 	RuleResolved
 	// RuleResolvedBelowPrepared: the resolved timestamp stays below every prepared transaction.
@@ -102,24 +103,24 @@ const (
 	RuleClosed
 	// RuleWholeTransactions: a page of changes ends at a transaction boundary.
 	RuleWholeTransactions
-	// RulePrint: a key that was read has the same fingerprint at the transaction's timestamp (3b).
-	RulePrint
-	// RulePrintOfAll: a fingerprint covers all writes that produce a value, not only the newest.
-	RulePrintOfAll
-	// RuleFoldKeepsPrint: compaction preserves a value's fingerprint.
-	RuleFoldKeepsPrint
+	// RuleFingerprint: a key that was read has the same fingerprint at the transaction's timestamp (3b).
+	RuleFingerprint
+	// RuleFingerprintOfAllWrites: a fingerprint covers all writes that produce a value, not only the newest.
+	RuleFingerprintOfAllWrites
+	// RuleCompactionKeepsFingerprint: compaction preserves a value's fingerprint.
+	RuleCompactionKeepsFingerprint
 	// RuleExpiryOfReader: a key's expiry is evaluated at the timestamp of its reader.
 	RuleExpiryOfReader
 	// RuleConditionIsRead: a condition raises the read timestamp of its key (4a).
 	RuleConditionIsRead
-	// RuleYoungNow: an attempt with a shard-assigned timestamp is admitted only while no record of it can have been
-	// dropped.
-	RuleYoungNow
-	// RuleOneCopyNow: only one copy of an attempt with a shard-assigned timestamp is in flight.
-	RuleOneCopyNow
-	// RuleNeverTooOldNow: an attempt with a shard-assigned timestamp is never rejected as TooOld, because its next copy
-	// gets a newer timestamp.
-	RuleNeverTooOldNow
+	// RuleRecentPlaceholder: an attempt with a shard-assigned timestamp is admitted only while no record of it can have
+	// been dropped.
+	RuleRecentPlaceholder
+	// RuleShardAssignedOneCopy: only one copy of an attempt with a shard-assigned timestamp is in flight.
+	RuleShardAssignedOneCopy
+	// RuleShardAssignedNeverTooOld: an attempt with a shard-assigned timestamp is never rejected as TooOld, because its
+	// next copy gets a newer timestamp.
+	RuleShardAssignedNeverTooOld
 	// RuleSealSettled: a commit that awaits its EndTxn is not sealed, because the record horizon drops whole runs.
 	RuleSealSettled
 	// RuleSealUnchanged: a record that changed while its run was being built stays in the open table.
@@ -203,5 +204,5 @@ const (
 // RulesAsPrinted returns the rules that a published report on an earlier system lacks. Its validation does not check
 // writes against later prepared readers, compares read timestamps with the read set, and keeps no record of commits.
 func RulesAsPrinted() []omit.Rule {
-	return []omit.Rule{RulePreparedReader, RuleStampOfWrites, RuleRememberCommit}
+	return []omit.Rule{RulePreparedReader, RuleReadTimestampOfWrites, RuleRememberCommit}
 }

@@ -123,9 +123,9 @@ func writeRules() []ruleTest {
 	const good = "aborted: read by later, at 20 x is 1 and y says x was 1"
 	const bad = "committed, at 20 x is 2 and y says x was 1"
 	return []ruleTest{
-		{rule: RuleReadStamp, name: "4a, a committed later reader", run: laterReader, with: good, without: bad},
-		{rule: RuleStampOfWrites, name: "4a, compared with the reads", run: laterReader, with: good, without: bad},
-		{rule: RuleStampsRaisedAtCommit, name: "4a, a commit that leaves no read timestamp", run: laterReader, with: good, without: bad},
+		{rule: RuleReplicatedReadTimestamp, name: "4a, a committed later reader", run: laterReader, with: good, without: bad},
+		{rule: RuleReadTimestampOfWrites, name: "4a, compared with the reads", run: laterReader, with: good, without: bad},
+		{rule: RuleReadTimestampAtCommit, name: "4a, a commit that leaves no read timestamp", run: laterReader, with: good, without: bad},
 		{
 			rule: RulePreparedReader, name: "4b, a prepared later reader",
 			run: func(s *shard) string {
@@ -161,7 +161,7 @@ func writeRules() []ruleTest {
 
 func primaryRules() []ruleTest {
 	return []ruleTest{{
-		rule: RuleStampEqual, name: "4a, a snapshot at the very timestamp",
+		rule: RuleEqualReadTimestamp, name: "4a, a snapshot at the very timestamp",
 		run: func(s *shard) string {
 			s.primary.RecordSnapshotRead([]string{"x"}, 10)
 			before := s.valueAt("x", 10)
@@ -169,7 +169,7 @@ func primaryRules() []ruleTest {
 		},
 		with: "refused: read by later, at 10 x was - and is -", without: "passed, at 10 x was - and is 1",
 	}, {
-		rule: RuleSnapStamp, name: "4a, a later snapshot",
+		rule: RuleKeyReadTimestamp, name: "4a, a later snapshot",
 		run: func(s *shard) string {
 			s.primary.RecordSnapshotRead([]string{"x"}, 20)
 			before := s.valueAt("x", 20)
@@ -192,7 +192,7 @@ func primaryRules() []ruleTest {
 		},
 		with: "the snapshot waits for 01000000000000000000000000000000-1-1.1@10", without: "at 20 x was - and is 1",
 	}, {
-		rule: RuleLead, name: "admitted in another term",
+		rule: RuleTerm, name: "admitted in another term",
 		run: func(s *shard) string {
 			slow := s.txn(1, 70).put("x", "1")
 			_, passed := s.admit(slow)
@@ -205,7 +205,7 @@ func primaryRules() []ruleTest {
 		},
 		with: "refused: other lead, at 80 x was - and is -", without: "committed, at 80 x was - and is 1",
 	}, {
-		rule: RuleLeadSuccession, name: "a late BeginTerm",
+		rule: RuleTermSuccession, name: "a late BeginTerm",
 		run: func(s *shard) string {
 			s.beginTerm(2, 50)
 			s.primary.RecordSnapshotRead([]string{"x"}, 80)
@@ -241,7 +241,7 @@ func (s *shard) snapshotAgainst(writer *txnBuilder, before string, ts txn.Timest
 
 func attemptRules() []ruleTest {
 	return []ruleTest{{
-		rule: RuleKnownAnswer, name: "a duplicate gets the same verdict as the original",
+		rule: RuleRecordedVerdict, name: "a duplicate gets the same verdict as the original",
 		run: func(s *shard) string {
 			t := s.txn(1, 10).read("x").put("x", "1")
 			return describe(s.onePhase(t)) + ", then " + describe(s.onePhase(t))
@@ -256,7 +256,7 @@ func attemptRules() []ruleTest {
 		},
 		with: "aborted: superseded, on the line: 2@20", without: "prepared, on the line: 1@10",
 	}, {
-		rule: RuleTakeOffOlder, name: "attempt 2 against attempt 1 of itself",
+		rule: RuleRemoveOlderAttempt, name: "attempt 2 against attempt 1 of itself",
 		run: func(s *shard) string {
 			first := s.txn(1, 10, 1, 2).read("x").put("x", "1")
 			s.prepare(first)
@@ -356,7 +356,7 @@ func horizonRules() []ruleTest {
 		},
 		with: "aborted: too old, x is -", without: "prepared, x is back from the dead",
 	}, {
-		rule: RuleFoldBelowPrepared, name: "compaction over a prepared writer",
+		rule: RuleCompactBelowPrepared, name: "compaction over a prepared writer",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 5).put("x", "1"))
 			writer := s.prepared(s.txn(3, 10, 1, 2).put("x", "back from the dead"))
@@ -367,7 +367,7 @@ func horizonRules() []ruleTest {
 		},
 		with: "horizon 9, x is -", without: "horizon 20, x is back from the dead",
 	}, {
-		rule: RuleFoldKeepsInstalled, name: "compaction keeps the largest op-number",
+		rule: RuleCompactionKeepsInstalled, name: "compaction keeps the largest op-number",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 8).put("x", "1"))
 			reader := s.txn(3, 30).read("x").put("y", "x was 1")

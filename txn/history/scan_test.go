@@ -39,7 +39,7 @@ func scanRules() []ruleTest {
 		},
 		with: "waits for @10, then ab", without: "a, then ab",
 	}, {
-		rule: RuleRangeStamp, name: "an insert below a scan",
+		rule: RuleRangeReadTimestamp, name: "an insert below a scan",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 5).put("a", "1"))
 			before, slow := s.scanned(20), s.txn(2, 10).put("b", "2")
@@ -53,7 +53,7 @@ func scanRules() []ruleTest {
 		with: "refused: read by later, a, then a", without: "passed, a, then ab",
 	}, {
 		// The insert has a lower timestamp than the reader, and commits first.
-		rule: RuleRangePrint, name: "an insert into what was scanned",
+		rule: RuleRangeFingerprint, name: "an insert into what was scanned",
 		run: func(s *shard) string {
 			s.upgraded(0)
 			s.applyAdmitted(s.mustAdmit(s.txn(1, 5).put("a", "1")))

@@ -187,7 +187,7 @@ func (v *validator) checkReadByValue(read *txn.ReadEntry, access *keyAccess, cur
 		return
 	}
 	value := current.read(ts)     // rule: ExpiryOfReader
-	if matchesRead(value, read) { // rule: Print (true)
+	if matchesRead(value, read) { // rule: Fingerprint (true)
 		return
 	}
 	newest := p.proposedVersion(read.OID, latest, v.txn.ID, false)
@@ -229,7 +229,7 @@ func (v *validator) checkRange(read *txn.RangeEntry) {
 		}
 	})
 	fingerprint, oid := p.rangeFingerprint(read, ts)
-	if fingerprint == read.Print { // rule: RangePrint (true)
+	if fingerprint == read.Print { // rule: RangeFingerprint (true)
 		return
 	}
 	reason := txn.StaleRead // 3b
@@ -283,7 +283,7 @@ func (v *validator) earlierWriter(access *keyAccess) (found *pendingTxn) {
 func (v *validator) checkWrite(oid string) {
 	number := v.state.line.find(oid)
 	access := v.state.line.objects.accessOf(number)
-	v.checkReadTimestamps(oid, number)                // 4a, rule: StampOfWrites
+	v.checkReadTimestamps(oid, number)                // 4a, rule: ReadTimestampOfWrites
 	v.checkLaterReaders(oid, access.prepared.readers) // 4b
 	v.checkLaterReaders(oid, access.inFlight.readers) // 4b, rule: InFlight
 }
@@ -292,9 +292,9 @@ func (v *validator) checkWrite(oid string) {
 func (v *validator) checkReadTimestamps(oid string, number uint32) {
 	v.checkReplicatedReadTimestamp(oid)
 	switch p := v.primary; {
-	case v.precedesRead(p.keyReads.getByNumber(number)): // rule: SnapStamp
+	case v.precedesRead(p.keyReads.getByNumber(number)): // rule: KeyReadTimestamp
 		v.found.add(txn.ReadByLater, oid, txn.Attempt{})
-	case v.precedesRead(p.rangeReads.get(oid)): // rule: RangeStamp
+	case v.precedesRead(p.rangeReads.get(oid)): // rule: RangeReadTimestamp
 		v.found.add(txn.ReadByLater, oid, txn.Attempt{})
 	}
 }
@@ -302,7 +302,7 @@ func (v *validator) checkReadTimestamps(oid string, number uint32) {
 // precedesRead reports whether a read at this timestamp must see T's writes. That includes T's own timestamp,
 // because a snapshot can be taken at any issued timestamp.
 func (c *conflictFinder) precedesRead(read txn.Timestamp) bool {
-	return c.txn.TS <= read // rule: StampEqual
+	return c.txn.TS <= read // rule: EqualReadTimestamp
 }
 
 // checkLaterReaders is check 4b, for the undecided readers of a key on one line.

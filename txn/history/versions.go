@@ -345,7 +345,7 @@ func (s *versionStore) compactObject(number uint32) {
 	above := o.block(block)[pos+1:]
 	left := newBlock(1 + len(above))
 	if compacted, exists := s.compactVersion(merged); exists {
-		compacted.installed = installed // rule: FoldKeepsInstalled
+		compacted.installed = installed // rule: CompactionKeepsInstalled
 		s.count++
 		s.valueBytes += compacted.size()
 		s.compactedBytes += fileBytes(o.oid, &compacted)
@@ -471,7 +471,7 @@ func applyWrite(below keyState, w *Version) keyState {
 	if !k.present {
 		return keyState{}
 	}
-	k.fingerprint += fingerprint // rule: PrintOfAll
+	k.fingerprint += fingerprint // rule: FingerprintOfAllWrites
 	return k
 }
 
@@ -572,7 +572,7 @@ func (s *versionStore) compactVersion(v *version) (version, bool) {
 	if !v.isAtomicOp() || !k.present {
 		return *v, k.present
 	}
-	// rule: FoldKeepsPrint
+	// rule: CompactionKeepsFingerprint
 	compacted := version{ts: v.ts, installed: v.installed, value: k.value}
 	if k.expires != 0 || k.fingerprint != txn.WriteFingerprint(v.ts) {
 		compacted.meta = &versionMeta{

@@ -153,10 +153,10 @@ func atomicOpRules() []ruleTest {
 	}
 	const good, bad = "refused: stale read, x is abc, y is -", "committed, x is abc, y is ac"
 	return []ruleTest{
-		{rule: RulePrint, name: "an append below the one that was read", run: below, with: good, without: bad},
-		{rule: RulePrintOfAll, name: "a fingerprint of only the newest write", run: below, with: good, without: bad},
+		{rule: RuleFingerprint, name: "an append below the one that was read", run: below, with: good, without: bad},
+		{rule: RuleFingerprintOfAllWrites, name: "a fingerprint of only the newest write", run: below, with: good, without: bad},
 		{
-			rule: RuleFoldKeepsPrint, name: "a put and an append are mistaken for the append alone",
+			rule: RuleCompactionKeepsFingerprint, name: "a put and an append are mistaken for the append alone",
 			run: func(s *shard) string {
 				s.upgraded(2)
 				s.admitAndApply(s.txn(1, 7).atomicOp(txn.Append, "x", "b"))
@@ -216,13 +216,13 @@ func boundRules() []ruleTest {
 		rule: RuleConflictWithPrepared, name: "two prepared decrements of the same remainder", run: play(take(2, 20, "-10", 1, 2), take(3, 30, "-10", 1, 2)),
 		with: "prepared, refused: stale read, x is 0", without: "prepared, prepared, x is -10",
 	}, {
-		rule: RulePrint, name: "a decrement of an exhausted counter", run: play(take(2, 20, "-5"), take(3, 50, "-8")),
+		rule: RuleFingerprint, name: "a decrement of an exhausted counter", run: play(take(2, 20, "-5"), take(3, 50, "-8")),
 		with: "committed, refused: stale read, x is 5", without: "committed, committed, x is -3",
 	}, {
-		rule: RuleStampsRaisedAtAdmission, name: "an excessive decrement below another", run: play(take(2, 50, "-5"), take(3, 20, "-8")),
+		rule: RuleReadTimestampAtAdmission, name: "an excessive decrement below another", run: play(take(2, 50, "-5"), take(3, 20, "-8")),
 		with: "committed, refused: read by later, x is 5", without: "committed, committed, x is -3",
 	}, {
-		rule: RuleStampsRaisedAtAdmission, name: "a put below a decrement",
+		rule: RuleReadTimestampAtAdmission, name: "a put below a decrement",
 		run:  play(take(2, 20, "-8"), func(s *shard) *txnBuilder { return s.txn(3, 15).put("x", "0") }),
 		with: "committed, refused: read by later, x is 2", without: "committed, committed, x is -8",
 	}}

@@ -65,7 +65,7 @@ func (m *Machine) onHomeReply(p *participant, verdict txn.Verdict) {
 	m.recordStatus(p, verdict)
 	m.addParticipants(verdict.Participants)
 	m.phase = fencingAll
-	if verdict.Status == txn.StatusPrepared { // rule: OutcomeAsksAll
+	if verdict.Status == txn.StatusPrepared { // rule: OutcomeFencesAll
 		m.fenceAll()
 	}
 	m.decide()
@@ -116,7 +116,7 @@ func (m *Machine) onAnyForgotten() {
 		return
 	}
 	self := m.find(m.self)
-	m.phase = fencingSelf // rule: OwnAskedAfterForgotten
+	m.phase = fencingSelf // rule: OwnFencedAfterForgotten
 	self.tries = 0
 	m.selfFence = m.fence(self)
 }

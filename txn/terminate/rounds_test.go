@@ -388,9 +388,9 @@ func TestAFailedClerkExposesEachMutant(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	for name, without := range map[string]struct{ clerk, shard omit.Set }{
 		"every prepared, clerk":           {clerk: omit.Of(commit.RuleEveryPrepared)},
-		"aborted before the next attempt": {clerk: omit.Of(commit.RuleDeadBeforeNext)},
+		"aborted before the next attempt": {clerk: omit.Of(commit.RuleAbortedBeforeNext)},
 		"lost copy fenced":                {clerk: omit.Of(commit.RuleLostCopyFenced)},
-		"whole list":                      {clerk: omit.Of(commit.RuleWholeList)},
+		"whole list":                      {clerk: omit.Of(commit.RuleAllParticipants)},
 		"every prepared, terminator":      {shard: omit.Of(terminate.RuleEveryPrepared)},
 		"committed everywhere":            {shard: omit.Of(terminate.RuleCommittedEverywhere)},
 	} {

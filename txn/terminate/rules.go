@@ -10,9 +10,9 @@ const (
 	RuleNoTimeout
 	// RuleForgottenNotAborted: a forgotten attempt may have committed, so it does not count as aborted.
 	RuleForgottenNotAborted
-	// RuleOwnAskedAfterForgotten: a forgotten attempt is aborted only if a later fence finds it still prepared on the
+	// RuleOwnFencedAfterForgotten: a forgotten attempt is aborted only if a later fence finds it still prepared on the
 	// terminator's own shard.
-	RuleOwnAskedAfterForgotten
+	RuleOwnFencedAfterForgotten
 	// RuleCommittedEverywhere: if one participant reports a commit, the transaction is committed at all of them.
 	RuleCommittedEverywhere
 	// RuleEndWhenApplied: EndTxn is sent only after every participant has applied the commit.
@@ -20,9 +20,9 @@ const (
 	// RuleEveryLaterFenced: a request for the outcome fences the home shard against every later attempt, so the result
 	// holds for the whole transaction.
 	RuleEveryLaterFenced
-	// RuleOutcomeAsksAll: an attempt that the home shard has prepared is committed only if all others have prepared
+	// RuleOutcomeFencesAll: an attempt that the home shard has prepared is committed only if all others have prepared
 	// it too.
-	RuleOutcomeAsksAll
+	RuleOutcomeFencesAll
 
 	ruleCount
 )

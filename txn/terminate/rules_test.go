@@ -31,7 +31,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 			{"start", "Fence 1 and later"},
 			{"forgotten 1", "Answer forgotten, Done"},
 		}},
-		{"own asked after forgotten", RuleOwnAskedAfterForgotten, terminator, script{
+		{"own asked after forgotten", RuleOwnFencedAfterForgotten, terminator, script{
 			{"start", "Fence 1, Fence 2"},
 			{"prepared 1", ""},
 			{"forgotten 2", "Fence 1"},
@@ -49,7 +49,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		{"every later fenced", RuleEveryLaterFenced, outcome, script{
 			{"start", "Fence 1 and later"},
 		}},
-		{"outcome asks all", RuleOutcomeAsksAll, outcome, script{
+		{"outcome asks all", RuleOutcomeFencesAll, outcome, script{
 			{"start", "Fence 1 and later"},
 			{"home 1", "Fence 2"},
 			{"aborted 2", "Answer aborted, AbortTxn 1"},

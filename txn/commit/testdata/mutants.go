@@ -19,7 +19,7 @@ func (m *Machine) anyRejected() bool {
 
 // namedShards returns the participants that the PrepareTxn of part i names.
 func (m *Machine) namedShards(i int) []txn.ShardID {
-	if m.omits(RuleWholeList) {
+	if m.omits(RuleAllParticipants) {
 		return m.shards[i : i+1]
 	}
 	return m.shards

@@ -27,7 +27,7 @@ func (t recordTable) omitting(rules omit.Set) recordTable {
 
 // ignoredID is the transaction whose prepared attempt is no conflict. No transaction has the zero id.
 func (c *conflictFinder) ignoredID() txn.TxnID {
-	if c.omits(RuleTakeOffOlder) {
+	if c.omits(RuleRemoveOlderAttempt) {
 		return txn.TxnID{}
 	}
 	return c.txn.ID
