@@ -181,7 +181,7 @@ func TestInapplicableAtomicOperations(t *testing.T) {
 		}, `add 5: "word" is "cheap"`},
 		"several":        {func(_ context.Context, tx *Txn) error { return errors.Join(tx.Append("word", nil), tx.Min("word", 5)) }, `min 5: "word" is "cheap"`},
 		"beyond 64 bits": {func(_ context.Context, tx *Txn) error { return tx.Add("largest", 1) }, `add 1: "largest" is "9223372036854775807", and the sum must be from -2^63 to 2^63-1`},
-		"too long":       {func(_ context.Context, tx *Txn) error { return tx.Append("word", long) }, `append to "word": txn: value in bytes is 1048581, the limit is 1048576`},
+		"too long":       {func(_ context.Context, tx *Txn) error { return tx.Append("word", long) }, `append to "word": txn: value has 1048581 bytes, the limit is 1048576`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -208,17 +208,17 @@ func TestInvalidAtomicOperations(t *testing.T) {
 		want error
 		text string
 	}{
-		"add, empty key":                    {func(tx *Txn) error { return tx.Add("", 1) }, txn.ErrLimit, "oid in bytes is 0, the minimum is 1"},
-		"max, long key":                     {func(tx *Txn) error { return tx.Max(long, 1) }, txn.ErrLimit, "oid in bytes is 4097, the limit is 4096"},
-		"min, long key":                     {func(tx *Txn) error { return tx.Min(long, 1) }, txn.ErrLimit, "oid in bytes is 4097, the limit is 4096"},
-		"append, large":                     {func(tx *Txn) error { return tx.Append("a", large) }, txn.ErrLimit, "value in bytes is 1048577, the limit is 1048576"},
-		"set if absent, large":              {func(tx *Txn) error { return tx.SetIfAbsent("a", large) }, txn.ErrLimit, "value in bytes is 1048577, the limit is 1048576"},
+		"add, empty key":                    {func(tx *Txn) error { return tx.Add("", 1) }, txn.ErrLimit, "key has 0 bytes, the minimum is 1"},
+		"max, long key":                     {func(tx *Txn) error { return tx.Max(long, 1) }, txn.ErrLimit, "key has 4097 bytes, the limit is 4096"},
+		"min, long key":                     {func(tx *Txn) error { return tx.Min(long, 1) }, txn.ErrLimit, "key has 4097 bytes, the limit is 4096"},
+		"append, large":                     {func(tx *Txn) error { return tx.Append("a", large) }, txn.ErrLimit, "value has 1048577 bytes, the limit is 1048576"},
+		"set if absent, large":              {func(tx *Txn) error { return tx.SetIfAbsent("a", large) }, txn.ErrLimit, "value has 1048577 bytes, the limit is 1048576"},
 		"put with a zero TTL":               {func(tx *Txn) error { return tx.PutFor("a", nil, 0) }, ErrExpiry, `"a" has a time to live of 0s; it must be positive`},
 		"put with a negative TTL":           {func(tx *Txn) error { return tx.PutFor("a", nil, -time.Second) }, ErrExpiry, `"a" has a time to live of -1s; it must be positive`},
 		"set if absent with a negative TTL": {func(tx *Txn) error { return tx.SetIfAbsentFor("a", nil, -1) }, ErrExpiry, `"a" has a time to live of -1ns; it must be positive`},
-		"put with a TTL, large":             {func(tx *Txn) error { return tx.PutFor("a", large, 1) }, txn.ErrLimit, "value in bytes is 1048577, the limit is 1048576"},
-		"expect, empty key":                 {func(tx *Txn) error { return tx.Expect("", nil) }, txn.ErrLimit, "oid in bytes is 0, the minimum is 1"},
-		"expect, large":                     {func(tx *Txn) error { return tx.Expect("a", large) }, txn.ErrLimit, "value in bytes is 1048577, the limit is 1048576"},
+		"put with a TTL, large":             {func(tx *Txn) error { return tx.PutFor("a", large, 1) }, txn.ErrLimit, "value has 1048577 bytes, the limit is 1048576"},
+		"expect, empty key":                 {func(tx *Txn) error { return tx.Expect("", nil) }, txn.ErrLimit, "key has 0 bytes, the minimum is 1"},
+		"expect, large":                     {func(tx *Txn) error { return tx.Expect("a", large) }, txn.ErrLimit, "value has 1048577 bytes, the limit is 1048576"},
 		"expect two values":                 {func(tx *Txn) error { return errors.Join(tx.Expect("a", nil), tx.Expect("a", large[:0])) }, ErrCondition, `"a" is expected to have two different values`},
 		"delete an inverted range":          {func(tx *Txn) error { _, err := tx.DeleteRange(t.Context(), Range{From: "b", To: "a"}); return err }, ErrScan, `begins at "b" and ends before "a"`},
 	} {

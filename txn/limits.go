@@ -44,12 +44,23 @@ type LimitError struct {
 	Actual uint64
 }
 
-// Error includes the name, the limit and the actual value.
+// The names of the limits on keys and values. Programs may compare them, so they must not change.
+const keySize, valueSize = "oid in bytes", "value in bytes"
+
+// Error says what was measured, its actual value and the limit.
 func (e *LimitError) Error() string {
+	bound := "limit"
 	if e.Actual < e.Limit {
-		return fmt.Sprintf("txn: %s is %d, the minimum is %d", e.Name, e.Actual, e.Limit)
+		bound = "minimum"
 	}
-	return fmt.Sprintf("txn: %s is %d, the limit is %d", e.Name, e.Actual, e.Limit)
+	switch e.Name {
+	case keySize:
+		return fmt.Sprintf("txn: key has %d bytes, the %s is %d", e.Actual, bound, e.Limit)
+	case valueSize:
+		return fmt.Sprintf("txn: value has %d bytes, the %s is %d", e.Actual, bound, e.Limit)
+	default:
+		return fmt.Sprintf("txn: %s is %d, the %s is %d", e.Name, e.Actual, bound, e.Limit)
+	}
 }
 
 // Is matches ErrLimit, and also ErrMemory if the limit is ShardMemory.
@@ -60,10 +71,10 @@ func (e *LimitError) Is(target error) bool {
 // CheckOID returns a *LimitError unless the key has 1 to 4096 bytes.
 func CheckOID(oid string) error {
 	if len(oid) < OIDBytesMin {
-		return &LimitError{Name: "oid in bytes", Limit: OIDBytesMin, Actual: uint64(len(oid))}
+		return &LimitError{Name: keySize, Limit: OIDBytesMin, Actual: uint64(len(oid))}
 	}
 	if len(oid) > OIDBytesMax {
-		return &LimitError{Name: "oid in bytes", Limit: OIDBytesMax, Actual: uint64(len(oid))}
+		return &LimitError{Name: keySize, Limit: OIDBytesMax, Actual: uint64(len(oid))}
 	}
 	return nil
 }
@@ -79,7 +90,7 @@ func CheckWatch(ranges int) error {
 // CheckValue returns a *LimitError if the value is longer than 1 MiB.
 func CheckValue(value []byte) error {
 	if len(value) > ValueBytesMax {
-		return &LimitError{Name: "value in bytes", Limit: ValueBytesMax, Actual: uint64(len(value))}
+		return &LimitError{Name: valueSize, Limit: ValueBytesMax, Actual: uint64(len(value))}
 	}
 	return nil
 }

@@ -67,12 +67,17 @@ func TestLimits(t *testing.T) {
 	require.NoError(t, CheckOID("a"))
 	require.NoError(t, CheckOID(string(make([]byte, OIDBytesMax))))
 	require.NoError(t, CheckValue(make([]byte, ValueBytesMax)))
-	for _, err := range []error{CheckOID(""), CheckOID(string(make([]byte, OIDBytesMax+1))), CheckValue(make([]byte, ValueBytesMax+1))} {
+	for message, err := range map[string]error{
+		"txn: key has 0 bytes, the minimum is 1":             CheckOID(""),
+		"txn: key has 4097 bytes, the limit is 4096":         CheckOID(string(make([]byte, OIDBytesMax+1))),
+		"txn: value has 1048577 bytes, the limit is 1048576": CheckValue(make([]byte, ValueBytesMax+1)),
+		"txn: ranges of a watch is 65, the limit is 64":      CheckWatch(WatchRangesMax + 1),
+	} {
 		require.ErrorIs(t, err, ErrLimit)
 		var limit *LimitError
 		require.True(t, errors.As(err, &limit))
 		require.NotEqual(t, limit.Limit, limit.Actual)
-		require.Contains(t, err.Error(), limit.Name)
+		require.EqualError(t, err, message)
 	}
 }
 

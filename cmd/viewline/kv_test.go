@@ -256,7 +256,7 @@ func testWhere(t *testing.T, c *cluster.Cluster) {
 	for _, oid := range []string{"", strings.Repeat("x", 5000)} {
 		got = execute(t, "", "where", oid)
 		require.Equal(t, cli.ExitRefused, got.code)
-		require.Contains(t, got.err, "oid in bytes is")
+		require.Regexp(t, `key has \d+ bytes`, got.err)
 		require.Empty(t, got.out)
 	}
 }

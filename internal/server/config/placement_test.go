@@ -56,7 +56,7 @@ func TestBadSplitsAndPins(t *testing.T) {
 		"placement = \"range\"\nsplits = [\"a\", \"b\", \"c\"]":     "found 3",
 		"placement = \"range\"\nsplits = [\"a\", \"a\"]":            "split \"a\" is given twice",
 		"placement = \"range\"\nsplits = [\"\", \"a\"]":             "a split is empty",
-		"placement = \"range\"\nsplits = [\"a\", \"" + long + "\"]": "oid in bytes is 5000",
+		"placement = \"range\"\nsplits = [\"a\", \"" + long + "\"]": "key has 5000 bytes",
 		"splits = [\"a\", \"b\"]":                                   "splits require placement = \"range\"",
 		pin("a", "2"):                                               "\"a\" is pinned to shard 2, which does not exist",
 		pin("a", "0"):                                               "\"a\" is pinned to shard 0",
