@@ -22,8 +22,8 @@ const (
 	reservationTimeoutMax = 10 * time.Second
 )
 
-// reservations is the state that one call of Update has in the shards' wait queues. It lasts for all runs of the function.
-// A nil pointer belongs to a transaction from Begin, which does not wait in queues.
+// reservations is the state that one call of Update has in the shards' wait queues. It lasts for all runs of the
+// function. A nil pointer belongs to a transaction from Begin, which does not wait in queues.
 type reservations struct {
 	clerk *Clerk
 	claim uint64
@@ -87,8 +87,8 @@ func (r *reservations) annotate(request *pb.Request) *pb.Request {
 	return request
 }
 
-// clusterTime converts a local time to a timestamp, relative to the last one that the coordinator issued. The counter holds
-// the fraction of the millisecond. If no timestamp is known, it falls back to the local clock and reports that.
+// clusterTime converts a local time to a timestamp, relative to the last one that the coordinator issued. The counter
+// holds the fraction of the millisecond. If no timestamp is known, it falls back to the local clock and reports that.
 func (c *Clerk) clusterTime(at time.Time) (ts txn.Timestamp, fallback bool) {
 	last, age := c.router.LastTimestamp()
 	if last != 0 {
@@ -113,8 +113,8 @@ func (r *reservations) record(shard txn.ShardID, response *pb.Response) {
 	r.shards[i].renewed = r.clerk.env.Now()
 }
 
-// recordWait excludes the time of a queued read from the duration of the run. If the read is still blocked, the wait is long
-// enough for any key of the transaction to be overwritten meanwhile.
+// recordWait excludes the time of a queued read from the duration of the run. If the read is still blocked, the wait is
+// long enough for any key of the transaction to be overwritten meanwhile.
 func (r *reservations) recordWait(waited time.Duration, blocked bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -204,9 +204,9 @@ func (r *reservations) release() {
 	r.notify(r.shardsRenewedBefore(0), pb.ReserveAction_RESERVE_ACTION_RELEASE)
 }
 
-// awaitUnblocked waits until no older transaction conflicts with the reservations, or ctx ends. It ignores errors, because
-// the retry does not depend on the reservations. The responses have neither values nor timestamps: a run must not use a
-// timestamp from before it began.
+// awaitUnblocked waits until no older transaction conflicts with the reservations, or ctx ends. It ignores errors,
+// because the retry does not depend on the reservations. The responses have neither values nor timestamps: a run must
+// not use a timestamp from before it began.
 func (r *reservations) awaitUnblocked(ctx context.Context) {
 	for blocked := true; blocked && ctx.Err() == nil; {
 		var parts []*readPart

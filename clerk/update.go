@@ -19,8 +19,8 @@ const panicValidationTimeout = time.Second
 // Update runs a function and commits its reads and writes as one transaction. After a conflict it retries the function
 // until the transaction commits or ctx ends. The function may therefore run several times and must not have side
 // effects. In a run that does not commit, its reads may be stale, mutually inconsistent, or written by a transaction
-// that does not commit either. Calls that use the same hot keys wait for each other, the oldest first, so a slow function
-// delays the others but is not starved by them.
+// that does not commit either. Calls that use the same hot keys wait for each other, the oldest first, so a slow
+// function delays the others but is not starved by them.
 //
 // Update returns nil if the transaction committed. If the function returns an error, the transaction aborts. Update
 // first validates the function's reads, and retries the function if they were inconsistent. A panic is handled in the
@@ -260,7 +260,10 @@ func unvalidatedError(failure, why error) error {
 
 // needsValidation reports whether the function's error may be caused by inconsistent reads.
 func (t *Txn) needsValidation(ctx context.Context, failure error) bool {
-	if t.reads.len()+len(t.scans) == 0 || ctx.Err() != nil && (errors.Is(failure, ctx.Err()) || errors.Is(failure, context.Cause(ctx))) {
+	if t.reads.len()+len(t.scans) == 0 {
+		return false
+	}
+	if ctx.Err() != nil && (errors.Is(failure, ctx.Err()) || errors.Is(failure, context.Cause(ctx))) {
 		return false
 	}
 	for _, final := range []error{ErrUnavailable, ErrClosed, ErrRefused, ErrConcurrentUse} {
@@ -343,7 +346,8 @@ func (t *Txn) readLocally(oids []string) (others []string) {
 
 // recordNewest keeps the current values that a shard returns when it rejects its part of the transaction.
 func (call *commitCall) recordNewest(send commit.Send, verdict txn.Verdict, newest *pb.ReadResponse) {
-	if send.Txn == nil || verdict.Status != txn.StatusRefused && verdict.Status != txn.StatusAborted || verdict.Reason.Retimeable() {
+	rejected := verdict.Status == txn.StatusRefused || verdict.Status == txn.StatusAborted
+	if send.Txn == nil || !rejected || verdict.Reason.Retimeable() {
 		return
 	}
 	if call.newest == nil {
@@ -364,7 +368,8 @@ func (call *commitCall) recordNewest(send commit.Send, verdict txn.Verdict, newe
 func readOf(oid string, shard txn.ShardID, value *pb.Value, at uint64) readValue {
 	return readValue{
 		entry: txn.ReadEntry{
-			OID: oid, Version: txn.Timestamp(value.GetVersion()), At: txn.OpNumber(at), Shard: shard, Print: value.GetPrint(), Printed: value.Print != nil,
+			OID: oid, Version: txn.Timestamp(value.GetVersion()), At: txn.OpNumber(at), Shard: shard,
+			Print: value.GetPrint(), Printed: value.Print != nil,
 		},
 		present: value.GetPresent(), value: value.GetValue(), expires: txn.Timestamp(value.GetExpires()),
 	}

@@ -38,37 +38,43 @@ type prepareCall struct {
 
 // parsePrepare parses this shard's part of a multi-shard commit.
 func (c *call) parsePrepare(request *pb.PrepareTxnRequest, shardAssigned bool) (*prepareCall, error) {
-	p := &prepareCall{contender: contender{call: c, claim: request.GetClaim()}, prefetched: request.GetPrefetched(), hints: prepareInfo{
-		bytes: request.GetWholeBytes(), timeout: time.Duration(request.GetPatienceMillis()) * time.Millisecond,
-	}}
-	p.deletes = request.GetDeletes()
+	p := &prepareCall{contender: contender{call: c, claim: request.GetClaim()}}
+	p.prefetched, p.deletes = request.GetPrefetched(), request.GetDeletes()
+	p.hints.bytes = request.GetWholeBytes()
+	p.hints.timeout = time.Duration(request.GetPatienceMillis()) * time.Millisecond
 	return p, p.parse(request.GetTransaction(), prepareOperation, shardAssigned)
 }
 
 // parseOnePhase parses a single-shard commit.
 func (c *call) parseOnePhase(request *pb.CommitOnePhaseRequest, shardAssigned bool) (*prepareCall, error) {
-	p := &prepareCall{contender: contender{call: c, claim: request.GetClaim()}, prefetched: request.GetPrefetched(), onePhase: true}
+	p := &prepareCall{contender: contender{call: c, claim: request.GetClaim()}, onePhase: true}
+	p.prefetched = request.GetPrefetched()
 	return p, p.parse(request.GetTransaction(), onePhaseOperation, shardAssigned)
 }
 
 // parse checks the transaction, estimates its memory and encodes its log operation.
-func (p *prepareCall) parse(message *pb.Transaction, operation func(uint64, *pb.Transaction) *pb.ShardOperation, shardAssigned bool) error {
+func (p *prepareCall) parse(
+	message *pb.Transaction, operation func(uint64, *pb.Transaction) *pb.ShardOperation, shardAssigned bool,
+) error {
 	t, err := wire.ParseTransaction(message)
 	p.format = p.server.format.Load()
 	switch {
 	case err != nil:
 		return err
 	case !slices.Contains(t.Participants, p.server.options.Shard):
-		return fmt.Errorf("%w: shard %d is not a participant of transaction %v", wire.ErrMalformed, p.server.options.Shard, t.Attempt)
+		return fmt.Errorf("%w: shard %d is not a participant of transaction %v",
+			wire.ErrMalformed, p.server.options.Shard, t.Attempt)
 	case p.onePhase && !t.OnePhase():
 		return fmt.Errorf("%w: transaction %v has %d participants and cannot commit in one phase",
 			wire.ErrMalformed, t.Attempt, len(t.Participants))
 	case shardAssigned && p.format < formatPrimaryValidates:
-		return fmt.Errorf("%w: the log format of shard %d has no shard-assigned timestamps; run `viewline upgrade`", wire.ErrMalformed, p.server.options.Shard)
+		return fmt.Errorf("%w: the log format of shard %d has no shard-assigned timestamps; run `viewline upgrade`",
+			wire.ErrMalformed, p.server.options.Shard)
 	case shardAssigned:
 		p.placeholder, p.writes, t.Writes = t.TS, t.Writes, txn.WritesAt(t.Writes, t.TS)
 	case txn.HasUntil(t.Writes):
-		return fmt.Errorf("%w: transaction %v has a timestamp, so its writes need a TTL instead of an expiry time", wire.ErrMalformed, t.Attempt)
+		return fmt.Errorf("%w: transaction %v has a timestamp, so its writes need a TTL instead of an expiry time",
+			wire.ErrMalformed, t.Attempt)
 	}
 	for i := range t.Reads {
 		p.bytes += entryBytes + len(t.Reads[i].OID)
@@ -133,7 +139,10 @@ func (p *prepareCall) setTimestamp(ts txn.Timestamp) {
 
 // rejectWithoutTimestamp tells the clerk to retry with a timestamp of its own.
 func (p *prepareCall) rejectWithoutTimestamp() {
-	verdict := txn.Verdict{Status: txn.StatusRefused, Reason: txn.NeedsNewerTimestamp, Attempt: p.txn.Attempt, Shard: p.server.options.Shard}
+	verdict := txn.Verdict{
+		Status: txn.StatusRefused, Reason: txn.NeedsNewerTimestamp,
+		Attempt: p.txn.Attempt, Shard: p.server.options.Shard,
+	}
 	p.server.counters.rejected(verdict)
 	p.reply(&pb.Response{Reserved: p.renew(), Body: &pb.Response_Verdict{Verdict: wire.Verdict(verdict)}})
 }

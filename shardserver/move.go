@@ -25,8 +25,8 @@ const (
 	importReserveRatio = 8
 )
 
-// moveCall is one step of a move; package history describes the protocol. All its progress is in the replicated state, so
-// any primary can serve the next step, and a repeated or late one does no harm.
+// moveCall is one step of a move; package history describes the protocol. All its progress is in the replicated state,
+// so any primary can serve the next step, and a repeated or late one does no harm.
 type moveCall struct {
 	*call
 	request *pb.MoveRequest
@@ -129,7 +129,8 @@ func (m *moveCall) replyMove(response *pb.MoveResponse) { m.reply(moveResponse(r
 
 func (m *moveCall) failMismatch() {
 	move := m.server.state.Move()
-	m.failf(pb.Code_CODE_STALE, "shard %d cannot take this step of move %d: its slots differ from the map's, or it is in phase %d of move %d",
+	m.failf(pb.Code_CODE_STALE,
+		"shard %d cannot take this step of move %d: its slots differ from the map's, or it is in phase %d of move %d",
 		m.server.options.Shard, m.number, move.Phase, move.Number)
 }
 
@@ -178,7 +179,8 @@ func (m *moveCall) importPage(exported *pb.MoveResponse, page history.Import, en
 		return
 	}
 	if bytes := s.state.DataBytes() + int64(len(encoded)); limit > 0 && bytes > limit && len(page.Objects) > 0 {
-		m.failf(pb.Code_CODE_LIMIT, "shard %d is full: a move may fill it to %d bytes, seven eighths of its memory setting; raise that, or move fewer slots",
+		m.failf(pb.Code_CODE_LIMIT, "shard %d is full: a move may fill it to %d bytes, "+
+			"seven eighths of its memory setting; raise that, or move fewer slots",
 			s.options.Shard, limit)
 		return
 	}

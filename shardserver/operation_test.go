@@ -58,7 +58,7 @@ func someOperations() map[string]struct {
 		"abort":     {abortOperation(wire.Attempt(t.Attempt)), history.AbortTxn{Attempt: t.Attempt}},
 		"fence":     {fenceOperation(fence), history.Fence{Attempt: t.Attempt, EveryLater: true}},
 		"end":       {endOperation(&pb.EndTxnRequest{Ids: []*pb.TxnID{wire.ID(t.ID)}}), history.EndTxn{IDs: []txn.TxnID{t.ID}}},
-		"lead":      {beginTermOperation(term), term},
+		"term":      {beginTermOperation(term), term},
 		"upgrade":   {beginTermOperation(newest), newest},
 		"advance":   {advanceOperation(advance), advance},
 		"decided": {

@@ -13,8 +13,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// This file drives the wait queues of package waitqueue: it decides which requests reserve keys, with which priority and
-// timeout, and what a blocked request does. docs/internals/HOT-KEYS.md has the protocol.
+// This file drives the wait queues of package waitqueue: it decides which requests reserve keys, with which priority
+// and timeout, and what a blocked request does. docs/internals/HOT-KEYS.md has the protocol.
 
 const (
 	// A reservation expires reservationTimeoutMin after the last request of its transaction, plus what the clerk asks
@@ -84,14 +84,15 @@ func (s *Server) EndSession(stream uint64) {
 	})
 }
 
-// isPlausible reports whether a priority is within priorityWindow of the present. The timestamps of an idle shard are old,
-// so the upper limit also uses the clock.
+// isPlausible reports whether a priority is within priorityWindow of the present. The timestamps of an idle shard are
+// old, so the upper limit also uses the clock.
 func (s *Server) isPlausible(priority txn.Timestamp) bool {
 	window, observed := uint64(priorityWindow.Milliseconds()), s.primary.MaxObserved()
 	if priority == 0 || priority < observed.Before(window) {
 		return false
 	}
-	return priority.Before(window) <= observed || priority.Before(window).Millis() <= uint64(max(s.loop.Now().UnixMilli(), 0))
+	return priority.Before(window) <= observed ||
+		priority.Before(window).Millis() <= uint64(max(s.loop.Now().UnixMilli(), 0))
 }
 
 // contender is the part of a request that concerns the wait queues.
@@ -113,7 +114,7 @@ func (c *contender) identify() (hasPriority bool) {
 	}
 	own := c.reservation()
 	if c.priority == renewal.Priority || c.server.isPlausible(c.priority) {
-		if own != nil && own.Priority() != c.owner.Priority { // renewing it with its old priority could cause a deadlock
+		if own != nil && own.Priority() != c.owner.Priority { // its old priority could cause a deadlock
 			c.server.queues.Release(own)
 		}
 		return true
@@ -385,8 +386,8 @@ func (p *prepareCall) enqueue() {
 	}
 }
 
-// claimFor derives a claim for a transaction whose client sends none. A retry gets the same one if the smallest key that
-// it reads is the same.
+// claimFor derives a claim for a transaction whose client sends none. A retry gets the same one if the smallest key
+// that it reads is the same.
 func claimFor(t *txn.Transaction) uint64 {
 	if len(t.Reads) == 0 { // it cannot be rejected for a stale read
 		return 0
@@ -434,7 +435,8 @@ func (p *prepareCall) reserveForRetry(reason txn.Reason, response *pb.Response) 
 	case !reason.Retimeable() && p.onePhase:
 		q.Release(p.reservation())
 	}
-	if response.Reserved = p.renew(); response.GetReserved() && conflict && p.onePhase && !q.RetryBlocker(p.reservation()).Found() {
+	response.Reserved = p.renew()
+	if response.GetReserved() && conflict && p.onePhase && !q.RetryBlocker(p.reservation()).Found() {
 		response.Newest = p.newest()
 	}
 }
@@ -473,8 +475,10 @@ type reserveCall struct {
 
 func (c *call) parseReserve(request *pb.ReserveRequest) (*reserveCall, error) {
 	r := &reserveCall{contender: contender{call: c, claim: request.GetClaim()}, action: request.GetAction()}
-	if r.claim == 0 || r.action < pb.ReserveAction_RESERVE_ACTION_RENEW || r.action > pb.ReserveAction_RESERVE_ACTION_RELEASE {
-		return nil, fmt.Errorf("%w: a reserve request needs a claim and a known action, but has %d and %d", wire.ErrMalformed, r.claim, r.action)
+	if r.claim == 0 ||
+		r.action < pb.ReserveAction_RESERVE_ACTION_RENEW || r.action > pb.ReserveAction_RESERVE_ACTION_RELEASE {
+		return nil, fmt.Errorf("%w: a reserve request needs a claim and a known action, but has %d and %d",
+			wire.ErrMalformed, r.claim, r.action)
 	}
 	return r, nil
 }

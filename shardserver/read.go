@@ -81,8 +81,8 @@ func (c *call) parseRead(request *pb.ReadRequest) (*readCall, error) {
 }
 
 func (c *call) parseSnapshot(request *pb.SnapshotRequest) (*readCall, error) {
-	r := &readCall{contender: contender{call: c}, kind: asOf, ts: txn.Timestamp(request.GetTimestamp()), anyReplica: request.GetAnywhere()}
-	r.estimated = request.GetEstimated()
+	r := &readCall{contender: contender{call: c}, kind: asOf, ts: txn.Timestamp(request.GetTimestamp())}
+	r.anyReplica, r.estimated = request.GetAnywhere(), request.GetEstimated()
 	if r.ts == 0 {
 		return nil, fmt.Errorf("%w: a snapshot has no timestamp", wire.ErrMalformed)
 	}
@@ -152,10 +152,12 @@ func (r *readCall) checkServable() error {
 // isShareless reports whether the read is a scan of an older client.
 func (r *readCall) isShareless() bool { return r.scan != nil && r.share == 0 && !r.isFeatureProbe() }
 
-// isFeatureProbe reports whether the read is the scan with which clerks test for atomic operations. They ignore its result.
+// isFeatureProbe reports whether the read is the scan with which clerks test for atomic operations. They ignore its
+// result.
 func (r *readCall) isFeatureProbe() bool {
 	scan := r.scan
-	return r.share == 0 && scan.At == 0 && scan.NamesOnly && scan.Limit == 1 && scan.Range.To == txn.Successor(scan.Range.From)
+	return r.share == 0 && scan.At == 0 && scan.NamesOnly && scan.Limit == 1 &&
+		scan.Range.To == txn.Successor(scan.Range.From)
 }
 
 // bindTerm ties the read to the current term. A snapshot read records its timestamp on its keys before it waits for
@@ -337,8 +339,8 @@ func (r *readCall) finish() {
 	r.reply(&pb.Response{Reserved: r.renew(), Body: &pb.Response_Read{Read: read}})
 }
 
-// readsUndecided reports whether a request gets the writes of prepared transactions without waiting for their decisions.
-// That needs validation by fingerprints, which every clerk with priorities supports.
+// readsUndecided reports whether a request gets the writes of prepared transactions without waiting for their
+// decisions. That needs validation by fingerprints, which every clerk with priorities supports.
 func (c *contender) readsUndecided() bool {
 	return c.claim != 0 && c.priority != 0 && c.server.state.Format() >= history.FormatAtomicOps
 }
@@ -470,12 +472,14 @@ func (r *readCall) readAtCurrentTime() {
 
 func (c *call) parseScan(request *pb.ScanRequest) (*readCall, error) {
 	scan := &history.Scan{
-		Range: txn.Range{From: string(request.GetFrom()), To: string(request.GetTo())}, At: txn.Timestamp(request.GetTimestamp()),
-		Reverse: request.GetReverse(), NamesOnly: request.GetNamesOnly(), Limit: int(request.GetLimit()), Bytes: c.server.options.PageBytesMax,
-		ChangedSince: txn.Timestamp(request.GetChangedSince()),
+		Range: txn.Range{From: string(request.GetFrom()), To: string(request.GetTo())},
+		At:    txn.Timestamp(request.GetTimestamp()), ChangedSince: txn.Timestamp(request.GetChangedSince()),
+		Reverse: request.GetReverse(), NamesOnly: request.GetNamesOnly(),
+		Limit: int(request.GetLimit()), Bytes: c.server.options.PageBytesMax,
 	}
 	c.bytes += len(scan.Range.From) + len(scan.Range.To)
-	r := &readCall{contender: contender{call: c}, kind: asOf, ts: scan.At, scan: scan, anyReplica: request.GetAnywhere() && scan.At != 0}
+	r := &readCall{contender: contender{call: c}, kind: asOf, ts: scan.At, scan: scan}
+	r.anyReplica = request.GetAnywhere() && scan.At != 0
 	r.estimated, r.share = request.GetEstimated(), request.GetShare()
 	if scan.At == 0 {
 		r.kind, r.claim = forUpdate, request.GetClaim()

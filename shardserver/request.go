@@ -21,7 +21,9 @@ func (s *Server) Handle(request *pb.Request, deadline time.Time, respond func(*p
 
 // HandleFrom is Handle for a node that knows the sender of the request. The sender's reservations count against the
 // limit of its user, and last at most until EndSession.
-func (s *Server) HandleFrom(caller service.Caller, request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
+func (s *Server) HandleFrom(
+	caller service.Caller, request *pb.Request, deadline time.Time, respond func(*pb.Response),
+) {
 	c := &call{
 		server: s, caller: caller, deadline: deadline, respond: respond, bytes: callBytes,
 		priority: txn.Timestamp(request.GetPriority()), reserveAll: request.GetReserveAll(),
@@ -177,10 +179,12 @@ func (c *call) failNotServing() {
 		message := &pb.Error{View: uint64(status.View), Epoch: status.Epoch}
 		if status.Primary == options.Replica {
 			message.Code = pb.Code_CODE_UNAVAILABLE
-			message.Message = fmt.Sprintf("the primary of view %d of shard %d is not ready to serve yet", status.View, options.Shard)
+			message.Message = fmt.Sprintf("the primary of view %d of shard %d is not ready to serve yet",
+				status.View, options.Shard)
 		} else {
 			message.Code, message.PrimaryAddress = pb.Code_CODE_NOT_PRIMARY, options.AddressOf(status.Primary)
-			message.Message = fmt.Sprintf("replica %d is not the primary of view %d of shard %d", options.Replica, status.View, options.Shard)
+			message.Message = fmt.Sprintf("replica %d is not the primary of view %d of shard %d",
+				options.Replica, status.View, options.Shard)
 		}
 		return errorResponse(message)
 	})

@@ -33,9 +33,10 @@ const (
 //   - prefetch fills a pool for transactions in a wait queue.
 //   - fetch serves the primary's own work: floors, resolved timestamps and horizons.
 //
-// Invariant: a waiter joins the next request, never the one in flight. The response to that one may predate a transaction
-// that finished before the waiter arrived. The two uses that can have a waiter for every client request go through a batcher, so
-// that they need one goroutine per batch. The others call the Router directly, which gives the same guarantee.
+// Invariant: a waiter joins the next request, never the one in flight. The response to that one may predate a
+// transaction that finished before the waiter arrived. The two uses that can have a waiter for every client request go
+// through a batcher, so that they need one goroutine per batch. The others call the Router directly, which gives the
+// same guarantee.
 type timestamps struct {
 	server  *Server
 	bounds  batcher[boundWaiter]
@@ -70,8 +71,8 @@ type batchRouter interface {
 	Timestamps(ctx context.Context, count int) (txn.Timestamp, error)
 }
 
-// commonRouter is a Router that can fetch the timestamp that all participants of a transaction share. CommonTimestamp returns
-// 0 if the coordinator declines to issue one.
+// commonRouter is a Router that can fetch the timestamp that all participants of a transaction share. CommonTimestamp
+// returns 0 if the coordinator declines to issue one.
 type commonRouter interface {
 	CommonTimestamp(ctx context.Context, id txn.TxnID, placeholder txn.Timestamp) (txn.Timestamp, error)
 }
@@ -132,8 +133,8 @@ func (t *timestamps) isIssued(ts txn.Timestamp) bool {
 	return ts <= t.server.options.Router.Bound() // rule: Issued (true)
 }
 
-// awaitIssued refreshes the coordinator's bound, and calls resume if that covers ts. Otherwise it fails the request. So an
-// invented timestamp cannot block writes, and a valid one costs at most one round trip.
+// awaitIssued refreshes the coordinator's bound, and calls resume if that covers ts. Otherwise it fails the request. So
+// an invented timestamp cannot block writes, and a valid one costs at most one round trip.
 func (t *timestamps) awaitIssued(c *call, ts txn.Timestamp, resume func()) {
 	w := waiter{call: c, reason: waitBound, resume: resume}
 	if c.endsTxn {
@@ -162,10 +163,12 @@ func (t *timestamps) refreshBound(batch []boundWaiter) {
 				case w.ts <= bound:
 					w.resume()
 				case err != nil:
-					w.failf(pb.Code_CODE_UNAVAILABLE, "cannot verify that the coordinator issued the timestamp: %v", err)
+					w.failf(pb.Code_CODE_UNAVAILABLE,
+						"cannot verify that the coordinator issued the timestamp: %v", err)
 				default:
 					s.counters.futureTimestamps++
-					w.failf(pb.Code_CODE_FUTURE_TIMESTAMP, "timestamp %d has not been issued; the known upper bound is %d", w.ts, bound)
+					w.failf(pb.Code_CODE_FUTURE_TIMESTAMP,
+						"timestamp %d has not been issued; the known upper bound is %d", w.ts, bound)
 				}
 			}
 			t.bounds.done()
@@ -225,8 +228,8 @@ func setTimestamps(ctx context.Context, router Router, batch []commitWaiter) err
 	return nil
 }
 
-// assignCommon fetches the timestamp of a multi-shard commit. The request names the transaction, so it cannot be batched. If the
-// coordinator issues none, the shard rejects the commit, and the clerk fetches a timestamp itself.
+// assignCommon fetches the timestamp of a multi-shard commit. The request names the transaction, so it cannot be
+// batched. If the coordinator issues none, the shard rejects the commit, and the clerk fetches a timestamp itself.
 func (t *timestamps) assignCommon(w commitWaiter) {
 	s, p := t.server, w.commit
 	router, ok := s.options.Router.(commonRouter)
@@ -267,7 +270,8 @@ func (t *timestamps) awaitCurrent(c *call, resume func(txn.Timestamp)) {
 	})
 }
 
-// prefetch adds one timestamp to the pool, so that a queued transaction does not hold a hot key during a coordinator round trip.
+// prefetch adds one timestamp to the pool, so that a queued transaction does not hold a hot key during a coordinator
+// round trip.
 func (t *timestamps) prefetch() {
 	if t.prefetches >= prefetchesMax {
 		return
@@ -284,8 +288,8 @@ func (t *timestamps) prefetch() {
 	})
 }
 
-// takePrefetched removes and returns the smallest pooled timestamp that exceeds above and was not requested before since, or
-// returns 0. It also discards timestamps older than poolAgeMax.
+// takePrefetched removes and returns the smallest pooled timestamp that exceeds above and was not requested before
+// since, or returns 0. It also discards timestamps older than poolAgeMax.
 func (t *timestamps) takePrefetched(above txn.Timestamp, since time.Time) (ts txn.Timestamp) {
 	oldest := t.server.loop.Now().Add(-poolAgeMax)
 	t.pool = slices.DeleteFunc(t.pool, func(next pooledTimestamp) bool {

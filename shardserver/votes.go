@@ -121,7 +121,8 @@ func (p *prepareCall) replyVote(verdict txn.Verdict) {
 // clerk would retry the transaction, and a terminator could commit this attempt too.
 func (p *prepareCall) failWithoutVote() {
 	// rule: NoVoteIsUnknown
-	p.failf(pb.Code_CODE_OUTCOME_UNKNOWN, "the transaction has read the writes of another one, which is still undecided")
+	p.failf(pb.Code_CODE_OUTCOME_UNKNOWN,
+		"the transaction has read the writes of another one, which is still undecided")
 }
 
 // failWhere fails the waiting requests that match, in timestamp order.
@@ -155,7 +156,8 @@ func (v *deferredVotes) scheduleCheck() {
 	v.server.setTimer(&v.timer, v.server.loop.Now().Add(chainCheckInterval))
 }
 
-// check fails the requests that have timed out, and resolves the chains whose head has not changed since the last check.
+// check fails the requests that have timed out, and resolves the chains whose head has not changed since the last
+// check.
 func (v *deferredVotes) check() {
 	s, now := v.server, v.server.loop.Now()
 	if s.servingTerm() == nil {

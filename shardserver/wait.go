@@ -35,8 +35,8 @@ func (r waitReason) String() string {
 	}[r]
 }
 
-// waiter is a suspended request. The component that observes the awaited event keeps the waiter in its own index, enforces
-// the budget, and calls wake. A wait for the coordinator needs no timer, because Options.CallTimeout ends it.
+// waiter is a suspended request. The component that observes the awaited event keeps the waiter in its own index,
+// enforces the budget, and calls wake. A wait for the coordinator needs no timer, because Options.CallTimeout ends it.
 type waiter struct {
 	*call
 	reason waitReason
@@ -75,20 +75,20 @@ func (s *Server) tooManyWaitsError(reason waitReason) error {
 	return errorf(pb.Code_CODE_OVERLOADED, "%d requests wait for %v", s.options.WaitsMax, reason)
 }
 
-// awaitDecisions suspends a request until the blockers are decided, and then calls resume. After the timeout it calls timedOut
-// instead.
+// awaitDecisions suspends a request until the blockers are decided, and then calls resume. After the timeout it calls
+// timedOut instead.
 func (c *call) awaitDecisions(blockers []txn.Attempt, timeout time.Duration, resume, timedOut func()) {
 	c.awaitBlockers(c.server.primary.Wait, blockers, timeout, resume, timedOut)
 }
 
-// awaitNewest is awaitDecisions for a request that reads the proposed state, and so can resume as soon as the commits of its
-// blockers are proposed. It also resumes after the timeout.
+// awaitNewest is awaitDecisions for a request that reads the proposed state, and so can resume as soon as the commits
+// of its blockers are proposed. It also resumes after the timeout.
 func (c *call) awaitNewest(blockers []txn.Attempt, timeout time.Duration, resume func()) {
 	c.awaitBlockers(c.server.primary.WaitForNewest, blockers, timeout, resume, resume)
 }
 
-// awaitBlockers registers a waiter with history.Primary, which indexes waiters by blocker and enforces their budget. After
-// Options.TerminateEarlyAfter, the waiter asks for the early termination of its blockers.
+// awaitBlockers registers a waiter with history.Primary, which indexes waiters by blocker and enforces their budget.
+// After Options.TerminateEarlyAfter, the waiter asks for the early termination of its blockers.
 func (c *call) awaitBlockers(
 	register func(uint64, []txn.Attempt) bool, blockers []txn.Attempt, timeout time.Duration, resume, timedOut func(),
 ) {
@@ -114,7 +114,8 @@ func (c *call) awaitBlockers(
 		w.resume = timedOut
 		w.wake()
 	}
-	if early := s.loop.Now().Add(s.options.TerminateEarlyAfter); s.options.TerminateEarlyAfter > 0 && early.Before(w.until) {
+	early := s.loop.Now().Add(s.options.TerminateEarlyAfter)
+	if s.options.TerminateEarlyAfter > 0 && early.Before(w.until) {
 		w.cancelAt(early)
 	} else {
 		w.cancelAt(w.until)
@@ -122,8 +123,8 @@ func (c *call) awaitBlockers(
 	s.resumeUnblocked()
 }
 
-// resumeUnblocked resumes the requests whose blockers are decided. Every step that can decide a transaction must call it. The end of a
-// term releases all requests; each then detects that its term is over.
+// resumeUnblocked resumes the requests whose blockers are decided. Every step that can decide a transaction must call
+// it. The end of a term releases all requests; each then detects that its term is over.
 func (s *Server) resumeUnblocked() {
 	s.votes.send()
 	for _, id := range s.primary.TakeReleased() {

@@ -99,8 +99,8 @@ func (w *watchCall) start() {
 	w.poll(false)
 }
 
-// longPollTimeout returns how long a watch request may wait. Its client resumes from the last response after a reconnect
-// or a failover, so that must be well within the history, which the memory limit can shorten.
+// longPollTimeout returns how long a watch request may wait. Its client resumes from the last response after a
+// reconnect or a failover, so that must be well within the history, which the memory limit can shorten.
 func (s *Server) longPollTimeout() time.Duration {
 	return min(watchTimeout, max(s.retention(s.state.VersionHorizon(), s.options.VersionHorizonLag), historyMin)/pollsPerHistory)
 }
