@@ -101,7 +101,7 @@ func (s *session) abortOpen() {
 
 func (s *session) why(context.Context, *statement) error {
 	if s.lastFailure == nil {
-		return s.print("no conflict or refusal so far")
+		return s.print("no conflict or rejection so far")
 	}
 	aborted, is := errors.AsType[*clerk.AbortedError](s.lastFailure)
 	if !is {
