@@ -38,7 +38,7 @@ type OpenOptions struct {
 
 // Store is a persistent single-node store inside this process. It is safe for concurrent use.
 type Store struct {
-	node   *server.Standalone
+	node   *server.Store
 	clerk  *clerk.Clerk
 	logger *slog.Logger
 	close  func() error
@@ -55,7 +55,7 @@ type Store struct {
 // unchanged, including one created by `viewline init`. The error is an ErrInUse if the store is open elsewhere. Open also fails
 // if the store was created with `viewline start --for-restore` and the restore has not finished.
 func Open(ctx context.Context, directory string, options OpenOptions) (*Store, error) {
-	standalone, err := server.OpenStandalone(ctx, server.StandaloneOptions{
+	node, err := server.OpenStore(ctx, server.StoreOptions{
 		Directory: directory, Listen: options.Listen, Embedded: true,
 		Node: NodeOptions{Logger: options.Logger, Network: options.Network},
 	})
@@ -64,23 +64,23 @@ func Open(ctx context.Context, directory string, options OpenOptions) (*Store, e
 	}
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	ended := make(chan error, 1)
-	go func() { ended <- standalone.Run(running, closeTimeout) }()
+	go func() { ended <- node.Run(running, closeTimeout) }()
 	stopNode := func() error {
 		stop()
 		return <-ended
 	}
-	if standalone.Restoring {
+	if node.Restoring {
 		return nil, errors.Join(fmt.Errorf("cluster: the restore into %s has not finished: run viewline start on it, and then viewline restore", directory), stopNode())
 	}
 	connected, err := clerk.Dial(ctx, clerk.Options{
-		Coordinators: []string{standalone.Address}, Logger: options.Logger, DialOptions: standalone.DialOptions(),
+		Coordinators: []string{node.Address}, Logger: options.Logger, DialOptions: node.DialOptions(),
 	})
 	if err != nil {
 		return nil, errors.Join(err, stopNode())
 	}
 	closeAll := func() error { return errors.Join(connected.Close(), stopNode()) }
 	logger := cmp.Or(options.Logger, slog.New(slog.DiscardHandler))
-	return &Store{node: standalone, clerk: connected, logger: logger, close: sync.OnceValue(closeAll)}, nil
+	return &Store{node: node, clerk: connected, logger: logger, close: sync.OnceValue(closeAll)}, nil
 }
 
 // Clerk returns the store's client, which connects inside the process. All goroutines may share it. Close closes it.

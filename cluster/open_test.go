@@ -298,13 +298,13 @@ func TestNonLoopbackStoreAcceptsNoOtherMembers(t *testing.T) {
 		var insecure *rpc.InsecureListenError
 		require.ErrorAs(s, err, &insecure)
 
-		options := server.StandaloneOptions{Directory: s.directory, Listen: address, Node: cluster.NodeOptions{Network: s.network, Insecure: true}}
-		standalone, err := server.OpenStandalone(s.ctx, options)
+		options := server.StoreOptions{Directory: s.directory, Listen: address, Node: cluster.NodeOptions{Network: s.network, Insecure: true}}
+		node, err := server.OpenStore(s.ctx, options)
 		require.NoError(s, err)
 		refusal := s.grow(address)
 		stopped, stop := context.WithCancel(s.ctx)
 		stop()
-		require.NoError(s, standalone.Run(stopped, time.Second))
+		require.NoError(s, node.Run(stopped, time.Second))
 		require.ErrorContains(s, refusal, "accepts no other members")
 
 		processes, err := config.ProcessesIn(s.directory) // what viewline node DIRECTORY runs
@@ -316,7 +316,7 @@ func TestNonLoopbackStoreAcceptsNoOtherMembers(t *testing.T) {
 			operator.ChangeOptions{Dial: server.DialThrough(s.network, "")})
 		require.NoError(s, errors.Join(err, running.Close()))
 
-		_, err = server.OpenStandalone(s.ctx, options)
+		_, err = server.OpenStore(s.ctx, options)
 		require.ErrorIs(s, err, server.ErrJoined)
 	})
 }

@@ -180,7 +180,7 @@ func testRestoreIntoAStandaloneStore(t *testing.T) {
 	}
 	require.NoError(t, stop())
 
-	_, err = server.OpenStandalone(ctx, forRestore(directory, "127.0.0.1:9002"))
+	_, err = server.OpenStore(ctx, forRestore(directory, "127.0.0.1:9002"))
 	require.ErrorIs(t, err, operator.ErrNotForRestore)
 
 	restored, err := cluster.Open(ctx, directory, cluster.OpenOptions{Network: network})
@@ -191,14 +191,14 @@ func testRestoreIntoAStandaloneStore(t *testing.T) {
 	require.NoError(t, restored.Close())
 }
 
-func forRestore(directory, address string) server.StandaloneOptions {
-	return server.StandaloneOptions{Directory: directory, Listen: address, ForRestore: true, Node: server.NodeOptions{Network: network}}
+func forRestore(directory, address string) server.StoreOptions {
+	return server.StoreOptions{Directory: directory, Listen: address, ForRestore: true, Node: server.NodeOptions{Network: network}}
 }
 
 // startForRestore is `start --for-restore` without its process-wide settings. It points later commands at the store.
 func startForRestore(t *testing.T, directory, address string) (stop func() error) {
 	t.Helper()
-	store, err := server.OpenStandalone(t.Context(), forRestore(directory, address))
+	store, err := server.OpenStore(t.Context(), forRestore(directory, address))
 	require.NoError(t, err)
 	running, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)

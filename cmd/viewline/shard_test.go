@@ -139,12 +139,12 @@ func testMovesRefuseAsyncDurability(t *testing.T) {
 	var nodes sync.WaitGroup
 	t.Cleanup(nodes.Wait)
 	for _, address := range addresses {
-		options := server.StandaloneOptions{
+		options := server.StoreOptions{
 			Directory: t.TempDir(), Listen: address, Join: addresses, Expect: 3, Layout: provision.StoreLayout{Shards: 1, Durability: "async"},
 			Node: server.NodeOptions{Network: network},
 		}
 		nodes.Go(func() {
-			if store, err := server.OpenStandalone(t.Context(), options); assert.NoError(t, err) {
+			if store, err := server.OpenStore(t.Context(), options); assert.NoError(t, err) {
 				store.Run(t.Context(), time.Second)
 			}
 		})

@@ -37,7 +37,7 @@ func checkAdminAddress(address string, anyHost bool) error {
 
 // openWaitingAdmin opens the admin port of a node that may have to wait for others before it can start. It is alive but
 // not ready. With TLS it may have no certificate yet, and then presents an untrusted one.
-func (s *Standalone) openWaitingAdmin() (err error) {
+func (s *Store) openWaitingAdmin() (err error) {
 	o := s.options
 	if o.Admin == "" {
 		return nil
@@ -75,7 +75,7 @@ func (s *Standalone) openWaitingAdmin() (err error) {
 	return nil
 }
 
-func (s *Standalone) closeWaitingAdmin() {
+func (s *Store) closeWaitingAdmin() {
 	if s.waitingAdmin != nil {
 		_ = s.waitingAdmin.Close() // if the address stays in use, openAdmin says so
 	}
@@ -99,8 +99,8 @@ func (n *RunningNode) openAdmin() (err error) {
 	if n.options.Network != nil {
 		options.ListenFunc = n.options.Network.Listen
 	}
-	if n.standalone != nil {
-		n.standalone.closeWaitingAdmin()
+	if n.store != nil {
+		n.store.closeWaitingAdmin()
 	}
 	n.admin, err = metrics.Open(options)
 	if err != nil {

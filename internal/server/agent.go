@@ -39,7 +39,7 @@ const (
 // agent sends the heartbeats of a node. It is the reconcile.Host with which their responses are carried out.
 type agent struct {
 	node       *RunningNode
-	store      *Standalone
+	store      *Store
 	id         roster.NodeID
 	reconciler *reconcile.Reconciler
 	// mode is the planner's mode in the last response, or 0. registered is closed at the first response.
@@ -62,7 +62,7 @@ type agent struct {
 
 // startAgent starts the agent of a node whose recorded replicas are open, unless their directories are lost.
 func (n *RunningNode) startAgent(record *provision.Record) *agent {
-	a := &agent{node: n, store: n.standalone, id: record.ID(), registered: make(chan struct{}), locations: locations{}}
+	a := &agent{node: n, store: n.store, id: record.ID(), registered: make(chan struct{}), locations: locations{}}
 	a.record.Store(record)
 	a.reconciler = reconcile.New(a, env.Machine(), n.options.Logger, wire.Each(record.Replicas, func(r provision.RecordedReplica) plan.Replica {
 		return plan.Replica{Group: r.Group, Replica: r.Replica, Incarnation: r.Incarnation, Present: n.localOf(r.Group) != nil}
@@ -204,7 +204,7 @@ func (a *agent) apply(response *pb.HeartbeatResponse) {
 // joining returns why a node whose replicas the coordinator assigns is not ready yet, or "". Otherwise an empty node would
 // be ready at once, and a rolling restart would stop the next one while groups lack a member.
 func (n *RunningNode) joining() string {
-	if n.standalone == nil || !n.standalone.isManaged() {
+	if n.store == nil || !n.store.isManaged() {
 		return ""
 	}
 	if a := n.agent.Load(); a != nil && a.unready.Load() != nil {

@@ -22,19 +22,19 @@ const copyFile = "COPY"
 // ownProbeInterval is the time between the probes of a node that has not reached itself at its address yet.
 const ownProbeInterval = 5 * time.Second
 
-func (s *Standalone) copyError(evidence string) error {
+func (s *Store) copyError(evidence string) error {
 	return refusalError(fmt.Sprintf("%s is a copy of another node's directory: %s; to join as a new node, start with "+
 		"an empty directory", s.options.Directory, evidence))
 }
 
 // markAsCopy keeps the directory from ever starting again, and returns the error with which the node stops.
-func (s *Standalone) markAsCopy(evidence string) error {
+func (s *Store) markAsCopy(evidence string) error {
 	err := datadir.WriteFile(filepath.Join(s.options.Directory, copyFile), []byte(evidence+"\n"))
 	return errors.Join(s.copyError(evidence), err)
 }
 
 // refuseCopy returns an error if the directory was or is seen beside its original. No replica is open yet.
-func (s *Standalone) refuseCopy(ctx context.Context, record *provision.Record) error {
+func (s *Store) refuseCopy(ctx context.Context, record *provision.Record) error {
 	if datadir.Exists(s.options.Directory, copyFile) {
 		return s.copyError("it has run beside the original, as its file " + copyFile + " says")
 	}
@@ -49,7 +49,7 @@ func (s *Standalone) refuseCopy(ctx context.Context, record *provision.Record) e
 }
 
 // processAt returns the process that responds at an address as the node of a record, or 0. address may be "".
-func (s *Standalone) processAt(ctx context.Context, record *provision.Record, address string) uint64 {
+func (s *Store) processAt(ctx context.Context, record *provision.Record, address string) uint64 {
 	if address == "" {
 		return 0
 	}

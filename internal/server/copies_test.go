@@ -22,7 +22,7 @@ func (f *fleet) copyDirectory(from, to int) {
 }
 
 // requireEndsAsCopy starts a node, and fails unless it refuses to start, or stops within half a minute, as a copy.
-func (f *fleet) requireEndsAsCopy(i int, options StandaloneOptions) {
+func (f *fleet) requireEndsAsCopy(i int, options StoreOptions) {
 	f.Helper()
 	err := f.launch(i, options)()
 	if err == nil {

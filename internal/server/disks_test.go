@@ -35,7 +35,7 @@ func TestReplicasSurviveFullDisks(t *testing.T) {
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		var disks [4]fakeDisk
 		for i := 1; i <= 3; i++ {
-			f.launchFounder(i, func(o *StandaloneOptions) { o.Node.diskSpace = &disks[i] })
+			f.launchFounder(i, func(o *StoreOptions) { o.Node.diskSpace = &disks[i] })
 		}
 		time.Sleep(10 * time.Second)
 		f.put(1, 2, 3)

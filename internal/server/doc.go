@@ -2,7 +2,7 @@
 //
 // [StartReplicas] (node.go) is the place to start reading. For each replica it locks the data directory, opens the backend's
 // storage, creates the coordinator or shard server, opens the replica with that server's state machine (replica.go), and adds both
-// to the gRPC server. [RunReplicas] adds graceful shutdown and recovery from a full disk. [OpenStandalone] runs the single-node
+// to the gRPC server. [RunReplicas] adds graceful shutdown and recovery from a full disk. [OpenStore] runs the single-node
 // store of `viewline start`, or joins a cluster (join.go), whose coordinator then assigns the replicas (agent.go). The subpackages, from the bottom up:
 //
 //	datadir    identity, format and lock of a data directory

@@ -114,8 +114,8 @@ func (n *RunningNode) stopTasks() {
 
 // clusterID returns the id of the node's cluster.
 func (n *RunningNode) clusterID() ([16]byte, error) {
-	if n.standalone != nil { // it may have no replica
-		return (&config.NodeConfig{Cluster: n.standalone.Cluster}).ClusterID()
+	if n.store != nil { // it may have no replica
+		return (&config.NodeConfig{Cluster: n.store.Cluster}).ClusterID()
 	}
 	return n.replicas[0].config.ClusterID()
 }

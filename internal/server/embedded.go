@@ -50,8 +50,8 @@ type acceptResult struct {
 }
 
 // newEmbeddedNetwork installs the network in the options.
-func newEmbeddedNetwork(o *StandaloneOptions) *embeddedNetwork {
-	record, _ := provision.ReadRecord(o.Directory) // Standalone.open reports an error
+func newEmbeddedNetwork(o *StoreOptions) *embeddedNetwork {
+	record, _ := provision.ReadRecord(o.Directory) // Store.open reports an error
 	e := &embeddedNetwork{
 		outer: o.Node.Network, deferred: o.Listen == "" && record == nil, // other nodes must reach a managed one
 		pipe: bufconn.Listen(pipeBytes), accepted: make(chan acceptResult), closed: make(chan struct{}),
@@ -166,11 +166,11 @@ func (e *embeddedNetwork) Close() (err error) {
 }
 
 // DialOptions returns the options with which a client connects to an embedded store inside the process.
-func (s *Standalone) DialOptions() []grpc.DialOption { return DialThrough(s.embedded, "") }
+func (s *Store) DialOptions() []grpc.DialOption { return DialThrough(s.embedded, "") }
 
 // Listen returns the address at which other processes reach an embedded store. If the store has none, it opens a free
 // loopback port and moves the store to it. Calls must not overlap with each other, or with the end of Run.
-func (s *Standalone) Listen(ctx context.Context) (address string, err error) {
+func (s *Store) Listen(ctx context.Context) (address string, err error) {
 	if !s.embedded.deferred {
 		return s.Address, nil
 	}

@@ -30,7 +30,7 @@ const (
 )
 
 // probeWithToken is a probe over the protocol of package enroll.
-func (s *Standalone) probeWithToken(ctx context.Context, address string, request *pb.ProbeRequest) (*pb.ProbeResponse, error) {
+func (s *Store) probeWithToken(ctx context.Context, address string, request *pb.ProbeRequest) (*pb.ProbeResponse, error) {
 	message, err := proto.Marshal(request)
 	if err != nil {
 		return nil, err
@@ -61,7 +61,7 @@ func (s *Standalone) probeWithToken(ctx context.Context, address string, request
 }
 
 // saveJoinCA writes the CA from a round of probes, which must be that of the cluster own.
-func (s *Standalone) saveJoinCA(own string, results []probeResult) error {
+func (s *Store) saveJoinCA(own string, results []probeResult) error {
 	if err := checkCluster(own, results, true); err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func (s *Standalone) saveJoinCA(own string, results []probeResult) error {
 }
 
 // founderOptions returns the options for serveAsFounder.
-func (s *Standalone) founderOptions() ([]grpc.ServerOption, error) {
+func (s *Store) founderOptions() ([]grpc.ServerOption, error) {
 	options := []grpc.ServerOption{
 		grpc.ConnectionTimeout(probeTimeout), grpc.MaxConcurrentStreams(founderStreamsMax), grpc.MaxRecvMsgSize(founderRequestBytesMax),
 		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionAge: enroll.Timeout, MaxConnectionAgeGrace: probeTimeout}),
@@ -123,7 +123,7 @@ func (n *RunningNode) enrollFunc() func(*tls.Conn) {
 
 // lookupToken asks the coordinator every time, so that a revocation takes effect at once.
 func (n *RunningNode) lookupToken(ctx context.Context, id uint64) (enroll.Entry, enroll.Verdict) {
-	if n.standalone.tls.ca.Load() == nil {
+	if n.store.tls.ca.Load() == nil {
 		return enroll.Entry{}, enroll.Unavailable
 	}
 	response, err := n.callTokens(ctx, joinKeyRequest(id))
@@ -164,7 +164,7 @@ func (n *RunningNode) respondToJoiner(from net.Addr, id uint64, message []byte) 
 	}
 	if joiner := request.GetJoiner(); joiner != "" {
 		if n.rpc.AuditJoin(from, id, joiner, response.GetRefusal()); response.GetRefusal() == "" {
-			if response.CaCertificate, response.CaKey, err = n.standalone.tls.ca.Load().PEM(); err != nil {
+			if response.CaCertificate, response.CaKey, err = n.store.tls.ca.Load().PEM(); err != nil {
 				return nil, err
 			}
 		}
@@ -174,7 +174,7 @@ func (n *RunningNode) respondToJoiner(from net.Addr, id uint64, message []byte) 
 
 // startTokenTasks starts the renewal of the certificate and, on the founder, the logging of the founding token. The channel is
 // closed once that is done and the node is registered.
-func (s *Standalone) startTokenTasks(a *agent) (ready <-chan struct{}) {
+func (s *Store) startTokenTasks(a *agent) (ready <-chan struct{}) {
 	if s.tls.tokens {
 		s.node.agentTasks.start(s.keepCertified)
 	}

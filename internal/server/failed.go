@@ -23,7 +23,7 @@ import (
 // tolerates reports whether the node starts although a replica cannot be opened. That needs a planner, which replaces
 // the replica, and an error of its disk or files. A wrong setting or release must not cause a replacement.
 func (n *RunningNode) tolerates(err error) bool {
-	s := n.standalone
+	s := n.store
 	if s == nil || s.record == nil || !s.record.Formed || n.options.RefuseDamage && !isDiskFull(err) {
 		return false
 	}

@@ -36,13 +36,13 @@ type fleet struct {
 	nodes   map[int]*fleetNode
 	history time.Duration // how long shards keep versions and records; 0: the defaults
 	// secure, if set, adds TLS to the options of a node. identity is that of the clients.
-	secure   func(i int, options *StandaloneOptions)
+	secure   func(i int, options *StoreOptions)
 	identity string
 	logger   *slog.Logger
 }
 
 type fleetNode struct {
-	*Standalone
+	*Store
 	cancel context.CancelFunc
 	ended  chan error
 }
@@ -74,8 +74,8 @@ func (f *fleet) addresses(nodes ...int) (addresses []string) {
 	return addresses
 }
 
-func (f *fleet) options(i int, join ...int) StandaloneOptions {
-	options := StandaloneOptions{
+func (f *fleet) options(i int, join ...int) StoreOptions {
+	options := StoreOptions{
 		Directory: f.directory(i), Listen: f.address(i), Join: f.addresses(join...), Layout: f.layout,
 		// Slow heartbeats make virtual time cheap.
 		Node: NodeOptions{Network: f.network, Insecure: true, Logger: f.logger, Tuning: Tuning{
@@ -91,13 +91,13 @@ func (f *fleet) options(i int, join ...int) StandaloneOptions {
 }
 
 // launch opens a node in the background. The function that it returns waits for the result.
-func (f *fleet) launch(i int, options StandaloneOptions) (wait func() error) {
+func (f *fleet) launch(i int, options StoreOptions) (wait func() error) {
 	ctx, cancel := context.WithCancel(f.ctx)
 	n, opened := &fleetNode{cancel: cancel, ended: make(chan error, 1)}, make(chan error, 1)
 	f.nodes[i] = n
 	go func() {
 		var err error
-		n.Standalone, err = OpenStandalone(ctx, options)
+		n.Store, err = OpenStore(ctx, options)
 		if opened <- err; err == nil {
 			err = n.Run(ctx, time.Second)
 		}

@@ -40,12 +40,12 @@ func (refusalError) Unwrap() error   { return ErrCannotJoin }
 const (
 	// joinRetryInterval is the time between two rounds of probes.
 	joinRetryInterval = 250 * time.Millisecond
-	// joinAddressesMax limits StandaloneOptions.Join.
+	// joinAddressesMax limits StoreOptions.Join.
 	joinAddressesMax = 256
 )
 
 // validateJoin checks the options for joining, and sorts the addresses.
-func (o *StandaloneOptions) validateJoin() error {
+func (o *StoreOptions) validateJoin() error {
 	addresses := make([]string, len(o.Join))
 	for i, address := range o.Join {
 		if addresses[i] = strings.TrimSpace(address); config.CheckAddress(addresses[i]) != nil || isWildcard(addresses[i]) {
@@ -70,20 +70,20 @@ func (o *StandaloneOptions) validateJoin() error {
 	return nil
 }
 
-func (o *StandaloneOptions) waiting(reason string) {
+func (o *StoreOptions) waiting(reason string) {
 	if o.Waiting != nil {
 		o.Waiting(reason)
 	}
 }
 
 // zone returns the node's zone, which by default is its host.
-func (s *Standalone) zone() string {
+func (s *Store) zone() string {
 	host, _, _ := net.SplitHostPort(s.Address) // it has been checked
 	return cmp.Or(s.options.Zone, host)
 }
 
 // firstJoin returns the record for a directory that has none: one that is empty, or has a store, or that init has created.
-func (s *Standalone) firstJoin(ctx context.Context) (record *provision.Record, err error) {
+func (s *Store) firstJoin(ctx context.Context) (record *provision.Record, err error) {
 	o := s.options
 	configs, adopted, err := provision.ReplicasToAdopt(o.Directory, s.Address)
 	if err != nil {
@@ -109,7 +109,7 @@ func (s *Standalone) firstJoin(ctx context.Context) (record *provision.Record, e
 }
 
 // findCluster waits until a --join address names its cluster. It returns "" if this node must found one.
-func (s *Standalone) findCluster(ctx context.Context) (cluster string, err error) {
+func (s *Store) findCluster(ctx context.Context) (cluster string, err error) {
 	o, founders := s.options, []string(nil)
 	switch ca := s.tls.ca.Load(); {
 	case ca != nil && len(o.Join) == 0:
@@ -141,7 +141,7 @@ func (s *Standalone) findCluster(ctx context.Context) (cluster string, err error
 }
 
 // awaitCluster probes until decideJoin has a result. own is the cluster to which the directory belongs, or "".
-func (s *Standalone) awaitCluster(ctx context.Context, founders []string, own string) (string, error) {
+func (s *Store) awaitCluster(ctx context.Context, founders []string, own string) (string, error) {
 	for logged := ""; ; sleep(ctx, joinRetryInterval) {
 		results := s.probeOthers(ctx, &pb.ProbeRequest{Joiner: s.Address})
 		cluster, waiting, err := decideJoin(s.Address, founders, results)
@@ -207,7 +207,7 @@ func decideJoin(self string, founders []string, results []probeResult) (cluster,
 }
 
 // explainWait adds the likely cause to a reason from decideJoin.
-func (s *Standalone) explainWait(reason string, results []probeResult) string {
+func (s *Store) explainWait(reason string, results []probeResult) string {
 	o := s.options
 	cannotEnroll := func(r probeResult) bool { return errors.Is(r.err, enroll.ErrRetry) }
 	isEmptyFounder := func(r probeResult) bool {
@@ -258,7 +258,7 @@ func checkCluster(own string, results []probeResult, strict bool) (err error) {
 }
 
 // openManaged starts a node whose replicas the coordinator assigns. record is nil if the directory has none yet.
-func (s *Standalone) openManaged(ctx context.Context, record *provision.Record) (err error) {
+func (s *Store) openManaged(ctx context.Context, record *provision.Record) (err error) {
 	o, first := s.options, record == nil
 	if err := s.loadTLS(record); err != nil {
 		return err
@@ -317,7 +317,7 @@ func (s *Standalone) openManaged(ctx context.Context, record *provision.Record) 
 }
 
 // checkRestart returns an error if a node may not run from a directory that has a record.
-func (s *Standalone) checkRestart(ctx context.Context, record *provision.Record) error {
+func (s *Store) checkRestart(ctx context.Context, record *provision.Record) error {
 	switch err := s.refuseCopy(ctx, record); {
 	case err != nil:
 		return err
@@ -341,7 +341,7 @@ func (n *RunningNode) failure() error {
 
 // recordedConfigs returns the configurations of the recorded replicas, and completes interrupted deletions. A replica whose whole
 // directory is missing is lost; the planner replaces it with one that has a new id.
-func (s *Standalone) recordedConfigs(record *provision.Record) (configs []*config.NodeConfig, err error) {
+func (s *Store) recordedConfigs(record *provision.Record) (configs []*config.NodeConfig, err error) {
 	for _, replica := range record.Replicas {
 		directory := replica.Directory(s.options.Directory)
 		switch {
@@ -366,7 +366,7 @@ func (s *Standalone) recordedConfigs(record *provision.Record) (configs []*confi
 }
 
 // processSettings returns the settings of a managed node. Its files keep the addresses with which the replicas were created.
-func (s *Standalone) processSettings(names []string, configs []*config.NodeConfig) (*config.ProcessSettings, error) {
+func (s *Store) processSettings(names []string, configs []*config.NodeConfig) (*config.ProcessSettings, error) {
 	if len(configs) == 0 {
 		return s.withTLS(&config.ProcessSettings{Address: s.Address, Listen: s.Address, Admin: s.options.Admin}, nil), nil
 	}

@@ -185,7 +185,7 @@ func TestAStoreOfAnEarlierReleaseLeavesLoopbackAndGrows(t *testing.T) {
 		require.NoError(t, os.Rename(filepath.Join(older, "IDENTITY"), filepath.Join(data, "IDENTITY")))
 		require.NoError(t, f.launch(1, options)())
 		require.EqualValues(t, datadir.FormatSettings, f.nodes[1].node.localOf(0).describe().GetFormat())
-		require.ErrorContains(t, f.launch(2, StandaloneOptions{
+		require.ErrorContains(t, f.launch(2, StoreOptions{
 			Directory: f.directory(2), Listen: f.address(2), Join: []string{options.Listen}, Node: options.Node,
 		})(), "it has a loopback address")
 		require.NoError(t, f.stop(1))

@@ -247,7 +247,7 @@ func (r *redirector) track(conn net.Conn, address, target string) net.Conn {
 
 // dialOptions returns the options for the node's requests, apart from TLS.
 func (n *RunningNode) dialOptions() []grpc.DialOption {
-	if n.standalone == nil {
+	if n.store == nil {
 		return DialThrough(n.options.Network, n.process.Address)
 	}
 	return []grpc.DialOption{grpc.WithContextDialer(n.dialMoved)}
@@ -255,7 +255,7 @@ func (n *RunningNode) dialOptions() []grpc.DialOption {
 
 // directDialOptions returns all options for requests to an address that is current, and must not be redirected.
 func (n *RunningNode) directDialOptions() []grpc.DialOption {
-	if n.standalone == nil {
+	if n.store == nil {
 		return n.dial
 	}
 	return append(slices.Clone(n.dial), grpc.WithContextDialer(n.dialDirect))

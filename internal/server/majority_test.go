@@ -216,7 +216,7 @@ func TestAClientWaitsWhileHostNamesLeadToOtherNodesOfItsCluster(t *testing.T) {
 }
 
 // launchFounder launches one of three founders, and returns the reasons for which it waits.
-func (f *fleet) launchFounder(i int, change func(*StandaloneOptions)) (reasons *syncText) {
+func (f *fleet) launchFounder(i int, change func(*StoreOptions)) (reasons *syncText) {
 	options, reasons := f.options(i, 1, 2, 3), &syncText{}
 	options.Expect, options.Waiting = 3, func(reason string) { fmt.Fprintln(reasons, reason) }
 	if change != nil {
@@ -275,7 +275,7 @@ func TestAWaitingNodeIsAliveButNotReady(t *testing.T) {
 			require.NoError(f, err)
 			return fmt.Sprint(response.StatusCode, " ", strings.TrimSpace(string(body)))
 		}
-		f.launchFounder(1, func(o *StandaloneOptions) { o.Admin = admin })
+		f.launchFounder(1, func(o *StoreOptions) { o.Admin = admin })
 		time.Sleep(3 * time.Second)
 		require.Equal(f, "200 ok", get("/healthz"))
 		require.Regexp(f, "^503 .*"+f.address(2)+" does not respond", get("/readyz"))

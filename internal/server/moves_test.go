@@ -153,7 +153,7 @@ const (
 // partedMove is one node that moves all slots of shard 1 to shard 2, in several parts.
 type partedMove struct {
 	*fleet
-	options StandaloneOptions
+	options StoreOptions
 	client  *manage.Client
 	// source and data are the data bytes of shard 1, and of both shards, before the move.
 	source, data int

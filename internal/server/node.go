@@ -90,8 +90,8 @@ type RunningNode struct {
 	tap      *trace.Tap
 	journal  backend.Journal // see localReplica.journal
 	audit    *auditFile      // nil if none is configured
-	// standalone is the store that this node runs, or nil.
-	standalone *Standalone
+	// store is nil for a node whose replicas are placed manually.
+	store *Store
 	// certificates is nil without TLS. dial holds the options for connections to other nodes.
 	certificates *certs.Source
 	dial         []grpc.DialOption
@@ -124,12 +124,12 @@ func StartReplicas(configs []*config.NodeConfig, options NodeOptions) (*RunningN
 	return startReplicas(configs, options, nil)
 }
 
-// startReplicas starts a node. standalone is nil unless the node runs a standalone store.
-func startReplicas(configs []*config.NodeConfig, options NodeOptions, standalone *Standalone) (*RunningNode, error) {
+// startReplicas starts a node. store is nil unless OpenStore starts it.
+func startReplicas(configs []*config.NodeConfig, options NodeOptions, store *Store) (*RunningNode, error) {
 	if options.Logger == nil {
 		options.Logger = slog.New(slog.DiscardHandler)
 	}
-	n := &RunningNode{options: options, standalone: standalone, done: make(chan struct{}), ended: make(chan error, 1), processID: provision.RandomID()}
+	n := &RunningNode{options: options, store: store, done: make(chan struct{}), ended: make(chan error, 1), processID: provision.RandomID()}
 	n.journal.Logger = options.Logger
 	names := make([]string, len(configs))
 	for i, cfg := range configs {
@@ -141,13 +141,13 @@ func startReplicas(configs []*config.NodeConfig, options NodeOptions, standalone
 	}
 	var err error
 	merge := config.MergeProcessSettings
-	if standalone != nil && standalone.record != nil {
-		merge = standalone.processSettings
+	if store != nil && store.record != nil {
+		merge = store.processSettings
 	}
 	if n.process, err = merge(names, configs); err != nil {
 		return nil, err
 	}
-	if len(configs) == 1 && standalone == nil {
+	if len(configs) == 1 && store == nil {
 		n.options.Logger = n.replicas[0].options.Logger
 	}
 	if err := n.start(); err != nil {
@@ -199,7 +199,7 @@ func (n *RunningNode) start() error {
 		r.tasks.start(r.keepSettingsRecorded)
 	}
 	n.shareMemory()
-	if n.standalone != nil || slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return r.config.Memory == config.MemoryAuto }) {
+	if n.store != nil || slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return r.config.Memory == config.MemoryAuto }) {
 		n.agentTasks.start(n.keepMemoryShared)
 	}
 	return n.openAdmin()
@@ -239,7 +239,7 @@ func (n *RunningNode) openRPC() (err error) {
 		Listener: n.options.Listener, Advertise: n.process.Address, Cluster: id, Logger: n.options.Logger, Insecure: n.options.Insecure,
 		Version: n.options.Version, SessionsMax: n.process.SessionsMax,
 		Transport:  transport.Options{Pass: n.options.Pass, Dial: DialThrough(n.options.Network, n.process.Address)},
-		EndRestore: n.endRestoreFunc(), Restored: n.restored(), Forming: n.standalone != nil && n.standalone.Forming,
+		EndRestore: n.endRestoreFunc(), Restored: n.restored(), Forming: n.store != nil && n.store.Forming,
 		Certificates: n.certificates, PreferTLS: config.AllowsPlaintext(n.process.TLS), Enroll: n.enrollFunc(),
 		Managed: func() bool { return n.agent.Load() != nil },
 	}
@@ -262,8 +262,8 @@ func (n *RunningNode) openRPC() (err error) {
 		return fmt.Errorf("cluster: %w", err)
 	}
 	pb.RegisterNodeServiceServer(n.rpc.Registrar(), nodeService{node: n})
-	if n.standalone != nil || slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return r.config.Group == config.CoordinatorGroup }) {
-		if n.maps = (&mapService{}); n.standalone != nil {
+	if n.store != nil || slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return r.config.Group == config.CoordinatorGroup }) {
+		if n.maps = (&mapService{}); n.store != nil {
 			n.maps.redirect = &reconcile.Redirector{Cluster: id, Router: func() *route.Router { return n.router.connected() }}
 		}
 		pb.RegisterMapServiceServer(n.rpc.Registrar(), n.maps)

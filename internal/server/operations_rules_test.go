@@ -278,7 +278,7 @@ func (s *site) requireCopyExits(i int, meanwhile func()) {
 	defer cancel()
 	ended := make(chan error, 1)
 	go func() {
-		node, err := OpenStandalone(ctx, s.nodeOptions(i, s.everyMachine()...))
+		node, err := OpenStore(ctx, s.nodeOptions(i, s.everyMachine()...))
 		if err == nil {
 			err = node.Run(ctx, time.Second)
 		}

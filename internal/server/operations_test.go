@@ -157,7 +157,7 @@ func (s *site) span(low, high time.Duration) time.Duration {
 	return low + time.Duration(s.random.Int64N(int64(high-low))).Truncate(time.Millisecond)
 }
 
-func (s *site) nodeOptions(i int, join ...int) StandaloneOptions {
+func (s *site) nodeOptions(i int, join ...int) StoreOptions {
 	m, options := &s.machine[i], s.options(i, join...)
 	options.Admin, options.Advertise = s.adminAddress(i), m.advertise
 	options.Node.diskSpace, options.Node.Pass = &m.disk, func(_, _, _ uint32) bool { return !m.mute.Load() }

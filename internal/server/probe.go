@@ -32,12 +32,12 @@ type probeResult struct {
 }
 
 // probeOthers probes the --join addresses other than the node's own, in parallel.
-func (s *Standalone) probeOthers(ctx context.Context, request *pb.ProbeRequest) []probeResult {
+func (s *Store) probeOthers(ctx context.Context, request *pb.ProbeRequest) []probeResult {
 	return s.probeAll(ctx, s.options.Join, request)
 }
 
 // probeAll is probeOthers for any addresses.
-func (s *Standalone) probeAll(ctx context.Context, addresses []string, request *pb.ProbeRequest) []probeResult {
+func (s *Store) probeAll(ctx context.Context, addresses []string, request *pb.ProbeRequest) []probeResult {
 	others := slices.DeleteFunc(slices.Clone(addresses), func(address string) bool { return address == s.Address })
 	results := make([]probeResult, len(others))
 	var wg sync.WaitGroup
@@ -81,17 +81,17 @@ func (n *RunningNode) currentRecord() *provision.Record {
 	if a := n.agent.Load(); a != nil {
 		return a.currentRecord()
 	}
-	if n.standalone == nil {
+	if n.store == nil {
 		return nil
 	}
-	n.standalone.mu.Lock()
-	defer n.standalone.mu.Unlock()
-	return n.standalone.record
+	n.store.mu.Lock()
+	defer n.store.mu.Unlock()
+	return n.store.record
 }
 
 // admit returns why a node cannot join through this one, or "". An error is transient.
 func (n *RunningNode) admit(joiner string) (refusal string, err error) {
-	s := n.standalone
+	s := n.store
 	switch {
 	case s == nil:
 		return "it runs with viewline node; restart the cluster's nodes with viewline start --join, or add replicas with viewline init --join", nil

@@ -151,7 +151,7 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 		group.Close()
 		return nil
 	})
-	if s := r.node.standalone; s != nil && s.isManaged() {
+	if s := r.node.store; s != nil && s.isManaged() {
 		group.Locate(nil)
 	}
 	r.transport.Store(group)
@@ -280,7 +280,7 @@ func applyTimeouts(t config.Timeouts, tuning *Tuning) {
 // groupSettings returns the configuration that a joining replica copies from this one.
 func (r *localReplica) groupSettings() rpc.GroupSettings {
 	check := func(members []replication.Member) error {
-		if err := config.CheckMembers(r.config, members); err != nil || r.node.standalone == nil {
+		if err := config.CheckMembers(r.config, members); err != nil || r.node.store == nil {
 			return err
 		}
 		return r.node.checkMembers(r.config.Replica, members)

@@ -45,7 +45,7 @@ func (n *RunningNode) openRouter() error {
 		}
 	}
 	var own *coordinatorCache // of a node whose replicas come and go
-	if s := n.standalone; s != nil {
+	if s := n.store; s != nil {
 		own = loadCoordinatorCache(s.options.Directory, nil, n.options.Logger)
 		own.configured = append(slices.Clone(s.options.Join), s.Address)
 		if s.record != nil {
@@ -68,13 +68,13 @@ func (n *RunningNode) openRouter() error {
 		epoch, addresses = latestCoordinators(caches)
 	}
 	dial := append([]grpc.DialOption{grpc.WithUserAgent(rpc.NodeUserAgent)}, n.dial...)
-	if n.standalone != nil && n.standalone.record == nil {
+	if n.store != nil && n.store.record == nil {
 		dial = append(dial, n.dialSelf())
 	}
 	n.router = openLazyRouter(route.Options{
 		Coordinators: addresses, CoordinatorsEpoch: epoch, Cluster: cluster, Logger: n.options.Logger, Dial: dial,
 		KeepCoordinators: func(epoch uint64, addresses []string) {
-			if own != nil && n.standalone.isManaged() {
+			if own != nil && n.store.isManaged() {
 				own.save(epoch, addresses)
 				return
 			}

@@ -29,8 +29,8 @@ import (
 // ErrJoined means that other nodes have joined a standalone store, so it cannot be opened with these options.
 var ErrJoined = errors.New("cluster: other nodes have joined this store")
 
-// StandaloneOptions configure OpenStandalone. Directory and Listen are required.
-type StandaloneOptions struct {
+// StoreOptions configure OpenStore. Directory and Listen are required.
+type StoreOptions struct {
 	Directory string
 	// Listen is HOST:PORT; port 0 selects a free port. It may differ from that of the previous run.
 	Listen string
@@ -56,8 +56,8 @@ type StandaloneOptions struct {
 	Layout provision.StoreLayout
 	// Settings are stored in the node.toml of each of the node's replicas before it is opened; see config.Settings.
 	Settings map[string]string
-	// Embedded refuses nodes that want to join a single-node store, and enables Standalone.DialOptions. Listen may then
-	// be empty; see Standalone.Listen.
+	// Embedded refuses nodes that want to join a single-node store, and enables Store.DialOptions. Listen may then
+	// be empty; see Store.Listen.
 	Embedded bool
 	// Waiting, if set, is called when the node waits for other nodes, and when the reason changes. It must not block.
 	Waiting func(reason string)
@@ -65,14 +65,14 @@ type StandaloneOptions struct {
 	Node NodeOptions
 }
 
-// Standalone is the node of `viewline start`. It begins as a single-node cluster that OpenStandalone creates on demand, with the
+// Store is the node of `viewline start`. It begins as a single-node cluster that OpenStore creates on demand, with the
 // same directories as provision.Initialise creates, or it joins a cluster (join.go). Once it has joined, or another node has joined
 // it, it is managed: it has a provision.Record and an agent, and the coordinator assigns its replicas.
 //
-// OpenStandalone creates a new cluster if the directory is lost. For a member of a larger group that would be unsafe: it would
+// OpenStore creates a new cluster if the directory is lost. For a member of a larger group that would be unsafe: it would
 // serve an empty store at the member's address. So a standalone node that other machines can reach accepts no other members,
 // and refuses a directory that has some, unless it has Join addresses.
-type Standalone struct {
+type Store struct {
 	// Cluster is the cluster's id, and Address is where clients reach it.
 	Cluster, Address string
 	// Created is set if the store did not exist before.
@@ -87,7 +87,7 @@ type Standalone struct {
 	AdminIdentity string
 
 	tls     nodeTLS
-	options *StandaloneOptions
+	options *StoreOptions
 	// waitingAdmin is the admin port until the node opens its own, or nil.
 	waitingAdmin *metrics.Admin
 	// mu guards record, which is nil until the node is managed, and opened, once the node serves.
@@ -98,15 +98,15 @@ type Standalone struct {
 	lock     io.Closer
 	listener net.Listener
 	loopback bool
-	embedded *embeddedNetwork // nil unless StandaloneOptions.Embedded is set
+	embedded *embeddedNetwork // nil unless StoreOptions.Embedded is set
 	node     *RunningNode
 }
 
-// OpenStandalone creates or reopens the store in a directory, and returns when it is serving. ctx limits only this call; the
+// OpenStore creates or reopens the store in a directory, and returns when it is serving. ctx limits only this call; the
 // caller must call Run next. Errors are *provision.InitDirectoryError, provision.ErrDataMissing, ErrJoined, datadir.ErrInUse,
 // datadir.ErrNotEmpty, and those of StartReplicas.
-func OpenStandalone(ctx context.Context, options StandaloneOptions) (*Standalone, error) {
-	s := &Standalone{options: &options}
+func OpenStore(ctx context.Context, options StoreOptions) (*Store, error) {
+	s := &Store{options: &options}
 	if options.Embedded {
 		s.embedded = newEmbeddedNetwork(&options)
 	}
@@ -114,7 +114,7 @@ func OpenStandalone(ctx context.Context, options StandaloneOptions) (*Standalone
 		return nil, err
 	}
 	lock := func() (err error) {
-		s.lock, err = provision.LockStandalone(ctx, options.Directory, len(options.Join) > 0)
+		s.lock, err = provision.LockStore(ctx, options.Directory, len(options.Join) > 0)
 		return err
 	}
 	// Lock an existing directory first, so that a second process reports the directory as in use, not the address. Create a new
@@ -131,8 +131,8 @@ func OpenStandalone(ctx context.Context, options StandaloneOptions) (*Standalone
 	return s, nil
 }
 
-// release frees the resources of a failed OpenStandalone.
-func (s *Standalone) release() (err error) {
+// release frees the resources of a failed OpenStore.
+func (s *Store) release() (err error) {
 	if s.node != nil {
 		err = s.node.Close()
 	} else if s.listener != nil {
@@ -144,7 +144,7 @@ func (s *Standalone) release() (err error) {
 	return err
 }
 
-func (o *StandaloneOptions) validate() error {
+func (o *StoreOptions) validate() error {
 	host, _, err := net.SplitHostPort(o.Listen)
 	switch {
 	case o.Directory == "":
@@ -176,7 +176,7 @@ func portOf(address string) string {
 }
 
 // open creates the store if necessary, starts its node, and waits until it serves.
-func (s *Standalone) open(ctx context.Context, o *StandaloneOptions) (err error) {
+func (s *Store) open(ctx context.Context, o *StoreOptions) (err error) {
 	bound := s.listener.Addr().String()
 	host, _, _ := net.SplitHostPort(o.Listen)
 	boundHost, _, _ := net.SplitHostPort(bound)
@@ -198,14 +198,14 @@ func (s *Standalone) open(ctx context.Context, o *StandaloneOptions) (err error)
 	return err
 }
 
-func (s *Standalone) isManaged() bool {
+func (s *Store) isManaged() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.record != nil
 }
 
 // openAlone is open for a node that is not managed.
-func (s *Standalone) openAlone(ctx context.Context, o *StandaloneOptions) (err error) {
+func (s *Store) openAlone(ctx context.Context, o *StoreOptions) (err error) {
 	if s.Created, err = provision.CreateStandalone(o.Directory, s.Address, o.ForRestore, o.Layout); err != nil {
 		return err
 	}
@@ -237,7 +237,7 @@ func (s *Standalone) openAlone(ctx context.Context, o *StandaloneOptions) (err e
 }
 
 // moveTo changes the address of a single-node store in its groups, and then in its files, which have the addresses stored.
-func (s *Standalone) moveTo(ctx context.Context, address string, stored []string) error {
+func (s *Store) moveTo(ctx context.Context, address string, stored []string) error {
 	if err := s.awaitServing(ctx, address, stored); err != nil {
 		return err
 	}
@@ -249,7 +249,7 @@ func (s *Standalone) moveTo(ctx context.Context, address string, stored []string
 	return nil
 }
 
-func (s *Standalone) listen(o *StandaloneOptions) (err error) {
+func (s *Store) listen(o *StoreOptions) (err error) {
 	if o.Node.Network != nil {
 		s.listener, err = o.Node.Network.Listen(o.Listen)
 	} else {
@@ -263,7 +263,7 @@ func (s *Standalone) listen(o *StandaloneOptions) (err error) {
 
 // checkJoined returns an error if a node whose groups have other members may not run as a standalone one. It does not
 // wait for a majority, which may be started later.
-func (s *Standalone) checkJoined(stored []string) error {
+func (s *Store) checkJoined(stored []string) error {
 	switch {
 	case !s.loopback:
 		return fmt.Errorf("%w, so it must be run with viewline node: this command would create a new cluster if the directory were lost", ErrJoined)
@@ -281,7 +281,7 @@ func (n *RunningNode) checkMembers(self uint32, members []replication.Member) er
 	if a := n.agent.Load(); a != nil && a.mode.Load() > uint32(roster.Off) {
 		return errors.New("the planner places the replicas of this cluster: use viewline nodes, or first run viewline plan off")
 	}
-	if n.standalone.loopback || n.standalone.isManaged() || !slices.ContainsFunc(members, func(m replication.Member) bool { return uint32(m.ID) != self }) {
+	if n.store.loopback || n.store.isManaged() || !slices.ContainsFunc(members, func(m replication.Member) bool { return uint32(m.ID) != self }) {
 		return nil
 	}
 	return errors.New("a node run by viewline start accepts no other members, because it would create a new cluster at this address if its directory were lost: " +
@@ -290,7 +290,7 @@ func (n *RunningNode) checkMembers(self uint32, members []replication.Member) er
 
 // awaitServing moves each group to an address, and waits until all groups are serving and the shard map has that
 // address. stored are the addresses in the node files, which apply to the initial members.
-func (s *Standalone) awaitServing(ctx context.Context, address string, stored []string) error {
+func (s *Store) awaitServing(ctx context.Context, address string, stored []string) error {
 	return operator.Poll(ctx, func() (err error) {
 		for i, r := range s.node.replicas {
 			err = errors.Join(err, r.move(ctx, address, stored[i]))
@@ -369,7 +369,7 @@ func (n *RunningNode) isOnlyMember() bool {
 }
 
 // Configs returns the configurations of the node's replicas, for SetGoMemoryLimit. If it has no shard yet, it adds a default one.
-func (s *Standalone) Configs() (configs []*config.NodeConfig) {
+func (s *Store) Configs() (configs []*config.NodeConfig) {
 	for _, r := range s.node.local() {
 		configs = append(configs, r.config)
 	}
@@ -382,6 +382,6 @@ func (s *Standalone) Configs() (configs []*config.NodeConfig) {
 }
 
 // Run serves until ctx ends, as RunReplicas does, and then unlocks the directory. It must be called once.
-func (s *Standalone) Run(ctx context.Context, drain time.Duration) error {
+func (s *Store) Run(ctx context.Context, drain time.Duration) error {
 	return errors.Join(s.node.run(ctx, drain), s.lock.Close())
 }

@@ -39,7 +39,7 @@ const (
 	defaultAuditFile = "audit.jsonl"
 )
 
-// nodeTLS is the TLS state of a Standalone. Apart from ca, it does not change once the node serves.
+// nodeTLS is the TLS state of a Store. Apart from ca, it does not change once the node serves.
 type nodeTLS struct {
 	// directory is the node's identity directory, or "" without TLS. tokens is set if the join CA fills it.
 	directory string
@@ -52,13 +52,13 @@ type nodeTLS struct {
 }
 
 // UsesTLS reports whether the node will require TLS.
-func (o *StandaloneOptions) UsesTLS() bool { return o.usesTokens() || o.Identity != "" }
+func (o *StoreOptions) UsesTLS() bool { return o.usesTokens() || o.Identity != "" }
 
-func (o *StandaloneOptions) usesTokens() bool {
+func (o *StoreOptions) usesTokens() bool {
 	return o.Token != nil || provision.HasJoinCA(o.Directory)
 }
 
-func (o *StandaloneOptions) validateTLS() error {
+func (o *StoreOptions) validateTLS() error {
 	switch {
 	case !o.UsesTLS():
 		return nil
@@ -83,7 +83,7 @@ func identityError(err error) error {
 }
 
 // loadTLS opens the certificate that the node has before it contacts others. record may be nil.
-func (s *Standalone) loadTLS(record *provision.Record) (err error) {
+func (s *Store) loadTLS(record *provision.Record) (err error) {
 	o, t := s.options, &s.tls
 	switch t.tokens, s.TLS = o.usesTokens(), o.UsesTLS(); {
 	case t.tokens:
@@ -118,7 +118,7 @@ func clusterOf(source *certs.Source) [16]byte {
 }
 
 // certify makes the node's certificate cover its address and former ones, and opens it.
-func (s *Standalone) certify(ca *certs.Authority, former ...string) (err error) {
+func (s *Store) certify(ca *certs.Authority, former ...string) (err error) {
 	if err = ca.KeepNode(s.tls.directory, append([]string{s.Address}, former...)); err == nil {
 		s.tls.source, err = certs.Open(s.tls.directory, nil)
 	}
@@ -126,7 +126,7 @@ func (s *Standalone) certify(ca *certs.Authority, former ...string) (err error) 
 }
 
 // checkFilesTLS refuses to run replicas that were configured for the operator's CA without it.
-func (s *Standalone) checkFilesTLS(configs []*config.NodeConfig) error {
+func (s *Store) checkFilesTLS(configs []*config.NodeConfig) error {
 	at := slices.IndexFunc(configs, func(c *config.NodeConfig) bool { return c.TLS != nil })
 	if at < 0 || s.tls.source != nil {
 		return nil
@@ -135,7 +135,7 @@ func (s *Standalone) checkFilesTLS(configs []*config.NodeConfig) error {
 }
 
 // prepareTLS gives a node with a token its certificate. The founder creates the CA, and any other node obtains it.
-func (s *Standalone) prepareTLS(ctx context.Context, record *provision.Record, configs []*config.NodeConfig) (err error) {
+func (s *Store) prepareTLS(ctx context.Context, record *provision.Record, configs []*config.NodeConfig) (err error) {
 	o, t := s.options, &s.tls
 	if !record.TLS {
 		err = s.checkFilesTLS(configs)
@@ -159,7 +159,7 @@ func (s *Standalone) prepareTLS(ctx context.Context, record *provision.Record, c
 
 // commitTLS makes TLS permanent, once the replicas are open. Only then is it known whether a new CA would cut the founder off
 // from other members.
-func (s *Standalone) commitTLS(ctx context.Context, record *provision.Record) error {
+func (s *Store) commitTLS(ctx context.Context, record *provision.Record) error {
 	directory := s.options.Directory
 	if ca := s.tls.created; ca != nil {
 		if err := operator.Poll(ctx, func() error { return s.checkAlone(record) }); err != nil {
@@ -182,7 +182,7 @@ func (s *Standalone) commitTLS(ctx context.Context, record *provision.Record) er
 
 // checkAlone returns an operator.Final unless the node has the only replicas of the cluster. Until a replica has replayed its log,
 // it may report an earlier membership, so the error is transient until each one leads its group.
-func (s *Standalone) checkAlone(record *provision.Record) error {
+func (s *Store) checkAlone(record *provision.Record) error {
 	replicas := s.node.local()
 	replaying := slices.ContainsFunc(replicas, func(r *localReplica) bool { return !r.hosted.Load().Replicator.Status().Leading })
 	switch {
@@ -196,7 +196,7 @@ func (s *Standalone) checkAlone(record *provision.Record) error {
 }
 
 // withTLS adds the node's TLS settings. The first node.toml that has a [tls] table supplies all but the directory.
-func (s *Standalone) withTLS(process *config.ProcessSettings, configs []*config.NodeConfig) *config.ProcessSettings {
+func (s *Store) withTLS(process *config.ProcessSettings, configs []*config.NodeConfig) *config.ProcessSettings {
 	if s.tls.directory == "" {
 		return process
 	}
@@ -212,7 +212,7 @@ func (s *Standalone) withTLS(process *config.ProcessSettings, configs []*config.
 }
 
 // keepCertified renews the node's certificate until ctx ends. The node reloads the files by itself.
-func (s *Standalone) keepCertified(ctx context.Context) {
+func (s *Store) keepCertified(ctx context.Context) {
 	for ; ctx.Err() == nil; sleep(ctx, renewalInterval) {
 		addresses := append([]string{s.Address}, wire.Each(s.node.ownMoves(), (*pb.AddressChange).GetFrom)...)
 		if err := s.tls.ca.Load().KeepNode(s.tls.directory, addresses); err != nil {
@@ -221,7 +221,7 @@ func (s *Standalone) keepCertified(ctx context.Context) {
 	}
 }
 
-func (n *RunningNode) usesTokens() bool { return n.standalone != nil && n.standalone.tls.tokens }
+func (n *RunningNode) usesTokens() bool { return n.store != nil && n.store.tls.tokens }
 
 // dialAnyNode lets a --join address be an alias that is in no certificate. Where every node can sign, an address proves nothing.
 func dialAnyNode(source *certs.Source) grpc.DialOption {
@@ -229,7 +229,7 @@ func dialAnyNode(source *certs.Source) grpc.DialOption {
 }
 
 // probe probes one address with the node's certificate, or else with its token, or else in plaintext.
-func (s *Standalone) probe(ctx context.Context, address string, request *pb.ProbeRequest) (*pb.ProbeResponse, error) {
+func (s *Store) probe(ctx context.Context, address string, request *pb.ProbeRequest) (*pb.ProbeResponse, error) {
 	dial := DialThrough(s.options.Node.Network, s.Address)
 	switch source := s.tls.source; {
 	case source == nil && s.tls.tokens:
@@ -264,7 +264,7 @@ func tlsRefusal(err error) string {
 
 // checkOthers is checkCluster for a round of probes. It also fails if the addresses that respond disagree with this node about TLS,
 // unless the node has run with its certificate before: the fault is then theirs.
-func (s *Standalone) checkOthers(ctx context.Context, own string, strict bool) error {
+func (s *Store) checkOthers(ctx context.Context, own string, strict bool) error {
 	results := s.probeOthers(ctx, &pb.ProbeRequest{})
 	at := slices.IndexFunc(results, func(r probeResult) bool { return tlsRefusal(r.err) != "" })
 	if at >= 0 && (strict || s.tls.source == nil) &&

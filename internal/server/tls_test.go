@@ -34,7 +34,7 @@ func (f *fleet) useToken(token string) {
 		require.NoError(f, err)
 		key = &parsed
 	}
-	f.secure = func(_ int, options *StandaloneOptions) { options.Token = key }
+	f.secure = func(_ int, options *StoreOptions) { options.Token = key }
 	if f.identity == "" {
 		f.identity = provision.AdminIdentity(f.directory(1))
 	}
@@ -352,7 +352,7 @@ func TestANodeRenewsItsCertificateAndTakesANewCA(t *testing.T) {
 		f.useNewToken()
 		f.start(1)
 		f.put(1)
-		store := f.nodes[1].Standalone
+		store := f.nodes[1].Store
 		require.NoError(f, f.stop(1))
 		expires := func() time.Time {
 			identity, err := certs.Read(store.tls.directory)
@@ -399,7 +399,7 @@ func TestNodesJoinWithCertificatesOfTheOperator(t *testing.T) {
 		for i := 1; i <= 3; i++ {
 			require.NoError(f, ca.KeepNode(identity(i), f.addresses(i)))
 		}
-		f.identity, f.secure = identity(0), func(i int, options *StandaloneOptions) { options.Identity = identity(i) }
+		f.identity, f.secure = identity(0), func(i int, options *StoreOptions) { options.Identity = identity(i) }
 		require.NoError(f, ca.Issue(f.identity, certs.Names{Cluster: cluster, User: config.FirstUser}, false))
 		all := f.found(3)
 		require.Equal(f, cluster, f.nodes[3].Cluster)
@@ -434,7 +434,7 @@ func TestAClusterOfInitWithTLSIsAdopted(t *testing.T) {
 
 		ca, err := certs.ReadAuthority(created.TLS.Authority)
 		require.NoError(f, err)
-		f.identity, f.secure = created.TLS.User, func(i int, options *StandaloneOptions) {
+		f.identity, f.secure = created.TLS.User, func(i int, options *StoreOptions) {
 			options.Identity = filepath.Join(created.TLS.Nodes, config.CertificateDirectory(f.address(i)))
 			require.NoError(f, ca.KeepNode(options.Identity, f.addresses(i)))
 		}

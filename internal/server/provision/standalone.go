@@ -88,9 +88,9 @@ func (l StoreLayout) at(directory, address string) *config.Layout {
 	return layout
 }
 
-// LockStandalone creates a directory if necessary, locks it, and checks that it is empty, or has a standalone store or a Record.
+// LockStore creates a directory if necessary, locks it, and checks that it is empty, or has a standalone store or a Record.
 // If adopt is set, it may also have replicas that init has created.
-func LockStandalone(ctx context.Context, directory string, adopt bool) (io.Closer, error) {
+func LockStore(ctx context.Context, directory string, adopt bool) (io.Closer, error) {
 	if err := fsutil.MkdirAll(directory); err != nil {
 		return nil, fmt.Errorf("cluster: %w", err)
 	}
@@ -104,13 +104,13 @@ func LockStandalone(ctx context.Context, directory string, adopt bool) (io.Close
 	if err != nil {
 		return nil, fmt.Errorf("cluster: %w", err)
 	}
-	if err := checkStandalone(directory, adopt); err != nil {
+	if err := checkStore(directory, adopt); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
 	return lock, nil
 }
 
-func checkStandalone(directory string, adopt bool) error {
+func checkStore(directory string, adopt bool) error {
 	if _, err := os.Stat(filepath.Join(directory, recordFile)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -41,7 +41,7 @@ func (f *clusterFlags) add(flags *pflag.FlagSet) {
 }
 
 // withJoin adds the flags to the options of the node. done must be called when the node has opened.
-func (a *app) withJoin(f *clusterFlags, options *server.StandaloneOptions) (done func(), err error) {
+func (a *app) withJoin(f *clusterFlags, options *server.StoreOptions) (done func(), err error) {
 	if f.layout.Shards < 1 {
 		return nil, cli.Usagef("--shards must be from 1 to %d", config.ShardsMax)
 	}
@@ -76,7 +76,7 @@ func (a *app) withJoin(f *clusterFlags, options *server.StandaloneOptions) (done
 }
 
 // writeManaged is writeStarted for a node whose replicas the coordinator assigns.
-func (a *app) writeManaged(directory string, store *server.Standalone, next string, console *storeConsole) error {
+func (a *app) writeManaged(directory string, store *server.Store, next string, console *storeConsole) error {
 	state := "Ready"
 	if store.Forming {
 		state = "It refuses clients until all expected nodes have joined. Listening"

@@ -99,7 +99,7 @@ func (a *app) start(ctx context.Context, f *startFlags) error {
 	defer stop()
 	go threads.Adapt(ctx)
 	go server.PaceCollector(ctx)
-	store, err := a.openStore(ctx, f, server.StandaloneOptions{
+	store, err := a.openStore(ctx, f, server.StoreOptions{
 		Directory: f.directory, Listen: f.listen, Advertise: f.advertise, Admin: f.admin, ForRestore: f.forRestore,
 		Node: server.NodeOptions{
 			Logger: logger, Insecure: a.Insecure, Version: cli.BuildVersion().Version, Network: a.Network,
@@ -131,7 +131,7 @@ func (a *app) start(ctx context.Context, f *startFlags) error {
 	return errors.Join(err, <-served)
 }
 
-func (a *app) openStore(ctx context.Context, f *startFlags, options server.StandaloneOptions) (*server.Standalone, error) {
+func (a *app) openStore(ctx context.Context, f *startFlags, options server.StoreOptions) (*server.Store, error) {
 	if err := a.withTLS(f, &options); err != nil {
 		return nil, err
 	}
@@ -146,7 +146,7 @@ func (a *app) openStore(ctx context.Context, f *startFlags, options server.Stand
 	a.Notice.Start("opening " + f.directory)
 	defer a.Notice.Stop()
 	defer opened()
-	return server.OpenStandalone(ctx, options)
+	return server.OpenStore(ctx, options)
 }
 
 // settings returns the keys of node.toml that the flags set.
@@ -199,7 +199,7 @@ func isUnusableReplica(err error) bool {
 	return errors.Is(err, vr.ErrDamaged) || errors.Is(err, raft.ErrDamaged) || errors.Is(err, datadir.ErrNotInitialized)
 }
 
-func (a *app) writeStarted(directory string, store *server.Standalone, url string, console *storeConsole) error {
+func (a *app) writeStarted(directory string, store *server.Store, url string, console *storeConsole) error {
 	if a.Output == "json" {
 		started := map[string]any{
 			"cluster": store.Cluster, "directory": directory, "address": store.Address, "created": store.Created, "restoring": store.Restoring,

@@ -23,7 +23,7 @@ func (c *storeConsole) add(flags *pflag.FlagSet) {
 }
 
 // serve starts the console of a store, if it is enabled.
-func (c *storeConsole) serve(ctx context.Context, a *cli.App, store *server.Standalone) (stop func()) {
+func (c *storeConsole) serve(ctx context.Context, a *cli.App, store *server.Store) (stop func()) {
 	switch stop = func() {}; {
 	case !c.enabled:
 	case store.TLS && store.AdminIdentity == "":

@@ -23,7 +23,7 @@ func TestStartPrintsWhatToTryNext(t *testing.T) {
 	printed := func(address string, coordinators ...string) string {
 		var out bytes.Buffer
 		a := &app{&cli.App{Streams: cli.Streams{Out: &out}, Coordinators: coordinators}}
-		require.NoError(t, a.writeStarted("data", &server.Standalone{Address: address, Created: true}, "", &storeConsole{}))
+		require.NoError(t, a.writeStarted("data", &server.Store{Address: address, Created: true}, "", &storeConsole{}))
 		return out.String()
 	}
 	defaults := cli.DefaultCoordinators()
@@ -38,7 +38,7 @@ func TestStartPrintsWhatToTryNext(t *testing.T) {
 func TestStartForRestoreSuggestsTheNextStep(t *testing.T) {
 	var out bytes.Buffer
 	a := &app{&cli.App{Streams: cli.Streams{Out: &out}}}
-	require.NoError(t, a.writeStarted("data", &server.Standalone{Address: "127.0.0.1:9001", Restoring: true}, "", &storeConsole{}))
+	require.NoError(t, a.writeStarted("data", &server.Store{Address: "127.0.0.1:9001", Restoring: true}, "", &storeConsole{}))
 	require.Contains(t, out.String(), "viewline restore LOCATION\n")
 
 	code, hint := cli.Classify(a.addStartHint(&startFlags{}, operator.ErrNotForRestore), "viewline")

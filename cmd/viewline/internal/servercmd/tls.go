@@ -16,7 +16,7 @@ import (
 
 // withTLS adds --token-file or --identity to the options of the node. A user's identity may be in the environment for other
 // commands, so --identity counts only with --join, and only for a node without join tokens.
-func (a *app) withTLS(f *startFlags, options *server.StandaloneOptions) error {
+func (a *app) withTLS(f *startFlags, options *server.StoreOptions) error {
 	enrolled := provision.HasJoinCA(f.directory)
 	if enroll.LooksLikeToken(a.ClerkOptions().Token) {
 		return cli.Usagef("--token is for users: put a join token in a file, and pass --token-file")
@@ -51,7 +51,7 @@ func (a *app) warnIfPublic(file string) {
 }
 
 // identityAdvice returns the line that gives other commands an administrator's identity.
-func identityAdvice(store *server.Standalone) string {
+func identityAdvice(store *server.Store) string {
 	name := cli.EnvName("identity")
 	if store.AdminIdentity == "" {
 		return fmt.Sprintf("  export %s=DIRECTORY    # an administrator's identity; with join tokens, the founder has users/admin\n", name)
