@@ -2,14 +2,19 @@
 //
 // [StartReplicas] (node.go) is the place to start reading. For each replica it locks the data directory, opens the backend's
 // storage, creates the coordinator or shard server, opens the replica with that server's state machine (replica.go), and adds both
-// to the gRPC server. [RunReplicas] adds graceful shutdown and recovery from a full disk. [OpenStore] runs the single-node
-// store of `viewline start`, or joins a cluster (join.go), whose coordinator then assigns the replicas (agent.go). The subpackages, from the bottom up:
+// to the gRPC server. [RunReplicas] adds graceful shutdown and recovery from a full disk.
+//
+// [OpenStore] (store.go) runs the node of `viewline start`. It creates a single-node store (standalone.go), or founds
+// or joins a cluster (join.go), whose coordinator then assigns the replicas (agent.go).
+//
+// The subpackages, from the bottom up:
 //
 //	datadir    identity, format and lock of a data directory
 //	rpc        listener, client streams, authorization, admin service
 //	backend    one adapter for each replication backend
 //	config     cluster.toml and node.toml
 //	provision  init, join and force
+//	metrics    the admin port: metrics and health checks
 //	reconcile  carries out the planner's assignments and orders
 //
 // Programs outside this module use these packages through package cluster, so most error messages start with "cluster:".
@@ -28,5 +33,5 @@
 //     docs/reference/CONFIGURATION.md and, with its files, to docs/internals/FORMATS.md.
 //
 // After step 3, `backend = "NAME"` works in cluster.toml and in cluster.Options. The shard server, the coordinator and the clerk
-// need no change. The test and benchmark tools list the backends themselves: cmd/viewline/internal/chaos, cmd/viewline/internal/demo and bench.
+// need no change. The test and benchmark tools list the backends themselves: packages chaos, demo and bench.
 package server
