@@ -114,6 +114,17 @@ func testAnAbandonedMoveListsTheShards(t *testing.T) {
 	require.Regexp(t, `\n +1 +1 +512 +512 +serving\n`, got.out)
 }
 
+func TestShardCommandsWarnOfDurabilityMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		startThree(t, t.TempDir(), "--shards", "2", "--durability", "memory")
+		for _, line := range []string{"upgrade --moves", "shard move --slots 0 --to 2"} {
+			got := execute(t, "", strings.Fields(line)...)
+			require.Equal(t, cli.ExitOK, got.code, got.err)
+			require.Regexp(t, "warning: .* has durability memory", got.err, line)
+		}
+	})
+}
+
 func TestOnlyAdministratorsMoveSlots(t *testing.T) { synctest.Test(t, testOnlyAdministratorsMoveSlots) }
 
 func testOnlyAdministratorsMoveSlots(t *testing.T) {
