@@ -35,6 +35,7 @@ func operatorCommands() []operatorCommand {
 		{"fill a disk", (*site).fillDisk},
 		{"restart a majority", (*site).restartMajority},
 		{"clone", (*site).clone},
+		{"clone during an outage", (*site).cloneDuringOutage},
 		{"change an address", (*site).changeAddress},
 		{"upgrade during a copy", (*site).upgradeDuringCopy},
 		{"add a shard", (*site).addShard},
@@ -200,9 +201,14 @@ func (s *site) restartMajority() {
 	for _, i := range all {
 		s.kill(i)
 	}
+	join := s.everyMachine()
+	if s.random.IntN(2) == 0 {
+		join = []int{absent} // only their directories have each other's address
+	}
 	for _, i := range all {
 		if i != absent {
-			s.boot(i)
+			s.note("start %d with --join %v", i, join)
+			require.NoError(s, s.launch(i, s.nodeOptions(i, join...))())
 		}
 	}
 	s.requireServes()
@@ -234,6 +240,34 @@ func (s *site) clone() {
 		return status.Node(id).Health == manage.Up && status.Node(id).Address == s.address(original)
 	})
 	require.NoError(s, os.RemoveAll(s.directory(copied)))
+}
+
+// cloneDuringOutage stops two of the coordinator's three members, and starts a copy of one at an address that is in no
+// --join. The copy must not restore the majority.
+func (s *site) cloneDuringOutage() {
+	const copied = machines + 1
+	s.converge()
+	var stopped []int
+	for _, member := range s.currentMap().Members(config.CoordinatorGroup) {
+		stopped = append(stopped, 1+slices.Index(s.addresses(s.everyMachine()...), member.Address))
+	}
+	survivor := s.random.IntN(len(stopped))
+	stopped = slices.Delete(stopped, survivor, survivor+1)
+	s.note("stop %v, and start a copy of %d", stopped, stopped[0])
+	s.lastFault = time.Now().Add(30 * time.Second)
+	s.killAll(stopped...)
+	s.copyDirectory(stopped[0], s.directory(copied))
+	s.start(copied, s.everyMachine()...)
+	time.Sleep(5 * time.Second) // a surviving primary steps down
+
+	ctx, cancel := context.WithTimeout(s.ctx, 5*time.Second)
+	defer cancel()
+	_, err := s.client.Status(ctx)
+	require.Error(s, err, "the copy counts in the coordinator's quorum")
+	s.wipe(copied)
+	for _, i := range stopped {
+		s.boot(i)
+	}
 }
 
 func (s *site) changeAddress() {
