@@ -15,10 +15,15 @@ const (
 	stalenessMaxMillis = 10_000
 )
 
+// CannotSave is the problem of a replica with durability memory on a full disk. It still accepts operations.
+const CannotSave = "may be unable to save its votes and its log: the disk is full"
+
 // Replica is what is known about a replica.
 type Replica struct {
-	// Failure, State and Reason are as in replication.Status. A full disk is a Reason.
+	// Failure, State and Reason are as in replication.Status. A full disk is a Reason if it stops operations,
+	// and otherwise sets DiskFull.
 	Failure, State, Reason string
+	DiskFull               bool
 	// IdlePrimary is set for a primary that does not serve.
 	IdlePrimary bool
 	Lag         uint64
@@ -46,6 +51,8 @@ func (r Replica) Problem() string {
 		return "has not caught up with a primary since it started"
 	case r.StalenessMillis > stalenessMaxMillis:
 		return fmt.Sprintf("has not heard from its primary for %d s", r.StalenessMillis/1000)
+	case r.DiskFull:
+		return CannotSave
 	default:
 		return ""
 	}

@@ -82,6 +82,7 @@ func assessGroup(replicas []Replica) GroupHealth {
 	g := GroupHealth{Group: replicas[0].Group, Members: len(replicas)}
 	newest := newestView(replicas)
 	g.Backend = newest.backend
+	atRisk := 0 // replicas that are not healthy, but accept operations
 	for _, r := range replicas {
 		if r.Error == "" && r.Serving && r.viewID() == newest {
 			g.Primary = r.Replica
@@ -93,6 +94,8 @@ func assessGroup(replicas []Replica) GroupHealth {
 		}
 		g.problems = append(g.problems, fmt.Sprintf("replica %d %s", r.Replica, problem))
 		switch {
+		case problem == health.CannotSave:
+			atRisk++
 		case r.isRecovering():
 			g.recovering = append(g.recovering, r.Replica)
 		case r.Error == "" && r.Failure == "" && r.Reason != "":
@@ -106,7 +109,7 @@ func assessGroup(replicas []Replica) GroupHealth {
 	quorum := g.Members/2 + 1
 	g.Spare = max(0, g.Healthy-quorum)
 	switch {
-	case g.Healthy < quorum:
+	case g.Healthy+atRisk < quorum:
 		g.Health = Down
 	case g.Primary == 0:
 		g.Health = Waiting
@@ -245,7 +248,7 @@ func (r *Replica) problem(newest viewID) string {
 		return fmt.Sprintf("is still in epoch %d of %d", r.Epoch, newest.epoch)
 	case r.View < newest.view:
 		return fmt.Sprintf("is still in view %d of %d", r.View, newest.view)
-	case r.Role == "primary": // one that does not serve yet makes its group Waiting
+	case r.Role == "primary" && !r.Serving: // it makes its group Waiting
 		return ""
 	default:
 		return r.ownProblem

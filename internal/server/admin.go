@@ -160,7 +160,8 @@ func (n *RunningNode) metricsReplicas() []metrics.Replica {
 			continue
 		}
 		replicas = append(replicas, metrics.Replica{
-			Group: replica.Group, Replica: replica.Replica, Replicator: replica.Replicator, Describe: replica.Handler.Describe, Data: r.config.Data,
+			Group: replica.Group, Replica: replica.Replica, Replicator: replica.Replicator,
+			Describe: replica.Handler.Describe, Data: r.config.Data, Disk: replica.Disk,
 		})
 	}
 	return replicas

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/manage"
@@ -102,5 +103,18 @@ func TestAReplicaWithADamagedIdentityIsRebuilt(t *testing.T) {
 		require.NoError(f, f.shardStatus(1).Failure)
 		require.NoDirExists(f, damaged)
 		f.requireWrites(1)
+	})
+}
+
+func TestFullDisksWithDurabilityMemoryAreUnhealthyButServe(t *testing.T) {
+	onSites(t, provision.StoreLayout{Durability: "memory"}, func(s *site) {
+		s.fillDisk()
+		for _, i := range s.running() {
+			s.machine[i].disk.full.Store(true)
+		}
+		s.pass(time.Second)
+		s.requireServes()
+		require.Equal(s, operator.Reduced, s.assess().Health)
+		require.Zero(s, s.assess().Groups[0].Healthy)
 	})
 }

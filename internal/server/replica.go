@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/coordinator"
+	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
@@ -163,7 +164,7 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 	}
 	formats := r.newFormatUpgrader(serving)
 	transactions, _ := serving.(rpc.Transactions) // only a shard has them
-	sessions, _ := serving.(rpc.StreamHandler)    // only a shard has one
+	streams, _ := serving.(rpc.StreamHandler)     // only a shard has one
 	history, _ := serving.(rpc.History)           // a witness has none
 	handover, _ := serving.(rpc.HandoverPreparer) // only the coordinator has one
 	if machine != nil {
@@ -190,7 +191,8 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 	serving.Attach(replica)
 	hosted := &rpc.Replica{
 		Group: local.Group, Replica: local.Replica, Incarnation: local.Incarnation, AddressOf: r.addresses.lookup, Handler: serving, Replicator: replica,
-		Shared: r.groupSettings(), StreamHandler: sessions, Transactions: transactions, History: history, Handover: handover, Trace: r.probe,
+		Shared: r.groupSettings(), StreamHandler: streams, Transactions: transactions, History: history, Handover: handover, Trace: r.probe,
+		Disk: r.unwatchedDisk(),
 	}
 	if formats != nil && formats.attach(replica) {
 		hosted.Formats = formats
@@ -330,4 +332,13 @@ func awaitLeases(data string, next time.Duration, logger *slog.Logger) error {
 		time.Sleep(before)
 	}
 	return datadir.WriteFile(path, []byte(next.String()+"\n"))
+}
+
+// unwatchedDisk returns the replica's rpc.Replica.Disk. With durability memory it still writes its votes and, at a
+// clean shutdown, its log.
+func (r *localReplica) unwatchedDisk() *diskspace.Gauge {
+	if r.config.Durability != "memory" {
+		return nil
+	}
+	return &diskspace.Gauge{Directory: r.config.Data, Meter: r.options.diskSpace}
 }

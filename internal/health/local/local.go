@@ -3,16 +3,18 @@
 package local
 
 import (
+	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/replication"
 )
 
 // Problem returns why a replica is not healthy, or "". values are its counters or its measures, and serving is the
-// state of its server.
-func Problem(status *replication.Status, values map[string]uint64, serving bool) string {
+// state of its server. disk is nil if the backend itself watches the free space.
+func Problem(status *replication.Status, values map[string]uint64, serving bool, disk *diskspace.Gauge) string {
 	r := health.Replica{
 		State: status.Protocol, Reason: status.Reason, Lag: values["lag"],
 		IdlePrimary: status.Role == replication.RolePrimary && !serving,
+		DiskFull:    disk != nil && disk.Admit(0) != nil,
 	}
 	if status.Failure != nil {
 		r.Failure = status.Failure.Error()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/health/local"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -26,6 +27,8 @@ type Replica struct {
 	Describe func(status *pb.ReplicaStatus, stateHash bool)
 	// Data is the replica's directory, whose free space is exported; "" for none.
 	Data string
+	// Disk is as in rpc.Replica.
+	Disk *diskspace.Gauge
 }
 
 // collector produces the metrics of a node for each scrape.
@@ -107,7 +110,7 @@ func (r *Replica) report() *replicaReport {
 		asked.measures.Values = map[string]uint64{}
 	}
 	r.Describe(asked.server, false)
-	asked.problem = local.Problem(&asked.status, asked.measures.Values, asked.server.GetServing())
+	asked.problem = local.Problem(&asked.status, asked.measures.Values, asked.server.GetServing(), r.Disk)
 	return asked
 }
 

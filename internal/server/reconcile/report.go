@@ -61,7 +61,7 @@ func (r *Reconciler) Report(ctx context.Context, report *plan.Report) {
 		if status.Leading {
 			replica.Handler.Describe(described, false)
 		}
-		recorded.Problem = local.Problem(&status, status.Counters, described.GetServing())
+		recorded.Problem = local.Problem(&status, status.Counters, described.GetServing(), replica.Disk)
 		if recorded.Failed = status.Failure != nil; !status.Leading {
 			continue
 		}

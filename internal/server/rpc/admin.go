@@ -67,7 +67,7 @@ func (r *Replica) describe(stateHash bool) *pb.ReplicaStatus {
 	}
 	maps.Copy(described.Counters, s.Counters)
 	r.Handler.Describe(described, stateHash)
-	described.Problem = local.Problem(&s, s.Counters, described.GetServing())
+	described.Problem = local.Problem(&s, s.Counters, described.GetServing(), r.Disk)
 	return described
 }
 

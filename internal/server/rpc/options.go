@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/service"
 	"github.com/viewline/viewline/internal/trace"
@@ -258,6 +259,8 @@ type Replica struct {
 	Handover HandoverPreparer
 	// Trace, if set, receives the requests of streams.
 	Trace *trace.Probe
+	// Disk is set if the Replicator writes no log, and so does not notice a full disk.
+	Disk *diskspace.Gauge
 	// Shared is the configuration that all members of the group share.
 	Shared GroupSettings
 }
