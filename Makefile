@@ -124,7 +124,7 @@ bench-peers: build ## compare with etcd in interleaved runs: half an hour; PEERS
 	cd bench/peers && go build -o $(TOOLS)/bench-peers ./etcd
 	$(TOOLS)/bench-peers --viewline $(TOOLS)/viewline $(PEERS)
 
-bench-release: ## compare this tree with the latest release: half an hour, resumable; ROWS=txn1,shards8 selects loads, RELEASE="aac153e8 6 --shards 2" sets the release, pairs and flags
+bench-release: ## compare this tree with the latest release: about 15 minutes, resumable; ROWS=txn1,shards8 selects loads, RELEASE="aac153e8 6 --shards 2" sets the release, pairs and flags
 	scripts/bench-release.sh $(RELEASE)
 
 bench-peers-replication: ## one group of lni/dragonboat, to be compared with `viewline bench replication`

@@ -1,22 +1,31 @@
 #!/usr/bin/env bash
-# Builds this tree and a release, and compares them in interleaved runs; see docs/guide/MEASURING.md.
+# Builds this tree and a release, and compares them in alternating turns; see docs/guide/MEASURING.md.
 # usage: scripts/bench-release.sh [RELEASE [PAIRS [FLAG...]]]
-# The FLAGs are passed to `viewline bench`. Variables: ROWS (all; with FLAGs: txn1), DURATION (10s), RESULTS (bench-results).
-# The same command resumes, as long as the tree builds the same program.
+# The FLAGs are passed to both load drivers. Variables: ROWS (all; with flags: txn1), DURATION (3s),
+# NEW_FLAGS (for this tree's driver only), RESULTS (bench-results).
+# The same command resumes, as long as the tree builds the same programs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 release=$(git rev-parse --short "${1:-aac153e8}^{commit}") pairs=${2:-6}
 shift $(($# < 2 ? $# : 2))
-rows=${ROWS:-${1:+txn1}} duration=${DURATION:-10s} results=${RESULTS:-bench-results}/release
+new_flags=${NEW_FLAGS:-}
+any_flags=$*$new_flags
+rows=${ROWS:-${any_flags:+txn1}} duration=${DURATION:-3s} results=${RESULTS:-bench-results}/release
+driver=bench/internal/release/driver
 work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
-mkdir -p "$work/source" "$results"
+trap 'kill %1 2>/dev/null || true; wait; rm -rf "$work"' EXIT
+mkdir -p "$work/source/${driver%/*}" "$results"
 git archive "$release" | tar x -C "$work/source"
+rm -rf "$work/source/$driver"
+cp -R "$driver" "$work/source/$driver"
 # Without paths and revisions, the same source gives the same program.
-(cd "$work/source" && go build -trimpath -buildvcs=false -o "$work/old" ./cmd/viewline)
-go build -trimpath -buildvcs=false -o "$work/new" ./cmd/viewline
-go build -o "$work/release" ./bench/internal/release
-terms=$({ cat "$work/old" "$work/new"; echo "$duration $*"; } | git hash-object --stdin | cut -c1-12)
-echo "old: $release; new: $(git describe --always --dirty); runs are saved in $results/$terms.jsonl"
-"$work/release" --old "$work/old" --new "$work/new" --pairs "$pairs" --duration "$duration" ${rows:+--rows "$rows"} \
-  --results "$results/$terms.jsonl" -- "$@"
+build() { go build -trimpath -buildvcs=false -o "$@"; }
+(cd "$work/source" && build "$work/old/" ./cmd/viewline "./$driver")
+build "$work/new/" ./cmd/viewline "./$driver"
+build "$work/release" ./bench/internal/release
+terms=$({ cat "$work"/{old/*,new/*,release}; echo "$duration $*; $new_flags"; } | git hash-object --stdin | cut -c1-12)
+echo "old: $release; new: $(git describe --always --dirty); results are saved in $results/$terms.jsonl"
+# As a background job, the comparison can be stopped by the trap when only this shell gets a signal.
+TMPDIR=$work "$work/release" --old "$work/old" --new "$work/new" --pairs "$pairs" --duration "$duration" \
+  ${rows:+--rows "$rows"} --new-flags "$new_flags" --results "$results/$terms.jsonl" -- "$@" &
+wait $!

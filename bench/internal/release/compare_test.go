@@ -4,60 +4,68 @@ import (
 	"context"
 	"io"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/viewline/viewline/bench"
 )
 
-func newComparison(t *testing.T, arguments ...string) *comparison {
-	t.Helper()
+func TestResumeAndReport(t *testing.T) {
 	t.Chdir(t.TempDir())
-	for _, build := range []string{oldBuild, newBuild} {
-		require.NoError(t, os.WriteFile(build, []byte(build), 0o600))
+	for _, program := range []string{nodeProgram, driverProgram} {
+		require.NoError(t, os.WriteFile(program, nil, 0o600))
 	}
-	c, err := parse(append([]string{"--old", oldBuild, "--new", newBuild, "--results", filepath.Join(t.TempDir(), "runs.jsonl")}, arguments...))
+	c, err := parse(strings.Fields("--old . --new . --results pairs.jsonl --rows txn2-zipf,transfer --pairs 2"))
 	require.NoError(t, err)
-	return c
-}
-
-// The comparison is interrupted within a pair and has a void run. In the end each build has run each load once per round.
-func TestResumeAndRatios(t *testing.T) {
-	c := newComparison(t, "--rows", "txn2-zipf,transfer", "--pairs", "2", "--", "--callers", "16")
-	calls, flagsOf := 0, map[string][]string{}
-	fake := func(_ context.Context, program string, flags []string) (*bench.Result, error) {
-		switch calls++; calls {
-		case 4:
-			return nil, context.Canceled
-		case 6:
-			return nil, bench.ErrVoid
+	calls := 0
+	fake := func(_ context.Context, _ row, number int) (m measurement, err error) {
+		if calls++; calls == 4 {
+			return m, io.EOF
 		}
-		flagsOf[program] = append(flagsOf[program], strings.Join(flags, " "))
-		speed := map[string]float64{oldBuild: 1, newBuild: 4}[program]
-		return &bench.Result{CommitsPerSecond: 100 * speed, P99: time.Second / time.Duration(speed)}, nil
+		stolen := float64(number) / 10
+		m.Stolen = &stolen
+		m.Builds[oldBuild] = totals{Timed: 100, Completed: 100, Elapsed: 4 * time.Second, P99: 8}
+		m.Builds[newBuild] = totals{Timed: 100, Completed: 100, Elapsed: time.Second, P99: 2}
+		return m, nil
 	}
 	records, err := c.measure(t.Context(), fake, io.Discard)
-	require.ErrorIs(t, err, context.Canceled)
+	require.ErrorIs(t, err, io.EOF)
 	require.Len(t, records, 3)
 	records, err = c.measure(t.Context(), fake, io.Discard)
 	require.NoError(t, err)
-	require.Len(t, flagsOf[oldBuild], 4)
-	require.Equal(t, flagsOf[oldBuild], flagsOf[newBuild])
-	require.Contains(t, flagsOf[newBuild], "--shards 2 --spread 2 --theta 0.99 --seed 2 --warm-up 1s --duration 10s --callers 16")
-	require.Regexp(t, `(?m)^transfer +new : old +2 +4 +0.25 `, c.report(records))
+	require.Equal(t, 5, calls)
+	require.Contains(t, strings.Join(strings.Fields(c.report(records)), " "),
+		"transfer 2 4.000 [4.000, 4.000] 0.250 [0.250, 0.250] - - 15.0 % (max 20.0)")
 
-	require.NoError(t, os.WriteFile(newBuild, []byte("rebuilt"), 0o600))
+	require.NoError(t, os.WriteFile(driverProgram, []byte("rebuilt"), 0o600))
 	_, err = c.measure(t.Context(), fake, io.Discard)
 	require.ErrorContains(t, err, "remove the file or use another")
 }
 
-func TestDifferentLoadsAreRejected(t *testing.T) {
-	_, err := newComparison(t).measure(t.Context(), func(_ context.Context, program string, _ []string) (*bench.Result, error) {
-		return &bench.Result{Options: bench.Options{Clerks: map[string]int{oldBuild: 1, newBuild: 4}[program]}}, nil
-	}, io.Discard)
-	require.ErrorContains(t, err, "the loads differ")
+func TestDriverFlags(t *testing.T) {
+	c, err := parse(strings.Fields("--old a --new b --rows txn1 --new-flags --tls -- --callers 16"))
+	require.NoError(t, err)
+	const common = "--shards 1 --seed 2 --callers 16"
+	require.Equal(t, strings.Fields(common), c.driverFlags(c.rows[0], 2, oldBuild))
+	require.Equal(t, strings.Fields(common+" --tls"), c.driverFlags(c.rows[0], 2, newBuild))
+}
+
+func TestRatioText(t *testing.T) {
+	for want, ratios := range map[string][]float64{
+		"-":                    nil,
+		"1.050":                {1.05},
+		"1.000 [0.179, 5.595]": {0.5, 1, 2}, // 2 to the power of ±4.303/√3
+	} {
+		require.Equal(t, want, ratioText(ratios))
+	}
+}
+
+func TestParseUsage(t *testing.T) {
+	before := parseHostTime("cpu  1 1 1 1 1 1 1 1 1 1\ncpu0 1")
+	require.InDelta(t, 0.25, *parseHostTime("cpu  51 1 11 16 1 1 1 26 41 1\n").stolenSince(before), 1e-9)
+	require.Nil(t, parseHostTime("").stolenSince(hostTime{}))
+	parent, cpu := parseProcess("9 (a) b) S 7 9 9 0 -1 0 1 2 3 4 150 50 5 6")
+	require.Equal(t, 7, parent)
+	require.Equal(t, 2*time.Second, cpu)
 }

@@ -1,9 +1,9 @@
-// Command release compares two builds of viewline in interleaved runs of `viewline bench`. Each build runs its own
-// servers and clerks. scripts/bench-release.sh builds both and calls it.
+// Command release compares two builds of viewline, which take short turns on running clusters. A build is a directory
+// with the programs viewline and driver. scripts/bench-release.sh makes both builds and calls this command.
 //
-//	go run ./bench/internal/release --old OLD --new NEW --rows txn2-zipf,transfer --pairs 4 --results runs.jsonl
+//	go run ./bench/internal/release --old OLD --new NEW --rows txn2-zipf,transfer --pairs 4 --results pairs.jsonl
 //
-// Arguments after -- are flags of `viewline bench` that apply to every row.
+// Arguments after -- are flags of the driver that apply to every row.
 package main
 
 import (
@@ -27,7 +27,7 @@ func main() {
 	}
 	if err == nil {
 		var records []record
-		records, err = c.measure(ctx, runBench, os.Stderr)
+		records, err = c.measure(ctx, c.runPair, os.Stderr)
 		fmt.Print(c.report(records))
 	}
 	if err != nil {
@@ -39,23 +39,24 @@ func main() {
 func parse(arguments []string) (*comparison, error) {
 	c := &comparison{}
 	flags := flag.NewFlagSet("release", flag.ContinueOnError)
-	flags.StringVar(&c.oldProgram, "old", "", "path of the released viewline")
-	flags.StringVar(&c.newProgram, "new", "", "path of the viewline to compare with it")
+	flags.StringVar(&c.directories[oldBuild], "old", "", "directory of the released build")
+	flags.StringVar(&c.directories[newBuild], "new", "", "directory of the build to compare with it")
 	names := flags.String("rows", strings.Join(rowNames(), ","), "loads to measure")
-	flags.IntVar(&c.pairs, "pairs", 6, "runs of each build for each row")
-	duration := flags.Duration("duration", 10*time.Second, "measured part of each run")
-	warmUp := flags.Duration("warm-up", time.Second, "load before the measured part")
-	flags.StringVar(&c.results, "results", "", "append each run to this file, and skip the runs that it already has")
+	newFlags := flags.String("new-flags", "", "driver flags for the new build only")
+	flags.IntVar(&c.pairs, "pairs", 6, "pairs of clusters for each row")
+	flags.DurationVar(&c.duration, "duration", 3*time.Second, "measured load on each cluster")
+	flags.DurationVar(&c.warmUp, "warm-up", 500*time.Millisecond, "load on each cluster before the measurement")
+	flags.StringVar(&c.results, "results", "", "append each pair to this file, and skip the pairs that it already has")
 	if err := flags.Parse(arguments); err != nil {
 		return nil, err
 	}
-	if c.oldProgram == "" || c.newProgram == "" {
+	if c.directories[oldBuild] == "" || c.directories[newBuild] == "" {
 		return nil, errors.New("--old and --new are required")
 	}
-	if c.pairs < 1 || *duration <= 0 || *warmUp < 0 {
-		return nil, fmt.Errorf("invalid arguments: %d pairs, duration %v, warm-up %v", c.pairs, *duration, *warmUp)
+	if c.pairs < 1 || c.duration <= 0 || c.warmUp < 0 {
+		return nil, fmt.Errorf("invalid arguments: %d pairs, duration %v, warm-up %v", c.pairs, c.duration, c.warmUp)
 	}
-	c.flags = append([]string{"--warm-up", warmUp.String(), "--duration", duration.String()}, flags.Args()...)
+	c.flags, c.newFlags = flags.Args(), strings.Fields(*newFlags)
 	var err error
 	c.rows, err = rowsOf(*names)
 	return c, err

@@ -1,0 +1,59 @@
+package main
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"slices"
+
+	"github.com/viewline/viewline/bench"
+)
+
+// config describes the cluster and its load.
+type config struct {
+	program string
+	cluster bench.OwnOptions
+	load    bench.Options
+}
+
+// parse reads a subset of the flags of `viewline bench`. The load's defaults are set here, and so equal in all builds.
+func parse(arguments []string) (c config, err error) {
+	flags := flag.NewFlagSet("driver", flag.ContinueOnError)
+	flags.StringVar(&c.program, "viewline", "", "path of the program that runs the nodes")
+	flags.IntVar(&c.cluster.Shards, "shards", 1, "number of shards")
+	flags.StringVar(&c.cluster.Backend, "backend", "vr", "vr or raft")
+	flags.StringVar(&c.cluster.Log, "log", "", "wal or bbolt; by default, the build chooses")
+	flags.BoolVar(&c.cluster.Leases, "leases", true, "allow lease-based reads")
+	flags.BoolVar(&c.cluster.TLS, "tls", false, "use TLS")
+	flags.BoolVar(&c.cluster.Together, "together", true, "run three processes instead of one per replica")
+	placement := flags.String("placement", "hash", "hash or range")
+	flags.StringVar((*string)(&c.load.Kind), "kind", "txn", "txn, put, get or transfer")
+	flags.IntVar(&c.load.Callers, "callers", 64, "concurrent operations")
+	flags.IntVar(&c.load.Clerks, "clerks", 4, "clerks that the callers share, at most one per caller")
+	flags.IntVar(&c.load.Keys, "keys", 100_000, "number of keys")
+	flags.IntVar(&c.load.ValueBytes, "value-bytes", 128, "size of a value")
+	flags.IntVar(&c.load.Reads, "reads", 2, "keys that a transaction reads")
+	flags.IntVar(&c.load.Writes, "writes", 2, "keys that a transaction writes")
+	flags.IntVar(&c.load.Shards, "spread", 1, "shards that a transaction touches")
+	flags.Float64Var(&c.load.Theta, "theta", 0, "Zipf skew of the keys")
+	flags.Uint64Var(&c.load.Seed, "seed", 1, "seed of the keys' names and choice")
+	if err := flags.Parse(arguments); err != nil {
+		return c, err
+	}
+	c.load.Clerks, c.load.Prefix = min(c.load.Clerks, c.load.Callers), fmt.Sprintf("bench/%016x", c.load.Seed)
+	switch {
+	case flags.NArg() > 0:
+		return c, fmt.Errorf("unexpected argument %q", flags.Arg(0))
+	case !slices.Contains([]bench.Kind{bench.Transaction, bench.Put, bench.Get, bench.Transfer}, c.load.Kind):
+		return c, fmt.Errorf("unsupported kind %q", c.load.Kind)
+	case min(c.load.Clerks, c.load.Keys, c.load.Shards, c.load.Reads+c.load.Writes) < 1:
+		return c, errors.New("callers, clerks, keys, spread, and reads or writes must be positive")
+	case c.load.ValueBytes < numberBytes:
+		return c, fmt.Errorf("a value needs at least %d bytes", numberBytes)
+	case *placement == "range":
+		c.cluster.Ranged, c.load.Prefix = c.load.Keys, bench.RangedPrefix
+	case *placement != "hash":
+		return c, fmt.Errorf("unsupported placement %q", *placement)
+	}
+	return c, c.load.Validate()
+}

@@ -1,0 +1,74 @@
+// Command driver starts a cluster, and runs turns of load on it until its standard input is closed.
+//
+// scripts/bench-release.sh copies this directory into the release's tree, so that each build uses its own clerk. The
+// code may therefore use only the public API and the dependencies of release 9fa2822.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+
+	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/internal/release/driver/protocol"
+)
+
+func main() {
+	c, err := parse(os.Args[1:])
+	if err == nil {
+		err = serve(c)
+	}
+	if err != nil && !errors.Is(err, flag.ErrHelp) {
+		fmt.Fprintln(os.Stderr, "driver:", err)
+		os.Exit(1)
+	}
+}
+
+// readRequests decodes standard input. The context ends with the input, which also interrupts a start or a turn.
+func readRequests() (context.Context, <-chan protocol.Request) {
+	ctx, cancel := context.WithCancel(context.Background())
+	requests := make(chan protocol.Request, 1)
+	go func() {
+		defer cancel()
+		defer close(requests)
+		var request protocol.Request
+		for input := json.NewDecoder(os.Stdin); input.Decode(&request) == nil; {
+			requests <- request
+		}
+	}()
+	return ctx, requests
+}
+
+func serve(c config) (err error) {
+	ctx, requests := readRequests()
+	cluster, err := bench.StartOwn(ctx, c.program, c.cluster) //nolint:staticcheck // 9fa2822 has no StartCluster
+	if err != nil {
+		return err
+	}
+	w := &workload{options: c.load}
+	defer func() { err = errors.Join(err, w.close(), cluster.Close()) }()
+	callers, err := w.setUp(ctx, cluster.Target)
+	if err != nil {
+		return err
+	}
+	for request := range requests {
+		var response protocol.Response
+		if request.Timed > 0 {
+			response, err = runTurn(ctx, callers, request)
+		} else {
+			var cost bench.Cost
+			cost, err = cluster.Meter(ctx)
+			response = protocol.Response{Callers: len(callers), Fsyncs: cost.Fsyncs}
+		}
+		if err != nil {
+			return err
+		}
+		if err := json.NewEncoder(os.Stdout).Encode(response); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,111 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"time"
+
+	"github.com/viewline/viewline/bench/internal/release/driver/protocol"
+	"github.com/viewline/viewline/internal/proc"
+)
+
+// The programs in a build's directory.
+const (
+	nodeProgram   = "viewline"
+	driverProgram = "driver"
+)
+
+// stopTimeout is how long a driver may take to remove its cluster before it is killed.
+const stopTimeout = 30 * time.Second
+
+// driverProcess is the side of a real build. A driver stops its cluster when its input is closed. On Linux, it also
+// dies with this process, and the nodes die with the driver.
+type driverProcess struct {
+	name      string
+	process   *proc.Process
+	responses *json.Decoder
+	pids      []int // of the driver and its nodes
+}
+
+// runPair is the pairFunc for real builds. The clusters start concurrently, so that they have the same age.
+func (c *comparison) runPair(ctx context.Context, r row, number int) (m measurement, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	p := pair{order: turnOrder(number)}
+	var drivers []*driverProcess
+	defer func() {
+		for _, d := range drivers {
+			err = errors.Join(err, d.stop())
+		}
+		if err != nil && ctx.Err() != nil {
+			err = context.Cause(ctx)
+		}
+	}()
+	for _, build := range p.order[:2] {
+		d, err := startDriver(buildName(build), c.directories[build], c.driverFlags(r, number, build))
+		if err != nil {
+			return m, err
+		}
+		context.AfterFunc(ctx, func() { _ = d.stop() })
+		p.sides[build], drivers = d, append(drivers, d)
+	}
+	if _, err := p.alternate(c.warmUp); err != nil {
+		return m, err
+	}
+	return p.alternate(c.duration)
+}
+
+// startDriver omits the VIEWLINE_ variables, because builds may interpret them differently.
+func startDriver(name, directory string, flags []string) (*driverProcess, error) {
+	directory, err := filepath.Abs(directory)
+	if err != nil {
+		return nil, err
+	}
+	flags = append([]string{"--viewline", filepath.Join(directory, nodeProgram)}, flags...)
+	command := exec.Command(filepath.Join(directory, driverProgram), flags...)
+	command.Env, command.Stderr = proc.EnvironWithout("VIEWLINE_"), os.Stderr
+	process, err := proc.Start(command, proc.Options{Pipes: true})
+	if err != nil {
+		return nil, err
+	}
+	return &driverProcess{name: name, process: process, responses: json.NewDecoder(process.Stdout)}, nil
+}
+
+func (d *driverProcess) call(request protocol.Request) (response protocol.Response, err error) {
+	if err = json.NewEncoder(d.process.Stdin).Encode(request); err == nil {
+		err = d.responses.Decode(&response)
+	}
+	if err != nil {
+		return response, fmt.Errorf("the %s build's driver did not respond: %w", d.name, err)
+	}
+	if d.pids == nil { // the first response shows that the nodes have started
+		d.pids = append(childrenOf(d.process.Pid()), d.process.Pid())
+	}
+	return response, nil
+}
+
+func (d *driverProcess) cpuTime() (total time.Duration) {
+	for _, pid := range d.pids {
+		_, cpu := readProcess(pid)
+		total += cpu
+	}
+	return total
+}
+
+// stop waits until the driver has exited. It can be called more than once.
+func (d *driverProcess) stop() error {
+	_ = d.process.Stdin.Close() // already closed if the driver has exited
+	select {
+	case <-d.process.Exited():
+	case <-time.After(stopTimeout):
+	}
+	if err := errors.Join(d.process.Close(), d.process.Wait()); err != nil {
+		return fmt.Errorf("the %s build's driver: %w", d.name, err)
+	}
+	return nil
+}

@@ -1,0 +1,100 @@
+package main
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"golang.org/x/perf/benchmath"
+
+	"github.com/viewline/viewline/bench/internal/runner"
+)
+
+const (
+	confidence = 0.95
+	// figureHeader names the results of totals.figures.
+	figureHeader = "commits/s\tp99 ms\tCPU µs/commit\tfsyncs/commit"
+	figureCount  = 4
+	reportNote   = "Ratios are geometric means over the pairs of clusters, with 95 % confidence intervals."
+)
+
+func (t totals) figures() [figureCount]float64 {
+	commits := float64(t.Completed)
+	return [...]float64{t.rate(), t.P99.Seconds() * 1e3, t.CPU.Seconds() * 1e6 / commits, float64(t.Fsyncs) / commits}
+}
+
+// report returns a table of each build's means, and one of the ratios.
+func (c *comparison) report(records []record) string {
+	if len(records) == 0 {
+		return ""
+	}
+	means := []string{"row\tbuild\t" + figureHeader + "\tcores used at rest"}
+	ratios := []string{"new : old\tpairs\t" + figureHeader + "\tstolen time"}
+	for _, row := range c.rows {
+		pairs := slices.DeleteFunc(slices.Clone(records), func(r record) bool { return r.Row != row.name })
+		if len(pairs) > 0 {
+			means = append(means, meansLine(pairs, oldBuild), meansLine(pairs, newBuild))
+			ratios = append(ratios, ratiosLine(pairs))
+		}
+	}
+	var text strings.Builder
+	aligned := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(aligned, "%s\n\n%s\n\n", strings.Join(means, "\n"), strings.Join(ratios, "\n"))
+	_ = aligned.Flush() // a strings.Builder never fails
+	return text.String() + records[0].Terms + "\n" + reportNote + "\n"
+}
+
+func meansLine(pairs []record, build int) string {
+	sides := make([]totals, len(pairs))
+	for i, r := range pairs {
+		sides[i] = r.Builds[build]
+	}
+	cells := []string{pairs[0].Row, buildName(build)}
+	for i := range figureCount {
+		values := runner.Values(sides, func(t totals) float64 { return t.figures()[i] })
+		cells = append(cells, runner.Number(mean(values).Center))
+	}
+	rest := runner.Values(sides, func(t totals) float64 { return float64(t.RestCPU) / float64(t.Rest) })
+	return fmt.Sprintf("%s\t%.2f", strings.Join(cells, "\t"), mean(rest).Center)
+}
+
+func ratiosLine(pairs []record) string {
+	var sides [][2]totals
+	var stolen []float64
+	for _, r := range pairs {
+		sides = append(sides, [2]totals{r.Builds[newBuild], r.Builds[oldBuild]})
+		if r.Stolen != nil {
+			stolen = append(stolen, 100*(*r.Stolen))
+		}
+	}
+	var cells []string
+	for i := range figureCount {
+		cells = append(cells, ratioText(runner.PairedRatios(sides, func(t totals) float64 { return t.figures()[i] })))
+	}
+	stolenText := "-"
+	if len(stolen) > 0 {
+		stolenText = fmt.Sprintf("%.1f %% (max %.1f)", mean(stolen).Center, slices.Max(stolen))
+	}
+	return fmt.Sprintf("%s\t%d\t%s\t%s", pairs[0].Row, len(pairs), strings.Join(cells, "\t"), stolenText)
+}
+
+// ratioText formats the geometric mean and its interval. There is one ratio per pair of clusters: the turns of a pair
+// share its placement of primaries and files, and so are not independent samples.
+func ratioText(ratios []float64) string {
+	switch len(ratios) {
+	case 0:
+		return "-"
+	case 1:
+		return fmt.Sprintf("%.3f", ratios[0])
+	}
+	s := mean(runner.Values(ratios, math.Log))
+	return fmt.Sprintf("%.3f [%.3f, %.3f]", math.Exp(s.Center), math.Exp(s.Lo), math.Exp(s.Hi))
+}
+
+// mean returns the arithmetic mean with Student's t interval.
+func mean(values []float64) benchmath.Summary {
+	sample := benchmath.NewSample(slices.Clone(values), &benchmath.DefaultThresholds)
+	return benchmath.AssumeNormal.Summary(sample, confidence)
+}
