@@ -35,6 +35,7 @@ type fleet struct {
 	layout  provision.StoreLayout
 	nodes   map[int]*fleetNode
 	history time.Duration // how long shards keep versions and records; 0: the defaults
+	records time.Duration // how long they keep records, if that is longer
 	// secure, if set, adds TLS to the options of a node. identity is that of the clients.
 	secure   func(i int, options *StoreOptions)
 	identity string
@@ -80,7 +81,7 @@ func (f *fleet) options(i int, join ...int) StoreOptions {
 		// Slow heartbeats make virtual time cheap.
 		Node: NodeOptions{Network: f.network, Insecure: true, Logger: f.logger, Tuning: Tuning{
 			HeartbeatInterval: 200 * time.Millisecond, ViewChangeTimeoutMin: 600 * time.Millisecond, ViewChangeTimeoutMax: 1200 * time.Millisecond,
-			ThresholdLag: f.history / 2, VersionHorizonLag: f.history, RecordHorizonLag: f.history,
+			ThresholdLag: f.history / 2, VersionHorizonLag: f.history, RecordHorizonLag: max(f.history, f.records),
 		}},
 	}
 	if f.secure != nil {

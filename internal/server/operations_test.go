@@ -69,6 +69,7 @@ func operate(t *testing.T, backend string, seed uint64) {
 		}
 	})
 	s := newSite(newFleet(t, layout))
+	s.records = 40 * time.Second // longer than any outage, so that the load learns every outcome
 	s.note("%+v", layout)
 	s.form()
 	finish := s.load(s.everyMachine()...)
