@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/viewline/viewline/internal/server/datadir"
@@ -64,15 +65,21 @@ func runningAt(record *provision.Record, address string) string {
 	return fmt.Sprintf("node %s is running at %s", record.Node, address)
 }
 
-// watchOwnAddress stops the node if its original responds at the address that it advertises. It returns once the node
-// has reached itself there, so that an original is never the one to give way.
+// watchOwnAddress stops the node if another process has the address that it advertises. It returns once the node has
+// reached itself there, so that the owner of an address is never the one to give way.
 func (a *agent) watchOwnAddress(ctx context.Context) {
 	s, record := a.store, a.currentRecord()
+	isAdvertised := func(l *pb.ReplicaLocation) bool { return l.GetAddress() == s.Address }
 	for ; ctx.Err() == nil; sleep(ctx, ownProbeInterval) {
-		if process := s.processAt(ctx, record, s.Address); process == a.node.processID {
+		switch response, err := s.probe(ctx, s.Address, &pb.ProbeRequest{}); {
+		case err != nil:
+		case response.GetProcess() == a.node.processID:
 			return
-		} else if process != 0 {
+		case response.GetNode() == uint64(record.ID()):
 			a.node.end(s.markAsCopy(runningAt(record, s.Address)))
+			return
+		case slices.ContainsFunc(response.GetLocations(), isAdvertised): // otherwise a host name may merely be stale
+			a.node.end(refusalError("another node is running at " + s.Address + ": correct --advertise"))
 			return
 		}
 	}

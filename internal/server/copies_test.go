@@ -159,3 +159,18 @@ func TestAReplicaThatIsAnOldCopyIsRebuilt(t *testing.T) {
 		s.converge()
 	})
 }
+
+func TestANewNodeThatAdvertisesTheAddressOfAnotherExits(t *testing.T) {
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		all, c := f.foundWithData()
+		options := f.options(4, all...)
+		options.Advertise = f.address(3)
+		ctx, cancel := context.WithTimeout(f.ctx, 30*time.Second)
+		defer cancel()
+		_, err := OpenStore(ctx, options)
+		require.ErrorIs(f, err, ErrCannotJoin)
+		require.ErrorContains(f, err, "--advertise")
+		f.start(4, all...) // its directory is no copy
+		require.Len(f, f.settle(c).Nodes, 4)
+	})
+}
