@@ -47,6 +47,16 @@ func Of(directory string, meter Meter) (free, total uint64, known bool) {
 	return meter.Measure(directory)
 }
 
+// SmallReserve is a Meter for a storage that writes little, and should continue after the others have stopped. It
+// understates the size of the disk, so that only a part of the reserve applies. Meter may be nil.
+type SmallReserve struct{ Meter Meter }
+
+// Measure implements Meter.
+func (r SmallReserve) Measure(directory string) (free, total uint64, known bool) {
+	free, total, known = Of(directory, r.Meter)
+	return free, Reserved(total) / lastDivisor * reservedShare, known
+}
+
 // Gauge caches the free space of a file system, less the writes admitted since the measurement. A statfs call for each
 // check would cost more than handling a typical message. It is safe for concurrent use.
 type Gauge struct {

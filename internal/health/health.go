@@ -15,7 +15,7 @@ const (
 	stalenessMaxMillis = 10_000
 )
 
-// CannotSave is the problem of a replica with durability memory on a full disk. It still accepts operations.
+// CannotSave is the problem of a replica that still accepts operations on a full disk.
 const CannotSave = "may be unable to save its votes and its log: the disk is full"
 
 // Replica is what is known about a replica.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -69,6 +70,28 @@ func TestReplicasSurviveFullDisks(t *testing.T) {
 			require.NoError(f, f.shardStatus(i).Failure)
 		}
 	})
+}
+
+func TestReadsContinueWhileMostDisksAreFull(t *testing.T) {
+	for name, count := range map[string]int{"the primary's and another": 2, "all": 3} {
+		t.Run(name, func(t *testing.T) {
+			onSites(t, provision.StoreLayout{}, func(s *site) {
+				c := s.clerk(clerk.Hooks{}, 1, 2, 3)
+				require.NoError(s, c.Put(s.ctx, "k", []byte("v")))
+				primary := slices.IndexFunc(s.running(), func(i int) bool { return s.shardStatus(i).Leading })
+				for i := range count {
+					s.machine[1+(primary+i)%3].disk.full.Store(true)
+				}
+				time.Sleep(15 * time.Second)
+				ctx, cancel := context.WithTimeout(s.ctx, 2*time.Second)
+				defer cancel()
+				value, err := c.Get(ctx, "k")
+				require.NoError(s, err)
+				require.Equal(s, "v", string(value))
+				require.ErrorContains(s, c.Put(ctx, "k", nil), "the disk is full")
+			})
+		})
+	}
 }
 
 func TestADamagedReplicaDoesNotStopItsNode(t *testing.T) {

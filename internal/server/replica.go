@@ -103,7 +103,7 @@ func (r *localReplica) openStorage() error {
 	}
 	r.storage, err = impl.OpenStorage(backend.StorageOptions{
 		Directory: r.config.Data, Durability: r.config.Durability, Log: r.config.Log, Journal: r.journal(),
-		DiskSpace: r.options.diskSpace,
+		DiskSpace: r.diskMeter(),
 	})
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)
@@ -334,10 +334,19 @@ func awaitLeases(data string, next time.Duration, logger *slog.Logger) error {
 	return datadir.WriteFile(path, []byte(next.String()+"\n"))
 }
 
-// unwatchedDisk returns the replica's rpc.Replica.Disk. With durability memory it still writes its votes and, at a
-// clean shutdown, its log.
+// diskMeter returns the meter for the replica's storage. The coordinator may use most of the reserve, because even
+// reads need timestamps, and it logs their high-water mark.
+func (r *localReplica) diskMeter() replication.DiskMeter {
+	if r.config.Group == config.CoordinatorGroup {
+		return diskspace.SmallReserve{Meter: r.options.diskSpace}
+	}
+	return r.options.diskSpace
+}
+
+// unwatchedDisk returns the replica's rpc.Replica.Disk. The coordinator continues in the reserve. Durability memory
+// writes no log until a clean shutdown, but needs space for that and for its votes.
 func (r *localReplica) unwatchedDisk() *diskspace.Gauge {
-	if r.config.Durability != "memory" {
+	if r.config.Group != config.CoordinatorGroup && r.config.Durability != "memory" {
 		return nil
 	}
 	return &diskspace.Gauge{Directory: r.config.Data, Meter: r.options.diskSpace}

@@ -161,6 +161,8 @@ func (r *Replica) watchSpace() {
 	o, space := r.options, r.rpc.space
 	full := space.full()
 	if full != nil && !space.logged {
+		// Disks tend to fill together, so the followers get time to report theirs.
+		space.nextHandover = time.Now().Add(o.ViewChangeTimeout)
 		o.Logger.Error("the disk is full: operations are refused", "group", o.Group, "replica", o.Self, "error", full)
 	} else if full == nil && space.logged {
 		o.Logger.Info("the disk has free space again", "group", o.Group, "replica", o.Self)
@@ -178,7 +180,7 @@ func (r *Replica) watchSpace() {
 	}
 	term, members := r.raft.CurrentTerm(), r.machine.members.Load()
 	at := slices.IndexFunc(able, func(p peer) bool { return members.has(p) && r.lag(p, term) <= o.inFlightEntriesMax() })
-	if at < 0 {
+	if at < 0 || len(able) <= len(all)/2 { // a new leader may have to log an operation before it serves reads
 		return
 	}
 	if err := r.stepDownFor(able[at]); err != nil && !errors.Is(err, replication.ErrClosed) {

@@ -94,13 +94,14 @@ func (l *eventLoop) tickSpace() {
 		if was != nil {
 			l.options.Logger.Info("the disk has free space again", "group", l.options.Group, "replica", l.options.Self)
 		}
-		l.space.handoverTicks = 0
 		l.diskFull.Store(nil)
 		return
 	}
 	text := full.Error()
 	l.diskFull.Store(&text)
 	if was == nil {
+		// Disks tend to fill together, so the backups get time to report theirs.
+		l.space.handoverTicks = int(l.options.ViewChangeTimeoutMin / l.options.TickInterval)
 		l.options.Logger.Error("the disk is full: operations are refused", "group", l.options.Group, "replica", l.options.Self, "error", full)
 	}
 	if l.space.handoverTicks--; l.space.handoverTicks > 0 || !l.core.Leads() || l.pendingHandover != nil {

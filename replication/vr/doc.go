@@ -338,7 +338,7 @@
 //
 // Every Storage error stops the replica (see below), except an ErrNoSpace for a checkpoint. To survive a full disk, a
 // Storage can report its free space (SpaceChecker; those of storage.Open do on Linux). A primary without free space
-// refuses operations (ErrDiskFull) and hands over to a replica that has some. A backup without free space falls behind.
+// refuses operations (ErrDiskFull) and hands over if a quorum still has some. A backup without free space falls behind.
 // Both resume automatically when space is freed.
 //
 // Corrupt data is never dropped silently, and never used to vote. The reaction depends on what is damaged:

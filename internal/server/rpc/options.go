@@ -259,7 +259,7 @@ type Replica struct {
 	Handover HandoverPreparer
 	// Trace, if set, receives the requests of streams.
 	Trace *trace.Probe
-	// Disk is set if the Replicator writes no log, and so does not notice a full disk.
+	// Disk is set if the Replicator accepts operations on a full disk, and so does not report one.
 	Disk *diskspace.Gauge
 	// Shared is the configuration that all members of the group share.
 	Shared GroupSettings

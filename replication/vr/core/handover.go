@@ -200,9 +200,13 @@ func (r *Replica) advanceHandover() {
 func (r *Replica) SetFull(full bool) { r.diskFull = full }
 
 // HandoverTarget returns the backup to which a primary with a full disk can hand over, or 0. It is the most up-to-date
-// of the reachable active backups that have free space.
+// of the reachable active backups that have free space. There is none unless a quorum has space: a new primary could
+// log nothing, and may need to before it serves reads.
 func (r *Replica) HandoverTarget() ReplicaID {
 	if !r.leads {
+		return 0
+	}
+	if _, fit := r.countBackupsBySpace(); fit < r.quorum {
 		return 0
 	}
 	best := r.primary.backups.mostCaughtUp(func(b *progress) bool {
@@ -220,7 +224,12 @@ func (r *Replica) OthersFull() bool {
 	if !r.leads {
 		return false
 	}
-	full, fit := 0, 1
+	full, fit := r.countBackupsBySpace()
+	return full > 0 && 1+fit < r.quorum
+}
+
+// countBackupsBySpace counts the backups with a full disk, and the reachable ones that have space.
+func (r *Replica) countBackupsBySpace() (full, fit int) {
 	for i := range r.primary.backups {
 		switch b := &r.primary.backups[i]; {
 		case b.diskFull:
@@ -229,7 +238,7 @@ func (r *Replica) OthersFull() bool {
 			fit++
 		}
 	}
-	return full > 0 && fit < r.quorum
+	return full, fit
 }
 
 // Leads reports whether this replica accepts operations as the primary of its view.
