@@ -25,11 +25,20 @@ type csvDecoder struct {
 	columns  []string // the names in the header, without empty ones at the end
 	lineEnd  string   // of the header
 	isExport bool     // the file begins with exportHeader
+
+	headerLine int
+	firstRow   *textLine // set if the search for the header has already read it
 }
 
-// beginCSV reports whether a line is a header, and then selects the decoder. The separator is the one that yields the
+// textLine is a line of the file.
+type textLine struct {
+	text, end string
+	number    int
+}
+
+// parseHeader returns the decoder for a header, or nil for any other line. The separator is the one that yields the
 // required columns.
-func (r *Reader) beginCSV(line, end string, isExport bool) (found bool, err error) {
+func (r *Reader) parseHeader(line, end string, isExport bool) *csvDecoder {
 	for _, separator := range []byte(separators) {
 		header := rowParser{
 			separator: separator, padded: func(int) bool { return true },
@@ -50,17 +59,17 @@ func (r *Reader) beginCSV(line, end string, isExport bool) (found bool, err erro
 			_, is := slices.BinarySearch(header.trimmed, column)
 			return is && column > 0 && separator != '\t'
 		}
-		d := &csvDecoder{
+		return &csvDecoder{
 			Reader: r, rowParser: rowParser{separator: separator, padded: padded, more: r.text.readLine},
-			columns: columns, lineEnd: end, isExport: isExport,
+			columns: columns, lineEnd: end, isExport: isExport, headerLine: r.line,
 		}
-		r.decode = d.next
-		return true, d.checkColumns()
 	}
-	return false, nil
+	return nil
 }
 
-func (d *csvDecoder) checkColumns() error {
+// begin selects the decoder and validates its columns.
+func (d *csvDecoder) begin() error {
+	d.decode = d.next
 	var ignored []string
 	for i, name := range d.columns {
 		switch known := name == "key" || name == "value" || name == "expires"; {
@@ -100,21 +109,41 @@ func (d *csvDecoder) next() (Record, error) {
 			record, err := d.decodeRow(row)
 			isSparse := len(record.Value) == 0 || len(row) < len(d.columns)
 			isNote := afterEmptyRow && isSparse || strings.HasPrefix(record.Key, "# ")
-			if isNote || strings.EqualFold(record.Key, "key") && strings.EqualFold(string(record.Value), "value") {
-				d.warnUnlessExport("imported a row that looks like a note or a header; if it is one, delete its key")
+			isExported := d.isExport && len(row) == len(d.columns)
+			if !isExported && hasName(row, "key") && hasName(row, "value") {
+				d.warn("imported a row that looks like a header, and kept the column order of the first header; " +
+					"if it is one, import each table separately")
+			} else if isNote {
+				d.warnUnlessExport("imported a row that looks like a note; if it is one, delete its key")
 			}
 			return record, err
 		}
 	}
 }
 
-func (d *csvDecoder) nextRow() ([]string, error) {
+// hasName reports whether a row, read as a header, has a column.
+func hasName(row []string, name string) bool {
+	return slices.ContainsFunc(row, func(cell string) bool { return strings.EqualFold(strings.TrimSpace(cell), name) })
+}
+
+func (d *csvDecoder) nextLine() (line, end string, err error) {
+	if row := d.firstRow; row != nil {
+		d.line, d.firstRow = row.number, nil
+		return row.text, row.end, nil
+	}
 	d.line = d.text.line
-	line, end, err := d.text.readLine()
+	return d.text.readLine()
+}
+
+func (d *csvDecoder) nextRow() ([]string, error) {
+	line, end, err := d.nextLine()
 	if err != nil || strings.Trim(line, string(d.separator)) == "" {
 		return nil, err
 	}
-	return d.parse(strings.TrimLeft(line, byteOrderMark), end) // concatenated files have a mark in the middle
+	if strings.HasPrefix(line, byteOrderMark) { // concatenated files have a mark in the middle
+		d.warn("removed a byte-order mark (U+FEFF) at the start of a row; to keep it, quote the cell")
+	}
+	return d.parse(strings.TrimLeft(line, byteOrderMark), end)
 }
 
 func (d *csvDecoder) incompleteRow() error {

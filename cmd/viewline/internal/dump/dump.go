@@ -49,6 +49,8 @@ const (
 type Reader struct {
 	// Cells says how CSV cells are decoded. Set it before the first Read.
 	Cells Cells
+	// Canceled, if set before the first Read, is called for each block of decompressed text. Its error ends the Read.
+	Canceled func() error
 
 	name     string
 	input    io.Reader
@@ -131,11 +133,12 @@ func (r Record) check() error {
 // detectFormat skips to the first JSON value or CSV header, and chooses the decoder. Any text may precede a header,
 // but only comments may precede JSON, because other text is probably a damaged record.
 func (r *Reader) detectFormat() (err error) {
-	if r.text, err = openSource(r.input); err != nil {
+	if r.text, err = openSource(r.input, r.Canceled); err != nil {
 		return err
 	}
 	isExport := hasPrefix(r.text.Reader, exportHeader) && !r.text.wasUTF16
 	jsonStart, firstText, firstLine := regexp.MustCompile(jsonStartPattern), "", 0
+	var commented *csvDecoder // for the last comment that could be the header
 	for skipped := 0; skipped <= preambleLinesMax; {
 		r.line = r.text.line
 		if start := r.text.peekLine(); firstLine == 0 && jsonStart.Match(start) {
@@ -149,6 +152,7 @@ func (r *Reader) detectFormat() (err error) {
 		if err != nil {
 			return err
 		}
+		row := textLine{line, end, r.line}
 		line = strings.TrimLeft(line, byteOrderMark)
 		if strings.Trim(line, separators+`" `) == "" || len(line) == len("sep=;") && strings.HasPrefix(line, "sep=") {
 			continue // an empty row, or Excel's hint
@@ -156,10 +160,17 @@ func (r *Reader) detectFormat() (err error) {
 		if line == strings.TrimSpace(Incomplete) {
 			return errors.New("the export that wrote this file is incomplete")
 		}
-		if found, err := r.beginCSV(line, end, isExport); found || err != nil {
-			return err
-		}
-		if firstLine == 0 && !r.comment.MatchString(line) {
+		switch table, isComment := r.parseHeader(line, end, isExport), r.comment.MatchString(line); {
+		case table != nil && (!isComment || table.columns[0] == "#"): // "#" names a column of row numbers
+			return table.begin()
+		case table != nil:
+			commented = table
+		case isComment:
+		case commented != nil && strings.IndexByte(line, commented.separator) >= 0:
+			r.line, commented.firstRow = commented.headerLine, &row
+			r.warn("used a comment as the header, because no other header precedes the first row")
+			return commented.begin()
+		case firstLine == 0:
 			firstText, firstLine = line, r.line
 		}
 		r.warn(skippedText)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/strictjson"
@@ -133,6 +134,9 @@ func (d *jsonDecoder) decodeObject(object string) (Record, error) {
 	if err == nil && (record.Key == nil || record.Value == nil) {
 		err = errors.New("key or value is missing or null")
 	}
+	if err == nil && strings.Count(object, ":") > 2 { // the key and the value account for two
+		err = checkUniqueFields(json.NewDecoder(strings.NewReader(object)))
+	}
 	if err != nil && strings.Contains(object, `{"0":`) {
 		return Record{}, fmt.Errorf(`%w; in pandas, use to_json(orient="records")`, err)
 	}
@@ -141,6 +145,29 @@ func (d *jsonDecoder) decodeObject(object string) (Record, error) {
 	}
 	expires, err := d.parseExpiry(record.Expires)
 	return Record{Key: string(record.Key), Value: record.Value, Expires: expires}, err
+}
+
+// checkUniqueFields rejects a repeated field, of which package json keeps the last. The next value must be part of a
+// decoded record, which has no arrays and few distinct names.
+func checkUniqueFields(tokens *json.Decoder) error {
+	if token, err := tokens.Token(); err != nil || token != json.Delim('{') {
+		return err
+	}
+	var seen []string
+	for {
+		token, err := tokens.Token()
+		name, isName := token.(string)
+		if !isName {
+			return err
+		}
+		if slices.ContainsFunc(seen, func(other string) bool { return strings.EqualFold(name, other) }) {
+			return fmt.Errorf("the field %.50q is repeated", name)
+		}
+		seen = append(seen, name)
+		if err := checkUniqueFields(tokens); err != nil {
+			return err
+		}
+	}
 }
 
 type jsonWriter struct {

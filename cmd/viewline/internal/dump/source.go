@@ -43,14 +43,14 @@ type source struct {
 	gapBytes, gapLines int
 }
 
-func openSource(input io.Reader) (*source, error) {
+func openSource(input io.Reader, canceled func() error) (*source, error) {
 	raw := bufio.NewReader(input)
 	if hasPrefix(raw, gzipSignature) {
 		decompressed, err := gzip.NewReader(raw)
 		if err != nil {
 			return nil, explainGzip(err)
 		}
-		raw = bufio.NewReader(gzipReader{decompressed})
+		raw = bufio.NewReader(gzipReader{decompressed, canceled})
 	}
 	if kind := binaryKind(raw); kind != "" {
 		return nil, fmt.Errorf("the file is %s", kind)
@@ -93,11 +93,20 @@ func binaryKind(r *bufio.Reader) string {
 	return ""
 }
 
-// gzipReader explains the errors of package gzip.
-type gzipReader struct{ decompressed *gzip.Reader }
+// gzipReader explains the errors of package gzip. It also checks for cancellation, because one read of the input can
+// yield megabytes of text.
+type gzipReader struct {
+	decompressed *gzip.Reader
+	canceled     func() error // may be nil
+}
 
 // Read implements io.Reader.
 func (r gzipReader) Read(into []byte) (int, error) {
+	if r.canceled != nil {
+		if err := r.canceled(); err != nil {
+			return 0, err
+		}
+	}
 	n, err := r.decompressed.Read(into)
 	return n, explainGzip(err)
 }
@@ -126,15 +135,14 @@ func (s *source) next() (byte, error) {
 
 // peekLine returns the unread text up to the end of the line, or up to the first visible ASCII character other than
 // "[", without a byte-order mark.
-func (s *source) peekLine() (start []byte) {
+func (s *source) peekLine() []byte {
 	for n := 1; ; n++ {
 		peeked, err := s.Peek(n)
-		start = bytes.TrimLeft(peeked, byteOrderMark)
 		if err != nil || bytes.ContainsAny(peeked[n-1:], "\r\n") {
-			return start
+			return bytes.TrimLeft(peeked, byteOrderMark)
 		}
 		if last := peeked[n-1]; last > ' ' && last < utf8.RuneSelf && last != '[' {
-			return start
+			return bytes.TrimLeft(peeked, byteOrderMark)
 		}
 	}
 }

@@ -99,6 +99,9 @@ func Decode(text string, into any) error {
 	decoder := json.NewDecoder(strings.NewReader(text))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(into); err != nil {
+		if name, ok := strings.CutPrefix(err.Error(), "json: unknown field "); ok && utf8.RuneCountInString(name) > 52 {
+			return fmt.Errorf(`json: unknown field %.51s..."`, name) // package json quotes the whole name
+		}
 		return err
 	}
 	if rest := strings.TrimSpace(text[decoder.InputOffset():]); rest != "" {
