@@ -139,18 +139,18 @@ func (c *Coverage) MarshalJSON() ([]byte, error) {
 
 // glossaryTerms translates the names of events, which are frozen as JSON keys, into the terms of the glossary.
 func glossaryTerms() *strings.Replacer {
-return strings.NewReplacer(
-"by a client of another make", "by a raw client",
-"object taken from such a client's", "key read from a raw client's",
-"object", "key",
-"somebody else's", "another client's",
-"found out", "resolved",
-"run again", "retried",
-"heard of by", "delivered to",
-"stood still", "paused",
-"refused: shard full", "refused: shard full", // a limit, unlike the verdicts below
-"refused:", "rejected:",
-)
+	return strings.NewReplacer(
+		"by a client of another make", "by a raw client",
+		"object taken from such a client's", "key read from a raw client's",
+		"object", "key",
+		"somebody else's", "another client's",
+		"found out", "resolved",
+		"run again", "retried",
+		"heard of by", "delivered to",
+		"stood still", "paused",
+		"refused: shard full", "refused: shard full", // a limit, unlike the verdicts below
+		"refused:", "rejected:",
+	)
 }
 
 // WriteTable writes how often each event happened.
@@ -159,7 +159,7 @@ func (c *Coverage) WriteTable(w io.Writer, seeds uint64) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
 	for e := range c {
 		fmt.Fprintf(table, "%s\t%d\t%.1f per 1000 seeds\t\n", terms.Replace(Event(e).String()), c[e],
- float64(c[e])*1000/float64(max(seeds, 1)))
+			float64(c[e])*1000/float64(max(seeds, 1)))
 	}
 	return table.Flush()
 }

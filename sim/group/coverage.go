@@ -303,30 +303,30 @@ func (c *Coverage) MarshalJSON() ([]byte, error) {
 
 // glossaryTerms translates the names of events, which are frozen as JSON keys, into the terms of the glossary.
 func glossaryTerms() *strings.Replacer {
-return strings.NewReplacer(
-"earlier life hears that it is over", "superseded incarnation notified",
-"earlier life", "earlier incarnation",
-"later life", "later incarnation",
-"newcomer", "learner",
-"only leavers", "only removals",
-"everybody", "all members",
-"goes on", "resumes",
-"begins anew", "restarts",
-"begun anew", "restarted",
-"let go", "released",
-"spoiled", "corrupted",
-"given up", "abandoned",
-"senseless", "invalid",
-"only tried", "dry run",
-"fate", "outcome",
-"what it learnt", "fetched entries",
-"one who leaves", "a departing member",
-"wanted", "requested",
-"left deaf", "left unable to receive",
-"left mute", "left unable to send",
-"calm watched", "fault-free phase checked",
-"calm with", "fault-free phase with",
-)
+	return strings.NewReplacer(
+		"earlier life hears that it is over", "superseded incarnation notified",
+		"earlier life", "earlier incarnation",
+		"later life", "later incarnation",
+		"newcomer", "learner",
+		"only leavers", "only removals",
+		"everybody", "all members",
+		"goes on", "resumes",
+		"begins anew", "restarts",
+		"begun anew", "restarted",
+		"let go", "released",
+		"spoiled", "corrupted",
+		"given up", "abandoned",
+		"senseless", "invalid",
+		"only tried", "dry run",
+		"fate", "outcome",
+		"what it learnt", "fetched entries",
+		"one who leaves", "a departing member",
+		"wanted", "requested",
+		"left deaf", "left unable to receive",
+		"left mute", "left unable to send",
+		"calm watched", "fault-free phase checked",
+		"calm with", "fault-free phase with",
+	)
 }
 
 // WriteTable writes one line for each event: its total count, and the count per thousand seeds.
@@ -335,7 +335,7 @@ func (c *Coverage) WriteTable(w io.Writer, seeds uint64) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
 	for e := range c {
 		fmt.Fprintf(table, "%s\t%d\t%.1f per 1000 seeds\t\n", terms.Replace(Event(e).String()), c[e],
- float64(c[e])*1000/float64(max(seeds, 1)))
+			float64(c[e])*1000/float64(max(seeds, 1)))
 	}
 	return table.Flush()
 }
