@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/testutil"
@@ -34,6 +35,15 @@ func (f *fleet) requireEndsAsCopy(i int, options StoreOptions) {
 	}
 	require.ErrorIs(f, err, ErrCannotJoin)
 	require.ErrorContains(f, err, "is a copy")
+}
+
+func (f *fleet) makeCoordinatorPrimary(i int) {
+	node, group := f.nodes[i].node, operator.Group{ID: config.CoordinatorGroup}
+	for _, m := range node.router.connected().Map().Members(group.ID) {
+		group.Members = append(group.Members, operator.Member(m))
+	}
+	_, err := operator.Transfer(f.ctx, group, node.localOf(group.ID).config.Replica, DialThrough(f.network, "")...)
+	require.NoError(f, err)
 }
 
 func TestAnUnregisteredCopyDoesNotCountInAQuorum(t *testing.T) {
@@ -78,7 +88,7 @@ func TestACopyBesideItsOriginalExitsForGood(t *testing.T) {
 }
 
 func TestAStoppedNodeMovesAndItsOldDirectoryIsThenTheCopy(t *testing.T) {
-	runFleet(t, config.BackendVR, func(f *fleet) {
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
 		all, c := f.foundWithData()
 		id, replicas := f.nodes[3].Node, f.replicasOn(3)
 		f.kill(3)
@@ -87,6 +97,9 @@ func TestAStoppedNodeMovesAndItsOldDirectoryIsThenTheCopy(t *testing.T) {
 		f.await(c, "it is registered", func(s *manage.Status) bool { return s.Node(f.address(4)) != nil })
 		require.Equal(f, id, f.settle(c).Node(f.address(4)).ID)
 		require.Equal(f, replicas, f.replicasOn(4))
+		f.makeCoordinatorPrimary(4)                     // the copy must not take that replica for its own
+		f.network.Partition(f.address(3), f.address(4)) // after a failed heartbeat, it redirects requests
+		time.AfterFunc(6*time.Second, f.network.Heal)
 		f.requireEndsAsCopy(3, f.options(3, all...))
 		f.kill(1)
 		f.requireWrites(2, 4)

@@ -183,7 +183,12 @@ func (a *agent) applyLocations(moves []*pb.AddressChange) {
 	}
 	if router := n.router.connected(); router != nil {
 		for _, member := range router.Map().Members(config.CoordinatorGroup) {
-			if address := a.locations[config.CoordinatorGroup][member.Replica]; address != "" {
+			address := a.locations[config.CoordinatorGroup][member.Replica]
+			// If the group has moved this node's replica without it, the node is a copy. It must reach its original,
+			// which may be the primary that tells it so.
+			movedAway := address == n.process.Address &&
+				member.Address != n.storedAddress(config.CoordinatorGroup, member.Replica)
+			if address != "" && !movedAway {
 				redirects[member.Address] = address
 			}
 		}
