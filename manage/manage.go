@@ -112,6 +112,14 @@ func convertError(err error) error {
 
 // Status returns the nodes and the plan, as the coordinator's primary sees them.
 func (c *Client) Status(ctx context.Context) (*Status, error) {
+	nodes, err := c.nodes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return parseStatus(nodes), nil
+}
+
+func (c *Client) nodes(ctx context.Context) (*pb.NodesResponse, error) {
 	response, err := c.router.Do(ctx, route.Call{Group: route.CoordinatorGroup, Request: &pb.Request{Body: &pb.Request_Nodes{Nodes: &pb.NodesRequest{}}}, Resend: true})
 	switch {
 	case errors.Is(err, route.ErrOutcomeUnknown): // a query has no effect
@@ -121,12 +129,43 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 	case len(response.GetNodes().GetNodes()) == 0:
 		return nil, ErrNotManaged
 	}
-	return parseStatus(response.GetNodes()), nil
+	return response.GetNodes(), nil
+}
+
+// awaitHeartbeats waits until every node that is up has sent a new heartbeat. Until then, the coordinator may rely on a
+// node that crashed just before the call. It returns the last status, or nil.
+func (c *Client) awaitHeartbeats(ctx context.Context) (last *Status, err error) {
+	first := map[uint64]uint64{} // the sequence with which each node was first seen
+	for {
+		response, err := c.nodes(ctx)
+		if err != nil {
+			return last, err
+		}
+		silent := ""
+		for _, n := range response.GetNodes() {
+			id, sequence := n.GetNode().GetId(), n.GetSequence()
+			if _, seen := first[id]; !seen {
+				first[id] = sequence
+			}
+			if n.GetHealth() == pb.NodeHealth_NODE_HEALTH_UP && sequence != 0 && sequence == first[id] {
+				silent = n.GetNode().GetAddress()
+			}
+		}
+		if last = parseStatus(response); silent == "" {
+			return last, nil
+		}
+		if err := env.Sleep(ctx, env.Machine(), pollInterval); err != nil {
+			return last, fmt.Errorf("manage: waiting for a heartbeat from %s: %w", silent, err)
+		}
+	}
 }
 
 // Wait calls done with the current status, several times a second, until it returns true. It returns the last status, which
-// is nil only if there was none.
+// is nil only if there was none. The first call waits for a heartbeat from each node, which takes about a second.
 func (c *Client) Wait(ctx context.Context, done func(*Status) bool) (last *Status, err error) {
+	if last, err = c.awaitHeartbeats(ctx); err != nil {
+		return last, err
+	}
 	for {
 		status, err := c.Status(ctx)
 		if err != nil {

@@ -37,6 +37,14 @@ func (c *Client) change(ctx context.Context, request *pb.ManageNodesRequest, opt
 	return parseStatus(response.GetNodes()), nil
 }
 
+// withdraw stops or removes a node, which is safe only if the others are still running.
+func (c *Client) withdraw(ctx context.Context, action pb.NodeAction, node string, o ChangeOptions) (*Status, error) {
+	if _, err := c.awaitHeartbeats(ctx); err != nil && !errors.Is(err, ErrNotManaged) { // change refuses that
+		return nil, err
+	}
+	return c.change(ctx, &pb.ManageNodesRequest{Action: action, Node: node}, o)
+}
+
 // SetPolicy changes the fields of the planner's policy that are not zero.
 func (c *Client) SetPolicy(ctx context.Context, policy Policy, options ChangeOptions) (*Status, error) {
 	mode, known := pb.PlanMode_value["PLAN_MODE_"+strings.ToUpper(string(policy.Mode))]
@@ -73,13 +81,13 @@ func (c *Client) Hold(ctx context.Context, node string, duration time.Duration, 
 
 // Remove removes a node that is not up, or has no data that a group needs. Its replicas are replaced at once, and its directory can never join again.
 func (c *Client) Remove(ctx context.Context, node string, options ChangeOptions) (*Status, error) {
-	return c.change(ctx, &pb.ManageNodesRequest{Action: pb.NodeAction_NODE_ACTION_REMOVE, Node: node}, options)
+	return c.withdraw(ctx, pb.NodeAction_NODE_ACTION_REMOVE, node, options)
 }
 
 // Stop shuts a node down gracefully, and waits until its process no longer responds. It is refused if a group needs the node for
 // its majority. The node keeps its replicas until it is dead. The result is the status before the shutdown.
 func (c *Client) Stop(ctx context.Context, node string, options ChangeOptions) (*Status, error) {
-	before, err := c.change(ctx, &pb.ManageNodesRequest{Action: pb.NodeAction_NODE_ACTION_STOP, Node: node}, options)
+	before, err := c.withdraw(ctx, pb.NodeAction_NODE_ACTION_STOP, node, options)
 	if err != nil || options.DryRun {
 		return before, err
 	}

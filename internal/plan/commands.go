@@ -225,6 +225,8 @@ type Summary struct {
 	Replicas, Primaries          int
 	Load, DataBytes, MemoryBytes uint64
 	Problem                      string
+	// Sequence is that of its last heartbeat, or 0.
+	Sequence uint64
 }
 
 // Describe returns the nodes in the order of their addresses, and the groups that are not complete. It omits removed nodes
@@ -235,6 +237,7 @@ func (p *Planner) Describe(c Cluster) (nodes []Summary, incomplete []uint32) {
 		summary := Summary{Node: h.Node, Health: h.health, Replicas: h.replicas + h.leftovers, Primaries: h.primaries, Load: h.load, DataBytes: h.bytes}
 		if h.report != nil {
 			summary.MemoryBytes, summary.Problem = h.report.MemoryBytes, h.report.Problem
+			summary.Sequence = h.report.Sequence
 		}
 		if h.HeldUntilMillis <= p.unixMillis {
 			summary.HeldUntilMillis = 0

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -223,8 +224,16 @@ func (s *site) mayStop(i int) error {
 
 // looksHealthy reports whether status, /readyz and nodes stop all say that every replica is healthy.
 func (s *site) looksHealthy() bool {
-	return s.assess().Health == operator.Healthy && s.allReady() &&
-		!slices.ContainsFunc(s.running(), func(i int) bool { return s.mayStop(i) != nil })
+	if s.assess().Health != operator.Healthy || !s.allReady() {
+		return false
+	}
+	refusals := make([]error, len(s.nodes))
+	var checks sync.WaitGroup // each waits for heartbeats
+	for at, i := range s.running() {
+		checks.Go(func() { refusals[at] = s.mayStop(i) })
+	}
+	checks.Wait()
+	return errors.Join(refusals...) == nil
 }
 
 // requireUnhealthy checks that status, /readyz, nodes stop and the planner all know that the members on a node are not

@@ -330,3 +330,26 @@ func (f *fleet) slotsOf(shard txn.ShardID) (slots []int) {
 	}
 	return slots
 }
+
+func TestCommandsNoticeACrashThatPrecedesThem(t *testing.T) {
+	for name, command := range map[string]func(*site){
+		"stop": func(s *site) { require.ErrorContains(s, s.mayStop(2), "no healthy majority") },
+		"remove": func(s *site) {
+			_, err := s.client.Remove(s.ctx, s.address(3), manage.ChangeOptions{})
+			require.NoError(s, err)
+		},
+		"wait": func(s *site) {
+			status, err := s.client.Wait(s.ctx, func(*manage.Status) bool { return true })
+			require.NoError(s, err)
+			require.False(s, status.Settled())
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onSites(t, provision.StoreLayout{}, func(s *site) {
+				s.network.Pause(s.address(3))
+				defer s.kill(3)
+				command(s)
+			})
+		})
+	}
+}

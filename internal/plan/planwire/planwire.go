@@ -126,6 +126,7 @@ func Nodes(p *plan.Planner, c plan.Cluster) *pb.NodesResponse {
 			return &pb.NodeSummary{
 				Node: wire.RosterNode(n.Node), Health: pb.NodeHealth(n.Health), Replicas: uint32(n.Replicas), Primaries: uint32(n.Primaries),
 				Load: n.Load, DataBytes: n.DataBytes, MemoryBytes: n.MemoryBytes, Problem: n.Problem,
+				Sequence: n.Sequence,
 			}
 		}),
 		Steps: wire.Each(p.Next(c).Steps, func(s plan.Step) *pb.PlanStep {

@@ -1838,6 +1838,7 @@ type NodeSummary struct {
 	DataBytes     uint64                 `protobuf:"varint,6,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"`
 	MemoryBytes   uint64                 `protobuf:"varint,7,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
 	Problem       string                 `protobuf:"bytes,8,opt,name=problem,proto3" json:"problem,omitempty"`
+	Sequence      uint64                 `protobuf:"varint,9,opt,name=sequence,proto3" json:"sequence,omitempty"` // of its last heartbeat; 0 without one, and from older releases
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1926,6 +1927,13 @@ func (x *NodeSummary) GetProblem() string {
 		return x.Problem
 	}
 	return ""
+}
+
+func (x *NodeSummary) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
 }
 
 type PlanStep struct {
@@ -2222,7 +2230,7 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\x06policy\x18\x01 \x01(\v2\x19.viewline.v1.RosterPolicyR\x06policy\x12.\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x18.viewline.v1.NodeSummaryR\x05nodes\x12+\n" +
 	"\x05steps\x18\x03 \x03(\v2\x15.viewline.v1.PlanStepR\x05steps\x12+\n" +
-	"\x11incomplete_groups\x18\x04 \x03(\rR\x10incompleteGroups\"\x95\x02\n" +
+	"\x11incomplete_groups\x18\x04 \x03(\rR\x10incompleteGroups\"\xb1\x02\n" +
 	"\vNodeSummary\x12+\n" +
 	"\x04node\x18\x01 \x01(\v2\x17.viewline.v1.RosterNodeR\x04node\x12/\n" +
 	"\x06health\x18\x02 \x01(\x0e2\x17.viewline.v1.NodeHealthR\x06health\x12\x1a\n" +
@@ -2232,7 +2240,8 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\n" +
 	"data_bytes\x18\x06 \x01(\x04R\tdataBytes\x12!\n" +
 	"\fmemory_bytes\x18\a \x01(\x04R\vmemoryBytes\x12\x18\n" +
-	"\aproblem\x18\b \x01(\tR\aproblem\"z\n" +
+	"\aproblem\x18\b \x01(\tR\aproblem\x12\x1a\n" +
+	"\bsequence\x18\t \x01(\x04R\bsequence\"z\n" +
 	"\bPlanStep\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x12\n" +
 	"\x04goal\x18\x02 \x01(\tR\x04goal\x12,\n" +
