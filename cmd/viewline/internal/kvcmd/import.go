@@ -105,7 +105,7 @@ func (a *app) runImport(ctx context.Context, name string, input io.Reader, cells
 	reading, stop := context.WithCancel(ctx)
 	defer stop()
 	reader := dump.NewReader(name, cancelableReader(reading, input))
-	reader.Cells = cells
+	reader.Cells, reader.Canceled = cells, func() error { return context.Cause(reading) }
 	err = job.copy(reader, began)
 	if job.writer != nil {
 		if failed := job.writer.Close(); failed != nil {
