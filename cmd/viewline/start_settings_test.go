@@ -155,7 +155,7 @@ func TestStartRefusesDamageUntilTheReplicaIsDeleted(t *testing.T) {
 		}
 		got := execute(t, "", "start", "--dir", filepath.Join(root, "1"), "--listen", "127.0.0.1:9001",
 			"--join", "127.0.0.1:9002", "--refuse-damage")
-		require.NotEqual(t, cli.ExitOK, got.code)
+		require.Equal(t, cli.ExitRefused, got.code)
 		require.Regexp(t, "(?s)shard-1-1.*move that replica's directory", got.err)
 
 		require.NoError(t, os.RemoveAll(filepath.Join(root, "1", "shard-1-1")))

@@ -70,7 +70,7 @@ that runs it, and exits with code 3.`,
 	flags.BoolVar(&f.forRestore, "for-restore", false, "create a store that rejects clients until viewline restore completes (VIEWLINE_FOR_RESTORE)")
 	flags.StringVar(&f.http.address, "http", "", "also serve HTTP and JSON on this HOST:PORT; see viewline gateway --help (VIEWLINE_HTTP)")
 	flags.StringVar(&f.memory, "memory", "",
-		"memory limit of each shard on this node: a size such as 4GiB, auto (at first), or 0 for none (VIEWLINE_MEMORY)")
+		"memory limit of each shard on this node: a size from 32MiB, auto (at first), or 0 for none (VIEWLINE_MEMORY)")
 	flags.StringVar(&f.history, "history", "",
 		"how long this node's shards keep old versions: 2m (at first) to 24h (VIEWLINE_HISTORY)")
 	f.http.add(flags)
@@ -166,6 +166,9 @@ func (f *startFlags) settings() (map[string]string, error) {
 
 // addStartHint replaces the hint of a startup error with one that fits a single-node store.
 func (a *app) addStartHint(f *startFlags, err error) error {
+	if f.refuseDamage && isUnusableReplica(err) {
+		err = fmt.Errorf("%w: %w", errDamageRefused, err)
+	}
 	var initialized *provision.InitDirectoryError
 	switch {
 	case errors.As(err, &initialized) && len(initialized.Processes) == 0:
@@ -193,6 +196,9 @@ func (a *app) addStartHint(f *startFlags, err error) error {
 	}
 	return err
 }
+
+// errDamageRefused has an exit code after which the service manager does not restart the node.
+var errDamageRefused = cli.NewError(cli.ExitRefused, "--refuse-damage is set", "")
 
 // isUnusableReplica reports whether the files of a replica are damaged, incomplete or outdated.
 func isUnusableReplica(err error) bool {
