@@ -52,6 +52,8 @@ type GroupHealth struct {
 	full     []uint32 // accept no operations because their disks are full
 	// recovering replicas may have lost data that they acknowledged, and are waiting for the others to restore it.
 	recovering []uint32
+	// failed counts the stopped replicas whose nodes are running.
+	failed int
 	// soleCopy is the only healthy replica with a state machine, in a group that has a witness and several such replicas;
 	// otherwise 0.
 	soleCopy uint32
@@ -102,6 +104,9 @@ func assessGroup(replicas []Replica) GroupHealth {
 			g.full = append(g.full, r.Replica)
 		case (r.Error != "" || r.Failure != "") && r.nonMemberState() == "" && !r.hasWrongBackend(newest):
 			g.stopped = append(g.stopped, r.Replica)
+			if r.Error == "" {
+				g.failed++
+			}
 		}
 	}
 	g.Format, g.NewestFormat = formatsOf(replicas)
@@ -332,6 +337,10 @@ func (g *GroupHealth) describe() string {
 		if len(g.full) > 0 && len(g.stopped) == 0 {
 			return fmt.Sprintf("%s is rejecting operations: it needs %d of its %d replicas and has %d (%s); free up disk space on %s",
 				g.name(), g.Members/2+1, g.Members, g.Healthy, reason, listReplicas(g.full))
+		}
+		if g.failed > (g.Members-1)/2 {
+			return fmt.Sprintf("%s is down, and cannot restart until its stopped replicas are repaired (%s; "+
+				"if the data is permanently lost%s)", g.name(), reason, g.recoveryHint())
 		}
 		if len(g.stopped) == 0 {
 			return fmt.Sprintf("%s is down: it needs %d of its %d replicas and has %d (%s); retry in a second",

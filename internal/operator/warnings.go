@@ -267,7 +267,8 @@ func SettingsWarning(replicas []Replica) string {
 		for _, value := range slices.Sorted(maps.Keys(values)) {
 			parts = append(parts, fmt.Sprintf("%q at %s", value, strings.Join(values[value], ", ")))
 		}
-		line := fmt.Sprintf("Nodes disagree on %s: %s. Edit their node.toml files, and restart them.", key, strings.Join(parts, "; "))
+		line := fmt.Sprintf("Nodes disagree on %s: %s. Restart them with the same flags or node.toml values.",
+			key, strings.Join(parts, "; "))
 		if len(values) > 1 && !slices.Contains(lines, line) {
 			lines = append(lines, line)
 		}

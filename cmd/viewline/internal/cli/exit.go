@@ -229,7 +229,8 @@ func refusedErrors() []errorClass {
 		{
 			[]error{provision.ErrForceBackend},
 			ExitRefused,
-			"restore the disks of a majority and start their nodes; if those disks are lost, the group cannot be recovered: create a new cluster",
+			"restore the disks of a majority and start their nodes; if those disks are lost, the group cannot be recovered: " +
+				"create a new cluster from a backup, with viewline restore",
 		},
 		{
 			[]error{provision.ErrBackend},
