@@ -98,13 +98,7 @@ func (s *site) drainToFullDisk() {
 // fillBehindLearners lets the learners of a mute node copy a part of the log, and then fills its disk. The plan is off
 // meanwhile, as if the rest were still to come.
 func (s *site) fillBehindLearners(i int) {
-	setMode := func(mode manage.Mode) {
-		s.must("plan "+string(mode), func(ctx context.Context) error {
-			_, err := s.client.SetPolicy(ctx, manage.Policy{Mode: mode}, manage.ChangeOptions{})
-			return err
-		})
-	}
-	setMode(manage.Off)
+	s.setMode(manage.Off)
 	s.pass(time.Second)
 	s.machine[i].mute.Store(false)
 	s.pass(2 * time.Second)
@@ -114,7 +108,14 @@ func (s *site) fillBehindLearners(i int) {
 	for range commitSlack + 2 {
 		s.requireServes()
 	}
-	setMode(manage.On)
+	s.setMode(manage.On)
+}
+
+func (s *site) setMode(mode manage.Mode) {
+	s.must("plan "+string(mode), func(ctx context.Context) error {
+		_, err := s.client.SetPolicy(ctx, manage.Policy{Mode: mode}, manage.ChangeOptions{})
+		return err
+	})
 }
 
 func (s *site) loseMachine() {

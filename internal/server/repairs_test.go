@@ -58,6 +58,7 @@ func blockedBy(cause string) func(*manage.Status) bool {
 func TestADrainWaitsForTheCopy(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	onSites(t, provision.StoreLayout{}, func(s *site) {
+		s.setMode(manage.Repair) // so that the first learner is the drain's
 		target := s.addNode(func(m *machine) { m.mute.Store(true) })
 		kept, id := s.replicasOn(3), s.nodes[3].Node
 		s.mustChange("drain", s.client.Drain, id)
