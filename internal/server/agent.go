@@ -64,15 +64,23 @@ type agent struct {
 func (n *RunningNode) startAgent(record *provision.Record) *agent {
 	a := &agent{node: n, store: n.store, id: record.ID(), registered: make(chan struct{}), locations: locations{}}
 	a.record.Store(record)
-	a.reconciler = reconcile.New(a, env.Machine(), n.options.Logger, wire.Each(record.Replicas, func(r provision.RecordedReplica) plan.Replica {
-		return plan.Replica{Group: r.Group, Replica: r.Replica, Incarnation: r.Incarnation, Present: n.localOf(r.Group) != nil}
-	}))
+	a.reconciler = reconcile.New(a, env.Machine(), n.options.Logger, wire.Each(record.Replicas, n.initialState))
 	a.applyLocations(n.ownMoves())
 	n.agent.Store(a)
 	n.agentTasks.start(a.run)
 	n.agentTasks.start(a.watchOwnAddress)
 	n.agentTasks.start(a.watchFormerAddress)
 	return a
+}
+
+// initialState describes a recorded replica at the start. A directory that was not opened counts as a failed replica,
+// so the reconciler tries to open it, or deletes it if it is retired.
+func (n *RunningNode) initialState(r provision.RecordedReplica) plan.Replica {
+	open := n.localOf(r.Group) != nil
+	failed := !open && !r.Deleted && datadir.Exists(r.Directory(n.store.options.Directory), ".")
+	return plan.Replica{
+		Group: r.Group, Replica: r.Replica, Incarnation: r.Incarnation, Present: open || failed, Failed: failed,
+	}
 }
 
 func (a *agent) run(ctx context.Context) {
@@ -286,11 +294,23 @@ func (a *agent) Delete(task roster.Assignment) error {
 			r.options.Logger.Warn("closing a retired replica", "error", err)
 		}
 	}
-	if err := errors.Join(os.RemoveAll(a.directory(task)), fsutil.SyncDir(a.store.options.Directory)); err != nil {
+	if err := deleteReplica(a.directory(task)); err != nil {
 		return err
 	}
 	a.node.options.Logger.Info("deleted a retired replica", "directory", a.directory(task))
 	return nil
+}
+
+// deleteReplica removes a replica's directory. node.toml goes first, so that what a crash leaves is never opened.
+func deleteReplica(directory string) error {
+	err := os.Remove(filepath.Join(directory, config.NodeFile))
+	if err == nil {
+		err = fsutil.SyncDir(directory)
+	}
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	return errors.Join(os.RemoveAll(directory), fsutil.SyncDir(filepath.Dir(directory)))
 }
 
 // Replica implements reconcile.Host.

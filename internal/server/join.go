@@ -339,8 +339,8 @@ func (n *RunningNode) failure() error {
 	return nil
 }
 
-// recordedConfigs returns the configurations of the recorded replicas, and completes interrupted deletions. A replica whose whole
-// directory is missing is lost; the planner replaces it with one that has a new id.
+// recordedConfigs returns the configurations of the recorded replicas, and completes interrupted deletions. A replica
+// without its node.toml is lost, or partly deleted; the planner replaces it with one that has a new id.
 func (s *Store) recordedConfigs(record *provision.Record) (configs []*config.NodeConfig, err error) {
 	for _, replica := range record.Replicas {
 		directory := replica.Directory(s.options.Directory)
@@ -349,8 +349,9 @@ func (s *Store) recordedConfigs(record *provision.Record) (configs []*config.Nod
 			if err := os.RemoveAll(directory); err != nil {
 				return nil, fmt.Errorf("cluster: %w", err)
 			}
-		case !datadir.Exists(directory, "."):
-			s.options.Node.Logger.Warn("the directory of a replica is missing; its group must replace it", "directory", directory)
+		case !datadir.Exists(directory, config.NodeFile):
+			s.options.Node.Logger.Warn("a replica's directory or node.toml is missing; its group must replace it",
+				"directory", directory)
 		default:
 			cfg, err := config.UpdateNodeConfig(filepath.Join(directory, config.NodeFile), s.options.Settings)
 			if err != nil {

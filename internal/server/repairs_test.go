@@ -354,3 +354,21 @@ func TestCommandsNoticeACrashThatPrecedesThem(t *testing.T) {
 		})
 	}
 }
+
+// A node that cannot write its record deletes a retired replica first, and may crash in the middle of that.
+func TestAnUnrecordedDeletionIsCompletedAfterACrash(t *testing.T) {
+	onSites(t, provision.StoreLayout{}, func(s *site) {
+		s.setMode(manage.Repair)
+		s.addNode(nil)
+		id := s.nodes[3].Node
+		s.halt(3)
+		s.until("its replicas are retired", func(status *manage.Status) bool {
+			return status.Node(id).Health == manage.Dead && len(status.Incomplete) == 0
+		})
+		for _, name := range s.replicasOn(3) {
+			require.NoError(s, os.Remove(filepath.Join(s.directory(3), name, config.NodeFile)))
+		}
+		s.boot(3)
+		s.until("they are deleted", func(*manage.Status) bool { return len(s.replicasOn(3)) == 0 })
+	})
+}

@@ -48,7 +48,7 @@ type RecordedReplica struct {
 	Group       uint32 `json:"group"`
 	Replica     uint32 `json:"replica"`
 	Incarnation uint64 `json:"incarnation"`
-	// Deleted is set before the deletion of its directory begins.
+	// Deleted is set before the deletion of its directory begins, or afterwards if the disk is full.
 	Deleted bool `json:"deleted"`
 }
 

@@ -154,7 +154,9 @@ func (j *joinedRun) AwaitHealthy(ctx context.Context) error {
 		}
 		return j.checkPlanner(ctx)
 	}
-	if err := operator.Poll(ctx, settled); err != nil { // this needs no process for each attempt
+	if err := operator.Poll(ctx, settled); errors.Is(err, ErrRule) { // this needs no process for each attempt
+		return err
+	} else if err != nil {
 		return fmt.Errorf("%w: %w", ErrRule, err)
 	}
 	return j.awaitStatus(ctx, "the cluster is healthy", func(status *clusterStatus) error {
