@@ -102,7 +102,9 @@ func TestRecordMaxEndsARun(t *testing.T) {
 
 // If a replica is unreachable at the end, the cost per commit is missing, but the history is still verified.
 func TestUnreachableReplicaLeavesTheCostUnmeasured(t *testing.T) {
-	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 3}, func(t *testing.T, c *cluster.Cluster) {
+	clustertest.Run(t, cluster.Options{
+		Coordinators: 1, Shards: 1, Replicas: 3,
+	}, func(t *testing.T, c *cluster.Cluster) {
 		asked := 0
 		target := bench.TargetOf(c.ClerkOptions(), nil)
 		target.Meter = func(ctx context.Context) (bench.Cost, error) {
@@ -111,7 +113,8 @@ func TestUnreachableReplicaLeavesTheCostUnmeasured(t *testing.T) {
 			}
 			return bench.MeterOf(c.Survey(ctx))
 		}
-		result, err := bench.Run(t.Context(), target, bench.Options{Callers: 2, Keys: 64, Duration: 200 * time.Millisecond})
+		result, err := bench.Run(t.Context(), target,
+			bench.Options{Callers: 2, Keys: 64, Duration: 200 * time.Millisecond})
 		require.NoError(t, err)
 		require.Equal(t, bench.Serializable, result.Verdict)
 		require.Contains(t, result.Unmeasured, "replica 3 of group 1")

@@ -120,7 +120,9 @@ func (c *Clerk) startCommit(ctx context.Context, reserved *reservations, all con
 		}
 		return nil, err
 	}
-	call := &commitCall{clerk: c, machine: machine, parts: parts, permit: permit, shards: shards, reservations: reserved}
+	call := &commitCall{
+		clerk: c, machine: machine, parts: parts, permit: permit, shards: shards, reservations: reserved,
+	}
 	call.prepares = make([]inFlightPrepare, 0, len(parts))
 	call.mu.Lock()
 	defer call.mu.Unlock()

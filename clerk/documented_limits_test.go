@@ -10,8 +10,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// The numbers in this file are those of docs/guide/TRANSACTIONS.md, as literals. The largest transactions are committed in
-// limits_e2e_test.go.
+// The numbers in this file are those of docs/guide/TRANSACTIONS.md, as literals. The largest transactions are committed
+// in limits_e2e_test.go.
 
 func TestLimitOfScans(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -215,7 +215,8 @@ func (e *UnfitError) Error() string {
 	if limit := e.Unwrap(); limit != nil {
 		return fmt.Sprintf("%v: append to %s: %v", ErrUnfit, keytext.Quote(e.OID), limit)
 	}
-	text := fmt.Sprintf("%v: %v %s: %s is %.100q", ErrUnfit, e.Change.Kind, e.Change.Value, keytext.Quote(e.OID), e.Found)
+	text := fmt.Sprintf("%v: %v %s: %s is %.100q",
+		ErrUnfit, e.Change.Kind, e.Change.Value, keytext.Quote(e.OID), e.Found)
 	if _, isNumber := txn.Number(e.Found); isNumber { // so the sum has overflowed
 		text += ", and the sum must be from -2^63 to 2^63-1"
 	}

@@ -63,8 +63,9 @@ type Options struct {
 	//
 	// With the cache, a function sees stale or mutually inconsistent values more often, and is then retried with values
 	// from the shards. Frequently written keys mostly bypass the cache. The shards' logs should have the newest format
-	// (see docs/operate/UPGRADING.md); otherwise a function that reads this Clerk's earlier writes may run twice. Cached bytes
-	// are shared, so a function that modifies a value it has read, which is never allowed, corrupts other transactions.
+	// (see docs/operate/UPGRADING.md); otherwise a function that reads this Clerk's earlier writes may run twice.
+	// Cached bytes are shared, so a function that modifies a value it has read, which is never allowed, corrupts other
+	// transactions.
 	CacheBytes int
 	// Hooks are called after each transaction.
 	Hooks Hooks

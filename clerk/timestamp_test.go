@@ -317,7 +317,8 @@ func TestCommitNearTheCoordinator(t *testing.T) {
 			require.NoError(t, c.Put(t.Context(), "a", nil))
 		}
 		shardAssigned, timestampRTT := c.latencyOf(1).shardAssigned.At(time.Now()), c.router.TimestampRTT()
-		require.Equal(t, []time.Duration{1, 1}, []time.Duration{shardAssigned, timestampRTT}, "the clerk tries both commit paths")
+		require.Equal(t, []time.Duration{1, 1}, []time.Duration{shardAssigned, timestampRTT},
+			"the clerk tries both commit paths")
 		require.False(t, c.latencyOf(1).shardAssignedIsFaster(time.Now(), timestampRTT))
 	})
 }

@@ -205,8 +205,8 @@ func (s scraped) rows(t *testing.T) (rows []string) {
 	return rows
 }
 
-// TestEveryMetricIsDocumentedAndMoves: a real cluster exports exactly the metrics in docs/reference/METRICS.md, and work and
-// faults change them.
+// TestEveryMetricIsDocumentedAndMoves: a real cluster exports exactly the metrics in docs/reference/METRICS.md, and
+// work and faults change them.
 func TestEveryMetricIsDocumentedAndMoves(t *testing.T) {
 	inVirtualTime(t, testEveryMetricIsDocumentedAndMoves)
 }

@@ -98,7 +98,8 @@ func testAllNodesMove(t *testing.T, backend string) {
 // another machine. The others have checkpoints, and still know the address of the lost machine.
 func TestLostMemberRejoinsAtNewAddress(t *testing.T) {
 	onBackends(t, func(t *testing.T, backend string) {
-		c := startOn(t, backend, cluster.Options{Coordinators: 1, Shards: 1, Tuning: cluster.Tuning{CheckpointEvery: 5}})
+		c := startOn(t, backend,
+			cluster.Options{Coordinators: 1, Shards: 1, Tuning: cluster.Tuning{CheckpointEvery: 5}})
 		connected := clustertest.Clerk(t, c)
 		for n := range 20 {
 			put(t, connected, fmt.Sprint("before ", n), "1")

@@ -347,7 +347,8 @@ func TestOpenListensOnlyOnRequest(t *testing.T) {
 			var log bytes.Buffer
 			network := &countingNetwork{Network: s.network}
 			store, err := cluster.Open(s.ctx, s.directory, cluster.OpenOptions{
-				Listen: listen, Network: network, Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelError})),
+				Listen: listen, Network: network,
+				Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelError})),
 			})
 			require.NoError(s, err)
 			s.Cleanup(func() { require.NoError(s, store.Close()) })
@@ -359,7 +360,9 @@ func TestOpenListensOnlyOnRequest(t *testing.T) {
 				require.Contains(s, log.String(), "no ports left")
 				network.broken = false
 			}
-			other, err := clerk.Dial(s.ctx, clerk.Options{Coordinators: []string{store.Addr()}, DialOptions: server.DialThrough(s.network, "")})
+			other, err := clerk.Dial(s.ctx, clerk.Options{
+				Coordinators: []string{store.Addr()}, DialOptions: server.DialThrough(s.network, ""),
+			})
 			require.NoError(s, err)
 			require.NoError(s, store.Clerk().Put(s.ctx, "k", []byte("after")))
 			value, err := other.Get(s.ctx, "k")

@@ -11,12 +11,12 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// A removed shard answers every question about a transaction with "forgotten", which a participant that is still prepared
-// takes as proof of an abort. So a shard is removed only when no participant can need its records: either it reports that
-// it has none or, if it is lost, all other shards report that no prepared transaction names it.
+// A removed shard answers every question about a transaction with "forgotten", which a participant that is still
+// prepared takes as proof of an abort. So a shard is removed only when no participant can need its records: either it
+// reports that it has none or, if it is lost, all other shards report that no prepared transaction names it.
 
-// removeUnused removes one shard that has given up its slots, if no transaction can need it. Otherwise stage says what an
-// operator must know, if anything.
+// removeUnused removes one shard that has given up its slots, if no transaction can need it. Otherwise stage says what
+// an operator must know, if anything.
 func (m *mover) removeUnused(ctx context.Context, unready map[uint32]plan.Shard) (removed bool, stage string) {
 	for _, id := range m.moves.Removing {
 		unused, reason := m.isUnused(ctx, id, unready)
@@ -65,7 +65,8 @@ func (m *mover) findDependent(ctx context.Context, lost uint32, unready map[uint
 		request := &pb.MoveRequest{Step: pb.MoveStep_MOVE_STEP_CHECK_UNNEEDED, Source: lost}
 		response, err := m.request(ctx, shard.ID, stepTimeout, request)
 		if err != nil {
-			return fmt.Sprintf("waiting for shard %d, whose transactions may need the records of the lost shard %d: %v; "+
+			return fmt.Sprintf("waiting for shard %d, whose transactions "+
+				"may need the records of the lost shard %d: %v; "+
 				"viewline status says what it needs", shard.ID, lost, err)
 		}
 		if !response.GetDone() {
@@ -91,8 +92,8 @@ func (m *mover) givesUp(ctx context.Context, shard uint32) bool {
 	return false
 }
 
-// replaceLostTarget gives the goal of a lost shard without slots to a new shard, because a group is never founded twice.
-// It reports whether there is such a shard.
+// replaceLostTarget gives the goal of a lost shard without slots to a new shard, because a group is never founded
+// twice. It reports whether there is such a shard.
 func (m *mover) replaceLostTarget(ctx context.Context, unready map[uint32]plan.Shard) bool {
 	if m.moves.Goal == nil {
 		return false
@@ -114,6 +115,7 @@ func (m *mover) replaceLostTarget(ctx context.Context, unready map[uint32]plan.S
 	if !m.propose(ctx, change) {
 		return false
 	}
-	m.server.options.Logger.Warn("replaced a shard that was lost before it got slots", "shard", lost, "replacement", next)
+	m.server.options.Logger.Warn("replaced a shard that was lost before it got slots",
+		"shard", lost, "replacement", next)
 	return true
 }

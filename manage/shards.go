@@ -49,9 +49,9 @@ func (c *Client) Layout(ctx context.Context) (*Layout, error) {
 }
 
 // WaitForMoves waits until no move is pending. It calls progress, unless that is nil, several times a second. It succeeds
-// only if the slots are where this client's last change wanted them or, without one, where they were to go when the wait
-// began. The error is an ErrRefused if the moves were cancelled or changed, or if the coordinator has abandoned them, for
-// example because a shard is full. Slots that have moved by then stay, and the Layout shows where they are.
+// only if the slots are where this client's last change wanted them or, without one, where they were to go when the
+// wait began. The error is an ErrRefused if the moves were cancelled or changed, or if the coordinator has abandoned
+// them, for example because a shard is full. Slots that have moved by then stay, and the Layout shows where they are.
 func (c *Client) WaitForMoves(ctx context.Context, progress func(*Layout)) (*Layout, error) {
 	const cancelled = "%w: the remaining moves were cancelled, and slots that have moved stay: %s"
 	for requested := c.requested.Swap(nil); ; {
@@ -96,8 +96,8 @@ func (c *Client) AddShards(ctx context.Context, count int, options ChangeOptions
 }
 
 // RemoveShards moves the slots of shards to the others. The shards are deleted when their transaction records have expired,
-// about ten minutes after the last move. One that has lost its majority is deleted once no other shard has a transaction that
-// waits for it; Layout.Stage names those.
+// about ten minutes after the last move. One that has lost its majority is deleted once no other shard has a
+// transaction that waits for it; Layout.Stage names those.
 func (c *Client) RemoveShards(ctx context.Context, shards []uint32, options ChangeOptions) (*Layout, error) {
 	return c.changeSlots(ctx, options, func(d *draft) error {
 		if options.Force {

@@ -172,7 +172,9 @@ func TestRenewalHidesNoConflict(t *testing.T) {
 		get := func(w *Writer) error { return errOf(w.Get(f.ctx, "/a")) }
 		set := func(w *Writer) error { return errOf(w.Set(f.ctx, "/a", nil)) }
 		create := func(path string) func(*Writer) error {
-			return func(w *Writer) error { return errOf(w.CreateWith(f.ctx, path, nil, CreateOptions{Session: s.ID()})) }
+			return func(w *Writer) error {
+				return errOf(w.CreateWith(f.ctx, path, nil, CreateOptions{Session: s.ID()}))
+			}
 		}
 		nothing := func(*Writer) error { return nil }
 		for i, c := range []struct {

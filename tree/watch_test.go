@@ -98,7 +98,9 @@ func TestWatchOfChildrenReportsNetEffects(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		root := f.watch("/", WatchOptions{Children: true})
 		create := func(w *Writer, path string) error { return errOf(w.Create(f.ctx, path, nil)) }
-		awayAndBack := func(w *Writer) error { return errors.Join(w.Rename(f.ctx, "/a", "/b"), w.Rename(f.ctx, "/b", "/a")) }
+		awayAndBack := func(w *Writer) error {
+			return errors.Join(w.Rename(f.ctx, "/a", "/b"), w.Rename(f.ctx, "/b", "/a"))
+		}
 		for _, change := range []func(w *Writer) error{
 			func(w *Writer) error { return errors.Join(create(w, "/draft"), w.Rename(f.ctx, "/draft", "/a")) },
 			func(w *Writer) error { return errors.Join(w.Remove(f.ctx, "/a"), create(w, "/a")) },

@@ -217,7 +217,8 @@ func replace(t *testing.T, c *process.Cluster, layout *cluster.Layout, departing
 	var changed operator.ChangeResult
 	require.NoError(t, operator.Poll(within(t), func() (err error) { // it takes a moment until the node listens
 		changing := operator.Change{Add: []string{address}, Remove: []uint32{departing.Replica}}
-		changed, err = operator.ChangeMembers(t.Context(), c.Groups()[departing.Group], changing, operator.ChangeOptions{})
+		changed, err = operator.ChangeMembers(t.Context(), c.Groups()[departing.Group], changing,
+			operator.ChangeOptions{})
 		return err
 	}))
 	var members []cluster.GroupMember

@@ -67,10 +67,12 @@ func subcommand(parent *cobra.Command, name string) *cobra.Command {
 func hasFlag(command *cobra.Command, flag string, recursive bool) bool {
 	name := strings.TrimLeft(flag, "-")
 	if len(name) == 1 {
-		return command.Flags().ShorthandLookup(name) != nil || command.Root().PersistentFlags().ShorthandLookup(name) != nil
+		return command.Flags().ShorthandLookup(name) != nil ||
+			command.Root().PersistentFlags().ShorthandLookup(name) != nil
 	}
 	inSubcommand := func(sub *cobra.Command) bool { return hasFlag(sub, flag, true) }
-	return name == "help" || command.Flag(name) != nil || recursive && slices.ContainsFunc(command.Commands(), inSubcommand)
+	return name == "help" || command.Flag(name) != nil ||
+		recursive && slices.ContainsFunc(command.Commands(), inSubcommand)
 }
 
 // checkCommandLine returns an error for the first command or flag that does not exist.

@@ -95,7 +95,8 @@ func requireReleasedKeys(t *testing.T, directory string, late int) {
 // storedKeys describes each key of the store in the notation of requireReleasedKeys.
 func storedKeys(t *testing.T) (lines []string) {
 	c, err := clerk.Dial(t.Context(), clerk.Options{
-		Coordinators: strings.Split(os.Getenv("VIEWLINE_COORDINATORS"), ","), DialOptions: server.DialThrough(network, ""),
+		Coordinators: strings.Split(os.Getenv("VIEWLINE_COORDINATORS"), ","),
+		DialOptions:  server.DialThrough(network, ""),
 	})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, c.Close()) }()

@@ -35,7 +35,8 @@ func measureManyShards(b *testing.B, backend string, shards int) {
 	var started sync.WaitGroup
 	for i, address := range addresses {
 		started.Go(func() {
-			f.nodes[i] = startStore(b, address, "--dir", f.dir(i), "--join", strings.Join(addresses, ","), "--expect", "3",
+			f.nodes[i] = startStore(b, address, "--dir", f.dir(i),
+				"--join", strings.Join(addresses, ","), "--expect", "3",
 				"--shards", strconv.Itoa(shards), "--backend", backend)
 		})
 	}
@@ -58,7 +59,8 @@ func (f *fleet) awaitReplicas(replicas int) (stall time.Duration) {
 	steps, fellAt := 0, time.Now()
 	for {
 		status := decode[manage.Status](f, "nodes")
-		if node := status.Node(f.nodes[len(f.nodes)-1].Node); status.Settled() && node != nil && node.Replicas >= replicas {
+		if node := status.Node(f.nodes[len(f.nodes)-1].Node); status.Settled() &&
+			node != nil && node.Replicas >= replicas {
 			return stall
 		}
 		if stall = max(stall, time.Since(fellAt)); len(status.Steps) < steps {

@@ -151,7 +151,8 @@ func TestStartRefusesDamageUntilTheReplicaIsDeleted(t *testing.T) {
 		for _, segment := range segments {
 			data, err := os.ReadFile(segment)
 			require.NoError(t, err)
-			require.NoError(t, os.WriteFile(segment, bytes.ReplaceAll(data, []byte("to damage"), []byte("is broken")), 0o600))
+			require.NoError(t, os.WriteFile(segment,
+				bytes.ReplaceAll(data, []byte("to damage"), []byte("is broken")), 0o600))
 		}
 		got := execute(t, "", "start", "--dir", filepath.Join(root, "1"), "--listen", "127.0.0.1:9001",
 			"--join", "127.0.0.1:9002", "--refuse-damage")

@@ -24,7 +24,8 @@ const (
 	RuleRange
 	// RuleLaterEpoch: the members in the map are replaced only by those of a later epoch.
 	RuleLaterEpoch
-	// RuleChangeRaisesVersion: a change of members increases the map's version, so that clients with the old map notice it.
+	// RuleChangeRaisesVersion: a change of members increases the map's version, so that clients with the old map notice
+	// it.
 	RuleChangeRaisesVersion
 	// RuleReporterIsMember: a report about a group is accepted only from a member of it that can be primary.
 	RuleReporterIsMember

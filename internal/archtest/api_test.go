@@ -34,7 +34,8 @@ var forApplications = []string{
 func publicPackages(t *testing.T) map[string]string {
 	comments := map[string]string{}
 	for _, file := range sourceFiles(t) {
-		parsed, err := parser.ParseFile(token.NewFileSet(), "", file.text, parser.ParseComments|parser.PackageClauseOnly)
+		parsed, err := parser.ParseFile(token.NewFileSet(), "", file.text,
+			parser.ParseComments|parser.PackageClauseOnly)
 		require.NoError(t, err)
 		pkg := path.Dir(file.path)
 		if parsed.Name.Name != "main" && !isInternal(pkg) && !withinAny(pkg, []string{"cmd", "bench/peers"}) {
@@ -73,7 +74,8 @@ func TestExportedAPI(t *testing.T) {
 		require.NoError(t, os.RemoveAll(directory))
 		require.NoError(t, os.Mkdir(directory, 0o755))
 		for file, names := range exported {
-			require.NoError(t, os.WriteFile(filepath.Join(directory, file), []byte(strings.Join(names, "\n")+"\n"), 0o644))
+			require.NoError(t, os.WriteFile(filepath.Join(directory, file),
+				[]byte(strings.Join(names, "\n")+"\n"), 0o644))
 		}
 	}
 	files, err := filepath.Glob(filepath.Join(directory, "*.txt"))

@@ -23,7 +23,9 @@ import (
 func TestReleasedFeatures(t *testing.T) {
 	for _, release := range []string{"9fa2822", "aac153e8"} {
 		directory := testutil.Unpack(t, filepath.Join("testdata", release+"-features.tar.gz"))
-		for name, test := range map[string]func(*testing.T, string){"d": testReleasedDirectories, "b": testReleasedBackup} {
+		for name, test := range map[string]func(*testing.T, string){
+			"d": testReleasedDirectories, "b": testReleasedBackup,
+		} {
 			testutil.RunVirtual(t, release+"/"+name, func(t *testing.T) {
 				time.Sleep(time.Until(time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC))) // after the archives were made
 				test(t, filepath.Join(directory, name))

@@ -24,7 +24,8 @@ const (
 	generatedMark = "<!-- Generated from the comments in rules.go by `go test ./internal/mutants -update`. -->\n"
 )
 
-// TestEveryRuleHasATestAndIsDocumented fails if no test disables some rule, or if docs/internals/MUTATIONS.md is out of date.
+// TestEveryRuleHasATestAndIsDocumented fails if no test disables some rule, or if docs/internals/MUTATIONS.md is out of
+// date.
 func TestEveryRuleHasATestAndIsDocumented(t *testing.T) {
 	module := os.DirFS("../..")
 	packages, err := loadPackages(module)

@@ -129,8 +129,10 @@ func TestAssessExtremes(t *testing.T) {
 				"the same applies to shards 1 and 2.",
 		},
 		{
-			"a damaged majority", cluster(func(r []Replica) { r[3].Failure, r[4].Failure = "damaged", "damaged" }), Down,
-			"Shard 1 is down, and cannot restart until its stopped replicas are repaired (replica 1 has stopped: damaged, " +
+			"a damaged majority",
+			cluster(func(r []Replica) { r[3].Failure, r[4].Failure = "damaged", "damaged" }), Down,
+			"Shard 1 is down, and cannot restart until its stopped replicas are repaired " +
+				"(replica 1 has stopped: damaged, " +
 				"replica 2 has stopped: damaged; if the data is permanently lost: viewline force --help); " +
 				"every other group can lose 1 replica and go on.",
 		},

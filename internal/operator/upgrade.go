@@ -171,7 +171,8 @@ func MovesWarning(replicas []Replica) string {
 	if at < 0 {
 		return ""
 	}
-	return groupTitle(replicas[at].Group) + " has durability memory: if most replicas of a group crash together after a move, " +
+	return groupTitle(replicas[at].Group) + " has durability memory: " +
+		"if most replicas of a group crash together after a move, " +
 		"viewline force can return to a state before it, and only a restore recovers the moved keys"
 }
 

@@ -191,7 +191,9 @@ func (r *round) checkDrain(h *host) error {
 			if !s.host.Draining && !s.lost {
 				continue
 			}
-			best, found := r.best(g, next, func(o option) bool { return o.at == at && !o.joining.host.Draining && !o.joining.stalled })
+			best, found := r.best(g, next, func(o option) bool {
+				return o.at == at && !o.joining.host.Draining && !o.joining.stalled
+			})
 			if !found && r.clearing(g) {
 				return ErrNotReady
 			}
@@ -263,8 +265,8 @@ type Shard struct {
 	Lost bool
 }
 
-// Shards describes the shards that may not get slots. One may if it is complete, and has as many members as any shard with
-// slots, or as the policy asks for.
+// Shards describes the shards that may not get slots. One may if it is complete, and has as many members as any shard
+// with slots, or as the policy asks for.
 func (p *Planner) Shards(c Cluster) map[uint32]Shard {
 	r, size := p.survey(c), 0
 	for _, shard := range c.Map.Shards {

@@ -13,6 +13,6 @@
 //  3. The assignment of the former member is retired, once a primary serves without it and its replacement is healthy.
 //  4. Its node deletes it, and the assignment is dropped.
 //
-// A wrong suspicion therefore costs a copy, and never data. A step that does not finish in time gives way to another, or
-// says what blocks it (waits.go).
+// A wrong suspicion therefore costs a copy, and never data. A step that does not finish in time gives way to another,
+// or says what blocks it (waits.go).
 package plan

@@ -406,7 +406,8 @@ func (r *round) drain(g *group) {
 // learner for that, unless the learner's node is draining.
 func (r *round) finish(g *group) {
 	if g.awaited {
-		r.step(g, GoalMove, Queued, "a new replica is on a node that is not up; it waits until that is up, dead or removed")
+		r.step(g, GoalMove, Queued,
+			"a new replica is on a node that is not up; it waits until that is up, dead or removed")
 	} else if len(g.learners) > 0 {
 		r.replace(g, GoalMove, func(o option) bool { return o.joining.Replica != 0 && (r.grown(g) || o.joining.host.Draining) })
 	}
@@ -424,7 +425,8 @@ func (r *round) spreadZones(g *group) {
 	}
 	for at, s := range g.members {
 		if count := 1 + neighbors(g.members, at, s.host.Zone); count > 1 && count > len(g.members)/2 && r.zones >= 3 {
-			r.step(g, GoalZones, Blocked, "%d of its %d replicas are in zone %s, and no node elsewhere can take one: %s",
+			r.step(g, GoalZones, Blocked,
+				"%d of its %d replicas are in zone %s, and no node elsewhere can take one: %s",
 				count, len(g.members), s.host.Zone, addNode)
 			return
 		}
@@ -503,7 +505,8 @@ func (r *round) change(g *group, goal Goal, next []seat) {
 	}
 }
 
-// progress adds the step of a change or a transfer, which is blocked once it has stalled. next are the members after it.
+// progress adds the step of a change or a transfer, which is blocked once it has stalled. next are the members after
+// it.
 func (r *round) progress(g *group, goal Goal, state StepState, detail string, next []seat) {
 	joins, obstructed := false, slices.ContainsFunc(next, g.obstructs)
 	for i := range next {

@@ -54,8 +54,9 @@ func (o option) cost(g *group, now uint64) [6]int {
 	return cost
 }
 
-// preference prefers a learner to a new replica, and both to anything that has stalled or is damaged. Stalled learners take
-// turns, in a pseudorandom order, so that one that has only been slow is not kept waiting by one that cannot succeed.
+// preference prefers a learner to a new replica, and both to anything that has stalled or is damaged. Stalled learners
+// take turns, in a pseudorandom order, so that one that has only been slow is not kept waiting by one that cannot
+// succeed.
 func (s *seat) preference(g *group, now uint64) int {
 	switch {
 	case s.stalled && !s.running:
@@ -91,7 +92,8 @@ func (r *round) best(g *group, members []seat, acceptable func(option) bool) (be
 			if !acceptable(o) {
 				continue
 			}
-			if cost := o.cost(g, r.planner.now); (!found || slices.Compare(cost[:], lowest[:]) < 0) && r.distinct(o.apply(members)) {
+			if cost := o.cost(g, r.planner.now); (!found || slices.Compare(cost[:], lowest[:]) < 0) &&
+				r.distinct(o.apply(members)) {
 				best, lowest, found = o, cost, true
 			}
 		}

@@ -33,8 +33,8 @@ type Replica struct {
 	Incarnation    uint64
 	// Present is set while its directory exists, and Failed if it has stopped or cannot be opened.
 	Present, Failed bool
-	// Damaged is set if it has failed because its files lack data. It can never vote again, so its node may create a later
-	// replica of the group, and keeps the damaged directory until that is healthy.
+	// Damaged is set if it has failed because its files lack data. It can never vote again, so its node may create a
+	// later replica of the group, and keeps the damaged directory until that is healthy.
 	Damaged bool
 	// Problem says why it is not healthy; see package health.
 	Problem string

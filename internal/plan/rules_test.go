@@ -165,7 +165,8 @@ var scenarios = map[omit.Rule]func(Options) *world{
 		small := w.addNode("d")
 		small.DiskBytes, small.DiskFreeBytes, w.backup().down = 24<<20, 22<<20, true
 		w.run(60)
-		w.check(replicaOf(small.Replicas, 0).Present && !replicaOf(small.Replicas, 1).Present, "a small disk has %+v", small.Replicas)
+		w.check(replicaOf(small.Replicas, 0).Present && !replicaOf(small.Replicas, 1).Present,
+			"a small disk has %+v", small.Replicas)
 		return w
 	},
 	RuleRetireReplaced: func(options Options) *world {
@@ -445,7 +446,9 @@ func TestALargeCopyGetsMoreTime(t *testing.T) {
 	w.nodes[3].unreachable = true
 	require.NoError(t, w.command(Command{Action: Drain, Node: source.Address}))
 	blocked := func() bool {
-		return slices.ContainsFunc(w.primary.plan.Steps, func(step Step) bool { return step.Group == 1 && step.State == Blocked })
+		return slices.ContainsFunc(w.primary.plan.Steps, func(step Step) bool {
+			return step.Group == 1 && step.State == Blocked
+		})
 	}
 	w.run(300)
 	require.False(t, blocked())

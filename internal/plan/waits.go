@@ -55,7 +55,8 @@ func (r *round) awaitSlowly(w wait, slowdown float64) (millis uint64) {
 	return millis
 }
 
-// awaitLearner counts the time in which a step needs a learner. While only the copy is missing, a large one gets longer.
+// awaitLearner counts the time in which a step needs a learner. While only the copy is missing, a large one gets
+// longer.
 func (r *round) awaitLearner(g *group, s *seat) {
 	slowdown := 1.0
 	if s.running && g.report.Obstacle == "" {

@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// PriorityDelay is how long a renewal waits in the queues like any other transaction, so that short ones can finish.
+	// PriorityDelay is how long a renewal waits in the queues like any other transaction, so that short ones can
+	// finish.
 	PriorityDelay = 100 * time.Millisecond
 	// Priority then puts it first in every wait queue. Older shards ignore it as implausible.
 	Priority txn.Timestamp = 1 << 18

@@ -152,7 +152,8 @@ func (r *Router) nodeStatus(address string, groups ...uint32) *pb.NodeStatusResp
 	defer connection.Close() //nolint:errcheck // the only possible error is that it is already closed
 	ctx, cancel := env.WithTimeout(r.ctx, r.env, r.connecting.of(address))
 	defer cancel()
-	node, _ := pb.NewAdminServiceClient(connection).NodeStatus(ctx, &pb.NodeStatusRequest{Groups: groups}) // nil after an error
+	node, _ := pb.NewAdminServiceClient(connection).NodeStatus(ctx,
+		&pb.NodeStatusRequest{Groups: groups}) // nil after an error
 	return node
 }
 
@@ -171,10 +172,12 @@ func (r *Router) foreignCluster(address string, err error) string {
 	case status.Code(err) == codes.FailedPrecondition:
 		return address + ": " + message
 	case status.Code(err) == codes.Unimplemented:
-		if id, own := r.nodeStatus(address, CoordinatorGroup).GetCluster(), r.Cluster(); len(id) > 0 && string(id) != string(own[:]) {
+		if id, own := r.nodeStatus(address, CoordinatorGroup).GetCluster(), r.Cluster(); len(id) > 0 &&
+			string(id) != string(own[:]) {
 			return fmt.Sprintf("%s: this is cluster %x, not %x", address, id, own)
 		}
-	case strings.Contains(message, certs.ErrPeerExpired.Error()), strings.Contains(message, certs.ErrPeerAddress.Error()):
+	case strings.Contains(message, certs.ErrPeerExpired.Error()),
+		strings.Contains(message, certs.ErrPeerAddress.Error()):
 	case strings.Contains(message, certs.ErrPeer.Error()):
 		return fmt.Sprintf("%s, so it may not be of cluster %x", r.classify(address, err).text, r.Cluster())
 	}

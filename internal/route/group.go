@@ -287,6 +287,6 @@ func silent(waited, sinceHeard time.Duration) bool {
 	return waited >= suspectAfter && sinceHeard >= waited
 }
 
-// stalledAt returns when to close a stream that has had an unanswered request since pendingSince and last received data at
-// heard. A stream that was idle before the request gets the full timeout.
+// stalledAt returns when to close a stream that has had an unanswered request since pendingSince and last received data
+// at heard. A stream that was idle before the request gets the full timeout.
 func stalledAt(pendingSince, heard, timeout int64) int64 { return max(pendingSince, heard) + timeout }

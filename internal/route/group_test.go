@@ -104,7 +104,8 @@ func TestGroupRedirects(t *testing.T) {
 			}
 			g.primary, g.suspected = c.known, c.suspect
 			follow, update := g.observe(event{kind: eventRejected, address: c.from, refusal: &Error{
-				Code: pb.Code_CODE_NOT_PRIMARY, Epoch: c.announced.Epoch, View: c.announced.View, PrimaryAddress: c.announced.Address,
+				Code: pb.Code_CODE_NOT_PRIMARY, Epoch: c.announced.Epoch, View: c.announced.View,
+				PrimaryAddress: c.announced.Address,
 			}})
 			require.Equal(t, c.follow, follow)
 			require.Equal(t, c.update, update)

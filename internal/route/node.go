@@ -139,8 +139,8 @@ func (r *Router) run(n *node) {
 	}
 }
 
-// runStream connects once, and exchanges requests and responses until the stream ends. It reports whether a response was
-// received.
+// runStream connects once, and exchanges requests and responses until the stream ends. It reports whether a response
+// was received.
 func (r *Router) runStream(n *node) (lived bool, err error) {
 	connection, err := r.connect(n.address)
 	if err != nil {

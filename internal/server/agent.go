@@ -45,7 +45,8 @@ type agent struct {
 	// mode is the planner's mode in the last response, or 0. registered is closed at the first response.
 	mode       atomic.Uint32
 	registered chan struct{}
-	// unready is what the node must take over before it is ready, or nil before the first response. Once empty, it stays so.
+	// unready is what the node must take over before it is ready, or nil before the first response. Once empty, it
+	// stays so.
 	unready atomic.Pointer[string]
 	// Only run uses these.
 	sequence, memoryBytes uint64
@@ -95,7 +96,8 @@ func (a *agent) run(ctx context.Context) {
 			waiting = "the coordinator is unreachable"
 			if refusal := (*route.Error)(nil); errors.As(err, &refusal) && refusal.Code == pb.Code_CODE_VERSION {
 				waiting = refusal.Message
-				a.unready.Store(new("")) // without a roster there is nothing to take over, and the upgrade needs every node
+				// without a roster there is nothing to take over, and the upgrade needs every node
+				a.unready.Store(new(""))
 				a.upgradeCoordinator(ctx)
 			}
 			logger.Debug("a heartbeat failed", "error", err)
@@ -209,8 +211,8 @@ func (a *agent) apply(response *pb.HeartbeatResponse) {
 	a.reconciler.Apply(response)
 }
 
-// joining returns why a node whose replicas the coordinator assigns is not ready yet, or "". Otherwise an empty node would
-// be ready at once, and a rolling restart would stop the next one while groups lack a member.
+// joining returns why a node whose replicas the coordinator assigns is not ready yet, or "". Otherwise an empty node
+// would be ready at once, and a rolling restart would stop the next one while groups lack a member.
 func (n *RunningNode) joining() string {
 	if n.store == nil || !n.store.isManaged() {
 		return ""

@@ -56,7 +56,8 @@ func TestAnUnregisteredCopyDoesNotCountInAQuorum(t *testing.T) {
 		ctx, cancel := context.WithTimeout(f.ctx, 10*time.Second)
 		defer cancel()
 		require.Error(f, c.Put(ctx, "lost", nil), "only one registered node runs")
-		require.Positive(f, f.nodes[1].node.rpc.Transport().Counters()["dropped_identity"], "its messages are not even read")
+		require.Positive(f, f.nodes[1].node.rpc.Transport().Counters()["dropped_identity"],
+			"its messages are not even read")
 	})
 }
 

@@ -66,7 +66,8 @@ func (e *embeddedNetwork) Listen(address string) (net.Listener, error) {
 		return e.listenOutside(address)
 	}
 	if e.deferred {
-		e.address, e.own = net.TCPAddrFromAddrPort(netip.MustParseAddrPort(placeholderAddress)), []string{placeholderAddress}
+		e.address, e.own = net.TCPAddrFromAddrPort(netip.MustParseAddrPort(placeholderAddress)),
+			[]string{placeholderAddress}
 	} else {
 		var err error
 		if e.address, err = e.openPort(address); err != nil {

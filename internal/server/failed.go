@@ -43,10 +43,12 @@ func (r *localReplica) openOrFail() (*rpc.Replica, error) {
 			return replica, err
 		}
 	}
-	r.options.Logger.Error("the replica cannot be opened; the node runs without it", "error", errors.Join(err, r.close()))
+	r.options.Logger.Error("the replica cannot be opened; the node runs without it",
+		"error", errors.Join(err, r.close()))
 	failed := &failedReplica{replication.Status{
-		Group: replication.GroupID(r.config.Group), Replica: replication.ReplicaID(r.config.Replica), Protocol: "stopped",
-		Backend: r.config.Backend, Durability: r.config.Durability, Failure: err,
+		Group: replication.GroupID(r.config.Group), Replica: replication.ReplicaID(r.config.Replica),
+		Protocol: "stopped",
+		Backend:  r.config.Backend, Durability: r.config.Durability, Failure: err,
 	}}
 	hosted := &rpc.Replica{
 		Group: r.config.Group, Replica: r.config.Replica, Incarnation: max(r.config.Incarnation, 1),
@@ -98,8 +100,8 @@ func (f *failedReplica) Handle(_ *pb.Request, _ time.Time, respond func(*pb.Resp
 // Describe implements rpc.Handler.
 func (*failedReplica) Describe(*pb.ReplicaStatus, bool) {}
 
-// deleteSuperseded deletes the directory of a damaged replica once the node's later replica of that group is healthy, or
-// has been replaced in turn.
+// deleteSuperseded deletes the directory of a damaged replica once the node's later replica of that group is healthy,
+// or has been replaced in turn.
 func (a *agent) deleteSuperseded(replicas []plan.Replica) {
 	replaced := map[string]uint32{} // the later replica, by the name of its directory without the id
 	for _, r := range replicas {

@@ -226,7 +226,9 @@ func (f *formatUpgrader) Reconfigure(ctx context.Context, change replication.Cha
 func (f *formatUpgrader) newMembers(members []replication.Member) []replication.Member {
 	now := f.members.Membership().Members
 	return slices.DeleteFunc(slices.Clone(members), func(member replication.Member) bool {
-		return slices.ContainsFunc(now, func(m replication.Member) bool { return m.ID == member.ID && m.Incarnation == member.Incarnation })
+		return slices.ContainsFunc(now, func(m replication.Member) bool {
+			return m.ID == member.ID && m.Incarnation == member.Incarnation
+		})
 	})
 }
 
@@ -247,7 +249,8 @@ func (f *formatUpgrader) confirmAt(ctx context.Context, address string, member r
 ) error {
 	self := f.directory.Identity()
 	err := operator.ConfirmFormat(ctx, address, &pb.ConfirmFormatRequest{
-		Cluster: self.Cluster[:], Group: self.Group, Replica: uint32(member.ID), Incarnation: member.Incarnation + 1, Format: format,
+		Cluster: self.Cluster[:], Group: self.Group, Replica: uint32(member.ID),
+		Incarnation: member.Incarnation + 1, Format: format,
 	}, dial...)
 	if err != nil {
 		return fmt.Errorf("replica %d at %s: %v", member.ID, address, err) //nolint:errorlint // the cause must not determine the response's code

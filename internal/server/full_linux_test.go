@@ -56,8 +56,8 @@ func fill(t *testing.T, directory string) (free func()) {
 	return func() { require.NoError(t, os.Remove(path)) }
 }
 
-// A replica stops if its disk fills up without warning, and is reopened when there is free space. The other replicas of its
-// process keep running.
+// A replica stops if its disk fills up without warning, and is reopened when there is free space. The other replicas of
+// its process keep running.
 func TestFullDiskRestartsOnlyItsReplica(t *testing.T) {
 	for _, group := range []uint32{config.CoordinatorGroup, 1} {
 		testutil.RunVirtual(t, config.GroupName(group), func(t *testing.T) { testFullDiskRestartsOnlyItsReplica(t, group) })

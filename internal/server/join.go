@@ -217,7 +217,8 @@ func (s *Store) explainWait(reason string, results []probeResult) string {
 	case o.Expect == 0:
 	case !slices.Contains(o.Join, s.Address):
 		return fmt.Sprintf("this node's address %s is not in --join, so it can only join a running cluster; "+
-			"if it is one of the first nodes, pass --advertise with its address as --join has it (%s)", s.Address, reason)
+			"if it is one of the first nodes, pass --advertise with its address as --join has it (%s)",
+			s.Address, reason)
 	case !slices.ContainsFunc(results, cannotEnroll):
 	case o.Join[0] == s.Address || slices.ContainsFunc(results, isEmptyFounder):
 		return reason + "; if the other nodes say that the cluster has not formed: " + lostFounderAdvice(o.Join[0])
@@ -229,17 +230,20 @@ func (s *Store) explainWait(reason string, results []probeResult) string {
 // replica of the coordinator. Until the groups have grown, that is the only one.
 func (a *agent) hasLostFounder(others []probeResult) bool {
 	o := a.store.options
-	if o.Expect == 0 || a.currentRecord().Formed || o.Join[0] == a.store.Address && a.node.localOf(config.CoordinatorGroup) != nil {
+	if o.Expect == 0 || a.currentRecord().Formed ||
+		o.Join[0] == a.store.Address && a.node.localOf(config.CoordinatorGroup) != nil {
 		return false
 	}
 	return !slices.ContainsFunc(others, func(r probeResult) bool {
 		isCoordinator := func(l *pb.ReplicaLocation) bool { return l.GetGroup() == config.CoordinatorGroup }
-		return !r.response.GetForming() || r.address == o.Join[0] && slices.ContainsFunc(r.response.GetLocations(), isCoordinator)
+		return !r.response.GetForming() ||
+			r.address == o.Join[0] && slices.ContainsFunc(r.response.GetLocations(), isCoordinator)
 	})
 }
 
 func lostFounderAdvice(founder string) string {
-	return "if its founder " + founder + " has lost its directory, stop the nodes, empty all their directories, and start them again"
+	return "if its founder " + founder + " has lost its directory, " +
+		"stop the nodes, empty all their directories, and start them again"
 }
 
 // checkCluster returns an error if the --join addresses lead only to other clusters. Unless strict is set, an address that does not
@@ -324,7 +328,8 @@ func (s *Store) checkRestart(ctx context.Context, record *provision.Record) erro
 	case len(s.options.Join) > 0:
 		return s.checkOthers(ctx, record.Cluster, false)
 	case record.Joined || !s.loopback && !s.tls.tokens: // a new cluster would have another CA, which nobody trusts
-		return fmt.Errorf("%w: this node must be started with --join, because this command would create a new cluster if the directory were lost", ErrCannotJoin)
+		return fmt.Errorf("%w: this node must be started with --join, "+
+			"because this command would create a new cluster if the directory were lost", ErrCannotJoin)
 	}
 	return nil
 }

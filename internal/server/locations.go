@@ -39,7 +39,9 @@ func (l locations) set(group, replica uint32, address string) {
 // ownLocations returns the locations of the node's replicas.
 func (n *RunningNode) ownLocations() (own []*pb.ReplicaLocation) {
 	for _, r := range n.local() {
-		own = append(own, &pb.ReplicaLocation{Group: r.config.Group, Replica: r.config.Replica, Address: n.process.Address})
+		own = append(own, &pb.ReplicaLocation{
+			Group: r.config.Group, Replica: r.config.Replica, Address: n.process.Address,
+		})
 	}
 	return own
 }
@@ -142,7 +144,8 @@ func (a *agent) locateFromProbes(ctx context.Context) []probeResult {
 // probeCluster returns the responses of the other nodes of this cluster among addresses.
 func (a *agent) probeCluster(ctx context.Context, addresses []string) []probeResult {
 	return slices.DeleteFunc(a.store.probeAll(ctx, addresses, &pb.ProbeRequest{}), func(r probeResult) bool {
-		return fmt.Sprintf("%x", r.response.GetCluster()) != a.store.Cluster || r.response.GetProcess() == a.node.processID
+		return fmt.Sprintf("%x", r.response.GetCluster()) != a.store.Cluster ||
+			r.response.GetProcess() == a.node.processID
 	})
 }
 

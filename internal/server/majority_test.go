@@ -169,7 +169,9 @@ func TestANodeReturnsAfterAllItsPeersWereReplaced(t *testing.T) {
 		for _, i := range []int{1, 5 - last} {
 			_, err = c.Drain(f.ctx, f.address(i), manage.ChangeOptions{})
 			require.NoError(f, err)
-			f.await(c, "the node is drained", func(s *manage.Status) bool { return s.Settled() && len(f.replicasOn(i)) == 0 })
+			f.await(c, "the node is drained", func(s *manage.Status) bool {
+				return s.Settled() && len(f.replicasOn(i)) == 0
+			})
 		}
 		f.killAll(1, 5-last)
 		f.start(last, 4, 5, 6)
@@ -265,7 +267,9 @@ func TestAWaitingNodeIsAliveButNotReady(t *testing.T) {
 		const admin = "192.0.2.1:9101"
 		client := &http.Client{Transport: &http.Transport{
 			DisableKeepAlives: true,
-			DialContext:       func(ctx context.Context, _, to string) (net.Conn, error) { return f.network.Dial(ctx, "", to) },
+			DialContext: func(ctx context.Context, _, to string) (net.Conn, error) {
+				return f.network.Dial(ctx, "", to)
+			},
 		}}
 		get := func(path string) string {
 			response, err := client.Get("http://" + admin + path)

@@ -382,7 +382,9 @@ func (s *site) removeShard() {
 		s.boot(stopped)
 		layout, err := s.client.WaitForMoves(s.ctx, nil)
 		require.NotNil(s, layout, err)
-		emptied := !slices.ContainsFunc(layout.Shards, func(shard manage.Shard) bool { return shard.ID == removed && shard.Slots > 0 })
+		emptied := !slices.ContainsFunc(layout.Shards, func(shard manage.Shard) bool {
+			return shard.ID == removed && shard.Slots > 0
+		})
 		require.Equal(s, emptied, err == nil, "%+v: %v", layout.Shards, err)
 		if s.converge(); !slices.Contains(s.shards(), removed) {
 			return

@@ -94,7 +94,8 @@ func (s *site) checkCopies() {
 		for _, m := range s.newestMembership(id.group).Members {
 			require.NotEqual(s, id.replica, uint32(m.ID), "a member of group %d was deleted", id.group)
 			if c := s.copies[copyID{id.group, uint32(m.ID)}]; c != nil && m.ID > gone.largestPeer {
-				require.GreaterOrEqual(s, c.commit+commitSlack, gone.memberCommit, "%+v was deleted before replica %d was current", id, m.ID)
+				require.GreaterOrEqual(s, c.commit+commitSlack, gone.memberCommit,
+					"%+v was deleted before replica %d was current", id, m.ID)
 			}
 		}
 	}
@@ -135,7 +136,8 @@ func (s *site) forget(machine int) {
 // currentMap returns the newest map that a node has.
 func (s *site) currentMap() (newest *route.Map) {
 	for _, n := range s.nodes {
-		if router := n.node.router.connected(); router != nil && (newest == nil || router.Map().Version > newest.Version) {
+		if router := n.node.router.connected(); router != nil &&
+			(newest == nil || router.Map().Version > newest.Version) {
 			newest = router.Map()
 		}
 	}
@@ -161,7 +163,8 @@ func (s *site) checkSteps(status *manage.Status) {
 			if running[step] = s.steps[step]; running[step].IsZero() {
 				running[step] = time.Now()
 			}
-			require.Less(s, min(calm, time.Since(running[step])), stepTimeout, "a step neither ends nor says why: %+v", step)
+			require.Less(s, min(calm, time.Since(running[step])), stepTimeout,
+				"a step neither ends nor says why: %+v", step)
 		case manage.Blocked:
 			require.Contains(s, step.Detail, "viewline ", "a blocked step names no command")
 			alarm := strings.Contains(step.Detail, "majority") && calm > 15*time.Second
@@ -198,7 +201,9 @@ func (s *site) adminAddress(i int) string { return strings.Replace(s.address(i),
 func (s *site) unready(i int) string {
 	client := http.Client{Timeout: time.Second, Transport: &http.Transport{
 		DisableKeepAlives: true,
-		DialContext:       func(ctx context.Context, _, to string) (net.Conn, error) { return s.network.Dial(ctx, "", to) },
+		DialContext: func(ctx context.Context, _, to string) (net.Conn, error) {
+			return s.network.Dial(ctx, "", to)
+		},
 	}}
 	response, err := client.Get("http://" + s.adminAddress(i) + "/readyz")
 	if err != nil {
@@ -249,9 +254,12 @@ func (s *site) requireUnhealthy(i int, reason string) {
 	for _, r := range s.nodes[i].node.local() {
 		group := r.config.Group
 		before := members(group)
-		other := slices.IndexFunc(s.everyMachine(), func(j int) bool { return j != i && slices.Contains(before, s.address(j)) })
+		other := slices.IndexFunc(s.everyMachine(), func(j int) bool {
+			return j != i && slices.Contains(before, s.address(j))
+		})
 		stop, status, sentence, unready := s.mayStop(other+1), s.observe(), s.assess().Sentence, s.unready(i)
-		if s.pass(time.Second); status == nil || !slices.Contains(before, s.address(i)) || !slices.Equal(before, members(group)) {
+		if s.pass(time.Second); status == nil || !slices.Contains(before, s.address(i)) ||
+			!slices.Equal(before, members(group)) {
 			continue
 		}
 		require.Error(s, stop, "group %d needs node %d", group, other+1)
@@ -266,7 +274,9 @@ func (s *site) requireServes() {
 	s.Helper()
 	ctx, cancel := context.WithTimeout(s.ctx, 30*time.Second)
 	defer cancel()
-	options := clerk.Options{Coordinators: s.addresses(s.running()...), Insecure: true, DialOptions: DialThrough(s.network, "")}
+	options := clerk.Options{
+		Coordinators: s.addresses(s.running()...), Insecure: true, DialOptions: DialThrough(s.network, ""),
+	}
 	c, err := clerk.Dial(ctx, options)
 	require.NoError(s, err, "nodes %v do not serve", s.running())
 	defer c.Close()

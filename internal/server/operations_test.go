@@ -65,7 +65,8 @@ func operate(t *testing.T, backend string, seed uint64) {
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("to repeat: go test ./internal/server -run TestOperations/%s -seed %d -seeds 1 -log-nodes", backend, seed)
+			t.Logf("to repeat: go test ./internal/server -run TestOperations/%s -seed %d -seeds 1 -log-nodes",
+				backend, seed)
 		}
 	})
 	s := newSite(newFleet(t, layout))
@@ -338,5 +339,6 @@ func (s *site) slotsSettled() bool {
 	ctx, cancel := context.WithTimeout(s.ctx, time.Second)
 	defer cancel()
 	layout, err := s.client.Layout(ctx)
-	return err == nil && !layout.Moving() && !slices.ContainsFunc(layout.Shards, func(shard manage.Shard) bool { return shard.Removing })
+	return err == nil && !layout.Moving() &&
+		!slices.ContainsFunc(layout.Shards, func(shard manage.Shard) bool { return shard.Removing })
 }

@@ -23,7 +23,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Each of these commands of TestOperations reproduces a fault of its own, so it must not depend on the choice of a seed.
+// Each of these commands of TestOperations reproduces a fault of its own, so it must not depend on the choice of a
+// seed.
 func TestOperatorCommands(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	for name, command := range map[string]func(*site){
@@ -178,7 +179,8 @@ func TestSlotsDoNotMoveAfterAChangeToAsync(t *testing.T) {
 	}
 }
 
-// Shard 3 is down before it learns that a transfer has committed. Shard 2, which knows, gives its slots away and is lost.
+// Shard 3 is down before it learns that a transfer has committed. Shard 2, which knows, gives its slots away and is
+// lost.
 func TestRemovingALostShardWaitsForItsTransactions(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
@@ -190,7 +192,9 @@ func TestRemovingALostShardWaitsForItsTransactions(t *testing.T) {
 		f.wipe(lost)
 		_, err := c.RemoveShards(f.ctx, []uint32{2}, none)
 		require.NoError(f, err)
-		f.await(c, "the node is suspect", func(s *manage.Status) bool { return s.Node(f.address(lost)).Health == manage.Suspect })
+		f.await(c, "the node is suspect", func(s *manage.Status) bool {
+			return s.Node(f.address(lost)).Health == manage.Suspect
+		})
 		_, err = c.Remove(f.ctx, f.address(lost), manage.ChangeOptions{Force: true})
 		require.NoError(f, err)
 		stage := func() string {
@@ -201,7 +205,8 @@ func TestRemovingALostShardWaitsForItsTransactions(t *testing.T) {
 		}
 		require.Contains(f, stage(), "3 shards: waiting for shard 3, whose transactions may need the records")
 		f.start(late, 1)
-		require.Regexp(f, "3 shards: waiting for the lost shard 2, .* at shard 3; .*viewline shard remove 2 --force", stage())
+		require.Regexp(f, "3 shards: waiting for the lost shard 2, .* at shard 3; .*viewline shard remove 2 --force",
+			stage())
 		reader := f.clerk(clerk.Hooks{}, 1)
 		limited, cancel := context.WithTimeout(f.ctx, 3*time.Second)
 		defer cancel()

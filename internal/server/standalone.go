@@ -35,7 +35,8 @@ func (s *Store) openAlone(ctx context.Context, o *StoreOptions) (err error) {
 		if configs[i], err = config.UpdateNodeConfig(file, o.Settings); err != nil {
 			return err
 		}
-		// The initial shard map has the stored address even if it is created only now, so that it always matches the files.
+		// The initial shard map has the stored address even if it is created only now, so that it always matches the
+		// files.
 		stored[i] = configs[i].Address()
 		configs[i].Members = []config.Member{{Replica: configs[i].Replica, Address: s.Address}}
 		configs[i].Listen, configs[i].Admin = "", cmp.Or(o.Admin, configs[i].Admin)
@@ -56,7 +57,8 @@ func (s *Store) openAlone(ctx context.Context, o *StoreOptions) (err error) {
 	return s.moveTo(ctx, s.Address, stored)
 }
 
-// moveTo changes the address of a single-node store in its groups, and then in its files, which have the addresses stored.
+// moveTo changes the address of a single-node store in its groups, and then in its files, which have the addresses
+// stored.
 func (s *Store) moveTo(ctx context.Context, address string, stored []string) error {
 	if err := s.awaitServing(ctx, address, stored); err != nil {
 		return err
@@ -74,25 +76,30 @@ func (s *Store) moveTo(ctx context.Context, address string, stored []string) err
 func (s *Store) checkJoined(stored []string) error {
 	switch {
 	case !s.loopback:
-		return fmt.Errorf("%w, so it must be run with viewline node: this command would create a new cluster if the directory were lost", ErrJoined)
+		return fmt.Errorf("%w, so it must be run with viewline node: "+
+			"this command would create a new cluster if the directory were lost", ErrJoined)
 	case s.embedded != nil && s.embedded.deferred:
 		return fmt.Errorf("%w: they need it to listen on %s", ErrJoined, stored[0])
 	case slices.ContainsFunc(stored, func(address string) bool { return address != s.Address }):
-		return fmt.Errorf("%w: their address for it is %s, so it cannot move to %s automatically", ErrJoined, stored[0], s.Address)
+		return fmt.Errorf("%w: their address for it is %s, so it cannot move to %s automatically",
+			ErrJoined, stored[0], s.Address)
 	}
 	return nil
 }
 
-// checkMembers rejects a membership with other members, unless the node listens on loopback or is managed. It rejects any
-// change that the planner could undo.
+// checkMembers rejects a membership with other members, unless the node listens on loopback or is managed. It rejects
+// any change that the planner could undo.
 func (n *RunningNode) checkMembers(self uint32, members []replication.Member) error {
 	if a := n.agent.Load(); a != nil && a.mode.Load() > uint32(roster.Off) {
-		return errors.New("the planner places the replicas of this cluster: use viewline nodes, or first run viewline plan off")
+		return errors.New("the planner places the replicas of this cluster: " +
+			"use viewline nodes, or first run viewline plan off")
 	}
-	if n.store.loopback || n.store.isManaged() || !slices.ContainsFunc(members, func(m replication.Member) bool { return uint32(m.ID) != self }) {
+	if n.store.loopback || n.store.isManaged() ||
+		!slices.ContainsFunc(members, func(m replication.Member) bool { return uint32(m.ID) != self }) {
 		return nil
 	}
-	return errors.New("a node run by viewline start accepts no other members, because it would create a new cluster at this address if its directory were lost: " +
+	return errors.New("a node run by viewline start accepts no other members, " +
+		"because it would create a new cluster at this address if its directory were lost: " +
 		"restart it with --join, or from now on run it with: viewline node --insecure DIRECTORY")
 }
 
@@ -108,7 +115,8 @@ func (s *Store) awaitServing(ctx context.Context, address string, stored []strin
 		}
 		for _, r := range s.node.replicas {
 			router := s.node.router.connected()
-			if router == nil || !r.describe().GetServing() || router.Map().Members(r.config.Group)[0].Address != address {
+			if router == nil || !r.describe().GetServing() ||
+				router.Map().Members(r.config.Group)[0].Address != address {
 				return fmt.Errorf("cluster: %s is not serving yet", config.GroupName(r.config.Group))
 			}
 		}
@@ -131,11 +139,14 @@ func (r *localReplica) move(ctx context.Context, address, stored string) error {
 		return operator.Final{Err: fmt.Errorf("%w: it cannot move to %s automatically", ErrJoined, address)}
 	}
 	member.Address = address
-	_, err := replica.Formats.Reconfigure(ctx, replication.Change{Members: []replication.Member{member}, Epoch: membership.Epoch + 1})
+	_, err := replica.Formats.Reconfigure(ctx, replication.Change{
+		Members: []replication.Member{member}, Epoch: membership.Epoch + 1,
+	})
 	return err
 }
 
-// moveLogHandler drops warnings until the address change is complete, because the change always makes the shard log retries.
+// moveLogHandler drops warnings until the address change is complete, because the change always makes the shard log
+// retries.
 type moveLogHandler struct {
 	slog.Handler
 	moved *atomic.Bool
@@ -151,8 +162,8 @@ func (l moveLogHandler) WithAttrs(attributes []slog.Attr) slog.Handler {
 	return moveLogHandler{l.Handler.WithAttrs(attributes), l.moved}
 }
 
-// dialSelf makes the router dial the node itself while it is the only member. Until an address change is complete, the shard
-// map has the old address, where another program may be listening by now.
+// dialSelf makes the router dial the node itself while it is the only member. Until an address change is complete, the
+// shard map has the old address, where another program may be listening by now.
 func (n *RunningNode) dialSelf() grpc.DialOption {
 	return grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 		if n.agent.Load() == nil && n.isOnlyMember() {
@@ -166,12 +177,14 @@ func (n *RunningNode) dialSelf() grpc.DialOption {
 func (n *RunningNode) isOnlyMember() bool {
 	return !slices.ContainsFunc(n.local(), func(r *localReplica) bool {
 		if hosted := r.hosted.Load(); hosted != nil {
-			// After a restart, Raft reports an earlier membership until it has a leader, but knows the voters from its log.
+			// After a restart, Raft reports an earlier membership until it has a leader, but knows the voters from its
+			// log.
 			if group, lags := hosted.Replicator.(interface{ Settled() bool }); lags && !group.Settled() {
 				return true
 			}
 		}
 		members := r.addresses.membership().Members // a learner may know none yet
-		return len(members) == 0 && r.config.Joining || slices.ContainsFunc(members, func(m replication.Member) bool { return uint32(m.ID) != r.config.Replica })
+		return len(members) == 0 && r.config.Joining ||
+			slices.ContainsFunc(members, func(m replication.Member) bool { return uint32(m.ID) != r.config.Replica })
 	})
 }

@@ -30,17 +30,18 @@ type StoreOptions struct {
 	Advertise string
 	// Admin replaces the admin address in the store's files, unless it is empty.
 	Admin string
-	// ForRestore creates a store that serves only `viewline restore` until that has finished. If the store exists and is not
-	// waiting for a restore, the error is operator.ErrNotForRestore.
+	// ForRestore creates a store that serves only `viewline restore` until that has finished. If the store exists and
+	// is not waiting for a restore, the error is operator.ErrNotForRestore.
 	ForRestore bool
-	// Join has addresses of the cluster's nodes, and may include this one's. With it, an empty directory never becomes a new cluster,
-	// unless Expect is the number of the addresses and all of these nodes are empty.
+	// Join has addresses of the cluster's nodes, and may include this one's. With it, an empty directory never becomes
+	// a new cluster, unless Expect is the number of the addresses and all of these nodes are empty.
 	Join   []string
 	Expect int
-	// Token is the key of a join token, with which the node founds or joins a cluster with TLS. A node that has done so needs none.
+	// Token is the key of a join token, with which the node founds or joins a cluster with TLS. A node that has done so
+	// needs none.
 	Token *enroll.Key
-	// Identity is a directory with the node's certificate from the operator's CA. It needs Join, and is ignored by a node that has
-	// or had a Token.
+	// Identity is a directory with the node's certificate from the operator's CA. It needs Join, and is ignored by a
+	// node that has or had a Token.
 	Identity string
 	// Zone names the node's failure domain. The default is its host.
 	Zone string
@@ -58,12 +59,12 @@ type StoreOptions struct {
 }
 
 // Store is the node of `viewline start`. It begins as a single-node cluster that OpenStore creates on demand, with the
-// same directories as provision.Initialise creates, or it joins a cluster (join.go). Once it has joined, or another node has joined
-// it, it is managed: it has a provision.Record and an agent, and the coordinator assigns its replicas.
+// same directories as provision.Initialise creates, or it joins a cluster (join.go). Once it has joined, or another
+// node has joined it, it is managed: it has a provision.Record and an agent, and the coordinator assigns its replicas.
 //
-// OpenStore creates a new cluster if the directory is lost. For a member of a larger group that would be unsafe: it would
-// serve an empty store at the member's address. So a standalone node that other machines can reach accepts no other members,
-// and refuses a directory that has some, unless it has Join addresses.
+// OpenStore creates a new cluster if the directory is lost. For a member of a larger group that would be unsafe: it
+// would serve an empty store at the member's address. So a standalone node that other machines can reach accepts no
+// other members, and refuses a directory that has some, unless it has Join addresses.
 type Store struct {
 	// Cluster is the cluster's id, and Address is where clients reach it.
 	Cluster, Address string
@@ -71,10 +72,12 @@ type Store struct {
 	Created bool
 	// Restoring is set if the store was waiting for a restore when it was opened.
 	Restoring bool
-	// Node is the id of a node that was managed when it was opened. Forming is set if its cluster was still waiting for nodes.
+	// Node is the id of a node that was managed when it was opened. Forming is set if its cluster was still waiting for
+	// nodes.
 	Node    string
 	Forming bool
-	// TLS is set if the node requires TLS. AdminIdentity is the first administrator's identity directory, if this node has it.
+	// TLS is set if the node requires TLS. AdminIdentity is the first administrator's identity directory, if this node
+	// has it.
 	TLS           bool
 	AdminIdentity string
 
@@ -95,8 +98,8 @@ type Store struct {
 }
 
 // OpenStore creates or reopens the store in a directory, and returns when it is serving. ctx limits only this call; the
-// caller must call Run next. Errors are *provision.InitDirectoryError, provision.ErrDataMissing, ErrJoined, datadir.ErrInUse,
-// datadir.ErrNotEmpty, and those of StartReplicas.
+// caller must call Run next. Errors are *provision.InitDirectoryError, provision.ErrDataMissing, ErrJoined,
+// datadir.ErrInUse, datadir.ErrNotEmpty, and those of StartReplicas.
 func OpenStore(ctx context.Context, options StoreOptions) (*Store, error) {
 	s := &Store{options: &options}
 	if options.Embedded {
@@ -109,8 +112,8 @@ func OpenStore(ctx context.Context, options StoreOptions) (*Store, error) {
 		s.lock, err = provision.LockStore(ctx, options.Directory, len(options.Join) > 0)
 		return err
 	}
-	// Lock an existing directory first, so that a second process reports the directory as in use, not the address. Create a new
-	// directory only after listening has succeeded.
+	// Lock an existing directory first, so that a second process reports the directory as in use, not the address.
+	// Create a new directory only after listening has succeeded.
 	steps := []func() error{lock, func() error { return s.listen(&options) }}
 	if !datadir.Exists(options.Directory, ".") {
 		slices.Reverse(steps)
@@ -144,11 +147,13 @@ func (o *StoreOptions) validate() error {
 	case err != nil:
 		return fmt.Errorf("%w: the address to listen on is %q, need HOST:PORT", rpc.ErrOptions, o.Listen)
 	case o.Advertise != "" && (config.CheckAddress(o.Advertise) != nil || isWildcard(o.Advertise)):
-		return fmt.Errorf("%w: the address to advertise is %q, need the HOST:PORT that clients use", rpc.ErrOptions, o.Advertise)
+		return fmt.Errorf("%w: the address to advertise is %q, need the HOST:PORT that clients use",
+			rpc.ErrOptions, o.Advertise)
 	case isWildcard(o.Listen) && !o.Node.Insecure && !o.UsesTLS():
 		return &rpc.InsecureListenError{Address: net.JoinHostPort(cmp.Or(host, "0.0.0.0"), portOf(o.Listen))}
 	case isWildcard(o.Listen) && o.Advertise == "":
-		return fmt.Errorf("%w: %s is a wildcard address: listen on a specific one, or give the address that clients use with --advertise",
+		return fmt.Errorf("%w: %s is a wildcard address: "+
+			"listen on a specific one, or give the address that clients use with --advertise",
 			rpc.ErrOptions, o.Listen)
 	}
 	if o.Node.Logger == nil {
@@ -172,7 +177,8 @@ func (s *Store) open(ctx context.Context, o *StoreOptions) (err error) {
 	bound := s.listener.Addr().String()
 	host, _, _ := net.SplitHostPort(o.Listen)
 	boundHost, _, _ := net.SplitHostPort(bound)
-	s.Address, s.loopback = cmp.Or(o.Advertise, net.JoinHostPort(host, portOf(bound))), net.ParseIP(boundHost).IsLoopback()
+	s.Address, s.loopback = cmp.Or(o.Advertise, net.JoinHostPort(host, portOf(bound))),
+		net.ParseIP(boundHost).IsLoopback()
 	record, err := provision.ReadRecord(o.Directory)
 	switch {
 	case err != nil:
@@ -208,7 +214,8 @@ func (s *Store) listen(o *StoreOptions) (err error) {
 	return nil
 }
 
-// Configs returns the configurations of the node's replicas, for SetGoMemoryLimit. If it has no shard yet, it adds a default one.
+// Configs returns the configurations of the node's replicas, for SetGoMemoryLimit. If it has no shard yet, it adds a
+// default one.
 func (s *Store) Configs() (configs []*config.NodeConfig) {
 	for _, r := range s.node.local() {
 		configs = append(configs, r.config)

@@ -1,5 +1,5 @@
-// Package spec is the reference semantics of each kind of write, as docs/guide/TRANSACTIONS.md specifies them, for checkers
-// and models. It shares no logic with the store, so that a bug there is not repeated in the expected result.
+// Package spec is the reference semantics of each kind of write, as docs/guide/TRANSACTIONS.md specifies them, for
+// checkers and models. It shares no logic with the store, so that a bug there is not repeated in the expected result.
 package spec
 
 import (

@@ -92,7 +92,8 @@ func newChanging(t *testing.T, n int, options func(*raft.Options)) *changingGrou
 
 // grow adds a slot for one more replica and returns its index.
 func (g *changingGroup) grow() int {
-	g.stores, g.incarnations, g.ask = append(g.stores, raft.NewMemoryStorage()), append(g.incarnations, 0), append(g.ask, g.first)
+	g.stores, g.incarnations, g.ask = append(g.stores, raft.NewMemoryStorage()),
+		append(g.incarnations, 0), append(g.ask, g.first)
 	g.machines, g.replicas = append(g.machines, nil), append(g.replicas, nil)
 	return len(g.replicas) - 1
 }

@@ -122,7 +122,10 @@ func TestFailedTermWriteStopsReplica(t *testing.T) {
 		broken := errors.New("the disk is gone")
 		stable := &failingStable{StableStore: storage.stable, fail: broken}
 		storage.stable = stable
-		options := Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &recordingMachine{}, ViewChangeTimeout: 50 * time.Millisecond}
+		options := Options{
+			Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &recordingMachine{},
+			ViewChangeTimeout: 50 * time.Millisecond,
+		}
 		_, err := Open(options)
 		require.ErrorIs(t, err, broken, "the library writes the term when it begins")
 		// The next write is the term of its election, followed by its vote.

@@ -179,7 +179,9 @@ func (r *Replica) watchSpace() {
 		return
 	}
 	term, members := r.raft.CurrentTerm(), r.machine.members.Load()
-	at := slices.IndexFunc(able, func(p peer) bool { return members.has(p) && r.lag(p, term) <= o.inFlightEntriesMax() })
+	at := slices.IndexFunc(able, func(p peer) bool {
+		return members.has(p) && r.lag(p, term) <= o.inFlightEntriesMax()
+	})
 	if at < 0 || len(able) <= len(all)/2 { // a new leader may have to log an operation before it serves reads
 		return
 	}

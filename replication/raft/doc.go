@@ -100,8 +100,9 @@
 //
 // There is no async: the library cannot acknowledge entries before its log store has them, and has no protocol to
 // recover lost entries. Each entry and each block of a snapshot has a CRC-32C, which the library's own stores lack;
-// docs/internals/FORMATS.md describes the files. Corruption is not repaired: a replica with a corrupt log or snapshot stops or
-// cannot be opened (ErrDamaged), and must stay out of the group. A failed write of the log stops the replica too.
+// docs/internals/FORMATS.md describes the files. Corruption is not repaired: a replica with a corrupt log or snapshot
+// stops or cannot be opened (ErrDamaged), and must stay out of the group. A failed write of the log stops the replica
+// too.
 //
 // With sync, a replica stops accepting entries before its disk is full, and Status().Reason says so. A full leader
 // hands over; if no majority has space, operations fail with replication.ErrOverloaded and reads continue

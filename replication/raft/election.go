@@ -35,7 +35,8 @@ type electionState interface {
 // other message, which the library must handle.
 func (rpcs *rpc) handlePreVote(in incoming) *pb.RaftMessage {
 	m := in.message
-	if m.GetKind() != pb.RaftKind_RAFT_KIND_PRE_VOTE || rpcs.lostLog.recovering() || rpcs.election.inConfiguration(in.from) {
+	if m.GetKind() != pb.RaftKind_RAFT_KIND_PRE_VOTE || rpcs.lostLog.recovering() ||
+		rpcs.election.inConfiguration(in.from) {
 		return nil
 	}
 	rpcs.notifyIfRemoved(in)

@@ -105,7 +105,8 @@ func (rpcs *rpc) handleHeartbeat(in incoming) {
 func (rpcs *rpc) sendResponse(in incoming, responses <-chan hraft.RPCResponse) {
 	select {
 	case response := <-responses:
-		_ = rpcs.send(in.from, encodeResponse(in.message, response.Response, response.Error)) // the caller has a timeout
+		// the caller has a timeout
+		_ = rpcs.send(in.from, encodeResponse(in.message, response.Response, response.Error))
 	case <-rpcs.ctx.Done():
 	}
 }

@@ -131,7 +131,8 @@ func TestDeposedLeaderStopsCommittingOnInstallSnapshot(t *testing.T) {
 		for _, operation := range []string{"b", "c"} {
 			replica.Submit(view, []byte(operation), func(result replication.Result) { results <- result })
 		}
-		require.Eventually(t, func() bool { return replica.raft.LastIndex() == committed+2 }, waitTimeout, time.Millisecond)
+		require.Eventually(t, func() bool { return replica.raft.LastIndex() == committed+2 },
+			waitTimeout, time.Millisecond)
 
 		transport.state = stateOf("a", "b")
 		transport.say(3, &pb.RaftMessage{
@@ -158,7 +159,8 @@ func TestTransferWaitsForLateTimeoutNowResponse(t *testing.T) {
 		t.Cleanup(func() { require.NoError(t, replica.Close()) })
 		answered := make(chan error, 1)
 		go func() {
-			answered <- replica.rpc.TimeoutNow(peer{id: 1}.server(), "", &hraft.TimeoutNowRequest{}, &hraft.TimeoutNowResponse{})
+			answered <- replica.rpc.TimeoutNow(peer{id: 1}.server(), "",
+				&hraft.TimeoutNowRequest{}, &hraft.TimeoutNowResponse{})
 		}()
 		called := func() bool { _, held := transport.newest(); return held != nil }
 		require.Eventually(t, called, waitTimeout, time.Millisecond)

@@ -184,7 +184,9 @@ func TestPeerRestartFailsPendingCalls(t *testing.T) {
 		o := Options{Self: 1, Members: three(), Transport: p}.withDefaults()
 		r := newRPC(o, newReadQuorum(1), &lostLog{}, telemetry.NewNotices(slog.New(slog.DiscardHandler)), &counters{})
 		defer r.disconnect()
-		r.receive(2, mustMarshal(t, &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_APPEND_ENTRIES, Answer: true, Opened: 1}))
+		r.receive(2, mustMarshal(t, &pb.RaftMessage{
+			Kind: pb.RaftKind_RAFT_KIND_APPEND_ENTRIES, Answer: true, Opened: 1,
+		}))
 		ended := make(chan error, 1)
 		go func() {
 			request := &hraft.InstallSnapshotRequest{Term: 1, LastLogIndex: 9, Size: 5}
@@ -203,7 +205,9 @@ func TestPeerRestartFailsPendingCalls(t *testing.T) {
 		require.NoError(t, err)
 		_, err = chunks.Next()
 		require.ErrorIs(t, err, io.EOF)
-		r.receive(2, mustMarshal(t, &pb.RaftMessage{Kind: pb.RaftKind_RAFT_KIND_APPEND_ENTRIES, Answer: true, Opened: 2}))
+		r.receive(2, mustMarshal(t, &pb.RaftMessage{
+			Kind: pb.RaftKind_RAFT_KIND_APPEND_ENTRIES, Answer: true, Opened: 2,
+		}))
 		select {
 		case err := <-ended:
 			require.ErrorContains(t, err, "peer restarted")

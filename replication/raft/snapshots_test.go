@@ -154,7 +154,8 @@ func TestLocalSnapshotDoesNotReplaceLaterOne(t *testing.T) {
 		g, err := newGuard(storage, 1000, &lostLog{}, &counters{}, func(err error) { t.Error(err) })
 		require.NoError(t, err)
 		s := storage.snapshots
-		s.lostLog, s.fail, s.halted, s.align, s.markJoined = g.lostLog, g.fail, &g.halted, g.alignLog, storage.markJoined
+		s.lostLog, s.fail, s.halted, s.align, s.markJoined = g.lostLog, g.fail, &g.halted,
+			g.alignLog, storage.markJoined
 		create := func(index, term uint64) hraft.SnapshotSink {
 			made, err := s.Create(hraft.SnapshotVersionMax, index, term, bootstrap(three()), 1, nil)
 			require.NoError(t, err)

@@ -86,7 +86,9 @@ func TestCheckpointsArriveIntact(t *testing.T) {
 		for _, size := range []int{0, 1, 256<<10 - 1, 256 << 10, 256<<10 + 1, 3 << 20} {
 			var closed atomic.Int32
 			request := replication.CheckpointRequest{AtLeast: 77}
-			two.ServeCheckpoints(func(from uint32, asked replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
+			two.ServeCheckpoints(func(
+				from uint32, asked replication.CheckpointRequest,
+			) ([]byte, replication.ChunkReader, error) {
 				require.EqualValues(t, 1, from)
 				require.Equal(t, request, asked)
 				return []byte("header"), &testChunks{body: bytes.NewReader(state(size)), closed: &closed}, nil
@@ -120,7 +122,9 @@ func TestCheckpointFetchResumes(t *testing.T) {
 				return nil, nil, fmt.Errorf("of operation 5: %w", gone)
 			}
 			require.Equal(t, request, asked)
-			return []byte("header"), &testChunks{body: io.MultiReader(bytes.NewReader(make([]byte, 300<<10)), iotest.ErrReader(gone)), next: 3}, nil
+			return []byte("header"), &testChunks{
+				body: io.MultiReader(bytes.NewReader(make([]byte, 300<<10)), iotest.ErrReader(gone)), next: 3,
+			}, nil
 		})
 		_, chunks, err := one.FetchCheckpoint(t.Context(), 2, request)
 		require.NoError(t, err)
@@ -135,7 +139,8 @@ func TestCheckpointFetchResumes(t *testing.T) {
 		require.NoError(t, chunks.Close())
 		_, _, err = one.FetchCheckpoint(t.Context(), 2, newest)
 		require.ErrorIs(t, err, gone)
-		require.Zero(t, a.Counters()["checkpoints_fetched"]+b.Counters()["checkpoints_sent"], "no transfer has completed")
+		require.Zero(t, a.Counters()["checkpoints_fetched"]+b.Counters()["checkpoints_sent"],
+			"no transfer has completed")
 	})
 }
 
@@ -181,7 +186,9 @@ func TestInvalidCheckpointRequestsAreRefused(t *testing.T) {
 			{"none", codes.OK, func(*pb.FetchCheckpointRequest) {}},
 		} {
 			testutil.Step(t, test.name, func(t *testing.T) {
-				request := &pb.FetchCheckpointRequest{Version: transport.Version, Cluster: id[:], Group: 5, From: 1, To: 2}
+				request := &pb.FetchCheckpointRequest{
+					Version: transport.Version, Cluster: id[:], Group: 5, From: 1, To: 2,
+				}
 				test.bad(request)
 				stream, err := dial(t, b.address).FetchCheckpoint(t.Context(), request)
 				require.NoError(t, err)
@@ -361,13 +368,23 @@ func TestCorruptCheckpointsAreDetected(t *testing.T) {
 		}{
 			{"nothing at all", func([]*pb.FetchCheckpointResponse) []*pb.FetchCheckpointResponse { return nil }},
 			{"cut short", func(s []*pb.FetchCheckpointResponse) []*pb.FetchCheckpointResponse { return s[:3] }},
-			{"a piece missing", func(s []*pb.FetchCheckpointResponse) []*pb.FetchCheckpointResponse { return append(s[:1], s[2:]...) }},
-			{"a piece twice", func(s []*pb.FetchCheckpointResponse) []*pb.FetchCheckpointResponse { return append(s[:2:2], s[1:]...) }},
-			{"exchanged", func(s []*pb.FetchCheckpointResponse) []*pb.FetchCheckpointResponse { s[0], s[1] = s[1], s[0]; return s }},
+			{"a piece missing", func(s []*pb.FetchCheckpointResponse) []*pb.FetchCheckpointResponse {
+				return append(s[:1], s[2:]...)
+			}},
+			{"a piece twice", func(s []*pb.FetchCheckpointResponse) []*pb.FetchCheckpointResponse {
+				return append(s[:2:2], s[1:]...)
+			}},
+			{"exchanged", func(s []*pb.FetchCheckpointResponse) []*pb.FetchCheckpointResponse {
+				s[0], s[1] = s[1], s[0]
+				return s
+			}},
 			{"something behind", func(s []*pb.FetchCheckpointResponse) []*pb.FetchCheckpointResponse {
 				return append(s, &pb.FetchCheckpointResponse{Checksum: s[3].Checksum})
 			}},
-			{"a byte", func(s []*pb.FetchCheckpointResponse) []*pb.FetchCheckpointResponse { s[1].Chunk[0] ^= 1; return s }},
+			{"a byte", func(s []*pb.FetchCheckpointResponse) []*pb.FetchCheckpointResponse {
+				s[1].Chunk[0] ^= 1
+				return s
+			}},
 			{"the header", func(s []*pb.FetchCheckpointResponse) []*pb.FetchCheckpointResponse { s[0].Header[0] ^= 1; return s }},
 			{"the checksum", func(s []*pb.FetchCheckpointResponse) []*pb.FetchCheckpointResponse { s[2].Checksum ^= 1; return s }},
 			{"the index", func(s []*pb.FetchCheckpointResponse) []*pb.FetchCheckpointResponse { s[1].Index = 2; return s }},

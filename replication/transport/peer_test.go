@@ -46,7 +46,8 @@ func TestSendAheadOvertakesLargeFrames(t *testing.T) {
 		one.SendAhead(2, []byte("first"))
 		one.Send(2, []byte("last"))
 		testutil.Eventually(t, "both", func() bool { return in.has("first") && in.has("last") })
-		require.Equal(t, 1, strings.Count(strings.Join(in.all(), " "), "first"), "the frame is not also sent on the ordinary stream")
+		require.Equal(t, 1, strings.Count(strings.Join(in.all(), " "), "first"),
+			"the frame is not also sent on the ordinary stream")
 		one.Close()
 		one.SendAhead(2, []byte("harmless"))
 	})

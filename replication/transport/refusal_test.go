@@ -213,13 +213,16 @@ func TestUndecodableMessageEndsStream(t *testing.T) {
 					continue // two of those are enough
 				}
 				before := b.Counters()["refused_here."+bad.reason]
-				stream, err := connection.NewStream(t.Context(), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true},
+				stream, err := connection.NewStream(t.Context(),
+					&grpc.StreamDesc{ClientStreams: true, ServerStreams: true},
 					pb.PeerService_Exchange_FullMethodName, grpc.ForceCodecV2(rawCodec{}))
 				require.NoError(t, err)
 				_ = stream.SendMsg(bad.message) // it may be refused before all of it is sent
 				var answer []byte
 				require.Error(t, stream.RecvMsg(&answer))
-				testutil.Eventually(t, bad.reason, func() bool { return b.Counters()["refused_here."+bad.reason] == before+1 })
+				testutil.Eventually(t, bad.reason, func() bool {
+					return b.Counters()["refused_here."+bad.reason] == before+1
+				})
 				require.Equal(t, 1, b.log.count("reason="+bad.reason))
 			}
 		}

@@ -34,11 +34,14 @@ func TestUnknownPeerIsReachable(t *testing.T) {
 		var atOne, atNine inbox
 		one.Receive(atOne.receive)
 		nine.Receive(atNine.receive)
-		one.ServeCheckpoints(func(from uint32, _ replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
+		one.ServeCheckpoints(func(
+			from uint32, _ replication.CheckpointRequest,
+		) ([]byte, replication.ChunkReader, error) {
 			return []byte("for a stranger"), &emptyChunks{}, nil
 		})
 		_, _, err := nine.FetchCheckpoint(t.Context(), 1, replication.CheckpointRequest{})
-		require.Equal(t, codes.PermissionDenied, status.Code(errorsCause(err)), "the peer has never sent a frame: %v", err)
+		require.Equal(t, codes.PermissionDenied, status.Code(errorsCause(err)),
+			"the peer has never sent a frame: %v", err)
 		one.Send(9, []byte("nobody is there"))
 		require.EqualValues(t, 1, a.Counters()["dropped_not_a_member"])
 
@@ -161,7 +164,8 @@ func TestInvalidAddressesAreRejected(t *testing.T) {
 		for _, address := range []string{
 			"nowhere", "host:", "host:0", "unix:7", "a/b:7", "unix:/a:7", string(make([]byte, 256)) + ":7",
 		} {
-			require.ErrorIs(t, transport.Options{Cluster: id, Address: address}.Validate(), transport.ErrOptions, address)
+			require.ErrorIs(t, transport.Options{Cluster: id, Address: address}.Validate(),
+				transport.ErrOptions, address)
 		}
 		for _, address := range []string{"host:7", "127.0.0.1:65535", "[::1]:7", ":7", "host:http"} {
 			require.NoError(t, transport.Options{Cluster: id, Address: address}.Validate(), address)
@@ -230,7 +234,8 @@ func TestLaterIncarnationIsReachedAtNewAddress(t *testing.T) {
 		b.join(t, 5, 2, map[uint32]string{1: a.address}).Receive(atB.receive)
 		copied := clone.join(t, 5, 2, map[uint32]string{1: a.address})
 		copied.Receive(atClone.receive)
-		returns, err := later.Group(transport.Local{Group: 5, Replica: 2, Incarnation: 8}, map[uint32]string{1: a.address})
+		returns, err := later.Group(transport.Local{Group: 5, Replica: 2, Incarnation: 8},
+			map[uint32]string{1: a.address})
 		require.NoError(t, err)
 		returns.Receive(atLater.receive)
 
@@ -247,11 +252,13 @@ func TestLaterIncarnationIsReachedAtNewAddress(t *testing.T) {
 
 		ways := a.Counters()["ways"]
 		one.SetIncarnations(map[uint32]uint64{2: 8})
-		require.Equal(t, ways-1, a.Counters()["ways"], "the incarnation is now the member, at the address given to Reach")
+		require.Equal(t, ways-1, a.Counters()["ways"],
+			"the incarnation is now the member, at the address given to Reach")
 		one.SetIncarnations(map[uint32]uint64{2: 7})
 		later.stop(t)
 		again := openNamed(t)
-		returns, err = again.Group(transport.Local{Group: 5, Replica: 2, Incarnation: 9}, map[uint32]string{1: a.address})
+		returns, err = again.Group(transport.Local{Group: 5, Replica: 2, Incarnation: 9},
+			map[uint32]string{1: a.address})
 		require.NoError(t, err)
 		sendUntil(t, returns, 1, "one more life", &atOne)
 		require.Equal(t, ways, a.Counters()["ways"])

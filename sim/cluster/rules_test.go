@@ -97,7 +97,10 @@ func commonMutants() []mutant {
 
 		{"history.RuleFingerprint", atomicOps, ofHistory(history.RuleFingerprint), 1},
 		{"history.RuleFingerprintOfAllWrites", atomicOps, ofHistory(history.RuleFingerprintOfAllWrites), 272},
-		{"history.RuleCompactionKeepsFingerprint", foldedCachedReads, ofHistory(history.RuleCompactionKeepsFingerprint), 182},
+		{
+			"history.RuleCompactionKeepsFingerprint", foldedCachedReads,
+			ofHistory(history.RuleCompactionKeepsFingerprint), 182,
+		},
 		{"history.RuleRecentDeltas", restartsFromFiles, ofHistory(history.RuleRecentDeltas), 7},
 		{"history.RuleExpiryOfReader", atomicOps, ofHistory(history.RuleExpiryOfReader), 11},
 		{"history.RuleConditionIsRead", atomicOps, ofHistory(history.RuleConditionIsRead), 2},

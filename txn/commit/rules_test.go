@@ -35,7 +35,8 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		r := newScriptRunner(t, Options{Omit: omit.Of(RuleAllParticipants)}, 1, 2)
 		r.machine.Start()
 		for _, action := range r.machine.Step(Timestamp{TS: 10}) {
-			require.Len(t, action.(Send).Txn.Participants, 1) // TestPrepareTxnCarriesItsPartAndAllParticipants wants two
+			// TestPrepareTxnCarriesItsPartAndAllParticipants wants two
+			require.Len(t, action.(Send).Txn.Participants, 1)
 		}
 	})
 	for rule := range ruleCount {

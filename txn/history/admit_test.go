@@ -61,7 +61,8 @@ func shardAssignedRules() []ruleTest {
 		with: "refused: needs newer timestamp", without: "aborted: fenced, and then committed",
 	}, {
 		// From 'too old' a clerk concludes that no copy can commit.
-		rule: RuleShardAssignedNeverTooOld, name: "a copy is too old, and the next one is not", also: []omit.Rule{RuleRecentPlaceholder},
+		rule: RuleShardAssignedNeverTooOld, name: "a copy is too old, and the next one is not",
+		also: []omit.Rule{RuleRecentPlaceholder},
 		run: func(s *shard) string {
 			s.upgraded(0)
 			s.advance(20, 0, 0)

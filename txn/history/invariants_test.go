@@ -29,7 +29,8 @@ func checkLine(t testing.TB, s *State) {
 	counted := newLine(newObjectTable())
 	s.line.each(func(pending *pendingTxn) {
 		counted.updateUsage(pending.txn, usage.plus)
-		require.True(t, s.IsPrepared(pending.txn.Attempt), "%v is on the history line but has no record", pending.txn.Attempt)
+		require.True(t, s.IsPrepared(pending.txn.Attempt),
+			"%v is on the history line but has no record", pending.txn.Attempt)
 		require.Greater(t, pending.txn.TS, s.versions.horizon, "compacted over a prepared transaction")
 	})
 	require.Equal(t, counted.total, s.line.total)

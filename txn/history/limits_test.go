@@ -12,8 +12,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// The numbers in this file are those of docs/guide/TRANSACTIONS.md and docs/internals/FORMATS.md, as literals. Limits that would need
-// gigabytes are tested with a smaller option, and their defaults here.
+// The numbers in this file are those of docs/guide/TRANSACTIONS.md and docs/internals/FORMATS.md, as literals. Limits
+// that would need gigabytes are tested with a smaller option, and their defaults here.
 func TestDocumentedDefaults(t *testing.T) {
 	state, primary := Options{}.withDefaults(), PrimaryOptions{}.withDefaults()
 	require.Equal(t, recordLimits{before: 4_194_304, from: 67_108_864}, recordLimitsOf(state))

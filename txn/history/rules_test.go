@@ -124,7 +124,10 @@ func writeRules() []ruleTest {
 	const bad = "committed, at 20 x is 2 and y says x was 1"
 	return []ruleTest{
 		{rule: RuleReplicatedReadTimestamp, name: "4a, a committed later reader", run: laterReader, with: good, without: bad},
-		{rule: RuleReadTimestampOfWrites, name: "4a, compared with the reads", run: laterReader, with: good, without: bad},
+		{
+			rule: RuleReadTimestampOfWrites, name: "4a, compared with the reads",
+			run: laterReader, with: good, without: bad,
+		},
 		{rule: RuleReadTimestampAtCommit, name: "4a, a commit that leaves no read timestamp", run: laterReader, with: good, without: bad},
 		{
 			rule: RulePreparedReader, name: "4b, a prepared later reader",

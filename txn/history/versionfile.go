@@ -9,8 +9,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// The encoding of base and delta files; see docs/internals/FORMATS.md. A file is a version byte and a sequence of entries, each
-// of which starts with a tag. The tag of a write is its txn.WriteKind.
+// The encoding of base and delta files; see docs/internals/FORMATS.md. A file is a version byte and a sequence of
+// entries, each of which starts with a tag. The tag of a write is its txn.WriteKind.
 const (
 	versionFileFormat = 1
 

@@ -154,7 +154,10 @@ func atomicOpRules() []ruleTest {
 	const good, bad = "refused: stale read, x is abc, y is -", "committed, x is abc, y is ac"
 	return []ruleTest{
 		{rule: RuleFingerprint, name: "an append below the one that was read", run: below, with: good, without: bad},
-		{rule: RuleFingerprintOfAllWrites, name: "a fingerprint of only the newest write", run: below, with: good, without: bad},
+		{
+			rule: RuleFingerprintOfAllWrites, name: "a fingerprint of only the newest write",
+			run: below, with: good, without: bad,
+		},
 		{
 			rule: RuleCompactionKeepsFingerprint, name: "a put and an append are mistaken for the append alone",
 			run: func(s *shard) string {
@@ -216,7 +219,8 @@ func boundRules() []ruleTest {
 		rule: RuleConflictWithPrepared, name: "two prepared decrements of the same remainder", run: play(take(2, 20, "-10", 1, 2), take(3, 30, "-10", 1, 2)),
 		with: "prepared, refused: stale read, x is 0", without: "prepared, prepared, x is -10",
 	}, {
-		rule: RuleFingerprint, name: "a decrement of an exhausted counter", run: play(take(2, 20, "-5"), take(3, 50, "-8")),
+		rule: RuleFingerprint, name: "a decrement of an exhausted counter",
+		run:  play(take(2, 20, "-5"), take(3, 50, "-8")),
 		with: "committed, refused: stale read, x is 5", without: "committed, committed, x is -3",
 	}, {
 		rule: RuleReadTimestampAtAdmission, name: "an excessive decrement below another", run: play(take(2, 50, "-5"), take(3, 20, "-8")),

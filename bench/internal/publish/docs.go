@@ -39,7 +39,8 @@ func generateDocs(root string) (map[string]string, error) {
 	speed := speedTable(etcd) + sustainedSummary(long)
 	var readmeErr, pageErr error
 	files["README.md"], readmeErr = withBlocks(filepath.Join(root, "README.md"), map[string]string{"speed": speed})
-	files["docs/reference/BENCHMARKS.md"], pageErr = withBlocks(filepath.Join(root, "docs/reference/BENCHMARKS.md"), blocks)
+	files["docs/reference/BENCHMARKS.md"], pageErr = withBlocks(
+		filepath.Join(root, "docs/reference/BENCHMARKS.md"), blocks)
 	return files, errors.Join(r.err, readmeErr, pageErr)
 }
 
@@ -167,7 +168,8 @@ func replicationTable(f resultFile) string {
 		}
 		rows = append(rows, []string{r[0], f.median(r[1]+"vr", r[2]), f.median(r[1]+"raft", r[2]), f.ratio(r[1]+"vr : raft", r[2]), register})
 	}
-	return runner.MarkdownTable([]string{"figure", "vr", "hashicorp/raft", "vr : hashicorp/raft", "register"}, rows) + sources(f)
+	return runner.MarkdownTable(
+		[]string{"figure", "vr", "hashicorp/raft", "vr : hashicorp/raft", "register"}, rows) + sources(f)
 }
 
 // shardsSetting is a setting of the sweep over shard counts. Without tags, a transaction touches two shards if there are two.

@@ -108,7 +108,8 @@ func TestAChangeIsInForceInTime(t *testing.T) {
 	require.Error(t, play(0, true), "the coordinator must confirm with a quorum that it is the primary before it responds")
 }
 
-// TestCopyContinuesWhileItGetsResponses: a node's copy of the users never expires while its requests get timely responses.
+// TestCopyContinuesWhileItGetsResponses: a node's copy of the users never expires while its requests get timely
+// responses.
 func TestCopyContinuesWhileItGetsResponses(t *testing.T) {
 	c := NewCopy()
 	require.False(t, c.Valid(0))

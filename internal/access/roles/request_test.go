@@ -46,8 +46,8 @@ func scan(from, to string) *pb.Request {
 	return &pb.Request{Body: &pb.Request_Scan{Scan: &pb.ScanRequest{From: []byte(from), To: []byte(to)}}}
 }
 
-// TestRequestsAllowedToUsers: a request is denied entirely. The error names the user, the denied access, and the command that
-// grants it.
+// TestRequestsAllowedToUsers: a request is denied entirely. The error names the user, the denied access, and the
+// command that grants it.
 func TestRequestsAllowedToUsers(t *testing.T) {
 	rights := grants.NewRights([]grants.Grant{{Right: grants.Read, Prefix: "shared/"}, {Right: grants.Write, Prefix: "own/"}})
 	bobs := wire.Attempt(attemptOf("bob"))

@@ -39,7 +39,8 @@ func Report(r *plan.Report) *pb.HeartbeatRequest {
 			if g := r.Report; g != nil {
 				m.Report = &pb.GroupReport{
 					Epoch: g.Epoch, View: g.View, LargestReplica: g.LargestReplica, Settled: g.Settled, Members: wire.Each(g.Members, member),
-					MembersMin: g.MembersMin, Format: g.Format, DataBytes: g.DataBytes, Load: g.Load, Obstacle: shorten(g.Obstacle),
+					MembersMin: g.MembersMin, Format: g.Format, DataBytes: g.DataBytes,
+					Load: g.Load, Obstacle: shorten(g.Obstacle),
 				}
 			}
 			return m

@@ -69,7 +69,9 @@ func (vrBackend) OpenStorage(o StorageOptions) (Storage, error) {
 	if err != nil {
 		return nil, err
 	}
-	disk, err := storage.Open(o.Directory, storage.Options{Durability: durability, Log: log, Journal: o.Journal, DiskSpace: o.DiskSpace})
+	disk, err := storage.Open(o.Directory, storage.Options{
+		Durability: durability, Log: log, Journal: o.Journal, DiskSpace: o.DiskSpace,
+	})
 	if err != nil {
 		return nil, err
 	}

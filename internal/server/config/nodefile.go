@@ -56,7 +56,8 @@ func decodeNodeFile(path string) (*NodeConfig, error) {
 		for _, key := range file.keys() {
 			decoded, err := hex.DecodeString(*key)
 			if err != nil {
-				return nil, withPath(path, fmt.Errorf("%w: hex_keys is set, but %.80q is not hexadecimal", ErrConfig, *key))
+				return nil, withPath(path, fmt.Errorf("%w: hex_keys is set, but %.80q is not hexadecimal",
+					ErrConfig, *key))
 			}
 			*key = string(decoded)
 		}

@@ -174,8 +174,8 @@ func CreateStandalone(directory, address string, forRestore bool, store StoreLay
 	return err == nil, err
 }
 
-// movesOnDemand is a line of standaloneFile. Older releases did not write it, so a cluster that has it never had clients
-// of its own that moves would break.
+// movesOnDemand is a line of standaloneFile. Older releases did not write it, so a cluster that has it never had
+// clients of its own that moves would break.
 const movesOnDemand = "the first new shard enables moves\n"
 
 func standaloneText(store StoreLayout) string {

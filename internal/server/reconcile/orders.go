@@ -27,10 +27,12 @@ func (r *Reconciler) execute(ctx context.Context, order *pb.GroupOrder) {
 	case can && order.GetTransferTo() != 0:
 		replica.prepareHandover(ctx)
 		err = primary.TransferPrimary(ctx, replication.ReplicaID(order.GetTransferTo()))
-		r.logger.Info("primary transfer ordered by the planner", "group", order.GetGroup(), "to", order.GetTransferTo(), "error", err)
+		r.logger.Info("primary transfer ordered by the planner",
+			"group", order.GetGroup(), "to", order.GetTransferTo(), "error", err)
 	case order.GetEpoch() == epoch+1:
 		err = r.changeMembers(ctx, replica, order)
-		r.logger.Debug("membership change ordered by the planner", "group", order.GetGroup(), "epoch", epoch+1, "error", err)
+		r.logger.Debug("membership change ordered by the planner",
+			"group", order.GetGroup(), "epoch", epoch+1, "error", err)
 	}
 	r.update(order.GetGroup(), func(g *groupState) {
 		if g.obstacle, g.obstacleEpoch = "", epoch; err != nil && !errors.Is(err, errCopying) {
@@ -79,7 +81,9 @@ func (r *Reconciler) awaitLearners(ctx context.Context, replica *Replica, change
 		switch silent := slices.IndexFunc(learners, func(row replication.ReplicaReport) bool { return !row.Heard }); {
 		case silent >= 0:
 			return fmt.Errorf("replica %d does not respond to the primary", learners[silent].ID)
-		case !slices.ContainsFunc(learners, func(row replication.ReplicaReport) bool { return !row.Ready || row.Op < committed }):
+		case !slices.ContainsFunc(learners, func(row replication.ReplicaReport) bool {
+			return !row.Ready || row.Op < committed
+		}):
 			return err
 		case r.env.Now().After(deadline) || env.Sleep(ctx, r.env, catchUpInterval) != nil:
 			return errCopying

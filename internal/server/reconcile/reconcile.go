@@ -28,8 +28,9 @@ const (
 	JobTimeout = 15 * time.Second
 	// problemTTL is how long the last failure of a job is reported.
 	problemTTL = 10 * time.Second
-	// catchUpTimeout is the time within which a learner must reach the primary's commit number to become a member. Unlike a
-	// number of operations, it limits the lag whatever their size. catchUpInterval is the time between two checks.
+	// catchUpTimeout is the time within which a learner must reach the primary's commit number to become a member.
+	// Unlike a number of operations, it limits the lag whatever their size. catchUpInterval is the time between two
+	// checks.
 	catchUpTimeout  = 2 * time.Second
 	catchUpInterval = 20 * time.Millisecond
 )
@@ -213,8 +214,9 @@ func (r *Reconciler) open(task roster.Assignment) error {
 	return err
 }
 
-// delete records a replica as retired, and then deletes it. On a full disk, only the deletion makes room for the record.
-// That order is safe for a replica that is recorded already, because a missing directory is never created again.
+// delete records a replica as retired, and then deletes it. On a full disk, only the deletion makes room for the
+// record. That order is safe for a replica that is recorded already, because a missing directory is never created
+// again.
 func (r *Reconciler) delete(task roster.Assignment) error {
 	unrecorded, exists := r.record(task), false
 	r.update(task.Group, func(g *groupState) { exists = g.Replica.Replica == task.Replica })

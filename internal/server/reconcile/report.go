@@ -54,7 +54,9 @@ func (r *Reconciler) Report(ctx context.Context, report *plan.Report) {
 			continue
 		}
 		if recorded.Damaged = replica.Damaged; recorded.Damaged {
-			r.update(recorded.Group, func(g *groupState) { g.Damaged = g.Present && g.Replica.Replica == recorded.Replica })
+			r.update(recorded.Group, func(g *groupState) {
+				g.Damaged = g.Present && g.Replica.Replica == recorded.Replica
+			})
 		}
 		status := replica.Replicator.Status()
 		described := &pb.ReplicaStatus{Counters: map[string]uint64{}}
@@ -75,7 +77,9 @@ func (r *Reconciler) Report(ctx context.Context, report *plan.Report) {
 }
 
 // groupReport describes the group of a primary. It returns nil unless the replica serves in the epoch and view of history.
-func (r *Reconciler) groupReport(ctx context.Context, replica *Replica, described *pb.ReplicaStatus, history *primaryHistory) *plan.GroupReport {
+func (r *Reconciler) groupReport(
+	ctx context.Context, replica *Replica, described *pb.ReplicaStatus, history *primaryHistory,
+) *plan.GroupReport {
 	membership := replica.group().Membership()
 	self := slices.IndexFunc(membership.Members, func(m replication.Member) bool { return uint32(m.ID) == replica.Replica.Replica })
 	if self < 0 || replica.Formats == nil || !described.GetServing() && described.GetCounters()["in_term"] == 0 { // a new shard has no slots to serve
@@ -111,7 +115,8 @@ func (r *Reconciler) groupReport(ctx context.Context, replica *Replica, describe
 		member := plan.Member{Replica: uint32(m.ID), Incarnation: m.Incarnation + 1, Address: replica.AddressOf(m.ID), Heard: i == self, Current: i == self}
 		if at := slices.IndexFunc(rows, func(row replication.ReplicaReport) bool { return row.ID == m.ID }); at >= 0 && i != self {
 			row := rows[at]
-			member.Heard, member.Current = row.Heard, row.Ready && row.Lag <= health.LagMax && row.Op >= history.inherited
+			member.Heard, member.Current = row.Heard,
+				row.Ready && row.Lag <= health.LagMax && row.Op >= history.inherited
 		}
 		report.Members = append(report.Members, member)
 	}

@@ -69,7 +69,9 @@ func Open(options Options) (*Node, error) {
 	if connections < options.ConnectionsMax {
 		options.Logger.Info("lowering the connection limit to fit the limit on open files", "most", connections, "wanted", options.ConnectionsMax)
 	}
-	n := &Node{StreamServer: newStreamServer(options), listener: newLimitListener(listener, connections), transport: streams}
+	n := &Node{
+		StreamServer: newStreamServer(options), listener: newLimitListener(listener, connections), transport: streams,
+	}
 	n.server = grpc.NewServer(n.serverOptions()...)
 	n.health = newHealth(n)
 	streams.RegisterServer(n.server)

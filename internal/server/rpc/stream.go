@@ -286,7 +286,9 @@ func (s *clientStream) handle(requests []*pb.Request) {
 		if len(calls) == cap(calls) {
 			calls = make([]call, 0, s.node.options.RequestsMax)
 		}
-		calls = append(calls, call{clientStream: s, replica: host, id: request.GetId(), watch: request.GetWatch() != nil})
+		calls = append(calls, call{
+			clientStream: s, replica: host, id: request.GetId(), watch: request.GetWatch() != nil,
+		})
 		var deadline time.Time
 		if millis := request.GetRemainingMillis(); millis > 0 {
 			deadline = now.Add(time.Duration(millis) * time.Millisecond)

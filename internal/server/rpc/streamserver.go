@@ -43,8 +43,8 @@ type StreamServer struct {
 	openCounts struct{ clients, nodes int }
 }
 
-// NewStreamServer returns a StreamServer without replicas. Options for listeners, connections and the transport have no effect.
-// Every error is an ErrOptions.
+// NewStreamServer returns a StreamServer without replicas. Options for listeners, connections and the transport have no
+// effect. Every error is an ErrOptions.
 func NewStreamServer(options Options) (*StreamServer, error) {
 	if err := options.validateStreams(); err != nil {
 		return nil, err
@@ -53,7 +53,9 @@ func NewStreamServer(options Options) (*StreamServer, error) {
 }
 
 func newStreamServer(options Options) *StreamServer {
-	s := &StreamServer{options: options, streams: map[*clientStream]struct{}{}, budgets: newBudgets(options.ResponseBytesTotal)}
+	s := &StreamServer{
+		options: options, streams: map[*clientStream]struct{}{}, budgets: newBudgets(options.ResponseBytesTotal),
+	}
 	s.stopping, s.stop = context.WithCancelCause(context.Background())
 	s.replicas.Store(&map[uint32]*Replica{})
 	s.restoring.Store(options.EndRestore != nil)

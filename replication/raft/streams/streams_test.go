@@ -259,6 +259,8 @@ func TestLearnerJoinsFromAdvertisedAddress(t *testing.T) {
 		departing.stop(t, 0)
 		all := append(nodes, fresh)
 		commit(ctx, t, all, 0, 21, 30)
-		testutil.Eventually(t, "the new member has applied all operations", func() bool { return fresh.machines[0].read() == 30 })
+		testutil.Eventually(t, "the new member has applied all operations", func() bool {
+			return fresh.machines[0].read() == 30
+		})
 	})
 }

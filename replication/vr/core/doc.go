@@ -31,6 +31,6 @@
 //	reads.go, leases.go  6.3  linearizable reads
 //	reconfiguration.go   7    epochs; membership_change.go checks a request, and learner.go brings new members up to date
 //
-// The extensions, which docs/internals/PAPER.md explains, are in handover.go, stale_reads.go, witness.go, rollback.go and
-// timeouts.go.
+// The extensions, which docs/internals/PAPER.md explains, are in handover.go, stale_reads.go, witness.go, rollback.go
+// and timeouts.go.
 package core

@@ -52,9 +52,9 @@ type Handover struct {
 // keeps serving meanwhile.
 const handoverTimeouts = 4
 
-// handoverState is the state of a handover, an extension of the paper (docs/internals/PAPER.md). The primary starts a view change
-// to a view whose primary is the target, and that view change alone ensures safety. The earlier phases only ensure that
-// every accepted proposal gets a result and that the new primary need not fetch entries.
+// handoverState is the state of a handover, an extension of the paper (docs/internals/PAPER.md). The primary starts a
+// view change to a view whose primary is the target, and that view change alone ensures safety. The earlier phases only
+// ensure that every accepted proposal gets a result and that the new primary need not fetch entries.
 type handoverState struct {
 	to   ReplicaID // 0: the most caught-up backup
 	from ViewNumber

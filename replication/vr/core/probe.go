@@ -4,7 +4,8 @@ import "slices"
 
 // probeState is the state of a probe, which asks the other replicas whether they have lost contact with the primary
 // too. Like Raft's pre-vote, it must succeed before a timeout may start a view change. Otherwise a partitioned replica
-// would return with a much later view and disrupt a working group. Probes are not in the paper (docs/internals/PAPER.md).
+// would return with a much later view and disrupt a working group. Probes are not in the paper
+// (docs/internals/PAPER.md).
 type probeState struct {
 	nonce uint64
 	// earlier are the nonces of previous probes, latest first. They are kept until one gets a response.

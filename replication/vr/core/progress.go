@@ -114,11 +114,11 @@ func (p *progress) mayResendStartView(resendTicks int) bool {
 
 // tracker has the progress of all backups, in ascending order of id, and computes what a quorum of them has reached.
 //
-// It also divides them into eager and lazy backups, like the thrifty optimization of EPaxos (docs/internals/PAPER.md). A commit
-// needs only f backups, so only the f fastest get new entries at once. A lazy backup gets one batch per period of
-// Config.LazyTicks: the backlog, or else the first entries of the period. A backup that no client waits for thus works
-// once per period instead of once per batch, while a nearly idle group still sends everything at once. Safety does not
-// depend on this, because it only changes when a PREPARE is sent.
+// It also divides them into eager and lazy backups, like the thrifty optimization of EPaxos (docs/internals/PAPER.md).
+// A commit needs only f backups, so only the f fastest get new entries at once. A lazy backup gets one batch per period
+// of Config.LazyTicks: the backlog, or else the first entries of the period. A backup that no client waits for thus
+// works once per period instead of once per batch, while a nearly idle group still sends everything at once. Safety
+// does not depend on this, because it only changes when a PREPARE is sent.
 //
 // If an eager backup or the primary's disk is slow or fails, an operation waits for the next tick. A lazy backup that
 // acknowledges before an eager one replaces it.

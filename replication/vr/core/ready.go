@@ -323,10 +323,10 @@ func (r *Replica) advance() {
 func (r *Replica) Applied() OpNumber { return r.applied }
 
 // A primary need not wait for its own disk, because an operation is committed once any f+1 replicas have it on disk
-// (docs/internals/PAPER.md). Entries that a primary only appends may therefore be written in the background while it sends the
-// next operations. They count towards the quorum once they are durable. If the primary crashes first, it loses only
-// entries that were not counted for it, and it never resumes that view anyway. Every other write or promise waits for
-// all background writes.
+// (docs/internals/PAPER.md). Entries that a primary only appends may therefore be written in the background while it
+// sends the next operations. They count towards the quorum once they are durable. If the primary crashes first, it
+// loses only entries that were not counted for it, and it never resumes that view anyway. Every other write or promise
+// waits for all background writes.
 
 // deferral describes the entries of a deferred Ready. number is the result of Defer.
 type deferral struct {

@@ -33,7 +33,8 @@ const (
 	RuleWholeInherited
 	// RuleReadRound: a read without a lease waits for a quorum to confirm a round that started after the read arrived.
 	RuleReadRound
-	// RuleInheritedLogCommitted: a primary leads only after a quorum of its own view has acknowledged the inherited log.
+	// RuleInheritedLogCommitted: a primary leads only after a quorum of its own view has acknowledged the inherited
+	// log.
 	RuleInheritedLogCommitted
 	// RuleCheckQuorum: a primary that loses contact with a quorum stops leading.
 	RuleCheckQuorum
@@ -97,7 +98,8 @@ const (
 	RuleIDsAreNew
 	// RuleIncarnation: an earlier incarnation of a member is no member, and its messages are refused.
 	RuleIncarnation
-	// RuleWipedNeedsIncarnation: a replica that lost its storage participates only in an epoch that names its new incarnation.
+	// RuleWipedNeedsIncarnation: a replica that lost its storage participates only in an epoch that names its new
+	// incarnation.
 	RuleWipedNeedsIncarnation
 	// RuleStaleConfirmed: the primary echoes a clock reading only after confirming that it was still primary when the
 	// reading arrived.
@@ -134,7 +136,7 @@ const (
 	RuleOwnLogDurable
 	// RuleWitnessOwn: a witness keeps its own entries if another log begins above them.
 	RuleWitnessOwn
-	// RuleOldStorageStops: a replica whose storage is older than what it reported to others stops, and does not count in a
-	// view change.
+	// RuleOldStorageStops: a replica whose storage is older than what it reported to others stops, and does not count
+	// in a view change.
 	RuleOldStorageStops
 )

@@ -87,8 +87,8 @@ type CheckpointMeta struct {
 // Kind is the kind of a message.
 type Kind uint8
 
-// The paper's messages, and these additions (docs/internals/PAPER.md): COMMITOK, PROBE and PROBEOK, and GETCOMMITTED and
-// NEWCOMMITTED, by which a replica outside the epoch fetches committed entries.
+// The paper's messages, and these additions (docs/internals/PAPER.md): COMMITOK, PROBE and PROBEOK, and GETCOMMITTED
+// and NEWCOMMITTED, by which a replica outside the epoch fetches committed entries.
 const (
 	KindPrepare          Kind = iota + 1 // 4.1: the primary sends new entries
 	KindPrepareOK                        // 4.1: a backup's log is durable up to an op-number

@@ -246,8 +246,8 @@ func TestCorruptRecordsAreDamage(t *testing.T) {
 	loaded(t, memory)
 }
 
-// A directory that is rolled back as a whole looks valid. docs/internals/FORMATS.md documents this limit, and must be updated if
-// this test fails.
+// A directory that is rolled back as a whole looks valid. docs/internals/FORMATS.md documents this limit, and must be
+// updated if this test fails.
 func TestOldCopyOfDirectoryIsUndetectable(t *testing.T) {
 	forEachLog(t, testOldCopyOfDirectoryIsUndetectable)
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// TestFormats checks the formats byte for byte; docs/internals/FORMATS.md shows the same bytes. If you have to change this
-// test, you have changed the format, and must increase its version.
+// TestFormats checks the formats byte for byte; docs/internals/FORMATS.md shows the same bytes. If you have to change
+// this test, you have changed the format, and must increase its version.
 func TestFormats(t *testing.T) {
 	require.EqualValues(t, 3, boltLogVersion)
 	require.EqualValues(t, 2, checkpointVersion)

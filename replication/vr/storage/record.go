@@ -9,9 +9,9 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// The format versions that this package reads and writes; see docs/internals/FORMATS.md. Version 1 of replica.db has no shutdown
-// marker, and versions before 3 have no membership and no RECONFIGURATION. Version 4 keeps the log in segments.
-// Version 5 is version 4 while it depends on a journal. A checkpoint without a membership has version 1.
+// The format versions that this package reads and writes; see docs/internals/FORMATS.md. Version 1 of replica.db has no
+// shutdown marker, and versions before 3 have no membership and no RECONFIGURATION. Version 4 keeps the log in
+// segments. Version 5 is version 4 while it depends on a journal. A checkpoint without a membership has version 1.
 const (
 	boltLogVersionOldest    = 1
 	boltLogVersionMarker    = 2

@@ -64,8 +64,8 @@ func changeFile(t *testing.T, path string, change func(data []byte) []byte) {
 }
 
 // The test flips a byte in each batch in turn. In all but the last batch this is damage, as the later batches prove.
-// The last batch is not yet recorded in replica.db, and is treated as a torn write. docs/internals/FORMATS.md documents this
-// window.
+// The last batch is not yet recorded in replica.db, and is treated as a torn write. docs/internals/FORMATS.md documents
+// this window.
 func TestTornOrDamaged(t *testing.T) {
 	directory, _, entries, starts := halfRecordedLog(t)
 	s := sweep{t: t, directory: fastDirectory(t), files: readFiles(t, directory)}

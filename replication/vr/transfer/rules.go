@@ -2,8 +2,8 @@ package transfer
 
 import "github.com/viewline/viewline/internal/omit"
 
-// The safety rules of a checkpoint transfer. Mutation tests disable them (docs/internals/MUTATIONS.md), through the omit.Set
-// parameters of this package, which have no effect in a normal build.
+// The safety rules of a checkpoint transfer. Mutation tests disable them (docs/internals/MUTATIONS.md), through the
+// omit.Set parameters of this package, which have no effect in a normal build.
 const (
 	// RuleChunkChecksum: a chunk must match the checksum that was computed when the checkpoint was written.
 	RuleChunkChecksum omit.Rule = iota

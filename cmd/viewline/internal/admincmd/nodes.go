@@ -96,7 +96,8 @@ func (a *app) warnOfForce(ctx context.Context, change nodeOperation, node string
 		return
 	}
 	if _, err := change(ctx, node, manage.ChangeOptions{DryRun: true}); errors.Is(err, manage.ErrRefused) {
-		if reason := strings.TrimPrefix(err.Error(), manage.ErrRefused.Error()+": "); strings.Contains(reason, "majority") {
+		if reason := strings.TrimPrefix(
+			err.Error(), manage.ErrRefused.Error()+": "); strings.Contains(reason, "majority") {
 			fmt.Fprintf(a.Err, "warning: %s; %s\n", reason, loss)
 		}
 	}

@@ -105,7 +105,8 @@ func blocker(s *manage.Status) string {
 		return cli.GroupTitle(s.Steps[at].Group) + " is blocked: " + s.Steps[at].Detail
 	}
 	if at := slices.IndexFunc(s.Nodes, func(n manage.Node) bool { return n.Health == manage.Suspect && n.Replicas > 0 }); at >= 0 {
-		return s.Nodes[at].Address + " is suspect, and keeps its replicas until it returns, is dead or is removed: viewline nodes remove " + s.Nodes[at].Address
+		return s.Nodes[at].Address + " is suspect, and keeps its replicas until it returns, is dead or is removed: " +
+			"viewline nodes remove " + s.Nodes[at].Address
 	}
 	return ""
 }
@@ -115,7 +116,8 @@ func (a *app) writeSteps(status *manage.Status) error {
 		sentence := "Nothing to do."
 		if len(status.Incomplete) > 0 {
 			reason := cmp.Or(blocker(status), "some replicas are not healthy; viewline status shows why")
-			sentence = fmt.Sprintf("No step is planned, but %d groups are incomplete: %s.", len(status.Incomplete), reason)
+			sentence = fmt.Sprintf("No step is planned, but %d groups are incomplete: %s.",
+				len(status.Incomplete), reason)
 		}
 		_, err := fmt.Fprintln(a.Out, sentence)
 		return err

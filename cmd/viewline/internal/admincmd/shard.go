@@ -107,7 +107,8 @@ func (a *app) warnOfDurability(ctx context.Context) {
 // surveyTimeout keeps a silent node from using up the time of a change.
 const surveyTimeout = time.Second
 
-// showMoves shows the progress of moves. It prints each new reason why they wait, also if standard error is not a terminal.
+// showMoves shows the progress of moves. It prints each new reason why they wait, also if standard error is not a
+// terminal.
 func (a *app) showMoves(progress cli.Progress) func(*manage.Layout) {
 	printed := ""
 	return func(l *manage.Layout) {
@@ -154,7 +155,8 @@ In a new cluster with durability sync, the first use enables moves, as viewline 
 		}
 		layout, err := c.AddShards(ctx, count, o)
 		if err == nil && layout.MovesEnabled && !before.MovesEnabled {
-			fmt.Fprintln(a.Err, a.WithProgramName("Moves are now enabled. Clients of releases without viewline shard cannot scan, watch or back up."))
+			fmt.Fprintln(a.Err, a.WithProgramName("Moves are now enabled. "+
+				"Clients of releases without viewline shard cannot scan, watch or back up."))
 		}
 		if errors.Is(err, manage.ErrOutcomeUnknown) { // unlike the other changes, it is not safe to repeat
 			err = cli.WithHint(err, "before you repeat the command, check whether the shards were added: viewline shard")
@@ -194,7 +196,8 @@ if they were acknowledged and their other writes have taken effect.`,
 		}
 		return c.RemoveShards(ctx, shards, o)
 	})
-	command.Flags().BoolVar(&force, "force", false, "delete a lost shard even if transactions at other shards wait for it")
+	command.Flags().BoolVar(&force, "force", false,
+		"delete a lost shard even if transactions at other shards wait for it")
 	cli.CommandLineOnly(command.Flags(), "force")
 	return command
 }
@@ -204,7 +207,8 @@ func (a *app) warnOfLostRecords(ctx context.Context, c *manage.Client) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintln(a.Err, "warning: transactions that wait for a lost shard will be aborted, which can undo a part of an acknowledged one")
+	fmt.Fprintln(a.Err, "warning: transactions that wait for a lost shard will be aborted, "+
+		"which can undo a part of an acknowledged one")
 	if stage := waitingStage(layout); stage != "" {
 		fmt.Fprintln(a.Err, a.WithProgramName("warning: the coordinator is "+stage))
 	}

@@ -76,8 +76,8 @@ type run struct {
 
 // Run runs the test in a temporary directory. At the end it removes the directory and all processes. If something
 // failed, and not because ctx ended, the directory is kept and the error names it. Errors are ErrOptions, ErrVoid,
-// ErrStale, ErrDiverged, ErrStuck, ErrMoves, ErrRule, bank.ErrAudit, registers.ErrNotLinearizable, registers.ErrUndecided,
-// mixed.ErrViolation, and those of starting the cluster.
+// ErrStale, ErrDiverged, ErrStuck, ErrMoves, ErrRule, bank.ErrAudit, registers.ErrNotLinearizable,
+// registers.ErrUndecided, mixed.ErrViolation, and those of starting the cluster.
 func Run(ctx context.Context, options Options) (Result, error) {
 	if err := options.Validate(); err != nil {
 		return Result{}, err

@@ -62,7 +62,8 @@ func (f *fleet) list() []*machine {
 func (f *fleet) replace(old, next *machine) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.members = slices.DeleteFunc(append(slices.Clone(f.members), next), func(m *machine) bool { return m == old || m == nil })
+	f.members = slices.DeleteFunc(append(slices.Clone(f.members), next),
+		func(m *machine) bool { return m == old || m == nil })
 }
 
 // Coordinators returns the addresses of the members.

@@ -82,7 +82,8 @@ func (r *run) startJoined(ctx context.Context, directory string) (err error) {
 	if err := r.dialClerks(ctx); err != nil {
 		return err
 	}
-	r.say("Started %d joined nodes with TLS and %d shards (backend %s, seed %d). %d clerks transfer money between %d accounts.",
+	r.say("Started %d joined nodes with TLS and %d shards (backend %s, seed %d). "+
+		"%d clerks transfer money between %d accounts.",
 		joinedReplicas, r.options.Shards, r.options.Backend, r.options.Seed, r.options.Clerks, r.options.Accounts)
 	return r.setUpLoad(ctx)
 }
@@ -97,7 +98,9 @@ func (j *joinedRun) prepare(directory string) (err error) {
 		r.network.partitions, r.result.Partitions = PartitionsOff, PartitionsOff
 		r.say("Partitions: off; joined nodes need network namespaces for them.")
 	}
-	j.fleet = &fleet{binary: r.options.Binary, directory: directory, network: r.network, flags: []string{"--token-file", token}}
+	j.fleet = &fleet{
+		binary: r.options.Binary, directory: directory, network: r.network, flags: []string{"--token-file", token},
+	}
 	r.joined, r.target, r.pause = j, j, joinedPause
 	if probe, err := newDisk(); err != nil {
 		r.say("Full disks: off; they need root on Linux (%v).", err)
@@ -169,7 +172,9 @@ func (j *joinedRun) runSteps(ctx context.Context) error {
 	began := time.Now()
 	done := func(round int) bool { return round >= j.options.Rounds && time.Since(began) >= j.options.Duration }
 	for round := 0; !done(round); round++ {
-		steps := slices.DeleteFunc(joinedSteps(), func(s step) bool { return !j.options.requests(s.kind) || !j.supports(s.kind) })
+		steps := slices.DeleteFunc(joinedSteps(), func(s step) bool {
+			return !j.options.requests(s.kind) || !j.supports(s.kind)
+		})
 		if len(steps) == 0 {
 			return fmt.Errorf("%w: this system supports none of the requested kinds", ErrVoid)
 		}

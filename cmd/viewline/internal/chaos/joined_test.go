@@ -9,7 +9,9 @@ import (
 )
 
 func TestJoinedOptions(t *testing.T) {
-	require.NoError(t, (&Options{Binary: "b", Joined: true, Backend: "raft", Replicas: 3, Kinds: []string{"shard", "clone"}}).Validate())
+	require.NoError(t, (&Options{
+		Binary: "b", Joined: true, Backend: "raft", Replicas: 3, Kinds: []string{"shard", "clone"},
+	}).Validate())
 	for _, options := range []Options{
 		{Kinds: []string{"clone"}},
 		{Joined: true, Kinds: []string{"grow"}},
@@ -24,7 +26,9 @@ func TestJoinedOptions(t *testing.T) {
 
 func TestMissingCopiesCountsTheDirectoriesOfMembers(t *testing.T) {
 	j := &joinedRun{fleet: &fleet{}}
-	for _, replicas := range [][]string{{"coordinator-1", "shard-1-1"}, {"coordinator-12", "shard-1-2"}, {"coordinator-3", "shard-11-1"}} {
+	for _, replicas := range [][]string{
+		{"coordinator-1", "shard-1-1"}, {"coordinator-12", "shard-1-2"}, {"coordinator-3", "shard-11-1"},
+	} {
 		m := &machine{directory: t.TempDir()}
 		for _, name := range replicas {
 			require.NoError(t, os.Mkdir(filepath.Join(m.directory, name), 0o700))

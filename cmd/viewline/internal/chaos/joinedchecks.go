@@ -146,7 +146,8 @@ func (j *joinedRun) checkPlanner(ctx context.Context) error {
 	return nil
 }
 
-// AwaitHealthy implements target. The planner, `viewline status` and /readyz must all agree, and every group be complete.
+// AwaitHealthy implements target. The planner, `viewline status` and /readyz must all agree, and every group be
+// complete.
 func (j *joinedRun) AwaitHealthy(ctx context.Context) error {
 	settled := func() error {
 		if err := j.checkAllRunning(); err != nil {
@@ -202,7 +203,9 @@ func (j *joinedRun) awaitReplaced(ctx context.Context, m *machine) error {
 }
 
 func (j *joinedRun) awaitRegistered(ctx context.Context, m *machine) error {
-	_, err := j.manager.Wait(ctx, func(s *manage.Status) bool { return s.Node(m.address) != nil || !m.process.Running() })
+	_, err := j.manager.Wait(ctx, func(s *manage.Status) bool {
+		return s.Node(m.address) != nil || !m.process.Running()
+	})
 	if err != nil {
 		return fmt.Errorf("%w: %s did not join: %w", ErrRule, m.name, err)
 	}
@@ -249,7 +252,8 @@ func (j *joinedRun) checkCopies(ctx context.Context, _ *workload.Client) error {
 			continue
 		}
 		if j.missingCopies(group) > 0 { // a count is not atomic, so the first can have missed both ends of a change
-			return fmt.Errorf("%w: at %s, group %d had too few copies", ErrRule, time.Now().UTC().Format(time.TimeOnly), group)
+			return fmt.Errorf("%w: at %s, group %d had too few copies",
+				ErrRule, time.Now().UTC().Format(time.TimeOnly), group)
 		}
 	}
 	return nil

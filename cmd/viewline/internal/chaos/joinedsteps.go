@@ -91,7 +91,8 @@ func (j *joinedRun) inject(ctx context.Context, kind string, m *machine) (heal f
 
 func (j *joinedRun) anyMachine() *machine { return j.list()[j.random.IntN(len(j.list()))] }
 
-// outlast keeps a machine faulty until the others serve and, if there is a spare one, have replaced a node that is lost.
+// outlast keeps a machine faulty until the others serve and, if there is a spare one, have replaced a node that is
+// lost.
 func (j *joinedRun) outlast(ctx context.Context, kind string) error {
 	m := j.anyMachine()
 	heal, err := j.inject(ctx, kind, m)
@@ -322,8 +323,8 @@ func (j *joinedRun) changeAddress(ctx context.Context) error {
 	return errors.Join(j.discard(old), j.fleet.start(next))
 }
 
-// changeShards runs a `viewline shard` command during a fault. After exit code 0, no move may be left, and the layout must
-// be at the goal.
+// changeShards runs a `viewline shard` command during a fault. After exit code 0, no move may be left, and the layout
+// must be at the goal.
 func (j *joinedRun) changeShards(ctx context.Context, command func() []string, goal func(*manage.Layout) bool) error {
 	return j.duringFault(ctx, nil, func() error {
 		if err := j.operateWith(ctx, command); err != nil {

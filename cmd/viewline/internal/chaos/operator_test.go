@@ -24,7 +24,10 @@ func runWithScript(t *testing.T, script string) *run {
 	directory := t.TempDir()
 	binary := filepath.Join(directory, "viewline")
 	require.NoError(t, os.WriteFile(binary, fmt.Appendf(nil, "#!/bin/sh\nD=%s\n%s\n", directory, script), 0o700))
-	return &run{options: Options{Binary: binary, Replicas: 3}, network: &network{}, cluster: &process.Cluster{}, target: &process.Cluster{}}
+	return &run{
+		options: Options{Binary: binary, Replicas: 3}, network: &network{},
+		cluster: &process.Cluster{}, target: &process.Cluster{},
+	}
 }
 
 func TestMemberCommandIsRetriedUntilApplied(t *testing.T) {

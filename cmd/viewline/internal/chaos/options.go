@@ -71,8 +71,8 @@ type Options struct {
 	// Moves keeps moving slots between the shards during the faults, except for shard-away. It does not support durability
 	// async, and needs ten accounts for each shard.
 	Moves bool
-	// Joined runs nodes of `viewline start --join`, and mixes the faults with an operator's commands; see JoinedKinds. It
-	// supports only the defaults of Replicas, Durability, Witness, Log, Placement and Moves.
+	// Joined runs nodes of `viewline start --join`, and mixes the faults with an operator's commands; see JoinedKinds.
+	// It supports only the defaults of Replicas, Durability, Witness, Log, Placement and Moves.
 	Joined bool
 	// Partitions are PartitionsNamespaces (default), PartitionsProxy or PartitionsOff.
 	Partitions string
@@ -101,7 +101,8 @@ var (
 	ErrMembers = errors.New("chaos: membership change failed")
 	// ErrMoves: a move was refused, or did not finish after the faults were healed.
 	ErrMoves = errors.New("chaos: moves failed")
-	// ErrRule: a joined cluster lost copies, misreported its health, kept a clone, or did not finish a command or a repair.
+	// ErrRule: a joined cluster lost copies, misreported its health, kept a clone, or did not finish a command or a
+	// repair.
 	ErrRule = errors.New("chaos: the joined cluster broke a rule")
 	// ErrStuck: no transaction committed within 40 s after a fault.
 	ErrStuck = errors.New("chaos: no commit after a fault")
@@ -154,9 +155,11 @@ func (o *Options) validateJoined() error {
 	given, defaults := *o, Options{Backend: o.Backend}
 	given.setDefaults()
 	defaults.setDefaults()
-	if o.Joined && (given.Replicas != defaults.Replicas || given.Durability != defaults.Durability || given.Log != defaults.Log ||
+	if o.Joined && (given.Replicas != defaults.Replicas || given.Durability != defaults.Durability ||
+		given.Log != defaults.Log ||
 		given.Placement != defaults.Placement || o.Witness || o.Moves) {
-		return fmt.Errorf("%w: --joined excludes --replicas, --durability, --log, --placement, --witness and --moves", ErrOptions)
+		return fmt.Errorf("%w: --joined excludes --replicas, --durability, --log, --placement, --witness and --moves",
+			ErrOptions)
 	}
 	return nil
 }

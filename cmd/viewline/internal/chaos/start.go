@@ -45,9 +45,12 @@ func (r *run) start(ctx context.Context, directory string) error {
 	if err := r.dialClerks(limited); err != nil {
 		return err
 	}
-	r.say("Started %d coordinator replicas and %d shards of %d replicas, one process each (backend %s, durability %s, log %s). "+
+	r.say("Started %d coordinator replicas and %d shards of %d replicas, one process each "+
+		"(backend %s, durability %s, log %s). "+
 		"%d clerks transfer money between %d accounts (placement %s).",
-		r.options.Replicas, r.options.Shards, r.options.Replicas, r.options.Backend, r.options.Durability, r.options.Log, r.options.Clerks, r.options.Accounts, r.options.Placement)
+		r.options.Replicas, r.options.Shards, r.options.Replicas,
+		r.options.Backend, r.options.Durability, r.options.Log,
+		r.options.Clerks, r.options.Accounts, r.options.Placement)
 	return r.setUpLoad(limited)
 }
 

@@ -285,7 +285,8 @@ func inputErrors() []errorClass {
 		{
 			[]error{config.ErrConfig},
 			ExitUsage,
-			"docs/reference/CONFIGURATION.md describes node.toml; for the format of a cluster file, see: viewline init --help",
+			"docs/reference/CONFIGURATION.md describes node.toml; " +
+				"for the format of a cluster file, see: viewline init --help",
 		},
 		{[]error{keytext.ErrSyntax}, ExitUsage, "for the syntax of --key-format text, see: viewline get --help"},
 		{[]error{clerk.ErrFutureTimestamp}, ExitUsage, ""},

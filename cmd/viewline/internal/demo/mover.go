@@ -69,7 +69,9 @@ func (m *mover) Check(ctx context.Context, c *clerk.Clerk) (err error) {
 	return nil
 }
 
-func (m *mover) verify(ctx context.Context, c *clerk.Clerk, want *listing.Source, applied bool) (listing.Report, error) {
+func (m *mover) verify(
+	ctx context.Context, c *clerk.Clerk, want *listing.Source, applied bool,
+) (listing.Report, error) {
 	for i := range m.moves {
 		if err := m.set(ctx, c, i, applied); err != nil {
 			return listing.Report{}, err

@@ -45,9 +45,9 @@ func (c *Cells) Set(text string) error {
 // formulaSigns are the characters with which a spreadsheet formula can begin.
 const formulaSigns = "=+-@＝＋－＠"
 
-// mapFormulas applies change to each part of a cell that a spreadsheet could take for a formula. A part also begins after
-// a semicolon, tab or line break, because a spreadsheet that expects another separator splits the text there. Leading
-// apostrophes are skipped, so that adding one and removing one are inverse.
+// mapFormulas applies change to each part of a cell that a spreadsheet could take for a formula. A part also begins
+// after a semicolon, tab or line break, because a spreadsheet that expects another separator splits the text there.
+// Leading apostrophes are skipped, so that adding one and removing one are inverse.
 func mapFormulas(cell string, change func(part string) string) string {
 	var result strings.Builder
 	for cell != "" {
@@ -56,7 +56,9 @@ func mapFormulas(cell string, change func(part string) string) string {
 			end = i + 1
 		}
 		part := cell[:end]
-		first, _ := utf8.DecodeRuneInString(strings.TrimLeftFunc(part, func(r rune) bool { return r == '\'' || r == '"' || unicode.IsSpace(r) }))
+		first, _ := utf8.DecodeRuneInString(strings.TrimLeftFunc(part, func(r rune) bool {
+			return r == '\'' || r == '"' || unicode.IsSpace(r)
+		}))
 		if strings.ContainsRune(formulaSigns, first) {
 			part = change(part)
 		}
@@ -73,7 +75,8 @@ func isBase64Cell(cell string) bool {
 // encodeCell returns the cell for a key or value. It uses base64 for whatever a reader would drop or normalize.
 func encodeCell(text string) string {
 	unsafe := func(r rune) bool { return unicode.IsControl(r) && r != '\t' && r != '\n' || r == '\ufeff' }
-	if !utf8.ValidString(text) || strings.ContainsFunc(text, unsafe) || text != "" && isBlank(text) || isBase64Cell(text) {
+	if !utf8.ValidString(text) || strings.ContainsFunc(text, unsafe) ||
+		text != "" && isBlank(text) || isBase64Cell(text) {
 		return strictjson.FormatBase64([]byte(text))
 	}
 	return mapFormulas(text, func(part string) string { return "'" + part })

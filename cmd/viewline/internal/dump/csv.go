@@ -192,7 +192,9 @@ func NewCSVWriter(output io.Writer) Writer {
 }
 
 func (w csvWriter) Write(record Record) error {
-	return w.rows.Write([]string{encodeCell(record.Key), encodeValue(string(record.Value)), FormatExpiry(record.Expires)})
+	return w.rows.Write([]string{
+		encodeCell(record.Key), encodeValue(string(record.Value)), FormatExpiry(record.Expires),
+	})
 }
 
 func (w csvWriter) Flush() error {

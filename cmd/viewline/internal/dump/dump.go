@@ -1,5 +1,6 @@
 // Package dump implements the file formats of `viewline export` and `viewline import`: JSON Lines (jsonl.go) and CSV
-// (csv.go, cell.go). Both preserve any key and value, and the expiry to the millisecond. docs/guide/EXPORT.md describes them.
+// (csv.go, cell.go). Both preserve any key and value, and the expiry to the millisecond. docs/guide/EXPORT.md describes
+// them.
 //
 // A Reader also reads the files of other programs. Wherever it has to interpret one, it records a warning.
 package dump
@@ -96,7 +97,8 @@ func (r *Reader) warn(text string) {
 	r.warnings = append(r.warnings, warning{text, r.line, 1})
 }
 
-// Read returns the next record, which is within the limits of the store, or io.EOF. It must not be called after an error.
+// Read returns the next record, which is within the limits of the store, or io.EOF. It must not be called after an
+// error.
 func (r *Reader) Read() (record Record, err error) {
 	if r.decode == nil {
 		err = r.detectFormat()
@@ -177,7 +179,8 @@ func (r *Reader) detectFormat() (err error) {
 		skipped++
 	}
 	r.line, r.warnings = max(firstLine, 1), nil
-	return fmt.Errorf("expected JSON objects, or a CSV header with the columns key and value, but found %.50q", firstText)
+	return fmt.Errorf("expected JSON objects, or a CSV header with the columns key and value, but found %.50q",
+		firstText)
 }
 
 const skippedText = "skipped text that is not a record"

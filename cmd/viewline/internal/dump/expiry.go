@@ -50,7 +50,8 @@ func (r *Reader) parseExpiry(text string) (txn.Timestamp, error) {
 			}
 		}
 		if _, err := time.Parse(local, normal); err == nil {
-			return 0, fmt.Errorf("expires is %.50q, which has no zone; add Z for UTC, or an offset such as +01:00", text)
+			return 0, fmt.Errorf("expires is %.50q, which has no zone; add Z for UTC, or an offset such as +01:00",
+				text)
 		}
 	}
 	return 0, fmt.Errorf("expires is %.50q; it must be empty, a viewline timestamp, or a time with a zone such as %s, "+
@@ -66,7 +67,8 @@ func (r *Reader) checkTimestamp(expires txn.Timestamp) (txn.Timestamp, error) {
 	case expires < nanosecondsMin:
 		return expires, nil
 	case expires == txn.TimestampAt(expires.Millis()):
-		r.warn("read expires as a viewline timestamp after 2084; if it is Unix time in nanoseconds, write a time instead")
+		r.warn("read expires as a viewline timestamp after 2084; " +
+			"if it is Unix time in nanoseconds, write a time instead")
 		return expires, nil
 	default:
 		unit = "nanoseconds"

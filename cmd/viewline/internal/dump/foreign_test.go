@@ -44,7 +44,10 @@ func summarize(t *testing.T, file string, cells Cells) (records, warnings string
 func TestFilesOfOtherPrograms(t *testing.T) {
 	const header, export, object = "key,value\n", "\ufeffkey,value,expires\n", `{"key":"a","value":"1"}`
 	for _, c := range []struct{ name, file, records, warning string }{
-		{"apostrophes", header + "dep,'@scope/pkg'\nsep,'-'\n", "dep='@scope/pkg'|sep='-'", "line 2 and 1 more: kept an apostrophe"},
+		{
+			"apostrophes", header + "dep,'@scope/pkg'\nsep,'-'\n", "dep='@scope/pkg'|sep='-'",
+			"line 2 and 1 more: kept an apostrophe",
+		},
 		{"YAML", header + "y,\"a:\n'@b': 1\"\n", "y=a:\n'@b': 1", "--cells export"},
 		{"Excel's UTF-8", "\ufeffkey,value,expires\r\na,'=1,\r\n", "a='=1", "kept an apostrophe"},
 		{"export", export + "'-1,'-30,\nb,-30,\nc,''@,\n", "-1=-30|b=-30|c='@", "--cells literal"},
@@ -68,7 +71,10 @@ func TestFilesOfOtherPrograms(t *testing.T) {
 		{"array", "[\n  " + object + ",\n  " + object + "\n]\n[]", "a=1|a=1", ""},
 		{"code fence", "```json\n// keys\n" + object + "\n```\n", "a=1", "line 1 and 2 more: skipped"},
 		{"gzip", compress(object+"\n") + compress(object), "a=1|a=1", ""},
-		{"unpaired surrogate", "\xff\xfek\x00e\x00y\x00,\x00v\x00a\x00l\x00u\x00e\x00\n\x00a\x00,\x00\x00\xd8", "a=\ufffd", "U+FFFD"},
+		{
+			"unpaired surrogate", "\xff\xfek\x00e\x00y\x00,\x00v\x00a\x00l\x00u\x00e\x00\n\x00a\x00,\x00\x00\xd8",
+			"a=\ufffd", "U+FFFD",
+		},
 		{
 			"zones",
 			"key,value,expires\na,,2031-01-01 01:00:00+01\nb,,2031-01-01T01:00:00.0+0100\n" +

@@ -228,7 +228,9 @@ func FuzzReadSet(f *testing.F) {
 }
 
 func TestReadsOfACommitMayExceedOneResponse(t *testing.T) {
-	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {
+	clustertest.Run(t, cluster.Options{
+		Coordinators: 1, Shards: 1, Replicas: 1,
+	}, func(t *testing.T, c *cluster.Cluster) {
 		f := serve(t, c, Options{Clerk: c.ClerkOptions()})
 		var keys, seen []string
 		for i := range 17 {
@@ -251,7 +253,9 @@ func TestReadsOfACommitMayExceedOneResponse(t *testing.T) {
 
 func TestIdempotencyKeyChangesNoResultOnAFullShard(t *testing.T) {
 	testutil.SkipUnlessFull(t)
-	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {
+	clustertest.Run(t, cluster.Options{
+		Coordinators: 1, Shards: 1, Replicas: 1,
+	}, func(t *testing.T, c *cluster.Cluster) {
 		path := filepath.Join(c.NodeDirectory(1, 1), cluster.NodeFile)
 		settings, err := os.ReadFile(path)
 		require.NoError(t, err)

@@ -1,5 +1,5 @@
-// Package gateway serves a cluster's keys, transactions and watches over HTTP and JSON. docs/guide/HTTP.md is the manual, and
-// openapi.json describes the API.
+// Package gateway serves a cluster's keys, transactions and watches over HTTP and JSON. docs/guide/HTTP.md is the
+// manual, and openapi.json describes the API.
 //
 // A gateway keeps no transaction state, so any request may go to any gateway. A read returns a fingerprint of its read
 // set (readset.go). A commit is one clerk.Update that repeats those reads, compares the fingerprints and writes
@@ -213,8 +213,10 @@ func (c *call) checkOrigin() error {
 	case site == "cross-site" || site == "same-site":
 		return errorf(codeForeignOrigin, "cross-origin requests are not allowed: Sec-Fetch-Site is %s", site)
 	case origin != "" && origin != "http://"+c.r.Host && origin != "https://"+c.r.Host:
-		return errorf(codeForeignOrigin, "cross-origin requests are not allowed: Origin is %.100q, but Host is %.100q; "+
-			"a reverse proxy must forward Host with its port (nginx: proxy_set_header Host $http_host)", origin, c.r.Host)
+		return errorf(codeForeignOrigin, "cross-origin requests are not allowed: "+
+			"Origin is %.100q, but Host is %.100q; "+
+			"a reverse proxy must forward Host with its port (nginx: proxy_set_header Host $http_host)",
+			origin, c.r.Host)
 	}
 	return nil
 }

@@ -18,8 +18,8 @@ const (
 	idempotencyKeyBytesMax = 255
 )
 
-// record is the stored result of a request with an idempotency key; see docs/internals/FORMATS.md. The version of its key is the
-// timestamp of the commit.
+// record is the stored result of a request with an idempotency key; see docs/internals/FORMATS.md. The version of its
+// key is the timestamp of the commit.
 type record struct {
 	// Request is the fingerprint of the request.
 	Request string `json:"request"`

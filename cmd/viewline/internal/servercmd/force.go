@@ -73,7 +73,8 @@ func (a *app) force(paths []string, accept bool) (err error) {
 	if err := a.writeForcePlans(plans, wholeNodes, changed); err != nil || accept || len(needed) == 0 {
 		return err
 	}
-	return fmt.Errorf("%w: %s can be forced, with the possible data loss shown above", errNotForced, strings.Join(needed, ", "))
+	return fmt.Errorf("%w: %s can be forced, with the possible data loss shown above",
+		errNotForced, strings.Join(needed, ", "))
 }
 
 func (a *app) writeForcePlans(plans []*provision.ForcePlan, wholeNodes, changed bool) error {

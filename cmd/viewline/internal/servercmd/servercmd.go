@@ -1,6 +1,7 @@
 // Package servercmd implements the commands that create and run nodes: start, init, force, gateway, and node with
 // its single-replica forms coordinator and shardserver. They parse flags and print instructions; the work is in
-// internal/server and cmd/viewline/internal/gateway. This file builds the command lines that those instructions contain.
+// internal/server and cmd/viewline/internal/gateway. This file builds the command lines that those instructions
+// contain.
 package servercmd
 
 import (

@@ -189,7 +189,8 @@ func (a *app) addStartHint(f *startFlags, err error) error {
 	case errors.Is(err, syscall.EADDRINUSE):
 		return cli.WithHint(err, "another program is listening there: stop it, or pass another address with --listen HOST:PORT")
 	case isUnusableReplica(err) && len(f.join.addresses) > 0:
-		return cli.WithHint(err, "if the other nodes serve its group, move that replica's directory (such as shard-1-2) out of "+
+		return cli.WithHint(err, "if the other nodes serve its group, "+
+			"move that replica's directory (such as shard-1-2) out of "+
 			keytext.ShellQuote(f.directory)+" and start again: the cluster replaces the replica")
 	case errors.Is(err, provision.ErrDataMissing), errors.Is(err, datadir.ErrNotInitialized), errors.Is(err, datadir.ErrNotEmpty):
 		return cli.WithHint(err, "nothing was changed; for a new store, pass another --dir")
