@@ -114,6 +114,7 @@ func (g *changingGroup) start(i int) {
 	options := raft.Options{
 		Self: id, Members: g.ask[i], Joining: i >= len(g.first), Incarnation: g.incarnations[i], Storage: g.stores[i], StateMachine: g.machines[i],
 		Transport: g.network.Join(id), ViewChangeTimeout: 300 * time.Millisecond, RequestTimeout: 300 * time.Millisecond, Logger: testLogger(),
+		Leases: true,
 	}
 	if g.options != nil {
 		g.options(&options)

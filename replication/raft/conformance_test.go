@@ -63,6 +63,7 @@ func openForSuite(directory string, durability raft.Durability, o replicationtes
 		CheckpointEvery: o.CheckpointEvery, QueueMax: o.QueueMax, OperationBytesMax: o.OperationBytesMax,
 		BatchEntriesMax: o.BatchMax, Logger: testLogger(),
 		ViewChangeTimeout: 200 * time.Millisecond, RequestTimeout: 300 * time.Millisecond,
+		Leases: durability == raft.DurabilitySync, // the suite covers both kinds of reads
 	}
 	if o.BatchMax == 1 {
 		// The library sends one message when new entries are appended, and any remainder with its next commit

@@ -29,7 +29,8 @@ type counters struct {
 	fetchesBegun, fetches                atomic.Uint64
 	fetchesFailed, fetchBytes            atomic.Uint64
 	fetchDone, fetchTotal                atomic.Uint64 // of the current fetch; both 0 if there is none
-	readsByRound                         atomic.Uint64
+	leasesGranted                        atomic.Uint64
+	readsByLease, readsByRound           atomic.Uint64
 	staleAtOnce, staleWaited             atomic.Uint64
 	staleTooOld                          atomic.Uint64
 	termHeard, commitHeard, lastTerm     atomic.Uint64 // maximum values seen
@@ -156,6 +157,8 @@ func (c *counters) describe(values map[string]uint64) {
 		{"checkpoint_fetches_failed", &c.fetchesFailed},
 		{"checkpoint_fetch_bytes", &c.fetchBytes},
 		{"reads.round", &c.readsByRound},
+		{"reads.lease", &c.readsByLease},
+		{"leases_granted", &c.leasesGranted},
 		{"stale_reads.at_once", &c.staleAtOnce},
 		{"stale_reads.waited", &c.staleWaited},
 		{"stale_reads.too_old", &c.staleTooOld},
@@ -189,6 +192,10 @@ func (r *Replica) Measure() replication.Measures {
 	values["queue_messages"], values["queue_message_bytes"] = messages+heartbeats, bytes+more
 	values["epoch"], values["learners"] = r.Membership().Epoch, r.rpc.peers.learnerCount()
 	values["commit_heard"], values["lag"] = r.commitLag()
+	values["lease"] = 0
+	if r.holdsLease() {
+		values["lease"] = 1
+	}
 	return replication.Measures{Values: values, Histograms: map[string]replication.Histogram{"durable_write_seconds": c.durableWrites.Histogram()}}
 }
 

@@ -53,7 +53,7 @@
 // # Reads
 //
 // ReadBarrier writes nothing: it waits until a majority of the voters has responded, in the same term, to a message
-// that was sent after the call. All waiting callers share a round, which starts immediately. There are no leases. The
+// that was sent after the call. All waiting callers share a round, which starts immediately. The
 // library's VerifyLeader only triggers the messages. Its result is ignored, because it counts non-voters and responses
 // to earlier messages, which a leader may find after its process was paused. One Barrier at the start of a term
 // suffices for all reads: no entry of an earlier term is committed later, and the leader applies each entry of its own
@@ -64,6 +64,19 @@
 // suffice: another follower may have applied more than the leader, and a client may have read it there. Ages are
 // measured on the follower's clock alone, with a margin of 10 percent. A clock that stops, as a virtual machine's may,
 // underestimates them. A bound of 0 does not depend on a clock.
+//
+// # Leases
+//
+// With Options.Leases, ReadBarrier needs no round while a majority of the voters has granted a lease. A follower grants
+// one in its response to a heartbeat: it does not vote, even for itself, for two thirds of ViewChangeTimeout. The
+// leader measures the lease from when it sent the heartbeat, and shortens it by 10 percent. As in replication/vr,
+// monotonic clocks must run at the same rate within that margin, and must not stop, as they may while a virtual machine
+// is suspended. A paused process is safe.
+//
+// A lease expires before the election timeout, so it does not delay a failover. A restarted replica assumes that it has
+// just granted one. Before a handover the leader gives up its lease, and the successor passes that on to the voters. If
+// the successor then fails to start its election, reads take a round until the next view, because the request may
+// still arrive. lease_state.go has the rules.
 //
 // # Membership
 //
@@ -152,7 +165,7 @@
 //     while others were added cannot help to elect a leader (election.go).
 //   - Because of backoff, a server that was unreachable gets no entries for up to 10 seconds after it returns. Here
 //     calls to it block until it is heard from (rpc.awaitContact).
-//   - A pipelined call that times out counts as contact, which extends the leader's lease. Here a timeout closes the
+//   - A pipelined call that times out counts as contact, which keeps the leader in office. Here a timeout closes the
 //     pipeline instead (type pipeline).
 //   - Entries and snapshots have no checksums. This package adds them (entry.go, snapshotfile.go).
 //   - A state machine method that exits its goroutine, as t.FailNow does, kills one of the library's goroutines and

@@ -86,7 +86,7 @@ func (rpcs *rpc) handleHeartbeat(in incoming) {
 	for {
 		if rpcs.busy.Load() && rpcs.election.follows(in.from, in.message.GetTerm()) {
 			response := &hraft.AppendEntriesResponse{Term: in.message.GetTerm(), Success: true}
-			_ = rpcs.send(in.from, encodeResponse(in.message, response, nil)) // the next heartbeat will follow
+			rpcs.respond(in, encodeResponse(in.message, response, nil))
 			return
 		}
 		responses := make(chan hraft.RPCResponse, 1)
@@ -105,10 +105,18 @@ func (rpcs *rpc) handleHeartbeat(in incoming) {
 func (rpcs *rpc) sendResponse(in incoming, responses <-chan hraft.RPCResponse) {
 	select {
 	case response := <-responses:
-		// the caller has a timeout
-		_ = rpcs.send(in.from, encodeResponse(in.message, response.Response, response.Error))
+		rpcs.respond(in, encodeResponse(in.message, response.Response, response.Error))
 	case <-rpcs.ctx.Done():
 	}
+}
+
+// respond sends a response, with a lease if the request asks for one.
+func (rpcs *rpc) respond(in incoming, response *pb.RaftMessage) {
+	rpcs.leases.grant(in.message, response)
+	if response.GetLease() > 0 {
+		rpcs.counters.leasesGranted.Add(1)
+	}
+	_ = rpcs.send(in.from, response) // the caller has a timeout
 }
 
 // follows implements electionState. The term is read last, because a vote in a later term is granted only after the

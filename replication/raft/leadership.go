@@ -222,6 +222,7 @@ func (r *Replica) needsRetainedLog(id hraft.ServerID, term, index uint64) bool {
 
 // sendTimeoutNow asks a server to start an election, and waits until this replica is no longer the leader.
 func (r *Replica) sendTimeoutNow(successor peer, term uint64) error {
+	r.rpc.leases.release(term) // so that the voters need not wait for the lease to expire
 	answered := make(chan error, 1)
 	r.running.Go(func() {
 		answered <- r.rpc.TimeoutNow(successor.server(), successor.address(), &hraft.TimeoutNowRequest{}, &hraft.TimeoutNowResponse{})

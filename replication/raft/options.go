@@ -86,6 +86,11 @@ type Options struct {
 	// and then two by the voters: if these take longer than the timeout, no election succeeds. It should also cover
 	// several round trips: unlike in replication/vr, it does not adapt to slow links and disks. The minimum is 10 ms.
 	ViewChangeTimeout time.Duration
+	// Leases makes this replica request and grant leases, under which ReadBarrier needs no messages. They depend on
+	// clocks; see the package documentation. The value may differ between replicas, and change at any restart. A
+	// replica that ran with leases must stay down for its previous ViewChangeTimeout before it starts with a shorter
+	// one, or with a release that has no leases.
+	Leases bool
 	// CommitInterval is how soon an idle leader sends its commit index to the followers.
 	CommitInterval time.Duration
 	// RequestTimeout is how long a call to another replica may take, plus one second for each MiB in it.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	hraft "github.com/hashicorp/raft"
 
@@ -12,7 +13,7 @@ import (
 
 // ReadBarrier implements replication.Replicator. Operations of this view were applied here before they were
 // acknowledged, and earlier ones before the view's barrier (beginLeading). So a read only has to wait for a quorum to
-// confirm leadership (readQuorum).
+// confirm leadership (readQuorum), unless the replica holds a lease (leaseState).
 func (r *Replica) ReadBarrier(view replication.ViewNumber, done func(error)) {
 	if err := r.checkLeading(view); err != nil {
 		done(err)
@@ -39,8 +40,8 @@ func (r *Replica) confirmReads() {
 	for {
 		select {
 		case <-r.readDue:
-			r.completeReads() // a single voter needs no round
-			if r.reads.isWaiting() {
+			leased := r.completeReads() // a single voter needs no round either
+			if !leased && r.reads.isWaiting() {
 				_ = r.raft.VerifyLeader().Error() // the result is ignored; see readQuorum
 				r.completeReads()
 			}
@@ -52,17 +53,28 @@ func (r *Replica) confirmReads() {
 	}
 }
 
-// completeReads completes the reads that a majority has confirmed. The term is checked afterwards. Terms only increase,
-// so if it still equals a read's view, it has not changed since the read was accepted.
-func (r *Replica) completeReads() {
-	reads := r.reads.verified(voters(r.raft.GetConfiguration().Configuration()), r.options.self().server())
+// completeReads completes the reads that a lease or a majority has confirmed, and reports whether there was a lease.
+func (r *Replica) completeReads() (leased bool) {
+	checked := r.reads.now() // a lease confirms only the reads that arrived before its check
+	if r.options.Leases && r.holdsLease() {
+		r.allowReads(r.reads.takeBefore(checked), &r.counters.readsByLease)
+		return true
+	}
+	members := voters(r.raft.GetConfiguration().Configuration())
+	r.allowReads(r.reads.verified(members, r.options.self().server()), &r.counters.readsByRound)
+	return false
+}
+
+// allowReads completes and counts confirmed reads. The term is checked after the confirmation. Terms only increase, so
+// if it still equals a read's view, it has not changed since the read was accepted.
+func (r *Replica) allowReads(reads []waitingRead, count *atomic.Uint64) {
 	if len(reads) == 0 {
 		return
 	}
 	term, leader := replication.ViewNumber(r.raft.CurrentTerm()), r.raft.State() == hraft.Leader
 	finishReads(reads, func(read waitingRead) {
 		if leader && read.view == term && r.machine.haltReason() == nil {
-			r.counters.readsByRound.Add(1)
+			count.Add(1)
 			read.done(nil)
 		} else {
 			read.done(r.lostLeadershipError(read.view))
@@ -221,6 +233,21 @@ func (r *readQuorum) verified(members []hraft.ServerID, self hraft.ServerID) []w
 	for n < len(r.waiting) && r.waiting[n].requested < as && (uint64(r.waiting[n].view) == r.term || len(members) == 1) {
 		n++
 	}
+	return r.takeOldestLocked(n)
+}
+
+// takeBefore removes and returns the reads that were requested before a logical time.
+func (r *readQuorum) takeBefore(checked uint64) []waitingRead {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	n := 0
+	for n < len(r.waiting) && r.waiting[n].requested < checked { // rule: LeaseClock
+		n++
+	}
+	return r.takeOldestLocked(n)
+}
+
+func (r *readQuorum) takeOldestLocked(n int) []waitingRead {
 	reads := slices.Clone(r.waiting[:n])
 	r.waiting = slices.Delete(r.waiting, 0, n)
 	return reads

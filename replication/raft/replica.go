@@ -116,6 +116,7 @@ func (r *Replica) build() error {
 	r.rpc = newRPC(o, r.reads, &r.lostLog, telemetry.NewNotices(o.Logger), &r.counters)
 	r.rpc.election, r.rpc.onAsk, r.rpc.onAskResponse = r, r.handleMembershipRequest, r.handleMembershipResponse
 	r.rpc.readIndex = r.readIndex
+	r.rpc.leases.start(o, r.counters.lastTerm.Load())
 	var library atomic.Pointer[hraft.Raft]
 	r.rpc.leads = func(term uint64) bool {
 		made := library.Load()
@@ -137,7 +138,7 @@ func (r *Replica) build() error {
 		err = store.alignToNewest()
 	}
 	if err == nil {
-		r.raft, err = hraft.NewRaft(config, r.machine, r.guard, r.guard, store, r.rpc)
+		r.raft, err = hraft.NewRaft(config, r.machine, r.guard, voteGate{r.guard, r.rpc}, store, r.rpc)
 	}
 	if err == nil {
 		library.Store(r.raft)

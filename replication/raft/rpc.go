@@ -25,6 +25,7 @@ type rpc struct {
 	options  Options
 	self     peer
 	reads    *readQuorum
+	leases   leases
 	peers    *peerTracker
 	lostLog  *lostLog
 	space    *diskSpace
@@ -157,6 +158,7 @@ func (rpcs *rpc) end(c *call) {
 }
 
 func (rpcs *rpc) send(to peer, m *pb.RaftMessage) error {
+	rpcs.leases.announceRelease(m)
 	m.Incarnation, m.ToIncarnation, m.Opened = rpcs.self.incarnation, to.incarnation, rpcs.runID
 	if reportsSpace(m) {
 		m.DiskFull = rpcs.space.full() != nil

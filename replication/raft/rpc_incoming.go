@@ -35,6 +35,7 @@ func (rpcs *rpc) receive(from replication.ReplicaID, payload []byte) {
 	rpcs.heardFrom(sender, m.GetOpened())
 	rpcs.peers.recordContact(sender)
 	rpcs.counters.recordMessage(m)
+	rpcs.leases.release(m.GetReleasedTerm())
 	if reportsSpace(m) {
 		rpcs.peers.recordSpace(sender, m.GetDiskFull())
 	}

@@ -18,6 +18,7 @@ func (rpcs *rpc) AppendEntries(id hraft.ServerID, _ hraft.ServerAddress, a *hraf
 	sent := rpcs.reads.now()
 	request := encodeAppend(a)
 	request.DiskFull = rpcs.space.needsReserve(a)
+	leaseStart := rpcs.leases.request(request)
 	m, err := rpcs.call(id, request)
 	switch {
 	case err == nil || isHeartbeatRequest(a):
@@ -29,6 +30,7 @@ func (rpcs *rpc) AppendEntries(id hraft.ServerID, _ hraft.ServerAddress, a *hraf
 	if err != nil {
 		return err
 	}
+	rpcs.leases.recordGrant(id, leaseStart, m)
 	rpcs.handleAppendResponse(id, a, m, sent, response)
 	return nil
 }

@@ -11,3 +11,35 @@ const (
 
 	ruleCount
 )
+
+// The rules that keep reads under a lease linearizable.
+const (
+	// RuleLeaseVote: a replica does not vote, even for itself, while a lease that it granted is valid.
+	RuleLeaseVote omit.Rule = ruleCount + iota
+	// RuleLeaseAfterStart: a restarted replica withholds votes until any lease that it may have granted has expired.
+	RuleLeaseAfterStart
+	// RuleLeaseLongest: a follower grants no longer lease than it would honor after a restart.
+	RuleLeaseLongest
+	// RuleLeaseCurrentLeader: a follower grants a lease only to the leader of its current term.
+	RuleLeaseCurrentLeader
+	// RuleLeaseAfterVote: a response that a vote in a later term has overtaken grants no lease.
+	RuleLeaseAfterVote
+	// RuleLeaseReleased: a leader that has asked a successor to start an election holds no lease in that term.
+	RuleLeaseReleased
+	// RuleLeaseReleasedTerm: a handover does not release the grants of later terms.
+	RuleLeaseReleasedTerm
+	// RuleLeaseFromSending: a lease starts when the leader sent the heartbeat that requested it.
+	RuleLeaseFromSending
+	// RuleLeaseMargin: the leader shortens a granted lease by a margin for clock drift.
+	RuleLeaseMargin
+	// RuleLeaseTerm: grants count only in their own term.
+	RuleLeaseTerm
+	// RuleLeaseDropped: a leader's lease ends when it votes in a later term.
+	RuleLeaseDropped
+	// RuleLeaseVoters: only the grants of voters in the latest configuration count.
+	RuleLeaseVoters
+	// RuleLeaseQuorum: a lease needs a majority, including the leader.
+	RuleLeaseQuorum
+	// RuleLeaseClock: a lease is checked against a clock reading taken after the read arrived.
+	RuleLeaseClock
+)

@@ -203,7 +203,7 @@ func (r *Replica) localReadIndex() (index uint64, err error) {
 }
 
 // readIndex calls done with an index that covers everything that was acknowledged, or may have been read at any
-// replica. That is the leader's commit index at the time of the request, once a majority has confirmed the leader. The
+// replica. That is the leader's commit index at the time of the request, once ReadBarrier has confirmed the leader. The
 // leader's applied index would be too low, because a follower may have applied more. readIndex does not block.
 func (r *Replica) readIndex(done func(index uint64, err error)) {
 	view, index := replication.ViewNumber(r.leading.Load()), r.raft.CommitIndex()

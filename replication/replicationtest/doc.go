@@ -45,5 +45,5 @@
 //	epoch               epoch (7), begun by a                begun by a command, which the library's configuration
 //	                    RECONFIGURATION                      follows, one server at a time
 //	learner             catches up by GETCOMMITTED           a non-voter
-//	ReadBarrier         a lease, or a round                  a round
+//	ReadBarrier         a lease, or a round                  a lease, or a round
 package replicationtest

@@ -1369,7 +1369,10 @@ type RaftMessage struct {
 	Opened             uint64                 `protobuf:"fixed64,20,opt,name=opened,proto3" json:"opened,omitempty"`                                   // chosen each time the sender is opened; requests sent to it before that get no response
 	// In a response to APPEND_ENTRIES or INSTALL_SNAPSHOT: the sender has no space for entries. In an APPEND_ENTRIES
 	// request: too few followers have any, so the receiver must use its reserve.
-	DiskFull      bool `protobuf:"varint,21,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
+	DiskFull bool   `protobuf:"varint,21,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
+	Lease    uint64 `protobuf:"varint,22,opt,name=lease,proto3" json:"lease,omitempty"` // in nanoseconds: requested by a heartbeat, or granted by its response
+	// In TIMEOUT_NOW and REQUEST_VOTE: no leader of this term or an earlier one will use a lease again.
+	ReleasedTerm  uint64 `protobuf:"varint,23,opt,name=released_term,json=releasedTerm,proto3" json:"released_term,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1551,6 +1554,20 @@ func (x *RaftMessage) GetDiskFull() bool {
 	return false
 }
 
+func (x *RaftMessage) GetLease() uint64 {
+	if x != nil {
+		return x.Lease
+	}
+	return 0
+}
+
+func (x *RaftMessage) GetReleasedTerm() uint64 {
+	if x != nil {
+		return x.ReleasedTerm
+	}
+	return 0
+}
+
 var File_viewline_v1_replication_proto protoreflect.FileDescriptor
 
 const file_viewline_v1_replication_proto_rawDesc = "" +
@@ -1664,7 +1681,7 @@ const file_viewline_v1_replication_proto_rawDesc = "" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x1e\n" +
 	"\n" +
 	"extensions\x18\x04 \x01(\fR\n" +
-	"extensions\"\xa5\x05\n" +
+	"extensions\"\xe0\x05\n" +
 	"\vRaftMessage\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.viewline.v1.RaftKindR\x04kind\x12\x16\n" +
 	"\x06answer\x18\x02 \x01(\bR\x06answer\x12\x12\n" +
@@ -1690,7 +1707,9 @@ const file_viewline_v1_replication_proto_rawDesc = "" +
 	"membership\x12\x14\n" +
 	"\x05epoch\x18\x13 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06opened\x18\x14 \x01(\x06R\x06opened\x12\x1b\n" +
-	"\tdisk_full\x18\x15 \x01(\bR\bdiskFull*\xc2\x03\n" +
+	"\tdisk_full\x18\x15 \x01(\bR\bdiskFull\x12\x14\n" +
+	"\x05lease\x18\x16 \x01(\x04R\x05lease\x12#\n" +
+	"\rreleased_term\x18\x17 \x01(\x04R\freleasedTerm*\xc2\x03\n" +
 	"\x06VRKind\x12\x17\n" +
 	"\x13VR_KIND_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fVR_KIND_PREPARE\x10\x01\x12\x16\n" +

@@ -1,6 +1,13 @@
 package raft
 
-import "github.com/viewline/viewline/internal/omit"
+import (
+	"maps"
+	"slices"
+
+	hraft "github.com/hashicorp/raft"
+
+	"github.com/viewline/viewline/internal/omit"
+)
 
 type ruleSet = omit.Set
 
@@ -8,3 +15,21 @@ type ruleSet = omit.Set
 func (k *fileBackend) SetOmitted(rules omit.Set) { k.omitted = rules }
 
 func (w *snapshotWriter) omits(rule omit.Rule) bool { return w.backend.omitted.Has(rule) }
+
+// SetOmitted disables rules.
+func (s *leaseState) SetOmitted(rules omit.Set) { s.omitted = rules }
+
+// SetOmitted disables rules.
+func (r *readQuorum) SetOmitted(rules omit.Set) { r.omitted = rules }
+
+func (s *leaseState) omits(rule omit.Rule) bool { return s.omitted.Has(rule) }
+
+func (l *leases) omits(rule omit.Rule) bool { return l.state.omits(rule) }
+
+// counted returns the servers whose grants count.
+func (s *leaseState) counted(self hraft.ServerID, voters []hraft.ServerID) []hraft.ServerID {
+	if s.omits(RuleLeaseVoters) {
+		return append(slices.Collect(maps.Keys(s.grants)), self)
+	}
+	return voters
+}
