@@ -328,6 +328,7 @@ backup() { # backup RELEASE NODE-BINARY CLIENT-BINARY
   directory+=/restored
   set_up "$1" "$2" vr wal --for-restore
   for machine in 1 2 3; do start "$2" "$machine"; done
+  whole # the restore of 9fa2822 fails instead of waiting for a replica that is still opening
   "$3" restore --timeout 30s "$destination"
   test "$("$2" get first) $("$2" get second)" = "1 2"
   echo "$(basename "$3") restored a backup that both versions wrote into nodes of $(basename "$2")"

@@ -50,6 +50,17 @@ func Restoring(replicas []Replica) (bool, error) {
 	return ended == 0, nil
 }
 
+// AwaitRestoring is Restoring for nodes that may still be starting. It repeats the survey until all replicas respond.
+func AwaitRestoring(ctx context.Context, survey func() []Replica) (pending bool, err error) {
+	err = Poll(ctx, func() (err error) {
+		if pending, err = Restoring(survey()); errors.Is(err, ErrNotForRestore) {
+			return Final{err}
+		}
+		return err
+	})
+	return pending, err
+}
+
 // ResetHistory makes a cluster that is being restored issue only timestamps above floor, and refuse every snapshot and watch position
 // from before the call. It returns when all replicas have applied that.
 func ResetHistory(ctx context.Context, groups []Group, floor uint64, dial ...grpc.DialOption) error {

@@ -90,7 +90,9 @@ func (a *app) restore(ctx context.Context, store backup.Store, at txn.Timestamp)
 	if err != nil {
 		return err
 	}
-	pending, err := operator.Restoring(operator.Survey(bounded, groups, a.DialOptions...))
+	pending, err := operator.AwaitRestoring(bounded, func() []operator.Replica {
+		return operator.Survey(bounded, groups, a.DialOptions...)
+	})
 	if err != nil {
 		return err
 	}
