@@ -12,8 +12,8 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/platform"
 	"github.com/viewline/viewline/internal/server/config"
-	"github.com/viewline/viewline/internal/server/rpc"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
@@ -283,7 +283,7 @@ func (n *RunningNode) dialMoved(ctx context.Context, address string) (net.Conn, 
 	if err != nil {
 		return nil, err
 	}
-	rpc.SetUserTimeout(conn, unacknowledgedTimeout)
+	platform.SetUserTimeout(conn, unacknowledgedTimeout)
 	return n.redirects.track(conn, address, target), nil
 }
 

@@ -114,7 +114,7 @@ func (l *limitListener) Accept() (net.Conn, error) {
 			return nil, err
 		}
 		if accepted := l.add(raw); accepted != nil {
-			SetUserTimeout(raw, keepaliveTimeout)
+			platform.SetUserTimeout(raw, keepaliveTimeout)
 			return accepted, nil
 		}
 		_ = raw.Close() // nothing was sent on it

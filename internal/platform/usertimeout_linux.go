@@ -1,4 +1,4 @@
-package rpc
+package platform
 
 import (
 	"net"
@@ -7,8 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// SetUserTimeout makes the kernel close a TCP connection whose sent data stays unacknowledged for this long. gRPC sets the option
-// only on a *net.TCPConn, and the listener wraps its connections. Errors are ignored: pings also detect a dead client, only later.
+// SetUserTimeout makes the kernel close a TCP connection whose sent data stays unacknowledged for this long. gRPC sets
+// the option only on a *net.TCPConn, so code that wraps one must call this. Errors are ignored: pings also detect a
+// dead peer, only later.
 func SetUserTimeout(connection net.Conn, timeout time.Duration) {
 	tcp, ok := connection.(*net.TCPConn)
 	if !ok {
