@@ -82,16 +82,16 @@ func (g *Group) send(to uint32, payload []byte, ahead bool) {
 		Group: g.local.Group, From: g.local.Replica, To: to, Incarnation: g.local.Incarnation, Payload: payload,
 	}
 	frame.Checksum = checksum(frame)
-	if later := (*g.rejoined.Load())[to]; later != nil && later.conn != p && !later.conn.writer.Put(frame) {
+	if later := (*g.rejoined.Load())[to]; later != nil && later.conn != p && !later.conn.put(frame) {
 		t.counters.drop(dropQueueFull, 1)
 	}
 	if ahead {
-		if first := p.priorityPeer(); first != p && first.writer.Put(frame) && first.accepted.Load() != nil {
+		if first := p.priorityPeer(); first != p && first.put(frame) && first.accepted.Load() != nil {
 			return
 		}
 		// The priority connection is not open, or the peer accepts only one stream: send on the ordinary one too.
 	}
-	if !p.writer.Put(frame) {
+	if !p.put(frame) {
 		t.counters.drop(dropQueueFull, 1)
 	}
 }

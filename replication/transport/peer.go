@@ -31,7 +31,7 @@ const (
 	// keepaliveTime is slightly more than the shortest ping interval that a gRPC server allows by default; the server
 	// closes the connection after the third ping that comes too early.
 	keepaliveTime = 5*time.Minute + 10*time.Second
-	// keepaliveTimeout is the timeout of a ping. On Linux, gRPC also makes the kernel close a connection whose sent
+	// keepaliveTimeout is the timeout of a ping. On Linux, the kernel also closes a connection whose sent
 	// data is unacknowledged for this long.
 	keepaliveTimeout = 3 * time.Second
 )
@@ -43,6 +43,7 @@ type peer struct {
 	connection *grpc.ClientConn
 	client     pb.PeerServiceClient
 	writer     *frame.Writer[*pb.PeerFrame]
+	progress   sendProgress
 	refs       int         // guarded by Transport.mu
 	retired    atomic.Bool // no longer in use
 	priority   priorityConn
@@ -73,11 +74,16 @@ type outboundStream struct {
 }
 
 func newPeer(t *Transport, address string) (*peer, error) {
-	connection, err := grpc.NewClient("passthrough:///"+address, dialOptions(t.options, t.identity)...)
+	p := &peer{transport: t, address: address, created: time.Now()}
+	options := dialOptions(t.options, t.identity)
+	if !strings.HasPrefix(address, "unix:") {
+		options = slices.Insert(options, 0, grpc.WithContextDialer(p.progress.dial))
+	}
+	connection, err := grpc.NewClient("passthrough:///"+address, options...)
 	if err != nil {
 		return nil, err
 	}
-	p := &peer{transport: t, address: address, connection: connection, client: pb.NewPeerServiceClient(connection), created: time.Now()}
+	p.connection, p.client = connection, pb.NewPeerServiceClient(connection)
 	p.writer = frame.NewWriter(frame.Options[*pb.PeerFrame]{
 		ItemsMax: t.options.QueueFramesMax, BytesMax: t.options.QueueBytesMax,
 		FlushBytesMax: min(flushBytesMax, t.options.PayloadBytesMax),
@@ -116,11 +122,8 @@ func dialOptions(options Options, identity []grpc.DialOption) []grpc.DialOption 
 func (p *peer) flush(frames []*pb.PeerFrame) error {
 	c := &p.transport.counters
 	s := p.connected()
-	if s == nil {
-		c.drop(dropNotConnected, len(frames))
-		return nil
-	}
-	if !s.send(frames) {
+	p.progress.submit(len(frames), s == nil)
+	if s == nil || !s.send(frames) {
 		c.drop(dropNotConnected, len(frames))
 		return nil
 	}

@@ -42,13 +42,12 @@ func (l *eventLoop) writeDeferred(batch Batch) {
 // run writes until nothing is left, or until a write fails.
 func (w *entryWriter) run(r *Replica) {
 	for more := true; more; {
-		// Yield first, so that the PREPAREs with these entries are sent before this thread blocks on the disk, and so
-		// that more batches can arrive.
-		env.Yield(r.env)
+		env.Yield(r.env) // lets the event loop add batches, and act on the previous write
 		w.mu.Lock()
 		batch, batches := w.next, w.batches
 		w.next, w.batches, w.spare = Batch{Entries: w.spare}, 0, nil
 		w.mu.Unlock()
+		r.flushTransport() // these entries' PREPAREs are already queued
 		began := r.env.Now()
 		err := r.options.Storage.Write(batch)
 		if err == nil {
@@ -63,6 +62,14 @@ func (w *entryWriter) run(r *Replica) {
 		w.writing = more || err != nil
 		w.mu.Unlock()
 		r.mailbox.post(func(*work) {})
+	}
+}
+
+// flushTransport lets queued messages leave before a write blocks this thread, which may be the process's only one. The
+// backups then sync at the same time as the primary. See Transport for the optional method.
+func (r *Replica) flushTransport() {
+	if transport, queues := r.options.Transport.(interface{ Flush() }); queues {
+		transport.Flush()
 	}
 }
 

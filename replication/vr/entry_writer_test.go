@@ -2,6 +2,8 @@ package vr_test
 
 import (
 	"errors"
+	"maps"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
+	"github.com/viewline/viewline/replication/vr/core"
 	"github.com/viewline/viewline/replication/vr/storage"
 )
 
@@ -147,5 +150,52 @@ func testCloseFlushesDeferredWrites(t *testing.T) {
 			}
 		}
 		return true
+	})
+}
+
+// orderedIO is a replica's transport and storage. It records flushes and writes of entries, and sent PREPAREs.
+type orderedIO struct {
+	vr.Transport
+	vr.Storage
+	events chan string
+}
+
+func (o orderedIO) Flush() {
+	time.Sleep(time.Microsecond)
+	o.events <- "flushed"
+}
+
+func (o orderedIO) Write(batch vr.Batch) error {
+	if len(batch.Entries) > 0 {
+		o.events <- "write"
+	}
+	return o.Storage.Write(batch)
+}
+
+func (o orderedIO) trace(event vr.TraceEvent) {
+	if event.Kind == vr.TraceSent && event.Message.Kind == core.KindPrepare {
+		o.events <- "PREPARE"
+	}
+}
+
+func TestPreparesLeaveBeforeThePrimaryWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network, events := newNetwork(), map[*vr.Replica]chan string{}
+		for id := range core.ReplicaID(3) {
+			ordered := orderedIO{network.join(id + 1), storage.NewMemory(), make(chan string, 100)}
+			replica, err := vr.Open(vr.Options{
+				Self: replication.ReplicaID(id + 1), Members: []replication.ReplicaID{1, 2, 3}, AllAtOnce: true,
+				Transport: ordered, Storage: ordered, Trace: ordered.trace, StateMachine: &counter{},
+			})
+			require.NoError(t, err)
+			defer replica.Close()
+			events[replica] = ordered.events
+		}
+		primary, event := leading(slices.Collect(maps.Keys(events)))
+		time.Sleep(time.Second) // both backups join the view
+		require.NoError(t, replication.Propose(t.Context(), primary, event.View, []byte{1}).Err)
+		for _, want := range []string{"PREPARE", "PREPARE", "flushed", "write"} {
+			require.Equal(t, want, <-events[primary])
+		}
 	})
 }

@@ -12,6 +12,9 @@ import (
 
 // Transport carries a group's messages between its replicas. It may lose, duplicate, reorder and delay messages, but
 // must not deliver corrupted ones.
+//
+// If it has a method Flush(), a primary calls that between sending entries and writing them, concurrently with the
+// other methods. Flush should return when the queued messages have left, and must not wait for a slow peer.
 type Transport interface {
 	// Send queues a message and returns at once; it drops the message if the bounded queue is full. The payload must
 	// not be changed afterwards.

@@ -29,7 +29,10 @@ func Of(group *transport.Group) vr.Transport { return groupTransport{group} }
 
 type groupTransport struct{ group *transport.Group }
 
-var _ vr.AheadSender = groupTransport{}
+var _ interface {
+	vr.AheadSender
+	Flush()
+} = groupTransport{}
 
 // Send queues a message.
 func (t groupTransport) Send(to core.ReplicaID, payload []byte) { t.group.Send(uint32(to), payload) }
@@ -38,6 +41,9 @@ func (t groupTransport) Send(to core.ReplicaID, payload []byte) { t.group.Send(u
 func (t groupTransport) SendAhead(to core.ReplicaID, payload []byte) {
 	t.group.SendAhead(uint32(to), payload)
 }
+
+// Flush waits until the queued messages are written to their sockets.
+func (t groupTransport) Flush() { t.group.Flush() }
 
 // Reach sets the peers, with their addresses and incarnations.
 func (t groupTransport) Reach(members []core.Member) {
