@@ -128,10 +128,10 @@ var globals = []string{
 	"coordinator.tookEffect",
 	"internal/route.sentinels",
 	"internal/server/datadir.castagnoli",
+	"replication/internal/codec.Castagnoli",
+	"replication/internal/wal.zeroBuffer",
 	"replication/raft.castagnoli",
 	"replication/transport.castagnoli",
-	"replication/vr/storage.castagnoli",
-	"replication/vr/storage.zeroBuffer",
 	"shardserver.reasonCounters",
 }
 

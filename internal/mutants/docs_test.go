@@ -30,15 +30,18 @@ func TestEveryRuleHasATestAndIsDocumented(t *testing.T) {
 	module := os.DirFS("../..")
 	packages, err := loadPackages(module)
 	require.NoError(t, err)
-	simulator := referencesOfTests(t, module, "sim/group")
+	others := referencesOfTests(t, module, "sim/group")
 	for test, references := range referencesOfTests(t, module, "sim/cluster") {
 		maps.DeleteFunc(references, func(name string, _ bool) bool { return !strings.HasPrefix(name, "coordinator.") })
-		simulator[test+" of the cluster simulator"] = references
+		others[test+" of the cluster simulator"] = references
+	}
+	for test, references := range referencesOfTests(t, module, "replication/vr/storage") {
+		others[test+" of replication/vr/storage"] = references
 	}
 	var generated strings.Builder
 	for _, p := range packages {
 		if len(p.rules) > 0 {
-			describeRules(t, &generated, p, referencesOfTests(t, module, p.directory), simulator)
+			describeRules(t, &generated, p, referencesOfTests(t, module, p.directory), others)
 		}
 	}
 	text, err := os.ReadFile(page)
@@ -53,12 +56,12 @@ func TestEveryRuleHasATestAndIsDocumented(t *testing.T) {
 }
 
 // describeRules writes a package's section. A test that covers most of the rules is named only once.
-func describeRules(t *testing.T, out *strings.Builder, p *sourcePackage, own, simulator map[string]map[string]bool) {
+func describeRules(t *testing.T, out *strings.Builder, p *sourcePackage, own, others map[string]map[string]bool) {
 	t.Helper()
 	tests, uses, common := make([]string, len(p.rules)), map[string]int{}, ""
 	for i, r := range p.rules {
 		tests[i] = cmp.Or(testThatNames(own, r.constant), testThatNames(own, "ruleCount"),
-			testThatNames(simulator, path.Base(p.directory)+".Rule"+r.name))
+			testThatNames(others, path.Base(p.directory)+".Rule"+r.name))
 		require.NotEmpty(t, tests[i], "no test disables Rule%s of %s", r.name, p.directory)
 		if uses[tests[i]]++; 2*uses[tests[i]] > len(p.rules) {
 			common = tests[i]

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/viewline/viewline/replication/internal/codec"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -199,9 +200,9 @@ func (d *checkpointDecoder) header() (core.CheckpointMeta, error) {
 		return core.CheckpointMeta{}, err
 	}
 	if string(data[:len(checkpointMagic)]) != checkpointMagic {
-		return core.CheckpointMeta{}, errMagic
+		return core.CheckpointMeta{}, codec.ErrMagic
 	}
-	if err := verifyRecord(data, checkpointHeaderBytes); err != nil {
+	if err := codec.Verify(data, checkpointHeaderBytes); err != nil {
 		return core.CheckpointMeta{}, err
 	}
 	d.version = binary.LittleEndian.Uint32(data[8:])
@@ -241,7 +242,7 @@ func (d *checkpointDecoder) membership() (core.EncodedMembership, error) {
 	if err := d.readFull(data[4:]); err != nil {
 		return "", err
 	}
-	if err := verifyRecord(data, len(data)); err != nil || size == 0 {
+	if err := codec.Verify(data, len(data)); err != nil || size == 0 {
 		return "", err
 	}
 	membership := core.EncodedMembership(data[4 : 4+size])
@@ -290,7 +291,7 @@ func (d *checkpointDecoder) next() error {
 		return err
 	}
 	if d.sum = binary.LittleEndian.Uint32(header[8:]); d.sum != chunkSum(index, data) {
-		return fmt.Errorf("chunk %d: %w", index, errChecksum)
+		return fmt.Errorf("chunk %d: %w", index, codec.ErrChecksum)
 	}
 	d.chunks++
 	d.bytes += uint64(length)
@@ -305,12 +306,12 @@ func (d *checkpointDecoder) readEnd(start []byte, fileSum uint32) error {
 	if err := d.readFull(data[len(start):]); err != nil {
 		return err
 	}
-	if err := verifyRecord(data, checkpointEndBytes); err != nil {
+	if err := codec.Verify(data, checkpointEndBytes); err != nil {
 		return err
 	}
 	if binary.LittleEndian.Uint64(data[8:]) != d.bytes || binary.LittleEndian.Uint32(data[16:]) != fileSum ||
 		binary.LittleEndian.Uint32(data[20:]) != d.version {
-		return errChecksum
+		return codec.ErrChecksum
 	}
 	if _, err := d.source.ReadByte(); err == nil {
 		return errors.New("trailing data after the end record")
@@ -324,10 +325,10 @@ func (d *checkpointDecoder) readEnd(start []byte, fileSum uint32) error {
 func (d *checkpointDecoder) readFull(data []byte) error {
 	if _, err := io.ReadFull(d.source, data); err != nil {
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-			return errShort
+			return codec.ErrShort
 		}
 		return err
 	}
-	d.fileSum = crc32.Update(d.fileSum, castagnoli, data)
+	d.fileSum = crc32.Update(d.fileSum, codec.Castagnoli, data)
 	return nil
 }

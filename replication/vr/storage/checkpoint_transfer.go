@@ -15,6 +15,7 @@ import (
 	"sync"
 
 	"github.com/viewline/viewline/replication"
+	"github.com/viewline/viewline/replication/internal/codec"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 	"github.com/viewline/viewline/replication/vr/transfer"
@@ -293,7 +294,7 @@ func (f *servedFile) computeDigest() error {
 	}
 	size := status.Size() - checkpointHeader{meta: f.identity.Meta}.size() - checkpointEndBytes
 	if size < 0 {
-		return errShort
+		return codec.ErrShort
 	}
 	f.chunks = uint64((size + fullChunkBytes - 1) / fullChunkBytes)
 	f.bytes = uint64(size) - f.chunks*chunkHeaderBytes
@@ -320,7 +321,7 @@ func (f *servedFile) checkEnd(size int64) error {
 	if _, err := f.file.ReadAt(end, size-checkpointEndBytes); err != nil {
 		return err
 	}
-	if err := verifyRecord(end, checkpointEndBytes); err != nil {
+	if err := codec.Verify(end, checkpointEndBytes); err != nil {
 		return err
 	}
 	if uint64(binary.LittleEndian.Uint32(end[4:])) != f.chunks || binary.LittleEndian.Uint64(end[8:]) != f.bytes {
@@ -337,7 +338,7 @@ func (f *servedFile) length(index uint64) uint32 {
 func (f *servedFile) readAt(data []byte, index uint64) error {
 	_, err := f.file.ReadAt(data, checkpointHeader{meta: f.identity.Meta}.size()+int64(index)*fullChunkBytes)
 	if errors.Is(err, io.EOF) {
-		return errShort
+		return codec.ErrShort
 	}
 	return err
 }
@@ -360,7 +361,7 @@ func (f *servedFile) Chunk(index uint64) (replication.Chunk, error) {
 	chunk := replication.Chunk{Index: index, Checksum: binary.LittleEndian.Uint32(data[8:]), Data: data[chunkHeaderBytes:]}
 	if binary.LittleEndian.Uint32(data) != f.length(index) || uint64(binary.LittleEndian.Uint32(data[4:])) != index ||
 		chunk.Checksum != chunkSum(uint32(index), chunk.Data) {
-		return replication.Chunk{}, f.reader.wrapError(f.identity.Meta.Op, fmt.Errorf("chunk %d: %w", index, errChecksum))
+		return replication.Chunk{}, f.reader.wrapError(f.identity.Meta.Op, fmt.Errorf("chunk %d: %w", index, codec.ErrChecksum))
 	}
 	return chunk, nil
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/viewline/viewline/replication/internal/codec"
 	"github.com/viewline/viewline/replication/internal/filestore"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
@@ -62,12 +63,12 @@ func (h checkpointHeader) encode() []byte {
 	data = binary.LittleEndian.AppendUint64(data, uint64(h.meta.Op))
 	data = binary.LittleEndian.AppendUint64(data, uint64(h.meta.View))
 	data = binary.LittleEndian.AppendUint64(data, uint64(h.meta.Hash))
-	data = appendSum(data)
+	data = codec.AppendSum(data)
 	if h.version() == checkpointVersionOldest {
 		return data
 	}
 	membership := binary.LittleEndian.AppendUint32(nil, uint32(len(h.meta.Membership)))
-	return append(data, appendSum(append(membership, h.meta.Membership...))...)
+	return append(data, codec.AppendSum(append(membership, h.meta.Membership...))...)
 }
 
 // encodeChunkHeader encodes a chunk's length, index and checksum.
@@ -88,7 +89,7 @@ func encodeCheckpointEnd(version, chunks uint32, bytes uint64, fileSum uint32) [
 	data = binary.LittleEndian.AppendUint64(data, bytes)
 	data = binary.LittleEndian.AppendUint32(data, fileSum)
 	data = binary.LittleEndian.AppendUint32(data, version)
-	return appendSum(data)
+	return codec.AppendSum(data)
 }
 
 // encodeFile encodes a whole checkpoint file with these chunks.
@@ -98,7 +99,7 @@ func (h checkpointHeader) encodeFile(chunks [][]byte) []byte {
 		data = append(append(data, encodeChunkHeader(uint32(i), chunk)...), chunk...)
 		size += len(chunk)
 	}
-	return append(data, encodeCheckpointEnd(h.version(), uint32(len(chunks)), uint64(size), crc32.Checksum(data, castagnoli))...)
+	return append(data, encodeCheckpointEnd(h.version(), uint32(len(chunks)), uint64(size), crc32.Checksum(data, codec.Castagnoli))...)
 }
 
 // checkpointWriter writes a checkpoint to a file with a temporary name.
@@ -257,7 +258,7 @@ func (f *chunkFile) put(data []byte) {
 	if f.err != nil {
 		return
 	}
-	f.fileSum = crc32.Update(f.fileSum, castagnoli, data)
+	f.fileSum = crc32.Update(f.fileSum, codec.Castagnoli, data)
 	if f.err = wrapNoSpace(f.disk.checkCheckpointSpace(len(data))); f.err != nil {
 		return
 	}

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/replication/internal/wal"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -40,7 +41,7 @@ func CreateLog(directory string, log Log) error {
 	} else if owner != (vr.Owner{}) {
 		return fmt.Errorf("%w: it belongs to %v, but its log is missing: %s", ErrFormatted, owner, remedyLost)
 	}
-	for _, list := range []func(string) ([]string, error){checkpointNames, segmentNames} {
+	for _, list := range []func(string) ([]string, error){checkpointNames, wal.SegmentNames} {
 		names, err := list(directory)
 		if err != nil {
 			return fmt.Errorf("storage: create: %w", err)
@@ -78,7 +79,7 @@ func createDatabase(path string, log Log) (err error) {
 			_, err = tx.CreateBucket([]byte(bucketLog))
 			err = errors.Join(err, state.Put([]byte(keyExtent), encodeExtent(extent{})))
 		} else {
-			err = state.Put([]byte(keySegments), encodeSegmentList(&segmentList{next: 1}))
+			err = state.Put([]byte(keySegments), wal.EmptyList())
 		}
 		return errors.Join(err,
 			state.Put([]byte(keyFormat), encodeFormat(version)),

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/replication/internal/wal"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -51,7 +52,7 @@ func damagedDirectory(t *testing.T, log Log, durability Durability, entry, check
 // corruptSegment finds the given bytes in a segment, and flips one of their bits.
 func corruptSegment(t *testing.T, directory string, written []byte) {
 	t.Helper()
-	names, err := segmentNames(directory)
+	names, err := wal.SegmentNames(directory)
 	require.NoError(t, err)
 	spoiled := 0
 	for _, name := range names {

@@ -12,6 +12,7 @@ import (
 	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/filestore"
+	"github.com/viewline/viewline/replication/internal/wal"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -38,8 +39,8 @@ type Options struct {
 	// DiskSpace, if set, measures the free space in place of the file system.
 	DiskSpace replication.DiskMeter
 
-	segments segmentOptions // tests may change the defaults
-	fs       filestore.FS   // tests may intercept the file operations of checkpoints
+	segments wal.Tuning   // tests may change the defaults
+	fs       filestore.FS // tests may intercept the file operations of checkpoints
 }
 
 // Validate returns an error if an option is out of range.

@@ -51,6 +51,6 @@
 // # Where to start reading
 //
 // disk.go, load.go and write.go implement Disk on top of an entryLog (log.go), which is either bolt_log.go or
-// segment_log.go. journal.go and segment_journal.go add the Journal. async.go and volatile.go wrap a Disk for the two
+// segment_log.go, an adapter for replication/internal/wal. async.go and volatile.go wrap a Disk for the two
 // weaker durability modes. checkpoint_files.go, disk_files.go and memory_files.go add checkpoints of files.
 package storage

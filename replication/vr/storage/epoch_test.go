@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/replication/internal/codec"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -83,7 +84,7 @@ func TestAMembershipIsAPromise(t *testing.T) {
 func TestADamagedMembershipIsDamage(t *testing.T) {
 	forEachLog(t, func(t *testing.T, log Log) {
 		for name, value := range map[string][]byte{
-			"torn": encodeMembership(membershipOf(1))[:20], "short": {1, 2}, "no membership": appendSum([]byte("nothing")), "empty": appendSum(nil),
+			"torn": encodeMembership(membershipOf(1))[:20], "short": {1, 2}, "no membership": codec.AppendSum([]byte("nothing")), "empty": codec.AppendSum(nil),
 		} {
 			directory := created(t, log)
 			disk := opened(t, directory)

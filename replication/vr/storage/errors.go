@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"syscall"
 
+	"github.com/viewline/viewline/replication/internal/wal"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -29,7 +30,7 @@ var (
 	ErrFailed = errors.New("storage: an earlier write failed")
 	// ErrGap means that a batch or checkpoint is not contiguous with the stored data, which is a bug in the caller.
 	// Nothing was written.
-	ErrGap = errors.New("storage: not contiguous with the stored data")
+	ErrGap = wal.ErrGap
 	// ErrClosed means that the storage is closed.
 	ErrClosed = errors.New("storage: closed")
 )

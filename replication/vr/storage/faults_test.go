@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/replication/internal/wal"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -300,7 +301,7 @@ func testMismatchedLogAndCheckpoint(t *testing.T, log Log) {
 	older := crashImage(t, directory)
 	require.NoError(t, os.WriteFile(filepath.Join(older, databaseName), []byte(old[databaseName]), 0o600))
 	if log == LogWAL {
-		require.Equal(t, filepath.Join(older, segmentName(1)), damageOf(t, older).File, "it was removed since")
+		require.Equal(t, filepath.Join(older, wal.SegmentName(1)), damageOf(t, older).File, "it was removed since")
 		return
 	}
 	got = loaded(t, opened(t, older))

@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"encoding/hex"
 	"errors"
 	"log/slog"
 	"math/rand/v2"
@@ -10,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -21,6 +19,8 @@ import (
 
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/replication/internal/wal"
+	"github.com/viewline/viewline/replication/internal/wal/waltest"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -29,13 +29,13 @@ import (
 type journaled struct {
 	*Disk
 	t       *testing.T
-	files   *crashFS
+	files   *waltest.CrashFS
 	entries []core.Entry // those that were acknowledged
 }
 
-func journalOptions(journal *Journal, files fileSystem) Options {
+func journalOptions(journal *Journal, files wal.FileSystem) Options {
 	segments := smallSegments()
-	segments.files, segments.bytes, segments.journalBytes = files, 1<<20, 8<<10
+	segments.Files, segments.Bytes, segments.JournalBytes = files, 1<<20, 8<<10
 	return Options{Journal: journal, segments: segments}
 }
 
@@ -49,19 +49,17 @@ func newJournaled(t *testing.T, journal *Journal, omitted omit.Set) *journaled {
 }
 
 func openJournaled(t *testing.T, directory string, journal *Journal, omitted omit.Set) *journaled {
-	j := &journaled{t: t, files: newCrashFS(t, rand.New(rand.NewPCG(1, 2)))}
+	j := &journaled{t: t, files: waltest.NewCrashFS(t, rand.New(rand.NewPCG(1, 2)))}
 	for name, data := range readFiles(t, directory) {
-		j.files.disk[name] = []byte(data)
+		j.files.Disk[name] = []byte(data)
 	}
 	var err error
 	j.Disk, err = openDisk(directory, journalOptions(journal, j.files))
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = j.Close() })
-	omitted.Apply(j.Disk)
+	omitted.Apply(walOf(j.Disk))
 	j.entries = loaded(t, j).Entries
-	if link := j.log.(*segmentLog).journal.link; link != nil {
-		omitted.Apply(link)
-	}
+	omitted.Apply(walOf(j.Disk)) // now also to the journal
 	return j
 }
 
@@ -82,7 +80,7 @@ func (j *journaled) add(batches int) error {
 func (j *journaled) survives() bool {
 	image := crashImage(j.t, j.directory)
 	for name := range readFiles(j.t, image) {
-		if data, tracked := j.files.disk[name]; tracked && name != databaseName {
+		if data, tracked := j.files.Disk[name]; tracked && name != databaseName {
 			require.NoError(j.t, os.WriteFile(filepath.Join(image, name), data, 0o600))
 		}
 	}
@@ -92,7 +90,7 @@ func (j *journaled) survives() bool {
 
 func journalsIn(t *testing.T, directory string) (paths []string) {
 	for name := range readFiles(t, directory) {
-		if isJournalName(name) {
+		if wal.IsJournalName(name) {
 			paths = append(paths, filepath.Join(directory, name))
 		}
 	}
@@ -102,19 +100,19 @@ func journalsIn(t *testing.T, directory string) (paths []string) {
 // journalScenarios has a scenario for each rule. It reports whether the acknowledged entries survived, or were reported as lost.
 func journalScenarios() map[omit.Rule]func(*testing.T, omit.Set) bool {
 	return map[omit.Rule]func(*testing.T, omit.Set) bool{
-		RuleJournalSynced: func(t *testing.T, omitted omit.Set) bool {
+		wal.RuleJournalSynced: func(t *testing.T, omitted omit.Set) bool {
 			j := newJournaled(t, &Journal{}, omitted)
-			j.files.failIn, j.files.err = 2, syscall.EIO
+			j.files.FailIn, j.files.Err = 2, syscall.EIO
 			require.NoError(t, j.add(1), "the log falls back to its segment")
 			return j.survives()
 		},
-		RuleJournalPinned: func(t *testing.T, omitted omit.Set) bool {
+		wal.RuleJournalPinned: func(t *testing.T, omitted omit.Set) bool {
 			journal := &Journal{}
 			idle, busy := newJournaled(t, journal, omitted), newJournaled(t, journal, omitted)
 			require.NoError(t, errors.Join(idle.add(2), busy.add(40)))
 			return idle.survives() && busy.survives()
 		},
-		RuleJournalRetired: func(t *testing.T, omitted omit.Set) bool {
+		wal.RuleJournalRetired: func(t *testing.T, omitted omit.Set) bool {
 			journal := &Journal{}
 			failed, busy := newJournaled(t, journal, omitted), newJournaled(t, journal, omitted)
 			require.NoError(t, failed.add(2))
@@ -122,24 +120,24 @@ func journalScenarios() map[omit.Rule]func(*testing.T, omit.Set) bool {
 			require.NoError(t, errors.Join(failed.Close(), busy.add(40)))
 			return failed.survives() && busy.survives()
 		},
-		RuleSegmentBeforeList: func(t *testing.T, omitted omit.Set) bool {
+		wal.RuleSegmentBeforeList: func(t *testing.T, omitted omit.Set) bool {
 			j := newJournaled(t, &Journal{}, omitted)
 			require.NoError(t, j.add(2))
 			recordEndNow(t, j.Disk)
 			return j.survives()
 		},
-		RuleReplayDurable: func(t *testing.T, omitted omit.Set) bool {
+		wal.RuleReplayDurable: func(t *testing.T, omitted omit.Set) bool {
 			j := newJournaled(t, &Journal{}, 0)
 			require.NoError(t, j.add(3))
 			return openJournaled(t, crashImage(t, j.directory), &Journal{}, omitted).survives()
 		},
-		RuleJournalRequired: func(t *testing.T, omitted omit.Set) bool {
+		wal.RuleJournalRequired: func(t *testing.T, omitted omit.Set) bool {
 			j := newJournaled(t, &Journal{}, 0)
 			require.NoError(t, j.add(2))
 			image := crashImage(t, j.directory)
 			require.NoError(t, os.Remove(journalsIn(t, image)[0]))
 			disk := notLoaded(t, image)
-			omitted.Apply(disk)
+			omitted.Apply(walOf(disk))
 			return len(loaded(t, disk).Damage) > 0
 		},
 	}
@@ -172,7 +170,7 @@ func TestJournalSharesFsyncs(t *testing.T) {
 			return sum
 		}
 		before, resume := syncs(), make(chan struct{})
-		logs[0].files.after = func() { <-resume }
+		logs[0].files.After = func() { <-resume }
 		var writers sync.WaitGroup
 		for _, log := range logs {
 			writers.Go(func() { assert.NoError(t, log.add(1)) })
@@ -190,12 +188,12 @@ func TestJournalSharesFsyncs(t *testing.T) {
 // Logs are written, closed and reopened concurrently, while their timers run and the ring wraps.
 func TestJournalUnderConcurrentUse(t *testing.T) {
 	options := journalOptions(&Journal{}, nil)
-	options.segments.delay = time.Millisecond
+	options.segments.Delay = time.Millisecond
 	t.Run("logs", func(t *testing.T) {
 		for range 4 {
 			t.Run("", func(t *testing.T) {
 				t.Parallel()
-				j := &journaled{t: t, files: &crashFS{}}
+				j := &journaled{t: t, files: &waltest.CrashFS{}}
 				directory := fastDirectory(t)
 				require.NoError(t, CreateLog(directory, LogWAL))
 				for range 5 {
@@ -209,7 +207,7 @@ func TestJournalUnderConcurrentUse(t *testing.T) {
 			})
 		}
 	})
-	require.Empty(t, options.Journal.files, "the last log closes the file")
+	require.Zero(t, (*wal.Journal)(options.Journal).OpenFiles(), "the last log closes the file")
 }
 
 // An idle log copies its records to its segment, and then no longer blocks the ring.
@@ -217,10 +215,10 @@ func TestIdleLogReleasesTheJournal(t *testing.T) {
 	journal := &Journal{}
 	idle, busy := newJournaled(t, journal, 0), newJournaled(t, journal, 0)
 	require.NoError(t, errors.Join(idle.add(1), busy.add(20)))
-	require.Empty(t, busy.log.(*segmentLog).journal.pending, "the ring is full")
+	require.Empty(t, walOf(busy.Disk).Inspect().PendingBytes, "the ring is full")
 	recordEndNow(t, idle.Disk)
 	require.NoError(t, busy.add(1))
-	require.NotEmpty(t, busy.log.(*segmentLog).journal.pending)
+	require.NotEmpty(t, walOf(busy.Disk).Inspect().PendingBytes)
 	require.True(t, idle.survives() && busy.survives())
 }
 
@@ -229,7 +227,7 @@ func TestOnlyARunningLogDependsOnTheJournal(t *testing.T) {
 		disk, err := openDisk(directory, Options{})
 		require.NoError(t, err)
 		defer disk.Close()
-		if disk.log.(*segmentLog).journal.stored != 0 {
+		if walOf(disk).Inspect().Journal != 0 {
 			return journaledLogVersion
 		}
 		return segmentLogVersion // the schema check has compared the records with the stored version
@@ -258,10 +256,10 @@ func TestDamagedJournal(t *testing.T) {
 		damaged bool
 	}{
 		"header":                   {flip(13), 1, true},
-		"truncated":                {func(data []byte) []byte { return data[:2*sectorBytes] }, 1, true},
-		"record before another":    {flip(2*sectorBytes + 40), 2, true},
-		"last record, as if torn":  {flip(3*sectorBytes + 40), 3, false},
-		"sector that has no batch": {flip(9 * sectorBytes), 4, false},
+		"truncated":                {func(data []byte) []byte { return data[:2*wal.SectorBytes] }, 1, true},
+		"record before another":    {flip(2*wal.SectorBytes + 40), 2, true},
+		"last record, as if torn":  {flip(3*wal.SectorBytes + 40), 3, false},
+		"sector that has no batch": {flip(9 * wal.SectorBytes), 4, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			j := newJournaled(t, &Journal{}, 0)
@@ -288,7 +286,7 @@ func TestDamagedJournal(t *testing.T) {
 func TestFailedJournalIsReportedOnce(t *testing.T) {
 	var output strings.Builder
 	j := newJournaled(t, &Journal{Logger: slog.New(slog.NewTextHandler(&output, nil))}, 0)
-	j.files.failIn, j.files.err = 2, syscall.EIO
+	j.files.FailIn, j.files.Err = 2, syscall.EIO
 	require.NoError(t, j.add(3))
 	require.Equal(t, 1, strings.Count(output.String(), "the journal is unavailable"))
 	require.Contains(t, output.String(), syscall.EIO.Error())
@@ -303,34 +301,22 @@ func TestJournalThatCannotBeLinked(t *testing.T) {
 	second := newJournaled(t, journal, 0)
 	require.NoError(t, second.add(2))
 	require.Len(t, journalsIn(t, second.directory), 1)
-	require.Len(t, journal.files, 2)
+	require.Equal(t, 2, (*wal.Journal)(journal).OpenFiles())
 	require.True(t, second.survives())
 }
 
 // churn returns a function that overwrites as much of a journal as another log may.
-func churn(t *testing.T, options Options) (write func(), closeLink func() error) {
-	segments := options.segments
-	segments.files = osFileSystem{}
-	link, err := options.Journal.link(fastDirectory(t), segments.orDefaults())
+func churn(t *testing.T, options Options) (write func(), closeLog func() error) {
+	directory := fastDirectory(t)
+	require.NoError(t, CreateLog(directory, LogWAL))
+	disk, err := openDisk(directory, journalOptions(options.Journal, nil))
 	require.NoError(t, err)
-	return func() {
-		link.append(journalRecord{salt: 1, batch: make([]byte, 1000)}, &atomic.Uint64{})
-		link.unpin()
-	}, link.close
-}
-
-func TestJournalBytes(t *testing.T) {
-	require.Equal(t, "0300000000000000e3356c57", hex.EncodeToString(encodeJournalRef(3)))
-	require.Equal(t, "766965776a6e6c000500000003000000000000000000000100000000a13b7491"+zeros(sectorBytes-32), hex.EncodeToString(encodeJournalHeader(3, journalBytes)))
-	record := journalRecord{salt: 0x0102030405060708, at: 1024, batch: []byte("abc")}
-	require.Equal(t, "0807060504030201000400000000000003000000d3deccba616263"+zeros(sectorBytes-27), hex.EncodeToString(appendJournalRecord(nil, record)))
-}
-
-func FuzzJournal(f *testing.F) {
-	f.Add(appendJournalRecord(encodeJournalHeader(1, 2*sectorBytes), journalRecord{salt: 7, at: sectorBytes, batch: []byte("batch")}))
-	f.Fuzz(func(t *testing.T, data []byte) {
-		for _, record := range decodeJournalRecords(data, 7) {
-			require.Contains(t, string(data), string(appendJournalRecord(nil, record)[:recordHeaderBytes+len(record.batch)]))
-		}
-	})
+	loaded(t, disk)
+	write = func() {
+		end := disk.log.extent()
+		require.NoError(t, disk.Write(vr.Batch{Entries: chain(end.lastHash, end.last+1, end.last+1, 1, 900), Sync: true}))
+		recordEndNow(t, disk)
+	}
+	write() // creates the segment
+	return write, disk.Close
 }

@@ -45,10 +45,7 @@ func (d *Disk) readState(options Options) error {
 		if d.version == journaledLogVersion {
 			d.version = segmentLogVersion // the log itself switches between the two
 		}
-		if options.Durability == DurabilitySync {
-			options.segments.journal = options.Journal
-		}
-		d.log = d.newLog(layout.log, options.segments)
+		d.log = d.newLog(layout.log, options)
 		if err := d.log.read(state); err != nil {
 			return err
 		}

@@ -72,7 +72,7 @@ type entryLog interface {
 }
 
 // newLog returns an entryLog on which read and load have yet to be called.
-func (d *Disk) newLog(log Log, options segmentOptions) entryLog {
+func (d *Disk) newLog(log Log, options Options) entryLog {
 	if log == LogBolt {
 		return &boltLog{db: d.database}
 	}

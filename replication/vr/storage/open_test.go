@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/viewline/viewline/replication/internal/boltfile"
+	"github.com/viewline/viewline/replication/internal/codec"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -104,7 +105,7 @@ func testOtherCheckpointFormatIsRefused(t *testing.T, log Log) {
 	data, err := os.ReadFile(path)
 	require.NoError(t, err)
 	data[8] = 4
-	copy(data, appendSum(data[:checkpointHeaderBytes-4:checkpointHeaderBytes-4]))
+	copy(data, codec.AppendSum(data[:checkpointHeaderBytes-4:checkpointHeaderBytes-4]))
 	require.NoError(t, os.WriteFile(path, data, 0o600))
 	_, err = Open(directory, Options{})
 	var format *FormatError

@@ -10,6 +10,7 @@ import (
 
 	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/replication"
+	"github.com/viewline/viewline/replication/internal/codec"
 	"github.com/viewline/viewline/replication/vr"
 )
 
@@ -47,7 +48,7 @@ func (d *Disk) Claim(owner vr.Owner) error {
 func encodeOwner(o vr.Owner) []byte {
 	text := fmt.Sprintf("viewline owner\nformat %d\ncluster %s\ngroup %d\nreplica %d\nincarnation %d\nwitness %t\n",
 		ownerFormat, hex.EncodeToString(o.Cluster[:]), o.Group, o.Replica, o.Incarnation, o.Witness)
-	return fmt.Appendf(nil, "%schecksum %08x\n", text, crc32.Checksum([]byte(text), castagnoli))
+	return fmt.Appendf(nil, "%schecksum %08x\n", text, crc32.Checksum([]byte(text), codec.Castagnoli))
 }
 
 // readOwner returns the owner of a directory, or the zero value if it has none.
@@ -78,7 +79,7 @@ func decodeOwner(data []byte) (vr.Owner, error) {
 	_, err := fmt.Sscanf(string(data), "viewline owner\nformat %d\ncluster %s\ngroup %d\nreplica %d\nincarnation %d\nwitness %t\nchecksum %x\n",
 		&format, &cluster, &group, &replica, &incarnation, &witness, &sum)
 	if err != nil {
-		return vr.Owner{}, errMagic
+		return vr.Owner{}, codec.ErrMagic
 	}
 	id, err := hex.DecodeString(cluster)
 	owner := vr.Owner{Group: replication.GroupID(group), Replica: replication.ReplicaID(replica), Incarnation: incarnation, Witness: witness}
@@ -87,7 +88,7 @@ func decodeOwner(data []byte) (vr.Owner, error) {
 	}
 	copy(owner.Cluster[:], id)
 	if string(encodeOwner(owner)) != string(data) {
-		return vr.Owner{}, errChecksum
+		return vr.Owner{}, codec.ErrChecksum
 	}
 	return owner, nil
 }

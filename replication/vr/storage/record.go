@@ -4,8 +4,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
+	"slices"
 
+	"github.com/viewline/viewline/replication/internal/codec"
+	"github.com/viewline/viewline/replication/internal/wal"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
@@ -26,24 +28,14 @@ const (
 
 const (
 	markerBytes      = 12
-	entryHeaderBytes = 32
+	entryHeaderBytes = wal.EntryHeaderBytes
+	journalRefBytes  = 12
 	hardStateBytes   = 28
 	extentBytes      = 36
 	formatBytes      = 16
 	formatMagic      = "viewline"
 	// reconfigurationBit is set in the stored view of a RECONFIGURATION.
 	reconfigurationBit = 1 << 63
-)
-
-// castagnoli is the table for CRC-32C; it is never changed.
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// Errors of the decoders.
-var (
-	errShort    = errors.New("too short")
-	errLength   = errors.New("wrong length")
-	errChecksum = errors.New("checksum does not match")
-	errMagic    = errors.New("not a viewline file")
 )
 
 // extent is the bounds of a log. It is stored separately from the entries, so that a log that has lost its head or tail
@@ -70,80 +62,50 @@ func (e *extent) alignWith(checkpoint core.CheckpointMeta) {
 	}
 }
 
-// extend moves the end of the log past the given entries.
-func (e *extent) extend(entries []core.Entry) {
-	if len(entries) > 0 {
-		e.last, e.lastHash = entries[len(entries)-1].Op, entries[len(entries)-1].Hash
-	}
-}
-
-// appendEntry appends the encoding of an entry: op, view and kind, hash, length, checksum over all of it, payload.
-func appendEntry(buffer []byte, entry *core.Entry) []byte {
-	start, view := len(buffer), uint64(entry.View)
+// toStored converts an entry to the form in which both kinds of log encode it.
+func toStored(entry *core.Entry) wal.Entry {
+	stored := wal.Entry{Op: uint64(entry.Op), View: uint64(entry.View), Hash: uint64(entry.Hash), Payload: entry.Payload}
 	if entry.Kind == core.EntryReconfiguration {
-		view |= reconfigurationBit
+		stored.View |= reconfigurationBit
 	}
-	buffer = binary.LittleEndian.AppendUint64(buffer, uint64(entry.Op))
-	buffer = binary.LittleEndian.AppendUint64(buffer, view)
-	buffer = binary.LittleEndian.AppendUint64(buffer, uint64(entry.Hash))
-	buffer = binary.LittleEndian.AppendUint32(buffer, uint32(len(entry.Payload)))
-	sum := crc32.Update(crc32.Checksum(buffer[start:], castagnoli), castagnoli, entry.Payload)
-	buffer = binary.LittleEndian.AppendUint32(buffer, sum)
-	return append(buffer, entry.Payload...)
+	return stored
 }
 
-// decodeEntry decodes the first entry of data. The payload shares data's memory.
-func decodeEntry(data []byte) (core.Entry, []byte, error) {
-	if len(data) < entryHeaderBytes {
-		return core.Entry{}, nil, errShort
-	}
-	length := uint64(binary.LittleEndian.Uint32(data[24:]))
-	if length > uint64(len(data)-entryHeaderBytes) {
-		return core.Entry{}, nil, errShort
-	}
-	end := entryHeaderBytes + int(length)
-	payload := data[entryHeaderBytes:end:end]
-	sum := crc32.Update(crc32.Checksum(data[:28], castagnoli), castagnoli, payload)
-	if sum != binary.LittleEndian.Uint32(data[28:]) {
-		return core.Entry{}, nil, errChecksum
-	}
+func fromStored(stored wal.Entry) core.Entry {
 	entry := core.Entry{
-		Op:      core.OpNumber(binary.LittleEndian.Uint64(data)),
-		View:    core.ViewNumber(binary.LittleEndian.Uint64(data[8:])),
-		Hash:    core.Hash(binary.LittleEndian.Uint64(data[16:])),
-		Payload: payload,
+		Op: core.OpNumber(stored.Op), View: core.ViewNumber(stored.View &^ reconfigurationBit),
+		Hash: core.Hash(stored.Hash), Payload: stored.Payload,
 	}
-	if entry.View&reconfigurationBit != 0 {
-		entry.View, entry.Kind = entry.View&^reconfigurationBit, core.EntryReconfiguration
+	if stored.View&reconfigurationBit != 0 {
+		entry.Kind = core.EntryReconfiguration
 	}
-	return entry, data[end:], nil
+	return entry
+}
+
+func appendStored(entries []core.Entry, stored []wal.Entry) []core.Entry {
+	entries = slices.Grow(entries, len(stored))
+	for _, entry := range stored {
+		entries = append(entries, fromStored(entry))
+	}
+	return entries
+}
+
+// appendEntry appends the encoding of an entry.
+func appendEntry(buffer []byte, entry *core.Entry) []byte {
+	stored := toStored(entry)
+	return wal.AppendEntry(buffer, &stored)
 }
 
 // decodeRun decodes all entries in the value of one key, which is the op-number of the first one.
 func decodeRun(key, value []byte, entries []core.Entry) ([]core.Entry, error) {
 	if len(key) != 8 {
-		return entries, fmt.Errorf("key: %w", errLength)
+		return entries, fmt.Errorf("key: %w", codec.ErrLength)
 	}
 	if len(value) == 0 {
-		return entries, errShort
+		return entries, codec.ErrShort
 	}
-	return decodeEntries(value, core.OpNumber(binary.BigEndian.Uint64(key)), entries)
-}
-
-// decodeEntries decodes all entries of data; the first one must be next.
-func decodeEntries(data []byte, next core.OpNumber, entries []core.Entry) ([]core.Entry, error) {
-	for len(data) > 0 {
-		entry, rest, err := decodeEntry(data)
-		if err != nil {
-			return entries, err
-		}
-		if entry.Op != next {
-			return entries, fmt.Errorf("got operation %d, want %d", entry.Op, next)
-		}
-		entries, data = append(entries, entry), rest
-		next++
-	}
-	return entries, nil
+	stored, err := wal.DecodeEntries(value, binary.BigEndian.Uint64(key), nil)
+	return appendStored(entries, stored), err
 }
 
 // runKey returns the key of the run that begins at op. It is big-endian, so that bbolt keeps the runs in order.
@@ -153,11 +115,11 @@ func encodeHardState(state core.HardState) []byte {
 	data := binary.LittleEndian.AppendUint64(make([]byte, 0, hardStateBytes), uint64(state.View))
 	data = binary.LittleEndian.AppendUint64(data, uint64(state.LastNormalView))
 	data = binary.LittleEndian.AppendUint64(data, uint64(state.Commit))
-	return appendSum(data)
+	return codec.AppendSum(data)
 }
 
 func decodeHardState(data []byte) (core.HardState, error) {
-	if err := verifyRecord(data, hardStateBytes); err != nil {
+	if err := codec.Verify(data, hardStateBytes); err != nil {
 		return core.HardState{}, err
 	}
 	return core.HardState{
@@ -168,13 +130,15 @@ func decodeHardState(data []byte) (core.HardState, error) {
 }
 
 // encodeMembership appends a checksum to the core's encoding.
-func encodeMembership(membership core.EncodedMembership) []byte { return appendSum([]byte(membership)) }
+func encodeMembership(membership core.EncodedMembership) []byte {
+	return codec.AppendSum([]byte(membership))
+}
 
 func decodeMembership(data []byte) (core.EncodedMembership, error) {
 	if len(data) < 4 {
-		return "", errShort
+		return "", codec.ErrShort
 	}
-	if err := verifyRecord(data, len(data)); err != nil {
+	if err := codec.Verify(data, len(data)); err != nil {
 		return "", err
 	}
 	membership := core.EncodedMembership(data[:len(data)-4])
@@ -187,11 +151,11 @@ func encodeExtent(e extent) []byte {
 	data = binary.LittleEndian.AppendUint64(data, uint64(e.baseHash))
 	data = binary.LittleEndian.AppendUint64(data, uint64(e.last))
 	data = binary.LittleEndian.AppendUint64(data, uint64(e.lastHash))
-	return appendSum(data)
+	return codec.AppendSum(data)
 }
 
 func decodeExtent(data []byte) (extent, error) {
-	if err := verifyRecord(data, extentBytes); err != nil {
+	if err := codec.Verify(data, extentBytes); err != nil {
 		return extent{}, err
 	}
 	e := extent{
@@ -208,11 +172,11 @@ func decodeExtent(data []byte) (extent, error) {
 
 func encodeMarker(m shutdownMarker) []byte {
 	data := binary.LittleEndian.AppendUint32(make([]byte, 0, markerBytes), uint32(m.durability))
-	return appendSum(binary.LittleEndian.AppendUint32(data, uint32(m.status)))
+	return codec.AppendSum(binary.LittleEndian.AppendUint32(data, uint32(m.status)))
 }
 
 func decodeMarker(data []byte) (shutdownMarker, error) {
-	if err := verifyRecord(data, markerBytes); err != nil {
+	if err := codec.Verify(data, markerBytes); err != nil {
 		return shutdownMarker{}, err
 	}
 	durability, status := binary.LittleEndian.Uint32(data), binary.LittleEndian.Uint32(data[4:])
@@ -224,32 +188,28 @@ func decodeMarker(data []byte) (shutdownMarker, error) {
 
 func encodeFormat(version uint32) []byte {
 	data := append(make([]byte, 0, formatBytes), formatMagic...)
-	return appendSum(binary.LittleEndian.AppendUint32(data, version))
+	return codec.AppendSum(binary.LittleEndian.AppendUint32(data, version))
 }
 
 // decodeFormat returns the version. This record has the same layout in every version.
 func decodeFormat(data []byte) (uint32, error) {
-	if err := verifyRecord(data, formatBytes); err != nil {
+	if err := codec.Verify(data, formatBytes); err != nil {
 		return 0, err
 	}
 	if string(data[:len(formatMagic)]) != formatMagic {
-		return 0, errMagic
+		return 0, codec.ErrMagic
 	}
 	return binary.LittleEndian.Uint32(data[len(formatMagic):]), nil
 }
 
-func appendSum(data []byte) []byte {
-	return binary.LittleEndian.AppendUint32(data, crc32.Checksum(data, castagnoli))
+// encodeJournalRef encodes the record of replica.db that names the journal.
+func encodeJournalRef(id uint64) []byte {
+	return codec.AppendSum(binary.LittleEndian.AppendUint64(nil, id))
 }
 
-// verifyRecord verifies a record's length and its trailing checksum.
-func verifyRecord(data []byte, length int) error {
-	if len(data) != length {
-		return errLength
+func decodeJournalRef(data []byte) (uint64, error) {
+	if err := codec.Verify(data, journalRefBytes); err != nil {
+		return 0, err
 	}
-	body := data[:length-4]
-	if crc32.Checksum(body, castagnoli) != binary.LittleEndian.Uint32(data[length-4:]) {
-		return errChecksum
-	}
-	return nil
+	return binary.LittleEndian.Uint64(data), nil
 }

@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -15,6 +16,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/replication/internal/codec"
+	"github.com/viewline/viewline/replication/internal/wal"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -24,12 +27,12 @@ func halfRecordedLog(t *testing.T) (directory, path string, entries []core.Entry
 	t.Helper()
 	directory, entries = created(t, LogWAL), chain(0, 1, 10, 1, 600)
 	options := smallSegments()
-	options.bytes = 1 << 20
+	options.Bytes = 1 << 20
 	disk, err := openDisk(directory, Options{segments: options})
 	require.NoError(t, err)
 	loaded(t, disk)
 	for i := range entries {
-		starts = append(starts, max(sectorBytes, int(disk.log.(*segmentLog).end)))
+		starts = append(starts, max(wal.SectorBytes, int(walOf(disk).Inspect().End)))
 		require.NoError(t, disk.Write(vr.Batch{Entries: entries[i : i+1], HardState: &core.HardState{Commit: core.OpNumber(i)}, Sync: true}))
 		if i == 4 {
 			recordEndNow(t, disk)
@@ -37,7 +40,7 @@ func halfRecordedLog(t *testing.T) (directory, path string, entries []core.Entry
 	}
 	image := crashImage(t, directory)
 	require.NoError(t, disk.Close())
-	return image, segmentPath(image, 1), entries, starts
+	return image, wal.SegmentPath(image, 1), entries, starts
 }
 
 // damageOf returns the damage that Load finds, whether or not it is repairable.
@@ -69,7 +72,7 @@ func changeFile(t *testing.T, path string, change func(data []byte) []byte) {
 func TestTornOrDamaged(t *testing.T) {
 	directory, _, entries, starts := halfRecordedLog(t)
 	s := sweep{t: t, directory: fastDirectory(t), files: readFiles(t, directory)}
-	path := segmentPath(s.directory, 1)
+	path := wal.SegmentPath(s.directory, 1)
 	for i := range 10 {
 		for _, at := range []int{0, 9, 17, 24, 29, 33, 40, 700} { // in the header, in the entry, in its last sector
 			s.restore()
@@ -108,12 +111,12 @@ func TestABatchTornAtEveryByte(t *testing.T) {
 	}
 	s := sweep{t: t, directory: fastDirectory(t), files: files}
 	for at := start; at <= end; at++ {
-		if at >= start+batchHeaderBytes+entryHeaderBytes && at < end-1 && at%stride != 0 {
+		if at >= start+wal.BatchHeaderBytes+entryHeaderBytes && at < end-1 && at%stride != 0 {
 			continue
 		}
 		for _, behind := range []int{len(whole) - at, 0, 1} {
 			s.restore()
-			require.NoError(t, os.WriteFile(segmentPath(s.directory, 1), append([]byte(whole[:at]), make([]byte, behind)...), 0o600))
+			require.NoError(t, os.WriteFile(wal.SegmentPath(s.directory, 1), append([]byte(whole[:at]), make([]byte, behind)...), 0o600))
 			disk, err := openDisk(s.directory, Options{segments: smallSegments()})
 			require.NoError(t, err)
 			want := 9
@@ -129,35 +132,13 @@ func TestABatchTornAtEveryByte(t *testing.T) {
 	}
 }
 
-// A header with valid checksums and false lengths is damage or an invalid batch, and causes no large allocation.
-func TestForgedLengths(t *testing.T) {
-	entry := chain(0, 1, 1, 1, 100)
-	sound := appendBatch(nil, batchHeader{salt: 7, first: 1}, entry)
-	forged := func(at int, value uint32) []byte {
-		data := bytes.Clone(sound)
-		binary.LittleEndian.PutUint32(data[at:], value)
-		body := data[batchHeaderBytes:min(batchHeaderBytes+int(binary.LittleEndian.Uint32(data[28:])), len(data))]
-		binary.LittleEndian.PutUint32(data[32:], crc32.Update(crc32.Checksum(data[:32], castagnoli), castagnoli, body))
-		return data
-	}
-	for _, value := range []uint32{0, 2, 131, 134, 476, 477, 1 << 20, math.MaxInt32, math.MaxUint32} {
-		for _, at := range []int{24, 28} { // count, bytes
-			_, _, _, err := decodeBatch(forged(at, value), 7)
-			require.Error(t, err, "%d at byte %d", value, at)
-		}
-	}
-	_, got, _, err := decodeBatch(forged(24, 1), 7)
-	require.NoError(t, err)
-	require.Equal(t, entry, got)
-	_, _, _, err = decodeBatch(sound, 8)
-	require.ErrorIs(t, err, errWrongSalt)
-
+// A list with a valid checksum and a false length is damage.
+func TestForgedSegmentEnd(t *testing.T) {
 	directory, _, _, _ := halfRecordedLog(t)
-	list := segmentList{next: 2, open: true, segments: []segment{{id: 1, last: 5}}}
 	for _, end := range []uint64{0, 511, 1 << 40, 1 << 62, 1 << 63, math.MaxUint64 &^ 511} {
-		for _, open := range []bool{true, false} {
-			list.segments[0].end, list.open = end, open
-			rewrite(t, directory, bucketState, keySegments, encodeSegmentList(&list))
+		for _, open := range []uint32{1, 0} {
+			list := littleEndian(t, []uint64{0, 0, 2}, open, []uint64{1, end, 5, 0})
+			rewrite(t, directory, bucketState, keySegments, codec.AppendSum(list))
 			disk, err := openDisk(directory, Options{})
 			if err == nil {
 				var found vr.Loaded
@@ -178,7 +159,7 @@ func TestForgedLengths(t *testing.T) {
 func TestPayloadCannotImitateABatch(t *testing.T) {
 	directory, path, entries, starts := halfRecordedLog(t)
 	changeFile(t, path, func(data []byte) []byte {
-		copy(data[starts[9]+sectorBytes:], appendBatch(nil, batchHeader{first: 11}, nil))
+		copy(data[starts[9]+wal.SectorBytes:], forgedBatch(t, 0, 11, nil))
 		return data
 	})
 	got := loaded(t, notLoaded(t, directory))
@@ -198,7 +179,7 @@ func TestRecordedEndExposesDamage(t *testing.T) {
 			if i == 9 {
 				disk := opened(t, directory)
 				require.NoError(t, disk.Close(), "Load copies the last batch to segment 2")
-				path, starts = segmentPath(directory, 2), append(starts[:9], sectorBytes)
+				path, starts = wal.SegmentPath(directory, 2), append(starts[:9], wal.SectorBytes)
 			}
 			changeFile(t, path, func(data []byte) []byte { return spoil(data, starts[i]) })
 			damage := damageOf(t, directory)
@@ -250,7 +231,7 @@ func TestMissingAndForeignSegments(t *testing.T) {
 	entries := chain(0, 1, 90, 1, 600)
 	writeInParts(t, disk, entries)
 	require.NoError(t, disk.Close())
-	names, err := segmentNames(directory)
+	names, err := wal.SegmentNames(directory)
 	require.NoError(t, err)
 	require.Greater(t, len(names), 5)
 	refused := func(directory, name string) {
@@ -282,13 +263,12 @@ func TestSubstitutedLastSegmentIsDamage(t *testing.T) {
 	other := chain(0, 1, 10, 2, 600)
 	for _, count := range []int{5, 10} {
 		changed := crashImage(t, directory)
-		changeFile(t, segmentPath(changed, 1), func(data []byte) []byte {
-			header, err := decodeSegmentHeader(data)
-			require.NoError(t, err)
-			data = data[:sectorBytes]
+		changeFile(t, wal.SegmentPath(changed, 1), func(data []byte) []byte {
+			salt := binary.LittleEndian.Uint64(data[20:])
+			data = data[:wal.SectorBytes]
 			for i := range other[:count] {
 				require.Len(t, data, starts[i], "of the same sizes")
-				data = appendBatch(data, batchHeader{salt: header.salt, first: other[i].Op}, other[i:i+1])
+				data = append(data, forgedBatch(t, salt, other[i].Op, other[i:i+1])...)
 			}
 			return data
 		})
@@ -307,17 +287,14 @@ func TestLogEndIsRecordedInTime(t *testing.T) {
 		loaded(t, disk)
 		entries := chain(0, 1, 1000, 1, 10)
 		known := func() core.OpNumber {
-			disk.log.(*segmentLog).mu.Lock()
-			defer disk.log.(*segmentLog).mu.Unlock()
-			e := disk.log.(*segmentLog).list.extent()
-			return e.last
+			return core.OpNumber(walOf(disk).Inspect().Recorded)
 		}
 		require.NoError(t, disk.Write(vr.Batch{Entries: entries[:1], Sync: true}))
 		before := disk.Syncs()
 		require.NoError(t, disk.Write(vr.Batch{Entries: entries[1:2], Sync: true}))
 		require.Equal(t, before+1, disk.Syncs(), "one fsync a batch")
 		require.Equal(t, core.OpNumber(1), known())
-		time.Sleep(recordEndInterval + time.Millisecond)
+		time.Sleep(wal.RecordEndInterval + time.Millisecond)
 		synctest.Wait()
 		require.Equal(t, core.OpNumber(2), known())
 		require.Equal(t, before+3, disk.Syncs())
@@ -325,7 +302,7 @@ func TestLogEndIsRecordedInTime(t *testing.T) {
 		synctest.Wait()
 		require.Equal(t, before+3, disk.Syncs(), "nothing new, nothing is written")
 		require.NoError(t, disk.Write(vr.Batch{Entries: entries[2:3], Sync: true}))
-		time.Sleep(recordEndDelay + time.Millisecond)
+		time.Sleep(wal.RecordEndDelay + time.Millisecond)
 		synctest.Wait()
 		require.Equal(t, core.OpNumber(3), known(), "an isolated batch is recorded soon")
 		lag, before := core.OpNumber(0), disk.Syncs()
@@ -336,7 +313,7 @@ func TestLogEndIsRecordedInTime(t *testing.T) {
 			lag = max(lag, entries[i].Op-known())
 		}
 		require.Less(t, disk.Syncs()-before, uint64(len(entries))*9/8, "a gap between batches costs no fsync")
-		require.LessOrEqual(t, lag, core.OpNumber(recordEndInterval/gap+1))
+		require.LessOrEqual(t, lag, core.OpNumber(wal.RecordEndInterval/gap+1))
 		require.NoError(t, disk.Close())
 	})
 	again, err := openDisk(directory, Options{})
@@ -358,12 +335,12 @@ func TestOldSegmentsAreRemoved(t *testing.T) {
 			batch.TruncateBelow = entries[i-200].Op
 		}
 		require.NoError(t, disk.Write(batch))
-		names, err := segmentNames(directory)
+		names, err := wal.SegmentNames(directory)
 		require.NoError(t, err)
 		most = max(most, len(names))
 	}
 	require.Less(t, most, 50, "of 120 and more that were made")
-	require.Greater(t, disk.log.(*segmentLog).list.next, uint64(100))
+	require.Greater(t, walOf(disk).Inspect().NextSegment, uint64(100))
 	require.LessOrEqual(t, openFiles(t), before+1)
 	got := loadAfterCrash(t, directory, DurabilitySync)
 	require.Less(t, len(got.Entries), 700)
@@ -414,13 +391,12 @@ func TestABatchOfManyFrames(t *testing.T) {
 	directory := created(t, LogWAL)
 	disk := opened(t, directory)
 	require.NoError(t, disk.Write(vr.Batch{Entries: chain(0, 1, 1, 1, 10), Sync: true}))
-	payload := strings.Repeat("x", frameBytesMax/3)
+	payload := strings.Repeat("x", wal.FrameBytesMax/3)
 	hash, large := disk.log.extent().lastHash, []core.Entry(nil)
 	for op := core.OpNumber(2); op < 7; op++ {
 		entry := core.Chained(hash, op, 1, []byte(payload))
 		large, hash = append(large, entry), entry.Hash
 	}
-	require.Len(t, splitFrames(large), 3)
 	before := disk.Syncs()
 	require.NoError(t, disk.Write(vr.Batch{Entries: large, Sync: true}))
 	require.Equal(t, before+4, disk.Syncs())
@@ -440,7 +416,7 @@ func TestRestartsLeaveNoFilesBehind(t *testing.T) {
 	for range 10 {
 		require.NoError(t, opened(t, directory).Close())
 	}
-	names, err := segmentNames(directory)
+	names, err := wal.SegmentNames(directory)
 	require.NoError(t, err)
 	require.Len(t, names, 1)
 	for i := 1; i < len(entries); i++ {
@@ -450,7 +426,7 @@ func TestRestartsLeaveNoFilesBehind(t *testing.T) {
 		require.NoError(t, disk.Close())
 	}
 	require.Equal(t, entries, loadAfterCrash(t, directory, DurabilitySync).Entries)
-	names, err = segmentNames(directory)
+	names, err = wal.SegmentNames(directory)
 	require.NoError(t, err)
 	total := 0
 	for _, data := range readFiles(t, directory) {
@@ -458,4 +434,23 @@ func TestRestartsLeaveNoFilesBehind(t *testing.T) {
 	}
 	require.LessOrEqual(t, len(names), len(entries))
 	require.Less(t, total, 200<<10, "closed segments are truncated to their data")
+}
+
+func littleEndian(t *testing.T, values ...any) []byte {
+	var data bytes.Buffer
+	for _, value := range values {
+		require.NoError(t, binary.Write(&data, binary.LittleEndian, value))
+	}
+	return data.Bytes()
+}
+
+// forgedBatch encodes a batch as docs/internals/FORMATS.md describes it.
+func forgedBatch(t *testing.T, salt uint64, first core.OpNumber, entries []core.Entry) []byte {
+	var body []byte
+	for i := range entries {
+		body = appendEntry(body, &entries[i])
+	}
+	head := littleEndian(t, salt, first, uint64(0), uint32(len(entries)), uint32(len(body)))
+	data := littleEndian(t, head, crc32.Checksum(slices.Concat(head, body), codec.Castagnoli), body)
+	return append(data, make([]byte, -len(data)&(wal.SectorBytes-1))...)
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/replication/internal/wal"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -47,8 +48,8 @@ func created(t *testing.T, log Log) string {
 }
 
 // smallSegments returns options for small segments, whose end is recorded only on Close.
-func smallSegments() segmentOptions {
-	return segmentOptions{bytes: 8 << 10, grow: 16 << 10, delay: time.Hour}
+func smallSegments() wal.Tuning {
+	return wal.Tuning{Bytes: 8 << 10, Grow: 16 << 10, Delay: time.Hour}
 }
 
 // notLoaded opens a directory and loads nothing.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication/internal/boltfile"
+	"github.com/viewline/viewline/replication/internal/wal"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -195,10 +196,10 @@ func testSweepFlips(t *testing.T, log Log) {
 
 // written returns the used length of a file: all of a checkpoint, and a segment without its preallocated zeros.
 func written(name, data string) int {
-	if _, is := segmentID(name); !is {
+	if _, is := wal.SegmentID(name); !is {
 		return len(data)
 	}
-	return roundUp(len(strings.TrimRight(data, "\x00")), sectorBytes)
+	return (len(strings.TrimRight(data, "\x00")) + wal.SectorBytes - 1) &^ (wal.SectorBytes - 1)
 }
 
 // bitsToFlip returns the bits to flip in a byte: all bits in a page header, and one elsewhere. Without -sweep.all, it
@@ -220,7 +221,7 @@ func bitsToFlip(data string, at int, live map[uint64]bool) []byte {
 		stride = 9
 	case nothing:
 		stride = 2003
-	case len(data) >= 2*sectorBytes && !inHeader(data, at):
+	case len(data) >= 2*wal.SectorBytes && !inHeader(data, at):
 		stride = 23
 	}
 	if at%stride != 0 {
@@ -231,8 +232,8 @@ func bitsToFlip(data string, at int, live map[uint64]bool) []byte {
 
 // inHeader reports whether a byte is in a segment header or a batch header.
 func inHeader(segment string, at int) bool {
-	sector, salt := at/sectorBytes*sectorBytes, segment[20:28]
-	return at < segmentHeaderBytes || segment[sector:sector+len(salt)] == salt && at-sector < batchHeaderBytes
+	sector, salt := at/wal.SectorBytes*wal.SectorBytes, segment[20:28]
+	return at < wal.SegmentHeaderBytes || segment[sector:sector+len(salt)] == salt && at-sector < wal.BatchHeaderBytes
 }
 
 // livePages returns the pages of a database that are in use, or nil for another kind of file.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/viewline/viewline/replication/internal/wal"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -12,8 +13,8 @@ import (
 var (
 	_ vr.Storage = (*volatile)(nil)
 
-	errNotLoaded   = errors.New("storage: a write before Load")
-	errNotRepaired = errors.New("storage: the damaged log must be replaced first")
+	errNotLoaded   = wal.ErrNotLoaded
+	errNotRepaired = wal.ErrNotRepaired
 )
 
 // volatile implements DurabilityMemory. It keeps the log and the checkpoint in memory, and only the promises on disk.

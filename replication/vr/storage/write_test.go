@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/replication/internal/wal"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -70,7 +71,7 @@ func testLargeEntry(t *testing.T, log Log) {
 	after := chain(large[0].Hash, 5, 6, 1, 10)
 	require.NoError(t, disk.Write(vr.Batch{Entries: append(append(small, large...), after...), Sync: true}))
 	kept := map[Log]func() int{
-		LogBolt: func() int { return cap(disk.log.(*boltLog).buffer) }, LogWAL: func() int { return cap(disk.log.(*segmentLog).buffer) },
+		LogBolt: func() int { return cap(disk.log.(*boltLog).buffer) }, LogWAL: func() int { return walOf(disk).Inspect().BufferBytes },
 	}
 	require.LessOrEqual(t, kept[log](), bufferBytesMax, "a large batch's buffer is released")
 	all, err := readAll(crashImage(t, directory))
@@ -83,9 +84,7 @@ func testLargeEntry(t *testing.T, log Log) {
 func recordEndNow(t *testing.T, disk *Disk) {
 	t.Helper()
 	if log, is := disk.log.(*segmentLog); is {
-		log.mu.Lock()
-		defer log.mu.Unlock()
-		require.NoError(t, log.recordEnd())
+		require.NoError(t, log.log.RecordEnd())
 	}
 }
 
@@ -93,18 +92,19 @@ func recordEndNow(t *testing.T, disk *Disk) {
 func breakFiles(t *testing.T, disk *Disk) {
 	t.Helper()
 	require.NoError(t, disk.database.Close())
-	if log, is := disk.log.(*segmentLog); is && log.tail != nil {
-		require.NoError(t, log.tail.Close())
-		log.tail = closedFile{}
+	if log, is := disk.log.(*segmentLog); is && log.log.Inspect().Tail != nil {
+		require.NoError(t, log.log.SwapTail(closedFile{}).Close())
 	}
 }
 
 // closedFile fails every write.
-type closedFile struct{ file }
+type closedFile struct{ wal.File }
 
 func (closedFile) WriteAt([]byte, int64) (int, error) { return 0, os.ErrClosed }
 func (closedFile) Sync() error                        { return os.ErrClosed }
 func (closedFile) Close() error                       { return nil }
+
+func walOf(disk *Disk) *wal.Log { return disk.log.(*segmentLog).log }
 
 func TestWriteErrorIsPermanent(t *testing.T) { forEachLog(t, testWriteErrorIsPermanent) }
 

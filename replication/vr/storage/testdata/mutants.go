@@ -9,9 +9,3 @@ func (d *Disk) SetOmitted(rules omit.Set) { d.omitted = rules }
 
 func (d *Disk) omits(rule omit.Rule) bool      { return d.omitted.Has(rule) }
 func (f *chunkFile) omits(rule omit.Rule) bool { return f.disk.omits(rule) }
-
-// SetOmitted disables rules.
-func (f *journalFile) SetOmitted(rules omit.Set) { f.omitted = rules }
-
-func (f *journalFile) omits(rule omit.Rule) bool { return f.omitted.Has(rule) }
-func (l *segmentLog) omits(rule omit.Rule) bool  { return l.disk.omits(rule) }

@@ -1,29 +1,30 @@
-package storage
+package wal
 
 import (
 	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 
-	"github.com/viewline/viewline/replication/vr/core"
+	"github.com/viewline/viewline/replication/internal/codec"
 )
 
-// A segment is one file of a LogWAL log. It has a header followed by batches. Each batch starts on a sector boundary,
+// A segment is one file of a log. It has a header followed by batches. Each batch starts on a sector boundary,
 // so that a torn write cannot damage acknowledged data.
 const (
-	segmentPrefix      = "segment-"
-	segmentMagic       = "viewlog\x00"
-	segmentHeaderBytes = 40
-	batchHeaderBytes   = 36
-	sectorBytes        = 512
-	// frameBytesMax is the size above which a batch is divided into frames; an entry is never divided.
-	frameBytesMax = 64 << 20
+	segmentPrefix  = "segment-"
+	segmentMagic   = "viewlog\x00"
+	segmentVersion = 4
+	// The sizes of the headers, and the unit to which they and the batches are padded.
+	SegmentHeaderBytes = 40
+	BatchHeaderBytes   = 36
+	SectorBytes        = 512
+	// FrameBytesMax is the size above which a batch is divided into frames; an entry is never divided.
+	FrameBytesMax = 64 << 20
 )
 
 var (
@@ -35,135 +36,138 @@ var (
 type segmentHeader struct {
 	id    uint64 // also in the file's name
 	salt  uint64 // repeated in every batch; random, so that no payload can imitate a batch
-	first core.OpNumber
+	first uint64
 }
 
 // batchHeader precedes the entries of a batch.
 type batchHeader struct {
 	salt   uint64
-	first  core.OpNumber // the first entry's op-number, or the next op-number if there are no entries
-	commit core.OpNumber // the commit-number at the time of writing
+	first  uint64 // the first entry's op-number, or the next op-number if there are no entries
+	commit uint64 // the commit-number at the time of writing
 	count  uint32
 	bytes  uint32 // of the entries
 }
 
-func segmentName(id uint64) string { return fmt.Sprintf("%s%020d", segmentPrefix, id) }
+// SegmentName returns the file name of a segment.
+func SegmentName(id uint64) string { return fmt.Sprintf("%s%020d", segmentPrefix, id) }
 
-func segmentID(name string) (uint64, bool) {
+// SegmentID is the inverse of SegmentName.
+func SegmentID(name string) (uint64, bool) {
 	digits, found := strings.CutPrefix(name, segmentPrefix)
 	id, err := strconv.ParseUint(digits, 10, 64)
-	return id, found && err == nil && segmentName(id) == name
+	return id, found && err == nil && SegmentName(id) == name
 }
 
-// segmentNames lists the segments of a directory, oldest first.
-func segmentNames(directory string) ([]string, error) {
+// SegmentNames lists the segments of a directory, oldest first.
+func SegmentNames(directory string) ([]string, error) {
 	entries, err := os.ReadDir(directory)
 	if err != nil {
 		return nil, err
 	}
 	var names []string
 	for _, entry := range entries {
-		if _, ok := segmentID(entry.Name()); ok {
+		if _, ok := SegmentID(entry.Name()); ok {
 			names = append(names, entry.Name())
 		}
 	}
 	return names, nil
 }
 
-func segmentPath(directory string, id uint64) string {
-	return filepath.Join(directory, segmentName(id))
+// SegmentPath returns the path of a segment.
+func SegmentPath(directory string, id uint64) string {
+	return filepath.Join(directory, SegmentName(id))
 }
 
 // encodeSegmentHeader fills a sector: magic, version, id, salt, first op, checksum.
 func encodeSegmentHeader(h segmentHeader) []byte {
-	data := append(make([]byte, 0, sectorBytes), segmentMagic...)
-	data = binary.LittleEndian.AppendUint32(data, segmentLogVersion)
+	data := append(make([]byte, 0, SectorBytes), segmentMagic...)
+	data = binary.LittleEndian.AppendUint32(data, segmentVersion)
 	data = binary.LittleEndian.AppendUint64(data, h.id)
 	data = binary.LittleEndian.AppendUint64(data, h.salt)
-	data = binary.LittleEndian.AppendUint64(data, uint64(h.first))
-	return appendSum(data)[:sectorBytes]
+	data = binary.LittleEndian.AppendUint64(data, h.first)
+	return codec.AppendSum(data)[:SectorBytes]
 }
 
 func decodeSegmentHeader(data []byte) (h segmentHeader, err error) {
-	if len(data) < sectorBytes {
-		return h, errShort
+	if len(data) < SectorBytes {
+		return h, codec.ErrShort
 	}
-	if err := verifyRecord(data[:segmentHeaderBytes], segmentHeaderBytes); err != nil {
+	if err := codec.Verify(data[:SegmentHeaderBytes], SegmentHeaderBytes); err != nil {
 		return h, err
 	}
-	if !allZero(data[segmentHeaderBytes:sectorBytes]) {
+	if !allZero(data[SegmentHeaderBytes:SectorBytes]) {
 		return h, errPadding
 	}
 	if string(data[:len(segmentMagic)]) != segmentMagic {
-		return h, errMagic
+		return h, codec.ErrMagic
 	}
-	if version := binary.LittleEndian.Uint32(data[8:]); version != segmentLogVersion {
+	if version := binary.LittleEndian.Uint32(data[8:]); version != segmentVersion {
 		return h, fmt.Errorf("unexpected format %d", version)
 	}
 	h.id, h.salt = binary.LittleEndian.Uint64(data[12:]), binary.LittleEndian.Uint64(data[20:])
-	h.first = core.OpNumber(binary.LittleEndian.Uint64(data[28:]))
+	h.first = binary.LittleEndian.Uint64(data[28:])
 	return h, nil
 }
 
 // appendBatch appends a batch, padded to whole sectors: its header, a checksum over header and entries, the entries,
 // zeros.
-func appendBatch(buffer []byte, h batchHeader, entries []core.Entry) []byte {
+func appendBatch(buffer []byte, h batchHeader, entries []Entry) []byte {
 	start := len(buffer)
-	buffer = append(buffer, make([]byte, batchHeaderBytes)...)
+	buffer = append(buffer, make([]byte, BatchHeaderBytes)...)
 	for i := range entries {
-		buffer = appendEntry(buffer, &entries[i])
+		buffer = AppendEntry(buffer, &entries[i])
 	}
-	head := buffer[start : start+batchHeaderBytes]
-	body := buffer[start+batchHeaderBytes:]
+	head := buffer[start : start+BatchHeaderBytes]
+	body := buffer[start+BatchHeaderBytes:]
 	binary.LittleEndian.PutUint64(head, h.salt)
-	binary.LittleEndian.PutUint64(head[8:], uint64(h.first))
-	binary.LittleEndian.PutUint64(head[16:], uint64(h.commit))
+	binary.LittleEndian.PutUint64(head[8:], h.first)
+	binary.LittleEndian.PutUint64(head[16:], h.commit)
 	binary.LittleEndian.PutUint32(head[24:], uint32(len(entries)))
 	binary.LittleEndian.PutUint32(head[28:], uint32(len(body)))
-	sum := crc32.Update(crc32.Checksum(head[:32], castagnoli), castagnoli, body)
+	sum := codec.Sum(head[:32], body)
 	binary.LittleEndian.PutUint32(head[32:], sum)
-	return append(buffer, make([]byte, roundUp(len(buffer)-start, sectorBytes)-(len(buffer)-start))...)
+	return append(buffer, make([]byte, roundUp(len(buffer)-start, SectorBytes)-(len(buffer)-start))...)
 }
 
 // decodeBatch decodes the first batch of data and returns its size. The entries share data's memory.
-func decodeBatch(data []byte, salt uint64) (h batchHeader, entries []core.Entry, size int, err error) {
-	if len(data) < batchHeaderBytes {
-		return h, nil, 0, errShort
+func decodeBatch(data []byte, salt uint64) (h batchHeader, entries []Entry, size int, err error) {
+	if len(data) < BatchHeaderBytes {
+		return h, nil, 0, codec.ErrShort
 	}
 	h = batchHeader{
-		salt: binary.LittleEndian.Uint64(data), first: core.OpNumber(binary.LittleEndian.Uint64(data[8:])),
-		commit: core.OpNumber(binary.LittleEndian.Uint64(data[16:])),
+		salt: binary.LittleEndian.Uint64(data), first: binary.LittleEndian.Uint64(data[8:]),
+		commit: binary.LittleEndian.Uint64(data[16:]),
 		count:  binary.LittleEndian.Uint32(data[24:]), bytes: binary.LittleEndian.Uint32(data[28:]),
 	}
 	if h.salt != salt {
 		return h, nil, 0, errWrongSalt
 	}
-	end := batchHeaderBytes + int(h.bytes)
-	size = roundUp(end, sectorBytes)
+	end := BatchHeaderBytes + int(h.bytes)
+	size = roundUp(end, SectorBytes)
 	if size > len(data) {
-		return h, nil, 0, errShort
+		return h, nil, 0, codec.ErrShort
 	}
-	body := data[batchHeaderBytes:end]
-	if crc32.Update(crc32.Checksum(data[:32], castagnoli), castagnoli, body) != binary.LittleEndian.Uint32(data[32:]) {
-		return h, nil, 0, errChecksum
+	body := data[BatchHeaderBytes:end]
+	if codec.Sum(data[:32], body) != binary.LittleEndian.Uint32(data[32:]) {
+		return h, nil, 0, codec.ErrChecksum
 	}
 	if !allZero(data[end:size]) {
 		return h, nil, 0, errPadding
 	}
-	entries = make([]core.Entry, 0, min(h.count, h.bytes/entryHeaderBytes))
-	if entries, err = decodeEntries(body, h.first, entries); err == nil && len(entries) != int(h.count) {
+	entries = make([]Entry, 0, min(h.count, h.bytes/EntryHeaderBytes))
+	if entries, err = DecodeEntries(body, h.first, entries); err == nil && len(entries) != int(h.count) {
 		err = fmt.Errorf("got %d entries, want %d", len(entries), h.count)
 	}
 	return h, entries, size, err
 }
 
 // splitFrames splits the entries of a batch into frames. Only a batch larger than any message needs more than one.
-func splitFrames(entries []core.Entry) [][]core.Entry {
-	var divided [][]core.Entry
+func splitFrames(entries []Entry) [][]Entry {
+	var divided [][]Entry
 	first, size := 0, 0
 	for i := range entries {
-		more := entryHeaderBytes + len(entries[i].Payload)
-		if i > first && size+more > frameBytesMax {
+		more := EntryHeaderBytes + len(entries[i].Payload)
+		if i > first && size+more > FrameBytesMax {
 			divided, first, size = append(divided, entries[first:i]), i, 0
 		}
 		size += more
@@ -181,12 +185,12 @@ const (
 	segmentBytes     = 32
 )
 
-// segmentList is the record in replica.db that lists the segments and the valid length of each. Unlisted files, and
+// segmentList is the record in the database that lists the segments and the valid length of each. Unlisted files, and
 // bytes past the end of a closed segment, are not part of the log.
 type segmentList struct {
 	// base is the operation before the first stored one, with its hash.
-	base     core.OpNumber
-	baseHash core.Hash
+	base     uint64
+	baseHash uint64
 	// next is the id of the next new segment; ids are never reused.
 	next uint64
 	// open means that the last segment is being appended to. It is durable up to its listed end, and may have more
@@ -200,21 +204,21 @@ type segmentList struct {
 type segment struct {
 	id       uint64
 	end      uint64 // the valid length of the file, which is a batch boundary
-	last     core.OpNumber
-	lastHash core.Hash
+	last     uint64
+	lastHash uint64
 }
 
 // extent returns the extent according to the list.
-func (l *segmentList) extent() extent {
-	e := extent{base: l.base, baseHash: l.baseHash, last: l.base, lastHash: l.baseHash}
+func (l *segmentList) extent() Extent {
+	e := Extent{Base: l.base, BaseHash: l.baseHash, Last: l.base, LastHash: l.baseHash}
 	if n := len(l.segments); n > 0 {
-		e.last, e.lastHash = l.segments[n-1].last, l.segments[n-1].lastHash
+		e.Last, e.LastHash = l.segments[n-1].last, l.segments[n-1].lastHash
 	}
 	return e
 }
 
 // first returns the first operation of the n-th segment.
-func (l *segmentList) first(n int) core.OpNumber {
+func (l *segmentList) first(n int) uint64 {
 	if n == 0 {
 		return l.base + 1
 	}
@@ -222,7 +226,7 @@ func (l *segmentList) first(n int) core.OpNumber {
 }
 
 // truncateBelow returns the list without the segments whose entries are all below keep. The open segment stays.
-func (l *segmentList) truncateBelow(keep core.OpNumber) segmentList {
+func (l *segmentList) truncateBelow(keep uint64) segmentList {
 	kept, n := *l, 0
 	for n < len(l.segments) && l.segments[n].last < keep && (n+1 < len(l.segments) || !l.open) {
 		kept.base, kept.baseHash = l.segments[n].last, l.segments[n].lastHash
@@ -234,8 +238,8 @@ func (l *segmentList) truncateBelow(keep core.OpNumber) segmentList {
 
 func encodeSegmentList(l *segmentList) []byte {
 	data := make([]byte, 0, segmentListBytes+len(l.segments)*segmentBytes)
-	data = binary.LittleEndian.AppendUint64(data, uint64(l.base))
-	data = binary.LittleEndian.AppendUint64(data, uint64(l.baseHash))
+	data = binary.LittleEndian.AppendUint64(data, l.base)
+	data = binary.LittleEndian.AppendUint64(data, l.baseHash)
 	data = binary.LittleEndian.AppendUint64(data, l.next)
 	open := uint32(0)
 	if l.open {
@@ -245,29 +249,29 @@ func encodeSegmentList(l *segmentList) []byte {
 	for _, s := range l.segments {
 		data = binary.LittleEndian.AppendUint64(data, s.id)
 		data = binary.LittleEndian.AppendUint64(data, s.end)
-		data = binary.LittleEndian.AppendUint64(data, uint64(s.last))
-		data = binary.LittleEndian.AppendUint64(data, uint64(s.lastHash))
+		data = binary.LittleEndian.AppendUint64(data, s.last)
+		data = binary.LittleEndian.AppendUint64(data, s.lastHash)
 	}
-	return appendSum(data)
+	return codec.AppendSum(data)
 }
 
 func decodeSegmentList(data []byte) (l segmentList, err error) {
 	if len(data) < segmentListBytes || (len(data)-segmentListBytes)%segmentBytes != 0 {
-		return l, errLength
+		return l, codec.ErrLength
 	}
-	if err := verifyRecord(data, len(data)); err != nil {
+	if err := codec.Verify(data, len(data)); err != nil {
 		return l, err
 	}
 	open := binary.LittleEndian.Uint32(data[24:])
 	l = segmentList{
-		base: core.OpNumber(binary.LittleEndian.Uint64(data)), baseHash: core.Hash(binary.LittleEndian.Uint64(data[8:])),
+		base: binary.LittleEndian.Uint64(data), baseHash: binary.LittleEndian.Uint64(data[8:]),
 		next: binary.LittleEndian.Uint64(data[16:]), open: open == 1,
 	}
 	for data = data[28 : len(data)-4]; len(data) > 0; data = data[segmentBytes:] {
 		l.segments = append(l.segments, segment{
 			id: binary.LittleEndian.Uint64(data), end: binary.LittleEndian.Uint64(data[8:]),
-			last:     core.OpNumber(binary.LittleEndian.Uint64(data[16:])),
-			lastHash: core.Hash(binary.LittleEndian.Uint64(data[24:])),
+			last:     binary.LittleEndian.Uint64(data[16:]),
+			lastHash: binary.LittleEndian.Uint64(data[24:]),
 		})
 	}
 	if open > 1 {
@@ -288,7 +292,7 @@ func (l *segmentList) check() error {
 			return errors.New("the segments are out of order")
 		case s.last <= last:
 			return errors.New("a segment has no entries")
-		case s.end < sectorBytes || s.end%sectorBytes != 0:
+		case s.end < SectorBytes || s.end%SectorBytes != 0:
 			return errors.New("a segment ends within a sector")
 		}
 		last, id = s.last, s.id

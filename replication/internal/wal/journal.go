@@ -1,4 +1,4 @@
-package storage
+package wal
 
 import (
 	"errors"
@@ -14,13 +14,9 @@ import (
 // journalBytes is the size of a journal file.
 const journalBytes = 16 << 20
 
-// Journal lets the logs of several replicas in one process share their fsyncs. It applies to LogWAL with
-// DurabilitySync. Pass the same Journal to each Open. The zero value is ready to use, and needs no Close.
-//
-// A batch is durable once it is in the journal, whose writer syncs the pending batches of all logs together. Each log
-// copies its batches to its own segment within a second. The journal is one file of 16 MiB per file system, with a hard
-// link in each directory, so a directory can still be copied, moved or opened alone. While the journal is full, and
-// after it has failed, each log syncs its own segment instead.
+// Journal lets the logs of one process share their fsyncs. A batch is durable once it is in the journal, whose writer
+// syncs the pending batches of all logs together. The journal is one file per file system, with a hard link in each
+// directory. The zero value is ready to use.
 type Journal struct {
 	// Logger, if set, gets a warning when a log cannot use the journal until its next Load.
 	Logger *slog.Logger
@@ -32,7 +28,7 @@ type Journal struct {
 // journalFile is an open journal. Positions count the bytes that were written to the ring, across all laps.
 type journalFile struct {
 	id   uint64
-	file file
+	file File
 	ring int64 // the size of the file without its header
 
 	mu      sync.Mutex // guards the fields below; lock Journal.mu first
@@ -58,8 +54,8 @@ type journalLink struct {
 	journal *Journal
 	*journalFile
 	path string
-	// pinned means that the records from oldest on must not be overwritten, because the log's segment may lack them. Both
-	// are guarded by journalFile.mu.
+	// pinned means that the records from oldest on must not be overwritten, because the log's segment may lack them.
+	// Both are guarded by journalFile.mu.
 	pinned bool
 	oldest int64
 }
@@ -67,16 +63,17 @@ type journalLink struct {
 // warn reports why the log in a directory does without the journal.
 func (j *Journal) warn(directory string, err error) {
 	if j.Logger != nil {
-		j.Logger.Warn("the journal is unavailable, so logs need more fsyncs until the next start", "directory", directory, "error", err)
+		j.Logger.Warn("the journal is unavailable, so logs need more fsyncs until the next start",
+			"directory", directory, "error", err)
 	}
 }
 
-// link makes a durable link to a journal file in a directory. It creates a file if it can link none. After an error, the
-// directory may contain an unused link.
-func (j *Journal) link(directory string, options segmentOptions) (*journalLink, error) {
+// link makes a durable link to a journal file in a directory. It creates a file if it can link none. After an error,
+// the directory may contain an unused link.
+func (j *Journal) link(directory string, options Tuning) (*journalLink, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	n := slices.IndexFunc(j.files, func(f *journalFile) bool { return f.linkTo(directory, options.files) == nil })
+	n := slices.IndexFunc(j.files, func(f *journalFile) bool { return f.linkTo(directory, options.Files) == nil })
 	if n < 0 {
 		f, err := createJournalFile(directory, options)
 		if err != nil {
@@ -92,20 +89,20 @@ func (j *Journal) link(directory string, options segmentOptions) (*journalLink, 
 	return link, nil
 }
 
-func createJournalFile(directory string, options segmentOptions) (*journalFile, error) {
-	f := &journalFile{id: newSalt() | 1, ring: options.journalBytes - sectorBytes, links: map[*journalLink]bool{}}
+func createJournalFile(directory string, options Tuning) (*journalFile, error) {
+	f := &journalFile{id: newSalt() | 1, ring: options.JournalBytes - SectorBytes, links: map[*journalLink]bool{}}
 	var err error
-	if f.file, err = options.files.create(filepath.Join(directory, journalName(f.id))); err != nil {
+	if f.file, err = options.Files.Create(filepath.Join(directory, journalName(f.id))); err != nil {
 		return nil, err
 	}
-	if err = preallocate(f.file, 0, options.journalBytes); err == nil {
-		_, err = f.file.WriteAt(encodeJournalHeader(f.id, options.journalBytes), 0)
+	if err = preallocate(f.file, 0, options.JournalBytes); err == nil {
+		_, err = f.file.WriteAt(encodeJournalHeader(f.id, options.JournalBytes), 0)
 	}
 	if err == nil {
 		err = f.file.Sync()
 	}
 	if err == nil {
-		err = options.files.syncDirectory(directory)
+		err = options.Files.SyncDirectory(directory)
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.file.Close())
@@ -114,13 +111,13 @@ func createJournalFile(directory string, options segmentOptions) (*journalFile, 
 }
 
 // linkTo links the file from the directory of any log that uses it. The caller holds Journal.mu.
-func (f *journalFile) linkTo(directory string, files fileSystem) (err error) {
+func (f *journalFile) linkTo(directory string, files FileSystem) (err error) {
 	f.mu.Lock()
 	links := maps.Clone(f.links)
 	f.mu.Unlock()
 	for link := range links {
-		if err = files.link(f.file, link.path, filepath.Join(directory, journalName(f.id))); err == nil {
-			return files.syncDirectory(directory)
+		if err = files.Link(f.file, link.path, filepath.Join(directory, journalName(f.id))); err == nil {
+			return files.SyncDirectory(directory)
 		}
 	}
 	return err
@@ -184,7 +181,7 @@ func (f *journalFile) run() {
 		write := f.next
 		f.next = nil
 		f.mu.Unlock()
-		if _, write.err = f.file.WriteAt(write.data, sectorBytes+write.at%f.ring); write.err == nil {
+		if _, write.err = f.file.WriteAt(write.data, SectorBytes+write.at%f.ring); write.err == nil {
 			write.syncs.Add(1)
 			write.err = f.file.Sync()
 		}

@@ -1,4 +1,4 @@
-package storage
+package wal
 
 import (
 	"bytes"
@@ -7,56 +7,32 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-
-	"go.etcd.io/bbolt"
 )
 
 // A log uses a journal only if the free disk space is at least this multiple of the journal's size.
 const journalSpaceFactor = 8
 
-// journalUse is a segmentLog's state with respect to a Journal.
+// journalUse is a Log's state with respect to a Journal.
 //
-// Invariant: every acknowledged batch is durable in the open segment, or in the journal that replica.db names. That
-// record raises replica.db to a version that older releases reject, since they would not replay the journal. It is set
-// by Load and removed by Close.
+// Invariant: every acknowledged batch is durable in the open segment, or in the journal that the database names.
+// That record is set after Load and removed by Close.
 type journalUse struct {
 	link   *journalLink // nil: not linked
-	stored uint64       // the id that replica.db names, or 0
+	stored uint64       // the id that the database names, or 0
 	// pending is the end of the open segment, as far as it is only in the journal.
 	pending []byte
 }
 
-func (l *segmentLog) readJournalRef(state *bbolt.Bucket) (err error) {
-	if data := state.Get([]byte(keyJournal)); data != nil {
-		if l.journal.stored, err = decodeJournalRef(data); err != nil {
-			return damagedRecord(l.db.path, keyJournal, err)
-		}
-	}
-	return nil
-}
-
-// putJournalRef makes replica.db name the journal with this id, or none if it is 0.
-func (l *segmentLog) putJournalRef(state *bbolt.Bucket, id uint64) error {
-	switch id {
-	case l.journal.stored:
-		return nil
-	case 0:
-		return errors.Join(state.Delete([]byte(keyJournal)), state.Put([]byte(keyFormat), encodeFormat(segmentLogVersion)))
-	default:
-		return errors.Join(state.Put([]byte(keyJournal), encodeJournalRef(id)), state.Put([]byte(keyFormat), encodeFormat(journaledLogVersion)))
-	}
-}
-
 // linkJournal links the shared journal, if there is one, and returns its id or 0. A failure only costs performance.
-func (l *segmentLog) linkJournal() uint64 {
+func (l *Log) linkJournal() uint64 {
 	j := &l.journal
-	if j.link == nil && l.options.journal != nil {
-		err := asDiskFull(l.disk.space.Admit(journalSpaceFactor * uint64(l.options.journalBytes)))
+	if j.link == nil && l.options.Journal != nil {
+		err := l.owner.Admit(journalSpaceFactor * uint64(l.options.JournalBytes))
 		if err == nil {
-			j.link, err = l.options.journal.link(l.directory, l.options)
+			j.link, err = l.options.Journal.link(l.options.Directory, l.options.Tuning)
 		}
 		if err != nil {
-			l.options.journal.warn(l.directory, err)
+			l.options.Journal.warn(l.options.Directory, err)
 		}
 	}
 	if j.link == nil {
@@ -65,23 +41,23 @@ func (l *segmentLog) linkJournal() uint64 {
 	return j.link.id
 }
 
-// removeJournals removes the links that replica.db does not name. One that remains, after an error or a crash, only
+// removeJournals removes the links that the database does not name. One that remains, after an error or a crash, only
 // wastes space until the next Load.
-func (l *segmentLog) removeJournals() {
-	entries, _ := os.ReadDir(l.directory)
+func (l *Log) removeJournals() {
+	entries, _ := os.ReadDir(l.options.Directory)
 	for _, entry := range entries {
-		if name := entry.Name(); isJournalName(name) && name != journalName(l.journal.stored) {
-			_ = l.options.files.remove(filepath.Join(l.directory, name))
+		if name := entry.Name(); IsJournalName(name) && name != journalName(l.journal.stored) {
+			_ = l.options.Files.Remove(filepath.Join(l.options.Directory, name))
 		}
 	}
 }
 
 // appendDurably makes an encoded batch durable, at the end of the open segment. It uses the journal if it can.
-func (l *segmentLog) appendDurably(batch []byte) error {
+func (l *Log) appendDurably(batch []byte) error {
 	j := &l.journal
-	if j.link != nil && int64(len(j.pending)+len(batch)) <= l.options.grow {
-		length := batchHeaderBytes + binary.LittleEndian.Uint32(batch[28:])
-		if j.link.append(journalRecord{salt: l.salt, at: l.end, batch: batch[:length]}, l.db.syncs) {
+	if j.link != nil && int64(len(j.pending)+len(batch)) <= l.options.Grow {
+		length := BatchHeaderBytes + binary.LittleEndian.Uint32(batch[28:])
+		if j.link.append(journalRecord{salt: l.salt, at: l.end, batch: batch[:length]}, l.options.Syncs) {
 			j.pending, l.end = append(j.pending, batch...), l.end+int64(len(batch))
 			return nil
 		}
@@ -90,11 +66,11 @@ func (l *segmentLog) appendDurably(batch []byte) error {
 }
 
 // syncTail writes the pending batches and then this one, if any, to the open segment, and syncs it.
-func (l *segmentLog) syncTail(batch []byte) error {
+func (l *Log) syncTail(batch []byte) error {
 	j := &l.journal
 	at, data := l.end-int64(len(j.pending)), batch
 	if len(j.pending) > 0 {
-		data = append(j.pending, batch...) //nolint:gocritic // pending must keep its length until the sync has succeeded
+		data = append(j.pending, batch...) //nolint:gocritic // pending keeps its length until the sync succeeds
 	}
 	if len(data) == 0 {
 		return nil
@@ -111,11 +87,11 @@ func (l *segmentLog) syncTail(batch []byte) error {
 }
 
 // readJournal returns the records that the journal has for the open segment, from position from on.
-func (l *segmentLog) readJournal(salt uint64, from int64) (records []journalRecord, damage *DamageError, err error) {
+func (l *Log) readJournal(salt uint64, from int64) (records []journalRecord, damage *DamageError, err error) {
 	if l.journal.stored == 0 {
 		return nil, nil, nil
 	}
-	path := filepath.Join(l.directory, journalName(l.journal.stored))
+	path := filepath.Join(l.options.Directory, journalName(l.journal.stored))
 	data, err := os.ReadFile(path)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
@@ -129,7 +105,7 @@ func (l *segmentLog) readJournal(salt uint64, from int64) (records []journalReco
 		if record.at < from {
 			continue
 		}
-		if record.at%sectorBytes != 0 || record.at > segmentBytesMax {
+		if record.at%SectorBytes != 0 || record.at > segmentBytesMax {
 			return nil, damaged(path, 0, "a record for byte %d of the segment", record.at), nil
 		}
 		records = append(records, record)
@@ -140,7 +116,7 @@ func (l *segmentLog) readJournal(salt uint64, from int64) (records []journalReco
 // replay copies records into the content of a segment. It returns the result, and the end of the last record.
 func replay(data []byte, records []journalRecord) (replayed []byte, end int64) {
 	for _, record := range records {
-		last := int(record.at) + roundUp(len(record.batch), sectorBytes)
+		last := int(record.at) + roundUp(len(record.batch), SectorBytes)
 		data = append(data, zeroBytes(int64(max(last-len(data), 0)))...)
 		clear(data[record.at:last])
 		copy(data[record.at:], record.batch)
@@ -151,29 +127,29 @@ func replay(data []byte, records []journalRecord) (replayed []byte, end int64) {
 
 // persistReplayed makes the replayed part of the open segment durable. It is written even if the segment seemed to have
 // it, because that may have been only in the page cache.
-func (l *segmentLog) persistReplayed(s *segment) error {
+func (l *Log) persistReplayed(s *segment) error {
 	if len(l.scan.replayed) == 0 {
 		return nil
 	}
-	to, err := l.options.files.open(segmentPath(l.directory, s.id))
+	to, err := l.options.Files.Open(SegmentPath(l.options.Directory, s.id))
 	if err != nil {
 		return err
 	}
 	if _, err = to.WriteAt(l.scan.replayed, int64(s.end)); err == nil {
-		l.db.syncs.Add(1)
+		l.options.Syncs.Add(1)
 		err = to.Sync()
 	}
 	return errors.Join(err, to.Close())
 }
 
 // leaveJournal records that the log is complete without the journal, if it is healthy, and ends its use.
-func (l *segmentLog) leaveJournal(healthy bool) (err error) {
+func (l *Log) leaveJournal(healthy bool) (err error) {
 	link := l.journal.link
 	if link == nil {
 		return nil
 	}
 	if healthy && !l.failed && l.durable {
-		if err = l.db.update(func(tx *bbolt.Tx) error { return l.putJournalRef(tx.Bucket([]byte(bucketState)), 0) }); err == nil {
+		if err = l.owner.Record(Metadata{List: encodeSegmentList(&l.list), Commit: l.commitNumber}); err == nil {
 			l.journal.stored = 0
 			defer l.removeJournals() // after link.close, until which other logs may link from this directory
 		}

@@ -1,4 +1,4 @@
-package storage
+package wal
 
 import (
 	"errors"
@@ -6,9 +6,15 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-
-	"github.com/viewline/viewline/replication/vr/core"
 )
+
+// Loaded is the result of Load.
+type Loaded struct {
+	// Damage is the first damage of the entries, or nil.
+	Damage *DamageError
+	// Commit is the newest commit-number that the database lacks, or 0.
+	Commit uint64
+}
 
 // tailScan is the state in which load found the open segment.
 type tailScan struct {
@@ -16,7 +22,7 @@ type tailScan struct {
 	// syncing it. Earlier batches are durable, because each is synced before the next is written.
 	unconfirmed *batchAt
 	// before is the extent of the log without that batch.
-	before extent
+	before Extent
 	// torn means that invalid data follows the last batch.
 	torn bool
 	// replayed is the content of the segment from its listed end to the last batch that the journal has.
@@ -27,65 +33,69 @@ type tailScan struct {
 type batchAt struct {
 	at, end int64
 	header  batchHeader
-	entries []core.Entry
+	entries []Entry
 }
 
-// load reads all segments and verifies their headers, checksums, op-numbers and hash chain, and that each segment ends
+// Load reads all segments and verifies their headers, checksums, op-numbers and hash chain, and that each segment ends
 // where the list says. The open segment may extend beyond its listed end. Invalid data after its last complete batch is
 //   - damage, if a valid batch follows it, because a batch is written only after the previous one is durable;
 //   - damage, if it lies before the listed end;
-//   - otherwise a torn write. An acknowledged batch that was damaged before replica.db recorded it looks the same.
-func (l *segmentLog) load() ([]core.Entry, []*DamageError, core.OpNumber, error) {
+//   - otherwise a torn write. An acknowledged batch that was damaged before the database recorded it looks the same.
+//
+// It passes the entries before the first damage to visit, a segment at a time. An intact log becomes writable with a
+// Change that has AfterLoad. A damaged log stays unchanged until a Change restarts it.
+func (l *Log) Load(visit func([]Entry)) (Loaded, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.loaded {
 		// On a second Load, first record the end of everything that was written.
 		if err := l.recordEnd(); err != nil {
-			return nil, nil, 0, err
+			return Loaded{}, err
 		}
 	}
 	if err := closeFile(l.tail); err != nil {
-		return nil, nil, 0, err
+		return Loaded{}, err
 	}
 	l.tail, l.loaded, l.durable, l.scan, l.bounds = nil, false, false, tailScan{}, l.list.extent()
 	if err := l.checkNotOldCopy(); err != nil {
-		return nil, nil, 0, err
+		return Loaded{}, err
 	}
-	entries, err := l.loadSegments()
+	last, err := l.loadSegments(visit)
 	var damage *DamageError
 	switch {
 	case errors.As(err, &damage):
 		l.loaded, l.scan = true, tailScan{}
-		return entries, damagedLog(l.bounds, damage), 0, nil
+		return Loaded{Damage: damage}, nil
 	case err != nil:
-		return nil, nil, 0, err
+		return Loaded{}, err
 	}
-	l.bounds.extend(entries)
+	l.bounds.Last, l.bounds.LastHash = last.Op, last.Hash
 	l.loaded = true
 	if l.scan.unconfirmed == nil {
-		return entries, nil, 0, nil
+		return Loaded{}, nil
 	}
-	return entries, nil, l.scan.unconfirmed.header.commit, nil
+	return Loaded{Commit: l.scan.unconfirmed.header.commit}, nil
 }
 
-// loadSegments returns the entries before the first damage, and that damage.
-func (l *segmentLog) loadSegments() (entries []core.Entry, err error) {
-	hashes := hashChain{previous: l.list.baseHash, next: l.list.base + 1}
-	for n := range l.list.segments {
-		if l.list.open && n == len(l.list.segments)-1 {
-			entries, err = l.loadLast(entries, &hashes)
+// loadSegments returns the last entry, or the first damage.
+func (l *Log) loadSegments(visit func([]Entry)) (last Position, err error) {
+	hashes := hashChain{owner: l.owner, previous: l.list.baseHash, next: l.list.base + 1}
+	for n, s := range l.list.segments {
+		var entries []Entry
+		if l.isTail(s.id) {
+			entries, err = l.loadLast(&hashes)
 		} else {
-			entries, err = l.loadClosed(n, entries, &hashes)
+			entries, err = l.loadClosed(n, &hashes)
 		}
-		if err != nil {
-			return entries, err
+		if visit(entries); err != nil {
+			return Position{}, err
 		}
 	}
-	return entries, nil
+	return Position{Op: hashes.next - 1, Hash: hashes.previous}, nil
 }
 
 // readSegment reads a segment and verifies its header, which must have this id and first operation.
-func readSegment(path string, id uint64, first core.OpNumber) ([]byte, segmentHeader, error) {
+func readSegment(path string, id uint64, first uint64) ([]byte, segmentHeader, error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, segmentHeader{}, damaged(path, first, "the file is missing")
@@ -106,7 +116,7 @@ func readSegment(path string, id uint64, first core.OpNumber) ([]byte, segmentHe
 
 // scanBatches decodes the batches between the segment header and limit. It returns an error if it stops before limit.
 func scanBatches(data []byte, salt uint64, limit int64) (batches []batchAt, end int64, err error) {
-	end = sectorBytes
+	end = SectorBytes
 	for end < limit {
 		header, entries, size, err := decodeBatch(data[end:limit], salt)
 		if err != nil {
@@ -119,9 +129,9 @@ func scanBatches(data []byte, salt uint64, limit int64) (batches []batchAt, end 
 }
 
 // loadClosed reads a segment that must be exactly as the list says.
-func (l *segmentLog) loadClosed(n int, entries []core.Entry, hashes *hashChain) ([]core.Entry, error) {
-	s, before := &l.list.segments[n], len(entries)
-	hashes.file = segmentPath(l.directory, s.id)
+func (l *Log) loadClosed(n int, hashes *hashChain) (entries []Entry, err error) {
+	s := &l.list.segments[n]
+	hashes.file = SegmentPath(l.options.Directory, s.id)
 	data, header, err := readSegment(hashes.file, s.id, hashes.next)
 	if err != nil {
 		return entries, err
@@ -136,16 +146,16 @@ func (l *segmentLog) loadClosed(n int, entries []core.Entry, hashes *hashChain) 
 		return entries, damagedBatch(hashes, end, stopped)
 	}
 	if hashes.next-1 != s.last || hashes.previous != s.lastHash {
-		return entries[:before], l.mismatchedSegment(n, hashes)
+		return nil, l.mismatchedSegment(n, hashes)
 	}
 	return entries, nil
 }
 
 // loadLast reads the open segment.
-func (l *segmentLog) loadLast(entries []core.Entry, hashes *hashChain) ([]core.Entry, error) {
-	n, before := len(l.list.segments)-1, len(entries)
+func (l *Log) loadLast(hashes *hashChain) (entries []Entry, err error) {
+	n := len(l.list.segments) - 1
 	s := &l.list.segments[n]
-	hashes.file = segmentPath(l.directory, s.id)
+	hashes.file = SegmentPath(l.options.Directory, s.id)
 	data, header, err := readSegment(hashes.file, s.id, l.list.first(n))
 	if err != nil {
 		return entries, err
@@ -158,10 +168,10 @@ func (l *segmentLog) loadLast(entries []core.Entry, hashes *hashChain) ([]core.E
 	batches, end, stopped := scanBatches(data, header.salt, int64(len(data)))
 	rest := data[end:]
 	later, last := findLaterBatch(rest, header.salt)
-	l.bounds.last = max(l.bounds.last, last)
+	l.bounds.Last = max(l.bounds.Last, last)
 	known := false
 	for i := range batches {
-		l.scan.before = extent{last: hashes.next - 1, lastHash: hashes.previous}
+		l.scan.before = Extent{Last: hashes.next - 1, LastHash: hashes.previous}
 		if entries, err = hashes.addBatch(entries, &batches[i], math.MaxUint64); err != nil {
 			return entries, err
 		}
@@ -171,7 +181,7 @@ func (l *segmentLog) loadLast(entries []core.Entry, hashes *hashChain) ([]core.E
 	}
 	switch {
 	case end >= int64(s.end) && !known:
-		return entries[:before], l.mismatchedSegment(n, hashes)
+		return nil, l.mismatchedSegment(n, hashes)
 	case !known || later:
 		return entries, damagedBatch(hashes, end, stopped)
 	case journalDamage != nil: // rule: JournalRequired
@@ -189,34 +199,42 @@ func (l *segmentLog) loadLast(entries []core.Entry, hashes *hashChain) ([]core.E
 	return entries, nil
 }
 
+// hashChain verifies that each entry follows the previous one.
+type hashChain struct {
+	owner          Owner
+	file           string
+	previous, next uint64
+}
+
 // addBatch appends a batch's entries up to last. Later entries were truncated.
-func (c *hashChain) addBatch(entries []core.Entry, batch *batchAt, last core.OpNumber) ([]core.Entry, error) {
+func (c *hashChain) addBatch(entries []Entry, batch *batchAt, last uint64) ([]Entry, error) {
 	if batch.header.first != c.next && c.next <= last {
 		return entries, damaged(c.file, c.next, "the next batch starts at operation %d", batch.header.first)
 	}
-	for i := range batch.entries {
+	for _, entry := range batch.entries {
 		if c.next > last {
 			break
 		}
-		if broken := c.add(&batch.entries[i]); broken != nil {
-			return entries, broken
+		if !c.owner.Follows(entry, c.previous) {
+			return entries, damaged(c.file, entry.Op, "broken hash chain")
 		}
-		entries = append(entries, batch.entries[i])
+		entries, c.previous, c.next = append(entries, entry), entry.Hash, c.next+1
 	}
 	return entries, nil
 }
 
 // mismatchedSegment reports a well-formed segment that does not match the list. None of its entries can be trusted.
-func (l *segmentLog) mismatchedSegment(n int, hashes *hashChain) *DamageError {
-	return damaged(hashes.file, l.list.first(n), "the segment ends at operation %d, but its recorded end is %d", hashes.next-1, l.list.segments[n].last)
+func (l *Log) mismatchedSegment(n int, hashes *hashChain) *DamageError {
+	return damaged(hashes.file, l.list.first(n), "the segment ends at operation %d, but its recorded end is %d",
+		hashes.next-1, l.list.segments[n].last)
 }
 
 // findLaterBatch searches data, which starts with an invalid batch, for valid batches in later sectors. It returns the
 // last op-number that it finds.
-func findLaterBatch(data []byte, salt uint64) (found bool, last core.OpNumber) {
-	for at := sectorBytes; at < len(data); at += sectorBytes {
+func findLaterBatch(data []byte, salt uint64) (found bool, last uint64) {
+	for at := SectorBytes; at < len(data); at += SectorBytes {
 		if header, entries, _, err := decodeBatch(data[at:], salt); err == nil {
-			found, last = true, header.first-1+core.OpNumber(len(entries))
+			found, last = true, header.first-1+uint64(len(entries))
 		}
 	}
 	return found, last
@@ -230,7 +248,7 @@ func damagedBatch(hashes *hashChain, at int64, err error) *DamageError {
 
 // continueAfterLoad prepares the log for writing. A last batch that may not be durable is rewritten to a new segment. A
 // segment with a torn tail is closed before that tail. A segment is reopened only if it ends exactly at its listed end.
-func (l *segmentLog) continueAfterLoad(next *plannedState) error {
+func (l *Log) continueAfterLoad(next *plannedState) error {
 	if err := l.removeUnlisted(); err != nil {
 		return err
 	}
@@ -244,29 +262,29 @@ func (l *segmentLog) continueAfterLoad(next *plannedState) error {
 	last := &next.list.segments[n]
 	switch {
 	case l.scan.unconfirmed != nil:
-		last.end, last.last, last.lastHash = uint64(l.scan.unconfirmed.at), l.scan.before.last, l.scan.before.lastHash
+		last.end, last.last, last.lastHash = uint64(l.scan.unconfirmed.at), l.scan.before.Last, l.scan.before.LastHash
 		next.entries = l.scan.unconfirmed.entries
 		next.list.open = false
 	case l.scan.torn:
 		next.list.open = false
 	default:
 		var err error
-		l.tail, err = l.options.files.open(segmentPath(l.directory, last.id))
+		l.tail, err = l.options.Files.Open(SegmentPath(l.options.Directory, last.id))
 		return err
 	}
 	return nil
 }
 
-// checkNotOldCopy returns an error if a segment is newer than replica.db, which is then an old copy that may lack later
-// promises.
-func (l *segmentLog) checkNotOldCopy() error {
-	names, err := segmentNames(l.directory)
+// checkNotOldCopy returns an error if a segment is newer than the database, which is then an old copy that may lack
+// later promises.
+func (l *Log) checkNotOldCopy() error {
+	names, err := SegmentNames(l.options.Directory)
 	if err != nil {
 		return fmt.Errorf("storage: load: %w", err)
 	}
 	for _, name := range names {
-		path := filepath.Join(l.directory, name)
-		id, _ := segmentID(name)
+		path := filepath.Join(l.options.Directory, name)
+		id, _ := SegmentID(name)
 		newer := id > l.list.next
 		if id == l.list.next { // a crash may have occurred before the segment was listed
 			if newer, err = wasAppendedTo(path); err != nil {
@@ -274,7 +292,8 @@ func (l *segmentLog) checkNotOldCopy() error {
 			}
 		}
 		if newer {
-			return damaged(path, 0, "the segment is newer than %s, whose next segment id is %d", databaseName, l.list.next)
+			return damaged(path, 0, "the segment is newer than %s, whose next segment id is %d",
+				l.options.Database, l.list.next)
 		}
 	}
 	return nil
@@ -293,7 +312,7 @@ func wasAppendedTo(path string) (bool, error) {
 	}
 	batches, _, _ := scanBatches(data, header.salt, int64(len(data)))
 	for i := 1; i < len(batches); i++ {
-		if batches[i].end-batches[i-1].at <= frameBytesMax {
+		if batches[i].end-batches[i-1].at <= FrameBytesMax {
 			return true, nil
 		}
 	}
@@ -301,8 +320,8 @@ func wasAppendedTo(path string) (bool, error) {
 }
 
 // removeUnlisted removes the segments that a crash left behind, before they were listed or after they were delisted.
-func (l *segmentLog) removeUnlisted() error {
-	names, err := segmentNames(l.directory)
+func (l *Log) removeUnlisted() error {
+	names, err := SegmentNames(l.options.Directory)
 	if err != nil {
 		return err
 	}
@@ -311,16 +330,16 @@ func (l *segmentLog) removeUnlisted() error {
 		listed[s.id] = true
 	}
 	for _, name := range names {
-		if id, _ := segmentID(name); !listed[id] {
-			err = errors.Join(err, l.options.files.remove(filepath.Join(l.directory, name)))
+		if id, _ := SegmentID(name); !listed[id] {
+			err = errors.Join(err, l.options.Files.Remove(filepath.Join(l.options.Directory, name)))
 		}
 	}
 	return err
 }
 
 // segmentPrefixUpTo returns the list entry for the part of a segment up to operation keep.
-func (l *segmentLog) segmentPrefixUpTo(s *segment, first, keep core.OpNumber) (segment, error) {
-	path := segmentPath(l.directory, s.id)
+func (l *Log) segmentPrefixUpTo(s *segment, first, keep uint64) (segment, error) {
+	path := SegmentPath(l.options.Directory, s.id)
 	data, header, err := readSegment(path, s.id, first)
 	if err != nil {
 		return segment{}, err

@@ -1,0 +1,15 @@
+package wal
+
+import "github.com/viewline/viewline/internal/omit"
+
+type ruleSet = omit.Set
+
+// SetOmitted disables rules, also in the journal that the log has linked.
+func (l *Log) SetOmitted(rules omit.Set) {
+	if l.omitted = rules; l.journal.link != nil {
+		l.journal.link.omitted = rules
+	}
+}
+
+func (f *journalFile) omits(rule omit.Rule) bool { return f.omitted.Has(rule) }
+func (l *Log) omits(rule omit.Rule) bool         { return l.omitted.Has(rule) }
