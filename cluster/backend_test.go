@@ -188,7 +188,6 @@ func testMixedBackendsDoNotCommunicate(t *testing.T) {
 
 // TestRaftRejectsUnsupportedSettings: unsupported settings are refused before anything is created, with advice.
 func TestRaftRejectsUnsupportedSettings(t *testing.T) {
-	yes := true
 	for _, c := range []struct {
 		name   string
 		change func(*cluster.Layout)
@@ -196,7 +195,6 @@ func TestRaftRejectsUnsupportedSettings(t *testing.T) {
 	}{
 		{"async", func(l *cluster.Layout) { l.Durability = "async" }, "use \"sync\" or \"memory\""},
 		{"wal", func(l *cluster.Layout) { l.Log = "wal" }, "remove the log key"},
-		{"leases", func(l *cluster.Layout) { l.Leases = &yes }, "remove the leases key"},
 		{"a witness", func(l *cluster.Layout) { l.Shards[0].Replicas[1].Witness = true }, "remove the witness key"},
 		{"hope", func(l *cluster.Layout) { l.Durability = "hope" }, `durability "hope"`},
 	} {
@@ -258,6 +256,7 @@ func testJoinUsesTheGroupsBackend(t *testing.T) {
 	config, err := cluster.ReadNodeConfig(joined.Node)
 	require.NoError(t, err)
 	require.Equal(t, []string{"raft", "sync", ""}, []string{config.Backend, config.Durability, config.Log})
+	require.Equal(t, new(true), config.Leases)
 
 	require.NoError(t, os.RemoveAll(config.Data))
 	text, err := os.ReadFile(joined.Node)

@@ -99,6 +99,9 @@ func FetchMembership(ctx context.Context, group uint32, address string, dial ...
 		Cluster: hex.EncodeToString(response.GetCluster()), Placement: response.GetPlacement(), Backend: response.GetBackend(),
 		Durability: response.GetDurability(), Log: response.GetLog(), Leases: response.GetLeases(), Format: max(response.GetDirectoryFormat(), 1),
 	}
+	if m.Backend == "raft" {
+		m.Leases = response.GetRaftLeases()
+	}
 	for _, member := range response.GetMembers() {
 		m.Members = append(m.Members, readMember(member))
 	}

@@ -88,7 +88,6 @@ type Storage interface {
 type Group struct {
 	Name            string // for error messages
 	Durability, Log string
-	Leases          *bool // nil selects the default
 	Members         []replication.Member
 	JoinsAsWitness  bool // the replica being configured joins the group as a witness
 }

@@ -29,8 +29,6 @@ func (raftBackend) Validate(group *Group) error {
 		unsupported = "durability \"async\": use \"sync\" or \"memory\""
 	case group.Log != "" && group.Log != "bbolt":
 		unsupported = fmt.Sprintf("log %q: remove the log key to use bbolt", group.Log)
-	case group.Leases != nil && *group.Leases:
-		unsupported = "leases: remove the leases key, and every read is confirmed by a majority"
 	case len(ids) > 0:
 		unsupported = fmt.Sprintf("witnesses: remove the witness key from replica %d", ids[0])
 	case group.JoinsAsWitness:
@@ -96,7 +94,7 @@ func (s *raftStorage) OpenReplica(o *ReplicaOptions) (replication.Replicator, er
 		Members: o.memberIDs(), Joining: o.Joining, FirstPrimary: firstPrimary(o),
 		Transport: streams.Of(o.Transport), Storage: s.disk, Durability: s.durability, StateMachine: o.StateMachine, Logger: o.Logger,
 		ViewChangeTimeout: timeout, CommitInterval: o.HeartbeatInterval, CheckpointEvery: o.CheckpointEvery,
-		CheckpointEveryMax: o.checkpointEveryMax(), Trace: raftHook(o.Trace), DiskSpace: s.diskSpace,
+		CheckpointEveryMax: o.checkpointEveryMax(), Trace: raftHook(o.Trace), DiskSpace: s.diskSpace, Leases: o.Leases,
 	})
 	if err != nil {
 		return nil, err

@@ -15,7 +15,6 @@ import (
 type groupConfig struct {
 	name                     string // for error messages
 	backend, durability, log string
-	leases                   *bool
 	members                  []Member
 	// joinsAsWitness is set if the replica being configured joins as a witness.
 	joinsAsWitness bool
@@ -33,7 +32,7 @@ func (g *groupConfig) validate() error {
 		return err
 	}
 	err = impl.Validate(&backend.Group{
-		Name: g.name, Durability: g.durability, Log: g.log, Leases: g.leases, Members: ReplicationMembers(g.members), JoinsAsWitness: g.joinsAsWitness,
+		Name: g.name, Durability: g.durability, Log: g.log, Members: ReplicationMembers(g.members), JoinsAsWitness: g.joinsAsWitness,
 	})
 	if err != nil {
 		return err

@@ -40,7 +40,7 @@ type Layout struct {
 	// least 3 replicas. Raft groups do not support async.
 	Durability string `toml:"durability,omitempty"`
 	// Leases lets a primary serve reads without a quorum round while a majority has promised not to elect another primary; see
-	// vr.Options. nil means true. Raft groups have no leases.
+	// vr.Options. nil means true.
 	Leases *bool `toml:"leases,omitempty"`
 	// Log is the format of the replicas' logs: bbolt or wal; see storage.Log. init creates the directories with it, and it
 	// cannot be changed later. By default new groups have wal; Raft supports only bbolt.
@@ -163,7 +163,7 @@ func (l *Layout) Validate() error {
 // group returns the configuration of one group.
 func (l *Layout) group(id uint32, backend string, members []Member) *groupConfig {
 	return &groupConfig{
-		name: GroupName(id), backend: cmp.Or(backend, l.Backend), durability: l.Durability, log: l.Log, leases: l.Leases, members: members,
+		name: GroupName(id), backend: cmp.Or(backend, l.Backend), durability: l.Durability, log: l.Log, members: members,
 		growing: l.Managed,
 	}
 }
@@ -178,6 +178,7 @@ func NodeConfigs(l *Layout, id string) []*NodeConfig {
 				Backend: cmp.Or(backend, l.Backend), Durability: l.Durability, Leases: l.Leases, Log: l.Log, Members: members, Coordinators: l.Coordinator,
 				SessionsMax: l.SessionsMax, Timeouts: l.Timeouts, Managed: l.Managed,
 			}
+			SetLeases(cfg, l.Leases == nil || *l.Leases)
 			if l.TLS {
 				cfg.TLS = &TLS{Directory: filepath.Join("..", NodesDirectory, CertificateDirectory(member.Address)), Administrators: []string{FirstUser}}
 			}

@@ -55,7 +55,8 @@ type NodeConfig struct {
 	// same on all nodes of a group.
 	Backend    string `toml:"backend"`
 	Durability string `toml:"durability"`
-	// Leases is as in Layout; nil means true.
+	// Leases is as in Layout, but nil means true only for VR. A Raft group from a release without Raft leases must
+	// not begin to depend on clocks because of an upgrade.
 	Leases *bool `toml:"leases,omitempty"`
 	// Log is the format of the log in the data directory, bbolt or wal. If empty, it is the format with which the
 	// directory was created; any other format is refused.
@@ -117,8 +118,20 @@ func readNodeConfig(path string) (*NodeConfig, error) {
 	return cfg, withPath(path, cfg.Validate())
 }
 
-// UsesLeases reports whether leases are enabled, which is the default.
-func UsesLeases(c *NodeConfig) bool { return c.Leases == nil || *c.Leases }
+// UsesLeases reports whether leases are enabled.
+func UsesLeases(c *NodeConfig) bool {
+	if c.Leases == nil {
+		return c.Backend != BackendRaft
+	}
+	return *c.Leases
+}
+
+// SetLeases enables or disables leases. It adds the key only if its absence means the opposite.
+func SetLeases(c *NodeConfig, enabled bool) {
+	if UsesLeases(c) != enabled {
+		c.Leases = &enabled
+	}
+}
 
 // Validate returns an error for the first invalid field, or nil.
 func (c *NodeConfig) Validate() error {
@@ -162,7 +175,7 @@ func (c *NodeConfig) Validate() error {
 // group returns the node's group, with the given members.
 func (c *NodeConfig) group(members []Member) *groupConfig {
 	return &groupConfig{
-		name: GroupName(c.Group), backend: c.Backend, durability: c.Durability, log: c.Log, leases: c.Leases, members: members,
+		name: GroupName(c.Group), backend: c.Backend, durability: c.Durability, log: c.Log, members: members,
 		joinsAsWitness: c.Witness, growing: c.Managed,
 	}
 }

@@ -143,9 +143,12 @@ func ignoredSettings(l *config.Layout, id string) (edits []string) {
 		if err != nil {
 			continue // it is reported as missing
 		}
-		have := config.Settings(existing)
-		for _, key := range config.SettingKeys() {
-			if want := config.Settings(wanted)[key]; key != operator.SettingAdministrators && want != have[key] && !seen[key] {
+		have, layout := config.Settings(existing), config.Settings(wanted)
+		if l.Leases != nil {
+			have["leases"], layout["leases"] = fmt.Sprint(config.UsesLeases(existing)), fmt.Sprint(*l.Leases)
+		}
+		for _, key := range append(config.SettingKeys(), "leases") {
+			if want := layout[key]; key != operator.SettingAdministrators && want != have[key] && !seen[key] {
 				seen[key] = true
 				edits = append(edits, fmt.Sprintf("%s is %s in the layout, but %s in %s; to change it, edit each node.toml and restart the nodes",
 					key, want, have[key], file))
@@ -169,6 +172,9 @@ func matchesLayout(c *config.NodeConfig, written *config.NodeConfig) bool {
 	want := *written
 	want.Listen, want.Admin, want.Data, want.Peers, want.Audit = c.Listen, c.Admin, c.Data, c.Peers, c.Audit
 	want.SessionsMax, want.Memory, want.History, want.Timeouts, want.TLS = c.SessionsMax, c.Memory, c.History, c.Timeouts, c.TLS
+	if c.Backend == config.BackendRaft && c.Leases == nil { // written by a release without Raft leases
+		want.Leases = nil
+	}
 	return reflect.DeepEqual(c, &want)
 }
 

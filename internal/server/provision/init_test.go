@@ -185,8 +185,10 @@ func TestPinsRequirePlacementFormat(t *testing.T) {
 
 // TestLayoutLeasesReachEveryNode: leases are on by default.
 func TestLayoutLeasesReachEveryNode(t *testing.T) {
-	off := false
-	for text, want := range map[string]*bool{"": nil, "leases = false\n": &off} {
+	const raft = "backend = \"raft\"\n"
+	for text, want := range map[string]*bool{
+		"": nil, "leases = false\n": new(false), raft: new(true), raft + "leases = false\n": new(false),
+	} {
 		layout, err := config.ReadLayout(writeLayout(t, text+goodLayout))
 		require.NoError(t, err)
 		set, err := Initialise(layout)
@@ -196,8 +198,30 @@ func TestLayoutLeasesReachEveryNode(t *testing.T) {
 			cfg, err := config.ReadNodeConfig(file)
 			require.NoError(t, err)
 			require.Equal(t, want, cfg.Leases)
-			require.Equal(t, want == nil, config.UsesLeases(cfg))
+			require.Equal(t, want == nil || *want, config.UsesLeases(cfg))
 		}
+	}
+}
+
+// Released versions wrote no leases key for Raft.
+func TestInitKeepsLeasesOffInAnExistingRaftGroup(t *testing.T) {
+	layout := localLayout(t)
+	layout.Backend = config.BackendRaft
+	set, err := Initialise(layout)
+	require.NoError(t, err)
+	for _, file := range set.Nodes {
+		text, err := config.ReadText(file)
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(file, []byte(strings.Replace(text, "leases = true\n", "", 1)), 0o600))
+	}
+	for notes, leases := range []*bool{nil, new(true)} {
+		layout.Leases = leases
+		set, err = Initialise(layout)
+		require.NoError(t, err)
+		require.Len(t, set.Ignored, notes)
+		cfg, err := config.ReadNodeConfig(set.Nodes[0])
+		require.NoError(t, err)
+		require.False(t, config.UsesLeases(cfg))
 	}
 }
 

@@ -286,9 +286,7 @@ func (j *joiner) newConfig(incarnation uint64) *config.NodeConfig {
 	if impl, err := backend.Lookup(m.Backend); err == nil {
 		cfg.Log = impl.JoinLog(m.Log)
 	}
-	if !m.Leases {
-		cfg.Leases = new(bool)
-	}
+	config.SetLeases(cfg, m.Leases)
 	cfg.TLS = j.tlsConfig()
 	cfg.Members = membersOf(m.AsGroup().Members)
 	if o.Group != config.CoordinatorGroup {

@@ -864,8 +864,10 @@ type MembershipResponse struct {
 	Leases          bool         `protobuf:"varint,10,opt,name=leases,proto3" json:"leases,omitempty"`
 	Self            *GroupMember `protobuf:"bytes,11,opt,name=self,proto3" json:"self,omitempty"`                                               // the responding replica, which need not be a member
 	DirectoryFormat uint32       `protobuf:"varint,12,opt,name=directory_format,json=directoryFormat,proto3" json:"directory_format,omitempty"` // the format of the responding replica's data directory; 0 means 1
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Replaces leases for the Raft backend, because releases whose Raft backend has no leases report that as true.
+	RaftLeases    bool `protobuf:"varint,13,opt,name=raft_leases,json=raftLeases,proto3" json:"raft_leases,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MembershipResponse) Reset() {
@@ -980,6 +982,13 @@ func (x *MembershipResponse) GetDirectoryFormat() uint32 {
 		return x.DirectoryFormat
 	}
 	return 0
+}
+
+func (x *MembershipResponse) GetRaftLeases() bool {
+	if x != nil {
+		return x.RaftLeases
+	}
+	return false
 }
 
 type ReconfigureRequest struct {
@@ -1889,7 +1898,7 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12\x18\n" +
 	"\awitness\x18\x04 \x01(\bR\awitness\")\n" +
 	"\x11MembershipRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\rR\x05group\"\xa6\x03\n" +
+	"\x05group\x18\x01 \x01(\rR\x05group\"\xc7\x03\n" +
 	"\x12MembershipResponse\x12(\n" +
 	"\x05error\x18\x01 \x01(\v2\x12.viewline.v1.ErrorR\x05error\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x122\n" +
@@ -1905,7 +1914,9 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x06leases\x18\n" +
 	" \x01(\bR\x06leases\x12,\n" +
 	"\x04self\x18\v \x01(\v2\x18.viewline.v1.GroupMemberR\x04self\x12)\n" +
-	"\x10directory_format\x18\f \x01(\rR\x0fdirectoryFormat\"\x8d\x01\n" +
+	"\x10directory_format\x18\f \x01(\rR\x0fdirectoryFormat\x12\x1f\n" +
+	"\vraft_leases\x18\r \x01(\bR\n" +
+	"raftLeases\"\x8d\x01\n" +
 	"\x12ReconfigureRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x122\n" +
