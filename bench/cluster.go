@@ -26,7 +26,7 @@ type OwnOptions struct {
 	Shards int `json:"shards"`
 	// Backend replicates every group: vr (the default) or raft.
 	Backend string `json:"backend,omitempty"`
-	// Leases lets the primaries serve reads under a lease, if the backend supports it.
+	// Leases lets the primaries serve reads under a lease.
 	Leases bool `json:"leases"`
 	// Log is the kind of the replicas' logs, as in cluster.toml; empty: the default.
 	Log string `json:"log,omitempty"`

@@ -63,6 +63,9 @@ func (g generated) sweep(t *testing.T) (*sweep.Header, []sweep.Run) {
 						Knobs: map[string]string{"backend": backend, "callers": fmt.Sprint(callers), "theta": fmt.Sprint(theta)},
 					}
 					run.Cluster.Backend, run.Load.Callers, run.Load.Theta = backend, callers, theta
+					if backend == "raft" { // as sweep.Read returns the runs of older releases
+						run.Cluster.Log, run.Cluster.Leases = "bbolt", false
+					}
 					run.Result = g.result(random, run.Setting)
 					runs = append(runs, run)
 				}

@@ -42,7 +42,7 @@ func TestEqualTermsComeFirst(t *testing.T) {
 	require.Regexp(t, `(?s)\(equal terms: both with the bbolt log and no leases\).*\(unequal terms: vr with the wal log`, resultsOf(Sweep{Header: header, Runs: runs}).Markdown())
 }
 
-// TestDefaultsAreUnequalTerms: with --vary backend=vr,raft the stored flags say leases for both, and Raft has none.
+// TestDefaultsAreUnequalTerms: in older releases, --vary backend=vr,raft gave leases only to VR.
 func TestDefaultsAreUnequalTerms(t *testing.T) {
 	header, runs := whole().sweep(t)
 	page, _ := pageOf(t, "whole.html", header, runs)

@@ -109,16 +109,26 @@ func read(r io.Reader) (*Header, []Run, error) {
 	return c.header, c.runs, nil
 }
 
+// storedHeader is a Header in the file.
+type storedHeader struct {
+	*Header
+	// RaftLeases is absent in the files of releases that ran Raft on bbolt and without leases, whatever the flags said.
+	RaftLeases bool `json:"raft_leases"`
+}
+
 // contents are the decoded lines of a sweep's file.
 type contents struct {
-	header *Header
-	runs   []Run
+	header     *Header
+	raftLeases bool
+	runs       []Run
 }
 
 func (c *contents) decode(line []byte) error {
 	if c.header == nil {
-		c.header = &Header{}
-		if err := json.Unmarshal(line, c.header); err != nil || c.header.Format == Format {
+		stored := storedHeader{Header: &Header{}}
+		err := json.Unmarshal(line, &stored)
+		c.header, c.raftLeases = stored.Header, stored.RaftLeases
+		if err != nil || c.header.Format == Format {
 			return err
 		}
 		return fmt.Errorf("format %d; this version reads %d", c.header.Format, Format)
@@ -129,6 +139,9 @@ func (c *contents) decode(line []byte) error {
 	}
 	if run.Result == nil {
 		return errors.New("a run without a result")
+	}
+	if run.Cluster.Backend == "raft" && !c.raftLeases {
+		run.Cluster.Log, run.Cluster.Leases = "bbolt", false
 	}
 	c.runs = append(c.runs, run)
 	return nil

@@ -75,3 +75,16 @@ func FuzzRead(f *testing.F) {
 		}
 	})
 }
+
+func TestRaftRunsOfOlderReleasesHadNoLeases(t *testing.T) {
+	header, run := &Header{Format: Format}, Run{Result: &bench.Result{}}
+	run.Cluster = bench.OwnOptions{Backend: "raft", Leases: true}
+	for first, want := range map[any]Terms{
+		header: {Backend: "raft", Log: "bbolt"},
+		storedHeader{Header: header, RaftLeases: true}: {Backend: "raft", Log: run.Terms().Log, Leases: true},
+	} {
+		_, runs, err := read(strings.NewReader(lines(t, first, run)))
+		require.NoError(t, err)
+		require.Equal(t, want, runs[0].Terms())
+	}
+}

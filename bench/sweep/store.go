@@ -49,7 +49,7 @@ func open(directory string, header *Header) (*runner.File, []Run, error) {
 		header.Began = stored.header.Began // it names the cluster directory that a killed sweep left behind
 		file.Reset()
 	}
-	if err := file.Append(header); err != nil {
+	if err := file.Append(storedHeader{Header: header, RaftLeases: true}); err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("sweep: %w", err), file.Close())
 	}
 	return file, nil, nil

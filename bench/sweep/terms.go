@@ -15,10 +15,10 @@ type Terms struct {
 	Leases  bool
 }
 
-// Terms returns the cluster's effective settings: Raft has no leases, and each backend has its own default log.
+// Terms returns the cluster's effective settings: each backend has its own default log.
 func (s Setting) Terms() Terms {
 	if s.Cluster.Backend == "raft" {
-		return Terms{Backend: "raft", Log: cmp.Or(s.Cluster.Log, "bbolt")}
+		return Terms{Backend: "raft", Log: cmp.Or(s.Cluster.Log, "bbolt"), Leases: s.Cluster.Leases}
 	}
 	return Terms{Backend: cmp.Or(s.Cluster.Backend, "vr"), Log: cmp.Or(s.Cluster.Log, "wal"), Leases: s.Cluster.Leases}
 }

@@ -31,7 +31,6 @@ func TestUnsupportedBackendSettingsAreRejected(t *testing.T) {
 		{"chaos --backend raft --witness", "does not support durability async, witnesses or log wal"},
 		{"bench --backend paxos", "the backends are vr and raft"},
 		{"bench --backend raft --log wal", "remove the log key"},
-		{"bench --backend raft --leases", "--leases is not supported with --backend raft"},
 	} {
 		t.Run(c.line, func(t *testing.T) {
 			got := execute(t, "", strings.Fields(c.line)...)

@@ -98,7 +98,6 @@ func TestSweepRejectsInvalidFlags(t *testing.T) {
 		"--theta 1 --vary theta=0,1":                     "--theta is both fixed and varied",
 		"--vary theta=0,-1":                              "theta=-1: bench: bad options",
 		"--vary backend=vr,paxos":                        "paxos",
-		"--vary backend=vr,raft --leases":                "backend=raft: --leases is not supported",
 		"--vary kind=txn,put --reads 3":                  "kind=put: --reads requires --kind txn",
 		"--vary value-bytes=0,128":                       "value-bytes=0: invalid --value-bytes 0: must be greater than 0",
 		"--vary shards=0,1":                              "0 shards",

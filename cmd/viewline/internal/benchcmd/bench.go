@@ -101,7 +101,7 @@ func (a *app) bench(cmd *cobra.Command, f *benchFlags) (err error) {
 			return cli.Usage(err)
 		}
 	}
-	if err := f.checkCluster(cmd.Flags().Changed, !a.CoordinatorsExplicit); err != nil {
+	if err := f.checkCluster(!a.CoordinatorsExplicit); err != nil {
 		return cli.Usage(err)
 	}
 	target, end, err := a.benchTarget(ctx, f, cmd.Flags().Changed)

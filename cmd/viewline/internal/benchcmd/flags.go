@@ -165,11 +165,8 @@ func rejectZeros(flags *pflag.FlagSet) (err error) {
 	return err
 }
 
-// checkCluster validates the options of the temporary cluster, and rejects an explicit --leases with Raft.
-func (f *benchFlags) checkCluster(changed func(flag string) bool, temporary bool) error {
-	if f.cluster.Backend == cluster.BackendRaft && f.cluster.Leases && changed("leases") {
-		return errors.New("--leases is not supported with --backend raft")
-	}
+// checkCluster validates the options of the temporary cluster.
+func (f *benchFlags) checkCluster(temporary bool) error {
 	if !temporary {
 		return nil
 	}

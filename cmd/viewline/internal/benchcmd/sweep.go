@@ -59,8 +59,7 @@ The final table shows medians with 95% confidence intervals, which need six repe
 two values, or with non-numeric values such as vr and raft, further tables show the ratio of the
 first value to each other value, paired by round.
 
-By default VR uses the wal log and leases, and Raft uses bbolt and no leases. The examples therefore
-also measure VR configured like Raft, and the results show that comparison first.`,
+The results name each backend's log and leases, and show comparisons on equal terms first.`,
 		Example: `  viewline bench sweep results --quick          # both backends at five skews, within two minutes
   viewline bench sweep results --vary ` + quickSkews + ` --vary callers=1,16,64 --duration 3s \
     --vary ` + bothBackends,
@@ -252,7 +251,7 @@ func (f *sweepFlags) setting(fixed map[string][]string, knobs map[string]string)
 	}
 	err = errors.Join(err, s.applyPlacement(true))
 	if err == nil {
-		err = s.checkCluster(s.flags.Changed, true)
+		err = s.checkCluster(true)
 	}
 	if err == nil {
 		s.Clerks = min(s.Clerks, s.Callers)

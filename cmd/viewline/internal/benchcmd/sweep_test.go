@@ -132,7 +132,6 @@ func TestReportedFlagsCanBePasted(t *testing.T) {
 		single.flags.Visit(func(flag *pflag.Flag) { fixed[flag.Name] = valuesOf(flag) })
 		setting, err := (&sweepFlags{}).setting(fixed, nil)
 		require.NoError(t, err, line)
-		setting.Cluster.Leases = setting.Terms().Leases
 		return setting
 	}
 	for _, line := range []string{
