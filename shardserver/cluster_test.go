@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,6 +27,8 @@ type cluster struct {
 	shards map[txn.ShardID]*shard
 	slots  [placement.SlotCount]uint32
 	plan   placement.Plan
+
+	timestampDelay atomic.Int64 // how long Timestamp takes
 
 	mu             sync.Mutex
 	last           txn.Timestamp // the last issued timestamp
@@ -105,6 +108,7 @@ func (c *cluster) close() {
 
 // The following methods implement Router.
 func (c *cluster) Timestamp(context.Context) (txn.Timestamp, error) {
+	time.Sleep(time.Duration(c.timestampDelay.Load()))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.coordinatorErr != nil {

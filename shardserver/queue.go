@@ -254,6 +254,7 @@ func (r *readCall) waitInQueue(blocker waitqueue.Blocker) {
 	if r.queuedAt.IsZero() {
 		r.server.timestamps.prefetch()
 	}
+	r.timestamped = false // the blocker will commit above any timestamp from an earlier turn
 	r.recordBlocked(blocker)
 	if timeout := r.blockedTimeout(); r.mayWait(timeout) {
 		r.await(blocker, timeout, r.awaitWriters)

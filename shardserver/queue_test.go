@@ -147,6 +147,32 @@ func TestReadsAreServedByAge(t *testing.T) {
 	})
 }
 
+// A read's turn begins when its predecessor is admitted, and ends again if that aborts before the read has its timestamp.
+func TestReadYieldsToAPredecessorThatAborts(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		const delay = 10 * time.Millisecond
+		runs := newRuns(t, c, 2)
+		runs[0].mustRead(t)
+		read := runs[1].read()
+		require.False(t, read.done())
+		c.timestampDelay.Store(int64(delay))
+		prepare, attempt := runs[0].prepare("a")
+		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, prepare.await(t))
+		require.False(t, read.done(), "the read waits for a timestamp")
+
+		runs[0].send(abortRequest(attempt)).await(t)
+		pass(2 * delay)
+		require.False(t, read.done(), "the retry would make its value stale")
+
+		c.timestampDelay.Store(0)
+		runs[0].mustRead(t)
+		runs[0].mustCommit(t, "a")
+		runs[1].got(read.await(t).GetRead())
+		require.Equal(t, "0a", string(runs[1].value.GetValue()))
+		runs[1].mustCommit(t, "b")
+	})
+}
+
 func TestColdKeysAreNotReserved(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		runs := newRuns(t, c, 2)

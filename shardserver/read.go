@@ -294,11 +294,17 @@ func (r *readCall) termIsCurrent() bool {
 	return r.resolved || r.term == r.server.servingTerm() // bindTerm has set r.term
 }
 
-// finish reads the values and responds, provided that the read's term is still current.
+// finish reads the values and responds, provided that the read's term is still current and it is still its turn.
 func (r *readCall) finish() {
 	s := r.server
 	if !r.termIsCurrent() {
 		r.failNotServing()
+		return
+	}
+	// An older transaction may have aborted while the read waited for a timestamp or a decision. Its retry goes first,
+	// so a value that is returned now would abort this transaction too, and that one the next.
+	if blocker := r.queueBlocker(); blocker.Found() {
+		r.waitInQueue(blocker)
 		return
 	}
 	if r.needsTimestamp() {

@@ -31,9 +31,6 @@ import (
 const (
 	manyKeys   = 100_000
 	loadClerks = 4
-	// loadTrials is how often a load may run to reach its rate. The order of goroutines varies even in virtual time, and a
-	// series of aborts can halve the rate of one short run. Every run checks its counters.
-	loadTrials = 5
 )
 
 // contentionLoad is a closed loop of callers, which increment the keys that they draw.
@@ -73,19 +70,15 @@ func TestContentionThroughput(t *testing.T) {
 			if !load.short {
 				testutil.SkipUnlessFull(t)
 			}
-			best := 0.0
-			for trial := 0; trial < loadTrials && best < load.rateMin; trial++ {
-				synctest.Test(t, func(t *testing.T) {
-					run := startLoad(t, load)
-					time.Sleep(load.duration)
-					run.stop()
-					rate := float64(run.commits) / load.duration.Seconds()
-					t.Logf("| %-8s | %9.0f | %4.2f | %8d | %6.1f | %6.0f |", load.name, rate,
-						float64(run.runs)/float64(len(run.latencies)), run.runsMax, run.percentile(50), run.percentile(99))
-					best = max(best, rate)
-				})
-			}
-			require.GreaterOrEqual(t, best, load.rateMin)
+			synctest.Test(t, func(t *testing.T) {
+				run := startLoad(t, load)
+				time.Sleep(load.duration)
+				run.stop()
+				rate := float64(run.commits) / load.duration.Seconds()
+				t.Logf("| %-8s | %9.0f | %4.2f | %8d | %6.1f | %6.0f |", load.name, rate,
+					float64(run.runs)/float64(len(run.latencies)), run.runsMax, run.percentile(50), run.percentile(99))
+				require.GreaterOrEqual(t, rate, load.rateMin)
+			})
 		})
 	}
 }
