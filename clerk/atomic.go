@@ -174,7 +174,7 @@ func (t *Txn) resolveLaterWrites(ctx context.Context) error {
 	}
 	oids := slices.Sorted(maps.Keys(t.laterWrites))
 	missing := slices.DeleteFunc(slices.Clone(oids), t.reads.has)
-	if err := t.fetch(ctx, t.readLocally(missing)); err != nil {
+	if err := t.fetch(ctx, t.readLocally(missing, plainRead), plainRead); err != nil {
 		return err
 	}
 	for _, oid := range oids {

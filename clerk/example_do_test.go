@@ -36,6 +36,25 @@ func ExampleDo() {
 	// 2 <nil>
 }
 
+// Every order reads the price, so the transaction that changes it announces its write.
+func ExampleTxn_GetForUpdate() {
+	ctx, c, end := exampleCluster()
+	defer end()
+	raise := func(tx *clerk.Txn) (int, error) {
+		value, err := tx.GetForUpdate(ctx, "price")
+		if err != nil && !errors.Is(err, clerk.ErrNotFound) {
+			return 0, err
+		}
+		price, _ := strconv.Atoi(string(value)) // an absent key counts as 0
+		return price + 5, tx.Put("price", []byte(strconv.Itoa(price+5)))
+	}
+	fmt.Println(clerk.Do(ctx, c, raise))
+	fmt.Println(clerk.Do(ctx, c, raise))
+	// Output:
+	// 5 <nil>
+	// 10 <nil>
+}
+
 // The transaction itself may be the result. Its timestamp shows which of two commits was first.
 func ExampleTxn_Timestamp() {
 	ctx, c, end := exampleCluster()

@@ -106,7 +106,30 @@ func (t *Txn) trace() *updateTrace {
 // Get returns the value of a key, including the transaction's own writes. It returns ErrNotFound if the key is absent,
 // and a *txn.LimitError if the key is invalid. The value must not be modified.
 func (t *Txn) Get(ctx context.Context, oid string) ([]byte, error) {
-	values, err := t.GetMulti(ctx, oid)
+	return t.get(ctx, oid, plainRead)
+}
+
+// GetForUpdate is Get for a key that the transaction intends to write. It waits for the older calls of Update that have
+// reserved the key, and makes younger ones wait until this one commits. Use it for a hot key that other transactions
+// only read: with Get, the shard has to guess which readers will write, and each wrong guess costs a retry.
+//
+// Unlike SELECT FOR UPDATE, it takes no lock: the function may still be retried, and it need not write the key. It
+// bypasses the clerk's cache. It is the same as Get for a key that the transaction has already read, in a transaction
+// from Begin, and on nodes of earlier releases.
+func (t *Txn) GetForUpdate(ctx context.Context, oid string) ([]byte, error) {
+	return t.get(ctx, oid, writeIntent)
+}
+
+// readIntent says whether a read announces a write of its keys.
+type readIntent bool
+
+const (
+	plainRead   readIntent = false
+	writeIntent readIntent = true
+)
+
+func (t *Txn) get(ctx context.Context, oid string, intent readIntent) ([]byte, error) {
+	values, err := t.getMulti(ctx, []string{oid}, intent)
 	if err != nil {
 		return nil, err
 	}
@@ -122,6 +145,15 @@ func (t *Txn) Get(ctx context.Context, oid string) ([]byte, error) {
 // transaction then cannot commit. It also returns a *txn.LimitError if the response of one shard would exceed 16 MiB;
 // the transaction may then read the keys in smaller batches.
 func (t *Txn) GetMulti(ctx context.Context, oids ...string) ([]Value, error) {
+	return t.getMulti(ctx, oids, plainRead)
+}
+
+// GetMultiForUpdate is GetMulti for keys that the transaction intends to write. See GetForUpdate.
+func (t *Txn) GetMultiForUpdate(ctx context.Context, oids ...string) ([]Value, error) {
+	return t.getMulti(ctx, oids, writeIntent)
+}
+
+func (t *Txn) getMulti(ctx context.Context, oids []string, intent readIntent) ([]Value, error) {
 	if err := t.enter(); err != nil {
 		return nil, err
 	}
@@ -137,7 +169,7 @@ func (t *Txn) GetMulti(ctx context.Context, oids ...string) ([]Value, error) {
 			missing = append(missing, oid)
 		}
 	}
-	if err := t.fetch(ctx, t.readLocally(missing)); err != nil {
+	if err := t.fetch(ctx, t.readLocally(missing, intent), intent); err != nil {
 		return nil, err
 	}
 	values := make([]Value, len(oids))
@@ -155,7 +187,7 @@ func (t *Txn) GetMulti(ctx context.Context, oids ...string) ([]Value, error) {
 	return values, nil
 }
 
-func (t *Txn) fetch(ctx context.Context, oids []string) error {
+func (t *Txn) fetch(ctx context.Context, oids []string, intent readIntent) error {
 	if len(oids) == 0 {
 		return nil
 	}
@@ -174,7 +206,7 @@ func (t *Txn) fetch(ctx context.Context, oids []string) error {
 	defer func() { t.trace().spend(stage, began) }()
 	for {
 		t.reservations().renew()
-		blocked, queued, err := t.readOnce(ctx, oids)
+		blocked, queued, err := t.readOnce(ctx, oids, intent)
 		if queued {
 			stage = stageQueued
 		}
@@ -193,11 +225,12 @@ func (t *Txn) fetch(ctx context.Context, oids []string) error {
 
 // readOnce sends one read to each shard of the keys. It reports whether any of them has waited for an older
 // transaction, and whether one is still blocked. All of them must be repeated then, since the values may have changed.
-func (t *Txn) readOnce(ctx context.Context, oids []string) (blocked, queued bool, err error) {
+func (t *Txn) readOnce(ctx context.Context, oids []string, intent readIntent) (blocked, queued bool, err error) {
 	sent := t.clerk.env.Now()
 	err = t.clerk.readAll(ctx, oids, func(part []string) *pb.Request {
 		return t.reservations().annotate(&pb.Request{Body: &pb.Request_Read{Read: &pb.ReadRequest{
 			Mode: pb.ReadMode_READ_MODE_UPDATE, Oids: oidBytes(part), Claim: t.reservations().id(),
+			WriteIntent: intent == writeIntent,
 		}}})
 	}, func(p *readPart) error {
 		t.reservations().record(p.shard, p.response)

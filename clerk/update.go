@@ -318,8 +318,9 @@ type localValues struct {
 	known map[string]readValue // from the rejection of the previous run
 }
 
-// readLocally adds the known and cached values to the reads, and returns the remaining keys.
-func (t *Txn) readLocally(oids []string) (others []string) {
+// readLocally adds the known and cached values to the reads, and returns the remaining keys. A write intent must
+// reach the shard, so it bypasses the cache. The keys of known values are reserved already.
+func (t *Txn) readLocally(oids []string, intent readIntent) (others []string) {
 	if len(t.local.known) == 0 && t.local.cache == nil {
 		return oids
 	}
@@ -328,7 +329,7 @@ func (t *Txn) readLocally(oids []string) (others []string) {
 			continue
 		}
 		read, known := t.local.known[oid]
-		if !known {
+		if !known && intent == plainRead {
 			if read, known = t.local.cache.get(oid, t.clerk.env); known {
 				t.prefetchTimestamp()
 			}

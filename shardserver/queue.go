@@ -263,8 +263,8 @@ func (r *readCall) waitInQueue(blocker waitqueue.Blocker) {
 	}
 }
 
-// reserveKeys reserves the keys of a read that are likely to be contended: all of them if reservesAll, and otherwise
-// those that have a queue or were written recently.
+// reserveKeys reserves the keys of a read that are likely to be contended: all of them if reservesAll or with a write
+// intent, and otherwise those that have a queue or were written recently.
 func (r *readCall) reserveKeys() {
 	s := r.server
 	if !r.identify() {
@@ -276,7 +276,7 @@ func (r *readCall) reserveKeys() {
 	}
 	recent := s.primary.MaxObserved().Before(uint64(recentWrite.Milliseconds()))
 	for _, oid := range r.oids {
-		if !r.reservesAll() && !s.queues.HasQueue(oid) && s.primary.LastWrite(oid) <= recent {
+		if !r.writeIntent && !r.reservesAll() && !s.queues.HasQueue(oid) && s.primary.LastWrite(oid) <= recent {
 			continue
 		}
 		if own == nil {
@@ -284,7 +284,11 @@ func (r *readCall) reserveKeys() {
 				return
 			}
 		}
-		s.queues.AddRead(own, oid)
+		if r.writeIntent {
+			s.queues.AddWriteIntent(own, oid)
+		} else {
+			s.queues.AddRead(own, oid)
+		}
 	}
 }
 
@@ -383,7 +387,7 @@ func (p *prepareCall) enqueue() {
 		p.reserve()
 	}
 	if !s.queues.Empty() {
-		s.queues.Observe(p.txn)
+		s.queues.Observe(p.reservation(), p.txn)
 	}
 }
 

@@ -49,6 +49,7 @@ const (
 type readCall struct {
 	contender     // a forUpdate read with a claim also sees proposed versions
 	kind          readKind
+	writeIntent   bool          // the transaction has declared that it will write the keys
 	commitTS      txn.Timestamp // the timestamp piggybacked on the response after a wait in a queue, or 0
 	timestamped   bool          // see needsTimestamp
 	oids          []string
@@ -71,7 +72,7 @@ func (c *call) parseRead(request *pb.ReadRequest) (*readCall, error) {
 	r := &readCall{contender: contender{call: c}}
 	switch request.GetMode() {
 	case pb.ReadMode_READ_MODE_UPDATE:
-		r.kind, r.claim = forUpdate, request.GetClaim()
+		r.kind, r.claim, r.writeIntent = forUpdate, request.GetClaim(), request.GetWriteIntent()
 	case pb.ReadMode_READ_MODE_LATEST:
 		r.kind = latest
 	default:

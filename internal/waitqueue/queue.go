@@ -16,6 +16,8 @@ const (
 	writes
 	// predicted is set until the transaction's commit request tells whether it writes the key.
 	predicted
+	// intent is set if the transaction has announced its write when it read the key.
+	intent
 )
 
 // queue is the wait queue of one key. It exists only while it has entries.
@@ -23,7 +25,7 @@ type queue struct {
 	key     string
 	entries []entry  // sorted by priority
 	first   [1]entry // initial storage of entries
-	// readOnly is set if the last transaction that read the key did not write it.
+	// readOnly is set if the last transaction that read the key without a write intent did not write it.
 	readOnly bool
 }
 
@@ -54,6 +56,15 @@ func (q *queue) indexOf(r *Reservation) int {
 		}
 	}
 	return -1
+}
+
+// hasIntent reports whether a reservation, which may be nil, has a write intent for the key.
+func (q *queue) hasIntent(r *Reservation) bool {
+	if r == nil {
+		return false
+	}
+	i := q.indexOf(r)
+	return i >= 0 && q.entries[i].access&intent != 0
 }
 
 // entryOf returns a reservation's entry, which must exist. The pointer is valid until the queue changes.

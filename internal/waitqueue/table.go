@@ -200,10 +200,17 @@ func (t *Table) charge(r *Reservation, bytes int) bool {
 }
 
 // AddRead reserves a key that a transaction is about to read. Until Declare, the transaction is expected to write the
-// key too, unless the last transaction that read the key did not.
+// key too, unless the last transaction that read the key without a write intent did not.
 func (t *Table) AddRead(r *Reservation, key string) {
 	if e := t.entry(r, key); e != nil && e.access&reads == 0 {
 		e.access |= reads | predicted
+	}
+}
+
+// AddWriteIntent reserves a key that a transaction is about to read, and has announced that it will write.
+func (t *Table) AddWriteIntent(r *Reservation, key string) {
+	if e := t.entry(r, key); e != nil {
+		e.access = reads | writes | intent
 	}
 }
 
@@ -224,7 +231,7 @@ func (t *Table) AddRange(r *Reservation, scanned txn.Range) {
 // Declare replaces the keys and ranges of a reservation with those of a commit request.
 func (t *Table) Declare(r *Reservation, commit *txn.Transaction) {
 	for _, q := range r.queues {
-		q.entryOf(r).access = 0
+		q.entryOf(r).access &= intent
 	}
 	add := func(key string, a access) {
 		if e := t.entry(r, key); e != nil {
@@ -240,7 +247,7 @@ func (t *Table) Declare(r *Reservation, commit *txn.Transaction) {
 	for i := range commit.Writes {
 		add(commit.Writes[i].OID, writes)
 	}
-	t.removeEntries(r, func(q *queue) bool { return q.entryOf(r).access == 0 })
+	t.removeEntries(r, func(q *queue) bool { return q.entryOf(r).access&(reads|writes) == 0 })
 	t.removeRanges(r)
 	for i := range commit.Ranges {
 		t.AddRange(r, commit.Ranges[i].Range)
@@ -248,11 +255,12 @@ func (t *Table) Declare(r *Reservation, commit *txn.Transaction) {
 	t.wake(r)
 }
 
-// Observe updates the predictions of AddRead from a commit request, whether or not its transaction has a reservation.
-func (t *Table) Observe(commit *txn.Transaction) {
+// Observe updates the predictions of AddRead from a commit request. r is the transaction's reservation, or nil.
+// Reads with a write intent say nothing about the other reads of their key, and are ignored.
+func (t *Table) Observe(r *Reservation, commit *txn.Transaction) {
 	for i := range commit.Reads {
 		q := t.queues[commit.Reads[i].OID]
-		if q == nil {
+		if q == nil || q.hasIntent(r) {
 			continue
 		}
 		_, written := slices.BinarySearchFunc(commit.Writes, q.key, func(w txn.WriteEntry, key string) int { return strings.Compare(w.OID, key) })

@@ -117,6 +117,26 @@ func TestHandoverResumesOnlyTheNextWaiter(t *testing.T) {
 	require.Equal(t, []uint64{3}, takeAll(table))
 }
 
+func TestWriteIntentIsIndependentOfThePrediction(t *testing.T) {
+	table, keys := newTable(), []string{"a"}
+	open := func(n int, add func(*Reservation, string)) *Reservation {
+		r := table.Open(ownerOf(n), start(), timeout)
+		add(r, "a")
+		return r
+	}
+	writer, first, second := open(1, table.AddWriteIntent), open(2, table.AddRead), open(3, table.AddRead)
+	last := open(4, table.AddWriteIntent)
+	table.Observe(nil, commitOf("r:a"))
+	require.Same(t, writer, table.ReadBlocker(first, keys).Reservation)
+	require.Same(t, writer, table.ReadBlocker(second, keys).Reservation)
+
+	table.Declare(writer, commitOf("r:a w:a"))
+	table.Observe(writer, commitOf("r:a w:a"))
+	table.Release(writer)
+	require.False(t, table.ReadBlocker(second, keys).Found(), "readers still share their turn")
+	require.Same(t, second, table.ReadBlocker(last, keys).Reservation)
+}
+
 func TestAnonymousTransactionsDoNotBlockEachOther(t *testing.T) {
 	table, older, younger := newTable(), ownerOf(1), ownerOf(2)
 	older.Kind = Anonymous
@@ -227,7 +247,8 @@ func mutate(random *rand.Rand, table *Table, now time.Time) {
 			func() { table.AddRead(r, key()) },
 			func() { table.AddRange(r, txn.Range{From: key()}) },
 			func() { table.Declare(r, commit) },
-			func() { table.Observe(commit) },
+			func() { table.Observe(r, commit) },
+			func() { table.AddWriteIntent(r, key()) },
 			func() { table.SetOvertaken(r, random.IntN(2) == 0) },
 			func() { table.Suspend(r, attempt) },
 			func() {

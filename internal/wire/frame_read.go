@@ -41,6 +41,7 @@ const (
 	readMode              protowire.Number = 1
 	readOIDs              protowire.Number = 2
 	readClaim             protowire.Number = 3
+	readWriteIntent       protowire.Number = 4
 	snapshotTimestamp     protowire.Number = 1
 	snapshotOIDs          protowire.Number = 2
 	snapshotAnywhere      protowire.Number = 3
@@ -157,7 +158,8 @@ func readRequest(data []byte, request *pb.Request) bool {
 	switch kind {
 	case requestRead:
 		field, read := allocPair[pb.Request_Read, pb.ReadRequest]()
-		*read = pb.ReadRequest{Mode: pb.ReadMode(body.Number32(readMode)), Oids: body.each(readOIDs), Claim: body.Number(readClaim)}
+		read.Mode, read.Oids = pb.ReadMode(body.Number32(readMode)), body.each(readOIDs)
+		read.Claim, read.WriteIntent = body.Number(readClaim), body.boolean(readWriteIntent)
 		field.Read, request.Body = read, field
 	case requestPrepareTxn:
 		field, prepare := allocPair[pb.Request_PrepareTxn, pb.PrepareTxnRequest]()

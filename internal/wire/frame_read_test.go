@@ -13,7 +13,9 @@ import (
 // frameOf returns a client's frame with one request of each relevant type.
 func frameOf(transaction *pb.Transaction) *pb.SessionRequest {
 	return &pb.SessionRequest{Version: 1, Cluster: []byte("cluster"), Requests: []*pb.Request{
-		{Id: 1, Group: 2, RemainingMillis: 300, Body: &pb.Request_Read{Read: &pb.ReadRequest{Mode: 1, Oids: [][]byte{[]byte("a")}}}},
+		{Id: 1, Group: 2, RemainingMillis: 300, Body: &pb.Request_Read{Read: &pb.ReadRequest{
+			Mode: 1, Oids: [][]byte{[]byte("a")}, Claim: 7, WriteIntent: true,
+		}}},
 		{Id: 2, Group: 2, RemainingMillis: 300, Body: &pb.Request_PrepareTxn{PrepareTxn: &pb.PrepareTxnRequest{
 			Transaction: transaction, WholeBytes: 5, PatienceMillis: 6, Deletes: true,
 		}}},

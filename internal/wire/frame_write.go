@@ -104,6 +104,7 @@ func (w *writer) request(request *pb.Request) {
 	case *pb.Request_Read:
 		read := body.Read
 		w.unknown(read)
+		w.number(readWriteIntent, protowire.EncodeBool(read.GetWriteIntent()))
 		w.number(readClaim, read.GetClaim())
 		w.values(readOIDs, read.GetOids())
 		w.number(readMode, uint64(read.GetMode()))

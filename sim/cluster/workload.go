@@ -150,7 +150,11 @@ func (c *cluster) nearLimit(w *write) {
 // execute runs the plan of an update once.
 func (c *cluster) execute(ctx context.Context, tx *clerk.Txn, r *run, plan *updatePlan) (err error) {
 	if len(plan.reads) > 0 {
-		if r.seen, err = c.readIn(ctx, tx, plan.reads); err != nil {
+		get := tx.GetMulti
+		if r.number%4 == 0 { // whether or not the run writes the keys
+			get = tx.GetMultiForUpdate
+		}
+		if r.seen, err = readWith(ctx, get, plan.reads); err != nil {
 			return err
 		}
 	}
@@ -181,7 +185,7 @@ func (c *cluster) execute(ctx context.Context, tx *clerk.Txn, r *run, plan *upda
 		}
 	}
 	if plan.after && len(own) > 0 {
-		after, err := c.readIn(ctx, tx, own)
+		after, err := readWith(ctx, tx.GetMulti, own)
 		r.after = append(r.after, after...)
 		return err
 	}
@@ -204,7 +208,7 @@ func (c *cluster) write(ctx context.Context, tx *clerk.Txn, r *run, plan *update
 			c.problem("AddWithin returned %d for %s, which is out of bounds", sum, w.oid)
 		}
 	case errors.Is(err, clerk.ErrBounds):
-		seen, again := c.readIn(ctx, tx, []string{w.oid})
+		seen, again := readWith(ctx, tx.GetMulti, []string{w.oid})
 		if again != nil {
 			return again
 		}
@@ -229,8 +233,10 @@ func (p *updatePlan) writesOnce(oid string) bool {
 	return count == 1 && !slices.ContainsFunc(p.deletedRanges, func(r txn.Range) bool { return r.Contains(oid) })
 }
 
-func (c *cluster) readIn(ctx context.Context, tx *clerk.Txn, oids []string) (seen []observation, err error) {
-	values, err := tx.GetMulti(ctx, oids...)
+func readWith(
+	ctx context.Context, get func(context.Context, ...string) ([]clerk.Value, error), oids []string,
+) (seen []observation, err error) {
+	values, err := get(ctx, oids...)
 	for i, value := range values {
 		seen = append(seen, observe(oids[i], value))
 	}

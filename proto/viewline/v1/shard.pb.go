@@ -194,7 +194,10 @@ type ReadRequest struct {
 	// With it, the read returns proposed values, which may still be in flight. The transaction then follows their writers
 	// in the log, and is rejected if they do not commit. With Request.priority, the read also returns the writes of undecided
 	// transactions, reserves the keys that are contended, and waits for older transactions that have reserved them.
-	Claim         uint64 `protobuf:"varint,3,opt,name=claim,proto3" json:"claim,omitempty"`
+	Claim uint64 `protobuf:"varint,3,opt,name=claim,proto3" json:"claim,omitempty"`
+	// With a claim: the transaction intends to write the keys, so the shard reserves all of them for writing. Older
+	// servers ignore it.
+	WriteIntent   bool `protobuf:"varint,4,opt,name=write_intent,json=writeIntent,proto3" json:"write_intent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -248,6 +251,13 @@ func (x *ReadRequest) GetClaim() uint64 {
 		return x.Claim
 	}
 	return 0
+}
+
+func (x *ReadRequest) GetWriteIntent() bool {
+	if x != nil {
+		return x.WriteIntent
+	}
+	return false
 }
 
 type Value struct {
@@ -3366,11 +3376,12 @@ var File_viewline_v1_shard_proto protoreflect.FileDescriptor
 
 const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\n" +
-	"\x17viewline/v1/shard.proto\x12\vviewline.v1\x1a\x17viewline/v1/types.proto\"b\n" +
+	"\x17viewline/v1/shard.proto\x12\vviewline.v1\x1a\x17viewline/v1/types.proto\"\x85\x01\n" +
 	"\vReadRequest\x12)\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x15.viewline.v1.ReadModeR\x04mode\x12\x12\n" +
 	"\x04oids\x18\x02 \x03(\fR\x04oids\x12\x14\n" +
-	"\x05claim\x18\x03 \x01(\x04R\x05claim\"\x90\x01\n" +
+	"\x05claim\x18\x03 \x01(\x04R\x05claim\x12!\n" +
+	"\fwrite_intent\x18\x04 \x01(\bR\vwriteIntent\"\x90\x01\n" +
 	"\x05Value\x12\x18\n" +
 	"\apresent\x18\x01 \x01(\bR\apresent\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
