@@ -109,6 +109,7 @@ type snapshotData struct {
 	header  Header
 	order   []orderLeaf // nil if the keys must be sorted
 	objects pages[object]
+	archive archive
 	line    *btree.BTreeG[lineEntry]
 	records recordSnapshot
 }
@@ -122,7 +123,7 @@ func (s *State) snapshotData() snapshotData {
 			MapVersion: s.mapVersion, Slots: s.slots, Plan: s.plan, InvariantBreaks: s.invariantBreaks, Format: s.format, Commits: s.commits,
 			Move: s.move, ImportHorizon: s.importHorizon,
 		},
-		objects: s.objects.pages, line: s.line.byTS, records: s.records.view(),
+		objects: s.objects.pages, archive: s.versions.archive, line: s.line.byTS, records: s.records.view(),
 	}
 }
 
@@ -130,7 +131,7 @@ func (s *State) snapshotData() snapshotData {
 // concurrently with other methods.
 func (s *State) Snapshot() *Snapshot {
 	d := s.snapshotData()
-	d.objects = s.objects.pages.copy()
+	d.objects, d.archive = s.objects.pages.copy(), s.versions.copy()
 	if s.format < FormatFiles {
 		d.order = s.objects.order.copyLeaves()
 	} else {
@@ -158,7 +159,7 @@ func (d *snapshotData) each(fn func(Record) error) error {
 		if o.readTS != 0 {
 			reads = append(reads, ReadStamp{OID: o.oid, TS: o.readTS})
 		}
-		versions, err = o.eachRecord(versions[:0], fn)
+		versions, err = d.eachRecord(o, versions[:0], fn)
 		return err == nil
 	})
 	if err != nil {
@@ -202,9 +203,9 @@ func (d *snapshotData) eachObject(fn func(*object) bool) {
 }
 
 // eachRecord passes a key's versions to fn as one or more records. It builds them in buffer and returns that for reuse.
-func (o *object) eachRecord(buffer []Version, fn func(Record) error) (used []Version, err error) {
+func (d *snapshotData) eachRecord(o *object, buffer []Version, fn func(Record) error) (used []Version, err error) {
 	next, size := Object{OID: o.oid, Versions: buffer}, 0
-	o.each(txn.Timestamp(^uint64(0)), func(v *version) bool {
+	d.archive.descend(o, latest, func(v *version) bool {
 		w := v.write()
 		if len(next.Versions) >= ObjectRecordVersionsMax || size+len(w.Value) > ObjectRecordBytesMax && len(next.Versions) > 0 {
 			err = fn(next)

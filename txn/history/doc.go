@@ -34,6 +34,8 @@
 //   - version horizon, record horizon: older versions are compacted, and older records are dropped. Both stay at or
 //     below the threshold ([Advance]).
 //
+// A key holds its newest version. The overwritten ones are listed in versionlist.go, and stored in archive.go.
+//
 // Slots move between shards with the operations of move.go; export.go reads their versions.
 //
 // A [Snapshot] is written as one stream of records (checkpoint.go), or as a head and immutable files (files.go).

@@ -125,28 +125,16 @@ func (e *exporter) addVersions(oid string, o *object) (complete bool) {
 		e.charge(oid, &first)
 	}
 	complete = true
-	o.ascend(after, to.UpTo, func(v *version) bool {
-		if complete = len(versions) < 2 || !e.isFull(); complete {
-			versions = append(versions, v.write())
-			e.charge(oid, &versions[len(versions)-1])
-			to.KeyUpTo = v.ts
+	for v := range store.ascend(o, after, to.UpTo) {
+		if complete = len(versions) < 2 || !e.isFull(); !complete {
+			break
 		}
-		return complete
-	})
+		versions = append(versions, v.write())
+		e.charge(oid, &versions[len(versions)-1])
+		to.KeyUpTo = v.ts
+	}
 	if slices.Reverse(versions); len(versions) > 0 {
 		e.page.Objects = append(e.page.Objects, Object{OID: oid, Versions: versions})
 	}
 	return complete
-}
-
-// ascend calls fn for the versions with timestamps in (after, upTo], oldest first, until it returns false.
-func (o *object) ascend(after, upTo txn.Timestamp, fn func(*version) bool) {
-	i, pos := o.find(after)
-	for pos++; i <= len(o.older); i, pos = i+1, 0 {
-		for block := o.block(i); pos < len(block); pos++ {
-			if block[pos].ts > upTo || !fn(&block[pos]) {
-				return
-			}
-		}
-	}
 }

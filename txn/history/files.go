@@ -236,12 +236,10 @@ func (w versionWriter) eachVersionUpTo(ts txn.Timestamp, fn func(*change) error)
 	for _, page := range w.data.objects.all {
 		for i := range page.items {
 			o := &page.items[i]
-			for b := 0; b <= len(o.older); b++ {
-				for j, block := 0, o.block(b); j < len(block) && block[j].ts <= ts; j++ {
-					c = change{oid: o.oid, Version: block[j].write()}
-					if err := fn(&c); err != nil {
-						return err
-					}
+			for v := range w.data.archive.ascend(o, 0, ts) {
+				c = change{oid: o.oid, Version: v.write()}
+				if err := fn(&c); err != nil {
+					return err
 				}
 			}
 		}

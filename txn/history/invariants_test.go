@@ -95,48 +95,55 @@ func checkVersions(t testing.TB, s *State) {
 			recent[v] = true
 		}
 	}
-	ordered, previous := 0, ""
+	ordered, archived, previous := 0, 0, ""
 	s.objects.order.ascend("", func(o *object) bool {
 		number := s.objects.find(o.oid)
 		require.Less(t, previous, o.oid)
 		ordered, previous = ordered+1, o.oid
 		require.Same(t, o, s.objects.get(o.oid))
-		require.True(t, len(o.newest) > 0 || o.readTS > 0 && len(o.older) == 0, "%q is empty", o.oid)
+		require.True(t, o.hasVersions() || o.readTS > 0 && len(o.old.newest) == 0, "%q is empty", o.oid)
 		names += int64(len(o.oid))
 		old, last, below := 0, txn.Timestamp(0), keyState{}
-		for i := range len(o.older) + 1 {
-			require.LessOrEqual(t, len(o.block(i)), blockVersions)
-			require.True(t, len(o.older) == 0 || len(o.block(i)) > 0)
-			for _, v := range o.block(i) {
-				require.Greater(t, v.ts, last)
-				last = v.ts
-				count++
-				values += v.size()
-				if v.expiry() != 0 {
-					expiries = append(expiries, timeEntry{ts: v.expiry(), number: number})
-				}
-				write := v.write()
-				below.value = slices.Clip(below.value)
-				below = applyWrite(below, &write)
-				require.Equal(t, below.fingerprint, v.state().fingerprint)
-				require.Equal(t, string(below.value), string(v.value), "%q @%d", o.oid, v.ts)
-				if v.ts > s.versions.horizon {
-					listed := recentVersion{ts: v.ts, number: number, bytes: uint32(versionBytes(o.oid, &v))}
-					require.True(t, recent[listed], "version %d of %q would never be compacted", v.ts, o.oid)
-					delete(recent, listed)
-					bytes += versionBytes(o.oid, &v)
-				} else {
-					require.True(t, s.versions.isCompacted(&v), "a tombstone below the horizon")
-					old++
-					compacted += fileBytes(o.oid, &v)
-				}
-				require.LessOrEqual(t, v.installed, s.applied)
+		for i := range len(o.old.older) + 1 {
+			require.LessOrEqual(t, len(o.old.block(i)), blockVersions)
+			require.True(t, len(o.old.older) == 0 || len(o.old.block(i)) > 0)
+			archived += len(o.old.block(i))
+		}
+		for v := range s.versions.ascend(o, 0, latest) {
+			require.Greater(t, v.ts, last)
+			last = v.ts
+			count++
+			values += v.size()
+			if v.expiry() != 0 {
+				expiries = append(expiries, timeEntry{ts: v.expiry(), number: number})
 			}
+			write := v.write()
+			below.value = slices.Clip(below.value)
+			below = applyWrite(below, &write)
+			require.Equal(t, below.fingerprint, v.state().fingerprint)
+			require.Equal(t, string(below.value), string(v.value), "%q @%d", o.oid, v.ts)
+			if v.ts > s.versions.horizon {
+				listed := recentVersion{ts: v.ts, number: number, bytes: uint32(versionBytes(o.oid, &v))}
+				require.True(t, recent[listed], "version %d of %q would never be compacted", v.ts, o.oid)
+				delete(recent, listed)
+				bytes += versionBytes(o.oid, &v)
+			} else {
+				require.True(t, s.versions.isCompacted(&v), "a tombstone below the horizon")
+				old++
+				compacted += fileBytes(o.oid, &v)
+			}
+			require.LessOrEqual(t, v.installed, s.applied)
 		}
 		require.LessOrEqual(t, old, 1, "two versions below the horizon")
 		return true
 	})
 	require.Empty(t, recent)
+	for _, page := range s.versions.chunks.all {
+		for _, chunk := range page.items {
+			archived -= chunk.live
+		}
+	}
+	require.Equal(t, archived, s.versions.boxes.used, "the archive has exactly the overwritten versions")
 	live := int64(0)
 	for _, number := range numbersOf(s.objects) {
 		live += s.versions.liveBytesOf(s.objects.pages.at(number))

@@ -69,8 +69,8 @@ func (v *version) compactedSize(ts txn.Timestamp) int64 {
 
 // liveBytesOf returns a key's share of liveBytes.
 func (s *versionStore) liveBytesOf(o *object) int64 {
-	if len(o.newest) > 0 {
-		if size := o.newest[len(o.newest)-1].compactedSize(s.expiredUpTo); size > 0 {
+	if o.hasVersions() {
+		if size := o.current.compactedSize(s.expiredUpTo); size > 0 {
 			return size + int64(objectBytes+len(o.oid))
 		}
 	}
@@ -96,7 +96,7 @@ func (s *versionStore) eachExpiry(after, upTo txn.Timestamp, fn func(*object, *v
 // expireUpTo stops counting the keys that have expired by ts as live data.
 func (s *versionStore) expireUpTo(ts txn.Timestamp) {
 	s.eachExpiry(s.expiredUpTo, ts, func(o *object, v *version) {
-		if v == &o.newest[len(o.newest)-1] {
+		if v == &o.current {
 			s.liveBytes -= s.liveBytesOf(o)
 		}
 	})
@@ -195,13 +195,13 @@ func (s *versionStore) freedBetween(after, upTo txn.Timestamp) (freed int64) {
 		o := s.objects.pages.at(recent.number)
 		v := s.of(o, recent.ts)
 		freed += versionOnlyBytes + v.size() - v.compactedSize(recent.ts) + s.of(o, recent.ts-1).compactedSize(recent.ts)
-		if v == &o.newest[len(o.newest)-1] && !v.state().present {
+		if v == &o.current && !v.state().present {
 			freed += int64(objectBytes + len(o.oid))
 		}
 		return true
 	})
 	s.eachExpiry(after, upTo, func(o *object, v *version) {
-		if freed += v.compactedSize(v.ts); v == &o.newest[len(o.newest)-1] {
+		if freed += v.compactedSize(v.ts); v == &o.current {
 			freed += int64(objectBytes + len(o.oid))
 		}
 	})

@@ -261,7 +261,7 @@ func (s *State) NextDrop(number uint64, steps int) Drop {
 		}
 		if steps--; !s.Owns(o.oid) {
 			drop.OIDs = append(drop.OIDs, o.oid)
-			steps -= len(o.oid)/entryBytes + len(o.older)*blockVersions + len(o.newest)
+			steps -= len(o.oid)/entryBytes + len(o.old.older)*blockVersions + len(o.old.newest) + 1
 		}
 		return true
 	})
@@ -294,15 +294,16 @@ func (s *versionStore) drop(oid string, op txn.OpNumber) {
 		return
 	}
 	o := s.objects.pages.mutable(number)
-	if s.journal.started() && len(o.newest) > 0 {
+	if s.journal.started() && o.hasVersions() {
 		// With the newest timestamp, the drop stays in the checkpoint's files as long as any of the dropped writes.
-		s.journal.add(change{oid: o.oid, Version: Version{TS: o.newest[len(o.newest)-1].ts, Installed: op}}) // rule: JournalDrops
+		s.journal.add(change{oid: o.oid, Version: Version{TS: o.current.ts, Installed: op}}) // rule: JournalDrops
 	}
 	s.liveBytes -= s.liveBytesOf(o)
-	var kept []version
-	o.each(latest, func(v *version) bool {
+	var kept version
+	s.descend(o, latest, func(v *version) bool {
 		if v.ts <= s.horizon && v.installed >= op { // rule: DropOnlyOlder
-			kept = append(kept, *v)
+			kept = *v
+			kept.value = detach(v.value)
 			return true
 		}
 		s.count--
@@ -315,7 +316,8 @@ func (s *versionStore) drop(oid string, op txn.OpNumber) {
 		}
 		return true
 	})
-	o.older, o.newest = nil, kept
+	s.removeUpTo(o, latest)
+	o.current = kept
 	s.liveBytes += s.liveBytesOf(o)
 	s.objects.removeIfUnused(number)
 }

@@ -9,14 +9,15 @@ import (
 	"github.com/viewline/viewline/txn/internal/hashindex"
 )
 
-// object holds the versions and the read timestamp of one key. The versions ascend by timestamp and are stored in
-// blocks. Snapshots share the blocks, so a block is copied before any modification other than an append to the newest.
+// object holds the versions and the read timestamp of one key.
 type object struct {
-	oid    string
-	newest []version     // the newest block
-	older  [][]version   // the other blocks; few keys have any
-	readTS txn.Timestamp // the read timestamp; 0 if the key has none of its own
+	oid     string
+	current version       // the newest version; its timestamp is 0 if the key has none
+	old     versionList   // the versions below it
+	readTS  txn.Timestamp // the read timestamp; 0 if the key has none of its own
 }
+
+func (o *object) hasVersions() bool { return o.current.ts != 0 }
 
 // objectTable numbers and stores every key that has a version, a read timestamp or an undecided transaction.
 type objectTable struct {
@@ -91,7 +92,7 @@ func (t *objectTable) add(oid string) uint32 {
 // removeIfUnused removes a key that has no version, read timestamp or undecided transaction.
 func (t *objectTable) removeIfUnused(number uint32) {
 	o := t.pages.at(number)
-	if len(o.newest) > 0 || o.readTS != 0 || int(number) < len(t.access) && t.access[number] != nil {
+	if o.hasVersions() || o.readTS != 0 || int(number) < len(t.access) && t.access[number] != nil {
 		return
 	}
 	t.numbers.Delete(t.numbers.HashString(o.oid), number)

@@ -9,7 +9,7 @@ import (
 const prefetchMax = 32
 
 // keyPrefetcher loads the memory of several keys into the CPU cache before they are written. A lookup is a chain of
-// dependent cache misses: the slot of the index, the object, and then the key and its versions. Taking each step for all
+// dependent cache misses: the slot of the index, the object, and then the key and its value. Taking each step for all
 // keys at once lets the CPU overlap their misses. It has no effect on the state.
 type keyPrefetcher struct {
 	hashes [prefetchMax]hashindex.Hash
@@ -45,8 +45,8 @@ func (t *objectTable) flushPrefetch() {
 		sum += uint64(len(o.oid)) + uint64(o.readTS) // it may span two cache lines
 	}
 	for _, o := range objects {
-		if len(o.oid) > 0 && len(o.newest) > 0 {
-			sum += uint64(o.oid[0]) + uint64(o.newest[len(o.newest)-1].ts)
+		if len(o.oid) > 0 && len(o.current.value) > 0 {
+			sum += uint64(o.oid[0]) + uint64(o.current.value[0])
 		}
 	}
 	p.sum = sum

@@ -109,7 +109,7 @@ func (p *Primary) mergeProposed(oid string, at txn.Timestamp, applied *version, 
 		return version{ts: first.TS, value: first.Value}
 	}
 	oldest, below := writes[len(writes)-1].TS, keyState{}
-	p.state.objects.get(oid).each(at, func(v *version) bool {
+	p.state.versions.descend(p.state.objects.get(oid), at, func(v *version) bool {
 		if v.ts < oldest {
 			below = v.state()
 			return false

@@ -26,7 +26,7 @@ func (v *validator) checkFits(entry *txn.WriteEntry) {
 	if cached := access.envelope; cached != nil && ts > cached.from && cached.fitsWith(&write) {
 		return
 	}
-	fresh := envelopeOf(entry.OID, access, v.state.objects.get(entry.OID), ts)
+	fresh := v.state.envelopeOf(entry.OID, access, ts)
 	if !access.isEmpty() {
 		access.envelope = new(fresh)
 	}
@@ -54,7 +54,7 @@ func canFail(kind txn.WriteKind) bool { return isAtomicOp(kind) && kind != txn.S
 // hasWriteAbove reports whether another transaction writes a key above t's timestamp, applied or undecided, with a
 // matching kind.
 func (p *Primary) hasWriteAbove(t *txn.Transaction, oid string, matches func(txn.WriteKind) bool) (found bool) {
-	p.state.objects.get(oid).each(latest, func(v *version) bool {
+	p.state.versions.descend(p.state.objects.get(oid), latest, func(v *version) bool {
 		found = v.ts > t.TS && matches(v.write().Kind)
 		return v.ts > t.TS && !found
 	})
@@ -102,7 +102,7 @@ func (b *valueBounds) include(value []byte) {
 func (b *valueBounds) includeNumber(n int64) { b.min, b.max = min(b.min, n), max(b.max, n) }
 
 // envelopeOf returns the envelope of all writes on whose order the key's values from ts on depend.
-func envelopeOf(oid string, access *keyAccess, object *object, ts txn.Timestamp) envelope {
+func (s *State) envelopeOf(oid string, access *keyAccess, ts txn.Timestamp) envelope {
 	none := valueBounds{min: math.MaxInt64, max: math.MinInt64}
 	e := envelope{from: ts - 1, set: none, initial: none}
 	for _, writers := range access.writers() {
@@ -111,7 +111,7 @@ func envelopeOf(oid string, access *keyAccess, object *object, ts txn.Timestamp)
 		}
 	}
 	base := keyState{}
-	object.each(latest, func(applied *version) bool {
+	s.versions.descend(s.objects.get(oid), latest, func(applied *version) bool {
 		if applied.ts < ts && !applied.isAtomicOp() { // a put or delete hides everything below it
 			e.from = max(e.from, applied.ts)
 		}

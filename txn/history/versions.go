@@ -14,6 +14,7 @@ import (
 // Invariant: at or below the horizon a key has at most one version, a Put that has not expired there. recent has
 // exactly the versions above the horizon, and expiries has one entry for each version with an expiry.
 type versionStore struct {
+	archive
 	objects     *objectTable
 	count       int
 	recent      [][]recentVersion // in timestamp order, one list for each non-empty bucket
@@ -75,75 +76,17 @@ type keyState struct {
 	expires     txn.Timestamp
 }
 
-// blockVersions limits the versions in a block, and so the cost of copying one.
-const blockVersions = 32
-
-// roomyVersions is the length from which a block has spare capacity.
-const roomyVersions = 4
-
-// newBlock returns an empty block for n versions. A key that is written often gets a quarter more. Doubling, as append
-// does, would leave half of a busy shard's blocks unused.
-func newBlock(n int) []version {
-	if n >= roomyVersions {
-		n = max(n, min(n+n/4, blockVersions))
-	}
-	return slices.Grow([]version(nil), n)
-}
-
-// block returns a block by its position. The newest one is at len(o.older).
-func (o *object) block(i int) []version {
-	if i == len(o.older) {
-		return o.newest
-	}
-	return o.older[i]
-}
-
-// find returns the block and index of the newest version at or below ts. The index is -1 if there is none.
-func (o *object) find(ts txn.Timestamp) (block, pos int) {
-	block = len(o.older)
-	if block > 0 && o.newest[0].ts > ts {
-		block, _ = slices.BinarySearchFunc(o.older, ts, func(b []version, ts txn.Timestamp) int {
-			if b[0].ts <= ts {
-				return -1
-			}
-			return 1
-		})
-		block = max(block-1, 0)
-	}
-	versions := o.block(block)
-	if len(versions) > 0 && versions[len(versions)-1].ts <= ts {
-		return block, len(versions) - 1
-	}
-	pos, found := slices.BinarySearchFunc(versions, ts, func(v version, ts txn.Timestamp) int { return cmp.Compare(v.ts, ts) })
-	if !found {
-		pos--
-	}
-	return block, pos
-}
-
-// each calls fn for the versions at or below ts, newest first, until it returns false.
-func (o *object) each(ts txn.Timestamp, fn func(*version) bool) {
-	i, pos := o.find(ts)
-	for {
-		for versions := o.block(i); pos >= 0; pos-- {
-			if !fn(&versions[pos]) {
-				return
-			}
-		}
-		if i--; i < 0 {
-			return
-		}
-		pos = len(o.older[i]) - 1
-	}
-}
-
 // at returns a key's newest version at or below ts, or s.absent.
 func (s *versionStore) at(oid string, ts txn.Timestamp) *version { return s.of(s.objects.get(oid), ts) }
 
 // of is like at, for a key that the caller has already looked up.
 func (s *versionStore) of(o *object, ts txn.Timestamp) *version {
-	if i, pos := o.find(ts); pos >= 0 {
-		return &o.block(i)[pos]
+	if o.hasVersions() && o.current.ts <= ts {
+		return &o.current
+	}
+	if i, pos := o.old.find(ts); pos >= 0 {
+		v := s.load(o.old.block(i)[pos])
+		return &v
 	}
 	return &s.absent
 }
@@ -172,8 +115,7 @@ func compareVersions(v recentVersion, ts txn.Timestamp) int { return cmp.Compare
 func (s *versionStore) install(oid string, w Version) {
 	o, number := s.objects.mutable(oid)
 	s.liveBytes -= s.liveBytesOf(o)
-	last := len(o.newest) - 1
-	newest := last < 0 || o.newest[last].ts < w.TS
+	newest := o.current.ts < w.TS
 	v := version{ts: w.TS, installed: w.Installed, value: slices.Clip(w.Value)}
 	if !w.isPlainPut() {
 		s.evaluate(&v, &w, o, newest)
@@ -181,13 +123,13 @@ func (s *versionStore) install(oid string, w Version) {
 	if s.journal.started() {
 		s.journal.add(change{oid: o.oid, Version: v.write()})
 	}
-	replaced, added := o.install(v)
+	replaced, added := s.put(o, &v)
 	if added {
 		s.count++
 	}
 	s.valueBytes += v.size() - replaced.size()
 	s.moveExpiry(number, replaced.expiry(), v.expiry())
-	if !newest && (v.isAtomicOp() || o.nextIsAtomicOp(w.TS)) {
+	if !newest && (v.isAtomicOp() || s.nextIsAtomicOp(o, w.TS)) {
 		s.reevaluate(o, number, w.TS)
 	}
 	s.liveBytes += s.liveBytesOf(o)
@@ -235,43 +177,38 @@ func (s *versionStore) finishLoading() {
 	}
 }
 
-// install adds a version. If one with the same timestamp exists, which only a faulty clock causes, install replaces it,
-// and returns it and false.
-func (o *object) install(v version) (replaced version, added bool) {
-	i, pos := o.find(v.ts)
-	block := o.block(i)
-	if pos >= 0 && block[pos].ts == v.ts {
-		replaced = block[pos]
-		o.replace(i, slices.Concat(block[:pos], []version{v}, block[pos+1:]))
-		return replaced, false
-	}
-	if i == len(o.older) && pos == len(block)-1 { // snapshots do not see an append, so no copy is needed
-		if len(block) == blockVersions {
-			o.older, block = append(o.older, block), nil
+// put adds a version to a key. If one with the same timestamp exists, put replaces it, and returns it and false.
+func (s *versionStore) put(o *object, v *version) (replaced version, added bool) {
+	switch {
+	case v.ts == o.current.ts:
+		replaced, o.current = o.current, *v
+	case v.ts > o.current.ts:
+		if o.hasVersions() {
+			o.old.push(s.store(&o.current))
 		}
-		if len(block) == cap(block) && len(block) >= roomyVersions {
-			block = append(newBlock(len(block)+1), block...)
+		o.current = *v
+	default:
+		if old, found := o.old.put(s.store(v)); found {
+			replaced = s.load(old)
+			s.release(old)
 		}
-		o.newest = append(block, v)
-		return replaced, true
 	}
-	block = slices.Insert(slices.Clip(block), pos+1, v)
-	if half := len(block) / 2; len(block) > blockVersions {
-		o.replace(i, block[:half:half], slices.Clone(block[half:]))
-	} else {
-		o.replace(i, block)
-	}
-	return replaced, true
+	return replaced, replaced.ts == 0
 }
 
-// replace replaces block i with one or more blocks.
-func (o *object) replace(i int, blocks ...[]version) {
-	if i < len(o.older) {
-		o.older = slices.Concat(o.older[:i], blocks, o.older[i+1:])
-		return
+// removeUpTo removes a key's versions at or below ts.
+func (s *versionStore) removeUpTo(o *object, ts txn.Timestamp) {
+	count := 0
+	for old := range o.old.from(0, 0) {
+		if old.ts > ts {
+			break
+		}
+		s.release(old)
+		count++
 	}
-	last := len(blocks) - 1
-	o.older, o.newest = append(o.older, blocks[:last]...), blocks[last]
+	if o.old.dropOldest(count); o.current.ts <= ts {
+		o.current = version{}
+	}
 }
 
 // versionBytes is the approximate memory use of a version.
@@ -318,55 +255,40 @@ func (s *versionStore) compactRecent(horizon txn.Timestamp) {
 
 // compactObject compacts one key. An earlier call may already have compacted or removed it.
 func (s *versionStore) compactObject(number uint32) {
-	o := s.objects.pages.at(number)
-	block, pos := o.find(s.horizon)
-	if pos < 0 || block == 0 && pos == 0 && s.isCompacted(&o.block(0)[0]) {
+	o, count := s.objects.pages.at(number), 0
+	merged, installed := s.absent, txn.OpNumber(0)
+	for merged = range s.ascend(o, 0, s.horizon) {
+		if installed = max(installed, merged.installed); merged.meta == s.absent.meta {
+			installed = 0
+		}
+		count++
+	}
+	if count == 0 || count == 1 && s.isCompacted(&merged) {
 		return
 	}
 	o = s.objects.pages.mutable(number)
+	s.count -= count
 	s.liveBytes -= s.liveBytesOf(o)
-	merged, installed := &s.absent, txn.OpNumber(0)
-	for i := range block + 1 {
-		versions := o.block(i)
-		if i == block {
-			versions = versions[:pos+1]
-		}
-		s.count -= len(versions)
-		for j := range versions {
-			merged = &versions[j]
-			if installed = max(installed, merged.installed); merged.meta == s.absent.meta {
-				installed = 0
-			}
-			s.valueBytes -= merged.size()
-			s.compactedBytes -= fileBytes(o.oid, merged)
-			s.moveExpiry(number, merged.expiry(), 0)
-		}
+	for v := range s.ascend(o, 0, s.horizon) {
+		s.valueBytes -= v.size()
+		s.compactedBytes -= fileBytes(o.oid, &v)
+		s.moveExpiry(number, v.expiry(), 0)
 	}
-	above := o.block(block)[pos+1:]
-	left := newBlock(1 + len(above))
-	if compacted, exists := s.compactVersion(merged); exists {
+	if compacted, exists := s.compactVersion(&merged); exists {
 		compacted.installed = installed // rule: CompactionKeepsInstalled
 		s.count++
 		s.valueBytes += compacted.size()
 		s.compactedBytes += fileBytes(o.oid, &compacted)
 		s.moveExpiry(number, 0, compacted.expiry())
-		left = append(left, compacted)
+		s.removeUpTo(o, merged.ts-1)
+		if compacted.installed != merged.installed || compacted.meta != merged.meta {
+			s.put(o, &compacted)
+		}
+	} else {
+		s.removeUpTo(o, merged.ts)
 	}
-	o.truncate(block, append(left, above...))
 	s.liveBytes += s.liveBytesOf(o)
 	s.objects.removeIfUnused(number)
-}
-
-// truncate replaces a block with versions and drops all older blocks.
-func (o *object) truncate(block int, versions []version) {
-	switch {
-	case block == len(o.older):
-		o.older, o.newest = nil, versions
-	case len(versions) == 0:
-		o.older = slices.Clone(o.older[block+1:])
-	default:
-		o.older = slices.Concat([][]version{versions}, o.older[block+1:])
-	}
 }
 
 func isAtomicOp(kind txn.WriteKind) bool { return kind != txn.Put && kind != txn.Delete }
@@ -483,9 +405,9 @@ func (s *versionStore) evaluate(v *version, w *Version, o *object, newest bool) 
 		return
 	}
 	below := keyState{}
-	if i, pos := o.find(w.TS); pos >= 0 && isAtomicOp(w.Kind) {
-		if below = o.block(i)[pos].state(); !newest {
-			below.value = slices.Clip(below.value)
+	if isAtomicOp(w.Kind) {
+		if below = s.of(o, w.TS).state(); !newest {
+			below.value = detach(below.value)
 		}
 	}
 	w.Value = v.value
@@ -506,44 +428,44 @@ func (m *versionMeta) setResult(k keyState) {
 }
 
 // nextIsAtomicOp reports whether the first version above ts is an atomic operation.
-func (o *object) nextIsAtomicOp(ts txn.Timestamp) bool {
-	i, pos := o.find(ts)
-	if pos++; pos < len(o.block(i)) {
-		return o.block(i)[pos].isAtomicOp()
+func (s *versionStore) nextIsAtomicOp(o *object, ts txn.Timestamp) bool {
+	for next := range s.ascend(o, ts, latest) {
+		return next.isAtomicOp()
 	}
-	return i < len(o.older) && o.block(i + 1)[0].isAtomicOp()
+	return false
 }
 
 // reevaluate recomputes a key's atomic operations, from the block that contains ts up to the first Put or Delete above
 // ts. It starts at the beginning of the block so that the appends in it keep sharing their memory.
 func (s *versionStore) reevaluate(o *object, number uint32, ts txn.Timestamp) {
-	i, _ := o.find(ts)
-	below, free := keyState{}, false
-	if i > 0 {
-		below = o.older[i-1][len(o.older[i-1])-1].state()
+	block, _ := o.old.find(ts)
+	below := keyState{}
+	if block > 0 {
+		below = s.of(o, o.old.block(block)[0].ts-1).state()
 	}
-	for ; i <= len(o.older); i++ {
-		block := slices.Clone(o.block(i))
-		for j := range block {
-			v := &block[j]
-			if !v.isAtomicOp() {
-				if v.ts > ts {
-					o.replace(i, block)
-					return
-				}
-				below, free = v.state(), false
-				continue
-			}
-			if !free {
-				below.value = slices.Clip(below.value)
-			}
-			w, next := v.write(), *v.meta
-			below, free = applyWrite(below, &w), true
-			next.setResult(below)
-			s.moveExpiry(number, v.meta.expires, next.expires)
-			v.value, v.meta = below.value, &next
+	shared := true // other versions may use the spare capacity of below.value
+	recompute := func(v *version) {
+		if shared {
+			below.value = detach(below.value)
 		}
-		o.replace(i, block)
+		w, next := v.write(), *v.meta
+		below, shared = applyWrite(below, &w), false
+		next.setResult(below)
+		s.moveExpiry(number, v.meta.expires, next.expires)
+		v.value, v.meta = below.value, &next
+	}
+	for old := range o.old.from(block, 0) {
+		switch v := s.load(old); {
+		case v.isAtomicOp():
+			recompute(s.boxes.mutable(old.slot))
+		case v.ts > ts:
+			return
+		default:
+			below, shared = v.state(), true
+		}
+	}
+	if o.current.isAtomicOp() {
+		recompute(&o.current)
 	}
 }
 

@@ -58,24 +58,28 @@ func TestVersionsAgainstAMap(t *testing.T) {
 // TestManyVersionsInAnyOrder: a key with several blocks of versions accepts new ones at any position, and compacts the
 // oldest. Copies of the table are unaffected.
 func TestManyVersionsInAnyOrder(t *testing.T) {
+	valueAt := func(ts txn.Timestamp) []byte {
+		return slices.Repeat([]byte{byte(ts)}, []int{0, 1, 100, packedBytesMax, packedBytesMax + 1}[ts%5])
+	}
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 3))
 		s := newVersionStore(newObjectTable())
 		var want []txn.Timestamp
 		type copied struct {
 			objects pages[object]
+			archive archive
 			want    []txn.Timestamp
 		}
 		var copies []copied
 		for _, i := range random.Perm(400) {
 			ts := s.horizon + txn.Timestamp(i+1)
 			if place, found := slices.BinarySearch(want, ts); !found {
-				s.install("x", Version{TS: ts, Kind: txn.Put})
+				s.install("x", Version{TS: ts, Kind: txn.Put, Value: valueAt(ts)})
 				want = slices.Insert(want, place, ts)
 			}
 			switch {
 			case i%50 == 0:
-				copies = append(copies, copied{objects: s.objects.pages.copy(), want: slices.Clone(want)})
+				copies = append(copies, copied{objects: s.objects.pages.copy(), archive: s.copy(), want: slices.Clone(want)})
 			case i%70 == 0:
 				s.compact(s.horizon + txn.Timestamp(random.IntN(60)))
 				place, found := slices.BinarySearch(want, s.horizon)
@@ -86,15 +90,40 @@ func TestManyVersionsInAnyOrder(t *testing.T) {
 			}
 			require.Equal(t, len(want), s.count)
 		}
-		for _, c := range append(copies, copied{objects: s.objects.pages, want: want}) {
-			c.objects.at(0).each(txn.Timestamp(^uint64(0)), func(v *version) bool {
+		for _, c := range append(copies, copied{objects: s.objects.pages, archive: s.archive, want: want}) {
+			c.archive.descend(c.objects.at(0), latest, func(v *version) bool {
+				require.Equal(t, valueAt(v.ts), v.value)
 				require.Equal(t, c.want[len(c.want)-1], v.ts)
 				c.want = c.want[:len(c.want)-1]
 				return true
 			})
 			require.Empty(t, c.want)
 		}
+		s.compact(latest)
+		require.Equal(t, archive{open: s.open}, s.archive, "nothing stays allocated")
 	}
+}
+
+// overwrite puts a value into each key, and compacts all but the last rounds.
+func overwrite(s *versionStore, keys []string, round, kept int, value []byte) {
+	const roundTime = txn.Timestamp(1000) << txn.CounterBits
+	for i, key := range keys {
+		s.install(key, Version{TS: txn.Timestamp(round)*roundTime + txn.Timestamp(i+1), Kind: txn.Put, Value: value})
+	}
+	s.compact(txn.Timestamp(max(round-kept, 0)) * roundTime)
+}
+
+// With a full history, the archive stops growing, and neither a put nor its compaction copies the key's versions.
+func TestOldVersionsAreCheap(t *testing.T) {
+	const kept = 20
+	s, keys, value, round := newVersionStore(newObjectTable()), make([]string, 512), make([]byte, 128), 0
+	for i := range keys {
+		keys[i] = fmt.Sprint(i)
+	}
+	allocations := testing.AllocsPerRun(10*kept, func() { round++; overwrite(&s, keys, round, kept, value) })
+	require.Less(t, allocations/float64(len(keys)), 0.25)
+	require.Zero(t, s.boxes.used)
+	require.LessOrEqual(t, s.chunks.used*chunkBytesMax, (kept+2)*len(keys)*len(value))
 }
 
 // indexAt returns the first index below n for which the condition holds, or n.

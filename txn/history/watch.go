@@ -207,9 +207,7 @@ func (s *State) Expired(after, upTo txn.Timestamp, fn func(oid string, at txn.Ti
 
 // hasExpired reports whether an indexed expiry takes effect, which it does unless the key was overwritten first.
 func (s *versionStore) hasExpired(t timeEntry) bool {
-	o := s.objects.pages.at(t.number)
-	i, pos := o.find(t.ts)
-	return pos >= 0 && o.block(i)[pos].expiry() == t.ts
+	return s.of(s.objects.pages.at(t.number), t.ts).expiry() == t.ts
 }
 
 // FirstExpiry returns the first timestamp above after at which a key may expire, or 0.
