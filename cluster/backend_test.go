@@ -61,7 +61,7 @@ func testABackendForEachGroup(t *testing.T) {
 	startNodes(t, cluster.NodeOptions{Network: network}, configs...)
 	require.NoError(t, operator.AwaitHealthy(within(t), layout.Groups(), onNetwork...))
 	for _, r := range operator.Survey(within(t), layout.Groups(), onNetwork...) {
-		want := []string{"raft", "raft-boltdb"}
+		want := []string{"raft", "wal"}
 		if r.Group == 2 {
 			want = []string{"vr", "wal"}
 		}
@@ -194,7 +194,6 @@ func TestRaftRejectsUnsupportedSettings(t *testing.T) {
 		says   string
 	}{
 		{"async", func(l *cluster.Layout) { l.Durability = "async" }, "use \"sync\" or \"memory\""},
-		{"wal", func(l *cluster.Layout) { l.Log = "wal" }, "remove the log key"},
 		{"a witness", func(l *cluster.Layout) { l.Shards[0].Replicas[1].Witness = true }, "remove the witness key"},
 		{"hope", func(l *cluster.Layout) { l.Durability = "hope" }, `durability "hope"`},
 	} {
@@ -255,7 +254,7 @@ func testJoinUsesTheGroupsBackend(t *testing.T) {
 	require.NoError(t, err)
 	config, err := cluster.ReadNodeConfig(joined.Node)
 	require.NoError(t, err)
-	require.Equal(t, []string{"raft", "sync", ""}, []string{config.Backend, config.Durability, config.Log})
+	require.Equal(t, []string{"raft", "sync", "wal"}, []string{config.Backend, config.Durability, config.Log})
 	require.Equal(t, new(true), config.Leases)
 
 	require.NoError(t, os.RemoveAll(config.Data))
@@ -273,7 +272,7 @@ func testJoinUsesTheGroupsBackend(t *testing.T) {
 	id, err := config.ClusterID()
 	require.NoError(t, err)
 	require.NoError(t, datadir.Create(config.Data, datadir.Identity{Cluster: id, Group: 1, Replica: 4, Incarnation: config.Incarnation}))
-	require.NoError(t, storage.Create(config.Data))
+	require.NoError(t, storage.CreateLog(config.Data, storage.LogWAL))
 	startNodes(t, cluster.NodeOptions{Network: network}, config)
 	_, err = operator.ChangeMembers(within(t), c.Groups()[1], operator.Change{Add: []string{config.Address()}}, operator.ChangeOptions{Dial: onNetwork})
 	require.ErrorIs(t, err, operator.ErrChange)

@@ -21,8 +21,8 @@ type backend struct {
 	name string
 	// wire is the backend's name in handshakes.
 	wire string
-	// unpaired is set if no other backend has the same kind of log. The backend is then measured, but gets no ratios.
-	unpaired     bool
+	// wal is set if the log is in segments, not in bbolt. Ratios are computed only between equal kinds of log.
+	wal          bool
 	durabilities []string
 	// leaderless is set if there is no primary and no log. The backend's subject is then a leaderlessSubject.
 	leaderless bool
@@ -56,7 +56,7 @@ type openOptions struct {
 
 // registry returns all backends, in the order in which they are shown.
 func registry() []backend {
-	return []backend{viewstamped(), raftBoltDB(), viewstampedWAL(), quorumRegister()}
+	return []backend{viewstamped(), raftBoltDB(), viewstampedWAL(), raftWAL(), quorumRegister()}
 }
 
 func find(known []backend, name string) (backend, bool) {

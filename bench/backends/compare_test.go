@@ -78,11 +78,11 @@ func shortIn(directory string) Options {
 func TestThroughput(t *testing.T) {
 	t.Parallel()
 	o := short(t)
-	o.Backends, o.Durabilities = []string{"vr", "raft", "vr/wal"}, []string{Sync, Memory}
+	o.Backends, o.Durabilities = []string{"vr", "raft", "vr/wal", "raft/wal"}, []string{Sync, Memory}
 	o.Results, o.Profiles = filepath.Join(t.TempDir(), "results"), t.TempDir()
 	records, err := Compare(t.Context(), o)
 	require.NoError(t, err)
-	require.Len(t, records, 5, "vr/wal has no log in memory")
+	require.Len(t, records, 6, "a wal is not in memory")
 	for _, r := range records {
 		require.Positive(t, r.Speed.Operations)
 		require.Positive(t, r.Speed.CPUMicros)
@@ -92,7 +92,7 @@ func TestThroughput(t *testing.T) {
 	}
 	profiles, err := os.ReadDir(o.Profiles)
 	require.NoError(t, err)
-	require.Len(t, profiles, 15)
+	require.Len(t, profiles, 18)
 	requireEmpty(t, o.Directory)
 
 	o.Command = []string{"/does/not/exist"}

@@ -16,6 +16,15 @@ func raftBoltDB() backend {
 	}
 }
 
+// raftWAL is hashicorp/raft with the same kind of log as viewstampedWAL.
+func raftWAL() backend {
+	return backend{
+		name: "raft/wal", wal: true, wire: streams.Backend, durabilities: []string{Sync},
+		create: func(o openOptions) error { return raft.CreateWAL(o.directory) },
+		open:   openRaft,
+	}
+}
+
 func raftDurability(name string) raft.Durability {
 	if name == Memory {
 		return raft.DurabilityMemory

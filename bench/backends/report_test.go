@@ -13,7 +13,7 @@ import (
 
 // testBackends is a registry with raft and both kinds of vr.
 func testBackends() []backend {
-	return []backend{{name: "vr"}, {name: "raft"}, {name: "vr/wal", unpaired: true}}
+	return []backend{{name: "vr"}, {name: "raft"}, {name: "vr/wal", wal: true}}
 }
 
 func somePairs() []Record {

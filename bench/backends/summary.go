@@ -108,9 +108,10 @@ func summarize(records []Record, known []backend) (all []Summary) {
 			}
 			of[r.Backend] = append(of[r.Backend], r)
 		}
+		baseline, _ := find(known, names[0])
 		for i, name := range names {
 			s := summaryOf(of[name])
-			if chosen, _ := find(known, name); i > 0 && !chosen.unpaired {
+			if chosen, _ := find(known, name); i > 0 && chosen.wal == baseline.wal {
 				s.Ratios = ratiosOf(of[names[0]], of[name])
 			}
 			all = append(all, s)

@@ -17,7 +17,7 @@ func viewstampedWAL() backend { return viewstampedOf("vr/wal", storage.LogWAL, S
 
 func viewstampedOf(name string, log storage.Log, durabilities ...string) backend {
 	return backend{
-		name: name, unpaired: log != storage.LogBolt, durabilities: durabilities,
+		name: name, wal: log == storage.LogWAL, durabilities: durabilities,
 		create: func(o openOptions) error { return storage.CreateLog(o.directory, log) },
 		open:   openViewstamped,
 	}

@@ -39,7 +39,7 @@ type outcome struct {
 }
 
 // equalTermsFlag makes a sweep measure both backends on equal terms, and VR with its defaults.
-const equalTermsFlag = "--vary backend+log+leases=vr+bbolt+false,vr+wal+true,raft+bbolt+false"
+const equalTermsFlag = "--vary backend=vr,raft"
 
 // ratioPlots plots the ratios between the values of the compared knob. Backends on equal terms come first.
 func (d *data) ratioPlots() (plots []Plot) {

@@ -7,19 +7,15 @@ import (
 	"strings"
 )
 
-// Terms are the effective settings of a backend. The backends have different defaults, so equal flags do not imply
-// equal terms.
+// Terms are the effective settings of a backend.
 type Terms struct {
 	Backend string
 	Log     string
 	Leases  bool
 }
 
-// Terms returns the cluster's effective settings: each backend has its own default log.
+// Terms returns the cluster's effective settings.
 func (s Setting) Terms() Terms {
-	if s.Cluster.Backend == "raft" {
-		return Terms{Backend: "raft", Log: cmp.Or(s.Cluster.Log, "bbolt"), Leases: s.Cluster.Leases}
-	}
 	return Terms{Backend: cmp.Or(s.Cluster.Backend, "vr"), Log: cmp.Or(s.Cluster.Log, "wal"), Leases: s.Cluster.Leases}
 }
 

@@ -11,7 +11,7 @@ import (
 
 func TestProcessesWithOtherLogs(t *testing.T) {
 	t.Run("bbolt", func(t *testing.T) { testProcesses(t, cluster.BackendVR, "bbolt", "bbolt") })
-	t.Run("raft", func(t *testing.T) { testProcesses(t, cluster.BackendRaft, "", "raft-boltdb") })
+	t.Run("raft", func(t *testing.T) { testProcesses(t, cluster.BackendRaft, "", "wal") })
 }
 
 func startIn(t *testing.T, durability, log string, coordinators int) (*process.Cluster, *cluster.Layout) {

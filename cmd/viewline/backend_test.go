@@ -27,10 +27,10 @@ func TestUnsupportedBackendSettingsAreRejected(t *testing.T) {
 		{"init --backend raft --join 1 --address 127.0.0.1:1", "--backend cannot be used with --join"},
 		{"demo --backend paxos", "need vr or raft"},
 		{"chaos --backend paxos", "need vr or raft"},
-		{"chaos --backend raft --durability async", "does not support durability async, witnesses or log wal"},
-		{"chaos --backend raft --witness", "does not support durability async, witnesses or log wal"},
+		{"chaos --backend raft --durability async", "does not support durability async or witnesses"},
+		{"chaos --backend raft --witness", "does not support durability async or witnesses"},
 		{"bench --backend paxos", "the backends are vr and raft"},
-		{"bench --backend raft --log wal", "remove the log key"},
+		{"bench --backend raft --log paper", "use bbolt or wal"},
 	} {
 		t.Run(c.line, func(t *testing.T) {
 			got := execute(t, "", strings.Fields(c.line)...)
@@ -95,7 +95,7 @@ func testCommandsOnRaft(t *testing.T) {
 	got := eventually(t, "status")
 	require.Regexp(t, `^GROUP +REPLICA +ADDRESS +ROLE +STATE +BACKEND +DURABILITY +LOG +VIEW `, got.out)
 	require.Equal(t, 4, strings.Count(got.out, "  raft  "))
-	require.Equal(t, 4, strings.Count(got.out, "raft-boltdb"))
+	require.Equal(t, 4, strings.Count(got.out, " wal "))
 	got = eventually(t, "transfer", "1", "0")
 	require.Regexp(t, `^replica [1-3] is the primary of view \d+\n$`, got.out)
 	require.Equal(t, cli.ExitRefused, execute(t, "", "transfer", "1", "9").code)

@@ -22,6 +22,7 @@ import (
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/replication/raft"
 	"github.com/viewline/viewline/replication/vr/storage"
 )
 
@@ -152,6 +153,26 @@ func TestLogFormatCannotChange(t *testing.T) {
 		layout.Log = other
 		_, err = provision.Initialise(layout)
 		require.ErrorIs(t, err, provision.ErrLayoutChanged)
+	}
+}
+
+func TestRaftDirectoryKeepsItsLog(t *testing.T) {
+	for log, want := range map[string]string{"": "wal", "wal": "wal", "bbolt": "raft-boltdb"} {
+		layout := localLayout(t)
+		layout.Backend, layout.Log = config.BackendRaft, log
+		done, err := provision.Initialise(layout)
+		require.NoError(t, err)
+		cfg, err := config.ReadNodeConfig(done.Nodes[1])
+		require.NoError(t, err)
+		for _, cfg.Log = range []string{"", "wal", "bbolt"} {
+			running, err := StartNode(cfg, NodeOptions{})
+			require.NoError(t, err)
+			require.NoError(t, running.Close())
+			stored, err := raft.OpenStorage(cfg.Data, raft.DurabilitySync)
+			require.NoError(t, err)
+			require.Equal(t, want, stored.Log())
+			require.NoError(t, stored.Close())
+		}
 	}
 }
 

@@ -3,6 +3,7 @@
 package raft_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/viewline/viewline/replication/replicationtest"
@@ -10,7 +11,7 @@ import (
 
 // TestConformanceOfProcesses runs the cases in which replicas are stopped and killed with signals.
 func TestConformanceOfProcesses(t *testing.T) {
-	for i, backend := range backends() {
-		t.Run(durabilities()[i].String(), func(t *testing.T) { replicationtest.RunProcesses(t, backend) })
+	for _, backend := range backends() {
+		t.Run(strings.TrimPrefix(backend.Name, "raft, "), func(t *testing.T) { replicationtest.RunProcesses(t, backend) })
 	}
 }

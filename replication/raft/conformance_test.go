@@ -3,6 +3,7 @@ package raft_test
 import (
 	"log/slog"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -27,7 +28,7 @@ func TestConformance(t *testing.T) {
 		if !testutil.Full() && i > 0 {
 			continue // the differences have their own tests
 		}
-		t.Run(durabilities()[i].String(), func(t *testing.T) {
+		t.Run(strings.TrimPrefix(backend.Name, "raft, "), func(t *testing.T) {
 			t.Parallel() // so that no backend waits for another's last case
 			replicationtest.RunVirtual(t, backend)
 		})
@@ -38,7 +39,7 @@ func durabilities() []raft.Durability {
 	return []raft.Durability{raft.DurabilitySync, raft.DurabilityMemory}
 }
 
-// backends returns this backend with each durability.
+// backends returns this backend with a wal, and then with raft-boltdb in each durability.
 func backends() (all []replicationtest.Backend) {
 	for _, durability := range durabilities() {
 		all = append(all, replicationtest.Backend{
@@ -49,7 +50,9 @@ func backends() (all []replicationtest.Backend) {
 			},
 		})
 	}
-	return all
+	withWAL := all[0]
+	withWAL.Name, withWAL.Create = "raft, wal", raft.CreateWAL
+	return append([]replicationtest.Backend{withWAL}, all...)
 }
 
 // openForSuite opens a replica on its directory.

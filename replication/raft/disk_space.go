@@ -107,9 +107,9 @@ func (d *diskSpace) needsReserve(a *hraft.AppendEntriesRequest) bool {
 	return d.othersFull.Load() && len(a.Entries) > 0 && a.PrevLogEntry >= a.LeaderCommitIndex
 }
 
-// spare returns the free space within raft.db.
+// spare returns the free space within raft.db, if entries can use it.
 func (s *Storage) spare() uint64 {
-	if s.bolt == nil {
+	if s.bolt == nil || s.wal != nil {
 		return 0
 	}
 	return uint64(s.bolt.Stats().FreeAlloc)

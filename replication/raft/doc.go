@@ -1,11 +1,11 @@
 // Package raft implements the interfaces of package replication with Raft: hashicorp/raft v1.7.3, with its log in
-// raft-boltdb v2.3.1. State machines and their clients see the same behaviour as with replication/vr; the tests of
-// replication/replicationtest check both. Use this package to compare the two, or if you prefer an implementation
-// with a longer history.
+// append-only files or in raft-boltdb v2.3.1. State machines and their clients see the same behaviour as with
+// replication/vr; the tests of replication/replicationtest check both. Use this package to compare the two, or if you
+// prefer an implementation with a longer history.
 //
 // A program implements a state machine, and in each of its processes opens a Replica with a Storage and a Transport:
 //
-//	err := raft.Create(directory, raft.DurabilitySync) // only before the replica's first start
+//	err := raft.CreateWAL(directory) // only before the replica's first start
 //	...
 //	disk, err := raft.OpenStorage(directory, raft.DurabilitySync)
 //	replica, err := raft.Open(raft.Options{
@@ -103,8 +103,9 @@
 //
 // # Durability
 //
-//	sync      Term, vote and log are in raft.db, with two fsyncs per write. An operation is acknowledged when a majority
-//	          has synced it. bbolt's freelist is not written (NoFreelistSync), as in the VR backend's log.
+//	sync      An operation is acknowledged when a majority has synced it. Term and vote are in raft.db. With CreateWAL
+//	          the log is in segment files like the VR backend's, with one fsync per write (wal_store.go). With Create it
+//	          is in raft.db, with two. A storage keeps its kind of log.
 //	memory    Only term and vote are in raft.db. Log and snapshots are in memory, and Close writes them to disk. After a
 //	          crash, a replica has lost the entries that it acknowledged. It forces an election, and neither votes nor
 //	          leads until it has an entry of a later term than it was ever in (type lostLog explains why that is safe).

@@ -183,7 +183,7 @@ func (g *guard) StoreLogs(logs []*hraft.Log) error {
 		return g.stopReplica("write the log", err)
 	}
 	g.counters.entriesPersisted.Add(uint64(len(logs)))
-	if g.stores.checksummed {
+	if !g.stores.inMemory {
 		g.counters.durableWrites.Add(time.Since(begun))
 	}
 	g.retention.recordWrite(logs)
@@ -211,6 +211,7 @@ func (g *guard) recordGrowth(log *hraft.Log) error {
 }
 
 // truncateEntriesMax is the most entries of a prefix that one transaction removes, because appends wait meanwhile.
+// A wal needs no steps, since it removes whole files.
 const truncateEntriesMax = 8192
 
 // DeleteRange removes a prefix or a suffix of the log. Of a prefix it keeps the entries above the previous snapshot, so
@@ -237,7 +238,7 @@ func (g *guard) deleteStep(from, to uint64) (more bool, err error) {
 			return false, g.stopReplica("truncate the log", fmt.Errorf("%w: the leader's log conflicts from entry %d, but entries up to %d are committed", ErrDamaged, from, newest))
 		}
 		from, to = first, min(to, g.retention.truncationLimit(previous))
-		if more = to >= first+truncateEntriesMax; more {
+		if more = to >= first+truncateEntriesMax && g.stores.wal == nil; more {
 			to = first + truncateEntriesMax - 1
 		}
 	}

@@ -15,6 +15,8 @@ import (
 const (
 	markerName   = "RAFT"
 	markerFormat = 3
+	// markerFormatWAL keeps out older releases, which would find no entries in raft.db.
+	markerFormatWAL = 4
 )
 
 // storageState is the lifecycle state of a storage. The marker file calls it "life".
@@ -47,6 +49,7 @@ func (s storageState) String() string {
 
 // marker is the content of a text file that records a directory's owner, durability and state.
 type marker struct {
+	wal        bool // the log is in segments
 	durability Durability
 	state      storageState
 	cluster    [16]byte
@@ -57,8 +60,12 @@ type marker struct {
 }
 
 func (m marker) encode() []byte {
+	format := markerFormat
+	if m.wal {
+		format = markerFormatWAL
+	}
 	text := fmt.Sprintf("viewline raft\nformat %d\ndurability %s\nlife %s\ncluster %s\ngroup %d\nreplica %d\nincarnation %d\n",
-		markerFormat, m.durability, m.state, hex.EncodeToString(m.cluster[:]), m.group, m.replica, m.incarnation)
+		format, m.durability, m.state, hex.EncodeToString(m.cluster[:]), m.group, m.replica, m.incarnation)
 	return fmt.Appendf(nil, "%schecksum %08x\n", text, crc32.Checksum([]byte(text), castagnoli))
 }
 
@@ -76,8 +83,9 @@ func decodeMarker(data []byte) (marker, error) {
 	if m.durability, err = ParseDurability(durability); err != nil {
 		return marker{}, err
 	}
+	m.wal = format == markerFormatWAL && m.durability == DurabilitySync
 	id, err := hex.DecodeString(cluster)
-	if err != nil || len(id) != len(m.cluster) || format != markerFormat {
+	if err != nil || len(id) != len(m.cluster) || format != markerFormat && !m.wal {
 		return marker{}, fmt.Errorf("format %d, cluster %q", format, cluster)
 	}
 	copy(m.cluster[:], id)

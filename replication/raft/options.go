@@ -68,6 +68,8 @@ type Options struct {
 	Storage *Storage
 	// Durability must match the storage's; zero: DurabilitySync.
 	Durability Durability
+	// Journal, if set, shares the fsyncs of this log with those of other replicas. It may change between runs.
+	Journal *Journal
 	// DiskSpace, if set, measures the free space of the storage in place of the file system.
 	DiskSpace replication.DiskMeter
 	// StateMachine is the program that the group replicates, in its state before operation 1. Open restores it from

@@ -2,6 +2,13 @@ package raft
 
 import "github.com/viewline/viewline/internal/omit"
 
+// The rules of the log. Their numbers leave room for the other groups.
+const (
+	// RuleExactPrefix: entries that were removed from the start of a wal stay removed, although their segment remains.
+	// They may conflict with a snapshot.
+	RuleExactPrefix omit.Rule = 64 + iota
+)
+
 // The rules that keep the newest snapshot complete after a crash. Tests disable each of them.
 const (
 	// RuleSyncSnapshot: a snapshot's name is durable before the previous snapshot, its files or the log are removed.

@@ -19,6 +19,7 @@ import (
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/boltfile"
 	"github.com/viewline/viewline/replication/internal/filestore"
+	"github.com/viewline/viewline/replication/internal/wal"
 )
 
 const (
@@ -35,6 +36,7 @@ type Storage struct {
 	directory string // empty: in memory only
 	marker    marker
 	bolt      *raftboltdb.BoltStore // nil without a directory
+	wal       *walStore             // nil if the log is in bolt or in memory
 	disk      *fileBackend          // nil without a directory
 	space     *diskspace.Gauge      // nil with DurabilityMemory
 	crashed   bool                  // Crash was called
@@ -42,7 +44,7 @@ type Storage struct {
 	logs        hraft.LogStore
 	stable      hraft.StableStore
 	snapshots   *snapshotStore
-	checksummed bool // entries in logs have their checksum
+	checksummed bool // logs has no checksums of its own, so one is added to each entry
 	inMemory    bool // logs and snapshots are in memory
 	syncs       atomic.Uint64
 	markerMu    sync.Mutex // serializes concurrent calls of markJoined
@@ -94,10 +96,18 @@ func checkDatabase(path string) error {
 // Create initializes an empty storage in an existing directory. This is the only way for a replica to start without
 // state. Call it when the replica gets its identity, and never again: a replica that has lost its storage has lost its
 // acknowledgements and its vote. It returns ErrExists if the directory already has a replica's files, of either
-// backend.
+// backend. The log is kept in raft-boltdb, which needs two fsyncs per write.
 func Create(directory string, durability Durability) error {
-	if durability >= durabilities {
-		return fmt.Errorf("%w: unknown %v", ErrOptions, durability)
+	return create(directory, marker{durability: durability})
+}
+
+// CreateWAL is like Create with DurabilitySync, but keeps the log in append-only files, with one fsync per write. If the
+// last writes before a crash are corrupted, they look like a torn write and are dropped.
+func CreateWAL(directory string) error { return create(directory, marker{wal: true}) }
+
+func create(directory string, m marker) error {
+	if m.durability >= durabilities {
+		return fmt.Errorf("%w: unknown %v", ErrOptions, m.durability)
 	}
 	for _, name := range append([]string{markerName}, otherBackendNames()...) {
 		if _, err := os.Stat(filepath.Join(directory, name)); err == nil {
@@ -112,32 +122,46 @@ func Create(directory string, durability Durability) error {
 	} else if len(complete) > 0 {
 		return fmt.Errorf("%w: %s contains a snapshot", ErrExists, directory)
 	}
+	if segments, err := wal.SegmentNames(directory); err != nil {
+		return fmt.Errorf("raft: create: %w", err)
+	} else if len(segments) > 0 {
+		return fmt.Errorf("%w: %s already contains %s", ErrExists, directory, segments[0])
+	}
 	bolt, err := openBolt(directory, false)
 	if err != nil {
 		return err
 	}
 	// It may exist because of an interrupted Create; then it is empty.
 	used, err := hraft.HasExistingState(bolt, bolt, hraft.NewInmemSnapshotStore())
+	if err == nil && !used && m.wal {
+		err = bolt.Set([]byte(keySegments), encodeSegmentsRecord(1, wal.Metadata{List: wal.EmptyList()}))
+	}
 	if err = errors.Join(err, bolt.Close()); err != nil {
 		return fmt.Errorf("raft: create: %w", err)
 	}
 	if used {
 		return fmt.Errorf("%w: %s contains a log but no marker file", ErrExists, directory)
 	}
-	if err := writeMarker(directory, marker{durability: durability}); err != nil {
+	if err := writeMarker(directory, m); err != nil {
 		return fmt.Errorf("raft: create: %w", err)
 	}
 	return nil
 }
 
-// OpenStorage opens a storage that Create initialized. Errors are ErrNoStorage, ErrLocked, ErrDamaged, and ErrOptions
-// if the storage has another durability.
+// OpenStorage opens a storage that Create or CreateWAL initialized. Errors are ErrNoStorage, ErrLocked, ErrDamaged,
+// and ErrOptions if the storage has another durability.
 func OpenStorage(directory string, durability Durability) (*Storage, error) {
-	storage, err := openStorage(directory, durability, false)
+	storage, err := openStorage(directory, durability, storageTuning{})
 	return storage, withRecoveryHint(err)
 }
 
-func openStorage(directory string, durability Durability, unsynced bool) (*Storage, error) {
+// storageTuning has the parameters that only tests change.
+type storageTuning struct {
+	unsynced bool // see openBolt
+	segments wal.Tuning
+}
+
+func openStorage(directory string, durability Durability, tuning storageTuning) (*Storage, error) {
 	m, err := readMarker(directory)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, noStorageError(directory)
@@ -151,7 +175,7 @@ func openStorage(directory string, durability Durability, unsynced bool) (*Stora
 		return nil, err
 	}
 	s := &Storage{directory: directory, marker: m, disk: newDiskBackend(directory)}
-	if s.bolt, err = openBolt(directory, unsynced); err != nil {
+	if s.bolt, err = openBolt(directory, tuning.unsynced); err != nil {
 		return nil, err
 	}
 	s.stable = s.bolt
@@ -162,6 +186,12 @@ func openStorage(directory string, durability Durability, unsynced bool) (*Stora
 	} else {
 		s.logs, s.inMemory = hraft.NewInmemStore(), true
 		s.snapshots = &snapshotStore{backend: newMemoryBackend()}
+	}
+	if m.wal {
+		if s.wal, err = openWAL(s, tuning.segments); err != nil {
+			return nil, errors.Join(err, s.bolt.Close())
+		}
+		s.logs, s.stable, s.checksummed = s.wal, s.wal.database, false
 	}
 	if err := s.load(); err != nil {
 		return nil, errors.Join(err, s.bolt.Close())
@@ -258,12 +288,12 @@ func (s *Storage) setState(to storageState) error {
 
 // countWrite counts the two fsyncs of a bbolt transaction: one for the data pages, one for the meta page.
 func (s *Storage) countWrite(stable bool) {
-	if s.bolt != nil && (stable || !s.inMemory) {
+	if s.bolt != nil && (stable || !s.inMemory && s.wal == nil) {
 		s.syncs.Add(2)
 	}
 }
 
-// Syncs returns the number of fsyncs since it was opened: two for each transaction of bbolt, and those of snapshots.
+// Syncs returns the number of fsyncs since it was opened. A transaction of bbolt takes two.
 func (s *Storage) Syncs() uint64 {
 	if s.disk == nil {
 		return 0
@@ -276,6 +306,8 @@ func (s *Storage) Log() string {
 	switch {
 	case s.bolt == nil, s.inMemory:
 		return "memory"
+	case s.wal != nil:
+		return "wal"
 	default:
 		return "raft-boltdb"
 	}
@@ -291,7 +323,11 @@ func (s *Storage) Close() error {
 		return nil
 	}
 	s.disk.files.Close()
-	if err := s.bolt.Close(); err != nil {
+	var err error
+	if s.wal != nil {
+		err = s.wal.close()
+	}
+	if err = errors.Join(err, s.bolt.Close()); err != nil {
 		return fmt.Errorf("raft: close the storage: %w", err)
 	}
 	boltfile.RecordGeneration(filepath.Join(s.directory, databaseName))
@@ -311,6 +347,11 @@ func (s *Storage) begin(o Options) (lost uint64, err error) {
 	if o.DiskSpace != nil && o.Durability == DurabilitySync {
 		s.space = cmp.Or(s.space, &diskspace.Gauge{})
 		s.space.Meter = o.DiskSpace
+	}
+	if s.wal != nil {
+		if err := s.wal.start(o.Journal); err != nil {
+			return 0, fmt.Errorf("raft: start the log: %w", err)
+		}
 	}
 	blank := last == 0 && s.snapshots.newest == nil
 	switch {

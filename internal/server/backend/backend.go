@@ -105,7 +105,7 @@ func witnesses(members []replication.Member) (ids []replication.ReplicaID) {
 // StorageOptions locate and describe a replica's storage. Durability and Log are the values from node.toml.
 type StorageOptions struct {
 	Directory, Durability, Log string
-	// Journal is shared by the replicas of a node, or nil. Only VR uses it.
+	// Journal is shared by the replicas of a node, or nil.
 	Journal *Journal
 	// DiskSpace replaces the file system's own figures, or is nil.
 	DiskSpace replication.DiskMeter

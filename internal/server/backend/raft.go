@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/viewline/viewline/replication"
@@ -11,24 +12,38 @@ import (
 	"github.com/viewline/viewline/replication/raft/streams"
 )
 
-// raftBackend is hashicorp/raft. It has only one log format, which files do not name.
+// The log formats in configuration files.
+const (
+	logWAL  = "wal"
+	logBolt = "bbolt"
+)
+
+// raftBackend is hashicorp/raft. The log format applies only to a new storage; an existing one keeps its own.
 type raftBackend struct{}
 
 func (raftBackend) Name() string          { return Raft }
 func (raftBackend) HandshakeName() string { return streams.Backend }
 func (raftBackend) CanForce() bool        { return false }
-func (raftBackend) DefaultLog() string    { return "" }
-func (raftBackend) JoinLog(string) string { return "" }
+func (raftBackend) DefaultLog() string    { return logWAL }
+
+// JoinLog returns wal only if the members have it, so a cluster of an older release can still return to that release.
+func (raftBackend) JoinLog(reported string) string {
+	if reported == logWAL {
+		return logWAL
+	}
+	return logBolt
+}
 
 func (raftBackend) HasStorage(directory string) (bool, error) { return raft.HasStorage(directory) }
 
 func (raftBackend) Validate(group *Group) error {
+	if !slices.Contains([]string{"", logBolt, logWAL}, group.Log) {
+		return fmt.Errorf("%w: unknown log %q; use %s or %s", ErrConfig, group.Log, logBolt, logWAL)
+	}
 	unsupported := ""
 	switch ids := witnesses(group.Members); {
 	case group.Durability == "async":
 		unsupported = "durability \"async\": use \"sync\" or \"memory\""
-	case group.Log != "" && group.Log != "bbolt":
-		unsupported = fmt.Sprintf("log %q: remove the log key to use bbolt", group.Log)
 	case len(ids) > 0:
 		unsupported = fmt.Sprintf("witnesses: remove the witness key from replica %d", ids[0])
 	case group.JoinsAsWitness:
@@ -48,7 +63,12 @@ func (b raftBackend) CreateStorage(o StorageOptions) error {
 	if err != nil {
 		return err
 	}
-	if err := raft.Create(o.Directory, durability); !errors.Is(err, raft.ErrExists) {
+	if o.Log == logWAL && durability == raft.DurabilitySync {
+		err = raft.CreateWAL(o.Directory)
+	} else {
+		err = raft.Create(o.Directory, durability)
+	}
+	if !errors.Is(err, raft.ErrExists) {
 		return err
 	}
 	existing, err := b.OpenStorage(o)
@@ -67,13 +87,15 @@ func (raftBackend) OpenStorage(o StorageOptions) (Storage, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &raftStorage{disk: disk, durability: durability, diskSpace: o.DiskSpace}, nil
+	journal := (*raft.Journal)(o.Journal)
+	return &raftStorage{disk: disk, journal: journal, durability: durability, diskSpace: o.DiskSpace}, nil
 }
 
 type raftStorage struct {
 	disk           *raft.Storage
 	durability     raft.Durability
 	diskSpace      replication.DiskMeter
+	journal        *raft.Journal
 	ownedByReplica bool // a replica was opened, and closes disk
 }
 
@@ -91,7 +113,7 @@ func (s *raftStorage) OpenReplica(o *ReplicaOptions) (replication.Replicator, er
 	}
 	replica, err := raft.Open(raft.Options{
 		Cluster: o.Cluster, Group: o.Group, Self: o.Self, Incarnation: o.Incarnation,
-		Members: o.memberIDs(), Joining: o.Joining, FirstPrimary: firstPrimary(o),
+		Members: o.memberIDs(), Joining: o.Joining, FirstPrimary: firstPrimary(o), Journal: s.journal,
 		Transport: streams.Of(o.Transport), Storage: s.disk, Durability: s.durability, StateMachine: o.StateMachine, Logger: o.Logger,
 		ViewChangeTimeout: timeout, CommitInterval: o.HeartbeatInterval, CheckpointEvery: o.CheckpointEvery,
 		CheckpointEveryMax: o.checkpointEveryMax(), Trace: raftHook(o.Trace), DiskSpace: s.diskSpace, Leases: o.Leases,

@@ -43,7 +43,7 @@ type Layout struct {
 	// vr.Options. nil means true.
 	Leases *bool `toml:"leases,omitempty"`
 	// Log is the format of the replicas' logs: bbolt or wal; see storage.Log. init creates the directories with it, and it
-	// cannot be changed later. By default new groups have wal; Raft supports only bbolt.
+	// cannot be changed later. By default new groups have wal.
 	Log string `toml:"log,omitempty"`
 	// SessionsMax limits the concurrent client streams of a node; 0 means 4,096. Each client uses one stream.
 	SessionsMax int `toml:"sessions_max,omitzero"`

@@ -59,7 +59,7 @@ type NodeConfig struct {
 	// not begin to depend on clocks because of an upgrade.
 	Leases *bool `toml:"leases,omitempty"`
 	// Log is the format of the log in the data directory, bbolt or wal. If empty, it is the format with which the
-	// directory was created; any other format is refused.
+	// directory was created. VR refuses any other format, and Raft ignores it.
 	Log string `toml:"log,omitempty"`
 	// SessionsMax and Timeouts are as in Layout. They may be changed here and take effect at the next start.
 	SessionsMax int      `toml:"sessions_max,omitzero"`

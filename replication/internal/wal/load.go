@@ -79,6 +79,7 @@ func (l *Log) Load(visit func([]Entry)) (Loaded, error) {
 
 // loadSegments returns the last entry, or the first damage.
 func (l *Log) loadSegments(visit func([]Entry)) (last Position, err error) {
+	l.index = nil
 	hashes := hashChain{owner: l.owner, previous: l.list.baseHash, next: l.list.base + 1}
 	for n, s := range l.list.segments {
 		var entries []Entry
@@ -137,6 +138,7 @@ func (l *Log) loadClosed(n int, hashes *hashChain) (entries []Entry, err error) 
 		return entries, err
 	}
 	batches, end, stopped := scanBatches(data, header.salt, min(int64(s.end), int64(len(data))))
+	l.index.addSegment(header, batches)
 	for i := range batches {
 		if entries, err = hashes.addBatch(entries, &batches[i], s.last); err != nil {
 			return entries, err
@@ -166,6 +168,7 @@ func (l *Log) loadLast(hashes *hashChain) (entries []Entry, err error) {
 	}
 	data, replayedEnd := replay(data, records)
 	batches, end, stopped := scanBatches(data, header.salt, int64(len(data)))
+	l.index.addSegment(header, batches)
 	rest := data[end:]
 	later, last := findLaterBatch(rest, header.salt)
 	l.bounds.Last = max(l.bounds.Last, last)

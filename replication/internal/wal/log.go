@@ -37,6 +37,7 @@ type Log struct {
 
 	mu           sync.Mutex // guards the fields below; the timer runs concurrently with Write
 	list         segmentList
+	index        batchIndex
 	bounds       Extent
 	commitNumber uint64 // after the last change
 	keep         uint64 // the lowest op-number that must be retained
@@ -70,6 +71,13 @@ func Open(owner Owner, stored Metadata, options Options) (*Log, error) {
 	l := &Log{owner: owner, options: options, list: list, bounds: list.extent()}
 	l.journal.stored = stored.Journal
 	return l, nil
+}
+
+// UseJournal sets Options.Journal, for the next Change with AfterLoad.
+func (l *Log) UseJournal(journal *Journal) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.options.Journal = journal
 }
 
 // Extent returns the log's bounds. Before Load, they are those of the list.
@@ -141,9 +149,11 @@ func (l *Log) append(c *Change) error {
 	}
 	header := batchHeader{salt: l.salt, first: l.bounds.Last + 1, commit: c.Commit}
 	l.buffer = appendBatch(l.buffer[:0], header, entries)
+	at := l.end
 	if err := l.appendDurably(l.buffer); err != nil {
 		return err
 	}
+	l.index.add(indexedBatch{segment: l.list.next - 1, salt: l.salt, at: at, first: header.first})
 	if cap(l.buffer) > bufferBytesMax {
 		l.buffer = nil
 	}
@@ -192,6 +202,7 @@ func (l *Log) commit(next *plannedState, commitNumber uint64, record func(Metada
 		return errors.Join(err, closeFile(tail))
 	}
 	if tail != nil {
+		l.index.add(indexedBatch{segment: next.list.next - 1, salt: salt, at: SectorBytes, first: next.entries[0].Op})
 		l.owner.RecordGeneration() // an older database does not list the new segment, so Load would remove it
 	}
 	before := l.list
@@ -203,6 +214,7 @@ func (l *Log) commit(next *plannedState, commitNumber uint64, record func(Metada
 	}
 	l.list, l.bounds, l.commitNumber = next.list, next.bounds, commitNumber
 	l.scan, l.recordedAt = tailScan{}, time.Now()
+	l.index.prune(&l.list)
 	return l.removeObsolete(&before)
 }
 

@@ -12,6 +12,11 @@ import (
 type ruleSet = omit.Set
 
 // SetOmitted disables rules.
+func (w *walStore) SetOmitted(rules omit.Set) { w.omitted = rules }
+
+func (w *walStore) omits(rule omit.Rule) bool { return w.omitted.Has(rule) }
+
+// SetOmitted disables rules.
 func (k *fileBackend) SetOmitted(rules omit.Set) { k.omitted = rules }
 
 func (w *snapshotWriter) omits(rule omit.Rule) bool { return w.backend.omitted.Has(rule) }

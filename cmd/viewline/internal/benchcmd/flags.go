@@ -82,7 +82,7 @@ func (f *benchFlags) add(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.cluster.TLS, "tls", false, "use TLS in the temporary cluster")
 	flags.StringVar(&f.placement, "placement", cluster.PlacementHash, "key placement in the temporary cluster: hash, range, "+
 		"or hashtag, with which the keys of a transaction share a tag")
-	flags.StringVar(&f.cluster.Log, "log", "", "log store of the temporary cluster: wal or bbolt (default: wal; raft supports only bbolt)")
+	flags.StringVar(&f.cluster.Log, "log", "", "log store of the temporary cluster: wal or bbolt (default: wal)")
 }
 
 // applyWorkload selects the workload, and rejects flags that do not apply to it.
@@ -120,9 +120,6 @@ func (f *benchFlags) applyWorkload(changed func(flag string) bool) error {
 	}
 	if f.cluster.Log == "" { // resolve the default, because the results record it
 		f.cluster.Log = "wal"
-		if f.cluster.Backend == cluster.BackendRaft {
-			f.cluster.Log = "bbolt"
-		}
 	}
 	return nil
 }

@@ -40,8 +40,8 @@ The scenarios are:
               and the group's performance meanwhile
 
 The tables show the median ratio of the first backend's runs to the other's, with its 95% confidence
-interval (with fewer than 6 runs, the smallest and largest ratio). vr/wal is vr with one fsync per
-batch. No other backend has an equivalent, so it is reported separately.
+interval (with fewer than 6 runs, the smallest and largest ratio). vr and raft keep their logs in bbolt;
+vr/wal and raft/wal need one fsync per batch instead of two. Only equal kinds of log get a ratio.
 
 register is the leaderless quorum register, with its load at member 1. Its failover kills another
 member, and reports the longest time between two acknowledgements. It has no catchup or memory mode.
@@ -68,7 +68,7 @@ memory mode, or if the replicas of a run diverge or lose an acknowledged write.`
 		},
 	}
 	flags := command.Flags()
-	flags.StringSliceVar(&f.Backends, "backends", []string{"vr", "raft"}, "backends to measure: vr, raft, vr/wal, register")
+	flags.StringSliceVar(&f.Backends, "backends", []string{"vr", "raft"}, "backends to measure: vr, raft, vr/wal, raft/wal, register")
 	flags.StringSliceVar(&f.Scenarios, "scenario", []string{backends.Throughput}, "scenarios to run: throughput, failover, catchup")
 	flags.StringSliceVar(&f.Durabilities, "durability", []string{backends.Sync}, "durability modes: sync, memory")
 	flags.IntSliceVar(&f.Replicas, "replicas", []int{3}, "group sizes: 3, 5 or 7")

@@ -27,8 +27,7 @@ const (
 	quickKeys     = 10_000
 	quickDuration = time.Second
 	quickSkews    = "theta=0,0.6,0.9,0.99,1.2"
-	// bothBackends measures VR configured like Raft, VR with its defaults, and Raft.
-	bothBackends = "backend+log+leases=vr+bbolt+false,vr+wal+true,raft+bbolt+false"
+	bothBackends  = "backend=vr,raft"
 )
 
 // sweepFlags are the flags of `viewline bench sweep`, including those of a single run.

@@ -111,8 +111,8 @@ func TestQuickSweepCoversBothBackends(t *testing.T) {
 		runs = append(runs, run)
 	}
 	compared := sweep.Comparisons(runs, axes[0])
-	require.Equal(t, "equal terms: both with the bbolt log and no leases", compared[0].Caveat())
-	require.Equal(t, "unequal terms: vr with the wal log and leases, raft with the bbolt log and no leases", compared[1].Caveat())
+	require.Equal(t, "equal terms: both with the wal log and leases", compared[0].Caveat())
+	require.Len(t, compared, 1)
 
 	axes, err = f.axes(func(flag string) bool { return flag == "backend" })
 	require.NoError(t, err)

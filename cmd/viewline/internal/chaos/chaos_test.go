@@ -140,7 +140,7 @@ func TestOptions(t *testing.T) {
 		{Binary: "b", Log: "paper"},
 		{Binary: "b", Backend: "paxos"},
 		{Binary: "b", Backend: "raft", Durability: "async"},
-		{Binary: "b", Backend: "raft", Log: "wal"},
+		{Binary: "b", Backend: "raft", Log: "paper"},
 		{Binary: "b", Backend: "raft", Witness: true},
 		{Binary: "b", Partitions: "walls"},
 		{Binary: "b", Placement: "rnage"},

@@ -58,12 +58,12 @@ type Options struct {
 	// so whole groups are not killed.
 	Replicas   int
 	Durability string
-	// Backend is the replication backend of every group: vr (the default) or raft, which does not support async,
-	// witnesses and wal.
+	// Backend is the replication backend of every group: vr (the default) or raft, which does not support async
+	// and witnesses.
 	Backend string
 	// Witness makes the last replica of every group a witness; see vr.Options. Replicas must be 3 or 4 then.
 	Witness bool
-	// Log is the format of the replicas' logs: bbolt (default) or wal.
+	// Log is the format of the replicas' logs: wal (default) or bbolt.
 	Log string
 	// Placement assigns keys to shards: cluster.PlacementHash (default) or PlacementRange, which needs at least as many
 	// accounts as shards.
@@ -183,8 +183,8 @@ func (o *Options) validateBackend() error {
 	switch {
 	case !slices.Contains([]string{"", cluster.BackendVR, cluster.BackendRaft}, o.Backend):
 		return fmt.Errorf("%w: Backend is %q, need vr or raft", ErrOptions, o.Backend)
-	case o.Backend == cluster.BackendRaft && (o.Durability == "async" || o.Witness || o.Log == "wal"):
-		return fmt.Errorf("%w: backend raft does not support durability async, witnesses or log wal", ErrOptions)
+	case o.Backend == cluster.BackendRaft && (o.Durability == "async" || o.Witness):
+		return fmt.Errorf("%w: backend raft does not support durability async or witnesses", ErrOptions)
 	default:
 		return nil
 	}
@@ -228,9 +228,6 @@ func (o *Options) setDefaults() {
 	}
 	if o.Log == "" {
 		o.Log = "wal"
-		if o.Backend == cluster.BackendRaft {
-			o.Log = "bbolt"
-		}
 	}
 	if o.Placement == "" {
 		o.Placement = cluster.PlacementHash

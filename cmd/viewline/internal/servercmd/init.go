@@ -58,7 +58,7 @@ witness, alongside one to three full replicas.
 ` + initPlacementHelp + `A top-level backend = "raft", or --backend raft, replicates every group with hashicorp/raft instead
 of Viewstamped Replication (vr). backend in a [[shard]] applies to that shard, and
 coordinator_backend to the coordinator. A group's backend cannot be changed later. Raft supports
-sync and memory durability; it does not support witnesses, log = "wal" or viewline force.
+sync and memory durability; it does not support witnesses or viewline force.
 ` + initTLSHelp + initJoinHelp,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {

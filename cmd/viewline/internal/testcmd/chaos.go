@@ -89,7 +89,7 @@ func (a *app) chaosCommand() *cobra.Command {
 	flags.StringVar(&options.Backend, "backend", cluster.BackendVR, "replication backend: vr or raft (VIEWLINE_BACKEND)")
 	flags.BoolVar(&options.Witness, "witness", false, "make one replica of each group a witness, which stores only the log")
 	flags.StringVar(&options.Durability, "durability", "sync", "durability mode: sync, async or memory")
-	flags.StringVar(&options.Log, "log", "", "log store: wal or bbolt (default: wal; raft supports only bbolt)")
+	flags.StringVar(&options.Log, "log", "", "log store: wal or bbolt (default: wal)")
 	flags.StringVar(&options.Placement, "placement", cluster.PlacementHash, "key placement: hash or range")
 	flags.BoolVar(&options.Moves, "moves", false, "keep moving slots between the shards during the faults")
 	flags.BoolVar(&options.Joined, "joined", false, "run joined nodes, and mix the faults with an operator's commands")
