@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/viewline/viewline/internal/platform"
+	"github.com/viewline/viewline/internal/fastio"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -94,11 +94,10 @@ func (s *sendProgress) await() {
 
 // dial opens a TCP connection whose writes advance the progress.
 func (s *sendProgress) dial(ctx context.Context, address string) (net.Conn, error) {
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	conn, err := fastio.Dial(ctx, address, keepaliveTimeout)
 	if err != nil {
 		return nil, err
 	}
-	platform.SetUserTimeout(conn, keepaliveTimeout)
 	return s.observe(conn), nil
 }
 
