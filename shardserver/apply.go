@@ -2,6 +2,7 @@ package shardserver
 
 import (
 	"io"
+	"slices"
 
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
@@ -9,7 +10,10 @@ import (
 )
 
 // stateMachine adapts a Server to replication.StateMachine.
-type stateMachine struct{ server *Server }
+type stateMachine struct {
+	server  *Server
+	results []history.Result // reused by Apply, whose calls never overlap
+}
 
 // Apply executes a batch of operations. An invalid operation has no effect, but package history counts it and gives it
 // a result. If this replica has no proposals in flight, the results are nil, because nothing reads them.
@@ -22,7 +26,8 @@ func (m *stateMachine) Apply(first replication.OpNumber, encoded [][]byte) [][]b
 		if len(s.proposed) == 0 {
 			return
 		}
-		results = make([]history.Result, len(encoded))
+		m.results = slices.Grow(m.results[:0], len(encoded))
+		results = m.results[:len(encoded)]
 		if proposals, known = s.findProposals(encoded, operations); known {
 			s.apply(txn.OpNumber(first), operations, results)
 		}
@@ -42,6 +47,7 @@ func (m *stateMachine) Apply(first replication.OpNumber, encoded [][]byte) [][]b
 		// A Verdict has only numbers and byte strings, so encoding cannot fail.
 		encodedResults[i], _ = encodeResult(results[i])
 	}
+	clear(results)
 	return encodedResults
 }
 

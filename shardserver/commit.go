@@ -225,6 +225,14 @@ type decisionCall struct {
 	deferrable bool
 }
 
+// parseCommit parses a CommitTxn. It is encoded later, usually as part of a CommitMany.
+func (c *call) parseCommit(request *pb.CommitTxnRequest) (*decisionCall, error) {
+	c.endsTxn = true
+	attempt, err := wire.ParseAttempt(request.GetAttempt())
+	commit := history.CommitTxn{Attempt: attempt}
+	return &decisionCall{call: c, operation: commit, deferrable: request.GetDeferrable()}, err
+}
+
 func (c *call) parseDecision(message *pb.ShardOperation, deferrable bool) (*decisionCall, error) {
 	c.endsTxn = true
 	operation, err := parseOperation(message)
@@ -263,7 +271,7 @@ func (d *decisionCall) propose() {
 	case history.CommitTxn: // the clerk has already reported the commit, so its writes are readable now
 		s.primary.AddPendingCommit(operation.Attempt)
 		s.queues.Decide(operation.Attempt, true)
-		s.proposeCommit(view, d.encoded, operation, d.finish)
+		s.proposeCommit(view, operation, d.finish)
 		if s.primary.Waiting() > 0 {
 			s.flushProposals()
 		}

@@ -48,10 +48,6 @@ func onePhaseOperation(term uint64, transaction *pb.Transaction) *pb.ShardOperat
 	return &pb.ShardOperation{Lead: term, Body: &pb.ShardOperation_CommitOnePhase{CommitOnePhase: transaction}}
 }
 
-func commitOperation(attempt *pb.Attempt) *pb.ShardOperation {
-	return &pb.ShardOperation{Body: &pb.ShardOperation_CommitTxn{CommitTxn: attempt}}
-}
-
 func abortOperation(attempt *pb.Attempt) *pb.ShardOperation {
 	return &pb.ShardOperation{Body: &pb.ShardOperation_AbortTxn{AbortTxn: attempt}}
 }
@@ -107,19 +103,20 @@ func encodeOperation(message *pb.ShardOperation) ([]byte, error) {
 	return encoded, nil
 }
 
-// encodeDecision is encodeOperation for a message that has been parsed. Every multi-shard transaction logs a CommitTxn
-// and an EndTxn, so these two bypass the generated code.
+// encodeDecision is encodeOperation for a message that has been parsed. Every multi-shard transaction logs an EndTxn,
+// so that bypasses the generated code.
 func encodeDecision(message *pb.ShardOperation, parsed history.Operation) ([]byte, error) {
+	if end, ok := parsed.(history.EndTxn); ok {
+		return wire.AppendIDs(protofield.AppendVarint(nil, fieldVersion, operationVersion), fieldEndTxn, end.IDs), nil
+	}
+	return encodeOperation(message)
+}
+
+// encodeCommit encodes a CommitTxn.
+func encodeCommit(o history.CommitTxn) []byte {
 	var scratch [64]byte // enough for one attempt
 	head := protofield.AppendVarint(scratch[:0], fieldVersion, operationVersion)
-	switch o := parsed.(type) {
-	case history.CommitTxn:
-		return bytes.Clone(wire.AppendAttempt(head, fieldCommitTxn, &o.Attempt)), nil
-	case history.EndTxn:
-		return bytes.Clone(wire.AppendIDs(head, fieldEndTxn, o.IDs)), nil
-	default:
-		return encodeOperation(message)
-	}
+	return bytes.Clone(wire.AppendAttempt(head, fieldCommitTxn, &o.Attempt))
 }
 
 // encodeMany encodes a CommitMany.

@@ -279,6 +279,9 @@ func TestDecisionsAreLoggedAsByTheGeneratedCode(t *testing.T) {
 		want, err := encodeOperation(message)
 		require.NoError(t, err)
 		got, err := encodeDecision(message, parsed)
+		if commit, ok := parsed.(history.CommitTxn); ok {
+			got = encodeCommit(commit)
+		}
 		require.NoError(t, err)
 		require.Equal(t, want, got, "%v", message)
 		if _, end := parsed.(history.EndTxn); end {
@@ -305,4 +308,8 @@ func FuzzDecodeEnd(f *testing.F) {
 			require.Equal(t, want, end)
 		}
 	})
+}
+
+func commitOperation(attempt *pb.Attempt) *pb.ShardOperation {
+	return &pb.ShardOperation{Body: &pb.ShardOperation_CommitTxn{CommitTxn: attempt}}
 }

@@ -105,9 +105,9 @@ func (s *Server) hurryProposals() {
 //
 // A read of the proposed state may already have reported that operation's number as seen. If it missed the writes of a
 // commit that joined the batch later, validation detects that from the timestamps.
-func (s *Server) proposeCommit(view replication.ViewNumber, encoded []byte, commit history.CommitTxn, done func(outcome)) {
+func (s *Server) proposeCommit(view replication.ViewNumber, commit history.CommitTxn, done func(outcome)) {
 	if s.state.Format() < history.FormatCommitMany {
-		s.proposeDeferred(view, encoded, commit, done)
+		s.proposeDeferred(view, encodeCommit(commit), commit, done)
 		return
 	}
 	c := &s.deferred.commits
@@ -115,7 +115,7 @@ func (s *Server) proposeCommit(view replication.ViewNumber, encoded []byte, comm
 		s.flushProposals()
 	}
 	if c.first == nil {
-		c.first = s.enqueue(view, encoded, commit, done)
+		c.first = s.enqueue(view, encodeCommit(commit), commit, done)
 	}
 	c.attempts, c.done = append(c.attempts, commit.Attempt), append(c.done, done)
 	s.scheduleFlush()

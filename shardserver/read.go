@@ -342,8 +342,14 @@ func (r *readCall) finish() {
 	if r.claim != 0 {
 		at = s.primary.ProposedOp()
 	}
-	read := &pb.ReadResponse{Values: values, At: uint64(at), Timestamp: uint64(r.commitTS)}
-	r.reply(&pb.Response{Reserved: r.renew(), Body: &pb.Response_Read{Read: read}})
+	all := &struct { // one allocation
+		response pb.Response
+		body     pb.Response_Read
+		read     pb.ReadResponse
+	}{}
+	all.read.Values, all.read.At, all.read.Timestamp = values, uint64(at), uint64(r.commitTS)
+	all.response.Reserved, all.response.Body, all.body.Read = r.renew(), &all.body, &all.read
+	r.reply(&all.response)
 }
 
 // readsUndecided reports whether a request gets the writes of prepared transactions without waiting for their

@@ -67,7 +67,7 @@ func (c *call) parse(request *pb.Request) (handler, error) {
 	case *pb.Request_Reserve:
 		return c.parseReserve(body.Reserve)
 	case *pb.Request_CommitTxn:
-		return c.parseDecision(commitOperation(body.CommitTxn.GetAttempt()), body.CommitTxn.GetDeferrable())
+		return c.parseCommit(body.CommitTxn)
 	case *pb.Request_AbortTxn:
 		return c.parseDecision(abortOperation(body.AbortTxn.GetAttempt()), false)
 	case *pb.Request_Fence:
@@ -96,7 +96,8 @@ type call struct {
 	priority         txn.Timestamp
 	timeoutExtension time.Duration
 
-	respond func(*pb.Response)
+	respond  func(*pb.Response)
+	response *pb.Response // set by reply
 }
 
 // callBytes is the estimated fixed memory of a request, and entryBytes that of each key or range in it.
@@ -118,8 +119,16 @@ func (c *call) addBytes(bytes int) (total int64) {
 
 func (c *call) reply(response *pb.Response) {
 	c.addBytes(-c.bytes)
-	c.server.loop.Then(func() { c.respond(response) })
+	c.response = response
+	c.server.loop.Queue(c)
 	c.server.queues.resume()
+}
+
+// Run sends the response, as a service.Effect.
+func (c *call) Run() {
+	response := c.response
+	c.response = nil // a reservation can keep the call alive
+	c.respond(response)
 }
 
 // replyWith is reply for a response that is expensive to build. It builds the response outside the event loop.
@@ -135,7 +144,12 @@ func (c *call) replyVerdict(verdict *pb.Verdict) {
 		c.failf(pb.Code_CODE_INTERNAL, "cannot decode the result of the operation")
 		return
 	}
-	c.reply(&pb.Response{Body: &pb.Response_Verdict{Verdict: verdict}})
+	both := &struct { // one allocation
+		response pb.Response
+		body     pb.Response_Verdict
+	}{}
+	both.response.Body, both.body.Verdict = &both.body, verdict
+	c.reply(&both.response)
 }
 
 func errorResponse(message *pb.Error) *pb.Response {

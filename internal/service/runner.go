@@ -36,7 +36,7 @@ type Runner struct {
 	due        time.Time // when the timer fires; zero if it is not set
 	// effects are queued to run after the step, and spare is a buffer for reuse. runningEffects is set while a
 	// goroutine drains the queue.
-	effects, spare []func()
+	effects, spare []Effect
 	runningEffects bool
 }
 
@@ -118,7 +118,7 @@ func (r *Runner) runEffects(limit int) {
 		r.effects = r.spare[:0]
 		r.mu.Unlock()
 		for _, effect := range effects {
-			effect()
+			effect.Run()
 		}
 		clear(effects)
 		r.mu.Lock()
@@ -136,8 +136,18 @@ func (r *Runner) Now() time.Time {
 	return r.now
 }
 
-// Then queues an effect, which runs after the step and must not block.
-func (r *Runner) Then(effect func()) { r.effects = append(r.effects, effect) }
+// Effect is work that runs after a step. It must not block.
+type Effect interface{ Run() }
+
+type effectFunc func()
+
+func (f effectFunc) Run() { f() }
+
+// Then queues a function as an Effect.
+func (r *Runner) Then(effect func()) { r.Queue(effectFunc(effect)) }
+
+// Queue queues an Effect. Unlike Then, it needs no closure.
+func (r *Runner) Queue(effect Effect) { r.effects = append(r.effects, effect) }
 
 // Replicator returns the attached Replicator, or nil before Attach and after Close. Call its methods only from an
 // effect: they may call back synchronously, which starts another step.

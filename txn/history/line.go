@@ -22,7 +22,8 @@ type pendingTxn struct {
 	placeholder txn.Timestamp // see AdmitShardAssigned; 0 if the clerk chose the timestamp
 	vote        voteState     // only on the primary
 	// access has an element for each written key and then each read key, while the line is indexed.
-	access []*keyAccess
+	access       []*keyAccess
+	accessBuffer [2]*keyAccess // saves a small transaction an allocation
 }
 
 // lineEntry is an element of a line's timestamp index.
@@ -96,7 +97,7 @@ func (l *line) remove(pending *pendingTxn) {
 
 // index adds a transaction to the access lists of its keys.
 func (l *line) index(pending *pendingTxn) {
-	pending.access = make([]*keyAccess, 0, len(pending.txn.Writes)+len(pending.txn.Reads))
+	pending.access = slices.Grow(pending.accessBuffer[:0], len(pending.txn.Writes)+len(pending.txn.Reads))
 	for i := range pending.txn.Writes {
 		a := l.objects.acquireAccess(pending.txn.Writes[i].OID)
 		pending.access = append(pending.access, a)

@@ -12,9 +12,9 @@ import (
 // object holds the versions and the read timestamp of one key.
 type object struct {
 	oid     string
+	readTS  txn.Timestamp // the read timestamp; 0 if the key has none of its own
 	current version       // the newest version; its timestamp is 0 if the key has none
 	old     versionList   // the versions below it
-	readTS  txn.Timestamp // the read timestamp; 0 if the key has none of its own
 }
 
 func (o *object) hasVersions() bool { return o.current.ts != 0 }

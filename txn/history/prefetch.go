@@ -42,7 +42,7 @@ func (t *objectTable) flushPrefetch() {
 		}
 	}
 	for _, o := range objects {
-		sum += uint64(len(o.oid)) + uint64(o.readTS) // it may span two cache lines
+		sum += uint64(len(o.oid)) + uint64(len(o.old.newest)) // it spans two cache lines
 	}
 	for _, o := range objects {
 		if len(o.oid) > 0 && len(o.current.value) > 0 {
