@@ -112,8 +112,9 @@
 //	          So each crash costs the group an election. If a majority is in this state the group stays unavailable,
 //	          and a group of one cannot be opened (ErrLogLost).
 //
-// There is no async: the library cannot acknowledge entries before its log store has them, and has no protocol to
-// recover lost entries. Each entry and each block of a snapshot has a CRC-32C, which the library's own stores lack;
+// There is no async: the library has no protocol to recover lost entries.
+//
+// Each entry and each block of a snapshot has a CRC-32C, which the library's own stores lack;
 // docs/internals/FORMATS.md describes the files. Corruption is not repaired: a replica with a corrupt log or snapshot
 // stops or cannot be opened (ErrDamaged), and must stay out of the group. A failed write of the log stops the replica
 // too.
@@ -154,6 +155,8 @@
 //     entries and is sent the same snapshot repeatedly. It also keeps entries there that were never committed.
 //     Everything in a snapshot is committed, so this package skips that consistency check, and removes conflicting
 //     entries (snapshots.go).
+//   - A leader syncs entries before it sends them, and a follower syncs each request separately. Here the log is written
+//     in the background, and acknowledgements wait for it (log_writer.go).
 //   - The log above a snapshot is not retained for the follower that restores it (type retention).
 //   - A follower's commit index becomes the minimum of the leader's commit index and its own last index. Raft requires
 //     the last index that the message covers instead. decodeAppend in wire.go corrects the messages.

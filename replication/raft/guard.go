@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,7 +23,12 @@ type guard struct {
 	lostLog  *lostLog
 	counters *counters
 
-	halted atomic.Bool // nothing more is written
+	writer  *logWriter
+	durable bool // the storage has DurabilitySync
+	// hasOtherVoters reports whether the latest configuration has several voters; set before the library runs.
+	hasOtherVoters func() bool
+
+	halted atomic.Bool // nothing more is accepted for writing
 
 	voteTerm atomic.Uint64 // the term of the vote that is stored next
 
@@ -39,6 +45,8 @@ type guard struct {
 // newGuard returns a guard that has exclusive use of stores.
 func newGuard(stores *Storage, cacheBytesMax int, lostLog *lostLog, counters *counters, fail func(error)) (*guard, error) {
 	g := &guard{stores: stores, fail: fail, lostLog: lostLog, counters: counters, cache: entryCache{bytesMax: cacheBytesMax}}
+	g.durable = stores.marker.durability == DurabilitySync
+	g.writer, g.hasOtherVoters = newLogWriter(g.write), func() bool { return false }
 	err := catchPanic(func() (err error) {
 		if g.first, err = stores.logs.FirstIndex(); err == nil {
 			g.last, err = stores.logs.LastIndex()
@@ -122,7 +130,10 @@ func (g *guard) GetLog(index uint64, log *hraft.Log) error {
 		*log = *cached
 		return nil
 	}
-	err := catchPanic(func() error { return g.stores.logs.GetLog(index, log) })
+	err := g.writer.await(index)
+	if err == nil {
+		err = catchPanic(func() error { return g.stores.logs.GetLog(index, log) })
+	}
 	if err == nil && g.stores.checksummed && !stripChecksum(index, log) {
 		err = fmt.Errorf("%w: checksum mismatch in log entry %d", ErrDamaged, index)
 	}
@@ -170,6 +181,42 @@ func (g *guard) StoreLogs(logs []*hraft.Log) error {
 			return err
 		}
 	}
+	if g.mayQueue(logs) {
+		g.writer.add(logs)
+	} else if err := g.writer.await(allEntries); err != nil {
+		return err
+	} else if err := g.write(logs); err != nil {
+		return err
+	}
+	g.retention.recordWrite(logs)
+	newest := logs[len(logs)-1]
+	g.mu.Lock()
+	if g.first == 0 {
+		g.first = logs[0].Index
+	}
+	g.last = newest.Index
+	g.cache.add(logs)
+	g.mu.Unlock()
+	g.lostLog.observeTerm(newest.Term)
+	return nil
+}
+
+// mayQueue reports whether StoreLogs may return before the entries are durable; see log_writer.go.
+func (g *guard) mayQueue(logs []*hraft.Log) bool {
+	if !g.hasOtherVoters() { // rule: SoleVoterSyncs
+		return false
+	}
+	if slices.ContainsFunc(logs, isConfiguration) { // rule: ConfigurationSyncs
+		return false
+	}
+	_, last := g.bounds()
+	return g.durable && last > 0 // a replica cannot restart with an empty log once it is marked as joined
+}
+
+func isConfiguration(log *hraft.Log) bool { return log.Type == hraft.LogConfiguration }
+
+// write makes entries durable, or stops the replica.
+func (g *guard) write(logs []*hraft.Log) error {
 	stored := logs
 	if g.stores.checksummed {
 		stored = make([]*hraft.Log, len(logs))
@@ -186,16 +233,6 @@ func (g *guard) StoreLogs(logs []*hraft.Log) error {
 	if !g.stores.inMemory {
 		g.counters.durableWrites.Add(time.Since(begun))
 	}
-	g.retention.recordWrite(logs)
-	newest := logs[len(logs)-1]
-	g.mu.Lock()
-	if g.first == 0 {
-		g.first = logs[0].Index
-	}
-	g.last = newest.Index
-	g.cache.add(logs)
-	g.mu.Unlock()
-	g.lostLog.observeTerm(newest.Term)
 	return nil
 }
 
@@ -250,6 +287,9 @@ func (g *guard) deleteStep(from, to uint64) (more bool, err error) {
 
 // remove removes entries, and checks that the store has done it. The caller holds writing.
 func (g *guard) remove(from, to uint64) error {
+	if err := g.writer.await(allEntries); err != nil { // rule: WriteBeforeRemoval
+		return err
+	}
 	g.mu.Lock()
 	beginning := from <= g.first
 	if beginning {

@@ -101,11 +101,16 @@ func (rpcs *rpc) handleHeartbeat(in incoming) {
 	}
 }
 
-// sendResponse waits for the library's response and sends it.
+// sendResponse waits for the library's response and sends it. A response about the log is sent once that is durable.
 func (rpcs *rpc) sendResponse(in incoming, responses <-chan hraft.RPCResponse) {
 	select {
 	case response := <-responses:
-		rpcs.respond(in, encodeResponse(in.message, response.Response, response.Error))
+		m := encodeResponse(in.message, response.Response, response.Error)
+		if reportsSpace(m) && !isHeartbeat(in.message) { // rule: FollowerSyncs
+			rpcs.writer.whenDurable(func() { rpcs.respond(in, m) })
+		} else {
+			rpcs.respond(in, m)
+		}
 	case <-rpcs.ctx.Done():
 	}
 }

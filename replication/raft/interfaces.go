@@ -8,6 +8,9 @@ import (
 
 // Transport carries a group's messages between its replicas. It may lose, repeat, reorder and delay messages, but
 // must not deliver changed ones. It has to authenticate the sender.
+//
+// If it has a method Flush(), a replica calls that between sending messages and syncing its log, concurrently with the
+// other methods. Flush should return when the queued messages have left, and must not wait for a slow peer.
 type Transport interface {
 	// Send queues a message and returns at once; it drops the message if the bounded queue is full. The payload must
 	// not be changed afterwards.

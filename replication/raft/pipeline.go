@@ -90,6 +90,9 @@ func (p *pipeline) receiveResponses() {
 				return
 			}
 			p.rpc.handleAppendResponse(p.id, f.request, m, f.sent, f.response)
+			if p.rpc.awaitOwnCopy(f.request) != nil {
+				return
+			}
 			select {
 			case p.done <- f:
 			case <-p.ctx.Done():

@@ -122,6 +122,7 @@ func (r *Replica) build() error {
 		made := library.Load()
 		return made != nil && made.State() == hraft.Leader && made.CurrentTerm() == term
 	}
+	r.connectWriter(&library)
 	r.guard.retention.bytesMax, r.guard.retention.needed = uint64(o.RetainedBytesMax), r.needsRetainedLog
 	r.rpc.onSnapshot, r.rpc.onDamagedSnapshot = r.guard.retention.recordSnapshot, r.replaceDamagedSnapshot
 	r.rpc.appliedIndex = func() uint64 { return library.Load().AppliedIndex() }
@@ -164,6 +165,18 @@ func (r *Replica) build() error {
 	r.rpc.start()
 	go r.shutdown()
 	return nil
+}
+
+// connectWriter lets the log be written in the background.
+func (r *Replica) connectWriter(library *atomic.Pointer[hraft.Raft]) {
+	r.rpc.writer = r.guard.writer
+	if transport, queues := r.options.Transport.(interface{ Flush() }); queues {
+		r.guard.writer.flushTransport = transport.Flush
+	}
+	r.guard.hasOtherVoters = func() bool {
+		made := library.Load()
+		return made != nil && len(voters(made.GetConfiguration().Configuration())) > 1
+	}
 }
 
 // abortOpen cleans up after a replica that cannot be opened.
@@ -267,6 +280,7 @@ func (r *Replica) shutdown() {
 	r.failReads(r.reads.close(cause), cause)
 	_ = r.raft.Shutdown().Error() // it waits, and returns no useful error
 	r.rpc.stop()
+	r.guard.writer.close()
 }
 
 // Close implements replication.Replicator. It must not be called from a callback or from the state machine.

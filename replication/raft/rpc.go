@@ -28,6 +28,7 @@ type rpc struct {
 	leases   leases
 	peers    *peerTracker
 	lostLog  *lostLog
+	writer   *logWriter
 	space    *diskSpace
 	notices  *telemetry.Notices
 	counters *counters
@@ -92,6 +93,7 @@ func newRPC(o Options, r *readQuorum, f *lostLog, n *telemetry.Notices, c *count
 		requests:   newInbox(o.MessagesMax, o.MessagesBytesMax),
 		heartbeats: newInbox(heartbeatsMax, o.MessagesBytesMax),
 	}
+	t.writer = newLogWriter(nil) // until the replica sets its own
 	t.space = &diskSpace{storage: o.Storage}
 	t.onSnapshot, t.onDamagedSnapshot = func(hraft.ServerID, uint64, uint64) {}, func(error) {}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
@@ -147,6 +149,9 @@ func (rpcs *rpc) begin(id hraft.ServerID, m *pb.RaftMessage) (*call, error) {
 	if err := rpcs.send(c.to, m); err != nil {
 		rpcs.end(c)
 		return nil, err
+	}
+	if count := len(m.GetEntries()); count > 0 {
+		rpcs.writer.recordSent(m.GetIndex() + uint64(count))
 	}
 	return c, nil
 }

@@ -32,7 +32,15 @@ func (rpcs *rpc) AppendEntries(id hraft.ServerID, _ hraft.ServerAddress, a *hraf
 	}
 	rpcs.leases.recordGrant(id, leaseStart, m)
 	rpcs.handleAppendResponse(id, a, m, sent, response)
-	return nil
+	return rpcs.awaitOwnCopy(a)
+}
+
+// awaitOwnCopy waits until the entries of a request are durable here, since the library counts them in the majority.
+func (rpcs *rpc) awaitOwnCopy(a *hraft.AppendEntriesRequest) error {
+	if len(a.Entries) == 0 { // rule: LeaderSyncs (true)
+		return nil
+	}
+	return rpcs.writer.await(a.Entries[len(a.Entries)-1].Index)
 }
 
 // isHeartbeatRequest reports whether a is a heartbeat. Heartbeats are sent even to an unresponsive replica.

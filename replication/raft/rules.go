@@ -7,6 +7,16 @@ const (
 	// RuleExactPrefix: entries that were removed from the start of a wal stay removed, although their segment remains.
 	// They may conflict with a snapshot.
 	RuleExactPrefix omit.Rule = 64 + iota
+	// RuleFollowerSyncs: a follower acknowledges entries only when they are durable.
+	RuleFollowerSyncs
+	// RuleLeaderSyncs: a leader counts an acknowledgement only when its own copy of the entries is durable.
+	RuleLeaderSyncs
+	// RuleSoleVoterSyncs: the only voter of a group makes entries durable before it counts them.
+	RuleSoleVoterSyncs
+	// RuleConfigurationSyncs: a configuration, and the log before it, is durable before it takes effect.
+	RuleConfigurationSyncs
+	// RuleWriteBeforeRemoval: queued entries are written before the log is truncated, so that none reappears.
+	RuleWriteBeforeRemoval
 )
 
 // The rules that keep the newest snapshot complete after a crash. Tests disable each of them.

@@ -42,6 +42,9 @@ func (a adapter) SendAhead(to replication.ReplicaID, payload []byte) {
 	a.group.SendAhead(uint32(to), payload)
 }
 
+// Flush waits until the queued messages are written to their sockets.
+func (a adapter) Flush() { a.group.Flush() }
+
 // Reach sets the replicas to be reached, and their addresses.
 func (a adapter) Reach(members map[replication.ReplicaID]string) {
 	addresses := make(map[uint32]string, len(members))

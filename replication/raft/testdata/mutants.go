@@ -12,6 +12,13 @@ import (
 type ruleSet = omit.Set
 
 // SetOmitted disables rules.
+func (s *Storage) SetOmitted(rules omit.Set) { s.omitted = rules }
+
+func (g *guard) omits(rule omit.Rule) bool { return g.stores.omitted.Has(rule) }
+
+func (rpcs *rpc) omits(rule omit.Rule) bool { return rpcs.options.Storage.omitted.Has(rule) }
+
+// SetOmitted disables rules.
 func (w *walStore) SetOmitted(rules omit.Set) { w.omitted = rules }
 
 func (w *walStore) omits(rule omit.Rule) bool { return w.omitted.Has(rule) }
