@@ -106,7 +106,7 @@ func (rpcs *rpc) sendResponse(in incoming, responses <-chan hraft.RPCResponse) {
 	select {
 	case response := <-responses:
 		m := encodeResponse(in.message, response.Response, response.Error)
-		if reportsSpace(m) && !isHeartbeat(in.message) { // rule: FollowerSyncs
+		if isFollowerResponse(m) && !isHeartbeat(in.message) { // rule: FollowerSyncs
 			rpcs.writer.whenDurable(func() { rpcs.respond(in, m) })
 		} else {
 			rpcs.respond(in, m)

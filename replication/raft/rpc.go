@@ -165,7 +165,7 @@ func (rpcs *rpc) end(c *call) {
 func (rpcs *rpc) send(to peer, m *pb.RaftMessage) error {
 	rpcs.leases.announceRelease(m)
 	m.Incarnation, m.ToIncarnation, m.Opened = rpcs.self.incarnation, to.incarnation, rpcs.runID
-	if reportsSpace(m) {
+	if isFollowerResponse(m) {
 		m.DiskFull = rpcs.space.full() != nil
 	}
 	payload, err := proto.Marshal(m)
@@ -185,8 +185,8 @@ func (rpcs *rpc) send(to peer, m *pb.RaftMessage) error {
 	return nil
 }
 
-// reportsSpace reports whether a message is a follower's response to its leader.
-func reportsSpace(m *pb.RaftMessage) bool {
+// isFollowerResponse reports whether a message is a follower's response to its leader.
+func isFollowerResponse(m *pb.RaftMessage) bool {
 	kind := m.GetKind()
 	return m.GetAnswer() &&
 		(kind == pb.RaftKind_RAFT_KIND_APPEND_ENTRIES || kind == pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT)

@@ -36,7 +36,7 @@ func (rpcs *rpc) receive(from replication.ReplicaID, payload []byte) {
 	rpcs.peers.recordContact(sender)
 	rpcs.counters.recordMessage(m)
 	rpcs.leases.release(m.GetReleasedTerm())
-	if reportsSpace(m) {
+	if isFollowerResponse(m) {
 		rpcs.peers.recordSpace(sender, m.GetDiskFull())
 	}
 	if m.GetAnswer() {
