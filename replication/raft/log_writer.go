@@ -102,6 +102,15 @@ func (w *logWriter) await(index uint64) error {
 	return nil
 }
 
+// awaitCurrentWrite waits for the end of the write in progress, if there is one.
+func (w *logWriter) awaitCurrentWrite() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.running {
+		w.changed.Wait()
+	}
+}
+
 // whenDurable calls done once all entries so far are durable, and never if a write fails.
 func (w *logWriter) whenDurable(done func()) {
 	w.mu.Lock()

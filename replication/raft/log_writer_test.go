@@ -181,6 +181,21 @@ func TestLeaderSendsBeforeItSyncs(t *testing.T) {
 	})
 }
 
+func TestOperationsCollectDuringAWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newStallableLeader(t, 3, 0)
+		resume, last := l.logs.stall(), l.raft.LastIndex()
+		for range 10 {
+			l.submit()
+		}
+		assert.Equal(t, last+1, l.peers.sent.Load())
+		resume()
+		for range 10 {
+			require.NoError(t, (<-l.results).Err)
+		}
+	})
+}
+
 func TestFailedBackgroundWriteStopsTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newStallableLeader(t, 2, 0)

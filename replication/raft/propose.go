@@ -3,6 +3,7 @@ package raft
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"sync"
 
 	hraft "github.com/hashicorp/raft"
@@ -50,11 +51,12 @@ func (r *Replica) countRefusal(err error) {
 func (r *Replica) propose() {
 	defer close(r.pending)
 	var batch []proposal
-	for {
-		var ok bool
-		if batch, ok = r.queue.take(batch); !ok {
-			return
-		}
+	for r.queue.await() {
+		// The library sends what it gets at once. Operations that cannot be synced yet can as well share one request,
+		// with each other and with those of the callers that are ready to run.
+		r.guard.writer.awaitCurrentWrite()
+		runtime.Gosched()
+		batch = r.queue.take(batch)
 		for _, p := range batch {
 			if err := r.checkLeading(p.view); err != nil {
 				r.pending <- pendingProposal{proposal: p, refused: err}
@@ -63,6 +65,7 @@ func (r *Replica) propose() {
 			future := r.raft.ApplyLog(hraft.Log{Data: p.operation, Extensions: extension(p.view)}, 0)
 			r.pending <- pendingProposal{proposal: p, future: future}
 		}
+		clear(batch)
 	}
 }
 
@@ -160,25 +163,26 @@ func (q *proposalQueue) signal() {
 	}
 }
 
-// take waits for operations and returns all of them, reusing the memory of the previous batch. It returns false when
-// the queue is closed and empty.
-func (q *proposalQueue) take(before []proposal) ([]proposal, bool) {
-	clear(before)
+// await waits for operations. It returns false when the queue is closed and empty.
+func (q *proposalQueue) await() bool {
 	for {
 		q.mu.Lock()
-		if len(q.waiting) > 0 {
-			taken := q.waiting
-			q.waiting = before[:0]
-			q.mu.Unlock()
-			return taken, true
-		}
-		finished := q.closed != nil
+		waiting, closed := len(q.waiting) > 0, q.closed != nil
 		q.mu.Unlock()
-		if finished {
-			return nil, false
+		if waiting || closed {
+			return waiting
 		}
 		<-q.wake
 	}
+}
+
+// take returns all queued operations, and reuses the memory of the previous batch.
+func (q *proposalQueue) take(before []proposal) []proposal {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	taken := q.waiting
+	q.waiting = before[:0]
+	return taken
 }
 
 // load returns the number and total size of the pending operations.
