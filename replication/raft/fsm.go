@@ -36,6 +36,7 @@ type applyResult struct {
 type fsm struct {
 	inner    replication.StateMachine
 	counters *counters
+	worker   worker
 	fail     func(error)
 	// fileDamaged is called if a snapshot finds a shared file damaged, and writes it again.
 	fileDamaged func(error)
@@ -327,16 +328,16 @@ func readMembers(from io.Reader, hasFiles bool) (*membership, error) {
 	return decodeMembership(data)
 }
 
-// call runs a state machine method on its own goroutine. A method that calls runtime.Goexit, as t.FailNow and testify's
+// call runs a state machine method on another goroutine. A method that calls runtime.Goexit, as t.FailNow and testify's
 // require do, would otherwise kill one of the library's goroutines and hang the replica. Instead, the replica stops
 // with an error that names the method.
 func (f *fsm) call(name string, function func()) error {
 	returned, finished := false, make(chan struct{})
-	go func() {
+	f.worker.start(func() {
 		defer close(finished)
 		function()
 		returned = true
-	}()
+	})
 	<-finished
 	if returned {
 		return nil

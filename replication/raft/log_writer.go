@@ -34,6 +34,7 @@ type logWriter struct {
 	write func([]*hraft.Log) error
 	// flushTransport returns when the messages that were sent have left.
 	flushTransport func()
+	worker         worker
 
 	mu      sync.Mutex   // guards the fields below
 	changed sync.Cond    // broadcast after each write
@@ -51,7 +52,7 @@ type durableWaiter struct {
 }
 
 func newLogWriter(write func([]*hraft.Log) error) *logWriter {
-	w := &logWriter{write: write, flushTransport: func() {}}
+	w := &logWriter{write: write, flushTransport: func() {}, worker: make(worker)}
 	w.changed.L = &w.mu
 	return w
 }
@@ -75,7 +76,7 @@ func (w *logWriter) request(index uint64) uint64 {
 	index = min(index, w.queued[len(w.queued)-1].Index)
 	if !w.running && w.err == nil {
 		w.running, w.due = true, 0
-		go w.run()
+		w.worker.start(w.run)
 	}
 	w.due = max(w.due, index)
 	return index

@@ -54,6 +54,7 @@ type Replica struct {
 	stopOnce sync.Once
 	stopped  chan struct{} // closed when the library has stopped
 	running  sync.WaitGroup
+	workers  sync.WaitGroup
 	closing  sync.Once
 	closeErr error         // the result of Close; written before closed is closed
 	closed   chan struct{} // closed when Close has finished
@@ -109,7 +110,7 @@ func (r *Replica) build() error {
 		},
 		inner: o.StateMachine, counters: &r.counters, fail: r.fail, stopErr: r.stopErr, requestSnapshot: r.requestSnapshot,
 		every: o.CheckpointEvery, everyMax: o.CheckpointEveryMax, bytes: uint64(o.CheckpointBytes),
-		changed: r.membersChanged, restoring: store.newestState,
+		changed: r.membersChanged, restoring: store.newestState, worker: make(worker),
 	}
 	r.machine.members.Store(o.firstMembership())
 	r.reads.notify = r.signalReadAck
@@ -151,6 +152,15 @@ func (r *Replica) build() error {
 	if recovers || defers {
 		r.running.Go(r.restoreTimeouts)
 	}
+	r.start()
+	return nil
+}
+
+// start starts the goroutines of a replica whose library runs.
+func (r *Replica) start() {
+	o := r.options
+	r.workers.Go(func() { r.machine.worker.serve(r.stopping) })
+	r.workers.Go(func() { r.guard.writer.worker.serve(r.stopping) })
 	r.running.Go(r.propose)
 	r.running.Go(r.completeProposals)
 	r.running.Go(r.watchLeadership)
@@ -164,7 +174,6 @@ func (r *Replica) build() error {
 	}
 	r.rpc.start()
 	go r.shutdown()
-	return nil
 }
 
 // connectWriter lets the log be written in the background.
@@ -281,6 +290,7 @@ func (r *Replica) shutdown() {
 	_ = r.raft.Shutdown().Error() // it waits, and returns no useful error
 	r.rpc.stop()
 	r.guard.writer.close()
+	r.workers.Wait()
 }
 
 // Close implements replication.Replicator. It must not be called from a callback or from the state machine.

@@ -2,6 +2,7 @@ package raft
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	hraft "github.com/hashicorp/raft"
@@ -27,11 +28,11 @@ func encodeAppend(a *hraft.AppendEntriesRequest) *pb.RaftMessage {
 	m := &pb.RaftMessage{
 		Kind: pb.RaftKind_RAFT_KIND_APPEND_ENTRIES, Term: a.Term, Index: a.PrevLogEntry, IndexTerm: a.PrevLogTerm, Commit: a.LeaderCommitIndex,
 	}
-	if len(a.Entries) > 0 {
-		m.Entries = make([]*pb.RaftEntry, len(a.Entries))
-	}
-	for i, entry := range a.Entries {
-		m.Entries[i] = &pb.RaftEntry{Term: entry.Term, Type: uint32(entry.Type), Data: entry.Data, Extensions: entry.Extensions}
+	entries := make([]pb.RaftEntry, len(a.Entries))
+	m.Entries = make([]*pb.RaftEntry, len(a.Entries))
+	for i, log := range a.Entries {
+		entries[i] = pb.RaftEntry{Term: log.Term, Type: uint32(log.Type), Data: log.Data, Extensions: log.Extensions}
+		m.Entries[i] = &entries[i]
 	}
 	return m
 }
@@ -104,6 +105,7 @@ func decodeAppend(from peer, m *pb.RaftMessage) (any, error) {
 	if len(m.GetEntries()) > batchEntriesMax {
 		return nil, fmt.Errorf("%w: %d entries", errMalformed, len(m.GetEntries()))
 	}
+	a.Entries = slices.Grow(a.Entries, len(m.GetEntries()))
 	for i, entry := range m.GetEntries() {
 		log := &hraft.Log{
 			Index: m.GetIndex() + 1 + uint64(i), Term: entry.GetTerm(), Type: hraft.LogType(entry.GetType()),
