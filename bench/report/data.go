@@ -72,7 +72,7 @@ func (d *data) chooseCompared() {
 	}
 	if i := slices.IndexFunc(d.axes, func(a axis) bool { return slices.Contains(strings.Split(a.knob, "+"), knobBackend) }); i >= 0 {
 		d.compared = d.axes[i].knob
-		// VR comes first. The sort is stable, so bbolt without leases, which matches Raft's terms, is the very first.
+		// VR comes first. The sort is stable, so bbolt without leases is the very first.
 		raft := func(value string) int { return strings.Count(value, "raft") }
 		slices.SortStableFunc(d.axes[i].values, func(a, b string) int { return raft(a) - raft(b) })
 	} else if i := slices.IndexFunc(d.axes, choice); i >= 0 {

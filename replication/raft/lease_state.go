@@ -10,9 +10,9 @@ import (
 // on the replica's clock since its start.
 //
 // The invariant is that no later leader has been elected while a leader holds a lease. A follower grants a lease by
-// promising not to vote in a later term for some time. Every majority that could elect the next leader
-// includes such a follower, or the leader, whose lease ends when it votes. That also holds during a membership change,
-// because the next leader's configuration differs from this leader's by at most one server.
+// promising not to vote in a later term for some time. Every majority that could elect the next leader includes such a
+// follower, or the leader, whose lease ends when it votes. That also holds during a membership change, because the next
+// leader's configuration differs from this leader's by at most one server.
 type leaseState struct {
 	duration time.Duration // of the leases that this replica requests and grants; 0: none
 

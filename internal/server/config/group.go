@@ -32,7 +32,8 @@ func (g *groupConfig) validate() error {
 		return err
 	}
 	err = impl.Validate(&backend.Group{
-		Name: g.name, Durability: g.durability, Log: g.log, Members: ReplicationMembers(g.members), JoinsAsWitness: g.joinsAsWitness,
+		Name: g.name, Durability: g.durability, Log: g.log, Members: ReplicationMembers(g.members),
+		JoinsAsWitness: g.joinsAsWitness,
 	})
 	if err != nil {
 		return err
