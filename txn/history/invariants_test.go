@@ -95,7 +95,7 @@ func checkVersions(t testing.TB, s *State) {
 			recent[v] = true
 		}
 	}
-	ordered, archived, previous := 0, 0, ""
+	ordered, previous := 0, ""
 	s.objects.order.ascend("", func(o *object) bool {
 		number := s.objects.find(o.oid)
 		require.Less(t, previous, o.oid)
@@ -104,11 +104,6 @@ func checkVersions(t testing.TB, s *State) {
 		require.True(t, o.hasVersions() || o.readTS > 0 && len(o.old.newest) == 0, "%q is empty", o.oid)
 		names += int64(len(o.oid))
 		old, last, below := 0, txn.Timestamp(0), keyState{}
-		for i := range len(o.old.older) + 1 {
-			require.LessOrEqual(t, len(o.old.block(i)), blockVersions)
-			require.True(t, len(o.old.older) == 0 || len(o.old.block(i)) > 0)
-			archived += len(o.old.block(i))
-		}
 		for v := range s.versions.ascend(o, 0, latest) {
 			require.Greater(t, v.ts, last)
 			last = v.ts
@@ -138,12 +133,7 @@ func checkVersions(t testing.TB, s *State) {
 		return true
 	})
 	require.Empty(t, recent)
-	for _, page := range s.versions.chunks.all {
-		for _, chunk := range page.items {
-			archived -= chunk.live
-		}
-	}
-	require.Equal(t, archived, s.versions.boxes.used, "the archive has exactly the overwritten versions")
+	checkArchive(t, s)
 	live := int64(0)
 	for _, number := range numbersOf(s.objects) {
 		live += s.versions.liveBytesOf(s.objects.pages.at(number))
@@ -157,6 +147,25 @@ func checkVersions(t testing.TB, s *State) {
 	require.Equal(t, compacted, s.versions.compactedBytes)
 	require.Equal(t, names, s.objects.keyBytes)
 	require.Equal(t, ordered, s.objects.numbers.Len())
+}
+
+func checkArchive(t testing.TB, s *State) {
+	t.Helper()
+	archived := 0
+	s.objects.order.ascend("", func(o *object) bool {
+		for i := range len(o.old.older) + 1 {
+			require.LessOrEqual(t, len(o.old.block(i)), blockVersions)
+			require.True(t, len(o.old.older) == 0 || len(o.old.block(i)) > 0)
+			archived += len(o.old.block(i))
+		}
+		return true
+	})
+	for _, page := range s.versions.chunks.all {
+		for _, chunk := range page.items {
+			archived -= chunk.live
+		}
+	}
+	require.Equal(t, archived, s.versions.boxes.used, "the archive has exactly the overwritten versions")
 }
 
 func (index *timeIndex) has(t timeEntry) (found bool) {
