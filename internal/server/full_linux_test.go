@@ -59,17 +59,22 @@ func fill(t *testing.T, directory string) (free func()) {
 // A replica stops if its disk fills up without warning, and is reopened when there is free space. The other replicas of
 // its process keep running.
 func TestFullDiskRestartsOnlyItsReplica(t *testing.T) {
-	for _, group := range []uint32{config.CoordinatorGroup, 1} {
-		testutil.RunVirtual(t, config.GroupName(group), func(t *testing.T) { testFullDiskRestartsOnlyItsReplica(t, group) })
+	// The coordinator writes too little to use up the space that a wal has preallocated.
+	for kind, groups := range map[string][]uint32{"bbolt": {config.CoordinatorGroup, 1}, "wal": {1}} {
+		for _, group := range groups {
+			testutil.RunVirtual(t, config.GroupName(group)+", "+kind, func(t *testing.T) {
+				testFullDiskRestartsOnlyItsReplica(t, group, kind)
+			})
+		}
 	}
 }
 
-func testFullDiskRestartsOnlyItsReplica(t *testing.T, group uint32) {
+func testFullDiskRestartsOnlyItsReplica(t *testing.T, group uint32, logKind string) {
 	network := memnet.New()
 	layout, err := config.LayoutOn(network, t.TempDir(), 1, 2, 1)
 	require.NoError(t, err)
 	layout.ShareNodes()
-	layout.Backend = config.BackendRaft
+	layout.Backend, layout.Log = config.BackendRaft, logKind
 	small := filepath.Join(layout.Directory, config.NodeName(group, 1))
 	require.NoError(t, os.MkdirAll(small, 0o700))
 	if err := syscall.Mount("viewline", small, "tmpfs", 0, "size=24m"); err != nil {
