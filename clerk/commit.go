@@ -104,29 +104,25 @@ func (t *Txn) runCommit(ctx context.Context, all content) (*commitCall, commit.O
 func (c *Clerk) startCommit(ctx context.Context, reserved *reservations, all content) (*commitCall, error) {
 	current := c.router.Map()
 	parts := splitParts(current, all)
-	shards := make([]txn.ShardID, len(parts))
+	call := &commitCall{clerk: c, parts: parts, reservations: reserved}
+	call.shards, call.prepares = call.firstShards[:0], slices.Grow(call.firstPrepares[:0], len(parts))
 	for i := range parts {
-		shards[i] = parts[i].Shard
+		call.shards = append(call.shards, parts[i].Shard)
 	}
-	id := txn.TxnID{Clerk: c.id, Sequence: c.sequence.Add(1), Home: shards[0]}
-	machine, err := commit.New(commit.Options{}, id, parts, current.Version)
-	if err != nil {
+	id := txn.TxnID{Clerk: c.id, Sequence: c.sequence.Add(1), Home: call.shards[0]}
+	var err error
+	if call.machine, err = commit.New(commit.Options{}, id, parts, current.Version); err != nil {
 		return nil, err
 	}
-	permit, err := c.limiter.acquire(ctx, shards)
-	if err != nil {
+	if call.permit, err = c.limiter.acquire(ctx, call.shards); err != nil {
 		if !errors.Is(err, ErrClosed) {
 			err = &AbortedError{Cause: err}
 		}
 		return nil, err
 	}
-	call := &commitCall{
-		clerk: c, machine: machine, parts: parts, permit: permit, shards: shards, reservations: reserved,
-	}
-	call.prepares = make([]inFlightPrepare, 0, len(parts))
 	call.mu.Lock()
 	defer call.mu.Unlock()
-	call.perform(machine.Start())
+	call.perform(call.machine.Start())
 	return call, nil
 }
 
@@ -150,23 +146,21 @@ func splitParts(current *route.Map, all content) []commit.Part {
 		part := at(current.Locate(condition.OID))
 		part.Conditions = append(part.Conditions, condition)
 	}
-	reads, writes := all.reads, all.writes
-	for len(reads)+len(writes) > 0 {
+	for r, w := 0, 0; r < len(all.reads) || w < len(all.writes); { // merged, so that each key is located once
 		first := ""
-		if len(writes) == 0 || len(reads) > 0 && reads[0].OID <= writes[0].OID {
-			first = reads[0].OID
+		if w == len(all.writes) || r < len(all.reads) && all.reads[r].OID <= all.writes[w].OID {
+			first = all.reads[r].OID
 		} else {
-			first = writes[0].OID
+			first = all.writes[w].OID
 		}
 		part := at(current.Locate(first))
-		if len(parts) == 1 { // most transactions have one shard: allocate once
-			part.Reads, part.Writes = slices.Grow(part.Reads, len(reads)), slices.Grow(part.Writes, len(writes))
+		if r < len(all.reads) && all.reads[r].OID == first {
+			part.Reads = appendShared(part.Reads, all.reads, r)
+			r++
 		}
-		if len(reads) > 0 && reads[0].OID == first {
-			part.Reads, reads = append(part.Reads, reads[0]), reads[1:]
-		}
-		if len(writes) > 0 && writes[0].OID == first {
-			part.Writes, writes = append(part.Writes, writes[0]), writes[1:]
+		if w < len(all.writes) && all.writes[w].OID == first {
+			part.Writes = appendShared(part.Writes, all.writes, w)
+			w++
 		}
 	}
 	return parts
@@ -196,13 +190,17 @@ type commitCall struct {
 	needsTimestamp bool                  // the caller must fetch a timestamp for the machine
 	newest         map[string]*readValue // see recordNewest
 	outcome        commit.Outcome        // its Kind is 0 until the outcome is known
-	prepares       []inFlightPrepare     // in flight
+	prepares       []*shardRequest       // the PrepareTxn and CommitOnePhase requests in flight
 	permanentErr   error                 // an error that every retry would get too
 	timestampErr   error                 // set if the context ended while fetching a timestamp
 	lastErr        error                 // the error of the last request that got no verdict
 	rejection      *txn.Verdict          // the last rejection of any attempt
 	prefetched     bool                  // the current attempt's timestamp was issued before Commit was called
 	done           bool                  // the machine has nothing left to send
+
+	// The initial storage of shards and prepares.
+	firstShards   [2]txn.ShardID
+	firstPrepares [2]*shardRequest
 }
 
 // wait supplies the timestamps that the machine requests, within the caller's context, until there is an outcome.
@@ -335,10 +333,18 @@ func (call *commitCall) perform(actions []commit.Action) {
 	}
 }
 
-// inFlightPrepare is a PrepareTxn or CommitOnePhase request without a response.
-type inFlightPrepare struct {
+// shardRequest is a request of a commit.
+type shardRequest struct {
+	call *commitCall
 	send commit.Send
 	sent route.Sent
+}
+
+// Complete implements route.Receiver.
+func (r *shardRequest) Complete(response *pb.Response, err error) {
+	r.call.mu.Lock()
+	defer r.call.mu.Unlock()
+	r.call.handleResponse(r.send, response, err)
 }
 
 func (call *commitCall) send(send commit.Send) {
@@ -369,21 +375,18 @@ func (call *commitCall) send(send commit.Send) {
 	case *pb.Request_CommitTxn:
 		body.CommitTxn.Deferrable = call.clerk.limiter.allowDeferral(send.Shard, send.Attempt)
 	}
+	pending := &shardRequest{call: call, send: send}
 	routed := route.Call{Group: uint32(send.Shard), Request: request, Paced: true}
-	sent := call.clerk.router.Send(routed, func(response *pb.Response, err error) {
-		call.mu.Lock()
-		defer call.mu.Unlock()
-		call.handleResponse(send, response, err)
-	})
+	pending.sent = call.clerk.router.Start(routed, pending)
 	if send.Txn != nil {
-		call.prepares = append(call.prepares, inFlightPrepare{send: send, sent: sent})
+		call.prepares = append(call.prepares, pending)
 	}
 }
 
 // handleResponse passes the result of a request to the machine.
 func (call *commitCall) handleResponse(send commit.Send, response *pb.Response, err error) {
 	if send.Txn != nil {
-		i := slices.IndexFunc(call.prepares, func(p inFlightPrepare) bool { return p.send.Copy == send.Copy })
+		i := slices.IndexFunc(call.prepares, func(p *shardRequest) bool { return p.send.Copy == send.Copy })
 		if i < 0 {
 			return // it was withdrawn
 		}
@@ -474,19 +477,11 @@ func (call *commitCall) addSizeHints(prepare *pb.PrepareTxnRequest) {
 func commitRequest(send commit.Send) *pb.Request {
 	switch send.Kind {
 	case commit.PrepareTxn:
-		body := &pb.PrepareTxnRequest{Transaction: wire.EncodedTransaction(send.Txn)}
-		if send.Undated {
-			return &pb.Request{Body: &pb.Request_PrepareNow{PrepareNow: body}}
-		}
-		return &pb.Request{Body: &pb.Request_PrepareTxn{PrepareTxn: body}}
+		return wire.PrepareRequest(send.Txn, send.Undated)
 	case commit.CommitOnePhase:
-		body := &pb.CommitOnePhaseRequest{Transaction: wire.EncodedTransaction(send.Txn)}
-		if send.Undated {
-			return &pb.Request{Body: &pb.Request_CommitNow{CommitNow: body}}
-		}
-		return &pb.Request{Body: &pb.Request_CommitOnePhase{CommitOnePhase: body}}
+		return wire.OnePhaseRequest(send.Txn, send.Undated)
 	case commit.CommitTxn:
-		return &pb.Request{Body: &pb.Request_CommitTxn{CommitTxn: &pb.CommitTxnRequest{Attempt: wire.Attempt(send.Attempt)}}}
+		return wire.CommitRequest(send.Attempt)
 	case commit.AbortTxn:
 		return &pb.Request{Body: &pb.Request_AbortTxn{AbortTxn: &pb.AbortTxnRequest{Attempt: wire.Attempt(send.Attempt)}}}
 	default:

@@ -28,19 +28,19 @@ type endBatcher struct {
 	router *route.Router
 
 	mu       sync.Mutex
-	waiting  map[txn.ShardID][]*pb.TxnID // guarded by mu; fewer than endBatchMax for each shard
+	waiting  map[txn.ShardID][]txn.TxnID // guarded by mu; fewer than endBatchMax for each shard
 	timerSet bool                        // guarded by mu
 }
 
 func newEndBatcher(router *route.Router) *endBatcher {
-	return &endBatcher{router: router, waiting: map[txn.ShardID][]*pb.TxnID{}}
+	return &endBatcher{router: router, waiting: map[txn.ShardID][]txn.TxnID{}}
 }
 
 // add queues an EndTxn for a shard.
 func (e *endBatcher) add(shard txn.ShardID, id txn.TxnID) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.waiting[shard] = append(e.waiting[shard], wire.ID(id))
+	e.waiting[shard] = append(e.waiting[shard], id)
 	if len(e.waiting[shard]) >= endBatchMax {
 		e.send(shard, nil)
 	}
@@ -69,7 +69,7 @@ func (e *endBatcher) sendAll(done func()) int {
 // send sends one shard's batch. The response is ignored, because a shard that misses an EndTxn recovers by itself.
 // If done is set, it is called when the request completes. Otherwise nothing waits, and the shard may defer the request.
 func (e *endBatcher) send(shard txn.ShardID, done func()) {
-	request := &pb.Request{Body: &pb.Request_EndTxn{EndTxn: &pb.EndTxnRequest{Ids: e.waiting[shard], Deferrable: done == nil}}}
+	request := wire.EndRequest(e.waiting[shard], done == nil)
 	delete(e.waiting, shard)
 	e.router.Send(route.Call{Group: uint32(shard), Request: request, Paced: true}, func(*pb.Response, error) {
 		if done != nil {

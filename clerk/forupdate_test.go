@@ -69,8 +69,12 @@ func (l *sharedKeyLoad) run(t testing.TB, clerks []*clerk.Clerk, commits int) {
 	require.Equal(t, strconv.FormatInt(l.writers.commits.Load(), 10), string(value))
 }
 
+func unreplicated(shards int) cluster.Options {
+	return cluster.Options{Coordinators: 1, Shards: shards, Replicas: 1}
+}
+
 func TestGetForUpdateAvoidsRetries(t *testing.T) {
-	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {
+	clustertest.Run(t, unreplicated(2), func(t *testing.T, c *cluster.Cluster) {
 		load := sharedKeyLoad{writerRead: (*clerk.Txn).GetForUpdate, pause: time.Millisecond}
 		load.run(t, []*clerk.Clerk{clustertest.Clerk(t, c)}, 400)
 		t.Logf("runs per commit: writers %.2f, readers %.2f", load.writers.perCommit(), load.readers.perCommit())
@@ -81,7 +85,7 @@ func TestGetForUpdateAvoidsRetries(t *testing.T) {
 
 // A write intent reaches the shard although the key is cached, and reserves it although it is cold.
 func TestGetForUpdateReservesAnyKey(t *testing.T) {
-	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {
+	clustertest.Run(t, unreplicated(1), func(t *testing.T, c *cluster.Cluster) {
 		ctx, cached := t.Context(), clustertest.ClerkWith(t, c, clerk.Options{CacheBytes: 1 << 20})
 		require.NoError(t, cached.Put(ctx, "cold", nil))
 		time.Sleep(2 * time.Second)

@@ -50,9 +50,6 @@ func (k *keyed[T]) set(oid string, item T) {
 		k.items[pos].item = item
 		return
 	}
-	if k.items == nil {
-		k.items = make([]keyedItem[T], 0, 2)
-	}
 	if k.items = append(k.items, keyedItem[T]{oid: oid, item: item}); k.len() <= linearKeysMax {
 		return
 	}

@@ -12,8 +12,17 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
+// readRound is a set of requests to different shards, for which a caller waits together.
+type readRound struct {
+	parts    []readPart
+	first    [2]readPart // initial storage of parts
+	missing  atomic.Int64
+	answered chan struct{} // receives a value when no response is missing
+}
+
 // readPart is the request and response of one read at one shard.
 type readPart struct {
+	round    *readRound
 	shard    txn.ShardID
 	oids     []string
 	sent     route.Sent
@@ -21,8 +30,16 @@ type readPart struct {
 	err      error
 }
 
+// Complete implements route.Receiver.
+func (p *readPart) Complete(response *pb.Response, err error) {
+	p.response, p.err = response, err
+	if p.round.missing.Add(-1) == 0 {
+		p.round.answered <- struct{}{}
+	}
+}
+
 // readAll sends a read to all shards of the keys in parallel and passes each response to handle, on the caller's
-// goroutine. After a failover or a change of the map it retries until ctx ends.
+// goroutine. After a failover or a change of the map it retries until ctx ends. The router may retain oids.
 func (c *Clerk) readAll(ctx context.Context, oids []string, request func([]string) *pb.Request, take func(*readPart) error) error {
 	pause := c.options.BackoffMin
 	for len(oids) > 0 {
@@ -31,8 +48,10 @@ func (c *Clerk) readAll(ctx context.Context, oids []string, request func([]strin
 		}
 		var again []string
 		var reason error
-		for _, p := range c.sendAll(ctx, c.split(oids), request) {
-			switch {
+		round := c.split(oids)
+		c.sendAll(ctx, round, request)
+		for i := range round.parts {
+			switch p := &round.parts[i]; {
 			case p.err == nil:
 				if err := take(p); err != nil {
 					return err
@@ -53,45 +72,52 @@ func (c *Clerk) readAll(ctx context.Context, oids []string, request func([]strin
 	return nil
 }
 
-func (c *Clerk) split(oids []string) []*readPart {
-	current := c.router.Map()
-	parts := make([]*readPart, 0, min(len(oids), 2))
+// split returns a round with one part for each shard of the keys.
+func (c *Clerk) split(oids []string) *readRound {
+	current, round := c.router.Map(), &readRound{}
+	round.parts = round.first[:0]
 	for i, oid := range oids {
 		shard := current.Locate(oid)
-		if pos := slices.IndexFunc(parts, func(p *readPart) bool { return p.shard == shard }); pos >= 0 {
-			parts[pos].oids = append(parts[pos].oids, oid)
-		} else {
-			parts = append(parts, &readPart{shard: shard, oids: oids[i : i+1 : i+1]})
+		pos := slices.IndexFunc(round.parts, func(p readPart) bool { return p.shard == shard })
+		if pos < 0 {
+			pos, round.parts = len(round.parts), append(round.parts, readPart{shard: shard})
 		}
+		round.parts[pos].oids = appendShared(round.parts[pos].oids, oids, i)
 	}
-	return parts
+	return round
+}
+
+// appendShared appends all[i] to a selection of earlier elements. The result shares the memory of all as long as the
+// selected elements are adjacent.
+func appendShared[T any](selected, all []T, i int) []T {
+	if start := i - len(selected); start == i || &selected[0] == &all[start] {
+		return all[start : i+1 : i+1]
+	}
+	return append(selected, all[i])
 }
 
 // sendAll sends all parts and waits for their responses until ctx ends.
-func (c *Clerk) sendAll(ctx context.Context, parts []*readPart, request func([]string) *pb.Request) []*readPart {
-	if len(parts) == 0 {
-		return nil
+func (c *Clerk) sendAll(ctx context.Context, round *readRound, request func([]string) *pb.Request) {
+	if len(round.parts) == 0 {
+		return
 	}
-	var missing atomic.Int64
-	missing.Store(int64(len(parts)))
-	answered := make(chan struct{}, 1)
+	round.missing.Store(int64(len(round.parts)))
+	round.answered = make(chan struct{}, 1)
 	deadline, _ := ctx.Deadline()
-	for _, p := range parts {
-		p.sent = c.router.Send(route.Call{Group: uint32(p.shard), Request: request(p.oids), Deadline: deadline, Resend: true, Paced: true},
-			func(response *pb.Response, err error) {
-				p.response, p.err = response, err
-				if missing.Add(-1) == 0 { // wake the caller only once
-					answered <- struct{}{}
-				}
-			})
+	for i := range round.parts {
+		p := &round.parts[i]
+		p.round = round
+		p.sent = c.router.Start(route.Call{
+			Group: uint32(p.shard), Request: request(p.oids), Keys: p.oids,
+			Deadline: deadline, Resend: true, Paced: true,
+		}, p)
 	}
-	if _, inTime := env.Receive(ctx, c.env, answered); !inTime {
-		for _, p := range parts {
-			p.sent.Cancel()
+	if _, inTime := env.Receive(ctx, c.env, round.answered); !inTime {
+		for i := range round.parts {
+			round.parts[i].sent.Cancel()
 		}
-		env.Receive(context.Background(), c.env, answered) // cancelled requests complete promptly
+		env.Receive(context.Background(), c.env, round.answered) // cancelled requests complete promptly
 	}
-	return parts
 }
 
 // retryable reports whether a retry of a read may succeed, possibly at another server.

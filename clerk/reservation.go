@@ -209,13 +209,15 @@ func (r *reservations) release() {
 // not use a timestamp from before it began.
 func (r *reservations) awaitUnblocked(ctx context.Context) {
 	for blocked := true; blocked && ctx.Err() == nil; {
-		var parts []*readPart
+		round := &readRound{}
 		for _, shard := range r.shardsRenewedBefore(0) {
-			parts = append(parts, &readPart{shard: shard})
+			round.parts = append(round.parts, readPart{shard: shard})
 		}
 		sent := r.clerk.env.Now()
-		r.clerk.sendAll(ctx, parts, func([]string) *pb.Request { return r.request(pb.ReserveAction_RESERVE_ACTION_WAIT) })
-		blocked = slices.ContainsFunc(parts, func(p *readPart) bool { return p.response.GetBlocked() })
+		r.clerk.sendAll(ctx, round, func([]string) *pb.Request {
+			return r.request(pb.ReserveAction_RESERVE_ACTION_WAIT)
+		})
+		blocked = slices.ContainsFunc(round.parts, func(p readPart) bool { return p.response.GetBlocked() })
 		r.recordWait(r.clerk.env.Now().Sub(sent), blocked)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -152,7 +153,7 @@ func (s *Snapshot) Objects(ctx context.Context, oids ...string) (map[string]Obje
 func (s *Snapshot) fetch(ctx context.Context, oids []string, take func(oid string, value *pb.Value)) error {
 	return s.clerk.readAll(ctx, oids, func(part []string) *pb.Request {
 		return &pb.Request{Body: &pb.Request_Snapshot{Snapshot: &pb.SnapshotRequest{
-			Timestamp: uint64(s.timestamp), Oids: oidBytes(part), Anywhere: s.anywhere, Estimated: s.estimated,
+			Timestamp: uint64(s.timestamp), Oids: wire.OIDs(part), Anywhere: s.anywhere, Estimated: s.estimated,
 		}}}
 	}, func(p *readPart) error {
 		part, values := p.oids, p.response.GetSnapshot().GetValues()
@@ -205,7 +206,7 @@ func (c *Clerk) GetLatest(ctx context.Context, oid string) ([]byte, error) {
 	}
 	var found *pb.Value
 	err := c.readAll(ctx, []string{oid}, func(part []string) *pb.Request {
-		return &pb.Request{Body: &pb.Request_Read{Read: &pb.ReadRequest{Mode: pb.ReadMode_READ_MODE_LATEST, Oids: oidBytes(part)}}}
+		return wire.ReadRequest(pb.ReadMode_READ_MODE_LATEST, part)
 	}, func(p *readPart) error {
 		if values := p.response.GetRead().GetValues(); len(values) == 1 {
 			found = values[0]

@@ -49,6 +49,10 @@ type Txn struct {
 
 	busy       atomic.Bool // a method is running
 	concurrent atomic.Bool // a concurrent call was rejected
+
+	// The initial storage of reads and writes.
+	firstReads  [2]keyedItem[readValue]
+	firstWrites [2]keyedItem[txn.WriteEntry]
 }
 
 type readValue struct {
@@ -77,7 +81,9 @@ func valueOf(present bool, bytes []byte) Value {
 // Begin starts a transaction that the caller must end with Commit or Abort. Most programs should use Update, which also
 // retries after a conflict.
 func (c *Clerk) Begin() *Txn {
-	return &Txn{clerk: c, began: c.env.Now()}
+	t := &Txn{clerk: c, began: c.env.Now()}
+	t.reads.items, t.writes.items = t.firstReads[:0], t.firstWrites[:0]
+	return t
 }
 
 // beginAuxiliary starts a transaction that repeats or validates the reads of t, with the same place in the wait queues.
@@ -211,7 +217,7 @@ func (t *Txn) fetch(ctx context.Context, oids []string, intent readIntent) error
 			stage = stageQueued
 		}
 		if err != nil {
-			for _, p := range t.clerk.split(oids) { // a read that was abandoned may have reserved its keys
+			for _, p := range t.clerk.split(oids).parts { // a read that was abandoned may have reserved its keys
 				t.reservations().record(p.shard, nil)
 			}
 		}
@@ -228,10 +234,10 @@ func (t *Txn) fetch(ctx context.Context, oids []string, intent readIntent) error
 func (t *Txn) readOnce(ctx context.Context, oids []string, intent readIntent) (blocked, queued bool, err error) {
 	sent := t.clerk.env.Now()
 	err = t.clerk.readAll(ctx, oids, func(part []string) *pb.Request {
-		return t.reservations().annotate(&pb.Request{Body: &pb.Request_Read{Read: &pb.ReadRequest{
-			Mode: pb.ReadMode_READ_MODE_UPDATE, Oids: oidBytes(part), Claim: t.reservations().id(),
-			WriteIntent: intent == writeIntent,
-		}}})
+		request := wire.ReadRequest(pb.ReadMode_READ_MODE_UPDATE, part)
+		read := request.GetRead()
+		read.Claim, read.WriteIntent = t.reservations().id(), intent == writeIntent
+		return t.reservations().annotate(request)
 	}, func(p *readPart) error {
 		t.reservations().record(p.shard, p.response)
 		response := p.response.GetRead()
@@ -440,14 +446,6 @@ func (t *Txn) content(ctx context.Context) (content, error) {
 		return content{}, err
 	}
 	return all, t.clerk.checkFeatures(ctx, all)
-}
-
-func oidBytes(oids []string) [][]byte {
-	result := make([][]byte, len(oids))
-	for i, oid := range oids {
-		result[i] = []byte(oid)
-	}
-	return result
 }
 
 // readsForHooks converts the reads to the form that Hooks report.

@@ -137,11 +137,12 @@ func (u *updateCall) awaitRetry(ctx context.Context) {
 
 // withConflict adds the conflict of the previous run to an error caused by the end of the context.
 func withConflict(ctx context.Context, before *AbortedError, err error) error {
+	if before == nil || err == nil || ctx.Err() == nil {
+		return err
+	}
 	var aborted *AbortedError
 	var unknown *UnknownError
 	switch {
-	case before == nil || err == nil || ctx.Err() == nil:
-		return err
 	case errors.As(err, &unknown):
 		unknown.Conflict = before
 		return err
@@ -213,8 +214,8 @@ func (t *Txn) end(ctx context.Context, failure error) (conflict *AbortedError, e
 
 // splitConflict separates a retryable conflict from other errors.
 func splitConflict(err error) (conflict *AbortedError, other error) {
-	if errors.As(err, &conflict) && conflict.Cause == nil {
-		return conflict, nil
+	if aborted, ok := errors.AsType[*AbortedError](err); ok && aborted.Cause == nil {
+		return aborted, nil
 	}
 	return nil, err
 }

@@ -147,7 +147,7 @@ func TestReadsAreServedByAge(t *testing.T) {
 	})
 }
 
-// A read's turn begins when its predecessor is admitted, and ends again if that aborts before the read has its timestamp.
+// A read's turn begins when its predecessor is admitted, and ends if that aborts before the read has its timestamp.
 func TestReadYieldsToAPredecessorThatAborts(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		const delay = 10 * time.Millisecond

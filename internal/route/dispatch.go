@@ -26,7 +26,7 @@ func (r *Router) unlock() {
 	r.completed = queue{}
 	r.mu.Unlock()
 	for q := over.first; q != nil; q = q.next {
-		q.done(q.response, q.err)
+		q.done.Complete(q.response, q.err)
 	}
 }
 

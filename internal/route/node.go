@@ -276,10 +276,7 @@ func (r *Router) fill(n *node, frame []*pb.Request) []*pb.Request {
 			q.queue.remove(q)
 			q.node, q.id, q.written, q.enqueued = n, r.lastID, now, max(q.enqueued, g.moved)
 			n.addInFlight(q)
-			frame = append(frame, &pb.Request{
-				Id: q.id, Group: g.id, RemainingMillis: remaining(min(q.deadline, after(now, q.timeout)), now), Body: q.body.GetBody(),
-				Priority: q.body.GetPriority(), LeaseMillis: q.body.GetLeaseMillis(), ReserveAll: q.body.GetReserveAll(),
-			})
+			frame = append(frame, q.takeMessage(now))
 		}
 	}
 	n.groups = slices.DeleteFunc(n.groups, func(g *group) bool {

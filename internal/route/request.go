@@ -27,18 +27,19 @@ const manyKeys = 64
 type request struct {
 	group *group
 	body  *pb.Request
-	done  func(*pb.Response, error) // nil if abandoned: no caller waits, but the request still occupies a slot at its node
-	paced bool
+	done  Receiver // nil if abandoned: no caller waits, but the request still occupies a slot at its node
 	size  int
+	paced bool
+	// ownsBody is set while the Router may modify body: from Start until the first attempt.
+	ownsBody bool
 	// endsTxn is set if the request decides or ends a transaction, so that other requests may be waiting for it.
 	endsTxn bool
 	// watch is set for a long poll, whose response time says nothing about the group.
 	watch bool
 	// anywhere is set if any replica may serve the request.
 	anywhere bool
-	// keys are the keys that it reads. first is their initial storage, which avoids an allocation.
+	// keys are the keys that it reads.
 	keys     []string
-	first    [1]string
 	priority waitqueue.Priority // its position among held reads; see group.hold
 	deadline int64
 	retry    retryState
@@ -64,18 +65,36 @@ type request struct {
 	err      error
 }
 
-func newRequest(call Call, deadline int64, done func(*pb.Response, error)) *request {
+func newRequest(call Call, deadline int64, done Receiver) *request {
 	q := &request{
 		body: call.Request, done: done, paced: call.Paced, size: wire.RequestBytes(call.Request), endsTxn: endsTransaction(call.Request),
 		deadline: deadline, retry: retryState{resend: call.Resend}, slot: -1, anywhere: servedAnywhere(call.Request),
 		watch: call.Request.GetWatch() != nil,
 	}
-	q.keys = appendKeys(q.first[:0], call.Request)
+	if q.keys = call.Keys; len(q.keys) == 0 || len(q.keys) > manyKeys {
+		q.keys = appendKeys(nil, call.Request)
+	}
 	q.priority = waitqueue.Priority{
 		Start: txn.Timestamp(q.body.GetPriority()),
 		Claim: cmp.Or(q.body.GetRead().GetClaim(), q.body.GetScan().GetClaim(), q.body.GetReserve().GetClaim()),
 	}
 	return q
+}
+
+// takeMessage returns the message for the attempt that is written now. No message is used twice, because a stream may
+// still be reading it.
+func (r *request) takeMessage(now int64) *pb.Request {
+	message := r.body
+	if !r.ownsBody {
+		message = &pb.Request{
+			Body: r.body.GetBody(), Priority: r.body.GetPriority(),
+			LeaseMillis: r.body.GetLeaseMillis(), ReserveAll: r.body.GetReserveAll(),
+		}
+	}
+	r.ownsBody = false
+	message.Id, message.Group = r.id, r.group.id
+	message.RemainingMillis = remaining(min(r.deadline, after(now, r.timeout)), now)
+	return message
 }
 
 // endsTransaction reports whether other requests may be waiting for this one.

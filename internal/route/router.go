@@ -28,6 +28,9 @@ type Call struct {
 	// Paced also applies the group's adaptive timeout. With Resend, that timeout applies to each attempt, until the
 	// deadline.
 	Paced bool
+	// Keys are the keys that the request reads, which must never change. Without them, the Router copies its own from
+	// the request.
+	Keys []string
 }
 
 // Primary is a group's primary, as far as known.
@@ -166,7 +169,28 @@ func (r *Router) Primaries() []Primary {
 // Requests from one goroutine to one node arrive in order, except that requests that end a transaction may overtake
 // queued ones, reads of a key with many reads in flight may be overtaken, and a retry goes to the back of the queue.
 func (r *Router) Send(call Call, done func(*pb.Response, error)) Sent {
+	return r.submit(call, newRequest(call, r.sinceStart(call.Deadline), receiverFunc(done)))
+}
+
+// Receiver gets the result of a request; see Send.
+type Receiver interface {
+	Complete(response *pb.Response, err error)
+}
+
+type receiverFunc func(*pb.Response, error)
+
+func (f receiverFunc) Complete(response *pb.Response, err error) { f(response, err) }
+
+// Start is Send without two allocations: it needs no closure, and takes over call.Request instead of copying it. The
+// caller must not use that message again.
+func (r *Router) Start(call Call, done Receiver) Sent {
 	q := newRequest(call, r.sinceStart(call.Deadline), done)
+	q.ownsBody = true
+	return r.submit(call, q)
+}
+
+// submit admits and queues the request of a call.
+func (r *Router) submit(call Call, q *request) Sent {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	q.group = r.groups[call.Group]
@@ -179,7 +203,7 @@ func (r *Router) Send(call Call, done func(*pb.Response, error)) Sent {
 	}
 	if q.err = r.admissionError(q, call.Group, now); q.err != nil {
 		r.respondIfRemoved(q, call.Group)
-		refused := func() { done(q.response, q.err) }
+		refused := func() { q.done.Complete(q.response, q.err) }
 		if r.closed {
 			r.env.Go(refused)
 		} else {

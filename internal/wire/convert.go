@@ -49,9 +49,18 @@ func ParseID(message *pb.TxnID) (txn.TxnID, error) {
 
 // Attempt converts an attempt to its message.
 func Attempt(a txn.Attempt) *pb.Attempt {
-	message, id := allocPair[pb.Attempt, idMessage]()
-	*message = pb.Attempt{Id: id.set(a.ID), Number: a.Number, Timestamp: uint64(a.TS)}
-	return message
+	return new(attemptMessage).set(a)
+}
+
+// attemptMessage is the message of an attempt, with the memory of its id.
+type attemptMessage struct {
+	message pb.Attempt
+	id      idMessage
+}
+
+func (m *attemptMessage) set(a txn.Attempt) *pb.Attempt {
+	m.message.Id, m.message.Number, m.message.Timestamp = m.id.set(a.ID), a.Number, uint64(a.TS)
+	return &m.message
 }
 
 // ParseAttempt parses an attempt: a valid id, a number of at least 1, and a timestamp.

@@ -63,7 +63,11 @@ func wrapEncoded(encoded []byte) *pb.Transaction {
 	if encoded == nil {
 		return nil
 	}
-	message := &pb.Transaction{}
+	return setEncoded(&pb.Transaction{}, encoded)
+}
+
+// setEncoded is wrapEncoded for an empty message that the caller has allocated.
+func setEncoded(message *pb.Transaction, encoded []byte) *pb.Transaction {
 	message.ProtoReflect().SetUnknown(encoded)
 	return message
 }

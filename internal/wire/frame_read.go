@@ -2,6 +2,7 @@ package wire
 
 import (
 	"bytes"
+	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
@@ -266,9 +267,13 @@ func readResponse(data []byte, response *pb.Response) bool {
 	data = fields.Bytes(kind)
 	switch kind {
 	case responseRead:
-		field, read := allocPair[pb.Response_Read, pb.ReadResponse]()
-		field.Read, response.Body = read, field
-		return readReadResponse(data, read) && fields.Complete()
+		m := &struct { // one allocation
+			field  pb.Response_Read
+			read   pb.ReadResponse
+			values [2]*pb.Value
+		}{}
+		response.Body, m.field.Read, m.read.Values = &m.field, &m.read, m.values[:0]
+		return readReadResponse(data, &m.read) && fields.Complete()
 	case responseVerdict:
 		field, verdict := allocPair[pb.Response_Verdict, pb.Verdict]()
 		field.Verdict, response.Body = verdict, field
@@ -292,7 +297,7 @@ func readReadResponse(data []byte, result *pb.ReadResponse) bool {
 		print uint64
 	}
 	all := make([]valueWithFingerprint, body.count(resultValues))
-	result.Values = make([]*pb.Value, len(all))
+	result.Values = slices.Grow(result.GetValues(), len(all))[:len(all)]
 	for i := range all {
 		value, into, present := ReadFields(body.Bytes(resultValues)), &all[i].Value, false
 		into.Present, into.Value = value.boolean(valuePresent), bytes.Clone(value.Bytes(valueValue))

@@ -46,7 +46,9 @@ type Machine struct {
 	timers    map[uint64]func() // at most one for each fence and decision, and one before the next attempt
 	out       []Action
 
-	firstOut [4]Action // saves most transactions an allocation
+	// The initial storage of out and shards, which saves most transactions their allocation.
+	firstOut    [4]Action
+	firstShards [2]txn.ShardID
 }
 
 // New returns the machine for one transaction. The home shard in its id must be one of the parts' shards. Parts
@@ -58,10 +60,8 @@ func New(options Options, id txn.TxnID, parts []Part, mapVersion uint64) (*Machi
 	if err := checkParts(id.Home, parts); err != nil {
 		return nil, err
 	}
-	m := &Machine{
-		options: options.withDefaults(), id: id, parts: parts, mapVersion: mapVersion,
-		shards: make([]txn.ShardID, 0, len(parts)),
-	}
+	m := &Machine{options: options.withDefaults(), id: id, parts: parts, mapVersion: mapVersion}
+	m.shards = m.firstShards[:0]
 	for _, part := range parts {
 		m.shards = append(m.shards, part.Shard)
 	}

@@ -1,0 +1,69 @@
+//go:build !race
+
+package clerk_test
+
+import (
+	"errors"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/cluster/clustertest"
+)
+
+// The limits are for a transaction that reads and writes two keys. It runs alone, so it shares no timestamp request.
+func TestAllocationsOfATransaction(t *testing.T) {
+	const commits = 30
+	clustertest.Run(t, unreplicated(2), func(t *testing.T, nodes *cluster.Cluster) {
+		ctx, c, value := t.Context(), clustertest.Clerk(t, nodes), make([]byte, 128)
+		defer func(rate int) { runtime.MemProfileRate = rate }(runtime.MemProfileRate)
+		for _, want := range []struct{ shards, allocationsMax int }{{1, 36}, {2, 58}} {
+			a, b := onShard(c, 1, "a"), onShard(c, uint32(want.shards), "b")
+			run := func() {
+				for range commits {
+					require.NoError(t, c.Update(ctx, func(tx *clerk.Txn) error {
+						_, err := tx.GetMulti(ctx, a, b)
+						return errors.Join(err, tx.Put(a, value), tx.Put(b, value))
+					}))
+				}
+				time.Sleep(time.Second) // for CommitTxn and EndTxn
+			}
+			runtime.MemProfileRate = 0
+			run()
+			before := clerkAllocations()
+			runtime.MemProfileRate = 1
+			run()
+			runtime.MemProfileRate = 0
+			each := float64(clerkAllocations()-before) / commits
+			t.Logf("%d shards: %.1f allocations", want.shards, each)
+			assert.Positive(t, each)
+			assert.LessOrEqual(t, each, float64(want.allocationsMax), "%d shards", want.shards)
+		}
+	})
+}
+
+// clerkAllocations returns the number of profiled allocations by package clerk and its callees. Unlike
+// testing.AllocsPerRun, it omits those of gRPC and of the nodes in this process.
+func clerkAllocations() (objects int64) {
+	runtime.GC() // publishes the profile
+	var records []runtime.MemProfileRecord
+	for n, complete := 0, false; !complete; {
+		records = make([]runtime.MemProfileRecord, n)
+		n, complete = runtime.MemProfile(records, true)
+	}
+	for _, record := range records {
+		for _, pc := range record.Stack() {
+			if strings.Contains(runtime.FuncForPC(pc-1).Name(), "viewline/clerk.") {
+				objects += record.AllocObjects
+				break
+			}
+		}
+	}
+	return objects
+}
