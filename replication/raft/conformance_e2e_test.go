@@ -12,6 +12,7 @@ import (
 // TestConformanceOfProcesses runs the cases in which replicas are stopped and killed with signals.
 func TestConformanceOfProcesses(t *testing.T) {
 	for _, backend := range backends() {
-		t.Run(strings.TrimPrefix(backend.Name, "raft, "), func(t *testing.T) { replicationtest.RunProcesses(t, backend) })
+		name := strings.TrimPrefix(backend.Name, "raft, ")
+		t.Run(name, func(t *testing.T) { replicationtest.RunProcesses(t, backend) })
 	}
 }

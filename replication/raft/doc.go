@@ -155,8 +155,8 @@
 //     entries and is sent the same snapshot repeatedly. It also keeps entries there that were never committed.
 //     Everything in a snapshot is committed, so this package skips that consistency check, and removes conflicting
 //     entries (snapshots.go).
-//   - A leader syncs entries before it sends them, and a follower syncs each request separately. Here the log is written
-//     in the background, and acknowledgements wait for it (log_writer.go).
+//   - A leader syncs entries before it sends them, and a follower syncs each request separately. Here the log is
+//     written in the background, and acknowledgements wait for it (log_writer.go).
 //   - The log above a snapshot is not retained for the follower that restores it (type retention).
 //   - A follower's commit index becomes the minimum of the leader's commit index and its own last index. Raft requires
 //     the last index that the message covers instead. decodeAppend in wire.go corrects the messages.

@@ -17,6 +17,8 @@ const (
 	markerFormat = 3
 	// markerFormatWAL keeps out older releases, which would find no entries in raft.db.
 	markerFormatWAL = 4
+
+	markerFields = "viewline raft\nformat %d\ndurability %s\nlife %s\ncluster %s\ngroup %d\nreplica %d\nincarnation %d\n"
 )
 
 // storageState is the lifecycle state of a storage. The marker file calls it "life".
@@ -64,7 +66,7 @@ func (m marker) encode() []byte {
 	if m.wal {
 		format = markerFormatWAL
 	}
-	text := fmt.Sprintf("viewline raft\nformat %d\ndurability %s\nlife %s\ncluster %s\ngroup %d\nreplica %d\nincarnation %d\n",
+	text := fmt.Sprintf(markerFields,
 		format, m.durability, m.state, hex.EncodeToString(m.cluster[:]), m.group, m.replica, m.incarnation)
 	return fmt.Appendf(nil, "%schecksum %08x\n", text, crc32.Checksum([]byte(text), castagnoli))
 }
@@ -74,7 +76,7 @@ func decodeMarker(data []byte) (marker, error) {
 	var format, group, replica, sum uint32
 	var durability, was, cluster string
 	var incarnation uint64
-	_, err := fmt.Sscanf(string(data), "viewline raft\nformat %d\ndurability %s\nlife %s\ncluster %s\ngroup %d\nreplica %d\nincarnation %d\nchecksum %x\n",
+	_, err := fmt.Sscanf(string(data), markerFields+"checksum %x\n",
 		&format, &durability, &was, &cluster, &group, &replica, &incarnation, &sum)
 	if err != nil {
 		return marker{}, errors.New("not a marker file")

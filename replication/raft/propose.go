@@ -52,8 +52,8 @@ func (r *Replica) propose() {
 	defer close(r.pending)
 	var batch []proposal
 	for r.queue.await() {
-		// The library sends what it gets at once. Operations that cannot be synced yet can as well share one request,
-		// with each other and with those of the callers that are ready to run.
+		// The library sends what it gets at once. No operation can commit before the current write ends, so collect
+		// them until then, and let runnable callers add theirs.
 		r.guard.writer.awaitCurrentWrite()
 		runtime.Gosched()
 		batch = r.queue.take(batch)

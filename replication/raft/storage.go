@@ -101,8 +101,8 @@ func Create(directory string, durability Durability) error {
 	return create(directory, marker{durability: durability})
 }
 
-// CreateWAL is like Create with DurabilitySync, but keeps the log in append-only files, with one fsync per write. If the
-// last writes before a crash are corrupted, they look like a torn write and are dropped.
+// CreateWAL is like Create with DurabilitySync, but keeps the log in append-only files, with one fsync per write. If
+// the last writes before a crash are corrupted, they look like a torn write and are dropped.
 func CreateWAL(directory string) error { return create(directory, marker{wal: true}) }
 
 func create(directory string, m marker) error {
