@@ -19,7 +19,8 @@ import (
 // compacted version depends on the horizons at which they ran.
 //
 // The base is rewritten when that at least halves the size of the files that it replaces. Base files therefore take
-// no more writing than delta files, and loading new keys causes no rewrite at all.
+// no more writing than delta files, and loading new keys causes no rewrite at all. A rewrite must also save a
+// quarter of the size of the files that stay, or a small, busy shard would rewrite its base at almost every checkpoint.
 
 const (
 	// deltaFilesMax limits the delta files of a checkpoint. At the limit, all versions are written again.
@@ -149,10 +150,10 @@ func (w versionWriter) write() ([]layout, error) {
 
 // plan returns the files of the previous checkpoint that the next one needs, and whether it rewrites the base.
 func (w versionWriter) plan(previous layout) (kept []storedFile, rebase bool) {
-	horizon, obsolete := w.data.header.VersionHorizon, int64(0)
+	horizon, obsolete, keptBytes := w.data.header.VersionHorizon, int64(0), int64(0)
 	for _, file := range previous.files {
 		if file.newest > horizon { // rule: RecentDeltas
-			kept = append(kept, file)
+			kept, keptBytes = append(kept, file), keptBytes+file.bytes
 		} else {
 			obsolete += file.bytes
 		}
@@ -164,7 +165,8 @@ func (w versionWriter) plan(previous layout) (kept []storedFile, rebase bool) {
 		}
 		return nil
 	})
-	if obsolete >= 2*(w.compactedBytes+2*fileEntryBytes) { // an empty base file is not quite empty
+	base := w.compactedBytes + 2*fileEntryBytes // an empty base file is not quite empty
+	if obsolete-base >= max(base, keptBytes/4) {
 		return kept, true
 	}
 	return slices.Clone(previous.files), false

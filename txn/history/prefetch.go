@@ -51,3 +51,19 @@ func (t *objectTable) flushPrefetch() {
 	}
 	p.sum = sum
 }
+
+// prefetchOldest loads what the compaction of the next versions reads: their objects, and the start of their lists.
+func (t *objectTable) prefetchOldest(versions []recentVersion) {
+	versions = versions[:min(len(versions), prefetchMax)]
+	var sum uint64
+	for _, v := range versions {
+		o := t.pages.at(v.number)
+		sum += t.pages.all[v.number/pageItems].generation + uint64(len(o.oid)+len(o.old.newest)+len(o.old.older))
+	}
+	for _, v := range versions {
+		if block := t.pages.at(v.number).old.block(0); len(block) > 0 {
+			sum += uint64(block[0].ts + block[min(2, len(block)-1)].ts)
+		}
+	}
+	t.prefetcher.sum = sum
+}

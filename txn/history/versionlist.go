@@ -65,6 +65,9 @@ func (l *versionList) push(v oldVersion) {
 	if len(l.newest) == blockVersions {
 		l.older, l.newest = append(l.older, l.newest), nil
 	}
+	if n := len(l.newest); n == cap(l.newest) { // doubling, as append does, would leave half of the memory unused
+		l.newest = append(slices.Grow([]oldVersion(nil), n+n/2+1), l.newest...)
+	}
 	l.newest = append(l.newest, v)
 }
 

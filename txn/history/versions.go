@@ -235,7 +235,10 @@ func (s *versionStore) compact(horizon txn.Timestamp) {
 func (s *versionStore) compactRecent(horizon txn.Timestamp) {
 	for len(s.recent) > 0 && s.recent[0][0].bucket() <= (recentVersion{ts: horizon}).bucket() {
 		left := s.recent[0][:0]
-		for _, v := range s.recent[0] {
+		for i, v := range s.recent[0] {
+			if i%prefetchMax == 0 && v.ts <= horizon {
+				s.objects.prefetchOldest(s.recent[0][i:])
+			}
 			if v.ts > horizon {
 				left = append(left, v)
 				continue
