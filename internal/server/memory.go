@@ -98,9 +98,9 @@ func SetGoMemoryLimit(configs []*config.NodeConfig) {
 }
 
 const (
-	// The heap may grow by gcHeadroom between two collections, but by at least gcPercentMin and at most gcPercentMax percent.
-	gcHeadroom                 = 256 << 20
-	gcPercentMin, gcPercentMax = 50, 100
+	// The heap may grow by at least gcHeadroom between two collections, within these percentages.
+	gcHeadroom                 = 128 << 20
+	gcPercentMin, gcPercentMax = 20, 100
 	gcPaceInterval             = time.Second
 )
 
@@ -110,19 +110,23 @@ func PaceCollector(ctx context.Context) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
-	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	heap := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/heap:bytes"}}
 	for current := gcPercentMax; env.Sleep(ctx, env.Machine(), gcPaceInterval) == nil; {
-		metrics.Read(live)
-		if percent := gcPercent(live[0].Value.Uint64()); percent != current { // a change stops the world
+		metrics.Read(heap)
+		percent := gcPercent(heap[0].Value.Uint64(), heap[1].Value.Uint64())
+		if percent != current { // a change stops the world
 			current = percent
 			debug.SetGCPercent(percent)
 		}
 	}
 }
 
-// gcPercent returns the value of GOGC for a live heap, in steps of 10.
-func gcPercent(liveBytes uint64) int {
-	return int(min(max(10*(10*gcHeadroom/max(liveBytes, 1)), gcPercentMin), gcPercentMax))
+// gcPercent returns the value of GOGC, in steps of 10. The cost of a collection depends on the memory with pointers, so
+// the heap may grow by that much, up to a half. Values and old versions have none.
+func gcPercent(liveBytes, pointerBytes uint64) int {
+	headroom := max(gcHeadroom, min(pointerBytes, liveBytes/2))
+	percent := 100 * headroom / max(liveBytes, gcHeadroom)
+	return max(int(percent+5)/10*10, gcPercentMin)
 }
 
 // processMemoryLimit returns the machine's memory or the process's cgroup limit, whichever is smaller. It returns 0 if neither

@@ -100,7 +100,10 @@ func TestGoMemoryLimitRequiresShardLimit(t *testing.T) {
 }
 
 func TestGCPercent(t *testing.T) {
-	for liveMiB, want := range map[uint64]int{0: 100, 256: 100, 320: 80, 512: 50, 100_000: 50} {
-		require.Equal(t, want, gcPercent(liveMiB<<20), "%d MiB", liveMiB)
+	for heapMiB, want := range map[[2]uint64]int{ // live, and with pointers
+		{0, 0}: 100, {128, 500}: 100, {160, 10}: 80, {400, 100}: 30,
+		{9000, 100}: 20, {9000, 3600}: 40, {9000, 9000}: 50,
+	} {
+		require.Equal(t, want, gcPercent(heapMiB[0]<<20, heapMiB[1]<<20), "%d MiB", heapMiB)
 	}
 }
