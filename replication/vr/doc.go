@@ -411,11 +411,7 @@
 // five survive two, and seven three; more are slower without being safer in practice. An even number survives no more
 // failures than the odd number below it. A group of one needs no Transport. Ids start at 1 and are never reused.
 //
-// A commit waits for a majority. The primary sends an operation at once only to the fastest backups that it needs for a
-// majority, and to the others in one batch per heartbeat. That saves CPU and disk time where replicas share a
-// machine. If a backup stops responding, an operation waits one or two ticks until another backup replaces it. If each
-// replica has its own machine, Options.AllAtOnce lets each commit use whichever majority is fastest, which lowers
-// latency by up to an eighth when disk latency varies.
+// The primary sends each operation to all backups, and a commit waits for the fastest majority.
 //
 // # Comparison with hashicorp/raft
 //

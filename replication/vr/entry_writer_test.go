@@ -184,7 +184,7 @@ func TestPreparesLeaveBeforeThePrimaryWrites(t *testing.T) {
 		for id := range core.ReplicaID(3) {
 			ordered := orderedIO{network.join(id + 1), storage.NewMemory(), make(chan string, 100)}
 			replica, err := vr.Open(vr.Options{
-				Self: replication.ReplicaID(id + 1), Members: []replication.ReplicaID{1, 2, 3}, AllAtOnce: true,
+				Self: replication.ReplicaID(id + 1), Members: []replication.ReplicaID{1, 2, 3},
 				Transport: ordered, Storage: ordered, Trace: ordered.trace, StateMachine: &counter{},
 			})
 			require.NoError(t, err)

@@ -137,9 +137,9 @@ type Options struct {
 	// BatchEntriesMax and BatchBytesMax bound the entries of one message, InFlightMax the PREPAREs that a backup has
 	// not acknowledged. 0: the core's defaults.
 	BatchEntriesMax, BatchBytesMax, InFlightMax int
-	// AllAtOnce makes a primary send every operation to all backups immediately. By default it sends only to those
-	// needed for a quorum, and to the others with the next heartbeat, which saves them work. Set it if each replica has
-	// its own machine and latency matters most.
+	// AllAtOnce has no effect.
+	//
+	// Deprecated: A primary always sends new entries to all backups at once.
 	AllAtOnce bool
 
 	// FirstView is the first view of a new group, at most 63 and the same for all its replicas. Its primary is the
@@ -274,8 +274,6 @@ func (o Options) core() core.Config {
 		ViewChangeTicksMax: ticks(o.ViewChangeTimeoutMax),
 		ResendTicks:        ticks(o.ResendInterval),
 		InFlightMax:        o.InFlightMax,
-		AllAtOnce:          o.AllAtOnce,
-		LazyTicks:          ticks(min(o.HeartbeatInterval, o.ResendInterval)),
 		BatchEntriesMax:    o.BatchEntriesMax,
 		BatchBytesMax:      o.BatchBytesMax,
 		ProposalsBytesMax:  o.QueueBytesMax,

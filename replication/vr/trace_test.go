@@ -28,7 +28,7 @@ func ExampleOptions_trace() {
 		replica, err := vr.Open(vr.Options{
 			Self: replication.ReplicaID(i + 1), Members: []replication.ReplicaID{1, 2, 3}, Transport: network.join(core.ReplicaID(i + 1)),
 			Storage: storage.NewMemory(), StateMachine: &counter{}, Trace: traces[i].add, HeartbeatInterval: 20 * time.Millisecond,
-			ViewChangeTimeoutMin: time.Minute, ResendInterval: time.Minute, AllAtOnce: true,
+			ViewChangeTimeoutMin: time.Minute, ResendInterval: time.Minute,
 		})
 		if err != nil {
 			panic(err)

@@ -259,7 +259,6 @@ func (n *node) open(p *virtual.Process, machine replication.StateMachine) (*vr.R
 		LeaseDuration: lease, FetchTimeout: 300 * time.Millisecond, HoldTimeout: time.Second, Seed: p.Uint64() | 1,
 		TickInterval: 50 * time.Millisecond, HeartbeatInterval: 100 * time.Millisecond, ViewChangeTimeoutMin: 200 * time.Millisecond, ViewChangeTimeoutMax: 400 * time.Millisecond,
 		QueueMax: queueMax, ReadsMax: 1 << 10, MessagesMax: 1 << 10, Trace: vrtap.Hook(n.probe),
-		AllAtOnce: n.cluster.gate != nil, // in the playground, as in the paper, every backup gets a PREPARE at once
 	})
 }
 

@@ -204,18 +204,18 @@ func TestMutations(t *testing.T) {
 			fmt.Fprintf(rows, "%s\t\t\t\t\t%s\n", m.name, m.directed)
 			continue
 		}
-		options := Options{Omit: omit.Of(m.rule), Durability: ChoiceSync, Leases: LeasesOff, Calm: without(t, "stale,witnesses,behind,thrift")}
+		options := Options{Omit: omit.Of(m.rule), Durability: ChoiceSync, Leases: LeasesOff, Calm: without(t, "stale,witnesses,behind")}
 		if m.leases {
 			options.Leases = LeasesOn
 		}
 		if m.stale {
-			options.Leases, options.Calm = LeasesDrawn, without(t, "witnesses,behind,thrift")
+			options.Leases, options.Calm = LeasesDrawn, without(t, "witnesses,behind")
 		}
 		if m.witness {
-			options.Calm = without(t, "stale,behind,thrift")
+			options.Calm = without(t, "stale,behind")
 		}
 		if m.behind {
-			options.Calm = without(t, "stale,witnesses,thrift")
+			options.Calm = without(t, "stale,witnesses")
 		}
 		if m.lossy {
 			options.Durability = ChoiceLossy

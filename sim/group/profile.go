@@ -170,12 +170,6 @@ func (p *faultProfile) drawDurability(seed uint64, choice Choice) {
 	}
 }
 
-// drawThrifty disables thrifty replication in some seeds: their primaries send every entry to all backups at once.
-func (p *faultProfile) drawThrifty(seed uint64) {
-	s := newStream(seed, streamThrifty)
-	p.limits.config.AllAtOnce = s.chance(300)
-}
-
 // intensify makes the faults that cause view changes more frequent and shorter.
 func (p *faultProfile) intensify(factor int) {
 	for _, rate := range []*int{

@@ -54,7 +54,7 @@ func faultSwitches() []faultSwitch {
 		{"filler", func(m *faultProfile) { m.client.fillerMax = 0 }},
 		{"batches", func(m *faultProfile) { m.client.batchMax = 1 }},
 		{"behind", func(m *faultProfile) { m.behind = writeBehindProfile{} }},
-		{"thrift", func(m *faultProfile) { m.limits.config.AllAtOnce = true }},
+		{"thrift", func(*faultProfile) {}}, // has no effect; commands of earlier releases may name it
 		{"checkpoints", func(m *faultProfile) { m.limits.checkpointEvery = core.OpNumber(1 << 40) }},
 	}
 }

@@ -31,7 +31,7 @@ func TestSeedsThatFoundBugs(t *testing.T) {
 		t.Run(test.shows, func(t *testing.T) {
 			for _, seed := range test.seeds {
 				// These seeds predate the features that are disabled here, and leases.
-				calm, err := ParseCalm("damage,reconfiguration,chunks,slow,stale,witnesses,behind,thrift")
+				calm, err := ParseCalm("damage,reconfiguration,chunks,slow,stale,witnesses,behind")
 				require.NoError(t, err)
 				options := Options{Seed: seed, Durability: ChoiceSync, Leases: LeasesOff, Calm: calm}
 				if test.lossy {
@@ -48,7 +48,7 @@ func TestSeedsThatFoundBugs(t *testing.T) {
 // attempt: over a slow link, each response arrives after the request has been retried.
 func TestSeedsOverSlowLinks(t *testing.T) {
 	for _, seed := range []uint64{4, 14, 24, 35, 38, 127, 179, 226, 279, 289, 294, 340, 365, 397, 437} {
-		report := Run(Options{Seed: seed, Calm: without(t, "behind,thrift")})
+		report := Run(Options{Seed: seed, Calm: without(t, "behind")})
 		require.Nil(t, report.Violation, "seed %d", seed)
 		require.NotZero(t, report.Coverage[EventSlowLinks], "seed %d has no slow links any more: look for another", seed)
 	}
@@ -58,7 +58,7 @@ func TestSeedsOverSlowLinks(t *testing.T) {
 func TestSeedsWithAWitness(t *testing.T) {
 	// The primary takes checkpoints while a reconfiguration is uncommitted, and the learner lacks the entries below
 	// them.
-	require.Nil(t, Run(Options{Seed: 60095312, Calm: without(t, "behind,thrift")}).Violation)
+	require.Nil(t, Run(Options{Seed: 60095312, Calm: without(t, "behind")}).Violation)
 	// A witness that has lost something joins a group of two.
 	require.Nil(t, Run(Options{Seed: 70011053}).Violation)
 	// A member with a state is restarted, and its log begins one entry higher than the witness's.
@@ -75,7 +75,7 @@ func TestNearMissesAreNotViolations(t *testing.T) {
 		"a replica that is decommissioned may have another incarnation":            {62020894},
 	} {
 		for _, seed := range seeds {
-			require.Nil(t, Run(Options{Seed: seed, Calm: without(t, "behind,thrift")}).Violation, "%s: seed %d", shows, seed)
+			require.Nil(t, Run(Options{Seed: seed, Calm: without(t, "behind")}).Violation, "%s: seed %d", shows, seed)
 		}
 	}
 	// A learner that crashes counts as one of the f failures, and so does a later incarnation of a replica that had

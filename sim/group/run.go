@@ -120,7 +120,6 @@ func (r *Runner) Run(options Options) Report {
 	}
 	drawn.drawSlow(options.Seed)
 	drawn.drawBehind(options.Seed)
-	drawn.drawThrifty(options.Seed)
 	if options.BeyondF {
 		drawn.slow = slowProfile{} // the simulation could not tell how many other replicas may fail
 	}

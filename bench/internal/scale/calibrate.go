@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"runtime"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -82,10 +81,6 @@ func calibrate(ctx context.Context, binary string, duration time.Duration) (mode
 	layout, err := cluster.LocalLayout(directory, groupSize, groupSize, groupSize)
 	if err != nil {
 		return model, nil, err
-	}
-	for i := range layout.Coordinator { // replicas on one host would replicate differently; see vr.Options.AllAtOnce
-		member := &layout.Coordinator[i]
-		member.Address = strings.Replace(member.Address, "127.0.0.1", fmt.Sprint("127.0.0.", i+1), 1)
 	}
 	layout.ShareNodes()
 	c, err := process.Start(ctx, process.Options{Binary: binary, Layout: layout, Environment: []string{"GOMAXPROCS=1"}})

@@ -174,7 +174,7 @@ type server interface {
 func (r *replica) serve(s server, machine replication.StateMachine) error {
 	replicator, err := vr.OpenIn(r.node.host, vr.Options{
 		Group: replication.GroupID(r.group), Self: r.id, Members: []replication.ReplicaID{1, 2, 3}, FirstView: groupSize,
-		Transport: r, Storage: r, StateMachine: machine, AllAtOnce: true, Seed: r.node.Uint64() | 1,
+		Transport: r, Storage: r, StateMachine: machine, Seed: r.node.Uint64() | 1,
 	})
 	if err != nil {
 		return err

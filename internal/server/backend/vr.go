@@ -3,7 +3,6 @@ package backend
 import (
 	"errors"
 	"fmt"
-	"net"
 
 	"github.com/viewline/viewline/internal/trace/vrtap"
 	"github.com/viewline/viewline/replication"
@@ -88,7 +87,7 @@ func (s *vrStorage) OpenReplica(o *ReplicaOptions) (replication.Replicator, erro
 		Cluster: o.Cluster, Group: o.Group, Self: o.Self, Incarnation: o.Incarnation,
 		Members: o.memberIDs(), Joining: o.Joining, Witness: o.Witness, FirstView: firstView(o.Group, o.Members),
 		Transport: streams.Of(o.Transport), Storage: s.Storage, Durability: s.durability, RefuseDamage: o.RefuseDamage,
-		StateMachine: o.StateMachine, Logger: o.Logger, AllAtOnce: !shareHost(o.Members), CheckpointEvery: o.CheckpointEvery,
+		StateMachine: o.StateMachine, Logger: o.Logger, CheckpointEvery: o.CheckpointEvery,
 		HeartbeatInterval: o.HeartbeatInterval, ViewChangeTimeoutMin: o.ViewChangeTimeoutMin, ViewChangeTimeoutMax: o.ViewChangeTimeoutMax,
 	}
 	options.Trace = vrtap.Hook(o.Trace)
@@ -101,21 +100,6 @@ func (s *vrStorage) OpenReplica(o *ReplicaOptions) (replication.Replicator, erro
 		return nil, err
 	}
 	return replica, nil
-}
-
-// shareHost reports whether two members run on the same host. If so, it pays to let a backup outside the quorum write less often:
-// that leaves more CPU and disk bandwidth for the replicas on the commit path.
-func shareHost(members []replication.Member) bool {
-	hosts := map[string]bool{}
-	for _, member := range members {
-		if host, _, err := net.SplitHostPort(member.Address); err == nil {
-			if hosts[host] {
-				return true
-			}
-			hosts[host] = true
-		}
-	}
-	return false
 }
 
 // firstView derives a group's first view, and thus its first primary, from the group id. If replica n of every group runs on

@@ -18,9 +18,6 @@ func (r *Replica) CheckpointCreated(meta CheckpointMeta) {
 		keep, _ = r.MetaAt(max(r.retainAbove, r.log.base.Op))
 	}
 	keep = r.keepForWitnesses(keep)
-	if r.primary != nil {
-		r.primary.backups.flush() // the next checkpoint may remove entries that are still unsent
-	}
 	if keep.Op > r.log.base.Op {
 		r.log.dropBelow(keep)
 		// Storage keeps the base entry too, because it is the only source of the base hash after a restart.

@@ -59,10 +59,13 @@ type Config struct {
 	ViewChangeTicksMin, ViewChangeTicksMax int
 	// ResendTicks is how long to wait for a response before resending a message. Default 10.
 	ResendTicks int
-	// AllAtOnce makes a primary send new entries to all backups immediately, not only to the f fastest (progress.go).
+	// AllAtOnce has no effect.
+	//
+	// Deprecated: A primary always sends new entries to all backups at once.
 	AllAtOnce bool
-	// LazyTicks is how long the entries for the other backups may wait, at most until the next heartbeat, while
-	// operations commit without them. With 0 or 1 they are sent at every tick.
+	// LazyTicks has no effect.
+	//
+	// Deprecated: A primary always sends new entries to all backups at once.
 	LazyTicks int
 	// InFlightMax bounds the PREPAREs that a backup has not acknowledged. Default 64.
 	InFlightMax int

@@ -150,15 +150,9 @@ type primaryState struct {
 	inherited OpNumber
 	backups   tracker
 	// durable is the end of the durable part of the primary's own log.
-	durable OpNumber
-	bytes   int // of the uncommitted payloads
-	// slowDisk means that the backups write faster than the primary. overdue is the first entry that the primary's
-	// disk lacked at the last tick, or 0.
-	slowDisk       bool
-	overdue        OpNumber
+	durable        OpNumber
+	bytes          int // of the uncommitted payloads
 	heartbeatTicks int // since the last COMMIT to all backups
-	// lazyTicks counts the ticks since the entries for lazy backups were last due.
-	lazyTicks int
 	// steppedDown means that the primary has lost its quorum or learned of a later view. It never leads this view
 	// again.
 	steppedDown bool
@@ -237,13 +231,8 @@ func (r *Replica) onPrepareOK(m *Message) {
 
 // recordAck records the end of a backup's durable log and its checkpoint, from a PREPAREOK or COMMITOK.
 func (r *Replica) recordAck(b *progress, m *Message) {
-	p := r.primary
 	b.checkpoint = max(b.checkpoint, m.Kept)
 	b.ack(m.Op, r.config.ResendTicks)
-	if b.lazy {
-		p.slowDisk = p.slowDisk || p.overdue > p.durable && b.match >= p.overdue
-		p.backups.promote(b)
-	}
 	r.maybeCommit()
 }
 
@@ -290,10 +279,8 @@ func (r *Replica) maybeCommit() {
 	if r.primary != p {
 		return // the epoch is over
 	}
-	p.slowDisk = p.slowDisk && p.durable < r.commit
 	if r.commit >= p.inherited && !p.steppedDown && !r.leads { // rule: InheritedLogCommitted
 		r.leads = true
-		p.backups.chooseEager(r.quorum-1, r.config.Self, &r.membership)
 		r.backoff.resetAttempts()
 		r.leadership = &Leadership{Leading: true, View: r.view}
 		r.reportReconfiguration()
@@ -310,11 +297,6 @@ func (r *Replica) tickPrimary() {
 	}
 	r.backoff.tick(p.backups.quorumIdleTicks(r.quorum-1), &r.config)
 	r.sendLossChecks()
-	p.backups.markOverdue()
-	r.tickLazyBackups()
-	if p.overdue = 0; len(r.deferred) > 0 {
-		p.overdue = r.deferred[0].first
-	}
 	if reachable < r.quorum { // rule: CheckQuorum
 		// Its heartbeats would keep the backups from electing a primary that can reach a quorum.
 		r.stopLeading()
@@ -325,17 +307,6 @@ func (r *Replica) tickPrimary() {
 	if p.heartbeatTicks++; p.heartbeatTicks >= r.config.HeartbeatTicks {
 		p.round++
 		r.sendRound()
-	}
-}
-
-// tickLazyBackups makes the delayed entries due with a heartbeat, after Config.LazyTicks, or if a commit may need
-// them.
-func (r *Replica) tickLazyBackups() {
-	p := r.primary
-	p.lazyTicks++
-	if p.heartbeatTicks+1 >= r.config.HeartbeatTicks || p.lazyTicks >= r.config.LazyTicks || r.commit < r.log.last() {
-		p.lazyTicks = 0
-		p.backups.flush()
 	}
 }
 
@@ -359,8 +330,7 @@ func (r *Replica) sendRound() {
 // sendCommit sends a COMMIT to one backup, with the echo of its newest confirmed clock reading.
 func (r *Replica) sendCommit(b *progress, round, lease uint64) {
 	if b.echo.due() {
-		// Stale reads at the backup are waiting for the committed entries, so those must not be delayed.
-		b.echo.wanted, b.due = false, true
+		b.echo.wanted = false
 	}
 	r.send(b.id, Message{
 		Kind: KindCommit, Op: r.log.last(), Commit: r.commit, Kept: min(r.active.floor, r.commit), Round: round, Lease: lease,
@@ -392,7 +362,7 @@ func (r *Replica) flushPrimary() {
 		return
 	}
 	for i := range p.backups {
-		b, before := &p.backups[i], p.backups[i].sent
+		b := &p.backups[i]
 		for r.canSendPrepare(b) {
 			entries := r.log.batch(b.sent+1, r.config.BatchEntriesMax, r.config.BatchBytesMax)
 			previous, _ := r.log.hashAt(b.sent)
@@ -401,7 +371,6 @@ func (r *Replica) flushPrimary() {
 				Kind: KindPrepare, First: entries[0].Op, PreviousHash: previous, Entries: entries, Op: b.sent, Commit: r.commit,
 			})
 		}
-		b.due = b.due && b.sent == before
 	}
 	if p.wantsRound() {
 		p.startReadRound()
@@ -413,24 +382,5 @@ func (r *Replica) flushPrimary() {
 // canSendPrepare reports whether a backup can be sent a PREPARE now. A backup that lacks entries which are no longer
 // retained needs a state transfer instead.
 func (r *Replica) canSendPrepare(b *progress) bool {
-	return b.canSend(&r.log, r.config.InFlightMax) && !r.delaysEntries(b)
-}
-
-// delayedEntriesMax and delayedBytesMax bound the entries that wait for a lazy backup.
-const (
-	delayedEntriesMax = 512
-	delayedBytesMax   = 128 << 10
-)
-
-// delaysEntries reports whether the entries for a lazy backup (see tracker) may wait until they are due. They may not
-//   - before this primary leads, because it does not know yet which backups respond,
-//   - during a handover, whose target needs the whole log, or at the end of an epoch, when nothing else is served,
-//   - while the primary's disk is slower than the backups', because f+1 backups can commit without it,
-//   - if they already make a large batch, so that waiting would save little.
-func (r *Replica) delaysEntries(b *progress) bool {
-	if !b.lazy || b.due || r.config.AllAtOnce || !r.leads || r.primary.slowDisk || r.handover != nil || r.endsEpoch() {
-		return false
-	}
-	batch := r.log.batch(b.sent+1, min(delayedEntriesMax, r.config.BatchEntriesMax), min(delayedBytesMax, r.config.BatchBytesMax))
-	return b.sent+OpNumber(len(batch)) == r.log.last()
+	return b.canSend(&r.log, r.config.InFlightMax)
 }

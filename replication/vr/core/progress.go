@@ -12,10 +12,6 @@ type progress struct {
 	// inFlight has the last op-number of each unacknowledged PREPARE.
 	inFlight []OpNumber
 	check    lossCheck
-	// lazy means that new entries may be delayed until due is set (see tracker). overdue is the first PREPARE that was
-	// in flight at the last tick, or 0.
-	lazy, due bool
-	overdue   OpNumber
 	// idleTicks counts the ticks since the last acknowledgement.
 	idleTicks int
 	// startViewTicks counts the ticks since STARTVIEW was last resent, and startViewResends the recent resends.
@@ -113,15 +109,6 @@ func (p *progress) mayResendStartView(resendTicks int) bool {
 }
 
 // tracker has the progress of all backups, in ascending order of id, and computes what a quorum of them has reached.
-//
-// It also divides them into eager and lazy backups, like the thrifty optimization of EPaxos (docs/internals/PAPER.md).
-// A commit needs only f backups, so only the f fastest get new entries at once. A lazy backup gets one batch per period
-// of Config.LazyTicks: the backlog, or else the first entries of the period. A backup that no client waits for thus
-// works once per period instead of once per batch, while a nearly idle group still sends everything at once. Safety
-// does not depend on this, because it only changes when a PREPARE is sent.
-//
-// If an eager backup or the primary's disk is slow or fails, an operation waits for the next tick. A lazy backup that
-// acknowledges before an eager one replaces it.
 type tracker []progress
 
 // newTracker returns the tracker for a view whose log ends at last.
@@ -214,50 +201,4 @@ func (t tracker) mostCaughtUp(eligible func(*progress) bool) (best *progress) {
 		}
 	}
 	return best
-}
-
-// chooseEager chooses the first n eager backups. It starts after the primary's own id, so that the primaries of several
-// groups on the same machines choose different ones. It prefers active members to a witness, because an up-to-date
-// active member can take over at once.
-func (t tracker) chooseEager(n int, self ReplicaID, m *Membership) {
-	next := max(0, slices.IndexFunc(t, func(b progress) bool { return b.id > self }))
-	for i := range t {
-		t[i].lazy = true
-	}
-	for _, witness := range []bool{false, true} {
-		for i := range t {
-			if b := &t[(next+i)%len(t)]; n > 0 && b.joined && m.IsWitness(b.id) == witness {
-				b.lazy = false
-				n--
-			}
-		}
-	}
-}
-
-// flush makes the delayed entries of all backups due.
-func (t tracker) flush() {
-	for i := range t {
-		t[i].due = true
-	}
-}
-
-// markOverdue records each backup's oldest PREPARE in flight. Call it at each tick, before the lazy backups are sent
-// their entries.
-func (t tracker) markOverdue() {
-	for i := range t {
-		if t[i].overdue = 0; len(t[i].inFlight) > 0 {
-			t[i].overdue = t[i].inFlight[0]
-		}
-	}
-}
-
-// promote swaps a lazy backup with an eager one whose overdue PREPARE the lazy one has acknowledged first. Equally fast
-// backups rarely swap, because the eager one got that PREPARE before the last tick.
-func (t tracker) promote(lazy *progress) {
-	for i := range t {
-		if eager := &t[i]; !eager.lazy && eager.overdue > eager.match && lazy.match >= eager.overdue {
-			eager.lazy, lazy.lazy = true, false
-			return
-		}
-	}
 }

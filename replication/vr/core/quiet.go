@@ -22,12 +22,8 @@ func (r *Replica) QuietTicks() int {
 		return 0
 	}
 	for i := range p.backups {
-		b := &p.backups[i]
-		if len(b.inFlight) > 0 {
+		if len(p.backups[i].inFlight) > 0 {
 			return 0
-		}
-		if b.joined && b.sent < r.log.last() {
-			limit = min(limit, r.config.LazyTicks-1-p.lazyTicks)
 		}
 	}
 	return max(0, min(heartbeat-1-p.heartbeatTicks, r.timeoutMin()/2-idle, limit))

@@ -43,27 +43,3 @@ func TestAlignedHeartbeats(t *testing.T) {
 		}
 	}
 }
-
-// With LazyTicks, a lazy backup gets its entries with the next heartbeat while they commit without it, and otherwise
-// at the next tick.
-func TestLazyBackupWaitsForTheHeartbeat(t *testing.T) {
-	for _, committed := range []bool{true, false} {
-		b := primary2(t)
-		heartbeat := b.Replica.config.HeartbeatTicks
-		b.Replica.config.LazyTicks = heartbeat
-		b.step(Message{Kind: KindPrepareOK, From: 3, View: 1})
-		_, err := b.Propose(1, [][]byte{[]byte("a")})
-		require.NoError(t, err)
-		require.Len(t, ofKind(b.drain(), KindPrepare), 1)
-		wait := 1
-		if committed {
-			b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 1})
-			wait = heartbeat
-			require.Equal(t, wait-1, b.QuietTicks())
-		}
-		require.Empty(t, ofKind(b.ticks(wait-1), KindPrepare))
-		sent := ofKind(b.ticks(1), KindPrepare)
-		require.Len(t, sent, 1)
-		require.Equal(t, ReplicaID(3), sent[0].To)
-	}
-}

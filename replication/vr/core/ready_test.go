@@ -102,7 +102,6 @@ func deferred(b *harness, payload string) (number uint64, sent []Outgoing) {
 // A primary continues while its disk writes. Any f+1 durable copies commit an operation, with or without the primary's.
 func TestCommitWithoutThePrimarysDisk(t *testing.T) {
 	b := primary2(t)
-	b.Replica.config.AllAtOnce = true
 	b.step(Message{Kind: KindPrepareOK, From: 3, View: 1})
 	first, sent := deferred(b, "a")
 	require.Len(t, ofKind(sent, KindPrepare), 2)

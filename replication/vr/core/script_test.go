@@ -213,15 +213,13 @@ type scriptedReplica struct {
 	draws uint64
 }
 
-// newScriptedGroup executes "group N [entries-max M] [thrifty]". The primary of view v is replica 1 + v mod N. Timeouts
-// are short (heartbeat 2 ticks, view change 6), and the random source returns 1, 2, 3 and so on. Without "thrifty", a
-// primary sends to all backups at once.
+// newScriptedGroup executes "group N [entries-max M]". The primary of view v is replica 1 + v mod N. Timeouts
+// are short (heartbeat 2 ticks, view change 6), and the random source returns 1, 2, 3 and so on.
 func newScriptedGroup(t *testing.T, words []string) *scriptedGroup {
 	t.Helper()
 	n, err := strconv.Atoi(words[0])
 	require.NoError(t, err)
 	s := &scriptedGroup{T: t, config: Config{HeartbeatTicks: 2, ViewChangeTicksMin: 6, ViewChangeTicksMax: 6, ResendTicks: 4}}
-	s.config.AllAtOnce = !slices.Contains(words, "thrifty")
 	if len(words) >= 3 && words[1] == "entries-max" {
 		s.config.BatchEntriesMax, err = strconv.Atoi(words[2])
 		require.NoError(t, err)

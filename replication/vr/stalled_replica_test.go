@@ -16,12 +16,10 @@ import (
 // disk is a Storage that takes a millisecond for each write, or as long as it is told to stall.
 type disk struct {
 	vr.Storage
-	stall  atomic.Int64 // the length of the next write
-	writes atomic.Int64
+	stall atomic.Int64 // the length of the next write
 }
 
 func (d *disk) Write(batch vr.Batch) error {
-	d.writes.Add(1)
 	time.Sleep(time.Millisecond + time.Duration(d.stall.Load()))
 	return d.Storage.Write(batch)
 }
@@ -55,34 +53,8 @@ func (g slowGroup) puts(count int) []time.Duration {
 	return took
 }
 
-// TestOneBackupWritesOncePerTick: an operation needs the disks of the primary and one backup. The other backup gets the
-// operations of a tick together, and is at most a heartbeat behind.
-func TestOneBackupWritesOncePerTick(t *testing.T) {
-	withDisks(t, func(g slowGroup, disks map[replication.ReplicaID]*disk, primary replication.ReplicaID) {
-		before := map[replication.ReplicaID]int64{}
-		for id, d := range disks {
-			before[id] = d.writes.Load()
-		}
-		began := time.Now()
-		took := g.puts(1000)
-		require.LessOrEqual(t, took[999], 3*time.Millisecond)
-		ticks, writes := int64(time.Since(began)/vr.TickIntervalDefault)+1, int64(0)
-		for id, d := range disks {
-			if id != primary {
-				writes += d.writes.Load() - before[id]
-			}
-		}
-		require.LessOrEqual(t, writes, 1000+2*ticks, "one for each operation, and of both backups together one or two for each tick")
-		time.Sleep(vr.HeartbeatIntervalDefault + vr.TickIntervalDefault)
-		for id := range disks {
-			require.Equal(t, g.Replica(primary).Status().Op, g.Replica(id).Status().Op, "replica %d", id)
-		}
-	})
-}
-
-// If any one disk stalls or a backup is unreachable, only the first operations are delayed, by at most two ticks.
+// If any one disk stalls or a backup is unreachable, no operation is delayed.
 func TestOneStalledReplicaDoesNotDelayCommits(t *testing.T) {
-	longest := time.Duration(0)
 	for run := range 12 {
 		id, after := replication.ReplicaID(run%3+1), time.Duration(run/3)*3*time.Millisecond // at any time between two ticks
 		for name, harm := range map[string]func(g slowGroup, d *disk){
@@ -101,11 +73,8 @@ func TestOneStalledReplicaDoesNotDelayCommits(t *testing.T) {
 				harm(g, d)
 				took := g.puts(50) // a primary leaves 64 writes to a slow disk
 				d.stall.Store(0)
-				require.LessOrEqual(t, took[40], 3*time.Millisecond, "replica %d of primary %d: %s", id, primary, name)
-				require.LessOrEqual(t, took[49], 2*vr.TickIntervalDefault, "replica %d of primary %d: %s", id, primary, name)
-				longest = max(longest, took[49])
+				require.LessOrEqual(t, took[49], 3*time.Millisecond, "replica %d of primary %d: %s", id, primary, name)
 			})
 		}
 	}
-	require.Greater(t, longest, 5*time.Millisecond, "some of them were needed")
 }
