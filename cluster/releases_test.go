@@ -43,11 +43,35 @@ func TestReleasedDirectoriesOpen(t *testing.T) {
 			for name, objects := range clusters {
 				t.Run(name, func(t *testing.T) {
 					t.Parallel()
+					if filepath.Base(release) == "aac153e8" && name == "raft" {
+						commitLongestLog(t, filepath.Join(directory, name, "data"), objects)
+					}
 					testReleasedCluster(t, filepath.Join(directory, name), objects)
 				})
 			}
 		})
 	}
+}
+
+// commitLongestLog runs each shard on two replicas, of which the one with the longest log must be elected. The expected
+// values depend on uncommitted entries that only it has, and that any other primary would rightly discard.
+func commitLongestLog(t *testing.T, directory string, objects map[string][]byte) {
+	for _, absent := range []string{"shard-1-1", "shard-2-2"} {
+		file := filepath.Join(directory, absent, "node.toml")
+		require.NoError(t, os.Rename(file, file+".absent"))
+		defer func() { require.NoError(t, os.Rename(file+".absent", file)) }()
+	}
+	network := memnet.New()
+	_, coordinators, stop := startReleased(t, network, directory)
+	defer stop()
+	dial := []grpc.DialOption{network.DialOption("")}
+	c, err := clerk.Dial(within(t), clerk.Options{Coordinators: coordinators, DialOptions: dial})
+	require.NoError(t, err)
+	for oids := range slices.Chunk(slices.Sorted(maps.Keys(objects)), 100) {
+		_, err = c.GetMulti(within(t), oids...)
+		require.NoError(t, err)
+	}
+	require.NoError(t, c.Close())
 }
 
 // testReleasedCluster starts a cluster three times, so that the output of the current version is read too. In the second run it
