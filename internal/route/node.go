@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"net"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -19,7 +17,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/fastio"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -111,7 +108,6 @@ func (r *Router) connect(address string) (Connection, error) {
 	return grpc.NewClient("passthrough:///"+address, append([]grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithNoProxy(),
-		dialerFor(address),
 		grpc.WithDisableRetry(),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithIdleTimeout(0),
@@ -123,16 +119,6 @@ func (r *Router) connect(address string) (Connection, error) {
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
 		grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: 2 * r.connecting.of(address)}), // the caller's timer expires first
 	}, r.options.Dial...)...)
-}
-
-// dialerFor leaves Unix sockets to gRPC's dialer.
-func dialerFor(address string) grpc.DialOption {
-	if strings.HasPrefix(address, "unix:") {
-		return grpc.EmptyDialOption{}
-	}
-	return grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
-		return fastio.Dial(ctx, address, keepaliveTimeout)
-	})
 }
 
 // run connects to a node as long as requests wait for it. It is the node's goroutine.

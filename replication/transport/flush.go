@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/viewline/viewline/internal/fastio"
+	"github.com/viewline/viewline/internal/platform"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -94,10 +94,11 @@ func (s *sendProgress) await() {
 
 // dial opens a TCP connection whose writes advance the progress.
 func (s *sendProgress) dial(ctx context.Context, address string) (net.Conn, error) {
-	conn, err := fastio.Dial(ctx, address, keepaliveTimeout)
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}
+	platform.SetUserTimeout(conn, keepaliveTimeout)
 	return s.observe(conn), nil
 }
 

@@ -8,7 +8,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/viewline/viewline/internal/fastio"
 	"github.com/viewline/viewline/internal/platform"
 )
 
@@ -114,7 +113,8 @@ func (l *limitListener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if accepted := l.add(fastio.Wrap(raw, keepaliveTimeout)); accepted != nil {
+		if accepted := l.add(raw); accepted != nil {
+			platform.SetUserTimeout(raw, keepaliveTimeout)
 			return accepted, nil
 		}
 		_ = raw.Close() // nothing was sent on it

@@ -181,8 +181,10 @@ func (f *journalFile) run() {
 		write := f.next
 		f.next = nil
 		f.mu.Unlock()
-		write.syncs.Add(1)
-		write.err = writeDurably(f.file, write.data, SectorBytes+write.at%f.ring)
+		if _, write.err = f.file.WriteAt(write.data, SectorBytes+write.at%f.ring); write.err == nil {
+			write.syncs.Add(1)
+			write.err = f.file.Sync()
+		}
 		f.mu.Lock()
 		if write.err != nil {
 			f.fail(write.err)

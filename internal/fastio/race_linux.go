@@ -1,5 +1,0 @@
-//go:build race
-
-package fastio
-
-const raceDetector = true
