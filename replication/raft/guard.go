@@ -172,9 +172,6 @@ func (g *guard) StoreLogs(logs []*hraft.Log) error {
 			return err
 		}
 	}
-	if err := g.stores.markJoined(); err != nil {
-		return g.stopReplica("write the marker file", err)
-	}
 	for _, log := range logs {
 		g.epochs.observe(log)
 		if err := g.recordGrowth(log); err != nil {
@@ -187,6 +184,9 @@ func (g *guard) StoreLogs(logs []*hraft.Log) error {
 		return err
 	} else if err := g.write(logs); err != nil {
 		return err
+	}
+	if err := g.stores.markJoined(); err != nil {
+		return g.stopReplica("write the marker file", err)
 	}
 	g.retention.recordWrite(logs)
 	newest := logs[len(logs)-1]

@@ -27,7 +27,7 @@ type storageState uint8
 const (
 	// stateFresh: no replica has used the storage.
 	stateFresh storageState = iota
-	// stateJoining: the replica has not received any of its group's log yet.
+	// stateJoining: the replica has not acknowledged any of its group's log yet.
 	stateJoining
 	// stateRunning: the storage is in use, or was not shut down cleanly.
 	stateRunning

@@ -26,7 +26,7 @@ type snapshotStore struct {
 	halted  *atomic.Bool
 	// align is called with each new snapshot, and at the start with the newest one.
 	align func(index, term uint64) error
-	// markJoined is called before a snapshot is committed; see Storage.markJoined.
+	// markJoined is called after a snapshot is committed; see Storage.markJoined.
 	markJoined func() error
 
 	// installing serializes install. mu is not held while it writes, because every AppendEntries request needs mu.
@@ -217,12 +217,11 @@ func (s *snapshotStore) install(w *snapshotWriter, meta hraft.SnapshotMeta) erro
 		w.abort()
 		return errSuperseded
 	}
-	if err := s.markJoined(); err != nil {
-		w.abort()
-		return s.failed(err)
-	}
 	if err := w.commit(); err != nil {
 		return s.failed(err)
+	}
+	if err := s.markJoined(); err != nil {
+		return s.failed(err) // the snapshot's files stay, as after a failed sync
 	}
 	s.mu.Lock()
 	replaced := s.files

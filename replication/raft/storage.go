@@ -357,8 +357,10 @@ func (s *Storage) begin(o Options) (lost uint64, err error) {
 	switch {
 	case s.marker.state == stateFresh && o.joins():
 		return 0, s.setState(stateJoining)
-	case s.marker.state == stateJoining:
+	case s.marker.state == stateJoining && blank:
 		return 0, nil
+	case s.marker.state == stateJoining:
+		return 0, s.markJoined()
 	case s.marker.state == stateFresh:
 		if blank {
 			err = s.bootstrap(o.Members)
@@ -381,7 +383,8 @@ func (s *Storage) begin(o Options) (lost uint64, err error) {
 	return 0, nil
 }
 
-// markJoined moves a joining storage to stateRunning. It must be called before the first entry or snapshot is stored.
+// markJoined moves a joining storage to stateRunning. It must be called after the first entry or snapshot is stored,
+// because an empty storage in stateRunning counts as damaged, and before that is acknowledged.
 func (s *Storage) markJoined() error {
 	s.markerMu.Lock()
 	defer s.markerMu.Unlock()
