@@ -32,6 +32,8 @@ type guard struct {
 
 	voteTerm atomic.Uint64 // the term of the vote that is stored next
 
+	removals atomic.Uint64 // incremented after the bounds shrink, and before the store removes the entries
+
 	retention retention
 	epochs    loggedEpochs
 
@@ -122,6 +124,7 @@ func (g *guard) lookup(index uint64) (cached *hraft.Log, found bool) {
 // GetLog reads an entry. If the log has it but it cannot be read, the replica stops, and the library gets a no-op
 // instead, which has no effect any more.
 func (g *guard) GetLog(index uint64, log *hraft.Log) error {
+	removals := g.removals.Load()
 	cached, found := g.lookup(index)
 	if !found {
 		return hraft.ErrLogNotFound
@@ -142,8 +145,8 @@ func (g *guard) GetLog(index uint64, log *hraft.Log) error {
 		return nil
 	}
 	if errors.Is(err, hraft.ErrLogNotFound) {
-		if _, found := g.lookup(index); !found {
-			return hraft.ErrLogNotFound // it was removed meanwhile
+		if g.removals.Load() != removals {
+			return g.GetLog(index, log) // it may have been removed or replaced meanwhile
 		}
 		err = fmt.Errorf("%w: log entry %d is missing", ErrDamaged, index)
 	}
@@ -302,6 +305,7 @@ func (g *guard) remove(from, to uint64) error {
 	}
 	first, last := g.first, g.last
 	g.cache.remove(from, to)
+	g.removals.Add(1)
 	g.mu.Unlock()
 	g.stores.countWrite(false)
 	err := catchPanic(func() error {

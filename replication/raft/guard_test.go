@@ -2,6 +2,7 @@ package raft
 
 import (
 	"errors"
+	"sync"
 	"testing"
 
 	hraft "github.com/hashicorp/raft"
@@ -78,4 +79,30 @@ func TestPrefixIsTruncatedInSteps(t *testing.T) {
 	require.NoError(t, g.DeleteRange(1, 2*step+9))
 	require.NoError(t, g.DeleteRange(2*step+10, 4*step))
 	require.Equal(t, [][2]uint64{{1, step}, {step + 1, 2 * step}, {2*step + 1, 2*step + 1}, {2*step + 10, 4 * step}}, logs.ranges)
+}
+
+// interruptedLogs calls a function before each read.
+type interruptedLogs struct {
+	hraft.LogStore
+	beforeRead func()
+}
+
+func (l interruptedLogs) GetLog(index uint64, log *hraft.Log) error {
+	l.beforeRead()
+	return l.LogStore.GetLog(index, log)
+}
+
+// A deposed leader may still be reading an entry for a follower while the next leader replaces it.
+func TestEntryReplacedDuringReadIsNotDamage(t *testing.T) {
+	storage := left(t, 2)
+	g, err := newGuard(storage, 0, &lostLog{}, &counters{}, func(err error) { t.Error(err) })
+	require.NoError(t, err)
+	defer g.writer.close()
+	g.hasOtherVoters = func() bool { return true }
+	storage.logs = interruptedLogs{storage.logs, sync.OnceFunc(func() {
+		require.NoError(t, errors.Join(g.DeleteRange(2, 2), g.StoreLogs(commands(2, 1, 3, 1))))
+	})}
+	var entry hraft.Log
+	require.NoError(t, g.GetLog(2, &entry))
+	require.EqualValues(t, 3, entry.Term)
 }
