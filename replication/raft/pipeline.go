@@ -98,6 +98,9 @@ func (p *pipeline) receiveResponses() {
 			case <-p.ctx.Done():
 				return
 			}
+			if !f.response.Success { // the library reads no more responses, so further requests would block forever
+				return
+			}
 		case <-p.ctx.Done():
 			return
 		}
