@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The tests under the race detector, with fewer seeds.
+# The tests under the race detector, with fewer seeds. --short leaves out the slowest packages, and --compile only builds the rest.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -21,6 +21,9 @@ with_e2e='/(examples/kvhttp|cmd/viewline/internal/chaos|internal/testkit/namespa
 race() { go test -race -short -vet=off -timeout 12m -cpu 1 -skip "$sequential" "$@"; }
 
 packages=$(go list ./... | grep -vE "$no_races")
+if [ $# != 0 ]; then # the tests of clerk and internal/server also run whole clusters
+  packages=$(grep -vE '/(cluster|sim/servers|cmd/viewline)$' <<<"$packages")
+fi
 if [ "${1:-}" = --compile ]; then # only fills the build cache
   go list -race -export -test -deps $packages >/dev/null
   exit
