@@ -50,16 +50,36 @@ func (rpcs *rpc) AppendEntriesPipeline(id hraft.ServerID, _ hraft.ServerAddress)
 	return p, nil
 }
 
-// AppendEntries sends entries. It blocks while too many requests are in flight.
+// AppendEntries sends all entries of a request, in parts of at most BatchBytesMax. The library would send a remainder
+// only with the next proposal, or after CommitInterval.
+func (p *pipeline) AppendEntries(
+	request *hraft.AppendEntriesRequest, response *hraft.AppendEntriesResponse,
+) (hraft.AppendFuture, error) {
+	for rest := *request; ; {
+		part := rest
+		limitAppend(&part, p.rpc.options.BatchBytesMax)
+		if len(part.Entries) == len(rest.Entries) {
+			return p.send(&part, response)
+		}
+		if _, err := p.send(&part, new(hraft.AppendEntriesResponse)); err != nil {
+			return nil, err
+		}
+		last := part.Entries[len(part.Entries)-1]
+		rest.PrevLogEntry, rest.PrevLogTerm, rest.Entries = last.Index, last.Term, rest.Entries[len(part.Entries):]
+	}
+}
+
+// send sends one request. It blocks while too many requests are in flight.
 //
 // An idle leader repeats its commit index every CommitInterval. A request that tells the follower nothing new is not
 // sent, since the pipeline closes unless the previous one succeeds. It is sent if a follower is in a later term, because
 // the library ignores the term in the response to a heartbeat. The library does not use the returned future.
-func (p *pipeline) AppendEntries(request *hraft.AppendEntriesRequest, response *hraft.AppendEntriesResponse) (hraft.AppendFuture, error) {
+func (p *pipeline) send(
+	request *hraft.AppendEntriesRequest, response *hraft.AppendEntriesResponse,
+) (hraft.AppendFuture, error) {
 	if p.ctx.Err() != nil {
 		return nil, hraft.ErrPipelineShutdown
 	}
-	limitAppend(request, p.rpc.options.BatchBytesMax)
 	f := &appendFuture{sent: p.rpc.reads.now(), start: time.Now(), request: request, response: response}
 	position := appendPosition{p.rpc.runIDOf(peerOf(p.id)), request.PrevLogEntry + uint64(len(request.Entries)), request.LeaderCommitIndex}
 	if len(request.Entries) == 0 && position == p.reported && p.rpc.followerTerm.Load() <= request.Term {

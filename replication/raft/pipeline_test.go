@@ -41,3 +41,17 @@ func TestPipelineDoesNotBlockAfterRejection(t *testing.T) {
 		require.NoError(t, p.Close())
 	})
 }
+
+func TestLargeBatchDoesNotWaitForCommitInterval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newStallableLeader(t, 3, 0)
+		start, operation := time.Now(), make([]byte, BatchBytesMaxDefault/2)
+		for range 8 {
+			l.Submit(l.view, operation, func(result replication.Result) { l.results <- result })
+		}
+		for range 8 {
+			require.NoError(t, (<-l.results).Err)
+		}
+		require.Less(t, time.Since(start), CommitIntervalDefault)
+	})
+}
