@@ -17,7 +17,7 @@ var update = flag.Bool("update", false, "write the seeds that TestEveryRuleIsMis
 func (m *mutant) record(t *testing.T, seed uint64) {
 	t.Helper()
 	pkg, rule, _ := strings.Cut(m.name, ".")
-	rewrite(t, "rules_test.go", `(\n\t+\{"`+pkg+`\.`+rule+`", [^\n]*, )\d+(\},\n)`, func(parts []string) string {
+	rewrite(t, "rules_test.go", `(?s)(\{\s*"`+pkg+`\.`+rule+`", .*?, )\d+(,?\s*\},\n)`, func(parts []string) string {
 		return fmt.Sprint(parts[1], seed, parts[2])
 	})
 }
