@@ -142,3 +142,13 @@ func TestCommandLineOnlyFlagsIgnoreTheEnvironment(t *testing.T) {
 	require.NoError(t, setFromEnvironment(flags, func(string) (string, bool) { return "true", true }))
 	require.False(t, *prefix)
 }
+
+func TestALongCellWidensNoOtherRow(t *testing.T) {
+	var out strings.Builder
+	var app App
+	app.Out = &out
+	long := strings.Repeat("x", alignedBytesMax+1)
+	rows := [][]any{{"a", "b" + longCellMarker}, {long, long}, {"c", "d"}}
+	require.NoError(t, app.WriteTable([]string{"key", "value"}, rows))
+	require.Equal(t, "KEY  VALUE\na    b"+longCellMarker+"\n"+long+"    "+long+"\nc    d\n", out.String())
+}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -37,11 +38,43 @@ func (a *App) WriteTable(header []string, rows [][]any) error {
 	}
 	writer.AppendHeader(head)
 	writer.SetColumnConfigs(alignNumbers(rows, len(header)))
+	var long longCells
 	for _, row := range rows {
-		writer.AppendRow(row)
+		writer.AppendRow(long.extract(row))
 	}
-	_, err := fmt.Fprintln(a.Out, writer.Render())
+	_, err := fmt.Fprintln(a.Out, long.restore(writer.Render()))
 	return err
+}
+
+// longCells holds the cells that overflow their columns. Padding every row to the width of a large value would take
+// gigabytes, so the table is laid out with a marker in the place of each.
+type longCells []string
+
+const (
+	alignedBytesMax = 1024
+	longCellMarker  = "\uFFFC"
+)
+
+func (l *longCells) extract(row []any) []any {
+	row = slices.Clone(row)
+	for i := range row {
+		if cell, _ := row[i].(string); len(cell) > alignedBytesMax || strings.Contains(cell, longCellMarker) {
+			*l, row[i] = append(*l, cell), longCellMarker
+		}
+	}
+	return row
+}
+
+func (l *longCells) restore(rendered string) string {
+	var whole strings.Builder
+	for _, cell := range *l {
+		before, after, _ := strings.Cut(rendered, longCellMarker)
+		whole.WriteString(before)
+		whole.WriteString(cell)
+		rendered = after
+	}
+	whole.WriteString(rendered)
+	return whole.String()
 }
 
 // alignNumbers right-aligns the columns that contain only numbers and "-" placeholders.
