@@ -93,6 +93,17 @@ func TestStartSettingsApplyToEveryReplica(t *testing.T) {
 	})
 }
 
+func TestStartChoosesTheLogOfEveryReplica(t *testing.T) {
+	for backend, want := range map[string]string{"vr": "bbolt", "raft": "raft-boltdb"} {
+		testutil.RunVirtual(t, backend, func(t *testing.T) {
+			startThree(t, t.TempDir(), "--backend", backend, "--log", "bbolt")
+			testutil.Eventually(t, "all six replicas have that log", func() bool {
+				return strings.Count(execute(t, "", "status", "-o", "json").out, `"log": "`+want+`"`) == 6
+			})
+		})
+	}
+}
+
 func TestStartSplitsAtAnyKey(t *testing.T) {
 	for name, c := range map[string]struct{ format, split, below, above string }{
 		"tuple":     {"text", "(3)", `(1,"W")`, `(4,"W")`},

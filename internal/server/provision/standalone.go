@@ -56,9 +56,9 @@ func StandaloneFiles(directory string) []string {
 
 // StoreLayout describes a new store. Each field is as in config.Layout, and zero selects its default.
 type StoreLayout struct {
-	Shards                         int
-	Backend, Durability, Placement string
-	Splits                         []string
+	Shards                              int
+	Backend, Durability, Log, Placement string
+	Splits                              []string
 	// Cluster is the id that the operator's certificates name. The default is a random one.
 	Cluster string
 }
@@ -79,7 +79,7 @@ func (l StoreLayout) at(directory, address string) *config.Layout {
 	members := []config.Member{{Replica: 1, Address: address}}
 	layout := &config.Layout{
 		Directory: directory, Memory: config.MemoryAuto, Coordinator: members, Backend: l.Backend, Durability: l.Durability, Placement: l.Placement,
-		Splits: l.Splits, Managed: config.MembersMin(l.Durability) > 1,
+		Log: l.Log, Splits: l.Splits, Managed: config.MembersMin(l.Durability) > 1,
 	}
 	for id := range max(l.Shards, 1) {
 		layout.Shards = append(layout.Shards, config.ShardLayout{ID: uint32(id + 1), Replicas: members})

@@ -34,10 +34,11 @@ func (f *clusterFlags) add(flags *pflag.FlagSet) {
 	flags.IntVar(&f.layout.Shards, "shards", 1, "number of shards of a new cluster")
 	flags.StringVar(&f.layout.Backend, "backend", config.BackendVR, "replication backend of a new cluster: vr or raft")
 	flags.StringVar(&f.layout.Durability, "durability", "sync", "durability of a new cluster: sync or, with --expect 3 or more, async or memory")
+	flags.StringVar(&f.layout.Log, "log", "", "log store of a new cluster: wal or bbolt (default: wal)")
 	flags.StringVar(&f.layout.Placement, "placement", config.PlacementHash, "key placement of a new cluster: hash, hashtag or range")
 	flags.StringArrayVar(&f.layout.Splits, "split", nil, "with --placement range: a key at which a range begins; repeat it for each shard after the first")
 	// Other commands read these variables, which must not change a store that start creates.
-	cli.CommandLineOnly(flags, "shards", "backend", "durability", "placement", "split")
+	cli.CommandLineOnly(flags, "shards", "backend", "durability", "log", "placement", "split")
 }
 
 // withJoin adds the flags to the options of the node. done must be called when the node has opened.
@@ -48,7 +49,7 @@ func (a *app) withJoin(f *clusterFlags, options *server.StoreOptions) (done func
 	if f.layout.Splits, err = a.KeyFormat.ParseKeys(f.layout.Splits...); err != nil {
 		return nil, fmt.Errorf("--split: %w", err)
 	}
-	config.NormalizeKeywords(&f.layout.Backend, &f.layout.Durability, &f.layout.Placement)
+	config.NormalizeKeywords(&f.layout.Backend, &f.layout.Durability, &f.layout.Log, &f.layout.Placement)
 	options.Join, options.Expect, options.Zone, options.Layout = f.addresses, f.expect, strings.TrimSpace(f.zone), f.layout
 	var mu sync.Mutex
 	var timer *time.Timer
