@@ -5,6 +5,7 @@ import (
 	"time"
 )
 
+// Defaults and limits of a log.
 const (
 	// segmentBytesMax is the size at which a new segment is started. The head of the log is truncated in whole
 	// segments.
