@@ -349,6 +349,7 @@ func addAndRemoveReplicas(f *fleet, rounds int) {
 	f.start(1)
 	require.NoError(f, f.stop(1))
 	f.start(1, 1)
+	f.put(1) // a new shard takes its settings from the primary of shard 1
 	a := f.nodes[1].node.agent.Load()
 	round := func(id uint32) {
 		task := roster.Assignment{Group: 1 + id, Replica: 1, Incarnation: 1}
