@@ -31,6 +31,8 @@ type Result struct {
 	Latency  []Quantile    `json:"latency,omitempty"`
 	Series   Series        `json:"series"`
 	Trend    Trend         `json:"trend,omitzero"`
+	// Types has the figures of each transaction type, sorted by name, if the workload names its types.
+	Types []TypeStats `json:"types,omitempty"`
 	// Reads is nil unless Options.Staleness is set.
 	Reads *ReadStats `json:"reads,omitempty"`
 	// PeakRSS is the largest value of Series.RSS.

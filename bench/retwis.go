@@ -17,13 +17,13 @@ func (w *retwis) operation(ctx context.Context, c *caller) error {
 	var reads, writes int
 	switch share := c.random.IntN(100); {
 	case share < 5:
-		reads, writes = 1, 3
+		c.outcome.typeName, reads, writes = "AddUser", 1, 3
 	case share < 20:
-		reads, writes = 2, 2
+		c.outcome.typeName, reads, writes = "Follow", 2, 2
 	case share < 50:
-		reads, writes = 3, 5
+		c.outcome.typeName, reads, writes = "Post", 3, 5
 	default:
-		reads = 1 + c.random.IntN(10)
+		c.outcome.typeName, reads = "Timeline", 1+c.random.IntN(10)
 	}
 	oids := w.keys.Draw(c.zipf, c.random, max(reads, writes), w.options.spread(c.random))
 	return readAndWrite(ctx, c, oids[:reads], oids[:writes], &w.options)

@@ -288,6 +288,7 @@ func (r *run) result(elapsed time.Duration, before, after meters) *Result {
 		MostRuns:             r.mostRuns,
 		Failures:             r.failures.Load(),
 	}
+	result.Types = r.timeline.types.stats(result.Seconds)
 	result.Trend, result.PeakRSS = result.Series.trend(elapsed), result.Series.peakRSS()
 	if r.options.Staleness != nil {
 		result.Reads = r.timeline.readStats()

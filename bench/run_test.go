@@ -72,6 +72,10 @@ func testRunsAreSerializable(t *testing.T, c *cluster.Cluster) {
 				require.EqualValues(t, 1, result.Aborts[txn.ConditionFailed.String()])
 				require.Positive(t, result.FsyncsPerCommit)
 			}
+			if options.Kind == bench.Retwis {
+				require.Len(t, result.Types, 4)
+				require.Equal(t, result.Commits, commitsOfTypes(result))
+			}
 			if options.Rate > 0 { // those that were due during a pause of the machine follow it; without a rate there are thousands
 				require.Positive(t, result.Commits)
 				require.Less(t, result.CommitsPerSecond, 4*options.Rate)
@@ -120,6 +124,13 @@ func TestUnreachableReplicaLeavesTheCostUnmeasured(t *testing.T) {
 		require.Contains(t, result.Unmeasured, "replica 3 of group 1")
 		require.Zero(t, result.FsyncsPerCommit)
 	})
+}
+
+func commitsOfTypes(result *bench.Result) (all uint64) {
+	for _, stats := range result.Types {
+		all += stats.Commits
+	}
+	return all
 }
 
 func sum(counts []uint64) (all uint64) {

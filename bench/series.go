@@ -93,6 +93,7 @@ type timeline struct {
 	commits      uint64
 	readLatency  *hdrhistogram.Histogram // of the read-only operations, in a run with a staleness
 	readsServed  uint64
+	types        typeTable
 }
 
 // newHistogram returns a histogram of microseconds with this many significant digits.
@@ -103,10 +104,14 @@ func newHistogram(digits int) *hdrhistogram.Histogram {
 func newTimeline(duration time.Duration) *timeline {
 	interval := max(100*time.Millisecond, duration/intervalsMax)
 	n := max(1, int(duration/interval)) // the last interval also counts late operations
-	return &timeline{latency: newHistogram(3), readLatency: newHistogram(3), inCurrent: newHistogram(2), all: Series{
+	all := Series{
 		Interval: interval, Commits: make([]uint64, n), RSS: map[string][]uint64{},
 		Worst: make([]time.Duration, n), P50: make([]time.Duration, n), P99: make([]time.Duration, n),
-	}}
+	}
+	return &timeline{
+		all: all, types: typeTable{},
+		latency: newHistogram(3), readLatency: newHistogram(3), inCurrent: newHistogram(2),
+	}
 }
 
 // begin marks the start of the measurement.
@@ -136,7 +141,7 @@ func (t *timeline) intervalAt(now time.Time) int {
 // done records a completed operation, with its latency since it was due. The latency counts if the operation started
 // during the measurement, even if it completed later; otherwise a stall at the end of a run would be hidden. It may
 // have been due during the warm-up, because an overloaded open loop starts only overdue operations.
-func (t *timeline) done(due, begun, now time.Time) {
+func (t *timeline) done(due, begun, now time.Time, o outcome) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.began.IsZero() || now.Before(t.began) {
@@ -146,6 +151,7 @@ func (t *timeline) done(due, begun, now time.Time) {
 	micros := microseconds(took)
 	if t.measures(due, begun) {
 		_ = t.latency.RecordValue(micros) // it is in range
+		t.types.recordLatency(o, micros)
 	}
 	if !t.ended.IsZero() {
 		return
@@ -157,6 +163,7 @@ func (t *timeline) done(due, begun, now time.Time) {
 	}
 	_ = t.inCurrent.RecordValue(micros)
 	t.commits++
+	t.types.recordCommit(o)
 	t.recent.Commits++
 	t.all.Commits[t.current]++
 	t.all.Worst[t.current], t.recent.Worst = max(t.all.Worst[t.current], took), max(t.recent.Worst, took)

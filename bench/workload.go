@@ -57,7 +57,7 @@ func (r *run) Step(ctx context.Context, client *workload.Client) error {
 	}
 	begun := time.Now()
 	c.number++
-	c.readOnly = false
+	c.readOnly, c.outcome = false, outcome{}
 	r.verifier.enter(c.id, begun)
 	err := r.workload.operation(ctx, c)
 	r.verifier.leave(c.id)
@@ -68,7 +68,7 @@ func (r *run) Step(ctx context.Context, client *workload.Client) error {
 	if err != nil {
 		r.fail(err)
 	} else {
-		r.timeline.done(due, begun, now)
+		r.timeline.done(due, begun, now, c.outcome)
 	}
 	if counts && r.ended.Add(1) == int64(r.options.Operations) {
 		close(r.counted)
@@ -150,7 +150,8 @@ type caller struct {
 	runs   uint64 // the largest number of attempts of one transaction
 
 	staleness time.Duration
-	readOnly  bool // the current operation reads a snapshot
+	readOnly  bool    // the current operation reads a snapshot
+	outcome   outcome // of the current operation
 }
 
 // update calls clerk.Update and counts its attempts.
@@ -160,7 +161,7 @@ func (c *caller) update(ctx context.Context, f func(*clerk.Txn) error) error {
 		runs++
 		return f(tx)
 	})
-	c.runs = max(c.runs, runs)
+	c.runs, c.outcome.retries = max(c.runs, runs), runs-1
 	return err
 }
 

@@ -90,7 +90,7 @@ func TestTimeline(t *testing.T) {
 	line := newTimeline(time.Second)
 	now := time.Unix(1000, 0)
 	at := func(millis int) time.Time { return now.Add(time.Duration(millis) * time.Millisecond) }
-	done := func(begun, ended int) { line.done(at(begun), at(begun), at(ended)) }
+	done := func(begun, ended int) { line.done(at(begun), at(begun), at(ended), outcome{}) }
 	done(-50, -10) // in the warm-up
 	line.begin(now)
 	done(-50, 10) // its latency is the warm-up's
@@ -112,7 +112,7 @@ func TestTimelineOfAnOpenLoopThatIsTooFast(t *testing.T) {
 	line := newTimeline(time.Second)
 	now := time.Unix(1000, 0)
 	line.begin(now)
-	line.done(now.Add(-time.Second), now.Add(time.Second/2), now.Add(time.Second))
+	line.done(now.Add(-time.Second), now.Add(time.Second/2), now.Add(time.Second), outcome{})
 	require.InDelta(t, 2, quantile(line.latency, 0.5).Seconds(), 0.01)
 }
 
@@ -124,7 +124,7 @@ func TestTimelineOfALongRun(t *testing.T) {
 	for at := time.Duration(0); at < duration; at += 50 * time.Millisecond {
 		now := began.Add(at)
 		for range 3 - int(at/(10*time.Minute)) {
-			line.done(now, now, now)
+			line.done(now, now, now, outcome{})
 		}
 		sizes := map[string]uint64{"a": 100, "b": 200}
 		if at == 5*time.Minute {
