@@ -55,9 +55,10 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 		t.clerk.cache.addWrites(outcome.Attempt.TS, writes)
 		if hooks.Committed != nil {
 			seen, ranges := t.scansForHooks(t.readsForHooks(all.reads))
+			keyRanges, keys := t.keyScansForHooks()
 			hooks.Committed(Committed{
 				Attempt: outcome.Attempt, Reads: seen, Ranges: ranges, Conditions: all.conditions, Writes: writes,
-				Began: t.began, Answered: t.clerk.env.Now(),
+				KeyRanges: keyRanges, Keys: keys, Began: t.began, Answered: t.clerk.env.Now(),
 			})
 		}
 		return outcome.Attempt.TS, nil

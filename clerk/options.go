@@ -89,6 +89,9 @@ type Committed struct {
 	Attempt txn.Attempt
 	Reads   []Read
 	Ranges  []Range // as in Viewed
+	// KeyRanges and Keys are as in Viewed.
+	KeyRanges []Range
+	Keys      []string
 	// Conditions all held. Writes are as they were sent, so they include unevaluated atomic operations.
 	Conditions []txn.Condition
 	Writes     []txn.WriteEntry
@@ -102,6 +105,9 @@ type Viewed struct {
 	Reads     []Read
 	// Ranges are the parts of ranges that were scanned with values. Reads includes the keys found in them.
 	Ranges []Range
+	// KeyRanges are the parts that were scanned with KeysOnly or ChangedSince, and Keys the keys found in them.
+	KeyRanges []Range
+	Keys      []string
 	// Began is the time of the call, minus the age for ViewAgo. Except for ViewAt, the snapshot contains every commit
 	// that was acknowledged before Began.
 	Began, Answered time.Time

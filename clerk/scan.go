@@ -66,8 +66,8 @@ func (s *Snapshot) Scan(ctx context.Context, within Range, options ScanOptions) 
 		}
 		m := s.clerk.newScanMerger(ctx, s, nil, within, options)
 		defer m.stop()
-		if s.clerk.options.Hooks.Viewed != nil && !options.KeysOnly && options.ChangedSince == 0 {
-			defer func() { s.ranges, s.reads = append(s.ranges, m.covered()...), append(s.reads, m.reads...) }()
+		if s.clerk.options.Hooks.Viewed != nil {
+			defer s.recordScan(m, options)
 		}
 		for {
 			found, err := m.next(ctx)
@@ -79,6 +79,18 @@ func (s *Snapshot) Scan(ctx context.Context, within Range, options ScanOptions) 
 				return
 			}
 		}
+	}
+}
+
+// recordScan keeps the results of a scan for Hooks.Viewed.
+func (s *Snapshot) recordScan(m *scanMerger, options ScanOptions) {
+	if !options.KeysOnly && options.ChangedSince == 0 {
+		s.ranges, s.reads = append(s.ranges, m.covered()...), append(s.reads, m.reads...)
+		return
+	}
+	s.keyRanges = append(s.keyRanges, m.covered()...)
+	for _, read := range m.reads {
+		s.keys = append(s.keys, read.OID)
 	}
 }
 

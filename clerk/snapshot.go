@@ -20,8 +20,10 @@ type Snapshot struct {
 	timestamp txn.Timestamp
 	anywhere  bool   // any replica may serve the reads; see ViewAgo
 	estimated bool   // the timestamp may not have been issued
-	reads     []Read // only for Hooks.Viewed, like ranges
+	reads     []Read // only for Hooks.Viewed, like the fields below
 	ranges    []Range
+	keyRanges []Range
+	keys      []string
 }
 
 // View runs a read-only function on a snapshot that contains every commit acknowledged before the call. View never
@@ -86,7 +88,10 @@ func (c *Clerk) viewAt(began time.Time, snapshot *Snapshot, read func(*Snapshot)
 // report passes the reads to Hooks.Viewed.
 func (s *Snapshot) report(began time.Time) {
 	if viewed := s.clerk.options.Hooks.Viewed; viewed != nil {
-		viewed(Viewed{Timestamp: s.timestamp, Reads: s.reads, Ranges: s.ranges, Began: began, Answered: s.clerk.env.Now()})
+		viewed(Viewed{
+			Timestamp: s.timestamp, Reads: s.reads, Ranges: s.ranges, KeyRanges: s.keyRanges, Keys: s.keys,
+			Began: began, Answered: s.clerk.env.Now(),
+		})
 	}
 }
 

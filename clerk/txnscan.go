@@ -226,6 +226,19 @@ func (t *Txn) scansForHooks(reads []Read) ([]Read, []Range) {
 	return reads, ranges
 }
 
+// keyScansForHooks returns the ranges that were scanned with KeysOnly, and the keys found in them.
+func (t *Txn) keyScansForHooks() (ranges []Range, keys []string) {
+	for _, scan := range t.scans {
+		if scan.namesOnly {
+			ranges = append(ranges, scan.covers)
+			for _, found := range scan.found {
+				keys = append(keys, found.oid)
+			}
+		}
+	}
+	return ranges, keys
+}
+
 // DeleteRange deletes all keys of a range when the transaction commits, and returns their number. The transaction
 // conflicts with concurrent inserts and deletes in the range. Errors are those of Scan, including a *txn.LimitError
 // above 10,000 keys. Clerk.DeleteRange has no such limit.
