@@ -5,7 +5,8 @@
 // [Serializable] replays a history in timestamp order, which is the order that the store claims, and compares every
 // read with the state at that point. It evaluates atomic operations and TTLs during the replay. [RealTime] checks that
 // the order agrees with the times at which the transactions ran. [Strict] does both; start reading there. [Stream]
-// does the same while the history is being recorded, in bounded memory.
+// does the same while the history is being recorded, in bounded memory. [Replay] checks the merged histories of
+// several processes, on data that existed before.
 //
 // [Graph] is an independent second check. It builds a dependency graph with real-time edges (Adya, Liskov and O'Neil,
 // ICDE 2000), and uses the timestamps only to order the versions of each key. [Watches] compares the events that

@@ -52,6 +52,9 @@ type Write struct {
 	Value  uint64 // a hash of the value, or 0
 	// Entry is the write itself, or nil. It is required for an atomic operation or a write with a TTL; see WritesOf.
 	Entry *txn.WriteEntry
+	// Hashed means that the key's hashes come from Hash, so that they also verify the result of an atomic operation.
+	// For arithmetic, the put of the number needs an Entry too.
+	Hashed bool
 }
 
 // WritesOf converts a write set, such as that of clerk.Committed, and sets each Entry.

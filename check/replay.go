@@ -45,10 +45,20 @@ func (s *keyState) write(w *Write, ts txn.Timestamp, writer *Transaction) (fits 
 	}
 	if before.present && before.bytes == nil && e.Kind != txn.Put && e.Kind != txn.Delete { // the result is unknown too
 		s.present = true
+		switch {
+		case !w.Hashed || before.value == 0:
+		case e.Kind == txn.Append:
+			s.value = extendHash(before.value, e.Value)
+		case e.Kind == txn.SetIfAbsent:
+			s.value = before.value
+		}
 		return true
 	}
 	s.bytes, fits = spec.Apply(before.bytes, e)
 	s.present = s.bytes != nil
+	if w.Hashed && s.present {
+		s.value = Hash(s.bytes)
+	}
 	return fits
 }
 
@@ -74,6 +84,7 @@ type replay struct {
 	present    *btree.BTreeG[indexedKey]
 	lastUpdate *Transaction
 	position   uint64
+	pruned     int // the number of keys after the last pruning
 }
 
 type indexedKey struct {

@@ -22,11 +22,14 @@ const pruneMin = 1 << 16
 // In a Counterexample, a writer that was discarded has only its timestamp. The zero value is an empty history. A
 // Stream is not safe for concurrent use.
 type Stream struct {
+	// Forward is for a partial history, such as that of one client among several. If it is set, the Stream checks only
+	// real-time order, and passes on each transaction in the claimed order, to be merged into a Replay.
+	Forward func(Transaction)
+
 	pending  []Transaction
 	verified *Transaction // the last transaction of the verified prefix; it ended before the horizon
 	replay   replay
 	order    realTimeOrder
-	pruned   int   // the number of keys after the last pruning
 	err      error // the first; it ends the check
 }
 
@@ -65,9 +68,7 @@ func (s *Stream) Advance(horizon uint64) error {
 		return s.err
 	}
 	s.pending = slices.DeleteFunc(s.pending, complete)
-	if len(s.replay.keys) > max(pruneMin, 2*s.pruned) {
-		s.prune()
-	}
+	s.replay.pruneIfDoubled()
 	return nil
 }
 
@@ -89,7 +90,9 @@ func (s *Stream) verify(complete func(Transaction) bool) error {
 		if !complete(*t) {
 			break
 		}
-		if err := s.replay.apply(t, nil); err != nil {
+		if s.Forward != nil {
+			s.Forward(*t)
+		} else if err := s.replay.apply(t, nil); err != nil {
 			return err
 		}
 		if err := s.order.apply(t); err != nil {
@@ -104,13 +107,19 @@ func (s *Stream) verify(complete func(Transaction) bool) error {
 	return nil
 }
 
+func (r *replay) pruneIfDoubled() {
+	if len(r.keys) > max(pruneMin, 2*r.pruned) {
+		r.prune()
+	}
+}
+
 // prune drops the absent keys, which behave like keys that were never written.
-func (s *Stream) prune() {
-	s.replay.listed = slices.DeleteFunc(s.replay.listed, func(key indexedKey) bool {
+func (r *replay) prune() {
+	r.listed = slices.DeleteFunc(r.listed, func(key indexedKey) bool {
 		if !key.state.present {
-			delete(s.replay.keys, key.oid)
+			delete(r.keys, key.oid)
 		}
 		return !key.state.present
 	})
-	s.pruned = len(s.replay.keys)
+	r.pruned = len(r.keys)
 }

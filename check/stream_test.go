@@ -38,7 +38,7 @@ func streamed(random *rand.Rand, history []Transaction) (discarded int, err erro
 		}
 		if random.IntN(4) == 0 {
 			horizon -= min(horizon, random.Uint64N(30))
-			s.prune()
+			s.replay.prune()
 		}
 		before := s.Pending()
 		_ = s.Advance(horizon) // Finish returns the same error

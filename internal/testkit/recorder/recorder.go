@@ -6,24 +6,27 @@ package recorder
 
 import (
 	"context"
-	"hash/maphash"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/txn"
 )
 
 // Options configure a Recorder.
 type Options struct {
-	// KeepValues records the values themselves, which the checker needs to verify the results of atomic operations, and names
-	// each transaction after its attempt. By default only hashes are kept, which takes less time and memory.
+	// KeepValues records the values themselves, for counterexamples, and names each transaction after its attempt. By
+	// default only hashes are kept, which takes less time and memory.
 	KeepValues bool
 	// Limit is the size of the history at which Full is closed; 0 means no limit. A transaction counts as one for every ten keys
 	// that it read, and at least as one.
 	Limit int
+	// Clock is the environment of the clerks. The default is the real one.
+	Clock env.Env
 }
 
 // Counts are the statistics of a Recorder.
@@ -40,7 +43,6 @@ type Counts struct {
 type Recorder struct {
 	options Options
 	start   time.Time
-	seed    maphash.Seed // hashes are compared only within one history
 	full    chan struct{}
 	unknown Unresolved[clerk.Committed]
 
@@ -52,8 +54,10 @@ type Recorder struct {
 
 // New returns an empty recorder whose clock starts now.
 func New(options Options) *Recorder {
+	options.Clock = env.Or(options.Clock)
 	return &Recorder{
-		options: options, start: time.Now(), seed: maphash.MakeSeed(), full: make(chan struct{}), counts: Counts{Aborts: map[txn.Reason]uint64{}},
+		options: options, start: options.Clock.Now(), full: make(chan struct{}),
+		counts: Counts{Aborts: map[txn.Reason]uint64{}},
 	}
 }
 
@@ -72,9 +76,11 @@ func (r *Recorder) Committed(c clerk.Committed) {
 // Viewed records a snapshot read. The checker requires the snapshot to contain every transaction that was acknowledged before
 // v.Began, so for a read of the past the caller must move v.Began back.
 func (r *Recorder) Viewed(v clerk.Viewed) {
-	r.add(check.Transaction{
+	t := check.Transaction{
 		TS: v.Timestamp, Snapshot: true, Start: r.Clock(v.Began), End: r.Clock(v.Answered), Reads: r.convertReads(v.Reads, nil), Ranges: v.Ranges,
-	}, &r.counts.Views)
+	}
+	addKeyScans(&t, v.KeyRanges, v.Keys)
+	r.add(t, &r.counts.Views)
 }
 
 // Aborted counts an aborted attempt.
@@ -119,6 +125,9 @@ func (r *Recorder) add(t check.Transaction, counter *int) {
 	}
 }
 
+// Now returns the time on the clerks' clock.
+func (r *Recorder) Now() time.Time { return r.options.Clock.Now() }
+
 // Clock converts a time to the clock of the history. The result is at least 1, because an End of 0 means that there was no response.
 func (r *Recorder) Clock(t time.Time) uint64 { return uint64(max(t.Sub(r.start), 0)) + 1 }
 
@@ -152,22 +161,42 @@ func (r *Recorder) Counts() Counts {
 
 func (r *Recorder) convertUpdate(c *clerk.Committed) check.Transaction {
 	t := check.Transaction{TS: c.Attempt.TS, Start: r.Clock(c.Began), Reads: r.convertReads(c.Reads, c.Conditions), Ranges: c.Ranges}
+	addKeyScans(&t, c.KeyRanges, c.Keys)
 	if r.options.KeepValues {
 		t.Name, t.Writes = c.Attempt.String(), check.WritesOf(c.Writes)
 		return t
 	}
 	t.Writes = make([]check.Write, len(c.Writes))
 	for i := range c.Writes {
-		w := &c.Writes[i]
-		t.Writes[i] = check.Write{OID: w.OID, Delete: w.Kind == txn.Delete}
-		if w.Kind == txn.Put {
-			t.Writes[i].Value = r.hash(w.Value)
-		}
-		if w.Lasts > 0 || w.Kind != txn.Put && w.Kind != txn.Delete { // a hash cannot describe a TTL or an atomic operation
-			t.Writes[i].Entry = new(*w)
-		}
+		t.Writes[i] = HashedWrite(c.Writes[i])
 	}
 	return t
+}
+
+// HashedWrite converts a write. It keeps the entry only if a hash is not enough: for a TTL, an atomic operation, or a
+// number to which one may be applied later.
+func HashedWrite(w txn.WriteEntry) check.Write {
+	converted := check.Write{OID: w.OID, Delete: w.Kind == txn.Delete, Hashed: true}
+	if w.Kind == txn.Put {
+		converted.Value = check.Hash(w.Value)
+	}
+	if !converted.Delete && (w.Lasts > 0 || w.Kind != txn.Put || isNumeric(w.Value)) {
+		converted.Entry = new(w)
+	}
+	return converted
+}
+
+// isNumeric reports whether a value has only signs and digits.
+func isNumeric(value []byte) bool {
+	return !slices.ContainsFunc(value, func(b byte) bool { return (b < '0' || b > '9') && b != '-' && b != '+' })
+}
+
+// addKeyScans adds the scans that observed only which keys are present.
+func addKeyScans(t *check.Transaction, ranges []txn.Range, keys []string) {
+	t.Ranges = append(slices.Clip(t.Ranges), ranges...)
+	for _, key := range keys {
+		t.Reads = append(t.Reads, check.Read{OID: key, Present: true, AnyVersion: true})
+	}
 }
 
 // convertReads converts the reads of a transaction. A condition that held is a read of an unknown version.
@@ -177,7 +206,7 @@ func (r *Recorder) convertReads(reads []clerk.Read, conditions []txn.Condition) 
 		if read.Present && r.options.KeepValues {
 			read.Bytes = new(append([]byte{}, value...))
 		} else if read.Present {
-			read.Value = r.hash(value)
+			read.Value = check.Hash(value)
 		}
 		converted = append(converted, read)
 	}
@@ -189,6 +218,3 @@ func (r *Recorder) convertReads(reads []clerk.Read, conditions []txn.Condition) 
 	}
 	return converted
 }
-
-// hash never returns 0, which would make the checker skip the comparison.
-func (r *Recorder) hash(value []byte) uint64 { return maphash.Bytes(r.seed, value) | 1 }

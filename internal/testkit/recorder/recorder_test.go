@@ -70,3 +70,34 @@ func TestLimitWeighsTransactionsByTheirReads(t *testing.T) {
 	r.Committed(clerk.Committed{})
 	require.Len(t, r.History(), 3)
 }
+
+// Each transaction has its own recorder, as in separate processes.
+func TestHashesVerifyAtomicOperations(t *testing.T) {
+	for _, c := range []struct {
+		kind                   txn.WriteKind
+		before, operand, after string
+	}{
+		{txn.Add, "10", "5", "15"},
+		{txn.Max, "-3", "5", "5"},
+		{txn.Append, "text", "s", "texts"},
+		{txn.Append, "1", "s", "1s"},
+		{txn.SetIfAbsent, "old", "new", "old"},
+	} {
+		replay := func(seen string) error {
+			var merged []check.Transaction
+			for i, update := range []clerk.Committed{
+				{Writes: []txn.WriteEntry{{OID: "a", Kind: txn.Put, Value: []byte(c.before)}}},
+				{Writes: []txn.WriteEntry{{OID: "a", Kind: c.kind, Value: []byte(c.operand)}}},
+				{Reads: []clerk.Read{{OID: "a", Version: 2, Value: clerk.Value{Present: true, Bytes: []byte(seen)}}}},
+			} {
+				r := New(Options{})
+				update.Attempt.TS = txn.Timestamp(i + 1)
+				r.Committed(update)
+				merged = append(merged, r.History()...)
+			}
+			return check.Serializable(merged)
+		}
+		require.NoError(t, replay(c.after), "%+v", c)
+		require.Error(t, replay("999"), "%+v", c)
+	}
+}
