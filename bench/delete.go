@@ -18,14 +18,15 @@ const deletesMax = 1000
 // Delete removes all keys that a Run with these options may have written; Prefix must be set. If the cluster does not
 // respond, it fails and can be retried.
 func Delete(ctx context.Context, target Target, options Options) error {
-	return eachBatch(ctx, target, options, func(ctx context.Context, c *clerk.Clerk, oids []string) error {
-		return c.Update(ctx, func(tx *clerk.Txn) error {
-			var err error
-			for _, oid := range oids {
-				err = errors.Join(err, tx.Delete(oid))
-			}
-			return err
-		})
+	return eachBatch(ctx, target, options, deleteKeys)
+}
+
+func deleteKeys(ctx context.Context, c *clerk.Clerk, oids []string) error {
+	return c.Update(ctx, func(tx *clerk.Txn) (err error) {
+		for _, oid := range oids {
+			err = errors.Join(err, tx.Delete(oid))
+		}
+		return err
 	})
 }
 
@@ -56,41 +57,30 @@ func eachBatch(ctx context.Context, target Target, options Options, do func(cont
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	count, nameOf := options.Names(), options.oid
-	if options.Kind == Queue {
-		items, err := itemsOf(limited, c, options.Prefix)
-		if err != nil {
-			return err
-		}
-		count, nameOf = len(items), func(number int) string { return items[number] }
-	}
-	part := func(first int) error {
+	part := func(oids []string) error {
 		ctx, cancel := context.WithTimeout(ctx, deleteTimeout)
 		defer cancel()
-		var oids []string
-		for number := first; number < min(first+deletesMax, count); number++ {
-			oids = append(oids, nameOf(number))
-		}
 		return do(ctx, c, oids)
 	}
-	for first := 0; first < count; first += deletesMax {
-		if err := part(first); err != nil {
+	if options.Kind == Queue || !options.isBuiltIn() { // the keys are not known in advance
+		return scanPages(ctx, c, options.Prefix, func(page []clerk.Object) error { return part(keysOf(page)) })
+	}
+	for first, count := 0, options.Names(); first < count; first += deletesMax {
+		var oids []string
+		for number := first; number < min(first+deletesMax, count); number++ {
+			oids = append(oids, options.oid(number))
+		}
+		if err := part(oids); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// itemsOf returns the keys of the items left in a run's queue.
-func itemsOf(ctx context.Context, c *clerk.Clerk, prefix string) (names []string, err error) {
-	err = c.View(ctx, func(s *clerk.Snapshot) error {
-		for item, err := range s.Scan(ctx, clerk.Prefix(prefix+"/"), clerk.ScanOptions{KeysOnly: true}) {
-			if err != nil {
-				return err
-			}
-			names = append(names, item.OID)
-		}
-		return nil
-	})
-	return names, err
+func keysOf(page []clerk.Object) []string {
+	keys := make([]string, len(page))
+	for i, object := range page {
+		keys[i] = object.OID
+	}
+	return keys
 }

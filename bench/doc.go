@@ -1,7 +1,8 @@
 // Package bench measures and verifies transactions under contention. Every run is recorded and replayed in timestamp
 // order, and its figures count only with the verdict SERIALIZABLE.
 //
-// This is an implementation package. Use it through `viewline bench`.
+// To measure your own transactions, implement [Workload]. Packages smallbank and tpcc do so, and examples/workload is a
+// complete program.
 //
 // By default the load is closed-loop: each caller starts its next operation when the previous one returns. Keys follow
 // a Zipf distribution of any skew.

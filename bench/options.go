@@ -39,10 +39,12 @@ const (
 	RunYCSB Kind = "ycsb"
 )
 
-// Kinds returns all kinds.
+// Kinds returns the built-in kinds, which need no Options.Workload.
 func Kinds() []Kind {
 	return []Kind{Transaction, Put, Get, Counter, Transfer, Append, Queue, Retwis, RunYCSB, Add}
 }
+
+func (o Options) isBuiltIn() bool { return slices.Contains(Kinds(), o.Kind) }
 
 // retwisKeysMax is the number of keys in the largest Retwis transaction.
 const retwisKeysMax = 10
@@ -50,6 +52,7 @@ const retwisKeysMax = 10
 // Upper bounds of Options. Larger values would exhaust memory or make no difference.
 const (
 	callersMax = 100_000
+	clientsMax = 256
 	keysMax    = 100_000_000
 	thetaMax   = 100
 	rateMax    = 1_000_000
@@ -61,6 +64,11 @@ var ErrOptions = errors.New("bench: bad options")
 // Options describe one run. The zero value is useful.
 type Options struct {
 	Kind Kind `json:"kind"`
+	// Workload creates the workload of a Kind that is not built in, such as tpcc.New. It receives these options with
+	// their defaults, and decides what Keys, ValueBytes and Theta mean. Validate calls it too, so it should be cheap.
+	Workload func(Options) (Workload, error) `json:"-"`
+	// Warehouses is the number of warehouses for package tpcc.
+	Warehouses int `json:"warehouses,omitempty"`
 	// Reads and Writes are the numbers of keys in one Transaction. It writes the first of the keys that it reads.
 	// Default 2 and 2.
 	Reads  int `json:"reads"`
@@ -76,6 +84,9 @@ type Options struct {
 	// Callers is the number of concurrent operations (default 64), divided among Clerks clerks (default 1).
 	Callers int `json:"callers"`
 	Clerks  int `json:"clerks"`
+	// Clients is the number of processes that call RunClient, each with its own Callers, Clerks and Rate. It is 0 for
+	// Run.
+	Clients int `json:"clients,omitempty"`
 	// Rate is the number of operations started per second, at even intervals (an open loop). Latency is measured from
 	// the time an operation was due, even if no caller was free then. 0 means a closed loop.
 	Rate float64 `json:"rate,omitempty"`
@@ -167,7 +178,7 @@ func (o Options) keysPerOperation() int {
 }
 
 // Names returns how many keys a run may write, including the preloaded ones: PREFIX/00000000 and so on. It is 0 for
-// Queue, whose items have other keys and are all taken by the end of the run.
+// Queue, whose items have other keys and are all taken by the end of the run. For a Workload, it is Keys.
 func (o Options) Names() int {
 	if o.Kind == Queue {
 		return 0
@@ -181,7 +192,7 @@ func (o Options) Validate() error {
 	o = o.WithDefaults()
 	keys := o.keysPerOperation()
 	switch {
-	case !slices.Contains(Kinds(), o.Kind):
+	case o.Workload == nil && !o.isBuiltIn():
 		return fmt.Errorf("%w: unknown kind %q; the kinds are %v", ErrOptions, o.Kind, Kinds())
 	case (o.Kind == RunYCSB) != (o.YCSB != nil):
 		return fmt.Errorf("%w: kind %s requires a YCSB workload, and no other kind accepts one", ErrOptions, RunYCSB)
@@ -214,6 +225,9 @@ func (o Options) Validate() error {
 	if err := o.validateStaleness(); err != nil {
 		return err
 	}
+	if err := o.validateWorkload(); err != nil {
+		return err
+	}
 	return o.validateFaults()
 }
 
@@ -229,6 +243,7 @@ func (o Options) validateNumbers(keys int) error {
 	}{
 		{"callers", float64(o.Callers), 1, callersMax},
 		{"clerks", float64(o.Clerks), 1, float64(o.Callers)},
+		{"clients", float64(o.Clients), 0, clientsMax},
 		{"keys", float64(o.Keys), 1, keysMax},
 		{"value bytes", float64(o.ValueBytes), 0, float64(min(txn.ValueBytesMax, txn.TxnBytesMax/2/max(keys, 1)))},
 		{"theta", o.Theta, 0, thetaMax},
@@ -252,7 +267,7 @@ func (o Options) validateHashTags(keys int) error {
 		tags = 1
 	}
 	switch {
-	case !o.HashTags:
+	case !o.HashTags || o.Workload != nil:
 		return nil
 	case o.Kind == Queue || o.Kind == RunYCSB:
 		return fmt.Errorf("%w: kind %s does not support hash tags", ErrOptions, o.Kind)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/testkit/recorder"
 )
 
@@ -16,8 +17,10 @@ type Recorder struct {
 
 // NewRecorder returns a recorder that is full after limit transactions. A transaction that reads many keys counts once for every
 // ten of them.
-func NewRecorder(limit int) *Recorder {
-	return &Recorder{history: recorder.New(recorder.Options{Limit: limit})}
+func NewRecorder(limit int) *Recorder { return newRecorder(limit, nil) }
+
+func newRecorder(limit int, clock env.Env) *Recorder {
+	return &Recorder{history: recorder.New(recorder.Options{Limit: limit, Clock: clock})}
 }
 
 // Hooks returns the hooks for every clerk of the run.

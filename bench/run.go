@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/testkit/workload"
-	"github.com/viewline/viewline/txn"
 )
 
 // Target is the cluster that a run measures.
@@ -27,6 +27,8 @@ type Target struct {
 	Repair  func(ctx context.Context) error
 	// Memory returns the resident set size of each node in bytes, by name. It is called often, and may be nil.
 	Memory func() map[string]uint64
+
+	clock env.Env // of the clerks; nil except in tests of clock offsets
 }
 
 // operationTimeout bounds a transaction that loads keys, and the wait for operations in flight at the end of a run.
@@ -35,8 +37,7 @@ const operationTimeout = 30 * time.Second
 // run is the state of a run.
 type run struct {
 	options  Options
-	keys     *Keyspace
-	workload kindWorkload
+	workload runWorkload
 	callers  []*caller     // by client ID; nil before the client's first step
 	stopped  chan struct{} // closed when the callers must stop
 	measured *Result       // Check adds the verdict
@@ -45,6 +46,8 @@ type run struct {
 	verifier *verifier
 	timeline *timeline
 	pace     pace
+
+	firstCaller int // the number of callers in the client processes before this one
 
 	// cutShort is closed when the run must end early, after cutReason is set.
 	cutShort  chan struct{}
@@ -66,39 +69,12 @@ type run struct {
 // ErrNotSerializable if the history is not strictly serializable (with a *check.Counterexample) or the workload's
 // invariant is violated. The result is valid with either error.
 func Run(ctx context.Context, target Target, options Options) (*Result, error) {
-	if err := options.Validate(); err != nil {
+	r, err := newRun(ctx, target, options)
+	if err != nil {
 		return nil, err
 	}
-	if len(options.Faults) > 0 && target.Inflict == nil {
-		return nil, fmt.Errorf("%w: faults need a cluster that is started for the run", ErrOptions)
-	}
-	r := &run{options: options.WithDefaults(), counted: make(chan struct{}), cutShort: make(chan struct{})}
-	r.options.Prefix = cmp.Or(r.options.Prefix, NewPrefix())
-	r.recorder = NewRecorder(r.options.RecordMax)
-	r.verifier = newVerifier(r.recorder.history, r.options.Callers)
-	r.verifier.staleness = r.options.staleness()
-	r.timeline = newTimeline(r.options.Duration)
-	defer func() {
-		for _, c := range r.clerks {
-			_ = c.Close()
-		}
-	}()
-	for range r.options.Clerks {
-		c, err := target.Dial(ctx, r.recorder.Hooks())
-		if err != nil {
-			return nil, err
-		}
-		r.clerks = append(r.clerks, c)
-	}
+	defer r.close()
 	// The run uses new keys, so that its history starts empty.
-	r.keys = keyspaceOf(r.options, func(oid string) txn.ShardID { return txn.ShardID(r.clerks[0].ShardOf(oid)) })
-	if err := r.keys.validate(r.options); err != nil {
-		return nil, err
-	}
-	var err error
-	if r.workload, err = newWorkload(r.options, r.keys, r.clerks); err != nil {
-		return nil, err
-	}
 	if err := r.Setup(ctx, r.clerks[0]); err != nil {
 		return nil, err
 	}
@@ -116,6 +92,42 @@ func Run(ctx context.Context, target Target, options Options) (*Result, error) {
 	return r.measured, r.Check(ctx, r.clerks[0])
 }
 
+// newRun validates the options, connects the clerks and creates the workload.
+func newRun(ctx context.Context, target Target, options Options) (_ *run, err error) {
+	if err := options.Validate(); err != nil {
+		return nil, err
+	}
+	if len(options.Faults) > 0 && target.Inflict == nil {
+		return nil, fmt.Errorf("%w: faults need a cluster that is started for the run", ErrOptions)
+	}
+	r := &run{options: options.WithDefaults(), counted: make(chan struct{}), cutShort: make(chan struct{})}
+	r.options.Prefix = cmp.Or(r.options.Prefix, NewPrefix())
+	r.recorder = newRecorder(r.options.RecordMax, target.clock)
+	r.verifier = newVerifier(r.recorder.history, r.options.Callers)
+	r.verifier.staleness = r.options.staleness()
+	r.timeline = newTimeline(r.options.Duration)
+	defer func() {
+		if err != nil {
+			r.close()
+		}
+	}()
+	for range r.options.Clerks {
+		c, err := target.Dial(ctx, r.recorder.Hooks())
+		if err != nil {
+			return nil, err
+		}
+		r.clerks = append(r.clerks, c)
+	}
+	r.workload, err = newRunWorkload(r.options, r.clerks)
+	return r, err
+}
+
+func (r *run) close() {
+	for _, c := range r.clerks {
+		_ = c.Close()
+	}
+}
+
 // measure starts the callers, and measures them after the warm-up.
 func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 	limited, cancel := context.WithTimeout(ctx, r.options.WarmUp+r.options.Duration+operationTimeout)
@@ -127,7 +139,8 @@ func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 	defer stop()
 	start := sync.OnceFunc(func() {
 		r.pace = newPace(r.options.Rate, time.Now())
-		driver.Start(r.Step, workload.Options{Clerks: r.clerks, Clients: r.options.Callers, Seed: r.options.Seed})
+		seed := r.options.Seed + uint64(r.firstCaller)<<32
+		driver.Start(r.Step, workload.Options{Clerks: r.clerks, Clients: r.options.Callers, Seed: seed})
 	})
 	if r.options.Operations == 0 || r.options.WarmUp > 0 { // otherwise no operation precedes the counted ones
 		start()

@@ -45,7 +45,7 @@ func (o Options) validateStaleness() error {
 		return fmt.Errorf("%w: staleness: %v, need 0s to %v", ErrOptions, *o.Staleness, stalenessMax)
 	case o.ReadDeadline < 0:
 		return fmt.Errorf("%w: read deadline: %v, need more than 0s", ErrOptions, o.ReadDeadline)
-	case !hasReads:
+	case !hasReads && o.Workload == nil:
 		return fmt.Errorf("%w: a staleness requires read-only operations: use kind %s or %s, %s with 0 writes, or a YCSB workload with reads or scans",
 			ErrOptions, Get, Retwis, Transaction)
 	}

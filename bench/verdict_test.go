@@ -31,7 +31,7 @@ func TestAnUnknownOutcomeProvesNothing(t *testing.T) {
 		"the future":          {1, 40, ErrNotSerializable},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := &run{recorder: NewRecorder(10), workload: &mixed{}, failure: clerk.ErrOutcomeUnknown}
+			r := &run{recorder: NewRecorder(10), workload: &customWorkload{}, failure: clerk.ErrOutcomeUnknown}
 			r.verifier = newVerifier(r.recorder.history, 1)
 			read := check.Read{OID: "a", Present: true, Version: c.version}
 			r.recorder.history.Add(written)

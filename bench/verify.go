@@ -75,7 +75,7 @@ func (v *verifier) watch(ctx context.Context) (reason string) {
 func (v *verifier) step() error {
 	// The order matters: a transaction that drain misses belongs to an operation that the loop sees, or to a later one.
 	now := time.Now()
-	horizon := v.earliestStart(now)
+	horizon := v.earliestStart(v.history.Now())
 	for i := range v.inFlight {
 		if began := v.inFlight[i].Load(); began != 0 {
 			horizon = min(horizon, began)
@@ -99,16 +99,21 @@ func (v *verifier) finish() error {
 	return v.stream.Finish()
 }
 
-// verify completes the check of the history and sets the verdict. A transaction with an unknown outcome may have
-// committed without being recorded, so a read of its writes is not a violation.
+// verify completes the check of the history and sets the verdict.
 func (r *run) verify(result *Result) error {
 	err := r.verifier.finish()
 	result.Recorded = r.verifier.count
+	return setVerdict(result, err, r.workload.audit, r.failure)
+}
+
+// setVerdict judges a run by the checker's error, the audit of its data and its first failed operation. A transaction
+// with an unknown outcome may have committed without being recorded, so a read of its writes is not a violation.
+func setVerdict(result *Result, err error, audit func() error, failure error) error {
 	if result.Failures > 0 && readUnrecorded(err) {
 		err = nil
 	}
 	if err == nil && result.Failures == 0 {
-		err = r.workload.audit()
+		err = audit()
 	}
 	switch {
 	case errors.Is(err, check.ErrHorizon):
@@ -117,9 +122,9 @@ func (r *run) verify(result *Result) error {
 		result.Verdict = err.Error()
 		return fmt.Errorf("%w: %w", ErrNotSerializable, err)
 	case result.Failures > 0:
-		err = fmt.Errorf("%w: %d operations failed, the first: %w", ErrVoid, result.Failures, r.failure)
+		err = fmt.Errorf("%w: %d operations failed, the first: %w", ErrVoid, result.Failures, failure)
 	case result.Commits == 0:
-		err = fmt.Errorf("%w: nothing committed within %v: try a longer run", ErrVoid, r.options.Duration)
+		err = fmt.Errorf("%w: nothing committed within %v: try a longer run", ErrVoid, result.Options.Duration)
 	}
 	result.Verdict = Serializable
 	if err != nil {

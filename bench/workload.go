@@ -2,13 +2,13 @@ package bench
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/testkit/workload"
+	"github.com/viewline/viewline/txn"
 )
 
 // A run is the Workload of every Kind: it loads the keys, paces and times the operations, and checks the history.
@@ -16,24 +16,8 @@ var _ workload.Workload = (*run)(nil)
 
 // Setup writes the initial value of every key.
 func (r *run) Setup(ctx context.Context, c *clerk.Clerk) error {
-	batch := r.keysPerBatch()
-	for first := 0; first < len(r.keys.oids); first += batch {
-		part := r.keys.oids[first:min(first+batch, len(r.keys.oids))]
-		limited, cancel := context.WithTimeout(ctx, operationTimeout)
-		err := c.Update(limited, func(tx *clerk.Txn) error {
-			var err error
-			for i, oid := range part {
-				err = errors.Join(err, tx.Put(oid, r.workload.initial(first+i)))
-			}
-			return err
-		})
-		cancel()
-		if err != nil {
-			return fmt.Errorf("bench: load: %w", err)
-		}
-		_ = r.verifier.step() // verify reports the error
-	}
-	return nil
+	l := loader{clerk: c, prefix: r.options.Prefix + "/", flushed: r.verifyRecorded}
+	return l.load(ctx, r.workload.Load)
 }
 
 // Step waits until the next operation is due, runs it, and records its latency or its failure.
@@ -44,7 +28,10 @@ func (r *run) Step(ctx context.Context, client *workload.Client) error {
 		if err != nil {
 			return err
 		}
-		c = &caller{id: client.ID, clerk: client.Clerk, random: client.Random, zipf: zipf, staleness: r.options.staleness()}
+		c = &caller{
+			id: r.firstCaller + client.ID, clerk: client.Clerk, random: client.Random, zipf: zipf,
+			staleness: r.options.staleness(),
+		}
 		r.callers[client.ID] = c
 	}
 	if r.reasonToEnd() != "" {
@@ -58,9 +45,9 @@ func (r *run) Step(ctx context.Context, client *workload.Client) error {
 	begun := time.Now()
 	c.number++
 	c.readOnly, c.outcome = false, outcome{}
-	r.verifier.enter(c.id, begun)
+	r.verifier.enter(client.ID, r.recorder.history.Now())
 	err := r.workload.operation(ctx, c)
-	r.verifier.leave(c.id)
+	r.verifier.leave(client.ID)
 	now := time.Now()
 	if c.readOnly && r.options.Staleness != nil {
 		r.timeline.readDone(due, begun, now, err == nil && now.Sub(due) <= r.options.ReadDeadline)
@@ -78,8 +65,22 @@ func (r *run) Step(ctx context.Context, client *workload.Client) error {
 
 // Check reads the final value of every key, checks the history and the invariant of the Kind, and stores the verdict in r.measured.
 // The final reads are part of the history, so that the checker detects lost writes.
-func (r *run) Check(ctx context.Context, c *clerk.Clerk) error {
-	batch := r.keysPerBatch()
+func (r *run) Check(ctx context.Context, c *clerk.Clerk) (err error) {
+	switch w := r.workload.(type) {
+	case *customWorkload:
+		w.found, err = r.inspectFinal(ctx)
+	case builtInWorkload:
+		err = r.readFinal(ctx, c, w)
+	}
+	if err != nil {
+		return fmt.Errorf("bench: reading the final values: %w", err)
+	}
+	return r.verify(r.measured)
+}
+
+// readFinal passes the final value of every key to the workload.
+func (r *run) readFinal(ctx context.Context, c *clerk.Clerk, w kindWorkload) error {
+	batch := max(1, min(batchKeysMax, batchBytesMax/(r.options.ValueBytes+1)))
 	for first := 0; first < r.options.Names(); first += batch {
 		var oids []string
 		for key := first; key < min(first+batch, r.options.Names()); key++ {
@@ -89,21 +90,55 @@ func (r *run) Check(ctx context.Context, c *clerk.Clerk) error {
 		err := c.View(limited, func(s *clerk.Snapshot) error {
 			values, err := s.GetMulti(limited, oids...)
 			for i, value := range values {
-				r.workload.final(first+i, value.Bytes)
+				w.final(first+i, value.Bytes)
 			}
 			return err
 		})
 		cancel()
 		if err != nil {
-			return fmt.Errorf("bench: reading the final values: %w", err)
+			return err
 		}
-		_ = r.verifier.step() // verify reports the error
+		r.verifyRecorded()
 	}
-	return r.verify(r.measured)
+	return nil
 }
 
-// keysPerBatch returns the number of keys in each transaction of Setup and Check.
-func (r *run) keysPerBatch() int { return max(1, min(500, (4<<20)/(r.options.ValueBytes+1))) }
+// runWorkload is a builtInWorkload or a *customWorkload. Its methods are those of Workload and kindWorkload.
+type runWorkload interface {
+	Load(put func(key string, value []byte) error) error
+	operation(ctx context.Context, c *caller) error
+	audit() error
+}
+
+// newRunWorkload returns the workload that the options select.
+func newRunWorkload(options Options, clerks []*clerk.Clerk) (runWorkload, error) {
+	if options.Workload != nil {
+		custom, err := options.Workload(options)
+		return &customWorkload{Workload: custom}, err
+	}
+	keys := keyspaceOf(options, func(oid string) txn.ShardID { return txn.ShardID(clerks[0].ShardOf(oid)) })
+	if err := keys.validate(options); err != nil {
+		return nil, err
+	}
+	kind, err := newWorkload(options, keys, clerks)
+	return builtInWorkload{kind, keys}, err
+}
+
+// builtInWorkload is the workload of one of Kinds, with its fixed set of keys.
+type builtInWorkload struct {
+	kindWorkload
+	keys *Keyspace
+}
+
+// Load implements runWorkload.
+func (w builtInWorkload) Load(put func(key string, value []byte) error) error {
+	for i, oid := range w.keys.oids {
+		if err := put(oid, w.initial(i)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 // kindWorkload is the part of the workload that depends on the Kind: the values, the operation and the invariant.
 type kindWorkload interface {

@@ -35,7 +35,8 @@ func (a *app) benchCommand() *cobra.Command {
 		Use: "bench", Short: "Benchmark transactions under contention, and verify every run",
 		Long: `Run one benchmark for each combination of --callers and --theta. The load is a closed loop: each
 caller starts an operation when its previous one completes. An operation is a transaction that reads
-and writes keys on --spread shards, a single put, or a single get.
+and writes keys on --spread shards, a single put, or a single get. --kind selects other workloads,
+such as smallbank, and tpcc, which is derived from TPC-C but not comparable to its published results.
 
 By default the command starts a temporary cluster on free loopback ports, with three coordinator
 replicas and --shards shards of three replicas each, and removes it at the end. To benchmark an
@@ -61,6 +62,7 @@ and each node's resident set size (RSS) over time.
 line for golang.org/x/perf/cmd/benchstat.`,
 		Example: `  viewline bench --callers 1,16,64 --theta 0,0.9
   viewline bench --kind put --clerks 4 --duration 15m   # sustained load
+  viewline bench --kind tpcc --warehouses 2 --placement range --callers 16
   viewline bench --coordinators 127.0.0.1:7001 --keys 1000 --duration 2s
   viewline bench --format benchstat >> new.txt   # repeat, then run: benchstat old.txt new.txt`,
 		Args: cobra.NoArgs,
@@ -220,7 +222,7 @@ func (a *app) cleanupHint(options bench.Options) string {
 	if a.Insecure {
 		insecure = " --insecure"
 	}
-	if options.Kind == bench.Queue || options.HashTags { // these keys cannot be enumerated with seq
+	if options.Kind == bench.Queue || options.HashTags || options.Workload != nil { // these keys cannot be enumerated with seq
 		return a.WithProgramName(fmt.Sprintf("the benchmark's keys may remain in the cluster; to list them:\n  viewline scan %s/ --keys-only --coordinators %s%s",
 			options.Prefix, strings.Join(a.Coordinators, ","), insecure))
 	}
@@ -252,6 +254,8 @@ func (a *app) benchTarget(ctx context.Context, f *benchFlags, given func(flag st
 		objects := fmt.Sprintf("%d keys", f.Names())
 		if f.Kind == bench.Queue {
 			objects = "items"
+		} else if f.Workload != nil {
+			objects = "its tables"
 		}
 		fmt.Fprintf(a.Err, "using the cluster at %s: each run writes %s under %s/... and deletes them when it ends\n",
 			strings.Join(a.Coordinators, ", "), objects, f.Prefix)

@@ -57,7 +57,10 @@ type benchFlags struct {
 
 // add registers the flags that have the same value for all runs.
 func (f *benchFlags) add(flags *pflag.FlagSet) {
-	flags.StringVar(&f.kind, "kind", string(bench.Transaction), "workload: txn, put, get, counter, add, transfer, append, queue, retwis or ycsb")
+	flags.StringVar(&f.kind, "kind", string(bench.Transaction),
+		"workload: txn, put, get, counter, add, transfer, append, queue, retwis, ycsb, smallbank, "+
+			"or tpcc (derived from TPC-C)")
+	flags.IntVar(&f.Warehouses, "warehouses", 1, "number of warehouses of --kind tpcc")
 	flags.StringVar(&f.ycsb, "ycsb", "", "YCSB workload: a letter from a to f, or a property file")
 	flags.IntVar(&f.Reads, "reads", 2, "number of keys that a transaction reads")
 	flags.IntVar(&f.Writes, "writes", 2, "number of keys that a transaction writes, starting with those that it reads")
@@ -67,7 +70,8 @@ func (f *benchFlags) add(flags *pflag.FlagSet) {
 	flags.Float64Var(&f.Rate, "rate", 0, "start this many operations per second, evenly spaced (0: closed loop)")
 	flags.DurationVar(&f.staleness, "staleness", 0, "serve read-only operations from the nearest replicas, at most this stale, and report them separately (0: current reads)")
 	flags.DurationVar(&f.readDeadline, "read-deadline", bench.DefaultReadDeadline, "with --staleness, count a slower read as failed")
-	flags.IntVar(&f.Keys, "keys", 100_000, "number of keys; --kind counter and add use one by default")
+	flags.IntVar(&f.Keys, "keys", 100_000,
+		"number of keys, smallbank customers or tpcc items; --kind counter and add use one by default")
 	flags.IntVar(&f.ValueBytes, "value-bytes", 128, "value size in bytes")
 	flags.DurationVar(&f.WarmUp, "warm-up", 0, "time to run the load before measuring")
 	flags.DurationVar(&f.Duration, "duration", 5*time.Second, "measured time of each run")
@@ -110,7 +114,7 @@ func (f *benchFlags) applyWorkload(changed func(flag string) bool) error {
 	if changed("read-deadline") {
 		f.ReadDeadline = f.readDeadline
 	}
-	if err := f.checkUnusedFlags(changed); err != nil {
+	if err := errors.Join(f.applyStandardWorkload(changed), f.checkUnusedFlags(changed)); err != nil {
 		return err
 	}
 	if f.Kind != bench.Transaction {
@@ -187,6 +191,9 @@ func (f *benchFlags) applyPlacement(temporary bool) error {
 		return errors.New("--placement range needs a new cluster for each run: for several runs, use viewline bench sweep")
 	}
 	f.Prefix, f.cluster.Ranged = bench.RangedPrefix, f.Names()
+	if f.Warehouses > 0 { // a key starts with its warehouse
+		f.cluster.Ranged = max(f.Warehouses, f.cluster.Shards)
+	}
 	return nil
 }
 
