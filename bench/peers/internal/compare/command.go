@@ -1,0 +1,172 @@
+// Package compare compares viewline with another store, the peer. It runs the same load on both in interleaved runs,
+// never at the same time, and each time on a new cluster of processes that sync their disks.
+//
+// A pair is one run of each system. The interval is that of the pairs' ratios, so drift in the machine's speed cancels
+// out. This is a separate module, so that viewline does not depend on its peers.
+package compare
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"runtime"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// settings are the parsed flags.
+type settings struct {
+	rows     []row
+	pairs    int
+	clients  int
+	results  string
+	warmUp   time.Duration
+	duration time.Duration
+	etcd     string
+	toAll    bool
+	viewline string
+	json     string
+	csv      string
+	into     string
+}
+
+// results are what --json writes.
+type results struct {
+	Began    time.Time     `json:"began"`
+	Cores    int           `json:"cores"`
+	Etcd     string        `json:"etcd"`
+	ToAll    bool          `json:"etcd_all_members"`
+	Viewline string        `json:"viewline"`
+	WarmUp   time.Duration `json:"warm_up_ns"`
+	Duration time.Duration `json:"duration_ns"`
+	Clients  int           `json:"clients"`
+	Rows     []*comparison `json:"rows"`
+}
+
+// Main runs the command.
+func Main() {
+	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer cancel()
+	s, err := parse(os.Args[1:])
+	if errors.Is(err, flag.ErrHelp) {
+		return
+	}
+	if err == nil {
+		err = compareAll(ctx, s)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "etcd:", err)
+		os.Exit(1)
+	}
+}
+
+func parse(arguments []string) (*settings, error) {
+	s := &settings{}
+	flags := flag.NewFlagSet("etcd", flag.ContinueOnError)
+	names := flags.String("rows", strings.Join(rowNames(), ","), "workloads to measure")
+	flags.IntVar(&s.pairs, "pairs", 6, "runs of each system for each row; fewer than 6 give no interval")
+	flags.IntVar(&s.clients, "clients", 4, "number of clients that the callers share")
+	flags.StringVar(&s.results, "results", "", "append each run to this file, and skip the runs that it already has")
+	flags.DurationVar(&s.warmUp, "warm-up", 2*time.Second, "load before the measured part of each run")
+	flags.DurationVar(&s.duration, "duration", 10*time.Second, "measured part of each run")
+	flags.StringVar(&s.etcd, "etcd", "etcd", "path of the etcd binary")
+	flags.BoolVar(&s.toAll, "etcd-all-members", false, "let etcd's client use all members round robin (its default) instead of only the leader")
+	flags.StringVar(&s.viewline, "viewline", "viewline", "path of the viewline binary")
+	flags.StringVar(&s.json, "json", "", "also write everything to this file")
+	flags.StringVar(&s.csv, "csv", "", "also write the medians and ratios to this CSV file")
+	flags.StringVar(&s.into, "into", "", "also write a table into this Markdown document, between the lines <!-- begin etcd --> and <!-- end etcd -->")
+	if err := flags.Parse(arguments); err != nil {
+		return nil, err
+	}
+	if flags.NArg() > 0 || s.pairs < 1 || s.clients < 1 || s.warmUp < 0 || s.duration <= 0 {
+		return nil, fmt.Errorf("invalid arguments: %d pairs, %d clients, duration %v, warm-up %v, extra arguments %q", s.pairs, s.clients, s.duration, s.warmUp, flags.Args())
+	}
+	var err error
+	if s.rows, err = rowsOf(*names); err != nil {
+		return nil, err
+	}
+	if s.etcd, err = exec.LookPath(s.etcd); err != nil {
+		return nil, fmt.Errorf(howToGetEtcd, err)
+	}
+	if s.viewline, err = exec.LookPath(s.viewline); err != nil {
+		return nil, fmt.Errorf("%w\n`make build` builds bin/viewline; pass it with --viewline", err)
+	}
+	return s, nil
+}
+
+const howToGetEtcd = `%w
+Pass the etcd binary with --etcd, or put it on the PATH. You can get it from
+- its releases: https://github.com/etcd-io/etcd/releases
+- Debian's package etcd-server and conda-forge's package etcd, which may be much older
+- its Go module, in an empty directory:
+    go mod init x && go get go.etcd.io/etcd/server/v3@v3.7.4 && go build -o etcd go.etcd.io/etcd/server/v3`
+
+// compareAll measures all rows. When it fails or is interrupted, it still reports the pairs that are complete.
+func compareAll(ctx context.Context, s *settings) error {
+	if err := checkDisk(os.TempDir()); err != nil {
+		return err
+	}
+	r := &results{Began: time.Now(), Cores: runtime.NumCPU(), ToAll: s.toAll, WarmUp: s.warmUp, Duration: s.duration, Clients: s.clients}
+	var err error
+	if r.Etcd, err = version(ctx, s.etcd, "--version"); err != nil {
+		return err
+	}
+	if r.Viewline, err = version(ctx, s.viewline, "version"); err != nil {
+		return err
+	}
+	fmt.Printf("%s, %s, %d cores\n", r.Viewline, r.Etcd, r.Cores)
+	stored, err := openStored(s.results, s.viewline, r)
+	if err != nil {
+		return err
+	}
+	r.Rows, err = measurePairs(ctx, s.rows, s.pairs, stored, s.measureOnce)
+	err = errors.Join(err, stored.close())
+	err = errors.Join(err, writeText(os.Stdout, r.summary()), writeJSON(s.json, r))
+	if err == nil && s.csv != "" {
+		err = os.WriteFile(s.csv, []byte(r.summary().CSV()), 0o644)
+	}
+	if err != nil || s.into == "" {
+		return err
+	}
+	return r.insertInto(s.into)
+}
+
+// version returns the first line that a program prints.
+func version(ctx context.Context, program string, argument string) (string, error) {
+	output, err := exec.CommandContext(ctx, program, argument).Output()
+	if err != nil {
+		return "", fmt.Errorf("%s %s: %w", program, argument, err)
+	}
+	line, _, _ := strings.Cut(string(output), "\n")
+	return line, nil
+}
+
+// checkDisk rejects a directory on tmpfs, where fsync is free.
+func checkDisk(directory string) error {
+	const tmpfs = 0x01021994
+	var system syscall.Statfs_t
+	if err := syscall.Statfs(directory, &system); err != nil {
+		return fmt.Errorf("%s: %w", directory, err)
+	}
+	if system.Type == tmpfs {
+		return fmt.Errorf("%s is in memory, where fsync costs nothing: set TMPDIR to a directory on a disk", directory)
+	}
+	return nil
+}
+
+func writeJSON(path string, r *results) error {
+	if path == "" {
+		return nil
+	}
+	text, err := json.MarshalIndent(r, "", "  ")
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(path, append(text, '\n'), 0o644)
+}
