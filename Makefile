@@ -10,7 +10,7 @@ FUZZ ?= 20000x
 MINUTES ?= 30
 MUTANTS ?= $$(grep -rlE --include='*_test.go' 'omit\.(Of|Enabled)\b|SkipUnlessMutants' . | sed 's|/[^/]*$$||' | sort -u)
 
-.PHONY: help build test full mutants e2e browser screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins operations sustained-state growth chaos benchmarks readme bench bench-load bench-import bench-trace bench-scale bench-moves bench-shards bench-replication bench-peers bench-release bench-peers-replication
+.PHONY: help build test full mutants e2e browser screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins operations sustained-state growth chaos benchmarks readme bench bench-load bench-import bench-trace bench-scale bench-moves bench-shards bench-replication bench-peers bench-postgres bench-release bench-peers-replication
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
@@ -123,6 +123,10 @@ bench-shards: ## form a cluster of 64 and of 256 shards, add a node, and print b
 bench-peers: build ## compare with etcd in interleaved runs: half an hour; PEERS="--help" lists flags, PEERS="--rows put1" sets one
 	cd bench/peers && go build -o $(TOOLS)/bench-peers ./etcd
 	$(TOOLS)/bench-peers --viewline $(TOOLS)/viewline $(PEERS)
+
+bench-postgres: build ## compare with replicated PostgreSQL in interleaved runs: half an hour; PEERS="--help" lists flags
+	cd bench/peers && go test -tags e2e -run Postgres ./internal/compare && go build -o $(TOOLS)/bench-postgres ./postgres
+	$(TOOLS)/bench-postgres --viewline $(TOOLS)/viewline $(PEERS)
 
 bench-release: ## compare this tree with the latest release: about 15 minutes, resumable; ROWS=txn1,shards8 selects loads, RELEASE="aac153e8 6 --shards 2" sets the release, pairs and flags
 	scripts/bench-release.sh $(RELEASE)

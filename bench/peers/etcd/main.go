@@ -5,4 +5,4 @@ package main
 
 import "github.com/viewline/viewline/bench/peers/internal/compare"
 
-func main() { compare.Main() }
+func main() { compare.Main(&compare.Etcd{}) }

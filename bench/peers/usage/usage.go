@@ -14,13 +14,14 @@ import (
 // ticksPerSecond is the unit of /proc, on every platform that Go supports.
 const ticksPerSecond = 100
 
-// Children returns the CPU time of all running child processes of this one, and how many there are.
+// Children returns the CPU time of the running children of this process and their descendants, and how many children
+// there are.
 func Children() (used time.Duration, processes int, err error) {
 	files, err := filepath.Glob("/proc/[0-9]*/stat")
 	if err != nil {
 		return 0, 0, err
 	}
-	parent := strconv.Itoa(os.Getpid())
+	children, spent := map[string][]string{}, map[string]time.Duration{} // by pid
 	for _, file := range files {
 		text, err := os.ReadFile(file)
 		if err != nil {
@@ -28,19 +29,24 @@ func Children() (used time.Duration, processes int, err error) {
 		}
 		// The other fields follow the name, which is in parentheses and may contain any characters.
 		fields := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:]))
-		if len(fields) < 13 || fields[1] != parent {
+		if len(fields) < 15 {
 			continue
 		}
-		processes++
-		for _, field := range fields[11:13] {
+		pid := filepath.Base(filepath.Dir(file))
+		children[fields[1]] = append(children[fields[1]], pid)
+		for _, field := range fields[11:15] { // user and system time, of the process and of its ended children
 			ticks, err := strconv.ParseInt(field, 10, 64)
 			if err != nil {
 				return 0, 0, fmt.Errorf("usage: %s: %w", file, err)
 			}
-			used += time.Duration(ticks) * time.Second / ticksPerSecond
+			spent[pid] += time.Duration(ticks) * time.Second / ticksPerSecond
 		}
 	}
-	return used, processes, nil
+	direct := children[strconv.Itoa(os.Getpid())]
+	for queue := direct; len(queue) > 0; queue = append(queue[1:], children[queue[0]]...) {
+		used += spent[queue[0]]
+	}
+	return used, len(direct), nil
 }
 
 // Self returns the CPU time of this process.

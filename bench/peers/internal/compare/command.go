@@ -6,6 +6,7 @@
 package compare
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,6 +21,18 @@ import (
 	"time"
 )
 
+// Peer is a system to compare with.
+type Peer interface {
+	system() system
+	addFlags(flags *flag.FlagSet)
+	// rows returns the loads that it can run.
+	rows() []row
+	// locate finds its programs, and stores its version and settings in r.
+	locate(ctx context.Context, r *results) error
+	// start starts a new cluster for a load.
+	start(ctx context.Context, r row) (store, error)
+}
+
 // settings are the parsed flags.
 type settings struct {
 	rows     []row
@@ -28,20 +41,20 @@ type settings struct {
 	results  string
 	warmUp   time.Duration
 	duration time.Duration
-	etcd     string
-	toAll    bool
+	peer     Peer
 	viewline string
 	json     string
 	csv      string
 	into     string
 }
 
-// results are what --json writes.
+// results are what --json writes, with the peer's name in place of each key "peer".
 type results struct {
 	Began    time.Time     `json:"began"`
 	Cores    int           `json:"cores"`
-	Etcd     string        `json:"etcd"`
-	ToAll    bool          `json:"etcd_all_members"`
+	System   system        `json:"-"`
+	Peer     string        `json:"peer"`
+	ToAll    *bool         `json:"etcd_all_members,omitempty"`
 	Viewline string        `json:"viewline"`
 	WarmUp   time.Duration `json:"warm_up_ns"`
 	Duration time.Duration `json:"duration_ns"`
@@ -50,10 +63,10 @@ type results struct {
 }
 
 // Main runs the command.
-func Main() {
+func Main(peer Peer) {
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer cancel()
-	s, err := parse(os.Args[1:])
+	s, err := parse(peer, os.Args[1:])
 	if errors.Is(err, flag.ErrHelp) {
 		return
 	}
@@ -61,26 +74,26 @@ func Main() {
 		err = compareAll(ctx, s)
 	}
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "etcd:", err)
+		fmt.Fprintln(os.Stderr, peer.system()+":", err)
 		os.Exit(1)
 	}
 }
 
-func parse(arguments []string) (*settings, error) {
-	s := &settings{}
-	flags := flag.NewFlagSet("etcd", flag.ContinueOnError)
-	names := flags.String("rows", strings.Join(rowNames(), ","), "workloads to measure")
+func parse(peer Peer, arguments []string) (*settings, error) {
+	s := &settings{peer: peer}
+	flags := flag.NewFlagSet(string(peer.system()), flag.ContinueOnError)
+	peer.addFlags(flags)
+	names := flags.String("rows", strings.Join(rowNames(peer.rows()), ","), "workloads to measure")
 	flags.IntVar(&s.pairs, "pairs", 6, "runs of each system for each row; fewer than 6 give no interval")
 	flags.IntVar(&s.clients, "clients", 4, "number of clients that the callers share")
 	flags.StringVar(&s.results, "results", "", "append each run to this file, and skip the runs that it already has")
 	flags.DurationVar(&s.warmUp, "warm-up", 2*time.Second, "load before the measured part of each run")
 	flags.DurationVar(&s.duration, "duration", 10*time.Second, "measured part of each run")
-	flags.StringVar(&s.etcd, "etcd", "etcd", "path of the etcd binary")
-	flags.BoolVar(&s.toAll, "etcd-all-members", false, "let etcd's client use all members round robin (its default) instead of only the leader")
 	flags.StringVar(&s.viewline, "viewline", "viewline", "path of the viewline binary")
 	flags.StringVar(&s.json, "json", "", "also write everything to this file")
 	flags.StringVar(&s.csv, "csv", "", "also write the medians and ratios to this CSV file")
-	flags.StringVar(&s.into, "into", "", "also write a table into this Markdown document, between the lines <!-- begin etcd --> and <!-- end etcd -->")
+	flags.StringVar(&s.into, "into", "", fmt.Sprintf("also write a table into this Markdown document, "+
+		"between the lines <!-- begin %s --> and <!-- end %[1]s -->", peer.system()))
 	if err := flags.Parse(arguments); err != nil {
 		return nil, err
 	}
@@ -88,11 +101,8 @@ func parse(arguments []string) (*settings, error) {
 		return nil, fmt.Errorf("invalid arguments: %d pairs, %d clients, duration %v, warm-up %v, extra arguments %q", s.pairs, s.clients, s.duration, s.warmUp, flags.Args())
 	}
 	var err error
-	if s.rows, err = rowsOf(*names); err != nil {
+	if s.rows, err = rowsOf(peer.rows(), *names); err != nil {
 		return nil, err
-	}
-	if s.etcd, err = exec.LookPath(s.etcd); err != nil {
-		return nil, fmt.Errorf(howToGetEtcd, err)
 	}
 	if s.viewline, err = exec.LookPath(s.viewline); err != nil {
 		return nil, fmt.Errorf("%w\n`make build` builds bin/viewline; pass it with --viewline", err)
@@ -100,32 +110,28 @@ func parse(arguments []string) (*settings, error) {
 	return s, nil
 }
 
-const howToGetEtcd = `%w
-Pass the etcd binary with --etcd, or put it on the PATH. You can get it from
-- its releases: https://github.com/etcd-io/etcd/releases
-- Debian's package etcd-server and conda-forge's package etcd, which may be much older
-- its Go module, in an empty directory:
-    go mod init x && go get go.etcd.io/etcd/server/v3@v3.7.4 && go build -o etcd go.etcd.io/etcd/server/v3`
-
 // compareAll measures all rows. When it fails or is interrupted, it still reports the pairs that are complete.
 func compareAll(ctx context.Context, s *settings) error {
 	if err := checkDisk(os.TempDir()); err != nil {
 		return err
 	}
-	r := &results{Began: time.Now(), Cores: runtime.NumCPU(), ToAll: s.toAll, WarmUp: s.warmUp, Duration: s.duration, Clients: s.clients}
-	var err error
-	if r.Etcd, err = version(ctx, s.etcd, "--version"); err != nil {
+	r := &results{
+		Began: time.Now(), Cores: runtime.NumCPU(), System: s.peer.system(),
+		WarmUp: s.warmUp, Duration: s.duration, Clients: s.clients,
+	}
+	err := s.peer.locate(ctx, r)
+	if err != nil {
 		return err
 	}
 	if r.Viewline, err = version(ctx, s.viewline, "version"); err != nil {
 		return err
 	}
-	fmt.Printf("%s, %s, %d cores\n", r.Viewline, r.Etcd, r.Cores)
+	fmt.Printf("%s, %s, %d cores\n", r.Viewline, r.Peer, r.Cores)
 	stored, err := openStored(s.results, s.viewline, r)
 	if err != nil {
 		return err
 	}
-	r.Rows, err = measurePairs(ctx, s.rows, s.pairs, stored, s.measureOnce)
+	r.Rows, err = measurePairs(ctx, r.System, s.rows, s.pairs, stored, s.measureOnce)
 	err = errors.Join(err, stored.close())
 	err = errors.Join(err, writeText(os.Stdout, r.summary()), writeJSON(s.json, r))
 	if err == nil && s.csv != "" {
@@ -168,5 +174,6 @@ func writeJSON(path string, r *results) error {
 	if err != nil {
 		return err
 	}
+	text = bytes.ReplaceAll(text, []byte(` "peer":`), fmt.Appendf(nil, ` %q:`, r.System))
 	return os.WriteFile(path, append(text, '\n'), 0o644)
 }

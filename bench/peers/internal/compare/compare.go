@@ -12,19 +12,20 @@ import (
 	"github.com/viewline/viewline/bench/internal/runner"
 )
 
-// system is viewline or etcd.
+// system is viewline or a peer.
 type system string
 
 const (
 	isViewline system = "viewline"
 	isEtcd     system = "etcd"
+	isPostgres system = "postgres"
 )
 
 // pair is one run of each system, back to back and with the same seed.
 type pair struct {
 	First    system `json:"first"`
 	Viewline run    `json:"viewline"`
-	Etcd     run    `json:"etcd"`
+	Peer     run    `json:"peer"`
 }
 
 // comparison is a row with its results.
@@ -41,13 +42,13 @@ type figure struct {
 	Name string `json:"name"`
 	// The medians of the runs.
 	Viewline float64 `json:"viewline"`
-	Etcd     float64 `json:"etcd"`
-	// Ratio is the median of the pairs' ratios viewline/etcd. Interval is its distribution-free 95 % confidence
+	Peer     float64 `json:"peer"`
+	// Ratio is the median of the pairs' ratios viewline/peer. Interval is its distribution-free 95 % confidence
 	// interval, or empty with fewer than six pairs.
 	Ratio    float64   `json:"ratio"`
 	Interval []float64 `json:"ratio_interval,omitempty"`
 
-	intervals [3]runner.Interval // of viewline, etcd and their ratio
+	intervals [3]runner.Interval // of viewline, the peer and their ratio
 }
 
 // candidate is a row on one of the systems.
@@ -63,11 +64,13 @@ func (c candidate) String() string { return fmt.Sprintf("%s, %s", c.row.name, c.
 type measureFunc func(ctx context.Context, s system, r row, seed uint64) (run, error)
 
 // measurePairs measures a pair of every row in each round, except for the stored runs. With an error, it returns the complete pairs.
-func measurePairs(ctx context.Context, chosen []row, pairs int, stored *storedRuns, measureOnce measureFunc) (all []*comparison, err error) {
+func measurePairs(
+	ctx context.Context, peer system, chosen []row, pairs int, stored *storedRuns, measureOnce measureFunc,
+) (all []*comparison, err error) {
 	var groups [][]candidate
 	byRow := map[*row]*comparison{}
 	for i, r := range chosen {
-		groups = append(groups, []candidate{{&chosen[i], isViewline}, {&chosen[i], isEtcd}})
+		groups = append(groups, []candidate{{&chosen[i], isViewline}, {&chosen[i], peer}})
 		byRow[&chosen[i]] = &comparison{Row: r.name, What: r.what, Callers: r.callers}
 		all = append(all, byRow[&chosen[i]])
 	}
@@ -91,9 +94,9 @@ func measurePairs(ctx context.Context, chosen []row, pairs int, stored *storedRu
 		if !hasFirst || !hasSecond {
 			continue
 		}
-		p := pair{First: steps[i].Setting.system, Viewline: first, Etcd: second}
-		if p.First == isEtcd {
-			p.Viewline, p.Etcd = p.Etcd, p.Viewline
+		p := pair{First: steps[i].Setting.system, Viewline: first, Peer: second}
+		if p.First == peer {
+			p.Viewline, p.Peer = p.Peer, p.Viewline
 		}
 		c := byRow[steps[i].Setting.row]
 		c.Pairs = append(c.Pairs, p)
@@ -114,9 +117,9 @@ func figuresOf(pairs []pair) []figure {
 
 func figureOf(name string, pairs []pair, of func(run) float64) figure {
 	ours := runner.Summarize(runner.Values(pairs, func(p pair) float64 { return of(p.Viewline) }))
-	theirs := runner.Summarize(runner.Values(pairs, func(p pair) float64 { return of(p.Etcd) }))
-	ratio := runner.Summarize(runner.Values(pairs, func(p pair) float64 { return of(p.Viewline) / of(p.Etcd) }))
-	f := figure{Name: name, Viewline: ours.Median, Etcd: theirs.Median, Ratio: ratio.Median, intervals: [3]runner.Interval{ours, theirs, ratio}}
+	theirs := runner.Summarize(runner.Values(pairs, func(p pair) float64 { return of(p.Peer) }))
+	ratio := runner.Summarize(runner.Values(pairs, func(p pair) float64 { return of(p.Viewline) / of(p.Peer) }))
+	f := figure{Name: name, Viewline: ours.Median, Peer: theirs.Median, Ratio: ratio.Median, intervals: [3]runner.Interval{ours, theirs, ratio}}
 	if ratio.Confident() {
 		f.Interval = []float64{ratio.Low, ratio.High}
 	}
@@ -132,7 +135,7 @@ func (s *settings) measureOnce(ctx context.Context, which system, r row, seed ui
 	if which == isViewline {
 		cluster, err = startViewline(starting, s.viewline, r, data)
 	} else {
-		cluster, err = startEtcd(starting, s.etcd, s.toAll)
+		cluster, err = s.peer.start(starting, r)
 	}
 	if err != nil {
 		return run{}, err

@@ -28,7 +28,7 @@ func TestSystemsAreInterleaved(t *testing.T) {
 		return run{PerSecond: 100}, nil
 	}
 	const pairs = 6
-	results, err := measurePairs(t.Context(), allRows()[:2], pairs, &storedRuns{}, fake)
+	results, err := measurePairs(t.Context(), isEtcd, allRows()[:2], pairs, &storedRuns{}, fake)
 	require.NoError(t, err)
 	require.Len(t, calls, 2*2*pairs)
 	begins := map[call]int{}
@@ -47,14 +47,14 @@ func TestSystemsAreInterleaved(t *testing.T) {
 	for _, c := range results {
 		require.Len(t, c.Pairs, pairs)
 		c.Figures[0].intervals = [3]runner.Interval{}
-		require.Equal(t, figure{Name: "operations/s", Viewline: 300, Etcd: 100, Ratio: 3, Interval: []float64{3, 3}}, c.Figures[0])
+		require.Equal(t, figure{Name: "operations/s", Viewline: 300, Peer: 100, Ratio: 3, Interval: []float64{3, 3}}, c.Figures[0])
 	}
 }
 
 // After a failure, only the complete pairs are reported.
 func TestIncompletePairIsDropped(t *testing.T) {
 	failure, count := errors.New("interrupted"), 0
-	results, err := measurePairs(t.Context(), allRows()[:1], 6, &storedRuns{}, func(context.Context, system, row, uint64) (run, error) {
+	results, err := measurePairs(t.Context(), isEtcd, allRows()[:1], 6, &storedRuns{}, func(context.Context, system, row, uint64) (run, error) {
 		if count++; count == 4 {
 			return run{}, failure
 		}
@@ -72,7 +72,7 @@ func TestResume(t *testing.T) {
 	for _, want := range []error{interrupted, nil} {
 		stored, err := openStored(path, program, &results{})
 		require.NoError(t, err)
-		all, err := measurePairs(t.Context(), allRows()[:1], 3, stored, func(context.Context, system, row, uint64) (run, error) {
+		all, err := measurePairs(t.Context(), isEtcd, allRows()[:1], 3, stored, func(context.Context, system, row, uint64) (run, error) {
 			if calls++; calls == 4 {
 				return run{}, interrupted
 			}
@@ -92,12 +92,12 @@ func TestFigures(t *testing.T) {
 	rate := func(r run) float64 { return r.PerSecond }
 	var pairs []pair
 	for _, p := range [][2]float64{{200, 100}, {90, 100}, {330, 300}, {480, 400}, {50, 100}, {450, 300}} {
-		pairs = append(pairs, pair{Viewline: run{PerSecond: p[0]}, Etcd: run{PerSecond: p[1]}})
+		pairs = append(pairs, pair{Viewline: run{PerSecond: p[0]}, Peer: run{PerSecond: p[1]}})
 	}
 	// The ratios are 0.5, 0.9, 1.1, 1.2, 1.5 and 2. Six values give their minimum and maximum as the interval.
 	f := figureOf("x", pairs, rate)
 	require.InDelta(t, 265, f.Viewline, 1e-9)
-	require.InDelta(t, 200, f.Etcd, 1e-9)
+	require.InDelta(t, 200, f.Peer, 1e-9)
 	require.InDelta(t, 1.15, f.Ratio, 1e-9, "the median of the ratios, not the ratio of the medians")
 	require.InDeltaSlice(t, []float64{0.5, 2}, f.Interval, 1e-9)
 
@@ -105,7 +105,7 @@ func TestFigures(t *testing.T) {
 
 	// With nine pairs, the extremes are outside.
 	for _, ratio := range []float64{1.3, 1.4, 9} {
-		pairs = append(pairs, pair{Viewline: run{PerSecond: ratio}, Etcd: run{PerSecond: 1}})
+		pairs = append(pairs, pair{Viewline: run{PerSecond: ratio}, Peer: run{PerSecond: 1}})
 	}
 	f = figureOf("x", pairs, rate)
 	require.InDelta(t, 1.3, f.Ratio, 1e-9)

@@ -3,6 +3,7 @@ package compare
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -21,8 +22,39 @@ import (
 	"github.com/viewline/viewline/internal/proc"
 )
 
-// members is the size of the etcd cluster, the same as that of a viewline group.
+// members is the size of a peer's cluster, the same as that of a viewline group.
 const members = 3
+
+// Etcd is a Peer with default settings.
+type Etcd struct {
+	program string
+	toAll   bool
+}
+
+func (*Etcd) system() system { return isEtcd }
+func (*Etcd) rows() []row    { return allRows() }
+
+func (p *Etcd) addFlags(flags *flag.FlagSet) {
+	flags.StringVar(&p.program, "etcd", "etcd", "path of the etcd binary")
+	flags.BoolVar(&p.toAll, "etcd-all-members", false,
+		"let etcd's client use all members round robin (its default) instead of only the leader")
+}
+
+const howToGetEtcd = `%w
+Pass the etcd binary with --etcd, or put it on the PATH. You can get it from
+- its releases: https://github.com/etcd-io/etcd/releases
+- Debian's package etcd-server and conda-forge's package etcd, which may be much older
+- its Go module, in an empty directory:
+    go mod init x && go get go.etcd.io/etcd/server/v3@v3.7.4 && go build -o etcd go.etcd.io/etcd/server/v3`
+
+func (p *Etcd) locate(ctx context.Context, r *results) (err error) {
+	if p.program, err = exec.LookPath(p.program); err != nil {
+		return fmt.Errorf(howToGetEtcd, err)
+	}
+	r.ToAll = &p.toAll
+	r.Peer, err = version(ctx, p.program, "--version")
+	return err
+}
 
 // etcd is a store.
 type etcd struct {
@@ -32,9 +64,9 @@ type etcd struct {
 	queue     *recipe.Queue
 }
 
-// startEtcd starts a cluster. Its client sends all requests to the leader, as viewline's sends them to the primaries.
+// start starts a cluster. Its client sends all requests to the leader, as viewline's sends them to the primaries.
 // With toAll it uses round robin, the client's default, which costs more because followers forward most requests.
-func startEtcd(ctx context.Context, program string, toAll bool) (_ store, err error) {
+func (p *Etcd) start(ctx context.Context, _ row) (_ store, err error) {
 	e := &etcd{}
 	defer func() {
 		if err != nil {
@@ -55,7 +87,7 @@ func startEtcd(ctx context.Context, program string, toAll bool) (_ store, err er
 	}
 	for i := range members {
 		name := fmt.Sprintf("m%d", i)
-		if err := e.startMember(program, name,
+		if err := e.startMember(p.program, name,
 			"--name", name, "--data-dir", filepath.Join(e.directory, name), "--initial-cluster", strings.Join(initial, ","),
 			"--listen-client-urls", clients[i], "--advertise-client-urls", clients[i],
 			"--listen-peer-urls", peers[i], "--initial-advertise-peer-urls", peers[i]); err != nil {
@@ -66,7 +98,7 @@ func startEtcd(ctx context.Context, program string, toAll bool) (_ store, err er
 		return nil, err
 	}
 	leader, err := e.await(ctx, clients)
-	if err == nil && !toAll {
+	if err == nil && !p.toAll {
 		e.client.SetEndpoints(leader)
 	}
 	return e, err

@@ -17,14 +17,14 @@ func (r *results) summary() runner.Results {
 		clients = fmt.Sprintf(", with up to %d clients", r.Clients)
 	}
 	s := runner.Results{Parameters: []string{"row", "load", "callers", "system"}, Notes: []string{
-		fmt.Sprintf("%s, %s; %d cores, %s", r.Viewline, r.Etcd, r.Cores, r.Began.UTC().Format("2006-01-02 15:04 UTC")),
+		fmt.Sprintf("%s, %s; %d cores, %s", r.Viewline, r.Peer, r.Cores, r.Began.UTC().Format("2006-01-02 15:04 UTC")),
 		fmt.Sprintf("Runs of %v after a warm-up of %v%s. %s", r.Duration, r.WarmUp, clients, runner.BracketsNote),
 	}}
 	for _, c := range r.Rows {
 		if len(c.Pairs) == 0 {
 			continue
 		}
-		for i, name := range []string{string(isViewline), string(isEtcd), runner.Versus(string(isViewline), string(isEtcd))} {
+		for i, name := range []string{string(isViewline), string(r.System), runner.Versus(string(isViewline), string(r.System))} {
 			row := runner.Row{Setting: []string{c.Row, c.What, strconv.Itoa(c.Callers), name}}
 			for _, f := range c.Figures {
 				figure := runner.Figure{Name: f.Name, Interval: f.intervals[i]}
@@ -36,10 +36,10 @@ func (r *results) summary() runner.Results {
 			s.Rows = append(s.Rows, row)
 		}
 		for i, p := range c.Pairs {
-			for j, run := range []run{p.Viewline, p.Etcd} {
+			for j, run := range []run{p.Viewline, p.Peer} {
 				if run.Failures > 0 {
 					s.Notes = append(s.Notes, fmt.Sprintf("%s, pair %d: %d operations of %s failed, the first: %s",
-						c.Row, i+1, run.Failures, []system{isViewline, isEtcd}[j], run.FirstFailure))
+						c.Row, i+1, run.Failures, []system{isViewline, r.System}[j], run.FirstFailure))
 				}
 			}
 		}
@@ -59,7 +59,7 @@ func (r *results) insertInto(path string) error {
 	if err != nil {
 		return err
 	}
-	if document, err = runner.ReplaceBlock(document, "etcd", r.summary().Markdown()); err != nil {
+	if document, err = runner.ReplaceBlock(document, string(r.System), r.summary().Markdown()); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return os.WriteFile(path, document, 0o644)

@@ -14,10 +14,11 @@ import (
 func TestInsertInto(t *testing.T) {
 	var pairs []pair
 	for i := range 6 {
-		pairs = append(pairs, pair{Viewline: run{PerSecond: float64(200 + i), P50: 1}, Etcd: run{PerSecond: 100, P50: 2}})
+		pairs = append(pairs, pair{Viewline: run{PerSecond: float64(200 + i), P50: 1}, Peer: run{PerSecond: 100, P50: 2}})
 	}
 	r := &results{
-		Began: time.Unix(0, 0), Cores: 2, Etcd: "etcd 3.7.4", Viewline: "viewline 1", WarmUp: time.Second, Duration: 2 * time.Second,
+		Began: time.Unix(0, 0), Cores: 2, System: isEtcd,
+		Peer: "etcd 3.7.4", Viewline: "viewline 1", WarmUp: time.Second, Duration: 2 * time.Second,
 		Rows: []*comparison{{Row: "put", What: "put", Callers: 256, Figures: figuresOf(pairs)[:2], Pairs: pairs}},
 	}
 	path := filepath.Join(t.TempDir(), "page.md")

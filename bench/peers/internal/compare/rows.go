@@ -47,6 +47,7 @@ func allRows() []row {
 		{"put", "put", 256, 1, 0, 1, put, false, keys, false},
 		{"get", "get", 256, 1, 0, 1, get, false, keys, false},
 		{"put1", "put", 1, 1, 0, 1, put, false, keys, false},
+		{"txn1-lone", "read 2 write 2, one shard", 1, 1, 0, 2, update, false, keys, false},
 		{"scan", "YCSB E: 95 % scans of 1 to 100 keys, 5 % inserts, Zipf 0.99", 64, 2, hot, 1, scanOrInsert, true, keys, false},
 		{"queue", "queue: each caller adds an item and takes one", 32, 1, 0, 0, enqueueDequeue, false, keys, false},
 		{"http-put", "put over HTTP", 64, 1, 0, 1, put, false, keys, true},
@@ -77,26 +78,26 @@ func enqueueDequeue(ctx context.Context, s store, _ []string, value []byte) erro
 	return s.enqueueDequeue(ctx, value)
 }
 
-func rowNames() []string {
+func rowNames(rows []row) []string {
 	var names []string
-	for _, r := range allRows() {
+	for _, r := range rows {
 		names = append(names, r.name)
 	}
 	return names
 }
 
 // rowsOf returns the rows with these names, which are separated by commas.
-func rowsOf(names string) ([]row, error) {
+func rowsOf(rows []row, names string) ([]row, error) {
 	var chosen []row
 next:
 	for name := range strings.SplitSeq(names, ",") {
-		for _, r := range allRows() {
+		for _, r := range rows {
 			if r.name == name {
 				chosen = append(chosen, r)
 				continue next
 			}
 		}
-		return nil, fmt.Errorf("unknown row %q; the rows are %s", name, strings.Join(rowNames(), ", "))
+		return nil, fmt.Errorf("unknown row %q; the rows are %s", name, strings.Join(rowNames(rows), ", "))
 	}
 	return chosen, nil
 }

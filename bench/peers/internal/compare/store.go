@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// store is a running cluster of one system, with a client that has default settings.
+// store is a running cluster of one system, with a client.
 type store interface {
 	put(ctx context.Context, oid string, value []byte) error
 	// get is linearizable.
@@ -86,7 +86,7 @@ func (v *viewline) connect(ctx context.Context) (store, error) {
 	return other, nil
 }
 
-// shardsOf returns the shard of each key in a new cluster. Runs of etcd need it too, to choose the same keys.
+// shardsOf returns the shard of each key in a new cluster. Runs of the peer need it too, to choose the same keys.
 func shardsOf(r row) func(oid string) txn.ShardID {
 	if r.ranged {
 		return func(oid string) txn.ShardID { return txn.ShardID(1 + numberIn(oid)*r.shards/r.records) }

@@ -45,7 +45,7 @@ func openStored(path, viewline string, r *results) (*storedRuns, error) {
 		return nil, err
 	}
 	s := &storedRuns{records: map[runKey]*record{}, terms: fmt.Sprintf("viewline %s, %s, %d cores, %d clients, warm-up %v, duration %v, all members %t",
-		program, r.Etcd, r.Cores, r.Clients, r.WarmUp, r.Duration, r.ToAll)}
+		program, r.Peer, r.Cores, r.Clients, r.WarmUp, r.Duration, r.ToAll != nil && *r.ToAll)}
 	s.file, err = runner.Open(path, func(line []byte) error {
 		stored := &record{}
 		if err := json.Unmarshal(line, stored); err != nil {

@@ -1,0 +1,54 @@
+//go:build e2e
+
+package compare
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+func TestMissingPostgresIsExplained(t *testing.T) {
+	require.ErrorContains(t, (&Postgres{programs: t.TempDir()}).locate(t.Context(), &results{}), "package postgresql")
+}
+
+// The comparison is fair only if PostgreSQL gives the same guarantees. `make bench-postgres` runs this test first.
+func TestPostgresIsSerializableAndReplicated(t *testing.T) {
+	ctx, peer := t.Context(), &Postgres{}
+	if err := peer.locate(ctx, &results{}); err != nil {
+		t.Skip(err)
+	}
+	started, err := peer.start(ctx, row{callers: 8})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, started.close()) }()
+	client := started.(*postgres)
+	for setting, want := range map[string]string{
+		"transaction_isolation": "serializable", "synchronous_commit": "on", "fsync": "on",
+	} {
+		var have string
+		require.NoError(t, client.pool.QueryRow(ctx, "show "+setting).Scan(&have))
+		require.Equal(t, want, have, setting)
+	}
+
+	oids := []string{"a", "b"}
+	require.ErrorIs(t, client.get(ctx, "a"), errMissing)
+	require.ErrorIs(t, client.update(ctx, oids, oids, nil), errMissing)
+	require.NoError(t, fill(ctx, client, oids))
+	var writers sync.WaitGroup
+	for range 32 {
+		writers.Go(func() { assert.NoError(t, client.update(ctx, oids, oids, []byte("new")), "conflicts are retried") })
+	}
+	writers.Wait()
+
+	standbys := client.cluster.servers[1:]
+	require.NoError(t, stopPostgres(standbys[0]))
+	require.NoError(t, client.put(ctx, "a", nil), "one standby is enough")
+	require.NoError(t, stopPostgres(standbys[1]))
+	limited, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	require.ErrorIs(t, client.put(limited, "a", nil), context.DeadlineExceeded, "the primary alone commits nothing")
+}

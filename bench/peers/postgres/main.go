@@ -1,0 +1,8 @@
+// Command postgres compares viewline with replicated PostgreSQL.
+//
+//	go run ./postgres --viewline ../../bin/viewline --rows txn1,put1 --pairs 6 --duration 5s
+package main
+
+import "github.com/viewline/viewline/bench/peers/internal/compare"
+
+func main() { compare.Main(&compare.Postgres{}) }
