@@ -99,7 +99,7 @@ func SetGoMemoryLimit(configs []*config.NodeConfig) {
 
 const (
 	// The heap may grow by at least gcHeadroom between two collections, within these percentages.
-	gcHeadroom                 = 128 << 20
+	gcHeadroom                 = 64 << 20
 	gcPercentMin, gcPercentMax = 20, 100
 	gcPaceInterval             = time.Second
 )

@@ -101,7 +101,7 @@ func TestGoMemoryLimitRequiresShardLimit(t *testing.T) {
 
 func TestGCPercent(t *testing.T) {
 	for heapMiB, want := range map[[2]uint64]int{ // live, and with pointers
-		{0, 0}: 100, {128, 500}: 100, {160, 10}: 80, {400, 100}: 30,
+		{0, 0}: 100, {64, 500}: 100, {80, 10}: 80, {400, 100}: 30,
 		{9000, 100}: 20, {9000, 3600}: 40, {9000, 9000}: 50,
 	} {
 		require.Equal(t, want, gcPercent(heapMiB[0]<<20, heapMiB[1]<<20), "%d MiB", heapMiB)
