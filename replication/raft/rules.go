@@ -35,7 +35,7 @@ const (
 	RuleLeaseVote omit.Rule = ruleCount + iota
 	// RuleLeaseAfterStart: a restarted replica withholds votes until any lease that it may have granted has expired.
 	RuleLeaseAfterStart
-	// RuleLeaseLongest: a follower grants no longer lease than it would honor after a restart.
+	// RuleLeaseLongest: a follower limits a lease to the time that it would wait after a restart.
 	RuleLeaseLongest
 	// RuleLeaseCurrentLeader: a follower grants a lease only to the leader of its current term.
 	RuleLeaseCurrentLeader
