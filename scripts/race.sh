@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# The tests under the race detector, with fewer seeds. --short leaves out the slowest packages, and --compile only builds the rest.
+# The tests under the race detector, with fewer seeds. --short tests a quarter of the packages, and
+# --compile only builds those. The commit selects the quarter, unless RACE_PART (0 to 3) does.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -21,12 +22,15 @@ with_e2e='/(examples/kvhttp|cmd/viewline/internal/chaos|internal/testkit/namespa
 race() { go test -race -short -vet=off -timeout 12m -cpu 1 -skip "$sequential" "$@"; }
 
 packages=$(go list ./... | grep -vE "$no_races")
-if [ $# != 0 ]; then # the tests of clerk and internal/server also run whole clusters
-  packages=$(grep -vE '/(cluster|sim/servers|cmd/viewline)$' <<<"$packages")
+if [ $# != 0 ]; then
+  part=${RACE_PART:-$((0x$(git rev-parse 'HEAD^{tree}' | cut -c1) % 4))}
+  echo "RACE_PART=$part"
+  slowest='viewline/(clerk|cluster|internal/server|sim/servers)$' # each part gets one
+  packages=$({ grep -E "$slowest" <<<"$packages"; grep -vE "$slowest" <<<"$packages"; } | awk "NR % 4 == $part")
 fi
 if [ "${1:-}" = --compile ]; then # only fills the build cache
   go list -race -export -test -deps $packages >/dev/null
   exit
 fi
 race $(grep -vE "$with_e2e" <<<"$packages")
-race -tags e2e $(grep -E "$with_e2e" <<<"$packages")
+if packages=$(grep -E "$with_e2e" <<<"$packages"); then race -tags e2e $packages; fi
