@@ -162,6 +162,9 @@ func (p *prepareCall) validate() (verdict txn.Verdict, admitted bool) {
 	if p.deletes {
 		p.server.primary.SetDeletes(p.txn.ID)
 	}
+	if p.noDependencies {
+		p.server.primary.ForbidDependencies(p.txn.ID)
+	}
 	switch primary := p.server.primary; {
 	case p.placeholder != 0:
 		return primary.AdmitShardAssigned(p.txn, p.placeholder, p.onePhase)

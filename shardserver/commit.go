@@ -34,12 +34,15 @@ type prepareCall struct {
 	prefetched bool
 	// deletes is set if the transaction deletes a key on any shard.
 	deletes bool
+	// noDependencies is set if the clerk has disabled commit dependencies.
+	noDependencies bool
 }
 
 // parsePrepare parses this shard's part of a multi-shard commit.
 func (c *call) parsePrepare(request *pb.PrepareTxnRequest, shardAssigned bool) (*prepareCall, error) {
 	p := &prepareCall{contender: contender{call: c, claim: request.GetClaim()}}
 	p.prefetched, p.deletes = request.GetPrefetched(), request.GetDeletes()
+	p.noDependencies = request.GetNoDependencies()
 	p.hints.bytes = request.GetWholeBytes()
 	p.hints.timeout = time.Duration(request.GetPatienceMillis()) * time.Millisecond
 	return p, p.parse(request.GetTransaction(), prepareOperation, shardAssigned)

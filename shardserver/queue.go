@@ -206,7 +206,13 @@ func (c *contender) mayWait(timeout time.Duration) bool {
 func (c *contender) await(blocker waitqueue.Blocker, timeout time.Duration, resume func()) {
 	q, now := c.server.queues, c.server.loop.Now()
 	q.lastID++
-	id, w := q.lastID, &waiter{call: c.call, resume: resume}
+	id, w := q.lastID, &waiter{call: c.call}
+	w.resume = func() {
+		waited := max(c.server.loop.Now().Sub(now).Microseconds(), 1)
+		c.queuedMicros += uint32(waited)
+		c.server.counters.queuedMicros += uint64(waited)
+		resume()
+	}
 	q.waiters[id] = w
 	q.Wait(id, c.reservation(), blocker.Reservation, now)
 	w.cancel = func() {

@@ -95,6 +95,8 @@ type call struct {
 	reserveAll       bool
 	priority         txn.Timestamp
 	timeoutExtension time.Duration
+	// queuedMicros is the time that the request has spent in the wait queues.
+	queuedMicros uint32
 
 	respond  func(*pb.Response)
 	response *pb.Response // set by reply
@@ -128,13 +130,20 @@ func (c *call) reply(response *pb.Response) {
 func (c *call) Run() {
 	response := c.response
 	c.response = nil // a reservation can keep the call alive
+	c.send(response)
+}
+
+func (c *call) send(response *pb.Response) {
+	if c.queuedMicros > 0 {
+		response.QueuedMicros = c.queuedMicros
+	}
 	c.respond(response)
 }
 
 // replyWith is reply for a response that is expensive to build. It builds the response outside the event loop.
 func (c *call) replyWith(response func() *pb.Response) {
 	c.addBytes(-c.bytes)
-	c.server.loop.Then(func() { c.respond(response()) })
+	c.server.loop.Then(func() { c.send(response()) })
 	c.server.queues.resume()
 }
 

@@ -22,6 +22,8 @@ type counters struct {
 	watches, snapshotsTooOld, waits, queued, readsReturned, overloaded, deadlines, wrongShard uint64
 	boundRefreshes, futureTimestamps, terms, terminations, contradictions                     uint64
 	dependents, deferredVotes, cascaded, dependentTimeouts                                    uint64
+
+	queuedMicros uint64 // the total time of requests in the wait queues
 }
 
 // applied counts the effect of a log operation.
@@ -150,6 +152,7 @@ func (c *counters) describe(into map[string]uint64) {
 	into["snapshots_too_old"] = c.snapshotsTooOld
 	into["waits"] = c.waits
 	into["commits_queued"] = c.queued
+	into["queued_milliseconds"] = c.queuedMicros / 1000
 	into["reads_handed_back"] = c.readsReturned
 	into["overloaded"] = c.overloaded
 	into["deadlines"] = c.deadlines

@@ -52,6 +52,7 @@ const (
 	preparePatienceMillis protowire.Number = 3
 	prepareClaim          protowire.Number = 4
 	preparePrefetched     protowire.Number = 5
+	prepareNoDependencies protowire.Number = 6
 	prepareDeletes        protowire.Number = 15
 	onePhaseTransaction   protowire.Number = 1
 	onePhaseClaim         protowire.Number = 2
@@ -69,6 +70,7 @@ const (
 	responseNewest     protowire.Number = 3
 	responseReserved   protowire.Number = 4
 	responseBlocked    protowire.Number = 5
+	responseQueued     protowire.Number = 6
 	responseRead       protowire.Number = 10
 	responseSnapshot   protowire.Number = 11
 	responseVerdict    protowire.Number = 12
@@ -202,7 +204,7 @@ func readPrepare(body *Fields, prepare *pb.PrepareTxnRequest) {
 	*prepare = pb.PrepareTxnRequest{
 		Transaction: wrapEncoded(body.Bytes(prepareTransaction)), WholeBytes: body.Number(prepareWholeBytes),
 		PatienceMillis: body.Number32(preparePatienceMillis), Claim: body.Number(prepareClaim), Prefetched: body.boolean(preparePrefetched),
-		Deletes: body.boolean(prepareDeletes),
+		NoDependencies: body.boolean(prepareNoDependencies), Deletes: body.boolean(prepareDeletes),
 	}
 }
 
@@ -258,6 +260,7 @@ func readResponse(data []byte, response *pb.Response) bool {
 		}
 	}
 	response.Reserved, response.Blocked = fields.boolean(responseReserved), fields.boolean(responseBlocked)
+	response.QueuedMicros = fields.Number32(responseQueued)
 	if string(fields.rest) == endTxnResponse {
 		field, end := allocPair[pb.Response_EndTxn, pb.EndTxnResponse]()
 		field.EndTxn, response.Body = end, field

@@ -160,6 +160,7 @@ func (w *writer) request(request *pb.Request) {
 func (w *writer) prepare(prepare *pb.PrepareTxnRequest) {
 	w.unknown(prepare)
 	w.number(prepareDeletes, protowire.EncodeBool(prepare.GetDeletes()))
+	w.number(prepareNoDependencies, protowire.EncodeBool(prepare.GetNoDependencies()))
 	w.number(preparePrefetched, protowire.EncodeBool(prepare.GetPrefetched()))
 	w.number(prepareClaim, prepare.GetClaim())
 	w.number(preparePatienceMillis, uint64(prepare.GetPatienceMillis()))
@@ -203,6 +204,7 @@ func (w *writer) response(response *pb.Response) {
 		w.generated(response)
 		return
 	}
+	w.number(responseQueued, uint64(response.GetQueuedMicros()))
 	w.number(responseBlocked, protowire.EncodeBool(response.GetBlocked()))
 	w.number(responseReserved, protowire.EncodeBool(response.GetReserved()))
 	if response.GetNewest() != nil {

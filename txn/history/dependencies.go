@@ -93,10 +93,13 @@ func (v *validator) checkDependencies() {
 	}
 	slices.SortFunc(v.dependencies, compareAttempts)
 	v.dependencies = slices.Compact(v.dependencies)
-	if !v.primary.mayDependOn(v.dependencies, v.txn.TS) {
+	if v.txn.ID == v.primary.independent || !v.primary.mayDependOn(v.dependencies, v.txn.TS) {
 		v.found = v.undecided
 	}
 }
+
+// ForbidDependencies lowers the limit of dependencies to zero for the next attempt to be admitted.
+func (p *Primary) ForbidDependencies(id txn.TxnID) { p.independent = id }
 
 // mayDependOn reports whether an attempt at ts with these dependencies stays within the limits.
 func (p *Primary) mayDependOn(dependencies []txn.Attempt, ts txn.Timestamp) bool {

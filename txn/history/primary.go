@@ -36,6 +36,7 @@ type Primary struct {
 	maxObserved txn.Timestamp        // see MaxObserved
 
 	deletesElsewhere txn.TxnID // see SetDeletes
+	independent      txn.TxnID // see ForbidDependencies
 }
 
 // NewPrimary returns the Primary of a state. It admits nothing until StartServing. The error is an ErrOptions.

@@ -136,6 +136,8 @@ func replicaMetrics() []metric {
 
 // shardMetrics are the metrics of a shard's replica. Their sources are the counters of shardserver.
 func shardMetrics() []metric {
+	queued := counter("shard_queue_wait_seconds_total", "queued_milliseconds", "Time of requests in the wait queues.")
+	queued.unit = 1e-3
 	oldest := secondsGauge("oldest_prepared_seconds", "oldest_prepared_milliseconds", "Age of the oldest prepared, undecided transaction; 0 if there is none.")
 	return []metric{
 		gauge("slots", "slots", "Slots that the shard serves, of 1,024."),
@@ -163,6 +165,7 @@ func shardMetrics() []metric {
 		counter("shard_reservations_expired_total", "reservations_expired", "Reservations that timed out, because a function was slow or its client stalled."),
 		counter("shard_reservations_refused_total", "reservations_refused", "Reservations, keys and ranges that exceeded the memory limit of the wait queues or of a user."),
 		gauge("shard_queue_waiters", "queue_waiters", "Requests waiting for an older transaction on the same keys."),
+		queued,
 		gauge("shard_request_bytes", "bytes_under_way", "Size of all waiting requests."),
 		counter("shard_overloads_total", "overloaded", "Requests refused because a limit was reached."),
 		counter("shard_deadlines_total", "deadlines", "Requests whose deadline expired before they were served."),

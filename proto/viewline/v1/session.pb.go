@@ -743,7 +743,8 @@ type Response struct {
 	Reserved bool                   `protobuf:"varint,4,opt,name=reserved,proto3" json:"reserved,omitempty"` // the shard holds a reservation for the request's claim
 	// A read or reserve request with a priority has waited for an older transaction, and has no result. The client renews its
 	// reservations at other shards and sends the request again.
-	Blocked bool `protobuf:"varint,5,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	Blocked      bool   `protobuf:"varint,5,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	QueuedMicros uint32 `protobuf:"varint,6,opt,name=queued_micros,json=queuedMicros,proto3" json:"queued_micros,omitempty"` // how long the request was in the shard's wait queues
 	// Types that are valid to be assigned to Body:
 	//
 	//	*Response_Error
@@ -827,6 +828,13 @@ func (x *Response) GetBlocked() bool {
 		return x.Blocked
 	}
 	return false
+}
+
+func (x *Response) GetQueuedMicros() uint32 {
+	if x != nil {
+		return x.QueuedMicros
+	}
+	return 0
 }
 
 func (x *Response) GetBody() isResponse_Body {
@@ -1203,13 +1211,14 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\vjoin_tokens\x18+ \x01(\v2\x1e.viewline.v1.JoinTokensRequestH\x00R\n" +
 	"joinTokens\x128\n" +
 	"\bjoin_key\x18, \x01(\v2\x1b.viewline.v1.JoinKeyRequestH\x00R\ajoinKeyB\x06\n" +
-	"\x04body\"\x85\n" +
+	"\x04body\"\xaa\n" +
 	"\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x121\n" +
 	"\x06newest\x18\x03 \x01(\v2\x19.viewline.v1.ReadResponseR\x06newest\x12\x1a\n" +
 	"\breserved\x18\x04 \x01(\bR\breserved\x12\x18\n" +
-	"\ablocked\x18\x05 \x01(\bR\ablocked\x12*\n" +
+	"\ablocked\x18\x05 \x01(\bR\ablocked\x12#\n" +
+	"\rqueued_micros\x18\x06 \x01(\rR\fqueuedMicros\x12*\n" +
 	"\x05error\x18\x02 \x01(\v2\x12.viewline.v1.ErrorH\x00R\x05error\x12/\n" +
 	"\x04read\x18\n" +
 	" \x01(\v2\x19.viewline.v1.ReadResponseH\x00R\x04read\x12;\n" +

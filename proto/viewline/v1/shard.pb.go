@@ -958,6 +958,8 @@ type PrepareTxnRequest struct {
 	PatienceMillis uint32 `protobuf:"varint,3,opt,name=patience_millis,json=patienceMillis,proto3" json:"patience_millis,omitempty"`
 	Claim          uint64 `protobuf:"varint,4,opt,name=claim,proto3" json:"claim,omitempty"`           // see CommitOnePhaseRequest
 	Prefetched     bool   `protobuf:"varint,5,opt,name=prefetched,proto3" json:"prefetched,omitempty"` // see CommitOnePhaseRequest
+	// The attempt waits for the decisions of undecided writers, instead of depending on them. For benchmarks; not logged.
+	NoDependencies bool `protobuf:"varint,6,opt,name=no_dependencies,json=noDependencies,proto3" json:"no_dependencies,omitempty"`
 	// Some part of the transaction deletes a key, so it may exceed the shard's memory limit slightly. Not logged.
 	Deletes       bool `protobuf:"varint,15,opt,name=deletes,proto3" json:"deletes,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1025,6 +1027,13 @@ func (x *PrepareTxnRequest) GetClaim() uint64 {
 func (x *PrepareTxnRequest) GetPrefetched() bool {
 	if x != nil {
 		return x.Prefetched
+	}
+	return false
+}
+
+func (x *PrepareTxnRequest) GetNoDependencies() bool {
+	if x != nil {
+		return x.NoDependencies
 	}
 	return false
 }
@@ -3437,7 +3446,7 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x03oid\x18\x02 \x01(\fR\x03oid\x12\x18\n" +
 	"\apresent\x18\x03 \x01(\bR\apresent\x12\x14\n" +
 	"\x05value\x18\x04 \x01(\fR\x05value\x12\x18\n" +
-	"\aexpired\x18\x05 \x01(\bR\aexpired\"\xe9\x01\n" +
+	"\aexpired\x18\x05 \x01(\bR\aexpired\"\x92\x02\n" +
 	"\x11PrepareTxnRequest\x12:\n" +
 	"\vtransaction\x18\x01 \x01(\v2\x18.viewline.v1.TransactionR\vtransaction\x12\x1f\n" +
 	"\vwhole_bytes\x18\x02 \x01(\x04R\n" +
@@ -3446,7 +3455,8 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x05claim\x18\x04 \x01(\x04R\x05claim\x12\x1e\n" +
 	"\n" +
 	"prefetched\x18\x05 \x01(\bR\n" +
-	"prefetched\x12\x18\n" +
+	"prefetched\x12'\n" +
+	"\x0fno_dependencies\x18\x06 \x01(\bR\x0enoDependencies\x12\x18\n" +
 	"\adeletes\x18\x0f \x01(\bR\adeletes\"\x89\x01\n" +
 	"\x15CommitOnePhaseRequest\x12:\n" +
 	"\vtransaction\x18\x01 \x01(\v2\x18.viewline.v1.TransactionR\vtransaction\x12\x14\n" +
