@@ -25,6 +25,7 @@ func (t *Txn) Commit(ctx context.Context) (txn.Timestamp, error) {
 		return 0, err
 	}
 	defer t.leave()
+	defer t.watch().start(stageCommit).end()
 	defer t.prefetch.discard()
 	t.done, t.commitCalled = true, true
 	t.reportSnapshots()
@@ -40,7 +41,6 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 	if err != nil || len(all.reads)+len(all.writes)+len(all.conditions)+len(all.scans) == 0 {
 		return 0, err
 	}
-	defer t.trace().spend(stageCommit, t.trace().now())
 	call, outcome, err := t.runCommit(ctx, all)
 	if err != nil {
 		return 0, err
@@ -197,6 +197,7 @@ type commitCall struct {
 	lastErr        error                 // the error of the last request that got no verdict
 	rejection      *txn.Verdict          // the last rejection of any attempt
 	prefetched     bool                  // the current attempt's timestamp was issued before Commit was called
+	queued         time.Duration         // time in wait queues that wait has not recorded yet
 	done           bool                  // the machine has nothing left to send
 
 	// The initial storage of shards and prepares.
@@ -211,7 +212,8 @@ func (call *commitCall) wait(ctx context.Context, t *Txn) commit.Outcome {
 		call.mu.Lock()
 		outcome, wanted := call.outcome, call.needsTimestamp
 		alive = alive && !errors.Is(call.permanentErr, ErrWrongCluster) // no shard can report the outcome
-		call.needsTimestamp = false
+		t.watch().recordQueued(call.queued)
+		call.needsTimestamp, call.queued = false, 0
 		call.mu.Unlock()
 		switch {
 		case outcome.Kind != 0:
@@ -366,9 +368,10 @@ func (call *commitCall) send(send commit.Send) {
 	case *pb.Request_PrepareTxn:
 		call.addSizeHints(body.PrepareTxn)
 		body.PrepareTxn.Claim, body.PrepareTxn.Prefetched = claim, call.prefetched
+		body.PrepareTxn.NoDependencies = call.reservations.forbidsDependencies()
 	case *pb.Request_PrepareNow:
 		call.addSizeHints(body.PrepareNow)
-		body.PrepareNow.Claim = claim
+		body.PrepareNow.Claim, body.PrepareNow.NoDependencies = claim, call.reservations.forbidsDependencies()
 	case *pb.Request_CommitOnePhase:
 		body.CommitOnePhase.Claim, body.CommitOnePhase.Prefetched = claim, call.prefetched
 	case *pb.Request_CommitNow:
@@ -400,6 +403,7 @@ func (call *commitCall) handleResponse(send commit.Send, response *pb.Response, 
 				rejection := verdict // copied, so that only rejections escape to the heap
 				call.rejection = &rejection
 			}
+			call.queued += queuedAtShard(response)
 			call.reservations.record(send.Shard, response)
 			call.recordNewest(send, verdict, response.GetNewest())
 			call.step(commit.Reply{Send: send, Verdict: verdict})

@@ -82,6 +82,9 @@ type Hooks struct {
 	Aborted func(txn.Verdict)
 	// Viewed is called after every successful View, ViewAt and ViewAgo, and for each Txn.Snapshot at the end of its transaction.
 	Viewed func(Viewed)
+	// Timed is called at the end of every Update, View, ViewAt and ViewAgo, whatever the result. That includes the
+	// methods that use them, such as Put and Get.
+	Timed func(Timing)
 }
 
 // Committed describes a committed read-write transaction. The slices must not be modified.

@@ -30,8 +30,8 @@ func (t *Txn) commitDespiteRenewals(ctx context.Context) (txn.Timestamp, error) 
 		if conflict == nil {
 			return 0, err
 		}
-		if t.call != nil && t.reservations().isGranted() {
-			t.reservations().awaitUnblocked(ctx)
+		if t.reservations() != nil && t.reservations().isGranted() {
+			t.reservations().awaitUnblocked(ctx, t.watch())
 		} else if refreshes > 0 && t.clerk.backoff(ctx, t.clerk.options.BackoffMin<<refreshes) != nil {
 			return 0, err
 		}

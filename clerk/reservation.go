@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/viewline/viewline/internal/concurrency"
 	"github.com/viewline/viewline/internal/renewal"
 	"github.com/viewline/viewline/internal/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -23,13 +24,14 @@ const (
 )
 
 // reservations is the state that one call of Update has in the shards' wait queues. It lasts for all runs of the
-// function. A nil pointer belongs to a transaction from Begin, which does not wait in queues.
+// function. A nil pointer belongs to a transaction that does not wait in queues; see Txn.reservations.
 type reservations struct {
 	clerk *Clerk
 	claim uint64
 	began time.Time
 	// isRenewal gives the call the first place in all queues after renewal.PriorityDelay.
 	isRenewal bool
+	mode      concurrency.Mode
 
 	mu sync.Mutex // a goroutine that the function has started may outlive its run
 	// priority is the cluster's time at began. It is provisional until the clerk has seen a timestamp.
@@ -64,6 +66,9 @@ func (r *reservations) id() uint64 {
 	}
 	return r.claim
 }
+
+// forbidsDependencies reports whether the call uses wait queues without commit dependencies.
+func (r *reservations) forbidsDependencies() bool { return r != nil && r.mode == concurrency.Queues }
 
 // annotate adds the priority and the reservation timeout to a request. The timeout covers twice the longest run so far,
 // so every retry of a slow function is protected for longer than the run that failed. It also grows with the time
@@ -207,7 +212,8 @@ func (r *reservations) release() {
 // awaitUnblocked waits until no older transaction conflicts with the reservations, or ctx ends. It ignores errors,
 // because the retry does not depend on the reservations. The responses have neither values nor timestamps: a run must
 // not use a timestamp from before it began.
-func (r *reservations) awaitUnblocked(ctx context.Context) {
+func (r *reservations) awaitUnblocked(ctx context.Context, watch *stopwatch) {
+	defer watch.start(stageQueued).end()
 	for blocked := true; blocked && ctx.Err() == nil; {
 		round := &readRound{}
 		for _, shard := range r.shardsRenewedBefore(0) {

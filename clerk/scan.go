@@ -126,6 +126,7 @@ func checkRange(within Range) error {
 type scanMerger struct {
 	clerk        *Clerk
 	reservations *reservations // of the call of Update, or nil
+	watch        *stopwatch
 	timestamp    txn.Timestamp // 0 reads the latest state, for a transaction
 	anywhere     bool          // see ViewAgo
 	estimated    bool
@@ -166,7 +167,7 @@ type scanResult struct {
 func (c *Clerk) newScanMerger(ctx context.Context, at *Snapshot, reserved *reservations, within Range, options ScanOptions) *scanMerger {
 	m := &scanMerger{clerk: c, reservations: reserved, within: within, options: options, wanted: options.Limit}
 	if at != nil {
-		m.timestamp, m.anywhere, m.estimated = at.timestamp, at.anywhere, at.estimated
+		m.timestamp, m.anywhere, m.estimated, m.watch = at.timestamp, at.anywhere, at.estimated, at.watch
 	}
 	if m.wanted == 0 {
 		m.wanted = math.MaxInt
@@ -313,6 +314,7 @@ func objectOf(oid string, value *pb.Value) Object {
 
 // awaitPage waits for the next page and requests the one after it. After a failover it retries until ctx ends.
 func (s *shardScan) awaitPage(ctx context.Context) error {
+	defer s.watch.start(stageReads).end()
 	c := s.clerk
 	for pause := c.options.BackoffMin; ; pause = min(2*pause, c.options.BackoffMax) {
 		a, inTime := env.Receive(ctx, c.env, s.next.result)
@@ -320,6 +322,7 @@ func (s *shardScan) awaitPage(ctx context.Context) error {
 			s.next.sent.Cancel()
 			a, _ = env.Receive(context.Background(), c.env, s.next.result) // a cancelled request completes promptly
 		}
+		s.watch.recordQueued(queuedAtShard(a.response))
 		switch {
 		case a.err == nil:
 			if err := s.addPage(a.response.GetScan()); err != nil {

@@ -6,10 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
-	"sync/atomic"
 	"time"
 
-	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/commit"
 )
@@ -17,24 +15,8 @@ import (
 // slowLogsPerMinute limits how many slow calls of Update a clerk logs.
 const slowLogsPerMinute = 10
 
-// stage is what a call of Update spends time on, besides its function.
-type stage uint8
-
-const (
-	stageReads     stage = iota
-	stageQueued          // reads that were queued behind other writers
-	stageBackoff         // backoff between runs
-	stageTimestamp       // included in stageCommit
-	stageCommit
-	stageCount
-)
-
-// updateTrace records the stages of a call of Update. It is nil if slow calls are not logged.
+// updateTrace records the runs of a call of Update. It is nil if slow calls are not logged.
 type updateTrace struct {
-	env   env.Env
-	began time.Time
-	// spent is atomic because a goroutine started by the function may still be reading.
-	spent     [stageCount]atomic.Int64
 	runs      int
 	attempts  uint32                    // of all runs
 	conflicts [txn.ReasonMax + 1]uint32 // runs that ended with a conflict, by its reason
@@ -46,21 +28,7 @@ func (c *Clerk) newTrace(ctx context.Context) *updateTrace {
 	if c.options.SlowUpdate < 0 || !c.options.Logger.Enabled(ctx, slog.LevelInfo) {
 		return nil
 	}
-	return &updateTrace{env: c.env, began: c.env.Now()}
-}
-
-// now returns the start of a stage, for spend.
-func (t *updateTrace) now() (now time.Time) {
-	if t != nil {
-		now = t.env.Now()
-	}
-	return now
-}
-
-func (t *updateTrace) spend(on stage, since time.Time) {
-	if t != nil {
-		t.spent[on].Add(int64(t.env.Now().Sub(since)))
-	}
+	return &updateTrace{}
 }
 
 // recordCommit records the outcome of a commit and its last rejection, which may be nil.
@@ -90,17 +58,17 @@ func (t *updateTrace) recordRun(conflict *AbortedError) {
 }
 
 // logIfSlow logs a call of Update that took longer than Options.SlowUpdate.
-func (c *Clerk) logIfSlow(ctx context.Context, t *updateTrace, err error) {
+func (c *Clerk) logIfSlow(ctx context.Context, t *updateTrace, watch *stopwatch, err error) {
 	if t == nil {
 		return
 	}
 	now := c.env.Now()
-	took := now.Sub(t.began)
+	took := now.Sub(watch.began)
 	if took <= c.options.SlowUpdate {
 		return
 	}
 	if suppressed, ok := c.slow.Allow(now, slowLogsPerMinute); ok {
-		attributes := t.describe(took, err)
+		attributes := t.describe(watch, took, err)
 		if suppressed > 0 {
 			attributes = append(attributes, slog.Int("held_back", suppressed))
 		}
@@ -108,16 +76,15 @@ func (c *Clerk) logIfSlow(ctx context.Context, t *updateTrace, err error) {
 	}
 }
 
-func (t *updateTrace) describe(took time.Duration, err error) []slog.Attr {
-	spent := func(on stage) time.Duration { return time.Duration(t.spent[on].Load()) }
+func (t *updateTrace) describe(watch *stopwatch, took time.Duration, err error) []slog.Attr {
+	spent, _ := watch.totals()
 	duration := func(name string, d time.Duration) slog.Attr {
-		return slog.Duration(name, max(d, 0).Round(100*time.Microsecond))
+		return slog.Duration(name, d.Round(100*time.Microsecond))
 	}
 	attributes := []slog.Attr{
-		duration("took", took),
-		duration("function", took-spent(stageReads)-spent(stageQueued)-spent(stageBackoff)-spent(stageCommit)),
-		duration("reads", spent(stageReads)), duration("turn", spent(stageQueued)), duration("pauses", spent(stageBackoff)),
-		duration("timestamp", spent(stageTimestamp)), duration("commit", spent(stageCommit)-spent(stageTimestamp)),
+		duration("took", took), duration("function", spent[stageFunction]), duration("reads", spent[stageReads]),
+		duration("turn", spent[stageQueued]), duration("pauses", spent[stageBackoff]),
+		duration("timestamp", spent[stageTimestamp]), duration("commit", spent[stageCommit]),
 		slog.String("result", resultOf(err)), slog.Int("runs", t.runs), slog.Uint64("attempts", uint64(t.attempts)),
 	}
 	if t.newest != (txn.Attempt{}) {

@@ -17,6 +17,7 @@ import (
 // Snapshot is a consistent, read-only view of all keys at one timestamp. It must be used by one goroutine.
 type Snapshot struct {
 	clerk     *Clerk
+	watch     *stopwatch
 	timestamp txn.Timestamp
 	anywhere  bool   // any replica may serve the reads; see ViewAgo
 	estimated bool   // the timestamp may not have been issued
@@ -29,12 +30,13 @@ type Snapshot struct {
 // View runs a read-only function on a snapshot that contains every commit acknowledged before the call. View never
 // conflicts with other transactions. The function runs once, and its error is returned unchanged.
 func (c *Clerk) View(ctx context.Context, read func(*Snapshot) error) error {
-	began := c.env.Now()
+	began, watch := c.beginView()
+	defer c.reportTiming(watch)
 	timestamp, err := c.timestamp(ctx)
 	if err != nil {
 		return err
 	}
-	return c.viewAt(began, &Snapshot{clerk: c, timestamp: timestamp}, read)
+	return c.viewAt(began, &Snapshot{clerk: c, watch: watch, timestamp: timestamp}, read)
 }
 
 // ViewAt is View at an earlier timestamp, such as Txn.Timestamp or Snapshot.Timestamp. The snapshot contains that
@@ -43,7 +45,8 @@ func (c *Clerk) View(ctx context.Context, read func(*Snapshot) error) error {
 // It returns ErrFutureTimestamp if the timestamp has not been issued. Reads return ErrSnapshotTooOld if the shards no
 // longer retain the versions; the error gives the retention.
 func (c *Clerk) ViewAt(ctx context.Context, timestamp txn.Timestamp, read func(*Snapshot) error) error {
-	began := c.env.Now()
+	began, watch := c.beginView()
+	defer c.reportTiming(watch)
 	newest, err := c.timestamp(ctx)
 	switch {
 	case err != nil:
@@ -53,7 +56,7 @@ func (c *Clerk) ViewAt(ctx context.Context, timestamp txn.Timestamp, read func(*
 	case timestamp == 0:
 		return fmt.Errorf("%w: 0 is before every transaction", ErrSnapshotTooOld)
 	}
-	return c.viewAt(began, &Snapshot{clerk: c, timestamp: timestamp}, read)
+	return c.viewAt(began, &Snapshot{clerk: c, watch: watch, timestamp: timestamp}, read)
 }
 
 // Snapshot returns a current snapshot whose reads are not validated at commit and so cause no conflicts. Use it for
@@ -64,20 +67,32 @@ func (t *Txn) Snapshot(ctx context.Context) (*Snapshot, error) {
 		return nil, err
 	}
 	defer t.leave()
+	defer t.watch().start(stageTimestamp).end()
 	began := t.clerk.env.Now()
 	timestamp, err := t.clerk.timestamp(ctx)
 	if err != nil {
 		return nil, err
 	}
 	t.snapshotted = true
-	s := &Snapshot{clerk: t.clerk, timestamp: timestamp}
+	s := &Snapshot{clerk: t.clerk, watch: t.watch(), timestamp: timestamp}
 	if t.clerk.options.Hooks.Viewed != nil {
 		t.snapshots = append(t.snapshots, func() { s.report(began) })
 	}
 	return s, nil
 }
 
+// beginView returns the start of a view and, for Hooks.Timed, a stopwatch that measures the wait for its timestamp.
+func (c *Clerk) beginView() (time.Time, *stopwatch) {
+	if c.options.Hooks.Timed == nil {
+		return c.env.Now(), nil
+	}
+	watch := c.newStopwatch()
+	watch.current = stageTimestamp
+	return watch.began, watch
+}
+
 func (c *Clerk) viewAt(began time.Time, snapshot *Snapshot, read func(*Snapshot) error) error {
+	snapshot.watch.start(stageFunction)
 	if err := read(snapshot); err != nil {
 		return err
 	}
@@ -156,11 +171,15 @@ func (s *Snapshot) Objects(ctx context.Context, oids ...string) (map[string]Obje
 }
 
 func (s *Snapshot) fetch(ctx context.Context, oids []string, take func(oid string, value *pb.Value)) error {
+	defer s.watch.start(stageReads).end()
+	var longestWait time.Duration
+	defer func() { s.watch.recordQueued(longestWait) }()
 	return s.clerk.readAll(ctx, oids, func(part []string) *pb.Request {
 		return &pb.Request{Body: &pb.Request_Snapshot{Snapshot: &pb.SnapshotRequest{
 			Timestamp: uint64(s.timestamp), Oids: wire.OIDs(part), Anywhere: s.anywhere, Estimated: s.estimated,
 		}}}
 	}, func(p *readPart) error {
+		longestWait = max(longestWait, p.queued())
 		part, values := p.oids, p.response.GetSnapshot().GetValues()
 		if len(values) != len(part) {
 			return fmt.Errorf("%w: %d values for %d keys", ErrRefused, len(values), len(part))
@@ -253,12 +272,14 @@ func (c *Clerk) ViewAgo(ctx context.Context, age time.Duration, read func(*Snaps
 	case age == 0:
 		return c.View(ctx, read)
 	}
-	began := c.env.Now()
+	began, watch := c.beginView()
+	defer c.reportTiming(watch)
 	timestamp, estimated, err := c.staleTimestamp(ctx, age)
 	if err != nil {
 		return err
 	}
-	return c.viewAt(began.Add(-age), &Snapshot{clerk: c, timestamp: timestamp, anywhere: true, estimated: estimated}, read)
+	snapshot := &Snapshot{clerk: c, watch: watch, timestamp: timestamp, anywhere: true, estimated: estimated}
+	return c.viewAt(began.Add(-age), snapshot, read)
 }
 
 // staleTimestamp returns the timestamp of age ago, computed from the clerk's last timestamp and the local time since.

@@ -102,9 +102,9 @@ func (call *commitCall) supplyTimestamp(ctx context.Context, t *Txn) {
 		call.cancel(nil, nil)
 		return
 	}
-	began := t.trace().now()
+	waiting := t.watch().start(stageTimestamp)
 	timestamp, prefetched, err := t.timestampFrom(ctx, source)
-	t.trace().spend(stageTimestamp, began)
+	waiting.end()
 	switch {
 	case err != nil && ctx.Err() == nil:
 		call.cancel(&call.permanentErr, call.clerk.unavailable(ctx, err))

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/viewline/viewline/internal/concurrency"
 	"github.com/viewline/viewline/internal/renewal"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -93,9 +94,9 @@ func (t *Txn) beginAuxiliary() *Txn {
 	return auxiliary
 }
 
-// reservations returns those of the call of Update, or nil.
+// reservations returns those of the call of Update. It returns nil for a transaction from Begin, and for plain OCC.
 func (t *Txn) reservations() *reservations {
-	if t.call == nil {
+	if t.call == nil || t.call.reservations.mode == concurrency.OCC {
 		return nil
 	}
 	return &t.call.reservations
@@ -107,6 +108,14 @@ func (t *Txn) trace() *updateTrace {
 		return nil
 	}
 	return t.call.trace
+}
+
+// watch returns the stopwatch of the call of Update, or nil.
+func (t *Txn) watch() *stopwatch {
+	if t.call == nil {
+		return nil
+	}
+	return t.call.watch
 }
 
 // Get returns the value of a key, including the transaction's own writes. It returns ErrNotFound if the key is absent,
@@ -208,14 +217,10 @@ func (t *Txn) fetch(ctx context.Context, oids []string, intent readIntent) error
 		return t.poison(err)
 	}
 	t.prefetchTimestamp()
-	began, stage := t.trace().now(), stageReads
-	defer func() { t.trace().spend(stage, began) }()
+	defer t.watch().start(stageReads).end()
 	for {
 		t.reservations().renew()
-		blocked, queued, err := t.readOnce(ctx, oids, intent)
-		if queued {
-			stage = stageQueued
-		}
+		blocked, err := t.readOnce(ctx, oids, intent)
 		if err != nil {
 			for _, p := range t.clerk.split(oids).parts { // a read that was abandoned may have reserved its keys
 				t.reservations().record(p.shard, nil)
@@ -229,10 +234,10 @@ func (t *Txn) fetch(ctx context.Context, oids []string, intent readIntent) error
 	}
 }
 
-// readOnce sends one read to each shard of the keys. It reports whether any of them has waited for an older
-// transaction, and whether one is still blocked. All of them must be repeated then, since the values may have changed.
-func (t *Txn) readOnce(ctx context.Context, oids []string, intent readIntent) (blocked, queued bool, err error) {
-	sent := t.clerk.env.Now()
+// readOnce sends one read to each shard of the keys. It reports whether any of them is still blocked by an
+// older transaction. All of them must be repeated then, since the values may have changed.
+func (t *Txn) readOnce(ctx context.Context, oids []string, intent readIntent) (blocked bool, err error) {
+	sent, queued, longestWait := t.clerk.env.Now(), false, time.Duration(0)
 	err = t.clerk.readAll(ctx, oids, func(part []string) *pb.Request {
 		request := wire.ReadRequest(pb.ReadMode_READ_MODE_UPDATE, part)
 		read := request.GetRead()
@@ -240,8 +245,9 @@ func (t *Txn) readOnce(ctx context.Context, oids []string, intent readIntent) (b
 		return t.reservations().annotate(request)
 	}, func(p *readPart) error {
 		t.reservations().record(p.shard, p.response)
+		longestWait = max(longestWait, p.queued())
 		response := p.response.GetRead()
-		if p.response.GetBlocked() && t.call != nil {
+		if p.response.GetBlocked() && t.reservations() != nil {
 			blocked, queued = true, true
 			return nil
 		}
@@ -262,10 +268,15 @@ func (t *Txn) readOnce(ctx context.Context, oids []string, intent readIntent) (b
 		}
 		return nil
 	})
-	if queued && t.call != nil {
-		t.reservations().recordWait(t.clerk.env.Now().Sub(sent), blocked)
+	if queued && t.reservations() != nil {
+		took := t.clerk.env.Now().Sub(sent)
+		t.reservations().recordWait(took, blocked)
+		if blocked || longestWait == 0 { // it has read nothing, or an older node has not reported the wait
+			longestWait = took
+		}
 	}
-	return blocked, queued, err
+	t.watch().recordQueued(longestWait)
+	return blocked, err
 }
 
 // Put writes a key when the transaction commits. The key need not have been read. The value is copied. Put returns a

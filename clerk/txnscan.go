@@ -106,6 +106,7 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 	}
 	slices.SortFunc(s.writes, func(a, b txn.WriteEntry) int { return options.compare(a.OID, b.OID) })
 	s.shards = t.clerk.newScanMerger(ctx, nil, t.reservations(), within, options)
+	s.shards.watch = t.watch()
 	return s, nil
 }
 
@@ -126,9 +127,7 @@ func (s *txnScan) next(ctx context.Context) (*Object, error) {
 	for {
 		if s.ahead == nil && !s.shards.ended {
 			var err error
-			began := s.txn.trace().now()
-			s.ahead, err = s.shards.next(ctx)
-			if s.txn.trace().spend(stageReads, began); err != nil {
+			if s.ahead, err = s.shards.next(ctx); err != nil {
 				return nil, err
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/viewline/viewline/internal/concurrency"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/renewal"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -37,7 +38,8 @@ const panicValidationTimeout = time.Second
 func (c *Clerk) Update(ctx context.Context, update func(*Txn) error) error {
 	u := c.newUpdateCall(ctx)
 	err := u.run(ctx, update)
-	c.logIfSlow(ctx, u.trace, err)
+	c.reportTiming(u.watch)
+	c.logIfSlow(ctx, u.trace, u.watch, err)
 	return err
 }
 
@@ -60,16 +62,22 @@ type updateCall struct {
 	clerk        *Clerk
 	reservations reservations
 	trace        *updateTrace  // nil unless slow calls are logged
+	watch        *stopwatch    // nil without a trace or Hooks.Timed
 	backoff      time.Duration // the next delay of retryAfterBackoff
 	// newest holds the values that came with the rejection of the current run, or nil. See knownForRetry.
 	newest map[string]readValue
 }
 
 func (c *Clerk) newUpdateCall(ctx context.Context) *updateCall {
-	return &updateCall{
+	u := &updateCall{
 		clerk: c, trace: c.newTrace(ctx), backoff: c.options.BackoffMin,
 		reservations: c.newReservations(renewal.IsMarked(ctx)),
 	}
+	u.reservations.mode = concurrency.Of(ctx)
+	if u.trace != nil || c.options.Hooks.Timed != nil {
+		u.watch = c.newStopwatch()
+	}
+	return u
 }
 
 // run runs the function until it ends without a conflict, or ctx ends.
@@ -83,6 +91,7 @@ func (u *updateCall) run(ctx context.Context, update func(*Txn) error) error {
 		if conflict == nil {
 			return withConflict(ctx, previous, err)
 		}
+		u.watch.recordFailedRun()
 		u.awaitRetry(ctx)
 		if conflict.Cause = context.Cause(ctx); conflict.Cause != nil {
 			return conflict
@@ -122,15 +131,13 @@ func (u *updateCall) chooseRetry() retryMode {
 
 // awaitRetry returns when the function should run again, or ctx has ended.
 func (u *updateCall) awaitRetry(ctx context.Context) {
-	began := u.trace.now()
 	switch u.chooseRetry() {
 	case retryNow:
 	case retryWhenUnblocked:
-		u.reservations.awaitUnblocked(ctx)
-		u.trace.spend(stageQueued, began)
+		u.reservations.awaitUnblocked(ctx, u.watch)
 	case retryAfterBackoff:
+		defer u.watch.start(stageBackoff).end()
 		_ = u.clerk.backoff(ctx, u.backoff) // it fails only if ctx has ended
-		u.trace.spend(stageBackoff, began)
 		u.backoff = min(2*u.backoff, u.clerk.options.BackoffMax)
 	}
 }

@@ -248,6 +248,7 @@ func (g *group) hold(q *request, key string) {
 	} else if q.priority.Compare(g.youngest) > 0 {
 		g.youngest = q.priority
 	}
+	q.held = true
 	g.held[key].insertByPriority(q)
 }
 

@@ -52,6 +52,9 @@ type request struct {
 	queue      *queue
 	prev, next *request
 	enqueued   int64
+	// held is set from group.hold until the request is sent, and heldFor is the total delay of such attempts.
+	held    bool
+	heldFor int64
 	// node is where the request is in flight, or nil; id is its number there, and written the time of the write. It is
 	// retried after timeout, which doubles with each attempt during which the group did not respond at all.
 	node             *node
@@ -92,6 +95,9 @@ func (r *request) takeMessage(now int64) *pb.Request {
 		}
 	}
 	r.ownsBody = false
+	if r.held {
+		r.held, r.heldFor = false, r.heldFor+now-r.enqueued
+	}
 	message.Id, message.Group = r.id, r.group.id
 	message.RemainingMillis = remaining(min(r.deadline, after(now, r.timeout)), now)
 	return message

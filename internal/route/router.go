@@ -273,6 +273,9 @@ func (s Sent) Cancel() {
 	s.router.expire(s.request)
 }
 
+// Held returns how long a completed read was held back behind other reads of its keys.
+func (s Sent) Held() time.Duration { return time.Duration(s.request.heldFor) }
+
 // Withdraw cancels the request if no attempt can have had an effect, and then returns a Certain error, which done also
 // receives. Otherwise it does nothing and returns nil.
 func (s Sent) Withdraw() error {

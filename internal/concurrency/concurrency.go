@@ -1,0 +1,31 @@
+// Package concurrency lets a benchmark disable the mechanisms for hot keys, to measure what each contributes. The mode
+// is a context value of Clerk.Update, because applications have no use for such an option. Validation is the same in
+// every mode, so transactions of different modes may share a cluster.
+package concurrency
+
+import "context"
+
+// Mode selects the mechanisms that a transaction uses.
+type Mode uint8
+
+const (
+	// Dependencies is the default: wait queues and commit dependencies.
+	Dependencies Mode = iota
+	// Queues uses wait queues, but a commit waits for the decisions of the writers that it has read from.
+	Queues
+	// OCC uses neither: after a conflict, the transaction backs off and runs again.
+	OCC
+)
+
+type modeKey struct{}
+
+// With returns a context in which calls of Update use the mode.
+func With(ctx context.Context, mode Mode) context.Context {
+	return context.WithValue(ctx, modeKey{}, mode)
+}
+
+// Of returns the mode that was passed to With, or the default.
+func Of(ctx context.Context) Mode {
+	mode, _ := ctx.Value(modeKey{}).(Mode)
+	return mode
+}
