@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,10 +14,11 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/process"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server/config"
 )
 
-// groupSize is the number of replicas per group in a Cluster.
-const groupSize = 3
+// The default and the largest number of replicas per group in a Cluster.
+const defaultReplicas, replicasMax = 3, config.ReplicasMax
 
 // healTimeout bounds the wait for a healthy cluster after the faults of a run.
 const healTimeout = time.Minute
@@ -24,6 +26,8 @@ const healTimeout = time.Minute
 // OwnOptions configure the temporary cluster that StartCluster starts.
 type OwnOptions struct {
 	Shards int `json:"shards"`
+	// Replicas is the size of every group, including the coordinator; 0 means 3.
+	Replicas int `json:"replicas,omitempty"`
 	// Backend replicates every group: vr (the default) or raft.
 	Backend string `json:"backend,omitempty"`
 	// Leases lets the primaries serve reads under a lease.
@@ -34,8 +38,8 @@ type OwnOptions struct {
 	Regions *Regions `json:"regions,omitempty"`
 	// Cuttable routes the links through proxies, so that faults can cut them.
 	Cuttable bool `json:"cuttable,omitempty"`
-	// Together runs three processes, each with a replica of every group, as on three machines. Otherwise each replica
-	// has its own process, so that a fault or a region can apply to a single replica.
+	// Together runs processes that each have a replica of every group, as on separate machines. Otherwise each
+	// replica has its own process, so that a fault or a region can apply to a single replica.
 	Together bool `json:"together,omitempty"`
 	// TLS encrypts all connections.
 	TLS bool `json:"tls,omitempty"`
@@ -56,7 +60,15 @@ func (o OwnOptions) Validate() error {
 }
 
 func (o OwnOptions) layout(directory string) (*cluster.Layout, error) {
-	layout, err := cluster.LocalLayout(directory, groupSize, o.Shards, groupSize)
+	replicas := cmp.Or(o.Replicas, defaultReplicas)
+	if replicas < 1 || replicas > replicasMax {
+		return nil, fmt.Errorf("%w: %d replicas, need 1 to %d", ErrOptions, replicas, replicasMax)
+	}
+	if o.Regions != nil && len(o.Regions.Replicas) != replicas {
+		return nil, fmt.Errorf("%w: the regions place %d replicas, but each group has %d",
+			ErrOptions, len(o.Regions.Replicas), replicas)
+	}
+	layout, err := cluster.LocalLayout(directory, replicas, o.Shards, replicas)
 	if err != nil {
 		return nil, err
 	}
@@ -90,8 +102,8 @@ type Cluster struct {
 	directory string
 }
 
-// StartCluster starts a coordinator and the shards, with three replicas each, from a viewline binary. Close stops them
-// and removes their temporary directory.
+// StartCluster starts a coordinator and the shards from a viewline binary. Close stops them and removes their
+// temporary directory.
 func StartCluster(ctx context.Context, binary string, options OwnOptions) (*Cluster, error) {
 	directory, err := os.MkdirTemp("", "viewline-bench-")
 	if err != nil {

@@ -113,8 +113,8 @@ func (f *Fault) read(words []string) (taken int, err error) {
 	case words[0] == "primary" && needsReplica(f.Action):
 		return 1, nil
 	case words[0] == "replica" && needsReplica(f.Action):
-		if f.Replica = number(next(1), "replica"); f.Replica > groupSize {
-			err = fmt.Errorf("there is no replica %d: they are 1 to %d", f.Replica, groupSize)
+		if f.Replica = number(next(1), "replica"); f.Replica > replicasMax {
+			err = fmt.Errorf("there is no replica %d: they are 1 to %d", f.Replica, replicasMax)
 		}
 		return 2, err
 	case words[0] == "of" && next(1) == "coordinator":

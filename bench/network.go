@@ -104,6 +104,9 @@ func (n *network) peerFlags(node process.Node) []string {
 			peers = append(peers, fmt.Sprintf("%d=%s", l.to.Replica, via))
 		}
 	}
+	if len(peers) == 0 {
+		return nil
+	}
 	return []string{"--peer", strings.Join(peers, ",")}
 }
 

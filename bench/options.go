@@ -81,6 +81,8 @@ type Options struct {
 	// HashTags gives every ten keys a common hash tag, as in PREFIX/{0000000}0, and a transaction the keys of one tag on
 	// each of its shards. The cluster must use hash tags.
 	HashTags bool `json:"hash_tags,omitempty"`
+	// Concurrency selects the mechanisms for hot keys; empty means Dependencies.
+	Concurrency Concurrency `json:"concurrency,omitempty"`
 	// Callers is the number of concurrent operations (default 64), divided among Clerks clerks (default 1).
 	Callers int `json:"callers"`
 	Clerks  int `json:"clerks"`
@@ -228,7 +230,7 @@ func (o Options) Validate() error {
 	if err := o.validateWorkload(); err != nil {
 		return err
 	}
-	return o.validateFaults()
+	return errors.Join(o.Concurrency.validate(), o.validateFaults())
 }
 
 // validateNumbers checks the numeric ranges. keys is the number of keys per operation.

@@ -29,7 +29,7 @@ func TestParseRegions(t *testing.T) {
 	require.Equal(t, uint32(3), regions.primaryReplica())
 	whole := "replica 1 in a\nreplica 2 in a\nreplica 3 in b\nclients in b\n"
 	for text, message := range map[string]string{
-		"replica 9 in eu":                 `line 1: there is no replica "9": they are 1 to 3`,
+		"replica 9 in eu":                 `line 1: there is no replica "9": they are 1 to 7`,
 		"replica 1 in a\nreplica 1 in b":  "line 2: replica 1 is already in a",
 		"clients in a\nclients in a":      "line 2: the clients are already in a",
 		"a b 80":                          `line 1: "80" is not a duration such as 5s or 80ms`,
@@ -38,7 +38,7 @@ func TestParseRegions(t *testing.T) {
 		"a b 1ms\nb a 1ms":                "line 2: b and a already have a round-trip time",
 		"\n\nthree regions":               "line 3: unexpected [\"three\" \"regions\"]; use one of",
 		"":                                "the regions lack a line: clients in REGION",
-		"clients in a\nreplica 1 in a":    "the regions lack a line: replica 2 in REGION",
+		whole + "replica 5 in a":          "the regions lack a line: replica 4 in REGION",
 		whole + "a b 1ms\nprimaries in c": "the primaries cannot be in c, which has no replica",
 		whole:                             "the regions lack the round-trip time for a b",
 		whole + "a b 1ms\nb mars 180ms\n": "the round trip b mars names a region without replicas or clients",
@@ -70,7 +70,7 @@ func TestParseFaults(t *testing.T) {
 		"kill primary at":               `"" is not a duration`,
 		"kill replica one at 5s":        `"one" is not a replica number`,
 		"kill replica":                  `"" is not a replica number`,
-		"kill replica 4 at 5s":          "there is no replica 4: they are 1 to 3",
+		"kill replica 8 at 5s":          "there is no replica 8: they are 1 to 7",
 		"heal primary at 5s":            `unexpected "primary"; a valid fault is: heal of shard 1 at 5s`,
 		"kill primary now at 5s":        `unexpected "now"; a valid fault is: kill primary of shard 1 at 5s`,
 		"kill primary at 1s at 2s":      `duplicate "at 2s": a fault has one replica, one group and one time`,

@@ -65,8 +65,8 @@ func (r *Regions) read(words []string) error {
 	switch {
 	case words[0] == "replica" && len(words) == 4 && words[2] == "in":
 		replica, err := strconv.ParseUint(words[1], 10, 32)
-		if err != nil || replica < 1 || replica > groupSize {
-			return fmt.Errorf("there is no replica %q: they are 1 to %d", words[1], groupSize)
+		if err != nil || replica < 1 || replica > replicasMax {
+			return fmt.Errorf("there is no replica %q: they are 1 to %d", words[1], replicasMax)
 		}
 		if r.Replicas[uint32(replica)] != "" {
 			return fmt.Errorf("replica %d is already in %s", replica, r.Replicas[uint32(replica)])
@@ -106,7 +106,7 @@ func (r *Regions) validate() error {
 	if r.Clients == "" {
 		return fmt.Errorf("%w: the regions lack a line: clients in REGION", ErrOptions)
 	}
-	for replica := uint32(1); replica <= groupSize; replica++ {
+	for replica := uint32(1); replica <= uint32(max(len(r.Replicas), 1)); replica++ {
 		if r.Replicas[replica] == "" {
 			return fmt.Errorf("%w: the regions lack a line: replica %d in REGION", ErrOptions, replica)
 		}
@@ -134,8 +134,8 @@ func (r *Regions) validate() error {
 
 // primaryReplica returns the first replica in the primaries' region, or 0.
 func (r *Regions) primaryReplica() uint32 {
-	for replica := uint32(1); replica <= groupSize; replica++ {
-		if r.Replicas[replica] == r.Primaries {
+	for replica := uint32(1); replica <= replicasMax; replica++ {
+		if region, placed := r.Replicas[replica]; placed && region == r.Primaries {
 			return replica
 		}
 	}

@@ -35,6 +35,9 @@ type Result struct {
 	Types []TypeStats `json:"types,omitempty"`
 	// Reads is nil unless Options.Staleness is set.
 	Reads *ReadStats `json:"reads,omitempty"`
+	// Time is nil if no operation was measured, and in the results of earlier releases.
+	Time         *Breakdown   `json:"time,omitempty"`
+	Interference Interference `json:"interference,omitzero"`
 	// PeakRSS is the largest value of Series.RSS.
 	PeakRSS uint64 `json:"peak_rss_bytes,omitempty"`
 	// EndedEarly explains why the measurement was shorter than Options.Duration, unless Options.Operations ended it.

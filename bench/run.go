@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/concurrency"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/hostload"
 	"github.com/viewline/viewline/internal/testkit/workload"
 )
 
@@ -112,7 +114,7 @@ func newRun(ctx context.Context, target Target, options Options) (_ *run, err er
 		}
 	}()
 	for range r.options.Clerks {
-		c, err := target.Dial(ctx, r.recorder.Hooks())
+		c, err := target.Dial(ctx, r.timeline.withTiming(r.recorder.Hooks()))
 		if err != nil {
 			return nil, err
 		}
@@ -133,7 +135,7 @@ func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 	limited, cancel := context.WithTimeout(ctx, r.options.WarmUp+r.options.Duration+operationTimeout)
 	defer cancel()
 	defer r.startVerifier(limited)()
-	driver := workload.NewDriver(limited)
+	driver := workload.NewDriver(concurrency.With(limited, clerkModes[r.options.Concurrency]))
 	r.callers, r.stopped = make([]*caller, r.options.Callers), make(chan struct{})
 	stop := sync.OnceFunc(func() { r.stopCallers(driver) })
 	defer stop()
@@ -148,6 +150,7 @@ func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 	if err := r.wait(limited, r.options.WarmUp); err != nil {
 		return nil, err
 	}
+	host := hostload.Read()
 	before, err := r.readMeters(limited, target)
 	if err != nil {
 		return nil, err
@@ -176,6 +179,7 @@ func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 	}
 	result := r.result(ended.Sub(began), before, after)
 	result.Unmeasured, result.EndedEarly = unmeasured, cutReason
+	result.Time, result.Interference = r.timeline.breakdown.mean(), target.interferenceSince(host)
 	return result, nil
 }
 

@@ -94,6 +94,7 @@ type timeline struct {
 	readLatency  *hdrhistogram.Histogram // of the read-only operations, in a run with a staleness
 	readsServed  uint64
 	types        typeTable
+	breakdown    breakdownSum
 }
 
 // newHistogram returns a histogram of microseconds with this many significant digits.
@@ -152,6 +153,7 @@ func (t *timeline) done(due, begun, now time.Time, o outcome) {
 	if t.measures(due, begun) {
 		_ = t.latency.RecordValue(micros) // it is in range
 		t.types.recordLatency(o, micros)
+		t.breakdown.add(Breakdown{Operations: 1, Mean: took, Overdue: begun.Sub(due)})
 	}
 	if !t.ended.IsZero() {
 		return

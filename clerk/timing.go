@@ -11,7 +11,6 @@ import (
 // Timing says where the time of a call of Update or View went. The durations do not overlap, and cover the whole call.
 // Function, Reads, Timestamp and Commit belong to the last run of the function.
 type Timing struct {
-	Began time.Time
 	// Function is the time in the caller's code.
 	Function time.Duration
 	// Reads is the time in reads and scans, including waits for the decisions of earlier writers.
@@ -135,7 +134,7 @@ func (c *Clerk) reportTiming(w *stopwatch) {
 	spent, failed := w.totals()
 	last := func(s stage) time.Duration { return spent[s] - failed[s] }
 	c.options.Hooks.Timed(Timing{
-		Began: w.began, Function: last(stageFunction), Reads: last(stageReads), Timestamp: last(stageTimestamp),
+		Function: last(stageFunction), Reads: last(stageReads), Timestamp: last(stageTimestamp),
 		Commit: last(stageCommit), Queues: spent[stageQueued], Backoff: spent[stageBackoff],
 		FailedRuns: failed[stageFunction] + failed[stageReads] + failed[stageTimestamp] + failed[stageCommit],
 	})

@@ -55,13 +55,13 @@ func TestTiming(t *testing.T) {
 			require.Nil(t, c.newUpdateCall(ctx).watch, "nothing is measured without the hook")
 			var got []Timing
 			c.options.Hooks.Timed = func(timing Timing) { got = append(got, timing) }
-			test.update.Began = time.Now()
+			began := time.Now()
 			require.NoError(t, c.Update(ctx, func(tx *Txn) error {
 				time.Sleep(ms)
 				_, err := tx.Get(ctx, "a")
 				return errors.Join(err, tx.Put("a", nil))
 			}))
-			test.update.Backoff, test.view.Began = time.Since(test.update.Began)-122*ms, time.Now()
+			test.update.Backoff = time.Since(began) - 122*ms
 			require.ErrorIs(t, c.View(ctx, func(s *Snapshot) error {
 				time.Sleep(ms)
 				_, err := s.Get(ctx, "a")

@@ -66,6 +66,8 @@ func (f *benchFlags) add(flags *pflag.FlagSet) {
 	flags.IntVar(&f.Writes, "writes", 2, "number of keys that a transaction writes, starting with those that it reads")
 	flags.IntVar(&f.Shards, "spread", 1, "number of shards that a transaction touches; at most its number of keys")
 	flags.Float64Var(&f.OneShard, "one-shard", 0, "fraction of transactions (0 to 1) that touch one shard regardless of --spread")
+	flags.StringVar((*string)(&f.Concurrency), "concurrency", string(bench.Dependencies), "handling of hot keys: "+
+		"occ (back off and retry), queues (adds wait queues) or dependencies (adds commit dependencies)")
 	flags.IntVar(&f.Clerks, "clerks", 1, "number of clients (clerks) that the callers share")
 	flags.Float64Var(&f.Rate, "rate", 0, "start this many operations per second, evenly spaced (0: closed loop)")
 	flags.DurationVar(&f.staleness, "staleness", 0, "serve read-only operations from the nearest replicas, at most this stale, and report them separately (0: current reads)")
@@ -79,9 +81,10 @@ func (f *benchFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.regions, "regions", "", "file with the regions of replicas and clients, and their round-trip times")
 	flags.Uint64Var(&f.Seed, "seed", 1, "random seed of the key choice")
 	flags.IntVar(&f.cluster.Shards, "shards", 2, "number of shards of the temporary cluster")
+	flags.IntVar(&f.cluster.Replicas, "replicas", 3, "number of replicas in each group of the temporary cluster")
 	flags.StringVar(&f.cluster.Backend, "backend", cluster.BackendVR, "replication backend of the temporary cluster: vr or raft (VIEWLINE_BACKEND)")
 	flags.BoolVar(&f.cluster.Leases, "leases", true, "enable lease-based reads in the temporary cluster")
-	flags.BoolVar(&f.cluster.Together, "together", true, "run three processes with one replica of every group each; "+
+	flags.BoolVar(&f.cluster.Together, "together", true, "run --replicas processes with one replica of every group each; "+
 		"if false, or with --fault or --regions, run one process per replica")
 	flags.BoolVar(&f.cluster.TLS, "tls", false, "use TLS in the temporary cluster")
 	flags.StringVar(&f.placement, "placement", cluster.PlacementHash, "key placement in the temporary cluster: hash, range, "+
@@ -153,8 +156,9 @@ func (f *benchFlags) checkUnusedFlags(changed func(flag string) bool) error {
 
 // rejectZeros rejects an explicit 0 for flags where bench.Options would silently take 0 as the default.
 func rejectZeros(flags *pflag.FlagSet) (err error) {
+	positive := []string{"callers", "clerks", "keys", "value-bytes", "spread", "duration", "read-deadline", "replicas"}
 	flags.Visit(func(flag *pflag.Flag) {
-		if !slices.Contains([]string{"callers", "clerks", "keys", "value-bytes", "spread", "duration", "read-deadline"}, flag.Name) {
+		if !slices.Contains(positive, flag.Name) {
 			return
 		}
 		for _, value := range valuesOf(flag) {
@@ -217,6 +221,9 @@ func (f *benchFlags) applyFaults(temporary bool) error {
 	for _, fault := range f.Faults {
 		if int(fault.Group) > f.cluster.Shards {
 			return fmt.Errorf("--fault: %v: the cluster has only %d shards", fault, f.cluster.Shards)
+		}
+		if int(fault.Replica) > f.cluster.Replicas {
+			return fmt.Errorf("--fault: there is no replica %d: they are 1 to %d", fault.Replica, f.cluster.Replicas)
 		}
 	}
 	if f.regions == "" || f.regions == sweep.None {

@@ -1,0 +1,87 @@
+package bench
+
+import (
+	"time"
+
+	"github.com/viewline/viewline/clerk"
+)
+
+// Breakdown says where the time of an average operation went. clerk.Timing defines the parts.
+type Breakdown struct {
+	// Operations is the number of measured operations, and Mean their mean latency. The callers measure it
+	// independently of the parts, which lack only the time outside of transactions.
+	Operations int64         `json:"operations"`
+	Mean       time.Duration `json:"mean_ns"`
+
+	Function   time.Duration `json:"function_ns"`
+	Reads      time.Duration `json:"reads_ns"`
+	Queues     time.Duration `json:"queues_ns"`
+	Timestamp  time.Duration `json:"timestamp_ns"`
+	Commit     time.Duration `json:"commit_ns"`
+	Backoff    time.Duration `json:"backoff_ns"`
+	FailedRuns time.Duration `json:"failed_runs_ns"`
+	// Overdue is how long an operation of an open loop had been due when it started.
+	Overdue time.Duration `json:"overdue_ns"`
+}
+
+const breakdownFields = 9
+
+func (b *Breakdown) durations() [breakdownFields]*time.Duration {
+	return [...]*time.Duration{
+		&b.Mean, &b.Function, &b.Reads, &b.Queues, &b.Timestamp, &b.Commit, &b.Backoff, &b.FailedRuns, &b.Overdue,
+	}
+}
+
+// breakdownSum accumulates a Breakdown. The sums of an overloaded open loop could overflow a Duration.
+type breakdownSum struct {
+	operations int64
+	nanos      [breakdownFields]float64
+}
+
+// add adds b.Operations operations with these means, or the durations alone if there are none.
+func (s *breakdownSum) add(b Breakdown) {
+	s.operations += b.Operations
+	for i, d := range b.durations() {
+		s.nanos[i] += float64(*d) * float64(max(b.Operations, 1))
+	}
+}
+
+// mean returns nil if there were no operations.
+func (s *breakdownSum) mean() *Breakdown {
+	if s.operations == 0 {
+		return nil
+	}
+	b := &Breakdown{Operations: s.operations}
+	for i, d := range b.durations() {
+		*d = time.Duration(s.nanos[i] / float64(s.operations))
+	}
+	return b
+}
+
+// mergeBreakdowns returns the breakdown of all operations of several clients.
+func mergeBreakdowns(parts ...*Breakdown) *Breakdown {
+	var sum breakdownSum
+	for _, part := range parts {
+		if part != nil {
+			sum.add(*part)
+		}
+	}
+	return sum.mean()
+}
+
+// withTiming adds the hook that records the transactions which begin during the measurement.
+func (t *timeline) withTiming(hooks clerk.Hooks) clerk.Hooks {
+	hooks.Timed = func(call clerk.Timing) {
+		took := call.Function + call.Reads + call.Queues + call.Timestamp + call.Commit + call.Backoff + call.FailedRuns
+		began := time.Now().Add(-took)
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		if t.measures(began, began) {
+			t.breakdown.add(Breakdown{
+				Function: call.Function, Reads: call.Reads, Queues: call.Queues, Timestamp: call.Timestamp,
+				Commit: call.Commit, Backoff: call.Backoff, FailedRuns: call.FailedRuns,
+			})
+		}
+	}
+	return hooks
+}

@@ -1,0 +1,45 @@
+package bench_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testutil"
+)
+
+// Each mode uses exactly its mechanisms, as the shards count them, and the parts of its time add up to the latency.
+func TestConcurrencyModes(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
+		t.Run(backend, func(t *testing.T) {
+			clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 3, Backend: backend}, testModes)
+		})
+	}
+}
+
+func testModes(t *testing.T, c *cluster.Cluster) {
+	target := bench.TargetOf(clerk.Options{Coordinators: c.Endpoints(), DialOptions: c.DialOptions()}, nil)
+	target.Meter = func(context.Context) (bench.Cost, error) { return bench.Cost{}, nil }
+	for _, mode := range []bench.Concurrency{bench.OCC, bench.Queues, bench.Dependencies} {
+		result, err := bench.Run(t.Context(), target, bench.Options{
+			Kind: bench.Transfer, Concurrency: mode, Shards: 2, Keys: 64, Theta: 3, Callers: 8, Prefix: string(mode),
+			Operations: 150, Duration: time.Minute,
+		})
+		require.NoError(t, err, mode)
+		dependents, b := uint64(0), result.Time
+		for _, replica := range c.Survey(t.Context()) {
+			dependents += replica.Counters["txn_dependent"]
+		}
+		t.Logf("%s: %.2f aborts per commit, %d dependents, %+v", mode, result.AbortsPerCommit, dependents, b)
+		require.Equal(t, mode == bench.Dependencies, dependents > 0, mode)
+		require.Equal(t, mode != bench.OCC, b.Queues > 0, mode)
+		require.InEpsilon(t, b.Mean, b.Function+b.Reads+b.Queues+b.Timestamp+b.Commit+b.Backoff+b.FailedRuns, 0.01, mode)
+	}
+}
