@@ -85,10 +85,10 @@ func (p *Postgres) locate(ctx context.Context, r *results) error {
 	return err
 }
 
-// poolSize returns the number of connections that the callers share. The defaults were the fastest powers of two on
-// two cores: more connections share more fsyncs, but cause more conflicts on hot keys.
+// poolSize returns the number of connections that the callers share. The defaults were about the fastest from 2 to 64
+// on two cores: more connections share more fsyncs, but cause more conflicts on hot keys.
 func (p *Postgres) poolSize(r row) int {
-	tuned := map[string]int{}
+	tuned := map[string]int{"txn1-zipf": 16, "txn2-zipf": 16, "transfer": 16, "get": 8}
 	return min(r.callers, cmp.Or(p.connections, tuned[r.name], 64))
 }
 

@@ -1,8 +1,11 @@
 package compare
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"strconv"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -11,7 +14,7 @@ import (
 
 const (
 	// Free space in each page lets an update leave the index unchanged.
-	sqlCreate = `create table kv (k text primary key, v bytea) with (fillfactor = 70)`
+	sqlCreate = `create table kv (k bigint primary key, v bytea) with (fillfactor = 70)`
 	sqlBegin  = `begin`
 	sqlCommit = `commit`
 	sqlGet    = `select v from kv where k = $1`
@@ -19,7 +22,7 @@ const (
 	sqlScan   = `select k, v from kv where k >= $1 and k < $2 order by k limit $3`
 	sqlPut    = `insert into kv values ($1, $2) on conflict (k) do update set v = excluded.v`
 	sqlWrite  = `update kv set v = $2 where k = any($1)`
-	sqlInsert = `insert into kv select unnest($1::text[]), $2`
+	sqlInsert = `insert into kv select unnest($1::bigint[]), $2`
 )
 
 // postgres is a store. Its statements are prepared and pipelined, so that a transaction takes two round trips, as
@@ -101,13 +104,15 @@ func (p *postgres) execute(ctx context.Context, statement string, arguments ...a
 }
 
 func (p *postgres) put(ctx context.Context, oid string, value []byte) error {
-	return p.execute(ctx, sqlPut, oid, value)
+	return p.execute(ctx, sqlPut, integerKey(oid), value)
 }
 
-func (p *postgres) get(ctx context.Context, oid string) error { return p.execute(ctx, sqlGet, oid) }
+func (p *postgres) get(ctx context.Context, oid string) error {
+	return p.execute(ctx, sqlGet, integerKey(oid))
+}
 
 func (p *postgres) scan(ctx context.Context, from string, limit int) error {
-	return p.execute(ctx, sqlScan, from, scanEnd(from), limit)
+	return p.execute(ctx, sqlScan, integerKey(from), integerKey(scanEnd(from)), limit)
 }
 
 func (*postgres) enqueueDequeue(context.Context, []byte) error { return errors.ErrUnsupported }
@@ -115,16 +120,16 @@ func (*postgres) enqueueDequeue(context.Context, []byte) error { return errors.E
 // update inserts new keys if it reads none, and otherwise overwrites existing keys.
 func (p *postgres) update(ctx context.Context, reads, writes []string, value []byte) error {
 	if len(reads) == 0 {
-		return p.execute(ctx, sqlInsert, writes, value)
+		return p.execute(ctx, sqlInsert, integerKeys(writes), value)
 	}
 	return p.transact(ctx, func(conn *pgxpool.Conn) error {
 		var read, write pgx.Batch
 		read.Queue(sqlBegin)
-		read.Queue(sqlRead, reads).Exec(requireRows(len(reads)))
+		read.Queue(sqlRead, integerKeys(reads)).Exec(requireRows(len(reads)))
 		if err := conn.SendBatch(ctx, &read).Close(); err != nil {
 			return err
 		}
-		write.Queue(sqlWrite, writes, value).Exec(requireRows(len(writes)))
+		write.Queue(sqlWrite, integerKeys(writes), value).Exec(requireRows(len(writes)))
 		write.Queue(sqlCommit)
 		return conn.SendBatch(ctx, &write).Close()
 	})
@@ -137,4 +142,20 @@ func requireRows(count int) func(pgconn.CommandTag) error {
 		}
 		return nil
 	}
+}
+
+// integerKey converts a key to an integer, which PostgreSQL compares faster than text. A key with the suffix of
+// scanOrInsert still follows the one without.
+func integerKey(oid string) int64 {
+	base, suffix, _ := strings.Cut(oid, "+")
+	drawn, _ := strconv.ParseUint(cmp.Or(suffix, "0"), 16, 64)
+	return int64(numberIn(base))<<32 | int64(drawn>>32)
+}
+
+func integerKeys(oids []string) []int64 {
+	integers := make([]int64, len(oids))
+	for i, oid := range oids {
+		integers[i] = integerKey(oid)
+	}
+	return integers
 }

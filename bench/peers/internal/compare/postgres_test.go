@@ -34,8 +34,8 @@ func TestPostgresIsSerializableAndReplicated(t *testing.T) {
 		require.Equal(t, want, have, setting)
 	}
 
-	oids := []string{"a", "b"}
-	require.ErrorIs(t, client.get(ctx, "a"), errMissing)
+	oids := []string{"k/1", "k/2"}
+	require.ErrorIs(t, client.get(ctx, "k/1"), errMissing)
 	require.ErrorIs(t, client.update(ctx, oids, oids, nil), errMissing)
 	require.NoError(t, fill(ctx, client, oids))
 	var writers sync.WaitGroup
@@ -46,9 +46,9 @@ func TestPostgresIsSerializableAndReplicated(t *testing.T) {
 
 	standbys := client.cluster.servers[1:]
 	require.NoError(t, stopPostgres(standbys[0]))
-	require.NoError(t, client.put(ctx, "a", nil), "one standby is enough")
+	require.NoError(t, client.put(ctx, "k/1", nil), "one standby is enough")
 	require.NoError(t, stopPostgres(standbys[1]))
 	limited, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	require.ErrorIs(t, client.put(limited, "a", nil), context.DeadlineExceeded, "the primary alone commits nothing")
+	require.ErrorIs(t, client.put(limited, "k/1", nil), context.DeadlineExceeded, "the primary alone commits nothing")
 }
