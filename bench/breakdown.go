@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"iter"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
@@ -22,6 +23,15 @@ type Breakdown struct {
 	FailedRuns time.Duration `json:"failed_runs_ns"`
 	// Overdue is how long an operation of an open loop had been due when it started.
 	Overdue time.Duration `json:"overdue_ns"`
+}
+
+// Parts yields the name and the duration of each part.
+func (b *Breakdown) Parts() iter.Seq2[string, time.Duration] {
+	return func(yield func(string, time.Duration) bool) {
+		_ = yield("function", b.Function) && yield("reads", b.Reads) && yield("timestamp", b.Timestamp) &&
+			yield("commit", b.Commit) && yield("queues", b.Queues) && yield("backoff", b.Backoff) &&
+			yield("failed runs", b.FailedRuns) && yield("overdue", b.Overdue)
+	}
 }
 
 const breakdownFields = 9

@@ -49,7 +49,7 @@ type Machine struct {
 	Viewline    string `json:"viewline"`
 }
 
-// Setting is what one run measures: a cluster and a load.
+// Setting is what one run measures: a cluster and a load. For an existing cluster, Cluster is zero.
 type Setting struct {
 	Cluster bench.OwnOptions `json:"cluster"`
 	Load    bench.Options    `json:"load"`
@@ -60,6 +60,8 @@ type Plan struct {
 	Base    Setting `json:"base"`
 	Axes    []Axis  `json:"axes"`
 	Repeats int     `json:"repeats"`
+	// TargetName is that of Options.
+	TargetName string `json:"target,omitempty"`
 }
 
 // Axis is a flag of `viewline bench` with its values, such as "theta" with "0" and "0.9".

@@ -99,7 +99,7 @@ func newPlan(o Options) (*Plan, []step, error) {
 		}
 		groups[i] = append(groups[i], variant{setting, knobs})
 	}
-	plan := &Plan{Base: groups[0][0].Setting, Axes: o.Axes, Repeats: o.Repeats}
+	plan := &Plan{Base: groups[0][0].Setting, Axes: o.Axes, Repeats: o.Repeats, TargetName: o.TargetName}
 	return plan, runner.Schedule(groups, o.Repeats, rand.New(rand.NewPCG(plan.Base.Load.Seed, 0))), nil
 }
 
@@ -121,7 +121,7 @@ func difference(have, want *Header) string {
 	return cmp.Or(
 		differs("version of viewline", a.Viewline, b.Viewline), differs("version of Go", a.Go, b.Go),
 		differs("processor", a.CPU, b.CPU), differs("cores", a.Cores, b.Cores), differs("memory in bytes", a.MemoryBytes, b.MemoryBytes),
-		differs("system", a.System, b.System),
+		differs("system", a.System, b.System), differs("existing cluster", have.Plan.TargetName, want.Plan.TargetName),
 		differs("varied flags", axesOf(have.Plan), axesOf(want.Plan)), differs("repeats", have.Plan.Repeats, want.Plan.Repeats),
 		settingDifference(have.Plan.Base, want.Plan.Base),
 	)

@@ -27,6 +27,10 @@ type Options struct {
 	// Binary is the viewline program whose clusters are measured, and Viewline its version.
 	Binary   string
 	Viewline string
+	// Target is an existing cluster to measure, instead of starting those of the settings. TargetName describes it in
+	// reports, and a sweep resumes only with the same one.
+	Target     *bench.Target
+	TargetName string
 	// Progress is called before each run; it may be nil.
 	Progress func(Step)
 }
@@ -49,22 +53,26 @@ type system interface {
 // localCluster is a cluster that the sweep has started.
 type localCluster struct{ *bench.Cluster }
 
-// run measures once and then deletes its keys, so that every run starts from the same state.
 func (c localCluster) run(ctx context.Context, load bench.Options) (*bench.Result, error) {
+	return runAndDelete(ctx, c.Target, load)
+}
+
+// runAndDelete measures once and then deletes its keys, so that every run starts from the same state.
+func runAndDelete(ctx context.Context, target bench.Target, load bench.Options) (*bench.Result, error) {
 	if load.Prefix == "" {
 		load.Prefix = bench.NewPrefix()
 	}
-	result, err := bench.Run(ctx, c.Target, load)
+	result, err := bench.Run(ctx, target, load)
 	if err == nil && result.Unmeasured != "" { // a report compares these figures too
 		err = fmt.Errorf("%w: %s", bench.ErrUnmeasured, result.Unmeasured)
 	}
 	if err != nil {
 		return result, err
 	}
-	if err := bench.Delete(ctx, c.Target, load); err != nil {
+	if err := bench.Delete(ctx, target, load); err != nil {
 		return nil, fmt.Errorf("deleting the run's keys: %w", err)
 	}
-	count, err := bench.Count(ctx, c.Target, load)
+	count, err := bench.Count(ctx, target, load)
 	if err == nil && count > 0 {
 		err = fmt.Errorf("%w: %d keys still exist after they were deleted", bench.ErrNotSerializable, count)
 	}
@@ -76,6 +84,9 @@ func (c localCluster) run(ctx context.Context, load bench.Options) (*bench.Resul
 // sweep. In both cases the error matches bench.ErrVoid.
 func Measure(ctx context.Context, options Options) (*Header, []Run, error) {
 	return measure(ctx, options, func(ctx context.Context, directory string, cluster bench.OwnOptions) (system, error) {
+		if options.Target != nil {
+			return existingCluster{*options.Target}, nil
+		}
 		started, err := bench.StartClusterIn(ctx, options.Binary, directory, cluster)
 		if err != nil {
 			return nil, err

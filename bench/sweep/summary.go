@@ -36,6 +36,10 @@ type Point struct {
 	CPU Interval `json:"cpu_ms_per_commit"`
 	// Reads is nil unless the setting has a staleness.
 	Reads *ReadSummary `json:"reads,omitempty"`
+	// Time has the mean latency and then its parts. It is nil for the runs of earlier releases.
+	Time []TimePart `json:"time,omitempty"`
+	// Types is nil unless the workload has several types of transactions.
+	Types []TypeSummary `json:"types,omitempty"`
 }
 
 // ReadSummary summarises the bench.ReadStats of several runs. P50, P99 and Max are in milliseconds.
@@ -71,7 +75,7 @@ func Summarise(runs []Run) []Point {
 		points = append(points, Point{
 			Knobs: same[0].Knobs, Setting: same[0].Setting, Runs: len(same),
 			Throughput: values(throughput), P50: values(p50), P99: values(p99), Max: values(longest), AbortsPerCommit: values(abortsPerCommit), CPU: values(cpu),
-			Reads: summariseReads(same),
+			Reads: summariseReads(same), Time: summariseTime(same), Types: summariseTypes(same),
 		})
 	}
 	return points

@@ -63,8 +63,9 @@ func (c Comparison) Caveat() string {
 	}
 }
 
-// Comparisons pairs an axis's first value with each of the others, and any two values with different backends. Backends on equal
-// terms come first, then those on unequal terms. Values without a run are left out.
+// Comparisons pairs an axis's first value with each of the others, any two values with different backends, and any two
+// concurrency modes. Backends on equal terms come first, then those on unequal terms. Values without a run are left
+// out.
 func Comparisons(runs []Run, axis Axis) (all []Comparison) {
 	terms := map[string]Terms{}
 	for _, run := range runs {
@@ -82,7 +83,7 @@ func Comparisons(runs []Run, axis Axis) (all []Comparison) {
 			if !backends { // each pair of runs has one backend, whichever ran first
 				c.Terms = [2]Terms{}
 			}
-			if i == 0 || c.Backends() {
+			if i == 0 || c.Backends() || axis.Knob == "concurrency" {
 				all = append(all, c)
 			}
 		}

@@ -1,0 +1,72 @@
+package sweep
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/hostload"
+)
+
+// TimePart summarises the mean latency, or one of the parts of bench.Breakdown.
+type TimePart struct {
+	Name   string   `json:"name"`
+	Millis Interval `json:"ms"`
+}
+
+// summariseTime returns the mean latency and then its parts, or nil unless every run has them.
+func summariseTime(runs []Run) []TimePart {
+	if slices.ContainsFunc(runs, func(r Run) bool { return r.Result.Time == nil }) {
+		return nil
+	}
+	values := func(of func(Run) float64) Interval { return IntervalOf(runner.Values(runs, of)) }
+	parts := []TimePart{{"mean", values(func(r Run) float64 { return millis(r.Result.Time.Mean) })}}
+	for name := range runs[0].Result.Time.Parts() {
+		part := func(r Run) float64 { return millis(maps.Collect(r.Result.Time.Parts())[name]) }
+		parts = append(parts, TimePart{name, values(part)})
+	}
+	return parts
+}
+
+// TypeSummary summarises the bench.TypeStats of the runs in which a type occurred. P50 and P99 are in milliseconds.
+type TypeSummary struct {
+	Name             string   `json:"name"`
+	Runs             int      `json:"runs"`
+	Throughput       Interval `json:"throughput"`
+	P50              Interval `json:"p50_ms"`
+	P99              Interval `json:"p99_ms"`
+	RetriesPerCommit Interval `json:"retries_per_commit"`
+}
+
+func summariseTypes(runs []Run) (types []TypeSummary) {
+	byName := map[string][]bench.TypeStats{}
+	for _, run := range runs {
+		for _, stats := range run.Result.Types {
+			byName[stats.Name] = append(byName[stats.Name], stats)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		values := func(of func(bench.TypeStats) float64) Interval { return IntervalOf(runner.Values(byName[name], of)) }
+		types = append(types, TypeSummary{
+			Name: name, Runs: len(byName[name]),
+			Throughput:       values(func(s bench.TypeStats) float64 { return s.CommitsPerSecond }),
+			P50:              values(func(s bench.TypeStats) float64 { return millis(s.P50) }),
+			P99:              values(func(s bench.TypeStats) float64 { return millis(s.P99) }),
+			RetriesPerCommit: values(func(s bench.TypeStats) float64 { return s.RetriesPerCommit }),
+		})
+	}
+	return types
+}
+
+func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
+
+// Warning says in how many runs the machine was busy with other work, or returns "" if there are none.
+func Warning(runs []Run) string {
+	usages := make([]hostload.Usage, len(runs))
+	for i, run := range runs {
+		usages[i] = hostload.Usage(run.Result.Interference)
+	}
+	return hostload.Warning(usages...)
+}
