@@ -23,15 +23,12 @@ func meaning(reason string) string {
 
 // aborts plots the retries by abort reason.
 func (d *data) aborts() (Plot, bool) {
-	across, ok := d.axis(knobTheta)
-	if !ok {
-		across, ok = d.axis(knobCallers)
-	}
+	across, ok := d.firstAxis(knobTheta, knobWarehouses, knobCallers)
 	reasons := d.reasons()
 	if !ok || len(reasons) == 0 {
 		return Plot{}, false
 	}
-	v := d.asPanels(largePanelsMax, across.knob)
+	v := d.asPanels(panelsMax, across.knob)
 	chart := Chart{Kind: "bars", X: label(across.knob), Y: "retries per commit", XNames: across.values, Series: reasons}
 	chart.Panels, _ = v.names()
 	t := newTable(d, "reason", "aborts_per_commit")

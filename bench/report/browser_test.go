@@ -58,7 +58,11 @@ func shown(t *testing.T, text string, flags ...string) (document, failures strin
 // TestEveryPlotIsDrawn: a browser draws each plot, with marks in it, in a wide and in a narrow window, and has no complaint.
 func TestEveryPlotIsDrawn(t *testing.T) {
 	header, runs := whole().sweep(t)
-	page, text := pageOf(t, "whole.html", header, runs)
+	page, _ := pageOf(t, "whole.html", header, runs)
+	header, runs = threeModes(t)
+	modes, _ := pageOf(t, "modes.html", header, runs)
+	page.Plots = append(page.Plots, modes.Plots[1:4]...) // aborts, p99 and time
+	text := written(t, "all.html", page)
 	for _, size := range []string{"1400,900", "390,800"} {
 		document, failures := shown(t, text, "--window-size="+size)
 		require.Empty(t, failures, size)

@@ -22,7 +22,7 @@ type Plot struct {
 
 // Chart is the input of page.js. Rows and events refer to panels and series by index.
 type Chart struct {
-	Kind   string    `json:"kind"` // lines, series, latency, time, bars, heat or ratios
+	Kind   string    `json:"kind"` // lines, series, latency, time, bars, parts, heat or ratios
 	X      string    `json:"x"`    // the label of the horizontal axis
 	Y      string    `json:"y"`
 	XLog   bool      `json:"xLog,omitempty"`
@@ -35,6 +35,11 @@ type Chart struct {
 	YNames []string `json:"yNames,omitempty"`
 	Rows   []Row    `json:"rows"`
 	Events []Mark   `json:"events,omitempty"`
+	// Totals are the measured values that the stacked parts should add up to.
+	Totals []Row `json:"totals,omitempty"`
+	// Colors has an index into the palette for each series. If PanelColors is set, a panel's series share its color.
+	Colors      []int `json:"colors,omitempty"`
+	PanelColors []int `json:"panelColors,omitempty"`
 }
 
 // Row is one value of a chart, with the ends of its interval.

@@ -58,10 +58,11 @@ func Compare(before, after Sweep) (Page, error) {
 	}
 	page := Page{Title: fmt.Sprintf("%s compared with %s", after.Name, before.Name), Checked: checked(d), Plots: d.plots()}
 	page.Facts = []Fact{machineFact(after.Header.Machine), describeSweep(before), describeSweep(after), d.noise(), {Name: "Different", Value: strings.Join(changed, ", ")}}
+	page.Warning, page.Types = sweep.Warning(runs), d.typeRows()
 	if left > 0 {
 		page.Facts = append(page.Facts, Fact{Name: "Left out", Value: fmt.Sprintf("%d runs whose setting only one of the sweeps has", left)})
 	}
-	page.Facts = slices.Concat(page.Facts, sharedBy(after.Runs, slices.Concat(axes, flags)), d.backends())
+	page.Facts = slices.Concat(page.Facts, sharedBy(after.Runs, slices.Concat(axes, flags)), d.backends(), d.workloadFacts())
 	return page, nil
 }
 
@@ -83,7 +84,7 @@ func machineDifference(a, b sweep.Machine) string {
 
 // clusterFlags are the flags that describe the cluster and not the load.
 func clusterFlags() []string {
-	return []string{"shards", knobBackend, "leases", "log", "together", "tls", "placement", "regions"}
+	return []string{"shards", "replicas", knobBackend, "leases", "log", "together", "tls", "placement", "regions"}
 }
 
 // varied returns the knobs that at least one of the sweeps varies.
@@ -102,6 +103,9 @@ func changes(before, after Sweep, axes []string) (changed, flags []string, err e
 	a, b := before.Header.Machine, after.Header.Machine
 	if a.Viewline != b.Viewline {
 		changed = append(changed, fmt.Sprintf("viewline %s, then %s", a.Viewline, b.Viewline))
+	}
+	if x, y := before.Header.Plan.TargetName, after.Header.Plan.TargetName; x != y {
+		changed = append(changed, fmt.Sprintf("existing cluster %s, then %s", cmp.Or(x, sweep.None), cmp.Or(y, sweep.None)))
 	}
 	if a.Go != b.Go {
 		changed = append(changed, fmt.Sprintf("%s, then %s", a.Go, b.Go))

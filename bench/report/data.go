@@ -16,6 +16,9 @@ const (
 	knobShards  = "shards"
 	knobBackend = "backend"
 	knobSweep   = "sweep"
+
+	knobConcurrency = "concurrency"
+	knobWarehouses  = "warehouses"
 )
 
 // data is the runs of a page, with their summaries.
@@ -58,6 +61,9 @@ func newData(runs []sweep.Run) *data {
 	d.axes = slices.DeleteFunc(d.axes, func(a axis) bool { return len(a.values) < 2 })
 	for _, a := range d.axes {
 		slices.SortFunc(a.values, runner.CompareValues)
+		if a.knob == knobConcurrency {
+			slices.SortStableFunc(a.values, func(x, y string) int { return modeRank(x) - modeRank(y) })
+		}
 	}
 	slices.SortFunc(d.axes, func(a, b axis) int { return strings.Compare(a.knob, b.knob) })
 	d.chooseCompared()
@@ -90,6 +96,16 @@ func (d *data) axis(knob string) (axis, bool) {
 	return d.axes[i], true
 }
 
+// firstAxis returns the axis of the first of these knobs that is varied.
+func (d *data) firstAxis(knobs ...string) (axis, bool) {
+	for _, knob := range knobs {
+		if a, ok := d.axis(knob); ok {
+			return a, true
+		}
+	}
+	return axis{}, false
+}
+
 // view assigns knobs to a plot: one to the horizontal axis, one to the series, and the others to panels.
 type view struct {
 	series  axis // no values: a single series
@@ -110,7 +126,11 @@ func (d *data) view(used ...string) view {
 	rest := slices.Clone(d.axes)
 	rest = slices.DeleteFunc(rest, func(a axis) bool { return slices.Contains(used, a.knob) })
 	var v view
-	for _, knob := range []string{d.compared, knobCallers, knobTheta} {
+	preferred := []string{d.compared, knobCallers, knobTheta}
+	if d.hasModes() {
+		preferred = slices.Insert(preferred, 0, knobConcurrency)
+	}
+	for _, knob := range preferred {
 		if i := slices.IndexFunc(rest, func(a axis) bool { return a.knob == knob }); i >= 0 {
 			v.series = rest[i]
 			rest = slices.Delete(rest, i, i+1)

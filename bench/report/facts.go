@@ -32,7 +32,11 @@ func (d *data) facts(header *sweep.Header) []Fact {
 	}
 	measured := describeSweep(Sweep{Name: "Measured", Header: header, Runs: d.all})
 	facts := []Fact{machineFact(header.Machine), measured, d.noise(), {Name: "Varied", Flags: values}}
-	return slices.Concat(facts, sharedBy(d.all, axes), d.backends())
+	if name := header.Plan.TargetName; name != "" {
+		facts[0].Name = "Clients' machine"
+		facts = append(facts, Fact{Name: "Existing cluster", Value: name})
+	}
+	return slices.Concat(facts, sharedBy(d.all, axes), d.backends(), d.workloadFacts())
 }
 
 // backends lists the effective log and leases of each backend, if the runs have several backends.

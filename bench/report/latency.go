@@ -14,6 +14,7 @@ func (d *data) latency() (Plot, bool) {
 	d.limit(&v, largePanelsMax)
 	chart := Chart{Kind: "latency", X: "percentile", Y: "latency in ms", XLog: true, YLog: true}
 	chart.Panels, chart.Series = v.names()
+	chart.Colors = d.seriesColors(&v)
 	t := newTable(d, "share", "milliseconds", "low", "high")
 	parts := map[int]string{}
 	for _, point := range d.points {

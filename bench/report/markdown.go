@@ -49,7 +49,10 @@ func CSV(s Sweep) (string, error) {
 // resultsOf returns a row for each setting, and rows of ratios for each axis whose values are names, such as vr and raft.
 func resultsOf(s Sweep) (r runner.Results) {
 	d := newData(s.Runs)
-	r.Notes = []string{checked(d).Text}
+	if warning := sweep.Warning(s.Runs); warning != "" {
+		r.Notes = []string{"Warning: " + warning + "."}
+	}
+	r.Notes = append(r.Notes, checked(d).Text)
 	for _, fact := range d.facts(s.Header) {
 		if len(fact.Flags) > 0 {
 			fact.Value = "`" + strings.ReplaceAll(strings.Join(fact.Flags, " "), "`", "'") + "`"
@@ -66,8 +69,8 @@ func resultsOf(s Sweep) (r runner.Results) {
 		for _, knob := range r.Parameters {
 			row.Setting = append(row.Setting, cmp.Or(knobs[knob], sweep.None))
 		}
-		if cpu := &figures[len(figures)-1]; cpu.High == 0 { // runs with faults do not measure CPU time
-			cpu.Runs = 0
+		if cpu := &figures[len(figures)-1]; cpu.High == 0 && strings.HasSuffix(cpu.Name, "CPU ms/commit") {
+			cpu.Runs = 0 // runs with faults do not measure it
 		}
 		r.Rows = append(r.Rows, row)
 	}
@@ -81,6 +84,9 @@ func resultsOf(s Sweep) (r runner.Results) {
 				of("reads served", reads.Served), of("reads failed", reads.Failed))
 		}
 		add(p.Knobs, append(figures, of("aborts/commit", p.AbortsPerCommit), of("CPU ms/commit", p.CPU))...)
+		for _, details := range detailsOf(p) {
+			add(p.Knobs, details...)
+		}
 	}
 	for _, axis := range slices.DeleteFunc(slices.Clone(s.Header.Plan.Axes), sweep.Axis.Numbers) {
 		for _, c := range sweep.Comparisons(d.runs, axis) {
@@ -97,6 +103,27 @@ func resultsOf(s Sweep) (r runner.Results) {
 	}
 	r.Notes = append(r.Notes, runner.BracketsNote)
 	return r
+}
+
+// detailsOf returns the figures of further tables: one for the parts of the latency, and one for each transaction type.
+func detailsOf(p sweep.Point) (tables [][]runner.Figure) {
+	var parts []runner.Figure
+	for _, part := range p.Time {
+		parts = append(parts, runner.Figure{Name: part.Name + " ms", Interval: intervalOf(part.Millis, p.Runs)})
+	}
+	if len(parts) > 0 {
+		tables = append(tables, parts)
+	}
+	for _, t := range p.Types {
+		of := func(name string, i sweep.Interval) runner.Figure {
+			return runner.Figure{Name: t.Name + " " + name, Interval: intervalOf(i, t.Runs)}
+		}
+		tables = append(tables, []runner.Figure{
+			of("commits/s", t.Throughput), of("p50 ms", t.P50), of("p99 ms", t.P99),
+			of("retries/commit", t.RetriesPerCommit),
+		})
+	}
+	return tables
 }
 
 func intervalOf(i sweep.Interval, runs int) runner.Interval {

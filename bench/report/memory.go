@@ -39,6 +39,7 @@ func (d *data) memory() (Plot, bool) {
 		chart.Series = []string{largestNode}
 	}
 	chart.Panels, _ = v.names()
+	chart.PanelColors = d.panelColors(&v)
 	t := newTable(d, "node", "seconds", "rss_mib")
 	for _, run := range runs {
 		panel, _, shown := v.locate(run.Knobs)

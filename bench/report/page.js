@@ -3,21 +3,30 @@
  * Draws the charts of a report. The global `charts` maps each section's id to its Chart; chart.go defines the fields.
  * @typedef {{panel: number, series: number, x: number, y: number, low: number, high: number}} Row
  * @typedef {{kind: string, x: string, y: string, xLog?: boolean, yLog?: boolean, ticks?: number[], panels: string[], series: string[],
- *   xNames?: string[], yNames?: string[], rows: Row[], events?: {panel: number, x: number, text: string}[]}} Chart
+ *   xNames?: string[], yNames?: string[], rows: Row[], events?: {panel: number, x: number, text: string}[],
+ *   totals?: Row[], colors?: number[], panelColors?: number[]}} Chart
  */
 (() => {
-  // Okabe and Ito's colours, which colour-blind people can tell apart, in the order in which they suit each background.
+  // colors.go assigns these to systems. Lines also differ in their dashes and symbols, for colour-blind readers.
   const palettes = {
-    light: ["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#56b4e9", "#e69f00"],
-    dark: ["#56b4e9", "#e69f00", "#009e73", "#cc79a7", "#f0e442", "#d55e00"],
+    light: ["#0072b2", "#d55e00", "#cc79a7", "#7a5fd0", "#009e73", "#56b4e9", "#8c6d31", "#7f8c00"],
+    dark: ["#56b4e9", "#e69f00", "#e58fbd", "#a08cf0", "#1fbf8f", "#a6e3f0", "#c49c6b", "#b5c230"],
   };
+  // Stacked bars do not show systems, so they have other colours. Useful work is grey, and contention is not.
+  const partColours = ["#3f4750", "#c5cbd2", "#636d78", "#98a1ab", "#f0c929", "#f2a69b", "#b2182b", "#6b4a2b"];
+  const reasonColours = ["#b2182b", "#f2a69b", "#f0c929", "#98a1ab", "#6b4a2b", "#636d78"];
   const grey = "#8a929b";
   const dashes = [null, "7 4", "2 3", "10 3 2 3", "4 2", "1 5"];
   const symbols = ["circle", "square", "triangle", "diamond", "star", "cross"];
   const fontSize = 12;
   const dark = window.matchMedia("(prefers-color-scheme: dark)");
   const palette = () => (dark.matches ? palettes.dark : palettes.light);
-  const ink = (i) => (dark.matches ? palettes.dark[i] : d3.color(palettes.light[i]).darker(i < 2 ? 0.2 : 0.9).formatHex());
+  /** @type {(chart: Chart, row: {panel?: number, series: number}) => string} */
+  const colourOf = (chart, { panel = 0, series }) =>
+    palette()[(chart.panelColors?.[panel] ?? chart.colors?.[series] ?? series) % palette().length];
+  // ink makes a colour readable as text.
+  /** @type {(colour: string) => string} */
+  const ink = (colour) => (dark.matches ? colour : d3.color(colour).darker(0.4).formatHex());
   const widthOf = (text) => 6.9 * text.length;
   // brief truncates a name to a width. The data below the plot has the full name.
   const brief = (text, pixels) => (widthOf(text) <= pixels ? text : `${text.slice(0, Math.max(1, Math.floor(pixels / widthOf("x")) - 1))}…`);
@@ -52,7 +61,8 @@
   /** @type {(chart: Chart, width: number) => {all: object[], height: number}} */
   function keys(chart, width) {
     let x = 0, y = 14;
-    const all = chart.series.map((name, i) => {
+    const all = chart.series.flatMap((name, i) => {
+      if (chart.totals && !chart.rows.some((d) => d.series === i && d.y > 0)) return [];
       const text = brief(name, width - 30);
       if (x > 0 && x + 20 + widthOf(text) > width) [x, y] = [0, y + 18];
       const at = { text, i, x, y };
@@ -134,7 +144,7 @@
   function ends(chart, rows, at) {
     if (chart.series.length < 2) return [];
     const last = d3.rollups(rows, (some) => d3.greatest(some, (d) => d.x), (d) => d.panel, (d) => d.series).flatMap(([, s]) => s.map(([, row]) => row));
-    return [Plot.text(last, apart({ ...at, x: "x", y: "y", text: (d) => brief(chart.series[d.series], nameMax), fill: (d) => ink(d.series), textAnchor: "start", dx: 8, fontWeight: 600, stroke: "var(--plot-background)", strokeWidth: 4 }))];
+    return [Plot.text(last, apart({ ...at, x: "x", y: "y", text: (d) => brief(chart.series[d.series], nameMax), fill: (d) => ink(colourOf(chart, d)), textAnchor: "start", dx: 8, fontWeight: 600, stroke: "var(--plot-background)", strokeWidth: 4 }))];
   }
   const nameMax = 150; // pixels, of a series' name at the end of its line
   const labelMargin = (chart) => (chart.series.length < 2 ? 6 : 14 + Math.min(nameMax, widthOf(d3.greatest(chart.series, (s) => s.length))));
@@ -157,7 +167,7 @@
     const [first, last] = d3.extent(chart.rows, (d) => d.x);
     const marks = chart.series.flatMap((_, i) => {
       const rows = all.filter((d) => d.series === i).sort((a, b) => a.x - b.x);
-      const stroke = palette()[i];
+      const stroke = (/** @type {Row} */ d) => colourOf(chart, d);
       return [
         Plot.areaY(rows, { ...at, x: "x", y1: "low", y2: "high", z: "series", fill: stroke, fillOpacity: 0.2 }),
         Plot.lineY(rows, { ...at, x: "x", y: "y", z: "series", stroke, strokeWidth: 2, strokeDasharray: dashes[i] }),
@@ -171,6 +181,31 @@
       y: { label: null, grid: true, ...(chart.yLog ? { domain: reach.map(y.to) } : { zero: true, nice: true }), ...y.options(chart.yLog ? ticksIn(reach, 7) : 5) },
       marks: [Plot.ruleY(chart.yLog ? [] : [0]), ...marks, ...ends(chart, all, at), ...titles, ...label],
     });
+  }
+
+  // stacks draws stacked bars, and their totals if the chart has them.
+  /** @type {(chart: Chart, width: number, colours: string[]) => SVGElement} */
+  function stacks(chart, width, colours) {
+    const names = keys(chart, width);
+    const widest = Math.max(480, 160 * chart.xNames.length * chart.panels.length);
+    const { at, options, titles, label } = layout(chart, width, 300, 200, names.height);
+    const colour = (/** @type {number} */ i) => colours[i % colours.length];
+    const place = { ...at, x: "x", y: "y" }, totals = chart.totals ?? [];
+    const svg = Plot.plot({
+      ...options, marginLeft: 56, marginRight: Math.max(options.marginRight, width - widest),
+      x: {
+        type: "band", domain: d3.range(chart.xNames.length), tickFormat: (i) => chart.xNames[i],
+        label: chart.x, labelAnchor: "center", padding: 0.25,
+      },
+      y: { label: null, grid: true, ticks: 5, insetTop: 16 },
+      marks: [
+        Plot.barY(chart.rows.filter((d) => d.y > 0), { ...place, order: "series", fill: (d) => colour(d.series) }),
+        Plot.tickY(totals, { ...place, strokeWidth: 1.5, inset: -3 }),
+        Plot.text(totals, { ...place, text: (d) => comma(+d.y.toPrecision(3)), dy: -9 }),
+        Plot.ruleY([0]), ...titles, ...label,
+      ],
+    });
+    return withKeys(svg, names, colour, () => d3.symbolSquare);
   }
 
   const kinds = {
@@ -190,32 +225,19 @@
         y: { label: null, domain: [0, events.length > 0 ? 1.35 * top : 1.05 * top], grid: true, tickFormat: comma, ticks: 4 },
         marks: [
           Plot.ruleY([0]),
-          Plot.areaY(chart.rows, { ...at, x: "x", y: "y", z: "panel", fill: palette()[0], fillOpacity: 0.25, curve: "step" }),
-          Plot.lineY(chart.rows, { ...at, x: "x", y: "y", z: "panel", stroke: palette()[0], curve: "step" }),
-          Plot.ruleX(events, { ...at, x: "x", stroke: palette()[1], strokeWidth: 1.5, strokeDasharray: "4 3" }),
+          Plot.areaY(chart.rows, { ...at, x: "x", y: "y", z: "panel", fill: (d) => colourOf(chart, d), fillOpacity: 0.25, curve: "step" }),
+          Plot.lineY(chart.rows, { ...at, x: "x", y: "y", z: "panel", stroke: (d) => colourOf(chart, d), curve: "step" }),
+          Plot.ruleX(events, { ...at, x: "x", stroke: "currentColor", strokeWidth: 1.5, strokeDasharray: "4 3" }),
           ...d3.groups(events, (d) => d.dy).map(([dy, some]) => Plot.text(some, {
-            ...at, x: "x", text: "text", frameAnchor: "top", lineAnchor: "top", textAnchor: "start", dx: 4, dy, fill: ink(1), stroke: "var(--plot-background)", strokeWidth: 4,
+            ...at, x: "x", text: "text", frameAnchor: "top", lineAnchor: "top", textAnchor: "start", dx: 4, dy, fill: "currentColor", stroke: "var(--plot-background)", strokeWidth: 4,
           })),
           ...titles, ...label,
         ],
       });
     },
 
-    bars(chart, width) {
-      const names = keys(chart, width);
-      const { at, options, titles, label } = layout(chart, width, 300, 200, names.height);
-      const rows = chart.rows.filter((d) => d.y > 0);
-      const svg = Plot.plot({
-        ...options, marginLeft: 56,
-        x: { type: "band", domain: d3.range(chart.xNames.length), tickFormat: (i) => chart.xNames[i], label: chart.x, labelAnchor: "center" },
-        y: { label: null, grid: true, ticks: 5 },
-        marks: [
-          Plot.barY(rows, Plot.stackY({ ...at, x: "x", y: "y", order: "series", fill: (d) => palette()[d.series % 6], insetTop: 1 })),
-          Plot.ruleY([0]), ...titles, ...label,
-        ],
-      });
-      return withKeys(svg, names, (i) => palette()[i % 6], () => d3.symbolSquare);
-    },
+    bars: (chart, width) => stacks(chart, width, reasonColours),
+    parts: (chart, width) => stacks(chart, width, partColours),
 
     heat(chart, width) {
       const { at, options, titles, label } = layout(chart, width, 330, 34 * chart.yNames.length);
@@ -237,7 +259,7 @@
       const left = Math.min(0.4 * width, 16 + widthOf(d3.greatest(chart.yNames, (s) => s.length)));
       const names = keys(chart, width);
       const { at, options, titles, columns } = layout(chart, width - left, (width - left) / 3 < 180 ? width : 180, 18 * chart.yNames.length + 10, names.height);
-      const colour = (i) => (i === 2 ? grey : palette()[i]);
+      const colour = (i) => (i === 2 ? grey : colourOf(chart, { series: i }));
       const fill = (d) => colour(d.series);
       const x = scaled(true, (v) => `${v}`);
       const rows = chart.rows.map((d) => ({ ...d, y: x.to(d.y), low: x.to(d.low), high: x.to(d.high) }));

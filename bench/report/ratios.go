@@ -38,7 +38,7 @@ type outcome struct {
 	few    bool // there are too few runs for a winner
 }
 
-// equalTermsFlag makes a sweep measure both backends on equal terms, and VR with its defaults.
+// equalTermsFlag makes a sweep measure both backends on equal terms.
 const equalTermsFlag = "--vary backend=vr,raft"
 
 // ratioPlots plots the ratios between the values of the compared knob. Backends on equal terms come first.
@@ -87,7 +87,8 @@ func (d *data) ratioPlot(comparison sweep.Comparison) (Plot, bool) {
 	if d.compared == knobSweep {
 		names, title = compared.values, "What has changed?"
 	}
-	chart := Chart{Kind: "ratios", X: names[0] + " : " + names[1], Series: []string{names[0] + " is better", names[1] + " is better", "may be noise"}}
+	chart := Chart{Kind: "ratios", X: names[0] + " ÷ " + names[1], Series: []string{names[0] + " is better", names[1] + " is better", "may be noise"}}
+	chart.Colors = []int{d.color(d.compared, compared.values[0]), d.color(d.compared, compared.values[1])}
 	t := newTable(d, "metric", "pairs", "ratio", "low", "high", "better")
 	results, few := make([][]outcome, len(metrics())), true
 	for _, ratio := range d.ratios(compared) {
@@ -126,7 +127,11 @@ func (d *data) ratios(compared axis) []sweep.Ratio {
 	if compared.knob == knobSweep {
 		return d.unpaired(compared.values[0], compared.values[1])
 	}
-	return sweep.Ratios(d.runs, compared.knob, compared.values[0], compared.values[1])
+	ratios := sweep.Ratios(d.runs, compared.knob, compared.values[0], compared.values[1])
+	slices.SortStableFunc(ratios, func(a, b sweep.Ratio) int {
+		return modeRank(a.Others[knobConcurrency]) - modeRank(b.Others[knobConcurrency])
+	})
+	return ratios
 }
 
 func tooFew(m metric, r sweep.Ratio) bool {

@@ -30,6 +30,10 @@ type Page struct {
 	Checked Checked
 	Facts   []Fact
 	Plots   []Plot
+	// Warning is that of sweep.Warning.
+	Warning string
+	// Types has a row for each setting and transaction type; page.html names the columns.
+	Types [][]string
 }
 
 // Charts returns what page.js draws, by the plots' ids.
@@ -47,24 +51,38 @@ func Of(header *sweep.Header, runs []sweep.Run) (Page, error) {
 		return Page{}, fmt.Errorf("%w: no run has completed yet", ErrNothing)
 	}
 	d := newData(runs)
-	return Page{Title: "viewline under contention", Checked: checked(d), Facts: append(d.facts(header), d.readFacts()...), Plots: d.plots()}, nil
+	return Page{
+		Title: "viewline under contention", Warning: sweep.Warning(runs), Checked: checked(d),
+		Facts: append(d.facts(header), d.readFacts()...), Plots: d.plots(), Types: d.typeRows(),
+	}, nil
 }
 
 // plots returns the plots for which there is data.
 func (d *data) plots() (plots []Plot) {
-	makers := []func() (Plot, bool){
-		func() (Plot, bool) { return d.throughputBy(knobTheta) }, func() (Plot, bool) { return d.throughputBy(knobCallers) },
-		d.throughputByShards, d.heat, d.aborts, d.latency, d.timeline, d.memory,
-	}
-	if len(d.runs) == 0 {
-		makers = []func() (Plot, bool){d.timeline}
-	}
-	plots = d.ratioPlots()
-	for _, maker := range makers {
-		if plot, ok := maker(); ok {
+	add := func(plot Plot, ok bool) {
+		if ok {
 			plots = append(plots, plot)
 		}
 	}
+	if len(d.runs) == 0 {
+		add(d.timeline())
+		return plots
+	}
+	if plots = d.modePlots(); len(plots) > 0 {
+		add(d.breakdown())
+		plots = append(plots, d.ratioPlots()...)
+	} else {
+		plots = d.ratioPlots()
+		add(d.throughputBy(knobTheta))
+		add(d.breakdown())
+	}
+	add(d.throughputBy(knobCallers))
+	add(d.throughputByShards())
+	add(d.heat())
+	add(d.aborts())
+	add(d.latency())
+	add(d.timeline())
+	add(d.memory())
 	return plots
 }
 

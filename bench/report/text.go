@@ -25,7 +25,7 @@ func describeValue(knob, value string) string {
 	switch knob {
 	case knobTheta:
 		return "skew " + value
-	case knobCallers, "clerks", "reads", "writes":
+	case knobCallers, "clerks", "reads", "writes", "replicas", knobWarehouses:
 		return count(value, strings.TrimSuffix(knob, "s"))
 	case knobShards:
 		return count(value, "shard")
@@ -51,6 +51,8 @@ func describeValue(knob, value string) string {
 		return map[string]string{"true": "TLS", "false": "plaintext"}[value]
 	case knobBackend:
 		return backendName(value)
+	case knobConcurrency:
+		return strings.Replace(value, "occ", "plain OCC", 1)
 	case "kind":
 		return value
 	}

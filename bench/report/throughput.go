@@ -19,29 +19,7 @@ func (d *data) throughputBy(knob string) (Plot, bool) {
 		return Plot{}, false
 	}
 	v := d.view(knob)
-	chart := Chart{Kind: "lines", X: label(knob), Y: "commits per second"}
-	chart.Panels, chart.Series = v.names()
-	lines := map[[2]int][]sweep.Point{} // by panel and series
-	lowest, highest := math.Inf(1), 0.0
-	for _, point := range d.points {
-		x, err := strconv.ParseFloat(point.Knobs[knob], 64)
-		panel, series, shown := v.locate(point.Knobs)
-		if err != nil || !shown {
-			continue
-		}
-		chart.Rows = append(chart.Rows, rowOf(panel, series, x, point.Throughput))
-		if !slices.Contains(chart.Ticks, x) {
-			chart.Ticks = append(chart.Ticks, x)
-		}
-		at := [2]int{panel, series}
-		lines[at] = append(lines[at], point)
-		lowest, highest = min(lowest, point.Throughput.Median), max(highest, point.Throughput.Median)
-	}
-	slices.Sort(chart.Ticks)
-	for _, line := range lines {
-		slices.SortFunc(line, func(a, b sweep.Point) int { return runner.CompareValues(a.Knobs[knob], b.Knobs[knob]) })
-	}
-	chart.YLog = lowest > 0 && highest/lowest > yLogRatio
+	chart, lines := d.lineChart(&v, knob, "commits per second", func(p sweep.Point) sweep.Interval { return p.Throughput })
 	plot := Plot{ID: "throughput-by-" + knob, Chart: chart, Notes: slices.Concat(d.noteBands(), v.notes()), CSV: d.throughputTable()}
 	switch knob {
 	case knobShards:
@@ -56,6 +34,36 @@ func (d *data) throughputBy(knob string) (Plot, bool) {
 		plot.Chart.XLog = true
 	}
 	return plot, plot.Answer != ""
+}
+
+// lineChart draws a figure against a knob whose values are numbers. It also returns the points by panel and series.
+func (d *data) lineChart(
+	v *view, knob, y string, figure func(sweep.Point) sweep.Interval,
+) (Chart, map[[2]int][]sweep.Point) {
+	chart := Chart{Kind: "lines", X: label(knob), Y: y, Colors: d.seriesColors(v)}
+	chart.Panels, chart.Series = v.names()
+	lines := map[[2]int][]sweep.Point{}
+	lowest, highest := math.Inf(1), 0.0
+	for _, point := range d.points {
+		x, err := strconv.ParseFloat(point.Knobs[knob], 64)
+		panel, series, shown := v.locate(point.Knobs)
+		if err != nil || !shown {
+			continue
+		}
+		chart.Rows = append(chart.Rows, rowOf(panel, series, x, figure(point)))
+		if !slices.Contains(chart.Ticks, x) {
+			chart.Ticks = append(chart.Ticks, x)
+		}
+		at := [2]int{panel, series}
+		lines[at] = append(lines[at], point)
+		lowest, highest = min(lowest, figure(point).Median), max(highest, figure(point).Median)
+	}
+	slices.Sort(chart.Ticks)
+	for _, line := range lines {
+		slices.SortFunc(line, func(a, b sweep.Point) int { return runner.CompareValues(a.Knobs[knob], b.Knobs[knob]) })
+	}
+	chart.YLog = lowest > 0 && highest/lowest > yLogRatio
+	return chart, lines
 }
 
 // throughputByShards plots throughput against the number of shards. Other flags often change together with it, as in
@@ -109,6 +117,9 @@ func ends(length int) []int {
 
 // highlighted returns the indexes of the series that an answer mentions, the heaviest load first.
 func (v *view) highlighted() []int {
+	if len(v.series.values) == 3 && !(sweep.Axis{Values: v.series.values}).Numbers() { // no alternative lies between others
+		return []int{0, 1, 2}
+	}
 	places := ends(max(1, len(v.series.values)))
 	if v.series.knob == knobCallers {
 		slices.Reverse(places)

@@ -31,6 +31,7 @@ func (d *data) timeline() (Plot, bool) {
 	long := !slices.ContainsFunc(runs, func(run sweep.Run) bool { return !sustained(run) })
 	chart := Chart{Kind: "time", X: "seconds", Y: "commits per second"}
 	chart.Panels, chart.Series = v.names()
+	chart.PanelColors = d.panelColors(&v)
 	t := newTable(d, "seconds", "commits_per_second", "events")
 	for _, run := range runs {
 		panel, _, shown := v.locate(run.Knobs)

@@ -1,0 +1,100 @@
+package report
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/sweep"
+)
+
+// modeRank orders the concurrency modes by their number of mechanisms.
+func modeRank(mode string) int {
+	return slices.Index([]bench.Concurrency{bench.OCC, bench.Queues, bench.Dependencies}, bench.Concurrency(mode))
+}
+
+// hasModes reports whether the page compares concurrency modes.
+func (d *data) hasModes() bool {
+	_, varied := d.axis(knobConcurrency)
+	return varied && d.compared != knobSweep
+}
+
+// modeFigure is a figure by which the concurrency modes are compared.
+type modeFigure struct {
+	id, title, axis, column string
+	subject, unit           string // of the answer
+	logarithmic             bool
+	of                      func(sweep.Point) sweep.Interval
+}
+
+var modeFigures = []modeFigure{{
+	id: "throughput", title: "What does contention cost?", axis: "commits per second", column: "commits_per_second",
+	subject: "throughput is", unit: " commits/s", of: func(p sweep.Point) sweep.Interval { return p.Throughput },
+}, {
+	id: "aborts", title: "How often do transactions abort?", axis: "aborts per commit", column: "aborts_per_commit",
+	subject: "a commit costs", unit: " aborts", of: func(p sweep.Point) sweep.Interval { return p.AbortsPerCommit },
+}, {
+	id: "p99", title: "How slow are the slowest transactions?", axis: "p99 latency in ms", column: "p99_ms",
+	subject: "p99 latency is", unit: " ms", logarithmic: true, of: func(p sweep.Point) sweep.Interval { return p.P99 },
+}}
+
+// modePlots plots each figure against the knob that sets the contention, with a line for each mode.
+func (d *data) modePlots() (plots []Plot) {
+	across, ok := d.firstAxis(knobTheta, knobWarehouses)
+	if !ok || !d.hasModes() {
+		return nil
+	}
+	v := d.view(across.knob)
+	for _, figure := range modeFigures {
+		chart, lines := d.lineChart(&v, across.knob, figure.axis, figure.of)
+		chart.YLog = chart.YLog && figure.logarithmic
+		t := newTable(d, "runs", figure.column, "low", "high")
+		for _, point := range d.points {
+			t.add(point.Knobs, point.Runs, figure.of(point))
+		}
+		plots = append(plots, Plot{
+			ID: figure.id + "-by-" + across.knob, Title: figure.title, Answer: figure.answer(&v, across, lines),
+			Chart: chart, Notes: v.notes(), CSV: t.String(),
+		})
+	}
+	plots[0].Notes = slices.Concat([]string{
+		"Plain OCC backs off and retries after a conflict. With queues, the transactions on a hot key take turns. " +
+			"With dependencies, the default, a multi-shard transaction also prepares before its predecessor is decided.",
+	}, d.noteBands(), plots[0].Notes)
+	if across.knob == knobTheta {
+		plots[0].Notes = append(plots[0].Notes, d.noteHottest(across)...)
+	}
+	return plots
+}
+
+// mostContended returns the index of the value with the most contention.
+func (a axis) mostContended() int {
+	if a.knob == knobWarehouses {
+		return 0
+	}
+	return len(a.values) - 1
+}
+
+// answer gives the figure of each mode under the most contention, for the first and the last panel.
+func (f modeFigure) answer(v *view, across axis, lines map[[2]int][]sweep.Point) string {
+	panels, modes := v.names()
+	value := across.values[across.mostContended()]
+	var sentences []string
+	for _, panel := range ends(len(panels)) {
+		var parts []string
+		unit := f.unit
+		for i, mode := range modes {
+			for _, point := range lines[[2]int{panel, i}] {
+				if point.Knobs[across.knob] == value {
+					parts, unit = append(parts, number(f.of(point).Median)+unit+with(mode)), ""
+				}
+			}
+		}
+		if len(parts) > 0 {
+			where := strings.TrimSpace(with(panels[panel]) + with(describeValue(across.knob, value)))
+			sentences = append(sentences, fmt.Sprintf("%s, %s %s.", upper(where), f.subject, list(parts)))
+		}
+	}
+	return strings.Join(sentences, " ")
+}
