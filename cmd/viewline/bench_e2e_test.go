@@ -62,7 +62,7 @@ func TestBenchOnAnExistingCluster(t *testing.T) {
 		require.NoError(t, client.Put(t.Context(), "a", nil))
 		before := committed(t, c)
 		require.Positive(t, before)
-		got := execute(t, "", "bench", "--keys", "50", "--callers", "2", "--duration", "100ms", "--shards", "1")
+		got := execute(t, "", "bench", "--keys", "50", "--callers", "2", "--duration", "100ms", "--shards", "1", "--wide")
 		require.Equal(t, cli.ExitOK, got.code, got.err)
 		require.Contains(t, got.out, "SERIALIZABLE")
 		require.Regexp(t, `\n\d+ transactions were recorded and checked; recording took `, got.out)
@@ -222,7 +222,7 @@ func TestSweepResumesAfterAKill(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, left, 1, "the killed process could not remove its cluster")
 
-	got := execute(t, "", smallSweep(directory)...)
+	got := execute(t, "", smallSweep(directory, "--wide")...)
 	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.True(t, strings.HasPrefix(got.err, "run 3 of 6: "), got.err)
 	requireEmpty(t, temporary)
@@ -253,6 +253,26 @@ func TestSweepResumesAfterAKill(t *testing.T) {
 	got = execute(t, "", smallSweep(directory, "--theta", "0.9")...)
 	require.Equal(t, cli.ExitRefused, got.code, got.err)
 	require.Contains(t, got.err, "use another directory: the runs in "+directory+" cannot be compared with these; load.theta: 0 stored, 0.9 now")
+}
+
+func TestSweepOfAnExistingCluster(t *testing.T) {
+	directory, small := t.TempDir(), cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}
+	arguments := strings.Fields("bench sweep --vary concurrency=occ,queues,dependencies --repeats 1 --keys 50 --callers 2 --duration 200ms")
+	c := clustertest.Start(t, small)
+	got := execute(t, "", append(arguments, directory, "--coordinators", c.Endpoints()[0])...)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
+	require.Contains(t, got.out, "÷ OCC")
+	_, runs, err := sweep.Read(directory)
+	require.NoError(t, err)
+	require.Len(t, runs, 3)
+	requireDeleted(t, clustertest.Clerk(t, c), runs[0].Result.Options.Prefix, 50)
+	got = execute(t, "", "bench", "report", "--csv", directory)
+	require.Contains(t, got.out, "# Existing cluster: ")
+	require.NotContains(t, got.out, "--backend")
+
+	got = execute(t, "", append(arguments, directory, "--coordinators", clustertest.Start(t, small).Endpoints()[0])...)
+	require.Equal(t, cli.ExitRefused, got.code, got.err)
+	require.Contains(t, got.err, "existing cluster: ")
 }
 
 // Tagged keys are rejected by a cluster that ignores tags, and accepted by a temporary cluster.

@@ -53,6 +53,10 @@ func TestBenchRejectsInvalidFlags(t *testing.T) {
 		{[]string{"--kind", "queue", "--keys", "3"}, "--keys cannot be used with --kind queue"},
 		{[]string{"--kind", "counter", "--reads", "3"}, "--reads requires --kind txn, not --kind counter"},
 		{[]string{"--kind", "counter", "--spread", "2"}, "an operation of kind counter has too few keys for 2 shards"},
+		{[]string{"--concurrency", "2pl"}, `unknown concurrency mode "2pl"; use occ, queues or dependencies`},
+		{[]string{"--replicas", "8"}, "8 replicas, need 1 to 7"},
+		{[]string{"--replicas", "5", "--regions", "../../examples/near-backup.txt"}, "the regions place 3 replicas"},
+		{[]string{"--fault", "kill replica 4 at 1s"}, "there is no replica 4: they are 1 to 3"},
 		{[]string{"--rate", "-1"}, "rate: -1, need 0.001 to 1000000"},
 		{[]string{"--value-bytes", "0"}, "--value-bytes 0: must be greater than 0"},
 		{[]string{"--callers", "0,4", "--keys", "0"}, "--callers 0: must be greater than 0\ninvalid --keys 0: must be greater than 0"},
@@ -103,10 +107,10 @@ func TestSweepRejectsInvalidFlags(t *testing.T) {
 		"--vary shards=0,1":                              "0 shards",
 		"--repeats 0":                                    "0 repeats",
 		"--callers 1,16":                                 "for several values, use --vary callers=1,16",
-		"--coordinators 127.0.0.1:1":                     "a sweep starts its own clusters",
-		"other":                                          "wrong number of arguments (2); usage: viewline bench sweep DIR",
-		"--vary callers=1 --format jsonl":                "unknown flag: --format",
-		"--vary ycsb=a,b --theta 1":                      "--theta cannot be used with --ycsb",
+		"--coordinators 127.0.0.1:1 --vary backend=vr":   "--vary backend requires a temporary cluster",
+		"other":                           "wrong number of arguments (2); usage: viewline bench sweep DIR",
+		"--vary callers=1 --format jsonl": "unknown flag: --format",
+		"--vary ycsb=a,b --theta 1":       "--theta cannot be used with --ycsb",
 	} {
 		got := execute(t, "", append([]string{"bench", "sweep", directory}, strings.Fields(line)...)...)
 		require.Equal(t, cli.ExitUsage, got.code, "%s: %s", line, got.err)

@@ -38,8 +38,8 @@ caller starts an operation when its previous one completes. An operation is a tr
 and writes keys on --spread shards, a single put, or a single get. --kind selects other workloads,
 such as smallbank, and tpcc, which is derived from TPC-C but not comparable to its published results.
 
-By default the command starts a temporary cluster on free loopback ports, with three coordinator
-replicas and --shards shards of three replicas each, and removes it at the end. To benchmark an
+By default the command starts a temporary cluster on free loopback ports, with a coordinator and
+--shards shards of --replicas replicas each, and removes it at the end. To benchmark an
 existing cluster, pass --coordinators on the command line; VIEWLINE_COORDINATORS is ignored. Each
 run then writes --keys keys, and deletes them when it completes, fails or is interrupted. The load
 slows down the cluster's other clients.
@@ -87,6 +87,7 @@ line for golang.org/x/perf/cmd/benchstat.`,
 	f.add(flags)
 	flags.IntSliceVar(&f.callers, "callers", []int{64}, "number of concurrent operations; one run per value")
 	flags.Float64SliceVar(&f.thetas, "theta", []float64{0}, "Zipf skew of the key distribution (0: uniform); one run per value")
+	flags.BoolVar(&f.wide, "wide", false, "print all figures, including the costs per commit and the parts of the latency")
 	flags.BoolVar(&f.echo, "echo", false, "also measure plain unary gRPC calls, as a baseline")
 	flags.BoolVar(&f.progress, "progress", false, "print a line to standard error every second (default: true if it is not a terminal)")
 	flags.StringVar(&f.format, "format", "", "stream each result in this format: jsonl or benchstat")
@@ -235,22 +236,14 @@ func (a *app) cleanupHint(options bench.Options) string {
 // ignored, because they were set for other commands, and the benchmark writes a lot of data.
 func (a *app) benchTarget(ctx context.Context, f *benchFlags, given func(flag string) bool) (target bench.Target, end func() error, err error) {
 	if a.CoordinatorsExplicit {
-		limited, cancel := a.WithTimeout(ctx)
-		defer cancel()
-		groups, err := a.Groups(limited)
+		existing, err := a.connectExisting(ctx)
+		if err == nil && given("concurrency") {
+			err = existing.checkMode(f.Concurrency)
+		}
 		if err != nil {
 			return bench.Target{}, nil, err
 		}
-		target := bench.TargetOf(a.ClerkOptions(), groups, a.DialOptions...)
-		// Check this first, so that nothing is written to a cluster that cannot be measured.
-		if _, err := target.Meter(limited); err != nil && !errors.Is(err, bench.ErrVoid) {
-			return bench.Target{}, nil, err
-		}
-		for _, flag := range []string{"shards", "backend", "leases", "log", "together", "placement", "tls"} {
-			if _, set := os.LookupEnv(cli.EnvName(flag)); given(flag) && !set && !(flag == "placement" && f.HashTags) { // the environment variable may be set for other commands
-				fmt.Fprintf(a.Err, "--%s is ignored: it applies only to a temporary cluster\n", flag)
-			}
-		}
+		a.noteIgnoredFlags(given, f.HashTags)
 		objects := fmt.Sprintf("%d keys", f.Names())
 		if f.Kind == bench.Queue {
 			objects = "items"
@@ -259,7 +252,7 @@ func (a *app) benchTarget(ctx context.Context, f *benchFlags, given func(flag st
 		}
 		fmt.Fprintf(a.Err, "using the cluster at %s: each run writes %s under %s/... and deletes them when it ends\n",
 			strings.Join(a.Coordinators, ", "), objects, f.Prefix)
-		return target, func() error { return nil }, nil
+		return existing.target, func() error { return nil }, nil
 	}
 	if _, set := os.LookupEnv(cli.EnvName("coordinators")); set {
 		fmt.Fprintf(a.Err, "using a temporary cluster; to benchmark yours, pass --coordinators %s\n", strings.Join(a.Coordinators, ","))

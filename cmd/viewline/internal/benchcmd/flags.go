@@ -46,6 +46,7 @@ type benchFlags struct {
 	placement string // hash, hashtag or range
 	temporary bool   // the command started the cluster
 	echo      bool
+	wide      bool
 	// progress prints a line to standard error for each second of a run.
 	progress bool
 	format   string

@@ -1,6 +1,7 @@
 package benchcmd
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"path/filepath"
@@ -62,6 +63,7 @@ func (f *benchFlags) withCluster(result *bench.Result) jsonRun {
 
 // writeAllRuns prints all runs, unless writeRun has already streamed them.
 func (a *app) writeAllRuns(f *benchFlags, results []*bench.Result) error {
+	a.warn(busyWarning(results))
 	switch {
 	case f.format != "":
 		return nil
@@ -72,13 +74,20 @@ func (a *app) writeAllRuns(f *benchFlags, results []*bench.Result) error {
 		}
 		return a.WriteJSON(all)
 	}
-	if err := a.benchTable(results); err != nil {
+	table, summary := a.briefTable, conclusion(results)
+	if f.wide {
+		table, summary = a.benchTable, recordingSummary(results)
+	}
+	if err := table(results); err != nil {
 		return err
 	}
 	if err := a.readsTable(results); err != nil {
 		return err
 	}
-	_, err := fmt.Fprint(a.Out, recordingSummary(results), trendSummary(results))
+	if err := a.writeRunDetails(results, f.wide); err != nil {
+		return err
+	}
+	_, err := fmt.Fprint(a.Out, summary, trendSummary(results))
 	return err
 }
 
@@ -95,13 +104,8 @@ func (a *app) readsTable(results []*bench.Result) error {
 
 // writeReads prints a table of read statistics, unless it has no rows. Each row starts with the values of the settings.
 func (a *app) writeReads(settings []string, rows [][]any) error {
-	if len(rows) == 0 {
-		return nil
-	}
-	if _, err := fmt.Fprint(a.Out, "\nreads (failed: an error, or slower than --read-deadline)\n"); err != nil {
-		return err
-	}
-	return a.WriteTable(slices.Concat(settings, []string{"p50 ms", "p99 ms", "longest wait ms", "served", "failed"}), rows)
+	header := slices.Concat(settings, []string{"p50 ms", "p99 ms", "longest wait ms", "served", "failed"})
+	return a.writeSection("reads (failed: an error, or slower than --read-deadline)", header, rows)
 }
 
 // trendSummary compares the last minute of each long run with its first.
@@ -122,6 +126,7 @@ func formatRSS(bytes uint64) string {
 	return fmt.Sprintf(", peak RSS of a node %d MiB", bytes>>20)
 }
 
+// benchTable prints the table of --wide.
 func (a *app) benchTable(results []*bench.Result) error {
 	header := []string{
 		"kind", "callers", "theta", "commits/s", "p50 ms", "p99 ms", "aborts/commit", "fsyncs/commit", "frames/commit",
@@ -222,17 +227,7 @@ func benchstatLine(f *benchFlags, r *bench.Result) string {
 	}
 	setting("callers", o.Callers)
 	if r.Verdict != bench.Baseline {
-		setting("spread", o.Shards)
-		if o.OneShard > 0 {
-			setting("one-shard", o.OneShard)
-		}
-		setting("clerks", o.Clerks)
-		setting("theta", o.Theta)
-		setting("rate", o.Rate)
-		setting("keys", o.Keys)
-		if o.Staleness != nil {
-			setting("staleness", *o.Staleness)
-		}
+		addLoadSettings(o, setting)
 	}
 	setting("value-bytes", o.ValueBytes)
 	if r.Verdict != bench.Baseline && f.temporary {
@@ -271,8 +266,32 @@ func benchstatLine(f *benchFlags, r *bench.Result) string {
 	return line.String() + "\n"
 }
 
+// addLoadSettings adds the settings that a baseline lacks.
+func addLoadSettings(o bench.Options, setting func(name string, value any)) {
+	setting("spread", o.Shards)
+	if o.OneShard > 0 {
+		setting("one-shard", o.OneShard)
+	}
+	setting("clerks", o.Clerks)
+	setting("theta", o.Theta)
+	setting("rate", o.Rate)
+	setting("keys", o.Keys)
+	if o.Staleness != nil {
+		setting("staleness", *o.Staleness)
+	}
+	if o.Warehouses > 0 {
+		setting("warehouses", o.Warehouses)
+	}
+	if cmp.Or(o.Concurrency, bench.Dependencies) != bench.Dependencies {
+		setting("concurrency", o.Concurrency)
+	}
+}
+
 // addOptionalSettings adds the settings that appear in a benchmark name only when they are used.
 func (f *benchFlags) addOptionalSettings(o bench.Options, setting func(name string, value any)) {
+	if replicas := cmp.Or(f.cluster.Replicas, 3); replicas != 3 {
+		setting("replicas", replicas)
+	}
 	if f.cluster.TLS {
 		setting("tls", true)
 	}

@@ -18,10 +18,12 @@ func (a *app) benchReportCommand() *cobra.Command {
 	var csv bool
 	command := &cobra.Command{
 		Use: "report [OLD] DIR", Short: "Generate an HTML report of a sweep, or compare two sweeps",
-		Long: `Write a self-contained HTML report of a sweep. Its plots show the cost of contention, scalability,
-the cost of more shards, the reasons for retries, latency, throughput and node memory over time, the
-impact of faults, and VR compared with Raft. A plot appears only if the sweep varied the relevant
-setting. The page needs no network access.
+		Long: `Write a self-contained HTML report of a sweep. Its plots show the cost of contention in each
+concurrency mode, where a transaction's time goes, scalability, the cost of more shards, the reasons
+for retries, latency, throughput and node memory over time, the impact of faults, and VR compared
+with Raft. A plot appears only if the sweep varied the relevant setting.
+
+The page needs no network access.
 
 With two directories, the report shows what changed from the first sweep to the second for the
 settings that both contain, and which changes exceed the noise. The versions and cluster flags may

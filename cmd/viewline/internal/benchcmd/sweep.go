@@ -17,26 +17,29 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/keytext"
 )
 
 // The defaults under --quick. Explicit flags override them.
 const (
-	quickRuns     = 30 // total budget of runs; each combination still runs once
+	quickRuns     = 48 // total budget of runs; each combination still runs once
 	quickKeys     = 10_000
 	quickDuration = time.Second
-	quickSkews    = "theta=0,0.6,0.9,0.99,1.2"
+	quickSkews    = "theta=0,0.6,0.9,1.2"
 	bothBackends  = "backend=vr,raft"
+	allModes      = "concurrency=occ,queues,dependencies"
 )
 
 // sweepFlags are the flags of `viewline bench sweep`, including those of a single run.
 type sweepFlags struct {
 	benchFlags
-	vary    []string
-	repeats int
-	quick   bool
-	note    func(string) // reports ignored properties of a YCSB file; may be nil
+	vary     []string
+	repeats  int
+	quick    bool
+	note     func(string)     // reports ignored properties of a YCSB file; may be nil
+	existing *existingCluster // nil: the sweep starts its clusters
 }
 
 func (a *app) benchSweepCommand() *cobra.Command {
@@ -54,12 +57,13 @@ viewline bench.
 After an interrupt or a crash, the same command resumes the sweep. DIR accepts only comparable runs:
 the same flags, the same machine, and the same versions of Go and viewline.
 
-The final table shows medians with 95% confidence intervals, which need six repeats. For a flag with
-two values, or with non-numeric values such as vr and raft, further tables show the ratio of the
-first value to each other value, paired by round.
+With --coordinators on the command line, the sweep measures that cluster instead. It can then vary
+what the clients control, such as the workload, --callers, --theta and --concurrency.
 
-The results name each backend's log and leases, and show comparisons on equal terms first.`,
-		Example: `  viewline bench sweep results --quick          # both backends at five skews, within two minutes
+The final table shows medians. For a flag with two values, or with names such as vr and raft, a
+column divides each row's throughput by that with the first value, paired by round. --wide prints
+more figures, with 95% confidence intervals, which need six repeats.`,
+		Example: `  viewline bench sweep results --quick          # both backends and all modes at four skews, within three minutes
   viewline bench sweep results --vary ` + quickSkews + ` --vary callers=1,16,64 --duration 3s \
     --vary ` + bothBackends,
 		Args: cobra.ExactArgs(1),
@@ -80,27 +84,26 @@ The results name each backend's log and leases, and show comparisons on equal te
 	flags.StringArrayVar(&f.vary, "vary", nil, "flag to vary and its values, such as theta=0,0.9; repeat to run all combinations; join flags that change together with +, as in backend+log=vr+wal,raft+bbolt (default: callers=1,16,64 and theta=0,0.9,1.2)")
 	flags.IntVar(&f.repeats, "repeats", 6, "number of runs per combination")
 	flags.BoolVar(&f.quick, "quick", false, "default to at most 3 repeats of 1s on 10,000 keys; "+
-		"without --vary, run both backends at five skews; with it, only the first and last values, but every backend")
+		"without --vary, run both backends and all concurrency modes at four skews; "+
+		"with it, only the first and last values, but every backend and mode")
+	flags.BoolVar(&f.wide, "wide", false, "print all figures, with confidence intervals")
 	return command
 }
 
 func (a *app) benchSweep(cmd *cobra.Command, f *sweepFlags, directory string) error {
-	if a.CoordinatorsExplicit {
-		return cli.Usagef("a sweep starts its own clusters: omit --coordinators")
+	if err := a.connectSweep(cmd, f); err != nil {
+		return err
 	}
-	fixed := map[string][]string{}
-	single := newSingleRun()
-	cmd.Flags().Visit(func(flag *pflag.Flag) {
-		if single.flags.Lookup(flag.Name) != nil {
-			fixed[flag.Name] = valuesOf(flag)
-		}
-	})
+	fixed := fixedFlags(cmd.Flags())
 	axes, err := f.axes(cmd.Flags().Changed)
 	if err != nil {
 		return cli.Usage(err)
 	}
 	if f.quick && !cmd.Flags().Changed("repeats") {
 		f.repeats = quickRepeats(axes)
+	}
+	if f.spansShards(cmd.Flags().Changed) {
+		fixed["spread"] = []string{"2"}
 	}
 	noted := map[string]bool{}
 	f.note = func(note string) {
@@ -112,6 +115,9 @@ func (a *app) benchSweep(cmd *cobra.Command, f *sweepFlags, directory string) er
 	progress := a.Progress()
 	defer progress.Clear()
 	options := sweep.Options{Directory: directory, Axes: axes, Repeats: f.repeats}
+	if f.existing != nil {
+		options.Target, options.TargetName = &f.existing.target, f.existing.String()
+	}
 	options.Setting = func(knobs map[string]string) (sweep.Setting, error) {
 		setting, err := f.setting(fixed, knobs)
 		setting.Load.Progress = a.reportMinutes(progress, sweep.KnobsOf(knobs))
@@ -134,7 +140,7 @@ func (a *app) benchSweep(cmd *cobra.Command, f *sweepFlags, directory string) er
 	header, runs, err := sweep.Measure(cmd.Context(), options)
 	progress.Clear()
 	if errors.Is(err, bench.ErrVoid) && len(runs) > 0 && cmd.Context().Err() == nil {
-		return errors.Join(a.writeSweep(directory, header, runs), fmt.Errorf(
+		return errors.Join(a.writeSweep(directory, header, runs, f.wide), fmt.Errorf(
 			"%w\n%d runs are saved in %s; the same command retries the missing runs, and a longer --duration needs a new directory", err, len(runs), directory))
 	}
 	if err != nil {
@@ -144,7 +150,41 @@ func (a *app) benchSweep(cmd *cobra.Command, f *sweepFlags, directory string) er
 		}
 		return withResumeNote(cli.Interrupted(cmd.Context(), err, resume), resume)
 	}
-	return a.writeSweep(directory, header, runs)
+	return a.writeSweep(directory, header, runs, f.wide)
+}
+
+// fixedFlags returns the given flags of a single run.
+func fixedFlags(flags *pflag.FlagSet) map[string][]string {
+	fixed := map[string][]string{}
+	single := newSingleRun()
+	flags.Visit(func(flag *pflag.Flag) {
+		if single.flags.Lookup(flag.Name) != nil {
+			fixed[flag.Name] = valuesOf(flag)
+		}
+	})
+	return fixed
+}
+
+// connectSweep sets f.existing if the command line names a cluster.
+func (a *app) connectSweep(cmd *cobra.Command, f *sweepFlags) (err error) {
+	if !a.CoordinatorsExplicit {
+		return nil
+	}
+	for _, text := range f.vary {
+		knob, _, _ := strings.Cut(text, "=")
+		for _, name := range flagsOf(knob) {
+			if slices.Contains(temporaryFlags, name) {
+				return cli.Usagef("--vary %s requires a temporary cluster: omit --coordinators", name)
+			}
+		}
+	}
+	if f.existing, err = a.connectExisting(cmd.Context()); err != nil {
+		return err
+	}
+	a.noteIgnoredFlags(cmd.Flags().Changed, f.placement == cluster.PlacementHashTag)
+	fmt.Fprintf(a.Err, "using the cluster at %s: each run writes keys under bench/... and deletes them when it ends\n",
+		strings.Join(a.Coordinators, ", "))
+	return nil
 }
 
 // withResumeNote appends to an error how to resume the sweep. An interrupt already carries that as its hint.
@@ -176,7 +216,8 @@ func (f *sweepFlags) axes(changed func(flag string) bool) ([]sweep.Axis, error) 
 			}
 			varied[name] = true
 		}
-		if f.quick && len(f.vary) > 0 && len(axis.Values) > 2 && !slices.Contains(flagsOf(axis.Knob), "backend") {
+		isSystem := func(flag string) bool { return flag == "backend" || flag == "concurrency" }
+		if f.quick && len(f.vary) > 0 && len(axis.Values) > 2 && !slices.ContainsFunc(flagsOf(axis.Knob), isSystem) {
 			axis.Values = []string{axis.Values[0], axis.Values[len(axis.Values)-1]}
 		}
 		axes = append(axes, axis)
@@ -193,13 +234,27 @@ func (f *sweepFlags) defaultVary(changed func(flag string) bool) (vary []string)
 	switch {
 	case !f.quick && !changed("callers"):
 		vary = append(vary, "callers=1,16,64")
-	case f.quick && !slices.ContainsFunc([]string{"backend", "log", "leases"}, changed):
+	case f.quick && f.existing == nil && !changed("backend"):
 		vary = append(vary, bothBackends)
 	}
-	if !changed("theta") && !changed("ycsb") && !strings.EqualFold(f.kind, string(bench.Queue)) {
+	if f.quick && !changed("concurrency") {
+		vary = append(vary, allModes)
+	}
+	if !changed("theta") && !changed("ycsb") && !slices.Contains([]string{"queue", "tpcc"}, strings.ToLower(f.kind)) {
 		vary = append(vary, skews)
 	}
 	return vary
+}
+
+// spansShards reports whether the default load of --quick gets two shards per transaction. With one, commit
+// dependencies would make no difference.
+func (f *sweepFlags) spansShards(changed func(flag string) bool) bool {
+	shards := f.cluster.Shards
+	if f.existing != nil {
+		shards = f.existing.shards
+	}
+	return f.quick && len(f.vary) == 0 && shards > 1 &&
+		!slices.ContainsFunc([]string{"spread", "kind", "ycsb", "reads", "writes"}, changed)
 }
 
 // quickRepeats returns three repeats, or fewer if there are many combinations.
@@ -244,13 +299,13 @@ func (f *sweepFlags) setting(fixed map[string][]string, knobs map[string]string)
 			}
 		}
 	}
-	err := errors.Join(rejectZeros(s.flags), s.applyWorkload(s.flags.Changed), s.applyFaults(true))
+	err := errors.Join(rejectZeros(s.flags), s.applyWorkload(s.flags.Changed), s.applyFaults(f.existing == nil))
 	if note := s.applyYCSBFile(s.flags.Changed, true); note != "" && f.note != nil {
 		f.note(note)
 	}
-	err = errors.Join(err, s.applyPlacement(true))
+	err = errors.Join(err, s.applyPlacement(f.existing == nil))
 	if err == nil {
-		err = s.checkCluster(true)
+		err = s.checkCluster(f.existing == nil)
 	}
 	if err == nil {
 		s.Clerks = min(s.Clerks, s.Callers)
@@ -259,7 +314,13 @@ func (f *sweepFlags) setting(fixed map[string][]string, knobs map[string]string)
 	if err != nil {
 		return sweep.Setting{}, cli.Usage(err)
 	}
-	return sweep.Setting{Cluster: s.cluster, Load: s.WithDefaults()}, nil
+	if f.existing == nil {
+		return sweep.Setting{Cluster: s.cluster, Load: s.WithDefaults()}, nil
+	}
+	if s.flags.Changed("concurrency") {
+		err = f.existing.checkMode(s.Concurrency)
+	}
+	return sweep.Setting{Load: s.WithDefaults()}, err
 }
 
 // measuredVersion identifies the binary by version and content hash, because development builds share a version.
@@ -278,22 +339,43 @@ func measuredVersion(binary string) (string, error) {
 }
 
 // writeSweep prints the medians and ratios of a sweep.
-func (a *app) writeSweep(directory string, header *sweep.Header, runs []sweep.Run) error {
-	points, ratios := sweep.Summarise(runs), [][]sweep.Ratio{}
-	var caveats []string
-	names := make([]string, len(header.Plan.Axes))
-	for i, axis := range header.Plan.Axes {
-		names[i] = axis.Knob
-		if len(axis.Values) > 2 && axis.Numbers() {
+func (a *app) writeSweep(directory string, header *sweep.Header, runs []sweep.Run, wide bool) error {
+	if a.Output == "json" {
+		ratios, _ := comparedRatios(header.Plan, runs)
+		return a.WriteJSON(map[string]any{
+			"machine": header.Machine, "plan": header.Plan, "points": sweep.Summarise(runs),
+			"ratios": slices.Concat(ratios...), "warning": sweep.Warning(runs),
+		})
+	}
+	a.warn(sweep.Warning(runs))
+	write := a.writeBriefSweep
+	if wide {
+		write = a.writeWideSweep
+	}
+	if err := write(header.Plan, runs); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintf(a.Out, "for a report with plots: viewline bench report %s\n", keytext.ShellQuote(directory))
+	return err
+}
+
+// comparedRatios returns the ratios and the caveat of each comparison.
+func comparedRatios(plan sweep.Plan, runs []sweep.Run) (ratios [][]sweep.Ratio, caveats []string) {
+	for _, axis := range plan.Axes {
+		if !isCompared(axis) {
 			continue
 		}
 		for _, c := range sweep.Comparisons(runs, axis) {
-			ratios, caveats = append(ratios, sweep.Ratios(runs, c.Knob, c.Values[0], c.Values[1])), append(caveats, c.Caveat())
+			ratios = append(ratios, sweep.Ratios(runs, c.Knob, c.Values[0], c.Values[1]))
+			caveats = append(caveats, c.Caveat())
 		}
 	}
-	if a.Output == "json" {
-		return a.WriteJSON(map[string]any{"machine": header.Machine, "plan": header.Plan, "points": points, "ratios": slices.Concat(ratios...)})
-	}
+	return ratios, caveats
+}
+
+func (a *app) writeWideSweep(plan sweep.Plan, runs []sweep.Run) error {
+	brief := newBriefSweep(plan, runs)
+	names, points := brief.names, brief.points
 	rows := make([][]any, len(points))
 	for i, p := range points {
 		rows[i] = append(knobCells(names, p.Knobs), p.Runs, formatInterval(p.Throughput, 0), formatInterval(p.P50, 2), formatInterval(p.P99, 2), formatInterval(p.AbortsPerCommit, 2), formatIntervalOrDash(p.CPU))
@@ -305,16 +387,20 @@ func (a *app) writeSweep(directory string, header *sweep.Header, runs []sweep.Ru
 	if err := a.writeReads(names, readRows(names, points)); err != nil {
 		return err
 	}
+	if err := a.writeDetails(names, points, true); err != nil {
+		return err
+	}
+	ratios, caveats := comparedRatios(plan, runs)
 	for i, of := range ratios {
 		if err := a.writeRatios(names, of, caveats[i]); err != nil {
 			return err
 		}
 	}
 	interval := "95% confidence interval"
-	if header.Plan.Repeats < sweep.RepeatsForInterval {
+	if plan.Repeats < sweep.RepeatsForInterval {
 		interval = fmt.Sprintf("smallest to largest value; a confidence interval needs %d repeats", sweep.RepeatsForInterval)
 	}
-	_, err := fmt.Fprintf(a.Out, "\nmedian (%s)\nfor a report with plots: viewline bench report %s\n", interval, keytext.ShellQuote(directory))
+	_, err := fmt.Fprintf(a.Out, "\nmedian (%s)\n", interval)
 	return err
 }
 
@@ -344,10 +430,7 @@ func (a *app) writeRatios(names []string, ratios []sweep.Ratio, caveat string) e
 	if caveat != "" {
 		title += " (" + caveat + ")"
 	}
-	if _, err := fmt.Fprintf(a.Out, "\n%s\n", title); err != nil {
-		return err
-	}
-	return a.WriteTable(slices.Concat(others, []string{"pairs", "commits/s", "p50", "p99", "cpu/commit"}), rows)
+	return a.writeSection(title, slices.Concat(others, []string{"pairs", "commits/s", "p50", "p99", "cpu/commit"}), rows)
 }
 
 func knobCells(names []string, knobs map[string]string) []any {

@@ -15,10 +15,10 @@ import (
 	"github.com/viewline/viewline/bench/sweep"
 )
 
-// TestQuickRepeats: the more combinations, the fewer repeats, so that the runs take less than two minutes.
+// TestQuickRepeats: the more combinations, the fewer repeats, so that the runs take less than three minutes.
 func TestQuickRepeats(t *testing.T) {
 	two := []string{"a", "b"}
-	for axes, want := range map[int]int{0: 3, 2: 3, 3: 3, 4: 1, 5: 1} {
+	for axes, want := range map[int]int{0: 3, 2: 3, 3: 3, 4: 3, 5: 1, 6: 1} {
 		require.Equal(t, want, quickRepeats(slices.Repeat([]sweep.Axis{{Values: two}}, axes)), axes)
 	}
 }
@@ -100,8 +100,9 @@ func TestQuickSweepCoversBothBackends(t *testing.T) {
 	f := &sweepFlags{quick: true}
 	axes, err := f.axes(func(string) bool { return false })
 	require.NoError(t, err)
-	require.Len(t, axes, 2)
-	require.Equal(t, sweep.Axis{Knob: "theta", Values: []string{"0", "0.6", "0.9", "0.99", "1.2"}}, axes[1])
+	require.Len(t, axes, 3)
+	require.Equal(t, []string{"occ", "queues", "dependencies"}, axes[1].Values)
+	require.Equal(t, sweep.Axis{Knob: "theta", Values: []string{"0", "0.6", "0.9", "1.2"}}, axes[2])
 	var runs []sweep.Run
 	for _, value := range axes[0].Values {
 		run := sweep.Run{Knobs: map[string]string{axes[0].Knob: value}}
@@ -116,7 +117,12 @@ func TestQuickSweepCoversBothBackends(t *testing.T) {
 
 	axes, err = f.axes(func(flag string) bool { return flag == "backend" })
 	require.NoError(t, err)
-	require.Len(t, axes, 1, "a flag names the backend")
+	require.Len(t, axes, 2, "a flag names the backend")
+
+	f.vary = []string{allModes}
+	axes, err = f.axes(func(string) bool { return false })
+	require.NoError(t, err)
+	require.Len(t, axes[0].Values, 3, "no mode is left out")
 }
 
 // TestReportedFlagsCanBePasted checks that the flags shown in a report reproduce the measured setting.
@@ -132,10 +138,12 @@ func TestReportedFlagsCanBePasted(t *testing.T) {
 		single.flags.Visit(func(flag *pflag.Flag) { fixed[flag.Name] = valuesOf(flag) })
 		setting, err := (&sweepFlags{}).setting(fixed, nil)
 		require.NoError(t, err, line)
+		setting.Load.Workload = nil // functions cannot be compared; Kind selects it
 		return setting
 	}
 	for _, line := range []string{
 		"", "--backend raft", "--leases=false --log bbolt --together=false --tls", "--kind put --theta 0.9", "--kind get", "--kind queue", "--kind counter",
+		"--concurrency occ --replicas 5", "--kind smallbank", "--kind tpcc --warehouses 2",
 		"--kind retwis", "--kind add", "--placement hashtag", "--kind transfer", "--kind append", "--ycsb e --placement range", "--spread 2 --one-shard 0.5 --rate 100",
 		"--fault 'kill primary at 1s' --fault 'restart at 2s' --fault 'cut replica 2 of shard 2 at 3s' --fault 'transfer of coordinator at 4s'",
 	} {

@@ -1,0 +1,76 @@
+package benchcmd
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/internal/hostload"
+)
+
+// tpccNote accompanies every table of --kind tpcc.
+const tpccNote = "The workload is derived from TPC-C, and is not comparable to published TPC-C results.\n"
+
+// warn prints a warning, unless it is empty.
+func (a *app) warn(warning string) {
+	if warning != "" {
+		fmt.Fprintf(a.Err, "warning: %s\n", warning)
+	}
+}
+
+func busyWarning(results []*bench.Result) string {
+	var usages []hostload.Usage
+	for _, r := range results {
+		if r.Verdict != bench.Baseline {
+			usages = append(usages, hostload.Usage(r.Interference))
+		}
+	}
+	return hostload.Warning(usages...)
+}
+
+// briefTable prints the default table of `viewline bench`.
+func (a *app) briefTable(results []*bench.Result) error {
+	rows := make([][]any, len(results))
+	for i, r := range results {
+		rows[i] = []any{
+			string(r.Options.Kind), r.Options.Callers, r.Options.Theta, fmt.Sprintf("%.0f", r.CommitsPerSecond),
+			formatMeasured(r.P99 > 0, "%.2f", milliseconds(r.P50)), formatMeasured(r.P99 > 0, "%.2f", milliseconds(r.P99)),
+			fmt.Sprintf("%.2f", r.AbortsPerCommit), r.Verdict,
+		}
+	}
+	header := []string{"kind", "callers", "theta", "commits/s", "p50 ms", "p99 ms", "aborts/commit", "verdict"}
+	return a.WriteTable(header, rows)
+}
+
+// conclusion sums up the verified runs in one sentence, or returns "" if there are none.
+func conclusion(results []*bench.Result) string {
+	results = slices.DeleteFunc(slices.Clone(results), func(r *bench.Result) bool { return r.Verdict != bench.Serializable })
+	if len(results) == 0 {
+		return ""
+	}
+	slices.SortFunc(results, func(a, b *bench.Result) int { return cmp.Compare(a.CommitsPerSecond, b.CommitsPerSecond) })
+	slowest, fastest := results[0], results[len(results)-1]
+	if len(results) == 1 {
+		return fmt.Sprintf("\nThe cluster made %.0f commits/s%s.\n", slowest.CommitsPerSecond, largestPart(slowest.Time))
+	}
+	describe := func(r *bench.Result) string {
+		return fmt.Sprintf("%.0f commits/s (callers=%d theta=%g)", r.CommitsPerSecond, r.Options.Callers, r.Options.Theta)
+	}
+	return fmt.Sprintf("\nThroughput ranges from %s to %s.\n", describe(slowest), describe(fastest))
+}
+
+// largestPart returns a clause about the largest part of the latency, or "" if it was not measured.
+func largestPart(b *bench.Breakdown) string {
+	if b == nil || b.Mean == 0 {
+		return ""
+	}
+	largest, longest := "", time.Duration(0)
+	for name, took := range b.Parts() {
+		if took >= longest {
+			largest, longest = name, took
+		}
+	}
+	return fmt.Sprintf("; the largest part of the latency was %q (%.0f %%)", largest, 100*float64(longest)/float64(b.Mean))
+}

@@ -1,0 +1,64 @@
+package benchcmd
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/sweep"
+)
+
+// writeDetails prints the table of transaction types and, if wide, that of the parts of the latency.
+func (a *app) writeDetails(names []string, points []sweep.Point, wide bool) error {
+	var types, times [][]any
+	var parts []string
+	for _, p := range points {
+		for _, t := range p.Types {
+			types = append(types, append(knobCells(names, p.Knobs), t.Name, formatMedian(t.Throughput, 0),
+				formatMedian(t.P50, 2), formatMedian(t.P99, 2), formatMedian(t.RetriesPerCommit, 2)))
+		}
+		if wide && p.Time != nil {
+			row := knobCells(names, p.Knobs)
+			parts = nil
+			for _, part := range p.Time {
+				parts, row = append(parts, part.Name), append(row, formatMedian(part.Millis, 2))
+			}
+			times = append(times, row)
+		}
+	}
+	columns := slices.Concat(names, []string{"type", "commits/s", "p50 ms", "p99 ms", "retries/commit"})
+	err := a.writeSection("transaction types", columns, types)
+	if err == nil && slices.ContainsFunc(points, func(p sweep.Point) bool { return p.Setting.Load.Warehouses > 0 }) {
+		_, err = fmt.Fprint(a.Out, tpccNote)
+	}
+	return errors.Join(err, a.writeSection("mean latency and its parts, in ms", slices.Concat(names, parts), times))
+}
+
+// writeRunDetails is writeDetails for the runs of `viewline bench`.
+func (a *app) writeRunDetails(results []*bench.Result, wide bool) error {
+	var names []string
+	if len(results) > 1 {
+		names = []string{"callers", "theta"}
+	}
+	var points []sweep.Point
+	for _, r := range results {
+		knobs := map[string]string{"callers": fmt.Sprint(r.Options.Callers), "theta": fmt.Sprint(r.Options.Theta)}
+		run := sweep.Run{Setting: sweep.Setting{Load: r.Options}, Knobs: knobs, Result: r}
+		points = append(points, sweep.Summarise([]sweep.Run{run})...)
+	}
+	return a.writeDetails(names, points, wide)
+}
+
+// writeSection prints a table with a title, unless it has no rows.
+func (a *app) writeSection(title string, header []string, rows [][]any) error {
+	if len(rows) == 0 {
+		return nil
+	}
+	if _, err := fmt.Fprintf(a.Out, "\n%s\n", title); err != nil {
+		return err
+	}
+	return a.WriteTable(header, rows)
+}
+
+func formatMedian(i sweep.Interval, digits int) string { return fmt.Sprintf("%.*f", digits, i.Median) }

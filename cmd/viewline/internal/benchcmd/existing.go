@@ -1,0 +1,84 @@
+package benchcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/txn/history"
+)
+
+// temporaryFlags configure a temporary cluster.
+var temporaryFlags = []string{"shards", "replicas", "backend", "leases", "log", "together", "placement", "tls"}
+
+// existingCluster is the cluster of --coordinators.
+type existingCluster struct {
+	target   bench.Target
+	shards   int
+	replicas []operator.Replica
+}
+
+// connectExisting fails unless every replica responds, so that nothing is written to a cluster that cannot be measured.
+func (a *app) connectExisting(ctx context.Context) (*existingCluster, error) {
+	ctx, cancel := a.WithTimeout(ctx)
+	defer cancel()
+	groups, err := a.Groups(ctx)
+	if err != nil {
+		return nil, err
+	}
+	replicas := operator.Survey(ctx, groups, a.DialOptions...)
+	if _, err := bench.MeterOf(replicas); err != nil && !errors.Is(err, bench.ErrVoid) {
+		return nil, err
+	}
+	target := bench.TargetOf(a.ClerkOptions(), groups, a.DialOptions...)
+	return &existingCluster{target: target, shards: len(groups) - 1, replicas: replicas}, nil
+}
+
+// noteIgnoredFlags names the given flags that have no effect on an existing cluster.
+func (a *app) noteIgnoredFlags(given func(flag string) bool, hashTags bool) {
+	for _, flag := range temporaryFlags {
+		_, inherited := os.LookupEnv(cli.EnvName(flag)) // it may be set for other commands
+		if given(flag) && !inherited && (flag != "placement" || !hashTags) {
+			fmt.Fprintf(a.Err, "--%s is ignored: it applies only to a temporary cluster\n", flag)
+		}
+	}
+}
+
+// checkMode refuses a concurrency mode that a shard would silently replace with another.
+func (c *existingCluster) checkMode(mode bench.Concurrency) error {
+	for _, r := range c.replicas {
+		_, selectable := r.Counters["queued_milliseconds"] // it is as old as PrepareTxnRequest.no_dependencies
+		switch {
+		case r.Group == 0 || r.Witness:
+		case mode == bench.Queues && !selectable:
+			return fmt.Errorf("%w: --concurrency %s needs a newer release on node %s", clerk.ErrUpgrade, mode, r.Address)
+		case mode == bench.Dependencies && r.Serving && r.Format < history.FormatDependencies:
+			return fmt.Errorf("%w: --concurrency %s needs log format %d, but shard %d has %d",
+				clerk.ErrUpgrade, mode, history.FormatDependencies, r.Group, r.Format)
+		}
+	}
+	return nil
+}
+
+// String describes what must stay the same for runs to be comparable.
+func (c *existingCluster) String() string {
+	distinct := func(of func(operator.Replica) string) string {
+		var values []string
+		for _, r := range c.replicas {
+			values = append(values, of(r))
+		}
+		slices.Sort(values)
+		return strings.Join(slices.Compact(values), " and ")
+	}
+	return fmt.Sprintf("id %s, shards: %d, nodes: %d, backend: %s, viewline %s",
+		distinct(func(r operator.Replica) string { return r.Cluster }), c.shards, len(operator.OnePerProcess(c.replicas)),
+		distinct(func(r operator.Replica) string { return fmt.Sprintf("%s (%s, %s)", r.Backend, r.Log, r.Durability) }),
+		distinct(func(r operator.Replica) string { return r.Version }))
+}
