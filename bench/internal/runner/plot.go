@@ -42,7 +42,8 @@ func Plot(title string, bars []Bar) string {
 	for _, bar := range bars {
 		i := slices.Index(series, bar.Series)
 		left := plotLeft + groupWidth*(float64(slices.Index(groups, bar.Group))+(1-plotGroupShare)/2) + width*float64(i)
-		c.add(`<rect x="%.1f" y="%.1f" width="%.1f" height="%.1f" fill="%s"/>`, left, c.y(bar.Median), width, c.y(0)-c.y(bar.Median), colour(i))
+		c.add(`<rect x="%.1f" y="%.1f" width="%.1f" height="%.1f" fill="%s"/>`,
+			left, c.y(bar.Median), width, c.y(0)-c.y(bar.Median), colour(series, i))
 		c.add(`<line x1="%.1f" x2="%.1[1]f" y1="%.1f" y2="%.1f" stroke="#222222"/>`, left+width/2, c.y(bar.Low), c.y(bar.High))
 	}
 	for i, label := range groups {
@@ -74,7 +75,8 @@ func PlotLines(title, xLabel string, lines []Line) string {
 		for j := range line.X {
 			points = append(points, fmt.Sprintf("%.1f,%.1f", x(line.X[j]), c.y(line.Y[j])))
 		}
-		c.add(`<polyline points="%s" fill="none" stroke="%s" stroke-width="2"/>`, strings.Join(points, " "), colour(i))
+		c.add(`<polyline points="%s" fill="none" stroke="%s" stroke-width="2"/>`,
+			strings.Join(points, " "), colour(names, i))
 	}
 	for value, step := 0.0, gridStep(right); value <= right*1.01; value += step {
 		c.text(x(value), plotHeight-plotBottom+18, "middle", Number(value))
@@ -101,7 +103,7 @@ func newCanvas(title string, highest float64, series []string) *canvas {
 	}
 	for i, name := range series {
 		left := plotLeft + i*plotInnerWidth/max(4, len(series))
-		c.add(`<rect x="%d" y="28" width="10" height="10" fill="%s"/>`, left, colour(i))
+		c.add(`<rect x="%d" y="28" width="10" height="10" fill="%s"/>`, left, colour(series, i))
 		c.text(float64(left+15), 37, "start", name)
 	}
 	return c
@@ -117,7 +119,30 @@ func (c *canvas) text(x, y float64, anchor, label string) {
 
 func (c *canvas) finish() string { return c.svg.String() + "</svg>\n" }
 
-func colour(series int) string { return []string{"#3b6fb6", "#d9822b", "#5a9e4b", "#8a5fb0"}[series%4] }
+// colour returns the colour of series i. A series whose name starts with that of a system has the same hue in every
+// plot, and is pale if another variant of that system follows. Other series are coloured by position.
+func colour(series []string, i int) string {
+	full := []string{"#3b6fb6", "#d9822b", "#5a9e4b", "#8a5fb0"}
+	pale := []string{"#9db7db", "#ecc195", "#adcfa5", "#c5afd8"}
+	hue := hueOf(series[i])
+	switch {
+	case hue < 0:
+		return full[i%len(full)]
+	case slices.ContainsFunc(series[i+1:], func(name string) bool { return hueOf(name) == hue }):
+		return pale[hue]
+	}
+	return full[hue]
+}
+
+// hueOf returns the index of a system's colour, or -1.
+func hueOf(name string) int {
+	for system, hue := range map[string]int{"vr": 0, "raft": 1, "hashicorp": 1, "etcd": 2, "register": 3} {
+		if strings.HasPrefix(strings.ToLower(name), system) {
+			return hue
+		}
+	}
+	return -1
+}
 
 // gridStep returns 1, 2 or 5 times a power of ten, such that there are about plotGridLines lines up to top.
 func gridStep(top float64) float64 {

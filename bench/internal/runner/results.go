@@ -3,6 +3,7 @@ package runner
 import (
 	"bytes"
 	"encoding/csv"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -127,6 +128,50 @@ func (r Results) CSV() string {
 	}
 	_ = csv.NewWriter(&text).WriteAll(records) // a strings.Builder never fails
 	return text.String()
+}
+
+// ParseCSV reads what Results.CSV wrote.
+func ParseCSV(text string) (r Results, err error) {
+	for line := range strings.Lines(text) {
+		if note, found := strings.CutPrefix(line, "# "); found {
+			r.Notes = append(r.Notes, strings.TrimSpace(note))
+		}
+	}
+	reader := csv.NewReader(strings.NewReader(text))
+	reader.Comment = '#'
+	records, err := reader.ReadAll()
+	if err != nil {
+		return Results{}, err
+	}
+	if len(records) == 0 || !slices.Contains(records[0], "figure") {
+		return Results{}, errors.New("there is no column of figures")
+	}
+	n := slices.Index(records[0], "figure")
+	r.Parameters = records[0][:n]
+	for _, record := range records[1:] {
+		f := Figure{Name: record[n]}
+		if _, err := fmt.Sscan(strings.Join(record[n+1:], " "), &f.Runs, &f.Median, &f.Low, &f.High); err != nil {
+			return Results{}, fmt.Errorf("%q: %w", record, err)
+		}
+		if len(r.Rows) == 0 || !slices.Equal(r.Rows[len(r.Rows)-1].Setting, record[:n]) {
+			r.Rows = append(r.Rows, Row{Setting: record[:n]})
+		}
+		row := &r.Rows[len(r.Rows)-1]
+		row.Figures = append(row.Figures, f)
+	}
+	return r, nil
+}
+
+// Find returns a figure of a setting, or the zero value.
+func (r Results) Find(figure string, setting ...string) Interval {
+	for _, row := range r.Rows {
+		for _, f := range row.Figures {
+			if f.Name == figure && slices.Equal(row.Setting, setting) {
+				return f.Interval
+			}
+		}
+	}
+	return Interval{}
 }
 
 // Text formats the median with its interval.

@@ -112,3 +112,27 @@ func TestGridStep(t *testing.T) {
 		require.InDelta(t, step, gridStep(top), 1e-9*step, top)
 	}
 }
+
+func TestParseCSV(t *testing.T) {
+	rate := Interval{Runs: 6, Median: 2e6, Low: 1.5, High: 3e6}
+	want := Results{Notes: []string{"a note"}, Parameters: []string{"system"}, Rows: []Row{
+		{[]string{"a, b"}, []Figure{{"p99", Interval{Runs: 1}}, {"rate", rate}}},
+		{[]string{"c"}, []Figure{{"p99", rate}}},
+	}}
+	got, err := ParseCSV(want.CSV())
+	require.NoError(t, err)
+	require.Equal(t, want, got)
+	require.Equal(t, rate, got.Find("rate", "a, b"))
+	require.Zero(t, got.Find("rate", "c"))
+	for _, text := range []string{"", "a,b\n", "figure\nrate\n", want.CSV() + "c,rate,1,x,1,1\n", want.CSV() + "c\n"} {
+		_, err := ParseCSV(text)
+		require.Error(t, err, text)
+	}
+}
+
+func TestASystemKeepsItsColour(t *testing.T) {
+	first, second := []string{"VR", "Raft"}, []string{"raft", "raft/wal", "vr/wal"}
+	require.Equal(t, colour(first, 0), colour(second, 2))
+	require.Equal(t, colour(first, 1), colour(second, 1))
+	require.NotEqual(t, colour(second, 0), colour(second, 1))
+}
