@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/hostload"
 )
 
 // voidMax is the number of consecutive void runs that ends a comparison.
@@ -79,6 +80,9 @@ func (c *comparison) newRecord(s step) *Record {
 	if record.Scenario == Catchup {
 		record.Behind = o.BehindBytes
 	}
+	if o.Regions != nil {
+		record.Regions = o.Regions.String()
+	}
 	return record
 }
 
@@ -90,7 +94,9 @@ func (c *comparison) run(ctx context.Context, s step, number int) (Record, error
 	}
 	c.options.Progress(fmt.Sprintf("run %d of %d: %v, run %d", number, c.total, s.Setting, s.Round))
 	record.Policy, record.Place, record.Void = c.policies[policyKey{record.Backend, record.Durability, record.Replicas}], currentEnvironment(), c.void
+	before := hostload.Read()
 	err := c.measure(ctx, record)
+	record.Place.Interference = hostload.Read().Since(before)
 	if c.void = 0; errors.Is(err, ErrVoid) {
 		c.void = record.Void + 1
 		c.options.Progress(fmt.Sprintf("run %d of %d: %v", number, c.total, err))

@@ -120,6 +120,27 @@ func TestFailover(t *testing.T) {
 	requireEmpty(t, o.Directory)
 }
 
+// Only replica 3 is far from a majority, so the latency shows that it is the primary.
+func TestRegions(t *testing.T) {
+	t.Parallel()
+	const roundTrip = 20 * time.Millisecond
+	o := short(t)
+	o.Backends, o.Results = []string{"vr/wal", "raft/wal"}, filepath.Join(t.TempDir(), "results")
+	o.Regions = twoRegions("us", roundTrip)
+	records, err := Compare(t.Context(), o)
+	require.NoError(t, err)
+	require.Len(t, records, 2)
+	for _, r := range records {
+		require.GreaterOrEqual(t, r.Speed.P50, roundTrip, r.Backend)
+	}
+	report, err := ReportOf(records)
+	require.NoError(t, err)
+	require.Contains(t, report.CSV, "eu us 20ms")
+	o.Regions = nil
+	_, err = Compare(t.Context(), o)
+	require.ErrorIs(t, err, ErrResults, "runs with and without delays do not compare")
+}
+
 // The register is skipped in the cells that it does not support.
 func TestRegister(t *testing.T) {
 	t.Parallel()

@@ -1,6 +1,7 @@
 // Package backends compares replication backends under equal conditions: the same state machine, transport, timeouts,
 // batch limits and durability, in interleaved runs. `viewline bench replication` is its command. Start reading at
-// Compare. To add a backend, write a constructor like the one in raft.go and list it in registry.
+// Compare. To add a backend, write a constructor like the one in raft.go and list it in registry. The comparison of
+// protocols in bench/peers uses the same harness through NewRig.
 //
 // This is an implementation package. Use it through `viewline bench`.
 //

@@ -35,11 +35,13 @@ func (g *group) measureFailover(ctx context.Context, o Options) (*FailoverResult
 	if primary == nil || before == 0 {
 		return nil, fmt.Errorf("%w: nothing was committed before the kill", ErrVoid)
 	}
-	took, err := g.killAndAwait(ctx, primary)
+	killed := time.Now()
+	primary.kill()
+	first, err := g.awaitCommit(ctx, primary, killed)
 	if err != nil {
 		return nil, err
 	}
-	return &FailoverResult{Took: took}, g.finishFailover(ctx, before)
+	return &FailoverResult{Took: first.at.Sub(killed)}, g.finishFailover(ctx, before)
 }
 
 // primaryOf returns the primary, and how many operations were acknowledged there.
@@ -52,20 +54,19 @@ func primaryOf(running []*child, meters []Meter) (primary *child, acknowledged u
 	return primary, acknowledged
 }
 
-// killAndAwait kills a replica, and waits until another one reports an acknowledged operation.
-func (g *group) killAndAwait(ctx context.Context, primary *child) (time.Duration, error) {
+// awaitCommit waits until a successor of a killed primary reports an acknowledged operation.
+func (g *group) awaitCommit(ctx context.Context, primary *child, killed time.Time) (commit, error) {
 	limited, cancel := context.WithTimeoutCause(ctx, groupTimeout, fmt.Errorf("not within %v", groupTimeout))
 	defer cancel()
-	began := time.Now()
-	primary.kill()
 	for {
 		select {
 		case c := <-g.commits:
-			if c.by != primary && c.at.After(began) {
-				return c.at.Sub(began), nil
+			if c.by != primary && c.at.After(killed) {
+				return c, nil
 			}
 		case <-limited.Done():
-			return 0, fmt.Errorf("backends: no commit after the kill of replica %d: %w", primary.id, context.Cause(limited))
+			return commit{}, fmt.Errorf("backends: no commit after the kill of replica %d: %w",
+				primary.id, context.Cause(limited))
 		}
 	}
 }

@@ -42,6 +42,10 @@ type group struct {
 	members    map[replication.ReplicaID]string
 	children   []*child // indexed by id - 1, including killed ones
 	loads      uint32   // the number of loads started
+
+	topology     topology
+	links        []link
+	pollInterval time.Duration
 }
 
 // startGroup starts replicas 1 to n, and waits until the group is healthy.
@@ -54,6 +58,7 @@ func startGroup(ctx context.Context, o Options, backend, durability string, n in
 	g := &group{
 		backend: backend, leaderless: chosen.leaderless, durability: durability, command: o.Command, terms: o.Terms, audit: audit, directory: directory,
 		commits: make(chan commit, commitsMax), members: map[replication.ReplicaID]string{}, children: make([]*child, n),
+		topology: o.topology, pollInterval: o.pollInterval,
 	}
 	for id := replication.ReplicaID(1); id <= replication.ReplicaID(n) && err == nil; id++ {
 		if err = os.Mkdir(g.directoryOf(id), 0o700); err == nil {
@@ -61,10 +66,13 @@ func startGroup(ctx context.Context, o Options, backend, durability string, n in
 		}
 	}
 	if err == nil {
+		err = g.startLinks()
+	}
+	if err == nil {
 		err = g.each(func(c *child) error { return g.open(ctx, c, true) })
 	}
 	if err == nil {
-		err = g.awaitHealthy(ctx)
+		err = g.applyTopology(ctx)
 	}
 	if err != nil {
 		return nil, errors.Join(err, g.abort())
@@ -94,6 +102,7 @@ func (g *group) start(ctx context.Context, id replication.ReplicaID) error {
 func (g *group) open(ctx context.Context, c *child, create bool) error {
 	return g.call(ctx, c, verbOpen, openRequest{
 		Backend: g.backend, Durability: g.durability, Self: c.id, Members: g.members, Directory: g.directoryOf(c.id), Create: create, Terms: g.terms,
+		Primary: g.topology.primary, Detours: g.detoursOf(c.id),
 	}, nil)
 }
 
@@ -156,19 +165,14 @@ func (g *group) poll(ctx context.Context, what string, done func(meters []Meter)
 			return meters, nil
 		}
 		select {
-		case <-time.After(pollInterval):
+		case <-time.After(g.pollInterval):
 		case <-limited.Done():
 			return nil, fmt.Errorf("backends: waiting for %s with %s: %w; last status: %+v", what, g.backend, context.Cause(limited), meters)
 		}
 	}
 }
 
-// awaitHealthy waits until there is one primary and all replicas are in its view.
-func (g *group) awaitHealthy(ctx context.Context) error {
-	_, err := g.poll(ctx, "a healthy group", healthy)
-	return err
-}
-
+// healthy reports whether there is one primary and all replicas are in its view.
 func healthy(meters []Meter) bool {
 	leading := 0
 	for _, m := range meters {
@@ -264,14 +268,18 @@ func (g *group) close(ctx context.Context) error {
 	return errors.Join(err, g.abort())
 }
 
-// abort kills the remaining processes and removes the directory.
+// abort kills the remaining processes, stops the links and removes the directory.
 func (g *group) abort() error {
 	for _, c := range g.children {
 		if c != nil {
 			c.kill()
 		}
 	}
-	if err := os.RemoveAll(g.directory); err != nil {
+	err := os.RemoveAll(g.directory)
+	for _, l := range g.links {
+		err = errors.Join(err, l.proxy.Close())
+	}
+	if err != nil {
 		return fmt.Errorf("backends: %w", err)
 	}
 	return nil

@@ -33,6 +33,8 @@ type loadRequest struct {
 	Operations int `json:"operations"`
 	// Spans records when each operation was proposed and acknowledged.
 	Spans bool `json:"spans"`
+	// Pause is how long a proposer waits after each operation.
+	Pause time.Duration `json:"pause_ns"`
 }
 
 // tally counts the outcomes of several proposers.
@@ -96,6 +98,7 @@ func (l *load) propose(ctx context.Context, self uint32, tally *tally) {
 		} else if l.announced.Load() != uint64(view) && l.announced.Swap(uint64(view)) != uint64(view) {
 			l.committed(view)
 		}
+		time.Sleep(l.request.Pause)
 	}
 }
 

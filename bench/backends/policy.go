@@ -80,6 +80,7 @@ func (p Policy) check() error {
 // probe measures and checks a backend's policy.
 func probe(ctx context.Context, o Options, name, durability string, replicas int) (Policy, error) {
 	p := Policy{Backend: name, Durability: durability, Replicas: replicas, SyncedCopies: replicas}
+	o.topology = topology{} // with delays, an fsync for an earlier operation could count for a later one
 	if err := p.measure(ctx, o); err != nil {
 		return Policy{}, fmt.Errorf("checking when %s syncs: %w", name, err)
 	}

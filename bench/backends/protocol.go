@@ -20,6 +20,9 @@ const (
 	verbPause     = "pause"     // leaderless only; returns the longest pause since the last such request
 	verbVerify    = "verify"    // leaderless only; returns the first wrong value's description, or ""
 	verbEnd       = "end"       // closes the replica and exits
+
+	verbFilter        = "filter"         // filterRequest
+	verbElectionStart = "election-start" // returns the time, or null
 )
 
 // request is sent to a replica's process.
@@ -54,6 +57,9 @@ type openRequest struct {
 	// Create is set on the replica's first start.
 	Create bool  `json:"create"`
 	Terms  Terms `json:"terms"`
+	// Primary is the first primary; 0: any. Detours are those of transport.Local.
+	Primary replication.ReplicaID `json:"primary"`
+	Detours map[uint32]string     `json:"detours"`
 }
 
 type profileRequest struct {

@@ -43,7 +43,7 @@ func openRaft(o openOptions) (subject, error) {
 		Self: o.self, Members: o.members, Transport: streams.Of(o.group), Storage: disk, Durability: durability,
 		StateMachine: o.machine, Logger: o.logger, ViewChangeTimeout: o.terms.ViewChangeTimeout,
 		BatchEntriesMax: o.terms.BatchEntriesMax, BatchBytesMax: o.terms.BatchBytesMax, InFlightMax: o.terms.InFlightMax,
-		CheckpointEvery: o.terms.CheckpointEvery, CheckpointBytes: o.terms.CheckpointBytes,
+		CheckpointEvery: o.terms.CheckpointEvery, CheckpointBytes: o.terms.CheckpointBytes, FirstPrimary: o.primary,
 	})
 	if err != nil {
 		if closing := disk.Close(); closing != nil {

@@ -73,10 +73,11 @@ func listenAgain(address string) (net.Listener, error) {
 func (r *replica) address() string { return r.listener.Addr().String() }
 
 // open opens the replica, which is listening already.
-func (r *replica) open(chosen backend, o openRequest) error {
+func (r *replica) open(chosen backend, o openRequest, filter *frameFilter) error {
 	logger := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	var err error
-	if r.transport, err = transport.New(transport.Options{Cluster: [16]byte{1}, Logger: logger}); err != nil {
+	r.transport, err = transport.New(transport.Options{Cluster: [16]byte{1}, Logger: logger, Pass: filter.pass})
+	if err != nil {
 		return err
 	}
 	addresses := map[uint32]string{}
@@ -85,12 +86,13 @@ func (r *replica) open(chosen backend, o openRequest) error {
 		addresses[uint32(id)], members = address, append(members, id)
 	}
 	slices.Sort(members)
-	if r.group, err = r.transport.Group(transport.Local{Group: 1, Replica: uint32(o.Self), Backend: chosen.wire}, addresses); err != nil {
+	local := transport.Local{Group: 1, Replica: uint32(o.Self), Backend: chosen.wire, Detours: o.Detours}
+	if r.group, err = r.transport.Group(local, addresses); err != nil {
 		return err
 	}
 	options := openOptions{
 		self: o.Self, members: members, group: r.group, directory: o.Directory, durability: o.Durability, terms: o.Terms,
-		machine: r.machine, logger: logger,
+		machine: r.machine, logger: logger, primary: o.Primary,
 	}
 	if o.Create {
 		if err := chosen.create(options); err != nil {

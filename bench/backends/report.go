@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/hostload"
 	"github.com/viewline/viewline/replication/register"
 )
 
@@ -69,14 +70,22 @@ func reportOf(records []Record, known []backend) (*Report, error) {
 // notesOf describes the conditions of the runs, and lists the time of every failover.
 func notesOf(records []Record, summaries []Summary) []string {
 	notes := append([]string{fmt.Sprintf("All backends: %v.", records[0].Terms), describeRuns(records)}, policiesOf(records)...)
+	var usages []hostload.Usage
 	for i, r := range records {
+		usages = append(usages, r.Place.Interference)
 		if i == 0 || r.Scenario != records[i-1].Scenario {
 			notes = append(notes, map[string]string{
 				Throughput: fmt.Sprintf("Throughput: runs of %v after a warm-up of %v.", r.Duration, r.Warmup),
 				Failover:   "Failover: the time from kill -9 of the primary to the next commit.",
 				Catchup:    fmt.Sprintf("Catchup: a replica was down while %d MiB were written.", r.Behind>>20),
 			}[r.Scenario])
+			if r.Regions != "" {
+				notes[len(notes)-1] += " Regions: " + r.Regions + "."
+			}
 		}
+	}
+	if warning := hostload.Warning(usages...); warning != "" {
+		notes = slices.Insert(notes, 0, "Warning: "+warning)
 	}
 	if slices.ContainsFunc(records, func(r Record) bool { return r.Backend == register.Backend }) {
 		notes = append(notes, registerNote)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/hostload"
 )
 
 // ErrResults matches every error about a file of results.
@@ -26,6 +27,8 @@ type Environment struct {
 	Revision string `json:"revision,omitempty"`
 	// Load is the machine's load average before the run; empty if unavailable.
 	Load string `json:"load,omitempty"`
+	// Interference is the CPU time that the run lost to other programs.
+	Interference hostload.Usage `json:"interference,omitzero"`
 }
 
 // String describes the machine and the program.
@@ -81,6 +84,8 @@ type Record struct {
 	Speed    *ThroughputResult `json:"speed,omitempty"`
 	Outage   *FailoverResult   `json:"outage,omitempty"`
 	Return   *CatchupResult    `json:"return,omitempty"`
+	// Regions describes Options.Regions.
+	Regions string `json:"regions,omitempty"`
 }
 
 // terms are the conditions that must be the same for records to be compared.
@@ -88,9 +93,10 @@ type terms struct {
 	duration, warmup time.Duration
 	behind           int64
 	terms            Terms
+	regions          string
 }
 
-func (r *Record) terms() terms { return terms{r.Duration, r.Warmup, r.Behind, r.Terms} }
+func (r *Record) terms() terms { return terms{r.Duration, r.Warmup, r.Behind, r.Terms, r.Regions} }
 
 // results are the records of a file.
 type results []Record

@@ -45,6 +45,7 @@ type server struct {
 	out   *json.Encoder
 
 	audit   *audit
+	filter  frameFilter
 	replica *replica
 	leads   *leadership
 	load    *load
@@ -103,6 +104,10 @@ func (s *server) handle(req request) (any, error) {
 		return s.trace(), nil
 	case verbPause, verbVerify:
 		return s.handleLeaderless(req.Verb)
+	case verbFilter:
+		return dispatch(req, s.filter.set)
+	case verbElectionStart:
+		return s.filter.electionStart.Load(), nil
 	case verbEnd:
 		return nil, s.end()
 	default:
@@ -155,7 +160,7 @@ func (s *server) open(r openRequest) (none any, err error) {
 	if !ok {
 		return nil, fmt.Errorf("backends: unknown backend %q; the choices are %s", r.Backend, namesOf(s.known))
 	}
-	if err := s.replica.open(chosen, r); err != nil {
+	if err := s.replica.open(chosen, r, &s.filter); err != nil {
 		return nil, err
 	}
 	go s.leads.follow(s.replica.replicator.Events())

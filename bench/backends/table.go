@@ -32,7 +32,7 @@ type Table struct {
 	Rows   [][]string
 }
 
-// Tables returns one table for each scenario.
+// Tables returns one table for each scenario, whose name heads the first column.
 func Tables(summaries []Summary) (tables []Table) {
 	var scenarios []string
 	for _, s := range summaries {
@@ -53,7 +53,7 @@ func tableOf(scenario string, summaries []Summary) Table {
 	}
 	for _, m := range metricsOf(scenario) {
 		if m.compared {
-			t.Header = append(t.Header, "ratio of "+m.name)
+			t.Header = append(t.Header, m.name+", first : this")
 		}
 	}
 	for _, s := range summaries {
