@@ -29,6 +29,7 @@ func TestBenchUsageErrors(t *testing.T) {
 		{"bench report --csv before after", "--csv requires exactly one directory"},
 		{"bench replication --report --results /does/not/exist", "no such file"},
 		{"bench replication --results " + config, "line 1"},
+		{"bench replication --regions /does/not/exist", "no such file"},
 		{"bench replication --profile /does/not/exist", "no such file"},
 		{"bench replication --view-change-timeout 1ms", "twice the heartbeat"},
 		{"bench replicatoin", "did you mean replication"},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/backends"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 )
@@ -21,6 +22,8 @@ type replicationFlags struct {
 	report    bool
 	plots     string
 	csv       bool
+	wide      bool
+	regions   string
 }
 
 func (a *app) benchReplicationCommand() *cobra.Command {
@@ -39,9 +42,12 @@ The scenarios are:
   catchup     time and bytes that a replica needs to catch up after missing --behind-mib of writes,
               and the group's performance meanwhile
 
-The tables show the median ratio of the first backend's runs to the other's, with its 95% confidence
+The tables show the median ratio of each backend's runs to the first backend's, with its 95% confidence
 interval (with fewer than 6 runs, the smallest and largest ratio). vr and raft keep their logs in bbolt;
 vr/wal and raft/wal need one fsync per batch instead of two. Only equal kinds of log get a ratio.
+
+--regions delays the messages between replicas, with the file format of 'viewline bench'. The first
+primary is in the primaries' region, or else is replica 1. The clients' region has no effect.
 
 register is the leaderless quorum register, with its load at member 1. Its failover kills another
 member, and reports the longest time between two acknowledgements. It has no catchup or memory mode.
@@ -67,6 +73,12 @@ memory mode, or if the replicas of a run diverge or lose an acknowledged write.`
 			return a.benchReplication(cmd, &f)
 		},
 	}
+	f.addTo(command)
+	command.AddCommand(benchReplicaCommand(a))
+	return command
+}
+
+func (f *replicationFlags) addTo(command *cobra.Command) {
 	flags := command.Flags()
 	flags.StringSliceVar(&f.Backends, "backends", []string{"vr", "raft"}, "backends to measure: vr, raft, vr/wal, raft/wal, register")
 	flags.StringSliceVar(&f.Scenarios, "scenario", []string{backends.Throughput}, "scenarios to run: throughput, failover, catchup")
@@ -81,13 +93,13 @@ memory mode, or if the replicas of a run diverge or lose an acknowledged write.`
 	flags.Int64Var(&f.behindMiB, "behind-mib", 256, "MiB to write while a replica is down")
 	flags.DurationVar(&f.timeout, "view-change-timeout", 300*time.Millisecond, "replace a primary after it has been silent for one to two times this duration")
 	flags.StringVar(&f.Results, "results", "", "append each run to this file as a line of JSON, and skip runs that it already has")
+	flags.StringVar(&f.regions, "regions", "", "file with the regions of the replicas, and their round-trip times")
+	flags.BoolVar(&f.wide, "wide", false, "show all parameters and figures")
 	flags.BoolVar(&f.report, "report", false, "run nothing; print the tables of --results as Markdown")
 	flags.StringVar(&f.plots, "plots", "", "with --report: write SVG plots to this directory")
 	flags.BoolVar(&f.csv, "csv", false, "with --report: print CSV instead of Markdown")
 	flags.StringVar(&f.Profiles, "profile", "", "write a CPU profile of every process to this directory")
 	flags.StringVar(&f.Directory, "dir", "", "parent of the replicas' data directories (default: the temporary directory)")
-	command.AddCommand(benchReplicaCommand(a))
-	return command
 }
 
 // benchReplicaCommand runs one replica's process.
@@ -103,32 +115,18 @@ func (a *app) benchReplication(cmd *cobra.Command, f *replicationFlags) error {
 	if err != nil {
 		return err
 	}
+	if f.regions != "" {
+		if f.Regions, err = parseFile(f.regions, bench.ParseRegions); err != nil {
+			return cli.Usage(fmt.Errorf("--regions: %w", err))
+		}
+	}
 	f.Command = []string{binary, "bench", "replication", "replica"}
 	f.Progress = func(what string) { fmt.Fprintln(a.Err, what) }
 	records, err := backends.Compare(cmd.Context(), f.Options)
 	if len(records) > 0 {
-		err = errors.Join(err, a.writeReplication(records))
+		err = errors.Join(err, a.writeReplication(records, f.wide))
 	}
 	return cli.Interrupted(cmd.Context(), err, cli.HintCleanedUp)
-}
-
-func (a *app) writeReplication(records []backends.Record) error {
-	summaries := backends.Summarize(records)
-	if a.Output == "json" {
-		return a.WriteJSON(map[string]any{"runs": records, "summaries": summaries})
-	}
-	for _, t := range backends.Tables(summaries) {
-		rows := make([][]any, len(t.Rows))
-		for i, row := range t.Rows {
-			for _, cell := range row {
-				rows[i] = append(rows[i], cell)
-			}
-		}
-		if err := a.WriteTable(t.Header, rows); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // reportReplication prints a report of a results file.
@@ -141,7 +139,7 @@ func (a *app) reportReplication(f *replicationFlags) error {
 		return err
 	}
 	if a.Output == "json" {
-		return a.writeReplication(records)
+		return a.writeReplication(records, f.wide)
 	}
 	report, err := backends.ReportOf(records)
 	if err != nil {

@@ -1,0 +1,51 @@
+package benchcmd
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/bench/backends"
+	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+)
+
+func replicationRuns(backend string, proposers int, rates ...float64) (records []backends.Record) {
+	for i, rate := range rates {
+		records = append(records, backends.Record{
+			Cell: backends.Cell{Scenario: backends.Throughput, Proposers: proposers}, Backend: backend, Run: i + 1,
+			Speed: &backends.ThroughputResult{PerSecond: rate},
+		})
+	}
+	return records
+}
+
+func TestReplicationOutput(t *testing.T) {
+	vr := replicationRuns("vr", 1, 100, 100, 100, 100, 100, 100)
+	slower, busy := replicationRuns("raft", 1, 40, 50, 50, 50, 50, 80), replicationRuns("raft", 1, 50)
+	busy[0].Place.Interference.Others = 0.9
+	for name, c := range map[string]struct {
+		others []backends.Record
+		want   string
+	}{
+		"alone":     {nil, `^BACKEND +OPS/S +P50 MS +P99 MS\n.*\n\nvr reached 100 ops/s.\n$`},
+		"ratio":     {slower, `raft +50 +0.50 \[0.40, 0.80\] x vr .*\n\nraft has 0.50 times the throughput of vr.\n$`},
+		"noise":     {replicationRuns("raft", 1, 50, 110), `Every ratio of throughput is within noise`},
+		"few runs":  {slower[:2], `but it takes 6 runs`},
+		"other log": {replicationRuns("raft/wal", 1, 200), `raft/wal reached 200 ops/s`},
+		"busy":      {busy, `^warning: `},
+		"two cells": {
+			slices.Concat(slower, replicationRuns("vr", 64, 100), replicationRuns("raft", 64, 300)),
+			`(?s)^PROPOSERS .*raft has 3.00 times the throughput of vr, the largest`,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var out strings.Builder
+			a := &app{App: &cli.App{}}
+			a.Out, a.Err = &out, &out
+			require.NoError(t, a.writeReplication(slices.Concat(vr, c.others), false))
+			require.Regexp(t, c.want, out.String())
+		})
+	}
+}
