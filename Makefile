@@ -10,7 +10,7 @@ FUZZ ?= 20000x
 MINUTES ?= 30
 MUTANTS ?= $$(grep -rlE --include='*_test.go' 'omit\.(Of|Enabled)\b|SkipUnlessMutants' . | sed 's|/[^/]*$$||' | sort -u)
 
-.PHONY: help build test full mutants e2e browser screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins operations sustained-state growth chaos benchmarks readme bench bench-load bench-import bench-trace bench-scale bench-moves bench-shards bench-replication bench-peers bench-postgres bench-release bench-peers-replication
+.PHONY: help build test full mutants e2e browser screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins operations sustained-state growth chaos benchmarks readme bench bench-load bench-import bench-trace bench-scale bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release bench-peers-replication
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
@@ -133,6 +133,10 @@ bench-release: ## compare this tree with the latest release: about 15 minutes, r
 
 bench-peers-replication: ## one group of lni/dragonboat, to be compared with `viewline bench replication`
 	cd bench/peers && go run ./dragonboat
+
+bench-protocols: ## compare VR with Raft, one difference at a time, and rewrite docs/guide/VR-OR-RAFT.md: twelve minutes, resumable; PROTOCOLS="--help" lists flags
+	cd bench/peers && go build -buildvcs=false -o $(TOOLS)/bench-protocols ./protocols
+	$(TOOLS)/bench-protocols --commit $$(git describe --always --dirty --abbrev=8) $(PROTOCOLS)
 
 bench-replication: ## compare the replication backends over the whole matrix: an hour, resumable
 	scripts/bench-replication.sh

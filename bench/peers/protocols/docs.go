@@ -1,0 +1,205 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/viewline/viewline/bench/internal/rig"
+	"github.com/viewline/viewline/bench/internal/runner"
+)
+
+const (
+	resultsFile = "docs/results/protocols.csv"
+	pageFile    = "docs/guide/VR-OR-RAFT.md"
+)
+
+// generateDocs returns the content of every file that is derived from the results, by its path relative to root.
+func generateDocs(root string) (map[string]string, error) {
+	text, err := os.ReadFile(filepath.Join(root, resultsFile))
+	if err != nil {
+		return nil, err
+	}
+	p := &page{}
+	if p.results, err = runner.ParseCSV(string(text)); err != nil {
+		return nil, fmt.Errorf("%s: %w", resultsFile, err)
+	}
+	document, err := os.ReadFile(filepath.Join(root, pageFile))
+	if err != nil {
+		return nil, err
+	}
+	for name, block := range map[string]string{
+		"throughput": p.throughputTable(), "backends": p.backendsSentence(), "failover": p.failoverTable(),
+		"delay": p.delayTable(), "source": p.source(),
+	} {
+		if document, err = runner.ReplaceBlock(document, name, block); err != nil {
+			return nil, fmt.Errorf("%s: %w", pageFile, err)
+		}
+	}
+	files := map[string]string{
+		pageFile:                              string(document),
+		"docs/plots/protocols-throughput.svg": p.throughputPlot(),
+		"docs/plots/protocols-failover.svg":   p.failoverPlot(),
+	}
+	return files, p.err
+}
+
+func writeDocs() error {
+	files, err := generateDocs(".")
+	if err != nil {
+		return err
+	}
+	for name, text := range files {
+		err = errors.Join(err, os.WriteFile(name, []byte(text), 0o644))
+	}
+	return err
+}
+
+// page formats results. It collects the errors for missing figures, so that the code of the tables needs no checks.
+type page struct {
+	results runner.Results
+	err     error
+}
+
+func (p *page) get(scenario, backend, figure string) runner.Interval {
+	found := p.results.Find(figure, scenario, backend)
+	if found.Runs == 0 {
+		p.err = errors.Join(p.err, fmt.Errorf("%s has no %s for %s, %s", resultsFile, figure, scenario, backend))
+	}
+	return found
+}
+
+func (p *page) median(scenario, backend, figure string) string {
+	return runner.Number(p.get(scenario, backend, figure).Median)
+}
+
+func (p *page) ratio(scenario, backend, other string) runner.Interval {
+	return p.get(scenario, runner.Versus(backend, other), "ratio of "+figureRate)
+}
+
+func formatRatio(r runner.Interval) string {
+	return fmt.Sprintf("%.2f [%.2f, %.2f]", r.Median, r.Low, r.High)
+}
+
+func labelOf(backend string) string {
+	return map[string]string{
+		hashicorpBolt: "hashicorp, bbolt", hashicorpWAL: "hashicorp/raft", etcdWAL: "etcd's Raft", vrWAL: "VR",
+	}[backend]
+}
+
+func (p *page) throughputTable() string {
+	var tables []string
+	for _, s := range []string{oneProposer, manyProposers} {
+		var rows [][]string
+		for i, b := range allBackends() {
+			change, ratio := []string{"", "log store", "library", "protocol"}[i], ""
+			if i > 0 {
+				r := p.ratio(s, b, allBackends()[i-1])
+				if ratio = formatRatio(r); r.Low <= 1 && 1 <= r.High {
+					ratio += ", within noise"
+				}
+			}
+			rows = append(rows, []string{
+				labelOf(b), change, p.median(s, b, figureRate), ratio,
+				p.median(s, b, "fsyncs/op"), p.median(s, b, "messages/op"), p.median(s, b, figureCPU),
+			})
+		}
+		header := []string{s, "what changes", "ops/s", "ratio to the row above", "fsyncs", "messages", "CPU, µs"}
+		tables = append(tables, runner.MarkdownTable(header, rows))
+	}
+	return strings.Join(tables, "\n")
+}
+
+func (p *page) backendsSentence() string {
+	ratio := func(scenario string) string { return formatRatio(p.ratio(scenario, vrWAL, hashicorpWAL)) }
+	return fmt.Sprintf("Of the two backends that you can choose, VR has %s times the throughput of hashicorp/raft\n"+
+		"with one proposer, and %s times with 64.\n", ratio(oneProposer), ratio(manyProposers))
+}
+
+func (p *page) throughputPlot() string {
+	var bars []runner.Bar
+	for _, s := range []string{oneProposer, manyProposers} {
+		for _, b := range allBackends() {
+			bar := runner.Bar{Group: s, Series: labelOf(b), Interval: runner.Interval{Median: 1, Low: 1, High: 1}}
+			if b != hashicorpBolt {
+				bar.Interval = p.ratio(s, b, hashicorpBolt)
+			}
+			bars = append(bars, bar)
+		}
+	}
+	return runner.Plot("throughput relative to hashicorp/raft on bbolt (higher is better)", bars)
+}
+
+func failoverScenarios() []scenario {
+	return slices.DeleteFunc(newPlan(false).scenarios, func(s scenario) bool { return s.failure == nil })
+}
+
+func describeFailure(f *rig.Failure) string {
+	switch {
+	case f.RoundTrip > 0:
+		return fmt.Sprintf("round trips take %d ms", f.RoundTrip.Milliseconds())
+	case f.LagBytes > 0:
+		return fmt.Sprintf("the successor lags by %d MiB", f.LagBytes>>20)
+	case f.KillSuccessor:
+		return "the successor is killed too"
+	}
+	return "none"
+}
+
+func (p *page) failoverTable() string {
+	header := []string{"replicas", "complication", "kills"}
+	for _, b := range walBackends() {
+		header = append(header, labelOf(b)+", ms")
+	}
+	var rows [][]string
+	for _, s := range failoverScenarios() {
+		kills := p.get(s.name, vrWAL, rig.FailoverTime).Runs
+		row := []string{strconv.Itoa(s.failure.Replicas), describeFailure(s.failure), strconv.Itoa(kills)}
+		for _, b := range walBackends() {
+			row = append(row, p.get(s.name, b, rig.FailoverTime).Text())
+		}
+		rows = append(rows, row)
+	}
+	return runner.MarkdownTable(header, rows)
+}
+
+func (p *page) failoverPlot() string {
+	var bars []runner.Bar
+	for _, s := range failoverScenarios() {
+		for _, b := range walBackends() {
+			took := p.get(s.name, b, rig.FailoverTime)
+			bars = append(bars, runner.Bar{Group: s.name, Series: labelOf(b), Interval: took})
+		}
+	}
+	return runner.Plot("milliseconds from the kill of the primary to the next commit (lower is better)", bars)
+}
+
+func (p *page) delayTable() string {
+	var rows [][]string
+	for _, b := range walBackends() {
+		repeated := p.get(threeDelayed, b, figureRepeated)
+		rows = append(rows, []string{
+			labelOf(b), p.get(threeReplicas, b, rig.ElectionTime).Text(),
+			p.get(threeDelayed, b, rig.ElectionTime).Text(),
+			fmt.Sprintf("%.0f of %d", repeated.Median, repeated.Runs), p.median(threeDelayed, b, figureTail),
+		})
+	}
+	return runner.MarkdownTable([]string{
+		"3 replicas", "no delay: election, ms", "with delay: election, ms", "repeated elections", "p90 of failover, ms",
+	}, rows)
+}
+
+// source repeats the notes that a reader of the page needs.
+func (p *page) source() (text string) {
+	for _, note := range p.results.Notes {
+		topic, _, _ := strings.Cut(note, ": ")
+		if slices.Contains([]string{"Warning", "Build", "Date", "Machine"}, topic) {
+			text += note + "\n"
+		}
+	}
+	return text
+}

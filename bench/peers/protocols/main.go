@@ -1,0 +1,95 @@
+// Command protocols compares VR with Raft, one difference at a time, with etcd's Raft library as the control. It writes
+// docs/results/protocols.csv, and the tables and plots of docs/guide/VR-OR-RAFT.md. `make bench-protocols` runs it in
+// the root of the repository.
+//
+// plan.go lists the settings, measure.go runs them, summary.go computes the figures, and docs.go presents them.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/viewline/viewline/bench/backends"
+	"github.com/viewline/viewline/bench/internal/rig"
+	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/bench/peers/internal/etcdraft"
+)
+
+// replicaArgument makes the program run one replica.
+const replicaArgument = "replica"
+
+type options struct {
+	results, commit, csv string
+	docs, trial          bool
+}
+
+func main() {
+	var o options
+	flag.StringVar(&o.results, "results", "bin/protocols.jsonl", "append each run to this file, and skip those in it")
+	flag.StringVar(&o.commit, "commit", "unknown", "commit from which this program was built")
+	flag.StringVar(&o.csv, "csv", "", "write the figures to this file, and leave docs/ unchanged")
+	flag.BoolVar(&o.docs, "docs", false, "measure nothing; regenerate the page and its plots from "+resultsFile)
+	flag.BoolVar(&o.trial, "trial", false, "make one short run of each setting, and leave docs/ unchanged")
+	flag.Parse()
+	var err error
+	switch {
+	case flag.Arg(0) == replicaArgument:
+		err = newRig("", rig.Terms{}).Serve(os.Stdin, os.Stdout)
+	case flag.NArg() > 0:
+		err = fmt.Errorf("unexpected argument %q", flag.Arg(0))
+	case o.docs:
+		err = writeDocs()
+	default:
+		err = run(o)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "bench-protocols:", err)
+		os.Exit(1)
+	}
+}
+
+func newRig(program string, terms rig.Terms) rig.Rig {
+	return backends.NewRig(rig.Config{
+		Command: []string{program, replicaArgument}, Terms: terms, Backend: etcdWAL, Open: etcdraft.Open,
+	})
+}
+
+func run(o options) error {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	program, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	m := measurer{rig: newRig(program, rig.Terms{}), plan: newPlan(o.trial), commit: o.commit, progress: os.Stderr}
+	if m.fingerprint, err = runner.Fingerprint(program); err != nil {
+		return err
+	}
+	records, err := m.measure(ctx, o.results)
+	if ctx.Err() != nil {
+		return errors.New("interrupted; run the same command to resume")
+	} else if err != nil {
+		return err
+	}
+	results := summarize(m.plan, records)
+	if warning := busyWarning(records); warning != "" {
+		fmt.Println("warning:", warning)
+	}
+	p := &page{results: results}
+	fmt.Print("\n", p.throughputTable(), "\n", p.failoverTable())
+	switch {
+	case o.csv != "":
+		return os.WriteFile(o.csv, []byte(results.CSV()), 0o644)
+	case o.trial:
+		return nil
+	}
+	if err := os.WriteFile(resultsFile, []byte(results.CSV()), 0o644); err != nil {
+		return err
+	}
+	return writeDocs()
+}
