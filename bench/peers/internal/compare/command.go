@@ -46,6 +46,7 @@ type settings struct {
 	json     string
 	csv      string
 	into     string
+	wide     bool
 }
 
 // results are what --json writes, with the peer's name in place of each key "peer".
@@ -90,6 +91,7 @@ func parse(peer Peer, arguments []string) (*settings, error) {
 	flags.DurationVar(&s.warmUp, "warm-up", 2*time.Second, "load before the measured part of each run")
 	flags.DurationVar(&s.duration, "duration", 10*time.Second, "measured part of each run")
 	flags.StringVar(&s.viewline, "viewline", "viewline", "path of the viewline binary")
+	flags.BoolVar(&s.wide, "wide", false, "also print latencies and CPU time")
 	flags.StringVar(&s.json, "json", "", "also write everything to this file")
 	flags.StringVar(&s.csv, "csv", "", "also write the medians and ratios to this CSV file")
 	flags.StringVar(&s.into, "into", "", fmt.Sprintf("also write a table into this Markdown document, "+
@@ -126,14 +128,14 @@ func compareAll(ctx context.Context, s *settings) error {
 	if r.Viewline, err = version(ctx, s.viewline, "version"); err != nil {
 		return err
 	}
-	fmt.Printf("%s, %s, %d cores\n", r.Viewline, r.Peer, r.Cores)
+	fmt.Fprintf(os.Stderr, "%s, %s, %d cores\n", r.Viewline, r.Peer, r.Cores)
 	stored, err := openStored(s.results, s.viewline, r)
 	if err != nil {
 		return err
 	}
 	r.Rows, err = measurePairs(ctx, r.System, s.rows, s.pairs, stored, s.measureOnce)
 	err = errors.Join(err, stored.close())
-	err = errors.Join(err, writeText(os.Stdout, r.summary()), writeJSON(s.json, r))
+	err = errors.Join(err, r.writeText(os.Stdout, s.wide), writeJSON(s.json, r))
 	if err == nil && s.csv != "" {
 		err = os.WriteFile(s.csv, []byte(r.summary().CSV()), 0o644)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/peers/usage"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/hostload"
 )
 
 const (
@@ -36,6 +37,8 @@ type run struct {
 	// Failures counts the operations that returned an error. They are excluded from the other figures.
 	Failures     uint64 `json:"failures"`
 	FirstFailure string `json:"first_failure,omitempty"`
+
+	Interference hostload.Usage `json:"interference"`
 }
 
 // load is a run in progress.
@@ -58,6 +61,7 @@ type reading struct {
 	done           uint64
 	server, client time.Duration
 	processes      int
+	host           hostload.Sample
 }
 
 // fill writes every key once.
@@ -175,6 +179,7 @@ func (l *load) read() (r reading, err error) {
 	var failed error
 	r.server, r.processes, err = usage.Children()
 	r.client, failed = usage.Self()
+	r.host = hostload.Read()
 	r.at, r.done = time.Now(), l.done.Load()
 	return r, errors.Join(err, failed)
 }
@@ -195,6 +200,7 @@ func (l *load) result(before, after reading) (run, error) {
 		PerSecond: done / after.at.Sub(before.at).Seconds(),
 		P50:       float64(l.latency.ValueAtQuantile(50)) / 1000, P99: float64(l.latency.ValueAtQuantile(99)) / 1000,
 		ServerCPU: server.Seconds() / done * 1000, ClientCPU: client.Seconds() / done * 1000, Failures: l.failures.Load(),
+		Interference: after.host.Since(before.host),
 	}
 	if l.failure != nil {
 		result.FirstFailure = l.failure.Error()

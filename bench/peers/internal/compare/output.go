@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/hostload"
 )
 
 // summary returns the figures of each load on both systems and their ratios, with a note for each run that had failed operations.
@@ -44,12 +46,55 @@ func (r *results) summary() runner.Results {
 			}
 		}
 	}
+	if warning := r.warning(); warning != "" {
+		s.Notes = slices.Insert(s.Notes, 0, "Warning: "+warning)
+	}
 	return s
 }
 
-// writeText writes the tables and the notes for a terminal.
-func writeText(w io.Writer, s runner.Results) error {
-	_, err := fmt.Fprintln(w, s.Text()+strings.Join(s.Notes[1:], "\n")) // the first note was printed before the runs
+// warning says whether the machine was busy.
+func (r *results) warning() string {
+	var runs []hostload.Usage
+	for _, c := range r.Rows {
+		for _, p := range c.Pairs {
+			runs = append(runs, p.Viewline.Interference, p.Peer.Interference)
+		}
+	}
+	return hostload.Warning(runs...)
+}
+
+// overview returns a table with one row for each load, and the result in a sentence.
+func (r *results) overview() string {
+	table := runner.Results{Parameters: []string{"row", "callers", "viewline/s", string(r.System) + "/s"}}
+	var faster, slower int
+	for _, c := range r.Rows {
+		if len(c.Pairs) == 0 {
+			continue
+		}
+		rate := c.Figures[0]
+		table.Rows = append(table.Rows, runner.Row{
+			Setting: []string{c.Row, strconv.Itoa(c.Callers), runner.Number(rate.Viewline), runner.Number(rate.Peer)},
+			Figures: []runner.Figure{{Name: runner.Versus("viewline", string(r.System)), Interval: rate.intervals[2]}},
+		})
+		switch {
+		case rate.Interval == nil:
+		case rate.Interval[0] > 1:
+			faster++
+		case rate.Interval[1] < 1:
+			slower++
+		}
+	}
+	return fmt.Sprintf("%sWith 95 %% confidence, viewline is faster in %d and slower in %d of the rows.\n",
+		table.Text(), faster, slower)
+}
+
+// writeText writes the notes and the tables for a terminal.
+func (r *results) writeText(w io.Writer, wide bool) error {
+	summary, text := r.summary(), r.overview()
+	if wide {
+		text = summary.Text()
+	}
+	_, err := fmt.Fprint(w, strings.Join(summary.Notes, "\n"), "\n\n", text)
 	return err
 }
 

@@ -3,6 +3,8 @@ package compare
 import (
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -42,4 +44,28 @@ func TestInsertInto(t *testing.T) {
 <!-- end etcd -->
 b
 `, string(text))
+}
+
+func TestTextWarnsFirstAndCountsLosses(t *testing.T) {
+	r := &results{System: isPostgres}
+	for _, rate := range []float64{200, 300, 100, 50} {
+		pairs := slices.Repeat([]pair{{Viewline: run{PerSecond: rate}, Peer: run{PerSecond: 100}}}, 6)
+		r.Rows = append(r.Rows, &comparison{Row: "put", Callers: 1, Figures: figuresOf(pairs)[:1], Pairs: pairs})
+	}
+	r.Rows[0].Pairs[0].Peer.Interference.Stolen = 0.5
+	var text strings.Builder
+	require.NoError(t, r.writeText(&text, false))
+	require.Regexp(t, "^Warning: the machine was busy during 1 of 48 runs", text.String())
+	require.Regexp(t, `put +1 +50 +100 +0.5\n\n.* faster in 2 and slower in 1 `, text.String())
+}
+
+func TestJSONNamesThePeer(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "results.json")
+	require.NoError(t, writeJSON(path, &results{
+		System: isEtcd, ToAll: new(false), Rows: []*comparison{{Figures: []figure{{}}, Pairs: []pair{{}}}},
+	}))
+	text, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.Equal(t, 3, strings.Count(string(text), `"etcd":`))
+	require.Contains(t, string(text), `"etcd_all_members": false`)
 }
