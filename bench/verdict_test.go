@@ -43,6 +43,12 @@ func TestAnUnknownOutcomeProvesNothing(t *testing.T) {
 	}
 }
 
+func TestAnUnrecordedDeleteExplainsAnEmptyScan(t *testing.T) {
+	require.True(t, readUnrecorded(check.Serializable([]check.Transaction{
+		{TS: 10, Writes: []check.Write{{OID: "a"}}}, {TS: 30, Ranges: []txn.Range{{From: "a"}}},
+	})))
+}
+
 // An operation in flight holds back the verifier, however long it takes: others may already have read what it wrote.
 func TestVerifierWaitsForAnOperationInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -133,10 +133,14 @@ func setVerdict(result *Result, err error, audit func() error, failure error) er
 	return err
 }
 
-// readUnrecorded reports whether a write that is missing from the history could explain the checker's error. A condition does not
-// name the version that it saw, so a missing write can always explain it.
+// readUnrecorded reports whether a write that is missing from the history could explain the checker's error. A
+// condition does not name the version that it saw, nor does a scan name that of a deleted key.
 func readUnrecorded(err error) bool {
-	var found *check.Counterexample
-	return errors.As(err, &found) &&
-		(found.Read.AnyVersion || found.Read.Version > found.Want.Version && found.Read.Version <= found.Transaction.TS)
+	found, ok := errors.AsType[*check.Counterexample](err)
+	if !ok {
+		return false
+	}
+	read := found.Read
+	return read.AnyVersion || found.Want.Present && !read.Present && read.Version == 0 ||
+		read.Version > found.Want.Version && read.Version <= found.Transaction.TS
 }
