@@ -10,7 +10,7 @@ FUZZ ?= 20000x
 MINUTES ?= 30
 MUTANTS ?= $$(grep -rlE --include='*_test.go' 'omit\.(Of|Enabled)\b|SkipUnlessMutants' . | sed 's|/[^/]*$$||' | sort -u)
 
-.PHONY: help build test full mutants e2e browser screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins operations sustained-state growth chaos benchmarks readme bench bench-load bench-import bench-trace bench-scale bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release bench-peers-replication
+.PHONY: help build test full mutants e2e browser screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins operations sustained-state growth chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-scale bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release bench-peers-replication
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
@@ -101,6 +101,12 @@ readme: ## regenerate the tables and plots of docs/reference/BENCHMARKS.md and R
 
 bench: ## run only the short sweeps of `make benchmarks`, and publish nothing: half an hour, resumable
 	go run ./bench/internal/publish --only shards,contention,backends,failure,regions,far,retwis,operations,scans $(PUBLISH)
+
+bench-workloads: build ## verify SmallBank and TPC-C at full size on both backends, also with a killed primary; CASES="smallbank 1" omits 4 warehouses
+	scripts/bench-workloads.sh $(TOOLS)/viewline $(CASES)
+
+bench-clients: build ## verify one run of three clients with different clocks in network namespaces; needs root on Linux
+	BENCH_TEST_VIEWLINE=$(TOOLS)/viewline go test -tags e2e -vet=off ./bench -run '^TestClientsInNamespaces$$' -v -count 1
 
 bench-load: ## load 10^6 and 10^7 keys into one replica, and print the costs per key: ten minutes and 6 GiB; LOAD_KEYS sets the sizes
 	for keys in $(or $(LOAD_KEYS),1000000 10000000); do go test ./shardserver -run '^$$' -bench '^BenchmarkLoad$$' -benchtime $${keys}x -timeout 1h || exit; done

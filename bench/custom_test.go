@@ -118,10 +118,13 @@ func (w stubWorkload) Load(put func(string, []byte) error) error      { return p
 func (w stubWorkload) Next(int, *rand.Rand) bench.Operation           { return w.operation }
 func (w stubWorkload) Check(iter.Seq2[string, []byte]) (int64, error) { return 0, w.violation }
 
+func (w stubWorkload) create(bench.Options) (bench.Workload, error) { return w, nil }
+
+func returns(tally int64, err error) bench.Operation {
+	return bench.Operation{Name: "A", Update: func(context.Context, *clerk.Txn) (int64, error) { return tally, err }}
+}
+
 func TestVerdictsOfAWorkload(t *testing.T) {
-	returns := func(tally int64, err error) bench.Operation {
-		return bench.Operation{Name: "A", Update: func(context.Context, *clerk.Txn) (int64, error) { return tally, err }}
-	}
 	clustertest.Run(t, unreplicated(), func(t *testing.T, c *cluster.Cluster) {
 		for message, test := range map[string]struct {
 			workload stubWorkload
@@ -136,7 +139,7 @@ func TestVerdictsOfAWorkload(t *testing.T) {
 		} {
 			result, err := bench.Run(t.Context(), targetOf(c), bench.Options{
 				Kind: "stub", Prefix: "p", Callers: 1, Operations: 3, Rate: 100,
-				Workload: func(bench.Options) (bench.Workload, error) { return test.workload, nil },
+				Workload: test.workload.create,
 			})
 			require.ErrorIs(t, err, test.want)
 			if err != nil {

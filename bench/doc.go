@@ -2,7 +2,7 @@
 // order, and its figures count only with the verdict SERIALIZABLE.
 //
 // To measure your own transactions, implement [Workload]. Packages smallbank and tpcc do so, and examples/workload is a
-// complete program.
+// complete program. To run from several processes, call [Load], [RunClient] in each, [Merge] and [Unload].
 //
 // By default the load is closed-loop: each caller starts its next operation when the previous one returns. Keys follow
 // a Zipf distribution of any skew.

@@ -1,6 +1,5 @@
-// Package benchcmd implements `viewline bench` and its subcommands sweep, report and replication. It turns flags into
-// the options of package bench and its subpackages, and prints their results. flags.go has the flags of a single run,
-// which bench and sweep share.
+// Package benchcmd implements `viewline bench` and its subcommands. It turns flags into the options of package bench
+// and its subpackages, and prints their results. flags.go has the flags of a single run, which the commands share.
 package benchcmd
 
 import (
@@ -42,7 +41,7 @@ By default the command starts a temporary cluster on free loopback ports, with a
 --shards shards of --replicas replicas each, and removes it at the end. To benchmark an
 existing cluster, pass --coordinators on the command line; VIEWLINE_COORDINATORS is ignored. Each
 run then writes --keys keys, and deletes them when it completes, fails or is interrupted. The load
-slows down the cluster's other clients.
+slows down the cluster's other clients. To run from several machines, see viewline bench load.
 
 --fault injects a fault into the temporary cluster, such as 'kill primary at 2s'. A fault can kill
 or cut off the primary or 'replica 1', or transfer the primary role, optionally 'of shard 2' or 'of
@@ -92,6 +91,7 @@ line for golang.org/x/perf/cmd/benchstat.`,
 	flags.BoolVar(&f.progress, "progress", false, "print a line to standard error every second (default: true if it is not a terminal)")
 	flags.StringVar(&f.format, "format", "", "stream each result in this format: jsonl or benchstat")
 	command.AddCommand(a.benchReplicationCommand(), a.benchSweepCommand(), a.benchReportCommand())
+	command.AddCommand(a.benchLoadCommand(), a.benchClientCommand(), a.benchMergeCommand(), a.benchUnloadCommand())
 	return command
 }
 
@@ -150,13 +150,8 @@ func (a *app) bench(cmd *cobra.Command, f *benchFlags) (err error) {
 // remains.
 func (a *app) benchRun(ctx context.Context, progress cli.Progress, target bench.Target, options bench.Options) (result *bench.Result, leftover string, err error) {
 	result, err = bench.Run(ctx, target, options)
-	if result != nil && result.Unmeasured != "" {
-		progress.Clear()
-		fmt.Fprintf(a.Err, "fsyncs, frames and CPU time were not measured: %s\n", result.Unmeasured)
-	}
-	if result != nil && result.EndedEarly != "" {
-		progress.Clear()
-		fmt.Fprintf(a.Err, "the run ended after %.1f s: %s\n", result.Seconds, result.EndedEarly)
+	if result != nil {
+		a.noteLimits(progress, result)
 	}
 	if !a.CoordinatorsExplicit {
 		return result, cli.HintCleanedUp, err
@@ -167,6 +162,18 @@ func (a *app) benchRun(ctx context.Context, progress cli.Progress, target bench.
 		return result, leftover, errors.Join(err, fmt.Errorf("%w\n%s", failure, leftover))
 	}
 	return result, cli.HintCleanedUp, err
+}
+
+// noteLimits tells the user what a result lacks.
+func (a *app) noteLimits(progress cli.Progress, result *bench.Result) {
+	if result.Unmeasured != "" {
+		progress.Clear()
+		fmt.Fprintf(a.Err, "fsyncs, frames and CPU time were not measured: %s\n", result.Unmeasured)
+	}
+	if result.EndedEarly != "" {
+		progress.Clear()
+		fmt.Fprintf(a.Err, "the run ended after %.1f s: %s\n", result.Seconds, result.EndedEarly)
+	}
 }
 
 // reportSeconds returns a callback that reports each second of a run: on a new line with --progress, otherwise on the

@@ -1,0 +1,157 @@
+package bench_test
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/check"
+	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testutil"
+)
+
+func clockOffsets() []time.Duration { return []time.Duration{0, -time.Hour, 3 * time.Second} }
+
+// load loads the data, and returns the options for three clients.
+func load(t *testing.T, c *cluster.Cluster, options bench.Options) bench.Options {
+	t.Helper()
+	options.Prefix, options.Clients, options.Callers, options.Operations = "shared", 3, 4, 30
+	require.NoError(t, bench.Load(t.Context(), targetOf(c), options))
+	return options
+}
+
+// runClients returns the histories of three clients with different clocks.
+func runClients(t *testing.T, c *cluster.Cluster, options bench.Options) [][]byte {
+	t.Helper()
+	histories := make([][]byte, options.Clients)
+	clients, ctx := errgroup.WithContext(t.Context())
+	for i, offset := range clockOffsets() {
+		clients.Go(func() error {
+			var file bytes.Buffer
+			err := bench.RunClient(ctx, bench.OffsetTarget(c.ClerkOptions(), offset), options, &file)
+			histories[i] = file.Bytes()
+			return err
+		})
+	}
+	require.NoError(t, clients.Wait())
+	return histories
+}
+
+// merge merges files with the names a, b, c and so on.
+func merge(t *testing.T, histories ...[]byte) (*bench.Result, error) {
+	t.Helper()
+	directory, paths := t.TempDir(), make([]string, len(histories))
+	for i, history := range histories {
+		paths[i] = filepath.Join(directory, string(rune('a'+i)))
+		require.NoError(t, os.WriteFile(paths[i], history, 0o600))
+	}
+	return bench.Merge(t.Context(), paths...)
+}
+
+func TestClientsGiveOneVerdict(t *testing.T) {
+	clustertest.Run(t, unreplicated(), func(t *testing.T, c *cluster.Cluster) {
+		options := load(t, c, smallBank())
+		earlier, h := runClients(t, c, options), runClients(t, c, options)
+		for _, histories := range [][][]byte{earlier, h} {
+			result, err := merge(t, histories...)
+			require.NoError(t, err)
+			require.Equal(t, bench.Serializable, result.Verdict)
+			require.Equal(t, []uint64{90, 90, 90, 90}, []uint64{
+				result.Commits, commitsOfTypes(result), sum(result.Series.Commits), uint64(result.Time.Operations),
+			})
+			require.InEpsilon(t, slices.Max(result.Series.Worst), result.Max, 0.01)
+		}
+		damaged := slices.Clone(h[2])
+		damaged[len(damaged)-5] ^= 1
+		for message, histories := range map[string][][]byte{
+			"there is no history":         {},
+			"of 3 is missing":             {h[0], h[1]},
+			"are both the history of":     {h[0], h[1], h[1]},
+			"are from different runs":     {h[0], h[1], earlier[2]},
+			"c: the history is truncated": {h[0], h[1], h[2][:500]},
+			"b: the history is truncated": {h[0], nil, h[2]},
+			"c: the history is damaged":   {h[0], h[1], damaged},
+			"c: not a history file":       {h[0], h[1], []byte("other text")},
+		} {
+			result, err := merge(t, histories...)
+			require.ErrorIs(t, err, bench.ErrVoid)
+			require.ErrorContains(t, err, message)
+			require.Nil(t, result)
+		}
+		require.NoError(t, bench.Unload(t.Context(), targetOf(c), options.Prefix))
+		requireEmpty(t, c)
+	})
+}
+
+func TestClientsRunOtherWorkloads(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	clustertest.Run(t, unreplicated(), func(t *testing.T, c *cluster.Cluster) {
+		for _, options := range []bench.Options{
+			smallTPCC(2), {Keys: 64}, {Kind: bench.Add}, {Kind: bench.Retwis, Keys: 64, Staleness: new(time.Second)},
+		} {
+			options = load(t, c, options)
+			for range 2 {
+				_, err := merge(t, runClients(t, c, options)...)
+				require.NoError(t, err, options.Kind)
+			}
+			require.NoError(t, bench.Unload(t.Context(), targetOf(c), options.Prefix))
+		}
+	})
+}
+
+func TestMergeFindsWrongDataAndWrongTallies(t *testing.T) {
+	clustertest.Run(t, unreplicated(), func(t *testing.T, c *cluster.Cluster) {
+		stub, outsider := stubWorkload{key: "shared/a", operation: returns(1, nil)}, clustertest.Clerk(t, c)
+		options := load(t, c, bench.Options{Kind: "stub", Rate: 1000, Workload: stub.create})
+		_, err := merge(t, runClients(t, c, options)...)
+		require.ErrorIs(t, err, bench.ErrNotSerializable)
+		require.ErrorContains(t, err, "add up to 90")
+
+		options.Progress = func(bench.Second) { _ = outsider.Put(t.Context(), stub.key, nil) }
+		_, err = merge(t, runClients(t, c, options)...)
+		require.ErrorAs(t, err, new(*check.Counterexample))
+	})
+}
+
+func TestSharedDataIsGuarded(t *testing.T) {
+	clustertest.Run(t, unreplicated(), func(t *testing.T, c *cluster.Cluster) {
+		ctx, target, options := t.Context(), targetOf(c), load(t, c, smallBank())
+		require.NoError(t, clustertest.Clerk(t, c).Put(ctx, "foreign/a", nil))
+		interruptible, interrupt := context.WithCancel(ctx)
+		defer interrupt()
+		var abandoned, interrupted errgroup.Group
+		abandoned.Go(func() error { return bench.RunClient(ctx, target, options, io.Discard) })
+		interrupted.Go(func() error { return bench.RunClient(interruptible, target, options, io.Discard) })
+		time.Sleep(time.Second)
+
+		foreign, larger, uniform := options, options, options
+		foreign.Prefix, larger.Keys, uniform.Theta = "foreign", 11, 0
+		for message, err := range map[string]error{
+			"shared is in use":              bench.Load(ctx, target, options),
+			"foreign is in use":             bench.Load(ctx, target, foreign),
+			"only within one process":       bench.Load(ctx, target, bench.Options{Kind: bench.Queue, Prefix: "q"}),
+			"clients are using shared":      bench.Unload(ctx, target, "shared"),
+			"foreign is not loaded":         bench.Unload(ctx, target, "foreign"),
+			"not loaded, or not completely": bench.RunClient(ctx, target, foreign, io.Discard),
+			"loaded with keys 10, not 11":   bench.RunClient(ctx, target, larger, io.Discard),
+			"have theta 0.9, not 0":         bench.RunClient(ctx, target, uniform, io.Discard),
+		} {
+			require.ErrorIs(t, err, bench.ErrOptions, message)
+			require.ErrorContains(t, err, message)
+		}
+		interrupt()
+		require.ErrorIs(t, interrupted.Wait(), context.Canceled)
+		require.ErrorContains(t, abandoned.Wait(), "of 3 stopped before the end of the run")
+		require.NoError(t, bench.Unload(ctx, target, "shared"))
+	})
+}

@@ -1,0 +1,119 @@
+package bench
+
+import (
+	"cmp"
+	"math"
+	"time"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
+)
+
+// latencies are a client's histograms, which are needed because quantiles cannot be combined.
+type latencies struct {
+	All   buckets            `json:"all"`
+	Reads buckets            `json:"reads"`
+	Types map[string]buckets `json:"types"`
+}
+
+// buckets are the nonzero counts of a histogram, by microseconds.
+type buckets map[int64]int64
+
+func bucketsOf(histogram *hdrhistogram.Histogram) buckets {
+	counts := buckets{}
+	for _, bar := range histogram.Distribution() {
+		if bar.Count > 0 {
+			counts[bar.From] = bar.Count
+		}
+	}
+	return counts
+}
+
+func (b buckets) addTo(histogram *hdrhistogram.Histogram) {
+	for micros, count := range b {
+		_ = histogram.RecordValues(micros, count) // it comes from a histogram with the same range
+	}
+}
+
+// latencies returns the histograms after the callers have stopped.
+func (t *timeline) latencies() latencies {
+	l := latencies{All: bucketsOf(t.latency), Reads: bucketsOf(t.readLatency), Types: map[string]buckets{}}
+	for name, counters := range t.types {
+		l.Types[name] = bucketsOf(counters.latency)
+	}
+	return l
+}
+
+// addClient adds a client's histograms and the counts that belong to them.
+func (t *timeline) addClient(f *historyFooter) {
+	f.Latencies.All.addTo(t.latency)
+	f.Latencies.Reads.addTo(t.readLatency)
+	if f.Result.Reads != nil {
+		t.readsServed += f.Result.Reads.Served
+	}
+	for _, stats := range f.Result.Types {
+		c := t.types.counters(stats.Name)
+		c.commits += stats.Commits
+		c.rollbacks += stats.Rollbacks
+		c.retries += uint64(math.Round(stats.RetriesPerCommit * float64(stats.Commits)))
+		f.Latencies.Types[stats.Name].addTo(c.latency)
+	}
+}
+
+// combine returns the figures of all clients together, without a verdict.
+func combine(footers []historyFooter) *Result {
+	all, line := &Result{Options: footers[0].Result.Options, Aborts: map[string]uint64{}}, newTimeline(0)
+	for _, f := range footers {
+		all.Commits += f.Result.Commits
+	}
+	for i := range footers {
+		all.addClient(&footers[i].Result)
+		line.addClient(&footers[i])
+	}
+	all.CommitsPerSecond, all.Types = float64(all.Commits)/all.Seconds, line.types.stats(all.Seconds)
+	all.P50, all.P99, all.Max = quantile(line.latency, 0.5), quantile(line.latency, 0.99), quantile(line.latency, 1)
+	all.Latency, all.Trend = quantiles(line.latency), all.Series.trend(time.Duration(all.Seconds*float64(time.Second)))
+	if all.Options.Staleness != nil {
+		all.Reads = line.readStats()
+	}
+	return all
+}
+
+// addClient adds a client's figures to a result whose Commits are already the total.
+func (r *Result) addClient(c *Result) {
+	share := float64(max(c.Commits, 1)) / float64(max(r.Commits, 1))
+	if c.Seconds > r.Seconds { // every client meters the whole cluster, so only the longest measurement counts
+		r.Seconds, r.Unmeasured = c.Seconds, c.Unmeasured
+		r.FsyncsPerCommit, r.FramesPerCommit = share*c.FsyncsPerCommit, share*c.FramesPerCommit
+		r.CPUPerThousand = share * c.CPUPerThousand
+	}
+	for reason, count := range c.Aborts {
+		r.Aborts[reason] += count
+	}
+	r.AbortsPerCommit += share * c.AbortsPerCommit
+	r.RecordingPerThousand += share * c.RecordingPerThousand
+	r.CheckingPerThousand += share * c.CheckingPerThousand
+	r.Failures += c.Failures
+	r.Recorded += c.Recorded
+	r.MostRuns, r.EndedEarly = max(r.MostRuns, c.MostRuns), cmp.Or(r.EndedEarly, c.EndedEarly)
+	r.Time = mergeBreakdowns(r.Time, c.Time)
+	r.Interference.Others = max(r.Interference.Others, c.Interference.Others)
+	r.Interference.Stolen = max(r.Interference.Stolen, c.Interference.Stolen)
+	r.Series.addClient(c.Series)
+}
+
+// addClient adds up the commits of each interval, and keeps the latencies of the slowest client.
+func (s *Series) addClient(c Series) {
+	slower := func(a, b time.Duration) time.Duration { return max(a, b) }
+	s.Interval = max(c.Interval, time.Millisecond)
+	s.Commits = combineEach(s.Commits, c.Commits, func(a, b uint64) uint64 { return a + b })
+	s.Worst = combineEach(s.Worst, c.Worst, slower)
+	s.P50, s.P99 = combineEach(s.P50, c.P50, slower), combineEach(s.P99, c.P99, slower)
+}
+
+func combineEach[T any](into, from []T, join func(a, b T) T) []T {
+	into = append(into, make([]T, max(0, len(from)-len(into)))...)
+	for i, value := range from {
+		into[i] = join(into[i], value)
+	}
+	return into
+}
