@@ -37,13 +37,16 @@ func (d *data) aborts() (Plot, bool) {
 		all := 0.0
 		each := d.abortsOf(point, reasons)
 		panel, _, shown := v.locate(point.Knobs)
+		x := float64(slices.Index(across.values, point.Knobs[across.knob]))
 		for i, reason := range reasons {
 			t.add(point.Knobs, reason, digits(each[reason]))
 			all += each[reason]
 			if shown {
-				x := float64(slices.Index(across.values, point.Knobs[across.knob]))
 				chart.Rows = append(chart.Rows, Row{Panel: panel, Series: i, X: x, Y: each[reason]})
 			}
+		}
+		if shown {
+			chart.Totals = append(chart.Totals, Row{Panel: panel, X: x, Y: all})
 		}
 		if all > worst {
 			worst, share, where = all, each, point

@@ -50,7 +50,10 @@ func (m meanTime) gap() float64 {
 func (m meanTime) largestPart() string {
 	largest := slices.Max(m.parts)
 	name := partNames()[slices.Index(m.parts, largest)]
-	return fmt.Sprintf("“%s” (%.0f %% of %s ms)", name, 100*largest/m.latency, number(m.latency))
+	if name == "overdue" {
+		name = "the backlog of the open loop"
+	}
+	return fmt.Sprintf("%.0f %% of its time in %s", 100*largest/m.latency, name)
 }
 
 // breakdownAxis returns the knob whose values get a bar each. Without one, each panel has a single bar.
@@ -67,6 +70,9 @@ func (d *data) breakdown() (Plot, bool) {
 	v := d.asPanels(panelsMax, across.knob)
 	chart := Chart{Kind: "parts", X: label(across.knob), Y: "mean latency in ms", XNames: names, Series: partNames()}
 	chart.Panels, _ = v.names()
+	if !slices.ContainsFunc(d.runs, func(run sweep.Run) bool { return run.Load.Rate > 0 }) {
+		chart.Series = chart.Series[:len(chart.Series)-1] // nothing is overdue in a closed loop
+	}
 	t, gap := newTable(d, "part", "milliseconds"), 0.0
 	largest := make([]string, len(chart.Panels))
 	for _, point := range d.points {
@@ -74,6 +80,7 @@ func (d *data) breakdown() (Plot, bool) {
 		if point.Time == nil || m.latency == 0 {
 			continue
 		}
+		m.parts = m.parts[:len(chart.Series)]
 		t.add(point.Knobs, "mean latency", digits(m.latency))
 		for i, part := range m.parts {
 			t.add(point.Knobs, chart.Series[i], digits(part))
@@ -109,7 +116,7 @@ func answerBreakdown(across axis, largest []string) string {
 	if largest = slices.DeleteFunc(largest, func(text string) bool { return text == "" }); len(largest) == 0 {
 		return ""
 	}
-	text := "the largest part is " + strings.Join(largest[:min(len(largest), 3)], "; ") + "."
+	text := "a transaction spends " + list(largest[:min(len(largest), 3)]) + "."
 	if across.knob != "" {
 		text = with(describeValue(across.knob, across.values[across.mostContended()])) + ", " + text
 	}

@@ -164,7 +164,8 @@ func (d *data) limit(v *view, most int) {
 	for v.count() > most {
 		longest := 0
 		for i, a := range v.panels {
-			if len(a.values) > len(v.panels[longest].values) {
+			more := len(a.values) - len(v.panels[longest].values)
+			if more > 0 || more == 0 && v.panels[longest].knob == d.compared { // keep both systems
 				longest = i
 			}
 		}

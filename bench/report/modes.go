@@ -30,7 +30,8 @@ type modeFigure struct {
 
 var modeFigures = []modeFigure{{
 	id: "throughput", title: "What does contention cost?", axis: "commits per second", column: "commits_per_second",
-	subject: "throughput is", unit: " commits/s", of: func(p sweep.Point) sweep.Interval { return p.Throughput },
+	subject: "throughput is", unit: " commits/s", logarithmic: true,
+	of: func(p sweep.Point) sweep.Interval { return p.Throughput },
 }, {
 	id: "aborts", title: "How often do transactions abort?", axis: "aborts per commit", column: "aborts_per_commit",
 	subject: "a commit costs", unit: " aborts", of: func(p sweep.Point) sweep.Interval { return p.AbortsPerCommit },

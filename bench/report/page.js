@@ -5,6 +5,8 @@
  * @typedef {{kind: string, x: string, y: string, xLog?: boolean, yLog?: boolean, ticks?: number[], panels: string[], series: string[],
  *   xNames?: string[], yNames?: string[], rows: Row[], events?: {panel: number, x: number, text: string}[],
  *   totals?: Row[], colors?: number[], panelColors?: number[]}} Chart
+ * @typedef {{at: object, columns: number, rows: number, label: object[], titles: object[],
+ *   options: {marginRight: number}}} Layout
  */
 (() => {
   // colors.go assigns these to systems. Lines also differ in their dashes and symbols, for colour-blind readers.
@@ -33,7 +35,7 @@
   const comma = d3.format(",");
 
   // layout puts the panels side by side if they fit, and otherwise in rows.
-  /** @type {(chart: Chart, width: number, narrowest: number, height: number, legend?: number) => object} */
+  /** @type {(chart: Chart, width: number, narrowest: number, height: number, legend?: number) => Layout} */
   function layout(chart, width, narrowest, height, legend = 0) {
     const count = Math.max(1, chart.panels.length);
     let columns = Math.max(1, Math.min(count, Math.floor(width / narrowest)));
@@ -61,8 +63,7 @@
   /** @type {(chart: Chart, width: number) => {all: object[], height: number}} */
   function keys(chart, width) {
     let x = 0, y = 14;
-    const all = chart.series.flatMap((name, i) => {
-      if (chart.totals && !chart.rows.some((d) => d.series === i && d.y > 0)) return [];
+    const all = chart.series.map((name, i) => {
       const text = brief(name, width - 30);
       if (x > 0 && x + 20 + widthOf(text) > width) [x, y] = [0, y + 18];
       const at = { text, i, x, y };
@@ -201,7 +202,7 @@
       marks: [
         Plot.barY(chart.rows.filter((d) => d.y > 0), { ...place, order: "series", fill: (d) => colour(d.series) }),
         Plot.tickY(totals, { ...place, strokeWidth: 1.5, inset: -3 }),
-        Plot.text(totals, { ...place, text: (d) => comma(+d.y.toPrecision(3)), dy: -9 }),
+        Plot.text(totals, { ...place, text: (d) => comma(+(d.y < 1 ? d.y.toFixed(3) : d.y.toPrecision(3))), dy: -9 }),
         Plot.ruleY([0]), ...titles, ...label,
       ],
     });

@@ -123,20 +123,32 @@ func list(parts []string) string {
 	return strings.Join(parts[:len(parts)-1], ", ") + " and " + parts[len(parts)-1]
 }
 
-// with prefixes the name of a panel or a series with a preposition, unless it is empty.
-func with(condition string) string {
-	condition = strings.ReplaceAll(condition, ", ", " and ")
-	switch {
-	case condition == "":
+// with turns the name of a panel or a series into a phrase, such as " on VR with 2 shards and 64 callers at skew 0".
+func with(conditions string) (phrase string) {
+	if conditions == "" {
 		return ""
-	case strings.HasPrefix(condition, "skew "):
-		return " at " + condition
-	case strings.HasPrefix(condition, knobSweep+" "):
-		return " in " + condition
-	case strings.HasPrefix(condition, backendName("vr")), strings.HasPrefix(condition, backendName("raft")):
-		return " on " + condition
 	}
-	return " with " + condition
+	previous := ""
+	for condition := range strings.SplitSeq(strings.ReplaceAll(conditions, " and ", ", "), ", ") {
+		word := preposition(condition)
+		if word == previous {
+			word = "and"
+		}
+		phrase, previous = phrase+" "+word+" "+condition, preposition(condition)
+	}
+	return phrase
+}
+
+func preposition(condition string) string {
+	switch {
+	case strings.HasPrefix(condition, "skew "):
+		return "at"
+	case strings.HasPrefix(condition, knobSweep+" "):
+		return "in"
+	case strings.HasPrefix(condition, backendName("vr")), strings.HasPrefix(condition, backendName("raft")):
+		return "on"
+	}
+	return "with"
 }
 
 // label returns the name of a knob's axis.

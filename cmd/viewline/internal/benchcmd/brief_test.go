@@ -1,6 +1,7 @@
 package benchcmd
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -39,8 +40,8 @@ func TestARatioIsInTheRowThatItDescribes(t *testing.T) {
 	b := newBriefSweep(sweep.Plan{Axes: []sweep.Axis{axis}}, runs)
 	header, rows := b.table()
 	require.Equal(t, []string{"concurrency", "commits/s", "÷ occ"}, header[:3])
-	for i, want := range [][]any{{"occ", "100", "    -"}, {"queues", "105", "~1.05"}, {"dependencies", "300", " 3.00"}} {
-		require.Equal(t, want, rows[i][:3])
+	for i, want := range []string{"occ +100 +- ", "queues +105 ~1.05 ", "dependencies +300 +3.00 "} {
+		require.Regexp(t, want, fmt.Sprintln(rows[i]...))
 	}
 	require.Equal(t, "The largest difference: concurrency=dependencies has 3.00 times the throughput of concurrency=occ.",
 		b.conclusion())

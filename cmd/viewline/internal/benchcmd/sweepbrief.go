@@ -86,11 +86,11 @@ func (b briefSweep) table() (header []string, rows [][]any) {
 		header = append(header, column.heading())
 	}
 	for _, p := range b.points {
-		row := append(knobCells(b.names, p.Knobs), formatMedian(p.Throughput, 0))
+		row := append(knobCells(b.names, p.Knobs), fmt.Sprintf("%9.0f", p.Throughput.Median))
 		for _, column := range b.columns {
 			row = append(row, fmt.Sprintf("%5s", column.cell(p)))
 		}
-		rows = append(rows, append(row, formatMedian(p.P99, 2), formatMedian(p.AbortsPerCommit, 2)))
+		rows = append(rows, append(row, fmt.Sprintf("%6.1f", p.P99.Median), fmt.Sprintf("%13.3f", p.AbortsPerCommit.Median)))
 	}
 	return append(header, "p99 ms", "aborts/commit"), rows
 }
