@@ -6,7 +6,8 @@
  *   xNames?: string[], yNames?: string[], rows: Row[], events?: {panel: number, x: number, text: string}[],
  *   totals?: Row[], colors?: number[], panelColors?: number[]}} Chart
  * @typedef {{at: object, columns: number, rows: number, label: object[], titles: object[],
- *   options: {marginRight: number}}} Layout
+ *   options: Record<string, any>}} Layout
+ * @typedef {(v: number) => string} Format
  */
 (() => {
   // colors.go assigns these to systems. Lines also differ in their dashes and symbols, for colour-blind readers.
@@ -81,7 +82,7 @@
   }
 
   // ticksIn returns round numbers on a logarithmic axis.
-  /** @type {(range: [number, number], most: number) => number[] | undefined} */
+  /** @type {(range: number[], most: number) => number[] | undefined} */
   function ticksIn([low, high], most) {
     const steps = [[1, 1.1, 1.25, 1.5, 2, 3, 5, 7, 8, 9], [1, 1.5, 2, 3, 5, 7], [1, 2, 5], [1, 3], [1]];
     for (const step of steps) {
@@ -93,7 +94,7 @@
 
   /**
    * Returns ticks for a logarithmic axis of ratios whose labels do not touch. Rounder numbers take precedence, and 1 comes first.
-   * @param {[number, number]} reach the ends of the axis
+   * @param {number[]} reach the ends of the axis
    * @param {number} pixels its length
    * @returns {number[]}
    */
@@ -151,14 +152,14 @@
   const labelMargin = (chart) => (chart.series.length < 2 ? 6 : 14 + Math.min(nameMax, widthOf(d3.greatest(chart.series, (s) => s.length))));
 
   // scaled returns an axis whose marks have places in the unit of `to`. Plot's own logarithmic axis hides some of the labels.
-  /** @type {(log: boolean, format: (v: number) => string) => object} */
+  /** @type {(log: boolean, format: Format) => {to: (v: number) => number, options: (ticks: number[] | number) => object}} */
   function scaled(log, format) {
     const to = log ? Math.log10 : (v) => v;
     const tickFormat = (v) => format(log ? +(10 ** v).toPrecision(9) : v);
     return { to, options: (ticks) => ({ ticks: Array.isArray(ticks) ? ticks.map(to) : ticks, tickFormat }) };
   }
 
-  /** @type {(chart: Chart, width: number, options: object) => SVGElement} */
+  /** @type {(chart: Chart, width: number, options: {ticks: number[], format?: Format, dots?: boolean}) => SVGElement} */
   function lines(chart, width, { ticks, format = comma, dots = true }) {
     const { at, options, titles, label, columns } = layout(chart, width, 300, 230);
     const x = scaled(chart.xLog, format), y = scaled(chart.yLog, comma);
@@ -299,7 +300,7 @@
   // svgOf returns the plot as a standalone SVG file, with the colours that it has on the page.
   /** @type {(section: HTMLElement) => string} */
   function svgOf(section) {
-    const copy = section.querySelector(".chart svg").cloneNode(true);
+    const copy = /** @type {SVGElement} */ (section.querySelector(".chart svg").cloneNode(true));
     const style = getComputedStyle(document.body);
     copy.style.color = style.color;
     copy.style.background = style.backgroundColor;
