@@ -2,6 +2,7 @@ package bench
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/viewline/viewline/internal/concurrency"
 )
@@ -23,12 +24,19 @@ const (
 	Dependencies Concurrency = "dependencies"
 )
 
-var clerkModes = map[Concurrency]concurrency.Mode{
-	OCC: concurrency.OCC, Queues: concurrency.Queues, Dependencies: concurrency.Dependencies, "": concurrency.Dependencies,
+func (c Concurrency) clerkMode() concurrency.Mode {
+	switch c {
+	case OCC:
+		return concurrency.OCC
+	case Queues:
+		return concurrency.Queues
+	default:
+		return concurrency.Dependencies
+	}
 }
 
 func (c Concurrency) validate() error {
-	if _, known := clerkModes[c]; !known {
+	if !slices.Contains([]Concurrency{"", OCC, Queues, Dependencies}, c) {
 		return fmt.Errorf("%w: unknown concurrency mode %q; use %s, %s or %s", ErrOptions, c, OCC, Queues, Dependencies)
 	}
 	return nil

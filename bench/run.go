@@ -135,7 +135,7 @@ func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 	limited, cancel := context.WithTimeout(ctx, r.options.WarmUp+r.options.Duration+operationTimeout)
 	defer cancel()
 	defer r.startVerifier(limited)()
-	driver := workload.NewDriver(concurrency.With(limited, clerkModes[r.options.Concurrency]))
+	driver := workload.NewDriver(concurrency.With(limited, r.options.Concurrency.clerkMode()))
 	r.callers, r.stopped = make([]*caller, r.options.Callers), make(chan struct{})
 	stop := sync.OnceFunc(func() { r.stopCallers(driver) })
 	defer stop()

@@ -62,7 +62,8 @@ func Compare(before, after Sweep) (Page, error) {
 	if left > 0 {
 		page.Facts = append(page.Facts, Fact{Name: "Left out", Value: fmt.Sprintf("%d runs whose setting only one of the sweeps has", left)})
 	}
-	page.Facts = slices.Concat(page.Facts, sharedBy(after.Runs, slices.Concat(axes, flags)), d.backends(), d.workloadFacts())
+	page.Facts = slices.Concat(page.Facts, sharedBy(after.Runs, slices.Concat(axes, flags)), d.backends())
+	page.Facts = append(page.Facts, d.workloadFacts()...)
 	return page, nil
 }
 

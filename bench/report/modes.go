@@ -28,17 +28,22 @@ type modeFigure struct {
 	of                      func(sweep.Point) sweep.Interval
 }
 
-var modeFigures = []modeFigure{{
-	id: "throughput", title: "What does contention cost?", axis: "commits per second", column: "commits_per_second",
-	subject: "throughput is", unit: " commits/s", logarithmic: true,
-	of: func(p sweep.Point) sweep.Interval { return p.Throughput },
-}, {
-	id: "aborts", title: "How often do transactions abort?", axis: "aborts per commit", column: "aborts_per_commit",
-	subject: "a commit costs", unit: " aborts", of: func(p sweep.Point) sweep.Interval { return p.AbortsPerCommit },
-}, {
-	id: "p99", title: "How slow are the slowest transactions?", axis: "p99 latency in ms", column: "p99_ms",
-	subject: "p99 latency is", unit: " ms", logarithmic: true, of: func(p sweep.Point) sweep.Interval { return p.P99 },
-}}
+func modeFigures() []modeFigure {
+	return []modeFigure{{
+		id: "throughput", title: "What does contention cost?", axis: "commits per second",
+		column:  "commits_per_second",
+		subject: "throughput is", unit: " commits/s", logarithmic: true,
+		of: func(p sweep.Point) sweep.Interval { return p.Throughput },
+	}, {
+		id: "aborts", title: "How often do transactions abort?", axis: "aborts per commit", column: "aborts_per_commit",
+		subject: "a commit costs", unit: " aborts",
+		of: func(p sweep.Point) sweep.Interval { return p.AbortsPerCommit },
+	}, {
+		id: "p99", title: "How slow are the slowest transactions?", axis: "p99 latency in ms", column: "p99_ms",
+		subject: "p99 latency is", unit: " ms", logarithmic: true,
+		of: func(p sweep.Point) sweep.Interval { return p.P99 },
+	}}
+}
 
 // modePlots plots each figure against the knob that sets the contention, with a line for each mode.
 func (d *data) modePlots() (plots []Plot) {
@@ -47,7 +52,7 @@ func (d *data) modePlots() (plots []Plot) {
 		return nil
 	}
 	v := d.view(across.knob)
-	for _, figure := range modeFigures {
+	for _, figure := range modeFigures() {
 		chart, lines := d.lineChart(&v, across.knob, figure.axis, figure.of)
 		chart.YLog = chart.YLog && figure.logarithmic
 		t := newTable(d, "runs", figure.column, "low", "high")

@@ -38,7 +38,9 @@ func TestModes(t *testing.T) {
 	require.Contains(t, text, "<td>Payment</td>")
 	csv, err := CSV(Sweep{Header: header, Runs: runs})
 	require.NoError(t, err)
-	for _, record := range []string{"occ,mean ms,2,", "occ,failed runs ms,2,", "occ,Payment p99 ms,2,1000,", "queues : dependencies,"} {
+	for _, record := range []string{
+		"occ,mean ms,2,", "occ,failed runs ms,2,", "occ,Payment p99 ms,2,1000,", "queues : dependencies,",
+	} {
 		require.Contains(t, csv, "\nvr,64,1.2,"+record)
 	}
 	for n := range runs {

@@ -26,7 +26,7 @@ func (d *data) typeRows() (rows [][]string) {
 // workloadFacts returns the caveats of the runs' workloads.
 func (d *data) workloadFacts() (facts []Fact) {
 	if slices.ContainsFunc(d.all, func(run sweep.Run) bool { return run.Load.Warehouses > 0 }) {
-		facts = append(facts, Fact{Name: "Workload", Value: "derived from TPC-C; not comparable to published TPC-C results"})
+		facts = []Fact{{Name: "Workload", Value: "derived from TPC-C; not comparable to published TPC-C results"}}
 	}
 	if clients := d.all[0].Load.Clients; clients > 1 {
 		facts = append(facts, Fact{Name: "Clients", Value: fmt.Sprintf(

@@ -259,7 +259,8 @@ func TestSweepResumesAfterAKill(t *testing.T) {
 
 func TestSweepOfAnExistingCluster(t *testing.T) {
 	directory, small := t.TempDir(), cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}
-	arguments := strings.Fields("bench sweep --vary concurrency=occ,queues,dependencies --repeats 1 --keys 50 --callers 2 --duration 200ms")
+	arguments := strings.Fields("bench sweep --vary concurrency=occ,queues,dependencies " +
+		"--repeats 1 --keys 50 --callers 2 --duration 200ms")
 	c := clustertest.Start(t, small)
 	got := execute(t, "", append(arguments, directory, "--coordinators", c.Endpoints()[0])...)
 	require.Equal(t, cli.ExitOK, got.code, got.err)

@@ -10,7 +10,8 @@ import (
 
 func TestOnlyOtherProcessesCount(t *testing.T) {
 	stat := func(parent, flags, own, children int) *fstest.MapFile {
-		return &fstest.MapFile{Data: fmt.Appendf(nil, "1 (a) b) S %d 0 0 0 0 %d 0 0 0 0 %d 0 0 %d 20", parent, flags, own, children)}
+		const line = "1 (a) b) S %d 0 0 0 0 %d 0 0 0 0 %d 0 0 %d 20"
+		return &fstest.MapFile{Data: fmt.Appendf(nil, line, parent, flags, own, children)}
 	}
 	sample := read(fstest.MapFS{
 		"stat":    {Data: []byte("cpu 500 0 200 150 50 0 50 50 0 0\ncpu0 1 2 3")},

@@ -46,7 +46,8 @@ func (a *app) briefTable(results []*bench.Result) error {
 
 // conclusion sums up the verified runs in one sentence, or returns "" if there are none.
 func conclusion(results []*bench.Result) string {
-	results = slices.DeleteFunc(slices.Clone(results), func(r *bench.Result) bool { return r.Verdict != bench.Serializable })
+	unverified := func(r *bench.Result) bool { return r.Verdict != bench.Serializable }
+	results = slices.DeleteFunc(slices.Clone(results), unverified)
 	if len(results) == 0 {
 		return ""
 	}

@@ -16,7 +16,9 @@ import (
 )
 
 // temporaryFlags configure a temporary cluster.
-var temporaryFlags = []string{"shards", "replicas", "backend", "leases", "log", "together", "placement", "tls"}
+func temporaryFlags() []string {
+	return []string{"shards", "replicas", "backend", "leases", "log", "together", "placement", "tls"}
+}
 
 // existingCluster is the cluster of --coordinators.
 type existingCluster struct {
@@ -43,7 +45,7 @@ func (a *app) connectExisting(ctx context.Context) (*existingCluster, error) {
 
 // noteIgnoredFlags names the given flags that have no effect on an existing cluster.
 func (a *app) noteIgnoredFlags(given func(flag string) bool, hashTags bool) {
-	for _, flag := range temporaryFlags {
+	for _, flag := range temporaryFlags() {
 		_, inherited := os.LookupEnv(cli.EnvName(flag)) // it may be set for other commands
 		if given(flag) && !inherited && (flag != "placement" || !hashTags) {
 			fmt.Fprintf(a.Err, "--%s is ignored: it applies only to a temporary cluster\n", flag)

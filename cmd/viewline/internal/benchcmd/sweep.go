@@ -63,7 +63,7 @@ what the clients control, such as the workload, --callers, --theta and --concurr
 The final table shows medians. For a flag with two values, or with names such as vr and raft, a
 column divides each row's throughput by that with the first value, paired by round. --wide prints
 more figures, with 95% confidence intervals, which need six repeats.`,
-		Example: `  viewline bench sweep results --quick          # both backends and all modes at four skews, within three minutes
+		Example: `  viewline bench sweep results --quick   # both backends and all modes, within three minutes
   viewline bench sweep results --vary ` + quickSkews + ` --vary callers=1,16,64 --duration 3s \
     --vary ` + bothBackends,
 		Args: cobra.ExactArgs(1),
@@ -173,7 +173,7 @@ func (a *app) connectSweep(cmd *cobra.Command, f *sweepFlags) (err error) {
 	for _, text := range f.vary {
 		knob, _, _ := strings.Cut(text, "=")
 		for _, name := range flagsOf(knob) {
-			if slices.Contains(temporaryFlags, name) {
+			if slices.Contains(temporaryFlags(), name) {
 				return cli.Usagef("--vary %s requires a temporary cluster: omit --coordinators", name)
 			}
 		}
