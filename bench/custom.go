@@ -117,7 +117,7 @@ type inspection struct {
 // compare returns an error if the data broke the invariant, or does not show the tallies that committed.
 func (i inspection) compare(committed int64) error {
 	if i.violation == nil && i.tally != committed {
-		return fmt.Errorf("the data shows a tally of %d, but the committed transactions add up to %d", i.tally, committed)
+		return fmt.Errorf("the data shows a tally of %d, but the commits add up to %d", i.tally, committed)
 	}
 	return i.violation
 }

@@ -130,12 +130,12 @@ func TestVerdictsOfAWorkload(t *testing.T) {
 			workload stubWorkload
 			want     error
 		}{
-			"":                      {stubWorkload{"p/a", returns(1, bench.ErrRollback), nil}, nil},
-			"add up to 3":           {stubWorkload{"p/a", returns(1, nil), nil}, bench.ErrNotSerializable},
-			"broken":                {stubWorkload{"p/a", returns(0, nil), errors.New("broken")}, bench.ErrNotSerializable},
-			`operation "A": bug`:    {stubWorkload{"p/a", returns(0, errors.New("bug")), nil}, bench.ErrVoid},
-			"either Update or View": {stubWorkload{key: "p/a"}, bench.ErrVoid},
-			"does not start with":   {stubWorkload{key: "other"}, bench.ErrOptions},
+			"":                    {stubWorkload{"p/a", returns(1, bench.ErrRollback), nil}, nil},
+			"add up to 3":         {stubWorkload{"p/a", returns(1, nil), nil}, bench.ErrNotSerializable},
+			"bad":                 {stubWorkload{"p/a", returns(0, nil), errors.New("bad")}, bench.ErrNotSerializable},
+			`operation "A": bug`:  {stubWorkload{"p/a", returns(0, errors.New("bug")), nil}, bench.ErrVoid},
+			"Update or View":      {stubWorkload{key: "p/a"}, bench.ErrVoid},
+			"does not start with": {stubWorkload{key: "other"}, bench.ErrOptions},
 		} {
 			result, err := bench.Run(t.Context(), targetOf(c), bench.Options{
 				Kind: "stub", Prefix: "p", Callers: 1, Operations: 3, Rate: 100,
@@ -161,10 +161,10 @@ func TestScansOfKeysAreChecked(t *testing.T) {
 			}
 			return nil
 		}
-		all, keysOnly := clerk.Range{}, clerk.ScanOptions{KeysOnly: true}
+		all, only := clerk.Range{}, clerk.ScanOptions{KeysOnly: true}
 		require.NoError(t, scanner.Put(ctx, "a", nil))
-		require.NoError(t, scanner.View(ctx, func(s *clerk.Snapshot) error { return drain(s.Scan(ctx, all, keysOnly)) }))
-		require.NoError(t, scanner.Update(ctx, func(tx *clerk.Txn) error { return drain(tx.Scan(ctx, all, keysOnly)) }))
+		require.NoError(t, scanner.View(ctx, func(s *clerk.Snapshot) error { return drain(s.Scan(ctx, all, only)) }))
+		require.NoError(t, scanner.Update(ctx, func(tx *clerk.Txn) error { return drain(tx.Scan(ctx, all, only)) }))
 		seen := recorded.History()
 		require.Len(t, seen, 3)
 		require.NoError(t, check.Strict(seen))

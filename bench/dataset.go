@@ -76,7 +76,8 @@ func Unload(ctx context.Context, target Target, prefix string) error {
 		case !m.exists():
 			return fmt.Errorf("%w: %s is not loaded", ErrOptions, prefix)
 		case m.isInUse():
-			return fmt.Errorf("%w: clients are using %s, or were killed less than %v ago", ErrOptions, prefix, presenceTTL)
+			return fmt.Errorf("%w: clients are using %s, or were killed less than %v ago",
+				ErrOptions, prefix, presenceTTL)
 		}
 		m.Loaded, m.Unloading = false, true
 		return nil

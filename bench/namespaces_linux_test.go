@@ -45,7 +45,8 @@ func TestClientsInNamespaces(t *testing.T) {
 	address := server.Address() + ":7001" // the namespace is private, so the port is free
 	startIn(t, server, binary, "start", "--dir", "node", "--listen", address, "--shards", "2", "--insecure")
 	viewline := func(arguments ...string) (output string, code int) {
-		command := exec.CommandContext(t.Context(), binary, append(arguments, "--coordinators", address, "--insecure")...)
+		arguments = append(arguments, "--coordinators", address, "--insecure")
+		command := exec.CommandContext(t.Context(), binary, arguments...)
 		var text []byte
 		_ = network.Do(func() (err error) { // the exit code describes the error
 			text, err = command.CombinedOutput()

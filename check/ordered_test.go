@@ -1,6 +1,7 @@
 package check
 
 import (
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -34,4 +35,12 @@ func TestForwardSortsAndChecksOnlyRealTime(t *testing.T) {
 	require.Equal(t, []txn.Timestamp{10, 20}, order)
 	s.Add(Transaction{TS: 15, Start: 6, End: 7})
 	require.ErrorAs(t, s.Finish(), new(*Counterexample))
+}
+
+func TestReplayForgetsAbsentKeys(t *testing.T) {
+	var r Replay
+	for i := range pruneMin + 10 {
+		require.NoError(t, r.Apply(Transaction{TS: txn.Timestamp(i + 1), Reads: []Read{{OID: strconv.Itoa(i)}}}))
+	}
+	require.Less(t, len(r.state.keys), pruneMin)
 }

@@ -40,7 +40,8 @@ func (g generator) loadCustomers(insert insertFunc, w, d int) {
 		if c > g.lastNames {
 			name = g.lastName(loadShift)
 		}
-		insert(customerTable, row{customerBalance: -firstPayment, customerPaid: firstPayment, customerPayments: 1}, d, c)
+		customer := row{customerBalance: -firstPayment, customerPaid: firstPayment, customerPayments: 1}
+		insert(customerTable, customer, d, c)
 		insert(customersByName, row{}, d, name, int(g.random.Int32()), c)
 		insert(historyTable, row{historyAmount: firstPayment}, d, w, d, c, 1)
 	}

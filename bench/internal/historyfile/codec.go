@@ -97,7 +97,9 @@ func (d *decoder) seed() Seed {
 func (d *decoder) write() check.Write {
 	w, hasEntry := check.Write{OID: d.text(), Value: d.number(), Hashed: true}, false
 	if w.Delete, hasEntry = d.flags(); hasEntry {
-		w.Entry = &txn.WriteEntry{OID: w.OID, Kind: txn.WriteKind(d.number()), Lasts: d.number(), Value: []byte(d.text())}
+		w.Entry = &txn.WriteEntry{
+			OID: w.OID, Kind: txn.WriteKind(d.number()), Lasts: d.number(), Value: []byte(d.text()),
+		}
 	}
 	return w
 }

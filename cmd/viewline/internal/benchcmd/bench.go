@@ -230,7 +230,7 @@ func (a *app) cleanupHint(options bench.Options) string {
 	if a.Insecure {
 		insecure = " --insecure"
 	}
-	if options.Kind == bench.Queue || options.HashTags || options.Workload != nil { // these keys cannot be enumerated with seq
+	if options.Kind == bench.Queue || options.HashTags || options.Workload != nil { // seq cannot list these keys
 		return a.WithProgramName(fmt.Sprintf("the benchmark's keys may remain in the cluster; to list them:\n  viewline scan %s/ --keys-only --coordinators %s%s",
 			options.Prefix, strings.Join(a.Coordinators, ","), insecure))
 	}

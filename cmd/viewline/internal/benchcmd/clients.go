@@ -154,7 +154,8 @@ func (a *app) benchClient(cmd *cobra.Command, s *singleRun, name, path string) e
 	err = errors.Join(bench.RunClient(cmd.Context(), target, s.Options, file), file.Close())
 	progress.Clear()
 	if err != nil {
-		return cli.Interrupted(cmd.Context(), errors.Join(err, os.Remove(path)), "the run is void; the data stays loaded")
+		err = errors.Join(err, os.Remove(path))
+		return cli.Interrupted(cmd.Context(), err, "the run is void; the data stays loaded")
 	}
 	return a.writeDone("wrote %s; for the verdict, pass all clients' files to viewline bench merge", "history", path)
 }
