@@ -212,6 +212,10 @@ func (t *timeline) series(elapsed time.Duration) Series {
 	t.summarizeCurrent()
 	s := t.all
 	n := min(len(s.Commits), int((elapsed+s.Interval-1)/s.Interval))
+	if n > 0 && n == t.current { // the last operations completed exactly at the end of the last interval
+		s.Commits[n-1], s.Commits[n] = s.Commits[n-1]+s.Commits[n], 0
+		s.Worst[n-1] = max(s.Worst[n-1], s.Worst[n])
+	}
 	s.Commits, s.Worst, s.P50, s.P99, s.RSS = s.Commits[:n], s.Worst[:n], s.P50[:n], s.P99[:n], maps.Clone(s.RSS)
 	for node, sizes := range s.RSS {
 		s.RSS[node] = sizes[:n]

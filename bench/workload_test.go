@@ -214,3 +214,10 @@ func FuzzParseYCSB(f *testing.F) {
 		}
 	})
 }
+
+func TestSeriesIncludesAnOperationAtItsVeryEnd(t *testing.T) {
+	line, began := newTimeline(time.Second), time.Now()
+	line.begin(began)
+	line.done(began, began, began.Add(200*time.Millisecond), outcome{})
+	require.Equal(t, []uint64{0, 1}, line.series(200*time.Millisecond).Commits)
+}
