@@ -1,6 +1,7 @@
 package report
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -47,6 +48,14 @@ func TestModes(t *testing.T) {
 		_, err := Of(header, runs[n:])
 		require.NoError(t, err, "an unfinished sweep")
 	}
+}
+
+func TestModesAloneAreComparedByRatios(t *testing.T) {
+	header, runs := threeModes(t)
+	runs = slices.DeleteFunc(runs, func(run sweep.Run) bool { return run.Load.Theta > 0 || run.Cluster.Backend != "vr" })
+	page, _ := pageOf(t, "only-modes.html", header, runs)
+	require.Equal(t, "Plain OCC or queues?", page.Plots[0].Title)
+	require.Equal(t, "Queues or dependencies?", page.Plots[2].Title)
 }
 
 func TestEachSystemHasOneColor(t *testing.T) {
