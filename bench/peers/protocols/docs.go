@@ -198,7 +198,7 @@ func (p *page) source() (text string) {
 	for _, note := range p.results.Notes {
 		topic, _, _ := strings.Cut(note, ": ")
 		if slices.Contains([]string{"Warning", "Build", "Date", "Machine"}, topic) {
-			text += note + "\n"
+			text += strings.TrimSuffix(note, ".") + ".\n"
 		}
 	}
 	return text
