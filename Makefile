@@ -93,14 +93,14 @@ growth: ## under load, grow one node to five, replace each, and go from 2 shards
 chaos: ## kill, stop and divide real processes under load
 	scripts/chaos.sh
 
-benchmarks: ## measure again and rewrite docs/results and the figures in the docs: under 90 minutes, resumable; needs etcd; PUBLISH="--help" lists flags
+benchmarks: ## measure again and rewrite docs/results and the figures in the docs: under 90 minutes, resumable; needs etcd and PostgreSQL; PUBLISH="--help" lists flags
 	go run ./bench/internal/publish $(PUBLISH)
 
 readme: ## regenerate the tables and plots of docs/reference/BENCHMARKS.md and README.md from docs/results
 	go run ./bench/internal/publish --docs
 
 bench: ## run only the short sweeps of `make benchmarks`, and publish nothing: half an hour, resumable
-	go run ./bench/internal/publish --only shards,contention,backends,failure,regions,far,retwis,operations,scans $(PUBLISH)
+	go run ./bench/internal/publish --only shards,contention,backends,failure,regions,far $(PUBLISH)
 
 bench-workloads: build ## verify SmallBank and TPC-C at full size on both backends, also with a killed primary; CASES="smallbank 1" omits 4 warehouses
 	scripts/bench-workloads.sh $(TOOLS)/viewline $(CASES)

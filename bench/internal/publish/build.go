@@ -16,11 +16,15 @@ import (
 // buildNote precedes the commit in the comments of a result file.
 const buildNote = "# Build: commit "
 
-// The programs of a build, in the directory of its results.
-const (
-	viewlineProgram = "viewline"
-	peersProgram    = toolEtcd
-)
+const viewlineProgram = "viewline"
+
+// programs returns the source directory of each program of a build.
+func programs() map[string]string {
+	return map[string]string{
+		viewlineProgram: "cmd/viewline", toolEtcd: "bench/peers/etcd",
+		toolPostgres: "bench/peers/postgres", toolProtocols: "bench/peers/protocols",
+	}
+}
 
 // build is the one build that makes all measurements of a directory.
 type build struct {
@@ -60,7 +64,7 @@ func newBuild(ctx context.Context, root, directory string, trial bool, compile c
 		return nil, err
 	}
 	b := &build{Commit: commit, Fingerprints: map[string]string{}}
-	for _, program := range []string{viewlineProgram, peersProgram} {
+	for program := range programs() {
 		if b.Fingerprints[program], err = runner.Fingerprint(filepath.Join(directory, program)); err != nil {
 			return nil, err
 		}
@@ -103,12 +107,14 @@ func requireCode(ctx context.Context, root, commit string) error {
 type compileFunc func(ctx context.Context, root, directory string) error
 
 func compilePrograms(ctx context.Context, root, directory string) error {
-	fmt.Fprintln(os.Stderr, "building viewline and", peersProgram)
-	_, err := output(ctx, root, "go", "build", "-o", filepath.Join(directory, viewlineProgram), "./cmd/viewline")
-	if err == nil {
-		_, err = output(ctx, filepath.Join(root, "bench", "peers"), "go", "build", "-o", filepath.Join(directory, peersProgram), "./etcd")
+	for program, source := range programs() {
+		fmt.Fprintln(os.Stderr, "building", program)
+		_, err := output(ctx, filepath.Join(root, source), "go", "build", "-o", filepath.Join(directory, program))
+		if err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // output runs a program in a directory, and returns what it prints.

@@ -14,29 +14,26 @@ import (
 // generateDocs returns the content of every file that is derived from root/docs/results, by its path relative to root.
 func generateDocs(root string) (map[string]string, error) {
 	r := &resultSet{root: root}
-	etcd, contention, replication := r.read("etcd"), r.read("contention"), r.read("replication")
+	etcd, postgres, contention := r.read("etcd"), r.read("postgres"), r.read("contention")
 	shards, long := r.read("shards"), r.read(sustained)
 	files := map[string]string{
 		"docs/plots/shards.svg":           shardsPlot(shards),
 		"docs/plots/sustained-rate.svg":   sustainedPlot(long, "puts per second", figureRate),
 		"docs/plots/sustained-memory.svg": sustainedPlot(long, "resident set size of the largest node, MiB", figureRSS),
-		"docs/plots/contention.svg": contention.plot("commits per second by Zipf skew: 64 callers", "commits/s", "64,%s,%s",
-			[]string{"0", "0.6", "0.9", "0.99", "1.2"}, [][2]string{{"1", "one shard"}, {"2", "two shards"}}),
-		"docs/plots/replication.svg": replication.plot("operations per second by proposers: 3 replicas, 128 bytes, synced", "ops/s",
-			"throughput,sync,3,128,%s,%s", []string{"1", "16", "64", "256"}, [][2]string{{"vr", "vr"}, {"raft", "hashicorp/raft"}, {"vr/wal", "vr/wal"}, {"register", "register"}}),
+		"docs/plots/contention.svg":       contentionPlot(contention),
 	}
 	blocks := map[string]string{
-		"machine":     regexp.MustCompile(`Machine: .*`).FindString(contention.notes) + ".\n" + r.describeBuild(),
-		"etcd":        etcdTable(etcd),
-		"contention":  contentionTable(contention),
-		"shards":      shardsTable(shards),
-		"sustained":   sustainedTable(long),
-		"backends":    backendsTable(r.read("backends"), r.read("failure")),
-		"regions":     regionsTable(r.read("regions"), r.read("far")),
-		"stale":       staleTable(r.read("stale-latency"), r.read("stale-failure")),
-		"replication": replicationTable(replication),
+		"machine":    regexp.MustCompile(`Machine: .*`).FindString(contention.notes) + ".\n",
+		"etcd":       peerTable(etcd, "etcd"),
+		"postgres":   peerTable(postgres, "PostgreSQL"),
+		"contention": contentionTable(contention),
+		"shards":     shardsTable(shards),
+		"sustained":  sustainedTable(long),
+		"backends":   backendsTable(r.read("backends"), r.read("failure")),
+		"regions":    regionsTable(r.read("regions"), r.read("far")),
+		"stale":      staleTable(r.read("stale-latency"), r.read("stale-failure")),
 	}
-	speed := speedTable(etcd) + sustainedSummary(long)
+	speed := speedTable(etcd, postgres) + sustainedSummary(long)
 	var readmeErr, pageErr error
 	files["README.md"], readmeErr = withBlocks(filepath.Join(root, "README.md"), map[string]string{"speed": speed})
 	files["docs/reference/BENCHMARKS.md"], pageErr = withBlocks(
@@ -69,66 +66,110 @@ func withBlocks(path string, blocks map[string]string) (string, error) {
 	return string(document), nil
 }
 
-func speedTable(etcd resultFile) string {
-	var rows [][]string
-	for _, r := range etcdRows() {
-		if r.headline {
-			rows = append(rows, []string{r.what, r.callers, etcd.median(r.of("viewline"), "operations/s"), etcd.ratio(r.of("viewline : etcd"), "operations/s")})
-		}
-	}
-	return runner.MarkdownTable([]string{"workload", "callers", "per second", "ratio to etcd [min, max]"}, rows)
-}
-
-type etcdRow struct {
+// peerRow is a load in the comparisons with other systems.
+type peerRow struct {
 	name, callers, what string
+	peers               string // that run it
 	headline            bool
 }
 
-func (r etcdRow) of(system string) string { return r.name + "," + r.callers + "," + system }
-
-func etcdRows() []etcdRow {
-	return []etcdRow{
-		{"txn1", "64", "read and write two keys, one shard", true},
-		{"txn1-zipf", "64", "the same, hot keys (Zipf 0.99)", true},
-		{"txn2", "64", "read and write two keys, two shards", true},
-		{"txn2-zipf", "64", "the same, hot keys", true},
-		{"transfer", "64", "transfers among 10 keys, two shards", true},
-		{"put", "256", "puts", true},
-		{"get", "256", "gets", true},
-		{"put1", "1", "puts", false},
-		{"scan", "64", "scans", false},
-		{"queue", "32", "queue", false},
-		{"http-put", "64", "puts over HTTP", true},
-		{"http-get", "64", "gets over HTTP", true},
+func peerRows() []peerRow {
+	const both = "etcd postgres"
+	return []peerRow{
+		{"txn1", "64", "read and write two keys, one shard", both, true},
+		{"txn1-zipf", "64", "the same, hot keys (Zipf 0.99)", both, true},
+		{"txn2", "64", "read and write two keys, two shards", both, true},
+		{"transfer", "64", "transfers among 10 keys, two shards", both, true},
+		{"txn1-lone", "1", "read and write two keys, one shard", "postgres", true},
+		{"put1", "1", "puts", both, true},
+		{"put", "256", "puts", "etcd", true},
+		{"get", "256", "gets", "etcd", true},
+		{"scan", "64", "scans", "etcd", false},
+		{"http-put", "64", "puts over HTTP", "etcd", true},
 	}
 }
 
-func etcdTable(f resultFile) string {
+func (r peerRow) runsOn(peer string) bool { return strings.Contains(r.peers, peer) }
+func (r peerRow) of(system string) string { return r.name + "," + r.callers + "," + system }
+
+// ratio returns viewline's rate divided by that of the file's peer.
+func (r peerRow) ratio(f resultFile) string {
+	if !r.runsOn(f.name) {
+		return "-"
+	}
+	return f.ratio(r.of(runner.Versus("viewline", f.name)), "operations/s")
+}
+
+// peerFlags selects the rows of a peer.
+func peerFlags(peer string) string {
+	var names []string
+	for _, r := range peerRows() {
+		if r.runsOn(peer) {
+			names = append(names, r.name)
+		}
+	}
+	return "--clients 4 --rows " + strings.Join(names, ",")
+}
+
+func speedTable(etcd, postgres resultFile) string {
 	var rows [][]string
-	for _, r := range etcdRows() {
-		rows = append(rows, []string{
-			r.what, r.callers, f.median(r.of("viewline"), "operations/s"), f.median(r.of("etcd"), "operations/s"),
-			f.ratio(r.of("viewline : etcd"), "operations/s"),
-		})
+	for _, r := range peerRows() {
+		if r.headline {
+			rows = append(rows, []string{r.what, r.callers, r.ratio(etcd), r.ratio(postgres)})
+		}
 	}
-	return runner.MarkdownTable([]string{"workload", "callers", "viewline/s", "etcd/s", "ratio"}, rows) + sources(f) +
-		"etcd " + f.find(`etcd Version: ([\d.]+)`) + ".\n"
+	return runner.MarkdownTable([]string{"workload", "callers", "viewline : etcd", "viewline : PostgreSQL"}, rows)
 }
+
+func peerTable(f resultFile, label string) string {
+	var rows [][]string
+	for _, r := range peerRows() {
+		if r.runsOn(f.name) {
+			ours, theirs := f.median(r.of("viewline"), "operations/s"), f.median(r.of(f.name), "operations/s")
+			rows = append(rows, []string{r.what, r.callers, ours, theirs, r.ratio(f)})
+		}
+	}
+	return runner.MarkdownTable([]string{"workload", "callers", "viewline/s", label + "/s", "ratio"}, rows) +
+		sources(f) + label + " " + f.find(label+`(?: Version:|\)) ([\d.]+)`) + ".\n"
+}
+
+func concurrencyModes() []string { return []string{"occ", "queues", "dependencies"} }
+func skews() []string            { return []string{"0", "0.9", "1.2"} }
 
 func contentionTable(f resultFile) string {
+	figures := []string{"aborts/commit", "p50 ms", "p99 ms", "queues ms", "backoff ms", "failed runs ms"}
 	var rows [][]string
-	for _, s := range []string{"1,0,1", "1,0,2", "64,0,1", "64,0,2", "64,0.9,1", "64,0.9,2", "64,0.99,1", "64,0.99,2"} {
-		rows = append(rows, append(strings.Split(s, ","), f.get(s, "commits/s").Text(), f.median(s, "p99 ms"), f.median(s, "aborts/commit")))
+	for _, skew := range skews() {
+		for _, mode := range concurrencyModes() {
+			row := []string{skew, mode, f.get(mode+","+skew, figureRate).Text()}
+			for _, figure := range figures {
+				row = append(row, f.median(mode+","+skew, figure))
+			}
+			rows = append(rows, row)
+		}
 	}
-	return runner.MarkdownTable([]string{"callers", "skew", "shards", "commits/s", "p99 ms", "aborts/commit"}, rows) + sources(f)
+	return runner.MarkdownTable(append([]string{"skew", "mode", figureRate}, figures...), rows) + sources(f)
+}
+
+func contentionPlot(f resultFile) string {
+	var bars []runner.Bar
+	for _, skew := range skews() {
+		for _, mode := range concurrencyModes() {
+			bars = append(bars, runner.Bar{Group: skew, Series: mode, Interval: f.get(mode+","+skew, figureRate)})
+		}
+	}
+	return runner.Plot("commits per second by Zipf skew: 64 callers", bars)
 }
 
 func backendsTable(healthy, failure resultFile) string {
-	var rows [][]string
-	for _, r := range [][2]string{{"raft+bbolt+false,0", "hashicorp/raft, bbolt"}, {"vr+bbolt+false,0", "VR, bbolt"}, {"vr+wal+true,0", "VR, wal, leases"}} {
-		rows = append(rows, []string{r[1], healthy.get(r[0], "commits/s").Text(), failure.get(r[0], "max ms").Text()})
+	row := func(what string, f resultFile, skew, figure, ratio string) []string {
+		return []string{what, f.get("vr,"+skew, figure).Text(), f.get("raft,"+skew, figure).Text(), ratio}
 	}
-	return runner.MarkdownTable([]string{"backend", "commits/s", "longest wait, ms"}, rows) + sources(healthy, failure)
+	return runner.MarkdownTable([]string{"figure", "VR", "Raft", "VR : Raft"}, [][]string{
+		row("commits/s, uniform", healthy, "0", figureRate, healthy.ratio("vr : raft,0", figureRate)),
+		row("commits/s, Zipf 0.99", healthy, "0.99", figureRate, healthy.ratio("vr : raft,0.99", figureRate)),
+		row("longest wait in a failover, ms", failure, "0", "max ms", "-"),
+	}) + sources(healthy, failure)
 }
 
 func regionsTable(regions, far resultFile) string {
@@ -151,25 +192,6 @@ func staleTable(latency, failure resultFile) string {
 	}
 	return runner.MarkdownTable([]string{"staleness", "regions: p50 ms", "p99 ms", "faults: longest wait, ms", "reads served", "reads failed"}, rows) +
 		sources(latency, failure)
-}
-
-func replicationTable(f resultFile) string {
-	var rows [][]string
-	for _, r := range [][3]string{
-		{"ops/s, 1 proposer", "throughput,sync,3,128,1,", "ops/s"},
-		{"ops/s, 64 proposers", "throughput,sync,3,128,64,", "ops/s"},
-		{"the same, in memory", "throughput,memory,3,128,64,", "ops/s"},
-		{"in memory, 4 KiB", "throughput,memory,3,4096,64,", "ops/s"},
-		{"failover, ms", "failover,sync,3,128,16,", "ms to the next commit"},
-	} {
-		register := "-" // it has no memory mode
-		if strings.Contains(r[1], ",sync,") {
-			register = f.median(r[1]+"register", r[2])
-		}
-		rows = append(rows, []string{r[0], f.median(r[1]+"vr", r[2]), f.median(r[1]+"raft", r[2]), f.ratio(r[1]+"vr : raft", r[2]), register})
-	}
-	return runner.MarkdownTable(
-		[]string{"figure", "vr", "hashicorp/raft", "vr : hashicorp/raft", "register"}, rows) + sources(f)
 }
 
 // shardsSetting is a setting of the sweep over shard counts. Without tags, a transaction touches two shards if there are two.
@@ -224,7 +246,8 @@ func sustainedTable(f resultFile) string {
 
 func sustainedSummary(f resultFile) string {
 	const s = "vr," + wholeRun
-	return fmt.Sprintf("\nAfter 15 minutes of puts at full load, throughput is %s/s, %s of the first minute's, and no node has used more than %s MiB.\n",
+	return fmt.Sprintf("\nAfter %s minutes of puts at full load, throughput is %s/s, %s of the first minute's, "+
+		"and no node has used more than %s MiB.\n", f.find(`--duration (\d+)m`),
 		f.median(s, figureLast), percent(f.get(s, figureTrend).Median), f.median(s, figureRSS))
 }
 

@@ -17,8 +17,8 @@ import (
 
 // options are the flags.
 type options struct {
-	results, only, etcd string
-	trial, plan, docs   bool
+	results, only, etcd, postgres string
+	trial, plan, docs, publish    bool
 }
 
 func main() {
@@ -26,6 +26,8 @@ func main() {
 	flag.StringVar(&o.results, "results", "bench-results", "parent of the directory that keeps the build and the runs")
 	flag.StringVar(&o.only, "only", "", "make only these measurements, and publish nothing; --plan lists the names")
 	flag.StringVar(&o.etcd, "etcd", "etcd", "path of the etcd binary")
+	flag.StringVar(&o.postgres, "postgres", "", "directory of PostgreSQL's programs (default: the PATH, or Debian's)")
+	flag.BoolVar(&o.publish, "publish", false, "with --only: publish these measurements, and keep the other results")
 	flag.BoolVar(&o.trial, "trial", false, "make one tiny run of each setting, and publish to a copy of the documents")
 	flag.BoolVar(&o.plan, "plan", false, "only print the measurements and their estimated time")
 	flag.BoolVar(&o.docs, "docs", false, "only regenerate the documents from docs/results")
@@ -61,7 +63,7 @@ func run(ctx context.Context, o options) (err error) {
 }
 
 func measureAndPublish(ctx context.Context, o options, measurements []measurement) (err error) {
-	p := &pipeline{root: "."}
+	p := &pipeline{root: ".", postgres: o.postgres}
 	if slices.ContainsFunc(measurements, func(m measurement) bool { return m.tool == toolEtcd }) {
 		if p.etcd, err = exec.LookPath(o.etcd); err != nil {
 			return fmt.Errorf("%w; put etcd on the PATH or pass --etcd (`make bench-peers` says where to get it)", err)
@@ -83,7 +85,7 @@ func measureAndPublish(ctx context.Context, o options, measurements []measuremen
 		return err
 	}
 	files, err := p.summarize(ctx, measurements)
-	if err != nil || o.only != "" {
+	if err != nil || o.only != "" && !o.publish {
 		return err
 	}
 	target := p.root
@@ -94,6 +96,9 @@ func measureAndPublish(ctx context.Context, o options, measurements []measuremen
 		}
 	}
 	if err := publish(target, files); err != nil {
+		return err
+	}
+	if _, err := output(ctx, target, p.path(toolProtocols), "--docs"); err != nil {
 		return err
 	}
 	fmt.Printf("published the results of commit %s in %s\n", b.Commit, filepath.Join(target, "docs"))

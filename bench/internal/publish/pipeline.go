@@ -19,6 +19,7 @@ type pipeline struct {
 	root      string // of the repository
 	directory string // has the build and all runs
 	etcd      string
+	postgres  string
 	build     *build
 }
 
@@ -26,8 +27,8 @@ func (p *pipeline) path(name string) string { return filepath.Join(p.directory, 
 
 // measure makes the runs that are not stored yet. After a failure it goes on with the next measurement, because nobody may be watching.
 func (p *pipeline) measure(ctx context.Context, measurements []measurement) (err error) {
-	// The clusters of a killed pipeline have left their data here.
-	if err := errors.Join(os.RemoveAll(p.path("tmp")), os.Mkdir(p.path("tmp"), 0o700)); err != nil {
+	// The clusters of a killed pipeline have left their data here. PostgreSQL may run as another user.
+	if err := errors.Join(os.RemoveAll(p.path("tmp")), os.Mkdir(p.path("tmp"), 0o711)); err != nil {
 		return err
 	}
 	for i, m := range measurements {
@@ -48,13 +49,17 @@ func (p *pipeline) measure(ctx context.Context, measurements []measurement) (err
 }
 
 func (p *pipeline) command(m measurement) *exec.Cmd {
-	viewline, results := p.path(viewlineProgram), p.path(m.name+".jsonl")
-	command := exec.Command(viewline, "bench", "sweep", p.path(m.name))
+	viewline := p.path(viewlineProgram)
+	command := exec.Command(p.path(m.tool), "--results", p.path(m.name+".jsonl"), "--csv", p.path(m.name+".csv"))
 	switch m.tool {
-	case toolReplication:
-		command = exec.Command(viewline, "bench", "replication", "--results", results)
+	case toolSweep:
+		command = exec.Command(viewline, "bench", "sweep", p.path(m.name))
 	case toolEtcd:
-		command = exec.Command(p.path(peersProgram), "--viewline", viewline, "--etcd", p.etcd, "--results", results, "--csv", p.path(m.name+".csv"))
+		command.Args = append(command.Args, "--viewline", viewline, "--etcd", p.etcd)
+	case toolPostgres:
+		command.Args = append(command.Args, "--viewline", viewline, "--postgres", p.postgres)
+	case toolProtocols:
+		command.Args = append(command.Args, "--commit", p.build.Commit)
 	}
 	command.Args = append(command.Args, m.arguments()...)
 	command.Dir, command.Env = p.root, append(proc.EnvironWithout("VIEWLINE_"), "TMPDIR="+p.path("tmp"))
@@ -65,16 +70,15 @@ func (p *pipeline) command(m measurement) *exec.Cmd {
 // summarize returns the result file of each name, and writes the report of each sweep.
 func (p *pipeline) summarize(ctx context.Context, measurements []measurement) (map[string]string, error) {
 	files := map[string]string{}
-	for i, m := range measurements {
-		files[m.name] += fmt.Sprintf("# Command: %v\n", m)
-		if i+1 < len(measurements) && measurements[i+1].name == m.name {
-			continue
-		}
+	for _, m := range measurements {
 		figures, err := p.figures(ctx, m)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", m.name, err)
 		}
-		files[m.name] += buildNote + p.build.Commit + ".\n" + figures
+		if m.tool != toolProtocols { // it writes these notes itself
+			figures = fmt.Sprintf("# Command: %v\n%s%s.\n%s", m, buildNote, p.build.Commit, figures)
+		}
+		files[m.name] = figures
 	}
 	return files, nil
 }
@@ -85,12 +89,9 @@ func (p *pipeline) figures(ctx context.Context, m measurement) (string, error) {
 		text, err := output(ctx, p.root, p.path(viewlineProgram), append([]string{"bench"}, arguments...)...)
 		return text + "\n", err
 	}
-	switch m.tool {
-	case toolEtcd:
+	if m.tool != toolSweep {
 		text, err := os.ReadFile(p.path(m.name + ".csv"))
 		return string(text), err
-	case toolReplication:
-		return bench("replication", "--results", p.path(m.name+".jsonl"), "--report", "--csv")
 	}
 	if _, err := bench("report", p.path(m.name)); err != nil {
 		return "", err

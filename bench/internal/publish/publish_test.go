@@ -33,11 +33,12 @@ func TestDocsHaveTheMeasuredFigures(t *testing.T) {
 func TestPlan(t *testing.T) {
 	all := plan(false)
 	require.Less(t, estimate(all...), 88*time.Minute, "the documents promise 90 minutes, and the build takes some too")
-	headline, err := selected(all, "etcd,shards,sustained")
+	headline, err := selected(all, "etcd,postgres,shards,contention,backends,failure")
 	require.NoError(t, err)
-	require.Equal(t, []int{72, 24, 2}, []int{headline[0].runs(), headline[1].runs(), headline[2].runs()})
+	require.Equal(t, []int{108, 72, 48}, []int{headline[0].runs(), headline[1].runs(), headline[2].runs()})
 	for _, m := range headline {
-		require.GreaterOrEqual(t, m.duration, 10*time.Second, m.name)
+		require.GreaterOrEqual(t, m.duration, 5*time.Second, m.name)
+		require.GreaterOrEqual(t, m.repeats, 6, m.name)
 		require.Regexp(t, `--(clerks|clients) 4 `, m.String())
 	}
 	_, err = selected(all, "etcd,shard")
@@ -69,18 +70,14 @@ func TestPublish(t *testing.T) {
 			single("read p50 ms", 1), single("read p99 ms", 2), single("read max ms", 3), single("reads served", 4), single("reads failed", 0),
 		}})
 	}
-	files["stale-latency"], files["stale-failure"] = note+stale.CSV(), note+stale.CSV()
-	require.ErrorContains(t, publish(copied, files), "the results are from different builds")
+	files["stale-latency"] = note + stale.CSV()
+	require.ErrorContains(t, publish(copied, files), "must name the same build")
 
-	for _, name := range namesOf(plan(false)) {
-		text, err := os.ReadFile(resultPath(copied, name))
-		require.NoError(t, err)
-		files[name] = note + string(text)
-	}
+	files["stale-failure"] = note + stale.CSV()
 	require.NoError(t, publish(copied, files))
 	for name, want := range map[string][]string{
 		"README.md":                       {"throughput is 1,500/s, 75 % of the first minute's"},
-		"docs/reference/BENCHMARKS.md":    {"of commit fedcba9.", "| 3s | 1 | 2 | 3 | 4 | 0 |", "| 32 | 997 | 5 | 1,997 | 5 |", "| Raft | 2,000 | 1,500 | 75 % | 1,000 | 300 |"},
+		"docs/reference/BENCHMARKS.md":    {"commit fedcba9,", "| 3s | 1 | 2 | 3 | 4 | 0 |", "| 32 | 997 | 5 | 1,997 | 5 |", "| Raft | 2,000 | 1,500 | 75 % | 1,000 | 300 |"},
 		"docs/plots/shards.svg":           {"with hash tags"},
 		"docs/plots/sustained-rate.svg":   {`<polyline points="79.2,50.0 `, " 620.0,50.0\""},
 		"docs/plots/sustained-memory.svg": {">300<", ">15<"},
@@ -111,8 +108,9 @@ func TestBuildsAreNotMixed(t *testing.T) {
 	}
 	open := func() error {
 		_, lock, err := openBuild(t.Context(), repository, directory, false, func(context.Context, string, string) error {
-			write(directory, viewlineProgram, "program")
-			write(directory, peersProgram, "program")
+			for program := range programs() {
+				write(directory, program, "program")
+			}
 			if compiled++; compiled == 1 {
 				return errors.New("interrupted")
 			}

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"encoding/csv"
 	"errors"
 	"fmt"
 	"os"
@@ -25,20 +24,6 @@ func (r *resultSet) fail(err error) { r.err = errors.Join(r.err, err) }
 
 func resultPath(root, name string) string { return filepath.Join(root, "docs", "results", name+".csv") }
 
-// describeBuild names the commit of the planned measurements. It fails unless all of them are from one known commit.
-func (r *resultSet) describeBuild() string {
-	commits, commit := map[string][]string{}, "" // the files of each commit
-	for _, name := range namesOf(plan(false)) {
-		_, rest, _ := strings.Cut(r.read(name).notes, buildNote)
-		commit, _, _ = strings.Cut(rest, ".")
-		commits[commit] = append(commits[commit], name)
-	}
-	if len(commits) > 1 || commit == "" {
-		r.fail(fmt.Errorf("the results are from different builds: %q; run make benchmarks", commits))
-	}
-	return fmt.Sprintf("Unless a section has its own build, its tables are from one build, of commit %s.\n", commit)
-}
-
 // resultFile is a file that runner.Results.CSV wrote.
 type resultFile struct {
 	set      *resultSet
@@ -52,24 +37,21 @@ func (r *resultSet) read(name string) resultFile {
 	f := resultFile{set: r, name: name, figures: map[string]runner.Interval{}}
 	text, readErr := os.ReadFile(resultPath(r.root, name))
 	f.notes = notesIn(string(text))
-	reader := csv.NewReader(strings.NewReader(string(text)))
-	reader.Comment = '#'
-	records, err := reader.ReadAll()
-	if err = cmp.Or(readErr, err); err != nil || len(records) < 2 || len(records[0]) < 5 {
-		r.fail(fmt.Errorf("%s.csv: %w", name, cmp.Or(err, errors.New("it has no figures"))))
-		return f
+	results, err := runner.ParseCSV(string(text))
+	if err = cmp.Or(readErr, err); err != nil {
+		r.fail(fmt.Errorf("%s.csv: %w", name, err))
 	}
-	for _, record := range records[1:] {
-		parameters, values := record[:len(record)-5], record[len(record)-5:]
-		if i := slices.Index(records[0], "load"); i >= 0 { // a description, not a parameter
-			parameters = slices.Delete(parameters, i, i+1)
+	for _, row := range results.Rows {
+		if i := slices.Index(results.Parameters, "load"); i >= 0 { // a description, not a parameter
+			row.Setting = slices.Delete(row.Setting, i, i+1)
 		}
-		setting := strings.Join(parameters, ",")
+		setting := strings.Join(row.Setting, ",")
 		if !slices.Contains(f.settings, setting) {
 			f.settings = append(f.settings, setting)
 		}
-		number := func(i int) float64 { return f.number(cmp.Or(values[i], values[2])) } // low and high may be empty
-		f.figures[setting+","+values[0]] = runner.Interval{Runs: int(number(1)), Median: number(2), Low: number(3), High: number(4)}
+		for _, figure := range row.Figures {
+			f.figures[setting+","+figure.Name] = figure.Interval
+		}
 	}
 	return f
 }
@@ -86,6 +68,8 @@ func (f resultFile) find(pattern string) string {
 	}
 	return ""
 }
+
+func (f resultFile) commit() string { return f.find(buildNote + `(\w+)`) }
 
 func (f resultFile) number(text string) float64 {
 	value, err := strconv.ParseFloat(text, 64)
@@ -116,19 +100,8 @@ func (f resultFile) ratio(setting, figure string) string {
 	return fmt.Sprintf("%.2f [%.2f, %.2f]", i.Median, i.Low, i.High)
 }
 
-// plot draws a figure for each group. setting is a format for a group and a series, and each series has its
-// value and its label.
-func (f resultFile) plot(title, figure, setting string, groups []string, series [][2]string) string {
-	var bars []runner.Bar
-	for _, group := range groups {
-		for _, s := range series {
-			bars = append(bars, runner.Bar{Group: group, Series: s[1], Interval: f.get(fmt.Sprintf(setting, group, s[0]), figure)})
-		}
-	}
-	return runner.Plot(title, bars)
-}
-
-// sources returns a table's caption: for each file its date, the number and length of its runs, and its clerks.
+// sources returns a table's caption: for each file its date and build, the number and length of its runs, its clerks,
+// and any warning. It fails unless the files are from one known commit.
 func sources(files ...resultFile) string {
 	var parts []string
 	for _, f := range files {
@@ -143,10 +116,15 @@ func sources(files ...resultFile) string {
 		if duration := f.find(`(?:--duration|[Rr]uns of) (\d[\w.]*[sm])`); duration != "" {
 			text += " of " + strings.Replace(duration, "m0s", "m", 1)
 		}
-		if f.name != "replication" {
-			text += ", " + plural(cmp.Or(f.find(`--(?:clerks|clients) (\d+)`), "1"), "client")
+		text += ", " + plural(cmp.Or(f.find(`--(?:clerks|clients) (\d+)`), "1"), "client")
+		if warning := f.find(`(?i)warning: (the machine was busy during [^:]*)`); warning != "" {
+			text += "; " + warning
 		}
-		parts = append(parts, fmt.Sprintf("[%s.csv](../results/%[1]s.csv): %s, %s.", f.name, f.find(`(\d{4}-\d\d-\d\d)`), text))
+		if f.commit() == "" || f.commit() != files[0].commit() {
+			f.set.fail(fmt.Errorf("%s.csv: the results of one table must name the same build", f.name))
+		}
+		parts = append(parts, fmt.Sprintf("[%s.csv](../results/%[1]s.csv): %s, commit %s, %s.",
+			f.name, f.find(`(\d{4}-\d\d-\d\d)`), f.commit(), text))
 	}
 	return "\n" + strings.Join(parts, " ") + "\n"
 }
