@@ -3,6 +3,7 @@ package tpcc
 import (
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -60,5 +61,17 @@ func TestEachConditionDetectsItsViolation(t *testing.T) {
 		} else {
 			require.ErrorContains(t, err, fmt.Sprintf("condition %d fails for warehouse 1", condition))
 		}
+	}
+}
+
+func TestEveryWarehouseHasACaller(t *testing.T) {
+	for _, callers := range []int{1, 2, 5, 7} {
+		workload, err := New(bench.Options{Warehouses: 5, Keys: 100, Callers: callers})
+		require.NoError(t, err)
+		used, random := map[int]bool{}, rand.New(rand.NewPCG(1, 1))
+		for i := range 100 {
+			used[workload.(*database).home(i%callers, random)] = true
+		}
+		require.Equal(t, []int{1, 2, 3, 4, 5}, slices.Sorted(maps.Keys(used)), "%d callers", callers)
 	}
 }

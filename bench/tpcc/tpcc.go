@@ -34,6 +34,7 @@ type database struct {
 	prefix                                  string
 	seed                                    uint64
 	warehouses, items, customers, lastNames int
+	callers                                 int // of all clients
 }
 
 // New returns the workload. Use it as bench.Options.Workload.
@@ -47,12 +48,21 @@ func New(options bench.Options) (bench.Workload, error) {
 	return &database{
 		prefix: options.Prefix, seed: options.Seed, warehouses: options.Warehouses, items: options.Keys,
 		customers: options.Keys * fullCustomers / fullItems, lastNames: options.Keys * fullLastNames / fullItems,
+		callers: max(options.Callers, 1) * max(options.Clients, 1),
 	}, nil
+}
+
+// home returns the warehouse of a caller's next transaction. With fewer callers than warehouses, each has several.
+func (db *database) home(caller int, random *rand.Rand) int {
+	if others := (db.warehouses - 1 - caller) / db.callers; others > 0 {
+		caller += db.callers * random.IntN(others+1)
+	}
+	return caller%db.warehouses + 1
 }
 
 // Next implements bench.Workload.
 func (db *database) Next(caller int, random *rand.Rand) bench.Operation {
-	g, w := generator{db, random}, caller%db.warehouses+1
+	g, w := generator{db, random}, db.home(caller, random)
 	switch share := random.IntN(100); {
 	case share < 45:
 		return update("NewOrder", 1, g.newOrder(w))
