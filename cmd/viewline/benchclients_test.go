@@ -39,6 +39,8 @@ func TestBenchFromSeveralClients(t *testing.T) {
 	}
 	clients.Wait()
 	expect(cli.ExitUsage, "exists", client, a)
+	expect(cli.ExitUsage, "would overwrite", "merge", a, b, "--report", a)
+	expect(cli.ExitUsage, "shard split", "load other --placement range")
 	expect(cli.ExitOK, "SERIALIZABLE", "merge", a, b, "--report", page)
 	expect(cli.ExitVerification, "of 2 is missing", "merge", a)
 	expect(cli.ExitOK, "deleted", "unload bank")

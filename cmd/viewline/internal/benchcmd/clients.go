@@ -46,6 +46,9 @@ func (a *app) connectShared(cmd *cobra.Command, s *singleRun, name string) (targ
 	if s.Prefix, err = a.dataPrefix(name); err != nil {
 		return target, err
 	}
+	if s.flags.Lookup("placement").Value.String() == "range" {
+		return target, cli.Usagef("--placement range cannot divide an existing cluster; use viewline shard split")
+	}
 	err = errors.Join(rejectZeros(cmd.Flags()), s.applyWorkload(cmd.Flags().Changed), s.applyPlacement(false))
 	fmt.Fprint(a.Err, s.applyYCSBFile(cmd.Flags().Changed, true))
 	if s.Clerks = min(s.Clerks, s.Callers); err == nil {
@@ -171,11 +174,14 @@ verdict. This needs no cluster. Real-time order is checked only within each clie
 The run is void (exit code 8) if a file is missing, repeated, truncated, damaged or from another run.`,
 		Example: clientsExample, Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, paths []string) error {
+			if slices.ContainsFunc(paths, func(path string) bool { return isSameFile(path, page) }) {
+				return cli.Usagef("--report would overwrite the history %s", page)
+			}
 			result, err := bench.Merge(cmd.Context(), paths...)
 			if result == nil {
 				return cli.Interrupted(cmd.Context(), err, cli.NoHint)
 			}
-			fmt.Fprintf(a.Err, "clients: %d; callers are counted, and real-time order is checked, within each client\n",
+			fmt.Fprintf(a.Err, "clients: %d; CALLERS is per client; real-time order is checked within each client\n",
 				len(paths))
 			a.noteLimits(a.Progress(), result)
 			err = errors.Join(err, a.writeAllRuns(&f, []*bench.Result{result}))
@@ -188,6 +194,12 @@ The run is void (exit code 8) if a file is missing, repeated, truncated, damaged
 	command.Flags().StringVar(&page, "report", "", "also write an HTML report to this file")
 	command.Flags().BoolVar(&f.wide, "wide", false, "print all figures, including the costs per commit")
 	return command
+}
+
+func isSameFile(a, b string) bool {
+	first, errFirst := os.Stat(a)
+	second, errSecond := os.Stat(b)
+	return errFirst == nil && errSecond == nil && os.SameFile(first, second)
 }
 
 // writeMergedReport presents a result as a sweep of one run.
