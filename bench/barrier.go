@@ -96,6 +96,9 @@ func (p participant) report(ctx context.Context, reached phase) error {
 		if m.Run != p.run || len(m.present) < p.number || !m.present[p.number-1] {
 			return fmt.Errorf("%w: this client was out of contact for more than %v", ErrVoid, presenceTTL)
 		}
+		if err := m.checkPhase(p.run, joined); errors.Is(err, ErrVoid) {
+			return err
+		}
 		m.Phases[p.number-1] = max(m.Phases[p.number-1], reached)
 		return tx.PutFor(p.presenceKey(p.run, p.number), nil, presenceTTL)
 	})

@@ -155,3 +155,18 @@ func TestSharedDataIsGuarded(t *testing.T) {
 		require.NoError(t, bench.Unload(ctx, target, "shared"))
 	})
 }
+
+func TestClientStopsWhenAnotherHasLeft(t *testing.T) {
+	clustertest.Run(t, unreplicated(), func(t *testing.T, c *cluster.Cluster) {
+		options := load(t, c, smallBank())
+		options.Clients, options.Operations, options.Rate, options.Duration = 2, 0, 1, time.Minute
+		short, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		var other errgroup.Group
+		other.Go(func() error { return bench.RunClient(short, targetOf(c), options, io.Discard) })
+		began := time.Now() // virtual time
+		require.ErrorIs(t, bench.RunClient(t.Context(), targetOf(c), options, io.Discard), bench.ErrVoid)
+		require.Less(t, time.Since(began), options.Duration/2)
+		require.Error(t, other.Wait())
+	})
+}
