@@ -39,11 +39,13 @@ func TestTiming(t *testing.T) {
 		update, view Timing
 	}{
 		"no queue": {
-			0, Timing{Function: ms, Reads: 30 * ms, Commit: 30 * ms, FailedRuns: 61 * ms},
+			0,
+			Timing{Function: ms, Reads: 30 * ms, Commit: 30 * ms, FailedRuns: 61 * ms},
 			Timing{Function: ms, Reads: 30 * ms},
 		},
 		"only the wait counts": {
-			10 * ms, Timing{Function: ms, Reads: 20 * ms, Commit: 20 * ms, Queues: 40 * ms, FailedRuns: 41 * ms},
+			10 * ms,
+			Timing{Function: ms, Reads: 20 * ms, Commit: 20 * ms, Queues: 40 * ms, FailedRuns: 41 * ms},
 			Timing{Function: ms, Reads: 20 * ms, Queues: 10 * ms},
 		},
 		"the shard's clock is fast": {

@@ -23,10 +23,11 @@ func (d *data) color(knob, value string) int {
 	case !slices.Contains(strings.Split(knob, "+"), knobBackend):
 		return position
 	}
-	switch firstRaft := slices.IndexFunc(a.values, func(v string) bool { return strings.Contains(v, "raft") }); {
-	case position == firstRaft:
+	firstRaft := slices.IndexFunc(a.values, func(v string) bool { return strings.Contains(v, "raft") })
+	switch position {
+	case firstRaft:
 		return colorRaft
-	case position == 0:
+	case 0:
 		return colorVR
 	default:
 		return colorOthers + position - 1

@@ -114,8 +114,9 @@ const (
 	runShift  = 90
 )
 
-func (g generator) item() int              { return g.skewed(8191, fullItems, g.items, runShift) }
-func (g generator) customer() int          { return g.skewed(1023, fullCustomers, g.customers, runShift) }
+func (g generator) item() int     { return g.skewed(8191, fullItems, g.items, runShift) }
+func (g generator) customer() int { return g.skewed(1023, fullCustomers, g.customers, runShift) }
+
 func (g generator) lastName(shift int) int { return g.skewed(255, fullLastNames, g.lastNames, shift) }
 
 // warehouse returns another warehouse in this percentage of the calls, if there is one, and otherwise home.
