@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/viewline/viewline/bench/internal/historyfile"
 	"github.com/viewline/viewline/check"
@@ -24,6 +25,7 @@ type historyHeader struct {
 type historyFooter struct {
 	Result    Result    `json:"result"`
 	Latencies latencies `json:"latencies"`
+	Began     time.Time `json:"began"`               // the start of the measurement, by the coordinator's clock
 	Failure   string    `json:"failure,omitempty"`   // the first failed operation
 	Misorder  string    `json:"misorder,omitempty"`  // a violation of real-time order, which ends the history
 	Committed int64     `json:"committed,omitempty"` // the sum of the client's tallies
@@ -69,6 +71,9 @@ func RunClient(ctx context.Context, target Target, options Options, history io.W
 	if r.measured, err = r.measure(ctx, target); err != nil {
 		return err
 	}
+	if err := c.recordStart(ctx); err != nil {
+		return err
+	}
 	if err := c.conclude(ctx); err != nil {
 		return err
 	}
@@ -80,6 +85,7 @@ type client struct {
 	*run
 	participant   participant
 	file          *historyfile.Writer
+	began         time.Time  // see historyFooter
 	before, after inspection // only of client 1
 }
 
@@ -110,6 +116,16 @@ func (c *client) writeSeeds(page []clerk.Object) {
 	}
 }
 
+// recordStart converts the start of the measurement to the coordinator's clock, which all clients share.
+func (c *client) recordStart(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, operationTimeout)
+	defer cancel()
+	return c.participant.clerk.View(ctx, func(s *clerk.Snapshot) error {
+		c.began = time.UnixMilli(int64(s.Timestamp().Millis())).Add(-time.Since(c.timeline.began))
+		return nil
+	})
+}
+
 // conclude reports the end of the load. Client 1 waits for the others, and records the final data.
 func (c *client) conclude(ctx context.Context) (err error) {
 	p := c.participant
@@ -133,7 +149,7 @@ func (c *client) writeFooter() error {
 	c.measured.Recorded = c.verifier.count
 	footer := historyFooter{
 		Result: *c.measured, Latencies: c.timeline.latencies(), Failure: textOf(c.failure), Misorder: textOf(misorder),
-		Found: c.after.tally - c.before.tally, Violation: textOf(c.after.violation),
+		Found: c.after.tally - c.before.tally, Violation: textOf(c.after.violation), Began: c.began,
 	}
 	if custom, ok := c.workload.(*customWorkload); ok {
 		footer.Committed = custom.committed.Load()

@@ -170,3 +170,24 @@ func TestClientStopsWhenAnotherHasLeft(t *testing.T) {
 		require.Error(t, other.Wait())
 	})
 }
+
+func TestLateClientDoesNotInflateThroughput(t *testing.T) {
+	clustertest.Run(t, unreplicated(), func(t *testing.T, c *cluster.Cluster) {
+		options := load(t, c, smallBank())
+		options.Clients, options.Operations, options.Rate, options.Duration = 2, 0, 10, 2*time.Second
+		var files [2]bytes.Buffer
+		var clients errgroup.Group
+		for i := range files {
+			target := targetOf(c)
+			target.Meter = func(context.Context) (bench.Cost, error) { // precedes the measurement
+				time.Sleep(time.Duration(i) * options.Duration)
+				return bench.Cost{}, nil
+			}
+			clients.Go(func() error { return bench.RunClient(t.Context(), target, options, &files[i]) })
+		}
+		require.NoError(t, clients.Wait())
+		result, err := merge(t, files[0].Bytes(), files[1].Bytes())
+		require.NoError(t, err)
+		require.InDelta(t, 10, result.CommitsPerSecond, 3, "the measurements did not overlap")
+	})
+}

@@ -3,6 +3,7 @@ package bench
 import (
 	"cmp"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -69,6 +70,7 @@ func combine(footers []historyFooter) *Result {
 		all.addClient(&footers[i].Result)
 		line.addClient(&footers[i])
 	}
+	all.Seconds = spanSeconds(footers)
 	all.CommitsPerSecond, all.Types = float64(all.Commits)/all.Seconds, line.types.stats(all.Seconds)
 	all.P50, all.P99, all.Max = quantile(line.latency, 0.5), quantile(line.latency, 0.99), quantile(line.latency, 1)
 	all.Latency, all.Trend = quantiles(line.latency), all.Series.trend(time.Duration(all.Seconds*float64(time.Second)))
@@ -76,6 +78,16 @@ func combine(footers []historyFooter) *Result {
 		all.Reads = line.readStats()
 	}
 	return all
+}
+
+// spanSeconds returns the time from the first client's start to the last one's end. The clients' own durations would
+// overstate the throughput if one started late.
+func spanSeconds(footers []historyFooter) (span float64) {
+	first := slices.MinFunc(footers, func(a, b historyFooter) int { return a.Began.Compare(b.Began) }).Began
+	for _, f := range footers {
+		span = max(span, f.Began.Sub(first).Seconds()+f.Result.Seconds)
+	}
+	return span
 }
 
 // addClient adds a client's figures to a result whose Commits are already the total.
