@@ -9,6 +9,7 @@ import (
 
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/rows/rowfiles"
 	"github.com/viewline/viewline/internal/trace"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
@@ -129,6 +130,8 @@ type Options struct {
 	// Above it, the primary shortens the history. It refuses a transaction only if live data alone would grow beyond
 	// the limit. Decision records do not count. Default: no limit.
 	MemoryMax int64
+	// Disk, if set, lets the replica keep its data on disk when they outgrow MemoryMax. Nodes set it.
+	Disk *rowfiles.Disk
 	// HashVersionsMax is the number of versions above which Describe omits the hash of the state. Default: 1,048,576.
 	HashVersionsMax int
 	// PreparedMax, DecisionsMax and ReadStampsMax limit the replicated state: prepared transactions, decision records

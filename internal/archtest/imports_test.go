@@ -16,7 +16,7 @@ const module = "github.com/viewline/viewline/"
 // its own layer and the layers below. An entry also covers the packages below it, and the longest entry wins.
 var layers = [][]string{
 	{"internal", "proto", "keys", "txn"},
-	{"check", "txn/commit", "txn/history", "txn/terminate", "replication", "coordinator/state", "internal/plan"},
+	{"check", "txn/commit", "txn/history", "txn/terminate", "replication", "coordinator/state", "internal/plan", "internal/rows"},
 	{"internal/route", "internal/wire", "internal/service", "internal/operator", "internal/access/roles", "internal/plan/planwire", "internal/trace", "internal/health/local"},
 	{"clerk", "coordinator", "shardserver", "manage"},
 	{"internal/server", "cluster"},
@@ -57,7 +57,7 @@ var pure = []string{
 	"txn", "txn/commit", "txn/terminate", "txn/history", "txn/internal/delivery", "check", "keys",
 	"replication/vr/core", "replication/vr/transfer", "replication/vr/force", "coordinator/state",
 	"replication/sessions/table", "replication/register/internal/core", "internal/access/grants",
-	"internal/omit", "internal/placement", "internal/spec", "internal/roster", "internal/plan", "internal/health",
+	"internal/omit", "internal/placement", "internal/rows", "internal/spec", "internal/roster", "internal/plan", "internal/health",
 }
 
 // impure lists what a pure package may not import, with the reason for the error message.
