@@ -28,7 +28,7 @@ func (s *Server) Upgrade(view replication.ViewNumber, format uint32, done func(e
 		switch {
 		case format == now:
 			s.loop.Then(func() { done(nil) })
-		case format < now || format > history.FormatMoves:
+		case format < now || format > history.FormatSpill:
 			s.loop.Then(func() { done(fmt.Errorf("%w: cannot change to format %d from format %d", ErrFormat, format, now)) })
 		case s.servingTerm() == nil || s.term.view != view:
 			s.loop.Then(func() { done(ErrNotServing) })

@@ -72,7 +72,7 @@ func (s *State) noVerdict(op txn.OpNumber) txn.Verdict {
 }
 
 func (s *State) applyBeginTerm(o BeginTerm) {
-	if o.Format > FormatMoves {
+	if o.Format > FormatSpill {
 		s.invariantBreaks++
 		return
 	}

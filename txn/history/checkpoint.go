@@ -396,8 +396,8 @@ func (r *restorer) header(h Header) error {
 		return checkpointError("invalid slots")
 	case !validPlan(&h.Plan, h.Format) || !h.Owned && !h.Plan.ByHash():
 		return checkpointError("invalid placement plan for format %d", h.Format)
-	case h.Format > FormatMoves:
-		return checkpointError("log format %d is newer than %d", h.Format, FormatMoves)
+	case h.Format > FormatSpill:
+		return checkpointError("log format %d is newer than %d", h.Format, FormatSpill)
 	case h.Move.Phase > MoveDropping || h.Format < FormatMoves && (h.Move != Move{} || h.ImportHorizon != 0):
 		return checkpointError("an invalid move for format %d", h.Format)
 	case h.Format == formatFirst && h.Commits > 0 || h.Format > formatFirst && h.ReadStampLow > 0:

@@ -42,6 +42,8 @@ const (
 	// FormatMoves is the format in which slots can move to other shards. An operator must enable it separately, because
 	// it refuses the scans and watches of older clients.
 	FormatMoves = 7
+	// FormatSpill is the first format in which a replica may keep its compacted keys on disk.
+	FormatSpill = 8
 )
 
 // FormatForPlan returns the first format in which AssignSlots may have the given plan.

@@ -129,7 +129,7 @@ func (s *State) Term() uint64 { return s.term }
 // TermView returns the view of the current term.
 func (s *State) TermView() uint64 { return s.termView }
 
-// Format returns the format of the group's log, from 1 to FormatMoves. It never decreases.
+// Format returns the format of the group's log, from 1 to FormatSpill. It never decreases.
 func (s *State) Format() uint32 { return s.format }
 
 // Floor returns the highest floor of any term; see BeginTerm.
