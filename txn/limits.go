@@ -37,6 +37,13 @@ const ShardMemory = "memory of the shard in bytes"
 // transactions that do not increase its live data.
 var ErrMemory = errors.New("txn: the shard's memory is full")
 
+// ShardDisk is the LimitError.Name for growth on a nearly full disk.
+const ShardDisk = "growth in bytes of a shard whose disk is nearly full"
+
+// ErrDiskFull matches a LimitError for ShardDisk. The transaction had no effect. The shard still accepts deletes, and
+// transactions that do not increase its live data.
+var ErrDiskFull = errors.New("txn: the shard's disk is nearly full")
+
 // LimitError reports the limit that a request exceeds.
 type LimitError struct {
 	Name   string // of the limit, as the documentation calls it
@@ -58,14 +65,17 @@ func (e *LimitError) Error() string {
 		return fmt.Sprintf("txn: key has %d bytes, the %s is %d", e.Actual, bound, e.Limit)
 	case valueSize:
 		return fmt.Sprintf("txn: value has %d bytes, the %s is %d", e.Actual, bound, e.Limit)
+	case ShardDisk:
+		return fmt.Sprintf("%v, and the transaction would add about %d bytes", ErrDiskFull, e.Actual)
 	default:
 		return fmt.Sprintf("txn: %s is %d, the %s is %d", e.Name, e.Actual, bound, e.Limit)
 	}
 }
 
-// Is matches ErrLimit, and also ErrMemory if the limit is ShardMemory.
+// Is matches ErrLimit, and also ErrMemory or ErrDiskFull if it is their limit.
 func (e *LimitError) Is(target error) bool {
-	return target == ErrLimit || target == ErrMemory && e.Name == ShardMemory
+	return target == ErrLimit || target == ErrMemory && e.Name == ShardMemory ||
+		target == ErrDiskFull && e.Name == ShardDisk
 }
 
 // CheckOID returns a *LimitError unless the key has 1 to 4096 bytes.

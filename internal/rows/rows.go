@@ -1,4 +1,4 @@
-// Package rows defines the ordered map in which a spilled shard keeps its compacted keys. It has only interfaces, so
+// Package rows defines the ordered map in which a spilled shard keeps its compacted keys. It has no implementation, so
 // that txn/history stays free of I/O.
 package rows
 

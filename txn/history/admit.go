@@ -62,9 +62,10 @@ func (p *Primary) admit(t *txn.Transaction, onePhase, prefetched bool) (verdict 
 		verdict.OIDs, verdict.Other = found.oids, found.other
 		return verdict, false
 	}
-	if exceeded := p.checkMemory(t); exceeded != nil {
+	if wait, exceeded := p.checkSpace(t); wait != "" || exceeded != nil {
+		p.outgrown = p.outgrown || wait != ""
 		verdict = s.reject(txn.Limit, t.Attempt)
-		verdict.Exceeded = exceeded
+		verdict.Detail, verdict.Exceeded = wait, exceeded
 		return verdict, false
 	}
 	p.addInFlight(withDependencies(t, dependencies), onePhase)

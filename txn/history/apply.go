@@ -86,6 +86,7 @@ func (s *State) applyBeginTerm(o BeginTerm) {
 	if o.Format > s.format {
 		s.format = o.Format
 		s.dropReplicatedReads()
+		s.versions.setFormat(s.format)
 	}
 	if o.Reassign != nil {
 		s.reassign(o.Reassign)

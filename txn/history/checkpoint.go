@@ -112,6 +112,7 @@ type snapshotData struct {
 	archive archive
 	line    *btree.BTreeG[lineEntry]
 	records recordSnapshot
+	base    *base // nil unless the state spills
 }
 
 func (s *State) snapshotData() snapshotData {
@@ -124,6 +125,7 @@ func (s *State) snapshotData() snapshotData {
 			Move: s.move, ImportHorizon: s.importHorizon,
 		},
 		objects: s.objects.pages, archive: s.versions.archive, line: s.line.byTS, records: s.records.view(),
+		base: s.versions.base,
 	}
 }
 
@@ -137,7 +139,7 @@ func (s *State) Snapshot() *Snapshot {
 	} else {
 		s.versions.journal.start()
 	}
-	d.line, d.records = d.line.Copy(), s.records.snapshot()
+	d.line, d.records, d.base = d.line.Copy(), s.records.snapshot(), d.base.snapshot()
 	return &Snapshot{data: d, source: s, journal: s.versions.journal, compactedBytes: s.versions.compactedBytes}
 }
 
@@ -155,13 +157,16 @@ func (d *snapshotData) each(fn func(Record) error) error {
 	var reads []ReadStamp
 	var versions []Version // reused for all keys
 	var err error
-	d.eachObject(func(o *object) bool {
+	d.base.merge(txn.Range{}, false, d.header.VersionHorizon, d.eachObject, func(o keyView) bool {
 		if o.readTS != 0 {
 			reads = append(reads, ReadStamp{OID: o.oid, TS: o.readTS})
 		}
 		versions, err = d.eachRecord(o, versions[:0], fn)
 		return err == nil
 	})
+	if err == nil && d.base != nil {
+		err = d.base.err
+	}
 	if err != nil {
 		return err
 	}
@@ -203,9 +208,9 @@ func (d *snapshotData) eachObject(fn func(*object) bool) {
 }
 
 // eachRecord passes a key's versions to fn as one or more records. It builds them in buffer and returns that for reuse.
-func (d *snapshotData) eachRecord(o *object, buffer []Version, fn func(Record) error) (used []Version, err error) {
+func (d *snapshotData) eachRecord(o keyView, buffer []Version, fn func(Record) error) (used []Version, err error) {
 	next, size := Object{OID: o.oid, Versions: buffer}, 0
-	d.archive.descend(o, latest, func(v *version) bool {
+	add := func(v *version) bool {
 		w := v.write()
 		if len(next.Versions) >= ObjectRecordVersionsMax || size+len(w.Value) > ObjectRecordBytesMax && len(next.Versions) > 0 {
 			err = fn(next)
@@ -214,7 +219,10 @@ func (d *snapshotData) eachRecord(o *object, buffer []Version, fn func(Record) e
 		next.Versions = append(next.Versions, w)
 		size += len(w.Value)
 		return err == nil
-	})
+	}
+	if d.archive.descend(o.object, latest, add) && o.below != nil {
+		add(o.below)
+	}
 	if err == nil && len(next.Versions) > 0 {
 		err = fn(next)
 	}
@@ -410,6 +418,7 @@ func (r *restorer) header(h Header) error {
 	s.versions.horizon, s.records.horizon, s.keyReads.lowWater = h.VersionHorizon, h.RecordHorizon, h.ReadStampLow
 	s.invariantBreaks, s.format, s.commits = h.InvariantBreaks, h.Format, h.Commits
 	s.move, s.importHorizon = h.Move, h.ImportHorizon
+	s.versions.setFormat(s.format)
 	if h.Owned {
 		s.setSlots(h.MapVersion, h.Slots, h.Plan)
 	}

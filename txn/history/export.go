@@ -92,16 +92,17 @@ func (e *exporter) addKeys() {
 		return
 	}
 	if to.KeyUpTo != 0 {
-		if !e.addVersions(next, e.state.objects.get(next)) { // compaction may have removed it
+		o := e.state.objects.get(next) // compaction may have removed it
+		if !e.addVersions(next, keyView{object: o, below: e.state.versions.below(next, o)}) {
 			return
 		}
 		next = txn.Successor(next)
 	}
 	complete := true
-	e.state.objects.order.ascend(next, func(o *object) bool {
+	e.state.eachKeyIn(txn.Range{From: next}, false, func(o keyView) bool {
 		to.Key, to.KeyUpTo = o.oid, 0
 		complete = !e.isFull() && (!e.request.InPart(o.oid) || e.addVersions(o.oid, o))
-		e.request.Steps--
+		e.request.Steps -= o.steps
 		return complete
 	})
 	if complete {
@@ -111,27 +112,33 @@ func (e *exporter) addKeys() {
 
 // addVersions adds a key's versions from To.KeyUpTo on, and reports whether they all fit. If the copy has earlier ones,
 // either shard may have compacted them since, so the page repeats the key's state as a Put or Delete.
-func (e *exporter) addVersions(oid string, o *object) (complete bool) {
+func (e *exporter) addVersions(oid string, o keyView) (complete bool) {
 	to, store := &e.page.To, &e.state.versions
 	var versions []Version
 	after := to.KeyUpTo
 	if after != 0 { // rule: RepeatKeyState
 		after = max(after, store.horizon)
 		first := Version{TS: after, Kind: txn.Delete}
-		if v := store.of(o, after); v != &store.absent {
+		if v := store.ofView(o, after); v != &store.absent {
 			first = v.state().asWrite(v.ts)
 		}
 		versions = append(versions, first)
 		e.charge(oid, &first)
 	}
-	complete = true
-	for v := range store.ascend(o, after, to.UpTo) {
-		if complete = len(versions) < 2 || !e.isFull(); !complete {
-			break
-		}
+	add := func(v *version) {
 		versions = append(versions, v.write())
 		e.charge(oid, &versions[len(versions)-1])
 		to.KeyUpTo = v.ts
+	}
+	if o.below != nil && o.below.ts > after {
+		add(o.below)
+	}
+	complete = true
+	for v := range store.ascend(o.object, after, to.UpTo) {
+		if complete = len(versions) < 2 || !e.isFull(); !complete {
+			break
+		}
+		add(&v)
 	}
 	if slices.Reverse(versions); len(versions) > 0 {
 		e.page.Objects = append(e.page.Objects, Object{OID: oid, Versions: versions})

@@ -51,6 +51,11 @@ type storedFile struct {
 	id     [32]byte
 	bytes  int64
 	newest txn.Timestamp // the highest timestamp of a write; 0 for a base file
+	lastOp txn.OpNumber  // the highest op-number of a write; 0 for a base file
+}
+
+func (f *storedFile) add(c *change) {
+	f.newest, f.lastOp = max(f.newest, c.TS), max(f.lastOp, c.Installed)
 }
 
 // basePoint is the version horizon and the op-number of the state from which a base file was written.
@@ -111,12 +116,17 @@ func storeRun(files FileWriter, run DecisionRun) error {
 	return err
 }
 
-// Checkpointed lets later snapshots reuse the files that snap.WriteFiles has written. It ignores a snapshot of another
-// state.
+// Checkpointed lets later snapshots reuse the files that snap.WriteFiles has written, and frees the rows that it has
+// folded. It ignores a snapshot of another state.
 func (s *State) Checkpointed(snap *Snapshot) {
-	if snap.source == s && snap.written != nil {
-		s.versions.journal.layouts = snap.written
+	if snap.source != s || snap.written == nil {
+		return
 	}
+	if snap.Format() < FormatSpill && s.format >= FormatSpill { // rule: UpgradeRewrites
+		return
+	}
+	s.versions.journal.layouts = snap.written
+	s.versions.thaw(snap.data.base)
 }
 
 // versionWriter writes the base and delta files of a snapshot.
@@ -127,6 +137,11 @@ type versionWriter struct {
 
 // write returns the new layout, followed by the one that it extends, if any.
 func (w versionWriter) write() ([]layout, error) {
+	if w.data.base != nil {
+		if err := w.data.base.fold(); err != nil {
+			return nil, err
+		}
+	}
 	for _, previous := range w.journal.layouts {
 		if len(previous.files) > deltaFilesMax {
 			break
@@ -144,19 +159,30 @@ func (w versionWriter) write() ([]layout, error) {
 		return []layout{next, previous}, err
 	}
 	next := layout{end: w.journal.end}
-	err := w.extend(&next, true, w.eachVersion)
+	err := w.extend(&next, true, w.eachChange)
 	return []layout{next}, err
+}
+
+// point returns the point of a new base file.
+func (w versionWriter) point() basePoint {
+	if w.data.base != nil { // rule: PointOfFold
+		return w.data.base.stored.point
+	}
+	return basePoint{horizon: w.data.header.VersionHorizon, applied: w.Applied()}
 }
 
 // plan returns the files of the previous checkpoint that the next one needs, and whether it rewrites the base.
 func (w versionWriter) plan(previous layout) (kept []storedFile, rebase bool) {
-	horizon, obsolete, keptBytes := w.data.header.VersionHorizon, int64(0), int64(0)
+	horizon, obsolete, keptBytes := w.point().horizon, int64(0), int64(0)
 	for _, file := range previous.files {
-		if file.newest > horizon { // rule: RecentDeltas
+		if file.newest > horizon || file.lastOp > w.point().applied { // rule: RecentDeltas
 			kept, keptBytes = append(kept, file), keptBytes+file.bytes
 		} else {
 			obsolete += file.bytes
 		}
+	}
+	if w.data.base != nil { // the base file only names the store
+		return kept, true
 	}
 	// A new base also replaces the changes at or below the horizon that are not written yet.
 	_ = previous.end.each(w.journal.end, func(c *change) error {
@@ -175,11 +201,8 @@ func (w versionWriter) plan(previous layout) (kept []storedFile, rebase bool) {
 // extend adds a new base file to a layout if rebase is set, and a delta file if the base lacks any of the changes.
 func (w versionWriter) extend(l *layout, rebase bool, changes func(func(*change) error) error) error {
 	if rebase {
-		l.base = basePoint{horizon: w.data.header.VersionHorizon, applied: w.Applied()}
-		base, err := w.create(func(e *fileEncoder) error {
-			e.base(l.base)
-			return w.eachCompacted(e.change)
-		})
+		l.base = w.point()
+		base, err := w.writeBase()
 		if err != nil {
 			return err
 		}
@@ -194,19 +217,29 @@ func (w versionWriter) extend(l *layout, rebase bool, changes func(func(*change)
 	}) == nil {
 		return nil
 	}
-	newest := txn.Timestamp(0)
+	var bounds storedFile
 	delta, err := w.create(func(e *fileEncoder) error {
 		return changes(func(c *change) error {
 			if l.base.contains(c) {
 				return nil
 			}
-			newest = max(newest, c.TS)
+			bounds.add(c)
 			return e.change(c)
 		})
 	})
-	delta.newest = newest
+	delta.newest, delta.lastOp = bounds.newest, bounds.lastOp
 	l.files = append(l.files, delta)
 	return err
+}
+
+func (w versionWriter) writeBase() (storedFile, error) {
+	if w.data.base != nil {
+		return w.writeStore()
+	}
+	return w.create(func(e *fileEncoder) error {
+		e.base(w.point())
+		return w.eachVersionIn(0, w.data.header.VersionHorizon, e.change)
+	})
 }
 
 func (w versionWriter) create(fill func(*fileEncoder) error) (file storedFile, err error) {
@@ -222,23 +255,24 @@ func (w versionWriter) create(fill func(*fileEncoder) error) (file storedFile, e
 	return file, err
 }
 
-// eachCompacted calls fn for the versions at or below the horizon.
-func (w versionWriter) eachCompacted(fn func(*change) error) error {
-	return w.eachVersionUpTo(w.data.header.VersionHorizon, fn)
+// eachChange calls fn for changes that lead from a new base file to the snapshot.
+func (w versionWriter) eachChange(fn func(*change) error) error {
+	if w.data.base != nil { // rule: RewritePendingRows
+		if err := w.eachPending(fn); err != nil {
+			return err
+		}
+	}
+	return w.eachVersionIn(w.data.header.VersionHorizon, latest, fn)
 }
 
-func (w versionWriter) eachVersion(fn func(*change) error) error {
-	return w.eachVersionUpTo(txn.Timestamp(^uint64(0)), fn)
-}
-
-// eachVersionUpTo calls fn for the versions at or below ts. The keys are in no particular order, and the versions of a
-// key ascend.
-func (w versionWriter) eachVersionUpTo(ts txn.Timestamp, fn func(*change) error) error {
+// eachVersionIn calls fn for the versions in memory with timestamps in (after, upTo]. The keys are in no particular
+// order, and the versions of a key ascend.
+func (w versionWriter) eachVersionIn(after, upTo txn.Timestamp, fn func(*change) error) error {
 	var c change
 	for _, page := range w.data.objects.all {
 		for i := range page.items {
 			o := &page.items[i]
-			for v := range w.data.archive.ascend(o, 0, ts) {
+			for v := range w.data.archive.ascend(o, after, upTo) {
 				c = change{oid: o.oid, Version: v.write()}
 				if err := fn(&c); err != nil {
 					return err
@@ -263,6 +297,8 @@ type fileLoader struct {
 	state   *State
 	horizon txn.Timestamp // the version horizon of the head
 	layout  layout
+	// unspilled is set if a store was loaded into memory. Later checkpoints lack its files.
+	unspilled bool
 }
 
 // checkedReader counts the bytes of a file, and remembers a failure to read it.
@@ -317,15 +353,14 @@ func (l *fileLoader) load(s *State, id [32]byte) (err error) {
 		return checkpointError("log format %d has no checkpoint files", s.format)
 	}
 	file := storedFile{id: id}
-	file.bytes, err = l.read(id, func(from io.Reader) (err error) {
+	file.bytes, err = l.read(id, func(from io.Reader) error {
 		l.buffer.Reset(from)
 		d := newFileDecoder(l.buffer)
 		if len(l.layout.files) == 0 {
 			l.state, l.horizon = s, s.versions.horizon
 			return l.loadBase(d)
 		}
-		file.newest, err = l.replay(d)
-		return err
+		return l.replay(d, &file)
 	})
 	l.layout.files = append(l.layout.files, file)
 	return err
@@ -337,6 +372,9 @@ func (l *fileLoader) loadBase(d *fileDecoder) error {
 		return checkpointError("the base file is newer than the head: horizon %d, op-number %d", base.horizon, base.applied)
 	}
 	l.layout.base, s.versions.horizon = base, base.horizon
+	if index, found := d.store(); found {
+		return l.loadStore(index)
+	}
 	for c := (change{}); d.next(&c); {
 		keys := s.objects.numbers.Len()
 		if c.isCompaction() || !base.contains(&c) || !l.wellFormed(&c) {
@@ -350,11 +388,11 @@ func (l *fileLoader) loadBase(d *fileDecoder) error {
 	return d.err
 }
 
-// replay applies a delta file, and returns the highest timestamp in it.
-func (l *fileLoader) replay(d *fileDecoder) (newest txn.Timestamp, _ error) {
+// replay applies a delta file, and records its bounds.
+func (l *fileLoader) replay(d *fileDecoder, file *storedFile) error {
 	versions := &l.state.versions
 	for c := (change{}); d.next(&c); {
-		newest = max(newest, c.TS)
+		file.add(&c)
 		if l.layout.base.contains(&c) { // rule: SkipWritesInBase
 			continue
 		}
@@ -362,16 +400,16 @@ func (l *fileLoader) replay(d *fileDecoder) (newest txn.Timestamp, _ error) {
 		case c.isDrop() && l.state.format >= FormatMoves:
 			versions.drop(c.oid, c.Installed)
 		case c.TS <= versions.horizon && !l.isImported(&c):
-			return 0, checkpointError("a delta file has a change @%d, below the horizon %d", c.TS, versions.horizon)
+			return checkpointError("a delta file has a change @%d, below the horizon %d", c.TS, versions.horizon)
 		case c.isCompaction() && c.TS <= l.horizon:
 			versions.compact(c.TS) // rule: ReplayCompactions
 		case c.isCompaction() || !l.wellFormed(&c):
-			return 0, checkpointError("a delta file has an invalid change of %q @%d", c.oid, c.TS)
+			return checkpointError("a delta file has an invalid change of %q @%d", c.oid, c.TS)
 		default:
 			versions.install(c.oid, c.Version)
 		}
 	}
-	return newest, d.err
+	return d.err
 }
 
 // isImported reports whether a change at or below the horizon is a compacted version that a move has added.
@@ -393,6 +431,8 @@ func (l *fileLoader) finish() error {
 	versions.compact(l.horizon)
 	versions.journal.start()
 	l.layout.end = versions.journal.end
-	versions.journal.layouts = []layout{l.layout}
-	return nil
+	if !l.unspilled {
+		versions.journal.layouts = []layout{l.layout}
+	}
+	return l.state.Err()
 }

@@ -1,10 +1,18 @@
 package history
 
-import "github.com/viewline/viewline/txn"
+import (
+	"fmt"
+
+	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/txn"
+)
 
 // The memory limit applies to live data: the newest value of each key. History takes what live data leave, and is
 // shortened when it needs more. Only the primary enforces the limit, through the operations that it logs, so the limit
 // may differ between replicas.
+//
+// A spilled replica gives half of the limit to history, and the other half to the rows that wait for a fold. At the
+// limit, writers must wait.
 
 // The approximate memory overhead, without keys and values. A key with one version takes 256 bytes, as measured by
 // BenchmarkSizes in shardserver.
@@ -22,6 +30,8 @@ const (
 	growthPerUsageMax = (objectBytes+versionOnlyBytes)/entryBytes + 1
 	// horizonStep is the resolution with which history is shortened: 64 ms.
 	horizonStep = txn.Timestamp(64 << txn.CounterBits)
+	// horizonBytesMax limits what a spilled replica compacts for its limit at once, and so the pause that this causes.
+	horizonBytesMax = 32 << 20
 )
 
 // bytes returns the approximate memory of the table, without versions.
@@ -34,9 +44,12 @@ func (s *versionStore) bytes() int64 {
 
 // Bytes returns the approximate memory of the state's keys, versions and prepared transactions. Transaction records
 // have a limit of their own; see DecisionBytes.
-func (s *State) Bytes() int64 { return s.versions.bytes() + int64(s.line.total.bytes) }
+func (s *State) Bytes() int64 {
+	return s.versions.bytes() + s.versions.base.bytes() + int64(s.line.total.bytes)
+}
 
-// DataBytes returns the part of Bytes that live data take: what remains if all history is dropped.
+// DataBytes returns the part of Bytes that live data take: what remains if all history is dropped. It does not
+// include the keys that have left memory.
 func (s *State) DataBytes() int64 { return s.versions.liveBytes }
 
 // HistoryBytes returns the part of Bytes that history takes: overwritten versions, and deleted and expired keys.
@@ -107,20 +120,72 @@ func (s *versionStore) expireUpTo(ts txn.Timestamp) {
 // memory reserve.
 func (p *Primary) SetDeletes(id txn.TxnID) { p.deletesElsewhere = id }
 
+// SetDisk tells the primary whether its replica has a disk to spill to.
+func (p *Primary) SetDisk(disk rows.DiskState) { p.disk = disk }
+
+func (p *Primary) diskState() rows.DiskState {
+	if p.state.format < FormatSpill { // rule: SpillFormat
+		return rows.NoDisk
+	}
+	return p.disk
+}
+
+// isSaturated reports whether a replica that spills has used up its memory, until compaction or a fold frees some.
+func (p *Primary) isSaturated() bool {
+	s, limit := p.state, p.options.MemoryMax
+	if s.versions.base == nil || limit == 0 {
+		return false
+	}
+	if !s.versions.holdsOnlyRecent() {
+		return s.versions.base.bytes() >= limit/2
+	}
+	return s.Bytes()+int64(p.inFlight.total.bytes) >= limit
+}
+
+// checkSpace checks that memory and disk have room for a transaction's writes. It returns either why the transaction
+// must wait, or the limit that forbids it.
+func (p *Primary) checkSpace(t *txn.Transaction) (wait string, exceeded *txn.LimitError) {
+	s, disk := p.state, p.diskState()
+	if !s.versions.holdsOnlyRecent() {
+		exceeded = p.checkMemory(t)
+	}
+	if disk == rows.NoDisk || len(t.Writes) == 0 || len(p.copies[t.Attempt]) > 0 {
+		return "", exceeded
+	}
+	if disk == rows.DiskFull && (exceeded != nil || s.versions.base != nil) { // rule: FullDiskRefusesGrowth
+		if growth, deletes := p.growthOf(t); exceeded != nil || growth > 0 && !deletes {
+			return "", &txn.LimitError{Name: txn.ShardDisk, Actual: uint64(growth)}
+		}
+	}
+	if exceeded != nil || p.isSaturated() { // rule: SlowWriters
+		wait = fmt.Sprintf("%s: shard %d has reached its `memory` limit", rows.Slowed, s.options.Shard)
+		if first, ok := s.line.byTS.Min(); ok && first.ts <= s.threshold {
+			wait += fmt.Sprintf(", and keeps all versions since undecided transaction %v", first.pending.txn.Attempt)
+		}
+	}
+	return wait, nil
+}
+
+// growthOf returns by how much a transaction changes live data, and whether it deletes a key on any shard.
+func (p *Primary) growthOf(t *txn.Transaction) (growth int64, deletes bool) {
+	growth, deletes = growthOf(t, func(oid string) Value {
+		below := p.proposedVersion(oid, t.TS, t.ID, true)
+		return below.read(t.TS)
+	})
+	return growth, deletes || p.deletesElsewhere == t.ID
+}
+
 // checkMemory returns an error if a transaction would make live data grow beyond MemoryMax.
 func (p *Primary) checkMemory(t *txn.Transaction) *txn.LimitError {
 	limit, undecided := p.options.MemoryMax, p.state.line.total.plus(p.inFlight.total)
 	if limit == 0 || p.state.DataBytes()+growthPerUsageMax*int64(undecided.bytes+usageOf(t).bytes) <= limit {
 		return nil
 	}
-	growth, deletes := growthOf(t, func(oid string) Value {
-		below := p.proposedVersion(oid, t.TS, t.ID, true)
-		return below.read(t.TS)
-	})
+	growth, deletes := p.growthOf(t)
 	if growth <= 0 || len(p.copies[t.Attempt]) > 0 { // a duplicate is already counted
 		return nil
 	}
-	if deletes || p.deletesElsewhere == t.ID {
+	if deletes {
 		limit = max(limit, limit+limit/memoryReserveRatio) // without overflow
 	}
 	bytes := p.state.DataBytes() + growth
@@ -168,14 +233,20 @@ func (p *Primary) HorizonForMemory(upTo txn.Timestamp) (horizon txn.Timestamp) {
 	s, limit := p.state, p.options.MemoryMax
 	history := s.versions.bytes() - s.DataBytes()
 	excess := min(p.Bytes()-limit, history-limit/memoryReserveRatio)
+	if s.versions.holdsOnlyRecent() {
+		excess = min(s.versions.bytes()-limit/2, horizonBytesMax)
+	}
 	if smallest, ok := s.line.minTimestamp(); ok {
 		upTo = min(upTo, smallest-1)
 	}
 	for from := s.versions.horizon; limit > 0 && excess > 0; {
 		next := s.FirstChange(from)
-		if expiry := s.FirstExpiry(from); next == 0 || expiry != 0 && expiry < next {
-			next = expiry
-		}
+		s.versions.expiries.ascend(from+1, func(first timeEntry) bool {
+			if next == 0 || first.ts < next {
+				next = first.ts
+			}
+			return false
+		})
 		if next == 0 || next > upTo {
 			break
 		}
@@ -189,14 +260,15 @@ func (p *Primary) HorizonForMemory(upTo txn.Timestamp) (horizon txn.Timestamp) {
 }
 
 // freedBetween estimates the memory that is freed when the horizon moves from after to upTo. A key's last version at or
-// below the horizon remains in compacted form, until the horizon passes the next version or the expiry.
+// below the horizon remains in compacted form, until the horizon passes the next version or the expiry. In a spilled
+// state, a key leaves memory with its last version.
 func (s *versionStore) freedBetween(after, upTo txn.Timestamp) (freed int64) {
 	s.between(after, upTo, func(recent recentVersion) bool {
 		o := s.objects.pages.at(recent.number)
 		v := s.of(o, recent.ts)
 		freed += versionOnlyBytes + v.size() - v.compactedSize(recent.ts) + s.of(o, recent.ts-1).compactedSize(recent.ts)
-		if v == &o.current && !v.state().present {
-			freed += int64(objectBytes + len(o.oid))
+		if v == &o.current && (!v.state().present || s.base.isSpilled()) {
+			freed += int64(objectBytes+len(o.oid)) + v.compactedSize(recent.ts)
 		}
 		return true
 	})

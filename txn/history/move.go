@@ -254,12 +254,12 @@ func (s *State) NextDrop(number uint64, steps int) Drop {
 		drop.Last = drop.Phase == MoveSettled
 		return drop
 	}
-	s.objects.order.ascend(s.move.Position.Key, func(o *object) bool {
+	s.eachKeyIn(txn.Range{From: s.move.Position.Key}, false, func(o keyView) bool {
 		if steps <= 0 {
 			drop.Next, drop.Last = o.oid, false
 			return false
 		}
-		if steps--; !s.Owns(o.oid) {
+		if steps -= o.steps; !s.Owns(o.oid) && (o.hasVersions() || o.below != nil) {
 			drop.OIDs = append(drop.OIDs, o.oid)
 			steps -= len(o.oid)/entryBytes + len(o.old.older)*blockVersions + len(o.old.newest) + 1
 		}
@@ -289,15 +289,20 @@ func (s *State) applyDrop(op txn.OpNumber, o *Drop) {
 // drop deletes the versions of a key that were installed before op. Only while delta files are replayed does the key
 // have another: its oldest, from a base file that is newer than the drop.
 func (s *versionStore) drop(oid string, op txn.OpNumber) {
+	newest := s.objects.get(oid).current.ts
+	if s.base != nil && s.horizon > 0 {
+		s.base.dropRow(oid, op)
+		newest = max(newest, s.horizon) // the base may have a version
+	}
+	if s.journal.started() && newest != 0 {
+		// With the newest timestamp, the drop stays in the checkpoint's files as long as any of the dropped writes.
+		s.journal.add(change{oid: oid, Version: Version{TS: newest, Installed: op}}) // rule: JournalDrops
+	}
 	number := s.objects.find(oid)
 	if number == noNumber {
 		return
 	}
 	o := s.objects.pages.mutable(number)
-	if s.journal.started() && o.hasVersions() {
-		// With the newest timestamp, the drop stays in the checkpoint's files as long as any of the dropped writes.
-		s.journal.add(change{oid: o.oid, Version: Version{TS: o.current.ts, Installed: op}}) // rule: JournalDrops
-	}
 	s.liveBytes -= s.liveBytesOf(o)
 	var kept version
 	s.descend(o, latest, func(v *version) bool {
@@ -319,7 +324,9 @@ func (s *versionStore) drop(oid string, op txn.OpNumber) {
 	s.removeUpTo(o, latest)
 	o.current = kept
 	s.liveBytes += s.liveBytesOf(o)
-	s.objects.removeIfUnused(number)
+	if s.objects.removeIfUnused(number); s.base != nil {
+		s.evict(number)
+	}
 }
 
 // removeRecent removes the entry of a version above the horizon.

@@ -19,6 +19,11 @@ type object struct {
 
 func (o *object) hasVersions() bool { return o.current.ts != 0 }
 
+// hasVersionAt reports whether the object has a version at or below ts.
+func (o *object) hasVersionAt(ts txn.Timestamp) bool {
+	return o.hasVersions() && (o.current.ts <= ts || len(o.old.newest) > 0 && o.old.block(0)[0].ts <= ts)
+}
+
 // objectTable numbers and stores every key that has a version, a read timestamp or an undecided transaction.
 type objectTable struct {
 	numbers    hashindex.Index

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/internal/packed"
 )
@@ -54,6 +55,9 @@ type Options struct {
 	// stays this far below the threshold. No clerk may use a larger one (commit.Options.AttemptSpan). 0 means
 	// txn.AttemptSpan.
 	AttemptSpan txn.Timestamp
+	// OpenRows opens the store of a spilled checkpoint. Unless it returns keep, the state loads all keys into memory. The
+	// caller closes the store when the state no longer uses it.
+	OpenRows func(index [32]byte) (store rows.Store, keep bool, err error)
 	// Omit disables rules in the mutant build; see rules.go.
 	Omit omit.Set
 }
@@ -102,7 +106,7 @@ type PrimaryOptions struct {
 	// shard accepts no new writes, and only finishes prepared transactions. 0 means HeldBackBytesMaxDefault.
 	HeldBackBytesMax int64
 	// MemoryMax limits State.DataBytes: the shard refuses transactions that would exceed it. It also limits history;
-	// see Primary.HorizonForMemory. 0 means no limit.
+	// see Primary.HorizonForMemory. A replica with a disk spills instead. 0 means no limit.
 	MemoryMax int64
 	// Omit disables rules in the mutant build; see rules.go.
 	Omit omit.Set

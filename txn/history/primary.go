@@ -3,6 +3,7 @@ package history
 import (
 	"slices"
 
+	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -34,6 +35,9 @@ type Primary struct {
 	votesDue    []*pendingTxn        // see recheckVotes
 	unreachable map[txn.ShardID]bool // see SetUnreachable
 	maxObserved txn.Timestamp        // see MaxObserved
+
+	disk     rows.DiskState // see SetDisk
+	outgrown bool           // a transaction did not fit in memory, and waits for the replica to spill
 
 	deletesElsewhere txn.TxnID // see SetDeletes
 	independent      txn.TxnID // see ForbidDependencies

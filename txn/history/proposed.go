@@ -109,7 +109,7 @@ func (p *Primary) mergeProposed(oid string, at txn.Timestamp, applied *version, 
 		return version{ts: first.TS, value: first.Value}
 	}
 	oldest, below := writes[len(writes)-1].TS, keyState{}
-	p.state.versions.descend(p.state.objects.get(oid), at, func(v *version) bool {
+	p.state.versions.descendKey(oid, at, func(v *version) bool {
 		if v.ts < oldest {
 			below = v.state()
 			return false
@@ -155,9 +155,10 @@ func (p *Primary) mayCommit(pending *pendingTxn) bool {
 	return len(p.doomed) == 0 || !p.doomed[pending.txn.Attempt]
 }
 
-// LastWrite returns the highest timestamp at which a key is written, by an applied or an undecided transaction.
+// LastWrite returns the highest timestamp at which a key is written, by an applied or an undecided transaction. It
+// may ignore writes at or below the version horizon.
 func (p *Primary) LastWrite(oid string) txn.Timestamp {
-	last := p.state.versions.at(oid, latest).ts
+	last := p.state.objects.get(oid).current.ts
 	for _, writers := range p.state.line.accessOf(oid).writers() {
 		if len(writers) > 0 {
 			last = max(last, writers[len(writers)-1].txn.TS)

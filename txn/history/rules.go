@@ -197,6 +197,58 @@ const (
 	RuleJournalDrops
 	// RuleDropOnlyOlder: replaying a drop keeps a version that a later move has put into the base file.
 	RuleDropOnlyOlder
+	// RuleReadBase: a read that finds no version in memory continues in the base.
+	RuleReadBase
+	// RuleScanBase: scans, moves and hashes merge the base with the keys in memory.
+	RuleScanBase
+	// RuleReadFrozenRows: reads see the rows that wait for a fold.
+	RuleReadFrozenRows
+	// RuleLoadForAtomicOp: an atomic operation first loads the key's compacted version.
+	RuleLoadForAtomicOp
+	// RuleRowOfDelete: compacting a delete writes a row.
+	RuleRowOfDelete
+	// RuleRowOfDrop: dropping a key writes a row, also if the key is not in memory.
+	RuleRowOfDrop
+	// RuleRowOfImport: importing a compacted version writes a row.
+	RuleRowOfImport
+	// RuleDropOnlyOlderRow: replaying a drop keeps a row that a later move has put into the store.
+	RuleDropOnlyOlderRow
+	// RuleThawOnlyFolded: frozen rows stay until a checkpoint whose snapshot had them is written.
+	RuleThawOnlyFolded
+	// RuleStoreNotAhead: a snapshot is not written over a store that a newer one has changed.
+	RuleStoreNotAhead
+	// RuleFirstFoldWritesAll: the first fold writes all compacted keys.
+	RuleFirstFoldWritesAll
+	// RuleEvictAfterFirstFold: keys leave memory only after the first fold.
+	RuleEvictAfterFirstFold
+	// RulePointOfFold: a checkpoint keeps the changes since the freeze of the last fold.
+	RulePointOfFold
+	// RuleRewritePendingRows: a checkpoint without earlier delta files writes the pending rows.
+	RuleRewritePendingRows
+	// RuleUnspillRewrites: a state that has returned to memory writes a new base file.
+	RuleUnspillRewrites
+	// RuleLazyExpiry: a row that has expired at the horizon does not exist.
+	RuleLazyExpiry
+	// RuleExpiryIndex: watches find the expiries of keys in the base.
+	RuleExpiryIndex
+	// RuleCheckExpiryEntry: an indexed expiry counts only if the key still has it.
+	RuleCheckExpiryEntry
+	// RuleReapOnlyExpired: a fold keeps a key whose index entry is stale.
+	RuleReapOnlyExpired
+	// RulePutHidesInstalled: a compacted version's op-number does not depend on the versions below a put.
+	RulePutHidesInstalled
+	// RuleUpgradeRewrites: no delta file from before FormatSpill is replayed in that format.
+	RuleUpgradeRewrites
+	// RuleSnapshotHoldsView: a snapshot does not see later folds.
+	RuleSnapshotHoldsView
+	// RuleReadErrorSticks: a failed read of the store makes the state unusable.
+	RuleReadErrorSticks
+	// RuleSpillFormat: a replica spills only if all members can restore its checkpoints.
+	RuleSpillFormat
+	// RuleSlowWriters: a spilled primary at its memory limit admits no writes.
+	RuleSlowWriters
+	// RuleFullDiskRefusesGrowth: a spilled primary with a nearly full disk refuses growth.
+	RuleFullDiskRefusesGrowth
 
 	ruleCount
 )

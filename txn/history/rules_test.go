@@ -25,7 +25,7 @@ type ruleTest struct {
 // TestRules runs every rule's schedule with the rule and without it.
 func TestRules(t *testing.T) {
 	covered := map[omit.Rule]bool{}
-	for _, groups := range [][]ruleTest{readRules(), writeRules(), primaryRules(), attemptRules(), recordRules(), sealRules(), horizonRules(), spanRules(), formatRules(), scanRules(), readableRules(), watchRules(), atomicOpRules(), boundRules(), fileRules(), shardAssignedRules(), dependencyRules(), cascadeRules(), dependencyTimeoutRules(), exportRules(), importRules(), handoverRules(), dropRules()} {
+	for _, groups := range [][]ruleTest{readRules(), writeRules(), primaryRules(), attemptRules(), recordRules(), sealRules(), horizonRules(), spanRules(), formatRules(), scanRules(), readableRules(), watchRules(), atomicOpRules(), boundRules(), fileRules(), shardAssignedRules(), dependencyRules(), cascadeRules(), dependencyTimeoutRules(), exportRules(), importRules(), handoverRules(), dropRules(), spillRules(), spillLimitRules()} {
 		for _, test := range groups {
 			covered[test.rule] = true
 			t.Run(test.name, func(t *testing.T) {

@@ -4,12 +4,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/txn"
 )
 
-// pageStepsMax limits the keys that one page examines, including absent ones, because the shard does nothing else
-// meanwhile.
-const pageStepsMax = 4096
+// pageStepsMax limits the work for one page of a scan or watch.
+const pageStepsMax = rows.PageStepsMax
 
 // Scan is a request for one page of a range at a timestamp.
 type Scan struct {
@@ -71,20 +71,20 @@ func (p *Primary) ScanNewest(scan Scan) (Page, []txn.Attempt) {
 // that key do not conflict with it.
 func (p *Primary) readPage(scan Scan, proposed bool) Page {
 	page, steps, size, last := Page{}, 0, 0, ""
-	p.eachObject(scan, proposed, func(v Found) bool {
+	p.eachObject(scan, proposed, func(v Found, cost int) bool {
 		if scan.NamesOnly || v.Version <= scan.ChangedSince {
 			v.Value.Value = nil
 		}
 		if v.Present {
 			size += len(v.OID) + len(v.Value.Value)
 		}
-		if page.More = steps == pageStepsMax || len(page.Found) > 0 && size > scan.Bytes; page.More {
+		if page.More = steps >= pageStepsMax || len(page.Found) > 0 && size > scan.Bytes; page.More {
 			return false
 		}
 		if v.Present {
 			page.Found = append(page.Found, v)
 		}
-		steps, last = steps+1, v.OID
+		steps, last = steps+cost, v.OID
 		page.More = scan.Limit > 0 && len(page.Found) == scan.Limit
 		return !page.More
 	})
@@ -99,14 +99,16 @@ func (p *Primary) readPage(scan Scan, proposed bool) Page {
 	return page
 }
 
-// eachObjectIn calls fn for the keys of a range in order, until fn returns false.
-func (s *State) eachObjectIn(r txn.Range, reverse bool, fn func(*object) bool) {
-	visit := func(o *object) bool { return r.Contains(o.oid) && fn(o) }
-	if reverse {
-		s.objects.order.descend(r.To, visit)
-	} else {
-		s.objects.order.ascend(r.From, visit)
-	}
+// eachKeyIn calls fn for the keys of a range in order, until fn returns false.
+func (s *State) eachKeyIn(r txn.Range, reverse bool, fn func(keyView) bool) {
+	s.versions.base.merge(r, reverse, s.versions.horizon, func(fn func(*object) bool) {
+		visit := func(o *object) bool { return r.Contains(o.oid) && fn(o) }
+		if reverse {
+			s.objects.order.descend(r.To, visit)
+		} else {
+			s.objects.order.ascend(r.From, visit)
+		}
+	}, fn)
 }
 
 // writersIn returns the prepared and in-flight transactions that write into a range at or below at, in timestamp order.
@@ -127,7 +129,7 @@ func (p *Primary) PageAt(scan Scan) Page { return p.readPage(scan, false) }
 
 // eachObject calls fn for the keys of a range at scan.At, including absent ones, in order, until fn returns false. If
 // proposed is set, it reads the proposed state. At latest, it evaluates expiry at MaxObserved.
-func (p *Primary) eachObject(scan Scan, proposed bool, fn func(Found) bool) {
+func (p *Primary) eachObject(scan Scan, proposed bool, fn func(found Found, steps int) bool) {
 	var writes []string
 	if proposed {
 		writes = p.proposedKeysIn(scan.Range, scan.At, scan.Reverse)
@@ -138,13 +140,13 @@ func (p *Primary) eachObject(scan Scan, proposed bool, fn func(Found) bool) {
 	}
 	visitProposed := func(oid string) bool {
 		if p.state.isHidden(oid) {
-			return fn(Found{OID: oid})
+			return fn(Found{OID: oid}, 1)
 		}
 		v := p.proposedVersion(oid, scan.At, txn.TxnID{}, !scan.NamesOnly)
-		return fn(Found{OID: oid, Value: v.read(now)})
+		return fn(Found{OID: oid, Value: v.read(now)}, 1)
 	}
 	more := true
-	p.state.eachObjectIn(scan.Range, scan.Reverse, func(o *object) bool {
+	p.state.eachKeyIn(scan.Range, scan.Reverse, func(o keyView) bool {
 		for more && len(writes) > 0 && compareKeys(writes[0], o.oid, scan.Reverse) < 0 {
 			more, writes = visitProposed(writes[0]), writes[1:]
 		}
@@ -153,9 +155,9 @@ func (p *Primary) eachObject(scan Scan, proposed bool, fn func(Found) bool) {
 		case len(writes) > 0 && writes[0] == o.oid:
 			more, writes = visitProposed(o.oid), writes[1:]
 		case p.state.isHidden(o.oid):
-			more = fn(Found{OID: o.oid})
+			more = fn(Found{OID: o.oid}, o.steps)
 		default:
-			more = fn(Found{OID: o.oid, Value: p.state.versions.of(o, scan.At).read(now)})
+			more = fn(Found{OID: o.oid, Value: p.state.versions.ofView(o, scan.At).read(now)}, o.steps)
 		}
 		return more
 	})
@@ -211,7 +213,7 @@ func (p *Primary) eachWriterIn(r txn.Range, at txn.Timestamp, fn func(pending *p
 // key.
 func (p *Primary) rangeFingerprint(read *txn.RangeEntry, at txn.Timestamp) (fingerprint uint64, last string) {
 	newest, found := txn.Timestamp(0), 0
-	p.eachObject(Scan{Range: read.Range, At: at, NamesOnly: true}, true, func(v Found) bool {
+	p.eachObject(Scan{Range: read.Range, At: at, NamesOnly: true}, true, func(v Found, _ int) bool {
 		if v.Version > newest {
 			newest, last = v.Version, v.OID
 		}

@@ -158,7 +158,7 @@ func (c *conflictFinder) checkInstalledVersions(read *txn.ReadEntry, lastOp txn.
 		return
 	}
 	missed, exists := txn.Timestamp(0), proposed
-	s.versions.descend(s.objects.get(read.OID), max(ts-1, read.Version), func(w *version) bool {
+	s.versions.descendKey(read.OID, max(ts-1, read.Version), func(w *version) bool {
 		switch {
 		case w.ts >= ts: // left to 3a
 		case w.ts > read.Version: // rule: StaleRead

@@ -111,7 +111,7 @@ func (s *State) envelopeOf(oid string, access *keyAccess, ts txn.Timestamp) enve
 		}
 	}
 	base := keyState{}
-	s.versions.descend(s.objects.get(oid), latest, func(applied *version) bool {
+	s.versions.descendKey(oid, latest, func(applied *version) bool {
 		if applied.ts < ts && !applied.isAtomicOp() { // a put or delete hides everything below it
 			e.from = max(e.from, applied.ts)
 		}

@@ -19,6 +19,7 @@ const (
 	tagCompaction = 0x80
 	tagBase       = 0x81 // the first entry of a base file
 	tagDrop       = 0x82
+	tagStore      = 0x83 // the only other entry of a spilled state's base file
 )
 
 // fileBufferBytes is the size of the read and write buffers.
@@ -41,6 +42,10 @@ func newFileEncoder(to io.Writer) *fileEncoder {
 func (e *fileEncoder) base(at basePoint) {
 	e.buffer = binary.AppendUvarint(append(e.buffer, tagBase), uint64(at.horizon))
 	e.buffer = binary.AppendUvarint(e.buffer, uint64(at.applied))
+}
+
+func (e *fileEncoder) store(index [32]byte) {
+	e.buffer = append(append(e.buffer, tagStore), index[:]...)
 }
 
 func (e *fileEncoder) change(c *change) error {
@@ -113,6 +118,19 @@ func (d *fileDecoder) base() basePoint {
 		d.fail(checkpointError("the first file is not a base file"))
 	}
 	return basePoint{horizon: txn.Timestamp(d.number()), applied: txn.OpNumber(d.number())}
+}
+
+// store decodes the rest of a base file, if that names a store.
+func (d *fileDecoder) store() (index [32]byte, found bool) {
+	if tag, err := d.from.Peek(1); err != nil || tag[0] != tagStore {
+		return index, false
+	}
+	d.byte()
+	_, err := io.ReadFull(d.from, index[:])
+	if d.fail(err); d.next(&change{}) {
+		d.fail(checkpointError("a base file has both a store and keys"))
+	}
+	return index, d.err == nil
 }
 
 // next decodes the next change into c. It returns false at the end of the file, or after an error.

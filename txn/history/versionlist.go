@@ -115,21 +115,25 @@ func (l *versionList) dropOldest(n int) {
 	}
 }
 
-// descend calls fn for a key's versions at or below ts, newest first, until it returns false. A version is valid only
-// during its call.
-func (a *archive) descend(o *object, ts txn.Timestamp, fn func(*version) bool) {
-	if !o.hasVersions() || o.current.ts <= ts && !fn(&o.current) || len(o.old.newest) == 0 {
-		return
+// descend calls fn for a key's versions at or below ts, newest first, and returns false as soon as fn does. A version
+// is valid only during its call.
+func (a *archive) descend(o *object, ts txn.Timestamp, fn func(*version) bool) bool {
+	if o.hasVersions() && o.current.ts <= ts && !fn(&o.current) {
+		return false
+	}
+	if len(o.old.newest) == 0 {
+		return true
 	}
 	var v version
 	for i, pos := o.old.find(ts); pos >= 0; {
 		if v = a.load(o.old.block(i)[pos]); !fn(&v) {
-			return
+			return false
 		}
 		if pos--; pos < 0 && i > 0 {
 			i, pos = i-1, len(o.old.older[i-1])-1
 		}
 	}
+	return true
 }
 
 // ascend returns a key's versions with timestamps in (after, upTo], oldest first.

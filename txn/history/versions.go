@@ -25,6 +25,9 @@ type versionStore struct {
 	// compactedBytes is the approximate size of the versions at or below the horizon in a base file.
 	compactedBytes int64
 	journal        journal
+	base           *base // nil until the state spills
+	// putHidesInstalled is set from FormatSpill on; see compact.
+	putHidesInstalled bool
 
 	expiries timeIndex // of key numbers, by the timestamp of the expiry
 	absent   version   // a delete, returned for a key without a version
@@ -77,9 +80,15 @@ type keyState struct {
 }
 
 // at returns a key's newest version at or below ts, or s.absent.
-func (s *versionStore) at(oid string, ts txn.Timestamp) *version { return s.of(s.objects.get(oid), ts) }
+func (s *versionStore) at(oid string, ts txn.Timestamp) *version {
+	o := s.objects.get(oid)
+	if v := s.of(o, ts); v != &s.absent || s.base == nil {
+		return v
+	}
+	return s.ofView(keyView{object: o, below: s.below(oid, o)}, ts)
+}
 
-// of is like at, for a key that the caller has already looked up.
+// of is like at, for the versions of an object in memory.
 func (s *versionStore) of(o *object, ts txn.Timestamp) *version {
 	if o.hasVersions() && o.current.ts <= ts {
 		return &o.current
@@ -115,6 +124,9 @@ func compareVersions(v recentVersion, ts txn.Timestamp) int { return cmp.Compare
 func (s *versionStore) install(oid string, w Version) {
 	o, number := s.objects.mutable(oid)
 	s.liveBytes -= s.liveBytesOf(o)
+	if s.base != nil && isAtomicOp(w.Kind) && !o.hasVersionAt(w.TS-1) { // rule: LoadForAtomicOp
+		s.loadCompacted(o, number)
+	}
 	newest := o.current.ts < w.TS
 	v := version{ts: w.TS, installed: w.Installed, value: slices.Clip(w.Value)}
 	if !w.isPlainPut() {
@@ -137,8 +149,11 @@ func (s *versionStore) install(oid string, w Version) {
 		bytes := versionBytes(oid, &v)
 		s.addRecent(recentVersion{ts: v.ts, number: number, bytes: uint32(bytes)}, added)
 		s.recentBytes += bytes
-	} else {
-		s.compactedBytes += fileBytes(oid, &v)
+		return
+	}
+	s.compactedBytes += fileBytes(oid, &v)
+	if s.base != nil { // rule: RowOfImport
+		s.recordCompacted(number, v)
 	}
 }
 
@@ -220,11 +235,16 @@ func fileBytes(oid string, v *version) int64 { return int64(fileEntryBytes+len(o
 // compact raises the horizon and merges each key's versions at or below it into one Put. The Put keeps the highest
 // op-number at which any of them was installed, because a read from before that operation may have missed one. A
 // tombstone or an expired value is dropped entirely, because an absent key reads the same.
+//
+// From FormatSpill on, the versions below a put do not count for the op-number, because a spilled replica does not read
+// them.
 func (s *versionStore) compact(horizon txn.Timestamp) {
 	count, recentBytes := s.count, s.recentBytes
 	s.horizon = horizon
 	s.compactExpired()
-	s.compactRecent(horizon)
+	if s.compactRecent(horizon); s.base != nil {
+		s.base.pending.replayBytes += recentBytes - s.recentBytes
+	}
 	if s.journal.started() && (s.count != count || s.recentBytes != recentBytes) { // an idle shard records nothing
 		s.journal.add(change{Version: Version{TS: horizon}})
 		s.journal.limit(s.compactedBytes + s.recentBytes + journalSlackBytes)
@@ -245,7 +265,7 @@ func (s *versionStore) compactRecent(horizon txn.Timestamp) {
 			}
 			s.recentBytes -= int64(v.bytes)
 			s.compactedBytes += int64(v.bytes) - entryBytes + fileEntryBytes
-			s.compactObject(v.number)
+			s.compactKey(v.number, v.ts)
 		}
 		if len(left) > 0 {
 			s.recent[0] = left
@@ -261,6 +281,9 @@ func (s *versionStore) compactObject(number uint32) {
 	o, count := s.objects.pages.at(number), 0
 	merged, installed := s.absent, txn.OpNumber(0)
 	for merged = range s.ascend(o, 0, s.horizon) {
+		if s.putHidesInstalled && !merged.isAtomicOp() { // rule: PutHidesInstalled
+			installed = 0
+		}
 		if installed = max(installed, merged.installed); merged.meta == s.absent.meta {
 			installed = 0
 		}
@@ -270,19 +293,13 @@ func (s *versionStore) compactObject(number uint32) {
 		return
 	}
 	o = s.objects.pages.mutable(number)
-	s.count -= count
 	s.liveBytes -= s.liveBytesOf(o)
 	for v := range s.ascend(o, 0, s.horizon) {
-		s.valueBytes -= v.size()
-		s.compactedBytes -= fileBytes(o.oid, &v)
-		s.moveExpiry(number, v.expiry(), 0)
+		s.countCompacted(o.oid, number, &v, -1)
 	}
 	if compacted, exists := s.compactVersion(&merged); exists {
 		compacted.installed = installed // rule: CompactionKeepsInstalled
-		s.count++
-		s.valueBytes += compacted.size()
-		s.compactedBytes += fileBytes(o.oid, &compacted)
-		s.moveExpiry(number, 0, compacted.expiry())
+		s.countCompacted(o.oid, number, &compacted, 1)
 		s.removeUpTo(o, merged.ts-1)
 		if compacted.installed != merged.installed || compacted.meta != merged.meta {
 			s.put(o, &compacted)
@@ -292,6 +309,27 @@ func (s *versionStore) compactObject(number uint32) {
 	}
 	s.liveBytes += s.liveBytesOf(o)
 	s.objects.removeIfUnused(number)
+}
+
+// countCompacted accounts for a version at or below the horizon that enters memory (1) or leaves it (-1).
+func (s *versionStore) countCompacted(oid string, number uint32, v *version, sign int64) {
+	s.count += int(sign)
+	s.valueBytes += sign * v.size()
+	s.compactedBytes += sign * fileBytes(oid, v)
+	if sign > 0 {
+		s.moveExpiry(number, 0, v.expiry())
+	} else {
+		s.moveExpiry(number, v.expiry(), 0)
+	}
+}
+
+// setFormat selects how a log format compacts. A restore replays compactions in the format of the head, so the next
+// checkpoint must not reuse delta files from before a change.
+func (s *versionStore) setFormat(format uint32) {
+	if format >= FormatSpill && !s.putHidesInstalled {
+		s.putHidesInstalled = true
+		s.journal.layouts = nil // rule: UpgradeRewrites
+	}
 }
 
 func isAtomicOp(kind txn.WriteKind) bool { return kind != txn.Put && kind != txn.Delete }
@@ -498,14 +536,19 @@ func (s *versionStore) compactVersion(v *version) (version, bool) {
 		return *v, k.present
 	}
 	// rule: CompactionKeepsFingerprint
-	compacted := version{ts: v.ts, installed: v.installed, value: k.value}
-	if k.expires != 0 || k.fingerprint != txn.WriteFingerprint(v.ts) {
+	return compactedPut(v.ts, v.installed, k), true
+}
+
+// compactedPut returns the Put that results in the state of a present key.
+func compactedPut(ts txn.Timestamp, installed txn.OpNumber, k keyState) version {
+	compacted := version{ts: ts, installed: installed, value: k.value}
+	if k.expires != 0 || k.fingerprint != txn.WriteFingerprint(ts) {
 		compacted.meta = &versionMeta{
 			kind: txn.Put, ownExpiry: k.expires, bytes: uint32(versionMetaBytes + len(k.value)),
 		}
 		compacted.meta.setResult(k)
 	}
-	return compacted, true
+	return compacted
 }
 
 // compactExpired compacts the keys with an expiry at or below the horizon. Those that were not written again are
@@ -519,6 +562,6 @@ func (s *versionStore) compactExpired() {
 		return t.ts <= s.horizon
 	})
 	for _, number := range slices.Compact(numbers) {
-		s.compactObject(number)
+		s.compactKey(number, 0)
 	}
 }

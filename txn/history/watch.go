@@ -47,6 +47,8 @@ type changeCollector struct {
 	Changes
 	state *State
 	watch Watch
+	// approximate allows expiries that do not take effect, which saves reading their keys.
+	approximate bool
 }
 
 // Changes returns the next page of a watch. Its cost depends on the number of changes after w.After, not on the number
@@ -122,19 +124,18 @@ func (c *changeCollector) addWritten() {
 
 // addExpired adds the expiries up to Mark. After pageStepsMax of them it ends the page early.
 func (c *changeCollector) addExpired() {
-	last, steps := timeEntry{ts: c.watch.After}, 0
-	c.state.versions.expiries.ascend(c.watch.After+1, func(t timeEntry) bool {
+	versions, last, steps := &c.state.versions, c.watch.After, 0
+	versions.ascendExpiries(c.watch.After, func(ts txn.Timestamp, oid string) bool {
 		switch {
-		case t.ts > c.Mark:
+		case ts > c.Mark:
 			return false
-		case t.ts != last.ts && steps >= pageStepsMax:
-			return c.endAt(last.ts)
-		case t != last && c.state.versions.hasExpired(t):
-			if oid := c.state.objects.pages.at(t.number).oid; c.watches(oid) {
-				c.Found = append(c.Found, Change{Found: Found{OID: oid, Value: Value{Version: t.ts}}, Expired: true})
-			}
+		case ts != last && steps >= pageStepsMax:
+			return c.endAt(last)
+		case oid == "" || !c.watches(oid):
+		case c.approximate && c.state.IsCold(oid, ts) || versions.expiresAt(oid, ts):
+			c.Found = append(c.Found, Change{Found: Found{OID: oid, Value: Value{Version: ts}}, Expired: true})
 		}
-		last = t
+		last = ts
 		steps++
 		return true
 	})
@@ -167,12 +168,13 @@ func (c *changeCollector) cutToSize() {
 }
 
 // Touched returns the sorted keys that changed in (after, upTo], or that a prepared transaction in that interval may
-// change. upTo is Closed, or lower if there are many changes.
+// change. upTo is Closed, or lower if there are many changes. A spilled state may add keys that have not changed.
 func (s *State) Touched(after txn.Timestamp) (names []string, upTo txn.Timestamp, err error) {
 	if after < s.versions.horizon {
 		return nil, s.Closed(), ErrSnapshotTooOld
 	}
 	c := changeCollector{Changes: Changes{Mark: max(after, s.Closed())}, state: s, watch: Watch{After: after, Ranges: []txn.Range{{}}, NamesOnly: true}}
+	c.approximate = true
 	c.addWritten()
 	c.addExpired()
 	for i := range c.Found {
@@ -191,29 +193,15 @@ func (s *State) Touched(after txn.Timestamp) (names []string, upTo txn.Timestamp
 // Expired calls fn for the keys that expired in (after, upTo], in order of expiry, until fn returns false. Expiries at
 // or below the version horizon are forgotten.
 func (s *State) Expired(after, upTo txn.Timestamp, fn func(oid string, at txn.Timestamp) bool) {
-	last := timeEntry{}
-	s.versions.expiries.ascend(after+1, func(t timeEntry) bool {
-		if t.ts > upTo {
-			return false
-		}
-		oid := s.objects.pages.at(t.number).oid
-		if t == last || !s.versions.hasExpired(t) || s.isHidden(oid) {
-			return true
-		}
-		last = t
-		return fn(oid, t.ts)
+	s.versions.ascendExpiries(after, func(ts txn.Timestamp, oid string) bool {
+		return ts <= upTo && (oid == "" || s.isHidden(oid) || !s.versions.expiresAt(oid, ts) || fn(oid, ts))
 	})
-}
-
-// hasExpired reports whether an indexed expiry takes effect, which it does unless the key was overwritten first.
-func (s *versionStore) hasExpired(t timeEntry) bool {
-	return s.of(s.objects.pages.at(t.number), t.ts).expiry() == t.ts
 }
 
 // FirstExpiry returns the first timestamp above after at which a key may expire, or 0.
 func (s *State) FirstExpiry(after txn.Timestamp) (first txn.Timestamp) {
-	s.versions.expiries.ascend(after+1, func(t timeEntry) bool {
-		first = t.ts
+	s.versions.ascendExpiries(after, func(ts txn.Timestamp, _ string) bool {
+		first = ts
 		return false
 	})
 	return first

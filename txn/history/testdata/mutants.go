@@ -36,3 +36,4 @@ func (c *conflictFinder) ignoredID() txn.TxnID {
 func (w versionWriter) omits(rule omit.Rule) bool { return w.source.omits(rule) }
 func (l *fileLoader) omits(rule omit.Rule) bool   { return l.state.omits(rule) }
 func (e *exporter) omits(rule omit.Rule) bool     { return e.state.omits(rule) }
+func (b *base) omits(rule omit.Rule) bool         { return b != nil && b.omit.Has(rule) }

@@ -1,0 +1,60 @@
+package rows
+
+import "github.com/viewline/viewline/txn"
+
+// Space is a prefix that separates the kinds of rows.
+type Space byte
+
+const (
+	// Data maps each key to its compacted version.
+	Data Space = 'k'
+	// Expiries has an entry for each key with a TTL: the expiry in big-endian order, followed by the key.
+	Expiries Space = 'x'
+)
+
+// Key returns the key of a row in this space.
+func (s Space) Key(key string) string { return string(rune(s)) + key }
+
+// Iterate returns a cursor over a range of this space. Its keys include the prefix.
+func (s Space) Iterate(reader Reader, r txn.Range, reverse bool) Cursor {
+	if r.To == "" {
+		return reader.Iterate(s.Key(r.From), (s + 1).Key(""), reverse)
+	}
+	return reader.Iterate(s.Key(r.From), s.Key(r.To), reverse)
+}
+
+// PageStepsMax limits the keys that one page examines, including absent ones, because the shard does nothing else
+// meanwhile.
+const PageStepsMax = 4096
+
+// Steps returns what a row costs a page. A value is read from the disk even if only its key is needed.
+func Steps(value []byte) int { return 1 + len(value)>>10 }
+
+// DiskState says whether a replica has a disk for its rows.
+type DiskState uint8
+
+// The states of a disk.
+const (
+	NoDisk DiskState = iota
+	DiskAvailable
+	DiskFull
+)
+
+// Slowed begins the message for a writer that must wait for memory.
+const Slowed = "writes are slowed while data go to disk"
+
+// Status describes how far a replica has spilled, and what its driver must do next.
+type Status struct {
+	// SpillDue is set if the data have outgrown the memory, and the state needs a Store.
+	SpillDue bool
+	// Spilled is set once the first fold is done.
+	Spilled bool
+	// Frozen is set while rows wait for a checkpoint to fold them.
+	Frozen bool
+	// FreezeDue is set if enough rows are pending for a fold. Reclaimable is set if a fold would free disk space.
+	FreezeDue, Reclaimable bool
+	// Saturated is set while writers must wait for memory.
+	Saturated bool
+	// UnfoldedBytes is the approximate memory of the pending and frozen rows.
+	UnfoldedBytes int64
+}

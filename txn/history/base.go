@@ -1,0 +1,376 @@
+package history
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/tidwall/btree"
+
+	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/txn"
+)
+
+// base maps the keys of a spilled state to their compacted versions. It has three layers: the pending rows, which
+// compaction writes, over the frozen rows, over the store. See docs/internals/DISK.md.
+//
+// Expiry is lazy: a row that has expired at the horizon does not exist. An entry of the expiry index may be stale,
+// because a put does not read the row that it replaces.
+type base struct {
+	pending rowSet
+	frozen  *frozenRows // nil unless a fold is due
+	store   *foldedStore
+	reader  rows.Reader // the store or, in a snapshot, a view of it
+	stored  storedState // after the last fold that was reported
+	// spilled is set once the first fold is done. Until then, all keys are also in the object table.
+	spilled bool
+	// unevicted is how many key numbers Evict has yet to visit.
+	unevicted uint32
+	// err is the first failed read. Every result since then may be wrong.
+	err error
+}
+
+// storedState describes the content of the store.
+type storedState struct {
+	point       basePoint
+	firstExpiry txn.Timestamp // of its expiry index; 0 if that is empty
+}
+
+func (s storedState) hasExpiryUpTo(ts txn.Timestamp) bool {
+	return s.firstExpiry != 0 && s.firstExpiry <= ts
+}
+
+// row is an entry of a rows.Space, without the prefix. Its timestamp is 0 if it deletes the entry.
+type row struct {
+	key string
+	version
+}
+
+// rowSet holds changes that the store lacks.
+type rowSet struct {
+	data, expiries *btree.BTreeG[row]
+	hint           btree.PathHint // for keys that arrive in order
+	bytes          int64
+	// replayBytes is the size of the versions that were compacted into these rows. A restart must replay them.
+	replayBytes int64
+	hasDeletes  bool
+}
+
+func newRowSet() rowSet {
+	less := func(a, b row) bool { return a.key < b.key }
+	return rowSet{data: newTree(less), expiries: newTree(less)}
+}
+
+// set changes the compacted version of a key. The zero version deletes it.
+func (s *rowSet) set(oid string, v version) {
+	next := row{oid, v}
+	if old, replaced := s.data.SetHint(next, &s.hint); replaced {
+		if s.bytes -= old.bytes(); old.expiry() != 0 {
+			s.expiries.Delete(old.expiryEntry())
+		}
+	}
+	if s.bytes += next.bytes(); v.expiry() != 0 {
+		s.expiries.Set(next.expiryEntry())
+	}
+	s.hasDeletes = s.hasDeletes || v.ts == 0
+}
+
+func (s *rowSet) tree(space rows.Space) *btree.BTreeG[row] {
+	if space == rows.Data {
+		return s.data
+	}
+	return s.expiries
+}
+
+// bytes returns the approximate memory of a data row, with its index entry.
+func (r *row) bytes() int64 {
+	if r.expiry() != 0 {
+		return int64(2*(entryBytes+len(r.key)) + versionMetaBytes + len(r.value))
+	}
+	return int64(entryBytes + len(r.key) + len(r.value))
+}
+
+func (r *row) existsAt(horizon txn.Timestamp) bool {
+	return r.ts != 0 && (r.expiry() == 0 || r.expiry() > horizon)
+}
+
+// expiryEntry returns the index entry of a data row with a TTL.
+func (r *row) expiryEntry() row { return row{expiryKey(r.expiry(), r.key), version{ts: r.expiry()}} }
+
+const expiryBytes = 8
+
+func expiryKey(ts txn.Timestamp, oid string) string {
+	return string(binary.BigEndian.AppendUint64(make([]byte, 0, expiryBytes), uint64(ts))) + oid
+}
+
+// expiringKey returns the key of an index entry, whose timestamp is the expiry.
+func (r *row) expiringKey() string { return r.key[expiryBytes:] }
+
+// appendValue appends the stored form of a row; see docs/internals/FORMATS.md.
+func (r *row) appendValue(data []byte, space rows.Space) []byte {
+	if space == rows.Expiries {
+		return append(data, 0)
+	}
+	w := r.write()
+	for _, n := range [...]uint64{uint64(w.TS), uint64(w.Installed), uint64(w.Expires), w.Print} {
+		data = binary.AppendUvarint(data, n)
+	}
+	return append(data, w.Value...)
+}
+
+// decodeRow reverses appendValue, and returns false if the row is malformed.
+func decodeRow(space rows.Space, key string, data []byte) (row, bool) {
+	if space == rows.Expiries {
+		if len(key) <= expiryBytes {
+			return row{}, false
+		}
+		return row{key, version{ts: txn.Timestamp(binary.BigEndian.Uint64([]byte(key[:expiryBytes])))}}, true
+	}
+	var n [4]uint64
+	for i := range n {
+		number, size := binary.Uvarint(data)
+		if size <= 0 {
+			return row{}, false
+		}
+		n[i], data = number, data[size:]
+	}
+	w := Version{TS: txn.Timestamp(n[0]), Kind: txn.Put, Expires: txn.Timestamp(n[2]), Print: n[3]}
+	if len(data) > 0 {
+		w.Value = slices.Clip(data)
+	}
+	return row{key, compactedPut(w.TS, txn.OpNumber(n[1]), applyWrite(keyState{}, &w))}, key != "" && w.TS != 0
+}
+
+func (b *base) decode(space rows.Space, key string, data []byte) row {
+	r, ok := decodeRow(space, key, data)
+	if !ok {
+		b.fail(fmt.Errorf("history: the stored row %.100q is malformed", space.Key(key)))
+		return row{}
+	}
+	return r
+}
+
+func (b *base) fail(err error) {
+	if err != nil { // rule: ReadErrorSticks
+		b.err = cmp.Or(b.err, err)
+	}
+}
+
+func (b *base) isSpilled() bool { return b != nil && b.spilled }
+
+// unfolded returns a key's pending or frozen row.
+func (b *base) unfolded(oid string) (r row, found bool) {
+	r, found = b.pending.data.Get(row{key: oid})
+	if !found && b.frozen != nil { // rule: ReadFrozenRows
+		return b.frozen.data.Get(row{key: oid})
+	}
+	return r, found
+}
+
+// getStored returns a key's row in the store, or the zero row.
+func (b *base) getStored(oid string) row {
+	data, err := b.reader.Get(rows.Data.Key(oid))
+	if b.fail(err); data == nil {
+		return row{}
+	}
+	return b.decode(rows.Data, oid, data)
+}
+
+// get returns a key's compacted version, or nil.
+func (b *base) get(oid string, horizon txn.Timestamp) *version {
+	r, found := b.unfolded(oid)
+	if !found {
+		r = b.getStored(oid)
+	}
+	return b.versionOf(&r, horizon)
+}
+
+// versionOf returns a row's version, or nil if its key is absent at the horizon.
+func (b *base) versionOf(r *row, horizon txn.Timestamp) *version {
+	if r.ts == 0 {
+		return nil
+	}
+	if !r.existsAt(horizon) { // rule: LazyExpiry
+		return nil
+	}
+	return &r.version
+}
+
+// rowCursor returns the next row, or one with an empty key at the end.
+type rowCursor func() row
+
+func treeCursor(tree *btree.BTreeG[row], r txn.Range, reverse bool) rowCursor {
+	iterator := tree.Iter() // it holds no lock, and needs no release
+	valid, step := false, iterator.Prev
+	switch {
+	case !reverse:
+		valid, step = iterator.Seek(row{key: r.From}), iterator.Next
+	case r.To != "" && iterator.Seek(row{key: r.To}):
+		valid = iterator.Prev()
+	default:
+		valid = iterator.Last()
+	}
+	return func() (next row) {
+		if valid && r.Contains(iterator.Item().key) {
+			next, valid = iterator.Item(), step()
+		}
+		return next
+	}
+}
+
+// overlay merges two cursors. For a key that both have, it returns the upper row.
+func overlay(upper, lower rowCursor, reverse bool) rowCursor {
+	above, below := upper(), lower()
+	return func() (next row) {
+		if above.key == "" || below.key != "" && compareKeys(below.key, above.key, reverse) < 0 {
+			next, below = below, lower()
+			return next
+		}
+		if below.key == above.key {
+			below = lower()
+		}
+		next, above = above, upper()
+		return next
+	}
+}
+
+// storedCursor returns the store's rows in a range. The caller must call done.
+func (b *base) storedCursor(space rows.Space, r txn.Range, reverse bool) (next rowCursor, done func()) {
+	cursor, ended := space.Iterate(b.reader, r, reverse), false
+	done = func() {
+		if !ended {
+			ended = true
+			b.fail(cursor.Close())
+		}
+	}
+	return func() row {
+		if !ended {
+			if key, data := cursor.Next(); key != "" {
+				return b.decode(space, key[1:], data)
+			}
+		}
+		done()
+		return row{}
+	}, done
+}
+
+// cursor returns the rows of all layers in a range, including deletes. The caller must call done.
+func (b *base) cursor(space rows.Space, r txn.Range, reverse bool) (next rowCursor, done func()) {
+	next, done = func() row { return row{} }, func() {}
+	if space == rows.Data || b.stored.firstExpiry != 0 {
+		next, done = b.storedCursor(space, r, reverse)
+	}
+	if b.frozen != nil { // rule: ReadFrozenRows
+		next = overlay(treeCursor(b.frozen.tree(space), r, reverse), next, reverse)
+	}
+	return overlay(treeCursor(b.pending.tree(space), r, reverse), next, reverse), done
+}
+
+// keyView has all versions of a key, in memory and in the base.
+type keyView struct {
+	*object
+	below *version // the compacted version, if the object lacks it
+	steps int      // what it has cost to find; see rows.Steps
+}
+
+// merge calls fn for the keys of a range in order, until fn returns false. inMemory must iterate over the objects of
+// that range. A view is valid only during its call, and may have no versions.
+func (b *base) merge(
+	r txn.Range, reverse bool, horizon txn.Timestamp, inMemory func(func(*object) bool), fn func(keyView) bool,
+) {
+	if !b.isSpilled() { // rule: ScanBase (true)
+		inMemory(func(o *object) bool { return fn(keyView{object: o, steps: 1}) })
+		return
+	}
+	next, done := b.cursor(rows.Data, r, reverse)
+	defer done()
+	head, more, onlyInBase := next(), true, object{}
+	visitHead := func(o *object) {
+		onlyInBase.oid = head.key
+		view := keyView{object: o, steps: rows.Steps(head.value)}
+		if !o.hasVersionAt(horizon) {
+			view.below = b.versionOf(&head, horizon)
+		}
+		if more = fn(view); more {
+			head = next()
+		}
+	}
+	inMemory(func(o *object) bool {
+		for more && head.key != "" && compareKeys(head.key, o.oid, reverse) < 0 {
+			visitHead(&onlyInBase)
+		}
+		switch {
+		case !more:
+		case head.key == o.oid:
+			visitHead(o)
+		default:
+			more = fn(keyView{object: o, steps: 1})
+		}
+		return more
+	})
+	for more && head.key != "" {
+		visitHead(&onlyInBase)
+	}
+}
+
+// below returns a key's compacted version if only the base has it, or nil.
+func (s *versionStore) below(oid string, o *object) *version {
+	if s.base.isSpilled() && !o.hasVersionAt(s.horizon) { // rule: ReadBase
+		return s.base.get(oid, s.horizon)
+	}
+	return nil
+}
+
+// ofView is like versionStore.of, with the base.
+func (s *versionStore) ofView(view keyView, ts txn.Timestamp) *version {
+	v := s.of(view.object, ts)
+	if v == &s.absent && view.below != nil && view.below.ts <= ts {
+		return view.below
+	}
+	return v
+}
+
+// descendKey is like archive.descend, and reads the base only if fn needs more than the versions in memory.
+func (s *versionStore) descendKey(oid string, ts txn.Timestamp, fn func(*version) bool) {
+	if o := s.objects.get(oid); s.descend(o, ts, fn) {
+		if v := s.below(oid, o); v != nil && v.ts <= ts {
+			fn(v)
+		}
+	}
+}
+
+// ascendExpiries calls fn for the entries of all expiry indexes above a timestamp, in timestamp order, until it returns
+// false. An entry may be stale; see expiresAt. If it repeats another one, its key is empty.
+func (s *versionStore) ascendExpiries(after txn.Timestamp, fn func(ts txn.Timestamp, oid string) bool) {
+	next, done := func() row { return row{} }, func() {}
+	if s.base.isSpilled() { // rule: ExpiryIndex
+		next, done = s.base.cursor(rows.Expiries, txn.Range{From: expiryKey(max(after, s.horizon)+1, "")}, false)
+	}
+	defer done()
+	head, more, last := next(), true, timeEntry{}
+	visitBase := func(upTo txn.Timestamp) {
+		for ; more && head.key != "" && head.ts <= upTo; head = next() {
+			oid := head.expiringKey()
+			if s.objects.get(oid).hasVersionAt(head.ts) { // that version has its own entry
+				oid = ""
+			}
+			more = fn(head.ts, oid)
+		}
+	}
+	s.expiries.ascend(after+1, func(e timeEntry) bool {
+		visitBase(e.ts)
+		oid := s.objects.pages.at(e.number).oid
+		if e == last { // atomic operations repeat the expiry of the version below them
+			oid = ""
+		}
+		last, more = e, more && fn(e.ts, oid)
+		return more
+	})
+	visitBase(latest)
+}
+
+// expiresAt reports whether an indexed expiry takes effect, which it does unless the key was overwritten first.
+func (s *versionStore) expiresAt(oid string, ts txn.Timestamp) bool {
+	return s.at(oid, ts).expiry() == ts // rule: CheckExpiryEntry (true)
+}
