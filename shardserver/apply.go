@@ -21,7 +21,10 @@ func (m *stateMachine) Apply(first replication.OpNumber, encoded [][]byte) [][]b
 	s, operations := m.server, make([]history.Operation, len(encoded))
 	var results []history.Result // nil if nothing reads them
 	var proposals []*proposal
-	known := false
+	known, spills := false, s.disk.inUse.Load()
+	if spills {
+		s.disk.awaitFold()
+	}
 	s.loop.Step(func() {
 		if len(s.proposed) == 0 {
 			return
@@ -33,7 +36,9 @@ func (m *stateMachine) Apply(first replication.OpNumber, encoded [][]byte) [][]b
 		}
 	})
 	if !known { // some operations were proposed elsewhere
-		s.decode(first, encoded, operations)
+		if s.decode(first, encoded, operations); spills {
+			s.warmOperations(operations)
+		}
 		s.loop.Step(func() { s.apply(txn.OpNumber(first), operations, results) })
 	}
 	encodedResults := make([][]byte, len(encoded))
@@ -108,6 +113,7 @@ func (s *Server) apply(first txn.OpNumber, operations []history.Operation, resul
 	}
 	s.resumeUnblocked()
 	s.watches.update()
+	s.disk.proceed()
 	after := s.state.Counters()
 	if s.counters.prepared > prepared {
 		s.terminator.scheduleScan()
@@ -123,15 +129,16 @@ func (s *Server) apply(first txn.OpNumber, operations []history.Operation, resul
 
 // Snapshot captures the state, which can then be written concurrently with later operations.
 func (m *stateMachine) Snapshot() (replication.Snapshot, error) {
-	s, captured := m.server, snapshot{}
+	s, captured := m.server, fileSnapshot{}
 	s.loop.Step(func() {
 		sizes := s.state.Counters()
-		captured = snapshot{state: s.state.Snapshot(), records: sizes.Versions + sizes.Decisions}
+		captured = fileSnapshot{server: s, store: s.disk.store}
+		captured.state, captured.records = s.state.Snapshot(), sizes.Versions+sizes.Decisions+s.disk.records()
 	})
 	if captured.state.Format() >= history.FormatFiles { // every member has confirmed that it can restore files
-		return &fileSnapshot{snapshot: captured, server: s}, nil
+		return &captured, nil
 	}
-	return &captured, nil
+	return &captured.snapshot, nil
 }
 
 // Restore replaces the state with a checkpoint. It ends the current term, so waiting requests fail.
@@ -139,14 +146,25 @@ func (m *stateMachine) Restore(r io.Reader) error { return m.RestoreFiles(r, nil
 
 // RestoreFiles implements replication.FileRestorer.
 func (m *stateMachine) RestoreFiles(head io.Reader, files replication.FileReader) error {
-	s := m.server
-	state, err := readCheckpoint(s.historyOptions(), head, files)
+	s, options, opener := m.server, m.server.historyOptions(), storeOpener{files: files}
+	if s.options.Disk != nil {
+		s.loop.Step(func() { opener.memoryMax = s.options.MemoryMax })
+		opener.engine, options.OpenRows = s.options.Disk.Engine, opener.open
+	}
+	state, err := readCheckpoint(options, head, files)
+	if opener.store != nil && (err != nil || !opener.keep) {
+		s.disk.closeStore(opener.store)
+		opener.store = nil
+	}
 	if err != nil {
 		return err
 	}
 	s.loop.Step(func() {
 		s.endTerm(s.term)
 		err = s.install(state)
+		if s.disk.setStore(opener.store); opener.store != nil && s.warmer.ctx.Err() != nil {
+			s.disk.discard(opener.store) // Close has missed it
+		}
 		s.terminator.scheduleScan()
 	})
 	return err

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/viewline/viewline/internal/protofield"
+	"github.com/viewline/viewline/internal/rows/rowfiles"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -45,29 +46,43 @@ type snapshot struct {
 // WriteTo writes the whole checkpoint as one stream.
 func (s *snapshot) WriteTo(to io.Writer) (int64, error) { return writeRecords(to, s.state.Each) }
 
-// Release does nothing: the snapshot holds only memory.
-func (s *snapshot) Release() {}
+// Release frees the view of the data on disk. WriteTo and WriteFiles have returned any error of reading it.
+func (s *snapshot) Release() { _ = s.state.Release() }
 
-// Records returns the number of versions and decisions, by which package statehash limits its cost.
+// Records returns the number of versions and decisions, by which package statehash limits its cost. For data on disk
+// it is an estimate, so replicas may hash at different intervals. Each hash of the longer interval is still comparable.
 func (s *snapshot) Records() int { return s.records }
 
 // fileSnapshot is a snapshot of a log with history.FormatFiles. It implements replication.FileSnapshot.
 type fileSnapshot struct {
 	snapshot
 	server *Server
+	store  rowfiles.Store // nil unless the state spills
 }
 
 // WriteFiles writes the head, which is a stream of records like that of WriteTo, and the files that have changed.
 func (s *fileSnapshot) WriteFiles(head io.Writer, files replication.FileWriter) error {
-	_, err := writeRecords(head, func(fn func(history.Record) error) error { return s.state.WriteFiles(fileWriter{files}, fn) })
-	if err == nil {
-		s.server.loop.Step(func() { s.server.state.Checkpointed(s.state) })
-	}
+	disk, writing := &s.server.disk, make(chan struct{})
+	defer close(writing)
+	s.server.loop.Step(func() { disk.writing = writing })
+	_, err := writeRecords(head, func(fn func(history.Record) error) error {
+		return s.state.WriteFiles(fileWriter{files, s.store}, fn)
+	})
+	s.server.loop.Step(func() {
+		if disk.writing = nil; err == nil {
+			disk.checkpointed(s.state)
+		}
+	})
 	return err
 }
 
 // fileWriter adapts a replication.FileWriter to history.FileWriter.
-type fileWriter struct{ files replication.FileWriter }
+type fileWriter struct {
+	files replication.FileWriter
+	store rowfiles.Store
+}
+
+func (w fileWriter) SaveRows() ([32]byte, error) { return w.store.Save(w.files) }
 
 func (w fileWriter) Create(write func(io.Writer) error) ([32]byte, error) {
 	return w.files.Create(write)

@@ -3,8 +3,10 @@ package shardserver
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -169,7 +171,11 @@ func (p *prepareCall) reject(verdict txn.Verdict) {
 	s := p.server
 	s.counters.rejected(verdict)
 	s.hot.rejected(s.loop.Now(), verdict.OIDs)
-	s.hurryProposals()           // a transaction whose commit is deferred still counts as prepared
+	s.hurryProposals() // a transaction whose commit is deferred still counts as prepared
+	if strings.HasPrefix(verdict.Detail, rows.Slowed) {
+		s.disk.writesSlowed++
+		s.disk.proceed()
+	}
 	if verdict.Exceeded != nil { // a retry cannot succeed
 		s.counters.overloaded++
 		p.fail(verdict.Exceeded)

@@ -24,12 +24,16 @@ func (s *Server) SetMemoryMax(bytes int64) {
 // shortenHistory raises the version horizon of target as far as the memory limit requires, and reports whether it did.
 // The threshold must rise with it, so the horizon stays below the transactions of slow clients.
 func (s *Server) shortenHistory(term *term, target *history.Advance) bool {
-	keep := max(historyMin, s.resolver.lag.current)
+	keep, saturated := max(historyMin, s.resolver.lag.current), s.primary.SpillStatus().Saturated
+	if saturated { // slowed writers look like slow clients, and they retry with their old timestamps
+		keep = historyMin
+		s.timestamps.fetch(func(ts txn.Timestamp, _ error) { s.primary.Observe(ts) })
+	}
 	// The coordinator's bound is too far ahead for so short a lag.
 	upTo := max(before(s.primary.MaxObserved(), keep), term.issuedBefore(s.loop.Now().Add(-keep)))
 	horizon := s.primary.HorizonForMemory(upTo)
 	if horizon <= target.VersionHorizon {
-		return horizon > 0
+		return horizon > 0 || saturated // a fold needs an operation since the last checkpoint
 	}
 	target.Threshold, target.VersionHorizon = max(target.Threshold, horizon), horizon
 	term.shortenedTo = horizon
@@ -51,6 +55,9 @@ func (s *Server) isHistoryShortened() bool {
 	if s.term != nil && horizon > 0 && s.term.shortenedTo >= horizon {
 		return true
 	}
+	if s.disk.store != nil { // the other half is for rows
+		limit /= 2
+	}
 	return limit > 0 && s.primary.Bytes() >= limit-limit/8 && s.retention(horizon, lag)+boundAheadMillis*time.Millisecond < lag
 }
 
@@ -61,9 +68,7 @@ func (s *Server) describeRetention(into map[string]uint64) {
 	into["data_bytes"] = uint64(s.state.DataBytes())
 	into["history_bytes"] = uint64(s.state.HistoryBytes())
 	into["history_milliseconds"] = uint64(s.retention(s.state.VersionHorizon(), s.options.VersionHorizonLag).Milliseconds())
-	if into["history_shortened"] = 0; s.isHistoryShortened() {
-		into["history_shortened"] = 1
-	}
+	into["history_shortened"] = counterOf(s.isHistoryShortened())
 	into["decision_bytes"] = uint64(s.state.DecisionBytes())
 	into["decisions_max"] = uint64(s.state.DecisionsMax())
 	into["outcomes_milliseconds"] = uint64(s.retention(s.state.RecordHorizon(), s.options.RecordHorizonLag).Milliseconds())

@@ -9,6 +9,7 @@ import (
 
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -170,18 +171,50 @@ func (m *moveCall) failExport(err error) {
 	m.failf(code, "cannot read from the source: %v", err)
 }
 
-// importPage logs a page, if the shard has the memory for it.
-func (m *moveCall) importPage(exported *pb.MoveResponse, page history.Import, encoded []byte) {
+// nextPage returns the keys that the step will examine, or nil.
+func (m *moveCall) nextPage() *history.Scan {
+	from, move := parsePosition(m.request.GetFrom()), m.server.state.Move()
+	switch step := m.request.GetStep(); {
+	case step == pb.MoveStep_MOVE_STEP_EXPORT && len(m.own.Slots) > 0 && !from.AllKeys:
+	case step == pb.MoveStep_MOVE_STEP_DROP && move.Phase == history.MoveDropping:
+		from = move.Position
+	default:
+		return nil
+	}
+	return &history.Scan{Range: txn.Range{From: from.Key}, NamesOnly: true}
+}
+
+// checkRoom checks that the shard can import a page of some size.
+func (m *moveCall) checkRoom(bytes int64) error {
 	s := m.server
-	term, limit := s.servingTerm(), s.options.MemoryMax-s.options.MemoryMax/importReserveRatio
+	status, limit := s.primary.SpillStatus(), s.options.MemoryMax-s.options.MemoryMax/importReserveRatio
+	fits := limit == 0 || s.state.DataBytes()+bytes <= limit
+	// Once the horizon has reached the copy, only the next page lets the shard compact.
+	frees := status.Frozen || s.primary.HorizonForMemory(s.state.Move().Position.UpTo) != 0
+	switch {
+	case fits && s.disk.store == nil:
+	case !s.disk.canSpill():
+		return errorf(pb.Code_CODE_LIMIT, "shard %d is full: a move may fill it to %d bytes, "+
+			"seven eighths of its memory setting; raise that, or move fewer slots",
+			s.options.Shard, limit)
+	case s.disk.state == rows.DiskFull:
+		return errorf(pb.Code_CODE_LIMIT, "the disk of shard %d is nearly full; free some space, or move fewer slots",
+			s.options.Shard)
+	case status.SpillDue, status.Saturated && frees:
+		return errorf(pb.Code_CODE_OVERLOADED, "%s", rows.Slowed)
+	}
+	return nil
+}
+
+// importPage logs a page, if the shard has room for it.
+func (m *moveCall) importPage(exported *pb.MoveResponse, page history.Import, encoded []byte) {
+	s, term := m.server, m.server.servingTerm()
 	if term == nil {
 		m.failNotServing()
 		return
 	}
-	if bytes := s.state.DataBytes() + int64(len(encoded)); limit > 0 && bytes > limit && len(page.Objects) > 0 {
-		m.failf(pb.Code_CODE_LIMIT, "shard %d is full: a move may fill it to %d bytes, "+
-			"seven eighths of its memory setting; raise that, or move fewer slots",
-			s.options.Shard, limit)
+	if err := m.checkRoom(int64(len(encoded))); err != nil && len(page.Objects) > 0 {
+		m.fail(err)
 		return
 	}
 	s.propose(term.view, encoded, page, func(result outcome) {

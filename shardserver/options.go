@@ -128,7 +128,7 @@ type Options struct {
 	HeldBackBytesMax int64
 	// MemoryMax limits the memory for keys, versions and transactions, in bytes as history.Primary.Bytes estimates them.
 	// Above it, the primary shortens the history. It refuses a transaction only if live data alone would grow beyond
-	// the limit. Decision records do not count. Default: no limit.
+	// the limit, and it cannot spill. Decision records do not count. Default: no limit.
 	MemoryMax int64
 	// Disk, if set, lets the replica keep its data on disk when they outgrow MemoryMax. Nodes set it.
 	Disk *rowfiles.Disk

@@ -139,6 +139,10 @@ func (s *Server) flushProposals() {
 		if s.options.Trace.Active() {
 			s.options.Trace.Proposed(uint64(p.view), p.expectedOp(), p.parsed)
 		}
+		if s.disk.detectFailure() {
+			s.loop.Then(func() { s.loop.Step(func() { p.finish(replication.Result{Err: replication.ErrClosed}) }) })
+			continue
+		}
 		s.loop.Propose(p.view, p.encoded, p.finish)
 	}
 	clear(s.deferred.proposals)

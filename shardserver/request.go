@@ -36,7 +36,14 @@ func (s *Server) HandleFrom(
 			c.fail(err)
 			return
 		}
-		work.begin()
+		switch {
+		case s.disk.store == nil:
+			work.begin()
+		case s.disk.failure != nil:
+			c.queue(errorResponse(&pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: s.disk.failure.Error()}))
+		default:
+			s.beginWarm(c, work)
+		}
 	})
 }
 
@@ -120,6 +127,13 @@ func (c *call) addBytes(bytes int) (total int64) {
 }
 
 func (c *call) reply(response *pb.Response) {
+	if c.server.disk.detectFailure() {
+		response = c.server.disk.failureResponse()
+	}
+	c.queue(response)
+}
+
+func (c *call) queue(response *pb.Response) {
 	c.addBytes(-c.bytes)
 	c.response = response
 	c.server.loop.Queue(c)
@@ -142,6 +156,9 @@ func (c *call) send(response *pb.Response) {
 
 // replyWith is reply for a response that is expensive to build. It builds the response outside the event loop.
 func (c *call) replyWith(response func() *pb.Response) {
+	if c.server.disk.detectFailure() {
+		response = c.server.disk.failureResponse
+	}
 	c.addBytes(-c.bytes)
 	c.server.loop.Then(func() { c.send(response()) })
 	c.server.queues.resume()

@@ -34,6 +34,10 @@ const (
 	// RuleRemoveOnlyForgotten: a shard is unused only when it has no transaction records, because requests to a removed
 	// shard are answered with Forgotten.
 	RuleRemoveOnlyForgotten
+	// RuleStopAfterReadError: after a failed read of the disk, no result and no proposal leaves the replica.
+	RuleStopAfterReadError
+	// RuleApplyAwaitsFold: a replica whose unfolded rows exceed its memory limit applies nothing until its fold has ended.
+	RuleApplyAwaitsFold
 
 	ruleCount
 )

@@ -37,6 +37,8 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		{"a scan names the slots that it expects", RuleShare, scanAfterTheMove(func(m slotMove) uint64 { return m.shareOf(1) })},
 		{"a scan of an older client is refused", RuleShareRequired, scanAfterTheMove(func(slotMove) uint64 { return 0 })},
 		{"a shard with records is not removed", RuleRemoveOnlyForgotten, removeBeforeTheEnd},
+		{"a replica stops after a failed read", RuleStopAfterReadError, readADamagedRow},
+		{"Apply waits for a slow fold", RuleApplyAwaitsFold, applyDuringASlowFold},
 	}
 	require.Len(t, scenarios, int(ruleCount))
 	for _, scenario := range scenarios {

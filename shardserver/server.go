@@ -1,11 +1,13 @@
 package shardserver
 
 import (
+	"context"
 	"fmt"
 	"sync/atomic"
 	"time"
 
 	"github.com/viewline/viewline/internal/placement"
+	"github.com/viewline/viewline/internal/rows/rowfiles"
 	"github.com/viewline/viewline/internal/service"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn/history"
@@ -19,6 +21,8 @@ type Server struct {
 	hashCache hashCache
 	// format is the log format, for parsing requests outside the event loop. It never decreases.
 	format atomic.Uint32
+	disk   diskDriver
+	warmer warmer
 
 	// The remaining fields belong to the event loop.
 
@@ -83,6 +87,10 @@ func New(options Options) (*Server, error) {
 	s.deferred.timer.fire = s.flushProposals
 	s.watches.server, s.resolver.server = s, s
 	s.watches.timer.fire, s.resolver.timer.fire = s.watches.update, s.resolver.tick
+	s.warmer.ctx, s.warmer.cancel = context.WithCancel(context.Background())
+	if s.disk.server = s; options.Disk != nil {
+		s.loop.Step(s.disk.poll)
+	}
 	return s, nil
 }
 
@@ -96,6 +104,7 @@ func (s *Server) install(state *history.State) error {
 		return fmt.Errorf("%w: %w", ErrOptions, err)
 	}
 	s.state, s.primary = state, primary
+	primary.SetDisk(s.disk.state)
 	s.format.Store(state.Format())
 	return nil
 }
@@ -119,10 +128,17 @@ func (s *Server) Attach(replicator replication.Replicator) {
 // Close stops the server and fails all waiting requests. A request whose operation is with the Replicator gets its
 // response when the Replicator finishes it. Close is idempotent.
 func (s *Server) Close() error {
+	var store rowfiles.Store
 	s.loop.Close(func() {
 		s.onEvent(replication.Event{})
 		s.timestamps.close()
 		s.flushProposals()
+		s.warmer.close()
+		store = s.disk.store
 	})
+	if store != nil {
+		s.disk.closeStore(store)
+	}
+	s.warmer.running.Wait(s.options.Env)
 	return nil
 }

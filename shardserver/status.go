@@ -88,8 +88,9 @@ func (s *Server) Describe(status *pb.ReplicaStatus, stateHash bool) {
 		status.Applied, status.Format = uint64(s.state.Applied()), s.state.Format()
 		s.describeState(status.Counters)
 		s.describeRetention(status.Counters)
+		s.disk.describe(status.Counters)
 		s.counters.describe(status.Counters)
-		if stateHash && s.state.Counters().Versions <= s.options.HashVersionsMax {
+		if stateHash && s.state.Counters().Versions+s.disk.records() <= s.options.HashVersionsMax {
 			snapshot = s.state.Snapshot()
 		}
 	})
@@ -203,6 +204,9 @@ func (h *hashCache) of(snapshot *history.Snapshot) []byte {
 	if h.hash == nil || h.applied != snapshot.Applied() {
 		hash := snapshot.Hash()
 		h.applied, h.hash = snapshot.Applied(), hash[:]
+	}
+	if snapshot.Release() != nil {
+		h.hash = nil
 	}
 	return h.hash
 }

@@ -13,6 +13,8 @@ const (
 	idleLagDivisor = 8
 	// samplesPerAge is the number of timestamp samples per lag or age, and so the resolution with which it is measured.
 	samplesPerAge = 16
+	// spilledAdvances is how often per AdvanceInterval a spilled shard checks its memory, which writers may wait for.
+	spilledAdvances = 8
 )
 
 // timestampSample pairs a local time with the newest timestamp known at that time.
@@ -40,7 +42,11 @@ func (s *Server) advance(term *term) {
 		Lead: term.number, Threshold: behind(s.options.ThresholdLag), VersionHorizon: behind(s.options.VersionHorizonLag),
 		RecordHorizon: behind(s.options.RecordHorizonLag),
 	}
-	again := func() { s.after(s.options.AdvanceInterval, func() { s.advance(term) }) }
+	interval := s.options.AdvanceInterval
+	if s.disk.store != nil {
+		interval /= spilledAdvances
+	}
+	again := func() { s.after(interval, func() { s.advance(term) }) }
 	if !s.shortenHistory(term, &target) && !s.shouldAdvance(term, target) {
 		again()
 		return

@@ -32,6 +32,8 @@ type Totals struct {
 	// differed from the first.
 	Failures []Report
 	TwoWays  []uint64
+
+	spills spillCounts
 }
 
 // repeatEvery: one seed in this many is run twice, and both runs must be the same.
@@ -72,6 +74,7 @@ func (t *Totals) add(report *Report) {
 	t.Chains.add(report.Chains)
 	t.Moves.add(&report.Moves)
 	t.Nodes.add(&report.Nodes)
+	t.spills.add(report.spills)
 	t.DamagedFiles += report.DamagedFiles
 	if len(report.Problems) > 0 {
 		t.Failures = append(t.Failures, *report)

@@ -69,6 +69,7 @@ type cluster struct {
 	chains       Chains
 	moves        Moves
 	damagedFiles uint64
+	spills       spillCounts
 	problems     []string
 }
 
@@ -100,6 +101,7 @@ func runSeed(seed uint64, params Params, trace io.Writer, pool *virtual.Pool) Re
 	report := Report{
 		Seed: seed, Steps: c.world.Steps(), Lasted: c.world.Now(), Hash: c.world.Hash(), Coverage: c.covered,
 		Chains: c.chains, Moves: c.moves, Nodes: c.nodes, DamagedFiles: c.damagedFiles, Problems: c.problems,
+		spills: c.spills,
 	}
 	return report
 }

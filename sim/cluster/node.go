@@ -194,7 +194,7 @@ func (n *node) runShard(p *virtual.Process) error {
 	params := &n.cluster.params
 	s, err := shardserver.New(shardserver.Options{
 		Shard: txn.ShardID(n.group.id), Replica: replication.ReplicaID(n.id), Router: shardserver.OverRoute(router), Env: p,
-		Format: params.Format, Trace: n.probe,
+		Format: params.Format, Trace: n.probe, Disk: n.spillDisk(p),
 		AddressOf:  n.addressOf,
 		InDoubtAge: params.InDoubtAge, RedriveAge: params.RedriveAge,
 		ThresholdLag: params.Threshold, VersionHorizonLag: params.Versions, RecordHorizonLag: params.Records,
@@ -206,6 +206,9 @@ func (n *node) runShard(p *virtual.Process) error {
 	})
 	if err != nil {
 		return err
+	}
+	if params.spills {
+		n.varyMemory(p, s)
 	}
 	replica, err := n.open(p, s.Machine())
 	if err != nil {

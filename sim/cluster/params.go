@@ -93,7 +93,8 @@ type Params struct {
 	// Omitted are the disabled rules.
 	Omitted Omitted
 
-	sink *eventSink // nil: the run is not traced
+	spills bool       // the shards have disks, and little memory
+	sink   *eventSink // nil: the run is not traced
 }
 
 // Omitted are the safety rules that a test disables. They have an effect only in the mutant build; see

@@ -23,6 +23,8 @@ type Report struct {
 	Nodes        Nodes         `json:"nodes"`
 	DamagedFiles uint64        `json:"damaged_files"` // checkpoint files that were corrupted before a restart
 	Problems     []string      `json:"problems"`
+
+	spills spillCounts
 }
 
 // Chains counts the prepared attempts that waited for a commit dependency, according to the logs.

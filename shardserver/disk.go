@@ -1,0 +1,273 @@
+package shardserver
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/rows/rowfiles"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/replication"
+	"github.com/viewline/viewline/txn/history"
+)
+
+const (
+	// evictInterval separates the steps that remove keys from memory after the first fold.
+	evictInterval = time.Millisecond
+	// foldTimeout is how long a request for a checkpoint lasts before it is repeated.
+	foldTimeout = time.Minute
+	// rowMemoryBytes is the approximate memory of a key that returns to memory, without its name and value.
+	rowMemoryBytes = 256
+	// recordBytes is the data on disk that cost a state hash as much as one more record.
+	recordBytes = 1 << 10
+)
+
+// diskDriver does the I/O of spilling, whose decisions package history makes; see docs/internals/DISK.md.
+type diskDriver struct {
+	server *Server
+	// inUse is set while there is a store, for Apply.
+	inUse atomic.Bool
+
+	// The remaining fields belong to the event loop.
+
+	store rowfiles.Store // nil until the replica spills
+	stats rowfiles.Stats // as of the last poll
+	state rows.DiskState
+	// busy is set while a store is being created, or a checkpoint is requested. After a failure, the next attempt waits
+	// until retryAt.
+	busy    bool
+	retryAt time.Time
+	// writing is closed when the checkpoint in progress ends. It is nil if there is none.
+	writing  chan struct{}
+	frozenAt time.Time
+	// failure is the read error that has stopped the server.
+	failure error
+
+	folds, writesSlowed uint64
+}
+
+// poll follows the disk and the store. It repeats every AdvanceInterval, on backups too.
+func (d *diskDriver) poll() {
+	s := d.server
+	if d.state = rows.DiskAvailable; s.options.Disk.Full != nil && s.options.Disk.Full() {
+		d.state = rows.DiskFull
+	}
+	if s.primary.SetDisk(d.state); d.store != nil {
+		d.stats = d.store.Stats()
+		d.fail(d.stats.Damage)
+	}
+	// Deleted and expired keys must leave the disk, even if no writes follow.
+	if s.primary.SpillStatus().Reclaimable && s.loop.Now().Sub(d.frozenAt) >= s.options.VersionHorizonLag/4 {
+		d.freeze()
+	}
+	d.proceed()
+	s.after(s.options.AdvanceInterval, d.poll)
+}
+
+// proceed starts what the state needs next: a store or a fold.
+func (d *diskDriver) proceed() {
+	s := d.server
+	if d.state == rows.NoDisk || d.detectFailure() {
+		return
+	}
+	status := s.primary.SpillStatus()
+	if status.FreezeDue && !status.Frozen {
+		d.freeze()
+	}
+	switch {
+	case !status.SpillDue && !status.Frozen && !status.FreezeDue:
+	case d.busy || s.loop.Replicator() == nil || s.loop.Now().Before(d.retryAt):
+	case status.SpillDue:
+		d.createStore()
+	default:
+		d.requestFold()
+	}
+}
+
+func (d *diskDriver) freeze() {
+	d.server.state.Freeze()
+	d.frozenAt = d.server.loop.Now()
+}
+
+func (d *diskDriver) createStore() {
+	s, state := d.server, d.server.state
+	d.busy = true
+	s.loop.Call(foldTimeout, func(context.Context) func() {
+		store, err := s.options.Disk.Engine.Create()
+		return func() {
+			switch {
+			case err != nil:
+			case s.state != state || s.loop.Replicator() == nil:
+				d.discard(store)
+			default:
+				s.options.Logger.Info("the data have outgrown `memory`, and move to disk", "shard", s.options.Shard)
+				state.Spill(store)
+				d.setStore(store)
+			}
+			d.finish(err)
+			d.proceed()
+		}
+	})
+}
+
+func (d *diskDriver) requestFold() {
+	replicator, folds := d.server.loop.Replicator(), d.folds
+	d.busy = true
+	d.server.loop.Call(foldTimeout, func(ctx context.Context) func() {
+		err := replicator.Checkpoint(ctx)
+		if ctx.Err() != nil { // a long fold continues
+			err = nil
+		}
+		return func() {
+			// A backend writes no second checkpoint of one op-number. The next operation then repeats the request.
+			if d.finish(err); d.folds != folds {
+				d.proceed()
+			}
+		}
+	})
+}
+
+// finish ends createStore or requestFold.
+func (d *diskDriver) finish(err error) {
+	s := d.server
+	if d.busy = false; err != nil {
+		s.options.Logger.Warn("cannot move data to disk", "shard", s.options.Shard, "error", err)
+		d.retryAt = s.loop.Now().Add(s.options.AdvanceInterval)
+	}
+}
+
+// setStore replaces the store, which may be nil, and closes the previous one.
+func (d *diskDriver) setStore(store rowfiles.Store) {
+	if d.store != nil {
+		d.discard(d.store)
+	}
+	if d.store, d.stats = store, (rowfiles.Stats{}); store != nil {
+		d.stats = store.Stats()
+	}
+	d.inUse.Store(store != nil)
+}
+
+func (d *diskDriver) discard(store rowfiles.Store) {
+	d.server.loop.Call(foldTimeout, func(context.Context) func() {
+		d.closeStore(store)
+		return func() {}
+	})
+}
+
+func (d *diskDriver) closeStore(store rowfiles.Store) {
+	if err := store.Close(); err != nil {
+		d.server.options.Logger.Warn("cannot remove a working copy of the data on disk", "error", err)
+	}
+}
+
+// checkpointed follows the checkpoint of a snapshot, which may have been a fold.
+func (d *diskDriver) checkpointed(snapshot *history.Snapshot) {
+	s := d.server
+	before := s.primary.SpillStatus()
+	if s.state.Checkpointed(snapshot); before.Frozen && !s.primary.SpillStatus().Frozen {
+		if d.folds++; !before.Spilled {
+			d.evict()
+		}
+	}
+}
+
+func (d *diskDriver) evict() {
+	if d.server.state.Evict() {
+		d.server.after(evictInterval, d.evict)
+	}
+}
+
+// awaitFold holds Apply back while the unfolded rows alone exceed the memory limit, as on a backup with a slow disk. It
+// waits only for a checkpoint that has begun, because the backend takes its snapshots between calls of Apply.
+func (d *diskDriver) awaitFold() {
+	s := d.server
+	var writing chan struct{}
+	s.loop.Step(func() {
+		if limit := s.options.MemoryMax; limit > 0 && s.primary.SpillStatus().UnfoldedBytes > limit {
+			writing = d.writing
+		}
+	})
+	if writing != nil { // rule: ApplyAwaitsFold
+		env.Receive(s.warmer.ctx, s.options.Env, writing)
+	}
+}
+
+// detectFailure stops the server after a failed read, and reports whether there was one. The state returns a key that
+// it cannot read as absent, so this must precede every response and proposal.
+func (d *diskDriver) detectFailure() bool {
+	d.fail(d.server.state.Err()) // rule: StopAfterReadError
+	return d.failure != nil
+}
+
+func (d *diskDriver) fail(err error) {
+	if err == nil || d.failure != nil {
+		return
+	}
+	s := d.server
+	d.failure = fmt.Errorf("shardserver: shard %d cannot read its data on disk: %w", s.options.Shard, err)
+	s.after(0, func() { // not after Close, which fails all reads
+		s.onEvent(replication.Event{})
+		if report := s.options.Disk.Failed; report != nil {
+			s.loop.Then(func() { s.options.Env.Go(func() { report(d.failure) }) })
+		}
+	})
+}
+
+// failureResponse replaces every response after a failure. The request may already have proposed an operation.
+func (d *diskDriver) failureResponse() *pb.Response {
+	return errorResponse(&pb.Error{Code: pb.Code_CODE_OUTCOME_UNKNOWN, Message: d.failure.Error()})
+}
+
+// storeOpener opens the store of a checkpoint that is being restored.
+type storeOpener struct {
+	engine    rowfiles.Engine
+	files     replication.FileReader
+	memoryMax int64
+
+	store rowfiles.Store
+	keep  bool
+}
+
+// open is history.Options.OpenRows. Data that need under half of the memory limit return to memory. Without a limit,
+// nothing says that they would fit.
+func (o *storeOpener) open(index [32]byte) (rows.Store, bool, error) {
+	store, err := o.engine.Open(index, o.files)
+	if err != nil {
+		return nil, false, err
+	}
+	stats := store.Stats()
+	o.store, o.keep = store, max(stats.DiskBytes, stats.RowBytes)+rowMemoryBytes*stats.Rows >= o.memoryMax/2
+	return store, o.keep, nil
+}
+
+// records estimates the cost of hashing the data on disk, in versions.
+func (d *diskDriver) records() int { return int(max(d.stats.Rows, d.stats.RowBytes/recordBytes)) }
+
+func (d *diskDriver) canSpill() bool {
+	return d.state != rows.NoDisk && d.server.state.Format() >= history.FormatSpill
+}
+
+func (d *diskDriver) describe(into map[string]uint64) {
+	status := d.server.primary.SpillStatus()
+	into["can_spill"] = counterOf(d.canSpill())
+	into["spilled"] = counterOf(status.Spilled)
+	into["disk_full"] = counterOf(d.state == rows.DiskFull)
+	into["disk_bytes"] = uint64(d.stats.DiskBytes)
+	into["disk_rows"] = uint64(d.stats.Rows)
+	into["disk_row_bytes"] = uint64(d.stats.RowBytes)
+	into["unfolded_bytes"] = uint64(status.UnfoldedBytes)
+	into["folds"] = d.folds
+	into["row_cache_hits"] = d.stats.CacheHits
+	into["row_cache_misses"] = d.stats.CacheMisses
+	into["writes_slowed"] = d.writesSlowed
+}
+
+func counterOf(set bool) uint64 {
+	if set {
+		return 1
+	}
+	return 0
+}

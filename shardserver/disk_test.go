@@ -1,0 +1,177 @@
+package shardserver
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/rows/memrows"
+	"github.com/viewline/viewline/internal/rows/rowfiles"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/history"
+)
+
+const spillMemory = 16 << 10
+
+// spillingShard is a real group whose replicas have little memory.
+type spillingShard struct {
+	*realShard
+	cluster  *cluster
+	sequence sequence
+	value    string
+}
+
+func newSpillingShard(t *testing.T, omitted omit.Set, diskOf func(replica int) rowfiles.Disk) *spillingShard {
+	s := &spillingShard{value: strings.Repeat("v", 1000)}
+	s.cluster, s.realShard = newReal(t, func(o *Options) {
+		if o.Shard == 1 {
+			o.Format, o.MemoryMax, o.Omit = history.FormatSpill, spillMemory, omitted
+			o.Disk, o.ThresholdLag, o.VersionHorizonLag = new(diskOf(int(o.Replica))), 8*time.Second, 8*time.Second
+		}
+	})
+	t.Cleanup(func() { s.close(t, s.cluster) })
+	pass(time.Second)
+	return s
+}
+
+func (s *spillingShard) key(n int) string { return s.cluster.key(1, n) }
+
+// write sends a write until the shard no longer slows it.
+func (s *spillingShard) write(t *testing.T, n int, kind txn.WriteKind, value string) *pb.Response {
+	for range 100 {
+		one := s.sequence.transaction(s.cluster.newTimestamp(), []txn.ShardID{1}, value, s.key(n))
+		one.Writes[0].Kind = kind
+		if response := ask(t, s.leader(), onePhaseRequest(one)); response.GetError().GetCode() != pb.Code_CODE_OVERLOADED {
+			return response
+		}
+		pass(100 * time.Millisecond)
+	}
+	require.FailNow(t, "a write was slowed for ten seconds")
+	return nil
+}
+
+func (s *spillingShard) fill(t *testing.T, keys int) {
+	for n := range keys {
+		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, s.write(t, n, txn.Put, s.value))
+	}
+}
+
+func statusOf(server *Server) *pb.ReplicaStatus {
+	status := &pb.ReplicaStatus{}
+	server.Describe(status, true)
+	return status
+}
+
+func TestAShardSpillsAndFreesItsDiskAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var full atomic.Bool
+		s := newSpillingShard(t, 0, func(int) rowfiles.Disk { return rowfiles.Disk{Engine: memrows.Engine{}, Full: full.Load} })
+		s.fill(t, 60)
+		require.Positive(t, statusOf(s.leader()).GetCounters()["writes_slowed"])
+		require.Less(t, statusOf(s.leader()).GetCounters()["memory_bytes"], uint64(spillMemory+2000))
+		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, s.write(t, 0, txn.Append, "!"))
+		requireValue(t, s.value+"!", ask(t, s.leader(), readRequest(updateMode, s.key(0))))
+
+		full.Store(true)
+		pass(2 * time.Second)
+		require.Equal(t, txn.ShardDisk, requireCode(t, pb.Code_CODE_LIMIT, s.write(t, 60, txn.Put, "1")).GetLimitName())
+		for n := 1; n < 60; n++ {
+			requireValue(t, s.value, ask(t, s.leader(), readRequest(updateMode, s.key(n))))
+			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, s.write(t, n, txn.Delete, ""))
+		}
+		pass(20 * time.Second)
+		for _, server := range s.servers {
+			require.EqualValues(t, 1, statusOf(server).GetCounters()["disk_rows"])
+		}
+	})
+}
+
+func TestAWriteLargerThanTheMemoryCommits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSpillingShard(t, 0, func(int) rowfiles.Disk { return rowfiles.Disk{Engine: memrows.Engine{}} })
+		s.value = strings.Repeat("v", 4*spillMemory)
+		s.fill(t, 3)
+		requireValue(t, s.value, ask(t, s.leader(), readRequest(updateMode, s.key(0))))
+	})
+}
+
+func TestHotKeysDoNotWaitForTheDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var delay atomic.Int64
+		s := newSpillingShard(t, 0, func(int) rowfiles.Disk {
+			return rowfiles.Disk{Engine: memrows.Engine{BeforeRead: func(string) error {
+				time.Sleep(time.Duration(delay.Load()))
+				return nil
+			}}}
+		})
+		s.fill(t, 40)
+		pass(20 * time.Second)
+		requireValue(t, s.value, ask(t, s.leader(), readRequest(updateMode, s.key(0))))
+		delay.Store(int64(20 * time.Millisecond))
+		start, cold := time.Now(), []*pending{}
+		for n := 1; n < 20; n++ {
+			cold = append(cold, begin(s.leader(), readRequest(updateMode, s.key(n)), time.Time{}))
+		}
+		requireValue(t, s.value, ask(t, s.leader(), readRequest(updateMode, s.key(0))))
+		require.Zero(t, time.Since(start))
+		for _, read := range cold {
+			requireValue(t, s.value, read.await(t))
+		}
+		require.Less(t, time.Since(start), 40*time.Millisecond, "cold reads overlap")
+	})
+}
+
+func readADamagedRow(t *testing.T, c *cluster) string {
+	damage, failed := errors.New("bad block"), make(chan error, 3)
+	s := newSpillingShard(t, c.shards[1].primary().options.Omit, func(int) rowfiles.Disk {
+		return rowfiles.Disk{Failed: func(err error) { failed <- err }, Engine: memrows.Engine{BeforeRead: func(key string) error {
+			if key == rows.Data.Key(c.key(1, 0)) {
+				return damage
+			}
+			return nil
+		}}}
+	})
+	s.fill(t, 30)
+	create := s.sequence.transaction(s.cluster.newTimestamp(), []txn.ShardID{1}, "new", s.key(0))
+	create.Conditions = []txn.Condition{{OID: s.key(0)}}
+	s.leader().SetMemoryMax(0)
+	before := countersOf(s.leader()).committed
+	response := ask(t, s.leader(), onePhaseRequest(create))
+	if pass(time.Second); response.GetError() == nil || countersOf(s.leader()).committed != before {
+		return "a key that cannot be read was overwritten as absent"
+	}
+	require.ErrorIs(t, <-failed, damage)
+	require.Empty(t, failed)
+	requireCode(t, pb.Code_CODE_UNAVAILABLE, ask(t, s.leader(), readRequest(updateMode, s.key(1))))
+	return ""
+}
+
+func applyDuringASlowFold(t *testing.T, c *cluster) string {
+	var slow atomic.Int32
+	resume := make(chan struct{})
+	defer close(resume)
+	s := newSpillingShard(t, c.shards[1].primary().options.Omit, func(replica int) rowfiles.Disk {
+		return rowfiles.Disk{Engine: memrows.Engine{BeforeIngest: func() error {
+			if int(slow.Load()) == replica {
+				<-resume
+			}
+			return nil
+		}}}
+	})
+	backup := int32(s.leader().options.Replica)%3 + 1
+	slow.Store(backup)
+	s.fill(t, 80)
+	if bytes := statusOf(s.servers[backup-1]).GetCounters()["unfolded_bytes"]; bytes > 2*spillMemory {
+		return fmt.Sprintf("a backup holds %d bytes of rows", bytes)
+	}
+	return ""
+}
