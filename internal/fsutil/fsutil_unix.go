@@ -40,3 +40,9 @@ func SyncDir(path string) error {
 	}
 	return errors.Join(directory.Sync(), directory.Close())
 }
+
+// IsUnlinked reports whether an open file is known to have no name left.
+func IsUnlinked(status os.FileInfo) bool {
+	stat, ok := status.Sys().(*syscall.Stat_t)
+	return ok && stat.Nlink == 0
+}

@@ -41,3 +41,6 @@ func LockDir(path string) (io.Closer, error) {
 
 // SyncDir does nothing: Windows cannot sync a directory that is opened for reading.
 func SyncDir(string) error { return nil }
+
+// IsUnlinked reports whether an open file is known to have no name left. On Windows the status does not say.
+func IsUnlinked(os.FileInfo) bool { return false }

@@ -211,6 +211,9 @@ func (s *sink) writeFiles(prefix []byte, source replication.FileSnapshot, m *fsm
 	if exitErr := m.call("WriteFiles of a Snapshot", func() { err = source.WriteFiles(haltingWriter{s, files.Head()}, counted) }); exitErr != nil {
 		err = exitErr
 	}
+	if s.broken == nil && files.Err() == nil && isNoSpace(err) { // in a file of the state machine
+		s.broken, err = s.snapshots.failed(err), nil
+	}
 	if s.broken != nil || err != nil && files.Err() == nil {
 		_ = files.Abort() // the rest is removed when the storage is opened
 		return 0, errors.Join(err, s.broken)
@@ -249,6 +252,9 @@ func (f countedFiles) Keep(ids ...replication.FileID) bool {
 	}
 	return kept
 }
+
+// Link implements filelink.Writer.
+func (f countedFiles) Link(id replication.FileID, path string) error { return f.files.Link(id, path) }
 
 // haltingWriter fails once the replica is stopping, so that Close need not wait for a large snapshot.
 type haltingWriter struct {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/viewline/viewline/internal/filelink"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -97,6 +98,11 @@ func (f throttledFiles) Keep(ids ...replication.FileID) bool {
 	return kept
 }
 
+// Link implements filelink.Writer.
+func (f throttledFiles) Link(id replication.FileID, path string) error {
+	return filelink.Add(f.files, id, path)
+}
+
 // restoreFiles is restore for a checkpoint of files.
 func (r *Replica) restoreFiles(want core.CheckpointMeta) error {
 	storage, machine, err := r.options.fileSupport()
@@ -125,4 +131,12 @@ func (f cancellableFiles) Open(id replication.FileID) (io.ReadCloser, error) {
 		io.Reader
 		io.Closer
 	}{cancellableReader{ctx: f.ctx, reader: file}, file}, nil
+}
+
+// LinkTo implements filelink.Reader.
+func (f cancellableFiles) LinkTo(id replication.FileID, path string) error {
+	if err := f.ctx.Err(); err != nil {
+		return err
+	}
+	return filelink.Extract(f.files, id, path)
 }

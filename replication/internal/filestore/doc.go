@@ -11,6 +11,8 @@
 // behind. A transfer copies a Stream to a Receiver. Each checkpoint also verifies a part of the stored files, so that
 // a damaged one is written again while the state is still in memory.
 //
+// A state machine that keeps its data in files shares them as hard links; see package filelink.
+//
 // The package starts no goroutines and is deterministic, so the simulators can use it with a Memory.
 // docs/internals/FORMATS.md describes the formats.
 package filestore

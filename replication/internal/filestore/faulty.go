@@ -5,7 +5,7 @@ package filestore
 type Faulty struct {
 	FS FS
 	// Before is called before each operation: "create", "write", "sync", "close", "open", "read", "rename" (with the new
-	// name), "remove", "list" or "syncdir". If it returns an error, the operation fails without effect.
+	// name), "link", "remove", "list" or "syncdir". If it returns an error, the operation fails without effect.
 	Before func(op, name string) error
 }
 
@@ -48,6 +48,16 @@ func (f Faulty) Rename(from, to string) error {
 // Remove implements FS.
 func (f Faulty) Remove(name string) error {
 	return f.do("remove", name, func() error { return f.FS.Remove(name) })
+}
+
+// Link implements FS.
+func (f Faulty) Link(path, name string) error {
+	return f.do("link", name, func() error { return f.FS.Link(path, name) })
+}
+
+// LinkTo implements FS.
+func (f Faulty) LinkTo(name, path string) error {
+	return f.do("link", name, func() error { return f.FS.LinkTo(name, path) })
 }
 
 // List implements FS.

@@ -16,6 +16,9 @@ type FS interface {
 	// Rename replaces the file named to, if there is one.
 	Rename(from, to string) error
 	Remove(name string) error
+	// Link gives the file at path, which is outside the FS, a new name in it. LinkTo does the reverse.
+	Link(path, name string) error
+	LinkTo(name, path string) error
 	// List returns the names of all files, sorted.
 	List() ([]string, error)
 	// Sync makes the names durable.
@@ -63,6 +66,12 @@ func (d Dir) Rename(from, to string) error { return os.Rename(d.path(from), d.pa
 
 // Remove implements FS.
 func (d Dir) Remove(name string) error { return os.Remove(d.path(name)) }
+
+// Link implements FS.
+func (d Dir) Link(path, name string) error { return os.Link(path, d.path(name)) }
+
+// LinkTo implements FS.
+func (d Dir) LinkTo(name, path string) error { return os.Link(d.path(name), path) }
 
 // List implements FS.
 func (d Dir) List() ([]string, error) {

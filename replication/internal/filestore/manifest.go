@@ -5,12 +5,16 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"slices"
 
 	"github.com/viewline/viewline/replication"
 )
 
 const (
 	manifestMagic = "VLFILES1"
+	// linkedMagic starts a manifest with a linked file, whose size has linkedFlag set.
+	linkedMagic = "VLFILES2"
+	linkedFlag  = 1 << 63
 	// manifestPrefixBytes covers the magic and the number of files.
 	manifestPrefixBytes = len(manifestMagic) + 4
 	// fileRecordBytes covers an ID and a size.
@@ -26,6 +30,8 @@ const (
 type File struct {
 	ID   replication.FileID
 	Size int64
+	// Linked means that the file was added with Writer.Link, on this replica or another.
+	Linked bool
 }
 
 // Manifest lists the contents of a checkpoint.
@@ -53,19 +59,37 @@ func (m Manifest) StreamSize() int64 {
 	return size
 }
 
+func (m Manifest) hasLinks() bool {
+	return slices.ContainsFunc(m.Files, func(file File) bool { return file.Linked })
+}
+
+// magic returns the oldest version that can express the manifest.
+func (m Manifest) magic() string {
+	if m.hasLinks() {
+		return linkedMagic
+	}
+	return manifestMagic
+}
+
+func hasMagic(data []byte, magic string) bool { return bytes.HasPrefix(data, []byte(magic)) }
+
 // Encode returns the manifest's only encoding.
 func (m Manifest) Encode() []byte {
-	data := append(make([]byte, 0, manifestBytes(len(m.Files))), manifestMagic...)
+	data := append(make([]byte, 0, manifestBytes(len(m.Files))), m.magic()...)
 	data = binary.LittleEndian.AppendUint32(data, uint32(len(m.Files)))
 	for _, file := range m.all() {
-		data = binary.LittleEndian.AppendUint64(append(data, file.ID[:]...), uint64(file.Size))
+		size := uint64(file.Size)
+		if file.Linked {
+			size |= linkedFlag
+		}
+		data = binary.LittleEndian.AppendUint64(append(data, file.ID[:]...), size)
 	}
 	return binary.LittleEndian.AppendUint32(data, checksum(data))
 }
 
 // manifestLength returns the length of the manifest that data starts with.
 func manifestLength(data []byte) (int, error) {
-	if len(data) < manifestPrefixBytes || string(data[:len(manifestMagic)]) != manifestMagic {
+	if len(data) < manifestPrefixBytes || !hasMagic(data, manifestMagic) && !hasMagic(data, linkedMagic) {
 		return 0, fmt.Errorf("%w: not a manifest of this version", ErrStream)
 	}
 	count := binary.LittleEndian.Uint32(data[len(manifestMagic):])
@@ -91,14 +115,19 @@ func DecodeManifest(data []byte) (Manifest, error) {
 	var total uint64
 	for rest := data[manifestPrefixBytes : length-4]; len(rest) > 0; rest = rest[fileRecordBytes:] {
 		size := binary.LittleEndian.Uint64(rest[len(replication.FileID{}):])
-		if size > contentBytesMax-total {
+		linked := size&linkedFlag != 0
+		if size &^= linkedFlag; size > contentBytesMax-total {
 			return Manifest{}, fmt.Errorf("%w: the manifest lists more than %d bytes", ErrStream, uint64(contentBytesMax))
 		}
-		file := File{ID: replication.FileID(rest), Size: int64(size)}
+		file := File{ID: replication.FileID(rest), Size: int64(size), Linked: linked}
 		if len(files) > 1 && compareFiles(files[len(files)-1], file) >= 0 {
 			return Manifest{}, fmt.Errorf("%w: the manifest is not sorted", ErrStream)
 		}
 		files, total = append(files, file), total+size
 	}
-	return Manifest{Head: files[0], Files: files[1:]}, nil
+	manifest := Manifest{Head: files[0], Files: files[1:]}
+	if manifest.Head.Linked || !hasMagic(data, manifest.magic()) {
+		return Manifest{}, fmt.Errorf("%w: the linked files contradict the manifest's version", ErrStream)
+	}
+	return manifest, nil
 }

@@ -2,6 +2,7 @@ package filestore
 
 import (
 	"bytes"
+	"errors"
 	"io/fs"
 	"maps"
 	"slices"
@@ -70,6 +71,12 @@ func (m *Memory) Remove(name string) error {
 	delete(m.durable, name)
 	return nil
 }
+
+// Link implements FS.
+func (*Memory) Link(_, _ string) error { return errors.ErrUnsupported }
+
+// LinkTo implements FS.
+func (*Memory) LinkTo(_, _ string) error { return errors.ErrUnsupported }
 
 // List implements FS.
 func (m *Memory) List() ([]string, error) {

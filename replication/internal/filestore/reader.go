@@ -155,12 +155,20 @@ type restoration struct {
 
 // Open implements replication.FileReader.
 func (r *restoration) Open(id replication.FileID) (io.ReadCloser, error) {
+	file, err := r.find(id)
+	if err != nil {
+		return nil, err
+	}
+	return r.open(file), nil
+}
+
+func (r *restoration) find(id replication.FileID) (File, error) {
 	files := r.checkpoint.manifest.Files
 	i, found := slices.BinarySearchFunc(files, File{ID: id}, compareFiles)
 	if !found {
-		return nil, fmt.Errorf("filestore: the checkpoint has no file %v: %w", id, fs.ErrNotExist)
+		return File{}, fmt.Errorf("filestore: the checkpoint has no file %v: %w", id, fs.ErrNotExist)
 	}
-	return r.open(files[i]), nil
+	return files[i], nil
 }
 
 func (r *restoration) open(file File) *fileReader {

@@ -20,6 +20,10 @@ const (
 	RuleKeepIntact
 	// RuleScrub: each checkpoint verifies a part of the stored files, so that damage is repaired while the state is in memory.
 	RuleScrub
+	// RuleNoRelink: a file that was found damaged is not linked again.
+	RuleNoRelink
+	// RuleVerifyOnRequest: after a state machine has found damage, a start reads the linked files too.
+	RuleVerifyOnRequest
 
 	ruleCount
 )

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/viewline/viewline/internal/filelink"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -26,6 +27,8 @@ type Store struct {
 	fs       FS
 	syncs    atomic.Uint64
 	scrubber scrubber
+	// verifyLinked is set from a request for verification until the next Sweep.
+	verifyLinked atomic.Bool
 
 	// mu guards the fields below. It is also held while a file is named or removed, so that removing a file cannot race
 	// with storing the same content again.
@@ -59,19 +62,24 @@ func (s *Store) Close() {
 	s.closed = true
 }
 
-// Load verifies the files of a stored manifest and holds them. It changes nothing in the FS, even if it fails.
+// Load verifies the files of a stored manifest and holds them. It changes nothing in the FS, even if it fails. Of
+// a linked file it checks only the size, unless verification was requested.
 func (s *Store) Load(manifest Manifest) (*Checkpoint, error) {
+	if manifest.hasLinks() && s.verificationRequested() {
+		s.VerifyLinked()
+	}
 	files := manifest.all()
 	s.hold(files...)
 	for _, file := range files {
-		if err := s.verify(file); err != nil {
+		if err := s.verifyAtStart(file); err != nil {
 			return nil, errors.Join(err, s.release(files, false))
 		}
 	}
 	return &Checkpoint{store: s, manifest: manifest}, nil
 }
 
-// Sweep removes abandoned temporary files and the files that nothing holds.
+// Sweep removes abandoned temporary files, the files that nothing holds, and a request for verification that Load has
+// followed.
 func (s *Store) Sweep() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -83,8 +91,9 @@ func (s *Store) Sweep() error {
 		return err
 	}
 	var unused []string
+	verified := s.verifyLinked.Swap(false)
 	for _, name := range names {
-		if s.isUnused(name) {
+		if s.isUnused(name) || verified && name == filelink.VerifyName {
 			unused = append(unused, name)
 		}
 	}

@@ -454,6 +454,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	scenarios := [ruleCount]func(*testing.T, omit.Set) error{
 		RuleSyncContent: crashes, RuleSyncNames: crashes, RuleSyncBeforeSweep: crashes, RuleHeld: holds,
 		RuleVerifyRead: damage, RuleVerifyReceived: corruptStream, RuleKeepIntact: damage, RuleScrub: unnoticedDamage,
+		RuleNoRelink: relinkedDamage, RuleVerifyOnRequest: requestedVerification,
 	}
 	for rule, scenario := range scenarios {
 		require.NoError(t, scenario(t, 0), "rule %d", rule)

@@ -180,7 +180,7 @@ func (r *Receiver) endFile() {
 	if r.pending = r.pending[1:]; r.current == nil {
 		return
 	}
-	if r.current.file() != file { // rule: VerifyReceived
+	if r.current.file().ID != file.ID { // rule: VerifyReceived
 		_ = r.fail(fmt.Errorf("%w: file %v has a checksum mismatch", ErrStream, file.ID))
 	}
 	_ = r.current.commit(file) // it records its error

@@ -155,14 +155,16 @@ func (f *newFile) forget() {
 // ended with Finish or Abort.
 type Writer struct {
 	builder
-	head       *newFile
-	headBuffer *bufio.Writer
-	damage     error
+	head        *newFile
+	headBuffer  *bufio.Writer
+	damage      error
+	linked      map[replication.FileID]bool
+	linkedBytes int64 // of the new links
 }
 
 // NewWriter verifies a part of the stored files, and starts a checkpoint.
 func (s *Store) NewWriter() *Writer {
-	w := &Writer{builder: builder{store: s}, damage: s.scrub()}
+	w := &Writer{builder: builder{store: s}, damage: s.scrub(), linked: map[replication.FileID]bool{}}
 	w.head = w.create()
 	w.headBuffer = bufio.NewWriterSize(w.head, bufferBytes)
 	return w
@@ -221,10 +223,13 @@ func (w *Writer) Keep(ids ...replication.FileID) bool {
 // Finish makes the head and the files durable. If it fails, it aborts.
 func (w *Writer) Finish() (*Checkpoint, error) {
 	files := slices.Compact(slices.SortedFunc(slices.Values(w.held), compareFiles))
+	for i := range files {
+		files[i].Linked = w.linked[files[i].ID]
+	}
 	if len(files) > FilesMax {
 		_ = w.fail(fmt.Errorf("filestore: the checkpoint has %d files, the limit is %d", len(files), FilesMax))
 	}
 	head, _ := w.add(w.head, w.headBuffer) // finish returns the error
-	w.store.scrubber.written.Store(w.written)
+	w.store.scrubber.written.Store(w.written + w.linkedBytes)
 	return w.finish(Manifest{Head: head, Files: files})
 }

@@ -38,7 +38,7 @@ func fromSnapshot(write writeFilesFunc) fileSource {
 		writer := store.NewWriter()
 		defer func() { err = errors.Join(err, writer.Abort()) }()
 		if err := write(writer.Head(), writer); err != nil && writer.Err() == nil {
-			return nil, err
+			return nil, wrapNoSpace(err) // the state machine may write files of its own
 		}
 		if files, err = writer.Finish(); err != nil {
 			return nil, fail(err)

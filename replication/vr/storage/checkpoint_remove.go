@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
@@ -70,10 +71,10 @@ func (d *Disk) remove(path string) error {
 }
 
 // startTruncation truncates a file in the background. After any error it closes the file, which frees its space at
-// once. The caller holds mu.
+// once. It leaves a file alone that still has a name, as a table of the state machine does. The caller holds mu.
 func (d *Disk) startTruncation(file *os.File) {
 	status, err := file.Stat()
-	if err != nil || status.Size() <= truncateStepBytes || d.closed {
+	if err != nil || status.Size() <= truncateStepBytes || d.closed || !fsutil.IsUnlinked(status) {
 		_ = file.Close()
 		return
 	}

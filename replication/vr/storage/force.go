@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/viewline/viewline/internal/filelink"
 	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
@@ -46,6 +47,7 @@ func openToForce(directory string) (*Disk, vr.Loaded, error) {
 	if err != nil {
 		return nil, vr.Loaded{}, err
 	}
+	disk.store.VerifyLinked()
 	loaded, err := disk.readAll()
 	if err != nil {
 		return nil, vr.Loaded{}, errors.Join(err, disk.Close())
@@ -87,6 +89,11 @@ func Force(directory string, plan force.Mark, at time.Time, note string) (err er
 	defer func() { err = errors.Join(err, disk.Close()) }()
 	state := plan.HardState
 	if !plan.Starts {
+		if disk.checkpointDamage != nil { // the plan relies on the start finding the same damage
+			if err := filelink.RequestVerification(directory); err != nil {
+				return fmt.Errorf("storage: %w", err)
+			}
+		}
 		return disk.write(&change{
 			batch: vr.Batch{HardState: &state, Sync: true}, checkpoint: disk.checkpointMeta(), marker: disk.marker, afterLoad: len(loaded.Damage) == 0,
 		})
