@@ -16,7 +16,7 @@ const module = "github.com/viewline/viewline/"
 // its own layer and the layers below. An entry also covers the packages below it, and the longest entry wins.
 var layers = [][]string{
 	{"internal", "proto", "keys", "txn"},
-	{"check", "txn/commit", "txn/history", "txn/terminate", "replication", "coordinator/state", "internal/plan", "internal/rows"},
+	{"check", "txn/commit", "txn/history", "txn/terminate", "replication", "coordinator/state", "internal/plan", "internal/filelink", "internal/rows"},
 	{"internal/route", "internal/wire", "internal/service", "internal/operator", "internal/access/roles", "internal/plan/planwire", "internal/trace", "internal/health/local"},
 	{"clerk", "coordinator", "shardserver", "manage"},
 	{"internal/server", "cluster"},
@@ -40,6 +40,7 @@ var bans = []struct {
 		"this code runs on any backend",
 	},
 	{[]string{"clerk", "manage"}, []string{"shardserver", "coordinator", "txn/history", "replication"}, "a client links no server code"},
+	{[]string{"shardserver", "replication"}, []string{"internal/rows/pebblerows"}, "only a node links Pebble"},
 	{[]string{"shardserver"}, []string{"clerk", "coordinator"}, "the services communicate only through requests"},
 	{[]string{"coordinator"}, []string{"clerk", "shardserver"}, "the services communicate only through requests"},
 	{[]string{"check", "internal/spec"}, []string{"txn/history", "txn/commit", "txn/terminate"}, "the checker is independent of what it checks"},
@@ -117,6 +118,14 @@ func TestImportsFollowTheLayers(t *testing.T) {
 				assert.False(t, ours && withinAny(pkg, ban.from) && withinAny(name, ban.to), "%s depends on %s: %s", pkg, name, ban.reason)
 			}
 		}
+	}
+}
+
+func TestOnePackageImportsPebble(t *testing.T) {
+	isPebble := func(pkg string) bool { return within(pkg, "github.com/cockroachdb") }
+	for _, p := range listPackages(t) {
+		allowed := p.ImportPath == module+"internal/rows/pebblerows"
+		assert.Equal(t, allowed, slices.ContainsFunc(p.Imports, isPebble), p.ImportPath)
 	}
 }
 

@@ -1,0 +1,138 @@
+package pebblerows
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"sync"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/viewline/viewline/internal/diskspace"
+	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/rows/rowfiles"
+	"github.com/viewline/viewline/replication"
+)
+
+// Options configure an Engine. Directory and Caches are required.
+type Options struct {
+	// Directory holds the working copies, and nothing else. Its parent is the directory of the checkpoints.
+	Directory string
+	Caches    *Caches
+	// DiskSpace, if set, measures the free space in place of the file system.
+	DiskSpace diskspace.Meter
+	// Damaged, if set, is called when a store becomes unusable, also while it is opened. It must not block.
+	Damaged func(error)
+
+	// Tests may change these.
+	disk       vfs.FS
+	tableBytes int64
+}
+
+// Engine implements rowfiles.Engine. It is safe for concurrent use.
+type Engine struct {
+	options Options
+	space   diskspace.Gauge
+
+	mu      sync.Mutex // guards the fields below
+	created int
+	stores  map[*store]bool // nil once closed
+}
+
+// New returns an engine, and removes the working copies that a crash has left behind.
+func New(options Options) (*Engine, error) {
+	options.disk, options.tableBytes = cmp.Or(options.disk, vfs.Default), cmp.Or(options.tableBytes, tableBytes)
+	e := &Engine{options: options, stores: map[*store]bool{}}
+	e.space.Directory, e.space.Meter = filepath.Dir(options.Directory), options.DiskSpace
+	if err := e.sweep(); err != nil {
+		return nil, fmt.Errorf("rows: %w", err)
+	}
+	return e, nil
+}
+
+func (e *Engine) sweep() error {
+	return os.RemoveAll(e.options.Directory) // rule: Sweep
+}
+
+// Create implements rowfiles.Engine.
+func (e *Engine) Create() (rowfiles.Store, error) { return e.open(&index{}, nil) }
+
+// Open implements rowfiles.Engine.
+func (e *Engine) Open(id replication.FileID, files replication.FileReader) (rowfiles.Store, error) {
+	saved, err := readIndex(id, files)
+	if err != nil {
+		return nil, fmt.Errorf("rows: index %v: %w", id, err)
+	}
+	return e.open(saved, files)
+}
+
+func (e *Engine) open(saved *index, files replication.FileReader) (rowfiles.Store, error) {
+	directory, err := e.newDirectory()
+	if err != nil {
+		return nil, fmt.Errorf("rows: %w", err)
+	}
+	s := newStore(e, directory)
+	if err = s.open(saved, files); err == nil {
+		err = e.register(s)
+	}
+	if err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+func (e *Engine) newDirectory() (string, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.stores == nil {
+		return "", rows.ErrClosed
+	}
+	e.created++
+	directory := filepath.Join(e.options.Directory, strconv.Itoa(e.created))
+	return directory, e.options.disk.MkdirAll(directory, 0o700)
+}
+
+func (e *Engine) register(s *store) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.stores == nil {
+		return rows.ErrClosed
+	}
+	e.stores[s] = true
+	return nil
+}
+
+func (e *Engine) unregister(s *store) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	delete(e.stores, s)
+}
+
+// Full implements rowfiles.Disk.Full.
+func (e *Engine) Full() bool { return e.space.Low() }
+
+// NeedsCheckpoint reports whether a checkpoint would free much space: the last one still links the tables that
+// compactions have replaced since.
+func (e *Engine) NeedsCheckpoint() bool {
+	e.mu.Lock()
+	stores := slices.Collect(maps.Keys(e.stores))
+	e.mu.Unlock()
+	return slices.ContainsFunc(stores, func(s *store) bool { return s.isWorthFreeing(s.fs.pinnedBytes.Load()) })
+}
+
+// Close closes the stores that are still open, and removes the directory.
+func (e *Engine) Close() (err error) {
+	e.mu.Lock()
+	stores := e.stores
+	e.stores = nil
+	e.mu.Unlock()
+	for s := range stores {
+		err = errors.Join(err, s.Close())
+	}
+	return errors.Join(err, e.sweep())
+}

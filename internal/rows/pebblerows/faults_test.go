@@ -1,0 +1,142 @@
+package pebblerows
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/replication/vr"
+)
+
+// flippedBytes damages the bytes of a table with values, deletes and a range delete, one at a time.
+func flippedBytes(t *testing.T, omitted omit.Set) error {
+	f := newFixture(t, Options{}, omitted)
+	batch := fill(0, 40, 1, 0)
+	batch[keyOf(42)], batch[keyOf(44)] = "", "new"
+	model := f.ingest(fill(0, 2000, 1, 8)).with(batch)
+	require.NoError(t, f.fold(batch))
+	path := filepath.Join(f.directory, "victim")
+	require.NoError(t, os.Link(f.glob("rows/*/*")[1], path))
+	data, err := os.ReadFile(path)
+	require.NoError(t, err)
+	for at := len(data) - 1; at >= 0; at -= testutil.Size(11, 1) {
+		require.NoError(t, f.Close())
+		data[at] ^= 1 << (at % 8)
+		require.NoError(t, os.WriteFile(path, data, 0o600))
+		data[at] ^= 1 << (at % 8)
+		if f.restore() != nil {
+			continue
+		}
+		if err := model.compare(f, 38, 46); errors.Is(err, errDiffers) || err != nil && f.Stats().Damage == nil {
+			return fmt.Errorf("byte %d: %w", at, err)
+		}
+	}
+	return nil
+}
+
+func TestDamageNeverReadsAsAnotherValue(t *testing.T) { require.NoError(t, flippedBytes(t, 0)) }
+
+func TestCheckpointFindsDamageOfAnUnreadTable(t *testing.T) {
+	damage := make(chan error, 1)
+	f := newFixture(t, Options{Damaged: func(err error) { damage <- err }}, 0)
+	require.NoError(t, f.fold(fill(0, 100, 1, 100)))
+	file, err := os.OpenFile(f.glob("rows/*/*")[0], os.O_WRONLY, 0)
+	require.NoError(t, err)
+	file.WriteAt([]byte("damage"), 5000)
+	file.Close()
+	require.ErrorContains(t, f.fold(nil), "checksum mismatch")
+	require.Equal(t, f.Stats().Damage, <-damage)
+}
+
+func TestFoldSurvivesAFaultAtEveryOperation(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	for name, lasting := range map[string]bool{"error": false, "crash": true} {
+		t.Run(name, func(t *testing.T) {
+			var remaining atomic.Int64
+			var armed atomic.Bool
+			disk := errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(errorfs.Op) error {
+				if n := remaining.Add(-1); armed.Load() && (n == 0 || n < 0 && lasting) {
+					return syscall.EIO
+				}
+				return nil
+			}))
+			f := newFixture(t, Options{disk: disk, tableBytes: 2 << 10}, 0)
+			before, batch := fill(0, 100, 1, 8), fill(0, 60, 2, 70)
+			batch[keyOf(70)] = ""
+			require.NoError(t, f.fold(before))
+			original := f.storage
+			for at, reached := int64(1), true; reached; at++ {
+				f.storage = original
+				require.NoError(t, f.restore())
+				f.storage = newFixture(t, Options{}, 0).storage
+				remaining.Store(at)
+				armed.Store(true)
+				err := f.fold(batch)
+				armed.Store(false)
+				reached = remaining.Load() <= 0
+				want := before.with(batch)
+				if err != nil {
+					want, f.storage = before, original
+				}
+				require.NotErrorIs(t, want.compare(f, 0, 100), errDiffers, "operation %d", at)
+				require.NoError(t, f.restore())
+				require.NoError(t, want.compare(f, 0, 100), "operation %d", at)
+			}
+		})
+	}
+}
+
+// meter is a disk of 1 GiB.
+type meter struct{ free atomic.Uint64 }
+
+func (m *meter) Measure(string) (free, total uint64, known bool) { return m.free.Load(), 1 << 30, true }
+
+func TestFullDiskIsNoDamage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := &meter{}
+		f, model := newFixture(t, Options{DiskSpace: disk}, 0), fill(0, 100, 1, 8)
+		require.ErrorIs(t, f.fold(model), vr.ErrNoSpace)
+		require.Empty(t, f.glob("rows/*/*"))
+
+		disk.free.Store(40 << 20) // enough for batches, but not for compactions
+		for range 2 * sublevelsMax {
+			f.ingest(model)
+		}
+		require.True(t, f.engine.Full())
+		require.Greater(t, int(f.db.Metrics().Levels[0].Sublevels), sublevelsMax)
+
+		disk.free.Store(1 << 29)
+		time.Sleep(2 * noSpaceBackoff)
+		require.False(t, f.engine.Full())
+		require.Less(t, int(f.db.Metrics().Levels[0].Sublevels), sublevelsTarget)
+		require.NoError(t, model.compare(f, 0, 100))
+	})
+}
+
+func TestIngestWaitsForCompactionsUntilClose(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, Options{}, 0)
+		require.NoError(t, f.Close())
+		directory, _ := f.engine.newDirectory()
+		f.store = newStore(f.engine, directory)
+		f.options.DisableAutomaticCompactions = true
+		require.NoError(t, f.open(&index{}, nil))
+		time.AfterFunc(time.Second, func() { f.Close() })
+		for batches := 0; f.Ingest(fill(0, 1, 1, 8).batch) == nil; batches++ {
+			require.Less(t, batches, 2*sublevelsMax)
+		}
+		require.NoError(t, f.Close())
+	})
+}

@@ -1,0 +1,212 @@
+package pebblerows
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
+	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/viewline/viewline/internal/rows"
+)
+
+const (
+	// rangeDeleteMin is the number of adjacent deletes that become a range delete, which a scan skips in one step.
+	rangeDeleteMin = 32
+	// compactionPollInterval is how often a waiting Ingest looks at level 0.
+	compactionPollInterval = 20 * time.Millisecond
+)
+
+var errOrder = errors.New("rows: the keys of a batch do not ascend")
+
+// Ingest implements rows.Store.
+func (s *store) Ingest(batch rows.Batch) error {
+	if err := cmp.Or(s.awaitCompactions(), s.fs.MkdirAll(batchDirectory, 0o700)); err != nil {
+		return err
+	}
+	w := &batchWriter{store: s}
+	defer w.discard()
+	if err := cmp.Or(batch(w.add), w.err); err != nil {
+		return err
+	}
+	if err := w.finishTable(); err != nil || len(w.names) == 0 {
+		return cmp.Or(err, s.err())
+	}
+	s.sizing.Lock()
+	defer s.sizing.Unlock()
+	err := s.cache.change(w.hashes, func() error {
+		return s.use(func() error { return s.db.Ingest(s.ctx, w.names) })
+	})
+	if err != nil {
+		return err
+	}
+	s.diskBytes.Add(w.diskBytes)
+	s.rows.Store(max(s.rows.Load()+w.rows, 0))
+	s.rowBytes.Store(max(s.rowBytes.Load()+w.rowBytes, 0))
+	s.signalChange()
+	return nil
+}
+
+// awaitCompactions waits while level 0 is deep, because Pebble never stalls an ingestion. It does not wait for
+// compactions that lack space: the batch may have the deletes that free some.
+func (s *store) awaitCompactions() error {
+	for {
+		var sublevels int32
+		err := s.use(func() error {
+			sublevels = s.db.Metrics().Levels[0].Sublevels
+			return nil
+		})
+		if err != nil || sublevels <= sublevelsMax || s.fs.starved.Load() {
+			return err
+		}
+		sleep(s.ctx, compactionPollInterval)
+	}
+}
+
+// batchWriter writes a batch as tables that do not overlap.
+type batchWriter struct {
+	store  *store
+	err    error    // the first one
+	key    []byte   // the last one
+	hashes []uint64 // of the changed keys, up to changedKeysMax
+	// The changes of the store's sizes. An overwritten row counts as a new one.
+	diskBytes, rows, rowBytes int64
+
+	names []string
+	table *sstable.Writer // the last of names, or nil if that is complete
+	// weight is the size of the rows that the table writes or deletes. It bounds the table's compaction.
+	weight int64
+
+	// stored is nil until the first delete. It is at the first stored key after the last delete.
+	stored *pebble.Iterator
+	// run has adjacent deletes that are not written yet. Of a long run, it has the first keys and the last.
+	run []string
+}
+
+func (w *batchWriter) add(key string, value []byte) error {
+	if w.err == nil {
+		w.err = w.write(key, value)
+	}
+	return w.err
+}
+
+func (w *batchWriter) write(key string, value []byte) error {
+	if key <= string(w.key) {
+		return errOrder
+	}
+	// The first byte is the kind of row. A table with two kinds would overlap all keys between them.
+	if w.weight >= w.store.engine.options.tableBytes || len(w.key) > 0 && key[0] != w.key[0] {
+		if err := w.finishTable(); err != nil {
+			return err
+		}
+	}
+	if w.key = append(w.key[:0], key...); len(w.hashes) < changedKeysMax {
+		w.hashes = append(w.hashes, w.store.cache.hash(key))
+	}
+	if value == nil {
+		return w.delete(key)
+	}
+	if err := cmp.Or(w.endRun(), w.startTable()); err != nil {
+		return err
+	}
+	size := int64(len(key) + len(value))
+	w.weight, w.rows, w.rowBytes = w.weight+size, w.rows+1, w.rowBytes+size
+	return w.table.Set(w.key, value)
+}
+
+// delete adds a key to the run, if the store has it.
+func (w *batchWriter) delete(key string) error {
+	size, skipped, err := w.passStored()
+	if err == nil && skipped { // rule: Adjacent
+		err = w.endRun()
+	}
+	if err != nil || size == 0 {
+		return err
+	}
+	w.weight, w.rows, w.rowBytes = w.weight+size, w.rows-1, w.rowBytes-size
+	w.run = append(w.run[:min(len(w.run), rangeDeleteMin-1)], key)
+	return nil
+}
+
+// passStored moves stored past key. It returns the size of that row, or 0, and whether it may have passed others.
+func (w *batchWriter) passStored() (size int64, skipped bool, err error) {
+	if skipped = w.stored == nil; skipped {
+		if w.stored, err = w.store.newIterator(w.store.db, nil); err != nil {
+			return 0, false, err
+		}
+	}
+	err = w.store.use(func() error {
+		if skipped = skipped || w.stored.Valid() && bytes.Compare(w.stored.Key(), w.key) < 0; skipped {
+			w.stored.SeekGE(w.key)
+		}
+		if w.stored.Valid() && bytes.Equal(w.stored.Key(), w.key) {
+			value := w.stored.LazyValue()
+			size = int64(len(w.key) + value.Len())
+			w.stored.Next()
+		}
+		return w.stored.Error()
+	})
+	return size, skipped, err
+}
+
+// endRun writes the deletes of the run.
+func (w *batchWriter) endRun() error {
+	run := w.run
+	if w.run = run[:0]; len(run) == 0 {
+		return nil
+	}
+	if err := w.startTable(); err != nil {
+		return err
+	}
+	if len(run) == rangeDeleteMin {
+		return w.table.DeleteRange([]byte(run[0]), []byte(run[len(run)-1]+"\x00"))
+	}
+	for _, key := range run {
+		if err := w.table.Delete([]byte(key)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// startTable starts a table, unless one is being written.
+func (w *batchWriter) startTable() error {
+	if w.table != nil {
+		return nil
+	}
+	return w.store.whileOpen(func() error {
+		name := fmt.Sprintf("%s/%d%s", batchDirectory, len(w.names), tableSuffix)
+		file, err := w.store.fs.Create(name, batchCategory)
+		if err != nil {
+			return err
+		}
+		file = vfs.NewSyncingFile(file, vfs.SyncingFileOptions{BytesPerSync: syncBytes})
+		options := w.store.options.MakeWriterOptions(0, w.store.db.TableFormat())
+		w.names, w.table = append(w.names, name), sstable.NewWriter(objstorageprovider.NewFileWritable(file), options)
+		return nil
+	})
+}
+
+func (w *batchWriter) finishTable() error {
+	if err := w.endRun(); err != nil || w.table == nil {
+		return err
+	}
+	err := w.table.Close()
+	w.table, w.weight = nil, 0
+	w.diskBytes += w.store.fs.lookup(w.names[len(w.names)-1]).size
+	return err
+}
+
+// discard frees all that the database has not taken.
+func (w *batchWriter) discard() {
+	if w.table != nil {
+		_ = w.table.Close() // the content is not needed
+	}
+	w.store.closeHandle(w.stored)
+	_ = w.store.fs.RemoveAll(batchDirectory) // it cannot fail in memory
+}

@@ -1,0 +1,62 @@
+package pebblerows
+
+import (
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/bloom"
+	"github.com/cockroachdb/pebble/v2/sstable"
+)
+
+const (
+	// pebbleFormat is a part of the stored format. It is the first version whose table footers have a checksum.
+	pebbleFormat = pebble.FormatTableFormatV6
+	// tableBytes is the size of ingested tables. Compactions into the lower levels write tables of twice that size.
+	tableBytes = 16 << 20
+	// baseLevelBytes is the size of the level below level 0: about as much as level 0 collects for one compaction.
+	baseLevelBytes = 256 << 20
+	// Level 0 is compacted at sublevelsTarget sublevels, and Ingest waits while it has more than sublevelsMax.
+	sublevelsTarget = 4
+	sublevelsMax    = 8
+	// A point read that misses the block cache reads and checks a whole block, so data and index blocks are small.
+	blockBytes      = 4 << 10
+	bloomBitsPerKey = 10
+	// manifestBytes is the size from which the MANIFEST is rewritten without its history. Each index contains it.
+	manifestBytes = 32 << 10
+	memTableBytes = 64 << 10
+	// syncBytes is the most unsynced data of a table. The log's fsyncs wait while a table is synced.
+	syncBytes = 1 << 20
+)
+
+// pebbleOptions returns the options of the store's database.
+func (s *store) pebbleOptions(blocks *pebble.Cache, tables *pebble.FileCache) *pebble.Options {
+	o := &pebble.Options{
+		FS: s.fs, Cache: blocks, FileCache: tables, Logger: silentLogger{}, FormatMajorVersion: pebbleFormat,
+		DisableWAL: true, MemTableSize: memTableBytes, MaxManifestFileSize: manifestBytes, BytesPerSync: syncBytes,
+		LBaseMaxBytes: baseLevelBytes, L0CompactionThreshold: 2 * sublevelsTarget, // Pebble counts a sublevel twice
+		EventListener: &pebble.EventListener{
+			DataCorruption:  func(info pebble.DataCorruptionInfo) { s.fail(info.Details) },
+			BackgroundError: s.backgroundFailed,
+			CompactionEnd:   func(pebble.CompactionInfo) { s.signalChange() },
+		},
+	}
+	o.Experimental.ReadSamplingMultiplier = -1 // scans cause no compactions
+	for i := range o.Levels {
+		o.TargetFileSizes[i] = s.engine.options.tableBytes * int64(min(max(i, 1), 2))
+		o.Levels[i] = pebble.LevelOptions{
+			BlockSize: blockBytes, IndexBlockSize: blockBytes, FilterPolicy: bloom.FilterPolicy(bloomBitsPerKey),
+			Compression: func() *sstable.CompressionProfile { return sstable.SnappyCompression },
+		}
+	}
+	o.EnsureDefaults()
+	return o
+}
+
+// silentLogger discards Pebble's messages. Errors arrive through the event listener.
+type silentLogger struct{}
+
+func (silentLogger) Infof(string, ...any)  {}
+func (silentLogger) Errorf(string, ...any) {}
+
+// Fatalf must not return. With these options, only a broken invariant leads here.
+func (silentLogger) Fatalf(format string, arguments ...any) { panic(fmt.Sprintf(format, arguments...)) }
