@@ -85,11 +85,11 @@ func (n *RunningNode) removeReplica(r *localReplica) error {
 	return r.close()
 }
 
-// supervise starts restartAfterFullDisk, unless it has been started before.
+// supervise starts restartAfterFailures, unless it has been started before.
 func (r *localReplica) supervise() {
 	r.supervised.Do(func() {
 		r.tasks.start(func(ctx context.Context) {
-			if err := r.restartAfterFullDisk(ctx); err != nil {
+			if err := r.restartAfterFailures(ctx); err != nil {
 				r.node.end(err)
 			}
 		})

@@ -39,10 +39,15 @@ func (r *localReplica) openOrFail() (*rpc.Replica, error) {
 	err := r.storageErr
 	if err == nil {
 		var replica *rpc.Replica
-		if replica, err = r.open(); err == nil || !r.node.tolerates(err) {
+		if replica, err = r.openVerifying(); err == nil || !r.node.tolerates(err) {
 			return replica, err
 		}
 	}
+	return r.markFailed(err), nil
+}
+
+// markFailed closes what is open of the replica, and returns its stand-in.
+func (r *localReplica) markFailed(err error) *rpc.Replica {
 	r.options.Logger.Error("the replica cannot be opened; the node runs without it",
 		"error", errors.Join(err, r.close()))
 	failed := &failedReplica{replication.Status{
@@ -55,7 +60,7 @@ func (r *localReplica) openOrFail() (*rpc.Replica, error) {
 		AddressOf: r.addresses.lookup, Handler: failed, Replicator: failed,
 	}
 	r.hosted.Store(hosted)
-	return hosted, nil
+	return hosted
 }
 
 // failedReplica stands in for a replica that cannot be opened, and for its server. The node reports it like any

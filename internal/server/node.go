@@ -15,6 +15,7 @@ import (
 
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/rows/pebblerows"
 	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
@@ -88,8 +89,9 @@ type RunningNode struct {
 	admin    *metrics.Admin // nil if none is configured
 	guard    *rpc.Guard
 	tap      *trace.Tap
-	journal  backend.Journal // see localReplica.journal
-	audit    *auditFile      // nil if none is configured
+	journal  backend.Journal   // see localReplica.journal
+	caches   pebblerows.Caches // of the spilled shards
+	audit    *auditFile        // nil if none is configured
 	// store is nil for a node whose replicas are placed manually.
 	store *Store
 	// certificates is nil without TLS. dial holds the options for connections to other nodes.
@@ -130,7 +132,7 @@ func startReplicas(configs []*config.NodeConfig, options NodeOptions, store *Sto
 		options.Logger = slog.New(slog.DiscardHandler)
 	}
 	n := &RunningNode{options: options, store: store, done: make(chan struct{}), ended: make(chan error, 1), processID: provision.RandomID()}
-	n.journal.Logger = options.Logger
+	n.journal.Logger, n.caches.Memory = options.Logger, n.cacheMemory
 	names := make([]string, len(configs))
 	for i, cfg := range configs {
 		if err := cfg.Validate(); err != nil {

@@ -43,6 +43,8 @@ type localReplica struct {
 	probe      *trace.Probe
 	hosted     atomic.Pointer[rpc.Replica]     // nil until it is open
 	transport  atomic.Pointer[transport.Group] // likewise
+	// tableDamage receives the error of a table that cannot be read. It is nil unless an open replica can spill.
+	tableDamage <-chan error
 	// closers stop the replica's components, in this order.
 	closers []func() error
 	// tasks run until the replica is removed, or the node stops.
@@ -77,7 +79,7 @@ func (r *localReplica) close() error {
 	for _, end := range r.closers {
 		err = errors.Join(err, end())
 	}
-	r.closers = nil
+	r.closers, r.tableDamage = nil, nil
 	return err
 }
 
@@ -254,11 +256,16 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 		serving.RegisterMapService(r.node.maps)
 		return serving, serving.StateMachine(), nil
 	}
+	disk, err := r.openDisk()
+	if err != nil {
+		return nil, nil, err
+	}
 	tuning := &r.options.Tuning
 	serving, err := shardserver.New(shardserver.Options{
 		Shard: txn.ShardID(r.config.Group), Replica: replication.ReplicaID(r.config.Replica), AddressOf: r.addresses.lookup, Router: r.node.router, Logger: r.options.Logger,
 		Format: r.directory.Identity().Format, MemoryMax: r.memoryMax(r.node.memoryBudget()), PeriodicMarks: true, Leads: r.auditPrimary, Trace: r.probe,
 		InDoubtAge: tuning.InDoubtAge, ThresholdLag: tuning.ThresholdLag, VersionHorizonLag: tuning.VersionHorizonLag, RecordHorizonLag: tuning.RecordHorizonLag,
+		Disk: disk,
 	})
 	if err != nil {
 		return nil, nil, fmt.Errorf("cluster: %w", err)

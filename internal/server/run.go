@@ -66,37 +66,40 @@ func (n *RunningNode) run(ctx context.Context, drain time.Duration) (err error) 
 	return n.Drain(limited)
 }
 
-// restartAfterFullDisk reopens the replica each time it stops on a full disk, until ctx ends.
-func (r *localReplica) restartAfterFullDisk(ctx context.Context) error {
-	delay := reopenBackoffMin
-	for {
+// restartAfterFailures reopens the replica each time it stops on a full disk or a damaged table, until ctx ends.
+func (r *localReplica) restartAfterFailures(ctx context.Context) (err error) {
+	for delay := reopenBackoffMin; err == nil && ctx.Err() == nil; {
 		start := time.Now()
-		full := r.awaitFullDisk(ctx)
-		if full == nil {
-			return nil
-		}
+		full, damage := r.awaitFailure(ctx)
 		if time.Since(start) > reopenBackoffMax {
 			delay = reopenBackoffMin
 		}
-		r.options.Logger.Error("the disk is full and the replica has stopped; it restarts when there is free space", "data", r.config.Data, "error", full)
-		if err := r.reopen(ctx, &delay); err != nil {
-			return err
+		switch {
+		case damage != nil:
+			err = r.restartDamaged(ctx, damage, delay)
+			delay = min(2*delay, reopenBackoffMax)
+		case full != nil:
+			r.options.Logger.Error("the disk is full and the replica has stopped; it restarts when there is free space",
+				"data", r.config.Data, "error", full)
+			err = r.reopen(ctx, &delay)
 		}
 	}
+	return err
 }
 
-// awaitFullDisk waits until the replica has stopped because its disk is full, and returns the error, or until ctx ends, and
-// returns nil.
-func (r *localReplica) awaitFullDisk(ctx context.Context) error {
+// awaitFailure waits until the replica has stopped on a full disk or cannot read a table, or until ctx ends.
+func (r *localReplica) awaitFailure(ctx context.Context) (full, damage error) {
 	ticker := time.NewTicker(failurePollInterval)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
-			return nil
+			return nil, nil
+		case damage := <-r.tableDamage:
+			return nil, damage
 		case <-ticker.C:
 			if failure := r.hosted.Load().Replicator.Status().Failure; isDiskFull(failure) {
-				return failure
+				return failure, nil
 			}
 		}
 	}
@@ -133,7 +136,7 @@ func (r *localReplica) openAgain() error {
 	if err := r.openStorage(); err != nil {
 		return err
 	}
-	replica, err := r.open()
+	replica, err := r.openVerifying()
 	if err != nil {
 		return err
 	}

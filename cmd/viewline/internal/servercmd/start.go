@@ -194,6 +194,8 @@ func (a *app) addStartHint(f *startFlags, err error) error {
 			keytext.ShellQuote(f.directory)+" and start again: the cluster replaces the replica")
 	case errors.Is(err, provision.ErrDataMissing), errors.Is(err, datadir.ErrNotInitialized), errors.Is(err, datadir.ErrNotEmpty):
 		return cli.WithHint(err, "nothing was changed; for a new store, pass another --dir")
+	case isUnusableReplica(err):
+		return cli.WithHint(err, "if no other node has this data, restore a backup into a new --dir")
 	}
 	return err
 }

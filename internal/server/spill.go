@@ -1,0 +1,116 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/viewline/viewline/internal/filelink"
+	"github.com/viewline/viewline/internal/rows/pebblerows"
+	"github.com/viewline/viewline/internal/rows/rowfiles"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/rpc"
+)
+
+const (
+	// rowsDirectory, in a replica's directory, has the working copies of a spilled shard's tables.
+	rowsDirectory = "rows"
+	// unpinInterval is how often a replica checks whether a checkpoint would free the space of replaced tables.
+	unpinInterval = 2 * time.Second
+)
+
+// cacheMemory returns the sum of the shards' memory limits, from which the caches of spilled shards are sized.
+func (n *RunningNode) cacheMemory() int64 {
+	var fixed, shared int64
+	for _, r := range n.local() {
+		switch {
+		case r.config.Group == config.CoordinatorGroup || config.IsWitness(r.config):
+		case r.config.Memory > 0:
+			fixed += int64(r.config.Memory)
+		default:
+			shared = n.memoryBudget()
+		}
+	}
+	return minLimit(fixed+shared, n.memoryBudget())
+}
+
+// openDisk returns what a shard needs to spill, or nil if the replica is not durable.
+func (r *localReplica) openDisk() (*rowfiles.Disk, error) {
+	if r.config.Durability == "memory" {
+		return nil, nil
+	}
+	damage := make(chan error, 1) // a late report must not stop the replica's next run
+	report := func(err error) {
+		select {
+		case damage <- err:
+		default:
+		}
+	}
+	engine, err := pebblerows.New(pebblerows.Options{
+		Directory: filepath.Join(r.config.Data, rowsDirectory), Caches: &r.node.caches, DiskSpace: r.options.diskSpace,
+		Damaged: report,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("cluster: %w", err)
+	}
+	r.onClose(engine.Close)
+	r.tableDamage = damage
+	var unpinner tasks
+	unpinner.start(func(ctx context.Context) { r.unpinTables(ctx, engine) })
+	r.onClose(func() error {
+		unpinner.stop()
+		return nil
+	})
+	return &rowfiles.Disk{Engine: engine, Full: engine.Full, Failed: report}, nil
+}
+
+// unpinTables requests the checkpoints that free replaced tables, until ctx ends. An idle shard would write none.
+func (r *localReplica) unpinTables(ctx context.Context, engine *pebblerows.Engine) {
+	for sleep(ctx, unpinInterval); ctx.Err() == nil; sleep(ctx, unpinInterval) {
+		if hosted := r.hosted.Load(); hosted != nil && engine.NeedsCheckpoint() {
+			_ = hosted.Replicator.Checkpoint(ctx) // the backend logs a failure
+		}
+	}
+}
+
+// closeDamaged closes a replica that cannot read a table, and makes its next start verify all files. That start finds
+// the damage as it finds any other, or continues from the checkpoint if only the working copy was affected.
+func (r *localReplica) closeDamaged(damage error) {
+	r.options.Logger.Error("a table cannot be read; the replica restarts and verifies its files", "error", damage)
+	if err := errors.Join(filelink.RequestVerification(r.config.Data), r.close()); err != nil {
+		r.options.Logger.Warn("cannot close the stopped replica", "error", err)
+	}
+}
+
+// openVerifying is open, with a second attempt if the first one meets a damaged table.
+func (r *localReplica) openVerifying() (*rpc.Replica, error) {
+	replica, err := r.open()
+	if err == nil || len(r.tableDamage) == 0 {
+		return replica, err
+	}
+	r.closeDamaged(<-r.tableDamage)
+	if err := r.openStorage(); err != nil {
+		return nil, err
+	}
+	return r.open()
+}
+
+// restartDamaged stops a running replica that cannot read a table, and opens it again after a delay. If that fails, the
+// node reports the replica as stopped, so that the planner replaces it.
+func (r *localReplica) restartDamaged(ctx context.Context, damage error, delay time.Duration) error {
+	r.closeDamaged(damage)
+	if sleep(ctx, delay); ctx.Err() != nil {
+		return nil //nolint:nilerr // the replica is no longer needed
+	}
+	err := r.openAgain()
+	if err == nil {
+		r.options.Logger.Info("the replica has restarted")
+		return nil
+	}
+	if isDamaged(err) {
+		err = fmt.Errorf("%w; if the shard has no other replica, restore a backup", err)
+	}
+	return r.node.rpc.ReplaceReplica(*r.markFailed(err))
+}
