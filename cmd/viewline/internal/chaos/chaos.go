@@ -184,7 +184,7 @@ func (r *run) check(ctx context.Context) error {
 	if err := r.target.AwaitHealthy(limited); err != nil {
 		return err
 	}
-	if err := errors.Join(r.awaitMoves(limited), r.checkMoved()); err != nil {
+	if err := errors.Join(r.awaitMoves(limited), r.checkMoved(), r.checkSpilled(limited)); err != nil {
 		return err
 	}
 	for _, j := range r.jobs {

@@ -55,6 +55,14 @@ type job struct {
 
 // setUpLoad creates the workloads and starts the watchers, which run until the end of the test.
 func (r *run) setUpLoad(ctx context.Context) error {
+	var loaded []job
+	if r.options.Spill { // first, because loading shortens the history that watchers need
+		data := ballast{keys: r.options.Shards * ballastKeysPerShard}
+		if err := data.Setup(ctx, r.clerks[0]); err != nil {
+			return err
+		}
+		loaded = []job{{data, workload.Options{Clerks: r.clerks[:1], Timeout: transferTimeout, Pause: ballastPause}}}
+	}
 	began := time.Now()
 	r.ledger, r.mixed = bank.NewLedger(r.options.Accounts), mixed.New(r.options.boundaryPrefixes()...)
 	r.registers = registers.New(func(random *rand.Rand) string {
@@ -89,6 +97,7 @@ func (r *run) setUpLoad(ctx context.Context) error {
 			return err
 		}
 	}
+	r.jobs = append(r.jobs, loaded...)
 	return nil
 }
 

@@ -26,10 +26,14 @@ func (r *run) start(ctx context.Context, directory string) error {
 	if r.options.Shards >= outageShardsMin && r.options.requests(outageKind) {
 		layout.History = r.options.Away + 2*time.Minute // so that watchers can resume after the outage
 	}
+	timeout := startTimeout
+	if r.options.Spill {
+		layout.Memory, timeout = spillMemory, startTimeout+ballastTimeout
+	}
 	if err := r.openNetwork(layout); err != nil {
 		return err
 	}
-	limited, cancel := context.WithTimeout(ctx, startTimeout)
+	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	r.cluster, err = process.Start(limited, process.Options{
 		Binary: r.options.Binary, Layout: layout, Launch: r.network.launch, Dial: r.network.dialOptions(),

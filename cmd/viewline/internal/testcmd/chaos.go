@@ -46,6 +46,9 @@ their normal throughput.
 With --moves, random slots move between the shards all the time, except during shard-away. Every
 move must finish once the faults are healed.
 
+With --spill, each shard has 64 MiB of memory and 80 MiB of additional data, so it keeps its keys on
+disk.
+
 With --joined, three to five nodes run viewline start --join with a join token instead. Each round
 takes these steps in random order: nodes join, are drained, lost, wiped, cloned and moved to a new
 address; the cluster is upgraded; shards are added, moved and removed; and a node is killed, paused
@@ -91,6 +94,7 @@ func (a *app) chaosCommand() *cobra.Command {
 	flags.StringVar(&options.Durability, "durability", "sync", "durability mode: sync, async or memory")
 	flags.StringVar(&options.Log, "log", "", "log store: wal or bbolt (default: wal)")
 	flags.StringVar(&options.Placement, "placement", cluster.PlacementHash, "key placement: hash or range")
+	flags.BoolVar(&options.Spill, "spill", false, "give the shards more data than memory")
 	flags.BoolVar(&options.Moves, "moves", false, "keep moving slots between the shards during the faults")
 	flags.BoolVar(&options.Joined, "joined", false, "run joined nodes, and mix the faults with an operator's commands")
 	flags.StringVar(&options.Partitions, "partitions", chaos.PartitionsNamespaces, "how to partition the network: namespaces, proxy or off")

@@ -35,6 +35,7 @@ func toolErrors() cli.ToolErrors {
 	return cli.ToolErrors{
 		Verification: []error{
 			chaos.ErrStale, chaos.ErrDiverged, chaos.ErrVoid, chaos.ErrStuck, chaos.ErrSlowdown, chaos.ErrMoves,
+			chaos.ErrBallast,
 			chaos.ErrRule, registers.ErrNotLinearizable, registers.ErrUndecided, mixed.ErrViolation, bank.ErrAudit,
 		},
 		Usage: []error{chaos.ErrOptions, demo.ErrOptions},
