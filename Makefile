@@ -10,7 +10,7 @@ FUZZ ?= 20000x
 MINUTES ?= 30
 MUTANTS ?= $$(grep -rlE --include='*_test.go' 'omit\.(Of|Enabled)\b|SkipUnlessMutants' . | sed 's|/[^/]*$$||' | sort -u)
 
-.PHONY: help build test full mutants e2e browser screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins operations sustained-state growth chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-scale bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release bench-peers-replication
+.PHONY: help build test full mutants e2e browser screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill bench-disk operations sustained-state growth chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-scale bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release bench-peers-replication
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
@@ -75,11 +75,18 @@ sim: ## $(SEEDS) seeds of the group simulator, and a hundredth of that of whole 
 	go run ./cmd/viewline sim cluster --seeds $$((($(SEEDS) + 99) / 100))
 
 sim-joins: build ## 100,000 seeds of clusters whose nodes join and are lost while slots move: 90 minutes of CPU time, resumable
-	mkdir -p $(TOOLS)/joins
-	for start in $$(seq 1 1000 100000); do \
-		result=$(TOOLS)/joins/$$start.json; test -e $$result && continue; \
-		$(TOOLS)/viewline sim cluster --profile joins --start $$start --seeds 1000 -o json >$$result.part && mv $$result.part $$result || exit; \
-	done
+	$(call sim-profile,joins,100000)
+
+sim-spills: build ## 20,000 seeds of clusters whose replicas spill, with moves and read errors: 50 minutes of CPU time, resumable
+	$(call sim-profile,spills,20000)
+
+define sim-profile
+mkdir -p $(TOOLS)/$(1)
+for start in $$(seq 1 1000 $(2)); do \
+	result=$(TOOLS)/$(1)/$$start.json; test -e $$result && continue; \
+	$(TOOLS)/viewline sim cluster --profile $(1) --start $$start --seeds 1000 -o json >$$result.part && mv $$result.part $$result || exit; \
+done
+endef
 
 operations: ## random operator commands and faults on real nodes in virtual time, for $(MINUTES) minutes on each backend; resumable
 	scripts/operations.sh $(MINUTES)
@@ -92,6 +99,9 @@ growth: ## under load, grow one node to five, replace each, and go from 2 shards
 
 chaos: ## kill, stop and divide real processes under load
 	scripts/chaos.sh
+
+chaos-spill: build ## 20 minutes of faults and moves on each backend, with more data than memory
+	for backend in vr raft; do $(TOOLS)/viewline chaos --spill --moves --backend $$backend --duration 20m || exit; done
 
 benchmarks: ## measure again and rewrite docs/results and the figures in the docs: under 90 minutes, resumable; needs etcd and PostgreSQL; PUBLISH="--help" lists flags
 	go run ./bench/internal/publish $(PUBLISH)
@@ -122,6 +132,15 @@ bench-scale: build ## measure costs on real nodes, simulate 3, 12 and 48 nodes, 
 
 bench-moves: ## move slots between real processes, and print the commit rate that remains, the longest wait, the time and the memory: twelve minutes; needs Linux
 	go test -tags e2e ./cmd/viewline -run '^$$' -bench '^BenchmarkMoves$$' -benchtime 1x -timeout 30m
+
+bench-disk: ## measure shards with ten times their memory in data: 100 minutes and 15 GB of disk, resumable; needs Linux; DISK="vr/node" selects cases
+	mkdir -p $(TOOLS)/disk
+	for case in $(or $(DISK),$(foreach backend,vr raft,$(addprefix $(backend)/,node cluster values queue))); do \
+		result=$(TOOLS)/disk/$$(echo $$case | tr / -).txt; test -e $$result && continue; \
+		go test -tags e2e ./cmd/viewline -run '^$$' -bench "^BenchmarkDisk$$/$$case" -benchtime 1x -timeout 2h >$$result.part && mv $$result.part $$result || exit; \
+	done
+	cat $(TOOLS)/disk/*.txt
+	go test ./shardserver -run '^$$' -bench '^BenchmarkHotKeysOnASlowDisk$$' -benchtime 1x
 
 bench-shards: ## form a cluster of 64 and of 256 shards, add a node, and print both times on each backend: six minutes
 	go test -tags e2e ./cmd/viewline -run '^$$' -bench '^BenchmarkManyShards$$' -benchtime 1x -timeout 1h

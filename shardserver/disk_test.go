@@ -3,7 +3,9 @@ package shardserver
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -174,4 +176,44 @@ func applyDuringASlowFold(t *testing.T, c *cluster) string {
 		return fmt.Sprintf("a backup holds %d bytes of rows", bytes)
 	}
 	return ""
+}
+
+// BenchmarkHotKeysOnASlowDisk updates one key, alternately alone and beside 32 callers whose reads take the disk 20 ms.
+func BenchmarkHotKeysOnASlowDisk(b *testing.B) {
+	c := newCluster(b, 1, 1, func(o *Options) {
+		o.Format, o.Disk = history.FormatSpill, &rowfiles.Disk{Engine: memrows.Engine{BeforeRead: func(string) error {
+			time.Sleep(20 * time.Millisecond)
+			return nil
+		}}}
+	})
+	defer c.close()
+	server, ids := c.shards[1].primary(), &sequence{}
+	server.loop.Step(server.disk.createStore)
+	for statusOf(server).GetCounters()["spilled"] == 0 {
+		new(fileCheckpoint).next(b, server)
+	}
+	var latencies [2][]time.Duration
+	var coldKeys atomic.Int64
+	for turn := range 12 {
+		side, end := (turn+1)/2%2, time.Now().Add(2*time.Second)
+		var readers sync.WaitGroup
+		for range 32 * side {
+			readers.Go(func() {
+				for done := make(chan bool, 1); time.Now().Before(end); <-done {
+					server.Handle(readRequest(updateMode, fmt.Sprint(coldKeys.Add(1))), end, func(*pb.Response) { done <- true })
+				}
+			})
+		}
+		for began := time.Now(); began.Before(end); began = time.Now() {
+			_, err := increment(c, ids, "hot")
+			require.NoError(b, err)
+			latencies[side] = append(latencies[side], time.Since(began))
+			time.Sleep(time.Millisecond) // so that a stall of the event loop affects many samples
+		}
+		readers.Wait()
+	}
+	for side, name := range []string{"p99-µs-alone", "p99-µs-with-cold-reads"} {
+		slices.Sort(latencies[side])
+		b.ReportMetric(float64(latencies[side][len(latencies[side])*99/100].Microseconds()), name)
+	}
 }
