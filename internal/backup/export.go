@@ -16,7 +16,7 @@ import (
 // Export first copies the range to scratch as Run does, so neither the size of the range nor the speed of emit is
 // limited by the shards' history. Keys are in ascending order, except for those that had to be read again. The caller
 // removes the files in scratch.
-func Export(ctx context.Context, c *clerk.Clerk, within clerk.Range, scratch Store, options Options, emit func(clerk.Object) error) (txn.Timestamp, error) {
+func Export(ctx context.Context, c *clerk.Clerk, within clerk.Range, scratch *Directory, options Options, emit func(clerk.Object) error) (txn.Timestamp, error) {
 	now, err := timestamp(ctx, c)
 	if err != nil {
 		return 0, err
@@ -57,21 +57,12 @@ func eachObject(ctx context.Context, store Store, files []File, do func(*pb.Back
 }
 
 // eachLatestObject calls do for the last record of every key that exists at a timestamp.
-func eachLatestObject(ctx context.Context, store Store, files []File, at txn.Timestamp, do func(*pb.BackupObject) error) error {
+func eachLatestObject(ctx context.Context, store *Directory, files []File, at txn.Timestamp, do func(*pb.BackupObject) error) error {
 	noProgress := func(int) {}
-	for from := ""; ; {
-		x, err := readIndex(ctx, store, files, from, indexBytesMax, noProgress)
-		if err != nil {
-			return err
-		}
-		err = x.values(ctx, store, files, noProgress, func(object *pb.BackupObject, e entry) error {
-			if e.expired(at) {
-				return nil
-			}
-			return do(object)
-		})
-		if from = x.within.To; err != nil || from == "" {
-			return err
-		}
+	x := newIndex(store.path, indexBytesMax)
+	defer x.close()
+	if err := x.build(ctx, store, files, noProgress); err != nil {
+		return err
 	}
+	return x.values(ctx, store, files, at, noProgress, do)
 }

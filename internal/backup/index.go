@@ -1,143 +1,125 @@
 package backup
 
 import (
-	"bytes"
 	"context"
 	"hash/maphash"
 	"slices"
-
-	"github.com/tidwall/btree"
 
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
 
-const (
-	// indexBytesMax bounds the memory of an index. A backup with more keys is restored in several key ranges.
-	indexBytesMax = 256 << 20
-	// entryBytes is the approximate size of an index entry without its key.
-	entryBytes = 80
-)
+// indexBytesMax is the size at which an index moves from memory to a temporary file.
+const indexBytesMax = 32 << 20
 
-// index is the final state of a chain of backups within a key range, without the values. With it a restore writes each key once: a
-// shard would keep every overwritten version for the length of its history.
+// index is a copy of a chain of backups with hashes in place of the values. Each record is sorted, so merging them
+// gives the final state. With it a restore writes each key once: a shard would keep every overwritten version for the
+// length of its history. Memory has a summary of each record, and one bit for each key.
 type index struct {
-	within   txn.Range // its end moves down when the index is full
-	entries  btree.Map[string, entry]
-	bytes    int
-	bytesMax int
-	seed     maphash.Seed
+	spool   spool
+	records []indexedRecord // in the order of the chain
+	ends    []int           // for each file, the number of records up to its end
+	seed    maphash.Seed
 }
 
-// entry describes the last value of a key.
-type entry struct {
-	at      position
-	hash    uint64 // of the value
-	expires txn.Timestamp
+// indexedRecord locates the entries of a record.
+type indexedRecord struct {
+	firstKey     string
+	offset, size int64
+	// final has a bit for each object that is the last value of its key. It ends with the last such bit.
+	final []byte
 }
 
-// position identifies a record among the files of a chain.
-type position struct{ file, record int32 }
-
-// expired reports whether the key's TTL has ended at a timestamp.
-func (e entry) expired(at txn.Timestamp) bool {
-	return e.expires != 0 && e.expires.Millis() <= at.Millis()
-}
-
-// readIndex reads and verifies all files, and indexes as many keys at or above from as fit into bytesMax.
-func readIndex(ctx context.Context, store Store, files []File, from string, bytesMax int, progress func(files int)) (*index, error) {
-	x := &index{within: txn.Range{From: from}, bytesMax: bytesMax, seed: maphash.MakeSeed()}
-	for i, file := range files {
-		at := position{file: int32(i)}
-		err := each(ctx, store, file, func(p *pb.BackupPart) error {
-			x.apply(at, p)
-			at.record++
-			return nil
-		})
-		if err != nil {
-			return nil, err
-		}
-		progress(i + 1)
+func (r *indexedRecord) setFinal(object int) {
+	for len(r.final) <= object/8 {
+		r.final = append(r.final, 0)
 	}
-	return x, nil
+	r.final[object/8] |= 1 << (object % 8)
 }
 
-func (idx *index) apply(at position, p *pb.BackupPart) {
-	if p.GetCovers() {
-		idx.deleteOmitted(p)
-	}
-	for _, object := range p.GetObjects() {
-		oid := string(object.GetOid())
-		switch {
-		case !idx.within.Contains(oid):
-		case object.GetState() == pb.BackupState_BACKUP_STATE_PRESENT:
-			idx.set(oid, entry{at: at, hash: idx.hash(object.GetValue()), expires: txn.Timestamp(object.GetExpires())})
-		case object.GetState() == pb.BackupState_BACKUP_STATE_ABSENT:
-			idx.delete(oid)
-		}
-	}
+func (r *indexedRecord) isFinal(object int) bool {
+	return object/8 < len(r.final) && r.final[object/8]&(1<<(object%8)) != 0
 }
 
-// deleteOmitted deletes the keys that a record's range covers and the record does not name.
-func (idx *index) deleteOmitted(p *pb.BackupPart) {
-	covered := txn.Range{From: string(p.GetFrom()), To: string(p.GetTo())}
-	var omitted []string
-	idx.entries.Ascend(covered.From, func(oid string, _ entry) bool {
-		if !covered.Contains(oid) {
-			return false
-		}
-		_, named := slices.BinarySearchFunc(p.GetObjects(), []byte(oid), func(object *pb.BackupObject, oid []byte) int {
-			return bytes.Compare(object.GetOid(), oid)
-		})
-		if !named {
-			omitted = append(omitted, oid)
-		}
-		return true
-	})
-	for _, oid := range omitted {
-		idx.delete(oid)
-	}
+// newIndex returns an empty index, which the caller must close.
+func newIndex(directory string, memoryMax int) *index {
+	return &index{spool: spool{directory: directory, memoryMax: memoryMax}, seed: maphash.MakeSeed()}
 }
 
-func (idx *index) set(oid string, e entry) {
-	if _, replaced := idx.entries.Set(oid, e); !replaced {
-		idx.bytes += len(oid) + entryBytes
-	}
-	for idx.bytes > idx.bytesMax && idx.entries.Len() > 1 {
-		idx.within.To, _, _ = idx.entries.Max()
-		idx.delete(idx.within.To)
-	}
-}
-
-func (idx *index) delete(oid string) {
-	if _, found := idx.entries.Delete(oid); found {
-		idx.bytes -= len(oid) + entryBytes
-	}
-}
+func (idx *index) close() { idx.spool.close() }
 
 func (idx *index) hash(value []byte) uint64 { return maphash.Bytes(idx.seed, value) }
 
-// values calls do with the last value of each indexed key. It skips files that have none.
-func (idx *index) values(ctx context.Context, store Store, files []File, progress func(files int), do func(*pb.BackupObject, entry) error) error {
-	needed := make([]bool, len(files))
-	idx.entries.Scan(func(_ string, e entry) bool {
-		needed[e.at.file] = true
-		return true
-	})
+// build reads and verifies all files, and finds the last value of each key.
+func (idx *index) build(ctx context.Context, store Store, files []File, progress func(files int)) error {
 	for i, file := range files {
-		if !needed[i] {
+		if err := each(ctx, store, file, idx.add); err != nil {
+			return err
+		}
+		idx.ends = append(idx.ends, len(idx.records))
+		progress(i + 1)
+	}
+	m := idx.merge()
+	for m.next(ctx) {
+		idx.records[m.entry.record].setFinal(m.entry.object)
+	}
+	return m.err
+}
+
+func (idx *index) add(p *pb.BackupPart) error {
+	record := indexedRecord{offset: idx.spool.size}
+	var data []byte
+	add := func(e entry) {
+		if data == nil {
+			record.firstKey = e.key
+		}
+		data = e.appendTo(data)
+	}
+	covered := txn.Range{From: string(p.GetFrom()), To: string(p.GetTo())}
+	covers := p.GetCovers() && (covered.To == "" || covered.From < covered.To)
+	if covers {
+		add(entry{kind: entryRangeStart, key: covered.From})
+	}
+	for _, object := range p.GetObjects() {
+		e := entry{kind: entryUnchanged, key: string(object.GetOid())}
+		switch object.GetState() {
+		case pb.BackupState_BACKUP_STATE_PRESENT:
+			e.kind, e.hash, e.expires = entryPresent, idx.hash(object.GetValue()), txn.Timestamp(object.GetExpires())
+		case pb.BackupState_BACKUP_STATE_ABSENT:
+			e.kind = entryAbsent
+		default:
+		}
+		add(e)
+	}
+	if covers && covered.To != "" {
+		add(entry{kind: entryRangeEnd, key: covered.To})
+	}
+	record.size = int64(len(data))
+	idx.records = append(idx.records, record)
+	return idx.spool.append(data)
+}
+
+// values calls do with the last value of each key that has not expired at a timestamp. It skips files that have none.
+func (idx *index) values(
+	ctx context.Context, store Store, files []File, at txn.Timestamp, progress func(files int),
+	do func(*pb.BackupObject) error,
+) error {
+	start := 0
+	for i, file := range files {
+		records := idx.records[start:idx.ends[i]]
+		start = idx.ends[i]
+		if !slices.ContainsFunc(records, func(r indexedRecord) bool { return r.final != nil }) {
 			continue
 		}
-		at := position{file: int32(i)}
 		err := each(ctx, store, file, func(p *pb.BackupPart) error {
-			for _, object := range p.GetObjects() {
-				if e, found := idx.entries.Get(string(object.GetOid())); found && e.at == at {
-					if err := do(object, e); err != nil {
+			for n, object := range p.GetObjects() {
+				if records[0].isFinal(n) && !expired(txn.Timestamp(object.GetExpires()), at) {
+					if err := do(object); err != nil {
 						return err
 					}
 				}
 			}
-			at.record++
+			records = records[1:]
 			return nil
 		})
 		if err != nil {
@@ -147,3 +129,6 @@ func (idx *index) values(ctx context.Context, store Store, files []File, progres
 	}
 	return nil
 }
+
+// expired reports whether a TTL has ended at a timestamp.
+func expired(expires, at txn.Timestamp) bool { return expires != 0 && expires.Millis() <= at.Millis() }

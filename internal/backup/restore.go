@@ -83,26 +83,20 @@ func Restore(ctx context.Context, c *clerk.Clerk, store Store, at txn.Timestamp,
 	return &r.result, nil
 }
 
-// run restores one key range after the other, each as large as an index can hold.
+// run reads the files twice: to verify and index them, and to write the final values.
 func (r *restore) run(ctx context.Context) error {
-	for from := ""; ; {
-		x, err := readIndex(ctx, r.store, r.files, from, cmp.Or(r.options.indexBytes, indexBytesMax), r.progress(false))
-		if err != nil {
-			return err
-		}
-		if from == "" { // all files are verified now
-			if err := r.clear(ctx); err != nil {
-				return err
-			}
-		}
-		if err := r.write(ctx, x); err != nil {
-			return err
-		}
-		if err := r.compare(ctx, x); err != nil || x.within.To == "" {
-			return err
-		}
-		from = x.within.To
+	x := newIndex("", cmp.Or(r.options.indexBytes, indexBytesMax))
+	defer x.close()
+	if err := x.build(ctx, r.store, r.files, r.progress(false)); err != nil {
+		return err
 	}
+	if err := r.clear(ctx); err != nil {
+		return err
+	}
+	if err := r.write(ctx, x); err != nil {
+		return err
+	}
+	return r.compare(ctx, x)
 }
 
 func (r *restore) progress(writing bool) func(files int) {
@@ -142,49 +136,74 @@ func (r *restore) write(ctx context.Context, x *index) error {
 	if err != nil {
 		return err
 	}
-	err = x.values(ctx, r.store, r.files, r.progress(true), func(object *pb.BackupObject, e entry) error {
-		if e.expired(now) {
-			return nil
-		}
+	err = x.values(ctx, r.store, r.files, now, r.progress(true), func(object *pb.BackupObject) error {
 		return r.loader.Put(string(object.GetOid()), object.GetValue(), txn.Timestamp(object.GetExpires()))
 	})
 	return cmp.Or(err, r.loader.Flush())
 }
 
-// compare checks that the cluster has exactly the unexpired keys of the index in its range. It consumes the index.
+// compare checks that the cluster has exactly the unexpired keys of the index.
 func (r *restore) compare(ctx context.Context, x *index) error {
-	var first string
-	differences := 0
-	differs := func(oid string) { first, differences = cmp.Or(first, oid), differences+1 }
-	err := scan(ctx, r.clerk, x.within, false, func(object clerk.Object) error {
-		e, found := x.entries.Delete(object.OID)
-		switch {
-		case e.expired(object.Version): // it expired while it was in flight, so PutUntil gave it another millisecond
+	c := comparison{clerk: r.clerk, want: x.merge()}
+	c.more = c.want.next(ctx)
+	err := scan(ctx, r.clerk, clerk.Range{}, false, func(object clerk.Object) error {
+		if err := c.skipMissing(ctx, object.OID); err != nil {
+			return err
+		}
+		e := c.want.entry
+		if !c.more || e.key != object.OID {
+			c.differs(object.OID)
+			return nil
+		}
+		switch c.more = c.want.next(ctx); {
+		case expired(e.expires, object.Version): // it expired in flight, so PutUntil gave it another millisecond
 			return r.loader.Delete(object.OID)
-		case found && e.hash == x.hash(object.Value) && e.expires.Millis() == object.Expires.Millis():
+		case e.hash == x.hash(object.Value) && e.expires.Millis() == object.Expires.Millis():
 			r.result.Objects++
 		default:
-			differs(object.OID)
+			c.differs(object.OID)
 		}
 		return nil
 	})
 	if err = cmp.Or(err, r.loader.Flush()); err != nil {
 		return err
 	}
-	now, err := timestamp(ctx, r.clerk)
-	if err != nil {
+	if err := c.skipMissing(ctx, ""); err != nil || c.differences == 0 {
 		return err
 	}
-	x.entries.Scan(func(oid string, e entry) bool {
-		if !e.expired(now) {
-			differs(oid)
+	return fmt.Errorf("%w in %d keys; the first is %.100q", ErrDiffers, c.differences, c.first)
+}
+
+// comparison follows a scan of the cluster through the keys of a backup.
+type comparison struct {
+	clerk       *clerk.Clerk
+	want        *merger
+	more        bool // want is at a key
+	now         txn.Timestamp
+	first       string
+	differences int
+}
+
+func (c *comparison) differs(key string) {
+	c.first, c.differences = cmp.Or(c.first, key), c.differences+1
+}
+
+// skipMissing passes the backup's keys below to, or all if to is empty. The cluster lacks them, so they must have
+// expired.
+func (c *comparison) skipMissing(ctx context.Context, to string) (err error) {
+	for fresh := false; c.more && (to == "" || c.want.entry.key < to); c.more = c.want.next(ctx) {
+		e := &c.want.entry
+		if !fresh && e.expires != 0 && !expired(e.expires, c.now) {
+			if c.now, err = timestamp(ctx, c.clerk); err != nil {
+				return err
+			}
+			fresh = true
 		}
-		return true
-	})
-	if differences > 0 {
-		return fmt.Errorf("%w in %d keys; the first is %.100q", ErrDiffers, differences, first)
+		if !expired(e.expires, c.now) {
+			c.differs(e.key)
+		}
 	}
-	return nil
+	return c.want.err
 }
 
 // scan calls fn for all objects of a range.

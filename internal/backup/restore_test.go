@@ -54,7 +54,8 @@ func puts(value []byte, expires txn.Timestamp, oids ...string) *part {
 	return p
 }
 
-// TestRestoreMatchesModel restores random chains, with indexes that hold a few keys or all. The model follows docs/internals/FORMATS.md.
+// TestRestoreMatchesModel restores random chains, with indexes in memory and on disk. The model follows
+// docs/internals/FORMATS.md.
 func TestRestoreMatchesModel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		into := target(t, cluster.Options{Replicas: 1, Coordinators: 1})
@@ -70,8 +71,13 @@ func TestRestoreMatchesModel(t *testing.T) {
 					want[oid] = fmt.Sprintf("%q %d", object.GetValue(), expires)
 				}
 			}
-			done, err := Restore(within(t), into.clerk, store, math.MaxUint64, RestoreOptions{indexBytes: random.IntN(12) * entryBytes})
+			counted := countingStore{store, map[string]int{}}
+			options := RestoreOptions{indexBytes: random.IntN(4) * 8 * entryBytes}
+			done, err := Restore(within(t), into.clerk, counted, math.MaxUint64, options)
 			require.NoError(t, err, "seed %d", seed)
+			for name, reads := range counted.reads {
+				require.LessOrEqual(t, reads, 2, name)
+			}
 			got := map[string]string{}
 			require.NoError(t, scan(within(t), into.clerk, clerk.Range{}, false, func(object clerk.Object) error {
 				got[object.OID] = fmt.Sprintf("%q %d", object.Value, txn.TimestampAt(object.Expires.Millis()))
@@ -81,6 +87,17 @@ func TestRestoreMatchesModel(t *testing.T) {
 			require.EqualValues(t, len(want), done.Objects)
 		}
 	})
+}
+
+// countingStore counts the reads of each file.
+type countingStore struct {
+	Store
+	reads map[string]int
+}
+
+func (s countingStore) Read(ctx context.Context, name string, most int64) ([]byte, error) {
+	s.reads[name]++
+	return s.Store.Read(ctx, name, most)
 }
 
 // randomPart returns a record, and applies it to the model.

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/bulk"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
@@ -69,6 +70,25 @@ func TestReplicasSurviveFullDisks(t *testing.T) {
 		for i := range f.nodes {
 			require.NoError(f, f.shardStatus(i).Failure)
 		}
+	})
+}
+
+// Restore and import write through a bulk.Writer.
+func TestBulkWritesWaitForAnOverloadedShard(t *testing.T) {
+	onSites(t, provision.StoreLayout{}, func(s *site) {
+		setFull := func(full bool) {
+			for i := 1; i <= 3; i++ {
+				s.machine[i].disk.full.Store(full)
+			}
+		}
+		writer := bulk.NewWriter(s.ctx, s.clerk(clerk.Hooks{}, 1, 2, 3), time.Minute)
+		setFull(true)
+		time.Sleep(time.Second)
+		began := time.Now()
+		time.AfterFunc(10*time.Second, func() { setFull(false) })
+		require.NoError(s, writer.Put("k", nil, 0))
+		require.NoError(s, writer.Close())
+		require.GreaterOrEqual(s, time.Since(began), 10*time.Second)
 	})
 }
 

@@ -1,0 +1,158 @@
+package backup
+
+import (
+	"bufio"
+	"cmp"
+	"container/heap"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/viewline/viewline/txn"
+)
+
+type entryKind uint8
+
+const (
+	entryUnread entryKind = iota // stands for a record until the merge reaches its first key
+	// A record deletes the keys between these two that it does not name.
+	entryRangeStart
+	entryRangeEnd
+	entryPresent
+	entryAbsent
+	entryUnchanged
+)
+
+// entry is an object of a record, or a bound of its range.
+type entry struct {
+	kind    entryKind
+	key     string
+	hash    uint64 // of the value
+	expires txn.Timestamp
+	// record and object are its position in the chain, and are not encoded.
+	record, object int
+}
+
+// entryBytes is the size of an encoded entry without its key.
+const entryBytes = 21
+
+func (e *entry) appendTo(data []byte) []byte {
+	data = binary.LittleEndian.AppendUint64(append(data, byte(e.kind)), e.hash)
+	data = binary.LittleEndian.AppendUint64(data, uint64(e.expires))
+	return append(binary.LittleEndian.AppendUint32(data, uint32(len(e.key))), e.key...)
+}
+
+// cursor is the current entry of a record.
+type cursor struct {
+	entry
+	reader *bufio.Reader
+	buffer []byte
+}
+
+// advance reads the next entry, or returns io.EOF.
+func (c *cursor) advance() error {
+	if c.kind >= entryPresent {
+		c.object++
+	}
+	if err := c.fill(entryBytes); err != nil {
+		return err
+	}
+	c.kind, c.hash = entryKind(c.buffer[0]), binary.LittleEndian.Uint64(c.buffer[1:])
+	c.expires = txn.Timestamp(binary.LittleEndian.Uint64(c.buffer[9:]))
+	err := c.fill(int(binary.LittleEndian.Uint32(c.buffer[17:])))
+	c.key = string(c.buffer)
+	return err
+}
+
+func (c *cursor) fill(size int) error {
+	c.buffer = slices.Grow(c.buffer[:0], size)[:size]
+	_, err := io.ReadFull(c.reader, c.buffer)
+	return err
+}
+
+// cursorHeap implements heap.Interface, by key and then in the order of the chain.
+type cursorHeap []*cursor
+
+func (h *cursorHeap) Len() int      { return len(*h) }
+func (h *cursorHeap) Swap(i, j int) { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
+func (h *cursorHeap) Push(c any)    { *h = append(*h, c.(*cursor)) }
+
+func (h *cursorHeap) Less(i, j int) bool {
+	a, b := (*h)[i], (*h)[j]
+	return cmp.Or(strings.Compare(a.key, b.key), a.record-b.record) < 0
+}
+
+func (h *cursorHeap) Pop() any {
+	last := (*h)[len(*h)-1]
+	*h = slices.Delete(*h, len(*h)-1, len(*h))
+	return last
+}
+
+// merger iterates over the final state of an index in key order. It reads each record once, and has a buffer only for
+// those that span the current key.
+type merger struct {
+	index    *index
+	cursors  cursorHeap
+	covering []int // the records whose ranges contain the current key
+	naming   []int // the records that name it as unchanged, ascending
+	entry    entry // its last value
+	err      error
+}
+
+func (idx *index) merge() *merger {
+	m := &merger{index: idx}
+	for n := range idx.records {
+		heap.Push(&m.cursors, &cursor{entry: entry{key: idx.records[n].firstKey, record: n}})
+	}
+	return m
+}
+
+// next moves to the next key that exists. It returns false at the end, and after an error.
+func (m *merger) next(ctx context.Context) bool {
+	for len(m.cursors) > 0 && m.err == nil {
+		m.entry, m.naming = entry{}, m.naming[:0]
+		for key := m.cursors[0].key; len(m.cursors) > 0 && m.cursors[0].key == key && m.err == nil; {
+			m.err = m.consume(ctx, m.cursors[0])
+		}
+		if m.entry.kind == entryPresent && !slices.ContainsFunc(m.covering, m.deletesEntry) {
+			return m.err == nil
+		}
+	}
+	return false
+}
+
+// deletesEntry reports whether a covering record follows the current value, and omits its key.
+func (m *merger) deletesEntry(record int) bool {
+	_, named := slices.BinarySearch(m.naming, record)
+	return record > m.entry.record && !named
+}
+
+// consume applies the entry of the first cursor, and advances that.
+func (m *merger) consume(ctx context.Context, c *cursor) error {
+	switch c.kind {
+	case entryUnread:
+		record := &m.index.records[c.record]
+		c.reader = bufio.NewReader(m.index.spool.section(record.offset, record.size))
+	case entryRangeStart:
+		m.covering = append(m.covering, c.record)
+	case entryRangeEnd:
+		m.covering = slices.DeleteFunc(m.covering, func(record int) bool { return record == c.record })
+	case entryPresent, entryAbsent:
+		m.entry = c.entry
+	case entryUnchanged:
+		m.naming = append(m.naming, c.record)
+	}
+	switch err := c.advance(); {
+	case errors.Is(err, io.EOF):
+		heap.Pop(&m.cursors)
+		return context.Cause(ctx)
+	case err != nil:
+		return fmt.Errorf("backup: temporary index: %w", err)
+	}
+	heap.Fix(&m.cursors, 0)
+	return nil
+}
