@@ -9,5 +9,7 @@
 // The list also records how much of the last segment is known to be durable. A timer updates that within a second of
 // a write, and Load uses it to distinguish damage from a torn write.
 //
+// Segments that are truncated from the head of the log move to an archive, for lagging replicas (archive.go).
+//
 // Most tests of this package run through its owners, replication/vr/storage and replication/raft.
 package wal

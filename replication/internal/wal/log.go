@@ -55,6 +55,7 @@ type Log struct {
 	size int64 // the length of the file
 
 	journal journalUse
+	archive archive
 
 	timer      *time.Timer
 	armed      bool
@@ -69,7 +70,7 @@ func Open(owner Owner, stored Metadata, options Options) (*Log, error) {
 	}
 	options.Tuning = options.orDefaults()
 	l := &Log{owner: owner, options: options, list: list, bounds: list.extent()}
-	l.journal.stored = stored.Journal
+	l.journal.stored, l.archive.limits = stored.Journal, options.Archive
 	return l, nil
 }
 
@@ -126,6 +127,7 @@ func (l *Log) perform(c *Change, record func(Metadata) error) error {
 	}
 	l.durable, l.journal.stored = true, id
 	l.removeJournals()
+	l.openArchive()
 	return nil
 }
 
@@ -237,15 +239,19 @@ func (l *Log) create(header segmentHeader, commit uint64, entries []Entry) (to F
 	return to, end, size, nil
 }
 
-// removeObsolete removes the segments that are no longer listed, and truncates closed segments to their valid length. A
-// crash before it finishes only wastes space, until the next Load or until the segment is removed.
+// removeObsolete archives or removes the segments that are no longer listed, and truncates closed segments to their
+// valid length. A crash before it finishes only wastes space, until the next Load or until the segment is removed.
 func (l *Log) removeObsolete(before *segmentList) error {
 	ends := map[uint64]uint64{}
 	for _, s := range l.list.segments {
 		ends[s.id] = s.end
 	}
-	removed := false
+	archived := l.archiveTruncated(before)
+	removed := archived > 0
 	for n, s := range before.segments {
+		if n < archived {
+			continue
+		}
 		end, stays := ends[s.id]
 		written := before.open && n == len(before.segments)-1
 		var err error
@@ -284,6 +290,7 @@ func (l *Log) Close(healthy bool) error {
 		return nil
 	}
 	l.closed = true
+	l.archive.close()
 	if l.timer != nil {
 		l.timer.Stop()
 	}

@@ -28,7 +28,7 @@ type Owner interface {
 	Record(Metadata) error
 	// RecordGeneration makes older copies of the database unusable.
 	RecordGeneration()
-	// Follows reports whether an entry may follow the one with this hash.
+	// Follows reports whether an entry may follow the one with this hash. It alone is called concurrently.
 	Follows(entry Entry, previous uint64) bool
 	// Admit returns an error unless the disk has space for this many bytes.
 	Admit(bytes uint64) error
@@ -60,6 +60,8 @@ type Options struct {
 	Syncs *atomic.Uint64
 	// Journal, if set, shares the fsyncs of this log with those of others.
 	Journal *Journal
+	// Archive, if set, makes the log keep truncated segments.
+	Archive ArchiveLimits
 	Tuning
 }
 

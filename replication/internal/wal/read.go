@@ -75,15 +75,20 @@ func (l *Log) Read(op uint64) ([]Entry, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	entries := make([]Entry, 0, s.last+1-start.first)
-	for at, want := 0, start.first; want <= s.last; {
+	return decodeRun(path, data, start, s.last)
+}
+
+// decodeRun decodes the entries up to last from data, which begins with the batch start.
+func decodeRun(path string, data []byte, start indexedBatch, last uint64) ([]Entry, error) {
+	entries := make([]Entry, 0, last+1-start.first)
+	for at, want := 0, start.first; want <= last; {
 		header, batch, size, err := decodeBatch(data[at:], start.salt)
 		if err != nil || header.first != want {
 			return nil, damagedBatch(&hashChain{file: path, next: want}, start.at+int64(at), err)
 		}
 		entries, at, want = append(entries, batch...), at+size, want+uint64(len(batch))
 	}
-	return entries[:s.last+1-start.first], nil // the rest of the last batch was truncated
+	return entries[:last+1-start.first], nil // the rest of the last batch was truncated
 }
 
 // readRange reads a part of a segment, including what only the journal has so far.

@@ -2,7 +2,7 @@ package wal
 
 import "github.com/viewline/viewline/internal/omit"
 
-// The rules of the journal. Mutation tests disable them (docs/internals/MUTATIONS.md).
+// The rules of the journal and the archive. Mutation tests disable them (docs/internals/MUTATIONS.md).
 const (
 	// RuleJournalSynced: a batch counts as durable in the journal only if the journal's write and fsync have succeeded.
 	RuleJournalSynced omit.Rule = iota
@@ -16,4 +16,6 @@ const (
 	RuleReplayDurable
 	// RuleJournalRequired: a log whose journal is missing or has a wrong header is damaged.
 	RuleJournalRequired
+	// RuleArchiveLinked: the archive keeps only segments that lead up to the op-number and hash at which the log begins.
+	RuleArchiveLinked
 )
