@@ -205,6 +205,6 @@
 //	entries in memory             EntryCacheBytesMax, 16 MiB by default; with DurabilityMemory the whole log, about
 //	                              two snapshot intervals
 //
-// For a lagging follower the library reads up to BatchEntriesMax entries before BatchBytesMax is applied. Lower
-// BatchEntriesMax if operations have several megabytes.
+// With a wal and a snapshot of at least 32 MiB, older entries stay on disk, up to a quarter of the snapshot's size, and
+// a lagging follower catches up from those. See docs/internals/CHECKPOINTS.md.
 package raft

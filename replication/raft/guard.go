@@ -277,7 +277,7 @@ func (g *guard) deleteStep(from, to uint64) (more bool, err error) {
 		if to > newest {
 			return false, g.stopReplica("truncate the log", fmt.Errorf("%w: the leader's log conflicts from entry %d, but entries up to %d are committed", ErrDamaged, from, newest))
 		}
-		from, to = first, min(to, g.retention.truncationLimit(previous))
+		from, to = first, min(to, g.retainForRestores(previous))
 		if more = to >= first+truncateEntriesMax && g.stores.wal == nil; more {
 			to = first + truncateEntriesMax - 1
 		}

@@ -57,6 +57,9 @@ func (p *pipeline) AppendEntries(
 ) (hraft.AppendFuture, error) {
 	for rest := *request; ; {
 		part := rest
+		if err := p.rpc.log.fill(&part, p.rpc.options.BatchBytesMax); err != nil {
+			return nil, err
+		}
 		limitAppend(&part, p.rpc.options.BatchBytesMax)
 		if len(part.Entries) == len(rest.Entries) {
 			return p.send(&part, response)

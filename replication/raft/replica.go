@@ -124,6 +124,7 @@ func (r *Replica) build() error {
 		return made != nil && made.State() == hraft.Leader && made.CurrentTerm() == term
 	}
 	r.connectWriter(&library)
+	r.rpc.log = r.newCatchUpLog(&library)
 	r.guard.retention.bytesMax, r.guard.retention.needed = uint64(o.RetainedBytesMax), r.needsRetainedLog
 	r.rpc.onSnapshot, r.rpc.onDamagedSnapshot = r.guard.retention.recordSnapshot, r.replaceDamagedSnapshot
 	r.rpc.appliedIndex = func() uint64 { return library.Load().AppliedIndex() }
@@ -140,7 +141,7 @@ func (r *Replica) build() error {
 		err = store.alignToNewest()
 	}
 	if err == nil {
-		r.raft, err = hraft.NewRaft(config, r.machine, r.guard, voteGate{r.guard, r.rpc}, store, r.rpc)
+		r.raft, err = hraft.NewRaft(config, r.machine, r.rpc.log, voteGate{r.guard, r.rpc}, store, r.rpc)
 	}
 	if err == nil {
 		library.Store(r.raft)

@@ -22,6 +22,7 @@ const heartbeatsMax = 64
 // rpc implements hraft.Transport. It sends requests and responses as messages of a Transport, and matches them by call
 // number. After disconnect, nothing is sent or received.
 type rpc struct {
+	log      *catchUpLog // set before the library runs
 	options  Options
 	self     peer
 	reads    *readQuorum

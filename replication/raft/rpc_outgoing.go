@@ -14,6 +14,9 @@ func (rpcs *rpc) AppendEntries(id hraft.ServerID, _ hraft.ServerAddress, a *hraf
 	if isHeartbeatRequest(a) {
 		rpcs.alignHeartbeat(peerOf(id))
 	}
+	if err := rpcs.log.fill(a, rpcs.options.BatchBytesMax); err != nil {
+		return err
+	}
 	limitAppend(a, rpcs.options.BatchBytesMax)
 	sent := rpcs.reads.now()
 	request := encodeAppend(a)

@@ -29,8 +29,11 @@ type walStore struct {
 	first, last atomic.Uint64
 	encoder     walEncoder
 
-	mu   sync.Mutex    // guards runs, and is held while entries are read or removed
-	runs [][]wal.Entry // recent results of log.Read, oldest first
+	mu   sync.Mutex // guards runs, and is held while entries are read or removed
+	runs runCache
+
+	archiveMu   sync.Mutex // guards archiveRuns; changes of the log do not wait for it
+	archiveRuns runCache
 }
 
 // openWAL verifies a storage's whole log, and changes nothing.
@@ -38,7 +41,9 @@ func openWAL(s *Storage, tuning wal.Tuning) (*walStore, error) {
 	w := &walStore{database: &walDatabase{StableStore: s.bolt, storage: s}}
 	stored, err := w.database.read()
 	if err == nil {
-		options := wal.Options{Directory: s.directory, Database: databaseName, Syncs: &s.syncs, Tuning: tuning}
+		options := wal.Options{
+			Directory: s.directory, Database: databaseName, Syncs: &s.syncs, Archive: w.database, Tuning: tuning,
+		}
 		w.log, err = wal.Open(w.database, stored, options)
 	}
 	if err != nil {
@@ -144,20 +149,38 @@ func (w *walStore) GetLog(index uint64, log *hraft.Log) error {
 	if index < w.first.Load() {
 		return hraft.ErrLogNotFound
 	}
-	n := slices.IndexFunc(w.runs, func(run []wal.Entry) bool { return run[0].Op <= index && index <= lastOp(run) })
+	return w.runs.get(index, log, w.log.Read)
+}
+
+// getArchived reads a committed entry below the first index. It caches no later entry above committed.
+func (w *walStore) getArchived(index, committed uint64, log *hraft.Log) error {
+	w.archiveMu.Lock()
+	defer w.archiveMu.Unlock()
+	return w.archiveRuns.get(index, log, func(index uint64) ([]wal.Entry, error) {
+		run, err := w.log.ReadArchived(index)
+		return slices.DeleteFunc(run, func(e wal.Entry) bool { return e.Op > max(index, committed) }), err
+	})
+}
+
+// runCache has recent results of reading a wal.Log, oldest first.
+type runCache [][]wal.Entry
+
+// get decodes an entry, and calls read unless a cached run has it.
+func (c *runCache) get(index uint64, log *hraft.Log, read func(uint64) ([]wal.Entry, error)) error {
+	n := slices.IndexFunc(*c, func(run []wal.Entry) bool { return run[0].Op <= index && index <= lastOp(run) })
 	if n < 0 {
-		run, err := w.log.Read(index)
+		run, err := read(index)
 		if len(run) == 0 {
 			return cmp.Or(walError(err), hraft.ErrLogNotFound)
 		}
-		if len(w.runs) == cachedRunsMax {
-			w.runs = slices.Delete(w.runs, 0, 1)
+		if len(*c) == cachedRunsMax {
+			*c = slices.Delete(*c, 0, 1)
 		}
-		n, w.runs = len(w.runs), append(w.runs, run)
+		n, *c = len(*c), append(*c, run)
 	}
-	run := w.runs[n]
+	run := (*c)[n]
 	if index == lastOp(run) { // so nothing stays in memory after a reader has caught up
-		w.runs = slices.Delete(w.runs, n, n+1)
+		*c = slices.Delete(*c, n, n+1)
 	}
 	return decodeWALEntry(run[index-run[0].Op], log)
 }
