@@ -191,7 +191,7 @@ func (l *eventLoop) jobFinished(job *jobResult) error {
 	case !job.fetched:
 		l.counters.checkpoints.Add(1)
 		l.checkpointed, l.checkpointSize = job.meta.Op, job.size
-		l.core.RetainAbove(l.checkpointServer.advance(job.meta.Op, l.holdInterval.take(&l.options)))
+		l.retainAbove(l.checkpointServer.advance(job.meta.Op, l.holdInterval.take(&l.options)))
 		l.core.CheckpointCreated(job.meta)
 		l.observe(overtaken)
 		l.publish() // callers of Checkpoint must find the new checkpoint in the status
@@ -217,6 +217,7 @@ func (l *eventLoop) jobFinished(job *jobResult) error {
 		return nil
 	}
 	l.core.ResumeFrom(job.from)
+	l.archive.declined = nil
 	l.install(job.meta)
 	return nil
 }

@@ -281,6 +281,10 @@
 // Snapshot, to leave the CPU to requests. The throttle is lifted if a caller waits for the checkpoint, or if the log is
 // already halfway to the next one.
 //
+// With storage.LogWAL and a checkpoint of at least 32 MiB, older entries stay on disk, up to a quarter of the
+// checkpoint's size, and a lagging replica catches up from those. Memory then has only 8 MiB of the log below the
+// checkpoint, unless the group has a witness. See docs/internals/CHECKPOINTS.md.
+//
 // A checkpoint is transferred in chunks of 256 KiB. Each has its index and the checksum computed when it was written,
 // which the receiver verifies before storing it. A fetch that fails, or stalls for FetchTimeout, resumes at the next
 // missing chunk, even after the receiver restarts. It may resume from the same replica or from another with an

@@ -40,6 +40,7 @@ type eventLoop struct {
 	lag           applyLag
 	publishedAsOf uint64 // the last value stored in Replica.asOf
 	space         diskSpace
+	archive       archive
 
 	job               jobKind               // the running job
 	pendingFetch      *core.FetchCheckpoint // to be fetched when no job runs
@@ -69,6 +70,7 @@ func newEventLoop(r *Replica, machine *core.Replica, loaded Loaded) *eventLoop {
 		observed: core.ReplicaStatus{View: loaded.HardState.View},
 	}
 	l.calls, l.onStepped = func() { l.makeCalls(&l.input) }, l.stepped
+	l.updateArchive()
 	return l
 }
 
@@ -130,8 +132,9 @@ func (l *eventLoop) step() error {
 	}
 }
 
-// handleResults handles the results of the executor, the entry writer and the background job.
+// handleResults handles the results of the executor, the entry writer, the background job and reads of the archive.
 func (l *eventLoop) handleResults(input *work) error {
+	l.send(input.responses)
 	if input.damage != nil {
 		l.checkpointDamaged(input.damage)
 	}
@@ -140,6 +143,7 @@ func (l *eventLoop) handleResults(input *work) error {
 		err = l.pollWrites()
 	}
 	if err == nil && input.finished != nil {
+		l.updateArchive()
 		err = l.jobFinished(input.finished)
 	}
 	return err
@@ -217,6 +221,10 @@ func (l *eventLoop) send(messages []core.Outgoing) {
 	var last *core.Message
 	var payload []byte
 	for i := range messages {
+		if messages[i].Archive != nil {
+			l.sendFromArchive(messages[i])
+			continue
+		}
 		m := &messages[i].Message
 		if last == nil || !sameContent(last, m) {
 			last, payload = m, encodeMessage(m)
@@ -233,11 +241,15 @@ func (l *eventLoop) send(messages []core.Outgoing) {
 }
 
 // dropOverflow drops messages whose entries do not fit on the disk or, at a backup whose state machine is too far
-// behind, in memory. The log then lags too, and the sender resends them.
+// behind, in memory. The log then lags too, and the sender resends them. It also drops declinedOffers.
 func (l *eventLoop) dropOverflow(messages []core.Message) []core.Message {
-	full := len(messages) > 0 && l.executor.isFull(executorBytesMax)
+	archives, bytesMax := l.archive.storage != nil, executorBytesMax
+	if archives {
+		bytesMax = archivedExecutorBytesMax
+	}
+	full := len(messages) > 0 && l.executor.isFull(bytesMax)
 	return slices.DeleteFunc(messages, func(m core.Message) bool {
-		drop := full && l.addsApplyWork(&m) || l.lacksSpaceFor(&m)
+		drop := archives && l.archive.declined.observe(&m) || full && l.addsApplyWork(&m) || l.lacksSpaceFor(&m)
 		if drop {
 			l.counters.messagesDropped.Add(1)
 		}
@@ -247,6 +259,11 @@ func (l *eventLoop) dropOverflow(messages []core.Message) []core.Message {
 
 // addsApplyWork reports whether a message brings a backup operations to apply.
 func (l *eventLoop) addsApplyWork(m *core.Message) bool {
+	if m.Kind == core.KindNewState || m.Kind == core.KindNewCommitted {
+		if n := len(m.Entries); n > 0 && m.Entries[n-1].Op <= m.Commit {
+			return true // a long transfer applies committed entries in every status
+		}
+	}
 	return l.observed.Status == core.StatusNormal && (m.Kind == core.KindPrepare || m.Kind == core.KindNewState)
 }
 

@@ -22,6 +22,7 @@ type read struct {
 
 // work is the content of the mailbox.
 type work struct {
+	responses   []core.Outgoing // completed from the archive
 	messages    []core.Message
 	proposals   []proposal
 	reads       []read

@@ -2,6 +2,7 @@ package group
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -12,6 +13,8 @@ type image struct {
 	checkpoint checkpoint
 	// entries are the log, without a gap. Invariant: the first is at most one above the checkpoint.
 	entries []core.Entry
+	// truncated are the entries that were removed from the start of the log. They are only appended to.
+	truncated []core.Entry
 	// end is the op-number of the last entry: the next entry follows it, unless the log continues from a checkpoint.
 	end core.OpNumber
 	damage
@@ -141,7 +144,10 @@ func (d *disk) emptied() disk {
 
 // clone copies an image, reusing the memory of entries that are no longer needed.
 func (img *image) clone(into []core.Entry) image {
-	return image{hardState: img.hardState, checkpoint: img.checkpoint, entries: append(into[:0], img.entries...), end: img.end, damage: img.damage}
+	return image{
+		hardState: img.hardState, checkpoint: img.checkpoint, entries: append(into[:0], img.entries...), end: img.end,
+		truncated: slices.Clip(img.truncated), damage: img.damage,
+	}
 }
 
 // applyBatch applies one batch. It returns an error for a batch that no log store could apply.
@@ -192,6 +198,7 @@ func (img *image) keepFrom(op core.OpNumber) {
 	for drop < len(img.entries) && img.entries[drop].Op < op {
 		drop++
 	}
+	img.truncated = append(img.truncated, img.entries[:drop]...)
 	img.entries = img.entries[:copy(img.entries, img.entries[drop:])] // no other reader exists: a restart gets a copy
 }
 

@@ -43,7 +43,7 @@ func TestOldCopiesOfDisks(t *testing.T) {
 		for seed := range uint64(600) {
 			report := runner.Run(Options{
 				Seed: seed + 1, Omit: omitted, OldCopies: true, OutcomesOnly: true, Durability: ChoiceSync, Leases: LeasesOff,
-				Calm: without(t, "damage,reconfiguration,stale,witnesses,behind"),
+				Calm: without(t, "damage,reconfiguration,stale,witnesses,behind,archive"),
 			})
 			switch {
 			case errors.Is(report.Stopped, core.ErrForgotten):

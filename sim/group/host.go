@@ -58,6 +58,8 @@ type host struct {
 	// holding decides which checkpoints are retained for other replicas; held stores them by number.
 	holding transfer.HoldSet
 	held    map[uint64]*chunkedCheckpoint
+	// archiveReads are the responses that wait for a read of the archive.
+	archiveReads []core.Outgoing
 	// proposals are the accepted proposals without an outcome. reads maps each pending read to the op-number that it
 	// must observe.
 	proposals map[core.OpNumber]operation
@@ -114,7 +116,7 @@ func (h *host) inMemory() bool { return h.disk.durability == core.DurabilityMemo
 func (s *simulation) boot(h *host) {
 	config := s.profile.limits.config
 	config.Self, config.Rand, config.Omit = h.id, h.random.source.Uint64, s.options.Omit
-	config.Durability = s.profile.durability
+	config.Durability, config.BufferBytesMax = s.profile.durability, s.profile.archive.bufferBytes
 	again := h.generation > 0
 	if again {
 		s.newClock(h)
@@ -139,7 +141,8 @@ func (s *simulation) boot(h *host) {
 		return
 	}
 	h.replica, h.status, h.primaryChecked = replica, core.ReplicaStatus{}, false
-	h.deferred, h.in.Written = 0, 0
+	h.deferred, h.in.Written, h.archiveReads = 0, 0, nil
+	replica.SetArchive(s.archives(h))
 	clear(h.proposals)
 	clear(h.reads)
 	clear(h.stale)
@@ -266,6 +269,8 @@ func (s *simulation) stop(h *host, restart bool) {
 	s.trace(h, "stops cleanly")
 	if h.replica.Status().Status != core.StatusRecovering {
 		h.disk.shutDown()
+	} else if h.disk.durability == core.DurabilityAsync {
+		_ = h.disk.sync() // as storage.Close does; the next Ready reports a failure
 	}
 	s.losePart(h, false)
 	s.endProcess(h, restart)
@@ -299,6 +304,9 @@ func (s *simulation) tick(h *host) {
 	}
 	if !h.running() {
 		return
+	}
+	if !h.paused {
+		s.finishArchiveReads(h)
 	}
 	h.in.Ticked = true
 	s.pump(h)

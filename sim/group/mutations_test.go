@@ -41,6 +41,8 @@ type mutant struct {
 	witness bool
 	// behind: search with deferred writes, which are otherwise off.
 	behind bool
+	// archive: search with archives, which are otherwise off.
+	archive bool
 	// directed names the core's test that detects the mutant, if random seeds do not within the budget.
 	directed string
 	// seed is where the default search starts, for mutants that few seeds detect. It was the first seed to detect the
@@ -114,6 +116,11 @@ func mutants() []mutant {
 		{name: "RuleOwnLogDurable", rule: core.RuleOwnLogDurable, behind: true},
 		{name: "RuleWitnessOwn", rule: core.RuleWitnessOwn, witness: true, directed: "TestWitnessKeepsEntriesBelowTheSourceLog"},
 		{name: "RuleOldStorageStops", rule: core.RuleOldStorageStops, directed: "TestRolledBackReplicaStops"},
+		{name: "RuleArchiveCommitted", rule: core.RuleArchiveCommitted, archive: true, directed: "TestArchiveRead"},
+		{name: "RuleArchiveBelowLog", rule: core.RuleArchiveBelowLog, archive: true},
+		{name: "RuleAdoptCommitted", rule: core.RuleAdoptCommitted, archive: true, seed: 701},
+		{name: "RuleAdoptKeepsSuffix", rule: core.RuleAdoptKeepsSuffix, archive: true, seed: 181},
+		{name: "RuleAdoptInView", rule: core.RuleAdoptInView, archive: true, directed: "TestLongTransferIgnoresOldLogs"},
 	}
 }
 
@@ -216,6 +223,9 @@ func TestMutations(t *testing.T) {
 		}
 		if m.behind {
 			options.Calm = without(t, "stale,witnesses")
+		}
+		if !m.archive {
+			options.Calm |= without(t, "archive")
 		}
 		if m.lossy {
 			options.Durability = ChoiceLossy

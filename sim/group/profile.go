@@ -23,6 +23,7 @@ type faultProfile struct {
 	chunks   chunkProfile
 	slow     slowProfile
 	behind   writeBehindProfile
+	archive  archiveProfile
 	leases   leaseProfile
 	stale    staleProfile
 

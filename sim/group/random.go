@@ -31,6 +31,7 @@ const (
 	streamForce           uint64 = 1 << 41
 	streamBehind          uint64 = 1 << 42
 	streamOldCopies       uint64 = 1 << 43
+	streamArchive         uint64 = 1 << 44
 )
 
 // stream is the randomness of one part of the simulation. Each part has its own, so that an additional draw in one

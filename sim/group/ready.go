@@ -125,7 +125,7 @@ func (s *simulation) sendAll(h *host, among Event) bool {
 		count = s.faultRandom.between(1, count-1)
 	}
 	for i := range count {
-		s.send(h, &h.ready.Messages[i].Message)
+		s.sendOutgoing(h, &h.ready.Messages[i])
 	}
 	return !dies || !s.crashAt(h, among)
 }

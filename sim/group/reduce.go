@@ -56,6 +56,7 @@ func faultSwitches() []faultSwitch {
 		{"behind", func(m *faultProfile) { m.behind = writeBehindProfile{} }},
 		{"thrift", func(*faultProfile) {}}, // has no effect; commands of earlier releases may name it
 		{"checkpoints", func(m *faultProfile) { m.limits.checkpointEvery = core.OpNumber(1 << 40) }},
+		{"archive", func(m *faultProfile) { m.archive = archiveProfile{} }},
 	}
 }
 

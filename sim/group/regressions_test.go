@@ -31,7 +31,7 @@ func TestSeedsThatFoundBugs(t *testing.T) {
 		t.Run(test.shows, func(t *testing.T) {
 			for _, seed := range test.seeds {
 				// These seeds predate the features that are disabled here, and leases.
-				calm, err := ParseCalm("damage,reconfiguration,chunks,slow,stale,witnesses,behind")
+				calm, err := ParseCalm("damage,reconfiguration,chunks,slow,stale,witnesses,behind,archive")
 				require.NoError(t, err)
 				options := Options{Seed: seed, Durability: ChoiceSync, Leases: LeasesOff, Calm: calm}
 				if test.lossy {
@@ -48,7 +48,7 @@ func TestSeedsThatFoundBugs(t *testing.T) {
 // attempt: over a slow link, each response arrives after the request has been retried.
 func TestSeedsOverSlowLinks(t *testing.T) {
 	for _, seed := range []uint64{4, 14, 24, 35, 38, 127, 179, 226, 279, 289, 294, 340, 365, 397, 437} {
-		report := Run(Options{Seed: seed, Calm: without(t, "behind")})
+		report := Run(Options{Seed: seed, Calm: without(t, "behind,archive")})
 		require.Nil(t, report.Violation, "seed %d", seed)
 		require.NotZero(t, report.Coverage[EventSlowLinks], "seed %d has no slow links any more: look for another", seed)
 	}
@@ -58,11 +58,11 @@ func TestSeedsOverSlowLinks(t *testing.T) {
 func TestSeedsWithAWitness(t *testing.T) {
 	// The primary takes checkpoints while a reconfiguration is uncommitted, and the learner lacks the entries below
 	// them.
-	require.Nil(t, Run(Options{Seed: 60095312, Calm: without(t, "behind")}).Violation)
+	require.Nil(t, Run(Options{Seed: 60095312, Calm: without(t, "behind,archive")}).Violation)
 	// A witness that has lost something joins a group of two.
-	require.Nil(t, Run(Options{Seed: 70011053}).Violation)
+	require.Nil(t, Run(Options{Seed: 70011053, Calm: without(t, "archive")}).Violation)
 	// A member with a state is restarted, and its log begins one entry higher than the witness's.
-	require.Nil(t, Run(Options{Seed: 100879566}).Violation)
+	require.Nil(t, Run(Options{Seed: 100879566, Calm: without(t, "archive")}).Violation)
 }
 
 // These seeds are correct, but come close to violating an invariant.
@@ -75,13 +75,13 @@ func TestNearMissesAreNotViolations(t *testing.T) {
 		"a replica that is decommissioned may have another incarnation":            {62020894},
 	} {
 		for _, seed := range seeds {
-			require.Nil(t, Run(Options{Seed: seed, Calm: without(t, "behind")}).Violation, "%s: seed %d", shows, seed)
+			require.Nil(t, Run(Options{Seed: seed, Calm: without(t, "behind,archive")}).Violation, "%s: seed %d", shows, seed)
 		}
 	}
 	// A learner that crashes counts as one of the f failures, and so does a later incarnation of a replica that had
 	// left.
 	for _, seed := range []uint64{100611156, 100826909, 9003162} {
-		require.Nil(t, Run(Options{Seed: seed}).Violation, "seed %d", seed)
+		require.Nil(t, Run(Options{Seed: seed, Calm: without(t, "archive")}).Violation, "seed %d", seed)
 	}
 }
 
@@ -93,8 +93,8 @@ func TestClockDriftBeyondTheMarginIsDetected(t *testing.T) {
 	}
 	for claim, options := range map[string]Options{
 		// Few seeds detect this; the search starts at one that did.
-		claimReads: {Seed: 918, Leases: LeasesOn, Durability: ChoiceSync, ClocksApart: true, Calm: without(t, "stale,witnesses,behind")},
-		claimStale: {Leases: LeasesOff, Durability: ChoiceSync, ClocksApart: true, Calm: without(t, "behind")},
+		claimReads: {Seed: 918, Leases: LeasesOn, Durability: ChoiceSync, ClocksApart: true, Calm: without(t, "stale,witnesses,behind,archive")},
+		claimStale: {Leases: LeasesOff, Durability: ChoiceSync, ClocksApart: true, Calm: without(t, "behind,archive")},
 	} {
 		seen := searchSeeds(options, mutantSeedsMax, false)
 		require.NotZero(t, seen.found, "%s: %s", claim, seen)
@@ -148,4 +148,9 @@ func TestTimeoutsAdaptToSlowLinks(t *testing.T) {
 		report := Run(Options{Seed: seed, Unprepared: true, Calm: without(t, "reconfiguration,witnesses")})
 		require.Nil(t, report.Violation, "seed %d", seed)
 	}
+}
+
+// A replica that was never normal adopts committed entries, reports them, and loses them in a crash.
+func TestLossOfAdoptedEntriesIsNoRollback(t *testing.T) {
+	require.Nil(t, Run(Options{Seed: 2094}).Violation)
 }

@@ -93,8 +93,8 @@ type simulation struct {
 
 	diskRandom, faultRandom, transferRandom, handoverRandom, damageRandom, leaseRandom, reconfigurationRandom, wipeRandom, witnessRandom, chunkRandom stream
 
-	staleRandom, behindRandom stream
-	rollback                  diskRollback
+	staleRandom, behindRandom, archiveRandom stream
+	rollback                                 diskRollback
 
 	staleToken uint64
 }
@@ -120,6 +120,7 @@ func (r *Runner) Run(options Options) Report {
 	}
 	drawn.drawSlow(options.Seed)
 	drawn.drawBehind(options.Seed)
+	drawn.drawArchive(options.Seed)
 	if options.BeyondF {
 		drawn.slow = slowProfile{} // the simulation could not tell how many other replicas may fail
 	}
@@ -181,6 +182,7 @@ func newSimulation(last *simulation, options Options, profile faultProfile) *sim
 		chunkRandom:           newStream(seed, streamChunks+1),
 		staleRandom:           newStream(seed, streamStaleness+1),
 		behindRandom:          newStream(seed, streamBehind+1),
+		archiveRandom:         newStream(seed, streamArchive+1),
 		rollback:              diskRollback{random: newStream(seed, streamOldCopies)},
 	}
 	capacity := s.profile.members

@@ -358,6 +358,10 @@ func (s *simulation) created(h *host, meta core.CheckpointMeta) {
 		delete(h.held, number)
 	}
 	s.countIf(least > 0 && least < meta.Op, EventLogHeld)
+	if s.archives(h) { // the archive has the log above the held checkpoints
+		h.replica.CheckpointCreated(meta)
+		return
+	}
 	kept := h.replica.Status().FirstRetained
 	h.replica.RetainAbove(least)
 	h.replica.CheckpointCreated(meta)

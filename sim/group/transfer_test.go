@@ -42,6 +42,7 @@ func TestTransferMutations(t *testing.T) {
 			continue
 		}
 		options := m.options
+		options.Calm = without(t, "archive")
 		if !runAll {
 			options.Seed = m.seed
 		}

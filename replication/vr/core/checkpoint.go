@@ -18,11 +18,12 @@ func (r *Replica) CheckpointCreated(meta CheckpointMeta) {
 		keep, _ = r.MetaAt(max(r.retainAbove, r.log.base.Op))
 	}
 	keep = r.keepForWitnesses(keep)
-	if keep.Op > r.log.base.Op {
+	if keep.Op > r.log.base.Op || r.hasArchive && keep.Op == r.log.base.Op { // storage still has evicted entries
 		r.log.dropBelow(keep)
 		// Storage keeps the base entry too, because it is the only source of the base hash after a restart.
-		r.truncateBelow = keep.Op
+		r.truncateBelow = max(r.truncateBelow, keep.Op)
 	}
+	r.evictCheckpointed()
 }
 
 // RetainAbove makes later checkpoints keep the log above an op-number. With 0, the log is kept back to the second

@@ -72,6 +72,9 @@ type Config struct {
 	// BatchEntriesMax and BatchBytesMax bound the entries of one message; a larger entry is sent alone. Defaults 1024
 	// and 1 MiB.
 	BatchEntriesMax, BatchBytesMax int
+	// BufferBytesMax bounds the committed payloads that a state transfer buffers and, with SetArchive, those that stay
+	// in memory below the checkpoint. Default 8 MiB.
+	BufferBytesMax int
 	// ProposalsBytesMax bounds the payloads that are proposed but not committed. Default 64 MiB.
 	ProposalsBytesMax int
 	// RetainedBytesMax bounds the payloads in the log of a group with a witness, which keeps its log for the active
@@ -124,6 +127,7 @@ func (c Config) withDefaults() Config {
 		{&c.InFlightMax, 64},
 		{&c.BatchEntriesMax, 1024},
 		{&c.BatchBytesMax, 1 << 20},
+		{&c.BufferBytesMax, 8 << 20},
 		{&c.ProposalsBytesMax, 64 << 20},
 		{&c.DeferredMax, 64},
 		{&c.DeferredBytesMax, 8 << 20},
@@ -172,7 +176,7 @@ func (c Config) Validate() error {
 			c.HeartbeatTicks, c.ViewChangeTicksMin, c.ViewChangeTicksMax)
 	}
 	if c.ResendTicks < 1 || c.InFlightMax < 1 || c.BatchEntriesMax < 1 || c.BatchBytesMax < 1 ||
-		c.ProposalsBytesMax < 1 || c.ReadsMax < 1 || c.RetainedBytesMax < 1 {
+		c.ProposalsBytesMax < 1 || c.ReadsMax < 1 || c.RetainedBytesMax < 1 || c.BufferBytesMax < 1 {
 		return fmt.Errorf("%w: ResendTicks and all limits must be at least 1", ErrConfig)
 	}
 	if c.LeaseDuration > c.LeaseLongest || c.LeaseDuration > 0 && c.LeaseMargin >= c.LeaseDuration || c.LeaseLongest > leaseMax {

@@ -28,6 +28,7 @@
 //	recovery.go          4.3  restart, recovery and repair
 //	checkpoint.go        5.1  checkpoints and log compaction
 //	state_transfer.go    5.2  state transfer
+//	archive.go           5.2  long state transfers, from the log on disk
 //	reads.go, leases.go  6.3  linearizable reads
 //	reconfiguration.go   7    epochs; membership_change.go checks a request, and learner.go brings new members up to date
 //

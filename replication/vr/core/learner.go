@@ -213,7 +213,7 @@ func (r *Replica) onGetCommitted(m *Message) {
 		response.Entries = response.Entries[:min(OpNumber(len(response.Entries)), last-m.First+1)]
 		response.PreviousHash, _ = r.log.hashAt(m.First - 1)
 	}
-	r.send(m.From, response)
+	r.sendEntries(m, response)
 }
 
 // onNewCommitted handles the response to the pending GETCOMMITTED.

@@ -76,6 +76,14 @@ func (l *log) hashAt(op OpNumber) (Hash, bool) {
 	}
 }
 
+// viewAt returns the view of a retained entry, or of the base.
+func (l *log) viewAt(op OpNumber) ViewNumber {
+	if op == l.base.Op {
+		return l.base.View
+	}
+	return l.at(op).View
+}
+
 // has reports whether the log has an op-number with this hash, and so is identical up to there to any log that has it.
 func (l *log) has(op OpNumber, hash Hash) bool {
 	own, ok := l.hashAt(op)

@@ -11,6 +11,8 @@ type Outgoing struct {
 	// InOrder marks a message that checks the delivery of earlier messages, and so must not overtake them. Any other
 	// message without entries may overtake.
 	InOrder bool
+	// Archive, if set, means that the driver should send the result of its Complete instead, at any later time.
+	Archive *ArchiveRead
 }
 
 // Read is the result of the ReadBarrier with this token.

@@ -64,8 +64,12 @@ func (l *log) restore(restored Restored, lastNormalView ViewNumber) (truncateBel
 		}
 	}
 	for i := range entries {
-		// A non-member has only committed entries, which may be of any view.
+		// Committed entries may be of any view (appendCommitted, adoptCommitted).
 		if e := &entries[i]; e.View > lastNormalView && e.Op > restored.HardState.Commit {
+			if restored.Damaged { // the commit-number that was written with them may be lost
+				entries = entries[:i]
+				break
+			}
 			return 0, fmt.Errorf("%w: entry %d is of view %d, above last-normal-view %d", ErrRestored, e.Op, e.View, lastNormalView)
 		}
 	}

@@ -73,6 +73,7 @@ type Replica struct {
 	lastDeferral uint64
 
 	fetchInFlight bool       // the driver is fetching a checkpoint; only one fetch runs at a time
+	hasArchive    bool       // see SetArchive
 	retainAbove   OpNumber   // see RetainAbove
 	offloadedView ViewNumber // one above the view in which offloadPrimary last switched source
 

@@ -111,10 +111,12 @@ func (d *rollbackDetector) attach(m *Message) {
 
 // checkOwn returns a ForgottenError if this replica's current state is behind the one that it reported to the sender.
 // A shorter log is no rollback while the replica is recovering, or if a checkpoint of a later view has replaced an
-// abandoned branch. In the second case the replica acknowledges nothing until it is in the later view.
+// abandoned branch. In the second case the replica acknowledges nothing until it is in the later view. A replica that
+// was never normal has acknowledged nothing at all.
 func (d *rollbackDetector) checkOwn(m *Message, current DurableState, checkpoint OpNumber, recovering bool) error {
 	reported := m.Past
-	shorter := reported.Normal == current.Normal && reported.Op > current.Op && current.Op != checkpoint && !recovering
+	shorter := reported.Normal > 0 && reported.Normal == current.Normal && reported.Op > current.Op &&
+		current.Op != checkpoint && !recovering
 	if reported.View > current.View || reported.Normal > current.Normal || shorter { // rule: OldStorageStops
 		return &ForgottenError{By: m.From, Said: reported, Has: current}
 	}
@@ -132,7 +134,8 @@ func (d *rollbackDetector) hasRolledBack(m *Message, own *log, lastNormalView Vi
 	if m.LastNormalView != known.Normal {
 		return m.LastNormalView < known.Normal
 	}
-	return m.Op < known.Op && lastNormalView == known.Normal && own.last() >= known.Op && own.has(m.Op, m.Hash)
+	return known.Normal > 0 && m.Op < known.Op && lastNormalView == known.Normal &&
+		own.last() >= known.Op && own.has(m.Op, m.Hash)
 }
 
 // ErrReplaced matches every ReplacedError.

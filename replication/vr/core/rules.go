@@ -139,4 +139,14 @@ const (
 	// RuleOldStorageStops: a replica whose storage is older than what it reported to others stops, and does not count
 	// in a view change.
 	RuleOldStorageStops
+	// RuleArchiveCommitted: stored entries are served only if the storage has the entry at which the log in memory begins.
+	RuleArchiveCommitted
+	// RuleArchiveBelowLog: a response from the archive ends where the log in memory begins, since later entries may change.
+	RuleArchiveBelowLog
+	// RuleAdoptCommitted: an unfinished state transfer moves only committed entries to the log.
+	RuleAdoptCommitted
+	// RuleAdoptKeepsSuffix: an unfinished state transfer never makes the log shorter.
+	RuleAdoptKeepsSuffix
+	// RuleAdoptInView: a replica leaves all earlier views before it adopts a part of a later view's log.
+	RuleAdoptInView
 )

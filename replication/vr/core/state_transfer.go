@@ -15,7 +15,8 @@ const (
 )
 
 // stateTransfer is the state of a state transfer (VRR 5.2). Unlike in the paper, the log stays unchanged until the
-// transfer is complete: truncating it first could lose operations that this replica has acknowledged.
+// transfer is complete: truncating it first could lose operations that this replica has acknowledged. Only
+// committed entries may enter it earlier (adoptCommitted).
 type stateTransfer struct {
 	kind transferKind
 	view ViewNumber
@@ -148,7 +149,7 @@ func (r *Replica) onGetState(m *Message) {
 		response.Entries = r.log.batch(response.First, r.config.BatchEntriesMax, r.config.BatchBytesMax)
 		response.PreviousHash, _ = r.log.hashAt(response.First - 1)
 	}
-	r.send(m.From, response)
+	r.sendEntries(m, response)
 }
 
 // onNewState accepts the first response to the pending request, from any member, and ignores all others.
@@ -250,6 +251,7 @@ func (r *Replica) bufferLog(m *Message) {
 		if len(m.Entries) > 0 {
 			r.offloadPrimary(m.From)
 			r.sendGetState()
+			r.adoptCommitted()
 		}
 		return
 	}

@@ -233,6 +233,9 @@ func (r *Replica) onStartView(m *Message) {
 	if m.View < r.view || m.View == r.view && r.status != StatusViewChange { // rule: StartViewOnce
 		return
 	}
+	if m.Op < r.commit && r.log.viewAt(r.commit) == m.View {
+		return // it is older than the entries that a transfer has adopted from its view
+	}
 	if r.conflictsWithCommitted(m) {
 		return
 	}

@@ -85,7 +85,8 @@ type Disk struct {
 	publishMu   sync.Mutex
 	newestFiles *filestore.Checkpoint // of the newest checkpoint, or nil; guarded by publishMu
 
-	space diskspace.Gauge
+	space           diskspace.Gauge
+	checkpointBytes atomic.Int64 // of the newest checkpoint, with its files
 
 	// closing stops the goroutines that truncate removed files, and truncators waits for them.
 	closing    chan struct{}
@@ -150,6 +151,7 @@ func openDisk(directory string, options Options) (*Disk, error) {
 	if err != nil {
 		return nil, errors.Join(err, d.database.Close())
 	}
+	d.measureCheckpoint()
 	return d, nil
 }
 

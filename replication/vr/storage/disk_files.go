@@ -79,6 +79,7 @@ func (d *Disk) loadFiles(reader *checkpointReader) error {
 func (d *Disk) setNewestFiles(files *filestore.Checkpoint) error {
 	previous := d.newestFiles
 	d.newestFiles = files
+	d.measureCheckpoint()
 	if err := previous.Release(); err != nil {
 		return fmt.Errorf("storage: %w", err)
 	}

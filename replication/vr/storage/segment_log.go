@@ -40,7 +40,9 @@ func newSegmentLog(disk *Disk, options Options) *segmentLog {
 	if options.Durability == DurabilitySync {
 		o.Journal = (*wal.Journal)(options.Journal)
 	}
-	return &segmentLog{disk: disk, options: o}
+	l := &segmentLog{disk: disk, options: o}
+	l.options.Archive = l
+	return l
 }
 
 func (l *segmentLog) kind() Log { return LogWAL }
