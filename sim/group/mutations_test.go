@@ -51,7 +51,9 @@ type mutant struct {
 }
 
 // mutants lists all rules of the core, in the core's order.
-func mutants() []mutant {
+func mutants() []mutant { return append(protocolMutants(), archiveMutants()...) }
+
+func protocolMutants() []mutant {
 	return []mutant{
 		{name: "RulePrepareOKDurable", rule: core.RulePrepareOKDurable},
 		{name: "RuleViewDurable", rule: core.RuleViewDurable},
@@ -116,6 +118,11 @@ func mutants() []mutant {
 		{name: "RuleOwnLogDurable", rule: core.RuleOwnLogDurable, behind: true},
 		{name: "RuleWitnessOwn", rule: core.RuleWitnessOwn, witness: true, directed: "TestWitnessKeepsEntriesBelowTheSourceLog"},
 		{name: "RuleOldStorageStops", rule: core.RuleOldStorageStops, directed: "TestRolledBackReplicaStops"},
+	}
+}
+
+func archiveMutants() []mutant {
+	return []mutant{
 		{name: "RuleArchiveCommitted", rule: core.RuleArchiveCommitted, archive: true, directed: "TestArchiveRead"},
 		{name: "RuleArchiveBelowLog", rule: core.RuleArchiveBelowLog, archive: true},
 		{name: "RuleAdoptCommitted", rule: core.RuleAdoptCommitted, archive: true, seed: 701},

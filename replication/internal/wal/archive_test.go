@@ -50,7 +50,8 @@ func newArchivingLog(t *testing.T) *archivingLog {
 func (l *archivingLog) open() {
 	var err error
 	tuning := Tuning{Bytes: testSegmentBytes, Grow: SectorBytes}
-	l.Log, err = Open(l, l.stored, Options{Directory: l.directory, Syncs: new(atomic.Uint64), Archive: l, Tuning: tuning})
+	options := Options{Directory: l.directory, Syncs: new(atomic.Uint64), Archive: l, Tuning: tuning}
+	l.Log, err = Open(l, l.stored, options)
 	require.NoError(l.t, err)
 	loaded, err := l.Load(func(entries []Entry) { require.EqualValues(l.t, 6, entries[0].Op, "the archive is loaded") })
 	require.NoError(l.t, err)

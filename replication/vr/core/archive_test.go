@@ -38,7 +38,9 @@ func adoptHalf(b *harness) []Entry {
 	log := entries("a", 1, 4, 4, 4, 4, 4)
 	b.Replica.config.BufferBytesMax = 1
 	request := ofKind(b.step(Message{Kind: KindCommit, From: 2, View: 4, Op: 6, Commit: 6}), KindGetState)[0]
-	b.step(Message{Kind: KindNewState, From: 2, View: 4, Op: 6, Commit: 6, First: 1, Nonce: request.Nonce, Entries: log[:3]})
+	b.step(Message{
+		Kind: KindNewState, From: 2, View: 4, Op: 6, Commit: 6, First: 1, Nonce: request.Nonce, Entries: log[:3],
+	})
 	require.Empty(b, b.transfer.buffer)
 	require.Equal(b, log[:3], b.committed)
 	require.EqualValues(b, 1, b.hard.LastNormalView)

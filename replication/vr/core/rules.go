@@ -139,9 +139,11 @@ const (
 	// RuleOldStorageStops: a replica whose storage is older than what it reported to others stops, and does not count
 	// in a view change.
 	RuleOldStorageStops
-	// RuleArchiveCommitted: stored entries are served only if the storage has the entry at which the log in memory begins.
+	// RuleArchiveCommitted: stored entries are served only if the storage has the entry at which the log in memory
+	// begins.
 	RuleArchiveCommitted
-	// RuleArchiveBelowLog: a response from the archive ends where the log in memory begins, since later entries may change.
+	// RuleArchiveBelowLog: a response from the archive ends where the log in memory begins, since later entries may
+	// change.
 	RuleArchiveBelowLog
 	// RuleAdoptCommitted: an unfinished state transfer moves only committed entries to the log.
 	RuleAdoptCommitted
