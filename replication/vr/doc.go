@@ -310,6 +310,7 @@
 // files that it serves, and up to 16 MiB of the others with each checkpoint. Keep refuses a damaged file, so that it is
 // created again. A transfer sends the head and all files as one stream. The receiver stores that stream before it
 // unpacks the files that it lacks, so it briefly needs space for the state twice, besides its previous checkpoint.
+// The checkpoint of a spilled shard is unpacked while it arrives, and its transfer starts over after a restart.
 //
 // Files need a FileStorage, which all storages of package storage are. With any other Storage the replica calls
 // WriteTo, and its peers can restore those checkpoints. But it cannot use theirs: it refuses each with an

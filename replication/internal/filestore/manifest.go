@@ -71,6 +71,9 @@ func (m Manifest) magic() string {
 	return manifestMagic
 }
 
+// StreamHasLinks reports whether the Stream that starts with these bytes has linked files.
+func StreamHasLinks(start []byte) bool { return hasMagic(start, linkedMagic) }
+
 func hasMagic(data []byte, magic string) bool { return bytes.HasPrefix(data, []byte(magic)) }
 
 // Encode returns the manifest's only encoding.

@@ -49,15 +49,22 @@ func fromSnapshot(write writeFilesFunc) fileSource {
 
 // fromStream returns the source that unpacks a received stream. An invalid stream is an ErrChunk.
 func fromStream(stream io.Reader, identity vr.CheckpointIdentity) fileSource {
+	return fromTransfer(func(store *filestore.Store) (*filestore.Checkpoint, error) {
+		return unpack(store, stream)
+	}, identity)
+}
+
+// fromTransfer returns the source that completes a transfer with finish, and checks the result.
+func fromTransfer(finish func(*filestore.Store) (*filestore.Checkpoint, error), id vr.CheckpointIdentity) fileSource {
 	return func(store *filestore.Store, fail func(error) error) (*filestore.Checkpoint, error) {
-		files, err := unpack(store, stream)
+		files, err := finish(store)
 		switch {
 		case errors.Is(err, filestore.ErrStream), errors.Is(err, ErrDamaged):
 			return nil, fmt.Errorf("%w: %v", vr.ErrChunk, err) //nolint:errorlint // only the download is lost, so this is no ErrDamaged
 		case err != nil:
 			return nil, fail(err)
 		}
-		if err := received(0, 0).CheckDigest(&identity, manifestDigest(files), 0); err != nil {
+		if err := received(0, 0).CheckDigest(&id, manifestDigest(files), 0); err != nil {
 			return nil, errors.Join(err, files.Release())
 		}
 		return files, nil

@@ -16,6 +16,7 @@ import (
 
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/codec"
+	"github.com/viewline/viewline/replication/internal/filestore"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 	"github.com/viewline/viewline/replication/vr/transfer"
@@ -28,6 +29,7 @@ const partialSuffix = ".partial"
 type partialCheckpoint struct {
 	identity vr.CheckpointIdentity
 	path     string
+	paused   pausedUnpacking
 }
 
 func (d *Disk) partialPath(identity vr.CheckpointIdentity) string {
@@ -111,6 +113,7 @@ func (d *Disk) removePartial(op core.OpNumber) error {
 	}
 	d.partial = partialCheckpoint{}
 	d.mu.Unlock()
+	_ = old.paused.abort() // the next start removes what is left
 	if err := d.remove(old.path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("storage: %w", err)
 	}
@@ -134,11 +137,15 @@ func (d *Disk) ReceiveCheckpoint(identity vr.CheckpointIdentity) (vr.CheckpointR
 		return nil, d.failCheckpoint(err)
 	}
 	d.mu.Lock()
-	d.partial = partialCheckpoint{identity: identity, path: path}
+	d.partial.identity, d.partial.path = identity, path
 	d.mu.Unlock()
 	header := checkpointHeader{meta: identity.Meta, hasFiles: identity.Files}
 	r := &fileReceiver{chunkFile: newChunkFile(d, header, filepath.Base(path), file), identity: identity}
-	if err := r.verify(file); err != nil {
+	err = r.verify(file)
+	if paused := d.swapPaused(pausedUnpacking{}); paused.unpacker != nil {
+		r.unpacker, r.chunks, r.bytes = paused.unpacker, paused.chunks, paused.bytes
+	}
+	if err != nil {
 		return nil, errors.Join(d.failCheckpoint(err), r.Abort())
 	}
 	if r.err != nil {
@@ -152,6 +159,7 @@ type fileReceiver struct {
 	chunkFile
 	identity vr.CheckpointIdentity
 	done     bool
+	unpacker *filestore.Receiver // nil unless the checkpoint has linked files
 }
 
 // verify reads the received chunks, and truncates the file after the last valid one. After a power loss, unsynced data
@@ -195,7 +203,14 @@ func (r *fileReceiver) Write(chunk replication.Chunk) error {
 	if err := checkChunk(&chunk, uint64(r.chunks), r.bytes); err != nil {
 		return err
 	}
-	r.add(encodeChunkHeader(uint32(chunk.Index), chunk.Data), chunk.Data)
+	if r.hasFiles && r.chunks == 0 && filestore.StreamHasLinks(chunk.Data) && r.disk.filesVerified.Load() {
+		r.unpacker = r.disk.store.NewReceiver()
+	}
+	if r.unpacker != nil {
+		r.unpack(chunk.Data)
+	} else {
+		r.add(encodeChunkHeader(uint32(chunk.Index), chunk.Data), chunk.Data)
+	}
 	return r.err
 }
 
@@ -240,6 +255,7 @@ func (r *fileReceiver) Keep() error {
 		return nil
 	}
 	r.done = true
+	r.disk.swapPaused(r.takeUnpacking())
 	if err := r.file.Close(); err != nil {
 		return fmt.Errorf("storage: checkpoint: %w", err)
 	}
@@ -252,7 +268,7 @@ func (r *fileReceiver) Abort() error {
 		return nil
 	}
 	r.finish()
-	return r.discard()
+	return errors.Join(r.takeUnpacking().abort(), r.discard())
 }
 
 // fullChunkBytes is the size in the file of every chunk but the last.

@@ -208,6 +208,7 @@ func (d *Disk) Close() error {
 	if closed {
 		return nil
 	}
+	_ = d.swapPaused(pausedUnpacking{}).abort() // the next start removes what is left
 	d.store.Close()
 	close(d.closing)
 	d.truncators.Wait()

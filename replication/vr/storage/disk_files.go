@@ -131,10 +131,14 @@ func (f reservingFile) Write(data []byte) (int, error) {
 // commitFiles unpacks the received stream of a checkpoint of files. The partial file is removed only afterwards, so a
 // crash meanwhile loses nothing of the download.
 func (r *fileReceiver) commitFiles() error {
-	r.put(encodeCheckpointEnd(r.version(), r.chunks, r.bytes, r.fileSum))
+	commit := r.commitUnpacked
+	if r.unpacker == nil {
+		r.put(encodeCheckpointEnd(r.version(), r.chunks, r.bytes, r.fileSum))
+		commit = func() error { return r.disk.unpackPartial(r.identity) }
+	}
 	err := r.err
 	if err == nil {
-		err = r.disk.unpackPartial(r.identity)
+		err = commit()
 	}
 	if err != nil {
 		return errors.Join(err, r.Abort())
