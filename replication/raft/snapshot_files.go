@@ -9,6 +9,7 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
+	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/filestore"
 )
@@ -211,8 +212,9 @@ func (s *sink) writeFiles(prefix []byte, source replication.FileSnapshot, m *fsm
 	if exitErr := m.call("WriteFiles of a Snapshot", func() { err = source.WriteFiles(haltingWriter{s, files.Head()}, counted) }); exitErr != nil {
 		err = exitErr
 	}
-	if s.broken == nil && files.Err() == nil && isNoSpace(err) { // in a file of the state machine
-		s.broken, err = s.snapshots.failed(err), nil
+	// A spilled shard writes files of its own. A restore or a shutdown closes them, also during a snapshot.
+	if s.broken == nil && files.Err() == nil && (isNoSpace(err) || errors.Is(err, rows.ErrClosed)) {
+		s.broken, err = err, nil
 	}
 	if s.broken != nil || err != nil && files.Err() == nil {
 		_ = files.Abort() // the rest is removed when the storage is opened

@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/filestore"
@@ -337,5 +338,21 @@ func TestSnapshotSchedule(t *testing.T) {
 			}
 			require.Equal(t, test.want, replica.Status().Counters["checkpoints"])
 		})
+	}
+}
+
+type failingFiles struct {
+	operationFiles
+	err error
+}
+
+func (f failingFiles) WriteFiles(io.Writer, replication.FileWriter) error { return f.err }
+
+func TestFullOrClosedRowStoreFailsOnlyTheSnapshot(t *testing.T) {
+	for cause, stops := range map[error]bool{syscall.ENOSPC: false, rows.ErrClosed: false, syscall.EIO: true} {
+		r := mustOpenRig(t, filestore.NewMemory())
+		snapshot := &fsmSnapshot{machine: r.machine, inner: failingFiles{err: cause}, members: firstMembership(three())}
+		require.ErrorIs(t, snapshot.Persist(r.sink(1)), cause)
+		require.Equal(t, stops, r.failure != nil, "%v", cause)
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
@@ -270,3 +271,23 @@ func TestFileCheckpointOnAFullDisk(t *testing.T) {
 		g.converged(10)
 	})
 }
+
+func TestClosedRowStoreFailsOnlyTheCheckpoint(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newMemoryGroup(t, 1, func(o *vr.Options) {
+			o.StateMachine = closedRows{fileJournal{o.StateMachine.(*journal)}}
+		})
+		g.mustCommit(1, 5)
+		require.ErrorIs(t, g.replicas[0].Checkpoint(t.Context()), rows.ErrClosed)
+		g.mustCommit(6, 10)
+	})
+}
+
+type (
+	closedRows         struct{ fileJournal }
+	closedRowsSnapshot struct{ journalSnapshot }
+)
+
+func (closedRows) Snapshot() (replication.Snapshot, error) { return closedRowsSnapshot{}, nil }
+
+func (closedRowsSnapshot) WriteFiles(io.Writer, replication.FileWriter) error { return rows.ErrClosed }

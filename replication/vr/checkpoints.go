@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -184,6 +185,9 @@ func (l *eventLoop) jobFinished(job *jobResult) error {
 	case errors.Is(job.err, ErrNoSpace):
 		l.backOffCheckpoints(job)
 		return nil
+	case errors.Is(job.err, rows.ErrClosed) && !job.fetched: // a shard server is closed before its replica
+		l.abandonCheckpoint(job)
+		return nil
 	case job.err != nil:
 		return job.err
 	case job.restored:
@@ -225,9 +229,14 @@ func (l *eventLoop) jobFinished(job *jobResult) error {
 // backOffCheckpoints abandons a checkpoint that the disk has no space for, and delays the next attempt. The replica
 // keeps running; otherwise replicas with equal disks would all stop together.
 func (l *eventLoop) backOffCheckpoints(job *jobResult) {
-	l.checkpointBackoff = max(1, int(noSpaceBackoff/l.options.TickInterval))
 	l.options.Logger.Error("no space left for a checkpoint; the log grows until space is freed", "group", l.options.Group, "replica", l.options.Self,
 		"op", job.meta.Op, "error", job.err)
+	l.abandonCheckpoint(job)
+}
+
+// abandonCheckpoint reports a failed job to those that wait for it, and delays the next one.
+func (l *eventLoop) abandonCheckpoint(job *jobResult) {
+	l.checkpointBackoff = max(1, int(noSpaceBackoff/l.options.TickInterval))
 	if job.fetched {
 		l.counters.fetchesFailed.Add(1)
 		l.trace(TraceEvent{Kind: TraceFetchFailed, Err: job.err})
