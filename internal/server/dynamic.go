@@ -69,8 +69,8 @@ func (n *RunningNode) addReplica(cfg *config.NodeConfig) error {
 	if err := r.openAgain(); err != nil {
 		return errors.Join(err, n.removeReplica(r))
 	}
-	r.tasks.start(r.keepSettingsRecorded)
-	r.supervise()
+	r.restartsOnFullDisk.Store(true)
+	r.startTasks()
 	return nil
 }
 
@@ -85,14 +85,13 @@ func (n *RunningNode) removeReplica(r *localReplica) error {
 	return r.close()
 }
 
-// supervise starts restartAfterFailures, unless it has been started before.
-func (r *localReplica) supervise() {
-	r.supervised.Do(func() {
-		r.tasks.start(func(ctx context.Context) {
-			if err := r.restartAfterFailures(ctx); err != nil {
-				r.node.end(err)
-			}
-		})
+// startTasks starts the tasks of a replica that has been opened.
+func (r *localReplica) startTasks() {
+	r.tasks.start(r.keepSettingsRecorded)
+	r.tasks.start(func(ctx context.Context) {
+		if err := r.restartAfterFailures(ctx); err != nil {
+			r.node.end(err)
+		}
 	})
 }
 

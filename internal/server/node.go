@@ -198,7 +198,7 @@ func (n *RunningNode) start() error {
 	}
 	n.serveOnce.Do(n.serve)
 	for _, r := range n.replicas {
-		r.tasks.start(r.keepSettingsRecorded)
+		r.startTasks()
 	}
 	n.shareMemory()
 	if n.store != nil || slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return r.config.Memory == config.MemoryAuto }) {

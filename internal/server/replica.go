@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"path/filepath"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -48,8 +47,9 @@ type localReplica struct {
 	// closers stop the replica's components, in this order.
 	closers []func() error
 	// tasks run until the replica is removed, or the node stops.
-	tasks      tasks
-	supervised sync.Once
+	tasks tasks
+	// restartsOnFullDisk is set unless the node was only started, and is not run.
+	restartsOnFullDisk atomic.Bool
 }
 
 // replicaServer is a coordinator or a shard server.

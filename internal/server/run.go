@@ -46,9 +46,7 @@ func RunReplicas(ctx context.Context, configs []*config.NodeConfig, options Node
 func (n *RunningNode) run(ctx context.Context, drain time.Duration) (err error) {
 	for _, r := range n.local() {
 		r.options.Logger.Info("serving", "address", n.Addr())
-		if r.hosted.Load() != nil { // otherwise addReplica does this
-			r.supervise()
-		}
+		r.restartsOnFullDisk.Store(true)
 	}
 	select {
 	case <-n.Done():
@@ -98,7 +96,8 @@ func (r *localReplica) awaitFailure(ctx context.Context) (full, damage error) {
 		case damage := <-r.tableDamage:
 			return nil, damage
 		case <-ticker.C:
-			if failure := r.hosted.Load().Replicator.Status().Failure; isDiskFull(failure) {
+			failure := r.hosted.Load().Replicator.Status().Failure
+			if isDiskFull(failure) && r.restartsOnFullDisk.Load() {
 				return failure, nil
 			}
 		}
