@@ -1,0 +1,42 @@
+"""A client for viewline's HTTP gateway. Start with Client; the manual is docs/guide/PYTHON.md."""
+
+from ._client import Client
+from ._errors import (
+    ConditionFailedError,
+    ConflictError,
+    DeniedError,
+    Error,
+    InvalidRequestError,
+    LimitExceededError,
+    OperationFailedError,
+    OutcomeUnknownError,
+    SnapshotTooOldError,
+    UnauthenticatedError,
+    UnavailableError,
+)
+from ._read import Reader, Snapshot
+from ._transaction import Transaction
+from ._watch import Change, Event, Watch
+
+__version__ = "1.0.0"
+
+__all__ = [
+    "Change",
+    "Client",
+    "ConditionFailedError",
+    "ConflictError",
+    "DeniedError",
+    "Error",
+    "Event",
+    "InvalidRequestError",
+    "LimitExceededError",
+    "OperationFailedError",
+    "OutcomeUnknownError",
+    "Reader",
+    "Snapshot",
+    "SnapshotTooOldError",
+    "Transaction",
+    "UnauthenticatedError",
+    "UnavailableError",
+    "Watch",
+]

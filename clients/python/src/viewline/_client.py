@@ -1,0 +1,175 @@
+"""The client, and its loop that retries transactions."""
+
+import inspect
+import math
+import operator
+import re
+import ssl
+import time
+from collections.abc import Callable, Iterable, Iterator
+from datetime import timedelta
+from typing import Concatenate, ParamSpec, TypeVar
+
+from ._commit import Commit
+from ._connection import Endpoint
+from ._encoding import to_bytes, to_keys
+from ._errors import ConditionFailedError, ConflictError, Error, OutcomeUnknownError, SnapshotTooOldError
+from ._read import Reader, Scan, Snapshot, read_keys, read_range
+from ._transaction import Transaction
+from ._transport import Transport, attempts
+from ._watch import Watch
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class Client(Reader):
+    """A client of one cluster. Threads and forked processes may share it. It connects at the first request.
+
+    Args:
+        gateways: One URL or several. The client stays with a gateway until it fails, and then uses the next.
+        token: A token from `viewline user token`.
+        ssl_context: The TLS settings for https URLs. By default, the system's authorities are trusted.
+        timeout: Seconds for each request, including its retries, and for retrying a transaction's conflicts.
+        socket_timeout: Seconds of silence after which a request is retried at the next gateway.
+        idempotency_ttl: The --idempotency-ttl of the gateways in seconds, or less.
+        allow_plaintext_token: Send the token even to http URLs that are not on loopback.
+    """
+
+    def __init__(
+        self,
+        gateways: str | Iterable[str],
+        *,
+        token: str | None = None,
+        ssl_context: ssl.SSLContext | None = None,
+        timeout: float = 30,
+        socket_timeout: float = 12,
+        idempotency_ttl: float = 600,
+        allow_plaintext_token: bool = False,
+    ) -> None:
+        endpoints = [Endpoint(url) for url in ([gateways] if isinstance(gateways, str) else gateways)]
+        if len({endpoint.tls for endpoint in endpoints}) != 1:
+            raise ValueError("give at least one gateway URL, and the same scheme in all")
+        if not all(0 < seconds < math.inf for seconds in (timeout, socket_timeout, idempotency_ttl)):
+            raise ValueError("timeout, socket_timeout and idempotency_ttl must be positive and finite")
+        if token is not None:
+            token = token.strip()
+            if not re.fullmatch(r"[!-~]+", token):  # http.client would quote it in its own error
+                raise ValueError("the token is empty or has invalid characters")
+        if endpoints[0].tls:
+            ssl_context = ssl_context or ssl.create_default_context()
+        elif ssl_context:
+            raise ValueError("ssl_context needs https URLs")
+        elif token and not allow_plaintext_token and not all(endpoint.is_loopback() for endpoint in endpoints):
+            raise ValueError("a token needs https URLs, loopback addresses, or allow_plaintext_token=True")
+        self._transport = Transport(endpoints, token, ssl_context, timeout, socket_timeout)
+        self._idempotency_ttl = idempotency_ttl
+
+    def transact(self, function: Callable[Concatenate[Transaction, P], T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+        """Call function(tx, *args, **kwargs), commit its reads and writes atomically, and return its result.
+
+        The function runs again after a conflict, so it must have no side effects. An exception aborts the transaction.
+        """
+        failure: Error
+        for _ in attempts(time.monotonic() + self._transport.timeout):
+            tx = Transaction(self._transport)
+            try:
+                try:
+                    result = function(tx, *args, **kwargs)
+                finally:
+                    request = tx._end()
+                if inspect.iscoroutine(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
+                    raise TypeError("a transaction function must not return a coroutine or generator")
+                if request:
+                    Commit(request, self._idempotency_ttl).send(self._transport)
+                return result
+            except (ConflictError, SnapshotTooOldError) as error:
+                failure = error
+        raise failure
+
+    def resolve(self, error: OutcomeUnknownError) -> bool:
+        """Send a commit with an unknown outcome again, and report whether it has taken effect.
+
+        True means that it applied once, earlier or now. False means that it never will. This raises OutcomeUnknownError
+        again while the cluster is unreachable, and always once half of idempotency_ttl has passed since the commit.
+        """
+        try:
+            error._commit.send(self._transport)
+        except OutcomeUnknownError:
+            raise
+        except Error:
+            return False
+        return True
+
+    def put(self, key: str | bytes, value: str | bytes, *, ttl: float | timedelta | None = None) -> None:
+        """Set a key's value. With a ttl, the key expires after that many seconds."""
+        self.transact(Transaction.put, key, value, ttl=ttl)
+
+    def delete(self, key: str | bytes) -> None:
+        """Delete a key, if it exists."""
+        self.transact(Transaction.delete, key)
+
+    def add(self, key: str | bytes, number: int) -> None:
+        """Add to a 64-bit integer in decimal text. An absent key counts as 0."""
+        self.transact(Transaction.add, key, number)
+
+    def compare_and_set(
+        self,
+        key: str | bytes,
+        expected: str | bytes | None,
+        value: str | bytes | None,
+        *,
+        ttl: float | timedelta | None = None,
+    ) -> bool:
+        """Write a key if it has the expected value, and report whether it had. None stands for an absent key."""
+
+        def write(tx: Transaction) -> None:
+            tx.expect(key, expected)
+            if value is None:
+                tx.delete(key)
+            else:
+                tx.put(key, value, ttl=ttl)
+
+        try:
+            self.transact(write)
+        except ConditionFailedError:
+            return False
+        return True
+
+    def snapshot(self, *, at: int | None = None) -> Snapshot:
+        """Return the store as it is now, or as it was at the timestamp of an earlier snapshot or event."""
+        return Snapshot(self._transport, int(self._transport.read({})["at"]) if at is None else operator.index(at))
+
+    def watch(
+        self,
+        *keys: str | bytes,
+        prefix: str | bytes | Iterable[str | bytes] = (),
+        after: int | None = None,
+        progress: bool = False,
+    ) -> Watch:
+        """Watch keys, and one or several prefixes, from now or after a timestamp. It has started when this returns.
+
+        With progress, the watch also returns an event without changes every few seconds.
+        """
+        prefixes = to_keys([prefix] if isinstance(prefix, str | bytes) else prefix)
+        selectors = [("key", to_bytes(key)) for key in keys] + [("prefix", each) for each in prefixes]
+        return Watch(self._transport, selectors, None if after is None else operator.index(after), progress)
+
+    def close(self) -> None:
+        """Close the connections. Watches that are being read end within a few seconds."""
+        self._transport.close()
+
+    def __enter__(self) -> "Client":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def __repr__(self) -> str:
+        return f"viewline.Client({[endpoint.url for endpoint in self._transport.endpoints]})"
+
+    def _get(self, keys: list[bytes]) -> list[bytes | None]:
+        return read_keys(self._transport.read, keys)
+
+    def _scan(self, scan: Scan) -> Iterator[tuple[bytes, bytes]]:
+        return read_range(self._transport.read, scan)

@@ -1,0 +1,59 @@
+"""A commit that takes effect at most once, however often it is sent."""
+
+import secrets
+import time
+
+from ._connection import Endpoint
+from ._encoding import JSON
+from ._errors import Error, OutcomeUnknownError, UnavailableError
+from ._transport import Transport, encode_request
+
+# The gateway records these results under the idempotency key, so they hold for every copy of a request.
+_REJECTIONS = {"conflict", "condition_failed", "operation_failed", "limit_exceeded"}
+# These only show that one copy had no effect. None is for the refusal of a reverse proxy.
+_REFUSALS = {
+    "denied",
+    "foreign_origin",
+    "invalid",
+    "out_of_memory",
+    "unauthenticated",
+    "unknown_path",
+    "upgrade_required",
+    None,
+}
+
+
+class Commit:
+    def __init__(self, request: JSON, idempotency_ttl: float) -> None:
+        self._body = encode_request(request)
+        self._headers = {"Idempotency-Key": secrets.token_hex(16)}
+        self._copies_in_doubt = 0
+        # A copy that arrives after the record has expired would apply again. Half the TTL is a margin for its delay.
+        # Both clocks count: the monotonic one stops while the machine sleeps, and the wall clock can be set back.
+        self._monotonic_limit = time.monotonic() + idempotency_ttl / 2
+        self._wall_limit = time.time() + idempotency_ttl / 2
+
+    def send(self, transport: Transport) -> int:
+        """Return the commit's timestamp. Raise OutcomeUnknownError, or an error that proves that it had no effect."""
+        try:
+            return transport.retry(lambda endpoint, deadline: self._send_copy(transport, endpoint, deadline))
+        except Error as error:
+            if error.code in _REJECTIONS or not self._copies_in_doubt:
+                raise
+            unknown = OutcomeUnknownError(f"the commit may have taken effect: {error}")
+            unknown.code = error.code
+            unknown._commit = self
+            raise unknown from error
+
+    def _send_copy(self, transport: Transport, endpoint: Endpoint, deadline: float) -> int:
+        remaining = min(self._monotonic_limit - time.monotonic(), self._wall_limit - time.time())
+        if remaining <= 0:
+            raise Error("half of idempotency_ttl has passed, so the commit cannot safely be sent again")
+        connection = transport.connect(endpoint, min(deadline, time.monotonic() + remaining))
+        self._copies_in_doubt += 1
+        try:
+            return int(transport.post(connection, "/v1/commit", self._body, self._headers)["at"])
+        except Error as error:
+            if error.code in _REFUSALS and not isinstance(error, UnavailableError):
+                self._copies_in_doubt -= 1
+            raise

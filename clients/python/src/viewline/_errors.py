@@ -1,0 +1,83 @@
+"""The exceptions, and their mapping from the gateway's error codes."""
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from ._commit import Commit
+
+
+class Error(Exception):
+    """A request failed. It had no effect, unless the error is an OutcomeUnknownError.
+
+    `code` is the gateway's error code, or None if the error did not come from a gateway.
+    """
+
+    code: str | None = None
+
+
+class UnavailableError(Error):
+    """No gateway completed the request in time."""
+
+
+class OutcomeUnknownError(Error):
+    """A commit may have taken effect. Do not run it again; pass this error to Client.resolve."""
+
+    _commit: "Commit"
+
+
+class ConflictError(Error):
+    """Other transactions kept changing what a transaction had read, until its timeout."""
+
+
+class ConditionFailedError(Error):
+    """A key did not have the value that Transaction.expect required."""
+
+
+class OperationFailedError(Error):
+    """An atomic operation does not fit the key's value, for example an add to text."""
+
+
+class SnapshotTooOldError(Error):
+    """The shards no longer have the history that a snapshot or watch needs."""
+
+
+class LimitExceededError(Error):
+    """A request is too large, or a shard is full."""
+
+
+class InvalidRequestError(Error):
+    """The gateway does not accept an argument, for example an empty key."""
+
+
+class DeniedError(Error):
+    """The user lacks a grant, or the gateway does not allow the host name."""
+
+
+class UnauthenticatedError(DeniedError):
+    """The token is missing, unknown, expired or revoked."""
+
+
+_CLASSES: dict[str, type[Error]] = {
+    "condition_failed": ConditionFailedError,
+    "conflict": ConflictError,
+    "denied": DeniedError,
+    "foreign_origin": DeniedError,
+    "invalid": InvalidRequestError,
+    "limit_exceeded": LimitExceededError,
+    "operation_failed": OperationFailedError,
+    "out_of_memory": LimitExceededError,
+    "snapshot_too_old": SnapshotTooOldError,
+    "unauthenticated": UnauthenticatedError,
+    # These are retried. Only a Commit knows whether they leave its outcome unknown.
+    "incomplete_request": UnavailableError,
+    "internal": UnavailableError,
+    "outcome_unknown": UnavailableError,
+    "overloaded": UnavailableError,
+    "unavailable": UnavailableError,
+}
+
+
+def from_code(code: str, message: str) -> Error:
+    error = _CLASSES.get(code, Error)(message)
+    error.code = code
+    return error

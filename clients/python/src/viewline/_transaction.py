@@ -1,0 +1,180 @@
+"""One attempt of a transaction: its read set, and the buffered writes that its own reads see."""
+
+import heapq
+import math
+import operator
+import re
+from collections.abc import Iterator
+from datetime import timedelta
+from typing import NamedTuple
+
+from ._encoding import JSON, Range, encode, to_bytes
+from ._errors import OperationFailedError
+from ._read import Reader, Scan, read_keys, read_range
+from ._transport import Transport
+
+_INT64 = range(-(1 << 63), 1 << 63)
+
+
+class _Write(NamedTuple):
+    op: str
+    argument: bytes
+
+    def overwrites(self) -> bool:
+        return self.op in ("put", "delete")
+
+    def apply(self, value: bytes | None) -> bytes | None:
+        """Return the new value, as a shard computes it in txn/write.go."""
+        if self.op == "delete":
+            return None
+        if self.op == "put" or value is None:
+            return self.argument
+        if self.op == "set_if_absent":
+            return value
+        if self.op == "append":
+            return value + self.argument
+        match = re.fullmatch(rb"([+-]?)0*([0-9]{1,19})", value)
+        if not match or (current := int(match[1] + match[2])) not in _INT64:
+            raise OperationFailedError(f"{self.op}: the value is not a 64-bit integer")
+        number = int(self.argument)
+        result = {"add": current + number, "min": min(current, number), "max": max(current, number)}[self.op]
+        if result not in _INT64:
+            raise OperationFailedError("add: the sum overflows a 64-bit integer")
+        return b"%d" % result
+
+
+def _ttl_field(ttl: float | timedelta | None) -> JSON:
+    if ttl is None:
+        return {}
+    seconds = ttl.total_seconds() if isinstance(ttl, timedelta) else ttl
+    if not 0 < seconds < math.inf:
+        raise ValueError("ttl must be positive and finite")
+    return {"ttl": f"{math.ceil(seconds * 1000)}ms"}
+
+
+class Transaction(Reader):
+    """The argument of a function that Client.transact runs. It belongs to one thread, until the function returns.
+
+    Reads see one snapshot, and the transaction's earlier writes. A scan does not see writes made while it runs.
+    """
+
+    def __init__(self, transport: Transport) -> None:
+        self._transport = transport
+        self._ended = False
+        self._snapshot: JSON = {}
+        self._request: JSON = {"seen": [], "expect": [], "writes": []}
+        self._fetched: dict[bytes, bytes | None] = {}
+        self._deleted_ranges: list[Range] = []
+        self._writes: dict[bytes, list[_Write]] = {}  # they apply after _deleted_ranges
+
+    def put(self, key: str | bytes, value: str | bytes, *, ttl: float | timedelta | None = None) -> None:
+        """Set a key's value. With a ttl, the key expires that many seconds after the commit."""
+        self._write_value("put", key, value, ttl)
+
+    def set_if_absent(self, key: str | bytes, value: str | bytes, *, ttl: float | timedelta | None = None) -> None:
+        """Put a value unless the key exists, without reading it."""
+        self._write_value("set_if_absent", key, value, ttl)
+
+    def append(self, key: str | bytes, value: str | bytes) -> None:
+        """Append to a key's value, without reading it."""
+        self._write_value("append", key, value, None)
+
+    def add(self, key: str | bytes, number: int) -> None:
+        """Add to a 64-bit integer in decimal text, without reading it. An absent key counts as 0."""
+        self._write_number("add", key, number)
+
+    def min(self, key: str | bytes, number: int) -> None:
+        """Store the number if the key is absent or has a larger one, without reading it."""
+        self._write_number("min", key, number)
+
+    def max(self, key: str | bytes, number: int) -> None:
+        """Store the number if the key is absent or has a smaller one, without reading it."""
+        self._write_number("max", key, number)
+
+    def delete(self, key: str | bytes) -> None:
+        """Delete a key, if it exists."""
+        self._write(to_bytes(key), _Write("delete", b""), {})
+
+    def delete_prefix(self, prefix: str | bytes) -> None:
+        """Delete all keys with a prefix. Each counts toward the transaction's limit."""
+        self._delete_range(Range.of(prefix, b"", None))
+
+    def delete_range(self, start: str | bytes, end: str | bytes | None) -> None:
+        """Delete the keys in [start, end), where None means no bound. Each counts toward the transaction's limit."""
+        self._delete_range(Range.of(b"", start, end))
+
+    def expect(self, key: str | bytes, value: str | bytes | None) -> None:
+        """Commit only if the key has this value before the transaction's writes; None requires it to be absent."""
+        self._check_active()
+        encoded = None if value is None else encode(to_bytes(value))
+        self._request["expect"].append({"key": encode(to_bytes(key)), "value": encoded})
+
+    def _write_value(self, op: str, key: str | bytes, value: str | bytes, ttl: float | timedelta | None) -> None:
+        value = to_bytes(value)
+        self._write(to_bytes(key), _Write(op, value), {"value": encode(value), **_ttl_field(ttl)})
+
+    def _write_number(self, op: str, key: str | bytes, number: int) -> None:
+        number = operator.index(number)
+        if number not in _INT64:
+            raise ValueError("the number must fit a signed 64-bit integer")
+        self._write(to_bytes(key), _Write(op, b"%d" % number), {"number": str(number)})
+
+    def _write(self, key: bytes, write: _Write, fields: JSON) -> None:
+        self._check_active()
+        self._request["writes"].append({"op": write.op, "key": encode(key), **fields})
+        if write.overwrites():
+            self._writes.pop(key, None)
+        self._writes.setdefault(key, []).append(write)
+
+    def _delete_range(self, bounds: Range) -> None:
+        self._check_active()
+        if not bounds.is_empty():
+            self._request["writes"].append({"op": "delete_range", **bounds.to_json()})
+            self._deleted_ranges.append(bounds)
+            self._writes = {key: writes for key, writes in self._writes.items() if not bounds.contains(key)}
+
+    def _get(self, keys: list[bytes]) -> list[bytes | None]:
+        self._check_active()
+        missing = [key for key in dict.fromkeys(keys) if key not in self._fetched and not self._is_overwritten(key)]
+        self._fetched.update(zip(missing, read_keys(self._read, missing), strict=True))
+        return [self._value(key) for key in keys]
+
+    def _is_overwritten(self, key: bytes) -> bool:
+        if key in self._writes and self._writes[key][0].overwrites():
+            return True
+        return any(bounds.contains(key) for bounds in self._deleted_ranges)
+
+    def _value(self, key: bytes) -> bytes | None:
+        value = None if self._is_overwritten(key) else self._fetched[key]
+        for write in self._writes.get(key, ()):
+            value = write.apply(value)
+        return value
+
+    def _scan(self, scan: Scan) -> Iterator[tuple[bytes, bytes]]:
+        self._check_active()
+        written = {key for key in self._writes if scan.bounds.contains(key)}
+        present = sorted((key for key in written if self._writes[key][-1].op != "delete"), reverse=scan.reverse)
+        values = [b""] * len(present) if scan.keys_only else [value or b"" for value in self._get(present)]
+        deleted = tuple(self._deleted_ranges)
+        stored = (
+            (key, value)
+            for key, value in read_range(self._read, scan)
+            if key not in written and not any(bounds.contains(key) for bounds in deleted)
+        )
+        return iter(heapq.merge(zip(present, values, strict=True), stored, reverse=scan.reverse))
+
+    def _read(self, request: JSON) -> JSON:
+        self._check_active()
+        response = self._transport.read({**request, **self._snapshot})
+        self._snapshot = {"at": response["at"]}
+        self._request["seen"].append(response["seen"])
+        return response
+
+    def _check_active(self) -> None:
+        if self._ended:
+            raise RuntimeError("the transaction has ended; finish its reads, scans and writes inside its function")
+
+    def _end(self) -> JSON | None:
+        """Return the commit request. Reads alone need none, because they come from one snapshot."""
+        self._ended = True
+        return self._request if self._request["writes"] or self._request["expect"] else None

@@ -1,0 +1,172 @@
+"""Requests to a set of gateways: connection pools, retries and failover.
+
+The only shared state is deques and single attributes, whose operations are atomic. There is no lock that a fork could
+leave held.
+"""
+
+import contextlib
+import http.client
+import json
+import random
+import ssl
+import time
+from collections import deque
+from collections.abc import Callable, Iterator
+from typing import TypeVar
+
+from ._connection import Connection, Endpoint
+from ._encoding import JSON
+from ._errors import Error, LimitExceededError, UnavailableError, from_code
+
+T = TypeVar("T")
+
+_REQUEST_BYTES_MAX = 24 << 20
+
+
+def attempts(deadline: float) -> Iterator[None]:
+    """Yield at once, and then with exponential backoff until the deadline."""
+    ceiling = 0.005
+    while True:
+        yield
+        # SystemRandom differs among processes that have seeded the random module alike.
+        time.sleep(max(0, min(random.SystemRandom().uniform(0, ceiling), deadline - time.monotonic())))
+        if time.monotonic() >= deadline:
+            return
+        ceiling = min(2 * ceiling, 0.5)
+
+
+def encode_request(request: JSON) -> bytes:
+    body = json.dumps(request, separators=(",", ":")).encode()
+    if len(body) > _REQUEST_BYTES_MAX:
+        raise LimitExceededError(f"the request has {len(body)} bytes in JSON; the limit is {_REQUEST_BYTES_MAX}")
+    return body
+
+
+def parse_object(body: bytes) -> JSON:
+    """Return the JSON object in a body, or an empty one if the body is anything else."""
+    try:
+        parsed = json.loads(body)
+    except ValueError:
+        return {}
+    return parsed if isinstance(parsed, dict) else {}
+
+
+def read_object(response: http.client.HTTPResponse) -> JSON:
+    """Parse a response. A server that refuses a request early may reset the connection, which leaves the status."""
+    try:
+        return parse_object(response.read())
+    except ConnectionError:
+        if response.status == 200 or not response.will_close:
+            raise
+        return {}
+
+
+class Transport:
+    def __init__(
+        self,
+        endpoints: list[Endpoint],
+        token: str | None,
+        context: ssl.SSLContext | None,
+        timeout: float,
+        socket_timeout: float,
+    ) -> None:
+        self.endpoints = endpoints
+        self.timeout = timeout
+        self.closed = False
+        self.headers = {"Authorization": f"Bearer {token}"} if token else {}
+        self._token = token
+        self._context = context
+        self._socket_timeout = socket_timeout
+        self._idle: dict[Endpoint, deque[Connection]] = {endpoint: deque() for endpoint in endpoints}
+        self._preferred = 0
+
+    def retry(self, attempt: Callable[[Endpoint, float], T], timeout_min: float = 0) -> T:
+        """Call attempt with a gateway and the deadline. After a transient failure, continue with the next gateway."""
+        deadline = time.monotonic() + max(self.timeout, timeout_min)
+        index = self._preferred
+        failures: dict[str, str] = {}
+        untrusted = set()
+        code = None
+        for _ in attempts(deadline):
+            if self.closed:
+                raise Error("the client is closed")
+            endpoint = self.endpoints[index]
+            try:
+                return attempt(endpoint, deadline)
+            except (OSError, http.client.HTTPException, UnavailableError) as error:
+                # An attempt that the deadline cut short says less than the one before it.
+                if endpoint.url not in failures or time.monotonic() < deadline:
+                    failures[endpoint.url] = self._redact(str(error))
+                    code = error.code if isinstance(error, Error) else None
+                if isinstance(error, ssl.SSLCertVerificationError):
+                    untrusted.add(endpoint)
+            if len(untrusted) == len(self.endpoints):
+                break
+            self._close_idle(endpoint)
+            self._preferred = index = (index + 1) % len(self.endpoints)
+        unavailable = UnavailableError("; ".join(f"{url}: {failure}" for url, failure in failures.items()))
+        unavailable.code = code
+        raise unavailable
+
+    def connect(self, endpoint: Endpoint, deadline: float) -> Connection:
+        """Return an idle connection, or a new one. The caller closes it, or passes it to post."""
+        for connection in self._take_idle(endpoint):
+            if connection.is_reusable():
+                connection.deadline = deadline
+                return connection
+            connection.close()
+        return Connection(endpoint, self._context, self._socket_timeout, deadline)
+
+    def post(self, connection: Connection, path: str, body: bytes, headers: dict[str, str]) -> JSON:
+        """Send a request once, and release the connection."""
+        try:
+            with connection.request(
+                "POST", path, {"Content-Type": "application/json", **self.headers, **headers}, body
+            ) as response:
+                result = read_object(response)
+        except BaseException:
+            connection.close()
+            raise
+        if response.will_close:
+            connection.close()
+        else:
+            self._idle[connection.endpoint].append(connection)
+        if self.closed:
+            self._close_idle(connection.endpoint)
+        if response.status != 200 or "at" not in result:
+            raise self.error(response.status, result)
+        return result
+
+    def read(self, request: JSON) -> JSON:
+        body = encode_request(request)
+        return self.retry(lambda endpoint, deadline: self.post(self.connect(endpoint, deadline), "/v1/read", body, {}))
+
+    def error(self, status: int, body: JSON) -> Error:
+        """Return the exception for an unsuccessful response, which may come from a reverse proxy."""
+        if body.keys() >= {"code", "message", "outcome"}:
+            return from_code(str(body["code"]), self._redact(str(body["message"])))
+        message = f"the response, with HTTP status {status}, is not from a viewline gateway"
+        if 300 <= status < 400:
+            return Error(f"{message}; redirects are not followed")
+        if status in (413, 414, 431):
+            return LimitExceededError(f"the request is too large: HTTP status {status}")
+        if status in (400, 401, 403, 404, 405):
+            return Error(f"{message}; check the URL and its scheme")
+        return UnavailableError(message)
+
+    def close(self) -> None:
+        self.closed = True
+        for endpoint in self.endpoints:
+            self._close_idle(endpoint)
+
+    def _redact(self, text: str) -> str:
+        return text.replace(self._token, "[token]") if self._token else text
+
+    def _take_idle(self, endpoint: Endpoint) -> Iterator[Connection]:
+        with contextlib.suppress(IndexError):
+            while True:
+                yield self._idle[endpoint].pop()
+
+    def _close_idle(self, endpoint: Endpoint) -> None:
+        for connection in self._take_idle(endpoint):
+            connection.close()

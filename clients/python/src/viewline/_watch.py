@@ -1,0 +1,161 @@
+"""Watches, which resume the gateway's server-sent events after a failure."""
+
+import http.client
+import threading
+import urllib.parse
+from dataclasses import dataclass
+
+from ._connection import Connection, Endpoint
+from ._encoding import decode, decode_optional
+from ._errors import Error
+from ._transport import Transport, parse_object, read_object
+
+# A healthy stream has an event about every two seconds.
+_TIMEOUT_MIN = 5
+
+
+@dataclass(frozen=True)
+class Change:
+    """A key's new value. It is None if the key was deleted or has expired."""
+
+    key: bytes
+    value: bytes | None
+    expired: bool = False
+
+
+@dataclass(frozen=True)
+class Event:
+    """The watched changes of one transaction, or the expiries of one timestamp. A progress event has none."""
+
+    timestamp: int
+    changes: tuple[Change, ...]
+
+
+class Watch:
+    """An iterator of events, from Client.watch. Close it, or use it in a with statement.
+
+    It raises UnavailableError if it makes no progress for the client's timeout, but at least five seconds. Iterating
+    again then resumes it. Only one thread may iterate.
+    """
+
+    def __init__(
+        self, transport: Transport, selectors: list[tuple[str, bytes]], after: int | None, progress: bool
+    ) -> None:
+        self._transport = transport
+        self._path = "/v1/watch?" + urllib.parse.urlencode(selectors)
+        self._after = after
+        self._progress = progress
+        self._closed = False
+        self._reading = threading.Lock()  # only its holder may close the connection
+        self._stream: tuple[Connection, http.client.HTTPResponse] | None = None
+        transport.retry(self._start)
+
+    @property
+    def timestamp(self) -> int:
+        """The position: all changes up to it have been returned. Pass it as `after` to continue in a new watch."""
+        return self._after or 0
+
+    def __iter__(self) -> "Watch":
+        return self
+
+    def __next__(self) -> Event:
+        try:
+            with self._reading:
+                while event := self._transport.retry(self._advance, _TIMEOUT_MIN):
+                    if event.changes or self._progress:
+                        return event
+        except Error:
+            if not self._is_closed():
+                raise
+        finally:
+            if self._is_closed():
+                self.close()
+        raise StopIteration
+
+    def close(self) -> None:
+        """End the iteration. Another thread or a signal handler may call this."""
+        self._closed = True
+        if self._reading.acquire(blocking=False):
+            self._disconnect()
+            self._reading.release()
+        elif stream := self._stream:
+            stream[0].interrupt()
+
+    def __enter__(self) -> "Watch":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _is_closed(self) -> bool:
+        return self._closed or self._transport.closed
+
+    def _start(self, endpoint: Endpoint, deadline: float) -> None:
+        """Consume the progress event that begins every stream, so that a watch from now has a position."""
+        event = self._receive(endpoint, deadline)
+        self._after = self._after or event.timestamp
+
+    def _advance(self, endpoint: Endpoint, deadline: float) -> Event | None:
+        """Return the next event after the position, or None if the watch is closed."""
+        try:
+            while not self._is_closed():
+                event = self._receive(endpoint, deadline)
+                if event.timestamp > self.timestamp:
+                    self._after = event.timestamp
+                    return event
+        except (OSError, http.client.HTTPException):
+            if not self._closed:  # an interrupted read is no reason for the client to fail over
+                raise
+        return None
+
+    def _receive(self, endpoint: Endpoint, deadline: float) -> Event:
+        if self._stream and (self._stream[0].is_inherited() or self._stream[0].endpoint is not endpoint):
+            self._disconnect()
+        try:
+            connection, response = self._stream = self._stream or self._connect(endpoint, deadline)
+            connection.deadline = deadline
+            name, data = _read_event(response)
+            body = parse_object(data)
+            if name == b"error" or "at" not in body:
+                raise self._transport.error(response.status, body)
+            changes = tuple(
+                Change(decode(change["key"]), decode_optional(change["value"]), change.get("expired", False))
+                for change in body.get("changes", ())
+            )
+            return Event(int(body["at"]), changes)
+        except BaseException:
+            self._disconnect()
+            raise
+
+    def _connect(self, endpoint: Endpoint, deadline: float) -> tuple[Connection, http.client.HTTPResponse]:
+        path = self._path if self._after is None else f"{self._path}&after={self._after:d}"
+        connection = self._transport.connect(endpoint, deadline)
+        connection.timeout = max(connection.timeout, _TIMEOUT_MIN)
+        try:
+            response = connection.request("GET", path, self._transport.headers)
+            if response.status != 200:
+                raise self._transport.error(response.status, read_object(response))
+        except BaseException:
+            connection.close()
+            raise
+        return connection, response
+
+    def _disconnect(self) -> None:
+        if self._stream:
+            (connection, response), self._stream = self._stream, None
+            response.close()
+            connection.close()
+
+
+def _read_event(response: http.client.HTTPResponse) -> tuple[bytes, bytes]:
+    """Return the name and data of the next complete event. The gateway sends each field on one line."""
+    fields: dict[bytes, bytes] = {}
+    while line := response.readline():
+        if line.strip():
+            name, _, value = line.partition(b":")
+            fields[name] = value.strip()
+        elif fields.get(b"event") in (b"change", b"progress", b"error"):
+            return fields[b"event"], fields.get(b"data", b"")
+        else:
+            fields.clear()
+    raise ConnectionError("the stream of events ended")

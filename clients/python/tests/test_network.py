@@ -1,0 +1,159 @@
+"""Connections, retries and unknown outcomes."""
+
+import multiprocessing
+import os
+import pickle
+import socket
+import time
+import traceback
+from unittest import mock
+
+from harness import PATIENCE, Exchange, StoreTest
+
+import viewline
+
+
+def revoke_token(exchange):
+    exchange.refuse(401, "unauthenticated", str(exchange.headers))
+
+
+def drop_request(_):
+    pass
+
+
+def stay_silent(exchange):
+    exchange.rfile.read()
+
+
+def trickle(exchange):
+    while exchange.wfile.write(b"H"):
+        time.sleep(0.01)
+
+
+class NetworkTest(StoreTest):
+    def closed_port(self):
+        reserved = self.stack.enter_context(socket.socket())
+        reserved.bind(("127.0.0.1", 0))
+        return f"http://127.0.0.1:{reserved.getsockname()[1]}"
+
+    def unknown_outcome(self, call, *arguments):
+        with self.assertRaises(viewline.OutcomeUnknownError) as caught:
+            call(*arguments)
+        return pickle.loads(pickle.dumps(caught.exception))
+
+    def test_connection_is_reused_until_it_is_stale(self):
+        proxy = self.proxy()
+        db = self.client(proxy.url)
+        for _ in range(3):
+            db.add(self.key, 1)
+        self.assertEqual(len(proxy.connections), 1)
+        proxy.connections[0].shutdown(socket.SHUT_RDWR)
+        db.add(self.key, 1)
+        self.assertEqual((db.get(self.key), len(proxy.connections)), (b"4", 2))
+
+    def test_fork(self):
+        proxy = self.proxy()
+        db = self.client(proxy.url)
+        db.add(self.key, 1)
+        with self.db.watch(self.key) as watch:
+            child = multiprocessing.get_context("fork").Process(
+                target=lambda: (db.add(self.key, 1), next(watch), watch.close(), db.close()), daemon=True
+            )
+            child.start()
+            child.join(PATIENCE)
+            db.add(self.key, 1)
+            self.assertEqual((child.exitcode, len(proxy.connections)), (0, 2))
+            self.assertEqual([next(watch).changes[0].value for _ in range(2)], [b"2", b"3"])
+
+    def test_retries_apply_once(self):
+        proxy = self.proxy(
+            Exchange.drop_response,
+            lambda exchange: exchange.respond(502, b"<html>"),
+            lambda exchange: exchange.respond(200, b"[]"),
+            lambda exchange: exchange.refuse(504, "outcome_unknown"),
+            lambda exchange: exchange.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{"),
+        )
+        self.client(proxy.url).add(self.key, 1)
+        self.assertEqual(self.db.get(self.key), b"1")
+
+    def test_failover(self):
+        silent, healthy = self.proxy(), self.proxy()
+        silent.fault, healthy.fault = stay_silent, lambda exchange: exchange.respond(200, b'{"at": "7"}')
+        db = self.client([self.closed_port(), silent.url, healthy.url], socket_timeout=0.2)
+        self.assertEqual(db.snapshot().timestamp, 7)
+
+    def test_timeouts(self):
+        self.assertRaises(viewline.UnavailableError, self.client(self.closed_port(), timeout=0.05).add, self.key, 1)
+        for fault in (stay_silent, trickle):
+            db = self.client(self.proxy(fault, fault).url, timeout=0.1)
+            self.assertRaises(viewline.UnavailableError, db.get, self.key)
+            self.assertRaises(viewline.UnavailableError, db.watch, self.key)
+
+    def test_idle_watch_outlasts_a_short_timeout(self):
+        def idle(exchange):
+            exchange.wfile.write(b'HTTP/1.1 200 OK\r\n\r\nevent: progress\ndata: {"at":"1"}\n\n')
+            time.sleep(0.2)
+            exchange.wfile.write(b'event: progress\ndata: {"at":"2"}\n\n')
+
+        db = self.client(self.proxy(idle).url)
+        with mock.patch("viewline._watch._TIMEOUT_MIN", PATIENCE), db.watch(self.key, progress=True) as watch:
+            db._transport.timeout = 0.01  # too short to start a watch reliably
+            self.assertEqual(next(watch), viewline.Event(2, ()))
+
+    def test_resolve_applies_once(self):
+        for total, fault in enumerate((Exchange.drop_response, drop_request), 1):
+            db = self.client(self.proxy(fault, revoke_token, revoke_token).url)
+            error = self.unknown_outcome(db.resolve, self.unknown_outcome(db.add, self.key, 1))
+            self.assertEqual([db.resolve(error), db.resolve(error), int(db.get(self.key))], [True, True, total])
+
+    def test_resolve_reports_a_rejection(self):
+        db = self.client(self.proxy(Exchange.forward, drop_request, revoke_token).url)
+        error = self.unknown_outcome(db.transact, lambda tx: tx.put(self.key, tx.get(self.key) or "mine"))
+        db.put(self.key, "other")
+        self.assertFalse(db.resolve(error))
+
+    def test_resolve_stops_before_the_record_expires(self):
+        error = self.unknown_outcome(self.client(self.proxy(drop_request, revoke_token).url).add, self.key, 1)
+        for clock in (time.time, time.monotonic):
+            with mock.patch.object(time, clock.__name__, lambda clock=clock: clock() + 301):
+                self.unknown_outcome(self.db.resolve, error)
+        self.assertIsNone(self.db.get(self.key))
+
+    def test_watch_discards_a_partial_event(self):
+        def cut(missing):
+            def fault(exchange):
+                with exchange.upstream() as response:
+                    stream = b""
+                    while stream.count(b"event: change") < 2 or not stream.endswith(b"\n\n"):
+                        stream += response.readline()
+                exchange.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n" + stream[:-missing])
+
+            return fault
+
+        after = self.db.snapshot().timestamp
+        for _ in range(4):
+            self.db.add(self.key, 1)
+        proxy = self.proxy(cut(1), cut(5), cut(40), lambda exchange: exchange.refuse(410, "snapshot_too_old"))
+        with self.client(proxy.url).watch(self.key, after=after) as watch:
+            self.assertEqual([next(watch).changes[0].value for _ in range(3)], [b"1", b"2", b"3"])
+            self.assertRaises(viewline.SnapshotTooOldError, next, watch)
+        with self.db.watch(self.key, after=watch.timestamp) as resumed:
+            self.assertEqual(next(resumed).changes[0].value, b"4")
+
+    def test_token_reaches_only_the_gateway(self):
+        other, token = self.proxy(), "vl_secret"
+        proxy = self.proxy(lambda exchange: exchange.respond(307, headers=f"Location: {other.url}\r\n"), revoke_token)
+        self.stack.enter_context(mock.patch.dict(os.environ, http_proxy=other.url, no_proxy=""))
+        db = self.client(proxy.url, token=token)
+        for error, call in [
+            (viewline.Error, lambda: db.delete(self.key)),
+            (viewline.UnauthenticatedError, lambda: db.delete(self.key)),
+            (ValueError, lambda: viewline.Client(self.url, token=token + "\nx")),
+            (ValueError, lambda: viewline.Client(self.url.replace("//", f"//user:{token}@"))),
+            (ValueError, lambda: viewline.Client("http://gateway.invalid", token=token)),
+        ]:
+            with self.assertRaises(error) as caught:
+                call()
+            self.assertIs(type(caught.exception), error)
+            self.assertNotIn(token, repr([db, vars(db), traceback.format_exception(caught.exception)]))
+        self.assertEqual(other.connections, [])

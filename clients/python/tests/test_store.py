@@ -1,0 +1,114 @@
+"""The API against a healthy store."""
+
+import random
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+
+from harness import PATIENCE, StoreTest, put_all
+
+import viewline
+from viewline import Change, Transaction
+
+
+class APITest(StoreTest):
+    def test_binary_and_unicode(self):
+        for suffix in (b"", bytes(range(256)), "é\u2028😀".encode(), b"/../ +%2f&?#\r\n\n", b"\xff\xff"):
+            key = self.key + suffix
+            with self.subTest(suffix), self.db.watch(key) as watch:
+                self.db.put(key, suffix)
+                self.assertEqual(self.db.get_many([key, key + b"x", key]), [suffix, None, suffix])
+                self.assertEqual(list(self.db.scan(key)), [(key, suffix)])
+                self.db.delete(key)
+                self.assertEqual(next(watch).changes + next(watch).changes, (Change(key, suffix), Change(key, None)))
+
+    def test_conditions_and_ttl(self):
+        with self.db.watch(prefix=[self.key, "é"]) as watch:
+            self.assertFalse(self.db.compare_and_set(self.key, "", "a"))
+            self.assertTrue(self.db.compare_and_set(self.key, None, "é", ttl=timedelta(milliseconds=50)))
+            self.assertEqual(next(watch).changes, (Change(self.key, "é".encode()),))
+            self.assertEqual(next(watch).changes, (Change(self.key, None, expired=True),))
+
+    def test_own_writes_read_as_they_commit(self):
+        def read(reader, options):
+            scans = [list(scan(self.key, **options)) for scan in (reader.scan, reader.scan_keys)]
+            return scans, reader.get_many(keys)
+
+        def write_and_read(tx, options):
+            for _ in range(rng.randrange(8)):
+                arguments = {"delete": [], "delete_prefix": [], "delete_range": [rng.choice(keys)], "append": ["1"]}
+                arguments |= {op: [rng.choice(["7", "-03", "+4"])] for op in ("put", "set_if_absent")}
+                arguments |= {op: [rng.randrange(-9, 9)] for op in ("add", "min", "max")}
+                op = rng.choice(list(arguments))
+                getattr(tx, op)(rng.choice(keys), *arguments[op])
+                tx.get(rng.choice(keys))
+            return read(tx, options)
+
+        rng = random.Random(1)
+        keys = [self.key + suffix for suffix in (b"a", b"a\0", b"ab", b"b", b"c", b"\xff", b"\xff\xff")]
+        for _ in range(100):
+            options = {"limit": rng.choice([None, 0, 1, 3]), "reverse": rng.random() < 0.5}
+            options |= rng.choice([{}, {"start": rng.choice(keys)}, {"end": rng.choice(keys)}])
+            self.assertEqual(self.db.transact(write_and_read, options), read(self.db, options))
+
+    def test_phantom_is_retried_and_reads_share_a_snapshot(self):
+        def count(tx):
+            found = len(list(tx.scan_keys(self.key)))
+            self.db.put(self.key + b"new", "1")
+            runs.append((found, tx.get(self.key + b"new") if runs else list(tx.scan(self.key))))
+            tx.put(self.key, str(found))
+
+        runs = []
+        self.db.transact(count)
+        self.assertEqual(runs, [(0, []), (1, b"1")])
+
+    def test_scan_pages_at_one_timestamp(self):
+        items = {self.key + b"%04d" % i: b"old" for i in range(1100)}
+        for reverse in (False, True):
+            self.db.transact(put_all, items)
+            scan = self.db.scan(self.key, reverse=reverse)
+            first = next(scan)
+            self.db.transact(Transaction.delete_prefix, self.key)
+            self.assertEqual([first, *scan], sorted(items.items(), reverse=reverse))
+
+    def test_errors_have_no_effect(self):
+        db, key = self.db, self.key
+        db.put(key, "text")
+        db.transact(Transaction.delete_range, key, "")  # an empty range, not an unbounded one
+        for error, call in [
+            (ZeroDivisionError, lambda: db.transact(lambda tx: (tx.delete(key), 1 / 0))),
+            (viewline.OperationFailedError, lambda: db.add(key, 1)),
+            (viewline.OperationFailedError, lambda: db.transact(lambda tx: (tx.add(key, 1), tx.get(key)))),
+            (viewline.ConditionFailedError, lambda: db.transact(Transaction.expect, key, None)),
+            (viewline.InvalidRequestError, lambda: db.put("", "")),
+            (viewline.InvalidRequestError, db.watch),
+            (viewline.LimitExceededError, lambda: db.watch(*[bytes(4096)] * 8)),
+            (TypeError, lambda: db.put(key, 5)),
+            (TypeError, lambda: db.add(key, 1.5)),
+            (TypeError, lambda: db.get_many("key")),
+            (TypeError, lambda: db.transact(lambda tx: (yield tx.delete(key)))),
+            (ValueError, lambda: db.add(key, 1 << 63)),
+            (ValueError, lambda: db.put(key, "", ttl=0)),
+            (RuntimeError, lambda: list(db.transact(Transaction.scan, key))),
+            (RuntimeError, lambda: db.transact(lambda tx: tx).delete(key)),
+        ]:
+            self.assertRaises(error, call)
+            self.assertEqual(db.get(key), b"text")
+
+    def test_limits(self):
+        for limit, items in [
+            (4096, lambda n: {self.key.ljust(n, b"\xff"): b""}),
+            (1 << 20, lambda n: {self.key: bytes(n)}),
+            (9999, lambda n: {self.key + b"%d" % i: b"" for i in range(n)}),
+            (15, lambda n: {self.key + b"%d" % i: bytes(1 << 20) for i in range(n)}),
+        ]:
+            with self.subTest(limit):
+                self.db.transact(put_all, items(limit))
+                self.assertRaises(viewline.LimitExceededError, self.db.transact, put_all, items(limit + 1))
+        self.assertEqual(self.db.get(self.key), bytes(1 << 20))
+        self.assertRaises(viewline.LimitExceededError, self.db.put, self.key, bytes(19 << 20))
+
+    def test_another_thread_closes_a_watch(self):
+        with ThreadPoolExecutor() as pool, self.db.watch(self.key) as watch:
+            events = pool.submit(list, watch)
+            self.db.get(self.key)
+        self.assertEqual(events.result(PATIENCE), [])
