@@ -10,7 +10,7 @@ FUZZ ?= 20000x
 MINUTES ?= 30
 MUTANTS ?= $$(grep -rlE --include='*_test.go' 'omit\.(Of|Enabled)\b|SkipUnlessMutants' . | sed 's|/[^/]*$$||' | sort -u)
 
-.PHONY: help build test full mutants e2e browser screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill bench-disk operations sustained-state growth chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-scale bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release bench-peers-replication
+.PHONY: help build test full mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill bench-disk operations sustained-state growth chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-scale bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release bench-peers-replication
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
@@ -33,6 +33,9 @@ e2e: ## the tests with real processes, signals, sockets and the largest sizes
 
 browser: build ## the tests of the console in headless Chromium; needs chromium and npm
 	scripts/browser.sh --test --test-reporter=spec cmd/viewline/internal/console/browser/console.test.mjs
+
+python: build ## lint, install and test the Python client; needs micromamba, or Python 3.10 or later with venv
+	VIEWLINE_TEST_BINARY=$(TOOLS)/viewline scripts/python.sh
 
 screenshot: build ## regenerate docs/images/console.png; needs chromium, npm and the font Inter
 	scripts/browser.sh cmd/viewline/internal/console/browser/screenshot.mjs docs/images/console.png
