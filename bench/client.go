@@ -151,8 +151,8 @@ func (c *client) writeFooter() error {
 		Result: *c.measured, Latencies: c.timeline.latencies(), Failure: textOf(c.failure), Misorder: textOf(misorder),
 		Found: c.after.tally - c.before.tally, Violation: textOf(c.after.violation), Began: c.began,
 	}
-	if custom, ok := c.workload.(*customWorkload); ok {
-		footer.Committed = custom.committed.Load()
+	if w, ok := asTallied(c.workload); ok {
+		footer.Committed = w.committedTally()
 	}
 	if err := c.file.Finish(footer); err != nil {
 		return fmt.Errorf("bench: writing the history: %w", err)

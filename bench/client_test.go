@@ -98,6 +98,7 @@ func TestClientsRunOtherWorkloads(t *testing.T) {
 	clustertest.Run(t, unreplicated(), func(t *testing.T, c *cluster.Cluster) {
 		for _, options := range []bench.Options{
 			smallTPCC(2), {Keys: 64}, {Kind: bench.Add}, {Kind: bench.Retwis, Keys: 64, Staleness: new(time.Second)},
+			{Kind: bench.Counter}, {Kind: bench.Transfer, Keys: 64},
 		} {
 			options = load(t, c, options)
 			for range 2 {
@@ -189,5 +190,15 @@ func TestLateClientDoesNotInflateThroughput(t *testing.T) {
 		result, err := merge(t, files[0].Bytes(), files[1].Bytes())
 		require.NoError(t, err)
 		require.InDelta(t, 10, result.CommitsPerSecond, 3, "the measurements did not overlap")
+		require.InDelta(t, 40, len(result.Series.Commits), 1)
+		require.InDelta(t, 20, sum(result.Series.Commits[20:]), 2)
+	})
+}
+
+func TestClientChecksBuiltInInvariant(t *testing.T) {
+	clustertest.Run(t, unreplicated(), func(t *testing.T, c *cluster.Cluster) {
+		options := load(t, c, bench.Options{Kind: bench.Transfer, Keys: 64})
+		require.NoError(t, clustertest.Clerk(t, c).Put(t.Context(), "shared/00000000", nil))
+		require.ErrorContains(t, bench.RunClient(t.Context(), targetOf(c), options, io.Discard), "accounts hold 63000")
 	})
 }

@@ -66,11 +66,13 @@ func combine(footers []historyFooter) *Result {
 	for _, f := range footers {
 		all.Commits += f.Result.Commits
 	}
+	first := slices.MinFunc(footers, func(a, b historyFooter) int { return a.Began.Compare(b.Began) }).Began
 	for i := range footers {
+		all.Series.addClient(footers[i].Result.Series, footers[i].Began.Sub(first))
 		all.addClient(&footers[i].Result)
 		line.addClient(&footers[i])
 	}
-	all.Seconds = spanSeconds(footers)
+	all.Seconds = spanSeconds(footers, first)
 	all.CommitsPerSecond, all.Types = float64(all.Commits)/all.Seconds, line.types.stats(all.Seconds)
 	all.P50, all.P99, all.Max = quantile(line.latency, 0.5), quantile(line.latency, 0.99), quantile(line.latency, 1)
 	all.Latency, all.Trend = quantiles(line.latency), all.Series.trend(time.Duration(all.Seconds*float64(time.Second)))
@@ -82,8 +84,7 @@ func combine(footers []historyFooter) *Result {
 
 // spanSeconds returns the time from the first client's start to the last one's end. The clients' own durations would
 // overstate the throughput if one started late.
-func spanSeconds(footers []historyFooter) (span float64) {
-	first := slices.MinFunc(footers, func(a, b historyFooter) int { return a.Began.Compare(b.Began) }).Began
+func spanSeconds(footers []historyFooter, first time.Time) (span float64) {
 	for _, f := range footers {
 		span = max(span, f.Began.Sub(first).Seconds()+f.Result.Seconds)
 	}
@@ -110,22 +111,26 @@ func (r *Result) addClient(c *Result) {
 	r.Time = mergeBreakdowns(r.Time, c.Time)
 	r.Interference.Others = max(r.Interference.Others, c.Interference.Others)
 	r.Interference.Stolen = max(r.Interference.Stolen, c.Interference.Stolen)
-	r.Series.addClient(c.Series)
 }
 
-// addClient adds up the commits of each interval, and keeps the latencies of the slowest client.
-func (s *Series) addClient(c Series) {
+// delayMax bounds the length of a merged series if the coordinator's clock has jumped.
+const delayMax = 10 * time.Minute
+
+// addClient adds up the commits of each interval, and keeps the latencies of the slowest client. The client started
+// after a delay, which is rounded to whole intervals.
+func (s *Series) addClient(c Series, delay time.Duration) {
 	slower := func(a, b time.Duration) time.Duration { return max(a, b) }
 	s.Interval = max(c.Interval, time.Millisecond)
-	s.Commits = combineEach(s.Commits, c.Commits, func(a, b uint64) uint64 { return a + b })
-	s.Worst = combineEach(s.Worst, c.Worst, slower)
-	s.P50, s.P99 = combineEach(s.P50, c.P50, slower), combineEach(s.P99, c.P99, slower)
+	shift := int(min(delay, delayMax).Round(s.Interval) / s.Interval)
+	s.Commits = combineEach(s.Commits, c.Commits, shift, func(a, b uint64) uint64 { return a + b })
+	s.Worst = combineEach(s.Worst, c.Worst, shift, slower)
+	s.P50, s.P99 = combineEach(s.P50, c.P50, shift, slower), combineEach(s.P99, c.P99, shift, slower)
 }
 
-func combineEach[T any](into, from []T, join func(a, b T) T) []T {
-	into = append(into, make([]T, max(0, len(from)-len(into)))...)
+func combineEach[T any](into, from []T, shift int, join func(a, b T) T) []T {
+	into = append(into, make([]T, max(0, shift+len(from)-len(into)))...)
 	for i, value := range from {
-		into[i] = join(into[i], value)
+		into[shift+i] = join(into[shift+i], value)
 	}
 	return into
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"strconv"
 	"sync/atomic"
 
 	"github.com/viewline/viewline/clerk"
@@ -61,10 +60,7 @@ func (w *adder) operation(ctx context.Context, c *caller) error {
 	return err
 }
 
-func (w *adder) final(_ int, value []byte) {
-	count, _ := strconv.ParseUint(string(value), 10, 64) // 0 for a damaged value, which audit reports as lost increments
-	w.counts.total += count
-}
+func (w *adder) final(_ int, value []byte) { w.counts.total += decimal(value) }
 
 func (w *adder) audit() error { return w.counts.audit() }
 

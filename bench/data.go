@@ -121,8 +121,8 @@ func (r *run) inspect(ctx context.Context, c *clerk.Clerk, visit func([]clerk.Ob
 			return nil
 		})
 	}
-	if custom, ok := r.workload.(*customWorkload); ok {
-		found.tally, found.violation = custom.Check(data)
+	if w, ok := asTallied(r.workload); ok {
+		found.tally, found.violation = w.Check(data)
 	}
 	if !scanned {
 		data(func(string, []byte) bool { return false })

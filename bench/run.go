@@ -144,7 +144,7 @@ func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 		seed := r.options.Seed + uint64(r.firstCaller)<<32
 		driver.Start(r.Step, workload.Options{Clerks: r.clerks, Clients: r.options.Callers, Seed: seed})
 	})
-	if r.options.Operations == 0 || r.options.WarmUp > 0 { // otherwise no operation precedes the counted ones
+	if r.options.WarmUp > 0 { // otherwise no operation may precede the measurement
 		start()
 	}
 	if err := r.wait(limited, r.options.WarmUp); err != nil {

@@ -150,9 +150,11 @@ func (t *timeline) done(due, begun, now time.Time, o outcome) {
 	}
 	took := now.Sub(due)
 	micros := microseconds(took)
+	if t.measures(due, begun) || t.ended.IsZero() { // a rare type's only commit may have started in the warm-up
+		t.types.recordLatency(o, micros)
+	}
 	if t.measures(due, begun) {
 		_ = t.latency.RecordValue(micros) // it is in range
-		t.types.recordLatency(o, micros)
 		t.breakdown.add(Breakdown{Operations: 1, Mean: took, Overdue: begun.Sub(due)})
 	}
 	if !t.ended.IsZero() {
