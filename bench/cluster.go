@@ -34,6 +34,8 @@ type OwnOptions struct {
 	Leases bool `json:"leases"`
 	// Log is the kind of the replicas' logs, as in cluster.toml; empty: the default.
 	Log string `json:"log,omitempty"`
+	// Memory is the setting of that name in cluster.toml, such as "256MiB"; empty: the default.
+	Memory string `json:"memory,omitempty"`
 	// Regions adds latency between replicas and clients; nil: none.
 	Regions *Regions `json:"regions,omitempty"`
 	// Cuttable routes the links through proxies, so that faults can cut them.
@@ -75,6 +77,11 @@ func (o OwnOptions) layout(directory string) (*cluster.Layout, error) {
 	layout.Backend, layout.Log = o.Backend, o.Log
 	if !o.Leases {
 		layout.Leases = &o.Leases
+	}
+	if o.Memory != "" {
+		if err := layout.Memory.UnmarshalTOML(o.Memory); err != nil {
+			return nil, fmt.Errorf("%w: memory: %w", ErrOptions, err)
+		}
 	}
 	layout.TLS = o.TLS
 	if o.Together {

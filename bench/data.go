@@ -13,14 +13,16 @@ import (
 // A transaction that loads or scans data ends when it reaches one of these limits.
 const (
 	batchKeysMax  = 500
+	loadKeysMax   = 5000 // replaces batchKeysMax while loading
 	batchBytesMax = 4 << 20
 )
 
 // loader writes keys in batches.
 type loader struct {
 	clerk   *clerk.Clerk
-	prefix  string // of all keys
-	flushed func() // called after each batch
+	prefix  string         // of all keys
+	flushed func(keys int) // called after each batch, with the total
+	keys    int
 	batch   []clerk.Object
 	bytes   int
 	err     error // the first
@@ -45,8 +47,8 @@ func (l *loader) put(ctx context.Context, key string, value []byte) error {
 	if l.err != nil {
 		return l.err
 	}
-	l.batch, l.bytes = append(l.batch, clerk.Object{OID: key, Value: value}), l.bytes+len(value)
-	if len(l.batch) < batchKeysMax && l.bytes < batchBytesMax {
+	l.batch, l.bytes = append(l.batch, clerk.Object{OID: key, Value: value}), l.bytes+len(key)+len(value)
+	if len(l.batch) < loadKeysMax && l.bytes < batchBytesMax {
 		return nil
 	}
 	return l.flush(ctx)
@@ -56,17 +58,29 @@ func (l *loader) flush(ctx context.Context) error {
 	if l.err != nil || len(l.batch) == 0 {
 		return l.err
 	}
+	l.err = poll(ctx, pollPeriod, func() error { return l.commit(ctx) })
+	if l.err == nil {
+		l.keys += len(l.batch)
+		l.flushed(l.keys)
+	}
+	l.batch, l.bytes = l.batch[:0], 0
+	return l.err
+}
+
+// commit writes the batch. It returns errWait if a shard is slowing its writers down.
+func (l *loader) commit(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, operationTimeout)
 	defer cancel()
-	l.err = l.clerk.Update(ctx, func(tx *clerk.Txn) (err error) {
+	err := l.clerk.Update(ctx, func(tx *clerk.Txn) (err error) {
 		for _, object := range l.batch {
 			err = errors.Join(err, tx.Put(object.OID, object.Value))
 		}
 		return err
 	})
-	l.batch, l.bytes = l.batch[:0], 0
-	l.flushed()
-	return l.err
+	if errors.Is(err, clerk.ErrOverloaded) && !errors.Is(err, clerk.ErrOutcomeUnknown) {
+		return errWait
+	}
+	return err
 }
 
 // scanPages passes the keys below a prefix to visit, in order. Each page has its own snapshot, so that the size of the

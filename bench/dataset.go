@@ -42,7 +42,7 @@ func Load(ctx context.Context, target Target, options Options) error {
 	if err != nil {
 		return err
 	}
-	l := loader{clerk: d.clerk, prefix: d.prefix + "/", flushed: func() {}}
+	l := loader{clerk: d.clerk, prefix: d.prefix + "/", flushed: options.reportLoaded}
 	if err := l.load(ctx, workload.Load); err != nil {
 		return err
 	}

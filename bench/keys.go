@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"math/big"
 	"math/rand/v2"
 	"slices"
 
@@ -13,12 +14,59 @@ import (
 
 // Keyspace lists the keys of one run, hottest first, with the shard of each. It is safe for concurrent use.
 type Keyspace struct {
-	prefix string
-	names  int // the number of keys, including those reserved for inserts
-	step   int // the distance in key order between consecutive ranks
-	tags   int // the number of hash tags, or 0; the key of rank r has the tag r % tags
+	prefix  string
+	names   int // the number of keys, including those reserved for inserts
+	step    int // the distance in key order between consecutive ranks
+	tags    int // the number of hash tags, or 0; the key of rank r has the tag r % tags
+	count   int // the number of loaded keys
+	oidAt   func(rank int) string
+	shardOf func(string) txn.ShardID
+	// The hottest keys and their shards, up to cachedKeysMax. The others are computed on demand.
 	oids   []string
 	shards []txn.ShardID
+}
+
+// cachedKeysMax bounds the memory of a Keyspace.
+const cachedKeysMax = 1 << 18
+
+// fillCache completes a new Keyspace.
+func (k *Keyspace) fillCache() *Keyspace {
+	for rank := range min(k.count, cachedKeysMax) {
+		oid := k.oidAt(rank)
+		k.oids, k.shards = append(k.oids, oid), append(k.shards, k.shardOf(oid))
+	}
+	return k
+}
+
+func (k *Keyspace) key(rank int) string {
+	if rank < len(k.oids) {
+		return k.oids[rank]
+	}
+	return k.oidAt(rank)
+}
+
+func (k *Keyspace) shard(rank int) txn.ShardID {
+	if rank < len(k.shards) {
+		return k.shards[rank]
+	}
+	return k.shardOf(k.oidAt(rank))
+}
+
+// inKeyOrder yields the ranks of the loaded keys in the order of their names.
+func (k *Keyspace) inKeyOrder(yield func(rank int) bool) {
+	var inverse big.Int // of the permutation in oid
+	if k.tags == 0 && k.names > 1 {
+		inverse.ModInverse(big.NewInt(int64(k.step)), big.NewInt(int64(k.names)))
+	}
+	for position := range k.names {
+		rank := position * int(inverse.Int64()) % k.names
+		if k.tags > 0 {
+			rank = position%keysPerTag*k.tags + position/keysPerTag
+		}
+		if rank < k.count && !yield(rank) {
+			return
+		}
+	}
 }
 
 func oidOf(prefix string, key int) string { return fmt.Sprintf("%s/%08d", prefix, key) }
@@ -39,15 +87,13 @@ func keyspaceOf(o Options, shardOf func(string) txn.ShardID) *Keyspace {
 	if !o.HashTags {
 		return newKeyspace(o.Prefix, min(o.Keys, o.Names()), o.Names(), o.YCSB != nil && o.YCSB.Ordered, shardOf)
 	}
-	k := &Keyspace{tags: o.Keys / keysPerTag, oids: make([]string, o.Keys), shards: make([]txn.ShardID, o.Keys)}
-	for rank := range k.oids {
-		k.oids[rank] = o.oid(rank%k.tags*keysPerTag + rank/k.tags)
-		k.shards[rank] = shardOf(k.oids[rank])
-	}
-	return k
+	k := &Keyspace{tags: o.Keys / keysPerTag, names: o.Keys, count: o.Keys, shardOf: shardOf}
+	k.oidAt = func(rank int) string { return o.oid(rank%k.tags*keysPerTag + rank/k.tags) }
+	return k.fillCache()
 }
 
-// NewKeyspace creates count keys, from PREFIX/00000000. shardOf returns the shard of a key.
+// NewKeyspace creates count keys, from PREFIX/00000000. shardOf returns the shard of a key, and must be safe for
+// concurrent use.
 func NewKeyspace(prefix string, count int, shardOf func(string) txn.ShardID) *Keyspace {
 	return newKeyspace(prefix, count, count, false, shardOf)
 }
@@ -55,18 +101,15 @@ func NewKeyspace(prefix string, count int, shardOf func(string) txn.ShardID) *Ke
 // newKeyspace is NewKeyspace with names-count further keys reserved for inserts. If ordered is set, the keys ascend
 // with their numbers.
 func newKeyspace(prefix string, count, names int, ordered bool, shardOf func(string) txn.ShardID) *Keyspace {
-	k := &Keyspace{prefix: prefix, names: names, oids: make([]string, count), shards: make([]txn.ShardID, count)}
+	k := &Keyspace{prefix: prefix, names: names, count: count, shardOf: shardOf}
 	for k.step = int(float64(names) * (math.Phi - 1)); commonDivisor(k.step, names) > 1; {
 		k.step++
 	}
 	if ordered {
 		k.step = 1
 	}
-	for i := range k.oids {
-		k.oids[i] = k.oid(i)
-		k.shards[i] = shardOf(k.oids[i])
-	}
-	return k
+	k.oidAt = k.oid
+	return k.fillCache()
 }
 
 func commonDivisor(a, b int) int {
@@ -81,14 +124,21 @@ func commonDivisor(a, b int) int {
 func (k *Keyspace) oid(number int) string { return oidOf(k.prefix, number*k.step%k.names) }
 
 // OIDs returns all keys. The caller must not modify the slice.
-func (k *Keyspace) OIDs() []string { return k.oids }
+func (k *Keyspace) OIDs() []string {
+	oids := slices.Clip(k.oids)
+	for rank := len(oids); rank < k.count; rank++ {
+		oids = append(oids, k.oidAt(rank))
+	}
+	return oids
+}
 
 // validate returns an ErrOptions if the keys are on too few shards, or if some choice of shards has too few keys for
 // an operation, or if the cluster ignores hash tags.
 func (k *Keyspace) validate(o Options) error {
-	for rank := 0; k.tags > 0 && rank < len(k.oids); rank++ {
-		if first := rank % k.tags; k.shards[rank] != k.shards[first] {
-			return fmt.Errorf("%w: the cluster does not use hash tags: %s and %s are on different shards", ErrOptions, k.oids[first], k.oids[rank])
+	for rank := k.tags; k.tags > 0 && rank < min(k.count, k.tags+cachedKeysMax); rank++ {
+		if first := rank % k.tags; k.shard(rank) != k.shard(first) {
+			return fmt.Errorf("%w: the cluster does not use hash tags: %s and %s are on different shards",
+				ErrOptions, k.key(first), k.key(rank))
 		}
 	}
 	needed, on := o.keysPerOperation(), map[txn.ShardID]int{}
@@ -132,7 +182,7 @@ func (k *Keyspace) Draw(z *Zipf, random *rand.Rand, count, shards int) []string 
 	}
 	oids := make([]string, count)
 	for i, key := range chosen {
-		oids[i] = k.oids[key]
+		oids[i] = k.key(key)
 	}
 	return oids
 }
@@ -155,7 +205,8 @@ func (k *Keyspace) drawOne(z *Zipf, random *rand.Rand, chosen []int, shards int)
 		}
 	}
 	suits := func(key int) bool {
-		selected := slices.ContainsFunc(chosen[:min(len(chosen), shards)], func(other int) bool { return k.shards[other] == k.shards[key] })
+		sameShard := func(other int) bool { return k.shard(other) == k.shard(key) }
+		selected := slices.ContainsFunc(chosen[:min(len(chosen), shards)], sameShard)
 		return selected != selecting && !slices.Contains(chosen, key)
 	}
 	for range drawsMax {

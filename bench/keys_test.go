@@ -173,3 +173,19 @@ func TestEcho(t *testing.T) {
 	require.NoError(t, err)
 	require.Positive(t, result.Commits)
 }
+
+func TestKeysAreLoadedInOrder(t *testing.T) {
+	one := func(string) txn.ShardID { return 1 }
+	for _, k := range []*Keyspace{
+		NewKeyspace("p", 1, one), NewKeyspace("p", cachedKeysMax+10, one), newKeyspace("p", 70, 200, false, one),
+		keyspaceOf(Options{Keys: 200, HashTags: true}, one),
+	} {
+		var keys []string
+		for rank := range k.inKeyOrder {
+			keys = append(keys, k.key(rank))
+		}
+		require.True(t, slices.IsSorted(keys))
+		require.Len(t, slices.Compact(keys), k.count)
+		require.LessOrEqual(t, len(k.oids), cachedKeysMax)
+	}
+}

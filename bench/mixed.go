@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"math/rand/v2"
 
 	"github.com/viewline/viewline/clerk"
 )
@@ -14,7 +15,7 @@ type mixed struct {
 	options Options
 }
 
-func (m *mixed) initial(int) []byte { return make([]byte, m.options.ValueBytes) }
+func (m *mixed) initial(key int) []byte { return randomValue(uint64(key), m.options.ValueBytes) }
 
 func (m *mixed) operation(ctx context.Context, c *caller) error {
 	switch m.options.Kind {
@@ -56,9 +57,18 @@ func readAndWrite(ctx context.Context, c *caller, reads, writes []string, option
 
 // uniqueValue returns a value that contains the number of the operation, if it is long enough.
 func uniqueValue(c *caller, bytes int) []byte {
-	value := make([]byte, bytes)
+	value := randomValue(c.unique(), bytes)
 	if bytes >= 8 {
 		binary.BigEndian.PutUint64(value, c.unique())
 	}
 	return value
+}
+
+// randomValue returns incompressible bytes, so that the data on disk has its nominal size.
+func randomValue(seed uint64, bytes int) []byte {
+	random, value := rand.NewPCG(seed, seed), make([]byte, 0, (bytes+7)&^7)
+	for len(value) < bytes {
+		value = binary.LittleEndian.AppendUint64(value, random.Uint64())
+	}
+	return value[:bytes]
 }

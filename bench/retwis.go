@@ -11,7 +11,7 @@ type retwis struct {
 	options Options
 }
 
-func (w *retwis) initial(int) []byte { return make([]byte, w.options.ValueBytes) }
+func (w *retwis) initial(key int) []byte { return randomValue(uint64(key), w.options.ValueBytes) }
 
 func (w *retwis) operation(ctx context.Context, c *caller) error {
 	var reads, writes int

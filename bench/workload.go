@@ -16,7 +16,10 @@ var _ workload.Workload = (*run)(nil)
 
 // Setup writes the initial value of every key.
 func (r *run) Setup(ctx context.Context, c *clerk.Clerk) error {
-	l := loader{clerk: c, prefix: r.options.Prefix + "/", flushed: r.verifyRecorded}
+	l := loader{clerk: c, prefix: r.options.Prefix + "/", flushed: func(keys int) {
+		r.verifyRecorded()
+		r.options.reportLoaded(keys)
+	}}
 	return l.load(ctx, r.workload.Load)
 }
 
@@ -132,8 +135,8 @@ type builtInWorkload struct {
 
 // Load implements runWorkload.
 func (w builtInWorkload) Load(put func(key string, value []byte) error) error {
-	for i, oid := range w.keys.oids {
-		if err := put(oid, w.initial(i)); err != nil {
+	for rank := range w.keys.inKeyOrder {
+		if err := put(w.keys.key(rank), w.initial(rank)); err != nil {
 			return err
 		}
 	}

@@ -85,7 +85,9 @@ func machineDifference(a, b sweep.Machine) string {
 
 // clusterFlags are the flags that describe the cluster and not the load.
 func clusterFlags() []string {
-	return []string{"shards", "replicas", knobBackend, "leases", "log", "together", "tls", "placement", "regions"}
+	return []string{
+		"shards", "replicas", knobBackend, "leases", "log", "together", "tls", "placement", "regions", "memory",
+	}
 }
 
 // varied returns the knobs that at least one of the sweeps varies.

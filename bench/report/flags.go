@@ -88,6 +88,7 @@ func flagsOf(setting sweep.Setting) []option {
 		{"leases", given(temporary, terms.Leases)},
 		{"log", given(temporary, terms.Log)},
 		{"together", given(temporary, own.Together)},
+		{"memory", own.Memory},
 		{"tls", given(own.TLS, true)},
 		{"placement", cmp.Or(given(own.Ranged > 0, "range"), given(own.HashTags || load.HashTags, "hashtag"))},
 		{"fault", strings.Join(faults, faultSeparator)},

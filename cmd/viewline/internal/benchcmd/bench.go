@@ -131,6 +131,7 @@ func (a *app) bench(cmd *cobra.Command, f *benchFlags) (err error) {
 			}
 			results = append(results, result)
 		}
+		options.LoadProgress = a.reportLoad(f.progress, progress)
 		options.Progress = a.reportSeconds(f, progress, name)
 		result, leftover, err := a.benchRun(ctx, progress, target, options)
 		if result != nil {
@@ -191,6 +192,22 @@ func (a *app) reportSeconds(f *benchFlags, progress cli.Progress, name string) f
 			return
 		}
 		progress.Show("%s", line)
+	}
+}
+
+// reportLoad returns a callback that reports the loaded keys on the terminal's progress line or, if lines is set, on a
+// new line for each step.
+func (a *app) reportLoad(lines bool, progress cli.Progress) func(keys int) {
+	const step = 250_000
+	reported := 0
+	return func(keys int) {
+		if !lines {
+			progress.Show("loaded %d keys", keys)
+		} else if keys >= reported+step {
+			reported = keys
+			progress.Clear()
+			fmt.Fprintf(a.Err, "loaded %d keys\n", keys)
+		}
 	}
 }
 

@@ -91,7 +91,11 @@ of runs of viewline bench client can use it, until viewline bench unload deletes
 			if err != nil {
 				return err
 			}
-			if err := bench.Load(cmd.Context(), target, s.Options); err != nil {
+			progress := a.Progress()
+			s.LoadProgress = a.reportLoad(!cli.IsTerminal(a.Err), progress)
+			err = bench.Load(cmd.Context(), target, s.Options)
+			progress.Clear()
+			if err != nil {
 				return cli.Interrupted(cmd.Context(), err, "viewline bench unload deletes the keys written so far")
 			}
 			return a.writeDone("loaded the data under %s/", "prefix", s.Prefix)

@@ -17,7 +17,7 @@ import (
 
 // temporaryFlags configure a temporary cluster.
 func temporaryFlags() []string {
-	return []string{"shards", "replicas", "backend", "leases", "log", "together", "placement", "tls"}
+	return []string{"shards", "replicas", "backend", "leases", "log", "together", "placement", "tls", "memory"}
 }
 
 // existingCluster is the cluster of --coordinators.

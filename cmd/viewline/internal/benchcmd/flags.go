@@ -87,6 +87,7 @@ func (f *benchFlags) add(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.cluster.Leases, "leases", true, "enable lease-based reads in the temporary cluster")
 	flags.BoolVar(&f.cluster.Together, "together", true, "run --replicas processes with one replica of every group each; "+
 		"if false, or with --fault or --regions, run one process per replica")
+	flags.StringVar(&f.cluster.Memory, "memory", "", "memory of each shard of the temporary cluster, such as 256MiB")
 	flags.BoolVar(&f.cluster.TLS, "tls", false, "use TLS in the temporary cluster")
 	flags.StringVar(&f.placement, "placement", cluster.PlacementHash, "key placement in the temporary cluster: hash, range, "+
 		"or hashtag, with which the keys of a transaction share a tag")

@@ -292,6 +292,9 @@ func (f *benchFlags) addOptionalSettings(o bench.Options, setting func(name stri
 	if replicas := cmp.Or(f.cluster.Replicas, 3); replicas != 3 {
 		setting("replicas", replicas)
 	}
+	if f.cluster.Memory != "" {
+		setting("memory", f.cluster.Memory)
+	}
 	if f.cluster.TLS {
 		setting("tls", true)
 	}
