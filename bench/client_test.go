@@ -150,6 +150,9 @@ func TestSharedDataIsGuarded(t *testing.T) {
 			require.ErrorIs(t, err, bench.ErrOptions, message)
 			require.ErrorContains(t, err, message)
 		}
+		require.ErrorIs(t, bench.Unload(ctx, target, "shared"), bench.ErrRefused)
+		counter := bench.Options{Kind: bench.Counter, Prefix: "shared", Clients: 1}
+		require.ErrorContains(t, bench.RunClient(ctx, target, counter, io.Discard), "kind smallbank, not counter")
 		interrupt()
 		require.ErrorIs(t, interrupted.Wait(), context.Canceled)
 		require.ErrorContains(t, abandoned.Wait(), "of 3 stopped before the end of the run")

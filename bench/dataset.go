@@ -12,6 +12,14 @@ import (
 	"github.com/viewline/viewline/clerk"
 )
 
+// ErrRefused means that the state of the data forbids a Load or an Unload. It also matches ErrOptions.
+var ErrRefused error = refusedError{}
+
+type refusedError struct{}
+
+func (refusedError) Error() string { return "bench: refused" }
+func (refusedError) Unwrap() error { return ErrOptions }
+
 // Load writes the initial data below Options.Prefix, for any number of runs of RunClient. The prefix must be unused.
 // The data remains until Unload, also after an error.
 func Load(ctx context.Context, target Target, options Options) error {
@@ -34,7 +42,7 @@ func Load(ctx context.Context, target Target, options Options) error {
 	}
 	err = d.update(ctx, func(_ *clerk.Txn, m *manifest) error {
 		if m.exists() || len(existing) > 0 {
-			return fmt.Errorf("%w: %s is in use; unload it, or choose another name", ErrOptions, d.prefix)
+			return fmt.Errorf("%w: %s is in use; unload it, or choose another name", ErrRefused, d.prefix)
 		}
 		m.Format, m.Data = manifestFormat, options.ofData()
 		return nil
@@ -58,7 +66,7 @@ func (d dataset) markLoaded(ctx context.Context) error {
 		return nil
 	})
 	if err == nil && !intact {
-		return fmt.Errorf("%w: %s was unloaded during the load; unload it again", ErrOptions, d.prefix)
+		return fmt.Errorf("%w: %s was unloaded during the load; unload it again", ErrRefused, d.prefix)
 	}
 	return err
 }
@@ -74,10 +82,10 @@ func Unload(ctx context.Context, target Target, prefix string) error {
 	err = d.update(ctx, func(_ *clerk.Txn, m *manifest) error {
 		switch {
 		case !m.exists():
-			return fmt.Errorf("%w: %s is not loaded", ErrOptions, prefix)
+			return fmt.Errorf("%w: %s is not loaded", ErrRefused, prefix)
 		case m.isInUse():
 			return fmt.Errorf("%w: clients are using %s, or were killed less than %v ago",
-				ErrOptions, prefix, presenceTTL)
+				ErrRefused, prefix, presenceTTL)
 		}
 		m.Loaded, m.Unloading = false, true
 		return nil
@@ -123,7 +131,8 @@ func (o Options) difference(other Options) string {
 		_ = json.Unmarshal(text, &fields[i])
 		fields[i]["duration"], fields[i]["warm_up"] = options.Duration, options.WarmUp // not as nanoseconds
 	}
-	for _, name := range slices.Concat(slices.Sorted(maps.Keys(fields[0])), slices.Sorted(maps.Keys(fields[1]))) {
+	names := slices.Concat(slices.Sorted(maps.Keys(fields[0])), slices.Sorted(maps.Keys(fields[1])))
+	for _, name := range slices.Insert(names, 0, "kind") { // the kind determines the other defaults
 		if !reflect.DeepEqual(fields[0][name], fields[1][name]) {
 			return fmt.Sprintf("%s %v, not %v", name, orDefault(fields[0][name]), orDefault(fields[1][name]))
 		}

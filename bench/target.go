@@ -33,7 +33,11 @@ func MeterOf(replicas []operator.Replica) (Cost, error) {
 	var cost Cost
 	for _, r := range replicas {
 		if r.Error != "" {
-			return Cost{}, fmt.Errorf("%w: replica %d of group %d: %s", ErrUnmeasured, r.Replica, r.Group, r.Error)
+			group := fmt.Sprintf("group %d", r.Group)
+			if r.Group == 0 {
+				group = "the coordinator"
+			}
+			return Cost{}, fmt.Errorf("%w: replica %d of %s: %s", ErrUnmeasured, r.Replica, group, r.Error)
 		}
 		cost.Fsyncs += r.Counters["fsyncs"]
 	}

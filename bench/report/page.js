@@ -149,7 +149,7 @@
     return [Plot.text(last, apart({ ...at, x: "x", y: "y", text: (d) => brief(chart.series[d.series], nameMax), fill: (d) => ink(colourOf(chart, d)), textAnchor: "start", dx: 8, fontWeight: 600, stroke: "var(--plot-background)", strokeWidth: 4 }))];
   }
   const nameMax = 150; // pixels, of a series' name at the end of its line
-  const labelMargin = (chart) => (chart.series.length < 2 ? 6 : 14 + Math.min(nameMax, widthOf(d3.greatest(chart.series, (s) => s.length))));
+  const labelMargin = (chart) => (chart.series.length < 2 ? 18 : 14 + Math.min(nameMax, widthOf(d3.greatest(chart.series, (s) => s.length))));
 
   // scaled returns an axis whose marks have places in the unit of `to`. Plot's own logarithmic axis hides some of the labels.
   /** @type {(log: boolean, format: Format) => {to: (v: number) => number, options: (ticks: number[] | number) => object}} */

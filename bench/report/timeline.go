@@ -140,8 +140,11 @@ func steadiness(runs []sweep.Run) string {
 		return "Nothing was committed in the first half of the runs."
 	}
 	slices.Sort(ratios)
-	return fmt.Sprintf("No fault was injected. In the second half of a run, throughput was between %s and %s of that in the first half.",
-		percent(ratios[0]), percent(ratios[len(ratios)-1]))
+	share := percent(ratios[0])
+	if highest := percent(ratios[len(ratios)-1]); highest != share {
+		share = fmt.Sprintf("between %s and %s", share, highest)
+	}
+	return "No fault was injected. In the second half of a run, throughput was " + share + " of that in the first half."
 }
 
 func percent(ratio float64) string { return fmt.Sprintf("%.0f %%", 100*ratio) }

@@ -38,6 +38,8 @@ type TypeSummary struct {
 	P50              Interval `json:"p50_ms"`
 	P99              Interval `json:"p99_ms"`
 	RetriesPerCommit Interval `json:"retries_per_commit"`
+	// RolledBack is the fraction of the transactions that the workload ended with bench.ErrRollback.
+	RolledBack Interval `json:"rolled_back"`
 }
 
 func summariseTypes(runs []Run) (types []TypeSummary) {
@@ -55,6 +57,9 @@ func summariseTypes(runs []Run) (types []TypeSummary) {
 			P50:              values(func(s bench.TypeStats) float64 { return millis(s.P50) }),
 			P99:              values(func(s bench.TypeStats) float64 { return millis(s.P99) }),
 			RetriesPerCommit: values(func(s bench.TypeStats) float64 { return s.RetriesPerCommit }),
+			RolledBack: values(func(s bench.TypeStats) float64 {
+				return float64(s.Rollbacks) / float64(max(s.Commits, 1))
+			}),
 		})
 	}
 	return types

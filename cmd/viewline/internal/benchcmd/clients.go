@@ -6,6 +6,7 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -25,6 +26,8 @@ const clientsExample = `  viewline bench load shop --kind tpcc --coordinators 12
 // addDataFlags registers the flags of a single run that determine its data, and some more.
 func (s *singleRun) addDataFlags(command *cobra.Command, more ...string) {
 	s.flags.Lookup("placement").Usage = "hashtag gives the keys of a transaction a common tag"
+	kind := s.flags.Lookup("kind")
+	kind.Usage = strings.Replace(kind.Usage, "append, queue, ", "", 1)
 	for _, name := range append(more, "kind", "ycsb", "warehouses", "keys", "value-bytes", "placement", "seed") {
 		command.Flags().AddFlag(s.flags.Lookup(name))
 	}

@@ -16,7 +16,8 @@ func (a *app) writeDetails(names []string, points []sweep.Point, wide bool) erro
 	for _, p := range points {
 		for _, t := range p.Types {
 			types = append(types, append(knobCells(names, p.Knobs), t.Name, formatMedian(t.Throughput, 0),
-				formatMedian(t.P50, 2), formatMedian(t.P99, 2), formatMedian(t.RetriesPerCommit, 2)))
+				formatMedian(t.P50, 2), formatMedian(t.P99, 2), formatMedian(t.RetriesPerCommit, 2),
+				fmt.Sprintf("%.1f %%", 100*t.RolledBack.Median)))
 		}
 		if wide && p.Time != nil {
 			row := knobCells(names, p.Knobs)
@@ -27,7 +28,7 @@ func (a *app) writeDetails(names []string, points []sweep.Point, wide bool) erro
 			times = append(times, row)
 		}
 	}
-	columns := slices.Concat(names, []string{"type", "commits/s", "p50 ms", "p99 ms", "retries/commit"})
+	columns := slices.Concat(names, []string{"type", "commits/s", "p50 ms", "p99 ms", "retries/commit", "rolled back"})
 	err := a.writeSection("transaction types", columns, types)
 	if err == nil && slices.ContainsFunc(points, func(p sweep.Point) bool { return p.Setting.Load.Warehouses > 0 }) {
 		_, err = fmt.Fprint(a.Out, tpccNote)

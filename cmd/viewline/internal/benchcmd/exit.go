@@ -20,7 +20,7 @@ func toolErrors() cli.ToolErrors {
 		},
 		Verification: []error{backends.ErrPolicy, backends.ErrVoid, backends.ErrDiffers},
 		Unavailable:  []error{bench.ErrUnmeasured},
-		Refused:      []error{sweep.ErrIncompatible, report.ErrIncomparable},
+		Refused:      []error{bench.ErrRefused, sweep.ErrIncompatible, report.ErrIncomparable},
 		Usage: []error{
 			bench.ErrOptions, sweep.ErrDirectory, report.ErrNothing, backends.ErrOptions, backends.ErrResults,
 		},

@@ -278,6 +278,13 @@ func newSingleRun() *singleRun {
 	return s
 }
 
+// variesKindWithTPCC reports whether --warehouses applies to only some combinations.
+func (f *sweepFlags) variesKindWithTPCC() bool {
+	return slices.ContainsFunc(f.vary, func(axis string) bool {
+		return strings.HasPrefix(axis, "kind=") && strings.Contains(strings.ToLower(axis), "tpcc")
+	})
+}
+
 // setting returns the validated cluster and workload options of one combination.
 func (f *sweepFlags) setting(fixed map[string][]string, knobs map[string]string) (sweep.Setting, error) {
 	s := newSingleRun()
@@ -291,6 +298,9 @@ func (f *sweepFlags) setting(fixed map[string][]string, knobs map[string]string)
 		for i, name := range flagsOf(knob) {
 			flags[name] = []string{parts[i]}
 		}
+	}
+	if kind := flags["kind"]; f.variesKindWithTPCC() && len(kind) > 0 && !strings.EqualFold(kind[0], "tpcc") {
+		delete(flags, "warehouses")
 	}
 	for name, values := range flags {
 		for _, value := range values {

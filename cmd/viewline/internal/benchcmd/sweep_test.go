@@ -157,3 +157,14 @@ func TestReportedFlagsCanBePasted(t *testing.T) {
 		require.Equal(t, measured, parse(strings.Join(flags, " ")), line)
 	}
 }
+
+func TestFixedFlagsOfSeveralKinds(t *testing.T) {
+	f := &sweepFlags{vary: []string{"kind=smallbank,tpcc"}}
+	fixed := map[string][]string{"warehouses": {"2"}, "memory": {"64MiB"}}
+	for kind, want := range map[string]int{"smallbank": 0, "tpcc": 2} {
+		setting, err := f.setting(fixed, map[string]string{"kind": kind})
+		require.NoError(t, err)
+		require.Equal(t, want, setting.Load.Warehouses)
+		require.Equal(t, "64MiB", setting.Cluster.Memory)
+	}
+}
