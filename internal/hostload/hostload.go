@@ -18,7 +18,10 @@ const (
 )
 
 // Sample holds the CPU time of all cores since boot, in ticks.
-type Sample struct{ total, others, stolen int64 }
+type Sample struct {
+	total, others, stolen int64
+	kernel                map[int]int64 // by thread
+}
 
 // Usage is the CPU time that was not available to the benchmark, as fractions of all cores.
 type Usage struct {
@@ -35,8 +38,14 @@ func (s Sample) Since(before Sample) Usage {
 	if total < ticksMin {
 		return Usage{}
 	}
+	others := s.others - before.others
+	for pid, ticks := range before.kernel {
+		if _, alive := s.kernel[pid]; !alive { // no parent inherits its time, so s counts all of it among the others
+			others -= ticks
+		}
+	}
 	return Usage{
-		Others: min(max(float64(s.others-before.others)/total, 0), 1),
+		Others: min(max(float64(others)/total, 0), 1),
 		Stolen: float64(s.stolen-before.stolen) / total,
 	}
 }
@@ -79,7 +88,11 @@ func read(proc fs.FS, self int) Sample {
 	}
 	s := Sample{total: sum(fields[user : steal+1]...), others: sum(fields[user : system+1]...), stolen: sum(fields[steal])}
 	processes := readProcesses(proc)
+	s.kernel = map[int]int64{}
 	for pid, p := range processes {
+		if p.kernel {
+			s.kernel[pid] = p.ticks
+		}
 		if p.kernel || descends(processes, pid, self) {
 			s.others -= p.ticks
 		}

@@ -24,6 +24,8 @@ func TestOnlyOtherProcessesCount(t *testing.T) {
 	}, 10)
 	require.Equal(t, Usage{Others: 0.25, Stolen: 0.05}, sample.Since(Sample{}))
 	require.Zero(t, sample.Since(Sample{total: 990}), "the period is too short")
+	later := Sample{total: sample.total + 100, others: sample.others + 50, stolen: sample.stolen}
+	require.Zero(t, later.Since(sample), "a kernel thread has exited")
 	require.Zero(t, read(fstest.MapFS{}, 10))
 }
 
