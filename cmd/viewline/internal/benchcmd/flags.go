@@ -224,9 +224,12 @@ func (f *benchFlags) applyFaults(temporary bool) error {
 		if int(fault.Group) > f.cluster.Shards {
 			return fmt.Errorf("--fault: %v: the cluster has only %d shards", fault, f.cluster.Shards)
 		}
-		if int(fault.Replica) > f.cluster.Replicas {
+		if int(fault.Replica) > f.cluster.Replicas && f.cluster.Replicas > 0 {
 			return fmt.Errorf("--fault: there is no replica %d: they are 1 to %d", fault.Replica, f.cluster.Replicas)
 		}
+	}
+	if err := checkMajorities(f.Faults, f.cluster.Replicas); err != nil {
+		return err
 	}
 	if f.regions == "" || f.regions == sweep.None {
 		return nil
@@ -236,6 +239,34 @@ func (f *benchFlags) applyFaults(temporary bool) error {
 		return fmt.Errorf("--regions: %w", err)
 	}
 	f.cluster.Regions = regions
+	return nil
+}
+
+// checkMajorities rejects faults that leave a group without a majority until the end, because the run would stall.
+func checkMajorities(faults []bench.Fault, replicas int) error {
+	undoes := map[string]string{"restart": "kill", "heal": "cut"}
+	var lasting []bench.Fault
+	for _, fault := range faults {
+		lasting = slices.DeleteFunc(lasting, func(earlier bench.Fault) bool {
+			return earlier.Group == fault.Group && earlier.Action == undoes[fault.Action]
+		})
+		if fault.Action == "kill" || fault.CutsLinks() && replicas > 1 {
+			lasting = append(lasting, fault)
+		}
+	}
+	down, named := map[uint32]int{}, map[uint32][]uint32{} // by group
+	for _, fault := range lasting {
+		group := fault.Group
+		if fault.Replica == 0 {
+			down[group]++
+		} else if !slices.Contains(named[group], fault.Replica) {
+			named[group] = append(named[group], fault.Replica)
+			down[group] = max(down[group], len(named[group])) // it may be a primary that is already down
+		}
+		if replicas > 0 && 2*down[group] >= replicas {
+			return fmt.Errorf("--fault: %v leaves no majority: add a later restart or heal", fault)
+		}
+	}
 	return nil
 }
 

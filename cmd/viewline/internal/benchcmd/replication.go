@@ -3,8 +3,10 @@ package benchcmd
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -116,7 +118,7 @@ func (a *app) benchReplication(cmd *cobra.Command, f *replicationFlags) error {
 		return err
 	}
 	if f.regions != "" {
-		if f.Regions, err = parseFile(f.regions, bench.ParseRegions); err != nil {
+		if f.Regions, err = parseFile(f.regions, parseReplicaRegions); err != nil {
 			return cli.Usage(fmt.Errorf("--regions: %w", err))
 		}
 	}
@@ -159,4 +161,14 @@ func (a *app) reportReplication(f *replicationFlags) error {
 	}
 	_, err = fmt.Fprint(a.Out, text)
 	return err
+}
+
+// parseReplicaRegions is bench.ParseRegions for a benchmark without clients, whose line is optional.
+func parseReplicaRegions(r io.Reader) (*bench.Regions, error) {
+	regions, err := bench.ParseRegions(r)
+	if regions == nil || regions.Clients != "" || regions.Replicas[1] == "" {
+		return regions, err
+	}
+	regions.Clients = regions.Replicas[1]
+	return bench.ParseRegions(strings.NewReader(strings.ReplaceAll(regions.String(), ", ", "\n")))
 }

@@ -168,3 +168,20 @@ func TestFixedFlagsOfSeveralKinds(t *testing.T) {
 		require.Equal(t, "64MiB", setting.Cluster.Memory)
 	}
 }
+
+func TestFaultsMustLeaveAMajority(t *testing.T) {
+	for next, valid := range map[string]bool{
+		"cut primary at 2s": false, "kill replica 2 at 2s": false, "kill replica 1 at 2s": true,
+		"kill primary of shard 2 at 2s": true, "kill primary at 2s\nrestart at 3s": true,
+	} {
+		_, err := (&sweepFlags{}).setting(map[string][]string{"fault": {"kill replica 1 at 1s", next}}, nil)
+		require.Equal(t, valid, err == nil, "%s: %v", next, err)
+	}
+}
+
+func TestReplicaRegionsNeedNoClients(t *testing.T) {
+	for _, text := range []string{"replica 1 in eu", "replica 1 in eu\nclients in eu"} {
+		_, err := parseReplicaRegions(strings.NewReader(text))
+		require.NoError(t, err)
+	}
+}
