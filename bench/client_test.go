@@ -205,3 +205,16 @@ func TestClientChecksBuiltInInvariant(t *testing.T) {
 		require.ErrorContains(t, bench.RunClient(t.Context(), targetOf(c), options, io.Discard), "accounts hold 63000")
 	})
 }
+
+func TestClientStartsWhileAReplicaIsDown(t *testing.T) {
+	clustertest.Run(t, unreplicated(), func(t *testing.T, c *cluster.Cluster) {
+		options, target := load(t, c, smallBank()), targetOf(c)
+		options.Clients = 1
+		target.Meter = func(context.Context) (bench.Cost, error) { return bench.Cost{}, bench.ErrUnmeasured }
+		var file bytes.Buffer
+		require.NoError(t, bench.RunClient(t.Context(), target, options, &file))
+		result, err := merge(t, file.Bytes())
+		require.NoError(t, err)
+		require.NotEmpty(t, result.Unmeasured)
+	})
+}

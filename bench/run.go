@@ -151,9 +151,9 @@ func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 		return nil, err
 	}
 	host := hostload.Read()
-	before, err := r.readMeters(limited, target)
-	if err != nil {
-		return nil, err
+	before, errBefore := r.readMeters(limited, target)
+	if errBefore != nil && !errors.Is(errBefore, ErrUnmeasured) {
+		return nil, errBefore
 	}
 	began := time.Now()
 	r.timeline.begin(began)
@@ -165,6 +165,7 @@ func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 	r.timeline.end(ended)
 	cutReason := r.reasonToEnd()
 	after, err := r.readMeters(limited, target)
+	err = cmp.Or(err, errBefore)
 	unmeasured := ""
 	if errors.Is(err, ErrUnmeasured) { // the history can still be verified
 		unmeasured = strings.TrimPrefix(err.Error(), ErrUnmeasured.Error()+": ")

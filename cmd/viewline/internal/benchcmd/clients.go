@@ -60,8 +60,8 @@ func (a *app) connectShared(cmd *cobra.Command, s *singleRun, name string) (targ
 	if err != nil {
 		return target, cli.Usage(err)
 	}
-	if s.Clients > 0 { // a measurement needs every replica; loading and unloading do not
-		existing, err := a.connectExisting(cmd.Context())
+	if s.Clients > 0 {
+		existing, err := a.surveyExisting(cmd.Context())
 		if err != nil {
 			return target, err
 		}

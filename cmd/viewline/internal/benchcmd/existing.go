@@ -29,6 +29,18 @@ type existingCluster struct {
 
 // connectExisting fails unless every replica responds, so that nothing is written to a cluster that cannot be measured.
 func (a *app) connectExisting(ctx context.Context) (*existingCluster, error) {
+	existing, err := a.surveyExisting(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := bench.MeterOf(existing.replicas); err != nil && !errors.Is(err, bench.ErrVoid) {
+		return nil, err
+	}
+	return existing, nil
+}
+
+// surveyExisting is connectExisting for a cluster whose replicas may be down.
+func (a *app) surveyExisting(ctx context.Context) (*existingCluster, error) {
 	ctx, cancel := a.WithTimeout(ctx)
 	defer cancel()
 	groups, err := a.Groups(ctx)
@@ -36,9 +48,6 @@ func (a *app) connectExisting(ctx context.Context) (*existingCluster, error) {
 		return nil, err
 	}
 	replicas := operator.Survey(ctx, groups, a.DialOptions...)
-	if _, err := bench.MeterOf(replicas); err != nil && !errors.Is(err, bench.ErrVoid) {
-		return nil, err
-	}
 	target := bench.TargetOf(a.ClerkOptions(), groups, a.DialOptions...)
 	return &existingCluster{target: target, shards: len(groups) - 1, replicas: replicas}, nil
 }
@@ -58,7 +67,7 @@ func (c *existingCluster) checkMode(mode bench.Concurrency) error {
 	for _, r := range c.replicas {
 		_, selectable := r.Counters["queued_milliseconds"] // it is as old as PrepareTxnRequest.no_dependencies
 		switch {
-		case r.Group == 0 || r.Witness:
+		case r.Group == 0 || r.Witness || r.Error != "":
 		case mode == bench.Queues && !selectable:
 			return fmt.Errorf("%w: --concurrency %s needs a newer release on node %s", clerk.ErrUpgrade, mode, r.Address)
 		case mode == bench.Dependencies && r.Serving && r.Format < history.FormatDependencies:
