@@ -18,6 +18,7 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/backup"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/testkit/oldformat"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/recipes/queue"
 	"github.com/viewline/viewline/txn"
@@ -40,7 +41,8 @@ func setMemory(t *testing.T, c *cluster.Cluster, group, replica uint32, memory s
 func TestFullShardRejectsWrites(t *testing.T) { inVirtualTime(t, testFullShardRejectsWrites) }
 
 func testFullShardRejectsWrites(t *testing.T) {
-	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
+	directory := oldformat.Directory(t, oldformat.WithoutSpilling)
+	c := startCluster(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 1, Replicas: 1})
 	setMemory(t, c, 1, 1, `"32MiB"`)
 	connected, runs := clustertest.Clerk(t, c), 0
 	fill := func(n int) error {
@@ -82,7 +84,8 @@ func TestClaimsWorkOnFullShards(t *testing.T) {
 }
 
 func testClaimsWorkOnFullShards(t *testing.T) {
-	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1})
+	directory := oldformat.Directory(t, oldformat.WithoutSpilling)
+	c := startCluster(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 2, Replicas: 1})
 	setMemory(t, c, 1, 1, `"32MiB"`)
 	setMemory(t, c, 2, 1, `"32MiB"`)
 	connected := clustertest.Clerk(t, c)

@@ -29,7 +29,9 @@ func (c *Client) EnableMoves(ctx context.Context, options ChangeOptions) error {
 		}
 		groups = append(groups, group)
 	}
-	_, err := operator.Upgrade(ctx, groups, operator.UpgradeOptions{Moves: true, Force: options.Force, DryRun: options.DryRun, Dial: c.dial})
+	_, err := operator.Upgrade(ctx, groups, operator.UpgradeOptions{
+		Moves: true, OnlyMoves: true, Force: options.Force, DryRun: options.DryRun, Dial: c.dial,
+	})
 	switch {
 	case errors.Is(err, operator.ErrNotUpgraded):
 		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)

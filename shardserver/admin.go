@@ -19,16 +19,16 @@ var (
 
 // Upgrade raises the format of the group's log by beginning a new term. It must be called on the primary of the given
 // view, and every member of that view, witnesses included, must support the format. It calls done when the log has the
-// format, which may be at once.
+// format, which may be at once. An upgrade to history.FormatMoves enables moves, and keeps a later format.
 //
 // The errors are ErrFormat and ErrNotServing. After ErrNotServing, the upgrade may still take effect.
 func (s *Server) Upgrade(view replication.ViewNumber, format uint32, done func(error)) {
 	s.loop.Step(func() {
 		now := s.state.Format()
 		switch {
-		case format == now:
+		case format == now, format == history.FormatMoves && s.state.MovesEnabled():
 			s.loop.Then(func() { done(nil) })
-		case format < now || format > history.FormatSpill:
+		case format < now && format != history.FormatMoves, format > history.FormatNewest:
 			s.loop.Then(func() { done(fmt.Errorf("%w: cannot change to format %d from format %d", ErrFormat, format, now)) })
 		case s.servingTerm() == nil || s.term.view != view:
 			s.loop.Then(func() { done(ErrNotServing) })
@@ -40,8 +40,8 @@ func (s *Server) Upgrade(view replication.ViewNumber, format uint32, done func(e
 }
 
 // RequireShares makes the replica refuse the scans and watches of older clients, which do not name the slots that they
-// expect. Every member must have done so before any log gets history.FormatMoves, because a backup serves scans however
-// far its log lags. Options.Format has the same effect after a restart.
+// expect. Every member must have done so before any log enables moves, because a backup serves scans however far its
+// log lags. Options.MovesEnabled has the same effect after a restart.
 func (s *Server) RequireShares() {
 	s.loop.Step(func() { s.sharesRequired = true })
 }

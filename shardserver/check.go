@@ -6,7 +6,6 @@ import (
 
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
-	"github.com/viewline/viewline/txn/history"
 )
 
 // This file has the preconditions that several kinds of request share. A check has no side effects: it returns an
@@ -93,6 +92,14 @@ func (s *Server) checkFormat(needed uint32) error {
 	return nil
 }
 
+func (s *Server) checkMovesEnabled() error {
+	if !s.state.MovesEnabled() { // rule: MovesEnabled
+		return errorf(pb.Code_CODE_VERSION, "shard %d has not enabled moves; run `viewline upgrade --moves`",
+			s.options.Shard)
+	}
+	return nil
+}
+
 // checkShare checks that the shard serves the slots that a scan or watch expects. The client has chosen the shards by
 // its map, and would otherwise miss keys without noticing.
 func (s *Server) checkShare(share uint64) error {
@@ -108,7 +115,7 @@ func (s *Server) checkShare(share uint64) error {
 
 // checkSharelessAllowed checks that slots cannot move yet, so that an older client may scan or watch without a share.
 func (s *Server) checkSharelessAllowed() error {
-	if s.sharesRequired || s.state.Format() >= history.FormatMoves { // rule: ShareRequired
+	if s.sharesRequired || s.state.MovesEnabled() { // rule: ShareRequired
 		return errShareRequired
 	}
 	return nil

@@ -277,7 +277,7 @@ func headerMessage(header history.Header) *pb.CheckpointHeader {
 	if m := &header.Move; header.Format >= history.FormatMoves {
 		message.Move = &pb.CheckpointMove{
 			Number: m.Number, Phase: uint32(m.Phase), Position: positionMessage(m.Position), Horizon: uint64(m.Horizon), Cut: uint64(m.Cut),
-			ImportHorizon: uint64(header.ImportHorizon),
+			ImportHorizon: uint64(header.ImportHorizon), Enabled: header.MovesEnabled,
 		}
 	}
 	return message
@@ -350,8 +350,8 @@ func parseHeader(message *pb.CheckpointHeader) (history.Record, error) {
 			Number: move.GetNumber(), Phase: parsePhase(move.GetPhase()), Position: parsePosition(move.GetPosition()),
 			Horizon: txn.Timestamp(move.GetHorizon()), Cut: txn.Timestamp(move.GetCut()),
 		},
-		ImportHorizon: txn.Timestamp(move.GetImportHorizon()),
-		Format:        format, Commits: commits,
+		ImportHorizon: txn.Timestamp(move.GetImportHorizon()), MovesEnabled: move.GetEnabled(),
+		Format: format, Commits: commits,
 		Shard: txn.ShardID(message.GetShard()), Applied: txn.OpNumber(message.GetApplied()), LeadNumber: message.GetLeadNumber(),
 		LeadView: message.GetLeadView(), Floor: txn.Timestamp(message.GetFloor()), Threshold: txn.Timestamp(message.GetThreshold()),
 		VersionHorizon: txn.Timestamp(message.GetVersionHorizon()), RecordHorizon: txn.Timestamp(message.GetRecordHorizon()),

@@ -72,7 +72,7 @@ func (m *moveCall) begin() {
 // checkServable checks that this replica serves a shard whose slots can move safely.
 func (m *moveCall) checkServable() error {
 	s := m.server
-	if err := cmp.Or(s.checkServing(), s.checkFormat(history.FormatMoves)); err != nil {
+	if err := cmp.Or(s.checkServing(), s.checkMovesEnabled()); err != nil {
 		return err
 	}
 	if m.needsDurability() && s.loop.Replicator().Status().Durability == "async" {

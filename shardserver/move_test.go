@@ -174,3 +174,46 @@ func TestOlderClientsAreRefusedOnceSlotsCanMove(t *testing.T) {
 		requirePage(t, ask(t, server, scanRequest(probe)))
 	})
 }
+
+func releaseWithoutEnablingMoves(t *testing.T, c *cluster) (wrong string) {
+	source := c.shards[1].primary()
+	require.NoError(t, upgrade(t, source, termOf(source).view, history.FormatNewest))
+	slotMove{t, c}.step(1, pb.MoveStep_MOVE_STEP_RELEASE)
+	if page := ask(t, source, scanRequest(&pb.ScanRequest{})).GetScan(); page != nil && len(page.GetOids()) == 0 {
+		return "the scan of an older client missed a key"
+	}
+	return ""
+}
+
+func TestMovesStayEnabledOrDisabledInLaterFormats(t *testing.T) {
+	for _, c := range []struct {
+		formats  []uint32
+		founder  bool
+		reported uint32
+	}{
+		{[]uint32{6, 8}, false, 6},
+		{[]uint32{7}, false, 7},
+		{[]uint32{7, 8}, false, 8},
+		{[]uint32{8, 7, 7}, false, 8},
+		{[]uint32{8}, true, 8},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			cluster := newCluster(t, 1, 1, func(o *Options) { o.Format, o.MovesEnabled = c.formats[0], c.founder })
+			defer cluster.close()
+			server := cluster.shards[1].primary()
+			for _, format := range c.formats[1:] {
+				require.NoError(t, upgrade(t, server, termOf(server).view, format))
+			}
+			refusal := ask(t, server, scanRequest(&pb.ScanRequest{})).GetError()
+			require.Equal(t, c.reported > 6, refusal != nil, c)
+			restored, err := New(Options{Shard: 1, Replica: 2, Router: cluster})
+			require.NoError(t, err)
+			defer func() { require.NoError(t, restored.Close()) }()
+			require.NoError(t, restored.Machine().Restore(checkpointOf(t, server)))
+			for _, status := range []*pb.ReplicaStatus{statusOf(server), statusOf(restored)} {
+				require.Equal(t, c.reported, status.GetFormat(), c)
+				require.Equal(t, slices.Max(c.formats), status.GetActualFormat(), c)
+			}
+		})
+	}
+}

@@ -67,7 +67,10 @@ func endOperation(end *pb.EndTxnRequest) *pb.ShardOperation {
 }
 
 func beginTermOperation(term history.BeginTerm) *pb.ShardOperation {
-	body := &pb.LeadOperation{Number: term.Number, View: term.View, Floor: uint64(term.Floor), Format: term.Format}
+	body := &pb.LeadOperation{
+		Number: term.Number, View: term.View, Floor: uint64(term.Floor),
+		Format: term.Format, EnableMoves: term.EnableMoves,
+	}
 	message := &pb.ShardOperation{Body: &pb.ShardOperation_LeadOperation{LeadOperation: body}}
 	if r := term.Reassign; r != nil {
 		own := &pb.OwnOperation{MapVersion: r.MapVersion, Slots: slotNumbers(r.Slots), Placement: wire.Placement(&r.Plan)}
@@ -376,7 +379,10 @@ func parseOperation(message *pb.ShardOperation) (history.Operation, error) {
 
 // parseBeginTerm ignores a reassignment, which only moveVersion has.
 func parseBeginTerm(term *pb.LeadOperation) history.BeginTerm {
-	return history.BeginTerm{Number: term.GetNumber(), View: term.GetView(), Floor: txn.Timestamp(term.GetFloor()), Format: term.GetFormat()}
+	return history.BeginTerm{
+		Number: term.GetNumber(), View: term.GetView(), Floor: txn.Timestamp(term.GetFloor()),
+		Format: term.GetFormat(), EnableMoves: term.GetEnableMoves(),
+	}
 }
 
 // parseIDs parses the transactions of an EndTxn: at least one, and at most txn.KeysMax.

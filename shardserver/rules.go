@@ -38,6 +38,8 @@ const (
 	RuleStopAfterReadError
 	// RuleApplyAwaitsFold: a replica whose unfolded rows exceed its memory limit applies nothing until its fold has ended.
 	RuleApplyAwaitsFold
+	// RuleMovesEnabled: a shard takes no step of a move until its log says that every member refuses older clients.
+	RuleMovesEnabled
 
 	ruleCount
 )

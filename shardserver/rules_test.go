@@ -39,6 +39,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		{"a shard with records is not removed", RuleRemoveOnlyForgotten, removeBeforeTheEnd},
 		{"a replica stops after a failed read", RuleStopAfterReadError, readADamagedRow},
 		{"Apply waits for a slow fold", RuleApplyAwaitsFold, applyDuringASlowFold},
+		{"slots move only once moves are enabled", RuleMovesEnabled, releaseWithoutEnablingMoves},
 	}
 	require.Len(t, scenarios, int(ruleCount))
 	for _, scenario := range scenarios {

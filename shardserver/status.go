@@ -85,7 +85,8 @@ func (s *Server) Describe(status *pb.ReplicaStatus, stateHash bool) {
 		if s.servingTerm() != nil && !owned {
 			status.Counters["in_term"] = 1
 		}
-		status.Applied, status.Format = uint64(s.state.Applied()), s.state.Format()
+		status.Applied, status.ActualFormat = uint64(s.state.Applied()), s.state.Format()
+		status.Format = wire.ShardFormat(s.state.Format(), s.state.MovesEnabled())
 		s.describeState(status.Counters)
 		s.describeRetention(status.Counters)
 		s.disk.describe(status.Counters)

@@ -138,6 +138,7 @@ func (s *Server) proposeTerm(v *view, floor txn.Timestamp) {
 	next := history.BeginTerm{Number: s.state.Term() + 1, View: uint64(v.number), Floor: floor, Format: v.format, Reassign: v.reassign}
 	if next.Number == 1 && s.options.Format >= formatPrimaryValidates { // a BeginTerm of format 1 has no format
 		next.Format = s.options.Format
+		next.EnableMoves = s.options.MovesEnabled && next.Format > history.FormatMoves
 	}
 	s.proposeInternal(v.number, beginTermOperation(next), next, func(tookEffect bool, err error) {
 		switch {

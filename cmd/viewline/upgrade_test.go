@@ -25,8 +25,8 @@ func testUpgradeCommand(t *testing.T) {
 	c := startCluster(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 2, Replicas: 1})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 
-	require.Contains(t, execute(t, "", "status").out, "\n2 shards have format 1, and all nodes support format 6, which older releases cannot read. To use it: viewline upgrade.\n")
-	require.Equal(t, result{out: "shard 1 has format 1, and would get format 6\nshard 2 has format 1, and would get format 6\n"}, execute(t, "", "upgrade", "--dry-run"))
+	require.Contains(t, execute(t, "", "status").out, "\n2 shards have format 1, and all nodes support format 8, which older releases cannot read. To use it: viewline upgrade.\n")
+	require.Equal(t, result{out: "shard 1 has format 1, and would get format 8\nshard 2 has format 1, and would get format 8\n"}, execute(t, "", "upgrade", "--dry-run"))
 	require.NoError(t, c.Kill(2, 1))
 	got := execute(t, "", "upgrade")
 	require.Equal(t, cli.ExitUnavailable, got.code)
@@ -40,8 +40,8 @@ func testUpgradeCommand(t *testing.T) {
 
 	require.NoError(t, c.Restart(2, 1))
 	require.NoError(t, c.AwaitHealthy(t.Context()))
-	require.Equal(t, result{out: "shard 1 has format 6 now\nshard 2 has format 6 now\n"}, execute(t, "", "upgrade"))
-	require.Equal(t, result{out: "nothing to do: all shards have format 6, the newest that their nodes support\n"}, execute(t, "", "upgrade"))
+	require.Equal(t, result{out: "shard 1 has format 8 now\nshard 2 has format 8 now\n"}, execute(t, "", "upgrade"))
+	require.Equal(t, result{out: "nothing to do: all shards have format 8, the newest that their nodes support\n"}, execute(t, "", "upgrade"))
 	require.NotContains(t, execute(t, "", "status").out, "format")
 	require.Equal(t, cli.ExitUsage, execute(t, "", "upgrade", "2").code)
 }

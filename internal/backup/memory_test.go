@@ -15,6 +15,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testkit/oldformat"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -30,7 +31,7 @@ func limitMemory(t *testing.T, c *cluster.Cluster, directory, limit string) {
 
 func limitedTarget(t *testing.T, limit string) restoreTarget {
 	options := small()
-	options.Directory = t.TempDir()
+	options.Directory = oldformat.Directory(t, oldformat.WithoutSpilling)
 	into := target(t, options)
 	limitMemory(t, into.Cluster, options.Directory, limit)
 	return into
@@ -59,7 +60,7 @@ func TestRestoreNeedsRoomForTheFinalStateOnly(t *testing.T) {
 // TestRestoreOfAFullShard: a shard that has used its reserve beyond the limit fits into one with the same limit.
 func TestRestoreOfAFullShard(t *testing.T) {
 	options := small()
-	options.Directory = t.TempDir()
+	options.Directory = oldformat.Directory(t, oldformat.WithoutSpilling)
 	clustertest.Run(t, options, func(t *testing.T, source *cluster.Cluster) {
 		limitMemory(t, source, options.Directory, "32MiB")
 		c, store, keys := clustertest.Clerk(t, source), newMemoryStore(), 0

@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -56,6 +57,8 @@ type Membership struct {
 	Leases     bool        `json:"leases"`
 	// Format is the format of the responding replica's data directory.
 	Format uint32 `json:"format"`
+	// MovesEnabled is set if that directory of a shard has enabled moves or, in Members, that of any member.
+	MovesEnabled bool `json:"-"`
 }
 
 // Member finds a member by its id.
@@ -97,8 +100,10 @@ func FetchMembership(ctx context.Context, group uint32, address string, dial ...
 	m := Membership{
 		Group: group, Epoch: response.GetEpoch(), Largest: response.GetLargestReplica(), Self: readMember(response.GetSelf()),
 		Cluster: hex.EncodeToString(response.GetCluster()), Placement: response.GetPlacement(), Backend: response.GetBackend(),
-		Durability: response.GetDurability(), Log: response.GetLog(), Leases: response.GetLeases(), Format: max(response.GetDirectoryFormat(), 1),
+		Durability: response.GetDurability(), Log: response.GetLog(), Leases: response.GetLeases(),
 	}
+	m.Format, m.MovesEnabled = wire.ParseFormat(response.GetDirectoryFormat(), response.GetActualDirectoryFormat())
+	m.Format = max(m.Format, 1)
 	if m.Backend == "raft" {
 		m.Leases = response.GetRaftLeases()
 	}
@@ -154,6 +159,7 @@ func findMembers(ctx context.Context, group Group, timeout time.Duration, dial [
 		if m, responded := found.responses[r.Address]; responded && m.Self.Replica == r.Replica {
 			result.Incarnations[r.Replica] = m.Self.Incarnation
 			result.NewestFormat = max(result.NewestFormat, m.Format)
+			result.MovesEnabled = result.MovesEnabled || m.MovesEnabled
 		}
 	}
 	return result, nil

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -100,6 +101,8 @@ type Replica struct {
 
 	clock         clockOffset
 	supportsMoves bool
+	// movesEnabled is set if a shard's log has enabled moves, and movesConfirmed if this replica's directory has.
+	movesEnabled, movesConfirmed bool
 	// managed is set if the planner places the replicas of its node.
 	managed bool
 	// ownProblem is why the replica considers itself unhealthy. Older releases do not say.
@@ -189,9 +192,10 @@ func (r *Replica) setStatus(response *pb.NodeStatusResponse, cluster string, err
 	r.Applied, r.Checkpoint, r.Settings = status.GetApplied(), status.GetCheckpoint(), status.GetSettings()
 	r.StateHash, r.Counters = hex.EncodeToString(status.GetStateHash()), status.GetCounters()
 	r.supportsMoves, r.ownProblem = response.GetSupportsMoves(), status.GetProblem()
-	r.Format, r.DirectoryFormat, r.NewestFormat = status.GetFormat(), status.GetDirectoryFormat(), response.GetNewestFormat()
-	if r.Group == coordinatorGroup {
-		r.NewestFormat = status.GetNewestFormat()
+	r.Format, r.movesEnabled = wire.ParseFormat(status.GetFormat(), status.GetActualFormat())
+	r.DirectoryFormat, r.movesConfirmed = wire.ParseFormat(status.GetDirectoryFormat(), status.GetActualDirectoryFormat())
+	if r.NewestFormat = status.GetNewestFormat(); r.Group != coordinatorGroup {
+		r.NewestFormat = max(r.NewestFormat, response.GetNewestFormat())
 	}
 	if expiry := response.GetCertificateEnds(); expiry != 0 {
 		at := time.Unix(expiry, 0).UTC()

@@ -33,8 +33,10 @@ const coordinatorGroup = 0
 type UpgradeOptions struct {
 	// DryRun changes nothing.
 	DryRun bool
-	// Moves selects the formats in which slots can move. Force does so even if older clients have scanned or watched lately.
+	// Moves also enables moves. Force does so even if older clients have scanned or watched lately.
 	Moves, Force bool
+	// OnlyMoves makes Moves raise no format further than it must, so that a rollback stays possible.
+	OnlyMoves bool
 	// Timeout, if not 0, limits the upgrade of each group.
 	Timeout time.Duration
 	// Progress, if set, is called before each attempt to upgrade a group. why is the error of the previous attempt.
@@ -61,6 +63,9 @@ type GroupFormat struct {
 	Group  uint32 `json:"group"`
 	Before uint32 `json:"before"`
 	Format uint32 `json:"format"`
+	// EnablesMoves is set if the upgrade is to enable a shard's moves, and EnabledMoves once it has.
+	EnablesMoves bool `json:"enables_moves,omitempty"`
+	EnabledMoves bool `json:"enabled_moves,omitempty"`
 }
 
 // Blocker is a replica that prevents the upgrade of its group.
@@ -77,6 +82,17 @@ func (u *UpgradeResult) Newest(group uint32) uint32 {
 		return u.Coordinator
 	}
 	return u.Format
+}
+
+// Steps returns the formats to which a group has yet to be raised, in order.
+func (u *UpgradeResult) Steps(group GroupFormat) (formats []uint32) {
+	if group.EnablesMoves && !group.EnabledMoves {
+		formats = append(formats, formatMoves)
+	}
+	if newest := u.Newest(group.Group); group.Format < newest {
+		formats = append(formats, newest)
+	}
+	return slices.Compact(formats)
 }
 
 // Title names a group in a sentence.
@@ -96,7 +112,7 @@ func Upgrade(ctx context.Context, groups []Group, options UpgradeOptions) (Upgra
 	replicas := Survey(ctx, groups, options.Dial...)
 	done := planUpgrade(replicas)
 	if options.Moves {
-		done = planMoves(replicas)
+		done = planMoves(replicas, options.OnlyMoves)
 	}
 	done.DryRun = options.DryRun
 	if len(done.Blockers) > 0 {
@@ -114,35 +130,42 @@ func Upgrade(ctx context.Context, groups []Group, options UpgradeOptions) (Upgra
 	}
 	for i := range done.Groups {
 		group := &done.Groups[i]
-		newest := done.Newest(group.Group)
-		if group.Format >= newest {
-			continue
-		}
 		at := slices.IndexFunc(groups, func(g Group) bool { return g.ID == group.Group })
-		if err := raiseFormat(ctx, groups[at], *group, newest, &options); err != nil {
-			return done, fmt.Errorf("%w: %s: %w", ErrNotUpgraded, group.Title(), err)
+		for _, format := range done.Steps(*group) {
+			if err := raiseFormat(ctx, groups[at], *group, format, &options); err != nil {
+				return done, fmt.Errorf("%w: %s: %w", ErrNotUpgraded, group.Title(), err)
+			}
+			group.Format, group.EnabledMoves = max(group.Format, format), group.EnablesMoves
 		}
-		group.Format = newest
 	}
 	return done, nil
 }
 
-// The formats in which slots can move.
+// The formats that enable moves. A shard's later formats do not.
 const (
 	formatMoves            = 7
 	formatMovesCoordinator = 8
 )
 
-// planMoves is planUpgrade for the formats of moves. The coordinator comes last, so that no move begins before all shards are ready.
-func planMoves(replicas []Replica) UpgradeResult {
+// planMoves is planUpgrade with moves. It goes beyond their formats only as far as all shard replicas can. The
+// coordinator comes last, so that no move begins before all shards are ready.
+func planMoves(replicas []Replica, onlyMoves bool) UpgradeResult {
 	replicas = slices.Clone(replicas)
 	plan := UpgradeResult{Format: formatMoves, Coordinator: formatMovesCoordinator}
+	var supported []uint32
 	for i := range replicas {
-		if r := &replicas[i]; r.supportsMoves {
-			r.NewestFormat = plan.Newest(r.Group)
+		r := &replicas[i]
+		if r.supportsMoves {
+			r.NewestFormat = max(r.NewestFormat, plan.Newest(r.Group))
+		}
+		if r.Group != coordinatorGroup {
+			supported = append(supported, r.NewestFormat)
 		}
 	}
-	plan.addGroups(replicas)
+	if !onlyMoves && len(supported) > 0 {
+		plan.Format = max(plan.Format, slices.Min(supported))
+	}
+	plan.addGroups(replicas, true)
 	slices.SortStableFunc(plan.Groups, func(a, b GroupFormat) int { return cmp.Compare(min(b.Group, 1), min(a.Group, 1)) })
 	return plan
 }
@@ -154,7 +177,7 @@ const oldClientPeriod = 24 * time.Hour
 func observationWarning(replicas []Replica, now time.Time) string {
 	observed := oldClientPeriod
 	for i := range replicas {
-		if r := &replicas[i]; r.DirectoryFormat < formatMoves {
+		if r := &replicas[i]; !r.movesConfirmed {
 			observed = min(observed, now.Sub(time.Unix(int64(r.Counters["start_time_seconds"]), 0)))
 		}
 	}
@@ -184,7 +207,7 @@ func checkMoves(replicas []Replica, force bool, now time.Time) error {
 			return fmt.Errorf("%w: %s has durability async, so a power cut could undo a copy whose source is already deleted", ErrMovesRefused, groupTitle(r.Group))
 		}
 		at := time.Unix(int64(r.Counters["old_client_scan_time_seconds"]), 0)
-		if !force && now.Sub(at) < oldClientPeriod && r.DirectoryFormat < formatMoves {
+		if !force && now.Sub(at) < oldClientPeriod && !r.movesConfirmed {
 			return fmt.Errorf("%w: an older client scanned or watched %s at %s, %v ago, and would be refused; upgrade the clients and their backup jobs, or use --force",
 				ErrMovesRefused, groupTitle(r.Group), r.Address, max(now.Sub(at), 0).Round(time.Second))
 		}
@@ -202,26 +225,26 @@ func planUpgrade(replicas []Replica) UpgradeResult {
 		}
 		*newest = max(*newest, replicas[i].NewestFormat)
 	}
-	plan.addGroups(replicas)
+	plan.addGroups(replicas, false)
 	return plan
 }
 
 // addGroups sets Groups and Blockers for the formats that u has.
-func (u *UpgradeResult) addGroups(replicas []Replica) {
+func (u *UpgradeResult) addGroups(replicas []Replica, moves bool) {
 	u.Groups, u.Blockers = []GroupFormat{}, []Blocker{}
-	has := map[uint32]uint32{}
+	pending := map[uint32]bool{}
 	for _, group := range Assess(replicas).Groups {
-		has[group.Group] = group.Format
 		if group.Group == coordinatorGroup && u.Coordinator == 0 {
 			continue
 		}
-		u.Groups = append(u.Groups, GroupFormat{Group: group.Group, Before: group.Format, Format: group.Format})
+		g := GroupFormat{Group: group.Group, Before: group.Format, Format: group.Format}
+		g.EnablesMoves = moves && g.Group != coordinatorGroup &&
+			!slices.ContainsFunc(replicas, func(r Replica) bool { return r.Group == g.Group && r.movesEnabled })
+		u.Groups, pending[g.Group] = append(u.Groups, g), len(u.Steps(g)) > 0
 	}
 	for i := range replicas {
 		r := &replicas[i]
-		if newest := u.Newest(r.Group); has[r.Group] >= newest {
-			continue
-		} else if reason := r.upgradeBlocker(newest); reason != "" {
+		if reason := r.upgradeBlocker(u.Newest(r.Group)); pending[r.Group] && reason != "" {
 			u.Blockers = append(u.Blockers, Blocker{Group: r.Group, Replica: r.Replica, Address: r.Address, Why: reason})
 		}
 	}

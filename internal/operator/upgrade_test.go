@@ -50,6 +50,10 @@ func (n *upgradeNode) RaiseFormat(_ context.Context, request *pb.RaiseFormatRequ
 	return &pb.RaiseFormatResponse{}, nil
 }
 
+func raised(group, before, after uint32) GroupFormat {
+	return GroupFormat{Group: group, Before: before, Format: after}
+}
+
 func newUpgradeCluster(t *testing.T) *upgradeCluster {
 	u := &upgradeCluster{format: map[uint32]uint32{1: 1, 2: 1, 3: 1}, knows: map[uint32]uint32{0: 2, 1: 2, 2: 2, 3: 2}}
 	for group := range uint32(4) {
@@ -66,7 +70,7 @@ func testUpgrade(t *testing.T) {
 	u.format[2] = 2
 	rehearsed, err := Upgrade(t.Context(), u.groups, UpgradeOptions{Dial: onNetwork, DryRun: true})
 	require.NoError(t, err)
-	require.Equal(t, UpgradeResult{Format: 2, DryRun: true, Groups: []GroupFormat{{1, 1, 1}, {2, 2, 2}, {3, 1, 1}}, Blockers: []Blocker{}}, rehearsed)
+	require.Equal(t, UpgradeResult{Format: 2, DryRun: true, Groups: []GroupFormat{raised(1, 1, 1), raised(2, 2, 2), raised(3, 1, 1)}, Blockers: []Blocker{}}, rehearsed)
 	require.Equal(t, "2 shards have format 1, and all nodes support format 2, which older releases cannot read. To use it: viewline upgrade.",
 		UpgradeNote(Assess(Survey(t.Context(), u.groups, onNetwork...)).Groups))
 
@@ -78,13 +82,13 @@ func testUpgrade(t *testing.T) {
 		}
 	}})
 	require.NoError(t, err)
-	require.Equal(t, []GroupFormat{{1, 1, 2}, {2, 2, 2}, {3, 1, 2}}, done.Groups)
+	require.Equal(t, []GroupFormat{raised(1, 1, 2), raised(2, 2, 2), raised(3, 1, 2)}, done.Groups)
 	require.Equal(t, []uint32{1, 3}, u.raised, "not the coordinator, and not the one that has it")
 	require.Equal(t, []string{"because", "because", "because", "because"}, reasons)
 
 	again, err := Upgrade(t.Context(), u.groups, UpgradeOptions{Dial: onNetwork})
 	require.NoError(t, err)
-	require.Equal(t, []GroupFormat{{1, 2, 2}, {2, 2, 2}, {3, 2, 2}}, again.Groups)
+	require.Equal(t, []GroupFormat{raised(1, 2, 2), raised(2, 2, 2), raised(3, 2, 2)}, again.Groups)
 	require.Len(t, u.raised, 2)
 	require.Empty(t, UpgradeNote(Assess(Survey(t.Context(), u.groups, onNetwork...)).Groups))
 }
@@ -145,14 +149,14 @@ func testPartialUpgrade(t *testing.T) {
 		require.ErrorIs(t, err, ErrNotUpgraded)
 		require.ErrorContains(t, err, "shard 2: ")
 		require.ErrorContains(t, err, "because")
-		require.Equal(t, []GroupFormat{{1, 1, 2}, {2, 1, 1}, {3, 1, 1}}, done.Groups)
+		require.Equal(t, []GroupFormat{raised(1, 1, 2), raised(2, 1, 1), raised(3, 1, 1)}, done.Groups)
 	}
 }
 
 func TestTheCheckForOlderClientsSaysWhatItCovers(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	running := func(uptime time.Duration, format uint32) Replica {
-		return Replica{Group: 1, DirectoryFormat: format, Counters: map[string]uint64{"start_time_seconds": uint64(now.Add(-uptime).Unix())}}
+		return Replica{Group: 1, movesConfirmed: format == formatMoves, Counters: map[string]uint64{"start_time_seconds": uint64(now.Add(-uptime).Unix())}}
 	}
 	replicas := []Replica{{Group: coordinatorGroup}, running(25*time.Hour, 6), running(time.Minute, formatMoves)}
 	require.Empty(t, observationWarning(replicas, now))
@@ -163,4 +167,28 @@ func TestTheCheckForOlderClientsSaysWhatItCovers(t *testing.T) {
 	replicas[1].Counters["old_client_scan_time_seconds"] = uint64(now.Add(-23 * time.Hour).Unix())
 	require.ErrorIs(t, checkMoves(replicas, false, now), ErrMovesRefused)
 	require.NoError(t, checkMoves(replicas, true, now))
+}
+
+func TestPlanMoves(t *testing.T) {
+	for name, c := range map[string]struct {
+		format, otherSupports uint32
+		enabled, onlyMoves    bool
+		want                  []uint32
+	}{
+		"an old format":         {format: 4, otherSupports: 8, want: []uint32{7, 8}},
+		"only moves":            {format: 6, otherSupports: 8, onlyMoves: true, want: []uint32{7}},
+		"an older node":         {format: 6, otherSupports: 6, want: []uint32{7}},
+		"the newest format":     {format: 8, otherSupports: 8, want: []uint32{7}},
+		"after an interruption": {format: 7, otherSupports: 8, enabled: true, want: []uint32{8}},
+		"nothing to do":         {format: 8, otherSupports: 8, enabled: true},
+	} {
+		plan := planMoves([]Replica{
+			{Group: 1, Replica: 1, Format: c.format, NewestFormat: 8, supportsMoves: true, movesEnabled: c.enabled},
+			{Group: 1, Replica: 2, Format: 1, NewestFormat: c.otherSupports, supportsMoves: true},
+		}, c.onlyMoves)
+		require.Empty(t, plan.Blockers, name)
+		require.Equal(t, c.want, plan.Steps(plan.Groups[0]), name)
+	}
+	plan := planMoves([]Replica{{Group: 1, Format: 8, NewestFormat: 8}, {Group: 1, Error: "down"}}, false)
+	require.Len(t, plan.Blockers, 1)
 }

@@ -144,7 +144,7 @@ func (a *agent) report(ctx context.Context) *plan.Report {
 	}
 	report := &plan.Report{
 		Node: a.id, Process: a.node.processID, Sequence: a.sequence, Address: a.store.Address, Zone: a.store.zone(), MemoryBytes: a.memoryBytes,
-		ShardFormat: datadir.FormatMoves, CoordinatorFormat: datadir.FormatMovesCoordinator, InitialPolicy: a.initialPolicy(),
+		ShardFormat: datadir.FormatNewest, CoordinatorFormat: datadir.FormatMovesCoordinator, InitialPolicy: a.initialPolicy(),
 	}
 	if free, total, known := diskspace.Of(a.store.options.Directory, a.node.options.diskSpace); known {
 		report.DiskBytes, report.DiskFreeBytes = total, free-min(free, diskspace.Reserved(total))

@@ -15,6 +15,7 @@ import (
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/shardserver"
@@ -61,6 +62,8 @@ func (f *formatUpgrader) attach(replica replication.Replicator) (can bool) {
 // A log entry in a new format must never reach a member that cannot read it. So the primary first confirms the format itself,
 // and from then on rejects new members with an older directory. It then makes all other members confirm, and only then upgrades
 // the log, in the same view. Any member of that epoch that later becomes primary has confirmed too, and applies the same rule.
+//
+// A shard's moves are enabled in the same way, as an upgrade to FormatMoves, which later formats do not include.
 type formatUpgrader struct {
 	directory  *datadir.Directory
 	replicator replication.Replicator
@@ -93,6 +96,9 @@ func (f *formatUpgrader) Directory() uint32 {
 	return max(f.directory.Identity().Format, datadir.FormatFirst)
 }
 
+// MovesEnabled implements rpc.Formats.
+func (f *formatUpgrader) MovesEnabled() bool { return f.directory.MovesEnabled() }
+
 // Confirm implements rpc.Formats. It fails while this replica runs a membership change, whose new members were checked against
 // the old format.
 func (f *formatUpgrader) Confirm(format uint32) error {
@@ -112,7 +118,7 @@ func (f *formatUpgrader) confirm(format uint32) error {
 	} else if err != nil {
 		return fmt.Errorf("%w: %w", rpc.ErrUnconfirmed, err)
 	}
-	if f.shard != nil && format >= datadir.FormatMoves {
+	if f.shard != nil && f.MovesEnabled() {
 		f.shard.RequireShares()
 	}
 	return nil
@@ -128,8 +134,8 @@ func (f *formatUpgrader) Raise(ctx context.Context, format uint32) error {
 	}
 	defer f.changeMu.Unlock()
 	at := f.replicator.Status()
-	has, err := f.servingFormat(&at)
-	if err != nil || has >= format {
+	has, err := f.logHasFormat(&at, format)
+	if err != nil || has {
 		return err
 	}
 	if open := f.unresolved.Load(); open != nil && at.Epoch < open.epoch && at.View <= open.view {
@@ -170,16 +176,17 @@ func upgradeError(err error) error {
 	}
 }
 
-// servingFormat returns the format of the group's log, or an error if this replica is not the serving primary. A group must
+// logHasFormat reports whether the group's log has a format. It fails if this replica is not the serving primary. A group must
 // have served before it is upgraded: otherwise its first primary would start the log in the format of its own directory, which
 // the other members have not confirmed.
-func (f *formatUpgrader) servingFormat(status *replication.Status) (format uint32, err error) {
+func (f *formatUpgrader) logHasFormat(status *replication.Status, format uint32) (bool, error) {
 	described := &pb.ReplicaStatus{Counters: map[string]uint64{}}
 	f.describe(described, false)
 	if f.upgrade == nil || !status.Leading || !described.GetServing() {
-		return 0, &replication.NotPrimaryError{View: status.View, Primary: status.Primary}
+		return false, &replication.NotPrimaryError{View: status.View, Primary: status.Primary}
 	}
-	return max(described.GetFormat(), datadir.FormatFirst), nil
+	current, movesEnabled := wire.ParseFormat(described.GetFormat(), described.GetActualFormat())
+	return max(current, datadir.FormatFirst) >= format && (format != datadir.FormatMoves || movesEnabled), nil
 }
 
 // confirmOthers makes the other members of an epoch confirm a format, in parallel.
@@ -236,7 +243,11 @@ func (f *formatUpgrader) newMembers(members []replication.Member) []replication.
 // upgraded after it was created.
 func (f *formatUpgrader) upgradeLearners(ctx context.Context, members []replication.Member) error {
 	for _, member := range f.newMembers(members) {
-		if err := f.confirmAt(ctx, member.Address, member, f.Directory(), f.dialLearner); err != nil {
+		err := f.confirmAt(ctx, member.Address, member, f.Directory(), f.dialLearner)
+		if err == nil && f.MovesEnabled() {
+			err = f.confirmAt(ctx, member.Address, member, datadir.FormatMoves, f.dialLearner)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -276,6 +287,9 @@ func (f *formatUpgrader) checkNewMembers(ctx context.Context, members []replicat
 		case learner.Format < format:
 			return fmt.Errorf("%w: the directory of replica %d has format %d, and the group requires %d: remove it, and create it again with "+
 				"viewline init --join of this release", replication.ErrMembership, member.ID, learner.Format, format)
+		case f.MovesEnabled() && !learner.MovesEnabled:
+			return fmt.Errorf("%w: the directory of replica %d was created before moves were enabled: remove it, "+
+				"and create it again with viewline init --join", replication.ErrMembership, member.ID)
 		}
 	}
 	return nil

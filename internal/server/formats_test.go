@@ -130,7 +130,7 @@ func (g *upgradeGroup) directories() (formats []uint32) {
 // The log is upgraded only after every member's directory has the format, and in the view in which they confirmed it.
 func TestRaiseFormat(t *testing.T) {
 	g := newUpgradeGroup(t, 3)
-	require.ErrorIs(t, g.hosted[1].Raise(t.Context(), datadir.FormatMoves+1), rpc.ErrFormat)
+	require.ErrorIs(t, g.hosted[1].Raise(t.Context(), datadir.FormatNewest+1), rpc.ErrFormat)
 	require.Equal(t, []uint32{1, 1, 1}, g.directories())
 	for range 2 {
 		require.NoError(t, g.hosted[1].Raise(t.Context(), 2))
@@ -209,6 +209,19 @@ func TestNewMembersMustHaveTheFormat(t *testing.T) {
 	moved.Address = "127.0.0.1:1"
 	_, err = g.hosted[1].Reconfigure(t.Context(), replication.Change{Members: []replication.Member{first[0], moved}})
 	require.NoError(t, err, "members have confirmed before")
+}
+
+func TestNewMembersMustHaveMovesEnabled(t *testing.T) {
+	g := newUpgradeGroup(t, 1)
+	primary, learner := g.hosted[1], g.host(2, datadir.FormatNewest)
+	change := replication.Change{Members: append(slices.Clone(g.agreed.members.Members), learner)}
+	require.NoError(t, primary.Confirm(datadir.FormatNewest))
+	require.NoError(t, primary.Confirm(datadir.FormatMoves))
+	_, err := primary.Reconfigure(t.Context(), change)
+	require.ErrorContains(t, err, "replica 2 was created before moves were enabled")
+	require.NoError(t, primary.upgradeLearners(t.Context(), change.Members))
+	_, err = primary.Reconfigure(t.Context(), change)
+	require.NoError(t, err)
 }
 
 // An upgrade cannot overtake a membership change that was checked against the old format.

@@ -162,6 +162,7 @@ type partedMove struct {
 func startPartedMove(f *fleet, memoryBudget int64) *partedMove {
 	m := &partedMove{fleet: f, options: f.options(1)}
 	m.options.Node.memoryBudget, m.options.Node.movePartBytes = memoryBudget, partBytes
+	m.options.Node.withoutSpilling = memoryBudget > 0
 	require.NoError(f, f.launch(1, m.options)())
 	require.NoError(f, f.clerk(clerk.Hooks{}, 1).Update(f.ctx, func(tx *clerk.Txn) (err error) {
 		for i := 0; i < partedKeys && err == nil; i++ {

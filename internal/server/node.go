@@ -55,6 +55,8 @@ type NodeOptions struct {
 	memoryBudget, movePartBytes int64
 	// diskSpace, if set, measures the node's disk in tests.
 	diskSpace replication.DiskMeter
+	// withoutSpilling makes a test's shards refuse writes at their memory limit, as in older formats.
+	withoutSpilling bool
 }
 
 // Tuning holds the timeouts and sizes that tests and experiments change. A zero field selects the default.

@@ -38,7 +38,7 @@ func (n *RunningNode) cacheMemory() int64 {
 
 // openDisk returns what a shard needs to spill, or nil if the replica is not durable.
 func (r *localReplica) openDisk() (*rowfiles.Disk, error) {
-	if r.config.Durability == "memory" {
+	if r.config.Durability == "memory" || r.options.withoutSpilling {
 		return nil, nil
 	}
 	damage := make(chan error, 1) // a late report must not stop the replica's next run

@@ -132,7 +132,7 @@ func (h *host) connect(p *virtual.Process) {
 func (h *host) sendHeartbeats(p *virtual.Process, reconciler *reconcile.Reconciler) error {
 	c := h.cluster
 	report := plan.Report{
-		Node: h.id, Process: p.Uint64(), Address: h.machine.Name(), Zone: h.zone, ShardFormat: history.FormatMoves, CoordinatorFormat: state.FormatMoves,
+		Node: h.id, Process: p.Uint64(), Address: h.machine.Name(), Zone: h.zone, ShardFormat: history.FormatNewest, CoordinatorFormat: state.FormatMoves,
 		InitialPolicy: roster.Policy{Mode: roster.On, Replicas: fleetReplicas, DeadAfterMillis: uint64((plannerClockRate * c.params.Fleet.DeadAfter).Milliseconds())},
 	}
 	for {
@@ -297,6 +297,7 @@ func (f fixedFormat) Reconfigure(ctx context.Context, change replication.Change)
 }
 
 func (f fixedFormat) Directory() uint32                 { return f.format }
+func (fixedFormat) MovesEnabled() bool                  { return true }
 func (fixedFormat) Confirm(uint32) error                { return rpc.ErrFormat }
 func (fixedFormat) Raise(context.Context, uint32) error { return rpc.ErrFormat }
 

@@ -194,7 +194,7 @@ func (n *node) runShard(p *virtual.Process) error {
 	params := &n.cluster.params
 	s, err := shardserver.New(shardserver.Options{
 		Shard: txn.ShardID(n.group.id), Replica: replication.ReplicaID(n.id), Router: shardserver.OverRoute(router), Env: p,
-		Format: params.Format, Trace: n.probe, Disk: n.spillDisk(p),
+		Format: params.Format, MovesEnabled: params.MoveEvery > 0, Trace: n.probe, Disk: n.spillDisk(p),
 		AddressOf:  n.addressOf,
 		InDoubtAge: params.InDoubtAge, RedriveAge: params.RedriveAge,
 		ThresholdLag: params.Threshold, VersionHorizonLag: params.Versions, RecordHorizonLag: params.Records,

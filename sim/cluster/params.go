@@ -151,7 +151,7 @@ func DrawBaseParams(seed uint64) Params {
 	switch r.Below(4) {
 	case 0:
 		p.Upgrade = r.Span(20*ms, p.Trouble)
-		p.Format = uint32(r.Between(1, history.FormatNewest-1))
+		p.Format = uint32(r.Between(1, history.FormatJournal-1))
 	case 1, 2:
 		p.Format, p.ByRange = history.FormatNewest, r.Below(2) == 0
 	}

@@ -72,7 +72,7 @@ func (s *State) noVerdict(op txn.OpNumber) txn.Verdict {
 }
 
 func (s *State) applyBeginTerm(o BeginTerm) {
-	if o.Format > FormatSpill {
+	if o.Format > FormatNewest {
 		s.invariantBreaks++
 		return
 	}
@@ -88,6 +88,9 @@ func (s *State) applyBeginTerm(o BeginTerm) {
 		s.dropReplicatedReads()
 		s.versions.setFormat(s.format)
 	}
+	if o.Format == FormatMoves || o.Format > FormatMoves && o.EnableMoves {
+		s.movesEnabled = true
+	}
 	if o.Reassign != nil {
 		s.reassign(o.Reassign)
 	}
@@ -97,7 +100,7 @@ func (s *State) applyAssignSlots(o AssignSlots) {
 	switch {
 	case o.Shard != s.options.Shard || !validSlots(o.Slots) || !validPlan(&o.Plan, s.format): // rule: PlanFormat
 		s.invariantBreaks++
-	case s.hasSlots && s.format >= FormatMoves: // the map may have changed since the first one
+	case s.hasSlots && s.movesEnabled: // the map may have changed since the first one
 	case s.hasSlots && (!slices.Equal(s.slots, o.Slots) || !s.plan.Equal(&o.Plan)):
 		// The map version is not compared. It also counts membership changes, which may happen between the proposals of
 		// two primaries.

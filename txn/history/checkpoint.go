@@ -47,6 +47,8 @@ type Header struct {
 	// Move and ImportHorizon are zero before FormatMoves; see State.OldestReadable.
 	Move          Move
 	ImportHorizon txn.Timestamp
+	// MovesEnabled is set only above FormatMoves, which implies it.
+	MovesEnabled bool
 }
 
 // Object holds some or all versions of one key, newest first.
@@ -122,7 +124,7 @@ func (s *State) snapshotData() snapshotData {
 			Floor: s.floor, Threshold: s.threshold, VersionHorizon: s.versions.horizon,
 			RecordHorizon: s.records.horizon, ReadStampLow: s.keyReads.lowWater, Owned: s.hasSlots,
 			MapVersion: s.mapVersion, Slots: s.slots, Plan: s.plan, InvariantBreaks: s.invariantBreaks, Format: s.format, Commits: s.commits,
-			Move: s.move, ImportHorizon: s.importHorizon,
+			Move: s.move, ImportHorizon: s.importHorizon, MovesEnabled: s.movesEnabled && s.format > FormatMoves,
 		},
 		objects: s.objects.pages, archive: s.versions.archive, line: s.line.byTS, records: s.records.view(),
 		base: s.versions.base,
@@ -404,9 +406,10 @@ func (r *restorer) header(h Header) error {
 		return checkpointError("invalid slots")
 	case !validPlan(&h.Plan, h.Format) || !h.Owned && !h.Plan.ByHash():
 		return checkpointError("invalid placement plan for format %d", h.Format)
-	case h.Format > FormatSpill:
-		return checkpointError("log format %d is newer than %d", h.Format, FormatSpill)
-	case h.Move.Phase > MoveDropping || h.Format < FormatMoves && (h.Move != Move{} || h.ImportHorizon != 0):
+	case h.Format > FormatNewest:
+		return checkpointError("log format %d is newer than %d", h.Format, FormatNewest)
+	case h.Move.Phase > MoveDropping || h.Format < FormatMoves && (h.Move != Move{} || h.ImportHorizon != 0),
+		h.Format <= FormatMoves && h.MovesEnabled:
 		return checkpointError("an invalid move for format %d", h.Format)
 	case h.Format == formatFirst && h.Commits > 0 || h.Format > formatFirst && h.ReadStampLow > 0:
 		return checkpointError("commit count %d or read timestamp %d is invalid in format %d", h.Commits, h.ReadStampLow, h.Format)
@@ -418,6 +421,7 @@ func (r *restorer) header(h Header) error {
 	s.versions.horizon, s.records.horizon, s.keyReads.lowWater = h.VersionHorizon, h.RecordHorizon, h.ReadStampLow
 	s.invariantBreaks, s.format, s.commits = h.InvariantBreaks, h.Format, h.Commits
 	s.move, s.importHorizon = h.Move, h.ImportHorizon
+	s.movesEnabled = h.MovesEnabled || h.Format == FormatMoves
 	s.versions.setFormat(s.format)
 	if h.Owned {
 		s.setSlots(h.MapVersion, h.Slots, h.Plan)

@@ -488,6 +488,7 @@ func TestRestoreFilesRejectsMalformedCheckpoints(t *testing.T) {
 	for n := range len(delta) {
 		cases[fmt.Sprint("truncated to ", n)] = [][]byte{base, delta[:n]}
 	}
+	header.Format = FormatMoves - 1 // later formats take a late write for an imported key
 	for name, files := range cases {
 		_, err := restoreVersionFiles(s.options, header, files...)
 		require.ErrorIs(t, err, ErrCheckpoint, name)

@@ -5,7 +5,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// FormatNewest is the newest format of a shard's log, apart from FormatMoves.
+// FormatNewest is the newest format of a shard's log.
 //
 // In format 1 every replica validates a transaction again when it applies it. From format 2 on only the primary
 // validates, so the log contains no reads and the backups keep no read timestamps.
@@ -16,7 +16,7 @@ import (
 // term (After), and has no effect unless exactly that many have committed.
 //
 // The constants below name what each later format adds.
-const FormatNewest = 6
+const FormatNewest = 8
 
 const (
 	formatFirst = 1
@@ -39,8 +39,8 @@ const (
 	FormatDependencies = 5
 	// FormatJournal is the first format in which a replica's storage may depend on its node's journal.
 	FormatJournal = 6
-	// FormatMoves is the format in which slots can move to other shards. An operator must enable it separately, because
-	// it refuses the scans and watches of older clients.
+	// FormatMoves is the first format that can hold moves of slots. An upgrade to exactly this format also enables
+	// them, even in a log with a later format; see State.MovesEnabled.
 	FormatMoves = 7
 	// FormatSpill is the first format in which a replica may keep its compacted keys on disk.
 	FormatSpill = 8

@@ -69,6 +69,9 @@ func (d *digest) header(h Header) {
 			uint64(m.Position.UpTo), uint64(m.Position.KeyUpTo), flag(m.Position.AllKeys))
 		d.text(m.Position.Key)
 	}
+	if h.Format > FormatMoves {
+		d.numbers(flag(h.MovesEnabled))
+	}
 	d.buffer = slices.Grow(d.buffer, 8*len(h.Slots))
 	for _, slot := range h.Slots {
 		d.numbers(uint64(slot))

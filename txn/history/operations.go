@@ -21,6 +21,8 @@ type BeginTerm struct {
 	Floor  txn.Timestamp
 	// Format becomes the log format if it is newer than the current one.
 	Format uint32
+	// EnableMoves enables moves along with a Format above FormatMoves.
+	EnableMoves bool
 	// Reassign, if set, changes the shard's slots for a move. The term begins even if that has no effect.
 	Reassign *Reassignment
 }

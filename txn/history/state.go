@@ -28,6 +28,8 @@ type State struct {
 	commits   uint64 // the CommitOnePhase operations that have committed in this term; see FormatNewest
 	threshold txn.Timestamp
 
+	movesEnabled bool
+
 	hasSlots   bool
 	mapVersion uint64
 	slots      []uint16
@@ -129,8 +131,12 @@ func (s *State) Term() uint64 { return s.term }
 // TermView returns the view of the current term.
 func (s *State) TermView() uint64 { return s.termView }
 
-// Format returns the format of the group's log, from 1 to FormatSpill. It never decreases.
+// Format returns the format of the group's log, from 1 to FormatNewest. It never decreases.
 func (s *State) Format() uint32 { return s.format }
+
+// MovesEnabled reports whether slots may move, which is permanent. An operator enables that separately from other
+// upgrades, because the shard must then refuse the scans and watches of older clients.
+func (s *State) MovesEnabled() bool { return s.movesEnabled }
 
 // Floor returns the highest floor of any term; see BeginTerm.
 func (s *State) Floor() txn.Timestamp { return s.floor }

@@ -21,7 +21,8 @@ const (
 	// temporaryFile is the identity file while it is being written.
 	temporaryFile = "IDENTITY.new"
 	// formatPrefix, followed by a number, names an empty file that records an upgrade. It survives when an operator copies the
-	// original IDENTITY over the directory.
+	// original IDENTITY over the directory. In later formats, the file of FormatMoves is the only record that
+	// moves are enabled.
 	formatPrefix = "FORMAT-"
 	// lostAndFound exists in the root directory of a file system.
 	lostAndFound = "lost+found"
@@ -31,7 +32,8 @@ const (
 type Directory struct {
 	path     string
 	mu       sync.Mutex
-	identity Identity // guarded by mu, like closed
+	identity Identity // guarded by mu, like moves and closed
+	moves    bool
 	closed   bool
 	lock     *os.File
 }
@@ -46,21 +48,36 @@ func (d *Directory) Identity() Identity {
 	return d.identity
 }
 
-// RaiseFormat durably raises the directory's format, after which older releases refuse the directory. It never lowers the
-// format. Errors are ErrIdentity for an unknown format, fs.ErrClosed, and file system errors.
+// MovesEnabled reports whether this is a shard's directory that has confirmed FormatMoves.
+func (d *Directory) MovesEnabled() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.moves
+}
+
+// RaiseFormat durably raises the directory's format, after which older releases refuse the directory. It never lowers
+// the format, but FormatMoves enables a shard's moves in any case. Errors are ErrIdentity for an unknown format,
+// fs.ErrClosed, and file system errors.
 func (d *Directory) RaiseFormat(format uint32) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	next := d.identity
-	next.Format = format
+	next.Format = max(format, next.Format)
+	moves := d.moves || format == FormatMoves && next.Group != CoordinatorGroup
 	if err := next.validate(); err != nil {
 		return err
 	}
-	if format <= d.identity.Format {
+	// An earlier process may have created the file of FormatMoves without syncing it.
+	if next == d.identity && format != FormatMoves {
 		return nil
 	}
 	if d.closed { // another process may hold the lock by now
 		return fs.ErrClosed
+	}
+	if moves { // a directory that was created with FormatMoves lacks the file
+		if err := MarkMovesEnabled(d.path); err != nil {
+			return err
+		}
 	}
 	if err := os.WriteFile(formatPath(d.path, format), nil, 0o600); err != nil { // writeIdentity syncs the directory
 		return fmt.Errorf("node: recording a format: %w", err)
@@ -68,8 +85,28 @@ func (d *Directory) RaiseFormat(format uint32) error {
 	if err := writeIdentity(d.path, next); err != nil {
 		return err
 	}
-	d.identity = next
+	d.identity, d.moves = next, moves
 	return nil
+}
+
+// MarkMovesEnabled durably enables moves in a shard's directory, from the next Open on.
+func MarkMovesEnabled(path string) error {
+	name := formatPath(path, FormatMoves)
+	if err := fsutil.WriteFile(name, name+".new", nil, 0o600); err != nil {
+		return fmt.Errorf("node: recording that moves are enabled: %w", err)
+	}
+	return nil
+}
+
+func readMovesEnabled(path string, identity Identity) (bool, error) {
+	if identity.Group == CoordinatorGroup {
+		return false, nil
+	}
+	_, err := os.Stat(formatPath(path, FormatMoves))
+	if errors.Is(err, fs.ErrNotExist) {
+		return identity.Format == FormatMoves, nil
+	}
+	return err == nil, err
 }
 
 func formatPath(directory string, format uint32) string {
@@ -147,6 +184,9 @@ func Open(path string, want Identity) (*Directory, error) {
 		err = have.checkMatches(path, want, want.Incarnation != 0)
 	}
 	directory := &Directory{path: path, identity: have, lock: lock}
+	if err == nil {
+		directory.moves, err = readMovesEnabled(path, have)
+	}
 	if err == nil {
 		err = directory.recoverFormat()
 	}

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 
@@ -115,7 +116,7 @@ func TestCreateRejectsInvalidIdentity(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "data")
 	require.ErrorIs(t, Create(path, Identity{}), ErrIdentity)
 	require.ErrorIs(t, Create(path, Identity{Cluster: [16]byte{1}}), ErrIdentity)
-	require.ErrorIs(t, Create(path, Identity{Cluster: [16]byte{1}, Group: 1, Replica: 1, Format: FormatMoves + 1}), ErrIdentity)
+	require.ErrorIs(t, Create(path, Identity{Cluster: [16]byte{1}, Group: 1, Replica: 1, Format: FormatNewest + 1}), ErrIdentity)
 	require.NoDirExists(t, path)
 }
 
@@ -175,7 +176,7 @@ func TestFormatNeverDecreases(t *testing.T) {
 		require.Equal(t, identity, d.Identity())
 		return identity.Format
 	}
-	require.ErrorIs(t, d.RaiseFormat(FormatMoves+1), ErrIdentity)
+	require.ErrorIs(t, d.RaiseFormat(FormatNewest+1), ErrIdentity)
 	require.EqualValues(t, 1, formatOf())
 	for range 2 {
 		require.NoError(t, d.RaiseFormat(2))
@@ -200,4 +201,21 @@ func TestFormatNeverDecreases(t *testing.T) {
 	require.NoError(t, d.Close())
 	require.ErrorIs(t, d.RaiseFormat(2), fs.ErrClosed)
 	require.EqualValues(t, 1, formatOf())
+}
+
+func TestMovesAreIndependentOfLaterFormats(t *testing.T) {
+	for _, formats := range [][]uint32{{6}, {7}, {8}, {6, 8}, {7, 8}, {8, 7}, {6, 7, 8}, {1, 8, 7, 8}} {
+		path, identity := t.TempDir(), Identity{Format: formats[0], Cluster: [16]byte{1}, Group: 1, Replica: 1}
+		require.NoError(t, Create(path, identity))
+		for _, upgrades := range [][]uint32{formats[1:], nil} {
+			d, err := Open(path, identity)
+			require.NoError(t, err)
+			for _, format := range upgrades {
+				require.NoError(t, d.RaiseFormat(format))
+			}
+			require.Equal(t, slices.Max(formats), d.Identity().Format, formats)
+			require.Equal(t, slices.Contains(formats, FormatMoves), d.MovesEnabled(), formats)
+			require.NoError(t, d.Close())
+		}
+	}
 }

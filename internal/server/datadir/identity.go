@@ -16,9 +16,10 @@ const (
 	FormatPlacement = 4
 	// FormatTags adds hash tags to a shard's directory.
 	FormatTags = 5
-	// FormatNewest is the latest format of a shard's directory, apart from FormatMoves. It equals the format of its log.
-	FormatNewest = 6
+	// FormatNewest is the latest format of a shard's directory. It equals the format of its log.
+	FormatNewest = 8
 	// FormatMoves and FormatMovesCoordinator let slots move. Only `viewline upgrade --moves` selects them.
+	// A shard's later formats do not include FormatMoves; see Directory.MovesEnabled.
 	FormatMoves            = 7
 	FormatMovesCoordinator = 8
 	// FormatUsers adds the user table to the coordinator's directory.
@@ -39,7 +40,7 @@ func newestFormat(group uint32) uint32 {
 	if group == CoordinatorGroup {
 		return FormatMovesCoordinator
 	}
-	return FormatMoves
+	return FormatNewest
 }
 
 // identityBytesMax is larger than any identity file.

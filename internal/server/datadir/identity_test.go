@@ -77,7 +77,7 @@ func TestReadIdentityDistinguishesDamageFromANewerRelease(t *testing.T) {
 func TestDecodeIdentityRejectsMalformedText(t *testing.T) {
 	text, _, _ := strings.Cut(string(testIdentity().encode()), "checksum")
 	for _, test := range []struct{ name, old, new string }{
-		{"a later format", "format 1", "format 8"},
+		{"a later format", "format 1", "format 9"},
 		{"format 0", "format 1", "format 0"},
 		{"no replica", "replica 2", "replica 0"},
 		{"no cluster", "010203000000000000000000000000ff", "00000000000000000000000000000000"},

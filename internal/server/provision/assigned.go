@@ -62,5 +62,8 @@ func CreateAssigned(ctx context.Context, o AssignedOptions) error {
 	if err := os.RemoveAll(o.Directory); err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
-	return createNode(filepath.Clean(o.Directory), cfg, j.group.NewestFormat, false)
+	if err := createNode(filepath.Clean(o.Directory), cfg, j.group.NewestFormat, false); err != nil {
+		return err
+	}
+	return j.inheritMoves(filepath.Join(o.Directory, config.DataDirectory))
 }

@@ -358,12 +358,23 @@ func (j *joiner) create(incarnation uint64) (*JoinResult, error) {
 	if err := createDataDirectory(j.dataDirectory(), cfg, j.group.NewestFormat); err != nil {
 		return nil, err
 	}
+	if err := j.inheritMoves(j.dataDirectory()); err != nil {
+		return nil, err
+	}
 	text, err := config.EncodeNodeConfig(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("cluster: init: %w", err)
 	}
 	done.Changed, done.Note = true, strings.Join(j.notes, "\n")
 	return done, datadir.WriteFile(done.Node, text)
+}
+
+// inheritMoves enables moves in a new data directory if a member of the group has.
+func (j *joiner) inheritMoves(data string) error {
+	if j.options.Group == config.CoordinatorGroup || !j.group.MovesEnabled {
+		return nil
+	}
+	return datadir.MarkMovesEnabled(data)
 }
 
 // groupSettings returns the settings for a new replica, with a note for each one on which the members disagree. Members that

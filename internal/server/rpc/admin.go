@@ -14,6 +14,7 @@ import (
 	"github.com/viewline/viewline/internal/health/local"
 	"github.com/viewline/viewline/internal/platform"
 	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
@@ -33,7 +34,8 @@ func (a *adminServer) NodeStatus(_ context.Context, request *pb.NodeStatusReques
 	}
 	response := &pb.NodeStatusResponse{
 		Cluster: n.options.Cluster[:], Version: n.options.Version, CpuSeconds: used.Seconds(), Counters: n.Counters(),
-		Clock: time.Now().UnixMicro(), NewestFormat: datadir.FormatNewest, SupportsMoves: true, Restoring: n.restoring.Load(),
+		Clock: time.Now().UnixMicro(), NewestFormat: wire.ShardFormat(datadir.FormatNewest, false),
+		SupportsMoves: true, Restoring: n.restoring.Load(),
 		Restored: !n.restoring.Load() && (n.options.Restored || n.options.EndRestore != nil),
 	}
 	response.Managed = n.options.Managed != nil && n.options.Managed()
@@ -57,8 +59,9 @@ func (r *Replica) describe(stateHash bool) *pb.ReplicaStatus {
 		Group: r.Group, Replica: r.Replica, Role: s.Role.String(), Status: s.Protocol, Epoch: s.Epoch,
 		View: uint64(s.View), Op: uint64(s.Op), Commit: uint64(s.Commit), Applied: uint64(s.Applied),
 		Checkpoint: uint64(s.Checkpoint), Members: uint32(len(s.Members)), Backend: s.Backend, Durability: s.Durability, Log: s.Log, Reason: s.Reason,
-		Counters: map[string]uint64{}, DirectoryFormat: r.directoryFormat(), Settings: r.Shared.Settings,
+		Counters: map[string]uint64{}, NewestFormat: datadir.FormatNewest, Settings: r.Shared.Settings,
 	}
+	described.DirectoryFormat, described.ActualDirectoryFormat = r.directoryFormat()
 	if s.Failure != nil {
 		described.Failure = s.Failure.Error()
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
@@ -27,6 +28,8 @@ var (
 type Formats interface {
 	// Directory returns the format of this replica's data directory.
 	Directory() uint32
+	// MovesEnabled reports whether the directory is a shard's, and has confirmed datadir.FormatMoves.
+	MovesEnabled() bool
 	// Confirm durably raises the directory's format. It never lowers it.
 	Confirm(format uint32) error
 	// Raise makes all members confirm a format, and then upgrades the log to it. This replica must be the primary.
@@ -77,10 +80,14 @@ func (a *adminServer) ConfirmFormat(_ context.Context, request *pb.ConfirmFormat
 	return &pb.ConfirmFormatResponse{}, nil
 }
 
-// directoryFormat returns the format of the replica's data directory.
-func (r *Replica) directoryFormat() uint32 {
-	if r.Formats == nil {
-		return datadir.FormatFirst
+// directoryFormat returns the format of the replica's data directory, as wire.ParseFormat expects it.
+func (r *Replica) directoryFormat() (reported, actual uint32) {
+	switch {
+	case r.Formats == nil:
+		return datadir.FormatFirst, 0
+	case r.Group == datadir.CoordinatorGroup:
+		return r.Formats.Directory(), 0
 	}
-	return r.Formats.Directory()
+	actual = r.Formats.Directory()
+	return wire.ShardFormat(actual, r.Formats.MovesEnabled()), actual
 }

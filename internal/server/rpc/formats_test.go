@@ -22,6 +22,8 @@ type fakeFormats struct {
 
 func (f *fakeFormats) Directory() uint32 { return f.format }
 
+func (*fakeFormats) MovesEnabled() bool { return false }
+
 func (f *fakeFormats) Confirm(format uint32) error {
 	if f.err == nil {
 		f.format = format

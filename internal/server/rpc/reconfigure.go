@@ -32,12 +32,13 @@ func (a *adminServer) Membership(_ context.Context, request *pb.MembershipReques
 	membership, status := reconfigurer.Membership(), replica.Replicator.Status()
 	response := &pb.MembershipResponse{
 		Epoch: membership.Epoch, LargestReplica: uint32(membership.LargestID), Cluster: a.node.options.Cluster[:], Placement: replica.Shared.Placement,
-		Backend: status.Backend, Durability: status.Durability, Log: status.Log, Leases: replica.Shared.Leases, DirectoryFormat: replica.directoryFormat(),
+		Backend: status.Backend, Durability: status.Durability, Log: status.Log, Leases: replica.Shared.Leases,
 		RaftLeases: status.Backend == "raft" && replica.Shared.Leases,
 		Self: &pb.GroupMember{
 			Replica: replica.Replica, Address: a.node.Advertise(), Incarnation: replica.Incarnation, Witness: status.Role == replication.RoleWitness,
 		},
 	}
+	response.DirectoryFormat, response.ActualDirectoryFormat = replica.directoryFormat()
 	for _, member := range membership.Members {
 		response.Members = append(response.Members, replica.describeMember(member))
 	}

@@ -280,13 +280,17 @@ type ReplicaStatus struct {
 	Log             string                 `protobuf:"bytes,19,opt,name=log,proto3" json:"log,omitempty"`                                                                                      // kind of its log: bbolt, wal
 	Format          uint32                 `protobuf:"varint,20,opt,name=format,proto3" json:"format,omitempty"`                                                                               // the log format that the replica has applied; 0: a witness, or an older release
 	DirectoryFormat uint32                 `protobuf:"varint,21,opt,name=directory_format,json=directoryFormat,proto3" json:"directory_format,omitempty"`                                      // the newest format that its data directory may contain; 0: an older release, which supports only 1
-	// The newest coordinator log format that the program supports. 0 for a shard (see NodeStatusResponse.newest_format),
-	// and from an older release, which cannot raise the coordinator's format.
-	NewestFormat  uint32            `protobuf:"varint,22,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`
-	Settings      map[string]string `protobuf:"bytes,23,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // effective values of the node.toml settings that members should share; none from an older release
-	Problem       string            `protobuf:"bytes,24,opt,name=problem,proto3" json:"problem,omitempty"`                                                                             // why it is not healthy, as /readyz says it; empty from an older release
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The newest format of this group's log that the program supports. Older releases report 0 for a shard (see
+	// NodeStatusResponse.newest_format), and for a coordinator whose format they cannot raise.
+	NewestFormat uint32            `protobuf:"varint,22,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`
+	Settings     map[string]string `protobuf:"bytes,23,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // effective values of the node.toml settings that members should share; none from an older release
+	Problem      string            `protobuf:"bytes,24,opt,name=problem,proto3" json:"problem,omitempty"`                                                                             // why it is not healthy, as /readyz says it; empty from an older release
+	// Older releases take any shard format from 7 on to mean that moves are enabled. So format and directory_format stay
+	// at 6 until they are, and these fields have the actual values. 0: see those fields.
+	ActualFormat          uint32 `protobuf:"varint,25,opt,name=actual_format,json=actualFormat,proto3" json:"actual_format,omitempty"`
+	ActualDirectoryFormat uint32 `protobuf:"varint,26,opt,name=actual_directory_format,json=actualDirectoryFormat,proto3" json:"actual_directory_format,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *ReplicaStatus) Reset() {
@@ -487,6 +491,20 @@ func (x *ReplicaStatus) GetProblem() string {
 	return ""
 }
 
+func (x *ReplicaStatus) GetActualFormat() uint32 {
+	if x != nil {
+		return x.ActualFormat
+	}
+	return 0
+}
+
+func (x *ReplicaStatus) GetActualDirectoryFormat() uint32 {
+	if x != nil {
+		return x.ActualDirectoryFormat
+	}
+	return 0
+}
+
 type NodeStatusResponse struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Cluster         []byte                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
@@ -495,7 +513,7 @@ type NodeStatusResponse struct {
 	CpuSeconds      float64                `protobuf:"fixed64,4,opt,name=cpu_seconds,json=cpuSeconds,proto3" json:"cpu_seconds,omitempty"`                                                    // CPU time used by the process
 	Counters        map[string]uint64      `protobuf:"bytes,5,rep,name=counters,proto3" json:"counters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // of the node: sessions, refusals, frames to and from peers, drops ...
 	Clock           int64                  `protobuf:"varint,6,opt,name=clock,proto3" json:"clock,omitempty"`                                                                                 // the machine's clock: microseconds since the Unix epoch; 0: not reported
-	NewestFormat    uint32                 `protobuf:"varint,7,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`                                               // the newest shard log format that the program supports; 0: an older release, which supports only 1
+	NewestFormat    uint32                 `protobuf:"varint,7,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`                                               // the newest shard log format up to 6 that the program supports; 0: an older release, which supports only 1
 	Restoring       bool                   `protobuf:"varint,8,opt,name=restoring,proto3" json:"restoring,omitempty"`                                                                         // the node is in restore mode, and serves only the restore
 	CertificateEnds int64                  `protobuf:"varint,9,opt,name=certificate_ends,json=certificateEnds,proto3" json:"certificate_ends,omitempty"`                                      // expiry of the node's certificate, in seconds since the Unix epoch; 0: no TLS
 	Restored        bool                   `protobuf:"varint,10,opt,name=restored,proto3" json:"restored,omitempty"`                                                                          // the node was in restore mode, and the restore has ended
@@ -865,9 +883,10 @@ type MembershipResponse struct {
 	Self            *GroupMember `protobuf:"bytes,11,opt,name=self,proto3" json:"self,omitempty"`                                               // the responding replica, which need not be a member
 	DirectoryFormat uint32       `protobuf:"varint,12,opt,name=directory_format,json=directoryFormat,proto3" json:"directory_format,omitempty"` // the format of the responding replica's data directory; 0 means 1
 	// Replaces leases for the Raft backend, because releases whose Raft backend has no leases report that as true.
-	RaftLeases    bool `protobuf:"varint,13,opt,name=raft_leases,json=raftLeases,proto3" json:"raft_leases,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	RaftLeases            bool   `protobuf:"varint,13,opt,name=raft_leases,json=raftLeases,proto3" json:"raft_leases,omitempty"`
+	ActualDirectoryFormat uint32 `protobuf:"varint,14,opt,name=actual_directory_format,json=actualDirectoryFormat,proto3" json:"actual_directory_format,omitempty"` // as in ReplicaStatus
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *MembershipResponse) Reset() {
@@ -989,6 +1008,13 @@ func (x *MembershipResponse) GetRaftLeases() bool {
 		return x.RaftLeases
 	}
 	return false
+}
+
+func (x *MembershipResponse) GetActualDirectoryFormat() uint32 {
+	if x != nil {
+		return x.ActualDirectoryFormat
+	}
+	return 0
 }
 
 type ReconfigureRequest struct {
@@ -1221,7 +1247,7 @@ func (x *ReplicaReport) GetReady() bool {
 type RaiseFormatRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
-	Format        uint32                 `protobuf:"varint,2,opt,name=format,proto3" json:"format,omitempty"`
+	Format        uint32                 `protobuf:"varint,2,opt,name=format,proto3" json:"format,omitempty"` // 7 enables a shard's moves, also if it has a newer format
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1324,7 +1350,7 @@ type ConfirmFormatRequest struct {
 	Group         uint32                 `protobuf:"varint,2,opt,name=group,proto3" json:"group,omitempty"`
 	Replica       uint32                 `protobuf:"varint,3,opt,name=replica,proto3" json:"replica,omitempty"`
 	Incarnation   uint64                 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"` // of the data directory; the first is 1
-	Format        uint32                 `protobuf:"varint,5,opt,name=format,proto3" json:"format,omitempty"`
+	Format        uint32                 `protobuf:"varint,5,opt,name=format,proto3" json:"format,omitempty"`           // as in RaiseFormatRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1829,7 +1855,7 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x11NodeStatusRequest\x12\x1d\n" +
 	"\n" +
 	"state_hash\x18\x01 \x01(\bR\tstateHash\x12\x16\n" +
-	"\x06groups\x18\x02 \x03(\rR\x06groups\"\xd0\x06\n" +
+	"\x06groups\x18\x02 \x03(\rR\x06groups\"\xad\a\n" +
 	"\rReplicaStatus\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\rR\areplica\x12\x12\n" +
@@ -1860,7 +1886,9 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x10directory_format\x18\x15 \x01(\rR\x0fdirectoryFormat\x12#\n" +
 	"\rnewest_format\x18\x16 \x01(\rR\fnewestFormat\x12D\n" +
 	"\bsettings\x18\x17 \x03(\v2(.viewline.v1.ReplicaStatus.SettingsEntryR\bsettings\x12\x18\n" +
-	"\aproblem\x18\x18 \x01(\tR\aproblem\x1a;\n" +
+	"\aproblem\x18\x18 \x01(\tR\aproblem\x12#\n" +
+	"\ractual_format\x18\x19 \x01(\rR\factualFormat\x126\n" +
+	"\x17actual_directory_format\x18\x1a \x01(\rR\x15actualDirectoryFormat\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a;\n" +
@@ -1898,7 +1926,7 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12\x18\n" +
 	"\awitness\x18\x04 \x01(\bR\awitness\")\n" +
 	"\x11MembershipRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\rR\x05group\"\xc7\x03\n" +
+	"\x05group\x18\x01 \x01(\rR\x05group\"\xff\x03\n" +
 	"\x12MembershipResponse\x12(\n" +
 	"\x05error\x18\x01 \x01(\v2\x12.viewline.v1.ErrorR\x05error\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x122\n" +
@@ -1916,7 +1944,8 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x04self\x18\v \x01(\v2\x18.viewline.v1.GroupMemberR\x04self\x12)\n" +
 	"\x10directory_format\x18\f \x01(\rR\x0fdirectoryFormat\x12\x1f\n" +
 	"\vraft_leases\x18\r \x01(\bR\n" +
-	"raftLeases\"\x8d\x01\n" +
+	"raftLeases\x126\n" +
+	"\x17actual_directory_format\x18\x0e \x01(\rR\x15actualDirectoryFormat\"\x8d\x01\n" +
 	"\x12ReconfigureRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x122\n" +

@@ -1780,9 +1780,10 @@ type LeadOperation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	View          uint64                 `protobuf:"varint,2,opt,name=view,proto3" json:"view,omitempty"`
-	Floor         uint64                 `protobuf:"varint,3,opt,name=floor,proto3" json:"floor,omitempty"`              // a new timestamp
-	Format        uint32                 `protobuf:"varint,4,opt,name=format,proto3" json:"format,omitempty"`            // the new log format, unless the log has a later one; 0 means 1
-	Reassignment  *Reassignment          `protobuf:"bytes,5,opt,name=reassignment,proto3" json:"reassignment,omitempty"` // only in version 7
+	Floor         uint64                 `protobuf:"varint,3,opt,name=floor,proto3" json:"floor,omitempty"`                                // a new timestamp
+	Format        uint32                 `protobuf:"varint,4,opt,name=format,proto3" json:"format,omitempty"`                              // the new log format, unless the log has a later one; 0 means 1
+	Reassignment  *Reassignment          `protobuf:"bytes,5,opt,name=reassignment,proto3" json:"reassignment,omitempty"`                   // only in version 7
+	EnableMoves   bool                   `protobuf:"varint,6,opt,name=enable_moves,json=enableMoves,proto3" json:"enable_moves,omitempty"` // only with a format above 7; format 7 has the same effect, also in a log with a later one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1850,6 +1851,13 @@ func (x *LeadOperation) GetReassignment() *Reassignment {
 		return x.Reassignment
 	}
 	return nil
+}
+
+func (x *LeadOperation) GetEnableMoves() bool {
+	if x != nil {
+		return x.EnableMoves
+	}
+	return false
 }
 
 // Reassignment changes the slots of a shard for a move.
@@ -2875,6 +2883,7 @@ type CheckpointMove struct {
 	Horizon       uint64                 `protobuf:"varint,4,opt,name=horizon,proto3" json:"horizon,omitempty"` // of the copy
 	Cut           uint64                 `protobuf:"varint,5,opt,name=cut,proto3" json:"cut,omitempty"`
 	ImportHorizon uint64                 `protobuf:"varint,6,opt,name=import_horizon,json=importHorizon,proto3" json:"import_horizon,omitempty"` // the highest horizon of any copy that the shard has taken
+	Enabled       bool                   `protobuf:"varint,7,opt,name=enabled,proto3" json:"enabled,omitempty"`                                  // moves are enabled; not set in log format 7, which implies it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2949,6 +2958,13 @@ func (x *CheckpointMove) GetImportHorizon() uint64 {
 		return x.ImportHorizon
 	}
 	return 0
+}
+
+func (x *CheckpointMove) GetEnabled() bool {
+	if x != nil {
+		return x.Enabled
+	}
+	return false
 }
 
 type CheckpointVersion struct {
@@ -3509,13 +3525,14 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\vimport_page\x18\x14 \x01(\v2\x1c.viewline.v1.ImportOperationH\x00R\n" +
 	"importPage\x129\n" +
 	"\tdrop_keys\x18\x15 \x01(\v2\x1a.viewline.v1.DropOperationH\x00R\bdropKeysB\x06\n" +
-	"\x04body\"\xa8\x01\n" +
+	"\x04body\"\xcb\x01\n" +
 	"\rLeadOperation\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04view\x18\x02 \x01(\x04R\x04view\x12\x14\n" +
 	"\x05floor\x18\x03 \x01(\x04R\x05floor\x12\x16\n" +
 	"\x06format\x18\x04 \x01(\rR\x06format\x12=\n" +
-	"\freassignment\x18\x05 \x01(\v2\x19.viewline.v1.ReassignmentR\freassignment\"e\n" +
+	"\freassignment\x18\x05 \x01(\v2\x19.viewline.v1.ReassignmentR\freassignment\x12!\n" +
+	"\fenable_moves\x18\x06 \x01(\bR\venableMoves\"e\n" +
 	"\fReassignment\x12\x12\n" +
 	"\x04move\x18\x01 \x01(\x04R\x04move\x12\x14\n" +
 	"\x05final\x18\x02 \x01(\bR\x05final\x12+\n" +
@@ -3599,14 +3616,15 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x06format\x18\x0f \x01(\rR\x06format\x12\x18\n" +
 	"\acommits\x18\x10 \x01(\x04R\acommits\x124\n" +
 	"\tplacement\x18\x11 \x01(\v2\x16.viewline.v1.PlacementR\tplacement\x12/\n" +
-	"\x04move\x18\x12 \x01(\v2\x1b.viewline.v1.CheckpointMoveR\x04move\"\xc8\x01\n" +
+	"\x04move\x18\x12 \x01(\v2\x1b.viewline.v1.CheckpointMoveR\x04move\"\xe2\x01\n" +
 	"\x0eCheckpointMove\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x14\n" +
 	"\x05phase\x18\x02 \x01(\rR\x05phase\x125\n" +
 	"\bposition\x18\x03 \x01(\v2\x19.viewline.v1.CopyPositionR\bposition\x12\x18\n" +
 	"\ahorizon\x18\x04 \x01(\x04R\ahorizon\x12\x10\n" +
 	"\x03cut\x18\x05 \x01(\x04R\x03cut\x12%\n" +
-	"\x0eimport_horizon\x18\x06 \x01(\x04R\rimportHorizon\"\xc1\x01\n" +
+	"\x0eimport_horizon\x18\x06 \x01(\x04R\rimportHorizon\x12\x18\n" +
+	"\aenabled\x18\a \x01(\bR\aenabled\"\xc1\x01\n" +
 	"\x11CheckpointVersion\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12\x1c\n" +
 	"\tinstalled\x18\x02 \x01(\x04R\tinstalled\x12*\n" +

@@ -86,7 +86,11 @@ func (a *app) writeUpgraded(result *operator.UpgradeResult) error {
 		switch {
 		case group.Format > group.Before:
 			text += fmt.Sprintf("%s has format %d now\n", group.Title(), group.Format)
-		case group.Format >= result.Newest(group.Group):
+		case group.EnabledMoves:
+			text += group.Title() + " has moves enabled now\n"
+		case len(result.Steps(group)) == 0:
+		case result.DryRun && unblocked && group.Format >= result.Newest(group.Group):
+			text += group.Title() + " would have moves enabled\n"
 		case result.DryRun && unblocked:
 			text += fmt.Sprintf("%s has format %d, and would get format %d\n", group.Title(), group.Format, result.Newest(group.Group))
 		default:
