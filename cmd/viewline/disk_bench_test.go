@@ -59,7 +59,9 @@ func newDiskBench(b *testing.B, backend, memory string, nodes, keys, valueBytes 
 		d.nodes = append(d.nodes, &startedStore{Address: freeAddress(b)})
 		d.start(node)
 	}
-	d.settle(d.nodes[nodes-1])
+	if nodes > 1 {
+		d.settle(d.nodes[nodes-1])
+	}
 	d.clerk = d.dial(clerk.Hooks{})
 	d.fill()
 	return d
