@@ -40,6 +40,7 @@ type fleet struct {
 	secure   func(i int, options *StoreOptions)
 	identity string
 	logger   *slog.Logger
+	adjust   func(*NodeOptions) // may be nil
 }
 
 type fleetNode struct {
@@ -83,6 +84,9 @@ func (f *fleet) options(i int, join ...int) StoreOptions {
 			HeartbeatInterval: 200 * time.Millisecond, ViewChangeTimeoutMin: 600 * time.Millisecond, ViewChangeTimeoutMax: 1200 * time.Millisecond,
 			ThresholdLag: f.history / 2, VersionHorizonLag: f.history, RecordHorizonLag: max(f.history, f.records),
 		}},
+	}
+	if f.adjust != nil {
+		f.adjust(&options.Node)
 	}
 	if f.secure != nil {
 		options.Node.Insecure = false
