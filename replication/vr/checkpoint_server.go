@@ -39,6 +39,7 @@ type openCheckpoint struct {
 	checkpoint HeldCheckpoint
 	unpackTime time.Duration // see unpackTime
 	idle       env.Timer     // runs while there are no readers
+	grace      int64         // the bytes of archived log that may still be written before it ages; guarded like refs
 	refs       int           // 1 while held, plus 1 for each read in progress; guarded by checkpointServer.mu
 }
 
@@ -102,6 +103,7 @@ func (s *checkpointServer) add(checkpoint HeldCheckpoint) (*openCheckpoint, erro
 	h := s.read(number)
 	if err == nil && !again {
 		h = &openCheckpoint{number: number, checkpoint: checkpoint, unpackTime: unpackTime(checkpoint), refs: 1}
+		h.grace = int64(checkpoint.Bytes() / graceShare)
 		h.header = encodeCheckpointHeader(checkpoint.Identity(), checkpoint.Bytes())
 		h.idle = s.env.AfterFunc(s.timeout, func() { s.expire(h) })
 		h.idle.Stop()
@@ -174,6 +176,29 @@ func (i *holdInterval) take(o *Options) bool {
 	}
 	i.operations, i.bytes = 0, max(i.bytes-o.CheckpointBytes, 0)%o.CheckpointBytes
 	return true
+}
+
+// graceShare gives a large checkpoint more time for its transfer: it ages only once the log has grown by 1/graceShare
+// of its size. An archive keeps that much anyway.
+const graceShare = 4
+
+// takeHoldInterval reports whether a new checkpoint ages the held ones.
+func (l *eventLoop) takeHoldInterval() bool {
+	if !l.holdInterval.take(&l.options) {
+		return false
+	}
+	return l.archive.storage == nil || !l.checkpointServer.takeGrace(l.options.CheckpointBytes)
+}
+
+// takeGrace deducts bytes of log from the grace of each held checkpoint, and reports whether any had enough.
+func (s *checkpointServer) takeGrace(bytes int) (enough bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, h := range s.held {
+		h.grace -= int64(bytes)
+		enough = enough || h.grace >= 0
+	}
+	return enough
 }
 
 // advance handles a newer checkpoint, which ages the held ones if counts is set. It returns the op-number above which the

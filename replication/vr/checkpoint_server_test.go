@@ -33,3 +33,19 @@ func TestLogIsHeldWhileFilesAreUnpacked(t *testing.T) {
 		require.Zero(t, s.advance(30, true))
 	})
 }
+
+func TestLargeCheckpointIsHeldLongerWithAnArchive(t *testing.T) {
+	for want, storage := range map[int]archiveStorage{17: nil, 33: struct{ archiveStorage }{}} {
+		options := Options{}.withDefaults()
+		l := &eventLoop{Replica: &Replica{options: options}}
+		l.checkpointServer, l.archive.storage = newCheckpointServer(env.Machine(), options), storage
+		_, err := l.checkpointServer.add(largeFiles{})
+		require.NoError(t, err)
+		checkpoints := 0
+		for ; l.checkpointServer.count() > 0; checkpoints++ {
+			l.holdInterval.add(1, options.CheckpointBytes)
+			l.checkpointServer.advance(20, l.takeHoldInterval())
+		}
+		require.Equal(t, want, checkpoints)
+	}
+}

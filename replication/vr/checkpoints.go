@@ -195,7 +195,7 @@ func (l *eventLoop) jobFinished(job *jobResult) error {
 	case !job.fetched:
 		l.counters.checkpoints.Add(1)
 		l.checkpointed, l.checkpointSize = job.meta.Op, job.size
-		l.retainAbove(l.checkpointServer.advance(job.meta.Op, l.holdInterval.take(&l.options)))
+		l.retainAbove(l.checkpointServer.advance(job.meta.Op, l.takeHoldInterval()))
 		l.core.CheckpointCreated(job.meta)
 		l.observe(overtaken)
 		l.publish() // callers of Checkpoint must find the new checkpoint in the status

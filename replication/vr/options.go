@@ -109,7 +109,8 @@ type Options struct {
 	// it has not been read for HoldTimeout, or HoldCheckpointsMax newer ones have been written. With the defaults
 	// that is at most a gigabyte of log, in memory and on disk. With CheckpointEveryMax, one checkpoint counts for each
 	// CheckpointEveryMax operations or CheckpointBytes bytes. A checkpoint of files is kept for another second per 16 MiB,
-	// while its receiver unpacks it.
+	// while its receiver unpacks it. If the storage archives its log, counting begins only once the log has grown by a
+	// quarter of the checkpoint's size.
 	HoldTimeout        time.Duration
 	HoldCheckpointsMax int
 	// ServeBytesPerSecond bounds the total rate at which this replica serves checkpoints, to leave disk time for the
