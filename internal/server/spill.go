@@ -98,18 +98,20 @@ func (r *localReplica) openVerifying() (*rpc.Replica, error) {
 }
 
 // restartDamaged stops a running replica that cannot read a table, and opens it again after a delay. If that fails, the
-// node reports the replica as stopped, so that the planner replaces it.
+// node reports the replica as stopped, so that the planner replaces it. An error ends the node.
 func (r *localReplica) restartDamaged(ctx context.Context, damage error, delay time.Duration) error {
 	r.closeDamaged(damage)
 	if sleep(ctx, delay); ctx.Err() != nil {
 		return nil //nolint:nilerr // the replica is no longer needed
 	}
 	err := r.openAgain()
-	if err == nil {
+	switch {
+	case err == nil:
 		r.options.Logger.Info("the replica has restarted")
 		return nil
-	}
-	if isDamaged(err) {
+	case isDamaged(err) && r.options.RefuseDamage:
+		return err
+	case isDamaged(err):
 		err = fmt.Errorf("%w; if the shard has no other replica, restore a backup", err)
 	}
 	return r.node.rpc.ReplaceReplica(*r.markFailed(err))

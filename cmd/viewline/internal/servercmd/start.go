@@ -115,7 +115,7 @@ func (a *app) start(ctx context.Context, f *startFlags) error {
 		stop()
 	}
 	if listener == nil {
-		return errors.Join(err, store.Run(ctx, f.drain))
+		return errors.Join(err, f.markRefusal(store.Run(ctx, f.drain)))
 	}
 	options := f.http.options
 	options.Clerk, options.Logger = clerk.Options{Coordinators: []string{store.Address}, Insecure: a.Insecure, Logger: logger}, logger
@@ -126,7 +126,7 @@ func (a *app) start(ctx context.Context, f *startFlags) error {
 		defer stopStore()
 		served <- gateway.New(options).Serve(ctx, listener, nil, f.drain)
 	}()
-	err = errors.Join(err, store.Run(running, f.drain))
+	err = errors.Join(err, f.markRefusal(store.Run(running, f.drain)))
 	stop()
 	return errors.Join(err, <-served)
 }
@@ -166,9 +166,7 @@ func (f *startFlags) settings() (map[string]string, error) {
 
 // addStartHint replaces the hint of a startup error with one that fits a single-node store.
 func (a *app) addStartHint(f *startFlags, err error) error {
-	if f.refuseDamage && isUnusableReplica(err) {
-		err = fmt.Errorf("%w: %w", errDamageRefused, err)
-	}
+	err = f.markRefusal(err)
 	var initialized *provision.InitDirectoryError
 	switch {
 	case errors.As(err, &initialized) && len(initialized.Processes) == 0:
@@ -202,6 +200,14 @@ func (a *app) addStartHint(f *startFlags, err error) error {
 
 // errDamageRefused has an exit code after which the service manager does not restart the node.
 var errDamageRefused = cli.NewError(cli.ExitRefused, "--refuse-damage is set", "")
+
+// markRefusal adds errDamageRefused to an error that ends the node because of --refuse-damage.
+func (f *startFlags) markRefusal(err error) error {
+	if f.refuseDamage && isUnusableReplica(err) {
+		return fmt.Errorf("%w: %w", errDamageRefused, err)
+	}
+	return err
+}
 
 // isUnusableReplica reports whether the files of a replica are damaged, incomplete or outdated.
 func isUnusableReplica(err error) bool {
