@@ -91,10 +91,18 @@ func (r *localReplica) openVerifying() (*rpc.Replica, error) {
 		return replica, err
 	}
 	r.closeDamaged(<-r.tableDamage)
-	if err := r.openStorage(); err != nil {
-		return nil, err
+	if err = r.openStorage(); err == nil {
+		replica, err = r.open()
 	}
-	return r.open()
+	return replica, adviseRestore(err)
+}
+
+// adviseRestore adds the remedy for a lone replica to damage that a verification has confirmed.
+func adviseRestore(err error) error {
+	if !isDamaged(err) {
+		return err
+	}
+	return fmt.Errorf("%w; if the shard has no other replica, restore a backup", err)
 }
 
 // restartDamaged stops a running replica that cannot read a table, and opens it again after a delay. If that fails, the
@@ -104,15 +112,13 @@ func (r *localReplica) restartDamaged(ctx context.Context, damage error, delay t
 	if sleep(ctx, delay); ctx.Err() != nil {
 		return nil //nolint:nilerr // the replica is no longer needed
 	}
-	err := r.openAgain()
+	err := adviseRestore(r.openAgain())
 	switch {
 	case err == nil:
 		r.options.Logger.Info("the replica has restarted")
 		return nil
 	case isDamaged(err) && r.options.RefuseDamage:
 		return err
-	case isDamaged(err):
-		err = fmt.Errorf("%w; if the shard has no other replica, restore a backup", err)
 	}
 	return r.node.rpc.ReplaceReplica(*r.markFailed(err))
 }
