@@ -198,11 +198,12 @@ func (r *round) checkDrain(h *host) error {
 				return ErrNotReady
 			}
 			if !found { // rule: DrainHasTargets
-				return fmt.Errorf("%s needs %d nodes; for its replica on %s, %s", groupName(g.ID), len(g.members), s.Address, noTarget)
+				return fmt.Errorf("%s needs %d nodes; for its replica on %s, %s",
+					groupName(g.ID), len(g.members), s.Address, r.noTarget(g))
 			}
 			if next = best.apply(next); best.joining.Replica == 0 {
 				best.joining.host.add(g)
-				best.joining.host.pendingBytes += g.report.DataBytes
+				best.joining.host.pendingBytes += g.report.diskBytes()
 			}
 		}
 	}

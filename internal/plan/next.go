@@ -344,14 +344,13 @@ func (r *round) repair(g *group) {
 		if s.host.health == Up && s.host.report.replicaOf(g.ID).Present {
 			alternative = "; or " + s.remedy(g)
 		}
-		r.step(g, GoalRepair, Blocked, "%s, and %s%s", s.problem(g), noTarget, alternative)
+		r.step(g, GoalRepair, Blocked, "%s, and %s%s", s.problem(g), r.noTarget(g), alternative)
 	}
 }
 
 const (
-	addNode  = "start another node with viewline start --join"
-	planOff  = "the plan is off: run viewline plan on"
-	noTarget = "no other node is up, not draining and has memory and disk space for it: " + addNode
+	addNode = "start another node with viewline start --join"
+	planOff = "the plan is off: run viewline plan on"
 )
 
 // grow takes a group to the next odd size in one change.
@@ -364,8 +363,8 @@ func (r *round) grow(g *group) {
 	for len(next) < size {
 		best, found := r.best(g, next, func(o option) bool { return o.leaving == nil })
 		if !found {
-			r.step(g, GoalGrow, Blocked, "%d replicas need %d nodes that are up, not draining and have memory and disk space: %s",
-				size, size, addNode)
+			r.step(g, GoalGrow, Blocked, "%d replicas need %d nodes that are up, not draining and have memory and disk space%s",
+				size, size, r.askForNode(g))
 			return
 		}
 		next = best.apply(next)
@@ -397,7 +396,7 @@ func (r *round) drain(g *group) {
 	if leaving := g.members[at]; len(sources) == 0 {
 		r.step(g, GoalDrain, Queued, "replica %d on %s moves after the shards", leaving.Replica, leaving.Address)
 	} else if !r.replace(g, GoalDrain, func(o option) bool { return slices.Contains(sources, o.leaving.host) }) {
-		r.step(g, GoalDrain, Blocked, "replica %d must leave %s, and %s", leaving.Replica, leaving.Address, noTarget)
+		r.step(g, GoalDrain, Blocked, "replica %d must leave %s, and %s", leaving.Replica, leaving.Address, r.noTarget(g))
 	}
 }
 
@@ -485,7 +484,7 @@ func (r *round) change(g *group, goal Goal, next []seat) {
 		if s.Replica != 0 {
 			continue
 		}
-		s.host.pendingBytes += g.report.DataBytes
+		s.host.pendingBytes += g.report.diskBytes()
 		if s.host.add(g); state == Running {
 			id++
 			s.host.copyBytes += g.copyBytes()

@@ -11,7 +11,7 @@ import (
 // copyBytesMin.
 const copyBytesMin, copyBytesMax = 4 << 20, 64 << 20
 
-func (g *group) copyBytes() uint64 { return max(g.report.DataBytes, copyBytesMin) }
+func (g *group) copyBytes() uint64 { return max(g.report.totalBytes(), copyBytesMin) }
 
 // busy reports whether a new replica of a group must wait for other copies to the node.
 func (h *host) busy(g *group) bool {
@@ -123,16 +123,6 @@ func (h *host) isVacant(g *group) bool {
 	return (!own.Present || damaged) && !slices.ContainsFunc(g.assignments, func(a roster.Assignment) bool {
 		return a.Node == h.ID && !h.report.lacks(a) && !(damaged && a.Replica == own.Replica)
 	})
-}
-
-// fits reports whether a node has the memory and the disk space for another replica. On disk, a replica needs room for
-// its checkpoint and for the next one.
-func (r *round) fits(g *group, h *host) bool {
-	node, bytes := h.report, g.report.DataBytes
-	if bytes > 0 && node.MemoryBytes > 0 && h.bytes+bytes > node.MemoryBytes { // rule: FreeMemory
-		return false
-	}
-	return node.DiskBytes == 0 || 2*(h.pendingBytes+bytes)+copyBytesMin <= node.DiskFreeBytes // rule: FreeDisk (true)
 }
 
 // distinct reports whether the seats have different nodes and addresses. A learner can share either with a lost member.

@@ -53,8 +53,11 @@ type GroupReport struct {
 	// MembersMin is the smallest size that the group's durability allows.
 	MembersMin uint32
 	// Format is the format that the directory of a new member must have.
-	Format    uint32
-	DataBytes uint64
+	Format uint32
+	// DataBytes is the live data in memory, and TableBytes the data that have spilled to disk.
+	DataBytes, TableBytes uint64
+	// CanSpill is set if its replicas move their data to disk when their memory is full.
+	CanSpill bool
 	// Load is in requests per second.
 	Load uint64
 	// Obstacle says why the last order in this epoch failed, unless that only waits for a copy. If a learner is the
@@ -71,6 +74,13 @@ type Member struct {
 	// and has the log up to the beginning of the primary's view.
 	Heard, Current bool
 }
+
+// totalBytes estimates what a new replica must copy.
+func (g *GroupReport) totalBytes() uint64 { return g.DataBytes + g.TableBytes }
+
+// diskBytes estimates the disk space of a replica. Data in memory need room for a checkpoint and for the next one.
+// Checkpoints share the tables, which need a margin for compactions.
+func (g *GroupReport) diskBytes() uint64 { return 2*g.DataBytes + g.TableBytes + g.TableBytes/4 }
 
 func (g *GroupReport) has(replica uint32) bool {
 	return slices.ContainsFunc(g.Members, func(m Member) bool { return m.Replica == replica })

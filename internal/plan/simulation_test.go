@@ -41,6 +41,9 @@ func simulate(options Options, seed uint64) *world {
 	for i := range 2 + w.random.IntN(4) {
 		w.addNode(zones[(i+1)%3])
 	}
+	if seed%3 == 0 {
+		w.spill()
+	}
 	w.lossy = true
 	for range 250 {
 		if w.step(); w.random.IntN(4) == 0 {
@@ -76,6 +79,17 @@ func simulate(options Options, seed uint64) *world {
 	}
 	w.checkConverged()
 	return w
+}
+
+// spill makes shard 1 larger than the memory of any node, and adds a node whose disk is too small for it.
+func (w *world) spill() {
+	g := w.groups[1]
+	g.CanSpill, g.DataBytes, g.TableBytes, w.nodeMemory = true, 1<<20, 8<<20, 2<<20
+	for _, n := range w.nodes {
+		n.MemoryBytes = w.nodeMemory
+	}
+	small := w.addNode("b")
+	small.DiskBytes, small.DiskFreeBytes = 1<<30, copyBytesMin+4<<20
 }
 
 // expendable reports whether every group keeps a majority of its directories without those of a node.

@@ -238,7 +238,7 @@ func (r *round) learnerSeat(g *group, a roster.Assignment) seat {
 	}
 	if !failed {
 		h.copyBytes += g.copyBytes()
-		h.pendingBytes += g.report.DataBytes
+		h.pendingBytes += g.report.diskBytes()
 	}
 	return s
 }

@@ -60,7 +60,7 @@ func (r *round) awaitSlowly(w wait, slowdown float64) (millis uint64) {
 func (r *round) awaitLearner(g *group, s *seat) {
 	slowdown := 1.0
 	if s.running && g.report.Obstacle == "" {
-		slowdown += float64(g.report.DataBytes/copyBytesPerMilli) / stallMillis
+		slowdown += float64(g.report.totalBytes()/copyBytesPerMilli) / stallMillis
 	}
 	r.awaitSlowly(wait{waitLearner, g.ID, s.Replica}, slowdown)
 }

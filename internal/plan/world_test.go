@@ -25,6 +25,7 @@ type world struct {
 	primary, deposed *term
 	nodes            []*modelNode
 	groups           map[uint32]*modelGroup
+	nodeMemory       uint64 // of new nodes
 	// lossy makes the network lose, delay and reorder messages, which wait in inFlight.
 	lossy    bool
 	inFlight []message
@@ -111,6 +112,7 @@ func (w *world) addNode(zone string) *modelNode {
 	n := &modelNode{Report: Report{
 		Node: roster.NodeID(w.random.Uint64() | 1), Process: w.random.Uint64(), Address: fmt.Sprintf("n%d:1", len(w.nodes)), Zone: zone,
 		InitialPolicy: roster.Policy{Mode: roster.On, Replicas: 3, DeadAfterMillis: 10_000},
+		MemoryBytes:   w.nodeMemory,
 	}}
 	w.nodes = append(w.nodes, n)
 	return n
@@ -309,6 +311,9 @@ func (n *modelNode) record(replica Replica) {
 func (w *world) create(n *modelNode, a roster.Assignment) {
 	w.check(!w.created[[2]uint32{a.Group, a.Replica}], "replica %d of group %d is created twice", a.Replica, a.Group)
 	w.created[[2]uint32{a.Group, a.Replica}] = true
+	if g := w.groups[a.Group]; g != nil && g.TableBytes > 0 && n.DiskBytes > 0 {
+		w.check(g.TableBytes+copyBytesMin <= n.DiskFreeBytes, "%s lacks the disk space for group %d", n.Address, a.Group)
+	}
 	n.record(Replica{Group: a.Group, Replica: a.Replica, Incarnation: a.Incarnation, Present: true})
 	if a.Founds() {
 		w.check(w.groups[a.Group] == nil, "group %d is founded twice", a.Group)

@@ -40,6 +40,7 @@ func Report(r *plan.Report) *pb.HeartbeatRequest {
 				m.Report = &pb.GroupReport{
 					Epoch: g.Epoch, View: g.View, LargestReplica: g.LargestReplica, Settled: g.Settled, Members: wire.Each(g.Members, member),
 					MembersMin: g.MembersMin, Format: g.Format, DataBytes: g.DataBytes,
+					TableBytes: g.TableBytes, CanSpill: g.CanSpill,
 					Load: g.Load, Obstacle: shorten(g.Obstacle),
 				}
 			}
@@ -73,6 +74,7 @@ func ParseReport(m *pb.HeartbeatRequest) (*plan.Report, error) {
 				Epoch: g.GetEpoch(), View: g.GetView(), LargestReplica: g.GetLargestReplica(), Settled: g.GetSettled(),
 				Members: wire.Each(g.GetMembers(), parseMember), MembersMin: g.GetMembersMin(), Format: g.GetFormat(),
 				DataBytes: min(g.GetDataBytes(), quantityMax), Load: min(g.GetLoad(), quantityMax),
+				TableBytes: min(g.GetTableBytes(), quantityMax), CanSpill: g.GetCanSpill(),
 				Obstacle: shorten(g.GetObstacle()),
 			}
 		}

@@ -105,6 +105,7 @@ func (r *Reconciler) groupReport(
 		Epoch: membership.Epoch, View: uint64(status.View), LargestReplica: uint32(membership.LargestID), Settled: settled && status.Commit >= history.settledAt,
 		MembersMin: replica.MembersMin, Format: replica.Formats.Directory(),
 		DataBytes: described.GetCounters()["data_bytes"], Load: history.measureLoad(described.GetCounters(), r.env.Now()),
+		TableBytes: described.GetCounters()["disk_bytes"], CanSpill: described.GetCounters()["can_spill"] > 0,
 	}
 	r.update(replica.Group, func(g *groupState) {
 		if g.obstacleEpoch == report.Epoch {

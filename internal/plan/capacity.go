@@ -1,0 +1,64 @@
+package plan
+
+import (
+	"fmt"
+
+	"github.com/viewline/viewline/internal/diskspace"
+)
+
+// memoryNeeded returns the memory that a node needs to take a replica. One that can spill needs room only for what it
+// loads from the primary's checkpoint: afterwards, the node spills as many shards as it must.
+func (h *host) memoryNeeded(g *group) uint64 {
+	if g.report.CanSpill || g.report.DataBytes == 0 {
+		return g.report.DataBytes
+	}
+	return h.bytes + g.report.DataBytes
+}
+
+// diskNeeded returns the free disk space that a node needs to take a replica. If shards spill there, it includes the
+// headroom, without which they would refuse growth.
+func (h *host) diskNeeded(g *group) uint64 {
+	node, bytes := h.report, h.pendingBytes+g.report.diskBytes()+copyBytesMin
+	overflows := g.report.CanSpill && node.MemoryBytes > 0 && h.bytes+g.report.DataBytes > node.MemoryBytes
+	if g.report.TableBytes > 0 || overflows {
+		bytes += diskspace.Headroom(node.DiskBytes) - diskspace.Reserved(node.DiskBytes)
+	}
+	return bytes
+}
+
+// shortage is a resource of which a node has too little for a replica. The zero value means none.
+type shortage struct {
+	resource   string
+	has, needs uint64
+}
+
+func (r *round) shortageOf(g *group, h *host) shortage {
+	node, memory, disk := h.report, h.memoryNeeded(g), h.diskNeeded(g)
+	if node.MemoryBytes > 0 && memory > node.MemoryBytes { // rule: FreeMemory
+		return shortage{"memory for shards", node.MemoryBytes, memory}
+	}
+	if node.DiskBytes > 0 && disk > node.DiskFreeBytes { // rule: FreeDisk
+		return shortage{"free disk space", node.DiskFreeBytes, disk}
+	}
+	return shortage{}
+}
+
+// fits reports whether a node has the memory and the disk space for another replica.
+func (r *round) fits(g *group, h *host) bool { return r.shortageOf(g, h) == shortage{} }
+
+// askForNode ends the sentence of a step that lacks a node. It names the first node that is merely too small.
+func (r *round) askForNode(g *group) string {
+	for _, h := range r.hosts {
+		if h.accepts() && h.isVacant(g) && !r.fits(g, h) {
+			s := r.shortageOf(g, h)
+			return fmt.Sprintf(" (%s has %d MiB of %s, and needs %d MiB): %s",
+				h.Address, s.has>>20, s.resource, (s.needs-1)>>20+1, addNode)
+		}
+	}
+	return ": " + addNode
+}
+
+// noTarget says that no node can take a replica of a group.
+func (r *round) noTarget(g *group) string {
+	return "no other node is up, not draining and has memory and disk space for it" + r.askForNode(g)
+}
