@@ -56,7 +56,7 @@ func (m *moveCall) begin() {
 		m.fetchPage()
 	case pb.MoveStep_MOVE_STEP_EXPORT:
 		if len(m.own.Slots) == 0 {
-			m.replyMove(&pb.MoveResponse{Bytes: uint64(s.state.Bytes())})
+			m.replyMove(&pb.MoveResponse{Bytes: uint64(s.state.Bytes() + s.disk.stats.RowBytes + rowMemoryBytes*s.disk.stats.Rows)})
 		} else {
 			m.awaitCut()
 		}
