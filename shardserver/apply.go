@@ -149,6 +149,9 @@ func (m *stateMachine) RestoreFiles(head io.Reader, files replication.FileReader
 	s, options, opener := m.server, m.server.historyOptions(), storeOpener{files: files}
 	if s.options.Disk != nil {
 		s.loop.Step(func() { opener.memoryMax = s.options.MemoryMax })
+		if share := s.options.Disk.MemoryShare; share != nil {
+			opener.memoryMax = min(opener.memoryMax, share())
+		}
 		opener.engine, options.OpenRows = s.options.Disk.Engine, opener.open
 	}
 	state, err := readCheckpoint(options, head, files)

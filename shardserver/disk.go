@@ -253,6 +253,7 @@ func (d *diskDriver) canSpill() bool {
 func (d *diskDriver) describe(into map[string]uint64) {
 	status := d.server.primary.SpillStatus()
 	into["can_spill"] = counterOf(d.canSpill())
+	into["spilling"] = counterOf(d.store != nil && !status.Spilled)
 	into["spilled"] = counterOf(status.Spilled)
 	into["disk_full"] = counterOf(d.state == rows.DiskFull)
 	into["disk_bytes"] = uint64(d.stats.DiskBytes)

@@ -42,27 +42,21 @@ func (r *localReplica) memoryMax(share int64) int64 {
 	return limit
 }
 
-// divideMemory gives each shard its live data and an equal part of the rest of the budget. With equal parts of the whole, a
-// new, empty shard would push a large one over its limit. Data beyond the budget lowers all shares in proportion.
-func divideMemory(budget int64, data []int64) (shares []int64) {
-	var total int64
-	for _, bytes := range data {
-		total += bytes
-	}
-	for _, bytes := range data {
-		share := bytes + (budget-total)/int64(len(data))
-		if total > budget {
-			share = int64(float64(bytes) / float64(total) * float64(budget))
+// equalMemoryShare returns an equal part of the budget for each of the node's shards.
+func (n *RunningNode) equalMemoryShare() int64 {
+	var shards int64
+	for _, r := range n.local() {
+		if r.config.Group != config.CoordinatorGroup && !config.IsWitness(r.config) {
+			shards++
 		}
-		shares = append(shares, max(share, min(budget, 1))) // 0 is no limit
 	}
-	return shares
+	return n.memoryBudget() / max(shards, 1)
 }
 
 // shareMemory sets the memory limits of the open shards.
 func (n *RunningNode) shareMemory() {
 	var (
-		data []int64
+		uses []memoryUse
 		set  []func(share int64)
 	)
 	for _, r := range n.local() {
@@ -71,11 +65,11 @@ func (n *RunningNode) shareMemory() {
 			continue
 		}
 		if shard, ok := hosted.History.(*shardserver.Server); ok {
-			data = append(data, int64(r.describe().GetCounters()["data_bytes"]))
+			uses = append(uses, memoryUseOf(r.config.Memory, r.describe().GetCounters()))
 			set = append(set, func(share int64) { shard.SetMemoryMax(r.memoryMax(share)) })
 		}
 	}
-	for i, share := range divideMemory(n.memoryBudget(), data) {
+	for i, share := range divideMemory(n.memoryBudget(), uses) {
 		set[i](share)
 	}
 }

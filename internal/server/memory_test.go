@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"os"
 	"runtime/debug"
 	"testing"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/manage"
 	"github.com/viewline/viewline/txn"
 )
@@ -31,8 +34,84 @@ func TestDivideMemory(t *testing.T) {
 		"too much data":      {100, []int64{150, 50, 0}, []int64{75, 25, 1}},
 		"an unknown budget":  {0, []int64{5, 0}, []int64{0, 0}},
 	} {
-		require.Equal(t, test.want, divideMemory(test.budget, test.data), name)
+		var uses []memoryUse
+		for _, data := range test.data {
+			uses = append(uses, memoryUse{data, pinned})
+		}
+		require.Equal(t, test.want, divideMemory(test.budget, uses), name)
 	}
+}
+
+func TestOnlyTheLargestShardSpills(t *testing.T) {
+	const budget = 8000
+	for name, test := range map[string]struct {
+		uses   []memoryUse
+		spills []int
+	}{
+		"below the threshold":    {[]memoryUse{{6900, spillable}, {99, spillable}, {0, spillable}}, nil},
+		"alone":                  {[]memoryUse{{7000, spillable}}, []int{0}},
+		"similar shards":         {[]memoryUse{{2333, spillable}, {2334, spillable}, {2333, spillable}}, []int{1}},
+		"during the first fold":  {[]memoryUse{{2500, spillable}, {2400, spilling}, {2500, spillable}}, nil},
+		"before the eviction":    {[]memoryUse{{4999, spillable}, {4000, spilled}}, nil},
+		"beside a spilled shard": {[]memoryUse{{5000, spillable}, {0, spilled}}, []int{0}},
+		"the largest cannot":     {[]memoryUse{{6000, pinned}, {1000, spillable}}, []int{1}},
+		"beyond the budget":      {[]memoryUse{{9000, spillable}, {100, spillable}, {0, spilled}}, []int{0}},
+	} {
+		var spills []int
+		for i, share := range divideMemory(budget, test.uses) {
+			switch use := test.uses[i]; {
+			case use.residence == spilled:
+				require.GreaterOrEqual(t, share, int64(budget/2/len(test.uses)), name)
+			case use.residence == spillable && use.data >= share-share/8:
+				spills = append(spills, i)
+			default:
+				require.Greater(t, share, use.data, name)
+			}
+		}
+		require.Equal(t, test.spills, spills, name)
+	}
+	require.Equal(t, []int64{4000, 4000}, divideMemory(budget, []memoryUse{{0, spilled}, {3000, spilled}}))
+}
+
+func TestShardsSpillOneByOneAndJoinSmallNodes(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	onBothBackends(t, provision.StoreLayout{Shards: 2}, func(f *fleet) {
+		const budget, valueBytes = 1 << 20, 16 << 10
+		start := func(node int, budget int64, join ...int) {
+			options := f.options(node, join...)
+			options.Node.memoryBudget = budget
+			require.NoError(f, f.launch(node, options)())
+		}
+		spilledOn := func(node int) (count int) {
+			for shard := range uint32(2) {
+				count += int(f.nodes[node].node.localOf(1 + shard).describe().GetCounters()["spilled"])
+			}
+			return count
+		}
+		start(1, budget)
+		require.NoError(f, f.stop(1))
+		start(1, budget, 1)
+		k, written := f.clerk(clerk.Hooks{}, 1), 0
+		for want, total := range []int{budget * 13 / 16, budget, 4 * budget} {
+			for ; written < total; written += valueBytes {
+				require.NoError(f, k.Put(f.ctx, fmt.Sprint(written), make([]byte, valueBytes)))
+				time.Sleep(memoryShareInterval / 4)
+			}
+			time.Sleep(3 * memoryShareInterval)
+			require.Equal(f, want, spilledOn(1))
+		}
+		start(2, budget, 1)
+		start(3, budget, 1)
+		f.settle(f.manager(1))
+		require.Equal(f, 6, f.copiesOf("shard-"))
+
+		require.NoError(f, f.stop(3))
+		start(3, 4*budget, 1)
+		require.Equal(f, 2, spilledOn(3), "each would fit into half of the budget, but not both")
+		require.NoError(f, f.stop(3))
+		start(3, 32*budget, 1)
+		require.Zero(f, spilledOn(3))
+	})
 }
 
 func TestALargeShardAcceptsInsertsAfterAShardIsAdded(t *testing.T) {

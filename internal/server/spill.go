@@ -63,7 +63,11 @@ func (r *localReplica) openDisk() (*rowfiles.Disk, error) {
 		unpinner.stop()
 		return nil
 	})
-	return &rowfiles.Disk{Engine: engine, Full: engine.Full, Failed: report}, nil
+	disk := &rowfiles.Disk{Engine: engine, Full: engine.Full, Failed: report}
+	if r.config.Memory == config.MemoryAuto {
+		disk.MemoryShare = r.node.equalMemoryShare
+	}
+	return disk, nil
 }
 
 // unpinTables requests the checkpoints that free replaced tables, until ctx ends. An idle shard would write none.

@@ -49,4 +49,7 @@ type Disk struct {
 	// Failed is called once, in a goroutine of its own, when a store cannot be read. The shard server has then stopped
 	// serving, applying and writing checkpoints, and the node must stop the replica.
 	Failed func(error)
+	// MemoryShare, if set, lowers the memory limit by which restored data return to memory. Shards that share a budget
+	// each start with all of it as their limit, so together they would exceed it.
+	MemoryShare func() int64
 }
