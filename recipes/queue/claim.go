@@ -65,8 +65,8 @@ type Job struct {
 // The errors are ErrOptions, and those of Update and View. An item that was claimed just as ctx ended is released
 // before Claim returns. If that takes more than two seconds, it continues in the background.
 //
-// Claims work while a shard's memory is full, so that workers can drain the queue. They return txn.ErrMemory only if open claims
-// exceed the limit by a further sixteenth.
+// Claims work while a shard's memory or disk is full, so that workers can drain the queue. They return txn.ErrMemory or
+// txn.ErrDiskFull only if the shard has not spilled, and open claims exceed its memory limit by a further sixteenth.
 func (q *Queue) Claim(ctx context.Context, options ClaimOptions) (*Job, error) {
 	options.Timeout, options.MaxAttempts = cmp.Or(options.Timeout, DefaultTimeout), cmp.Or(options.MaxAttempts, DefaultMaxAttempts)
 	if err := checkTimeout(options.Timeout); err != nil {

@@ -16,6 +16,7 @@ _REFUSALS = {
     "foreign_origin",
     "invalid",
     "out_of_memory",
+    "disk_full",
     "unauthenticated",
     "unknown_path",
     "upgrade_required",

@@ -66,6 +66,7 @@ _CLASSES: dict[str, type[Error]] = {
     "limit_exceeded": LimitExceededError,
     "operation_failed": OperationFailedError,
     "out_of_memory": LimitExceededError,
+    "disk_full": LimitExceededError,
     "snapshot_too_old": SnapshotTooOldError,
     "unauthenticated": UnauthenticatedError,
     # These are retried. Only a Commit knows whether they leave its outcome unknown.

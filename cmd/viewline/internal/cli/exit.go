@@ -167,6 +167,11 @@ func resultErrors() []errorClass {
 		{[]error{operator.ErrRestoreNotEnded}, ExitUnavailable, "start the unreachable nodes, and retry: the data is restored, and they only need to be notified"},
 		{[]error{clerk.ErrCondition, clerk.ErrUnfit}, ExitRefused, ""},
 		{[]error{txn.ErrMemory}, ExitRefused, "nothing was written; delete keys, or raise --memory (memory in node.toml); viewline status shows which shard is full"},
+		{
+			[]error{txn.ErrDiskFull},
+			ExitRefused,
+			"nothing was written; delete keys, or free disk space; viewline status shows which disk is full",
+		},
 		{[]error{operator.ErrNoPrimary}, ExitUnavailable, "check the group with: viewline status"},
 		{[]error{operator.ErrTransferUnknown}, ExitUnknown, "check which replica is the primary with: viewline status"},
 		{[]error{operator.ErrChangeUnknown}, ExitUnknown, "check the membership with: viewline member list"},

@@ -98,9 +98,11 @@ func TestClassify(t *testing.T) {
 
 // Retrying does not help, so the hint must not suggest it.
 func TestFullShardIsRefusedRatherThanAborted(t *testing.T) {
-	code, hint := Classify(&clerk.AbortedError{Cause: &txn.LimitError{Name: txn.ShardMemory}}, "viewline put")
-	require.Equal(t, ExitRefused, code)
-	require.Contains(t, hint, "delete keys")
+	for limit, advice := range map[string]string{txn.ShardMemory: "raise --memory", txn.ShardDisk: "free disk space"} {
+		code, hint := Classify(&clerk.AbortedError{Cause: &txn.LimitError{Name: limit}}, "viewline put")
+		require.Equal(t, ExitRefused, code)
+		require.Contains(t, hint, "delete keys, or "+advice)
+	}
 }
 
 // The systemd unit does not restart a node after ExitUsage.

@@ -34,6 +34,7 @@ const (
 	codeUnavailable     code = "unavailable"
 	codeOutcomeUnknown  code = "outcome_unknown"
 	codeMemory          code = "out_of_memory"
+	codeDiskFull        code = "disk_full"
 )
 
 // errorClass maps a code to its status, and to the clerk's errors that cause it.
@@ -60,6 +61,7 @@ func errorClasses() []errorClass {
 		{codeOperation, http.StatusUnprocessableEntity, []error{clerk.ErrUnfit}},
 		{codeKeyReused, http.StatusUnprocessableEntity, nil},
 		{codeMemory, http.StatusInsufficientStorage, []error{txn.ErrMemory}},
+		{codeDiskFull, http.StatusInsufficientStorage, []error{txn.ErrDiskFull}},
 		{codeOverloaded, http.StatusTooManyRequests, []error{clerk.ErrOverloaded}},
 		{codeLimit, http.StatusRequestEntityTooLarge, []error{txn.ErrLimit}},
 		{codeInvalid, http.StatusBadRequest, []error{clerk.ErrScan, clerk.ErrWatch, clerk.ErrExpiry, clerk.ErrFutureTimestamp}},

@@ -84,7 +84,8 @@ func (c *call) once(ctx context.Context, key string, result *record, run step) (
 		return tx.PutFor(key, encoded, c.options.IdempotencyTTL)
 	}
 	at, err := c.update(ctx, runOnce)
-	if errors.Is(err, txn.ErrMemory) && c.allocateRecord(ctx, key, len(encoded)) == nil {
+	full := errors.Is(err, txn.ErrMemory) || errors.Is(err, txn.ErrDiskFull)
+	if full && c.allocateRecord(ctx, key, len(encoded)) == nil {
 		at, err = c.update(ctx, runOnce)
 	}
 	if errors.Is(err, clerk.ErrDenied) && !errors.Is(err, clerk.ErrUnauthenticated) {
