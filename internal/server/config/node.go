@@ -66,8 +66,8 @@ type NodeConfig struct {
 	Timeouts    Timeouts `toml:"timeouts,omitempty"`
 	// TLS locates the node's certificate. nil disables TLS.
 	TLS *TLS `toml:"tls,omitempty"`
-	// Memory limits the memory for the shard's data. At the limit, the primary rejects writes that add data. 0 means no limit,
-	// and MemoryAuto a share of the process's memory. It does not apply to the coordinator.
+	// Memory limits the memory for the shard's data. Data beyond it spill to disk or, if the shard cannot spill, are
+	// refused. 0 means no limit, and MemoryAuto a share of the process's memory. It does not apply to the coordinator.
 	Memory Size `toml:"memory,omitzero"`
 	// History is how long the shard retains old versions in memory, for watches and historical reads; 0 means 2 minutes. A
 	// read-only transaction must finish a few seconds sooner.

@@ -70,7 +70,8 @@ that runs it, and exits with code 3.`,
 	flags.BoolVar(&f.forRestore, "for-restore", false, "create a store that rejects clients until viewline restore completes (VIEWLINE_FOR_RESTORE)")
 	flags.StringVar(&f.http.address, "http", "", "also serve HTTP and JSON on this HOST:PORT; see viewline gateway --help (VIEWLINE_HTTP)")
 	flags.StringVar(&f.memory, "memory", "",
-		"memory limit of each shard on this node: a size from 32MiB, auto (at first), or 0 for none (VIEWLINE_MEMORY)")
+		"memory limit of each shard on this node, beyond which its data spill to disk: "+
+			"a size from 32MiB, auto (at first), or 0 for none (VIEWLINE_MEMORY)")
 	flags.StringVar(&f.history, "history", "",
 		"how long this node's shards keep old versions: 2m (at first) to 24h (VIEWLINE_HISTORY)")
 	f.http.add(flags)
