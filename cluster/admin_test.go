@@ -105,6 +105,19 @@ func unmoved() map[string]string {
 		"viewline_shard_unended":                           unmovedMoments,
 	}
 	maps.Copy(still, untried())
+	maps.Copy(still, unspilled())
+	return still
+}
+
+// unspilled lists the metrics of data on disk.
+func unspilled() map[string]string {
+	still := map[string]string{}
+	for _, name := range []string{
+		"can_spill", "spilled", "disk_bytes", "disk_rows", "disk_full", "unfolded_bytes", "folds_total",
+		"row_cache_hits_total", "row_cache_misses_total", "writes_slowed_total",
+	} {
+		still["viewline_shard_"+name] = "it needs more data than memory"
+	}
 	return still
 }
 

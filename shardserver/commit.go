@@ -174,6 +174,7 @@ func (p *prepareCall) reject(verdict txn.Verdict) {
 	s.hurryProposals() // a transaction whose commit is deferred still counts as prepared
 	if strings.HasPrefix(verdict.Detail, rows.Slowed) {
 		s.disk.writesSlowed++
+		s.disk.slowedAt = s.loop.Now()
 		s.disk.proceed()
 	}
 	if verdict.Exceeded != nil { // a retry cannot succeed

@@ -47,6 +47,7 @@ type diskDriver struct {
 	failure error
 
 	folds, writesSlowed uint64
+	slowedAt            time.Time
 }
 
 // poll follows the disk and the store. It repeats every AdvanceInterval, on backups too.
@@ -264,6 +265,7 @@ func (d *diskDriver) describe(into map[string]uint64) {
 	into["row_cache_hits"] = d.stats.CacheHits
 	into["row_cache_misses"] = d.stats.CacheMisses
 	into["writes_slowed"] = d.writesSlowed
+	into["writes_slowed_last_minute"] = counterOf(d.server.loop.Now().Sub(d.slowedAt) < time.Minute)
 }
 
 func counterOf(set bool) uint64 {

@@ -55,20 +55,43 @@ groups:
           description: "Its disk, CPU or network is slower than that of the other replicas."
 
       - alert: ViewlineDiskNearlyFull
-        expr: viewline_disk_free_bytes < 0.1 * viewline_disk_size_bytes and viewline_disk_free_bytes < 10e9
+        expr: |
+          viewline_disk_free_bytes < 0.1 * viewline_disk_size_bytes and viewline_disk_free_bytes < 10e9
+          or viewline_disk_free_bytes < 0.15 * viewline_disk_size_bytes and viewline_disk_free_bytes < 50e9
+          and viewline_shard_spilled == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B free."
-          description: "A replica stops accepting writes at 32 MiB free. Free up space, or move the replica to a larger disk."
+          description: "A replica stops accepting writes at 32 MiB free, and a spilled shard stops growing much earlier. Free up space, or move the replica to a larger disk."
 
       - alert: ViewlineMemoryNearlyFull
-        expr: viewline_shard_data_bytes > 0.9 * viewline_shard_memory_max_bytes and viewline_shard_memory_max_bytes > 0
+        expr: |
+          viewline_shard_data_bytes > 0.9 * viewline_shard_memory_max_bytes and viewline_shard_memory_max_bytes > 0
+          unless viewline_shard_can_spill == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Shard {{ $labels.group }} uses {{ $value | humanize1024 }}B at {{ $labels.instance }}, close to its memory limit."
           description: "At the limit, the shard rejects writes that add data. Delete keys, or raise `memory`."
+
+      - alert: ViewlineShardCannotGrow
+        expr: |
+          viewline_shard_disk_full == 1 and viewline_shard_can_spill == 1
+          and (viewline_shard_spilled == 1 or viewline_shard_data_bytes > 0.9 * (viewline_shard_memory_max_bytes > 0))
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is too full for shard {{ $labels.group }} to grow."
+          description: "As primary, the replica refuses writes that add data. Delete keys, or free disk space."
+
+      - alert: ViewlineWritesSlowed
+        expr: sum by (cluster, group) (rate(viewline_shard_writes_slowed_total[2m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Shard {{ $labels.group }} gets writes faster than it can move them to disk."
+          description: "Raise `memory`, use faster disks, or add shards."
 
       # Each node's offset from the scrape time is compared with the median offset, so Prometheus's own clock cancels out.
       - alert: ViewlineClockOff

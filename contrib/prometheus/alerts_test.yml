@@ -75,6 +75,26 @@ tests:
           - {labels: '{alertname="ViewlineMemoryNearlyFull"}', value: 1}
           - {labels: '{alertname="ViewlineInDoubt"}', value: 1}
 
+  - name: a replica that is about to spill, and a spilled one with a slow, full disk
+    interval: 15s
+    input_series:
+      - {series: 'viewline_shard_data_bytes{instance="a", group="1"}', values: 95+0x90}
+      - {series: 'viewline_shard_memory_max_bytes{instance="a", group="1"}', values: 100+0x90}
+      - {series: 'viewline_shard_can_spill{instance="a", group="1"}', values: 1+0x90}
+      - {series: 'viewline_shard_can_spill{instance="b", group="1"}', values: 1+0x90}
+      - {series: 'viewline_shard_spilled{instance="b", group="1"}', values: 1+0x90}
+      - {series: 'viewline_shard_disk_full{instance="b", group="1"}', values: 1+0x90}
+      - {series: 'viewline_shard_writes_slowed_total{instance="b", group="1"}', values: 0+5x90}
+      - {series: 'viewline_disk_free_bytes{instance="b", group="1"}', values: 15000000000+0x90}
+      - {series: 'viewline_disk_size_bytes{instance="b", group="1"}', values: 500000000000+0x90}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="ViewlineDiskNearlyFull"}', value: 1}
+          - {labels: '{alertname="ViewlineShardCannotGrow"}', value: 1}
+          - {labels: '{alertname="ViewlineWritesSlowed"}', value: 1}
+
   - name: one of three clocks is a minute behind, and all are ahead of that of Prometheus
     interval: 15s
     input_series:

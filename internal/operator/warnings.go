@@ -45,6 +45,7 @@ func Warnings(replicas []Replica, assessment Assessment, now time.Time) []string
 	return slices.DeleteFunc([]string{
 		PrimariesNote(Machines(replicas)), StreamLimitWarning(replicas), DecisionsNote(replicas), HistoryNote(replicas),
 		RetainedVersionsWarning(replicas), ShortHistoryWarning(replicas), MemoryWarning(replicas),
+		SlowedWritesWarning(replicas), DiskWarning(replicas),
 		CertificatesWarning(replicas, now), UpgradeNote(assessment.Groups), DivergenceWarning(replicas),
 		ForeignClusterWarning(replicas), SettingsWarning(replicas), RestoreNote(replicas),
 	}, func(line string) bool { return line == "" })
@@ -102,8 +103,8 @@ func megabytes(replicas []Replica, counter string) string {
 // nearlyFullPercent is the share of a limit from which status warns.
 const nearlyFullPercent = 90
 
-// MemoryWarning lists the shards whose live data are close to their memory limit, or returns "". If a shard's replicas have
-// different limits, the fullest counts, because it may be the next primary.
+// MemoryWarning lists the shards that cannot spill and whose live data are close to their memory limit, or returns "".
+// If a shard's replicas have different limits, the fullest counts, because it may be the next primary.
 func MemoryWarning(replicas []Replica) string {
 	percent := func(r *Replica) uint64 {
 		bytes, ok := r.Counters["data_bytes"]
@@ -113,7 +114,7 @@ func MemoryWarning(replicas []Replica) string {
 		return bytes * 100 / max(r.Counters["memory_max_bytes"], 1)
 	}
 	shards := listShards(replicas, percent, func(r *Replica) string {
-		if r.Counters["memory_max_bytes"] == 0 || percent(r) < nearlyFullPercent {
+		if r.Counters["memory_max_bytes"] == 0 || r.Counters["can_spill"] > 0 || percent(r) < nearlyFullPercent {
 			return ""
 		}
 		return fmt.Sprintf("%d %% of %d MB", percent(r), r.Counters["memory_max_bytes"]/1_000_000)

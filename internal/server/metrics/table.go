@@ -139,7 +139,7 @@ func shardMetrics() []metric {
 	queued := counter("shard_queue_wait_seconds_total", "queued_milliseconds", "Time of requests in the wait queues.")
 	queued.unit = 1e-3
 	oldest := secondsGauge("oldest_prepared_seconds", "oldest_prepared_milliseconds", "Age of the oldest prepared, undecided transaction; 0 if there is none.")
-	return []metric{
+	return append([]metric{
 		gauge("slots", "slots", "Slots that the shard serves, of 1,024."),
 		gauge("old_client_scan_timestamp_seconds", "old_client_scan_time_seconds",
 			"When a client last scanned or watched that could not do so after `viewline upgrade --moves`. Absent if none has since the start."),
@@ -179,8 +179,8 @@ func shardMetrics() []metric {
 		counter("shard_invariant_breaks_total", "invariant_breaks", "Operations that contradict the recorded state. Any increase is a bug."),
 		gauge("shard_versions", "versions", "Stored versions of all keys."),
 		gauge("shard_memory_bytes", "memory_bytes", "Estimated memory used by keys, versions and transactions, without decisions."),
-		gauge("shard_memory_max_bytes", "memory_max_bytes", "Memory limit; 0 if there is none. History is shortened to fit, and live data cannot grow beyond it."),
-		gauge("shard_data_bytes", "data_bytes", "Estimated memory used by live data: the newest value of each key."),
+		gauge("shard_memory_max_bytes", "memory_max_bytes", "Memory limit; 0 if there is none. History is shortened to fit, and live data in memory cannot exceed it."),
+		gauge("shard_data_bytes", "data_bytes", "Estimated memory used by live data: the newest value of each key in memory."),
 		gauge("shard_history_bytes", "history_bytes", "Size of the old versions retained for historical reads and watches."),
 		secondsGauge("shard_history_seconds", "history_milliseconds", "Age of the oldest snapshot that can be read."),
 		gauge("shard_history_shortened", "history_shortened", "1 if the memory limit makes the history shorter than configured."),
@@ -191,7 +191,7 @@ func shardMetrics() []metric {
 		secondsGauge("shard_outcomes_seconds", "outcomes_milliseconds", "How far back the outcomes of transactions are known."),
 		gauge("shard_unended", "unended", "Multi-shard commits that not every participant is known to have applied."),
 		gauge("shard_read_stamps", "read_stamps", "Keys with an individual read timestamp."),
-	}
+	}, spillMetrics()...)
 }
 
 // coordinatorMetrics are the metrics of the coordinator's replicas.
@@ -265,5 +265,24 @@ func nodeMetrics() []metric {
 		counter("peers_checkpoints_fetched_total", "peers_checkpoints_fetched", "Complete checkpoints fetched from other nodes."),
 		counter("peers_checkpoint_sent_bytes_total", "peers_checkpoint_bytes_sent", "Bytes of checkpoints sent to other nodes."),
 		counter("peers_checkpoint_fetched_bytes_total", "peers_checkpoint_bytes_fetched", "Bytes of checkpoints fetched from other nodes."),
+	}
+}
+
+func spillMetrics() []metric {
+	return []metric{
+		gauge("shard_can_spill", "can_spill",
+			"1 if the replica moves its data to disk when they outgrow its memory limit."),
+		gauge("shard_spilled", "spilled",
+			"1 if the replica keeps its data on disk, and only recent versions in memory."),
+		gauge("shard_disk_bytes", "disk_bytes", "Size of the tables of a spilled replica."),
+		gauge("shard_disk_rows", "disk_rows", "Estimated number of keys in the tables."),
+		gauge("shard_disk_full", "disk_full", "1 if the disk is so full that spilled data cannot grow."),
+		gauge("shard_unfolded_bytes", "unfolded_bytes",
+			"Memory used by changes that wait to be written to the tables."),
+		counter("shard_folds_total", "folds", "Batches of changes written to the tables."),
+		counter("shard_row_cache_hits_total", "row_cache_hits", "Reads of spilled keys that the row cache served."),
+		counter("shard_row_cache_misses_total", "row_cache_misses", "Reads of spilled keys that went to the tables."),
+		counter("shard_writes_slowed_total", "writes_slowed",
+			"Commits that had to be retried until data had moved to disk."),
 	}
 }

@@ -24,6 +24,10 @@ committed operation (COMMIT), and its lag. EPOCH, the number of membership chang
 group has had one. BACKEND appears if a group uses Raft. If the nodes are on several machines, a
 line shows the number of primaries on each.
 
+Once a shard has spilled to disk, DISK shows the size of its tables, HITS the share of their reads
+that the row cache served, and SLOWED the commits that had to wait, since the replica started.
+In JSON, see the counters disk_bytes, row_cache_hits, row_cache_misses and writes_slowed.
+
 The last line states which further failures the cluster can tolerate. The exit code is 2 if a group
 is not serving.`,
 		Args: cobra.NoArgs,
@@ -66,6 +70,10 @@ func (a *app) writeStatus(replicas []operator.Replica, assessment operator.Asses
 	if showBackend {
 		columns = slices.Insert(columns, backendColumn, "backend")
 	}
+	showDisk := slices.ContainsFunc(replicas, func(r operator.Replica) bool { return operator.DiskUseOf(&r) != nil })
+	if showDisk {
+		columns = append(columns, "disk", "hits", "slowed")
+	}
 	rows := make([][]any, len(replicas))
 	for i := range replicas {
 		if rows[i] = statusRow(&replicas[i]); showEpoch {
@@ -73,6 +81,9 @@ func (a *app) writeStatus(replicas []operator.Replica, assessment operator.Asses
 		}
 		if showBackend {
 			rows[i] = slices.Insert(rows[i], backendColumn, any(cli.OrDash(replicas[i].Backend)))
+		}
+		if showDisk {
+			rows[i] = append(rows[i], diskCells(operator.DiskUseOf(&replicas[i]))...)
 		}
 	}
 	if err := a.WriteTable(columns, rows); err != nil {
@@ -97,6 +108,17 @@ func epochOf(r *operator.Replica) any {
 		return "-"
 	}
 	return r.Epoch
+}
+
+func diskCells(disk *operator.DiskUse) []any {
+	if disk == nil {
+		return []any{"-", "-", "-"}
+	}
+	hits := "-"
+	if reads := disk.CacheHits + disk.CacheMisses; reads > 0 {
+		hits = fmt.Sprintf("%d%%", 100*disk.CacheHits/reads)
+	}
+	return []any{cli.FormatBytes(int64(disk.Bytes)), hits, disk.WritesSlowed}
 }
 
 func statusRow(r *operator.Replica) []any {

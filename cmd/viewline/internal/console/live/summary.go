@@ -50,6 +50,17 @@ type Point struct {
 	// Latency is nil unless a commit was traced in the last 5 s.
 	Latency     *Latency `json:"latency,omitempty"`
 	MemoryBytes uint64   `json:"memory_bytes"` // of all replicas
+	// Disk is nil unless a replica has spilled.
+	Disk *Disk `json:"disk,omitempty"`
+}
+
+// Disk sums up the replicas that have spilled.
+type Disk struct {
+	Bytes uint64 `json:"bytes"`
+	// The rates are per second.
+	CacheHits    float64 `json:"cache_hits"`
+	CacheMisses  float64 `json:"cache_misses"`
+	WritesSlowed float64 `json:"writes_slowed"`
 }
 
 // Latency is the time that primaries took to commit or prepare a transaction, from a sample.
@@ -74,6 +85,7 @@ type Node struct {
 	AgeSeconds *float64 `json:"age_seconds"`
 	Version    string   `json:"version,omitempty"`
 	Memory
+	DiskBytes  uint64 `json:"disk_bytes,omitempty"` // of its spilled replicas
 	TraceError string `json:"trace_error,omitempty"`
 }
 
@@ -174,6 +186,11 @@ func (sum *summarizer) summarize(replicas []operator.Replica, now time.Time) *Su
 			}
 			nodes[r.Address].add(described, known[id], now)
 			s.MemoryBytes += described.MemoryBytes
+			if use := operator.DiskUseOf(known[id].Replica); use != nil {
+				s.Disk = cmp.Or(s.Disk, &Disk{})
+				s.Disk.add(use, operator.DiskUseOf(sum.previous(r)), now.Sub(sum.at))
+				nodes[r.Address].DiskBytes += use.Bytes
+			}
 		}
 		s.Groups = append(s.Groups, g)
 	}
@@ -183,6 +200,18 @@ func (sum *summarizer) summarize(replicas []operator.Replica, now time.Time) *Su
 	slices.SortFunc(s.Nodes, func(a, b Node) int { return cmp.Compare(a.Address, b.Address) })
 	sum.last, sum.at = known, now
 	return s
+}
+
+// add adds a replica. before is from its previous response, or nil.
+func (d *Disk) add(use, before *operator.DiskUse, elapsed time.Duration) {
+	d.Bytes += use.Bytes
+	if before == nil || elapsed <= 0 {
+		return
+	}
+	rate := func(total, earlier uint64) float64 { return float64(total-min(total, earlier)) / elapsed.Seconds() }
+	d.CacheHits += rate(use.CacheHits, before.CacheHits)
+	d.CacheMisses += rate(use.CacheMisses, before.CacheMisses)
+	d.WritesSlowed += rate(use.WritesSlowed, before.WritesSlowed)
 }
 
 // describeReplica describes a replica from its last response, which may be nil.

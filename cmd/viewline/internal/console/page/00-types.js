@@ -31,13 +31,14 @@
 /**
  * Package live. The page adds Point.viewChanges and Replica.fault.
  * @typedef {{time: number, commits: number, aborts: number, aborts_by_reason?: Record<string, number>,
- *   latency?: {p50_micros: number, p99_micros: number}, memory_bytes?: number, viewChanges?: number}} Point
+ *   latency?: {p50_micros: number, p99_micros: number}, memory_bytes?: number, viewChanges?: number,
+ *   disk?: {bytes: number, cache_hits: number, cache_misses: number, writes_slowed: number}}} Point
  * @typedef {{replica: number, address: string, reachable: boolean, role?: string, status?: string, reason?: string, view: number,
  *   op: number, commit: number, checkpoint: number, lag: number, fault?: string}} Replica
  * @typedef {{group: number, backend?: string, health: string, spare: number, primary: number, replicas: Replica[],
  *   wanted?: number, note?: string}} Group
  * @typedef {{address: string, reachable: boolean, error?: string, age_seconds: number | null, version?: string,
- *   memory_bytes: number, memory_max_bytes: number}} ClusterNode
+ *   memory_bytes: number, memory_max_bytes: number, disk_bytes?: number}} ClusterNode
  * @typedef {{txn: string, id?: string, shard: number, age_seconds: number, keys?: string[], waits_for?: number[]}} UndecidedTxn
  * @typedef {{address: string, zone: string, health: string, draining: boolean, displaced: boolean, removed: boolean,
  *   held_until?: string, problem?: string}} JoinedNode

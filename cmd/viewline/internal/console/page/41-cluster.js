@@ -66,7 +66,26 @@ function statCards({ timeline, model, summary, now }) {
       ? statCard("Memory", formatBytes(summary.memory_bytes ?? 0), limit ? `limit ${formatBytes(limit)}` : "no limit is set",
         chart(series, [{ values: (p) => p.memory_bytes, style: "primary" }], formatBytes, end))
       : statCard("View changes", formatNumber(model.totals.viewChanges), "in all groups",
-        chart(series, [{ values: (p) => p.viewChanges, style: "primary" }], formatNumber, end)));
+        chart(series, [{ values: (p) => p.viewChanges, style: "primary" }], formatNumber, end)),
+    summary && diskCards(summary, series));
+}
+
+/** These cards appear once a shard has spilled. @param {Point} point @param {Point[]} series */
+function diskCards({ disk, time }, series) {
+  if (!disk) return undefined;
+  const rate = (/** @type {number} */ value) => `${formatNumber(value)}/s`;
+  const reads = disk.cache_hits + disk.cache_misses;
+  return [
+    statCard("Data on disk", formatBytes(disk.bytes), "of all spilled replicas",
+      chart(series, [{ values: (p) => p.disk?.bytes, style: "primary" }], formatBytes, time)),
+    statCard("Cache hits", rate(disk.cache_hits),
+      reads ? `${Math.round((100 * disk.cache_hits) / reads)}% of reads of spilled keys` : "no spilled key was read",
+      chart(series, [{ values: (p) => p.disk?.cache_hits, style: "good" }], rate, time)),
+    statCard("Cache misses", rate(disk.cache_misses), "read from the tables",
+      chart(series, [{ values: (p) => p.disk?.cache_misses, style: "info" }], rate, time)),
+    statCard("Slowed writes", rate(disk.writes_slowed), "waited for memory",
+      chart(series, [{ values: (p) => p.disk?.writes_slowed, style: "bad" }], rate, time)),
+  ];
 }
 
 /** @param {Frame} frame */
@@ -155,11 +174,13 @@ function nodesPanel({ summary, groups }) {
         node?.reachable === false && h("div", badge("bad", "no response"), " ", h("span.hint", age))],
       hosted.length === 1 ? `${groupTitle(hosted[0].group)}${led ? ", primary" : ""}` : `${plural(hosted.length, "group")}, primary of ${led}`,
       [memory + limit > 0 ? formatBytes(memory) : "–", limit > 0 && h("div.hint", `of ${formatBytes(limit)}`)],
+      ...(summary.disk ? [node?.disk_bytes ? formatBytes(node.disk_bytes) : "–"] : []),
     ];
   };
+  const columns = ["Address", "Groups", "#Memory", ...(summary.disk ? ["#Disk"] : [])];
   return panel("Nodes", { hint: `${addresses.filter(responds).length} of ${addresses.length} respond` },
     panelError(summary.errors?.plan, "details of nodes and moves"),
-    expandable("node", addresses, NODES_SHOWN, (shown) => table(["Address", "Groups", "#Memory"], shown.map(row))));
+    expandable("node", addresses, NODES_SHOWN, (shown) => table(columns, shown.map(row))));
 }
 
 /** @param {Frame} frame */
