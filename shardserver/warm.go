@@ -18,6 +18,8 @@ const (
 	// warmReadersMax limits the concurrent reads of one replica, and warmQueueMax the requests that wait for them.
 	warmReadersMax = 64
 	warmQueueMax   = 1 << 14
+	// warmBytesMax ends the warming of a request whose values would evict each other from the cache.
+	warmBytesMax = DefaultReplyBytesMax
 	// applyReadersMax limits the concurrent reads for one call of Apply.
 	applyReadersMax = 8
 	// newestVersion is the timestamp of a read of the newest version.
@@ -133,8 +135,10 @@ func (s *Server) warmRequests() {
 }
 
 func (w *warming) read() {
+	total := 0
 	for _, key := range w.keys {
-		if _, err := w.store.Get(key); err != nil {
+		value, err := w.store.Get(key)
+		if total += len(value); err != nil || total > warmBytesMax {
 			return
 		}
 	}

@@ -62,11 +62,15 @@ func (p *Primary) admit(t *txn.Transaction, onePhase, prefetched bool) (verdict 
 		verdict.OIDs, verdict.Other = found.oids, found.other
 		return verdict, false
 	}
-	if wait, exceeded := p.checkSpace(t); wait != "" || exceeded != nil {
+	loads := p.loadsOf(t)
+	if wait, exceeded := p.checkSpace(t, loads); wait != "" || exceeded != nil {
 		p.outgrown = p.outgrown || wait != ""
 		verdict = s.reject(txn.Limit, t.Attempt)
 		verdict.Detail, verdict.Exceeded = wait, exceeded
 		return verdict, false
+	}
+	if loads > 0 && p.loads[t.Attempt] == 0 {
+		p.loads[t.Attempt], p.loadBytes = loads, p.loadBytes+loads
 	}
 	p.addInFlight(withDependencies(t, dependencies), onePhase)
 	return txn.Verdict{}, true

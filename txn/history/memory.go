@@ -32,6 +32,8 @@ const (
 	horizonStep = txn.Timestamp(64 << txn.CounterBits)
 	// horizonBytesMax limits what a spilled replica compacts for its limit at once, and so the pause that this causes.
 	horizonBytesMax = 32 << 20
+	// loadsLimit is the name of the limit on loadsOf.
+	loadsLimit = "size in bytes of the values on disk that the atomic operations of a transaction change"
 )
 
 // bytes returns the approximate memory of the table, without versions.
@@ -139,18 +141,33 @@ func (p *Primary) isSaturated() bool {
 	if !s.versions.holdsOnlyRecent() {
 		return s.versions.base.bytes() >= limit/2
 	}
-	return s.Bytes()+int64(p.inFlight.total.bytes) >= limit
+	return s.Bytes()+int64(p.inFlight.total.bytes)+p.loadBytes >= limit
+}
+
+// loadsOf returns the size of the values that a transaction's atomic operations will bring into memory. It stops
+// counting above MemoryMax.
+func (p *Primary) loadsOf(t *txn.Transaction) (bytes int64) {
+	s := p.state
+	for i := 0; i < len(t.Writes) && s.versions.base != nil && bytes <= p.options.MemoryMax; i++ {
+		if w := &t.Writes[i]; isAtomicOp(w.Kind) && !s.objects.get(w.OID).hasVersionAt(t.TS) {
+			bytes += int64(len(s.versions.at(w.OID, t.TS).value))
+		}
+	}
+	return bytes
 }
 
 // checkSpace checks that memory and disk have room for a transaction's writes. It returns either why the transaction
 // must wait, or the limit that forbids it.
-func (p *Primary) checkSpace(t *txn.Transaction) (wait string, exceeded *txn.LimitError) {
+func (p *Primary) checkSpace(t *txn.Transaction, loads int64) (wait string, exceeded *txn.LimitError) {
 	s, disk := p.state, p.diskState()
 	if !s.versions.holdsOnlyRecent() {
 		exceeded = p.checkMemory(t)
 	}
 	if disk == rows.NoDisk || len(t.Writes) == 0 || len(p.copies[t.Attempt]) > 0 {
 		return "", exceeded
+	}
+	if limit := p.options.MemoryMax; limit > 0 && loads > max(limit, txn.ValueBytesMax) {
+		return "", &txn.LimitError{Name: loadsLimit, Limit: uint64(limit), Actual: uint64(loads)}
 	}
 	if disk == rows.DiskFull && (exceeded != nil || s.versions.base != nil) { // rule: FullDiskRefusesGrowth
 		if growth, deletes := p.growthOf(t); exceeded != nil || growth > 0 && !deletes {

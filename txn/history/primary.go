@@ -38,6 +38,9 @@ type Primary struct {
 
 	disk     rows.DiskState // see SetDisk
 	outgrown bool           // a transaction did not fit in memory, and waits for the replica to spill
+	// loads has the undecided attempts whose atomic operations will load values from the disk, with the size of those.
+	loads     map[txn.Attempt]int64
+	loadBytes int64
 
 	deletesElsewhere txn.TxnID // see SetDeletes
 	independent      txn.TxnID // see ForbidDependencies
@@ -63,6 +66,7 @@ func (p *Primary) reset() {
 	}
 	p.inFlight = newLine(objects)
 	p.inFlight.inFlight, p.inFlight.indexed = true, true
+	p.loads, p.loadBytes = map[txn.Attempt]int64{}, 0
 	p.copies = map[txn.Attempt][]*pendingTxn{}
 	p.proposedOp, p.votesDue, p.doomed = 0, nil, map[txn.Attempt]bool{}
 	p.commits, p.commitLost, p.pendingFences, p.closed, p.shardAssigned = 0, false, map[txn.Attempt]int{}, 0, map[txn.Attempt]bool{}

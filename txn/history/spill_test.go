@@ -435,6 +435,27 @@ func TestAPageOfNamesReadsFewLargeValues(t *testing.T) {
 	require.Len(t, page.Found, 4)
 }
 
+func TestAtomicOperationsLoadBoundedMemory(t *testing.T) {
+	s, large := newSpiller(t, 0, FormatSpill), strings.Repeat("x", txn.ValueBytesMax)
+	all := s.txn(9, 30)
+	for i := 1; i <= 4; i++ {
+		s.logged(s.txn(i, txn.Timestamp(10+i)).put(fmt.Sprint("k", i), large))
+		all.atomicOp(txn.SetIfAbsent, fmt.Sprint("k", i), "1")
+	}
+	s.fold(20)
+	s.primary.SetMemoryMax(2 * txn.ValueBytesMax)
+	verdict, _ := s.admit(all)
+	require.Equal(t, loadsLimit, verdict.Exceeded.Name)
+
+	var last *txnBuilder
+	for i, want := range []string{"admitted", "admitted", "slowed"} {
+		last = s.txn(10+i, txn.Timestamp(40+i), 1, 2).atomicOp(txn.SetIfAbsent, fmt.Sprint("k", i+1), "1")
+		require.Equal(t, want, s.admission(last))
+	}
+	s.primary.RemoveInFlight(s.Term(), s.txn(10, 40).Attempt)
+	require.Equal(t, "admitted", s.admission(last))
+}
+
 func FuzzDecodeRow(f *testing.F) {
 	f.Add("12345678x", []byte{5, 1, 9, 3, 'v'})
 	f.Fuzz(func(t *testing.T, key string, data []byte) {

@@ -47,6 +47,10 @@ func (p *Primary) wakeWaiters(attempt txn.Attempt) {
 	if len(p.doomed) > 0 && p.doomed[attempt] && !p.IsUndecided(attempt) {
 		delete(p.doomed, attempt)
 	}
+	if len(p.loads) > 0 && !p.IsUndecided(attempt) {
+		p.loadBytes -= p.loads[attempt]
+		delete(p.loads, attempt)
+	}
 	if p.waits.byBlocker[attempt] != nil && !p.IsUndecided(attempt) {
 		p.waits.unblock(attempt)
 	}
