@@ -122,13 +122,23 @@ func (s *store) linkTables(files replication.FileWriter) (*index, error) {
 			t.saved.Store(true)
 			saved.Tables[name], err = savedTable{SHA256: t.id[:], Bytes: t.size}, filelink.Add(files, t.id, t.path)
 		} else if strings.HasPrefix(name, "MANIFEST-") || strings.HasPrefix(name, "marker.") {
-			saved.Metadata[name], err = readAll(s.fs.Open(path.Join(savedDirectory, name)))
+			saved.Metadata[name], err = s.savedMetadata(name)
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
 	return saved, nil
+}
+
+// savedMetadata returns a file of savedDirectory. Pebble copies only as much of the MANIFEST as it has written since
+// Open. Without a WAL, that is nothing until the tables first change, and until then the opened file is still current.
+func (s *store) savedMetadata(name string) ([]byte, error) {
+	content, err := readAll(s.fs.Open(path.Join(savedDirectory, name)))
+	if opened, ok := s.opened[name]; ok && len(content) == 0 {
+		content = opened
+	}
+	return content, err
 }
 
 func (i *index) write(files replication.FileWriter) (replication.FileID, error) {

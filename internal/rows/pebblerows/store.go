@@ -29,6 +29,8 @@ type store struct {
 	fs      *tableFS
 	options *pebble.Options
 	cache   *cachedRows
+	// opened is the metadata of the checkpoint from which the store was opened.
+	opened map[string][]byte
 
 	ctx        context.Context // ends when Close begins
 	cancel     context.CancelFunc
@@ -65,7 +67,7 @@ func (s *store) open(saved *index, files replication.FileReader) error {
 	if err := s.extract(saved, files); err != nil {
 		return fmt.Errorf("rows: %w", err)
 	}
-	s.options.ErrorIfNotExists = files != nil
+	s.opened, s.options.ErrorIfNotExists = saved.Metadata, files != nil
 	err := s.use(func() (err error) {
 		s.db, err = pebble.Open(databaseDirectory, s.options)
 		return err

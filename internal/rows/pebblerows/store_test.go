@@ -95,6 +95,16 @@ func TestRowCacheKeepsUnchangedAndHotKeys(t *testing.T) {
 	require.False(t, f.Cached(keyOf(8)))
 }
 
+func TestAnUnchangedStoreSurvivesRestarts(t *testing.T) {
+	f, model := newFixture(t, Options{}, 0), content{}
+	for _, batch := range []content{nil, nil, fill(0, 10, 1, 8), nil, nil, fill(5, 15, 1, 9), nil} {
+		require.NoError(t, f.fold(batch))
+		require.NoError(t, f.restore())
+		model = model.with(batch)
+		require.NoError(t, model.compare(f, 0, 15))
+	}
+}
+
 func TestFailedBatchChangesNothing(t *testing.T) {
 	f := newFixture(t, Options{tableBytes: 100}, 0)
 	require.ErrorIs(t, f.Ingest(func(add func(string, []byte) error) error {
