@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
@@ -20,6 +21,8 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server"
+	nodeconfig "github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/testutil"
 )
@@ -34,10 +37,7 @@ func TestReleasedDirectoriesOpen(t *testing.T) {
 	require.NotEmpty(t, archives)
 	for _, archive := range archives {
 		release := archive[:len(archive)-len(".tar.gz")]
-		text, err := os.ReadFile(release + ".json")
-		require.NoError(t, err)
-		var clusters map[string]map[string][]byte
-		require.NoError(t, json.Unmarshal(text, &clusters))
+		clusters := readObjects(t, release+".json")
 		t.Run(filepath.Base(release), func(t *testing.T) {
 			directory := testutil.Unpack(t, archive)
 			for name, objects := range clusters {
@@ -47,6 +47,9 @@ func TestReleasedDirectoriesOpen(t *testing.T) {
 						commitLongestLog(t, filepath.Join(directory, name, "data"), objects)
 					}
 					testReleasedCluster(t, filepath.Join(directory, name), objects)
+					if name != "vr-async" && name != "vr-bbolt" { // their checkpoints are like those of vr-wal
+						testSpilling(t, filepath.Join(directory, name), objects, true, true)
+					}
 				})
 			}
 		})
@@ -62,7 +65,7 @@ func commitLongestLog(t *testing.T, directory string, objects map[string][]byte)
 		defer func() { require.NoError(t, os.Rename(file+".absent", file)) }()
 	}
 	network := memnet.New()
-	_, coordinators, stop := startReleased(t, network, directory)
+	_, coordinators, stop := startReleased(t, network, directory, false)
 	defer stop()
 	dial := []grpc.DialOption{network.DialOption("")}
 	c, err := clerk.Dial(within(t), clerk.Options{Coordinators: coordinators, DialOptions: dial})
@@ -86,7 +89,7 @@ func testReleasedCluster(t *testing.T, directory string, objects map[string][]by
 	own.SetLatency(0)
 	dial := []grpc.DialOption{own.DialOption("")}
 	for run := range 3 {
-		groups, coordinators, stop := startReleased(t, own, filepath.Join(directory, "data"))
+		groups, coordinators, stop := startReleased(t, own, filepath.Join(directory, "data"), false)
 		require.NoError(t, operator.AwaitHealthy(within(t), groups, dial...))
 		if run < 2 {
 			requireFormat(t, groups, identity.Format, dial)
@@ -98,14 +101,7 @@ func testReleasedCluster(t *testing.T, directory string, objects map[string][]by
 		}
 		c, err := clerk.Dial(within(t), clerk.Options{Coordinators: coordinators, DialOptions: dial})
 		require.NoError(t, err)
-		for oids := range slices.Chunk(slices.Sorted(maps.Keys(objects)), 100) {
-			values, err := c.GetMulti(within(t), oids...)
-			require.NoError(t, err)
-			for i, oid := range oids {
-				require.True(t, values[i].Present, "%q is gone", oid)
-				require.Equal(t, string(objects[oid]), string(values[i].Bytes), "%q", oid)
-			}
-		}
+		requireObjects(t, c, objects)
 		// A write needs the locks that an interrupted transaction may have left.
 		require.NoError(t, c.Update(within(t), func(tx *clerk.Txn) error {
 			for oid, value := range objects {
@@ -124,6 +120,69 @@ func testReleasedCluster(t *testing.T, directory string, objects map[string][]by
 	}
 }
 
+func requireObjects(t *testing.T, c *clerk.Clerk, objects map[string][]byte) {
+	for oids := range slices.Chunk(slices.Sorted(maps.Keys(objects)), 100) {
+		values, err := c.GetMulti(within(t), oids...)
+		require.NoError(t, err)
+		for i, oid := range oids {
+			require.True(t, values[i].Present, "%q is gone", oid)
+			require.Equal(t, string(objects[oid]), string(values[i].Bytes), "%q", oid)
+		}
+	}
+}
+
+// TestStoredSpilledDirectoriesOpen reads a shard of each backend whose checkpoint links tables of Pebble v2.1.7. The
+// directories were copied while their nodes ran, and have later writes in their logs.
+func TestStoredSpilledDirectoriesOpen(t *testing.T) {
+	t.Parallel()
+	stored := filepath.Join("testdata", "spilled")
+	directory := testutil.Unpack(t, stored+".tar.gz")
+	for name, objects := range readObjects(t, stored+".json") {
+		t.Run(name, func(t *testing.T) { testSpilling(t, filepath.Join(directory, name), objects, false, true) })
+	}
+}
+
+// readObjects returns the expected keys of each cluster of an archive.
+func readObjects(t *testing.T, path string) (clusters map[string]map[string][]byte) {
+	text, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.NoError(t, json.Unmarshal(text, &clusters))
+	require.NotEmpty(t, clusters)
+	return clusters
+}
+
+// testSpilling starts a cluster once for each element of small, and reads all keys when its shards have spilled.
+func testSpilling(t *testing.T, directory string, objects map[string][]byte, small ...bool) {
+	now := time.Now()
+	testutil.RunVirtual(t, "spilled", func(t *testing.T) {
+		time.Sleep(time.Until(now.Add(time.Minute))) // after the stored timestamps
+		network := memnet.New()
+		dial := []grpc.DialOption{network.DialOption("")}
+		run := func(small bool) {
+			groups, coordinators, stop := startReleased(t, network, filepath.Join(directory, "data"), small)
+			defer stop()
+			awaitSpilled(t, groups, dial)
+			c, err := clerk.Dial(within(t), clerk.Options{Coordinators: coordinators, DialOptions: dial})
+			require.NoError(t, err)
+			defer func() { require.NoError(t, c.Close()) }()
+			requireObjects(t, c, objects)
+		}
+		for _, small := range small {
+			run(small)
+		}
+	})
+}
+
+// awaitSpilled waits until every replica of a shard has most of its keys only in its tables.
+func awaitSpilled(t *testing.T, groups []cluster.Group, dial []grpc.DialOption) {
+	testutil.Eventually(t, "spilled replicas", func() bool {
+		time.Sleep(time.Second)
+		return !slices.ContainsFunc(operator.Survey(within(t), groups[1:], dial...), func(r operator.Replica) bool {
+			return !r.Witness && (r.Counters["spilled"] == 0 || r.Counters["disk_rows"] <= r.Counters["versions"])
+		})
+	})
+}
+
 // hasCheckpointFiles reports whether a checkpoint of immutable files was written below a directory.
 func hasCheckpointFiles(t *testing.T, directory string) (found bool) {
 	require.NoError(t, filepath.WalkDir(directory, func(path string, _ fs.DirEntry, _ error) error { // files come and go
@@ -133,8 +192,11 @@ func hasCheckpointFiles(t *testing.T, directory string) (found bool) {
 	return found
 }
 
-// startReleased starts every node below a directory, at the address in its file.
-func startReleased(t *testing.T, network cluster.Network, directory string) (groups []cluster.Group, coordinators []string, stop func()) {
+// startReleased starts every node below a directory, at the address in its file. If small is set, the shards get less
+// memory than their data need.
+func startReleased(t *testing.T, network cluster.Network, directory string, small bool) (
+	groups []cluster.Group, coordinators []string, stop func(),
+) {
 	files, err := filepath.Glob(filepath.Join(directory, "*", "node.toml"))
 	require.NoError(t, err)
 	members := map[uint32][]cluster.GroupMember{}
@@ -142,7 +204,11 @@ func startReleased(t *testing.T, network cluster.Network, directory string) (gro
 	for _, file := range files {
 		config, err := cluster.ReadNodeConfig(file)
 		require.NoError(t, err)
-		node, err := cluster.StartNode(config, cluster.NodeOptions{Network: network, Tuning: cluster.Tuning{CheckpointEvery: 2}})
+		options := cluster.NodeOptions{Network: network, Tuning: cluster.Tuning{CheckpointEvery: 2}}
+		if small {
+			config.Memory, options = nodeconfig.MemoryAuto, server.WithMemoryBudget(options, 4<<10)
+		}
+		node, err := cluster.StartNode(config, options)
 		require.NoError(t, err)
 		nodes = append(nodes, node)
 		members[config.Group] = append(members[config.Group], cluster.GroupMember{Replica: config.Replica, Address: config.Address()})

@@ -29,6 +29,12 @@ func (n *RunningNode) memoryBudget() int64 {
 	return cmp.Or(n.options.memoryBudget, processMemoryLimit(os.DirFS("/"))/2)
 }
 
+// WithMemoryBudget replaces the budget of MemoryAuto, so that the tests of other packages can spill small shards.
+func WithMemoryBudget(options NodeOptions, bytes int64) NodeOptions {
+	options.memoryBudget = bytes
+	return options
+}
+
 // memoryMax returns the shard's memory limit, or 0 for none, given its share of the budget. During a restore it has a margin,
 // because the shard that was backed up may have exceeded its limit by the reserve for transactions that delete a key.
 func (r *localReplica) memoryMax(share int64) int64 {
