@@ -57,7 +57,7 @@ func (d *diskDriver) poll() {
 		d.state = rows.DiskFull
 	}
 	if s.primary.SetDisk(d.state); d.store != nil {
-		d.stats = d.store.Stats()
+		d.updateStats(d.store.Stats())
 		d.fail(d.stats.Damage)
 	}
 	// Deleted and expired keys must leave the disk, even if no writes follow.
@@ -66,6 +66,13 @@ func (d *diskDriver) poll() {
 	}
 	d.proceed()
 	s.after(s.options.AdvanceInterval, d.poll)
+}
+
+// updateStats discounts one cache hit for each miss, because a request reads again what the warmer has just loaded.
+// Otherwise half of all cold reads would count as hits.
+func (d *diskDriver) updateStats(stats rowfiles.Stats) {
+	stats.CacheHits = max(d.stats.CacheHits, stats.CacheHits-min(stats.CacheHits, stats.CacheMisses))
+	d.stats = stats
 }
 
 // proceed starts what the state needs next: a store or a fold.

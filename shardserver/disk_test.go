@@ -217,3 +217,11 @@ func BenchmarkHotKeysOnASlowDisk(b *testing.B) {
 		b.ReportMetric(float64(latencies[side][len(latencies[side])*99/100].Microseconds()), name)
 	}
 }
+
+func TestAWarmedReadIsNoCacheHit(t *testing.T) {
+	var d diskDriver
+	for _, c := range []struct{ hits, misses, want uint64 }{{0, 1, 0}, {1, 1, 0}, {3, 1, 2}, {3, 2, 2}, {5, 2, 3}} {
+		d.updateStats(rowfiles.Stats{CacheHits: c.hits, CacheMisses: c.misses})
+		require.Equal(t, c.want, d.stats.CacheHits, c)
+	}
+}
