@@ -93,6 +93,13 @@ func (p *Postgres) poolSize(r row) int {
 }
 
 func (p *Postgres) start(ctx context.Context, r row) (store, error) {
+	for _, variable := range os.Environ() { // pgx has no option to ignore PGOPTIONS and the like
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "PG") {
+			if err := os.Unsetenv(name); err != nil {
+				return nil, err
+			}
+		}
+	}
 	cluster := &postgresCluster{programs: p.programs, password: rand.Text()}
 	if err := cluster.start(ctx); err != nil {
 		return nil, errors.Join(err, cluster.close())

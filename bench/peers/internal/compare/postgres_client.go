@@ -16,6 +16,7 @@ const (
 	// Free space in each page lets an update leave the index unchanged.
 	sqlCreate = `create table kv (k bigint primary key, v bytea) with (fillfactor = 70)`
 	sqlBegin  = `begin`
+	sqlView   = `begin read only`
 	sqlCommit = `commit`
 	sqlGet    = `select v from kv where k = $1`
 	sqlRead   = `select k, v from kv where k = any($1)`
@@ -40,7 +41,9 @@ func dialPostgres(ctx context.Context, cluster *postgresCluster, connections int
 	config.MinConns, config.MaxConns = int32(connections), int32(connections)
 	// pgx's own cache would drop a statement after every conflict.
 	config.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {
-		for _, statement := range []string{sqlBegin, sqlCommit, sqlGet, sqlRead, sqlScan, sqlPut, sqlWrite, sqlInsert} {
+		for _, statement := range []string{
+			sqlBegin, sqlView, sqlCommit, sqlGet, sqlRead, sqlScan, sqlPut, sqlWrite, sqlInsert,
+		} {
 			if _, err := conn.Prepare(ctx, statement, statement); err != nil {
 				return err
 			}
@@ -112,7 +115,20 @@ func (p *postgres) get(ctx context.Context, oid string) error {
 }
 
 func (p *postgres) scan(ctx context.Context, from string, limit int) error {
-	return p.execute(ctx, sqlScan, integerKey(from), integerKey(scanEnd(from)), limit)
+	return p.transact(ctx, func(conn *pgxpool.Conn) error {
+		var batch pgx.Batch
+		batch.Queue(sqlView) // a read-only transaction may need no predicate locks
+		batch.Queue(sqlScan, integerKey(from), integerKey(scanEnd(from)), limit).Exec(requireAnyRow)
+		batch.Queue(sqlCommit)
+		return conn.SendBatch(ctx, &batch).Close()
+	})
+}
+
+func requireAnyRow(result pgconn.CommandTag) error {
+	if result.RowsAffected() == 0 {
+		return errMissing
+	}
+	return nil
 }
 
 func (*postgres) enqueueDequeue(context.Context, []byte) error { return errors.ErrUnsupported }

@@ -4,6 +4,8 @@ package compare
 
 import (
 	"context"
+	"os"
+	"regexp"
 	"sync"
 	"testing"
 	"time"
@@ -19,7 +21,13 @@ func TestMissingPostgresIsExplained(t *testing.T) {
 // The comparison is fair only if PostgreSQL gives the same guarantees. `make bench-postgres` runs this test first.
 func TestPostgresIsSerializableAndReplicated(t *testing.T) {
 	ctx, peer := t.Context(), &Postgres{}
+	t.Setenv("PGOPTIONS", "-c synchronous_commit=off")
+	// make exports the variables of its command line.
+	if given := regexp.MustCompile(`-postgres[ =]+(\S+)`).FindStringSubmatch(os.Getenv("PEERS")); given != nil {
+		peer.programs = given[1]
+	}
 	if err := peer.locate(ctx, &results{}); err != nil {
+		require.Empty(t, peer.programs, err)
 		t.Skip(err)
 	}
 	started, err := peer.start(ctx, row{callers: 8})
