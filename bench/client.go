@@ -10,6 +10,7 @@ import (
 	"github.com/viewline/viewline/bench/internal/historyfile"
 	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/benchcli"
 	"github.com/viewline/viewline/internal/testkit/recorder"
 	"github.com/viewline/viewline/txn"
 )
@@ -62,6 +63,7 @@ func RunClient(ctx context.Context, target Target, options Options, history io.W
 	}
 	ctx, leave := p.stayPresent(ctx)
 	defer leave()
+	benchcli.ReportJoined(ctx, p.number)
 	c := client{run: r, participant: p}
 	c.file = historyfile.NewWriter(history, historyHeader{Run: p.run, Client: p.number, Clients: options.Clients})
 	r.firstCaller, r.verifier.stream.Forward = (p.number-1)*r.options.Callers, c.file.Transaction

@@ -17,6 +17,7 @@ import (
 	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/benchcli"
 	"github.com/viewline/viewline/internal/testutil"
 )
 
@@ -150,7 +151,7 @@ func TestSharedDataIsGuarded(t *testing.T) {
 			require.ErrorIs(t, err, bench.ErrOptions, message)
 			require.ErrorContains(t, err, message)
 		}
-		require.ErrorIs(t, bench.Unload(ctx, target, "shared"), bench.ErrRefused)
+		require.ErrorIs(t, bench.Unload(ctx, target, "shared"), benchcli.ErrRefused)
 		counter := bench.Options{Kind: bench.Counter, Prefix: "shared", Clients: 1}
 		require.ErrorContains(t, bench.RunClient(ctx, target, counter, io.Discard), "kind smallbank, not counter")
 		interrupt()
@@ -216,5 +217,20 @@ func TestClientStartsWhileAReplicaIsDown(t *testing.T) {
 		result, err := merge(t, file.Bytes())
 		require.NoError(t, err)
 		require.NotEmpty(t, result.Unmeasured)
+	})
+}
+
+func TestProgressIsReported(t *testing.T) {
+	clustertest.Run(t, unreplicated(), func(t *testing.T, c *cluster.Cluster) {
+		var loaded, joined []int
+		ctx := benchcli.WithProgress(t.Context(), benchcli.Progress{
+			Loaded: func(keys int) { loaded = append(loaded, keys) },
+			Joined: func(client int) { joined = append(joined, client) },
+		})
+		options := bench.Options{Prefix: "shared", Keys: 5001, ValueBytes: 1, Clients: 1, Callers: 4, Operations: 1}
+		require.NoError(t, bench.Load(ctx, targetOf(c), options))
+		require.NoError(t, bench.RunClient(ctx, targetOf(c), options, io.Discard))
+		require.Equal(t, []int{5000, 5001}, loaded)
+		require.Equal(t, []int{1}, joined)
 	})
 }

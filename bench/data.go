@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/benchcli"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -20,8 +21,8 @@ const (
 // loader writes keys in batches.
 type loader struct {
 	clerk   *clerk.Clerk
-	prefix  string         // of all keys
-	flushed func(keys int) // called after each batch, with the total
+	prefix  string // of all keys
+	flushed func() // called after each batch
 	keys    int
 	batch   []clerk.Object
 	bytes   int
@@ -61,7 +62,8 @@ func (l *loader) flush(ctx context.Context) error {
 	l.err = poll(ctx, pollPeriod, func() error { return l.commit(ctx) })
 	if l.err == nil {
 		l.keys += len(l.batch)
-		l.flushed(l.keys)
+		l.flushed()
+		benchcli.ReportLoaded(ctx, l.keys)
 	}
 	l.batch, l.bytes = l.batch[:0], 0
 	return l.err

@@ -10,15 +10,14 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/benchcli"
 )
 
-// ErrRefused means that the state of the data forbids a Load or an Unload. It also matches ErrOptions.
-var ErrRefused error = refusedError{}
-
+// refusedError is an ErrOptions that the command line reports as a refusal.
 type refusedError struct{}
 
-func (refusedError) Error() string { return "bench: refused" }
-func (refusedError) Unwrap() error { return ErrOptions }
+func (refusedError) Error() string   { return benchcli.ErrRefused.Error() }
+func (refusedError) Unwrap() []error { return []error{benchcli.ErrRefused, ErrOptions} }
 
 // Load writes the initial data below Options.Prefix, for any number of runs of RunClient. The prefix must be unused.
 // The data remains until Unload, also after an error.
@@ -42,7 +41,7 @@ func Load(ctx context.Context, target Target, options Options) error {
 	}
 	err = d.update(ctx, func(_ *clerk.Txn, m *manifest) error {
 		if m.exists() || len(existing) > 0 {
-			return fmt.Errorf("%w: %s is in use; unload it, or choose another name", ErrRefused, d.prefix)
+			return fmt.Errorf("%w: %s is in use; unload it, or choose another name", refusedError{}, d.prefix)
 		}
 		m.Format, m.Data = manifestFormat, options.ofData()
 		return nil
@@ -50,7 +49,7 @@ func Load(ctx context.Context, target Target, options Options) error {
 	if err != nil {
 		return err
 	}
-	l := loader{clerk: d.clerk, prefix: d.prefix + "/", flushed: options.reportLoaded}
+	l := loader{clerk: d.clerk, prefix: d.prefix + "/", flushed: func() {}}
 	if err := l.load(ctx, workload.Load); err != nil {
 		return err
 	}
@@ -66,7 +65,7 @@ func (d dataset) markLoaded(ctx context.Context) error {
 		return nil
 	})
 	if err == nil && !intact {
-		return fmt.Errorf("%w: %s was unloaded during the load; unload it again", ErrRefused, d.prefix)
+		return fmt.Errorf("%w: %s was unloaded during the load; unload it again", refusedError{}, d.prefix)
 	}
 	return err
 }
@@ -82,10 +81,10 @@ func Unload(ctx context.Context, target Target, prefix string) error {
 	err = d.update(ctx, func(_ *clerk.Txn, m *manifest) error {
 		switch {
 		case !m.exists():
-			return fmt.Errorf("%w: %s is not loaded", ErrRefused, prefix)
+			return fmt.Errorf("%w: %s is not loaded", refusedError{}, prefix)
 		case m.isInUse():
 			return fmt.Errorf("%w: clients are using %s, or were killed less than %v ago",
-				ErrRefused, prefix, presenceTTL)
+				refusedError{}, prefix, presenceTTL)
 		}
 		m.Loaded, m.Unloading = false, true
 		return nil

@@ -125,14 +125,6 @@ type Options struct {
 	RecordMax int `json:"record_max"`
 	// Progress is called after each second of the measurement, from one goroutine.
 	Progress func(Second) `json:"-"`
-	// LoadProgress is called after each transaction of the initial load, with the number of keys written so far.
-	LoadProgress func(keys int) `json:"-"`
-}
-
-func (o Options) reportLoaded(keys int) {
-	if o.LoadProgress != nil {
-		o.LoadProgress(keys)
-	}
 }
 
 // NewPrefix returns a random prefix that no other run has.

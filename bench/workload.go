@@ -16,10 +16,7 @@ var _ workload.Workload = (*run)(nil)
 
 // Setup writes the initial value of every key.
 func (r *run) Setup(ctx context.Context, c *clerk.Clerk) error {
-	l := loader{clerk: c, prefix: r.options.Prefix + "/", flushed: func(keys int) {
-		r.verifyRecorded()
-		r.options.reportLoaded(keys)
-	}}
+	l := loader{clerk: c, prefix: r.options.Prefix + "/", flushed: r.verifyRecorded}
 	return l.load(ctx, r.workload.Load)
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/benchcli"
 )
 
 // app adds this package's commands to the shared state.
@@ -131,7 +132,7 @@ func (a *app) bench(cmd *cobra.Command, f *benchFlags) (err error) {
 			}
 			results = append(results, result)
 		}
-		options.LoadProgress = a.reportLoad(f.progress, progress)
+		ctx := benchcli.WithProgress(ctx, benchcli.Progress{Loaded: a.reportLoad(f.progress, progress)})
 		options.Progress = a.reportSeconds(f, progress, name)
 		result, leftover, err := a.benchRun(ctx, progress, target, options)
 		if result != nil {

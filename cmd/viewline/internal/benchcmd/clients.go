@@ -14,6 +14,7 @@ import (
 	"github.com/viewline/viewline/bench/report"
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/benchcli"
 )
 
 // clientsExample shows the commands that benchmark an existing cluster from several processes.
@@ -95,8 +96,8 @@ of runs of viewline bench client can use it, until viewline bench unload deletes
 				return err
 			}
 			progress := a.Progress()
-			s.LoadProgress = a.reportLoad(!cli.IsTerminal(a.Err), progress)
-			err = bench.Load(cmd.Context(), target, s.Options)
+			loading := benchcli.Progress{Loaded: a.reportLoad(!cli.IsTerminal(a.Err), progress)}
+			err = bench.Load(benchcli.WithProgress(cmd.Context(), loading), target, s.Options)
 			progress.Clear()
 			if err != nil {
 				return cli.Interrupted(cmd.Context(), err, "viewline bench unload deletes the keys written so far")
@@ -161,7 +162,10 @@ func (a *app) benchClient(cmd *cobra.Command, s *singleRun, name, path string) e
 	progress := a.Progress()
 	s.progress = !cli.IsTerminal(a.Err)
 	s.Progress = a.reportSeconds(&s.benchFlags, progress, "this client")
-	err = errors.Join(bench.RunClient(cmd.Context(), target, s.Options, file), file.Close())
+	ctx := benchcli.WithProgress(cmd.Context(), benchcli.Progress{Joined: func(client int) {
+		fmt.Fprintf(a.Err, "this is client %d of %d\n", client, s.Clients)
+	}})
+	err = errors.Join(bench.RunClient(ctx, target, s.Options, file), file.Close())
 	progress.Clear()
 	if err != nil {
 		err = errors.Join(err, os.Remove(path))

@@ -9,6 +9,7 @@ import (
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/benchcli"
 )
 
 // toolErrors returns the exit codes of the benchmarks' errors.
@@ -20,7 +21,7 @@ func toolErrors() cli.ToolErrors {
 		},
 		Verification: []error{backends.ErrPolicy, backends.ErrVoid, backends.ErrDiffers},
 		Unavailable:  []error{bench.ErrUnmeasured},
-		Refused:      []error{bench.ErrRefused, sweep.ErrIncompatible, report.ErrIncomparable},
+		Refused:      []error{benchcli.ErrRefused, sweep.ErrIncompatible, report.ErrIncomparable},
 		Usage: []error{
 			bench.ErrOptions, sweep.ErrDirectory, report.ErrNothing, backends.ErrOptions, backends.ErrResults,
 		},
