@@ -30,7 +30,7 @@ const (
 	finished       // its callers have stopped
 )
 
-// errWait means that the manifest or the cluster is not yet in the state that a client needs.
+// errWait means that the manifest is not yet in the state that a client needs.
 var errWait = errors.New("bench: waiting for other clients")
 
 // admit adds a client to the run that is forming, or starts a run with the new id.

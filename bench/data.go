@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/benchcli"
+	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -59,7 +61,7 @@ func (l *loader) flush(ctx context.Context) error {
 	if l.err != nil || len(l.batch) == 0 {
 		return l.err
 	}
-	l.err = poll(ctx, pollPeriod, func() error { return l.commit(ctx) })
+	l.err = retryOverloaded(ctx, func() error { return l.commit(ctx) })
 	if l.err == nil {
 		l.keys += len(l.batch)
 		l.flushed()
@@ -69,20 +71,35 @@ func (l *loader) flush(ctx context.Context) error {
 	return l.err
 }
 
-// commit writes the batch. It returns errWait if a shard is slowing its writers down.
+// commit writes the batch.
 func (l *loader) commit(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, operationTimeout)
 	defer cancel()
-	err := l.clerk.Update(ctx, func(tx *clerk.Txn) (err error) {
+	return l.clerk.Update(ctx, func(tx *clerk.Txn) (err error) {
 		for _, object := range l.batch {
 			err = errors.Join(err, tx.Put(object.OID, object.Value))
 		}
 		return err
 	})
-	if errors.Is(err, clerk.ErrOverloaded) && !errors.Is(err, clerk.ErrOutcomeUnknown) {
-		return errWait
+}
+
+// overloadTimeout bounds the wait for a shard that is slowing its writers down.
+const overloadTimeout = 10 * time.Minute
+
+// retryOverloaded repeats a commit while overload prevents it. A commit that may have succeeded is not repeated,
+// because the history would lack it.
+func retryOverloaded(ctx context.Context, commit func() error) error {
+	began := time.Now()
+	for {
+		err := commit()
+		overloaded := errors.Is(err, clerk.ErrOverloaded) && !errors.Is(err, clerk.ErrOutcomeUnknown)
+		if !overloaded || time.Since(began) >= overloadTimeout {
+			return err
+		}
+		if err := env.Sleep(ctx, env.Machine(), pollPeriod); err != nil {
+			return err
+		}
 	}
-	return err
 }
 
 // scanPages passes the keys below a prefix to visit, in order. Each page has its own snapshot, so that the size of the
