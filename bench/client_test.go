@@ -217,6 +217,8 @@ func TestClientStartsWhileAReplicaIsDown(t *testing.T) {
 		result, err := merge(t, file.Bytes())
 		require.NoError(t, err)
 		require.NotEmpty(t, result.Unmeasured)
+		_, err = bench.Run(t.Context(), target, bench.Options{Keys: 64, Operations: 1})
+		require.ErrorIs(t, err, bench.ErrUnmeasured, "a single process needs every replica")
 	})
 }
 

@@ -152,7 +152,7 @@ func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 	}
 	host := hostload.Read()
 	before, errBefore := r.readMeters(limited, target)
-	if errBefore != nil && !errors.Is(errBefore, ErrUnmeasured) {
+	if errBefore != nil && (r.options.Clients == 0 || !errors.Is(errBefore, ErrUnmeasured)) {
 		return nil, errBefore
 	}
 	began := time.Now()

@@ -108,6 +108,7 @@ func (a *app) bench(cmd *cobra.Command, f *benchFlags) (err error) {
 	if err := f.checkCluster(!a.CoordinatorsExplicit); err != nil {
 		return cli.Usage(err)
 	}
+	fmt.Fprint(a.Err, majorityWarning(f.Faults, f.cluster.Replicas))
 	target, end, err := a.benchTarget(ctx, f, cmd.Flags().Changed)
 	if err != nil {
 		return cli.Interrupted(ctx, err, cli.HintCleanedUp)

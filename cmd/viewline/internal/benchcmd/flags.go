@@ -228,9 +228,6 @@ func (f *benchFlags) applyFaults(temporary bool) error {
 			return fmt.Errorf("--fault: there is no replica %d: they are 1 to %d", fault.Replica, f.cluster.Replicas)
 		}
 	}
-	if err := checkMajorities(f.Faults, f.cluster.Replicas); err != nil {
-		return err
-	}
 	if f.regions == "" || f.regions == sweep.None {
 		return nil
 	}
@@ -242,8 +239,9 @@ func (f *benchFlags) applyFaults(temporary bool) error {
 	return nil
 }
 
-// checkMajorities rejects faults that leave a group without a majority until the end, because the run would stall.
-func checkMajorities(faults []bench.Fault, replicas int) error {
+// majorityWarning returns a line if the faults leave a group without a majority until the end. That is not an error,
+// because stale reads and operations on other groups still succeed.
+func majorityWarning(faults []bench.Fault, replicas int) string {
 	undoes := map[string]string{"restart": "kill", "heal": "cut"}
 	var lasting []bench.Fault
 	for _, fault := range faults {
@@ -264,10 +262,10 @@ func checkMajorities(faults []bench.Fault, replicas int) error {
 			down[group] = max(down[group], len(named[group])) // it may be a primary that is already down
 		}
 		if replicas > 0 && 2*down[group] >= replicas {
-			return fmt.Errorf("--fault: %v leaves no majority: add a later restart or heal", fault)
+			return fmt.Sprintf("warning: %q leaves no majority; the run may stall without a restart or heal\n", fault)
 		}
 	}
-	return nil
+	return ""
 }
 
 // readFaults parses text as the path of a fault file or, if there is no such file, as a fault.

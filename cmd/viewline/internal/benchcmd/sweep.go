@@ -310,7 +310,8 @@ func (f *sweepFlags) setting(fixed map[string][]string, knobs map[string]string)
 		}
 	}
 	err := errors.Join(rejectZeros(s.flags), s.applyWorkload(s.flags.Changed), s.applyFaults(f.existing == nil))
-	if note := s.applyYCSBFile(s.flags.Changed, true); note != "" && f.note != nil {
+	note := s.applyYCSBFile(s.flags.Changed, true) + majorityWarning(s.Faults, s.cluster.Replicas)
+	if note != "" && f.note != nil {
 		f.note(note)
 	}
 	err = errors.Join(err, s.applyPlacement(f.existing == nil))

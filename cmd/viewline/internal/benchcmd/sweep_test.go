@@ -169,13 +169,16 @@ func TestFixedFlagsOfSeveralKinds(t *testing.T) {
 	}
 }
 
-func TestFaultsMustLeaveAMajority(t *testing.T) {
+func TestLostMajorityIsAWarning(t *testing.T) {
 	for next, valid := range map[string]bool{
 		"cut primary at 2s": false, "kill replica 2 at 2s": false, "kill replica 1 at 2s": true,
 		"kill primary of shard 2 at 2s": true, "kill primary at 2s\nrestart at 3s": true,
 	} {
-		_, err := (&sweepFlags{}).setting(map[string][]string{"fault": {"kill replica 1 at 1s", next}}, nil)
-		require.Equal(t, valid, err == nil, "%s: %v", next, err)
+		var warning string
+		f := &sweepFlags{note: func(text string) { warning = text }}
+		_, err := f.setting(map[string][]string{"fault": {"kill replica 1 at 1s", next}}, nil)
+		require.NoError(t, err)
+		require.Equal(t, valid, warning == "", next)
 	}
 }
 
