@@ -34,6 +34,16 @@ func (b *Breakdown) Parts() iter.Seq2[string, time.Duration] {
 	}
 }
 
+// addItemWait counts the time between transactions as time in queues. A consumer of a queue spends it waiting for an
+// item, which no clerk measures.
+func (b *Breakdown) addItemWait() {
+	wait := b.Mean
+	for _, part := range b.Parts() {
+		wait -= part
+	}
+	b.Queues += max(wait, 0)
+}
+
 const breakdownFields = 9
 
 func (b *Breakdown) durations() [breakdownFields]*time.Duration {

@@ -210,12 +210,13 @@ func TestClientChecksBuiltInInvariant(t *testing.T) {
 func TestClientStartsWhileAReplicaIsDown(t *testing.T) {
 	clustertest.Run(t, unreplicated(), func(t *testing.T, c *cluster.Cluster) {
 		options, target := load(t, c, smallBank()), targetOf(c)
-		options.Clients = 1
+		options.Clients, target.Name = 1, "staging"
 		target.Meter = func(context.Context) (bench.Cost, error) { return bench.Cost{}, bench.ErrUnmeasured }
 		var file bytes.Buffer
 		require.NoError(t, bench.RunClient(t.Context(), target, options, &file))
 		result, err := merge(t, file.Bytes())
 		require.NoError(t, err)
+		require.Equal(t, "staging", result.TargetName)
 		require.NotEmpty(t, result.Unmeasured)
 		_, err = bench.Run(t.Context(), target, bench.Options{Keys: 64, Operations: 1})
 		require.ErrorIs(t, err, bench.ErrUnmeasured, "a single process needs every replica")

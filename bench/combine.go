@@ -63,6 +63,7 @@ func (t *timeline) addClient(f *historyFooter) {
 // combine returns the figures of all clients together, without a verdict.
 func combine(footers []historyFooter) *Result {
 	all, line := &Result{Options: footers[0].Result.Options, Aborts: map[string]uint64{}}, newTimeline(0)
+	all.TargetName = footers[0].Result.TargetName
 	for _, f := range footers {
 		all.Commits += f.Result.Commits
 	}

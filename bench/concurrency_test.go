@@ -43,3 +43,12 @@ func testModes(t *testing.T, c *cluster.Cluster) {
 		require.InEpsilon(t, b.Mean, b.Function+b.Reads+b.Queues+b.Timestamp+b.Commit+b.Backoff+b.FailedRuns, 0.01, mode)
 	}
 }
+
+func TestQueueTimeAddsUp(t *testing.T) {
+	clustertest.Run(t, unreplicated(), func(t *testing.T, c *cluster.Cluster) {
+		result, err := bench.Run(t.Context(), targetOf(c), bench.Options{Kind: bench.Queue, Callers: 8, Operations: 40})
+		require.NoError(t, err)
+		b := result.Time
+		require.InEpsilon(t, b.Mean, b.Function+b.Reads+b.Queues+b.Timestamp+b.Commit+b.Backoff+b.FailedRuns, 0.01)
+	})
+}

@@ -17,6 +17,8 @@ type Cost struct {
 // Result is the result of a run.
 type Result struct {
 	Options Options `json:"options"`
+	// TargetName is Target.Name.
+	TargetName string `json:"target_name,omitempty"`
 	// Commits counts the transactions, puts or gets that succeeded during the measurement.
 	Commits          uint64            `json:"commits"`
 	Seconds          float64           `json:"seconds"`
@@ -47,7 +49,7 @@ type Result struct {
 	FramesPerCommit float64 `json:"frames_per_commit"`
 	// CPUPerThousand is the CPU time of the cluster's processes per 1,000 commits, in seconds.
 	CPUPerThousand float64 `json:"cpu_seconds_per_1000"`
-	// Unmeasured explains why fsyncs, frames and CPU time are missing: a replica did not respond at the end.
+	// Unmeasured explains why fsyncs, frames and CPU time are missing: a replica did not respond.
 	Unmeasured string `json:"unmeasured,omitempty"`
 	Failures   uint64 `json:"failures"`
 	// Recorded is the number of recorded and checked transactions. RecordingPerThousand and CheckingPerThousand are

@@ -19,6 +19,8 @@ import (
 
 // Target is the cluster that a run measures.
 type Target struct {
+	// Name optionally describes the cluster in the result.
+	Name string
 	// Dial connects a new clerk with these hooks.
 	Dial func(ctx context.Context, hooks clerk.Hooks) (*clerk.Clerk, error)
 	// Meter returns the cluster's resource usage so far.
@@ -179,8 +181,11 @@ func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 		return nil, context.Cause(ctx)
 	}
 	result := r.result(ended.Sub(began), before, after)
-	result.Unmeasured, result.EndedEarly = unmeasured, cutReason
+	result.TargetName, result.Unmeasured, result.EndedEarly = target.Name, unmeasured, cutReason
 	result.Time, result.Interference = r.timeline.breakdown.mean(), target.interferenceSince(host)
+	if r.options.Kind == Queue && result.Time != nil {
+		result.Time.addItemWait()
+	}
 	return result, nil
 }
 

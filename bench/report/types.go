@@ -16,6 +16,7 @@ func (d *data) typeRows() (rows [][]string) {
 			rows = append(rows, []string{
 				setting, t.Name, number(t.Throughput.Median), fmt.Sprintf("%.1f", t.P50.Median),
 				fmt.Sprintf("%.1f", t.P99.Median), fmt.Sprintf("%.2f", t.RetriesPerCommit.Median),
+				fmt.Sprintf("%.1f %%", 100*t.RolledBack.Median),
 			})
 			setting = ""
 		}

@@ -66,6 +66,7 @@ func (a *app) connectShared(cmd *cobra.Command, s *singleRun, name string) (targ
 		if err != nil {
 			return target, err
 		}
+		existing.target.Name = existing.String()
 		return existing.target, existing.checkMode(s.Concurrency)
 	}
 	ctx, cancel := a.WithTimeout(cmd.Context())
@@ -216,13 +217,14 @@ func isSameFile(a, b string) bool {
 // writeMergedReport presents a result as a sweep of one run.
 func writeMergedReport(path string, result *bench.Result) error {
 	run := sweep.Run{Setting: sweep.Setting{Load: result.Options}, Repeat: 1, Result: result}
-	page, err := report.Of(&sweep.Header{Plan: sweep.Plan{Base: run.Setting, Repeats: 1}}, []sweep.Run{run})
+	plan := sweep.Plan{Base: run.Setting, Repeats: 1, TargetName: result.TargetName}
+	page, err := report.Of(&sweep.Header{Plan: plan}, []sweep.Run{run})
 	if err != nil {
 		return err
 	}
 	// The histories do not say where and when the clients ran.
 	page.Facts = slices.DeleteFunc(page.Facts, func(f report.Fact) bool {
-		return f.Name == "Machine" || f.Name == "Measured"
+		return f.Name == "Machine" || f.Name == "Clients' machine" || f.Name == "Measured"
 	})
 	file, err := os.Create(path)
 	if err != nil {

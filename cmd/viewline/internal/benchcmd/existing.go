@@ -83,7 +83,9 @@ func (c *existingCluster) String() string {
 	distinct := func(of func(operator.Replica) string) string {
 		var values []string
 		for _, r := range c.replicas {
-			values = append(values, of(r))
+			if r.Error == "" {
+				values = append(values, of(r))
+			}
 		}
 		slices.Sort(values)
 		return strings.Join(slices.Compact(values), " and ")
