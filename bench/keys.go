@@ -8,6 +8,7 @@ import (
 	"math/big"
 	"math/rand/v2"
 	"slices"
+	"strings"
 
 	"github.com/viewline/viewline/txn"
 )
@@ -17,6 +18,7 @@ type Keyspace struct {
 	prefix  string
 	names   int // the number of keys, including those reserved for inserts
 	step    int // the distance in key order between consecutive ranks
+	inverse int // of step, modulo names
 	tags    int // the number of hash tags, or 0; the key of rank r has the tag r % tags
 	count   int // the number of loaded keys
 	oidAt   func(rank int) string
@@ -54,19 +56,31 @@ func (k *Keyspace) shard(rank int) txn.ShardID {
 
 // inKeyOrder yields the ranks of the loaded keys in the order of their names.
 func (k *Keyspace) inKeyOrder(yield func(rank int) bool) {
-	var inverse big.Int // of the permutation in oid
-	if k.tags == 0 && k.names > 1 {
-		inverse.ModInverse(big.NewInt(int64(k.step)), big.NewInt(int64(k.names)))
-	}
 	for position := range k.names {
-		rank := position * int(inverse.Int64()) % k.names
-		if k.tags > 0 {
-			rank = position%keysPerTag*k.tags + position/keysPerTag
-		}
-		if rank < k.count && !yield(rank) {
+		if rank := k.rankAt(position); rank < k.count && !yield(rank) {
 			return
 		}
 	}
+}
+
+// rankAt returns the rank of the key at a position in key order.
+func (k *Keyspace) rankAt(position int) int {
+	if k.tags > 0 {
+		return position%keysPerTag*k.tags + position/keysPerTag
+	}
+	return position * k.inverse % k.names
+}
+
+// rankOf returns the rank of a key, or false if it is not one of the loaded keys.
+func (k *Keyspace) rankOf(key string) (rank int, loaded bool) {
+	position := 0
+	for _, c := range key[strings.LastIndexByte(key, '/')+1:] {
+		if '0' <= c && c <= '9' && position < k.names {
+			position = 10*position + int(c-'0')
+		}
+	}
+	rank = k.rankAt(position)
+	return rank, rank < k.count && k.key(rank) == key
 }
 
 func oidOf(prefix string, key int) string { return fmt.Sprintf("%s/%08d", prefix, key) }
@@ -107,6 +121,9 @@ func newKeyspace(prefix string, count, names int, ordered bool, shardOf func(str
 	}
 	if ordered {
 		k.step = 1
+	}
+	if names > 1 {
+		k.inverse = int(new(big.Int).ModInverse(big.NewInt(int64(k.step)), big.NewInt(int64(names))).Int64())
 	}
 	k.oidAt = k.oid
 	return k.fillCache()

@@ -78,6 +78,9 @@ func Run(ctx context.Context, target Target, options Options) (*Result, error) {
 		return nil, err
 	}
 	defer r.close()
+	if w, ok := r.workload.(builtInWorkload); ok && r.options.suitsSparseReplay() {
+		r.verifier.replayWith(newSparseReplay(w).apply)
+	}
 	// The run uses new keys, so that its history starts empty.
 	if err := r.Setup(ctx, r.clerks[0]); err != nil {
 		return nil, err

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,7 @@ type verifier struct {
 	inFlight  []atomic.Uint64 // by caller: when its operation began, on the history's clock; 0 between operations
 	spent     atomic.Int64    // nanoseconds
 	stream    check.Stream
+	replayErr error // the first error of the function passed to replayWith
 	staleness time.Duration
 	count     int // of the transactions so far
 	size      int // the same, in the unit of Options.RecordMax
@@ -35,6 +37,15 @@ type verifier struct {
 
 func newVerifier(history *recorder.Recorder, callers int) *verifier {
 	return &verifier{history: history, inFlight: make([]atomic.Uint64, callers)}
+}
+
+// replayWith replaces the stream's check of serializability. The stream still checks real-time order.
+func (v *verifier) replayWith(apply func(check.Transaction) error) {
+	v.stream.Forward = func(t check.Transaction) {
+		if v.replayErr == nil {
+			v.replayErr = apply(t)
+		}
+	}
 }
 
 // enter and leave enclose an operation. All its transactions must begin after enter, and be recorded before leave.
@@ -84,7 +95,7 @@ func (v *verifier) step() error {
 	v.drain()
 	err := v.stream.Advance(horizon)
 	v.spent.Add(int64(time.Since(now)))
-	return err
+	return cmp.Or(v.replayErr, err)
 }
 
 func (v *verifier) drain() {
@@ -96,7 +107,8 @@ func (v *verifier) drain() {
 // finish verifies the rest of the history.
 func (v *verifier) finish() error {
 	v.drain()
-	return v.stream.Finish()
+	err := v.stream.Finish()
+	return cmp.Or(v.replayErr, err)
 }
 
 // verify completes the check of the history and sets the verdict.

@@ -142,7 +142,7 @@ func (w builtInWorkload) Load(put func(key string, value []byte) error) error {
 
 // kindWorkload is the part of the workload that depends on the Kind: the values, the operation and the invariant.
 type kindWorkload interface {
-	// initial returns the value of a key before the run.
+	// initial returns the value of a key before the run. It is a pure function.
 	initial(key int) []byte
 	// operation runs one operation; callers run it concurrently. An error means that it failed or that its outcome is
 	// unknown.

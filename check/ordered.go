@@ -8,7 +8,7 @@ import "github.com/viewline/viewline/txn"
 type Replay struct{ state replay }
 
 // Seed adds a key that existed before the history, with the put that would create it and its expiry, or 0. It must
-// precede Apply.
+// precede every transaction that uses the key or scans a range.
 func (r *Replay) Seed(put Write, version, expires txn.Timestamp) {
 	key := r.state.key(put.OID)
 	key.write(&put, version, nil)
