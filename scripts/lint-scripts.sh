@@ -12,7 +12,5 @@ tsc --target es2022 --lib es2022 --module nodenext --typeRoots $tools/node_modul
 sh -n examples/http/curl.sh
 
 tsc --target es2024 --lib es2024,dom cmd/viewline/internal/console/page/*.js
-# The report's script uses d3 and Plot without their types.
-tsc --target es2024 --lib es2024,dom --noImplicitAny false --strictNullChecks false --noUnusedParameters false \
-  bench/report/{globals.d.ts,page.js}
+tsc --target es2024 --lib es2024,dom bench/report/{globals.d.ts,page.js}
 $tools/node_modules/.bin/eslint --max-warnings 0 --config cmd/viewline/internal/console/eslint.config.mjs cmd/viewline/internal/console

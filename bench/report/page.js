@@ -7,6 +7,7 @@
  *   totals?: Row[], colors?: number[], panelColors?: number[]}} Chart
  * @typedef {{at: object, columns: number, rows: number, label: object[], titles: object[],
  *   options: Record<string, any>}} Layout
+ * @typedef {{text: string, i: number, x: number, y: number}} LegendKey
  * @typedef {(v: number) => string} Format
  */
 (() => {
@@ -30,8 +31,10 @@
   // ink makes a colour readable as text.
   /** @type {(colour: string) => string} */
   const ink = (colour) => (dark.matches ? colour : d3.color(colour).darker(0.4).formatHex());
+  /** @type {(text: string) => number} */
   const widthOf = (text) => 6.9 * text.length;
   // brief truncates a name to a width. The data below the plot has the full name.
+  /** @type {(text: string, pixels: number) => string} */
   const brief = (text, pixels) => (widthOf(text) <= pixels ? text : `${text.slice(0, Math.max(1, Math.floor(pixels / widthOf("x")) - 1))}…`);
   const comma = d3.format(",");
 
@@ -43,6 +46,7 @@
     const rows = Math.ceil(count / columns);
     columns = Math.ceil(count / rows);
     const titled = chart.panels.some((name) => name !== "");
+    /** @type {Channels<{panel: number}>} */
     const at = { fx: (d) => d.panel % columns, fy: (d) => Math.floor(d.panel / columns) };
     const top = (titled ? 50 : 30) + legend, gap = titled ? 34 : 20, bottom = 42;
     const label = [Plot.text([{ panel: 0 }], { ...at, text: () => `↑ ${chart.y}${chart.yLog ? " (logarithmic axis)" : ""}`, frameAnchor: "top-left", textAnchor: "start", dx: -48, dy: titled ? -40 : -18 })];
@@ -61,7 +65,7 @@
   }
 
   // keys lays out a legend above the panels, for charts without lines to label directly.
-  /** @type {(chart: Chart, width: number) => {all: object[], height: number}} */
+  /** @type {(chart: Chart, width: number) => {all: LegendKey[], height: number}} */
   function keys(chart, width) {
     let x = 0, y = 14;
     const all = chart.series.map((name, i) => {
@@ -73,7 +77,7 @@
     });
     return { all, height: y + 8 };
   }
-  /** @type {(svg: SVGElement, legend: {all: object[]}, colour: (i: number) => string, shape: (i: number) => object) => SVGElement} */
+  /** @type {(svg: SVGElement, legend: {all: LegendKey[]}, colour: (i: number) => string, shape: (i: number) => object) => SVGElement} */
   function withKeys(svg, { all }, colour, shape) {
     const key = d3.select(svg).append("g").selectAll("g").data(all).join("g").attr("transform", (d) => `translate(${d.x + 6},${d.y - 4})`);
     key.append("path").attr("d", (d) => d3.symbol(shape(d.i), 90)()).attr("fill", (d) => colour(d.i));
@@ -99,8 +103,10 @@
    * @returns {number[]}
    */
   function ratioTicks([low, high], pixels) {
+    /** @type {(v: number) => number} */
     const at = (v) => (pixels * Math.log(v / low)) / Math.log(high / low);
     const candidates = [1, 2, 5, 3, 1.5, 7].flatMap((n) => [0, -1, 1, -2, 2, -3, 3].map((power) => +(n * 10 ** power).toPrecision(2)));
+    /** @type {number[]} */
     const kept = [];
     for (const tick of [...candidates, 0.8, 1.25, 0.9, 1.1].filter((v) => v >= low && v <= high)) {
       if (kept.every((other) => Math.abs(at(tick) - at(other)) >= widthOf(`${tick}${other}`) / 2 + 10)) kept.push(tick);
@@ -112,19 +118,21 @@
   /** @type {(ticks: number[], to: (v: number) => number, pixels: number) => number[]} */
   function spaced(ticks, to, pixels) {
     const [low, high] = d3.extent(ticks);
+    /** @type {(v: number) => number} */
     const at = (v) => ((to(v) - to(low)) / (to(high) - to(low))) * pixels;
+    /** @type {number[]} */
     const kept = [];
     for (const tick of ticks) {
-      const free = kept.length === 0 || at(tick) - at(kept.at(-1)) >= 32;
+      const free = kept.length === 0 || at(tick) - at(kept[kept.length - 1]) >= 32;
       if (tick === high || (free && at(high) - at(tick) >= 32)) kept.push(tick);
     }
     return kept;
   }
 
   // apart shifts the labels of a panel vertically until none overlap.
-  /** @type {(options: object) => object} */
+  /** @type {(options: Channels<Row>) => Channels<Row>} */
   function apart(options) {
-    return Plot.initializer(options, (data, facets, { x: { value: X }, y: { value: Y } }, { x, y }, { marginTop, height, marginBottom }) => {
+    return Plot.initializer(options, (data, facets, { x: { value: X }, y: { value: Y } }, { x, y }, { height, marginBottom }) => {
       const px = Float64Array.from(X, (v) => x(v) + (x.bandwidth ? x.bandwidth() : 0));
       const py = Float64Array.from(Y, (v) => y(v));
       const line = fontSize + 2;
@@ -149,12 +157,18 @@
     return [Plot.text(last, apart({ ...at, x: "x", y: "y", text: (d) => brief(chart.series[d.series], nameMax), fill: (d) => ink(colourOf(chart, d)), textAnchor: "start", dx: 8, fontWeight: 600, stroke: "var(--plot-background)", strokeWidth: 4 }))];
   }
   const nameMax = 150; // pixels, of a series' name at the end of its line
+  /** @type {(chart: Chart) => number} */
   const labelMargin = (chart) => (chart.series.length < 2 ? 18 : 14 + Math.min(nameMax, widthOf(d3.greatest(chart.series, (s) => s.length))));
 
   // scaled returns an axis whose marks have places in the unit of `to`. Plot's own logarithmic axis hides some of the labels.
-  /** @type {(log: boolean, format: Format) => {to: (v: number) => number, options: (ticks: number[] | number) => object}} */
+  /**
+   * @type {(log: boolean | undefined, format: Format) =>
+   *   {to: (v: number) => number, options: (ticks?: number[] | number) => object}}
+   */
   function scaled(log, format) {
+    /** @type {(v: number) => number} */
     const to = log ? Math.log10 : (v) => v;
+    /** @type {Format} */
     const tickFormat = (v) => format(log ? +(10 ** v).toPrecision(9) : v);
     return { to, options: (ticks) => ({ ticks: Array.isArray(ticks) ? ticks.map(to) : ticks, tickFormat }) };
   }
@@ -164,6 +178,7 @@
     const { at, options, titles, label, columns } = layout(chart, width, 300, 230);
     const x = scaled(chart.xLog, format), y = scaled(chart.yLog, comma);
     const reach = [d3.min(chart.rows, (d) => d.low || d.y || undefined) / 1.2, 1.2 * d3.max(chart.rows, (d) => d.high)];
+    /** @type {(v: number) => number} */
     const up = (v) => y.to(chart.yLog ? Math.max(v, reach[0]) : v);
     const all = chart.rows.map((d) => ({ ...d, x: x.to(d.x), y: up(d.y), low: up(d.low), high: up(d.high) }));
     const [first, last] = d3.extent(chart.rows, (d) => d.x);
@@ -186,7 +201,7 @@
   }
 
   // stacks draws stacked bars, and their totals if the chart has them.
-  /** @type {(chart: Chart, width: number, colours: string[]) => SVGElement} */
+  /** @type {(chart: Required<Chart>, width: number, colours: string[]) => SVGElement} */
   function stacks(chart, width, colours) {
     const names = keys(chart, width);
     const widest = Math.max(480, 160 * chart.xNames.length * chart.panels.length);
@@ -210,6 +225,7 @@
     return withKeys(svg, names, colour, () => d3.symbolSquare);
   }
 
+  /** @type {Record<string, (chart: Required<Chart>, width: number) => SVGElement>} */
   const kinds = {
     lines: (chart, width) => lines(chart, width, { ticks: chart.ticks }),
     series: (chart, width) => lines(chart, width, { dots: false, ticks: d3.ticks(0, d3.max(chart.rows, (d) => d.x), 5) }),
@@ -261,8 +277,8 @@
       const left = Math.min(0.4 * width, 16 + widthOf(d3.greatest(chart.yNames, (s) => s.length)));
       const names = keys(chart, width);
       const { at, options, titles, columns } = layout(chart, width - left, (width - left) / 3 < 180 ? width : 180, 18 * chart.yNames.length + 10, names.height);
-      const colour = (i) => (i === 2 ? grey : colourOf(chart, { series: i }));
-      const fill = (d) => colour(d.series);
+      const colour = (/** @type {number} */ i) => (i === 2 ? grey : colourOf(chart, { series: i }));
+      const fill = (/** @type {Row} */ d) => colour(d.series);
       const x = scaled(true, (v) => `${v}`);
       const rows = chart.rows.map((d) => ({ ...d, y: x.to(d.y), low: x.to(d.low), high: x.to(d.high) }));
       const reach = [Math.min(0.85, d3.min(chart.rows, (d) => d.low) / 1.03), Math.max(1 / 0.85, 1.03 * d3.max(chart.rows, (d) => d.high))];
@@ -281,10 +297,15 @@
     },
   };
 
+  // find returns an element that every section has.
+  /** @type {(section: HTMLElement, selector: string) => Element} */
+  const find = (section, selector) => /** @type {Element} */ (section.querySelector(selector));
+
   /** @type {(section: HTMLElement) => void} */
   function draw(section) {
-    const holder = section.querySelector(".chart");
-    holder.replaceChildren(kinds[charts[section.id].kind](charts[section.id], holder.clientWidth));
+    const holder = find(section, ".chart");
+    const chart = /** @type {Required<Chart>} */ (charts[section.id]); // it has the fields that its kind needs
+    holder.replaceChildren(kinds[chart.kind](chart, holder.clientWidth));
   }
 
   // save downloads a file.
@@ -300,7 +321,7 @@
   // svgOf returns the plot as a standalone SVG file, with the colours that it has on the page.
   /** @type {(section: HTMLElement) => string} */
   function svgOf(section) {
-    const copy = /** @type {SVGElement} */ (section.querySelector(".chart svg").cloneNode(true));
+    const copy = /** @type {SVGElement} */ (find(section, ".chart svg").cloneNode(true));
     const style = getComputedStyle(document.body);
     copy.style.color = style.color;
     copy.style.background = style.backgroundColor;
@@ -310,14 +331,14 @@
 
   for (const section of document.querySelectorAll("section")) {
     draw(section);
-    let width = section.querySelector(".chart").clientWidth;
+    let width = find(section, ".chart").clientWidth;
     new ResizeObserver(([entry]) => {
       if (Math.round(entry.contentRect.width) === width) return;
       width = Math.round(entry.contentRect.width);
       requestAnimationFrame(() => draw(section));
-    }).observe(section.querySelector(".chart"));
+    }).observe(find(section, ".chart"));
     dark.addEventListener("change", () => draw(section));
-    section.querySelector("[data-save=svg]").addEventListener("click", () => save(`${section.id}.svg`, "image/svg+xml", svgOf(section)));
-    section.querySelector("[data-save=csv]").addEventListener("click", () => save(`${section.id}.csv`, "text/csv", section.querySelector("pre").textContent));
+    find(section, "[data-save=svg]").addEventListener("click", () => save(`${section.id}.svg`, "image/svg+xml", svgOf(section)));
+    find(section, "[data-save=csv]").addEventListener("click", () => save(`${section.id}.csv`, "text/csv", find(section, "pre").textContent));
   }
 })();
