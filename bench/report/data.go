@@ -205,17 +205,7 @@ func thin(values []string, n int) []string {
 func (v *view) combinations() []map[string]string {
 	all := []map[string]string{{}}
 	for _, a := range v.panels {
-		var more []map[string]string
-		for _, knobs := range all {
-			for _, value := range a.values {
-				with := map[string]string{a.knob: value}
-				for knob, other := range knobs {
-					with[knob] = other
-				}
-				more = append(more, with)
-			}
-		}
-		all = more
+		all = runner.WithKnob(all, a.knob, a.values)
 	}
 	return all
 }

@@ -54,17 +54,7 @@ func KnobsOf(knobs map[string]string) string {
 func combinations(axes []Axis) []map[string]string {
 	all := []map[string]string{{}}
 	for _, axis := range axes {
-		var longer []map[string]string
-		for _, knobs := range all {
-			for _, value := range axis.Values {
-				more := map[string]string{axis.Knob: value}
-				for name, of := range knobs {
-					more[name] = of
-				}
-				longer = append(longer, more)
-			}
-		}
-		all = longer
+		all = runner.WithKnob(all, axis.Knob, axis.Values)
 	}
 	return all
 }
