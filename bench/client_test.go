@@ -98,8 +98,12 @@ func TestClientsRunOtherWorkloads(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	clustertest.Run(t, unreplicated(), func(t *testing.T, c *cluster.Cluster) {
 		for _, options := range []bench.Options{
-			smallTPCC(2), {Keys: 64}, {Kind: bench.Add}, {Kind: bench.Retwis, Keys: 64, Staleness: new(time.Second)},
-			{Kind: bench.Counter}, {Kind: bench.Transfer, Keys: 64},
+			smallTPCC(2),
+			{Keys: 64},
+			{Kind: bench.Add},
+			{Kind: bench.Retwis, Keys: 64, Staleness: new(time.Second)},
+			{Kind: bench.Counter},
+			{Kind: bench.Transfer, Keys: 64},
 		} {
 			options = load(t, c, options)
 			for range 2 {
