@@ -241,3 +241,25 @@ func TestProgressIsReported(t *testing.T) {
 		require.Equal(t, []int{1}, joined)
 	})
 }
+
+func TestARunWithTheMostClients(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	clustertest.Run(t, unreplicated(), func(t *testing.T, c *cluster.Cluster) {
+		options := load(t, c, bench.Options{Kind: bench.Transfer, Keys: 1000})
+		options.Clients, options.Callers, options.Clerks, options.Operations = 32, 1, 1, 2
+		histories := make([][]byte, options.Clients)
+		clients, ctx := errgroup.WithContext(t.Context())
+		for i := range histories {
+			clients.Go(func() error {
+				var file bytes.Buffer
+				err := bench.RunClient(ctx, bench.OffsetTarget(c.ClerkOptions(), 0), options, &file)
+				histories[i] = file.Bytes()
+				return err
+			})
+		}
+		require.NoError(t, clients.Wait())
+		result, err := merge(t, histories...)
+		require.NoError(t, err)
+		require.EqualValues(t, 64, result.Commits)
+	})
+}

@@ -52,7 +52,7 @@ const retwisKeysMax = 10
 // Upper bounds of Options. Larger values would exhaust memory or make no difference.
 const (
 	callersMax = 100_000
-	clientsMax = 256
+	clientsMax = 32
 	keysMax    = 100_000_000
 	thetaMax   = 100
 	rateMax    = 1_000_000
