@@ -75,7 +75,11 @@ func TestReplicasSurviveFullDisks(t *testing.T) {
 
 // Restore and import write through a bulk.Writer.
 func TestBulkWritesWaitForAnOverloadedShard(t *testing.T) {
-	onSites(t, provision.StoreLayout{}, func(s *site) {
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		s := newSite(f)
+		s.records = time.Minute // longer than the outage, so that the writer learns every outcome
+		s.form()
+		s.converge()
 		setFull := func(full bool) {
 			for i := 1; i <= 3; i++ {
 				s.machine[i].disk.full.Store(full)
