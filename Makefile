@@ -5,6 +5,8 @@ PROTOC_GEN_GO_VERSION := v1.36.12
 PROTOC_GEN_GO_GRPC_VERSION := v1.6.2
 TOOLS := $(CURDIR)/bin
 UNOPTIMIZED := -gcflags='all=-N -l -dwarf=false'
+# With cgo, Pebble would compile a C library, and every program would need the external linker.
+export CGO_ENABLED ?= 0
 SEEDS ?= 500000
 FUZZ ?= 20000x
 MINUTES ?= 30

@@ -3,6 +3,8 @@
 # --compile only builds those. The commit selects the quarter, unless RACE_PART (0 to 3) does.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+# The detector needs cgo, but Pebble need not compile its C library.
+export CGO_ENABLED=1
 
 # These share no data between goroutines, or test processes that are built without the detector.
 no_races='/(sim/group|replication/vr/(core|force|transfer)|replication/sessions/table|txn|txn/(commit|history|terminate)|coordinator/state'
@@ -29,8 +31,8 @@ if [ $# != 0 ]; then
   packages=$({ grep -E "$slowest" <<<"$packages"; grep -vE "$slowest" <<<"$packages"; } | awk "NR % 4 == $part")
 fi
 if [ "${1:-}" = --compile ]; then # only fills the build cache
-  go list -race -export -test -deps $packages >/dev/null
+  go list -race -tags pebblegozstd -export -test -deps $packages >/dev/null
   exit
 fi
-race $(grep -vE "$with_e2e" <<<"$packages")
-if packages=$(grep -E "$with_e2e" <<<"$packages"); then race -tags e2e $packages; fi
+race -tags pebblegozstd $(grep -vE "$with_e2e" <<<"$packages")
+if packages=$(grep -E "$with_e2e" <<<"$packages"); then race -tags e2e,pebblegozstd $packages; fi
