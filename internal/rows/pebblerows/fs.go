@@ -1,6 +1,7 @@
 package pebblerows
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -85,7 +86,7 @@ func (f *tableFS) writeFile(name string, content []byte) error {
 	if err != nil {
 		return err
 	}
-	_, err = file.Write(content)
+	_, err = file.Write(bytes.Clone(content)) // under the race detector, it overwrites its argument
 	return errors.Join(err, file.Close())
 }
 

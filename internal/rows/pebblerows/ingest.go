@@ -3,6 +3,7 @@ package pebblerows
 import (
 	"bytes"
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"time"
@@ -85,7 +86,12 @@ type batchWriter struct {
 	// stored is nil until the first delete. It is at the first stored key after the last delete.
 	stored *pebble.Iterator
 	// run has adjacent deletes that are not written yet. Of a long run, it has the first keys and the last.
-	run []string
+	run []deletedRow
+}
+
+type deletedRow struct {
+	key  string
+	size int64 // of the key and the value
 }
 
 func (w *batchWriter) add(key string, value []byte) error {
@@ -129,7 +135,7 @@ func (w *batchWriter) delete(key string) error {
 		return err
 	}
 	w.weight, w.rows, w.rowBytes = w.weight+size, w.rows-1, w.rowBytes-size
-	w.run = append(w.run[:min(len(w.run), rangeDeleteMin-1)], key)
+	w.run = append(w.run[:min(len(w.run), rangeDeleteMin-1)], deletedRow{key, size})
 	return nil
 }
 
@@ -164,10 +170,11 @@ func (w *batchWriter) endRun() error {
 		return err
 	}
 	if len(run) == rangeDeleteMin {
-		return w.table.DeleteRange([]byte(run[0]), []byte(run[len(run)-1]+"\x00"))
+		return w.table.DeleteRange([]byte(run[0].key), []byte(run[len(run)-1].key+"\x00"))
 	}
-	for _, key := range run {
-		if err := w.table.Delete([]byte(key)); err != nil {
+	for _, row := range run { // without the size, Pebble assumes that a delete frees an average row
+		key := pebble.MakeInternalKey([]byte(row.key), 0, pebble.InternalKeyKindDeleteSized)
+		if err := w.table.Raw().Add(key, binary.AppendUvarint(nil, uint64(row.size)), false); err != nil {
 			return err
 		}
 	}

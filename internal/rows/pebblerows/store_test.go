@@ -187,6 +187,17 @@ func TestDeletesFreeSpaceWithoutFurtherWrites(t *testing.T) {
 	}
 }
 
+func TestDeletingLargeRowsAmongSmallOnesFreesSpace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, Options{}, 0)
+		f.ingest(fill(0, 1000, 1, 8).with(fill(0, 1000, 100, 100_000)))
+		require.Greater(t, f.Stats().DiskBytes, int64(900_000))
+		f.ingest(fill(0, 1000, 100, 0))
+		time.Sleep(5 * time.Second)
+		require.Less(t, f.Stats().DiskBytes, int64(100_000))
+	})
+}
+
 // VR's storage truncates the large files that it removes.
 func TestStoreOutlivesItsCheckpoint(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
