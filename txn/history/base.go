@@ -342,10 +342,19 @@ func (s *versionStore) descendKey(oid string, ts txn.Timestamp, fn func(*version
 
 // ascendExpiries calls fn for the entries of all expiry indexes above a timestamp, in timestamp order, until it returns
 // false. An entry may be stale; see expiresAt. If it repeats another one, its key is empty.
-func (s *versionStore) ascendExpiries(after txn.Timestamp, fn func(ts txn.Timestamp, oid string) bool) {
+//
+// Within a timestamp, the entries of the base come last, in key order. Those up to the position seen are skipped.
+func (s *versionStore) ascendExpiries(
+	after txn.Timestamp, seen txn.ChangePosition, fn func(ts txn.Timestamp, oid string) bool,
+) {
 	next, done := func() row { return row{} }, func() {}
 	if s.base.isSpilled() { // rule: ExpiryIndex
-		next, done = s.base.cursor(rows.Expiries, txn.Range{From: expiryKey(max(after, s.horizon)+1, "")}, false)
+		from := expiryKey(seen.TS+1, "") // expiries precede the writes of their timestamp
+		if seen.Expired {
+			from = expiryKey(seen.TS, txn.Successor(seen.OID))
+		}
+		from = max(from, expiryKey(max(after, s.horizon)+1, ""))
+		next, done = s.base.cursor(rows.Expiries, txn.Range{From: from}, false)
 	}
 	defer done()
 	head, more, last := next(), true, timeEntry{}
@@ -359,7 +368,7 @@ func (s *versionStore) ascendExpiries(after txn.Timestamp, fn func(ts txn.Timest
 		}
 	}
 	s.expiries.ascend(after+1, func(e timeEntry) bool {
-		visitBase(e.ts)
+		visitBase(e.ts - 1)
 		oid := s.objects.pages.at(e.number).oid
 		if e == last { // atomic operations repeat the expiry of the version below them
 			oid = ""
@@ -370,7 +379,7 @@ func (s *versionStore) ascendExpiries(after txn.Timestamp, fn func(ts txn.Timest
 	visitBase(latest)
 }
 
-// expiresAt reports whether an indexed expiry takes effect, which it does unless the key was overwritten first.
-func (s *versionStore) expiresAt(oid string, ts txn.Timestamp) bool {
-	return s.at(oid, ts).expiry() == ts // rule: CheckExpiryEntry (true)
+// expiresAt reports whether an indexed expiry takes effect, given the key's version at that timestamp.
+func (s *versionStore) expiresAt(v *version, ts txn.Timestamp) bool {
+	return v.expiry() == ts // rule: CheckExpiryEntry (true)
 }

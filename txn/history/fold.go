@@ -12,7 +12,8 @@ import (
 // of the keys of a base file. Its deltas are replayed over them in the same way.
 
 // reapBytesMin limits the memory for the expired rows that a fold removes, in addition to that of its frozen rows.
-const reapBytesMin = 8 << 20
+// It also limits the values that the fold reads for them, to reapReadRatio times as much.
+const reapBytesMin, reapReadRatio = 8 << 20, 16
 
 // frozenRows are the changes up to a point that the store lacks. They are immutable.
 type frozenRows struct {
@@ -105,9 +106,9 @@ func (b *base) reapExpired(into *rowSet) {
 	next, done := b.storedCursor(rows.Expiries, txn.Range{To: expiryKey(horizon+1, "")}, false)
 	defer done()
 	for entry := next(); entry.key != "" && budget > 0; entry = next() {
-		budget -= entry.bytes()
 		into.expiries.Set(row{key: entry.key})
 		r := b.getStored(entry.expiringKey())
+		budget -= entry.bytes() + int64(len(r.value)/reapReadRatio)
 		if !r.existsAt(horizon) { // rule: ReapOnlyExpired (true)
 			into.data.Set(row{key: entry.expiringKey()})
 		}

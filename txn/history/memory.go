@@ -2,6 +2,7 @@ package history
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/txn"
@@ -170,8 +171,10 @@ func (p *Primary) checkSpace(t *txn.Transaction, loads int64) (wait string, exce
 		return "", &txn.LimitError{Name: loadsLimit, Limit: uint64(limit), Actual: uint64(loads)}
 	}
 	if disk == rows.DiskFull && (exceeded != nil || s.versions.base != nil) { // rule: FullDiskRefusesGrowth
-		if growth, deletes := p.growthOf(t); exceeded != nil || growth > 0 && !deletes {
-			return "", &txn.LimitError{Name: txn.ShardDisk, Actual: uint64(growth)}
+		if exceeded != nil || !p.deletes(t) {
+			if growth := p.growthOf(t); growth > 0 {
+				return "", &txn.LimitError{Name: txn.ShardDisk, Actual: uint64(growth)}
+			}
 		}
 	}
 	if exceeded != nil || p.isSaturated() { // rule: SlowWriters
@@ -183,13 +186,18 @@ func (p *Primary) checkSpace(t *txn.Transaction, loads int64) (wait string, exce
 	return wait, nil
 }
 
-// growthOf returns by how much a transaction changes live data, and whether it deletes a key on any shard.
-func (p *Primary) growthOf(t *txn.Transaction) (growth int64, deletes bool) {
-	growth, deletes = growthOf(t, func(oid string) Value {
+// deletes reports whether a transaction deletes a key on any shard.
+func (p *Primary) deletes(t *txn.Transaction) bool {
+	return p.deletesElsewhere == t.ID ||
+		slices.ContainsFunc(t.Writes, func(w txn.WriteEntry) bool { return w.Kind == txn.Delete })
+}
+
+// growthOf returns by how much a transaction changes the live data of the proposed state.
+func (p *Primary) growthOf(t *txn.Transaction) int64 {
+	return growthOf(t, func(oid string) Value {
 		below := p.proposedVersion(oid, t.TS, t.ID, true)
 		return below.read(t.TS)
 	})
-	return growth, deletes || p.deletesElsewhere == t.ID
 }
 
 // checkMemory returns an error if a transaction would make live data grow beyond MemoryMax.
@@ -198,11 +206,11 @@ func (p *Primary) checkMemory(t *txn.Transaction) *txn.LimitError {
 	if limit == 0 || p.state.DataBytes()+growthPerUsageMax*int64(undecided.bytes+usageOf(t).bytes) <= limit {
 		return nil
 	}
-	growth, deletes := p.growthOf(t)
+	growth := p.growthOf(t)
 	if growth <= 0 || len(p.copies[t.Attempt]) > 0 { // a duplicate is already counted
 		return nil
 	}
-	if deletes {
+	if p.deletes(t) {
 		limit = max(limit, limit+limit/memoryReserveRatio) // without overflow
 	}
 	bytes := p.state.DataBytes() + growth
@@ -210,8 +218,7 @@ func (p *Primary) checkMemory(t *txn.Transaction) *txn.LimitError {
 		if bytes <= limit {
 			l.each(func(pending *pendingTxn) {
 				if pending.txn.ID != t.ID { // t replaces its older attempt
-					growth, _ := growthOf(pending.txn, p.ReadApplied)
-					bytes += max(growth, 0)
+					bytes += max(growthOf(pending.txn, p.ReadApplied), 0)
 				}
 			})
 		}
@@ -222,12 +229,11 @@ func (p *Primary) checkMemory(t *txn.Transaction) *txn.LimitError {
 	return &txn.LimitError{Name: txn.ShardMemory, Limit: uint64(limit), Actual: uint64(bytes)}
 }
 
-// growthOf returns by how much a transaction's writes change live data, and whether they delete a key.
+// growthOf returns by how much a transaction's writes change live data.
 // Arithmetic on an existing number does not count.
-func growthOf(t *txn.Transaction, read func(oid string) Value) (growth int64, deletes bool) {
+func growthOf(t *txn.Transaction, read func(oid string) Value) (growth int64) {
 	for i := range t.Writes {
 		w := &t.Writes[i]
-		deletes = deletes || w.Kind == txn.Delete
 		switch current := read(w.OID); {
 		case w.Kind == txn.Delete && current.Present:
 			growth -= keyBytes(w.OID, current.Value)
@@ -240,7 +246,7 @@ func growthOf(t *txn.Transaction, read func(oid string) Value) (growth int64, de
 			growth += int64(len(w.Value))
 		}
 	}
-	return growth, deletes
+	return growth
 }
 
 // HorizonForMemory returns the lowest version horizon at which history fits MemoryMax, or frees the most memory without

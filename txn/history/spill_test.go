@@ -456,6 +456,37 @@ func TestAtomicOperationsLoadBoundedMemory(t *testing.T) {
 	require.Equal(t, "admitted", s.admission(last))
 }
 
+func TestAWatchPagesThroughTheExpiriesOfOneTimestamp(t *testing.T) {
+	const keys = 3 * pageStepsMax
+	s, reads, expiry := newSpiller(t, 0, FormatSpill), 0, txn.TimestampAt(1000)
+	s.engine.BeforeRead = func(string) error {
+		reads++
+		return nil
+	}
+	for i := range keys { // every hundredth key stays in memory
+		ts := txn.Timestamp(20 - 10*min(i%100, 1))
+		s.versions.install(fmt.Sprint("k", i), Version{TS: ts, Kind: txn.Put, Expires: expiry})
+	}
+	s.logged(s.txn(1, expiry).put("a", "at the same timestamp"))
+	s.advance(expiry, 15, 0)
+	watch := Watch{After: 15, Ranges: []txn.Range{{}}, Bytes: 1 << 20, Split: true}
+	want, _ := s.Changes(watch)
+	s.fold(15)
+	var got []Change
+	for watch.After < expiry {
+		reads = 0
+		page, err := s.Changes(watch)
+		require.NoError(t, err)
+		require.Less(t, reads, pageStepsMax)
+		got = append(got, page.Found...)
+		watch.After, watch.Last = page.Mark, got[len(got)-1].position()
+	}
+	require.Greater(t, len(got), keys)
+	require.Equal(t, want.Found, got)
+	_, _, err := s.Touched(20)
+	require.ErrorIs(t, err, errManyExpiries)
+}
+
 func FuzzDecodeRow(f *testing.F) {
 	f.Add("12345678x", []byte{5, 1, 9, 3, 'v'})
 	f.Fuzz(func(t *testing.T, key string, data []byte) {

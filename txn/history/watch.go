@@ -2,8 +2,10 @@ package history
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 
+	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -49,6 +51,8 @@ type changeCollector struct {
 	watch Watch
 	// approximate allows expiries that do not take effect, which saves reading their keys.
 	approximate bool
+	// cut is the last position that the page covers, if it lacks some expiries of the timestamp Mark.
+	cut txn.ChangePosition
 }
 
 // Changes returns the next page of a watch. Its cost depends on the number of changes after w.After, not on the number
@@ -65,6 +69,9 @@ func (s *State) Changes(w Watch) (Changes, error) {
 		return change.Version > c.Mark || change.position().Compare(w.Last) <= 0
 	})
 	slices.SortFunc(c.Found, func(a, b Change) int { return a.position().Compare(b.position()) })
+	if c.cut.TS != 0 && len(c.Found) > 0 {
+		c.applyCut()
+	}
 	c.cutToSize()
 	return c.Changes, nil
 }
@@ -122,24 +129,47 @@ func (c *changeCollector) addWritten() {
 	c.Steps += steps
 }
 
-// addExpired adds the expiries up to Mark. After pageStepsMax of them it ends the page early.
+// addExpired adds the expiries up to Mark. After pageStepsMax of them it ends the page early. The base may have any
+// number of them at one timestamp, so with Split the page may end among those.
 func (c *changeCollector) addExpired() {
 	versions, last, steps := &c.state.versions, c.watch.After, 0
-	versions.ascendExpiries(c.watch.After, func(ts txn.Timestamp, oid string) bool {
+	versions.ascendExpiries(c.watch.After, c.watch.Last, func(ts txn.Timestamp, oid string) bool {
 		switch {
 		case ts > c.Mark:
 			return false
 		case ts != last && steps >= pageStepsMax:
 			return c.endAt(last)
-		case oid == "" || !c.watches(oid):
-		case c.approximate && c.state.IsCold(oid, ts) || versions.expiresAt(oid, ts):
-			c.Found = append(c.Found, Change{Found: Found{OID: oid, Value: Value{Version: ts}}, Expired: true})
 		}
-		last = ts
-		steps++
+		if last, steps = ts, steps+1; oid == "" || !c.watches(oid) {
+			return true
+		}
+		inBase := !versions.objects.get(oid).hasVersionAt(ts)
+		if !inBase || !c.approximate {
+			v := versions.at(oid, ts)
+			if inBase {
+				steps += rows.Steps(v.value)
+			}
+			if !versions.expiresAt(v, ts) {
+				return true
+			}
+		}
+		c.Found = append(c.Found, Change{Found: Found{OID: oid, Value: Value{Version: ts}}, Expired: true})
+		if inBase && c.watch.Split && steps >= pageStepsMax {
+			c.cut = c.Found[len(c.Found)-1].position()
+			return c.endAt(ts)
+		}
 		return true
 	})
 	c.Steps += steps
+}
+
+// applyCut ends the sorted page before the timestamp whose expiries are incomplete or, if that is its first, splits it.
+func (c *changeCollector) applyCut() {
+	isFirst := c.Found[0].Version == c.cut.TS
+	c.Found = slices.DeleteFunc(c.Found, func(change Change) bool {
+		return change.Version == c.cut.TS && (!isFirst || change.position().Compare(c.cut) > 0)
+	})
+	c.endAt(c.cut.TS - 1)
 }
 
 // cutToSize ends the page before the timestamp whose changes exceed the size limit. If that is the page's first
@@ -167,16 +197,21 @@ func (c *changeCollector) cutToSize() {
 	}
 }
 
+var errManyExpiries = errors.New("history: too many keys have expired to list them")
+
 // Touched returns the sorted keys that changed in (after, upTo], or that a prepared transaction in that interval may
 // change. upTo is Closed, or lower if there are many changes. A spilled state may add keys that have not changed.
+// After an error, any key may have changed.
 func (s *State) Touched(after txn.Timestamp) (names []string, upTo txn.Timestamp, err error) {
 	if after < s.versions.horizon {
 		return nil, s.Closed(), ErrSnapshotTooOld
 	}
 	c := changeCollector{Changes: Changes{Mark: max(after, s.Closed())}, state: s, watch: Watch{After: after, Ranges: []txn.Range{{}}, NamesOnly: true}}
-	c.approximate = true
+	c.approximate, c.watch.Split = true, true
 	c.addWritten()
-	c.addExpired()
+	if c.addExpired(); c.cut.TS != 0 {
+		return nil, c.Mark, errManyExpiries
+	}
 	for i := range c.Found {
 		names = append(names, c.Found[i].OID)
 	}
@@ -193,14 +228,17 @@ func (s *State) Touched(after txn.Timestamp) (names []string, upTo txn.Timestamp
 // Expired calls fn for the keys that expired in (after, upTo], in order of expiry, until fn returns false. Expiries at
 // or below the version horizon are forgotten.
 func (s *State) Expired(after, upTo txn.Timestamp, fn func(oid string, at txn.Timestamp) bool) {
-	s.versions.ascendExpiries(after, func(ts txn.Timestamp, oid string) bool {
-		return ts <= upTo && (oid == "" || s.isHidden(oid) || !s.versions.expiresAt(oid, ts) || fn(oid, ts))
+	s.versions.ascendExpiries(after, txn.ChangePosition{}, func(ts txn.Timestamp, oid string) bool {
+		if ts > upTo || oid == "" || s.isHidden(oid) {
+			return ts <= upTo
+		}
+		return !s.versions.expiresAt(s.versions.at(oid, ts), ts) || fn(oid, ts)
 	})
 }
 
 // FirstExpiry returns the first timestamp above after at which a key may expire, or 0.
 func (s *State) FirstExpiry(after txn.Timestamp) (first txn.Timestamp) {
-	s.versions.ascendExpiries(after, func(ts txn.Timestamp, _ string) bool {
+	s.versions.ascendExpiries(after, txn.ChangePosition{}, func(ts txn.Timestamp, _ string) bool {
 		first = ts
 		return false
 	})
