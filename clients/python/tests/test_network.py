@@ -65,6 +65,12 @@ class NetworkTest(StoreTest):
             self.assertEqual((child.exitcode, len(proxy.connections)), (0, 2))
             self.assertEqual([next(watch).changes[0].value for _ in range(2)], [b"2", b"3"])
 
+    def test_retry_outlives_the_idempotency_ttl_of_the_gateway(self):
+        proxy = self.proxy(lambda exchange: (exchange.drop_response(), time.sleep(0.1)))
+        proxy.gateway = self.cluster.start_gateway("--idempotency-ttl", "1ms", "--timeout", "60s")
+        self.client(proxy.url).add(self.key, 1)
+        self.assertEqual(self.db.get(self.key), b"1")
+
     def test_retries_apply_once(self):
         proxy = self.proxy(
             Exchange.drop_response,

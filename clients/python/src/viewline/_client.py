@@ -32,7 +32,7 @@ class Client(Reader):
         ssl_context: The TLS settings for https URLs. By default, the system's authorities are trusted.
         timeout: Seconds for each request, including its retries, and for retrying a transaction's conflicts.
         socket_timeout: Seconds of silence after which a request is retried at the next gateway.
-        idempotency_ttl: The --idempotency-ttl of the gateways in seconds, or less.
+        idempotency_ttl: Seconds for which the cluster must remember a commit's result. Retries stop after half of it.
         allow_plaintext_token: Send the token even to http URLs that are not on loopback.
     """
 

@@ -27,7 +27,7 @@ _REFUSALS = {
 class Commit:
     def __init__(self, request: JSON, idempotency_ttl: float) -> None:
         self._body = encode_request(request)
-        self._headers = {"Idempotency-Key": secrets.token_hex(16)}
+        self._headers = {"Idempotency-Key": secrets.token_hex(16), "Idempotency-TTL": f"{idempotency_ttl:.9f}s"}
         self._copies_in_doubt = 0
         # A copy that arrives after the record has expired would apply again. Half the TTL is a margin for its delay.
         # Both clocks count: the monotonic one stops while the machine sleeps, and the wall clock can be set back.

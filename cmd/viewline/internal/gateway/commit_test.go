@@ -174,6 +174,26 @@ func TestCopiesOfARequestCommitOnce(t *testing.T) {
 	})
 }
 
+func TestAClientExtendsTheLifetimeOfItsRecord(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		options := f.options
+		options.IdempotencyTTL = time.Second
+		forgetful := serve(t, f.cluster, options)
+		for _, gateway := range []*fixture{forgetful, f} {
+			gateway.commit(200, increment, "Idempotency-Key: a", "Idempotency-TTL: 5s")
+			f.commit(200, increment, "Idempotency-Key: b", "Idempotency-TTL: 1ms")
+			gateway.commit(200, increment, "Idempotency-Key: c", "Idempotency-TTL: 2562047h")
+			time.Sleep(2 * time.Second)
+		}
+		for _, ttl := range []string{"600", "0s", "-1s"} {
+			f.commit(400, increment, "Idempotency-Key: d", "Idempotency-TTL: "+ttl)
+		}
+		require.Equal(t, "3", f.get("count"))
+		time.Sleep(2 * time.Second)
+		f.do(404, "GET", "/v1/keys/"+DefaultIdempotencyPrefix+"anonymous/a", "")
+	})
+}
+
 func TestADelayedCopyOfARejectedRequestDoesNotCommit(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		f.put("count", "1")

@@ -55,7 +55,7 @@ type Options struct {
 	Timeout time.Duration
 	// Hosts are the names that a plaintext request may have in its Host header, besides localhost and IP addresses.
 	Hosts []string
-	// IdempotencyPrefix is the key prefix of the idempotency records, and IdempotencyTTL their lifetime.
+	// IdempotencyPrefix is the key prefix of the idempotency records, and IdempotencyTTL their minimum lifetime.
 	IdempotencyPrefix string
 	IdempotencyTTL    time.Duration
 	// Logger receives messages for operators. By default they are discarded.

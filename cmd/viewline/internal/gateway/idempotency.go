@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/txn"
@@ -15,6 +16,7 @@ import (
 
 const (
 	idempotencyHeader      = "Idempotency-Key"
+	idempotencyTTLHeader   = "Idempotency-TTL"
 	idempotencyKeyBytesMax = 255
 )
 
@@ -45,15 +47,19 @@ func (c *call) execute(identity []string, body []byte, run step) (timestamp, err
 	if len(keys) > 1 || keys[0] == "" || len(keys[0]) > idempotencyKeyBytesMax {
 		return 0, errorf(codeInvalid, "send one %s of 1 to %d bytes", idempotencyHeader, idempotencyKeyBytesMax)
 	}
+	ttl, err := c.recordTTL()
+	if err != nil {
+		return 0, err
+	}
 	f := newFingerprint()
 	f.addItem(fmt.Sprintf("%q", identity), body, true)
 	sum := f.sum()
 	key, result := c.recordPrefix()+keys[0], record{Request: hex.EncodeToString(sum[:])}
-	at, err := c.once(ctx, key, &result, run)
+	at, err := c.once(ctx, key, ttl, &result, run)
 	if err != nil {
 		if rejection, _ := classify(err); rejection.Code.rejects() {
 			result.Error = &rejection
-			at, err = c.once(ctx, key, &result, func(context.Context, *clerk.Txn) error { return nil })
+			at, err = c.once(ctx, key, ttl, &result, func(context.Context, *clerk.Txn) error { return nil })
 		}
 	}
 	if err == nil && result.Error != nil {
@@ -62,13 +68,27 @@ func (c *call) execute(identity []string, body []byte, run step) (timestamp, err
 	return at, err
 }
 
+// recordTTL returns the lifetime of the request's record. A client may extend it, and then knows how long its retries
+// are safe, whatever the settings of the gateways that it reaches.
+func (c *call) recordTTL() (time.Duration, error) {
+	values := c.r.Header.Values(idempotencyTTLHeader)
+	if len(values) == 0 {
+		return c.options.IdempotencyTTL, nil
+	}
+	ttl, err := time.ParseDuration(values[0])
+	if err != nil || ttl <= 0 || len(values) > 1 {
+		return 0, errorf(codeInvalid, "send one %s with a positive duration, such as 10m", idempotencyTTLHeader)
+	}
+	return max(ttl, c.options.IdempotencyTTL), nil
+}
+
 func (c *call) recordPrefix() string {
 	return c.options.IdempotencyPrefix + cmp.Or(c.user, "anonymous") + "/"
 }
 
 // once commits run together with the record, unless the key already has a record. It then replaces result with that
 // record. It returns the timestamp at which the record was written.
-func (c *call) once(ctx context.Context, key string, result *record, run step) (timestamp, error) {
+func (c *call) once(ctx context.Context, key string, ttl time.Duration, result *record, run step) (timestamp, error) {
 	encoded, err := json.Marshal(result)
 	if err != nil {
 		return 0, err
@@ -81,7 +101,7 @@ func (c *call) once(ctx context.Context, key string, result *record, run step) (
 		if err := run(ctx, tx); err != nil {
 			return err
 		}
-		return tx.PutFor(key, encoded, c.options.IdempotencyTTL)
+		return tx.PutFor(key, encoded, ttl)
 	}
 	at, err := c.update(ctx, runOnce)
 	full := errors.Is(err, txn.ErrMemory) || errors.Is(err, txn.ErrDiskFull)

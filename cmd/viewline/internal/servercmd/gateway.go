@@ -32,7 +32,7 @@ func (f *httpFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.options.IdempotencyPrefix, "idempotency-prefix", gateway.DefaultIdempotencyPrefix,
 		"key prefix of the records of HTTP requests with an Idempotency-Key (VIEWLINE_IDEMPOTENCY_PREFIX)")
 	flags.DurationVar(&f.options.IdempotencyTTL, "idempotency-ttl", gateway.DefaultIdempotencyTTL,
-		"how long those records are kept, and retries are safe (VIEWLINE_IDEMPOTENCY_TTL)")
+		"how long those records are kept, unless a request asks for longer (VIEWLINE_IDEMPOTENCY_TTL)")
 }
 
 // listenHTTP validates the flags and opens the gateway's listener. flag is the name of the address's flag. secure means
