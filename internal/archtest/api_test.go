@@ -24,7 +24,7 @@ var update = flag.Bool("update", false, "rewrite the lists of exported names in 
 // forApplications lists the packages that programs are meant to import, apart from recipes and examples.
 var forApplications = []string{
 	"bench", "bench/smallbank", "bench/tpcc",
-	"clerk", "cluster", "cluster/clustertest", "keys", "manage", "tree", "txn",
+	"clerk", "cluster", "cluster/clustertest", "keys", "manage", "table", "tree", "txn",
 	"replication", "replication/register", "replication/replicationtest", "replication/sessions",
 	"replication/statehash", "replication/transport",
 	"replication/raft", "replication/raft/rafttest", "replication/raft/streams",

@@ -146,10 +146,11 @@ func TestReadmeShowsTheVisitsExample(t *testing.T) {
 func TestGuideSnippetsAreCompiled(t *testing.T) {
 	// The fault helpers need a *testing.T, so their examples are tests.
 	sources := append(filesNamed(t, "example*_test.go"), readDocument(t, "cluster/clustertest/faults_test.go"))
+	sources = append(sources, readDocument(t, "examples/shop/main.go"))
 	for i := range sources {
 		sources[i] = goTokens(sources[i])
 	}
-	var blocks []codeBlock
+	blocks := codeBlocks(readDocument(t, "docs/guide/TABLES.md"))
 	for _, page := range []string{"docs/guide/TRANSACTIONS.md", "docs/guide/REPLICATION.md"} {
 		snippets := codeBlocks(readDocument(t, page))
 		require.Greater(t, len(snippets), 5, "too few matches in %s", page)

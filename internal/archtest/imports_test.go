@@ -20,7 +20,7 @@ var layers = [][]string{
 	{"internal/route", "internal/wire", "internal/service", "internal/operator", "internal/access/roles", "internal/plan/planwire", "internal/trace", "internal/health/local"},
 	{"clerk", "coordinator", "shardserver", "manage"},
 	{"internal/server", "cluster"},
-	{"bench", "sim", "recipes", "tree", "examples", "internal/testkit", "internal/listing"},
+	{"bench", "sim", "recipes", "table", "tree", "examples", "internal/testkit", "internal/listing"},
 	{"cmd", "internal/backup", "internal/bulk"},
 }
 
@@ -45,6 +45,7 @@ var bans = []struct {
 	{[]string{"coordinator"}, []string{"clerk", "shardserver"}, "the services communicate only through requests"},
 	{[]string{"check", "internal/spec"}, []string{"txn/history", "txn/commit", "txn/terminate"}, "the checker is independent of what it checks"},
 	{[]string{"recipes/lease", "recipes/election", "recipes/counter", "recipes/queue", "tree"}, []string{"cluster"}, "a recipe needs only the clerk"},
+	{[]string{"table"}, []string{"cluster", "manage", "shardserver", "replication"}, "a table needs only the clerk"},
 	{[]string{"internal/backup/order", "internal/testkit/faultproxy", "internal/testkit/namespaces"}, []string{"clerk"}, "it needs no cluster"},
 	{
 		[]string{"cmd/viewline/internal/cli", "cmd/viewline/internal/kvcmd", "cmd/viewline/internal/admincmd"},

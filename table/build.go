@@ -1,0 +1,176 @@
+package table
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/txn"
+)
+
+// A backfill transaction ends at either limit. They are low because writers of its rows may have to wait for it.
+const (
+	backfillRowsMax  = 256
+	backfillBytesMax = 2 << 20
+)
+
+// BuildIndex adds an index of the definition to the stored table, and returns when it is ready for queries. It does
+// nothing if the index is ready already.
+//
+// Other programs may keep writing, but from now on get ErrMismatch unless they declare the index. The existing rows are
+// indexed in many small transactions. After any error, call BuildIndex again to resume, from any process, or DropIndex
+// to give up. Concurrent calls are safe.
+//
+// If a row cannot be indexed, the error names it: ErrDuplicate for a unique index, or a *txn.LimitError if its entry is
+// too long. Change or delete that row before you resume. ErrIndexNotReady means that the index was dropped meanwhile.
+func (t *Table[R]) BuildIndex(ctx context.Context, name string) error {
+	b, err := t.beginBuild(ctx, name)
+	for ready := false; err == nil && !ready; {
+		ready, err = clerk.Do(ctx, t.clerk, func(tx *clerk.Txn) (bool, error) { return t.continueBuild(ctx, tx, b) })
+	}
+	return err
+}
+
+// build is a call of BuildIndex.
+type build struct {
+	index *boundIndex
+	// end is above all rows that are older than the index. Stopping there lets a build finish while the table grows.
+	end string
+}
+
+// beginBuild adds an index to the schema, unless it is there.
+func (t *Table[R]) beginBuild(ctx context.Context, name string) (b build, err error) {
+	if err := t.checkDeclared(name); err != nil {
+		return b, err
+	}
+	b.index, err = clerk.Do(ctx, t.clerk, func(tx *clerk.Txn) (*boundIndex, error) {
+		s, err := t.readSchema(ctx, tx)
+		if err != nil {
+			return nil, err
+		}
+		if s.find(name) == nil {
+			s.add(t.indexes[name]) // rule: FreshID
+			if err := t.writeSchema(tx, s); err != nil {
+				return nil, err
+			}
+		}
+		return t.bind(s.find(name))
+	})
+	if err == nil {
+		b.end, err = t.endOfScan(ctx, tuplesUnder(t.rowPrefix), clerk.ScanOptions{Reverse: true, Limit: 1})
+	}
+	return b, err
+}
+
+// endOfScan returns the successor of the last key that a scan of a new snapshot finds, or "" if it finds none.
+func (t *Table[R]) endOfScan(ctx context.Context, within clerk.Range, options clerk.ScanOptions) (string, error) {
+	options.KeysOnly = true
+	return clerk.DoView(ctx, t.clerk, func(s *clerk.Snapshot) (end string, _ error) {
+		for object, err := range s.Scan(ctx, within, options) {
+			if err != nil {
+				return "", err
+			}
+			end = txn.Successor(object.OID)
+		}
+		return end, nil
+	})
+}
+
+// continueBuild indexes the next batch of rows, or marks the index as ready. The cursor has its own key, so that
+// advancing it does not conflict with the readers of the schema.
+//
+// Invariant: every row below the cursor has its entry.
+func (t *Table[R]) continueBuild(ctx context.Context, tx *clerk.Txn, b build) (ready bool, err error) {
+	cursorKey := b.index.prefix
+	cursor, err := tx.GetMultiForUpdate(ctx, cursorKey)
+	if err != nil {
+		return false, err
+	}
+	s, err := t.readSchema(ctx, tx)
+	if err != nil {
+		return false, err
+	}
+	stored := s.find(b.index.Name)
+	if stored == nil || stored.ID != b.index.ID { // rule: SameBuild
+		return false, fmt.Errorf("%w: %q of %q was dropped during its build", ErrIndexNotReady, b.index.Name, t.name)
+	}
+	if stored.Ready {
+		return true, nil
+	}
+	rest := clerk.Range{From: cmp.Or(string(cursor[0].Bytes), t.rowPrefix), To: b.end}
+	if rest.From >= rest.To {
+		stored.Ready = true
+		return true, cmp.Or(tx.Delete(cursorKey), t.writeSchema(tx, s))
+	}
+	next, err := t.backfill(ctx, tx, b.index, rest)
+	if err != nil {
+		return false, err
+	}
+	return false, tx.Put(cursorKey, []byte(next))
+}
+
+// backfill writes the entries of the first rows of a range, and returns where to continue.
+func (t *Table[R]) backfill(ctx context.Context, tx *clerk.Txn, x *boundIndex, rows clerk.Range) (string, error) {
+	// A retry reserves the range that it scans, so the range must not be the rest of the table.
+	options := clerk.ScanOptions{Limit: backfillRowsMax}
+	end, err := t.endOfScan(ctx, rows, options)
+	if err != nil {
+		return "", err
+	}
+	rows.To = cmp.Or(end, rows.To)
+	var plan []entryWrite
+	next, size := rows.To, 0
+	scan := tx.Scan(ctx, rows, options) // rule: BackfillReads
+	for object, err := range scan {
+		if err != nil {
+			return "", err
+		}
+		row, err := t.decode(object.OID, object.Value)
+		if err != nil {
+			return "", err
+		}
+		entries, err := t.planEntries([]*boundIndex{x}, clerk.Value{}, rowWrite{key: object.OID, row: row})
+		if err != nil {
+			return "", err
+		}
+		plan, next = append(plan, entries...), txn.Successor(object.OID)
+		if size += len(object.Value); size >= backfillBytesMax {
+			break
+		}
+	}
+	if plan, err = t.resolveUnique(ctx, tx, plan); err != nil {
+		return "", err
+	}
+	return next, t.writeEntries(tx, plan)
+}
+
+// DropIndex removes an index from the stored table, whether or not the definition has it. Programs that still declare
+// the index keep writing, but their queries of it return ErrIndexNotReady. Dropping an absent index is not an error.
+//
+// The entries are deleted in many small transactions. After an error, call DropIndex again to delete the rest.
+func (t *Table[R]) DropIndex(ctx context.Context, name string) error {
+	s, err := t.unregister(ctx, name)
+	if err != nil {
+		return err
+	}
+	for id := 1; id <= s.LastID && err == nil; id++ { // includes the remains of interrupted calls
+		if !slices.ContainsFunc(s.Indexes, func(x *index) bool { return x.ID == id }) {
+			_, err = t.clerk.DeleteRange(ctx, tuplesUnder(t.subspace("index", id)))
+		}
+	}
+	return err
+}
+
+// unregister removes an index from the schema, and returns the result.
+func (t *Table[R]) unregister(ctx context.Context, name string) (*schema, error) {
+	return clerk.Do(ctx, t.clerk, func(tx *clerk.Txn) (*schema, error) {
+		s, err := t.readSchema(ctx, tx)
+		if err != nil || s.find(name) == nil {
+			return s, err
+		}
+		s.Indexes = slices.DeleteFunc(s.Indexes, func(x *index) bool { return x.Name == name })
+		return s, t.writeSchema(tx, s)
+	})
+}

@@ -1,0 +1,176 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/manage"
+	"github.com/viewline/viewline/txn"
+)
+
+const (
+	writerCount = 32
+	loadRows    = backfillRowsMax + 50
+)
+
+// TestIndexesEqualTheTable adds indexes under load, while primaries fail and slots move.
+func TestIndexesEqualTheTable(t *testing.T) {
+	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
+		t.Run(backend, func(t *testing.T) { runOn(t, cluster.Options{Backend: backend}, testIndexesEqualTheTable) })
+	}
+}
+
+func testIndexesEqualTheTable(f *fixture) {
+	require.NoError(f, put(f, f.open(byCity), someUsers(loadRows)...))
+	users := f.open(byCity, byAge, byEmail)
+	manager, err := manage.Dial(f.ctx, manage.Options{
+		Coordinators: f.cluster.Endpoints(), DialOptions: f.cluster.DialOptions(),
+	})
+	require.NoError(f, err)
+	defer manager.Close()
+	require.NoError(f, manager.EnableMoves(f.ctx, manage.ChangeOptions{}))
+	clerks := []*clerk.Clerk{f.clerk, clustertest.ClerkWith(f.T, f.cluster, clerk.Options{CacheBytes: 1 << 20})}
+	faults := []func(){
+		func() { f.failOver(1) },
+		func() { f.moveSlots(manager) },
+		func() { f.failOver(2) },
+		func() { f.failOver(0) },
+	}
+	for round, fault := range faults[:testutil.Size(2, len(faults))] {
+		index := []string{"email", "age"}[round%2]
+		require.NoError(f, users.DropIndex(f.ctx, index))
+		commits := f.underLoad(users, clerks, func() {
+			var builders sync.WaitGroup
+			defer builders.Wait()
+			for range 2 {
+				builders.Go(func() { f.buildWithInterruptions(users, index) })
+			}
+			time.Sleep(20*time.Millisecond + rand.N(40*time.Millisecond))
+			fault()
+			require.NoError(f, f.verify(users))
+		})
+		f.Logf("round %d: %d commits", round, commits)
+		require.NotEmpty(f, f.ids(users, Query{Index: index}))
+		require.NoError(f, f.verify(users))
+	}
+}
+
+// underLoad runs a function while all writers change random rows.
+func (f *fixture) underLoad(users *Table[user], clerks []*clerk.Clerk, during func()) int64 {
+	var writers sync.WaitGroup
+	var commits atomic.Int64
+	running, stop := context.WithCancel(f.ctx)
+	defer writers.Wait()
+	defer stop()
+	for i := range writerCount {
+		writers.Go(func() {
+			for running.Err() == nil {
+				err := clerks[i%len(clerks)].Update(f.ctx, func(tx *clerk.Txn) error { return f.change(users, tx) })
+				if !errors.Is(err, ErrDuplicate) && assert.NoError(f, err) {
+					commits.Add(1)
+				}
+				time.Sleep(rand.N(testutil.Size(500, time.Duration(100)) * time.Millisecond))
+			}
+		})
+	}
+	during()
+	return commits.Load()
+}
+
+// change writes a random row. Rows compete for emails only once that index is ready, so that its build succeeds.
+func (f *fixture) change(users *Table[user], tx *clerk.Txn) error {
+	row := user{ID: rand.N(loadRows + 20), City: fmt.Sprint(rand.N(5)), Age: rand.N(100) - 50}
+	switch rand.N(5) {
+	case 0:
+		return users.Delete(f.ctx, tx, row.ID)
+	case 1:
+		row.Email = new(fmt.Sprint(row.ID, "@", rand.N(3)))
+	case 2:
+		row.Email = new(fmt.Sprint("shared", rand.N(10)))
+		if _, err := users.GetBy(f.ctx, tx, "email", "0"); errors.Is(err, ErrIndexNotReady) {
+			row.Email = nil
+		} else if err != nil && !errors.Is(err, clerk.ErrNotFound) {
+			return err
+		}
+	case 3:
+		found, err := users.List(f.ctx, tx, Query{Index: "city", Prefix: []any{row.City}, From: row.Age, Limit: 1})
+		if err != nil {
+			return err
+		}
+		for _, row = range found {
+			row.Age++
+		}
+	}
+	return users.Put(f.ctx, tx, row)
+}
+
+// buildWithInterruptions abandons a build at a random point, and resumes it.
+func (f *fixture) buildWithInterruptions(users *Table[user], index string) {
+	brief, cancel := context.WithTimeout(f.ctx, rand.N(100*time.Millisecond))
+	defer cancel()
+	_ = users.BuildIndex(brief, index)
+	assert.NoError(f, users.BuildIndex(f.ctx, index))
+}
+
+func (f *fixture) failOver(group uint32) {
+	primary, err := f.cluster.Primary(f.ctx, group)
+	require.NoError(f, err)
+	require.NoError(f, f.cluster.Kill(group, primary))
+	_, err = f.cluster.Primary(f.ctx, group)
+	require.NoError(f, err)
+	require.NoError(f, f.cluster.Restart(group, primary))
+}
+
+func (f *fixture) moveSlots(manager *manage.Client) {
+	var slots []int
+	for slot := range 256 {
+		slots = append(slots, slot)
+	}
+	_, err := manager.MoveSlots(f.ctx, slots, 2, manage.ChangeOptions{})
+	require.NoError(f, err)
+	layout, err := manager.WaitForMoves(f.ctx, nil)
+	require.NoError(f, err)
+	require.Less(f, layout.Shards[0].Slots, 512)
+}
+
+// TestSchemaDoesNotSerializeWriters also checks that reading it adds no shard to a commit.
+func TestSchemaDoesNotSerializeWriters(t *testing.T) {
+	run(t, func(f *fixture) {
+		users := f.open()
+		// A new key counts as contended until its shard has seen a timestamp that is a second later.
+		time.Sleep(2 * time.Second)
+		require.NoError(f, put(f, users, someUsers(writerCount)...))
+		c := clustertest.ClerkWith(f.T, f.cluster, clerk.Options{Hooks: clerk.Hooks{
+			Aborted: func(verdict txn.Verdict) { f.Error("aborted:", verdict) },
+			Timed:   func(timing clerk.Timing) { assert.Zero(f, timing.Queues) },
+			Committed: func(commit clerk.Committed) {
+				assert.Equal(f, f.clerk.ShardOf(commit.Reads[0].OID), f.clerk.ShardOf(commit.Reads[1].OID))
+			},
+		}})
+		var writers sync.WaitGroup
+		for id := range writerCount {
+			writers.Go(func() {
+				for age := range 3 {
+					assert.NoError(f, c.Update(f.ctx, func(tx *clerk.Txn) error {
+						defer time.Sleep(50 * time.Millisecond)
+						return users.Put(f.ctx, tx, user{ID: id, Age: age})
+					}))
+				}
+			})
+		}
+		writers.Wait()
+	})
+}

@@ -1,0 +1,22 @@
+// Package table stores Go structs as rows, with a primary key and secondary indexes.
+//
+//	users, err := table.Open[User](ctx, c, table.Definition{
+//		Name:    "users",
+//		Key:     []string{"ID"},
+//		Indexes: []table.Index{{Name: "email", Fields: []string{"Email"}, Unique: true}},
+//	})
+//	...
+//	err = c.Update(ctx, func(tx *clerk.Txn) error {
+//		return users.Insert(ctx, tx, User{ID: 7, Email: "alice@example.com"})
+//	})
+//
+// Rows and their index entries are ordinary keys, written in the caller's transaction. One transaction can therefore
+// span several tables and other keys. docs/guide/TABLES.md is the guide.
+//
+// # Implementation
+//
+// The cluster stores each table's definition, its schema (schema.go). Every write reads the schema in its transaction,
+// and maintains exactly the indexes listed there (write.go). So once a new index is in the schema, no write that
+// ignores it can commit. BuildIndex then adds the entries of the older rows, and marks the index as ready (build.go).
+// docs/internals/FORMATS.md#table-keys specifies the keys.
+package table

@@ -1,0 +1,165 @@
+package table
+
+import (
+	"errors"
+	"fmt"
+	"math/big"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/viewline/viewline/keys"
+)
+
+// field is a struct field that is part of a key.
+type field struct {
+	Name     string `json:"name"`
+	Type     string `json:"type"`               // see keyType
+	Optional bool   `json:"optional,omitempty"` // a pointer
+	path     []int  // for FieldByIndex; nil in a stored schema
+}
+
+// String returns the field's name and type.
+func (f field) String() string {
+	if f.Optional {
+		return f.Name + " *" + f.Type
+	}
+	return f.Name + " " + f.Type
+}
+
+// fields are the parts of a primary key or an index, in sort order.
+type fields []field
+
+func resolveFields(row reflect.Type, names []string) (resolved fields, _ error) {
+	if len(names) == 0 {
+		return nil, errors.New("no fields")
+	}
+	for _, name := range names {
+		f, found := row.FieldByName(name)
+		if !found || !f.IsExported() {
+			return nil, fmt.Errorf("%v has no exported field %q", row, name)
+		}
+		if _, err := reflect.Zero(row).FieldByIndexErr(f.Index); err != nil {
+			return nil, fmt.Errorf("field %s belongs to an embedded pointer", name)
+		}
+		element := indirect(f.Type)
+		if keyType(element) == "" {
+			return nil, fmt.Errorf("field %s has the unsupported type %v", name, f.Type)
+		}
+		resolved = append(resolved, field{name, keyType(element), element != f.Type, f.Index})
+	}
+	return resolved, nil
+}
+
+func indirect(t reflect.Type) reflect.Type {
+	if t.Kind() == reflect.Pointer {
+		return t.Elem()
+	}
+	return t
+}
+
+// keyType names the encoding of a Go type in keys, or returns "" if it has none. Only values with the same encoding
+// are comparable.
+func keyType(t reflect.Type) string {
+	switch kind := t.Kind(); {
+	case t == reflect.TypeFor[time.Time]():
+		return "time"
+	case kind >= reflect.Int && kind <= reflect.Uint64:
+		return "integer"
+	case kind == reflect.String, kind == reflect.Bool, kind == reflect.Float32, kind == reflect.Float64:
+		return kind.String()
+	case kind == reflect.Slice && t.Elem() == reflect.TypeFor[byte]():
+		return "bytes"
+	case kind == reflect.Array && t.Elem() == reflect.TypeFor[byte]():
+		return fmt.Sprintf("[%d]byte", t.Len())
+	default:
+		return ""
+	}
+}
+
+func (fs fields) equal(other fields) bool {
+	return slices.EqualFunc(fs, other, func(a, b field) bool {
+		return a.Name == b.Name && a.Type == b.Type && a.Optional == b.Optional
+	})
+}
+
+// packRow appends a row's fields to a prefix. It returns "" if one of them is nil.
+func (fs fields) packRow(prefix string, row reflect.Value) (string, error) {
+	values := make([]any, len(fs))
+	for i, f := range fs {
+		value := reflect.Indirect(row.FieldByIndex(f.path))
+		if !value.IsValid() {
+			return "", nil
+		}
+		values[i] = keyElement(value)
+	}
+	return keys.Append(prefix, values...)
+}
+
+// packAll appends a value for each field to a prefix.
+func (fs fields) packAll(prefix string, values []any) (string, error) {
+	if len(values) < len(fs) {
+		return "", fmt.Errorf("%w: too few values for the fields %v", ErrInvalid, fs)
+	}
+	return fs.packLeading(prefix, values)
+}
+
+// packLeading appends values for the first fields to a prefix. A value of the wrong type is an error, because it would
+// silently match nothing.
+func (fs fields) packLeading(prefix string, values []any) (string, error) {
+	if len(values) > len(fs) {
+		return "", fmt.Errorf("%w: too many values for the fields %v", ErrInvalid, fs)
+	}
+	elements := make([]any, len(values))
+	for i, given := range values {
+		value := reflect.Indirect(reflect.ValueOf(given))
+		if !value.IsValid() || keyType(value.Type()) != fs[i].Type {
+			return "", fmt.Errorf("%w: got %T(%[2]v) for the field %v", ErrInvalid, given, fs[i])
+		}
+		elements[i] = keyElement(value)
+	}
+	return keys.Append(prefix, elements...)
+}
+
+// keyElement returns a value for package keys. Negative zero equals zero, so it must have the same key.
+func keyElement(value reflect.Value) any {
+	if value.CanFloat() && value.Float() == 0 {
+		value = reflect.Zero(value.Type())
+	}
+	return value.Interface()
+}
+
+// unpack sets a row's fields from their packed values. It reports whether the fields can represent them.
+func (fs fields) unpack(packed string, row reflect.Value) bool {
+	elements, err := keys.Unpack(packed)
+	if err != nil || len(elements) != len(fs) {
+		return false
+	}
+	for i, f := range fs {
+		if f.Type == "time" {
+			elements[i] = timeOf(elements[i])
+		}
+		value, target := reflect.ValueOf(elements[i]), row.FieldByIndex(f.path)
+		if !value.IsValid() || !value.CanConvert(target.Type()) {
+			return false
+		}
+		target.Set(value.Convert(target.Type()))
+	}
+	again, err := fs.packRow("", row)
+	return err == nil && again == packed
+}
+
+// timeOf converts an unpacked number of nanoseconds, which may exceed 64 bits.
+func timeOf(element any) time.Time {
+	total := new(big.Int)
+	switch element := element.(type) {
+	case int64:
+		total.SetInt64(element)
+	case uint64:
+		total.SetUint64(element)
+	case *big.Int:
+		total.Set(element)
+	}
+	seconds, nanos := total.DivMod(total, big.NewInt(int64(time.Second)), new(big.Int))
+	return time.Unix(seconds.Int64(), nanos.Int64()).UTC()
+}

@@ -1,0 +1,160 @@
+package table
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/omit"
+)
+
+// TestRules runs scenarios that report whether an index has stayed correct.
+func TestRules(t *testing.T) {
+	run(t, func(f *fixture) {
+		for i, test := range []struct {
+			rule     omit.Rule
+			scenario func(*fixture) bool
+		}{
+			{ruleReadSchema, writerBeganBeforeIndex},
+			{ruleAllCopies, writersUseEveryCopy},
+			{ruleDeclared, writerLacksIndex},
+			{ruleSameDefinition, definitionChanged},
+			{ruleRoundTrip, codecLosesField},
+			{ruleUnique, duplicateWritten},
+			{ruleOwnEntry, duplicateDeletedDuringBuild},
+			{ruleReady, queryDuringBuild},
+			{ruleBackfillReads, rowChangedDuringBackfill},
+			{ruleUniqueInBatch, duplicatesInOneBatch},
+			{ruleSameBuild, builderOutlivesIndex},
+			{ruleFreshID, indexAddedDuringDrop},
+		} {
+			f.name, f.omitted = fmt.Sprint("with ", i), 0
+			assert.True(f, test.scenario(f), f.name)
+			if omit.Enabled {
+				f.name, f.omitted = fmt.Sprint("without ", i), omit.Of(test.rule)
+				assert.False(f, test.scenario(f), f.name)
+			}
+		}
+	})
+}
+
+// unindexed stores rows, and returns the table with an index that has not been built.
+func (f *fixture) unindexed(index Index, rows ...user) *Table[user] {
+	require.NoError(f, put(f, f.open(), rows...))
+	return f.open(index)
+}
+
+func writerBeganBeforeIndex(f *fixture) bool {
+	users, tx := f.unindexed(byAge), f.clerk.Begin()
+	require.NoError(f, users.Put(f.ctx, tx, user{ID: 1}))
+	require.NoError(f, users.BuildIndex(f.ctx, "age"))
+	_, _ = tx.Commit(f.ctx)
+	return f.verify(users) == nil
+}
+
+func writersUseEveryCopy(f *fixture) bool {
+	users := f.unindexed(byAge)
+	require.NoError(f, users.BuildIndex(f.ctx, "age"))
+	require.NoError(f, put(f, users, someUsers(100)...))
+	return f.verify(users) == nil
+}
+
+func writerLacksIndex(f *fixture) bool {
+	users, old := f.open(byAge), f.open()
+	require.NoError(f, put(f, users, user{ID: 1}))
+	require.Equal(f, []int{1}, f.ids(old, Query{}), "it can still read")
+	putErr, deleteErr := put(f, old, user{ID: 2}), remove(f, old, 1)
+	return f.verify(users) == nil && errors.Is(putErr, ErrMismatch) && errors.Is(deleteErr, ErrMismatch)
+}
+
+func definitionChanged(f *fixture) bool {
+	users := f.open(byAge)
+	for _, index := range []Index{{"age", []string{"City"}, false}, {"age", []string{"Age"}, true}} {
+		changed := f.open(index)
+		_, queryErr := list(f, changed, Query{Index: "age"})
+		for _, err := range []error{queryErr, put(f, changed, user{}), changed.BuildIndex(f.ctx, "age")} {
+			if f.verify(users) != nil || !errors.Is(err, ErrMismatch) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+func codecLosesField(f *fixture) bool {
+	users := f.open(Index{Name: "draft", Fields: []string{"Draft"}})
+	err := put(f, users, user{ID: 1, Draft: "lost"})
+	require.NoError(f, remove(f, users, 1))
+	return f.verify(users) == nil && errors.Is(err, ErrInvalid)
+}
+
+func duplicateWritten(f *fixture) bool {
+	users := f.open(byEmail)
+	err := put(f, users, user{ID: 1, Email: new("a")}, user{ID: 2, Email: new("a")})
+	return f.verify(users) == nil && errors.Is(err, ErrDuplicate)
+}
+
+func duplicateDeletedDuringBuild(f *fixture) bool {
+	users := f.unindexed(byEmail, append(someUsers(backfillRowsMax), user{ID: 999, Email: new("0")})...)
+	err := users.BuildIndex(f.ctx, "email")
+	require.ErrorIs(f, err, ErrDuplicate)
+	require.Regexp(f, `row \[0\] .* row \[999\] .* "email"`, err.Error())
+	require.NoError(f, remove(f, users, 999))
+	require.NoError(f, users.BuildIndex(f.ctx, "email"))
+	return f.verify(users) == nil
+}
+
+func queryDuringBuild(f *fixture) bool {
+	users := f.unindexed(byAge, user{})
+	f.beginBuild(users, "age")
+	_, err := list(f, users, Query{Index: "age"})
+	return errors.Is(err, ErrIndexNotReady)
+}
+
+func rowChangedDuringBackfill(f *fixture) bool {
+	users := f.unindexed(byAge, user{Age: 1})
+	b, tx := f.beginBuild(users, "age"), f.clerk.Begin()
+	_, err := users.continueBuild(f.ctx, tx, b)
+	require.NoError(f, err)
+	require.NoError(f, put(f, users, user{Age: 2}))
+	require.NoError(f, f.verify(users)) // its reads force the backfill to commit after the write
+	_, _ = tx.Commit(f.ctx)
+	require.NoError(f, users.BuildIndex(f.ctx, "age"))
+	return f.verify(users) == nil
+}
+
+func duplicatesInOneBatch(f *fixture) bool {
+	users := f.unindexed(byEmail, user{ID: 1, Email: new("a")}, user{ID: 2, Email: new("a")})
+	err := users.BuildIndex(f.ctx, "email")
+	return f.verify(users) == nil && errors.Is(err, ErrDuplicate)
+}
+
+func builderOutlivesIndex(f *fixture) bool {
+	users := f.unindexed(byAge)
+	stale := f.beginBuild(users, "age")
+	require.NoError(f, users.DropIndex(f.ctx, "age"))
+	require.NoError(f, put(f, users, user{}))
+	f.beginBuild(users, "age")
+	_, err := f.continueBuild(users, stale)
+	return f.verify(users) == nil && errors.Is(err, ErrIndexNotReady)
+}
+
+func indexAddedDuringDrop(f *fixture) bool {
+	users := f.open(byAge)
+	require.NoError(f, put(f, users, user{Age: 1}))
+	_, err := users.unregister(f.ctx, "age")
+	require.NoError(f, err)
+	require.NoError(f, put(f, users, user{Age: 2}))
+	require.NoError(f, users.BuildIndex(f.ctx, "age"))
+	correct := f.verify(users) == nil
+	require.NoError(f, f.open().DropIndex(f.ctx, "age"))
+	require.NoError(f, f.clerk.View(f.ctx, func(s *clerk.Snapshot) error {
+		require.Empty(f, f.stored(s, "index"), "the remains of the interrupted drop")
+		return nil
+	}))
+	return correct
+}

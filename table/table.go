@@ -1,0 +1,149 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"sync/atomic"
+	"unicode/utf8"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/keys"
+)
+
+// Definition describes a table. Its key and codec cannot change once the table exists.
+//
+// Keys consist of exported fields of the row, which may be promoted from embedded structs. Each is a string, integer,
+// float, bool, byte slice or byte array, a named type of one of these, or a time.Time.
+type Definition struct {
+	// Name identifies the table in the cluster. All its keys are in keys.Prefix("table", Name).
+	Name string
+	// Key names the fields of the primary key, in sort order.
+	Key []string
+	// Indexes are the secondary indexes that this program can maintain and query.
+	Indexes []Index
+	// Codec encodes the rows. The default is encoding/json, with the name "json".
+	Codec Codec
+}
+
+// Index describes a secondary index. To change one, add an index with another name, and drop the old one.
+type Index struct {
+	// Name identifies the index in its table.
+	Name string
+	// Fields names the indexed fields, in sort order. Rows with equal values sort by primary key. A field may also be a
+	// pointer; the index omits the rows in which it is nil.
+	Fields []string
+	// Unique forbids two rows with the same values in all these fields.
+	Unique bool
+}
+
+// Table stores rows of type R, which is a struct or a pointer to one. It is safe for concurrent use. The rows that it
+// returns are copies, which the caller may modify.
+type Table[R any] struct {
+	clerk       *clerk.Clerk
+	name        string
+	codec       Codec
+	rowType     reflect.Type // the struct
+	key         fields
+	indexes     map[string]index // as declared, without ID and state
+	rowPrefix   string
+	schemaKeys  [schemaCopies]string
+	schemaReads atomic.Uint32 // selects the next copy
+}
+
+// nameBytesMax limits the names of tables and indexes.
+const nameBytesMax = 255
+
+// Open returns a table, and creates it with all its indexes if it does not exist. The table needs no closing.
+//
+// Open never changes an existing table: an index that is new in the definition has no effect until BuildIndex. Open
+// returns ErrMismatch if the table has another primary key or codec.
+func Open[R any](ctx context.Context, c *clerk.Clerk, definition Definition) (*Table[R], error) {
+	t, err := newTable[R](c, definition)
+	if err != nil {
+		return nil, fmt.Errorf("%w: table %q: %w", ErrInvalid, definition.Name, err)
+	}
+	err = c.Update(ctx, func(tx *clerk.Txn) error {
+		stored, err := tx.GetMulti(ctx, t.schemaKeys[0])
+		if err != nil {
+			return err
+		}
+		if stored[0].Present {
+			_, err := t.parseSchema(stored[0])
+			return err
+		}
+		s := &schema{Version: formatVersion, Codec: t.codec.Name(), Key: t.key}
+		for _, declared := range definition.Indexes {
+			s.add(t.indexes[declared.Name]).Ready = true
+		}
+		return t.writeSchema(tx, s)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+// newTable checks a definition against the row type.
+func newTable[R any](c *clerk.Clerk, definition Definition) (_ *Table[R], err error) {
+	t := &Table[R]{
+		clerk: c, name: definition.Name, codec: definition.Codec,
+		rowType: indirect(reflect.TypeFor[R]()), indexes: map[string]index{},
+	}
+	if t.codec == nil {
+		t.codec = jsonCodec{}
+	}
+	if t.rowType.Kind() != reflect.Struct {
+		return nil, fmt.Errorf("the row type %v is not a struct", t.rowType)
+	}
+	if err := checkName(t.name); err != nil {
+		return nil, err
+	}
+	if t.key, err = resolveFields(t.rowType, definition.Key); err != nil {
+		return nil, fmt.Errorf("primary key: %w", err)
+	}
+	for _, f := range t.key {
+		if f.Optional {
+			return nil, fmt.Errorf("primary key: field %s is a pointer", f.Name)
+		}
+	}
+	for _, declared := range definition.Indexes {
+		if err := t.declare(declared); err != nil {
+			return nil, fmt.Errorf("index %q: %w", declared.Name, err)
+		}
+	}
+	t.rowPrefix = t.subspace("row")
+	for i := range t.schemaKeys {
+		t.schemaKeys[i] = t.subspace("schema", i)
+	}
+	return t, nil
+}
+
+func (t *Table[R]) declare(declared Index) error {
+	if err := checkName(declared.Name); err != nil {
+		return err
+	}
+	if _, exists := t.indexes[declared.Name]; exists {
+		return errors.New("it is declared twice")
+	}
+	resolved, err := resolveFields(t.rowType, declared.Fields)
+	t.indexes[declared.Name] = index{Name: declared.Name, Fields: resolved, Unique: declared.Unique}
+	return err
+}
+
+func checkName(name string) error {
+	if name == "" || len(name) > nameBytesMax || !utf8.ValidString(name) {
+		return fmt.Errorf("the name must have 1 to %d bytes of UTF-8", nameBytesMax)
+	}
+	return nil
+}
+
+// subspace returns the prefix of one kind of the table's keys.
+func (t *Table[R]) subspace(elements ...any) string {
+	prefix, _ := keys.Pack(append([]any{"table", t.name}, elements...)...) // checkName rules out every error
+	return prefix
+}
+
+// tuplesUnder is keys.Prefix for a tuple that is already packed.
+func tuplesUnder(prefix string) clerk.Range { return clerk.Range{From: prefix, To: prefix + "\xff"} }

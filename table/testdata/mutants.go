@@ -1,0 +1,35 @@
+package table
+
+import (
+	"context"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/omit"
+)
+
+// The default mutants refer to exported names.
+const (
+	RuleSameDefinition = ruleSameDefinition
+	RuleRoundTrip      = ruleRoundTrip
+	RuleUnique         = ruleUnique
+	RuleOwnEntry       = ruleOwnEntry
+	RuleUniqueInBatch  = ruleUniqueInBatch
+	RuleReady          = ruleReady
+	RuleSameBuild      = ruleSameBuild
+)
+
+func (t *Table[R]) SetOmitted(rules omit.Set) { t.omitted = rules }
+
+func (t *Table[R]) omits(rule omit.Rule) bool { return t.omitted.Has(rule) }
+
+// readerFor returns a reader whose reads are not validated if the rule is omitted.
+func (t *Table[R]) readerFor(ctx context.Context, tx *clerk.Txn, rule omit.Rule) clerk.Reader {
+	if t.omits(rule) {
+		if snapshot, err := tx.Snapshot(ctx); err == nil {
+			return snapshot
+		}
+	}
+	return tx
+}
+
+type omitSet = omit.Set
