@@ -51,7 +51,6 @@ func (s *simulation) finishArchiveReads(h *host) {
 			}
 			return stored[at:min(len(stored), at+s.archiveRandom.between(1, 8))]
 		})
-		s.countIf(len(response.Entries) > 0, eventServedFromArchive)
 		s.send(h, &response)
 	}
 	h.archiveReads = nil

@@ -210,8 +210,6 @@ const (
 	EventStateWantedOfWitness
 	EventEnteredAsWitness
 
-	eventServedFromArchive
-
 	eventCount
 )
 
@@ -268,7 +266,6 @@ func eventNames() [eventCount]string {
 		"earlier life started again", "earlier life hears that it is over",
 		"group with a witness", "witness goes on from a checkpoint of the others", "witness begins at a checkpoint of another",
 		"committed by a witness's acknowledgement", "state wanted of a witness in view change", "epoch entered by a new witness",
-		"entries served from the archive",
 	}
 }
 
