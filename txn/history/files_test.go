@@ -309,7 +309,7 @@ func fileRules() []ruleTest {
 		run: func(s *shard) string {
 			storage := &fileStorage{}
 			storage.checkpoint(s.t, s.upgraded(2).State)
-			s.logged(s.txn(1, txn.TimestampAt(9)).put("x", large))
+			s.logged(s.txn(1, txn.TimestampAt(9)).atomicOp(txn.Append, "x", large))
 			s.logged(s.txn(2, txn.TimestampAt(5)).putWithTTL("x", "1", 2))
 			s.advance(txn.TimestampAt(8), txn.TimestampAt(8), 0)
 			s.advance(txn.TimestampAt(10), txn.TimestampAt(10), 0)
