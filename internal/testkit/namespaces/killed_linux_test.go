@@ -65,7 +65,7 @@ func makeAndWait(t *testing.T) {
 		}))
 		fmt.Println(name)
 	}
-	select {}
+	time.Sleep(time.Hour) // without cgo, the runtime would end an empty select as a deadlock
 }
 
 // inUse reports whether a namespace contains a process.
