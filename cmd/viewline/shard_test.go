@@ -18,6 +18,7 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/server"
 	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/testkit/oldformat"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/manage"
 )
@@ -96,7 +97,8 @@ func TestAnAbandonedMoveListsTheShards(t *testing.T) {
 }
 
 func testAnAbandonedMoveListsTheShards(t *testing.T) {
-	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1})
+	directory := oldformat.Directory(t, oldformat.WithoutSpilling)
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1, Directory: directory})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	require.NoError(t, c.Kill(2, 1))
 	path := filepath.Join(c.NodeDirectory(2, 1), cluster.NodeFile)
