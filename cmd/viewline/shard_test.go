@@ -109,7 +109,12 @@ func testAnAbandonedMoveListsTheShards(t *testing.T) {
 	for i := range 29 {
 		succeed(t, strings.Repeat("v", 1<<20), "put", strconv.Itoa(i), "-")
 	}
-	succeed(t, "", "upgrade", "--moves")
+	manager, err := manage.Dial(t.Context(), manage.Options{
+		Coordinators: c.Endpoints(), DialOptions: c.ClerkOptions().DialOptions,
+	})
+	require.NoError(t, err)
+	defer manager.Close()
+	require.NoError(t, manager.EnableMoves(t.Context(), manage.ChangeOptions{})) // unlike upgrade, it keeps the format
 	got := execute(t, "", strings.Fields("shard move --slots 0-1023 --to 2")...)
 	require.Equal(t, cli.ExitRefused, got.code, got.err)
 	require.Contains(t, got.err, "slots that have moved stay: shard 2 is full")
