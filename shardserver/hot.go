@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/viewline/viewline/internal/waitqueue"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -32,10 +33,25 @@ type conflictWindow struct {
 type hotKey struct {
 	oid               string
 	rejections, waits uint64 // since the key entered the table
+	queue             waitTotals
 	inherited         uint64
 }
 
-func (k *hotKey) weight() uint64 { return k.rejections + k.waits + k.inherited }
+// waitTotals summarizes the waits in a key's queue that have ended.
+type waitTotals struct {
+	count        uint64
+	sum, longest time.Duration
+}
+
+func (w *waitTotals) add(other waitTotals) {
+	w.count, w.sum, w.longest = w.count+other.count, w.sum+other.sum, max(w.longest, other.longest)
+}
+
+func (k *hotKey) conflicts() uint64 {
+	return k.rejections + k.waits + uint64(k.queue.sum/waitqueue.TimePerConflict)
+}
+
+func (k *hotKey) weight() uint64 { return k.conflicts() + k.inherited }
 
 // rejected counts a rejection that these keys caused.
 func (h *hotKeyCounter) rejected(now time.Time, oids []string) {
@@ -45,6 +61,12 @@ func (h *hotKeyCounter) rejected(now time.Time, oids []string) {
 // waits counts a wait for these keys.
 func (h *hotKeyCounter) waits(now time.Time, oids []string) {
 	h.count(now, oids, func(k *hotKey) { k.waits++ })
+}
+
+// waited adds the duration of a wait in a key's queue.
+func (h *hotKeyCounter) waited(now time.Time, oid string, duration time.Duration) {
+	h.rotate(now)
+	h.current.entry(oid).queue.add(waitTotals{count: 1, sum: duration, longest: duration})
 }
 
 func (h *hotKeyCounter) count(now time.Time, oids []string, add func(*hotKey)) {
@@ -97,12 +119,13 @@ func (h *hotKeyCounter) hottest(now time.Time) (keys []hotKey, since time.Time) 
 		if i := slices.IndexFunc(keys, func(other hotKey) bool { return other.oid == k.oid }); i >= 0 {
 			keys[i].rejections += k.rejections
 			keys[i].waits += k.waits
+			keys[i].queue.add(k.queue)
 		} else {
 			keys = append(keys, k)
 		}
 	}
 	slices.SortFunc(keys, func(a, b hotKey) int {
-		return cmp.Or(cmp.Compare(b.rejections+b.waits, a.rejections+a.waits), cmp.Compare(a.oid, b.oid))
+		return cmp.Or(cmp.Compare(b.conflicts(), a.conflicts()), cmp.Compare(a.oid, b.oid))
 	})
 	return keys, since
 }
@@ -116,8 +139,11 @@ func (s *Server) HotObjects() (response *pb.HotObjectsResponse) {
 		keys, since := s.hot.hottest(s.loop.Now())
 		response = &pb.HotObjectsResponse{Millis: uint64(s.loop.Now().Sub(since).Milliseconds())}
 		for _, k := range keys[:min(len(keys), hotReportedMax)] {
-			response.Objects = append(response.Objects,
-				&pb.HotObject{Oid: []byte(k.oid), Refusals: k.rejections, Waits: k.waits})
+			response.Objects = append(response.Objects, &pb.HotObject{
+				Oid: []byte(k.oid), Refusals: k.rejections, Waits: k.waits, QueueWaits: k.queue.count,
+				QueueWaitMicros:    uint64(k.queue.sum.Microseconds()),
+				QueueWaitMaxMicros: uint64(k.queue.longest.Microseconds()),
+			})
 		}
 	})
 	return response

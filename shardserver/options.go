@@ -63,6 +63,9 @@ type Options struct {
 	Logger *slog.Logger
 	// Leads, if set, is called whenever this replica starts to serve as primary.
 	Leads func(replication.ViewNumber)
+	// ObserveQueueWait, if set, receives the duration of each wait of a transaction in the wait queues, when it ends.
+	// It must not block or call the Server.
+	ObserveQueueWait func(time.Duration)
 	// Trace, if set, receives the entries that this replica proposes and applies.
 	Trace *trace.Probe
 	// Env provides the clock and runs goroutines. By default, they are the real ones.

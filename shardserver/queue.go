@@ -51,6 +51,7 @@ func newWaitQueues(s *Server) *waitQueues {
 	q := &waitQueues{server: s, waiters: map[uint64]*waiter{}, Table: waitqueue.New(waitqueue.Limits{
 		Bytes: reservedBytesMax, UserBytes: userReservedBytesMax, Hold: priorityWindow,
 	})}
+	q.OnUnfinished = s.recordWait
 	q.expiry.fire = func() {
 		q.Expire(s.loop.Now())
 		q.resume()
@@ -182,8 +183,8 @@ func (c *contender) recordBlocked(blocker waitqueue.Blocker) {
 	if s := c.server; c.queuedAt.IsZero() {
 		c.queuedAt = s.loop.Now()
 		s.counters.queued++
-		s.hot.waits(c.queuedAt, []string{blocker.Key})
 	}
+	c.beginWait(blocker.Key)
 }
 
 // waitDeadline returns when a blocked request must stop waiting. The timeout covers all its waits together.
@@ -211,6 +212,8 @@ func (c *contender) await(blocker waitqueue.Blocker, timeout time.Duration, resu
 		waited := max(c.server.loop.Now().Sub(now).Microseconds(), 1)
 		c.queuedMicros += uint32(waited)
 		c.server.counters.queuedMicros += uint64(waited)
+		c.wait.Extend(blocker.Key, now, c.server.loop.Now())
+		c.wait.blocked = nil
 		resume()
 	}
 	q.waiters[id] = w
@@ -307,6 +310,7 @@ func (c *contender) reopen() *waitqueue.Reservation {
 	own := c.open()
 	if own != nil {
 		c.server.queues.SetOvertaken(own, false)
+		c.continueWait(own)
 	}
 	return own
 }

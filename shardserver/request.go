@@ -104,6 +104,7 @@ type call struct {
 	timeoutExtension time.Duration
 	// queuedMicros is the time that the request has spent in the wait queues.
 	queuedMicros uint32
+	wait         requestWait
 
 	respond  func(*pb.Response)
 	response *pb.Response // set by reply
@@ -135,6 +136,7 @@ func (c *call) reply(response *pb.Response) {
 
 func (c *call) queue(response *pb.Response) {
 	c.addBytes(-c.bytes)
+	c.endWait()
 	c.response = response
 	c.server.loop.Queue(c)
 	c.server.queues.resume()
@@ -160,6 +162,7 @@ func (c *call) replyWith(response func() *pb.Response) {
 		response = c.server.disk.failureResponse
 	}
 	c.addBytes(-c.bytes)
+	c.endWait()
 	c.server.loop.Then(func() { c.send(response()) })
 	c.server.queues.resume()
 }

@@ -24,6 +24,8 @@ type counters struct {
 	dependents, deferredVotes, cascaded, dependentTimeouts                                    uint64
 
 	queuedMicros uint64 // the total time of requests in the wait queues
+	// The number and total time of the waits that have ended; see recordWait.
+	queueWaits, queueWaitMicros uint64
 }
 
 // applied counts the effect of a log operation.
@@ -155,6 +157,8 @@ func (c *counters) describe(into map[string]uint64) {
 	into["waits"] = c.waits
 	into["commits_queued"] = c.queued
 	into["queued_milliseconds"] = c.queuedMicros / 1000
+	into["queue_waits"] = c.queueWaits
+	into["queue_wait_microseconds"] = c.queueWaitMicros
 	into["reads_handed_back"] = c.readsReturned
 	into["overloaded"] = c.overloaded
 	into["deadlines"] = c.deadlines

@@ -99,5 +99,5 @@ func testHotShowsAConflictingKey(t *testing.T) {
 	require.Equal(t, 2, runs)
 	got := execute(t, "", "hot")
 	require.Zero(t, got.code, got.err)
-	require.Regexp(t, `^OID +SHARD  REJECTIONS/S  WAITS/S\n"b\\xfe" +`+fmt.Sprint(client.ShardOf("b\xfe"))+` +[1-9]\.\d +0\.0\n$`, got.out)
+	require.Regexp(t, `^OID +SHARD  REJECTIONS/S  WAITS/S  MEAN WAIT  MAX WAIT\n"b\\xfe" +`+fmt.Sprint(client.ShardOf("b\xfe"))+` +[1-9]\.\d +0\.0  - +-\n$`, got.out)
 }

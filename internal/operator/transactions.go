@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/viewline/viewline/internal/waitqueue"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -52,6 +53,27 @@ type HotObject struct {
 	Shard uint32
 	// Refusals and Waits are rates per second.
 	Refusals, Waits float64
+	// MeanWait and MaxWait describe the waits in the key's queue that have ended. Waiting is their total time per
+	// second, which is the mean length of the queue.
+	MeanWait, MaxWait time.Duration
+	Waiting           float64
+}
+
+// hotObjectOf converts the counts of a period to rates.
+func hotObjectOf(o *pb.HotObject, shard uint32, seconds float64) HotObject {
+	waited := time.Duration(o.GetQueueWaitMicros()) * time.Microsecond
+	return HotObject{
+		OID: string(o.GetOid()), Shard: shard,
+		Refusals: float64(o.GetRefusals()) / seconds, Waits: float64(o.GetWaits()) / seconds,
+		MeanWait: waited / time.Duration(max(o.GetQueueWaits(), 1)),
+		MaxWait:  time.Duration(o.GetQueueWaitMaxMicros()) * time.Microsecond,
+		Waiting:  waited.Seconds() / seconds,
+	}
+}
+
+// conflicts returns the rate by which hot keys are ranked.
+func (o HotObject) conflicts() float64 {
+	return o.Refusals + o.Waits + o.Waiting/waitqueue.TimePerConflict.Seconds()
 }
 
 // UndecidedTxns fetches the undecided transactions from every shard's primary, oldest first. Each shard returns at most 100.
@@ -95,10 +117,10 @@ func HotObjectsOf(ctx context.Context, replicas []Replica, dial ...grpc.DialOpti
 	for _, response := range responses {
 		seconds := max(float64(response.response.GetMillis())/1000, 1)
 		for _, o := range response.response.GetObjects() {
-			objects = append(objects, HotObject{string(o.GetOid()), response.shard, float64(o.GetRefusals()) / seconds, float64(o.GetWaits()) / seconds})
+			objects = append(objects, hotObjectOf(o, response.shard, seconds))
 		}
 	}
-	slices.SortStableFunc(objects, func(a, b HotObject) int { return cmp.Compare(b.Refusals+b.Waits, a.Refusals+a.Waits) })
+	slices.SortStableFunc(objects, func(a, b HotObject) int { return cmp.Compare(b.conflicts(), a.conflicts()) })
 	return objects, unseen
 }
 

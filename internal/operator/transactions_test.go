@@ -44,7 +44,10 @@ func testTransactionsOfAllShards(t *testing.T) {
 				{Id: "first", Attempt: 2, Timestamp: 10, AgeMillis: 1500, Participants: []uint32{1, 2}, Writes: 4, Oids: [][]byte{{0xff}}, WaitsFor: []uint32{2}},
 				{Id: "last", Timestamp: 30},
 			}},
-			hot: &pb.HotObjectsResponse{Millis: 10_000, Objects: []*pb.HotObject{{Oid: []byte("a"), Refusals: 5, Waits: 20}}},
+			hot: &pb.HotObjectsResponse{Millis: 10_000, Objects: []*pb.HotObject{
+				{Oid: []byte("a"), Refusals: 5, Waits: 20},
+				{Oid: []byte("slow"), Waits: 5, QueueWaits: 4, QueueWaitMicros: 8e6, QueueWaitMaxMicros: 3e6},
+			}},
 		}),
 		serveAdmin(t, &transactionsNode{
 			admin:     admin{replicas: serving(2)},
@@ -79,5 +82,9 @@ func testTransactionsOfAllShards(t *testing.T) {
 
 	objects, unseen := HotObjects(t.Context(), groups, onNetwork...)
 	require.Equal(t, missing, unseen)
-	require.Equal(t, []HotObject{{"b", 2, 3, 0}, {"a", 1, 0.5, 2}}, objects)
+	require.Equal(t, []HotObject{
+		{OID: "slow", Shard: 1, Waits: 0.5, MeanWait: 2 * time.Second, MaxWait: 3 * time.Second, Waiting: 0.8},
+		{OID: "b", Shard: 2, Refusals: 3},
+		{OID: "a", Shard: 1, Refusals: 0.5, Waits: 2},
+	}, objects)
 }

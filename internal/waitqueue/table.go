@@ -81,6 +81,9 @@ type Stats struct {
 
 // Table holds the wait queues of a shard. Create it with New.
 type Table struct {
+	// OnUnfinished, if set, receives the Unfinished wait of a reservation that ends. It must not use the table.
+	OnUnfinished func(*WaitTime)
+
 	limits       Limits
 	reservations map[ID]*Reservation
 	byExpiry     expiryHeap // all reservations
@@ -101,6 +104,8 @@ type Table struct {
 type Reservation struct {
 	// Cascaded is for the table's user: an attempt of the transaction was aborted because of a commit dependency.
 	Cascaded bool
+	// Unfinished is for the table's user too: the wait that the transaction's next request continues, or nil.
+	Unfinished *WaitTime
 
 	owner   Owner
 	queues  []*queue
@@ -323,6 +328,9 @@ func (t *Table) Release(r *Reservation) {
 	t.charge(r, -r.bytes)
 	heap.Remove(&t.byExpiry, r.index)
 	delete(t.reservations, r.owner.ID)
+	if r.Unfinished != nil && t.OnUnfinished != nil {
+		t.OnUnfinished(r.Unfinished)
+	}
 }
 
 // vacate removes a reservation from all queues.

@@ -1779,12 +1779,16 @@ func (x *HotObjectsResponse) GetMillis() uint64 {
 }
 
 type HotObject struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Oid           []byte                 `protobuf:"bytes,1,opt,name=oid,proto3" json:"oid,omitempty"`
-	Refusals      uint64                 `protobuf:"varint,2,opt,name=refusals,proto3" json:"refusals,omitempty"` // rejected transactions
-	Waits         uint64                 `protobuf:"varint,3,opt,name=waits,proto3" json:"waits,omitempty"`       // transactions and reads that waited for another transaction
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Oid      []byte                 `protobuf:"bytes,1,opt,name=oid,proto3" json:"oid,omitempty"`
+	Refusals uint64                 `protobuf:"varint,2,opt,name=refusals,proto3" json:"refusals,omitempty"` // rejected transactions
+	Waits    uint64                 `protobuf:"varint,3,opt,name=waits,proto3" json:"waits,omitempty"`       // transactions and reads that waited for another transaction
+	// The waits in the key's queue that have ended: their number, total time and longest time. Older servers send none.
+	QueueWaits         uint64 `protobuf:"varint,4,opt,name=queue_waits,json=queueWaits,proto3" json:"queue_waits,omitempty"`
+	QueueWaitMicros    uint64 `protobuf:"varint,5,opt,name=queue_wait_micros,json=queueWaitMicros,proto3" json:"queue_wait_micros,omitempty"`
+	QueueWaitMaxMicros uint64 `protobuf:"varint,6,opt,name=queue_wait_max_micros,json=queueWaitMaxMicros,proto3" json:"queue_wait_max_micros,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *HotObject) Reset() {
@@ -1834,6 +1838,27 @@ func (x *HotObject) GetRefusals() uint64 {
 func (x *HotObject) GetWaits() uint64 {
 	if x != nil {
 		return x.Waits
+	}
+	return 0
+}
+
+func (x *HotObject) GetQueueWaits() uint64 {
+	if x != nil {
+		return x.QueueWaits
+	}
+	return 0
+}
+
+func (x *HotObject) GetQueueWaitMicros() uint64 {
+	if x != nil {
+		return x.QueueWaitMicros
+	}
+	return 0
+}
+
+func (x *HotObject) GetQueueWaitMaxMicros() uint64 {
+	if x != nil {
+		return x.QueueWaitMaxMicros
 	}
 	return 0
 }
@@ -1997,11 +2022,15 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x12HotObjectsResponse\x12(\n" +
 	"\x05error\x18\x01 \x01(\v2\x12.viewline.v1.ErrorR\x05error\x120\n" +
 	"\aobjects\x18\x02 \x03(\v2\x16.viewline.v1.HotObjectR\aobjects\x12\x16\n" +
-	"\x06millis\x18\x03 \x01(\x04R\x06millis\"O\n" +
+	"\x06millis\x18\x03 \x01(\x04R\x06millis\"\xcf\x01\n" +
 	"\tHotObject\x12\x10\n" +
 	"\x03oid\x18\x01 \x01(\fR\x03oid\x12\x1a\n" +
 	"\brefusals\x18\x02 \x01(\x04R\brefusals\x12\x14\n" +
-	"\x05waits\x18\x03 \x01(\x04R\x05waits2\x93\a\n" +
+	"\x05waits\x18\x03 \x01(\x04R\x05waits\x12\x1f\n" +
+	"\vqueue_waits\x18\x04 \x01(\x04R\n" +
+	"queueWaits\x12*\n" +
+	"\x11queue_wait_micros\x18\x05 \x01(\x04R\x0fqueueWaitMicros\x121\n" +
+	"\x15queue_wait_max_micros\x18\x06 \x01(\x04R\x12queueWaitMaxMicros2\x93\a\n" +
 	"\fAdminService\x12M\n" +
 	"\n" +
 	"NodeStatus\x12\x1e.viewline.v1.NodeStatusRequest\x1a\x1f.viewline.v1.NodeStatusResponse\x12\\\n" +

@@ -54,15 +54,20 @@ and 17 more at shard 1
 
 func TestWriteHot(t *testing.T) {
 	table, text := renderBoth(t, func(a *app) error {
-		return a.writeHot([]operator.HotObject{{OID: "counter", Shard: 2, Refusals: 12.34, Waits: 1000}, {OID: "\xfe", Shard: 1, Waits: 0.04}}, []operator.ShardError{})
+		return a.writeHot([]operator.HotObject{
+			{OID: "counter", Shard: 2, Refusals: 12.34, Waits: 1000, MeanWait: time.Second / 16, MaxWait: time.Second},
+			{OID: "\xfe", Shard: 1, Waits: 0.04},
+		}, []operator.ShardError{})
 	})
-	require.Equal(t, `OID      SHARD  REJECTIONS/S  WAITS/S
-counter      2          12.3   1000.0
-"\xfe"       1           0.0      0.0
+	require.Equal(t, `OID      SHARD  REJECTIONS/S  WAITS/S  MEAN WAIT  MAX WAIT
+counter      2          12.3   1000.0  63ms       1s
+"\xfe"       1           0.0      0.0  -          -
 `, table)
 	require.JSONEq(t, `{"objects": [
-		{"oid": "counter", "shard": 2, "refusals_per_second": 12.34, "waits_per_second": 1000},
-		{"oid_base64": "/g==", "shard": 1, "refusals_per_second": 0, "waits_per_second": 0.04}
+		{"oid": "counter", "shard": 2, "refusals_per_second": 12.34, "waits_per_second": 1000,
+			"mean_wait_seconds": 0.0625, "max_wait_seconds": 1},
+		{"oid_base64": "/g==", "shard": 1, "refusals_per_second": 0, "waits_per_second": 0.04,
+			"mean_wait_seconds": 0, "max_wait_seconds": 0}
 	], "unseen": []}`, text)
 	table, _ = renderBoth(t, func(a *app) error { return a.writeHot(nil, nil) })
 	require.Equal(t, "no transactions have conflicted in the last minute\n", table)
