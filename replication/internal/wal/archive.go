@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/viewline/viewline/internal/diskspace"
 )
 
 const (
@@ -14,9 +16,9 @@ const (
 	neededBytesMax = 1 << 30
 	// readerTimeout is how long a segment counts as needed after a read.
 	readerTimeout = 30 * time.Second
-	// The archive shrinks to leave freePercent of the disk free, so it is gone before writes are refused. Needed
-	// entries stay while neededBytesMax are free, or a replica could not move away from a nearly full disk.
-	freePercent = 15
+	// The archive shrinks to leave headroomPercent of the disk's headroom free, so it is gone before growth is refused.
+	// Needed entries stay while neededBytesMax are free, or a replica could not move away from a nearly full disk.
+	headroomPercent = 150
 	// trimInterval is how often the limits are checked. Other writers can fill the disk while this log is idle.
 	trimInterval = time.Second
 )
@@ -151,7 +153,7 @@ func (a *archive) trim() {
 	}
 	a.drop(func() int {
 		a.timer = nil
-		return a.excess(limit, free, total/100*freePercent, time.Now())
+		return a.excess(limit, free, diskspace.Headroom(total)*headroomPercent/100, time.Now())
 	})
 }
 

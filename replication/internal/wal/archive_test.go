@@ -18,10 +18,10 @@ const testSegmentBytes = 2 * SectorBytes
 // archivingLog is a log with one entry in each segment, and its Owner and ArchiveLimits.
 type archivingLog struct {
 	*Log
-	t              *testing.T
-	directory      string
-	stored         Metadata
-	segments, free atomic.Int64
+	t                     *testing.T
+	directory             string
+	stored                Metadata
+	segments, free, total atomic.Int64
 }
 
 func (l *archivingLog) Record(m Metadata) error             { l.stored = m; return nil }
@@ -32,13 +32,16 @@ func (*archivingLog) Err() error                            { return nil }
 func (l *archivingLog) Fail(err error)                      { l.t.Error(err) }
 func (l *archivingLog) CheckpointBytes() int64              { return 4 * testSegmentBytes * l.segments.Load() }
 
-func (l *archivingLog) DiskSpace() (_, _ uint64, known bool) { return uint64(l.free.Load()), 1e6, true }
+func (l *archivingLog) DiskSpace() (_, _ uint64, known bool) {
+	return uint64(l.free.Load()), uint64(l.total.Load()), true
+}
 
 // newArchivingLog returns a log with the entries 1 to 5 in its archive, and 6 in a segment.
 func newArchivingLog(t *testing.T) *archivingLog {
 	l := &archivingLog{t: t, directory: t.TempDir(), stored: Metadata{List: EmptyList()}}
 	l.segments.Store(5)
 	l.free.Store(1e6)
+	l.total.Store(1e6)
 	l.open()
 	t.Cleanup(func() { require.NoError(t, l.Close(true)) })
 	for op := uint64(1); op <= 6; op++ {
@@ -90,6 +93,8 @@ func TestArchive(t *testing.T) {
 		{"being read", func(l *archivingLog) { l.segments.Store(1); l.has(3) }, 3},
 		{"read long ago", func(l *archivingLog) { l.segments.Store(1); l.has(3); time.Sleep(readerTimeout) }, 1},
 		{"disk nearly full", func(l *archivingLog) { l.HoldArchive(1); l.free.Store(149_000) }, 0},
+		{"small disk that refuses growth", func(l *archivingLog) { l.free.Store(240_000) }, 0},
+		{"large disk with a twentieth free", func(l *archivingLog) { l.free.Store(1e11); l.total.Store(2e12) }, 5},
 		{"abandoned branch", (*archivingLog).installCheckpoint, 0},
 		{"missing file", func(l *archivingLog) { require.NoError(l.t, os.Remove(l.pathOf(3))); l.reopen() }, 2},
 		{"damaged file", func(l *archivingLog) {
