@@ -12,6 +12,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -152,14 +153,19 @@ func (d *diskBench) shard(node int) *pb.ReplicaStatus {
 	return replica
 }
 
-// idleCPU waits until folds and compactions have ended, and returns the CPU seconds that the nodes have used.
+// cpu returns the CPU seconds that the nodes have used.
+func (d *diskBench) cpu() (total float64) {
+	for node := range d.nodes {
+		status, _ := d.status(node)
+		total += status.GetCpuSeconds()
+	}
+	return total
+}
+
+// idleCPU returns cpu once folds and compactions have ended.
 func (d *diskBench) idleCPU() float64 {
 	for before := 0.0; ; time.Sleep(500 * time.Millisecond) {
-		total := 0.0
-		for node := range d.nodes {
-			status, _ := d.status(node)
-			total += status.GetCpuSeconds()
-		}
+		total := d.cpu()
 		if total-before < 0.1 {
 			return total
 		}
@@ -215,11 +221,11 @@ func reportRatio(b *testing.B, name string, loads ...func() float64) {
 	b.ReportMetric(sums[0]/diskPairs, "commits/s-"+name)
 }
 
-// turn returns one turn of a load. It leaves no background work to the next turn.
+// turn returns one turn of a load. The folds and compactions that it leaves behind count as a part of its time.
 func (d *diskBench) turn(skew float64) func() float64 {
 	return func() float64 {
-		defer d.idleCPU()
-		return d.rate(skew, lasting(diskPhase))
+		rate, used, seconds := d.rate(skew, lasting(diskPhase)), d.cpu(), scaled(diskPhase).Seconds()
+		return rate * seconds / (seconds + (d.idleCPU()-used)/float64(runtime.NumCPU()))
 	}
 }
 
