@@ -54,9 +54,10 @@ lint-scripts: ## lint and type-check the console's page, and the Python and Java
 
 lint-examples: lint-scripts
 
-cross: ## compile everything for macOS and Windows, and vet the code that is specific to them
+cross: ## type-check everything for macOS and Windows, and vet the code that is specific to them
+	go run ./internal/testutil/typecheck darwin/arm64 windows/amd64
 	for target in darwin/arm64 windows/amd64; do \
-		export GOOS=$${target%/*} GOARCH=$${target#*/}; go build $(UNOPTIMIZED) ./... && go vet $(UNOPTIMIZED) ./internal/platform ./internal/fsutil ./internal/proc || exit 1; \
+		GOOS=$${target%/*} GOARCH=$${target#*/} go vet $(UNOPTIMIZED) ./internal/platform ./internal/fsutil ./internal/proc || exit 1; \
 	done
 
 generate: ## regenerate the protobuf code (needs npm)
