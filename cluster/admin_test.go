@@ -137,6 +137,7 @@ func untried() map[string]string {
 		"viewline_shard_reservations_expired_total": queues,
 		"viewline_shard_reservations_refused_total": queues,
 		"viewline_shard_queue_wait_seconds_total":   queues,
+		"viewline_node_queue_wait_seconds":          queues,
 		"viewline_shard_queue_waiters":              queues,
 
 		"viewline_replication_queue_stale_reads": unused,

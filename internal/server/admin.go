@@ -88,7 +88,7 @@ func (n *RunningNode) openAdmin() (err error) {
 	}
 	options := metrics.Options{
 		Listen: n.process.Admin, Insecure: n.options.Insecure, Logger: n.options.Logger, Node: n.counters, Replicas: n.metricsReplicas,
-		Restoring: n.rpc.Restoring, Joining: n.joining,
+		Restoring: n.rpc.Restoring, Joining: n.joining, Latencies: n.latencies,
 	}
 	if n.certificates != nil {
 		options.Expired = n.certificates.Expired

@@ -94,6 +94,8 @@ type RunningNode struct {
 	journal  backend.Journal   // see localReplica.journal
 	caches   pebblerows.Caches // of the spilled shards
 	audit    *auditFile        // nil if none is configured
+	// latencies is nil without an admin port.
+	latencies *metrics.Latencies
 	// store is nil for a node whose replicas are placed manually.
 	store *Store
 	// certificates is nil without TLS. dial holds the options for connections to other nodes.
@@ -150,6 +152,9 @@ func startReplicas(configs []*config.NodeConfig, options NodeOptions, store *Sto
 	}
 	if n.process, err = merge(names, configs); err != nil {
 		return nil, err
+	}
+	if n.process.Admin != "" {
+		n.latencies = metrics.NewLatencies()
 	}
 	if len(configs) == 1 && store == nil {
 		n.options.Logger = n.replicas[0].options.Logger
@@ -246,6 +251,9 @@ func (n *RunningNode) openRPC() (err error) {
 		EndRestore: n.endRestoreFunc(), Restored: n.restored(), Forming: n.store != nil && n.store.Forming,
 		Certificates: n.certificates, PreferTLS: config.AllowsPlaintext(n.process.TLS), Enroll: n.enrollFunc(),
 		Managed: func() bool { return n.agent.Load() != nil },
+	}
+	if n.latencies != nil {
+		options.RequestObserver = n.latencies.RequestObserver
 	}
 	if n.process.Audit != "" {
 		if n.audit, err = openAudit(n.process.Audit, auditBytesMax, n.options.Logger); err != nil {

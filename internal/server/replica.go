@@ -265,7 +265,7 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 		Shard: txn.ShardID(r.config.Group), Replica: replication.ReplicaID(r.config.Replica), AddressOf: r.addresses.lookup, Router: r.node.router, Logger: r.options.Logger,
 		Format: r.directory.Identity().Format, MemoryMax: r.memoryMax(r.node.memoryBudget()), PeriodicMarks: true, Leads: r.auditPrimary, Trace: r.probe,
 		InDoubtAge: tuning.InDoubtAge, ThresholdLag: tuning.ThresholdLag, VersionHorizonLag: tuning.VersionHorizonLag, RecordHorizonLag: tuning.RecordHorizonLag,
-		Disk: disk, MovesEnabled: r.directory.MovesEnabled(),
+		Disk: disk, MovesEnabled: r.directory.MovesEnabled(), ObserveQueueWait: r.node.latencies.ObserveQueueWait,
 	})
 	if err != nil {
 		return nil, nil, fmt.Errorf("cluster: %w", err)

@@ -66,7 +66,9 @@ type tracedCluster struct {
 	closers   []func() error
 }
 
-func startTracedCluster(b *testing.B, backend string, options NodeOptions) *tracedCluster {
+func startTracedCluster(
+	b *testing.B, backend string, options NodeOptions, edits ...func(*config.NodeConfig),
+) *tracedCluster {
 	layout, err := config.LocalLayout(b.TempDir(), 3, 1, 3)
 	require.NoError(b, err)
 	layout.Backend, layout.Durability = backend, "memory" // the cheapest commit, so the largest ratio
@@ -77,6 +79,9 @@ func startTracedCluster(b *testing.B, backend string, options NodeOptions) *trac
 	for _, file := range set.Nodes {
 		cfg, err := config.ReadNodeConfig(file)
 		require.NoError(b, err)
+		for _, edit := range edits {
+			edit(cfg)
+		}
 		node, err := StartNode(cfg, options)
 		require.NoError(b, err)
 		c.addresses, c.closers = append(c.addresses, node.Addr()), append(c.closers, node.Close)

@@ -56,6 +56,8 @@ type Options struct {
 	Node func() map[string]uint64
 	// Replicas returns the replicas that the node hosts, for each request. nil: there are none.
 	Replicas func() []Replica
+	// Latencies, if set, are exported with the counters.
+	Latencies *Latencies
 	// Restoring, if set, reports whether the node rejects clients until a restore has finished.
 	Restoring func() bool
 	// Expired, if set, returns an error while the node's certificate is expired.
@@ -165,6 +167,9 @@ func handler(options Options) http.Handler {
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(newCollector(options.Node, options.Replicas), collectors.NewGoCollector(), collectors.NewBuildInfoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	if l := options.Latencies; l != nil {
+		registry.MustRegister(l.requests, l.queueWaits)
+	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", options.authorize(options.MayRead, promhttp.HandlerFor(registry, promhttp.HandlerOpts{
 		ErrorLog: slog.NewLogLogger(options.Logger.Handler(), slog.LevelWarn), Registry: nil,

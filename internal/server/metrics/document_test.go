@@ -18,7 +18,9 @@ func TestMetricsPageIsCurrent(t *testing.T) {
 	require.NoError(t, err)
 	introduction, got, found := strings.Cut(string(page), marker)
 	require.True(t, found)
-	want := section("Nodes", nodeMetrics()) + section("All replicas", replicaMetrics()) + section("Shards", shardMetrics()) + section("Coordinator", coordinatorMetrics())
+	requests, queueWaits := latencyMetrics()
+	want := section("Nodes", append(nodeMetrics(), requests, queueWaits)) + section("All replicas", replicaMetrics()) +
+		section("Shards", shardMetrics()) + section("Coordinator", coordinatorMetrics())
 	if os.Getenv("VIEWLINE_UPDATE_DOCS") != "" {
 		require.NoError(t, os.WriteFile(path, []byte(introduction+marker+want), 0o644))
 		return

@@ -268,6 +268,19 @@ func nodeMetrics() []metric {
 	}
 }
 
+// latencyMetrics are the histograms of Latencies. They have no source, because they are recorded directly.
+func latencyMetrics() (requests, queueWaits metric) {
+	requests = metric{
+		name: namespace + "node_request_duration_seconds", label: "kind", histogram: true,
+		help: "Time from the arrival of a request to its response, excluding time in the wait queues of hot keys.",
+	}
+	queueWaits = metric{
+		name: namespace + "node_queue_wait_seconds", histogram: true,
+		help: "Time that a transaction waited for its turn on a hot key, over all requests of the wait.",
+	}
+	return requests, queueWaits
+}
+
 func spillMetrics() []metric {
 	return []metric{
 		gauge("shard_can_spill", "can_spill",

@@ -79,6 +79,9 @@ type Options struct {
 	Guard *Guard
 	// Tap is the source of AdminService.Trace. If it is nil, the call is unimplemented.
 	Tap *trace.Tap
+	// RequestObserver, if set, is called for each request that reaches a replica. It returns nil, or a function that
+	// receives the response and the time since the request's frame arrived. Neither may block.
+	RequestObserver func(*pb.Request) func(*pb.Response, time.Duration)
 	// Audit, if set, receives the audit records in addition to Logger. They cover changes of users, members, primaries and
 	// formats.
 	Audit *slog.Logger

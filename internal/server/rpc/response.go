@@ -3,6 +3,7 @@ package rpc
 import (
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -19,6 +20,9 @@ type call struct {
 	id           uint64
 	watch        bool
 	responded    atomic.Bool
+	// These are set if the request is timed; see Options.RequestObserver.
+	observe  func(*pb.Response, time.Duration)
+	received time.Time
 	// These are nil unless the request is traced.
 	arrival *trace.Arrival
 	request *pb.Request
@@ -31,6 +35,9 @@ func (c *call) respond(response *pb.Response) {
 		return
 	}
 	s := c.clientStream
+	if c.observe != nil {
+		c.observe(response, s.node.options.Env.Now().Sub(c.received))
+	}
 	if c.arrival != nil {
 		c.replica.Trace.Respond(c.arrival, c.request, response)
 		c.request = nil // the other calls of the frame may last long

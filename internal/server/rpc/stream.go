@@ -295,6 +295,9 @@ func (s *clientStream) handle(requests []*pb.Request) {
 		}
 		s.node.counters.requests.Add(1)
 		c := &calls[len(calls)-1]
+		if observer := s.node.options.RequestObserver; observer != nil {
+			c.observe, c.received = observer(request), now
+		}
 		if host.Trace.Active() {
 			if arrival == nil {
 				arrival = host.Trace.Arrive(s.traceName())
