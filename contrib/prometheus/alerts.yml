@@ -1,5 +1,5 @@
 # Prometheus alerting rules for viewline. The job that scrapes the nodes' admin ports must be named viewline. If it
-# scrapes several clusters, label the targets of each with `cluster`. See docs/operate/OPERATING.md for the procedures.
+# scrapes several clusters, label the targets of each with `cluster`. See docs/operate/MONITORING.md for the procedures.
 groups:
   - name: viewline
     rules:
@@ -53,6 +53,29 @@ groups:
         annotations:
           summary: "Replica {{ $labels.replica }} of group {{ $labels.group }} is {{ $value }} operations behind."
           description: "Its disk, CPU or network is slower than that of the other replicas."
+
+      # `for` is longer than the window, so that one stall, such as a failover, does not fire the latency alerts.
+      - alert: ViewlineSlowRequests
+        expr: |
+          1 - rate(viewline_node_request_duration_seconds_bucket{le="0.5"}[2m])
+            / ignoring (le) rate(viewline_node_request_duration_seconds_count[2m]) > 0.01
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the {{ $labels.kind }} requests at {{ $labels.instance }} take over 500 ms."
+          description: "Check the disks, CPU and network of the node and its backups, and run `viewline txns`."
+
+      # This counts long waits, because short waits for other keys would hide them in a percentile. Prometheus 3 stores the
+      # bound as 1.0.
+      - alert: ViewlineLongQueueWaits
+        expr: |
+          rate(viewline_node_queue_wait_seconds_count[2m])
+            - ignoring (le) rate(viewline_node_queue_wait_seconds_bucket{le=~"1|1[.]0"}[2m]) > 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value | printf "%.1f" }} transactions per second wait over 1 s for a hot key at {{ $labels.instance }}.'
+          description: "`viewline hot` names the key. Shorten its transactions, use atomic operations, or split the key."
 
       - alert: ViewlineDiskNearlyFull
         expr: |

@@ -208,3 +208,53 @@ tests:
         eval_time: 25m
         exp_samples:
           - {labels: '{alertname="ViewlineMoveStalled", cluster="x"}', value: 1}
+
+  - name: slow commits, fast reads and no scans
+    interval: 15s
+    input_series:
+      - {series: 'viewline_node_request_duration_seconds_count{instance="a", kind="commit"}', values: 0+100x60}
+      - {series: 'viewline_node_request_duration_seconds_bucket{instance="a", kind="commit", le="0.5"}', values: 0+95x60}
+      - {series: 'viewline_node_request_duration_seconds_count{instance="a", kind="read"}', values: 0+9000x60}
+      - {series: 'viewline_node_request_duration_seconds_bucket{instance="a", kind="read", le="0.5"}', values: 0+8990x60}
+      - {series: 'viewline_node_request_duration_seconds_count{instance="a", kind="scan"}', values: 0+0x60}
+      - {series: 'viewline_node_request_duration_seconds_bucket{instance="a", kind="scan", le="0.5"}', values: 0+0x60}
+    alert_rule_test:
+      - alertname: ViewlineSlowRequests
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, kind: commit}
+            exp_annotations:
+              summary: "5% of the commit requests at a take over 500 ms."
+              description: "Check the disks, CPU and network of the node and its backups, and run `viewline txns`."
+
+  - name: long waits alone, among many short ones, and too rare to matter
+    interval: 15s
+    input_series:
+      - {series: 'viewline_node_queue_wait_seconds_count{instance="a"}', values: 0+150x60}
+      - {series: 'viewline_node_queue_wait_seconds_bucket{instance="a", le="1"}', values: 0+0x60}
+      - {series: 'viewline_node_queue_wait_seconds_count{instance="b"}', values: 0+90150x60}
+      - {series: 'viewline_node_queue_wait_seconds_bucket{instance="b", le="1.0"}', values: 0+90000x60}
+      - {series: 'viewline_node_queue_wait_seconds_count{instance="c"}', values: 0+1x60}
+      - {series: 'viewline_node_queue_wait_seconds_bucket{instance="c", le="1"}', values: 0+0x60}
+    alert_rule_test:
+      - alertname: ViewlineLongQueueWaits
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: "10.0 transactions per second wait over 1 s for a hot key at a."
+              description: "`viewline hot` names the key. Shorten its transactions, use atomic operations, or split the key."
+          - exp_labels: {severity: warning, instance: b}
+            exp_annotations:
+              summary: "10.0 transactions per second wait over 1 s for a hot key at b."
+              description: "`viewline hot` names the key. Shorten its transactions, use atomic operations, or split the key."
+
+  - name: one stall, and then a restart
+    interval: 15s
+    input_series:
+      - {series: 'viewline_node_request_duration_seconds_count{instance="a", kind="commit"}', values: 0+100x10 2000+100x10 0+100x40}
+      - {series: 'viewline_node_request_duration_seconds_bucket{instance="a", kind="commit", le="0.5"}', values: 0+100x10 1000+100x10 0+100x40}
+      - {series: 'viewline_node_queue_wait_seconds_count{instance="a"}', values: 0+100x10 2000+100x10 0+100x40}
+      - {series: 'viewline_node_queue_wait_seconds_bucket{instance="a", le="1"}', values: 0+100x10 1000+100x10 0+100x40}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[15m])', eval_time: 15m, exp_samples: []}
