@@ -12,7 +12,7 @@ FUZZ ?= 20000x
 MINUTES ?= 30
 MUTANTS ?= $$(grep -rlE --include='*_test.go' 'omit\.(Of|Enabled)\b|SkipUnlessMutants' . | sed 's|/[^/]*$$||' | sort -u)
 
-.PHONY: help build test full mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill bench-disk operations sustained-state growth chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-scale bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release bench-peers-replication
+.PHONY: help build test full mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill bench-disk operations sustained-state growth monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release bench-peers-replication
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
@@ -103,6 +103,9 @@ sustained-state: ## one state machine under ten minutes of load in virtual time:
 growth: ## under load, grow one node to five, replace each, and go from 2 shards to 8 and back, on both backends
 	VIEWLINE_TEST_LONG=1 go test -tags e2e ./cmd/viewline -run '^TestGrowthUnderLoad$$' -v -count 1 -timeout 30m
 
+monitoring: ## run the dashboard's queries and the latency alerts against loaded clusters, with a failover; needs Linux and prometheus
+	VIEWLINE_TEST_LONG=1 go test -tags e2e -vet=off ./cmd/viewline -run '^TestMonitoring$$' -v -count 1
+
 chaos: ## kill, stop and divide real processes under load
 	scripts/chaos.sh
 
@@ -132,6 +135,9 @@ bench-import: ## import 10^5 and 10^6 lines, and print the ratio to one caller's
 
 bench-trace: ## print the CPU time of a commit with an unused tap and with a subscriber, as ratios to nodes without one: five minutes; TRACE_ROUNDS and TRACE_CALLERS set the size
 	go test ./internal/server -run '^$$' -bench '^BenchmarkTrace$$' -benchtime $(or $(TRACE_ROUNDS),12)x -timeout 1h -callers $(or $(TRACE_CALLERS),64)
+
+bench-histograms: ## print the CPU time of the latency histograms as a share of a commit's: 15 seconds
+	go test -vet=off ./internal/server -run '^$$' -bench '^BenchmarkHistograms$$' -benchtime 3x
 
 bench-scale: build ## measure costs on real nodes, simulate 3, 12 and 48 nodes, and rewrite "Scale-out" in docs/reference/BENCHMARKS.md: five minutes, Linux; SCALE="--help" lists flags
 	go run ./bench/internal/scale --viewline $(TOOLS)/viewline --commit $$(git describe --always --dirty --abbrev=8) $(SCALE)
