@@ -112,7 +112,7 @@ chaos: ## kill, stop and divide real processes under load
 chaos-spill: build ## 20 minutes of faults and moves on each backend, with more data than memory
 	for backend in vr raft; do $(TOOLS)/viewline chaos --spill --moves --backend $$backend --duration 20m || exit; done
 
-benchmarks: ## measure again and rewrite docs/results and the figures in the docs: under 90 minutes, resumable; needs etcd and PostgreSQL; PUBLISH="--help" lists flags
+benchmarks: ## measure again and rewrite docs/results and the figures in the docs: three and a half hours, resumable; needs etcd and PostgreSQL; PUBLISH="--help" lists flags
 	go run ./bench/internal/publish $(PUBLISH)
 
 readme: ## regenerate the tables and plots of docs/reference/BENCHMARKS.md and README.md from docs/results
@@ -145,14 +145,8 @@ bench-scale: build ## measure costs on real nodes, simulate 3, 12 and 48 nodes, 
 bench-moves: ## move slots between real processes, and print the commit rate that remains, the longest wait, the time and the memory: twelve minutes; needs Linux
 	go test -tags e2e ./cmd/viewline -run '^$$' -bench '^BenchmarkMoves$$' -benchtime 1x -timeout 30m
 
-bench-disk: ## measure shards with ten times their memory in data: 100 minutes and 15 GB of disk, resumable; needs Linux; DISK="vr/node" selects cases
-	mkdir -p $(TOOLS)/disk
-	for case in $(or $(DISK),$(foreach backend,vr raft,$(addprefix $(backend)/,node cluster values queue))); do \
-		result=$(TOOLS)/disk/$$(echo $$case | tr / -).txt; test -e $$result && continue; \
-		go test -tags e2e ./cmd/viewline -run '^$$' -bench "^BenchmarkDisk$$/$$case" -benchtime 1x -timeout 2h >$$result.part && mv $$result.part $$result || exit; \
-	done
-	cat $(TOOLS)/disk/*.txt
-	go test ./shardserver -run '^$$' -bench '^BenchmarkHotKeysOnASlowDisk$$' -benchtime 1x
+bench-disk: ## measure shards with ten times their memory in data: 90 minutes and 15 GB of disk, resumable; needs Linux
+	go run ./bench/internal/publish --only slow-disk,disk $(PUBLISH)
 
 bench-shards: ## form a cluster of 64 and of 256 shards, add a node, and print both times on each backend: six minutes
 	go test -tags e2e ./cmd/viewline -run '^$$' -bench '^BenchmarkManyShards$$' -benchtime 1x -timeout 1h

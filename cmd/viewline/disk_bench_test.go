@@ -33,7 +33,7 @@ import (
 )
 
 var (
-	diskKeys  = flag.Int("disk-keys", 20_000_000, "keys of the single node of BenchmarkDisk; its clusters have half")
+	diskKeys  = flag.Int("disk-keys", 20_000_000, "keys of BenchmarkDisk's single node; its clusters have a quarter")
 	diskScale = flag.Float64("disk-time", 1, "factor for the durations of BenchmarkDisk")
 )
 
@@ -270,7 +270,7 @@ func benchmarkLargeNode(b *testing.B, backend string) {
 }
 
 func benchmarkLargeCluster(b *testing.B, backend string) {
-	d, small := newDiskBench(b, backend, "128MiB", 3, *diskKeys/2, 128), newDiskBench(b, backend, "auto", 3, 100_000, 128)
+	d, small := newDiskBench(b, backend, "64MiB", 3, *diskKeys/4, 128), newDiskBench(b, backend, "auto", 3, 100_000, 128)
 	d.rate(0, lasting(time.Minute)) // until folds overlap the loaded tables
 	d.idleCPU()
 	reportRatio(b, "uniform", d.turn(0), small.turn(0))

@@ -30,8 +30,8 @@ import (
 
 var traceCallers = flag.Int("callers", 64, "concurrent transactions of BenchmarkTrace")
 
-// BenchmarkTrace reports the CPU time and the allocated bytes of a commit with an unused tap, and with a subscriber at every node, as
-// ratios to a cluster without taps. Each iteration starts both clusters, of one shard with three replicas, and alternates the load
+// BenchmarkTrace reports the CPU time and the allocated bytes of a commit with an unused tap, and with a subscriber at every node,
+// against a cluster without taps. Each iteration starts both clusters, of one shard with three replicas, and alternates the load
 // between them. The costs are those of the whole process, with the clerk. There are no checkpoints and no garbage collection during
 // a measurement, because each costs more than the differences.
 func BenchmarkTrace(b *testing.B) {
@@ -52,7 +52,8 @@ func BenchmarkTrace(b *testing.B) {
 				for _, value := range values {
 					variance += (value - mean) * (value - mean) / float64(max(len(values)-1, 1))
 				}
-				b.Logf("%s: %.4f, standard error %.4f", unit, mean, math.Sqrt(variance/float64(len(values))))
+				b.ReportMetric(mean, unit)
+				b.ReportMetric(math.Sqrt(variance/float64(len(values))), "±"+unit)
 			}
 			b.ReportMetric(0, "ns/op")
 		})
@@ -151,8 +152,9 @@ func compareTracing(b *testing.B, backend string) map[string]float64 {
 			}
 		}
 		if scale := baseline.commits / traced.commits; variant != "" {
-			results[variant+" CPU ratio"], results[variant+" bytes ratio"] = traced.seconds/baseline.seconds*scale, traced.bytes/baseline.bytes*scale
-			results["baseline µs/commit"] = baseline.seconds / baseline.commits * 1e6
+			results["%-more-CPU-"+variant] = 100 * (traced.seconds/baseline.seconds*scale - 1)
+			results["%-more-bytes-"+variant] = 100 * (traced.bytes/baseline.bytes*scale - 1)
+			results["µs/commit"] = baseline.seconds / baseline.commits * 1e6
 		}
 	}
 	compare("", 1)

@@ -33,6 +33,11 @@ func generateDocs(root string) (map[string]string, error) {
 		"regions":    regionsTable(r.read("regions"), r.read("far")),
 		"stale":      staleTable(r.read("stale-latency"), r.read("stale-failure")),
 	}
+	for _, g := range goBenchmarks() {
+		if _, err := os.Stat(resultPath(root, g.name)); !errors.Is(err, os.ErrNotExist) {
+			blocks[g.name] = g.table(r.read(g.name))
+		}
+	}
 	speed := speedTable(etcd, postgres) + sustainedSummary(long)
 	var readmeErr, pageErr error
 	files["README.md"], readmeErr = withBlocks(filepath.Join(root, "README.md"), map[string]string{"speed": speed})
@@ -229,12 +234,12 @@ func shardsPlot(f resultFile) string {
 	return runner.Plot("commits per second by number of shards: 64 callers", bars)
 }
 
-// sustainedBackends returns the value and the label of each backend.
-func sustainedBackends() [][2]string { return [][2]string{{"vr", "VR"}, {"raft", "Raft"}} }
+// backends returns the value and the label of each backend.
+func backends() [][2]string { return [][2]string{{"vr", "VR"}, {"raft", "Raft"}} }
 
 func sustainedTable(f resultFile) string {
 	var rows [][]string
-	for _, backend := range sustainedBackends() {
+	for _, backend := range backends() {
 		s := backend[0] + "," + wholeRun
 		rows = append(rows, []string{
 			backend[1], f.median(s, figureFirst), f.median(s, figureLast), percent(f.get(s, figureTrend).Median), f.median(s, figureP99), f.median(s, figureRSS),
@@ -253,7 +258,7 @@ func sustainedSummary(f resultFile) string {
 
 func sustainedPlot(f resultFile, title, figure string) string {
 	var lines []runner.Line
-	for _, backend := range sustainedBackends() {
+	for _, backend := range backends() {
 		line := runner.Line{Name: backend[1]}
 		for _, setting := range f.settings {
 			if at, found := strings.CutPrefix(setting, backend[0]+","); found && at != wholeRun {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/viewline/viewline/bench/internal/runner"
@@ -34,7 +35,7 @@ func (p *pipeline) measure(ctx context.Context, measurements []measurement) (err
 	for i, m := range measurements {
 		fmt.Fprintf(os.Stderr, "== %s, %d of %d: about %v, and %v to the end, less the stored runs\n", m.name, i+1, len(measurements), estimate(m), estimate(measurements[i:]...))
 		began := time.Now()
-		if failure := runner.Execute(ctx, p.command(m)); failure != nil {
+		if failure := p.run(ctx, m); failure != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", m.name, failure))
 		}
 		if ctx.Err() != nil {
@@ -48,7 +49,7 @@ func (p *pipeline) measure(ctx context.Context, measurements []measurement) (err
 	return nil
 }
 
-func (p *pipeline) command(m measurement) *exec.Cmd {
+func (p *pipeline) run(ctx context.Context, m measurement) error {
 	viewline := p.path(viewlineProgram)
 	command := exec.Command(p.path(m.tool), "--results", p.path(m.name+".jsonl"), "--csv", p.path(m.name+".csv"))
 	switch m.tool {
@@ -60,7 +61,17 @@ func (p *pipeline) command(m measurement) *exec.Cmd {
 		command.Args = append(command.Args, "--viewline", viewline, "--postgres", p.postgres)
 	case toolProtocols:
 		command.Args = append(command.Args, "--commit", p.build.Commit)
+	case toolScale:
+		command = exec.Command(p.path(m.tool),
+			"--viewline", viewline, "--commit", p.build.Commit, "--results", p.path(resultName(m.name)))
+	case toolGoTest:
+		return p.measureCases(ctx, m)
 	}
+	return runner.Execute(ctx, p.prepare(command, m))
+}
+
+// prepare adds a measurement's flags and environment to the command of its tool.
+func (p *pipeline) prepare(command *exec.Cmd, m measurement) *exec.Cmd {
 	command.Args = append(command.Args, m.arguments()...)
 	command.Dir, command.Env = p.root, append(proc.EnvironWithout("VIEWLINE_"), "TMPDIR="+p.path("tmp"))
 	command.Stdout, command.Stderr = os.Stdout, os.Stderr
@@ -75,7 +86,7 @@ func (p *pipeline) summarize(ctx context.Context, measurements []measurement) (m
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", m.name, err)
 		}
-		if m.tool != toolProtocols { // it writes these notes itself
+		if !slices.Contains(selfDocumentingTools(), m.tool) {
 			figures = fmt.Sprintf("# Command: %v\n%s%s.\n%s", m, buildNote, p.build.Commit, figures)
 		}
 		files[m.name] = figures
@@ -83,14 +94,14 @@ func (p *pipeline) summarize(ctx context.Context, measurements []measurement) (m
 	return files, nil
 }
 
-// figures returns the CSV of a completed measurement.
+// figures returns the result file of a completed measurement.
 func (p *pipeline) figures(ctx context.Context, m measurement) (string, error) {
 	bench := func(arguments ...string) (string, error) {
 		text, err := output(ctx, p.root, p.path(viewlineProgram), append([]string{"bench"}, arguments...)...)
 		return text + "\n", err
 	}
 	if m.tool != toolSweep {
-		text, err := os.ReadFile(p.path(m.name + ".csv"))
+		text, err := os.ReadFile(p.path(resultName(m.name)))
 		return string(text), err
 	}
 	if _, err := bench("report", p.path(m.name)); err != nil {

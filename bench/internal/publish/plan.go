@@ -14,12 +14,20 @@ const (
 	toolEtcd      = "bench-peers"
 	toolPostgres  = "bench-postgres"
 	toolProtocols = "bench-protocols" // has its own plan
+	toolScale     = "bench-scale"
+	toolGoTest    = "go test" // see goBenchmarks
 )
+
+// scale is the name of toolScale's measurement.
+const scale = "scale"
+
+// selfDocumentingTools name the build in their results, and write their own tables when called with --docs.
+func selfDocumentingTools() []string { return []string{toolProtocols, toolScale} }
 
 // publishedStaleness is longer than the lag of a shard's resolved timestamp plus a failover.
 const publishedStaleness = "3s"
 
-// measurement is one call of a tool, which fills docs/results/NAME.csv.
+// measurement is one call of a tool, which fills a file in docs/results.
 type measurement struct {
 	name, tool string
 	flags      string   // separated by spaces
@@ -30,14 +38,14 @@ type measurement struct {
 	warmUp, duration, overhead time.Duration
 }
 
-// plan returns all published measurements. A trial has the same settings, with one tiny run each.
+// plan returns all published measurements. A trial has one tiny run of each setting, and omits the long Go benchmarks.
 func plan(trial bool) []measurement {
 	const (
-		s, half  = time.Second, 500 * time.Millisecond
-		small    = "--clerks 4 --keys 20000 "
-		backends = small + "--vary backend=vr,raft "
-		distant  = "--keys 1000 --callers 1 "
-		stale    = "--ycsb b --shards 1 --vary staleness=0s," + publishedStaleness + " "
+		s, half = time.Second, 500 * time.Millisecond
+		small   = "--clerks 4 --keys 20000 "
+		both    = small + "--vary backend=vr,raft "
+		distant = "--keys 1000 --callers 1 "
+		stale   = "--ycsb b --shards 1 --vary staleness=0s," + publishedStaleness + " "
 	)
 	contention := fmt.Sprintf("--spread 2 --vary concurrency=%s --vary theta=%s",
 		strings.Join(concurrencyModes(), ","), strings.Join(skews(), ","))
@@ -52,8 +60,8 @@ func plan(trial bool) []measurement {
 		{"protocols", toolProtocols, "", nil, 1, 0, 0, 13 * time.Minute},
 		{"shards", toolSweep, "--clerks 4 " + varyShards, nil, 6, s, 5 * s, 7 * s},
 		{"contention", toolSweep, small + contention, nil, 6, half, 5 * s, 2 * s},
-		{"backends", toolSweep, backends + "--vary theta=0,0.99", nil, 6, half, 5 * s, 3 * s},
-		{"failure", toolSweep, backends + "--vary theta=0", []string{"kill primary at 2s"}, 6, half, 5 * s, 5 * s},
+		{"backends", toolSweep, both + "--vary theta=0,0.99", nil, 6, half, 5 * s, 3 * s},
+		{"failure", toolSweep, both + "--vary theta=0", []string{"kill primary at 2s"}, 6, half, 5 * s, 5 * s},
 		// The network's delay or the fixed rate determines the next four, so they vary little.
 		{"regions", toolSweep, distant + "--regions examples/regions.txt --vary kind+spread=get+1,txn+1,txn+2", nil, 3, half, 3 * s, 3 * s},
 		{"far", toolSweep, distant + "--regions examples/far.txt --vary reads+spread=0+1,0+2,2+1,2+2", nil, 3, half, 3 * s, 3 * s},
@@ -63,6 +71,16 @@ func plan(trial bool) []measurement {
 	}
 	for i := 0; trial && i < len(measurements); i++ {
 		measurements[i].shorten()
+	}
+	measurements = append(measurements, measurement{name: scale, tool: toolScale, repeats: 1, overhead: 5 * time.Minute})
+	for _, g := range goBenchmarks() {
+		m := measurement{name: g.name, tool: toolGoTest, flags: g.flags, repeats: 1, overhead: g.duration}
+		if trial {
+			m.flags, m.overhead = g.trialFlags, 30*time.Second
+		}
+		if m.flags != "" {
+			measurements = append(measurements, m)
+		}
 	}
 	return measurements
 }
@@ -91,10 +109,10 @@ func (m measurement) hasPeer() bool { return m.tool == toolEtcd || m.tool == too
 func (m measurement) arguments() []string {
 	arguments, repeats := strings.Fields(m.flags), "--repeats"
 	switch {
-	case m.tool == toolProtocols:
-		return arguments
 	case m.hasPeer():
 		repeats = "--pairs"
+	case m.tool != toolSweep:
+		return arguments
 	}
 	arguments = append(arguments,
 		repeats, strconv.Itoa(m.repeats), "--warm-up", m.warmUp.String(), "--duration", m.duration.String())
@@ -107,8 +125,12 @@ func (m measurement) arguments() []string {
 // String returns the command, for a shell.
 func (m measurement) String() string {
 	text := m.tool
-	if m.tool == toolSweep {
+	switch m.tool {
+	case toolSweep:
 		text = "viewline bench sweep DIR"
+	case toolGoTest:
+		g := goBenchmarkNamed(m.name)
+		text = fmt.Sprintf("go test -tags e2e ./%s -timeout 0 -run '^$' -bench '^%s$'", g.directory, g.function)
 	}
 	for _, argument := range m.arguments() {
 		if strings.Contains(argument, " ") {

@@ -32,7 +32,7 @@ func TestDocsHaveTheMeasuredFigures(t *testing.T) {
 
 func TestPlan(t *testing.T) {
 	all := plan(false)
-	require.Less(t, estimate(all...), 88*time.Minute, "the documents promise 90 minutes, and the build takes some too")
+	require.Less(t, estimate(all...), 210*time.Minute, "the documents say three and a half hours")
 	headline, err := selected(all, "etcd,postgres,shards,contention,backends,failure")
 	require.NoError(t, err)
 	require.Equal(t, []int{108, 72, 48}, []int{headline[0].runs(), headline[1].runs(), headline[2].runs()})
@@ -136,4 +136,24 @@ func TestBuildsAreNotMixed(t *testing.T) {
 	write(directory, viewlineProgram, "another program")
 	require.ErrorContains(t, open(), "viewline has been replaced")
 	require.Equal(t, 2, compiled)
+}
+
+func TestGoBenchmarksResumeAndArePublished(t *testing.T) {
+	p := &pipeline{root: root, directory: t.TempDir(), build: &build{Commit: "fedcba9"}}
+	measurements, err := selected(plan(false), "many-shards")
+	require.NoError(t, err)
+	// The program reports the number of its calls, and prints no result in the third.
+	require.NoError(t, os.WriteFile(p.path("viewline.test"), []byte(`#!/bin/sh
+echo >>"$0.calls"; calls=$(wc -l <"$0.calls")
+[ $calls = 3 ] || printf 'cpu: any\n%s-2 \t 1\t %d form-s\t 0.5 balance-s\t 1200 stall-s\n' $(echo "$4" | tr -d '^$') $calls
+`), 0o700))
+	require.ErrorContains(t, p.measure(t.Context(), measurements), "Shards/vr/256: the benchmark has printed no result")
+	require.NoError(t, p.measure(t.Context(), measurements))
+	files, err := p.summarize(t.Context(), measurements)
+	require.NoError(t, err)
+	require.NoError(t, copyDocs(root, p.path("copy")))
+	require.NoError(t, publish(p.path("copy"), files))
+	page, err := os.ReadFile(p.path("copy/docs/reference/BENCHMARKS.md"))
+	require.NoError(t, err)
+	require.Contains(t, string(page), "s | 1 | 2 |\n| balancing, s | 0.5 | 0.5 |\n| 256 shards: forming, s | 4 | 5 |")
 }

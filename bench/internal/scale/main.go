@@ -4,13 +4,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"runtime/debug"
 	"time"
 
@@ -39,15 +40,24 @@ func main() {
 	binary := flag.String("viewline", "bin/viewline", "the program that the real nodes run")
 	commit := flag.String("commit", "unknown", "the commit of that program")
 	duration := flag.Duration("duration", 2*time.Second, "the length of each run on real processes")
+	file := flag.String("results", "", "only measure into this file, unless it exists")
+	docs := flag.Bool("docs", false, "only regenerate the page from "+resultsPath)
 	flag.Parse()
-	if err := run(*binary, *commit, *duration); err != nil {
+	var err error
+	if _, missing := os.Stat(*file); missing != nil && !*docs {
+		err = writeResults(cmp.Or(*file, resultsPath), *binary, *commit, *duration)
+	}
+	if err == nil && *file == "" {
+		err = writePage()
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "scale:", err)
 		os.Exit(1)
 	}
 }
 
-func run(binary, commit string, duration time.Duration) error {
-	page, err := os.ReadFile(pagePath)
+func writeResults(path, binary, commit string, duration time.Duration) error {
+	_, err := os.Stat(filepath.Dir(path))
 	if err != nil {
 		return fmt.Errorf("%w; run make bench-scale in the repository's root", err)
 	}
@@ -72,14 +82,23 @@ func run(binary, commit string, duration time.Duration) error {
 		fmt.Printf("simulated %d nodes, %d callers per client: %.0f commits/s\n", s.Nodes, s.Callers, result.Rate)
 		r.Simulated = append(r.Simulated, result)
 	}
-	text := r.markdown()
-	fmt.Print("\n", text)
+	fmt.Print("\n", r.markdown())
 	encoded, err := json.MarshalIndent(r, "", " ")
 	if err != nil {
 		return err
 	}
-	if page, err = runner.ReplaceBlock(page, "scale", text); err != nil {
+	return os.WriteFile(path, append(encoded, '\n'), 0o644)
+}
+
+func writePage() error {
+	var r results
+	encoded, resultsErr := os.ReadFile(resultsPath)
+	page, err := os.ReadFile(pagePath)
+	if err = cmp.Or(err, resultsErr, json.Unmarshal(encoded, &r)); err != nil {
+		return err
+	}
+	if page, err = runner.ReplaceBlock(page, "scale", r.markdown()); err != nil {
 		return fmt.Errorf("%s: %w", pagePath, err)
 	}
-	return errors.Join(os.WriteFile(resultsPath, append(encoded, '\n'), 0o644), os.WriteFile(pagePath, page, 0o644))
+	return os.WriteFile(pagePath, page, 0o644)
 }

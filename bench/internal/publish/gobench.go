@@ -1,0 +1,157 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/viewline/viewline/bench/internal/runner"
+	"github.com/viewline/viewline/internal/hostload"
+)
+
+// goBenchmark is a benchmark function whose metrics are published as one table.
+type goBenchmark struct {
+	name, directory, function string
+	flags                     string
+	trialFlags                string // without them, a trial omits the benchmark
+	duration                  time.Duration
+	// backendless benchmarks have one column. The sub-benchmarks of the others begin with the backend.
+	backendless bool
+	rows        []metricRow
+}
+
+// metricRow selects a metric by its sub-benchmark, without the backend, and its unit.
+type metricRow struct{ part, unit, label string }
+
+func goBenchmarkNamed(name string) goBenchmark {
+	all := goBenchmarks()
+	return all[slices.IndexFunc(all, func(g goBenchmark) bool { return g.name == name })]
+}
+
+// program returns the name of the test binary.
+func (g goBenchmark) program() string { return filepath.Base(g.directory) + testSuffix }
+
+// columns returns the sub-benchmark and the heading of each column.
+func (g goBenchmark) columns() [][2]string {
+	if g.backendless {
+		return [][2]string{{"", "result"}}
+	}
+	return backends()
+}
+
+func (g goBenchmark) caseOf(backend string, row metricRow) string {
+	return strings.Join(strings.Fields(g.function+" "+backend+" "+row.part), "/")
+}
+
+// cases returns the full names of the sub-benchmarks. The backends alternate, so that they meet a similar machine.
+func (g goBenchmark) cases() (names []string) {
+	for _, row := range g.rows {
+		for _, column := range g.columns() {
+			if name := g.caseOf(column[0], row); !slices.Contains(names, name) {
+				names = append(names, name)
+			}
+		}
+	}
+	return names
+}
+
+func (g goBenchmark) table(f resultFile) string {
+	header, rows := []string{"figure"}, make([][]string, len(g.rows))
+	for i, row := range g.rows {
+		rows[i] = []string{row.label}
+	}
+	for _, column := range g.columns() {
+		header = append(header, column[1])
+		for i, row := range g.rows {
+			rows[i] = append(rows[i], f.median(g.caseOf(column[0], row), row.unit))
+		}
+	}
+	return runner.MarkdownTable(header, rows) + sources(f)
+}
+
+// caseResult is the stored run of a sub-benchmark.
+type caseResult struct {
+	Row  runner.Row
+	Date string
+	Load hostload.Usage
+}
+
+// measureCases runs the sub-benchmarks that are not stored yet, and writes the CSV file once all are.
+func (p *pipeline) measureCases(ctx context.Context, m measurement) (err error) {
+	var results []caseResult
+	file, err := runner.Open(p.path(m.name+".jsonl"), func(line []byte) error {
+		results = append(results, caseResult{})
+		return json.Unmarshal(line, &results[len(results)-1])
+	})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, file.Close()) }()
+	for _, name := range goBenchmarkNamed(m.name).cases() {
+		if slices.ContainsFunc(results, func(r caseResult) bool { return slices.Contains(r.Row.Setting, name) }) {
+			continue
+		}
+		result, err := p.runCase(ctx, m, name)
+		if err == nil {
+			err = file.Append(result)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+		results = append(results, result)
+	}
+	return os.WriteFile(p.path(m.name+".csv"), []byte(casesCSV(results)), 0o644)
+}
+
+func (p *pipeline) runCase(ctx context.Context, m measurement, name string) (caseResult, error) {
+	g, pattern := goBenchmarkNamed(m.name), "^"+strings.ReplaceAll(name, "/", "$/^")+"$"
+	command := p.prepare(exec.Command(p.path(g.program()), "-test.run", "^$", "-test.bench", pattern), m)
+	var printed bytes.Buffer
+	command.Dir, command.Stdout = filepath.Join(p.root, g.directory), io.MultiWriter(os.Stdout, &printed)
+	before := hostload.Read()
+	if err := runner.Execute(ctx, command); err != nil {
+		return caseResult{}, err
+	}
+	row, err := parseMetrics(name, printed.String())
+	return caseResult{Row: row, Date: time.Now().UTC().Format(time.DateOnly), Load: hostload.Read().Since(before)}, err
+}
+
+// parseMetrics finds the result line of a benchmark in the output of its test binary.
+func parseMetrics(name, printed string) (runner.Row, error) {
+	line := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(name) + `(?:-\d+)?\s+\d+\s(.*)`).FindStringSubmatch(printed)
+	if line == nil {
+		return runner.Row{}, errors.New("the benchmark has printed no result")
+	}
+	row := runner.Row{Setting: []string{name}}
+	for fields := strings.Fields(line[1]); len(fields) > 1; fields = fields[2:] {
+		value, err := strconv.ParseFloat(fields[0], 64)
+		if err != nil {
+			return runner.Row{}, err
+		}
+		row.Figures = append(row.Figures, single(fields[1], value))
+	}
+	return row, nil
+}
+
+func casesCSV(cases []caseResult) string {
+	results := runner.Results{Parameters: []string{"benchmark"}, Notes: []string{"Measured: " + cases[0].Date}}
+	var loads []hostload.Usage
+	for _, c := range cases {
+		results.Rows, loads = append(results.Rows, c.Row), append(loads, c.Load)
+	}
+	if warning := hostload.Warning(loads...); warning != "" {
+		results.Notes = append(results.Notes, "Warning: "+warning)
+	}
+	return results.CSV()
+}

@@ -1,0 +1,96 @@
+package main
+
+import "time"
+
+// goBenchmarks returns the published benchmarks that are functions in test files.
+func goBenchmarks() []goBenchmark {
+	const once = "-test.benchtime 1x"
+	return []goBenchmark{
+		{
+			name: "many-shards", directory: "cmd/viewline", function: "BenchmarkManyShards", rows: manyShardsRows(),
+			flags: once, duration: 5 * time.Minute,
+		},
+		{
+			name: "moves", directory: "cmd/viewline", function: "BenchmarkMoves", rows: movesRows(),
+			flags: once, duration: 12 * time.Minute,
+		},
+		{
+			name: "tracing", directory: "internal/server", function: "BenchmarkTrace", rows: tracingRows(),
+			flags: "-test.benchtime 12x", trialFlags: once, duration: 7 * time.Minute,
+		},
+		{
+			name: "slow-disk", directory: "shardserver", function: "BenchmarkHotKeysOnASlowDisk", backendless: true,
+			flags: once, trialFlags: once, duration: 30 * time.Second, rows: []metricRow{
+				{"", "p99-µs-alone", "p99 alone, µs"},
+				{"", "p99-µs-with-cold-reads", "p99 beside 32 callers who wait for the disk, µs"},
+			},
+		},
+		{
+			name: "disk", directory: "cmd/viewline", function: "BenchmarkDisk", rows: diskRows(),
+			flags: once, duration: 90 * time.Minute,
+		},
+	}
+}
+
+func manyShardsRows() []metricRow {
+	return []metricRow{
+		{"64", "form-s", "64 shards: forming, s"},
+		{"64", "balance-s", "balancing, s"},
+		{"256", "form-s", "256 shards: forming, s"},
+		{"256", "balance-s", "balancing, s"},
+		{"256", "stall-s", "longest time without progress, s"},
+	}
+}
+
+func movesRows() []metricRow {
+	return []metricRow{
+		{"load", "commits/s-no-moves", "commits/s without moves"},
+		{"load", "%-of-rate", "rate during moves, %"},
+		{"load", "wait-ms-idle", "longest wait in an idle cluster, ms"},
+		{"load", "wait-ms-loaded", "longest wait under load, ms"},
+		{"load", "wait-ms-loaded-no-moves", "longest wait under load without moves, ms"},
+		{"size", "s-for-a-tenth", "moving 64 MiB, s"},
+		{"size", "s", "moving 640 MiB, s"},
+		{"size", "data-MiB", "data, MiB"},
+		{"size", "extra-data-MiB", "extra data, MiB"},
+		{"size", "RSS-MiB", "RSS, MiB"},
+		{"size", "extra-RSS-MiB", "extra RSS, MiB"},
+	}
+}
+
+func tracingRows() []metricRow {
+	return []metricRow{
+		{"", "µs/commit", "CPU time of a commit without tracing, µs"},
+		{"", "%-more-CPU-unused", "without a subscriber: more CPU time, %"},
+		{"", "±%-more-CPU-unused", "its standard error"},
+		{"", "%-more-bytes-unused", "more allocated bytes, %"},
+		{"", "%-more-CPU-subscribed", "with a subscriber at every node: more CPU time, %"},
+		{"", "±%-more-CPU-subscribed", "its standard error"},
+		{"", "%-more-bytes-subscribed", "more allocated bytes, %"},
+	}
+}
+
+func diskRows() []metricRow {
+	return []metricRow{
+		{"node", "keys/s-loading", "**One node:** loading in key order, keys/s"},
+		{"node", "x-CPU-of-a-tenth", "its CPU time, as a multiple of that for 2 million keys"},
+		{"node", "RSS-MiB-loading", "peak RSS while loading, MiB"},
+		{"node", "RSS-MiB", "peak RSS after 15 minutes of uniform transactions, MiB"},
+		{"node", "disk-MiB", "tables on disk, MiB"},
+		{"node", "s-after-kill", "first commit after `kill -9`, slowest of three, s"},
+		{"node", "%-small-page-cache", "rate with a tenth of the data in the page cache, %"},
+		{"cluster", "commits/s-uniform", "**Three nodes:** commits/s, uniform"},
+		{"cluster", "%-uniform", "against 100,000 keys in memory, %"},
+		{"cluster", "%-zipf", "the same at Zipf 0.99, %"},
+		{"cluster", "s-catching-up", "catching up after two minutes at 5,000 puts/s, s"},
+		{"cluster", "checkpoints-fetched", "checkpoints fetched for that"},
+		{"cluster", "s-replacing", "replacing a node under load, s"},
+		{"cluster", "%-replacing", "rate meanwhile, %"},
+		{"cluster", "RSS-MiB", "peak RSS, MiB"},
+		{"values", "commits/s-uniform", "**Values of 1 MiB:** commits/s"},
+		{"values", "%-uniform", "against 256 keys in memory, %"},
+		{"values", "RSS-MiB", "peak RSS, MiB"},
+		{"queue", "items/s-first", "**Queue:** items/s in the first cycle"},
+		{"queue", "items/s-last", "in the last cycle, after ten minutes"},
+	}
+}
