@@ -19,6 +19,13 @@ func goBenchmarks() []goBenchmark {
 			flags: "-test.benchtime 12x", trialFlags: once, duration: 7 * time.Minute,
 		},
 		{
+			name: "histograms", directory: "internal/server", function: "BenchmarkHistograms",
+			flags: "-test.benchtime 3x", trialFlags: once, duration: 15 * time.Second, rows: []metricRow{
+				{"", "histogram-ns/commit", "three observations, ns"},
+				{"", "percent", "share of a commit's CPU time, %"},
+			},
+		},
+		{
 			name: "slow-disk", directory: "shardserver", function: "BenchmarkHotKeysOnASlowDisk", backendless: true,
 			flags: once, trialFlags: once, duration: 30 * time.Second, rows: []metricRow{
 				{"", "p99-µs-alone", "p99 alone, µs"},
