@@ -43,6 +43,9 @@ func (c *call) endWait() {
 	c.wait = requestWait{}
 	if wait.blocked != nil {
 		wait.Ended = c.server.loop.Now()
+	}
+	c.respond = c.server.options.Trace.WithWait(c.respond, wait.Key, wait.Ended.Sub(wait.Began))
+	if wait.blocked != nil {
 		if own := wait.blocked.reservation(); own != nil && own.Unfinished == nil {
 			wait.Key = strings.Clone(wait.Key) // it may point into a large request
 			own.Unfinished = wait.WaitTime

@@ -54,7 +54,7 @@ func (c *call) event(sample uint32) Event {
 	assign(&request.Body, c.body)
 	r := &Request{
 		Type: bodyName(request), Caller: c.arrival.caller, Micros: c.took.Microseconds(), Attempt: attemptOf(c.attempt), Claim: c.claim,
-		Timestamp: c.timestamp, Heartbeat: c.isHeartbeat(),
+		Timestamp: c.timestamp, Heartbeat: c.isHeartbeat(), Wait: c.wait.describe(),
 	}
 	if c.code != pb.Code_CODE_UNSPECIFIED {
 		r.Error = strings.ToLower(strings.TrimPrefix(c.code.String(), "CODE_"))

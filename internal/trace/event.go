@@ -123,6 +123,15 @@ type Request struct {
 	WriteCount int      `json:"write_count,omitempty"`
 	Error      string   `json:"error,omitempty"` // only the code, such as not_primary; a message could quote a value
 	Verdict    *Verdict `json:"verdict,omitempty"`
+	Wait       *Wait    `json:"wait,omitempty"`
+}
+
+// Wait is the time that a request's transaction has spent in a wait queue.
+type Wait struct {
+	Key string `json:"key,omitempty"`
+	// Micros includes the directly preceding requests that returned with Blocked set, and were therefore repeated.
+	Micros  int64 `json:"micros"`
+	Blocked bool  `json:"blocked,omitempty"`
 }
 
 // Range is a range of keys, as printable text. An empty bound is open.

@@ -18,6 +18,8 @@ type Probe struct {
 
 	mu    sync.Mutex
 	links map[link]uint64 // see Repeats
+
+	waits sync.Map // requestWait by *pb.Response; see WithWait
 }
 
 type link struct{ from, to uint32 }

@@ -35,6 +35,7 @@ type call struct {
 	body    any // of the request
 
 	took      time.Duration
+	wait      requestWait
 	verdict   *pb.Verdict
 	timestamp uint64 // issued by the coordinator
 }
@@ -47,6 +48,7 @@ func (p *Probe) Respond(arrival *Arrival, request *pb.Request, response *pb.Resp
 		code: response.GetError().GetCode(), verdict: response.GetVerdict(), timestamp: response.GetTimestamps().GetFirst(),
 	}
 	c.identify()
+	c.wait = p.waitOf(response)
 	for _, s := range p.tap.active() {
 		if s.filter.admits(KindRequest, p.group) {
 			s.report(&c, request)
@@ -143,6 +145,9 @@ func (s *Subscription) report(c *call, request *pb.Request) {
 	case kept:
 		s.pushReads(c)
 		s.push(c.probe, c.event(sample))
+	case c.wait.took >= longWait && s.filter.Txn == "" && s.spend(&s.budgets.rejections):
+		s.push(c.probe, c.event(0))
+	case c.wait.blocked: // the last request of the wait has its total
 	case s.recent != nil && (c.commits || c.claim != 0) && wire.RequestBytes(request) <= recentBytesMax:
 		s.remember(c, of.key)
 	}

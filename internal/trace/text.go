@@ -128,6 +128,11 @@ func (l *line) request(r *Request) {
 		l.add("range=[%s .. %s]", keys.From, keys.To)
 	}
 	l.add("took=%v", time.Duration(r.Micros)*time.Microsecond)
+	if w := r.Wait; w != nil {
+		l.add("waited=%v", time.Duration(w.Micros)*time.Microsecond)
+		l.addIf(w.Key != "", "for=%s", w.Key)
+		l.addIf(w.Blocked, "-> blocked")
+	}
 	l.addIf(r.Error != "", "-> error %s", r.Error)
 	if v := r.Verdict; v != nil {
 		l.add("-> %s", statusText(v.Status))
