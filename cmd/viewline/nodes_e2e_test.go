@@ -5,6 +5,7 @@ package main
 import (
 	"encoding/json"
 	"os"
+	"runtime"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -38,7 +39,11 @@ func TestNodesJoinAndAWipedOneIsReplaced(t *testing.T) {
 		return status.Settled() && len(status.Nodes) == 3 && status.Node(first.Address).Replicas == 2
 	})
 	second.run(t, "nodes", "hold", third.Address, "--for", "1h")
-	require.Contains(t, second.run(t, "nodes"), "held until")
+	listed := second.run(t, "nodes")
+	require.Contains(t, listed, "held until")
+	if runtime.GOOS == "linux" {
+		require.Regexp(t, `\d% +[\d.]+ \w+ +[\d.]+ \w+ +\S+\n`, listed, "CPU, RSS, free disk space and version")
+	}
 	require.Contains(t, second.run(t, "nodes", "stop", third.Address), "has stopped")
 	require.NoError(t, third.command.Wait())
 	require.Contains(t, first.run(t, "get", "greeting"), "hello")

@@ -250,7 +250,7 @@ func (n *RunningNode) openRPC() (err error) {
 		Transport:  transport.Options{Pass: n.options.Pass, Dial: DialThrough(n.options.Network, n.process.Address)},
 		EndRestore: n.endRestoreFunc(), Restored: n.restored(), Forming: n.store != nil && n.store.Forming,
 		Certificates: n.certificates, PreferTLS: config.AllowsPlaintext(n.process.TLS), Enroll: n.enrollFunc(),
-		Managed: func() bool { return n.agent.Load() != nil },
+		Managed: func() bool { return n.agent.Load() != nil }, DiskSpace: n.diskSpace,
 	}
 	if n.latencies != nil {
 		options.RequestObserver = n.latencies.RequestObserver

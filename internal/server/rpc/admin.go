@@ -38,6 +38,7 @@ func (a *adminServer) NodeStatus(_ context.Context, request *pb.NodeStatusReques
 		SupportsMoves: true, Restoring: n.restoring.Load(),
 		Restored: !n.restoring.Load() && (n.options.Restored || n.options.EndRestore != nil),
 	}
+	n.addUsage(response.GetCounters())
 	response.Managed = n.options.Managed != nil && n.options.Managed()
 	if n.options.Certificates != nil {
 		response.CertificateEnds = n.options.Certificates.Identity().Expires.Unix()
@@ -50,6 +51,19 @@ func (a *adminServer) NodeStatus(_ context.Context, request *pb.NodeStatusReques
 		}
 	}
 	return response, nil
+}
+
+// addUsage adds the RSS and the disk space, where they are known.
+func (n *Node) addUsage(counters map[string]uint64) {
+	if bytes, known := platform.ResidentBytes(); known {
+		counters["resident_bytes"] = bytes
+	}
+	if n.options.DiskSpace == nil {
+		return
+	}
+	if free, total, known := n.options.DiskSpace(); known {
+		counters["disk_free_bytes"], counters["disk_total_bytes"] = free, total
+	}
 }
 
 // describe combines the status of a replica's replicator and handler.

@@ -123,6 +123,8 @@ type Options struct {
 	Forming bool
 	// Managed, if set, reports whether the coordinator assigns the node's replicas.
 	Managed func() bool
+	// DiskSpace, if set, measures the file system of the node's data.
+	DiskSpace func() (free, total uint64, known bool)
 }
 
 // Validate returns an ErrOptions or *InsecureListenError for the first invalid option, or nil.

@@ -1,6 +1,7 @@
 package admincmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/manage"
 )
 
@@ -20,7 +22,7 @@ func (a *app) nodesCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.writeNodes(status)
+			return a.writeNodes(ctx, status)
 		})
 	}
 	command := &cobra.Command{
@@ -29,7 +31,8 @@ func (a *app) nodesCommand() *cobra.Command {
 
 A node is suspect when its heartbeats stop, and dead when it has been suspect for the --dead-after of
 viewline plan. The replicas of a dead node are rebuilt on other nodes. LOAD is the requests per second
-that a node's primaries serve. A refused change exits with code 3.`,
+that a node's primaries serve. MEMORY is the data of its replicas, and RSS the memory of its process.
+CPU is relative to one core. A refused change exits with code 3.`,
 		Args: cli.RejectUnknownCommand, RunE: list,
 	}
 	command.AddCommand(
@@ -196,10 +199,17 @@ Its directory can never join again, but the machine can with an empty one.`,
 	return command
 }
 
-func (a *app) writeNodes(status *manage.Status) error {
+func (a *app) writeNodes(ctx context.Context, status *manage.Status) error {
 	if a.Output == "json" {
 		return a.WriteJSON(status)
 	}
+	var up []string
+	for _, n := range status.Nodes {
+		if n.Health == manage.Up {
+			up = append(up, n.Address)
+		}
+	}
+	usages := operator.MeasureUsage(ctx, up, a.DialOptions...)
 	var rows [][]any
 	notes := ""
 	for _, n := range status.Nodes {
@@ -207,12 +217,21 @@ func (a *app) writeNodes(status *manage.Status) error {
 		if n.MemoryBytes > 0 {
 			memory += " of " + cli.FormatBytes(int64(n.MemoryBytes))
 		}
-		rows = append(rows, []any{n.ID, n.Address, n.Zone, nodeState(&n), n.Replicas, n.Primaries, n.Load, memory})
+		var usage operator.Usage
+		if !n.Displaced { // or else another node has its address
+			usage = usages[n.Address]
+		}
+		row := []any{n.ID, n.Address, n.Zone, nodeState(&n), n.Replicas, n.Primaries, n.Load, memory}
+		rows = append(rows, append(row, usageCells(usage)...))
 		if n.Problem != "" {
 			notes += fmt.Sprintf("%s: %s\n", n.Address, n.Problem)
 		}
 	}
-	if err := a.WriteTable([]string{"id", "address", "zone", "state", "replicas", "primaries", "load", "memory"}, rows); err != nil {
+	columns := []string{
+		"id", "address", "zone", "state", "replicas", "primaries", "load", "memory",
+		"cpu", "rss", "disk free", "version",
+	}
+	if err := a.WriteTable(columns, rows); err != nil {
 		return err
 	}
 	if status.Expect > 0 {
@@ -223,6 +242,20 @@ func (a *app) writeNodes(status *manage.Status) error {
 	}
 	_, err := fmt.Fprint(a.Out, notes)
 	return err
+}
+
+func usageCells(usage operator.Usage) []any {
+	cpu, resident, disk := "-", "-", "-"
+	if usage.CPUCores != nil {
+		cpu = fmt.Sprintf("%.0f%%", *usage.CPUCores*100)
+	}
+	if usage.ResidentBytes > 0 {
+		resident = cli.FormatBytes(int64(usage.ResidentBytes))
+	}
+	if usage.DiskTotalBytes > 0 {
+		disk = cli.FormatBytes(int64(usage.DiskFreeBytes))
+	}
+	return []any{cpu, resident, disk, cmp.Or(usage.Version, "-")}
 }
 
 func nodeState(n *manage.Node) string {

@@ -1,0 +1,17 @@
+package server
+
+import "github.com/viewline/viewline/internal/diskspace"
+
+// diskSpace measures the file system of the node's data. Manually placed replicas may use several; it then reports the
+// one with the least free space.
+func (n *RunningNode) diskSpace() (free, total uint64, known bool) {
+	if n.store != nil {
+		return diskspace.Of(n.store.options.Directory, n.options.diskSpace)
+	}
+	for _, r := range n.local() {
+		if left, size, ok := diskspace.Of(r.config.Data, r.options.diskSpace); ok && (!known || left < free) {
+			free, total, known = left, size, true
+		}
+	}
+	return free, total, known
+}
