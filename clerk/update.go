@@ -17,11 +17,18 @@ import (
 // panicValidationTimeout bounds how long a function's panic is delayed while its reads are validated.
 const panicValidationTimeout = time.Second
 
+// selfConflictRuns is the number of consecutive conflicts with the same clerk that suggests a function that invalidates
+// its own reads. Concurrent calls rarely cause a second one, because the retry has a reservation.
+const selfConflictRuns = 2
+
 // Update runs a function and commits its reads and writes as one transaction. After a conflict it retries the function
 // until the transaction commits or ctx ends. The function may therefore run several times and must not have side
 // effects. In a run that does not commit, its reads may be stale, mutually inconsistent, or written by a transaction
 // that does not commit either. Calls that use the same hot keys wait for each other, the oldest first, so a slow
 // function delays the others but is not starved by them.
+//
+// The function must write through its Txn. Clerk.Put is a separate transaction, so calling it on a key that the
+// function has read causes a conflict in every run.
 //
 // Update returns nil if the transaction committed. If the function returns an error, the transaction aborts. Update
 // first validates the function's reads, and retries the function if they were inconsistent. A panic is handled in the
@@ -38,6 +45,10 @@ const panicValidationTimeout = time.Second
 func (c *Clerk) Update(ctx context.Context, update func(*Txn) error) error {
 	u := c.newUpdateCall(ctx)
 	err := u.run(ctx, update)
+	if err != nil && ctx.Err() != nil && u.ownConflicts >= selfConflictRuns {
+		err = fmt.Errorf("%w; the last %d conflicts were with this clerk's own writes: "+
+			"if the function writes through the Clerk, use its Txn instead", err, u.ownConflicts)
+	}
 	c.reportTiming(u.watch)
 	c.logIfSlow(ctx, u.trace, u.watch, err)
 	return err
@@ -64,6 +75,7 @@ type updateCall struct {
 	trace        *updateTrace  // nil unless slow calls are logged
 	watch        *stopwatch    // nil without a trace or Hooks.Timed
 	backoff      time.Duration // the next delay of retryAfterBackoff
+	ownConflicts int           // the latest consecutive conflicts with transactions of this clerk
 	// newest holds the values that came with the rejection of the current run, or nil. See knownForRetry.
 	newest map[string]readValue
 }
@@ -90,6 +102,9 @@ func (u *updateCall) run(ctx context.Context, update func(*Txn) error) error {
 		u.trace.recordRun(conflict)
 		if conflict == nil {
 			return withConflict(ctx, previous, err)
+		}
+		if u.ownConflicts++; conflict.Verdict.Other.ID.Clerk != u.clerk.id {
+			u.ownConflicts = 0
 		}
 		u.watch.recordFailedRun()
 		u.awaitRetry(ctx)
