@@ -28,6 +28,7 @@ type Action struct {
 	At int64  `json:"at"`
 	Do string `json:"do"`
 	// Clerk is A or B. Command is begin, get KEY, put KEY VALUE, delete KEY, commit or abort, as in `viewline shell`.
+	// It may also be increment KEY WRITERS [occ]: concurrent transactions that each add 1, with occ outside the queues.
 	Clerk   string `json:"clerk,omitempty"`
 	Command string `json:"command,omitempty"`
 	Group   uint32 `json:"group,omitempty"` // 0: the coordinator

@@ -69,7 +69,8 @@ type HistoryCheck struct {
 // command is a parsed PlayCommand.
 type command struct {
 	PlayCommand
-	script.Step // its Verb may also be begin, commit or abort
+	script.Step // its Verb may also be begin, commit, abort or increment
+	increment
 }
 
 // scriptedClerk is a clerk that runs the commands of a Script, across its restarts.
@@ -96,6 +97,7 @@ func (s *scriptedClerk) start() {
 	}
 	process.Go(func() {
 		options := clerk.Options{Coordinators: []string{address(0, 1)}, Hooks: clerk.Hooks{Committed: committed}}
+		//nolint:staticcheck // Over is deprecated for all but the simulator
 		client := clerk.Over(s.connect(process), options, s.params.Omitted.Commit, s.params.Omitted.Terminator)
 		for ; ; s.next++ {
 			process.Block(func() bool { return s.next < len(s.commands) })
@@ -120,54 +122,60 @@ func (s *scriptedClerk) submit(text string) error {
 	if process == nil {
 		return fmt.Errorf("clerk %s is dead: restart it first", s.name)
 	}
-	step, err := parseCommand(text)
+	c, err := parseCommand(text)
 	if err != nil {
 		return err
 	}
-	c := &command{PlayCommand{Command: text, State: stateQueued, At: s.micros()}, step}
-	if step.OID != "" {
-		c.Shard = s.layout.Slots[s.plan.Slot(step.OID)]
+	c.PlayCommand = PlayCommand{Command: text, State: stateQueued, At: s.micros()}
+	if c.OID != "" {
+		c.Shard = s.layout.Slots[s.plan.Slot(c.OID)]
 	}
-	s.commands = append(s.commands, c)
+	s.commands = append(s.commands, &c)
 	process.AfterFunc(0, func() {}) // wakes the process
 	return nil
 }
 
-func parseCommand(text string) (step script.Step, err error) {
+func parseCommand(text string) (c command, err error) {
 	if len(text) > commandBytesMax {
-		return step, fmt.Errorf("the command has %d bytes, the limit is %d", len(text), commandBytesMax)
+		return c, fmt.Errorf("the command has %d bytes, the limit is %d", len(text), commandBytesMax)
 	}
 	line, err := script.Split(text, false)
 	if err != nil {
-		return step, err
+		return c, err
 	}
 	words := line.Words()
 	if len(words) > 0 {
-		step.Verb = script.Verb(strings.ToLower(words[0]))
+		c.Verb = script.Verb(strings.ToLower(words[0]))
 	}
 	switch {
-	case len(words) == 1 && slices.Contains([]script.Verb{"begin", "commit", "abort"}, step.Verb):
-		return step, nil
-	case !slices.Contains([]script.Verb{script.Get, script.Put, script.Delete}, step.Verb):
-		return step, fmt.Errorf("%.40q is not begin, get KEY, put KEY VALUE, delete KEY, commit or abort", text)
+	case len(words) == 1 && slices.Contains([]script.Verb{"begin", "commit", "abort"}, c.Verb):
+		return c, nil
+	case c.Verb == "increment":
+		c.OID, c.increment, err = parseIncrement(words[1:])
+	case slices.Contains([]script.Verb{script.Get, script.Put, script.Delete}, c.Verb):
+		c.Step, err = line.Step()
+	default:
+		return c, fmt.Errorf("%.40q is not begin, get KEY, put KEY VALUE, delete KEY, commit, abort or increment", text)
 	}
-	switch step, err = line.Step(); {
+	switch {
 	case err != nil:
-		return step, err
-	case step.OID == "" || len(step.OID) > keyBytesMax:
-		return step, fmt.Errorf("the key has %d bytes: must have 1 to %d", len(step.OID), keyBytesMax)
-	case len(step.Value) > valueBytesMax:
-		return step, fmt.Errorf("the value has %d bytes, the limit is %d", len(step.Value), valueBytesMax)
+		return c, err
+	case c.OID == "" || len(c.OID) > keyBytesMax:
+		return c, fmt.Errorf("the key has %d bytes: must have 1 to %d", len(c.OID), keyBytesMax)
+	case len(c.Value) > valueBytesMax:
+		return c, fmt.Errorf("the value has %d bytes, the limit is %d", len(c.Value), valueBytesMax)
 	}
-	return step, nil
+	return c, nil
 }
 
 // execute runs a command as `viewline shell` does: outside begin and commit, it is a transaction that is retried.
 func (s *scriptedClerk) execute(client *clerk.Clerk, c *command) (output string, err error) {
 	ctx, tx := context.Background(), s.tx
 	switch {
-	case c.Verb == "begin" && tx != nil:
-		return "", errors.New("begin is not allowed in a transaction: commit or abort first")
+	case (c.Verb == "begin" || c.Verb == "increment") && tx != nil:
+		return "", fmt.Errorf("%s is not allowed in a transaction: commit or abort first", c.Verb)
+	case c.Verb == "increment":
+		return s.executeIncrement(client, c)
 	case c.Verb == "begin":
 		s.tx = client.Begin()
 		return "OK", nil

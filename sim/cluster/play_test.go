@@ -226,6 +226,8 @@ func TestPlayRefuses(t *testing.T) {
 		`there is no clerk "C"`:               of(commands("C", "begin")...),
 		"clerk A is dead":                     of(Action{Do: "kill", Clerk: "A"}, commands("A", "begin")[0]),
 		`"" is not begin`:                     of(commands("A", "")...),
+		`with 1 to 16 writers`:                of(commands("A", "increment x 17")...),
+		`the form is increment`:               of(commands("A", "increment")...),
 		`"scan x" is not begin`:               of(commands("A", "scan x")...),
 		"put takes 2 arguments":               of(commands("A", "put x")...),
 		"the key has 65 bytes":                of(commands("A", "get "+strings.Repeat("k", 65))...),
