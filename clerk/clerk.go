@@ -68,7 +68,9 @@ func Dial(ctx context.Context, options Options) (*Clerk, error) {
 }
 
 // Over returns a Clerk that uses and owns a Router; the connection options have no effect. It exists for the simulator,
-// and the two sets have an effect only under `make mutants`. Other programs call Dial.
+// and the two sets have an effect only under `make mutants`.
+//
+// Deprecated: Use Dial. Other modules cannot create the arguments of Over.
 func Over(router *route.Router, options Options, _, _ omit.Set) *Clerk {
 	options.setDefaults()
 	c := &Clerk{
