@@ -39,8 +39,8 @@ browser: build ## the tests of the console in headless Chromium; needs chromium 
 python: build ## lint, install and test the Python client; needs micromamba, or Python 3.10 or later with venv
 	VIEWLINE_TEST_BINARY=$(TOOLS)/viewline scripts/python.sh
 
-screenshot: build ## regenerate docs/images/console.png; needs chromium, npm and the font Inter
-	scripts/browser.sh cmd/viewline/internal/console/browser/screenshot.mjs docs/images/console.png
+screenshot: build ## regenerate docs/images/console*.png; needs chromium, npm and the font Inter
+	scripts/browser.sh cmd/viewline/internal/console/browser/screenshot.mjs docs/images
 
 race: ## the tests of `make test` under the race detector
 	scripts/race.sh

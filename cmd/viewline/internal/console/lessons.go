@@ -36,7 +36,10 @@ const (
 
 // Lessons returns the lessons in teaching order. A test checks each claim of their texts.
 func Lessons() []Lesson {
-	return []Lesson{commitLesson(), noQuorumLesson(), viewChangeLesson(), recoveryLesson(), twoShardsLesson(), deadClerkLesson(), writeSkewLesson()}
+	return []Lesson{
+		commitLesson(), noQuorumLesson(), viewChangeLesson(), recoveryLesson(), twoShardsLesson(), deadClerkLesson(),
+		writeSkewLesson(), hotKeyLesson(),
+	}
 }
 
 // newLesson schedules the steps one after the other.
@@ -175,5 +178,21 @@ func writeSkewLesson() Lesson {
 		step(transactionsScreen, 2, 600, "Clerk A's request arrives. Shard 2 rejects it, because a later transaction has read y. "+
 			"With a new timestamp its read of x is stale, so it aborts, and y stays on call.",
 			onRequests("release", "A", 2), clerkA("get y")),
+	)
+}
+
+func hotKeyLesson() Lesson {
+	return newLesson("hot-key", "A hot key", 1,
+		step(transactionsScreen, 1, 600, "Four writers increment x at once, without wait queues. "+
+			"All read the same value, so one commits and the shard rejects the other three. "+
+			"Their retries collide again.",
+			clerkA("increment x 4 occ")),
+		step(transactionsScreen, 1, 400, "Four writers do the same with wait queues, which are the default. "+
+			"The shard delays each read until the previous writer has asked to commit. "+
+			"Nothing is retried, and the writers finish sooner.",
+			clerkA("increment x 4")),
+		step(transactionsScreen, 1, 900, "With sixteen writers there is still no retry, but the last one waits for "+
+			"fifteen others. A hot key therefore shows as waiting time, not as aborts.",
+			clerkA("increment x 16")),
 	)
 }

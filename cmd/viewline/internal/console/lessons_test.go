@@ -232,3 +232,40 @@ func TestLessonWriteSkew(t *testing.T) {
 		p.outputs("A", "ABORTED: stale read at shard 1, key x", `"on"`)
 	})
 }
+
+func TestLessonHotKey(t *testing.T) {
+	result := func(p played, command int) (millis, retries int) {
+		output := p.Clerks[0].Transcript[command].Output
+		_, err := fmt.Sscanf(output, "COMMITTED in %d ms, retries: %d", &millis, &retries)
+		require.NoError(t, err, output)
+		return millis, retries
+	}
+	waits := func(p played) (micros []int64) {
+		for _, e := range p.Events {
+			if r := e.Request; r != nil && r.Wait != nil && !r.Wait.Blocked {
+				require.Equal(t, "x", r.Wait.Key)
+				micros = append(micros, r.Wait.Micros)
+			}
+		}
+		return micros
+	}
+	playLesson(t, "hot-key", func(p played) {
+		const read, rejected = "1.2 answers clerk A: read[x]", "1.2 answers clerk A: refused"
+		p.saw(read, read, read, read, rejected, rejected, rejected, read, rejected)
+		_, retries := result(p, 0)
+		require.Greater(t, retries, 3)
+		require.Empty(t, waits(p))
+	}, func(p played) {
+		without, _ := result(p, 0)
+		with, retries := result(p, 1)
+		require.Less(t, with, without)
+		require.Zero(t, retries)
+		require.Len(t, waits(p), 3)
+	}, func(p played) {
+		p.never("refused")
+		_, retries := result(p, 2)
+		require.Zero(t, retries)
+		require.Len(t, waits(p), 3+15)
+		require.GreaterOrEqual(t, slices.Max(waits(p)), int64(15*20_000), "a round trip for each")
+	})
+}

@@ -8,7 +8,9 @@ import { after, before, describe, test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 
-import { assertLayout, DESKTOP, env, launchBrowser, newPage, PHONE, serve, settle, takeLesson, viewline } from "./harness.mjs";
+import {
+  assertLayout, DESKTOP, env, launchBrowser, newPage, PHONE, serve, settle, startWriters, takeLesson, viewline,
+} from "./harness.mjs";
 import { hundredShards } from "./recordings.mjs";
 
 const directory = mkdtempSync(join(tmpdir(), "viewline-browser-"));
@@ -94,7 +96,7 @@ for (const backend of ["vr", "raft"]) {
 
     await click(page, "Cluster");
     await click(page, `Restart: replica ${old} of shard 1`);
-    await see(page, "h1", "Healthy");
+    await see(page, "h1", /^(Healthy|Slow)$/); // with this contention, a busy machine causes long waits
   });
 }
 
@@ -163,6 +165,47 @@ pageTest("a live store shows keys as text, and a lost connection", async (page, 
   await server.stop();
   await see(page, '[role="alert"]', "keeps retrying");
   await see(region(page, "Latest"), "code", "<img/src");
+});
+
+pageTest("32 writers on one key show as a wait for that key", async (page, open) => {
+  await open("start", "--console", "--listen", "127.0.0.1:0", "--dir", join(directory, "hot"));
+  const key = `("<img/src=x>","${"long".repeat(25)}",7)`;
+  const writers = startWriters(await region(page, "Nodes").locator("code").textContent(), key);
+  try {
+    await see(page, ".headline", /^SlowTransactions wait up to [\d.]+ s for \(.* on shard 1\./);
+    await see(page, ".headline code", key);
+    await see(region(page, "Longest wait"), ".axis.values", /\d s/);
+    await see(region(page, "Nodes"), '[data-label="CPU"]', /\d%/);
+    if (process.platform === "linux") await see(region(page, "Nodes"), '[data-label="RSS"]', "MiB");
+    await click(page, "Transactions");
+    await see(page, ".row.waited", `s for ${key}`);
+    await click(page, "Pause");
+  } finally {
+    await writers.stop();
+  }
+  await assertAllLayouts(page);
+  assert.equal(await page.locator("img").count(), 0);
+});
+
+pageTest("the poll and the trace agree on undecided transactions, and an older node lacks sizes", async (page) => {
+  const time = 1.8e15;
+  const proposed = (txn, ago) => ({
+    kind: "entry", time: time - ago, group: 1,
+    entry: { applied: false, type: "prepare_txn", attempt: { txn, number: 1, timestamp: "1" } },
+  });
+  const nodes = [{ address: "a:1", reachable: true, version: "old", memory_bytes: 0, memory_max_bytes: 0 }];
+  const point = { time, commits: 0, aborts: 0, mean_wait_micros: 3e6 };
+  const summary = { ...point, health: "whole", sentence: "", nodes, groups: [] };
+  const lines = [proposed("lost", 9e6), proposed("new", 1000), { kind: "summary", summary, series: [point] }];
+  const body = lines.map((line) => `${JSON.stringify(line)}\n`).join("");
+  await page.route("**/api/session", (route) => route.fulfill({ json: { source: "live", title: "", version: "1" } }));
+  await page.route("**/api/events", (route) => route.fulfill({ body }));
+  await page.goto(playground.url);
+  await see(page, ".headline", "SlowTransactions wait up to 3 s for a hot key.");
+  await see(region(page, "Nodes"), "tr", "old––––");
+  await click(page, "Transactions");
+  await see(region(page, "Latest"), ".list", "T2undecidedT1unknown");
+  await see(region(page, "Undecided transactions"), "tbody", /^T2[^T]*$/);
 });
 
 pageTest("a wrong secret is refused, and the right one then works", async (page) => {
@@ -340,10 +383,11 @@ pageTest("every lesson runs to its conclusion", async (page) => {
     [".cell.committed", "T1"], [".transcript", 'get x "2"'], ["h1", "Replica 3 is the primary of shard 1 in view 2"],
     ['.log[aria-label="Replica 3"][data-role="backup"] .cell.committed', "T3"], [".headline", "committed"],
     [".headline", "The commit of T1 stalled"], [".headline", "T5 read x, but T4 changed it"],
+    [".sequence", /^[^R]*Read x[^R]*waited \d{3} ms for x[^R]*$/],
   ];
   const midway = new Map([
     ["1 1", [".cell.uncommitted", "T1"]], ["2 2", ["h1", "Shard 1 has no quorum"]], ["4 2", ['.log[data-role="recovering"]', "Replica 3"]],
-    ["5 2", ["tr", "shard 2"]],
+    ["5 2", ["tr", "shard 2"]], ["8 1", [".headline", "aborted"]],
   ]);
   await page.goto(playground.url);
   await settle(page);
@@ -353,10 +397,15 @@ pageTest("every lesson runs to its conclusion", async (page) => {
     await takeLesson(page, i + 1, async (step) => {
       if (midway.has(`${i + 1} ${step}`)) await see(page, ...midway.get(`${i + 1} ${step}`));
       await assertLayout(page, `lesson ${i + 1}, step ${step}`);
+      for (const diagram of i % 2 ? [] : await page.locator(".sequence").all()) {
+        const bottom = await diagram.evaluate((element) => element.getBoundingClientRect().bottom + scrollY);
+        assert.ok(bottom < (await page.locator(".timebar").boundingBox()).y, `lesson ${i + 1}, step ${step} fits`);
+      }
     });
     await see(page, ...conclusion);
     await see(page, ".notice.good", "The history is strictly serializable.");
   }
+  await takeLesson(page, 7);
   await page.getByRole("button", { name: /^T3, attempt/ }).click();
   await see(page, ".headline", /T3 writes y, but another transaction had already read it.*there is no arrow/);
 });

@@ -9,7 +9,7 @@ const bin = new URL("../../../../../bin/", import.meta.url);
 export const viewline = fileURLToPath(new URL("viewline", bin));
 /** The environment without the user's settings, which could select another cluster. */
 export const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("VIEWLINE_")));
-export const DESKTOP = { width: 1400, height: 900 };
+export const DESKTOP = { width: 1440, height: 900 };
 export const PHONE = { width: 390, height: 844 };
 
 export function launchBrowser() {
@@ -36,6 +36,18 @@ export async function serve(...args) {
     await exited;
   };
   return { url, stop, child };
+}
+
+/** Runs 32 writers on one key, until stop is called. It needs Go. */
+export function startWriters(address, key) {
+  const cwd = fileURLToPath(new URL("testdata/writers", import.meta.url));
+  const child = spawn("go", ["run", ".", address, key], { cwd, env, stdio: ["pipe", "inherit", "inherit"] });
+  const exited = once(child, "exit");
+  const stop = async () => {
+    child.stdin.end();
+    await exited;
+  };
+  return { stop };
 }
 
 /** Returns a new page, and the script errors and policy violations that it has had so far. */

@@ -4,17 +4,21 @@ import (
 	"context"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/trace"
+	"github.com/viewline/viewline/keys"
 )
 
 func open(t *testing.T, c *cluster.Cluster, dial ...grpc.DialOption) *Source {
@@ -78,6 +82,49 @@ func TestSourceFollowsAFailover(t *testing.T) {
 			return e.State != nil && e.State.Changed == trace.ChangedView && e.State.Primary == got.Summary.Groups[1].Primary
 		}), "the nodes remember the view change")
 	})
+}
+
+func TestHotKeyIsNamedAcrossAFailover(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	for _, backend := range []string{"vr", "raft"} {
+		t.Run(backend, func(t *testing.T) {
+			clustertest.Run(t, cluster.Options{Backend: backend, Coordinators: 1, Shards: 1, Replicas: 3}, testHotKey)
+		})
+	}
+}
+
+func testHotKey(t *testing.T, c *cluster.Cluster) {
+	s, client := open(t, c), clustertest.Clerk(t, c)
+	hot, err := keys.Pack("event", "gig")
+	require.NoError(t, err)
+	ctx, cancel := context.WithCancel(t.Context())
+	var writers sync.WaitGroup
+	defer writers.Wait()
+	defer cancel()
+	for range 32 {
+		writers.Go(func() {
+			for ctx.Err() == nil {
+				_ = client.Update(ctx, func(tx *clerk.Txn) error { // it may fail in the failover
+					_, _ = tx.GetForUpdate(ctx, hot)
+					time.Sleep(100 * time.Millisecond)
+					return tx.Put(hot, nil)
+				})
+			}
+		})
+	}
+	requireWaits := func(after time.Duration) {
+		got := collect(t, s, trace.Filter{}, after).Summary
+		require.NotNil(t, got.LongestWait)
+		require.Equal(t, `("event","gig")`, got.LongestWait.Key)
+		require.InEpsilon(t, 31*100_000, got.LongestWait.Micros, 0.2)
+		require.InEpsilon(t, 31*100_000, got.MeanWaitMicros, 0.2)
+		require.InDelta(t, 31, got.Waiting, 8)
+	}
+	requireWaits(6 * time.Second)
+	require.NoError(t, c.Kill(1, s.Summary().Groups[1].Primary))
+	requireWaits(15 * time.Second)
+	cancel()
+	require.Nil(t, collect(t, s, trace.Filter{}, 5*time.Second).Summary.LongestWait)
 }
 
 func TestUserWithoutTheGrantSeesThePolledPart(t *testing.T) {

@@ -79,7 +79,8 @@ func (p *poller) pollHotKeys(ctx context.Context, replicas []operator.Replica) {
 	keys, missing := operator.HotObjectsOf(ctx, replicas, p.dial...)
 	p.hotKeys, p.hotError = nil, shardsError(missing)
 	for _, key := range keys[:min(len(keys), hotKeysMax)] {
-		p.hotKeys = append(p.hotKeys, HotKey{trace.Key(key.OID), key.Shard, key.Refusals, key.Waits})
+		p.hotKeys = append(p.hotKeys,
+			HotKey{trace.Key(key.OID), key.Shard, key.Refusals, key.Waits, key.MeanWait.Microseconds()})
 	}
 }
 

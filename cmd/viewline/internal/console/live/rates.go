@@ -67,6 +67,25 @@ func (sum *summarizer) addRates(total *Point, g *Group, members []operator.Repli
 	total.Commits, total.Aborts = total.Commits+g.Commits, total.Aborts+g.Aborts
 }
 
+// addWaits adds the wait queues of a primary. before is its previous status, or nil.
+func (p *Point) addWaits(r, before *operator.Replica) {
+	if p.Waiting += r.Counters["queue_waiters"]; before == nil {
+		return
+	}
+	increase := func(name string) uint64 { return r.Counters[name] - min(r.Counters[name], before.Counters[name]) }
+	if ended := increase("queue_waits"); ended > 0 {
+		p.MeanWaitMicros = max(p.MeanWaitMicros, increase("queue_wait_microseconds")/ended)
+	}
+}
+
+// longerWait returns the longer of a wait, which may be nil, and that of an event.
+func longerWait(longest *Wait, e *trace.Event) *Wait {
+	if r := e.Request; r != nil && r.Wait != nil && (longest == nil || r.Wait.Micros > longest.Micros) {
+		return &Wait{*r.Wait, e.Group}
+	}
+	return longest
+}
+
 // reasonText converts the label of a counter to the reason in events.
 func reasonText(label string) string {
 	if number, known := pb.Reason_value["REASON_"+strings.ToUpper(label)]; known {

@@ -68,6 +68,7 @@ type Source struct {
 	// changes are the changes of view, status and membership that have left events.
 	changes                 window[trace.Event]
 	latencies               latencies
+	longestWait             *Wait // since the last summary
 	streams                 map[string]error
 	subscribers, heartbeats int // heartbeats counts the subscribers that want them
 }
@@ -199,6 +200,7 @@ func (s *Source) publish(summary *Summary) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	summary.Latency = s.latencies.next()
+	summary.LongestWait, s.longestWait = s.longestWait, nil
 	summary.setTraceErrors(s.streams)
 	s.summary = summary
 	s.series.add(seriesMax, summary.Point)
@@ -210,6 +212,7 @@ func (s *Source) addEvents(events []trace.Event) error {
 	defer s.mu.Unlock()
 	for i := range events {
 		s.latencies.add(events[i].Request)
+		s.longestWait = longerWait(s.longestWait, &events[i])
 	}
 	for _, e := range s.events.add(eventsMax, events...) {
 		if e.State != nil && e.State.Changed != trace.ChangedProgress {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/trace"
 )
 
 // Summary is the state of a cluster at one poll. It is immutable.
@@ -50,8 +51,20 @@ type Point struct {
 	// Latency is nil unless a commit was traced in the last 5 s.
 	Latency     *Latency `json:"latency,omitempty"`
 	MemoryBytes uint64   `json:"memory_bytes"` // of all replicas
+	// LongestWait is the longest wait in a queue that was traced since the previous point, or nil.
+	LongestWait *Wait `json:"longest_wait,omitempty"`
+	// MeanWaitMicros is the mean of the waits that have ended since then, at the shard where it is highest. Waiting is
+	// the number of requests in the queues. Neither needs the trace.
+	MeanWaitMicros uint64 `json:"mean_wait_micros,omitempty"`
+	Waiting        uint64 `json:"waiting,omitempty"`
 	// Disk is nil unless a replica has spilled.
 	Disk *Disk `json:"disk,omitempty"`
+}
+
+// Wait is a transaction's wait at a shard.
+type Wait struct {
+	trace.Wait
+	Shard uint32 `json:"shard"`
 }
 
 // Disk sums up the replicas that have spilled.
@@ -83,7 +96,7 @@ type Node struct {
 	Error     string `json:"error,omitempty"`
 	// AgeSeconds is the age of its data, or nil if it has never responded.
 	AgeSeconds *float64 `json:"age_seconds"`
-	Version    string   `json:"version,omitempty"`
+	operator.Usage
 	Memory
 	DiskBytes  uint64 `json:"disk_bytes,omitempty"` // of its spilled replicas
 	TraceError string `json:"trace_error,omitempty"`
@@ -137,10 +150,11 @@ type UndecidedTxn struct {
 
 // HotKey is a key with recent conflicts. The rates are per second.
 type HotKey struct {
-	Key        string  `json:"key"`
-	Shard      uint32  `json:"shard"`
-	Rejections float64 `json:"rejections"`
-	Waits      float64 `json:"waits"`
+	Key            string  `json:"key"`
+	Shard          uint32  `json:"shard"`
+	Rejections     float64 `json:"rejections"`
+	Waits          float64 `json:"waits"`
+	MeanWaitMicros int64   `json:"mean_wait_micros,omitempty"`
 }
 
 type replicaID struct{ group, replica uint32 }
@@ -180,11 +194,15 @@ func (sum *summarizer) summarize(replicas []operator.Replica, now time.Time) *Su
 			if r.Replica == g.Primary {
 				g.Threshold = r.Counters["threshold"]
 				s.UndecidedCount += r.Counters["prepared"]
+				s.addWaits(r, sum.previous(r))
 			}
 			if nodes[r.Address] == nil {
 				nodes[r.Address] = &Node{Address: r.Address, Error: r.Error}
 			}
 			nodes[r.Address].add(described, known[id], now)
+			if before := sum.previous(r); before != nil {
+				nodes[r.Address].Usage = operator.UsageOf(r, before, now.Sub(sum.at))
+			}
 			s.MemoryBytes += described.MemoryBytes
 			if use := operator.DiskUseOf(known[id].Replica); use != nil {
 				s.Disk = cmp.Or(s.Disk, &Disk{})
@@ -232,6 +250,6 @@ func (n *Node) add(r Replica, last observation, now time.Time) {
 		n.Reachable, n.Error = true, ""
 	}
 	if age := now.Sub(last.at).Seconds(); last.Replica != nil && (n.AgeSeconds == nil || age < *n.AgeSeconds) {
-		n.AgeSeconds, n.Version = &age, last.Version
+		n.AgeSeconds, n.Usage = &age, operator.UsageOf(last.Replica, nil, 0)
 	}
 }

@@ -20,8 +20,10 @@
  * @typedef {{applied: boolean, op?: number, view?: number, type: string, attempt?: AttemptID, attempts?: AttemptID[],
  *   count?: number, result?: string, reason?: string, threshold?: string}} Entry
  * @typedef {{status: string, reason?: string, keys?: string[], other?: AttemptID}} Verdict
+ * @typedef {{key?: string, micros: number, blocked?: boolean}} Wait
  * @typedef {{type: string, caller?: string, micros: number, attempt?: AttemptID, attempts?: AttemptID[], participants?: number[],
- *   claim?: string, timestamp?: string, heartbeat?: boolean, reads?: string[], writes?: string[], error?: string, verdict?: Verdict}} TracedRequest
+ *   claim?: string, timestamp?: string, heartbeat?: boolean, reads?: string[], writes?: string[], error?: string, verdict?: Verdict,
+ *   wait?: Wait}} TracedRequest
  * @typedef {{type: string, text: string}} Fault
  * @typedef {{kind: string, time: number, node?: string, seq?: number, dropped?: number, sample?: number, group: number,
  *   replica?: number, state?: ReplicaState, message?: Message, entry?: Entry, request?: TracedRequest, fault?: Fault,
@@ -30,14 +32,17 @@
 
 /**
  * Package live. The page adds Point.viewChanges and Replica.fault.
+ * @typedef {Wait & {shard: number}} ShardWait
  * @typedef {{time: number, commits: number, aborts: number, aborts_by_reason?: Record<string, number>,
  *   latency?: {p50_micros: number, p99_micros: number}, memory_bytes?: number, viewChanges?: number,
+ *   longest_wait?: ShardWait, mean_wait_micros?: number, waiting?: number,
  *   disk?: {bytes: number, cache_hits: number, cache_misses: number, writes_slowed: number}}} Point
  * @typedef {{replica: number, address: string, reachable: boolean, role?: string, status?: string, reason?: string, view: number,
  *   op: number, commit: number, checkpoint: number, lag: number, fault?: string}} Replica
  * @typedef {{group: number, backend?: string, health: string, spare: number, primary: number, replicas: Replica[],
  *   wanted?: number, note?: string}} Group
  * @typedef {{address: string, reachable: boolean, error?: string, age_seconds: number | null, version?: string,
+ *   cpu_cores?: number, resident_bytes?: number, disk_free_bytes?: number, disk_total_bytes?: number,
  *   memory_bytes: number, memory_max_bytes: number, disk_bytes?: number}} ClusterNode
  * @typedef {{txn: string, id?: string, shard: number, age_seconds: number, keys?: string[], waits_for?: number[]}} UndecidedTxn
  * @typedef {{address: string, zone: string, health: string, draining: boolean, displaced: boolean, removed: boolean,
@@ -46,7 +51,8 @@
  *   moves?: {source: number, target: number, slots: number, begun: boolean}[], copied_bytes?: number, failure?: string}} Plan
  * @typedef {{text: string, denied?: boolean}} PanelError
  * @typedef {Point & {health: string, sentence: string, warnings?: string[], nodes: ClusterNode[] | null, groups: Group[] | null,
- *   undecided?: UndecidedTxn[], undecided_count: number, hot_keys?: {key: string, shard: number, rejections: number, waits: number}[],
+ *   undecided?: UndecidedTxn[], undecided_count: number,
+ *   hot_keys?: {key: string, shard: number, rejections: number, waits: number, mean_wait_micros?: number}[],
  *   plan?: Plan, errors?: {trace?: PanelError, plan?: PanelError, undecided?: PanelError, hot_keys?: PanelError}}} Summary
  * @typedef {{kind: string, summary?: Summary, series?: Point[], dropped?: number, error?: string}} StreamLine
  */

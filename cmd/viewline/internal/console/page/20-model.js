@@ -20,7 +20,7 @@ const TICKS_MAX = 6000;
  * @property {TraceEvent[]} heartbeats
  * @property {TraceEvent} [viewChange] the first report of the newest view that has a reason
  * @property {number} threshold
- * @typedef {{commits: number, aborts: number, viewChanges: number, micros: number[]}} Tick
+ * @typedef {{commits: number, aborts: number, viewChanges: number, micros: number[], longestWait?: ShardWait}} Tick
  */
 
 /** Returns the value of a key, after adding it if necessary. Beyond the limit, the oldest key is removed.

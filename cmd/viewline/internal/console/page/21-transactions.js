@@ -2,6 +2,9 @@
 
 const STEPS_MAX = 40; // of one transaction
 const LATENCIES_MAX = 32; // of one tick
+/** A poll knows of every prepared transaction that began this long before it. */
+const POLL_MARGIN = 2 * SECOND;
+const POLLED_UNDECIDED_MAX = 100; // live.undecidedMax
 
 /** The reasons after which a clerk may retry with a new timestamp; see txn.Reason.Retimeable. */
 const RETIMEABLE = new Set(["too old", "needs newer timestamp", "read by later", "other lead", "limit"]);
@@ -25,6 +28,7 @@ const STATUS_RANKS = new Map([["proposed", 1], ["waiting", 2], ["prepared", 3], 
  * @property {Set<string>} writes
  * @property {Map<number, Attempt>} attempts
  * @property {TraceEvent[]} steps its requests
+ * @property {boolean} [outcomeMissing] see markMissingOutcomes
  */
 
 /** @param {Model} model @param {AttemptID} id @param {number} time */
@@ -79,12 +83,37 @@ function addStep(txn, e) {
   if (txn && txn.steps.length < STEPS_MAX * (isRejected(e.request?.verdict?.status) ? 2 : 1)) txn.steps.push(e);
 }
 
+/** Adds a request that precedes a commit. While one shard blocks a read, the clerk repeats it at all its shards, so
+ * repetitions are merged. @param {TraceEvent[]} reads @param {TraceEvent} e */
+function addRead(reads, e) {
+  /** @param {TraceEvent} read */
+  const subject = ({ group, replica, request }) => JSON.stringify([group, replica, request?.reads, request?.error]);
+  const index = reads.findLastIndex((read) => subject(read) === subject(e));
+  const [earlier, wait] = [reads[index]?.request?.wait, e.request?.wait];
+  if (index < 0 || (wait && earlier && !earlier.blocked)) pushBounded(reads, e, 8);
+  else if (wait) reads[index] = e;
+}
+
+/** @template {Wait} T @param {(T | undefined)[]} waits */
+function longestWait(waits) {
+  return waits.reduce((a, b) => ((b?.micros ?? 0) > (a?.micros ?? 0) ? b : a), undefined);
+}
+
+/** @param {Txn} txn */
+function longestWaitOf(txn) {
+  return longestWait(txn.steps.map((e) => e.request?.wait));
+}
+
 /** @param {Model} model @param {TraceEvent} e @param {TracedRequest} request */
 function applyRequest(model, e, request) {
-  const { attempt, claim, verdict, participants } = request;
+  const { attempt, claim, verdict, participants, wait } = request;
+  if (wait) {
+    const tick = model.tick(e.time);
+    tick.longestWait = longestWait([tick.longestWait, { ...wait, shard: e.group }]);
+  }
   for (const ended of request.attempts ?? []) addStep(model.txns.get(ended.txn), e);
-  if (!attempt) {
-    if (claim && request.reads) pushBounded(ensure(model.claims, claim, () => [], TXNS_MAX), e, 8);
+  if (!attempt || (claim && attempt.number === 0)) {
+    if (claim && (request.reads || wait)) addRead(ensure(model.claims, claim, () => [], TXNS_MAX), e);
     return;
   }
   const txn = ensureTxn(model, attempt, e.time);
@@ -102,7 +131,7 @@ function applyRequest(model, e, request) {
   if (participants && !isRejected(verdict.status)) pushBounded(model.tick(e.time).micros, request.micros, LATENCIES_MAX);
 }
 
-/** Returns committed, aborted, rejected (the clerk may retry), undecided, or unknown (no verdict was traced). @param {Txn} txn */
+/** Returns committed, aborted, rejected (the clerk may retry), undecided, or unknown (no outcome was traced). @param {Txn} txn */
 function outcomeOf(txn) {
   const attempts = [...txn.attempts.values()];
   /** @param {Attempt} a */
@@ -112,7 +141,7 @@ function outcomeOf(txn) {
   const statuses = [...(last?.statuses.values() ?? [])];
   if (statuses.includes("aborted") || last?.rejections.some((r) => !RETIMEABLE.has(r.reason))) return "aborted";
   if (statuses.includes("refused")) return "rejected";
-  return statuses.length > 0 ? "undecided" : "unknown";
+  return statuses.length > 0 && !txn.outcomeMissing ? "undecided" : "unknown";
 }
 
 /** Returns the most informative reason for a transaction's latest rejection. A fence is usually only a consequence. @param {Txn} txn */
@@ -131,13 +160,23 @@ function conflictOf(model, rejection) {
   return rejection?.other && model.txns.get(rejection.other.txn)?.attempts.get(rejection.other.number);
 }
 
-/** Lists the prepared transactions without an outcome, as a Summary does. @param {Model} model @param {number} now @returns {UndecidedTxn[]} */
+/** Sampling can omit an outcome. Such a transaction is not undecided if a later, complete poll does not list it.
+ * @param {Model} model @param {Summary} summary */
+function markMissingOutcomes(model, { time, undecided = [], errors }) {
+  const listed = new Set(undecided.map(({ txn }) => txn));
+  const complete = !errors?.undecided && undecided.length < POLLED_UNDECIDED_MAX;
+  for (const txn of model.txns.values()) {
+    txn.outcomeMissing = complete && txn.time < time - POLL_MARGIN && !listed.has(txn.id);
+  }
+}
+
+/** Lists the transactions whose outcome is "undecided", as a Summary does. @param {Model} model @param {number} now @returns {UndecidedTxn[]} */
 function undecidedTxns(model, now) {
   return [...model.txns.values()].filter((txn) => outcomeOf(txn) === "undecided").flatMap((txn) => {
     const statuses = [...txn.attempts.values()].at(-1)?.statuses ?? new Map();
     const missing = txn.participants.filter((shard) => statuses.get(shard) !== "prepared");
     const keys = [...new Set([...txn.reads, ...txn.writes])];
-    return [...statuses].filter(([, status]) => status === "prepared")
-      .map(([shard]) => ({ txn: txn.id, shard, age_seconds: (now - txn.time) / SECOND, keys, waits_for: missing }));
+    return [...statuses.keys()]
+      .map((shard) => ({ txn: txn.id, shard, age_seconds: (now - txn.time) / SECOND, keys, waits_for: missing }));
   });
 }

@@ -1,6 +1,7 @@
 // What the screens show beyond the model: health, rates and key traffic. A replay has no summaries, so all of it can come from events.
 
 const HEALTH_ORDER = ["down", "waiting", "reduced", "whole"];
+const WAIT_WINDOW = 5 * SECOND;
 const HEAT_ROWS_MIN = 6;
 const HEAT_ROWS_MAX = 24;
 
@@ -80,7 +81,25 @@ function deriveSeries({ model, start, end, now }) {
     aborts: (ticks.reduce((sum, t) => sum + t.aborts, 0) * SECOND) / width,
     viewChanges: ticks.reduce((sum, t) => sum + t.viewChanges, 0),
     latency: latencyOf(ticks.flatMap((t) => t.micros)),
+    longest_wait: longestWait(ticks.map((t) => t.longestWait)),
   }));
+}
+
+/** Returns the series up to the position. @param {Frame} frame */
+function seriesOf({ timeline, summary, now }) {
+  return summary ? timeline.series.filter((point) => point.time <= now) : deriveSeries(timeline);
+}
+
+/** Returns the longest wait of a point. If it was not traced, the mean is a lower bound. @param {Point} point */
+function waitMicros(point) {
+  return Math.max(point.longest_wait?.micros ?? 0, point.mean_wait_micros ?? 0);
+}
+
+/** Returns the duration of the longest recent wait, and the longest one that was traced. @param {Frame} frame */
+function recentWait(frame) {
+  const series = seriesOf(frame);
+  const recent = series.filter((point) => point.time > series[series.length - 1].time - WAIT_WINDOW);
+  return { micros: Math.max(0, ...recent.map(waitMicros)), traced: longestWait(recent.map((p) => p.longest_wait)) };
 }
 
 /**
@@ -104,7 +123,7 @@ function countKeys({ events, count, start, end }, metric, columns) {
   };
   for (let i = 0; i < count; i++) {
     const { request } = events[i];
-    if (!request || request.error) continue;
+    if (!request || request.error || request.wait?.blocked) continue;
     if (!request.participants) add(events[i], "reads", request.reads); // a commit request repeats the reads
     add(events[i], "writes", request.writes);
     if (isRejected(request.verdict?.status)) add(events[i], "conflicts", request.verdict?.keys);

@@ -27,7 +27,7 @@ const ENTRY_KINDS = [
   ["abort", "discards a transaction", ["abort_txn", "abort_dependent"]],
   ["fence", "keeps an attempt from preparing later", ["fence"]],
   ["end", "records that all participants have committed", ["end_txn"]],
-  ["term", "lets a new primary admit transactions", ["begin_term"]],
+  ["start", "lets a new primary admit transactions", ["begin_term"]],
   ["horizon", "closes old timestamps, so that old versions can be freed", ["advance"]],
   ["slots", "assigns keys to shards", ["assign_slots", "change_slots"]],
   ["import", "copies moved keys", ["import_page"]],
@@ -72,6 +72,11 @@ function explainRejection(txn, { reason, keys, other }, name) {
   }
 }
 
+/** @param {Wait} wait */
+function describeWait({ micros, key, blocked }) {
+  return `waited ${blocked ? "at least " : ""}${formatDuration(micros)} ${key ? `for ${key}` : "in a queue"}`;
+}
+
 /** Returns a headline, a sentence and a detail for a transaction. @param {Txn} txn @param {TxnNamer} name */
 function explainTxn(txn, name) {
   const [self, outcome, cause] = [name(txn.id), outcomeOf(txn), causeOf(txn)];
@@ -79,9 +84,12 @@ function explainTxn(txn, name) {
     const keys = [txn.reads.size > 0 && `read ${formatList(txn.reads)}`, txn.writes.size > 0 && `wrote ${formatList(txn.writes)}`].filter(Boolean);
     const detail = txn.participants.length > 1 ? `All its shards prepared it: ${formatList(txn.participants, 8)}.` : "";
     const retry = cause ? ` It was retried after a rejection: ${cause.reason}.` : "";
-    return { title: `${self} committed`, sentence: keys.length > 0 ? `${self} ${keys.join(" and ")}.` : "Its keys were not traced.", detail: detail + retry };
+    const wait = longestWaitOf(txn);
+    const used = keys.length > 0 ? `${self} ${keys.join(" and ")}.` : "Its keys were not traced.";
+    const sentence = wait ? `${used} It ${describeWait(wait)}.` : used;
+    return { title: `${self} committed`, sentence, detail: detail + retry };
   }
-  if (outcome === "unknown") return { title: `${self} has no verdict`, sentence: "No shard's verdict on it was traced up to this time.", detail: "" };
+  if (outcome === "unknown") return { title: `${self} has no known outcome`, sentence: "Its outcome was not traced up to this time.", detail: "" };
   if (outcome === "undecided") return { title: `${self} is undecided`, sentence: "It commits once every participant has replicated it and voted yes.", detail: "" };
   const title = outcome === "aborted" ? `${self} aborted` : `${self} was rejected, and may be retried`;
   if (!cause) return { title, sentence: "The request that shows the reason was not traced, so there is no arrow.", detail: "" };
@@ -129,7 +137,8 @@ function explainRequest(e, r, name) {
   if (txn && r.participants && r.verdict && isRejected(r.verdict.status)) return `${shard} rejects ${txn}. ${explainRejection(txn, r.verdict, name)}`;
   const subject = txn ? ` of ${txn}` : r.reads ? ` of ${formatList(r.reads)}` : "";
   const result = r.error ? `the error ${r.error}` : formatStatus(r.verdict?.status);
-  return `${shard} answers ${formatType(r.type)}${subject} from ${r.caller || "a client"} after ${formatDuration(r.micros)}${result ? `: ${result}` : ""}.`;
+  const waited = r.wait ? ` The transaction ${describeWait(r.wait)}.` : "";
+  return `${shard} answers ${formatType(r.type)}${subject} from ${r.caller || "a client"} after ${formatDuration(r.micros)}${result ? `: ${result}` : ""}.${waited}`;
 }
 
 /** @param {TraceEvent} e @param {TxnNamer} name */

@@ -42,6 +42,7 @@ function currentFrame() {
   const { timeline } = ui;
   const { model, now } = timeline;
   const summary = timeline.summaries.findLast((s) => s.time <= now);
+  if (summary) markMissingOutcomes(model, summary);
   return { timeline, model, now, summary, groups: describeGroups(model, summary), name: (id) => timeline.txnName(id) };
 }
 

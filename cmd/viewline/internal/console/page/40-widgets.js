@@ -100,10 +100,11 @@ function expandable(noun, items, most, draw) {
 
 /** A heading that starts with # is that of a numeric column. @param {string[]} headings @param {unknown[][]} rows */
 function table(headings, rows) {
-  const align = (/** @type {number} */ i) => ({ class: headings[i].startsWith("#") && "number" });
+  const labels = headings.map((text) => text.replace(/^#/, ""));
+  const props = headings.map((text, i) => ({ class: text.startsWith("#") && "number", "data-label": labels[i] }));
   return h("table",
-    h("thead", h("tr", headings.map((text, i) => h("th", align(i), text.replace(/^#/, ""))))),
-    h("tbody", rows.map((row) => h("tr", row.map((cell, i) => h("td", align(i), cell))))));
+    h("thead", h("tr", labels.map((text, i) => h("th", props[i], text)))),
+    h("tbody", rows.map((row) => h("tr", row.map((cell, i) => h("td", props[i], cell))))));
 }
 
 /** @param {string} health */

@@ -3,10 +3,14 @@
 const GROUPS_SHOWN = 8;
 const NODES_SHOWN = 9;
 const PLAN_ROWS_SHOWN = 5;
+/** A cluster is called slow if a transaction has recently waited this long for a key. */
+const SLOW_WAIT = 0.5 * SECOND;
 
 /** The rows of the screen, each with its panels. A panel returns nothing if the source has no data for it.
  * @type {((frame: Frame) => unknown)[][]} */
-const CLUSTER_LAYOUT = [[healthHeadline], [statCards], [stepsPanel, movesPanel], [groupsPanel], [nodesPanel, eventsPanel]];
+const CLUSTER_LAYOUT = [
+  [healthHeadline], [statCards], [stepsPanel, movesPanel], [groupsPanel], [nodesPanel], [eventsPanel],
+];
 
 /** @param {Frame} frame */
 function clusterScreen(frame) {
@@ -14,10 +18,25 @@ function clusterScreen(frame) {
 }
 
 /** @param {Frame} frame */
-function healthHeadline({ summary, groups }) {
+function healthHeadline(frame) {
+  const { summary, groups } = frame;
   const { health, sentence } = summary ?? assessGroups(groups);
   const [tone, title] = healthLabel(health);
-  return headline(tone, title, h("p.lead", sentence), summary?.warnings?.map((warning) => h("p.hint", warning)));
+  const details = [h("p.lead", sentence), summary?.warnings?.map((warning) => h("p.hint", warning))];
+  const { micros, traced } = recentWait(frame);
+  if (micros < SLOW_WAIT || !["whole", "reduced"].includes(health)) return headline(tone, title, details);
+  const named = traced?.key && traced.micros >= SLOW_WAIT;
+  const cause = named ? [h("code.key", traced.key), ` on ${groupName(traced.shard)}`] : "a hot key";
+  return headline("wait", health === "whole" ? "Slow" : `${title} and slow`,
+    h("p.lead.strong", "Transactions wait up to ", h("b", formatDuration(micros)), " for ", cause, "."), details);
+}
+
+/** Returns a round number for the top of an axis, whose half is round too. @param {number} most */
+function axisLimit(most, base = 1000) {
+  if (most <= 2) return 2;
+  const unit = base ** Math.floor(Math.log(most) / Math.log(base));
+  const decade = unit * 10 ** Math.floor(Math.log10(most / unit));
+  return Math.min(unit * base, decade * ([1, 2, 4, 6, 8].find((step) => step * decade >= most) ?? 10));
 }
 
 /** @typedef {{values: (point: Point) => number | undefined, style: string}} Curve */
@@ -26,17 +45,19 @@ function healthHeadline({ summary, groups }) {
 function chart(series, curves, format, end) {
   const start = series.at(0)?.time ?? end;
   const most = Math.max(0, ...curves.flatMap((curve) => series.map((point) => curve.values(point) ?? 0)));
+  const limit = axisLimit(most, format === formatBytes ? 1024 : 1000);
   const paths = curves.map(({ values, style }) => {
     const points = series.filter((point) => values(point) !== undefined)
-      .map((point) => [(100 * (point.time - start)) / (end - start || 1), 39 - (36 * (values(point) ?? 0)) / (most || 1)].map((n) => n.toFixed(2)));
+      .map((point) => [(100 * (point.time - start)) / (end - start || 1), 40 - (40 * (values(point) ?? 0)) / limit].map((n) => n.toFixed(2)));
     if (points.length < 2) return undefined;
     const line = `M${points.join("L")}`;
     return h("g", { class: style }, h("path.area", { d: `${line}V40H${points[0][0]}z` }), h("path.curve", { d: line }));
   });
-  return [
-    h("svg.chart", { viewBox: "0 0 100 40", preserveAspectRatio: "none", "aria-hidden": true }, paths),
-    h("div.axis", h("span", end > start ? `over ${formatDuration(end - start)}` : "no history yet"), most > 0 && h("span", `max ${format(most)}`)),
-  ];
+  return h("div.plot",
+    h("div.axis.values", [limit, limit / 2].map((value) => h("span", most > 0 && format(value))), h("span", "0")),
+    h("svg.chart", { viewBox: "0 0 100 40", preserveAspectRatio: "none", "aria-hidden": true },
+      h("path.grid", { d: "M0 0H100M0 20H100" }), paths),
+    h("div.axis.times", end > start ? [start, end].map((t) => h("span", formatTime(t, false))) : "no history yet"));
 }
 
 /** @param {string} title @param {string} value @param {string} detail @param {unknown} [graphic] */
@@ -45,8 +66,11 @@ function statCard(title, value, detail, graphic) {
 }
 
 /** A live cluster has rates from its counters. A replay has only the totals of its events. @param {Frame} frame */
-function statCards({ timeline, model, summary, now }) {
-  const series = summary ? timeline.series.filter((point) => point.time <= now) : deriveSeries(timeline);
+function statCards(frame) {
+  const { timeline, model, summary } = frame;
+  const series = seriesOf(frame);
+  const wait = recentWait(frame).micros;
+  const waiting = summary?.waiting ? `${formatNumber(summary.waiting)} waiting now` : "for a key";
   const end = summary?.time ?? timeline.end;
   const rate = (/** @type {number} */ value) => `${formatNumber(value)}/s`;
   const latency = summary ? summary.latency : latencyOf([...model.ticks.values()].flatMap((tick) => tick.micros));
@@ -60,10 +84,13 @@ function statCards({ timeline, model, summary, now }) {
       chart(series, [{ values: (p) => p.commits, style: "good" }], rate, end)),
     statCard("Aborts", summary ? rate(summary.aborts) : formatNumber(model.totals.aborts), reason ? `mostly: ${reason}` : counted,
       chart(series, [{ values: (p) => p.aborts, style: "bad" }], rate, end)),
-    statCard("Median latency", latency ? formatDuration(latency.p50_micros) : "–", latency ? `p99 (dashed): ${formatDuration(latency.p99_micros)}` : "no commit was traced",
+    statCard(summary?.errors?.trace?.denied ? "Mean wait" : "Longest wait", wait > 0 ? formatDuration(wait) : "–",
+      `last ${formatDuration(WAIT_WINDOW)} · ${waiting}`,
+      chart(series, [{ values: waitMicros, style: "wait" }], formatDuration, end)),
+    statCard("Commit latency", latency ? formatDuration(latency.p50_micros) : "–", latency ? `median · p99 (dashed) ${formatDuration(latency.p99_micros)}` : "no commit was traced",
       chart(series, percentiles, formatDuration, end)),
     summary
-      ? statCard("Memory", formatBytes(summary.memory_bytes ?? 0), limit ? `limit ${formatBytes(limit)}` : "no limit is set",
+      ? statCard("Data in memory", formatBytes(summary.memory_bytes ?? 0), limit ? `limit ${formatBytes(limit)}` : "no limit is set",
         chart(series, [{ values: (p) => p.memory_bytes, style: "primary" }], formatBytes, end))
       : statCard("View changes", formatNumber(model.totals.viewChanges), "in all groups",
         chart(series, [{ values: (p) => p.viewChanges, style: "primary" }], formatNumber, end)),
@@ -154,6 +181,11 @@ function joinedBadges({ health, draining, removed, held_until: held }) {
   ].filter(Boolean);
 }
 
+/** A node of an older release lacks some sizes. @param {number} [bytes] @param {number} [total] */
+function bytesCell(bytes = 0, total = 0) {
+  return [bytes + total > 0 ? formatBytes(bytes) : "–", total > 0 && h("span.hint", ` of ${formatBytes(total)}`)];
+}
+
 /** Lists the nodes that have replicas, and those that have joined and have none. @param {Frame} frame */
 function nodesPanel({ summary, groups }) {
   if (!summary) return undefined;
@@ -167,20 +199,21 @@ function nodesPanel({ summary, groups }) {
     const hosted = groups.filter((g) => g.replicas.some((r) => r.address === address));
     const led = hosted.filter((g) => g.replicas.some((r) => r.address === address && r.replica === g.primary)).length;
     const age = typeof node?.age_seconds === "number" ? `data is ${formatDuration(node.age_seconds * SECOND)} old` : "never responded";
-    const [memory, limit] = [node?.memory_bytes ?? 0, node?.memory_max_bytes ?? 0];
     return [
-      [h("code.address", { title: node?.error ?? node?.version }, address), member && joinedBadges(member).map((b) => [" ", b]),
-        member && h("div.hint", [member.zone !== address && `zone ${member.zone}`, member.problem].filter(Boolean).join(" · ")),
+      [h("code.address", { title: node?.error }, address), member && joinedBadges(member).map((b) => [" ", b]),
+        member && h("span.hint", " ", [member.zone !== address && `zone ${member.zone}`, member.problem].filter(Boolean).join(" · ")),
         node?.reachable === false && h("div", badge("bad", "no response"), " ", h("span.hint", age))],
       hosted.length === 1 ? `${groupTitle(hosted[0].group)}${led ? ", primary" : ""}` : `${plural(hosted.length, "group")}, primary of ${led}`,
-      [memory + limit > 0 ? formatBytes(memory) : "–", limit > 0 && h("div.hint", `of ${formatBytes(limit)}`)],
-      ...(summary.disk ? [node?.disk_bytes ? formatBytes(node.disk_bytes) : "–"] : []),
+      node?.version ?? "–", node?.cpu_cores === undefined ? "–" : `${Math.round(100 * node.cpu_cores)}%`,
+      bytesCell(node?.resident_bytes), bytesCell(node?.memory_bytes, node?.memory_max_bytes),
+      ...(summary.disk ? [bytesCell(node?.disk_bytes)] : []), bytesCell(node?.disk_free_bytes, node?.disk_total_bytes),
     ];
   };
-  const columns = ["Address", "Groups", "#Memory", ...(summary.disk ? ["#Disk"] : [])];
+  const spilled = summary.disk ? ["#Data on disk"] : [];
+  const columns = ["Address", "Groups", "Version", "#CPU", "#RSS", "#Data in memory", ...spilled, "#Disk free"];
   return panel("Nodes", { hint: `${addresses.filter(responds).length} of ${addresses.length} respond` },
     panelError(summary.errors?.plan, "details of nodes and moves"),
-    expandable("node", addresses, NODES_SHOWN, (shown) => table(columns, shown.map(row))));
+    expandable("node", addresses, NODES_SHOWN, (shown) => h("div.records", table(columns, shown.map(row)))));
 }
 
 /** @param {Frame} frame */

@@ -2,7 +2,7 @@
 
 const LOG_CELL_WIDTH = 70;
 const SEQUENCE_ROWS = 14;
-const FLIGHTS_SHOWN = 4;
+const FLIGHTS_SHOWN = 3;
 /** A message without a known arrival counts as in flight for this long. */
 const FLIGHT_MAX = 50_000;
 
@@ -18,11 +18,13 @@ function groupScreen(frame) {
   const flights = flightsOf(frame, group, model);
   const idle = frame.summary?.errors?.trace?.denied ? "" : "No message is in flight.";
   const hint = flights.length > 0 ? `${plural(flights.length, "message")} in flight` : idle;
+  const tools = groupNotes(group).length > 0 && h("div.title", groupBadges(group));
   return [
     groupHeadline(group, model, picker),
-    h("div.columns.narrow-first", panel("Replicas", { hint, tools: groupNotes(group).length > 0 && h("div.title", groupBadges(group)) }, ring(group, flights)), logsPanel(frame, group, model)),
-    flightsPanel(flights),
-    messagesPanel(frame, group, model),
+    h("div.columns",
+      h("div.stack", panel("Replicas", { hint, tools }, ring(group, flights)),
+        logsPanel(frame, group, model)),
+      h("div.stack", messagesPanel(frame, group, model), flightsPanel(flights))),
   ];
 }
 
@@ -163,7 +165,7 @@ function messagesPanel({ now, summary }, group, model) {
     return { ...base, to: lanes.indexOf(e.message.to), label: messageLabel(e.message), style: !(e.peer && e.peer.time <= now) && "dashed" };
   };
   const tools = segmented("Rows", expanded, [[false, "Latest"], [true, "Longer"]], (all) => void (all ? ui.expanded.add("history") : ui.expanded.delete("history")));
-  return panel("Messages", { hint: "Oldest first. A dashed arrow has no traced arrival: it is in flight, held, lost or not sampled.", tools },
+  return panel("Messages", { hint: "Oldest first. Dashed: in flight, held, lost or not sampled.", tools },
     events.length === 0
       ? empty(summary?.errors?.trace ? "Messages need the trace of events." : "No messages were traced up to this time. An idle group sends only heartbeats.")
       : sequenceDiagram("Messages", lanes.map((id) => `R${id}`), events.slice(expanded ? -RECENT_MAX : -SEQUENCE_ROWS).map(row)));

@@ -1,7 +1,7 @@
 // The Transactions screen: why a transaction ended, each shard's history line, and two-phase commit as a sequence diagram.
 
 const HISTORY = { left: 74, top: 26, column: 58, row: 66, shardsMax: 6 };
-const TXNS_SHOWN = 9;
+const TXNS_SHOWN = 7;
 const SHARD_LANES_MAX = 4;
 /** On a live stream, the screen explains the same transaction for this long, so that one can read it. */
 const FEATURED_FOR = 6 * SECOND;
@@ -19,8 +19,12 @@ function selectedTxn({ model, now }, txns) {
   if (chosen) return chosen;
   const stays = isLive() && now >= featured.since && now - featured.since < FEATURED_FOR;
   const previous = stays ? model.txns.get(featured.id) : undefined;
-  const failed = [previous ?? [], txns.slice(0, 200)].flat().filter(hasFailed);
-  const txn = failed.find((t) => causeOf(t)?.other) ?? failed.at(0) ?? txns.at(0);
+  const recent = [previous ?? [], txns.slice(0, 200)].flat();
+  const slow = recent.find((t) => (longestWaitOf(t)?.micros ?? 0) >= SLOW_WAIT);
+  const waited = slow ?? recent.find(longestWaitOf);
+  const failed = recent.filter((t) => hasFailed(t) && (!slow || now - t.time < FEATURED_FOR));
+  if (!isLive() && waited && waited === txns[0]) return waited;
+  const txn = failed.find((t) => causeOf(t)?.other) ?? failed.at(0) ?? waited ?? txns.at(0);
   if (txn !== previous) featured = { id: txn?.id ?? "", since: now };
   return txn;
 }
@@ -37,8 +41,8 @@ function transactionsScreen(frame) {
   return [
     headline(STATUS_TONES.get(outcomeOf(txn)) ?? "info", title, h("p.lead.strong", sentence), detail && h("p.hint", detail)),
     panel("History lines", { hint }, sized("history", (width) => historyLines(frame, txns, txn, width))),
-    h("div.columns.narrow-first", txnListPanel(frame, txns, txn), commitPanel(frame, txn)),
-    undecidedPanel(frame),
+    h("div.columns.narrow-first",
+      h("div.stack", txnListPanel(frame, txns, txn), undecidedPanel(frame)), commitPanel(frame, txn)),
   ];
 }
 
@@ -178,26 +182,36 @@ function commitPanel({ model, name }, txn) {
 /** Returns the rows of a request and its response. @param {TraceEvent} event @param {TracedRequest} request @param {number} caller @param {number} shard @param {TxnNamer} name
  * @returns {SequenceRow[]} */
 function requestRows(event, request, caller, shard, name) {
-  const { reads, writes, verdict, error } = request;
+  const { reads, writes, verdict, error, wait } = request;
   const keys = [reads && `reads ${formatList(reads, 2)}`, writes && `writes ${formatList(writes, 2)}`].filter(Boolean).join(", ");
   const rejected = Boolean(request.participants) && isRejected(verdict?.status);
   const why = rejected ? `: ${verdict?.reason}${verdict?.other ? `, because of ${name(verdict.other.txn)}` : ""}` : "";
   const asked = formatType(request.type) + (reads && !request.participants ? ` ${formatList(reads, 2)}` : keys && `: ${keys}`);
   const arrow = (/** @type {number} */ from, /** @type {number} */ to) => (from === to ? { from } : { from, to });
-  const sent = { key: event.id, event, time: event.time - request.micros, ...arrow(caller, shard), label: asked };
-  if (!verdict && !error) return [sent];
+  const began = event.time - Math.max(request.micros, wait?.micros ?? 0);
+  /** @type {SequenceRow[]} */
+  const rows = [{ key: event.id, event, time: began, ...arrow(caller, shard), label: asked }];
+  if (wait) {
+    const time = began + wait.micros;
+    rows.push({ key: `wait ${event.id}`, event, time, from: shard, label: describeWait(wait), style: "waited" });
+  }
+  if (!verdict && !error) return rows;
   const label = error ? `error: ${error}` : `${formatStatus(verdict?.status)}${why}`;
-  return [sent, { key: -event.id, event, time: event.time, ...arrow(shard, caller), label, style: `dashed ${rejected || error ? "failed" : ""}` }];
+  return [...rows, { key: -event.id, event, time: event.time, ...arrow(shard, caller), label, style: `dashed ${rejected || error ? "failed" : ""}` }];
 }
 
 /** @param {Frame} frame */
 function undecidedPanel({ model, summary, now, name }) {
-  const txns = summary ? (summary.undecided ?? []) : undecidedTxns(model, now);
+  // The trace is more recent than the poll, but only a sample.
+  const polled = summary?.undecided ?? [];
+  const traced = undecidedTxns(model, now).filter(({ txn }) => !polled.some((other) => other.txn === txn));
+  const txns = [...polled, ...traced].sort((a, b) => b.age_seconds - a.age_seconds);
   const error = summary?.errors?.undecided;
+  if (txns.length === 0 && play.result) return undefined;
   const row = (/** @type {UndecidedTxn} */ txn) => [
     [h("b", { title: txn.id ?? txn.txn }, name(txn.txn)), " ", h("code", formatList(txn.keys ?? []))],
     txn.shard, txn.waits_for?.length ? formatList(txn.waits_for.map(groupName)) : "its clerk", formatDuration(txn.age_seconds * SECOND),
   ];
-  return panel("Undecided transactions", { hint: "A shard has prepared them, and does not know their outcome yet." }, panelError(error, "undecided transactions"),
+  return panel("Undecided transactions", { hint: "Admitted by a shard, without an outcome yet." }, panelError(error, "undecided transactions"),
     txns.length > 0 ? expandable("row", txns, 5, (shown) => table(["Transaction", "Shard", "Waits for", "#Age"], shown.map(row))) : !error && empty("There are none."));
 }

@@ -52,8 +52,11 @@ function heatMap({ timeline }, keys, columns) {
 function contendedPanel({ summary }) {
   if (!summary) return undefined;
   const error = summary.errors?.hot_keys;
-  const rows = (summary.hot_keys ?? []).map((k) => [h("code", k.key), k.shard, formatNumber(k.rejections), formatNumber(k.waits)]);
+  const rows = (summary.hot_keys ?? []).map((k) => [
+    h("code", k.key), k.shard, formatNumber(k.rejections), formatNumber(k.waits),
+    k.mean_wait_micros ? formatDuration(k.mean_wait_micros) : "–",
+  ]);
   return panel("Contended now", { hint: "Per second, as the shards count it, without sampling." }, panelError(error, "hot keys"),
-    rows.length > 0 ? expandable("key", rows, HOT_KEYS_SHOWN, (shown) => table(["Key", "#Shard", "#Rejections", "#Waits"], shown))
+    rows.length > 0 ? expandable("key", rows, HOT_KEYS_SHOWN, (shown) => table(["Key", "#Shard", "#Rejections", "#Waits", "#Mean wait"], shown))
       : !error && empty("No shard reports a contended key."));
 }

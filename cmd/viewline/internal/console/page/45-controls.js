@@ -66,7 +66,8 @@ function lessonPanel() {
 /** @param {Frame} frame @param {Playback} state */
 function clerksPanel(frame, { clerks, check }) {
   const placement = ["x on shard 1", "y on 2", "z on 3"].slice(0, play.script.shards).join(", ");
-  return panel("Clerks", { hint: `begin, get KEY, put KEY VALUE, delete KEY, commit, abort. Keys: ${placement}.` },
+  const commands = "begin, get KEY, put KEY VALUE, delete KEY, commit, abort, increment KEY WRITERS [occ]";
+  return panel("Clerks", { hint: `${commands}. Keys: ${placement}.` },
     clerks.map((clerk) => clerkTerminal(frame, clerk)),
     notice(check.ok ? "good" : "bad", `${check.text} Committed transactions: ${check.transactions}.`));
 }

@@ -60,7 +60,8 @@ function notices({ timeline, model, summary, now }) {
     ui.screen !== "cluster" && isRecent(model.sampled) && `The nodes trace a sample: one transaction in ${model.sampled?.sample}, and more of the rejected ones.`,
     ui.screen === "group" && isRecent(model.skipped) && "Messages are traced in bursts, so some are missing.",
     ui.screen !== "cluster" && timeline.dropped > 0 && `Events that could not be delivered in time: ${formatNumber(timeline.dropped)}.`,
-    ui.screen === "transactions" && (isRecent(model.sampled) || timeline.dropped > 0) && "A transaction whose outcome is missing appears as undecided.",
+    ui.screen === "transactions" && !summary && (isRecent(model.sampled) || timeline.dropped > 0)
+      && "A transaction whose outcome is missing appears as undecided.",
   ].filter(Boolean);
   return [
     problems.length > 0 && notice("bad", h("b", `This run failed, with ${plural(problems.length, "problem")}`),
