@@ -95,7 +95,8 @@ type Options struct {
 	Leases bool
 	// CommitInterval is how soon an idle leader sends its commit index to the followers.
 	CommitInterval time.Duration
-	// RequestTimeout is how long a call to another replica may take, plus one second for each MiB in it.
+	// RequestTimeout is how long a call to another replica may take. Entries may take longer on a slow link: after
+	// this time, the leader checks whether they were lost.
 	RequestTimeout time.Duration
 	// FetchTimeout is how long the fetch of a snapshot may make no progress.
 	FetchTimeout time.Duration

@@ -8,7 +8,7 @@ import (
 	hraft "github.com/hashicorp/raft"
 )
 
-// pipeline sends entries to one follower without waiting for earlier responses. It closes when a request times out. The
+// pipeline sends entries to one follower without waiting for earlier responses. It closes when a request is lost. The
 // library learns that from the next AppendEntries, and falls back to one request at a time. Completing the future with
 // an error would be wrong, because the library counts that as contact with the follower.
 type pipeline struct {
@@ -108,7 +108,7 @@ func (p *pipeline) receiveResponses() {
 	for {
 		select {
 		case f := <-p.inFlight:
-			m, err := p.rpc.await(p.ctx, f.call, p.rpc.options.RequestTimeout)
+			m, err := p.rpc.awaitAppend(p.ctx, f.call, f.request)
 			if err != nil {
 				return
 			}

@@ -79,12 +79,11 @@ var (
 
 // call is a request in flight.
 type call struct {
-	number       uint64
-	to           peer
-	runID        uint64 // the peer's last known runID when the request was sent; 0: unknown
-	kind         pb.RaftKind
-	extraTimeout time.Duration        // proportional to the size of the request
-	response     chan *pb.RaftMessage // has a buffer of one
+	number   uint64
+	to       peer
+	runID    uint64 // the peer's last known runID when the request was sent; 0: unknown
+	kind     pb.RaftKind
+	response chan *pb.RaftMessage // has a buffer of one
 }
 
 func newRPC(o Options, r *readQuorum, f *lostLog, n *telemetry.Notices, c *counters) *rpc {
@@ -140,13 +139,8 @@ func (rpcs *rpc) begin(id hraft.ServerID, m *pb.RaftMessage) (*call, error) {
 	if rpcs.ctx.Err() != nil {
 		return nil, errDisconnected
 	}
-	c := &call{to: peerOf(id), kind: m.GetKind(), response: make(chan *pb.RaftMessage, 1)}
-	c.extraTimeout = time.Duration(proto.Size(m)) * time.Second >> 20
-	rpcs.mu.Lock()
-	rpcs.last++
-	c.number, m.Call, c.runID = rpcs.last, rpcs.last, rpcs.peerRunIDs[c.to]
-	rpcs.calls[c.number] = c
-	rpcs.mu.Unlock()
+	c := rpcs.register(peerOf(id), m.GetKind())
+	m.Call = c.number
 	if err := rpcs.send(c.to, m); err != nil {
 		rpcs.end(c)
 		return nil, err
@@ -155,6 +149,16 @@ func (rpcs *rpc) begin(id hraft.ServerID, m *pb.RaftMessage) (*call, error) {
 		rpcs.writer.recordSent(m.GetIndex() + uint64(count))
 	}
 	return c, nil
+}
+
+func (rpcs *rpc) register(to peer, kind pb.RaftKind) *call {
+	c := &call{to: to, kind: kind, response: make(chan *pb.RaftMessage, 1)}
+	rpcs.mu.Lock()
+	defer rpcs.mu.Unlock()
+	rpcs.last++
+	c.number, c.runID = rpcs.last, rpcs.peerRunIDs[to]
+	rpcs.calls[c.number] = c
+	return c
 }
 
 func (rpcs *rpc) end(c *call) {
@@ -193,23 +197,11 @@ func isFollowerResponse(m *pb.RaftMessage) bool {
 		(kind == pb.RaftKind_RAFT_KIND_APPEND_ENTRIES || kind == pb.RaftKind_RAFT_KIND_INSTALL_SNAPSHOT)
 }
 
-// await waits for the response to a call, at most for timeout plus one second per MiB of the request. ctx must be
-// rpcs.ctx or derived from it.
-func (rpcs *rpc) await(ctx context.Context, c *call, timeout time.Duration) (*pb.RaftMessage, error) {
-	defer rpcs.end(c)
-	timer := time.NewTimer(timeout + c.extraTimeout)
-	defer timer.Stop()
-	select {
-	case m := <-c.response:
-		if m.GetError() != "" {
-			return nil, errors.New(m.GetError())
-		}
-		return m, nil
-	case <-timer.C:
-		return nil, errTimeout
-	case <-ctx.Done():
-		return nil, errDisconnected
+func responseOrError(m *pb.RaftMessage) (*pb.RaftMessage, error) {
+	if m.GetError() != "" {
+		return nil, errors.New(m.GetError())
 	}
+	return m, nil
 }
 
 func (rpcs *rpc) call(id hraft.ServerID, m *pb.RaftMessage) (*pb.RaftMessage, error) {
@@ -221,5 +213,13 @@ func (rpcs *rpc) callWithin(id hraft.ServerID, m *pb.RaftMessage, timeout time.D
 	if err != nil {
 		return nil, err
 	}
-	return rpcs.await(rpcs.ctx, c, timeout)
+	defer rpcs.end(c)
+	select {
+	case m := <-c.response:
+		return responseOrError(m)
+	case <-time.After(timeout):
+		return nil, errTimeout
+	case <-rpcs.ctx.Done():
+		return nil, errDisconnected
+	}
 }

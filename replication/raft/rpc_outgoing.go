@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"context"
 	"errors"
 	"time"
 
@@ -22,12 +23,12 @@ func (rpcs *rpc) AppendEntries(id hraft.ServerID, _ hraft.ServerAddress, a *hraf
 	request := encodeAppend(a)
 	request.DiskFull = rpcs.space.needsReserve(a)
 	leaseStart := rpcs.leases.request(request)
-	m, err := rpcs.call(id, request)
-	switch {
-	case err == nil || isHeartbeatRequest(a):
-	case errors.Is(err, errTimeout):
-		rpcs.awaitContact(peerOf(id), a.Term)
-	default:
+	c, err := rpcs.begin(id, request)
+	if err != nil {
+		return err
+	}
+	m, err := rpcs.awaitAppend(rpcs.ctx, c, a)
+	if err != nil && !isHeartbeatRequest(a) && !errors.Is(err, errTimeout) {
 		rpcs.awaitSpace(peerOf(id), a.Term, func() bool { return rpcs.space.needsReserve(a) })
 	}
 	if err != nil {
@@ -36,6 +37,56 @@ func (rpcs *rpc) AppendEntries(id hraft.ServerID, _ hraft.ServerAddress, a *hraf
 	rpcs.leases.recordGrant(id, leaseStart, m)
 	rpcs.handleAppendResponse(id, a, m, sent, response)
 	return rpcs.awaitOwnCopy(a)
+}
+
+// awaitAppend waits for the response to an AppendEntries request. Only a heartbeat simply times out: if a request that
+// is still on a slow link were sent again, no copy would ever arrive in time. So a small probe follows it through the
+// same queues, and the request counts as lost if the probe is answered first.
+func (rpcs *rpc) awaitAppend(ctx context.Context, c *call, a *hraft.AppendEntriesRequest) (*pb.RaftMessage, error) {
+	defer rpcs.end(c)
+	timer := time.NewTimer(rpcs.options.RequestTimeout)
+	defer timer.Stop()
+	var (
+		probe  *call
+		probed chan *pb.RaftMessage
+	)
+	defer func() {
+		if probe != nil {
+			rpcs.end(probe)
+		}
+	}()
+	for ; ; timer.Reset(rpcs.options.RequestTimeout) {
+		select {
+		case m := <-c.response:
+			return responseOrError(m)
+		case <-probed:
+			if len(c.response) == 0 {
+				return nil, errTimeout
+			}
+		case <-ctx.Done():
+			return nil, errDisconnected
+		case <-timer.C:
+			if isHeartbeatRequest(a) || !rpcs.awaitContact(ctx, c.to, a.Term) {
+				return nil, errTimeout
+			}
+			if probe == nil {
+				probe = rpcs.register(c.to, c.kind)
+				probed = probe.response
+			}
+			_ = rpcs.send(c.to, encodeProbe(a, probe.number)) // it is repeated
+		}
+	}
+}
+
+// encodeProbe returns an empty request that continues a. Without a commit index, it changes no log or state.
+func encodeProbe(a *hraft.AppendEntriesRequest, call uint64) *pb.RaftMessage {
+	m := &pb.RaftMessage{
+		Kind: pb.RaftKind_RAFT_KIND_APPEND_ENTRIES, Call: call, Term: a.Term, Index: a.PrevLogEntry, IndexTerm: a.PrevLogTerm,
+	}
+	if n := len(a.Entries); n > 0 {
+		m.Index, m.IndexTerm = a.Entries[n-1].Index, a.Entries[n-1].Term
+	}
+	return m
 }
 
 // awaitOwnCopy waits until the entries of a request are durable here, since the library counts them in the majority.
@@ -52,8 +103,9 @@ func isHeartbeatRequest(a *hraft.AppendEntriesRequest) bool {
 }
 
 // awaitContact blocks until an unresponsive replica is heard from again; heartbeats continue meanwhile. This avoids the
-// library's exponential backoff, with which a replica would get no entries for 10 seconds after a long outage.
-func (rpcs *rpc) awaitContact(from peer, term uint64) {
+// library's exponential backoff, with which a replica would get no entries for 10 seconds after a long outage. It returns
+// false if the term or ctx ends first.
+func (rpcs *rpc) awaitContact(ctx context.Context, from peer, term uint64) bool {
 	rpcs.mu.Lock()
 	contact := rpcs.awaited[from]
 	if contact == nil {
@@ -66,12 +118,13 @@ func (rpcs *rpc) awaitContact(from peer, term uint64) {
 	for rpcs.leads(term) {
 		select {
 		case <-contact:
-			return
+			return true
 		case <-poll.C:
-		case <-rpcs.ctx.Done():
-			return
+		case <-ctx.Done():
+			return false
 		}
 	}
+	return false
 }
 
 // heardFrom wakes the calls that wait in awaitContact for a replica. If the replica has restarted, it also fails the

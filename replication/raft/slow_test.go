@@ -16,10 +16,11 @@ import (
 	"github.com/viewline/viewline/replication/raft/rafttest"
 )
 
-// slowTransport is a Transport that sends the messages to each peer in order, at 6.3 MB/s.
+// slowTransport is a Transport that sends the messages to each peer in order, at a fixed rate.
 type slowTransport struct {
 	raft.Transport
-	lines map[replication.ReplicaID]chan []byte
+	lines          map[replication.ReplicaID]chan []byte
+	bytesPerSecond int
 }
 
 func (s *slowTransport) Send(to replication.ReplicaID, payload []byte) {
@@ -35,7 +36,7 @@ func (s *slowTransport) SendAhead(to replication.ReplicaID, payload []byte) {
 
 func (s *slowTransport) carry(to replication.ReplicaID) {
 	for payload := range s.lines[to] {
-		time.Sleep(time.Duration(len(payload)) * time.Second / 6_300_000)
+		time.Sleep(time.Duration(len(payload)) * time.Second / time.Duration(s.bytesPerSecond))
 		s.Transport.Send(to, payload)
 	}
 }
@@ -44,6 +45,13 @@ func (s *slowTransport) carry(to replication.ReplicaID) {
 // longer than any timeout: heartbeats overtake them, and no request in flight is abandoned.
 func TestLargeOperationsKeepTheLeader(t *testing.T) {
 	testutil.SkipUnlessFull(t)
+	requireProgress(t, 6_300_000, 8<<20)
+}
+
+func TestSlowLinkCarriesEntriesOnce(t *testing.T) { requireProgress(t, 64_000, 100_000) }
+
+// requireProgress expects 16 operations in 30 seconds, and no election.
+func requireProgress(t *testing.T, bytesPerSecond, operationBytes int) {
 	synctest.Test(t, func(t *testing.T) {
 		members, network := []replication.ReplicaID{1, 2, 3}, rafttest.NewNetwork()
 		var carrying, watching, writing sync.WaitGroup
@@ -52,7 +60,7 @@ func TestLargeOperationsKeepTheLeader(t *testing.T) {
 		var replicas []*raft.Replica
 		var ways []*slowTransport
 		for _, id := range members {
-			line := &slowTransport{network.Join(id), map[replication.ReplicaID]chan []byte{}}
+			line := &slowTransport{network.Join(id), map[replication.ReplicaID]chan []byte{}, bytesPerSecond}
 			for _, to := range members {
 				line.lines[to] = make(chan []byte, 1000)
 			}
@@ -68,7 +76,7 @@ func TestLargeOperationsKeepTheLeader(t *testing.T) {
 				for event := range replica.Events() {
 					if event.Leading && leaders.Add(1) == 1 {
 						leading <- func(ctx context.Context) error {
-							return replication.Propose(ctx, replica, event.View, make([]byte, 8<<20)).Err
+							return replication.Propose(ctx, replica, event.View, make([]byte, operationBytes)).Err
 						}
 					}
 				}

@@ -80,10 +80,7 @@ func (rpcs *rpc) awaitInstalled(c *call, o *offer) (*pb.RaftMessage, error) {
 	for {
 		select {
 		case m := <-c.response:
-			if m.GetError() != "" {
-				return nil, errors.New(m.GetError())
-			}
-			return m, nil
+			return responseOrError(m)
 		case <-o.progressed:
 			if o.isComplete() {
 				deadline.Reset(restoreTimeout)
