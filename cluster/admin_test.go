@@ -168,7 +168,7 @@ func scrape(t *testing.T, c *cluster.Cluster) scraped {
 		families, err := parser.TextToMetricFamilies(strings.NewReader(string(text)))
 		require.NoError(t, err)
 		for name, family := range families {
-			if strings.HasPrefix(name, "viewline_") {
+			if strings.HasPrefix(name, "viewline_") && name != "viewline_build_info" { // describes the program
 				all.add(node, name, family)
 			}
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/servercmd"
 	"github.com/viewline/viewline/cmd/viewline/internal/shell"
 	"github.com/viewline/viewline/cmd/viewline/internal/testcmd"
+	"github.com/viewline/viewline/internal/buildinfo"
 )
 
 // run executes one command line and returns its exit code.
@@ -87,7 +88,7 @@ func versionCommand(a *cli.App) *cobra.Command {
 }
 
 func writeVersion(a *cli.App) error {
-	build := cli.BuildVersion()
+	build := buildinfo.Current()
 	if a.Output == "json" {
 		return a.WriteJSON(build)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/buildinfo"
 	"github.com/viewline/viewline/internal/operator"
 )
 
@@ -36,7 +37,8 @@ func testWrongAddress(t *testing.T, c *cluster.Cluster) {
 func testStatus(t *testing.T, c *cluster.Cluster) {
 	got := execute(t, "", "status")
 	require.Equal(t, cli.ExitOK, got.code, got.err)
-	require.Equal(t, 1+7+1+1, strings.Count(got.out, "\n"))
+	require.Equal(t, 1+7+1+2, strings.Count(got.out, "\n"))
+	require.Contains(t, got.out, "\nVersion: "+buildinfo.Version)
 	require.Equal(t, 3, strings.Count(got.out, "serving"))
 	require.Contains(t, got.out, "The coordinator cannot lose a replica.")
 	require.NoError(t, c.Kill(2, 3))

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/buildinfo"
 )
 
 func TestUsageErrors(t *testing.T) {
@@ -96,8 +97,8 @@ func TestUnreadableInputIsAUsageError(t *testing.T) {
 }
 
 func TestVersionAndHelp(t *testing.T) {
-	require.Contains(t, execute(t, "", "version").out, "viewline ")
-	var v cli.Version
+	require.Contains(t, execute(t, "", "version").out, "viewline "+buildinfo.Version)
+	var v buildinfo.Build
 	require.NoError(t, json.Unmarshal([]byte(execute(t, "", "version", "-o", "json").out), &v))
 	help := execute(t, "", "--help")
 	require.Equal(t, cli.ExitOK, help.code)

@@ -126,6 +126,7 @@ var globals = []string{
 	"cmd/viewline/internal/gateway.openAPI",
 	"coordinator.noEffect",
 	"coordinator.tookEffect",
+	"internal/buildinfo.linkedRevision", // the linker cannot set a constant
 	"internal/route.sentinels",
 	"internal/server/datadir.castagnoli",
 	"replication/internal/codec.Castagnoli",

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/buildinfo"
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/rows/pebblerows"
@@ -42,7 +44,7 @@ type NodeOptions struct {
 	// RefuseDamage makes a node with a corrupt log or checkpoint fail to start, instead of repairing it from the other
 	// replicas.
 	RefuseDamage bool
-	// Version is the version of the program, for NodeStatus.
+	// Version is the version of the program, for NodeStatus. The default is viewline's version and commit.
 	Version string
 	// Tuning changes timeouts.
 	Tuning Tuning
@@ -246,7 +248,7 @@ func (n *RunningNode) openRPC() (err error) {
 	options := rpc.Options{
 		Guard: n.guard, Tap: n.tap,
 		Listener: n.options.Listener, Advertise: n.process.Address, Cluster: id, Logger: n.options.Logger, Insecure: n.options.Insecure,
-		Version: n.options.Version, SessionsMax: n.process.SessionsMax,
+		Version: cmp.Or(n.options.Version, buildinfo.Current().String()), SessionsMax: n.process.SessionsMax,
 		Transport:  transport.Options{Pass: n.options.Pass, Dial: DialThrough(n.options.Network, n.process.Address)},
 		EndRestore: n.endRestoreFunc(), Restored: n.restored(), Forming: n.store != nil && n.store.Forming,
 		Certificates: n.certificates, PreferTLS: config.AllowsPlaintext(n.process.TLS), Enroll: n.enrollFunc(),

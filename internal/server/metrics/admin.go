@@ -166,7 +166,7 @@ func (a *Admin) serve() {
 func handler(options Options) http.Handler {
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(newCollector(options.Node, options.Replicas), collectors.NewGoCollector(), collectors.NewBuildInfoCollector(),
-		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), newBuildGauge())
 	if l := options.Latencies; l != nil {
 		registry.MustRegister(l.requests, l.queueWaits)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/viewline/viewline/internal/buildinfo"
 	"github.com/viewline/viewline/internal/server/metrics"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -117,6 +118,7 @@ func TestExportedValues(t *testing.T) {
 	require.Contains(t, text, "go_goroutines")
 	require.Contains(t, text, "process_cpu_seconds_total")
 	require.Contains(t, text, "go_build_info")
+	require.Regexp(t, `\nviewline_build_info\{revision=".+",version="`+buildinfo.Version+`.*"\} 1\n`, text)
 }
 
 func TestInvalidOptions(t *testing.T) {

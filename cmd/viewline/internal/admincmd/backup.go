@@ -16,6 +16,7 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/backup"
 	"github.com/viewline/viewline/internal/backup/bucket"
+	"github.com/viewline/viewline/internal/buildinfo"
 )
 
 // locationHelp is the help text for the LOCATION argument.
@@ -93,7 +94,7 @@ func (a *app) backup(ctx context.Context, store backup.Store, options backup.Opt
 		return err
 	}
 	progress := a.Progress()
-	options.Program = cli.BuildVersion().Version
+	options.Program = buildinfo.Current().String()
 	options.BrokenChain = func(err error) {
 		fmt.Fprintf(a.Err, "warning: making a full backup, because the last one cannot be restored: %v\n", err)
 	}

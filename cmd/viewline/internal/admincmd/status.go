@@ -2,7 +2,9 @@ package admincmd
 
 import (
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,7 +24,7 @@ func (a *app) statusCommand() *cobra.Command {
 		Long: `Show the state of every replica: its role, its view, the last operation in its log (OP), the last
 committed operation (COMMIT), and its lag. EPOCH, the number of membership changes, appears once a
 group has had one. BACKEND appears if a group uses Raft. If the nodes are on several machines, a
-line shows the number of primaries on each.
+line shows the number of primaries on each. Another shows the nodes' versions, as VERSION+COMMIT.
 
 Once a shard has spilled to disk, DISK shows the size of its tables, HITS the share of their reads
 that the row cache served, and SLOWED the commits that had to wait, since the replica started.
@@ -93,8 +95,29 @@ func (a *app) writeStatus(replicas []operator.Replica, assessment operator.Asses
 	for _, line := range operator.Warnings(replicas, assessment, time.Now()) {
 		text = line + "\n" + text
 	}
-	_, err := fmt.Fprintf(a.Out, "\n%s\n", placement.Text(a.KeyFormat)+a.WithProgramName(text))
+	_, err := fmt.Fprintf(a.Out, "\n%s\n", versionLine(replicas)+placement.Text(a.KeyFormat)+a.WithProgramName(text))
 	return err
+}
+
+// versionLine returns the version of the nodes that report one. If they differ, it lists the nodes of each version.
+func versionLine(replicas []operator.Replica) string {
+	nodes := map[string][]string{}
+	for _, r := range replicas {
+		if r.Version != "" && !slices.Contains(nodes[r.Version], r.Address) {
+			nodes[r.Version] = append(nodes[r.Version], r.Address)
+		}
+	}
+	versions := slices.Sorted(maps.Keys(nodes))
+	switch len(versions) {
+	case 0:
+		return ""
+	case 1:
+		return "Version: " + versions[0] + "\n"
+	}
+	for i, version := range versions {
+		versions[i] += " at " + strings.Join(nodes[version], ", ")
+	}
+	return "Versions: " + strings.Join(versions, "; ") + "\n"
 }
 
 // The columns of the epoch and the backend, if present. The epoch is inserted first.

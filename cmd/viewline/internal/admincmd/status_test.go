@@ -16,6 +16,19 @@ func TestStatusShowsCheckpointFetchProgress(t *testing.T) {
 	require.Equal(t, "normal", statusRow(&operator.Replica{Status: "normal"})[4])
 }
 
+func TestVersionLine(t *testing.T) {
+	replicas := []operator.Replica{
+		{Address: "down:1"},
+		{Address: "a:1", Version: "1.1.0"},
+		{Address: "a:1", Version: "1.1.0"},
+		{Address: "b:1", Version: "1.1.0"},
+		{Address: "c:1", Version: "1.0.0"},
+	}
+	require.Empty(t, versionLine(replicas[:1]))
+	require.Equal(t, "Version: 1.1.0\n", versionLine(replicas[:4]))
+	require.Equal(t, "Versions: 1.0.0 at c:1; 1.1.0 at a:1, b:1\n", versionLine(replicas))
+}
+
 func TestStatusTable(t *testing.T) {
 	replicas := []operator.Replica{
 		{Group: 0, Replica: 1, Address: "10.0.0.1:7001", Role: "primary", Durability: "sync", Log: "wal", Status: "normal", Serving: true, View: 3, Op: 12, Commit: 11},

@@ -19,6 +19,7 @@ import (
 	"github.com/viewline/viewline/bench/sweep"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/buildinfo"
 	"github.com/viewline/viewline/internal/keytext"
 )
 
@@ -336,7 +337,7 @@ func (f *sweepFlags) setting(fixed map[string][]string, knobs map[string]string)
 
 // measuredVersion identifies the binary by version and content hash, because development builds share a version.
 func measuredVersion(binary string) (string, error) {
-	build := cli.BuildVersion()
+	build := buildinfo.Current()
 	file, err := os.Open(binary)
 	if err != nil {
 		return "", err

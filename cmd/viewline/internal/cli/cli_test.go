@@ -3,7 +3,6 @@ package cli
 import (
 	"bytes"
 	"io"
-	"runtime/debug"
 	"strings"
 	"sync"
 	"testing"
@@ -68,29 +67,6 @@ func TestFormatting(t *testing.T) {
 	var bar bytes.Buffer
 	Progress{&bar}.ShowTree(listing.Report{Directories: 3, Files: 12}, 20)
 	require.Equal(t, "\r\x1b[K[======================        ]  75 %  3 directories, 12 files", bar.String())
-}
-
-func TestVersionOf(t *testing.T) {
-	build := func(version string, settings ...debug.BuildSetting) *debug.BuildInfo {
-		return &debug.BuildInfo{GoVersion: "go1", Main: debug.Module{Version: version}, Settings: settings}
-	}
-	for _, c := range []struct {
-		name string
-		info *debug.BuildInfo
-		want Version
-	}{
-		{"nothing is known", nil, Version{"(devel)", "unknown revision", ""}},
-		{"a release", build("v1.2.3"), Version{"v1.2.3", "unknown revision", "go1"}},
-		{"a release candidate", build("v1.2.3-rc.1-x"), Version{"v1.2.3-rc.1-x", "unknown revision", "go1"}},
-		{"go install ...@commit", build("v0.0.0-20261218103000-80e8a3a1b2c3"), Version{"v0.0.0-20261218103000-80e8a3a1b2c3", "80e8a3a1b2c3", "go1"}},
-		{"the same after a release", build("v1.2.4-0.20261218103000-80e8a3a1b2c3"), Version{"v1.2.4-0.20261218103000-80e8a3a1b2c3", "80e8a3a1b2c3", "go1"}},
-		{
-			"built in a checkout", build("v0.0.0-20261218103000-80e8a3a1b2c3+dirty", debug.BuildSetting{Key: "vcs.revision", Value: "80e8a3a1b2c3d4"}),
-			Version{"v0.0.0-20261218103000-80e8a3a1b2c3+dirty", "80e8a3a1b2c3d4", "go1"},
-		},
-	} {
-		require.Equal(t, c.want, versionOf(c.info), c.name)
-	}
 }
 
 // TestNotice checks that a notice appears only after noticeDelay, and is erased before other output.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/console"
+	"github.com/viewline/viewline/internal/buildinfo"
 	"github.com/viewline/viewline/internal/trace"
 	"github.com/viewline/viewline/sim/cluster"
 )
@@ -77,7 +78,7 @@ func Command(a *cli.App) *cobra.Command {
 }
 
 func newSession(source, title string) console.Session {
-	build := cli.BuildVersion()
+	build := buildinfo.Current()
 	return console.Session{Source: source, Title: title, Version: build.Version + " (" + build.Revision + ")"}
 }
 

@@ -138,7 +138,7 @@ func (a *app) runNode(ctx context.Context, f *nodeFlags, files []string, configs
 	go server.PaceCollector(adapting)
 	server.SetGoMemoryLimit(configs)
 	err = server.RunReplicas(ctx, configs, server.NodeOptions{
-		Logger: logger, Insecure: a.Insecure, Version: cli.BuildVersion().Version, RefuseDamage: f.refuseDamage,
+		Logger: logger, Insecure: a.Insecure, RefuseDamage: f.refuseDamage,
 	}, f.drain)
 	if !errors.Is(err, syscall.EADDRINUSE) {
 		return err

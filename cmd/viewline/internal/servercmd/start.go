@@ -103,7 +103,7 @@ func (a *app) start(ctx context.Context, f *startFlags) error {
 	store, err := a.openStore(ctx, f, server.StoreOptions{
 		Directory: f.directory, Listen: f.listen, Advertise: f.advertise, Admin: f.admin, ForRestore: f.forRestore,
 		Node: server.NodeOptions{
-			Logger: logger, Insecure: a.Insecure, Version: cli.BuildVersion().Version, Network: a.Network,
+			Logger: logger, Insecure: a.Insecure, Network: a.Network,
 			RefuseDamage: f.refuseDamage,
 		},
 	})
