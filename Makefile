@@ -60,6 +60,26 @@ cross: ## type-check everything for macOS and Windows, and vet the code that is 
 		GOOS=$${target%/*} GOARCH=$${target#*/} go vet $(UNOPTIMIZED) ./internal/platform ./internal/fsutil ./internal/proc || exit 1; \
 	done
 
+.PHONY: release release-smoke release-test release-repeat lint-workflows
+
+release: ## build archives, Debian packages, images and checksums into ./dist; PLATFORMS=linux/amd64,darwin/arm64 selects some
+	rm -rf dist
+	go run -C packaging . $(if $(PLATFORMS),--platforms $(PLATFORMS))
+
+release-smoke: ## build the Linux archive from the tests' compiled packages, and run it
+	go test -C packaging -vet=off .
+	go run -C packaging . --quick --platforms linux/$$(go env GOHOSTARCH) --out $(TOOLS)/dist
+	scripts/release-test.sh $(TOOLS)/dist archive
+
+release-test: ## install and run the archive, the package and the image in ./dist; needs root, mmdebstrap, umoci and jq
+	scripts/release-test.sh dist $(or $(FORMATS),archive deb image)
+
+release-repeat: ## build this commit again with an empty cache, and compare with ./dist; takes PLATFORMS too
+	scripts/release-repeat.sh $(if $(PLATFORMS),--platforms $(PLATFORMS))
+
+lint-workflows: ## lint the GitHub workflows
+	scripts/lint-workflows.sh
+
 generate: ## regenerate the protobuf code (needs npm)
 	test -x $(TOOLS)/protoc-gen-go || GOBIN=$(TOOLS) go install google.golang.org/protobuf/cmd/protoc-gen-go@$(PROTOC_GEN_GO_VERSION)
 	test -x $(TOOLS)/protoc-gen-go-grpc || GOBIN=$(TOOLS) go install google.golang.org/grpc/cmd/protoc-gen-go-grpc@$(PROTOC_GEN_GO_GRPC_VERSION)
