@@ -310,26 +310,38 @@ func (d *diskBench) measureCatchUp(b *testing.B) {
 	require.NoError(b, driver.Finish())
 }
 
-// measureReplacement wipes a backup's node under load, and waits until the planner has replaced its replicas.
+// measureReplacement compares the rate during replacements with that just before and after each.
 func (d *diskBench) measureReplacement(b *testing.B) {
+	const rounds = 3
 	manager, err := manage.Dial(b.Context(), manage.Options{Coordinators: d.addresses()})
 	require.NoError(b, err)
 	defer manager.Close()
-	before, node, began := d.rate(0, lasting(4*diskPhase)), d.backup(), time.Now()
-	during := d.rate(0, func() {
-		d.kill(node)
-		require.NoError(b, os.RemoveAll(d.dir(node)))
-		d.start(node)
-		ctx, cancel := context.WithTimeout(b.Context(), 10*time.Minute)
-		defer cancel()
-		status, err := manager.Wait(ctx, func(s *manage.Status) bool {
-			return s.Settled() && len(s.Nodes) == len(d.nodes) && s.Node(d.nodes[node].Node) != nil
-		})
-		require.NoError(b, err, "%+v", status)
-	})
-	b.ReportMetric(time.Since(began).Seconds(), "s-replacing")
-	b.ReportMetric(200*during/(before+d.rate(0, lasting(4*diskPhase))), "%-replacing")
+	var ratios, seconds float64
+	before := d.rate(0, lasting(4*diskPhase))
+	for range rounds {
+		began := time.Now()
+		during := d.rate(0, func() { d.replaceBackup(manager) })
+		seconds += time.Since(began).Seconds()
+		after := d.rate(0, lasting(4*diskPhase))
+		ratios, before = ratios+2*during/(before+after), after
+	}
+	b.ReportMetric(seconds/rounds, "s-replacing")
+	b.ReportMetric(100*ratios/rounds, "%-replacing")
 	b.ReportMetric(max(d.peakMiB(0), d.peakMiB(1), d.peakMiB(2)), "RSS-MiB")
+}
+
+// replaceBackup wipes a backup's node, and waits until the planner has replaced its replicas.
+func (d *diskBench) replaceBackup(manager *manage.Client) {
+	node := d.backup()
+	d.kill(node)
+	require.NoError(d, os.RemoveAll(d.dir(node)))
+	d.start(node)
+	ctx, cancel := context.WithTimeout(d.Context(), 10*time.Minute)
+	defer cancel()
+	status, err := manager.Wait(ctx, func(s *manage.Status) bool {
+		return s.Settled() && len(s.Nodes) == len(d.nodes) && s.Node(d.nodes[node].Node) != nil
+	})
+	require.NoError(d, err, "%+v", status)
 }
 
 func benchmarkLargeValues(b *testing.B, backend string) {
