@@ -214,24 +214,39 @@ func existingKey(path string) (crypto.Signer, error) {
 // issueWithNewKey replaces both the key and the certificate. Two files cannot be replaced atomically, so tls.crt holds the old and
 // the new certificate while the key changes: readers use the one that matches the key.
 func (a *Authority) issueWithNewKey(directory string, names Names, old []*x509.Certificate) error {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return fmt.Errorf("certs: %w", err)
-	}
-	secret, err := encodeKey(key)
+	files, err := a.newIdentity(names)
 	if err != nil {
 		return err
 	}
-	signed, err := a.signLeaf(names, key.Public())
-	if err != nil {
-		return err
-	}
-	for _, write := range keyRotationWrites(old, signed, secret) {
+	for _, write := range keyRotationWrites(old, files[1], files[2]) {
 		if err := writeFile(filepath.Join(directory, write.name), write.data); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// newIdentity returns the files of an identity with a new key.
+func (a *Authority) newIdentity(names Names) (identityFiles, error) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return identityFiles{}, fmt.Errorf("certs: %w", err)
+	}
+	secret, err := encodeKey(key)
+	if err != nil {
+		return identityFiles{}, err
+	}
+	signed, err := a.signLeaf(names, key.Public())
+	return identityFiles{a.bundle, signed, secret}, err
+}
+
+// IssueFiles is Issue without a directory. It returns the contents of the files by name.
+func (a *Authority) IssueFiles(names Names) (map[string][]byte, error) {
+	if err := names.validate(); err != nil {
+		return nil, err
+	}
+	files, err := a.newIdentity(names)
+	return map[string][]byte{AuthoritiesFile: files[0], CertificateFile: files[1], KeyFile: files[2]}, err
 }
 
 type fileWrite struct {

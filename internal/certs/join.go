@@ -2,10 +2,6 @@ package certs
 
 import (
 	"bytes"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
-	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -36,6 +32,11 @@ func ParseAuthority(certificate, key []byte) (*Authority, error) {
 	return parseAuthority(AuthoritiesFile, AuthorityKeyFile, certificate, key)
 }
 
+// WriteTrusted creates or replaces the ca.crt of an identity directory.
+func WriteTrusted(directory string, bundle []byte) error {
+	return writeFile(filepath.Join(directory, AuthoritiesFile), bundle)
+}
+
 // KeepNode replaces the content of a node's identity directory, unless it has this CA's ca.crt and a valid certificate from this CA
 // that covers the addresses and has more than a third of its lifetime left. The new certificate has a new key, and keeps recent
 // addresses of the old one, by which the node's groups may still know it.
@@ -61,7 +62,7 @@ func (a *Authority) KeepNode(directory string, addresses []string) error {
 	if err := names.validate(); err != nil {
 		return err
 	}
-	if err := writeFile(filepath.Join(directory, AuthoritiesFile), a.bundle); err != nil {
+	if err := WriteTrusted(directory, a.bundle); err != nil {
 		return err
 	}
 	return a.issueWithNewKey(directory, names, old)
@@ -79,15 +80,8 @@ func Untrusted() (*Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	files, err := a.newIdentity(Names{Cluster: a.Cluster, Addresses: []string{"localhost:1"}})
 	if err != nil {
-		return nil, fmt.Errorf("certs: %w", err)
-	}
-	files := identityFiles{a.bundle}
-	if files[1], err = a.signLeaf(Names{Cluster: a.Cluster, Addresses: []string{"localhost:1"}}, key.Public()); err != nil {
-		return nil, err
-	}
-	if files[2], err = encodeKey(key); err != nil {
 		return nil, err
 	}
 	identity, err := parse("", files, time.Now())

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -29,8 +30,40 @@ const (
 	founderRequestBytesMax = 4096
 )
 
-// probeWithToken is a probe over the protocol of package enroll.
-func (s *Store) probeWithToken(ctx context.Context, address string, request *pb.ProbeRequest) (*pb.ProbeResponse, error) {
+// TokenClient contacts nodes with a join token instead of a certificate.
+type TokenClient struct {
+	Token enroll.Key
+	// Network is nil for TCP. from is the caller's address in it, if the caller is a node.
+	Network Network
+	from    string
+}
+
+// FetchCA returns the cluster's ca.crt from the first address that has it. It retries until ctx ends, because the
+// cluster may not have formed yet. If all addresses refuse the token, it returns an enroll.ErrRefused at once.
+func (c TokenClient) FetchCA(ctx context.Context, addresses []string) ([]byte, error) {
+	var last error
+	for ; last == nil || ctx.Err() == nil; sleep(ctx, joinRetryInterval) {
+		var failures []error
+		for _, address := range addresses {
+			response, err := c.probe(ctx, address, &pb.ProbeRequest{})
+			if bundle := response.GetCaCertificate(); len(bundle) > 0 {
+				return bundle, nil
+			}
+			err = cmp.Or(err, errors.New("its cluster has not formed yet, or its release is too old"))
+			failures = append(failures, fmt.Errorf("%s: %w", address, err))
+		}
+		if !slices.ContainsFunc(failures, func(err error) bool { return !errors.Is(err, enroll.ErrRefused) }) {
+			return nil, cmp.Or(errors.Join(failures...), errors.New("cluster: no address"))
+		}
+		if last == nil || ctx.Err() == nil { // an interrupted round does not show the cause
+			last = errors.Join(failures...)
+		}
+	}
+	return nil, last
+}
+
+// probe is a probe over the protocol of package enroll.
+func (c TokenClient) probe(ctx context.Context, address string, request *pb.ProbeRequest) (*pb.ProbeResponse, error) {
 	message, err := proto.Marshal(request)
 	if err != nil {
 		return nil, err
@@ -38,15 +71,15 @@ func (s *Store) probeWithToken(ctx context.Context, address string, request *pb.
 	dialing, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	var conn net.Conn
-	if network := s.options.Node.Network; network != nil {
-		conn, err = network.Dial(dialing, s.Address, address)
+	if c.Network != nil {
+		conn, err = c.Network.Dial(dialing, c.from, address)
 	} else {
 		conn, err = new(net.Dialer).DialContext(dialing, "tcp", address)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if message, err = enroll.Call(ctx, conn, *s.options.Token, message); err != nil {
+	if message, err = enroll.Call(ctx, conn, c.Token, message); err != nil {
 		return nil, err
 	}
 	response := &pb.ProbeResponse{}
@@ -152,7 +185,8 @@ func (n *RunningNode) callTokens(ctx context.Context, request *pb.Request) (*pb.
 	return response.GetJoinTokens(), err
 }
 
-// respondToJoiner answers the probe of a client with a valid token. A joiner that is admitted gets the CA.
+// respondToJoiner answers the probe of a client with a valid token. It gets the CA's certificate, and a joiner that is
+// admitted also gets the key.
 func (n *RunningNode) respondToJoiner(from net.Addr, id uint64, message []byte) ([]byte, error) {
 	request := &pb.ProbeRequest{}
 	if err := proto.Unmarshal(message, request); err != nil || len(request.GetJoiner()) > roster.AddressBytesMax {
@@ -162,11 +196,14 @@ func (n *RunningNode) respondToJoiner(from net.Addr, id uint64, message []byte) 
 	if err != nil {
 		return nil, err
 	}
+	certificate, key, err := n.store.tls.ca.Load().PEM()
+	if err != nil {
+		return nil, err
+	}
+	response.CaCertificate = certificate
 	if joiner := request.GetJoiner(); joiner != "" {
 		if n.rpc.AuditJoin(from, id, joiner, response.GetRefusal()); response.GetRefusal() == "" {
-			if response.CaCertificate, response.CaKey, err = n.store.tls.ca.Load().PEM(); err != nil {
-				return nil, err
-			}
+			response.CaKey = key
 		}
 	}
 	return proto.Marshal(response)

@@ -233,7 +233,8 @@ func (s *Store) probe(ctx context.Context, address string, request *pb.ProbeRequ
 	dial := DialThrough(s.options.Node.Network, s.Address)
 	switch source := s.tls.source; {
 	case source == nil && s.tls.tokens:
-		return s.probeWithToken(ctx, address, request)
+		client := TokenClient{Token: *s.options.Token, Network: s.options.Node.Network, from: s.Address}
+		return client.probe(ctx, address, request)
 	case source != nil && s.tls.tokens:
 		dial = append(dial, dialAnyNode(source))
 	case source != nil:

@@ -1,16 +1,23 @@
 package admincmd
 
 import (
+	"archive/tar"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/enroll"
+	"github.com/viewline/viewline/internal/server"
 )
 
 // certFlags are the flags of the subcommands that create certificates.
@@ -30,7 +37,8 @@ certificate) and tls.key (its private key). Nodes and clients reload these files
 		Args: cli.RejectUnknownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	command.AddCommand(a.certAuthorityCommand(), a.certNodeCommand(), a.certUserCommand(), a.certShowCommand())
+	command.AddCommand(a.certAuthorityCommand(), a.certNodeCommand(), a.certUserCommand())
+	command.AddCommand(a.certFetchCommand(), a.certShowCommand())
 	return command
 }
 
@@ -96,7 +104,7 @@ func (a *app) certUserCommand() *cobra.Command {
 func (f *certFlags) add(command *cobra.Command) {
 	flags := command.Flags()
 	flags.StringVar(&f.authority, "authority", "", "directory of the CA, with ca.crt and ca.key (VIEWLINE_AUTHORITY)")
-	flags.StringVar(&f.out, "out", "", "identity directory to write (VIEWLINE_OUT)")
+	flags.StringVar(&f.out, "out", "", "identity directory to write, or - to print it as a tar archive (VIEWLINE_OUT)")
 	flags.StringVar(&f.cluster, "cluster", "", "cluster ID (default: that of the CA) (VIEWLINE_CLUSTER)")
 	flags.BoolVar(&f.renew, "renew", false, "replace the existing certificate; a different CA also replaces its key (VIEWLINE_RENEW)")
 }
@@ -112,10 +120,81 @@ func (a *app) issueCertificate(f *certFlags, names certs.Names) error {
 	if names.Cluster = strings.ToLower(cmp.Or(f.cluster, authority.Cluster)); names.Cluster == "" {
 		return cli.Usagef("the CA does not name a cluster: pass --cluster ID")
 	}
+	if f.out == "-" {
+		return a.printIdentity(authority, names)
+	}
 	if err := authority.Issue(f.out, names, f.renew); err != nil {
 		return err
 	}
 	return a.showIdentity(f.out)
+}
+
+// printIdentity prints a new identity as a tar archive, so that it can leave a container that has no other program.
+func (a *app) printIdentity(authority *certs.Authority, names certs.Names) error {
+	if cli.IsTerminal(a.Out) {
+		return cli.Usagef("--out - prints a private key: pipe it into tar -x, and run exec without a terminal")
+	}
+	files, err := authority.IssueFiles(names)
+	if err != nil {
+		return err
+	}
+	archive, now := tar.NewWriter(a.Out), time.Now().Truncate(time.Second) // tar warns of a time that was rounded up
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		header := &tar.Header{Name: name, Mode: 0o600, Size: int64(len(files[name])), ModTime: now}
+		if err := archive.WriteHeader(header); err != nil {
+			return err
+		}
+		if _, err := archive.Write(files[name]); err != nil {
+			return err
+		}
+	}
+	return archive.Close()
+}
+
+func (a *app) certFetchCommand() *cobra.Command {
+	var tokenFile, out string
+	command := &cobra.Command{
+		Use: "fetch --token-file FILE --out DIRECTORY", Short: "Get the cluster's ca.crt with a join token",
+		Long: `Get ca.crt from one of --coordinators, which proves that it has the same join token. The directory
+is then enough for a gateway, or for a client with a user's token. No private key is transferred.
+The command waits up to --timeout for the cluster to form, and replaces an existing ca.crt.`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return cli.InterruptedRequest(cmd.Context(), a.fetchCA(cmd.Context(), tokenFile, out))
+		},
+	}
+	command.Flags().StringVar(&tokenFile, "token-file", "", "file with a join token (VIEWLINE_TOKEN_FILE)")
+	command.Flags().StringVar(&out, "out", "", "identity directory to write (VIEWLINE_OUT)")
+	return command
+}
+
+func (a *app) fetchCA(ctx context.Context, tokenFile, out string) error {
+	if tokenFile == "" || out == "" || out == "-" {
+		return cli.Usagef("--token-file FILE and --out DIRECTORY are required")
+	}
+	token, err := enroll.ReadToken(tokenFile)
+	if err != nil {
+		return cli.Usagef("--token-file: %w", err)
+	}
+	addresses := clerk.Options{Coordinators: a.Coordinators, Insecure: true} // the token replaces an identity
+	if err := addresses.Validate(); err != nil {
+		return err
+	}
+	ctx, cancel := a.WithTimeout(ctx)
+	defer cancel()
+	connected := a.NoteConnecting()
+	bundle, err := server.TokenClient{Token: token, Network: a.Network}.FetchCA(ctx, a.Coordinators)
+	connected()
+	switch {
+	case errors.Is(err, enroll.ErrRefused):
+		return cli.NewError(cli.ExitRefused, err.Error(), "")
+	case err != nil:
+		return cli.NewError(cli.ExitUnavailable, err.Error(), "check --coordinators, or raise --timeout")
+	}
+	if err := certs.WriteTrusted(out, bundle); err != nil {
+		return err
+	}
+	return a.showIdentity(out)
 }
 
 func (a *app) certShowCommand() *cobra.Command {
