@@ -45,7 +45,7 @@ func (r *Router) watchMap() {
 // subscribe receives the updates of one coordinator replica. It returns when the stream ends or stalls, or with moved
 // set when another replica should be used.
 func (r *Router) subscribe(w *mapWatcher, address string) (moved bool, err error) {
-	connection, err := r.connect(address)
+	connection, err := r.connect(address, r.options.MapDial...)
 	if err != nil {
 		return false, err
 	}

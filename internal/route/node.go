@@ -101,11 +101,11 @@ func (n *node) notify() {
 func (n *node) hasQueued() bool { return slices.ContainsFunc(n.groups, (*group).hasQueued) }
 
 // connect makes one attempt to connect; the caller decides about retries.
-func (r *Router) connect(address string) (Connection, error) {
+func (r *Router) connect(address string, overrides ...grpc.DialOption) (Connection, error) {
 	if r.options.Connect != nil {
 		return r.options.Connect(address)
 	}
-	return grpc.NewClient("passthrough:///"+address, append([]grpc.DialOption{
+	return grpc.NewClient("passthrough:///"+address, slices.Concat([]grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithNoProxy(),
 		grpc.WithDisableRetry(),
@@ -118,7 +118,7 @@ func (r *Router) connect(address string) (Connection, error) {
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(txn.MessageBytesMax), grpc.MaxCallSendMsgSize(txn.MessageBytesMax)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
 		grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: 2 * r.connecting.of(address)}), // the caller's timer expires first
-	}, r.options.Dial...)...)
+	}, r.options.Dial, overrides)...)
 }
 
 // run connects to a node as long as requests wait for it. It is the node's goroutine.

@@ -45,6 +45,8 @@ type Options struct {
 	// Dial is added to the Router's own gRPC options for every connection, and overrides them. Without credentials,
 	// connections are plaintext.
 	Dial []grpc.DialOption
+	// MapDial overrides Dial for the subscription to the map, which any replica of the coordinator can serve.
+	MapDial []grpc.DialOption
 	// Connect replaces gRPC, for the simulator. It makes one attempt to connect; the Router decides about retries.
 	Connect func(address string) (Connection, error)
 	// Env provides time, goroutines and random numbers. The default is the real environment.

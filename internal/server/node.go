@@ -341,9 +341,6 @@ func (n *RunningNode) openCertificates() error {
 		return fmt.Errorf("%w: [tls]: %w", config.ErrConfig, err)
 	}
 	n.dial = []grpc.DialOption{n.certificates.DialNodes(cluster, config.AllowsPlaintext(n.process.TLS))}
-	if n.usesTokens() {
-		n.dial[0] = dialAnyNode(n.certificates)
-	}
 	return nil
 }
 

@@ -71,8 +71,13 @@ func (n *RunningNode) openRouter() error {
 	if n.store != nil && n.store.record == nil {
 		dial = append(dial, n.dialSelf())
 	}
+	var mapDial []grpc.DialOption
+	if n.usesTokens() {
+		mapDial = append(mapDial, dialAnyNode(n.certificates))
+	}
 	n.router = openLazyRouter(route.Options{
-		Coordinators: addresses, CoordinatorsEpoch: epoch, Cluster: cluster, Logger: n.options.Logger, Dial: dial,
+		Coordinators: addresses, CoordinatorsEpoch: epoch, Cluster: cluster, Logger: n.options.Logger,
+		Dial: dial, MapDial: mapDial,
 		KeepCoordinators: func(epoch uint64, addresses []string) {
 			if own != nil && n.store.isManaged() {
 				own.save(epoch, addresses)
