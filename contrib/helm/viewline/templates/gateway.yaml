@@ -1,0 +1,94 @@
+{{- $labels := include "viewline.labels" (list . "gateway") -}}
+{{- $name := print .Release.Name "-gateway" -}}
+{{- $host := print $name "." .Release.Namespace -}}
+{{- $tls := .Values.gateway.tlsSecret -}}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+  labels: {{ $labels }}
+spec:
+  selector: {{ $labels }}
+  ports:
+    - {name: gateway, port: 7080}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ $name }}
+  labels: {{ $labels }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{ $labels }}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ $name }}
+  labels: {{ $labels }}
+spec:
+  replicas: {{ .Values.gateway.replicas }}
+  selector:
+    matchLabels: {{ $labels }}
+  template:
+    metadata:
+      labels: {{ $labels }}
+    spec:
+      {{- include "viewline.pod" . | nindent 6 }}
+      initContainers:
+        - name: fetch-ca # so that the gateway never sees the join token or a key of the cluster
+          {{- include "viewline.container" . | nindent 10 }}
+          args:
+            - cert
+            - fetch
+            - --coordinators={{ include "viewline.addresses" . }}
+            - --token-file=/run/secrets/viewline/token
+            - --out=/var/lib/viewline
+            - --timeout=5m
+          resources: {{ toJson .Values.gateway.resources }}
+          volumeMounts:
+            - {name: ca, mountPath: /var/lib/viewline}
+            - {name: token, mountPath: /run/secrets/viewline, readOnly: true}
+      containers:
+        - name: gateway
+          {{- include "viewline.container" . | nindent 10 }}
+          args:
+            - gateway
+            - --listen=:7080
+            - --coordinators={{ include "viewline.addresses" . }}
+            - --identity=/var/lib/viewline
+            {{- if $tls }}
+            - --tls-cert=/run/secrets/tls/tls.crt
+            - --tls-key=/run/secrets/tls/tls.key
+            {{- else }}
+            - --insecure # allows plaintext HTTP; connections to the nodes still use TLS
+            - --allow-host={{ $name }},{{ $host }},{{ $host }}.svc,{{ $host }}.svc.{{ .Values.clusterDomain }}
+            {{- end }}
+            {{- range .Values.gateway.extraArgs }}
+            - {{ quote . }}
+            {{- end }}
+          ports:
+            - {name: gateway, containerPort: 7080}
+          {{- range list "livenessProbe" "readinessProbe" }}
+          {{ . }}:
+            httpGet: {scheme: {{ if $tls }}HTTPS{{ else }}HTTP{{ end }}, port: gateway, path: /healthz}
+            periodSeconds: 5
+            timeoutSeconds: 5
+          {{- end }}
+          lifecycle:
+            preStop:
+              sleep: {seconds: 5} # until the Service sends no new connections
+          resources: {{ toJson .Values.gateway.resources }}
+          volumeMounts:
+            - {name: ca, mountPath: /var/lib/viewline, readOnly: true}
+            {{- if $tls }}
+            - {name: tls, mountPath: /run/secrets/tls, readOnly: true}
+            {{- end }}
+      volumes:
+        - {name: ca, emptyDir: {}}
+        {{- include "viewline.tokenVolume" . | nindent 8 }}
+        {{- if $tls }}
+        - name: tls
+          secret: {secretName: {{ quote $tls }}, defaultMode: 0440}
+        {{- end }}

@@ -1,0 +1,109 @@
+{{- $labels := include "viewline.labels" (list . "node") -}}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ quote .Release.Name }}
+  labels: {{ $labels }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true # nodes must find each other to become ready
+  selector: {{ $labels }}
+  ports:
+    - {name: node, port: 7001}
+    - {name: admin, port: 9101}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ quote .Release.Name }}
+  labels: {{ $labels }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{ $labels }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ quote .Release.Name }}
+  labels: {{ $labels }}
+spec:
+  serviceName: {{ quote .Release.Name }}
+  replicas: {{ .Values.nodes }}
+  podManagementPolicy: Parallel # no node becomes ready alone; updates still replace one pod at a time
+  selector:
+    matchLabels: {{ $labels }}
+  template:
+    metadata:
+      labels: {{ $labels }}
+    spec:
+      {{- include "viewline.pod" . | nindent 6 }}
+      {{- if .Values.antiAffinity }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{ $labels }}
+      {{- end }}
+      containers:
+        - name: node
+          {{- include "viewline.container" . | nindent 10 }}
+          args:
+            - start
+            - --dir=/var/lib/viewline
+            - --listen=:7001
+            - --admin=:9101
+            - --advertise=$(POD_NAME).{{ include "viewline.domain" . }}:7001
+            - --join=$(VIEWLINE_COORDINATORS)
+            - --expect=3
+            - --token-file=/run/secrets/viewline/token
+            - --backend={{ .Values.backend }}
+            - --shards={{ .Values.shards }}
+            - --identity= # VIEWLINE_IDENTITY is only for kubectl exec
+            {{- range .Values.extraArgs }}
+            - {{ quote . }}
+            {{- end }}
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: VIEWLINE_COORDINATORS
+              value: {{ include "viewline.addresses" . }}
+            - name: VIEWLINE_IDENTITY
+              value: /var/lib/viewline/tls
+          ports:
+            - {name: node, containerPort: 7001}
+            - {name: admin, containerPort: 9101}
+          startupProbe: # allows an hour to load the data
+            httpGet: {scheme: HTTPS, port: admin, path: /healthz}
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 1800
+          livenessProbe: # does not depend on other nodes
+            httpGet: {scheme: HTTPS, port: admin, path: /healthz}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {scheme: HTTPS, port: admin, path: /readyz}
+            # Unlike minReadySeconds, this also holds for evictions, and for Parallel in every Kubernetes version.
+            initialDelaySeconds: {{ .Values.readinessDelaySeconds }}
+            periodSeconds: 2
+            timeoutSeconds: 5
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/viewline}
+            - {name: token, mountPath: /run/secrets/viewline, readOnly: true}
+      volumes:
+        {{- include "viewline.tokenVolume" . | nindent 8 }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ quote .Values.storage.size }}

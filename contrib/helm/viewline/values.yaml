@@ -1,0 +1,48 @@
+# Required: the image in your registry, such as registry.example.org/viewline:1.0.0.
+image: ""
+imagePullSecrets: []
+
+# An existing Secret with the join token under the key "token". The default is RELEASE-token.
+# The chart does not generate a token, because each rendering would generate another.
+tokenSecret: ""
+
+# At least 3. Drain nodes before you lower it.
+nodes: 3
+
+# These apply only when the cluster forms.
+backend: vr # or raft
+shards: 1
+
+# More flags for viewline start, such as --history=10m.
+extraArgs: []
+
+# Each node's volume. Kubernetes does not allow an upgrade to change these.
+storage:
+  size: 10Gi
+  className: ""
+
+# A node keeps data in up to half of its memory limit, and spills the rest to disk.
+resources:
+  requests: {cpu: 500m}
+  limits: {memory: 2Gi}
+
+# Never schedule two nodes on one machine. Disable it only for a trial.
+antiAffinity: true
+nodeSelector: {}
+tolerations: []
+
+clusterDomain: cluster.local
+
+# A new pod is unready for at least this long. It must exceed the time for which DNS may return the pod's old address:
+# otherwise the next pod stops while some nodes and clients cannot reach this one.
+readinessDelaySeconds: 35
+
+gateway:
+  replicas: 2
+  # An existing kubernetes.io/tls Secret, for HTTPS. Without it, callers' tokens and data are not encrypted.
+  tlsSecret: ""
+  # More flags for viewline gateway, such as --allow-host=store.example.org.
+  extraArgs: []
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+    limits: {memory: 1Gi}

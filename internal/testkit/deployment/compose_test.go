@@ -1,0 +1,98 @@
+//go:build e2e && linux
+
+package deployment
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+const composeFile = "../../../contrib/compose/compose.yaml"
+
+// composeProject is the output of docker-compose config.
+type composeProject struct {
+	Secrets  map[string]struct{ File string }
+	Services map[string]struct {
+		Command     []string
+		Environment map[string]string
+		User        string
+		MemoryBytes int64                                 `json:"mem_limit,string"`
+		GracePeriod string                                `json:"stop_grace_period"`
+		DependsOn   map[string]struct{ Condition string } `json:"depends_on"`
+		Healthcheck struct{ Test []string }
+		Ports       []struct{ Target int }
+		Secrets     []struct{ Source, Target string }
+		Volumes     []struct {
+			Source, Target string
+			ReadOnly       bool `json:"read_only"`
+		}
+	}
+}
+
+func TestCompose(t *testing.T) {
+	t.Parallel()
+	for _, backend := range []string{"vr", "raft"} {
+		t.Run(backend+"/restarts", func(t *testing.T) { renderCompose(t, backend).testRestarts() })
+		t.Run(backend+"/volumes", func(t *testing.T) { renderCompose(t, backend).testLostVolumes() })
+	}
+}
+
+// renderCompose also validates the file against Compose's schema.
+func renderCompose(t *testing.T, backend string) *deployment {
+	s := newSite(t, 0) // the engine's own DNS server is always current
+	s.search = "options ndots:0\n"
+	require.NoError(t, writeFile(s.path("secrets/token"), s.run(*binary, "nodes", "token", "--new")))
+	require.NoError(t, os.Chmod(s.path("secrets/token"), 0o644))
+	require.NoError(t, writeFile(s.path(".env"), "VIEWLINE_SHARDS=2\nVIEWLINE_BACKEND="+backend))
+	rendered := s.run("docker-compose", "-f", composeFile, "--project-directory", s.directory,
+		"config", "--format=json")
+	var project composeProject
+	require.NoError(t, json.Unmarshal([]byte(rendered), &project))
+	return &deployment{
+		site: s, backend: backend, gateway: project.pod(s, "gateway"),
+		nodes:      []*pod{project.pod(s, "node1"), project.pod(s, "node2"), project.pod(s, "node3")},
+		gatewayURL: fmt.Sprintf("http://gateway:%d", project.Services["gateway"].Ports[0].Target),
+	}
+}
+
+func (project *composeProject) pod(s *site, name string) *pod {
+	service := project.Services[name]
+	c := container{Args: service.Command, MemoryBytes: service.MemoryBytes}
+	_, err := fmt.Sscanf(service.User, "%d:%d", &c.User, &c.Group)
+	require.NoError(s, err)
+	for key, value := range service.Environment {
+		c.Env = append(c.Env, key+"="+value)
+	}
+	for _, secret := range service.Secrets { // a bind mount, with the file's owner and mode
+		c.Mounts = append(c.Mounts, mount{project.Secrets[secret.Source].File, secret.Target, true})
+	}
+	for _, volume := range service.Volumes {
+		require.Equal(s, workingDirectory, volume.Target, "anywhere else, a new volume belongs to root")
+		c.Mounts = append(c.Mounts, mount{s.path(volume.Source), volume.Target, volume.ReadOnly})
+	}
+	p := &pod{name: name, container: c}
+	p.gracePeriod, err = time.ParseDuration(service.GracePeriod)
+	require.NoError(s, err)
+	p.prepareVolumes = func() {
+		for _, volume := range service.Volumes {
+			require.NoError(s, os.MkdirAll(s.path(volume.Source), 0o700))
+			require.NoError(s, os.Chown(s.path(volume.Source), imageUser, imageUser))
+		}
+	}
+	p.ready = func() error {
+		require.Equal(s, []string{"CMD", entrypoint}, service.Healthcheck.Test[:2])
+		_, err := s.exec(p, service.Healthcheck.Test[2:]...)
+		return err
+	}
+	for other, dependency := range service.DependsOn {
+		if dependency.Condition == "service_completed_successfully" {
+			p.initContainers = append(p.initContainers, project.pod(s, other).container)
+		}
+	}
+	return p
+}
