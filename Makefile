@@ -12,7 +12,7 @@ FUZZ ?= 20000x
 MINUTES ?= 30
 MUTANTS ?= $$(grep -rlE --include='*_test.go' 'omit\.(Of|Enabled)\b|SkipUnlessMutants' . | sed 's|/[^/]*$$||' | sort -u)
 
-.PHONY: help build test full mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill bench-disk operations sustained-state growth monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release bench-peers-replication
+.PHONY: help build test full mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill bench-disk operations sustained-state deployments growth monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release bench-peers-replication
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
@@ -119,6 +119,9 @@ operations: ## random operator commands and faults on real nodes in virtual time
 
 sustained-state: ## one state machine under ten minutes of load in virtual time: its memory, and outcomes at 100,000 commits/s
 	VIEWLINE_TEST_LONG=1 go test ./txn/history -run '^TestLong' -v -timeout 30m
+
+deployments: build ## validate the Compose file and the Helm chart, and run their commands in namespaces: four minutes; needs root on Linux; DEPLOYMENTS="-run TestHelm/raft" selects tests
+	VIEWLINE_TEST_BINARY=$(TOOLS)/viewline scripts/deployments.sh $(DEPLOYMENTS)
 
 growth: ## under load, grow one node to five, replace each, and go from 2 shards to 8 and back, on both backends
 	VIEWLINE_TEST_LONG=1 go test -tags e2e ./cmd/viewline -run '^TestGrowthUnderLoad$$' -v -count 1 -timeout 30m

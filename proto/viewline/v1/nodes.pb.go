@@ -294,8 +294,8 @@ type ProbeResponse struct {
 	Forming   bool                   `protobuf:"varint,8,opt,name=forming,proto3" json:"forming,omitempty"`    // it does not know that its cluster serves clients
 	// These are set only in the enrollment protocol, after the caller has proved that it has a join token.
 	Address       string `protobuf:"bytes,40,opt,name=address,proto3" json:"address,omitempty"`                                  // without a cluster: the node's own
-	CaCertificate []byte `protobuf:"bytes,41,opt,name=ca_certificate,json=caCertificate,proto3" json:"ca_certificate,omitempty"` // PEM; for a joiner that is not refused
-	CaKey         []byte `protobuf:"bytes,42,opt,name=ca_key,json=caKey,proto3" json:"ca_key,omitempty"`                         // likewise
+	CaCertificate []byte `protobuf:"bytes,41,opt,name=ca_certificate,json=caCertificate,proto3" json:"ca_certificate,omitempty"` // PEM; older releases send it only with the key
+	CaKey         []byte `protobuf:"bytes,42,opt,name=ca_key,json=caKey,proto3" json:"ca_key,omitempty"`                         // PEM; for a joiner that is not refused
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
