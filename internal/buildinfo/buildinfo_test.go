@@ -1,6 +1,7 @@
 package buildinfo
 
 import (
+	"os"
 	"runtime/debug"
 	"testing"
 
@@ -50,5 +51,17 @@ func TestBuildOf(t *testing.T) {
 		}, c.linked)
 		require.Equal(t, Build{Version + c.suffix, c.revision, "go1"}, build, name)
 		require.Equal(t, Version+c.metadata, build.String(), name)
+	}
+}
+
+func TestDeploymentFilesNameTheVersion(t *testing.T) {
+	for path, want := range map[string]string{
+		"contrib/compose/compose.yaml":     "viewline:" + Version + "}",
+		"contrib/helm/viewline/Chart.yaml": "appVersion: " + Version + "\n",
+		"docs/operate/CONTAINERS.md":       "viewline:" + Version + " ",
+	} {
+		text, err := os.ReadFile("../../" + path)
+		require.NoError(t, err)
+		require.Contains(t, string(text), want, path)
 	}
 }
