@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/internal/rows/memrows"
 	"github.com/viewline/viewline/internal/rows/rowfiles"
@@ -180,7 +181,8 @@ func applyDuringASlowFold(t *testing.T, c *cluster) string {
 
 // BenchmarkHotKeysOnASlowDisk updates one key, alternately alone and beside 32 callers whose reads take the disk 20 ms.
 func BenchmarkHotKeysOnASlowDisk(b *testing.B) {
-	c := newCluster(b, 1, 1, func(o *Options) {
+	c := &cluster{t: b, shards: map[txn.ShardID]*shard{}, slots: placement.Even([]uint32{1})}
+	c.start(1, 1, func(o *Options) {
 		o.Format, o.Disk = history.FormatSpill, &rowfiles.Disk{Engine: memrows.Engine{BeforeRead: func(string) error {
 			time.Sleep(20 * time.Millisecond)
 			return nil
@@ -188,6 +190,8 @@ func BenchmarkHotKeysOnASlowDisk(b *testing.B) {
 	})
 	defer c.close()
 	server, ids := c.shards[1].primary(), &sequence{}
+	c.shards[1].group.change(c.shards[1].group.members[0])
+	require.Eventually(b, func() bool { return statusOf(server).GetServing() }, time.Minute, time.Millisecond)
 	server.loop.Step(server.disk.createStore)
 	for statusOf(server).GetCounters()["spilled"] == 0 {
 		new(fileCheckpoint).next(b, server)
