@@ -50,6 +50,8 @@ linters:
         linters: [errcheck]
       - path: examples/visits/ # README.md shows this program
         linters: [errcheck]
+      - text: clerk\.Over is deprecated # only for other modules
+        linters: [staticcheck]
 formatters:
   enable:
     - gofumpt

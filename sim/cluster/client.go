@@ -123,7 +123,6 @@ func (c *cluster) dial(p *virtual.Process) *clerk.Clerk {
 		Viewed:    func(v clerk.Viewed) { c.hookViewed[v.Timestamp] = v },
 	}
 	options := clerk.Options{Coordinators: []string{address(0, 1)}, DrainTimeout: 100 * time.Millisecond, Hooks: hooks, CacheBytes: c.params.CacheBytes}
-	//nolint:staticcheck // Over is deprecated for all but the simulator
 	return clerk.Over(router, options, c.params.Omitted.Commit, c.params.Omitted.Terminator)
 }
 

@@ -97,7 +97,6 @@ func (s *scriptedClerk) start() {
 	}
 	process.Go(func() {
 		options := clerk.Options{Coordinators: []string{address(0, 1)}, Hooks: clerk.Hooks{Committed: committed}}
-		//nolint:staticcheck // Over is deprecated for all but the simulator
 		client := clerk.Over(s.connect(process), options, s.params.Omitted.Commit, s.params.Omitted.Terminator)
 		for ; ; s.next++ {
 			process.Block(func() bool { return s.next < len(s.commands) })
