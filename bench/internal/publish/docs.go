@@ -34,9 +34,7 @@ func generateDocs(root string) (map[string]string, error) {
 		"stale":      staleTable(r.read("stale-latency"), r.read("stale-failure")),
 	}
 	for _, g := range goBenchmarks() {
-		if _, err := os.Stat(resultPath(root, g.name)); !errors.Is(err, os.ErrNotExist) {
-			blocks[g.name] = g.table(r.read(g.name))
-		}
+		blocks[g.name] = g.table(r.read(g.name))
 	}
 	speed := speedTable(etcd, postgres) + sustainedSummary(long)
 	var readmeErr, pageErr error
