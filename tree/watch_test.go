@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -111,5 +112,39 @@ func TestWatchOfChildrenReportsNetEffects(t *testing.T) {
 			require.NoError(t, f.clerk.Update(f.ctx, func(tx *clerk.Txn) error { return change(f.In(tx)) }))
 		}
 		root.expect("created /a", "removed /a", "created /a", "changed /a 1")
+	})
+}
+
+// The transaction that writes a key decides when it expires within its millisecond. Concurrent calls of Set get
+// different positions in one millisecond, and must not let a node's entry and its record expire apart.
+func TestWatchReportsExpiryAfterSet(t *testing.T) {
+	runOnBothBackends(t, func(t *testing.T, f *fixture) {
+		session, err := f.OpenSession(f.ctx, 5*time.Second)
+		require.NoError(t, err)
+		paths := []string{"/a", "/b", "/c", "/d"}
+		for _, path := range paths {
+			require.NoError(t, errOf(f.CreateWith(f.ctx, path, nil, CreateOptions{Session: session.ID()})))
+		}
+		require.NoError(t, session.Renew(f.ctx))
+		children, nodes := f.watch("/", WatchOptions{Children: true}), map[string]*stream{}
+		for _, path := range paths {
+			nodes[path] = f.watch(path, WatchOptions{})
+		}
+		var setters sync.WaitGroup
+		for _, path := range paths {
+			setters.Go(func() { assert.NoError(t, errOf(f.Set(f.ctx, path, []byte("1")))) })
+		}
+		setters.Wait()
+		time.Sleep(6 * time.Second)
+
+		kinds := map[string][]EventKind{}
+		for len(children.events) > 0 {
+			event := <-children.events
+			kinds[event.Path] = append(kinds[event.Path], event.Kind)
+		}
+		for _, path := range paths {
+			require.Equal(t, []EventKind{Changed, Removed}, kinds[path], path)
+			nodes[path].expect("changed "+path+" 1", "removed "+path)
+		}
 	})
 }

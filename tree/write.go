@@ -163,6 +163,11 @@ func (w *Writer) Set(ctx context.Context, path string, value []byte, expect ...V
 			return Node{}, err
 		}
 		next := record{entry: found.node.entry, revision: found.node.revision + 1, value: value}
+		if next.session != "" {
+			// Keys that different transactions write expire up to a millisecond apart, so the entry is written too.
+			next.renewed = false
+			return next.node(parsed.String()), w.keys.putNode(tx, found.location(), next)
+		}
 		return next.node(parsed.String()), next.put(tx, w.keys.record(found.location()), next.encode())
 	})
 }
