@@ -8,18 +8,37 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
+// A transaction commits only on the values that its function saw. This file has the one exception. A tree's session is
+// renewed by rewriting its keys with a later expiry, which would abort every transaction that is slower than the
+// renewals. So the tree marks its own reads with renewal.Tolerate, and the commit may replace those by renewed values.
+// All other reads stay as they are, and the shards validate each commit as usual.
+
 // refreshesMax limits how often one run is committed again after a conflict with renewals.
 const refreshesMax = 8
 
-// noteTolerance records whether the context of a read tolerates renewals; see renewal.Tolerate.
-func (t *Txn) noteTolerance(ctx context.Context) {
-	if t.tolerated == nil {
-		t.tolerated = renewal.Tolerated(ctx)
-	}
+// tolerantReads are the reads of single keys that a renewal does not invalidate.
+type tolerantReads struct {
+	format renewal.Format      // nil until a read or a scan tolerates renewals
+	keys   map[string]struct{} // every read of these keys has tolerated renewals
 }
 
-// commitDespiteRenewals commits, and commits again with refreshed reads while only renewals conflict with them. The
-// shards validate each commit as usual.
+// noteTolerance is called before a read of some keys, or a scan. It reports whether that tolerates renewals.
+func (t *Txn) noteTolerance(ctx context.Context, oids ...string) bool {
+	format := renewal.Tolerated(ctx)
+	if format != nil && t.tolerant.format == nil {
+		t.tolerant = tolerantReads{format: format, keys: map[string]struct{}{}}
+	}
+	for _, oid := range oids {
+		if format == nil { // rule: TolerantReadsOnly
+			delete(t.tolerant.keys, oid)
+		} else if !t.reads.has(oid) {
+			t.tolerant.keys[oid] = struct{}{}
+		}
+	}
+	return format != nil
+}
+
+// commitDespiteRenewals commits, and commits again with refreshed reads while renewals conflict with them.
 func (t *Txn) commitDespiteRenewals(ctx context.Context) (txn.Timestamp, error) {
 	for refreshes := 0; ; refreshes++ {
 		timestamp, err := t.commit(ctx)
@@ -43,52 +62,56 @@ func (t *Txn) commitDespiteRenewals(ctx context.Context) (txn.Timestamp, error) 
 }
 
 func (t *Txn) hasRenewableReads() bool {
-	return t.tolerated != nil && (len(t.expiringReads()) > 0 || slices.ContainsFunc(t.scans, (*rangeRead).expires))
+	return len(t.renewableKeys()) > 0 || slices.ContainsFunc(t.scans, (*rangeRead).isRenewable)
 }
 
-func (t *Txn) expiringReads() (oids []string) {
+func (t *Txn) renewableKeys() (oids []string) {
 	for oid, read := range t.reads.all {
-		if read.expires != 0 {
+		if _, tolerant := t.tolerant.keys[oid]; tolerant && read.expires != 0 {
 			oids = append(oids, oid)
 		}
 	}
 	return oids
 }
 
-// expires reports whether a scan has retained the value of a key that expires.
-func (r *rangeRead) expires() bool {
-	return slices.ContainsFunc(r.found, func(key scannedKey) bool { return key.expiring != nil })
+// isRenewable reports whether a scan tolerates renewals, and has found a key that expires.
+func (r *rangeRead) isRenewable() bool {
+	return slices.ContainsFunc(r.found, func(key scannedKey) bool { return key.renewable != nil })
 }
 
 // refresher repeats reads in a transaction of its own, and compares the results.
 type refresher struct {
 	*Txn
+	format   renewal.Format
 	expiries map[string]txn.Timestamp // by owner
 	changed  bool
 }
 
-// refresh repeats the reads of expiring keys. If at most renewals have changed them, it replaces the reads, gives the
+// refresh repeats the renewable reads. If at most renewals have changed them, it replaces the reads, gives the
 // transaction's writes the new expiries, and returns ok.
 func (t *Txn) refresh(ctx context.Context) (changed, ok bool) {
-	r := refresher{Txn: t.beginAuxiliary(), expiries: map[string]txn.Timestamp{}}
+	r := refresher{Txn: t.beginAuxiliary(), format: t.tolerant.format, expiries: map[string]txn.Timestamp{}}
 	defer r.Abort()
-	r.tolerated = t.tolerated
-	oids, scans := t.expiringReads(), slices.Clone(t.scans)
+	ctx = renewal.Tolerate(ctx, r.format)
+	oids, scans := t.renewableKeys(), slices.Clone(t.scans)
 	if _, err := r.GetMulti(ctx, oids...); err != nil {
 		return false, false
 	}
 	for _, oid := range oids {
 		before, _ := t.reads.get(oid)
 		after, _ := r.reads.get(oid)
-		if !r.compare(oid, before.value, after.value, after.expires, before.entry.Version != after.entry.Version) {
+		if !r.accept(oid, before.value, after.value, after.expires) {
 			return false, false
 		}
+		r.changed = r.changed || before.entry.Version != after.entry.Version
 	}
 	for i, scan := range scans {
-		if scan.expires() {
-			if scans[i] = r.rescan(ctx, scan); scans[i] == nil {
-				return false, false
-			}
+		if !scan.isRenewable() {
+			continue
+		}
+		scans[i] = r.rescan(ctx, scan)
+		if scans[i] == nil {
+			return false, false
 		}
 	}
 	t.scans = scans
@@ -99,7 +122,7 @@ func (t *Txn) refresh(ctx context.Context) (changed, ok bool) {
 		if write.Until == 0 {
 			continue
 		}
-		if value, expires := t.tolerated.Extend(oid, write.Value, r.expiries); expires != 0 {
+		if value, expires := r.format.Extend(oid, write.Value, r.expiries); expires != 0 {
 			write.Value, write.Until = value, expires
 			t.writes.set(oid, write)
 		}
@@ -107,13 +130,14 @@ func (t *Txn) refresh(ctx context.Context) (changed, ok bool) {
 	return r.changed, true
 }
 
-// compare reports whether a key is unchanged or merely renewed, and records its owner's expiry.
-func (r *refresher) compare(oid string, before, after []byte, expires txn.Timestamp, written bool) bool {
-	owner, renewed := r.tolerated.Renewed(oid, before, after)
-	if renewed {
-		r.expiries[owner], r.changed = max(r.expiries[owner], expires), r.changed || written
+// accept records the expiry of a key's owner. It returns false if anything but renewals has changed the key.
+func (r *refresher) accept(oid string, before, after []byte, expires txn.Timestamp) bool {
+	owner, renewed := r.format.Renewed(oid, before, after)
+	if !renewed { // rule: RenewalsOnly
+		return false
 	}
-	return renewed || !written
+	r.expiries[owner] = max(r.expiries[owner], expires)
+	return true
 }
 
 // rescan repeats a scan. It returns nil if anything but renewals has changed the range.
@@ -130,14 +154,18 @@ func (r *refresher) rescan(ctx context.Context, before *rangeRead) *rangeRead {
 		expiries = append(expiries, object.Expires)
 	}
 	after := r.scans[len(r.scans)-1]
-	for i, key := range after.found {
-		old, found := keys[key.oid]
-		if !found || !r.compare(key.oid, old.expiring, key.expiring, expiries[i], old.fingerprint != key.fingerprint) {
-			return nil
-		}
-	}
 	if len(after.found) != len(before.found) {
 		return nil
+	}
+	for i, key := range after.found {
+		old, found := keys[key.oid]
+		if !found || old.renewable == nil && old.fingerprint != key.fingerprint {
+			return nil
+		}
+		if old.renewable != nil && !r.accept(key.oid, old.renewable, key.renewable, expiries[i]) {
+			return nil
+		}
+		r.changed = r.changed || old.fingerprint != key.fingerprint
 	}
 	return after
 }

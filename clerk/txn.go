@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/concurrency"
-	"github.com/viewline/viewline/internal/renewal"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -37,9 +36,9 @@ type Txn struct {
 	scanned     map[string]struct{} // the keys that scans have returned
 	snapshotted bool                // Snapshot was called
 	snapshots   []func()            // report each snapshot's reads to Hooks.Viewed
-	tolerated   renewal.Format      // see noteTolerance
-	keys        int                 // distinct keys in reads, scans, writes and conditions
-	bytes       int                 // size of the keys, values and range bounds to send
+	tolerant    tolerantReads
+	keys        int // distinct keys in reads, scans, writes and conditions
+	bytes       int // size of the keys, values and range bounds to send
 	done        bool
 	// limitErr is the first limit error of a read or write. Commit returns it.
 	limitErr error
@@ -173,7 +172,7 @@ func (t *Txn) getMulti(ctx context.Context, oids []string, intent readIntent) ([
 		return nil, err
 	}
 	defer t.leave()
-	t.noteTolerance(ctx)
+	t.noteTolerance(ctx, oids...)
 	missing := make([]string, 0, len(oids))
 	for _, oid := range oids {
 		if err := txn.CheckOID(oid); err != nil {

@@ -23,7 +23,7 @@ type rangeRead struct {
 type scannedKey struct {
 	oid         string
 	fingerprint uint64 // see txn.KeyFingerprint
-	expiring    []byte // the value, if it expires and the transaction tolerates renewals
+	renewable   []byte // the value, if it expires and the scan tolerates renewals
 }
 
 // entries calls add for each shard that can have a key in the scanned range. It divides the keys by the current map, so
@@ -75,6 +75,7 @@ type txnScan struct {
 	writes      []txn.WriteEntry // the transaction's remaining writes, in scan order
 	laterWrites map[string][]txn.WriteEntry
 	read        *rangeRead
+	tolerant    bool // of renewals; see refresh.go
 }
 
 func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) (*txnScan, error) {
@@ -82,7 +83,6 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 		return nil, err
 	}
 	defer t.leave()
-	t.noteTolerance(ctx)
 	if err := options.check(within); err != nil {
 		return nil, t.poison(err)
 	}
@@ -95,6 +95,7 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 	}
 	t.bytes += size
 	s := &txnScan{txn: t, within: within, laterWrites: maps.Clone(t.laterWrites), read: &rangeRead{namesOnly: options.KeysOnly}}
+	s.tolerant = t.noteTolerance(ctx)
 	for _, write := range t.writes.all {
 		if !within.Contains(write.OID) {
 			continue
@@ -177,8 +178,8 @@ func (s *txnScan) recordRead(found *scanResult) error {
 	}
 	t.scanned[found.OID] = struct{}{}
 	key := scannedKey{oid: found.OID, fingerprint: txn.KeyFingerprint(found.OID, found.fingerprint)}
-	if t.tolerated != nil && found.Expires != 0 {
-		key.expiring = found.Value
+	if s.tolerant && found.Expires != 0 {
+		key.renewable = found.Value
 	}
 	s.read.found = append(s.read.found, key)
 	if t.clerk.options.Hooks.Committed != nil {

@@ -259,7 +259,7 @@ func (t *Txn) validateReads(ctx context.Context) error {
 // commitReads commits only the reads. It returns the timestamp at which they were valid, or 0 if there are none.
 func (t *Txn) commitReads(ctx context.Context) (txn.Timestamp, error) {
 	check := t.beginAuxiliary()
-	check.began, check.reads, check.scans, check.tolerated = t.began, t.reads, t.scans, t.tolerated
+	check.began, check.reads, check.scans, check.tolerant = t.began, t.reads, t.scans, t.tolerant
 	t.keepForRetry(nil) // the result of this commit supersedes an earlier rejection
 	return check.Commit(ctx)
 }

@@ -3,6 +3,7 @@ package tree
 import (
 	"bytes"
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/viewline/viewline/internal/renewal"
@@ -19,10 +20,31 @@ type sessionFormat struct{}
 
 // Renewed is part of renewal.Format.
 func (sessionFormat) Renewed(key string, before, after []byte) (owner string, ok bool) {
+	if kind, id := splitKey(key); kind == "o" {
+		return id, isRenewedSession(key, before, after)
+	}
 	normalize := func(e *entry) { e.expires, e.renewed = 0, false }
 	before, owner = editExpiry(key, before, normalize)
 	after, _ = editExpiry(key, after, normalize)
 	return owner, owner != "" && bytes.Equal(before, after)
+}
+
+// isRenewedSession compares two records of a session. A renewal may also have pruned the locations of removed nodes. A
+// transaction that writes them back does no harm, since the next renewal prunes them again.
+func isRenewedSession(key string, before, after []byte) bool {
+	old, errOld := decodeSession(key, before)
+	renewed, errRenewed := decodeSession(key, after)
+	isNew := func(at location) bool { return !slices.Contains(old.nodes, at) }
+	return errOld == nil && errRenewed == nil && old.ttl == renewed.ttl && !slices.ContainsFunc(renewed.nodes, isNew)
+}
+
+// splitKey returns the kind of a tree's key and what follows it, or nothing for any other key.
+func splitKey(key string) (kind, rest string) {
+	parts := strings.SplitN(key, "/", 4)
+	if len(parts) < 4 || parts[0] != "tree" { // the second part is the tree's name
+		return "", ""
+	}
+	return parts[2], parts[3]
 }
 
 // Extend is part of renewal.Format.
@@ -34,11 +56,7 @@ func (sessionFormat) Extend(key string, value []byte, expiries map[string]txn.Ti
 // editExpiry changes the fields that a renewal writes, and returns the new value and its session. The session is empty
 // if the key belongs to none.
 func editExpiry(key string, value []byte, edit func(*entry)) (edited []byte, session string) {
-	parts := strings.SplitN(key, "/", 4) // tree, its name, the kind of key, and the rest
-	if len(parts) < 4 || parts[0] != "tree" {
-		return nil, ""
-	}
-	switch parts[2] {
+	switch kind, rest := splitKey(key); kind {
 	case "e":
 		if e, err := decodeEntry(key, value); err == nil {
 			edit(&e)
@@ -51,7 +69,7 @@ func editExpiry(key string, value []byte, edit func(*entry)) (edited []byte, ses
 		}
 	case "o":
 		if stored, err := decodeSession(key, value); err == nil {
-			e := entry{session: parts[3]}
+			e := entry{session: rest}
 			edit(&e)
 			stored.expires = e.expires
 			return stored.encode(), e.session

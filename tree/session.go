@@ -18,9 +18,9 @@ import (
 // TTLMin is the shortest time to live of a session.
 const TTLMin = time.Second
 
-// Session owns ephemeral nodes. They all disappear at the same timestamp, when the session is closed or has not been
-// renewed for its time to live. The session is stored in the tree and is independent of any connection. It is safe for
-// concurrent use.
+// Session owns ephemeral nodes. They all disappear at one timestamp when the session is closed, and within one
+// millisecond when it has not been renewed for its time to live. The session is stored in the tree and is independent
+// of any connection. It is safe for concurrent use.
 type Session struct {
 	tree    *Tree
 	id      string
@@ -225,10 +225,13 @@ func (w *Writer) pruneSession(ctx context.Context, tx *clerk.Txn, id string, sto
 
 // addToSession registers a new node with a session, and returns when the node must expire.
 func (w *Writer) addToSession(ctx context.Context, tx *clerk.Txn, id string, target *resolved) (txn.Timestamp, error) {
+	ctx = tolerateRenewals(ctx)
 	stored, err := w.readSession(ctx, tx, id)
-	if err != nil || slices.Contains(stored.nodes, target.location()) {
-		return stored.expires, err
+	if err != nil {
+		return 0, err
 	}
+	// The session is written even if it has the location, because a renewal may prune that before the commit.
+	stored.nodes = slices.DeleteFunc(stored.nodes, func(at location) bool { return at == target.location() })
 	if len(stored.nodes) >= SessionNodesMax {
 		if _, err := w.pruneSession(ctx, tx, id, &stored); err != nil {
 			return 0, err

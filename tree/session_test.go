@@ -202,6 +202,25 @@ func TestRenewalHidesNoConflict(t *testing.T) {
 	})
 }
 
+// A renewal also rewrites the session's list of nodes, if one of them was removed.
+func TestRenewalThatPrunesAbortsNoCreator(t *testing.T) {
+	runOnBothBackends(t, func(t *testing.T, f *fixture) {
+		s := f.session("/kept", "/removed", "/again")
+		for _, paths := range [][2]string{{"/removed", "/new"}, {"/again", "/again"}} {
+			require.NoError(t, f.Remove(f.ctx, paths[0]))
+			tx := f.clerk.Begin()
+			w := f.In(tx)
+			require.NoError(t, w.Prefetch(f.ctx, "/", "kept"))
+			require.NoError(t, errOf(w.CreateWith(f.ctx, paths[1], nil, CreateOptions{Session: s.ID()})))
+			require.NoError(t, s.Renew(f.ctx))
+			require.NoError(t, errOf(tx.Commit(f.ctx)))
+		}
+		f.keepAlive(s)
+		time.Sleep(2 * ttl)
+		require.Equal(t, []string{"/again", "/kept", "/new"}, f.all())
+	})
+}
+
 func TestSessionSurvivesContentionForItsNode(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		s := f.session("/hot")

@@ -238,7 +238,7 @@ func (w *Writer) Prefetch(ctx context.Context, parent string, children ...string
 		for i, name := range children {
 			keys[i] = w.keys.entry(locate(found.node.id, name))
 		}
-		_, err := from.GetMulti(ctx, keys...)
+		_, err := from.GetMulti(tolerateRenewals(ctx), keys...)
 		return err
 	})
 }

@@ -40,8 +40,9 @@ type Format interface {
 	Extend(key string, value []byte, expiries map[string]txn.Timestamp) ([]byte, txn.Timestamp)
 }
 
-// Tolerate returns a context for the reads of a transaction that does not depend on the expiry of values in this
-// format. If only renewals have changed them, the transaction commits as if it had read the renewed values.
+// Tolerate returns a context for reads whose caller does not depend on the expiry of values in this format. If only
+// renewals have changed those values, the transaction commits as if it had read the renewed ones. That does not apply
+// to a key that it also reads with another context. All reads of one transaction must use the same format.
 func Tolerate(ctx context.Context, format Format) context.Context {
 	return context.WithValue(ctx, formatKey{}, format)
 }

@@ -1,0 +1,7 @@
+package clerk
+
+// The rules whose tests need a cluster, and so are in package clerk_test.
+const (
+	RuleTolerantReadsOnly = ruleTolerantReadsOnly
+	RuleRenewalsOnly      = ruleRenewalsOnly
+)
