@@ -8,9 +8,9 @@
 // does the same while the history is being recorded, in bounded memory. [Replay] checks the merged histories of
 // several processes, on data that existed before.
 //
-// [Graph] is an independent second check. It builds a dependency graph with real-time edges (Adya, Liskov and O'Neil,
-// ICDE 2000), and uses the timestamps only to order the versions of each key. [Watches] compares the events that
-// watchers received with the history.
+// [Graph] is a second check with another method. It builds a dependency graph with real-time edges (Adya, Liskov and
+// O'Neil, ICDE 2000), and uses the timestamps only to order the versions of each key and to evaluate TTLs. [Watches]
+// compares the events that watchers received with the history.
 //
 // A failure is a *Counterexample or a *Cycle, which names the transactions and keys, or an ErrWatch. Apart from
 // sorting, all checks take time linear in the size of the history. They do not modify it, and the functions

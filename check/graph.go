@@ -72,10 +72,15 @@ type graph struct {
 }
 
 // Graph builds the dependency graph of a history, with the versions of each key ordered by timestamp, and returns a
-// *Cycle if it has one. A read of a version that no transaction wrote gives a *Counterexample.
+// *Cycle if it has one. A read of a version or value that no transaction wrote gives a *Counterexample, as does an
+// atomic operation that does not fit the previous version.
 func Graph(history []Transaction) error {
 	g := &graph{history: history, objects: keyTable{numbers: make(map[string]int32)}, arcs: make([][]arc, len(history), 2*len(history))}
-	if err := g.addDependencies(g.versions()); err != nil {
+	versions, err := g.versions()
+	if err != nil {
+		return err
+	}
+	if err := g.addDependencies(versions); err != nil {
 		return err
 	}
 	g.addRealTime()
@@ -85,39 +90,50 @@ func Graph(history []Transaction) error {
 	return nil
 }
 
-// version is one write of a key. After an atomic operation or a write with a TTL, the key may be either present or
-// absent.
+// version is the state of a key after one write.
 type version struct {
-	ts              txn.Timestamp
-	writer          int32
-	present, absent bool
+	ts      txn.Timestamp
+	expires txn.Timestamp // or 0
+	writer  int32
+	present bool
+	// value is compared with Read.Value, and digest with the Hash of Read.Bytes. Each is 0 if it is unknown. Keeping the
+	// bytes would take quadratic memory for a series of appends.
+	value, digest uint64
 }
 
-func versionOf(ts txn.Timestamp, writer int32, write *Write) version {
-	v := version{ts: ts, writer: writer, present: !write.Delete, absent: write.Delete}
-	if e := write.Entry; e != nil {
-		v.present, v.absent = e.Kind != txn.Delete, e.Kind != txn.Put || e.Lasts > 0
-	}
-	return v
+func (v *version) presentAt(ts txn.Timestamp) bool {
+	return v.present && (v.expires == 0 || ts < v.expires)
+}
+
+func (v *version) hasValueOf(read Read) bool {
+	return (read.Value == 0 || v.value == 0 || read.Value == v.value) &&
+		(read.Bytes == nil || v.digest == 0 || Hash(*read.Bytes) == v.digest)
 }
 
 // versions returns every key's versions, oldest first.
-func (g *graph) versions() [][]version {
+func (g *graph) versions() ([][]version, error) {
 	var all [][]version
-	for i := range g.history {
-		for k := range g.history[i].Writes {
-			write := &g.history[i].Writes[k]
+	var states []keyState
+	for _, i := range inOrder(g.history) {
+		t := &g.history[i]
+		for k := range t.Writes {
+			write := &t.Writes[k]
 			object := g.objects.number(write.OID)
 			if int(object) == len(all) {
-				all = append(all, nil)
+				all, states = append(all, nil), append(states, keyState{})
 			}
-			all[object] = append(all[object], versionOf(g.history[i].TS, int32(i), write))
+			state := &states[object]
+			if !state.write(write, t.TS, nil) {
+				return nil, misfit(t, write)
+			}
+			v := version{ts: t.TS, expires: state.expires, writer: i, present: state.present, value: state.value}
+			if state.bytes != nil {
+				v.digest = Hash(state.bytes)
+			}
+			all[object] = append(all[object], v)
 		}
 	}
-	for object := range all {
-		slices.SortFunc(all[object], func(a, b version) int { return cmp.Compare(a.ts, b.ts) })
-	}
-	return all
+	return all, nil
 }
 
 func (g *graph) addDependencies(all [][]version) error {
@@ -128,7 +144,7 @@ func (g *graph) addDependencies(all [][]version) error {
 	}
 	for i := range g.history {
 		for _, read := range g.history[i].Reads {
-			if read.AnyVersion {
+			if read.AnyVersion && read.Present {
 				continue
 			}
 			object := g.objects.number(read.OID)
@@ -137,7 +153,7 @@ func (g *graph) addDependencies(all [][]version) error {
 				versions = all[object]
 			}
 			at, ok := find(versions, read, &g.history[i])
-			if !ok {
+			if !ok || at >= 0 && versions[at].writer == int32(i) {
 				return &Counterexample{Transaction: g.history[i], OID: read.OID, Read: read, Why: "it read a value that no transaction wrote"}
 			}
 			if at >= 0 {
@@ -155,20 +171,22 @@ func (g *graph) addDependencies(all [][]version) error {
 // absent key matches any earlier period of absence; find chooses the newest, which is the most favorable for the
 // reader.
 func find(versions []version, read Read, reader *Transaction) (int, bool) {
-	if !read.Present {
-		bound := reader.TS
-		if reader.Snapshot {
-			bound++ // a snapshot sees versions with its own timestamp
-		}
-		at, _ := slices.BinarySearchFunc(versions, bound, func(v version, ts txn.Timestamp) int { return cmp.Compare(v.ts, ts) })
-		at--
-		for at >= 0 && !versions[at].absent {
-			at--
-		}
-		return at, true
+	byTimestamp := func(v version, ts txn.Timestamp) int { return cmp.Compare(v.ts, ts) }
+	if read.Present {
+		at, found := slices.BinarySearchFunc(versions, read.Version, byTimestamp)
+		return at, found && versions[at].presentAt(reader.TS) && versions[at].hasValueOf(read)
 	}
-	at, found := slices.BinarySearchFunc(versions, read.Version, func(v version, ts txn.Timestamp) int { return cmp.Compare(v.ts, ts) })
-	return at, found && versions[at].present
+	bound := reader.TS
+	if reader.Snapshot {
+		bound++ // a snapshot sees versions with its own timestamp
+	}
+	at, _ := slices.BinarySearchFunc(versions, bound, byTimestamp)
+	at--
+	// An expiry counts only if it came before the next write.
+	for until := reader.TS; at >= 0 && versions[at].presentAt(until); at-- {
+		until = versions[at].ts
+	}
+	return at, true
 }
 
 // add adds an arc. Arcs from a transaction to itself are ignored: it may write what it has read.

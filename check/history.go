@@ -41,7 +41,8 @@ type Read struct {
 	// Bytes points to the value itself, which is compared with the result of replaying the writes that have an Entry;
 	// nil skips the comparison. It is a pointer so that Read stays comparable.
 	Bytes *[]byte
-	// AnyVersion means that Version is unknown, as after a scan of keys only. Only Serializable checks such reads.
+	// AnyVersion means that Version is unknown, as after a scan of keys only. Graph checks such a read only if the
+	// key was absent.
 	AnyVersion bool
 }
 

@@ -122,7 +122,7 @@ func (r *replay) apply(t, writer *Transaction) error {
 		key := r.key(w.OID)
 		before := key.present
 		if !key.write(w, t.TS, writer) {
-			return &Counterexample{Transaction: *t, OID: w.OID, Why: "it committed an atomic operation that does not fit the previous value"}
+			return misfit(t, w)
 		}
 		switch {
 		case r.present == nil || key.present == before:
@@ -133,6 +133,12 @@ func (r *replay) apply(t, writer *Transaction) error {
 		}
 	}
 	return nil
+}
+
+// misfit describes an atomic operation that should have aborted its transaction.
+func misfit(t *Transaction, w *Write) *Counterexample {
+	const why = "it committed an atomic operation that does not fit the previous value"
+	return &Counterexample{Transaction: *t, OID: w.OID, Why: why}
 }
 
 // key returns the state of a key, and creates it on first use.
