@@ -61,18 +61,19 @@ func (c *Client) WaitForMoves(ctx context.Context, progress func(*Layout)) (*Lay
 		if err != nil {
 			return nil, err
 		}
-		requested = cmp.Or(requested, d)
 		layout := d.layout()
+		if requested == nil && (layout.Moving() || layout.Failure == "") { // otherwise the goal was abandoned already
+			requested = d
+		}
 		switch {
 		case layout.Moving() && progress != nil:
 			progress(layout)
 		case layout.Moving():
-		case layout.Failure != "":
-			return layout, fmt.Errorf(cancelled, ErrRefused, layout.Failure)
-		case !d.reaches(requested):
-			return layout, fmt.Errorf(cancelled, ErrRefused, "another command has changed the goal")
-		default:
+		case requested != nil && d.reaches(requested): // a Failure is that of a move which the goal does not need
 			return layout, nil
+		default:
+			reason := cmp.Or(layout.Failure, "another command has changed the goal")
+			return layout, fmt.Errorf(cancelled, ErrRefused, reason)
 		}
 		if err := env.Sleep(ctx, env.Machine(), pollInterval); err != nil {
 			return layout, err

@@ -253,12 +253,29 @@ func TestCancellingKeepsThePartsThatHaveMoved(t *testing.T) {
 	})
 }
 
+// The part that is in flight records its failure after the cancellation.
+func TestCancellingSucceedsAlthoughThePartFails(t *testing.T) {
+	onBothBackends(t, provision.StoreLayout{Shards: 2}, func(f *fleet) {
+		m := startPartedMove(f, 0)
+		m.runUntil(func() bool { return m.dataBytes() > m.data })
+		_, err := m.client.CancelMoves(f.ctx, manage.ChangeOptions{})
+		require.NoError(f, err)
+		f.kill(1)
+		require.NoError(f, f.launch(1, m.options)())
+		layout, err := m.client.WaitForMoves(f.ctx, nil)
+		require.NoError(f, err)
+		require.NotEmpty(f, layout.Failure)
+	})
+}
+
 func TestAMoveIntoAFullShardIsAbandoned(t *testing.T) {
 	onBothBackends(t, provision.StoreLayout{Shards: 2}, func(f *fleet) {
 		m := startPartedMove(f, 1<<20)
 		layout, err := m.client.WaitForMoves(f.ctx, nil)
 		require.ErrorIs(f, err, manage.ErrRefused)
 		require.ErrorContains(f, err, "slots that have moved stay: shard 2 is full")
+		_, err = f.manager(1).WaitForMoves(f.ctx, nil)
+		require.ErrorContains(f, err, "shard 2 is full", "a wait that begins too late to see the goal")
 		require.Positive(f, m.counter(0, "moves.done"))
 		require.Positive(f, layout.Shards[0].Slots)
 		require.Equal(f, m.counter(1, "slots"), layout.Shards[0].Slots)
