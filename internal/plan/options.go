@@ -56,13 +56,15 @@ func (o option) cost(g *group, now uint64) [6]int {
 
 // preference prefers a learner to a new replica, and both to anything that has stalled or is damaged. Stalled learners
 // take turns, in a pseudorandom order, so that one that has only been slow is not kept waiting by one that cannot
-// succeed.
+// succeed. A learner on a draining node would have to move again, whereas a new replica lets it be deleted.
 func (s *seat) preference(g *group, now uint64) int {
 	switch {
 	case s.stalled && !s.running:
 		return math.MaxInt
 	case s.stalled:
-		return 3 + int((uint64(s.Replica)*(now/turnMillis+1)*0x9e3779b97f4a7c15)>>48)
+		return 4 + int((uint64(s.Replica)*(now/turnMillis+1)*0x9e3779b97f4a7c15)>>48)
+	case s.host.Draining:
+		return 3
 	case s.Replica != 0: // a later one may have replaced one that stalled in an earlier term
 		return -int(s.Replica)
 	default:

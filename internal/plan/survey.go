@@ -172,9 +172,17 @@ func (r *round) findSeats(g *group) {
 			h.add(g)
 			g.awaited = true
 		default:
-			h.add(g)
-			g.learners = append(g.learners, r.learnerSeat(g, a))
+			g.addLearner(r.learnerSeat(g, a))
 		}
+	}
+}
+
+// addLearner abandons a stalled learner on a draining node: no step uses it, and the drain does not wait for it. It
+// cannot be retired until the group has spent its id, so it is used again if the drain is cancelled.
+func (g *group) addLearner(s seat) {
+	if !s.stalled || !s.host.Draining {
+		s.host.add(g)
+		g.learners = append(g.learners, s)
 	}
 }
 

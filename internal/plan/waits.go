@@ -153,7 +153,7 @@ func (s *seat) problem(g *group) string {
 func (s *seat) remedy(g *group) string {
 	own, node := s.host.report.replicaOf(g.ID), s.host.Address
 	evict := "run viewline nodes drain " + node
-	if !g.report.has(s.Replica) && s.host.copies == 0 { // a drain would wait for the learner
+	if !g.report.has(s.Replica) && s.host.copies == 0 { // it has nothing to drain
 		evict = "run viewline nodes remove " + node
 	}
 	switch {

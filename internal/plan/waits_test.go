@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -66,7 +67,6 @@ func TestGrowingGroupsDoNotWaitForEachOther(t *testing.T) {
 	require.NoError(t, w.violation)
 }
 
-// A drain cannot end before the node's learners are members, which they cannot become on a full disk.
 func TestALearnerOnAFullDiskNeedsARemoval(t *testing.T) {
 	w := spareWorld(Options{})
 	source, target := w.backup(), w.nodes[3]
@@ -79,6 +79,66 @@ func TestALearnerOnAFullDiskNeedsARemoval(t *testing.T) {
 	w.checkBlocked("has a full disk", "viewline nodes remove "+target.Address)
 	require.NoError(t, w.command(Command{Action: Remove, Node: target.Address}))
 	w.run(5)
+	w.checkConverged()
+	require.NoError(t, w.violation)
+}
+
+// learnerWorld returns a world whose fourth node has learners that cannot become members, and that nothing needs.
+func learnerWorld(t *testing.T) (w *world, target *modelNode) {
+	w = spareWorld(Options{})
+	source, target := w.backup(), w.nodes[3]
+	target.unreachable = true
+	require.NoError(t, w.drain(source))
+	w.run(5)
+	require.NoError(t, w.command(Command{Action: CancelDrain, Node: source.Address}))
+	require.Positive(t, w.replicasOn(target))
+	return w, target
+}
+
+func (w *world) replicasOn(n *modelNode) int {
+	nodes, _ := w.primary.planner.Describe(w.cluster())
+	return nodes[slices.IndexFunc(nodes, func(s Summary) bool { return s.ID == n.Node })].Replicas
+}
+
+func TestADrainAbandonsStalledLearners(t *testing.T) {
+	for name, purpose := range map[string]func(*world){
+		"none":   func(*world) {},
+		"repair": func(w *world) { w.backup().down = true },
+		"growth": func(w *world) {
+			w.addNode("e")
+			w.setPolicy(roster.Policy{Replicas: 5})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, target := learnerWorld(t)
+			require.NoError(t, w.drain(target))
+			purpose(w)
+			w.run(45)
+			require.NotContains(t, fmt.Sprint(w.primary.plan.Steps), target.Address)
+			require.Zero(t, w.replicasOn(target))
+
+			target.unreachable = false
+			require.NoError(t, w.command(Command{Action: CancelDrain, Node: target.Address}))
+			w.run(60)
+			w.checkConverged()
+			require.NoError(t, w.violation)
+		})
+	}
+}
+
+func TestARepairPrefersANewReplicaToALearnerOnADrainingNode(t *testing.T) {
+	w, target := learnerWorld(t)
+	lost := w.backup()
+	w.setPolicy(roster.Policy{Mode: roster.Off})
+	lost.down = true
+	w.addNode("e")
+	w.run(20)
+	w.setPolicy(roster.Policy{Mode: roster.Repair})
+	require.NoError(t, w.drain(target))
+	for range 25 {
+		w.step()
+		require.NotContains(t, fmt.Sprint(w.primary.plan.Steps), "add a replica on "+target.Address)
+	}
 	w.checkConverged()
 	require.NoError(t, w.violation)
 }

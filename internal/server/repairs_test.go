@@ -74,6 +74,20 @@ func TestADrainWaitsForTheCopy(t *testing.T) {
 	})
 }
 
+func TestTheDrainOfAnUnreachableNodeEnds(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	onSites(t, provision.StoreLayout{Shards: 3}, func(s *site) {
+		i := s.addNode(func(m *machine) { m.advertise = s.address(machines + 1) })
+		id := s.nodes[i].Node
+		s.until("it has a learner", func(*manage.Status) bool { return len(s.replicasOn(i)) > 0 })
+		s.mustChange("drain", s.client.Drain, id)
+		s.until("it is drained", func(status *manage.Status) bool {
+			return status.Node(id).Replicas == 0 && len(status.Steps) == 0
+		})
+		require.Equal(s, operator.Healthy, s.assess().Health)
+	})
+}
+
 func TestAWaitForCancelledMovesFails(t *testing.T) {
 	onBothBackends(t, provision.StoreLayout{Shards: 2}, func(f *fleet) {
 		all := f.found(3)
