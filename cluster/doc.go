@@ -11,6 +11,7 @@
 // A Cluster and a RunningNode are safe for concurrent use. The functions that set up directories must not run concurrently on the same
 // directory.
 //
-// gRPC registers /debug/requests on http.DefaultServeMux, where registering "GET /" then panics. Use a mux of your own,
-// or build with -tags grpcnotrace.
+// Give your HTTP server its own mux. On http.DefaultServeMux, a dependency registers /debug/vars, which shows the
+// program's arguments. gRPC registers /debug/requests there, unless you build with -tags grpcnotrace, and registering
+// "GET /" then panics.
 package cluster

@@ -122,6 +122,20 @@ func TestImportsFollowTheLayers(t *testing.T) {
 	}
 }
 
+// Importing net/http/pprof publishes the profiler on the default mux of the application.
+func TestNoPackageLinksTheHTTPProfiler(t *testing.T) {
+	for _, p := range listPackages(t) {
+		assert.False(t, slices.Contains(p.Deps, "net/http/pprof"), "%s depends on net/http/pprof", p.ImportPath)
+	}
+}
+
+// Importing expvar publishes the program's arguments on the default mux. Package cluster cannot avoid it.
+func TestClerkDoesNotLinkExpvar(t *testing.T) {
+	for _, p := range goList(t, "-deps", module+"clerk") {
+		require.NotEqual(t, "expvar", p.ImportPath)
+	}
+}
+
 func TestOnePackageImportsPebble(t *testing.T) {
 	isPebble := func(pkg string) bool { return within(pkg, "github.com/cockroachdb") }
 	for _, p := range listPackages(t) {

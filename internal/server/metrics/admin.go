@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/http/pprof"
 	"sync"
 	"time"
 
@@ -25,9 +24,8 @@ const (
 	headerBytesMax    = 16 << 10
 	readHeaderTimeout = 5 * time.Second
 	readTimeout       = 10 * time.Second
-	// writeTimeout also limits the duration of a profile.
-	writeTimeout = 2 * time.Minute
-	idleTimeout  = time.Minute
+	writeTimeout      = 2 * time.Minute
+	idleTimeout       = time.Minute
 )
 
 // Errors of Open.
@@ -176,11 +174,7 @@ func handler(options Options) http.Handler {
 	})))
 	mux.HandleFunc("GET /healthz", probe(options.Replicas, (*replicaReport).failure, nil))
 	mux.HandleFunc("GET /readyz", probe(options.Replicas, (*replicaReport).unreadyReason, options.unreadyReasons))
-	for path, profile := range map[string]http.HandlerFunc{
-		"": pprof.Index, "cmdline": pprof.Cmdline, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace,
-	} {
-		mux.Handle("/debug/pprof/"+path, options.authorize(options.MayProfile, profile))
-	}
+	mux.Handle(profilesPath, options.authorize(options.MayProfile, http.HandlerFunc(serveProfiles)))
 	if options.Insecure || options.TLS != nil { // DNS rebinding does not get past client certificates
 		return mux
 	}

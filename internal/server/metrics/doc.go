@@ -1,5 +1,5 @@
 // Package metrics exports a node's counters and measurements to Prometheus. It serves them, together with the
-// profiles of the Go runtime (net/http/pprof), on a separate port for the operator, the admin port. For each scrape it
+// profiles of the Go runtime, on a separate port for the operator, the admin port. For each scrape it
 // reads the status, measurements and counters of the replicators, handlers and the node. Only the histograms of
 // Latencies are stored here.
 //
