@@ -43,8 +43,11 @@ func TestReleasedDirectoriesOpen(t *testing.T) {
 			for name, objects := range clusters {
 				t.Run(name, func(t *testing.T) {
 					t.Parallel()
-					if filepath.Base(release) == "aac153e8" && name == "raft" {
-						commitLongestLog(t, filepath.Join(directory, name, "data"), objects)
+					switch data := filepath.Join(directory, name, "data"); filepath.Base(release) + "/" + name {
+					case "aac153e8/raft":
+						commitLongestLog(t, data, objects, "shard-1-1", "shard-2-2")
+					case "3b84b0c5/vr-wal":
+						commitLongestLog(t, data, objects, "shard-1-2", "shard-2-2")
 					}
 					testReleasedCluster(t, filepath.Join(directory, name), objects)
 					if name != "vr-async" && name != "vr-bbolt" { // their checkpoints are like those of vr-wal
@@ -58,9 +61,9 @@ func TestReleasedDirectoriesOpen(t *testing.T) {
 
 // commitLongestLog runs each shard on two replicas, of which the one with the longest log must be elected. The expected
 // values depend on uncommitted entries that only it has, and that any other primary would rightly discard.
-func commitLongestLog(t *testing.T, directory string, objects map[string][]byte) {
-	for _, absent := range []string{"shard-1-1", "shard-2-2"} {
-		file := filepath.Join(directory, absent, "node.toml")
+func commitLongestLog(t *testing.T, directory string, objects map[string][]byte, absent ...string) {
+	for _, replica := range absent {
+		file := filepath.Join(directory, replica, "node.toml")
 		require.NoError(t, os.Rename(file, file+".absent"))
 		defer func() { require.NoError(t, os.Rename(file+".absent", file)) }()
 	}

@@ -6,7 +6,7 @@
 # The same command resumes, as long as the tree builds the same programs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-release=$(git rev-parse --short "${1:-aac153e8}^{commit}") pairs=${2:-6}
+release=$(git rev-parse --short "${1:-3b84b0c5}^{commit}") pairs=${2:-6}
 shift $(($# < 2 ? $# : 2))
 new_flags=${NEW_FLAGS:-}
 any_flags=$*$new_flags

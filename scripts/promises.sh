@@ -13,10 +13,12 @@
 #   joined   Nodes of `start --join` with a token and hash tags are killed with a move unfinished, and then upgraded and rolled back under
 #            load while slots move. A node of the release joins a cluster of this tree.
 #   backup   Both versions add to one backup destination, and each restores it into nodes of the other.
+#   python   The release's Python client passes its own tests against the gateway and the nodes of this tree.
 # Without a RELEASE, checks that mostly repeat others are left out: api runs only for the latest release, which is compatible with the earlier
-# ones, and wire and upgrade each run on one backend, which alternates between releases.
+# ones, and wire and upgrade each run on one backend, which alternates between releases. The Python client's failover
+# test is left out too.
 # Scenarios mostly wait, so JOBS of them run at a time (default: the number of cores plus one).
-# TestReleasedDirectoriesOpen, TestReleasedFeatures and TestReleasedJoinedClusters check the data that a release wrote.
+# The Go tests whose names begin with TestReleased check the data that a release wrote.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 export GOFLAGS=${GOFLAGS:--buildvcs=false}
@@ -26,8 +28,8 @@ jobs=${JOBS:-$(($(getconf _NPROCESSORS_ONLN) + 1))}
 ports_each=9 # the most that a scenario needs
 
 known=$(basename -s .tar.gz cluster/testdata/releases/*.tar.gz | xargs)
-latest=aac153e8
-all_steps="api joined wire rolling upgrade moves backup"
+latest=3b84b0c5
+all_steps="api joined wire rolling upgrade moves backup python"
 releases=() steps=() thorough=true
 for argument in "$@"; do
   if [[ " $all_steps " = *" $argument "* ]]; then
@@ -100,8 +102,10 @@ api() { # api RELEASE
 }
 
 set_up() { # set_up RELEASE BINARY BACKEND [LOG [FLAG...]]: initializes a cluster in $directory; $everybody has its nodes' addresses
-  local log=bbolt edits= fixed next=0 file=$directory/cluster.toml
-  if [[ $3 = vr && $1 != 80e8a3a ]]; then log=wal; fi
+  local log=wal edits= fixed next=0 file=$directory/cluster.toml
+  case $3-$1 in # the log of that release's new clusters
+  *-80e8a3a | raft-0d62cec | raft-9fa2822 | raft-aac153e8) log=bbolt ;;
+  esac
   mkdir -p "$directory"
   for fixed in $(grep -oE '127\.0\.0\.1:[0-9]+' "$work/$1/examples/cluster.toml" | sort -u); do
     edits+="s/\"$fixed\"/\"127.0.0.1:${ports[next++]}\"/;"
@@ -334,6 +338,14 @@ backup() { # backup RELEASE NODE-BINARY CLIENT-BINARY
   echo "$(basename "$3") restored a backup that both versions wrote into nodes of $(basename "$2")"
 }
 
+python_client() { # python_client RELEASE
+  local modules=(test_store test_network test_tls)
+  if $thorough; then modules+=(test_failover); fi
+  cd "$work/$1/clients/python/tests"
+  VIEWLINE_TEST_BINARY=$work/today PYTHONPATH=../src python3 -B -S -m unittest "${modules[@]}"
+  echo "the Python client of $1 passes its tests with today's gateway"
+}
+
 whole() { # waits until every replica has caught up
   for _ in $(seq 300); do
     "$work/today" status >"$directory/status" 2>&1 && grep -q '^Every group can lose' "$directory/status" && return
@@ -395,6 +407,9 @@ for release in "${releases[@]}"; do
       ;;
     backup)
       if [ -d "$work/$release/internal/backup" ]; then scenarios+=("backup $release $old $work/today" "backup $release $work/today $old"); fi
+      ;;
+    python)
+      if [ -d "$work/$release/clients/python" ]; then scenarios+=("python_client $release"); fi
       ;;
     *)
       for backend in vr raft; do

@@ -20,23 +20,24 @@ import (
 	"github.com/viewline/viewline/internal/testutil"
 )
 
-// TestReleasedJoinedClusters reads what aac153e8 wrote on each backend: three nodes of `viewline start --join` (n1 to
-// n3) that grew to four shards by moves and were then killed, a backup with an increment (b), and two exports. The
+// TestReleasedJoinedClusters reads what each release wrote on each backend: three nodes of `viewline start --join` (n1
+// to n3) that grew to four shards by moves and were then killed, a backup with an increment (b), and two exports. The
 // nodes also have 40 keys late/N, which with VR are only in the journals.
 func TestReleasedJoinedClusters(t *testing.T) {
 	defer network.PinToMemory()()
-	archive := testutil.Unpack(t, filepath.Join("testdata", "aac153e8-joined.tar.gz"))
+	for _, release := range []string{"aac153e8", "3b84b0c5"} {
+		t.Run(release, func(t *testing.T) {
+			testReleasedJoinedClusters(t, testutil.Unpack(t, filepath.Join("testdata", release+"-joined.tar.gz")))
+		})
+	}
+}
+
+func testReleasedJoinedClusters(t *testing.T, archive string) {
 	for backend, firstPort := range map[string]int{"vr": 27601, "raft": 27701} {
 		directory := filepath.Join(archive, backend)
-		run := func(name string, test func(t *testing.T)) {
-			testutil.RunVirtual(t, backend+"/"+name, func(t *testing.T) {
-				time.Sleep(time.Until(time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC))) // after the archive was made
-				test(t)
-			})
-		}
-		run("nodes", func(t *testing.T) { testReleasedNodes(t, directory, firstPort) })
+		runReleased(t, backend+"/nodes", func(t *testing.T) { testReleasedNodes(t, directory, firstPort) })
 		for _, load := range [][2]string{{"restore", "b"}, {"import", "export.jsonl"}, {"import", "export.csv"}} {
-			run(load[1], func(t *testing.T) {
+			runReleased(t, backend+"/"+load[1], func(t *testing.T) {
 				const address = "127.0.0.1:9001"
 				t.Setenv("VIEWLINE_COORDINATORS", address)
 				startInProcess(t, t.TempDir(), address, fmt.Sprint("--for-restore=", load[0] == "restore"))
@@ -47,27 +48,43 @@ func TestReleasedJoinedClusters(t *testing.T) {
 	}
 }
 
-// testReleasedNodes starts the nodes twice, so that what this version writes, also in an upgrade, is read too.
-func testReleasedNodes(t *testing.T, directory string, firstPort int) {
+// runReleased runs a test in virtual time, after the archives were made.
+func runReleased(t *testing.T, name string, test func(t *testing.T)) {
+	testutil.RunVirtual(t, name, func(t *testing.T) {
+		time.Sleep(time.Until(time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)))
+		test(t)
+	})
+}
+
+// startReleasedNodes starts the nodes n1 to n3 of a directory, and waits until all groups are complete.
+func startReleasedNodes(t *testing.T, directory string, firstPort int) (stop func()) {
 	var addresses []string
 	for i := range 3 {
 		addresses = append(addresses, fmt.Sprint("127.0.0.1:", firstPort+i))
 	}
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(addresses, ","))
-	for range 2 {
-		var stops []func()
-		for i, address := range addresses {
-			stops = append(stops, startInProcess(t, filepath.Join(directory, fmt.Sprint("n", i+1)), address,
-				"--zone", fmt.Sprint("z", i+1), "--join", strings.Join(addresses, ","), "--expect", "3"))
+	var stops []func()
+	for i, address := range addresses {
+		stops = append(stops, startInProcess(t, filepath.Join(directory, fmt.Sprint("n", i+1)), address,
+			"--zone", fmt.Sprint("z", i+1), "--join", strings.Join(addresses, ","), "--expect", "3"))
+	}
+	eventually(t, "plan", "--wait")
+	return func() {
+		for _, stop := range stops {
+			stop()
 		}
-		eventually(t, "plan", "--wait")
+	}
+}
+
+// testReleasedNodes starts the nodes twice, so that what this version writes, also in an upgrade, is read too.
+func testReleasedNodes(t *testing.T, directory string, firstPort int) {
+	for range 2 {
+		stop := startReleasedNodes(t, directory, firstPort)
 		requireReleasedKeys(t, directory, 40)
 		require.Equal(t, result{out: "10.0.0.1\n"}, execute(t, "get /new/db\n", "shell", "--tree", "config"))
 		succeed(t, "", "put", "k1", "v1")
 		eventually(t, "upgrade")
-		for _, stop := range stops {
-			stop()
-		}
+		stop()
 	}
 }
 
@@ -92,13 +109,20 @@ func requireReleasedKeys(t *testing.T, directory string, late int) {
 	require.Len(t, got, len(want)+late)
 }
 
-// storedKeys describes each key of the store in the notation of requireReleasedKeys.
-func storedKeys(t *testing.T) (lines []string) {
+// dialReleased connects to the cluster in VIEWLINE_COORDINATORS.
+func dialReleased(t *testing.T) *clerk.Clerk {
 	c, err := clerk.Dial(t.Context(), clerk.Options{
 		Coordinators: strings.Split(os.Getenv("VIEWLINE_COORDINATORS"), ","),
 		DialOptions:  server.DialThrough(network, ""),
 	})
 	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	return c
+}
+
+// storedKeys describes each key of the store in the notation of requireReleasedKeys.
+func storedKeys(t *testing.T) (lines []string) {
+	c := dialReleased(t)
 	defer func() { require.NoError(t, c.Close()) }()
 	require.NoError(t, c.View(t.Context(), func(s *clerk.Snapshot) error {
 		lines = nil
