@@ -60,8 +60,9 @@ func describeRules(t *testing.T, out *strings.Builder, p *sourcePackage, own, ot
 	t.Helper()
 	tests, uses, common := make([]string, len(p.rules)), map[string]int{}, ""
 	for i, r := range p.rules {
+		qualified := path.Base(p.directory) + ".Rule" + r.name
 		tests[i] = cmp.Or(testThatNames(own, r.constant), testThatNames(own, "ruleCount"),
-			testThatNames(others, path.Base(p.directory)+".Rule"+r.name))
+			testThatNames(own, qualified), testThatNames(others, qualified))
 		require.NotEmpty(t, tests[i], "no test disables Rule%s of %s", r.name, p.directory)
 		if uses[tests[i]]++; 2*uses[tests[i]] > len(p.rules) {
 			common = tests[i]
