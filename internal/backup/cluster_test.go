@@ -282,7 +282,7 @@ func testBackupResumes(t *testing.T, source *cluster.Cluster) {
 	stop, store := busy(t, connected), NewDirectory(t.TempDir())
 	var faults sync.Once
 	rate := int64(some * txn.ValueBytesMax / 4) // it takes some four seconds
-	done, err := Run(within(t), connected, store, Options{Rate: rate, hold: time.Second / 2, Progress: func(Progress) {
+	done, err := Run(within(t), connected, store, Options{Rate: rate, scanPeriod: time.Second / 2, Progress: func(Progress) {
 		faults.Do(func() {
 			primary, err := source.Primary(within(t), 1)
 			require.NoError(t, err)
@@ -452,8 +452,8 @@ func TestBrokenChain(t *testing.T) {
 
 // TestRate: each key counts with 1,000 bytes more than its size.
 func TestRate(t *testing.T) {
-	require.Equal(t, 90*time.Second, holdMax)
-	require.Less(t, holdMax+age, shardserver.DefaultVersionHorizonLag)
+	require.Equal(t, 90*time.Second, scanPeriodFirst)
+	require.Less(t, scanPeriodFirst+age, shardserver.DefaultVersionHorizonLag)
 	clustertest.Run(t, small(), func(t *testing.T, source *cluster.Cluster) {
 		c := clustertest.Clerk(t, source)
 		require.NoError(t, c.Update(within(t), func(tx *clerk.Txn) (err error) {

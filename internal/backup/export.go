@@ -21,12 +21,9 @@ func Export(ctx context.Context, c *clerk.Clerk, within clerk.Range, scratch *Di
 	if err != nil {
 		return 0, err
 	}
-	r := &backupRun{options: options, clerk: c, within: within, copy: order.New(now), out: newWriter(scratch, now), hold: cmp.Or(options.hold, holdMax)}
+	r := newCopier(c, within, order.New(now), newWriter(scratch, now), options)
 	at, err := r.run(ctx)
 	if err != nil {
-		return 0, err
-	}
-	if err := r.out.flush(ctx); err != nil {
 		return 0, err
 	}
 	convert := func(object *pb.BackupObject) error {
@@ -35,7 +32,7 @@ func Export(ctx context.Context, c *clerk.Clerk, within clerk.Range, scratch *Di
 	if r.snapshots == 1 { // no record is superseded, so no index is needed
 		return at, eachObject(ctx, scratch, r.out.files, convert)
 	}
-	return at, eachLatestObject(ctx, scratch, r.out.files, at, convert)
+	return at, eachLatestObject(ctx, scratch, r.out.files, convert)
 }
 
 // eachObject calls do for every object in the files.
@@ -56,13 +53,13 @@ func eachObject(ctx context.Context, store Store, files []File, do func(*pb.Back
 	return nil
 }
 
-// eachLatestObject calls do for the last record of every key that exists at a timestamp.
-func eachLatestObject(ctx context.Context, store *Directory, files []File, at txn.Timestamp, do func(*pb.BackupObject) error) error {
+// eachLatestObject calls do for the last record of every key that exists.
+func eachLatestObject(ctx context.Context, store *Directory, files []File, do func(*pb.BackupObject) error) error {
 	noProgress := func(int) {}
 	x := newIndex(store.path, indexBytesMax)
 	defer x.close()
 	if err := x.build(ctx, store, files, noProgress); err != nil {
 		return err
 	}
-	return x.values(ctx, store, files, at, noProgress, do)
+	return x.values(ctx, store, files, noProgress, do)
 }

@@ -44,21 +44,25 @@ func (p *part) full() bool { return p.bytes >= partBytes }
 
 // writer writes the records of a backup into files.
 type writer struct {
-	store   Store
-	stem    string // prefix of the file names
-	file    bytes.Buffer
-	files   []File
-	objects int64
-	bytes   int64
+	store     Store
+	stem      string // prefix of the file names
+	fileBytes int    // the size at which a file is written
+	file      bytes.Buffer
+	files     []File
+	objects   int64
+	bytes     int64
 }
 
 func newWriter(store Store, began txn.Timestamp) *writer {
-	return &writer{store: store, stem: fmt.Sprintf("%s%d-", filePrefix, began)}
+	return &writer{store: store, stem: fmt.Sprintf("%s%d-", filePrefix, began), fileBytes: fileBytes}
 }
 
 func (w *writer) write(ctx context.Context, p *part) error {
 	if len(p.Objects) == 0 && !p.Covers {
 		return nil
+	}
+	if err := check(p.BackupPart); err != nil {
+		return err // a restore would refuse the record
 	}
 	if w.file.Len() == 0 {
 		w.file.Write(binary.LittleEndian.AppendUint32([]byte(fileMagic), FormatNewest))
@@ -78,7 +82,7 @@ func (w *writer) write(ctx context.Context, p *part) error {
 			w.objects++
 		}
 	}
-	if w.file.Len() < fileBytes {
+	if w.file.Len() < w.fileBytes {
 		return nil
 	}
 	return w.flush(ctx)
@@ -177,7 +181,8 @@ func nextPart(data []byte) (part *pb.BackupPart, rest []byte, err error) {
 // check returns ErrDamaged for an invalid record.
 func check(p *pb.BackupPart) error {
 	within, last := txn.Range{From: string(p.GetFrom()), To: string(p.GetTo())}, ""
-	if err := within.Check(); err != nil {
+	isEmpty := within.From == within.To && len(p.GetObjects()) == 0 // releases before 1.0.1 wrote such records
+	if err := within.Check(); err != nil && !isEmpty {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	for _, object := range p.GetObjects() {

@@ -99,10 +99,9 @@ func (idx *index) add(p *pb.BackupPart) error {
 	return idx.spool.append(data)
 }
 
-// values calls do with the last value of each key that has not expired at a timestamp. It skips files that have none.
+// values calls do with the last value of each key. It skips files that have none.
 func (idx *index) values(
-	ctx context.Context, store Store, files []File, at txn.Timestamp, progress func(files int),
-	do func(*pb.BackupObject) error,
+	ctx context.Context, store Store, files []File, progress func(files int), do func(*pb.BackupObject) error,
 ) error {
 	start := 0
 	for i, file := range files {
@@ -113,7 +112,7 @@ func (idx *index) values(
 		}
 		err := each(ctx, store, file, func(p *pb.BackupPart) error {
 			for n, object := range p.GetObjects() {
-				if records[0].isFinal(n) && !expired(txn.Timestamp(object.GetExpires()), at) {
+				if records[0].isFinal(n) {
 					if err := do(object); err != nil {
 						return err
 					}
@@ -129,6 +128,3 @@ func (idx *index) values(
 	}
 	return nil
 }
-
-// expired reports whether a TTL has ended at a timestamp.
-func expired(expires, at txn.Timestamp) bool { return expires != 0 && expires.Millis() <= at.Millis() }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"time"
 
 	"github.com/viewline/viewline/txn"
@@ -57,6 +58,22 @@ type Backup struct {
 	Objects     int64         `json:"objects"` // values; a key that changed during the backup may count several times
 	Bytes       int64         `json:"bytes"`   // of all Files
 	Files       []File        `json:"files"`
+}
+
+// IsSuspect reports whether the backup was written by a release before 1.0.1. Such a backup can lack writes although
+// its checksums match. Releases before 1.0.0 recorded no version number.
+func (b *Backup) IsSuspect() bool {
+	version := make([]int, 3)
+	_, err := fmt.Sscanf(b.Program, "%d.%d.%d", &version[0], &version[1], &version[2])
+	return err != nil || slices.Compare(version, []int{1, 0, 1}) < 0
+}
+
+// ReportSuspect calls report, unless that is nil, if any of the backups are suspect. It passes only those.
+func ReportSuspect(backups []Backup, report func([]Backup)) {
+	suspect := slices.DeleteFunc(slices.Clone(backups), func(b Backup) bool { return !b.IsSuspect() })
+	if len(suspect) > 0 && report != nil {
+		report(suspect)
+	}
 }
 
 // File is a part of a Backup.

@@ -46,6 +46,9 @@ func (e *entry) appendTo(data []byte) []byte {
 	return append(binary.LittleEndian.AppendUint32(data, uint32(len(e.key))), e.key...)
 }
 
+// cursorBytes limits the buffer of a cursor. Many small records can span the same key, so those get a smaller one.
+const cursorBytes = 4096
+
 // cursor is the current entry of a record.
 type cursor struct {
 	entry
@@ -136,7 +139,7 @@ func (m *merger) consume(ctx context.Context, c *cursor) error {
 	switch c.kind {
 	case entryUnread:
 		record := &m.index.records[c.record]
-		c.reader = bufio.NewReader(m.index.spool.section(record.offset, record.size))
+		c.reader = bufio.NewReaderSize(m.index.spool.section(record.offset, record.size), int(min(record.size, cursorBytes)))
 	case entryRangeStart:
 		m.covering = append(m.covering, c.record)
 	case entryRangeEnd:

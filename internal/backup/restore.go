@@ -30,6 +30,8 @@ type RestoreOptions struct {
 	ResetHistory func(ctx context.Context, floor txn.Timestamp) error
 	// Progress is called after each file, if it is not nil. It must not block.
 	Progress func(RestoreProgress)
+	// Suspect, if set, is called if the restore uses a backup for which Backup.IsSuspect is true.
+	Suspect func([]Backup)
 	// indexBytes replaces indexBytesMax in tests.
 	indexBytes int
 }
@@ -68,6 +70,7 @@ func Restore(ctx context.Context, c *clerk.Clerk, store Store, at txn.Timestamp,
 	if err != nil {
 		return nil, err
 	}
+	ReportSuspect(chain, options.Suspect)
 	newest := chain[len(chain)-1]
 	r := &restore{
 		options: options, clerk: c, store: store, files: filesOf(chain), loader: bulk.NewWriter(ctx, c, commitTimeout),
@@ -136,11 +139,17 @@ func (r *restore) write(ctx context.Context, x *index) error {
 	if err != nil {
 		return err
 	}
-	err = x.values(ctx, r.store, r.files, now, r.progress(true), func(object *pb.BackupObject) error {
+	err = x.values(ctx, r.store, r.files, r.progress(true), func(object *pb.BackupObject) error {
+		if expired(txn.Timestamp(object.GetExpires()), now) {
+			return nil
+		}
 		return r.loader.Put(string(object.GetOid()), object.GetValue(), txn.Timestamp(object.GetExpires()))
 	})
 	return cmp.Or(err, r.loader.Flush())
 }
+
+// expired reports whether a TTL has ended at a timestamp, to the millisecond with which a restore can set it.
+func expired(expires, at txn.Timestamp) bool { return expires != 0 && expires.Millis() <= at.Millis() }
 
 // compare checks that the cluster has exactly the unexpired keys of the index.
 func (r *restore) compare(ctx context.Context, x *index) error {

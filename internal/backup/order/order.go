@@ -1,52 +1,67 @@
 // Package order decides what a backup has to read, and when it is complete.
 //
-// A backup does not pin old versions in the cluster. It reads all keys in order from one snapshot, for as long as the
-// shards retain it. If it reaches the end, the backup is complete as of that snapshot. Otherwise it continues from a
-// later snapshot, and a watch reports what has changed between the two. Changed keys that were already read are read
-// again. The final reads use one snapshot, and the backup is the state at its timestamp.
+// A backup does not pin old versions in the cluster. It scans all keys in order from one snapshot, for as long as the
+// shards retain it. If it reaches the end, the backup is complete as of that snapshot. Otherwise it continues from later
+// snapshots, and a watch reports the changes. A key that has changed since it was read is pending until it is read
+// again. The backup is complete when the scan has ended and no change up to the newest snapshot is pending. It is then
+// the state at that snapshot.
 package order
 
 import (
+	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/viewline/viewline/txn"
 )
 
+// pendingKeyBytes is the approximate memory of a pending key, without its name.
+const pendingKeyBytes = 64
+
 // Copy is the state of a backup in progress.
+//
+// Invariant: for a key below next, the backup has a value from a snapshot no later than at. Every later change of that
+// key up to seen lies within its entry in pending.
 type Copy struct {
 	at   txn.Timestamp // of the newest snapshot
 	seen txn.Timestamp // all changes up to here are known
 	// fresh is set while no key has been read, so that changes up to the snapshot do not matter.
 	fresh bool
-	next  string // all keys below it have been read
-	all   bool   // all keys have been read
+	next  string // all keys below it have been scanned
+	all   bool   // all keys have been scanned
 	// Earlier records have the keys below known, or all keys if knownAll is set, as of since or later.
-	known    string
-	knownAll bool
-	since    txn.Timestamp
-	again    map[string]struct{} // keys to read again
-	bytes    int
+	known        string
+	knownAll     bool
+	since        txn.Timestamp
+	pending      map[string]changes
+	pendingBytes int
 }
+
+// changes bounds the timestamps of the changes of a key that the backup lacks.
+type changes struct{ first, last txn.Timestamp }
 
 // New begins a backup. now is a timestamp that was just issued.
 func New(now txn.Timestamp) *Copy {
-	return &Copy{at: now, fresh: true, again: map[string]struct{}{}}
+	return &Copy{at: now, seen: now, fresh: true, pending: map[string]changes{}}
 }
 
-// Since begins an incremental backup. The watch must start at the timestamp of the earlier backup.
+// Since begins an incremental backup on top of one with an earlier timestamp.
 func Since(earlier, now txn.Timestamp) *Copy {
-	return &Copy{at: now, seen: earlier, all: true, again: map[string]struct{}{}}
+	return &Copy{at: now, seen: earlier, all: true, pending: map[string]changes{}}
 }
 
 // Lost records that the watch has fallen behind the retention. All keys must be scanned again from a snapshot of now or
-// later, but unchanged values need not be.
+// later, but unchanged values need not be. A new watch must start at WatchAfter.
 func (c *Copy) Lost(now txn.Timestamp) {
 	if c.all || !c.knownAll && c.next >= c.known {
-		c.known, c.knownAll, c.since = c.next, c.all, c.seen // rule: SinceSeen
+		c.known, c.knownAll, c.since = c.next, c.all, c.UpTo() // rule: SinceSeen
 	}
 	c.next, c.all, c.fresh = "", false, true
 	c.at = max(c.at, now)
+	c.seen = c.at
+	clear(c.pending)
+	c.pendingBytes = 0
 }
 
 // Begin switches to a snapshot. It returns false if the snapshot is too old.
@@ -54,69 +69,131 @@ func (c *Copy) Begin(at txn.Timestamp) bool {
 	if at < c.at { // rule: Ascend
 		return false
 	}
-	if c.at = at; c.fresh { // rule: Follow (true)
-		c.seen = at
+	c.at = at
+	if c.fresh { // rule: Follow (true)
+		c.seen = max(c.seen, at)
+	}
+	for oid := range c.pending {
+		if !c.isScanned(oid) {
+			c.settle(oid)
+		}
 	}
 	return true
 }
 
-// Next returns the range to read next. Values that have not changed since the returned timestamp can be skipped; 0
-// means that all are needed.
-func (c *Copy) Next() (within txn.Range, since txn.Timestamp) {
+func (c *Copy) isScanned(oid string) bool { return c.all || oid < c.next }
+
+// settle forgets the changes of a pending key that the current snapshot contains.
+func (c *Copy) settle(oid string) {
+	missing := c.pending[oid]
+	if missing.last > c.at { // rule: KeepLater
+		c.pending[oid] = changes{first: max(missing.first, c.at+1), last: missing.last}
+		return
+	}
+	delete(c.pending, oid)
+	c.pendingBytes -= pendingKeyBytes + len(oid)
+}
+
+// Scan is a range to scan.
+type Scan struct {
+	txn.Range
+	// Since allows the scan to skip the values that have not changed since this timestamp. 0 means that all are needed.
+	Since txn.Timestamp
+}
+
+// Next returns what to scan next.
+func (c *Copy) Next() Scan {
 	switch {
 	case c.knownAll:
-		return txn.Range{From: c.next}, c.since
+		return Scan{txn.Range{From: c.next}, c.since}
 	case c.next < c.known:
-		return txn.Range{From: c.next, To: c.known}, c.since
+		return Scan{txn.Range{From: c.next, To: c.known}, c.since}
 	default:
-		return txn.Range{From: c.next}, 0
+		return Scan{txn.Range{From: c.next}, 0}
 	}
 }
 
-// Read records that the keys below to were read from the current snapshot. An empty to means all keys.
-func (c *Copy) Read(to string) { c.next, c.all, c.fresh = to, to == "", false }
+// Scanned records that the keys below to were scanned in the current snapshot. An empty to means all keys.
+func (c *Copy) Scanned(to string) { c.next, c.all, c.fresh = to, to == "", false }
 
-// ReadAll reports whether all keys have been read.
-func (c *Copy) ReadAll() bool { return c.all }
+// IsScanDone reports whether all keys have been scanned.
+func (c *Copy) IsScanDone() bool { return c.all }
 
-// Watch returns the timestamp and range to watch. It excludes the keys that will be read from the current snapshot or a
-// later one.
-func (c *Copy) Watch() (after txn.Timestamp, within txn.Range) {
-	if c.all {
-		return c.seen, txn.Range{}
-	}
-	return c.seen, txn.Range{To: c.next}
-}
+// WatchAfter returns the timestamp above which a watch must start.
+func (c *Copy) WatchAfter() txn.Timestamp { return c.seen }
 
-// Take records an event of the watch: a change, or only a mark if oid is empty. The watch must end once Seen is true;
-// the next one repeats the changes above the current snapshot.
+// Take records an event of the watch: a change, or only a mark if oid is empty. The watch may be ahead of the current
+// snapshot, or behind it.
 func (c *Copy) Take(oid string, timestamp, mark txn.Timestamp) {
-	known := mark
+	if oid != "" && c.lacks(oid, timestamp) { // rule: ReadAgain
+		missing, found := c.pending[oid]
+		if !found {
+			missing.first = timestamp
+			c.pendingBytes += pendingKeyBytes + len(oid)
+		}
+		c.pending[oid] = changes{first: missing.first, last: timestamp}
+	}
 	if oid != "" {
-		known = max(mark, timestamp-1) // changes arrive in timestamp order
+		mark = max(mark, timestamp-1) // changes arrive in timestamp order
 	}
-	known = min(known, c.at) // rule: UpToSnapshot
-	c.seen = max(c.seen, known)
-	if _, waits := c.again[oid]; !waits && oid != "" && (c.all || oid < c.next) { // rule: ReadAgain
-		c.again[oid] = struct{}{}
-		c.bytes += len(oid)
-	}
+	c.seen = max(c.seen, mark)
 }
 
-// Seen reports whether all changes up to the current snapshot are known. The first snapshot needs no watch.
-func (c *Copy) Seen() bool {
+// lacks reports whether the backup may lack a change, even after the rest of the scan.
+func (c *Copy) lacks(oid string, timestamp txn.Timestamp) bool {
+	if timestamp <= c.seen {
+		return false
+	}
+	if timestamp > c.at { // rule: AheadOfScan
+		return true
+	}
+	return c.isScanned(oid)
+}
+
+// HasSeenAll reports whether all changes up to the current snapshot are known. The first snapshot needs no watch.
+func (c *Copy) HasSeenAll() bool {
 	return c.seen >= c.at // rule: AllSeen (true)
 }
 
-// Again returns the keys to read again, in ascending order.
-func (c *Copy) Again() []string { return slices.Sorted(maps.Keys(c.again)) }
-
-// ReadAgain records that all keys of Again were read from the current snapshot, with no call of Take since. If ReadAll
-// and Seen were true too, the backup is complete as of that snapshot.
-func (c *Copy) ReadAgain() {
-	clear(c.again)
-	c.bytes = 0
+// Due returns the keys to read again from the current snapshot. Those with the oldest changes come first, so that UpTo
+// advances even if the snapshot ends early.
+func (c *Copy) Due() []string {
+	due := slices.DeleteFunc(slices.Collect(maps.Keys(c.pending)), func(oid string) bool {
+		return c.pending[oid].first > c.at || !c.isScanned(oid)
+	})
+	slices.SortFunc(due, func(a, b string) int {
+		return cmp.Or(cmp.Compare(c.pending[a].first, c.pending[b].first), strings.Compare(a, b))
+	})
+	return due
 }
 
-// Waiting returns the number and total size of the keys to read again.
-func (c *Copy) Waiting() (objects, bytes int) { return len(c.again), c.bytes }
+// Reread records that some keys of Due were read from the current snapshot.
+func (c *Copy) Reread(oids []string) {
+	for _, oid := range oids {
+		c.settle(oid)
+	}
+}
+
+// PendingBytes returns the approximate memory of the pending keys.
+func (c *Copy) PendingBytes() int { return c.pendingBytes }
+
+// UpTo returns the timestamp up to which the backup has all changes of the scanned keys. Its cost is proportional to
+// the number of pending keys.
+func (c *Copy) UpTo() txn.Timestamp {
+	upTo := min(c.seen, c.at)
+	for _, missing := range c.pending {
+		upTo = min(upTo, missing.first-1)
+	}
+	return upTo
+}
+
+// Complete returns the timestamp whose state the backup has, or 0 if it must continue. Nothing else ends a backup.
+func (c *Copy) Complete() txn.Timestamp {
+	if !c.all || !c.HasSeenAll() {
+		return 0
+	}
+	if len(c.Due()) > 0 { // rule: NothingDue
+		return 0
+	}
+	return c.at
+}

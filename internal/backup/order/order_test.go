@@ -20,21 +20,22 @@ type change struct {
 	value int
 }
 
-// world is a small store with its history, a lagging watch, and the output of a backup.
+// world is a small store with its history, a watch that runs at its own speed, and the output of a backup.
 type world struct {
-	random  *rand.Rand
-	copy    *Copy
-	changes []change
-	now     txn.Timestamp
-	watched int // the number of changes that the watch has delivered or skipped
-	within  txn.Range
-	written map[string]int
+	random   *rand.Rand
+	copy     *Copy
+	changes  []change
+	now      txn.Timestamp
+	snapshot txn.Timestamp // 0 if it has ended
+	watched  int           // the number of changes that the watch has delivered or skipped
+	written  map[string]int
 }
 
+// write commits a transaction with up to two keys.
 func (w *world) write() {
-	for range w.random.IntN(4) {
-		w.now++
-		w.changes = append(w.changes, change{oid: string(rune('a' + w.random.IntN(8))), at: w.now, value: w.random.IntN(4) * int(w.now)})
+	w.now++
+	for _, key := range w.random.Perm(8)[:w.random.IntN(3)] {
+		w.changes = append(w.changes, change{oid: string(rune('a' + key)), at: w.now, value: w.random.IntN(4) * int(w.now)})
 	}
 }
 
@@ -45,125 +46,108 @@ func (w *world) state(at txn.Timestamp) map[string]change {
 		if c.at > at {
 			break
 		}
-		if state[c.oid] = c; c.value == 0 {
+		state[c.oid] = c
+		if c.value == 0 {
 			delete(state, c.oid)
 		}
 	}
 	return state
 }
 
-// watch delivers some more changes, and then possibly a resolved timestamp.
-func (w *world) watch(all bool) {
-	for ; w.watched < len(w.changes) && !w.copy.Seen() && (all || w.random.IntN(4) > 0); w.watched++ {
-		if c := w.changes[w.watched]; w.within.Contains(c.oid) {
-			w.copy.Take(c.oid, c.at, c.at)
-		}
-	}
-	if w.random.IntN(4) == 0 {
-		w.watchAgain()
+// watch delivers the next change, or a mark if there is none.
+func (w *world) watch() {
+	if w.watched == len(w.changes) {
+		w.copy.Take("", 0, w.now)
 		return
 	}
-	if w.watched == len(w.changes) && (all || w.random.IntN(2) == 0) {
-		w.copy.Take("", 0, w.now)
-	}
+	c := w.changes[w.watched]
+	w.watched++
+	w.copy.Take(c.oid, c.at, 0)
 }
 
-// watchAgain restarts the watch.
-func (w *world) watchAgain() {
-	var after txn.Timestamp
-	after, w.within = w.copy.Watch()
-	for w.watched = 0; w.watched < len(w.changes) && w.changes[w.watched].at <= after; {
+func (w *world) startWatch() {
+	for w.watched = 0; w.watched < len(w.changes) && w.changes[w.watched].at <= w.copy.WatchAfter(); {
 		w.watched++
 	}
 }
 
 // begin chooses a recent snapshot.
-func (w *world) begin() txn.Timestamp {
-	for {
-		w.write()
-		if at := w.now - min(w.now, txn.Timestamp(w.random.IntN(6))); w.copy.Begin(at) {
-			w.watchAgain()
-			return at
-		}
+func (w *world) begin() {
+	w.snapshot = w.now - min(w.now-1, txn.Timestamp(w.random.IntN(6)))
+	if !w.copy.Begin(w.snapshot) {
+		w.snapshot = 0
 	}
 }
 
-// page reads a range of consecutive keys.
-func (w *world) page(at txn.Timestamp) {
-	within, since := w.copy.Next()
-	state := w.state(at)
-	to := within.To
-	if end := string(rune('a' + w.random.IntN(9))); end > within.From && (to == "" || end < to) && end != "i" {
-		to = end
+// scan reads a range of consecutive keys.
+func (w *world) scan() {
+	part, state := w.copy.Next(), w.state(w.snapshot)
+	if end := string(rune('a' + w.random.IntN(9))); end > part.From && (part.To == "" || end < part.To) && end != "i" {
+		part.To = end
 	}
-	part := txn.Range{From: within.From, To: to}
-	maps.DeleteFunc(w.written, func(oid string, _ int) bool { _, there := state[oid]; return part.Contains(oid) && !there })
+	maps.DeleteFunc(w.written, func(oid string, _ int) bool { return part.Contains(oid) && state[oid].value == 0 })
 	for oid, c := range state {
-		if part.Contains(oid) && c.at > since {
+		if part.Contains(oid) && c.at > part.Since {
 			w.written[oid] = c.value
 		}
 	}
-	w.copy.Read(to)
+	w.copy.Scanned(part.To)
 }
 
-func (w *world) readAgain(at txn.Timestamp) {
-	state := w.state(at)
-	for _, oid := range w.copy.Again() {
-		if w.written[oid] = state[oid].value; w.written[oid] == 0 {
+// reread reads some of the due keys, while the watch continues.
+func (w *world) reread() {
+	due, state := w.copy.Due(), w.state(w.snapshot)
+	due = due[:w.random.IntN(len(due)+1)]
+	for _, oid := range due {
+		w.written[oid] = state[oid].value
+		if w.written[oid] == 0 {
 			delete(w.written, oid)
 		}
+		w.watch()
 	}
-	w.copy.ReadAgain()
+	w.copy.Reread(due)
 }
 
-func (w *world) lose() {
-	if w.random.IntN(12) == 0 {
+// step does one thing that a backup or its surroundings may do next.
+func (w *world) step() {
+	switch choice := w.random.IntN(100); {
+	case choice < 20:
+		w.write()
+	case choice < 55:
+		w.watch()
+	case choice < 57:
 		w.copy.Lost(w.now)
+		w.snapshot = 0
+		w.startWatch()
+	case choice < 70 || w.snapshot == 0:
+		w.begin()
+	case choice < 85 && !w.copy.IsScanDone():
+		w.scan()
+	default:
+		w.reread()
 	}
-}
-
-// read reads all keys, and returns the last snapshot. A snapshot lasts for a few pages, or for all of them. In the
-// latter case there may be no watch.
-func (w *world) read() (at txn.Timestamp) {
-	for at = w.begin(); !w.copy.ReadAll(); at = w.begin() {
-		keep, watches := 1+w.random.IntN(3), w.random.IntN(3) > 0
-		if w.random.IntN(3) == 0 {
-			keep = len(w.changes) + 100
-		}
-		for ; keep > 0 && !w.copy.ReadAll(); keep-- {
-			w.page(at)
-			w.write()
-			if watches {
-				w.watch(false)
-			}
-		}
-		if w.random.IntN(4) == 0 {
-			w.readAgain(at)
-		}
-		if w.lose(); w.copy.ReadAll() && w.random.IntN(2) == 0 {
-			break
-		}
-	}
-	return at
 }
 
 // finish makes the backup, and returns an error if it is not the state at its timestamp.
-func (w *world) finish() error {
-	at := w.read()
-	for !w.copy.Seen() {
-		w.write()
-		w.watch(true)
-		if w.random.IntN(4) == 0 {
-			w.readAgain(at)
-		}
+func (w *world) finish(began txn.Timestamp) error {
+	w.snapshot = 0
+	w.startWatch()
+	for w.copy.Complete() == 0 {
+		w.step()
 	}
-	w.readAgain(at)
-	want := map[string]int{}
+	at, want := w.copy.Complete(), map[string]int{}
 	for oid, c := range w.state(at) {
 		want[oid] = c.value
 	}
-	if !maps.Equal(want, w.written) {
-		return fmt.Errorf("at %d there is %v, and the backup has %v", at, want, w.written)
+	if at < began || !maps.Equal(want, w.written) {
+		return fmt.Errorf("at %d there is %v, and the backup that began at %d has %v", at, want, began, w.written)
+	}
+	bytes := 0
+	for oid := range w.copy.pending {
+		bytes += pendingKeyBytes + len(oid)
+	}
+	if bytes != w.copy.PendingBytes() {
+		return fmt.Errorf("the pending keys take %d bytes, not %d", bytes, w.copy.PendingBytes())
 	}
 	return nil
 }
@@ -171,26 +155,21 @@ func (w *world) finish() error {
 // play makes a full and two incremental backups during concurrent writes.
 func play(seed uint64, omitted omit.Set) error {
 	w := &world{random: rand.New(rand.NewPCG(seed, 0)), written: map[string]int{}}
-	for range 4 {
-		w.write()
-	}
-	w.copy = New(w.now)
-	omitted.Apply(w.copy)
-	err := w.finish()
-	for range 2 {
-		if err != nil {
-			break
+	for i := range 3 {
+		for range 1 + w.random.IntN(8) {
+			w.write()
 		}
-		earlier := w.copy.at
-		w.write()
-		w.copy = Since(earlier, w.now)
+		if i == 0 {
+			w.copy = New(w.now)
+		} else {
+			w.copy = Since(w.copy.Complete(), w.now)
+		}
 		omitted.Apply(w.copy)
-		if w.random.IntN(2) == 0 { // the history does not reach back so far
-			w.copy.Lost(w.now)
+		if err := w.finish(w.now); err != nil {
+			return err
 		}
-		err = w.finish()
 	}
-	return err
+	return nil
 }
 
 // TestBackupIsTheStateAtOneTimestamp runs backups under many interleavings. Omitting any rule makes one of them fail.
@@ -210,5 +189,38 @@ func TestBackupIsTheStateAtOneTimestamp(t *testing.T) {
 			}
 			t.Error("the mutant survives")
 		})
+	}
+}
+
+func TestDueKeysAreOrderedByTheirOldestChange(t *testing.T) {
+	c := Since(1, 10)
+	for i, oid := range []string{"c", "a", "c", "b"} {
+		c.Take(oid, txn.Timestamp(2+i), 0)
+	}
+	c.Take("later", 11, 11)
+	require.Equal(t, []string{"c", "a", "b"}, c.Due())
+	require.EqualValues(t, 1, c.UpTo())
+	c.Reread([]string{"c", "a"})
+	require.EqualValues(t, 4, c.UpTo())
+}
+
+func TestPace(t *testing.T) {
+	for name, test := range map[string]struct {
+		lags    []txn.Timestamp
+		tooSlow bool
+	}{
+		"falls":                       {[]txn.Timestamp{90, 89, 88, 87, 86, 85}, false},
+		"falls with noise":            {[]txn.Timestamp{90, 91, 89, 89, 90, 88, 89, 90, 87}, false},
+		"falls again after an outage": {[]txn.Timestamp{20, 300, 290, 280, 270, 260, 250}, false},
+		"grows":                       {[]txn.Timestamp{20, 30, 40, 50}, true},
+		"stays":                       {[]txn.Timestamp{20, 20, 20, 20}, true},
+		"oscillates":                  {[]txn.Timestamp{20, 25, 20, 25, 20, 25}, true},
+	} {
+		pace := NewPace(test.lags[0])
+		for _, lag := range test.lags[1:] {
+			require.False(t, pace.IsTooSlow(), name)
+			pace.Sample(lag)
+		}
+		require.Equal(t, test.tooSlow, pace.IsTooSlow(), name)
 	}
 }

@@ -18,7 +18,7 @@ from ._read import Reader, Snapshot
 from ._transaction import Transaction
 from ._watch import Change, Event, Watch
 
-__version__ = "1.0.0"
+__version__ = "1.0.1"
 
 __all__ = [
     "Change",

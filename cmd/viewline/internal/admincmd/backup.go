@@ -98,6 +98,7 @@ func (a *app) backup(ctx context.Context, store backup.Store, options backup.Opt
 	options.BrokenChain = func(err error) {
 		fmt.Fprintf(a.Err, "warning: making a full backup, because the last one cannot be restored: %v\n", err)
 	}
+	options.Suspect = a.suspectWarning("this increment builds on", "make a new full backup, without --incremental")
 	options.Progress = func(p backup.Progress) {
 		where := "catching up with recent changes"
 		if p.Name != "" {
@@ -120,6 +121,18 @@ func (a *app) backup(ctx context.Context, store backup.Store, options backup.Opt
 	}
 	_, err = fmt.Fprintf(a.Out, "saved the state as of %s, timestamp %d: %d keys, %s\n", formatTime(result.Time), result.Timestamp, result.Objects, cli.FormatBytes(result.Bytes))
 	return err
+}
+
+// suspectWarning returns a function that warns of backups from releases that could omit writes.
+func (a *app) suspectWarning(subject, advice string) func([]backup.Backup) {
+	return func(suspect []backup.Backup) {
+		which := "a backup from " + formatTime(suspect[0].Time)
+		if last := len(suspect) - 1; last > 0 {
+			which = fmt.Sprintf("%d backups from %s to %s", len(suspect), formatTime(suspect[0].Time), formatTime(suspect[last].Time))
+		}
+		fmt.Fprintf(a.Err, "warning: %s %s, made by a release before 1.0.1; such backups can lack writes although their "+
+			"checksums match; %s\n", subject, which, advice)
+	}
 }
 
 func formatTime(t time.Time) string { return t.UTC().Format(backup.TimeLayout) }
@@ -216,6 +229,9 @@ a newer release. No cluster is needed.
 				progress.Show("%d files, %s", files, cli.FormatBytes(bytes))
 			})
 			progress.Clear()
+			if manifest != nil {
+				backup.ReportSuspect(manifest.Backups, a.suspectWarning("the location has", "rely only on a full backup by 1.0.1 or later"))
+			}
 			if err = errors.Join(append(damage, err)...); err != nil {
 				return cli.Interrupted(cmd.Context(), err, cli.NoHint)
 			}

@@ -1,0 +1,109 @@
+package backup
+
+import (
+	"context"
+	"sync"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/backup/order"
+)
+
+// pendingBytesMax limits the memory of the keys that wait to be read again. At the limit the watch pauses. At half of
+// it the backup stops scanning and reads them.
+const pendingBytesMax = 64 << 20
+
+// tracker shares an order.Copy between a backup and the watch that runs beside it. The watch has its own goroutine so
+// that it keeps up with a short history while the backup waits for its store or its rate limit.
+type tracker struct {
+	bytesMax int
+	stop     func() // ends the watch and waits for it
+
+	mu       sync.Mutex // guards the fields below
+	changed  sync.Cond
+	copy     *order.Copy
+	watchErr error // why the watch has ended
+}
+
+func newTracker(state *order.Copy, bytesMax int) *tracker {
+	t := &tracker{copy: state, bytesMax: bytesMax}
+	t.changed.L = &t.mu
+	return t
+}
+
+// query returns the result of a function that does not change the copy.
+func query[T any](t *tracker, read func(*order.Copy) T) T {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return read(t.copy)
+}
+
+// update changes the copy.
+func (t *tracker) update(change func(*order.Copy)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	change(t.copy)
+	t.changed.Broadcast()
+}
+
+// await waits until a condition holds. It returns an error if ctx or the watch ends first.
+func (t *tracker) await(ctx context.Context, holds func(*order.Copy) bool) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if holds(t.copy) {
+		return nil
+	}
+	defer context.AfterFunc(ctx, func() { t.update(func(*order.Copy) {}) })()
+	for !holds(t.copy) {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if t.watchErr != nil {
+			return t.watchErr
+		}
+		t.changed.Wait()
+	}
+	return nil
+}
+
+// watch starts to follow the changes of a range. The caller must call stop before the next watch, and at the end.
+func (t *tracker) watch(ctx context.Context, c *clerk.Clerk, within clerk.Range) {
+	ctx, cancel := context.WithCancel(ctx)
+	t.update(func(*order.Copy) { t.watchErr = nil })
+	after := query(t, (*order.Copy).WatchAfter)
+	var running sync.WaitGroup
+	running.Go(func() {
+		for event, err := range c.Watch(ctx, after, clerk.WatchOptions{KeysOnly: true, Marks: true}, within) {
+			if err == nil {
+				err = t.await(ctx, t.hasRoom)
+			}
+			if err != nil {
+				t.update(func(*order.Copy) { t.watchErr = &watchError{err} })
+				return
+			}
+			t.update(func(state *order.Copy) { state.Take(event.OID, event.Timestamp, event.Mark) })
+		}
+	})
+	t.stop = func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+// checkWatch returns the error that has ended the watch, if the current snapshot needs more of its events.
+func (t *tracker) checkWatch() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.copy.HasSeenAll() {
+		return nil
+	}
+	return t.watchErr
+}
+
+func (t *tracker) hasRoom(state *order.Copy) bool { return state.PendingBytes() < t.bytesMax }
+
+func (t *tracker) isHalfFull(state *order.Copy) bool { return state.PendingBytes() >= t.bytesMax/2 }
+
+// watchError distinguishes an error of the watch from the same error of a snapshot.
+type watchError struct{ error }
+
+func (e *watchError) Unwrap() error { return e.error }
