@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/backup"
 	"github.com/viewline/viewline/internal/server"
@@ -189,6 +190,41 @@ func testRestoreIntoAStandaloneStore(t *testing.T) {
 	want(cli.ExitOK, "^1\n$", "get", "a")
 	want(cli.ExitOK, "", "put", "b", "2")
 	require.NoError(t, restored.Close())
+}
+
+// Backups by releases before 1.0.1 can lack writes, so each command that relies on one warns.
+func TestSuspectBackupWarnings(t *testing.T) { synctest.Test(t, testSuspectBackupWarnings) }
+
+func testSuspectBackupWarnings(t *testing.T) {
+	small, location := cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}, t.TempDir()
+	source := startCluster(t, small)
+	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(source.Endpoints(), ","))
+	want := func(warning string, arguments ...string) {
+		t.Helper()
+		got := execute(t, "", arguments...)
+		require.Equal(t, cli.ExitOK, got.code, got.err)
+		require.Regexp(t, warning, got.err)
+		require.NotContains(t, got.out, "warning")
+	}
+	restore := func(warning string) {
+		t.Helper()
+		small.ForRestore = true
+		want(warning, "restore", location, "--coordinators", strings.Join(startCluster(t, small).Endpoints(), ","))
+	}
+	const none, suspect = "^$", ` a backup from \S+, made by a release before 1.0.1; such backups can lack writes`
+	want(none, "put", "a", "1")
+	old := backup.Options{Program: "1.0.0+3b84b0c5a1b2"}
+	_, err := backup.Run(t.Context(), clustertest.Clerk(t, source), backup.NewDirectory(location), old)
+	require.NoError(t, err)
+	want("^warning: the location has"+suspect, "backup", "verify", location)
+	want("^warning: this increment builds on"+suspect, "backup", location, "--incremental")
+	restore("^warning: this restore uses" + suspect)
+
+	want(none, "backup", location)
+	want(none, "backup", location, "--incremental")
+	restore(none)
+	want(none, "backup", "prune", location, "--keep-full", "1")
+	want(none, "backup", "verify", location)
 }
 
 func forRestore(directory, address string) server.StoreOptions {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os"
 	"os/signal"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -26,7 +25,7 @@ var network = memnet.NewHybrid()
 
 // TestMain runs main instead of the tests if an e2e test has started this binary as a node or a command.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && slices.Contains([]string{"start", "coordinator", "shardserver", "node", "gateway", "bench", "demo"}, os.Args[1]) {
+	if len(os.Args) > 1 && !strings.HasPrefix(os.Args[1], "-") { // a test has started a command as a process
 		main()
 	}
 	// The runtime creates its signal channels at the first Notify, which must not be in a synctest bubble.
