@@ -424,6 +424,10 @@ func (r *readCall) beginAtAnyReplica() {
 		return
 	}
 	s.resolver.activate() // so that backups can serve the next ones
+	if r.estimated && r.ts < s.state.OldestReadable() {
+		r.failTooOld(r.ts)
+		return
+	}
 	if r.estimated {
 		// The timestamp may not have been issued, so the floor of the next term would not protect the read.
 		r.failf(pb.Code_CODE_UNAVAILABLE,

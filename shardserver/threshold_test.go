@@ -226,3 +226,24 @@ func TestEstimatedTimestampIsReadOnlyWhenResolved(t *testing.T) {
 		require.Len(t, ask(t, server, scan).GetScan().GetOids(), 1)
 	})
 }
+
+// Clerks retry after CODE_UNAVAILABLE, which would never end for versions that the shard has dropped.
+func TestEstimatedTimestampBelowTheHorizonIsTooOld(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 1, func(o *Options) {
+			withNewestFormat(o)
+			o.ThresholdLag, o.VersionHorizonLag, o.RecordHorizonLag = time.Second, 2*time.Second, 3*time.Second
+		})
+		defer c.close()
+		server, old, s := c.shards[1].primary(), c.newTimestamp(), &sequence{}
+		for range 10 {
+			pass(time.Second)
+			s.put(t, c, 1, "a", "new")
+		}
+		read := anyReplicaRequest(old, "a")
+		read.GetSnapshot().Estimated = true
+		scan := &pb.ScanRequest{Timestamp: uint64(old), Anywhere: true, Estimated: true}
+		requireCode(t, pb.Code_CODE_SNAPSHOT_TOO_OLD, ask(t, server, read))
+		requireCode(t, pb.Code_CODE_SNAPSHOT_TOO_OLD, ask(t, server, &pb.Request{Body: &pb.Request_Scan{Scan: scan}}))
+	})
+}
