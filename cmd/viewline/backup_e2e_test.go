@@ -40,16 +40,20 @@ func TestBackupOfASpilledStoreUnderWrites(t *testing.T) {
 }
 
 func testBackupUnderWrites(t *testing.T, backend string) {
+	keys, rate, perFile := 400, "8", 2*time.Second
+	if os.Getenv("VIEWLINE_TEST_LONG") != "" { // then no snapshot lasts long enough to reread all changed keys
+		keys, rate, perFile = 1000, "1.3", 5*time.Second
+	}
 	source := startStore(t, "127.0.0.1:0", "--dir", t.TempDir(), "--backend", backend, "--memory", "32MiB")
-	writer, location := &numberedWriter{clerk: dialStore(t, source)}, startSlowBucket(t)
-	for key := range numberedKeys {
+	writer, location := &numberedWriter{clerk: dialStore(t, source)}, startSlowBucket(t, perFile)
+	for key := range keys {
 		require.NoError(t, writer.write(t.Context(), key, false))
 	}
-	stop := writer.start(t)
+	stop := writer.start(t, keys)
 	var full, increment backup.Backup
-	runProcess(t, &full, source, "backup", location, "--rate", "5")
+	runProcess(t, &full, source, "backup", location, "--rate", rate)
 	time.Sleep(5 * time.Second)
-	runProcess(t, &increment, source, "backup", location, "--rate", "5", "--incremental")
+	runProcess(t, &increment, source, "backup", location, "--rate", rate, "--incremental")
 	var status struct{ Replicas []operator.Replica }
 	runProcess(t, &status, source, "status")
 	stop()
@@ -72,14 +76,14 @@ func dialStore(t *testing.T, store *startedStore) *clerk.Clerk {
 	return c
 }
 
-// startSlowBucket returns the location of a bucket that takes two seconds for each file of a backup.
-func startSlowBucket(t *testing.T) string {
+// startSlowBucket returns the location of a bucket that takes a fixed time for each file of a backup.
+func startSlowBucket(t *testing.T, perFile time.Duration) string {
 	memory := s3mem.New()
 	require.NoError(t, memory.CreateBucket("backups"))
 	bucket := gofakes3.New(memory).Server()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut && strings.HasSuffix(r.URL.Path, ".part") {
-			time.Sleep(2 * time.Second)
+			time.Sleep(perFile)
 		}
 		bucket.ServeHTTP(w, r)
 	}))
@@ -99,8 +103,6 @@ func runProcess(t *testing.T, output any, store *startedStore, arguments ...stri
 	require.NoError(t, err)
 	require.NoError(t, json.Unmarshal(out, output))
 }
-
-const numberedKeys = 500
 
 // numberedWriter numbers its commits, and derives each value from that number.
 type numberedWriter struct {
@@ -139,14 +141,14 @@ func (w *numberedWriter) write(ctx context.Context, key int, deletes bool) error
 	return nil
 }
 
-// start changes about 20 keys a second. It stops after a minute's worth, so that a backup ends on any machine.
-func (w *numberedWriter) start(t *testing.T) (stop func()) {
+// start changes about 20 keys a second. The number of changes is limited, so that a backup ends on any machine.
+func (w *numberedWriter) start(t *testing.T, keys int) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() {
 		random := rand.New(rand.NewPCG(1, 0))
-		for n := 0; n < 1200 && ctx.Err() == nil; n++ {
-			assert.NoError(t, w.write(context.WithoutCancel(ctx), random.IntN(numberedKeys), n%10 == 0))
+		for n := 0; n < 10*keys && ctx.Err() == nil; n++ {
+			assert.NoError(t, w.write(context.WithoutCancel(ctx), random.IntN(keys), n%10 == 0))
 			time.Sleep(50 * time.Millisecond)
 		}
 	})

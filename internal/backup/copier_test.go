@@ -16,6 +16,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/backup/order"
 	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -240,19 +241,25 @@ func TestSuspectBackups(t *testing.T) {
 	}
 }
 
-// Each value fills a record, so a record ends at the last key of the range.
-func TestExportOfARangeThatEndsAtAKey(t *testing.T) {
+// After a lost watch, the scan repeats a range that ends right after a key. That key fills a record here. Releases
+// before 1.0.1 cannot restore a backup in which an empty range follows it.
+func TestRecordEndsWithTheRepeatedRange(t *testing.T) {
 	clustertest.Run(t, small(), func(t *testing.T, source *cluster.Cluster) {
-		c := clustertest.Clerk(t, source)
-		newLedger(t, c, 3, partBytes)
-		within := clerk.Range{From: account(0), To: txn.Successor(account(1))}
-		var got []string
-		_, err := Export(t.Context(), c, within, NewDirectory(t.TempDir()), Options{scanPeriod: 1}, func(o clerk.Object) error {
-			got = append(got, o.OID)
-			return nil
-		})
+		ctx, c := t.Context(), clustertest.Clerk(t, source)
+		began, err := timestamp(ctx, c)
 		require.NoError(t, err)
-		require.Equal(t, []string{account(0), account(1)}, got)
+		l := newLedger(t, c, 3, partBytes)
+		state := order.New(began)
+		state.Scanned(txn.Successor(account(1)))
+		state.Lost(l.commits[0].at)
+
+		out := newWriter(newMemoryStore(), began)
+		_, err = newCopier(c, clerk.Range{}, state, out, Options{}).run(ctx)
+		require.NoError(t, err)
+		require.EqualValues(t, 3, out.objects)
+		require.NoError(t, each(ctx, out.store, out.files[0], func(p *pb.BackupPart) error {
+			return txn.Range{From: string(p.GetFrom()), To: string(p.GetTo())}.Check()
+		}))
 	})
 }
 

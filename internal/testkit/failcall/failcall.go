@@ -44,6 +44,8 @@ type Options struct {
 	// Runs limits the runs with a fault on each backend; 0 means all. The sample has as many different faults as possible.
 	// Set it with testutil.Size, so that `make full` selects the test.
 	Runs int
+	// Always names a fault that is injected at every call, in addition to the sample.
+	Always string
 	// Timeout is the time limit of the operation's context. The default is 3 seconds. A temporary outage lasts half as
 	// long, so give a step of the operation a shorter timeout than that to see it expire.
 	Timeout time.Duration
@@ -86,7 +88,10 @@ func (o Options) runAll(t *testing.T, scenario Scenario) {
 		t.Fatal("failcall: the operation made no calls; it must use Injector.Clerk or Injector.Call, within Injector.Do")
 	}
 	if o.Runs > 0 {
-		targets = sample(targets, o.Runs, t.Name())
+		sampled := sample(slices.Clone(targets), o.Runs, t.Name())
+		targets = slices.DeleteFunc(targets, func(next target) bool {
+			return next.fault.name != o.Always && !slices.Contains(sampled, next)
+		})
 	}
 	for _, next := range targets {
 		t.Run(fmt.Sprintf("%s %d/%s", next.kind, next.nth, next.fault.name), func(t *testing.T) {
