@@ -31,6 +31,37 @@ func TestAmbiguousRows(t *testing.T) {
 	}
 }
 
+func TestPadding(t *testing.T) {
+	const removed, kept = "removed the spaces", "kept the spaces"
+	for _, c := range []struct{ name, file, records, warning string }{
+		{"both sides", "key   , value\nalice , 1\nbob   , 2\n", "alice=1|bob=2", removed},
+		{"right", "key  ,value\nalice,1    \nbob  ,2\n", "alice=1|bob=2", removed},
+		{"widest name", "key  ,value,note\nalice,1    ,x\n", "alice=1", removed},
+		{"right-aligned", "  key,value\nalice,    1\n  bob,    2\n", "alice=1|bob=2", removed},
+		{"line ends", "key,value \na,1 \n", "a=1", removed},
+		{"semicolons", "key ; value\na   ; 1\n", "a=1", removed},
+		{"tab-separated", "key \tvalue\tnote\na   \t \tx\n", "a=", removed},
+		{"tabs", "key\t,\tvalue\na\t,\t1\n", "a=1", removed},
+		{"no-break spaces", "key\u00a0;\u00a0value\na\u00a0;\u00a01\n", "a=1", removed},
+		{"inner spaces", "key , value\na b , 1  2 \n", "a b=1  2", removed},
+		{"quoted", "\"key\" , \"value\" \n\" a \" , \" 1 \" \n", " a = 1 ", removed},
+		{"base64", "key , value\n{\"base64\":\"YQ==\"} , 1\n", "a=1", removed},
+		{"only in the header", "key , value\na,1\n", "a=1", ""},
+		{"only in rows", "key,value\na ,1\nb, 2\n", "a =1|b= 2", "line 2 and 1 more: " + kept},
+		{"quoted in rows", "key,value\n\"a \",\" 1\"\n", "a = 1", ""},
+		{"quoted in the header too", "\"key \",\" value\"\n\"a \",\" 1\"\n", "a = 1", kept + " in a quoted cell"},
+		{"in another column", "key,value,\na,1, \n", "a=1", ""},
+		{"export", exportHeader + "a ,1 ,\n", "a =1 ", ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			records, warnings := summarize(t, c.file, CellsAuto)
+			require.Equal(t, c.records, records)
+			require.Contains(t, warnings, c.warning)
+			require.Equal(t, c.warning == "", warnings == "", warnings)
+		})
+	}
+}
+
 func TestInvalidFields(t *testing.T) {
 	for _, c := range []struct{ fields, want string }{
 		{`"value":"","expires":"2031-01-01T00:00Z","Expires":""`, "repeated"},

@@ -25,6 +25,8 @@ type csvDecoder struct {
 	columns  []string // the names in the header, without empty ones at the end
 	lineEnd  string   // of the header
 	isExport bool     // the file begins with exportHeader
+	// quotedPadding is set if the header has padding within quotes, as after another program has saved the file again.
+	quotedPadding bool
 
 	headerLine int
 	firstRow   *textLine // set if the search for the header has already read it
@@ -41,10 +43,11 @@ type textLine struct {
 func (r *Reader) parseHeader(line, end string, isExport bool) *csvDecoder {
 	for _, separator := range []byte(separators) {
 		header := rowParser{
-			separator: separator, padded: func(int) bool { return true },
+			separator: separator, padded: true,
 			more: func() (string, string, error) { return "", "", io.EOF },
 		}
 		columns, _ := header.parse(line, end) // an error leaves no columns
+		quotedPadding := slices.ContainsFunc(columns, hasOuterSpace)
 		for i, name := range columns {
 			columns[i] = strings.ToLower(strings.TrimSpace(name))
 		}
@@ -54,14 +57,11 @@ func (r *Reader) parseHeader(line, end string, isExport bool) *csvDecoder {
 		for columns[len(columns)-1] == "" {
 			columns = columns[:len(columns)-1]
 		}
-		// Spaces after a separator are padding only if the header has them too.
-		padded := func(column int) bool {
-			_, is := slices.BinarySearch(header.trimmed, column)
-			return is && column > 0 && separator != '\t'
-		}
+		// One name is enough, because the widest cell of an aligned column has no padding.
+		padded := len(header.spaced) > 0
 		return &csvDecoder{
 			Reader: r, rowParser: rowParser{separator: separator, padded: padded, more: r.text.readLine},
-			columns: columns, lineEnd: end, isExport: isExport, headerLine: r.line,
+			columns: columns, lineEnd: end, isExport: isExport, quotedPadding: quotedPadding, headerLine: r.line,
 		}
 	}
 	return nil
@@ -155,9 +155,7 @@ func (d *csvDecoder) decodeRow(row []string) (record Record, err error) {
 	if max(keyColumn, valueColumn) >= len(row) {
 		return Record{}, d.incompleteRow()
 	}
-	if slices.Contains(d.trimmed, keyColumn) || slices.Contains(d.trimmed, valueColumn) {
-		d.warn("removed the spaces after a separator, because the header has them too; to keep them, quote the cell")
-	}
+	d.warnOfSpaces(row, keyColumn, valueColumn)
 	for i, cell := range row {
 		switch {
 		case i == keyColumn:
@@ -181,6 +179,22 @@ func (d *csvDecoder) decodeRow(row []string) (record Record, err error) {
 	}
 	return record, nil
 }
+
+// warnOfSpaces warns of white space around the key or value, which may or may not be padding.
+func (d *csvDecoder) warnOfSpaces(row []string, keyColumn, valueColumn int) {
+	spaced := slices.Contains(d.spaced, keyColumn) || slices.Contains(d.spaced, valueColumn)
+	switch {
+	case spaced && d.padded:
+		d.warn("removed the spaces around a cell, because the header has them too; to keep them, quote the cell")
+	case spaced:
+		d.warnUnlessExport("kept the spaces around a cell; if they are padding, put a space into the header too")
+	}
+	if d.quotedPadding && (hasOuterSpace(row[keyColumn]) || hasOuterSpace(row[valueColumn])) {
+		d.warn("kept the spaces in a quoted cell, although the header has them too; if they are padding, remove them")
+	}
+}
+
+func hasOuterSpace(text string) bool { return text != strings.TrimSpace(text) }
 
 type csvWriter struct{ rows *csv.Writer }
 

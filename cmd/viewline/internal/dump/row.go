@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"unicode"
 )
 
 // cellsMax is the number of columns of a spreadsheet.
@@ -16,19 +17,19 @@ const quotingAdvice = "put the cell in double quotes, and double the quotes insi
 // accepts an unclosed one, and it changes CRLF in a cell.
 type rowParser struct {
 	separator byte
-	// padded reports whether the spaces at the start of a column's cells are padding.
-	padded func(column int) bool
+	// padded is set if the white space around a cell is padding, and not part of it.
+	padded bool
 	// more returns the next line, for a quoted cell with a line break.
 	more func() (line, end string, err error)
 
 	rest, end string // the unread part of the current line, and its line end
 	bytes     int    // of the current row
-	trimmed   []int  // the columns of the last row that had padding
+	spaced    []int  // the columns of the last row that begin or end with white space outside quotes
 }
 
 // parse returns the cells of the row that begins with a line.
 func (p *rowParser) parse(line, end string) (cells []string, err error) {
-	p.rest, p.end, p.bytes, p.trimmed = line, end, len(line), p.trimmed[:0]
+	p.rest, p.end, p.bytes, p.spaced = line, end, len(line), p.spaced[:0]
 	for len(cells) < cellsMax {
 		cell, err := p.cell(len(cells))
 		if err != nil {
@@ -44,25 +45,53 @@ func (p *rowParser) parse(line, end string) (cells []string, err error) {
 
 // cell reads up to the next separator or the end of the row.
 func (p *rowParser) cell(column int) (cell string, err error) {
-	if unpadded := strings.TrimLeft(p.rest, " "); unpadded != p.rest {
-		if p.padded(column) {
-			p.rest, p.trimmed = unpadded, append(p.trimmed, column)
-		} else if strings.HasPrefix(unpadded, `"`) {
-			return "", fmt.Errorf("cell %d has spaces before a quote; remove them, or %s", column+1, quotingAdvice)
-		}
+	start := strings.TrimLeft(p.rest, " ")
+	if p.padded {
+		start = strings.TrimLeftFunc(start, p.isSpace)
 	}
-	if !strings.HasPrefix(p.rest, `"`) {
-		end := strings.IndexByte(p.rest, p.separator)
-		if end < 0 {
-			end = len(p.rest)
-		}
-		cell, p.rest = p.rest[:end], p.rest[end:]
-		return cell, nil
+	if !strings.HasPrefix(start, `"`) {
+		return p.unquoted(column), nil
 	}
-	if cell, err = p.quoted(); err == nil && p.rest != "" && p.rest[0] != p.separator {
-		err = fmt.Errorf("cell %d has text after its closing quote; %s", column+1, quotingAdvice)
+	indented := start != p.rest
+	if indented && !p.padded {
+		return "", fmt.Errorf("cell %d has spaces before a quote; remove them, or %s", column+1, quotingAdvice)
 	}
-	return cell, err
+	p.rest = start
+	cell, err = p.quoted()
+	if err != nil {
+		return "", err
+	}
+	after := p.rest
+	if p.padded {
+		p.rest = strings.TrimLeftFunc(after, p.isSpace)
+	}
+	if p.rest != "" && p.rest[0] != p.separator {
+		return "", fmt.Errorf("cell %d has text after its closing quote; %s", column+1, quotingAdvice)
+	}
+	if indented || after != p.rest {
+		p.spaced = append(p.spaced, column)
+	}
+	return cell, nil
+}
+
+func (p *rowParser) isSpace(r rune) bool { return unicode.IsSpace(r) && r != rune(p.separator) }
+
+// unquoted reads a cell that does not begin with a quote.
+func (p *rowParser) unquoted(column int) string {
+	end := strings.IndexByte(p.rest, p.separator)
+	if end < 0 {
+		end = len(p.rest)
+	}
+	cell := p.rest[:end]
+	p.rest = p.rest[end:]
+	trimmed := strings.TrimSpace(cell)
+	if trimmed != cell {
+		p.spaced = append(p.spaced, column)
+	}
+	if p.padded {
+		return trimmed
+	}
+	return cell
 }
 
 // quoted reads from an opening quote to the closing one.
