@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"strings"
 
 	"github.com/viewline/viewline/internal/keytext"
 )
@@ -24,8 +25,47 @@ func (jsonCodec) Marshal(row any) ([]byte, error)      { return json.Marshal(row
 func (jsonCodec) Unmarshal(data []byte, row any) error { return json.Unmarshal(data, row) }
 func (jsonCodec) Name() string                         { return "json" }
 
-// decode returns the struct of a stored row. The codec gets a copy of the bytes, because the row may keep them.
+// decode returns the struct of a stored row. It fails if the struct has another primary key, because a Put of it would
+// then write another row.
 func (t *Table[R]) decode(rowKey string, data []byte) (reflect.Value, error) {
+	row, err := t.unmarshal(rowKey, data)
+	if err != nil {
+		return reflect.Value{}, err
+	}
+	key := t.keyOf(row)
+	if key != rowKey {
+		return reflect.Value{}, fmt.Errorf("%w: %s decodes to the primary key %.200s; was a field of %v renamed?",
+			ErrMismatch, t.describe(rowKey), keytext.Format(strings.TrimPrefix(key, t.rowPrefix)), t.key)
+	}
+	return row, nil
+}
+
+// keyOf returns the key under which a row belongs, or "" if it cannot have one.
+func (t *Table[R]) keyOf(row reflect.Value) string {
+	key, _ := t.key.packRow(t.rowPrefix, row)
+	return key
+}
+
+// decodeReplaced is decode for a row that a write replaces or deletes. It takes the primary key from rowKey, as the
+// row's index entries do, so that the write can repair a row that decode rejects.
+func (t *Table[R]) decodeReplaced(rowKey string, data []byte) (reflect.Value, error) {
+	row, err := t.unmarshal(rowKey, data)
+	if err != nil || t.keyOf(row) == rowKey {
+		return row, err
+	}
+	return row, t.setKey(row, rowKey)
+}
+
+// setKey sets the fields of a row's primary key.
+func (t *Table[R]) setKey(row reflect.Value, rowKey string) error {
+	if !t.key.unpack(rowKey[len(t.rowPrefix):], row) {
+		return fmt.Errorf("%w: the key of %s does not fit %v", ErrMismatch, t.describe(rowKey), t.rowType)
+	}
+	return nil
+}
+
+// unmarshal calls the codec with a copy of the bytes, because the row may keep them.
+func (t *Table[R]) unmarshal(rowKey string, data []byte) (reflect.Value, error) {
 	row := reflect.New(t.rowType)
 	if err := t.codec.Unmarshal(bytes.Clone(data), row.Interface()); err != nil {
 		return reflect.Value{}, fmt.Errorf("table: decode %s: %w", t.describe(rowKey), err)

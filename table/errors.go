@@ -9,7 +9,7 @@ var (
 	// ErrIndexNotReady means that an index has not been built completely, or has been dropped.
 	ErrIndexNotReady = errors.New("table: index is not ready")
 	// ErrMismatch means that the program's definition does not match what the cluster stores. For example, the program
-	// writes to a table without declaring one of its indexes.
+	// writes to a table without declaring one of its indexes, or reads a row that decodes to another primary key.
 	ErrMismatch = errors.New("table: definition does not match the stored table")
 	// ErrInvalid means that a definition, key, row or query is malformed.
 	ErrInvalid = errors.New("table: invalid argument")

@@ -2,7 +2,6 @@ package table
 
 import (
 	"context"
-	"fmt"
 	"iter"
 	"reflect"
 
@@ -53,9 +52,8 @@ func (t *Table[R]) eventOf(change clerk.Event) (_ Event[R], err error) {
 	case change.Bytes != nil:
 		row, err = t.decode(change.OID, change.Bytes)
 	default:
-		if row = reflect.New(t.rowType).Elem(); !t.key.unpack(change.OID[len(t.rowPrefix):], row) {
-			err = fmt.Errorf("%w: the key of %s does not fit %v", ErrMismatch, t.describe(change.OID), t.rowType)
-		}
+		row = reflect.New(t.rowType).Elem()
+		err = t.setKey(row, change.OID)
 	}
 	if err != nil {
 		return Event[R]{}, err

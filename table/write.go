@@ -125,7 +125,7 @@ func (t *Table[R]) planEntries(indexes []*boundIndex, stored clerk.Value, w rowW
 	}
 	var old reflect.Value
 	if stored.Present && len(indexes) > 0 {
-		if old, err = t.decode(w.key, stored.Bytes); err != nil {
+		if old, err = t.decodeReplaced(w.key, stored.Bytes); err != nil {
 			return nil, err
 		}
 	}
@@ -151,7 +151,7 @@ func (t *Table[R]) checkRoundTrip(indexes []*boundIndex, w rowWrite) error {
 	if !w.row.IsValid() {
 		return nil
 	}
-	decoded, err := t.decode(w.key, w.encoded)
+	decoded, err := t.unmarshal(w.key, w.encoded)
 	if err != nil {
 		return err
 	}
