@@ -1,18 +1,19 @@
 """The client, and its loop that retries transactions."""
 
+import functools
 import inspect
 import math
 import operator
 import re
 import ssl
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from datetime import timedelta
 from typing import Concatenate, ParamSpec, TypeVar
 
 from ._commit import Commit
 from ._connection import Endpoint
-from ._encoding import to_bytes, to_keys
+from ._encoding import JSON, to_bytes, to_keys
 from ._errors import (
     ConditionFailedError,
     ConflictError,
@@ -21,7 +22,8 @@ from ._errors import (
     SnapshotTooOldError,
     from_code,
 )
-from ._read import Reader, Scan, Snapshot, read_keys, read_range
+from ._read import Reader, Scan, Snapshot, Source, read_keys, read_range
+from ._signals import reraise_from_handler
 from ._transaction import Transaction
 from ._transport import Transport, attempts
 from ._watch import Watch
@@ -91,6 +93,7 @@ class Client(Reader):
                     Commit(request, self._idempotency_ttl).send(self._transport)
                 return result
             except (ConflictError, SnapshotTooOldError) as error:
+                reraise_from_handler(error)
                 failure = error
         raise failure
 
@@ -104,7 +107,8 @@ class Client(Reader):
             error._commit.send(self._transport)
         except OutcomeUnknownError:
             raise
-        except Error:
+        except Error as failure:
+            reraise_from_handler(failure)
             return False
         return True
 
@@ -139,7 +143,8 @@ class Client(Reader):
 
         try:
             self.transact(write)
-        except ConditionFailedError:
+        except ConditionFailedError as error:
+            reraise_from_handler(error)
             return False
         return True
 
@@ -180,5 +185,12 @@ class Client(Reader):
     def _get(self, keys: list[bytes]) -> list[bytes | None]:
         return read_keys(self._transport.read, keys)
 
-    def _scan(self, scan: Scan) -> Iterator[tuple[bytes, bytes]]:
-        return read_range(self._transport.read, scan)
+    def _scan(self, scan: Scan) -> Source:
+        snapshot: JSON = {}
+
+        def read(request: JSON) -> JSON:
+            response = self._transport.read({**request, **snapshot})
+            snapshot["at"] = response["at"]
+            return response
+
+        return functools.partial(read_range, read)

@@ -6,6 +6,7 @@ import time
 from ._connection import Endpoint
 from ._encoding import JSON
 from ._errors import Error, OutcomeUnknownError, UnavailableError
+from ._signals import reraise_from_handler
 from ._transport import Transport, encode_request
 
 # The gateway records these results under the idempotency key, so they hold for every copy of a request.
@@ -39,6 +40,7 @@ class Commit:
         try:
             return transport.retry(lambda endpoint, deadline: self._send_copy(transport, endpoint, deadline))
         except Error as error:
+            reraise_from_handler(error)
             if error.code in _REJECTIONS or not self._copies_in_doubt:
                 raise
             unknown = OutcomeUnknownError(f"the commit may have taken effect: {error}")

@@ -10,7 +10,10 @@ import socket
 import ssl
 import time
 import urllib.parse
+from collections.abc import Callable
 from typing import Any
+
+from ._signals import HandlerInterrupt, is_from_handler, reraise_from_handler
 
 # Gateways close idle connections after two minutes, and firewalls may forget them without notice.
 _IDLE_SECONDS_MAX = 50
@@ -34,7 +37,8 @@ class Endpoint:
     def is_loopback(self) -> bool:
         try:
             return ipaddress.ip_address(self.host).is_loopback
-        except ValueError:
+        except ValueError as error:
+            reraise_from_handler(error)
             return self.host == "localhost"
 
 
@@ -71,6 +75,7 @@ class Connection:
                     cleanup.pop_all()
                     return candidate
             except OSError as error:
+                reraise_from_handler(error)
                 failure = error.with_traceback(None)  # a reference cycle would keep an abandoned connection open
         raise failure
 
@@ -78,9 +83,11 @@ class Connection:
         self._used_at = time.monotonic()
         client = http.client.HTTPConnection(self.endpoint.host, self.endpoint.port)
         client.sock = _Stream(self)
-        # A server may refuse a request and disconnect before it has read the body. Its response says why.
-        with contextlib.suppress(ConnectionError, ssl.SSLEOFError):
+        try:
             client.request(method, self.endpoint.path + path, body, {"Host": self.endpoint.authority, **headers})
+        except (ConnectionError, ssl.SSLEOFError) as error:
+            # A server may refuse a request and disconnect before it has read the body. Its response says why.
+            reraise_from_handler(error)
         return client.getresponse()
 
     def timed_socket(self) -> socket.socket:
@@ -105,15 +112,19 @@ class Connection:
             self._socket.setblocking(False)
             self._socket.recv(1)
         except OSError as error:
+            reraise_from_handler(error)
             return isinstance(error, BlockingIOError | ssl.SSLWantReadError)
         return False
 
     def interrupt(self) -> None:
         """End another thread's read."""
-        if not self.is_inherited():
-            with contextlib.suppress(OSError):
-                # SSLSocket.shutdown would discard the TLS state that the reader is using.
-                socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
+        if self.is_inherited():
+            return
+        try:
+            # SSLSocket.shutdown would discard the TLS state that the reader is using.
+            socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
+        except OSError as error:
+            reraise_from_handler(error)
 
     def close(self) -> None:
         self._socket.close()
@@ -128,7 +139,7 @@ class _Stream(io.RawIOBase):
     def sendall(self, data: bytes) -> None:
         rest = memoryview(data)
         while rest:
-            rest = rest[self._connection.timed_socket().send(rest[: 1 << 16]) :]
+            rest = rest[self._transfer(lambda sock, part: sock.send(part), rest[: 1 << 16]) :]
 
     def makefile(self, _mode: str) -> io.BufferedIOBase:
         return io.BufferedReader(_Stream(self._connection))
@@ -137,4 +148,12 @@ class _Stream(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int:
-        return self._connection.timed_socket().recv_into(buffer)
+        return self._transfer(lambda sock, part: sock.recv_into(part), buffer)
+
+    def _transfer(self, call: Callable[[socket.socket, memoryview], int], buffer: memoryview) -> int:
+        try:
+            return call(self._connection.timed_socket(), buffer)
+        except Exception as error:
+            if is_from_handler(error):
+                raise HandlerInterrupt(error) from None
+            raise

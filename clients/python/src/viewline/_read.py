@@ -1,12 +1,16 @@
 """Reads and scans at one timestamp."""
 
 import abc
-import itertools
+import functools
+import operator
+import threading
 from collections.abc import Callable, Iterable, Iterator
-from typing import NamedTuple
+from typing import Generic, NamedTuple, TypeVar
 
 from ._encoding import JSON, Range, decode, decode_optional, encode, to_keys
 from ._transport import Transport
+
+T = TypeVar("T")
 
 _PAGE_KEYS = 1000
 
@@ -16,6 +20,51 @@ class Scan(NamedTuple):
     limit: int | None
     reverse: bool
     keys_only: bool
+
+    def after(self, key: bytes) -> "Scan":
+        """Return the rest of the scan."""
+        bounds = Range(self.bounds.start, key) if self.reverse else Range(key + b"\0", self.bounds.end)
+        return self._replace(bounds=bounds)
+
+
+# Iterates over a scan, or over its rest. All calls of one source read the same state.
+Source = Callable[[Scan], Iterator[tuple[bytes, bytes]]]
+
+
+class ScanIterator(Generic[T]):
+    """A scan that continues after its last item if an exception has interrupted it. A generator would end instead."""
+
+    def __init__(self, source: Source, scan: Scan, select: Callable[[tuple[bytes, bytes]], T]) -> None:
+        if scan.limit is not None and operator.index(scan.limit) < 0:
+            raise ValueError("limit must not be negative")
+        self._source = source
+        self._scan = scan
+        self._select = select
+        self._reading = threading.Lock()
+        self._count = 0
+        self._last_key: bytes | None = None
+        self._items: Iterator[tuple[bytes, bytes]] | None = None  # set only if its next item follows _last_key
+
+    def __iter__(self) -> "ScanIterator[T]":
+        return self
+
+    def __next__(self) -> T:
+        if self._reading.locked():
+            raise RuntimeError("another call is already reading this scan")
+        with self._reading:
+            if self._count == self._scan.limit:
+                raise StopIteration
+            items, self._items = self._items, None
+            if items is None:
+                items = self._source(self._scan if self._last_key is None else self._scan.after(self._last_key))
+            item = next(items, None)
+            if item is None:
+                self._items = items
+                raise StopIteration
+            result = self._select(item)
+        # No call may follow, because Python runs signal handlers around calls.
+        self._items, self._last_key, self._count = items, item[0], self._count + 1
+        return result
 
 
 class Reader(abc.ABC):
@@ -40,9 +89,10 @@ class Reader(abc.ABC):
     ) -> Iterator[tuple[bytes, bytes]]:
         """Iterate over the keys in [start, end) that have the prefix, with their values, in byte order.
 
-        Pages are fetched as needed, all at one timestamp.
+        Pages are fetched as needed, all at one timestamp. After an exception, iterating again continues the scan.
         """
-        return itertools.islice(self._scan(Scan(Range.of(prefix, start, end), limit, reverse, keys_only=False)), limit)
+        scan = Scan(Range.of(prefix, start, end), limit, reverse, keys_only=False)
+        return ScanIterator(self._scan(scan), scan, lambda item: item)
 
     def scan_keys(
         self,
@@ -54,14 +104,14 @@ class Reader(abc.ABC):
         reverse: bool = False,
     ) -> Iterator[bytes]:
         """Scan without the values. In a transaction, this does not conflict with changes of values."""
-        items = self._scan(Scan(Range.of(prefix, start, end), limit, reverse, keys_only=True))
-        return (key for key, _ in itertools.islice(items, limit))
+        scan = Scan(Range.of(prefix, start, end), limit, reverse, keys_only=True)
+        return ScanIterator(self._scan(scan), scan, lambda item: item[0])
 
     @abc.abstractmethod
     def _get(self, keys: list[bytes]) -> list[bytes | None]: ...
 
     @abc.abstractmethod
-    def _scan(self, scan: Scan) -> Iterator[tuple[bytes, bytes]]: ...
+    def _scan(self, scan: Scan) -> Source: ...
 
 
 class Snapshot(Reader):
@@ -79,8 +129,8 @@ class Snapshot(Reader):
     def _get(self, keys: list[bytes]) -> list[bytes | None]:
         return read_keys(self._read, keys)
 
-    def _scan(self, scan: Scan) -> Iterator[tuple[bytes, bytes]]:
-        return read_range(self._read, scan)
+    def _scan(self, scan: Scan) -> Source:
+        return functools.partial(read_range, self._read)
 
     def _read(self, request: JSON) -> JSON:
         return self._transport.read({**request, "at": str(self._timestamp)})
@@ -93,15 +143,16 @@ def read_keys(read: Callable[[JSON], JSON], keys: list[bytes]) -> list[bytes | N
 
 
 def read_range(read: Callable[[JSON], JSON], scan: Scan) -> Iterator[tuple[bytes, bytes]]:
-    """Yield a whole range. The limit only sizes the first page, because a transaction's deletes may hide keys."""
+    """Yield a whole range. All calls of read must use one timestamp.
+
+    The limit only sizes the first page, because a transaction's deletes may hide keys.
+    """
     if scan.bounds.is_empty():
         return
     rest = {**scan.bounds.to_json(), "reverse": scan.reverse, "keys_only": scan.keys_only}
     size = min(scan.limit or _PAGE_KEYS, _PAGE_KEYS)
-    snapshot: JSON = {}
     while rest is not None:
-        response = read({"ranges": [{**rest, "limit": size}], **snapshot})
-        page = response["ranges"][0]
+        page = read({"ranges": [{**rest, "limit": size}]})["ranges"][0]
         for item in page["items"]:
             yield decode(item["key"]), decode(item["value"] or "")
-        rest, size, snapshot = page["next"], min(2 * size, _PAGE_KEYS), {"at": response["at"]}
+        rest, size = page["next"], min(2 * size, _PAGE_KEYS)

@@ -1,16 +1,16 @@
 """One attempt of a transaction: its read set, and the buffered writes that its own reads see."""
 
-import heapq
 import math
 import operator
 import re
+from collections import deque
 from collections.abc import Iterator
 from datetime import timedelta
 from typing import NamedTuple
 
 from ._encoding import JSON, Range, encode, to_bytes
 from ._errors import OperationFailedError
-from ._read import Reader, Scan, read_keys, read_range
+from ._read import Reader, Scan, Source, read_keys, read_range
 from ._transport import Transport
 
 _INT64 = range(-(1 << 63), 1 << 63)
@@ -150,18 +150,23 @@ class Transaction(Reader):
             value = write.apply(value)
         return value
 
-    def _scan(self, scan: Scan) -> Iterator[tuple[bytes, bytes]]:
+    def _scan(self, scan: Scan) -> Source:
         self._check_active()
         written = {key for key in self._writes if scan.bounds.contains(key)}
         present = sorted((key for key in written if self._writes[key][-1].op != "delete"), reverse=scan.reverse)
         values = [b""] * len(present) if scan.keys_only else [value or b"" for value in self._get(present)]
         deleted = tuple(self._deleted_ranges)
-        stored = (
-            (key, value)
-            for key, value in read_range(self._read, scan)
-            if key not in written and not any(bounds.contains(key) for bounds in deleted)
-        )
-        return iter(heapq.merge(zip(present, values, strict=True), stored, reverse=scan.reverse))
+
+        def merge(rest: Scan) -> Iterator[tuple[bytes, bytes]]:
+            own = deque([item for item in zip(present, values, strict=True) if rest.bounds.contains(item[0])])
+            for key, value in read_range(self._read, rest):
+                while own and (own[0][0] < key) != rest.reverse:
+                    yield own.popleft()
+                if key not in written and not any(bounds.contains(key) for bounds in deleted):
+                    yield key, value
+            yield from own
+
+        return merge
 
     def _read(self, request: JSON) -> JSON:
         self._check_active()

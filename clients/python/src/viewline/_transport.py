@@ -4,7 +4,6 @@ The only shared state is deques and single attributes, whose operations are atom
 leave held.
 """
 
-import contextlib
 import http.client
 import json
 import random
@@ -17,6 +16,7 @@ from typing import TypeVar
 from ._connection import Connection, Endpoint
 from ._encoding import JSON
 from ._errors import Error, LimitExceededError, UnavailableError, from_code
+from ._signals import HandlerInterrupt, reraise_from_handler
 
 T = TypeVar("T")
 
@@ -46,7 +46,8 @@ def parse_object(body: bytes) -> JSON:
     """Return the JSON object in a body, or an empty one if the body is anything else."""
     try:
         parsed = json.loads(body)
-    except ValueError:
+    except ValueError as error:
+        reraise_from_handler(error)
         return {}
     return parsed if isinstance(parsed, dict) else {}
 
@@ -55,7 +56,8 @@ def read_object(response: http.client.HTTPResponse) -> JSON:
     """Parse a response. A server that refuses a request early may reset the connection, which leaves the status."""
     try:
         return parse_object(response.read())
-    except ConnectionError:
+    except ConnectionError as error:
+        reraise_from_handler(error)
         if response.status == 200 or not response.will_close:
             raise
         return {}
@@ -93,7 +95,10 @@ class Transport:
             endpoint = self.endpoints[index]
             try:
                 return attempt(endpoint, deadline)
+            except HandlerInterrupt as interrupt:
+                raise interrupt.error from interrupt.error.__cause__
             except (OSError, http.client.HTTPException, UnavailableError) as error:
+                reraise_from_handler(error)
                 # An attempt that the deadline cut short says less than the one before it.
                 if endpoint.url not in failures or time.monotonic() < deadline:
                     failures[endpoint.url] = self._redact(str(error))
@@ -110,7 +115,7 @@ class Transport:
 
     def connect(self, endpoint: Endpoint, deadline: float) -> Connection:
         """Return an idle connection, or a new one. The caller closes it, or passes it to post."""
-        for connection in self._take_idle(endpoint):
+        while connection := self._take_idle(endpoint):
             if connection.is_reusable():
                 connection.deadline = deadline
                 return connection
@@ -162,11 +167,13 @@ class Transport:
     def _redact(self, text: str) -> str:
         return text.replace(self._token, "[token]") if self._token else text
 
-    def _take_idle(self, endpoint: Endpoint) -> Iterator[Connection]:
-        with contextlib.suppress(IndexError):
-            while True:
-                yield self._idle[endpoint].pop()
+    def _take_idle(self, endpoint: Endpoint) -> Connection | None:
+        try:
+            return self._idle[endpoint].pop()
+        except IndexError as error:
+            reraise_from_handler(error)
+            return None
 
     def _close_idle(self, endpoint: Endpoint) -> None:
-        for connection in self._take_idle(endpoint):
+        while connection := self._take_idle(endpoint):
             connection.close()

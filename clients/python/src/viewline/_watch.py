@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from ._connection import Connection, Endpoint
 from ._encoding import decode, decode_optional
 from ._errors import Error
+from ._signals import reraise_from_handler
 from ._transport import Transport, parse_object, read_object
 
 # A healthy stream has an event about every two seconds.
@@ -34,8 +35,8 @@ class Event:
 class Watch:
     """An iterator of events, from Client.watch. Close it, or use it in a with statement.
 
-    It raises UnavailableError if it makes no progress for the client's timeout, but at least five seconds. Iterating
-    again then resumes it. Only one thread may iterate.
+    It raises UnavailableError if it makes no progress for the client's timeout, but at least five seconds. After any
+    exception, iterating again resumes it. It raises RuntimeError if another call is already waiting for an event.
     """
 
     def __init__(
@@ -48,29 +49,36 @@ class Watch:
         self._closed = False
         self._reading = threading.Lock()  # only its holder may close the connection
         self._stream: tuple[Connection, http.client.HTTPResponse] | None = None
+        self._overread = False  # the stream may be past an event that was not returned
         transport.retry(self._start)
 
     @property
     def timestamp(self) -> int:
-        """The position: all changes up to it have been returned. Pass it as `after` to continue in a new watch."""
+        """The position: all changes up to it have been returned, though the program may not have handled them yet."""
         return self._after or 0
 
     def __iter__(self) -> "Watch":
         return self
 
     def __next__(self) -> Event:
+        if self._reading.locked() and not self._closed:
+            raise RuntimeError("another call is already reading this watch, and will consume its next event")
         try:
             with self._reading:
-                while event := self._transport.retry(self._advance, _TIMEOUT_MIN):
-                    if event.changes or self._progress:
-                        return event
-        except Error:
+                event = self._read()
+        except Error as error:
+            reraise_from_handler(error)
             if not self._is_closed():
                 raise
+            event = None
         finally:
             if self._is_closed():
                 self.close()
-        raise StopIteration
+        if event is None:
+            raise StopIteration
+        # No call may follow, because Python runs signal handlers around calls.
+        self._after, self._overread = event.timestamp, False
+        return event
 
     def close(self) -> None:
         """End the iteration. Another thread or a signal handler may call this."""
@@ -95,15 +103,26 @@ class Watch:
         event = self._receive(endpoint, deadline)
         self._after = self._after or event.timestamp
 
+    def _read(self) -> Event | None:
+        """Return the next event for the caller, without moving the position to it. None means closed."""
+        if self._overread:
+            self._disconnect()
+        self._overread = True
+        while event := self._transport.retry(self._advance, _TIMEOUT_MIN):
+            if event.changes or self._progress:
+                break
+            self._after = event.timestamp
+        return event
+
     def _advance(self, endpoint: Endpoint, deadline: float) -> Event | None:
         """Return the next event after the position, or None if the watch is closed."""
         try:
             while not self._is_closed():
                 event = self._receive(endpoint, deadline)
                 if event.timestamp > self.timestamp:
-                    self._after = event.timestamp
                     return event
-        except (OSError, http.client.HTTPException):
+        except (OSError, http.client.HTTPException) as error:
+            reraise_from_handler(error)
             if not self._closed:  # an interrupted read is no reason for the client to fail over
                 raise
         return None
