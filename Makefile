@@ -12,7 +12,7 @@ FUZZ ?= 20000x
 MINUTES ?= 30
 MUTANTS ?= $$(grep -rlE --include='*_test.go' 'omit\.(Of|Enabled)\b|SkipUnlessMutants' . | sed 's|/[^/]*$$||' | sort -u)
 
-.PHONY: help build test full mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill bench-disk operations sustained-state deployments growth monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release bench-peers-replication
+.PHONY: help build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill bench-disk operations sustained-state deployments growth monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release bench-peers-replication
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
@@ -25,6 +25,9 @@ test: ## unit tests, clusters in virtual time, and a sample of the seeds
 
 full: ## the tests that have more seeds and larger sizes, at full size
 	selection=$$(go run ./internal/testutil/sized) && VIEWLINE_TEST_FULL=1 go test -vet=off -timeout 20m $$selection
+
+all-calls: ## inject every fault at every call of the operations of many steps; the other tiers inject a sample
+	VIEWLINE_TEST_ALL_CALLS=1 go test -vet=off -timeout 1h $$(grep -rl --include='*_test.go' 'failcall\.Run' . | xargs -n1 dirname | sort -u)
 
 mutants: ## disable each safety rule, and check that a test detects it; MUTANTS="./sim/group -v" selects packages and flags
 	go run ./internal/mutants $(TOOLS)/mutants

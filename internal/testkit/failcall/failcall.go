@@ -3,7 +3,7 @@
 // [Run] runs a scenario once without faults, to learn the calls of its operation. It then runs the scenario again for
 // each call, and for each way in which that kind of call can fail. Every run has a new cluster in virtual time:
 //
-//	options := failcall.Options{Runs: testutil.Size(10, 0)}
+//	options := failcall.Options{Runs: testutil.Size(2, failcall.EachCall)}
 //	failcall.Run(t, options, func(t *testing.T, c *cluster.Cluster, in *failcall.Injector) {
 //		healthy, faulty := clustertest.Clerk(t, c), in.Clerk(t, c)
 //		fill(t, healthy)
@@ -19,7 +19,7 @@
 // same clerk to prepare, check and repeat the operation. faults.go lists the faults.
 //
 // Calls are numbered by kind, and a run is a subtest such as "vr/scan_3/snapshot_too_old". Select one with -run, and
-// set VIEWLINE_TEST_FULL=1 if it is not in the sample.
+// set VIEWLINE_TEST_ALL_CALLS=1, as `make all-calls` does, if it is not in the sample.
 package failcall
 
 import (
@@ -28,6 +28,7 @@ import (
 	"hash/crc32"
 	"maps"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -35,6 +36,9 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 )
+
+// EachCall is a value of Options.Runs. It fails every call once, and varies the fault from call to call.
+const EachCall = -1
 
 // Options configure Run.
 type Options struct {
@@ -87,7 +91,7 @@ func (o Options) runAll(t *testing.T, scenario Scenario) {
 	if len(targets) == 0 {
 		t.Fatal("failcall: the operation made no calls; it must use Injector.Clerk or Injector.Call, within Injector.Do")
 	}
-	if o.Runs > 0 {
+	if o.Runs != 0 && os.Getenv("VIEWLINE_TEST_ALL_CALLS") == "" {
 		sampled := sample(slices.Clone(targets), o.Runs, t.Name())
 		targets = slices.DeleteFunc(targets, func(next target) bool {
 			return next.fault.name != o.Always && !slices.Contains(sampled, next)
@@ -125,7 +129,7 @@ func (in *Injector) targets() (all []target) {
 	return all
 }
 
-// sample chooses n targets by a seed. It repeats a fault only after it has chosen all others.
+// sample chooses n targets, or one for EachCall, by a seed. It repeats a fault only after it has chosen all others.
 func sample(targets []target, n int, seed string) (chosen []target) {
 	random := rand.New(rand.NewPCG(uint64(crc32.ChecksumIEEE([]byte(seed))), 0))
 	random.Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
@@ -135,5 +139,18 @@ func sample(targets []target, n int, seed string) (chosen []target) {
 		rounds[round] = append(rounds[round], next)
 		uses[next.fault.name]++
 	}
+	if n == EachCall {
+		return firstOfEachCall(slices.Concat(rounds...))
+	}
 	return slices.Concat(rounds...)[:min(n, len(targets))]
+}
+
+func firstOfEachCall(targets []target) (chosen []target) {
+	for _, next := range targets {
+		sameCall := func(other target) bool { return other.kind == next.kind && other.nth == next.nth }
+		if !slices.ContainsFunc(chosen, sameCall) {
+			chosen = append(chosen, next)
+		}
+	}
+	return chosen
 }
