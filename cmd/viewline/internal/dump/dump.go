@@ -97,6 +97,9 @@ func (r *Reader) warn(text string) {
 	r.warnings = append(r.warnings, warning{text, r.line, 1})
 }
 
+// Warn adds the caller's own warning about the last record to Warnings. The text must not vary with the record.
+func (r *Reader) Warn(text string) { r.warn(text) }
+
 // Read returns the next record, which is within the limits of the store, or io.EOF. It must not be called after an
 // error.
 func (r *Reader) Read() (record Record, err error) {

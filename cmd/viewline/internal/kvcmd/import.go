@@ -6,13 +6,16 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/dump"
 	"github.com/viewline/viewline/internal/bulk"
+	"github.com/viewline/viewline/keys"
 )
 
 // An import waits for all its transactions at these intervals. That bounds its memory with any number of shards, and
@@ -35,7 +38,8 @@ and the last record of a key wins. A record that has already expired deletes its
 
 The objects may also be indented, or in an array. CSV needs a header with the columns key, value and,
 optionally, expires. Commas, semicolons or tabs separate the cells. The file may be compressed with
-gzip. A warning names any text that was skipped, and any cell that is ambiguous.
+gzip. A warning names any text that was skipped, any cell that is ambiguous, and keys that belong
+to a table, whose indexes an import does not update.
 
 Export puts an apostrophe before text that a spreadsheet would take for a formula. Import removes it
 only if the file begins exactly as an export does. Pass --cells export for an export that another
@@ -91,14 +95,22 @@ type importJob struct {
 	committedLine int
 }
 
-func (a *app) runImport(ctx context.Context, name string, input io.Reader, cells dump.Cells, dryRun bool) (err error) {
-	job := &importJob{importReport: importReport{DryRun: dryRun}, progress: a.Progress()}
-	if !dryRun {
-		c, dialErr := a.Dial(ctx)
-		if dialErr != nil {
-			return cli.Interrupted(ctx, dialErr, "nothing was imported")
-		}
-		defer func() { err = errors.Join(err, c.Close()) }()
+func (a *app) runImport(ctx context.Context, name string, input io.Reader, cells dump.Cells, dryRun bool) error {
+	if dryRun {
+		return a.importRecords(ctx, nil, name, input, cells)
+	}
+	c, err := a.Dial(ctx)
+	if err != nil {
+		return cli.Interrupted(ctx, err, "nothing was imported")
+	}
+	err = a.importRecords(ctx, c, name, input, cells)
+	return errors.Join(err, c.Close())
+}
+
+// importRecords imports a file and prints the result. Without a clerk, it is a dry run.
+func (a *app) importRecords(ctx context.Context, c *clerk.Clerk, name string, input io.Reader, cells dump.Cells) error {
+	job := &importJob{importReport: importReport{DryRun: c == nil}, progress: a.Progress()}
+	if c != nil {
 		job.writer = bulk.NewWriter(ctx, c, a.Timeout)
 	}
 	began := time.Now()
@@ -106,7 +118,7 @@ func (a *app) runImport(ctx context.Context, name string, input io.Reader, cells
 	defer stop()
 	reader := dump.NewReader(name, cancelableReader(reading, input))
 	reader.Cells, reader.Canceled = cells, func() error { return context.Cause(reading) }
-	err = job.copy(reader, began)
+	err := job.copy(reader, began)
 	if job.writer != nil {
 		if failed := job.writer.Close(); failed != nil {
 			err = fmt.Errorf("%s: %w", name, failed)
@@ -138,6 +150,9 @@ func (j *importJob) copy(reader *dump.Reader, began time.Time) error {
 		if err != nil {
 			return err
 		}
+		if isTableKey(record.Key) {
+			reader.Warn(tableWarning)
+		}
 		j.Records, j.Bytes = j.Records+1, j.Bytes+int64(len(record.Key)+len(record.Value))
 		if record.Expires != 0 && int64(record.Expires.Millis()) <= time.Now().UnixMilli() {
 			j.Expired++
@@ -153,6 +168,22 @@ func (j *importJob) copy(reader *dump.Reader, began time.Time) error {
 		j.committed, j.committedLine, flushedAt, flushedBytes = j.Records, reader.Line(), time.Now(), j.Bytes
 		j.progress.Show("%d records, %s; at line %d", j.Records, cli.FormatBytes(j.Bytes), j.committedLine)
 	}
+}
+
+const tableWarning = "the key belongs to a table, and import does not update indexes; unless the file has the whole " +
+	"table and the cluster had none of it, drop its indexes and build them again"
+
+// isTableKey reports whether a key has a form that package table writes; see docs/internals/FORMATS.md#table-keys.
+func isTableKey(key string) bool {
+	if !strings.Contains(key, "table") { // much faster than Unpack
+		return false
+	}
+	tuple, err := keys.Unpack(key)
+	if err != nil || len(tuple) < 3 || tuple[0] != "table" {
+		return false
+	}
+	_, hasName := tuple[1].(string)
+	return hasName && (tuple[2] == "row" || tuple[2] == "index" || tuple[2] == "schema")
 }
 
 // outcome says what a failed import has written, and what to do next.
