@@ -24,6 +24,8 @@ func TestBenchUsageErrors(t *testing.T) {
 		{"bench replication --durability async", "the choices are [sync memory]"},
 		{"bench replication --replicas 2", "need 3 to 7"},
 		{"bench replication --runs 0", "must be greater than 0"},
+		{"bench replication --repeats 0", "must be greater than 0"},
+		{"bench replication --warm-up 0s", "must be greater than 0"},
 		{"bench replication --warmup 0", "must be greater than 0"},
 		{"bench replication --report", "--report requires --results FILE"},
 		{"bench report --csv before after", "--csv requires exactly one directory"},

@@ -32,7 +32,7 @@ Nodes that have joined are not affected when their token expires or is revoked.`
 	flags, actions := command.Flags(), []string{"new", "for", "list", "revoke"}
 	flags.BoolVar(&founding, "new", false, "print a token for founding a cluster; needs no cluster")
 	flags.DurationVar(&lifetime, "for", 0, "print a token of the running cluster that lasts this long, from 1s to 8760h")
-	cli.AliasTTL(flags)
+	cli.Alias(flags, "for", "ttl")
 	flags.BoolVar(&list, "list", false, "list the tokens, without their secrets")
 	flags.StringVar(&revoke, "revoke", "", "revoke the token with this id")
 	cli.CommandLineOnly(flags, actions...)

@@ -287,7 +287,7 @@ token removes the user's expired tokens.`,
 		},
 	}
 	command.Flags().DurationVar(&ttl, "for", 0, "lifetime of the token, such as 720h (default: until revoked) (VIEWLINE_FOR)")
-	cli.AliasTTL(command.Flags())
+	cli.Alias(command.Flags(), "for", "ttl")
 	command.Flags().StringVar(&revoked, "revoke", "", "ID of a token to revoke (VIEWLINE_REVOKE)")
 	return command
 }

@@ -45,8 +45,9 @@ The scenarios are:
               and the group's performance meanwhile
 
 The tables show the median ratio of each backend's runs to the first backend's, with its 95% confidence
-interval (with fewer than 6 runs, the smallest and largest ratio). vr and raft keep their logs in bbolt;
-vr/wal and raft/wal need one fsync per batch instead of two. Only equal kinds of log get a ratio.
+interval (with fewer than 6 runs, the smallest and largest ratio). vr/wal and raft/wal use the log of
+new clusters. vr and raft keep their logs in bbolt, which needs two fsyncs per batch instead of one. Only
+equal kinds of log get a ratio.
 
 --regions delays the messages between replicas, with the file format of 'viewline bench'. The first
 primary is in the primaries' region, or else is replica 1. The clients' region has no effect.
@@ -57,8 +58,8 @@ member, and reports the longest time between two acknowledgements. It has no cat
 Before the runs, the command traces when each backend syncs to disk (on Linux, through the kernel).
 The exit code is 8 if a backend acknowledges a write before a majority has synced it or syncs in
 memory mode, or if the replicas of a run diverge or lose an acknowledged write.`,
-		Example: `  viewline bench replication --backends vr,raft --proposers 1,64
-  viewline bench replication --scenario failover --kills 20
+		Example: `  viewline bench replication --backends vr/wal,raft/wal --proposers 1,64
+  viewline bench replication --backends vr/wal,raft/wal --scenario failover --kills 20
   viewline bench replication --backends vr,raft,register --scenario throughput,failover
   viewline bench replication --results runs.jsonl            # resumes after an interruption
   viewline bench replication --results runs.jsonl --report   # prints Markdown tables; runs nothing`,
@@ -82,7 +83,7 @@ memory mode, or if the replicas of a run diverge or lose an acknowledged write.`
 
 func (f *replicationFlags) addTo(command *cobra.Command) {
 	flags := command.Flags()
-	flags.StringSliceVar(&f.Backends, "backends", []string{"vr", "raft"}, "backends to measure: vr, raft, vr/wal, raft/wal, register")
+	flags.StringSliceVar(&f.Backends, "backends", []string{"vr", "raft"}, "backends to measure: vr/wal, raft/wal, vr, raft, register")
 	flags.StringSliceVar(&f.Scenarios, "scenario", []string{backends.Throughput}, "scenarios to run: throughput, failover, catchup")
 	flags.StringSliceVar(&f.Durabilities, "durability", []string{backends.Sync}, "durability modes: sync, memory")
 	flags.IntSliceVar(&f.Replicas, "replicas", []int{3}, "group sizes: 3, 5 or 7")
@@ -102,6 +103,8 @@ func (f *replicationFlags) addTo(command *cobra.Command) {
 	flags.BoolVar(&f.csv, "csv", false, "with --report: print CSV instead of Markdown")
 	flags.StringVar(&f.Profiles, "profile", "", "write a CPU profile of every process to this directory")
 	flags.StringVar(&f.Directory, "dir", "", "parent of the replicas' data directories (default: the temporary directory)")
+	cli.Alias(flags, "runs", "repeats")
+	cli.Alias(flags, "warmup", "warm-up")
 }
 
 // benchReplicaCommand runs one replica's process.

@@ -32,15 +32,15 @@ func CommandLineOnly(flags *pflag.FlagSet, names ...string) {
 	}
 }
 
-// AliasTTL makes --ttl another name of the flag --for.
-func AliasTTL(flags *pflag.FlagSet) {
-	flag := flags.Lookup("for")
-	flag.Usage += " (alias: --ttl)"
-	flags.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-		if name == "ttl" {
-			name = flag.Name
+// Alias gives a flag another name.
+func Alias(flags *pflag.FlagSet, name, alias string) {
+	flags.Lookup(name).Usage += " (alias: --" + alias + ")"
+	normalize := flags.GetNormalizeFunc()
+	flags.SetNormalizeFunc(func(flags *pflag.FlagSet, given string) pflag.NormalizedName {
+		if given == alias {
+			given = name
 		}
-		return pflag.NormalizedName(name)
+		return normalize(flags, given)
 	})
 }
 

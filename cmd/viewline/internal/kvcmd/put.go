@@ -51,7 +51,7 @@ The timestamp can be passed to --at and --from of other commands.`,
 		},
 	}
 	command.Flags().DurationVar(&ttl, "for", 0, "time to live (TTL) of the key (default: no expiry) (VIEWLINE_FOR)")
-	cli.AliasTTL(command.Flags())
+	cli.Alias(command.Flags(), "for", "ttl")
 	return command
 }
 
