@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds this tree and a release, and compares them in alternating turns; see docs/guide/MEASURING.md.
+# Builds this tree and a release, and compares them in alternating turns; see docs/internals/BENCHMARKING.md.
 # usage: scripts/bench-release.sh [RELEASE [PAIRS [FLAG...]]]
 # The FLAGs are passed to both load drivers. Variables: ROWS (all; with flags: txn1), DURATION (3s),
 # NEW_FLAGS (for this tree's driver only), RESULTS (bench-results).

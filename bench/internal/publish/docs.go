@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -34,7 +35,7 @@ func generateDocs(root string) (map[string]string, error) {
 		"stale":      staleTable(r.read("stale-latency"), r.read("stale-failure")),
 	}
 	for _, g := range goBenchmarks() {
-		blocks[g.name] = g.table(r.read(g.name))
+		maps.Copy(blocks, g.blocks(r.read(g.name)))
 	}
 	speed := speedTable(etcd, postgres) + sustainedSummary(long)
 	var readmeErr, pageErr error
@@ -248,10 +249,11 @@ func sustainedTable(f resultFile) string {
 }
 
 func sustainedSummary(f resultFile) string {
-	const s = "vr," + wholeRun
-	return fmt.Sprintf("\nAfter %s minutes of puts at full load, throughput is %s/s, %s of the first minute's, "+
-		"and no node has used more than %s MiB.\n", f.find(`--duration (\d+)m`),
-		f.median(s, figureLast), percent(f.get(s, figureTrend).Median), f.median(s, figureRSS))
+	const vr, raft = "vr," + wholeRun, "raft," + wholeRun
+	return fmt.Sprintf("\nAfter %s minutes of puts at full load, VR had %s of the first minute's throughput, and Raft %s, in one run each.\n"+
+		"Their largest nodes used %s and %s MiB.\n", f.find(`--duration (\d+)m`),
+		percent(f.get(vr, figureTrend).Median), percent(f.get(raft, figureTrend).Median),
+		f.median(vr, figureRSS), f.median(raft, figureRSS))
 }
 
 func sustainedPlot(f resultFile, title, figure string) string {

@@ -20,7 +20,7 @@ import (
 	"github.com/viewline/viewline/internal/hostload"
 )
 
-// goBenchmark is a benchmark function whose metrics are published as one table.
+// goBenchmark is a benchmark function whose metrics are published as a table.
 type goBenchmark struct {
 	name, directory, function string
 	flags                     string
@@ -28,7 +28,9 @@ type goBenchmark struct {
 	duration                  time.Duration
 	// backendless benchmarks have one column. The sub-benchmarks of the others begin with the backend.
 	backendless bool
-	rows        []metricRow
+	// tablePerPart gives each sub-benchmark its own table, in the block NAME-PART. The block NAME then has the source.
+	tablePerPart bool
+	rows         []metricRow
 }
 
 // metricRow selects a metric by its sub-benchmark, without the backend, and its unit.
@@ -66,18 +68,34 @@ func (g goBenchmark) cases() (names []string) {
 	return names
 }
 
-func (g goBenchmark) table(f resultFile) string {
-	header, rows := []string{"figure"}, make([][]string, len(g.rows))
-	for i, row := range g.rows {
+// blocks returns the generated text of the document, by the name of its block.
+func (g goBenchmark) blocks(f resultFile) map[string]string {
+	if !g.tablePerPart {
+		return map[string]string{g.name: g.table(f, g.rows) + sources(f)}
+	}
+	parts := map[string][]metricRow{}
+	for _, row := range g.rows {
+		parts[row.part] = append(parts[row.part], row)
+	}
+	blocks := map[string]string{g.name: strings.TrimPrefix(sources(f), "\n")}
+	for part, rows := range parts {
+		blocks[g.name+"-"+part] = g.table(f, rows)
+	}
+	return blocks
+}
+
+func (g goBenchmark) table(f resultFile, metrics []metricRow) string {
+	header, rows := []string{"figure"}, make([][]string, len(metrics))
+	for i, row := range metrics {
 		rows[i] = []string{row.label}
 	}
 	for _, column := range g.columns() {
 		header = append(header, column[1])
-		for i, row := range g.rows {
+		for i, row := range metrics {
 			rows[i] = append(rows[i], f.median(g.caseOf(column[0], row), row.unit))
 		}
 	}
-	return runner.MarkdownTable(header, rows) + sources(f)
+	return runner.MarkdownTable(header, rows)
 }
 
 // caseResult is the stored run of a sub-benchmark.

@@ -76,7 +76,7 @@ func TestPublish(t *testing.T) {
 	files["stale-failure"] = note + stale.CSV()
 	require.NoError(t, publish(copied, files))
 	for name, want := range map[string][]string{
-		"README.md":                       {"throughput is 1,500/s, 75 % of the first minute's"},
+		"README.md":                       {"VR had 75 % of the first minute's throughput, and Raft 75 %"},
 		"docs/reference/BENCHMARKS.md":    {"commit fedcba9,", "| 3s | 1 | 2 | 3 | 4 | 0 |", "| 32 | 997 | 5 | 1,997 | 5 |", "| Raft | 2,000 | 1,500 | 75 % | 1,000 | 300 |"},
 		"docs/plots/shards.svg":           {"with hash tags"},
 		"docs/plots/sustained-rate.svg":   {`<polyline points="79.2,50.0 `, " 620.0,50.0\""},

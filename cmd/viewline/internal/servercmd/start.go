@@ -72,9 +72,9 @@ that runs it, and exits with code 3.`,
 	flags.StringVar(&f.http.address, "http", "", "also serve HTTP and JSON on this HOST:PORT; see viewline gateway --help (VIEWLINE_HTTP)")
 	flags.StringVar(&f.memory, "memory", "",
 		"memory limit of each shard on this node, beyond which its data spill to disk: "+
-			"a size from 32MiB, auto (at first), or 0 for none (VIEWLINE_MEMORY)")
+			"a size from 32MiB, auto, or 0 for none; a new node defaults to auto (VIEWLINE_MEMORY)")
 	flags.StringVar(&f.history, "history", "",
-		"how long this node's shards keep old versions: 2m (at first) to 24h (VIEWLINE_HISTORY)")
+		"how long this node's shards keep old versions: 2m to 24h; a new node defaults to 2m (VIEWLINE_HISTORY)")
 	f.http.add(flags)
 	f.console.add(flags)
 	f.join.add(flags)
