@@ -18,14 +18,17 @@ func tolerateRenewals(ctx context.Context) context.Context {
 // sessionFormat is the renewal.Format of the keys of sessions and their nodes, in all trees. The owner is the session.
 type sessionFormat struct{}
 
-// Renewed is part of renewal.Format.
+// Renewed is part of renewal.Format. An expiry falls if the transaction has read a renewal that then aborted. That is a
+// conflict, because Info.Expires must be a lower bound.
 func (sessionFormat) Renewed(key string, before, after []byte) (owner string, ok bool) {
 	if kind, id := splitKey(key); kind == "o" {
 		return id, isRenewedSession(key, before, after)
 	}
-	normalize := func(e *entry) { e.expires, e.renewed = 0, false }
-	before, owner = editExpiry(key, before, normalize)
-	after, _ = editExpiry(key, after, normalize)
+	var latest entry
+	after, owner = editExpiry(key, after, func(e *entry) { latest = *e })
+	before, _ = editExpiry(key, before, func(e *entry) {
+		e.expires, e.renewed = max(e.expires, latest.expires), latest.renewed
+	})
 	return owner, owner != "" && bytes.Equal(before, after)
 }
 
@@ -35,7 +38,8 @@ func isRenewedSession(key string, before, after []byte) bool {
 	old, errOld := decodeSession(key, before)
 	renewed, errRenewed := decodeSession(key, after)
 	isNew := func(at location) bool { return !slices.Contains(old.nodes, at) }
-	return errOld == nil && errRenewed == nil && old.ttl == renewed.ttl && !slices.ContainsFunc(renewed.nodes, isNew)
+	return errOld == nil && errRenewed == nil && old.ttl == renewed.ttl && old.expires <= renewed.expires &&
+		!slices.ContainsFunc(renewed.nodes, isNew)
 }
 
 // splitKey returns the kind of a tree's key and what follows it, or nothing for any other key.
