@@ -118,7 +118,7 @@ done
 endef
 
 operations: ## random operator commands and faults on real nodes in virtual time, for $(MINUTES) minutes on each backend; resumable
-	scripts/operations.sh $(MINUTES)
+	scripts/seeds.sh operations TestOperations $(MINUTES)
 
 sustained-state: ## one state machine under ten minutes of load in virtual time: its memory, and outcomes at 100,000 commits/s
 	VIEWLINE_TEST_LONG=1 go test ./txn/history -run '^TestLong' -v -timeout 30m

@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
-# usage: operations.sh MINUTES [BACKEND...]
+# usage: seeds.sh NAME TEST MINUTES [BACKEND...]
 #
-# Runs seeds of TestOperations (internal/server) until they have taken MINUTES on each backend. The backends run side by
-# side. bin/operations records the batches that have passed, so a second run continues the first; delete it to start again.
+# Runs seeds of a test of internal/server until they have taken MINUTES on each backend. The backends run side by side.
+# bin/NAME records the batches that have passed, so a second run continues the first; delete it to start again.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-minutes=$1
-shift
+name=$1 test=$2 minutes=$3
+shift 3
 if [ $# = 0 ]; then set -- vr raft; fi
-results=$PWD/bin/operations batch=10
+results=$PWD/bin/$name batch=10
 mkdir -p "$results"
 go test -vet=off -c -o "$results/test" ./internal/server
 if [ -d /dev/shm ]; then export TMPDIR=${TMPDIR:-/dev/shm}; fi # the nodes sync real files
@@ -18,7 +18,7 @@ run() { # run BACKEND: each line of its file has the first seed and the seconds 
   touch "$passed"
   while read -r batches seconds < <(awk '{ sum += $2 } END { print NR, sum + 0 }' "$passed") && ((seconds < 60 * minutes)); do
     began=$SECONDS
-    if ! GOGC=400 "$results/test" -test.run "^TestOperations$/^$1$" -test.parallel 1 -test.timeout 20m \
+    if ! GOGC=400 "$results/test" -test.run "^$test$/^$1$" -test.parallel 1 -test.timeout 20m \
       -seed $((1 + batches * batch)) -seeds $batch >"$log" 2>&1; then
       cat "$log"
       return 1
