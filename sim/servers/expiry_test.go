@@ -16,7 +16,7 @@ import (
 
 // readers returns every way to read the current value of a key. Each reports whether the key is present.
 func readers(ctx context.Context, k *clerk.Clerk) map[string]func(key string) (value []byte, err error) {
-	first := func(from modelReader, key string) ([]byte, error) {
+	first := func(from clerk.Reader, key string) ([]byte, error) {
 		for object, err := range from.Scan(ctx, clerk.Key(key), clerk.ScanOptions{}) {
 			return object.Value, err
 		}

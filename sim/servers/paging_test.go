@@ -18,7 +18,7 @@ func TestPagingEndsWithAnEmptyPage(t *testing.T) {
 		k, ctx, keys := w.client(t), limit(t, time.Minute), []string{"\x00", "a", "b", "c"}
 		_, err := put(t, k, time.Second, keys...)
 		require.NoError(t, err)
-		pages := func(from modelReader, within clerk.Range, reverse bool) (all []string) {
+		pages := func(from clerk.Reader, within clerk.Range, reverse bool) (all []string) {
 			for before := -2; len(all) == before+2; {
 				before = len(all)
 				for object, err := range from.Scan(ctx, within, clerk.ScanOptions{Limit: 2, Reverse: reverse}) {
@@ -32,7 +32,7 @@ func TestPagingEndsWithAnEmptyPage(t *testing.T) {
 			}
 			return all
 		}
-		check := func(from modelReader) error {
+		check := func(from clerk.Reader) error {
 			require.Equal(t, keys, pages(from, clerk.Range{To: "c\x00"}, false))
 			require.Equal(t, []string{"c", "b", "a", "\x00"}, pages(from, clerk.Range{}, true))
 			require.Equal(t, []string{"c", "b"}, pages(from, clerk.Range{From: "b", To: "z"}, true))

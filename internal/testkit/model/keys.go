@@ -1,0 +1,268 @@
+package model
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/txn"
+)
+
+const (
+	ballastPrefix = "m/"
+	ballastBytes  = 8 << 10
+)
+
+// plainKeys returns the keys that transactions write directly. The second letter says whether a key holds a number or
+// text. Those that end with e may expire.
+func plainKeys() []string { return []string{"an", "bt", "cne", "dte", "hn", "it", "jne", "kte"} }
+
+func mayExpire(key string) bool { return strings.HasSuffix(key, "e") }
+
+func expiringKeys() []string {
+	return slices.DeleteFunc(plainKeys(), func(key string) bool { return !mayExpire(key) })
+}
+
+// BallastKey returns the key of a large value. These keys follow the plain ones, and precede those of the tree.
+func BallastKey(n int) string { return fmt.Sprintf("%s%04d", ballastPrefix, n) }
+
+func (r *run) key() string { return pick(r.w, r.mix.keys...) }
+
+// keyRange returns a random range without the keys of libraries, whose writes the model learns only after a commit.
+func (r *run) keyRange() clerk.Range {
+	key, all := r.key(), clerk.Range{}
+	if r.w.options.Libraries {
+		all = clerk.Range{From: "a", To: "l"}
+	}
+	return pick(r.w, clerk.Range{From: key, To: all.To}, clerk.Range{From: all.From, To: key}, clerk.Key(key))
+}
+
+func (r *run) get(ctx context.Context) error {
+	keys := []string{r.key(), r.key()}[:1+r.w.below(2)]
+	if ballast := r.w.options.Ballast; ballast > 0 && r.w.below(8) == 0 {
+		keys = append(keys, pick(r.w, leaseName, BallastKey(r.w.below(ballast))))
+	}
+	read := r.reader.GetMulti
+	if r.tx != nil && r.w.below(8) == 0 {
+		read = r.tx.GetMultiForUpdate
+	}
+	values, err := read(ctx, keys...)
+	for i, v := range values {
+		r.add("get", keys[i], describeValue(v.Present, string(v.Bytes)), func(s *state) any {
+			c, present := s.keys[keys[i]]
+			return describeValue(present, c.value)
+		})
+	}
+	return err
+}
+
+func (r *run) scan(ctx context.Context) error {
+	within, most := r.keyRange(), 1+r.w.below(8)
+	options := clerk.ScanOptions{Limit: r.w.below(4), Reverse: r.w.below(2) == 0, KeysOnly: r.w.below(3) == 0}
+	var got []string
+	for object, err := range r.reader.Scan(ctx, within, options) {
+		if err != nil {
+			return err
+		}
+		got = append(got, object.OID+"="+string(object.Value))
+		if len(got) == most {
+			break
+		}
+	}
+	r.add("scan", fmt.Sprintf("%q %+v", within, options), got, func(s *state) any {
+		var want []string
+		for _, key := range s.keysIn(within) {
+			if options.KeysOnly {
+				want = append(want, key+"=")
+			} else {
+				want = append(want, key+"="+s.keys[key].value)
+			}
+		}
+		return page(want, options.Reverse, min(most, cmp.Or(options.Limit, most)))
+	})
+	return nil
+}
+
+// page applies the order and the limit of a query. A limit of 0 is none.
+func page[T any](items []T, reverse bool, limit int) []T {
+	if reverse {
+		slices.Reverse(items)
+	}
+	return items[:min(len(items), cmp.Or(limit, len(items)))]
+}
+
+func (r *run) expect(ctx context.Context) error {
+	key := r.key()
+	value, _ := r.client.GetLatest(ctx, key) // any value will do
+	r.add("expect", key, describeValue(value != nil, string(value)), func(s *state) any {
+		c, present := s.beforeWrites(key)
+		return describeValue(present, c.value)
+	})
+	return r.tx.Expect(key, value)
+}
+
+// claim reports whether the run may write a key. One that expires is written only once, because atomic operations of
+// different kinds round its expiry to the millisecond.
+func (r *run) claim(key string) bool {
+	again := r.wrote[key]
+	r.wrote[key] = true
+	return !again || !mayExpire(key)
+}
+
+// ttlFor returns a random TTL for a key that may expire, and otherwise 0.
+func (r *run) ttlFor(key string) time.Duration {
+	if r.plain || !mayExpire(key) {
+		return 0
+	}
+	return time.Duration(1+r.w.below(pick(r.w, 20, 300, 8000, 60_000, 60_000))) * time.Millisecond
+}
+
+// write puts or deletes a key.
+func (r *run) write(context.Context) error {
+	key, value := r.key(), strconv.Itoa(r.w.below(2000)-1000)
+	switch choice := r.w.below(6); {
+	case !r.claim(key):
+		return nil
+	case choice == 0:
+		r.addWrite("delete", key, func(s *state) { s.remove(key) })
+		return r.tx.Delete(key)
+	case choice == 1 && !r.plain:
+		return r.setIfAbsent(key, value, r.ttlFor(key))
+	default:
+		return r.put(key, value, r.ttlFor(key))
+	}
+}
+
+// change applies an atomic operation to a key.
+func (r *run) change(ctx context.Context) error {
+	if r.plain {
+		return r.write(ctx)
+	}
+	key, n := r.key(), int64(r.w.below(2000)-1000)
+	switch choice := r.w.below(6); {
+	case !r.claim(key):
+		return nil
+	case key[1] == 't':
+		text := strconv.FormatInt(n, 10)
+		r.addWrite("append", key+" "+text, func(s *state) { s.set(key, s.keys[key].value+text, s.keys[key].expires) })
+		return r.tx.Append(key, []byte(text))
+	case choice == 0:
+		r.addArithmetic("max", key, n, func(old int64) int64 { return max(old, n) })
+		return r.tx.Max(key, n)
+	case choice == 1:
+		r.addArithmetic("min", key, n, func(old int64) int64 { return min(old, n) })
+		return r.tx.Min(key, n)
+	default:
+		r.addArithmetic("add", key, n, func(old int64) int64 { return old + n })
+		return r.tx.Add(key, n)
+	}
+}
+
+func (r *run) put(key, value string, ttl time.Duration) error {
+	if ttl == 0 {
+		r.addWrite("put", key+" "+abbreviate(value), func(s *state) { s.set(key, value, 0) })
+		return r.tx.Put(key, []byte(value))
+	}
+	r.addWrite("put with a TTL", []any{key, abbreviate(value), ttl}, func(s *state) { s.set(key, value, s.after(ttl)) })
+	return r.tx.PutFor(key, []byte(value), ttl)
+}
+
+func (r *run) setIfAbsent(key, value string, ttl time.Duration) error {
+	r.addWrite("set if absent", []any{key, value, ttl}, func(s *state) {
+		c, present := s.keys[key]
+		if !present {
+			c = cell{value, s.after(ttl)}
+		}
+		s.set(key, c.value, c.expires)
+	})
+	if ttl == 0 {
+		return r.tx.SetIfAbsent(key, []byte(value))
+	}
+	return r.tx.SetIfAbsentFor(key, []byte(value), ttl)
+}
+
+// addArithmetic adds the step of an atomic operation that makes an absent key n.
+func (r *run) addArithmetic(kind, key string, n int64, apply func(old int64) int64) {
+	r.addWrite(kind, []any{key, n}, func(s *state) {
+		c, present := s.keys[key]
+		result := n
+		if present {
+			result = apply(c.number())
+		}
+		s.set(key, strconv.FormatInt(result, 10), c.expires)
+	})
+}
+
+// readAndWrite makes a write that depends on a read.
+func (r *run) readAndWrite(ctx context.Context) error {
+	if key := r.key(); key[1] == 'n' {
+		return r.addWithin(ctx, key)
+	}
+	if r.w.below(4) > 0 {
+		return nil // the keys should mostly exist
+	}
+	within := r.keyRange()
+	deleted, err := r.tx.DeleteRange(ctx, within)
+	r.add("delete a range", within, deleted, func(s *state) any {
+		keys := s.keysIn(within)
+		for _, key := range keys {
+			s.remove(key)
+		}
+		return len(keys)
+	})
+	return err
+}
+
+func (r *run) addWithin(ctx context.Context, key string) error {
+	const bound = 1000
+	if !r.claim(key) {
+		return nil
+	}
+	n := int64(r.w.below(2*bound) - bound)
+	sum, err := r.tx.AddWithin(ctx, key, n, -bound, bound)
+	return r.addResult("add within bounds", []any{key, n}, sum, err, func(s *state) any {
+		c := s.keys[key]
+		want := c.number() + n
+		if want < -bound || want > bound {
+			return clerk.ErrBounds
+		}
+		s.set(key, strconv.FormatInt(want, 10), c.expires)
+		return want
+	})
+}
+
+func (w *Workload) loadBallast(ctx context.Context) error {
+	for n := range w.options.Ballast {
+		if err := w.putBallast(ctx, w.clients[0], n, 0); err != nil {
+			return fmt.Errorf("loading the ballast: %w", err)
+		}
+	}
+	return nil
+}
+
+// writeBallast overwrites a large value. Some of them expire, so that copies meet keys that disappear and return.
+func (w *Workload) writeBallast(ctx context.Context, c *client, n int) {
+	ttl := time.Duration(0)
+	if w.below(8) == 0 {
+		ttl = time.Duration(1+w.below(10_000)) * time.Millisecond
+	}
+	w.Tolerate("a large put", w.putBallast(ctx, c, n, ttl))
+}
+
+func (w *Workload) putBallast(ctx context.Context, c *client, n int, ttl time.Duration) error {
+	value := strings.Repeat(fmt.Sprintf("%07d ", w.below(1e7)), ballastBytes/8)
+	return w.update(ctx, c, func(r *run) error { return r.put(BallastKey(n), value, ttl) })
+}
+
+// after returns the expiry of a key that is written now, or 0 without a TTL.
+func (s *state) after(ttl time.Duration) txn.Timestamp {
+	if ttl == 0 {
+		return 0
+	}
+	return s.ts + txn.TimestampAt(uint64(ttl.Milliseconds()))
+}

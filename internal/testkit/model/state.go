@@ -1,0 +1,145 @@
+package model
+
+import (
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/tree"
+	"github.com/viewline/viewline/txn"
+)
+
+// cell is the value of a key.
+type cell struct {
+	value   string
+	expires txn.Timestamp
+}
+
+func (c cell) number() int64 {
+	n, _ := strconv.ParseInt(c.value, 10, 64) // 0 if the key is absent
+	return n
+}
+
+// String is for messages.
+func (c cell) String() string { return fmt.Sprintf("%s (expires %d)", abbreviate(c.value), c.expires) }
+
+// abbreviate quotes a value, and replaces most of a long one with a checksum.
+func abbreviate(value string) string {
+	if len(value) <= 200 {
+		return strconv.Quote(value)
+	}
+	return fmt.Sprintf("%q... (%d bytes, CRC %x)", value[:16], len(value), crc32.ChecksumIEEE([]byte(value)))
+}
+
+func describeValue(present bool, value string) string {
+	if !present {
+		return "absent"
+	}
+	return abbreviate(value)
+}
+
+// state is the model: the content of the store at a timestamp, and the events that led to it.
+type state struct {
+	ts    txn.Timestamp
+	keys  map[string]cell
+	rows  map[int]row
+	nodes map[string]node // by path
+	// replaced has the earlier cells of the keys that were written at ts, or nil for those that were absent.
+	replaced map[string]*cell
+	// sessionEnds has the latest expiry of every session.
+	sessionEnds map[string]txn.Timestamp
+
+	events       map[eventID]event
+	watchedNodes map[string]node // the children of the root, as of the last events
+}
+
+// eventID identifies an event. A later one with the same ID replaces it.
+type eventID struct {
+	feed    feed
+	ts      txn.Timestamp
+	subject string
+}
+
+func newState() *state {
+	return &state{
+		keys: map[string]cell{}, rows: map[int]row{}, nodes: map[string]node{"/": {version: tree.Version{ID: "root"}}},
+		replaced: map[string]*cell{}, sessionEnds: map[string]txn.Timestamp{}, events: map[eventID]event{},
+	}
+}
+
+func (s *state) keysIn(within clerk.Range) []string {
+	keys := slices.DeleteFunc(slices.Collect(maps.Keys(s.keys)), func(key string) bool { return !within.Contains(key) })
+	slices.Sort(keys)
+	return keys
+}
+
+// beforeWrites returns a key as it was before the writes of the current timestamp.
+func (s *state) beforeWrites(key string) (c cell, present bool) {
+	old, written := s.replaced[key]
+	switch {
+	case !written:
+		c, present = s.keys[key]
+		return c, present
+	case old == nil:
+		return cell{}, false
+	default:
+		return *old, true
+	}
+}
+
+func (s *state) set(key, value string, expires txn.Timestamp) {
+	s.remember(key)
+	s.keys[key] = cell{value, expires}
+	s.emit(keyFeed, key, describeValue(true, value))
+	if id, ok := strings.CutPrefix(key, sessionKey("")); ok {
+		s.sessionEnds[id] = expires
+	}
+}
+
+func (s *state) remove(key string) {
+	s.remember(key)
+	s.drop(key)
+	s.emit(keyFeed, key, describeValue(false, ""))
+}
+
+func (s *state) remember(key string) {
+	if c, present := s.beforeWrites(key); present {
+		s.replaced[key] = &c
+	} else {
+		s.replaced[key] = nil
+	}
+}
+
+func (s *state) drop(key string) {
+	delete(s.keys, key)
+	s.dropEphemeralNodes(key)
+}
+
+func (s *state) emit(name feed, subject, change string) {
+	s.events[eventID{name, s.ts, subject}] = event{ts: s.ts, subject: subject, change: change}
+}
+
+// advance ends the current timestamp, and expires the keys up to a later one.
+func (s *state) advance(to txn.Timestamp) {
+	for s.ts < to {
+		s.emitTreeEvents()
+		clear(s.replaced)
+		s.ts = to
+		for _, c := range s.keys {
+			if c.expires != 0 {
+				s.ts = min(s.ts, c.expires)
+			}
+		}
+		for key, c := range s.keys {
+			if c.expires == s.ts {
+				s.drop(key)
+				expiry := event{ts: s.ts, expired: true, subject: key, change: describeValue(false, "")}
+				s.events[eventID{keyFeed, s.ts, key}] = expiry
+			}
+		}
+	}
+}

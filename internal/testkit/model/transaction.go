@@ -1,0 +1,218 @@
+package model
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/table"
+	"github.com/viewline/viewline/tree"
+	"github.com/viewline/viewline/txn"
+)
+
+// pastMax is the greatest age of a snapshot.
+const pastMax = 3 * time.Second
+
+// recordKind orders the records of one timestamp.
+type recordKind int
+
+const (
+	update        recordKind = iota // a transaction of the application
+	libraryWrites                   // the keys that a transaction wrote through a library
+	view                            // reads at a timestamp
+)
+
+// record is what the application saw in one transaction or snapshot.
+type record struct {
+	kind recordKind
+	ts   txn.Timestamp // 0 if it did not commit
+	// start is zero for a snapshot of the past, and end for an unknown outcome.
+	start, end time.Time
+	unknown    txn.Attempt
+	steps      []step
+}
+
+// step is one call and its result.
+type step struct {
+	kind, arguments string
+	got             string
+	// replay performs the call on the model, and returns the result that it should have had.
+	replay func(*state) (want string)
+}
+
+// add adds a step whose result is compared as text.
+func (r *record) add(kind string, arguments, got any, replay func(*state) (want any)) {
+	r.steps = append(r.steps, step{kind, fmt.Sprint(arguments), fmt.Sprint(got), func(s *state) string {
+		return fmt.Sprint(replay(s))
+	}})
+}
+
+// addWrite adds a step without a result.
+func (r *record) addWrite(kind string, arguments any, replay func(*state)) {
+	r.add(kind, arguments, nil, func(s *state) any {
+		replay(s)
+		return nil
+	})
+}
+
+// addResult adds the step of a call that the state may reject, in which case replay returns the error. The transaction
+// continues after a rejection. Any other error is returned.
+func (r *record) addResult(kind string, arguments, got any, err error, replay func(*state) (want any)) error {
+	rejection := matching(err, clerk.ErrBounds, clerk.ErrNotFound, table.ErrDuplicate, tree.ErrNotFound, tree.ErrExists,
+		tree.ErrNoParent, tree.ErrHasChildren, tree.ErrRevision, tree.ErrIntoItself, tree.ErrEphemeral,
+		tree.ErrSessionExpired)
+	switch {
+	case rejection != nil:
+		r.add(kind+", rejected", arguments, rejection, replay)
+	case err != nil:
+		return err
+	default:
+		r.add(kind, arguments, got, replay)
+	}
+	return nil
+}
+
+// finish stores a record, unless the error of its call means that it had no effect.
+func (w *Workload) finish(r *record, err error) {
+	if unknown, ok := errors.AsType[*clerk.UnknownError](err); ok {
+		r.ts, r.unknown = 0, unknown.Attempt
+	} else if err != nil {
+		return
+	} else {
+		r.end = time.Now()
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.records = append(w.records, r)
+}
+
+// run is one run of a transaction function.
+type run struct {
+	record
+	w      *Workload
+	mix    *mix
+	client *client
+	reader clerk.Reader
+	nodes  *tree.Reader    // nil without Options.Libraries
+	tx     *clerk.Txn      // nil in a snapshot
+	wrote  map[string]bool // the plain keys
+	// plain restricts the writes to puts and deletes, which all log formats have.
+	plain bool
+	blind bool // see mix.blindCallers
+}
+
+// perform makes a number of random calls. Some runs pause after each, so that other transactions commit meanwhile.
+func (r *run) perform(ctx context.Context, count int) error {
+	thinkTime := pick(r.w, 0, r.mix.thinkTimeMax, r.mix.thinkTimeMax)
+	for count > 0 {
+		next := pick(r.w, r.mix.calls...)
+		if r.tx == nil && !next.readOnly {
+			continue
+		}
+		if err := next.do(r, ctx); err != nil {
+			return err
+		}
+		if thinkTime > 0 {
+			r.w.pause(ctx, thinkTime)
+		}
+		count--
+	}
+	return nil
+}
+
+// update starts the run over as the function of a transaction.
+func (r *run) update(ctx context.Context, tx *clerk.Txn) error {
+	r.record = record{kind: update, start: time.Now()}
+	r.reader, r.tx, r.wrote, r.plain = tx, tx, map[string]bool{}, !r.w.options.Libraries && r.w.below(3) == 0
+	if r.blind {
+		return r.change(ctx)
+	}
+	if r.w.options.Libraries {
+		r.nodes = &r.client.tree.In(tx).Reader
+	}
+	return r.perform(ctx, 1+r.w.below(pick(r.w, 3, 6)))
+}
+
+// view reads a snapshot of the given age.
+func (r *run) view(ctx context.Context, age time.Duration) error {
+	r.kind = view
+	if age == 0 {
+		r.start = time.Now()
+	}
+	return r.client.ViewAgo(ctx, age, func(s *clerk.Snapshot) error {
+		r.ts, r.reader, r.steps = s.Timestamp(), s, nil
+		if r.w.options.Libraries {
+			r.nodes = r.client.tree.At(s)
+		}
+		return r.perform(ctx, 2)
+	})
+}
+
+// transact runs one random transaction. Short timeouts cause unknown outcomes.
+func (w *Workload) transact(ctx context.Context, c *client, caller int) {
+	r := &run{w: w, mix: w.mix.Load(), client: c}
+	if caller >= r.mix.fullCallers+r.mix.blindCallers {
+		return
+	}
+	r.blind = caller >= r.mix.fullCallers
+	timeoutMax := pick(w, 300*time.Millisecond, 3*time.Second, 3*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, w.between(time.Millisecond, timeoutMax))
+	defer cancel()
+	var err error
+	switch choice := w.below(10); {
+	case choice == 0 && !r.blind:
+		err = r.view(ctx, 0)
+	case choice == 1 && !r.blind:
+		err = r.view(ctx, w.between(1, pastMax))
+	case choice < 4 && !r.blind:
+		tx := c.Begin()
+		defer tx.Abort()
+		if r.update(ctx, tx) != nil {
+			return // only Update validates the reads behind an error
+		}
+		r.ts, err = tx.Commit(ctx)
+	default:
+		err = c.Update(ctx, func(tx *clerk.Txn) error { return r.update(ctx, tx) })
+		r.ts = r.tx.Timestamp()
+	}
+	if r.kind == view && r.ts < w.began {
+		return // the table did not exist yet
+	}
+	w.Tolerate("a transaction", err)
+	w.finish(&r.record, err)
+}
+
+// update runs a transaction with given calls.
+func (w *Workload) update(ctx context.Context, c *client, do func(*run) error) error {
+	r := &run{w: w, mix: w.mix.Load(), client: c}
+	err := c.Update(ctx, func(tx *clerk.Txn) error {
+		r.record, r.tx = record{kind: update, start: time.Now()}, tx
+		return do(r)
+	})
+	r.ts = r.tx.Timestamp()
+	w.finish(&r.record, err)
+	return err
+}
+
+// now returns a new timestamp.
+func (c *client) now(ctx context.Context) (txn.Timestamp, error) {
+	return clerk.DoView(ctx, c.Clerk, func(s *clerk.Snapshot) (txn.Timestamp, error) { return s.Timestamp(), nil })
+}
+
+// assertAt makes Check fail unless a condition holds for the state at a timestamp.
+func (w *Workload) assertAt(ts txn.Timestamp, claim string, arguments any, holds func(*state) bool) {
+	r := &record{kind: view, ts: ts}
+	r.add(claim, arguments, true, func(s *state) any { return holds(s) })
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.records = append(w.records, r)
+}
+
+// assertNow is assertAt for a new timestamp. It does nothing if ctx ends first.
+func (w *Workload) assertNow(ctx context.Context, c *client, claim string, arguments any, holds func(*state) bool) {
+	if now, err := c.now(ctx); err == nil {
+		w.assertAt(now, claim, arguments, holds)
+	}
+}
