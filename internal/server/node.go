@@ -55,6 +55,8 @@ type NodeOptions struct {
 	withoutTap bool // for the baseline of BenchmarkTrace
 	// In tests, memoryBudget replaces the budget of MemoryAuto, and movePartBytes the default of coordinator.Options.
 	memoryBudget, movePartBytes int64
+	// pageBytes replaces the default of shardserver.Options.PageBytesMax in tests.
+	pageBytes int
 	// diskSpace, if set, measures the node's disk in tests.
 	diskSpace replication.DiskMeter
 	// withoutSpilling makes a test's shards refuse writes at their memory limit, as in older formats.

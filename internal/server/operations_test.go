@@ -29,9 +29,9 @@ import (
 // and the faults, but not the order of goroutines.
 
 var (
-	firstSeed = flag.Uint64("seed", 1, "first seed of TestOperations")
-	seedCount = flag.Uint64("seeds", 0, "number of seeds of TestOperations; 0 selects the default of the tier")
-	logNodes  = flag.Bool("log-nodes", false, "print the logs of the nodes of TestOperations")
+	firstSeed = flag.Uint64("seed", 1, "first seed of TestOperations and TestMixedWorkload")
+	seedCount = flag.Uint64("seeds", 0, "number of their seeds; 0 selects the default of the tier")
+	logNodes  = flag.Bool("log-nodes", false, "print the logs of their nodes")
 )
 
 const (

@@ -266,6 +266,7 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 		Format: r.directory.Identity().Format, MemoryMax: r.memoryMax(r.node.memoryBudget()), PeriodicMarks: true, Leads: r.auditPrimary, Trace: r.probe,
 		InDoubtAge: tuning.InDoubtAge, ThresholdLag: tuning.ThresholdLag, VersionHorizonLag: tuning.VersionHorizonLag, RecordHorizonLag: tuning.RecordHorizonLag,
 		Disk: disk, MovesEnabled: r.directory.MovesEnabled(), ObserveQueueWait: r.node.latencies.ObserveQueueWait,
+		PageBytesMax: r.options.pageBytes,
 	})
 	if err != nil {
 		return nil, nil, fmt.Errorf("cluster: %w", err)
