@@ -111,6 +111,9 @@ func (r *Reader) lookup(ctx context.Context, from source, path names, readRecord
 	if _, inTxn := from.(*clerk.Txn); inTxn && !values[0].Present {
 		return result, nil // the node was removed between two reads, so the transaction cannot commit
 	}
+	if current.session != "" && !values[0].Present {
+		return result, nil // its record has expired first
+	}
 	var err error
 	result.node, err = decodeRecord(r.keys.record(result.location()), values[0].Bytes)
 	return result, err

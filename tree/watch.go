@@ -3,8 +3,8 @@ package tree
 import (
 	"bytes"
 	"context"
+	"errors"
 	"iter"
-	"maps"
 	"slices"
 	"time"
 
@@ -166,7 +166,7 @@ func (w *watcher) deliver(ctx context.Context, at txn.Timestamp, changes changeS
 	if moved {
 		w.current, err = w.resolve(ctx, at)
 	} else if change, changed := changes[w.recordKey()]; changed {
-		w.current.node, err = decodeRecord(w.recordKey(), change.Bytes)
+		w.current.node, err = recordAfter(w.recordKey(), change)
 	}
 	if err != nil {
 		return false, err
@@ -191,6 +191,14 @@ func (w *watcher) deliver(ctx context.Context, at txn.Timestamp, changes changeS
 	return moved, nil
 }
 
+// recordAfter returns the record that a change leaves, which is empty if the key was deleted or has expired.
+func recordAfter(key string, change clerk.Value) (record, error) {
+	if !change.Present {
+		return record{}, nil
+	}
+	return decodeRecord(key, change.Bytes)
+}
+
 // isRenewal reports whether a change of an entry only extends its expiry.
 func isRenewal(change clerk.Value) bool {
 	e, err := decodeEntry("", change.Bytes)
@@ -213,29 +221,33 @@ func nodeEvents(path string, before, after record) (events []Event) {
 
 // childEvents returns the net effect of one timestamp's changes on each child. A watch keeps no state for each child,
 // so it reads the previous state of those that were created, removed or renamed.
+//
+// A restore or an import writes the two keys of an ephemeral node in different transactions, so that they expire up to
+// a millisecond apart. The node is removed with the first of them.
 func (w *watcher) childEvents(ctx context.Context, at txn.Timestamp, changes changeSet) (events []Event, err error) {
 	keys, parent := w.tree.keys, w.current.node.id
-	var changed, relinked []location
-	for _, key := range slices.Sorted(maps.Keys(changes)) {
-		child := locate(parent, lastName(key))
-		link, linked := changes[keys.entry(child)]
-		if !keys.records(parent).Contains(key) || isRenewal(link) {
-			continue
-		}
-		if changed = append(changed, child); linked {
-			relinked = append(relinked, child)
+	var changed []location
+	for key, change := range changes {
+		if keys.records(parent).Contains(key) || keys.entries(parent).Contains(key) && !change.Present {
+			changed = append(changed, locate(parent, lastName(key)))
 		}
 	}
+	slices.Sort(changed)
+	changed = slices.DeleteFunc(slices.Compact(changed), func(child location) bool {
+		return isRenewal(changes[keys.entry(child)])
+	})
+	relinked := slices.DeleteFunc(slices.Clone(changed), func(child location) bool {
+		_, linked := changes[keys.entry(child)]
+		return !linked && changes[keys.record(child)].Present
+	})
 	previous, err := w.readPrevious(ctx, at, relinked, changes)
 	if err != nil {
 		return nil, err
 	}
 	for _, child := range changed {
-		var after record
-		if change := changes[keys.record(child)]; change.Present {
-			if after, err = decodeRecord(keys.record(child), change.Bytes); err != nil {
-				return nil, err
-			}
+		after, err := recordAfter(keys.record(child), changes[keys.record(child)])
+		if err != nil {
+			return nil, err
 		}
 		before, linked := previous[child]
 		if !linked { // only its value was set
@@ -250,7 +262,7 @@ func (w *watcher) childEvents(ctx context.Context, at txn.Timestamp, changes cha
 const previousBatch = 1000
 
 // readPrevious returns the children as they were just before a timestamp. It reads a child's record only if the child
-// is there both before and after, so that the revisions can be compared.
+// is there both before and after, so that the revisions can be compared, or if the record may have expired.
 func (w *watcher) readPrevious(
 	ctx context.Context, at txn.Timestamp, children []location, changes changeSet,
 ) (map[location]record, error) {
@@ -284,10 +296,14 @@ func (k keyspace) previousNode(
 		return record{}, nil
 	}
 	e, err := decodeEntry(k.entry(at), then.Bytes)
-	if err != nil || !bytes.HasPrefix(now.Bytes, []byte(e.id)) {
+	mayHaveExpired := e.session != "" && e.expires.Millis() <= s.Timestamp().Millis()
+	if err != nil || !mayHaveExpired && !bytes.HasPrefix(now.Bytes, []byte(e.id)) {
 		return record{entry: e}, err
 	}
 	data, err := s.Get(ctx, k.record(at))
+	if mayHaveExpired && errors.Is(err, clerk.ErrNotFound) {
+		return record{}, nil
+	}
 	if err != nil {
 		return record{}, err
 	}

@@ -148,3 +148,34 @@ func TestWatchReportsExpiryAfterSet(t *testing.T) {
 		}
 	})
 }
+
+// A restore writes the keys of a node in different transactions. Either of them may then expire first.
+func TestKeysOfANodeExpireApart(t *testing.T) {
+	runOnBothBackends(t, func(t *testing.T, f *fixture) {
+		session, err := f.OpenSession(f.ctx, 5*time.Second)
+		require.NoError(t, err)
+		for _, name := range []string{"entry", "record"} {
+			require.NoError(t, errOf(f.CreateWith(f.ctx, "/"+name, nil, CreateOptions{Session: session.ID()})))
+		}
+		// The tree's readers depend only on the order of the expiries, so a longer gap stands for one within a millisecond.
+		postpone := func(key string) {
+			require.NoError(t, f.clerk.Update(f.ctx, func(tx *clerk.Txn) error {
+				value, err := tx.Get(f.ctx, key)
+				return errors.Join(err, tx.PutFor(key, value, 8*time.Second))
+			}))
+		}
+		postpone(f.keys.record(locate(rootID, "entry")))
+		postpone(f.keys.entry(locate(rootID, "record")))
+		children := f.watch("/", WatchOptions{Children: true})
+		watches := map[string]*stream{"entry": f.watch("/entry", WatchOptions{}), "record": f.watch("/record", WatchOptions{})}
+
+		time.Sleep(6 * time.Second)
+		for name, watch := range watches {
+			require.ErrorIs(t, errOf(f.Get(f.ctx, "/"+name)), ErrNotFound, name)
+			watch.expect("removed /" + name)
+		}
+		time.Sleep(4 * time.Second)
+		f.create("/last")
+		children.expect("removed /entry", "removed /record", "created /last /last")
+	})
+}
