@@ -12,7 +12,7 @@ FUZZ ?= 20000x
 MINUTES ?= 30
 MUTANTS ?= $$(grep -rlE --include='*_test.go' 'omit\.(Of|Enabled)\b|SkipUnlessMutants' . | sed 's|/[^/]*$$||' | sort -u)
 
-.PHONY: help build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill bench-disk operations mixed sustained-state deployments growth monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release bench-peers-replication
+.PHONY: help build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill bench-disk operations mixed sustained-state deployments growth backups monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release bench-peers-replication
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
@@ -131,6 +131,9 @@ deployments: build ## validate the Compose file and the Helm chart, and run thei
 
 growth: ## under load, grow one node to five, replace each, and go from 2 shards to 8 and back, on both backends
 	VIEWLINE_TEST_LONG=1 go test -tags e2e ./cmd/viewline -run '^TestGrowthUnderLoad$$' -v -count 1 -timeout 30m
+
+backups: ## back up a spilled store under writes to a slow bucket, and compare its restores, on both backends: four minutes
+	VIEWLINE_TEST_LONG=1 go test -tags e2e ./cmd/viewline -run '^TestBackupOfASpilledStoreUnderWrites$$' -v -count 1 -timeout 30m
 
 monitoring: ## run the dashboard's queries and the latency alerts against loaded clusters, with a failover; needs Linux and prometheus
 	VIEWLINE_TEST_LONG=1 go test -tags e2e -vet=off ./cmd/viewline -run '^TestMonitoring$$' -v -count 1

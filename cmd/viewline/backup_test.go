@@ -1,8 +1,10 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -225,6 +227,42 @@ func testSuspectBackupWarnings(t *testing.T) {
 	restore(none)
 	want(none, "backup", "prune", location, "--keep-full", "1")
 	want(none, "backup", "verify", location)
+}
+
+// A watch does not report the writes that force has undone, so an increment would keep them. Force is only for VR.
+func TestIncrementAfterForce(t *testing.T) { synctest.Test(t, testIncrementAfterForce) }
+
+func testIncrementAfterForce(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 3})
+	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
+	location, force := t.TempDir(), []string{"force", "--accept-loss"}
+	succeed(t, "", "put", "a", "1")
+	succeed(t, "", "put", "a", "lost in the log")
+	succeed(t, "", "backup", location)
+	time.Sleep(2 * time.Second)
+
+	for replica := uint32(1); replica <= 3; replica++ {
+		require.NoError(t, c.Kill(1, replica))
+		force = append(force, c.NodeDirectory(1, replica))
+		files, err := filepath.Glob(filepath.Join(c.NodeDirectory(1, replica), "data", "*"))
+		require.NoError(t, err)
+		for _, file := range files {
+			if data, _ := os.ReadFile(file); bytes.Contains(data, []byte("lost in")) {
+				require.NoError(t, os.WriteFile(file, bytes.ReplaceAll(data, []byte("lost in"), []byte("damaged")), 0o600))
+			}
+		}
+	}
+	require.Contains(t, execute(t, "", force...).out, "Done: group 1 continues")
+	require.NoError(t, errors.Join(c.Restart(1, 1), c.Restart(1, 2), c.Restart(1, 3), c.AwaitHealthy(t.Context())))
+	time.Sleep(2 * time.Second)
+	require.Equal(t, "1\n", succeed(t, "", "get", "a"))
+
+	got := execute(t, "", "backup", location, "--incremental", "-o", "json")
+	require.Contains(t, got.err, "making a full backup, because the cluster may lack writes")
+	require.Contains(t, got.out, `"incremental": false`)
+	got = execute(t, "", "backup", location, "--incremental", "-o", "json")
+	require.Empty(t, got.err)
+	require.Contains(t, got.out, `"incremental": true`)
 }
 
 func forRestore(directory, address string) server.StoreOptions {

@@ -31,10 +31,14 @@ const (
 	objectCost       = 1000
 	lostWatchesMax   = 10 // watches that may fall behind the retention
 	stalledRoundsMax = 10 // consecutive snapshots from which nothing could be read
+	// stallTimeout is how long a backup waits for the cluster. It does not include the time in the store.
+	stallTimeout = 5 * time.Minute
 )
 
 // ErrTooSlow means that a backup or an export has given up, because it would never reach a consistent state.
 var ErrTooSlow = errors.New("backup: keys change faster than the backup reads them")
+
+var errStalled = fmt.Errorf("backup: the cluster has not responded for %v: %w", stallTimeout, clerk.ErrUnavailable)
 
 // copier writes the state of a range at one timestamp. It alternates between scanning and catching up with the changes
 // of the scanned keys. It uses each snapshot for as long as the shards retain it, and keeps its progress when they
@@ -45,13 +49,16 @@ type copier struct {
 	within  clerk.Range
 	tracker *tracker
 	out     *writer
+	began   txn.Timestamp
+	stall   *time.Timer // ends the run; reset by any progress
 
 	scanPeriod time.Duration
 	scanUntil  time.Time
 	scanned    bool        // the scan has advanced since it was resumed
 	due        time.Time   // when the rate limit allows the scan to continue
+	cost       int         // of the scanned keys that due does not include yet
 	pace       *order.Pace // set while catching up
-	sampled    time.Time   // when pace was last updated
+	sampled    time.Time   // of the last sample of the pace or of the chase
 	batchKeys  int
 
 	shown         time.Time // when progress was last reported
@@ -63,6 +70,7 @@ type copier struct {
 func newCopier(c *clerk.Clerk, within clerk.Range, state *order.Copy, out *writer, options Options) *copier {
 	r := &copier{
 		options: options, clerk: c, within: within, out: out, batchKeys: batchKeysFirst,
+		began: state.Snapshot(), sampled: time.Now(),
 		tracker:    newTracker(state, cmp.Or(options.pendingBytes, pendingBytesMax)),
 		scanPeriod: cmp.Or(options.scanPeriod, scanPeriodFirst),
 	}
@@ -72,10 +80,23 @@ func newCopier(c *clerk.Clerk, within clerk.Range, state *order.Copy, out *write
 
 // run writes all files, and returns the timestamp of their state.
 func (r *copier) run(ctx context.Context) (txn.Timestamp, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	r.stall = time.AfterFunc(stallTimeout, func() { cancel(errStalled) })
+	defer r.stall.Stop()
+	at, err := r.copyAll(ctx)
+	if err != nil && errors.Is(context.Cause(ctx), errStalled) {
+		return 0, errStalled
+	}
+	return at, err
+}
+
+func (r *copier) copyAll(ctx context.Context) (txn.Timestamp, error) {
 	r.tracker.watch(ctx, r.clerk, r.within)
 	defer func() { r.tracker.stop() }() // rewatch replaces it
 	for {
 		if at := query(r.tracker, (*order.Copy).Complete); at != 0 {
+			r.stall.Stop()
 			return at, r.out.flush(ctx)
 		}
 		err := r.choosePhase(ctx)
@@ -96,11 +117,11 @@ func (r *copier) choosePhase(ctx context.Context) error {
 	if r.pace != nil || r.mayScan() {
 		return nil
 	}
-	lag, err := r.lag(ctx)
+	backlog, err := r.backlog(ctx)
 	if err != nil {
 		return err
 	}
-	r.pace, r.sampled = order.NewPace(lag), time.Now()
+	r.pace, r.sampled = order.NewPace(backlog), time.Now()
 	return nil
 }
 
@@ -120,10 +141,11 @@ func (r *copier) resumeScan() {
 	}
 }
 
-// lag returns how far the saved keys are behind the present, as a difference of timestamps.
-func (r *copier) lag(ctx context.Context) (txn.Timestamp, error) {
+func (r *copier) backlog(ctx context.Context) (order.Backlog, error) {
 	now, err := timestamp(ctx, r.clerk)
-	return now - min(now, query(r.tracker, (*order.Copy).UpTo)), err
+	return query(r.tracker, func(state *order.Copy) order.Backlog {
+		return order.Backlog{Lag: now - min(now, state.UpTo()), Bytes: state.PendingBytes()}
+	}), err
 }
 
 // round reads from one snapshot.
@@ -186,22 +208,28 @@ func (r *copier) rewatch(ctx context.Context, tooOld error) error {
 	return nil
 }
 
-// checkPace returns an error if the backup is catching up, but its lag does not fall. It is called between snapshots:
-// while one lasts, the backup may complete however slow it is.
+// checkPace returns an error if the backup is not gaining on the clients. It is called between snapshots: while one
+// lasts, the backup may complete however slow it is.
 func (r *copier) checkPace(ctx context.Context) error {
-	if r.pace == nil || time.Since(r.sampled) < order.PaceInterval {
+	if time.Since(r.sampled) < order.PaceInterval {
 		return nil
 	}
-	lag, err := r.lag(ctx)
+	r.sampled = time.Now()
+	if r.pace == nil {
+		if canEnd := r.tracker.sampleChase(); !canEnd {
+			return fmt.Errorf("%w: clients add keys ahead of its scan", ErrTooSlow)
+		}
+		return nil
+	}
+	backlog, err := r.backlog(ctx)
 	if err != nil {
 		return err
 	}
-	r.sampled = time.Now()
-	r.pace.Sample(lag)
+	r.pace.Sample(backlog)
 	if !r.pace.IsTooSlow() {
 		return nil
 	}
-	behind := (time.Duration(lag.Millis()) * time.Millisecond).Round(time.Second)
+	behind := (time.Duration(backlog.Lag.Millis()) * time.Millisecond).Round(time.Second)
 	return fmt.Errorf("%w: it is %v behind and not catching up", ErrTooSlow, behind)
 }
 
@@ -220,11 +248,7 @@ func (r *copier) scan(ctx context.Context, s *clerk.Snapshot) error {
 		if err != nil {
 			return err
 		}
-		if object.Version > next.Since {
-			p.add(object.OID, pb.BackupState_BACKUP_STATE_PRESENT, object.Value, object.Expires)
-		} else {
-			p.add(object.OID, pb.BackupState_BACKUP_STATE_UNCHANGED, nil, 0)
-		}
+		r.addScanned(p, object, next.Since)
 		end = txn.Successor(object.OID)
 		if end == keys.To {
 			break // the rest of the range would be empty, which is not a valid range
@@ -240,6 +264,21 @@ func (r *copier) scan(ctx context.Context, s *clerk.Snapshot) error {
 	return r.covered(ctx, p, next.To)
 }
 
+// addScanned adds a key to a record. The rate limit does not apply to a key that was written after the backup began, so
+// that the scan can overtake a writer of ascending keys.
+func (r *copier) addScanned(p *part, object clerk.Object, since txn.Timestamp) {
+	if object.Version > since {
+		p.add(object.OID, pb.BackupState_BACKUP_STATE_PRESENT, object.Value, object.Expires)
+	} else {
+		p.add(object.OID, pb.BackupState_BACKUP_STATE_UNCHANGED, nil, 0)
+	}
+	isNew := object.Version > r.began
+	if !isNew {
+		r.cost += len(object.OID) + len(object.Value) + objectCost
+	}
+	r.tracker.scanned(isNew)
+}
+
 func covering(from string) *part {
 	return &part{BackupPart: &pb.BackupPart{Covers: true, From: []byte(from)}}
 }
@@ -252,10 +291,11 @@ func (r *copier) covered(ctx context.Context, p *part, to string) error {
 	}
 	r.tracker.update(func(state *order.Copy) { state.Scanned(to) })
 	r.scanned = true
+	cost := float64(r.cost)
+	r.cost = 0
 	if r.options.Rate == 0 || to == "" {
 		return nil
 	}
-	cost := float64(p.bytes + (objectCost-objectBytes)*len(p.Objects))
 	r.due = r.due.Add(time.Duration(cost / float64(max(r.options.Rate, RateMin)) * float64(time.Second)))
 	return env.Sleep(ctx, env.Machine(), time.Until(r.due))
 }
@@ -265,6 +305,7 @@ func (r *copier) covered(ctx context.Context, p *part, to string) error {
 func (r *copier) catchUp(ctx context.Context, s *clerk.Snapshot) error {
 	for seenAll := false; !seenAll; {
 		err := r.tracker.await(ctx, func(state *order.Copy) bool {
+			r.stall.Reset(stallTimeout) // the watch has advanced
 			seenAll = state.HasSeenAll()
 			return seenAll || !r.tracker.hasRoom(state)
 		})
@@ -331,9 +372,11 @@ func (r *copier) writeBatch(ctx context.Context, oids []string, found map[string
 
 // write writes a record and reports progress.
 func (r *copier) write(ctx context.Context, p *part) error {
+	r.stall.Stop()
 	if err := r.out.write(ctx, p); err != nil {
 		return err
 	}
+	r.stall.Reset(stallTimeout)
 	r.stalledRounds = 0
 	if r.options.Progress != nil && time.Since(r.shown) > time.Second {
 		r.shown = time.Now()

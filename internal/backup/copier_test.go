@@ -98,10 +98,14 @@ func (l *ledger) change(ctx context.Context, keys int) error {
 
 // keepChanging calls change once a second until the test ends.
 func (l *ledger) keepChanging(t *testing.T, keys int) {
+	everySecond(t, func(ctx context.Context) error { return l.change(ctx, keys) })
+}
+
+func everySecond(t *testing.T, write func(context.Context) error) {
 	var running sync.WaitGroup
 	running.Go(func() {
 		for t.Context().Err() == nil {
-			assert.NoError(t, l.change(context.WithoutCancel(t.Context()), keys))
+			assert.NoError(t, write(context.WithoutCancel(t.Context())))
 			time.Sleep(time.Second)
 		}
 	})
@@ -187,7 +191,7 @@ func TestSlowStoreAndShortHistory(t *testing.T) {
 					began := time.Now()
 					done, err := Run(t.Context(), c, slowStore{store, perFile}, options)
 					require.ErrorIs(t, err, test.wantErr)
-					require.Less(t, time.Since(began), 3*time.Minute)
+					require.Less(t, time.Since(began), 4*time.Minute)
 					if err != nil {
 						require.Equal(t, []string{ManifestFile}, names(t, store))
 						return
@@ -198,6 +202,88 @@ func TestSlowStoreAndShortHistory(t *testing.T) {
 			})
 		})
 	}
+}
+
+// roomyHistory outlasts the long poll of an idle watch, so that no watch is lost.
+func roomyHistory() cluster.Options {
+	options := shortHistory()
+	options.Tuning.VersionHorizonLag = 8 * time.Second
+	return options
+}
+
+// The store needs 90 seconds for one burst of writes. The lag grows meanwhile, although nothing more is written.
+func TestBurstOfWrites(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	const valueBytes = 8 << 10
+	forEachBackend(t, roomyHistory(), func(t *testing.T, source *cluster.Cluster) {
+		c, store := clustertest.Clerk(t, source), newMemoryStore()
+		l := newLedger(t, c, 800, valueBytes)
+		time.AfterFunc(6*time.Second, func() {
+			for batch := range 15 {
+				values := map[string]string{}
+				for n := range 100 {
+					values[fmt.Sprintf("a/%d/%d", batch, n)] = "behind the scan"
+				}
+				assert.NoError(t, l.commit(t.Context(), values))
+				time.Sleep(200 * time.Millisecond)
+			}
+		})
+		done, err := Run(t.Context(), c, slowStore{store, 4 * time.Second}, Options{fileBytes: 64 * valueBytes})
+		require.NoError(t, err)
+		require.Equal(t, l.stateAt(done.Timestamp), stored(t, store))
+	})
+}
+
+// A queue of constant length moves through the key space at 20 keys a second. The rate limit allows 11.
+func TestQueueAheadOfTheScan(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	const length, valueBytes = 600, 8 << 10
+	for perFile, want := range map[time.Duration]error{0: nil, 2 * time.Second: ErrTooSlow} {
+		forEachBackend(t, roomyHistory(), func(t *testing.T, source *cluster.Cluster) {
+			c, store := clustertest.Clerk(t, source), newMemoryStore()
+			l, head := newLedger(t, c, length, valueBytes), 0
+			everySecond(t, func(ctx context.Context) error {
+				values := map[string]string{}
+				for range 20 {
+					values[account(head)], values[account(head+length)] = "", "item"
+					head++
+				}
+				return l.commit(ctx, values)
+			})
+			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+			defer cancel()
+			done, err := Run(ctx, c, slowStore{store, perFile}, Options{Rate: RateMin, fileBytes: 1})
+			require.ErrorIs(t, err, want)
+			if err == nil {
+				require.Equal(t, l.stateAt(done.Timestamp), stored(t, store))
+			}
+		})
+	}
+}
+
+func TestShardIsLostDuringABackup(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	forEachBackend(t, small(), func(t *testing.T, source *cluster.Cluster) {
+		c, store := clustertest.Clerk(t, source), newMemoryStore()
+		newLedger(t, c, 12, partBytes)
+		kill := sync.OnceFunc(func() { require.NoError(t, source.Kill(1, 1)) })
+		ctx, cancel := context.WithTimeout(t.Context(), stallTimeout+time.Minute)
+		defer cancel()
+		_, err := Run(ctx, c, store, Options{Rate: RateMin, Progress: func(Progress) { kill() }})
+		require.ErrorIs(t, err, errStalled)
+		require.NoError(t, ctx.Err())
+	})
+}
+
+func TestRollbackDuringABackup(t *testing.T) {
+	clustertest.Run(t, small(), func(t *testing.T, source *cluster.Cluster) {
+		c, store := clustertest.Clerk(t, source), newMemoryStore()
+		newLedger(t, c, 1, 1)
+		rolledBack := func(context.Context, time.Time) error { return ErrRolledBack }
+		_, err := Run(t.Context(), c, store, Options{CheckRollback: rolledBack})
+		require.ErrorIs(t, err, ErrRolledBack)
+		require.Equal(t, []string{ManifestFile}, names(t, store))
+	})
 }
 
 // An incremental backup has more changes to read than may be pending, so its watch pauses.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"math"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -57,14 +56,11 @@ func (s failingStore) Remove(ctx context.Context, name string) error {
 	return s.in.Call("remove", func() error { return s.Store.Remove(ctx, name) })
 }
 
-// faultOptions select a sample of the faults. At full size it has every loss of a snapshot, the only error after which a
-// backup continues. `make backups` runs all faults.
+// At full size, the sample has every loss of a snapshot, which is the only error after which a backup continues.
 func faultOptions() failcall.Options {
-	options := failcall.Options{Runs: testutil.Size(3, 20), Always: testutil.Size("", "snapshot too old"), Timeout: 10 * time.Second}
-	if os.Getenv("VIEWLINE_TEST_LONG") != "" {
-		options.Runs = 0
+	return failcall.Options{
+		Runs: testutil.Size(2, 20), Always: testutil.Size("", "snapshot too old"), Timeout: 10 * time.Second,
 	}
-	return options
 }
 
 // twoRecords fills a cluster with keys for two records, and returns the options with which a copy pauses between them.

@@ -18,12 +18,18 @@ import (
 // RateMin is the minimum Options.Rate.
 const RateMin = 100_000
 
+// ErrRolledBack means that a shard has returned to an earlier state.
+var ErrRolledBack = errors.New("backup: a shard may have lost writes")
+
 // Options configure Run.
 type Options struct {
 	// Incremental reads only what has changed since the last backup in the store. If a file that this backup needs is missing or
 	// truncated, Run makes a full backup instead, and calls BrokenChain, if set, with the reason.
 	Incremental bool
 	BrokenChain func(error)
+	// CheckRollback, if set, returns ErrRolledBack if a shard may have lost writes since a time. A watch does not report
+	// that, so an increment becomes a full backup, as with a broken chain, and a backup in progress fails.
+	CheckRollback func(ctx context.Context, since time.Time) error
 	// Rate limits the bytes of keys and values read per second, with an extra 1,000 per key. It is 0 for no limit, or
 	// at least RateMin.
 	Rate int64
@@ -36,6 +42,13 @@ type Options struct {
 	// These replace scanPeriodFirst, pendingBytesMax and fileBytes in tests.
 	scanPeriod              time.Duration
 	pendingBytes, fileBytes int
+}
+
+func (o *Options) checkRollback(ctx context.Context, since txn.Timestamp) error {
+	if o.CheckRollback == nil {
+		return nil
+	}
+	return o.CheckRollback(ctx, time.UnixMilli(int64(since.Millis())))
 }
 
 // Progress describes how far a backup has come.
@@ -87,7 +100,10 @@ func baseOf(ctx context.Context, store Store, m *Manifest, options *Options) ([]
 	if err == nil {
 		err = CheckListed(ctx, store, chain)
 	}
-	if !errors.Is(err, ErrDamaged) {
+	if err == nil {
+		err = options.checkRollback(ctx, chain[len(chain)-1].Timestamp)
+	}
+	if !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrRolledBack) {
 		return chain, err
 	}
 	if options.BrokenChain != nil {
@@ -116,6 +132,9 @@ func save(ctx context.Context, c *clerk.Clerk, store Store, base []Backup, optio
 	if err != nil {
 		return nil, err
 	}
+	if err := options.checkRollback(ctx, now); err != nil {
+		return nil, err
+	}
 	done = &Backup{
 		Timestamp: at, Time: time.UnixMilli(int64(at.Millis())).UTC(), Incremental: len(base) > 0, Program: options.Program,
 		Objects: out.objects, Bytes: out.bytes, Files: append([]File{}, out.files...), // never null in JSON
@@ -126,6 +145,8 @@ func save(ctx context.Context, c *clerk.Clerk, store Store, base []Backup, optio
 
 // timestamp returns a new timestamp.
 func timestamp(ctx context.Context, c *clerk.Clerk) (now txn.Timestamp, err error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, stallTimeout, errStalled)
+	defer cancel()
 	err = c.View(ctx, func(s *clerk.Snapshot) error {
 		now = s.Timestamp()
 		return nil

@@ -21,6 +21,7 @@ type tracker struct {
 	mu       sync.Mutex // guards the fields below
 	changed  sync.Cond
 	copy     *order.Copy
+	chase    order.Chase
 	watchErr error // why the watch has ended
 }
 
@@ -80,7 +81,12 @@ func (t *tracker) watch(ctx context.Context, c *clerk.Clerk, within clerk.Range)
 				t.update(func(*order.Copy) { t.watchErr = &watchError{err} })
 				return
 			}
-			t.update(func(state *order.Copy) { state.Take(event.OID, event.Timestamp, event.Mark) })
+			t.update(func(state *order.Copy) {
+				if event.Present && state.IsNewAhead(event.OID) { // a hot key counts once for each snapshot
+					t.chase.Written()
+				}
+				state.Take(event.OID, event.Timestamp, event.Mark)
+			})
 		}
 	})
 	t.stop = func() {
@@ -97,6 +103,21 @@ func (t *tracker) checkWatch() error {
 		return nil
 	}
 	return t.watchErr
+}
+
+// scanned records a key of the scan.
+func (t *tracker) scanned(isNew bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.chase.Scanned(isNew)
+}
+
+// sampleChase ends an interval of the scan, and returns false if the scan cannot end.
+func (t *tracker) sampleChase() (canEnd bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.chase.Sample()
+	return !t.chase.IsTooSlow()
 }
 
 func (t *tracker) hasRoom(state *order.Copy) bool { return state.PendingBytes() < t.bytesMax }

@@ -119,6 +119,9 @@ func (c *Copy) Scanned(to string) { c.next, c.all, c.fresh = to, to == "", false
 // IsScanDone reports whether all keys have been scanned.
 func (c *Copy) IsScanDone() bool { return c.all }
 
+// Snapshot returns the timestamp of the current snapshot, or before the first one that of the backup's start.
+func (c *Copy) Snapshot() txn.Timestamp { return c.at }
+
 // WatchAfter returns the timestamp above which a watch must start.
 func (c *Copy) WatchAfter() txn.Timestamp { return c.seen }
 
@@ -172,6 +175,12 @@ func (c *Copy) Reread(oids []string) {
 	for _, oid := range oids {
 		c.settle(oid)
 	}
+}
+
+// IsNewAhead reports whether a key is ahead of the scan, and has no known change above the current snapshot.
+func (c *Copy) IsNewAhead(oid string) bool {
+	_, isPending := c.pending[oid]
+	return !isPending && !c.isScanned(oid)
 }
 
 // PendingBytes returns the approximate memory of the pending keys.

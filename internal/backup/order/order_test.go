@@ -216,11 +216,45 @@ func TestPace(t *testing.T) {
 		"stays":                       {[]txn.Timestamp{20, 20, 20, 20}, true},
 		"oscillates":                  {[]txn.Timestamp{20, 25, 20, 25, 20, 25}, true},
 	} {
-		pace := NewPace(test.lags[0])
+		pace := NewPace(Backlog{Lag: test.lags[0]})
 		for _, lag := range test.lags[1:] {
 			require.False(t, pace.IsTooSlow(), name)
-			pace.Sample(lag)
+			pace.Sample(Backlog{Lag: lag})
 		}
 		require.Equal(t, test.tooSlow, pace.IsTooSlow(), name)
+	}
+}
+
+func TestPaceAfterABurst(t *testing.T) {
+	pace := NewPace(Backlog{Lag: 1, Bytes: 500})
+	for i, bytes := range []int{900, 800, 700, 600, 500, 400, 400, 400, 400} {
+		require.False(t, pace.IsTooSlow())
+		pace.Sample(Backlog{Lag: txn.Timestamp(2 + i), Bytes: bytes})
+	}
+	require.True(t, pace.IsTooSlow())
+}
+
+func TestChase(t *testing.T) {
+	for name, test := range map[string]struct {
+		oldKeys, newKeys, written int
+		tooSlow                   bool
+	}{
+		"the writer is faster":      {0, 5, 6, true},
+		"the scan is faster":        {0, 5, 4, false},
+		"the scan reaches old keys": {1, 5, 100, false},
+		"the scan has paused":       {0, 0, 100, false},
+	} {
+		var chase Chase
+		for range setbacksMax {
+			require.False(t, chase.IsTooSlow(), name)
+			for key := range test.oldKeys + test.newKeys {
+				chase.Scanned(key >= test.oldKeys)
+			}
+			for range test.written {
+				chase.Written()
+			}
+			chase.Sample()
+		}
+		require.Equal(t, test.tooSlow, chase.IsTooSlow(), name)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/viewline/viewline/internal/backup"
 	"github.com/viewline/viewline/internal/backup/bucket"
 	"github.com/viewline/viewline/internal/buildinfo"
+	"github.com/viewline/viewline/internal/operator"
 )
 
 // locationHelp is the help text for the LOCATION argument.
@@ -96,8 +97,13 @@ func (a *app) backup(ctx context.Context, store backup.Store, options backup.Opt
 	progress := a.Progress()
 	options.Program = buildinfo.Current().String()
 	options.BrokenChain = func(err error) {
-		fmt.Fprintf(a.Err, "warning: making a full backup, because the last one cannot be restored: %v\n", err)
+		why := "the last one cannot be restored"
+		if errors.Is(err, backup.ErrRolledBack) {
+			why = "the cluster may lack writes that the last one has"
+		}
+		fmt.Fprintf(a.Err, "warning: making a full backup, because %s: %v\n", why, err)
 	}
+	options.CheckRollback = a.checkRollback
 	options.Suspect = a.suspectWarning("this increment builds on", "make a new full backup, without --incremental")
 	options.Progress = func(p backup.Progress) {
 		where := "catching up with recent changes"
@@ -121,6 +127,24 @@ func (a *app) backup(ctx context.Context, store backup.Store, options backup.Opt
 	}
 	_, err = fmt.Fprintf(a.Out, "saved the state as of %s, timestamp %d: %d keys, %s\n", formatTime(result.Time), result.Timestamp, result.Objects, cli.FormatBytes(result.Bytes))
 	return err
+}
+
+// checkRollback returns backup.ErrRolledBack if `viewline force` may have restarted a shard since a time. A replica
+// reports only that it was forced at some time before its last start.
+func (a *app) checkRollback(ctx context.Context, since time.Time) error {
+	ctx, cancel := a.WithTimeout(ctx)
+	defer cancel()
+	groups, _, err := a.Topology(ctx)
+	if err != nil {
+		return err
+	}
+	for _, r := range operator.Survey(ctx, groups, a.DialOptions...) {
+		started := time.Unix(int64(r.Counters["start_time_seconds"]), 0)
+		if r.Counters["forced"] > 0 && started.After(since) {
+			return fmt.Errorf("%w: shard %d was forced, and started at %s", backup.ErrRolledBack, r.Group, formatTime(started))
+		}
+	}
+	return nil
 }
 
 // suspectWarning returns a function that warns of backups from releases that could omit writes.
