@@ -94,16 +94,19 @@ func (w *ycsb) value(random *rand.Rand) []byte {
 
 func (w *ycsb) operation(ctx context.Context, c *caller) error {
 	share := c.random.Float64()
-	if share -= w.options.Insert; share < 0 {
+	share -= w.options.Insert
+	if share < 0 {
 		record := w.records.beginInsert()
 		defer w.records.endInsert(record)
 		return w.put(ctx, c, w.oid(record))
 	}
 	oid := w.oid(w.records.choose(c.random))
-	if share -= w.options.Update; share < 0 {
+	share -= w.options.Update
+	if share < 0 {
 		return w.put(ctx, c, oid)
 	}
-	if share -= w.options.Scan; share < 0 {
+	share -= w.options.Scan
+	if share < 0 {
 		return w.scan(ctx, c, oid)
 	}
 	if share < w.options.ReadModifyWrite {

@@ -173,7 +173,8 @@ func (p *permit) count(change int, shards ...txn.ShardID) {
 	p.limiter.mu.Lock()
 	defer p.limiter.mu.Unlock()
 	for _, shard := range shards {
-		if p.limiter.used[shard] += change; p.limiter.used[shard] == 0 {
+		p.limiter.used[shard] += change
+		if p.limiter.used[shard] == 0 {
 			delete(p.limiter.used, shard)
 		}
 	}

@@ -89,10 +89,13 @@ func (c *cache) put(read readValue) {
 		read.entry.OID = old.entry.OID
 		*old = read
 		c.list.MoveToFront(element)
-	} else if c.remove(element); size <= c.capacity {
-		read.entry.OID = strings.Clone(read.entry.OID) // do not retain a larger buffer
-		c.entries[read.entry.OID] = c.list.PushFront(&read)
-		c.bytes += size
+	} else {
+		c.remove(element)
+		if size <= c.capacity {
+			read.entry.OID = strings.Clone(read.entry.OID) // do not retain a larger buffer
+			c.entries[read.entry.OID] = c.list.PushFront(&read)
+			c.bytes += size
+		}
 	}
 	for c.bytes > c.capacity {
 		c.remove(c.list.Back())

@@ -415,7 +415,8 @@ func (call *commitCall) handleResponse(send commit.Send, response *pb.Response, 
 	}
 	event := failureEvent(send, err)
 	if event.Hopeless {
-		if call.permanentErr = call.clerk.clientError(err); errors.Is(err, ErrWrongCluster) {
+		call.permanentErr = call.clerk.clientError(err)
+		if errors.Is(err, ErrWrongCluster) {
 			call.permit.wake()
 		}
 	} else {

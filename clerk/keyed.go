@@ -50,7 +50,8 @@ func (k *keyed[T]) set(oid string, item T) {
 		k.items[pos].item = item
 		return
 	}
-	if k.items = append(k.items, keyedItem[T]{oid: oid, item: item}); k.len() <= linearKeysMax {
+	k.items = append(k.items, keyedItem[T]{oid: oid, item: item})
+	if k.len() <= linearKeysMax {
 		return
 	}
 	if k.index == nil {

@@ -141,7 +141,8 @@ func (s *txnScan) next(ctx context.Context) (*Object, error) {
 			if err := s.recordRead(found); err != nil {
 				return nil, err
 			}
-			if s.ahead = nil; !own || found.OID != s.writes[0].OID {
+			s.ahead = nil
+			if !own || found.OID != s.writes[0].OID {
 				return &found.Object, nil
 			}
 			below = Value{Present: true, Bytes: found.Value}
@@ -201,7 +202,8 @@ func (s *txnScan) coverTo(oid string) {
 
 // cover records the part of the range that has been scanned.
 func (s *txnScan) cover(part Range) {
-	if s.read.covers = part; !isEmpty(part) && !slices.Contains(s.txn.scans, s.read) {
+	s.read.covers = part
+	if !isEmpty(part) && !slices.Contains(s.txn.scans, s.read) {
 		s.txn.scans = append(s.txn.scans, s.read)
 	}
 }

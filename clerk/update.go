@@ -103,7 +103,8 @@ func (u *updateCall) run(ctx context.Context, update func(*Txn) error) error {
 		if conflict == nil {
 			return withConflict(ctx, previous, err)
 		}
-		if u.ownConflicts++; conflict.Verdict.Other.ID.Clerk != u.clerk.id {
+		u.ownConflicts++
+		if conflict.Verdict.Other.ID.Clerk != u.clerk.id {
 			u.ownConflicts = 0
 		}
 		u.watch.recordFailedRun()

@@ -147,7 +147,8 @@ func (w *watchMerge) deliver(ctx context.Context, yield func(Event, error) bool)
 		if i == len(events)-1 || events[i+1].Timestamp != event.Timestamp {
 			w.mark = min(event.Timestamp, mark)
 		}
-		if event.Mark = w.mark; !yield(event, nil) {
+		event.Mark = w.mark
+		if !yield(event, nil) {
 			return false
 		}
 	}

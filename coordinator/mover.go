@@ -272,7 +272,8 @@ func (p *copyProgress) observe(copied *pb.MoveResponse, now time.Time) error {
 		lag = max(copied.GetNewest(), next.GetUpTo()+1) - next.GetUpTo()
 	}
 	advanced := !proto.Equal(next, p.position)
-	switch p.position = next; {
+	p.position = next
+	switch {
 	case advanced && (p.lag == 0 || lag < p.lag):
 		p.at, p.lag = now, lag
 	case now.Sub(p.at) <= copyTimeout:
@@ -287,7 +288,8 @@ func (p *copyProgress) observe(copied *pb.MoveResponse, now time.Time) error {
 // decide logs the move as done if failure is nil, and otherwise as cancelled.
 func (m *mover) decide(ctx context.Context, move *state.Move, failure error) {
 	decision := state.DecideMove{Number: move.Number, Done: failure == nil, Abandon: errors.Is(failure, errAsync)}
-	if m.ticks = min(2*m.ticks, backoffTicksMax); failure == nil || errors.Is(failure, errNotWanted) || errors.Is(failure, errInherited) {
+	m.ticks = min(2*m.ticks, backoffTicksMax)
+	if failure == nil || errors.Is(failure, errNotWanted) || errors.Is(failure, errInherited) {
 		m.ticks = 1
 	}
 	if failure != nil && !errors.Is(failure, errNotWanted) {
@@ -337,7 +339,8 @@ func (m *mover) drop(ctx context.Context, move *state.Move, shard uint32, all bo
 			m.report(0, "%s", waitingFor(shard, err))
 			return false
 		}
-		if m.report(0, "deleting the keys at shard %d", shard); response.GetDone() || !all {
+		m.report(0, "deleting the keys at shard %d", shard)
+		if response.GetDone() || !all {
 			return response.GetDone()
 		}
 		m.pause(ctx, m.pace(m.env.Now().Sub(began)))

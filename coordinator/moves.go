@@ -48,7 +48,8 @@ func (s *Server) changeSlots(w *waiter, request *pb.ChangeSlotsRequest) {
 	default:
 		t.changingSlots = true
 		s.propose(t, operation, func(applied bool) {
-			if t.changingSlots = false; applied {
+			t.changingSlots = false
+			if applied {
 				t.forced = slices.DeleteFunc(slices.Concat(t.forced, request.GetForced()), func(id uint32) bool {
 					return !slices.Contains(s.state.Moves().Removing, id)
 				})

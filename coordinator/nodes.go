@@ -86,7 +86,8 @@ func (s *Server) changeRoster(p *planning, change roster.Change, onResult func(a
 	}
 	p.changing = true
 	s.propose(s.term, state.ChangeRoster{Change: change}, func(applied bool) {
-		if p.changing = false; onResult != nil {
+		p.changing = false
+		if onResult != nil {
 			onResult(applied)
 		}
 	})

@@ -41,7 +41,8 @@ func (s *Server) joinTokens(w *waiter, request *pb.JoinTokensRequest) {
 		w.response = s.refusal(pb.Code_CODE_OVERLOADED, "another change of the nodes is in flight; retry")
 	default:
 		s.changeRoster(p, change, func(applied bool) {
-			if w.response = s.listTokens(); !applied {
+			w.response = s.listTokens()
+			if !applied {
 				w.response = errorResponse(&pb.Error{Code: pb.Code_CODE_OUTCOME_UNKNOWN, Message: "the coordinator has not confirmed the change"})
 			}
 			s.respond(w)

@@ -159,7 +159,8 @@ func (d *draft) rebalance() {
 	shards, excess, used := d.staying(), d.counts(), d.usedSlots()
 	slices.SortStableFunc(shards, func(a, b uint32) int { return cmp.Compare(excess[b], excess[a]) })
 	for i, id := range shards {
-		if excess[id] -= used / len(shards); i < used%len(shards) {
+		excess[id] -= used / len(shards)
+		if i < used%len(shards) {
 			excess[id]--
 		}
 	}

@@ -151,7 +151,8 @@ func (c *Client) awaitHeartbeats(ctx context.Context) (last *Status, err error) 
 				silent = n.GetNode().GetAddress()
 			}
 		}
-		if last = parseStatus(response); silent == "" {
+		last = parseStatus(response)
+		if silent == "" {
 			return last, nil
 		}
 		if err := env.Sleep(ctx, env.Machine(), pollInterval); err != nil {
@@ -171,7 +172,8 @@ func (c *Client) Wait(ctx context.Context, done func(*Status) bool) (last *Statu
 		if err != nil {
 			return last, err
 		}
-		if last = status; done(status) {
+		last = status
+		if done(status) {
 			return status, nil
 		}
 		if err := env.Sleep(ctx, env.Machine(), pollInterval); err != nil {

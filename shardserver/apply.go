@@ -36,7 +36,8 @@ func (m *stateMachine) Apply(first replication.OpNumber, encoded [][]byte) [][]b
 		}
 	})
 	if !known { // some operations were proposed elsewhere
-		if s.decode(first, encoded, operations); spills {
+		s.decode(first, encoded, operations)
+		if spills {
 			s.warmOperations(operations)
 		}
 		s.loop.Step(func() { s.apply(txn.OpNumber(first), operations, results) })
@@ -165,7 +166,8 @@ func (m *stateMachine) RestoreFiles(head io.Reader, files replication.FileReader
 	s.loop.Step(func() {
 		s.endTerm(s.term)
 		err = s.install(state)
-		if s.disk.setStore(opener.store); opener.store != nil && s.warmer.ctx.Err() != nil {
+		s.disk.setStore(opener.store)
+		if opener.store != nil && s.warmer.ctx.Err() != nil {
 			s.disk.discard(opener.store) // Close has missed it
 		}
 		s.terminator.scheduleScan()

@@ -69,7 +69,8 @@ func (s *fileSnapshot) WriteFiles(head io.Writer, files replication.FileWriter) 
 		return s.state.WriteFiles(fileWriter{files, s.store}, fn)
 	})
 	s.server.loop.Step(func() {
-		if disk.writing = nil; err == nil {
+		disk.writing = nil
+		if err == nil {
 			disk.checkpointed(s.state)
 		}
 	})

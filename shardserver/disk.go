@@ -53,7 +53,8 @@ type diskDriver struct {
 // poll follows the disk and the store. It repeats every AdvanceInterval, on backups too.
 func (d *diskDriver) poll() {
 	s := d.server
-	if d.measure(); d.store != nil {
+	d.measure()
+	if d.store != nil {
 		d.updateStats(d.store.Stats())
 		d.fail(d.stats.Damage)
 	}
@@ -67,7 +68,8 @@ func (d *diskDriver) poll() {
 
 // measure tells the primary how full the disk is.
 func (d *diskDriver) measure() {
-	if d.state = rows.DiskAvailable; d.server.options.Disk.State != nil {
+	d.state = rows.DiskAvailable
+	if d.server.options.Disk.State != nil {
 		d.state = d.server.options.Disk.State()
 	}
 	d.server.primary.SetDisk(d.state)
@@ -139,7 +141,8 @@ func (d *diskDriver) requestFold() {
 		}
 		return func() {
 			// A backend writes no second checkpoint of one op-number. The next operation then repeats the request.
-			if d.finish(err); d.folds != folds {
+			d.finish(err)
+			if d.folds != folds {
 				d.proceed()
 			}
 		}
@@ -149,7 +152,8 @@ func (d *diskDriver) requestFold() {
 // finish ends createStore or requestFold.
 func (d *diskDriver) finish(err error) {
 	s := d.server
-	if d.busy = false; err != nil {
+	d.busy = false
+	if err != nil {
 		s.options.Logger.Warn("cannot move data to disk", "shard", s.options.Shard, "error", err)
 		d.retryAt = s.loop.Now().Add(s.options.AdvanceInterval)
 	}
@@ -160,7 +164,8 @@ func (d *diskDriver) setStore(store rowfiles.Store) {
 	if d.store != nil {
 		d.discard(d.store)
 	}
-	if d.store, d.stats = store, (rowfiles.Stats{}); store != nil {
+	d.store, d.stats = store, rowfiles.Stats{}
+	if store != nil {
 		d.stats = store.Stats()
 	}
 	d.inUse.Store(store != nil)
@@ -183,8 +188,10 @@ func (d *diskDriver) closeStore(store rowfiles.Store) {
 func (d *diskDriver) checkpointed(snapshot *history.Snapshot) {
 	s := d.server
 	before := s.primary.SpillStatus()
-	if s.state.Checkpointed(snapshot); before.Frozen && !s.primary.SpillStatus().Frozen {
-		if d.folds++; !before.Spilled {
+	s.state.Checkpointed(snapshot)
+	if before.Frozen && !s.primary.SpillStatus().Frozen {
+		d.folds++
+		if !before.Spilled {
 			d.evict()
 		}
 	}

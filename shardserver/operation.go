@@ -145,7 +145,8 @@ func encodeWithoutTerm(message *pb.ShardOperation) ([]byte, error) {
 // reads and conditions are omitted.
 func encodeDecided(t *txn.Transaction, onePhase bool) []byte {
 	decided, field := *t, fieldPrepareTxn
-	if decided.Reads, decided.Ranges, decided.Conditions = nil, nil, nil; onePhase {
+	decided.Reads, decided.Ranges, decided.Conditions = nil, nil, nil
+	if onePhase {
 		field = fieldCommitOnePhase
 	}
 	return wire.EncodeAsField(termFieldsBytesMax, field, &decided)

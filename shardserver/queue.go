@@ -474,7 +474,8 @@ func (p *prepareCall) newest() *pb.ReadResponse {
 	values, size := make([]*pb.Value, len(p.txn.Reads)), 0
 	for i := range p.txn.Reads {
 		value := p.readForUpdate(p.txn.Reads[i].OID)
-		if size += len(value.Value); size > newestBytesMax {
+		size += len(value.Value)
+		if size > newestBytesMax {
 			return nil
 		}
 		values[i] = valueOf(value)
@@ -499,7 +500,8 @@ func (c *call) parseReserve(request *pb.ReserveRequest) (*reserveCall, error) {
 }
 
 func (r *reserveCall) begin() {
-	if r.identify(); r.action == pb.ReserveAction_RESERVE_ACTION_RELEASE {
+	r.identify()
+	if r.action == pb.ReserveAction_RESERVE_ACTION_RELEASE {
 		r.server.queues.Release(r.reservation())
 	} else if r.action == pb.ReserveAction_RESERVE_ACTION_WAIT && r.reservation() != nil {
 		r.reopen()

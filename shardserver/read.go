@@ -319,7 +319,8 @@ func (r *readCall) finish() {
 			r.failTooOld(r.ts)
 			return
 		}
-		if size += len(value.Value); size > s.options.ReplyBytesMax {
+		size += len(value.Value)
+		if size > s.options.ReplyBytesMax {
 			limit := uint64(s.options.ReplyBytesMax)
 			r.fail(&txn.LimitError{Name: "bytes of a read's values", Limit: limit, Actual: uint64(size)})
 			return

@@ -88,7 +88,8 @@ func New(options Options) (*Server, error) {
 	s.watches.server, s.resolver.server = s, s
 	s.watches.timer.fire, s.resolver.timer.fire = s.watches.update, s.resolver.tick
 	s.warmer.ctx, s.warmer.cancel = context.WithCancel(context.Background())
-	if s.disk.server = s; options.Disk != nil {
+	s.disk.server = s
+	if options.Disk != nil {
 		s.loop.Step(s.disk.poll)
 	}
 	return s, nil

@@ -179,7 +179,8 @@ func (v *deferredVotes) check() {
 		}
 		heads[head] = since
 	}
-	if v.heads = heads; len(stalled) > 0 && s.options.TerminateEarlyAfter > 0 {
+	v.heads = heads
+	if len(stalled) > 0 && s.options.TerminateEarlyAfter > 0 {
 		s.terminator.expedite(stalled)
 	}
 	if len(v.waiting)+s.state.Counters().Dependents > 0 {

@@ -107,7 +107,8 @@ func (s *Server) beginWarm(c *call, work handler) {
 		pool.queue = make(chan *warming, warmQueueMax)
 	}
 	pool.queue <- &warming{store: cold.store, keys: cold.keys, scan: cold.scan, call: c, work: work}
-	if pool.pending++; pool.readers < min(pool.pending, warmReadersMax) {
+	pool.pending++
+	if pool.readers < min(pool.pending, warmReadersMax) {
 		pool.readers++
 		pool.running.Go(s.options.Env, s.warmRequests)
 	}
@@ -138,7 +139,8 @@ func (w *warming) read() {
 	total := 0
 	for _, key := range w.keys {
 		value, err := w.store.Get(key)
-		if total += len(value); err != nil || total > warmBytesMax {
+		total += len(value)
+		if err != nil || total > warmBytesMax {
 			return
 		}
 	}
@@ -152,7 +154,8 @@ func (w *warming) read() {
 		if key == "" || w.scan.Limit > 0 && found == w.scan.Limit {
 			return
 		}
-		if steps += rows.Steps(value); !w.scan.NamesOnly {
+		steps += rows.Steps(value)
+		if !w.scan.NamesOnly {
 			bytes += len(value)
 		}
 	}
@@ -184,7 +187,8 @@ func (s *Server) warmOperations(operations []history.Operation) {
 
 // close lets the readers finish the queue.
 func (w *warmer) close() {
-	if w.cancel(); w.queue != nil {
+	w.cancel()
+	if w.queue != nil {
 		close(w.queue)
 	}
 }

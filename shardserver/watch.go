@@ -220,7 +220,8 @@ func (index *watchIndex) update() {
 		index.wakeMatching(func(w *watchCall) bool {
 			return w.undecided == txn.Attempt{} && (err != nil || w.reach > 0 && w.reach <= upTo || w.matchesAny(keys))
 		})
-		if index.checkedUpTo = upTo; upTo < s.state.Closed() {
+		index.checkedUpTo = upTo
+		if upTo < s.state.Closed() {
 			s.setTimer(&index.timer, s.loop.Now().Add(watchYield))
 		}
 	}

@@ -136,7 +136,8 @@ func (t *Table[R]) backfill(ctx context.Context, tx *clerk.Txn, x *boundIndex, r
 			return "", err
 		}
 		plan, next = append(plan, entries...), txn.Successor(object.OID)
-		if size += len(object.Value); size >= backfillBytesMax {
+		size += len(object.Value)
+		if size >= backfillBytesMax {
 			break
 		}
 	}

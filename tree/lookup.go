@@ -89,7 +89,8 @@ func (r *Reader) lookup(ctx context.Context, from source, path names, readRecord
 				return nil, err
 			}
 		}
-		if result.chain = append(result.chain, at); last {
+		result.chain = append(result.chain, at)
+		if last {
 			result.parent = current
 		}
 		if !values[0].Present {

@@ -147,7 +147,8 @@ func (w *watcher) follow(ctx context.Context) error {
 		if moved, err := flush(event.Mark >= at); moved || err != nil {
 			return err
 		}
-		if w.mark = max(w.mark, event.Mark); event.OID == "" && w.options.Marks {
+		w.mark = max(w.mark, event.Mark)
+		if event.OID == "" && w.options.Marks {
 			if err := w.visit(Event{Kind: Progress, Mark: w.mark}); err != nil {
 				return err
 			}
@@ -180,7 +181,8 @@ func (w *watcher) deliver(ctx context.Context, at txn.Timestamp, changes changeS
 		events = append(events, children...)
 	}
 	for i, event := range events {
-		if event.Timestamp, event.Mark = at, w.mark; i == len(events)-1 {
+		event.Timestamp, event.Mark = at, w.mark
+		if i == len(events)-1 {
 			event.Mark = at
 		}
 		if err := w.visit(event); err != nil {

@@ -97,7 +97,8 @@ func (c *comparison) run(ctx context.Context, s step, number int) (Record, error
 	before := hostload.Read()
 	err := c.measure(ctx, record)
 	record.Place.Interference = hostload.Read().Since(before)
-	if c.void = 0; errors.Is(err, ErrVoid) {
+	c.void = 0
+	if errors.Is(err, ErrVoid) {
 		c.void = record.Void + 1
 		c.options.Progress(fmt.Sprintf("run %d of %d: %v", number, c.total, err))
 	}

@@ -93,7 +93,8 @@ func (l *load) propose(ctx context.Context, self uint32, tally *tally) {
 		began := time.Now()
 		l.replica.Submit(view, operation, done)
 		result := <-results
-		if tally.count(result.Err, time.Since(began), proposed); result.Err != nil {
+		tally.count(result.Err, time.Since(began), proposed)
+		if result.Err != nil {
 			l.backOff(ctx)
 		} else if l.announced.Load() != uint64(view) && l.announced.Swap(uint64(view)) != uint64(view) {
 			l.committed(view)

@@ -56,7 +56,8 @@ func reportOf(records []Record, known []backend) (*Report, error) {
 		for _, f := range s.Ratios {
 			ratios.Figures = append(ratios.Figures, runner.Ratio(f.Name, runner.Interval(f.Spread)))
 		}
-		if results.Rows = append(results.Rows, row); len(s.Ratios) > 0 {
+		results.Rows = append(results.Rows, row)
+		if len(s.Ratios) > 0 {
 			results.Rows = append(results.Rows, ratios)
 		}
 	}

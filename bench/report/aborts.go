@@ -82,7 +82,8 @@ func (d *data) reasons() (reasons []string) {
 	total := map[string]uint64{}
 	for _, run := range d.runs {
 		for reason, n := range run.Result.Aborts {
-			if total[reason] += n; !slices.Contains(reasons, reason) {
+			total[reason] += n
+			if !slices.Contains(reasons, reason) {
 				reasons = append(reasons, reason)
 			}
 		}

@@ -46,7 +46,8 @@ func (d *data) memory() (Plot, bool) {
 		for series, node := range chart.Series {
 			for _, row := range memoryRows(run.Result.Series, node) {
 				t.add(run.Knobs, node, digits(row.X), digits(row.Y))
-				if row.Panel, row.Series = panel, series; shown {
+				row.Panel, row.Series = panel, series
+				if shown {
 					chart.Rows = append(chart.Rows, row)
 				}
 			}

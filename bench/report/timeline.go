@@ -267,7 +267,8 @@ func recovery(series bench.Series, at, until time.Duration) (none, recovered tim
 	enough := recoveredShare * before[len(before)/2]
 	gap := time.Duration(0)
 	for i := first; i < end; i++ {
-		if gap += series.Interval; all[i] > 0 {
+		gap += series.Interval
+		if all[i] > 0 {
 			gap = 0
 		}
 		none = max(none, gap)

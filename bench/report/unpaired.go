@@ -105,7 +105,8 @@ func criticalRank(n, m int) int {
 		all += count
 	}
 	for u, count := range ways[n][m] {
-		if below += count; below/all > 0.025 {
+		below += count
+		if below/all > 0.025 {
 			return u
 		}
 	}

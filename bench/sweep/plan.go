@@ -66,7 +66,8 @@ func newPlan(o Options) (*Plan, []step, error) {
 	}
 	runs := o.Repeats
 	for i, axis := range o.Axes {
-		if runs *= len(axis.Values); runs < 1 || runs > runsMax {
+		runs *= len(axis.Values)
+		if runs < 1 || runs > runsMax {
 			return nil, nil, fmt.Errorf("%w: knob %s has %d values, but a sweep must have 1 to %d runs", bench.ErrOptions, axis.Knob, len(axis.Values), runsMax)
 		}
 		if slices.ContainsFunc(o.Axes[:i], func(other Axis) bool { return other.Knob == axis.Knob }) {

@@ -79,7 +79,8 @@ func (e equation) subject() string {
 }
 
 func (a *audit) add(e equation, amount int) {
-	if a.differences[e] += amount; a.differences[e] == 0 {
+	a.differences[e] += amount
+	if a.differences[e] == 0 {
 		delete(a.differences, e)
 	}
 }

@@ -27,7 +27,8 @@ func (g generator) orderedItems(w int) (items []orderedItem) {
 
 // takeFrom returns the stock after an order of warehouse w. Low stock is replenished.
 func (ordered orderedItem) takeFrom(stock row, w int) row {
-	if stock[stockQuantity] -= ordered.quantity; stock[stockQuantity] < 10 {
+	stock[stockQuantity] -= ordered.quantity
+	if stock[stockQuantity] < 10 {
 		stock[stockQuantity] += 91
 	}
 	stock[stockSold] += ordered.quantity

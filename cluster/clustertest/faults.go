@@ -165,7 +165,8 @@ func withStaleRead(request *pb.Request, part *txn.Transaction) *pb.Request {
 		Transaction: message, WholeBytes: prepare.GetWholeBytes(), PatienceMillis: prepare.GetPatienceMillis(), Claim: prepare.GetClaim(),
 		Deletes: prepare.GetDeletes(),
 	}
-	if stale.Body = (&pb.Request_PrepareTxn{PrepareTxn: changedPrepare}); request.GetPrepareNow() != nil {
+	stale.Body = (&pb.Request_PrepareTxn{PrepareTxn: changedPrepare})
+	if request.GetPrepareNow() != nil {
 		stale.Body = &pb.Request_PrepareNow{PrepareNow: changedPrepare}
 	}
 	return stale

@@ -137,7 +137,8 @@ func (m *Moves) Next(current *Map, ready func(shard uint32) bool) (next BeginMov
 		if source == target || target == next.Target {
 			continue
 		}
-		if next.Target = target; current.Group(target) != nil && ready(target) {
+		next.Target = target
+		if current.Group(target) != nil && ready(target) {
 			return BeginMove{Number: m.Version + 1, Source: source, Target: target}
 		}
 	}

@@ -91,7 +91,8 @@ func (s *shop) sell(ctx context.Context, event string, buyers ...string) error {
 			return err
 		}
 		fmt.Println("sold seat", sale.Row.Seat, "for", sale.Row.Price)
-		if sold++; sold == len(buyers) {
+		sold++
+		if sold == len(buyers) {
 			break
 		}
 	}

@@ -166,7 +166,8 @@ func (m *Manifest) Until(at txn.Timestamp) ([]Backup, error) {
 		if m.Backups[i].Timestamp > at {
 			break
 		}
-		if end = i + 1; !m.Backups[i].Incremental {
+		end = i + 1
+		if !m.Backups[i].Incremental {
 			first = i
 		}
 	}

@@ -67,10 +67,12 @@ func firstKept(ctx context.Context, store Store, backups []Backup, options Prune
 		if err != nil {
 			return 0, nil, err
 		}
-		if damage = append(damage, found...); len(found) > 0 {
+		damage = append(damage, found...)
+		if len(found) > 0 {
 			continue
 		}
-		if needed--; needed <= 0 && !inWindow {
+		needed--
+		if needed <= 0 && !inWindow {
 			return i, damage, nil
 		}
 	}

@@ -164,7 +164,8 @@ func (r *restore) compare(ctx context.Context, x *index) error {
 			c.differs(object.OID)
 			return nil
 		}
-		switch c.more = c.want.next(ctx); {
+		c.more = c.want.next(ctx)
+		switch {
 		case expired(e.expires, object.Version): // it expired in flight, so PutUntil gave it another millisecond
 			return r.loader.Delete(object.OID)
 		case e.hash == x.hash(object.Value) && e.expires.Millis() == object.Expires.Millis():

@@ -64,7 +64,8 @@ func (w *Writer[T]) PutWait(ctx context.Context, item T) error {
 		}
 		space := w.space
 		w.mu.Unlock()
-		if env.Receive(ctx, w.options.Env, space); ctx.Err() != nil {
+		env.Receive(ctx, w.options.Env, space)
+		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 	}
@@ -211,7 +212,8 @@ func (w *Writer[T]) nextFlushSize(batch []T, bytes int) int {
 	}
 	total := 0
 	for i, item := range batch[:count] {
-		if total += w.options.Size(item); total > most {
+		total += w.options.Size(item)
+		if total > most {
 			return max(i, 1)
 		}
 	}

@@ -87,7 +87,8 @@ func (p *parser) tuple(depth int) (keys.Tuple, error) {
 	}
 	tuple := keys.Tuple{}
 	for {
-		if p.skipSpaces(); p.skip(")") {
+		p.skipSpaces()
+		if p.skip(")") {
 			return tuple, nil
 		}
 		element, err := p.element(depth)
@@ -95,7 +96,8 @@ func (p *parser) tuple(depth int) (keys.Tuple, error) {
 			return nil, err
 		}
 		tuple = append(tuple, element)
-		if p.skipSpaces(); !p.skip(",") && !strings.HasPrefix(p.rest, ")") {
+		p.skipSpaces()
+		if !p.skip(",") && !strings.HasPrefix(p.rest, ")") {
 			return nil, p.expected(`"," or ")"`)
 		}
 	}

@@ -186,7 +186,8 @@ func (t *Tree) storeDirectory(ctx context.Context, source *Source, at directoryR
 			report.Transactions++
 			report.Removed += next.removed
 		}
-		if number++; number == len(arranged.pages) {
+		number++
+		if number == len(arranged.pages) {
 			return childrenOf(arranged.pages, at), report, nil
 		}
 	}

@@ -101,7 +101,8 @@ func (s *Source) listNodes(ctx context.Context, at string) (entries []sourceEntr
 		if entries[i].kind != Directory {
 			continue
 		}
-		if entries[i].text = []byte(directoryText); depth(at) < flatDepth {
+		entries[i].text = []byte(directoryText)
+		if depth(at) < flatDepth {
 			continue
 		}
 		below, more, err := s.listNodes(ctx, path.Join(at, entries[i].name))

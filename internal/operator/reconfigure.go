@@ -237,7 +237,8 @@ func (rc *reconfiguration) request(ctx context.Context, dryRun bool) (retryActio
 		return noRetry, err
 	}
 	if err != nil {
-		if rc.primary = ""; !dryRun {
+		rc.primary = ""
+		if !dryRun {
 			rc.unknownOutcome = err
 		}
 		return retryElsewhere, fmt.Errorf("%w: %w", ErrNotChanged, err)
@@ -259,7 +260,8 @@ func (rc *reconfiguration) request(ctx context.Context, dryRun bool) (retryActio
 	case pb.Code_CODE_UNAVAILABLE, pb.Code_CODE_OVERLOADED, pb.Code_CODE_DEADLINE:
 		return retryLater, err
 	case pb.Code_CODE_OUTCOME_UNKNOWN, pb.Code_CODE_INTERNAL:
-		if rc.primary = ""; !dryRun {
+		rc.primary = ""
+		if !dryRun {
 			rc.unknownOutcome = errors.New(rejection.GetMessage())
 		}
 		return retryElsewhere, err

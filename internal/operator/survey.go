@@ -194,7 +194,8 @@ func (r *Replica) setStatus(response *pb.NodeStatusResponse, cluster string, err
 	r.supportsMoves, r.ownProblem = response.GetSupportsMoves(), status.GetProblem()
 	r.Format, r.movesEnabled = wire.ParseFormat(status.GetFormat(), status.GetActualFormat())
 	r.DirectoryFormat, r.movesConfirmed = wire.ParseFormat(status.GetDirectoryFormat(), status.GetActualDirectoryFormat())
-	if r.NewestFormat = status.GetNewestFormat(); r.Group != coordinatorGroup {
+	r.NewestFormat = status.GetNewestFormat()
+	if r.Group != coordinatorGroup {
 		r.NewestFormat = max(r.NewestFormat, response.GetNewestFormat())
 	}
 	if expiry := response.GetCertificateEnds(); expiry != 0 {

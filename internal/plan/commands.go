@@ -89,7 +89,8 @@ func (r *round) changeNode(command Command) (changed []roster.Node, err error) {
 	case h.Removed:
 		err = fmt.Errorf("node %s was removed", h.ID)
 	case command.Action == Drain:
-		if node.Draining = true; !h.Draining {
+		node.Draining = true
+		if !h.Draining {
 			err = r.checkDrain(h)
 		}
 	case command.Action == CancelDrain:
@@ -201,7 +202,8 @@ func (r *round) checkDrain(h *host) error {
 				return fmt.Errorf("%s needs %d nodes; for its replica on %s, %s",
 					groupName(g.ID), len(g.members), s.Address, r.noTarget(g))
 			}
-			if next = best.apply(next); best.joining.Replica == 0 {
+			next = best.apply(next)
+			if best.joining.Replica == 0 {
 				best.joining.host.add(g)
 				best.joining.host.pendingBytes += g.report.diskBytes()
 			}

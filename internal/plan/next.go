@@ -485,7 +485,8 @@ func (r *round) change(g *group, goal Goal, next []seat) {
 			continue
 		}
 		s.host.pendingBytes += g.report.diskBytes()
-		if s.host.add(g); state == Running {
+		s.host.add(g)
+		if state == Running {
 			id++
 			s.host.copyBytes += g.copyBytes()
 			// The incarnation differs between nodes, in case a forced coordinator assigns an id again.
@@ -513,7 +514,8 @@ func (r *round) progress(g *group, goal Goal, state StepState, detail string, ne
 		if g.report.has(s.Replica) || obstructed && !g.obstructs(*s) { // it only waits for another learner
 			continue
 		}
-		if joins = true; s.Replica != 0 {
+		joins = true
+		if s.Replica != 0 {
 			r.awaitLearner(g, s)
 		}
 		if s.stalled {

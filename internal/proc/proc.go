@@ -62,7 +62,8 @@ func Start(command *exec.Cmd, options Options) (_ *Process, err error) {
 			return nil, failed
 		}
 		defer func() {
-			if _ = write.Close(); err != nil {
+			_ = write.Close()
+			if err != nil {
 				_ = read.Close()
 			}
 		}()

@@ -229,7 +229,8 @@ func (r *Router) enqueueAt(q *request, now int64) {
 	if g.silentSince == 0 && !q.watch {
 		g.silentSince = now
 	}
-	if q.timeout = never; q.paced && q.retry.resend {
+	q.timeout = never
+	if q.paced && q.retry.resend {
 		q.timeout = int64(min(g.estimator.timeout(0)<<min(q.retry.silences, 5), timeoutMax))
 	}
 	r.schedule(q, after(now, q.timeout))

@@ -179,7 +179,8 @@ func (g *group) observe(e event) (redirect string, update bool) {
 			g.silentSince = 0
 		}
 	case eventResponse:
-		if g.silentSince = 0; !e.anywhere {
+		g.silentSince = 0
+		if !e.anywhere {
 			g.served(e.address)
 		}
 	case eventBroken, eventNoStream:

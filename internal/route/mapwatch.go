@@ -306,7 +306,8 @@ func (w *mapWatcher) heard(from, primary string, member bool, now time.Duration)
 		return false
 	}
 	// A replica that was removed while it was down names its last primary forever.
-	if w.noPrimary = w.noPrimary && w.unreachable; w.unreachable && w.noPrimaryExpired(from, now) {
+	w.noPrimary = w.noPrimary && w.unreachable
+	if w.unreachable && w.noPrimaryExpired(from, now) {
 		return true
 	}
 	if at := slices.Index(w.addresses, from); at >= 0 {
@@ -319,7 +320,8 @@ func (w *mapWatcher) heard(from, primary string, member bool, now time.Duration)
 func (w *mapWatcher) ended(address string, moved bool, now time.Duration, pause backoff, random uint64) time.Duration {
 	if moved {
 		// During a view change, two replicas may redirect to each other.
-		if w.moves++; w.moves > hopsMax {
+		w.moves++
+		if w.moves > hopsMax {
 			return pause.delay(w.moves-hopsMax-1, random)
 		}
 		return 0

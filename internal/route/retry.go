@@ -91,7 +91,8 @@ func (r *retryState) next(g *group, e event, pause backoff, random uint64) step 
 		if kind == stepRetry {
 			r.hops++
 		}
-		if s.kind = kind; kind == stepBackoff || r.hops > hopsMax {
+		s.kind = kind
+		if kind == stepBackoff || r.hops > hopsMax {
 			s.kind, s.delay = stepBackoff, pause.delay(r.backoffs, random)
 			r.hops, r.backoffs = 0, r.backoffs+1
 		}
@@ -116,11 +117,13 @@ func (r *retryState) next(g *group, e event, pause backoff, random uint64) step 
 		default:
 		}
 	case eventBroken, eventTimeout:
-		if r.unknown = true; r.resend {
+		r.unknown = true
+		if r.resend {
 			return again(stepRetry)
 		}
 	case eventNoStream:
-		if r.streamRejections++; r.streamRejections < streamRejectionsMax {
+		r.streamRejections++
+		if r.streamRejections < streamRejectionsMax {
 			return again(stepBackoff)
 		}
 	case eventDeadline, eventClosed:

@@ -212,11 +212,13 @@ func (b *batcher) send() {
 	sent := b.router.Send(Call{Group: CoordinatorGroup, Request: b.request(callers), Resend: true, Paced: true}, func(response *pb.Response, err error) {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		if mine.err = err; err == nil {
+		mine.err = err
+		if err == nil {
 			mine.result, mine.err = b.parse(response, callers)
 		}
 		close(mine.ready)
-		if b.sent = nil; b.next.callers > 0 {
+		b.sent = nil
+		if b.next.callers > 0 {
 			b.send()
 		}
 	})

@@ -70,7 +70,8 @@ func cutWord(line string, textKey bool) (w word, rest string, err error) {
 	if end < 0 {
 		end = len(line)
 	}
-	if w = (word{text: line[:end], bare: true}); textKey {
+	w = word{text: line[:end], bare: true}
+	if textKey {
 		w.text, err = keytext.Parse(w.text)
 	}
 	return w, line[end:], err

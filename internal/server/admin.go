@@ -49,7 +49,8 @@ func (s *Store) openWaitingAdmin() (err error) {
 	reason.Store(new("the node is starting"))
 	notify := o.Waiting
 	o.Waiting = func(why string) {
-		if reason.Store(new("the node is waiting to join: " + why)); notify != nil {
+		reason.Store(new("the node is waiting to join: " + why))
+		if notify != nil {
 			notify(why)
 		}
 	}

@@ -111,7 +111,8 @@ func (a *agent) run(ctx context.Context) {
 			a.node.end(refusalError(response.GetRefusal()))
 			return
 		case waiting == "":
-			if a.apply(response); !response.GetBusy() {
+			a.apply(response)
+			if !response.GetBusy() {
 				delay = heartbeatInterval
 			}
 		}
@@ -139,7 +140,8 @@ func (a *agent) heartbeat(ctx context.Context) (*pb.HeartbeatResponse, error) {
 
 // report returns the node's next heartbeat.
 func (a *agent) report(ctx context.Context) *plan.Report {
-	if a.sequence++; a.sequence == 1 {
+	a.sequence++
+	if a.sequence == 1 {
 		a.memoryBytes = uint64(a.node.memoryBudget())
 	}
 	report := &plan.Report{

@@ -28,7 +28,8 @@ func (t *tasks) init() {
 func (t *tasks) start(task func(context.Context)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.init(); t.ctx.Err() == nil {
+	t.init()
+	if t.ctx.Err() == nil {
 		t.running.Go(func() { task(t.ctx) })
 	}
 }

@@ -202,7 +202,8 @@ func (n *RunningNode) respondToJoiner(from net.Addr, id uint64, message []byte) 
 	}
 	response.CaCertificate = certificate
 	if joiner := request.GetJoiner(); joiner != "" {
-		if n.rpc.AuditJoin(from, id, joiner, response.GetRefusal()); response.GetRefusal() == "" {
+		n.rpc.AuditJoin(from, id, joiner, response.GetRefusal())
+		if response.GetRefusal() == "" {
 			response.CaKey = key
 		}
 	}

@@ -129,7 +129,8 @@ func (a *agent) deleteSuperseded(replicas []plan.Replica) {
 		a.Go(func(context.Context) {
 			defer a.deleting.Store(false)
 			err := os.RemoveAll(path)
-			if a.reconciler.Fail(err); err == nil {
+			a.reconciler.Fail(err)
+			if err == nil {
 				a.node.options.Logger.Info("deleted a replica that has been rebuilt", "directory", path)
 			}
 		})

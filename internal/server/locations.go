@@ -152,7 +152,8 @@ func (a *agent) probeCluster(ctx context.Context, addresses []string) []probeRes
 // claims returns the locations in the responses to probes, of the coordinator and of this node's groups.
 func (a *agent) claims(results []probeResult) (claims []*pb.ReplicaLocation) {
 	for _, result := range results {
-		if claims = append(claims, result.response.GetLocations()...); result.response.GetNode() == 0 {
+		claims = append(claims, result.response.GetLocations()...)
+		if result.response.GetNode() == 0 {
 			claims = append(claims, a.node.locationsAfter(result.response.GetMoves())...)
 		}
 	}

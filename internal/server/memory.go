@@ -158,7 +158,8 @@ func cgroupLimit(root fs.FS, directory, group, file string) (minimum int64) {
 	for group = path.Clean("/" + group); ; group = path.Dir(group) {
 		text, _ := fs.ReadFile(root, path.Join(directory, group, file)) // a container has only the root's files
 		limit, _ := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
-		if minimum = minLimit(minimum, limit); group == "/" {
+		minimum = minLimit(minimum, limit)
+		if group == "/" {
 			return minimum
 		}
 	}

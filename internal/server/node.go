@@ -279,7 +279,8 @@ func (n *RunningNode) openRPC() (err error) {
 	}
 	pb.RegisterNodeServiceServer(n.rpc.Registrar(), nodeService{node: n})
 	if n.store != nil || slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return r.config.Group == config.CoordinatorGroup }) {
-		if n.maps = (&mapService{}); n.store != nil {
+		n.maps = &mapService{}
+		if n.store != nil {
 			n.maps.redirect = &reconcile.Redirector{Cluster: id, Router: func() *route.Router { return n.router.connected() }}
 		}
 		pb.RegisterMapServiceServer(n.rpc.Registrar(), n.maps)

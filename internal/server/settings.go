@@ -77,7 +77,8 @@ func (r *localReplica) recordSettings(ctx context.Context) error {
 		if member.Error != "" {
 			continue
 		}
-		if agreeing++; !maps.Equal(member.Settings, own) {
+		agreeing++
+		if !maps.Equal(member.Settings, own) {
 			return fmt.Errorf("replica %d has different settings", member.Replica)
 		}
 	}

@@ -122,7 +122,8 @@ func adviseRestore(err error) error {
 // node reports the replica as stopped, so that the planner replaces it. An error ends the node.
 func (r *localReplica) restartDamaged(ctx context.Context, damage error, delay time.Duration) error {
 	r.closeDamaged(damage)
-	if sleep(ctx, delay); ctx.Err() != nil {
+	sleep(ctx, delay)
+	if ctx.Err() != nil {
 		return nil //nolint:nilerr // the replica is no longer needed
 	}
 	err := adviseRestore(r.openAgain())

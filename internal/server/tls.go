@@ -90,7 +90,8 @@ func (s *Store) loadTLS(record *provision.Record) (err error) {
 		if err := certs.RemoveStaged(o.Directory); err != nil {
 			return err
 		}
-		if t.directory = provision.NodeIdentity(o.Directory); !provision.HasJoinCA(o.Directory) {
+		t.directory = provision.NodeIdentity(o.Directory)
+		if !provision.HasJoinCA(o.Directory) {
 			return nil
 		}
 		ca, err := certs.ReadAuthority(provision.JoinCA(o.Directory))

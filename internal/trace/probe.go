@@ -52,7 +52,8 @@ func (p *Probe) poll() (progress, bool) {
 // stateAt returns the state after the last change, with a later position of the same view. The caller holds Tap.mu.
 func (p *Probe) stateAt(changed string, at progress) ReplicaState {
 	state := p.state
-	if state.Changed = changed; at.view == state.View && at != (progress{}) {
+	state.Changed = changed
+	if at.view == state.View && at != (progress{}) {
 		state.Op, state.Commit, state.Checkpoint = at.op, at.commit, at.checkpoint
 	}
 	return state

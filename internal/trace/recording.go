@@ -139,7 +139,8 @@ func (e *Event) Validate() error {
 	}
 	known := false
 	for _, body := range bodies {
-		if known = known || body.kind == e.Kind; body.set != (body.kind == e.Kind) {
+		known = known || body.kind == e.Kind
+		if body.set != (body.kind == e.Kind) {
 			return fmt.Errorf("the body does not match the kind %.40q", e.Kind)
 		}
 	}

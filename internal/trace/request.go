@@ -201,7 +201,8 @@ func (s *Subscription) remember(c *call, key uint64) {
 		if free {
 			place.call = *c
 		}
-		if place.mu.Unlock(); free {
+		place.mu.Unlock()
+		if free {
 			return
 		}
 	}

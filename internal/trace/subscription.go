@@ -88,7 +88,8 @@ func (s *Subscription) pollProgress() {
 		if at, ok := p.poll(); ok {
 			s.pushProgress(p, at, true)
 		}
-		if polled++; polled == pollsMax {
+		polled++
+		if polled == pollsMax {
 			return
 		}
 	}

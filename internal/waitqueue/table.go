@@ -163,7 +163,8 @@ func (t *Table) Open(owner Owner, now time.Time, timeout time.Duration) *Reserva
 	}
 	if r == nil {
 		r = &Reservation{owner: owner, created: now, blocked: now, expires: now.Add(timeout)}
-		if r.queues = r.first[:0]; !t.charge(r, reservationBytes) {
+		r.queues = r.first[:0]
+		if !t.charge(r, reservationBytes) {
 			return nil
 		}
 		t.reservations[owner.ID] = r
@@ -197,7 +198,8 @@ func (t *Table) charge(r *Reservation, bytes int) bool {
 	}
 	t.bytes, r.bytes = t.bytes+bytes, r.bytes+bytes
 	if user != "" {
-		if t.userBytes[user] += bytes; t.userBytes[user] == 0 {
+		t.userBytes[user] += bytes
+		if t.userBytes[user] == 0 {
 			delete(t.userBytes, user)
 		}
 	}

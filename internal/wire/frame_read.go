@@ -221,7 +221,8 @@ func readIDMessages(fields *Fields) []*pb.TxnID {
 	for i := range all {
 		id := ReadFields(fields.Bytes(endIDs))
 		all[i].Clerk, all[i].Sequence, all[i].Home = id.Bytes(idClerk), id.Number(idSequence), id.Number32(idHome)
-		if ids[i] = &all[i]; !id.Complete() {
+		ids[i] = &all[i]
+		if !id.Complete() {
 			fields.nonCanonical = true
 		}
 	}

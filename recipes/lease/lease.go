@@ -128,7 +128,8 @@ func (l *Lease) Acquire(ctx context.Context) (*Term, error) {
 	term, err := l.startTerm(ctx, w.expectEmptyQueue)
 	for lost := 0; errors.Is(err, ErrHeld) || errors.Is(err, ErrLost); {
 		if errors.Is(err, ErrLost) {
-			if lost++; lost == lostRetriesMax {
+			lost++
+			if lost == lostRetriesMax {
 				break
 			}
 		}

@@ -114,7 +114,8 @@ func (w *waiter) awaitHead(ctx context.Context) error {
 		if backoff = min(2*backoff, pollMax); state.ahead != last.ahead || backoff == 0 {
 			backoff = pollMin * time.Duration(1+state.ahead) // the queue has advanced; waiters near its head poll most often
 		}
-		if last = state; backoff < pollMax {
+		last = state
+		if backoff < pollMax {
 			err = sleep(ctx, backoff)
 		} else {
 			err = w.watch(ctx, state)

@@ -115,7 +115,8 @@ func (q *Queue) claim(ctx context.Context, next candidate, options ClaimOptions)
 			return err
 		}
 		found, err := q.remove(ctx, tx, next.key)
-		if result = gone; err != nil || found == nil {
+		result = gone
+		if err != nil || found == nil {
 			return err
 		}
 		r := found.record

@@ -142,7 +142,8 @@ func (b *prefetchBuffer) beginScan() (from string, limit int) {
 	}
 	now := time.Now()
 	maps.DeleteFunc(b.skipped, func(_ string, until time.Time) bool { return now.After(until) })
-	if limit = prefetchMax; now.Before(b.contendedUntil) {
+	limit = prefetchMax
+	if now.Before(b.contendedUntil) {
 		limit = contendedPrefetchMax
 	}
 	return b.scanStart(), limit + len(b.handedOut) + len(b.skipped)
@@ -161,7 +162,8 @@ func (b *prefetchBuffer) endScan(from string, found []string, more bool) {
 			b.items = append(b.items, candidate{key: key, scanNumber: b.scanNumber})
 		}
 	}
-	if b.more = more; len(found) > 0 {
+	b.more = more
+	if len(found) > 0 {
 		b.from = found[len(found)-1]
 	}
 	if time.Now().Before(b.contendedUntil) && len(b.items) > 0 {

@@ -164,7 +164,8 @@ func (w *logWriter) run() {
 func (w *logWriter) complete(count int, err error) (released []durableWaiter) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.err = err; err != nil {
+	w.err = err
+	if err != nil {
 		return nil
 	}
 	w.queued = slices.Delete(w.queued, 0, count)

@@ -166,7 +166,8 @@ func (r *readQuorum) acknowledged(from hraft.ServerID, term, sent uint64) {
 		r.term = term
 		clear(r.heard)
 	}
-	if r.heard[from] = max(r.heard[from], sent); len(r.waiting) > 0 {
+	r.heard[from] = max(r.heard[from], sent)
+	if len(r.waiting) > 0 {
 		r.notify()
 	}
 }

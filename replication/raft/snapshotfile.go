@@ -107,7 +107,8 @@ func (w *fileWriter) Write(data []byte) (int, error) {
 	for len(data) > 0 {
 		n := min(len(data), snapshotBlockMax-len(w.block))
 		w.block, data = append(w.block, data[:n]...), data[n:]
-		if written += n; len(w.block) == snapshotBlockMax {
+		written += n
+		if len(w.block) == snapshotBlockMax {
 			if err := w.flush(); err != nil {
 				return written, err
 			}
@@ -314,7 +315,8 @@ func (r *snapshotReader) next() {
 		damaged("has a checksum mismatch")
 		return
 	}
-	if r.block, r.index = block, r.index+1; length > 0 {
+	r.block, r.index = block, r.index+1
+	if length > 0 {
 		return
 	}
 	if _, err := r.in.ReadByte(); !errors.Is(err, io.EOF) {

@@ -186,7 +186,8 @@ func (s *sink) Write(data []byte) (int, error) {
 		return 0, errHalted
 	}
 	n, err := s.writer.Write(data)
-	if s.meta.Size += int64(n); err != nil {
+	s.meta.Size += int64(n)
+	if err != nil {
 		s.broken = s.snapshots.failed(err)
 		return n, s.broken
 	}

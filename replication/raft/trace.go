@@ -48,7 +48,8 @@ func (r *Replica) traceStatus() {
 	defer r.raft.DeregisterObserver(observer)
 	for stopped := false; ; {
 		status := r.Status()
-		if r.options.Trace(TraceEvent{Status: &status}); stopped {
+		r.options.Trace(TraceEvent{Status: &status})
+		if stopped {
 			return
 		}
 		var poll <-chan time.Time

@@ -267,7 +267,8 @@ func changeWithACrash(t T, b Backend) {
 		var primary int
 		primary, made = g.crashWhileChanging(1, func(primary int) []int { return without(allReplicas, primary) })
 		g.mustCommit(last+1, last+5)
-		if g.start(primary); made {
+		g.start(primary)
+		if made {
 			g.awaitLeft(primary, 2, without(allReplicas, primary)...)
 			g.awaitEpoch(2, without(allReplicas, primary)...)
 		} else {

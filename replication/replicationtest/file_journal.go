@@ -85,7 +85,8 @@ func (s fileSnapshot) WriteFiles(head io.Writer, files replication.FileWriter) e
 	data := []byte(s.journalSnapshot)
 	for ; len(data) >= pageBytes; data = data[pageBytes:] {
 		id := replication.FileID(sha256.Sum256(data[:pageBytes]))
-		if ids = append(ids, id[:]...); files.Keep(id) {
+		ids = append(ids, id[:]...)
+		if files.Keep(id) {
 			report.kept++
 			continue
 		}
@@ -109,7 +110,8 @@ func (s fileSnapshot) WriteFiles(head io.Writer, files replication.FileWriter) e
 	j := s.journal
 	j.with(func() {
 		report.probeKept = j.probe != nil && files.Keep(*j.probe)
-		if j.last, j.probe = report, nil; j.failing {
+		j.last, j.probe = report, nil
+		if j.failing {
 			err = errWriteFiles
 		}
 	})

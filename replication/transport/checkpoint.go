@@ -81,7 +81,8 @@ func (r *chunkReader) Next() (replication.Chunk, error) {
 		return replication.Chunk{}, r.err
 	}
 	message := r.arrived
-	if r.arrived = nil; message == nil {
+	r.arrived = nil
+	if message == nil {
 		message, r.err = r.receive()
 	}
 	switch {
@@ -245,7 +246,8 @@ func (t *Transport) sendCheckpoint(
 		message.Checksum = crc32.Update(message.GetChecksum(), castagnoli, chunk.Data)
 		idle.Reset(t.options.CheckpointTimeout)
 		err = stream.Send(message)
-		if idle.Stop(); err != nil {
+		idle.Stop()
+		if err != nil {
 			return err
 		}
 		t.counters.checkpointBytesSent.Add(uint64(len(chunk.Data)))

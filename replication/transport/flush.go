@@ -52,7 +52,8 @@ func (p *peer) put(frame *pb.PeerFrame) bool {
 func (s *sendProgress) submit(frames int, dropped bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.submitted += uint64(frames); dropped || !s.observed {
+	s.submitted += uint64(frames)
+	if dropped || !s.observed {
 		s.advance(s.submitted)
 	}
 }

@@ -73,7 +73,8 @@ func (i *incoming) release() {
 	for _, f := range i.Frames {
 		f.Payload = nil
 	}
-	if i.Reset(); len(i.framePool) > framePoolMax {
+	i.Reset()
+	if len(i.framePool) > framePoolMax {
 		i.framePool = nil
 	}
 }
@@ -96,7 +97,8 @@ func readFrame(data []byte, f *pb.PeerFrame) bool {
 		if n < 0 || kind != protowire.VarintType {
 			return false
 		}
-		switch data = data[1+n:]; field {
+		data = data[1+n:]
+		switch field {
 		case frameFieldGroup:
 			f.Group = uint32(value)
 		case frameFieldFrom:

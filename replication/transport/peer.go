@@ -233,7 +233,8 @@ func (p *peer) watch(s *outboundStream) {
 		defer p.accepted.CompareAndSwap(s, nil)
 	}
 	response, err := s.stream.Recv()
-	if s.closedByPeer.Store(true); s.closedLocally.Load() || t.ctx.Err() != nil || p.retired.Load() {
+	s.closedByPeer.Store(true)
+	if s.closedLocally.Load() || t.ctx.Err() != nil || p.retired.Load() {
 		return
 	}
 	if err == nil {

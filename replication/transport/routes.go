@@ -190,7 +190,8 @@ func (g *Group) releaseUnknown(replica uint32) {
 	g.routesMu.Lock()
 	defer g.routesMu.Unlock()
 	s := g.routes.unknown[replica]
-	if s.streams--; s.streams > 0 {
+	s.streams--
+	if s.streams > 0 {
 		return
 	}
 	delete(g.routes.unknown, replica)
@@ -267,7 +268,8 @@ func (g *Group) addRejoined(from *inboundStream, replica uint32) {
 func (g *Group) setRejoined(replica uint32, now *rejoinedPeer) {
 	after := maps.Clone(*g.rejoined.Load())
 	before := after[replica]
-	if after[replica] = now; now == nil {
+	after[replica] = now
+	if now == nil {
 		delete(after, replica)
 	}
 	g.rejoined.Store(&after)
@@ -284,7 +286,8 @@ func (g *Group) releaseRejoined(from *inboundStream, replica uint32) {
 	if r == nil {
 		return
 	}
-	if delete(r.streams, from); len(r.streams) == 0 {
+	delete(r.streams, from)
+	if len(r.streams) == 0 {
 		g.setRejoined(replica, nil)
 	}
 }

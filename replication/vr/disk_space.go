@@ -90,7 +90,8 @@ func (l *eventLoop) lacksSpaceFor(m *core.Message) bool {
 func (l *eventLoop) tickSpace() {
 	full, was := l.checkSpace(0), l.space.full
 	l.space.full = full
-	if l.core.SetFull(full != nil); full == nil {
+	l.core.SetFull(full != nil)
+	if full == nil {
 		if was != nil {
 			l.options.Logger.Info("the disk has free space again", "group", l.options.Group, "replica", l.options.Self)
 		}
@@ -104,7 +105,8 @@ func (l *eventLoop) tickSpace() {
 		l.space.handoverTicks = int(l.options.ViewChangeTimeoutMin / l.options.TickInterval)
 		l.options.Logger.Error("the disk is full: operations are refused", "group", l.options.Group, "replica", l.options.Self, "error", full)
 	}
-	if l.space.handoverTicks--; l.space.handoverTicks > 0 || !l.core.Leads() || l.pendingHandover != nil {
+	l.space.handoverTicks--
+	if l.space.handoverTicks > 0 || !l.core.Leads() || l.pendingHandover != nil {
 		return
 	}
 	if target := l.core.HandoverTarget(); target != 0 {

@@ -54,7 +54,8 @@ func (q *proposalQueue) first() *pendingProposal {
 func (q *proposalQueue) pop() pendingProposal {
 	p := q.queue[q.head]
 	q.queue[q.head] = pendingProposal{}
-	if q.head++; q.head == len(q.queue) {
+	q.head++
+	if q.head == len(q.queue) {
 		q.queue, q.head = q.queue[:0], 0
 	}
 	return p

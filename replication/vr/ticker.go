@@ -64,7 +64,8 @@ func (l *eventLoop) takeTicks(t *ticker) {
 	if quiet > 0 && !due {
 		l.tickSpace()
 	}
-	if l.input.ticked = due; due {
+	l.input.ticked = due
+	if due {
 		l.core.AlignHeartbeats(t.number() - 1)
 	}
 }

@@ -55,7 +55,8 @@ func (b Batch) Run(ctx context.Context) *Totals {
 			}, pool.Close
 		},
 		Add: func(report *Report, deterministic bool) int {
-			if totals.add(report); !deterministic {
+			totals.add(report)
+			if !deterministic {
 				totals.TwoWays = append(totals.TwoWays, report.Seed)
 			}
 			if b.Progress != nil && totals.Seeds%b.ProgressEvery == 0 {

@@ -443,7 +443,8 @@ func (chk *checker) history() (recorded []check.Transaction) {
 		recorded = append(recorded, t)
 		// A transaction's reads of its own writes must equal a snapshot right after it.
 		after := check.Transaction{Name: fmt.Sprintf("after run %d", a.run.number), TS: a.TS, Snapshot: true, Reads: chk.reads(a.run.after)}
-		if chk.addScans(&after, a.run.scans, true); len(after.Reads)+len(after.Ranges) > 0 {
+		chk.addScans(&after, a.run.scans, true)
+		if len(after.Reads)+len(after.Ranges) > 0 {
 			recorded = append(recorded, after)
 		}
 	}

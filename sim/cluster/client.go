@@ -190,7 +190,8 @@ func (c *cluster) view(ctx context.Context, p *virtual.Process, k *clerk.Clerk) 
 		}
 		if scans {
 			scanned, err := c.randomScan(ctx, s.Scan, nil, false)
-			if v.scans = append(v.scans, scanned); err != nil || c.random.Below(2) == 0 {
+			v.scans = append(v.scans, scanned)
+			if err != nil || c.random.Below(2) == 0 {
 				return err
 			}
 		}

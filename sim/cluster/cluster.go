@@ -268,7 +268,8 @@ func (c *cluster) drive() {
 		!c.await("the moves have ended", c.movesEnded) || !c.await("the watchers have caught up", c.watchersCaughtUp) {
 		return
 	}
-	if c.stopWatchers(); !c.finish() {
+	c.stopWatchers()
+	if !c.finish() {
 		return
 	}
 	c.checkHistory()

@@ -158,7 +158,8 @@ func (c *cluster) cut(m *virtual.Machine, in, out bool, duration time.Duration) 
 	c.cuts[m]++
 	c.healAfter(duration, func() {
 		change(c.world.Unblock)
-		if c.cuts[m]--; c.cuts[m] == 0 {
+		c.cuts[m]--
+		if c.cuts[m] == 0 {
 			c.traceFault(m, "heal", "is connected again")
 		} else {
 			c.traceFault(m, "heal", "has one cut less")

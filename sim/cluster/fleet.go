@@ -149,7 +149,8 @@ func (c *cluster) tracePlan() {
 func (c *cluster) survivesLoss() bool {
 	for _, g := range c.groups {
 		for _, n := range g.nodes {
-			if n.observeMembers(); !n.host.registered { // the planner cannot replace a member that it has not adopted yet
+			n.observeMembers()
+			if !n.host.registered { // the planner cannot replace a member that it has not adopted yet
 				return false
 			}
 		}
@@ -335,7 +336,8 @@ func (c *cluster) fleetSettled() bool {
 			g.lastEntry = nil
 		}
 		for _, n := range g.nodes {
-			if n.observeMembers(); n.replica == nil || !g.isMember(n.id) || n.host.id == c.drained {
+			n.observeMembers()
+			if n.replica == nil || !g.isMember(n.id) || n.host.id == c.drained {
 				return false
 			}
 		}

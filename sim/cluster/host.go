@@ -150,7 +150,8 @@ func (h *host) sendHeartbeats(p *virtual.Process, reconciler *reconcile.Reconcil
 			return errors.New(response.GetRefusal())
 		case err == nil && response.GetPending() == "":
 			h.registered = true
-			if reconciler.Apply(response); !response.GetBusy() {
+			reconciler.Apply(response)
+			if !response.GetBusy() {
 				delay = heartbeatInterval
 			}
 			if c.faulty(c.params.Fleet.StaleResponses) {

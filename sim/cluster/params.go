@@ -133,7 +133,8 @@ func DrawBaseParams(seed uint64) Params {
 		InDoubtAge: r.Span(50*ms, 300*ms), RedriveAge: r.Span(100*ms, 300*ms),
 	}
 	for i := range p.Replicas {
-		if p.Replicas[i] = 3; r.Below(2) == 0 {
+		p.Replicas[i] = 3
+		if r.Below(2) == 0 {
 			p.Replicas[i] = 1
 		}
 	}

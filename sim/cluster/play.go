@@ -132,7 +132,8 @@ func newPlayground(script *Script) *playground {
 	p.params.sink = &eventSink{deliver: p.record}
 	p.build()
 	// No process has run yet, so the layout can still change.
-	if p.plan.Splits = []string{"y", "z"}[:script.Shards-1]; script.Shards > 1 {
+	p.plan.Splits = []string{"y", "z"}[:script.Shards-1]
+	if script.Shards > 1 {
 		for slot := range p.layout.Slots { // range i has slot i
 			p.layout.Slots[slot] = uint32(min(slot+1, script.Shards))
 		}
@@ -177,7 +178,8 @@ func (p *playground) record(e trace.Event) {
 	if e.Kind == trace.KindFault {
 		return
 	}
-	if e.Node = replicaName(e.Group, e.Replica); e.Request != nil {
+	e.Node = replicaName(e.Group, e.Replica)
+	if e.Request != nil {
 		for _, g := range p.groups {
 			for _, n := range g.nodes {
 				if strings.HasSuffix(e.Request.Caller, n.machine.Name()) {

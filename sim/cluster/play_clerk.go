@@ -189,7 +189,8 @@ func (s *scriptedClerk) execute(client *clerk.Clerk, c *command) (output string,
 	case tx == nil:
 		return "", fmt.Errorf("%s without begin", c.Verb)
 	}
-	if s.tx = nil; c.Verb == "abort" {
+	s.tx = nil
+	if c.Verb == "abort" {
 		tx.Abort()
 		return "ABORTED", nil
 	}

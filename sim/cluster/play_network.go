@@ -172,7 +172,8 @@ func (n *playNetwork) list() []PlayMessage {
 	messages, recent := []PlayMessage{}, 0
 	for _, m := range slices.Backward(n.packets) {
 		if m.State != stateInFlight && m.State != stateHeld {
-			if recent++; recent > recentMax {
+			recent++
+			if recent > recentMax {
 				continue
 			}
 		}

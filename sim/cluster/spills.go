@@ -44,14 +44,16 @@ func (n *node) spillDisk(p *virtual.Process) *rowfiles.Disk {
 	}
 	return &rowfiles.Disk{Engine: memrows.Engine{
 		BeforeRead: func(string) error {
-			if c.spills.reads++; n.replica == nil || !c.faulty(failingRead) {
+			c.spills.reads++
+			if n.replica == nil || !c.faulty(failingRead) {
 				return nil
 			}
 			c.spills.readErrors++
 			return fail()
 		},
 		BeforeIngest: func() error {
-			if c.spills.folds++; c.faulty(failingFold) {
+			c.spills.folds++
+			if c.faulty(failingFold) {
 				return fail()
 			}
 			return env.Sleep(context.Background(), p, c.random.Span(0, 200*time.Millisecond))

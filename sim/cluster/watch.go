@@ -76,7 +76,8 @@ func (w *watcher) resume(ctx context.Context, k *clerk.Clerk) error {
 			now.events = append(now.events, event)
 			c.covered[EventWatched]++
 		}
-		if now.mark = event.Mark; !c.healing && len(now.events)%stop == 0 && event.OID != "" {
+		now.mark = event.Mark
+		if !c.healing && len(now.events)%stop == 0 && event.OID != "" {
 			return nil
 		}
 	}

@@ -366,7 +366,8 @@ func (c *cluster) randomRange() txn.Range {
 // randomScan scans a random range, or a prefix of it. It excludes the transaction's own keys, unless all of its writes
 // precede the scan.
 func (c *cluster) randomScan(ctx context.Context, scanner scanner, own []string, all bool) (s scan, err error) {
-	if s.after = all; all {
+	s.after = all
+	if all {
 		own = nil
 	}
 	within := c.randomRange()
@@ -379,7 +380,8 @@ func (c *cluster) randomScan(ctx context.Context, scanner scanner, own []string,
 		if !slices.Contains(own, object.OID) {
 			s.seen = append(s.seen, observeScanned(object, options.KeysOnly))
 		}
-		if count++; count != options.Limit && count != stop {
+		count++
+		if count != options.Limit && count != stop {
 			continue
 		}
 		if options.Reverse {

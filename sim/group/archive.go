@@ -35,7 +35,8 @@ func (s *simulation) sendOutgoing(h *host, out *core.Outgoing) {
 		s.send(h, &out.Message)
 		return
 	}
-	if h.archiveReads = append(h.archiveReads, *out); !s.archiveRandom.chance(s.profile.archive.late) {
+	h.archiveReads = append(h.archiveReads, *out)
+	if !s.archiveRandom.chance(s.profile.archive.late) {
 		s.finishArchiveReads(h)
 	}
 }

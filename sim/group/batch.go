@@ -54,7 +54,8 @@ func (b Batch) Run(ctx context.Context) *Totals {
 	seeds.Range[Report]{
 		Start: b.Start, Count: b.Count, RepeatEvery: repeatEvery, FailuresMax: b.FailuresMax, NewWorker: b.Options.newWorker,
 		Add: func(report *Report, deterministic bool) int {
-			if totals.add(report); !deterministic {
+			totals.add(report)
+			if !deterministic {
 				totals.TwoWays = append(totals.TwoWays, report.Seed)
 			}
 			if b.Progress != nil && totals.Seeds%b.ProgressEvery == 0 {

@@ -69,7 +69,8 @@ func (s *simulation) wipe(h *host) {
 		return
 	}
 	disk, kept := disk{durability: h.disk.durability, inspect: h.disk.inspect}, h.incarnationState
-	if h.other = nil; r.chance(rates.kept) {
+	h.other = nil
+	if r.chance(rates.kept) {
 		h.other = &kept
 	}
 	if old := h.copy; old != nil && r.chance(rates.old) {

@@ -385,7 +385,8 @@ func (s *simulation) step(h *host) bool {
 func (s *simulation) runCalls(h *host) {
 	count := min(len(h.calls), s.profile.limits.inputsMax)
 	for _, call := range h.calls[:count] {
-		if call(); !h.running() || s.checker.violation != nil {
+		call()
+		if !h.running() || s.checker.violation != nil {
 			return
 		}
 	}

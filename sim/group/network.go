@@ -229,7 +229,8 @@ func (p *faultProfile) drawSlow(seed uint64) {
 	if !alone || p.members < 3 || p.reconfiguration.rate > 0 {
 		drawn.alone, most = -1, s.span(resend*2/3, 2*resend)
 	}
-	if drawn.oneWay = most; on {
+	drawn.oneWay = most
+	if on {
 		p.slow = drawn
 	}
 }

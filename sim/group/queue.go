@@ -105,7 +105,8 @@ func (q *eventQueue) pop() (event, bool) {
 	}
 	q.count--
 	for q.moments[q.now-q.start].first == 0 {
-		if q.now++; q.now == q.start+wheelMoments {
+		q.now++
+		if q.now == q.start+wheelMoments {
 			q.advanceWheel()
 		}
 	}

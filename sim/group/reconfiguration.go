@@ -106,7 +106,8 @@ func (s *simulation) requestReconfiguration() {
 		return
 	}
 	slices.Sort(ids)
-	if ids = slices.Compact(ids); !arbitrary {
+	ids = slices.Compact(ids)
+	if !arbitrary {
 		ids = s.trim(ids, joining)
 	}
 	if len(ids) == 0 {
@@ -321,12 +322,14 @@ func (c *checker) reconfigurationEnded(h *host, ended *core.Reconfiguration) {
 	case core.ReconfigurationDone:
 		c.s.covered.count(EventReconfigurationDone)
 		// It may be applied a little later, after dropped proposals.
-		if p.done = true; !committed && int(p.op) <= len(c.committed) {
+		p.done = true
+		if !committed && int(p.op) <= len(c.committed) {
 			c.s.violated(claimEpochs, "r%d says that epoch %d has begun at %d", h.id, ended.Epoch, p.op)
 		}
 	case core.ReconfigurationOvertaken:
 		c.s.covered.count(EventReconfigurationOvertaken)
-		if p.over = true; committed {
+		p.over = true
+		if committed {
 			c.s.violated(claimEpochs, "r%d says that epoch %d never begins, and it has at %d", h.id, ended.Epoch, p.op)
 		}
 	default:

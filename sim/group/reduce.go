@@ -103,7 +103,8 @@ func Reduce(options Options, tries int) (Options, Report) {
 		return options, best
 	}
 	try := func(candidate Options) bool {
-		if tries--; tries < 0 {
+		tries--
+		if tries < 0 {
 			return false
 		}
 		report := Run(candidate)

@@ -36,7 +36,8 @@ func (w *World) Block(from, to *Machine) { from.link(to).blocked++ }
 // Unblock undoes one call of Block.
 func (w *World) Unblock(from, to *Machine) {
 	l := from.link(to)
-	if l.blocked--; l.blocked > 0 {
+	l.blocked--
+	if l.blocked > 0 {
 		return
 	}
 	stuck := l.stuck

@@ -242,7 +242,8 @@ func (p *Process) takeRunnable() *task {
 		first = p.world.order.Below(count)
 	}
 	for i := range count {
-		if i += first; i >= count {
+		i += first
+		if i >= count {
 			i -= count
 		}
 		if w := &p.waiting[i]; w.until == nil || w.until() {

@@ -35,7 +35,8 @@ func (s *stream) take(message any, from *stream) (ok bool, err error) {
 	}
 	data := s.inbox[0]
 	s.inbox = slices.Delete(s.inbox, 0, 1)
-	if from.unread -= len(data); from.full {
+	from.unread -= len(data)
+	if from.full {
 		from.full = false
 		s.out.send(func() {}) // wakes the sender
 	}

@@ -160,7 +160,8 @@ func (p *Primary) AddPendingFence(attempt txn.Attempt) { p.pendingFences[without
 // RemovePendingFence undoes AddPendingFence, when the operation has been applied or may have been lost.
 func (p *Primary) RemovePendingFence(attempt txn.Attempt) {
 	attempt = withoutTimestamp(attempt)
-	if p.pendingFences[attempt]--; p.pendingFences[attempt] <= 0 {
+	p.pendingFences[attempt]--
+	if p.pendingFences[attempt] <= 0 {
 		delete(p.pendingFences, attempt)
 	}
 }

@@ -83,10 +83,12 @@ func (a *archive) release(old oldVersion) {
 		return
 	}
 	chunk := a.chunks.mutable(old.slot)
-	if chunk.live--; chunk.live > 0 {
+	chunk.live--
+	if chunk.live > 0 {
 		return
 	}
-	if a.chunks.remove(old.slot); old.slot == a.open {
+	a.chunks.remove(old.slot)
+	if old.slot == a.open {
 		a.room, a.chunkBytes = nil, 0
 	}
 }
@@ -112,7 +114,8 @@ func (s *slots[T]) add(item T) uint32 {
 }
 
 func (s *slots[T]) remove(number uint32) {
-	if s.used--; s.used == 0 {
+	s.used--
+	if s.used == 0 {
 		*s = slots[T]{}
 		return
 	}

@@ -66,11 +66,13 @@ func newRowSet() rowSet {
 func (s *rowSet) set(oid string, v version) {
 	next := row{oid, v}
 	if old, replaced := s.data.SetHint(next, &s.hint); replaced {
-		if s.bytes -= old.bytes(); old.expiry() != 0 {
+		s.bytes -= old.bytes()
+		if old.expiry() != 0 {
 			s.expiries.Delete(old.expiryEntry())
 		}
 	}
-	if s.bytes += next.bytes(); v.expiry() != 0 {
+	s.bytes += next.bytes()
+	if v.expiry() != 0 {
 		s.expiries.Set(next.expiryEntry())
 	}
 	s.hasDeletes = s.hasDeletes || v.ts == 0
@@ -171,7 +173,8 @@ func (b *base) unfolded(oid string) (r row, found bool) {
 // getStored returns a key's row in the store, or the zero row.
 func (b *base) getStored(oid string) row {
 	data, err := b.reader.Get(rows.Data.Key(oid))
-	if b.fail(err); data == nil {
+	b.fail(err)
+	if data == nil {
 		return row{}
 	}
 	return b.decode(rows.Data, oid, data)

@@ -74,7 +74,8 @@ func (p *Primary) contributors(access *keyAccess, oid string, at txn.Timestamp, 
 				writer.txn.TS <= p.state.versions.horizon || !p.mayCommit(writer) {
 				continue
 			}
-			if found = append(found, writer); replaces(writer) {
+			found = append(found, writer)
+			if replaces(writer) {
 				break
 			}
 		}

@@ -140,7 +140,8 @@ func (e *exporter) addVersions(oid string, o keyView) (complete bool) {
 		}
 		add(&v)
 	}
-	if slices.Reverse(versions); len(versions) > 0 {
+	slices.Reverse(versions)
+	if len(versions) > 0 {
 		e.page.Objects = append(e.page.Objects, Object{OID: oid, Versions: versions})
 	}
 	return complete

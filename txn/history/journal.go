@@ -49,7 +49,8 @@ func (j *journal) add(c change) {
 	end := &j.end
 	end.chunk.changes[end.index] = c
 	end.bytes += int64(entryBytes + len(c.oid) + len(c.Value))
-	if end.index++; end.index == len(end.chunk.changes) {
+	end.index++
+	if end.index == len(end.chunk.changes) {
 		end.chunk.next = &journalChunk{}
 		end.chunk, end.index = end.chunk.next, 0
 	}
@@ -69,7 +70,8 @@ func (p journalPosition) each(end journalPosition, fn func(*change) error) error
 		if err := fn(&p.chunk.changes[p.index]); err != nil {
 			return err
 		}
-		if p.index++; p.index == len(p.chunk.changes) {
+		p.index++
+		if p.index == len(p.chunk.changes) {
 			p.chunk, p.index = p.chunk.next, 0
 		}
 	}

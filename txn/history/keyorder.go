@@ -83,7 +83,8 @@ func (o *keyOrder) rangeOf(oid string) (found keyRange) {
 func (o *keyOrder) insert(oid string, number uint32) {
 	leaf := o.rangeOf(oid).leaf
 	leaf.numbers[leaf.count] = number
-	if leaf.count++; leaf.count < leafKeysMax {
+	leaf.count++
+	if leaf.count < leafKeysMax {
 		return
 	}
 	const half = leafKeysMax / 2
@@ -99,7 +100,8 @@ func (o *keyOrder) delete(oid string, number uint32) {
 	leaf := r.leaf
 	pos := slices.Index(leaf.numbers[:leaf.count], number)
 	copy(leaf.numbers[pos:], leaf.numbers[pos+1:leaf.count])
-	if leaf.count--; pos < int(leaf.sorted) {
+	leaf.count--
+	if pos < int(leaf.sorted) {
 		leaf.sorted--
 	}
 	if leaf.count >= leafKeysMin {

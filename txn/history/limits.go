@@ -40,7 +40,8 @@ func (l *line) updateUsage(t *txn.Transaction, change func(usage, usage) usage) 
 	l.total = change(l.total, size)
 	for _, shard := range t.Participants {
 		next := change(l.byParticipant[shard], size)
-		if l.byParticipant[shard] = next; next.txns == 0 {
+		l.byParticipant[shard] = next
+		if next.txns == 0 {
 			delete(l.byParticipant, shard)
 		}
 	}

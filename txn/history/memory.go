@@ -300,7 +300,8 @@ func (s *versionStore) freedBetween(after, upTo txn.Timestamp) (freed int64) {
 		return true
 	})
 	s.eachExpiry(after, upTo, func(o *object, v *version) {
-		if freed += v.compactedSize(v.ts); v == &o.current {
+		freed += v.compactedSize(v.ts)
+		if v == &o.current {
 			freed += int64(objectBytes + len(o.oid))
 		}
 	})

@@ -259,7 +259,8 @@ func (s *State) NextDrop(number uint64, steps int) Drop {
 			drop.Next, drop.Last = o.oid, false
 			return false
 		}
-		if steps -= o.steps; !s.Owns(o.oid) && (o.hasVersions() || o.below != nil) {
+		steps -= o.steps
+		if !s.Owns(o.oid) && (o.hasVersions() || o.below != nil) {
 			drop.OIDs = append(drop.OIDs, o.oid)
 			steps -= len(o.oid)/entryBytes + len(o.old.older)*blockVersions + len(o.old.newest) + 1
 		}
@@ -324,7 +325,8 @@ func (s *versionStore) drop(oid string, op txn.OpNumber) {
 	s.removeUpTo(o, latest)
 	o.current = kept
 	s.liveBytes += s.liveBytesOf(o)
-	if s.objects.removeIfUnused(number); s.base != nil {
+	s.objects.removeIfUnused(number)
+	if s.base != nil {
 		s.evict(number)
 	}
 }

@@ -21,7 +21,8 @@ type keyPrefetcher struct {
 func (t *objectTable) prefetch(writes []txn.WriteEntry) {
 	for i, p := 0, &t.prefetcher; i < len(writes); i++ {
 		p.hashes[p.count] = t.numbers.HashString(writes[i].OID)
-		if p.count++; p.count == prefetchMax {
+		p.count++
+		if p.count == prefetchMax {
 			t.flushPrefetch()
 		}
 	}
@@ -30,7 +31,8 @@ func (t *objectTable) prefetch(writes []txn.WriteEntry) {
 func (t *objectTable) flushPrefetch() {
 	p := &t.prefetcher
 	hashes, sum := p.hashes[:p.count], uint64(0)
-	if p.count = 0; len(hashes) < 2 {
+	p.count = 0
+	if len(hashes) < 2 {
 		return
 	}
 	t.numbers.Prefetch(hashes)

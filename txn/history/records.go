@@ -164,7 +164,8 @@ func (t *recordTable) store(number uint32, entry recordEntry) {
 	if t.settled(&pos.txnRecord) {
 		t.openSettled--
 	}
-	if *pos = entry; t.settled(&pos.txnRecord) {
+	*pos = entry
+	if t.settled(&pos.txnRecord) {
 		t.openSettled++
 	}
 }

@@ -150,7 +150,8 @@ func (s *sealedRecords) replace(id txn.TxnID, horizon txn.Timestamp) {
 	}
 	r.replaced.set(row)
 	r.live, s.live = r.live-1, s.live-1
-	if r.seekLive(r.first); r.live == 0 {
+	r.seekLive(r.first)
+	if r.live == 0 {
 		s.dropDeadRuns()
 	}
 }
@@ -295,7 +296,8 @@ func (s *State) restoreRun(record DecisionRun) error {
 		}
 		sealed.index(r, c)
 	}
-	if sealed.live += r.live; r.live == 0 {
+	sealed.live += r.live
+	if r.live == 0 {
 		sealed.dropDeadRuns()
 	} else {
 		r.seekLive(run.Rank(horizon + 1))

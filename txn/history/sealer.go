@@ -76,7 +76,8 @@ func (t *recordTable) copyToBuilder(units int) {
 	s := &t.sealer
 	s.copied = true
 	t.byTS.ascendFrom(s.next, func(pos timeEntry) bool {
-		if units--; units < 0 {
+		units--
+		if units < 0 {
 			s.next, s.copied = pos, false
 			return false
 		}
@@ -124,10 +125,12 @@ func (t *recordTable) moveToRun(units int) {
 // stopSealing makes the sealer idle. Records that it has not moved stay in the open table.
 func (t *recordTable) stopSealing() {
 	r := t.sealer.run
-	if t.sealer = (sealer{}); r == nil {
+	t.sealer = sealer{}
+	if r == nil {
 		return
 	}
-	if r.filling = false; r.live == 0 {
+	r.filling = false
+	if r.live == 0 {
 		t.sealed.dropDeadRuns()
 	}
 }

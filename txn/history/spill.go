@@ -133,7 +133,8 @@ func (s *versionStore) loadCompacted(o *object, number uint32) {
 func (s *versionStore) compactKey(number uint32, ts txn.Timestamp) {
 	o := s.objects.pages.at(number)
 	oid, changes := o.oid, s.base != nil && o.hasVersionAt(s.horizon)
-	if s.compactObject(number); !changes {
+	s.compactObject(number)
+	if !changes {
 		return
 	}
 	switch v := s.of(s.objects.pages.at(number), s.horizon); {
@@ -147,7 +148,8 @@ func (s *versionStore) compactKey(number uint32, ts txn.Timestamp) {
 // recordCompacted writes the row of a key's new compacted version.
 func (s *versionStore) recordCompacted(number uint32, v version) {
 	o := s.objects.pages.at(number)
-	if v.value = slices.Clip(v.value); v.ts != o.current.ts {
+	v.value = slices.Clip(v.value)
+	if v.ts != o.current.ts {
 		v.value = detach(v.value)
 	}
 	s.base.pending.set(o.oid, v)

@@ -127,7 +127,8 @@ func (d *fileDecoder) store() (index [32]byte, found bool) {
 	}
 	d.byte()
 	_, err := io.ReadFull(d.from, index[:])
-	if d.fail(err); d.next(&change{}) {
+	d.fail(err)
+	if d.next(&change{}) {
 		d.fail(checkpointError("a base file has both a store and keys"))
 	}
 	return index, d.err == nil

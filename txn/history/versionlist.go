@@ -129,7 +129,8 @@ func (a *archive) descend(o *object, ts txn.Timestamp, fn func(*version) bool) b
 		if v = a.load(o.old.block(i)[pos]); !fn(&v) {
 			return false
 		}
-		if pos--; pos < 0 && i > 0 {
+		pos--
+		if pos < 0 && i > 0 {
 			i, pos = i-1, len(o.old.older[i-1])-1
 		}
 	}

@@ -221,7 +221,8 @@ func (s *versionStore) removeUpTo(o *object, ts txn.Timestamp) {
 		s.release(old)
 		count++
 	}
-	if o.old.dropOldest(count); o.current.ts <= ts {
+	o.old.dropOldest(count)
+	if o.current.ts <= ts {
 		o.current = version{}
 	}
 }
@@ -242,7 +243,8 @@ func (s *versionStore) compact(horizon txn.Timestamp) {
 	count, recentBytes := s.count, s.recentBytes
 	s.horizon = horizon
 	s.compactExpired()
-	if s.compactRecent(horizon); s.base != nil {
+	s.compactRecent(horizon)
+	if s.base != nil {
 		s.base.pending.replayBytes += recentBytes - s.recentBytes
 	}
 	if s.journal.started() && (s.count != count || s.recentBytes != recentBytes) { // an idle shard records nothing
@@ -284,7 +286,8 @@ func (s *versionStore) compactObject(number uint32) {
 		if s.putHidesInstalled && !merged.isAtomicOp() { // rule: PutHidesInstalled
 			installed = 0
 		}
-		if installed = max(installed, merged.installed); merged.meta == s.absent.meta {
+		installed = max(installed, merged.installed)
+		if merged.meta == s.absent.meta {
 			installed = 0
 		}
 		count++
@@ -377,7 +380,8 @@ func (v *version) write() Version {
 	if v.meta == nil {
 		return w
 	}
-	if w.Kind, w.Expires = v.meta.kind, v.meta.ownExpiry; v.isAtomicOp() {
+	w.Kind, w.Expires = v.meta.kind, v.meta.ownExpiry
+	if v.isAtomicOp() {
 		w.Value = v.meta.argument
 	} else if v.meta.fingerprint != txn.WriteFingerprint(v.ts) {
 		w.Print = v.meta.fingerprint
@@ -447,7 +451,8 @@ func (s *versionStore) evaluate(v *version, w *Version, o *object, newest bool) 
 	}
 	below := keyState{}
 	if isAtomicOp(w.Kind) {
-		if below = s.of(o, w.TS).state(); !newest {
+		below = s.of(o, w.TS).state()
+		if !newest {
 			below.value = detach(below.value)
 		}
 	}

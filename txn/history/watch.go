@@ -140,7 +140,8 @@ func (c *changeCollector) addExpired() {
 		case ts != last && steps >= pageStepsMax:
 			return c.endAt(last)
 		}
-		if last, steps = ts, steps+1; oid == "" || !c.watches(oid) {
+		last, steps = ts, steps+1
+		if oid == "" || !c.watches(oid) {
 			return true
 		}
 		inBase := !versions.objects.get(oid).hasVersionAt(ts)
@@ -181,7 +182,8 @@ func (c *changeCollector) cutToSize() {
 		if change.Version != c.Found[first].Version {
 			first = i
 		}
-		switch size += len(change.OID) + len(change.Value.Value); {
+		size += len(change.OID) + len(change.Value.Value)
+		switch {
 		case size <= c.watch.Bytes || i == 0:
 			continue
 		case first > 0: // rule: WholeTransactions
@@ -209,7 +211,8 @@ func (s *State) Touched(after txn.Timestamp) (names []string, upTo txn.Timestamp
 	c := changeCollector{Changes: Changes{Mark: max(after, s.Closed())}, state: s, watch: Watch{After: after, Ranges: []txn.Range{{}}, NamesOnly: true}}
 	c.approximate, c.watch.Split = true, true
 	c.addWritten()
-	if c.addExpired(); c.cut.TS != 0 {
+	c.addExpired()
+	if c.cut.TS != 0 {
 		return nil, c.Mark, errManyExpiries
 	}
 	for i := range c.Found {

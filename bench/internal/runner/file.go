@@ -100,7 +100,8 @@ func (f *File) Append(value any) error {
 	if f.size > 0 {
 		_, err = f.file.ReadAt(last, f.size-1)
 	}
-	if line = append(line, '\n'); last[0] != '\n' {
+	line = append(line, '\n')
+	if last[0] != '\n' {
 		line = append([]byte{'\n'}, line...)
 	}
 	if err = errors.Join(err, f.file.Truncate(f.size)); err == nil {

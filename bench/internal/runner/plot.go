@@ -29,7 +29,8 @@ func Plot(title string, bars []Bar) string {
 	var groups, series []string
 	top := 0.0
 	for _, bar := range bars {
-		if top = max(top, bar.High, bar.Median); !slices.Contains(groups, bar.Group) {
+		top = max(top, bar.High, bar.Median)
+		if !slices.Contains(groups, bar.Group) {
 			groups = append(groups, bar.Group)
 		}
 		if !slices.Contains(series, bar.Series) {

@@ -105,7 +105,8 @@ func (job Job[S, R]) runMissing(ctx context.Context, byStep []*R, number int) (s
 			if !errors.Is(err, job.Void) || ctx.Err() != nil {
 				return err
 			}
-			if void++; void >= job.VoidMax {
+			void++
+			if void >= job.VoidMax {
 				return errors.Join(skipped, err)
 			}
 			if !job.RetryVoid {

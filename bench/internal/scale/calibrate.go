@@ -96,10 +96,12 @@ func calibrate(ctx context.Context, binary string, duration time.Duration) (mode
 			return model, nil, fmt.Errorf("%+v: %w", l, err)
 		}
 		fmt.Printf("measured %s, %d clients with %d callers: %.0f/s, %.1f µs of node CPU each\n", l.Kind, l.Clients, l.Callers, m.Rate, m.Nodes.Micros)
-		if runs = append(runs, m); l.Validation {
+		runs = append(runs, m)
+		if l.Validation {
 			continue
 		}
-		if nodes = append(nodes, m.Nodes); l.Kind == loadTransfer && l.Size == valueBytes {
+		nodes = append(nodes, m.Nodes)
+		if l.Kind == loadTransfer && l.Size == valueBytes {
 			clients = append(clients, m.Client)
 		}
 	}

@@ -99,7 +99,8 @@ func (p *page) throughputTable() string {
 			change, ratio := []string{"", "log store", "library", "protocol"}[i], ""
 			if i > 0 {
 				r := p.ratio(s, b, allBackends()[i-1])
-				if ratio = formatRatio(r); r.Low <= 1 && 1 <= r.High {
+				ratio = formatRatio(r)
+				if r.Low <= 1 && 1 <= r.High {
 					ratio += ", within noise"
 				}
 			}

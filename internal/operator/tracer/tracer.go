@@ -96,7 +96,8 @@ func (t *Tracer) Run(ctx context.Context, filter trace.Filter) (err error) {
 	var due <-chan time.Time
 	flush := func() error {
 		events := pending
-		if pending, due = nil, nil; len(events) == 0 {
+		pending, due = nil, nil
+		if len(events) == 0 {
 			return nil
 		}
 		slices.SortStableFunc(events, func(a, b trace.Event) int { return cmp.Compare(a.Time, b.Time) })
@@ -111,7 +112,8 @@ func (t *Tracer) Run(ctx context.Context, filter trace.Filter) (err error) {
 		case <-due:
 			err = flush()
 		case update := <-r.updates:
-			if pending = append(append(pending, r.faults(update)...), r.newEvents(update)...); due == nil {
+			pending = append(append(pending, r.faults(update)...), r.newEvents(update)...)
+			if due == nil {
 				due = time.After(traceMergeDelay)
 			}
 			if err = r.setState(update); err == nil && len(pending) >= traceMergeMax {
@@ -248,7 +250,8 @@ func (t *tracing) stream(ctx context.Context, admin pb.AdminServiceClient, addre
 			} else if err != nil {
 				return fmt.Errorf("malformed event: %w", err)
 			}
-			if e.Node = address; e.Validate() == nil { // a newer release may have more kinds
+			e.Node = address
+			if e.Validate() == nil { // a newer release may have more kinds
 				update.events = append(update.events, e)
 			}
 		}

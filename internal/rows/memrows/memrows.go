@@ -118,7 +118,8 @@ func (s *store) Ingest(batch rows.Batch) error {
 		if key <= last {
 			return fmt.Errorf("memrows: key %q follows %q", key, last)
 		}
-		if last, next[key] = key, bytes.Clone(value); value == nil {
+		last, next[key] = key, bytes.Clone(value)
+		if value == nil {
 			delete(next, key)
 		}
 		return nil
@@ -182,7 +183,8 @@ func (v view) Iterate(from, to string, reverse bool) rows.Cursor {
 			c.keys = append(c.keys, key)
 		}
 	}
-	if slices.Sort(c.keys); reverse {
+	slices.Sort(c.keys)
+	if reverse {
 		slices.Reverse(c.keys)
 	}
 	return c

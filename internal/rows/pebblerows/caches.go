@@ -32,7 +32,8 @@ type Caches struct {
 func (c *Caches) acquire() (*pebble.Cache, *pebble.FileCache) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.stores++; c.stores == 1 {
+	c.stores++
+	if c.stores == 1 {
 		bytes := max(c.Memory()/cacheShare, cacheBytesMin)
 		c.blocks, c.tables = pebble.NewCache(bytes), pebble.NewFileCache(runtime.GOMAXPROCS(0), openTablesMax)
 		c.rows.reset(bytes)
@@ -43,7 +44,8 @@ func (c *Caches) acquire() (*pebble.Cache, *pebble.FileCache) {
 func (c *Caches) release() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.stores--; c.stores == 0 {
+	c.stores--
+	if c.stores == 0 {
 		c.tables.Unref()
 		c.blocks.Unref()
 		c.blocks, c.tables = nil, nil

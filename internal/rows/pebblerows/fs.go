@@ -97,7 +97,8 @@ func (f *tableFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 	}
 	admit := f.space.AdmitCheckpoint
 	if category != batchCategory {
-		if admit = f.space.AdmitCompaction; f.starved.Load() {
+		admit = f.space.AdmitCompaction
+		if f.starved.Load() {
 			sleep(f.ctx, noSpaceBackoff)
 			f.starved.Store(false)
 		}
@@ -159,7 +160,8 @@ func (f *tableFS) removeName(name string) *table {
 	defer f.mu.Unlock()
 	if t := f.tables[name]; t != nil {
 		delete(f.tables, name)
-		if t.names--; t.names == 0 {
+		t.names--
+		if t.names == 0 {
 			return t
 		}
 	}

@@ -113,7 +113,8 @@ func (w *batchWriter) write(key string, value []byte) error {
 			return err
 		}
 	}
-	if w.key = append(w.key[:0], key...); len(w.hashes) < changedKeysMax {
+	w.key = append(w.key[:0], key...)
+	if len(w.hashes) < changedKeysMax {
 		w.hashes = append(w.hashes, w.store.cache.hash(key))
 	}
 	if value == nil {
@@ -165,7 +166,8 @@ func (w *batchWriter) passStored() (size int64, skipped bool, err error) {
 // endRun writes the deletes of the run.
 func (w *batchWriter) endRun() error {
 	run := w.run
-	if w.run = run[:0]; len(run) == 0 {
+	w.run = run[:0]
+	if len(run) == 0 {
 		return nil
 	}
 	if err := w.startTable(); err != nil {

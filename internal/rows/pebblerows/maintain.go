@@ -40,7 +40,8 @@ func surveyTables(levels [][]pebble.SSTableInfo) (s survey) {
 				continue // Pebble itself drops these deletes, once no view needs them
 			}
 			deleted := int64(stats.PointDeletionsBytesEstimate + stats.RangeDeletionsBytesEstimate)
-			if s.deletedBytes += deleted; deleted > deletedMax {
+			s.deletedBytes += deleted
+			if deleted > deletedMax {
 				deletedMax, s.from, s.to = deleted, t.Smallest.UserKey, slices.Concat(t.Largest.UserKey, []byte{0})
 			}
 		}
@@ -90,7 +91,8 @@ func (s *store) updateSizes() (found survey, err error) {
 	if err != nil {
 		return survey{}, err
 	}
-	if s.diskBytes.Store(found.diskBytes); !found.incomplete {
+	s.diskBytes.Store(found.diskBytes)
+	if !found.incomplete {
 		s.rows.Store(found.rows)
 		s.rowBytes.Store(found.rowBytes)
 	}

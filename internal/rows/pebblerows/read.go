@@ -56,7 +56,8 @@ func (s *store) iterate(reader pebble.Reader, from, to string, reverse bool) *cu
 	if reverse {
 		c.step, c.nextStep = (*pebble.Iterator).Last, (*pebble.Iterator).Prev
 	}
-	if c.err = s.err(); from < to {
+	c.err = s.err()
+	if from < to {
 		c.iterator, c.err = s.newIterator(reader, &pebble.IterOptions{LowerBound: []byte(from), UpperBound: []byte(to)})
 	}
 	return c

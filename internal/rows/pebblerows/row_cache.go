@@ -54,7 +54,8 @@ func (c *rowCache) reset(capacity int64) {
 // add adds a row to the young generation. The caller holds mu.
 func (c *rowCache) add(hash uint64, row cachedRow) {
 	bytes := int64(len(row.data)) + rowOverheadBytes
-	if c.youngBytes += bytes; c.youngBytes > c.capacity/2 {
+	c.youngBytes += bytes
+	if c.youngBytes > c.capacity/2 {
 		clear(c.old)
 		c.young, c.old, c.youngBytes = c.old, c.young, bytes
 	}

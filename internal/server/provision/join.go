@@ -322,7 +322,8 @@ func (j *joiner) applySettings(cfg *config.NodeConfig) error {
 	cfg.Admin, cfg.Peers = j.config.Admin, j.config.Peers
 	cfg.SessionsMax, cfg.Memory = cmp.Or(j.config.SessionsMax, cfg.SessionsMax), cmp.Or(j.config.Memory, cfg.Memory)
 	cfg.Timeouts = cmp.Or(j.config.Timeouts, cfg.Timeouts)
-	if cfg.History = cmp.Or(j.config.History, cfg.History); cfg.Timeouts.Snapshot != 0 {
+	cfg.History = cmp.Or(j.config.History, cfg.History)
+	if cfg.Timeouts.Snapshot != 0 {
 		cfg.History = 0 // the file uses the former key, snapshot
 	}
 	if j.config.Listen != j.config.Address() {
@@ -394,7 +395,8 @@ func groupSettings(members []operator.Replica, primary uint32, recorded func() m
 		} else if len(reported) > 1 {
 			value, source = resolveSetting(members, primary, key, recorded())
 		}
-		if values[key] = value; len(reported) > 1 {
+		values[key] = value
+		if len(reported) > 1 {
 			notes = append(notes, fmt.Sprintf("the members disagree on %s, so the new replica uses %q: %s", key, value, source))
 		}
 	}

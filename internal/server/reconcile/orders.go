@@ -35,7 +35,8 @@ func (r *Reconciler) execute(ctx context.Context, order *pb.GroupOrder) {
 			"group", order.GetGroup(), "epoch", epoch+1, "error", err)
 	}
 	r.update(order.GetGroup(), func(g *groupState) {
-		if g.obstacle, g.obstacleEpoch = "", epoch; err != nil && !errors.Is(err, errCopying) {
+		g.obstacle, g.obstacleEpoch = "", epoch
+		if err != nil && !errors.Is(err, errCopying) {
 			g.obstacle = err.Error()
 		}
 	})

@@ -207,7 +207,8 @@ func (r *Reconciler) create(ctx context.Context, task roster.Assignment) error {
 func (r *Reconciler) open(task roster.Assignment) error {
 	err := r.host.Open(task)
 	r.update(task.Group, func(g *groupState) {
-		if g.Failed, g.Problem = err != nil, ""; err != nil {
+		g.Failed, g.Problem = err != nil, ""
+		if err != nil {
 			g.Problem = "cannot be opened: " + err.Error()
 		}
 	})

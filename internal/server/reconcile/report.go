@@ -39,7 +39,8 @@ type primaryHistory struct {
 // Report sets the replicas and the problem of the node's next heartbeat.
 func (r *Reconciler) Report(ctx context.Context, report *plan.Report) {
 	r.mu.Lock()
-	if report.Replicas = r.inventory(); r.env.Now().Sub(r.problemAt) < problemTTL {
+	report.Replicas = r.inventory()
+	if r.env.Now().Sub(r.problemAt) < problemTTL {
 		report.Problem = strings.ToValidUTF8(r.problem[:min(len(r.problem), planwire.ProblemBytesMax)], "")
 	}
 	r.mu.Unlock()
@@ -64,7 +65,8 @@ func (r *Reconciler) Report(ctx context.Context, report *plan.Report) {
 			replica.Handler.Describe(described, false)
 		}
 		recorded.Problem = local.Problem(&status, status.Counters, described.GetServing(), replica.Disk)
-		if recorded.Failed = status.Failure != nil; !status.Leading {
+		recorded.Failed = status.Failure != nil
+		if !status.Leading {
 			continue
 		}
 		history := r.primaries[recorded.Group]

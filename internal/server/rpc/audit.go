@@ -46,7 +46,8 @@ func (srv *StreamServer) audit(ctx context.Context, who *caller, what string, re
 		if !ok {
 			return
 		}
-		if attributes = truncateValues(attributes); suppressed > 0 {
+		attributes = truncateValues(attributes)
+		if suppressed > 0 {
 			attributes = append(attributes, "left_out", suppressed)
 		}
 	}

@@ -108,7 +108,8 @@ func (h *History) beginViewAt(ts txn.Timestamp) (end func()) {
 	return func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if h.past[ts]--; h.past[ts] == 0 {
+		h.past[ts]--
+		if h.past[ts] == 0 {
 			delete(h.past, ts)
 		}
 	}

@@ -120,7 +120,8 @@ func (r *Recorder) add(t check.Transaction, counter *int) {
 	*counter++
 	r.counts.Scans += len(t.Ranges)
 	before := r.size
-	if r.size += max(1, len(t.Reads)/10); before < r.options.Limit && r.size >= r.options.Limit {
+	r.size += max(1, len(t.Reads)/10)
+	if before < r.options.Limit && r.size >= r.options.Limit {
 		close(r.full)
 	}
 }

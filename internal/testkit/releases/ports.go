@@ -28,7 +28,8 @@ func printPorts(count string) error {
 			return err
 		}
 		fmt.Println(firstPort + offset)
-		if left--; left == 0 {
+		left--
+		if left == 0 {
 			return nil
 		}
 	}

@@ -98,7 +98,8 @@ func (c *checker) readMetas() error {
 		return errors.New("the meta pages are inconsistent")
 	}
 	older := first
-	if c.meta = second; first.transaction > second.transaction {
+	c.meta = second
+	if first.transaction > second.transaction {
 		c.meta, older = first, second
 	}
 	if c.meta.transaction != older.transaction+1 {

@@ -119,7 +119,8 @@ func DecodeManifest(data []byte) (Manifest, error) {
 	for rest := data[manifestPrefixBytes : length-4]; len(rest) > 0; rest = rest[fileRecordBytes:] {
 		size := binary.LittleEndian.Uint64(rest[len(replication.FileID{}):])
 		linked := size&linkedFlag != 0
-		if size &^= linkedFlag; size > contentBytesMax-total {
+		size &^= linkedFlag
+		if size > contentBytesMax-total {
 			return Manifest{}, fmt.Errorf("%w: the manifest lists more than %d bytes", ErrStream, uint64(contentBytesMax))
 		}
 		file := File{ID: replication.FileID(rest), Size: int64(size), Linked: linked}

@@ -108,7 +108,8 @@ func (v *verifier) Read(data []byte) (int, error) {
 	if err := v.readAt(data, v.offset); err != nil {
 		return 0, err
 	}
-	if v.offset += int64(len(data)); v.offset == v.file.Size {
+	v.offset += int64(len(data))
+	if v.offset == v.file.Size {
 		return len(data), io.EOF
 	}
 	return len(data), nil

@@ -230,7 +230,8 @@ func (s *Store) createTemporary() (string, WritableFile, error) {
 func (s *Store) removeTemporary(name string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if delete(s.writing, name); s.closed {
+	delete(s.writing, name)
+	if s.closed {
 		return nil
 	}
 	return s.fs.Remove(name)

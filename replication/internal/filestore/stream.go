@@ -154,7 +154,8 @@ func (r *Receiver) receiveContent(data []byte) int {
 			return 0
 		}
 	}
-	if r.missing -= int64(len(data)); r.missing == 0 {
+	r.missing -= int64(len(data))
+	if r.missing == 0 {
 		r.endFile()
 		r.startFile()
 	}
@@ -177,7 +178,8 @@ func (r *Receiver) startFile() {
 
 func (r *Receiver) endFile() {
 	file := r.pending[0]
-	if r.pending = r.pending[1:]; r.current == nil {
+	r.pending = r.pending[1:]
+	if r.current == nil {
 		return
 	}
 	if r.current.file().ID != file.ID { // rule: VerifyReceived

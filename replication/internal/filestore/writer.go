@@ -104,7 +104,8 @@ func (f *newFile) Write(data []byte) (int, error) {
 		}
 		_, _ = f.hash.Write(part) // a hash never fails
 		rest, f.size, f.written = rest[len(part):], f.size+int64(len(part)), f.written+int64(len(part))
-		if f.unsynced += len(part); f.unsynced == syncBytes {
+		f.unsynced += len(part)
+		if f.unsynced == syncBytes {
 			f.err = f.sync()
 		}
 	}

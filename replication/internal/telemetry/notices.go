@@ -54,7 +54,8 @@ func (n *Notices) allow(key noticeKey, now time.Time) (suppressed int, ok bool) 
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.limiters[key] == nil && len(n.limiters) >= subjectsMax {
-		if n.evict(now); len(n.limiters) >= subjectsMax {
+		n.evict(now)
+		if len(n.limiters) >= subjectsMax {
 			key.subject = overflowSubject
 		}
 	}

@@ -191,7 +191,8 @@ func (a *archive) use(op uint64) *archivedSegment {
 func (a *archive) close() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.closed = true; a.timer != nil {
+	a.closed = true
+	if a.timer != nil {
 		a.timer.Stop()
 	}
 }

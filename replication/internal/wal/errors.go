@@ -26,7 +26,8 @@ func (e *DamageError) Error() string {
 	if e.Op != 0 {
 		text += fmt.Sprintf(", operation %d", e.Op)
 	}
-	if text += ": " + e.What; e.Err != nil {
+	text += ": " + e.What
+	if e.Err != nil {
 		text += ": " + e.Err.Error()
 	}
 	return text

@@ -130,7 +130,8 @@ func (l *journalLink) append(record journalRecord, syncs *atomic.Uint64) bool {
 	if write == nil {
 		return false
 	}
-	if <-write.done; write.err != nil {
+	<-write.done
+	if write.err != nil {
 		l.journal.warn(filepath.Dir(l.path), write.err)
 	}
 	return write.err == nil // rule: JournalSynced (true)

@@ -88,7 +88,8 @@ func (l *Log) loadSegments(visit func([]Entry)) (last Position, err error) {
 		} else {
 			entries, err = l.loadClosed(n, &hashes)
 		}
-		if visit(entries); err != nil {
+		visit(entries)
+		if err != nil {
 			return Position{}, err
 		}
 	}

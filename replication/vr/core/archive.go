@@ -72,7 +72,8 @@ func (r *Replica) evictCheckpointed() {
 	}
 	op, size := r.checkpoint.Op, 0
 	for ; op > r.log.base.Op; op-- {
-		if size += len(r.log.at(op).Payload); size > r.config.BufferBytesMax {
+		size += len(r.log.at(op).Payload)
+		if size > r.config.BufferBytesMax {
 			break
 		}
 	}
@@ -106,7 +107,8 @@ func (r *Replica) adoptCommitted() {
 	if r.view < t.view { // rule: AdoptInView
 		r.promiseTransferView()
 	}
-	if r.replaceAbove(below, entries); r.failure == nil {
+	r.replaceAbove(below, entries)
+	if r.failure == nil {
 		t.buffer = append([]Entry(nil), rest...)
 		r.advanceCommit(last)
 	}

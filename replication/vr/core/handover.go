@@ -76,7 +76,8 @@ func (h *handoverState) expires(timeoutMin, timeoutMax int) bool {
 	if h.view > 0 {
 		return false
 	}
-	if h.ticks++; h.sealed {
+	h.ticks++
+	if h.sealed {
 		return h.ticks >= timeoutMin
 	}
 	return h.ticks >= handoverTimeouts*timeoutMax

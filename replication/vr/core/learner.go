@@ -142,7 +142,8 @@ func (r *Replica) sendGetCommitted() {
 // withProgress adds the sender's progress to a GETCOMMITTED. A learner reports only committed entries, because later
 // ones may be an abandoned branch left by an earlier incarnation.
 func (r *Replica) withProgress(m Message) Message {
-	if m.Op = r.log.last(); r.status == StatusTransitioning {
+	m.Op = r.log.last()
+	if r.status == StatusTransitioning {
 		m.Op, m.Kept, m.Agree = r.commit, r.log.base.Op, r.config.Witness
 	}
 	return m
@@ -205,7 +206,8 @@ func (r *Replica) onGetCommitted(m *Message) {
 	case m.First > last:
 	case m.First <= r.log.base.Op:
 		given, ok := r.checkpointFor(m)
-		if response.Checkpoint = given; !ok {
+		response.Checkpoint = given
+		if !ok {
 			return
 		}
 	default:

@@ -304,7 +304,8 @@ func (r *Replica) tickPrimary() {
 		r.resetTimeout()
 		return
 	}
-	if p.heartbeatTicks++; p.heartbeatTicks >= r.config.HeartbeatTicks {
+	p.heartbeatTicks++
+	if p.heartbeatTicks >= r.config.HeartbeatTicks {
 		p.round++
 		r.sendRound()
 	}

@@ -91,7 +91,8 @@ func (p *progress) finishLossCheck(round uint64) {
 	if p.check.round == 0 || round != p.check.round {
 		return
 	}
-	if p.check.round = 0; p.match < p.check.upTo {
+	p.check.round = 0
+	if p.match < p.check.upTo {
 		p.sent, p.inFlight = p.match, nil
 	}
 }
@@ -134,7 +135,8 @@ func (t tracker) get(id ReplicaID) *progress {
 func (t tracker) tick(timeout int) (reachable int) {
 	for i := range t {
 		t[i].startViewTicks++
-		if t[i].idleTicks++; t[i].idleTicks < timeout {
+		t[i].idleTicks++
+		if t[i].idleTicks < timeout {
 			reachable++
 		}
 	}

@@ -187,7 +187,8 @@ func (r *Replica) Process(in *In, out *Ready) bool {
 	if !r.HasReady() {
 		return false
 	}
-	if *out = r.Ready(); hasPromise(out.Messages) && (out.MustSync || !out.Batch().Empty()) {
+	*out = r.Ready()
+	if hasPromise(out.Messages) && (out.MustSync || !out.Batch().Empty()) {
 		r.secondReady, r.hasSecondReady = splitReady(out), true
 	}
 	return true

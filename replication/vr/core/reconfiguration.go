@@ -361,7 +361,8 @@ func (l *noticeLimiter) allow(to ReplicaID) bool {
 }
 
 func (l *noticeLimiter) tick(interval int) {
-	if l.ticks++; l.ticks >= interval {
+	l.ticks++
+	if l.ticks >= interval {
 		*l = noticeLimiter{}
 	}
 }
@@ -449,7 +450,8 @@ func (c *contactState) tick() {
 		c.changed = c.changed || c.oldTicks == 0
 	}
 	if c.invitedTicks > 0 {
-		if c.invitedTicks--; c.invitedTicks == 0 {
+		c.invitedTicks--
+		if c.invitedTicks == 0 {
 			c.invited, c.changed = nil, true
 		}
 	}

@@ -190,7 +190,8 @@ func (r *recovery) choose(enough int, promised ViewNumber, active *activeSet) *M
 		case m.View > best.View:
 			best, votes = m, 1
 		case m.View == best.View:
-			if votes++; m.From == active.primaryOf(m.View) {
+			votes++
+			if m.From == active.primaryOf(m.View) {
 				best = m
 			}
 		}
@@ -251,7 +252,8 @@ func (r *Replica) tickRecovery() {
 	if r.fetchInFlight || c == nil {
 		return
 	}
-	if c.idleTicks++; c.idleTicks >= recoveryTimeoutResends*r.config.ResendTicks<<min(c.attempts, resendDoublingsMax) {
+	c.idleTicks++
+	if c.idleTicks >= recoveryTimeoutResends*r.config.ResendTicks<<min(c.attempts, resendDoublingsMax) {
 		r.attemptRecovery()
 		return
 	}

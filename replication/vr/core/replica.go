@@ -272,7 +272,8 @@ func (r *Replica) Tick() {
 	}
 	r.staleness.tick(r.config.ResendTicks)
 	r.requestEcho()
-	if r.commitHint.ticks++; r.config.NoteTicks > 0 && r.commitHint.ticks >= r.config.NoteTicks {
+	r.commitHint.ticks++
+	if r.config.NoteTicks > 0 && r.commitHint.ticks >= r.config.NoteTicks {
 		r.PersistCommit()
 	}
 	r.tickViewChange()

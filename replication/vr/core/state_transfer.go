@@ -138,7 +138,8 @@ func (r *Replica) onGetState(m *Message) {
 	}
 	if response.First <= r.log.base.Op {
 		given, ok := r.checkpointFor(m)
-		if response.Checkpoint = given; !ok {
+		response.Checkpoint = given
+		if !ok {
 			return
 		}
 		if r.membership.IsWitness(m.From) && !m.Agree { // rule: WitnessOwn

@@ -73,7 +73,8 @@ func (b *timeoutBackoff) tick(silent int, config *Config) {
 		b.ticks = 0
 		return
 	}
-	if b.ticks++; b.ticks >= backoffDecayTimeouts*config.ViewChangeTicksMax {
+	b.ticks++
+	if b.ticks >= backoffDecayTimeouts*config.ViewChangeTicksMax {
 		b.doublings, b.ticks = b.doublings-1, 0
 	}
 }

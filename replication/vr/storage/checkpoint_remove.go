@@ -38,7 +38,8 @@ func (d *Disk) releaseReader(path string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	file := d.files[path]
-	if file.readers--; file.readers > 0 {
+	file.readers--
+	if file.readers > 0 {
 		return
 	}
 	delete(d.files, path)

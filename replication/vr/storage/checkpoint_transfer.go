@@ -234,7 +234,8 @@ func (r *fileReceiver) Commit() error {
 	if err := received(uint64(r.chunks), r.bytes).CheckDigest(&r.identity, [sha256.Size]byte(r.digest.Sum(nil)), 0); err != nil {
 		return errors.Join(err, r.Abort())
 	}
-	if r.end(); r.err != nil {
+	r.end()
+	if r.err != nil {
 		return errors.Join(r.err, r.Abort())
 	}
 	r.finish()

@@ -128,7 +128,8 @@ func (d *Disk) createCheckpoint(header checkpointHeader) (*checkpointWriter, err
 		return nil, d.failCheckpoint(err)
 	}
 	w := &checkpointWriter{chunkFile: newChunkFile(d, header, name, file), chunk: make([]byte, 0, chunkBytesMax)}
-	if w.begin(); w.err != nil {
+	w.begin()
+	if w.err != nil {
 		return nil, errors.Join(w.err, w.Abort())
 	}
 	return w, nil
@@ -183,7 +184,8 @@ func (w *checkpointWriter) Commit() error {
 		return fmt.Errorf("storage: checkpoint of operation %d: %w", w.meta.Op, os.ErrClosed)
 	}
 	w.flushChunk()
-	if w.end(); w.err != nil {
+	w.end()
+	if w.err != nil {
 		return errors.Join(w.err, w.Abort())
 	}
 	w.done = true

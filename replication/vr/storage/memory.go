@@ -99,7 +99,8 @@ func (m *Memory) Write(batch vr.Batch) error {
 		return err
 	}
 	before := m.current
-	if m.current = next; batch.Replace != nil {
+	m.current = next
+	if batch.Replace != nil {
 		m.encoded = nil
 	}
 	if batch.Sync || before.status != statusRunning || !samePromises(&next.hardState, &before.hardState) {

@@ -67,7 +67,8 @@ type change struct {
 // write makes a change durable, together with pending hints.
 func (d *Disk) write(c *change) error {
 	d.mergeHints(&c.batch)
-	if c.hardState = d.hardState; c.batch.HardState != nil {
+	c.hardState = d.hardState
+	if c.batch.HardState != nil {
 		c.hardState = *c.batch.HardState
 	}
 	if c.hardState.Membership == "" {

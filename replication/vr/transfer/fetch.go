@@ -133,7 +133,8 @@ func (f *Fetch) Failed(gone bool, before, chunks uint64) Next {
 func (f *Fetch) nextMember() Next {
 	for f.tried < len(f.others) {
 		other := f.others[f.tried]
-		if f.tried++; other != f.want.From {
+		f.tried++
+		if other != f.want.From {
 			f.from = other
 			return NextOtherMember
 		}

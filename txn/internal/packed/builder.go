@@ -117,7 +117,8 @@ func (b *Builder) Step(units int) *Run {
 		rest := b.run.data[b.hashed:]
 		rest = rest[:min(len(rest), units*hashBytesPerUnit)]
 		b.hash.Write(rest)
-		if b.hashed += len(rest); b.hashed == len(b.run.data) {
+		b.hashed += len(rest)
+		if b.hashed == len(b.run.data) {
 			run := b.run // a copy does not keep the builder alive
 			b.hash.Sum(run.sum[:0])
 			return &run
@@ -136,7 +137,8 @@ func (b *Builder) sortRows(count int) {
 	for range min(count, b.sorted.Len()) {
 		entry, _ := b.sorted.PopMin()
 		row := len(b.order)
-		if b.order = append(b.order, entry); b.startsClerk(row) {
+		b.order = append(b.order, entry)
+		if b.startsClerk(row) {
 			b.low = entry.id.Sequence
 			b.clerkTable = append(b.clerkTable, entry.id.Clerk[:]...)
 			b.clerkTable = binary.LittleEndian.AppendUint64(b.clerkTable, b.low)

@@ -79,7 +79,8 @@ func (p *Postgres) locate(ctx context.Context, r *results) error {
 	if p.programs, err = filepath.Abs(filepath.Dir(program)); err != nil {
 		return err
 	}
-	if r.Peer, err = version(ctx, program, "--version"); p.connections > 0 {
+	r.Peer, err = version(ctx, program, "--version")
+	if p.connections > 0 {
 		r.Peer += fmt.Sprintf(" with %d connections", p.connections)
 	}
 	return err

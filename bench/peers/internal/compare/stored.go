@@ -54,7 +54,8 @@ func openStored(path, viewline string, r *results) (*storedRuns, error) {
 		if stored.Terms != s.terms {
 			return fmt.Errorf("measured with %q, not %q: use another file", stored.Terms, s.terms)
 		}
-		if s.records[stored.runKey] = stored; stored.At.Before(r.Began) {
+		s.records[stored.runKey] = stored
+		if stored.At.Before(r.Began) {
 			r.Began = stored.At
 		}
 		return nil

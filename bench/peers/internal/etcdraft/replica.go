@@ -276,7 +276,8 @@ func (r *replica) persist(m *pb.Message) {
 		r.appends = append(r.appends, m)
 		return
 	}
-	if r.appends = append(r.appends, m); !r.writing {
+	r.appends = append(r.appends, m)
+	if !r.writing {
 		r.writing = true
 		r.writer.Go(r.write)
 	}

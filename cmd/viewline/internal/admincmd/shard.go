@@ -74,7 +74,8 @@ func (a *app) changeSlotsCommand(command *cobra.Command, change slotChange) *cob
 			if err == nil && !options.DryRun && !noWait {
 				layout, err = c.WaitForMoves(cmd.Context(), a.showMoves(progress))
 			}
-			switch progress.Clear(); {
+			progress.Clear()
+			switch {
 			case layout != nil && errors.Is(err, manage.ErrRefused): // abandoned: show what has moved
 				return errors.Join(a.writeLayout(layout), err)
 			case err != nil:
@@ -182,14 +183,16 @@ if they were acknowledged and their other writes have taken effect.`,
 		Args: cobra.MatchAll(cobra.MinimumNArgs(1), func(_ *cobra.Command, arguments []string) error {
 			for _, argument := range arguments {
 				id, err := cli.ParseGroup(argument)
-				if shards = append(shards, id); err != nil {
+				shards = append(shards, id)
+				if err != nil {
 					return err
 				}
 			}
 			return nil
 		}),
 	}, func(ctx context.Context, c *manage.Client, _ []string, o manage.ChangeOptions) (*manage.Layout, error) {
-		if o.Force = force; force {
+		o.Force = force
+		if force {
 			if err := a.warnOfLostRecords(ctx, c); err != nil {
 				return nil, err
 			}

@@ -78,7 +78,8 @@ func (a *app) writeStatus(replicas []operator.Replica, assessment operator.Asses
 	}
 	rows := make([][]any, len(replicas))
 	for i := range replicas {
-		if rows[i] = statusRow(&replicas[i]); showEpoch {
+		rows[i] = statusRow(&replicas[i])
+		if showEpoch {
 			rows[i] = slices.Insert(rows[i], epochColumn, epochOf(&replicas[i]))
 		}
 		if showBackend {

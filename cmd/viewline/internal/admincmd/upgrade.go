@@ -50,7 +50,8 @@ beforehand.
 					progress.Show("%s", describeUpgrade(group, reason))
 				},
 			})
-			if progress.Clear(); errors.Is(err, operator.ErrMovesRefused) {
+			progress.Clear()
+			if errors.Is(err, operator.ErrMovesRefused) {
 				return err
 			}
 			if result.Warning != "" {

@@ -128,7 +128,8 @@ func (a *app) formatGrants(user *grants.User) string {
 	quoted := make([]string, len(user.Grants))
 	for i, grant := range user.Grants {
 		text := a.KeyFormat.Grant(grant)
-		if quoted[i] = text; a.KeyFormat == cli.RawKeys && (strings.ContainsAny(text, " ,\"") || fmt.Sprintf("%q", text) != `"`+text+`"`) {
+		quoted[i] = text
+		if a.KeyFormat == cli.RawKeys && (strings.ContainsAny(text, " ,\"") || fmt.Sprintf("%q", text) != `"`+text+`"`) {
 			quoted[i] = fmt.Sprintf("%q", text)
 		}
 	}

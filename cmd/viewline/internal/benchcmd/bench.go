@@ -220,7 +220,8 @@ func (a *app) reportMinutes(progress cli.Progress, name string) func(bench.Secon
 		if s.Number%60 == 1 {
 			commits, rss = 0, 0
 		}
-		if commits, rss = commits+s.Commits, max(rss, s.RSS); s.Number%60 == 0 {
+		commits, rss = commits+s.Commits, max(rss, s.RSS)
+		if s.Number%60 == 0 {
 			progress.Clear()
 			fmt.Fprintf(a.Err, "%s, minute %d: %d commits/s%s\n", name, s.Number/60, commits/60, formatRSS(rss))
 		}

@@ -55,7 +55,8 @@ func (a *app) connectShared(cmd *cobra.Command, s *singleRun, name string) (targ
 	}
 	err = errors.Join(rejectZeros(cmd.Flags()), s.applyWorkload(cmd.Flags().Changed), s.applyPlacement(false))
 	fmt.Fprint(a.Err, s.applyYCSBFile(cmd.Flags().Changed, true))
-	if s.Clerks = min(s.Clerks, s.Callers); err == nil {
+	s.Clerks = min(s.Clerks, s.Callers)
+	if err == nil {
 		err = s.Validate()
 	}
 	if err != nil {

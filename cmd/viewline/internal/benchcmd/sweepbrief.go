@@ -36,7 +36,8 @@ func newBriefSweep(plan sweep.Plan, runs []sweep.Run) briefSweep {
 		slices.SortStableFunc(b.points, func(p, q sweep.Point) int { return position(p) - position(q) })
 	}
 	for _, axis := range plan.Axes {
-		if b.names = append(b.names, axis.Knob); !isCompared(axis) {
+		b.names = append(b.names, axis.Knob)
+		if !isCompared(axis) {
 			continue
 		}
 		column := ratioColumn{axis: axis}

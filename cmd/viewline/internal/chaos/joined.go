@@ -94,7 +94,8 @@ func (j *joinedRun) prepare(directory string) (err error) {
 	if r.network, _, err = openNetwork(r.options.Partitions, &cluster.Layout{}, r.options.Seed); err != nil {
 		return err
 	}
-	if r.network.direct = true; r.network.namespaces == nil {
+	r.network.direct = true
+	if r.network.namespaces == nil {
 		r.network.partitions, r.result.Partitions = PartitionsOff, PartitionsOff
 		r.say("Partitions: off; joined nodes need network namespaces for them.")
 	}

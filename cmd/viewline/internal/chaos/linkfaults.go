@@ -58,7 +58,8 @@ func between(from, to []process.Node, both bool) []link {
 			if a == b {
 				continue
 			}
-			if links = append(links, link{a, b}); both {
+			links = append(links, link{a, b})
+			if both {
 				links = append(links, link{b, a})
 			}
 		}

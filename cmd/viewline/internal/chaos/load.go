@@ -71,7 +71,8 @@ func (r *run) setUpLoad(ctx context.Context) error {
 	}, registerCheckTimeout)
 	for _, isRemote := range []bool{false, true} {
 		options := r.clerkOptions()
-		if options.Hooks = r.mixed.Hooks(); isRemote {
+		options.Hooks = r.mixed.Hooks()
+		if isRemote {
 			options.DialOptions = r.network.remoteDialOptions()
 		}
 		c, err := clerk.Dial(ctx, options)

@@ -174,7 +174,8 @@ const movesAccountsMin = 10
 
 func (o *Options) validateMoves() error {
 	all := *o
-	switch all.setDefaults(); {
+	all.setDefaults()
+	switch {
 	case o.Moves && o.Durability == "async":
 		return fmt.Errorf("%w: slots cannot move with durability async", ErrOptions)
 	case o.Moves && all.Accounts < movesAccountsMin*all.Shards:

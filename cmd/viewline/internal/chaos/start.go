@@ -19,7 +19,8 @@ func (r *run) start(ctx context.Context, directory string) error {
 	if err != nil {
 		return err
 	}
-	if layout.Backend, layout.Durability, layout.Log = r.options.Backend, r.options.Durability, r.options.Log; r.options.Witness {
+	layout.Backend, layout.Durability, layout.Log = r.options.Backend, r.options.Durability, r.options.Log
+	if r.options.Witness {
 		layout.MarkWitnesses()
 	}
 	r.options.configurePlacement(layout)
@@ -41,7 +42,8 @@ func (r *run) start(ctx context.Context, directory string) error {
 	if err != nil {
 		return err
 	}
-	if r.target = r.cluster; r.options.Moves {
+	r.target = r.cluster
+	if r.options.Moves {
 		if err := r.enableMoves(limited); err != nil {
 			return err
 		}
@@ -135,7 +137,8 @@ func (r *run) hooks() clerk.Hooks {
 // configurePlacement sets the placement of a layout. With range placement, each shard has a share of the accounts and
 // of the keys next to them, and each key range of the mixed workload spans two shards.
 func (o *Options) configurePlacement(layout *cluster.Layout) {
-	if layout.Placement = o.Placement; o.Placement == cluster.PlacementRange {
+	layout.Placement = o.Placement
+	if o.Placement == cluster.PlacementRange {
 		for _, prefix := range o.boundaryPrefixes() {
 			layout.Splits = append(layout.Splits, mixed.Middle(prefix))
 		}

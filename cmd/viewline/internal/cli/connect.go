@@ -75,10 +75,12 @@ func (a *App) PrepareConnection(others ...string) error {
 	if err == nil {
 		return a.authenticate()
 	}
-	if options.Insecure = true; options.Validate() == nil {
+	options.Insecure = true
+	if options.Validate() == nil {
 		return fmt.Errorf("%w to %s: not every address is a loopback address", errInsecure, strings.Join(options.Coordinators, ","))
 	}
-	if options.Insecure, options.Token = false, ""; options.Validate() == nil {
+	options.Insecure, options.Token = false, ""
+	if options.Validate() == nil {
 		return Usage(err) // the token is the cause
 	}
 	return err

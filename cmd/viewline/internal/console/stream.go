@@ -49,7 +49,8 @@ func Live(source *live.Source) Stream {
 				return err
 			}
 			lines := linesOf(update.Events)
-			if update.Events = nil; update.Summary != nil || update.Dropped > 0 {
+			update.Events = nil
+			if update.Summary != nil || update.Dropped > 0 {
 				lines = slices.Insert(lines, 0, any(summaryLine{"summary", update}))
 			}
 			if err := emit(lines...); err != nil {

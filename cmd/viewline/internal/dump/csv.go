@@ -99,7 +99,8 @@ func (d *csvDecoder) next() (Record, error) {
 		case len(row) == 1 && d.comment.MatchString(row[0]):
 			d.warn(skippedText)
 		case len(row) == 1 && afterEmptyRow && !strings.ContainsAny(row[0], ";\t") && !d.isExport:
-			if d.warn(skippedText); noteLine == 0 {
+			d.warn(skippedText)
+			if noteLine == 0 {
 				noteLine = d.line
 			}
 		case noteLine != 0:

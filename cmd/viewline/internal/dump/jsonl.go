@@ -45,7 +45,8 @@ func (d *jsonDecoder) next() (Record, error) {
 		return Record{}, err
 	}
 	record, err := d.decodeObject(object)
-	if d.needsComma = d.inArray; err == nil && !d.inArray {
+	d.needsComma = d.inArray
+	if err == nil && !d.inArray {
 		err = d.checkRestOfLine()
 	}
 	return record, err

@@ -35,7 +35,8 @@ func (p *rowParser) parse(line, end string) (cells []string, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if cells = append(cells, cell); p.rest == "" {
+		cells = append(cells, cell)
+		if p.rest == "" {
 			return cells, nil
 		}
 		p.rest = p.rest[1:]
@@ -109,7 +110,8 @@ func (p *rowParser) quoted() (_ string, err error) {
 		}
 		cell.WriteString(p.end)
 		p.rest, p.end, err = p.more()
-		switch p.bytes += len(p.rest) + len(p.end); {
+		p.bytes += len(p.rest) + len(p.end)
+		switch {
 		case errors.Is(err, io.EOF):
 			return "", errors.New("a quote is not closed: the file is truncated, or else " + quotingAdvice)
 		case err != nil:

@@ -122,7 +122,8 @@ func explainGzip(err error) error {
 
 // next returns the next byte, and counts lines.
 func (s *source) next() (byte, error) {
-	if s.gapBytes++; s.gapBytes > gapBytesMax || s.gapLines > gapLinesMax {
+	s.gapBytes++
+	if s.gapBytes > gapBytesMax || s.gapLines > gapLinesMax {
 		return 0, errGap
 	}
 	c, err := s.ReadByte()

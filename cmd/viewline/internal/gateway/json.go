@@ -83,7 +83,8 @@ type shapeChecker struct {
 }
 
 func (s *shapeChecker) next() (json.Token, error) {
-	if s.tokens++; s.tokens > jsonTokensMax {
+	s.tokens++
+	if s.tokens > jsonTokensMax {
 		return nil, errorf(codeLimit, "the JSON exceeds the limit of %d tokens", jsonTokensMax)
 	}
 	return s.Token()

@@ -161,7 +161,8 @@ func (r *reader) read(ctx context.Context, s *clerk.Snapshot, request *readReque
 	for _, key := range seen.keys {
 		object, present := objects[key]
 		object.OID = key
-		if r.response.Keys = append(r.response.Keys, r.add(object, present)); r.bytes > txn.TxnBytesMax {
+		r.response.Keys = append(r.response.Keys, r.add(object, present))
+		if r.bytes > txn.TxnBytesMax {
 			return errorf(codeLimit, "the keys and values exceed the limit of %d bytes; read fewer keys, and pass at to stay in one snapshot", txn.TxnBytesMax)
 		}
 	}

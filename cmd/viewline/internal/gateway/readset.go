@@ -123,7 +123,8 @@ func (s *readSet) UnmarshalText(text []byte) error {
 	}
 	for len(data) > 0 {
 		flags := data[0]
-		if data = data[1:]; flags == 0 {
+		data = data[1:]
+		if flags == 0 {
 			key := next()
 			s.keys, valid = append(s.keys, key), valid && txn.CheckOID(key) == nil
 		} else {

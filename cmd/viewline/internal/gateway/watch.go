@@ -80,7 +80,8 @@ func (c *call) watch() error {
 		if err != nil && !started {
 			return err
 		}
-		if c.extendWriteDeadline(); !started {
+		c.extendWriteDeadline()
+		if !started {
 			c.beginStream()
 			started = true
 		}
@@ -89,7 +90,8 @@ func (c *call) watch() error {
 			stream.writeError(body)
 			break
 		}
-		if stream.write(event); stream.err == nil && stream.open == 0 {
+		stream.write(event)
+		if stream.err == nil && stream.open == 0 {
 			stream.err = http.NewResponseController(c.w).Flush()
 		}
 		if stream.err != nil {
@@ -166,7 +168,8 @@ func (w *eventWriter) write(event clerk.Event) {
 	if event.Mark < w.open {
 		return
 	}
-	if w.end(); event.OID == "" {
+	w.end()
+	if event.OID == "" {
 		w.printf("event: progress\ndata: {\"at\":\"%d\"}\nid: %[1]d\n\n", uint64(event.Mark))
 	}
 }

@@ -108,7 +108,8 @@ func (a *app) deleteRange(ctx context.Context, c *clerk.Clerk, within clerk.Rang
 			return batch, nil
 		})
 		cancel()
-		if deleted += len(batch); len(batch) < deleteBatchKeys {
+		deleted += len(batch)
+		if len(batch) < deleteBatchKeys {
 			return deleted, err
 		}
 		within.From = txn.Successor(batch[len(batch)-1])

@@ -58,7 +58,8 @@ func (a *app) force(paths []string, accept bool) (err error) {
 			return failure
 		}
 		defer func() { err = errors.Join(err, plan.Close()) }()
-		if plans = append(plans, plan); plan.Needed {
+		plans = append(plans, plan)
+		if plan.Needed {
 			needed = append(needed, fmt.Sprint("group ", plan.Group))
 		}
 	}

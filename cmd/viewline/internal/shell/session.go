@@ -53,7 +53,8 @@ func (s *session) execute(ctx context.Context, st *statement) error {
 	}
 	err := st.run(s, bounded, st)
 	if word := refusalWord(err); word != "" {
-		if s.lastFailure = err; s.tx != nil && s.refusedWrite == nil && st.writesNode() {
+		s.lastFailure = err
+		if s.tx != nil && s.refusedWrite == nil && st.writesNode() {
 			s.refusedWrite = st
 		}
 		return s.print(word)

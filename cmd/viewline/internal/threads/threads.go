@@ -85,7 +85,8 @@ func (c *controller) observe(busy float64, wait time.Duration) {
 	case busy > 0.85*float64(c.threads) || wait > waitMax:
 		c.threads, c.idleSamples = min(2*c.threads, c.cores), 0
 	case c.threads > 1 && busy < 0.6*float64(c.threads-1) && wait < waitMax/4:
-		if c.idleSamples++; c.idleSamples >= idleSamplesMin {
+		c.idleSamples++
+		if c.idleSamples >= idleSamplesMin {
 			c.threads, c.idleSamples = c.threads-1, 0
 		}
 	default:

@@ -7,7 +7,8 @@ type ruleSet = omit.Set
 // SetOmitted disables rules, also in the journal that the log has linked.
 func (l *Log) SetOmitted(rules omit.Set) {
 	l.archive.omitted = rules
-	if l.omitted = rules; l.journal.link != nil {
+	l.omitted = rules
+	if l.journal.link != nil {
 		l.journal.link.omitted = rules
 	}
 }

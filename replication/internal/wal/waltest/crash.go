@@ -43,7 +43,8 @@ func NewCrashFS(t *testing.T, random *rand.Rand) *CrashFS {
 
 // call counts a call, and returns its injected error, if any.
 func (f *CrashFS) call() error {
-	if f.FailIn--; f.FailIn == 0 {
+	f.FailIn--
+	if f.FailIn == 0 {
 		return f.Err
 	}
 	return nil

@@ -38,7 +38,8 @@ func (m *Member) Cancel(id RequestID) { delete(m.operations, id.Sequence) }
 func (m *Member) Tick() {
 	var due []uint64
 	for sequence, op := range m.operations { // any order: due is sorted below
-		if op.ticks++; op.ticks >= op.backoff {
+		op.ticks++
+		if op.ticks >= op.backoff {
 			due = append(due, sequence)
 		}
 	}

@@ -110,7 +110,8 @@ func (s *Summary) markGroups() {
 
 // setPlan adds a plan, and a warning for each node that the failure detector suspects.
 func (s *Summary) setPlan(plan Plan, err error) {
-	if s.Plan = plan; err != nil {
+	s.Plan = plan
+	if err != nil {
 		s.setError(PanelPlan, PanelError{Text: "the coordinator has not responded"})
 	}
 	s.markGroups()

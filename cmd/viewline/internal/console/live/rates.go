@@ -69,7 +69,8 @@ func (sum *summarizer) addRates(total *Point, g *Group, members []operator.Repli
 
 // addWaits adds the wait queues of a primary. before is its previous status, or nil.
 func (p *Point) addWaits(r, before *operator.Replica) {
-	if p.Waiting += r.Counters["queue_waiters"]; before == nil {
+	p.Waiting += r.Counters["queue_waiters"]
+	if before == nil {
 		return
 	}
 	increase := func(name string) uint64 { return r.Counters[name] - min(r.Counters[name], before.Counters[name]) }
@@ -115,7 +116,8 @@ func (l *latencies) add(r *trace.Request) {
 func (l *latencies) next() *Latency {
 	all := slices.Concat(l[:]...)
 	copy(l[1:], l[:])
-	if l[0] = nil; len(all) == 0 {
+	l[0] = nil
+	if len(all) == 0 {
 		return nil
 	}
 	slices.Sort(all)

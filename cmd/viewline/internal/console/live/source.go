@@ -160,7 +160,8 @@ func (s *Source) addSubscribers(filter trace.Filter, count int) error {
 	if s.subscribers+count > subscribersMax {
 		return fmt.Errorf("%w: the limit is %d", ErrSubscribers, subscribersMax)
 	}
-	if s.subscribers += count; filter.Heartbeats {
+	s.subscribers += count
+	if filter.Heartbeats {
 		s.heartbeats += count
 	}
 	select {
@@ -251,7 +252,8 @@ func (s *Source) trace(follower *tracer.Tracer) {
 			continue
 		}
 		stop()
-		if current, stop = wanted, func() {}; !wanted.events {
+		current, stop = wanted, func() {}
+		if !wanted.events {
 			_ = s.setStreams(nil)
 			continue
 		}

@@ -186,7 +186,8 @@ func (sum *summarizer) summarize(replicas []operator.Replica, now time.Time) *Su
 		for i := range members {
 			r := &members[i]
 			id := replicaID{r.Group, r.Replica}
-			if known[id] = sum.last[id]; r.Error == "" {
+			known[id] = sum.last[id]
+			if r.Error == "" {
 				known[id] = observation{r, now}
 			}
 			described := describeReplica(r, known[id].Replica)

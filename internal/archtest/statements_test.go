@@ -1,0 +1,54 @@
+package archtest
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// In `if s.decode(); spills {`, the call looks conditional, but is not.
+func TestOneActionPerLine(t *testing.T) {
+	for _, file := range sourceFiles(t) {
+		set := token.NewFileSet()
+		parsed, err := parser.ParseFile(set, file.path, file.text, 0)
+		require.NoError(t, err)
+		for node := range ast.Preorder(parsed) {
+			var start ast.Stmt
+			var tested ast.Node
+			switch statement := node.(type) {
+			case *ast.IfStmt:
+				start, tested = statement.Init, statement.Cond
+			case *ast.SwitchStmt:
+				start, tested = statement.Init, statement
+			}
+			if start != nil && !preparesCondition(start, tested) {
+				assert.Fail(t, "give the first statement its own line", set.Position(start.Pos()).String())
+			}
+		}
+	}
+}
+
+// preparesCondition reports whether a statement declares variables, or assigns something that the condition reads.
+func preparesCondition(start ast.Stmt, condition ast.Node) bool {
+	assignment, ok := start.(*ast.AssignStmt)
+	if !ok || assignment.Tok != token.ASSIGN {
+		return ok && assignment.Tok == token.DEFINE
+	}
+	for node := range ast.Preorder(condition) {
+		read, ok := node.(ast.Expr)
+		if !ok || read.Pos() < start.End() {
+			continue
+		}
+		isRead := func(target ast.Expr) bool { return types.ExprString(target) == types.ExprString(read) }
+		if slices.ContainsFunc(assignment.Lhs, isRead) {
+			return true
+		}
+	}
+	return false
+}
