@@ -37,7 +37,8 @@ func (p *Primary) admit(t *txn.Transaction, onePhase, prefetched bool) (verdict 
 		verdict.Detail = why
 		return verdict, false
 	}
-	if p.isDraining() || p.state.primaryValidates() && p.pendingFences[withoutTimestamp(t.Attempt)] > 0 {
+	p.resumeAfterLostCommit()
+	if p.commitLost || p.state.primaryValidates() && p.pendingFences[withoutTimestamp(t.Attempt)] > 0 {
 		return s.reject(txn.OtherLead, t.Attempt), false
 	}
 	found := s.checkOwnership(t)
@@ -142,14 +143,13 @@ func (p *Primary) RemoveInFlight(term uint64, attempt txn.Attempt) {
 	p.wakeWaiters(attempt)
 }
 
-// isDraining reports whether a CommitOnePhase was lost or had no effect, and operations that were proposed after it are
-// still in flight. Their After is too high, so they will have no effect either. When the last of them is gone, the
-// primary resumes counting from the commits that were applied.
-func (p *Primary) isDraining() bool {
+// resumeAfterLostCommit clears commitLost once no operation is in flight. Those that were proposed after a lost
+// CommitOnePhase have too high an After, so they have no effect either. The primary then counts on from the commits that
+// were applied.
+func (p *Primary) resumeAfterLostCommit() {
 	if p.commitLost && p.inFlight.len() == 0 {
 		p.commitLost, p.commits = false, p.state.commits
 	}
-	return p.commitLost
 }
 
 // AddPendingFence records that a Fence or AbortTxn for an attempt has been proposed. A copy of the attempt after it in

@@ -13,37 +13,57 @@ type Primary struct {
 	state   *State
 	options PrimaryOptions
 
-	term          uint64                        // the term in which it serves, or 0
-	termStart     txn.OpNumber                  // the last operation applied before it began to serve
-	inFlight      line                          // admitted, not yet applied
+	term      uint64       // the term in which it serves, or 0
+	termStart txn.OpNumber // the last operation applied before it began to serve
+
+	// inFlight has the attempts that were admitted in this term, until their operations are applied or certainly lost.
+	inFlight      line
 	copies        map[txn.Attempt][]*pendingTxn // inFlight by attempt, in order of admission
-	admitted      uint64                        // the last pendingTxn.sequence
-	proposedOp    txn.OpNumber                  // see SetProposedOp
-	lastOperation Operation                     // see Operation
-	commits       uint64                        // the CommitOnePhase operations admitted in this term
-	commitLost    bool                          // see isDraining
-	pendingFences map[txn.Attempt]int           // see AddPendingFence
-	doomed        map[txn.Attempt]bool          // see AddPendingAbort
-	closed        txn.Timestamp                 // see CloseTimestamp
 	shardAssigned map[txn.Attempt]bool          // the attempts in flight from AdmitShardAssigned, by placeholder
+	admitted      uint64                        // the last pendingTxn.sequence
+	lastOperation Operation                     // the log entry of the attempt that was admitted last
+	// proposedOp is the expected op-number of the last proposed operation, or 0. A read of the proposed state reflects
+	// the log up to it.
+	proposedOp txn.OpNumber
+
+	// commits counts the CommitOnePhase operations admitted in this term. Each later operation carries the count, and
+	// has no effect unless that many were applied.
+	commits uint64
+	// commitLost is set from the loss of such an operation until inFlight is empty. commits is too high meanwhile, so
+	// nothing is admitted.
+	commitLost bool
+
+	// closed is the highest threshold proposed in this term. No timestamp at or below it is admitted.
+	closed txn.Timestamp
+	// pendingFences counts each attempt's proposed Fence and AbortTxn operations, and has no zero entries. Its keys have
+	// no timestamps. From format 2 on, these attempts are not admitted.
+	pendingFences map[txn.Attempt]int
+	// doomed has undecided attempts that will never commit, with their dependents. Reads and validation ignore their
+	// writes.
+	doomed map[txn.Attempt]bool
 
 	// keyReads has the read timestamps of snapshots, and from format 2 on also those of transactions.
 	keyReads   keyReadTimestamps
 	rangeReads rangeReadTimestamps
 
-	waits       waitTable
-	votesDue    []*pendingTxn        // see recheckVotes
-	unreachable map[txn.ShardID]bool // see SetUnreachable
-	maxObserved txn.Timestamp        // see MaxObserved
+	waits waitTable
+	// votesDue has the attempts with an awaited vote that a decision may have determined since the last check.
+	votesDue []*pendingTxn
+	// unreachable has the shards that do not respond. Only a few transactions that involve them may prepare.
+	unreachable map[txn.ShardID]bool
+	// maxObserved is the highest timestamp of any request. It never decreases, even between terms, so a key that a read
+	// has found expired stays expired.
+	maxObserved txn.Timestamp
 
-	disk     rows.DiskState // see SetDisk
+	disk     rows.DiskState // whether the replica can spill, as last reported
 	outgrown bool           // a transaction did not fit in memory, and waits for the replica to spill
 	// loads has the undecided attempts whose atomic operations will load values from the disk, with the size of those.
 	loads     map[txn.Attempt]int64
 	loadBytes int64
 
-	deletesElsewhere txn.TxnID // see SetDeletes
-	independent      txn.TxnID // see ForbidDependencies
+	// These are arguments of the next Admit, and apply only to the transaction that they name.
+	deletesElsewhere txn.TxnID // it deletes a key on another shard, and so may use the memory reserve
+	independent      txn.TxnID // it may not depend on undecided writes
 }
 
 // NewPrimary returns the Primary of a state. It admits nothing until StartServing. The error is an ErrOptions.
