@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/operator"
 )
 
@@ -39,10 +40,10 @@ func MeterOf(replicas []operator.Replica) (Cost, error) {
 			}
 			return Cost{}, fmt.Errorf("%w: replica %d of %s: %s", ErrUnmeasured, r.Replica, group, r.Error)
 		}
-		cost.Fsyncs += r.Counters["fsyncs"]
+		cost.Fsyncs += counters.OfReplication(r.Counters).Fsyncs
 	}
 	for _, r := range operator.OnePerProcess(replicas) {
-		cost.Frames += r.NodeCounters["peers_frames_sent"] + r.NodeCounters["request_frames"] + r.NodeCounters["response_frames"]
+		cost.Frames += counters.OfNode(r.NodeCounters).Frames
 		cost.CPUSeconds += r.CPUSeconds
 	}
 	if cost.Fsyncs == 0 || cost.Frames == 0 || cost.CPUSeconds == 0 {

@@ -3,10 +3,8 @@ package shardserver
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -172,7 +170,7 @@ func (p *prepareCall) reject(verdict txn.Verdict) {
 	s.counters.rejected(verdict)
 	s.hot.rejected(s.loop.Now(), verdict.OIDs)
 	s.hurryProposals() // a transaction whose commit is deferred still counts as prepared
-	if strings.HasPrefix(verdict.Detail, rows.Slowed) {
+	if verdict.Slowed {
 		s.disk.writesSlowed++
 		s.disk.slowedAt = s.loop.Now()
 		s.disk.proceed()

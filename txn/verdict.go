@@ -87,6 +87,8 @@ type Verdict struct {
 	Participants []ShardID
 	// Detail describes the limit and the cause when the primary refuses with Limit. Clerks get it as an error.
 	Detail string
+	// Slowed is set with Detail if the transaction must wait until data have moved from memory to disk.
+	Slowed bool
 	// Exceeded is set instead of Detail if a retry would exceed the limit too.
 	Exceeded *LimitError
 }

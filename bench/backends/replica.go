@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/platform"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/transport"
@@ -120,7 +121,8 @@ func (r *replica) meter() (Meter, error) {
 		return Meter{}, fmt.Errorf("backends: CPU time: %w", err)
 	}
 	m := Meter{
-		CPUSeconds: cpu, Fsyncs: status.Counters["fsyncs"], Frames: carried["frames_sent"], Flushes: carried["messages_sent"],
+		CPUSeconds: cpu, Fsyncs: counters.OfReplication(status.Counters).Fsyncs,
+		Frames: carried["frames_sent"], Flushes: carried["messages_sent"],
 		Bytes: carried["bytes_sent"], BytesReceived: carried["bytes_received"], BytesFetched: carried["checkpoint_bytes_fetched"],
 		Leading: status.Leading, Protocol: status.Protocol, View: status.View, Commit: status.Commit,
 		Applied: status.Applied, Log: status.Log, State: r.machine.now(),

@@ -33,23 +33,29 @@ type Identity struct {
 	Refusal string
 }
 
+// identifier is the AuthInfo of a connection whose caller is known.
+type identifier interface{ Identity() Identity }
+
 // Of returns the identity of the caller of a gRPC method. The connection's credentials have determined it.
 func Of(ctx context.Context) Identity {
 	caller, ok := peer.FromContext(ctx)
 	if !ok {
 		return Identity{}
 	}
-	if info, ok := caller.AuthInfo.(interface{ Identity() Identity }); ok {
+	if info, ok := caller.AuthInfo.(identifier); ok {
 		return info.Identity()
 	}
 	return Identity{}
 }
 
+// rejecter is the AuthInfo of a connection that can be ended.
+type rejecter interface{ Reject() }
+
 // Reject ends the caller's connection shortly, because its certificate does not name what the caller claims to be. The caller then
 // reconnects, with a corrected certificate if it has one by now.
 func Reject(ctx context.Context) {
 	if caller, ok := peer.FromContext(ctx); ok {
-		if info, ok := caller.AuthInfo.(interface{ Reject() }); ok {
+		if info, ok := caller.AuthInfo.(rejecter); ok {
 			info.Reject()
 		}
 	}

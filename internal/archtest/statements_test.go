@@ -5,7 +5,9 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
+	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -51,4 +53,22 @@ func preparesCondition(start ast.Stmt, condition ast.Node) bool {
 		}
 	}
 	return false
+}
+
+// A misspelled name reads as zero, so only package counters reads the counters of a status by name.
+func TestCountersAreReadAsFields(t *testing.T) {
+	byName := regexp.MustCompile(`[cC]ounters(\(\))?\["[^"]*"\]( = |\+\+|, [\w.]*[cC]ounters\[.*\] = )?`)
+	for _, file := range sourceFiles(t) {
+		for _, match := range byName.FindAllStringSubmatch(file.text, -1) {
+			isRead := match[2] == ""
+			assert.False(t, isRead && !within(file.path, "replication/replicationtest"), "%s reads %s", file.path, match[0])
+		}
+	}
+}
+
+// An anonymous interface has no documentation, so a wrapper can hide its method unnoticed.
+func TestOptionalInterfacesHaveNames(t *testing.T) {
+	for _, file := range sourceFiles(t) {
+		assert.False(t, strings.Contains(file.text, ".(interface{"), file.path)
+	}
 }

@@ -38,6 +38,9 @@ type editor struct {
 	stored   []byte // the manifest as last read or written
 }
 
+// locker is a Store that can exclude other processes of this host.
+type locker interface{ Lock() (func() error, error) }
+
 // editManifest changes the list of backups under a lease, and then removes the files of backups that left the list. admit gets the
 // manifest that the store has, or nil, and returns the one to start from, or refuses the command before anything is written. The
 // context of change ends if the lease is lost.
@@ -46,7 +49,7 @@ func editManifest(
 ) (err error) {
 	host, _ := os.Hostname() // only for messages and for recognizing this host's own leases
 	e := &editor{store: store, lease: Lease{ID: rand.Text(), Host: host}}
-	if lockable, ok := store.(interface{ Lock() (func() error, error) }); ok {
+	if lockable, ok := store.(locker); ok {
 		unlock, refused := lockable.Lock()
 		if refused != nil {
 			return refused

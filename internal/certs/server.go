@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -88,8 +89,15 @@ func (u *unusable) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInfo, er
 // Clone returns the credentials, which never change.
 func (u *unusable) Clone() credentials.TransportCredentials { return u }
 
-// tlsRequiredMessage is the error for a plaintext client.
-const tlsRequiredMessage = "this node requires TLS: give the client an identity directory (viewline --identity, clerk.Options.Identity)"
+const (
+	// tlsRequired is part of the protocol: a refusal has no code for it.
+	tlsRequired = "this node requires TLS"
+	// tlsRequiredMessage is the error for a plaintext client.
+	tlsRequiredMessage = tlsRequired + ": give the client an identity directory (viewline --identity, clerk.Options.Identity)"
+)
+
+// IsTLSRequired reports whether a node has denied a call because the connection is plaintext.
+func IsTLSRequired(denial error) bool { return strings.Contains(denial.Error(), tlsRequired) }
 
 // ServerHandshake authenticates the client. gRPC has set a deadline on the connection.
 func (s *server) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {

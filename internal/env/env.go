@@ -107,12 +107,15 @@ func receiveSimulated[T any](ctx context.Context, simulator Simulator, from <-ch
 	return value, ok
 }
 
+// yielder is a Simulator that models CPU time.
+type yielder interface{ Yield() }
+
 // Yield lets other runnable goroutines run first. In a simulator the seed decides the order, so Yield does nothing unless
 // the simulator has a Yield method.
 func Yield(e Env) {
 	if _, simulated := e.(Simulator); !simulated {
 		runtime.Gosched()
-	} else if scheduler, ok := e.(interface{ Yield() }); ok { // a simulator that models CPU time
+	} else if scheduler, ok := e.(yielder); ok {
 		scheduler.Yield()
 	}
 }

@@ -28,9 +28,12 @@ func Of(rules ...Rule) Set {
 	return set
 }
 
+// mutant is a value whose type has mutants.
+type mutant interface{ SetOmitted(Set) }
+
 // Apply disables rules in a value whose options have no Set. The overlay gives such a value the method SetOmitted.
 func (s Set) Apply(value any) {
 	if Enabled {
-		value.(interface{ SetOmitted(Set) }).SetOmitted(s)
+		value.(mutant).SetOmitted(s)
 	}
 }

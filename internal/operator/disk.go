@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/viewline/viewline/internal/counters"
 )
 
 // DiskUse describes a replica that has spilled.
@@ -17,23 +19,23 @@ type DiskUse struct {
 
 // DiskUseOf returns nil if the replica is nil, or has not spilled.
 func DiskUseOf(r *Replica) *DiskUse {
-	if r == nil || r.Counters["spilled"] == 0 {
+	if r == nil || !counters.OfShard(r.Counters).Spilled {
 		return nil
 	}
-	counters := r.Counters
+	shard := counters.OfShard(r.Counters)
 	return &DiskUse{
-		Bytes: counters["disk_bytes"], CacheHits: counters["row_cache_hits"], CacheMisses: counters["row_cache_misses"],
-		WritesSlowed: counters["writes_slowed"],
+		Bytes: shard.DiskBytes, CacheHits: shard.CacheHits, CacheMisses: shard.CacheMisses, WritesSlowed: shard.WritesSlowed,
 	}
 }
 
 // SlowedWritesWarning lists the shards that have slowed writers in the last minute, or returns "".
 func SlowedWritesWarning(replicas []Replica) string {
 	shards := listShards(replicas, primaryFirst, func(r *Replica) string {
-		if r.Counters["writes_slowed_last_minute"] == 0 {
+		shard := counters.OfShard(r.Counters)
+		if !shard.SlowedInLastMinute {
 			return ""
 		}
-		return fmt.Sprintf("limit %d MB", r.Counters["memory_max_bytes"]/1_000_000)
+		return fmt.Sprintf("limit %d MB", shard.MemoryMaxBytes/1_000_000)
 	})
 	if shards == "" {
 		return ""
@@ -47,10 +49,10 @@ func SlowedWritesWarning(replicas []Replica) string {
 func DiskWarning(replicas []Replica) string {
 	var nodes []string
 	for i := range replicas {
-		counters := replicas[i].Counters
-		limit := counters["memory_max_bytes"]
-		needsDisk := counters["spilled"]+counters["spilling"] > 0 || limit > 0 && counters["data_bytes"] >= limit/2
-		if needsDisk && counters["can_spill"] > 0 && counters["disk_full"] > 0 {
+		shard := counters.OfShard(replicas[i].Counters)
+		limit := shard.MemoryMaxBytes
+		needsDisk := shard.Spilled || shard.Spilling || limit > 0 && shard.DataBytes >= limit/2
+		if needsDisk && shard.CanSpill && shard.DiskFull {
 			nodes = append(nodes, replicas[i].Address)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/viewline/viewline/internal/counters"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -79,7 +80,7 @@ func ResetHistory(ctx context.Context, groups []Group, floor uint64, dial ...grp
 			starts[group.Group] = start
 		}
 		for i := range replicas {
-			if r := &replicas[i]; !r.Witness && r.Counters["version_horizon"] < starts[r.Group] {
+			if r := &replicas[i]; !r.Witness && counters.OfShard(r.Counters).VersionHorizon < starts[r.Group] {
 				return fmt.Errorf("%w: replica %d of shard %d at %s has not discarded its history", ErrRestoreBlocked, r.Replica, r.Group, r.Address)
 			}
 		}

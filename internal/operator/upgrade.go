@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/viewline/viewline/internal/counters"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -178,7 +179,7 @@ func observationWarning(replicas []Replica, now time.Time) string {
 	observed := oldClientPeriod
 	for i := range replicas {
 		if r := &replicas[i]; !r.movesConfirmed {
-			observed = min(observed, now.Sub(time.Unix(int64(r.Counters["start_time_seconds"]), 0)))
+			observed = min(observed, now.Sub(counters.OfShard(r.Counters).Started))
 		}
 	}
 	if observed == oldClientPeriod {
@@ -206,7 +207,7 @@ func checkMoves(replicas []Replica, force bool, now time.Time) error {
 		if r.Durability == "async" {
 			return fmt.Errorf("%w: %s has durability async, so a power cut could undo a copy whose source is already deleted", ErrMovesRefused, groupTitle(r.Group))
 		}
-		at := time.Unix(int64(r.Counters["old_client_scan_time_seconds"]), 0)
+		at := counters.OfShard(r.Counters).OldClientScan
 		if !force && now.Sub(at) < oldClientPeriod && !r.movesConfirmed {
 			return fmt.Errorf("%w: an older client scanned or watched %s at %s, %v ago, and would be refused; upgrade the clients and their backup jobs, or use --force",
 				ErrMovesRefused, groupTitle(r.Group), r.Address, max(now.Sub(at), 0).Round(time.Second))

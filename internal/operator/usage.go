@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/env"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
@@ -27,9 +28,10 @@ type Usage struct {
 
 // UsageOf returns the usage of a replica's node. The CPU use needs an earlier status, which may be nil.
 func UsageOf(r, before *Replica, elapsed time.Duration) Usage {
+	node := counters.OfNode(r.NodeCounters)
 	usage := Usage{
-		Version: r.Version, ResidentBytes: r.NodeCounters["resident_bytes"],
-		DiskFreeBytes: r.NodeCounters["disk_free_bytes"], DiskTotalBytes: r.NodeCounters["disk_total_bytes"],
+		Version: r.Version, ResidentBytes: node.ResidentBytes,
+		DiskFreeBytes: node.DiskFreeBytes, DiskTotalBytes: node.DiskTotalBytes,
 	}
 	if before != nil && elapsed > 0 && r.CPUSeconds >= before.CPUSeconds {
 		usage.CPUCores = new((r.CPUSeconds - before.CPUSeconds) / elapsed.Seconds())

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/viewline/viewline/internal/counters"
 )
 
 // Machine is a host that runs nodes of the cluster.
@@ -53,8 +55,8 @@ func Warnings(replicas []Replica, assessment Assessment, now time.Time) []string
 
 // atSessionLimit reports whether the replica's process accepts no more clients.
 func (r *Replica) atSessionLimit() bool {
-	limit := r.NodeCounters["sessions_max"]
-	return limit > 0 && r.NodeCounters["sessions_open"] >= limit
+	node := counters.OfNode(r.NodeCounters)
+	return node.SessionsMax > 0 && node.Sessions >= node.SessionsMax
 }
 
 // StreamLimitWarning lists the nodes that are at their stream limit, or returns "".
@@ -62,7 +64,7 @@ func StreamLimitWarning(replicas []Replica) string {
 	var nodes []string
 	for _, r := range OnePerProcess(replicas) {
 		if r.atSessionLimit() {
-			nodes = append(nodes, fmt.Sprintf("%s (%d clients)", r.Address, r.NodeCounters["sessions_open"]))
+			nodes = append(nodes, fmt.Sprintf("%s (%d clients)", r.Address, counters.OfNode(r.NodeCounters).Sessions))
 		}
 	}
 	if len(nodes) == 0 {
@@ -73,7 +75,7 @@ func StreamLimitWarning(replicas []Replica) string {
 
 // RetainedVersionsWarning lists the shards that retain old versions because of an undecided transaction, or returns "".
 func RetainedVersionsWarning(replicas []Replica) string {
-	shards := megabytes(replicas, "held_back_bytes")
+	shards := megabytes(replicas, func(r *Replica) uint64 { return counters.OfShard(r.Counters).HeldBackBytes })
 	if shards == "" {
 		return ""
 	}
@@ -82,7 +84,7 @@ func RetainedVersionsWarning(replicas []Replica) string {
 
 // HistoryNote reports the memory that old versions use, or returns "".
 func HistoryNote(replicas []Replica) string {
-	shards := megabytes(replicas, "history_bytes")
+	shards := megabytes(replicas, func(r *Replica) uint64 { return counters.OfShard(r.Counters).HistoryBytes })
 	if shards == "" {
 		return ""
 	}
@@ -90,8 +92,8 @@ func HistoryNote(replicas []Replica) string {
 }
 
 // megabytes lists the shards whose counter is at least 1 MB, each with the largest value among its replicas.
-func megabytes(replicas []Replica, counter string) string {
-	size := func(r *Replica) uint64 { return r.Counters[counter] / 1_000_000 }
+func megabytes(replicas []Replica, bytes func(*Replica) uint64) string {
+	size := func(r *Replica) uint64 { return bytes(r) / 1_000_000 }
 	return listShards(replicas, size, func(r *Replica) string {
 		if size(r) == 0 {
 			return ""
@@ -107,17 +109,15 @@ const nearlyFullPercent = 90
 // If a shard's replicas have different limits, the fullest counts, because it may be the next primary.
 func MemoryWarning(replicas []Replica) string {
 	percent := func(r *Replica) uint64 {
-		bytes, ok := r.Counters["data_bytes"]
-		if !ok { // older releases also count history against the limit
-			bytes = r.Counters["memory_bytes"]
-		}
-		return bytes * 100 / max(r.Counters["memory_max_bytes"], 1)
+		shard := counters.OfShard(r.Counters)
+		return shard.LimitedBytes * 100 / max(shard.MemoryMaxBytes, 1)
 	}
 	shards := listShards(replicas, percent, func(r *Replica) string {
-		if r.Counters["memory_max_bytes"] == 0 || r.Counters["can_spill"] > 0 || percent(r) < nearlyFullPercent {
+		shard := counters.OfShard(r.Counters)
+		if shard.MemoryMaxBytes == 0 || shard.CanSpill || percent(r) < nearlyFullPercent {
 			return ""
 		}
-		return fmt.Sprintf("%d %% of %d MB", percent(r), r.Counters["memory_max_bytes"]/1_000_000)
+		return fmt.Sprintf("%d %% of %d MB", percent(r), shard.MemoryMaxBytes/1_000_000)
 	})
 	if shards == "" {
 		return ""
@@ -128,10 +128,11 @@ func MemoryWarning(replicas []Replica) string {
 // ShortHistoryWarning lists the shards whose memory limit has shortened their history, or returns "".
 func ShortHistoryWarning(replicas []Replica) string {
 	shards := listShards(replicas, primaryFirst, func(r *Replica) string {
-		if r.Counters["history_shortened"] == 0 {
+		shard := counters.OfShard(r.Counters)
+		if !shard.HistoryShortened {
 			return ""
 		}
-		return fmt.Sprintf("%v available in %d MB", r.duration("history_milliseconds"), r.Counters["memory_max_bytes"]/1_000_000)
+		return fmt.Sprintf("%v available in %d MB", shard.History.Round(time.Second), shard.MemoryMaxBytes/1_000_000)
 	})
 	if shards == "" {
 		return ""
@@ -144,24 +145,20 @@ func ShortHistoryWarning(replicas []Replica) string {
 func DecisionsNote(replicas []Replica) string {
 	var advice string
 	shards := listShards(replicas, primaryFirst, func(r *Replica) string {
-		bytes, budget := r.Counters["decision_bytes"], r.Counters["decisions_max"]
-		if bytes < 1_000_000 {
+		shard := counters.OfShard(r.Counters)
+		if shard.DecisionBytes < 1_000_000 {
 			return ""
 		}
-		if r.Counters["decisions"]*100 >= budget*nearlyFullPercent {
+		if shard.Decisions*100 >= shard.DecisionsMax*nearlyFullPercent {
 			advice = " When the budget is reached, outcomes are forgotten early."
 		}
-		return fmt.Sprintf("%d MB, %d of %d records, outcomes for %v", bytes/1_000_000, r.Counters["decisions"], budget, r.duration("outcomes_milliseconds"))
+		return fmt.Sprintf("%d MB, %d of %d records, outcomes for %v",
+			shard.DecisionBytes/1_000_000, shard.Decisions, shard.DecisionsMax, shard.Outcomes.Round(time.Second))
 	})
 	if shards == "" {
 		return ""
 	}
 	return "Decision records, outside the memory limit: " + shards + "." + advice
-}
-
-// duration returns a counter of milliseconds, rounded to seconds.
-func (r *Replica) duration(counter string) time.Duration {
-	return (time.Duration(r.Counters[counter]) * time.Millisecond).Round(time.Second)
 }
 
 func primaryFirst(r *Replica) uint64 {
@@ -306,7 +303,8 @@ func DivergenceWarning(replicas []Replica) string {
 	var seen []stateHash
 	for i := range replicas {
 		r := &replicas[i]
-		state := stateHash{r.Group, r.Counters["state_hash_at"], r.Counters["state_hash"]}
+		backend := counters.OfReplication(r.Counters)
+		state := stateHash{r.Group, backend.StateHashAt, backend.StateHash}
 		if state.at == 0 {
 			continue
 		}
@@ -345,12 +343,9 @@ func nameReplicas(replicas []uint32) string {
 func describeClones(replicas []Replica) string {
 	var sentences []string
 	for i := range replicas {
-		for name := range replicas[i].NodeCounters {
-			var group, replica uint32
-			if _, err := fmt.Sscanf(name, "peers_clones.%d.%d", &group, &replica); err != nil {
-				continue
-			}
-			sentence := fmt.Sprintf(" Two processes run as replica %d of group %d: a copy of its directory was started; stop the copy.", replica, group)
+		for _, clone := range counters.Clones(replicas[i].NodeCounters) {
+			sentence := fmt.Sprintf(" Two processes run as replica %d of group %d: a copy of its directory was started; stop the copy.",
+				clone.Replica, clone.Group)
 			if !slices.Contains(sentences, sentence) {
 				sentences = append(sentences, sentence)
 			}

@@ -166,8 +166,11 @@ func (r *round) checkMajorities(h *host, force bool) error {
 	if len(names) > namedMax {
 		others += fmt.Sprintf(", or any of %d more", len(names)-namedMax)
 	}
-	return fmt.Errorf("%s has no healthy majority without %s%s", names[0], h.Address, others)
+	return fmt.Errorf("%s %s without %s%s", names[0], NoMajority, h.Address, others)
 }
+
+// NoMajority is in the refusal of a change that would cost a group its majority. Clients of all releases look for it.
+const NoMajority = "has no healthy majority"
 
 // namedMax is how many groups an error names.
 const namedMax = 10

@@ -60,9 +60,10 @@ type GroupReport struct {
 	CanSpill bool
 	// Load is in requests per second.
 	Load uint64
-	// Obstacle says why the last order in this epoch failed, unless that only waits for a copy. If a learner is the
-	// cause, it begins with "replica", a space and that id.
+	// Obstacle says why the last order in this epoch failed, unless that only waits for a copy.
 	Obstacle string
+	// ObstructingLearner is the learner that is the cause of the obstacle, or 0.
+	ObstructingLearner uint32
 }
 
 // Member is a member of a group.

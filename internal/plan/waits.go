@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/viewline/viewline/internal/roster"
 )
@@ -117,7 +116,7 @@ func (r *round) overdue(g *group, s *seat) bool {
 
 // obstructs reports whether a learner is known to hold up the change that adds it.
 func (g *group) obstructs(s seat) bool {
-	named := strings.HasPrefix(g.report.Obstacle, fmt.Sprintf("replica %d ", s.Replica))
+	named := s.Replica != 0 && g.report.ObstructingLearner == s.Replica
 	return !g.report.has(s.Replica) && (named || !s.running || s.host.report.full())
 }
 

@@ -195,7 +195,8 @@ func TestABlockedGrowthNamesOnlyTheNodeAtFault(t *testing.T) {
 		w.run(5)
 		for id, g := range w.groups {
 			if faulty.unreachable {
-				g.Obstacle = fmt.Sprintf("replica %d does not respond", replicaOf(faulty.Replicas, id).Replica)
+				g.ObstructingLearner = replicaOf(faulty.Replicas, id).Replica
+				g.Obstacle = fmt.Sprintf("replica %d does not respond", g.ObstructingLearner)
 			}
 		}
 		w.run(40)

@@ -57,7 +57,7 @@ func (r *localReplica) markFailed(err error) *rpc.Replica {
 	}}
 	hosted := &rpc.Replica{
 		Group: r.config.Group, Replica: r.config.Replica, Incarnation: max(r.config.Incarnation, 1),
-		AddressOf: r.addresses.lookup, Handler: failed, Replicator: failed,
+		AddressOf: r.addresses.lookup, Handler: failed, Replicator: failed, Settled: failed.Settled,
 	}
 	r.hosted.Store(hosted)
 	return hosted

@@ -12,6 +12,8 @@ import (
 
 	"github.com/viewline/viewline/coordinator"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/plan/planwire"
+	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/rpc"
@@ -21,7 +23,7 @@ import (
 	"github.com/viewline/viewline/shardserver"
 )
 
-// newFormatUpgrader returns the replica's formatUpgrader. The caller must attach the replicator.
+// newFormatUpgrader returns the replica's formatUpgrader. The caller must set its replica.
 func (r *localReplica) newFormatUpgrader(serving replicaServer) *formatUpgrader {
 	overrides := addressesOf(r.config.Peers)
 	f := &formatUpgrader{
@@ -50,13 +52,6 @@ func (f *formatUpgrader) checkSupported(format uint32) error {
 	return nil
 }
 
-// attach sets the replicator, and reports whether it exposes its membership, which an upgrade requires.
-func (f *formatUpgrader) attach(replica replication.Replicator) (can bool) {
-	f.replicator = replica
-	f.members, can = replica.(replication.Reconfigurer)
-	return can
-}
-
 // formatUpgrader implements rpc.Formats.
 //
 // A log entry in a new format must never reach a member that cannot read it. So the primary first confirms the format itself,
@@ -65,9 +60,8 @@ func (f *formatUpgrader) attach(replica replication.Replicator) (can bool) {
 //
 // A shard's moves are enabled in the same way, as an upgrade to FormatMoves, which later formats do not include.
 type formatUpgrader struct {
-	directory  *datadir.Directory
-	replicator replication.Replicator
-	members    replication.Reconfigurer
+	directory *datadir.Directory
+	replica   backend.Replica
 	// describe is the server's Describe. upgrade is its Upgrade, nil for a witness.
 	describe func(*pb.ReplicaStatus, bool)
 	upgrade  func(view replication.ViewNumber, format uint32, done func(error))
@@ -133,7 +127,7 @@ func (f *formatUpgrader) Raise(ctx context.Context, format uint32) error {
 		return replication.ErrReconfiguring
 	}
 	defer f.changeMu.Unlock()
-	at := f.replicator.Status()
+	at := f.replica.Status()
 	has, err := f.logHasFormat(&at, format)
 	if err != nil || has {
 		return err
@@ -142,7 +136,7 @@ func (f *formatUpgrader) Raise(ctx context.Context, format uint32) error {
 		return fmt.Errorf("%w: its outcome is still unknown", replication.ErrReconfiguring)
 	}
 	// A former member of a Raft group that still votes also receives the log, but would not be asked to confirm.
-	if group, says := f.replicator.(interface{ Settled() bool }); says && !group.Settled() {
+	if !f.replica.Settled() {
 		return fmt.Errorf("%w: former members still vote", replication.ErrReconfiguring)
 	}
 	if err := f.confirm(format); err != nil {
@@ -151,7 +145,7 @@ func (f *formatUpgrader) Raise(ctx context.Context, format uint32) error {
 	if err := f.confirmOthers(ctx, &at, format); err != nil {
 		return err
 	}
-	if now := f.replicator.Status(); now.Epoch != at.Epoch || now.View != at.View || !now.Leading {
+	if now := f.replica.Status(); now.Epoch != at.Epoch || now.View != at.View || !now.Leading {
 		return fmt.Errorf("%w: the primary or the membership changed during the upgrade", replication.ErrNotPrimary)
 	}
 	done := make(chan error, 1)
@@ -191,7 +185,7 @@ func (f *formatUpgrader) logHasFormat(status *replication.Status, format uint32)
 
 // confirmOthers makes the other members of an epoch confirm a format, in parallel.
 func (f *formatUpgrader) confirmOthers(ctx context.Context, at *replication.Status, format uint32) error {
-	membership := f.members.Membership()
+	membership := f.replica.Membership()
 	if membership.Epoch != at.Epoch {
 		return replication.ErrReconfiguring
 	}
@@ -221,17 +215,17 @@ func (f *formatUpgrader) Reconfigure(ctx context.Context, change replication.Cha
 	if err := f.checkNewMembers(ctx, change.Members); err != nil {
 		return replication.Report{}, err
 	}
-	epoch := max(change.Epoch, f.replicator.Status().Epoch+1)
-	report, err := f.members.Reconfigure(ctx, change)
+	epoch := max(change.Epoch, f.replica.Status().Epoch+1)
+	report, err := f.replica.Reconfigure(ctx, change)
 	if errors.Is(err, replication.ErrOutcomeUnknown) {
-		f.unresolved.Store(&unresolvedChange{epoch: epoch, view: f.replicator.Status().View})
+		f.unresolved.Store(&unresolvedChange{epoch: epoch, view: f.replica.Status().View})
 	}
 	return report, err
 }
 
 // newMembers returns those of members that are not members now.
 func (f *formatUpgrader) newMembers(members []replication.Member) []replication.Member {
-	now := f.members.Membership().Members
+	now := f.replica.Membership().Members
 	return slices.DeleteFunc(slices.Clone(members), func(member replication.Member) bool {
 		return slices.ContainsFunc(now, func(m replication.Member) bool {
 			return m.ID == member.ID && m.Incarnation == member.Incarnation
@@ -264,7 +258,8 @@ func (f *formatUpgrader) confirmAt(ctx context.Context, address string, member r
 		Incarnation: member.Incarnation + 1, Format: format,
 	}, dial...)
 	if err != nil {
-		return fmt.Errorf("replica %d at %s: %v", member.ID, address, err) //nolint:errorlint // the cause must not determine the response's code
+		// The cause is not wrapped, because it must not determine the response's code.
+		return planwire.LearnerError(uint32(member.ID), fmt.Sprintf("at %s: %v", address, err))
 	}
 	return nil
 }

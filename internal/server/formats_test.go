@@ -92,7 +92,7 @@ func (g *upgradeGroup) host(id replication.ReplicaID, format uint32) replication
 	n, err := rpc.Open(rpc.Options{Listen: "127.0.0.1:0", Cluster: oneCluster})
 	require.NoError(g.t, err)
 	f := &formatUpgrader{
-		directory: directory, replicator: g.agreed, members: g.agreed,
+		directory: directory, replica: g.agreed,
 		describe: func(s *pb.ReplicaStatus, _ bool) { s.Serving, s.Format = g.serving, g.format },
 		upgrade: func(view replication.ViewNumber, format uint32, done func(error)) {
 			g.raised, g.format = append(g.raised, view), format

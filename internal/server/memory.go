@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
@@ -71,7 +72,7 @@ func (n *RunningNode) shareMemory() {
 			continue
 		}
 		if shard, ok := hosted.History.(*shardserver.Server); ok {
-			uses = append(uses, memoryUseOf(r.config.Memory, r.describe().GetCounters()))
+			uses = append(uses, memoryUseOf(r.config.Memory, counters.OfShard(r.describe().GetCounters())))
 			set = append(set, func(share int64) { shard.SetMemoryMax(r.memoryMax(share)) })
 		}
 	}

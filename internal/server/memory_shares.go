@@ -1,6 +1,9 @@
 package server
 
-import "github.com/viewline/viewline/internal/server/config"
+import (
+	"github.com/viewline/viewline/internal/counters"
+	"github.com/viewline/viewline/internal/server/config"
+)
 
 // residence says where a shard keeps its data, and whether a smaller share can change that.
 type residence int
@@ -23,17 +26,17 @@ type memoryUse struct {
 	residence residence
 }
 
-func memoryUseOf(setting config.Size, counters map[string]uint64) memoryUse {
-	use := memoryUse{data: int64(counters["data_bytes"])}
+func memoryUseOf(setting config.Size, shard counters.Shard) memoryUse {
+	use := memoryUse{data: int64(shard.DataBytes)}
 	switch {
 	case setting != config.MemoryAuto:
-	case counters["spilled"] > 0:
+	case shard.Spilled:
 		use.residence = spilled
-	case counters["spilling"] > 0:
+	case shard.Spilling:
 		use.residence = spilling
-	case counters["lead_number"] == 0:
+	case shard.Term == 0:
 		use.residence = loading
-	case counters["can_spill"] > 0 && counters["disk_full"] == 0:
+	case shard.CanSpill && !shard.DiskFull:
 		use.residence = spillable
 	}
 	return use

@@ -194,9 +194,10 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 	hosted := &rpc.Replica{
 		Group: local.Group, Replica: local.Replica, Incarnation: local.Incarnation, AddressOf: r.addresses.lookup, Handler: serving, Replicator: replica,
 		Shared: r.groupSettings(), StreamHandler: streams, Transactions: transactions, History: history, Handover: handover, Trace: r.probe,
-		Disk: r.unwatchedDisk(),
+		Disk: r.unwatchedDisk(), Settled: replica.Settled,
 	}
-	if formats != nil && formats.attach(replica) {
+	if formats != nil {
+		formats.replica = replica
 		hosted.Formats = formats
 	}
 	r.hosted.Store(hosted)

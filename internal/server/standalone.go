@@ -176,12 +176,9 @@ func (n *RunningNode) dialSelf() grpc.DialOption {
 // isOnlyMember reports whether no open replica of the node knows another member.
 func (n *RunningNode) isOnlyMember() bool {
 	return !slices.ContainsFunc(n.local(), func(r *localReplica) bool {
-		if hosted := r.hosted.Load(); hosted != nil {
-			// After a restart, Raft reports an earlier membership until it has a leader, but knows the voters from its
-			// log.
-			if group, lags := hosted.Replicator.(interface{ Settled() bool }); lags && !group.Settled() {
-				return true
-			}
+		// After a restart, Raft reports an earlier membership until it has a leader, but knows the voters from its log.
+		if hosted := r.hosted.Load(); hosted != nil && !hosted.Settled() {
+			return true
 		}
 		members := r.addresses.membership().Members // a learner may know none yet
 		return len(members) == 0 && r.config.Joining ||

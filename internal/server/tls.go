@@ -254,7 +254,7 @@ func tlsRefusal(err error) string {
 		return ""
 	case errors.Is(err, enroll.ErrRefused):
 		return err.Error()
-	case errors.Is(err, operator.ErrDenied) && strings.Contains(err.Error(), "requires TLS"):
+	case errors.Is(err, operator.ErrDenied) && certs.IsTLSRequired(err):
 		return "it requires TLS; pass --token-file with a token from viewline nodes token --for 1h, or --identity with a node certificate"
 	case errors.Is(err, operator.ErrDenied):
 		return "it rejects this node's certificate; check --identity: " + err.Error()

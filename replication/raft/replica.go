@@ -177,10 +177,13 @@ func (r *Replica) start() {
 	go r.shutdown()
 }
 
+// flusher is a Transport that queues messages.
+type flusher interface{ Flush() }
+
 // connectWriter lets the log be written in the background.
 func (r *Replica) connectWriter(library *atomic.Pointer[hraft.Raft]) {
 	r.rpc.writer = r.guard.writer
-	if transport, queues := r.options.Transport.(interface{ Flush() }); queues {
+	if transport, queues := r.options.Transport.(flusher); queues {
 		r.guard.writer.flushTransport = transport.Flush
 	}
 	r.guard.hasOtherVoters = func() bool {

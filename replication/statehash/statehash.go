@@ -157,10 +157,13 @@ func (m *Machine) startHash(at replication.OpNumber) {
 	}()
 }
 
+// recordCounter is a Snapshot that knows its size.
+type recordCounter interface{ Records() int }
+
 // stride returns the number of intervals between two hashes of a state of this size. It is a power of two, so a state
 // whose size varies is still hashed.
 func stride(snapshot replication.Snapshot) uint64 {
-	sized, ok := snapshot.(interface{ Records() int })
+	sized, ok := snapshot.(recordCounter)
 	if !ok {
 		return 1
 	}

@@ -66,9 +66,12 @@ func (r *Replica) writeFiles(meta core.CheckpointMeta, snapshot replication.Snap
 	return head.size, true, err
 }
 
+// scrubber is a FileWriter that has verified some files of the last checkpoint.
+type scrubber interface{ Damage() error }
+
 // logFileDamage reports the files that the storage has found damaged at the start of a checkpoint, which replaces them.
 func (r *Replica) logFileDamage(files replication.FileWriter) {
-	if scrubbed, ok := files.(interface{ Damage() error }); ok && scrubbed.Damage() != nil {
+	if scrubbed, ok := files.(scrubber); ok && scrubbed.Damage() != nil {
 		r.counters.damages.Add(1)
 		r.options.Logger.Error("a file of the checkpoint is damaged; it is written again", "group", r.options.Group, "replica", r.options.Self,
 			"error", scrubbed.Damage())

@@ -65,10 +65,13 @@ func (w *entryWriter) run(r *Replica) {
 	}
 }
 
+// flusher is a Transport that queues messages.
+type flusher interface{ Flush() }
+
 // flushTransport lets queued messages leave before a write blocks this thread, which may be the process's only one. The
 // backups then sync at the same time as the primary. See Transport for the optional method.
 func (r *Replica) flushTransport() {
-	if transport, queues := r.options.Transport.(interface{ Flush() }); queues {
+	if transport, queues := r.options.Transport.(flusher); queues {
 		transport.Flush()
 	}
 }

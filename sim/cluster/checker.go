@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/check"
+	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/spec"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -31,7 +32,8 @@ func (c *cluster) settled() bool {
 				return false
 			}
 			status := n.describe(false)
-			if status.GetCounters()["prepared"]+status.GetCounters()["unended"] > 0 || i > 0 && status.GetApplied() != applied {
+			shard := counters.OfShard(status.GetCounters())
+			if shard.Prepared+shard.Unended > 0 || i > 0 && status.GetApplied() != applied {
 				return false
 			}
 			applied = status.GetApplied()
@@ -177,12 +179,13 @@ func (chk *checker) compare(g *group, state *history.State) {
 		if status.GetApplied() != uint64(state.Applied()) || !bytes.Equal(status.GetStateHash(), hash[:]) {
 			c.problem("the state of %s does not match its log", n.machine.Name())
 		}
-		c.covered[EventWait] += status.GetCounters()["waits"]
-		c.covered[EventFull] += status.GetCounters()["overloaded"]
-		c.covered[EventWrongShard] += status.GetCounters()["wrong_shard"]
-		c.covered[EventSnapshotTooOld] += status.GetCounters()["snapshots_too_old"]
-		c.covered[EventFinishedCommitted] += status.GetCounters()["terminations.committed"]
-		c.covered[EventFinishedAborted] += status.GetCounters()["terminations.aborted"]
+		shard := counters.OfShard(status.GetCounters())
+		c.covered[EventWait] += shard.Waits
+		c.covered[EventFull] += shard.Overloads
+		c.covered[EventWrongShard] += shard.WrongShard
+		c.covered[EventSnapshotTooOld] += shard.SnapshotsTooOld
+		c.covered[EventFinishedCommitted] += shard.TerminatedCommits
+		c.covered[EventFinishedAborted] += shard.TerminatedAborts
 	}
 }
 

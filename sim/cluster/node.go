@@ -223,6 +223,7 @@ func (n *node) runShard(p *virtual.Process) error {
 func (n *node) serve(p *virtual.Process, replica *vr.Replica, handler rpc.Handler) error {
 	n.replica = replica
 	n.hosted = &rpc.Replica{Group: n.group.id, Replica: n.id, Handler: handler, Replicator: replica, Trace: n.probe, AddressOf: n.addressOf}
+	n.hosted.Settled = func() bool { return true } // as with VR
 	n.hosted.StreamHandler, _ = handler.(rpc.StreamHandler)
 	if n.host != nil {
 		n.hosted.Formats = fixedFormat{replica, n.cluster.params.Format}

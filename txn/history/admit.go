@@ -67,7 +67,7 @@ func (p *Primary) admit(t *txn.Transaction, onePhase, prefetched bool) (verdict 
 	if wait, exceeded := p.checkSpace(t, loads); wait != "" || exceeded != nil {
 		p.outgrown = p.outgrown || wait != ""
 		verdict = s.reject(txn.Limit, t.Attempt)
-		verdict.Detail, verdict.Exceeded = wait, exceeded
+		verdict.Detail, verdict.Slowed, verdict.Exceeded = wait, wait != "", exceeded
 		return verdict, false
 	}
 	if loads > 0 && p.loads[t.Attempt] == 0 {

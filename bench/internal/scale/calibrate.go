@@ -13,6 +13,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/process"
+	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/operator"
@@ -195,11 +196,12 @@ func (l load) meter(ctx context.Context, c *process.Cluster) (nodes, client usag
 		if included(r) {
 			var timestamps float64
 			if r.Group == cluster.CoordinatorGroup {
-				timestamps = float64(r.Counters["requests"])
+				timestamps = float64(counters.OfCoordinator(r.Counters).Requests)
 			}
+			backend := counters.OfReplication(r.Counters)
 			nodes = nodes.plus(1, usage{Work: vector{
-				workRequest: -timestamps, workTimestamp: timestamps, workEntry: float64(r.Counters["entries_persisted"]),
-				workFsync: float64(r.Counters["fsyncs"]), workKiB: float64(r.Counters["bytes_sent"]+r.Counters["bytes_received"]) / 1024,
+				workRequest: -timestamps, workTimestamp: timestamps, workEntry: float64(backend.EntriesPersisted),
+				workFsync: float64(backend.Fsyncs), workKiB: float64(backend.BytesSent+backend.BytesReceived) / 1024,
 			}})
 		}
 	}

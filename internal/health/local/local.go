@@ -3,6 +3,7 @@
 package local
 
 import (
+	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/replication"
@@ -11,8 +12,9 @@ import (
 // Problem returns why a replica is not healthy, or "". values are its counters or its measures, and serving is the
 // state of its server. disk is nil if the backend itself watches the free space.
 func Problem(status *replication.Status, values map[string]uint64, serving bool, disk *diskspace.Gauge) string {
+	backend := counters.OfReplication(values)
 	r := health.Replica{
-		State: status.Protocol, Reason: status.Reason, Lag: values["lag"],
+		State: status.Protocol, Reason: status.Reason, Lag: backend.Lag,
 		IdlePrimary: status.Role == replication.RolePrimary && !serving,
 		DiskFull:    disk != nil && disk.Admit(0) != nil,
 	}
@@ -20,8 +22,7 @@ func Problem(status *replication.Status, values map[string]uint64, serving bool,
 		r.Failure = status.Failure.Error()
 	}
 	if status.Role == replication.RoleBackup { // Raft has no such bound, but an isolated follower starts an election
-		age, known := values["state_age_milliseconds"]
-		r.StalenessMillis, r.NeverCurrent = age, !known && status.Backend == "vr"
+		r.StalenessMillis, r.NeverCurrent = backend.StateAgeMillis, !backend.HasStateAge && status.Backend == "vr"
 	}
 	return r.Problem()
 }

@@ -75,7 +75,7 @@ func ParseReport(m *pb.HeartbeatRequest) (*plan.Report, error) {
 				Members: wire.Each(g.GetMembers(), parseMember), MembersMin: g.GetMembersMin(), Format: g.GetFormat(),
 				DataBytes: min(g.GetDataBytes(), quantityMax), Load: min(g.GetLoad(), quantityMax),
 				TableBytes: min(g.GetTableBytes(), quantityMax), CanSpill: g.GetCanSpill(),
-				Obstacle: shorten(g.GetObstacle()),
+				Obstacle: shorten(g.GetObstacle()), ObstructingLearner: obstructingLearner(g.GetObstacle()),
 			}
 		}
 		r.Replicas = append(r.Replicas, replica)

@@ -79,9 +79,18 @@ type Backend interface {
 // Storage is the open storage of one replica.
 type Storage interface {
 	// OpenReplica starts the replica, which must be closed before the storage.
-	OpenReplica(options *ReplicaOptions) (replication.Replicator, error)
+	OpenReplica(options *ReplicaOptions) (Replica, error)
 	// Close closes the storage.
 	Close() error
+}
+
+// Replica is an open replica.
+type Replica interface {
+	replication.Replicator
+	replication.Reconfigurer
+	// Settled reports whether only the members of the group vote. It is required, because a log format must not be raised,
+	// nor a former member deleted, while that still votes.
+	Settled() bool
 }
 
 // Group is the part of a group's configuration whose support depends on the backend.

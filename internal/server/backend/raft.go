@@ -106,7 +106,7 @@ func (s *raftStorage) Close() error {
 	return s.disk.Close()
 }
 
-func (s *raftStorage) OpenReplica(o *ReplicaOptions) (replication.Replicator, error) {
+func (s *raftStorage) OpenReplica(o *ReplicaOptions) (Replica, error) {
 	timeout, err := electionTimeout(o)
 	if err != nil {
 		return nil, err

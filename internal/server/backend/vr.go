@@ -82,7 +82,7 @@ type vrStorage struct {
 	durability vr.Durability
 }
 
-func (s *vrStorage) OpenReplica(o *ReplicaOptions) (replication.Replicator, error) {
+func (s *vrStorage) OpenReplica(o *ReplicaOptions) (Replica, error) {
 	options := vr.Options{
 		Cluster: o.Cluster, Group: o.Group, Self: o.Self, Incarnation: o.Incarnation,
 		Members: o.memberIDs(), Joining: o.Joining, Witness: o.Witness, FirstView: firstView(o.Group, o.Members),
@@ -99,8 +99,13 @@ func (s *vrStorage) OpenReplica(o *ReplicaOptions) (replication.Replicator, erro
 	if err != nil {
 		return nil, err
 	}
-	return replica, nil
+	return vrReplica{replica}, nil
 }
+
+type vrReplica struct{ *vr.Replica }
+
+// Settled returns true, because a former member has no vote in a new epoch.
+func (vrReplica) Settled() bool { return true }
 
 // firstView derives a group's first view, and thus its first primary, from the group id. If replica n of every group runs on
 // machine n, the primaries are spread over the machines.

@@ -3,10 +3,10 @@ package reconcile
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/plan/planwire"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -81,7 +81,7 @@ func (r *Reconciler) awaitLearners(ctx context.Context, replica *Replica, change
 		learners := slices.DeleteFunc(report.Replicas, func(row replication.ReplicaReport) bool { return row.Was })
 		switch silent := slices.IndexFunc(learners, func(row replication.ReplicaReport) bool { return !row.Heard }); {
 		case silent >= 0:
-			return fmt.Errorf("replica %d does not respond to the primary", learners[silent].ID)
+			return planwire.LearnerError(uint32(learners[silent].ID), "does not respond to the primary")
 		case !slices.ContainsFunc(learners, func(row replication.ReplicaReport) bool {
 			return !row.Ready || row.Op < committed
 		}):

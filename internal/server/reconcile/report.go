@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/health/local"
@@ -84,7 +85,8 @@ func (r *Reconciler) groupReport(
 ) *plan.GroupReport {
 	membership := replica.group().Membership()
 	self := slices.IndexFunc(membership.Members, func(m replication.Member) bool { return uint32(m.ID) == replica.Replica.Replica })
-	if self < 0 || replica.Formats == nil || !described.GetServing() && described.GetCounters()["in_term"] == 0 { // a new shard has no slots to serve
+	shard, coordinator := counters.OfShard(described.GetCounters()), counters.OfCoordinator(described.GetCounters())
+	if self < 0 || replica.Formats == nil || !described.GetServing() && !shard.InTermWithoutSlots {
 		return nil
 	}
 	var rows []replication.ReplicaReport
@@ -94,8 +96,7 @@ func (r *Reconciler) groupReport(
 		dryRun, _ := replica.group().Reconfigure(ctx, replication.Change{Members: membership.Members[self : self+1], DryRun: true})
 		rows = dryRun.Replicas
 	}
-	settler, lags := replica.Replicator.(interface{ Settled() bool })
-	settled := !lags || settler.Settled()
+	settled := replica.Settled()
 	status := replica.Replicator.Status()
 	if !status.Leading || status.Epoch != history.epoch || status.View != history.view || membership.Epoch != history.epoch {
 		return nil
@@ -106,8 +107,8 @@ func (r *Reconciler) groupReport(
 	report := &plan.GroupReport{
 		Epoch: membership.Epoch, View: uint64(status.View), LargestReplica: uint32(membership.LargestID), Settled: settled && status.Commit >= history.settledAt,
 		MembersMin: replica.MembersMin, Format: replica.Formats.Directory(),
-		DataBytes: described.GetCounters()["data_bytes"], Load: history.measureLoad(described.GetCounters(), r.env.Now()),
-		TableBytes: described.GetCounters()["disk_bytes"], CanSpill: described.GetCounters()["can_spill"] > 0,
+		DataBytes: shard.DataBytes, Load: history.measureLoad(shard.Requests+coordinator.Requests, r.env.Now()),
+		TableBytes: shard.DiskBytes, CanSpill: shard.CanSpill,
 	}
 	r.update(replica.Group, func(g *groupState) {
 		if g.obstacleEpoch == report.Epoch {
@@ -126,12 +127,8 @@ func (r *Reconciler) groupReport(
 	return report
 }
 
-// measureLoad returns the requests per second in the last complete window, from the counters of a shard or the coordinator.
-func (h *primaryHistory) measureLoad(counters map[string]uint64, now time.Time) uint64 {
-	var requests uint64
-	for _, name := range []string{"requests", "reads_update", "reads_latest", "reads_snapshot", "txn_prepared", "txn_committed"} {
-		requests += counters[name]
-	}
+// measureLoad returns the requests per second in the last complete window, given their total so far.
+func (h *primaryHistory) measureLoad(requests uint64, now time.Time) uint64 {
 	if h.countedAt.IsZero() {
 		h.requests, h.countedAt = requests, now
 	} else if elapsed := now.Sub(h.countedAt); elapsed >= loadWindow {

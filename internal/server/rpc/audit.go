@@ -74,10 +74,13 @@ func (srv *StreamServer) writeAudit(ctx context.Context, attributes []any) {
 	}
 }
 
+// refusable is a response that can carry an error.
+type refusable interface{ GetError() *pb.Error }
+
 // auditCall records a call of an admin method that changes the cluster.
 func (srv *StreamServer) auditCall(ctx context.Context, who *caller, request, response any, err error) {
 	var rejection *pb.Error
-	answer, responded := response.(interface{ GetError() *pb.Error })
+	answer, responded := response.(refusable)
 	switch {
 	case err != nil:
 		rejection = &pb.Error{Code: pb.Code_CODE_INTERNAL, Message: err.Error()}

@@ -252,6 +252,8 @@ type Replica struct {
 	AddressOf  func(replication.ReplicaID) string
 	Handler    Handler
 	Replicator replication.Replicator
+	// Settled reports whether only the members of the group vote.
+	Settled func() bool
 	// StreamHandler, if set, serves the requests of streams instead of Handler.
 	StreamHandler StreamHandler
 	// Formats upgrades the replica's format. If it is nil, the replica stays at datadir.FormatFirst.

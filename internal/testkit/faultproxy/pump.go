@@ -135,6 +135,9 @@ func (buf *pipe) write() {
 	}
 }
 
+// halfCloser is a connection that can end one direction.
+type halfCloser interface{ CloseWrite() error }
+
 // end closes one direction. Data that the sender still sends is read and discarded.
 func (buf *pipe) end() {
 	select {
@@ -142,7 +145,7 @@ func (buf *pipe) end() {
 		return // it was reset and not closed normally
 	default:
 	}
-	if half, ok := buf.to.(interface{ CloseWrite() error }); ok {
+	if half, ok := buf.to.(halfCloser); ok {
 		_ = half.CloseWrite() // it may be closed already
 	} else {
 		_ = buf.to.Close()

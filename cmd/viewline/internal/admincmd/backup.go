@@ -17,6 +17,7 @@ import (
 	"github.com/viewline/viewline/internal/backup"
 	"github.com/viewline/viewline/internal/backup/bucket"
 	"github.com/viewline/viewline/internal/buildinfo"
+	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/operator"
 )
 
@@ -139,8 +140,8 @@ func (a *app) checkRollback(ctx context.Context, since time.Time) error {
 		return err
 	}
 	for _, r := range operator.Survey(ctx, groups, a.DialOptions...) {
-		started := time.Unix(int64(r.Counters["start_time_seconds"]), 0)
-		if r.Counters["forced"] > 0 && started.After(since) {
+		started := counters.OfShard(r.Counters).Started
+		if counters.OfReplication(r.Counters).WasForced && started.After(since) {
 			return fmt.Errorf("%w: shard %d was forced, and started at %s", backup.ErrRolledBack, r.Group, formatTime(started))
 		}
 	}

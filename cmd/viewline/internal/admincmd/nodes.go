@@ -12,6 +12,7 @@ import (
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/plan/planwire"
 	"github.com/viewline/viewline/manage"
 )
 
@@ -98,11 +99,9 @@ func (a *app) warnOfForce(ctx context.Context, change nodeOperation, node string
 	if !o.Force {
 		return
 	}
-	if _, err := change(ctx, node, manage.ChangeOptions{DryRun: true}); errors.Is(err, manage.ErrRefused) {
-		if reason := strings.TrimPrefix(
-			err.Error(), manage.ErrRefused.Error()+": "); strings.Contains(reason, "majority") {
-			fmt.Fprintf(a.Err, "warning: %s; %s\n", reason, loss)
-		}
+	_, err := change(ctx, node, manage.ChangeOptions{DryRun: true})
+	if errors.Is(err, manage.ErrRefused) && planwire.NeedsNodeForMajority(err) {
+		fmt.Fprintf(a.Err, "warning: %s; %s\n", strings.TrimPrefix(err.Error(), manage.ErrRefused.Error()+": "), loss)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/server/config"
@@ -162,10 +163,12 @@ func statusRow(r *operator.Replica) []any {
 	case r.Serving:
 		state += ", serving"
 	}
-	if total := r.Counters["checkpoint_fetch_total_bytes"]; total > 0 {
-		state += fmt.Sprintf(", fetched %s of a %s checkpoint", cli.FormatBytes(int64(r.Counters["checkpoint_fetch_done_bytes"])), cli.FormatBytes(int64(total)))
+	backend := counters.OfReplication(r.Counters)
+	if total := backend.FetchTotalBytes; total > 0 {
+		state += fmt.Sprintf(", fetched %s of a %s checkpoint",
+			cli.FormatBytes(int64(backend.FetchedBytes)), cli.FormatBytes(int64(total)))
 	}
-	if r.Counters["forced"] > 0 {
+	if backend.WasForced {
 		state += ", was forced"
 	}
 	return []any{group, r.Replica, r.Address, r.Role, state, r.Durability, r.Log, r.View, r.Op, r.Commit, r.Lag}

@@ -11,6 +11,7 @@ import (
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/txn/history"
 )
@@ -65,10 +66,9 @@ func (a *app) noteIgnoredFlags(given func(flag string) bool, hashTags bool) {
 // checkMode refuses a concurrency mode that a shard would silently replace with another.
 func (c *existingCluster) checkMode(mode bench.Concurrency) error {
 	for _, r := range c.replicas {
-		_, selectable := r.Counters["queued_milliseconds"] // it is as old as PrepareTxnRequest.no_dependencies
 		switch {
 		case r.Group == 0 || r.Witness || r.Error != "":
-		case mode == bench.Queues && !selectable:
+		case mode == bench.Queues && !counters.OfShard(r.Counters).CanForbidDependencies:
 			return fmt.Errorf("%w: --concurrency %s needs a newer release on node %s", clerk.ErrUpgrade, mode, r.Address)
 		case mode == bench.Dependencies && r.Serving && r.Format < history.FormatDependencies:
 			return fmt.Errorf("%w: --concurrency %s needs log format %d, but shard %d has %d",

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/testkit/workload"
 )
 
@@ -93,7 +94,11 @@ func (r *run) checkSpilled(ctx context.Context) error {
 	}
 	var spilled, stored uint64
 	for _, replica := range r.cluster.Survey(ctx) {
-		spilled, stored = spilled+replica.Counters["spilled"], stored+replica.Counters["disk_bytes"]
+		shard := counters.OfShard(replica.Counters)
+		if shard.Spilled {
+			spilled++
+		}
+		stored += shard.DiskBytes
 	}
 	if stored == 0 {
 		return fmt.Errorf("%w: no replica has data on disk", ErrVoid)

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/operator/tracer"
 	"github.com/viewline/viewline/internal/trace"
@@ -88,7 +89,7 @@ func (p *poller) pollHotKeys(ctx context.Context, replicas []operator.Replica) {
 func (p *poller) pollUndecided(ctx context.Context, replicas []operator.Replica, s *Summary) {
 	prepared := map[uint32]bool{}
 	for i := range replicas {
-		if replicas[i].Counters["prepared"] > 0 {
+		if counters.OfShard(replicas[i].Counters).Prepared > 0 {
 			prepared[replicas[i].Group] = true
 		}
 	}

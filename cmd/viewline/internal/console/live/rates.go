@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -16,7 +17,7 @@ import (
 func (sum *summarizer) previous(r *operator.Replica) *operator.Replica {
 	last := sum.last[replicaID{r.Group, r.Replica}]
 	if r.Error != "" || last.Replica == nil || !last.at.Equal(sum.at) || r.CPUSeconds < last.CPUSeconds ||
-		r.Counters["txn_committed"] < last.Counters["txn_committed"] {
+		counters.OfShard(r.Counters).Committed < counters.OfShard(last.Counters).Committed {
 		return nil
 	}
 	return last.Replica
@@ -29,17 +30,15 @@ func (sum *summarizer) addRates(total *Point, g *Group, members []operator.Repli
 	if seconds <= 0 {
 		return
 	}
-	rate := func(r, before *operator.Replica, counter string) float64 {
-		return float64(r.Counters[counter]-min(r.Counters[counter], before.Counters[counter])) / seconds
-	}
-	addAborts := func(r, before *operator.Replica, prefix string) {
-		for counter := range r.Counters {
-			if reason, is := strings.CutPrefix(counter, prefix); is && rate(r, before, counter) > 0 {
+	rate := func(count, before uint64) float64 { return float64(count-min(count, before)) / seconds }
+	addAborts := func(counts, before map[string]uint64) {
+		for reason, count := range counts {
+			if aborts := rate(count, before[reason]); aborts > 0 {
 				if total.AbortsByReason == nil {
 					total.AbortsByReason = map[string]float64{}
 				}
-				total.AbortsByReason[reasonText(reason)] += rate(r, before, counter)
-				g.Aborts += rate(r, before, counter)
+				total.AbortsByReason[reasonText(reason)] += aborts
+				g.Aborts += aborts
 			}
 		}
 	}
@@ -53,7 +52,7 @@ func (sum *summarizer) addRates(total *Point, g *Group, members []operator.Repli
 		if before == nil || r.Witness {
 			continue
 		}
-		addAborts(r, before, "txn_refused.")
+		addAborts(counters.Rejections(r.Counters), counters.Rejections(before.Counters))
 		if best == nil || before.Applied > bestBefore.Applied || before.Applied == bestBefore.Applied && r.Applied > best.Applied {
 			best, bestBefore = r, before
 		}
@@ -61,21 +60,22 @@ func (sum *summarizer) addRates(total *Point, g *Group, members []operator.Repli
 	if best != nil && best.Applied > newest {
 		// Only the part of its operations that no replica had applied before is new.
 		seconds *= float64(best.Applied-bestBefore.Applied) / float64(best.Applied-newest)
-		g.Commits = rate(best, bestBefore, "txn_committed")
-		addAborts(best, bestBefore, "txn_aborted.")
+		g.Commits = rate(counters.OfShard(best.Counters).Committed, counters.OfShard(bestBefore.Counters).Committed)
+		addAborts(counters.Aborts(best.Counters), counters.Aborts(bestBefore.Counters))
 	}
 	total.Commits, total.Aborts = total.Commits+g.Commits, total.Aborts+g.Aborts
 }
 
 // addWaits adds the wait queues of a primary. before is its previous status, or nil.
 func (p *Point) addWaits(r, before *operator.Replica) {
-	p.Waiting += r.Counters["queue_waiters"]
+	now := counters.OfShard(r.Counters)
+	p.Waiting += now.QueueWaiters
 	if before == nil {
 		return
 	}
-	increase := func(name string) uint64 { return r.Counters[name] - min(r.Counters[name], before.Counters[name]) }
-	if ended := increase("queue_waits"); ended > 0 {
-		p.MeanWaitMicros = max(p.MeanWaitMicros, increase("queue_wait_microseconds")/ended)
+	if then := counters.OfShard(before.Counters); now.QueueWaits > then.QueueWaits {
+		waited := uint64(max(now.QueueWaitTime-then.QueueWaitTime, 0).Microseconds())
+		p.MeanWaitMicros = max(p.MeanWaitMicros, waited/(now.QueueWaits-then.QueueWaits))
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/trace"
 )
@@ -193,8 +194,9 @@ func (sum *summarizer) summarize(replicas []operator.Replica, now time.Time) *Su
 			described := describeReplica(r, known[id].Replica)
 			g.Replicas = append(g.Replicas, described)
 			if r.Replica == g.Primary {
-				g.Threshold = r.Counters["threshold"]
-				s.UndecidedCount += r.Counters["prepared"]
+				shard := counters.OfShard(r.Counters)
+				g.Threshold = shard.Threshold
+				s.UndecidedCount += shard.Prepared
 				s.addWaits(r, sum.previous(r))
 			}
 			if nodes[r.Address] == nil {
@@ -238,10 +240,11 @@ func describeReplica(r, last *operator.Replica) Replica {
 	if last == nil {
 		last = r
 	}
+	shard := counters.OfShard(last.Counters)
 	return Replica{
 		Replica: r.Replica, Address: r.Address, Reachable: r.Error == "", Role: last.Role, Status: last.Status, Reason: cmp.Or(last.Failure, last.Reason),
 		Epoch: last.Epoch, View: last.View, Op: last.Op, Commit: last.Commit, Applied: last.Applied, Checkpoint: last.Checkpoint, Lag: last.Lag,
-		Memory: Memory{last.Counters["memory_bytes"], last.Counters["memory_max_bytes"]},
+		Memory: Memory{shard.MemoryBytes, shard.MemoryMaxBytes},
 	}
 }
 

@@ -1,0 +1,177 @@
+// Package counters converts the counters of a status, which travel as a map of names, into typed fields. Code that
+// decides or reports something reads the fields, because a misspelled name would silently read as zero.
+//
+// A field is zero if the replica does not report it: a coordinator has no memory limit, and an older release may lack a
+// counter. docs/reference/METRICS.md describes the metrics that are derived from the same names.
+package counters
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// Shard has the counters of a shard's server.
+type Shard struct {
+	Term uint64 // 0 until its log has begun
+	// InTermWithoutSlots is set for a primary that would serve if its shard had slots.
+	InTermWithoutSlots bool
+	Started            time.Time
+	OldClientScan      time.Time // the last scan or watch of a client that cannot follow moves
+
+	Threshold, VersionHorizon uint64 // timestamps
+	Prepared, Unended         uint64 // transactions, now
+
+	// These are totals since the start.
+	Committed                                     uint64
+	Requests                                      uint64 // reads, prepares and commits
+	Waits, Overloads, WrongShard, SnapshotsTooOld uint64
+	TerminatedCommits, TerminatedAborts           uint64 // of transactions in doubt
+
+	MemoryBytes, MemoryMaxBytes uint64
+	DataBytes                   uint64 // live data in memory
+	// LimitedBytes count against MemoryMaxBytes. They are DataBytes, except in releases that also counted history.
+	LimitedBytes                uint64
+	HistoryBytes, HeldBackBytes uint64
+	History                     time.Duration // how far back snapshots can read
+	HistoryShortened            bool
+
+	Decisions, DecisionsMax, DecisionBytes uint64
+	Outcomes                               time.Duration // how far back outcomes are known
+
+	CanSpill, Spilling, Spilled, DiskFull bool
+	DiskBytes, CacheHits, CacheMisses     uint64
+	WritesSlowed                          uint64
+	SlowedInLastMinute                    bool
+
+	QueueWaiters, QueueWaits uint64
+	QueueWaitTime            time.Duration
+	// CanForbidDependencies is set if the release knows PrepareTxnRequest.no_dependencies.
+	CanForbidDependencies bool
+}
+
+// OfShard converts the counters of a replica.
+func OfShard(values map[string]uint64) Shard {
+	limited, ok := values["data_bytes"]
+	if !ok {
+		limited = values["memory_bytes"]
+	}
+	_, canForbidDependencies := values["queued_milliseconds"] // both came in the same release
+	return Shard{
+		Term:               values["lead_number"],
+		InTermWithoutSlots: values["in_term"] > 0,
+		Started:            time.Unix(int64(values["start_time_seconds"]), 0),
+		OldClientScan:      time.Unix(int64(values["old_client_scan_time_seconds"]), 0),
+
+		Threshold: values["threshold"], VersionHorizon: values["version_horizon"],
+		Prepared: values["prepared"], Unended: values["unended"],
+
+		Committed: values["txn_committed"],
+		Requests: values["reads_update"] + values["reads_latest"] + values["reads_snapshot"] +
+			values["txn_prepared"] + values["txn_committed"],
+		Waits: values["waits"], Overloads: values["overloaded"],
+		WrongShard: values["wrong_shard"], SnapshotsTooOld: values["snapshots_too_old"],
+		TerminatedCommits: values["terminations.committed"], TerminatedAborts: values["terminations.aborted"],
+
+		MemoryBytes: values["memory_bytes"], MemoryMaxBytes: values["memory_max_bytes"],
+		DataBytes: values["data_bytes"], LimitedBytes: limited,
+		HistoryBytes: values["history_bytes"], HeldBackBytes: values["held_back_bytes"],
+		History:          time.Duration(values["history_milliseconds"]) * time.Millisecond,
+		HistoryShortened: values["history_shortened"] > 0,
+
+		Decisions: values["decisions"], DecisionsMax: values["decisions_max"], DecisionBytes: values["decision_bytes"],
+		Outcomes: time.Duration(values["outcomes_milliseconds"]) * time.Millisecond,
+
+		CanSpill: values["can_spill"] > 0, Spilling: values["spilling"] > 0, Spilled: values["spilled"] > 0,
+		DiskFull: values["disk_full"] > 0, DiskBytes: values["disk_bytes"],
+		CacheHits: values["row_cache_hits"], CacheMisses: values["row_cache_misses"],
+		WritesSlowed: values["writes_slowed"], SlowedInLastMinute: values["writes_slowed_last_minute"] > 0,
+
+		QueueWaiters: values["queue_waiters"], QueueWaits: values["queue_waits"],
+		QueueWaitTime:         time.Duration(values["queue_wait_microseconds"]) * time.Microsecond,
+		CanForbidDependencies: canForbidDependencies,
+	}
+}
+
+// Aborts returns the transactions that a shard's log has aborted, by the label of the reason.
+func Aborts(values map[string]uint64) map[string]uint64 { return byLabel(values, "txn_aborted.") }
+
+// Rejections returns the transactions that a shard's primary has refused, by the label of the reason.
+func Rejections(values map[string]uint64) map[string]uint64 { return byLabel(values, "txn_refused.") }
+
+func byLabel(values map[string]uint64, prefix string) map[string]uint64 {
+	labeled := map[string]uint64{}
+	for name, value := range values {
+		if label, found := strings.CutPrefix(name, prefix); found {
+			labeled[label] = value
+		}
+	}
+	return labeled
+}
+
+// Coordinator has the counters of the coordinator's server.
+type Coordinator struct{ Requests uint64 }
+
+// OfCoordinator converts the counters of a replica.
+func OfCoordinator(values map[string]uint64) Coordinator {
+	return Coordinator{Requests: values["requests"]}
+}
+
+// Replication has the counters of a replica's backend.
+type Replication struct {
+	Lag uint64 // committed operations that it has not applied
+	// StateAgeMillis bounds the staleness of a backup, if HasStateAge is set.
+	StateAgeMillis uint64
+	HasStateAge    bool
+	// StateHash is the hash of the state after operation StateHashAt, unless that is 0.
+	StateHash, StateHashAt uint64
+	WasForced              bool
+
+	FetchedBytes, FetchTotalBytes uint64 // of the checkpoint that it is fetching
+	Fsyncs, EntriesPersisted      uint64
+	BytesSent, BytesReceived      uint64
+}
+
+// OfReplication converts the counters or the measures of a replica.
+func OfReplication(values map[string]uint64) Replication {
+	age, hasAge := values["state_age_milliseconds"]
+	return Replication{
+		Lag: values["lag"], StateAgeMillis: age, HasStateAge: hasAge,
+		StateHash: values["state_hash"], StateHashAt: values["state_hash_at"], WasForced: values["forced"] > 0,
+		FetchedBytes: values["checkpoint_fetch_done_bytes"], FetchTotalBytes: values["checkpoint_fetch_total_bytes"],
+		Fsyncs: values["fsyncs"], EntriesPersisted: values["entries_persisted"],
+		BytesSent: values["bytes_sent"], BytesReceived: values["bytes_received"],
+	}
+}
+
+// Node has the counters of a process.
+type Node struct {
+	Sessions, SessionsMax         uint64
+	Frames                        uint64 // sent to peers, and exchanged with clients
+	ResidentBytes                 uint64
+	DiskFreeBytes, DiskTotalBytes uint64
+}
+
+// OfNode converts the counters of a node.
+func OfNode(values map[string]uint64) Node {
+	return Node{
+		Sessions: values["sessions_open"], SessionsMax: values["sessions_max"],
+		Frames:        values["peers_frames_sent"] + values["request_frames"] + values["response_frames"],
+		ResidentBytes: values["resident_bytes"],
+		DiskFreeBytes: values["disk_free_bytes"], DiskTotalBytes: values["disk_total_bytes"],
+	}
+}
+
+// Clone is a replica that runs in two processes.
+type Clone struct{ Group, Replica uint32 }
+
+// Clones returns the clones that a node has heard from, in no particular order.
+func Clones(values map[string]uint64) (clones []Clone) {
+	for label := range byLabel(values, "peers_clones.") {
+		var c Clone
+		if _, err := fmt.Sscanf(label, "%d.%d", &c.Group, &c.Replica); err == nil {
+			clones = append(clones, c)
+		}
+	}
+	return clones
+}
