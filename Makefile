@@ -12,7 +12,7 @@ FUZZ ?= 20000x
 MINUTES ?= 30
 MUTANTS ?= $$(grep -rlE --include='*_test.go' 'omit\.(Of|Enabled)\b|SkipUnlessMutants' . | sed 's|/[^/]*$$||' | sort -u)
 
-.PHONY: help build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill bench-disk operations mixed sustained-state deployments growth backups monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release bench-peers-replication
+.PHONY: help build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill bench-disk operations mixed sustained-state deployments growth backups monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
@@ -193,9 +193,6 @@ bench-postgres: build ## compare with replicated PostgreSQL in interleaved runs:
 
 bench-release: ## compare this tree with the latest release: about 15 minutes, resumable; ROWS=txn1,shards8 selects loads, RELEASE="3b84b0c5 6 --shards 2" sets the release, pairs and flags
 	scripts/bench-release.sh $(RELEASE)
-
-bench-peers-replication: ## one group of lni/dragonboat, to be compared with `viewline bench replication`
-	cd bench/peers && go run ./dragonboat
 
 bench-protocols: ## compare VR with Raft, one difference at a time, and rewrite docs/guide/VR-OR-RAFT.md: twelve minutes, resumable; PROTOCOLS="--help" lists flags
 	cd bench/peers && go build -buildvcs=false -o $(TOOLS)/bench-protocols ./protocols
