@@ -3,12 +3,12 @@ package bench
 import (
 	"context"
 	"fmt"
-	"os"
 	"os/exec"
 	"sync"
 	"time"
 
 	"github.com/viewline/viewline/cluster/process"
+	"github.com/viewline/viewline/internal/hostload"
 )
 
 // memoryPeriod is the time between two samples of the nodes' memory: half of the shortest interval of a Series.
@@ -47,10 +47,8 @@ func (p *nodeProcesses) add(node process.Node, command *exec.Cmd) {
 func (p *nodeProcesses) residentBytes() map[string]uint64 {
 	sizes := map[string]uint64{}
 	for name, pid := range p.pids.Range {
-		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid)) // empty if the process has exited
-		var virtual, resident uint64
-		if _, err := fmt.Sscan(string(text), &virtual, &resident); err == nil {
-			sizes[name.(string)] = resident * uint64(os.Getpagesize())
+		if resident := hostload.ReadProcess(pid.(int)).ResidentBytes; resident > 0 {
+			sizes[name.(string)] = resident
 		}
 	}
 	return sizes

@@ -185,9 +185,12 @@ func TestClerkLinksGRPCAndProtobufOnly(t *testing.T) {
 
 // TestOnlyMetricsImportsPrometheus: other packages count events; only package metrics exports them.
 func TestOnlyMetricsImportsPrometheus(t *testing.T) {
+	exportsMetrics := func(path string) bool {
+		return within(path, "github.com/prometheus") && path != "github.com/prometheus/procfs"
+	}
 	var packages []string
 	for _, p := range listPackages(t) {
-		if slices.ContainsFunc(p.Imports, func(path string) bool { return strings.HasPrefix(path, "github.com/prometheus/") }) {
+		if slices.ContainsFunc(p.Imports, exportsMetrics) {
 			packages = append(packages, strings.TrimPrefix(p.ImportPath, module))
 		}
 	}

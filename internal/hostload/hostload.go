@@ -1,26 +1,29 @@
-// Package hostload measures how much CPU time a benchmark lost to other processes and to a virtual machine's host.
-// The calling process and its descendants are the benchmark. On systems without /proc, all figures are zero.
+// Package hostload measures the processes of a benchmark, and how much CPU time it lost to other processes and to a
+// virtual machine's host. The calling process and its descendants are the benchmark. On systems without /proc, all
+// figures are zero.
 package hostload
 
 import (
 	"fmt"
-	"io/fs"
 	"os"
-	"strconv"
 	"strings"
+	"time"
+
+	"github.com/prometheus/procfs"
 )
 
 const (
 	// busyFraction is the loss of CPU time from which a run counts as disturbed.
 	busyFraction = 0.1
-	// ticksMin is the shortest period with a result. The kernel counts in ticks of 10 ms, and rounds for each process.
-	ticksMin = 100
+	// periodMin is the least CPU time of all cores with a result. The kernel rounds to ticks for each process.
+	periodMin = 100 * tick
 )
 
-// Sample holds the CPU time of all cores since boot, in ticks.
+// Sample holds the CPU time of all cores since boot.
 type Sample struct {
-	total, others, stolen int64
-	kernel                map[int]int64 // by thread
+	Host
+	others time.Duration
+	kernel map[int]time.Duration // by thread
 }
 
 // Usage is the CPU time that was not available to the benchmark, as fractions of all cores.
@@ -30,23 +33,23 @@ type Usage struct {
 }
 
 // Read takes a sample. It reads one file for each process of the machine.
-func Read() Sample { return read(os.DirFS("/proc"), os.Getpid()) }
+func Read() Sample { return read(procfs.DefaultMountPoint, os.Getpid()) }
 
 // Since returns the usage between an earlier sample and s.
 func (s Sample) Since(before Sample) Usage {
-	total := float64(s.total - before.total)
-	if total < ticksMin {
+	total := s.total - before.total
+	if total < periodMin {
 		return Usage{}
 	}
 	others := s.others - before.others
-	for pid, ticks := range before.kernel {
+	for pid, used := range before.kernel {
 		if _, alive := s.kernel[pid]; !alive { // no parent inherits its time, so s counts all of it among the others
-			others -= ticks
+			others -= used
 		}
 	}
 	return Usage{
-		Others: min(max(float64(others)/total, 0), 1),
-		Stolen: float64(s.stolen-before.stolen) / total,
+		Others: min(max(float64(others)/float64(total), 0), 1),
+		Stolen: *s.StolenSince(before.Host),
 	}
 }
 
@@ -79,70 +82,14 @@ func Warning(runs ...Usage) string {
 
 // read subtracts the benchmark's time from the machine's, because other processes may be short-lived or invisible.
 // Interrupts and kernel threads mostly serve the benchmark's I/O, so they do not count as others.
-func read(proc fs.FS, self int) Sample {
-	const user, system, steal = 1, 3, 8
-	stat, _ := fs.ReadFile(proc, "stat")
-	fields := strings.Fields(string(stat))
-	if len(fields) <= steal {
-		return Sample{}
-	}
-	s := Sample{total: sum(fields[user : steal+1]...), others: sum(fields[user : system+1]...), stolen: sum(fields[steal])}
-	processes := readProcesses(proc)
-	s.kernel = map[int]int64{}
+func read(root string, self int) Sample {
+	host, processes := readHost(root), readProcesses(root)
+	s := Sample{Host: host, others: host.processes - processes.TreeCPU(self), kernel: map[int]time.Duration{}}
 	for pid, p := range processes {
-		if p.kernel {
-			s.kernel[pid] = p.ticks
-		}
-		if p.kernel || descends(processes, pid, self) {
-			s.others -= p.ticks
+		if p.isKernelThread {
+			s.kernel[pid] = p.CPU + p.ChildrenCPU
+			s.others -= s.kernel[pid]
 		}
 	}
 	return s
-}
-
-type process struct {
-	parent int
-	kernel bool
-	ticks  int64 // includes the children that it has waited for
-}
-
-func readProcesses(proc fs.FS) map[int]process {
-	const ppid, flags, utime, cstime = 1, 6, 11, 14 // counted after the name, which may contain any character
-	const kernelThread = 0x200000
-	processes := map[int]process{}
-	entries, _ := fs.ReadDir(proc, ".")
-	for _, entry := range entries {
-		pid, err := strconv.Atoi(entry.Name())
-		if err != nil {
-			continue
-		}
-		data, _ := fs.ReadFile(proc, entry.Name()+"/stat")
-		stat := string(data)
-		if fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:]); len(fields) > cstime {
-			processes[pid] = process{
-				parent: int(sum(fields[ppid])), kernel: sum(fields[flags])&kernelThread != 0,
-				ticks: sum(fields[utime : cstime+1]...),
-			}
-		}
-	}
-	return processes
-}
-
-// descends reports whether pid is ancestor or one of its descendants.
-func descends(processes map[int]process, pid, ancestor int) bool {
-	for range len(processes) { // a reused pid could form a cycle
-		if pid == ancestor || pid == 0 {
-			break
-		}
-		pid = processes[pid].parent
-	}
-	return pid == ancestor
-}
-
-func sum(fields ...string) (total int64) {
-	for _, field := range fields {
-		n, _ := strconv.ParseInt(field, 10, 64)
-		total += n
-	}
-	return total
 }

@@ -60,12 +60,3 @@ func TestRatioText(t *testing.T) {
 		require.Equal(t, want, ratioText(ratios))
 	}
 }
-
-func TestParseUsage(t *testing.T) {
-	before := parseHostTime("cpu  1 1 1 1 1 1 1 1 1 1\ncpu0 1")
-	require.InDelta(t, 0.25, *parseHostTime("cpu  51 1 11 16 1 1 1 26 41 1\n").stolenSince(before), 1e-9)
-	require.Nil(t, parseHostTime("").stolenSince(hostTime{}))
-	parent, cpu := parseProcess("9 (a) b) S 7 9 9 0 -1 0 1 2 3 4 150 50 5 6")
-	require.Equal(t, 7, parent)
-	require.Equal(t, 2*time.Second, cpu)
-}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/bench/internal/release/driver/protocol"
+	"github.com/viewline/viewline/internal/hostload"
 )
 
 // side is a running cluster of one build, with its driver.
@@ -54,7 +55,7 @@ func (p *pair) alternate(duration time.Duration) (m measurement, err error) {
 		return m, err
 	}
 	var latencies [2][]time.Duration
-	began, host := time.Now(), readHostTime()
+	began, host := time.Now(), hostload.ReadHost()
 	cpu := [2]time.Duration{p.sides[0].cpuTime(), p.sides[1].cpuTime()}
 	for more := true; more; more = time.Since(began) < 2*duration {
 		var request protocol.Request
@@ -67,7 +68,7 @@ func (p *pair) alternate(duration time.Duration) (m measurement, err error) {
 			latencies[build] = append(latencies[build], turnLatencies...)
 		}
 	}
-	m.Stolen = readHostTime().stolenSince(host)
+	m.Stolen = hostload.ReadHost().StolenSince(host)
 	for build, s := range p.sides {
 		m.Builds[build].CPU = s.cpuTime() - cpu[build]
 	}

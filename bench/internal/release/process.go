@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/bench/internal/release/driver/protocol"
+	"github.com/viewline/viewline/internal/hostload"
 	"github.com/viewline/viewline/internal/proc"
 )
 
@@ -84,15 +85,14 @@ func (d *driverProcess) call(request protocol.Request) (response protocol.Respon
 		return response, fmt.Errorf("the %s build's driver did not respond: %w", d.name, err)
 	}
 	if d.pids == nil { // the first response shows that the nodes have started
-		d.pids = append(childrenOf(d.process.Pid()), d.process.Pid())
+		d.pids = append(hostload.ReadProcesses().Children(d.process.Pid()), d.process.Pid())
 	}
 	return response, nil
 }
 
 func (d *driverProcess) cpuTime() (total time.Duration) {
 	for _, pid := range d.pids {
-		_, cpu := readProcess(pid)
-		total += cpu
+		total += hostload.ReadProcess(pid).CPU
 	}
 	return total
 }

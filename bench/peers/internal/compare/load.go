@@ -6,14 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"github.com/viewline/viewline/bench"
-	"github.com/viewline/viewline/bench/peers/usage"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/hostload"
 )
@@ -176,12 +177,17 @@ func (l *load) fail(err error) {
 }
 
 func (l *load) read() (r reading, err error) {
-	var failed error
-	r.server, r.processes, err = usage.Children()
-	r.client, failed = usage.Self()
+	processes := hostload.ReadProcesses()
+	for _, child := range processes.Children(os.Getpid()) {
+		r.server += processes.TreeCPU(child)
+		r.processes++
+	}
+	var self syscall.Rusage // more precise than /proc
+	err = syscall.Getrusage(syscall.RUSAGE_SELF, &self)
+	r.client = time.Duration(self.Utime.Nano() + self.Stime.Nano())
 	r.host = hostload.Read()
 	r.at, r.done = time.Now(), l.done.Load()
-	return r, errors.Join(err, failed)
+	return r, err
 }
 
 // result computes the figures, or fails if the run is void.
