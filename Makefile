@@ -1,4 +1,4 @@
-# Every target is one command that can be typed by hand; `make help` lists them.
+# Every target is one command that can be typed by hand; `make help` lists the common ones.
 GOLANGCI_VERSION := v2.15.0
 BUF_VERSION := 1.75.0
 PROTOC_GEN_GO_VERSION := v1.36.12
@@ -10,12 +10,48 @@ export CGO_ENABLED ?= 0
 SEEDS ?= 500000
 FUZZ ?= 20000x
 MINUTES ?= 30
-MUTANTS ?= $$(grep -rlE --include='*_test.go' 'omit\.(Of|Enabled)\b|SkipUnlessMutants' . | sed 's|/[^/]*$$||' | sort -u)
+MUTANTS ?= $$(go run ./internal/testutil/sized mutants || echo ./...)
 
-.PHONY: help build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill bench-disk operations mixed sustained-state deployments growth backups monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release
+.PHONY: help help-all nightly build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill bench-disk operations mixed sustained-state deployments growth backups monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release
 
-help: ## list the targets
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
+define HELP
+Build
+  build          the binary, in ./bin
+  generate       the protobuf code
+  release        archives, Debian packages and images, in ./dist
+
+Tests that CI runs
+  test           unit tests, clusters in virtual time, and a sample of the seeds
+  full           all seeds and sizes
+  mutants        disable each safety rule, and check that a test detects it
+  e2e            real processes, signals and sockets
+  browser        the console in Chromium
+  python         the Python client
+  promises       compatibility with released versions
+  race           the race detector; CI runs a part
+  lint           the linters
+
+Long tests
+  nightly        fuzzing, and the race detector on the packages that CI omits
+  all-calls      every fault at every call of backups, imports and others
+  mixed          all features in one checked workload; takes MINUTES
+  operations     random operator commands and faults; takes MINUTES
+  sim            the simulators; takes SEEDS
+  chaos          faults in real processes
+
+Benchmarks
+  benchmarks     measure and publish all tables, or ONLY=moves,tracing
+  readme         regenerate the tables and plots from docs/results
+  bench-release  compare this tree with the latest release
+
+`make help-all` lists every target, with its variables and requirements.
+endef
+
+help: ## list the common targets
+	@: $(info $(HELP))
+
+help-all: ## list every target
+	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
 
 build: ## build the binary into ./bin
 	go build -o $(TOOLS)/viewline ./cmd/viewline
@@ -47,6 +83,9 @@ screenshot: build ## regenerate docs/images/console*.png; needs chromium, npm an
 
 race: ## the tests of `make test` under the race detector
 	scripts/race.sh
+
+nightly: fuzz ## fuzzing, and the race detector on the packages that CI omits
+	scripts/race.sh rest
 
 lint: ## vet and the other linters, in their pinned version, also on the end-to-end tests
 	test -x $(TOOLS)/golangci-lint || GOBIN=$(TOOLS) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
@@ -144,8 +183,8 @@ chaos: ## kill, stop and divide real processes under load
 chaos-spill: build ## 20 minutes of faults and moves on each backend, with more data than memory
 	for backend in vr raft; do $(TOOLS)/viewline chaos --spill --moves --backend $$backend --duration 20m || exit; done
 
-benchmarks: ## measure again and rewrite docs/results and the figures in the docs: three and a half hours, resumable; needs etcd and PostgreSQL; PUBLISH="--help" lists flags
-	go run ./bench/internal/publish $(PUBLISH)
+benchmarks: ## measure again and rewrite docs/results and the figures in the docs: three and a half hours, resumable; needs etcd and PostgreSQL; ONLY=moves,tracing selects tables, PUBLISH="--help" lists flags
+	go run ./bench/internal/publish $(if $(ONLY),--only $(ONLY) --publish) $(PUBLISH)
 
 readme: ## regenerate the tables and plots of docs/reference/BENCHMARKS.md and README.md from docs/results
 	go run ./bench/internal/publish --docs

@@ -15,10 +15,6 @@ done
 binaries=$(mktemp -d)
 trap 'rm -rf "$binaries"' EXIT
 directories=$(grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n1 dirname | sort -u)
-if [ "$budget" = --compile ]; then # only fills the build cache
-  go list -export -test -deps "${counted[@]}" $directories >/dev/null
-  exit
-fi
 go test -c -ldflags="-s -w" "${counted[@]}" -o "$binaries/" $directories
 found=$(go env GOCACHE)/fuzz # where `go test -fuzz` keeps inputs for its next run
 count=0

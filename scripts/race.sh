@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
-# The tests under the race detector, with fewer seeds. --short tests a quarter of the packages, and
-# --compile only builds those. The commit selects the quarter, unless RACE_PART (0 to 3) does.
+# usage: race.sh [all|core|rest] [--compile]
+#
+# Runs tests under the race detector, with fewer seeds. core has the packages of the store, the clerk and the gateway,
+# and rest has all others. --compile only fills the build cache.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # The detector needs cgo, but Pebble need not compile its C library.
@@ -23,14 +25,15 @@ with_e2e='/(examples/kvhttp|cmd/viewline/internal/chaos|internal/testkit/namespa
 # (go.dev/issue/78156), so the tests get one. It still finds races, whose two sides need not run at the same moment.
 race() { go test -race -short -vet=off -timeout 12m -cpu 1 -skip "$sequential" "$@"; }
 
+core=$(go list -deps ./cluster ./clerk ./cmd/viewline/internal/gateway)
 packages=$(go list ./... | grep -vE "$no_races")
-if [ $# != 0 ]; then
-  part=${RACE_PART:-$((0x$(git rev-parse 'HEAD^{tree}' | cut -c1) % 4))}
-  echo "RACE_PART=$part"
-  slowest='viewline/(clerk|cluster|internal/server|sim/servers)$' # each part gets one
-  packages=$({ grep -E "$slowest" <<<"$packages"; grep -vE "$slowest" <<<"$packages"; } | awk "NR % 4 == $part")
-fi
-if [ "${1:-}" = --compile ]; then # only fills the build cache
+case ${1:-all} in
+all) ;;
+core) packages=$(grep -Fx "$core" <<<"$packages") ;;
+rest) packages=$(grep -vFx "$core" <<<"$packages") ;;
+*) echo "usage: $0 [all|core|rest] [--compile]" >&2 && exit 2 ;;
+esac
+if [ "${2:-}" = --compile ]; then
   go list -race -tags pebblegozstd -export -test -deps $packages >/dev/null
   exit
 fi

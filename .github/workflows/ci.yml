@@ -8,16 +8,26 @@ permissions:
   contents: read
 jobs:
   test:
+    strategy:
+      fail-fast: false
+      matrix:
+        tier: [unit, deep, e2e, compat, race, lint]
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 45
+    env:
+      TIER: ${{ matrix.tier }}
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with:
           fetch-depth: 0 # the compatibility tests build earlier releases
           persist-credentials: false
+      # The tiers compile with different flags, so each needs its own cache key.
+      - run: mkdir -p bin && echo "$TIER" >bin/tier
       - uses: actions/setup-go@44694675825211faa026b3c33043df3e48a5fa00 # v6.0.0
         with:
           go-version: 1.26.8
-          cache: false
+          cache-dependency-path: |
+            **/go.sum
+            bin/tier
       # Root can install the missing tools and create network namespaces.
-      - run: sudo env "PATH=$PATH" .ci/run
+      - run: sudo env "PATH=$PATH" "GOCACHE=$(go env GOCACHE)" "GOMODCACHE=$(go env GOMODCACHE)" .ci/run "$TIER"

@@ -1,8 +1,9 @@
 // Command sized prints the arguments of `go test` that select the tests whose size depends on testutil.Full. `make full` runs only
-// these, because the others would repeat `make test`. Run it in the root of the module.
+// these, because the others would repeat `make test`. With the argument `mutants`, it selects the tests that disable a safety
+// rule instead. Run it in the root of the module.
 //
-// A test is selected if it refers, directly or through other declarations in its package's test files, to testutil.Full, Size
-// or SkipUnlessFull. References are matched by name, so more tests may be selected than necessary, but none too few.
+// A test is selected if it refers, directly or through other declarations in its package's test files, to one of the names
+// in main. References are matched by name, so more tests may be selected than necessary, but none too few.
 package main
 
 import (
@@ -21,15 +22,19 @@ import (
 )
 
 func main() {
-	arguments, err := selectTests(os.DirFS("."))
+	names := []string{"testutil.Full", "testutil.Size", "testutil.SkipUnlessFull"}
+	if slices.Contains(os.Args[1:], "mutants") {
+		names = []string{"omit.Enabled", "omit.Of", "testutil.SkipUnlessMutants"}
+	}
+	arguments, err := selectTests(os.DirFS("."), names...)
 	if err != nil {
 		log.Fatal(err)
 	}
 	fmt.Println(strings.Join(arguments, " "))
 }
 
-// selectTests returns the flag -run and the packages.
-func selectTests(module fs.FS) ([]string, error) {
+// selectTests returns the flag -run and the packages, for the tests that refer to any of the names.
+func selectTests(module fs.FS, names ...string) ([]string, error) {
 	users := map[string]map[string][]string{} // by directory and name, the declarations that refer to it
 	err := fs.WalkDir(module, ".", func(name string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(name, "_test.go") {
@@ -52,7 +57,7 @@ func selectTests(module fs.FS) ([]string, error) {
 	var tests, packages []string
 	isTest := regexp.MustCompile(`^(Test|Example|Fuzz)`).MatchString
 	for _, directory := range slices.Sorted(maps.Keys(users)) {
-		reached := []string{"testutil.Full", "testutil.Size", "testutil.SkipUnlessFull"}
+		reached := slices.Clone(names)
 		for i := 0; i < len(reached); i++ {
 			for _, user := range users[directory][reached[i]] {
 				if !slices.Contains(reached, user) {
@@ -61,7 +66,7 @@ func selectTests(module fs.FS) ([]string, error) {
 			}
 		}
 		if slices.Contains(reached, "TestMain") || slices.Contains(reached, "init") {
-			return nil, fmt.Errorf("%s: TestMain and init must not depend on the size", directory)
+			return nil, fmt.Errorf("%s: TestMain and init must not depend on %v", directory, names)
 		}
 		if reached = slices.DeleteFunc(reached, func(name string) bool { return !isTest(name) }); len(reached) > 0 {
 			tests, packages = append(tests, reached...), append(packages, "./"+directory)

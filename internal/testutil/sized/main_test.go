@@ -15,11 +15,12 @@ func TestSelectTests(t *testing.T) {
 		"b/one_test.go": file(`func TestSameName() { helper() }`),
 		"c/one_test.go": file(`func TestDirect() { testutil.SkipUnlessFull(t) }`),
 	}
-	arguments, err := selectTests(module)
+	names := []string{"testutil.Full", "testutil.Size", "testutil.SkipUnlessFull"}
+	arguments, err := selectTests(module, names...)
 	require.NoError(t, err)
 	require.Equal(t, []string{"-run=^(TestMethod|TestIndirect|TestDirect)$", "./a", "./c"}, arguments)
 
 	module["c/two_test.go"] = file(`func TestMain() { testutil.Full() }`)
-	_, err = selectTests(module)
+	_, err = selectTests(module, names...)
 	require.ErrorContains(t, err, "TestMain")
 }
