@@ -21,7 +21,7 @@ func (s *sequence) writing(c *cluster, write txn.WriteEntry) *txn.Transaction {
 
 func TestAtomicOpsNeedFormat4(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, func(o *Options) { o.Format = history.FormatAtomicOps - 1 })
+		c := newCluster(t, 1, 1, withFormat(history.FormatAtomicOps-1))
 		defer c.close()
 		server, s, x := c.shards[1].primary(), &sequence{}, c.key(1, 0)
 		for _, write := range []txn.WriteEntry{
@@ -47,7 +47,7 @@ func TestAtomicOpsNeedFormat4(t *testing.T) {
 // Clerks without fingerprints can use keys on which other clerks use atomic operations or TTLs.
 func TestOldClerksReadResultsOfAtomicOps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, withNewestFormat)
+		c := newCluster(t, 1, 1, nil)
 		defer c.close()
 		server, s, x, lease := c.shards[1].primary(), &sequence{}, c.key(1, 0), c.key(1, 1)
 		commit := func(t2 *txn.Transaction) *pb.Verdict { return ask(t, server, onePhaseRequest(t2)).GetVerdict() }
@@ -78,7 +78,7 @@ func TestOldClerksReadResultsOfAtomicOps(t *testing.T) {
 
 func TestCheckpointKeepsAtomicOps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, withNewestFormat)
+		c := newCluster(t, 2, 1, keepInDoubt)
 		defer c.close()
 		server, s := c.shards[1].primary(), &sequence{}
 		for i, kind := range []txn.WriteKind{txn.Put, txn.Add, txn.Max, txn.Min, txn.Append, txn.SetIfAbsent, txn.Delete, txn.SetIfAbsent} {

@@ -85,7 +85,7 @@ func raiseToFiles(server *Server) {
 
 // TestTheFirstCheckpointAfterAnUpgradeHasFiles starts from a checkpoint of format 1 with every kind of record.
 func TestTheFirstCheckpointAfterAnUpgradeHasFiles(t *testing.T) {
-	old, _ := busyCheckpoint(t)
+	old, _ := busyCheckpoint(t, 1)
 	server := replicaWithSmallRuns(t)
 	require.NoError(t, server.Machine().Restore(bytes.NewReader(old)))
 	for format := range uint32(history.FormatFiles) {

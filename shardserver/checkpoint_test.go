@@ -34,10 +34,17 @@ func checkpointOf(t testing.TB, server *Server) *bytes.Buffer {
 	return &written
 }
 
-// busyCheckpoint is the checkpoint of a shard with every kind of record.
-func busyCheckpoint(t *testing.T) (checkpoint []byte, hash [32]byte) {
+// forEachReleasedFormat runs a test for each log format that was the newest of a release.
+func forEachReleasedFormat(t *testing.T, test func(*testing.T, uint32)) {
+	for _, format := range []uint32{1, 4, 7, 8} {
+		t.Run(fmt.Sprint("format ", format), func(t *testing.T) { test(t, format) })
+	}
+}
+
+// busyCheckpoint is the checkpoint of a shard with every kind of record that its log format has.
+func busyCheckpoint(t *testing.T, format uint32) (checkpoint []byte, hash [32]byte) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, func(o *Options) { o.InDoubtAge = time.Hour })
+		c := newCluster(t, 2, 1, func(o *Options) { o.Format, o.InDoubtAge = format, time.Hour })
 		defer c.close()
 		server, s := c.shards[1].primary(), &sequence{}
 		ts := s.put(t, c, 1, c.key(1, 0), "value")
@@ -66,7 +73,11 @@ func otherReplica(t testing.TB) *Server {
 }
 
 func TestCheckpointRestoresTheWholeState(t *testing.T) {
-	checkpoint, hash := busyCheckpoint(t)
+	forEachReleasedFormat(t, testCheckpointRestoresTheWholeState)
+}
+
+func testCheckpointRestoresTheWholeState(t *testing.T, format uint32) {
+	checkpoint, hash := busyCheckpoint(t, format)
 	kinds := map[string]int{}
 	for reader := bytes.NewReader(checkpoint); ; {
 		var record pb.CheckpointRecord
@@ -90,7 +101,11 @@ func TestCheckpointRestoresTheWholeState(t *testing.T) {
 			kinds["end"]++
 		}
 	}
-	require.Equal(t, map[string]int{"header": 1, "object": 3, "prepared": 1, "decision": 5, "read stamp": 1, "end": 1}, kinds)
+	want := map[string]int{"header": 1, "object": 3, "prepared": 1, "decision": 5, "end": 1}
+	if format == 1 { // in later formats only the primary keeps read timestamps
+		want["read stamp"] = 1
+	}
+	require.Equal(t, want, kinds)
 
 	server := otherReplica(t)
 	require.NoError(t, server.Machine().Restore(bytes.NewReader(checkpoint)))
@@ -120,7 +135,11 @@ func TestSnapshotIsIsolatedFromLaterOperations(t *testing.T) {
 }
 
 func TestDamagedCheckpointIsRefused(t *testing.T) {
-	checkpoint, _ := busyCheckpoint(t)
+	forEachReleasedFormat(t, testDamagedCheckpointIsRefused)
+}
+
+func testDamagedCheckpointIsRefused(t *testing.T, format uint32) {
+	checkpoint, _ := busyCheckpoint(t, format)
 	server := otherReplica(t)
 	before := server.state
 	for cut := range checkpoint {
@@ -134,6 +153,16 @@ func TestDamagedCheckpointIsRefused(t *testing.T) {
 	failing := io.MultiReader(bytes.NewReader(checkpoint[:len(checkpoint)/2]), failingReader{})
 	require.ErrorIs(t, server.Machine().Restore(failing), errReader)
 	require.Same(t, before, server.state)
+}
+
+func TestWriteErrorFailsACheckpoint(t *testing.T) {
+	snapshot, err := otherReplica(t).Machine().Snapshot()
+	require.NoError(t, err)
+	defer snapshot.Release()
+	reader, writer := io.Pipe()
+	require.NoError(t, reader.Close())
+	_, err = snapshot.WriteTo(writer)
+	require.ErrorIs(t, err, io.ErrClosedPipe)
 }
 
 var errReader = errors.New("the reader failed")

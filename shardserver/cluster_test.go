@@ -18,6 +18,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/history"
 )
 
 // cluster is a set of shards in one process, with a coordinator that fails only on request. It is the Router of
@@ -75,13 +76,27 @@ func newCluster(t testing.TB, shards, replicas int, tune func(*Options)) *cluste
 	return c
 }
 
+// options returns the options of a replica with a new cluster's log format. Moves are disabled, as in a new cluster.
+func (c *cluster) options(shard txn.ShardID, replica replication.ReplicaID) Options {
+	return Options{Shard: shard, Replica: replica, Router: c, Format: history.FormatNewest}
+}
+
+// withFormat makes a new group start with an older log format.
+func withFormat(format uint32) func(*Options) {
+	return func(o *Options) { o.Format = format }
+}
+
+// keepInDoubt keeps the primary from terminating a prepared transaction because of its age.
+func keepInDoubt(o *Options) { o.InDoubtAge = time.Hour }
+
 func (c *cluster) start(id txn.ShardID, replicas int, tune func(*Options)) {
 	s := &shard{id: id}
 	addresses := map[replication.ReplicaID]string{}
 	var machines []replication.StateMachine
 	for i := range replicas {
 		addresses[replication.ReplicaID(i+1)] = fmt.Sprintf("shard-%d.replica-%d:1", id, i+1)
-		options := Options{Shard: id, Replica: replication.ReplicaID(i + 1), AddressOf: func(id replication.ReplicaID) string { return addresses[id] }, Router: c}
+		options := c.options(id, replication.ReplicaID(i+1))
+		options.AddressOf = func(id replication.ReplicaID) string { return addresses[id] }
 		if tune != nil {
 			tune(&options)
 		}
@@ -166,9 +181,12 @@ func (c *cluster) RefreshBound(ctx context.Context) (txn.Timestamp, error) {
 func (c *cluster) SlotsOf(shard txn.ShardID) (uint64, []uint16, placement.Plan) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.noMap {
+		return 0, nil, placement.Plan{}
+	}
 	var slots []uint16
 	for slot, owner := range c.slots {
-		if owner == uint32(shard) && !c.noMap {
+		if owner == uint32(shard) {
 			slots = append(slots, uint16(slot))
 		}
 	}

@@ -20,7 +20,6 @@ import (
 	"github.com/viewline/viewline/internal/rows/rowfiles"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
-	"github.com/viewline/viewline/txn/history"
 )
 
 const spillMemory = 16 << 10
@@ -37,7 +36,7 @@ func newSpillingShard(t *testing.T, omitted omit.Set, diskOf func(replica int) r
 	s := &spillingShard{value: strings.Repeat("v", 1000)}
 	s.cluster, s.realShard = newReal(t, func(o *Options) {
 		if o.Shard == 1 {
-			o.Format, o.MemoryMax, o.Omit = history.FormatSpill, spillMemory, omitted
+			o.MemoryMax, o.Omit = spillMemory, omitted
 			o.Disk, o.ThresholdLag, o.VersionHorizonLag = new(diskOf(int(o.Replica))), 8*time.Second, 8*time.Second
 		}
 	})
@@ -110,6 +109,27 @@ func TestAWriteLargerThanTheMemoryCommits(t *testing.T) {
 		s.value = strings.Repeat("v", 4*spillMemory)
 		s.fill(t, 3)
 		requireValue(t, s.value, ask(t, s.leader(), readRequest(updateMode, s.key(0))))
+	})
+}
+
+func TestAFoldMayOutlastItsRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var slow atomic.Int32
+		s := newSpillingShard(t, 0, func(replica int) rowfiles.Disk {
+			return rowfiles.Disk{Engine: memrows.Engine{BeforeIngest: func() error {
+				if slow.CompareAndSwap(int32(replica), 0) {
+					time.Sleep(foldTimeout + time.Second)
+				}
+				return nil
+			}}}
+		})
+		backup := s.servers[s.leader().options.Replica%3]
+		slow.Store(int32(backup.options.Replica))
+		s.fill(t, 30)
+		pass(foldTimeout + 20*time.Second)
+		require.Zero(t, slow.Load(), "no fold began")
+		require.Zero(t, inStep(backup, func() time.Time { return backup.disk.retryAt }), "the fold counted as failed")
+		require.Positive(t, statusOf(backup).GetCounters()["disk_rows"])
 	})
 }
 
@@ -189,7 +209,7 @@ func applyDuringASlowFold(t *testing.T, c *cluster) string {
 func BenchmarkHotKeysOnASlowDisk(b *testing.B) {
 	c := &cluster{t: b, shards: map[txn.ShardID]*shard{}, slots: placement.Even([]uint32{1})}
 	c.start(1, 1, func(o *Options) {
-		o.Format, o.Disk = history.FormatSpill, &rowfiles.Disk{Engine: memrows.Engine{BeforeRead: func(string) error {
+		o.Disk = &rowfiles.Disk{Engine: memrows.Engine{BeforeRead: func(string) error {
 			time.Sleep(20 * time.Millisecond)
 			return nil
 		}}}

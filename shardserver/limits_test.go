@@ -38,7 +38,7 @@ func TestLimitsOfARead(t *testing.T) {
 
 func TestLimitOfBytesInAPage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, withNewestFormat)
+		c := newCluster(t, 1, 1, nil)
 		defer c.close()
 		server, s := c.shards[1].primary(), &sequence{}
 		s.put(t, c, 1, "a", strings.Repeat("x", 1<<20-len("ab")))

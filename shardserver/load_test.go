@@ -91,7 +91,7 @@ func benchmarkLoad(b *testing.B, puts int) {
 // newShardOnDisk starts a shard with one replica, as a node would.
 func newShardOnDisk(b *testing.B) (*cluster, *Server, *vr.Replica) {
 	c := &cluster{t: b, shards: map[txn.ShardID]*shard{}, slots: placement.Even([]uint32{1})}
-	server, err := New(Options{Shard: 1, Replica: 1, Router: c, Format: history.FormatNewest})
+	server, err := New(c.options(1, 1))
 	require.NoError(b, err)
 	directory := b.TempDir()
 	require.NoError(b, storage.CreateLog(directory, storage.LogWAL))

@@ -21,7 +21,7 @@ type slotMove struct {
 	c *cluster
 }
 
-// enableMoves raises both shards to the format of moves.
+// enableMoves enables moves on both shards.
 func enableMoves(t *testing.T, c *cluster) slotMove {
 	t.Helper()
 	for _, s := range c.shards {
@@ -96,7 +96,7 @@ func removeBeforeTheEnd(t *testing.T, c *cluster) string {
 
 func TestMoveOfTheLargestTransactionAndValues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 2, withNewestFormat)
+		c := newCluster(t, 2, 2, nil)
 		defer c.close()
 		m, s, large := enableMoves(t, c), &sequence{}, string(bytes.Repeat([]byte{'v'}, txn.ValueBytesMax))
 		for range 3 {
@@ -118,7 +118,7 @@ func TestMoveOfTheLargestTransactionAndValues(t *testing.T) {
 
 func TestMoveIntoAFullShardIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 3, withNewestFormat)
+		c := newCluster(t, 2, 3, nil)
 		defer c.close()
 		m := enableMoves(t, c)
 		(&sequence{}).put(t, c, 1, c.key(1, 0), string(make([]byte, 900)))
@@ -138,7 +138,7 @@ func TestMoveIntoAFullShardIsRefused(t *testing.T) {
 
 func TestAnEmptyShardIsUnusedOnceItsRecordsAreForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, withNewestFormat)
+		c := newCluster(t, 2, 1, nil)
 		defer c.close()
 		m := enableMoves(t, c)
 		unused := func(shard txn.ShardID) bool {
@@ -156,7 +156,7 @@ func TestAnEmptyShardIsUnusedOnceItsRecordsAreForgotten(t *testing.T) {
 // A backup may lag behind the log's format, so it goes by RequireShares.
 func TestOlderClientsAreRefusedOnceSlotsCanMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, withNewestFormat)
+		c := newCluster(t, 1, 1, nil)
 		defer c.close()
 		server, key := c.shards[1].primary(), c.key(1, 0)
 		scanned := (&sequence{}).transaction(c.newTimestamp(), []txn.ShardID{1}, "value", key)
@@ -177,7 +177,6 @@ func TestOlderClientsAreRefusedOnceSlotsCanMove(t *testing.T) {
 
 func releaseWithoutEnablingMoves(t *testing.T, c *cluster) (wrong string) {
 	source := c.shards[1].primary()
-	require.NoError(t, upgrade(t, source, termOf(source).view, history.FormatNewest))
 	slotMove{t, c}.step(1, pb.MoveStep_MOVE_STEP_RELEASE)
 	if page := ask(t, source, scanRequest(&pb.ScanRequest{})).GetScan(); page != nil && len(page.GetOids()) == 0 {
 		return "the scan of an older client missed a key"

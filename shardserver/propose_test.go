@@ -86,7 +86,7 @@ func TestDeferrableCommits(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := fixture{cluster: newCluster(t, 2, 1, withNewestFormat), sequence: &sequence{}}
+				f := fixture{cluster: newCluster(t, 2, 1, keepInDoubt), sequence: &sequence{}}
 				defer f.close()
 				f.server, f.writer = f.shards[1].primary(), prepared(t, f.cluster, f.sequence, 0)
 				if test.before != nil {
@@ -127,7 +127,7 @@ func TestNextReadComesBeforeTheCommitIsApplied(t *testing.T) {
 // Each commit in a shared log entry gets its own response, even if the others fail.
 func TestCommitsThatShareAnEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := newCluster(t, 2, 3, withNewestFormat), &sequence{}
+		c, s := newCluster(t, 2, 3, keepInDoubt), &sequence{}
 		defer c.close()
 		server, member := c.shards[1].primary(), c.shards[1].group.members[0]
 		one, dead, other := prepared(t, c, s, 0), prepared(t, c, s, 1), prepared(t, c, s, 2)
@@ -162,7 +162,7 @@ func TestCommitsThatShareAnEntry(t *testing.T) {
 // A log entry holds a bounded number of commits, all of one view.
 func TestSharedEntriesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := newCluster(t, 2, 3, withNewestFormat), &sequence{}
+		c, s := newCluster(t, 2, 3, keepInDoubt), &sequence{}
 		defer c.close()
 		server, member := c.shards[1].primary(), c.shards[1].group.members[0]
 		writer := prepared(t, c, s, 0)
@@ -248,7 +248,7 @@ func (m copyingMachine) Apply(first replication.OpNumber, operations [][]byte) [
 // A backend may apply a copy of the proposed bytes. The result then comes back encoded, through the backend.
 func TestResultsWhenBackendAppliesCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 2, withNewestFormat)
+		c := newCluster(t, 2, 2, keepInDoubt)
 		defer c.close()
 		group := c.shards[1].group
 		s, next := &sequence{}, group.members[1]

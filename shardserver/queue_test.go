@@ -120,7 +120,7 @@ func contenders(t *testing.T, c *cluster, count int) []*run {
 func withCluster(t *testing.T, play func(t *testing.T, c *cluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 3, func(o *Options) { withNewestFormat(o); o.TerminateEarlyAfter = -1 })
+		c := newCluster(t, 2, 3, func(o *Options) { o.InDoubtAge, o.TerminateEarlyAfter = time.Hour, -1 })
 		defer c.close()
 		play(t, c)
 		pass(priorityWindow + time.Second)

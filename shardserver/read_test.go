@@ -259,7 +259,7 @@ func anyReplicaRequest(ts txn.Timestamp, oids ...string) *pb.Request {
 // before that. Neither needs a replication round.
 func TestBackupsServeResolvedSnapshots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 3, withNewestFormat)
+		c := newCluster(t, 1, 3, nil)
 		defer c.close()
 		group, backup, s := c.shards[1].group, c.shards[1].servers[2], &sequence{}
 		s.put(t, c, 1, "a", "1")
@@ -341,7 +341,6 @@ type observedRead struct {
 
 func newStaleReadWorkload(t *testing.T, seed uint64, omitted omit.Set) *staleReadWorkload {
 	return &staleReadWorkload{t: t, random: rand.New(rand.NewPCG(seed, 1)), cluster: newCluster(t, 1, 3, func(o *Options) {
-		withNewestFormat(o)
 		o.OmitHistory, o.TerminateEarlyAfter, o.HandBackAfter = omitted, -1, time.Millisecond
 		o.ThresholdLag, o.VersionHorizonLag, o.RecordHorizonLag, o.AdvanceInterval = 50*time.Millisecond, 200*time.Millisecond, 20*time.Second, 5*time.Millisecond
 	})}
@@ -442,7 +441,7 @@ func (w *staleReadWorkload) wrong() string {
 // Without a timestamp from the coordinator, a read fails rather than return a value that may have expired.
 func TestOnlyAReadNearAnExpiryNeedsTheCoordinator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, withNewestFormat)
+		c := newCluster(t, 1, 1, nil)
 		defer c.close()
 		server, s, x := c.shards[1].primary(), &sequence{}, c.key(1, 0)
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, onePhaseRequest(s.writing(c, txn.WriteEntry{OID: x, Kind: txn.Put, Lasts: 10_000}))))
@@ -459,7 +458,7 @@ func TestOnlyAReadNearAnExpiryNeedsTheCoordinator(t *testing.T) {
 // as expired only after a second barrier.
 func TestExpiryCheckRepeatsReadBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, withNewestFormat)
+		c := newCluster(t, 1, 1, nil)
 		defer c.close()
 		server, s, x := c.shards[1].primary(), &sequence{}, c.key(1, 0)
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, onePhaseRequest(s.writing(c, txn.WriteEntry{OID: x, Kind: txn.Put, Lasts: 100}))))

@@ -40,7 +40,7 @@ func (r *realShard) reconfigureTo(t *testing.T, ids ...replication.ReplicaID) {
 // every acknowledged increment counts exactly once.
 func TestInDoubtTransactionsSurviveReconfiguration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, real := newReal(t, func(o *Options) { o.InDoubtAge = time.Hour }) // none of these replicas finishes a transaction
+		c, real := newReal(t, keepInDoubt) // none of these replicas finishes a transaction
 		defer real.close(t, c)
 		pass(2 * time.Second)
 		s := &sequence{}

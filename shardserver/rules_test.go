@@ -14,7 +14,6 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
-	"github.com/viewline/viewline/txn/history"
 )
 
 // TestEachRuleIsNeeded runs one scenario for each rule, with and without the rule. A scenario returns the anomaly that
@@ -136,7 +135,9 @@ func writeBelowAnEarlierSnapshot(t *testing.T, c *cluster) string {
 func readPastAnUnknownOutcome(t *testing.T, c *cluster) string {
 	group, server, s := c.shards[1].group, c.shards[1].primary(), &sequence{}
 	request := onePhaseRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, "new", c.key(1, 0)))
-	operation, err := encodeOperation(onePhaseOperation(termOf(server).number, request.GetCommitOnePhase().GetTransaction()))
+	proposal := onePhaseOperation(termOf(server).number, request.GetCommitOnePhase().GetTransaction())
+	proposal.Version, proposal.After = decidedVersion, 1 // it follows the commit of "old"
+	operation, err := encodeOperation(proposal)
 	require.NoError(t, err)
 	group.members[0].hold(true, false)
 	write := begin(server, request, time.Time{})
@@ -160,7 +161,6 @@ func readInTheFuture(t *testing.T, c *cluster) string {
 
 func appendBelowALatestRead(t *testing.T, c *cluster) string {
 	server, s, x := c.shards[1].primary(), &sequence{}, c.key(1, 1)
-	require.NoError(t, upgrade(t, server, termOf(server).view, history.FormatAtomicOps))
 	add := func(ts txn.Timestamp, item string) {
 		write := s.transaction(ts, []txn.ShardID{1}, item, x)
 		write.Writes[0].Kind = txn.Append

@@ -28,7 +28,7 @@ func requirePage(t testing.TB, response *pb.Response, oids ...string) *pb.ScanRe
 // Later writes below the scan are refused, but only in the range that it has read.
 func TestScanSeesNoPhantom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, func(o *Options) { withNewestFormat(o); o.TerminateEarlyAfter = -1 })
+		c := newCluster(t, 1, 1, func(o *Options) { o.TerminateEarlyAfter = -1 })
 		defer c.close()
 		server, s := c.shards[1].primary(), &sequence{}
 		s.put(t, c, 1, "b", "1")
@@ -64,7 +64,7 @@ func TestScanSeesNoPhantom(t *testing.T) {
 // One read barrier, begun after the snapshot's timestamp was issued, covers all pages of the snapshot.
 func TestScanNeedsOneReadBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, withNewestFormat)
+		c := newCluster(t, 1, 1, nil)
 		defer c.close()
 		server, member := c.shards[1].primary(), c.shards[1].group.members[0]
 		ts := uint64(c.newTimestamp())
@@ -85,7 +85,7 @@ func TestScanNeedsOneReadBarrier(t *testing.T) {
 // A page has about 1 MiB. A keys-only scan returns no values.
 func TestPagesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, withNewestFormat)
+		c := newCluster(t, 1, 1, nil)
 		defer c.close()
 		server, s := c.shards[1].primary(), &sequence{}
 		for _, oid := range []string{"a", "b", "c"} {
@@ -107,7 +107,6 @@ func TestPagesAreBounded(t *testing.T) {
 func TestScansThatAreRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) {
-			withNewestFormat(o)
 			o.ThresholdLag, o.VersionHorizonLag, o.RecordHorizonLag = time.Second, 2*time.Second, 3*time.Second
 		})
 		defer c.close()
@@ -134,7 +133,7 @@ func TestScansThatAreRefused(t *testing.T) {
 // Below log format 4, an older release without scans may become primary.
 func TestScanNeedsFormat4(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, func(o *Options) { o.Format = history.FormatScans - 1 })
+		c := newCluster(t, 1, 1, withFormat(history.FormatScans-1))
 		defer c.close()
 		server, scan := c.shards[1].primary(), scanRequest(&pb.ScanRequest{Timestamp: uint64(c.newTimestamp())})
 		require.Contains(t, requireCode(t, pb.Code_CODE_VERSION, ask(t, server, scan)).GetMessage(), "viewline upgrade")
@@ -146,7 +145,7 @@ func TestScanNeedsFormat4(t *testing.T) {
 // A scan in an update transaction sees proposed writes, and waits briefly for transactions that may still abort.
 func TestScanForAnUpdate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, func(o *Options) { withNewestFormat(o); o.TerminateEarlyAfter = -1 })
+		c := newCluster(t, 2, 1, func(o *Options) { o.InDoubtAge, o.TerminateEarlyAfter = time.Hour, -1 })
 		defer c.close()
 		server, member, s := c.shards[1].primary(), c.shards[1].group.members[0], &sequence{}
 		a, b := c.key(1, 0), c.key(1, 1)
@@ -173,7 +172,7 @@ func TestScanForAnUpdate(t *testing.T) {
 // Before the upgrade no transaction can include a range.
 func TestRangesNeedFormat4(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, func(o *Options) { o.Format = history.FormatScans - 1 })
+		c := newCluster(t, 1, 1, withFormat(history.FormatScans-1))
 		defer c.close()
 		reader := (&sequence{}).transaction(c.newTimestamp(), []txn.ShardID{1}, "new", "a")
 		reader.Ranges = []txn.RangeEntry{{}}

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -36,6 +37,21 @@ func TestThresholdAndHorizonsFollow(t *testing.T) {
 		require.Less(t, sizesOf(server).Versions, 125)
 		require.Less(t, sizesOf(server).Decisions, 190)
 		requireStatus(t, txn.StatusForgotten, txn.Forgotten, ask(t, server, onePhaseRequest(slow)))
+	})
+}
+
+func TestRefusedAdvanceIsRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 1, nil)
+		defer c.close()
+		server, member := c.shards[1].primary(), c.shards[1].group.members[0]
+		written := (&sequence{}).put(t, c, 1, c.key(1, 0), "value")
+		member.setRefuse(replication.ErrOverloaded)
+		pass(2 * DefaultThresholdLag)
+		require.Less(t, inStep(server, server.state.Threshold), written)
+		member.setRefuse(nil)
+		pass(2 * DefaultAdvanceInterval)
+		require.Greater(t, inStep(server, server.state.Threshold), written)
 	})
 }
 
@@ -180,7 +196,7 @@ func TestLagEstimatorIgnoresPausedClient(t *testing.T) {
 // The commit's shard-assigned timestamp is new, but its placeholder is too old for a short lag.
 func TestLagCoversSlowShardAssignedCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, func(o *Options) { withNewestFormat(o); o.PeriodicMarks = true })
+		c := newCluster(t, 1, 1, func(o *Options) { o.PeriodicMarks = true })
 		defer c.close()
 		server, s := c.shards[1].primary(), &sequence{}
 		for _, want := range []pb.Status{pb.Status_STATUS_REFUSED, pb.Status_STATUS_COMMITTED} {
@@ -195,7 +211,7 @@ func TestLagCoversSlowShardAssignedCommit(t *testing.T) {
 // An idle shard logs one operation per second, and its backups can always serve a read as of 1.6 seconds ago.
 func TestResolvedTimestampAdvancesPeriodically(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 2, func(o *Options) { withNewestFormat(o); o.PeriodicMarks = true })
+		c := newCluster(t, 1, 2, func(o *Options) { o.PeriodicMarks = true })
 		defer c.close()
 		(&sequence{}).put(t, c, 1, "a", "1")
 		pass(3 * time.Minute)
@@ -212,7 +228,7 @@ func TestResolvedTimestampAdvancesPeriodically(t *testing.T) {
 // This holds even at the primary, because an estimated timestamp may not have been issued.
 func TestEstimatedTimestampIsReadOnlyWhenResolved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, withNewestFormat)
+		c := newCluster(t, 1, 1, nil)
 		defer c.close()
 		(&sequence{}).put(t, c, 1, "a", "1")
 		server, ts := c.shards[1].primary(), c.newTimestamp()
@@ -231,7 +247,6 @@ func TestEstimatedTimestampIsReadOnlyWhenResolved(t *testing.T) {
 func TestEstimatedTimestampBelowTheHorizonIsTooOld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) {
-			withNewestFormat(o)
 			o.ThresholdLag, o.VersionHorizonLag, o.RecordHorizonLag = time.Second, 2*time.Second, 3*time.Second
 		})
 		defer c.close()

@@ -22,7 +22,7 @@ func commitNowRequest(t *txn.Transaction) *pb.Request {
 // its placeholder.
 func TestShardAssignsCommitTimestamp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, withNewestFormat)
+		c := newCluster(t, 1, 1, nil)
 		defer c.close()
 		server, s, oid := c.shards[1].primary(), &sequence{}, c.key(1, 0)
 		earlier := c.newTimestamp()
@@ -47,7 +47,6 @@ func TestShardAssignsCommitTimestamp(t *testing.T) {
 func TestShardAssignedCommitFailsWithoutCoordinator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) {
-			withNewestFormat(o)
 			o.WaitsMax = 2
 		})
 		defer c.close()
@@ -71,7 +70,7 @@ func TestShardAssignedCommitFailsWithoutCoordinator(t *testing.T) {
 // Log format 1 stores the transaction as the clerk sent it, so it cannot have a shard-assigned timestamp.
 func TestShardAssignedTimestampNeedsFormat2(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, nil)
+		c := newCluster(t, 1, 1, withFormat(1))
 		defer c.close()
 		s, oid := &sequence{}, c.key(1, 0)
 		requireCode(t, pb.Code_CODE_INVALID_ARGUMENT, ask(t, c.shards[1].primary(), commitNowRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, "1", oid))))
@@ -86,7 +85,7 @@ func prepareNowRequest(t *txn.Transaction) *pb.Request {
 // the decision.
 func TestParticipantsShareAssignedTimestamp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, withNewestFormat)
+		c := newCluster(t, 2, 1, keepInDoubt)
 		defer c.close()
 		one, other, s, both := c.shards[1].primary(), c.shards[2].primary(), &sequence{}, []txn.ShardID{1, 2}
 		first := s.transaction(c.newTimestamp(), both, "1", c.key(1, 0))
@@ -119,7 +118,7 @@ func TestParticipantsShareAssignedTimestamp(t *testing.T) {
 func TestPrepareIsRejectedWithoutCommonTimestamp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) {
-			withNewestFormat(o)
+			o.InDoubtAge = time.Hour
 			o.WaitsMax = 2
 		})
 		defer c.close()

@@ -17,9 +17,6 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// withNewestFormat makes a new group start with the newest format.
-func withNewestFormat(o *Options) { o.Format, o.InDoubtAge = history.FormatNewest, time.Hour }
-
 // upgrade calls Upgrade and returns its response, which must come within a second.
 func upgrade(t *testing.T, server *Server, view replication.ViewNumber, format uint32) error {
 	t.Helper()
@@ -49,9 +46,9 @@ func requireEqualStates(t *testing.T, s *shard) {
 	require.Equal(t, hash, inStep(restored, restored.state.Hash))
 }
 
-func TestUpgrade(t *testing.T) {
+func TestUpgradeFromFormat1(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 3, func(o *Options) { o.InDoubtAge = time.Hour })
+		c := newCluster(t, 2, 3, func(o *Options) { o.Format, o.InDoubtAge = 1, time.Hour })
 		defer c.close()
 		group, servers, s := c.shards[1].group, c.shards[1].servers, &sequence{}
 		s.put(t, c, 1, c.key(1, 0), "before")
@@ -94,7 +91,7 @@ func TestUpgrade(t *testing.T) {
 // A participant that only reads has nothing to install, and is prepared on every replica nevertheless.
 func TestADecidedParticipantMayOnlyRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 3, withNewestFormat)
+		c := newCluster(t, 2, 3, keepInDoubt)
 		defer c.close()
 		server, s := c.shards[1].primary(), &sequence{}
 		for _, participants := range [][]txn.ShardID{{1, 2}, {1}} {
@@ -116,7 +113,7 @@ func TestADecidedParticipantMayOnlyRead(t *testing.T) {
 // in the same term: with a full disk it could not begin another, and it must still serve reads.
 func TestTheLogRefusesADecidedCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 3, withNewestFormat)
+		c := newCluster(t, 2, 3, nil)
 		defer c.close()
 		server, member, s, x := c.shards[1].primary(), c.shards[1].group.members[0], &sequence{}, c.key(1, 0)
 		s.put(t, c, 1, x, "old")
@@ -152,7 +149,7 @@ func TestTheLogRefusesADecidedCommit(t *testing.T) {
 // A commit that arrives after its fence is refused before other transactions can read its writes.
 func TestCommitAfterFenceIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, withNewestFormat)
+		c := newCluster(t, 2, 1, nil)
 		defer c.close()
 		server, member, s := c.shards[1].primary(), c.shards[1].group.members[0], &sequence{}
 		late := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "late", c.key(1, 0))
@@ -173,7 +170,7 @@ func TestCommitAfterFenceIsRejected(t *testing.T) {
 // A primary that decides transactions proposes no more than the Replicator accepts.
 func TestDecidedCommitsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, withNewestFormat)
+		c := newCluster(t, 2, 1, nil)
 		defer c.close()
 		server, member, s := c.shards[1].primary(), c.shards[1].group.members[0], &sequence{}
 		member.hold(true, false)

@@ -40,10 +40,10 @@ func beginChain(t *testing.T, c *cluster, length int, others ...txn.ShardID) (li
 	return links
 }
 
-// withChainCluster runs a test on three shards of the newest format.
+// withChainCluster runs a test on three shards.
 func withChainCluster(t *testing.T, test func(t *testing.T, c *cluster, server *Server)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3, 3, withNewestFormat)
+		c := newCluster(t, 3, 3, keepInDoubt)
 		defer c.close()
 		server := c.shards[1].primary()
 		test(t, c, server)
@@ -188,8 +188,7 @@ func TestDependenciesInARequestAreIgnored(t *testing.T) {
 
 // failOverWhileAVoteWaits is the scenario of RuleNoVoteIsUnknown.
 func failOverWhileAVoteWaits(t *testing.T, c *cluster) string {
-	server, group := c.shards[1].primary(), c.shards[1].group
-	require.NoError(t, upgrade(t, server, termOf(server).view, history.FormatDependencies))
+	group := c.shards[1].group
 	links := beginChain(t, c, 2)
 	group.elect(group.members[1])
 	code := links[1].vote.await(t).GetError().GetCode()

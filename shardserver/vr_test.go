@@ -115,7 +115,7 @@ func newReal(t *testing.T, tune func(*Options)) (*cluster, *realShard) {
 func (r *realShard) boot(t *testing.T, c *cluster, joining bool, tune func(*Options)) {
 	t.Helper()
 	id := replication.ReplicaID(len(r.servers) + 1)
-	options := Options{Shard: 1, Replica: id, Router: c}
+	options := c.options(1, id)
 	options.AddressOf = func(member replication.ReplicaID) string { return r.addressOf(id, member) }
 	if tune != nil {
 		tune(&options)

@@ -28,7 +28,7 @@ func watchRequest(after, reach txn.Timestamp) *pb.Request {
 func TestWatch(t *testing.T) {
 	for seed := range uint64(40) {
 		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 2, 3, withNewestFormat)
+			c := newCluster(t, 2, 3, keepInDoubt)
 			defer c.close()
 			random, s, group := rand.New(rand.NewPCG(seed, 1)), &sequence{}, c.shards[1].group
 			began := c.newTimestamp()
@@ -86,7 +86,7 @@ func TestWatch(t *testing.T) {
 // longer the primary.
 func TestWatchesWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 2, withNewestFormat)
+		c := newCluster(t, 1, 2, nil)
 		defer c.close()
 		server, now := c.shards[1].primary(), c.newTimestamp()
 		first := begin(server, watchRequest(now, 0), time.Time{})
@@ -113,7 +113,7 @@ func TestWatchesWait(t *testing.T) {
 // Without watches the resolved timestamp is not logged. With one watch, an idle shard logs it once per second.
 func TestWatchesCostLittle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, withNewestFormat)
+		c := newCluster(t, 1, 1, nil)
 		defer c.close()
 		server, member := c.shards[1].primary(), c.shards[1].group.members[0]
 		pass(time.Minute)
@@ -146,7 +146,7 @@ func TestWatchesCostLittle(t *testing.T) {
 func TestWatchResumesAfterAnHour(t *testing.T) {
 	for history, found := range map[time.Duration]bool{0: false, 2 * time.Hour: true} {
 		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 1, 1, func(o *Options) { withNewestFormat(o); o.VersionHorizonLag = history })
+			c := newCluster(t, 1, 1, func(o *Options) { o.VersionHorizonLag = history })
 			defer c.close()
 			after, s, want := c.newTimestamp(), &sequence{}, []uint64{}
 			for range 60 {
@@ -170,7 +170,7 @@ func TestWatchResumesAfterAnHour(t *testing.T) {
 // An expiry is reported promptly, even on an idle shard.
 func TestWatchReportsExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, withNewestFormat)
+		c := newCluster(t, 1, 1, nil)
 		defer c.close()
 		server, lease := c.shards[1].primary(), (&sequence{}).transaction(c.newTimestamp(), []txn.ShardID{1}, "mine", "lease")
 		lease.Writes[0].Lasts = 4300
@@ -197,7 +197,7 @@ func TestWatchReportsExpiry(t *testing.T) {
 // After the primary had to serve a stale read, backups can serve the next.
 func TestStaleReadAdvancesResolvedTimestamp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 3, withNewestFormat)
+		c := newCluster(t, 1, 3, nil)
 		defer c.close()
 		(&sequence{}).put(t, c, 1, "a", "1")
 		pass(time.Second)
@@ -214,7 +214,7 @@ func TestStaleReadAdvancesResolvedTimestamp(t *testing.T) {
 // A transaction on a slow link commits after a few attempts, despite a watch. Afterwards the lag decays.
 func TestLagCoversSlowTransactions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, withNewestFormat)
+		c := newCluster(t, 1, 1, nil)
 		defer c.close()
 		server, s, slow := c.shards[1].primary(), &sequence{}, 1500*time.Millisecond
 		inStep(server, func() any {
@@ -244,7 +244,6 @@ func TestLagCoversSlowTransactions(t *testing.T) {
 func TestWatchesThatAreRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) {
-			withNewestFormat(o)
 			o.ThresholdLag, o.VersionHorizonLag, o.RecordHorizonLag = time.Second, 2*time.Second, 3*time.Second
 		})
 		defer c.close()
@@ -271,7 +270,7 @@ func TestWatchesThatAreRefused(t *testing.T) {
 // Below log format 4, an older release without watches may become primary.
 func TestWatchNeedsFormat4(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, func(o *Options) { o.Format = history.FormatScans - 1 })
+		c := newCluster(t, 1, 1, withFormat(history.FormatScans-1))
 		defer c.close()
 		server := c.shards[1].primary()
 		require.Contains(t, requireCode(t, pb.Code_CODE_VERSION, ask(t, server, watchRequest(c.newTimestamp(), 0))).GetMessage(), "viewline upgrade")
@@ -283,7 +282,7 @@ func TestWatchNeedsFormat4(t *testing.T) {
 // Waiting watch requests are bounded in number and in size.
 func TestWatchesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, withNewestFormat)
+		c := newCluster(t, 1, 1, nil)
 		defer c.close()
 		server, now := c.shards[1].primary(), c.newTimestamp()
 		var waiting []*pending
@@ -318,7 +317,7 @@ func watchKeyRequest(after txn.Timestamp, key string) *pb.Request {
 // TestIdleWatchesDoNotExamineUnrelatedChanges: the shard examines each change once, for all of them.
 func TestIdleWatchesDoNotExamineUnrelatedChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, withNewestFormat)
+		c := newCluster(t, 1, 1, nil)
 		defer c.close()
 		server, s, now := c.shards[1].primary(), &sequence{}, c.newTimestamp()
 		var idle []*pending
@@ -341,7 +340,7 @@ func TestIdleWatchesDoNotExamineUnrelatedChanges(t *testing.T) {
 // TestWatchIsWokenByADecisionBelowOtherWatches: idle watches have passed the transaction's timestamp by then.
 func TestWatchIsWokenByADecisionBelowOtherWatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, withNewestFormat)
+		c := newCluster(t, 2, 1, keepInDoubt)
 		defer c.close()
 		server, s, now := c.shards[1].primary(), &sequence{}, c.newTimestamp()
 		key, other := c.key(1, 0), c.key(1, 1)
