@@ -106,7 +106,8 @@ func (a *app) restore(ctx context.Context, store backup.Store, at txn.Timestamp)
 			}
 			progress.Show("%d of %d files %s", p.Files, p.Of, verb)
 		}}
-		options.Suspect = a.suspectWarning("this restore uses", "check the restored data")
+		options.Suspect = a.suspectWarning("this restore uses",
+			"if the original cluster still exists, restore a new full backup of it instead")
 		err = a.withRestoreClerk(ctx, func(c *clerk.Clerk) (err error) {
 			result, err = backup.Restore(ctx, c, store, at, options)
 			return err

@@ -188,7 +188,7 @@ func (d *csvDecoder) warnOfSpaces(row []string, keyColumn, valueColumn int) {
 	case spaced && d.padded:
 		d.warn("removed the spaces around a cell, because the header has them too; to keep them, quote the cell")
 	case spaced:
-		d.warnUnlessExport("kept the spaces around a cell; if they are padding, put a space into the header too")
+		d.warnUnlessExport("kept the spaces around a cell; to remove them, add a space after a separator in the header")
 	}
 	if d.quotedPadding && (hasOuterSpace(row[keyColumn]) || hasOuterSpace(row[valueColumn])) {
 		d.warn("kept the spaces in a quoted cell, although the header has them too; if they are padding, remove them")

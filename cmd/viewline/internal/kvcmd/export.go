@@ -32,7 +32,7 @@ import reads. The export is one snapshot that includes every previously acknowle
 long it takes. It needs temporary space for a copy of the data, next to FILE or, for -, in $TMPDIR.
 
 FILE is created or replaced only when the export is complete. Once it has started, the export waits
-for unavailable shards, unless --timeout is set explicitly.
+up to five minutes for a shard that does not respond. An explicit --timeout limits the whole export.
 
 In CSV, an apostrophe precedes text that a spreadsheet would take for a formula. Import removes it;
 if another program has saved the file again, import needs --cells export for that.

@@ -43,7 +43,7 @@ to a table, whose indexes an import does not update.
 
 Export puts an apostrophe before text that a spreadsheet would take for a formula. Import removes it
 only if the file begins exactly as an export does. Pass --cells export for an export that another
-program has saved again, or --cells literal to take every cell as it is.
+program has saved again, or --cells literal to undo no escapes.
 
 The import is not atomic: it commits in batches, and --timeout limits each one. It is safe to run
 again after an interruption. At an invalid record it stops with exit code 1, and has then imported
@@ -170,8 +170,8 @@ func (j *importJob) copy(reader *dump.Reader, began time.Time) error {
 	}
 }
 
-const tableWarning = "the key belongs to a table, and import does not update indexes; unless the file has the whole " +
-	"table and the cluster had none of it, drop its indexes and build them again"
+const tableWarning = "the key belongs to a table, and import does not update indexes; drop them and build them " +
+	"again, unless you import a whole table that did not exist"
 
 // isTableKey reports whether a key has a form that package table writes; see docs/internals/FORMATS.md#table-keys.
 func isTableKey(key string) bool {
