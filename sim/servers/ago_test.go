@@ -12,6 +12,7 @@ import (
 
 	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // aheadMax is how far timestamps may be ahead of the clock after coordinator failovers. Until the clock catches up, a
@@ -49,7 +50,7 @@ func TestViewAgoMeetsItsStalenessBound(t *testing.T) {
 		w.start()
 		defer w.close()
 		h := newHistory()
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), testutil.Size(2*time.Second, 5*time.Second))
 		defer cancel()
 		var callers sync.WaitGroup
 		for n := range 4 {

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/shardserver"
 	"github.com/viewline/viewline/txn"
 )
@@ -111,12 +111,8 @@ func (h atomicHistory) work(aliveCtx context.Context, w *world, c *clerk.Clerk, 
 	}
 }
 
-func runAtomicHistory(t *testing.T, seed uint64) {
-	w := newWorld(t, seed, 2)
-	w.raft = *onRaft
-	w.tune = func(o *shardserver.Options) {
-		o.ThresholdLag, o.VersionHorizonLag, o.Format = 5*time.Second, 6*time.Second, shardFormat
-	}
+func runAtomicHistory(t *testing.T, w *world, seed uint64) {
+	w.tune = func(o *shardserver.Options) { o.ThresholdLag, o.VersionHorizonLag = 5*time.Second, 6*time.Second }
 	w.start()
 	h := atomicHistory{newHistory()}
 	dial := func(name string) *clerk.Clerk {
@@ -138,11 +134,10 @@ func runAtomicHistory(t *testing.T, seed uint64) {
 	injectFaults(running, t, w, h.history, *duration)
 	stop()
 	callers.Wait()
-	time.Sleep(15 * time.Second)
+	time.Sleep(testutil.Size(3*time.Second, 15*time.Second))
 	c := dial("the last")
 	h.resolve(t, c)
 	require.NoError(t, c.Close())
-	time.Sleep(30 * time.Second)
 	w.requireResolved(t)
 	w.close()
 	t.Logf("seed %d: %+v, %v", seed, h.Counts(), h.counts)
@@ -152,10 +147,5 @@ func runAtomicHistory(t *testing.T, seed uint64) {
 
 // This is TestHistories with atomic operations, conditions and TTLs.
 func TestHistoriesOfAtomicOps(t *testing.T) {
-	for i := range *seeds {
-		seed := *firstSeed + uint64(i)
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { runAtomicHistory(t, seed) })
-		})
-	}
+	forEachSeed(t, runAtomicHistory)
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -22,11 +21,9 @@ import (
 // TestBackupsUnderFaults: backups that outlast their snapshots, beside atomic operations, restore to the state at their timestamps.
 func TestBackupsUnderFaults(t *testing.T) {
 	testutil.SkipUnlessFull(t)
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, *firstSeed, 2)
-		w.raft = *onRaft
+	forEachBackend(t, *firstSeed, 2, func(t *testing.T, w *world) {
 		w.tune = func(o *shardserver.Options) {
-			o.ThresholdLag, o.VersionHorizonLag, o.Format, o.PageBytesMax = 5*time.Second, 20*time.Second, shardFormat, 16<<10
+			o.ThresholdLag, o.VersionHorizonLag, o.PageBytesMax = 5*time.Second, 20*time.Second, 16<<10
 		}
 		w.start()
 		t.Cleanup(w.close)

@@ -18,9 +18,7 @@ import (
 	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/testutil"
-	"github.com/viewline/viewline/shardserver"
 	"github.com/viewline/viewline/txn"
-	shardhistory "github.com/viewline/viewline/txn/history"
 )
 
 // The loads of this file run in virtual time, so they measure the protocol and not the CPU: a client's round trip takes
@@ -164,7 +162,7 @@ func startLoad(t *testing.T, load contentionLoad) *loadRun {
 	load.shards, load.callers, load.reads = cmp.Or(load.shards, 2), max(cmp.Or(load.callers, 64), 0), cmp.Or(load.reads, 2)
 	load.writes = cmp.Or(load.writes, load.reads)
 	w := newWorld(t, 1, load.shards)
-	w.checkpointEvery, w.tune = 1<<20, func(o *shardserver.Options) { o.Format = shardhistory.FormatNewest }
+	w.checkpointEvery = 1 << 20
 	w.slow = map[uint32]time.Duration{1: load.replication, 2: load.replication}
 	w.roundTrip = func(client string) time.Duration {
 		if load.distance > 0 && client == strconv.Itoa(loadClerks-1) {

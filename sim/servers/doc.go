@@ -4,7 +4,8 @@
 //
 // This is an implementation package. It exports nothing.
 //
-// TestHistories injects random faults from a seed, and checks the history that the clerks observed:
+// TestHistories injects random faults from a seed, and checks the history that the clerks observed. It runs on both
+// backends, unless -run selects one:
 //
-//	go test ./sim/servers -run TestHistories -seed 1 -seeds 20 -raft=false -lasts 40s
+//	go test ./sim/servers -run 'TestHistories$/./raft' -seed 1 -seeds 20 -lasts 40s
 package servers

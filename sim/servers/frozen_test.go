@@ -3,7 +3,6 @@ package servers_test
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -22,37 +21,33 @@ func (w *world) freeze(address string, duration time.Duration) {
 // new client and an existing one write well within their ten-second timeout. If both are frozen, the shard must first
 // find the coordinator.
 func TestClientsFailOverFromFrozenPrimary(t *testing.T) {
-	for _, raft := range []bool{false, true} {
-		for _, frozen := range [][]uint32{{0}, {1}, {0, 1}} {
-			if !testutil.Full() && len(frozen) == 1 {
-				continue // both include each
-			}
-			t.Run(fmt.Sprintf("raft=%t,groups%v", raft, frozen), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
-					w := newWorld(t, 1, 1)
-					w.raft = raft
-					w.start()
-					defer w.close()
-					old := w.clerk(t, "old")
-					for range 30 {
-						_, err := put(t, old, 30*time.Second, "a")
-						require.NoError(t, err)
-					}
-					for _, group := range frozen {
-						w.freeze(w.primary(group).address, time.Minute)
-					}
-					time.Sleep(10 * time.Second)
-					fresh := w.clerk(t, "fresh")
-					for _, c := range []*clerk.Clerk{fresh, old} {
-						took, err := put(t, c, 10*time.Second, "a")
-						require.NoError(t, err)
-						require.Less(t, took, time.Duration(2*len(frozen))*time.Second)
-					}
-					time.Sleep(time.Minute)
-					require.NoError(t, old.Close())
-					require.NoError(t, fresh.Close())
-				})
-			})
+	for _, frozen := range [][]uint32{{0}, {1}, {0, 1}} {
+		if !testutil.Full() && len(frozen) == 1 {
+			continue // both include each
 		}
+		t.Run(fmt.Sprintf("groups%v", frozen), func(t *testing.T) {
+			forEachBackend(t, 1, 1, func(t *testing.T, w *world) {
+				w.start()
+				defer w.close()
+				old := w.clerk(t, "old")
+				for range 30 {
+					_, err := put(t, old, 30*time.Second, "a")
+					require.NoError(t, err)
+				}
+				for _, group := range frozen {
+					w.freeze(w.primary(group).address, time.Minute)
+				}
+				time.Sleep(10 * time.Second)
+				fresh := w.clerk(t, "fresh")
+				for _, c := range []*clerk.Clerk{fresh, old} {
+					took, err := put(t, c, 10*time.Second, "a")
+					require.NoError(t, err)
+					require.Less(t, took, time.Duration(2*len(frozen))*time.Second)
+				}
+				time.Sleep(time.Minute)
+				require.NoError(t, old.Close())
+				require.NoError(t, fresh.Close())
+			})
+		})
 	}
 }

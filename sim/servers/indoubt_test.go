@@ -80,7 +80,7 @@ func TestReadersDoNotStarveALargeWriter(t *testing.T) {
 						}
 					})
 				}
-				for range 3 {
+				for range testutil.Size(1, 3) {
 					took, err := large(t, writer, small, 8, 20*time.Second)
 					t.Logf("8 MiB: %v", took)
 					require.NoError(t, err)

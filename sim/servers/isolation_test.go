@@ -109,7 +109,7 @@ func TestWritesToNeverReachedShardFailDefinitely(t *testing.T) {
 			w.nodes[address(2, r)].stop()
 		}
 		time.Sleep(time.Second)
-		for i := range 40 {
+		for i := range testutil.Size(12, 40) {
 			limit := time.Duration(1+97*i) * time.Millisecond
 			_, err = put(t, c, limit, []string{two, one}[:1+i%2]...)
 			require.ErrorIs(t, err, clerk.ErrAborted, "%v", limit)

@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -16,8 +15,10 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/testkit/model"
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/shardserver"
+	shardhistory "github.com/viewline/viewline/txn/history"
 )
 
 // countingStream counts the kinds of commit, and the timestamps that shards piggyback.
@@ -49,15 +50,13 @@ func (s countingStream) RecvMsg(message any) error {
 	return err
 }
 
-// startModelWorld starts a cluster with a random log format, placement and clock skew.
-func startModelWorld(t *testing.T, seed uint64) (w *world, format uint32) {
-	w = newWorld(t, seed, 2)
-	w.raft = *onRaft
+// startForModel starts the cluster with a random placement and clock skew.
+func (w *world) startForModel() {
 	for range 3 {
 		w.skews = append(w.skews, w.between(-3*time.Second, 3*time.Second))
 	}
-	format, page := []uint32{1, 2, 3, 4, shardFormat, shardFormat}[w.below(6)], []int{0, 16}[w.below(2)]
-	if format >= 4 && w.below(2) == 0 {
+	page := []int{0, 16}[w.below(2)]
+	if w.format >= shardhistory.FormatPlan && w.below(2) == 0 {
 		w.layout.Technique = pb.Technique_TECHNIQUE_NAMES
 		w.layout.Placement = &pb.Placement{Splits: [][]byte{[]byte("hn")}, Pins: []*pb.Pin{{Oid: []byte("bt"), Slot: 1}}}
 		for slot := range w.layout.Slots {
@@ -66,11 +65,10 @@ func startModelWorld(t *testing.T, seed uint64) (w *world, format uint32) {
 	}
 	memory := []int64{0, 32 << 10}[w.below(2)] // it shortens the history
 	w.tune = func(o *shardserver.Options) {
-		o.ThresholdLag, o.VersionHorizonLag, o.Format, o.PageBytesMax = 5*time.Second, 9*time.Second, format, page
+		o.ThresholdLag, o.VersionHorizonLag, o.PageBytesMax = 5*time.Second, 9*time.Second, page
 		o.MemoryMax = memory
 	}
 	w.start()
-	return w, format
 }
 
 // modelClerk returns a clerk of the workload. Those from number 2 on are distant.
@@ -92,7 +90,8 @@ func (w *world) upgradeShards(h *history) {
 	for shard := uint32(1); shard <= 2; time.Sleep(w.between(0, 300*time.Millisecond)) {
 		if n := w.primary(shard); n != nil {
 			done := make(chan error, 1)
-			if n.shard.Upgrade(n.replica.Status().View, shardFormat, func(err error) { done <- err }); <-done == nil {
+			n.shard.Upgrade(n.replica.Status().View, shardhistory.FormatNewest, func(err error) { done <- err })
+			if <-done == nil {
 				h.count("upgrade")
 				shard++
 			}
@@ -100,8 +99,8 @@ func (w *world) upgradeShards(h *history) {
 	}
 }
 
-func runModel(t *testing.T, seed uint64) {
-	w, format := startModelWorld(t, seed)
+func runModel(t *testing.T, w *world, seed uint64) {
+	w.startForModel()
 	h := newHistory()
 	var clerks []*clerk.Clerk
 	dial := func(n int, configure func(*clerk.Options)) *clerk.Clerk {
@@ -111,13 +110,13 @@ func runModel(t *testing.T, seed uint64) {
 	workload := model.New(model.Options{Seed: seed, Dial: dial, Pause: 30 * time.Millisecond})
 	defer workload.Stop()
 	require.NoError(t, workload.Start(t.Context()))
-	if format < shardFormat {
+	if w.format < shardhistory.FormatNewest {
 		injectFaults(t.Context(), t, w, h, 4*time.Second)
 		w.upgradeShards(h)
 	}
 	injectFaults(t.Context(), t, w, h, *duration)
 	workload.Stop()
-	for range 30 {
+	for range testutil.Size(12, 30) {
 		time.Sleep(time.Second)
 		w.compareReplicas(t, h)
 		workload.Transact(t.Context())
@@ -126,11 +125,10 @@ func runModel(t *testing.T, seed uint64) {
 	for _, c := range clerks {
 		require.NoError(t, c.Close())
 	}
-	time.Sleep(30 * time.Second)
 	w.requireResolved(t)
 	w.close()
 	require.NoError(t, workload.Check())
-	t.Logf("seed %d, format %d: %v, %v", seed, format, h.counts, workload.Counts())
+	t.Logf("seed %d, format %d: %v, %v", seed, w.format, h.counts, workload.Counts())
 }
 
 func (w *world) compareReplicas(t *testing.T, h *history) {
@@ -149,10 +147,11 @@ func (w *world) compareReplicas(t *testing.T, h *history) {
 }
 
 func TestModelOfAllFeatures(t *testing.T) {
-	for i := range *seeds {
-		seed := *firstSeed + uint64(i)
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { runModel(t, seed) })
-		})
-	}
+	forEachSeed(t, runModel)
+}
+
+// The shards start with the log format of each earlier release, and are upgraded under load.
+func TestModelAcrossAnUpgrade(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	forEachFormat(t, []uint32{1, 4, 7}, runModel)
 }

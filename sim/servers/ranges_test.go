@@ -10,8 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	pb "github.com/viewline/viewline/proto/viewline/v1"
-	"github.com/viewline/viewline/shardserver"
-	shard "github.com/viewline/viewline/txn/history"
 )
 
 // Three shards split the key space at g and n, and two keys are pinned. Transactions over all shards commit, even after
@@ -26,7 +24,6 @@ func TestRangePlacementSurvivesFailover(t *testing.T) {
 		for slot := range w.layout.Slots {
 			w.layout.Slots[slot] = uint32(min(slot, 2) + 1)
 		}
-		w.tune = func(o *shardserver.Options) { o.Format = shard.FormatPlan }
 		w.start()
 		defer w.close()
 		places := map[string]uint32{"a": 1, "b": 3, "fz": 1, "g": 2, "mz": 2, "n": 3, "z": 1}

@@ -12,15 +12,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/shardserver"
-	shardhistory "github.com/viewline/viewline/txn/history"
 )
 
 // withTwoKeys runs a scenario with two clerks and a recently written key on each of two shards.
 func withTwoKeys(t *testing.T, play func(t *testing.T, w *world, first, second *clerk.Clerk, a, b string)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, 2)
-		w.tune = func(o *shardserver.Options) { o.Format = shardhistory.FormatNewest }
 		w.start()
 		defer w.close()
 		first, second := w.clerk(t, "first"), w.clerk(t, "second")

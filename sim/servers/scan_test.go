@@ -24,7 +24,7 @@ import (
 // returns the number of scans and the first anomaly.
 func scans(t *testing.T, seed uint64, omitted omit.Set) (scanned int, wrong error) {
 	w := newWorld(t, seed, 2)
-	w.tune = func(o *shardserver.Options) { o.Format, o.OmitHistory = shard.FormatScans, omitted }
+	w.tune = func(o *shardserver.Options) { o.OmitHistory = omitted }
 	w.start()
 	defer w.close()
 	h := newHistory()
@@ -102,7 +102,7 @@ func TestScansMissRules(t *testing.T) {
 					if rule == 0 {
 						require.NoError(t, wrong)
 					}
-					if wrong != nil || rule == 0 && seed == 3 {
+					if wrong != nil || rule == 0 && seed == testutil.Size[uint64](1, 3) {
 						return
 					}
 					require.Less(t, seed, uint64(10), "no seed fails without the rule")

@@ -14,18 +14,25 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/replication"
-	"github.com/viewline/viewline/shardserver"
 )
 
-// shardFormat is the log format of new clusters.
-const shardFormat = 6
+// forEachBackend runs a test in virtual time on VR and on Raft. The test configures the world and starts it.
+func forEachBackend(t *testing.T, seed uint64, shards int, test func(*testing.T, *world)) {
+	for _, backend := range []string{"vr", "raft"} {
+		t.Run(backend, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t, seed, shards)
+				w.raft = backend == "raft"
+				test(t, w)
+			})
+		})
+	}
+}
 
-// scenario runs a test in virtual time on a new cluster with default options.
+// scenario runs a test on a new cluster of each backend, with default options.
 func scenario(t *testing.T, shards int, test func(*testing.T, *world)) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, *firstSeed, shards)
-		w.raft, w.byte = *onRaft, time.Nanosecond
-		w.tune = func(o *shardserver.Options) { o.Format = shardFormat }
+	forEachBackend(t, *firstSeed, shards, func(t *testing.T, w *world) {
+		w.byte = time.Nanosecond
 		w.start()
 		t.Cleanup(w.close)
 		time.Sleep(time.Second)

@@ -4,22 +4,21 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/shardserver"
 )
 
 // shortenedScenario runs a test on two shards. Overwrites keep the history of shard 1 at its minimum.
 func shortenedScenario(t *testing.T, test func(*testing.T, *world, *clerk.Clerk)) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, *firstSeed, 2)
-		w.raft, w.byte = *onRaft, time.Nanosecond
-		w.tune = func(o *shardserver.Options) { o.Format, o.MemoryMax = shardFormat, 16<<10 }
+	forEachBackend(t, *firstSeed, 2, func(t *testing.T, w *world) {
+		w.byte = time.Nanosecond
+		w.tune = func(o *shardserver.Options) { o.MemoryMax = 16 << 10 }
 		w.start()
 		t.Cleanup(w.close)
 		time.Sleep(time.Second)
@@ -69,7 +68,7 @@ func TestWatchKeepsUpWithShortenedHistory(t *testing.T) {
 						events <- string(event.Bytes)
 					}
 				})
-				for round := range 3 {
+				for round := range testutil.Size(1, 3) {
 					time.Sleep(1900 * time.Millisecond)
 					test.fault(t, w)
 					require.NoError(t, c.Put(limit(t, time.Minute), key, fmt.Append(nil, round)))

@@ -11,7 +11,6 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
-	"github.com/viewline/viewline/shardserver"
 )
 
 // Transactions and scans within one hash tag need only its shard: they work while the other shard is down, also after
@@ -20,7 +19,6 @@ func TestHashTagNeedsOnlyItsShard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, 2)
 		w.layout.Technique, w.layout.Placement = pb.Technique_TECHNIQUE_TAGS, &pb.Placement{Tags: true}
-		w.tune = func(o *shardserver.Options) { o.Format = shardFormat }
 		w.start()
 		defer w.close()
 		c := w.clerk(t, "clerk")

@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -22,8 +21,6 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/recipes/counter"
 	"github.com/viewline/viewline/recipes/queue"
-	"github.com/viewline/viewline/shardserver"
-	shardhistory "github.com/viewline/viewline/txn/history"
 )
 
 // rewritingStream changes the requests and responses of a clerk's sessions.
@@ -104,34 +101,30 @@ func TestMixedClerksMakeProgress(t *testing.T) {
 		"future":      rewriting(false, func(r *pb.Request) { r.Priority = min(r.GetPriority(), 1) * math.MaxUint64 }),
 	}
 	testutil.SkipUnlessFull(t)
-	for _, raft := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(t, 1, 2)
-			w.raft, w.tune = raft, func(o *shardserver.Options) { o.Format = shardhistory.FormatNewest }
-			w.start()
-			defer w.close()
-			load := &mixedLoad{t: t, done: map[string]int{}, goal: 2}
-			clerks := map[string]*clerk.Clerk{}
-			for name, version := range versions {
-				clerks[name] = w.clerk(t, name, version)
-				defer func() { assert.NoError(t, clerks[name].Close()) }()
+	forEachBackend(t, 1, 2, func(t *testing.T, w *world) {
+		w.start()
+		defer w.close()
+		load := &mixedLoad{t: t, done: map[string]int{}, goal: 2}
+		clerks := map[string]*clerk.Clerk{}
+		for name, version := range versions {
+			clerks[name] = w.clerk(t, name, version)
+			defer func() { assert.NoError(t, clerks[name].Close()) }()
+		}
+		c := clerks["current"]
+		load.accounts = []string{keyOn(c, 1, "account/a"), keyOn(c, 2, "account/b"), keyOn(c, 2, "account/c")}
+		var work sync.WaitGroup
+		for name, c := range clerks {
+			for kind, step := range load.steps(c, name) {
+				load.start(&work, name+": "+kind, step)
 			}
-			c := clerks["current"]
-			load.accounts = []string{keyOn(c, 1, "account/a"), keyOn(c, 2, "account/b"), keyOn(c, 2, "account/c")}
-			var work sync.WaitGroup
-			for name, c := range clerks {
-				for kind, step := range load.steps(c, name) {
-					load.start(&work, name+": "+kind, step)
-				}
-			}
-			load.awaitGoal()
-			w.primary(1).stop()
-			load.awaitGoal()
-			load.stop()
-			work.Wait()
-			load.check(c)
-		})
-	}
+		}
+		load.awaitGoal()
+		w.primary(1).stop()
+		load.awaitGoal()
+		load.stop()
+		work.Wait()
+		load.check(c)
+	})
 }
 
 // mixedLoad runs closed loops of different transactions on the same keys.
