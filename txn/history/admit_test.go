@@ -27,7 +27,6 @@ func shardAssignedRules() []ruleTest {
 		// The clerk has lost its connection, and sends another copy.
 		rule: RuleShardAssignedOneCopy, name: "two copies with different timestamps",
 		run: func(s *shard) string {
-			s.upgraded(0)
 			first := s.admitShardAssigned(add(s, 15), 10)
 			second := s.admitShardAssigned(add(s, 16), 10)
 			return fmt.Sprintf("%s, %s, others read %s", first, second, text(s.primary.Read("x")))
@@ -36,7 +35,6 @@ func shardAssignedRules() []ruleTest {
 	}, {
 		rule: RuleRecentPlaceholder, name: "a copy arrives after the first copy's commit is forgotten",
 		run: func(s *shard) string {
-			s.upgraded(0)
 			s.admitShardAssigned(add(s, 15), 10)
 			s.applyAdmitted(s.primary.Operation())
 			s.advance(20, 20, 20)
@@ -47,7 +45,6 @@ func shardAssignedRules() []ruleTest {
 		// A primary counts only the pending fences of its own term, and this one is from an earlier term.
 		rule: RuleRecentPlaceholder, name: "a fence is applied and forgotten while a copy is in flight",
 		run: func(s *shard) string {
-			s.upgraded(0)
 			s.primary.CloseTimestamp(20)
 			reported := s.admitShardAssigned(add(s, 25), 10)
 			if reported != "admitted" {
@@ -64,7 +61,6 @@ func shardAssignedRules() []ruleTest {
 		rule: RuleShardAssignedNeverTooOld, name: "a copy is too old, and the next one is not",
 		also: []omit.Rule{RuleRecentPlaceholder},
 		run: func(s *shard) string {
-			s.upgraded(0)
 			s.advance(20, 0, 0)
 			return s.admitShardAssigned(add(s, 15), 10) + ", then " + s.admitShardAssigned(add(s, 25), 10)
 		},
@@ -93,7 +89,7 @@ func TestAdmitShardAssigned(t *testing.T) {
 		"its timestamp was read already": {before: func(s *shard) { s.primary.RecordSnapshotRead([]string{"x"}, 16) }, want: "refused: read by later"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newShard(t).upgraded(0)
+			s := newShard(t)
 			if test.before != nil {
 				test.before(s)
 			}
@@ -111,7 +107,7 @@ func TestAdmitShardAssigned(t *testing.T) {
 
 // TestPlaceholderIsDroppedWithItsCopy: the primary keeps a placeholder only while its copy is in flight.
 func TestPlaceholderIsDroppedWithItsCopy(t *testing.T) {
-	s := newShard(t).upgraded(0)
+	s := newShard(t)
 	for n := range 10 {
 		require.Equal(t, "admitted", s.admitShardAssigned(s.txn(n, txn.Timestamp(20+n)).put("x", "1"), 10))
 		operation := s.primary.Operation()
@@ -138,7 +134,7 @@ func TestPrefetchedTimestampIsRejectedBelowALaterWrite(t *testing.T) {
 	} {
 		for _, state := range []string{"applied", "in flight", "prepared"} {
 			t.Run(name+", "+state, func(t *testing.T) {
-				s := newShard(t).upgraded(2)
+				s := newShard(t)
 				own := c.own(s.txn(1, 10))
 				s.runStep(2, step{20, c.later, "1", state})
 				verdict, admitted := s.primary.AdmitPrefetched(own.Transaction, true)
@@ -156,7 +152,7 @@ func TestPrefetchedTimestampIsRejectedBelowALaterWrite(t *testing.T) {
 // TestAPrefetchedOperationAppliesToTheValueAtTheCommit: the value below its timestamp has been replaced, or may have
 // expired.
 func TestAPrefetchedOperationAppliesToTheValueAtTheCommit(t *testing.T) {
-	s := newShard(t).upgraded(2)
+	s := newShard(t)
 	s.admitAndApply(s.txn(1, 5).put("replaced", "word").putWithTTL("expiring", "1", 50).putWithTTL("lasting", "1", 5000))
 	s.admitAndApply(s.txn(2, 20).put("replaced", "5"))
 	for i, key := range []string{"replaced", "expiring", "lasting"} {

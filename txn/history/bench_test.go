@@ -23,7 +23,7 @@ type benchmarkShard struct {
 // perSecond is the number of transactions per second of timestamps.
 const perSecond = 5_000
 
-// forFormats runs a benchmark on shards of 100,000 and 1,000,000 keys, with logs of both formats.
+// forFormats runs a benchmark on shards of 100,000 and 1,000,000 keys, with logs of each format.
 func forFormats(b *testing.B, run func(s *benchmarkShard, n int)) {
 	for format := uint32(formatFirst); format <= FormatNewest; format++ {
 		b.Run(fmt.Sprintf("format%d", format), func(b *testing.B) { forSizes(b, format, run) })
@@ -33,7 +33,7 @@ func forFormats(b *testing.B, run func(s *benchmarkShard, n int)) {
 // forSizes reports CPU time, which unlike wall time does not depend on the machine's load.
 func forSizes(b *testing.B, format uint32, run func(s *benchmarkShard, n int)) {
 	for _, objects := range []int{100_000, 1_000_000} {
-		s := &benchmarkShard{shard: newShard(b), random: rand.New(rand.NewPCG(1, 2))}
+		s := &benchmarkShard{shard: newShardIn(b, format), random: rand.New(rand.NewPCG(1, 2))}
 		for i := range objects {
 			s.oids = append(s.oids, fmt.Sprintf("customers/account/%08d", i*7919%objects))
 		}
@@ -44,9 +44,6 @@ func forSizes(b *testing.B, format uint32, run func(s *benchmarkShard, n int)) {
 			}
 			s.commit(t)
 			s.advanceAndSnapshot()
-		}
-		if format > formatFirst {
-			s.upgraded(s.ts())
 		}
 		b.Run(fmt.Sprint(objects), func(b *testing.B) {
 			b.ReportAllocs()
@@ -100,14 +97,6 @@ func (s *benchmarkShard) advanceAndSnapshot() {
 		s.Snapshot()
 	}
 	s.log = nil
-}
-
-// entry returns the operation of the log for a transaction, in its format.
-func (s *benchmarkShard) entry(t *txn.Transaction) PrepareTxn {
-	if !s.primaryValidates() {
-		return PrepareTxn{Lead: s.Term(), Txn: t}
-	}
-	return PrepareTxn{Lead: s.Term(), Txn: withoutReads(t), Decided: true, After: s.commits}
 }
 
 func BenchmarkApplyOnePhase(b *testing.B) {

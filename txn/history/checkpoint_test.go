@@ -52,9 +52,9 @@ func restore(t testing.TB, s *State) *State {
 	return restored
 }
 
-// shardWithEveryRecord returns a shard with every kind of record.
-func shardWithEveryRecord(t testing.TB) *shard {
-	s := newShard(t)
+// shardWithEveryRecord returns a shard with every kind of record that a log format has.
+func shardWithEveryRecord(t testing.TB, format uint32) *shard {
+	s := newShardIn(t, format)
 	s.commit(s.txn(1, 5).put("a", "1").put("b", "1").put("c", "1"))
 	s.commit(s.txn(2, 7).read("a").del("c"))
 	s.commit(s.txn(3, 9).read("b").put("a", "2"))
@@ -75,78 +75,88 @@ func shardWithEveryRecord(t testing.TB) *shard {
 }
 
 func TestRestoreIsTheSameState(t *testing.T) {
-	s := shardWithEveryRecord(t)
-	check(t, s.State)
-	restored := restore(t, s.State)
-	check(t, restored)
-	require.Equal(t, s.Hash(), restored.Hash())
-	require.Equal(t, s.Counters(), restored.Counters())
-	require.Equal(t, s.Unended(txn.Attempt{}, 10), restored.Unended(txn.Attempt{}, 10))
-	for _, o := range []Operation{
-		CommitTxn{s.txn(4, 20, 1, 2).Attempt},
-		CommitTxn{s.txn(5, 21, 1, 3).Attempt},
-		AbortTxn{s.txn(9, 25, 1, 2).Attempt},
-		PrepareTxn{Lead: 1, Txn: s.txn(10, 30, 1, 2).read("a").put("b", "x").Transaction},
-		CommitOnePhase{Lead: 1, Txn: s.txn(11, 19).put("a", "below a prepared reader").Transaction},
-		Advance{Lead: 1, Threshold: 30, VersionHorizon: 30, RecordHorizon: 30},
-	} {
-		op := s.Applied() + 1
-		require.Equal(t, s.Apply(op, o), restored.Apply(op, o), "%T", o)
-		require.Equal(t, s.Hash(), restored.Hash(), "%T", o)
-	}
+	forEachReleasedFormat(t, func(t *testing.T, format uint32) {
+		s := shardWithEveryRecord(t, format)
+		check(t, s.State)
+		restored := restore(t, s.State)
+		check(t, restored)
+		require.Equal(t, s.Hash(), restored.Hash())
+		require.Equal(t, s.Counters(), restored.Counters())
+		require.Equal(t, s.Unended(txn.Attempt{}, 10), restored.Unended(txn.Attempt{}, 10))
+		for _, o := range []Operation{
+			CommitTxn{s.txn(4, 20, 1, 2).Attempt},
+			CommitTxn{s.txn(5, 21, 1, 3).Attempt},
+			AbortTxn{s.txn(9, 25, 1, 2).Attempt},
+			s.entry(s.txn(10, 30, 1, 2).read("a").put("b", "x").Transaction),
+			CommitOnePhase(s.entry(s.txn(11, 19).put("a", "below a prepared reader").Transaction)),
+			Advance{Lead: 1, Threshold: 30, VersionHorizon: 30, RecordHorizon: 30},
+		} {
+			op := s.Applied() + 1
+			require.Equal(t, s.Apply(op, o), restored.Apply(op, o), "%T", o)
+			require.Equal(t, s.Hash(), restored.Hash(), "%T", o)
+		}
+	})
 }
 
 // TestHashCoversEverything: no record can change without the hash.
 func TestHashCoversEverything(t *testing.T) {
-	s := shardWithEveryRecord(t)
-	base := s.Hash()
-	all := records(t, s.Snapshot())
-	kinds := map[string]bool{}
-	for i := range all {
-		changed := slices.Clone(all)
-		switch r := all[i].(type) {
-		case Header:
-			kinds["header"] = true
-			for _, change := range []func(h *Header){
-				func(h *Header) { h.Applied++ }, func(h *Header) { h.LeadNumber++ }, func(h *Header) { h.LeadView++ },
-				func(h *Header) { h.Floor++ }, func(h *Header) { h.Threshold++ }, func(h *Header) { h.VersionHorizon-- },
-				func(h *Header) { h.ReadStampLow++ }, func(h *Header) { h.MapVersion++ }, func(h *Header) { h.Slots = h.Slots[1:] },
-				func(h *Header) { h.InvariantBreaks++ },
-			} {
-				h := r
-				change(&h)
-				changed[0] = h
-				requireOtherHash(t, s, base, changed)
-			}
-			continue
-		case Object:
-			kinds["object"] = true
-			r.Versions = slices.Clone(r.Versions)
-			if r.Versions[0].Kind == txn.Delete {
-				r.Versions[0].Installed--
-			} else {
-				r.Versions[0].Value = append(slices.Clone(r.Versions[0].Value), 'x')
-			}
-			changed[i] = r
-		case Prepared:
-			kinds["prepared"] = true
-			r.Op--
-			changed[i] = r
-		case Decision:
-			kinds["decision"] = true
-			if r.Status == txn.StatusPrepared {
+	forEachReleasedFormat(t, func(t *testing.T, format uint32) {
+		s := shardWithEveryRecord(t, format)
+		base := s.Hash()
+		all := records(t, s.Snapshot())
+		kinds := map[string]bool{}
+		for i := range all {
+			changed := slices.Clone(all)
+			switch r := all[i].(type) {
+			case Header:
+				kinds["header"] = true
+				changes := []func(h *Header){
+					func(h *Header) { h.Applied++ }, func(h *Header) { h.LeadNumber++ }, func(h *Header) { h.LeadView++ },
+					func(h *Header) { h.Floor++ }, func(h *Header) { h.Threshold++ }, func(h *Header) { h.VersionHorizon-- },
+					func(h *Header) { h.MapVersion++ }, func(h *Header) { h.Slots = h.Slots[1:] },
+					func(h *Header) { h.InvariantBreaks++ },
+				}
+				if format == formatFirst {
+					changes = append(changes, func(h *Header) { h.ReadStampLow++ })
+				}
+				for _, change := range changes {
+					h := r
+					change(&h)
+					changed[0] = h
+					requireOtherHash(t, s, base, changed)
+				}
 				continue
+			case Object:
+				kinds["object"] = true
+				r.Versions = slices.Clone(r.Versions)
+				if r.Versions[0].Kind == txn.Delete {
+					r.Versions[0].Installed--
+				} else {
+					r.Versions[0].Value = append(slices.Clone(r.Versions[0].Value), 'x')
+				}
+				changed[i] = r
+			case Prepared:
+				kinds["prepared"] = true
+				r.Op--
+				changed[i] = r
+			case Decision:
+				kinds["decision"] = true
+				if r.Status == txn.StatusPrepared {
+					continue
+				}
+				r.Closed = !r.Closed
+				changed[i] = r
+			case ReadStamp:
+				kinds["read timestamp"] = true
+				r.TS++
+				changed[i] = r
 			}
-			r.Closed = !r.Closed
-			changed[i] = r
-		case ReadStamp:
-			kinds["read timestamp"] = true
-			r.TS++
-			changed[i] = r
+			requireOtherHash(t, s, base, changed)
 		}
-		requireOtherHash(t, s, base, changed)
-	}
-	require.Len(t, kinds, 5)
+		require.Equal(t, format == formatFirst, kinds["read timestamp"])
+		delete(kinds, "read timestamp")
+		require.Len(t, kinds, 4)
+	})
 }
 
 func requireOtherHash(t *testing.T, f *shard, base [32]byte, changed []Record) {
@@ -158,54 +168,58 @@ func requireOtherHash(t *testing.T, f *shard, base [32]byte, changed []Record) {
 
 // TestSnapshotIsImmutable: a snapshot can be read while the state changes, and does not change itself.
 func TestSnapshotIsImmutable(t *testing.T) {
-	f := shardWithEveryRecord(t)
-	snap, hash := f.Snapshot(), f.Hash()
-	require.Equal(t, f.Applied(), snap.Applied())
-	type outcome struct {
-		hash [32]byte
-		all  []Record
-	}
-	read := make(chan outcome)
-	go func() {
-		var all []Record
-		_ = snap.Each(func(r Record) error {
-			all = append(all, cloneRecord(r))
-			return nil
-		})
-		read <- outcome{snap.Hash(), all}
-	}()
-	for i := range 500 {
-		f.onePhase(f.txn(100+i, txn.Timestamp(1000+i)).read("a").put("a", "x").put("new", "y"))
-		if i%50 == 0 {
-			f.advance(txn.Timestamp(990+i), txn.Timestamp(990+i), txn.Timestamp(990+i))
+	forEachReleasedFormat(t, func(t *testing.T, format uint32) {
+		f := shardWithEveryRecord(t, format)
+		snap, hash := f.Snapshot(), f.Hash()
+		require.Equal(t, f.Applied(), snap.Applied())
+		type outcome struct {
+			hash [32]byte
+			all  []Record
 		}
-	}
-	f.commitTxn(f.txn(4, 20, 1, 2))
-	got := <-read
-	require.Equal(t, hash, got.hash)
-	require.NotEqual(t, hash, f.Hash())
-	s, err := Restore(f.options, recordReader(got.all))
-	require.NoError(t, err)
-	require.Equal(t, hash, s.Hash())
-	check(t, f.State)
+		read := make(chan outcome)
+		go func() {
+			var all []Record
+			_ = snap.Each(func(r Record) error {
+				all = append(all, cloneRecord(r))
+				return nil
+			})
+			read <- outcome{snap.Hash(), all}
+		}()
+		for i := range 500 {
+			f.onePhase(f.txn(100+i, txn.Timestamp(1000+i)).read("a").put("a", "x").put("new", "y"))
+			if i%50 == 0 {
+				f.advance(txn.Timestamp(990+i), txn.Timestamp(990+i), txn.Timestamp(990+i))
+			}
+		}
+		f.commitTxn(f.txn(4, 20, 1, 2))
+		got := <-read
+		require.Equal(t, hash, got.hash)
+		require.NotEqual(t, hash, f.Hash())
+		s, err := Restore(f.options, recordReader(got.all))
+		require.NoError(t, err)
+		require.Equal(t, hash, s.Hash())
+		check(t, f.State)
+	})
 }
 
 func TestEachStopsAtAnError(t *testing.T) {
-	snap := shardWithEveryRecord(t).Snapshot()
-	stop := errors.New("the disk is full")
-	total := len(records(t, snap))
-	for after := range total {
-		seen := 0
-		err := snap.Each(func(Record) error {
-			seen++
-			if seen > after {
-				return stop
-			}
-			return nil
-		})
-		require.ErrorIs(t, err, stop)
-		require.Equal(t, after+1, seen)
-	}
+	forEachReleasedFormat(t, func(t *testing.T, format uint32) {
+		snap := shardWithEveryRecord(t, format).Snapshot()
+		stop := errors.New("the disk is full")
+		total := len(records(t, snap))
+		for after := range total {
+			seen := 0
+			err := snap.Each(func(Record) error {
+				seen++
+				if seen > after {
+					return stop
+				}
+				return nil
+			})
+			require.ErrorIs(t, err, stop)
+			require.Equal(t, after+1, seen)
+		}
+	})
 }
 
 // TestManyVersionsAreSplitIntoRecords: a key with many versions is split into records of limited size.
@@ -229,13 +243,16 @@ func TestManyVersionsAreSplitIntoRecords(t *testing.T) {
 }
 
 func TestRestoreRejectsMalformedCheckpoints(t *testing.T) {
-	s := shardWithEveryRecord(t)
+	forEachReleasedFormat(t, testRestoreRejectsMalformedCheckpoints)
+}
+
+func testRestoreRejectsMalformedCheckpoints(t *testing.T, format uint32) {
+	s := shardWithEveryRecord(t, format)
 	all := records(t, s.Snapshot())
 	at := func(match func(Record) bool) int { return slices.IndexFunc(all, match) }
 	object := at(func(r Record) bool { _, ok := r.(Object); return ok })
 	prepared := at(func(r Record) bool { _, ok := r.(Prepared); return ok })
 	decision := at(func(r Record) bool { d, ok := r.(Decision); return ok && d.Status == txn.StatusCommitted })
-	readStamp := at(func(r Record) bool { _, ok := r.(ReadStamp); return ok })
 	change := func(i int, r Record) []Record {
 		changed := slices.Clone(all)
 		changed[i] = r
@@ -251,7 +268,7 @@ func TestRestoreRejectsMalformedCheckpoints(t *testing.T) {
 		change(&d)
 		return d
 	}
-	for name, damaged := range map[string][]Record{
+	malformed := map[string][]Record{
 		"nothing":                            nil,
 		"no header":                          all[1:],
 		"two headers":                        slices.Insert(slices.Clone(all), 1, all[0]),
@@ -279,9 +296,13 @@ func TestRestoreRejectsMalformedCheckpoints(t *testing.T) {
 		"decided twice":                      slices.Insert(slices.Clone(all), decision, all[decision]),
 		"decision below the horizon":         change(decision, decided(func(d *Decision) { d.Attempt.TS = 1 })),
 		"decision with a future op-number":   change(decision, decided(func(d *Decision) { d.Op = 1 << 40 })),
-		"a read timestamp twice":             slices.Insert(slices.Clone(all), readStamp, all[readStamp]),
-		"a read timestamp too low":           change(readStamp, ReadStamp{OID: "a", TS: 0}),
-	} {
+	}
+	if format == formatFirst {
+		readStamp := at(func(r Record) bool { _, ok := r.(ReadStamp); return ok })
+		malformed["a read timestamp twice"] = slices.Insert(slices.Clone(all), readStamp, all[readStamp])
+		malformed["a read timestamp too low"] = change(readStamp, ReadStamp{OID: "a", TS: 0})
+	}
+	for name, damaged := range malformed {
 		_, err := Restore(s.options, recordReader(damaged))
 		require.ErrorIs(t, err, ErrCheckpoint, name)
 	}

@@ -57,7 +57,7 @@ func newChainModel(t testing.TB, seed uint64, counts map[string]int, omitted ...
 	}
 	for i, key := range []string{"x", "y"} {
 		options := Options{Shard: txn.ShardID(i + 1), SlotOf: slotOf, AttemptSpan: chainAttemptSpan, Omit: omit.Of(omitted...)}
-		m.shards[i] = &chainShard{shard: newShardWith(t, options).upgraded(m.clock), key: key}
+		m.shards[i] = &chainShard{shard: newShardWith(t, options).inNextTerm(m.clock), key: key}
 	}
 	return m
 }
@@ -167,7 +167,7 @@ func (m *chainModel) failOver(s *chainShard) {
 	var err error
 	s.primary, err = NewPrimary(s.State, PrimaryOptions{Omit: s.options.Omit})
 	require.NoError(m.t, err)
-	s.upgraded(m.now())
+	s.inNextTerm(m.now())
 }
 
 // begin starts a transaction that reads, writes or does both on each shard.

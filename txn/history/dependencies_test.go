@@ -27,9 +27,8 @@ func (s *shard) link(number int) *txnBuilder {
 	return s.txn(number, txn.Timestamp(10*number), 1, 2).readAhead("x").put("x", fmt.Sprint(number))
 }
 
-// chain prepares transactions 1 to length in the newest format, each of which depends on the one before.
+// chain prepares transactions 1 to length, each of which depends on the one before.
 func (s *shard) chain(length int) (links []*txnBuilder) {
-	s.upgraded(2)
 	for number := 1; number <= length; number++ {
 		links = append(links, s.link(number))
 		s.applyAdmitted(s.mustAdmit(links[number-1]))
@@ -57,7 +56,6 @@ func dependencyRules() []ruleTest {
 	return []ruleTest{{
 		rule: RuleDependOnAllWriters, name: "the older of two appends aborts",
 		run: func(s *shard) string {
-			s.upgraded(2)
 			older, newer := s.txn(1, 10, 1, 2).atomicOp(txn.Append, "x", "a"), s.txn(2, 20, 1, 2).atomicOp(txn.Append, "x", "b")
 			s.applyAdmitted(s.mustAdmit(older))
 			s.applyAdmitted(s.mustAdmit(newer))
@@ -82,7 +80,7 @@ func dependencyRules() []ruleTest {
 	}, {
 		rule: RuleDependencyExists, name: "the entry of a dependency is lost",
 		run: func(s *shard) string {
-			writer := s.upgraded(2).link(1)
+			writer := s.link(1)
 			s.mustAdmit(writer)
 			reader := s.mustAdmit(s.link(2))
 			s.primary.RemoveInFlight(s.Term(), writer.Attempt)
@@ -111,7 +109,7 @@ func dependencyRules() []ruleTest {
 			links := s.chain(2)
 			s.primary.AddPendingCommit(links[0].Attempt)
 			vote := s.vote(links[1])
-			return vote + ", " + describe(s.upgraded(30).fence(links[1]))
+			return vote + ", " + describe(s.inNextTerm(30).fence(links[1]))
 		},
 		with: "prepared, " + askAgain, without: "prepared, aborted: fenced",
 	}}
@@ -142,7 +140,7 @@ func cascadeRules() []ruleTest {
 	}, {
 		rule: RuleCascade, name: "the head of a chain is replaced by its next attempt",
 		run: func(s *shard) string {
-			writer := s.upgraded(2).txn(1, 10, 1, 2).put("x", "1")
+			writer := s.txn(1, 10, 1, 2).put("x", "1")
 			s.applyAdmitted(s.mustAdmit(writer))
 			reader := s.link(2)
 			s.applyAdmitted(s.mustAdmit(reader))
@@ -182,7 +180,7 @@ func dependencyTimeoutRules() []ruleTest {
 		with: "prepared, " + askAgain, without: "prepared, " + timedOut,
 	}, {
 		rule: RuleVoteOrAbort, name: "a timeout after an earlier primary has voted",
-		run:  afterVote(func(s *shard, _ txn.Attempt) { s.upgraded(30) }),
+		run:  afterVote(func(s *shard, _ txn.Attempt) { s.inNextTerm(30) }),
 		with: "prepared, " + askAgain, without: "prepared, " + timedOut,
 	}, {
 		rule: RuleVoteOrAbort, name: "an early vote after a timeout",
@@ -194,7 +192,7 @@ func dependencyTimeoutRules() []ruleTest {
 		with: "prepared, on the line: true", without: "prepared, on the line: false",
 	}, {
 		rule: RuleAbortOnlyWaiting, name: "the next primary votes before the timeout is applied",
-		run:  duringAbort(func(s *shard, head *txnBuilder) { s.upgraded(30).primary.AddPendingCommit(head.Attempt) }),
+		run:  duringAbort(func(s *shard, head *txnBuilder) { s.inNextTerm(30).primary.AddPendingCommit(head.Attempt) }),
 		with: "prepared, on the line: true", without: "prepared, on the line: false",
 	}}
 }
@@ -246,7 +244,7 @@ func TestCheckpointKeepsDependencies(t *testing.T) {
 	require.Equal(t, askAgain, describe(restored.Apply(s.Applied()+1, Fence{Attempt: links[2].Attempt}).Verdict))
 	require.Len(t, restored.Apply(s.Applied()+2, AbortTxn{links[0].Attempt}).Cascaded, 2)
 
-	blind := newShard(t).upgraded(2)
+	blind := newShard(t)
 	for _, link := range links {
 		link.Reads = nil
 		blind.applyAdmitted(blind.mustAdmit(link))
@@ -261,8 +259,7 @@ func TestCommitThatCannotHaveDependenciesIsRejected(t *testing.T) {
 			return s.txn(2, 20).readAhead("x")
 		},
 		"older format": func(s *shard) *txnBuilder {
-			s.apply(BeginTerm{Number: 2, Format: FormatDependencies - 1})
-			s.primary.StartServing(2)
+			s = newShardIn(s.t, FormatDependencies-1)
 			s.applyAdmitted(s.mustAdmit(s.link(1)))
 			return s.link(2)
 		},
@@ -281,8 +278,8 @@ func TestCommitThatCannotHaveDependenciesIsRejected(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newShard(t)
-			verdict, _ := s.admit(next(s))
+			b := next(newShard(t))
+			verdict, _ := b.shard.admit(b)
 			require.Equal(t, "refused: conflict with prepared", describe(verdict))
 			require.Equal(t, []string{"x"}, verdict.OIDs)
 		})

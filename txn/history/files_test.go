@@ -171,7 +171,7 @@ func TestFilesRestoreTheSameState(t *testing.T) {
 	for seed := range uint64(testutil.Size(18, 120)) {
 		l := &randomLog{Rand: rand.New(rand.NewPCG(seed, 1)), keys: 1 << (seed % 6), now: 100}
 		options := Options{Shard: 1, SlotOf: slotOf, DecisionRunMax: 2 + int(seed%7)}
-		reference, s, storage := newShard(t).upgraded(2), newShardWith(t, options).upgraded(2), &fileStorage{}
+		reference, s, storage := newShard(t), newShardWith(t, options), &fileStorage{}
 		var snap *Snapshot
 		var want []Record
 		for range 400 {
@@ -225,7 +225,7 @@ func TestFilesRestoreTheSameState(t *testing.T) {
 // versions with its state.
 func TestFilesAreWrittenWhileTheStateChanges(t *testing.T) {
 	l := &randomLog{Rand: rand.New(rand.NewPCG(1, 2)), keys: 8, now: 100}
-	s, storage := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, DecisionRunMax: 8}).upgraded(2), &fileStorage{}
+	s, storage := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, DecisionRunMax: 8}), &fileStorage{}
 	for range 20 {
 		snap, hash, done := s.Snapshot(), s.Hash(), make(chan error)
 		var head []Record
@@ -269,7 +269,7 @@ func fileRules() []ruleTest {
 		rule: RuleStoredFiles, name: "a checkpoint after a discarded one",
 		run: func(s *shard) string {
 			storage := &fileStorage{}
-			s.upgraded(2).logged(s.txn(1, 10).put("x", "1"))
+			s.logged(s.txn(1, 10).put("x", "1"))
 			storage.write(s.t, s.State, s.Snapshot())
 			storage.checkpoint(s.t, s.State)
 			return storage.compare(s)
@@ -279,7 +279,7 @@ func fileRules() []ruleTest {
 		rule: RuleRecentDeltas, name: "a new base between two writes of one delta file",
 		run: func(s *shard) string {
 			storage := &fileStorage{}
-			s.upgraded(2).logged(s.txn(1, 5).put("x", large))
+			s.logged(s.txn(1, 5).put("x", large))
 			storage.checkpoint(s.t, s.State)
 			s.logged(s.txn(2, 12).put("x", large))
 			s.logged(s.txn(3, 10).put("x", "10"))
@@ -293,7 +293,7 @@ func fileRules() []ruleTest {
 		rule: RuleSkipWritesInBase, name: "an addition that is in the base and in a delta file",
 		run: func(s *shard) string {
 			storage := &fileStorage{}
-			s.upgraded(2).logged(s.txn(1, 5).put("x", "100").put("y", large))
+			s.logged(s.txn(1, 5).put("x", "100").put("y", large))
 			storage.checkpoint(s.t, s.State)
 			s.logged(s.txn(2, 10).atomicOp(txn.Add, "x", "1").del("y"))
 			s.logged(s.txn(3, 12).put("z", "1"))
@@ -308,7 +308,7 @@ func fileRules() []ruleTest {
 		rule: RuleReplayCompactions, name: "two compactions in one checkpoint interval",
 		run: func(s *shard) string {
 			storage := &fileStorage{}
-			storage.checkpoint(s.t, s.upgraded(2).State)
+			storage.checkpoint(s.t, s.State)
 			s.logged(s.txn(1, txn.TimestampAt(9)).atomicOp(txn.Append, "x", large))
 			s.logged(s.txn(2, txn.TimestampAt(5)).putWithTTL("x", "1", 2))
 			s.advance(txn.TimestampAt(8), txn.TimestampAt(8), 0)
@@ -329,7 +329,7 @@ func TestCheckpointCost(t *testing.T) {
 		amplification float64
 	}{"new keys": {writes, 1.1}, "one key": {1, 1.1}, "few keys": {100, 2.1}, "many keys": {1000, 2.1}} {
 		t.Run(name, func(t *testing.T) {
-			s, storage := newShard(t).upgraded(2), &fileStorage{}
+			s, storage := newShard(t), &fileStorage{}
 			for i := range writes {
 				ts := txn.Timestamp(1000 + i)
 				if s.logged(s.txn(i+1, ts).put(fmt.Sprintf("%05d", i%load.keys), value)); i%interval == interval-1 {
@@ -357,7 +357,7 @@ func TestCheckpointCost(t *testing.T) {
 }
 
 func TestDeltaFilesAreLimited(t *testing.T) {
-	s, storage := newShard(t).upgraded(2), &fileStorage{}
+	s, storage := newShard(t), &fileStorage{}
 	most := 0
 	for i := range deltaFilesMax + 10 {
 		ts := txn.Timestamp(10 + i)
@@ -372,7 +372,7 @@ func TestDeltaFilesAreLimited(t *testing.T) {
 }
 
 func TestADiscardedCheckpointOrARestartCausesNoRewrite(t *testing.T) {
-	s, storage := newShard(t).upgraded(2), &fileStorage{}
+	s, storage := newShard(t), &fileStorage{}
 	s.logged(s.txn(1, 5).put("large", strings.Repeat("x", 10_000)))
 	s.advance(5, 5, 5)
 	require.Greater(t, storage.checkpoint(t, s.State), 10_000)
@@ -393,7 +393,7 @@ func TestADiscardedCheckpointOrARestartCausesNoRewrite(t *testing.T) {
 }
 
 func TestJournalIsBoundedWithoutCheckpoints(t *testing.T) {
-	s, storage := newShard(t).upgraded(2), &fileStorage{}
+	s, storage := newShard(t), &fileStorage{}
 	storage.checkpoint(t, s.State)
 	value := make([]byte, txn.ValueBytesMax)
 	for i := range journalSlackBytes/len(value) + 2 {
@@ -411,7 +411,7 @@ func TestJournalIsBoundedWithoutCheckpoints(t *testing.T) {
 
 // storageWithEveryEntry returns a checkpoint with a base file and a delta file.
 func storageWithEveryEntry(t testing.TB) (*shard, *fileStorage) {
-	s, storage, ms := newShard(t).upgraded(2), &fileStorage{}, txn.TimestampAt
+	s, storage, ms := newShard(t).inNextTerm(2), &fileStorage{}, txn.TimestampAt
 	s.logged(s.txn(1, ms(1)).put("a", "1").putWithTTL("b", "2", 9))
 	s.logged(s.txn(2, ms(2)).atomicOp(txn.Add, "a", "5"))
 	s.advance(ms(2), ms(2), ms(2))

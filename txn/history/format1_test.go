@@ -14,7 +14,7 @@ import (
 // newFormat1Shard returns a shard in log format 1 with one key for each source of conflicts, all at timestamps from 20
 // to 27. Only the primary knows the pending commit, the proposals and the snapshot.
 func newFormat1Shard(t *testing.T) *shard {
-	s := newShard(t)
+	s := newShardIn(t, formatFirst)
 	s.advance(5, 0, 0)
 	s.commit(s.txn(1, 20).put("committed write", "1"))
 	s.commit(s.txn(2, 21).read("committed read"))

@@ -12,13 +12,6 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// upgraded starts a term in the newest format.
-func (s *shard) upgraded(floor txn.Timestamp) *shard {
-	s.apply(BeginTerm{Number: s.Term() + 1, View: 7, Floor: floor, Format: FormatNewest})
-	s.primary.StartServing(s.Term())
-	return s
-}
-
 // mustAdmit admits a transaction or fails the test, and returns the operation for the log.
 func (s *shard) mustAdmit(b *txnBuilder) Operation {
 	s.t.Helper()
@@ -39,7 +32,6 @@ func formatRules() []ruleTest {
 	return []ruleTest{{
 		rule: RuleReadTimestampAtAdmission, name: "4a, an admission that raises no read timestamp",
 		run: func(f *shard) string {
-			f.upgraded(2)
 			f.applyAdmitted(f.mustAdmit(f.txn(1, 5).put("x", "1")))
 			f.applyAdmitted(f.mustAdmit(f.txn(2, 20).read("x").put("y", "x was 1")))
 			verdict, admitted := f.admit(f.txn(3, 10).put("x", "2"))
@@ -52,7 +44,6 @@ func formatRules() []ruleTest {
 	}, {
 		rule: RuleAfter, name: "a lost commit that another has read",
 		run: func(f *shard) string {
-			f.upgraded(2)
 			lost := f.txn(1, 10).put("x", "S")
 			f.mustAdmit(lost)
 			next := f.mustAdmit(f.txn(2, 20).readProposed("x").put("x", "S+T"))
@@ -63,7 +54,6 @@ func formatRules() []ruleTest {
 	}, {
 		rule: RuleOnlyCommitsCount, name: "a refused commit that another has read",
 		run: func(f *shard) string {
-			f.upgraded(2)
 			s := f.txn(1, 10).put("x", "S")
 			refused := f.mustAdmit(s)
 			next := f.mustAdmit(f.txn(2, 20).readProposed("x").put("x", "S+T"))
@@ -74,7 +64,6 @@ func formatRules() []ruleTest {
 	}, {
 		rule: RuleFormat, name: "an operation of format 1 in a term of format 2",
 		run: func(f *shard) string {
-			f.upgraded(2)
 			f.applyAdmitted(f.mustAdmit(f.txn(1, 20).read("x").put("y", "there was no x")))
 			writer := f.txn(2, 10).put("x", "1")
 			return describe(f.apply(CommitOnePhase{Lead: f.Term(), Txn: writer.Transaction}).Verdict) + ", at 20 x is " + f.valueAt("x", 20)
@@ -95,7 +84,7 @@ func formatRules() []ruleTest {
 
 // In format 1 an operation with Decided has no effect: its primary has not checked the replicated read timestamps.
 func TestDecidedOperationHasNoEffectInFormat1(t *testing.T) {
-	s := newShard(t)
+	s := newShardIn(t, formatFirst)
 	writer := s.txn(1, 10).put("x", "1")
 	require.Equal(t, "refused: other lead", describe(s.apply(CommitOnePhase{Lead: 1, Txn: writer.Transaction, Decided: true}).Verdict))
 	require.Equal(t, "refused: other lead", describe(s.apply(PrepareTxn{Lead: 1, Txn: writer.Transaction, Decided: true}).Verdict))
@@ -105,7 +94,7 @@ func TestDecidedOperationHasNoEffectInFormat1(t *testing.T) {
 
 // After a lost commit, admission resumes only when the in-flight list has drained.
 func TestAdmissionResumesAfterALostCommitDrains(t *testing.T) {
-	s := newShard(t).upgraded(2)
+	s := newShard(t)
 	s.applyAdmitted(s.mustAdmit(s.txn(1, 5).put("x", "1")))
 	lost, reader, several := s.txn(2, 10).put("x", "S"), s.txn(3, 20), s.txn(4, 21, 1, 2).put("z", "1")
 	s.mustAdmit(lost)
@@ -127,7 +116,7 @@ func TestAdmissionResumesAfterALostCommitDrains(t *testing.T) {
 
 // A copy that follows a fence in the log would have no effect.
 func TestPendingFenceBlocksAdmission(t *testing.T) {
-	f := newShard(t).upgraded(2)
+	f := newShard(t)
 	s := f.txn(1, 10).put("x", "S")
 	f.primary.AddPendingFence(s.Attempt)
 	f.primary.AddPendingFence(s.Attempt)
@@ -143,7 +132,7 @@ func TestPendingFenceBlocksAdmission(t *testing.T) {
 
 // A duplicate commit is admitted despite the read timestamps of the first copy, and counts like it.
 func TestCopiesOfADecidedCommit(t *testing.T) {
-	f := newShard(t).upgraded(2)
+	f := newShard(t)
 	s := f.txn(1, 10).read("x").put("x", "S")
 	first, second := f.mustAdmit(s), f.mustAdmit(s)
 	next := f.mustAdmit(f.txn(2, 20).readProposed("x").put("x", "S+T"))
@@ -165,10 +154,11 @@ func TestCopiesOfADecidedCommit(t *testing.T) {
 
 // The first term of a newer format drops all replicated reads. Its floor protects them instead.
 func TestUpgrade(t *testing.T) {
-	s := shardWithEveryRecord(t)
+	s := shardWithEveryRecord(t, formatFirst)
 	before := s.Hash()
 	require.NotZero(t, s.Counters().ReadStamps)
-	s.upgraded(60)
+	s.apply(BeginTerm{Number: 2, View: 7, Floor: 60, Format: FormatNewest})
+	s.primary.StartServing(2)
 	require.NotEqual(t, before, s.Hash())
 	require.Equal(t, uint32(FormatNewest), s.Format())
 	require.Zero(t, s.Counters().ReadStamps)
@@ -199,9 +189,7 @@ func TestUpgrade(t *testing.T) {
 // A CommitMany is equivalent to applying its commits in sequence.
 func TestCommitMany(t *testing.T) {
 	begin := func(format uint32) (*shard, []txn.Attempt) {
-		s := newShard(t)
-		s.apply(BeginTerm{Number: 2, View: 7, Floor: 2, Format: format})
-		s.primary.StartServing(2)
+		s := newShardIn(t, format)
 		var attempts []txn.Attempt
 		for i, oid := range []string{"a", "b", "c"} {
 			b := s.txn(i+1, txn.Timestamp(10+i), 1, 2).put(oid, "new")
@@ -250,7 +238,7 @@ func first(v txn.Verdict, _ bool) txn.Verdict { return v }
 // TestEqualTimestampsCountOnce: of two versions with the same timestamp, which only a faulty clock produces, the one
 // installed later counts.
 func TestEqualTimestampsCountOnce(t *testing.T) {
-	s := newShard(t).upgraded(2)
+	s := newShard(t)
 	for i, value := range []string{"a long value", "short", "of medium size"} {
 		writer := s.txn(i+1, 10).put("x", value).Transaction
 		verdict := s.apply(CommitOnePhase{Lead: s.Term(), Txn: writer, Decided: true, After: uint64(i)}).Verdict
@@ -265,7 +253,7 @@ func TestEqualTimestampsCountOnce(t *testing.T) {
 
 // TestRestoreRefusesAnotherFormat: a checkpoint must not contain records that its format lacks.
 func TestRestoreRefusesAnotherFormat(t *testing.T) {
-	s := shardWithEveryRecord(t).upgraded(60)
+	s := shardWithEveryRecord(t, FormatNewest)
 	all := records(t, s.Snapshot())
 	header := func(change func(*Header)) []Record {
 		h := all[0].(Header)
@@ -293,15 +281,11 @@ func TestRestoreRefusesAnotherFormat(t *testing.T) {
 	require.NotEqual(t, s.Hash(), changed.Hash())
 }
 
-// newestFormatModel returns a model that switches to the newest format at once or at some change of primary.
+// newestFormatModel returns a model that starts in the newest format, or upgrades from format 1 at some change of
+// primary.
 func newestFormatModel(t testing.TB, seed uint64, omitted ...omit.Rule) *model {
-	m := newModel(t, seed, omitted...)
+	m := newModel(t, seed, []uint32{FormatNewest, formatFirst}[seed%2], omitted...)
 	m.newest = true
-	if seed%2 == 0 {
-		for _, id := range []txn.ShardID{1, 2} {
-			m.shards[id].upgraded(m.now())
-		}
-	}
 	return m
 }
 

@@ -90,7 +90,7 @@ func TestLimitOfMemory(t *testing.T) {
 }
 
 func TestWritesAtTheLimitOfMemory(t *testing.T) {
-	s := newShard(t).upgraded(2)
+	s := newShard(t)
 	require.Equal(t, "committed", s.admitAndApply(s.txn(1, 10).put("text", "1").put("number", "9")))
 	s.limitPrimary(PrimaryOptions{MemoryMax: 1})
 	for i, c := range []struct {
@@ -199,7 +199,7 @@ func TestRecordsAreReservedForFences(t *testing.T) {
 		if _, passed := s.admit(transaction); !passed {
 			break
 		}
-		require.Equal(t, "committed", describe(s.onePhase(transaction)))
+		require.Equal(t, "committed", describe(s.applyProposal(transaction)))
 		s.primary.RemoveInFlight(s.primary.Term(), transaction.Attempt)
 	}
 	require.Equal(t, 2*fenceReserveRatio-1, next)
@@ -244,7 +244,7 @@ func TestBytesMatchesTheHeap(t *testing.T) {
 		s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
 		for i := range objects * versions {
 			w := txn.WriteEntry{OID: fmt.Sprintf("object-%08d", i%objects), Kind: txn.Put, Value: make([]byte, 128)}
-			s.Apply(s.Applied()+1, CommitOnePhase{Lead: 1, Txn: s.txn(i+1, txn.Timestamp(i+1)).write(w).Transaction})
+			s.Apply(s.Applied()+1, CommitOnePhase(s.entry(s.txn(i+1, txn.Timestamp(i+1)).write(w).Transaction)))
 		}
 		ratio := float64(s.Bytes()+s.DecisionBytes()) / float64(heapBytes()-before)
 		t.Logf("%d versions of each key: %.2f of the heap", versions, ratio)
@@ -283,7 +283,7 @@ func overwriteForAWeek(t *testing.T, keep uint64) (firstDay, rest, heap int64) {
 		if random.IntN(10) == 0 {
 			b.del(fmt.Sprint(random.IntN(200)))
 		}
-		require.Equal(t, txn.StatusCommitted, apply(CommitOnePhase{Lead: 1, Txn: b.Transaction}).Status)
+		require.Equal(t, txn.StatusCommitted, apply(CommitOnePhase(s.entry(b.Transaction))).Status)
 		apply(Advance{Lead: 1, Threshold: now.Before(60_000), VersionHorizon: now.Before(keep), RecordHorizon: now.Before(10 * 60_000)})
 		if at < day {
 			firstDay = max(firstDay, s.Bytes()+s.DecisionBytes())
@@ -375,74 +375,82 @@ func TestOptionsAreValidated(t *testing.T) {
 // TestDecisionsAreBounded: the oldest decisions are forgotten early, but never above the threshold; after that, new
 // transactions must wait.
 func TestDecisionsAreBounded(t *testing.T) {
-	s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, DecisionsMax: 4})
-	for i := range 4 {
-		s.commit(s.txn(i+1, txn.Timestamp(10+i)).put("x", "1"))
-	}
-	fresh := s.txn(5, 20).put("x", "1")
-	require.Equal(t, "refused: limit", describe(s.onePhase(fresh)))
-	require.Equal(t, "refused: limit", describe(s.prepare(fresh)))
-	require.Equal(t, "refused: limit", describe(s.fence(fresh)), "a fence that cannot be recorded must fail")
-	v, passed := s.admit(fresh)
-	require.False(t, passed)
-	require.Equal(t, "refused: limit", describe(v))
-	require.Equal(t, "committed", describe(s.onePhase(s.txn(1, 10).put("x", "1"))), "a known transaction gets its recorded verdict")
+	forEachReleasedFormat(t, func(t *testing.T, format uint32) {
+		s := newShardInWith(t, format, Options{Shard: 1, SlotOf: slotOf, DecisionsMax: 4})
+		for i := range 4 {
+			s.commit(s.txn(i+1, txn.Timestamp(10+i)).put("x", "1"))
+		}
+		fresh := s.txn(5, 20).put("x", "1")
+		require.Equal(t, "refused: limit", describe(s.onePhase(fresh)))
+		require.Equal(t, "refused: limit", describe(s.prepare(fresh)))
+		require.Equal(t, "refused: limit", describe(s.fence(fresh)), "a fence that cannot be recorded must fail")
+		v, passed := s.admit(fresh)
+		require.False(t, passed)
+		require.Equal(t, "refused: limit", describe(v))
+		require.Equal(t, "committed", describe(s.onePhase(s.txn(1, 10).put("x", "1"))), "a known transaction gets its recorded verdict")
 
-	s.advance(11, 0, 0)
-	_, passed = s.admit(fresh)
-	require.True(t, passed)
-	require.Equal(t, "committed", describe(s.onePhase(fresh)))
-	require.Equal(t, txn.Timestamp(10), s.RecordHorizon(), "only as much as necessary")
-	require.Equal(t, "forgotten: forgotten", describe(s.fence(s.txn(1, 10))))
-	require.Equal(t, "committed", describe(s.fence(s.txn(2, 11))))
-	require.Equal(t, "committed", describe(s.onePhase(s.txn(6, 21).put("x", "1"))))
-	require.Equal(t, "refused: limit", describe(s.onePhase(s.txn(7, 22).put("x", "1"))), "12 is above the threshold")
-	require.Equal(t, 4, s.Counters().Decisions)
-	check(t, s.State)
+		s.advance(11, 0, 0)
+		_, passed = s.admit(fresh)
+		require.True(t, passed)
+		require.Equal(t, "committed", describe(s.applyAdmitted(fresh.proposal)))
+		require.Equal(t, txn.Timestamp(10), s.RecordHorizon(), "only as much as necessary")
+		require.Equal(t, "forgotten: forgotten", describe(s.fence(s.txn(1, 10))))
+		require.Equal(t, "committed", describe(s.fence(s.txn(2, 11))))
+		require.Equal(t, "committed", describe(s.onePhase(s.txn(6, 21).put("x", "1"))))
+		require.Equal(t, "refused: limit", describe(s.onePhase(s.txn(7, 22).put("x", "1"))), "12 is above the threshold")
+		require.Equal(t, 4, s.Counters().Decisions)
+		check(t, s.State)
+	})
 }
 
 // TestFullTableKeepsUnendedCommits: commits that await EndTxn are kept even if the table is full.
 func TestFullTableKeepsUnendedCommits(t *testing.T) {
-	s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, DecisionsMax: 3})
-	for i := range 3 {
-		b := s.prepared(s.txn(i+1, txn.Timestamp(10+i), 1, 2).put("x", "1"))
-		s.commitTxn(b)
-	}
-	s.advance(50, 0, 0)
-	require.Equal(t, "refused: limit", describe(s.onePhase(s.txn(5, 60).put("x", "1"))))
-	after := func(ts txn.Timestamp, id, limit int) (found []txn.Timestamp) {
-		for _, commit := range s.Unended(txn.Attempt{ID: idOf(id), TS: ts}, limit) {
-			found = append(found, commit.Attempt.TS)
+	forEachReleasedFormat(t, func(t *testing.T, format uint32) {
+		s := newShardInWith(t, format, Options{Shard: 1, SlotOf: slotOf, DecisionsMax: 3})
+		for i := range 3 {
+			b := s.prepared(s.txn(i+1, txn.Timestamp(10+i), 1, 2).put("x", "1"))
+			s.commitTxn(b)
 		}
-		return found
-	}
-	require.Equal(t, []txn.Timestamp{10, 11, 12}, after(0, 0, 9))
-	require.Equal(t, []txn.Timestamp{10, 11}, after(0, 0, 2))
-	require.Equal(t, []txn.Timestamp{11, 12}, after(10, 1, 9), "the starting transaction is excluded")
-	require.Equal(t, []txn.Timestamp{12}, after(11, 7, 9), "the starting transaction need not exist")
-	require.Empty(t, after(12, 3, 9))
-	require.Empty(t, after(0, 0, 0))
-	require.Equal(t, txn.Timestamp(12), s.NewestUnended())
-	s.apply(EndTxn{IDs: []txn.TxnID{idOf(2)}})
-	require.Equal(t, "committed", describe(s.onePhase(s.txn(5, 60).put("x", "1"))))
-	require.Equal(t, []txn.Timestamp{10, 12}, after(0, 0, 9))
-	check(t, s.State)
+		s.advance(50, 0, 0)
+		require.Equal(t, "refused: limit", describe(s.onePhase(s.txn(5, 60).put("x", "1"))))
+		after := func(ts txn.Timestamp, id, limit int) (found []txn.Timestamp) {
+			for _, commit := range s.Unended(txn.Attempt{ID: idOf(id), TS: ts}, limit) {
+				found = append(found, commit.Attempt.TS)
+			}
+			return found
+		}
+		require.Equal(t, []txn.Timestamp{10, 11, 12}, after(0, 0, 9))
+		require.Equal(t, []txn.Timestamp{10, 11}, after(0, 0, 2))
+		require.Equal(t, []txn.Timestamp{11, 12}, after(10, 1, 9), "the starting transaction is excluded")
+		require.Equal(t, []txn.Timestamp{12}, after(11, 7, 9), "the starting transaction need not exist")
+		require.Empty(t, after(12, 3, 9))
+		require.Empty(t, after(0, 0, 0))
+		require.Equal(t, txn.Timestamp(12), s.NewestUnended())
+		s.apply(EndTxn{IDs: []txn.TxnID{idOf(2)}})
+		require.Equal(t, "committed", describe(s.onePhase(s.txn(5, 60).put("x", "1"))))
+		require.Equal(t, []txn.Timestamp{10, 12}, after(0, 0, 9))
+		check(t, s.State)
+	})
 }
 
 func TestTheHistoryLineIsBounded(t *testing.T) {
-	s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, PreparedMax: 2})
-	first := s.prepared(s.txn(1, 10, 1, 2).put("a", "1"))
-	_, passed := s.admit(s.txn(2, 11, 1, 2).put("b", "1"))
-	require.True(t, passed)
-	v, passed := s.admit(s.txn(3, 12, 1, 2).put("c", "1"))
-	require.False(t, passed, "a transaction in flight may become prepared")
-	require.Equal(t, "refused: limit", describe(v))
-	_, passed = s.admit(s.txn(4, 13).put("d", "1"))
-	require.True(t, passed, "a one-phase commit does not use the history line")
-	s.prepared(s.txn(2, 11, 1, 2).put("b", "1"))
-	require.Equal(t, "refused: limit", describe(s.prepare(s.txn(3, 12, 1, 2).put("c", "1"))))
-	require.Equal(t, "prepared", describe(s.prepare(first.nextAttempt(20))), "it replaces attempt 1")
-	require.Equal(t, "committed", describe(s.onePhase(s.txn(5, 14).put("e", "1"))))
-	s.abortTxn(first.nextAttempt(20))
-	require.Equal(t, "prepared", describe(s.prepare(s.txn(3, 12, 1, 2).put("c", "1"))), "a rejection at a limit is not recorded")
+	forEachReleasedFormat(t, func(t *testing.T, format uint32) {
+		s := newShardInWith(t, format, Options{Shard: 1, SlotOf: slotOf, PreparedMax: 2})
+		first := s.prepared(s.txn(1, 10, 1, 2).put("a", "1"))
+		second, onePhase := s.txn(2, 11, 1, 2).put("b", "1"), s.txn(4, 13).put("d", "1")
+		_, passed := s.admit(second)
+		require.True(t, passed)
+		v, passed := s.admit(s.txn(3, 12, 1, 2).put("c", "1"))
+		require.False(t, passed, "a transaction in flight may become prepared")
+		require.Equal(t, "refused: limit", describe(v))
+		_, passed = s.admit(onePhase)
+		require.True(t, passed, "a one-phase commit does not use the history line")
+		require.Equal(t, "prepared", describe(s.applyAdmitted(second.proposal)))
+		require.Equal(t, "committed", describe(s.applyAdmitted(onePhase.proposal)))
+		require.Equal(t, "refused: limit", describe(s.prepare(s.txn(3, 12, 1, 2).put("c", "1"))))
+		require.Equal(t, "prepared", describe(s.prepare(first.nextAttempt(20))), "it replaces attempt 1")
+		require.Equal(t, "committed", describe(s.onePhase(s.txn(5, 14).put("e", "1"))))
+		s.abortTxn(first.nextAttempt(20))
+		require.Equal(t, "prepared", describe(s.prepare(s.txn(3, 12, 1, 2).put("c", "1"))), "a rejection at a limit is not recorded")
+	})
 }

@@ -79,7 +79,7 @@ func TestHorizonForMemoryStaysBelowPrepared(t *testing.T) {
 func TestLiveDataIsWhatCompactionLeaves(t *testing.T) {
 	for seed := range uint64(10) {
 		random := rand.New(rand.NewPCG(seed, 5))
-		s := newShard(t).upgraded(2)
+		s := newShard(t)
 		for i := 1; i <= 100; i++ {
 			w := txn.WriteEntry{OID: fmt.Sprint(random.IntN(20)), Kind: txn.Put, Value: make([]byte, random.IntN(1000))}
 			switch random.IntN(4) {
@@ -110,7 +110,7 @@ func TestLiveDataIsWhatCompactionLeaves(t *testing.T) {
 // TestOnlyLiveDataCountAgainstTheLimit: neither decisions, nor history, nor reads, nor overwrites in flight make a
 // nearly empty shard refuse a new key.
 func TestOnlyLiveDataCountAgainstTheLimit(t *testing.T) {
-	s := newShard(t).upgraded(2)
+	s := newShard(t)
 	s.limitPrimary(PrimaryOptions{MemoryMax: 5000})
 	value := strings.Repeat("v", 1000)
 	for i := 10; i < 200; i++ {
@@ -125,7 +125,7 @@ func TestOnlyLiveDataCountAgainstTheLimit(t *testing.T) {
 
 // TestOverwriteOfACommitInFlightIsNoGrowth: the clerk has reported the commit, so its key exists.
 func TestOverwriteOfACommitInFlightIsNoGrowth(t *testing.T) {
-	s := newShard(t).upgraded(2)
+	s := newShard(t)
 	s.limitPrimary(PrimaryOptions{MemoryMax: keyBytes("x", []byte("1"))})
 	first := s.txn(1, 10, 1, 2).put("x", "1")
 	require.Equal(t, "prepared", s.admitAndApply(first))

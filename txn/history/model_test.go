@@ -60,10 +60,11 @@ func shardOf(oid string) txn.ShardID {
 	return 1
 }
 
-func newModel(t testing.TB, seed uint64, omitted ...omit.Rule) *model {
+func newModel(t testing.TB, seed uint64, format uint32, omitted ...omit.Rule) *model {
 	m := &model{t: t, random: rand.New(rand.NewPCG(seed, 1)), clock: 10, shards: map[txn.ShardID]*modelShard{}}
 	for _, id := range []txn.ShardID{1, 2} {
-		m.shards[id] = &modelShard{shard: newShardNamed(t, id, omitted...)}
+		options := Options{Shard: id, SlotOf: slotOf, Omit: omit.Of(omitted...)}
+		m.shards[id] = &modelShard{shard: newShardInWith(t, format, options)}
 	}
 	for i := range 3 + m.random.IntN(3) {
 		m.actors = append(m.actors, newModelTxn(m, i+1))
@@ -250,13 +251,13 @@ func (m *model) checkHistory() string {
 	return ""
 }
 
-// TestRandomHistoriesAreSerializable runs the model with all rules, and then without each rule that a random
-// schedule can miss; in that case it must find an error.
+// TestRandomHistoriesAreSerializable runs the model in format 1 with all rules, and then without each rule that a
+// random schedule can miss; in that case it must find an error.
 func TestRandomHistoriesAreSerializable(t *testing.T) {
 	commits, attempts := 0, uint32(0)
 	seeds := testutil.Size(300, 3_000)
 	for seed := range uint64(seeds) {
-		m := newModel(t, seed)
+		m := newModel(t, seed, formatFirst)
 		require.Empty(t, m.run(), "seed %d", seed)
 		require.Zero(t, m.broken, "seed %d", seed)
 		for _, id := range []txn.ShardID{1, 2} {
@@ -293,7 +294,7 @@ func TestRandomHistoriesCatchMutants(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			const seeds = 20_000
 			for seed := range uint64(seeds) {
-				if wrong := newModel(t, seed, omitted...).run(); wrong != "" {
+				if wrong := newModel(t, seed, formatFirst, omitted...).run(); wrong != "" {
 					t.Logf("seed %d: %s", seed, wrong)
 					return
 				}
@@ -477,11 +478,8 @@ func (t *modelTxn) abort(m *model) bool {
 
 // atomicOpsModel is a newestFormatModel with atomic operations, TTLs, and conditions in place of some reads.
 func atomicOpsModel(t testing.TB, seed uint64, omitted ...omit.Rule) *model {
-	m := newModel(t, seed, omitted...)
+	m := newModel(t, seed, FormatNewest, omitted...)
 	m.newest, m.atomicOps = true, true
-	for _, id := range []txn.ShardID{1, 2} {
-		m.shards[id].upgraded(m.now())
-	}
 	for _, actor := range m.actors {
 		if t, ok := actor.(*modelTxn); ok {
 			for _, oid := range t.writes {

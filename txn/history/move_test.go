@@ -485,8 +485,7 @@ func TestMalformedImportsHaveNoEffect(t *testing.T) {
 }
 
 func TestOlderFormatsHaveNoMoves(t *testing.T) {
-	s := newShard(t)
-	s.apply(BeginTerm{Number: s.Term() + 1, Floor: 2, Format: FormatMoves - 1})
+	s := newShardIn(t, FormatMoves-1)
 	require.False(t, s.apply(Import{Move: 1, To: CopyPosition{UpTo: 10}}).TookEffect)
 	require.False(t, s.apply(Drop{Move: 1, Last: true}).TookEffect)
 	s.reassignTo(1, false, 3, nil)

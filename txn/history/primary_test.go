@@ -45,7 +45,7 @@ func TestCopiesInFlight(t *testing.T) {
 	}
 	require.Equal(t, 2, s.primary.InFlight())
 	require.Equal(t, []txn.Attempt{b.Attempt}, s.primary.Blockers([]string{"x", "x"}), "named once")
-	s.prepared(b)
+	require.Equal(t, "prepared", describe(s.applyProposal(b)))
 	s.abortTxn(b)
 	s.primary.RemoveInFlight(1, b.Attempt)
 	require.Equal(t, []txn.Attempt{b.Attempt}, s.primary.Blockers([]string{"x"}), "a copy is still in flight")
@@ -71,23 +71,27 @@ func TestCopiesInFlight(t *testing.T) {
 
 // TestInFlightCountsAsPrepared: admission treats in-flight transactions as prepared.
 func TestInFlightCountsAsPrepared(t *testing.T) {
-	s := newShard(t)
-	inFlight := s.txn(1, 20, 1, 2).read("r").put("w", "1")
-	_, passed := s.admit(inFlight)
-	require.True(t, passed)
-	for want, b := range map[string]*txnBuilder{
-		"refused: conflict with prepared": s.txn(2, 30).read("w"),
-		"refused: read by later":          s.txn(3, 10).put("r", "1"),
-		"refused: needs newer timestamp":  s.txn(4, 20).put("other", "1"),
-	} {
-		v, passed := s.admit(b)
-		require.False(t, passed)
-		require.Equal(t, want, describe(v))
-		require.Equal(t, inFlight.Attempt, v.Other)
-		require.Zero(t, v.Op)
-	}
-	_, passed = s.admit(s.txn(5, 10).read("w").put("w", "earlier, and blind to nothing"))
-	require.True(t, passed)
+	forEachReleasedFormat(t, func(t *testing.T, format uint32) {
+		s := newShardIn(t, format)
+		inFlight := s.txn(1, 20, 1, 2).read("r").put("w", "1")
+		_, passed := s.admit(inFlight)
+		require.True(t, passed)
+		for want, b := range map[string]*txnBuilder{
+			"refused: conflict with prepared": s.txn(2, 30).read("w"),
+			"refused: read by later":          s.txn(3, 10).put("r", "1"),
+			"refused: needs newer timestamp":  s.txn(4, 20).put("other", "1"),
+		} {
+			v, passed := s.admit(b)
+			require.False(t, passed)
+			require.Equal(t, want, describe(v))
+			if format == formatFirst || v.Reason != txn.ReadByLater { // later formats keep only the reader's timestamp
+				require.Equal(t, inFlight.Attempt, v.Other)
+			}
+			require.Zero(t, v.Op)
+		}
+		_, passed = s.admit(s.txn(5, 10).read("w").put("w", "earlier, and blind to nothing"))
+		require.True(t, passed)
+	})
 }
 
 func TestInFlightIsBounded(t *testing.T) {
@@ -96,14 +100,12 @@ func TestInFlightIsBounded(t *testing.T) {
 	require.NoError(t, err)
 	s.primary = primary
 	require.True(t, primary.StartServing(1))
-	for i := range 2 {
-		_, passed := s.admit(s.txn(i+1, txn.Timestamp(10+i)).put("x", "1"))
-		require.True(t, passed)
-	}
+	oldest := s.mustAdmit(s.txn(1, 10).put("x", "1"))
+	s.mustAdmit(s.txn(2, 11).put("x", "1"))
 	v, passed := s.admit(s.txn(3, 12).put("y", "1"))
 	require.False(t, passed)
 	require.Equal(t, "refused: limit", describe(v))
-	primary.RemoveInFlight(1, s.txn(1, 10).Attempt)
+	s.applyAdmitted(oldest)
 	_, passed = s.admit(s.txn(3, 12).put("y", "1"))
 	require.True(t, passed)
 }
@@ -149,7 +151,7 @@ func TestWaits(t *testing.T) {
 	checkPrimary(t, s.primary)
 	require.Equal(t, []uint64{8, 7}, s.primary.TakeReleased(), "in order of arrival, not of the decisions")
 	require.Empty(t, s.primary.TakeReleased())
-	s.prepared(third)
+	require.Equal(t, "prepared", describe(s.applyProposal(third)))
 	s.primary.RemoveInFlight(1, third.Attempt)
 	require.Empty(t, s.primary.TakeReleased(), "prepared now")
 	require.Equal(t, "committed", describe(s.commitTxn(third)))
@@ -195,7 +197,7 @@ func TestWaitsEndWithTheTermOrWhenDropped(t *testing.T) {
 func TestAdmitAgreesWithApply(t *testing.T) {
 	agreed := 0
 	for seed := range uint64(300) {
-		s := newShard(t)
+		s := newShardIn(t, formatFirst)
 		random := &source{data: randomBytes(seed, 900)}
 		for !random.done() {
 			o := random.plausibleOperation(s.State)

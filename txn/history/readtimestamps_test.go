@@ -12,10 +12,10 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestReadTimestampsAreBounded: the lowest read timestamps are evicted, and a key without one counts as read at the
-// highest evicted timestamp.
+// TestReadTimestampsAreBounded: format 1 replicates read timestamps. The lowest are evicted, and a key without one
+// counts as read at the highest evicted timestamp.
 func TestReadTimestampsAreBounded(t *testing.T) {
-	s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, ReadStampsMax: 4})
+	s := newShardInWith(t, formatFirst, Options{Shard: 1, SlotOf: slotOf, ReadStampsMax: 4})
 	for i := range 10 {
 		s.commit(s.txn(i+1, txn.Timestamp(10+2*i)).read(fmt.Sprintf("k%d", i)))
 	}

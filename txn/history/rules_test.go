@@ -2,6 +2,8 @@ package history
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -20,23 +22,55 @@ type ruleTest struct {
 	without string
 	// also is disabled in both runs: other rules that would prevent the same error.
 	also []omit.Rule
+	// formats are the log formats to run in. Default: the newest.
+	formats []uint32
+}
+
+// onlyFormat1 is for the rules by which Apply validates, and that later formats replace.
+func onlyFormat1() []uint32 { return []uint32{formatFirst} }
+
+// sinceFormat1 makes tests run in format 1 and in the newest format, unless they name their formats.
+func sinceFormat1(tests []ruleTest) []ruleTest {
+	for i := range tests {
+		if tests[i].formats == nil {
+			tests[i].formats = []uint32{formatFirst, FormatNewest}
+		}
+	}
+	return tests
+}
+
+// runInFormat runs the schedule. In the expected results, "rejected" stands for the status of rejectedIn.
+func (test ruleTest) runInFormat(t *testing.T, format uint32) {
+	if len(test.also) > 0 {
+		testutil.SkipUnlessMutants(t)
+	}
+	expand := strings.NewReplacer("rejected: ", rejectedIn(format, "")).Replace
+	require.Equal(t, expand(test.with), test.run(newShardIn(t, format, test.also...)), "with the rule")
+	if omit.Enabled {
+		mutant := newShardIn(t, format, append(test.also, test.rule)...)
+		require.Equal(t, expand(test.without), test.run(mutant), "without the rule")
+	}
 }
 
 // TestRules runs every rule's schedule with the rule and without it.
 func TestRules(t *testing.T) {
 	covered := map[omit.Rule]bool{}
-	for _, groups := range [][]ruleTest{readRules(), writeRules(), primaryRules(), attemptRules(), recordRules(), sealRules(), horizonRules(), spanRules(), formatRules(), scanRules(), readableRules(), watchRules(), atomicOpRules(), boundRules(), fileRules(), shardAssignedRules(), dependencyRules(), cascadeRules(), dependencyTimeoutRules(), exportRules(), importRules(), handoverRules(), dropRules(), spillRules(), spillLimitRules()} {
-		for _, test := range groups {
-			covered[test.rule] = true
-			t.Run(test.name, func(t *testing.T) {
-				if len(test.also) > 0 {
-					testutil.SkipUnlessMutants(t)
-				}
-				require.Equal(t, test.with, test.run(newShard(t, test.also...)), "with the rule")
-				if omit.Enabled {
-					require.Equal(t, test.without, test.run(newShard(t, append(test.also, test.rule)...)), "without the rule")
-				}
-			})
+	tests := slices.Concat(
+		sinceFormat1(slices.Concat(
+			readRules(), writeRules(), primaryRules(), attemptRules(), recordRules(), sealRules(),
+			horizonRules(), spanRules(),
+		)),
+		formatRules(), scanRules(), readableRules(), watchRules(), atomicOpRules(), boundRules(), fileRules(),
+		shardAssignedRules(), dependencyRules(), cascadeRules(), dependencyTimeoutRules(), exportRules(), importRules(),
+		handoverRules(), dropRules(), spillRules(), spillLimitRules(),
+	)
+	for _, test := range tests {
+		covered[test.rule] = true
+		if test.formats == nil {
+			test.formats = []uint32{FormatNewest}
+		}
+		for _, format := range test.formats {
+			t.Run(fmt.Sprintf("%s, format %d", test.name, format), func(t *testing.T) { test.runInFormat(t, format) })
 		}
 	}
 	for rule := range ruleCount {
@@ -51,7 +85,7 @@ func readRules() []ruleTest {
 			s.commit(s.txn(1, 20).put("x", "from 20"))
 			return describe(s.onePhase(s.txn(2, 10).read("x").put("y", "computed from 20")))
 		},
-		with: "aborted: needs newer timestamp", without: "committed",
+		with: "rejected: needs newer timestamp", without: "committed",
 	}, {
 		rule: RuleStaleRead, name: "3b, a version in between",
 		run: func(s *shard) string {
@@ -61,7 +95,7 @@ func readRules() []ruleTest {
 			v := s.onePhase(s.txn(3, 10).readAs("x", 5, s.Applied()).put("x", "1+1"))
 			return describe(v) + ", x is " + s.value("x")
 		},
-		with: "aborted: stale read, x is 2", without: "committed, x is 1+1",
+		with: "rejected: stale read, x is 2", without: "committed, x is 1+1",
 	}, {
 		rule: RuleInstalledAfter, name: "3b, installed after the read", also: []omit.Rule{RuleStaleRead},
 		run: func(s *shard) string {
@@ -71,7 +105,7 @@ func readRules() []ruleTest {
 			v := s.onePhase(late)
 			return describe(v) + ", x is " + s.value("x")
 		},
-		with: "aborted: stale read, x is 2", without: "committed, x is 1+1",
+		with: "rejected: stale read, x is 2", without: "committed, x is 1+1",
 	}, {
 		rule: RuleVersionGone, name: "3b, a version that was collected",
 		run: func(s *shard) string {
@@ -81,14 +115,14 @@ func readRules() []ruleTest {
 			s.advance(9, 9, 9)
 			return describe(s.onePhase(cached))
 		},
-		with: "aborted: stale read", without: "committed",
+		with: "rejected: stale read", without: "committed",
 	}, {
 		rule: RuleReadHere, name: "3b, at of another shard",
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 5).put("x", "1"))
 			return describe(s.onePhase(s.txn(2, 20).readElsewhere("x", 5, 1_000, 7).put("y", "x is 1")))
 		},
-		with: "aborted: stale read", without: "committed",
+		with: "rejected: stale read", without: "committed",
 	}, {
 		rule: RuleAbsent, name: "3, an absent key is read like any other",
 		run: func(s *shard) string {
@@ -97,7 +131,7 @@ func readRules() []ruleTest {
 			v := s.onePhase(second)
 			return describe(v) + ", x is " + s.value("x")
 		},
-		with: "aborted: stale read, x is first", without: "committed, x is second",
+		with: "rejected: stale read, x is first", without: "committed, x is second",
 	}, {
 		rule: RuleConflictWithPrepared, name: "3c, a prepared writer of what was read",
 		run: func(s *shard) string {
@@ -108,7 +142,7 @@ func readRules() []ruleTest {
 			s.commitTxn(first)
 			return describe(v) + ", x is " + s.value("x")
 		},
-		with: "aborted: conflict with prepared, x is 1+1", without: "committed, x is 1+2",
+		with: "rejected: conflict with prepared, x is 1+1", without: "committed, x is 1+2",
 	}}
 }
 
@@ -120,17 +154,23 @@ func writeRules() []ruleTest {
 		v := s.onePhase(s.txn(3, 10).put("x", "2"))
 		return fmt.Sprintf("%s, at 20 x is %s and y says %s", describe(v), s.valueAt("x", 20), s.value("y"))
 	}
-	const good = "aborted: read by later, at 20 x is 1 and y says x was 1"
+	const good = "rejected: read by later, at 20 x is 1 and y says x was 1"
 	const bad = "committed, at 20 x is 2 and y says x was 1"
 	return []ruleTest{
-		{rule: RuleReplicatedReadTimestamp, name: "4a, a committed later reader", run: laterReader, with: good, without: bad},
+		{
+			rule: RuleReplicatedReadTimestamp, name: "4a, a committed later reader", formats: onlyFormat1(),
+			run: laterReader, with: good, without: bad,
+		},
 		{
 			rule: RuleReadTimestampOfWrites, name: "4a, compared with the reads",
 			run: laterReader, with: good, without: bad,
 		},
-		{rule: RuleReadTimestampAtCommit, name: "4a, a commit that leaves no read timestamp", run: laterReader, with: good, without: bad},
 		{
-			rule: RulePreparedReader, name: "4b, a prepared later reader",
+			rule: RuleReadTimestampAtCommit, name: "4a, a commit that leaves no read timestamp", formats: onlyFormat1(),
+			run: laterReader, with: good, without: bad,
+		},
+		{
+			rule: RulePreparedReader, name: "4b, a prepared later reader", formats: onlyFormat1(),
 			run: func(s *shard) string {
 				s.commit(s.txn(1, 5).put("x", "1"))
 				reader := s.prepared(s.txn(2, 20, 1, 2).read("x").put("y", "x was 1"))
@@ -149,7 +189,7 @@ func writeRules() []ruleTest {
 				s.commitTxn(s.txn(1, 10, 1, 2))
 				return fmt.Sprintf("%s, versions of x and y: %d", describe(v), s.Counters().Versions)
 			},
-			with: "aborted: needs newer timestamp, versions of x and y: 2", without: "prepared, versions of x and y: 2",
+			with: "rejected: needs newer timestamp, versions of x and y: 2", without: "prepared, versions of x and y: 2",
 		},
 		{
 			rule: RuleOwnSlots, name: "a slot of another shard",
@@ -157,7 +197,7 @@ func writeRules() []ruleTest {
 				s.served, s.servesAll = [txn.SlotCount]bool{}, false // as if AssignSlots had assigned other slots
 				return describe(s.onePhase(s.txn(1, 10).put("x", "lost: nobody looks for it here")))
 			},
-			with: "aborted: wrong shard", without: "committed",
+			with: "rejected: wrong shard", without: "committed",
 		},
 	}
 }
@@ -190,7 +230,7 @@ func primaryRules() []ruleTest {
 				return "the snapshot waits for " + blockers[0].String()
 			}
 			before := s.valueAt("x", 20)
-			s.onePhase(slow)
+			s.applyProposal(slow)
 			return fmt.Sprintf("at 20 x was %s and is %s", before, s.valueAt("x", 20))
 		},
 		with: "the snapshot waits for 01000000000000000000000000000000-1-1.1@10", without: "at 20 x was - and is 1",
@@ -203,18 +243,19 @@ func primaryRules() []ruleTest {
 			s.beginTerm(2, 50)
 			s.primary.RecordSnapshotRead([]string{"x"}, 80)
 			before := s.valueAt("x", 80)
-			v := s.apply(CommitOnePhase{Lead: 1, Txn: slow.Transaction}).Verdict
+			v := s.applyProposal(slow)
 			return fmt.Sprintf("%s, at 80 x was %s and is %s", describe(v), before, s.valueAt("x", 80))
 		},
 		with: "refused: other lead, at 80 x was - and is -", without: "committed, at 80 x was - and is 1",
 	}, {
 		rule: RuleTermSuccession, name: "a late BeginTerm",
 		run: func(s *shard) string {
+			slow := s.mustAdmit(s.txn(1, 70).put("x", "1"))
 			s.beginTerm(2, 50)
 			s.primary.RecordSnapshotRead([]string{"x"}, 80)
 			before := s.valueAt("x", 80)
 			s.apply(BeginTerm{Number: 1, View: 10, Floor: 5})
-			v := s.apply(CommitOnePhase{Lead: 1, Txn: s.txn(1, 70).put("x", "1").Transaction}).Verdict
+			v := s.apply(slow).Verdict
 			return fmt.Sprintf("%s, at 80 x was %s and is %s", describe(v), before, s.valueAt("x", 80))
 		},
 		with: "refused: other lead, at 80 x was - and is -", without: "committed, at 80 x was - and is 1",
@@ -234,7 +275,7 @@ func primaryRules() []ruleTest {
 func (s *shard) snapshotAgainst(writer *txnBuilder, before string, ts txn.Timestamp) string {
 	answer := "passed"
 	if v, passed := s.admit(writer); passed {
-		s.onePhase(writer)
+		s.applyProposal(writer)
 		s.primary.RemoveInFlight(s.Term(), writer.Attempt)
 	} else {
 		answer = describe(v)
@@ -249,7 +290,7 @@ func attemptRules() []ruleTest {
 			t := s.txn(1, 10).read("x").put("x", "1")
 			return describe(s.onePhase(t)) + ", then " + describe(s.onePhase(t))
 		},
-		with: "committed, then committed", without: "committed, then aborted: read by later",
+		with: "committed, then committed", without: "committed, then rejected: read by later",
 	}, {
 		rule: RuleSuperseded, name: "a late copy of an older attempt",
 		run: func(s *shard) string {
@@ -259,18 +300,19 @@ func attemptRules() []ruleTest {
 		},
 		with: "aborted: superseded, on the line: 2@20", without: "prepared, on the line: 1@10",
 	}, {
-		rule: RuleRemoveOlderAttempt, name: "attempt 2 against attempt 1 of itself",
+		rule: RuleRemoveOlderAttempt, name: "attempt 2 against attempt 1 of itself", formats: onlyFormat1(),
 		run: func(s *shard) string {
 			first := s.txn(1, 10, 1, 2).read("x").put("x", "1")
 			s.prepare(first)
 			return describe(s.prepare(first.nextAttempt(20))) + ", on the line: " + s.onLine()
 		},
-		with: "prepared, on the line: 2@20", without: "aborted: conflict with prepared, on the line: 1@10",
+		with: "prepared, on the line: 2@20", without: "rejected: conflict with prepared, on the line: 1@10",
 	}, {
 		rule: RuleOneCommit, name: "another attempt after the commit",
 		run: func(s *shard) string {
 			first := s.commit(s.txn(1, 10).put("x", "1"))
-			return describe(s.onePhase(first.nextAttempt(20))) + fmt.Sprintf(", versions %d, broken %d", s.Counters().Versions, s.Counters().InvariantBreaks)
+			v := s.apply(CommitOnePhase(s.entry(first.nextAttempt(20).Transaction))).Verdict
+			return describe(v) + fmt.Sprintf(", versions %d, broken %d", s.Counters().Versions, s.Counters().InvariantBreaks)
 		},
 		with: "refused: invariant, versions 1, broken 1", without: "committed, versions 2, broken 0",
 	}, {
@@ -357,7 +399,7 @@ func horizonRules() []ruleTest {
 				return describe(v)
 			})
 		},
-		with: "aborted: too old, x is -", without: "prepared, x is back from the dead",
+		with: "rejected: too old, x is -", without: "prepared, x is back from the dead",
 	}, {
 		rule: RuleCompactBelowPrepared, name: "compaction over a prepared writer",
 		run: func(s *shard) string {
@@ -370,7 +412,7 @@ func horizonRules() []ruleTest {
 		},
 		with: "horizon 9, x is -", without: "horizon 20, x is back from the dead",
 	}, {
-		rule: RuleCompactionKeepsInstalled, name: "compaction keeps the largest op-number",
+		rule: RuleCompactionKeepsInstalled, name: "compaction keeps the largest op-number", formats: onlyFormat1(),
 		run: func(s *shard) string {
 			s.commit(s.txn(1, 8).put("x", "1"))
 			reader := s.txn(3, 30).read("x").put("y", "x was 1")
@@ -378,7 +420,7 @@ func horizonRules() []ruleTest {
 			s.advance(20, 20, 0)
 			return describe(s.onePhase(reader))
 		},
-		with: "aborted: stale read", without: "committed",
+		with: "rejected: stale read", without: "committed",
 	}}
 }
 
@@ -396,7 +438,7 @@ func spanRules() []ruleTest {
 	}, {
 		rule: RuleAttemptSpan, name: "a later attempt of a transaction that a fence has closed",
 		run: func(s *shard) string {
-			s = newShardWith(s.t, Options{Shard: 1, SlotOf: slotOf, AttemptSpan: 20, Omit: s.options.Omit})
+			s = newShardInWith(s.t, s.Format(), Options{Shard: 1, SlotOf: slotOf, AttemptSpan: 20, Omit: s.options.Omit})
 			t := s.txn(1, 10).put("x", "1")
 			outcome := s.apply(Fence{Attempt: t.Attempt, EveryLater: true}).Verdict
 			s.advance(25, 0, 25)

@@ -46,7 +46,7 @@ func scanRules() []ruleTest {
 			if verdict, passed := s.admit(slow); !passed {
 				return describe(verdict) + ", " + before + ", then " + s.scanned(20)
 			}
-			s.onePhase(slow)
+			s.applyProposal(slow)
 			s.primary.RemoveInFlight(s.Term(), slow.Attempt)
 			return "passed, " + before + ", then " + s.scanned(20)
 		},
@@ -55,7 +55,6 @@ func scanRules() []ruleTest {
 		// The insert has a lower timestamp than the reader, and commits first.
 		rule: RuleRangeFingerprint, name: "an insert into what was scanned",
 		run: func(s *shard) string {
-			s.upgraded(0)
 			s.applyAdmitted(s.mustAdmit(s.txn(1, 5).put("a", "1")))
 			reader := s.txn(2, 20).scan(txn.Range{}).put("count", "1")
 			s.applyAdmitted(s.mustAdmit(s.txn(3, 10).put("b", "2")))
@@ -104,7 +103,7 @@ func TestScansOfUpdates(t *testing.T) {
 		}, "passed"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newShard(t).upgraded(0)
+			s := newShard(t)
 			s.applyAdmitted(s.mustAdmit(s.txn(1, 5).put("a", "1").put("b", "1").put("c", "1")))
 			reader := s.txn(2, 20).scan(within).put("d", "1")
 			test.between(s)
@@ -127,7 +126,7 @@ func TestScansOfUpdates(t *testing.T) {
 
 // TestAScanFromTheFuture: T@20 has scanned a write at 25. Its reads stay valid, but it needs a newer timestamp.
 func TestAScanFromTheFuture(t *testing.T) {
-	s := newShard(t).upgraded(0)
+	s := newShard(t)
 	s.applyAdmitted(s.mustAdmit(s.txn(1, 25).put("a", "1")))
 	verdict, passed := s.admit(s.txn(2, 20).scan(txn.Range{}).put("b", "1"))
 	require.False(t, passed)

@@ -161,6 +161,7 @@ func sealRules() []ruleTest {
 		with: "forgotten: forgotten", without: "committed",
 	}, {
 		rule: RuleDecisionsMaxOfFormat, name: "more records than an older release keeps",
+		formats: []uint32{formatFirst, FormatManyDecisions - 1},
 		run: func(s *shard) string {
 			s.recordLimits = recordLimits{before: 1, from: 2}
 			s.commit(s.txn(1, 10))

@@ -2,6 +2,7 @@ package history
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"testing"
 
@@ -11,7 +12,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// shard is a State with its Primary and a log. By default it is shard 1, owns every slot and serves in term 1.
+// shard is a State with its Primary and a log. By default it is shard 1, has a new cluster's log format, owns every
+// slot and serves in term 1.
 type shard struct {
 	*State
 	primary *Primary
@@ -45,6 +47,17 @@ func newShardNamed(t testing.TB, name txn.ShardID, omitted ...omit.Rule) *shard 
 
 func newShardWith(t testing.TB, options Options) *shard {
 	t.Helper()
+	return newShardInWith(t, FormatNewest, options)
+}
+
+// newShardIn returns a shard with the given log format.
+func newShardIn(t testing.TB, format uint32, omitted ...omit.Rule) *shard {
+	t.Helper()
+	return newShardInWith(t, format, Options{Shard: 1, SlotOf: slotOf, Omit: omit.Of(omitted...)})
+}
+
+func newShardInWith(t testing.TB, format uint32, options Options) *shard {
+	t.Helper()
 	if options.AttemptSpan == 0 {
 		options.AttemptSpan = AttemptSpanNone // tests use small timestamps
 	}
@@ -54,7 +67,12 @@ func newShardWith(t testing.TB, options Options) *shard {
 	require.NoError(t, err)
 	s := &shard{State: state, primary: primary, t: t}
 	s.apply(AssignSlots{MapVersion: 1, Shard: options.Shard, Slots: allSlots()})
-	s.beginTerm(1, 0)
+	term := BeginTerm{Number: 1, View: 10}
+	if format > formatFirst { // a BeginTerm of format 1 has no format
+		term.Format = format
+	}
+	s.apply(term)
+	primary.StartServing(1)
 	return s
 }
 
@@ -69,12 +87,34 @@ func (s *shard) beginTerm(number uint64, floor txn.Timestamp) {
 	s.primary.StartServing(s.Term())
 }
 
-func (s *shard) prepare(b *txnBuilder) txn.Verdict {
-	return s.apply(PrepareTxn{Lead: s.Term(), Txn: b.Transaction}).Verdict
+// inNextTerm begins the next term and returns s.
+func (s *shard) inNextTerm(floor txn.Timestamp) *shard {
+	s.beginTerm(s.Term()+1, floor)
+	return s
 }
 
-func (s *shard) onePhase(b *txnBuilder) txn.Verdict {
-	return s.apply(CommitOnePhase{Lead: s.Term(), Txn: b.Transaction}).Verdict
+func (s *shard) prepare(b *txnBuilder) txn.Verdict { return s.submit(b, false) }
+
+func (s *shard) onePhase(b *txnBuilder) txn.Verdict { return s.submit(b, true) }
+
+// submit admits a transaction and applies its operation, as a server does. In format 1 it skips Admit, so that tests of
+// that format reach the validation in Apply.
+func (s *shard) submit(b *txnBuilder, onePhase bool) txn.Verdict {
+	if s.Format() == formatFirst {
+		o := PrepareTxn{Lead: s.Term(), Txn: b.Transaction}
+		if onePhase {
+			return s.apply(CommitOnePhase(o)).Verdict
+		}
+		return s.apply(o).Verdict
+	}
+	verdict, admitted := s.primary.Admit(b.Transaction, onePhase)
+	if !admitted {
+		return verdict
+	}
+	s.primary.SetProposedOp(s.Applied() + 1)
+	verdict = s.apply(s.primary.Operation()).Verdict
+	s.primary.RemoveInFlight(s.Term(), b.Attempt)
+	return verdict
 }
 
 // commit commits in one operation and fails the test if that does not work.
@@ -105,7 +145,26 @@ func (s *shard) advance(threshold, versions, records txn.Timestamp) {
 
 // admit validates a transaction; passed reports whether it may be proposed.
 func (s *shard) admit(b *txnBuilder) (verdict txn.Verdict, passed bool) {
-	return s.primary.Admit(b.Transaction, b.OnePhase())
+	verdict, passed = s.primary.Admit(b.Transaction, b.OnePhase())
+	if passed {
+		b.proposal = s.primary.Operation()
+	}
+	return verdict, passed
+}
+
+// applyProposal applies the operation of a transaction that admit has passed. The transaction stays in flight.
+func (s *shard) applyProposal(b *txnBuilder) txn.Verdict {
+	s.t.Helper()
+	require.NotNil(s.t, b.proposal, "it was not admitted")
+	return s.apply(b.proposal).Verdict
+}
+
+// entry returns the operation of the log for a transaction that no primary has validated, in the log's format.
+func (s *shard) entry(t *txn.Transaction) PrepareTxn {
+	if !s.primaryValidates() {
+		return PrepareTxn{Lead: s.Term(), Txn: t}
+	}
+	return PrepareTxn{Lead: s.Term(), Txn: withoutReads(t), Decided: true, After: s.commits}
 }
 
 // value returns the newest value, or "-" if there is none.
@@ -135,10 +194,26 @@ func describe(v txn.Verdict) string {
 	return v.Status.String() + ": " + v.Reason.String()
 }
 
+// rejectedIn describes the verdict of submit for a transaction that fails validation. Only format 1 logs it.
+func rejectedIn(format uint32, reason string) string {
+	if format == formatFirst {
+		return "aborted: " + reason
+	}
+	return "refused: " + reason
+}
+
+// forEachReleasedFormat runs a test for each log format that was the newest of a release.
+func forEachReleasedFormat(t *testing.T, test func(*testing.T, uint32)) {
+	for _, format := range []uint32{1, 4, 7, 8} {
+		t.Run(fmt.Sprint("format ", format), func(t *testing.T) { test(t, format) })
+	}
+}
+
 // txnBuilder makes a transaction.
 type txnBuilder struct {
 	*txn.Transaction
-	shard *shard
+	shard    *shard
+	proposal Operation // set by admit
 }
 
 func idOf(number int) txn.TxnID {

@@ -31,9 +31,7 @@ type steadyLoad struct {
 }
 
 func newSteadyLoad(t *testing.T, format uint32, rate, clerks, keys int) *steadyLoad {
-	s := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, AttemptSpan: txn.AttemptSpan})
-	s.apply(BeginTerm{Number: 2, View: 2, Format: format})
-	s.primary.StartServing(2)
+	s := newShardInWith(t, format, Options{Shard: 1, SlotOf: slotOf, AttemptSpan: txn.AttemptSpan})
 	return &steadyLoad{shard: s, rate: rate, clerks: clerks, keys: keys, random: rand.New(rand.NewPCG(1, 2))}
 }
 
@@ -47,7 +45,7 @@ func (l *steadyLoad) runUntil(seconds int) txn.Verdict {
 	participants := []txn.ShardID{1}
 	for ; l.seconds < seconds; l.seconds++ {
 		now := loadTimestamp(l.seconds*l.rate, l.rate)
-		l.Apply(l.Applied()+1, Advance{Lead: 2, Threshold: now.Before(60_000), VersionHorizon: now.Before(120_000), RecordHorizon: now.Before(600_000)})
+		l.Apply(l.Applied()+1, Advance{Lead: 1, Threshold: now.Before(60_000), VersionHorizon: now.Before(120_000), RecordHorizon: now.Before(600_000)})
 		for i := l.seconds * l.rate; i < (l.seconds+1)*l.rate; i++ {
 			t := &txn.Transaction{Attempt: l.attempt(i), Participants: participants}
 			if l.keys > 0 {
@@ -56,7 +54,7 @@ func (l *steadyLoad) runUntil(seconds int) txn.Verdict {
 			if why := l.primary.checkCapacity(t, nil, true); why != "" {
 				return l.reject(txn.Limit, t.Attempt)
 			}
-			if v := l.Apply(l.Applied()+1, CommitOnePhase{Lead: 2, Txn: t, Decided: true, After: l.commits}).Verdict; v.Status != txn.StatusCommitted {
+			if v := l.Apply(l.Applied()+1, CommitOnePhase{Lead: 1, Txn: t, Decided: true, After: l.commits}).Verdict; v.Status != txn.StatusCommitted {
 				return v
 			}
 		}

@@ -68,7 +68,7 @@ func TestWriteThatCouldMakeAnOperationFailIsRejected(t *testing.T) {
 		"an append below an add":              {[]step{{5, txn.Put, "3", applied}, {20, txn.Add, "1", applied}}, step{10, txn.Append, "-5", applied}, late},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newShard(t).upgraded(2)
+			f := newShard(t)
 			for i, s := range c.before {
 				require.NotContains(t, f.runStep(i+1, s), "refused")
 			}
@@ -109,7 +109,7 @@ func TestEveryOperationFitsWhicheverTransactionsCommit(t *testing.T) {
 		if seed%50 == 0 {
 			kinds = []txn.WriteKind{txn.Append, txn.Append, txn.Append, txn.Put, txn.Delete}
 		}
-		s := newShard(t).upgraded(2)
+		s := newShard(t)
 		var committed, undecided []*txnBuilder
 		for i, place := range random.Perm(14) {
 			w := txn.WriteEntry{OID: "x", Kind: kinds[random.IntN(len(kinds))], Value: fmt.Append(nil, numbers[random.IntN(len(numbers))])}
@@ -156,7 +156,7 @@ func TestOperationsThatFitInAnyOrderNeverConflict(t *testing.T) {
 		"numbers": {txn.Add, txn.Max, txn.Min, txn.SetIfAbsent, txn.Put}, "appends": {txn.Append, txn.SetIfAbsent, txn.Put},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f, random := newShard(t).upgraded(2), rand.New(rand.NewPCG(1, 2))
+			f, random := newShard(t), rand.New(rand.NewPCG(1, 2))
 			for i, place := range random.Perm(2000) {
 				s := step{txn.Timestamp(10 + place), kinds[random.IntN(len(kinds))], fmt.Sprint(random.Int64N(1<<50) - 1<<49), []string{"applied", "prepared"}[i%2]}
 				require.NotContains(t, f.runStep(i+1, s), "refused", "write %d", i)
@@ -168,7 +168,7 @@ func TestOperationsThatFitInAnyOrderNeverConflict(t *testing.T) {
 // TestALoggedOperationThatDoesNotFitIsSkipped: release 9fa2822 logged such operations, and its logs replay to the same
 // state.
 func TestALoggedOperationThatDoesNotFitIsSkipped(t *testing.T) {
-	s := newShard(t).upgraded(2)
+	s := newShard(t)
 	s.admitAndApply(s.txn(1, 10).put("bob", "closed"))
 	transfer := s.txn(2, 20).atomicOp(txn.Add, "alice", "-30").atomicOp(txn.Add, "bob", "30")
 	verdict := s.apply(CommitOnePhase{Lead: s.Term(), Txn: transfer.Transaction, Decided: true, After: 1}).Verdict
@@ -179,7 +179,7 @@ func TestALoggedOperationThatDoesNotFitIsSkipped(t *testing.T) {
 func BenchmarkAddToAHotKey(b *testing.B) {
 	for _, undecided := range []int{0, 1000} {
 		b.Run(fmt.Sprint(undecided, " undecided"), func(b *testing.B) {
-			s, number := newShard(b).upgraded(2), 0
+			s, number := newShard(b), 0
 			add := func(state string) {
 				number++
 				s.log = nil

@@ -173,7 +173,6 @@ func (s *shard) admitAndApply(b *txnBuilder) string {
 func atomicOpRules() []ruleTest {
 	// An atomic operation commits below the one that was read. The newest version is unchanged, but the value differs.
 	below := func(s *shard) string {
-		s.upgraded(2)
 		s.admitAndApply(s.txn(1, 5).put("x", "a"))
 		s.admitAndApply(s.txn(2, 20).atomicOp(txn.Append, "x", "c"))
 		reader := s.txn(3, 30).readByFingerprint("x").put("y", s.value("x"))
@@ -190,7 +189,6 @@ func atomicOpRules() []ruleTest {
 		{
 			rule: RuleCompactionKeepsFingerprint, name: "a put and an append are mistaken for the append alone",
 			run: func(s *shard) string {
-				s.upgraded(2)
 				s.admitAndApply(s.txn(1, 7).atomicOp(txn.Append, "x", "b"))
 				reader := s.txn(2, 30).readByFingerprint("x").put("y", s.value("x"))
 				s.admitAndApply(s.txn(3, 5).put("x", "a"))
@@ -203,7 +201,6 @@ func atomicOpRules() []ruleTest {
 			// The reader saw the lease, and has exactly the timestamp at which the lease expires.
 			rule: RuleExpiryOfReader, name: "a lease that has expired since it was read",
 			run: func(s *shard) string {
-				s.upgraded(2)
 				s.admitAndApply(s.txn(1, 5).putWithTTL("x", "held", 1))
 				reader := s.txn(2, 5+txn.TimestampAt(1)).readByFingerprint("x").put("y", s.value("x"))
 				return s.admitAndApply(reader) + ", x is " + s.valueAt("x", 5+txn.TimestampAt(1))
@@ -213,7 +210,6 @@ func atomicOpRules() []ruleTest {
 		{
 			rule: RuleConditionIsRead, name: "a write below a condition",
 			run: func(s *shard) string {
-				s.upgraded(2)
 				first := s.admitAndApply(s.txn(1, 20).condition("x", "-").put("y", "there is no x"))
 				return first + ", " + s.admitAndApply(s.txn(2, 10).put("x", "1")) + ", at 20 x is " + s.valueAt("x", 20)
 			},
@@ -227,7 +223,6 @@ func atomicOpRules() []ruleTest {
 func boundRules() []ruleTest {
 	play := func(first, second func(s *shard) *txnBuilder) func(s *shard) string {
 		return func(s *shard) string {
-			s.upgraded(2)
 			s.admitAndApply(s.txn(1, 5).put("x", "10"))
 			a, b := first(s), second(s)
 			verdicts := s.admitAndApply(a) + ", " + s.admitAndApply(b)
@@ -267,7 +262,7 @@ func TestAtomicOpsAgainstAModel(t *testing.T) {
 	seeds := testutil.Size(40, 400)
 	for seed := range uint64(seeds) {
 		random := rand.New(rand.NewPCG(seed, 5))
-		s := newShard(t).upgraded(2)
+		s := newShard(t)
 		writes := map[txn.Timestamp]txn.WriteEntry{}
 		expected := func(at txn.Timestamp) string {
 			text, expires := "-", txn.Timestamp(0)
@@ -336,7 +331,7 @@ func TestAtomicOpsAgainstAModel(t *testing.T) {
 func TestManyAppends(t *testing.T) {
 	const appends, length = 10_000, 50
 	before := heapBytes()
-	s := newShard(t).upgraded(2)
+	s := newShard(t)
 	s.log = nil
 	item := strings.Repeat("x", length)
 	read := make(chan []Record, 1)
@@ -371,7 +366,7 @@ func TestManyAppends(t *testing.T) {
 // TestReadSeesProposedAtomicOps: a reader sees each proposed atomic operation once and in timestamp order, including
 // those below an applied one.
 func TestReadSeesProposedAtomicOps(t *testing.T) {
-	s := newShard(t).upgraded(2)
+	s := newShard(t)
 	s.admitAndApply(s.txn(1, 5).put("x", "a"))
 	s.admitAndApply(s.txn(2, 20).atomicOp(txn.Append, "x", "d"))
 	c := s.txn(3, 15).atomicOp(txn.Append, "x", "c")
@@ -394,7 +389,7 @@ func TestReadSeesProposedAtomicOps(t *testing.T) {
 
 // TestExpired: each expiry is listed once at its timestamp, unless the key was overwritten first.
 func TestExpired(t *testing.T) {
-	s := newShard(t).upgraded(2)
+	s := newShard(t)
 	at := func(millis uint64) txn.Timestamp { return txn.TimestampAt(millis) }
 	s.admitAndApply(s.txn(1, at(1)).putWithTTL("a", "1", 4).putWithTTL("b", "1", 9).putWithTTL("c", "1", 4).put("d", "1"))
 	s.admitAndApply(s.txn(2, at(2)).atomicOp(txn.Add, "a", "1").putWithTTL("b", "2", 2))
@@ -426,7 +421,7 @@ func TestExpired(t *testing.T) {
 
 // TestConditions: a condition is evaluated at the transaction's timestamp.
 func TestConditions(t *testing.T) {
-	s := newShard(t).upgraded(2)
+	s := newShard(t)
 	require.Equal(t, "committed", s.admitAndApply(s.txn(1, 10).condition("x", "-").put("x", "1")))
 	require.Equal(t, "refused: condition failed", s.admitAndApply(s.txn(2, 20).condition("x", "-").put("x", "2")))
 	require.Equal(t, "refused: condition failed", s.admitAndApply(s.txn(3, 9).condition("x", "1").put("y", "2")), "as of 9")
@@ -436,7 +431,7 @@ func TestConditions(t *testing.T) {
 }
 
 func TestAtomicOpsThatDoNotFit(t *testing.T) {
-	s := newShard(t).upgraded(2)
+	s := newShard(t)
 	full := strings.Repeat("y", txn.ValueBytesMax)
 	require.Equal(t, "committed", s.admitAndApply(s.txn(7, 39).atomicOp(txn.Add, "x", "1").atomicOp(txn.Append, "y", full)))
 	require.Equal(t, "refused: change does not fit", s.admitAndApply(s.txn(9, 40).atomicOp(txn.Append, "y", "y")))
@@ -447,7 +442,7 @@ func TestAtomicOpsThatDoNotFit(t *testing.T) {
 
 // TestOlderFormatsHaveNoAtomicOps: they have no fingerprints either.
 func TestOlderFormatsHaveNoAtomicOps(t *testing.T) {
-	s := newShard(t)
+	s := newShardIn(t, formatFirst)
 	for _, b := range []*txnBuilder{s.txn(1, 10).atomicOp(txn.Add, "x", "1"), s.txn(2, 11).putWithTTL("x", "1", 1), s.txn(3, 12).condition("x", "-")} {
 		require.True(t, NeedsAtomicOps(b.Transaction))
 		require.Equal(t, "refused: invariant", describe(s.onePhase(b)))

@@ -43,7 +43,6 @@ func watchRules() []ruleTest {
 	}, {
 		rule: RuleClosed, name: "a commit below a proposed resolved timestamp",
 		run: func(s *shard) string {
-			s.upgraded(0)
 			s.primary.CloseTimestamp(20)
 			slow := s.txn(2, 15).put("b", "1")
 			verdict, passed := s.admit(slow)
@@ -127,7 +126,7 @@ func TestChanges(t *testing.T) {
 			}
 			if random.IntN(20) == 0 {
 				s.State = restore(t, s.State)
-				s.primary, _ = NewPrimary(s.State, PrimaryOptions{})
+				s.limitPrimary(PrimaryOptions{})
 			}
 			page, err := s.Changes(Watch{After: after, Ranges: within, Bytes: random.IntN(12)})
 			require.NoError(t, err)
@@ -150,7 +149,7 @@ func TestChanges(t *testing.T) {
 // an atomic operation has the whole resulting value.
 func TestExpiriesAreChanges(t *testing.T) {
 	const second = txn.Timestamp(1000 << txn.CounterBits)
-	s := newShard(t).upgraded(0)
+	s := newShard(t)
 	s.applyAdmitted(s.mustAdmit(s.txn(1, 1).putWithTTL("a", "1", 2000).putWithTTL("b", "1", 3000).put("c", "1")))
 	s.applyAdmitted(s.mustAdmit(s.txn(2, second).atomicOp(txn.Append, "c", "2").putWithTTL("a", "2", 4000)))
 	for i := range 3 * pageStepsMax {
@@ -200,7 +199,7 @@ func TestResolvingTimestampsLeavesTheHorizons(t *testing.T) {
 func TestSplitPages(t *testing.T) {
 	const milli = txn.Timestamp(1 << txn.CounterBits)
 	for seed := range uint64(100) {
-		random, s := rand.New(rand.NewPCG(seed, 7)), newShard(t).upgraded(0)
+		random, s := rand.New(rand.NewPCG(seed, 7)), newShard(t)
 		var want, got []txn.ChangePosition
 		for number := 1; number < 20; number++ {
 			b := s.txn(number, txn.Timestamp(number)*milli)
@@ -261,7 +260,7 @@ func TestChangesAtTheHorizon(t *testing.T) {
 	const at = txn.Timestamp(10 + 1<<txn.CounterBits)
 	for _, expires := range []bool{false, true} {
 		for _, horizon := range []txn.Timestamp{at - 1, at, at + 1} {
-			s := newShard(t).upgraded(0)
+			s := newShard(t)
 			if expires {
 				s.applyAdmitted(s.mustAdmit(s.txn(1, 10).putWithTTL("k", "1", 1)))
 			} else {
@@ -291,7 +290,7 @@ func TestChangesAtTheHorizon(t *testing.T) {
 // TestUndecidedWriteHoldsBackAnExpiry, which does not happen if the write commits.
 func TestUndecidedWriteHoldsBackAnExpiry(t *testing.T) {
 	const milli = txn.Timestamp(1 << txn.CounterBits)
-	s := newShard(t).upgraded(0)
+	s := newShard(t)
 	s.applyAdmitted(s.mustAdmit(s.txn(1, milli).putWithTTL("k", "1", 2)))
 	renewal := s.txn(2, 2*milli, 1, 2).put("k", "2")
 	s.applyAdmitted(s.mustAdmit(renewal))
