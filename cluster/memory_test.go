@@ -126,7 +126,8 @@ func TestOverwritesShortenTheHistory(t *testing.T) {
 }
 
 func testOverwritesShortenTheHistory(t *testing.T) {
-	const limit, writers, size = 32 << 20, 8, 256 << 10 // each writer overwrites its key once a second
+	// Each writer overwrites its key once a second. These keys come first in a scan, so a backup must read them again.
+	const limit, writers, size = 32 << 20, 8, 256 << 10
 	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 3})
 	for replica := range uint32(3) {
 		setMemory(t, c, 1, 1+replica, `"32MiB"`)
@@ -144,7 +145,7 @@ func testOverwritesShortenTheHistory(t *testing.T) {
 		writer := clustertest.Clerk(t, c)
 		load.Go(func() {
 			for ; ctx.Err() == nil; time.Sleep(time.Second) {
-				if err := writer.Put(within(t), fmt.Sprint("hot", i), make([]byte, size)); err != nil && !errors.Is(err, clerk.ErrOutcomeUnknown) {
+				if err := writer.Put(within(t), fmt.Sprint("busy", i), make([]byte, size)); err != nil && !errors.Is(err, clerk.ErrOutcomeUnknown) {
 					t.Error(err)
 				}
 			}
@@ -187,11 +188,11 @@ func requireShortHistory(t *testing.T, c *clerk.Clerk) {
 		time.Sleep(8 * time.Second)
 		_, err = s.Get(within(t), "cold1")
 		requireCause(err)
-		for _, err = range s.Scan(within(t), clerk.Prefix("hot"), clerk.ScanOptions{}) {
+		for _, err = range s.Scan(within(t), clerk.Prefix("busy"), clerk.ScanOptions{}) {
 			break
 		}
 		requireCause(err)
-		for _, err = range c.Watch(within(t), s.Timestamp(), clerk.WatchOptions{}, clerk.Prefix("hot")) {
+		for _, err = range c.Watch(within(t), s.Timestamp(), clerk.WatchOptions{}, clerk.Prefix("busy")) {
 			break
 		}
 		requireCause(err)
