@@ -35,6 +35,7 @@ const (
 type Network struct {
 	mu        sync.Mutex // also guards all listeners and connections
 	latency   time.Duration
+	lookup    time.Duration
 	ports     int // the number of ports assigned so far
 	dials     int // the number of connections so far
 	listeners map[string]*listener
@@ -55,6 +56,10 @@ func New() *Network {
 
 // SetLatency sets the one-way delay of data that is written from now on.
 func (n *Network) SetLatency(latency time.Duration) { n.change(func() { n.latency = latency }) }
+
+// SetLookupTime makes every later Dial begin with a name lookup of this duration. If the context ends meanwhile, the
+// error is a *net.DNSError.
+func (n *Network) SetLookupTime(duration time.Duration) { n.change(func() { n.lookup = duration }) }
 
 // Delay adds to the latency of the data that an endpoint writes from now on. With equal latencies, no message overtakes another.
 func (n *Network) Delay(endpoint string, extra time.Duration) {
@@ -119,6 +124,9 @@ func (n *Network) Listen(address string) (net.Listener, error) {
 // Dial connects the endpoint from, which may be any name, to an address. It takes one round trip. If nothing listens there, the
 // error matches syscall.ECONNREFUSED.
 func (n *Network) Dial(ctx context.Context, from, to string) (net.Conn, error) {
+	if err := n.lookUp(ctx, to); err != nil {
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
+	}
 	if err := n.roundTrip(ctx, from, to); err != nil {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: addrOf(to), Err: err}
 	}
@@ -138,6 +146,23 @@ func (n *Network) Dial(ctx context.Context, from, to string) (net.Conn, error) {
 // DialOption makes a gRPC client connect through the network, as the endpoint from.
 func (n *Network) DialOption(from string) grpc.DialOption {
 	return grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) { return n.Dial(ctx, from, to) })
+}
+
+// lookUp waits for the time of SetLookupTime.
+func (n *Network) lookUp(ctx context.Context, address string) error {
+	n.mu.Lock()
+	duration := n.lookup
+	n.mu.Unlock()
+	if duration == 0 {
+		return nil
+	}
+	select {
+	case <-time.After(duration):
+		return nil
+	case <-ctx.Done():
+		host, _, _ := net.SplitHostPort(address) // it is only for the message
+		return &net.DNSError{UnwrapErr: ctx.Err(), Err: "i/o timeout", Name: host, IsTimeout: true}
+	}
 }
 
 // roundTrip waits until two endpoints are not partitioned, and then for twice the latency.
