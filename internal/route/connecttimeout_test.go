@@ -14,7 +14,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// The connect timeout grows from 1 s to 4 s, for the coordinator's updates and for streams.
+// The connect timeout grows from 1 s to 8 s, for the coordinator's updates and for streams.
 func TestADistantClientConnects(t *testing.T) {
 	for _, test := range []struct {
 		name               string
@@ -23,8 +23,9 @@ func TestADistantClientConnects(t *testing.T) {
 	}{
 		{"TLS with a round trip of 280 ms", 1120 * time.Millisecond, 1120 * time.Millisecond, true},
 		{"only the shard is distant", 0, 3 * time.Second, true},
-		{"at the limit", 3990 * time.Millisecond, 3990 * time.Millisecond, true},
-		{"past the limit", 0, 4010 * time.Millisecond, false},
+		{"the first name server is down", 5 * time.Second, 5 * time.Second, true},
+		{"at the limit", 7990 * time.Millisecond, 7990 * time.Millisecond, true},
+		{"past the limit", 0, 8010 * time.Millisecond, false},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

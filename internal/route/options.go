@@ -72,7 +72,7 @@ type Options struct {
 	// 5 ms and 100 ms.
 	BackoffMin time.Duration
 	BackoffMax time.Duration
-	// ConnectTimeout limits the first attempt to connect to a node. It doubles whenever it expires, up to four times as
+	// ConnectTimeout limits the first attempt to connect to a node. It doubles whenever it expires, up to eight times as
 	// much. 1 s.
 	ConnectTimeout time.Duration
 	// RefusedTimeout is how long Open retries while every coordinator address refuses connections, as happens while a

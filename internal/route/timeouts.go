@@ -106,8 +106,9 @@ func (r *MinRTT) rotate(now time.Time) {
 }
 
 // connectGrowthMax limits a connect timeout to this multiple of Options.ConnectTimeout. Requests wait that long for an address that
-// drops all packets, unless the map names another one.
-const connectGrowthMax = 4
+// drops all packets, unless the map names another one. The default allows a lookup that takes 5 s, which is how long a
+// resolver waits before it asks its second name server.
+const connectGrowthMax = 8
 
 // connectTimeouts adapts the connect timeout to the network. Connecting takes four round trips with TLS, so a timeout that detects
 // a dead node quickly on a local network is too short for a distant client. An address's timeout doubles whenever it expires, and
