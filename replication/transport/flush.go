@@ -1,12 +1,10 @@
 package transport
 
 import (
-	"context"
 	"net"
 	"sync"
 	"time"
 
-	"github.com/viewline/viewline/internal/platform"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -91,16 +89,6 @@ func (s *sendProgress) await() {
 			s.slow = s.written < target
 		}
 	}
-}
-
-// dial opens a TCP connection whose writes advance the progress.
-func (s *sendProgress) dial(ctx context.Context, address string) (net.Conn, error) {
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
-	if err != nil {
-		return nil, err
-	}
-	platform.SetUserTimeout(conn, keepaliveTimeout)
-	return s.observe(conn), nil
 }
 
 func (s *sendProgress) observe(conn net.Conn) net.Conn {

@@ -85,7 +85,7 @@ type Options struct {
 	QueueBytesMax  int
 	// PayloadBytesMax is the largest payload, in bytes; both sides drop larger ones.
 	PayloadBytesMax int
-	// ConnectTimeout is how long one attempt to reach a peer may take.
+	// ConnectTimeout is how long one attempt to reach a peer may take. The lookup of its name gets 8 s more.
 	ConnectTimeout time.Duration
 	// HandshakeTimeout is how long an incoming stream may stay open without a handshake.
 	HandshakeTimeout time.Duration

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"net"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
@@ -17,6 +19,7 @@ import (
 	"google.golang.org/grpc/resolver/manual"
 
 	"github.com/viewline/viewline/internal/frame"
+	"github.com/viewline/viewline/internal/platform"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -35,6 +38,8 @@ const (
 	// keepaliveTimeout is the timeout of a ping. On Linux, the kernel also closes a connection whose sent
 	// data is unacknowledged for this long.
 	keepaliveTimeout = 3 * time.Second
+	// lookupTimeout is the time that an attempt to connect gets for the name lookup, beyond Options.ConnectTimeout.
+	lookupTimeout = 8 * time.Second
 )
 
 // peer is a connection to one address, with a bounded queue and one stream of frames.
@@ -81,7 +86,7 @@ func newPeer(t *Transport, address string) (*peer, error) {
 	p.resolver.InitialState(p.freshTarget())
 	options := append(dialOptions(t.options, t.identity), grpc.WithResolvers(p.resolver))
 	if !strings.HasPrefix(address, "unix:") {
-		options = slices.Insert(options, 0, grpc.WithContextDialer(p.progress.dial))
+		options = slices.Insert(options, 0, grpc.WithContextDialer(p.dial))
 	}
 	connection, err := grpc.NewClient("passthrough:///"+address, options...)
 	if err != nil {
@@ -94,6 +99,26 @@ func newPeer(t *Transport, address string) (*peer, error) {
 		Size:          func(f *pb.PeerFrame) int { return len(f.GetPayload()) + frameOverhead },
 	}, p.flush)
 	return p, nil
+}
+
+// dial opens a TCP connection whose writes advance the progress. ConnectTimeout begins after the lookup, so that a name
+// which has led to a vanished machine is soon looked up again.
+func (p *peer) dial(ctx context.Context, address string) (net.Conn, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	timeout := p.transport.options.ConnectTimeout
+	timer := time.AfterFunc(lookupTimeout+timeout, cancel)
+	defer timer.Stop()
+	dialer := net.Dialer{Control: func(string, string, syscall.RawConn) error { // it precedes each connect
+		timer.Reset(timeout)
+		return nil
+	}}
+	conn, err := dialer.DialContext(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	platform.SetUserTimeout(conn, keepaliveTimeout)
+	return p.progress.observe(conn), nil
 }
 
 // dialOptions are the transport's own options; Options.Dial overrides them. A passthrough target is resolved at every
@@ -116,7 +141,7 @@ func dialOptions(options Options, identity []grpc.DialOption) []grpc.DialOption 
 			Backoff: backoff.Config{
 				BaseDelay: options.BackoffMin, Multiplier: 2, Jitter: 0.5, MaxDelay: options.BackoffMax,
 			},
-			MinConnectTimeout: options.ConnectTimeout,
+			MinConnectTimeout: lookupTimeout + options.ConnectTimeout,
 		}),
 	}, identity, options.Dial)
 }
