@@ -177,6 +177,8 @@ func (m *Members) primaryAddress() string {
 
 // AwaitMembers repeats FindMembers until a primary serves. If ctx ends first, the error is also an ErrNoPrimary.
 func AwaitMembers(ctx context.Context, group Group, dial ...grpc.DialOption) (found Members, err error) {
+	dial, release := withPool(dial)
+	defer release()
 	err = Poll(ctx, func() error {
 		if found, err = findMembers(ctx, group, probeTimeout, dial); errors.Is(err, ErrUnchangeable) || errors.Is(err, ErrClusterMismatch) || errors.Is(err, ErrNoReplica) {
 			return Final{err}

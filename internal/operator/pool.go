@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"sync"
@@ -10,6 +11,10 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/keepalive"
 )
+
+// connectTimeout limits a pool's attempt to connect, which includes a name lookup. The attempt outlives a call that
+// times out, so the next call can use the connection.
+const connectTimeout = 10 * time.Second
 
 // Pool keeps the connections to nodes open between calls. Pass it to this package's functions as one of the dial options, always
 // with the same others. The zero value is ready for use, and safe for concurrent use.
@@ -25,8 +30,28 @@ func longLived(dial []grpc.DialOption) []grpc.DialOption {
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: time.Second},
-			MinConnectTimeout: 5 * time.Second,
+			MinConnectTimeout: connectTimeout,
 		}))
+}
+
+// withPool returns dial with a Pool, and the function that closes it. A Pool that dial has already takes precedence.
+func withPool(dial []grpc.DialOption) (pooled []grpc.DialOption, release func()) {
+	pool := &Pool{}
+	return append(slices.Clone(dial), pool), func() { _ = pool.Close() } // it fails only for a closed connection
+}
+
+// RetryTimeouts calls try with a Pool, and repeats it while it may have failed because connecting is slow: the attempt
+// was not quick, and connectTimeout has not passed.
+func RetryTimeouts(ctx context.Context, dial []grpc.DialOption, try func(dial []grpc.DialOption) error) error {
+	dial, release := withPool(dial)
+	defer release()
+	for first := time.Now(); ; {
+		began := time.Now()
+		err := try(dial)
+		if err == nil || ctx.Err() != nil || time.Since(began) < probeTimeout || time.Since(first) >= connectTimeout {
+			return err
+		}
+	}
 }
 
 // connect returns a connection to a node, and the function to call after its use.

@@ -76,6 +76,9 @@ type ChangeOptions struct {
 // in the new epoch and the removed replicas are no longer needed. There are three kinds of results: nil or
 // ErrUnsettled (changed), ErrChangeUnknown, and any other error (not changed).
 func ChangeMembers(ctx context.Context, group Group, change Change, options ChangeOptions) (ChangeResult, error) {
+	dial, release := withPool(options.Dial)
+	defer release()
+	options.Dial = dial
 	c := reconfiguration{options: options}
 	if err := c.plan(ctx, group, &change); err != nil {
 		return ChangeResult{}, err

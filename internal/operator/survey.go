@@ -255,6 +255,8 @@ func AwaitHealthy(ctx context.Context, groups []Group, dial ...grpc.DialOption) 
 
 // AwaitPrimary waits until a replica of a group serves as primary, and returns it.
 func AwaitPrimary(ctx context.Context, group Group, dial ...grpc.DialOption) (replica uint32, err error) {
+	dial, release := withPool(dial)
+	defer release()
 	err = Poll(ctx, func() error {
 		limited, cancel := context.WithTimeout(ctx, probeTimeout)
 		defer cancel()

@@ -53,6 +53,7 @@ type agent struct {
 	warned                bool
 	locations             locations
 	moves                 []*pb.AddressChange // that the dialer follows
+	dialer *probeDialer // for probes while the coordinator is unreachable
 
 	// deleting is set while deleteSuperseded has work in the background.
 	deleting atomic.Bool
@@ -64,6 +65,7 @@ type agent struct {
 // startAgent starts the agent of a node whose recorded replicas are open, unless their directories are lost.
 func (n *RunningNode) startAgent(record *provision.Record) *agent {
 	a := &agent{node: n, store: n.store, id: record.ID(), registered: make(chan struct{}), locations: locations{}}
+	a.dialer = n.store.newProbeDialer()
 	a.record.Store(record)
 	a.reconciler = reconcile.New(a, env.Machine(), n.options.Logger, wire.Each(record.Replicas, n.initialState))
 	a.applyLocations(n.ownMoves())
@@ -194,6 +196,7 @@ func (a *agent) currentRecord() *provision.Record { return a.record.Load() }
 // apply acts on the response to a heartbeat.
 func (a *agent) apply(response *pb.HeartbeatResponse) {
 	policy := wire.ParsePolicy(response.GetPolicy())
+	a.dialer.slowLookups.Store(false) // otherwise the name of a lost node could delay heartbeats after every failover
 	a.locateFromCoordinator(response)
 	a.reconciler.Fail(a.recordAddress())
 	if policy.Expect == 0 && !a.currentRecord().Formed {

@@ -61,7 +61,8 @@ func (c *peerClocks) pollAll(ctx context.Context, addresses []string) bool {
 	missing := make(chan string, len(addresses))
 	for _, address := range addresses {
 		wg.Go(func() {
-			if !c.poll(ctx, address) {
+			poll := func(dial []grpc.DialOption) error { return c.poll(ctx, address, dial) }
+			if operator.RetryTimeouts(ctx, c.dial, poll) != nil {
 				missing <- address
 			}
 		})
@@ -70,18 +71,22 @@ func (c *peerClocks) pollAll(ctx context.Context, addresses []string) bool {
 	return len(missing) == 0
 }
 
-func (c *peerClocks) poll(ctx context.Context, address string) bool {
+// poll reads one clock. dial must have a pool: the first request only connects, which would skew the reading.
+func (c *peerClocks) poll(ctx context.Context, address string, dial []grpc.DialOption) error {
+	if _, err := operator.CoordinatorStatus(ctx, address, dial...); err != nil {
+		return err
+	}
 	asked := time.Now()
-	status, err := operator.CoordinatorStatus(ctx, address, c.dial...)
+	status, err := operator.CoordinatorStatus(ctx, address, dial...)
 	if err != nil {
-		return false
+		return err
 	}
 	if status.GetClock() != 0 {
 		c.mu.Lock()
 		c.readings[address] = clockReading{remote: time.UnixMicro(status.GetClock()), local: asked.Add(time.Since(asked) / 2)}
 		c.mu.Unlock()
 	}
-	return true
+	return nil
 }
 
 // now extrapolates the current time of each clock with a recent reading.

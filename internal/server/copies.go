@@ -40,22 +40,23 @@ func (s *Store) refuseCopy(ctx context.Context, record *provision.Record) error 
 	if datadir.Exists(s.options.Directory, copyFile) {
 		return s.copyError("it has run beside the original, as its file " + copyFile + " says")
 	}
-	if record.Address != s.Address && s.processAt(ctx, record, record.Address) != 0 {
+	dialer := s.newProbeDialer()
+	if record.Address != s.Address && s.processAt(ctx, dialer, record, record.Address) != 0 {
 		return s.markAsCopy(runningAt(record, record.Address))
 	}
 	// Peers cannot tell such a copy from its original, so it must not send anything. This node does not respond yet.
-	if s.Address != s.options.Listen && s.options.Advertise != "" && s.processAt(ctx, record, s.Address) != 0 {
+	if s.Address != s.options.Listen && s.options.Advertise != "" && s.processAt(ctx, dialer, record, s.Address) != 0 {
 		return s.markAsCopy(runningAt(record, s.Address))
 	}
 	return nil
 }
 
 // processAt returns the process that responds at an address as the node of a record, or 0. address may be "".
-func (s *Store) processAt(ctx context.Context, record *provision.Record, address string) uint64 {
+func (s *Store) processAt(ctx context.Context, d *probeDialer, record *provision.Record, address string) uint64 {
 	if address == "" {
 		return 0
 	}
-	response, err := s.probe(ctx, address, &pb.ProbeRequest{})
+	response, err := s.probe(ctx, d, address, &pb.ProbeRequest{})
 	if err != nil || response.GetNode() != uint64(record.ID()) {
 		return 0
 	}
@@ -69,10 +70,10 @@ func runningAt(record *provision.Record, address string) string {
 // watchOwnAddress stops the node if another process has the address that it advertises. It returns once the node has
 // reached itself there, so that the owner of an address is never the one to give way.
 func (a *agent) watchOwnAddress(ctx context.Context) {
-	s, record := a.store, a.currentRecord()
+	s, record, dialer := a.store, a.currentRecord(), a.store.newProbeDialer()
 	isAdvertised := func(l *pb.ReplicaLocation) bool { return l.GetAddress() == s.Address }
 	for ; ctx.Err() == nil; env.Pause(ctx, ownProbeInterval) {
-		switch response, err := s.probe(ctx, s.Address, &pb.ProbeRequest{}); {
+		switch response, err := s.probe(ctx, dialer, s.Address, &pb.ProbeRequest{}); {
 		case err != nil:
 		case response.GetProcess() == a.node.processID:
 			return
@@ -88,10 +89,10 @@ func (a *agent) watchOwnAddress(ctx context.Context) {
 
 // watchFormerAddress stops the node if its original responds at the former address before the new one is registered.
 func (a *agent) watchFormerAddress(ctx context.Context) {
-	s, record := a.store, a.currentRecord()
+	s, record, dialer := a.store, a.currentRecord(), a.store.newProbeDialer()
 	isRegistered := func() bool { return a.mode.Load() != 0 }
 	for ; record.Address != s.Address && !isRegistered() && ctx.Err() == nil; env.Pause(ctx, heartbeatInterval) {
-		process := s.processAt(ctx, record, record.Address)
+		process := s.processAt(ctx, dialer, record, record.Address)
 		if process != 0 && process != a.node.processID && !isRegistered() {
 			a.node.end(s.markAsCopy(runningAt(record, record.Address)))
 			return

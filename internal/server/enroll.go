@@ -34,19 +34,19 @@ const (
 // TokenClient contacts nodes with a join token instead of a certificate.
 type TokenClient struct {
 	Token enroll.Key
-	// Network is nil for TCP. from is the caller's address in it, if the caller is a node.
+	// Network is nil for TCP.
 	Network Network
-	from    string
 }
 
 // FetchCA returns the cluster's ca.crt from the first address that has it. It retries until ctx ends, because the
 // cluster may not have formed yet. If all addresses refuse the token, it returns an enroll.ErrRefused at once.
 func (c TokenClient) FetchCA(ctx context.Context, addresses []string) ([]byte, error) {
 	var last error
+	dialer := &probeDialer{network: c.Network}
 	for ; last == nil || ctx.Err() == nil; env.Pause(ctx, joinRetryInterval) {
 		var failures []error
 		for _, address := range addresses {
-			response, err := c.probe(ctx, address, &pb.ProbeRequest{})
+			response, err := c.probe(ctx, dialer, address, &pb.ProbeRequest{})
 			if bundle := response.GetCaCertificate(); len(bundle) > 0 {
 				return bundle, nil
 			}
@@ -64,19 +64,14 @@ func (c TokenClient) FetchCA(ctx context.Context, addresses []string) ([]byte, e
 }
 
 // probe is a probe over the protocol of package enroll.
-func (c TokenClient) probe(ctx context.Context, address string, request *pb.ProbeRequest) (*pb.ProbeResponse, error) {
+func (c TokenClient) probe(
+	ctx context.Context, d *probeDialer, address string, request *pb.ProbeRequest,
+) (*pb.ProbeResponse, error) {
 	message, err := proto.Marshal(request)
 	if err != nil {
 		return nil, err
 	}
-	dialing, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	var conn net.Conn
-	if c.Network != nil {
-		conn, err = c.Network.Dial(dialing, c.from, address)
-	} else {
-		conn, err = new(net.Dialer).DialContext(dialing, "tcp", address)
-	}
+	conn, err := d.dial(ctx, address)
 	if err != nil {
 		return nil, err
 	}

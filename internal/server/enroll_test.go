@@ -13,9 +13,9 @@ func TestOnlyAJoinerGetsTheSigningKey(t *testing.T) {
 	runFleet(t, config.BackendVR, func(f *fleet) {
 		f.useNewToken()
 		f.start(1)
-		client := TokenClient{Token: *f.options(1).Token, Network: f.network}
+		client := TokenClient{Token: *f.options(1).Token}
 		for joiner, admitted := range map[string]bool{"": false, "127.0.0.1:7001": false, f.address(2): true} {
-			response, err := client.probe(f.ctx, f.address(1), &pb.ProbeRequest{Joiner: joiner})
+			response, err := client.probe(f.ctx, &probeDialer{network: f.network}, f.address(1), &pb.ProbeRequest{Joiner: joiner})
 			require.NoError(f, err)
 			require.NotEmpty(f, response.GetCaCertificate(), joiner)
 			require.Equal(f, admitted, len(response.GetCaKey()) > 0, joiner)

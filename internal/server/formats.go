@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -197,7 +198,10 @@ func (f *formatUpgrader) confirmOthers(ctx context.Context, at *replication.Stat
 			continue
 		}
 		wg.Go(func() {
-			if err := f.confirmAt(ctx, f.addressOf(member.ID), member, format, f.dial); err != nil {
+			err := operator.RetryTimeouts(ctx, f.dial, func(dial []grpc.DialOption) error {
+				return f.confirmAt(ctx, f.addressOf(member.ID), member, format, dial)
+			})
+			if err != nil {
 				errs[i] = fmt.Errorf("%w: %w", rpc.ErrUnconfirmed, err)
 			}
 		})
@@ -236,16 +240,29 @@ func (f *formatUpgrader) newMembers(members []replication.Member) []replication.
 // upgradeLearners makes new members confirm the format of this directory. A learner has an older one if the group was
 // upgraded after it was created.
 func (f *formatUpgrader) upgradeLearners(ctx context.Context, members []replication.Member) error {
-	for _, member := range f.newMembers(members) {
-		err := f.confirmAt(ctx, member.Address, member, f.Directory(), f.dialLearner)
+	return f.forLearners(ctx, members, func(member replication.Member, dial []grpc.DialOption) error {
+		err := f.confirmAt(ctx, member.Address, member, f.Directory(), dial)
 		if err == nil && f.MovesEnabled() {
-			err = f.confirmAt(ctx, member.Address, member, datadir.FormatMoves, f.dialLearner)
+			err = f.confirmAt(ctx, member.Address, member, datadir.FormatMoves, dial)
 		}
-		if err != nil {
-			return err
-		}
+		return err
+	})
+}
+
+// forLearners calls ask for all new members, and returns the first error. The calls run in parallel, so that the times
+// for connecting do not add up.
+func (f *formatUpgrader) forLearners(ctx context.Context, members []replication.Member,
+	ask func(replication.Member, []grpc.DialOption) error,
+) error {
+	learners := f.newMembers(members)
+	errs := make([]error, len(learners))
+	var wg sync.WaitGroup
+	for i, member := range learners {
+		try := func(dial []grpc.DialOption) error { return ask(member, dial) }
+		wg.Go(func() { errs[i] = operator.RetryTimeouts(ctx, f.dialLearner, try) })
 	}
-	return nil
+	wg.Wait()
+	return cmp.Or(errs...)
 }
 
 // confirmAt makes the replica at an address confirm a format.
@@ -271,8 +288,8 @@ func (f *formatUpgrader) checkNewMembers(ctx context.Context, members []replicat
 	if format == datadir.FormatFirst {
 		return nil
 	}
-	for _, member := range f.newMembers(members) {
-		learner, err := operator.FetchMembership(ctx, self.Group, member.Address, f.dialLearner...)
+	return f.forLearners(ctx, members, func(member replication.Member, dial []grpc.DialOption) error {
+		learner, err := operator.FetchMembership(ctx, self.Group, member.Address, dial...)
 		switch {
 		case err != nil:
 			return fmt.Errorf("%w: %v", replication.ErrNewcomer, err) //nolint:errorlint // the cause must not determine the response's code
@@ -286,6 +303,6 @@ func (f *formatUpgrader) checkNewMembers(ctx context.Context, members []replicat
 			return fmt.Errorf("%w: the directory of replica %d was created before moves were enabled: remove it, "+
 				"and create it again with viewline init --join", replication.ErrMembership, member.ID)
 		}
-	}
-	return nil
+		return nil
+	})
 }

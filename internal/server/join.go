@@ -144,8 +144,9 @@ func (s *Store) findCluster(ctx context.Context) (cluster string, err error) {
 
 // awaitCluster probes until decideJoin has a result. own is the cluster to which the directory belongs, or "".
 func (s *Store) awaitCluster(ctx context.Context, founders []string, own string) (string, error) {
+	dialer := s.newProbeDialer()
 	for logged := ""; ; env.Pause(ctx, joinRetryInterval) {
-		results := s.probeOthers(ctx, &pb.ProbeRequest{Joiner: s.Address})
+		results := s.probeOthers(ctx, dialer, &pb.ProbeRequest{Joiner: s.Address})
 		cluster, waiting, err := decideJoin(s.Address, founders, results)
 		if ctx.Err() != nil {
 			return "", fmt.Errorf("cluster: %w: %s", context.Cause(ctx), cmp.Or(logged, waiting))
@@ -179,7 +180,7 @@ func decideJoin(self string, founders []string, results []probeResult) (cluster,
 		case errors.Is(r.err, enroll.ErrRetry):
 			missing = append(missing, r.address+": "+r.err.Error())
 		case r.err != nil:
-			missing = append(missing, r.address+" does not respond")
+			missing = append(missing, r.address+" does not respond"+silenceCause(r.err))
 		case len(id) == 0 && !slices.Equal(r.response.GetFounders(), founders) && founders != nil:
 			missing = append(missing, r.address+" has other --join addresses")
 		case len(id) == 0:

@@ -143,7 +143,8 @@ func (a *agent) locateFromProbes(ctx context.Context) []probeResult {
 
 // probeCluster returns the responses of the other nodes of this cluster among addresses.
 func (a *agent) probeCluster(ctx context.Context, addresses []string) []probeResult {
-	return slices.DeleteFunc(a.store.probeAll(ctx, addresses, &pb.ProbeRequest{}), func(r probeResult) bool {
+	results := a.store.probeAll(ctx, a.dialer, addresses, &pb.ProbeRequest{})
+	return slices.DeleteFunc(results, func(r probeResult) bool {
 		return fmt.Sprintf("%x", r.response.GetCluster()) != a.store.Cluster ||
 			r.response.GetProcess() == a.node.processID
 	})

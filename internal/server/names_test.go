@@ -7,7 +7,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/testutil"
 )
 
@@ -63,5 +67,54 @@ func TestANodeJoinsThroughAnAlias(t *testing.T) {
 		f.start(2, 9)
 		f.start(3, 9)
 		f.settle(f.manager(1))
+	})
+}
+
+func TestSlowLookupsDelayAClusterButDoNotPreventIt(t *testing.T) {
+	for _, lookup := range []time.Duration{1200 * time.Millisecond, 5 * time.Second} {
+		t.Run(lookup.String(), func(t *testing.T) {
+			if lookup != 5*time.Second {
+				testutil.SkipUnlessFull(t)
+			}
+			onBothBackends(t, provision.StoreLayout{}, func(f *fleet) { formWithSlowLookups(f, lookup) })
+		})
+	}
+}
+
+func formWithSlowLookups(f *fleet, lookup time.Duration) {
+	f.useNewToken()
+	f.network.SetLookupTime(lookup)
+	all := f.found(3)
+	f.settle(f.manager(all...))
+	f.put(all...)
+
+	ctx, cancel := context.WithTimeout(f.ctx, 10*time.Second) // the default of viewline cert fetch
+	defer cancel()
+	_, err := TokenClient{Token: *f.options(1).Token, Network: f.network}.FetchCA(ctx, f.addresses(all...))
+	require.NoError(f, err)
+
+	n := f.nodes[1].node
+	group := operator.Group{ID: config.CoordinatorGroup}
+	for _, m := range n.router.connected().Map().Members(group.ID) {
+		group.Members = append(group.Members, operator.Member(m))
+	}
+	ctx, cancel = context.WithTimeout(f.ctx, 10*time.Second)
+	defer cancel()
+	_, err = operator.AwaitPrimary(ctx, group, n.dial...)
+	require.NoError(f, err)
+
+	clocks := startPeerClocks(func() []string { return f.addresses(2) }, n.dial...)
+	defer clocks.close()
+	time.Sleep(lookup + time.Second)
+	require.Len(f, clocks.now(), 1)
+	require.WithinDuration(f, time.Now(), clocks.now()[0], 10*time.Millisecond)
+}
+
+func TestAWaitingNodeShowsTheErrorOfALookup(t *testing.T) {
+	runFleet(t, config.BackendVR, func(f *fleet) {
+		f.network.SetLookupTime(time.Hour)
+		reasons := f.launchFounder(1, nil)
+		time.Sleep(2 * time.Second)
+		require.Contains(f, reasons.String(), f.address(2)+" does not respond (lookup 192.0.2.2: i/o timeout)")
 	})
 }

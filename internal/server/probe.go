@@ -3,10 +3,13 @@ package server
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -21,8 +24,55 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// probeTimeout limits one round of probes.
-const probeTimeout = time.Second
+const (
+	// probeTimeout limits connecting for a probe, and then the exchange.
+	probeTimeout = time.Second
+	// slowLookupTimeout limits connecting once a name lookup has exceeded probeTimeout.
+	slowLookupTimeout = 10 * time.Second
+)
+
+// probeDialer connects for the probes of one retry loop. A machine that is down delays a round only briefly, but slow
+// name lookups get more time from the second attempt on.
+type probeDialer struct {
+	network     Network // nil for TCP
+	from        string
+	slowLookups atomic.Bool
+}
+
+func (s *Store) newProbeDialer() *probeDialer {
+	return &probeDialer{network: s.options.Node.Network, from: s.Address}
+}
+
+func (d *probeDialer) dial(ctx context.Context, address string) (conn net.Conn, err error) {
+	timeout := probeTimeout
+	if d.slowLookups.Load() {
+		timeout = slowLookupTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	if d.network != nil {
+		conn, err = d.network.Dial(ctx, d.from, address)
+	} else {
+		conn, err = new(net.Dialer).DialContext(ctx, "tcp", address)
+	}
+	if lookup, failed := errors.AsType[*net.DNSError](err); failed && lookup.IsTimeout {
+		d.slowLookups.Store(true)
+	}
+	return conn, err
+}
+
+// silenceCause describes the error of a probe that got no response. It omits what varies between attempts, such as
+// local ports, because a waiting node prints each new reason.
+func silenceCause(err error) string {
+	if lookup, failed := errors.AsType[*net.DNSError](err); failed {
+		layers := strings.Split(lookup.Err, ": ")
+		return fmt.Sprintf(" (lookup %s: %s)", lookup.Name, layers[len(layers)-1])
+	}
+	if dial, failed := errors.AsType[*net.OpError](err); failed && dial.Op == "dial" {
+		return fmt.Sprintf(" (%v)", dial.Err)
+	}
+	return ""
+}
 
 // probeResult is the response of one address, or its error.
 type probeResult struct {
@@ -32,18 +82,20 @@ type probeResult struct {
 }
 
 // probeOthers probes the --join addresses other than the node's own, in parallel.
-func (s *Store) probeOthers(ctx context.Context, request *pb.ProbeRequest) []probeResult {
-	return s.probeAll(ctx, s.options.Join, request)
+func (s *Store) probeOthers(ctx context.Context, d *probeDialer, request *pb.ProbeRequest) []probeResult {
+	return s.probeAll(ctx, d, s.options.Join, request)
 }
 
 // probeAll is probeOthers for any addresses.
-func (s *Store) probeAll(ctx context.Context, addresses []string, request *pb.ProbeRequest) []probeResult {
+func (s *Store) probeAll(
+	ctx context.Context, d *probeDialer, addresses []string, request *pb.ProbeRequest,
+) []probeResult {
 	others := slices.DeleteFunc(slices.Clone(addresses), func(address string) bool { return address == s.Address })
 	results := make([]probeResult, len(others))
 	var wg sync.WaitGroup
 	for i, address := range others {
 		wg.Go(func() {
-			response, err := s.probe(ctx, address, request)
+			response, err := s.probe(ctx, d, address, request)
 			results[i] = probeResult{address, response, err}
 		})
 	}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/route"
@@ -26,6 +28,8 @@ const (
 	settingsRetryInterval = 5 * time.Second
 	// settingsRecheckInterval is how often a primary verifies a correct record, to undo a delayed write by a former primary.
 	settingsRecheckInterval = time.Minute
+	// settingsTimeout limits one update of the record.
+	settingsTimeout = 15 * time.Second
 )
 
 // settings returns the replica's effective settings. Process-wide ones may come from another replica's node.toml.
@@ -56,7 +60,7 @@ func (r *localReplica) keepSettingsRecorded(ctx context.Context) {
 // majority of the members have these settings and no reachable member has others. Settings change only at a restart, so it
 // rarely has to query the members.
 func (r *localReplica) recordSettings(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, settingsRetryInterval)
+	ctx, cancel := context.WithTimeout(ctx, settingsTimeout)
 	defer cancel()
 	own := r.settings()
 	switch response, err := r.callCoordinator(ctx, config.SettingsRequest(r.config.Group)); {
@@ -73,8 +77,23 @@ func (r *localReplica) recordSettings(ctx context.Context) error {
 			others.Members = append(others.Members, config.GroupMember{Replica: id, Address: r.addresses.dialAddress(id, overrides)})
 		}
 	}
+	check := func(dial []grpc.DialOption) error { return checkAgreement(ctx, own, others, dial) }
+	if err := operator.RetryTimeouts(ctx, r.node.dial, check); err != nil {
+		return err
+	}
+	record := &pb.GroupSettings{Group: r.config.Group}
+	for _, key := range slices.Sorted(maps.Keys(own)) {
+		record.Settings = append(record.Settings, &pb.Setting{Key: key, Value: own[key]})
+	}
+	_, err := r.callCoordinator(ctx, &pb.Request{Body: &pb.Request_RecordSettings{RecordSettings: record}})
+	return err
+}
+
+// checkAgreement returns an error unless a majority of a group has a replica's own settings, and no other member that
+// responds has different ones.
+func checkAgreement(ctx context.Context, own map[string]string, others config.Group, dial []grpc.DialOption) error {
 	agreeing := 1
-	for _, member := range operator.Survey(ctx, []config.Group{others}, r.node.dial...) {
+	for _, member := range operator.Survey(ctx, []config.Group{others}, dial...) {
 		if member.Error != "" {
 			continue
 		}
@@ -86,12 +105,7 @@ func (r *localReplica) recordSettings(ctx context.Context) error {
 	if agreeing <= (len(others.Members)+1)/2 {
 		return errors.New("fewer than a majority of the members responded")
 	}
-	record := &pb.GroupSettings{Group: r.config.Group}
-	for _, key := range slices.Sorted(maps.Keys(own)) {
-		record.Settings = append(record.Settings, &pb.Setting{Key: key, Value: own[key]})
-	}
-	_, err := r.callCoordinator(ctx, &pb.Request{Body: &pb.Request_RecordSettings{RecordSettings: record}})
-	return err
+	return nil
 }
 
 // callCoordinator sends a request from a group's primary to the coordinator's primary. For the coordinator's group that is this

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -232,12 +233,19 @@ func dialAnyNode(source *certs.Source) grpc.DialOption {
 }
 
 // probe probes one address with the node's certificate, or else with its token, or else in plaintext.
-func (s *Store) probe(ctx context.Context, address string, request *pb.ProbeRequest) (*pb.ProbeResponse, error) {
-	dial := DialThrough(s.options.Node.Network, s.Address)
+func (s *Store) probe(
+	ctx context.Context, d *probeDialer, address string, request *pb.ProbeRequest,
+) (*pb.ProbeResponse, error) {
+	if s.tls.source == nil && s.tls.tokens {
+		return TokenClient{Token: *s.options.Token}.probe(ctx, d, address, request)
+	}
+	conn, err := d.dial(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close() //nolint:errcheck // gRPC has usually closed it
+	dial := []grpc.DialOption{grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return conn, nil })}
 	switch source := s.tls.source; {
-	case source == nil && s.tls.tokens:
-		client := TokenClient{Token: *s.options.Token, Network: s.options.Node.Network, from: s.Address}
-		return client.probe(ctx, address, request)
 	case source != nil && s.tls.tokens:
 		dial = append(dial, dialAnyNode(source))
 	case source != nil:
@@ -269,7 +277,7 @@ func tlsRefusal(err error) string {
 // checkOthers is checkCluster for a round of probes. It also fails if the addresses that respond disagree with this node about TLS,
 // unless the node has run with its certificate before: the fault is then theirs.
 func (s *Store) checkOthers(ctx context.Context, own string, strict bool) error {
-	results := s.probeOthers(ctx, &pb.ProbeRequest{})
+	results := s.probeOthers(ctx, s.newProbeDialer(), &pb.ProbeRequest{})
 	at := slices.IndexFunc(results, func(r probeResult) bool { return tlsRefusal(r.err) != "" })
 	if at >= 0 && (strict || s.tls.source == nil) &&
 		!slices.ContainsFunc(results, func(r probeResult) bool { return fmt.Sprintf("%x", r.response.GetCluster()) == own }) {

@@ -37,14 +37,20 @@ func CreateAssigned(ctx context.Context, o AssignedOptions) error {
 		options:      JoinOptions{Groups: []config.Group{o.Coordinator, o.Shard}, Group: a.Group, Replica: a.Replica, Address: o.Address, Dial: o.Dial, Identity: o.Identity},
 		coordinators: membersOf(o.Coordinator.Members),
 	}
-	var err error
-	if j.group, err = operator.FindMembers(ctx, o.Source, o.Dial...); err != nil {
+	var at int
+	err := operator.RetryTimeouts(ctx, o.Dial, func(dial []grpc.DialOption) (err error) {
+		if j.group, err = operator.FindMembers(ctx, o.Source, dial...); err != nil {
+			return err
+		}
+		// The primary decides which format a new member needs. It need not serve: a new shard has no slots.
+		at = slices.IndexFunc(j.group.Replicas, func(r operator.Replica) bool { return r.Role == "primary" })
+		if at < 0 || j.group.Cluster != o.Source.Cluster {
+			return fmt.Errorf("%w: %s", operator.ErrNoPrimary, groupname.Label(o.Source.ID))
+		}
+		return nil
+	})
+	if err != nil {
 		return err
-	}
-	// The primary decides which format a new member needs. It need not serve: a new shard has no slots.
-	at := slices.IndexFunc(j.group.Replicas, func(r operator.Replica) bool { return r.Role == "primary" })
-	if at < 0 || j.group.Cluster != o.Source.Cluster {
-		return fmt.Errorf("%w: %s", operator.ErrNoPrimary, groupname.Label(o.Source.ID))
 	}
 	j.settings, _ = groupSettings(j.group.Replicas, j.group.Replicas[at].Replica, sync.OnceValue(func() map[string]string { return j.recordedSettings(ctx) }))
 	cfg := j.newConfig(a.Incarnation)
