@@ -72,7 +72,7 @@ services:
     depends_on:
       fetch-ca: {condition: service_completed_successfully}
     healthcheck:
-      test: [CMD, /usr/bin/viewline, health, "http://127.0.0.1:7080/healthz"]
+      test: [CMD, /usr/bin/viewline, health, "http://127.0.0.1:7080/readyz"]
       interval: 5s
 
 volumes:

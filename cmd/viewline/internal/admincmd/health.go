@@ -23,7 +23,7 @@ func (a *app) healthCommand() *cobra.Command {
 Otherwise it is 2, and the command prints the reason.
 
   viewline health https://127.0.0.1:9101/readyz    a node with TLS and --admin :9101
-  viewline health http://127.0.0.1:7080/healthz    a gateway
+  viewline health http://127.0.0.1:7080/readyz     a gateway
 
 The command sends no credentials. It does not verify the server's certificate, because a node that
 is waiting to join has no valid one.`,

@@ -24,12 +24,16 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
+
+	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/access/grants"
 	"github.com/viewline/viewline/internal/lograte"
+	"github.com/viewline/viewline/internal/operator"
 )
 
 // The defaults of Options.
@@ -66,12 +70,15 @@ type Options struct {
 
 // Gateway is an http.Handler. Create it with New and release it with Close.
 type Gateway struct {
-	options  Options
-	routes   []route
-	clerks   *pool
-	turns    turnTable
-	buffered atomic.Int64 // see bufferedBytesMax
-	watches  atomic.Int64
+	options Options
+	routes  []route
+	clerks  *pool
+	turns   turnTable
+	// nodes has the connections for readiness checks, and readyDial returns their options.
+	nodes     operator.Pool
+	readyDial func() ([]grpc.DialOption, error)
+	buffered  atomic.Int64 // see bufferedBytesMax
+	watches   atomic.Int64
 	// conflicts counts them per minute, and conflictWarnings limits the warnings about them.
 	conflicts, conflictWarnings lograte.Limiter
 	// stopping ends at shutdown. It ends the watches, which would otherwise never drain.
@@ -100,6 +107,7 @@ func New(options Options) *Gateway {
 	}
 	g := &Gateway{options: options, clerks: newPool(options.Clerk, options.Timeout)}
 	g.turns = turnTable{clerks: g.clerks, parked: map[turnID]*turn{}}
+	g.readyDial = sync.OnceValues(g.newReadyDial)
 	g.stopping, g.endWatches = context.WithCancel(context.Background())
 	g.routes = []route{
 		{http.MethodGet, keyPath, nil, false, (*call).getKey},
@@ -114,6 +122,7 @@ func New(options Options) *Gateway {
 		{http.MethodGet, watchPath, []string{"key", "prefix", "after", "keys_only"}, false, (*call).watch},
 		{http.MethodGet, "/openapi.json", nil, true, func(c *call) error { return c.send(http.StatusOK, jsonType, []byte(openAPI)) }},
 		{http.MethodGet, "/healthz", nil, true, func(c *call) error { return c.send(http.StatusOK, "text/plain", []byte("ok\n")) }},
+		{http.MethodGet, "/readyz", nil, true, (*call).ready},
 	}
 	return g
 }
@@ -128,6 +137,7 @@ func (g *Gateway) stop() {
 func (g *Gateway) Close() {
 	g.stop()
 	g.clerks.close()
+	_ = g.nodes.Close() // it fails only for a closed connection
 }
 
 // call is one request in flight.

@@ -70,9 +70,9 @@ spec:
             {{- end }}
           ports:
             - {name: gateway, containerPort: 7080}
-          {{- range list "livenessProbe" "readinessProbe" }}
-          {{ . }}:
-            httpGet: {scheme: {{ if $tls }}HTTPS{{ else }}HTTP{{ end }}, port: gateway, path: /healthz}
+          {{- range $probe, $path := dict "livenessProbe" "/healthz" "readinessProbe" "/readyz" }}
+          {{ $probe }}:
+            httpGet: {scheme: {{ if $tls }}HTTPS{{ else }}HTTP{{ end }}, port: gateway, path: {{ $path }} }
             periodSeconds: 5
             timeoutSeconds: 5
           {{- end }}
