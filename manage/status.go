@@ -81,7 +81,7 @@ type Node struct {
 	// DataBytes is the live data of its replicas, and MemoryBytes the memory available to them, or 0 if that is unknown.
 	DataBytes   uint64 `json:"data_bytes"`
 	MemoryBytes uint64 `json:"memory_bytes"`
-	// Problem says why the node cannot carry out a step, if it cannot.
+	// Problem says what is wrong with the node's disk or network, or why it cannot carry out a step.
 	Problem string `json:"problem,omitempty"`
 }
 

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -55,6 +56,10 @@ type GroupHealth struct {
 	recovering []uint32
 	// failed counts the stopped replicas whose nodes are running.
 	failed int
+	// lasting is set if a problem does not pass by itself, and unreached if one may be this machine's.
+	lasting, unreached bool
+	// hiddenPrimary is the result of describeHiddenPrimary.
+	hiddenPrimary string
 	// soleCopy is the only healthy replica with a state machine, in a group that has a witness and several such replicas;
 	// otherwise 0.
 	soleCopy uint32
@@ -77,7 +82,8 @@ func Assess(replicas []Replica) Assessment {
 			result.Health = health
 		}
 	}
-	result.Sentence = summarize(groups) + describeClockSkew(replicas) + describeClones(replicas)
+	result.Sentence = cmp.Or(describeNoContact(replicas),
+		describeSickNodes(replicas)+summarize(groups)+describeClockSkew(replicas)+describeClones(replicas))
 	return result
 }
 
@@ -85,18 +91,29 @@ func assessGroup(replicas []Replica) GroupHealth {
 	g := GroupHealth{Group: replicas[0].Group, Members: len(replicas)}
 	newest := newestView(replicas)
 	g.Backend = newest.backend
+	primary := slices.IndexFunc(replicas, func(r Replica) bool { return r.Error == "" && r.Serving && r.viewID() == newest })
+	if primary >= 0 {
+		g.Primary = replicas[primary].Replica
+	}
 	atRisk := 0 // replicas that are not healthy, but accept operations
 	for _, r := range replicas {
-		if r.Error == "" && r.Serving && r.viewID() == newest {
-			g.Primary = r.Replica
-		}
 		problem := r.problem(newest)
 		if problem == "" {
 			g.Healthy++
 			continue
 		}
+		if primary >= 0 && r.missesPrimary() && !r.hasWrongBackend(newest) {
+			problem = fmt.Sprintf("on %s does not hear its primary on %s", r.Address, replicas[primary].Address)
+			g.lasting = true
+		}
 		g.problems = append(g.problems, fmt.Sprintf("replica %d %s", r.Replica, problem))
+		g.unreached = g.unreached || r.connectionProblem != ""
 		switch {
+		case Sickness(&r) != "":
+			g.lasting = true
+			if r.Status == "normal" && r.viewID() == newest && !health.IsHung(r.ownProblem) {
+				atRisk++
+			}
 		case problem == health.CannotSave:
 			atRisk++
 		case r.isRecovering():
@@ -124,6 +141,7 @@ func assessGroup(replicas []Replica) GroupHealth {
 	default:
 		g.Health = Healthy
 	}
+	g.hiddenPrimary = describeHiddenPrimary(&g, replicas, newest)
 	return g
 }
 
@@ -174,12 +192,15 @@ type viewID struct {
 
 func (r *Replica) viewID() viewID { return viewID{r.Backend, r.Epoch, r.View} }
 
+func (v viewID) before(other viewID) bool {
+	return v.backend == other.backend && (v.epoch < other.epoch || v.epoch == other.epoch && v.view < other.view)
+}
+
 // newestView returns the latest view of any replica of a group.
 func newestView(replicas []Replica) viewID {
 	newest := viewID{backend: backendOf(replicas)}
 	for i := range replicas {
-		p := replicas[i].viewID()
-		if p.backend == newest.backend && (p.epoch > newest.epoch || p.epoch == newest.epoch && p.view > newest.view) {
+		if p := replicas[i].viewID(); newest.before(p) {
 			newest = p
 		}
 	}
@@ -242,6 +263,8 @@ func (r *Replica) problem(newest viewID) string {
 		return "is unreachable"
 	case r.hasWrongBackend(newest):
 		return fmt.Sprintf("was created with backend %s, but its group uses %s: it cannot participate, put back its original directory", r.Backend, newest.backend)
+	case Sickness(r) != "": // describeSickNodes gives the cause
+		return "is on the sick node " + r.Address
 	case r.isRecovering() && r.Reason != "":
 		return "is recovering from the others: " + r.Reason
 	case r.isRecovering():
@@ -328,6 +351,9 @@ func (g *GroupHealth) describe() string {
 		return fmt.Sprintf("%s cannot restart: %s may have lost acknowledged writes, and it tolerates that on only %d of its %d replicas at a time (if the data is permanently lost%s)",
 			g.name(), listReplicas(g.recovering), mayLose, g.Members, g.recoveryHint())
 	}
+	if g.hiddenPrimary != "" {
+		return g.name() + g.hiddenPrimary
+	}
 	switch g.Health {
 	case Down:
 		if len(g.full) > 0 && len(g.stopped) == 0 {
@@ -338,14 +364,13 @@ func (g *GroupHealth) describe() string {
 			return fmt.Sprintf("%s is down, and cannot restart until its stopped replicas are repaired (%s; "+
 				"if the data is permanently lost%s)", g.name(), reason, g.recoveryHint())
 		}
-		if len(g.stopped) == 0 {
-			return fmt.Sprintf("%s is down: it needs %d of its %d replicas and has %d (%s); retry in a second",
-				g.name(), g.Members/2+1, g.Members, g.Healthy, reason)
-		}
-		return fmt.Sprintf("%s is down: it needs %d of its %d replicas and has %d (%s); start %s",
-			g.name(), g.Members/2+1, g.Members, g.Healthy, reason, listReplicas(g.stopped))
+		return fmt.Sprintf("%s is down: it needs %d of its %d replicas and has %d (%s); %s",
+			g.name(), g.Members/2+1, g.Members, g.Healthy, reason, g.remedy())
 	case Waiting:
-		text := g.name() + " has no serving primary yet: a view change is in progress, retry in a second"
+		text := g.name() + " has no serving primary yet"
+		if !g.lasting {
+			text += ": a view change is in progress, retry in a second"
+		}
 		if reason != "" {
 			text += " (" + reason + ")"
 		}
@@ -353,6 +378,20 @@ func (g *GroupHealth) describe() string {
 	case Reduced, Healthy:
 	}
 	return fmt.Sprintf("%s can lose %s (%s)", g.name(), countReplicas(g.Spare, "more "), reason)
+}
+
+// remedy says what brings back a group that is down, but has its data.
+func (g *GroupHealth) remedy() string {
+	switch {
+	case len(g.stopped) > 0 && g.unreached:
+		return "start " + listReplicas(g.stopped) + ", or check the network of this machine"
+	case len(g.stopped) > 0:
+		return "start " + listReplicas(g.stopped)
+	case g.lasting:
+		return "repair the disk or the network, and it resumes by itself"
+	default:
+		return "retry in a second"
+	}
 }
 
 // recoveryHint says how a group can continue if acknowledged data is permanently lost.

@@ -78,7 +78,7 @@ func TestAssess(t *testing.T) {
 				"start replicas 2 and 3; every other group can lose 1 replica and go on.",
 		},
 		{
-			"the primary lost, nobody serves yet", cluster(lost(6)), Waiting,
+			"the primary lost, nobody serves yet", cluster(lost(6), change(7, func(r *Replica) { r.Role = "primary" })), Waiting,
 			"Shard 2 has no serving primary yet: a view change is in progress, retry in a second (replica 1 is unreachable); " +
 				"every other group can lose 1 replica and go on.",
 		},

@@ -109,6 +109,8 @@ type Replica struct {
 	ownProblem string
 	// foreignCluster is the cluster of the node at Address, if it is not the expected one.
 	foreignCluster string
+	// connectionProblem describes Error if its cause may be on this machine.
+	connectionProblem string
 }
 
 // Survey queries all nodes in parallel, and returns one element for each member, in the order of groups. Replica.Error is set
@@ -154,6 +156,7 @@ func survey(ctx context.Context, groups []Group, states bool, dial []grpc.DialOp
 	}
 	wg.Wait()
 	compareClocks(replicas)
+	unmarkDeposed(replicas)
 	newest := map[uint32]uint64{}
 	for _, r := range replicas {
 		newest[r.Group] = max(newest[r.Group], r.Commit)
@@ -169,7 +172,7 @@ func survey(ctx context.Context, groups []Group, states bool, dial []grpc.DialOp
 // setStatus fills in r from its node's response or error. cluster is the expected cluster, or "".
 func (r *Replica) setStatus(response *pb.NodeStatusResponse, cluster string, err error) {
 	if err != nil {
-		r.Error = err.Error()
+		r.Error, r.connectionProblem = err.Error(), connectionProblem(err)
 		return
 	}
 	if of := hex.EncodeToString(response.GetCluster()); cluster != "" && of != cluster {

@@ -146,6 +146,7 @@ func (r *round) groupsOn(h *host) (groups []*group) {
 // does not count, because it is replaced if that is lost.
 func (r *round) checkMajorities(h *host, force bool) error {
 	var names []string
+	cause := ""
 	for _, g := range r.groupsOn(h) {
 		known := r.Map.Group(g.ID)
 		switch {
@@ -154,7 +155,7 @@ func (r *round) checkMajorities(h *host, force bool) error {
 		case r.changing(g):
 			return ErrNotReady
 		default:
-			names = append(names, groupname.Phrase(g.ID))
+			names, cause = append(names, groupname.Phrase(g.ID)), cmp.Or(cause, r.weakness(g, h))
 		}
 	}
 	if len(names) == 0 {
@@ -167,7 +168,18 @@ func (r *round) checkMajorities(h *host, force bool) error {
 	if len(names) > namedMax {
 		others += fmt.Sprintf(", or any of %d more", len(names)-namedMax)
 	}
+	if cause != "" {
+		others += ": " + cause
+	}
 	return fmt.Errorf("%s %s without %s%s", names[0], NoMajority, h.Address, others)
+}
+
+// weakness says why a group needs a node for its majority, or returns "".
+func (r *round) weakness(g *group, needed *host) string {
+	if at := slices.IndexFunc(g.members, func(s seat) bool { return !s.healthy && s.host != needed }); at >= 0 {
+		return g.members[at].problem(g)
+	}
+	return r.describeFaults(g)
 }
 
 // NoMajority is in the refusal of a change that would cost a group its majority. Clients of all releases look for it.
@@ -248,6 +260,7 @@ func (p *Planner) Describe(c Cluster) (nodes []Summary, incomplete []uint32) {
 			summary.MemoryBytes, summary.Problem = h.report.MemoryBytes, h.report.Problem
 			summary.Sequence = h.report.Sequence
 		}
+		summary.Problem = cmp.Or(h.sickness(), summary.Problem)
 		if h.HeldUntilMillis <= p.unixMillis {
 			summary.HeldUntilMillis = 0
 		}

@@ -120,6 +120,12 @@ func (p *Planner) health(node roster.Node, policy roster.Policy) Health {
 	}
 }
 
+// isCutOff reports whether a node sends no heartbeats, but the primaries of its groups have heard it since then.
+func (p *Planner) isCutOff(node roster.NodeID) bool {
+	o := p.nodes[node]
+	return o != nil && o.vouchedAt > o.heardAt+o.timeout && p.now-o.vouchedAt <= o.timeout
+}
+
 // Tick advances the clock by the monotonic time since the last call, and returns the next plan and the changes of health.
 // It should be called at least once a second.
 func (p *Planner) Tick(c Cluster, elapsedMillis, unixMillis uint64) (*Plan, []Event) {

@@ -3,8 +3,10 @@ package plan
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/viewline/viewline/coordinator/state"
+	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/roster"
 )
 
@@ -40,6 +42,8 @@ type host struct {
 	leftovers int
 	// copies counts the replicas whose data a group may need, and that have not failed.
 	copies int
+	// cutOff is set if it is suspect, but its groups hear it.
+	cutOff bool
 	// stalled is set if one of its learners is.
 	stalled bool
 	// unready is what it must take over, or "".
@@ -51,6 +55,20 @@ type host struct {
 
 // accepts reports whether the node may get new replicas and primaries.
 func (h *host) accepts() bool { return h.health == Up && !h.Draining }
+
+// sickness says what is wrong with the disk or the network of a node that runs, or returns "". It follows the node's name.
+func (h *host) sickness() string {
+	var found []string
+	switch {
+	case h.cutOff:
+		return "cannot reach the coordinator, although the primaries of its groups hear it"
+	case h.health == Up:
+		for _, replica := range h.report.Replicas {
+			found = health.AddSickness(found, replica.Problem)
+		}
+	}
+	return strings.Join(found, "; it also ")
+}
 
 // group is a group, with the latest report of its primary.
 type group struct {
@@ -93,7 +111,7 @@ func (p *Planner) survey(c Cluster) *round {
 	for _, node := range c.Roster.Nodes {
 		h := &host{Node: node, health: p.health(node, c.Roster.Policy)}
 		if o := p.nodes[node.ID]; o != nil {
-			h.report = o.report
+			h.report, h.cutOff = o.report, h.health == Suspect && p.isCutOff(node.ID)
 		}
 		r.hosts = append(r.hosts, h)
 	}
@@ -281,7 +299,7 @@ func (r *round) isLost(g *group) bool {
 	left := 0
 	for _, member := range known.Members {
 		a, assigned := r.Roster.Assignment(g.ID, member.Replica)
-		left += rank(!assigned || !r.lost(a) && !r.host(a.Node).report.fails(a))
+		left += rank(!assigned || !r.lost(a) && !r.host(a.Node).report.hasStopped(a))
 	}
 	return left <= len(known.Members)/2
 }
@@ -290,6 +308,11 @@ func (r *round) isLost(g *group) bool {
 func (r *Report) fails(a roster.Assignment) bool {
 	last := r.replicaOf(a.Group)
 	return last.Replica == a.Replica && last.Failed
+}
+
+// hasStopped is fails, except for a replica that only waits for its disk.
+func (r *Report) hasStopped(a roster.Assignment) bool {
+	return r.fails(a) && !health.IsSickness(r.replicaOf(a.Group).Problem)
 }
 
 func (h *host) add(g *group) {

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
+	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/roster"
 )
 
@@ -127,6 +129,8 @@ func (s *seat) problem(g *group) string {
 	switch {
 	case s.host.Removed:
 		return name + " is on a removed node"
+	case s.host.cutOff:
+		return name + " " + s.host.sickness()
 	case s.host.health != Up:
 		return fmt.Sprintf("%s is on a node that is %v", name, s.host.health)
 	case own.Replica < s.Replica:
@@ -139,6 +143,8 @@ func (s *seat) problem(g *group) string {
 		return name + " has a full disk"
 	case !member && g.report.Obstacle != "":
 		return name + " cannot become a member: " + g.report.Obstacle
+	case member && health.IsUnheard(own.Problem):
+		return name + " does not hear its primary on " + g.primary.Address
 	case member && own.Problem != "":
 		return name + " " + own.Problem
 	case member && !s.Heard:
@@ -148,6 +154,8 @@ func (s *seat) problem(g *group) string {
 	}
 }
 
+const sicknessRemedy = "repair the node's disk or network, and the replica resumes by itself"
+
 // remedy says what an operator can do about the problem of a seat.
 func (s *seat) remedy(g *group) string {
 	own, node := s.host.report.replicaOf(g.ID), s.host.Address
@@ -156,8 +164,10 @@ func (s *seat) remedy(g *group) string {
 		evict = "run viewline nodes remove " + node
 	}
 	switch {
+	case s.host.cutOff || s.host.health == Up && health.IsSickness(own.Problem):
+		return sicknessRemedy
 	case s.host.health != Up:
-		return "start the node, or run viewline nodes remove " + node
+		return "start the node or, if its data is lost, run viewline nodes remove " + node
 	case s.host.report.full():
 		return "free disk space, or " + evict
 	case own.Replica == s.Replica && own.Failed:
@@ -167,8 +177,8 @@ func (s *seat) remedy(g *group) string {
 	}
 }
 
-// explain adds a blocked step for a member that has failed, or has been unhealthy for long although its node is up,
-// or that would be replaced if the plan were on.
+// explain adds a blocked step for a member that has failed, is sick, or has been unhealthy for long although its node is
+// up, or that would be replaced if the plan were on.
 func (r *round) explain(g *group) {
 	for i := range g.members {
 		s := &g.members[i]
@@ -180,10 +190,11 @@ func (r *round) explain(g *group) {
 			r.step(g, GoalDrain, Blocked, "replica %d must leave %s, and %s", s.Replica, s.Address, planOff)
 			return
 		}
-		if s.healthy || s.lost || s.host.health != Up {
+		if s.healthy || s.lost || s.host.health != Up && !s.host.cutOff {
 			continue
 		}
-		if !s.running || r.overdue(g, s) {
+		own := s.host.report.replicaOf(g.ID).Problem
+		if !s.running || health.IsSickness(own) || health.IsUnheard(own) || r.overdue(g, s) {
 			r.step(g, GoalRepair, Blocked, "%s; %s", s.problem(g), s.remedy(g))
 			return
 		}
@@ -200,21 +211,50 @@ func (r *round) explainNoPrimary(g *group) {
 	case lost && r.isEmpty(g):
 		r.step(g, GoalRepair, Blocked, "it has lost its majority, and has no slots: run viewline shard remove %d, "+
 			"which says if transactions still need it", g.ID)
-	case lost:
+	case lost && r.hasLostData(g):
 		r.step(g, GoalRepair, Blocked, "it has lost its majority: start the nodes that viewline status lists, "+
 			"or see viewline force and viewline restore")
-	case r.changing(g):
+	case r.changing(g) && !lost:
 		r.step(g, GoalRepair, Queued, "waiting for the report of its primary")
 	case full >= 0:
 		r.step(g, GoalRepair, Blocked, "no primary has reported, and %s has a full disk: free disk space; "+
 			"viewline status shows the other members", r.host(g.assignments[full].Node).Address)
+	case r.describeFaults(g) != "":
+		r.step(g, GoalRepair, Blocked, "no primary has reported, and %s; repair the disks or the network, "+
+			"and restart the nodes whose replicas have stopped", r.describeFaults(g))
 	case r.isEmpty(g):
 		r.step(g, GoalRepair, Blocked, "no primary has reported; it needs a majority of its members: "+
 			"start those that viewline status lists, or run viewline nodes remove for nodes that are lost")
 	default: // removing a node would destroy a copy that the group may need
 		r.step(g, GoalRepair, Blocked, "no primary has reported; it needs a majority of its members: "+
-			"start those that viewline status lists; if they are lost, see viewline force and viewline restore")
+			"start those that viewline status lists")
 	}
+}
+
+// hasLostData reports whether a majority of a group's replicas are damaged, missing or on dead nodes.
+func (r *round) hasLostData(g *group) bool {
+	members, gone := r.Map.Group(g.ID).Members, 0
+	for _, member := range members {
+		a, assigned := r.Roster.Assignment(g.ID, member.Replica)
+		gone += rank(assigned && (r.lost(a) || r.host(a.Node).report.replicaOf(g.ID).Damaged))
+	}
+	return len(members)-gone <= len(members)/2
+}
+
+// describeFaults lists the running nodes of a group without a report that are sick, or whose replica has stopped.
+func (r *round) describeFaults(g *group) string {
+	var faults []string
+	for _, a := range g.assignments {
+		switch h := r.host(a.Node); {
+		case a.Retired:
+		case h.sickness() != "":
+			faults = append(faults, h.Address+" "+h.sickness())
+		case h.health == Up && h.report.fails(a):
+			problem := cmp.Or(h.report.replicaOf(g.ID).Problem, "has stopped")
+			faults = append(faults, fmt.Sprintf("replica %d on %s %s", a.Replica, h.Address, problem))
+		}
+	}
+	return strings.Join(faults, ", and ")
 }
 
 // explainKept adds the step of a former member that is kept until its replacement is healthy.

@@ -211,6 +211,6 @@ func TestAShardWithoutAPrimaryIsNotToldToRemoveNodes(t *testing.T) {
 	w := grownWorld(Options{}, 1, "b", "c")
 	w.groups[1].slow = true
 	w.run(20)
-	w.checkBlocked("no primary has reported", "viewline restore")
-	require.NoError(t, w.violation)
+	w.checkBlocked("no primary has reported", "start those")
+	w.requireNoDrasticAdvice(t)
 }

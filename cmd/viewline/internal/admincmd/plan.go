@@ -106,8 +106,9 @@ func blocker(s *manage.Status) string {
 		return groupname.Label(s.Steps[at].Group) + " is blocked: " + s.Steps[at].Detail
 	}
 	if at := slices.IndexFunc(s.Nodes, func(n manage.Node) bool { return n.Health == manage.Suspect && n.Replicas > 0 }); at >= 0 {
-		return s.Nodes[at].Address + " is suspect, and keeps its replicas until it returns, is dead or is removed: " +
-			"viewline nodes remove " + s.Nodes[at].Address
+		node := &s.Nodes[at]
+		return node.Address + " is suspect, and keeps its replicas until it returns or is dead: " +
+			cmp.Or(node.Problem, "start it or, if its data is lost, run viewline nodes remove "+node.Address)
 	}
 	return ""
 }

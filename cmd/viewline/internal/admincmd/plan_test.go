@@ -27,3 +27,10 @@ func TestAPlanWithoutStepsSaysWhatIsMissing(t *testing.T) {
 	blocked := &manage.Status{Nodes: suspect, Steps: []manage.Step{{Group: 1, State: manage.Blocked, Detail: "start another node"}}}
 	require.Equal(t, groupname.Label(1)+" is blocked: start another node", blocker(blocked))
 }
+
+func TestASuspectNodeThatRunsIsNotToBeRemoved(t *testing.T) {
+	node := manage.Node{Address: "db2:7001", Health: manage.Suspect, Replicas: 2, Problem: "cannot reach the coordinator"}
+	reason := blocker(&manage.Status{Nodes: []manage.Node{node}})
+	require.Contains(t, reason, node.Problem)
+	require.NotContains(t, reason, "remove")
+}

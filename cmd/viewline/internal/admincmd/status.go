@@ -163,6 +163,9 @@ func statusRow(r *operator.Replica) []any {
 	case r.Serving:
 		state += ", serving"
 	}
+	if cause, _, _ := strings.Cut(operator.Sickness(r), ":"); cause != "" { // the last line has the details
+		state += ", " + cause
+	}
 	backend := counters.OfReplication(r.Counters)
 	if total := backend.FetchTotalBytes; total > 0 {
 		state += fmt.Sprintf(", fetched %s of a %s checkpoint",

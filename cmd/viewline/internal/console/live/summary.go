@@ -129,7 +129,7 @@ type Replica struct {
 	Reachable  bool   `json:"reachable"`
 	Role       string `json:"role,omitempty"`
 	Status     string `json:"status,omitempty"`
-	Reason     string `json:"reason,omitempty"` // why it has stopped, is recovering or accepts no operations
+	Reason     string `json:"reason,omitempty"` // why it has stopped, is sick, is recovering or accepts no operations
 	Epoch      uint64 `json:"epoch"`
 	View       uint64 `json:"view"`
 	Op         uint64 `json:"op"`
@@ -244,8 +244,9 @@ func describeReplica(r, last *operator.Replica) Replica {
 	}
 	shard := counters.OfShard(last.Counters)
 	return Replica{
-		Replica: r.Replica, Address: r.Address, Reachable: r.Error == "", Role: last.Role, Status: last.Status, Reason: cmp.Or(last.Failure, last.Reason),
-		Epoch: last.Epoch, View: last.View, Op: last.Op, Commit: last.Commit, Applied: last.Applied, Checkpoint: last.Checkpoint, Lag: last.Lag,
+		Replica: r.Replica, Address: r.Address, Reachable: r.Error == "", Role: last.Role, Status: last.Status,
+		Reason: cmp.Or(last.Failure, operator.Sickness(last), last.Reason),
+		Epoch:  last.Epoch, View: last.View, Op: last.Op, Commit: last.Commit, Applied: last.Applied, Checkpoint: last.Checkpoint, Lag: last.Lag,
 		Memory: Memory{shard.MemoryBytes, shard.MemoryMaxBytes},
 	}
 }
