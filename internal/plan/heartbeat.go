@@ -12,7 +12,7 @@ type Response struct {
 	// Refusal says why the node can never be part of the cluster, and Pending why it is not registered yet. With either, there
 	// are no assignments or orders.
 	Refusal, Pending string
-	// Copy is set with the Refusal of a process that runs beside the registered one.
+	// Copy is set with the Refusal of a process that runs beside the registered one, or whose directory is outdated.
 	Copy bool
 	// Locations are the replicas on other nodes that this one talks to.
 	Locations []Location
@@ -22,6 +22,10 @@ type Response struct {
 	Orders      []Order
 	// Unready says what the node must take over before it is ready, or is empty.
 	Unready string
+	// RosterVersion is for roster.AddressHistory.Confirm.
+	RosterVersion uint64
+	// Alone is set if no other node has ever registered.
+	Alone bool
 }
 
 // Location is the address of the registered process of a replica.
@@ -35,7 +39,12 @@ func (p *Planner) Heartbeat(c Cluster, current *Plan, report *Report) Response {
 	if refusal := p.refusal(c, report); refusal != "" {
 		return Response{Refusal: refusal}
 	}
-	if node, _ := c.Roster.Node(report.Node); p.observeRival(node, c.Roster.Policy, report) {
+	node, known := c.Roster.Node(report.Node)
+	if known && report.History.Excludes(node.Address, c.Roster.Version) { // rule: LeftBehindIsRefused
+		refusal := fmt.Sprintf("node %s has moved to %s, and this directory was left behind", node.ID, node.Address)
+		return Response{Refusal: refusal, Copy: true}
+	}
+	if p.observeRival(node, c.Roster.Policy, report) {
 		return Response{Refusal: fmt.Sprintf("node %s is running at %s", node.ID, node.Address), Copy: true}
 	}
 	change, pending := p.register(c, report)
@@ -48,7 +57,9 @@ func (p *Planner) Heartbeat(c Cluster, current *Plan, report *Report) Response {
 		return Response{Pending: "the coordinator is registering this node", Change: change}
 	}
 	p.observe(c.Roster, report)
-	response := Response{Unready: current.unready(report.Node)}
+	response := Response{
+		Unready: current.unready(report.Node), RosterVersion: c.Roster.Version, Alone: len(c.Roster.Nodes) == 1,
+	}
 	for _, a := range c.Roster.Assignments {
 		if a.Node == report.Node {
 			response.Assignments = append(response.Assignments, a)

@@ -13,6 +13,8 @@ type Report struct {
 	// Process is random for each start, and Sequence increases within a process.
 	Process, Sequence uint64
 	Address, Zone     string
+	// History has the addresses that the roster may have for the node.
+	History roster.AddressHistory
 	// MemoryBytes is the memory available to shards, or 0 if it is unknown.
 	MemoryBytes uint64
 	// DiskBytes is the size of its file system, or 0 if that is unknown. Replicas may still use DiskFreeBytes of it.

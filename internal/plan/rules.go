@@ -48,6 +48,8 @@ const (
 	RuleLearnerStalls
 	// RuleTargetHasCopies: slots move only to a shard that has as many replicas as the shards with slots.
 	RuleTargetHasCopies
+	// RuleLeftBehindIsRefused: a directory is refused once its node is registered at an address where it has not run.
+	RuleLeftBehindIsRefused
 	ruleCount
 )
 

@@ -63,11 +63,12 @@ func (w *world) checkBlocked(cause, remedy string) {
 }
 
 var scenarios = map[omit.Rule]func(Options) *world{
-	RuleCreateOnce:        simulated,
-	RuleDeleteOnlyRetired: simulated,
-	RuleRetireSpentID:     simulated,
-	RuleRetireSettled:     simulated,
-	RuleOneReplicaPerNode: simulated,
+	RuleCreateOnce:          simulated,
+	RuleDeleteOnlyRetired:   simulated,
+	RuleRetireSpentID:       simulated,
+	RuleRetireSettled:       simulated,
+	RuleOneReplicaPerNode:   simulated,
+	RuleLeftBehindIsRefused: func(options Options) *world { return simulateMoves(options, 1) },
 	RuleOrderNamesEpoch: func(options Options) *world {
 		w := newWorld(options, 1, 1)
 		for _, zone := range []string{"b", "c", "d", "e"} {

@@ -136,7 +136,7 @@ func (w *world) injectFault(n *modelNode) {
 	case 13: // the size only rises, so that every loss of fault tolerance is a violation
 		_ = w.command(Command{Action: SetPolicy, Policy: roster.Policy{Mode: roster.Mode(1 + w.random.IntN(3)), Replicas: uint32(5 * w.random.IntN(2))}})
 	case 14:
-		n.Address, n.Process = fmt.Sprintf("moved%d:1", w.now), w.random.Uint64()
+		w.move(n, fmt.Sprintf("moved%d:1", w.now))
 	case 15:
 		if last := w.state.NextShard() - 1; w.removeShard(last) != nil {
 			_ = w.state.Apply(state.SetGoal{Seen: w.state.Moves().Version, Adding: []uint32{last + 1}})

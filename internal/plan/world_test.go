@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 
 	"github.com/viewline/viewline/coordinator/state"
 	"github.com/viewline/viewline/internal/placement"
@@ -257,7 +258,7 @@ func (w *world) stepGroup(id uint32, g *modelGroup) {
 }
 
 func (w *world) heartbeat(n *modelNode, to *term) {
-	n.Sequence++
+	n.Sequence, n.History = n.Sequence+1, n.History.Start(n.Address)
 	report := n.Report
 	report.Replicas = slices.Clone(n.Replicas)
 	for i, r := range report.Replicas {
@@ -276,18 +277,25 @@ func (w *world) heartbeat(n *modelNode, to *term) {
 		}
 		response := to.planner.Heartbeat(to.cluster, to.plan, &report)
 		w.propose(response.Change)
+		if strings.Contains(response.Refusal, "left behind") {
+			w.check(report.Process != n.Process, "the current directory is refused: %s", response.Refusal)
+		}
 		if response.Refusal == "" || report.Sequence == n.Sequence { // a node awaits only its last heartbeat
-			w.send(func() { w.receive(n, response) })
+			w.send(func() { w.receive(n, report.Process, response) })
 		}
 	})
 }
 
-func (w *world) receive(n *modelNode, response Response) {
-	if n.down || response.Pending != "" {
+// receive handles the response to a heartbeat of a process, which may have ended.
+func (w *world) receive(n *modelNode, process uint64, response Response) {
+	if n.down || response.Pending != "" || response.Copy { // the model has no copies, and longer delays than a node allows
 		return
 	}
 	if n.down = response.Refusal != ""; n.down {
 		return
+	}
+	if process == n.Process {
+		n.History = n.History.Confirm(n.Address, response.RosterVersion)
 	}
 	for _, task := range NewInventory(w.options).Tasks(n.Replicas, response.Assignments) {
 		switch {

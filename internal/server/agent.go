@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -9,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/plan"
@@ -42,18 +42,26 @@ type agent struct {
 	store      *Store
 	id         roster.NodeID
 	reconciler *reconcile.Reconciler
-	// mode is the planner's mode in the last response, or 0. registered is closed at the first response.
+	// mode is the planner's mode in the last response, or 0. registered is closed once the first response is
+	// recorded.
 	mode       atomic.Uint32
 	registered chan struct{}
 	// unready is what the node must take over before it is ready, or nil before the first response. Once empty, it
 	// stays so.
 	unready atomic.Pointer[string]
+	// alone is as in the last response, and lonely the verdict of watchWhileAlone, or nil before the first.
+	alone  atomic.Bool
+	lonely atomic.Pointer[string]
+	// chores has room for one element. disk is measured after each heartbeat.
+	chores chan chores
+	disk   atomic.Pointer[diskSize]
 	// Only run uses these.
+	movesOnDemand         bool
 	sequence, memoryBytes uint64
 	warned                bool
 	locations             locations
 	moves                 []*pb.AddressChange // that the dialer follows
-	dialer *probeDialer // for probes while the coordinator is unreachable
+	dialer                *probeDialer        // for probes while the coordinator is unreachable
 
 	// deleting is set while deleteSuperseded has work in the background.
 	deleting atomic.Bool
@@ -65,12 +73,16 @@ type agent struct {
 // startAgent starts the agent of a node whose recorded replicas are open, unless their directories are lost.
 func (n *RunningNode) startAgent(record *provision.Record) *agent {
 	a := &agent{node: n, store: n.store, id: record.ID(), registered: make(chan struct{}), locations: locations{}}
-	a.dialer = n.store.newProbeDialer()
+	a.dialer, a.chores = n.store.newProbeDialer(), make(chan chores, 1)
+	a.movesOnDemand = provision.HasMovesOnDemand(n.store.options.Directory)
+	a.measureDisk()
 	a.record.Store(record)
 	a.reconciler = reconcile.New(a, env.Machine(), n.options.Logger, wire.Each(record.Replicas, n.initialState))
 	a.applyLocations(n.ownMoves())
 	n.agent.Store(a)
 	n.agentTasks.start(a.run)
+	n.agentTasks.start(a.doChores)
+	n.agentTasks.start(a.watchWhileAlone)
 	n.agentTasks.start(a.watchOwnAddress)
 	n.agentTasks.start(a.watchFormerAddress)
 	return a
@@ -86,11 +98,14 @@ func (n *RunningNode) initialState(r provision.RecordedReplica) plan.Replica {
 	}
 }
 
+// run sends heartbeats. It never waits for the disk; see housekeeping.go.
 func (a *agent) run(ctx context.Context) {
 	logger, logged := a.node.options.Logger, ""
 	for ctx.Err() == nil {
 		delay := heartbeatIntervalBusy
-		response, err := a.heartbeat(ctx)
+		report := a.report(ctx)
+		response, err := a.heartbeat(ctx, report)
+		todo := chores{replicas: report.Replicas}
 		waiting := response.GetPending()
 		switch {
 		case ctx.Err() != nil:
@@ -100,7 +115,7 @@ func (a *agent) run(ctx context.Context) {
 				waiting = refusal.Message
 				// without a roster there is nothing to take over, and the upgrade needs every node
 				a.unready.Store(new(""))
-				a.upgradeCoordinator(ctx)
+				todo.upgrade = true
 			}
 			logger.Debug("a heartbeat failed", "error", err)
 			if a.hasLostFounder(a.locateFromProbes(ctx)) {
@@ -114,10 +129,12 @@ func (a *agent) run(ctx context.Context) {
 			return
 		case waiting == "":
 			a.apply(response)
+			todo.response = response
 			if !response.GetBusy() {
 				delay = heartbeatInterval
 			}
 		}
+		a.delegate(todo)
 		if waiting != logged && waiting != "" {
 			logger.Info("waiting for the coordinator", "reason", waiting)
 			a.store.options.waiting(waiting)
@@ -127,8 +144,7 @@ func (a *agent) run(ctx context.Context) {
 	}
 }
 
-func (a *agent) heartbeat(ctx context.Context) (*pb.HeartbeatResponse, error) {
-	report := a.report(ctx)
+func (a *agent) heartbeat(ctx context.Context, report *plan.Report) (*pb.HeartbeatResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
 	router, err := a.node.router.await(ctx)
@@ -150,11 +166,9 @@ func (a *agent) report(ctx context.Context) *plan.Report {
 		Node: a.id, Process: a.node.processID, Sequence: a.sequence, Address: a.store.Address, Zone: a.store.zone(), MemoryBytes: a.memoryBytes,
 		ShardFormat: datadir.FormatNewest, CoordinatorFormat: datadir.FormatMovesCoordinator, InitialPolicy: a.initialPolicy(),
 	}
-	if free, total, known := diskspace.Of(a.store.options.Directory, a.node.options.diskSpace); known {
-		report.DiskBytes, report.DiskFreeBytes = total, free-min(free, diskspace.Reserved(total))
-	}
+	disk := a.disk.Load()
+	report.DiskBytes, report.DiskFreeBytes, report.History = disk.total, disk.free, a.currentRecord().History
 	a.reconciler.Report(ctx, report)
-	a.deleteSuperseded(report.Replicas)
 	return report
 }
 
@@ -164,7 +178,7 @@ func (a *agent) initialPolicy() roster.Policy {
 	if !a.currentRecord().Formed {
 		policy.Expect = uint32(a.store.options.Expect)
 	}
-	policy.MovesOnDemand = a.mode.Load() == 0 && provision.HasMovesOnDemand(a.store.options.Directory)
+	policy.MovesOnDemand = a.mode.Load() == 0 && a.movesOnDemand
 	if a.mode.Load() == 0 && !a.isFounder() {
 		policy.Mode = roster.Off
 		for _, r := range a.node.local() {
@@ -198,18 +212,13 @@ func (a *agent) apply(response *pb.HeartbeatResponse) {
 	policy := wire.ParsePolicy(response.GetPolicy())
 	a.dialer.slowLookups.Store(false) // otherwise the name of a lost node could delay heartbeats after every failover
 	a.locateFromCoordinator(response)
-	a.reconciler.Fail(a.recordAddress())
-	if policy.Expect == 0 && !a.currentRecord().Formed {
-		a.reconciler.Fail(a.endFormation())
-	}
+	a.alone.Store(response.GetAlone())
 	if !a.warned && len(a.store.options.Join) == 0 && !a.node.isOnlyMember() {
 		a.warned = true
 		a.node.options.Logger.Warn("other nodes have joined: add --join with their addresses to this node's command line; " +
 			"without it, the node starts a new, empty cluster if its directory is lost")
 	}
-	if a.mode.Swap(uint32(max(policy.Mode, roster.Off))) == 0 {
-		close(a.registered)
-	}
+	a.mode.Store(uint32(max(policy.Mode, roster.Off)))
 	if before := a.unready.Load(); before == nil || *before != "" {
 		a.unready.Store(new(response.GetUnready()))
 	}
@@ -222,22 +231,14 @@ func (n *RunningNode) joining() string {
 	if n.store == nil || !n.store.isManaged() {
 		return ""
 	}
-	if a := n.agent.Load(); a != nil && a.unready.Load() != nil {
-		return *a.unready.Load()
+	switch a := n.agent.Load(); {
+	case a == nil || a.unready.Load() == nil:
+		return "the coordinator has not registered this node yet"
+	case a.mode.Load() != 0 && !a.currentRecord().Formed:
+		return cmp.Or(*a.unready.Load(), "the node has not recorded that the cluster has formed")
+	default:
+		return cmp.Or(*a.unready.Load(), a.loneliness())
 	}
-	return "the coordinator has not registered this node yet"
-}
-
-func (a *agent) endFormation() error {
-	err := a.changeRecord(func(record *provision.Record) *provision.Record {
-		next := *record
-		next.Formed = true
-		return &next
-	})
-	if err == nil {
-		a.node.rpc.EndFormation()
-	}
-	return err
 }
 
 // changeRecord writes and installs a changed record.

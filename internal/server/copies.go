@@ -11,12 +11,14 @@ import (
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
 // A directory that was copied has the identity of its original, and cannot be told from one that was moved, except
 // while both run. A process that is seen beside the registered one has missed what that one has acknowledged, so it
 // must never take its place. It finds out by probing the original, or from the coordinator (plan.Planner.Heartbeat).
+// The same holds for the directory that a move has left behind, which its roster.AddressHistory reveals.
 
 // copyFile marks a node's directory as a copy. It holds the evidence, for the operator.
 const copyFile = "COPY"
@@ -38,7 +40,7 @@ func (s *Store) markAsCopy(evidence string) error {
 // refuseCopy returns an error if the directory was or is seen beside its original. No replica is open yet.
 func (s *Store) refuseCopy(ctx context.Context, record *provision.Record) error {
 	if datadir.Exists(s.options.Directory, copyFile) {
-		return s.copyError("it has run beside the original, as its file " + copyFile + " says")
+		return s.copyError("another directory has taken its place, as its file " + copyFile + " says")
 	}
 	dialer := s.newProbeDialer()
 	if record.Address != s.Address && s.processAt(ctx, dialer, record, record.Address) != 0 {
@@ -100,14 +102,56 @@ func (a *agent) watchFormerAddress(ctx context.Context) {
 	}
 }
 
-// recordAddress records the address at which the coordinator has registered the node.
-func (a *agent) recordAddress() error {
-	if a.currentRecord().Address == a.store.Address {
+// recordStart adds the node's address to the history of its directory. isNew is set if the node has not run before.
+func (s *Store) recordStart(record *provision.Record, isNew bool) error {
+	if len(record.History.Possible) == 0 && record.Address != "" { // an earlier release has written the record
+		record.History = record.History.Start(record.Address)
+	}
+	next := record.History.Start(s.Address)
+	switch {
+	case isNew: // it is written with the rest of the record
+		record.History = next
+	case len(record.History.Possible) > 0 && !next.Equal(record.History):
+		record.History = next
+		return record.Write(s.options.Directory)
+	}
+	return nil
+}
+
+// recordAddress records the address at which a roster of some version has the node.
+func (a *agent) recordAddress(version uint64) error {
+	current, address := a.currentRecord(), a.store.Address
+	history := current.History.Confirm(address, version)
+	if current.Address == address && history.Equal(current.History) {
 		return nil
 	}
 	return a.changeRecord(func(record *provision.Record) *provision.Record {
 		next := *record
-		next.Address = a.store.Address
+		next.Address, next.History = address, history
 		return &next
+	})
+}
+
+// pastAddresses returns the addresses at which a directory has been started, or none if that is unknown. Its replicas
+// may be older than its history.
+func (n *RunningNode) pastAddresses(record *provision.Record) []string {
+	if len(record.History.Possible) == 0 {
+		return nil
+	}
+	addresses := slices.Concat(record.History.Former, record.History.Possible,
+		wire.Each(n.ownMoves(), (*pb.AddressChange).GetFrom))
+	for _, r := range n.local() {
+		addresses = append(addresses, r.config.Address())
+	}
+	return slices.Compact(slices.Sorted(slices.Values(addresses)))
+}
+
+// isLeftBehind reports whether a group knows a replica of a probed node at an address where its directory has never
+// run. That directory must not complete a majority while there is no coordinator to refuse it.
+func (n *RunningNode) isLeftBehind(response *pb.ProbeResponse) bool {
+	past := response.GetAddresses()
+	return len(past) > 0 && slices.ContainsFunc(response.GetLocations(), func(l *pb.ReplicaLocation) bool {
+		stored := n.storedAddress(l.GetGroup(), l.GetReplica())
+		return stored != "" && !slices.Contains(past, stored)
 	})
 }

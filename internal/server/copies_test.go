@@ -190,3 +190,72 @@ func TestANewNodeThatAdvertisesTheAddressOfAnotherExits(t *testing.T) {
 		require.Len(f, f.settle(c).Nodes, 4)
 	})
 }
+
+// moveByCopy moves a node, leaves its directory behind, and waits until the groups have the new address.
+func (f *fleet) moveByCopy(from, to int, c *manage.Client) {
+	require.NoError(f, f.stop(from))
+	require.NoError(f, os.RemoveAll(f.directory(to)))
+	f.copyDirectory(from, to)
+	f.start(to, 1, 2, 3)
+	f.await(c, "it is registered", func(s *manage.Status) bool { return s.Node(f.address(to)) != nil })
+	f.settle(c)
+	f.put(1, 2)
+}
+
+func TestTheDirectoryThatAMoveLeavesBehindIsRefused(t *testing.T) {
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		all, c := f.foundWithData()
+		for _, move := range [][2]int{{3, 4}, {4, 3}}[:testutil.Size(1, 2)] {
+			left, current := move[0], move[1]
+			f.moveByCopy(left, current, c)
+			require.NoError(f, f.stop(current))
+			time.Sleep(5 * time.Second) // it becomes suspect
+			f.requireEndsAsCopy(left, f.options(left, all...))
+			f.start(current, all...)
+			require.Equal(f, manage.Up, f.settle(c).Node(f.address(current)).Health)
+		}
+	})
+}
+
+func TestALeftBehindDirectoryCompletesNoMajority(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		all, c := f.foundWithData()
+		f.moveByCopy(3, 4, c)
+		client := f.clerk(clerk.Hooks{}, 1)
+		f.killAll(2, 4)
+		time.Sleep(5 * time.Second) // node 1 may have been the primary
+		f.start(3, all...)
+		time.Sleep(15 * time.Second)
+		leads := func(i int) bool { return f.nodes[i].node.localOf(0).hosted.Load().Replicator.Status().Leading }
+		require.NoFileExists(f, filepath.Join(f.directory(3), copyFile), "no coordinator has served")
+		require.False(f, leads(3))
+		ctx, cancel := context.WithTimeout(f.ctx, 5*time.Second)
+		defer cancel()
+		require.Error(f, client.Put(ctx, "lost", nil))
+		f.start(4, 1, 4)
+		f.requireWrites(1, 4)
+	})
+}
+
+// The coordinator has registered the new address, but the node has not recorded that.
+func TestANodeThatCrashesDuringAMoveCanMoveOnOrBack(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	for _, next := range []int{3, 5} {
+		onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+			all, c := f.foundWithData()
+			f.kill(3)
+			f.relocate(map[int]int{3: 4})
+			f.start(4, all...)
+			unconfirmed, err := provision.ReadRecord(f.directory(4))
+			require.NoError(f, err)
+			require.Equal(f, f.address(3), unconfirmed.Address)
+			f.await(c, "it is registered", func(s *manage.Status) bool { return s.Node(f.address(4)) != nil })
+			f.kill(4)
+			require.NoError(f, unconfirmed.Write(f.directory(4)))
+			f.relocate(map[int]int{4: next})
+			f.start(next, all...)
+			f.settle(c)
+		})
+	}
+}

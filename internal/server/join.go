@@ -284,6 +284,9 @@ func (s *Store) openManaged(ctx context.Context, record *provision.Record) (err 
 	if err != nil {
 		return err
 	}
+	if err := s.recordStart(record, first); err != nil {
+		return err
+	}
 	if len(o.Join) > 0 && !record.Joined {
 		record.Joined = true
 		if err := record.Write(o.Directory); err != nil {

@@ -141,12 +141,12 @@ func (a *agent) locateFromProbes(ctx context.Context) []probeResult {
 	return results
 }
 
-// probeCluster returns the responses of the other nodes of this cluster among addresses.
+// probeCluster returns the responses of the other nodes of this cluster among addresses, except outdated ones.
 func (a *agent) probeCluster(ctx context.Context, addresses []string) []probeResult {
 	results := a.store.probeAll(ctx, a.dialer, addresses, &pb.ProbeRequest{})
 	return slices.DeleteFunc(results, func(r probeResult) bool {
 		return fmt.Sprintf("%x", r.response.GetCluster()) != a.store.Cluster ||
-			r.response.GetProcess() == a.node.processID
+			r.response.GetProcess() == a.node.processID || a.node.isLeftBehind(r.response)
 	})
 }
 

@@ -71,11 +71,9 @@ func TestANodeJoinsThroughAnAlias(t *testing.T) {
 }
 
 func TestSlowLookupsDelayAClusterButDoNotPreventIt(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	for _, lookup := range []time.Duration{1200 * time.Millisecond, 5 * time.Second} {
 		t.Run(lookup.String(), func(t *testing.T) {
-			if lookup != 5*time.Second {
-				testutil.SkipUnlessFull(t)
-			}
 			onBothBackends(t, provision.StoreLayout{}, func(f *fleet) { formWithSlowLookups(f, lookup) })
 		})
 	}

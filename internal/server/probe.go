@@ -119,6 +119,7 @@ func (s nodeService) Probe(_ context.Context, request *pb.ProbeRequest) (*pb.Pro
 	response := &pb.ProbeResponse{Cluster: cluster[:], Moves: n.ownMoves(), Process: n.processID}
 	if record := n.currentRecord(); record != nil {
 		response.Node, response.Locations, response.Forming = uint64(record.ID()), n.ownLocations(), !record.Formed
+		response.Addresses = n.pastAddresses(record)
 	}
 	if request.GetJoiner() != "" {
 		if response.Refusal, err = n.admit(request.GetJoiner()); err != nil {

@@ -31,6 +31,7 @@ func Report(r *plan.Report) *pb.HeartbeatRequest {
 		Node: uint64(r.Node), Process: r.Process, Sequence: r.Sequence, Address: r.Address, Zone: r.Zone, MemoryBytes: r.MemoryBytes,
 		NewestShardFormat: r.ShardFormat, NewestCoordinatorFormat: r.CoordinatorFormat, InitialPolicy: wire.Policy(r.InitialPolicy), Problem: r.Problem,
 		DiskBytes: r.DiskBytes, DiskFreeBytes: r.DiskFreeBytes,
+		PossibleAddresses: r.History.Possible, PossibleSince: r.History.Since,
 		Replicas: wire.Each(r.Replicas, func(r plan.Replica) *pb.HostedReplica {
 			m := &pb.HostedReplica{
 				Group: r.Group, Replica: r.Replica, Incarnation: r.Incarnation, Present: r.Present, Failed: r.Failed,
@@ -59,6 +60,7 @@ func ParseReport(m *pb.HeartbeatRequest) (*plan.Report, error) {
 		MemoryBytes: m.GetMemoryBytes(), ShardFormat: m.GetNewestShardFormat(), CoordinatorFormat: m.GetNewestCoordinatorFormat(),
 		InitialPolicy: wire.ParsePolicy(m.GetInitialPolicy()), Problem: m.GetProblem(),
 		DiskBytes: m.GetDiskBytes(), DiskFreeBytes: m.GetDiskFreeBytes(),
+		History: roster.AddressHistory{Possible: m.GetPossibleAddresses(), Since: m.GetPossibleSince()},
 	}
 	for i, hosted := range m.GetReplicas() {
 		replica := plan.Replica{
@@ -98,8 +100,8 @@ func Response(r plan.Response, current *plan.Plan, policy roster.Policy) *pb.Hea
 	}
 	return &pb.HeartbeatResponse{
 		Assignments: wire.Each(r.Assignments, wire.Assignment), Policy: wire.Policy(policy), Busy: current.Count(plan.Running) > 0 || !current.Change.Empty(),
-		Unready: r.Unready,
-		Moves:   wire.Each(current.Moves, func(m plan.Move) *pb.AddressChange { return &pb.AddressChange{From: m.From, To: m.To} }),
+		Unready: r.Unready, RosterVersion: r.RosterVersion, Alone: r.Alone,
+		Moves: wire.Each(current.Moves, func(m plan.Move) *pb.AddressChange { return &pb.AddressChange{From: m.From, To: m.To} }),
 		Orders: wire.Each(r.Orders, func(o plan.Order) *pb.GroupOrder {
 			return &pb.GroupOrder{Group: o.Group, Epoch: o.Epoch, Members: wire.Each(o.Members, member), TransferTo: o.TransferTo}
 		}),

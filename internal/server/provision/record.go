@@ -30,6 +30,8 @@ type Record struct {
 	Node    string `json:"node"`
 	// Address is where the coordinator has last registered the node, if that is known.
 	Address string `json:"address,omitempty"`
+	// History tells this directory from one that a move has left behind. Older releases drop it.
+	History roster.AddressHistory `json:"history,omitzero"`
 	// Joined is set once the node has run with --join, which it then requires.
 	Joined bool `json:"joined"`
 	// Formed is set once the node knows that the cluster serves clients.

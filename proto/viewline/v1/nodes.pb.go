@@ -292,6 +292,7 @@ type ProbeResponse struct {
 	Node      uint64                 `protobuf:"fixed64,6,opt,name=node,proto3" json:"node,omitempty"`         // likewise; 0 unless the coordinator assigns its replicas
 	Locations []*ReplicaLocation     `protobuf:"bytes,7,rep,name=locations,proto3" json:"locations,omitempty"` // of the replicas of such a node
 	Forming   bool                   `protobuf:"varint,8,opt,name=forming,proto3" json:"forming,omitempty"`    // it does not know that its cluster serves clients
+	Addresses []string               `protobuf:"bytes,9,rep,name=addresses,proto3" json:"addresses,omitempty"` // all at which its directory has been started; empty if that is unknown
 	// These are set only in the enrollment protocol, after the caller has proved that it has a join token.
 	Address       string `protobuf:"bytes,40,opt,name=address,proto3" json:"address,omitempty"`                                  // without a cluster: the node's own
 	CaCertificate []byte `protobuf:"bytes,41,opt,name=ca_certificate,json=caCertificate,proto3" json:"ca_certificate,omitempty"` // PEM; older releases send it only with the key
@@ -384,6 +385,13 @@ func (x *ProbeResponse) GetForming() bool {
 		return x.Forming
 	}
 	return false
+}
+
+func (x *ProbeResponse) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
 }
 
 func (x *ProbeResponse) GetAddress() string {
@@ -1118,8 +1126,12 @@ type HeartbeatRequest struct {
 	Problem                 string                 `protobuf:"bytes,11,opt,name=problem,proto3" json:"problem,omitempty"`                                     // why it cannot carry out an assignment or an order, if it cannot
 	DiskBytes               uint64                 `protobuf:"varint,20,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`               // the size of its directory's file system; 0: unknown
 	DiskFreeBytes           uint64                 `protobuf:"varint,21,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"` // what replicas may still use of it
-	unknownFields           protoimpl.UnknownFields
-	sizeCache               protoimpl.SizeCache
+	// Unless its directory is outdated, a roster that is newer than possible_since has one of these addresses for it.
+	// Empty: unknown.
+	PossibleAddresses []string `protobuf:"bytes,22,rep,name=possible_addresses,json=possibleAddresses,proto3" json:"possible_addresses,omitempty"`
+	PossibleSince     uint64   `protobuf:"varint,23,opt,name=possible_since,json=possibleSince,proto3" json:"possible_since,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *HeartbeatRequest) Reset() {
@@ -1239,6 +1251,20 @@ func (x *HeartbeatRequest) GetDiskBytes() uint64 {
 func (x *HeartbeatRequest) GetDiskFreeBytes() uint64 {
 	if x != nil {
 		return x.DiskFreeBytes
+	}
+	return 0
+}
+
+func (x *HeartbeatRequest) GetPossibleAddresses() []string {
+	if x != nil {
+		return x.PossibleAddresses
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetPossibleSince() uint64 {
+	if x != nil {
+		return x.PossibleSince
 	}
 	return 0
 }
@@ -1563,8 +1589,10 @@ type HeartbeatResponse struct {
 	Busy        bool                   `protobuf:"varint,7,opt,name=busy,proto3" json:"busy,omitempty"` // steps are running, so the next heartbeat should come early
 	// The replicas of the coordinator and of this node's groups that are on other nodes, if those are up.
 	Locations     []*ReplicaLocation `protobuf:"bytes,20,rep,name=locations,proto3" json:"locations,omitempty"`
-	Copy          bool               `protobuf:"varint,21,opt,name=copy,proto3" json:"copy,omitempty"`      // with a refusal: another process runs the directory of which this node's is a copy
-	Unready       string             `protobuf:"bytes,22,opt,name=unready,proto3" json:"unready,omitempty"` // what the node must take over before it is ready, if anything
+	Copy          bool               `protobuf:"varint,21,opt,name=copy,proto3" json:"copy,omitempty"`                                        // with a refusal: the node's directory is a copy, and another one has taken its place
+	Unready       string             `protobuf:"bytes,22,opt,name=unready,proto3" json:"unready,omitempty"`                                   // what the node must take over before it is ready, if anything
+	RosterVersion uint64             `protobuf:"varint,23,opt,name=roster_version,json=rosterVersion,proto3" json:"roster_version,omitempty"` // of the roster that has the node at its address
+	Alone         bool               `protobuf:"varint,24,opt,name=alone,proto3" json:"alone,omitempty"`                                      // no other node has ever registered
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1667,6 +1695,20 @@ func (x *HeartbeatResponse) GetUnready() string {
 		return x.Unready
 	}
 	return ""
+}
+
+func (x *HeartbeatResponse) GetRosterVersion() uint64 {
+	if x != nil {
+		return x.RosterVersion
+	}
+	return 0
+}
+
+func (x *HeartbeatResponse) GetAlone() bool {
+	if x != nil {
+		return x.Alone
+	}
+	return false
 }
 
 // GroupOrder asks a group's primary to change the members, or else to transfer its role.
@@ -2112,7 +2154,7 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\n" +
 	"\x17viewline/v1/nodes.proto\x12\vviewline.v1\x1a\x18viewline/v1/tokens.proto\"&\n" +
 	"\fProbeRequest\x12\x16\n" +
-	"\x06joiner\x18\x01 \x01(\tR\x06joiner\"\xed\x02\n" +
+	"\x06joiner\x18\x01 \x01(\tR\x06joiner\"\x8b\x03\n" +
 	"\rProbeResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x18\n" +
 	"\arefusal\x18\x02 \x01(\tR\arefusal\x12\x1a\n" +
@@ -2121,7 +2163,8 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\aprocess\x18\x05 \x01(\x06R\aprocess\x12\x12\n" +
 	"\x04node\x18\x06 \x01(\x06R\x04node\x12:\n" +
 	"\tlocations\x18\a \x03(\v2\x1c.viewline.v1.ReplicaLocationR\tlocations\x12\x18\n" +
-	"\aforming\x18\b \x01(\bR\aforming\x12\x18\n" +
+	"\aforming\x18\b \x01(\bR\aforming\x12\x1c\n" +
+	"\taddresses\x18\t \x03(\tR\taddresses\x12\x18\n" +
 	"\aaddress\x18( \x01(\tR\aaddress\x12%\n" +
 	"\x0eca_certificate\x18) \x01(\fR\rcaCertificate\x12\x15\n" +
 	"\x06ca_key\x18* \x01(\fR\x05caKey\"[\n" +
@@ -2177,7 +2220,7 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\x06assign\x18\x04 \x03(\v2\x17.viewline.v1.AssignmentR\x06assign\x12/\n" +
 	"\x06retire\x18\x05 \x03(\v2\x17.viewline.v1.AssignmentR\x06retire\x12+\n" +
 	"\x04drop\x18\x06 \x03(\v2\x17.viewline.v1.AssignmentR\x04drop\x12.\n" +
-	"\x06tokens\x18( \x03(\v2\x16.viewline.v1.JoinTokenR\x06tokens\"\xf4\x03\n" +
+	"\x06tokens\x18( \x03(\v2\x16.viewline.v1.JoinTokenR\x06tokens\"\xca\x04\n" +
 	"\x10HeartbeatRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x18\n" +
 	"\aprocess\x18\x02 \x01(\x06R\aprocess\x12\x1a\n" +
@@ -2193,7 +2236,9 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\aproblem\x18\v \x01(\tR\aproblem\x12\x1d\n" +
 	"\n" +
 	"disk_bytes\x18\x14 \x01(\x04R\tdiskBytes\x12&\n" +
-	"\x0fdisk_free_bytes\x18\x15 \x01(\x04R\rdiskFreeBytes\"\xf9\x01\n" +
+	"\x0fdisk_free_bytes\x18\x15 \x01(\x04R\rdiskFreeBytes\x12-\n" +
+	"\x12possible_addresses\x18\x16 \x03(\tR\x11possibleAddresses\x12%\n" +
+	"\x0epossible_since\x18\x17 \x01(\x04R\rpossibleSince\"\xf9\x01\n" +
 	"\rHostedReplica\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\rR\areplica\x12 \n" +
@@ -2225,7 +2270,7 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05heard\x18\x04 \x01(\bR\x05heard\x12\x18\n" +
-	"\acurrent\x18\x05 \x01(\bR\acurrent\"\x96\x03\n" +
+	"\acurrent\x18\x05 \x01(\bR\acurrent\"\xd3\x03\n" +
 	"\x11HeartbeatResponse\x12\x18\n" +
 	"\arefusal\x18\x01 \x01(\tR\arefusal\x12\x18\n" +
 	"\apending\x18\x02 \x01(\tR\apending\x129\n" +
@@ -2236,7 +2281,9 @@ const file_viewline_v1_nodes_proto_rawDesc = "" +
 	"\x04busy\x18\a \x01(\bR\x04busy\x12:\n" +
 	"\tlocations\x18\x14 \x03(\v2\x1c.viewline.v1.ReplicaLocationR\tlocations\x12\x12\n" +
 	"\x04copy\x18\x15 \x01(\bR\x04copy\x12\x18\n" +
-	"\aunready\x18\x16 \x01(\tR\aunready\"\x8e\x01\n" +
+	"\aunready\x18\x16 \x01(\tR\aunready\x12%\n" +
+	"\x0eroster_version\x18\x17 \x01(\x04R\rrosterVersion\x12\x14\n" +
+	"\x05alone\x18\x18 \x01(\bR\x05alone\"\x8e\x01\n" +
 	"\n" +
 	"GroupOrder\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x14\n" +

@@ -1,0 +1,81 @@
+package server
+
+import (
+	"context"
+
+	"github.com/viewline/viewline/internal/diskspace"
+	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/plan"
+	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/wire"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+)
+
+// Heartbeats report a disk that hangs, so they must not wait for it. One other goroutine does the disk's share of the
+// work for the latest heartbeat, and skips those that it has missed.
+
+// chores is the outcome of a heartbeat.
+type chores struct {
+	replicas []plan.Replica
+	// response is nil unless the node is registered.
+	response *pb.HeartbeatResponse
+	// upgrade is set if the format of the coordinator's log has no roster.
+	upgrade bool
+}
+
+// diskSize has the fields of a plan.Report. They are 0 if they are unknown.
+type diskSize struct{ total, free uint64 }
+
+func (a *agent) measureDisk() {
+	size := &diskSize{}
+	if free, total, known := diskspace.Of(a.store.options.Directory, a.node.options.diskSpace); known {
+		size.total, size.free = total, free-min(free, diskspace.Reserved(total))
+	}
+	a.disk.Store(size)
+}
+
+// delegate replaces the chores that are waiting. It never blocks, because only run calls it.
+func (a *agent) delegate(next chores) {
+	select {
+	case <-a.chores:
+	default:
+	}
+	a.chores <- next
+}
+
+// doChores runs until ctx ends.
+func (a *agent) doChores(ctx context.Context) {
+	for registered := false; ; {
+		next, received := env.Receive(ctx, env.Machine(), a.chores)
+		if !received {
+			return
+		}
+		if next.response != nil {
+			a.reconciler.Fail(a.recordAddress(next.response.GetRosterVersion()))
+			if wire.ParsePolicy(next.response.GetPolicy()).Expect == 0 && !a.currentRecord().Formed {
+				a.reconciler.Fail(a.endFormation())
+			}
+			if !registered {
+				registered = true
+				close(a.registered)
+			}
+		}
+		if next.upgrade {
+			a.upgradeCoordinator(ctx)
+		}
+		a.measureDisk()
+		a.deleteSuperseded(next.replicas)
+	}
+}
+
+func (a *agent) endFormation() error {
+	err := a.changeRecord(func(record *provision.Record) *provision.Record {
+		next := *record
+		next.Formed = true
+		return &next
+	})
+	if err == nil {
+		a.node.rpc.EndFormation()
+	}
+	return err
+}
