@@ -34,6 +34,7 @@ type counters struct {
 	staleAtOnce, staleWaited             atomic.Uint64
 	staleTooOld                          atomic.Uint64
 	termHeard, commitHeard, lastTerm     atomic.Uint64 // maximum values seen
+	snapshotOffered                      atomic.Uint64 // the highest index of a snapshot that it has tried to fetch
 	timeoutNowPending                    atomic.Bool   // TimeoutNow was received, and the election has not started yet
 }
 
@@ -104,7 +105,7 @@ func (c *counters) recordMessage(m *pb.RaftMessage) {
 		c.timeoutNowPending.Store(!m.GetAnswer())
 	default:
 		storeMax(&c.termHeard, m.GetTerm())
-		storeMax(&c.commitHeard, m.GetCommit())
+		storeMax(&c.commitHeard, max(m.GetCommit(), m.GetHeartbeatCommit()))
 	}
 }
 
@@ -192,7 +193,10 @@ func (r *Replica) Measure() replication.Measures {
 	values["queue_messages"], values["queue_message_bytes"] = messages+heartbeats, bytes+more
 	values["epoch"], values["learners"] = r.Membership().Epoch, r.rpc.peers.learnerCount()
 	values["commit_heard"], values["lag"] = r.commitLag()
-	values["lease"] = 0
+	values["lease"], values["transferring"] = 0, 0
+	if r.awaitsSnapshot() {
+		values["transferring"] = 1
+	}
 	if r.holdsLease() {
 		values["lease"] = 1
 	}
@@ -202,8 +206,13 @@ func (r *Replica) Measure() replication.Measures {
 // commitLag returns the highest commit index that the replica has heard of, and how far it is from applying that.
 func (r *Replica) commitLag() (heard, lag uint64) {
 	applied := r.raft.AppliedIndex()
-	heard = max(r.counters.commitHeard.Load(), r.raft.CommitIndex(), applied)
+	heard = max(r.counters.commitHeard.Load(), r.counters.snapshotOffered.Load(), r.raft.CommitIndex(), applied)
 	return heard, heard - applied
+}
+
+// awaitsSnapshot reports whether the replica is fetching or restoring a snapshot, or is between two attempts.
+func (r *Replica) awaitsSnapshot() bool {
+	return r.counters.snapshotOffered.Load() > r.raft.AppliedIndex()
 }
 
 // kinds is the number of kinds of messages; 0 is for unknown ones.

@@ -36,6 +36,7 @@
 //	Epoch (Status)        number of membership changes; the library's configuration follows them
 //	Members (Status)      members of the epoch, including any that do not vote yet
 //	recovering            after a crash with DurabilityMemory (see below)
+//	transferring          the leader is handing over, or a follower has yet to fetch and restore its snapshot
 //	view-change           the replica is a candidate, or knows no leader
 //
 // The library's errors map to those of package replication:
@@ -155,6 +156,8 @@
 //     entries and is sent the same snapshot repeatedly. It also keeps entries there that were never committed.
 //     Everything in a snapshot is committed, so this package skips that consistency check, and removes conflicting
 //     entries (snapshots.go).
+//   - A leader repairs a diverged log with one round trip and one batch for each entry. Here it skips whole terms
+//     (divergence.go).
 //   - A leader syncs entries before it sends them, and a follower syncs each request separately. Here the log is
 //     written in the background, and acknowledgements wait for it (log_writer.go).
 //   - The log above a snapshot is not retained for the follower that restores it (type retention).

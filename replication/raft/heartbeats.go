@@ -104,6 +104,7 @@ func (rpcs *rpc) sendResponse(in incoming, responses <-chan hraft.RPCResponse) {
 	select {
 	case response := <-responses:
 		m := encodeResponse(in.message, response.Response, response.Error)
+		rpcs.log.addRepairHint(in.message, m)
 		if isFollowerResponse(m) && !isHeartbeat(in.message) { // rule: FollowerSyncs
 			rpcs.writer.whenDurable(func() { rpcs.respond(in, m) })
 		} else {

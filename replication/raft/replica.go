@@ -128,7 +128,12 @@ func (r *Replica) build() error {
 	r.rpc.log = r.newCatchUpLog(&library)
 	r.guard.retention.bytesMax, r.guard.retention.needed = uint64(o.RetainedBytesMax), r.needsRetainedLog
 	r.rpc.onSnapshot, r.rpc.onDamagedSnapshot = r.guard.retention.recordSnapshot, r.replaceDamagedSnapshot
-	r.rpc.appliedIndex = func() uint64 { return library.Load().AppliedIndex() }
+	r.rpc.appliedIndex = func() uint64 {
+		if made := library.Load(); made != nil {
+			return made.AppliedIndex()
+		}
+		return 0
+	}
 	config := o.config()
 	config.Logger = newSlogger(o.Logger)
 	defers, err := r.defersToFirstPrimary()
@@ -364,6 +369,8 @@ func (r *Replica) protocol(leader replication.ReplicaID) string {
 		return "transferring"
 	case r.raft.State() == hraft.Candidate || leader == 0:
 		return "view-change"
+	case r.awaitsSnapshot():
+		return "transferring"
 	default:
 		return "normal"
 	}

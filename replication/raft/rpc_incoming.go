@@ -152,6 +152,7 @@ func (rpcs *rpc) prepare(in incoming) (call hraft.RPC, end func(), err error) {
 		if err := rpcs.space.admitSnapshot(in.message); err != nil {
 			return call, nil, err
 		}
+		storeMax(&rpcs.counters.snapshotOffered, in.message.GetIndex())
 		fetch, err := rpcs.fetch(in.from.id, in.message)
 		if err != nil {
 			return call, nil, err

@@ -22,6 +22,9 @@ func (rpcs *rpc) AppendEntries(id hraft.ServerID, _ hraft.ServerAddress, a *hraf
 	sent := rpcs.reads.now()
 	request := encodeAppend(a)
 	request.DiskFull = rpcs.space.needsReserve(a)
+	if isHeartbeatRequest(a) {
+		request.HeartbeatCommit = rpcs.appliedIndex()
+	}
 	leaseStart := rpcs.leases.request(request)
 	c, err := rpcs.begin(id, request)
 	if err != nil {
@@ -169,7 +172,8 @@ func (rpcs *rpc) recordRestart(from peer, runID uint64) {
 
 func (rpcs *rpc) handleAppendResponse(id hraft.ServerID, a *hraft.AppendEntriesRequest, m *pb.RaftMessage, sent uint64, response *hraft.AppendEntriesResponse) {
 	*response = hraft.AppendEntriesResponse{
-		RPCHeader: header(peerOf(id)), Term: m.GetTerm(), LastLog: m.GetIndex(), Success: m.GetAgree(), NoRetryBackoff: m.GetNoRetryBackoff(),
+		RPCHeader: header(peerOf(id)), Term: m.GetTerm(), LastLog: rpcs.log.lastPossibleMatch(m),
+		Success: m.GetAgree(), NoRetryBackoff: m.GetNoRetryBackoff(),
 	}
 	storeMax(&rpcs.followerTerm, m.GetTerm())
 	if m.GetTerm() == a.Term {

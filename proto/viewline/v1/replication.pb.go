@@ -1346,35 +1346,39 @@ func (x *RaftEntry) GetExtensions() []byte {
 
 // RaftMessage is a request or response between two replicas of a Raft group. Only the PeerFrame identifies the sender.
 type RaftMessage struct {
-	state              protoimpl.MessageState `protogen:"open.v1"`
-	Kind               RaftKind               `protobuf:"varint,1,opt,name=kind,proto3,enum=viewline.v1.RaftKind" json:"kind,omitempty"`
-	Answer             bool                   `protobuf:"varint,2,opt,name=answer,proto3" json:"answer,omitempty"`
-	Call               uint64                 `protobuf:"varint,3,opt,name=call,proto3" json:"call,omitempty"`  // request id, echoed in the response; a caller counts from a random number
-	Error              string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"` // in a response: why the call failed
-	Term               uint64                 `protobuf:"varint,5,opt,name=term,proto3" json:"term,omitempty"`
-	Index              uint64                 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`                          // of the entry before entries; of the log's last entry; of the last entry in a snapshot
-	IndexTerm          uint64                 `protobuf:"varint,7,opt,name=index_term,json=indexTerm,proto3" json:"index_term,omitempty"` // of the entry at index
-	Entries            []*RaftEntry           `protobuf:"bytes,8,rep,name=entries,proto3" json:"entries,omitempty"`                       // starting at index + 1
-	Commit             uint64                 `protobuf:"varint,9,opt,name=commit,proto3" json:"commit,omitempty"`
-	Agree              bool                   `protobuf:"varint,10,opt,name=agree,proto3" json:"agree,omitempty"` // in a response: appended, granted, installed
-	NoRetryBackoff     bool                   `protobuf:"varint,11,opt,name=no_retry_backoff,json=noRetryBackoff,proto3" json:"no_retry_backoff,omitempty"`
-	Transfer           bool                   `protobuf:"varint,12,opt,name=transfer,proto3" json:"transfer,omitempty"`          // of a REQUEST_VOTE: the leader has asked for this election
-	Configuration      []byte                 `protobuf:"bytes,13,opt,name=configuration,proto3" json:"configuration,omitempty"` // of a snapshot, as hashicorp/raft encodes it
-	ConfigurationIndex uint64                 `protobuf:"varint,14,opt,name=configuration_index,json=configurationIndex,proto3" json:"configuration_index,omitempty"`
-	Size               uint64                 `protobuf:"varint,15,opt,name=size,proto3" json:"size,omitempty"`                                        // of a snapshot in bytes, which is transferred by FetchCheckpoint
-	Incarnation        uint64                 `protobuf:"varint,16,opt,name=incarnation,proto3" json:"incarnation,omitempty"`                          // of the sender
-	ToIncarnation      uint64                 `protobuf:"varint,17,opt,name=to_incarnation,json=toIncarnation,proto3" json:"to_incarnation,omitempty"` // of the receiver; any for an ASK
-	Membership         *RaftMembership        `protobuf:"bytes,18,opt,name=membership,proto3" json:"membership,omitempty"`                             // in a response to an ASK
-	Epoch              uint64                 `protobuf:"varint,19,opt,name=epoch,proto3" json:"epoch,omitempty"`                                      // of the candidate in a vote request
-	Opened             uint64                 `protobuf:"fixed64,20,opt,name=opened,proto3" json:"opened,omitempty"`                                   // chosen each time the sender is opened; requests sent to it before that get no response
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Kind   RaftKind               `protobuf:"varint,1,opt,name=kind,proto3,enum=viewline.v1.RaftKind" json:"kind,omitempty"`
+	Answer bool                   `protobuf:"varint,2,opt,name=answer,proto3" json:"answer,omitempty"`
+	Call   uint64                 `protobuf:"varint,3,opt,name=call,proto3" json:"call,omitempty"`  // request id, echoed in the response; a caller counts from a random number
+	Error  string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"` // in a response: why the call failed
+	Term   uint64                 `protobuf:"varint,5,opt,name=term,proto3" json:"term,omitempty"`
+	// Of the entry before entries; of the log's last entry; of the last entry in a snapshot. In a response that rejects
+	// entries: of the last entry that may match the leader's log.
+	Index              uint64          `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
+	IndexTerm          uint64          `protobuf:"varint,7,opt,name=index_term,json=indexTerm,proto3" json:"index_term,omitempty"` // of the entry at index
+	Entries            []*RaftEntry    `protobuf:"bytes,8,rep,name=entries,proto3" json:"entries,omitempty"`                       // starting at index + 1
+	Commit             uint64          `protobuf:"varint,9,opt,name=commit,proto3" json:"commit,omitempty"`
+	Agree              bool            `protobuf:"varint,10,opt,name=agree,proto3" json:"agree,omitempty"` // in a response: appended, granted, installed
+	NoRetryBackoff     bool            `protobuf:"varint,11,opt,name=no_retry_backoff,json=noRetryBackoff,proto3" json:"no_retry_backoff,omitempty"`
+	Transfer           bool            `protobuf:"varint,12,opt,name=transfer,proto3" json:"transfer,omitempty"`          // of a REQUEST_VOTE: the leader has asked for this election
+	Configuration      []byte          `protobuf:"bytes,13,opt,name=configuration,proto3" json:"configuration,omitempty"` // of a snapshot, as hashicorp/raft encodes it
+	ConfigurationIndex uint64          `protobuf:"varint,14,opt,name=configuration_index,json=configurationIndex,proto3" json:"configuration_index,omitempty"`
+	Size               uint64          `protobuf:"varint,15,opt,name=size,proto3" json:"size,omitempty"`                                        // of a snapshot in bytes, which is transferred by FetchCheckpoint
+	Incarnation        uint64          `protobuf:"varint,16,opt,name=incarnation,proto3" json:"incarnation,omitempty"`                          // of the sender
+	ToIncarnation      uint64          `protobuf:"varint,17,opt,name=to_incarnation,json=toIncarnation,proto3" json:"to_incarnation,omitempty"` // of the receiver; any for an ASK
+	Membership         *RaftMembership `protobuf:"bytes,18,opt,name=membership,proto3" json:"membership,omitempty"`                             // in a response to an ASK
+	Epoch              uint64          `protobuf:"varint,19,opt,name=epoch,proto3" json:"epoch,omitempty"`                                      // of the candidate in a vote request
+	Opened             uint64          `protobuf:"fixed64,20,opt,name=opened,proto3" json:"opened,omitempty"`                                   // chosen each time the sender is opened; requests sent to it before that get no response
 	// In a response to APPEND_ENTRIES or INSTALL_SNAPSHOT: the sender has no space for entries. In an APPEND_ENTRIES
 	// request: too few followers have any, so the receiver must use its reserve.
 	DiskFull bool   `protobuf:"varint,21,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
 	Lease    uint64 `protobuf:"varint,22,opt,name=lease,proto3" json:"lease,omitempty"` // in nanoseconds: requested by a heartbeat, or granted by its response
 	// In TIMEOUT_NOW and REQUEST_VOTE: no leader of this term or an earlier one will use a lease again.
-	ReleasedTerm  uint64 `protobuf:"varint,23,opt,name=released_term,json=releasedTerm,proto3" json:"released_term,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ReleasedTerm uint64 `protobuf:"varint,23,opt,name=released_term,json=releasedTerm,proto3" json:"released_term,omitempty"`
+	// In a heartbeat, whose commit must be 0: an index that the leader has committed. It only serves to measure lag.
+	HeartbeatCommit uint64 `protobuf:"varint,24,opt,name=heartbeat_commit,json=heartbeatCommit,proto3" json:"heartbeat_commit,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RaftMessage) Reset() {
@@ -1568,6 +1572,13 @@ func (x *RaftMessage) GetReleasedTerm() uint64 {
 	return 0
 }
 
+func (x *RaftMessage) GetHeartbeatCommit() uint64 {
+	if x != nil {
+		return x.HeartbeatCommit
+	}
+	return 0
+}
+
 var File_viewline_v1_replication_proto protoreflect.FileDescriptor
 
 const file_viewline_v1_replication_proto_rawDesc = "" +
@@ -1681,7 +1692,7 @@ const file_viewline_v1_replication_proto_rawDesc = "" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x1e\n" +
 	"\n" +
 	"extensions\x18\x04 \x01(\fR\n" +
-	"extensions\"\xe0\x05\n" +
+	"extensions\"\x8b\x06\n" +
 	"\vRaftMessage\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.viewline.v1.RaftKindR\x04kind\x12\x16\n" +
 	"\x06answer\x18\x02 \x01(\bR\x06answer\x12\x12\n" +
@@ -1709,7 +1720,8 @@ const file_viewline_v1_replication_proto_rawDesc = "" +
 	"\x06opened\x18\x14 \x01(\x06R\x06opened\x12\x1b\n" +
 	"\tdisk_full\x18\x15 \x01(\bR\bdiskFull\x12\x14\n" +
 	"\x05lease\x18\x16 \x01(\x04R\x05lease\x12#\n" +
-	"\rreleased_term\x18\x17 \x01(\x04R\freleasedTerm*\xc2\x03\n" +
+	"\rreleased_term\x18\x17 \x01(\x04R\freleasedTerm\x12)\n" +
+	"\x10heartbeat_commit\x18\x18 \x01(\x04R\x0fheartbeatCommit*\xc2\x03\n" +
 	"\x06VRKind\x12\x17\n" +
 	"\x13VR_KIND_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fVR_KIND_PREPARE\x10\x01\x12\x16\n" +
