@@ -214,7 +214,7 @@
 //
 // A primary that has no contact with a quorum for ViewChangeTimeoutMin stops leading. After a failure, the next primary
 // usually leads after one timeout and a few rounds of messages. Each backup picks its timeout at random between
-// ViewChangeTimeoutMin and ViewChangeTimeoutMax (0.3 and 0.6 s by default).
+// ViewChangeTimeoutMin and ViewChangeTimeoutMax (0.3 and 0.6 s by default). Replicas that do not respond are skipped.
 //
 // # Handing over
 //

@@ -129,17 +129,15 @@ func (r *Replica) HandOver(to ReplicaID) error {
 	return nil
 }
 
-// YieldPrimary starts a view change to the next active member. The driver calls it when the primary leads but cannot
-// serve. The next primary may still commit this replica's uncommitted proposals.
+// YieldPrimary starts a view change to the next active member that responds. The driver calls it when the primary leads
+// but cannot serve. The next primary may still commit this replica's uncommitted proposals.
 func (r *Replica) YieldPrimary() {
 	if r.failure != nil || !r.leads || r.handover != nil || r.endsEpoch() || len(r.active.others) == 0 {
 		return
 	}
-	next := r.view + 1
-	for r.active.primaryOf(next) == r.config.Self {
-		next++
-	}
-	r.becomeViewChange(next)
+	r.becomeViewChange(r.active.nextViewAmong(r.view, func(id ReplicaID) bool {
+		return id != r.config.Self && r.primary.backups.get(id).idleTicks < r.timeoutMin()
+	}))
 }
 
 // CancelHandover cancels the handover in progress, if any.

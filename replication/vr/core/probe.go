@@ -11,6 +11,8 @@ type probeState struct {
 	// earlier are the nonces of previous probes, latest first. They are kept until one gets a response.
 	earlier []uint64
 	agreed  map[ReplicaID]bool
+	// responded also has the replicas that did not agree.
+	responded map[ReplicaID]bool
 	// age counts ticks. Votes expire with their probe, so that brief losses of contact at different times do
 	// not add up to a majority.
 	age int
@@ -21,7 +23,7 @@ const probeHistoryMax = 8
 
 // newProbe starts a probe with this replica's own vote. previous is the expired probe that it replaces, or nil.
 func newProbe(previous *probeState, nonce uint64, self ReplicaID) *probeState {
-	p := &probeState{nonce: nonce, agreed: map[ReplicaID]bool{self: true}}
+	p := &probeState{nonce: nonce, agreed: map[ReplicaID]bool{self: true}, responded: map[ReplicaID]bool{self: true}}
 	if previous != nil {
 		p.earlier = append([]uint64{previous.nonce}, previous.earlier[:min(len(previous.earlier), probeHistoryMax-1)]...)
 	}
@@ -43,9 +45,14 @@ func (p *probeState) isLate(m *Message) bool {
 	return late
 }
 
-// vote counts a PROBEOK if it agrees to this probe, and its sender is not in a later view than the given one.
+// vote records a PROBEOK. It counts as a vote if it agrees to this probe, and its sender is not in a later view than
+// the given one.
 func (p *probeState) vote(m *Message, view ViewNumber) bool {
-	counts := m.Nonce == p.nonce && m.Agree && m.View <= view
+	if m.Nonce != p.nonce {
+		return false
+	}
+	p.responded[m.From] = true
+	counts := m.Agree && m.View <= view
 	if counts {
 		p.agreed[m.From] = true
 	}
@@ -54,6 +61,9 @@ func (p *probeState) vote(m *Message, view ViewNumber) bool {
 
 // tickProbe starts a probe after a timeout, and resends it until it expires.
 func (r *Replica) tickProbe() {
+	if r.probe != nil {
+		r.maybeStartViewChange() // the successor has had until this tick to respond
+	}
 	if r.primary != nil && !r.primary.steppedDown || r.elapsed < r.timeout || r.grant.binds(r.view, r.now) {
 		return
 	}
@@ -90,7 +100,8 @@ func (r *Replica) onProbe(m *Message) {
 	r.send(m.From, Message{Kind: KindProbeOK, Nonce: m.Nonce, Agree: agree})
 }
 
-// onProbeOK counts the votes for the current probe.
+// onProbeOK counts the votes for the current probe. If the successor has not responded, the view change waits for the
+// next tick, so that replicas whose probes succeed together choose the same view.
 func (r *Replica) onProbeOK(m *Message) {
 	r.backoff.onProbeOK(m)
 	if r.probe == nil {
@@ -99,21 +110,27 @@ func (r *Replica) onProbeOK(m *Message) {
 	if r.probe.isLate(m) {
 		r.backoff.raiseTo(r.backoff.doublings + 1) // responses take longer than the timeout
 	}
-	if r.probe.vote(m, r.view) {
+	r.probe.vote(m, r.view)
+	if r.viewAfterProbe() == r.view+1 || r.view == 0 {
 		r.maybeStartViewChange()
 	}
 }
 
-// maybeStartViewChange moves to the next view once a majority has lost contact with the primary.
+// maybeStartViewChange moves to a later view once a majority has lost contact with the primary.
 func (r *Replica) maybeStartViewChange() {
 	if len(r.probe.agreed) >= r.quorum { // rule: Probe (true)
-		next := r.view + 1
-		if r.view == 0 {
-			next = max(next, r.config.FirstView)
-		}
 		if r.status == StatusNormal {
 			r.backoff.suspect, r.backoff.probeNonces = r.active.primaryOf(r.view), append(r.probe.earlier, r.probe.nonce)
 		}
-		r.becomeViewChange(next)
+		r.becomeViewChange(r.viewAfterProbe())
 	}
+}
+
+// viewAfterProbe returns the next view whose primary has responded to the probe. A view whose primary is down or hung
+// would only cost another timeout. The first view is fixed, since its primary may merely start later than the others.
+func (r *Replica) viewAfterProbe() ViewNumber {
+	if r.view == 0 {
+		return max(1, r.config.FirstView)
+	}
+	return r.active.nextViewAmong(r.view, func(id ReplicaID) bool { return r.probe.responded[id] })
 }

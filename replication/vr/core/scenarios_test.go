@@ -72,10 +72,11 @@ func TestRestartWithItsOwnLog(t *testing.T) {
 	}
 }
 
-// The primary of the next view is unreachable too, so that view change fails and the following one succeeds.
+// The primary of the next view becomes unreachable after the probe, so that view change fails and the following one
+// succeeds.
 func TestFailedViewChangeIsAbortedAndTheNextOneStarts(t *testing.T) {
 	s := startedGroup(t, "5")
-	s.run("propose r2 a", "deliver", "crash r2", "cut r3", "tick 6", "deliver")
+	s.run("propose r2 a", "deliver", "crash r2", "tick 6", "deliver PROBE", "deliver PROBEOK", "cut r3", "deliver")
 	require.Equal(t, ViewNumber(2), s.replicas[0].Status().View)
 	require.Equal(t, StatusViewChange, s.replicas[0].Status().Status, "replica 3 is to be its primary")
 	for round := 0; !s.replicas[3].Status().Leading; round++ {

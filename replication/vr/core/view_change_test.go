@@ -191,11 +191,59 @@ func TestProbeVotesExpire(t *testing.T) {
 		require.NotEmpty(t, probes)
 		b.step(Message{Kind: KindProbeOK, From: from, View: 1, Nonce: probes[len(probes)-1].Nonce, Agree: true})
 	}
-	agree(3, b.ticks(b.Replica.config.ViewChangeTicksMax))
-	agree(4, b.ticks(2*b.Replica.config.ViewChangeTicksMin))
+	agree(4, b.ticks(b.Replica.config.ViewChangeTicksMax))
+	agree(3, b.ticks(2*b.Replica.config.ViewChangeTicksMin))
 	require.Equal(t, ViewNumber(1), b.Status().View)
 	agree(5, b.ticks(1+b.Replica.config.ResendTicks))
 	require.Equal(t, ViewNumber(2), b.Status().View, "two other replicas agree at the same time")
+}
+
+// Replica 1 has lost replica 2, the primary of view 1. Views 2 to 5 belong to replicas 3, 4, 5 and 1.
+func TestViewChangeSkipsSilentSuccessors(t *testing.T) {
+	type response struct {
+		from  ReplicaID
+		agree bool
+	}
+	for name, test := range map[string]struct {
+		members       []ReplicaID
+		responses     []response
+		atOnce, later ViewNumber // later is after a tick
+	}{
+		"the successor agrees":         {nil, []response{{3, true}, {5, true}}, 2, 2},
+		"the successor disagrees":      {nil, []response{{3, false}, {4, true}, {5, true}}, 2, 2},
+		"the successor responds last":  {nil, []response{{4, true}, {5, true}, {3, false}}, 2, 2},
+		"the successor is silent":      {nil, []response{{4, true}, {5, true}}, 1, 3},
+		"two successors are silent":    {nil, []response{{5, true}, {2, true}}, 1, 4},
+		"no majority agrees":           {nil, []response{{4, true}, {5, false}}, 1, 1},
+		"only the old primary is left": {[]ReplicaID{1, 2, 3}, []response{{2, true}}, 1, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newHarness(t, 1, Restored{})
+			b.config.Members = []ReplicaID{1, 2, 3, 4, 5}
+			if test.members != nil {
+				b.config.Members = test.members
+			}
+			b.restart(Restored{})
+			b.step(suffix(KindStartView, 2, 1, nil, 1))
+			nonce := ofKind(b.ticks(b.timeout), KindProbe)[0].Nonce
+			for _, r := range test.responses {
+				b.step(Message{Kind: KindProbeOK, From: r.from, View: 1, Nonce: nonce, Agree: r.agree})
+			}
+			require.Equal(t, test.atOnce, b.Status().View)
+			b.ticks(1)
+			require.Equal(t, test.later, b.Status().View)
+		})
+	}
+}
+
+func TestPrimaryYieldsToABackupThatResponds(t *testing.T) {
+	b := primary2(t)
+	for range b.timeoutMin() {
+		b.step(Message{Kind: KindPrepareOK, From: 1, View: 1})
+		b.ticks(1)
+	}
+	b.YieldPrimary()
+	require.EqualValues(t, 1, b.Status().Primary, "replica 3 would be next")
 }
 
 // A replica agrees with a probe only if it has lost contact with the primary.

@@ -42,14 +42,20 @@ func (a *activeSet) primaryOf(view ViewNumber) ReplicaID {
 	return a.ids[uint64(view)%uint64(len(a.ids))]
 }
 
-// nextViewOf returns the first view after the given one whose primary is the member. It is fewer views ahead than the
-// group has members, so all replicas accept it at once.
+// nextViewOf returns the first view after the given one whose primary is the member.
 func (a *activeSet) nextViewOf(member ReplicaID, after ViewNumber) ViewNumber {
-	view := after + 1
-	for a.primaryOf(view) != member {
-		view++
+	return a.nextViewAmong(after, func(id ReplicaID) bool { return id == member })
+}
+
+// nextViewAmong returns the first view after the given one whose primary is eligible, or the next view if no member is.
+// It is no more views ahead than the group has members, so all replicas accept it at once.
+func (a *activeSet) nextViewAmong(after ViewNumber, eligible func(ReplicaID) bool) ViewNumber {
+	for view := after + 1; view <= after+ViewNumber(len(a.ids)); view++ {
+		if eligible(a.primaryOf(view)) {
+			return view
+		}
 	}
-	return view
+	return after + 1
 }
 
 // raiseFloor computes the floor on the primary, given the primary's own checkpoint.
