@@ -9,9 +9,10 @@ const (
 	// loadMin is the number of pending requests below which every call is admitted. Their latencies are the base.
 	loadMin = 4
 	// A call is admitted if the queues would delay it by at most this percentage of its remaining time. Normally it is
-	// high, because a slower disk or link looks like a queue. In an overload, a short delay keeps the group just as busy,
-	// and leaves a margin for errors of the estimate and for pauses.
-	delayPercent, overloadDelayPercent = 60, 8
+	// high, because a slower disk or link looks like a queue. It still leaves room for the calls that start before a
+	// sudden overload has been measured. In an overload, a short delay keeps the group just as busy, and leaves a
+	// margin for errors of the estimate and for pauses.
+	delayPercent, overloadDelayPercent = 33, 8
 	// sampleAgeMax is how long a measurement counts as recent.
 	sampleAgeMax = int64(100 * time.Millisecond)
 )

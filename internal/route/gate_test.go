@@ -39,8 +39,8 @@ func TestGateDecidesAboutANewCall(t *testing.T) {
 		timeout int64
 		want    arrival
 	}{
-		"short delay":             {500, nil, serving(), gateTimeout, arrivalStarts},
-		"long delay":              {700, nil, serving(), gateTimeout, arrivalWaits},
+		"short delay":             {300, nil, serving(), gateTimeout, arrivalStarts},
+		"long delay":              {400, nil, serving(), gateTimeout, arrivalWaits},
 		"no deadline":             {700, nil, serving(), never, arrivalStarts},
 		"light load":              {loadMin - 1, nil, serving(), 1000, arrivalStarts},
 		"backlog in the router":   {1, nil, groupState{}, never, arrivalWaits},
