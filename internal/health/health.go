@@ -12,7 +12,7 @@ const (
 	LagMax = 10_000
 	// stalenessMaxMillis detects a backup that is isolated, which stays in its view and shows no lag. Its primary
 	// refreshes the bound several times a second.
-	stalenessMaxMillis = 10_000
+	stalenessMaxMillis = 5000
 )
 
 // CannotSave is the problem of a replica that still accepts operations on a full disk.
@@ -24,6 +24,8 @@ type Replica struct {
 	// and otherwise sets DiskFull.
 	Failure, State, Reason string
 	DiskFull               bool
+	// Sickness is the Problem of its Condition.
+	Sickness string
 	// IdlePrimary is set for a primary that does not serve.
 	IdlePrimary bool
 	Lag         uint64
@@ -37,6 +39,8 @@ func (r Replica) Problem() string {
 	switch {
 	case r.Failure != "":
 		return "has stopped: " + r.Failure
+	case r.Sickness != "":
+		return r.Sickness
 	case r.State != "normal" && r.Reason != "":
 		return "is " + r.State + ": " + r.Reason
 	case r.State != "normal":

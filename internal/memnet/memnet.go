@@ -71,6 +71,9 @@ func (n *Network) Partition(a, b string) {
 	n.change(func() { n.cut[[2]string{a, b}], n.cut[[2]string{b, a}] = true, true })
 }
 
+// Cut is Partition for one direction.
+func (n *Network) Cut(from, to string) { n.change(func() { n.cut[[2]string{from, to}] = true }) }
+
 // Heal ends all partitions, and delivers the data that they held.
 func (n *Network) Heal() { n.change(func() { clear(n.cut) }) }
 

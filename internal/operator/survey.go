@@ -233,6 +233,13 @@ func CoordinatorStatus(ctx context.Context, address string, dial ...grpc.DialOpt
 	return nodeStatus(ctx, address, &pb.NodeStatusRequest{Groups: []uint32{coordinatorGroup}}, dial)
 }
 
+// GroupsStatus is NodeStatus for the replicas of some groups.
+func GroupsStatus(
+	ctx context.Context, address string, groups []uint32, dial ...grpc.DialOption,
+) (*pb.NodeStatusResponse, error) {
+	return nodeStatus(ctx, address, &pb.NodeStatusRequest{Groups: groups}, dial)
+}
+
 func nodeStatus(ctx context.Context, address string, request *pb.NodeStatusRequest, dial []grpc.DialOption) (*pb.NodeStatusResponse, error) {
 	timeout := requestTimeout
 	if request.GetStateHash() {

@@ -95,7 +95,7 @@ func (r *Router) handleDue(q *request, now int64) {
 			r.withdraw(q)
 		}
 	}
-	quiet := q.node != nil && silent(time.Duration(now-q.written), time.Duration(now-q.node.heard))
+	quiet := q.isIgnored(now)
 	switch {
 	case q.done == nil: // abandoned
 		due := stalledAt(q.written, q.node.heard, int64(r.options.StallTimeout))
@@ -113,7 +113,7 @@ func (r *Router) handleDue(q *request, now int64) {
 		r.handleEvent(q, event{kind: eventDeadline, address: q.address(), err: ErrDeadline, written: q.node != nil, silent: quiet && !q.watch})
 	case q.node == nil && q.queue == nil: // its backoff has ended
 		r.enqueue(q)
-	case q.node != nil && (now-q.written >= q.timeout || (quiet || q.watch) && q.node.address != q.group.choose()):
+	case q.node != nil && (now-q.written >= q.timeout || (quiet || q.watch || q.retry.resend && q.group.hasPrimary()) && q.node.address != q.group.choose()):
 		if q.group.silentSince != 0 && q.group.silentSince <= q.enqueued {
 			q.retry.silences++
 		}
@@ -123,6 +123,17 @@ func (r *Router) handleDue(q *request, now int64) {
 	default:
 		r.schedule(q, after(now, q.timeout))
 	}
+}
+
+// isIgnored reports whether the node that has the request should be suspected: it is silent, or it responds only for other
+// groups, as it may with a hung disk.
+func (r *request) isIgnored(now int64) bool {
+	if r.node == nil {
+		return false
+	}
+	waited := time.Duration(now - r.written)
+	return silent(waited, time.Duration(now-r.node.heard)) ||
+		waited >= suspectAfter && r.retry.resend && r.group.unreachable(now)
 }
 
 // after returns now plus a duration, saturating at never.

@@ -57,6 +57,8 @@ type group struct {
 	gate      gate
 	// silentSince is when the group's oldest unanswered period began, or 0 if it is responding.
 	silentSince int64
+	// servedAt is when its primary last served a request.
+	servedAt int64
 	// denier is the primary whose address has denied that role since deniedSince.
 	denier      Primary
 	deniedSince int64

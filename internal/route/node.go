@@ -335,6 +335,9 @@ func (r *Router) receive(n *node, responses []*pb.Response) {
 			e.kind, e.refusal = eventRejected, &Error{Code: pb.Code_CODE_INTERNAL, Message: "a response without a body"}
 		default:
 			q.response = response
+			if !q.anywhere {
+				q.group.servedAt = n.heard
+			}
 			if q.paced {
 				q.group.estimator.observe(time.Duration(n.heard-q.enqueued), q.size)
 			}

@@ -128,6 +128,14 @@ func (r *Router) RefreshBound(ctx context.Context) (txn.Timestamp, error) {
 	return txn.Timestamp(answer), err
 }
 
+// CoordinatorSilence returns the time since the coordinator's primary last served a request, and its last known address.
+func (r *Router) CoordinatorSilence() (silence time.Duration, primary string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	g := r.groups[CoordinatorGroup]
+	return time.Duration(r.now() - g.servedAt), g.primary.Address
+}
+
 // errWaiting is the error of a caller that stops waiting for a response.
 var errWaiting = errors.New("route: no response yet")
 

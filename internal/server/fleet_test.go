@@ -40,6 +40,7 @@ type fleet struct {
 	// secure, if set, adds TLS to the options of a node. identity is that of the clients.
 	secure   func(i int, options *StoreOptions)
 	identity string
+	token    string // of the clerks, if they belong to an ordinary user
 	logger   *slog.Logger
 	adjust   func(*NodeOptions) // may be nil
 }
@@ -170,7 +171,7 @@ func (f *fleet) manager(nodes ...int) *manage.Client {
 }
 
 func (f *fleet) clerk(hooks clerk.Hooks, nodes ...int) *clerk.Clerk {
-	c, err := clerk.Dial(f.ctx, clerk.Options{Coordinators: f.addresses(nodes...), Identity: f.identity, Insecure: f.identity == "", DialOptions: DialThrough(f.network, ""), Hooks: hooks})
+	c, err := clerk.Dial(f.ctx, clerk.Options{Coordinators: f.addresses(nodes...), Identity: f.identity, Insecure: f.identity == "", DialOptions: DialThrough(f.network, ""), Hooks: hooks, Token: f.token})
 	require.NoError(f, err)
 	f.Cleanup(func() { c.Close() })
 	return c

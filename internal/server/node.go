@@ -16,6 +16,7 @@ import (
 
 	"github.com/viewline/viewline/internal/buildinfo"
 	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/rows/pebblerows"
 	"github.com/viewline/viewline/internal/server/backend"
@@ -59,6 +60,8 @@ type NodeOptions struct {
 	pageBytes int
 	// diskSpace, if set, measures the node's disk in tests.
 	diskSpace replication.DiskMeter
+	// diskFaults, if set, delays or fails its operations.
+	diskFaults diskwatch.Faults
 	// withoutSpilling makes a test's shards refuse writes at their memory limit, as in older formats.
 	withoutSpilling bool
 }
@@ -113,6 +116,7 @@ type RunningNode struct {
 	agentTasks tasks
 	processID  uint64
 	ended      chan error // see end
+	conditions atomic.Pointer[conditions]
 
 	done      chan struct{} // closed when Serve has returned
 	serveOnce sync.Once
@@ -211,6 +215,7 @@ func (n *RunningNode) start() error {
 	for _, r := range n.replicas {
 		r.startTasks()
 	}
+	n.agentTasks.start(n.watchSickness)
 	n.shareMemory()
 	if n.store != nil || slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return r.config.Memory == config.MemoryAuto }) {
 		n.agentTasks.start(n.keepMemoryShared)
@@ -251,10 +256,10 @@ func (n *RunningNode) openRPC() (err error) {
 		Guard: n.guard, Tap: n.tap,
 		Listener: n.options.Listener, Advertise: n.process.Address, Cluster: id, Logger: n.options.Logger, Insecure: n.options.Insecure,
 		Version: cmp.Or(n.options.Version, buildinfo.Current().String()), SessionsMax: n.process.SessionsMax,
-		Transport:  transport.Options{Pass: n.options.Pass, Dial: DialThrough(n.options.Network, n.process.Address)},
+		Transport:  transport.Options{Pass: n.passes, Dial: DialThrough(n.options.Network, n.process.Address)},
 		EndRestore: n.endRestoreFunc(), Restored: n.restored(), Forming: n.store != nil && n.store.Forming,
 		Certificates: n.certificates, PreferTLS: config.AllowsPlaintext(n.process.TLS), Enroll: n.enrollFunc(),
-		Managed: func() bool { return n.agent.Load() != nil }, DiskSpace: n.diskSpace,
+		Managed: func() bool { return n.agent.Load() != nil }, DiskSpace: n.diskSpace, Vitals: n.vitalCounters,
 	}
 	if n.latencies != nil {
 		options.RequestObserver = n.latencies.RequestObserver

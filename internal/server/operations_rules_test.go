@@ -2,9 +2,11 @@ package server
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"maps"
 	"net"
 	"net/http"
@@ -16,8 +18,10 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/server/config"
@@ -181,7 +185,17 @@ func (s *site) assess() operator.Assessment {
 	if current == nil {
 		return operator.Assessment{Health: operator.Down}
 	}
-	return operator.Assess(operator.Survey(s.ctx, groupsOfMap(current), DialThrough(s.network, "")...))
+	return operator.Assess(operator.Survey(s.ctx, groupsOfMap(current), s.dial()...))
+}
+
+// dial returns the options of an administrator's connections.
+func (s *site) dial() []grpc.DialOption {
+	if s.identity == "" {
+		return DialThrough(s.network, "")
+	}
+	source, err := certs.Open(s.identity, slog.New(slog.DiscardHandler))
+	require.NoError(s, err)
+	return append(DialThrough(s.network, ""), grpc.WithTransportCredentials(source.Client(certs.ClientOptions{})))
 }
 
 func groupsOfMap(current *route.Map) (groups []operator.Group) {
@@ -200,12 +214,16 @@ func (s *site) adminAddress(i int) string { return strings.Replace(s.address(i),
 // unready returns the body of a node's /readyz if that fails, and otherwise "".
 func (s *site) unready(i int) string {
 	client := http.Client{Timeout: time.Second, Transport: &http.Transport{
-		DisableKeepAlives: true,
+		DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, // as a kubelet does
 		DialContext: func(ctx context.Context, _, to string) (net.Conn, error) {
 			return s.network.Dial(ctx, "", to)
 		},
 	}}
-	response, err := client.Get("http://" + s.adminAddress(i) + "/readyz")
+	scheme := "http://"
+	if s.identity != "" {
+		scheme = "https://"
+	}
+	response, err := client.Get(scheme + s.adminAddress(i) + "/readyz")
 	if err != nil {
 		return err.Error()
 	}

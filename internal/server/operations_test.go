@@ -29,7 +29,7 @@ import (
 // and the faults, but not the order of goroutines.
 
 var (
-	firstSeed = flag.Uint64("seed", 1, "first seed of TestOperations and TestMixedWorkload")
+	firstSeed = flag.Uint64("seed", 1, "first seed of TestOperations, TestMixedWorkload and TestSickNodes")
 	seedCount = flag.Uint64("seeds", 0, "number of their seeds; 0 selects the default of the tier")
 	logNodes  = flag.Bool("log-nodes", false, "print the logs of their nodes")
 )
@@ -97,7 +97,10 @@ type site struct {
 
 // machine has the faults of one address.
 type machine struct {
-	disk fakeDisk
+	disk   fakeDisk
+	faults faultyDisk
+	// mutedCoordinator drops the messages of its replica of the coordinator.
+	mutedCoordinator atomic.Bool
 	// mute drops the messages of its replicas. advertise, if set, is an address at which nothing listens.
 	mute      atomic.Bool
 	advertise string
@@ -162,7 +165,10 @@ func (s *site) span(low, high time.Duration) time.Duration {
 func (s *site) nodeOptions(i int, join ...int) StoreOptions {
 	m, options := &s.machine[i], s.options(i, join...)
 	options.Admin, options.Advertise = s.adminAddress(i), m.advertise
-	options.Node.diskSpace, options.Node.Pass = &m.disk, func(_, _, _ uint32) bool { return !m.mute.Load() }
+	options.Node.diskSpace, options.Node.diskFaults = &m.disk, &m.faults
+	options.Node.Pass = func(group, _, _ uint32) bool {
+		return !m.mute.Load() && (group != config.CoordinatorGroup || !m.mutedCoordinator.Load())
+	}
 	if *logNodes {
 		options.Node.Logger = slog.New(slog.NewTextHandler(os.Stderr, nil)).With("machine", i)
 	}
@@ -239,7 +245,7 @@ func (s *site) destroy(i int) {
 // lost its data, because durability memory does not survive both.
 func (s *site) disturb(mayCrash bool) {
 	s.pass(s.span(0, 1500*time.Millisecond))
-	i, duration, kind := s.pick(s.running()), s.span(300*time.Millisecond, 12*time.Second), s.random.IntN(5)
+	i, duration, kind := s.pick(s.running()), s.span(300*time.Millisecond, 12*time.Second), s.random.IntN(7)
 	var heal func()
 	switch {
 	case kind == 0 && (mayCrash || s.layout.Durability != "memory"):
@@ -264,6 +270,10 @@ func (s *site) disturb(mayCrash bool) {
 		s.note("fill the disk of %d for %v", i, duration)
 		was := s.machine[i].disk.full.Swap(true)
 		heal = func() { s.machine[i].disk.full.Store(was) }
+	case kind == 4 || kind == 5:
+		fault, other := choose(s.random, sicknesses()...), s.pick(s.running())
+		s.note("%s: node %d, with %d, for %v", fault.name, i, other, duration)
+		heal = fault.begin(s, i, other)
 	default:
 		return
 	}

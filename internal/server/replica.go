@@ -13,6 +13,8 @@ import (
 
 	"github.com/viewline/viewline/coordinator"
 	"github.com/viewline/viewline/internal/diskspace"
+	"github.com/viewline/viewline/internal/diskwatch"
+	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
@@ -37,6 +39,7 @@ type localReplica struct {
 	addresses addressBook // of the members of the replica's group
 	directory *datadir.Directory
 	storage   backend.Storage
+	disk      *diskwatch.Monitor
 	// storageErr is why the storage could not be opened at the start of a node that tolerates that.
 	storageErr error
 	probe      *trace.Probe
@@ -65,6 +68,7 @@ func newLocalReplica(node *RunningNode, cfg *config.NodeConfig) *localReplica {
 	applyTimeouts(cfg.Timeouts, &r.options.Tuning)
 	r.options.Logger = node.options.Logger.With("node", config.NodeName(cfg.Group, cfg.Replica))
 	r.addresses.configured = addressesOf(cfg.Members)
+	r.disk = &diskwatch.Monitor{Meter: r.diskMeter(), Faults: r.options.diskFaults}
 	return r
 }
 
@@ -105,7 +109,7 @@ func (r *localReplica) openStorage() error {
 	}
 	r.storage, err = impl.OpenStorage(backend.StorageOptions{
 		Directory: r.config.Data, Durability: r.config.Durability, Log: r.config.Log, Journal: r.journal(),
-		DiskSpace: r.diskMeter(),
+		DiskSpace: r.disk,
 	})
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)
@@ -138,28 +142,12 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 	if err != nil {
 		return nil, err
 	}
-	impl, err := backend.Lookup(r.config.Backend)
+	group, err := r.openTransport(identity.Incarnation)
 	if err != nil {
 		return nil, err
 	}
-	local := transport.Local{
-		Group: r.config.Group, Replica: r.config.Replica, Incarnation: identity.Incarnation, Detours: addressesOf(r.config.Peers),
-		FirstIncarnation: 1, Backend: impl.HandshakeName(),
-	}
-	group, err := r.node.rpc.Transport().Group(local, r.addresses.configured)
-	if err != nil {
-		return nil, fmt.Errorf("cluster: %w", err)
-	}
-	r.onClose(func() error {
-		group.Close()
-		return nil
-	})
-	if s := r.node.store; s != nil && s.isManaged() {
-		group.Locate(nil)
-	}
-	r.transport.Store(group)
 	r.addresses.group.Store(nil) // use node.toml until the replica is open
-	r.probe = r.node.tap.Probe(local.Group, local.Replica)
+	r.probe = r.node.tap.Probe(r.config.Group, r.config.Replica)
 	serving, machine, err := r.newServer(identity.Cluster)
 	if err != nil {
 		return nil, err
@@ -192,7 +180,8 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 	r.probe.Attach(replica)
 	serving.Attach(replica)
 	hosted := &rpc.Replica{
-		Group: local.Group, Replica: local.Replica, Incarnation: local.Incarnation, AddressOf: r.addresses.lookup, Handler: serving, Replicator: replica,
+		Group: r.config.Group, Replica: r.config.Replica, Incarnation: identity.Incarnation, AddressOf: r.addresses.lookup, Replicator: replica,
+		Handler: &promptHandler{Handler: serving, disk: r.disk}, Condition: func() health.Condition { return r.node.conditionOf(r.config.Group) },
 		Shared: r.groupSettings(), StreamHandler: streams, Transactions: transactions, History: history, Handover: handover, Trace: r.probe,
 		Disk: r.unwatchedDisk(), Settled: replica.Settled,
 	}
@@ -202,6 +191,31 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 	}
 	r.hosted.Store(hosted)
 	return hosted, nil
+}
+
+// openTransport registers the replica with the node's transport.
+func (r *localReplica) openTransport(incarnation uint64) (*transport.Group, error) {
+	impl, err := backend.Lookup(r.config.Backend)
+	if err != nil {
+		return nil, err
+	}
+	local := transport.Local{
+		Group: r.config.Group, Replica: r.config.Replica, Incarnation: incarnation, Detours: addressesOf(r.config.Peers),
+		FirstIncarnation: 1, Backend: impl.HandshakeName(),
+	}
+	group, err := r.node.rpc.Transport().Group(local, r.addresses.configured)
+	if err != nil {
+		return nil, fmt.Errorf("cluster: %w", err)
+	}
+	r.onClose(func() error {
+		group.Close()
+		return nil
+	})
+	if s := r.node.store; s != nil && s.isManaged() {
+		group.Locate(nil)
+	}
+	r.transport.Store(group)
+	return group, nil
 }
 
 // replicaOptions returns the arguments with which the backend opens the replica.

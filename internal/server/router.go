@@ -30,6 +30,7 @@ var errNoMap = errors.New("cluster: the coordinator has not been reached yet")
 type lazyRouter struct {
 	ready  chan struct{} // closed when router is set
 	router *route.Router // read only after ready is closed
+	opened time.Time
 	cancel context.CancelFunc
 	opener sync.WaitGroup
 }
@@ -95,7 +96,7 @@ func (n *RunningNode) openRouter() error {
 // openLazyRouter starts connecting. If guard is not nil, it also keeps the guard's user table current.
 func openLazyRouter(options route.Options, guard *rpc.Guard) *lazyRouter {
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &lazyRouter{ready: make(chan struct{}), cancel: cancel}
+	r := &lazyRouter{ready: make(chan struct{}), opened: time.Now(), cancel: cancel}
 	if guard != nil {
 		r.opener.Go(func() { (&userPoller{guard: guard, logger: options.Logger, fetch: r.fetchUsers}).run(ctx) })
 	}
@@ -185,6 +186,14 @@ func (r *lazyRouter) RefreshBound(ctx context.Context) (txn.Timestamp, error) {
 		return 0, err
 	}
 	return router.RefreshBound(ctx)
+}
+
+// coordinatorSilence returns the time since the coordinator's primary last responded, and its address if that is known.
+func (r *lazyRouter) coordinatorSilence() (silence time.Duration, primary string) {
+	if router := r.connected(); router != nil {
+		return router.CoordinatorSilence()
+	}
+	return time.Since(r.opened), ""
 }
 
 // SlotsOf returns a shard's slots according to the newest map, or none before the coordinator was reached.

@@ -51,7 +51,7 @@ func (r *localReplica) openDisk() (*rowfiles.Disk, error) {
 		}
 	}
 	engine, err := pebblerows.New(pebblerows.Options{
-		Directory: filepath.Join(r.config.Data, rowsDirectory), Caches: &r.node.caches, DiskSpace: r.options.diskSpace,
+		Directory: filepath.Join(r.config.Data, rowsDirectory), Caches: &r.node.caches, DiskSpace: r.disk,
 		Damaged: report,
 	})
 	if err != nil {

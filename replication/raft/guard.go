@@ -10,6 +10,8 @@ import (
 	"time"
 
 	hraft "github.com/hashicorp/raft"
+
+	"github.com/viewline/viewline/internal/diskwatch"
 )
 
 // guard implements hraft.LogStore and hraft.StableStore on top of the Storage. The library panics if it cannot store
@@ -22,6 +24,7 @@ type guard struct {
 	fail     func(error) // stops the replica; does not block
 	lostLog  *lostLog
 	counters *counters
+	disk     *diskwatch.Monitor // may be nil
 
 	writer  *logWriter
 	durable bool // the storage has DurabilitySync
@@ -72,6 +75,11 @@ func catchPanic(do func() error) (err error) {
 		}
 	}()
 	return do()
+}
+
+// timed performs a write that the log's next entries wait for.
+func (g *guard) timed(bytes int, write func() error) error {
+	return g.disk.Do(diskwatch.Write, bytes, func() error { return catchPanic(write) })
 }
 
 // stopReplica stops the replica and returns the error.
@@ -227,9 +235,13 @@ func (g *guard) write(logs []*hraft.Log) error {
 			stored[i] = addChecksum(log)
 		}
 	}
+	bytes := 0
+	for _, log := range logs {
+		bytes += len(log.Data)
+	}
 	g.stores.countWrite(false)
 	begun := time.Now()
-	if err := catchPanic(func() error { return g.stores.logs.StoreLogs(stored) }); err != nil {
+	if err := g.timed(bytes, func() error { return g.stores.logs.StoreLogs(stored) }); err != nil {
 		return g.stopReplica("write the log", err)
 	}
 	g.counters.entriesPersisted.Add(uint64(len(logs)))
@@ -308,7 +320,7 @@ func (g *guard) remove(from, to uint64) error {
 	g.removals.Add(1)
 	g.mu.Unlock()
 	g.stores.countWrite(false)
-	err := catchPanic(func() error {
+	err := g.timed(0, func() error {
 		if err := g.stores.logs.DeleteRange(from, to); err != nil {
 			return err
 		}
@@ -368,7 +380,7 @@ func (g *guard) writeStable(write func() error) error {
 		return errHalted
 	}
 	g.stores.countWrite(true)
-	if err := catchPanic(write); err != nil {
+	if err := g.timed(0, write); err != nil {
 		return g.stopReplica("write term or vote", err)
 	}
 	return nil

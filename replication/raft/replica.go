@@ -8,6 +8,7 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
+	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/telemetry"
@@ -103,6 +104,7 @@ func (r *Replica) build() error {
 	if r.guard, err = newGuard(o.Storage, o.EntryCacheBytesMax, &r.lostLog, &r.counters, r.fail); err != nil {
 		return err
 	}
+	r.guard.disk = diskwatch.Of(o.DiskSpace)
 	store := o.Storage.snapshots
 	store.lostLog, store.fail, store.halted, store.align, store.markJoined = &r.lostLog, r.fail, &r.guard.halted, r.guard.alignLog, o.Storage.markJoined
 	r.machine = &fsm{

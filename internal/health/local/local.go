@@ -11,10 +11,12 @@ import (
 
 // Problem returns why a replica is not healthy, or "". values are its counters or its measures, and serving is the
 // state of its server. disk is nil if the backend itself watches the free space.
-func Problem(status *replication.Status, values map[string]uint64, serving bool, disk *diskspace.Gauge) string {
+func Problem(
+	status *replication.Status, values map[string]uint64, serving bool, disk *diskspace.Gauge, condition health.Condition,
+) string {
 	backend := counters.OfReplication(values)
 	r := health.Replica{
-		State: status.Protocol, Reason: status.Reason, Lag: backend.Lag,
+		State: status.Protocol, Reason: status.Reason, Lag: backend.Lag, Sickness: condition.Problem,
 		IdlePrimary: status.Role == replication.RolePrimary && !serving,
 		DiskFull:    disk != nil && disk.Admit(0) != nil,
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/viewline/viewline/internal/diskspace"
+	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/replication"
 )
@@ -120,7 +121,7 @@ func (f *tableFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error)
 	if err != nil {
 		return nil, err
 	}
-	return tableReader{file}, nil
+	return tableReader{file, diskwatch.Of(f.space.Meter)}, nil
 }
 
 // Stat implements vfs.FS.

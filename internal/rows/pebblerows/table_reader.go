@@ -7,6 +7,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable/block"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/viewline/viewline/internal/diskwatch"
 )
 
 // checkedBytesMin exceeds the size of a table's footer. Every other read of a local table is one whole block.
@@ -14,11 +16,17 @@ const checkedBytesMin = 1 << 10
 
 // tableReader verifies blocks before Pebble does. After a mismatch, Pebble would search for a flipped bit, which blocks
 // the shard for half a minute if the block has a value of 1 MiB.
-type tableReader struct{ vfs.File }
+type tableReader struct {
+	vfs.File
+	disk *diskwatch.Monitor // may be nil
+}
 
 // ReadAt implements vfs.File.
-func (r tableReader) ReadAt(data []byte, offset int64) (int, error) {
-	n, err := r.File.ReadAt(data, offset)
+func (r tableReader) ReadAt(data []byte, offset int64) (n int, err error) {
+	err = r.disk.Do(diskwatch.Read, len(data), func() (err error) {
+		n, err = r.File.ReadAt(data, offset)
+		return err
+	})
 	if err != nil || n < checkedBytesMin {
 		return n, err
 	}

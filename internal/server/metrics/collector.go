@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/viewline/viewline/internal/diskspace"
+	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/health/local"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -30,6 +31,8 @@ type Replica struct {
 	Data string
 	// Disk is as in rpc.Replica.
 	Disk *diskspace.Gauge
+	// Condition is how a sickness of the node affects the replica.
+	Condition health.Condition
 }
 
 // collector produces the metrics of a node for each scrape.
@@ -111,7 +114,8 @@ func (r *Replica) report() *replicaReport {
 		asked.measures.Values = map[string]uint64{}
 	}
 	r.Describe(asked.server, false)
-	asked.problem = local.Problem(&asked.status, asked.measures.Values, asked.server.GetServing(), r.Disk)
+	asked.server.Serving = asked.server.GetServing() && !r.Condition.Withdrawn
+	asked.problem = local.Problem(&asked.status, asked.measures.Values, asked.server.GetServing(), r.Disk, r.Condition)
 	return asked
 }
 
@@ -125,6 +129,9 @@ func (r *Replica) measure() (replicated, served replication.Measures) {
 		"serving": boolValue(asked.server.GetServing()), "ready": boolValue(asked.unreadyReason() == ""), "members": uint64(len(status.Members)),
 	} {
 		asked.measures.Values[name] = value
+	}
+	for _, cause := range []health.Cause{health.DiskStalled, health.DiskSlow, health.CutOff} {
+		asked.measures.Values["sick."+string(cause)] = boolValue(r.Condition.Cause == cause)
 	}
 	if free, total, known := diskspace.Measure(r.Data); known {
 		asked.measures.Values["disk_free"], asked.measures.Values["disk_size"] = free, total

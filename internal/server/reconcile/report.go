@@ -65,9 +65,10 @@ func (r *Reconciler) Report(ctx context.Context, report *plan.Report) {
 		if status.Leading {
 			replica.Handler.Describe(described, false)
 		}
-		recorded.Problem = local.Problem(&status, status.Counters, described.GetServing(), replica.Disk)
-		recorded.Failed = status.Failure != nil
-		if !status.Leading {
+		condition := replica.CurrentCondition()
+		recorded.Problem = local.Problem(&status, status.Counters, described.GetServing(), replica.Disk, condition)
+		recorded.Failed = status.Failure != nil || condition.Hung
+		if !status.Leading || condition.Withdrawn || condition.Hung {
 			continue
 		}
 		history := r.primaries[recorded.Group]

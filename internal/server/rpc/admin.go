@@ -84,7 +84,9 @@ func (r *Replica) describe(stateHash bool) *pb.ReplicaStatus {
 	}
 	maps.Copy(described.Counters, s.Counters)
 	r.Handler.Describe(described, stateHash)
-	described.Problem = local.Problem(&s, s.Counters, described.GetServing(), r.Disk)
+	condition := r.CurrentCondition()
+	described.Serving = described.GetServing() && !condition.Withdrawn
+	described.Problem = local.Problem(&s, s.Counters, described.GetServing(), r.Disk, condition)
 	return described
 }
 

@@ -322,6 +322,9 @@ func (n *Node) Counters() map[string]uint64 {
 	for name, count := range n.transport.Counters() {
 		counters["peers_"+name] = count
 	}
+	if n.options.Vitals != nil {
+		maps.Copy(counters, n.options.Vitals())
+	}
 	return counters
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/env"
+	replicahealth "github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/nonnegative"
 	"github.com/viewline/viewline/internal/service"
 	"github.com/viewline/viewline/internal/trace"
@@ -126,6 +127,8 @@ type Options struct {
 	Managed func() bool
 	// DiskSpace, if set, measures the file system of the node's data.
 	DiskSpace func() (free, total uint64, known bool)
+	// Vitals, if set, returns further counters of the node.
+	Vitals func() map[string]uint64
 }
 
 // Validate returns an ErrOptions or *InsecureListenError for the first invalid option, or nil.
@@ -235,8 +238,18 @@ type Replica struct {
 	Trace *trace.Probe
 	// Disk is set if the Replicator accepts operations on a full disk, and so does not report one.
 	Disk *diskspace.Gauge
+	// Condition, if set, returns how a sickness of the node affects the replica. It is called for every request.
+	Condition func() replicahealth.Condition
 	// Shared is the configuration that all members of the group share.
 	Shared GroupSettings
+}
+
+// CurrentCondition returns the result of Condition, if that is set.
+func (r *Replica) CurrentCondition() replicahealth.Condition {
+	if r.Condition == nil {
+		return replicahealth.Condition{}
+	}
+	return r.Condition()
 }
 
 // GroupSettings is the configuration that all members of a group share, beyond what the Replicator's status reports. A joining

@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -75,7 +76,13 @@ func (d *Disk) write(c *change) error {
 		c.hardState.Membership = d.hardState.Membership // a membership is never removed
 	}
 	c.needsTxn = c.afterLoad || c.marker != d.marker || d.version != d.log.version() || !samePromises(&c.hardState, &d.hardState)
-	err := d.log.write(c, func(state *bbolt.Bucket) error { return d.putRecords(state, c) })
+	bytes := 0
+	for i := range c.batch.Entries {
+		bytes += len(c.batch.Entries[i].Payload)
+	}
+	err := diskwatch.Of(d.space.Meter).Do(diskwatch.Write, bytes, func() error {
+		return d.log.write(c, func(state *bbolt.Bucket) error { return d.putRecords(state, c) })
+	})
 	if err != nil {
 		if !errors.Is(err, ErrGap) && !errors.Is(err, errNotLoaded) && !errors.Is(err, errNotRepaired) {
 			err = d.fail(fmt.Errorf("storage: write %s: %w", d.directory, err))

@@ -1,0 +1,200 @@
+package health
+
+import "fmt"
+
+// Millis is a duration in milliseconds.
+type Millis int64
+
+const second Millis = 1000
+
+// A node is sick if its process runs, but its disk hangs or is slow, or it cannot reach the coordinator. Absolute limits
+// cannot tell that from an overload or an outage that affects every node, so a node that suspects it compares itself with
+// the other members of each group. docs/internals/SICK-NODES.md explains the rules.
+const (
+	// A disk is slow if its median latency has been at least SlowLatency for SlowFor.
+	SlowLatency = second / 10
+	SlowFor     = 2 * second
+	// StallMin is the least time for which an operation must be pending to count as stalled.
+	StallMin = second
+	// hungAfter is when a pending operation makes its node unhealthy, even if the others are no better.
+	hungAfter = 5 * second
+	// betterFactor is how many times faster a healthier disk is.
+	betterFactor = 4
+	// ContactInterval is the longest time between two requests of a node to the coordinator.
+	ContactInterval = second
+	// silenceLead is how much more recently a healthier node has heard from the coordinator. That must last for
+	// cutOffFor, because nodes find a new primary of the coordinator at different times.
+	silenceLead = ContactInterval * 3 / 2
+	cutOffFor   = second * 3 / 2
+)
+
+// Disk describes the recent operations of a disk.
+type Disk struct {
+	// Pending is the age of the oldest operation in progress.
+	Pending          Millis
+	PendingOperation string
+	// Latency is the median duration of an operation if the disk is slow, and otherwise 0.
+	Latency       Millis
+	SlowOperation string
+	// Delay is the longest duration of a pending or recent operation.
+	Delay Millis
+}
+
+// Worse combines the worst figures of two disks.
+func (d Disk) Worse(other Disk) Disk {
+	if other.Pending > d.Pending {
+		d.Pending, d.PendingOperation = other.Pending, other.PendingOperation
+	}
+	if other.Latency > d.Latency {
+		d.Latency, d.SlowOperation = other.Latency, other.SlowOperation
+	}
+	d.Delay = max(d.Delay, other.Delay)
+	return d
+}
+
+// Vitals are what a node knows about itself.
+type Vitals struct {
+	Disk Disk
+	// StallAfter is when a pending operation is stalled: StallMin, or the longest view-change timeout if that is longer.
+	StallAfter Millis
+	// Silence is the time since the coordinator's primary, at the address Coordinator, last responded. It is 0 for a node
+	// that does not need the coordinator.
+	Silence     Millis
+	Coordinator string
+}
+
+func (v *Vitals) stalled() bool { return v.Disk.Pending >= v.StallAfter }
+
+// Suspicious reports whether the node may be sick, and should ask its peers.
+func (v *Vitals) Suspicious() bool {
+	return v.stalled() || v.Disk.Pending >= hungAfter || v.Disk.Latency > 0 || v.Silence >= silenceLead
+}
+
+// Peer is another member of a group that responds, and could take part in a commit.
+type Peer struct {
+	Replica   uint32
+	Witness   bool
+	DiskDelay Millis
+	// Silence is as in Vitals, if HasSilence is set.
+	Silence    Millis
+	HasSilence bool
+}
+
+// Group is what a node knows about the group of one of its replicas.
+type Group struct {
+	IsCoordinator bool
+	Members       int
+	Peers         []Peer
+	// Primary is set if the node's replica has that role, and HandoverFailed if it has tried to hand it over.
+	Primary, HandoverFailed bool
+}
+
+// Cause is the reason why a node is sick. It is a label of a metric.
+type Cause string
+
+// The causes.
+const (
+	DiskStalled Cause = "disk_stalled"
+	DiskSlow    Cause = "disk_slow"
+	CutOff      Cause = "coordinator_unreachable"
+)
+
+// Condition is how the sickness of a node affects one of its replicas. The zero value means that it does not.
+type Condition struct {
+	Cause Cause
+	// Problem is as for Replica.Problem.
+	Problem string
+	// Hung is set if the disk has not responded for so long that it may never do so.
+	Hung bool
+	// Successor is the replica to which a primary must hand over, or 0.
+	Successor uint32
+	// Withdrawn is set if the replica must refuse clients and exchange no messages with its group, which then continues
+	// as it does after a partition. Unlike a handover, that needs no disk.
+	Withdrawn bool
+
+	// outrunSince is the time since which a peer has had more recent contact with the coordinator, or 0.
+	outrunSince Millis
+}
+
+// Next returns the condition of a replica after a poll of its peers. now is positive, and its origin arbitrary.
+func (c Condition) Next(own Vitals, group Group, now Millis) (next Condition) {
+	var better []Peer
+	switch {
+	case own.stalled():
+		better = group.peersWith(func(p Peer) bool { return betterFactor*p.DiskDelay <= own.Disk.Pending })
+		next.Cause = DiskStalled
+	case own.Disk.Latency > 0:
+		better = group.peersWith(func(p Peer) bool { return betterFactor*p.DiskDelay <= own.Disk.Latency })
+		next.Cause = DiskSlow
+	}
+	if next.Hung = own.Disk.Pending >= hungAfter; next.Hung {
+		next.Cause = DiskStalled
+	}
+	// Without a healthier majority, every commit needs a disk that is no better than this one.
+	if !group.canElect(better) {
+		better = nil
+	}
+	if better == nil && !next.Hung {
+		// One peer suffices here, because this replica can still vote and store entries.
+		better = group.peersWith(func(p Peer) bool { return p.HasSilence && p.Silence+silenceLead <= own.Silence })
+		if group.IsCoordinator || successorAmong(better) == 0 {
+			return Condition{}
+		}
+		next.Cause, next.outrunSince = CutOff, c.outrunSince
+		if next.outrunSince == 0 {
+			next.outrunSince = now
+		}
+		if now-next.outrunSince < cutOffFor {
+			return Condition{outrunSince: next.outrunSince}
+		}
+	}
+	next.Problem = own.describe(next.Cause)
+	next.Withdrawn = group.canElect(better) && (own.stalled() || group.Primary && group.HandoverFailed)
+	if group.Primary && !next.Withdrawn {
+		next.Successor = successorAmong(better)
+	}
+	return next
+}
+
+func (g *Group) peersWith(wanted func(Peer) bool) (peers []Peer) {
+	for _, p := range g.Peers {
+		if wanted(p) {
+			peers = append(peers, p)
+		}
+	}
+	return peers
+}
+
+// canElect reports whether some peers can continue without the other members.
+func (g *Group) canElect(peers []Peer) bool {
+	return len(peers) > g.Members/2 && successorAmong(peers) != 0
+}
+
+// successorAmong returns the peer with the fastest disk that can be primary, or 0.
+func successorAmong(peers []Peer) uint32 {
+	var best Peer
+	for _, p := range peers {
+		if !p.Witness && (best.Replica == 0 || p.DiskDelay < best.DiskDelay) {
+			best = p
+		}
+	}
+	return best.Replica
+}
+
+// describe returns the problem of a replica on a sick node.
+func (v *Vitals) describe(cause Cause) string {
+	switch cause {
+	case DiskStalled:
+		return fmt.Sprintf("has a disk that does not respond: %s has been pending for %d s",
+			v.Disk.PendingOperation, v.Disk.Pending/second)
+	case DiskSlow:
+		return fmt.Sprintf("has a slow disk: %s takes %d ms", v.Disk.SlowOperation, v.Disk.Latency)
+	default:
+		where := ""
+		if v.Coordinator != "" {
+			where = " at " + v.Coordinator
+		}
+		return fmt.Sprintf("cannot reach the coordinator%s, although other nodes can: no response for %d s",
+			where, v.Silence/second)
+	}
+}

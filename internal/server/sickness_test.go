@@ -1,0 +1,368 @@
+package server
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"regexp"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/access/grants"
+	"github.com/viewline/viewline/internal/diskwatch"
+	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/wire"
+	"github.com/viewline/viewline/manage"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+)
+
+// These tests run nodes with the default timeouts and TLS, under the load of an ordinary user. With one sick node or
+// link, the cluster must keep to these limits.
+const (
+	pauseMax    = 5 * time.Second  // without a commit
+	slownessMax = 20 * time.Second // until the latency is usual again
+	silenceMax  = 10 * time.Second // until status names the cause
+	healingMax  = 30 * time.Second // until all is healthy after the fault
+)
+
+// faultyDisk is a NodeOptions.diskFaults.
+type faultyDisk struct{ fault atomic.Pointer[diskFault] }
+
+// diskFault delays every write, at most until it ends, and then fails it with err.
+type diskFault struct {
+	delay time.Duration
+	err   error
+	ended context.Context
+}
+
+func (d *faultyDisk) Inject(operation diskwatch.Operation) error {
+	// A shard reads under a mutex, and waiting for that would stop the virtual clock.
+	if fault := d.fault.Load(); fault != nil && operation == diskwatch.Write {
+		env.Pause(fault.ended, fault.delay)
+		return fault.err
+	}
+	return nil
+}
+
+// impairDisk starts a fault on a node's disk, and returns the function that ends it.
+func (s *site) impairDisk(i int, delay time.Duration, err error) (heal func()) {
+	ended, end := context.WithCancel(s.ctx)
+	s.machine[i].faults.fault.Store(&diskFault{delay, err, ended})
+	heal = func() {
+		s.machine[i].faults.fault.Store(nil)
+		end()
+	}
+	s.Cleanup(heal) // before the node closes
+	return heal
+}
+
+// sickness is a fault of node i, or of its link to node other.
+type sickness struct {
+	name  string
+	begin func(s *site, i, other int) (heal func())
+	// cause matches what status must say.
+	cause string
+}
+
+func sicknesses() []sickness {
+	const link = "cannot reach the coordinator|has not heard from|does not hear"
+	return []sickness{
+		{"hung disk", func(s *site, i, _ int) func() { return s.impairDisk(i, time.Hour, nil) }, "disk that does not respond"},
+		{"slow disk", func(s *site, i, _ int) func() { return s.impairDisk(i, 500*time.Millisecond, nil) }, "slow disk"},
+		{"broken link", func(s *site, i, other int) func() {
+			s.network.Partition(s.address(i), s.address(other))
+			return s.network.Heal
+		}, link},
+		{"one-way link", func(s *site, i, other int) func() {
+			s.network.Cut(s.address(i), s.address(other))
+			return s.network.Heal
+		}, link},
+	}
+}
+
+// newUserSite returns a healthy cluster of three nodes, whose clerks belong to an ordinary user.
+func newUserSite(f *fleet) *site {
+	f.adjust = func(o *NodeOptions) {
+		o.Tuning.HeartbeatInterval, o.Tuning.ViewChangeTimeoutMin, o.Tuning.ViewChangeTimeoutMax = 0, 0, 0
+	}
+	f.useNewToken()
+	s := newSite(f)
+	s.records = time.Minute
+	s.form()
+	s.must("keep the replicas in place", func(ctx context.Context) error {
+		_, err := s.client.SetPolicy(ctx, manage.Policy{DeadAfter: time.Hour}, manage.ChangeOptions{})
+		return err
+	})
+	s.converge()
+	const secret = "5ec4e7"
+	user := grants.User{Name: "app", Tokens: []grants.Token{{Hash: sha256.Sum256([]byte(secret))}}}
+	router := s.nodes[1].node.router.connected()
+	known, err := s.nodes[1].node.router.fetchUsers(s.ctx, &pb.UsersRequest{})
+	require.NoError(s, err)
+	change := wire.ChangeUser(&grants.Change{Seen: known.GetVersion(), User: user.Grant(grants.Grant{Right: grants.Write})})
+	_, err = router.Do(s.ctx, route.Call{Request: &pb.Request{Body: &pb.Request_ChangeUser{ChangeUser: change}}})
+	require.NoError(s, err)
+	s.pass(2 * usersPollInterval)
+	s.token = grants.TokenText(user.Name, secret)
+	return s
+}
+
+// primaryOf returns the node of a group's serving primary, or 0.
+func (s *site) primaryOf(group uint32) int {
+	for _, r := range operator.Survey(s.ctx, groupsOfMap(s.currentMap()), s.dial()...) {
+		if r.Group == group && r.Serving {
+			return 1 + slices.Index(s.addresses(s.everyMachine()...), r.Address)
+		}
+	}
+	return 0
+}
+
+// placePrimary makes a node the primary of a group.
+func (s *site) placePrimary(group uint32, i int) {
+	s.until(fmt.Sprintf("node %d leads group %d", i, group), func(*manage.Status) bool {
+		from := s.primaryOf(group)
+		if from != i && from != 0 {
+			attempt, to := &handoverAttempt{}, s.nodes[i].node.localOf(group).config.Replica
+			s.nodes[from].node.localOf(group).handOver(attempt, to, time.Second)
+		}
+		return from == i
+	})
+}
+
+// pulse is an open-loop load that records its commits.
+type pulse struct {
+	mu      sync.Mutex
+	commits []beat
+}
+
+type beat struct {
+	at      time.Time
+	latency time.Duration
+}
+
+// startPulse starts ten transactions on two keys a second.
+func (s *site) startPulse() *pulse {
+	p, c := &pulse{}, s.clerk(clerk.Hooks{}, 1, 2, 3)
+	var calls tasks
+	calls.start(func(ctx context.Context) {
+		for n := 0; env.Pause(ctx, 100*time.Millisecond); n++ {
+			calls.start(func(ctx context.Context) { p.call(ctx, c, n) })
+		}
+	})
+	s.Cleanup(calls.stop)
+	return p
+}
+
+func (p *pulse) call(ctx context.Context, c *clerk.Clerk, n int) {
+	ctx, cancel := context.WithTimeout(ctx, pauseMax)
+	defer cancel()
+	began, key := time.Now(), fmt.Sprint("pulse/", n%1000)
+	err := c.Update(ctx, func(tx *clerk.Txn) error {
+		_, err := tx.GetMulti(ctx, key, key+"/twin")
+		return errors.Join(err, tx.Put(key, nil), tx.Put(key+"/twin", nil))
+	})
+	if err == nil {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.commits = append(p.commits, beat{time.Now(), time.Since(began)})
+	}
+}
+
+func (p *pulse) since(start time.Time) []beat {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(p.commits), func(b beat) bool { return b.at.Before(start) })
+}
+
+// longestPause returns the longest time without a commit since start.
+func (p *pulse) longestPause(start time.Time) (longest time.Duration) {
+	for _, b := range append(p.since(start), beat{at: time.Now()}) {
+		longest, start = max(longest, b.at.Sub(start)), b.at
+	}
+	return longest
+}
+
+// median returns the median latency of the last second, or an hour if most of its calls have not committed.
+func (p *pulse) median() time.Duration {
+	beats := p.since(time.Now().Add(-time.Second))
+	if len(beats) < 5 {
+		return time.Hour
+	}
+	slices.SortFunc(beats, func(a, b beat) int { return int(a.latency - b.latency) })
+	return beats[len(beats)/2].latency
+}
+
+// suffer holds a fault for a time, and checks the limits. If mustShow is set, status must name the fault.
+func (s *site) suffer(p *pulse, fault sickness, i, other int, duration time.Duration, mustShow bool) {
+	s.Helper()
+	s.pass(2 * time.Second)
+	usual, began := p.median(), time.Now()
+	s.note("%s: node %d, with %d, for %v", fault.name, i, other, duration)
+	s.lastFault = began.Add(duration)
+	heal := fault.begin(s, i, other)
+	var named, slowUntil time.Duration
+	for time.Since(began) < duration {
+		time.Sleep(500 * time.Millisecond)
+		if p.median() > 3*usual {
+			slowUntil = time.Since(began)
+		}
+		if named == 0 && s.namesCause(fault.cause, i, other) {
+			named = time.Since(began)
+		}
+	}
+	verdict := s.assess().Sentence
+	heal()
+	healed := time.Now()
+	s.until("all is healthy", func(*manage.Status) bool { return s.assess().Health == operator.Healthy && s.allReady() })
+	s.note("pause %v, slow until %v, named after %v, healthy after %v: %s",
+		p.longestPause(began), slowUntil, named, time.Since(healed), verdict)
+	require.LessOrEqual(s, p.longestPause(began), pauseMax)
+	require.LessOrEqual(s, slowUntil, min(slownessMax, max(duration-time.Second, silenceMax)))
+	require.LessOrEqual(s, time.Since(healed), healingMax)
+	if mustShow && duration > silenceMax {
+		require.Positive(s, named, verdict)
+		require.LessOrEqual(s, named, silenceMax)
+	}
+	require.NotRegexp(s, "force|restore|remove", verdict)
+}
+
+// namesCause reports whether status names a cause and one of two nodes, and one of those is not ready.
+func (s *site) namesCause(cause string, i, other int) bool {
+	verdict := s.assess().Sentence
+	matches := func(pattern string) bool { return regexp.MustCompile(pattern).MatchString(verdict) }
+	return matches(cause) && matches(s.address(i)+"|"+s.address(other)) &&
+		s.unready(i)+s.unready(other) != ""
+}
+
+// TestSickNodes puts random faults on random nodes and links. The operator also moves the primaries.
+func TestSickNodes(t *testing.T) {
+	count := *seedCount
+	if count == 0 {
+		testutil.SkipUnlessFull(t)
+		count = 1
+	}
+	for _, backend := range []string{config.BackendVR, config.BackendRaft} {
+		t.Run(backend, func(t *testing.T) {
+			for seed := *firstSeed; seed < *firstSeed+count; seed++ {
+				testutil.RunVirtualParallel(t, fmt.Sprint(seed), func(t *testing.T) { sicken(t, backend, seed) })
+			}
+		})
+	}
+}
+
+func sicken(t *testing.T, backend string, seed uint64) {
+	random := rand.New(rand.NewPCG(seed, 0))
+	s := newUserSite(newFleet(t, provision.StoreLayout{Backend: backend, Shards: 1 + random.IntN(3)}))
+	s.random = random
+	finish, p, faults := s.load(1, 2, 3), s.startPulse(), sicknesses()
+	random.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
+	for _, fault := range faults {
+		nodes := random.Perm(3)
+		i, other := 1+nodes[0], 1+nodes[1]
+		// The first choice is the worst case of a link, which is also the most likely one.
+		s.placePrimary(1, choose(random, i, i, other, 1+nodes[2]))
+		s.placePrimary(0, choose(random, other, other, i, 1+nodes[2]))
+		affected := slices.Contains([]int{i, other}, s.primaryOf(0)) || slices.Contains([]int{i, other}, s.primaryOf(1))
+		duration := choose(random, s.span(500*time.Millisecond, 5*time.Second), 18*time.Second, 18*time.Second)
+		s.suffer(p, fault, i, other, duration, affected)
+	}
+	finish()
+}
+
+// Node 1 is sick. Its link is that to node 2.
+func TestASickNodeGivesWay(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	places := []struct {
+		name               string
+		shard, coordinator int
+	}{{"shard", 1, 2}, {"coordinator", 2, 1}, {"both", 1, 1}, {"backup", 3, 2}}
+	for _, fault := range sicknesses() {
+		for _, place := range places[:testutil.Size(1, len(places))] {
+			t.Run(fault.name+"/"+place.name, func(t *testing.T) {
+				t.Parallel()
+				onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+					s := newUserSite(f)
+					s.placePrimary(1, place.shard)
+					s.placePrimary(0, place.coordinator)
+					finish := s.load(1, 2, 3)
+					s.suffer(s.startPulse(), fault, 1, 2, 16*time.Second, true)
+					finish()
+				})
+			})
+		}
+	}
+}
+
+// views returns the view of each group.
+func (s *site) views() map[uint32]uint64 {
+	views := map[uint32]uint64{}
+	for _, r := range operator.Survey(s.ctx, groupsOfMap(s.currentMap()), s.dial()...) {
+		views[r.Group] = max(views[r.Group], r.View)
+	}
+	return views
+}
+
+func TestNothingStepsDownIfNoNodeIsBetterOff(t *testing.T) {
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		s := newUserSite(f)
+		s.placePrimary(1, 1)
+		s.placePrimary(0, 2)
+		p, before := s.startPulse(), s.views()
+		var heals []func()
+		for i := 1; i <= 3; i++ {
+			heals = append(heals, s.impairDisk(i, 200*time.Millisecond, nil))
+		}
+		s.pass(8 * time.Second)
+		require.True(s, s.allReady(), "all disks are slow")
+		require.Less(s, p.median(), 2*time.Second)
+		heals[2]()
+		s.pass(8 * time.Second)
+		require.True(s, s.allReady(), "one healthier node is no majority")
+		heals[0]()
+		heals[1]()
+		require.Equal(s, before, s.views())
+
+		for i := 1; i <= 3; i++ {
+			s.machine[i].mutedCoordinator.Store(true)
+		}
+		s.lastFault = time.Now().Add(time.Minute)
+		s.pass(8 * time.Second)
+		for i := 1; i <= 3; i++ {
+			require.Empty(s, s.nodes[i].node.conditionOf(1).Problem, "the coordinator is down")
+			s.machine[i].mutedCoordinator.Store(false)
+		}
+		s.pass(5 * time.Second)
+		require.Equal(s, before[1], s.views()[1])
+	})
+}
+
+func TestALoneNodeReportsItsHungDiskAndWaits(t *testing.T) {
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		s := newSite(f)
+		require.NoError(s, s.launch(1, s.nodeOptions(1))())
+		c := s.clerk(clerk.Hooks{}, 1)
+		require.NoError(s, c.Put(s.ctx, "k", nil))
+		time.AfterFunc(8*time.Second, s.impairDisk(1, time.Hour, nil))
+		put := make(chan error, 1)
+		go func() { put <- c.Put(s.ctx, "k", []byte("v")) }()
+		time.Sleep(7 * time.Second)
+		require.Contains(s, s.unready(1), "has a disk that does not respond: a write of the log has been pending for")
+		require.False(s, s.nodes[1].node.conditionOf(1).Withdrawn)
+		require.NoError(s, <-put)
+		time.Sleep(time.Second)
+		require.Empty(s, s.unready(1))
+	})
+}
