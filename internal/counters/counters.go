@@ -172,17 +172,16 @@ type Node struct {
 	ResidentBytes                 uint64
 	DiskFreeBytes, DiskTotalBytes uint64
 	// These are the vitals of package health.
-	DiskDelayMillis, CoordinatorSilenceMillis uint64
-	HasCoordinatorSilence                     bool
+	DiskDelayMillis, CoordinatorSilenceMillis, CoordinatorContactMillis uint64
 }
 
 // OfNode converts the counters of a node.
 func OfNode(values map[string]uint64) Node {
-	silence, hasSilence := values["coordinator_silence_milliseconds"]
 	return Node{
 		DiskDelayMillis:          values["disk_delay_milliseconds"],
-		CoordinatorSilenceMillis: silence, HasCoordinatorSilence: hasSilence,
-		Sessions: values["sessions_open"], SessionsMax: values["sessions_max"],
+		CoordinatorSilenceMillis: values["coordinator_silence_milliseconds"],
+		CoordinatorContactMillis: values["coordinator_contact_milliseconds"],
+		Sessions:                 values["sessions_open"], SessionsMax: values["sessions_max"],
 		Frames:   values["peers_frames_sent"] + values["request_frames"] + values["response_frames"],
 		Requests: values["requests"], SessionFrames: values["request_frames"] + values["response_frames"],
 		PeerMessages:  values["peers_messages_sent"] + values["peers_messages_received"],

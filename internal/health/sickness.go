@@ -22,10 +22,11 @@ const (
 	betterFactor = 4
 	// ContactInterval is the longest time between two requests of a node to the coordinator.
 	ContactInterval = second
-	// silenceLead is how much more recently a healthier node has heard from the coordinator. That must last for
-	// cutOffFor, because nodes find a new primary of the coordinator at different times.
-	silenceLead = ContactInterval * 3 / 2
-	cutOffFor   = second * 3 / 2
+	// contactLead is how long after a node's first unanswered request a healthier one must have had a response.
+	contactLead = second / 2
+	// SteadyAfter is how long a node must have been in contact with one primary of the coordinator to count as healthier.
+	// Nodes find a new primary at different times.
+	SteadyAfter = 2 * second
 )
 
 // Disk describes the recent operations of a disk.
@@ -57,9 +58,9 @@ type Vitals struct {
 	Disk Disk
 	// StallAfter is when a pending operation is stalled: StallMin, or the longest view-change timeout if that is longer.
 	StallAfter Millis
-	// Silence is the time since the coordinator's primary, at the address Coordinator, last responded. It is 0 for a node
-	// that does not need the coordinator.
-	Silence     Millis
+	// Unanswered is for how long the coordinator's primary, at the address Coordinator, has answered none of the node's
+	// requests.
+	Unanswered  Millis
 	Coordinator string
 }
 
@@ -67,7 +68,7 @@ func (v *Vitals) stalled() bool { return v.Disk.Pending >= v.StallAfter }
 
 // Suspicious reports whether the node may be sick, and should ask its peers.
 func (v *Vitals) Suspicious() bool {
-	return v.stalled() || v.Disk.Pending >= hungAfter || v.Disk.Latency > 0 || v.Silence >= silenceLead
+	return v.stalled() || v.Disk.Pending >= hungAfter || v.Disk.Latency > 0 || v.Unanswered >= v.StallAfter
 }
 
 // Peer is another member of a group that responds, and could take part in a commit.
@@ -75,9 +76,9 @@ type Peer struct {
 	Replica   uint32
 	Witness   bool
 	DiskDelay Millis
-	// Silence is as in Vitals, if HasSilence is set.
-	Silence    Millis
-	HasSilence bool
+	// Silence is the time since the coordinator's primary last responded to it. Contact is how long that primary had been
+	// doing so.
+	Silence, Contact Millis
 }
 
 // Group is what a node knows about the group of one of its replicas.
@@ -111,49 +112,42 @@ type Condition struct {
 	// Withdrawn is set if the replica must refuse clients and exchange no messages with its group, which then continues
 	// as it does after a partition. Unlike a handover, that needs no disk.
 	Withdrawn bool
-
-	// outrunSince is the time since which a peer has had more recent contact with the coordinator, or 0.
-	outrunSince Millis
 }
 
-// Next returns the condition of a replica after a poll of its peers. now is positive, and its origin arbitrary.
-func (c Condition) Next(own Vitals, group Group, now Millis) (next Condition) {
+// Assess returns the condition of a replica after a poll of its peers.
+func Assess(own Vitals, group Group) (condition Condition) {
 	var better []Peer
 	switch {
 	case own.stalled():
 		better = group.peersWith(func(p Peer) bool { return betterFactor*p.DiskDelay <= own.Disk.Pending })
-		next.Cause = DiskStalled
+		condition.Cause = DiskStalled
 	case own.Disk.Latency > 0:
 		better = group.peersWith(func(p Peer) bool { return betterFactor*p.DiskDelay <= own.Disk.Latency })
-		next.Cause = DiskSlow
+		condition.Cause = DiskSlow
 	}
-	if next.Hung = own.Disk.Pending >= hungAfter; next.Hung {
-		next.Cause = DiskStalled
+	if condition.Hung = own.Disk.Pending >= hungAfter; condition.Hung {
+		condition.Cause = DiskStalled
 	}
 	// Without a healthier majority, every commit needs a disk that is no better than this one.
 	if !group.canElect(better) {
 		better = nil
 	}
-	if better == nil && !next.Hung {
+	if better == nil && !condition.Hung {
 		// One peer suffices here, because this replica can still vote and store entries.
-		better = group.peersWith(func(p Peer) bool { return p.HasSilence && p.Silence+silenceLead <= own.Silence })
-		if group.IsCoordinator || successorAmong(better) == 0 {
+		better = group.peersWith(func(p Peer) bool {
+			return p.Contact >= SteadyAfter && p.Silence+contactLead <= own.Unanswered
+		})
+		if own.Unanswered < own.StallAfter || group.IsCoordinator || successorAmong(better) == 0 {
 			return Condition{}
 		}
-		next.Cause, next.outrunSince = CutOff, c.outrunSince
-		if next.outrunSince == 0 {
-			next.outrunSince = now
-		}
-		if now-next.outrunSince < cutOffFor {
-			return Condition{outrunSince: next.outrunSince}
-		}
+		condition.Cause = CutOff
 	}
-	next.Problem = own.describe(next.Cause)
-	next.Withdrawn = group.canElect(better) && (own.stalled() || group.Primary && group.HandoverFailed)
-	if group.Primary && !next.Withdrawn {
-		next.Successor = successorAmong(better)
+	condition.Problem = own.describe(condition.Cause)
+	condition.Withdrawn = group.canElect(better) && (own.stalled() || group.Primary && group.HandoverFailed)
+	if group.Primary && !condition.Withdrawn {
+		condition.Successor = successorAmong(better)
 	}
-	return next
+	return condition
 }
 
 func (g *Group) peersWith(wanted func(Peer) bool) (peers []Peer) {
@@ -185,16 +179,16 @@ func successorAmong(peers []Peer) uint32 {
 func (v *Vitals) describe(cause Cause) string {
 	switch cause {
 	case DiskStalled:
-		return fmt.Sprintf("has a disk that does not respond: %s has been pending for %d s",
+		return fmt.Sprintf(hungPrefix+": %s has been pending for %d s",
 			v.Disk.PendingOperation, v.Disk.Pending/second)
 	case DiskSlow:
-		return fmt.Sprintf("has a slow disk: %s takes %d ms", v.Disk.SlowOperation, v.Disk.Latency)
+		return fmt.Sprintf(slowPrefix+": %s takes %d ms", v.Disk.SlowOperation, v.Disk.Latency)
 	default:
 		where := ""
 		if v.Coordinator != "" {
 			where = " at " + v.Coordinator
 		}
-		return fmt.Sprintf("cannot reach the coordinator%s, although other nodes can: no response for %d s",
-			where, v.Silence/second)
+		return fmt.Sprintf(cutOffPrefix+"%s, although other nodes can: no response for %d s",
+			where, v.Unanswered/second)
 	}
 }

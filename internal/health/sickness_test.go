@@ -11,11 +11,11 @@ func TestCondition(t *testing.T) {
 		stalled = Vitals{Disk: Disk{Pending: 1200}}
 		hung    = Vitals{Disk: Disk{Pending: 6000}}
 		slow    = Vitals{Disk: Disk{Latency: 500}}
-		cutOff  = Vitals{Silence: 4000}
-		well    = []Peer{{Replica: 2, DiskDelay: 9, HasSilence: true}, {Replica: 3, DiskDelay: 1, HasSilence: true}}
+		cutOff  = Vitals{Unanswered: 1200}
+		well    = []Peer{{Replica: 2, DiskDelay: 9, Contact: 9000}, {Replica: 3, DiskDelay: 1, Contact: 9000}}
 		asSlow  = []Peer{{Replica: 2, DiskDelay: 400}, {Replica: 3, DiskDelay: 400}}
-		silent  = []Peer{{Replica: 2, Silence: 3000, HasSilence: true}, {Replica: 3}}
-		witness = Peer{Replica: 4, Witness: true, HasSilence: true}
+		silent  = []Peer{{Replica: 2, Silence: 1100, Contact: 9000}, {Replica: 3}}
+		witness = Peer{Replica: 4, Witness: true, Contact: 9000}
 	)
 	primary := func(peers ...Peer) Group { return Group{Members: 3, Primary: true, Peers: peers} }
 	stuck := func(peers ...Peer) Group { return Group{Members: 3, Primary: true, HandoverFailed: true, Peers: peers} }
@@ -39,16 +39,15 @@ func TestCondition(t *testing.T) {
 		"cut off and needed":      {cutOff, stuck(well[0]), Condition{Cause: CutOff, Successor: 2}},
 		"cut off, but a witness":  {cutOff, primary(witness), Condition{}},
 		"the coordinator is down": {cutOff, primary(silent...), Condition{}},
+		"a new coordinator":       {cutOff, primary(Peer{Replica: 2, Contact: 300}), Condition{}},
 		"the coordinator itself":  {cutOff, Group{IsCoordinator: true, Members: 3, Peers: well}, Condition{}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c.own.StallAfter = StallMin
 			require.True(t, c.own.Suspicious())
-			first := Condition{}.Next(c.own, c.group, second)
-			require.NotEqual(t, CutOff, first.Cause, "the others may just have found a new coordinator first")
-			got := first.Next(c.own, c.group, second+cutOffFor)
-			require.Equal(t, c.want.Cause == "", got.Problem == "", got.Problem)
-			got.Problem, got.outrunSince = "", 0
+			got := Assess(c.own, c.group)
+			require.Equal(t, c.want.Cause != "", IsSickness(got.Problem), got.Problem)
+			got.Problem = ""
 			require.Equal(t, c.want, got)
 		})
 	}

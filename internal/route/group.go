@@ -57,8 +57,9 @@ type group struct {
 	gate      gate
 	// silentSince is when the group's oldest unanswered period began, or 0 if it is responding.
 	silentSince int64
-	// servedAt is when its primary last served a request.
-	servedAt int64
+	// servedAt is when a primary last served a request. servedBy has been doing so since servedSince.
+	servedAt, servedSince int64
+	servedBy              *node
 	// denier is the primary whose address has denied that role since deniedSince.
 	denier      Primary
 	deniedSince int64
@@ -214,6 +215,14 @@ func (g *group) noteDenial(e event, now int64) time.Duration {
 		g.denier, g.deniedSince = g.primary, now
 	}
 	return time.Duration(now - g.deniedSince)
+}
+
+// noteServed records a response of the primary. It must precede observe.
+func (g *group) noteServed(by *node, now int64) {
+	if g.servedBy != by || g.unreachable(now) {
+		g.servedBy, g.servedSince = by, now
+	}
+	g.servedAt = now
 }
 
 // unreachable reports whether the group has left its requests unanswered for unreachableAfter.

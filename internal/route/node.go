@@ -336,7 +336,7 @@ func (r *Router) receive(n *node, responses []*pb.Response) {
 		default:
 			q.response = response
 			if !q.anywhere {
-				q.group.servedAt = n.heard
+				q.group.noteServed(n, n.heard)
 			}
 			if q.paced {
 				q.group.estimator.observe(time.Duration(n.heard-q.enqueued), q.size)

@@ -128,12 +128,27 @@ func (r *Router) RefreshBound(ctx context.Context) (txn.Timestamp, error) {
 	return txn.Timestamp(answer), err
 }
 
-// CoordinatorSilence returns the time since the coordinator's primary last served a request, and its last known address.
-func (r *Router) CoordinatorSilence() (silence time.Duration, primary string) {
+// Contact describes the recent requests to the coordinator.
+type Contact struct {
+	Primary string // the last known address, or ""
+	// Silence is the time since the last response, and Steady for how long that primary had been responding.
+	Silence, Steady time.Duration
+	// Unanswered is the time since the first request after that response, or 0.
+	Unanswered time.Duration
+}
+
+// CoordinatorContact returns how the coordinator has been responding.
+func (r *Router) CoordinatorContact() Contact {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	g := r.groups[CoordinatorGroup]
-	return time.Duration(r.now() - g.servedAt), g.primary.Address
+	g, now := r.groups[CoordinatorGroup], r.now()
+	contact := Contact{
+		Primary: g.primary.Address, Silence: time.Duration(now - g.servedAt), Steady: time.Duration(g.servedAt - g.servedSince),
+	}
+	if g.silentSince != 0 {
+		contact.Unanswered = time.Duration(now - g.silentSince)
+	}
+	return contact
 }
 
 // errWaiting is the error of a caller that stops waiting for a response.

@@ -188,12 +188,12 @@ func (r *lazyRouter) RefreshBound(ctx context.Context) (txn.Timestamp, error) {
 	return router.RefreshBound(ctx)
 }
 
-// coordinatorSilence returns the time since the coordinator's primary last responded, and its address if that is known.
-func (r *lazyRouter) coordinatorSilence() (silence time.Duration, primary string) {
+// contact returns how the coordinator has been responding.
+func (r *lazyRouter) contact() route.Contact {
 	if router := r.connected(); router != nil {
-		return router.CoordinatorSilence()
+		return router.CoordinatorContact()
 	}
-	return time.Since(r.opened), ""
+	return route.Contact{Silence: time.Since(r.opened), Unanswered: time.Since(r.opened)}
 }
 
 // SlotsOf returns a shard's slots according to the newest map, or none before the coordinator was reached.

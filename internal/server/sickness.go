@@ -56,27 +56,27 @@ func (n *RunningNode) vitals() health.Vitals {
 		vitals.StallAfter = max(vitals.StallAfter, diskwatch.Millis(r.options.Tuning.ViewChangeTimeoutMax))
 	}
 	if n.router != nil {
-		silence, primary := n.router.coordinatorSilence()
-		vitals.Silence, vitals.Coordinator = diskwatch.Millis(silence), primary
+		contact := n.router.contact()
+		vitals.Unanswered, vitals.Coordinator = diskwatch.Millis(contact.Unanswered), contact.Primary
 	}
 	return vitals
 }
 
 // vitalCounters returns the vitals that other nodes compare with their own.
 func (n *RunningNode) vitalCounters() map[string]uint64 {
-	vitals := n.vitals()
-	counted := map[string]uint64{"disk_delay_milliseconds": uint64(vitals.Disk.Delay)}
+	counted := map[string]uint64{"disk_delay_milliseconds": uint64(n.vitals().Disk.Delay)}
 	if n.router != nil {
-		counted["coordinator_silence_milliseconds"] = uint64(vitals.Silence)
+		contact := n.router.contact()
+		counted["coordinator_silence_milliseconds"] = uint64(contact.Silence.Milliseconds())
+		counted["coordinator_contact_milliseconds"] = uint64(contact.Steady.Milliseconds())
 	}
 	return counted
 }
 
 // sicknessWatch is the driver of health.Condition. Nothing that it calls waits for the disk.
 type sicknessWatch struct {
-	node    *RunningNode
-	started time.Time
-	pool    operator.Pool
+	node *RunningNode
+	pool operator.Pool
 	// handovers has the attempts of primaries to hand over, by group.
 	handovers map[uint32]*handoverAttempt
 	probing   atomic.Bool // a request to the coordinator is in flight
@@ -89,12 +89,12 @@ type handoverAttempt struct {
 
 // watchSickness keeps the conditions of the node's replicas current, until ctx ends.
 func (n *RunningNode) watchSickness(ctx context.Context) {
-	w := &sicknessWatch{node: n, started: time.Now(), handovers: map[uint32]*handoverAttempt{}}
+	w := &sicknessWatch{node: n, handovers: map[uint32]*handoverAttempt{}}
 	for env.Pause(ctx, sicknessTick) {
-		vitals := n.vitals()
-		if vitals.Silence >= health.ContactInterval {
+		if n.router != nil && n.router.contact().Silence >= durationOf(health.ContactInterval) {
 			w.probeCoordinator()
 		}
+		vitals := n.vitals()
 		if vitals.Suspicious() {
 			w.compare(ctx, vitals)
 		} else {
@@ -132,7 +132,7 @@ func (w *sicknessWatch) compare(ctx context.Context, before health.Vitals) {
 	statuses := w.poll(ctx, replicas, durationOf(before.StallAfter/2))
 	// The peers were measured at some time during the poll. Only what was wrong throughout counts against this node.
 	own := w.node.vitals()
-	own.Disk.Pending, own.Silence = min(own.Disk.Pending, before.Disk.Pending), min(own.Silence, before.Silence)
+	own.Disk.Pending, own.Unanswered = min(own.Disk.Pending, before.Disk.Pending), min(own.Unanswered, before.Unanswered)
 	next := conditions{}
 	for _, r := range replicas {
 		id, status := r.config.Group, r.hosted.Load().Replicator.Status()
@@ -145,7 +145,7 @@ func (w *sicknessWatch) compare(ctx context.Context, before health.Vitals) {
 			IsCoordinator: id == config.CoordinatorGroup, Members: len(status.Members), Peers: r.peersIn(statuses, status.Members),
 			Primary: status.Role == replication.RolePrimary, HandoverFailed: attempt.failed.Load(),
 		}
-		next[id] = w.node.conditionOf(id).Next(own, group, diskwatch.Millis(time.Since(w.started)))
+		next[id] = health.Assess(own, group)
 		if successor := next[id].Successor; successor != 0 {
 			r.handOver(attempt, successor, durationOf(handoverTimeout*own.StallAfter))
 		}
@@ -204,7 +204,7 @@ func (r *localReplica) peersIn(statuses map[string]*pb.NodeStatusResponse, membe
 		peers = append(peers, health.Peer{
 			Replica: uint32(member), Witness: status.GetReplicas()[at].GetRole() == replication.RoleWitness.String(),
 			DiskDelay: health.Millis(vitals.DiskDelayMillis), Silence: health.Millis(vitals.CoordinatorSilenceMillis),
-			HasSilence: vitals.HasCoordinatorSilence,
+			Contact: health.Millis(vitals.CoordinatorContactMillis),
 		})
 	}
 	return peers
