@@ -154,7 +154,7 @@ func (s *seat) problem(g *group) string {
 	}
 }
 
-const sicknessRemedy = "repair the node's disk or network, and the replica resumes by itself"
+const sicknessRemedy = "repair the node's disk or network, and the replica resumes by itself; viewline status shows when"
 
 // remedy says what an operator can do about the problem of a seat.
 func (s *seat) remedy(g *group) string {
