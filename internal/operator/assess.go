@@ -91,7 +91,8 @@ func assessGroup(replicas []Replica) GroupHealth {
 	g := GroupHealth{Group: replicas[0].Group, Members: len(replicas)}
 	newest := newestView(replicas)
 	g.Backend = newest.backend
-	primary := slices.IndexFunc(replicas, func(r Replica) bool { return r.Error == "" && r.Serving && r.viewID() == newest })
+	serves := func(r Replica) bool { return r.Error == "" && r.Serving && r.viewID() == newest }
+	primary := slices.IndexFunc(replicas, serves)
 	if primary >= 0 {
 		g.Primary = replicas[primary].Replica
 	}

@@ -25,8 +25,8 @@ func (w *world) checkRefused(left Report) {
 		left.Address, left.History, response)
 }
 
-// simulateMoves moves one node among a few addresses. Moves are interrupted at any point, while messages are delayed and
-// replaced primaries answer. The world checks that the current directory is never refused.
+// simulateMoves moves one node among a few addresses. Moves are interrupted at any point, while messages are delayed
+// and replaced primaries answer. The world checks that the current directory is never refused.
 func simulateMoves(options Options, seed uint64) *world {
 	w := newWorld(options, seed, 1)
 	w.addNode("b")

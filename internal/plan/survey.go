@@ -56,7 +56,8 @@ type host struct {
 // accepts reports whether the node may get new replicas and primaries.
 func (h *host) accepts() bool { return h.health == Up && !h.Draining }
 
-// sickness says what is wrong with the disk or the network of a node that runs, or returns "". It follows the node's name.
+// sickness says what is wrong with the disk or the network of a node that runs, or returns "". It follows the
+// node's name.
 func (h *host) sickness() string {
 	var found []string
 	switch {

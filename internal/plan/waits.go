@@ -177,8 +177,8 @@ func (s *seat) remedy(g *group) string {
 	}
 }
 
-// explain adds a blocked step for a member that has failed, is sick, or has been unhealthy for long although its node is
-// up, or that would be replaced if the plan were on.
+// explain adds a blocked step for a member that has failed, is sick, or has been unhealthy for long although its node
+// is up, or that would be replaced if the plan were on.
 func (r *round) explain(g *group) {
 	for i := range g.members {
 		s := &g.members[i]

@@ -288,7 +288,8 @@ func (w *world) heartbeat(n *modelNode, to *term) {
 
 // receive handles the response to a heartbeat of a process, which may have ended.
 func (w *world) receive(n *modelNode, process uint64, response Response) {
-	if n.down || response.Pending != "" || response.Copy { // the model has no copies, and longer delays than a node allows
+	// Nodes of the model are never copies. Its delays are longer than a node allows, and can make them look like one.
+	if n.down || response.Pending != "" || response.Copy {
 		return
 	}
 	if n.down = response.Refusal != ""; n.down {

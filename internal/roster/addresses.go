@@ -40,7 +40,8 @@ func (h AddressHistory) Confirm(address string, version uint64) AddressHistory {
 		return AddressHistory{Possible: []string{address}, Since: version}
 	default:
 		former := slices.Concat(h.Former, h.Possible[:at])
-		return AddressHistory{Possible: h.Possible[at:], Since: version, Former: former[max(0, len(former)-addressesMax):]}
+		former = former[max(0, len(former)-addressesMax):]
+		return AddressHistory{Possible: h.Possible[at:], Since: version, Former: former}
 	}
 }
 

@@ -20,10 +20,10 @@ func (a *agent) watchWhileAlone(ctx context.Context) {
 	if !slices.ContainsFunc(s.options.Join, func(address string) bool { return address != s.Address }) {
 		return
 	}
+	isAlias := func(r probeResult) bool { return r.response.GetProcess() == a.node.processID }
 	env.Receive(ctx, env.Machine(), a.registered)
 	for dialer := s.newProbeDialer(); a.alone.Load() && ctx.Err() == nil; env.Pause(ctx, heartbeatInterval) {
-		results := s.probeOthers(ctx, dialer, &pb.ProbeRequest{})
-		results = slices.DeleteFunc(results, func(r probeResult) bool { return r.response.GetProcess() == a.node.processID })
+		results := slices.DeleteFunc(s.probeOthers(ctx, dialer, &pb.ProbeRequest{}), isAlias)
 		reason, unready := explainAlone(s.Cluster, s.options.Expect, results)
 		lasts := reason == previous && a.alone.Load() && a.currentRecord().Formed // the others may be about to join
 		if lasts && reason != "" && reason != logged {

@@ -57,8 +57,9 @@ func TestStoresThatListEachOtherAreNotReady(t *testing.T) {
 					f.network.Partition(f.address(1), f.address(3))
 					f.network.Partition(f.address(2), f.address(3))
 				}
-				waits := []func() error{
-					f.launchAsOneOfThree(1, c.expect), f.launchAsOneOfThree(2, c.expect), f.launchAsOneOfThree(3, c.expect),
+				var waits []func() error
+				for i := 1; i <= 3; i++ {
+					waits = append(waits, f.launchAsOneOfThree(i, c.expect))
 				}
 				for _, wait := range waits {
 					require.NoError(f, wait())

@@ -15,7 +15,8 @@ func TestOnlyAJoinerGetsTheSigningKey(t *testing.T) {
 		f.start(1)
 		client := TokenClient{Token: *f.options(1).Token}
 		for joiner, admitted := range map[string]bool{"": false, "127.0.0.1:7001": false, f.address(2): true} {
-			response, err := client.probe(f.ctx, &probeDialer{network: f.network}, f.address(1), &pb.ProbeRequest{Joiner: joiner})
+			dialer := &probeDialer{network: f.network}
+			response, err := client.probe(f.ctx, dialer, f.address(1), &pb.ProbeRequest{Joiner: joiner})
 			require.NoError(f, err)
 			require.NotEmpty(f, response.GetCaCertificate(), joiner)
 			require.Equal(f, admitted, len(response.GetCaKey()) > 0, joiner)

@@ -244,7 +244,8 @@ func (s *Store) probe(
 		return nil, err
 	}
 	defer conn.Close() //nolint:errcheck // gRPC has usually closed it
-	dial := []grpc.DialOption{grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return conn, nil })}
+	connected := func(context.Context, string) (net.Conn, error) { return conn, nil }
+	dial := []grpc.DialOption{grpc.WithContextDialer(connected)}
 	switch source := s.tls.source; {
 	case source != nil && s.tls.tokens:
 		dial = append(dial, dialAnyNode(source))

@@ -29,7 +29,8 @@ func TestAPlanWithoutStepsSaysWhatIsMissing(t *testing.T) {
 }
 
 func TestASuspectNodeThatRunsIsNotToBeRemoved(t *testing.T) {
-	node := manage.Node{Address: "db2:7001", Health: manage.Suspect, Replicas: 2, Problem: "cannot reach the coordinator"}
+	node := manage.Node{Address: "db2:7001", Health: manage.Suspect, Replicas: 2}
+	node.Problem = "cannot reach the coordinator"
 	reason := blocker(&manage.Status{Nodes: []manage.Node{node}})
 	require.Contains(t, reason, node.Problem)
 	require.NotContains(t, reason, "remove")
