@@ -54,7 +54,7 @@ func (r Replica) Problem() string {
 	case r.NeverCurrent:
 		return "has not caught up with a primary since it started"
 	case r.StalenessMillis > stalenessMaxMillis:
-		return fmt.Sprintf("has not heard from its primary for %d s", r.StalenessMillis/1000)
+		return fmt.Sprintf(unheardPrefix+" for %d s", r.StalenessMillis/1000)
 	case r.DiskFull:
 		return CannotSave
 	default:
