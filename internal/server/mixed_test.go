@@ -286,13 +286,13 @@ func (m *mixedSite) move() {
 	m.note("move a quarter of the slots to shard %d: %v", to, err)
 }
 
-// fail crashes, pauses or isolates the node of a primary for a while, or crashes all nodes.
+// fail crashes, pauses, isolates or sickens the node of a primary for a while, or crashes all nodes.
 func (m *mixedSite) fail(last mixedSurvey) {
 	primary := last.primaries[uint32(m.random.IntN(3))]
 	i := 1 + max(slices.Index(m.addresses(1, 2, 3), primary), 0)
 	duration := m.span(500*time.Millisecond, 4*time.Second)
 	m.lastFault = time.Now().Add(duration)
-	switch m.random.IntN(7) {
+	switch m.random.IntN(9) {
 	case 0:
 		for _, node := range m.running() {
 			m.halt(node)
@@ -305,6 +305,10 @@ func (m *mixedSite) fail(last mixedSurvey) {
 		m.note("pause %d for %v", i, duration)
 		m.network.Pause(m.address(i))
 		defer m.network.Resume(m.address(i))
+	case 5, 6:
+		fault := choose(m.random, sicknesses()...)
+		m.note("%s: node %d, for %v", fault.name, i, duration)
+		defer fault.begin(m.site, i, i%3+1)()
 	default:
 		m.note("isolate %d for %v", i, duration)
 		m.network.Partition(m.address(i), m.address(i%3+1))
