@@ -35,6 +35,27 @@ func TestPausedPrimaryIsAbandoned(t *testing.T) {
 	}
 }
 
+// The node of a primary with a hung disk may still answer the requests of other groups.
+func TestStuckPrimaryOnAResponsiveNodeIsAbandoned(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, _, r := start(t, "c1", nil)
+		w.nodes["c1"].handler(func(request received) {
+			if request.GetGroup() != 1 {
+				echo(request)
+			}
+		})
+		w.node("a", echo)
+		stuck, other := read("x"), read("y")
+		stuck.Deadline, stuck.Paced, other.Group = time.Now().Add(3*time.Second), true, route.CoordinatorGroup
+		answer := send(r, stuck)
+		for len(answer) == 0 {
+			require.NoError(t, (<-send(r, other)).err)
+			time.Sleep(50 * time.Millisecond)
+		}
+		require.NoError(t, (<-answer).err)
+	})
+}
+
 // TestResponsivePrimaryIsKept: the primary responds to the group's other requests, and only this one is slow.
 func TestResponsivePrimaryIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
