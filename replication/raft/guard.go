@@ -40,16 +40,23 @@ type guard struct {
 	retention retention
 	epochs    loggedEpochs
 
-	writing sync.Mutex // serializes log changes: one goroutine truncates the prefix, another changes the tail
+	writing diskLock // serializes log changes: one goroutine truncates the prefix, another changes the tail
 
 	mu          sync.RWMutex // guards the fields below
 	first, last uint64       // of the log; 0: it is empty
 	cache       entryCache
 }
 
+// diskLock is a lock that is held while a disk may hang. Waiting for a sync.Mutex would stop a test's virtual clock.
+type diskLock chan struct{}
+
+func (l diskLock) Lock()   { l <- struct{}{} }
+func (l diskLock) Unlock() { <-l }
+
 // newGuard returns a guard that has exclusive use of stores.
 func newGuard(stores *Storage, cacheBytesMax int, lostLog *lostLog, counters *counters, fail func(error)) (*guard, error) {
 	g := &guard{stores: stores, fail: fail, lostLog: lostLog, counters: counters, cache: entryCache{bytesMax: cacheBytesMax}}
+	g.writing = make(diskLock, 1)
 	g.durable = stores.marker.durability == DurabilitySync
 	g.writer, g.hasOtherVoters = newLogWriter(g.write), func() bool { return false }
 	err := catchPanic(func() (err error) {
