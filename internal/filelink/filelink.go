@@ -48,8 +48,10 @@ func Add(files replication.FileWriter, id replication.FileID, path string) error
 // CopyIn is Add by copying. It verifies the file.
 func CopyIn(files replication.FileWriter, id replication.FileID, path string) error {
 	in, err := os.Open(path)
-	if err != nil {
+	if errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
+	} else if err != nil {
+		return err
 	}
 	defer func() { _ = in.Close() }() // it was only read
 	copied, err := files.Create(func(out io.Writer) error {

@@ -9,6 +9,7 @@ import (
 	hraft "github.com/hashicorp/raft"
 
 	"github.com/viewline/viewline/internal/diskspace"
+	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/replication/internal/telemetry"
 )
 
@@ -71,7 +72,7 @@ func (c *catchUpLog) mayBeArchived(index uint64) bool {
 }
 
 // fill replaces the placeholders of a request, as far as limitAppend keeps them. After an error the library retries,
-// and then finds that it has to send a snapshot.
+// and unless that was an I/O error, finds that it has to send a snapshot.
 func (c *catchUpLog) fill(a *hraft.AppendEntriesRequest, bytesMax int) error {
 	if a.PrevLogEntry > 0 && a.PrevLogTerm == 0 {
 		var previous hraft.Log
@@ -102,7 +103,9 @@ func (c *catchUpLog) read(index uint64, log *hraft.Log) error {
 		return err
 	}
 	if err = c.stores.wal.getArchived(index, c.leaderApplied(), log); err != nil {
-		storeMax(&c.missing, index)
+		if !fsutil.IsIOError(err) {
+			storeMax(&c.missing, index)
+		}
 		if !errors.Is(err, hraft.ErrLogNotFound) {
 			c.notices.Warn("archived log not readable", "", "error", err)
 		}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -36,6 +37,14 @@ var (
 	// errHalted is returned by the guard: nothing was written.
 	errHalted = errors.New("raft: replica is stopping")
 )
+
+// damageUnlessIO returns an error that was met while stored data was decoded: an ErrDamaged, unless a read has failed.
+func damageUnlessIO(err error) error {
+	if fsutil.IsIOError(err) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", ErrDamaged, err)
+}
 
 // withRecoveryHint adds recovery instructions to an ErrDamaged.
 func withRecoveryHint(err error) error {

@@ -271,7 +271,7 @@ func (f *fsm) Restore(from io.ReadCloser) (err error) {
 	files := filesOf(from)
 	members, err := readMembers(from, files != nil)
 	if err != nil {
-		return f.halt(fmt.Errorf("%w: %w", ErrDamaged, err))
+		return f.halt(damageUnlessIO(err))
 	}
 	method, restore := "Restore", func() { err = f.restoreStream(from) }
 	if files != nil {

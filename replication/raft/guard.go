@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -12,6 +13,8 @@ import (
 	hraft "github.com/hashicorp/raft"
 
 	"github.com/viewline/viewline/internal/diskwatch"
+	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/replication/internal/boltfile"
 )
 
 // guard implements hraft.LogStore and hraft.StableStore on top of the Storage. The library panics if it cannot store
@@ -74,10 +77,14 @@ func newGuard(stores *Storage, cacheBytesMax int, lostLog *lostLog, counters *co
 	return g, nil
 }
 
-// catchPanic converts a bbolt panic, caused by a corrupt page, into an error.
+// catchPanic converts a bbolt panic, caused by a corrupt page or a failed read, into an error.
 func catchPanic(do func() error) (err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
-		if cause := recover(); cause != nil {
+		cause := recover()
+		if failed := boltfile.FailedRead(cause); failed != nil {
+			err = failed
+		} else if cause != nil {
 			err = fmt.Errorf("%w: %v", ErrDamaged, cause)
 		}
 	}()
@@ -89,8 +96,11 @@ func (g *guard) timed(bytes int, write func() error) error {
 	return g.disk.Do(diskwatch.Write, bytes, func() error { return catchPanic(write) })
 }
 
-// stopReplica stops the replica and returns the error.
+// stopReplica stops the replica after an error of its storage, and returns the error.
 func (g *guard) stopReplica(what string, err error) error {
+	if !errors.Is(err, ErrDamaged) {
+		err = fsutil.AsIOError(err)
+	}
 	err = fmt.Errorf("raft: %s: %w", what, err)
 	g.fail(err)
 	return err

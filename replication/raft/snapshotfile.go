@@ -252,16 +252,18 @@ func (b *fileBackend) read(id string) (header snapshotHeader, reader io.ReadClos
 	}
 	in := bufio.NewReader(io.NewSectionReader(file, 0, math.MaxInt64))
 	if err := readHeader(in, &header); err != nil {
-		return header, nil, errors.Join(fmt.Errorf("%w: %s: %w", ErrDamaged, b.path(id), err), file.Close())
+		return header, nil, errors.Join(damageUnlessIO(fmt.Errorf("%s: %w", b.path(id), err)), file.Close())
 	}
 	return header, &snapshotReader{path: b.path(id), file: file, in: in}, nil
 }
 
 func readHeader(in io.Reader, header *snapshotHeader) error {
 	head := make([]byte, len(snapshotMagic)+8)
-	_, err := io.ReadFull(in, head)
+	if _, err := io.ReadFull(in, head); err != nil {
+		return fmt.Errorf("read the header: %w", err)
+	}
 	magic := string(head[:len(snapshotMagic)])
-	if header.hasFiles = magic == snapshotMagicFiles; err != nil || magic != snapshotMagic && !header.hasFiles {
+	if header.hasFiles = magic == snapshotMagicFiles; magic != snapshotMagic && !header.hasFiles {
 		return errors.New("not a snapshot of this version")
 	}
 	length, sum := binary.LittleEndian.Uint32(head[len(snapshotMagic):]), binary.LittleEndian.Uint32(head[len(snapshotMagic)+4:])
@@ -269,7 +271,10 @@ func readHeader(in io.Reader, header *snapshotHeader) error {
 		return errors.New("header too long")
 	}
 	text := make([]byte, length)
-	if _, err := io.ReadFull(in, text); err != nil || crc32.Checksum(text, castagnoli) != sum {
+	if _, err := io.ReadFull(in, text); err != nil {
+		return fmt.Errorf("read the header: %w", err)
+	}
+	if crc32.Checksum(text, castagnoli) != sum {
 		return errors.New("header checksum mismatch")
 	}
 	return json.Unmarshal(text, header)
@@ -293,8 +298,14 @@ func (r *snapshotReader) next() {
 	damaged := func(what string) {
 		r.err = fmt.Errorf("%w: %s: block %d %s", ErrDamaged, r.path, r.index, what)
 	}
-	if _, err := io.ReadFull(r.in, head[:]); err != nil {
-		damaged("is truncated")
+	read := func(data []byte) bool {
+		_, r.err = io.ReadFull(r.in, data)
+		if errors.Is(r.err, io.EOF) || errors.Is(r.err, io.ErrUnexpectedEOF) {
+			damaged("is truncated")
+		}
+		return r.err == nil
+	}
+	if !read(head[:]) {
 		return
 	}
 	length, index, sum := binary.LittleEndian.Uint32(head[:]), binary.LittleEndian.Uint32(head[4:]), binary.LittleEndian.Uint32(head[8:])
@@ -306,8 +317,7 @@ func (r *snapshotReader) next() {
 		r.buffer = make([]byte, length)
 	}
 	block := r.buffer[:length]
-	if _, err := io.ReadFull(r.in, block); err != nil {
-		damaged("is truncated")
+	if !read(block) {
 		return
 	}
 	if crc32.Update(crc32.Checksum(head[:8], castagnoli), castagnoli, block) != sum {
@@ -318,11 +328,9 @@ func (r *snapshotReader) next() {
 	if length > 0 {
 		return
 	}
-	if _, err := r.in.ReadByte(); !errors.Is(err, io.EOF) {
+	if _, r.err = r.in.ReadByte(); r.err == nil {
 		damaged("is followed by trailing data")
-		return
 	}
-	r.err = io.EOF
 }
 
 // Close closes the file.

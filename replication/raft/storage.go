@@ -40,6 +40,7 @@ type Storage struct {
 	disk      *fileBackend          // nil without a directory
 	space     *diskspace.Gauge      // nil with DurabilityMemory
 	crashed   bool                  // Crash was called
+	unsynced  bool                  // see openBolt
 
 	logs        hraft.LogStore
 	stable      hraft.StableStore
@@ -174,9 +175,12 @@ func openStorage(directory string, durability Durability, tuning storageTuning) 
 	if err := checkDatabase(filepath.Join(directory, databaseName)); err != nil {
 		return nil, err
 	}
-	s := &Storage{directory: directory, marker: m, disk: newDiskBackend(directory)}
+	s := &Storage{directory: directory, marker: m, disk: newDiskBackend(directory), unsynced: tuning.unsynced}
 	if s.bolt, err = openBolt(directory, tuning.unsynced); err != nil {
 		return nil, err
+	}
+	if err := s.persistDatabase(); err != nil {
+		return nil, errors.Join(fmt.Errorf("raft: open: %w", err), s.bolt.Close())
 	}
 	s.stable = s.bolt
 	if durability == DurabilitySync {
@@ -198,6 +202,14 @@ func openStorage(directory string, durability Durability, tuning storageTuning) 
 		return nil, errors.Join(err, s.bolt.Close())
 	}
 	return s, nil
+}
+
+// persistDatabase makes the last transaction of raft.db durable, even if its fsync has failed.
+func (s *Storage) persistDatabase() error {
+	if s.unsynced {
+		return nil
+	}
+	return boltfile.Persist(filepath.Join(s.directory, databaseName))
 }
 
 // noStorageError returns the ErrNoStorage for a directory without a marker file.
@@ -328,10 +340,14 @@ func (s *Storage) Close() error {
 	if s.wal != nil {
 		err = s.wal.close()
 	}
+	// If a recorded transaction were lost with the page cache, raft.db would look like an old copy.
+	durable := s.persistDatabase() == nil
 	if err = errors.Join(err, s.bolt.Close()); err != nil {
 		return fmt.Errorf("raft: close the storage: %w", err)
 	}
-	boltfile.RecordGeneration(filepath.Join(s.directory, databaseName))
+	if durable {
+		boltfile.RecordGeneration(filepath.Join(s.directory, databaseName))
+	}
 	return nil
 }
 

@@ -33,16 +33,26 @@ func (d *walDatabase) read() (stored wal.Metadata, err error) {
 
 // Set implements hraft.StableStore.
 func (d *walDatabase) Set(key, value []byte) error {
-	d.writing.Lock()
-	defer d.writing.Unlock()
-	return d.StableStore.Set(key, value)
+	return d.update(func() error { return d.StableStore.Set(key, value) })
 }
 
 // SetUint64 implements hraft.StableStore.
 func (d *walDatabase) SetUint64(key []byte, value uint64) error {
+	return d.update(func() error { return d.StableStore.SetUint64(key, value) })
+}
+
+// update runs a transaction, unless a write has failed: the previous transaction may then not be durable.
+func (d *walDatabase) update(transaction func() error) error {
 	d.writing.Lock()
 	defer d.writing.Unlock()
-	return d.StableStore.SetUint64(key, value)
+	if err := d.Err(); err != nil {
+		return err
+	}
+	err := transaction()
+	if err != nil {
+		d.Fail(err)
+	}
+	return err
 }
 
 // Record implements wal.Owner.
@@ -55,7 +65,9 @@ func (d *walDatabase) Record(m wal.Metadata) error {
 func (d *walDatabase) RecordGeneration() {
 	d.writing.Lock()
 	defer d.writing.Unlock()
-	boltfile.RecordGeneration(d.path())
+	if d.Err() == nil {
+		boltfile.RecordGeneration(d.path())
+	}
 }
 
 // Follows implements wal.Owner; see walEncoder.

@@ -15,6 +15,7 @@ import (
 	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/internal/rows/rowfiles"
 	"github.com/viewline/viewline/replication"
+	"github.com/viewline/viewline/internal/fsutil"
 )
 
 // The directories in a tableFS.
@@ -94,7 +95,10 @@ func (s *store) err() error {
 
 // fail makes the store unusable.
 func (s *store) fail(cause error) {
-	err := fmt.Errorf("rows: a table in %s is damaged or inaccessible: %w", s.fs.directory, cause)
+	err := fmt.Errorf("rows: a table in %s is damaged: %w", s.fs.directory, cause)
+	if fsutil.IsIOError(cause) {
+		err = fmt.Errorf("rows: cannot access a table in %s: %w", s.fs.directory, cause)
+	}
 	if s.ctx.Err() == nil && s.damage.CompareAndSwap(nil, &err) && s.engine.options.Damaged != nil {
 		s.engine.options.Damaged(err)
 	}

@@ -2,11 +2,15 @@ package boltfile
 
 import (
 	"errors"
+	"fmt"
+	"io"
 	"os"
 	"time"
 
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
+
+	"github.com/viewline/viewline/internal/fsutil"
 )
 
 // CheckFile runs Check under a shared lock, so that no other process writes to the file. broken describes any damage.
@@ -34,7 +38,33 @@ func walkFile(path string) (broken, err error) {
 	}
 	status, err := file.Stat()
 	if err == nil {
-		_, broken = Check(file, status.Size())
+		broken, err = findDamage(file, status.Size())
 	}
 	return broken, errors.Join(err, file.Close())
+}
+
+// findDamage is Check, but separates a failed read from damage.
+func findDamage(file io.ReaderAt, size int64) (broken, err error) {
+	if _, err = Check(file, size); fsutil.IsIOError(err) {
+		return nil, err
+	}
+	return err, nil
+}
+
+// memoryFault is the runtime.Error of debug.SetPanicOnFault.
+type memoryFault interface{ Addr() uintptr }
+
+// FailedRead returns an I/O error if a recovered panic is a memory fault, and otherwise nil. bbolt maps its file, so
+// that is how it meets a failed read. A truncated file has the same effect, which IsBroken tells apart.
+func FailedRead(cause any) error {
+	if _, fault := cause.(memoryFault); !fault {
+		return nil
+	}
+	return fsutil.AsIOError(fmt.Errorf("cannot read the mapped database: %v", cause))
+}
+
+// IsBroken reports whether Check finds damage in a database that the caller has open.
+func IsBroken(path string) bool {
+	broken, _ := walkFile(path)
+	return broken != nil
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/diskspace"
+	"github.com/viewline/viewline/internal/fsutil"
 )
 
 const (
@@ -60,8 +61,8 @@ func (l *Log) HoldArchive(op uint64) {
 	l.archive.held = op
 }
 
-// ReadArchived is like Read, but also finds archived entries. Reading those does not delay writes. After an error,
-// the archive begins above the segment that caused it.
+// ReadArchived is like Read, but also finds archived entries. Reading those does not delay writes. After damage,
+// the archive begins above the segment that has it.
 func (l *Log) ReadArchived(op uint64) ([]Entry, error) {
 	s := l.archive.use(op)
 	if s == nil {
@@ -73,7 +74,7 @@ func (l *Log) ReadArchived(op uint64) ([]Entry, error) {
 		}
 	}
 	entries, err := s.read(op, l.owner)
-	if err != nil {
+	if err != nil && !fsutil.IsIOError(err) {
 		l.archive.drop(func() int { return slices.Index(l.archive.segments, s) + 1 })
 	}
 	return entries, err

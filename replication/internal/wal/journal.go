@@ -18,7 +18,7 @@ const journalBytes = 16 << 20
 // syncs the pending batches of all logs together. The journal is one file per file system, with a hard link in each
 // directory. The zero value is ready to use.
 type Journal struct {
-	// Logger, if set, gets a warning when a log cannot use the journal until its next Load.
+	// Logger, if set, gets a warning when a log cannot use the journal.
 	Logger *slog.Logger
 
 	mu    sync.Mutex     // guards files, and is held while a link is created or given up
@@ -63,7 +63,7 @@ type journalLink struct {
 // warn reports why the log in a directory does without the journal.
 func (j *Journal) warn(directory string, err error) {
 	if j.Logger != nil {
-		j.Logger.Warn("the journal is unavailable, so logs need more fsyncs until the next start",
+		j.Logger.Warn("the journal is unavailable, so logs need more fsyncs until it is replaced",
 			"directory", directory, "error", err)
 	}
 }
@@ -73,6 +73,7 @@ func (j *Journal) warn(directory string, err error) {
 func (j *Journal) link(directory string, options Tuning) (*journalLink, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	j.files = slices.DeleteFunc(j.files, (*journalFile).isRetired)
 	n := slices.IndexFunc(j.files, func(f *journalFile) bool { return f.linkTo(directory, options.Files) == nil })
 	if n < 0 {
 		f, err := createJournalFile(directory, options)
@@ -108,6 +109,12 @@ func createJournalFile(directory string, options Tuning) (*journalFile, error) {
 		return nil, errors.Join(err, f.file.Close())
 	}
 	return f, nil
+}
+
+func (f *journalFile) isRetired() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.retired
 }
 
 // linkTo links the file from the directory of any log that uses it. The caller holds Journal.mu.

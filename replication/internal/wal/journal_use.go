@@ -7,10 +7,15 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"time"
 )
 
-// A log uses a journal only if the free disk space is at least this multiple of the journal's size.
-const journalSpaceFactor = 8
+const (
+	// A log uses a journal only if the free disk space is at least this multiple of the journal's size.
+	journalSpaceFactor = 8
+	// journalRetryInterval follows a failure to link a journal.
+	journalRetryInterval = 5 * time.Second
+)
 
 // journalUse is a Log's state with respect to a Journal.
 //
@@ -21,6 +26,8 @@ type journalUse struct {
 	stored uint64       // the id that the database names, or 0
 	// pending is the end of the open segment, as far as it is only in the journal.
 	pending []byte
+	// failedAt is the time of the last attempt to link a journal, if that has failed.
+	failedAt time.Time
 }
 
 // linkJournal links the shared journal, if there is one, and returns its id or 0. A failure only costs performance.
@@ -31,14 +38,40 @@ func (l *Log) linkJournal() uint64 {
 		if err == nil {
 			j.link, err = l.options.Journal.link(l.options.Directory, l.options.Tuning)
 		}
-		if err != nil {
+		if err != nil && j.failedAt.IsZero() {
 			l.options.Journal.warn(l.options.Directory, err)
+		}
+		j.failedAt = time.Time{}
+		if err != nil {
+			j.failedAt = time.Now()
 		}
 	}
 	if j.link == nil {
 		return 0
 	}
 	return j.link.id
+}
+
+// renewJournal replaces a journal that is retired or could not be linked. The open segment must have all batches.
+func (l *Log) renewJournal() error {
+	j := &l.journal
+	usable := j.link != nil && !j.link.isRetired()
+	if l.options.Journal == nil || usable || time.Since(j.failedAt) < journalRetryInterval {
+		return nil
+	}
+	if j.link != nil {
+		_ = j.link.close() // this log needs none of its records
+		j.link = nil
+	}
+	if id := l.linkJournal(); id != j.stored {
+		stored := Metadata{List: encodeSegmentList(&l.list), Journal: id, Commit: l.commitNumber}
+		if err := l.owner.Record(stored); err != nil { // rule: JournalRecorded
+			return err
+		}
+		j.stored = id
+	}
+	l.removeJournals()
+	return nil
 }
 
 // removeJournals removes the links that the database does not name. One that remains, after an error or a crash, only

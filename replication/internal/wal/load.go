@@ -265,7 +265,7 @@ func (l *Log) continueAfterLoad(next *plannedState) error {
 	}
 	last := &next.list.segments[n]
 	switch {
-	case l.scan.unconfirmed != nil:
+	case l.scan.unconfirmed != nil: // rule: RewriteUnconfirmed
 		last.end, last.last, last.lastHash = uint64(l.scan.unconfirmed.at), l.scan.before.Last, l.scan.before.LastHash
 		next.entries = l.scan.unconfirmed.entries
 		next.list.open = false

@@ -322,7 +322,7 @@ func (l *Log) onTimer() {
 	if l.closed || l.owner.Err() != nil {
 		return
 	}
-	if err := l.recordEnd(); err != nil {
+	if err := l.maintain(); err != nil {
 		l.owner.Fail(fmt.Errorf("record the end of the log: %w", err))
 	}
 }
@@ -331,7 +331,17 @@ func (l *Log) onTimer() {
 func (l *Log) RecordEnd() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.recordEnd()
+	return l.maintain()
+}
+
+// maintain is the work of the timer.
+func (l *Log) maintain() error {
+	if err := l.recordEnd(); err != nil || l.failed || !l.durable {
+		return err
+	}
+	err := l.renewJournal()
+	l.failed = err != nil
+	return err
 }
 
 // recordEnd records the end of the log in the database, and drops obsolete segments.

@@ -16,6 +16,10 @@ const (
 	RuleReplayDurable
 	// RuleJournalRequired: a log whose journal is missing or has a wrong header is damaged.
 	RuleJournalRequired
+	// RuleJournalRecorded: a log uses the replacement of a journal only once its database names it.
+	RuleJournalRecorded
+	// RuleRewriteUnconfirmed: a last batch that the database does not list is written again, because its fsync may have failed.
+	RuleRewriteUnconfirmed
 	// RuleArchiveLinked: the archive keeps only segments that lead up to the op-number and hash at which the log begins.
 	RuleArchiveLinked
 )

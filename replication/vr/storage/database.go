@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 
+	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/replication/internal/boltfile"
 )
 
@@ -68,6 +69,9 @@ func openDatabase(path string, options Options, syncs *atomic.Uint64) (*database
 	} else if err != nil {
 		return nil, openError(err)
 	}
+	if err := boltfile.Persist(path); err != nil {
+		return nil, errors.Join(openError(err), bolt.Close())
+	}
 	return &database{DB: bolt, path: path, syncs: syncs}, nil
 }
 
@@ -85,7 +89,7 @@ func (d *database) update(change func(tx *bbolt.Tx) error) error {
 			return err
 		}
 		d.syncs.Add(2)
-		return tx.Commit()
+		return fsutil.AsIOError(tx.Commit())
 	})
 }
 
@@ -98,12 +102,15 @@ func (d *database) view(read func(tx *bbolt.Tx) error) error {
 }
 
 // recoverDamage calls run, and converts two kinds of panic to a *DamageError: bbolt's on a bad page, and the memory
-// fault on a mapped file that was truncated.
+// fault on a mapped file that was truncated. Any other memory fault is a failed read.
 func (d *database) recoverDamage(run func() error) (err error) {
 	before := debug.SetPanicOnFault(true)
 	defer debug.SetPanicOnFault(before)
 	defer func() {
-		if cause := recover(); cause != nil {
+		cause := recover()
+		if failed := boltfile.FailedRead(cause); failed != nil && !boltfile.IsBroken(d.path) {
+			err = failed
+		} else if cause != nil {
 			damage := damaged(d.path, 0, "corrupt bbolt structure")
 			damage.Err, err = fmt.Errorf("%v", cause), damage
 		}

@@ -131,6 +131,32 @@ func journalScenarios() map[omit.Rule]func(*testing.T, omit.Set) bool {
 			require.NoError(t, j.add(3))
 			return openJournaled(t, crashImage(t, j.directory), &Journal{}, omitted).survives()
 		},
+		wal.RuleJournalRecorded: func(t *testing.T, omitted omit.Set) bool {
+			journal := &Journal{}
+			failed, other := newJournaled(t, journal, omitted), newJournaled(t, journal, omitted)
+			failed.files.FailIn, failed.files.Err = 2, syscall.EIO
+			require.NoError(t, failed.add(1))
+			for _, j := range []*journaled{failed, other} {
+				recordEndNow(t, j.Disk)
+				require.NoError(t, j.add(2))
+				require.NotZero(t, walOf(j.Disk).Inspect().PendingBytes, "the log has a journal again")
+			}
+			require.Equal(t, 1, (*wal.Journal)(journal).OpenFiles())
+			return failed.survives() && other.survives()
+		},
+		wal.RuleRewriteUnconfirmed: func(t *testing.T, omitted omit.Set) bool {
+			j := newJournaled(t, nil, 0)
+			j.files.FailIn, j.files.Err = 2, syscall.EIO
+			require.ErrorIs(t, j.add(1), syscall.EIO)
+			require.NoError(t, j.Close())
+			var err error
+			j.Disk, err = openDisk(j.directory, journalOptions(nil, j.files))
+			require.NoError(t, err)
+			omitted.Apply(walOf(j.Disk))
+			j.entries = loaded(t, j).Entries
+			require.Len(t, j.entries, 2, "the page cache still has the entry")
+			return j.survives()
+		},
 		wal.RuleJournalRequired: func(t *testing.T, omitted omit.Set) bool {
 			j := newJournaled(t, &Journal{}, 0)
 			require.NoError(t, j.add(2))
@@ -305,11 +331,24 @@ func TestJournalThatCannotBeLinked(t *testing.T) {
 	require.True(t, second.survives())
 }
 
+// sharedJournals creates journals in the file system of another log, which may come to depend on them.
+type sharedJournals struct {
+	wal.OS
+	files wal.FileSystem
+}
+
+func (s sharedJournals) Create(path string) (wal.File, error) {
+	if wal.IsJournalName(filepath.Base(path)) {
+		return s.files.Create(path)
+	}
+	return s.OS.Create(path)
+}
+
 // churn returns a function that overwrites as much of a journal as another log may.
 func churn(t *testing.T, options Options) (write func(), closeLog func() error) {
 	directory := fastDirectory(t)
 	require.NoError(t, CreateLog(directory, LogWAL))
-	disk, err := openDisk(directory, journalOptions(options.Journal, nil))
+	disk, err := openDisk(directory, journalOptions(options.Journal, sharedJournals{files: options.segments.Files}))
 	require.NoError(t, err)
 	loaded(t, disk)
 	write = func() {

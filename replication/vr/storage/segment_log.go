@@ -15,8 +15,8 @@ import (
 //
 // A batch is durable once it is in the journal, whose writer syncs the pending batches of all logs together. Each log
 // copies its batches to its own segment within a second. The journal is one file of 16 MiB per file system, with a hard
-// link in each directory, so a directory can still be copied, moved or opened alone. While the journal is full, and
-// after it has failed, each log syncs its own segment instead.
+// link in each directory, so a directory can still be copied, moved or opened alone. While the journal is full,
+// each log syncs its own segment instead. It does the same after a failure, until a new journal replaces the old one.
 //
 // If its field Logger, a *slog.Logger, is set, it gets a warning when a log cannot use the journal.
 type Journal wal.Journal
