@@ -137,8 +137,8 @@ func StartNode(config *NodeConfig, options NodeOptions) (*RunningNode, error) {
 	return server.StartNode(config, options)
 }
 
-// Run runs a node until ctx ends, and then drains it for at most the duration drain. The replica stops when its disk is full,
-// and is reopened once there is free space.
+// Run runs a node until ctx ends, and then drains it for at most the duration drain. The replica stops when its disk
+// fails or is full, and is reopened once the disk works.
 func Run(ctx context.Context, config *NodeConfig, options NodeOptions, drain time.Duration) error {
 	return server.Run(ctx, config, options, drain)
 }

@@ -70,7 +70,6 @@ func (n *RunningNode) addReplica(cfg *config.NodeConfig) error {
 	if err := r.openAgain(); err != nil {
 		return errors.Join(err, n.removeReplica(r))
 	}
-	r.restartsOnFullDisk.Store(true)
 	r.startTasks()
 	return nil
 }
@@ -90,7 +89,7 @@ func (n *RunningNode) removeReplica(r *localReplica) error {
 func (r *localReplica) startTasks() {
 	r.tasks.start(r.keepSettingsRecorded)
 	r.tasks.start(func(ctx context.Context) {
-		if err := r.restartAfterFailures(ctx); err != nil {
+		if err := r.keepOpen(ctx); err != nil {
 			r.node.end(err)
 		}
 	})

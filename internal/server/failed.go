@@ -8,10 +8,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
-	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/plan"
 	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
@@ -21,40 +19,61 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// tolerates reports whether the node starts although a replica cannot be opened. That needs a planner, which replaces
-// the replica, and an error of its disk or files. A wrong setting or release must not cause a replacement.
-func (n *RunningNode) tolerates(err error) bool {
-	s := n.store
-	if s == nil || s.record == nil || !s.record.Formed || n.options.RefuseDamage && !diskspace.IsNoSpace(err) {
+// tolerates reports whether the node starts although this replica cannot be opened. That takes an error of its disk or
+// files: a wrong setting, owner or release must not cause a replacement. A standalone store needs its coordinator.
+func (r *localReplica) tolerates(err error) bool {
+	s := r.node.store
+	switch {
+	case s == nil, s.record == nil && r.config.Group == config.CoordinatorGroup, s.record != nil && !s.record.Formed:
 		return false
+	case isDamaged(err), s.record != nil && errors.Is(err, datadir.ErrNotInitialized):
+		return !r.options.RefuseDamage
 	}
-	return isDamaged(err) || diskspace.IsNoSpace(err) || errors.Is(err, datadir.ErrNotInitialized) ||
-		errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EROFS)
+	return config.IsDiskError(err)
 }
 
 // isDamaged reports whether a replica has failed because its files lack data that they once had.
 func isDamaged(err error) bool { return backend.IsDamaged(err) || errors.Is(err, datadir.ErrDamaged) }
 
-// openOrFail is open, but returns a failedReplica if the node tolerates the error of that, or of openStorage.
+// openOrFail is open, but returns a stand-in if the node tolerates the error of that, or of openStorage.
 func (r *localReplica) openOrFail() (*rpc.Replica, error) {
 	err := r.storageErr
 	if err == nil {
 		var replica *rpc.Replica
-		if replica, err = r.openVerifying(); err == nil || !r.node.tolerates(err) {
+		if replica, err = r.openVerifying(); err == nil || !r.tolerates(err) {
 			return replica, err
 		}
 	}
-	return r.markFailed(err), nil
+	return r.standIn(err), nil
 }
 
-// markFailed closes what is open of the replica, and returns its stand-in.
-func (r *localReplica) markFailed(err error) *rpc.Replica {
-	r.options.Logger.Error("the replica cannot be opened; the node runs without it",
-		"error", errors.Join(err, r.close()))
+func (r *localReplica) replaceWithStandIn(cause error) {
+	_ = r.node.rpc.ReplaceReplica(*r.standIn(cause)) // it is valid
+}
+
+// closeFailed closes what is open of a replica that has failed.
+func (r *localReplica) closeFailed() {
+	if err := r.close(); err != nil {
+		r.options.Logger.Warn("cannot close the stopped replica", "error", err)
+	}
+}
+
+// standIn closes the replica, and returns a failedReplica that reports the cause.
+func (r *localReplica) standIn(cause error) *rpc.Replica {
+	message := "the replica has stopped; it restarts when its disk works"
+	if isDamaged(cause) {
+		message = "the replica cannot be opened; the node runs without it"
+		cause = fmt.Errorf("%w; if its group has no other replica, restore a backup", cause)
+	}
+	if r.closedBy == nil || r.closedBy.Error() != cause.Error() {
+		r.options.Logger.Error(message, "data", r.config.Data, "error", cause)
+	}
+	r.closedBy = cause
+	r.closeFailed()
 	failed := &failedReplica{replication.Status{
 		Group: replication.GroupID(r.config.Group), Replica: replication.ReplicaID(r.config.Replica),
 		Protocol: "stopped",
-		Backend:  r.config.Backend, Durability: r.config.Durability, Failure: err,
+		Backend:  r.config.Backend, Durability: r.config.Durability, Failure: cause,
 	}}
 	hosted := &rpc.Replica{
 		Group: r.config.Group, Replica: r.config.Replica, Incarnation: max(r.config.Incarnation, 1),
@@ -64,7 +83,15 @@ func (r *localReplica) markFailed(err error) *rpc.Replica {
 	return hosted
 }
 
-// failedReplica stands in for a replica that cannot be opened, and for its server. The node reports it like any
+// failure returns why the replica has stopped, or nil.
+func (r *localReplica) failure() error {
+	if hosted := r.hosted.Load(); hosted != nil {
+		return hosted.Replicator.Status().Failure
+	}
+	return nil
+}
+
+// failedReplica stands in for a replica that is closed, and for its server. The node reports it like any
 // replica that has stopped.
 type failedReplica struct{ status replication.Status }
 

@@ -365,7 +365,10 @@ func (s *Store) recordedConfigs(record *provision.Record) (configs []*config.Nod
 				"directory", directory)
 		default:
 			cfg, err := config.UpdateNodeConfig(filepath.Join(directory, config.NodeFile), s.options.Settings)
-			if err != nil {
+			if config.IsDiskError(err) { // the agent opens it later
+				s.options.Node.Logger.Warn("cannot read a replica's node.toml; retrying", "error", err)
+				continue
+			} else if err != nil {
 				return nil, err
 			}
 			if cfg.Cluster != record.Cluster || cfg.Group != replica.Group || cfg.Replica != replica.Replica {

@@ -182,7 +182,7 @@ func (n *RunningNode) start() error {
 		return err
 	}
 	err := n.forAll(func(r *localReplica) error {
-		if r.storageErr = r.openStorage(); r.storageErr != nil && !n.tolerates(r.storageErr) {
+		if r.storageErr = r.openStorage(); r.storageErr != nil && !r.tolerates(r.storageErr) {
 			return r.storageErr
 		}
 		return nil

@@ -45,14 +45,14 @@ type localReplica struct {
 	probe      *trace.Probe
 	hosted     atomic.Pointer[rpc.Replica]     // nil until it is open
 	transport  atomic.Pointer[transport.Group] // likewise
-	// tableDamage receives the error of a table that cannot be read. It is nil unless an open replica can spill.
-	tableDamage <-chan error
+	// tableFailure receives the error of a table that cannot be used. It is nil unless an open replica can spill.
+	tableFailure <-chan error
 	// closers stop the replica's components, in this order.
 	closers []func() error
 	// tasks run until the replica is removed, or the node stops.
 	tasks tasks
-	// restartsOnFullDisk is set unless the node was only started, and is not run.
-	restartsOnFullDisk atomic.Bool
+	// closedBy is why a stand-in has replaced the replica, or nil. Once the tasks run, only keepOpen uses it.
+	closedBy error
 }
 
 // replicaServer is a coordinator or a shard server.
@@ -83,7 +83,7 @@ func (r *localReplica) close() error {
 	for _, end := range r.closers {
 		err = errors.Join(err, end())
 	}
-	r.closers, r.tableDamage = nil, nil
+	r.closers, r.tableFailure = nil, nil
 	return err
 }
 

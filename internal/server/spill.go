@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/viewline/viewline/internal/rows/rowfiles"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/rpc"
+	"github.com/viewline/viewline/internal/fsutil"
 )
 
 const (
@@ -43,10 +43,10 @@ func (r *localReplica) openDisk() (*rowfiles.Disk, error) {
 	if r.config.Durability == "memory" || r.options.withoutSpilling {
 		return nil, nil
 	}
-	damage := make(chan error, 1) // a late report must not stop the replica's next run
+	failure := make(chan error, 1) // a late report must not stop the replica's next run
 	report := func(err error) {
 		select {
-		case damage <- err:
+		case failure <- err:
 		default:
 		}
 	}
@@ -58,7 +58,7 @@ func (r *localReplica) openDisk() (*rowfiles.Disk, error) {
 		return nil, fmt.Errorf("cluster: %w", err)
 	}
 	r.onClose(engine.Close)
-	r.tableDamage = damage
+	r.tableFailure = failure
 	var unpinner tasks
 	unpinner.start(func(ctx context.Context) { r.unpinTables(ctx, engine) })
 	r.onClose(func() error {
@@ -89,51 +89,28 @@ func (r *localReplica) unpinTables(ctx context.Context, engine *pebblerows.Engin
 	}
 }
 
-// closeDamaged closes a replica that cannot read a table, and makes its next start verify all files. That start finds
-// the damage as it finds any other, or continues from the checkpoint if only the working copy was affected.
-func (r *localReplica) closeDamaged(damage error) {
-	r.options.Logger.Error("a table cannot be read; the replica restarts and verifies its files", "error", damage)
-	if err := errors.Join(filelink.RequestVerification(r.config.Data), r.close()); err != nil {
-		r.options.Logger.Warn("cannot close the stopped replica", "error", err)
+// requestVerification makes the replica's next start read all files, unless a table has failed with an I/O error. That
+// start finds the damage as it finds any other, or continues from the checkpoint if only the working copy was affected.
+func (r *localReplica) requestVerification(failure error) {
+	if fsutil.IsIOError(failure) {
+		return
+	}
+	r.options.Logger.Error("a table cannot be read; the replica restarts and verifies its files", "error", failure)
+	if err := filelink.RequestVerification(r.config.Data); err != nil {
+		r.options.Logger.Warn("cannot request a verification", "error", err)
 	}
 }
 
 // openVerifying is open, with a second attempt if the first one meets a damaged table.
 func (r *localReplica) openVerifying() (*rpc.Replica, error) {
 	replica, err := r.open()
-	if err == nil || len(r.tableDamage) == 0 {
+	if err == nil || len(r.tableFailure) == 0 {
 		return replica, err
 	}
-	r.closeDamaged(<-r.tableDamage)
-	if err = r.openStorage(); err == nil {
-		replica, err = r.open()
+	r.requestVerification(<-r.tableFailure)
+	r.closeFailed()
+	if err := r.openStorage(); err != nil {
+		return nil, err
 	}
-	return replica, adviseRestore(err)
-}
-
-// adviseRestore adds the remedy for a lone replica to damage that a verification has confirmed.
-func adviseRestore(err error) error {
-	if !isDamaged(err) {
-		return err
-	}
-	return fmt.Errorf("%w; if the shard has no other replica, restore a backup", err)
-}
-
-// restartDamaged stops a running replica that cannot read a table, and opens it again after a delay. If that fails, the
-// node reports the replica as stopped, so that the planner replaces it. An error ends the node.
-func (r *localReplica) restartDamaged(ctx context.Context, damage error, delay time.Duration) error {
-	r.closeDamaged(damage)
-	env.Pause(ctx, delay)
-	if ctx.Err() != nil {
-		return nil //nolint:nilerr // the replica is no longer needed
-	}
-	err := adviseRestore(r.openAgain())
-	switch {
-	case err == nil:
-		r.options.Logger.Info("the replica has restarted")
-		return nil
-	case isDamaged(err) && r.options.RefuseDamage:
-		return err
-	}
-	return r.node.rpc.ReplaceReplica(*r.markFailed(err))
+	return r.open()
 }

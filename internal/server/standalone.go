@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/groupname"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/roster"
@@ -65,6 +66,9 @@ func (s *Store) moveTo(ctx context.Context, address string, stored []string) err
 		return err
 	}
 	for i, file := range provision.StandaloneFiles(s.options.Directory) {
+		if s.node.replicas[i].failure() != nil { // its group has not moved
+			continue
+		}
 		if err := provision.ReplaceAddress(file, stored[i], address); err != nil {
 			return err
 		}
@@ -106,15 +110,22 @@ func (n *RunningNode) checkMembers(self uint32, members []replication.Member) er
 
 // awaitServing moves each group to an address, and waits until all groups are serving and the shard map has that
 // address. stored are the addresses in the node files, which apply to the initial members.
+//
+// It does not wait for a shard that is damaged, unless all are, nor for one that is at that address when it restarts.
 func (s *Store) awaitServing(ctx context.Context, address string, stored []string) error {
 	return operator.Poll(ctx, func() (err error) {
+		var awaited []*localReplica
 		for i, r := range s.node.replicas {
-			err = errors.Join(err, r.move(ctx, address, stored[i]))
+			failure := r.failure()
+			optional := isDamaged(failure) && s.node.hasIntactShard() || fsutil.IsIOError(failure) && stored[i] == address
+			if r.config.Group == config.CoordinatorGroup || !optional {
+				awaited, err = append(awaited, r), errors.Join(err, r.move(ctx, address, stored[i]))
+			}
 		}
 		if err != nil {
 			return err
 		}
-		for _, r := range s.node.replicas {
+		for _, r := range awaited {
 			router := s.node.router.connected()
 			if router == nil || !r.describe().GetServing() ||
 				router.Map().Members(r.config.Group)[0].Address != address {
@@ -122,6 +133,12 @@ func (s *Store) awaitServing(ctx context.Context, address string, stored []strin
 			}
 		}
 		return nil
+	})
+}
+
+func (n *RunningNode) hasIntactShard() bool {
+	return slices.ContainsFunc(n.replicas, func(r *localReplica) bool {
+		return r.config.Group != config.CoordinatorGroup && !isDamaged(r.failure())
 	})
 }
 
@@ -177,6 +194,9 @@ func (n *RunningNode) dialSelf() grpc.DialOption {
 // isOnlyMember reports whether no open replica of the node knows another member.
 func (n *RunningNode) isOnlyMember() bool {
 	return !slices.ContainsFunc(n.local(), func(r *localReplica) bool {
+		if r.config.Group != config.CoordinatorGroup && r.failure() != nil { // it cannot tell
+			return false
+		}
 		// After a restart, Raft reports an earlier membership until it has a leader, but knows the voters from its log.
 		if hosted := r.hosted.Load(); hosted != nil && !hosted.Settled() {
 			return true

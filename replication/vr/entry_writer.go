@@ -82,7 +82,7 @@ func (l *eventLoop) pollWrites() error {
 	written, last, err := l.writer.written, l.writer.last, l.writer.failure
 	l.writer.mu.Unlock()
 	if err != nil {
-		return fmt.Errorf("vr: write: %w", err)
+		return fmt.Errorf("%w: %w", errWrite, err)
 	}
 	if written > l.written {
 		l.written = written

@@ -27,3 +27,6 @@ var ErrWitness = core.ErrWitness
 
 // errStateMachine: a state machine broke its contract.
 var errStateMachine = errors.New("vr: state machine")
+
+// errWrite: the log could not be written.
+var errWrite = errors.New("vr: write")

@@ -293,7 +293,7 @@ func (l *eventLoop) persist(ready *core.Ready) error {
 	}
 	began := l.env.Now()
 	if err := l.options.Storage.Write(Batch(ready.Batch())); err != nil {
-		return fmt.Errorf("vr: write: %w", err)
+		return fmt.Errorf("%w: %w", errWrite, err)
 	}
 	if ready.MustSync {
 		l.counters.durableWrites.Add(l.env.Now().Sub(began))

@@ -146,8 +146,8 @@ type Storage interface {
 	Syncs() uint64
 
 	// MarkClean syncs all writes and then writes the shutdown marker, so that the next Load is Clean. Call it on the
-	// goroutine of Write, after the last Write and the last checkpoint. Do not call it for a replica that has failed or
-	// is recovering.
+	// goroutine of Write, after the last Write and the last checkpoint. Do not call it for a replica that may lack
+	// entries, as after a failed Write or during a recovery.
 	MarkClean() error
 
 	// Close closes the files without writing the shutdown marker. Closing twice is harmless.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/telemetry"
 	"github.com/viewline/viewline/replication/vr/core"
@@ -262,9 +263,10 @@ func (r *Replica) Close() error {
 }
 
 // markClean writes the clean-shutdown marker, after the event loop and its jobs have ended. A replica that has failed
-// or is still recovering may lack entries, and gets no marker. With sync, none is needed.
+// or is still recovering may lack entries, and gets no marker. With sync, none is needed. An I/O error of a checkpoint
+// or of the state machine leaves the log complete.
 func (r *Replica) markClean() error {
-	if r.options.Durability == DurabilitySync || !r.isHealthy() {
+	if r.options.Durability == DurabilitySync || !r.hasWholeLog() {
 		return nil
 	}
 	if err := r.options.Storage.MarkClean(); err != nil {
@@ -273,10 +275,11 @@ func (r *Replica) markClean() error {
 	return nil
 }
 
-func (r *Replica) isHealthy() bool {
+func (r *Replica) hasWholeLog() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.failure == nil && r.status.Status != core.StatusRecovering
+	intact := r.failure == nil || fsutil.IsIOError(r.failure) && !errors.Is(r.failure, errWrite)
+	return intact && r.status.Status != core.StatusRecovering
 }
 
 // receive accepts a message from the transport, on any goroutine.

@@ -9,9 +9,11 @@ import (
 	"reflect"
 	"regexp"
 	"strings"
+	"syscall"
 
 	"github.com/BurntSushi/toml"
 
+	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/textfile"
 )
 
@@ -21,7 +23,9 @@ const fileBytesMax = 16 << 20
 // decodeFile parses a configuration file. Keys are case-insensitive, and unknown or duplicate keys are errors.
 func decodeFile(path string, into any) error {
 	text, err := ReadText(path)
-	if err != nil {
+	if IsDiskError(err) {
+		return err
+	} else if err != nil {
 		return withPath(path, fmt.Errorf("%w: %w", ErrConfig, err))
 	}
 	if strings.TrimSpace(text) == "" {
@@ -54,6 +58,12 @@ func misplacedKeyHint(key toml.Key, into any) string {
 		return ""
 	}
 	return fmt.Sprintf(": move %s above the first [table] header", name)
+}
+
+// IsDiskError reports whether a file is unusable because of its disk, and not because of its path or permissions.
+func IsDiskError(err error) bool {
+	return fsutil.IsIOError(err) && !errors.Is(err, os.ErrPermission) && !errors.Is(err, syscall.ENOTDIR) &&
+		!errors.Is(err, syscall.ENAMETOOLONG) && !errors.Is(err, syscall.ELOOP)
 }
 
 // ReadText reads a text file of at most 16 MiB, in any encoding that package textfile supports.
