@@ -16,7 +16,7 @@ const module = "github.com/viewline/viewline/"
 // its own layer and the layers below. An entry also covers the packages below it, and the longest entry wins.
 var layers = [][]string{
 	{"internal", "proto", "keys", "txn"},
-	{"check", "txn/commit", "txn/history", "txn/terminate", "replication", "coordinator/state", "internal/plan", "internal/filelink", "internal/rows"},
+	{"check", "txn/commit", "txn/history", "txn/terminate", "replication", "coordinator/state", "internal/plan", "internal/filelink", "internal/repair", "internal/rows"},
 	{"internal/route", "internal/wire", "internal/service", "internal/operator", "internal/access/roles", "internal/plan/planwire", "internal/trace", "internal/health/local"},
 	{"clerk", "coordinator", "shardserver", "manage"},
 	{"internal/server", "cluster"},

@@ -67,7 +67,9 @@ func (n *RunningNode) addReplica(cfg *config.NodeConfig) error {
 	n.replicasMu.Lock()
 	n.replicas = append(slices.Clone(n.replicas), r)
 	n.replicasMu.Unlock()
-	if err := r.openAgain(); err != nil {
+	if err := r.openAgain(); r.repairOf(err) != nil {
+		r.replaceWithStandIn(err)
+	} else if err != nil {
 		return errors.Join(err, n.removeReplica(r))
 	}
 	r.startTasks()

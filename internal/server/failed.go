@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,8 @@ import (
 func (r *localReplica) tolerates(err error) bool {
 	s := r.node.store
 	switch {
+	case r.repairOf(err) != nil:
+		return true
 	case s == nil, s.record == nil && r.config.Group == config.CoordinatorGroup, s.record != nil && !s.record.Formed:
 		return false
 	case isDamaged(err), s.record != nil && errors.Is(err, datadir.ErrNotInitialized):
@@ -51,6 +54,11 @@ func (r *localReplica) replaceWithStandIn(cause error) {
 	_ = r.node.rpc.ReplaceReplica(*r.standIn(cause)) // it is valid
 }
 
+// adviseRestore adds the remedy for a lone replica to damage that a start has found.
+func adviseRestore(damage error) error {
+	return fmt.Errorf("%w; if its group has no other replica, restore a backup", damage)
+}
+
 // closeFailed closes what is open of a replica that has failed.
 func (r *localReplica) closeFailed() {
 	if err := r.close(); err != nil {
@@ -58,23 +66,30 @@ func (r *localReplica) closeFailed() {
 	}
 }
 
-// standIn closes the replica, and returns a failedReplica that reports the cause.
+// standIn returns a failedReplica that reports why the replica is not open. It closes what is open of it, unless a
+// repair needs that.
 func (r *localReplica) standIn(cause error) *rpc.Replica {
-	message := "the replica has stopped; it restarts when its disk works"
-	if isDamaged(cause) {
-		message = "the replica cannot be opened; the node runs without it"
-		cause = fmt.Errorf("%w; if its group has no other replica, restore a backup", cause)
-	}
-	if r.closedBy == nil || r.closedBy.Error() != cause.Error() {
-		r.options.Logger.Error(message, "data", r.config.Data, "error", cause)
-	}
-	r.closedBy = cause
-	r.closeFailed()
 	failed := &failedReplica{replication.Status{
 		Group: replication.GroupID(r.config.Group), Replica: replication.ReplicaID(r.config.Replica),
 		Protocol: "stopped",
 		Backend:  r.config.Backend, Durability: r.config.Durability, Failure: cause,
 	}}
+	message, logged := "the replica has stopped; it restarts when its disk works", cause
+	switch damage := r.repairOf(cause); {
+	case damage != nil:
+		message, logged = "the checkpoint is damaged; it is fetched from another replica", damage
+		failed.status.Protocol, failed.status.Reason, failed.status.Failure = "transferring", repairReason, nil
+	case isDamaged(cause):
+		message, cause = "the replica cannot be opened; the node runs without it", adviseRestore(cause)
+		failed.status.Failure, logged = cause, cause
+	}
+	if r.closedBy == nil || r.closedBy.Error() != cause.Error() {
+		r.options.Logger.Error(message, "data", r.config.Data, "error", logged)
+	}
+	r.closedBy = cause
+	if failed.status.Failure != nil {
+		r.closeFailed()
+	}
 	hosted := &rpc.Replica{
 		Group: r.config.Group, Replica: r.config.Replica, Incarnation: max(r.config.Incarnation, 1),
 		AddressOf: r.addresses.lookup, Handler: failed, Replicator: failed, Settled: failed.Settled,
@@ -96,7 +111,7 @@ func (r *localReplica) failure() error {
 type failedReplica struct{ status replication.Status }
 
 func (f *failedReplica) closedError() error {
-	return fmt.Errorf("%w: %w", replication.ErrClosed, f.status.Failure)
+	return fmt.Errorf("%w: %w", replication.ErrClosed, cmp.Or(f.status.Failure, errors.New(f.status.Reason)))
 }
 
 // Submit implements replication.Replicator.

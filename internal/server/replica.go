@@ -53,6 +53,9 @@ type localReplica struct {
 	tasks tasks
 	// closedBy is why a stand-in has replaced the replica, or nil. Once the tasks run, only keepOpen uses it.
 	closedBy error
+	// skipsRepair makes the next open do without repairCheckpoint, and repairs counts the successes of that.
+	skipsRepair bool
+	repairs     uint64
 }
 
 // replicaServer is a coordinator or a shard server.
@@ -225,7 +228,7 @@ func (r *localReplica) replicaOptions(identity datadir.Identity, group *transpor
 		Cluster: identity.Cluster, Group: replication.GroupID(r.config.Group), Self: replication.ReplicaID(r.config.Replica),
 		Incarnation: identity.Incarnation - 1, // directories count from 1, memberships from 0
 		Members:     config.ReplicationMembers(r.config.Members), Joining: r.config.Joining, Witness: replication.ReplicaID(config.InitialWitness(r.config)),
-		Leases: config.UsesLeases(r.config), RefuseDamage: r.options.RefuseDamage,
+		Leases: config.UsesLeases(r.config), RefuseDamage: r.options.RefuseDamage, Repair: r.mayRepair(), Repairs: r.repairs,
 		Transport: group, StateMachine: machine, Logger: r.options.Logger, CheckpointEvery: tuning.CheckpointEvery, Trace: r.probe,
 		HeartbeatInterval: tuning.HeartbeatInterval, ViewChangeTimeoutMin: tuning.ViewChangeTimeoutMin, ViewChangeTimeoutMax: tuning.ViewChangeTimeoutMax,
 	}

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/server/config"
 )
 
@@ -64,7 +64,10 @@ func (n *RunningNode) run(ctx context.Context, drain time.Duration) (err error) 
 // error if that must end the node.
 func (r *localReplica) keepOpen(ctx context.Context) error {
 	for {
-		switch {
+		switch damage := r.repairOf(r.closedBy); {
+		case damage != nil:
+			r.repairCheckpoint(ctx, damage)
+			r.closeFailed()
 		case r.closedBy == nil:
 			failure := r.awaitFailure(ctx)
 			if failure == nil {
@@ -112,7 +115,7 @@ func (r *localReplica) reopen() {
 		r.replaceWithStandIn(err)
 		return
 	}
-	r.closedBy = nil
+	r.closedBy, r.skipsRepair = nil, false
 	r.options.Logger.Info("the replica has restarted")
 }
 

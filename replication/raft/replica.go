@@ -119,7 +119,7 @@ func (r *Replica) build() error {
 	r.reads.notify = r.signalReadAck
 	r.rpc = newRPC(o, r.reads, &r.lostLog, telemetry.NewNotices(o.Logger), &r.counters)
 	r.rpc.election, r.rpc.onAsk, r.rpc.onAskResponse = r, r.handleMembershipRequest, r.handleMembershipResponse
-	r.rpc.readIndex = r.readIndex
+	r.rpc.readIndex, r.rpc.serveRepair = r.readIndex, r.serveRepair
 	r.rpc.leases.start(o, r.counters.lastTerm.Load())
 	var library atomic.Pointer[hraft.Raft]
 	r.rpc.leads = func(term uint64) bool {

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/telemetry"
 )
 
@@ -49,6 +50,8 @@ type rpc struct {
 	onSnapshot func(id hraft.ServerID, term, index uint64)
 	// onDamagedSnapshot is called if such a snapshot cannot be read. It must not block.
 	onDamagedSnapshot func(error)
+	// serveRepair is Replica.serveRepair.
+	serveRepair func(atLeast, index, term uint64) ([]byte, replication.ChunkReader, error)
 	// onAsk and onAskResponse handle a membership request (ASK) and its response. They must not block.
 	election             electionState
 	onAsk, onAskResponse func(from peer, m *pb.RaftMessage)

@@ -13,6 +13,7 @@ import (
 	hraft "github.com/hashicorp/raft"
 
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/repair"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/throttle"
@@ -123,6 +124,9 @@ func (o *offer) isComplete() bool {
 
 // openOffer opens a snapshot for the replica to which it is offered.
 func (rpcs *rpc) openOffer(from replication.ReplicaID, request replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
+	if index, term, repairs := repair.ParseRequest(request); repairs {
+		return rpcs.serveRepair(uint64(request.AtLeast), index, term)
+	}
 	if len(request.Resume) != 8 || request.First != 0 {
 		return nil, nil, replication.ErrCheckpointGone
 	}

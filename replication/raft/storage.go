@@ -231,7 +231,10 @@ func (s *Storage) load() error {
 	}
 	switch {
 	case !s.inMemory:
-		return s.snapshots.load()
+		if err = s.snapshots.load(); errors.Is(err, ErrDamaged) {
+			return s.offerRepair(err)
+		}
+		return err
 	case s.marker.state == stateFresh:
 		return s.checkUnused()
 	case s.marker.state == stateClean:
@@ -369,6 +372,9 @@ func (s *Storage) begin(o Options) (lost uint64, err error) {
 		if err := s.wal.start(o.Journal); err != nil {
 			return 0, fmt.Errorf("raft: start the log: %w", err)
 		}
+	}
+	if err := s.enterSnapshotTerm(); err != nil {
+		return 0, fmt.Errorf("raft: write the term: %w", err)
 	}
 	blank := last == 0 && s.snapshots.newest == nil
 	switch {

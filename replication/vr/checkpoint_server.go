@@ -249,7 +249,7 @@ func (r *Replica) serveCheckpoint(_ core.ReplicaID, request replication.Checkpoi
 	if r.options.isWitness() {
 		return nil, nil, fmt.Errorf("%w: a witness has no state", ErrNoCheckpoint)
 	}
-	h, err := r.holdFor(request)
+	h, err := r.holdForRepair(request)
 	if err != nil {
 		r.reportDamage(err)
 		return nil, nil, err

@@ -3,7 +3,9 @@ package vr
 import (
 	"errors"
 	"fmt"
+	"io"
 
+	"github.com/viewline/viewline/internal/repair"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -27,11 +29,59 @@ func (r *Replica) checkDamage(loaded *Loaded) error {
 	}
 	switch {
 	case r.options.RefuseDamage:
-		return fmt.Errorf("vr: load: automatic repair is disabled: %w", found)
+		r.offerRepair(loaded, found)
+		return fmt.Errorf("vr: load: %w: %w", repair.ErrDisabled, found)
 	case r.options.isAlone(loaded):
 		return fmt.Errorf("vr: load: there is no other member to repair it from: %w", found)
 	}
 	return nil
+}
+
+// offerRepair lets the caller of a failed Open replace a damaged checkpoint; see package repair.
+func (r *Replica) offerRepair(loaded *Loaded, found error) {
+	damage, ok := errors.AsType[*repair.Error](found)
+	if o := r.options; ok && !o.isAlone(loaded) && !o.isWitness() && o.Durability != DurabilityMemory {
+		damage.Store = func(header []byte, chunks replication.ChunkReader) error {
+			return storeReplacement(o.Storage, damage, header, chunks)
+		}
+	}
+}
+
+// storeReplacement implements repair.Error.Store.
+func storeReplacement(to Storage, damage *repair.Error, header []byte, chunks replication.ChunkReader) error {
+	identity, _, err := decodeCheckpointHeader(header)
+	if err != nil {
+		return err
+	}
+	if !damage.Accepts(uint64(identity.Meta.Op)) {
+		return ErrNoCheckpoint
+	}
+	receiver, err := to.ReceiveCheckpoint(identity)
+	if err != nil {
+		return err
+	}
+	for err == nil {
+		var chunk replication.Chunk
+		if chunk, err = chunks.Next(); err == nil && chunk.Index >= receiver.Next() {
+			err = receiver.Write(chunk)
+		}
+	}
+	if err == io.EOF { //nolint:errorlint // io.EOF itself marks the end; an error that wraps it does not
+		return receiver.Commit()
+	}
+	return errors.Join(err, receiver.Abort())
+}
+
+// holdForRepair is holdFor, but also requests a newer checkpoint if this replica's cannot repair another's.
+func (r *Replica) holdForRepair(request replication.CheckpointRequest) (*openCheckpoint, error) {
+	if _, _, repairs := repair.ParseRequest(request); !repairs {
+		return r.holdFor(request)
+	}
+	h, err := r.holdFor(replication.CheckpointRequest{AtLeast: request.AtLeast})
+	if errors.Is(err, ErrNoCheckpoint) {
+		_ = r.mailbox.putCheckpoint(make(chan error, 1)) // the other replica asks again
+	}
+	return h, err
 }
 
 // isAlone reports whether this replica is the only member of the newest epoch that the storage knows.

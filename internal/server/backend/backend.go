@@ -134,6 +134,10 @@ type ReplicaOptions struct {
 	Witness      replication.ReplicaID
 	Leases       bool
 	RefuseDamage bool
+	// Repair makes OpenReplica fail with a repair.Error, if that applies, in place of any other recovery. Repairs counts
+	// those that the node has completed.
+	Repair  bool
+	Repairs uint64
 
 	Transport    *transport.Group
 	StateMachine replication.StateMachine // nil for a witness

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/viewline/viewline/internal/repair"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/raft"
 	"github.com/viewline/viewline/replication/raft/streams"
@@ -84,12 +85,21 @@ func (raftBackend) OpenStorage(o StorageOptions) (Storage, error) {
 		return nil, err
 	}
 	disk, err := raft.OpenStorage(o.Directory, durability)
+	if repair.Of(err) != nil {
+		return damagedStorage{err}, nil
+	}
 	if err != nil {
 		return nil, err
 	}
 	journal := (*raft.Journal)(o.Journal)
 	return &raftStorage{disk: disk, journal: journal, durability: durability, diskSpace: o.DiskSpace}, nil
 }
+
+// damagedStorage reports a repair.Error when VR does: once the replica has the transport that a repair needs.
+type damagedStorage struct{ damage error }
+
+func (s damagedStorage) OpenReplica(*ReplicaOptions) (Replica, error) { return nil, s.damage }
+func (damagedStorage) Close() error                                   { return nil }
 
 type raftStorage struct {
 	disk           *raft.Storage

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/viewline/viewline/internal/repair"
 	"github.com/viewline/viewline/internal/trace/vrtap"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
@@ -86,7 +87,7 @@ func (s *vrStorage) OpenReplica(o *ReplicaOptions) (Replica, error) {
 	options := vr.Options{
 		Cluster: o.Cluster, Group: o.Group, Self: o.Self, Incarnation: o.Incarnation,
 		Members: o.memberIDs(), Joining: o.Joining, Witness: o.Witness, FirstView: firstView(o.Group, o.Members),
-		Transport: streams.Of(o.Transport), Storage: s.Storage, Durability: s.durability, RefuseDamage: o.RefuseDamage,
+		Transport: streams.Of(o.Transport), Storage: s.Storage, Durability: s.durability, RefuseDamage: o.RefuseDamage || o.Repair,
 		StateMachine: o.StateMachine, Logger: o.Logger, CheckpointEvery: o.CheckpointEvery,
 		HeartbeatInterval: o.HeartbeatInterval, ViewChangeTimeoutMin: o.ViewChangeTimeoutMin, ViewChangeTimeoutMax: o.ViewChangeTimeoutMax,
 	}
@@ -96,13 +97,28 @@ func (s *vrStorage) OpenReplica(o *ReplicaOptions) (Replica, error) {
 	}
 	options.CheckpointEveryMax = o.checkpointEveryMax()
 	replica, err := vr.Open(options)
+	if !o.RefuseDamage && errors.Is(err, repair.ErrDisabled) && repair.Of(err) == nil {
+		options.RefuseDamage = false
+		replica, err = vr.Open(options)
+	}
 	if err != nil {
 		return nil, err
 	}
-	return vrReplica{replica}, nil
+	return vrReplica{replica, o.Repairs}, nil
 }
 
-type vrReplica struct{ *vr.Replica }
+type vrReplica struct {
+	*vr.Replica
+	repairs uint64
+}
+
+// Measure includes the repairs that preceded Open.
+func (r vrReplica) Measure() replication.Measures {
+	measures := r.Replica.Measure()
+	measures.Values["damages"] += r.repairs
+	measures.Values["repairs"] += r.repairs
+	return measures
+}
 
 // Settled returns true, because a former member has no vote in a new epoch.
 func (vrReplica) Settled() bool { return true }

@@ -291,7 +291,7 @@ func (f *chunkFile) publish() error {
 	d.mu.Lock()
 	d.checkpoint = f.meta
 	d.mu.Unlock()
-	if err := errors.Join(d.removeOlder(f.meta.Op), d.setNewestFiles(f.files)); err != nil {
+	if err := errors.Join(d.removeOlder(f.meta.Op), d.removeDamaged(f.meta.Op), d.setNewestFiles(f.files)); err != nil {
 		return d.fail(err)
 	}
 	return nil

@@ -110,8 +110,17 @@ func (d *Disk) replace(c *change) error {
 	if err != nil {
 		return d.fail(err)
 	}
-	d.checkpointDamage = nil
+	d.checkpointDamage, d.repair = nil, nil
 	return d.sweepFiles()
+}
+
+// removeDamaged removes a damaged checkpoint once a repair has stored that of op, which may be older. The caller holds
+// publishMu.
+func (d *Disk) removeDamaged(op core.OpNumber) error {
+	if d.repair == nil || d.repair.Store == nil || !d.repair.Accepts(uint64(op)) {
+		return nil
+	}
+	return removeCheckpointsExcept(d.directory, op)
 }
 
 // removeCheckpointsExcept removes all checkpoints but that of op. It syncs the directory, so that a damaged one cannot

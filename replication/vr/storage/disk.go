@@ -10,6 +10,7 @@ import (
 
 	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/internal/repair"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/filestore"
 	"github.com/viewline/viewline/replication/internal/wal"
@@ -84,6 +85,8 @@ type Disk struct {
 	// not wait for a directory fsync or the removal of a large file.
 	publishMu   sync.Mutex
 	newestFiles *filestore.Checkpoint // of the newest checkpoint, or nil; guarded by publishMu
+	// repair is set by Load if only the checkpoint is damaged. Afterwards it is guarded by publishMu.
+	repair *repair.Error
 
 	space           diskspace.Gauge
 	checkpointBytes atomic.Int64 // of the newest checkpoint, with its files

@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"github.com/viewline/viewline/internal/repair"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -116,6 +117,13 @@ func (d *Disk) readAll() (vr.Loaded, error) {
 		return vr.Loaded{}, err
 	}
 	loaded.Damage = toVRDamage(salvage(d.directory, d.log.extent(), &loaded, append(findings, damage...)))
+	if e := d.log.extent(); len(damage) == 0 && len(loaded.Damage) == 1 {
+		lost := &loaded.Damage[0]
+		d.repair = &repair.Error{
+			Err: lost.Err, Checkpoint: uint64(lost.Last), LogBase: uint64(e.base), LogEnd: uint64(e.last),
+		}
+		lost.Err = d.repair
+	}
 	if len(loaded.Damage) == 0 {
 		// With damage, only the commit-number in replica.db counts, because Force may have lowered it.
 		loaded.HardState.Commit = max(loaded.HardState.Commit, commit)

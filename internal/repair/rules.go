@@ -1,0 +1,13 @@
+package repair
+
+import "github.com/viewline/viewline/internal/omit"
+
+// The rules of a repair. Mutation tests disable them (docs/internals/MUTATIONS.md).
+const (
+	// RuleReachesLog: a checkpoint replaces a damaged one only if no operation lies between it and the log.
+	RuleReachesLog omit.Rule = iota
+	// RuleCoversCheckpoint: an older checkpoint replaces a damaged one only if the log has the operations between them.
+	RuleCoversCheckpoint
+
+	ruleCount
+)
