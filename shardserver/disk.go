@@ -281,6 +281,7 @@ func (d *diskDriver) describe(into map[string]uint64) {
 	into["disk_full"] = counterOf(d.state >= rows.DiskFull)
 	into["disk_bytes"] = uint64(d.stats.DiskBytes)
 	into["disk_rows"] = uint64(d.stats.Rows)
+	into["disk_verified_at"] = uint64(d.stats.VerifiedAt)
 	into["disk_row_bytes"] = uint64(d.stats.RowBytes)
 	into["unfolded_bytes"] = uint64(status.UnfoldedBytes)
 	into["folds"] = d.folds

@@ -2,18 +2,21 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/filelink"
+	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/lograte"
 	"github.com/viewline/viewline/internal/rows/pebblerows"
 	"github.com/viewline/viewline/internal/rows/rowfiles"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/rpc"
-	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/replication"
 )
 
 const (
@@ -52,7 +55,7 @@ func (r *localReplica) openDisk() (*rowfiles.Disk, error) {
 	}
 	engine, err := pebblerows.New(pebblerows.Options{
 		Directory: filepath.Join(r.config.Data, rowsDirectory), Caches: &r.node.caches, DiskSpace: r.disk,
-		Damaged: report,
+		Damaged: report, Unverified: func(err error) { r.tableUnverified(err, report) },
 	})
 	if err != nil {
 		return nil, fmt.Errorf("cluster: %w", err)
@@ -70,6 +73,24 @@ func (r *localReplica) openDisk() (*rowfiles.Disk, error) {
 		disk.MemoryShare = r.node.equalMemoryShare
 	}
 	return disk, nil
+}
+
+// tableUnverified handles an error of the daily pass. Damage stops the replica only if another one can repair it:
+// otherwise the keys in its intact blocks would become unreadable too.
+func (r *localReplica) tableUnverified(err error, stop func(error)) {
+	members := r.addresses.membership().Members
+	hasCopy := slices.ContainsFunc(members, func(m replication.Member) bool {
+		return uint32(m.ID) != r.config.Replica && !m.Witness
+	})
+	switch {
+	case !errors.Is(err, filelink.ErrDamaged):
+		r.options.Logger.Warn("cannot verify a table; retrying", "error", err)
+	case hasCopy || r.options.RefuseDamage:
+		stop(err)
+	default:
+		r.options.Logger.Error("a table is damaged, and the shard has no other replica; "+
+			"it serves until it reads the damaged part", "error", err)
+	}
 }
 
 // unpinTables requests the checkpoints that free replaced tables, until ctx ends. An idle shard would write none.

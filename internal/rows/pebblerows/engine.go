@@ -28,6 +28,9 @@ type Options struct {
 	DiskSpace diskspace.Meter
 	// Damaged, if set, is called when a store becomes unusable, also while it is opened. It must not block.
 	Damaged func(error)
+	// Unverified, if set, is called when the daily pass cannot read a table, or finds a filelink.ErrDamaged. The store
+	// stays usable. It must not block.
+	Unverified func(error)
 
 	// Tests may change these.
 	disk       vfs.FS

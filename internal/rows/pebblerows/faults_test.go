@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/filelink"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/internal/testutil"
@@ -49,16 +50,59 @@ func flippedBytes(t *testing.T, omitted omit.Set) error {
 
 func TestDamageNeverReadsAsAnotherValue(t *testing.T) { require.NoError(t, flippedBytes(t, 0)) }
 
-func TestCheckpointFindsDamageOfAnUnreadTable(t *testing.T) {
-	damage := make(chan error, 1)
-	f := newFixture(t, Options{Damaged: func(err error) { damage <- err }}, 0)
-	require.NoError(t, f.fold(fill(0, 100, 1, 100)))
-	file, err := os.OpenFile(f.glob("rows/*/*")[0], os.O_WRONLY, 0)
-	require.NoError(t, err)
-	file.WriteAt([]byte("damage"), 5000)
-	file.Close()
-	require.ErrorContains(t, f.fold(nil), "checksum mismatch")
-	require.Equal(t, f.Stats().Damage, <-damage)
+// unreadDamage damages a table that nothing reads, after a pass has found it intact.
+func unreadDamage(t *testing.T, omitted omit.Set) (result error) {
+	synctest.Test(t, func(t *testing.T) {
+		found := make(chan error, 1)
+		f := newFixture(t, Options{Unverified: func(err error) { found <- err }}, omitted)
+		require.NoError(t, f.fold(fill(0, 100, 1, 100)))
+		time.Sleep(2 * verifyDelay)
+		passedAt := f.Stats().VerifiedAt
+		require.NotZero(t, passedAt)
+		file, err := os.OpenFile(f.glob("rows/*/*")[0], os.O_WRONLY, 0)
+		require.NoError(t, err)
+		file.WriteAt([]byte("damage"), 5000)
+		file.Close()
+		time.Sleep(verifyInterval)
+		if len(found) == 0 || f.Stats().VerifiedAt != passedAt {
+			result = errors.New("the damage was not found")
+			return
+		}
+		require.ErrorIs(t, <-found, filelink.ErrDamaged)
+		require.NoError(t, f.fold(nil), "the caller decides whether to stop")
+	})
+	return result
+}
+
+func TestDailyPassFindsDamageOfAnUnreadTable(t *testing.T) { require.NoError(t, unreadDamage(t, 0)) }
+
+func TestDailyPassIsSlowAndContinuesAfterErrorsAndRestarts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var failing atomic.Bool
+		disk := errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if failing.Load() && op.Kind == errorfs.OpFileRead {
+				return syscall.EIO
+			}
+			return nil
+		}))
+		found := make(chan error, 1)
+		f := newFixture(t, Options{disk: disk, tableBytes: 2 << 10, Unverified: func(err error) { found <- err }}, 0)
+		require.NoError(t, f.fold(fill(0, 400, 1, 100)))
+		half := time.Duration(len(f.glob("rows/*/*"))/2) * verifyStep
+		require.Greater(t, half, 4*verifyStep)
+		failing.Store(true)
+		require.ErrorIs(t, <-found, syscall.EIO)
+		failing.Store(false)
+		time.Sleep(verifyDelay + half + verifyStep/2)
+		require.Zero(t, f.Stats().VerifiedAt)
+		require.NoError(t, f.restore())
+		time.Sleep(verifyDelay + half + 2*verifyStep)
+		passedAt := f.Stats().VerifiedAt
+		require.NotZero(t, passedAt)
+		require.NoError(t, f.restore())
+		time.Sleep(2 * verifyDelay)
+		require.Equal(t, passedAt, f.Stats().VerifiedAt)
+	})
 }
 
 func TestDamageOfALargeValueIsFoundBeforePebbleSearchesIt(t *testing.T) {

@@ -31,11 +31,12 @@ const (
 // table is a table on disk.
 type table struct {
 	path string
-	// id and size are set when the file is complete.
-	id    replication.FileID
-	size  int64
-	saved atomic.Bool // a checkpoint has it
-	names int         // guarded by tableFS.mu
+	// id and size are valid once complete is set.
+	complete atomic.Bool
+	id       replication.FileID
+	size     int64
+	saved    atomic.Bool // a checkpoint has it
+	names    int         // guarded by tableFS.mu
 }
 
 // tableFS is the file system of one Pebble database. It is in memory, except for the content of tables. Linking a table

@@ -72,6 +72,7 @@ func (s *store) extract(saved *index, files replication.FileReader) error {
 		t := s.fs.newTable()
 		t.id, t.size = replication.FileID(listed.SHA256), listed.Bytes
 		t.saved.Store(true)
+		t.complete.Store(true)
 		if err := filelink.Extract(files, t.id, t.path); err != nil {
 			return err
 		}

@@ -14,6 +14,8 @@ const (
 	RuleDamage
 	// RuleSweep: a start removes the working directories of earlier runs.
 	RuleSweep
+	// RuleVerifyByClock: a damaged table is reported even if nothing reads it.
+	RuleVerifyByClock
 
 	ruleCount
 )

@@ -12,10 +12,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/viewline/viewline/internal/diskspace"
+	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/internal/rows/rowfiles"
 	"github.com/viewline/viewline/replication"
-	"github.com/viewline/viewline/internal/fsutil"
 )
 
 // The directories in a tableFS.
@@ -51,6 +51,7 @@ type store struct {
 	sizing                    sync.Mutex
 	diskBytes, rows, rowBytes atomic.Int64
 	hits, misses              atomic.Uint64
+	verifiedAt                atomic.Int64
 }
 
 func newStore(e *Engine, directory string) *store {
@@ -79,6 +80,7 @@ func (s *store) open(saved *index, files replication.FileReader) error {
 	}
 	s.signalChange()
 	s.maintainer.Go(s.maintain)
+	s.maintainer.Go(s.verifyByClock)
 	return nil
 }
 
@@ -145,7 +147,7 @@ func (s *store) closeHandle(handle io.Closer) {
 func (s *store) Stats() rowfiles.Stats {
 	stats := rowfiles.Stats{
 		DiskBytes: s.diskBytes.Load(), Rows: s.rows.Load(), RowBytes: s.rowBytes.Load(),
-		CacheHits: s.hits.Load(), CacheMisses: s.misses.Load(),
+		CacheHits: s.hits.Load(), CacheMisses: s.misses.Load(), VerifiedAt: s.verifiedAt.Load(),
 	}
 	if damage := s.damage.Load(); damage != nil {
 		stats.Damage = *damage

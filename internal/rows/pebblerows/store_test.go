@@ -71,7 +71,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	scenarios := [ruleCount]func(*testing.T, omit.Set) error{
 		RuleInvalidate: randomBatches, RuleLateFill: lateFill, RuleAdjacent: randomBatches,
-		RuleDamage: flippedBytes, RuleSweep: leftovers,
+		RuleDamage: flippedBytes, RuleSweep: leftovers, RuleVerifyByClock: unreadDamage,
 	}
 	for rule, scenario := range scenarios {
 		require.Error(t, scenario(t, omit.Of(omit.Rule(rule))), "rule %d", rule)

@@ -79,5 +79,6 @@ func (f *tableFile) Close() error {
 	if f.err != nil {
 		return f.err
 	}
+	f.table.complete.Store(true)
 	return f.File.Close()
 }

@@ -36,6 +36,8 @@ type Stats struct {
 	Rows, RowBytes int64
 	// CacheHits and CacheMisses count the calls of Get by whether the row cache had the key.
 	CacheHits, CacheMisses uint64
+	// VerifiedAt is when all tables were last found intact, in Unix seconds, or 0.
+	VerifiedAt int64
 	// Damage is the first error that makes the store unusable, also one that a background compaction has found.
 	Damage error
 }

@@ -297,6 +297,8 @@ func spillMetrics() []metric {
 			"1 if the replica keeps its data on disk, and only recent versions in memory."),
 		gauge("shard_disk_bytes", "disk_bytes", "Size of the tables of a spilled replica."),
 		gauge("shard_disk_rows", "disk_rows", "Estimated number of keys in the tables."),
+		gauge("shard_disk_verified_timestamp_seconds", "disk_verified_at",
+			"Unix time of the last pass that found all tables intact; 0 before the first. A pass runs once a day."),
 		gauge("shard_disk_full", "disk_full", "1 if the disk is so full that spilled data cannot grow."),
 		gauge("shard_unfolded_bytes", "unfolded_bytes",
 			"Memory used by changes that wait to be written to the tables."),

@@ -37,7 +37,7 @@ func (s *Store) linkNew(id replication.FileID, path string) (File, bool) {
 	if err != nil || s.closed || s.fs.Link(path, FileName(id)) != nil {
 		return File{}, false
 	}
-	s.entries[id] = &entry{holds: 1, intact: true, size: status.Size()}
+	s.entries[id] = &entry{holds: 1, intact: true, size: status.Size(), shared: true}
 	return File{ID: id, Size: status.Size()}, true
 }
 
@@ -48,9 +48,17 @@ func (r *restoration) LinkTo(id replication.FileID, path string) error {
 		return err
 	}
 	if file.Linked && r.checkpoint.store.fs.LinkTo(FileName(id), path) == nil {
+		r.checkpoint.store.markShared(id)
 		return nil
 	}
 	return filelink.CopyOut(r, id, path)
+}
+
+// markShared records that the state machine has a link to a held file.
+func (s *Store) markShared(id replication.FileID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.entries[id].shared = true
 }
 
 // VerifyLinked makes Load read the linked files too.

@@ -85,8 +85,9 @@ func TestLoadChecksOnlyTheSizeOfALinkedFile(t *testing.T) {
 
 func relinkedDamage(t *testing.T, omitted omit.Set) error {
 	store, file := newStore(Dir(t.TempDir()), omitted), newTable(t, "rows")
-	file.mustLink(t, store)
+	linked := file.mustLink(t, store)
 	file.damage(t)
+	require.ErrorIs(t, store.verify(linked.Manifest().Files[0]), ErrDamaged) // as a transfer would
 	if _, err := file.link(store); !errors.Is(err, filelink.ErrDamaged) {
 		return errors.New("a damaged file was linked again")
 	}

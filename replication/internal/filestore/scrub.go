@@ -17,7 +17,8 @@ const (
 )
 
 // scrubber verifies the stored files a little at a time. Otherwise a file that is kept for months could be damaged
-// unnoticed until the next start, when there is no state in memory from which to rewrite it.
+// unnoticed until the next start, when there is no state in memory from which to rewrite it. That
+// does not apply to a file that the state machine shares: it cannot be rewritten, and its owner verifies it.
 type scrubber struct {
 	written atomic.Int64 // by the last checkpoint
 
@@ -57,13 +58,13 @@ func (s *Store) scrub() (damage error) {
 	return damage
 }
 
-// intactFiles returns the files that are not known to be damaged, sorted.
+// intactFiles returns the files that are neither shared nor known to be damaged, sorted.
 func (s *Store) intactFiles() []File {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var files []File
 	for id, e := range s.entries {
-		if e.intact {
+		if e.intact && !e.shared {
 			files = append(files, File{ID: id, Size: e.size})
 		}
 	}

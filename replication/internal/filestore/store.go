@@ -45,6 +45,8 @@ type entry struct {
 	// intact is set once the file is written or verified, and cleared when damage is found. size is valid if it is set.
 	intact bool
 	size   int64
+	// shared is set if the file is another name of a state machine's own, which that verifies.
+	shared bool
 }
 
 // New returns the Store of an FS. It does no I/O.
@@ -205,7 +207,7 @@ func (s *Store) publish(temporary string, file File) error {
 		return err
 	}
 	e := s.entries[file.ID]
-	e.intact, e.size = true, file.Size
+	e.intact, e.size, e.shared = true, file.Size, false
 	delete(s.writing, temporary)
 	return nil
 }
