@@ -15,7 +15,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/manage"
@@ -128,8 +127,10 @@ func TestDamagedTableStopsOnlyItsReplica(t *testing.T) {
 		table, size := s.openTable(primary)
 		table.WriteAt(make([]byte, size), 0)
 		s.requireKeys()
-		s.requireCopy(primary)
-		require.Equal(s, s.layout.Backend == config.BackendVR, s.replica(primary) == before, "only VR repairs")
+		s.settle(s.manager(s.all...))
+		require.Same(s, before, s.replica(primary))
+		require.Greater(s, int(before.describe().GetCounters()["disk_rows"]), spilledKeys/2)
+		require.Empty(s, s.files(primary, "VERIFY"))
 		require.Same(s, other, s.nodes[primary].node.localOf(2).hosted.Load())
 		finish()
 	})
