@@ -103,7 +103,7 @@ func OpenIn(e env.Env, options Options) (*Replica, error) {
 	r.background, r.cancel = context.WithCancel(context.Background())
 	if loaded.Checkpoint.Op > 0 {
 		if err := r.restore(loaded.Checkpoint); err != nil {
-			return nil, err
+			return nil, errors.Join(err, r.keepClean(&loaded))
 		}
 		r.applied.Store(uint64(loaded.Checkpoint.Op))
 	}
@@ -273,6 +273,14 @@ func (r *Replica) markClean() error {
 		return fmt.Errorf("vr: clean shutdown: %w", err)
 	}
 	return nil
+}
+
+// keepClean restores the shutdown marker that Load has removed, when Open fails before it has written anything else.
+func (r *Replica) keepClean(loaded *Loaded) error {
+	if r.options.mayLack(loaded) || len(loaded.Damage) > 0 {
+		return nil
+	}
+	return r.markClean()
 }
 
 func (r *Replica) hasWholeLog() bool {
