@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/filelink"
 	"github.com/viewline/viewline/internal/testutil"
 )
@@ -55,8 +56,64 @@ func TestUnreadableFileIsNoDamage(t *testing.T) {
 	})
 }
 
-// zeroTables overwrites the tables of a node's replica.
-func (s *spilledFleet) zeroTables(i int) (damage func()) {
+// failFor makes an operation fail on all disks while a client uses the shard, and requires that all is well soon after.
+func (s *spilledFleet) failFor(duration time.Duration, operation diskwatch.Operation) {
+	s.Helper()
+	before := s.replica(1).hosted.Load()
+	s.failing.Store(&operation)
+	for n, end := 0, time.Now().Add(duration); time.Now().Before(end); n++ {
+		ctx, cancel := context.WithTimeout(s.ctx, time.Second)
+		s.client.Get(ctx, spilledKey(n%spilledKeys))
+		s.client.Put(ctx, "a/during", nil)
+		<-ctx.Done()
+		cancel()
+		for _, i := range s.all {
+			require.False(s, isDamaged(s.replica(i).failure()), "%v", s.replica(i).failure())
+			require.Empty(s, s.files(i, filelink.VerifyName))
+		}
+	}
+	s.failing.Store(nil)
+	time.Sleep(5 * time.Second)
+	require.NotSame(s, before, s.replica(1).hosted.Load())
+	for _, i := range s.all {
+		require.Equal(s, "normal", s.shardStatus(i).Protocol)
+		require.Zero(s, s.shardStatus(i).Counters["checkpoint_fetches"])
+	}
+	s.requireKeys()
+}
+
+func TestReplicasRestartAfterDiskErrors(t *testing.T) {
+	for _, nodes := range testutil.Size([]int{1}, []int{1, 3}) {
+		onSpilledFleets(t, nodes, func(s *spilledFleet) {
+			s.failFor(testutil.Size(5*time.Second, 30*time.Second), diskwatch.Read)
+			s.failFor(5*time.Second, diskwatch.Write)
+		})
+	}
+}
+
+// Without shutdown markers, all replicas would have to assume that they have lost operations.
+func TestAsyncReplicasRestartAfterFailedCheckpoints(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	layout := spilledLayout()
+	layout.Durability = "async"
+	testutil.RunVirtual(t, "vr", func(t *testing.T) {
+		withSpilledShard(3, func(s *spilledFleet) {
+			require.NoError(s, s.client.Delete(s.ctx, spilledKey(0)))
+			s.failing.Store(new(diskwatch.Read))
+			time.Sleep(20 * time.Second) // the fold of a delete reads its row
+			s.failing.Store(nil)
+			time.Sleep(5 * time.Second)
+			for _, i := range s.all {
+				require.Equal(s, "normal", s.shardStatus(i).Protocol)
+			}
+			require.NoError(s, s.client.Put(s.ctx, spilledKey(0), spilledValue(0)))
+			s.requireKeys()
+		})(newFleet(t, layout))
+	})
+}
+
+// openTables returns a function that damages all tables of a replica, even after its node has stopped.
+func (s *spilledFleet) openTables(i int) (damage func()) {
 	var tables []*os.File
 	for _, path := range s.files(i, "rows/*/*.sst") {
 		table, err := os.OpenFile(path, os.O_WRONLY, 0)
@@ -74,7 +131,7 @@ func (s *spilledFleet) zeroTables(i int) (damage func()) {
 func TestStoreServesItsIntactShard(t *testing.T) {
 	onSpilledFleets(t, 1, func(s *spilledFleet) {
 		require.NoError(s, s.client.Put(s.ctx, "other shard", []byte("v")))
-		s.zeroTables(1)()
+		s.openTables(1)()
 		require.NoError(s, filelink.RequestVerification(s.replica(1).config.Data))
 		require.NoError(s, s.stop(1))
 		refusing := s.options(1)
@@ -92,7 +149,7 @@ func TestStoreServesItsIntactShard(t *testing.T) {
 func TestDailyPassLeavesALoneReplicaServing(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	onSpilledFleets(t, 1, func(s *spilledFleet) {
-		s.zeroTables(1)()
+		s.openTables(1)()
 		time.Sleep(70 * time.Second)
 		require.NoError(s, s.client.Put(s.ctx, spilledKey(spilledKeys), nil))
 		require.Zero(s, s.replica(1).describe().GetCounters()["disk_verified_at"])
@@ -121,7 +178,7 @@ func TestDailyPassRepairsAnIdleBackup(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	onSpilledFleets(t, 3, func(s *spilledFleet) {
 		backup := 1 + s.primary()%3
-		s.zeroTables(backup)()
+		s.openTables(backup)()
 		time.Sleep(140 * time.Second)
 		require.EqualValues(s, 1, s.replica(backup).repairs)
 		for _, i := range s.all {
@@ -135,8 +192,8 @@ func TestDamagedMajorityIsRepairedWhileItRuns(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	onSpilledFleets(t, 3, func(s *spilledFleet) {
 		primary := s.primary()
-		s.zeroTables(primary)()
-		s.zeroTables(1 + primary%3)()
+		s.openTables(primary)()
+		s.openTables(1 + primary%3)()
 		finish := s.load(s.all...)
 		s.requireKeys()
 		time.Sleep(70 * time.Second)
@@ -148,6 +205,7 @@ func TestDamagedMajorityIsRepairedWhileItRuns(t *testing.T) {
 // The intact replica has missed the last write, so that exists only in the logs of the damaged ones. Its checkpoint is
 // too old for them, and it has restarted without a primary.
 func TestDamagedMajorityIsRepairedFromALaggingReplica(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	onSpilledFleets(t, 3, func(s *spilledFleet) {
 		for n := range 3 {
 			require.NoError(s, s.client.Put(s.ctx, "a/early", []byte{byte(n)}))
@@ -160,7 +218,7 @@ func TestDamagedMajorityIsRepairedFromALaggingReplica(t *testing.T) {
 		require.NoError(s, s.stop(3))
 		require.NoError(s, s.client.Put(s.ctx, "a/last", []byte("acknowledged")))
 		for i := 1; i <= 2; i++ {
-			damage := s.zeroTables(i)
+			damage := s.openTables(i)
 			require.NoError(s, filelink.RequestVerification(s.replica(i).config.Data))
 			s.kill(i)
 			damage()

@@ -110,6 +110,11 @@ func (r *localReplica) failure() error {
 // replica that has stopped.
 type failedReplica struct{ status replication.Status }
 
+func isStandIn(replica *rpc.Replica) bool {
+	_, is := replica.Replicator.(*failedReplica)
+	return is
+}
+
 func (f *failedReplica) closedError() error {
 	return fmt.Errorf("%w: %w", replication.ErrClosed, cmp.Or(f.status.Failure, errors.New(f.status.Reason)))
 }

@@ -9,12 +9,14 @@ import (
 	"path/filepath"
 	"slices"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/manage"
@@ -30,11 +32,21 @@ type spilledFleet struct {
 	all    []int
 	client *clerk.Clerk
 	free   atomic.Uint64 // on each disk; 0: all of it
+	// failing is the operation that fails on each disk, or nil.
+	failing atomic.Pointer[diskwatch.Operation]
 }
 
 // Measure implements replication.DiskMeter for all nodes.
 func (s *spilledFleet) Measure(string) (free, total uint64, known bool) {
 	return cmp.Or(s.free.Load(), 10<<30), 10 << 30, true
+}
+
+// Inject implements diskwatch.Faults for all nodes.
+func (s *spilledFleet) Inject(operation diskwatch.Operation) error {
+	if failing := s.failing.Load(); failing != nil && *failing == operation {
+		return syscall.EIO
+	}
+	return nil
 }
 
 func spilledKey(n int) string { return fmt.Sprintf("a/%03d", n) }
@@ -46,10 +58,18 @@ func spilledValue(n int) []byte {
 }
 
 func onSpilledFleets(t *testing.T, nodes int, scenario func(*spilledFleet)) {
-	onBothBackends(t, provision.StoreLayout{Shards: 2, Placement: "range", Splits: []string{"b"}}, func(f *fleet) {
+	onBothBackends(t, spilledLayout(), withSpilledShard(nodes, scenario))
+}
+
+func spilledLayout() provision.StoreLayout {
+	return provision.StoreLayout{Shards: 2, Placement: "range", Splits: []string{"b"}}
+}
+
+func withSpilledShard(nodes int, scenario func(*spilledFleet)) func(*fleet) {
+	return func(f *fleet) {
 		s := &spilledFleet{fleet: f, all: []int{1}}
 		f.history = 4 * time.Second
-		f.adjust = func(o *NodeOptions) { o.memoryBudget, o.diskSpace = 256<<10, s }
+		f.adjust = func(o *NodeOptions) { o.memoryBudget, o.diskSpace, o.diskFaults = 256<<10, s, s }
 		if nodes == 1 {
 			f.start(1)
 		} else {
@@ -62,7 +82,7 @@ func onSpilledFleets(t *testing.T, nodes int, scenario func(*spilledFleet)) {
 		}
 		time.Sleep(2 * f.history)
 		scenario(s)
-	})
+	}
 }
 
 func (s *spilledFleet) requireKeys() {

@@ -111,14 +111,12 @@ func (n *RunningNode) checkMembers(self uint32, members []replication.Member) er
 // awaitServing moves each group to an address, and waits until all groups are serving and the shard map has that
 // address. stored are the addresses in the node files, which apply to the initial members.
 //
-// It does not wait for a shard that is damaged, unless all are, nor for one that is at that address when it restarts.
+// It skips the shards that may stay closed.
 func (s *Store) awaitServing(ctx context.Context, address string, stored []string) error {
 	return operator.Poll(ctx, func() (err error) {
 		var awaited []*localReplica
 		for i, r := range s.node.replicas {
-			failure := r.failure()
-			optional := isDamaged(failure) && s.node.hasIntactShard() || fsutil.IsIOError(failure) && stored[i] == address
-			if r.config.Group == config.CoordinatorGroup || !optional {
+			if !r.mayStayClosed(stored[i] != address) {
 				awaited, err = append(awaited, r), errors.Join(err, r.move(ctx, address, stored[i]))
 			}
 		}
@@ -136,9 +134,17 @@ func (s *Store) awaitServing(ctx context.Context, address string, stored []strin
 	})
 }
 
-func (n *RunningNode) hasIntactShard() bool {
-	return slices.ContainsFunc(n.replicas, func(r *localReplica) bool {
-		return r.config.Group != config.CoordinatorGroup && !isDamaged(r.failure())
+// mayStayClosed reports whether a store serves without this replica. A damaged shard needs another that is intact. Any
+// other closed shard restarts later, which is too late if the store moves to a new address.
+func (r *localReplica) mayStayClosed(moves bool) bool {
+	if r.config.Group == config.CoordinatorGroup || !isStandIn(r.hosted.Load()) {
+		return false
+	}
+	if !isDamaged(r.failure()) {
+		return !moves
+	}
+	return !r.options.RefuseDamage && slices.ContainsFunc(r.node.replicas, func(other *localReplica) bool {
+		return other.config.Group != config.CoordinatorGroup && !isDamaged(other.failure())
 	})
 }
 
@@ -146,6 +152,9 @@ func (n *RunningNode) hasIntactShard() bool {
 func (r *localReplica) move(ctx context.Context, address, stored string) error {
 	replica := r.hosted.Load()
 	if failure := replica.Replicator.Status().Failure; failure != nil {
+		if isStandIn(replica) && !isDamaged(failure) && !fsutil.IsIOError(failure) {
+			return failure // its files are being verified
+		}
 		return operator.Final{Err: fmt.Errorf("cluster: %s: %w", groupname.Label(r.config.Group), failure)}
 	}
 	membership := r.addresses.membership()
