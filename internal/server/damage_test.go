@@ -223,6 +223,12 @@ func TestDamagedMajorityIsRepairedFromALaggingReplica(t *testing.T) {
 			s.kill(i)
 			damage()
 		}
+		refusing := s.options(1, s.all...)
+		refusing.Node.RefuseDamage = true
+		err := s.launch(1, refusing)()
+		require.True(s, isDamaged(err))
+		require.NotContains(s, err.Error(), "do not")
+
 		s.start(1, s.all...)
 		s.start(2, s.all...)
 		time.Sleep(15 * time.Second)

@@ -85,8 +85,8 @@ func (raftBackend) OpenStorage(o StorageOptions) (Storage, error) {
 		return nil, err
 	}
 	disk, err := raft.OpenStorage(o.Directory, durability)
-	if repair.Of(err) != nil {
-		return damagedStorage{err}, nil
+	if damage := repair.Of(err); damage != nil {
+		return damagedStorage{damage}, nil //nolint:nilerr // OpenReplica returns it
 	}
 	if err != nil {
 		return nil, err

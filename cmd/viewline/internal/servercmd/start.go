@@ -18,6 +18,7 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/threads"
 	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/repair"
 	"github.com/viewline/viewline/internal/server"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
@@ -188,6 +189,9 @@ func (a *app) addStartHint(f *startFlags, err error) error {
 		return cli.WithHint(err, "another program is listening there: stop it, or pass another address with --admin HOST:PORT")
 	case errors.Is(err, syscall.EADDRINUSE):
 		return cli.WithHint(err, "another program is listening there: stop it, or pass another address with --listen HOST:PORT")
+	case repair.Of(err) != nil && f.refuseDamage && len(f.join.addresses) > 0:
+		return cli.WithHint(err, "keep the directory, and start without --refuse-damage: "+
+			"the replica then fetches the checkpoint of another")
 	case isUnusableReplica(err) && len(f.join.addresses) > 0:
 		return cli.WithHint(err, "if the other nodes serve its group, "+
 			"move that replica's directory (such as shard-1-2) out of "+
