@@ -12,7 +12,7 @@ FUZZ ?= 20000x
 MINUTES ?= 30
 MUTANTS ?= $$(go run ./internal/testutil/sized mutants || echo ./...)
 
-.PHONY: help help-all nightly build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill bench-disk operations mixed sustained-state deployments growth backups monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-random bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release
+.PHONY: help help-all nightly build test full all-calls mutants e2e browser python screenshot race lint lint-scripts lint-examples cross generate generate-check promises fuzz sim sim-joins sim-spills chaos-spill sick-parts false-alarms bench-disk operations mixed sustained-state deployments growth backups monitoring chaos benchmarks readme bench bench-workloads bench-clients bench-load bench-import bench-trace bench-histograms bench-scale bench-random bench-moves bench-shards bench-protocols bench-replication bench-peers bench-postgres bench-release
 
 define HELP
 Build
@@ -184,6 +184,15 @@ monitoring: ## run the dashboard's queries and the latency alerts against loaded
 
 chaos: ## kill, stop and divide real processes under load
 	scripts/chaos.sh
+
+sick-parts: $(if $(BINARY),,build) ## pauses and reports with a sick disk or link: half an hour, resumable; needs root and strace; takes HOLD, CASES, PARALLEL, BINARY
+	$(call sick-test,TestSickParts)
+
+false-alarms: $(if $(BINARY),,build) ## changes of primary without a sick node: 40 minutes, resumable; takes the variables of sick-parts
+	$(call sick-test,TestFalseAlarms)
+
+sick-test = go test -tags e2e -vet=off ./cmd/viewline/internal/chaos -run '^$(1)$$/$(CASES)' -v -count 1 -timeout 0 \
+	-parallel $(or $(PARALLEL),1) -results $(TOOLS)/sick -hold $(or $(HOLD),0) -binary $(abspath $(or $(BINARY),$(TOOLS)/viewline))
 
 chaos-spill: build ## 20 minutes of faults and moves on each backend, with more data than memory
 	for backend in vr raft; do $(TOOLS)/viewline chaos --spill --moves --backend $$backend --duration 20m || exit; done

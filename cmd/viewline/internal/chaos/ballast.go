@@ -92,8 +92,12 @@ func (r *run) checkSpilled(ctx context.Context) error {
 	if !r.options.Spill {
 		return nil
 	}
+	survey := r.target.SurveyStates
+	if r.cluster != nil {
+		survey = r.cluster.Survey // it is faster
+	}
 	var spilled, stored uint64
-	for _, replica := range r.cluster.Survey(ctx) {
+	for _, replica := range survey(ctx) {
 		shard := counters.OfShard(replica.Counters)
 		if shard.Spilled {
 			spilled++

@@ -49,6 +49,7 @@ type run struct {
 	cluster     *process.Cluster // nil with Options.Joined
 	joined      *joinedRun       // nil without Options.Joined
 	identity    string           // of the administrator; "" without TLS
+	token       string           // of the clerks' user; "" without TLS
 	pause       time.Duration    // after each step of the clients that otherwise run at full speed
 	random      *rand.Rand       // chooses the faults
 	victim      process.Node     // the backup that is down during a link fault, if any

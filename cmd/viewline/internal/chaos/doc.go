@@ -7,7 +7,8 @@
 //   - Outages: a whole shard is unavailable for minutes, and the throughput of the other shards is measured.
 //
 // With Options.Moves, slots move between the shards throughout. With Options.Joined, the nodes run `viewline start
-// --join`, and the steps of joinedsteps.go replace these faults; joinedchecks.go has what is checked on the way.
+// --join`, and the steps of joinedsteps.go replace these faults; joinedchecks.go has what is checked on the way. The
+// steps of sick.go add disks that hang, are slow or fail for a while, single failed links, and slow name lookups.
 //
 // The workloads are in load.go. At the end, every result that a clerk returned is compared with the stored data, the
 // replicas of each group must have equal states, the history of single keys must be linearizable, and the history of

@@ -16,6 +16,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server/provision"
@@ -28,6 +29,7 @@ const (
 	joinedReplicas = 3
 	machinesMax    = 5
 	shardsMax      = 4
+	joinedUser     = "chaos"
 	// deadAfter is short, so that some faults make the planner replace a node that then returns.
 	deadAfter = 2 * time.Second
 	// joinedPause slows the load down, so that the data of a long run stays small enough to be copied often.
@@ -42,6 +44,8 @@ type joinedRun struct {
 	nodeDial []grpc.DialOption // with TLS
 	// shards are those that have not been removed.
 	shards []uint32
+	// lacking are the kinds of sick parts that this system cannot provide.
+	lacking map[string]bool
 	// lostCopies is the number of copies of each group that the current step may have destroyed.
 	lostCopies atomic.Int32
 	// actions are the commands and faults so far, for the report of a failure.
@@ -59,23 +63,24 @@ func (j *joinedRun) note(format string, arguments ...any) {
 }
 
 // startJoined founds a cluster of three machines with a join token, and sets up the load.
-func (r *run) startJoined(ctx context.Context, directory string) (err error) {
+func (r *run) startJoined(ctx context.Context, directory string) error {
 	j := &joinedRun{run: r}
 	if err := j.prepare(directory); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, healthyTimeout)
+	timeout := healthyTimeout
+	if r.options.Spill {
+		timeout += ballastTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if err := j.found(ctx); err != nil {
 		return err
 	}
-	options := r.clerkOptions()
-	r.manager, err = manage.Dial(ctx, manage.Options{
-		Coordinators: options.Coordinators, Identity: options.Identity, DialOptions: options.DialOptions,
-	})
-	if err != nil {
+	if err := j.connect(ctx); err != nil {
 		return err
 	}
+	j.findSickFaults(ctx)
 	if err := j.operate(ctx, "plan", "--dead-after", deadAfter.String(), "--wait"); err != nil {
 		return err
 	}
@@ -101,6 +106,9 @@ func (j *joinedRun) prepare(directory string) (err error) {
 	}
 	j.fleet = &fleet{
 		binary: r.options.Binary, directory: directory, network: r.network, flags: []string{"--token-file", token},
+	}
+	if r.options.Spill {
+		j.flags = append(j.flags, "--memory", strconv.Itoa(spillMemory>>20)+"MiB")
 	}
 	r.joined, r.target, r.pause = j, j, joinedPause
 	if probe, err := newDisk(); err != nil {
@@ -150,6 +158,43 @@ func (j *joinedRun) found(ctx context.Context) error {
 	return err
 }
 
+// connect dials the administrator's client, and creates the user of the clerks. Unlike an administrator, that user can
+// be served only by nodes that reach the coordinator.
+func (j *joinedRun) connect(ctx context.Context) (err error) {
+	options := j.clerkOptions()
+	j.manager, err = manage.Dial(ctx, manage.Options{
+		Coordinators: options.Coordinators, Identity: options.Identity, DialOptions: options.DialOptions,
+	})
+	if err != nil {
+		return err
+	}
+	if err := j.runCommand(ctx, nil, "user", "add", joinedUser, "write:"); err != nil {
+		return err
+	}
+	var created struct{ Token string }
+	if err := j.runCommand(ctx, &created, "user", "token", joinedUser); err != nil {
+		return err
+	}
+	j.token = created.Token
+	return operator.Poll(ctx, func() error { return j.checkUserKnown(ctx) })
+}
+
+// checkUserKnown returns an error unless every node accepts the clerks' token.
+func (j *joinedRun) checkUserKnown(ctx context.Context) error {
+	for _, m := range j.List() {
+		options := j.clerkOptions()
+		options.Coordinators = []string{m.Address}
+		c, err := clerk.Dial(ctx, options)
+		if err == nil {
+			err = c.Close()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // Shards implements target.
 func (j *joinedRun) Shards() []uint32 { return j.shards }
 
@@ -163,9 +208,12 @@ func (j *joinedRun) supports(kind string) bool {
 	case "failed-disk":
 		return runtime.GOOS == "linux"
 	default:
-		return true
+		return !j.lacking[kind]
 	}
 }
+
+// omits reports whether a kind of step is not requested, or not supported.
+func (j *joinedRun) omits(kind string) bool { return !j.options.requests(kind) || !j.supports(kind) }
 
 // runSteps takes each requested kind of step once per round, in random order.
 func (j *joinedRun) runSteps(ctx context.Context) error {
@@ -173,9 +221,7 @@ func (j *joinedRun) runSteps(ctx context.Context) error {
 	began := time.Now()
 	done := func(round int) bool { return round >= j.options.Rounds && time.Since(began) >= j.options.Duration }
 	for round := 0; !done(round); round++ {
-		steps := slices.DeleteFunc(joinedSteps(), func(s step) bool {
-			return !j.options.requests(s.kind) || !j.supports(s.kind)
-		})
+		steps := slices.DeleteFunc(joinedSteps(), func(s step) bool { return j.omits(s.kind) })
 		if len(steps) == 0 {
 			return fmt.Errorf("%w: this system supports none of the requested kinds", ErrVoid)
 		}

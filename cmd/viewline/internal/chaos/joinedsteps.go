@@ -48,7 +48,7 @@ func joinedSteps() []step {
 	for _, kind := range machineFaults() {
 		steps = append(steps, step{kind, func(j *joinedRun, ctx context.Context) error { return j.outlast(ctx, kind) }})
 	}
-	return steps
+	return append(steps, sickSteps()...)
 }
 
 // JoinedKinds returns the kinds of steps with Options.Joined.
@@ -59,7 +59,7 @@ func JoinedKinds() (kinds []string) {
 	return kinds
 }
 
-// machineFaults returns the kinds that inject accepts.
+// machineFaults returns the kinds that inject accepts, besides sickDiskKinds.
 func machineFaults() []string {
 	return []string{"kill", "stop", "partition", "full-disk", "failed-disk"}
 }
@@ -84,8 +84,11 @@ func (j *joinedRun) inject(ctx context.Context, kind string, m *machine) (heal f
 		return j.run.network.heal, j.run.network.drop(links...)
 	case "full-disk":
 		return m.disk.free, m.disk.fill()
-	default:
+	case "failed-disk":
 		return restart, breakWrites(m.Process.Pid())
+	default:
+		t, err := m.sicken(ctx, kind)
+		return t.detach, err
 	}
 }
 
@@ -117,6 +120,9 @@ func (j *joinedRun) outlast(ctx context.Context, kind string) error {
 // duringFault runs a task while a random machine other than spared is briefly faulty.
 func (j *joinedRun) duringFault(ctx context.Context, spared *machine, task func() error) error {
 	kinds := machineFaults()
+	if sick := slices.DeleteFunc(sickDiskKinds(), j.omits); len(sick) > 0 {
+		kinds = append(kinds, sick[j.random.IntN(len(sick))])
+	}
 	others := slices.DeleteFunc(slices.Clone(j.List()), func(m *machine) bool { return m == spared })
 	kind, m := kinds[j.random.IntN(len(kinds))], others[j.random.IntN(len(others))]
 	delay := time.Duration(j.random.Int64N(int64(faultDelayMax)))

@@ -71,7 +71,7 @@ type Options struct {
 	// Moves keeps moving slots between the shards during the faults, except for shard-away. It does not support durability
 	// async, and needs ten accounts for each shard.
 	Moves bool
-	// Spill gives the shards more data than memory. It does not support Joined, range placement and durability memory.
+	// Spill gives the shards more data than memory. It does not support range placement and durability memory.
 	Spill bool
 	// Joined runs nodes of `viewline start --join`, and mixes the faults with an operator's commands; see JoinedKinds.
 	// It supports only the defaults of Replicas, Durability, Witness, Log, Placement and Moves.
@@ -150,8 +150,8 @@ func (o *Options) Validate() error {
 	if o.Rounds < 0 || o.Duration < 0 || o.Away < 0 || o.Clerks < 0 || o.Accounts < 0 || o.Accounts == 1 {
 		return fmt.Errorf("%w: Rounds %d, Duration %v, Away %v, Clerks %d, Accounts %d", ErrOptions, o.Rounds, o.Duration, o.Away, o.Clerks, o.Accounts)
 	}
-	if o.Spill && (o.Joined || o.Placement == cluster.PlacementRange || o.Durability == "memory") {
-		return fmt.Errorf("%w: --spill excludes --joined, --placement range and --durability memory", ErrOptions)
+	if o.Spill && (o.Placement == cluster.PlacementRange || o.Durability == "memory") {
+		return fmt.Errorf("%w: --spill excludes --placement range and --durability memory", ErrOptions)
 	}
 	return cmp.Or(o.validateJoined(), o.validateMoves(), o.validateKinds())
 }

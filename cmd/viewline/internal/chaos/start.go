@@ -104,7 +104,7 @@ func (r *run) openNetwork(layout *cluster.Layout) error {
 // clerkOptions returns the options of a clerk outside all partitions.
 func (r *run) clerkOptions() clerk.Options {
 	options := r.network.clerkOptions(r.target.Coordinators(), r.network.dialOptions())
-	options.Identity = r.identity
+	options.Identity, options.Token = r.identity, r.token
 	return options
 }
 

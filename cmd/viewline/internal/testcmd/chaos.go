@@ -57,6 +57,12 @@ majority must serve, a clone must exit, no group may lose a copy, status and /re
 and every command must reach its goal. --seed fixes the steps, and a failure prints them.
 Partitions and full disks need root on Linux.
 
+With --joined, parts also fall sick while their nodes keep running (--kinds sick). A node's writes,
+fsyncs, reads or all of them hang, take 500 ms or fail; one link fails in one or both directions; a
+joining node's name lookups are slow. Clients, which run as an ordinary user, must keep committing,
+status must name the cause, and the cluster must recover without a command. These faults need root
+on Linux. Sick disks also need strace, and sick reads need --spill.
+
 At the end, every acknowledged transaction is compared with the stored data, and the replicas'
 states are compared with each other. Single-key reads and writes must be linearizable. A mixed
 workload of scans, inserts, deletes, counters, appends, expiring leases and historical reads must be
