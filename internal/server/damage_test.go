@@ -188,6 +188,23 @@ func TestDailyPassRepairsAnIdleBackup(t *testing.T) {
 	})
 }
 
+// A member of an earlier release sends no checkpoint either.
+func TestGroupRecoversAReplicaThatGetsNoCheckpoint(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	onSpilledFleets(t, 3, func(s *spilledFleet) {
+		damage := s.openTables(3)
+		require.NoError(s, filelink.RequestVerification(s.replica(3).config.Data))
+		require.NoError(s, s.stop(3))
+		damage()
+		options, healsAt := s.options(3, s.all...), time.Now().Add(10*time.Second)
+		options.Node.Pass = func(group, _, _ uint32) bool { return group != 1 || time.Now().After(healsAt) }
+		require.NoError(s, s.launch(3, options)())
+		time.Sleep(time.Until(healsAt))
+		s.requireCopy(3)
+		require.Zero(s, s.replica(3).repairs)
+	})
+}
+
 func TestDamagedMajorityIsRepairedWhileItRuns(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	onSpilledFleets(t, 3, func(s *spilledFleet) {
@@ -206,7 +223,9 @@ func TestDamagedMajorityIsRepairedWhileItRuns(t *testing.T) {
 // too old for them, and it has restarted without a primary.
 func TestDamagedMajorityIsRepairedFromALaggingReplica(t *testing.T) {
 	testutil.SkipUnlessFull(t)
-	onSpilledFleets(t, 3, func(s *spilledFleet) {
+	layout := spilledLayout()
+	layout.Log = "bbolt" // a VR wal keeps its whole first segment, so any checkpoint would do
+	onBothBackends(t, layout, withSpilledShard(3, func(s *spilledFleet) {
 		for n := range 3 {
 			require.NoError(s, s.client.Put(s.ctx, "a/early", []byte{byte(n)}))
 			time.Sleep(time.Second)
@@ -244,5 +263,5 @@ func TestDamagedMajorityIsRepairedFromALaggingReplica(t *testing.T) {
 		require.NoError(s, err)
 		require.Equal(s, "acknowledged", string(value))
 		s.requireRepaired()
-	})
+	}))
 }

@@ -69,7 +69,7 @@ func (s *Storage) enterSnapshotTerm() error {
 	if current, _ := s.stable.GetUint64([]byte(keyCurrentTerm)); current >= term { // there may be none yet
 		return nil
 	}
-	return s.stable.SetUint64([]byte(keyCurrentTerm), term)
+	return s.stable.SetUint64([]byte(keyCurrentTerm), term) // rule: SnapshotTerm
 }
 
 // serveRepair opens the newest snapshot for a replica whose own, at index and term, is damaged.
@@ -101,8 +101,9 @@ func (r *Replica) learnCommit(index, term uint64) {
 	}
 	request := &hraft.AppendEntriesRequest{
 		RPCHeader: hraft.RPCHeader{ProtocolVersion: hraft.ProtocolVersionMax},
-		Term:      r.raft.CurrentTerm(), PrevLogEntry: index, PrevLogTerm: term, LeaderCommitIndex: index,
+		Term:      r.raft.CurrentTerm(), LeaderCommitIndex: index,
 	}
+	request.PrevLogEntry, request.PrevLogTerm = index, term // rule: LearnMatching
 	select {
 	case r.rpc.consumer <- hraft.RPC{Command: request, RespChan: make(chan hraft.RPCResponse, 1)}:
 	case <-r.stopping:

@@ -19,6 +19,14 @@ const (
 	RuleWriteBeforeRemoval
 )
 
+// The rules of a repair. Tests disable each of them.
+const (
+	// RuleSnapshotTerm: a replica starts in no earlier term than that of its snapshot, which a repair may have fetched.
+	RuleSnapshotTerm omit.Rule = 128 + iota
+	// RuleLearnMatching: a request for a repair commits a log only up to an entry that has the same index and term.
+	RuleLearnMatching
+)
+
 // The rules that keep the newest snapshot complete after a crash. Tests disable each of them.
 const (
 	// RuleSyncSnapshot: a snapshot's name is durable before the previous snapshot, its files or the log are removed.

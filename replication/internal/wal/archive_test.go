@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"errors"
 	"os"
 	"sync/atomic"
 	"testing"
@@ -102,6 +103,12 @@ func TestArchive(t *testing.T) {
 			l.reopen()
 			require.False(l.t, l.has(2))
 		}, 3},
+		{"unreadable file", func(l *archivingLog) {
+			path := l.pathOf(2)
+			require.NoError(l.t, errors.Join(os.Rename(path, path+".aside"), os.Mkdir(path, 0o700)))
+			require.False(l.t, l.has(2))
+			require.NoError(l.t, errors.Join(os.Remove(path), os.Rename(path+".aside", path)))
+		}, 5},
 		{"wrong file", func(l *archivingLog) {
 			require.NoError(l.t, os.Rename(l.pathOf(1), l.pathOf(2)))
 			require.False(l.t, l.has(2))

@@ -45,3 +45,5 @@ func (s *leaseState) counted(self hraft.ServerID, voters []hraft.ServerID) []hra
 	}
 	return voters
 }
+
+func (r *Replica) omits(rule omit.Rule) bool { return r.options.Storage.omitted.Has(rule) }

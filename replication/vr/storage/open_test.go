@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/bbolt"
@@ -283,4 +284,16 @@ func TestExists(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, nil, 0o600))
 	_, err = Exists(file)
 	require.Error(t, err, "the path is not a directory")
+}
+
+// The fsync of the last transaction may have failed. The tests of package boltfile show that the write suffices.
+func TestOpenWritesTheLastTransactionAgain(t *testing.T) {
+	directory := t.TempDir()
+	require.NoError(t, Create(directory))
+	path, past := filepath.Join(directory, databaseName), time.Unix(1e9, 0)
+	require.NoError(t, os.Chtimes(path, past, past))
+	require.NoError(t, notLoaded(t, directory).Close())
+	status, err := os.Stat(path)
+	require.NoError(t, err)
+	require.True(t, status.ModTime().After(past))
 }
