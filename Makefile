@@ -164,6 +164,9 @@ endef
 operations: ## random operator commands and faults on real nodes in virtual time, for $(MINUTES) minutes on each backend; resumable
 	scripts/seeds.sh operations TestOperations $(MINUTES)
 
+sick-nodes: ## hung, slow and failing disks and broken links on real nodes in virtual time, for $(MINUTES) minutes on each backend; resumable
+	scripts/seeds.sh sick-nodes TestSickNodes $(MINUTES)
+
 mixed: ## all features in one checked workload, with faults, spills, moves and backups, for $(MINUTES) minutes on each backend; resumable
 	scripts/seeds.sh mixed TestMixedWorkload $(MINUTES)
 
