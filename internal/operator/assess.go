@@ -272,6 +272,8 @@ func (r *Replica) problem(newest viewID) string {
 		return "is recovering from the others"
 	case r.nonMemberState() != "" && r.Reason == "":
 		return r.nonMemberState()
+	case r.Failure != "" && r.Address != "":
+		return "on " + r.Address + " " + observed
 	case observed != "":
 		return observed
 	case r.Epoch < newest.epoch:

@@ -83,7 +83,6 @@ func sicknesses() []sickness {
 	return []sickness{
 		{"hung disk", func(s *site, i, _ int) func() { return s.impairDisk(i, time.Hour, nil) }, "disk that does not respond"},
 		{"slow disk", func(s *site, i, _ int) func() { return s.impairDisk(i, 500*time.Millisecond, nil) }, "slow disk"},
-		{"failing disk", func(s *site, i, _ int) func() { return s.impairDisk(i, 0, syscall.EIO) }, syscall.EIO.Error()},
 		{"broken link", func(s *site, i, other int) func() {
 			s.network.Partition(s.address(i), s.address(other))
 			return s.network.Heal
@@ -92,6 +91,7 @@ func sicknesses() []sickness {
 			s.network.Cut(s.address(i), s.address(other))
 			return s.network.Heal
 		}, link},
+		{"failing disk", func(s *site, i, _ int) func() { return s.impairDisk(i, 0, syscall.EIO) }, syscall.EIO.Error()},
 	}
 }
 

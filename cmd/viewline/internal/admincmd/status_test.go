@@ -51,7 +51,7 @@ shard 2            2  10.0.0.2:7201  backup   stopped: the disk is full  sync   
 shard 2            3  10.0.0.3:7201  -        no answer                  -           -       -      -       -      -
 
 Primaries on each machine: 10.0.0.1 1, 10.0.0.2 1, 10.0.0.3 0.
-Shard 2 is down: it needs 2 of its 3 replicas and has 0 (replica 1 is in state view-change, replica 2 has stopped: the disk is full, replica 3 is unreachable); start replicas 2 and 3; shard 1 can lose no more replicas (replica 1 lags by 19600 operations); no other group can lose a replica.
+Shard 2 is down: it needs 2 of its 3 replicas and has 0 (replica 1 is in state view-change, replica 2 on 10.0.0.2:7201 has stopped: the disk is full, replica 3 is unreachable); start replicas 2 and 3; shard 1 can lose no more replicas (replica 1 lags by 19600 operations); no other group can lose a replica.
 `, out.String())
 }
 
