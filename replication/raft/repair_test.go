@@ -68,7 +68,7 @@ func TestNothingIsWrittenAfterAFailedTransaction(t *testing.T) {
 // repairScenarios return an error if a replica goes wrong.
 func repairScenarios() map[omit.Rule]func(*testing.T, omit.Set) error {
 	return map[omit.Rule]func(*testing.T, omit.Set) error{
-		RuleSnapshotTerm: func(t *testing.T, omitted omit.Set) error {
+		ruleSnapshotTerm: func(t *testing.T, omitted omit.Set) error {
 			storage := left(t, 2)
 			omitted.Apply(storage)
 			w := &snapshotWriter{backend: storage.snapshots.backend, meta: hraft.SnapshotMeta{
@@ -81,7 +81,7 @@ func repairScenarios() map[omit.Rule]func(*testing.T, omit.Set) error {
 			}
 			return nil
 		},
-		RuleLearnMatching: func(t *testing.T, omitted omit.Set) error {
+		ruleLearnMatching: func(t *testing.T, omitted omit.Set) error {
 			storage := left(t, 2, 2, 2)
 			omitted.Apply(storage)
 			replica, _, _ := follower(t, storage)

@@ -21,10 +21,10 @@ const (
 
 // The rules of a repair. Tests disable each of them.
 const (
-	// RuleSnapshotTerm: a replica starts in no earlier term than that of its snapshot, which a repair may have fetched.
-	RuleSnapshotTerm omit.Rule = 128 + iota
-	// RuleLearnMatching: a request for a repair commits a log only up to an entry that has the same index and term.
-	RuleLearnMatching
+	// ruleSnapshotTerm: a replica starts in no earlier term than that of its snapshot, which a repair may have fetched.
+	ruleSnapshotTerm omit.Rule = 128 + iota
+	// ruleLearnMatching: a request for a repair commits a log only up to an entry that has the same index and term.
+	ruleLearnMatching
 )
 
 // The rules that keep the newest snapshot complete after a crash. Tests disable each of them.
