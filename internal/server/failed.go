@@ -21,13 +21,16 @@ import (
 )
 
 // tolerates reports whether the node starts although this replica cannot be opened. That takes an error of its disk or
-// files: a wrong setting, owner or release must not cause a replacement. A standalone store needs its coordinator.
+// files: a wrong setting, owner or release must not cause a replacement. A standalone store needs its coordinator
+// and a shard.
 func (r *localReplica) tolerates(err error) bool {
 	s := r.node.store
 	switch {
 	case r.repairOf(err) != nil:
 		return true
 	case s == nil, s.record == nil && r.config.Group == config.CoordinatorGroup, s.record != nil && !s.record.Formed:
+		return false
+	case isDamaged(err) && s.record == nil && len(r.node.local()) <= 2: // it has only the coordinator besides
 		return false
 	case isDamaged(err), s.record != nil && errors.Is(err, datadir.ErrNotInitialized):
 		return !r.options.RefuseDamage
