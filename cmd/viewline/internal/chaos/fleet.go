@@ -70,8 +70,9 @@ func (f *fleet) newMachine() (m *machine, err error) {
 	m.Binary, m.Flags = f.binary, append([]string{"--admin", m.admin, "--log-level", "info"}, f.flags...)
 	m.Log = struct{ io.Writer }{m.log} // through a pipe, which breakWrites does not affect
 	m.Options.Launch = func(command *exec.Cmd) error {
-		// The Go scheduler would otherwise poll its CPU limit with a system call that a sick disk blocks.
-		command.Env = append(command.Env, "GODEBUG=updatemaxprocs=0,"+os.Getenv("GODEBUG"))
+		// The Go scheduler would otherwise read its CPU quota with a system call that a sick disk blocks, and that
+		// would stop the whole process.
+		command.Env = append(command.Env, "GODEBUG=containermaxprocs=0,"+os.Getenv("GODEBUG"))
 		return inside(f.network.host(m.id), command.Start)
 	}
 	return m, err

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/proc"
@@ -44,6 +45,9 @@ func sickDiskKinds() (kinds []string) {
 	return kinds
 }
 
+// detachTimeout is how long strace may take to detach before it is killed.
+const detachTimeout = 3 * time.Second
+
 // tracer is a strace process that is attached to a node.
 type tracer struct {
 	process *proc.Process
@@ -64,7 +68,7 @@ func (m *machine) trace(ctx context.Context, arguments ...string) (*tracer, erro
 	if err := os.WriteFile(messages, nil, 0o600); err != nil {
 		return nil, err
 	}
-	arguments = append(arguments, "-f", "--signal=none", "-o", t.calls, "-p", strconv.Itoa(m.Process.Pid()))
+	arguments = append(arguments, "-f", "-y", "--signal=none", "-o", t.calls, "-p", strconv.Itoa(m.Process.Pid()))
 	var err error
 	if t.process, err = proc.Start(exec.Command("strace", arguments...), proc.Options{Log: messages}); err != nil {
 		return nil, err
@@ -96,7 +100,10 @@ func (t *tracer) hasStruck() bool {
 // detach ends the fault. Calls that hang then complete.
 func (t *tracer) detach() error {
 	if t.process.Signal(syscall.SIGTERM) == nil { // it has already exited if the node has
-		_ = t.process.Wait() // it reports the signal
+		select {
+		case <-t.process.Exited():
+		case <-time.After(detachTimeout): // strace cannot detach from a node that died during a delayed call
+		}
 	}
 	return t.process.Close()
 }
