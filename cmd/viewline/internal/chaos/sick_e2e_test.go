@@ -208,6 +208,7 @@ func TestSickParts(t *testing.T) {
 			run(s, hold)
 		}
 	}
+	run(sickCase{name: "fsyncs-hang-on-both", kind: "sick-fsyncs-hang", cause: causeDisk}, 90*time.Second)
 	for _, s := range []sickCase{
 		{name: "link-shard-coordinator", coordinator: 1, peer: 1, cause: causeCoordinator},
 		{name: "link-shard-coordinator-one-way", coordinator: 1, peer: 1, cause: causeCoordinator, oneWay: true},
