@@ -336,6 +336,18 @@ type deferral struct {
 	number uint64
 	first  OpNumber
 	bytes  int // of the payloads
+	ticks  int // its age
+}
+
+// tickWrites ages the deferred Readies, and returns how long this replica's writes take, in ticks. A backup does not
+// respond while it writes, so the primary waits that much longer for it: disks tend to become slow together.
+func (r *Replica) tickWrites() int {
+	ticks := r.lastWriteTicks
+	for i := range r.deferred {
+		r.deferred[i].ticks++
+		ticks = max(ticks, r.deferred[i].ticks)
+	}
+	return min(ticks, r.config.ViewChangeTicksMin<<timeoutDoublingsMax)
 }
 
 // deferrable reports whether a Ready may be deferred: it only appends a primary's own entries, and the disk is not too
@@ -391,7 +403,7 @@ func (r *Replica) Durable(number uint64) {
 	if done == 0 || r.failure != nil {
 		return
 	}
-	r.deferred = r.deferred[done:]
+	r.lastWriteTicks, r.deferred = r.deferred[0].ticks, r.deferred[done:]
 	if r.primary != nil {
 		r.primary.durable = r.durableOp()
 		r.maybeCommit()

@@ -71,6 +71,8 @@ type Replica struct {
 	// deferred are the deferred Readies that are not durable yet; lastDeferral numbers them.
 	deferred     []deferral
 	lastDeferral uint64
+	// lastWriteTicks is how long the last of them took to become durable.
+	lastWriteTicks int
 
 	fetchInFlight bool       // the driver is fetching a checkpoint; only one fetch runs at a time
 	hasArchive    bool       // see SetArchive
