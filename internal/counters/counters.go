@@ -172,12 +172,14 @@ type Node struct {
 	ResidentBytes                 uint64
 	DiskFreeBytes, DiskTotalBytes uint64
 	// These are the vitals of package health.
-	DiskDelayMillis, CoordinatorSilenceMillis, CoordinatorContactMillis uint64
+	DiskDelayMillis, DiskReadDelayMillis               uint64
+	CoordinatorSilenceMillis, CoordinatorContactMillis uint64
 }
 
 // OfNode converts the counters of a node.
 func OfNode(values map[string]uint64) Node {
 	return Node{
+		DiskReadDelayMillis:      values["disk_read_delay_milliseconds"],
 		DiskDelayMillis:          values["disk_delay_milliseconds"],
 		CoordinatorSilenceMillis: values["coordinator_silence_milliseconds"],
 		CoordinatorContactMillis: values["coordinator_contact_milliseconds"],

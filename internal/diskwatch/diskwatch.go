@@ -22,6 +22,9 @@ const (
 	// the delays of others, so it must forget a slowness that all of them had before they do.
 	latencyTTL = 8 * time.Second
 	delayTTL   = 2 * latencyTTL
+	// readDelayTTL is long, because a backup hardly reads. If it forgot its slow reads, the primary's role would keep
+	// moving between equally slow disks.
+	readDelayTTL = time.Hour
 )
 
 // Operation is a kind of disk operation. Each has its own latency, because cached reads would hide slow fsyncs.
@@ -50,12 +53,17 @@ type Faults interface {
 	Inject(Operation) error
 }
 
-// Monitor times the operations of one replica. It is safe for concurrent use, and a nil Monitor only runs them.
+// Monitor times the operations of one replica. A nil Monitor only runs them.
 type Monitor struct {
+	*Timings
 	// Meter measures the free space. It and Faults may be nil.
 	Meter  diskspace.Meter
 	Faults Faults
+}
 
+// Timings are those of a node's operations. Its replicas share them, so that an idle one does not keep old samples alive.
+// The zero value is ready, and it is safe for concurrent use.
+type Timings struct {
 	mu      sync.Mutex
 	pending []pendingOperation // a slot is free if its due is zero
 	history [operationCount]history
@@ -112,25 +120,25 @@ func (m *Monitor) Do(operation Operation, bytes int, run func() error) error {
 	return run()
 }
 
-func (m *Monitor) begin(operation Operation, bytes int) (slot int) {
+func (t *Timings) begin(operation Operation, bytes int) (slot int) {
 	due := time.Now().Add(time.Duration(bytes) * time.Second / bytesPerSecond)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	slot = slices.IndexFunc(m.pending, func(p pendingOperation) bool { return p.due.IsZero() })
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	slot = slices.IndexFunc(t.pending, func(p pendingOperation) bool { return p.due.IsZero() })
 	if slot < 0 {
-		slot, m.pending = len(m.pending), append(m.pending, pendingOperation{})
+		slot, t.pending = len(t.pending), append(t.pending, pendingOperation{})
 	}
-	m.pending[slot] = pendingOperation{operation, due}
+	t.pending[slot] = pendingOperation{operation, due}
 	return slot
 }
 
-func (m *Monitor) end(slot int) {
+func (t *Timings) end(slot int) {
 	now := time.Now()
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	ended := m.pending[slot]
-	m.pending[slot] = pendingOperation{}
-	m.history[ended.operation].add(Millis(now.Sub(ended.due)), now)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	ended := t.pending[slot]
+	t.pending[slot] = pendingOperation{}
+	t.history[ended.operation].add(Millis(now.Sub(ended.due)), now)
 }
 
 func (h *history) add(delay health.Millis, now time.Time) {
@@ -145,6 +153,15 @@ func (h *history) add(delay health.Millis, now time.Time) {
 	}
 }
 
+// latency returns the median delay if the disk is slow, and otherwise 0.
+func (h *history) latency(now time.Time) health.Millis {
+	median := h.sorted(now, latencyTTL)[samples/2]
+	if median < health.SlowLatency || h.slowFor < health.SlowFor {
+		return 0
+	}
+	return median
+}
+
 // sorted returns the delays in ascending order. One that is older than ttl counts as 0.
 func (h *history) sorted(now time.Time, ttl time.Duration) (delays [samples]health.Millis) {
 	for i, s := range h.samples {
@@ -157,23 +174,18 @@ func (h *history) sorted(now time.Time, ttl time.Duration) (delays [samples]heal
 }
 
 // State returns how the disk is doing.
-func (m *Monitor) State() (state health.Disk) {
+func (t *Timings) State() (state health.Disk) {
 	now := time.Now()
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, p := range m.pending {
-		if !p.due.IsZero() {
-			age := Millis(now.Sub(p.due))
-			state = state.Worse(health.Disk{Pending: age, PendingOperation: p.operation.String(), Delay: age})
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, p := range t.pending {
+		if age := Millis(now.Sub(p.due)); !p.due.IsZero() && age > state.Pending {
+			state.Pending, state.PendingOperation = age, p.operation.String()
 		}
 	}
-	for operation := range operationCount {
-		h := &m.history[operation]
-		recent := health.Disk{Delay: h.sorted(now, delayTTL)[samples-1]}
-		if median := h.sorted(now, latencyTTL)[samples/2]; median >= health.SlowLatency && h.slowFor >= health.SlowFor {
-			recent.Latency, recent.SlowOperation = median, operation.String()
-		}
-		state = state.Worse(recent)
-	}
+	reads, writes := &t.history[Read], &t.history[Write]
+	state.ReadLatency, state.WriteLatency = reads.latency(now), writes.latency(now)
+	state.ReadDelay = reads.sorted(now, readDelayTTL)[samples/2]
+	state.Delay = max(state.Pending, writes.sorted(now, delayTTL)[samples-1])
 	return state
 }

@@ -1,6 +1,7 @@
 package diskwatch
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,7 +22,7 @@ func (m *Monitor) take(operation Operation, bytes int, durations ...time.Duratio
 
 func TestPendingOperations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := &Monitor{}
+		m := &Monitor{Timings: &Timings{}}
 		go m.take(Read, 0, 5*time.Second)
 		go m.take(Write, 4*bytesPerSecond, 5*time.Second)
 		m.take(Write, 0, time.Second, time.Second, time.Second)
@@ -36,18 +37,28 @@ func TestPendingOperations(t *testing.T) {
 func TestOnlyLastingSlownessCounts(t *testing.T) {
 	const slow, fast = 500 * time.Millisecond, time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
-		m := &Monitor{}
+		m := &Monitor{Timings: &Timings{}}
 		m.take(Write, 0, fast, 10*slow, fast, slow, slow, slow, fast, fast, fast)
-		require.Zero(t, m.State().Latency, "pauses and bursts")
+		require.Zero(t, m.State().WriteLatency, "pauses and bursts")
 		m.take(Write, bytesPerSecond, slow, slow, slow, slow, slow, slow, slow, slow)
-		require.Zero(t, m.State().Latency, "large writes")
+		require.Zero(t, m.State().WriteLatency, "large writes")
 		m.take(Write, 0, slow, slow, slow, fast, slow, slow, slow, slow, fast)
-		m.take(Read, 0, fast, fast, fast)
-		require.Equal(t, health.Disk{Latency: 500, SlowOperation: Write.String(), Delay: 500}, m.State())
+		m.take(Read, 0, 0, 0, 0)
+		require.Equal(t, health.Disk{WriteLatency: 500, Delay: 500}, m.State())
 		m.take(Write, 0, fast, fast)
-		require.Zero(t, m.State().Latency)
+		require.Zero(t, m.State().WriteLatency)
 		m.take(Write, 0, slow, slow, slow, slow, slow, slow, slow, slow)
 		time.Sleep(latencyTTL)
 		require.Equal(t, health.Disk{Delay: 500}, m.State(), "an idle disk")
+	})
+}
+
+func TestSlowReadsAreRememberedForLong(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &Monitor{Timings: &Timings{}}
+		m.take(Read, 0, slices.Repeat([]time.Duration{200 * time.Millisecond}, 15)...)
+		require.Equal(t, health.Disk{ReadLatency: 200, ReadDelay: 200}, m.State())
+		time.Sleep(10 * time.Minute)
+		require.Equal(t, health.Disk{ReadDelay: 200}, m.State())
 	})
 }

@@ -30,6 +30,12 @@ func IsSickness(problem string) bool { return sicknessKind(problem) != "" }
 // IsHung reports whether a problem is a sickness that keeps the replica out of every quorum.
 func IsHung(problem string) bool { return sicknessKind(problem) == hungPrefix }
 
+// AwaitsDisk begins the failure of a replica that has stopped after an I/O error, and restarts by itself.
+const AwaitsDisk = "waiting for its disk to work"
+
+// IsAwaitingDisk reports whether a failure, or the problem that quotes it, is an AwaitsDisk.
+func IsAwaitingDisk(text string) bool { return strings.Contains(text, AwaitsDisk) }
+
 // IsUnheard reports whether a problem is that of a backup which hears no primary.
 func IsUnheard(problem string) bool { return strings.HasPrefix(problem, unheardPrefix) }
 

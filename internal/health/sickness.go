@@ -34,23 +34,11 @@ type Disk struct {
 	// Pending is the age of the oldest operation in progress.
 	Pending          Millis
 	PendingOperation string
-	// Latency is the median duration of an operation if the disk is slow, and otherwise 0.
-	Latency       Millis
-	SlowOperation string
-	// Delay is the longest duration of a pending or recent operation.
-	Delay Millis
-}
-
-// Worse combines the worst figures of two disks.
-func (d Disk) Worse(other Disk) Disk {
-	if other.Pending > d.Pending {
-		d.Pending, d.PendingOperation = other.Pending, other.PendingOperation
-	}
-	if other.Latency > d.Latency {
-		d.Latency, d.SlowOperation = other.Latency, other.SlowOperation
-	}
-	d.Delay = max(d.Delay, other.Delay)
-	return d
+	// WriteLatency and ReadLatency are the median durations if the disk is slow, and otherwise 0.
+	WriteLatency, ReadLatency Millis
+	// Delay is the longest duration of a pending operation or a recent write, and ReadDelay the median of the last reads.
+	// Other nodes compare their figures with these.
+	Delay, ReadDelay Millis
 }
 
 // Vitals are what a node knows about itself.
@@ -68,14 +56,15 @@ func (v *Vitals) stalled() bool { return v.Disk.Pending >= v.StallAfter }
 
 // Suspicious reports whether the node may be sick, and should ask its peers.
 func (v *Vitals) Suspicious() bool {
-	return v.stalled() || v.Disk.Pending >= hungAfter || v.Disk.Latency > 0 || v.Unanswered >= v.StallAfter
+	return v.stalled() || v.Disk.Pending >= hungAfter || v.Disk.WriteLatency > 0 || v.Disk.ReadLatency > 0 ||
+		v.Unanswered >= v.StallAfter
 }
 
 // Peer is another member of a group that responds, and could take part in a commit.
 type Peer struct {
-	Replica   uint32
-	Witness   bool
-	DiskDelay Millis
+	Replica              uint32
+	Witness              bool
+	DiskDelay, ReadDelay Millis
 	// Silence is the time since the coordinator's primary last responded to it. Contact is how long that primary had been
 	// doing so.
 	Silence, Contact Millis
@@ -121,8 +110,11 @@ func Assess(own Vitals, group Group) (condition Condition) {
 	case own.stalled():
 		better = group.peersWith(func(p Peer) bool { return betterFactor*p.DiskDelay <= own.Disk.Pending })
 		condition.Cause = DiskStalled
-	case own.Disk.Latency > 0:
-		better = group.peersWith(func(p Peer) bool { return betterFactor*p.DiskDelay <= own.Disk.Latency })
+	case own.Disk.WriteLatency > 0:
+		better = group.peersWith(func(p Peer) bool { return betterFactor*p.DiskDelay <= own.Disk.WriteLatency })
+		condition.Cause = DiskSlow
+	case own.Disk.ReadLatency > 0:
+		better = group.peersWith(func(p Peer) bool { return betterFactor*max(p.DiskDelay, p.ReadDelay) <= own.Disk.ReadLatency })
 		condition.Cause = DiskSlow
 	}
 	if condition.Hung = own.Disk.Pending >= hungAfter; condition.Hung {
@@ -164,11 +156,17 @@ func (g *Group) canElect(peers []Peer) bool {
 	return len(peers) > g.Members/2 && successorAmong(peers) != 0
 }
 
-// successorAmong returns the peer with the fastest disk that can be primary, or 0.
+// successorAmong returns the peer that is best suited as primary, or 0. One that is cut off would hand over again.
 func successorAmong(peers []Peer) uint32 {
+	cost := func(p Peer) Millis {
+		if p.Silence >= 2*ContactInterval {
+			return hungAfter + p.Silence
+		}
+		return p.DiskDelay
+	}
 	var best Peer
 	for _, p := range peers {
-		if !p.Witness && (best.Replica == 0 || p.DiskDelay < best.DiskDelay) {
+		if !p.Witness && (best.Replica == 0 || cost(p) < cost(best)) {
 			best = p
 		}
 	}
@@ -182,7 +180,10 @@ func (v *Vitals) describe(cause Cause) string {
 		return fmt.Sprintf(hungPrefix+": %s has been pending for %d s",
 			v.Disk.PendingOperation, v.Disk.Pending/second)
 	case DiskSlow:
-		return fmt.Sprintf(slowPrefix+": %s takes %d ms", v.Disk.SlowOperation, v.Disk.Latency)
+		if v.Disk.WriteLatency == 0 {
+			return fmt.Sprintf(slowPrefix+": a read of a table takes %d ms", v.Disk.ReadLatency)
+		}
+		return fmt.Sprintf(slowPrefix+": a write of the log takes %d ms", v.Disk.WriteLatency)
 	default:
 		where := ""
 		if v.Coordinator != "" {

@@ -115,6 +115,8 @@ func assessGroup(replicas []Replica) GroupHealth {
 			if r.Status == "normal" && r.viewID() == newest && !health.IsHung(r.ownProblem) {
 				atRisk++
 			}
+		case health.IsAwaitingDisk(r.Failure):
+			g.lasting = true
 		case problem == health.CannotSave:
 			atRisk++
 		case r.isRecovering():

@@ -313,7 +313,8 @@ func (r *Report) fails(a roster.Assignment) bool {
 
 // hasStopped is fails, except for a replica that only waits for its disk.
 func (r *Report) hasStopped(a roster.Assignment) bool {
-	return r.fails(a) && !health.IsSickness(r.replicaOf(a.Group).Problem)
+	problem := r.replicaOf(a.Group).Problem
+	return r.fails(a) && !health.IsSickness(problem) && !health.IsAwaitingDisk(problem)
 }
 
 func (h *host) add(g *group) {

@@ -168,6 +168,8 @@ func (s *seat) remedy(g *group) string {
 		return sicknessRemedy
 	case s.host.health != Up:
 		return "start the node or, if its data is lost, run viewline nodes remove " + node
+	case health.IsAwaitingDisk(own.Problem) && !s.host.report.full():
+		return sicknessRemedy
 	case s.host.report.full():
 		return "free disk space, or " + evict
 	case own.Replica == s.Replica && own.Failed:
@@ -221,7 +223,7 @@ func (r *round) explainNoPrimary(g *group) {
 			"viewline status shows the other members", r.host(g.assignments[full].Node).Address)
 	case r.describeFaults(g) != "":
 		r.step(g, GoalRepair, Blocked, "no primary has reported, and %s; repair the disks or the network, "+
-			"and restart the nodes whose replicas have stopped", r.describeFaults(g))
+			"and see viewline status", r.describeFaults(g))
 	case r.isEmpty(g):
 		r.step(g, GoalRepair, Blocked, "no primary has reported; it needs a majority of its members: "+
 			"start those that viewline status lists, or run viewline nodes remove for nodes that are lost")

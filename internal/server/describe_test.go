@@ -35,7 +35,7 @@ func (h *lockedHandler) Describe(status *pb.ReplicaStatus, _ bool) {
 func TestAStatusDoesNotWaitForTheDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		inner := &lockedHandler{lock: make(chan struct{}, 1)}
-		handler := &promptHandler{Handler: inner, disk: &diskwatch.Monitor{}}
+		handler := &promptHandler{Handler: inner, disk: &diskwatch.Monitor{Timings: &diskwatch.Timings{}}}
 		requireDescribed := func(call uint64, after time.Duration) {
 			t.Helper()
 			synctest.Wait()

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/plan"
 	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
@@ -85,6 +87,8 @@ func (r *localReplica) standIn(cause error) *rpc.Replica {
 	case isDamaged(cause):
 		message, cause = "the replica cannot be opened; the node runs without it", adviseRestore(cause)
 		failed.status.Failure, logged = cause, cause
+	case fsutil.IsIOError(cause):
+		failed.status.Failure = fmt.Errorf("%s: %w", health.AwaitsDisk, cause)
 	}
 	if r.closedBy == nil || r.closedBy.Error() != cause.Error() {
 		r.options.Logger.Error(message, "data", r.config.Data, "error", logged)

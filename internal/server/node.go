@@ -116,7 +116,10 @@ type RunningNode struct {
 	agentTasks tasks
 	processID  uint64
 	ended      chan error // see end
-	conditions atomic.Pointer[conditions]
+	// sicknessTasks outlast the drain, which a hung disk would otherwise turn into an outage.
+	sicknessTasks tasks
+	diskTimings   diskwatch.Timings
+	conditions    atomic.Pointer[conditions]
 
 	done      chan struct{} // closed when Serve has returned
 	serveOnce sync.Once
@@ -215,7 +218,7 @@ func (n *RunningNode) start() error {
 	for _, r := range n.replicas {
 		r.startTasks()
 	}
-	n.agentTasks.start(n.watchSickness)
+	n.sicknessTasks.start(n.watchSickness)
 	n.shareMemory()
 	if n.store != nil || slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return r.config.Memory == config.MemoryAuto }) {
 		n.agentTasks.start(n.keepMemoryShared)
@@ -311,6 +314,7 @@ func (n *RunningNode) Drain(ctx context.Context) error {
 func (n *RunningNode) Close() error {
 	n.closeOnce.Do(func() {
 		n.stopTasks()
+		n.sicknessTasks.stop()
 		if n.admin != nil {
 			n.closeErr = n.admin.Close()
 		}

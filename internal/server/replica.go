@@ -71,7 +71,7 @@ func newLocalReplica(node *RunningNode, cfg *config.NodeConfig) *localReplica {
 	applyTimeouts(cfg.Timeouts, &r.options.Tuning)
 	r.options.Logger = node.options.Logger.With("node", config.NodeName(cfg.Group, cfg.Replica))
 	r.addresses.configured = addressesOf(cfg.Members)
-	r.disk = &diskwatch.Monitor{Meter: r.diskMeter(), Faults: r.options.diskFaults}
+	r.disk = &diskwatch.Monitor{Timings: &node.diskTimings, Meter: r.diskMeter(), Faults: r.options.diskFaults}
 	return r
 }
 

@@ -48,11 +48,10 @@ func (n *RunningNode) passes(group, from, to uint32) bool {
 	return n.options.Pass == nil || n.options.Pass(group, from, to)
 }
 
-// vitals returns the node's vitals. Its replicas usually share a disk, so the worst one counts for all.
+// vitals returns the node's vitals. Its replicas usually share a disk, so they are sick together.
 func (n *RunningNode) vitals() health.Vitals {
-	vitals := health.Vitals{StallAfter: health.StallMin}
+	vitals := health.Vitals{Disk: n.diskTimings.State(), StallAfter: health.StallMin}
 	for _, r := range n.local() {
-		vitals.Disk = vitals.Disk.Worse(r.disk.State())
 		vitals.StallAfter = max(vitals.StallAfter, diskwatch.Millis(r.options.Tuning.ViewChangeTimeoutMax))
 	}
 	if n.router != nil {
@@ -64,7 +63,10 @@ func (n *RunningNode) vitals() health.Vitals {
 
 // vitalCounters returns the vitals that other nodes compare with their own.
 func (n *RunningNode) vitalCounters() map[string]uint64 {
-	counted := map[string]uint64{"disk_delay_milliseconds": uint64(n.vitals().Disk.Delay)}
+	disk := n.diskTimings.State()
+	counted := map[string]uint64{
+		"disk_delay_milliseconds": uint64(disk.Delay), "disk_read_delay_milliseconds": uint64(disk.ReadDelay),
+	}
 	if n.router != nil {
 		contact := n.router.contact()
 		counted["coordinator_silence_milliseconds"] = uint64(contact.Silence.Milliseconds())
@@ -109,7 +111,7 @@ func (w *sicknessWatch) probeCoordinator() {
 	if w.probing.Swap(true) {
 		return
 	}
-	w.node.agentTasks.start(func(ctx context.Context) {
+	w.node.sicknessTasks.start(func(ctx context.Context) {
 		defer w.probing.Store(false)
 		ctx, cancel := context.WithTimeout(ctx, durationOf(health.ContactInterval))
 		defer cancel()
@@ -203,8 +205,8 @@ func (r *localReplica) peersIn(statuses map[string]*pb.NodeStatusResponse, membe
 		vitals := counters.OfNode(status.GetCounters())
 		peers = append(peers, health.Peer{
 			Replica: uint32(member), Witness: status.GetReplicas()[at].GetRole() == replication.RoleWitness.String(),
-			DiskDelay: health.Millis(vitals.DiskDelayMillis), Silence: health.Millis(vitals.CoordinatorSilenceMillis),
-			Contact: health.Millis(vitals.CoordinatorContactMillis),
+			DiskDelay: health.Millis(vitals.DiskDelayMillis), ReadDelay: health.Millis(vitals.DiskReadDelayMillis),
+			Silence: health.Millis(vitals.CoordinatorSilenceMillis), Contact: health.Millis(vitals.CoordinatorContactMillis),
 		})
 	}
 	return peers

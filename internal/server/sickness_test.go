@@ -325,11 +325,11 @@ func TestNothingStepsDownIfNoNodeIsBetterOff(t *testing.T) {
 		p, before := s.startPulse(), s.views()
 		var heals []func()
 		for i := 1; i <= 3; i++ {
-			heals = append(heals, s.impairDisk(i, 200*time.Millisecond, nil))
+			heals = append(heals, s.impairDisk(i, 500*time.Millisecond, nil))
 		}
 		s.pass(8 * time.Second)
 		require.True(s, s.allReady(), "all disks are slow")
-		require.Less(s, p.median(), 2*time.Second)
+		require.Less(s, p.longestPause(time.Now().Add(-8*time.Second)), pauseMax)
 		heals[2]()
 		s.pass(8 * time.Second)
 		require.True(s, s.allReady(), "one healthier node is no majority")
@@ -348,6 +348,59 @@ func TestNothingStepsDownIfNoNodeIsBetterOff(t *testing.T) {
 		}
 		s.pass(5 * time.Second)
 		require.Equal(s, before[1], s.views()[1])
+	})
+}
+
+// Node 1 has the shard's primary, and node 2 the coordinator's.
+func TestSicknessInOtherCircumstances(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	for name, fault := range map[string]func(*site){
+		"after another disk has hung": func(s *site) {
+			heal := s.impairDisk(3, time.Hour, nil)
+			time.Sleep(12 * time.Second)
+			heal()
+			time.Sleep(time.Second)
+			s.impairDisk(1, time.Hour, nil)
+		},
+		"during a shutdown": func(s *site) {
+			s.impairDisk(1, time.Hour, nil)
+			time.Sleep(300 * time.Millisecond)
+			s.nodes[1].node.stopTasks() // the drain follows
+		},
+		"a slow node between two without a link": func(s *site) {
+			s.network.Partition(s.address(1), s.address(2))
+			s.Cleanup(s.network.Heal)
+			s.impairDisk(3, 200*time.Millisecond, nil)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+				s := newUserSite(f)
+				s.placePrimary(1, 1)
+				s.placePrimary(0, 2)
+				p, began, before := s.startPulse(), time.Now(), s.views()
+				fault(s)
+				time.Sleep(12 * time.Second)
+				require.LessOrEqual(s, p.longestPause(began), pauseMax)
+				require.LessOrEqual(s, s.views()[1], before[1]+9, "the primary moves back and forth")
+			})
+		})
+	}
+}
+
+func TestDiskErrorsOfAMajorityCallForNoRecovery(t *testing.T) {
+	onSites(t, provision.StoreLayout{}, func(s *site) {
+		s.startPulse()
+		s.lastFault = time.Now().Add(time.Minute)
+		first, second := s.impairDisk(1, 0, syscall.EIO), s.impairDisk(2, 0, syscall.EIO)
+		time.Sleep(6 * time.Second)
+		verdict := s.assess().Sentence
+		require.Contains(s, verdict, "resumes by itself")
+		require.NotRegexp(s, "force|restore|remove", verdict)
+		first()
+		second()
+		s.requireServes()
 	})
 }
 

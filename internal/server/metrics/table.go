@@ -237,7 +237,7 @@ func nodeMetrics() []metric {
 		expiry, expiry.alias("node_certificate_ends_seconds"),
 		gauge("node_certificate_lifetime_seconds", "certificate_lifetime", "Validity period of the node's certificate, or of its CA if that is longer and expires first; absent without TLS."),
 		secondsGauge("node_disk_delay_seconds", "disk_delay_milliseconds",
-			"Longest duration of a pending or recent log write or table read, beyond what its size explains."),
+			"Longest duration of a pending disk operation or a recent log write, beyond what its size explains."),
 		secondsGauge("node_coordinator_silence_seconds", "coordinator_silence_milliseconds",
 			"Time since the coordinator's primary last responded to this node; absent if the node does not need it."),
 		sessions, sessions.alias("node_sessions"),
