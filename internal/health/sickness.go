@@ -60,6 +60,19 @@ func (v *Vitals) Suspicious() bool {
 		v.Unanswered >= v.StallAfter
 }
 
+// isSlowerThan reports whether a peer is better off than this node with its slow disk. One that is cut off is not: it would
+// hand the role back, and may need this node for a quorum.
+func (v *Vitals) isSlowerThan(p Peer) bool {
+	switch {
+	case p.Silence >= v.Unanswered+2*ContactInterval:
+		return false
+	case v.Disk.WriteLatency > 0:
+		return betterFactor*p.DiskDelay <= v.Disk.WriteLatency
+	default:
+		return betterFactor*max(p.DiskDelay, p.ReadDelay) <= v.Disk.ReadLatency
+	}
+}
+
 // Peer is another member of a group that responds, and could take part in a commit.
 type Peer struct {
 	Replica              uint32
@@ -110,11 +123,8 @@ func Assess(own Vitals, group Group) (condition Condition) {
 	case own.stalled():
 		better = group.peersWith(func(p Peer) bool { return betterFactor*p.DiskDelay <= own.Disk.Pending })
 		condition.Cause = DiskStalled
-	case own.Disk.WriteLatency > 0:
-		better = group.peersWith(func(p Peer) bool { return betterFactor*p.DiskDelay <= own.Disk.WriteLatency })
-		condition.Cause = DiskSlow
-	case own.Disk.ReadLatency > 0:
-		better = group.peersWith(func(p Peer) bool { return betterFactor*max(p.DiskDelay, p.ReadDelay) <= own.Disk.ReadLatency })
+	case own.Disk.WriteLatency > 0 || own.Disk.ReadLatency > 0:
+		better = group.peersWith(own.isSlowerThan)
 		condition.Cause = DiskSlow
 	}
 	if condition.Hung = own.Disk.Pending >= hungAfter; condition.Hung {
@@ -156,17 +166,11 @@ func (g *Group) canElect(peers []Peer) bool {
 	return len(peers) > g.Members/2 && successorAmong(peers) != 0
 }
 
-// successorAmong returns the peer that is best suited as primary, or 0. One that is cut off would hand over again.
+// successorAmong returns the peer with the fastest disk that can be primary, or 0.
 func successorAmong(peers []Peer) uint32 {
-	cost := func(p Peer) Millis {
-		if p.Silence >= 2*ContactInterval {
-			return hungAfter + p.Silence
-		}
-		return p.DiskDelay
-	}
 	var best Peer
 	for _, p := range peers {
-		if !p.Witness && (best.Replica == 0 || cost(p) < cost(best)) {
+		if !p.Witness && (best.Replica == 0 || p.DiskDelay < best.DiskDelay) {
 			best = p
 		}
 	}

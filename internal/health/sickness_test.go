@@ -39,7 +39,7 @@ func TestCondition(t *testing.T) {
 		"slow reads":                             {slowReads, primary(well...), Condition{Cause: DiskSlow, Successor: 3}},
 		"slow reads, as earlier on another node": {slowReads, primary(well[0], Peer{Replica: 3, ReadDelay: 400}), Condition{}},
 		"slow, beside one that is cut off": {
-			slow, primary(well[0], Peer{Replica: 3, Silence: 4000}), Condition{Cause: DiskSlow, Successor: 2},
+			slow, primary(well[0], Peer{Replica: 3, Silence: 4000}), Condition{},
 		},
 		"cut off":                 {cutOff, primary(well[0]), Condition{Cause: CutOff, Successor: 2}},
 		"cut off and needed":      {cutOff, stuck(well[0]), Condition{Cause: CutOff, Successor: 2}},

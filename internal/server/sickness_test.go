@@ -42,7 +42,7 @@ const (
 // faultyDisk is a NodeOptions.diskFaults.
 type faultyDisk struct{ fault atomic.Pointer[diskFault] }
 
-// diskFault delays every write, at most until it ends, and then fails it with err.
+// diskFault delays every write, at most until it ends. If err is set, writes and reads fail with it.
 type diskFault struct {
 	delay time.Duration
 	err   error
@@ -50,12 +50,14 @@ type diskFault struct {
 }
 
 func (d *faultyDisk) Inject(operation diskwatch.Operation) error {
-	// A shard reads under a mutex, and waiting for that would stop the virtual clock.
-	if fault := d.fault.Load(); fault != nil && operation == diskwatch.Write {
-		env.Pause(fault.ended, fault.delay)
-		return fault.err
+	fault := d.fault.Load()
+	if fault == nil {
+		return nil
 	}
-	return nil
+	if operation == diskwatch.Write { // a shard reads under a mutex, and waiting for that would stop the virtual clock
+		env.Pause(fault.ended, fault.delay)
+	}
+	return fault.err
 }
 
 // impairDisk starts a fault on a node's disk, and returns the function that ends it.
@@ -383,7 +385,7 @@ func TestSicknessInOtherCircumstances(t *testing.T) {
 				fault(s)
 				time.Sleep(12 * time.Second)
 				require.LessOrEqual(s, p.longestPause(began), pauseMax)
-				require.LessOrEqual(s, s.views()[1], before[1]+9, "the primary moves back and forth")
+				require.LessOrEqual(s, s.views()[1], before[1]+3, "the primary moves back and forth")
 			})
 		})
 	}
