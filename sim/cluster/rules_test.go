@@ -63,9 +63,9 @@ func mutants() []mutant { return slices.Concat(commonMutants(), specialMutants()
 // commonMutants are detected with ordinary clerks.
 func commonMutants() []mutant {
 	return []mutant{
-		{"history.RuleFloor", failovers, ofHistory(history.RuleFloor), 8},
+		{"history.RuleFloor", failovers, ofHistory(history.RuleFloor), 59},
 		{"history.RuleAbsent", format1, ofHistory(history.RuleAbsent), 4},
-		{"history.RuleConflictWithPrepared", nil, ofHistory(history.RuleConflictWithPrepared), 47},
+		{"history.RuleConflictWithPrepared", nil, ofHistory(history.RuleConflictWithPrepared), 60},
 		{"history.RuleReplicatedReadTimestamp", format1, ofHistory(history.RuleReplicatedReadTimestamp), 1162},
 		{"history.RuleReadTimestampOfWrites", nil, ofHistory(history.RuleReadTimestampOfWrites), 54},
 		{"history.RuleKeyReadTimestamp", failovers, ofHistory(history.RuleKeyReadTimestamp), 1},
@@ -139,7 +139,7 @@ func specialMutants() []mutant {
 		{"terminate.RuleOutcomeFencesAll", inDoubt, ofTerminate(terminate.RuleOutcomeFencesAll), 12},
 		{"terminate.RuleCommittedEverywhere", nil, ofTerminate(terminate.RuleCommittedEverywhere), 15},
 
-		{"shardserver.RuleReadTimestampFirst", failovers, ofShard(shardserver.RuleReadTimestampFirst), 1},
+		{"shardserver.RuleReadTimestampFirst", failovers, ofShard(shardserver.RuleReadTimestampFirst), 4},
 		{"shardserver.RuleBarrier", failovers, ofShard(shardserver.RuleBarrier), 210},
 		{"shardserver.RuleOwnTerm", failovers, ofShard(shardserver.RuleOwnTerm), 24},
 		{"shardserver.RuleFloorInView", failovers, ofShard(shardserver.RuleFloorInView), 16},
@@ -157,13 +157,13 @@ func specialMutants() []mutant {
 		{"history.RuleSuperseded", lateRequests, ofHistory(history.RuleSuperseded), 1240},
 		{"history.RuleRemoveOlderAttempt", format1LateRequests, ofHistory(history.RuleRemoveOlderAttempt), 290},
 		{"history.RuleSnapshotHorizon", longSnapshots, ofHistory(history.RuleSnapshotHorizon), 5},
-		{"history.RuleCompactBelowPrepared", deletesInDoubt, ofHistory(history.RuleCompactBelowPrepared), 97},
+		{"history.RuleCompactBelowPrepared", deletesInDoubt, ofHistory(history.RuleCompactBelowPrepared), 6},
 		{"history.RuleHorizonsBelowThreshold", silentClerks, ofHistory(history.RuleHorizonsBelowThreshold), 45},
 		{"history.RuleAttemptSpan", silentClerks, ofHistory(history.RuleAttemptSpan), 64},
 		{"commit.RuleForgottenUnknown", longOutages, ofCommit(commit.RuleForgottenUnknown), 317},
 		{"commit.RuleEndWhenApplied", longOutages, ofCommit(commit.RuleEndWhenApplied), 43},
 		{"commit.RuleAttemptSpan", silentClerks, ofCommit(commit.RuleAttemptSpan), 178},
-		{"terminate.RuleOwnFencedAfterForgotten", longOutages, ofTerminate(terminate.RuleOwnFencedAfterForgotten), 849},
+		{"terminate.RuleOwnFencedAfterForgotten", longOutages, ofTerminate(terminate.RuleOwnFencedAfterForgotten), 2478},
 		{"terminate.RuleEndWhenApplied", longOutages, ofTerminate(terminate.RuleEndWhenApplied), 152},
 		{"shardserver.RuleIssued", lateRequests, ofShard(shardserver.RuleIssued), 1},
 		{"history.RuleOwnSlots", rawWrongShard, ofHistory(history.RuleOwnSlots), 1},
