@@ -52,7 +52,10 @@ type Vitals struct {
 	Coordinator string
 }
 
-func (v *Vitals) stalled() bool { return v.Disk.Pending >= v.StallAfter }
+// stalled allows for a disk that is known to be slow, so that the cause does not alternate.
+func (v *Vitals) stalled() bool {
+	return v.Disk.Pending >= v.StallAfter+betterFactor*v.Disk.WriteLatency
+}
 
 // Suspicious reports whether the node may be sick, and should ask its peers.
 func (v *Vitals) Suspicious() bool {
@@ -145,7 +148,9 @@ func Assess(own Vitals, group Group) (condition Condition) {
 		condition.Cause = CutOff
 	}
 	condition.Problem = own.describe(condition.Cause)
-	condition.Withdrawn = group.canElect(better) && (own.stalled() || group.Primary && group.HandoverFailed)
+	// A handover waits for several writes, which on a slow disk takes longer than an election.
+	cannotHandOver := group.Primary && (group.HandoverFailed || own.Disk.WriteLatency > 0)
+	condition.Withdrawn = group.canElect(better) && (own.stalled() || cannotHandOver)
 	if group.Primary && !condition.Withdrawn {
 		condition.Successor = successorAmong(better)
 	}

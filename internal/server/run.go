@@ -116,7 +116,7 @@ func (r *localReplica) reopen() {
 		return
 	}
 	r.closedBy, r.skipsRepair = nil, false
-	r.options.Logger.Info("the replica has restarted")
+	r.options.Logger.Warn("the replica has restarted") // it ends an error, so the default level shows it
 }
 
 // openAgain opens the replica in a running node.

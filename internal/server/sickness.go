@@ -145,7 +145,8 @@ func (w *sicknessWatch) compare(ctx context.Context, before health.Vitals) {
 		}
 		group := health.Group{
 			IsCoordinator: id == config.CoordinatorGroup, Members: len(status.Members), Peers: r.peersIn(statuses, status.Members),
-			Primary: status.Role == replication.RolePrimary, HandoverFailed: attempt.failed.Load(),
+			Primary:        status.Role == replication.RolePrimary && !hasSuccessor(&status, statuses),
+			HandoverFailed: attempt.failed.Load(),
 		}
 		next[id] = health.Assess(own, group)
 		if successor := next[id].Successor; successor != 0 {
@@ -212,6 +213,19 @@ func (r *localReplica) peersIn(statuses map[string]*pb.NodeStatusResponse, membe
 	return peers
 }
 
+// hasSuccessor reports whether another replica is the primary of a later view. A withdrawn one cannot learn that.
+func hasSuccessor(own *replication.Status, statuses map[string]*pb.NodeStatusResponse) bool {
+	for _, status := range statuses {
+		for _, other := range status.GetReplicas() {
+			later := other.GetEpoch() > own.Epoch || other.GetEpoch() == own.Epoch && other.GetView() > uint64(own.View)
+			if other.GetGroup() == uint32(own.Group) && other.GetRole() == replication.RolePrimary.String() && later {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // handOver starts to transfer the primary's role, unless the last attempt is still running.
 func (r *localReplica) handOver(attempt *handoverAttempt, successor uint32, timeout time.Duration) {
 	primary, can := r.hosted.Load().Replicator.(replication.PrimaryTransferer)
@@ -241,7 +255,7 @@ func (w *sicknessWatch) publish(next *conditions) {
 		switch {
 		case is.Cause == was.Cause && is.Withdrawn == was.Withdrawn:
 		case is.Cause == "":
-			r.options.Logger.Info("the replica is no longer affected", "cause", string(was.Cause))
+			r.options.Logger.Warn("the replica is no longer affected", "cause", string(was.Cause))
 		default:
 			r.options.Logger.Error("the replica "+is.Problem, "cause", string(is.Cause), "withdrawn", is.Withdrawn)
 		}

@@ -391,6 +391,23 @@ func TestSicknessInOtherCircumstances(t *testing.T) {
 	}
 }
 
+func TestASlowNodeReturnsAsABackup(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		s := newUserSite(f)
+		s.placePrimary(1, 1)
+		s.placePrimary(0, 2)
+		s.startPulse()
+		s.impairDisk(1, 200*time.Millisecond, nil)
+		time.Sleep(10 * time.Second)
+		condition := s.nodes[1].node.conditionOf(1)
+		require.Contains(s, condition.Problem, "slow disk")
+		require.False(s, condition.Withdrawn)
+		require.Equal(s, s.views()[1], uint64(s.shardStatus(1).View))
+		require.NotEqual(s, 1, s.primaryOf(1))
+	})
+}
+
 func TestDiskErrorsOfAMajorityCallForNoRecovery(t *testing.T) {
 	onSites(t, provision.StoreLayout{}, func(s *site) {
 		s.startPulse()
