@@ -13,6 +13,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/filelink"
+	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/testutil"
 )
 
@@ -264,4 +265,67 @@ func TestDamagedMajorityIsRepairedFromALaggingReplica(t *testing.T) {
 		require.Equal(s, "acknowledged", string(value))
 		s.requireRepaired()
 	}))
+}
+
+// Each replica has a damaged table, and the third serves its checkpoint before it has noticed.
+func TestFailedRepairKeepsTheIntactTables(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	onSpilledFleets(t, 3, func(s *spilledFleet) {
+		for n := range 2 * spilledKeys { // a fetch must fail after its first chunk
+			require.NoError(s, s.client.Put(s.ctx, spilledKey(spilledKeys+n), spilledValue(spilledKeys+n)))
+		}
+		time.Sleep(2 * s.history)
+		directories, stored := map[int]string{}, map[int][]string{}
+		for _, i := range s.all {
+			require.NoError(s, s.replica(i).hosted.Load().Replicator.Checkpoint(s.ctx))
+			directories[i], stored[i] = s.replica(i).config.Data, s.files(i, "file-*")
+		}
+		var tables []string // of all replicas
+		for _, path := range stored[1] {
+			copies, _ := filepath.Glob(filepath.Join(s.root, "*", "shard-1-*", "data", filepath.Base(path)))
+			if status, _ := os.Stat(path); len(copies) == 3 && status.Size() > 16<<10 {
+				tables = append(tables, filepath.Base(path))
+			}
+		}
+		require.GreaterOrEqual(s, len(tables), 2)
+		last := len(tables) - 1 // a fetch that gets as far as a damaged table replaces it
+		damaged := map[int]string{1: tables[last], 2: tables[last], 3: tables[last-1]}
+		for _, i := range s.all {
+			if i < 3 {
+				require.NoError(s, filelink.RequestVerification(directories[i]))
+				s.kill(i)
+			}
+			table, err := os.OpenFile(filepath.Join(directories[i], damaged[i]), os.O_WRONLY, 0)
+			require.NoError(s, err)
+			table.WriteAt(make([]byte, 64), 100)
+			require.NoError(s, table.Close())
+		}
+		for range 2 {
+			s.start(1, s.all...)
+			s.start(2, s.all...)
+			time.Sleep(15 * time.Second)
+			require.Equal(s, repairReason, s.shardStatus(1).Reason)
+			s.kill(1)
+			s.kill(2)
+		}
+		s.kill(3)
+		if preview, err := provision.PlanForce([]string{
+			filepath.Dir(directories[1]), filepath.Dir(directories[2]), filepath.Dir(directories[3]),
+		}); err == nil {
+			require.NoError(s, preview.Close())
+		}
+		for _, path := range slices.Concat(stored[1], stored[2]) {
+			require.FileExists(s, path)
+		}
+
+		for to, from := range map[int]int{1: 3, 2: 3, 3: 1} {
+			intact, err := os.ReadFile(filepath.Join(directories[from], damaged[to]))
+			require.NoError(s, err)
+			require.NoError(s, os.WriteFile(filepath.Join(directories[to], damaged[to]), intact, 0o600))
+		}
+		for _, i := range s.all {
+			s.start(i, s.all...)
+		}
+		s.requireRepaired()
+	})
 }

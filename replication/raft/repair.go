@@ -25,11 +25,24 @@ func (s *Storage) offerRepair(damage error) error {
 	if _, err := fmt.Sscanf(complete[len(complete)-1], "%d-%d", &offer.Checkpoint, &offer.Term); err != nil {
 		return damage
 	}
+	if err := backend.files.Preserve(); err != nil {
+		return errors.Join(damage, err)
+	}
 	offer.LogBase, offer.LogEnd = max(first, 1)-1, last
 	offer.Store = func(header []byte, chunks replication.ChunkReader) error {
 		return backend.storeReplacement(offer, header, chunks)
 	}
 	return offer
+}
+
+// lacksSnapshot reports whether a used storage has neither a snapshot nor the start of its log, which Open refuses.
+func (s *Storage) lacksSnapshot() bool {
+	if s.marker.state != stateRunning {
+		return false
+	}
+	complete, _, listErr := s.disk.names()
+	first, logErr := s.logs.FirstIndex()
+	return listErr == nil && logErr == nil && len(complete) == 0 && first != 1
 }
 
 // storeReplacement implements repair.Error.Store.

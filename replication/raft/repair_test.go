@@ -110,3 +110,16 @@ func TestEachRuleOfARepairIsNeeded(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) { require.Error(t, scenario(t, omit.Of(rule)), "rule %d", rule) })
 	}
 }
+
+func TestFilesOfAMissingSnapshotAreKept(t *testing.T) {
+	directory := newWALDirectory(t)
+	storage := startedWAL(t, directory, nil, nil)
+	require.NoError(t, errors.Join(storage.logs.StoreLogs(commands(5, 6, 1, 1)), storage.setState(stateRunning)))
+	require.NoError(t, storage.Close())
+	table := filepath.Join(directory, filestore.FileName([32]byte{1}))
+	require.NoError(t, os.WriteFile(table, nil, 0o600))
+	storage, err := OpenStorage(directory, DurabilitySync)
+	require.NoError(t, err)
+	require.NoError(t, storage.Close())
+	require.FileExists(t, table)
+}

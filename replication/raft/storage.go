@@ -230,6 +230,8 @@ func (s *Storage) load() error {
 		return fmt.Errorf("raft: remove incomplete snapshots: %w", err)
 	}
 	switch {
+	case !s.inMemory && s.lacksSnapshot():
+		return nil // loading would remove the files of the missing snapshot
 	case !s.inMemory:
 		if err = s.snapshots.load(); errors.Is(err, ErrDamaged) {
 			return s.offerRepair(err)

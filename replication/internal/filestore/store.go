@@ -36,6 +36,7 @@ type Store struct {
 	entries     map[replication.FileID]*entry
 	temporaries uint64          // the number of temporary files so far
 	writing     map[string]bool // the temporary files in use
+	preserved   map[string]bool // see Preserve
 	closed      bool
 }
 
@@ -80,6 +81,19 @@ func (s *Store) Load(manifest Manifest) (*Checkpoint, error) {
 	return &Checkpoint{store: s, manifest: manifest}, nil
 }
 
+// Preserve keeps the files that exist now until the next Sweep. It is for a damaged checkpoint, whose files nothing
+// holds: an aborted replacement would remove those that it shares with it.
+func (s *Store) Preserve() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	names, err := s.fs.List()
+	s.preserved = map[string]bool{}
+	for _, name := range names {
+		s.preserved[name] = true
+	}
+	return err
+}
+
 // Sweep removes abandoned temporary files, the files that nothing holds, and a request for verification that Load has
 // followed.
 func (s *Store) Sweep() error {
@@ -92,6 +106,7 @@ func (s *Store) Sweep() error {
 	if err != nil {
 		return err
 	}
+	s.preserved = nil
 	var unused []string
 	verified := s.verifyLinked.Swap(false)
 	for _, name := range names {
@@ -186,7 +201,7 @@ func (s *Store) release(files []File, remove bool) error {
 			continue
 		}
 		delete(s.entries, file.ID)
-		if !remove || s.closed {
+		if !remove || s.closed || s.preserved[FileName(file.ID)] {
 			continue
 		}
 		if err := s.fs.Remove(FileName(file.ID)); !errors.Is(err, fs.ErrNotExist) {

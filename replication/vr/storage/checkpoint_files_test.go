@@ -420,3 +420,21 @@ func TestFailingWithFiles(t *testing.T) {
 	_, err = plain.ReceiveCheckpoint(vr.CheckpointIdentity{Meta: core.CheckpointMeta{Op: 1}, Files: true})
 	require.ErrorIs(t, err, vr.ErrFileCheckpoint)
 }
+
+// The checkpoint that is to replace a damaged one usually shares files with it.
+func TestAbortedTransferKeepsADamagedCheckpoint(t *testing.T) {
+	identity, chunks := served(t, 30, "a", "b")
+	identity.Digest[0]++
+	for _, lost := range []string{filepath.Base(pathOf("", "c")), checkpointName(10)} {
+		directory := created(t, LogDefault)
+		disk := loadedDisk(t, directory)
+		writeFiles(t, disk, 10, "a", "b", "c")
+		require.NoError(t, disk.Write(vr.Batch{Replace: &core.CheckpointMeta{Op: 10}, Sync: true}))
+		require.NoError(t, errors.Join(disk.Close(), os.Remove(filepath.Join(directory, lost))))
+		before := storedFiles(t, directory)
+		disk = notLoaded(t, directory)
+		require.NotEmpty(t, loaded(t, disk).Damage)
+		require.ErrorIs(t, receiveAll(disk, identity, chunks), vr.ErrChunk)
+		require.Equal(t, before, storedFiles(t, directory))
+	}
+}

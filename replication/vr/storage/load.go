@@ -127,6 +127,8 @@ func (d *Disk) readAll() (vr.Loaded, error) {
 	if len(loaded.Damage) == 0 {
 		// With damage, only the commit-number in replica.db counts, because Force may have lowered it.
 		loaded.HardState.Commit = max(loaded.HardState.Commit, commit)
+	} else if err := d.store.Preserve(); err != nil {
+		return vr.Loaded{}, fmt.Errorf("storage: %w", err)
 	}
 	return loaded, nil
 }
