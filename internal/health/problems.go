@@ -36,6 +36,17 @@ const AwaitsDisk = "waiting for its disk to work"
 // IsAwaitingDisk reports whether a failure, or the problem that quotes it, is an AwaitsDisk.
 func IsAwaitingDisk(text string) bool { return strings.Contains(text, AwaitsDisk) }
 
+// AwaitsCheckpoint begins the reason of a replica that waits for another's checkpoint, and CheckpointRemedy is the
+// advice if too many replicas do.
+const (
+	AwaitsCheckpoint = "its checkpoint is damaged"
+	CheckpointRemedy = `keep all directories, start any replica that is down, and see "A damaged disk" in ` +
+		"docs/operate/FAILURES.md"
+)
+
+// IsAwaitingCheckpoint reports whether a reason, or the problem that quotes it, is an AwaitsCheckpoint.
+func IsAwaitingCheckpoint(text string) bool { return strings.Contains(text, AwaitsCheckpoint) }
+
 // IsUnheard reports whether a problem is that of a backup which hears no primary.
 func IsUnheard(problem string) bool { return strings.HasPrefix(problem, unheardPrefix) }
 

@@ -56,6 +56,8 @@ type GroupHealth struct {
 	recovering []uint32
 	// failed counts the stopped replicas whose nodes are running.
 	failed int
+	// damaged is set if a replica waits for the checkpoint of another.
+	damaged bool
 	// lasting is set if a problem does not pass by itself, and unreached if one may be this machine's.
 	lasting, unreached bool
 	// hiddenPrimary is the result of describeHiddenPrimary.
@@ -117,6 +119,8 @@ func assessGroup(replicas []Replica) GroupHealth {
 			}
 		case health.IsAwaitingDisk(r.Failure):
 			g.lasting = true
+		case health.IsAwaitingCheckpoint(r.Reason):
+			g.damaged = true
 		case problem == health.CannotSave:
 			atRisk++
 		case r.isRecovering():
@@ -268,6 +272,8 @@ func (r *Replica) problem(newest viewID) string {
 		return fmt.Sprintf("was created with backend %s, but its group uses %s: it cannot participate, put back its original directory", r.Backend, newest.backend)
 	case Sickness(r) != "": // describeSickNodes gives the cause
 		return "is on the sick node " + r.Address
+	case health.IsAwaitingCheckpoint(r.Reason):
+		return "has a damaged checkpoint and waits for that of another replica"
 	case r.isRecovering() && r.Reason != "":
 		return "is recovering from the others: " + r.Reason
 	case r.isRecovering():
@@ -388,6 +394,8 @@ func (g *GroupHealth) describe() string {
 // remedy says what brings back a group that is down, but has its data.
 func (g *GroupHealth) remedy() string {
 	switch {
+	case g.damaged:
+		return health.CheckpointRemedy
 	case len(g.stopped) > 0 && g.unreached:
 		return "start " + listReplicas(g.stopped) + ", or check the network of this machine"
 	case len(g.stopped) > 0:

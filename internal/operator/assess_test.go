@@ -352,3 +352,13 @@ func TestAssessReportsFullDisk(t *testing.T) {
 	require.Equal(t, Reduced, said.Health)
 	require.Contains(t, said.Sentence, "replica 2 is rejecting operations: the disk is full")
 }
+
+func TestAssessReportsDamagedCheckpoints(t *testing.T) {
+	replicas := []Replica{{Group: 1, Replica: 1, Status: "normal"}}
+	for id := uint32(2); id <= 3; id++ {
+		replicas = append(replicas, Replica{Group: 1, Replica: id, Status: "transferring", Reason: health.AwaitsCheckpoint})
+	}
+	said := Assess(replicas).Sentence
+	require.Regexp(t, "replica 3 has a damaged checkpoint.*keep all directories.*FAILURES.md", said)
+	require.NotContains(t, said, "disk space")
+}

@@ -172,6 +172,8 @@ func (s *seat) remedy(g *group) string {
 		return sicknessRemedy
 	case s.host.report.full():
 		return "free disk space, or " + evict
+	case health.IsAwaitingCheckpoint(own.Problem):
+		return health.CheckpointRemedy
 	case own.Replica == s.Replica && own.Failed:
 		return "run viewline nodes stop " + node + ", repair its disk or delete the replica's directory, and start it"
 	default:
@@ -209,6 +211,10 @@ func (r *round) explainNoPrimary(g *group) {
 		h := r.host(a.Node)
 		return !a.Retired && h.health == Up && h.report.full()
 	})
+	damaged := slices.ContainsFunc(g.assignments, func(a roster.Assignment) bool {
+		h := r.host(a.Node)
+		return !a.Retired && h.health == Up && health.IsAwaitingCheckpoint(h.report.replicaOf(g.ID).Problem)
+	})
 	switch lost := r.isLost(g); {
 	case lost && r.isEmpty(g):
 		r.step(g, GoalRepair, Blocked, "it has lost its majority, and has no slots: run viewline shard remove %d, "+
@@ -221,6 +227,9 @@ func (r *round) explainNoPrimary(g *group) {
 	case full >= 0:
 		r.step(g, GoalRepair, Blocked, "no primary has reported, and %s has a full disk: free disk space; "+
 			"viewline status shows the other members", r.host(g.assignments[full].Node).Address)
+	case damaged:
+		r.step(g, GoalRepair, Blocked, "no primary has reported, and replicas with damaged checkpoints wait for an "+
+			"intact one: %s", health.CheckpointRemedy)
 	case r.describeFaults(g) != "":
 		r.step(g, GoalRepair, Blocked, "no primary has reported, and %s; repair the disks or the network, "+
 			"and see viewline status", r.describeFaults(g))

@@ -2,9 +2,13 @@ package server
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,8 +17,10 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/diskwatch"
 	"github.com/viewline/viewline/internal/filelink"
+	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/manage"
 )
 
 // makeUnreadable makes the reads of a file fail, until the function that it returns is called.
@@ -270,7 +276,9 @@ func TestDamagedMajorityIsRepairedFromALaggingReplica(t *testing.T) {
 // Each replica has a damaged table, and the third serves its checkpoint before it has noticed.
 func TestFailedRepairKeepsTheIntactTables(t *testing.T) {
 	testutil.SkipUnlessFull(t)
-	onSpilledFleets(t, 3, func(s *spilledFleet) {
+	layout := spilledLayout()
+	layout.Log = "bbolt" // a VR wal keeps its whole first segment, from which it could be forced
+	onBothBackends(t, layout, withSpilledShard(3, func(s *spilledFleet) {
 		for n := range 2 * spilledKeys { // a fetch must fail after its first chunk
 			require.NoError(s, s.client.Put(s.ctx, spilledKey(spilledKeys+n), spilledValue(spilledKeys+n)))
 		}
@@ -305,15 +313,17 @@ func TestFailedRepairKeepsTheIntactTables(t *testing.T) {
 			s.start(2, s.all...)
 			time.Sleep(15 * time.Second)
 			require.Equal(s, repairReason, s.shardStatus(1).Reason)
+			s.await(s.manager(s.all...), "the plan names the damage", func(status *manage.Status) bool {
+				return strings.Contains(fmt.Sprint(status.Steps), health.CheckpointRemedy)
+			})
 			s.kill(1)
 			s.kill(2)
 		}
 		s.kill(3)
-		if preview, err := provision.PlanForce([]string{
+		_, err := provision.PlanForce([]string{
 			filepath.Dir(directories[1]), filepath.Dir(directories[2]), filepath.Dir(directories[3]),
-		}); err == nil {
-			require.NoError(s, preview.Close())
-		}
+		})
+		require.Regexp(s, "uses backend raft|usable data: keep all directories", err)
 		for _, path := range slices.Concat(stored[1], stored[2]) {
 			require.FileExists(s, path)
 		}
@@ -327,5 +337,33 @@ func TestFailedRepairKeepsTheIntactTables(t *testing.T) {
 			s.start(i, s.all...)
 		}
 		s.requireRepaired()
-	})
+	}))
+}
+
+func TestLoneReplicaExplainsItsDamage(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	layout := spilledLayout()
+	layout.Log = "bbolt"
+	onBothBackends(t, layout, withSpilledShard(1, func(s *spilledFleet) {
+		var log strings.Builder
+		require.NoError(s, s.stop(1))
+		s.logger = slog.New(slog.NewTextHandler(&log, nil))
+		s.start(1)
+		s.openTables(1)()
+		limited, cancel := context.WithTimeout(s.ctx, 10*time.Second)
+		defer cancel()
+		for n := range spilledKeys {
+			s.client.Get(limited, spilledKey(n))
+		}
+		failure, directory := s.shardStatus(1).Failure, filepath.Dir(s.replica(1).config.Data)
+		require.NoError(s, s.stop(1))
+		require.ErrorContains(s, failure, "restore a backup")
+		require.NotRegexp(s, "recovers from|when its disk works", log.String())
+		preview, err := provision.PlanForce([]string{directory})
+		if !errors.Is(err, provision.ErrForceBackend) {
+			require.NoError(s, err)
+			require.NoError(s, preview.Close())
+			require.Contains(s, preview.Loss, "ALL DATA of shard 1 is lost: it restarts empty.")
+		}
+	}))
 }

@@ -79,7 +79,7 @@ func (r *localReplica) standIn(cause error) *rpc.Replica {
 		Protocol: "stopped",
 		Backend:  r.config.Backend, Durability: r.config.Durability, Failure: cause,
 	}}
-	message, logged := "the replica has stopped; it restarts when its disk works", cause
+	message, logged := "the replica has stopped; it restarts and checks its files", cause
 	switch damage := r.repairOf(cause); {
 	case damage != nil:
 		message, logged = "the checkpoint is damaged; it is fetched from another replica", damage
@@ -88,6 +88,7 @@ func (r *localReplica) standIn(cause error) *rpc.Replica {
 		message, cause = "the replica cannot be opened; the node runs without it", adviseRestore(cause)
 		failed.status.Failure, logged = cause, cause
 	case fsutil.IsIOError(cause):
+		message = "the replica has stopped; it restarts when its disk works"
 		failed.status.Failure = fmt.Errorf("%s: %w", health.AwaitsDisk, cause)
 	}
 	if r.closedBy == nil || r.closedBy.Error() != cause.Error() {

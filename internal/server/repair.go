@@ -8,6 +8,7 @@ import (
 	"github.com/viewline/viewline/internal/diskspace"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/repair"
 	"github.com/viewline/viewline/internal/server/config"
@@ -20,8 +21,8 @@ const (
 	// repairRounds is how often all members are asked before a group that serves is left to recover the replica.
 	repairRounds = 5
 	// repairReason is the Status.Reason of a replica that waits for repairCheckpoint.
-	repairReason = "its checkpoint is damaged and its log is intact, so it fetches the checkpoint of another replica; " +
-		"keep all directories, and start any replica that is down"
+	repairReason = health.AwaitsCheckpoint + " and its log is intact, so it fetches the checkpoint of another " +
+		"replica; keep all directories, and start any replica that is down"
 )
 
 // mayRepair reports whether a damaged checkpoint is to be replaced by repairCheckpoint. That finds the other members in

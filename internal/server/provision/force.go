@@ -226,7 +226,8 @@ func (f *ForcePlan) choose() error {
 	case plan.Usable < plan.Quorum():
 		return fmt.Errorf("%w: %d of the group's %d replicas are required, but only %d of the given ones are usable%s", ErrForce, plan.Quorum(), f.Members, plan.Usable, f.describeUnusable())
 	case plan.Unrecoverable():
-		return fmt.Errorf("%w: the membership has changed, and none of the current members has any data left: create a new cluster", ErrForce)
+		return fmt.Errorf("%w: no current member has any usable data: keep all directories, and see \"A damaged disk\" "+
+			"in docs/operate/FAILURES.md, or restore a backup", ErrForce)
 	case f.Needed:
 		f.Loss = f.describeLoss()
 	}
@@ -250,6 +251,9 @@ func (f *ForcePlan) describeUnusable() (text string) {
 
 func (f *ForcePlan) describeLoss() []string {
 	var loss []string
+	if f.Op == 0 {
+		loss = append(loss, fmt.Sprintf("ALL DATA of %s is lost: it restarts empty.", groupname.Phrase(f.Group)))
+	}
 	if f.Known > f.Op {
 		loss = append(loss, fmt.Sprintf("Operations %d to %d are known to have existed, and are lost.", f.Op+1, f.Known))
 	}

@@ -36,8 +36,7 @@ var (
 )
 
 // remedyRepair is for damage that other replicas can repair.
-const remedyRepair = "at startup the replica recovers from the other members of its group, unless repair is disabled; " +
-	"the damaged data is kept until its replacement is complete"
+const remedyRepair = "the damaged data is kept until it is replaced"
 
 // remedyJoin explains how a replica that has lost its promises rejoins its group.
 const remedyJoin = "it can rejoin with the same id from a new directory: " + core.RejoinHint

@@ -151,7 +151,7 @@ func describeAction(plan *provision.ForcePlan, r *provision.ForcedReplica) strin
 		return "is not changed"
 	case !plan.Needed:
 		return "starts normally"
-	case r.Nothing:
+	case r.Nothing, r.Chosen && plan.Op == 0:
 		return "starts empty"
 	case r.Chosen:
 		return "starts from its data"
