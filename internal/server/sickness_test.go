@@ -391,6 +391,25 @@ func TestSicknessInOtherCircumstances(t *testing.T) {
 	}
 }
 
+func TestAPrimaryIsElectedAlthoughAllDisksAreSlow(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {
+		s := newUserSite(f)
+		s.placePrimary(1, 1)
+		s.placePrimary(0, 2)
+		p := s.startPulse()
+		for i := 1; i <= 3; i++ {
+			s.impairDisk(i, 500*time.Millisecond, nil)
+		}
+		time.Sleep(3 * time.Second)
+		s.machine[1].mute.Store(true)
+		time.Sleep(15 * time.Second)
+		calm := time.Now()
+		time.Sleep(10 * time.Second)
+		require.NotEmpty(s, p.since(calm))
+	})
+}
+
 func TestASlowNodeReturnsAsABackup(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	onBothBackends(t, provision.StoreLayout{}, func(f *fleet) {

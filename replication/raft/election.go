@@ -135,6 +135,33 @@ func (r *Replica) restoreTimeouts() {
 	}
 }
 
+const (
+	// electionWrites is the time that an election is given, in writes. The candidate stores its term, and each voter
+	// then stores the term and its vote.
+	electionWrites = 4
+	// electionTimeoutFactorMax limits the election timeout to a multiple of ViewChangeTimeout.
+	electionTimeoutFactorMax = 16
+)
+
+// adaptElectionTimeout lets an election last as long as its writes need, if the voters' disks are like this one. With
+// slow disks every election would otherwise time out. A failed leader is detected no later. library is nil during Open.
+func (r *Replica) adaptElectionTimeout(library *hraft.Raft, lastWrite time.Duration) {
+	base := r.options.ViewChangeTimeout
+	timeout := base
+	for timeout < electionWrites*lastWrite && timeout < electionTimeoutFactorMax*base {
+		timeout *= 2
+	}
+	r.rpc.voteTimeout.Store(int64(timeout))
+	if library == nil {
+		return
+	}
+	config := library.ReloadableConfig()
+	if config.HeartbeatTimeout == base && config.ElectionTimeout != timeout { // otherwise restoreTimeouts is still waiting
+		config.ElectionTimeout = timeout
+		_ = library.ReloadConfig(config) // it is valid
+	}
+}
+
 // validateFirstPrimary checks that FirstPrimary is a member.
 func (o Options) validateFirstPrimary() error {
 	for _, member := range append([]replication.ReplicaID{0}, o.Members...) {

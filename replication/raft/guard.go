@@ -34,6 +34,9 @@ type guard struct {
 	// hasOtherVoters reports whether the latest configuration has several voters; set before the library runs.
 	hasOtherVoters func() bool
 
+	// onWrite gets the duration of each write; set before the library runs.
+	onWrite func(time.Duration)
+
 	halted atomic.Bool // nothing more is accepted for writing
 
 	voteTerm atomic.Uint64 // the term of the vote that is stored next
@@ -59,7 +62,7 @@ func (l diskLock) Unlock() { <-l }
 // newGuard returns a guard that has exclusive use of stores.
 func newGuard(stores *Storage, cacheBytesMax int, lostLog *lostLog, counters *counters, fail func(error)) (*guard, error) {
 	g := &guard{stores: stores, fail: fail, lostLog: lostLog, counters: counters, cache: entryCache{bytesMax: cacheBytesMax}}
-	g.writing = make(diskLock, 1)
+	g.writing, g.onWrite = make(diskLock, 1), func(time.Duration) {}
 	g.durable = stores.marker.durability == DurabilitySync
 	g.writer, g.hasOtherVoters = newLogWriter(g.write), func() bool { return false }
 	err := catchPanic(func() (err error) {
@@ -93,6 +96,7 @@ func catchPanic(do func() error) (err error) {
 
 // timed performs a write that the log's next entries wait for.
 func (g *guard) timed(bytes int, write func() error) error {
+	defer func(began time.Time) { g.onWrite(time.Since(began)) }(time.Now())
 	return g.disk.Do(diskwatch.Write, bytes, func() error { return catchPanic(write) })
 }
 

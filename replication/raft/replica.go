@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	hraft "github.com/hashicorp/raft"
 
@@ -194,6 +195,7 @@ func (r *Replica) connectWriter(library *atomic.Pointer[hraft.Raft]) {
 	if transport, queues := r.options.Transport.(flusher); queues {
 		r.guard.writer.flushTransport = transport.Flush
 	}
+	r.guard.onWrite = func(took time.Duration) { r.adaptElectionTimeout(library.Load(), took) }
 	r.guard.hasOtherVoters = func() bool {
 		made := library.Load()
 		return made != nil && len(voters(made.GetConfiguration().Configuration())) > 1

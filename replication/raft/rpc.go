@@ -50,6 +50,8 @@ type rpc struct {
 	onSnapshot func(id hraft.ServerID, term, index uint64)
 	// onDamagedSnapshot is called if such a snapshot cannot be read. It must not block.
 	onDamagedSnapshot func(error)
+	// voteTimeout is the current election timeout, in nanoseconds.
+	voteTimeout atomic.Int64
 	// serveRepair is Replica.serveRepair.
 	serveRepair func(atLeast, index, term uint64) ([]byte, replication.ChunkReader, error)
 	// onAsk and onAskResponse handle a membership request (ASK) and its response. They must not block.
@@ -205,10 +207,6 @@ func responseOrError(m *pb.RaftMessage) (*pb.RaftMessage, error) {
 		return nil, errors.New(m.GetError())
 	}
 	return m, nil
-}
-
-func (rpcs *rpc) call(id hraft.ServerID, m *pb.RaftMessage) (*pb.RaftMessage, error) {
-	return rpcs.callWithin(id, m, rpcs.options.RequestTimeout)
 }
 
 func (rpcs *rpc) callWithin(id hraft.ServerID, m *pb.RaftMessage, timeout time.Duration) (*pb.RaftMessage, error) {

@@ -189,12 +189,17 @@ func (rpcs *rpc) handleAppendResponse(id hraft.ServerID, a *hraft.AppendEntriesR
 	}
 }
 
+// callForVote makes a call whose response may wait for the voter's disk; see adaptElectionTimeout.
+func (rpcs *rpc) callForVote(id hraft.ServerID, m *pb.RaftMessage) (*pb.RaftMessage, error) {
+	return rpcs.callWithin(id, m, max(rpcs.options.RequestTimeout, time.Duration(rpcs.voteTimeout.Load())))
+}
+
 // RequestVote requests a vote. A replica that is recovering a lost log requests none.
 func (rpcs *rpc) RequestVote(id hraft.ServerID, _ hraft.ServerAddress, v *hraft.RequestVoteRequest, response *hraft.RequestVoteResponse) error {
 	if rpcs.lostLog.recovering() {
 		return ErrLogLost
 	}
-	m, err := rpcs.call(id, &pb.RaftMessage{
+	m, err := rpcs.callForVote(id, &pb.RaftMessage{
 		Kind: pb.RaftKind_RAFT_KIND_REQUEST_VOTE, Term: v.Term, Index: v.LastLogIndex, IndexTerm: v.LastLogTerm, Transfer: v.LeadershipTransfer,
 		Epoch: rpcs.election.epoch(),
 	})
@@ -209,7 +214,7 @@ func (rpcs *rpc) RequestPreVote(id hraft.ServerID, _ hraft.ServerAddress, v *hra
 	if rpcs.lostLog.recovering() {
 		return ErrLogLost
 	}
-	m, err := rpcs.call(id, &pb.RaftMessage{
+	m, err := rpcs.callForVote(id, &pb.RaftMessage{
 		Kind: pb.RaftKind_RAFT_KIND_PRE_VOTE, Term: v.Term, Index: v.LastLogIndex, IndexTerm: v.LastLogTerm, Epoch: rpcs.election.epoch(),
 	})
 	if err == nil {
