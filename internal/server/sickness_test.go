@@ -292,7 +292,7 @@ func TestASickNodeGivesWay(t *testing.T) {
 	places := []struct {
 		name               string
 		shard, coordinator int
-	}{{"shard", 1, 2}, {"coordinator", 2, 1}, {"both", 1, 1}, {"backup", 3, 2}}
+	}{{"shard", 1, 2}, {"coordinator", 2, 1}} // TestSickNodes has the others
 	for _, fault := range sicknesses() {
 		for _, place := range places[:testutil.Size(1, len(places))] {
 			t.Run(fault.name+"/"+place.name, func(t *testing.T) {

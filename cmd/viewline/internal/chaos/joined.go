@@ -243,7 +243,11 @@ func (j *joinedRun) runSteps(ctx context.Context) error {
 
 // take takes one step, and waits until the cluster has settled and has committed enough transactions.
 func (j *joinedRun) take(ctx context.Context, s step) error {
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	timeout := stepTimeout
+	if j.options.Spill { // a step may copy the ballast several times
+		timeout += ballastTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	j.say("Step %d: %s", len(j.result.Faults)+1, s.kind)
 	before, next := j.ledger.Counts().Committed, j.ledger.NextCommit(0)
