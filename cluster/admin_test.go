@@ -252,6 +252,10 @@ func testEveryMetricIsDocumentedAndMoves(t *testing.T) {
 	after := scrape(t, c).of(before)
 	exempt := unmoved()
 	exempt["viewline_slots"] = "no slots move; see TestShardsAreAddedAndRemovedUnderLoad of internal/server"
+	exempt["viewline_shard_disk_verified_timestamp_seconds"] = "no shard spills; see the tests of internal/rows/pebblerows"
+	for _, name := range []string{"viewline_sick", "viewline_node_disk_delay_seconds"} {
+		exempt[name] = "no disk is slow; see TestALoneNodeReportsItsHungDiskAndWaits of internal/server"
+	}
 	for _, name := range []string{"nodes", "plan_steps", "suspicions_total", "restorations_total"} {
 		exempt["viewline_coordinator_"+name] = "no node has joined; see TestRepairDrainAndRemove of internal/server"
 	}

@@ -29,11 +29,11 @@ groups:
           description: "See /readyz of {{ $labels.instance }} and `viewline status` for the reason."
 
       - alert: ViewlineNodeSick
-        expr: max by (cluster, instance, cause) (viewline_sick) == 1
+        expr: max by (cluster, instance, reason) (viewline_sick) == 1
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "Node {{ $labels.instance }} is sick: {{ $labels.cause }}."
+          summary: "Node {{ $labels.instance }} is sick: {{ $labels.reason }}."
           description: "Check its disk, or its link to the coordinator's primary. It recovers by itself when the fault ends."
 
       # A group of one or two never tolerates a failure, so it is excluded.

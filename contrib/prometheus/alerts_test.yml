@@ -19,14 +19,14 @@ tests:
     interval: 15s
     input_series:
       - {series: 'up{job="viewline", instance="a"}', values: 1+0x60}
-      - {series: 'viewline_sick{instance="a", group="0", cause="disk_stalled"}', values: 1+0x60}
-      - {series: 'viewline_sick{instance="a", group="1", cause="disk_stalled"}', values: 1+0x60}
-      - {series: 'viewline_sick{instance="a", group="1", cause="disk_slow"}', values: 0+0x60}
+      - {series: 'viewline_sick{instance="a", group="0", reason="disk_stalled"}', values: 1+0x60}
+      - {series: 'viewline_sick{instance="a", group="1", reason="disk_stalled"}', values: 1+0x60}
+      - {series: 'viewline_sick{instance="a", group="1", reason="disk_slow"}', values: 0+0x60}
     promql_expr_test:
-      - expr: count by (alertname, instance, cause) (ALERTS{alertstate="firing"})
+      - expr: count by (alertname, instance, reason) (ALERTS{alertstate="firing"})
         eval_time: 10m
         exp_samples:
-          - {labels: '{alertname="ViewlineNodeSick", instance="a", cause="disk_stalled"}', value: 1}
+          - {labels: '{alertname="ViewlineNodeSick", instance="a", reason="disk_stalled"}', value: 1}
 
   - name: a group of one has none to spare, and that is no news
     interval: 15s

@@ -31,10 +31,17 @@ func (n *RunningNode) memoryBudget() int64 {
 }
 
 // WithMemoryBudget replaces the budget of MemoryAuto, so that the tests of other packages can spill small shards.
+// They would not spill on a machine whose disk is nearly full, so the free space is replaced too.
 func WithMemoryBudget(options NodeOptions, bytes int64) NodeOptions {
-	options.memoryBudget = bytes
+	options.memoryBudget, options.diskSpace = bytes, roomyDisk{}
 	return options
 }
+
+// roomyDisk is an empty disk of 1 TiB.
+type roomyDisk struct{}
+
+// Measure implements replication.DiskMeter.
+func (roomyDisk) Measure(string) (free, total uint64, known bool) { return 1 << 40, 1 << 40, true }
 
 // memoryMax returns the shard's memory limit, or 0 for none, given its share of the budget. During a restore it has a margin,
 // because the shard that was backed up may have exceeded its limit by the reserve for transactions that delete a key.

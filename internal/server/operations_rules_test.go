@@ -213,6 +213,14 @@ func (s *site) adminAddress(i int) string { return strings.Replace(s.address(i),
 
 // unready returns the body of a node's /readyz if that fails, and otherwise "".
 func (s *site) unready(i int) string {
+	if body, ok := s.getAdmin(i, "/readyz"); !ok {
+		return body
+	}
+	return ""
+}
+
+// getAdmin returns a page of a node's admin port or the error, and whether the request has succeeded.
+func (s *site) getAdmin(i int, path string) (text string, ok bool) {
 	client := http.Client{Timeout: time.Second, Transport: &http.Transport{
 		DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, // as a kubelet does
 		DialContext: func(ctx context.Context, _, to string) (net.Conn, error) {
@@ -223,15 +231,13 @@ func (s *site) unready(i int) string {
 	if s.identity != "" {
 		scheme = "https://"
 	}
-	response, err := client.Get(scheme + s.adminAddress(i) + "/readyz")
+	response, err := client.Get(scheme + s.adminAddress(i) + path)
 	if err != nil {
-		return err.Error()
+		return err.Error(), false
 	}
 	defer response.Body.Close()
-	if body, _ := io.ReadAll(response.Body); response.StatusCode != http.StatusOK {
-		return string(body)
-	}
-	return ""
+	body, _ := io.ReadAll(response.Body)
+	return string(body), response.StatusCode == http.StatusOK
 }
 
 func (s *site) allReady() bool {

@@ -56,7 +56,7 @@ func healthMetrics() []metric {
 	return []metric{
 		gauge("serving", "serving", "1 while this replica is the primary and is serving requests."),
 		gauge("ready", "ready", "1 while this replica is serving, or is up to date with its primary; the check behind /readyz."),
-		gauges("sick", "cause", "sick.",
+		gauges("sick", "reason", "sick.",
 			"1 while this replica's node is sick: disk_stalled, disk_slow or coordinator_unreachable."),
 		gauge("disk_free_bytes", "disk_free", "Free space on the file system of this replica's data directory."),
 		gauge("disk_size_bytes", "disk_size", "Size of the file system of this replica's data directory."),
