@@ -19,6 +19,7 @@ import (
 	"github.com/viewline/viewline/internal/filelink"
 	"github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/manage"
 )
@@ -66,7 +67,10 @@ func TestUnreadableFileIsNoDamage(t *testing.T) {
 // failFor makes an operation fail on all disks while a client uses the shard, and requires that all is well soon after.
 func (s *spilledFleet) failFor(duration time.Duration, operation diskwatch.Operation) {
 	s.Helper()
-	before := s.replica(1).hosted.Load()
+	before := map[int]*rpc.Replica{}
+	for _, i := range s.all {
+		before[i] = s.replica(i).hosted.Load()
+	}
 	s.failing.Store(&operation)
 	for n, end := 0, time.Now().Add(duration); time.Now().Before(end); n++ {
 		ctx, cancel := context.WithTimeout(s.ctx, time.Second)
@@ -81,7 +85,8 @@ func (s *spilledFleet) failFor(duration time.Duration, operation diskwatch.Opera
 	}
 	s.failing.Store(nil)
 	time.Sleep(5 * time.Second)
-	require.NotSame(s, before, s.replica(1).hosted.Load())
+	hasRestarted := func(i int) bool { return before[i] != s.replica(i).hosted.Load() }
+	require.True(s, slices.ContainsFunc(s.all, hasRestarted), "only a primary reads, but one must have failed")
 	for _, i := range s.all {
 		require.Equal(s, "normal", s.shardStatus(i).Protocol)
 		require.Zero(s, s.shardStatus(i).Counters["checkpoint_fetches"])
