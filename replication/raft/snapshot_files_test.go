@@ -96,7 +96,8 @@ func openRig(fs filestore.FS, omitted omit.Set) (*snapshotRig, error) {
 	if omitted != 0 {
 		omitted.Apply(r.store.backend)
 	}
-	if err := (&Storage{disk: r.store.backend, snapshots: r.store}).load(); err != nil || r.store.newest == nil {
+	storage := &Storage{disk: r.store.backend, snapshots: r.store, logs: hraft.NewInmemStore()}
+	if err := storage.load(); err != nil || r.store.newest == nil {
 		return r, err
 	}
 	_, state, err := r.store.Open(r.store.newest.ID)
