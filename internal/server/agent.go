@@ -105,7 +105,7 @@ func (a *agent) run(ctx context.Context) {
 		delay := heartbeatIntervalBusy
 		report := a.report(ctx)
 		response, err := a.heartbeat(ctx, report)
-		todo := chores{replicas: report.Replicas}
+		diskWork := chores{replicas: report.Replicas}
 		waiting := response.GetPending()
 		switch {
 		case ctx.Err() != nil:
@@ -115,7 +115,7 @@ func (a *agent) run(ctx context.Context) {
 				waiting = refusal.Message
 				// without a roster there is nothing to take over, and the upgrade needs every node
 				a.unready.Store(new(""))
-				todo.upgrade = true
+				diskWork.upgrade = true
 			}
 			logger.Debug("a heartbeat failed", "error", err)
 			if a.hasLostFounder(a.locateFromProbes(ctx)) {
@@ -129,12 +129,12 @@ func (a *agent) run(ctx context.Context) {
 			return
 		case waiting == "":
 			a.apply(response)
-			todo.response = response
+			diskWork.response = response
 			if !response.GetBusy() {
 				delay = heartbeatInterval
 			}
 		}
-		a.delegate(todo)
+		a.delegate(diskWork)
 		if waiting != logged && waiting != "" {
 			logger.Info("waiting for the coordinator", "reason", waiting)
 			a.store.options.waiting(waiting)

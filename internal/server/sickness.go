@@ -244,7 +244,7 @@ func (r *localReplica) handOver(attempt *handoverAttempt, successor uint32, time
 }
 
 // publish installs the conditions, and logs their changes. Clients are refused from the same instant at which a replica
-// falls silent, so it serves no read under a lease that it no longer renews.
+// withdraws, so its lease reads end before its heartbeats do.
 func (w *sicknessWatch) publish(next *conditions) {
 	var before conditions
 	if previous := w.node.conditions.Swap(next); previous != nil {

@@ -150,7 +150,7 @@ func TestDivergedLogIsRepairedInFewRoundTrips(t *testing.T) {
 	}
 }
 
-// logOf returns a log with one entry for each term. Those below first are no longer stored.
+// logOf returns a log with one entry for each term. Those below first are compacted.
 func logOf(t *testing.T, first uint64, terms ...uint64) *catchUpLog {
 	g, err := newGuard(NewMemoryStorage(), 1<<20, &lostLog{}, &counters{}, func(err error) { t.Error(err) })
 	require.NoError(t, err)

@@ -20,7 +20,7 @@ func isMismatch(response *pb.RaftMessage) bool {
 }
 
 // skipLaterTerms returns the last index, at most the given one, whose entry is not known to have a term above the given
-// one. It also returns the term of that entry, or 0 if the entry is no longer stored.
+// one. It also returns the term of that entry, or 0 if the entry is compacted.
 func (c *catchUpLog) skipLaterTerms(index, term uint64) (lastIndex, lastTerm uint64) {
 	termAt := func(index uint64) uint64 {
 		var entry hraft.Log
