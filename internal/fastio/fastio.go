@@ -1,4 +1,4 @@
-// Package fastio does the I/O of a commit without blocking a thread, and rarely wakes the Go runtime's monitor.
+// Package fastio does the I/O of a commit without blocking a thread or waking the Go runtime's monitor.
 //
 // An ordinary system call has two costs. If it blocks, as fdatasync does, its thread keeps a Go processor until the
 // monitor notices, and a node often has only one. And in a process that was idle, any such call wakes the monitor,

@@ -65,7 +65,6 @@ type ring struct {
 	poller           syscall.RawConn
 	queues, requests []byte // shared with the kernel
 	data             []byte // keeps the data in flight alive and on the heap, where it does not move
-	wokeMonitor      time.Time
 }
 
 func openRing() (*ring, error) {
@@ -119,28 +118,14 @@ func (r *ring) submit(fd int32, data []byte, offset int64) (accepted uint32, err
 		r.word(r.submission.array + (first+i)%r.submissions*4).Store(i)
 	}
 	tail.Store(first + 2)
-	errno := r.enter()
+	// An ordinary call would wake the runtime's monitor, whose polling then preempts the busy threads of the machine.
+	_, _, errno := unix.RawSyscall6(unix.SYS_IO_URING_ENTER, r.fd, 2, 0, 0, 0, 0)
 	tail.Store(head.Load())
 	if accepted = head.Load() - first; accepted == 0 { // unlike the call's result, this cannot come from seccomp
 		r.data = nil
 		return 0, errno
 	}
 	return accepted, nil
-}
-
-// monitorInterval is how often a submission wakes the runtime's monitor. After 50 rounds in which no ordinary call has
-// done that, the monitor backs off to sleeps of 10 ms that nothing interrupts. Any other call that blocks, such as the
-// fsync of a checkpoint, would then keep its processor for that long.
-const monitorInterval = 20 * time.Millisecond
-
-// enter passes both requests to the kernel.
-func (r *ring) enter() syscall.Errno {
-	call := unix.RawSyscall6
-	if now := time.Now(); now.Sub(r.wokeMonitor) >= monitorInterval {
-		call, r.wokeMonitor = unix.Syscall6, now
-	}
-	_, _, errno := call(unix.SYS_IO_URING_ENTER, r.fd, 2, 0, 0, 0, 0)
-	return errno
 }
 
 // await waits for the completions of the accepted requests. It cannot give up, because the kernel may still read the
