@@ -12,7 +12,7 @@ import (
 // TestBatchesAreBounded: the coordinator issues a limited number of timestamps per request.
 func TestBatchesAreBounded(t *testing.T) {
 	s := newTimestampBatcher(nil)
-	s.next.callers = txn.TimestampsMax
+	s.open = &batch{callers: txn.TimestampsMax}
 	_, _, err := s.do(t.Context(), 1)
 	require.ErrorIs(t, err, ErrOverloaded)
 }

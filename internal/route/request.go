@@ -93,9 +93,18 @@ func newRequest(call Call, deadline int64, done Receiver) *request {
 	return q
 }
 
+// writeObserver is a Receiver that is told of each write of its request, under the Router's lock. Before the first, it
+// may change the body.
+type writeObserver interface {
+	beforeWrite(request *pb.Request)
+}
+
 // takeMessage returns the message for the attempt that is written now. No message is used twice, because a stream may
 // still be reading it.
 func (r *request) takeMessage(now int64) *pb.Request {
+	if observer, ok := r.done.(writeObserver); ok {
+		observer.beforeWrite(r.body)
+	}
 	message := r.body
 	if !r.ownsBody {
 		message = &pb.Request{

@@ -3,10 +3,12 @@ package route_test
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/route"
@@ -94,6 +96,118 @@ func TestTimestampRequestsAreBatched(t *testing.T) {
 		require.Equal(t, []uint32{1, 10, 1}, o.asked())
 		require.Len(t, got, 12)
 		require.Equal(t, txn.Timestamp(1012), r.Bound(), "the bound is never below a timestamp")
+	})
+}
+
+// TestABatchIsOpenUntilItIsWritten: callers join and leave a request that is only queued, here because the coordinator
+// is down.
+func TestABatchIsOpenUntilItIsWritten(t *testing.T) {
+	for _, c := range []struct {
+		name             string
+		staying, leaving int
+		asked            uint32
+	}{
+		{name: "a burst", staying: 16, asked: 16},
+		{name: "the first callers leave", staying: 2, leaving: 3, asked: 2},
+		{name: "all leave", leaving: 3, asked: 1}, // the coordinator would reject a count of 0
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w, coordinator, r := start(t, "", nil)
+				coordinator.stop()
+				synctest.Wait()
+				var callers []route.PendingTimestamp
+				for range c.leaving + c.staying {
+					callers = append(callers, r.PrefetchTimestamp())
+					synctest.Wait()
+				}
+				for _, caller := range callers[:c.leaving] {
+					caller.Discard()
+				}
+				o := &oracle{next: 100}
+				w.node("c1", func(q received) {
+					o.handle(q)
+					o.answer()
+				})
+				time.Sleep(time.Minute)
+				require.Equal(t, []uint32{c.asked}, o.asked())
+				for i, caller := range callers[c.leaving:] {
+					timestamp, err := caller.Wait(t.Context())
+					require.NoError(t, err)
+					require.Equal(t, txn.Timestamp(101+i), timestamp)
+				}
+			})
+		})
+	}
+}
+
+// TestARetriedBatchStaysClosed: the coordinator may have served the first attempt before a later caller began.
+func TestARetriedBatchStaysClosed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, coordinator, r := start(t, "", nil)
+		r.PrefetchTimestamp()
+		synctest.Wait()
+		require.Len(t, coordinator.requests(), 1)
+		coordinator.stop()
+		synctest.Wait()
+		r.PrefetchTimestamp()
+		r.PrefetchTimestamp()
+		o := &oracle{next: 100}
+		w.node("c1", func(q received) {
+			o.handle(q)
+			o.answer()
+		})
+		time.Sleep(time.Minute)
+		require.Equal(t, []uint32{1, 2}, o.asked())
+	})
+}
+
+// TestAnUnwrittenBatchFailsAllItsCallers also checks that a later caller does not join the failed batch.
+func TestAnUnwrittenBatchFailsAllItsCallers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, coordinator, r := start(t, "", nil)
+		coordinator.stop()
+		synctest.Wait()
+		callers := []route.PendingTimestamp{r.PrefetchTimestamp(), r.PrefetchTimestamp()}
+		r.Close()
+		for _, caller := range callers {
+			_, err := caller.Wait(t.Context())
+			require.ErrorIs(t, err, route.ErrClosed)
+		}
+		_, err := r.Timestamp(t.Context())
+		require.ErrorIs(t, err, route.ErrClosed)
+		synctest.Wait()
+	})
+}
+
+// TestConcurrentCallersGetNewTimestamps lets calls race with the writes of their requests.
+func TestConcurrentCallersGetNewTimestamps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, coordinator, r := start(t, "", nil)
+		var issued atomic.Uint64
+		coordinator.handler(func(q received) {
+			count := q.GetTimestamps().GetCount()
+			first := issued.Add(uint64(count)) - uint64(count) + 1
+			q.answer(&pb.Response{Body: &pb.Response_Timestamps{Timestamps: &pb.TimestampsResponse{First: first, Count: count}}})
+		})
+		var seen sync.Map
+		var callers sync.WaitGroup
+		for caller := range 16 {
+			callers.Go(func() {
+				for range 100 {
+					if caller%4 == 0 {
+						r.PrefetchTimestamp().Discard()
+					}
+					before := issued.Load()
+					timestamp, err := r.Timestamp(t.Context())
+					assert.NoError(t, err)
+					assert.Greater(t, uint64(timestamp), before)
+					_, repeated := seen.LoadOrStore(timestamp, true)
+					assert.False(t, repeated, "two callers got %v", timestamp)
+				}
+			})
+		}
+		callers.Wait()
 	})
 }
 
@@ -194,7 +308,9 @@ func TestPrefetchTimestamp(t *testing.T) {
 		_, c, r := start(t, "", nil)
 		o := &oracle{next: 100}
 		c.handler(o.handle)
-		first, second, third := r.PrefetchTimestamp(), r.PrefetchTimestamp(), r.PrefetchTimestamp()
+		first := r.PrefetchTimestamp()
+		synctest.Wait()
+		second, third := r.PrefetchTimestamp(), r.PrefetchTimestamp()
 		synctest.Wait()
 		require.Equal(t, []uint32{1}, o.asked())
 		second.Discard()

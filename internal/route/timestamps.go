@@ -108,13 +108,11 @@ func (t PendingTimestamp) Ready() bool {
 	}
 }
 
-// Discard abandons the timestamp. If its batch has not been sent, it is removed from the batch.
+// Discard abandons the timestamp. If its batch has not been written, it is removed from the batch.
 func (t PendingTimestamp) Discard() {
 	if t.batch == nil {
 		return
 	}
-	t.batcher.mu.Lock()
-	defer t.batcher.mu.Unlock()
 	t.batcher.leave(t.batch, 1)
 }
 
@@ -154,21 +152,28 @@ func (r *Router) CoordinatorContact() Contact {
 // errWaiting is the error of a caller that stops waiting for a response.
 var errWaiting = errors.New("route: no response yet")
 
-// batcher combines concurrent calls into one request to the coordinator, with one request in flight at a time.
-// Invariant: a caller joins the next request, never the one in flight, because the result must be from after its call.
+// batcher combines concurrent calls into one request to the coordinator, with one request in flight at a time. A batch
+// stays open until its request is first written, so a burst of calls needs only one.
+//
+// Invariant: no caller joins a request that has been written, because the result must be from after its call.
 type batcher struct {
 	router *Router
-	// request builds the message for a batch. parse validates the response and returns its value.
-	request func(callers int) *pb.Request
-	parse   func(response *pb.Response, callers int) (uint64, error)
+	// request returns a new message, and complete fills it in when it is first written. parse validates the response and
+	// returns its value.
+	request  func() *pb.Request
+	complete func(request *pb.Request, callers int)
+	parse    func(response *pb.Response, callers int) (uint64, error)
 
-	mu   sync.Mutex
-	next *batch
-	sent *Sent // the request in flight, or nil
+	mu   sync.Mutex // is taken before the Router's lock
+	sent *Sent      // the request that is queued or in flight, or nil
+
+	openMu sync.Mutex // is taken after the Router's lock; guards open and its callers
+	open   *batch
 }
 
 // batch is one request and its result.
 type batch struct {
+	batcher *batcher
 	callers int           // the number of values requested
 	ready   chan struct{} // closed when result and err are set
 	result  uint64
@@ -204,57 +209,101 @@ func (b *batcher) wait(ctx context.Context, mine *batch, count int) (answer uint
 	return 0, 0, fmt.Errorf("%w: %w", context.Cause(ctx), b.sent.pendingError())
 }
 
-// leave removes a caller from a batch that has not been sent. A sent batch just has unused values. The caller holds the
-// lock.
+// leave removes a caller from a batch that is still open. Any other just has unused values.
 func (b *batcher) leave(mine *batch, count int) {
-	if b.next == mine {
+	b.openMu.Lock()
+	defer b.openMu.Unlock()
+	if b.open == mine {
 		mine.callers -= count
 	}
 }
 
-// join adds a caller that needs count values to the next batch.
+// join adds a caller that needs count values to the open batch.
 func (b *batcher) join(count int) (*batch, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	mine := b.next
-	if mine.callers+count > txn.TimestampsMax {
-		return nil, fmt.Errorf("%w: %d timestamp requests are pending", ErrOverloaded, mine.callers)
+	mine, err := b.add(count)
+	if err == nil && b.sent == nil {
+		b.send(mine)
 	}
-	mine.callers += count
-	if b.sent == nil {
-		b.send()
-	}
-	return mine, nil
+	return mine, err
 }
 
-// send sends the next batch. Retries are safe, because the result of a lost attempt is never used. The caller holds the
-// lock.
-func (b *batcher) send() {
-	mine, callers := b.next, b.next.callers
-	b.next = &batch{ready: make(chan struct{})}
-	sent := b.router.Send(Call{Group: CoordinatorGroup, Request: b.request(callers), Resend: true, Paced: true}, func(response *pb.Response, err error) {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		mine.err = err
-		if err == nil {
-			mine.result, mine.err = b.parse(response, callers)
-		}
-		close(mine.ready)
-		b.sent = nil
-		if b.next.callers > 0 {
-			b.send()
-		}
-	})
+func (b *batcher) add(count int) (*batch, error) {
+	b.openMu.Lock()
+	defer b.openMu.Unlock()
+	if b.open == nil {
+		b.open = &batch{batcher: b, ready: make(chan struct{})}
+	}
+	if b.open.callers+count > txn.TimestampsMax {
+		return nil, fmt.Errorf("%w: %d timestamp requests are pending", ErrOverloaded, b.open.callers)
+	}
+	b.open.callers += count
+	return b.open, nil
+}
+
+// waiting returns the open batch if it has callers, or else nil.
+func (b *batcher) waiting() *batch {
+	b.openMu.Lock()
+	defer b.openMu.Unlock()
+	if b.open == nil || b.open.callers == 0 {
+		return nil
+	}
+	return b.open
+}
+
+// close ends the time in which callers can join or leave a batch. It reports whether the batch was still open.
+func (b *batcher) close(mine *batch) bool {
+	b.openMu.Lock()
+	defer b.openMu.Unlock()
+	if b.open != mine {
+		return false
+	}
+	b.open = nil
+	mine.callers = max(mine.callers, 1) // all may have left
+	return true
+}
+
+// send queues the request of the open batch. Retries are safe, because the result of a lost attempt is never used. The
+// caller holds mu.
+func (b *batcher) send(mine *batch) {
+	sent := b.router.Start(Call{Group: CoordinatorGroup, Request: b.request(), Resend: true, Paced: true}, mine)
 	b.sent = &sent
+}
+
+// beforeWrite implements writeObserver.
+func (mine *batch) beforeWrite(request *pb.Request) {
+	if b := mine.batcher; b.close(mine) {
+		b.complete(request, mine.callers)
+	}
+}
+
+// Complete implements Receiver.
+func (mine *batch) Complete(response *pb.Response, err error) {
+	b := mine.batcher
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.close(mine) // it may have failed before it was written
+	mine.err = err
+	if err == nil {
+		mine.result, mine.err = b.parse(response, mine.callers)
+	}
+	close(mine.ready)
+	b.sent = nil
+	if next := b.waiting(); next != nil {
+		b.send(next)
+	}
 }
 
 // newTimestampBatcher batches timestamp requests, and checks that the timestamps increase.
 func newTimestampBatcher(r *Router) *batcher {
 	var highest uint64
 	var asked time.Time
-	return &batcher{router: r, next: &batch{ready: make(chan struct{})}, request: func(callers int) *pb.Request {
+	return &batcher{router: r, request: func() *pb.Request {
+		return &pb.Request{Body: &pb.Request_Timestamps{Timestamps: &pb.TimestampsRequest{}}}
+	}, complete: func(request *pb.Request, callers int) {
 		asked = r.env.Now()
-		return &pb.Request{Body: &pb.Request_Timestamps{Timestamps: &pb.TimestampsRequest{Count: uint32(callers)}}}
+		request.GetTimestamps().Count = uint32(callers)
 	}, parse: func(response *pb.Response, callers int) (uint64, error) {
 		body := response.GetTimestamps()
 		first, last := body.GetFirst(), body.GetFirst()+uint64(callers)-1
@@ -274,7 +323,7 @@ func newTimestampBatcher(r *Router) *batcher {
 
 // newBoundBatcher batches requests for the bound.
 func newBoundBatcher(r *Router) *batcher {
-	return &batcher{router: r, next: &batch{ready: make(chan struct{})}, request: func(int) *pb.Request {
+	return &batcher{router: r, complete: func(*pb.Request, int) {}, request: func() *pb.Request {
 		return &pb.Request{Body: &pb.Request_Bound{Bound: &pb.BoundRequest{}}}
 	}, parse: func(response *pb.Response, _ int) (uint64, error) {
 		if response.GetBound() == nil {
