@@ -162,6 +162,28 @@ func TestARetriedBatchStaysClosed(t *testing.T) {
 	})
 }
 
+// TestALateResponseServesNoLaterCaller: the attempts of one batch are answered while the next batch is open.
+func TestALateResponseServesNoLaterCaller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, coordinator, r := start(t, "", nil)
+		o := &oracle{next: 100}
+		coordinator.handler(o.handle)
+		early := r.PrefetchTimestamp()
+		for len(o.asked()) < 2 {
+			time.Sleep(time.Millisecond)
+		}
+		late := r.PrefetchTimestamp()
+		o.answer() // issues 101 and 102
+		synctest.Wait()
+		require.True(t, early.Ready())
+		require.False(t, late.Ready())
+		o.answer()
+		timestamp, err := late.Wait(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, txn.Timestamp(103), timestamp)
+	})
+}
+
 // TestAnUnwrittenBatchFailsAllItsCallers also checks that a later caller does not join the failed batch.
 func TestAnUnwrittenBatchFailsAllItsCallers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -211,8 +233,7 @@ func TestConcurrentCallersGetNewTimestamps(t *testing.T) {
 	})
 }
 
-// TestTimestampRequestsAreRetried: a lost request is retried, if necessary at another replica, as long as a caller
-// waits.
+// TestTimestampRequestsAreRetried: a lost request is retried, if necessary at another replica.
 func TestTimestampRequestsAreRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, c, r := start(t, "", nil)
