@@ -222,10 +222,13 @@ func testSuspectBackupWarnings(t *testing.T) {
 	want("^warning: the location has"+suspect, "backup", "verify", location)
 	want("^warning: this increment builds on"+suspect, "backup", location, "--incremental")
 	restore("^warning: this restore uses" + suspect)
+	want("^warning: a restore would use"+suspect, "backup", "list", location, "--max-age", "1h")
+	want("^warning: the location keeps"+suspect, "backup", "prune", location, "--keep-full", "1")
 
 	want(none, "backup", location)
 	want(none, "backup", location, "--incremental")
 	restore(none)
+	want(none, "backup", "list", location)
 	want(none, "backup", "prune", location, "--keep-full", "1")
 	want(none, "backup", "verify", location)
 }

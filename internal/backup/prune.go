@@ -29,7 +29,8 @@ type Pruned struct {
 }
 
 // Prune removes old full backups together with their incremental backups. A full backup counts as kept only if its checksums match, so
-// that a good backup is never removed in favor of a damaged one. If Prune is interrupted, the next command removes the remaining files.
+// that a good backup is never removed in favor of a damaged one. Likewise, the newest intact full backup that is not suspect always stays.
+// If Prune is interrupted, the next command removes the remaining files.
 func Prune(ctx context.Context, store Store, options PruneOptions) (pruned *Pruned, err error) {
 	split := func(ctx context.Context, m Manifest) ([]Backup, error) {
 		first, damage, err := firstKept(ctx, store, m.Backups, options)
@@ -57,10 +58,11 @@ func Prune(ctx context.Context, store Store, options PruneOptions) (pruned *Prun
 
 // firstKept returns the index of the oldest backup to keep, and the damage in the full backups that it has verified.
 func firstKept(ctx context.Context, store Store, backups []Backup, options PruneOptions) (first int, damage []error, err error) {
-	needed := max(options.KeepFull, 1)
+	needed, keepsReliable := max(options.KeepFull, 1), false
+	isReliable := func(b Backup) bool { return !b.Incremental && !b.IsSuspect() }
 	for i, b := range slices.Backward(backups) {
 		inWindow := !options.KeepSince.IsZero() && b.Time.After(options.KeepSince)
-		if b.Incremental || inWindow && needed <= 0 {
+		if b.Incremental || inWindow && needed <= 0 && (keepsReliable || b.IsSuspect()) {
 			continue
 		}
 		found, err := findDamage(ctx, store, b.Files, options.Progress)
@@ -72,7 +74,8 @@ func firstKept(ctx context.Context, store Store, backups []Backup, options Prune
 			continue
 		}
 		needed--
-		if needed <= 0 && !inWindow {
+		keepsReliable = keepsReliable || isReliable(b)
+		if needed <= 0 && !inWindow && (keepsReliable || !slices.ContainsFunc(backups[:i], isReliable)) {
 			return i, damage, nil
 		}
 	}

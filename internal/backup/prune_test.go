@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"fmt"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -13,7 +14,7 @@ import (
 )
 
 // history returns a store with a backup for each letter, made at 1 ms, 2 ms and so on: F is full, i incremental, and X and M are full
-// ones with an altered and a missing file.
+// ones with an altered and a missing file. S is a full one by a release that makes it suspect.
 func history(t *testing.T, kinds string) memoryStore {
 	store := newMemoryStore()
 	store.files["notes"] = []byte("of somebody else")
@@ -27,6 +28,17 @@ func history(t *testing.T, kinds string) memoryStore {
 			delete(store.files, name)
 		}
 	}
+	admit := func(found *Manifest) (*Manifest, error) { return found, nil }
+	require.NoError(t, editManifest(t.Context(), store, admit, func(_ context.Context, m Manifest) ([]Backup, error) {
+		backups := slices.Clone(m.Backups)
+		for i, kind := range kinds {
+			backups[i].Program = "1.1.0"
+			if kind == 'S' {
+				backups[i].Program = "1.0.0"
+			}
+		}
+		return backups, nil
+	}))
 	return store
 }
 
@@ -54,6 +66,14 @@ func TestPrune(t *testing.T) {
 		{"Xi", 1, 0, 0, 1},
 		{"XiFi", 1, 0, 2, 0}, // removed without being read
 		{"XiXi", 1, 0, 0, 2},
+		{"SiSiSi", 1, 0, 4, 0},
+		{"SiSiFi", 1, 0, 4, 0},
+		{"FiFiSi", 1, 0, 2, 0}, // a job that still runs an old release
+		{"FiFiSi", 0, 100, 2, 0},
+		{"SFSS", 2, 0, 1, 0},
+		{"FFSFS", 0, 3, 2, 0}, // the reliable one is inside the window
+		{"FFXS", 1, 0, 1, 1},
+		{"SXS", 1, 0, 0, 1},
 	} {
 		store, options := history(t, c.kinds), PruneOptions{KeepFull: c.full, DryRun: true}
 		if c.since != 0 {

@@ -148,6 +148,8 @@ func (a *app) checkRollback(ctx context.Context, since time.Time) error {
 	return nil
 }
 
+const reliableAdvice = "rely only on a full backup by 1.1.0 or later"
+
 // suspectWarning returns a function that warns of backups from releases that could omit writes.
 func (a *app) suspectWarning(subject, advice string) func([]backup.Backup) {
 	return func(suspect []backup.Backup) {
@@ -205,6 +207,7 @@ func (a *app) listBackups(ctx context.Context, store backup.Store, maxAge time.D
 	}
 	chain, err := manifest.Until(math.MaxUint64)
 	if err == nil {
+		backup.ReportSuspect(chain, a.suspectWarning("a restore would use", reliableAdvice))
 		err = backup.CheckListed(ctx, store, chain)
 	}
 	age := time.Since(manifest.Backups[len(manifest.Backups)-1].Time)
@@ -255,7 +258,7 @@ a newer release. No cluster is needed.
 			})
 			progress.Clear()
 			if manifest != nil {
-				backup.ReportSuspect(manifest.Backups, a.suspectWarning("the location has", "rely only on a full backup by 1.1.0 or later"))
+				backup.ReportSuspect(manifest.Backups, a.suspectWarning("the location has", reliableAdvice))
 			}
 			if err = errors.Join(append(damage, err)...); err != nil {
 				return cli.Interrupted(cmd.Context(), err, cli.NoHint)
@@ -304,6 +307,7 @@ can, reports the damaged files, and exits with code 8. No cluster is needed.
 			if err != nil {
 				return cli.Interrupted(cmd.Context(), err, "every listed backup is complete; rerun the command")
 			}
+			backup.ReportSuspect(pruned.Kept, a.suspectWarning("the location keeps", reliableAdvice))
 			if err := a.writePruned(pruned, options.DryRun); err != nil || len(pruned.Damage) == 0 {
 				return err
 			}
