@@ -45,7 +45,9 @@ func TestALearnerVotesForAnotherWhosePromotionItHasMissed(t *testing.T) {
 		time.Sleep(time.Second)
 		frozen.Store(true)
 		g.change(0, 1, 2)
-		g.eventually("replica 2 knows three voters", g.replicas[1].Settled)
+		g.eventually("replica 2 knows three voters", func() bool { // it is also settled before it hears of the change
+			return g.replicas[1].Status().Protocol == "normal" && g.replicas[1].Settled()
+		})
 		g.stop(0)
 		frozen.Store(false)
 		g.commit("after")
