@@ -43,6 +43,12 @@ func (o *oracle) answer() {
 	o.held = nil
 }
 
+// serve responds at once.
+func (o *oracle) serve(r received) {
+	o.handle(r)
+	o.answer()
+}
+
 func (o *oracle) asked() []uint32 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -125,10 +131,7 @@ func TestABatchIsOpenUntilItIsWritten(t *testing.T) {
 					caller.Discard()
 				}
 				o := &oracle{next: 100}
-				w.node("c1", func(q received) {
-					o.handle(q)
-					o.answer()
-				})
+				w.node("c1", o.serve)
 				time.Sleep(time.Minute)
 				require.Equal(t, []uint32{c.asked}, o.asked())
 				for i, caller := range callers[c.leaving:] {
@@ -153,10 +156,7 @@ func TestARetriedBatchStaysClosed(t *testing.T) {
 		r.PrefetchTimestamp()
 		r.PrefetchTimestamp()
 		o := &oracle{next: 100}
-		w.node("c1", func(q received) {
-			o.handle(q)
-			o.answer()
-		})
+		w.node("c1", o.serve)
 		time.Sleep(time.Minute)
 		require.Equal(t, []uint32{1, 2}, o.asked())
 	})
@@ -169,8 +169,8 @@ func TestALateResponseServesNoLaterCaller(t *testing.T) {
 		o := &oracle{next: 100}
 		coordinator.handler(o.handle)
 		early := r.PrefetchTimestamp()
-		for len(o.asked()) < 2 {
-			time.Sleep(time.Millisecond)
+		for began := time.Now(); len(o.asked()) < 2; time.Sleep(time.Millisecond) {
+			require.Less(t, time.Since(began), time.Minute, "the request is retried")
 		}
 		late := r.PrefetchTimestamp()
 		o.answer() // issues 101 and 102
@@ -240,10 +240,7 @@ func TestTimestampRequestsAreRetried(t *testing.T) {
 		c.handler(never)
 		o := &oracle{next: 50}
 		next := w.node("c2", nil)
-		next.handler(func(q received) {
-			o.handle(q)
-			o.answer()
-		})
+		next.handler(o.serve)
 		began := time.Now()
 		timestamp, err := r.Timestamp(t.Context())
 		require.NoError(t, err)
@@ -273,10 +270,7 @@ func TestInvalidTimestampResponses(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				_, node, r := start(t, "", nil)
 				o := &oracle{next: 9}
-				node.handler(func(q received) {
-					o.handle(q)
-					o.answer()
-				})
+				node.handler(o.serve)
 				timestamp, err := r.Timestamp(t.Context())
 				require.NoError(t, err)
 				require.Equal(t, txn.Timestamp(10), timestamp)

@@ -158,10 +158,10 @@ var errWaiting = errors.New("route: no response yet")
 // Invariant: no caller joins a request that has been written, because the result must be from after its call.
 type batcher struct {
 	router *Router
-	// request returns a new message, and complete fills it in when it is first written. parse validates the response and
-	// returns its value.
+	// request returns a new message, and setCount completes it when it is first written. parse validates the response
+	// and returns its value.
 	request  func() *pb.Request
-	complete func(request *pb.Request, callers int)
+	setCount func(request *pb.Request, callers int)
 	parse    func(response *pb.Response, callers int) (uint64, error)
 
 	mu   sync.Mutex // is taken before the Router's lock
@@ -274,7 +274,7 @@ func (b *batcher) send(mine *batch) {
 // beforeWrite implements writeObserver.
 func (mine *batch) beforeWrite(request *pb.Request) {
 	if b := mine.batcher; b.close(mine) {
-		b.complete(request, mine.callers)
+		b.setCount(request, mine.callers)
 	}
 }
 
@@ -301,7 +301,7 @@ func newTimestampBatcher(r *Router) *batcher {
 	var asked time.Time
 	return &batcher{router: r, request: func() *pb.Request {
 		return &pb.Request{Body: &pb.Request_Timestamps{Timestamps: &pb.TimestampsRequest{}}}
-	}, complete: func(request *pb.Request, callers int) {
+	}, setCount: func(request *pb.Request, callers int) {
 		asked = r.env.Now()
 		request.GetTimestamps().Count = uint32(callers)
 	}, parse: func(response *pb.Response, callers int) (uint64, error) {
@@ -323,7 +323,7 @@ func newTimestampBatcher(r *Router) *batcher {
 
 // newBoundBatcher batches requests for the bound.
 func newBoundBatcher(r *Router) *batcher {
-	return &batcher{router: r, complete: func(*pb.Request, int) {}, request: func() *pb.Request {
+	return &batcher{router: r, setCount: func(*pb.Request, int) {}, request: func() *pb.Request {
 		return &pb.Request{Body: &pb.Request_Bound{Bound: &pb.BoundRequest{}}}
 	}, parse: func(response *pb.Response, _ int) (uint64, error) {
 		if response.GetBound() == nil {
