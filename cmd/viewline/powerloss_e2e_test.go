@@ -47,12 +47,12 @@ func usesRing(t *testing.T) bool {
 	require.NoError(t, err)
 	defer file.Close()
 	before, _ := fastio.SyncedWrites()
-	require.NoError(t, fastio.NewFile(file).WriteAndSync([]byte{1}, 0))
+	require.NoError(t, fastio.NewFile(file).WriteAndSync([]byte{1}, 0, 2))
 	after, _ := fastio.SyncedWrites()
 	return after > before
 }
 
-// requireIOPath checks the metric of the node with this admin port. Only busy rings make a write take the other path.
+// requireIOPath checks the metric of the node with this admin port. A node with io_uring also uses the other path.
 func requireIOPath(t *testing.T, admin, path string) {
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+admin+"/metrics", nil)
 	require.NoError(t, err)

@@ -9,10 +9,27 @@ import (
 // process is shared by all files, because the limit of open files also applies to the whole process.
 var process writer
 
+// serialWrites is the number of consecutive writes of a single entry after which a process counts as serving one request
+// at a time. Under concurrent load, such writes occur too, but not in long runs.
+const serialWrites = 32
+
 // writer performs and counts synced writes.
 type writer struct {
 	rings                      ringPool
 	ringWrites, ordinaryWrites atomic.Uint64
+	inFlight                   atomic.Int64
+	singleWrites               atomic.Uint64 // since the last write that had several entries or overlapped another
+}
+
+// begin records the start of a write, and reports whether the process serves requests concurrently. If it does not, it has
+// nothing to do while it waits for the disk. The ring would then only add wake-ups of threads, which lengthen the tail
+// latency.
+func (w *writer) begin(entries int) (concurrent bool) {
+	if w.inFlight.Add(1) > 1 || entries > 1 {
+		w.singleWrites.Store(0)
+		return true
+	}
+	return w.singleWrites.Add(1) <= serialWrites
 }
 
 // SyncedWrites returns how many calls of WriteAndSync this process has completed on each path.
@@ -35,9 +52,11 @@ func NewFile(file *os.File) *File { return &File{File: file, writer: &process, f
 var errNotSynced = errors.New("fastio: the ring has not synced the file")
 
 // WriteAndSync is WriteAt followed by Sync. Like those, it cannot be canceled, so the kernel is done with data when it
-// returns.
-func (f *File) WriteAndSync(data []byte, offset int64) error {
-	if f.fast {
+// returns. The number of log entries in data affects only which calls it uses.
+func (f *File) WriteAndSync(data []byte, offset int64, entries int) error {
+	concurrent := f.writer.begin(entries)
+	defer f.writer.inFlight.Add(-1)
+	if f.fast && concurrent {
 		if err := f.writer.rings.writeAndSync(f.File, data, offset); !errors.Is(err, errNotSynced) {
 			f.writer.ringWrites.Add(1)
 			return err

@@ -56,16 +56,36 @@ func TestWriteAndSync(t *testing.T) {
 		file, want := openFile(t, filepath.Join(t.TempDir(), "log"), fast), []byte(nil)
 		for i := range writes {
 			data := bytes.Repeat([]byte{byte(i)}, i+1)
-			require.NoError(t, file.WriteAndSync(data, int64(len(want))))
+			require.NoError(t, file.WriteAndSync(data, int64(len(want)), 2))
 			want = append(want, data...)
 		}
 		require.Equal(t, map[bool][2]uint64{true: {writes, 0}, false: {0, writes}}[fast], file.counts())
-		require.NoError(t, file.WriteAndSync(nil, 0))
-		require.Error(t, file.WriteAndSync(want, -1), "to io_uring, this offset means the current position")
+		require.NoError(t, file.WriteAndSync(nil, 0, 2))
+		require.Error(t, file.WriteAndSync(want, -1, 2), "to io_uring, this offset means the current position")
 		require.NoError(t, file.Close())
-		require.ErrorIs(t, file.WriteAndSync(want, 1), os.ErrClosed)
+		require.ErrorIs(t, file.WriteAndSync(want, 1, 2), os.ErrClosed)
 		requireContent(t, file, want)
 	})
+}
+
+func TestSerialWritesUseOrdinaryCalls(t *testing.T) {
+	file := openFile(t, filepath.Join(t.TempDir(), "log"), true)
+	other := &File{File: file.File, writer: file.writer, fast: true}
+	write := func(to *File, times, entries int) {
+		for range times {
+			require.NoError(t, to.WriteAndSync([]byte("entry"), 0, entries))
+		}
+	}
+	write(file, serialWrites+3, 1)
+	require.Equal(t, [2]uint64{serialWrites, 3}, file.counts())
+
+	write(other, 1, 2)
+	write(file, serialWrites+1, 1)
+	require.Equal(t, [2]uint64{2*serialWrites + 1, 4}, file.counts(), "a batch in any file shows concurrent load")
+
+	other.writer.begin(1)
+	write(file, 1, 1)
+	require.Equal(t, [2]uint64{2*serialWrites + 2, 4}, file.counts(), "so does a write that is still in flight")
 }
 
 func TestOutcome(t *testing.T) {
@@ -111,7 +131,7 @@ func TestErrorsOfDevices(t *testing.T) {
 		for path, want := range map[string]error{"/dev/full": unix.ENOSPC, "/dev/null": unix.EINVAL} {
 			file := openFile(t, path, fast) // the first fails the write, and the second the sync
 			for range 3 {
-				require.ErrorIs(t, file.WriteAndSync([]byte("entry"), 0), want)
+				require.ErrorIs(t, file.WriteAndSync([]byte("entry"), 0, 2), want)
 			}
 		}
 	})
@@ -125,8 +145,8 @@ func TestShortWriteAtTheSizeLimit(t *testing.T) {
 	defer func() { require.NoError(t, unix.Setrlimit(unix.RLIMIT_FSIZE, &before)) }()
 	onBothPaths(t, func(t *testing.T, fast bool) {
 		file := openFile(t, filepath.Join(t.TempDir(), "log"), fast)
-		require.ErrorIs(t, file.WriteAndSync([]byte("entry"), int64(limit)-2), unix.EFBIG)
-		require.NoError(t, file.WriteAndSync([]byte("entry"), 0))
+		require.ErrorIs(t, file.WriteAndSync([]byte("entry"), int64(limit)-2, 2), unix.EFBIG)
+		require.NoError(t, file.WriteAndSync([]byte("entry"), 0, 2))
 	})
 }
 
@@ -138,8 +158,8 @@ func TestShortWriteToAFullDisk(t *testing.T) {
 		}
 		t.Cleanup(func() { require.NoError(t, unix.Unmount(directory, unix.MNT_DETACH)) })
 		file := openFile(t, filepath.Join(directory, "log"), fast)
-		require.ErrorIs(t, file.WriteAndSync(make([]byte, 1<<20), 0), unix.ENOSPC)
-		require.NoError(t, file.WriteAndSync([]byte("entry"), 0))
+		require.ErrorIs(t, file.WriteAndSync(make([]byte, 1<<20), 0, 2), unix.ENOSPC)
+		require.NoError(t, file.WriteAndSync([]byte("entry"), 0, 2))
 	})
 }
 
@@ -198,9 +218,9 @@ func TestOrdinaryCallsReplaceARefusedRing(t *testing.T) {
 		file := openFile(t, filepath.Join(t.TempDir(), "log"), true)
 		onExitingThread(func() {
 			assert.NoError(t, forbid(c.call, c.errno))
-			assert.NoError(t, file.WriteAndSync([]byte("first"), 0), "%+v", c)
+			assert.NoError(t, file.WriteAndSync([]byte("first"), 0, 2), "%+v", c)
 		})
-		require.NoError(t, file.WriteAndSync([]byte("second"), 2))
+		require.NoError(t, file.WriteAndSync([]byte("second"), 2, 2))
 		require.Equal(t, map[bool][2]uint64{true: {0, 2}, false: {1, 1}}[c.lasting], file.counts(), "%+v", c)
 		requireContent(t, file, []byte("fisecond"))
 	}
@@ -239,7 +259,7 @@ func TestHungDisk(t *testing.T) {
 		for i := range writers {
 			all.Go(func() {
 				onStack := [1]byte{'a' + byte(i)}
-				assert.NoError(t, file.WriteAndSync(onStack[:], int64(i)))
+				assert.NoError(t, file.WriteAndSync(onStack[:], int64(i), 2))
 			})
 		}
 		time.Sleep(hangTime)
@@ -263,7 +283,7 @@ func TestSyncFollowsAWriteDespiteClose(t *testing.T) {
 	thaw := sync.OnceFunc(disk.Freeze())
 	defer thaw()
 	result := make(chan error)
-	go func() { result <- file.WriteAndSync([]byte("entry"), 0) }()
+	go func() { result <- file.WriteAndSync([]byte("entry"), 0, 2) }()
 	testutil.Eventually(t, "the requests are submitted", func() bool { return r.word(r.submission.head).Load() == 2 })
 	require.NoError(t, file.Close())
 	time.Sleep(hangTime)
@@ -279,7 +299,7 @@ func TestSyncCoversEarlierWrites(t *testing.T) {
 		file, want := openFile(t, filepath.Join(disk.Directory, "log"), fast), bytes.Repeat([]byte("entry"), 1<<16)
 		_, err := file.WriteAt(want[1:], 1)
 		require.NoError(t, err)
-		require.NoError(t, file.WriteAndSync(want[:1], 0))
+		require.NoError(t, file.WriteAndSync(want[:1], 0, 2))
 		disk.Hang()
 		disk.LosePower(func() { require.NoError(t, file.Close()) })
 		requireContent(t, file, want)
@@ -290,9 +310,9 @@ func TestFailedSyncIsNotRepeated(t *testing.T) {
 	onBothPaths(t, func(t *testing.T, fast bool) {
 		disk := loopdisk.New(t)
 		file := openFile(t, filepath.Join(disk.Directory, "log"), fast)
-		require.NoError(t, file.WriteAndSync([]byte("first"), 0))
+		require.NoError(t, file.WriteAndSync([]byte("first"), 0, 2))
 		defer disk.Fail()()
-		err := file.WriteAndSync([]byte("again"), 0)
+		err := file.WriteAndSync([]byte("again"), 0, 2)
 		require.ErrorIs(t, err, unix.EIO)
 		require.ErrorContains(t, err, "fdatasync")
 		require.Equal(t, map[bool][2]uint64{true: {2, 0}, false: {0, 2}}[fast], file.counts())

@@ -81,10 +81,17 @@ func asFile(handle *os.File, err error) (File, error) {
 	return fastio.NewFile(handle), nil
 }
 
-// writeDurably writes data and syncs the file, in one request if the file supports that.
-func writeDurably(to File, data []byte, offset int64) error {
-	if file, ok := to.(*fastio.File); ok {
-		return file.WriteAndSync(data, offset)
+// syncingWriter is a File that can write and sync in one request.
+type syncingWriter interface {
+	WriteAndSync(data []byte, offset int64, entries int) error
+}
+
+var _ syncingWriter = (*fastio.File)(nil)
+
+// writeDurably writes data, which has the given number of new entries, and syncs the file.
+func writeDurably(to File, data []byte, offset int64, entries int) error {
+	if file, ok := to.(syncingWriter); ok {
+		return file.WriteAndSync(data, offset, entries)
 	}
 	if _, err := to.WriteAt(data, offset); err != nil {
 		return err

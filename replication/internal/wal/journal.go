@@ -42,11 +42,12 @@ type journalFile struct {
 
 // journalWrite is one write and fsync of consecutive records.
 type journalWrite struct {
-	at    int64
-	data  []byte
-	syncs *atomic.Uint64 // of the log that has the first record
-	done  chan struct{}
-	err   error // set before done is closed
+	at      int64
+	data    []byte
+	entries int
+	syncs   *atomic.Uint64 // of the log that has the first record
+	done    chan struct{}
+	err     error // set before done is closed
 }
 
 // journalLink is one log's use of a journal file.
@@ -132,8 +133,8 @@ func (f *journalFile) linkTo(directory string, files FileSystem) (err error) {
 
 // append makes a record durable, and reports whether it did. If not, because the journal is full or has failed, the
 // caller syncs its own segment. A record that became durable nevertheless is harmless, since it is only a copy.
-func (l *journalLink) append(record journalRecord, syncs *atomic.Uint64) bool {
-	write := l.enqueue(record, syncs)
+func (l *journalLink) append(record journalRecord, entries int, syncs *atomic.Uint64) bool {
+	write := l.enqueue(record, entries, syncs)
 	if write == nil {
 		return false
 	}
@@ -145,7 +146,7 @@ func (l *journalLink) append(record journalRecord, syncs *atomic.Uint64) bool {
 }
 
 // enqueue adds a record to the next write, and returns that write. It returns nil if the record does not fit.
-func (l *journalLink) enqueue(record journalRecord, syncs *atomic.Uint64) *journalWrite {
+func (l *journalLink) enqueue(record journalRecord, entries int, syncs *atomic.Uint64) *journalWrite {
 	f := l.journalFile
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -164,6 +165,7 @@ func (l *journalLink) enqueue(record journalRecord, syncs *atomic.Uint64) *journ
 		f.next, f.spare = &journalWrite{at: at, data: f.spare, syncs: syncs, done: make(chan struct{})}, nil
 	}
 	f.head, f.next.data = at+size, appendJournalRecord(f.next.data, record)
+	f.next.entries += entries
 	if !f.writing {
 		f.writing = true
 		go f.run()
@@ -190,7 +192,7 @@ func (f *journalFile) run() {
 		f.next = nil
 		f.mu.Unlock()
 		write.syncs.Add(1)
-		write.err = writeDurably(f.file, write.data, SectorBytes+write.at%f.ring)
+		write.err = writeDurably(f.file, write.data, SectorBytes+write.at%f.ring, write.entries)
 		f.mu.Lock()
 		if write.err != nil {
 			f.fail(write.err)

@@ -86,20 +86,20 @@ func (l *Log) removeJournals() {
 }
 
 // appendDurably makes an encoded batch durable, at the end of the open segment. It uses the journal if it can.
-func (l *Log) appendDurably(batch []byte) error {
+func (l *Log) appendDurably(batch []byte, entries int) error {
 	j := &l.journal
 	if j.link != nil && int64(len(j.pending)+len(batch)) <= l.options.Grow {
 		length := BatchHeaderBytes + binary.LittleEndian.Uint32(batch[28:])
-		if j.link.append(journalRecord{salt: l.salt, at: l.end, batch: batch[:length]}, l.options.Syncs) {
+		if j.link.append(journalRecord{salt: l.salt, at: l.end, batch: batch[:length]}, entries, l.options.Syncs) {
 			j.pending, l.end = append(j.pending, batch...), l.end+int64(len(batch))
 			return nil
 		}
 	}
-	return l.syncTail(batch)
+	return l.syncTail(batch, entries)
 }
 
 // syncTail writes the pending batches and then this one, if any, to the open segment, and syncs it.
-func (l *Log) syncTail(batch []byte) error {
+func (l *Log) syncTail(batch []byte, entries int) error {
 	j := &l.journal
 	at, data := l.end-int64(len(j.pending)), batch
 	if len(j.pending) > 0 {
@@ -108,7 +108,7 @@ func (l *Log) syncTail(batch []byte) error {
 	if len(data) == 0 {
 		return nil
 	}
-	end, size, err := l.writeAndSync(l.tail, data, at, l.size)
+	end, size, err := l.writeAndSync(l.tail, data, entries, at, l.size)
 	if err != nil {
 		return err
 	}

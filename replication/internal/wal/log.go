@@ -106,7 +106,7 @@ func (l *Log) perform(c *Change, record func(Metadata) error) error {
 		return l.append(c)
 	}
 	// rule: SegmentBeforeList
-	if err := l.syncTail(nil); err != nil {
+	if err := l.syncTail(nil, 0); err != nil {
 		return err
 	}
 	next, err := l.planChange(c)
@@ -152,7 +152,7 @@ func (l *Log) append(c *Change) error {
 	header := batchHeader{salt: l.salt, first: l.bounds.Last + 1, commit: c.Commit}
 	l.buffer = appendBatch(l.buffer[:0], header, entries)
 	at := l.end
-	if err := l.appendDurably(l.buffer); err != nil {
+	if err := l.appendDurably(l.buffer, len(entries)); err != nil {
 		return err
 	}
 	l.index.add(indexedBatch{segment: l.list.next - 1, salt: l.salt, at: at, first: header.first})
@@ -167,7 +167,7 @@ func (l *Log) append(c *Change) error {
 
 // writeAndSync writes data at offset end of a file and syncs it. It first extends a short file with zeros, so that a
 // full disk fails before any part of a batch is written.
-func (l *Log) writeAndSync(to File, data []byte, end, size int64) (newEnd, newSize int64, err error) {
+func (l *Log) writeAndSync(to File, data []byte, entries int, end, size int64) (newEnd, newSize int64, err error) {
 	newEnd, newSize = end+int64(len(data)), size
 	if newEnd > size {
 		newSize = int64(roundUp(int(newEnd), int(l.options.Grow)))
@@ -176,7 +176,7 @@ func (l *Log) writeAndSync(to File, data []byte, end, size int64) (newEnd, newSi
 		}
 	}
 	l.options.Syncs.Add(1)
-	return newEnd, newSize, writeDurably(to, data, end)
+	return newEnd, newSize, writeDurably(to, data, end, entries)
 }
 
 // commit makes next the current state. It writes the new segment, then commits the transaction, and then removes
@@ -226,7 +226,7 @@ func (l *Log) create(header segmentHeader, commit uint64, entries []Entry) (to F
 	if to, err = l.options.Files.Create(SegmentPath(l.options.Directory, header.id)); err != nil {
 		return nil, 0, 0, err
 	}
-	if end, size, err = l.writeAndSync(to, data, 0, 0); err == nil {
+	if end, size, err = l.writeAndSync(to, data, len(entries), 0, 0); err == nil {
 		l.options.Syncs.Add(1)
 		err = l.options.Files.SyncDirectory(l.options.Directory)
 	}
@@ -346,7 +346,7 @@ func (l *Log) recordEnd() error {
 	if l.failed || !l.durable {
 		return nil
 	}
-	if err := l.syncTail(nil); err != nil { // rule: SegmentBeforeList
+	if err := l.syncTail(nil, 0); err != nil { // rule: SegmentBeforeList
 		l.failed = true
 		return err
 	}
