@@ -218,7 +218,10 @@ func TestOverwrittenValuesFreeTheirSpaceOnAnIdleShard(t *testing.T) {
 						stored += status.Size()
 					}
 				}
-				require.Less(s, stored, int64(kept*len(spilledValue(0))*3/2))
+				// Up to a third of a young store may be dead. Keys, small values and indexes are live too, and need less than
+				// one large value.
+				live := (kept + 1) * len(spilledValue(0))
+				require.Less(s, stored, int64(live*3/2))
 				require.NoError(s, s.stop(1))
 				s.start(1)
 				for n, want := range map[int][]byte{0: spilledValue(0), kept: []byte("small")} {
