@@ -3,7 +3,6 @@ package vr_test
 import (
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -90,10 +89,9 @@ func testLaggingWitnessCatchesUp(t *testing.T) {
 	g.stop(2)
 	g.mustCommit(6, 100)
 	g.applied(100, 0, 1)
-	time.Sleep(time.Second) // until both have written their checkpoints, they keep the entries that the witness lacks
 	g.start(2)
 	g.eventually("the witness is there again", func() bool { return g.replicas[2].Status().Commit >= 100 })
-	require.GreaterOrEqual(t, uint64(g.replicas[2].Status().Checkpoint), uint64(70))
+	g.eventually("the witness has written its checkpoint", func() bool { return g.replicas[2].Status().Checkpoint >= 70 })
 	first, _ := g.primary()
 	g.stop(1 - first)
 	g.mustCommit(101, 110)
