@@ -4,8 +4,9 @@
 // monitor notices, and a node often has only one. And in a process that was idle, any such call wakes the monitor,
 // which then polls for a while. Sockets and files must both avoid these calls to save the second cost.
 //
-// On Linux, sockets use raw system calls, which cannot block, and files use io_uring. Other systems, kernels before
-// 5.17 and sandboxes that forbid io_uring get the standard library's calls, with the same results.
+// On Linux, sockets use raw system calls, which cannot block, and files use io_uring unless writes arrive one at a time.
+// Other systems, kernels before 5.17 and sandboxes that forbid io_uring get the standard library's calls, with the same
+// results.
 package fastio
 
 import (

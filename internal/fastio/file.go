@@ -10,7 +10,7 @@ import (
 var process writer
 
 // serialWrites is the number of consecutive writes of a single entry after which a process counts as serving one request
-// at a time. Under concurrent load, such writes occur too, but not in long runs.
+// at a time. Under concurrent load, such writes occur too, but rarely so many in a row.
 const serialWrites = 32
 
 // writer performs and counts synced writes.
