@@ -52,8 +52,8 @@ func usesRing(t *testing.T) bool {
 	return after > before
 }
 
-// requireIOPath checks the metric of the node with this admin port. A node with io_uring also uses the other path.
-func requireIOPath(t *testing.T, admin, path string) {
+// logWrites returns the number of synced writes on a path, from the node with this admin port.
+func logWrites(t *testing.T, admin, path string) float64 {
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+admin+"/metrics", nil)
 	require.NoError(t, err)
 	request.Close = true
@@ -62,11 +62,11 @@ func requireIOPath(t *testing.T, admin, path string) {
 	defer response.Body.Close()
 	text, err := io.ReadAll(response.Body)
 	require.NoError(t, err)
-	used := func(path string) bool {
-		return regexp.MustCompile(`viewline_node_log_writes_total\{path="` + path + `"\} [1-9]`).Match(text)
-	}
-	require.True(t, used(path))
-	require.Equal(t, path == "io_uring", used("io_uring"))
+	match := regexp.MustCompile(`viewline_node_log_writes_total\{path="` + path + `"\} (\S+)`).FindSubmatch(text)
+	require.NotNil(t, match, "the metric for %s", path)
+	writes, err := strconv.ParseFloat(string(match[1]), 64)
+	require.NoError(t, err)
+	return writes
 }
 
 // putLoad writes new keys, and remembers the acknowledged ones.
@@ -109,6 +109,17 @@ func (l *putLoad) awaitMore(t *testing.T) {
 	testutil.Eventually(t, "puts are acknowledged", func() bool { return len(l.acknowledged()) >= want })
 }
 
+// requireIOPath checks that most writes of the load use the path. A node with io_uring uses it for some under any load.
+func (l *putLoad) requireIOPath(t *testing.T, admin, path string) {
+	ringLead := func() float64 { return logWrites(t, admin, "io_uring") - logWrites(t, admin, "portable") }
+	testutil.Eventually(t, "the load uses the path", func() bool {
+		before := ringLead()
+		l.awaitMore(t)
+		return (ringLead() > before) == (path == "io_uring")
+	})
+	require.Equal(t, path == "io_uring", logWrites(t, admin, "io_uring") > 0)
+}
+
 func (l *putLoad) requireKept(t *testing.T, c *clerk.Clerk) {
 	ctx, cancel := context.WithTimeout(t.Context(), testutil.Timeout)
 	defer cancel()
@@ -137,8 +148,7 @@ func testPowerLoss(t *testing.T, backend, path, shards string) {
 	defer disk.Resume()
 	for range testutil.Size(1, 4) {
 		load := startPutLoad(t, f.dial(clerk.Hooks{}))
-		load.awaitMore(t)
-		requireIOPath(t, admin, path)
+		load.requireIOPath(t, admin, path)
 		disk.Hang()
 		time.Sleep(200 * time.Millisecond) // a correct node passes with any duration
 		load.stop()
@@ -173,8 +183,7 @@ func TestPrimaryLeavesAHungDevice(t *testing.T) {
 		})
 		c := f.dial(clerk.Hooks{})
 		load := startPutLoad(t, c)
-		load.awaitMore(t)
-		requireIOPath(t, admin, path)
+		load.requireIOPath(t, admin, path)
 
 		disk.Hang()
 		defer disk.Resume()
