@@ -3,6 +3,7 @@ package vr_test
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -87,11 +88,17 @@ func testLaggingWitnessCatchesUp(t *testing.T) {
 	g := newGroup(t, 3, withWitness)
 	g.mustCommit(1, 5)
 	g.stop(2)
-	g.mustCommit(6, 100)
-	g.applied(100, 0, 1)
+	for last := 20; last <= 100; last += 20 { // the log is kept back to the second newest checkpoint
+		g.mustCommit(max(6, last-19), last)
+		g.applied(uint64(last), 0, 1)
+		require.NoError(t, g.replicas[0].Checkpoint(t.Context()))
+		require.NoError(t, g.replicas[1].Checkpoint(t.Context()))
+		time.Sleep(time.Second) // heartbeats tell each member about the other's checkpoint
+	}
 	g.start(2)
 	g.eventually("the witness is there again", func() bool { return g.replicas[2].Status().Commit >= 100 })
 	g.eventually("the witness has written its checkpoint", func() bool { return g.replicas[2].Status().Checkpoint >= 70 })
+	require.Positive(t, g.replicas[2].Status().Counters["checkpoint_fetches"], "it adopted a position")
 	first, _ := g.primary()
 	g.stop(1 - first)
 	g.mustCommit(101, 110)
