@@ -21,6 +21,7 @@ import (
 type options struct {
 	results, only, etcd, postgres string
 	trial, plan, docs, publish    bool
+	busyRetries                   int
 }
 
 func main() {
@@ -33,6 +34,7 @@ func main() {
 	flag.BoolVar(&o.trial, "trial", false, "make one tiny run of each setting, and publish to a copy of the documents")
 	flag.BoolVar(&o.plan, "plan", false, "only print the measurements and their estimated time")
 	flag.BoolVar(&o.docs, "docs", false, "only regenerate the documents from docs/results")
+	flag.IntVar(&o.busyRetries, runner.BusyRetriesFlag, runner.BusyRetriesDefault, runner.BusyRetriesUsage)
 	flag.Parse()
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer cancel()
@@ -52,6 +54,8 @@ func run(ctx context.Context, o options) (err error) {
 	switch {
 	case flag.NArg() > 0:
 		return fmt.Errorf("unexpected argument %q", flag.Arg(0))
+	case o.busyRetries < 0:
+		return fmt.Errorf("--%s must not be negative", runner.BusyRetriesFlag)
 	case o.docs:
 		return writeDocs(".")
 	case o.plan:
@@ -67,7 +71,7 @@ func run(ctx context.Context, o options) (err error) {
 func measureAndPublish(ctx context.Context, o options, measurements []measurement) (err error) {
 	p := &pipeline{root: ".", postgres: o.postgres, startMeter: startHostMeter}
 	if !o.trial {
-		p.busyRetries = runner.BusyRetriesDefault
+		p.busyRetries = o.busyRetries
 	}
 	if slices.ContainsFunc(measurements, func(m measurement) bool { return m.tool == toolEtcd }) {
 		if p.etcd, err = exec.LookPath(o.etcd); err != nil {

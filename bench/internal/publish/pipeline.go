@@ -67,6 +67,9 @@ func (p *pipeline) measure(ctx context.Context, measurements []measurement) (err
 		}
 		fmt.Fprintf(os.Stderr, "== %s took %v\n", m.name, time.Since(began).Round(time.Second))
 	}
+	if errors.Is(err, runner.ErrInconclusive) {
+		err = fmt.Errorf("%w\nif the host steals time only under this load, pass --%s 0", err, runner.BusyRetriesFlag)
+	}
 	if err != nil {
 		return fmt.Errorf("%w\nthe completed runs are saved in %s; the same command resumes", err, p.directory)
 	}

@@ -181,9 +181,12 @@ func TestToolsRetryOnABusyHost(t *testing.T) {
 		require.NoError(t, os.WriteFile(p.path(program), []byte(script), 0o700))
 		measurements, err := selected(plan(false), name)
 		require.NoError(t, err)
-		require.ErrorIs(t, p.measure(t.Context(), measurements), runner.ErrInconclusive, name)
+		err = p.measure(t.Context(), measurements)
+		require.ErrorIs(t, err, runner.ErrInconclusive, name)
+		require.ErrorContains(t, err, "pass --busy-retries 0", name)
 		flags, err := os.ReadFile(p.path(program + ".flags"))
 		require.NoError(t, err)
 		require.Contains(t, string(flags), "--busy-retries 7", name)
 	}
+	require.EqualError(t, run(t.Context(), options{plan: true, busyRetries: -1}), "--busy-retries must not be negative")
 }
