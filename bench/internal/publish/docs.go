@@ -284,8 +284,8 @@ func sustainedTable(f resultFile) string {
 
 func sustainedSummary(f resultFile) string {
 	const vr, raft = "vr," + wholeRun, "raft," + wholeRun
-	return fmt.Sprintf("\nAfter %s minutes of puts at full load, VR had %s of the first minute's throughput, and Raft %s, in one run each.\n"+
-		"Their largest nodes used %s and %s MiB.\n", f.find(`--duration (\d+)m`),
+	return fmt.Sprintf("\nAfter %s minutes of puts at full load, VR had %s of the first minute's throughput, and Raft %s, in one run each,\n"+
+		"which includes the drift of the machine's speed. Their largest nodes used %s and %s MiB.\n", f.find(`--duration (\d+)m`),
 		percent(f.get(vr, figureTrend).Median), percent(f.get(raft, figureTrend).Median),
 		f.median(vr, figureRSS), f.median(raft, figureRSS))
 }
