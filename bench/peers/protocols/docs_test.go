@@ -42,12 +42,15 @@ func TestTheResultsSupportTheConclusions(t *testing.T) {
 	}
 	assert.Greater(t, p.ratio(oneProposer, vrWAL, hashicorpWAL).Low, 1.0, "VR is faster for a single writer")
 	for _, raft := range []string{hashicorpWAL, etcdWAL} {
-		assert.LessOrEqual(t, p.ratio(manyProposers, vrWAL, raft).Low, 1.0, "within noise of %s", raft)
+		assert.Greater(t, p.ratio(manyProposers, vrWAL, raft).Low, 1.0, "VR is faster than %s for many writers", raft)
 	}
+	assert.LessOrEqual(t, p.ratio(oneProposer, vrWAL, etcdWAL).Low, 1.0, "the protocols are within noise")
+	assert.Greater(t, p.ratio(oneProposer, etcdWAL, hashicorpWAL).Low, 1.0, "etcd's library is faster")
+	assert.LessOrEqual(t, p.ratio(manyProposers, etcdWAL, hashicorpWAL).Low, 1.0, "the libraries are within noise")
 	assert.True(t, sooner(threeReplicas, vrWAL, hashicorpWAL), "VR replaces a primary sooner")
 	for _, s := range failoverScenarios() {
 		assert.False(t, sooner(s.name, vrWAL, etcdWAL), s.name)
-		assert.Equal(t, s.name == fiveTwoKilled || s.name == fiveLagging, sooner(s.name, etcdWAL, vrWAL), s.name)
+		assert.Equal(t, s.name == fiveLagging, sooner(s.name, etcdWAL, vrWAL), s.name)
 	}
 	assert.Less(t, p.get(threeDelayed, vrWAL, figureTail).Median, p.get(threeDelayed, etcdWAL, figureTail).Median)
 	require.NoError(t, p.err)
