@@ -68,11 +68,16 @@ func run(ctx context.Context, o options) (err error) {
 	return measureAndPublish(ctx, o, measurements)
 }
 
-func measureAndPublish(ctx context.Context, o options, measurements []measurement) (err error) {
+func newPipeline(o options) *pipeline {
 	p := &pipeline{root: ".", postgres: o.postgres, startMeter: startHostMeter}
-	if !o.trial {
+	if !o.trial { // a trial only checks that the tools work, so a busy host does not matter
 		p.busyRetries = o.busyRetries
 	}
+	return p
+}
+
+func measureAndPublish(ctx context.Context, o options, measurements []measurement) (err error) {
+	p := newPipeline(o)
 	if slices.ContainsFunc(measurements, func(m measurement) bool { return m.tool == toolEtcd }) {
 		if p.etcd, err = exec.LookPath(o.etcd); err != nil {
 			return fmt.Errorf("%w; put etcd on the PATH or pass --etcd (`make bench-peers` says where to get it)", err)

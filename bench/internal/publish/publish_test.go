@@ -172,7 +172,9 @@ echo >>"$0.calls"; calls=$(wc -l <"$0.calls")
 }
 
 func TestToolsRetryOnABusyHost(t *testing.T) {
-	p := &pipeline{root: root, directory: t.TempDir(), build: &build{}, busyRetries: 7}
+	require.Zero(t, newPipeline(options{busyRetries: 7, trial: true}).busyRetries)
+	p := newPipeline(options{busyRetries: 7})
+	p.root, p.directory, p.build = root, t.TempDir(), &build{}
 	script := "#!/bin/sh\necho \"$*\" >\"$0.flags\"; echo 'tool: " + runner.ErrInconclusive.Error() + "' >&2; exit 1"
 	for name, program := range map[string]string{
 		"etcd": toolEtcd, "postgres": toolPostgres, "protocols": toolProtocols,
