@@ -4,7 +4,7 @@ name: viewline
 x-addresses: &addresses node1:7001,node2:7001,node3:7001
 
 x-container: &container
-  image: ${VIEWLINE_IMAGE:-viewline:1.1.0}
+  image: ${VIEWLINE_IMAGE:-viewline:1.2.0-dev}
   pull_policy: never # no registry has the image, so a pull could only find somebody else's
   user: "65532:65532"
   read_only: true

@@ -56,9 +56,10 @@ func TestBuildOf(t *testing.T) {
 
 func TestDeploymentFilesNameTheVersion(t *testing.T) {
 	for path, want := range map[string]string{
-		"contrib/compose/compose.yaml":     "viewline:" + Version + "}",
-		"contrib/helm/viewline/Chart.yaml": "appVersion: " + Version + "\n",
-		"docs/operate/CONTAINERS.md":       "viewline:" + Version + " ",
+		"clients/python/src/viewline/__init__.py": `__version__ = "` + Version + `"`,
+		"contrib/compose/compose.yaml":            "viewline:" + Version + "}",
+		"contrib/helm/viewline/Chart.yaml":        "appVersion: " + Version + "\n",
+		"docs/operate/CONTAINERS.md":              "viewline:" + Version + " ",
 	} {
 		text, err := os.ReadFile("../../" + path)
 		require.NoError(t, err)
