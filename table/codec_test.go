@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -28,21 +27,17 @@ type ownCodec struct{ jsonCodec }
 // runRetagged stores the users 0 to 2, of the same age, and opens their table with both types. Nothing refuses the
 // second type, because it has a codec of its own. The test also gets a timestamp before the writes.
 func runRetagged(t *testing.T, test func(*fixture, *Table[user], *Table[retaggedUser], txn.Timestamp)) {
-	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
-		t.Run(backend, func(t *testing.T) {
-			runOn(t, cluster.Options{Coordinators: 1, Replicas: 1, Backend: backend}, func(f *fixture) {
-				users := f.open(byAge, byEmail)
-				before, err := clerk.DoView(f.ctx, f.clerk, func(s *clerk.Snapshot) (txn.Timestamp, error) {
-					return s.Timestamp(), nil
-				})
-				require.NoError(f, err)
-				require.NoError(f, put(f, users, user{ID: 0}, user{ID: 1, Email: new("a")}, user{ID: 2}))
-				definition := Definition{Name: f.name, Key: []string{"ID"}, Indexes: []Index{byAge, byEmail, byCity}}
-				definition.Codec = ownCodec{}
-				test(f, users, open[retaggedUser](f, definition), before)
-			})
+	runBackends(t, func(f *fixture) {
+		users := f.open(byAge, byEmail)
+		before, err := clerk.DoView(f.ctx, f.clerk, func(s *clerk.Snapshot) (txn.Timestamp, error) {
+			return s.Timestamp(), nil
 		})
-	}
+		require.NoError(f, err)
+		require.NoError(f, put(f, users, user{ID: 0}, user{ID: 1, Email: new("a")}, user{ID: 2}))
+		definition := Definition{Name: f.name, Key: []string{"ID"}, Indexes: []Index{byAge, byEmail, byCity}}
+		definition.Codec = ownCodec{}
+		test(f, users, open[retaggedUser](f, definition), before)
+	})
 }
 
 func TestRowWithAnotherKeyIsAMismatch(t *testing.T) {

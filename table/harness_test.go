@@ -47,6 +47,14 @@ func run(t *testing.T, test func(f *fixture)) {
 	runOn(t, cluster.Options{Coordinators: 1, Replicas: 1}, test)
 }
 
+func runBackends(t *testing.T, test func(f *fixture)) {
+	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
+		t.Run(backend, func(t *testing.T) {
+			runOn(t, cluster.Options{Coordinators: 1, Replicas: 1, Backend: backend}, test)
+		})
+	}
+}
+
 func runOn(t *testing.T, options cluster.Options, test func(f *fixture)) {
 	clustertest.Run(t, options, func(t *testing.T, c *cluster.Cluster) {
 		test(&fixture{T: t, ctx: t.Context(), cluster: c, clerk: clustertest.Clerk(t, c), name: "users"})

@@ -20,11 +20,23 @@ import (
 // sampleRows is the number of rows at each end of an index that confirm the names of its fields.
 const sampleRows = 16
 
-type jsonCodec struct{}
+type jsonCodec struct {
+	hasAny bool // the row type has an empty interface, at any depth
+}
 
-func (jsonCodec) Marshal(row any) ([]byte, error)      { return json.Marshal(row) }
-func (jsonCodec) Unmarshal(data []byte, row any) error { return json.Unmarshal(data, row) }
-func (jsonCodec) Name() string                         { return "json" }
+func newJSONCodec(row reflect.Type) jsonCodec {
+	return jsonCodec{hasAny: containsAny(row, map[reflect.Type]bool{})}
+}
+
+func (jsonCodec) Name() string                    { return "json" }
+func (jsonCodec) Marshal(row any) ([]byte, error) { return json.Marshal(row) }
+
+func (c jsonCodec) Unmarshal(data []byte, row any) error {
+	if c.hasAny {
+		return unmarshalExact(data, row)
+	}
+	return json.Unmarshal(data, row)
+}
 
 // pathSeparator separates the names of nested members. A json tag cannot have it in a name.
 const pathSeparator = ","
@@ -98,7 +110,7 @@ func (t *Table[R]) decodeOnly(fs fields, data []byte) reflect.Value {
 	})
 	row := reflect.New(t.rowType)
 	selected, err := json.Marshal(members)
-	if err != nil || json.Unmarshal(selected, row.Interface()) != nil {
+	if err != nil || t.codec.Unmarshal(selected, row.Interface()) != nil {
 		return reflect.Value{}
 	}
 	return row.Elem()
@@ -113,8 +125,9 @@ func (t *Table[R]) checkFieldsKept(rowKey string, data []byte) error {
 	}
 	strict := json.NewDecoder(bytes.NewReader(data))
 	strict.DisallowUnknownFields()
+	strict.UseNumber() // like the codec, it must accept numbers beyond the range of float64
 	unknown := strict.Decode(reflect.New(t.rowType).Interface())
-	if unknown != nil && json.Unmarshal(data, reflect.New(t.rowType).Interface()) == nil {
+	if unknown != nil && t.codec.Unmarshal(data, reflect.New(t.rowType).Interface()) == nil {
 		return fmt.Errorf("%w: replacing %s would erase a field that %v lacks (%w); "+
 			"declare it with omitzero, and remove it only when no row has it",
 			ErrMismatch, t.describe(rowKey), t.rowType, unknown)

@@ -25,7 +25,8 @@ type Definition struct {
 	Key []string
 	// Indexes are the secondary indexes that this program can maintain and query.
 	Indexes []Index
-	// Codec encodes the rows. The default is encoding/json, with the name "json".
+	// Codec encodes the rows. The default is encoding/json, with the name "json". It decodes a number in an any as a
+	// float64, or as a json.Number if writing that float64 back would change the number's value.
 	Codec Codec
 	// RequiredIndexes names the indexes that the program relies on. Unless they are ready, Open and all writes fail
 	// with ErrIndexNotReady. Without it, a unique index that has not been built or was dropped enforces nothing.
@@ -123,7 +124,7 @@ func newTable[R any](c *clerk.Clerk, definition Definition) (_ *Table[R], err er
 		t.versionMin = t.version
 	}
 	if t.codec == nil {
-		t.codec = jsonCodec{}
+		t.codec = newJSONCodec(t.rowType)
 	}
 	if t.rowType.Kind() != reflect.Struct {
 		return nil, fmt.Errorf("the row type %v is not a struct", t.rowType)
