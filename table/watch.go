@@ -23,6 +23,9 @@ type Event[R any] struct {
 // Watch streams the changes of the rows whose primary key begins with the values of prefix, or of all rows if there are
 // none. Its other arguments, guarantees and errors are those of clerk.Clerk.Watch. It also ends at a row that does not
 // decode, with ErrMismatch and the Timestamp and Mark of that change; see SkipUndecodable.
+//
+// An event with Mark >= Timestamp ends a transaction, also if rows are skipped: the last row that is returned then has
+// that Mark, and follows the reports of the transaction's skipped rows. No progress notification splits a transaction.
 func (t *Table[R]) Watch(
 	ctx context.Context, after txn.Timestamp, options clerk.WatchOptions, prefix ...any,
 ) iter.Seq2[Event[R], error] {
@@ -32,22 +35,61 @@ func (t *Table[R]) Watch(
 	}
 	changes := t.clerk.Watch(ctx, after, options, tuplesUnder(packed)) // a watch from 0 starts here, not in the loop
 	return func(yield func(Event[R], error) bool) {
+		w := &rowWatch[R]{table: t, marks: options.Marks, yield: func(event Event[R], err error) bool {
+			if err == nil && ctx.Err() != nil { // the clerk is about to report the end of ctx
+				return true
+			}
+			return yield(event, err) && err == nil
+		}}
 		for change, err := range changes {
-			var event Event[R]
-			if err == nil {
-				event, err = t.eventOf(change)
-			}
-			if err != nil && change.OID != "" && t.skip(t.skipped, change.OID, err) {
-				if !options.Marks {
-					continue
-				}
-				event, err = Event[R]{Progress: true, Mark: change.Mark}, nil
-			}
-			if !yield(event, err) || err != nil {
+			if !w.handle(change, err) {
 				return
 			}
 		}
 	}
+}
+
+// rowWatch converts the changes of a watch to events. Its methods and yield return false when the watch has ended.
+type rowWatch[R any] struct {
+	table *Table[R]
+	marks bool
+	yield func(Event[R], error) bool
+	// held is the latest row of an incomplete transaction. If the remaining rows are skipped, it gets their Mark.
+	held *Event[R]
+}
+
+func (w *rowWatch[R]) handle(change clerk.Event, err error) bool {
+	if err != nil {
+		return w.release() && w.yield(Event[R]{}, err)
+	}
+	event, err := w.table.eventOf(change)
+	isComplete := change.Mark >= change.Timestamp
+	if err != nil && w.table.skip(w.table.skipped, change.OID, err) {
+		return !isComplete || w.complete(change.Mark)
+	}
+	if !w.release() {
+		return false
+	}
+	if err == nil && !isComplete && w.table.skipped != nil {
+		w.held = new(event)
+		return true
+	}
+	return w.yield(event, err)
+}
+
+// complete ends a transaction whose last row is skipped.
+func (w *rowWatch[R]) complete(mark txn.Timestamp) bool {
+	if w.held != nil {
+		w.held.Mark = mark
+	}
+	return w.release() && (!w.marks || w.yield(Event[R]{Progress: true, Mark: mark}, nil))
+}
+
+// release yields the held row, if there is one.
+func (w *rowWatch[R]) release() bool {
+	held := w.held
+	w.held = nil
+	return held == nil || w.yield(*held, nil)
 }
 
 func (t *Table[R]) eventOf(change clerk.Event) (Event[R], error) {
