@@ -10,6 +10,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // The clients of a run wait for each other through the manifest, so they need no common clock and no connections among
@@ -31,7 +32,7 @@ const (
 )
 
 // errWait means that the manifest is not yet in the state that a client needs.
-var errWait = errors.New("bench: waiting for other clients")
+var errWait = sentinel.New("bench: waiting for other clients")
 
 // admit adds a client to the run that is forming, or starts a run with the new id.
 func (m *manifest) admit(options Options, newID string) error {

@@ -11,6 +11,7 @@ import (
 	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/benchcli"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/testkit/recorder"
 	"github.com/viewline/viewline/txn"
 )
@@ -61,16 +62,24 @@ func RunClient(ctx context.Context, target Target, options Options, history io.W
 	if err != nil {
 		return err
 	}
-	ctx, leave := p.stayPresent(ctx)
+	present, leave := p.stayPresent(ctx)
 	defer leave()
 	benchcli.ReportJoined(ctx, p.number)
 	c := client{run: r, participant: p}
 	c.file = historyfile.NewWriter(history, historyHeader{Run: p.run, Client: p.number, Clients: options.Clients})
 	r.firstCaller, r.verifier.stream.Forward = (p.number-1)*r.options.Callers, c.file.Transaction
+	if err = c.participate(present, target); err != nil && present.Err() != nil && ctx.Err() == nil {
+		return ctxerr.OwnCause(present, ctx)
+	}
+	return err
+}
+
+// participate runs the client's part of a run that it has joined.
+func (c *client) participate(ctx context.Context, target Target) (err error) {
 	if err := c.prepare(ctx); err != nil {
 		return err
 	}
-	if r.measured, err = r.measure(ctx, target); err != nil {
+	if c.measured, err = c.measure(ctx, target); err != nil {
 		return err
 	}
 	if err := c.recordStart(ctx); err != nil {

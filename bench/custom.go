@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // Workload defines the data, the transactions and the invariant of a benchmark; see Options.Workload. All its keys must
@@ -40,7 +41,7 @@ type Operation struct {
 }
 
 // ErrRollback ends an Operation without a write, as after a check of the balance. The operation counts as completed.
-var ErrRollback = errors.New("bench: the workload rolled the transaction back")
+var ErrRollback = sentinel.New("bench: the workload rolled the transaction back")
 
 // validateWorkload checks that a Workload accepts the options, and that it would ignore none.
 func (o Options) validateWorkload() error {

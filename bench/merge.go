@@ -10,6 +10,7 @@ import (
 
 	"github.com/viewline/viewline/bench/internal/historyfile"
 	"github.com/viewline/viewline/check"
+	"github.com/viewline/viewline/internal/ctxerr"
 )
 
 // Merge checks the history files of all clients of one run together, and combines their figures. It needs no cluster,
@@ -38,7 +39,7 @@ func Merge(ctx context.Context, paths ...string) (*Result, error) {
 	}
 	counterexample := replayMerged(ctx, histories)
 	if ctx.Err() != nil {
-		return nil, context.Cause(ctx)
+		return nil, ctxerr.Cause(ctx)
 	}
 	footers := make([]historyFooter, len(histories))
 	for i, h := range histories {

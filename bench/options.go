@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -61,7 +62,7 @@ const (
 )
 
 // ErrOptions matches every error of Options.Validate.
-var ErrOptions = errors.New("bench: bad options")
+var ErrOptions = sentinel.New("bench: bad options")
 
 // Options describe one run. The zero value is useful.
 type Options struct {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/concurrency"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/hostload"
 	"github.com/viewline/viewline/internal/testkit/workload"
@@ -179,7 +180,7 @@ func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 	}
 	stop()
 	if ctx.Err() != nil {
-		return nil, context.Cause(ctx)
+		return nil, ctxerr.Cause(ctx)
 	}
 	result := r.result(ended.Sub(began), before, after)
 	result.TargetName, result.Unmeasured, result.EndedEarly = target.Name, unmeasured, cutReason
@@ -243,13 +244,13 @@ func (r *run) wait(ctx context.Context, duration time.Duration) error {
 	case <-r.counted:
 		return nil
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return ctxerr.Cause(ctx)
 	}
 }
 
 // watch injects the faults, samples memory and reports progress until the measurement ends.
-func (r *run) watch(ctx context.Context, target Target, began time.Time) error {
-	ctx, cancel := context.WithCancelCause(ctx)
+func (r *run) watch(parent context.Context, target Target, began time.Time) error {
+	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
 	var background sync.WaitGroup
 	defer background.Wait()
@@ -266,8 +267,8 @@ func (r *run) watch(ctx context.Context, target Target, began time.Time) error {
 	aborts := r.recorder.aborts()
 	for number := 1; ; number++ {
 		next := min(time.Duration(number)*time.Second, r.options.Duration)
-		if err := r.wait(ctx, time.Until(began.Add(next))); err != nil {
-			return err
+		if r.wait(ctx, time.Until(began.Add(next))) != nil {
+			return ctxerr.OwnCause(ctx, parent)
 		}
 		if r.options.Progress != nil {
 			second := r.timeline.takeRecent()

@@ -2,7 +2,6 @@ package bench
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"google.golang.org/grpc"
@@ -10,6 +9,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // TargetOf returns a Target for a running cluster. options configure the clerks. The meter queries the replicas of
@@ -26,7 +26,7 @@ func TargetOf(options clerk.Options, groups []operator.Group, dial ...grpc.DialO
 }
 
 // ErrUnmeasured means that a replica did not report its resource usage.
-var ErrUnmeasured = errors.New("bench: a replica did not report its resource usage")
+var ErrUnmeasured = sentinel.New("bench: a replica did not report its resource usage")
 
 // MeterOf sums the replicas' resource usage. All of them must have responded, because a partial sum would look like an
 // improvement.

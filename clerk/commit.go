@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/undecided"
 	"github.com/viewline/viewline/internal/wire"
@@ -292,7 +293,7 @@ func (call *commitCall) failure(ctx context.Context, outcome commit.Outcome) (ca
 	case call.timestampErr != nil:
 		return call.timestampErr, last
 	case ctx.Err() != nil:
-		return context.Cause(ctx), last
+		return ctxerr.Cause(ctx), last
 	case call.clerk.closed.Load():
 		return ErrClosed, last
 	default:

@@ -7,8 +7,10 @@ import (
 	"math"
 	"slices"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/sentinel"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -16,13 +18,13 @@ import (
 // Errors that occur before a commit.
 var (
 	// ErrNotFound means that the key has no value in the snapshot or version that was read.
-	ErrNotFound = errors.New("clerk: key not found")
+	ErrNotFound = sentinel.New("clerk: key not found")
 	// ErrUnavailable means that no primary of a shard or of the coordinator responded before the context ended. The
 	// call had no effect.
-	ErrUnavailable = errors.New("clerk: unavailable")
+	ErrUnavailable = sentinel.New("clerk: unavailable")
 	// ErrNoCoordinator means that every coordinator address belongs to another kind of server, which the error
 	// describes. It is always wrapped in ErrUnavailable.
-	ErrNoCoordinator = errors.New("clerk: no coordinator")
+	ErrNoCoordinator = sentinel.New("clerk: no coordinator")
 	// ErrWrongCluster means that the coordinator addresses belong to different clusters, or to another cluster than the
 	// clerk's, such as a restored one. The error names the cluster ids, and is wrapped in an error that gives the
 	// outcome of the call. Check the addresses, and call Dial again.
@@ -31,55 +33,55 @@ var (
 	// clerk stopped retrying. It also means that the call was queued, at a hot key or a busy shard, until it could not
 	// finish before its deadline. The error then names the key or the shard, and matches context.DeadlineExceeded too.
 	// The call had no effect. It is always wrapped in ErrUnavailable or ErrAborted.
-	ErrOverloaded = errors.New("clerk: overloaded")
+	ErrOverloaded = sentinel.New("clerk: overloaded")
 	// ErrSnapshotTooOld means that a shard no longer retains the versions that the snapshot needs. The error gives the
 	// approximate retention. Retry with a new snapshot.
-	ErrSnapshotTooOld = errors.New("clerk: snapshot too old")
+	ErrSnapshotTooOld = sentinel.New("clerk: snapshot too old")
 	// ErrFutureTimestamp means that ViewAt got a timestamp that has not been issued, or ViewAgo a negative age.
-	ErrFutureTimestamp = errors.New("clerk: timestamp was not issued yet")
+	ErrFutureTimestamp = sentinel.New("clerk: timestamp was not issued yet")
 	// ErrScan means that the range of a scan ends before it begins, or that its Limit is negative.
-	ErrScan = errors.New("clerk: bad scan")
+	ErrScan = sentinel.New("clerk: bad scan")
 	// ErrUpgrade means that the cluster's format does not support the feature. Update all nodes, then run `viewline
 	// upgrade`.
-	ErrUpgrade = errors.New("clerk: the cluster needs an upgrade")
+	ErrUpgrade = sentinel.New("clerk: the cluster needs an upgrade")
 	// ErrExpiry means that a time to live is not positive.
-	ErrExpiry = errors.New("clerk: bad expiry")
+	ErrExpiry = sentinel.New("clerk: bad expiry")
 	// ErrTxnDone means that the transaction has already committed or aborted.
-	ErrTxnDone = errors.New("clerk: transaction is done")
+	ErrTxnDone = sentinel.New("clerk: transaction is done")
 	// ErrConcurrentUse means that a method of a Txn was called during another call. The call had no effect.
-	ErrConcurrentUse = errors.New("clerk: concurrent use of a Txn by several goroutines")
+	ErrConcurrentUse = sentinel.New("clerk: concurrent use of a Txn by several goroutines")
 	// ErrDenied means that the caller lacks a permission. The error names the user, the operation and the missing
 	// grant. The call had no effect.
-	ErrDenied = errors.New("clerk: denied")
+	ErrDenied = sentinel.New("clerk: denied")
 	// ErrUnauthenticated is the ErrDenied of a caller whose token or certificate is missing, unknown, revoked or
 	// expired. Such a caller needs new credentials; after any other ErrDenied it needs a grant.
-	ErrUnauthenticated = fmt.Errorf("%w: unauthenticated", ErrDenied)
+	ErrUnauthenticated = sentinel.Errorf("%w: unauthenticated", ErrDenied)
 	// ErrClosed means that the clerk is closed.
-	ErrClosed = errors.New("clerk: closed")
+	ErrClosed = sentinel.New("clerk: closed")
 	// ErrOptions means that the options are invalid; see Options.Validate.
-	ErrOptions = errors.New("clerk: bad options")
+	ErrOptions = sentinel.New("clerk: bad options")
 	// ErrRefused means that a server rejected a request as malformed, because of an invalid argument or a bug in the
 	// clerk.
-	ErrRefused = errors.New("clerk: refused by the server")
+	ErrRefused = sentinel.New("clerk: refused by the server")
 )
 
 // Errors of a commit. A commit returns no error if it happened, ErrAborted if it certainly did not happen, and
 // ErrOutcomeUnknown or ErrOutcomeForgotten if its outcome is unknown.
 var (
 	// ErrAborted matches every *AbortedError.
-	ErrAborted = errors.New("clerk: transaction aborted")
+	ErrAborted = sentinel.New("clerk: transaction aborted")
 	// ErrOutcomeUnknown matches every *UnknownError.
-	ErrOutcomeUnknown = errors.New("clerk: outcome unknown")
+	ErrOutcomeUnknown = sentinel.New("clerk: outcome unknown")
 	// ErrCondition matches every *ConditionError. It is also an ErrAborted.
-	ErrCondition = errors.New("clerk: condition failed")
+	ErrCondition = sentinel.New("clerk: condition failed")
 	// ErrUnfit matches every *UnfitError. It is also an ErrAborted.
-	ErrUnfit = errors.New("clerk: atomic operation cannot be applied")
+	ErrUnfit = sentinel.New("clerk: atomic operation cannot be applied")
 	// ErrBounds means that a sum would be out of bounds. From AddWithin it means only that nothing was added. From
 	// AddBounded it is a *BoundsError, and so also an ErrAborted.
-	ErrBounds = errors.New("clerk: out of bounds")
+	ErrBounds = sentinel.New("clerk: out of bounds")
 	// ErrOutcomeForgotten means that the shards no longer retain the transaction's decision. It may have committed; if
 	// it has not, it never will.
-	ErrOutcomeForgotten = errors.New("clerk: outcome forgotten")
+	ErrOutcomeForgotten = sentinel.New("clerk: outcome forgotten")
 )
 
 // notFoundError is the ErrNotFound of a key. Most callers never print it, so it formats the key only on demand.
@@ -273,7 +275,7 @@ func (c *Clerk) unavailable(ctx context.Context, err error) error {
 	if errors.Is(err, route.ErrDenied) { // the coordinator did respond
 		return c.clientError(err)
 	}
-	if cause := context.Cause(ctx); cause != nil && !errors.Is(err, cause) {
+	if cause := ctxerr.Cause(ctx); cause != nil && !errors.Is(err, cause) {
 		return fmt.Errorf("%w: %w (last: %w)", ErrUnavailable, cause, wrapOverload(err))
 	}
 	return fmt.Errorf("%w: %w", ErrUnavailable, wrapOverload(err))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/sentinel"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -176,7 +177,7 @@ func (c *Clerk) newScanMerger(ctx context.Context, at *Snapshot, reserved *reser
 }
 
 // errRerouted means that slots have moved, so the shards of a scan must be chosen again.
-var errRerouted = errors.New("clerk: slots have moved")
+var errRerouted = sentinel.New("clerk: slots have moved")
 
 // start requests the keys after the last result from the shards that have them now. It discards what was fetched ahead,
 // because a moved key may lie behind the position of its new shard.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/wire"
@@ -37,7 +38,7 @@ func (c *Clerk) View(ctx context.Context, read func(*Snapshot) error) error {
 	if err != nil {
 		return err
 	}
-	return c.viewAt(began, &Snapshot{clerk: c, watch: watch, timestamp: timestamp}, read)
+	return c.viewAt(ctx, began, &Snapshot{clerk: c, watch: watch, timestamp: timestamp}, read)
 }
 
 // ViewAt is View at an earlier timestamp, such as Txn.Timestamp or Snapshot.Timestamp. The snapshot contains that
@@ -57,7 +58,7 @@ func (c *Clerk) ViewAt(ctx context.Context, timestamp txn.Timestamp, read func(*
 	case timestamp == 0:
 		return fmt.Errorf("%w: 0 is before every transaction", ErrSnapshotTooOld)
 	}
-	return c.viewAt(began, &Snapshot{clerk: c, watch: watch, timestamp: timestamp}, read)
+	return c.viewAt(ctx, began, &Snapshot{clerk: c, watch: watch, timestamp: timestamp}, read)
 }
 
 // Snapshot returns a current snapshot whose reads are not validated at commit and so cause no conflicts. Use it for
@@ -92,10 +93,10 @@ func (c *Clerk) beginView() (time.Time, *stopwatch) {
 	return watch.began, watch
 }
 
-func (c *Clerk) viewAt(began time.Time, snapshot *Snapshot, read func(*Snapshot) error) error {
+func (c *Clerk) viewAt(ctx context.Context, began time.Time, snapshot *Snapshot, read func(*Snapshot) error) error {
 	snapshot.watch.start(stageFunction)
 	if err := read(snapshot); err != nil {
-		return err
+		return ctxerr.Filter(ctx, err)
 	}
 	snapshot.report(began)
 	return nil
@@ -277,7 +278,7 @@ func (c *Clerk) ViewAgo(ctx context.Context, age time.Duration, read func(*Snaps
 		return err
 	}
 	snapshot := &Snapshot{clerk: c, watch: watch, timestamp: timestamp, anywhere: true, estimated: estimated}
-	return c.viewAt(began.Add(-age), snapshot, read)
+	return c.viewAt(ctx, began.Add(-age), snapshot, read)
 }
 
 // staleTimestamp returns the timestamp of age ago, computed from the clerk's last timestamp and the local time since.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/txn"
 )
@@ -113,7 +114,7 @@ func (u *updateCall) run(ctx context.Context, update func(*Txn) error) error {
 		}
 		u.watch.recordFailedRun()
 		err = u.awaitRetry(ctx)
-		conflict.Cause = cmp.Or(context.Cause(ctx), err)
+		conflict.Cause = cmp.Or(ctxerr.Cause(ctx), err)
 		if conflict.Cause != nil {
 			return conflict
 		}
@@ -210,7 +211,7 @@ func (t *Txn) run(ctx context.Context, update func(*Txn) error) (conflict *Abort
 			panic(panicked)
 		}
 	}()
-	failure := update(t)
+	failure := ctxerr.Filter(ctx, update(t))
 	returned = true
 	return t.end(ctx, failure)
 }
@@ -294,7 +295,7 @@ func (t *Txn) needsValidation(ctx context.Context, failure error) bool {
 	if t.reads.len()+len(t.scans) == 0 {
 		return false
 	}
-	if ctx.Err() != nil && (errors.Is(failure, ctx.Err()) || errors.Is(failure, context.Cause(ctx))) {
+	if ctxerr.Caused(ctx, failure) {
 		return false
 	}
 	for _, final := range []error{ErrUnavailable, ErrClosed, ErrRefused, ErrConcurrentUse} {

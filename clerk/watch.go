@@ -8,7 +8,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/sentinel"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -17,10 +19,10 @@ import (
 const watchTimeout = 5 * time.Second
 
 // ErrWatch means that a range of a watch is empty.
-var ErrWatch = errors.New("clerk: bad watch")
+var ErrWatch = sentinel.New("clerk: bad watch")
 
 // ErrWatchStalled matches every *WatchStalledError.
-var ErrWatchStalled = errors.New("clerk: the watch cannot advance")
+var ErrWatchStalled = sentinel.New("clerk: the watch cannot advance")
 
 // WatchStalledError describes why a watch has made no progress; see WatchOptions.StallTimeout.
 type WatchStalledError struct {
@@ -156,7 +158,7 @@ func (c *Clerk) runWatch(ctx context.Context, after txn.Timestamp, options Watch
 	}
 	defer w.stop()
 	for w.deliver(ctx, yield) {
-		if err := context.Cause(ctx); err != nil {
+		if err := ctxerr.Cause(ctx); err != nil {
 			return err
 		}
 		w.poll()

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/wire"
@@ -212,7 +213,7 @@ func (w *watchMerge) wait(ctx context.Context) error {
 		}
 	}
 	w.stalled += w.clerk.env.Now().Sub(began)
-	switch cause := context.Cause(ctx); {
+	switch cause := ctxerr.Cause(ctx); {
 	case cause != nil && w.stalled >= watchTimeout:
 		return fmt.Errorf("%w: %w", cause, w.stalledError())
 	case cause == nil && !ok:

@@ -14,6 +14,7 @@ import (
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/plan"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -42,10 +43,10 @@ const (
 )
 
 var (
-	errNotWanted = errors.New("the goal has changed")
-	errInherited = errors.New("the coordinator's primary has changed")
-	errWriteRate = errors.New("clients write to the moving slots faster than they are copied; move fewer slots, or wait for less load")
-	errAsync     = errors.New("the coordinator has durability async, " +
+	errNotWanted = sentinel.New("the goal has changed")
+	errInherited = sentinel.New("the coordinator's primary has changed")
+	errWriteRate = sentinel.New("clients write to the moving slots faster than they are copied; move fewer slots, or wait for less load")
+	errAsync     = sentinel.New("the coordinator has durability async, " +
 		"so a power cut could undo a move whose source is already deleted")
 )
 

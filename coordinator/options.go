@@ -3,7 +3,6 @@ package coordinator
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/nonnegative"
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -86,7 +86,7 @@ type Options struct {
 }
 
 // ErrOptions matches every error of Validate.
-var ErrOptions = errors.New("coordinator: bad options")
+var ErrOptions = sentinel.New("coordinator: bad options")
 
 // tickIntervalMax bounds how long timestamps are unavailable after a failure to raise the high-water mark.
 const tickIntervalMax = time.Second

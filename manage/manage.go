@@ -18,21 +18,23 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/sentinel"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
 // Errors of a Client, in addition to those of the context.
 var (
 	// ErrRefused means that the coordinator has refused a request, which had no effect. The message says why.
-	ErrRefused = errors.New("manage: refused")
+	ErrRefused = sentinel.New("manage: refused")
 	// ErrNotManaged means that no node of the cluster has registered with the coordinator.
-	ErrNotManaged = errors.New("manage: no node of this cluster runs with viewline start --join")
+	ErrNotManaged = sentinel.New("manage: no node of this cluster runs with viewline start --join")
 	// ErrUnavailable means that the coordinator could not be reached, and that the request had no effect.
-	ErrUnavailable = errors.New("manage: the coordinator is unavailable")
+	ErrUnavailable = sentinel.New("manage: the coordinator is unavailable")
 	// ErrOutcomeUnknown means that a change may have taken effect. Status shows whether it has.
-	ErrOutcomeUnknown = errors.New("manage: the outcome is unknown")
+	ErrOutcomeUnknown = sentinel.New("manage: the outcome is unknown")
 )
 
 // pollInterval is the time between two requests of Wait.
@@ -123,7 +125,7 @@ func (c *Client) nodes(ctx context.Context) (*pb.NodesResponse, error) {
 	response, err := c.router.Do(ctx, route.Call{Group: route.CoordinatorGroup, Request: &pb.Request{Body: &pb.Request_Nodes{Nodes: &pb.NodesRequest{}}}, Resend: true})
 	switch {
 	case errors.Is(err, route.ErrOutcomeUnknown): // a query has no effect
-		return nil, errors.Join(fmt.Errorf("%w: it has not responded", ErrUnavailable), context.Cause(ctx))
+		return nil, errors.Join(fmt.Errorf("%w: it has not responded", ErrUnavailable), ctxerr.Cause(ctx))
 	case err != nil:
 		return nil, convertError(err)
 	case len(response.GetNodes().GetNodes()) == 0:

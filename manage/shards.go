@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/placement"
@@ -185,7 +186,7 @@ func (c *Client) fetchDraft(ctx context.Context) (*draft, error) {
 	response, err := c.router.Do(ctx, route.Call{Group: route.CoordinatorGroup, Request: &pb.Request{Body: &pb.Request_Moves{Moves: &pb.MovesRequest{}}}, Resend: true})
 	switch {
 	case errors.Is(err, route.ErrOutcomeUnknown): // a query has no effect
-		return nil, errors.Join(fmt.Errorf("%w: it has not responded", ErrUnavailable), context.Cause(ctx))
+		return nil, errors.Join(fmt.Errorf("%w: it has not responded", ErrUnavailable), ctxerr.Cause(ctx))
 	case errors.Is(err, route.ErrInvalidArgument):
 		return nil, fmt.Errorf("%w: the coordinator runs a release that cannot move slots", ErrRefused)
 	case err != nil:

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/enroll"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -53,7 +54,7 @@ func (c *Client) CreateToken(ctx context.Context, lifetime time.Duration) (secre
 func (c *Client) Tokens(ctx context.Context) ([]Token, error) {
 	tokens, err := c.tokens(ctx, &pb.JoinTokensRequest{})
 	if errors.Is(err, ErrOutcomeUnknown) { // a query has no effect
-		return nil, errors.Join(fmt.Errorf("%w: it has not responded", ErrUnavailable), context.Cause(ctx))
+		return nil, errors.Join(fmt.Errorf("%w: it has not responded", ErrUnavailable), ctxerr.Cause(ctx))
 	}
 	return tokens, err
 }

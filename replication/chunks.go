@@ -1,9 +1,9 @@
 package replication
 
-import "errors"
+import "github.com/viewline/viewline/internal/sentinel"
 
 // ErrCheckpointGone means that the checkpoint of a resumed transfer has been removed. A newer one exists.
-var ErrCheckpointGone = errors.New("replication: the checkpoint has been removed")
+var ErrCheckpointGone = sentinel.New("replication: the checkpoint has been removed")
 
 // CheckpointRequest selects the checkpoint that a replica fetches from another.
 type CheckpointRequest struct {

@@ -4,21 +4,24 @@ import (
 	"context"
 	"errors"
 	"fmt"
+
+	"github.com/viewline/viewline/internal/ctxerr"
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // Errors of Submit and ReadBarrier. All but ErrOutcomeUnknown guarantee that the operation did not happen and never
 // will.
 var (
 	// ErrOutcomeUnknown: the operation may have happened or may happen later.
-	ErrOutcomeUnknown = errors.New("replication: outcome unknown")
+	ErrOutcomeUnknown = sentinel.New("replication: outcome unknown")
 	// ErrOverloaded: the queue is full; retry later.
-	ErrOverloaded = errors.New("replication: overloaded")
+	ErrOverloaded = sentinel.New("replication: overloaded")
 	// ErrClosed: the replica is closed or has stopped.
-	ErrClosed = errors.New("replication: replica is closed")
+	ErrClosed = sentinel.New("replication: replica is closed")
 	// ErrTooLarge: the operation is larger than the group accepts.
-	ErrTooLarge = errors.New("replication: operation too large")
+	ErrTooLarge = sentinel.New("replication: operation too large")
 	// ErrNotPrimary matches every NotPrimaryError (errors.Is).
-	ErrNotPrimary = errors.New("replication: not the primary of that view")
+	ErrNotPrimary = sentinel.New("replication: not the primary of that view")
 )
 
 // NotPrimaryError names the primary, as far as this replica knows it.
@@ -53,7 +56,7 @@ func Propose(ctx context.Context, r Replicator, view ViewNumber, operation []byt
 	case result := <-results:
 		return result
 	case <-ctx.Done():
-		return Result{Err: fmt.Errorf("%w: %w", ErrOutcomeUnknown, context.Cause(ctx))}
+		return Result{Err: fmt.Errorf("%w: %w", ErrOutcomeUnknown, ctxerr.Cause(ctx))}
 	}
 }
 
@@ -65,6 +68,6 @@ func AwaitReadBarrier(ctx context.Context, r Replicator, view ViewNumber) error 
 	case err := <-errs:
 		return err
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return ctxerr.Cause(ctx)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/viewline/viewline/internal/protofield"
 	"github.com/viewline/viewline/internal/rows"
 	"github.com/viewline/viewline/internal/rows/rowfiles"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -33,7 +34,7 @@ const (
 const checkpointBufferBytes = 256 << 10
 
 // ErrCheckpoint means that the data is not a checkpoint of this shard.
-var ErrCheckpoint = errors.New("shardserver: malformed checkpoint")
+var ErrCheckpoint = sentinel.New("shardserver: malformed checkpoint")
 
 func malformedCheckpoint(format string, arguments ...any) error {
 	return fmt.Errorf("%w: %s", ErrCheckpoint, fmt.Sprintf(format, arguments...))

@@ -2,13 +2,13 @@ package shardserver
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/viewline/viewline/internal/protofield"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -32,7 +32,7 @@ const (
 )
 
 // errOperation matches every error of DecodeOperation.
-var errOperation = errors.New("shardserver: malformed operation")
+var errOperation = sentinel.New("shardserver: malformed operation")
 
 func malformedOperation(format string, arguments ...any) error {
 	return fmt.Errorf("%w: %s", errOperation, fmt.Sprintf(format, arguments...))

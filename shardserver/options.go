@@ -2,7 +2,6 @@ package shardserver
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"log/slog"
 	"time"
@@ -10,6 +9,7 @@ import (
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/rows/rowfiles"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/trace"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
@@ -157,7 +157,7 @@ type Options struct {
 }
 
 // ErrOptions matches every error of Validate.
-var ErrOptions = errors.New("shardserver: bad options")
+var ErrOptions = sentinel.New("shardserver: bad options")
 
 // Validate returns an error for the first invalid option, or nil.
 func (o Options) Validate() error {

@@ -2,12 +2,12 @@ package shardserver
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/viewline/viewline/internal/lograte"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/sentinel"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
@@ -132,7 +132,7 @@ func (s *Server) fetchFloor(v *view) {
 }
 
 // errNoEffect means that another BeginTerm was applied first.
-var errNoEffect = errors.New("shardserver: another term began first")
+var errNoEffect = sentinel.New("shardserver: another term began first")
 
 // proposeTerm logs the next BeginTerm. The replica serves only after it is applied.
 func (s *Server) proposeTerm(v *view, floor txn.Timestamp) {

@@ -7,6 +7,7 @@ import (
 	"iter"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -144,7 +145,7 @@ func (r *Reader) Walk(ctx context.Context, path string) iter.Seq2[Node, error] {
 }
 
 // errBreak means that the caller has left its loop over an iterator.
-var errBreak = errors.New("tree: iteration stopped")
+var errBreak = sentinel.New("tree: iteration stopped")
 
 // iterate turns a function that visits items into an iterator that ends with the function's error.
 func iterate[T any](each func(visit func(T) error) error) iter.Seq2[T, error] {

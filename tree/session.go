@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/renewal"
 	"github.com/viewline/viewline/txn"
@@ -106,7 +107,7 @@ func (s *Session) KeepAlive(ctx context.Context) error {
 		cancel()
 		switch {
 		case ctx.Err() != nil:
-			return context.Cause(ctx)
+			return ctxerr.Cause(ctx)
 		case errors.Is(err, ErrSessionExpired):
 			return err
 		case err != nil:

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -154,7 +155,7 @@ func (w *watcher) follow(ctx context.Context) error {
 			}
 		}
 	}
-	return context.Cause(ctx)
+	return ctxerr.Cause(ctx)
 }
 
 // deliver returns the events of one timestamp to the caller, and reports whether an entry on the path has changed.

@@ -3,13 +3,14 @@ package backends
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os/exec"
 	"sync"
 	"time"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/proc"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -17,7 +18,7 @@ import (
 const logTail = 2 << 10
 
 // ErrProcess matches every error of a replica's process.
-var ErrProcess = errors.New("backends: a replica's process failed")
+var ErrProcess = sentinel.New("backends: a replica's process failed")
 
 // commit is a replica's report of its first acknowledged operation in a view, with the time the report arrived.
 type commit struct {
@@ -105,7 +106,7 @@ func (c *child) call(ctx context.Context, verb string, body, result any) error {
 		return c.failed(verb, c.process.Wait())
 	case <-ctx.Done():
 		c.kill()
-		return fmt.Errorf("%w: replica %d did not respond to %s: %w", ErrProcess, c.id, verb, context.Cause(ctx))
+		return fmt.Errorf("%w: replica %d did not respond to %s: %w", ErrProcess, c.id, verb, ctxerr.Cause(ctx))
 	}
 }
 
@@ -134,7 +135,7 @@ func (c *child) shutDown(ctx context.Context) error {
 	case <-c.exited:
 	case <-ctx.Done():
 		c.kill()
-		return fmt.Errorf("%w: replica %d did not exit: %w", ErrProcess, c.id, context.Cause(ctx))
+		return fmt.Errorf("%w: replica %d did not exit: %w", ErrProcess, c.id, ctxerr.Cause(ctx))
 	}
 	if err := c.process.Wait(); err != nil {
 		return fmt.Errorf("%w: replica %d: %w", ErrProcess, c.id, err)

@@ -6,6 +6,8 @@ import (
 	"math"
 	"math/rand/v2"
 	"time"
+
+	"github.com/viewline/viewline/internal/ctxerr"
 )
 
 // FailoverResult is the result of a Failover run.
@@ -66,7 +68,7 @@ func (g *group) awaitCommit(ctx context.Context, primary *child, killed time.Tim
 			}
 		case <-limited.Done():
 			return commit{}, fmt.Errorf("backends: no commit after the kill of replica %d: %w",
-				primary.id, context.Cause(limited))
+				primary.id, ctxerr.Cause(limited))
 		}
 	}
 }

@@ -11,7 +11,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -26,10 +28,10 @@ const (
 )
 
 // ErrVoid means that a run's figures are invalid, because nothing was committed or the primary changed.
-var ErrVoid = errors.New("backends: void run")
+var ErrVoid = sentinel.New("backends: void run")
 
 // ErrDiffers means that replicas ended in different states, or in a state that does not match the acknowledged operations.
-var ErrDiffers = errors.New("backends: the replicas' states do not match the acknowledged operations")
+var ErrDiffers = sentinel.New("backends: the replicas' states do not match the acknowledged operations")
 
 // group is the processes and the directory of one replica group.
 type group struct {
@@ -165,7 +167,7 @@ func (g *group) poll(ctx context.Context, what string, done func(meters []Meter)
 			return meters, nil
 		}
 		if !env.Pause(limited, g.pollInterval) {
-			return nil, fmt.Errorf("backends: waiting for %s with %s: %w; last status: %+v", what, g.backend, context.Cause(limited), meters)
+			return nil, fmt.Errorf("backends: waiting for %s with %s: %w; last status: %+v", what, g.backend, ctxerr.Cause(limited), meters)
 		}
 	}
 }

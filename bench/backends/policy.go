@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // ErrPolicy matches every PolicyError.
-var ErrPolicy = errors.New("backends: a backend does not match its durability mode")
+var ErrPolicy = sentinel.New("backends: a backend does not match its durability mode")
 
 // Policy is a backend's measured fsync behaviour before it acknowledges an operation.
 type Policy struct {

@@ -12,10 +12,11 @@ import (
 
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/internal/hostload"
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // ErrResults matches every error about a file of results.
-var ErrResults = errors.New("backends: results cannot be used")
+var ErrResults = sentinel.New("backends: results cannot be used")
 
 // Environment is the machine, the build and the time of a run.
 type Environment struct {

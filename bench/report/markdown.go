@@ -2,17 +2,17 @@ package report
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // ErrDocument means that a document lacks the markers for a sweep's tables.
-var ErrDocument = errors.New("report: the document has no markers for a sweep")
+var ErrDocument = sentinel.New("report: the document has no markers for a sweep")
 
 // Insert writes the tables of sweeps into a Markdown document. The tables of a sweep replace what is between the lines
 // "<!-- begin NAME -->" and "<!-- end NAME -->", where NAME is the sweep's.

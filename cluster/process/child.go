@@ -9,6 +9,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/proc"
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // Node identifies a replica of a group, and so the process that runs it.
@@ -18,7 +19,7 @@ type Node struct{ Group, Replica uint32 }
 func (n Node) String() string { return cluster.NodeName(n.Group, n.Replica) }
 
 // ErrNotRunning means that a node has no running process.
-var ErrNotRunning = errors.New("process: node is not running")
+var ErrNotRunning = sentinel.New("process: node is not running")
 
 // child is a node that can be started repeatedly.
 type child struct {

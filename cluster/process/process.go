@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/proc"
 	"github.com/viewline/viewline/internal/server/config"
@@ -222,7 +223,7 @@ func (c *Cluster) Terminate(ctx context.Context, node Node) error {
 		case <-p.Exited():
 			return nil
 		case <-ctx.Done():
-			return fmt.Errorf("did not exit: %w", context.Cause(ctx))
+			return fmt.Errorf("did not exit: %w", ctxerr.Cause(ctx))
 		}
 	})
 }

@@ -2,12 +2,12 @@ package state
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
 
 	"github.com/viewline/viewline/internal/placement"
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // FailureBytesMax limits Moves.Failure.
@@ -20,9 +20,9 @@ const partRatio = 16
 // Errors of the operations that change slots, in addition to ErrLayout.
 var (
 	// ErrMovesDisabled means that the log's format is below FormatMoves.
-	ErrMovesDisabled = errors.New("coordinator/state: moves are not enabled")
+	ErrMovesDisabled = sentinel.New("coordinator/state: moves are not enabled")
 	// ErrMovesChanged means that the operation is based on an earlier version of Moves.
-	ErrMovesChanged = errors.New("coordinator/state: another change of the slots came first")
+	ErrMovesChanged = sentinel.New("coordinator/state: another change of the slots came first")
 )
 
 // Moves is the replicated state of the moves of slots. It is immutable.

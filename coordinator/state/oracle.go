@@ -1,22 +1,22 @@
 package state
 
 import (
-	"errors"
 	"math"
 
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 
 // Errors of Oracle.Allocate. In all cases no timestamp was issued.
 var (
 	// ErrNotLeading means that the replica is not the primary.
-	ErrNotLeading = errors.New("coordinator/state: not leading")
+	ErrNotLeading = sentinel.New("coordinator/state: not leading")
 	// ErrMark means that the high-water mark must be raised before the caller retries.
-	ErrMark = errors.New("coordinator/state: the high-water mark is too low")
+	ErrMark = sentinel.New("coordinator/state: the high-water mark is too low")
 	// ErrExhausted means that there are no larger timestamps.
-	ErrExhausted = errors.New("coordinator/state: timestamps are exhausted")
+	ErrExhausted = sentinel.New("coordinator/state: timestamps are exhausted")
 	// ErrCount means that the number of timestamps is zero or too large.
-	ErrCount = errors.New("coordinator/state: a request is for 1 to 65536 timestamps")
+	ErrCount = sentinel.New("coordinator/state: a request is for 1 to 65536 timestamps")
 )
 
 // The headroom is how far the high-water mark is set ahead of the clock. The mark is raised again when half of it is

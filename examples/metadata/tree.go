@@ -2,7 +2,6 @@ package metadata
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -17,14 +16,20 @@ const KeyBytesMax = 512
 
 // The errors of a request that changed nothing.
 var (
-	ErrAlreadyPresent = errors.New("metadata: key already exists")
-	ErrNotPresent     = errors.New("metadata: key does not exist")
-	ErrNoParent       = errors.New("metadata: key has no parent")
-	ErrHasChildren    = errors.New("metadata: key has children")
-	ErrMalformed      = errors.New("metadata: key is not a path of at most 512 bytes")
+	ErrAlreadyPresent error = requestError("metadata: key already exists")
+	ErrNotPresent     error = requestError("metadata: key does not exist")
+	ErrNoParent       error = requestError("metadata: key has no parent")
+	ErrHasChildren    error = requestError("metadata: key has children")
+	ErrMalformed      error = requestError("metadata: key is not a path of at most 512 bytes")
 	// ErrRequest means that the request is invalid.
-	ErrRequest = errors.New("metadata: malformed request")
+	ErrRequest error = requestError("metadata: malformed request")
 )
+
+// requestError is the reason why the tree rejects a request.
+type requestError string
+
+// Error implements error.
+func (e requestError) Error() string { return string(e) }
 
 // errorCodes maps the error code in a result to its error.
 func errorCodes() []error {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/backup/order"
+	"github.com/viewline/viewline/internal/ctxerr"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -27,7 +28,7 @@ func Export(ctx context.Context, c *clerk.Clerk, within clerk.Range, scratch *Di
 		return 0, err
 	}
 	convert := func(object *pb.BackupObject) error {
-		return cmp.Or(context.Cause(ctx), emit(clerk.Object{OID: string(object.GetOid()), Value: object.GetValue(), Expires: txn.Timestamp(object.GetExpires())}))
+		return cmp.Or(ctxerr.Cause(ctx), emit(clerk.Object{OID: string(object.GetOid()), Value: object.GetValue(), Expires: txn.Timestamp(object.GetExpires())}))
 	}
 	if r.snapshots == 1 { // no record is superseded, so no index is needed
 		return at, eachObject(ctx, scratch, r.out.files, convert)

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -152,7 +153,7 @@ func (m *merger) consume(ctx context.Context, c *cursor) error {
 	switch err := c.advance(); {
 	case errors.Is(err, io.EOF):
 		heap.Pop(&m.cursors)
-		return context.Cause(ctx)
+		return ctxerr.Cause(ctx)
 	case err != nil:
 		return fmt.Errorf("backup: temporary index: %w", err)
 	}

@@ -9,15 +9,16 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/bulk"
+	"github.com/viewline/viewline/internal/sentinel"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
 
 var (
 	// ErrDiffers means that the restored cluster does not match the backup.
-	ErrDiffers = errors.New("backup: the cluster differs from the backup")
+	ErrDiffers = sentinel.New("backup: the cluster differs from the backup")
 	// ErrClock means that the cluster issues timestamps below the backup's, and could not be moved past it.
-	ErrClock = errors.New("backup: the coordinator's clock is behind the backup")
+	ErrClock = sentinel.New("backup: the coordinator's clock is behind the backup")
 )
 
 // commitTimeout is how long a restore waits for a shard without a primary.

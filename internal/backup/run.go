@@ -12,6 +12,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/backup/order"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -19,7 +20,7 @@ import (
 const RateMin = 100_000
 
 // ErrRolledBack means that a shard has returned to an earlier state.
-var ErrRolledBack = errors.New("backup: a shard may have lost writes")
+var ErrRolledBack = sentinel.New("backup: a shard may have lost writes")
 
 // Options configure Run.
 type Options struct {

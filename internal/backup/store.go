@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // Store keeps the files of backups.
@@ -33,7 +34,7 @@ type Store interface {
 }
 
 // ErrBusy means that another command is changing the same store.
-var ErrBusy = errors.New("backup: another command is changing this location")
+var ErrBusy = sentinel.New("backup: another command is changing this location")
 
 // temporary is the suffix of an incomplete file.
 const temporary = ".new"

@@ -6,6 +6,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/backup/order"
+	"github.com/viewline/viewline/internal/ctxerr"
 )
 
 // pendingBytesMax limits the memory of the keys that wait to be read again. At the limit the watch pauses. At half of
@@ -56,7 +57,7 @@ func (t *tracker) await(ctx context.Context, holds func(*order.Copy) bool) error
 	defer context.AfterFunc(ctx, func() { t.update(func(*order.Copy) {}) })()
 	for !holds(t.copy) {
 		if ctx.Err() != nil {
-			return context.Cause(ctx)
+			return ctxerr.Cause(ctx)
 		}
 		if t.watchErr != nil {
 			return t.watchErr

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -26,6 +27,7 @@ const (
 // Writer groups writes by shard, and keeps one transaction in flight for each. The writes of a key commit in order,
 // also if its slot moves. A Writer must be used by one goroutine.
 type Writer struct {
+	parent   context.Context // of ctx
 	ctx      context.Context // ends when a transaction has failed
 	fail     context.CancelCauseFunc
 	clerk    *clerk.Clerk
@@ -54,7 +56,8 @@ type shardQueue struct {
 
 // NewWriter returns a Writer that the caller must close. timeout limits each transaction; 0 means no limit.
 func NewWriter(ctx context.Context, c *clerk.Clerk, timeout time.Duration) *Writer {
-	w := &Writer{clerk: c, timeout: timeout, shards: map[uint32]*shardQueue{}, pending: map[string]pendingKey{}}
+	w := &Writer{parent: ctx, clerk: c, timeout: timeout}
+	w.shards, w.pending = map[uint32]*shardQueue{}, map[string]pendingKey{}
 	w.ctx, w.fail = context.WithCancelCause(ctx)
 	return w
 }
@@ -120,14 +123,14 @@ func (w *Writer) add(write txn.WriteEntry) error {
 // enqueue hands a shard's current batch to its goroutine.
 func (w *Writer) enqueue(to *shardQueue) error {
 	if len(to.batch) == 0 {
-		return context.Cause(w.ctx)
+		return ctxerr.OwnCause(w.ctx, w.parent)
 	}
 	to.inFlight.Add(1)
 	select {
 	case to.queue <- to.batch:
 	case <-w.ctx.Done():
 		to.inFlight.Done()
-		return context.Cause(w.ctx)
+		return ctxerr.OwnCause(w.ctx, w.parent)
 	}
 	w.buffered -= to.bytes
 	to.batch, to.bytes = nil, 0
@@ -149,7 +152,7 @@ func (w *Writer) Flush() error {
 	for _, to := range w.shards {
 		to.inFlight.Wait()
 	}
-	return context.Cause(w.ctx)
+	return ctxerr.OwnCause(w.ctx, w.parent)
 }
 
 // Close calls Flush and stops the goroutines.

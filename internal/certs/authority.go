@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 const (
@@ -34,7 +35,7 @@ const (
 )
 
 // ErrExists means that a certificate already exists, and renewal was not requested.
-var ErrExists = errors.New("certs: a certificate already exists")
+var ErrExists = sentinel.New("certs: a certificate already exists")
 
 // Authority is a CA with its private key.
 type Authority struct {

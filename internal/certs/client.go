@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/viewline/viewline/internal/access"
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 const (
@@ -25,13 +26,13 @@ const (
 )
 
 // ErrPeer means that the other end of a connection has no valid certificate for its address.
-var ErrPeer = errors.New("the node is not trusted")
+var ErrPeer = sentinel.New("the node is not trusted")
 
 // ErrPeerExpired is an ErrPeer for a node whose certificate, or a CA above it, has expired.
-var ErrPeerExpired = errors.New("the node's certificate needs to be renewed")
+var ErrPeerExpired = sentinel.New("the node's certificate needs to be renewed")
 
 // ErrPeerAddress is an ErrPeer for a node of the right cluster whose certificate is for another address.
-var ErrPeerAddress = errors.New("another node of the cluster has this address")
+var ErrPeerAddress = sentinel.New("another node of the cluster has this address")
 
 // ClientOptions control which servers a client trusts.
 type ClientOptions struct {

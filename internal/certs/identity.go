@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // Identity is the parsed content of an identity directory. It is immutable.
@@ -61,8 +63,8 @@ func (v Validity) Remedy() string {
 
 // Errors for a certificate, or a CA above it, outside its validity period.
 var (
-	ErrExpired     = errors.New("the certificate has expired")
-	ErrNotYetValid = errors.New("the certificate is not valid yet")
+	ErrExpired     = sentinel.New("the certificate has expired")
+	ErrNotYetValid = sentinel.New("the certificate is not valid yet")
 )
 
 func checkValidityPeriod(certificate *x509.Certificate, now time.Time) error {

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 const (
@@ -32,7 +34,7 @@ const (
 )
 
 // ErrFull means that a write would use reserved space.
-var ErrFull = errors.New("the disk is full")
+var ErrFull = sentinel.New("the disk is full")
 
 // IsNoSpace reports whether an error was caused by a full disk or an exhausted quota.
 func IsNoSpace(err error) bool {

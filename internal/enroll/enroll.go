@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 const (
@@ -57,9 +58,9 @@ const (
 // Every error of Call that is not a network error matches one of these.
 var (
 	// ErrRefused means that the operator must act.
-	ErrRefused = errors.New("refused")
+	ErrRefused = sentinel.New("refused")
 	// ErrRetry means that a later attempt may succeed.
-	ErrRetry = errors.New("retry")
+	ErrRetry = sentinel.New("retry")
 )
 
 // failure is an error that matches ErrRefused or ErrRetry, without their text.

@@ -20,6 +20,8 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"time"
+
+	"github.com/viewline/viewline/internal/ctxerr"
 )
 
 // Env is the real or a simulated environment. Its methods are safe for concurrent use.
@@ -139,7 +141,7 @@ func Sleep(ctx context.Context, e Env, wait time.Duration) error {
 	case <-over:
 		return nil
 	default:
-		return context.Cause(ctx)
+		return ctxerr.Cause(ctx)
 	}
 }
 

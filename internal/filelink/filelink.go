@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 
 	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -21,7 +22,7 @@ import (
 const VerifyName = "VERIFY"
 
 // ErrDamaged means that the file passed to Add is missing or does not match its ID.
-var ErrDamaged = errors.New("damaged file")
+var ErrDamaged = sentinel.New("damaged file")
 
 // Writer is a replication.FileWriter that supports links. A wrapper implements it by calling Add.
 type Writer interface {

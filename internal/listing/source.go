@@ -13,10 +13,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/viewline/viewline/internal/ctxerr"
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // ErrSource means that a part of the real directory could not be read.
-var ErrSource = errors.New("tree: cannot read the directory")
+var ErrSource = sentinel.New("tree: cannot read the directory")
 
 func unreadable(err error) error { return fmt.Errorf("%w: %w", ErrSource, err) }
 
@@ -194,7 +197,7 @@ type contextReader struct {
 }
 
 func (r contextReader) Read(into []byte) (int, error) {
-	if err := context.Cause(r.ctx); err != nil {
+	if err := ctxerr.Cause(r.ctx); err != nil {
 		return 0, err
 	}
 	return r.Reader.Read(into)

@@ -8,10 +8,11 @@ import (
 	"path"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // ErrDiffers matches every error of a verification that found differences.
-var ErrDiffers = errors.New("tree: stored tree differs")
+var ErrDiffers = sentinel.New("tree: stored tree differs")
 
 // Limits of a verification.
 const (

@@ -11,12 +11,14 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/sentinel"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
 // ErrDenied means that the caller is not authorized. The request had no effect.
-var ErrDenied = errors.New("operator: denied")
+var ErrDenied = sentinel.New("operator: denied")
 
 // newConnection returns a connection to a node, which connects on first use.
 func newConnection(address string, dial []grpc.DialOption) (*grpc.ClientConn, error) {
@@ -91,7 +93,7 @@ func Poll(ctx context.Context, try func() error) error {
 			last = err
 		}
 		if !env.Pause(ctx, min(max(time.Since(start)/5, pollInterval), pollIntervalMax)) {
-			return fmt.Errorf("%w: %w", context.Cause(ctx), last)
+			return fmt.Errorf("%w: %w", ctxerr.Cause(ctx), last)
 		}
 	}
 }

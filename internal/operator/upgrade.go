@@ -15,17 +15,18 @@ import (
 
 	"github.com/viewline/viewline/internal/counters"
 	"github.com/viewline/viewline/internal/groupname"
+	"github.com/viewline/viewline/internal/sentinel"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
 // Errors of Upgrade, in addition to those of the context.
 var (
 	// ErrUpgradeBlocked means that a replica is unreachable, has stopped, or runs an older release. Nothing was changed.
-	ErrUpgradeBlocked = errors.New("operator: an upgrade needs every replica")
+	ErrUpgradeBlocked = sentinel.New("operator: an upgrade needs every replica")
 	// ErrMovesRefused means that enabling moves would be unsafe, or would break clients. Nothing was changed.
-	ErrMovesRefused = errors.New("operator: cannot enable moves")
+	ErrMovesRefused = sentinel.New("operator: cannot enable moves")
 	// ErrNotUpgraded means that the upgrade of a group failed. The groups before it are upgraded.
-	ErrNotUpgraded = errors.New("operator: some groups are not upgraded yet")
+	ErrNotUpgraded = sentinel.New("operator: some groups are not upgraded yet")
 )
 
 // coordinatorGroup is the group of the coordinator, whose log has formats of its own.
@@ -347,7 +348,7 @@ func UpgradeNote(groups []GroupHealth) string {
 const confirmTimeout = 5 * time.Second
 
 // errOlderRelease means that the node's release does not support format upgrades.
-var errOlderRelease = errors.New("its node runs an older release")
+var errOlderRelease = sentinel.New("its node runs an older release")
 
 // ConfirmFormat makes the node at an address raise the format of a replica's data directory. It returns nil only once that is
 // durable. Only the group's primary may call it.

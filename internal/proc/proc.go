@@ -18,6 +18,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/fastio"
 )
 
@@ -157,7 +158,7 @@ func (p *Process) Suspend(ctx context.Context) error {
 		case <-p.exited:
 			return os.ErrProcessDone
 		case <-ctx.Done():
-			return fmt.Errorf("process %d did not stop: %w", p.pid, context.Cause(ctx))
+			return fmt.Errorf("process %d did not stop: %w", p.pid, ctxerr.Cause(ctx))
 		}
 	}
 }

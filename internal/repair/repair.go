@@ -10,11 +10,12 @@ import (
 	"encoding/binary"
 	"errors"
 
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/replication"
 )
 
 // ErrDisabled accompanies the damage that a VR replica with RefuseDamage has found, before it has changed anything.
-var ErrDisabled = errors.New("automatic repair is disabled")
+var ErrDisabled = sentinel.New("automatic repair is disabled")
 
 // Error is the damage of a checkpoint, in a storage whose log is intact.
 type Error struct {

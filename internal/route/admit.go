@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/groupname"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -58,9 +59,9 @@ func (r *Router) Admit(ctx context.Context, group uint32, call NewCall) error {
 	}
 	g.gate.cancel(t)
 	if now := r.now(); !g.gate.mayRefuse(t.timeout(), r.stateOf(g, now), now) {
-		return fmt.Errorf("%w: %s does not respond", context.Cause(ctx), groupname.Phrase(group))
+		return fmt.Errorf("%w: %s does not respond", ctxerr.Cause(ctx), groupname.Phrase(group))
 	}
-	return fmt.Errorf("%w: %w", context.Cause(ctx), &BusyError{group, g.gate.pending})
+	return fmt.Errorf("%w: %w", ctxerr.Cause(ctx), &BusyError{group, g.gate.pending})
 }
 
 // AdmitCommit returns a *BusyError if a group's overload leaves too little time for a commit.

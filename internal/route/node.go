@@ -20,6 +20,7 @@ import (
 
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/fastio"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -45,9 +46,9 @@ const (
 
 // The reasons for which the Router ends a stream.
 var (
-	errMisdirected = errors.New("route: the stream seems to lead to another node")
-	errStalled     = errors.New("route: stream stalled")
-	errIdle        = errors.New("route: not in use")
+	errMisdirected = sentinel.New("route: the stream seems to lead to another node")
+	errStalled     = sentinel.New("route: stream stalled")
+	errIdle        = sentinel.New("route: not in use")
 )
 
 // node is the connection to one address. The Router's lock guards it.

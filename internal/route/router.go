@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/groupname"
 	"github.com/viewline/viewline/internal/wire"
@@ -132,7 +133,7 @@ func Open(ctx context.Context, options Options) (*Router, error) {
 func (r *Router) watchFailure(ctx context.Context) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	switch cause := context.Cause(ctx); {
+	switch cause := ctxerr.Cause(ctx); {
 	case r.fatal || cause == nil:
 		return r.failure
 	case r.failure == nil:
@@ -336,7 +337,7 @@ func (r *Router) Do(ctx context.Context, call Call) (*pb.Response, error) {
 	sent.Cancel()
 	o, _ = env.Receive(context.Background(), r.env, outcomes)
 	if o.err != nil {
-		return nil, fmt.Errorf("%w: %w", context.Cause(ctx), o.err)
+		return nil, fmt.Errorf("%w: %w", ctxerr.Cause(ctx), o.err)
 	}
 	return o.response, nil
 }

@@ -2,12 +2,13 @@ package route
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -150,7 +151,7 @@ func (r *Router) CoordinatorContact() Contact {
 }
 
 // errWaiting is the error of a caller that stops waiting for a response.
-var errWaiting = errors.New("route: no response yet")
+var errWaiting = sentinel.New("route: no response yet")
 
 // batcher combines concurrent calls into one request to the coordinator, with one request in flight at a time. A batch
 // stays open until its request is first written, so a burst of calls needs only one.
@@ -184,7 +185,7 @@ type batch struct {
 // do returns the result of a request that is sent after the call, and the first of count offsets that are unique within
 // its batch.
 func (b *batcher) do(ctx context.Context, count int) (answer uint64, place int, err error) {
-	if err := context.Cause(ctx); err != nil {
+	if err := ctxerr.Cause(ctx); err != nil {
 		return 0, 0, err
 	}
 	mine, err := b.join(count)
@@ -206,7 +207,7 @@ func (b *batcher) wait(ctx context.Context, mine *batch, count int) (answer uint
 	default:
 	}
 	b.leave(mine, count)
-	return 0, 0, fmt.Errorf("%w: %w", context.Cause(ctx), b.sent.pendingError())
+	return 0, 0, fmt.Errorf("%w: %w", ctxerr.Cause(ctx), b.sent.pendingError())
 }
 
 // leave removes a caller from a batch that is still open. Any other just has unused values.

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/internal/keytext"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/textfile"
 	"github.com/viewline/viewline/txn"
 )
@@ -27,7 +28,7 @@ const (
 )
 
 // ErrSyntax matches every SyntaxError.
-var ErrSyntax = errors.New("script: syntax error")
+var ErrSyntax = sentinel.New("script: syntax error")
 
 // SyntaxError describes an invalid line.
 type SyntaxError struct {

@@ -10,13 +10,14 @@ import (
 	"github.com/viewline/viewline/internal/access"
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/openfiles"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/metrics"
 	"github.com/viewline/viewline/internal/server/rpc"
 )
 
 // ErrAdminPort means that the admin port could not be opened.
-var ErrAdminPort = errors.New("cluster: admin port")
+var ErrAdminPort = sentinel.New("cluster: admin port")
 
 // checkAdmin validates the admin address before the replica's data is touched.
 func (n *RunningNode) checkAdmin() error {

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 )
@@ -52,7 +53,7 @@ func loadCoordinatorCache(data string, configured []config.Member, logger *slog.
 }
 
 // errCoordinators describes the format of such a file.
-var errCoordinators = errors.New(`expected "epoch N", followed by one HOST:PORT on each line`)
+var errCoordinators = sentinel.New(`expected "epoch N", followed by one HOST:PORT on each line`)
 
 // parseCoordinators parses the output of encodeCoordinators, also after manual edits that added spaces or removed
 // the last newline.

@@ -10,11 +10,12 @@ import (
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/enroll"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/sentinel"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
 // ErrCARefused means that every address has refused the token, or has another CA than the fingerprints name.
-var ErrCARefused = errors.New("cannot get an authenticated CA")
+var ErrCARefused = sentinel.New("cannot get an authenticated CA")
 
 // CAFetcher gets a cluster's ca.crt, which either Fingerprints or, if there are none, Token authenticates.
 type CAFetcher struct {

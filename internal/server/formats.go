@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/coordinator"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/plan/planwire"
 	"github.com/viewline/viewline/internal/server/backend"
@@ -155,7 +156,7 @@ func (f *formatUpgrader) Raise(ctx context.Context, format uint32) error {
 	case err := <-done:
 		return upgradeError(err)
 	case <-ctx.Done():
-		return fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, context.Cause(ctx))
+		return fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, ctxerr.Cause(ctx))
 	}
 }
 

@@ -17,11 +17,13 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/enroll"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/groupname"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/roster"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/server/provision"
@@ -30,7 +32,7 @@ import (
 )
 
 // ErrCannotJoin means that a node cannot be part of the cluster at its --join addresses. The message says why.
-var ErrCannotJoin = errors.New("cluster: cannot join")
+var ErrCannotJoin = sentinel.New("cluster: cannot join")
 
 // refusalError is the coordinator's reason why a node must stop. It matches ErrCannotJoin without its text, which does not fit a
 // node that was a member.
@@ -149,7 +151,7 @@ func (s *Store) awaitCluster(ctx context.Context, founders []string, own string)
 		results := s.probeOthers(ctx, dialer, &pb.ProbeRequest{Joiner: s.Address})
 		cluster, waiting, err := decideJoin(s.Address, founders, results)
 		if ctx.Err() != nil {
-			return "", fmt.Errorf("cluster: %w: %s", context.Cause(ctx), cmp.Or(logged, waiting))
+			return "", fmt.Errorf("cluster: %w: %s", ctxerr.Cause(ctx), cmp.Or(logged, waiting))
 		}
 		if cluster != "" && s.options.Token != nil {
 			err = s.saveJoinCA(cmp.Or(own, cluster), results)

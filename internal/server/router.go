@@ -9,9 +9,11 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/rpc"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -23,7 +25,7 @@ import (
 const routerRetryInterval = time.Second
 
 // errNoMap means that the coordinator has not been reached yet; nothing was sent.
-var errNoMap = errors.New("cluster: the coordinator has not been reached yet")
+var errNoMap = sentinel.New("cluster: the coordinator has not been reached yet")
 
 // lazyRouter connects the shards of a node to the coordinator and to the other shards. The connection is made in the background,
 // because a node must start, vote and catch up even while the coordinator is unreachable.
@@ -140,7 +142,7 @@ func (r *lazyRouter) await(ctx context.Context) (*route.Router, error) {
 	case <-r.ready:
 		return r.router, nil
 	case <-ctx.Done():
-		return nil, errors.Join(errNoMap, context.Cause(ctx))
+		return nil, errors.Join(errNoMap, ctxerr.Cause(ctx))
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/server/config"
 )
 
@@ -22,7 +23,7 @@ const (
 )
 
 // errStopped means that the node's listener failed.
-var errStopped = errors.New("the node stopped serving")
+var errStopped = sentinel.New("the node stopped serving")
 
 // Run runs a node until ctx ends, and then drains it for at most the duration drain. A replica stops when its disk
 // fails or is full. The node then rejects its requests with that error, and reopens it once the disk works.

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/route"
@@ -127,6 +128,6 @@ func (r *localReplica) callCoordinator(ctx context.Context, request *pb.Request)
 		}
 		return response, nil
 	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+		return nil, ctxerr.Cause(ctx)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -60,7 +61,7 @@ func (s *Subscription) Next(ctx context.Context) ([]Event, error) {
 		select {
 		case <-timer.C:
 		case <-ctx.Done():
-			return nil, context.Cause(ctx)
+			return nil, ctxerr.Cause(ctx)
 		}
 		s.pollProgress()
 	}

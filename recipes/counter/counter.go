@@ -21,6 +21,8 @@ import (
 	"sync"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/ctxerr"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -28,7 +30,7 @@ import (
 const BlockMax = 1 << 32
 
 // ErrBlock is returned by NextBlock for a size below 1.
-var ErrBlock = errors.New("counter: the block size must be at least 1")
+var ErrBlock = sentinel.New("counter: the block size must be at least 1")
 
 // Counter is a distributed counter. It is safe for concurrent use. All callers of Next in a process should share one
 // Counter, because it batches their requests into one transaction.
@@ -114,7 +116,7 @@ func (c *Counter) NextBlock(ctx context.Context, n int64) (first int64, err erro
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.waiting = slices.DeleteFunc(c.waiting, func(b *blockRequest) bool { return b == own })
-		return 0, context.Cause(ctx)
+		return 0, ctxerr.Cause(ctx)
 	}
 }
 

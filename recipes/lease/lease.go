@@ -38,6 +38,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/ctxerr"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/recipes/internal/cleanup"
 	"github.com/viewline/viewline/txn"
 )
@@ -56,15 +58,19 @@ const (
 
 var (
 	// ErrHeld is returned by TryAcquire if the lease is held, or other callers are waiting for it.
-	ErrHeld = errors.New("lease: already held")
+	ErrHeld = sentinel.New("lease: already held")
 	// ErrFree is returned by Owner if the lease is not held.
-	ErrFree = errors.New("lease: not held")
-	// ErrLost is the cause of a Term's end if the lease could not be renewed in time.
-	ErrLost = errors.New("lease: lost")
-	// ErrReleased is the cause of a Term's end after Release.
-	ErrReleased = errors.New("lease: released")
+	ErrFree = sentinel.New("lease: not held")
 	// ErrOptions is returned by New for invalid options.
-	ErrOptions = errors.New("lease: invalid options")
+	ErrOptions = sentinel.New("lease: invalid options")
+)
+
+// The causes of a Term's end. A call that the end of the term cancels matches them, like a program's own causes.
+var (
+	// ErrLost means that the lease could not be renewed in time.
+	ErrLost = errors.New("lease: lost")
+	// ErrReleased means that Release was called.
+	ErrReleased = errors.New("lease: released")
 )
 
 // Options configure a Lease. The zero value is valid.
@@ -121,7 +127,7 @@ func (l *Lease) Acquire(ctx context.Context) (*Term, error) {
 	case l.callers <- struct{}{}:
 		defer func() { <-l.callers }()
 	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+		return nil, ctxerr.Cause(ctx)
 	}
 	w := l.newWaiter()
 	term, err := l.startTerm(ctx, w.expectEmptyQueue)

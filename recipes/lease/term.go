@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/renewal"
 	"github.com/viewline/viewline/txn"
@@ -67,8 +68,8 @@ func (t *Term) Release(ctx context.Context) error {
 	select {
 	case <-t.done:
 	case <-ctx.Done():
-		if cause := context.Cause(ctx); !errors.Is(cause, context.Cause(t.ctx)) {
-			return cause
+		if !errors.Is(context.Cause(ctx), context.Cause(t.ctx)) {
+			return ctxerr.Cause(ctx)
 		}
 		<-t.done // ctx is the term's own context
 	}

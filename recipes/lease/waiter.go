@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/keys"
 	"github.com/viewline/viewline/txn"
@@ -218,7 +219,7 @@ func (w *waiter) watch(ctx context.Context, state queueState) error {
 			break
 		}
 	}
-	return context.Cause(ctx)
+	return ctxerr.Cause(ctx)
 }
 
 // leave removes the waiter from the queue. If that fails, its heartbeat expires.

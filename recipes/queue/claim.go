@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/recipes/internal/cleanup"
 )
 
@@ -27,10 +28,10 @@ const (
 
 var (
 	// ErrOptions means that a timeout, a delay or an attempt limit is out of range.
-	ErrOptions = errors.New("queue: invalid options")
+	ErrOptions = sentinel.New("queue: invalid options")
 	// ErrClaimLost means that a Job no longer owns its item: it was acknowledged, retried or released, or it timed out
 	// and another worker found it. The call had no effect.
-	ErrClaimLost = errors.New("queue: the claim is lost")
+	ErrClaimLost = sentinel.New("queue: the claim is lost")
 )
 
 // ClaimOptions configure a claim. The zero value is valid.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/txn"
 )
@@ -212,7 +213,7 @@ func (q *Queue) next(ctx context.Context) (candidate, error) {
 		select {
 		case q.scanLock <- struct{}{}:
 		case <-ctx.Done():
-			return candidate{}, context.Cause(ctx)
+			return candidate{}, ctxerr.Cause(ctx)
 		}
 		err := q.scanAfterBackoff(ctx)
 		<-q.scanLock
@@ -231,7 +232,7 @@ func (q *Queue) scanAfterBackoff(ctx context.Context) error {
 		q.watch(ctx)
 	}
 	if !env.Pause(ctx, time.Until(q.schedule.lastScan.Add(q.schedule.backoff))) {
-		return context.Cause(ctx)
+		return ctxerr.Cause(ctx)
 	}
 	if err := q.scan(ctx); !errors.Is(err, clerk.ErrSnapshotTooOld) { // otherwise a shard was unreachable for minutes: retry
 		return err

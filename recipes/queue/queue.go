@@ -40,7 +40,6 @@ package queue
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -48,11 +47,12 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/keys"
 )
 
 // ErrPrefix is returned by New for an empty prefix.
-var ErrPrefix = errors.New("queue: the prefix is empty")
+var ErrPrefix = sentinel.New("queue: the prefix is empty")
 
 // Queue is a distributed work queue. It is safe for concurrent use. All workers of a process should share one Queue,
 // because it prefetches items for all of them.

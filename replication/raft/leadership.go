@@ -9,6 +9,7 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -150,7 +151,7 @@ func (r *Replica) transferPrimary(ctx context.Context, to replication.ReplicaID)
 	switch {
 	case errors.Is(err, replication.ErrBehind):
 		return outcomeBehind, err
-	case err != nil && context.Cause(ctx) != nil:
+	case err != nil && ctxerr.Cause(ctx) != nil:
 		return outcomeCancelled, err
 	case err == nil:
 		err = r.awaitSuccessor(ctx, view, successor.id)
@@ -170,7 +171,7 @@ func (r *Replica) handOverTo(ctx context.Context, choose func() peer) (peer, err
 	}
 	err = r.sendTimeoutNow(successor, term)
 	if errors.Is(err, replication.ErrBehind) && ctx.Err() != nil {
-		err = context.Cause(ctx) // the successor may have been a candidate until now
+		err = ctxerr.Cause(ctx) // the successor may have been a candidate until now
 	}
 	return successor, err
 }
@@ -199,7 +200,7 @@ func (r *Replica) awaitReady(ctx context.Context, choose func() peer, term uint6
 		case <-deadline.C:
 			return successor, fmt.Errorf("%w: replica %d lags by %d operations, or operations are still pending", replication.ErrBehind, successor.id, r.lag(successor, term))
 		case <-ctx.Done():
-			return successor, context.Cause(ctx)
+			return successor, ctxerr.Cause(ctx)
 		case <-r.stopping:
 			return successor, r.closedError()
 		}
@@ -289,7 +290,7 @@ func (r *Replica) awaitSuccessor(ctx context.Context, view replication.ViewNumbe
 		select {
 		case <-poll.C:
 		case <-ctx.Done():
-			return fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, context.Cause(ctx))
+			return fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, ctxerr.Cause(ctx))
 		case <-r.stopping:
 			return fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, r.closedError())
 		}

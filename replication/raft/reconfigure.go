@@ -9,6 +9,7 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -30,7 +31,7 @@ func (r *Replica) Reconfigure(ctx context.Context, change replication.Change) (r
 }
 
 func (r *Replica) reconfigure(ctx context.Context, change replication.Change) (replication.Report, changeOutcome, error) {
-	if err := context.Cause(ctx); err != nil {
+	if err := ctxerr.Cause(ctx); err != nil {
 		return replication.Report{}, outcomeRefused, err
 	}
 	if err := r.beginCall(); err != nil {
@@ -62,7 +63,7 @@ func (r *Replica) reconfigure(ctx context.Context, change replication.Change) (r
 		}
 		return report, outcomeOf(err), err
 	case <-ctx.Done():
-		return report, outcomeUnknown, fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, context.Cause(ctx))
+		return report, outcomeUnknown, fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, ctxerr.Cause(ctx))
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/replication"
 )
@@ -149,7 +150,7 @@ func (r *Replica) tooStale(ctx context.Context) error {
 	if !known {
 		age = 0
 	}
-	return fmt.Errorf("%w: %w", &replication.TooStaleError{Age: age, Primary: r.leaderHint().Primary}, context.Cause(ctx))
+	return fmt.Errorf("%w: %w", &replication.TooStaleError{Age: age, Primary: r.leaderHint().Primary}, ctxerr.Cause(ctx))
 }
 
 // readStale requests read indexes, one at a time, while any stale read waits.

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/register/internal/core"
@@ -142,7 +143,7 @@ func (m *Member) call(ctx context.Context, w core.Write, start func(core.Write) 
 			m.core.Cancel(id)
 			delete(m.waiting, id)
 		})
-		return core.Write{}, fmt.Errorf("register: waiting for a majority: %w", ctx.Err())
+		return core.Write{}, fmt.Errorf("register: waiting for a majority: %w", ctxerr.Cause(ctx))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/sessions/table"
@@ -88,7 +89,7 @@ func (c *Client) Do(ctx context.Context, operation []byte) (Reply, error) {
 func (c *Client) Ask(ctx context.Context, unknown *UnknownError) (Reply, error) {
 	again := *unknown
 	if acquire(ctx, c.slots) != nil {
-		again.Err = context.Cause(ctx)
+		again.Err = ctxerr.Cause(ctx)
 		return Reply{}, &again
 	}
 	defer release(c.slots)
@@ -114,7 +115,7 @@ func (c *Client) proposeWithRetry(ctx context.Context, state *retryState, succes
 			break
 		}
 	}
-	err := context.Cause(ctx)
+	err := ctxerr.Cause(ctx)
 	if last != nil {
 		err = fmt.Errorf("%w: %w", last, err)
 	} else if !state.unknown {
@@ -202,7 +203,7 @@ func acquire(ctx context.Context, semaphore chan<- struct{}) error {
 
 func release(semaphore <-chan struct{}) { <-semaphore }
 
-func notSent(ctx context.Context) error { return fmt.Errorf("%w: %w", ErrNotSent, context.Cause(ctx)) }
+func notSent(ctx context.Context) error { return fmt.Errorf("%w: %w", ErrNotSent, ctxerr.Cause(ctx)) }
 
 func replyOf(response table.Result) Reply {
 	return Reply{

@@ -7,13 +7,14 @@ import (
 	"io"
 
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/throttle"
 	"github.com/viewline/viewline/replication/vr/core"
 	"github.com/viewline/viewline/replication/vr/transfer"
 )
 
-var errStalled = errors.New("vr: the checkpoint fetch has stalled")
+var errStalled = sentinel.New("vr: the checkpoint fetch has stalled")
 
 // fetch executes the decisions of a transfer.Fetch.
 type fetch struct {

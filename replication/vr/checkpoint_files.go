@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"github.com/viewline/viewline/internal/filelink"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/telemetry"
 	"github.com/viewline/viewline/replication/vr/core"
@@ -14,7 +15,7 @@ import (
 
 // ErrFileCheckpoint means that a checkpoint consists of a head and files, and the storage, the state machine or the
 // called method supports only a single stream.
-var ErrFileCheckpoint = errors.New("vr: the checkpoint consists of files")
+var ErrFileCheckpoint = sentinel.New("vr: the checkpoint consists of files")
 
 // FileStorage is a Storage that can store a checkpoint as a head and immutable files, which consecutive checkpoints
 // share. It is optional. All storages of package storage implement it; a type that embeds the Storage interface hides it.

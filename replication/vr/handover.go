@@ -5,13 +5,15 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
 // errCancelled: the transfer was cancelled in time, because its caller's context had ended.
-var errCancelled = errors.New("vr: the transfer was cancelled")
+var errCancelled = sentinel.New("vr: the transfer was cancelled")
 
 // handover is a pending call of TransferPrimary.
 type handover struct {
@@ -52,7 +54,7 @@ func (r *Replica) TransferPrimary(ctx context.Context, to replication.ReplicaID)
 	_ = r.mailbox.putHandover(handoverWork{handover: call, cancel: true})
 	err, _ := env.Receive(context.Background(), r.env, call.done)
 	if errors.Is(err, errCancelled) || errors.Is(err, replication.ErrOutcomeUnknown) {
-		return fmt.Errorf("%w: %w", err, context.Cause(ctx))
+		return fmt.Errorf("%w: %w", err, ctxerr.Cause(ctx))
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr/core"
@@ -55,7 +56,7 @@ func (m *mailbox) withdraw(call *reconfiguration) bool {
 func (r *Replica) Reconfigure(ctx context.Context, change replication.Change) (replication.Report, error) {
 	call := &reconfiguration{change: change, done: make(chan reconfigurationResult, 2)}
 	call.change.Members = slices.Clone(change.Members)
-	if err := context.Cause(ctx); err != nil {
+	if err := ctxerr.Cause(ctx); err != nil {
 		return replication.Report{}, err
 	}
 	if err := r.mailbox.putReconfiguration(call); err != nil {
@@ -63,7 +64,7 @@ func (r *Replica) Reconfigure(ctx context.Context, change replication.Change) (r
 	}
 	result, ok := env.Receive(ctx, r.env, call.done)
 	if !ok && r.mailbox.withdraw(call) {
-		return replication.Report{}, context.Cause(ctx)
+		return replication.Report{}, ctxerr.Cause(ctx)
 	}
 	if !ok {
 		// The event loop has taken the request, and will soon report whether it proposed the change.
@@ -71,7 +72,7 @@ func (r *Replica) Reconfigure(ctx context.Context, change replication.Change) (r
 	}
 	if result.proposed {
 		if result, ok = env.Receive(ctx, r.env, call.done); !ok {
-			return replication.Report{}, fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, context.Cause(ctx))
+			return replication.Report{}, fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, ctxerr.Cause(ctx))
 		}
 	}
 	return result.report, result.err

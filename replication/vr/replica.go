@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/replication"
@@ -211,7 +212,7 @@ func (r *Replica) Checkpoint(ctx context.Context) error {
 	if err, ok := env.Receive(ctx, r.env, done); ok {
 		return err
 	}
-	return context.Cause(ctx)
+	return ctxerr.Cause(ctx)
 }
 
 // Status implements replication.Replicator.

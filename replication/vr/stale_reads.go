@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr/core"
@@ -99,7 +100,7 @@ func (r *Replica) ReadStale(ctx context.Context, atMost time.Duration) (replicat
 	_ = r.mailbox.putStale(staleWork{staleRead: call, cancel: true})
 	r.counters.staleTooOld.Add(1)
 	age, _ := r.age()
-	return replication.Staleness{}, fmt.Errorf("%w: %w", &replication.TooStaleError{Age: age, Primary: r.Status().Primary}, context.Cause(ctx))
+	return replication.Staleness{}, fmt.Errorf("%w: %w", &replication.TooStaleError{Age: age, Primary: r.Status().Primary}, ctxerr.Cause(ctx))
 }
 
 // startStaleReads passes stale reads and cancellations to the core.

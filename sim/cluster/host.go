@@ -14,6 +14,7 @@ import (
 	"github.com/viewline/viewline/internal/plan/planwire"
 	"github.com/viewline/viewline/internal/roster"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/server/reconcile"
 	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/wire"
@@ -32,7 +33,7 @@ const (
 	heartbeatTimeout  = 200 * time.Millisecond
 )
 
-var errNoPrimary = errors.New("cluster: the group has no primary")
+var errNoPrimary = sentinel.New("cluster: the group has no primary")
 
 // host is a node of `viewline start --join`: a machine whose replicas the coordinator assigns. It is the reconcile.Host of
 // its process.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/groupname"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/trace"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -35,7 +36,7 @@ const (
 )
 
 // ErrScript means that a Script is invalid or exceeds a limit.
-var ErrScript = errors.New("invalid playground script")
+var ErrScript = sentinel.New("invalid playground script")
 
 // Script is the input of RunScript. All its times are microseconds of virtual time.
 type Script struct {

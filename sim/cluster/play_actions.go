@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/internal/groupname"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/trace"
 	"github.com/viewline/viewline/replication/vr/core"
 	"github.com/viewline/viewline/replication/vr/storage"
@@ -56,7 +57,7 @@ type activeFault struct {
 	end    func()
 }
 
-var errNoFault = errors.New("no such fault is active")
+var errNoFault = sentinel.New("no such fault is active")
 
 func (p *playground) apply(a Action) error {
 	switch {

@@ -6,6 +6,8 @@ import (
 	"io"
 	"slices"
 
+	"github.com/viewline/viewline/internal/ctxerr"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
@@ -17,7 +19,7 @@ var (
 	_ vr.AheadSender = (*transport)(nil)
 )
 
-var errNoResponse = errors.New("cluster: no response")
+var errNoResponse = sentinel.New("cluster: no response")
 
 // transport carries the messages of one replica's process, as datagrams.
 type transport struct {
@@ -99,7 +101,7 @@ func remoteCall[T any](ctx context.Context, p *virtual.Process, peer *virtual.Ma
 	p.Block(func() bool { return answered || ctx.Err() != nil })
 	if !answered {
 		var none T
-		return none, errors.Join(errNoResponse, context.Cause(ctx))
+		return none, errors.Join(errNoResponse, ctxerr.Cause(ctx))
 	}
 	return result, nil
 }

@@ -1,19 +1,20 @@
 package virtual
 
 import (
-	"errors"
 	"fmt"
 	"runtime"
 	"sync/atomic"
 	"time"
+
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // The errors of Run.
 var (
 	// ErrStuck: the simulation exceeded Options.StepsMax.
-	ErrStuck = errors.New("virtual: step limit exceeded")
+	ErrStuck = sentinel.New("virtual: step limit exceeded")
 	// ErrPanic: a function of a machine panicked.
-	ErrPanic = errors.New("virtual: panic")
+	ErrPanic = sentinel.New("virtual: panic")
 )
 
 // deadlockTimeout is how long a World may make no progress in real time. After that, some function is blocked outside

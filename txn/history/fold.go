@@ -2,9 +2,9 @@ package history
 
 import (
 	"cmp"
-	"errors"
 
 	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -34,7 +34,7 @@ type rowSaver interface {
 	SaveRows() (index [32]byte, err error)
 }
 
-var errStoreAhead = errors.New("history: a newer snapshot has changed the store")
+var errStoreAhead = sentinel.New("history: a newer snapshot has changed the store")
 
 // fold brings the store up to the frozen rows of a snapshot's base. It may be repeated after a failed checkpoint.
 func (b *base) fold() error {

@@ -2,11 +2,11 @@ package history
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/internal/packed"
 )
@@ -32,7 +32,7 @@ const (
 const AttemptSpanNone = ^txn.Timestamp(0)
 
 // ErrOptions matches every error of Validate.
-var ErrOptions = errors.New("history: invalid options")
+var ErrOptions = sentinel.New("history: invalid options")
 
 // Options configure a State. The limits influence verdicts, so they must be the same on all replicas of a group,
 // and must not change during the life of its log.

@@ -1,18 +1,17 @@
 package history
 
 import (
-	"errors"
-
 	"github.com/viewline/viewline/internal/placement"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 
 // Errors of reads and of Restore.
 var (
 	// ErrSnapshotTooOld means that a read is below the version horizon, where its versions may have been dropped.
-	ErrSnapshotTooOld = errors.New("history: snapshot is older than the version horizon")
+	ErrSnapshotTooOld = sentinel.New("history: snapshot is older than the version horizon")
 	// ErrCheckpoint means that the records are not a valid checkpoint of this shard.
-	ErrCheckpoint = errors.New("history: malformed checkpoint")
+	ErrCheckpoint = sentinel.New("history: malformed checkpoint")
 )
 
 // State is a shard's replicated state. It must be used by one goroutine. The read-only methods may run concurrently

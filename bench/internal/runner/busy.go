@@ -1,11 +1,11 @@
 package runner
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/viewline/viewline/internal/hostload"
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 const (
@@ -22,7 +22,7 @@ const (
 )
 
 // ErrInconclusive means that every attempt at a step was disturbed. Nothing is stored for it, so the job can resume.
-var ErrInconclusive = errors.New("inconclusive: the host stayed busy")
+var ErrInconclusive = sentinel.New("inconclusive: the host stayed busy")
 
 // verdict is what becomes of a completed run.
 type verdict int

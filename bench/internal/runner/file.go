@@ -11,13 +11,14 @@ import (
 	"path/filepath"
 
 	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // lineMax bounds a line of a File.
 const lineMax = 16 << 20
 
 // ErrNotStored means that Append could not write a line.
-var ErrNotStored = errors.New("the last run is not stored")
+var ErrNotStored = sentinel.New("the last run is not stored")
 
 // File is an append-only file with one JSON object per line.
 type File struct {

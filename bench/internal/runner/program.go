@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"syscall"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/proc"
 )
 
@@ -34,8 +35,8 @@ func Execute(ctx context.Context, command *exec.Cmd) error {
 	case <-ctx.Done():
 	}
 	if err := process.Signal(syscall.SIGINT); err != nil {
-		return errors.Join(context.Cause(ctx), process.Close())
+		return errors.Join(ctxerr.Cause(ctx), process.Close())
 	}
 	<-process.Exited()
-	return context.Cause(ctx)
+	return ctxerr.Cause(ctx)
 }

@@ -14,6 +14,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // Scheme begins the address of a bucket.
@@ -22,9 +24,9 @@ const Scheme = "s3://"
 var (
 	// ErrAddress means that an address is not s3://BUCKET/PREFIX?endpoint=URL&region=NAME&credentials=SOURCE, or that a variable which
 	// it needs is missing or wrong.
-	ErrAddress = errors.New("backup: bad address of a bucket")
+	ErrAddress = sentinel.New("backup: bad address of a bucket")
 	// ErrInsecure means that the connection would be plaintext, and not on loopback.
-	ErrInsecure = errors.New("backup: refusing plaintext")
+	ErrInsecure = sentinel.New("backup: refusing plaintext")
 )
 
 // Options configure Open.

@@ -2,11 +2,12 @@ package bucket
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"net/http"
 	"sync/atomic"
 	"time"
+
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 const (
@@ -18,7 +19,7 @@ const (
 	uploadBytesPerSecond = 70_000
 )
 
-var errStalled = fmt.Errorf("the transfer has made no progress for %v", stallTimeout)
+var errStalled = sentinel.Errorf("the transfer has made no progress for %v", stallTimeout)
 
 // watchdog ends the context of an attempt that has stalled.
 type watchdog struct {

@@ -21,12 +21,13 @@ import (
 
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
 // ErrNoTrace means that a node runs an older release, which cannot be traced.
-var ErrNoTrace = errors.New("it runs an older release, which cannot be traced")
+var ErrNoTrace = sentinel.New("it runs an older release, which cannot be traced")
 
 const (
 	// traceRetryInterval is the wait before a node is tried again, and traceRefusedInterval that after a denial, which is audited.
@@ -54,7 +55,7 @@ type Tracer struct {
 }
 
 // ErrConnecting is the state of a node's stream before the first response.
-var ErrConnecting = errors.New("connecting")
+var ErrConnecting = sentinel.New("connecting")
 
 // traceUpdate is a response of a node, or the end of its stream.
 type traceUpdate struct {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/rows"
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 const (
@@ -24,7 +24,7 @@ const (
 	compactionPollInterval = 20 * time.Millisecond
 )
 
-var errOrder = errors.New("rows: the keys of a batch do not ascend")
+var errOrder = sentinel.New("rows: the keys of a batch do not ascend")
 
 // Ingest implements rows.Store.
 func (s *store) Ingest(batch rows.Batch) error {

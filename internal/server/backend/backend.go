@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/trace"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/raft"
@@ -29,7 +30,7 @@ const (
 )
 
 // ErrConfig matches every error about a configuration file. Package config exports it too.
-var ErrConfig = errors.New("cluster: invalid configuration")
+var ErrConfig = sentinel.New("cluster: invalid configuration")
 
 // All returns every backend.
 func All() []Backend { return []Backend{vrBackend{}, raftBackend{}} }

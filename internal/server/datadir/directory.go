@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // The entries of a data directory that this package manages.
@@ -287,15 +288,15 @@ func writeIdentity(path string, identity Identity) error {
 var (
 	// ErrNotInitialized means that the directory has no IDENTITY. Only an operator may initialize it: a node that did so itself
 	// after losing its disk would vote again without the log and the view that it had acknowledged.
-	ErrNotInitialized = errors.New("node: data directory is not initialized")
+	ErrNotInitialized = sentinel.New("node: data directory is not initialized")
 	// ErrNotEmpty means that the directory has files but no IDENTITY. It may belong to a replica whose IDENTITY was lost.
-	ErrNotEmpty = errors.New("node: directory is not empty and has no IDENTITY file")
+	ErrNotEmpty = sentinel.New("node: directory is not empty and has no IDENTITY file")
 	// ErrInUse means that another process, or another part of this one, has locked the directory.
-	ErrInUse = errors.New("node: directory is in use")
+	ErrInUse = sentinel.New("node: directory is in use")
 	// ErrIdentity matches every error about the content of an identity file.
-	ErrIdentity = errors.New("node: invalid IDENTITY file")
+	ErrIdentity = sentinel.New("node: invalid IDENTITY file")
 	// ErrDamaged accompanies ErrIdentity if the file fails its checksum, unlike a file of a newer release.
-	ErrDamaged = errors.New("the file is damaged")
+	ErrDamaged = sentinel.New("the file is damaged")
 )
 
 // IdentityError means that a directory belongs to another replica.

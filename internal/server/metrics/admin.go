@@ -15,6 +15,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/net/netutil"
+
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // Limits of the admin port.
@@ -31,9 +33,9 @@ const (
 // Errors of Open.
 var (
 	// ErrOptions means that the options are invalid.
-	ErrOptions = errors.New("metrics: invalid options")
+	ErrOptions = sentinel.New("metrics: invalid options")
 	// ErrInsecure means that other machines could reach a port without encryption and authentication.
-	ErrInsecure = errors.New("metrics: without TLS, the admin port must be on a loopback address unless insecure is set")
+	ErrInsecure = sentinel.New("metrics: without TLS, the admin port must be on a loopback address unless insecure is set")
 )
 
 // Options describe an admin port.

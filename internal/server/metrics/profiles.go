@@ -19,6 +19,7 @@ import (
 	"github.com/google/pprof/profile"
 
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // The routes of net/http/pprof are implemented here, because importing that package would also publish them on the
@@ -31,8 +32,8 @@ const (
 )
 
 var (
-	errNoProfile = errors.New("unknown profile")
-	errParameter = errors.New("invalid parameter")
+	errNoProfile = sentinel.New("unknown profile")
+	errParameter = sentinel.New("invalid parameter")
 )
 
 // serveProfiles serves everything below profilesPath.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 )
@@ -32,10 +33,10 @@ const (
 )
 
 // ErrLayoutChanged means that the cluster already exists and was set up from a different layout.
-var ErrLayoutChanged = errors.New("cluster: the directory contains a cluster with a different layout")
+var ErrLayoutChanged = sentinel.New("cluster: the directory contains a cluster with a different layout")
 
 // ErrDataMissing means that a replica's data directory is missing in a cluster that was set up before.
-var ErrDataMissing = errors.New("cluster: a replica's data directory is missing")
+var ErrDataMissing = sentinel.New("cluster: a replica's data directory is missing")
 
 // InitResult is the result of Initialise.
 type InitResult struct {

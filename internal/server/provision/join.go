@@ -18,13 +18,14 @@ import (
 	"github.com/viewline/viewline/internal/groupname"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
 )
 
 // ErrJoin means that Join created no directory. The message says why, and what to do.
-var ErrJoin = errors.New("cluster: cannot create the new replica")
+var ErrJoin = sentinel.New("cluster: cannot create the new replica")
 
 // JoinOptions describe the replica for which Join creates a directory. Groups, Group and Address are required.
 type JoinOptions struct {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/server/datadir"
@@ -108,7 +109,7 @@ func CreateStorage(cfg *config.NodeConfig) error {
 }
 
 // ErrBackend means that a data directory was created for a different backend than the one in its node's file.
-var ErrBackend = errors.New("cluster: the data directory belongs to a different backend")
+var ErrBackend = sentinel.New("cluster: the data directory belongs to a different backend")
 
 // checkBackend returns an error if a data directory was created for another backend.
 func checkBackend(own backend.Backend, data string) error {

@@ -7,13 +7,14 @@ import (
 
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/plan/planwire"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
 
 // errCopying is no obstacle: the order is repeated until the copy is done.
-var errCopying = errors.New("a learner has not caught up")
+var errCopying = sentinel.New("a learner has not caught up")
 
 // execute carries out an order if this node still has the group's primary, and records why that fails.
 func (r *Reconciler) execute(ctx context.Context, order *pb.GroupOrder) {

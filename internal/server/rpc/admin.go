@@ -13,6 +13,7 @@ import (
 
 	"github.com/viewline/viewline/internal/health/local"
 	"github.com/viewline/viewline/internal/platform"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -123,7 +124,7 @@ func (r *Replica) prepareHandover(ctx context.Context) {
 	}
 }
 
-var errTransferUnsupported = errors.New("node: this backend does not support primary transfer")
+var errTransferUnsupported = sentinel.New("node: this backend does not support primary transfer")
 
 // transferResponse returns the response for the result of a transfer.
 func (r *Replica) transferResponse(err error) *pb.TransferPrimaryResponse {
@@ -142,7 +143,7 @@ type Transactions interface {
 }
 
 // errNoTransactions is returned for a replica without Transactions.
-var errNoTransactions = errors.New("node: this replica has no transactions")
+var errNoTransactions = sentinel.New("node: this replica has no transactions")
 
 // UndecidedTxns describes the undecided transactions of a shard. Failures are reported in the response; the error is always nil.
 func (a *adminServer) UndecidedTxns(_ context.Context, request *pb.UndecidedTxnsRequest) (*pb.UndecidedTxnsResponse, error) {
@@ -177,7 +178,7 @@ func queryTransactions[T any](a *adminServer, group uint32, ask func(Transaction
 	return nil, replica.redirect(toWireError(fmt.Errorf("%w: replica %d is not serving", replication.ErrNotPrimary, replica.Replica)))
 }
 
-var errUnknownGroup = errors.New("node: this node has no replica of the group")
+var errUnknownGroup = sentinel.New("node: this node has no replica of the group")
 
 // toWireError converts an error of a replicator, or of the node itself, to the wire format.
 func toWireError(err error) *pb.Error { return &pb.Error{Code: codeOf(err), Message: err.Error()} }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/reflection"
 
 	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -217,7 +218,7 @@ func (n *Node) awaitResponses(ctx context.Context) error {
 		select {
 		case <-s.idleSignal():
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return ctxerr.Cause(ctx)
 		}
 	}
 	return nil

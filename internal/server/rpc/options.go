@@ -3,7 +3,6 @@ package rpc
 import (
 	"cmp"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -15,6 +14,7 @@ import (
 	replicahealth "github.com/viewline/viewline/internal/health"
 	"github.com/viewline/viewline/internal/nonnegative"
 	"github.com/viewline/viewline/internal/openfiles"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/service"
 	"github.com/viewline/viewline/internal/trace"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -25,9 +25,9 @@ import (
 // Errors of Open and AddReplica.
 var (
 	// ErrOptions means that Options or a Replica are invalid.
-	ErrOptions = errors.New("node: invalid options")
+	ErrOptions = sentinel.New("node: invalid options")
 	// ErrDuplicate means that the node already hosts a replica of the group.
-	ErrDuplicate = errors.New("node: a replica of this group is already hosted")
+	ErrDuplicate = sentinel.New("node: a replica of this group is already hosted")
 )
 
 // StreamVersion is the version of the stream protocol.

@@ -20,6 +20,7 @@ import (
 	"github.com/viewline/viewline/internal/access"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/frame"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/trace"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -74,7 +75,7 @@ type clientStream struct {
 }
 
 // errFinished means that the client has closed its side of the stream, and all its requests have completed.
-var errFinished = errors.New("node: the stream is finished")
+var errFinished = sentinel.New("node: the stream is finished")
 
 // Session serves one client's stream until either side ends it.
 func (s *sessionServer) Session(stream pb.SessionService_SessionServer) error {

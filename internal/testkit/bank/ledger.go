@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/testkit/recorder"
 	"github.com/viewline/viewline/internal/testkit/workload"
 	"github.com/viewline/viewline/txn"
@@ -111,7 +112,7 @@ func (l *Ledger) NextCommit(shard txn.ShardID) func(context.Context) (time.Durat
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.waiters = slices.DeleteFunc(l.waiters, func(other *commitWaiter) bool { return other == w })
-		return 0, fmt.Errorf("bank: no commit for %v: %w", time.Since(w.since).Round(time.Millisecond), context.Cause(ctx))
+		return 0, fmt.Errorf("bank: no commit for %v: %w", time.Since(w.since).Round(time.Millisecond), ctxerr.Cause(ctx))
 	}
 }
 

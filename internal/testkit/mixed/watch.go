@@ -8,6 +8,7 @@ import (
 
 	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -126,7 +127,7 @@ func (w *watcher) stopAt(ctx context.Context, upTo txn.Timestamp) error {
 			w.ended <- err // for Close
 			return err
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return ctxerr.Cause(ctx)
 		case <-ticker.C:
 		}
 	}

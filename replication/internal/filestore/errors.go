@@ -1,19 +1,20 @@
 package filestore
 
 import (
-	"errors"
 	"fmt"
+
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 var (
 	// ErrDamaged matches every DamageError.
-	ErrDamaged = errors.New("filestore: damaged file")
+	ErrDamaged = sentinel.New("filestore: damaged file")
 	// ErrStream means that a manifest or a received stream is invalid.
-	ErrStream = errors.New("filestore: invalid checkpoint")
+	ErrStream = sentinel.New("filestore: invalid checkpoint")
 	// ErrUnread means that RestoreFiles returned nil before the end of the head.
-	ErrUnread = errors.New("filestore: RestoreFiles left a part of the head unread")
+	ErrUnread = sentinel.New("filestore: RestoreFiles left a part of the head unread")
 	// ErrClosed means that a Store, Writer, Receiver or reader was used after its end.
-	ErrClosed = errors.New("filestore: closed")
+	ErrClosed = sentinel.New("filestore: closed")
 )
 
 // DamageError means that a stored file is missing or does not match its ID.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -170,7 +171,7 @@ func (g *Group[R]) await(ctx context.Context, accept func(Primary[R]) bool) (Pri
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return Primary[R]{}, context.Cause(ctx)
+			return Primary[R]{}, ctxerr.Cause(ctx)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/replication/internal/codec"
 )
 
@@ -28,8 +29,8 @@ const (
 )
 
 var (
-	errWrongSalt = errors.New("the batch's salt does not match the segment")
-	errPadding   = errors.New("nonzero padding")
+	errWrongSalt = sentinel.New("the batch's salt does not match the segment")
+	errPadding   = sentinel.New("nonzero padding")
 )
 
 // segmentHeader is the first sector of a segment.

@@ -1,19 +1,19 @@
 package core
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/viewline/viewline/internal/enum"
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // Errors of HandOver, in addition to ErrNotPrimary and ErrStopped. They guarantee that the call had no effect.
 var (
 	// ErrNoMember: the target is not another member of the group.
-	ErrNoMember = errors.New("vr: no such member to hand over to")
+	ErrNoMember = sentinel.New("vr: no such member to hand over to")
 	// ErrHandingOver: another handover is in progress.
-	ErrHandingOver = errors.New("vr: a handover is already in progress")
+	ErrHandingOver = sentinel.New("vr: a handover is already in progress")
 )
 
 // HandoverOutcome is how a handover ended.

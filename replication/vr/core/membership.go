@@ -2,10 +2,11 @@ package core
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // EpochNumber is the paper's epoch-number; the first epoch is 0.
@@ -75,7 +76,7 @@ const (
 	incarnationMax = 1 << 62
 )
 
-var errMembership = errors.New("vr: invalid membership")
+var errMembership = sentinel.New("vr: invalid membership")
 
 // IDs returns the members' ids in ascending order.
 func (m *Membership) IDs() []ReplicaID {

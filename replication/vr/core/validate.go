@@ -2,9 +2,10 @@ package core
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // check refuses messages that no correct member sends, whatever this replica's state.
@@ -62,7 +63,7 @@ func checkIncarnation(m *Message, members *Membership) error {
 	}
 }
 
-var errFirstEpoch = errors.New("epoch 0 is never announced")
+var errFirstEpoch = sentinel.New("epoch 0 is never announced")
 
 // checkEpochMessage checks the messages that cross epochs, whose senders need not be members.
 func checkEpochMessage(m *Message) error {

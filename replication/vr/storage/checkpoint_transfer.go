@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/internal/codec"
 	"github.com/viewline/viewline/replication/internal/filestore"
@@ -275,7 +276,7 @@ func (r *fileReceiver) Abort() error {
 // fullChunkBytes is the size in the file of every chunk but the last.
 const fullChunkBytes = chunkHeaderBytes + chunkBytesMax
 
-var errShortChunk = errors.New("a chunk other than the last is short")
+var errShortChunk = sentinel.New("a chunk other than the last is short")
 
 // HoldCheckpoint opens the newest checkpoint for other replicas, and computes its identity.
 func (d *Disk) HoldCheckpoint() (vr.HeldCheckpoint, error) {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 )
@@ -55,7 +56,7 @@ func (g *Group) Reconfigure(ctx context.Context, members ...replication.ReplicaI
 		select {
 		case <-pause.C:
 		case <-ctx.Done():
-			return report, errors.Join(err, context.Cause(ctx))
+			return report, errors.Join(err, ctxerr.Cause(ctx))
 		}
 	}
 }
@@ -127,7 +128,7 @@ func (g *Group) killAfterLeaving(ctx context.Context, id replication.ReplicaID) 
 		select {
 		case <-pause.C:
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return ctxerr.Cause(ctx)
 		}
 	}
 	if g.Replica(id) == nil {

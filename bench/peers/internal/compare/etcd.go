@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/proc"
 	"github.com/viewline/viewline/internal/testkit/benchload"
@@ -177,7 +178,7 @@ func (e *etcd) await(ctx context.Context, endpoints []string) (string, error) {
 			}
 		}
 		if !env.Pause(ctx, 50*time.Millisecond) {
-			return "", errors.Join(context.Cause(ctx), failed)
+			return "", errors.Join(ctxerr.Cause(ctx), failed)
 		}
 	}
 }
@@ -218,7 +219,7 @@ func (e *etcd) enqueueDequeue(ctx context.Context, item []byte) error {
 	case err := <-taken:
 		return err
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return ctxerr.Cause(ctx)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/hostload"
 	"github.com/viewline/viewline/internal/testkit/benchload"
@@ -67,8 +68,8 @@ type reading struct {
 }
 
 // fill writes every key once.
-func fill(ctx context.Context, s store, oids []string) error {
-	ctx, cancel := context.WithCancelCause(ctx)
+func fill(parent context.Context, s store, oids []string) error {
+	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
 	var next atomic.Int64
 	var group sync.WaitGroup
@@ -88,7 +89,7 @@ func fill(ctx context.Context, s store, oids []string) error {
 		})
 	}
 	group.Wait()
-	return context.Cause(ctx)
+	return ctxerr.OwnCause(ctx, parent)
 }
 
 // measure runs a closed-loop load.
@@ -122,7 +123,7 @@ func measure(ctx context.Context, l *load, seed uint64, warmUp, duration time.Du
 	close(over)
 	callers.Wait()
 	if ctx.Err() != nil {
-		return run{}, context.Cause(ctx)
+		return run{}, ctxerr.Cause(ctx)
 	}
 	if err != nil {
 		return run{}, err

@@ -17,6 +17,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/proc"
 	"github.com/viewline/viewline/internal/testkit/benchload"
@@ -209,7 +210,7 @@ func (c *postgresCluster) run(ctx context.Context, program string, arguments ...
 	case <-process.Exited():
 		return firstFailure(process)
 	case <-ctx.Done():
-		return errors.Join(context.Cause(ctx), process.Close())
+		return errors.Join(ctxerr.Cause(ctx), process.Close())
 	}
 }
 

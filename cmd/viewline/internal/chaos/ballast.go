@@ -11,6 +11,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/counters"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/testkit/workload"
 )
 
@@ -26,7 +27,7 @@ const (
 )
 
 // ErrBallast means that a key on disk is missing or has changed.
-var ErrBallast = errors.New("chaos: the data on disk are wrong")
+var ErrBallast = sentinel.New("chaos: the data on disk are wrong")
 
 // ballast is a workload with more data than memory. Its steps write values again, which causes folds.
 type ballast struct{ keys int }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster/process"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/testkit/bank"
 	"github.com/viewline/viewline/internal/testkit/mixed"
@@ -128,7 +129,7 @@ func (r *run) run(ctx context.Context, directory string) error {
 	r.result.Commits, r.result.Conflicts, r.result.Gets = r.commits.Load(), r.conflicts.Load(), int(r.checker.gets.Load())
 	r.result.Fails, r.result.Registers, r.result.Mixed = r.ledger.Failures(), r.registers.Counts(), r.mixed.Counts()
 	r.result.Moves = int(r.moves.Load())
-	if err = errors.Join(err, r.loadErr, context.Cause(ctx)); err != nil {
+	if err = errors.Join(err, r.loadErr, ctxerr.Cause(ctx)); err != nil {
 		return err
 	}
 	return r.check(ctx)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/process"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/testkit/machines"
 )
 
@@ -114,7 +115,7 @@ func (m *machine) awaitExit(ctx context.Context, when string) error {
 	case <-m.Process.Exited():
 		return nil
 	case <-limited.Done():
-		return fmt.Errorf("%w: %s did not exit %s: %w", ErrRule, m.name, when, context.Cause(limited))
+		return fmt.Errorf("%w: %s did not exit %s: %w", ErrRule, m.name, when, ctxerr.Cause(limited))
 	}
 }
 

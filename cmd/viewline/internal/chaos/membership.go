@@ -12,6 +12,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/process"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/groupname"
 	"github.com/viewline/viewline/internal/operator"
@@ -232,7 +233,7 @@ func (r *run) awaitPending(ctx context.Context) error {
 		return err
 	case <-ctx.Done():
 		c.cancel()
-		return errors.Join(context.Cause(ctx), <-c.done)
+		return errors.Join(ctxerr.Cause(ctx), <-c.done)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster/process"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 )
 
@@ -231,7 +232,7 @@ func (r *run) measureOutage(ctx context.Context, shards []uint32, away uint32) (
 		}
 		gone := trial.run(ctx, r.options.Away)
 		if ctx.Err() != nil {
-			return 0, context.Cause(ctx)
+			return 0, ctxerr.Cause(ctx)
 		}
 		r.say("Transactions of the other shards: %v with shard %d, %v without it.", &there, away, &gone)
 		with.add(there)

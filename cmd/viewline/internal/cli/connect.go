@@ -17,6 +17,7 @@ import (
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/server"
 	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/manage"
@@ -24,7 +25,7 @@ import (
 )
 
 // errInsecure means that a connection to a non-loopback address would be plaintext, and --insecure is not set.
-var errInsecure = errors.New("refusing plaintext")
+var errInsecure = sentinel.New("refusing plaintext")
 
 // Dial connects a clerk. Connecting is limited by --timeout, even for commands that may run longer.
 func (a *App) Dial(ctx context.Context) (*clerk.Clerk, error) {
@@ -164,7 +165,7 @@ func (a *App) loadIdentity(warnWithin time.Duration) error {
 }
 
 // ErrNoCoordinator means that no replica of the coordinator could be reached.
-var ErrNoCoordinator = errors.New("no coordinator is reachable")
+var ErrNoCoordinator = sentinel.New("no coordinator is reachable")
 
 // connectionLayers matches what the clerk, the router and the dialer put before the reason of a failed connection.
 const connectionLayers = `clerk: unavailable: |manage: the coordinator is unavailable: |` +

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"github.com/viewline/viewline/cmd/viewline/internal/strictjson"
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 const (
@@ -34,7 +35,7 @@ const (
 const DefaultAddress = "127.0.0.1:0"
 
 // ErrAddress means that a listen address is malformed or not on loopback.
-var ErrAddress = errors.New("the console listens only on loopback")
+var ErrAddress = sentinel.New("the console listens only on loopback")
 
 // Server is the console's HTTP server.
 type Server struct {

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -37,7 +38,7 @@ const Incomplete = "\n\"this export is incomplete\n"
 const preambleLinesMax = 100
 
 // ErrInput matches every error of a Reader except io.EOF.
-var ErrInput = errors.New("invalid input")
+var ErrInput = sentinel.New("invalid input")
 
 const (
 	// jsonStartPattern matches the first line of objects or of an array of them, but not a title in brackets.

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/textfile"
 )
 
@@ -29,8 +30,8 @@ const (
 )
 
 var (
-	errTooLong = fmt.Errorf("the record is longer than %d MiB; a value has at most 1 MiB", recordBytesMax>>20)
-	errGap     = fmt.Errorf("the file has %d lines or %d MiB without a record", gapLinesMax, gapBytesMax>>20)
+	errTooLong = sentinel.Errorf("the record is longer than %d MiB; a value has at most 1 MiB", recordBytesMax>>20)
+	errGap     = sentinel.Errorf("the file has %d lines or %d MiB without a record", gapLinesMax, gapBytesMax>>20)
 )
 
 // source is the text of a file, decompressed and in UTF-8.

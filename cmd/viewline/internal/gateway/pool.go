@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/ctxerr"
 )
 
 const (
@@ -73,7 +74,7 @@ func (p *pool) acquire(ctx context.Context, token string) (*poolEntry, error) {
 	case <-e.ready:
 		err = e.err
 	case <-ctx.Done():
-		err = context.Cause(ctx)
+		err = ctxerr.Cause(ctx)
 	}
 	if err != nil {
 		p.release(e)
@@ -129,7 +130,7 @@ func (p *pool) dial(token string) (*clerk.Clerk, error) {
 	case p.dials <- struct{}{}:
 		defer func() { <-p.dials }()
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: waiting to connect: %w", clerk.ErrUnavailable, context.Cause(ctx))
+		return nil, fmt.Errorf("%w: waiting to connect: %w", clerk.ErrUnavailable, ctxerr.Cause(ctx))
 	}
 	options := p.options
 	options.Token = token

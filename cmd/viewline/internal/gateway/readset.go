@@ -5,13 +5,13 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"hash"
 	"strings"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/keytext"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -83,7 +83,7 @@ const (
 	flagKeysOnly
 )
 
-var errReadSet = errors.New("seen must be a list of unchanged strings from responses of /v1/read")
+var errReadSet = sentinel.New("seen must be a list of unchanged strings from responses of /v1/read")
 
 func appendString(data []byte, s string) []byte {
 	return append(binary.AppendUvarint(data, uint64(len(s))), s...)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -74,7 +75,7 @@ func (t *turn) begin() {
 // commit runs a commit's step until Update returns, or until the client has to run its transaction again. In that case
 // the turn stays open with a new token, and holds all that the step has read.
 func (t *turn) commit(ctx context.Context, run step) (timestamp, error) {
-	defer context.AfterFunc(ctx, func() { t.cancel(context.Cause(ctx)) })()
+	defer context.AfterFunc(ctx, func() { t.cancel(ctxerr.Cause(ctx)) })()
 	t.at, t.seen = 0, nil
 	t.renewID()
 	// Only a fresh Txn has nothing but the current reads of this step. After a conflict in any other, Update validates

@@ -12,6 +12,7 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/strictjson"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -77,6 +78,9 @@ func (c *call) watch() error {
 	options := clerk.WatchOptions{KeysOnly: request.keysOnly, Marks: true, StallTimeout: c.options.Timeout}
 	stream, started := eventWriter{w: c.w, keysOnly: request.keysOnly}, false
 	for event, err := range c.clerk.Watch(ctx, txn.Timestamp(request.after), options, request.ranges...) {
+		if err != nil && ctx.Err() != nil {
+			err = ctxerr.OwnCause(ctx, c.r.Context())
+		}
 		if err != nil && !started {
 			return err
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/dump"
 	"github.com/viewline/viewline/internal/bulk"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/keys"
 	"github.com/viewline/viewline/txn"
 )
@@ -118,7 +119,7 @@ func (a *app) importRecords(ctx context.Context, c *clerk.Clerk, name string, in
 	reading, stop := context.WithCancel(ctx)
 	defer stop()
 	reader := dump.NewReader(name, cancelableReader(reading, input))
-	reader.Cells, reader.Canceled = cells, func() error { return context.Cause(reading) }
+	reader.Cells, reader.Canceled = cells, func() error { return ctxerr.Cause(reading) }
 	err := job.copy(reader, began)
 	if job.writer != nil {
 		if failed := job.writer.Close(); failed != nil {
@@ -224,7 +225,7 @@ func (a *app) writeImported(report importReport) error {
 // cancelableReader returns a reader whose Read returns when ctx ends, even if input blocks. See awaitInput.
 func cancelableReader(ctx context.Context, input io.Reader) io.Reader {
 	reader, writer := io.Pipe()
-	context.AfterFunc(ctx, func() { writer.CloseWithError(context.Cause(ctx)) })
+	context.AfterFunc(ctx, func() { writer.CloseWithError(ctxerr.Cause(ctx)) })
 	go func() {
 		_, err := io.Copy(writer, input)
 		writer.CloseWithError(err)

@@ -14,6 +14,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cmd/viewline/internal/cli"
 	"github.com/viewline/viewline/cmd/viewline/internal/dump"
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -141,7 +142,7 @@ func awaitInput[T any](ctx context.Context, do func() (T, error)) (T, error) {
 		return got.value, got.err
 	case <-ctx.Done():
 		var none T
-		return none, cli.Interrupted(ctx, context.Cause(ctx), cli.NoHint)
+		return none, cli.Interrupted(ctx, ctxerr.Cause(ctx), cli.NoHint)
 	}
 }
 

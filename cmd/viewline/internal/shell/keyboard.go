@@ -3,12 +3,12 @@ package shell
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"sync"
 
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 const (
@@ -18,7 +18,7 @@ const (
 )
 
 // errLineCanceled means that Ctrl-C was pressed at the prompt.
-var errLineCanceled = errors.New("line canceled")
+var errLineCanceled = sentinel.New("line canceled")
 
 // keyboard queues the input of a terminal in raw mode. Ctrl-C is a byte there, not a signal that would end the process,
 // so the terminal must be read even while a command runs.

@@ -1,15 +1,16 @@
 package core
 
 import (
-	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/viewline/viewline/internal/sentinel"
 )
 
 // The errors of Restore.
 var (
-	ErrNoState  = errors.New("register: no stored state")
-	ErrIdentity = errors.New("register: the stored state belongs to another member or group")
+	ErrNoState  = sentinel.New("register: no stored state")
+	ErrIdentity = sentinel.New("register: the stored state belongs to another member or group")
 )
 
 // Identity names a member and its group. It never changes.

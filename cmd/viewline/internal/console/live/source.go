@@ -14,9 +14,11 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/ctxerr"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/operator/tracer"
+	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/internal/trace"
 )
 
@@ -29,8 +31,8 @@ const (
 
 // Errors of Subscribe.
 var (
-	ErrClosed      = errors.New("live: the source is closed")
-	ErrSubscribers = errors.New("live: too many subscribers")
+	ErrClosed      = sentinel.New("live: the source is closed")
+	ErrSubscribers = sentinel.New("live: too many subscribers")
 )
 
 // Options configure a Source.
@@ -85,7 +87,7 @@ func Open(ctx context.Context, options Options) (*Source, error) {
 	p := &poller{groups: options.Groups, manager: options.Manager, pool: &s.pool, dial: dial}
 	s.publish(p.poll(ctx))
 	if ctx.Err() != nil {
-		return nil, errors.Join(context.Cause(ctx), s.pool.Close())
+		return nil, errors.Join(ctxerr.Cause(ctx), s.pool.Close())
 	}
 	s.ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	s.running.Go(func() {

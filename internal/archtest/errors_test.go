@@ -1,0 +1,78 @@
+package archtest
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// readsRawCauses lists the files that may call context.Cause. They never return the cause of a caller's context: they
+// have created the context without a parent, or only compare its cause with an error of their own.
+var readsRawCauses = []string{
+	"internal/backup/bucket/bucket.go",
+	"internal/backup/copier.go",
+	"internal/ctxerr/ctxerr.go",
+	"internal/env/env.go",
+	"internal/route/mapwatch.go",
+	"internal/route/node.go",
+	"internal/server/rpc/stream.go",
+	"recipes/lease/term.go",
+	"replication/register/member.go",
+	"replication/vr/checkpoint_fetch.go",
+}
+
+// libraryFiles parses the source files of all packages but programs. The contexts of a program are its own.
+func libraryFiles(t *testing.T) map[string]*ast.File {
+	files := map[string]*ast.File{}
+	for _, file := range sourceFiles(t) {
+		parsed, err := parser.ParseFile(token.NewFileSet(), file.path, file.text, 0)
+		require.NoError(t, err)
+		if parsed.Name.Name != "main" {
+			files[file.path] = parsed
+		}
+	}
+	return files
+}
+
+func TestCausesAreFiltered(t *testing.T) {
+	var found []string
+	for path, file := range libraryFiles(t) {
+		for node := range ast.Preorder(file) {
+			if selector, ok := node.(*ast.SelectorExpr); ok && types.ExprString(selector) == "context.Cause" {
+				found = append(found, path)
+			}
+		}
+	}
+	slices.Sort(found)
+	assert.Equal(t, readsRawCauses, slices.Compact(found), "use ctxerr.Cause instead of context.Cause")
+}
+
+// Package ctxerr would take a value from errors.New for a program's own, and let it match through a cause.
+func TestErrorValuesAreSentinels(t *testing.T) {
+	var found []string
+	for path, file := range libraryFiles(t) {
+		for _, declaration := range file.Decls {
+			if _, isFunction := declaration.(*ast.FuncDecl); isFunction || within(path, "internal/testkit") {
+				continue
+			}
+			for node := range ast.Preorder(declaration) {
+				if spec, ok := node.(*ast.ValueSpec); ok && slices.ContainsFunc(spec.Values, createsPlainError) {
+					found = append(found, file.Name.Name+"."+spec.Names[0].Name)
+				}
+			}
+		}
+	}
+	assert.ElementsMatch(t, []string{"lease.ErrLost", "lease.ErrReleased"}, found, "use package sentinel")
+}
+
+func createsPlainError(value ast.Expr) bool {
+	text := types.ExprString(value)
+	return strings.HasPrefix(text, "errors.") || strings.HasPrefix(text, "fmt.Errorf(")
+}
