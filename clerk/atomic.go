@@ -189,12 +189,12 @@ func (t *Txn) resolveLaterWrites(ctx context.Context) error {
 		first, _ := t.writes.get(oid)
 		write, err := applyWrites(Value{Present: read.present, Bytes: read.value}, first, t.laterWrites[oid])
 		if err != nil {
-			return t.validatedError(ctx, err)
+			return t.validatedError(ctx, err, t.allChecks())
 		}
 		write.Until = read.expires // atomic operations keep the expiry
 		t.writes.set(oid, write)
+		delete(t.laterWrites, oid)
 	}
-	t.laterWrites = nil
 	return nil
 }
 
@@ -202,16 +202,4 @@ func (t *Txn) resolveLaterWrites(ctx context.Context) error {
 func (t *Txn) fetchMissing(ctx context.Context, oids []string) error {
 	missing := slices.DeleteFunc(slices.Clone(oids), t.reads.has)
 	return t.fetch(ctx, t.readLocally(missing, plainRead), plainRead)
-}
-
-// validatedError returns an error that depends on the transaction's reads if they were valid, and otherwise the
-// conflict.
-func (t *Txn) validatedError(ctx context.Context, failure error) error {
-	if _, err := t.commitReads(ctx); err != nil {
-		if conflict, other := splitConflict(err); conflict == nil {
-			return unvalidatedError(failure, other)
-		}
-		return err
-	}
-	return failure
 }

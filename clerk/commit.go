@@ -73,7 +73,7 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 		}
 		aborted := &AbortedError{Attempt: outcome.Attempt, Verdict: outcome.Verdict, Cause: cause, Last: last}
 		if reason := outcome.Verdict.Reason; cause == nil && (reason == txn.ConditionFailed || reason == txn.Unfit) {
-			return 0, t.diagnose(ctx, aborted)
+			return 0, t.explainRejection(ctx, aborted)
 		}
 		return 0, aborted
 	default:

@@ -62,51 +62,6 @@ func (c *Clerk) CompareAndSet(ctx context.Context, oid string, old, value []byte
 	})
 }
 
-// diagnosedKeysMax limits how many keys of a rejection diagnose reads. A verdict may have thousands.
-const diagnosedKeysMax = 8
-
-// diagnose turns a failed condition or atomic operation into a specific error. The shard evaluated it against values
-// that may never commit, so diagnose reads the keys at a timestamp at which the transaction's reads were valid. If it
-// finds no fault there, it returns the rejection, and a retry may succeed.
-func (t *Txn) diagnose(ctx context.Context, rejection *AbortedError) error {
-	timestamp, err := t.commitReads(ctx)
-	if err == nil && timestamp == 0 { // the transaction has read nothing
-		timestamp, err = t.clerk.timestamp(ctx)
-	}
-	if conflict, _ := splitConflict(err); conflict != nil {
-		return conflict
-	}
-	oids := rejection.Verdict.OIDs[:min(len(rejection.Verdict.OIDs), diagnosedKeysMax)]
-	var values []Value
-	if err == nil {
-		values, err = (&Snapshot{clerk: t.clerk, timestamp: timestamp}).GetMulti(ctx, oids...)
-	}
-	if err != nil {
-		return undiagnosedError(rejection, err)
-	}
-	for i, oid := range oids {
-		if condition, ok := t.conditions[oid]; ok && !holds(condition, values[i]) {
-			return &ConditionError{OID: oid, Found: values[i]}
-		}
-		if write, ok := t.writes.get(oid); ok {
-			if _, err := applyWrites(values[i], write, nil); err != nil {
-				return err
-			}
-		}
-	}
-	return rejection
-}
-
-// undiagnosedError returns the error when diagnose could not read the keys.
-func undiagnosedError(rejection *AbortedError, why error) error {
-	var unknown *UnknownError
-	if errors.As(why, &unknown) { // only the validation of the reads is unknown
-		why = unknown.Cause
-	}
-	rejection.Cause = why
-	return rejection
-}
-
 // checkFeatures returns ErrUpgrade unless the shards support the transaction's atomic operations, conditions and
 // expiry, which an older server would silently ignore. A server that supports scans supports those too. Each shard is
 // probed once, with a scan of one of the transaction's own keys, since the user may not read others. A server that

@@ -463,6 +463,9 @@ type content struct {
 
 // content collects the reads and writes, or returns why the transaction cannot commit.
 func (t *Txn) content(ctx context.Context) (content, error) {
+	if checks := t.checksBefore(t.limitErr); len(checks) > 0 {
+		return content{}, t.validatedError(ctx, t.limitErr, checks)
+	}
 	if t.limitErr != nil {
 		return content{}, t.limitErr
 	}

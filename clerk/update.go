@@ -36,6 +36,8 @@ const selfConflictRuns = 2
 //   - ErrAborted: the transaction certainly did not commit. If ctx ended, the error wraps the context's error. If
 //     it ended before the reads were validated, the function's own error appears only in the text.
 //   - ErrCondition, ErrUnfit or ErrBounds: a condition or an atomic operation failed. The transaction had no effect.
+//     A failed condition takes precedence, also over an ErrUnfit or ErrBounds that the function returns. Of several
+//     failed conditions, or several failed operations, the error describes the one with the lowest key.
 //   - ErrOutcomeUnknown: call Outcome with the Attempt of the *UnknownError.
 //   - an error from before the commit, such as ErrUnavailable.
 //
@@ -205,7 +207,8 @@ func (t *Txn) run(ctx context.Context, update func(*Txn) error) (conflict *Abort
 		bounded, cancel := env.WithTimeout(ctx, t.clerk.env, panicValidationTimeout)
 		defer cancel()
 		if t.reads.len()+len(t.scans) > 0 && !t.commitCalled {
-			conflict, _ = splitConflict(t.validateReads(bounded))
+			_, err := t.validateReads(bounded, nil)
+			conflict, _ = splitConflict(err)
 		}
 		if conflict == nil {
 			panic(panicked)
@@ -228,7 +231,9 @@ func (t *Txn) end(ctx context.Context, failure error) (conflict *AbortedError, e
 	case failure == nil:
 		_, err = t.Commit(ctx)
 	case t.needsValidation(ctx, failure):
-		err = t.validateReads(ctx)
+		var fault error
+		fault, err = t.validateReads(ctx, failure)
+		failure = cmp.Or(fault, failure)
 	}
 	conflict, err = splitConflict(err)
 	switch {
@@ -251,18 +256,18 @@ func splitConflict(err error) (conflict *AbortedError, other error) {
 	return nil, err
 }
 
-// validateReads checks that all reads were valid at one point in time. It checks nothing if a goroutine started by the
-// function is still using the transaction.
-func (t *Txn) validateReads(ctx context.Context) error {
+// validateReads checks that all reads were valid at one point in time, and returns any fault at that time that takes
+// precedence over the function's error. It checks nothing if a goroutine started by the function is still using the
+// transaction.
+func (t *Txn) validateReads(ctx context.Context, failure error) (fault, err error) {
 	if !t.busy.CompareAndSwap(false, true) {
-		return ErrConcurrentUse
+		return nil, ErrConcurrentUse
 	}
 	defer t.leave()
 	if t.concurrent.Load() {
-		return ErrConcurrentUse
+		return nil, ErrConcurrentUse
 	}
-	_, err := t.commitReads(ctx)
-	return err
+	return t.diagnose(ctx, t.checksBefore(failure))
 }
 
 // commitReads commits only the reads. It returns the timestamp at which they were valid, or 0 if there are none.
@@ -290,9 +295,9 @@ func unvalidatedError(failure, why error) error {
 	return result
 }
 
-// needsValidation reports whether the function's error may be caused by inconsistent reads.
+// needsValidation reports whether the function's error may be caused by inconsistent reads, or a false condition.
 func (t *Txn) needsValidation(ctx context.Context, failure error) bool {
-	if t.reads.len()+len(t.scans) == 0 {
+	if t.reads.len()+len(t.scans) == 0 && len(t.checksBefore(failure)) == 0 {
 		return false
 	}
 	if ctxerr.Caused(ctx, failure) {
