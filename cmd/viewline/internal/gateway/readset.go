@@ -57,6 +57,36 @@ func (s *readSet) validate(ctx context.Context, from clerk.Reader) (scanned int,
 	return scanned, nil
 }
 
+// pastRead identifies all results of a read. Its readSet alone has only what a commit depends on.
+type pastRead struct {
+	readSet
+	versions [sha256.Size]byte
+}
+
+// holdsAt reports whether the read has the same results in another snapshot, including versions and expiries.
+func (p *pastRead) holdsAt(ctx context.Context, s *clerk.Snapshot) (bool, error) {
+	again := newReader()
+	objects, err := s.Objects(ctx, p.keys...)
+	if err != nil {
+		return false, err
+	}
+	for _, key := range p.keys {
+		object, present := objects[key]
+		object.OID = key
+		again.add(object, present)
+	}
+	for _, r := range p.ranges {
+		for object, err := range s.Scan(ctx, r.Range, clerk.ScanOptions{Reverse: r.reverse, KeysOnly: r.keysOnly}) {
+			if err != nil {
+				return false, err
+			}
+			again.add(object, !r.keysOnly)
+		}
+		again.found.endRange()
+	}
+	return again.found.sum() == p.sum && again.versions.sum() == p.versions, nil
+}
+
 // summary names the first keys and ranges. The fingerprint does not tell which of them have changed.
 func (s *readSet) summary() string {
 	const namesMax = 3
@@ -152,6 +182,10 @@ func (f fingerprint) addItem(key string, value []byte, hasValue bool) {
 	}
 	f.hash.Write(binary.AppendUvarint(appendString([]byte{1}, key), uint64(len(value))))
 	f.hash.Write(value)
+}
+
+func (f fingerprint) addVersion(object clerk.Object) {
+	f.hash.Write(binary.AppendUvarint(binary.AppendUvarint(nil, uint64(object.Version)), uint64(object.Expires)))
 }
 
 func (f fingerprint) endRange() { f.hash.Write([]byte{2}) }

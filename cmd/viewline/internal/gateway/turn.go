@@ -41,7 +41,7 @@ type turn struct {
 
 	// at is the snapshot of the client's current run, and seen is all that the run has read from it.
 	at   timestamp
-	seen []*readSet
+	seen []pastRead
 
 	bytes int // its share of turnTable.bytes
 	idle  *time.Timer

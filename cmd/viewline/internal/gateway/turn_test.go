@@ -246,6 +246,33 @@ func TestReadsInATurnShareASnapshot(t *testing.T) {
 	})
 }
 
+// A commit compares only values, but a client has also seen versions and expiries.
+func TestATurnDoesNotAdvancePastANewVersion(t *testing.T) {
+	onBackends(t, 1, func(t *testing.T, f *fixture) {
+		const lock = `{"op": "put", "key": "lock", "value": "me", "ttl": "1m"}`
+		for _, read := range []string{
+			`"keys": ["lock", "absent"]`,
+			`"ranges": [{"prefix": "lock"}]`,
+			`"keys": ["absent"], "ranges": [{"prefix": "l", "reverse": true}, {"prefix": "b", "keys_only": true}]`,
+		} {
+			for write, advances := range map[string]bool{
+				lock: false,
+				`{"op": "put", "key": "lock", "value": "me"}`:  false,
+				`{"op": "append", "key": "lock", "value": ""}`: false,
+				putNumber("other", 1):                          true,
+			} {
+				f.commit(200, `{"writes": [`+lock+`,`+putNumber("beat", 1)+`]}`)
+				c := f.newTurn()
+				first := c.read(read)
+				f.commit(200, `{"writes": [`+write+`,`+putNumber("beat", 2)+`]}`)
+				require.Equal(t, advances, c.get("beat") == 2, "%s after %s", write, read)
+				require.Equal(t, advances, c.at != first.field("at"))
+				f.do(200, "POST", "/v1/release", "", turnHeader+": "+c.turn)
+			}
+		}
+	})
+}
+
 // A conflict in a turn is not recorded, so only the token keeps a delayed copy from committing when the value returns.
 func TestATokenCommitsOnlyOnceAndInItsTurn(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {

@@ -104,20 +104,20 @@ func (c *call) readInTurn(ctx context.Context, request *readRequest) (r *reader,
 		return nil, err
 	}
 	t.at = 0
-	if seen := r.response.Seen; continues {
-		t.at, t.seen = r.response.At, append(t.seen, &seen)
+	if continues {
+		t.at, t.seen = r.response.At, append(t.seen, pastRead{r.response.Seen, r.versions.sum()})
 	}
 	return r, nil
 }
 
-// readLatest reads from a new snapshot. It returns a conflict if the run's earlier reads differ there.
+// readLatest reads from a new snapshot. It returns nil if the run's earlier reads have other results there.
 func (t *turn) readLatest(ctx context.Context, request *readRequest) (*reader, error) {
 	s, err := t.tx.Snapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
 	for _, seen := range t.seen {
-		if _, err := seen.validate(ctx, s); err != nil {
+		if holds, err := seen.holdsAt(ctx, s); !holds {
 			return nil, err
 		}
 	}
