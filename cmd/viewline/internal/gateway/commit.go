@@ -29,19 +29,20 @@ type commitResponse struct {
 // condition requires a key to have a value, or to be absent if the value is null.
 type condition struct {
 	Key   strictjson.Bytes `json:"key"`
-	Value expectedValue    `json:"value"`
+	Value nullableBytes    `json:"value"`
 }
 
-// expectedValue distinguishes null from a missing field, which JavaScript sends for undefined.
-type expectedValue struct {
-	bytes strictjson.Bytes
-	set   bool
-}
-
-// UnmarshalJSON implements json.Unmarshaler.
-func (v *expectedValue) UnmarshalJSON(data []byte) error {
-	v.set = true
-	return v.bytes.UnmarshalJSON(data)
+// require adds the condition to a transaction that has no writes yet.
+func (c condition) require(ctx context.Context, tx *clerk.Txn) error {
+	contradiction := tx.Expect(string(c.Key), c.Value.bytes)
+	if !errors.Is(contradiction, clerk.ErrCondition) {
+		return contradiction
+	}
+	values, err := tx.GetMulti(ctx, string(c.Key))
+	if err != nil {
+		return err
+	}
+	return conditionError(string(c.Key), values[0], contradiction.Error())
 }
 
 type write struct {
@@ -76,12 +77,12 @@ func (w *write) compile() (step, error) {
 	case "delete_range":
 		fields = "prefix, or from and to"
 	default:
-		return nil, errorf(codeInvalid, "op is %.50q; it must be put, delete, delete_range, add, min, max, append or set_if_absent", w.Op)
+		return nil, refusef("op is %.50q; it must be put, delete, delete_range, add, min, max, append or set_if_absent", w.Op)
 	}
 	ranged := w.Op == "delete_range"
 	if (w.Key != nil) == ranged || w.isSet() != ranged || (w.Value != nil) != hasValue ||
 		(w.Number != "") != hasNumber || w.TTL != 0 && !allowsTTL || w.Lower+w.Upper != "" && w.Op != "add" {
-		return nil, errorf(codeInvalid, "%s takes exactly these fields: %s", w.Op, fields)
+		return nil, refusef("%s takes exactly these fields: %s", w.Op, fields)
 	}
 	if ranged && (w.From == nil) != (w.To == nil) { // a forgotten bound would delete to the end of the key space
 		return nil, errorf(codeInvalid, `delete_range needs both from and to; "" means no bound`)
@@ -141,7 +142,7 @@ func (r *commitRequest) compile() (steps []step, err error) {
 		if !c.Value.set {
 			return nil, errorf(codeInvalid, "expect[%d]: the value is missing; null requires the key to be absent", i)
 		}
-		steps = append(steps, func(_ context.Context, tx *clerk.Txn) error { return tx.Expect(string(c.Key), c.Value.bytes) })
+		steps = append(steps, c.require)
 	}
 	for i := range r.Writes {
 		s, err := r.Writes[i].compile()

@@ -296,6 +296,7 @@ func TestIdempotencyKeyChangesNoResultOnAFullShard(t *testing.T) {
 			f.commit(200, `{"writes": [{"op": "add", "key": "n", "number": 1}]}`, "Idempotency-Key: add")
 			f.commit(412, `{"expect": [{"key": "n", "value": null}]}`, "Idempotency-Key: expect")
 			f.do(507, "PUT", "/v1/keys/new", "a new value", "Idempotency-Key: new")
+			f.cancel(200, "Idempotency-Key: cancelled")
 			require.Equal(t, "3", f.get("n"))
 		}
 	})

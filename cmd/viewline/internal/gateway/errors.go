@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cmd/viewline/internal/strictjson"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -84,6 +86,33 @@ type apiError struct {
 	Outcome string `json:"outcome,omitempty"`
 	// Turn is the token for the next run, after a conflict in a turn.
 	Turn *readSet `json:"turn,omitempty"`
+	// Key and Value describe a failed condition or operation. If Truncated is set, Value is only the value's start.
+	Key       strictjson.Bytes `json:"key,omitzero"`
+	Value     nullableBytes    `json:"value,omitzero"`
+	Truncated bool             `json:"truncated,omitzero"`
+}
+
+// truncatedValueBytes limits the value in an idempotency record, and in a response for which there is no room.
+const truncatedValueBytes = 1 << 10
+
+func (e *apiError) truncateValue() {
+	if len(e.Value.bytes) > truncatedValueBytes {
+		e.Value.bytes, e.Truncated = e.Value.bytes[:truncatedValueBytes], true
+	}
+}
+
+func (e *apiError) setKey(key string, found clerk.Value) {
+	e.Key, e.Value = strictjson.Bytes(key), nullableBytes{set: true}
+	if found.Present {
+		e.Value.bytes = append(strictjson.Bytes{}, found.Bytes...)
+	}
+}
+
+// conditionError returns the error of a condition that the gateway has evaluated.
+func conditionError(key string, found clerk.Value, message string) error {
+	failure := &apiError{Code: codeCondition, Message: message}
+	failure.setKey(key, found)
+	return failure
 }
 
 // Error returns the message.
@@ -91,6 +120,18 @@ func (e *apiError) Error() string { return e.Message }
 
 func errorf(c code, format string, arguments ...any) error {
 	return &apiError{Code: c, Message: fmt.Sprintf(format, arguments...)}
+}
+
+// copyError is an error that other copies of the request may not get, whatever its code.
+type copyError struct{ error }
+
+// Unwrap returns the error.
+func (e copyError) Unwrap() error { return e.error }
+
+// refusef returns the error for a request that another gateway may accept, because that is newer, has other settings,
+// or gets the request with other headers.
+func refusef(format string, arguments ...any) error {
+	return copyError{errorf(codeInvalid, format, arguments...)}
 }
 
 func isConflict(err error) bool {
@@ -112,17 +153,38 @@ func classify(err error) (result apiError, status int) {
 			break
 		}
 	}
+	if own != nil && own.Code == result.Code {
+		result.Key, result.Value, result.Truncated = own.Key, own.Value, own.Truncated
+	} else if failed, ok := errors.AsType[*clerk.ConditionError](err); ok {
+		result.setKey(failed.OID, failed.Found)
+	} else if failed, ok := errors.AsType[*clerk.UnfitError](err); ok {
+		result.setKey(failed.OID, clerk.Value{Present: true, Bytes: failed.Found})
+	} else if failed, ok := errors.AsType[*clerk.BoundsError](err); ok {
+		result.setKey(failed.OID, clerk.Value{Present: true, Bytes: strconv.AppendInt(nil, failed.Sum, 10)})
+	}
 	return result, status
+}
+
+// mayCommit reports whether a request that has failed may have committed, or may still commit. With an idempotency key,
+// that covers all its copies.
+func (c *call) mayCommit(err error, failure code) bool {
+	switch method, path := c.r.Method, c.r.URL.Path; {
+	case method == http.MethodGet, method == http.MethodHead, path == "/v1/read", path == "/v1/release":
+		return false
+	case c.r.Header[idempotencyHeader] == nil:
+		return failure == codeOutcomeUnknown || failure == codeInternal
+	case errors.As(err, new(copyError)):
+		return true
+	default: // these follow from the key's record, from a used token, or from the request's own bytes
+		return !failure.rejects() && failure != codeKeyReused && failure != codeInvalid
+	}
 }
 
 // describe returns the body and the status of the response to an error.
 func (c *call) describe(err error) (apiError, int) {
 	body, status := classify(err)
-	// An earlier copy of a request with an idempotency key may have committed, unless this error holds for all copies.
-	final := body.Code.rejects() || body.Code == codeInvalid || body.Code == codeKeyReused
-	writes := c.r.Method == http.MethodPut || c.r.Method == http.MethodDelete || c.r.URL.Path == "/v1/commit"
 	body.Outcome = "not_applied"
-	if writes && (body.Code == codeOutcomeUnknown || body.Code == codeInternal || !final && c.r.Header.Get(idempotencyHeader) != "") {
+	if c.mayCommit(err, body.Code) {
 		body.Outcome = "unknown"
 	}
 	if body.Code == codeInternal {
@@ -154,6 +216,9 @@ func (c *call) sendError(err error) {
 		c.w.Header().Set("WWW-Authenticate", "Bearer")
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		c.w.Header().Set("Retry-After", "1")
+	}
+	if c.reserve(body.Value.bytes.EncodedSize()) != nil {
+		body.truncateValue()
 	}
 	_ = c.sendJSON(status, body) // an apiError always encodes
 }

@@ -3,8 +3,9 @@
 //
 // A transaction needs no state in a gateway, so any request may go to any gateway. A read returns a fingerprint of its
 // read set (readset.go). A commit is one clerk.Update that repeats those reads, compares the fingerprints and writes
-// (commit.go). An idempotency record is written by the same Update (idempotency.go). On request, the Update begins at
-// the first read and outlasts conflicts, so that the transaction waits for its turn at hot keys (turn.go).
+// (commit.go). An idempotency record is written by the same Update (idempotency.go), or by a client that gives up
+// (cancel.go). On request, the Update begins at the first read and outlasts conflicts, so that the transaction waits
+// for its turn at hot keys (turn.go).
 //
 // A gateway has no credentials of its own. It connects one clerk for each caller's token (pool.go), and the nodes
 // enforce the grants.
@@ -118,6 +119,7 @@ func New(options Options) *Gateway {
 		{http.MethodDelete, "/v1/keys", []string{"key"}, false, (*call).deleteKey},
 		{http.MethodPost, "/v1/read", nil, false, (*call).read},
 		{http.MethodPost, "/v1/commit", nil, false, (*call).commit},
+		{http.MethodPost, cancelPath, nil, false, (*call).cancel},
 		{http.MethodPost, "/v1/release", nil, false, (*call).release},
 		{http.MethodGet, watchPath, []string{"key", "prefix", "after", "keys_only"}, false, (*call).watch},
 		{http.MethodGet, "/openapi.json", nil, true, func(c *call) error { return c.send(http.StatusOK, jsonType, []byte(openAPI)) }},
@@ -182,7 +184,7 @@ func (c *call) serve() error {
 	}
 	for name, values := range c.query {
 		if !slices.Contains(route.parameters, name) {
-			return errorf(codeInvalid, "unknown query parameter %.50q; this operation has %q", name, route.parameters)
+			return refusef("unknown query parameter %.50q; this operation has %q", name, route.parameters)
 		}
 		if len(values) > 1 && name != "key" && name != "prefix" {
 			return errorf(codeInvalid, "query parameter %s is repeated", name)
@@ -198,7 +200,7 @@ func (c *call) serve() error {
 	if err != nil {
 		return err
 	}
-	entry, err := c.clerks.acquire(c.r.Context(), token)
+	entry, err := c.clerks.acquire(c.r.Context(), token, route.path == cancelPath)
 	if err != nil {
 		return err
 	}
@@ -258,7 +260,7 @@ func (c *call) authenticate() (token string, err error) {
 	header := c.r.Header.Get("Authorization")
 	if c.options.Clerk.Identity == "" {
 		if header != "" {
-			return "", errorf(codeInvalid, "this gateway connects to its cluster without TLS and cannot use tokens; omit the Authorization header")
+			return "", refusef("this gateway connects to its cluster without TLS and cannot use tokens; omit the Authorization header")
 		}
 		return "", nil
 	}
@@ -283,7 +285,7 @@ func (c *call) durationHeader(name string) (time.Duration, error) {
 	}
 	value, err := time.ParseDuration(values[0])
 	if err != nil || value <= 0 || len(values) > 1 {
-		return 0, errorf(codeInvalid, "send one %s with a positive duration, such as 10m", name)
+		return 0, refusef("send one %s with a positive duration, such as 10m", name)
 	}
 	return value, nil
 }
@@ -306,7 +308,7 @@ func (c *call) reserve(bytes int) error {
 // cannot hold memory that it does not use.
 func (c *call) readBody(limit int) ([]byte, error) {
 	if encoding := c.r.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
-		return nil, errorf(codeInvalid, "Content-Encoding %.50q is not supported", encoding)
+		return nil, refusef("Content-Encoding %.50q is not supported", encoding)
 	}
 	if c.r.Header["Content-Range"] != nil { // RFC 9110, section 14.5
 		return nil, errorf(codeInvalid, "Content-Range is not supported; send the whole value")

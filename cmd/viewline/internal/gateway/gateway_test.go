@@ -220,6 +220,8 @@ func TestTokens(t *testing.T) {
 
 		ofAlice, ofBob := f.watch("?prefix=a/", alice), f.watch("?prefix=b/", bob)
 		require.Contains(t, f.do(429, "GET", "/v1/keys/c/1", "", carol).field("message"), "limit of 2 tokens")
+		f.cancel(200, carol, "Idempotency-Key: 2")
+		require.Equal(t, "unknown", f.cancel(403, bob, "Idempotency-Key: 1").field("outcome"))
 		setUser(t, c, "alice", "", "a/")
 		require.Contains(t, ofAlice.next("error").data, `"unauthenticated"`)
 		require.Equal(t, "not_applied", f.do(401, "PUT", "/v1/keys/a/1", "w", alice).field("outcome"))

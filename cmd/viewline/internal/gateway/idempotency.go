@@ -23,9 +23,9 @@ const (
 // record is the stored result of a request with an idempotency key; see docs/internals/FORMATS.md. The version of its
 // key is the timestamp of the commit.
 type record struct {
-	// Request is the fingerprint of the request.
+	// Request is the fingerprint of the request, or cancelledRequest.
 	Request string `json:"request"`
-	// Error is nil if the request committed.
+	// Error is the rejection of a request that did not commit.
 	Error *apiError `json:"error,omitempty"`
 }
 
@@ -35,61 +35,97 @@ func (c code) rejects() bool {
 	return c == codeConflict || c == codeCondition || c == codeOperation || c == codeBounds || c == codeLimit
 }
 
-// execute commits a transaction, at most once if the request has an idempotency key. identity and body together
-// distinguish the request from all others.
-func (c *call) execute(identity []string, body []byte, run step) (timestamp, error) {
-	ctx, cancel := c.withTimeout()
-	defer cancel()
-	keys := c.r.Header[idempotencyHeader]
-	if keys == nil {
-		return c.update(ctx, run)
-	}
-	if len(keys) > 1 || keys[0] == "" || len(keys[0]) > idempotencyKeyBytesMax {
-		return 0, errorf(codeInvalid, "send one %s of 1 to %d bytes", idempotencyHeader, idempotencyKeyBytesMax)
-	}
-	ttl, err := c.recordTTL()
-	if err != nil {
-		return 0, err
-	}
-	f := newFingerprint()
-	f.addItem(fmt.Sprintf("%q", identity), body, true)
-	sum := f.sum()
-	key, result := c.recordPrefix()+keys[0], record{Request: hex.EncodeToString(sum[:])}
-	at, err := c.once(ctx, key, ttl, &result, run)
-	// A conflict that leaves a turn open needs no record. It has used up the token, without which no copy can commit.
-	if err != nil && !c.turn.isOpen() {
-		if rejection, _ := classify(err); rejection.Code.rejects() {
-			result.Error = &rejection
-			at, err = c.once(ctx, key, ttl, &result, func(context.Context, *clerk.Txn) error { return nil })
-		}
-	}
-	if err == nil && result.Error != nil {
-		return 0, result.Error
-	}
-	return at, err
+// recordSlot is where a request's record is stored, and for how long.
+type recordSlot struct {
+	key string
+	ttl time.Duration
 }
 
-// recordTTL returns the lifetime of the request's record. A client may extend it, and then knows how long its retries
-// are safe, whatever the settings of the gateways that it reaches.
-func (c *call) recordTTL() (time.Duration, error) {
+// recordSlot returns the slot of the request's idempotency key. A client may extend the record's lifetime, and then
+// knows how long its retries are safe, whatever the settings of the gateways that it reaches.
+func (c *call) recordSlot() (recordSlot, error) {
+	keys := c.r.Header[idempotencyHeader]
+	if len(keys) != 1 || keys[0] == "" || len(keys[0]) > idempotencyKeyBytesMax {
+		return recordSlot{}, errorf(codeInvalid, "send one %s of 1 to %d bytes", idempotencyHeader, idempotencyKeyBytesMax)
+	}
 	ttl, err := c.durationHeader(idempotencyTTLHeader)
-	return max(ttl, c.options.IdempotencyTTL), err
+	return recordSlot{c.recordPrefix() + keys[0], max(ttl, c.options.IdempotencyTTL)}, err
 }
 
 func (c *call) recordPrefix() string {
 	return c.options.IdempotencyPrefix + cmp.Or(c.user, "anonymous") + "/"
 }
 
-// once commits run together with the record, unless the key already has a record. It then replaces result with that
-// record. It returns the timestamp at which the record was written.
-func (c *call) once(ctx context.Context, key string, ttl time.Duration, result *record, run step) (timestamp, error) {
-	encoded, err := json.Marshal(result)
+// execute commits a transaction, at most once if the request has an idempotency key. identity and body together
+// distinguish the request from all others.
+func (c *call) execute(identity []string, body []byte, run step) (timestamp, error) {
+	ctx, cancel := c.withTimeout()
+	defer cancel()
+	if c.r.Header[idempotencyHeader] == nil {
+		return c.update(ctx, run)
+	}
+	slot, err := c.recordSlot()
 	if err != nil {
 		return 0, err
 	}
+	f := newFingerprint()
+	f.addItem(fmt.Sprintf("%q", identity), body, true)
+	sum := f.sum()
+	own := record{Request: hex.EncodeToString(sum[:])}
+	earlier, at, result := c.once(ctx, slot, own, run)
+	// A conflict that leaves a turn open needs no record. It has used up the token, without which no copy can commit.
+	if result != nil && !c.turn.isOpen() {
+		rejection, _ := classify(result)
+		if !rejection.Code.rejects() {
+			return 0, result
+		}
+		// An earlier copy may have caused the rejection. Its record then takes precedence.
+		rejection.truncateValue()
+		own.Error = &rejection
+		if earlier, at, err = c.once(ctx, slot, own, doNothing); err != nil {
+			return 0, copyError{err}
+		}
+	}
+	switch {
+	case earlier == nil:
+		return at, result
+	case earlier.Request == cancelledRequest:
+		return 0, errorf(codeKeyReused, "this %s was cancelled; use a new one", idempotencyHeader)
+	case earlier.Request != own.Request:
+		return 0, errorf(codeKeyReused, "this %s was used for a different request; "+
+			"use a new one for each request, and the same bytes for each retry", idempotencyHeader)
+	}
+	return c.replay(ctx, slot.key, earlier, at)
+}
+
+func doNothing(context.Context, *clerk.Txn) error { return nil }
+
+// replay returns the result in a record that was read at a timestamp.
+func (c *call) replay(ctx context.Context, key string, r *record, at timestamp) (timestamp, error) {
+	c.w.Header().Set("Idempotent-Replayed", "true")
+	if r.Error != nil {
+		return 0, r.Error
+	}
+	err := c.clerk.ViewAt(ctx, txn.Timestamp(at), func(s *clerk.Snapshot) error {
+		objects, err := s.Objects(ctx, key)
+		at = timestamp(objects[key].Version)
+		return err
+	})
+	if err != nil {
+		return 0, copyError{err}
+	}
+	return at, nil
+}
+
+// once commits run together with a record, unless the slot already has one. It then returns that earlier record.
+func (c *call) once(ctx context.Context, slot recordSlot, own record, run step) (*record, timestamp, error) {
+	encoded, err := json.Marshal(own)
+	if err != nil {
+		return nil, 0, err
+	}
 	var stored []byte
 	runOnce := func(ctx context.Context, tx *clerk.Txn) (err error) {
-		stored, err = readRecord(ctx, tx, key)
+		stored, err = readRecord(ctx, tx, slot.key)
 		if errors.Is(err, clerk.ErrDenied) && !errors.Is(err, clerk.ErrUnauthenticated) {
 			return fmt.Errorf("%w: a request with an %s needs the grant write:%s",
 				clerk.ErrDenied, idempotencyHeader, c.recordPrefix())
@@ -100,28 +136,21 @@ func (c *call) once(ctx context.Context, key string, ttl time.Duration, result *
 		if err := run(ctx, tx); err != nil {
 			return err
 		}
-		return tx.PutFor(key, encoded, ttl)
+		return tx.PutFor(slot.key, encoded, slot.ttl)
 	}
 	at, err := c.update(ctx, runOnce)
 	full := errors.Is(err, txn.ErrMemory) || errors.Is(err, txn.ErrDiskFull)
-	if full && c.allocateRecord(ctx, key, len(encoded)) == nil {
+	if full && c.allocateRecord(ctx, slot.key, len(encoded)) == nil {
 		at, err = c.update(ctx, runOnce)
 	}
 	if err != nil || stored == nil {
-		return at, err
+		return nil, at, err
 	}
-	var first record
-	if json.Unmarshal(stored, &first) != nil || first.Request != result.Request {
-		return 0, errorf(codeKeyReused, "this %s was used for a different request; use a new one for each request, and the same bytes for each retry", idempotencyHeader)
+	var earlier record
+	if json.Unmarshal(stored, &earlier) != nil {
+		earlier = record{} // it belongs to no request
 	}
-	*result = first
-	c.w.Header().Set("Idempotent-Replayed", "true")
-	err = c.clerk.ViewAt(ctx, txn.Timestamp(at), func(s *clerk.Snapshot) error {
-		objects, err := s.Objects(ctx, key)
-		at = timestamp(objects[key].Version)
-		return err
-	})
-	return at, err
+	return &earlier, at, nil
 }
 
 // readRecord returns the record at a key, or nil if there is none or only a placeholder.

@@ -49,6 +49,24 @@ func (d *duration) UnmarshalText(text []byte) error {
 	return nil
 }
 
+// nullableBytes distinguishes null, which is an absent value, from a missing field, which JavaScript sends for
+// undefined.
+type nullableBytes struct {
+	bytes strictjson.Bytes // nil for null
+	set   bool
+}
+
+// MarshalJSON implements json.Marshaler.
+func (v nullableBytes) MarshalJSON() ([]byte, error) {
+	return json.Marshal(optionalBytes(v.bytes, v.bytes != nil))
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (v *nullableBytes) UnmarshalJSON(data []byte) error {
+	v.set = true
+	return v.bytes.UnmarshalJSON(data)
+}
+
 // decodeRequest decodes a body that must be one JSON object without unknown or repeated fields.
 func decodeRequest(body []byte, into any) error {
 	body = bytes.TrimPrefix(body, []byte("\ufeff"))
@@ -72,6 +90,8 @@ func decodeRequest(body []byte, into any) error {
 		return errorf(codeInvalid, "invalid JSON: unexpected end of the body")
 	case errors.As(err, new(*json.SyntaxError)):
 		return errorf(codeInvalid, "invalid JSON near byte %d: %v", shape.InputOffset(), err)
+	case strings.HasPrefix(err.Error(), "json: unknown field "): // package json has no type for it
+		return refusef("%.200s", strings.TrimPrefix(err.Error(), "json: "))
 	}
 	return errorf(codeInvalid, "%.200s", strings.TrimPrefix(err.Error(), "json: "))
 }

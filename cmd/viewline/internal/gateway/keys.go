@@ -1,10 +1,10 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"errors"
 	"net/http"
 	"strings"
 	"time"
@@ -40,11 +40,11 @@ func (c *call) getKey() error {
 		return err
 	}
 	tag, conditions := entityTag(value), c.preconditions()
-	if err := conditions.checkMatch(tag); err != nil {
-		return err
+	if fault := conditions.matchFault(tag); fault != "" {
+		return conditionError(key, clerk.Value{Present: true, Bytes: value}, fault)
 	}
 	c.w.Header().Set("ETag", tag)
-	if conditions.checkNoneMatch(tag) != nil {
+	if conditions.noneMatchFault(tag) != "" {
 		return c.send(http.StatusNotModified, "", nil)
 	}
 	return c.send(http.StatusOK, "application/octet-stream", value)
@@ -92,13 +92,7 @@ func (c *call) writeKey(value []byte, ttl duration, write func(tx *clerk.Txn, ke
 	identity := []string{c.r.Method, key, time.Duration(ttl).String(), conditions.match, conditions.noneMatch}
 	return c.execute(identity, value, func(ctx context.Context, tx *clerk.Txn) error {
 		if conditions != (preconditions{}) {
-			tag := ""
-			if current, err := tx.Get(ctx, key); err == nil {
-				tag = entityTag(current)
-			} else if !errors.Is(err, clerk.ErrNotFound) {
-				return err
-			}
-			if err := errors.Join(conditions.checkMatch(tag), conditions.checkNoneMatch(tag)); err != nil {
+			if err := conditions.check(ctx, tx, key); err != nil {
 				return err
 			}
 		}
@@ -125,21 +119,39 @@ func (c *call) preconditions() preconditions {
 	return preconditions{list("If-Match"), list("If-None-Match")}
 }
 
-func (p preconditions) checkMatch(tag string) error {
-	switch {
-	case p.match == "" || listsTag(p.match, tag):
-		return nil
-	case tag == "":
-		return errorf(codeCondition, "If-Match: the key is absent")
+// check reads a key, and returns an error if it fails a precondition.
+func (p preconditions) check(ctx context.Context, tx *clerk.Txn, key string) error {
+	values, err := tx.GetMulti(ctx, key)
+	if err != nil {
+		return err
 	}
-	return errorf(codeCondition, "If-Match: the key's ETag is %s, including the quotes", tag)
-}
-
-func (p preconditions) checkNoneMatch(tag string) error {
-	if listsTag(strings.ReplaceAll(p.noneMatch, `W/"`, `"`), tag) {
-		return errorf(codeCondition, "If-None-Match: the key exists with ETag %s", tag)
+	tag := ""
+	if values[0].Present {
+		tag = entityTag(values[0].Bytes)
+	}
+	if fault := cmp.Or(p.matchFault(tag), p.noneMatchFault(tag)); fault != "" {
+		return conditionError(key, values[0], fault)
 	}
 	return nil
+}
+
+// matchFault says why If-Match fails, or returns "".
+func (p preconditions) matchFault(tag string) string {
+	switch {
+	case p.match == "" || listsTag(p.match, tag):
+		return ""
+	case tag == "":
+		return "If-Match: the key is absent"
+	}
+	return "If-Match: the key's ETag is " + tag + ", including the quotes"
+}
+
+// noneMatchFault says why If-None-Match fails, or returns "".
+func (p preconditions) noneMatchFault(tag string) string {
+	if listsTag(strings.ReplaceAll(p.noneMatch, `W/"`, `"`), tag) {
+		return "If-None-Match: the key exists with ETag " + tag
+	}
+	return ""
 }
 
 func listsTag(list, tag string) bool {

@@ -41,6 +41,7 @@ type poolEntry struct {
 	// The fields below are guarded by pool.mu.
 	calls    int
 	lastUsed time.Time
+	cancels  bool // a cancellation has needed it; see cancelClerksMax
 }
 
 func newPool(options clerk.Options, timeout time.Duration) *pool {
@@ -51,7 +52,7 @@ func newPool(options clerk.Options, timeout time.Duration) *pool {
 }
 
 // acquire returns the entry of a token, with a clerk that stays open until release.
-func (p *pool) acquire(ctx context.Context, token string) (*poolEntry, error) {
+func (p *pool) acquire(ctx context.Context, token string, cancels bool) (*poolEntry, error) {
 	p.mu.Lock()
 	e := p.entries[token]
 	if e == nil {
@@ -68,6 +69,7 @@ func (p *pool) acquire(ctx context.Context, token string) (*poolEntry, error) {
 		p.background.Go(func() { p.connect(e) })
 	}
 	e.calls++
+	e.cancels = e.cancels || cancels
 	p.mu.Unlock()
 	var err error
 	select {
@@ -115,11 +117,12 @@ func (p *pool) connect(e *poolEntry) {
 		e.err = clerk.ErrClosed
 		p.evict(e)
 	} else if p.connected > p.capacity {
-		oldest := p.leastRecentlyUsed()
-		if oldest == nil {
-			oldest, e.err = e, errorf(codeOverloaded, "the limit of %d tokens with requests in flight is reached", p.capacity)
+		if oldest := p.leastRecentlyUsed(); oldest != nil {
+			p.evict(oldest)
+		} else if !e.cancels || p.connected > p.capacity+cancelClerksMax {
+			e.err = errorf(codeOverloaded, "the limit of %d tokens with requests in flight is reached", p.capacity)
+			p.evict(e)
 		}
-		p.evict(oldest)
 	}
 }
 
