@@ -11,7 +11,7 @@ import traceback
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
-from harness import PATIENCE, Exchange, StoreTest
+from harness import PATIENCE, Exchange, StoreTest, eventually
 
 import viewline
 
@@ -91,6 +91,34 @@ class NetworkTest(StoreTest):
             resumed.set()
             self.assertEqual(watch.poll(PATIENCE), viewline.Event(2, ()))
             self.assertRaises(viewline.UnauthenticatedError, watch.poll, PATIENCE)
+
+    def test_poll_returns_what_has_arrived(self):
+        def stream(exchange):
+            change = b'event: change\ndata: {"at":"%d","changes":[{"key":"a","value":"%s"}]}\n\n'
+            exchange.wfile.write(b'HTTP/1.1 200 OK\r\n\r\nevent: progress\ndata: {"at":"1"}\n\n')
+            started.wait(PATIENCE)
+            for at in range(2, 22, 2):  # more than the response buffers
+                exchange.wfile.write(b'event: progress\ndata: {"at":"%d"}\n\n' % at + change % (at + 1, b"x" * 1000))
+            exchange.wfile.write(b"event: change\nda")
+            exchange.rfile.read()
+
+        def has_arrived():
+            return watch._stream[0]._socket.recv(1 << 16, socket.MSG_PEEK).endswith(b"\nda")
+
+        started = threading.Event()
+        with self.client(self.proxy(stream).url).watch(self.key) as watch:
+            started.set()
+            eventually(has_arrived)
+            self.assertEqual([event.timestamp for event in iter(lambda: watch.poll(0), None)], list(range(3, 23, 2)))
+
+    def test_poll_does_not_wait_for_a_reconnection(self):
+        def end_stream(exchange):
+            exchange.wfile.write(b'HTTP/1.1 200 OK\r\n\r\nevent: progress\ndata: {"at":"1"}\n\n')
+
+        proxy = self.proxy(end_stream, stay_silent)
+        with self.client(proxy.url).watch(self.key) as watch:
+            eventually(lambda: watch.poll(0) is None and len(proxy.connections) == 2)
+            self.assertIsNone(watch.poll(0))
 
     def test_retry_outlives_the_idempotency_ttl_of_the_gateway(self):
         proxy = self.proxy(lambda exchange: (exchange.drop_response(), time.sleep(0.1)))
@@ -251,18 +279,18 @@ class NetworkTest(StoreTest):
 
     def test_resolve_applies_once(self):
         for total, fault in enumerate((Exchange.drop_response, drop_request), 1):
-            db = self.client(self.proxy(fault, revoke_token, revoke_token).url)
+            db = self.client(self.proxy(fault, *[revoke_token] * 4).url)
             error = self.unknown_outcome(db.resolve, self.unknown_outcome(db.add, self.key, 1))
             self.assertEqual([db.resolve(error), db.resolve(error), int(db.get(self.key))], [True, True, total])
 
     def test_resolve_reports_a_rejection(self):
-        db = self.client(self.proxy(Exchange.forward, drop_request, revoke_token).url)
+        db = self.client(self.proxy(Exchange.forward, drop_request, revoke_token, revoke_token).url)
         error = self.unknown_outcome(db.transact, lambda tx: tx.put(self.key, tx.get(self.key) or "mine"))
         db.put(self.key, "other")
         self.assertFalse(db.resolve(error))
 
     def test_resolve_stops_before_the_record_expires(self):
-        error = self.unknown_outcome(self.client(self.proxy(drop_request, revoke_token).url).add, self.key, 1)
+        error = self.unknown_outcome(self.client(self.proxy(revoke_token, revoke_token).url).add, self.key, 1)
         for clock in (time.time, time.monotonic):
             with mock.patch.object(time, clock.__name__, lambda clock=clock: clock() + 301):
                 self.unknown_outcome(self.db.resolve, error)

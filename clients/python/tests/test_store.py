@@ -1,12 +1,14 @@
 """The API against a healthy store."""
 
+import itertools
 import math
+import pickle
 import random
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from unittest import mock
 
-from harness import PATIENCE, StoreTest, eventually, put_all
+from harness import PATIENCE, Exchange, StoreTest, eventually, put_all
 
 import viewline
 from viewline import Change, Transaction
@@ -169,6 +171,48 @@ class APITest(StoreTest):
         ]:
             self.assertRaises(error, call)
             self.assertEqual(db.get(key), b"text")
+
+    def test_errors_name_the_key_and_the_value(self):
+        def add_and_read(tx, key, **bounds):
+            tx.add(key, -5, **bounds)
+            tx.get(key)
+
+        text, number, absent, large = (self.key + bytes([0xF0 + i]) for i in range(4))
+        self.db.transact(put_all, {text: b"\xff", number: "3", large: bytes(1 << 20)})
+        for kind, function, key, options, value in [
+            (viewline.ConditionFailedError, Transaction.expect, text, {"value": None}, b"\xff"),
+            (viewline.ConditionFailedError, Transaction.expect, absent, {"value": ""}, None),
+            (viewline.ConditionFailedError, Transaction.expect, large, {"value": ""}, bytes(1 << 20)),
+            (viewline.OperationFailedError, Transaction.min, text, {"number": 1}, b"\xff"),
+            (viewline.OperationFailedError, add_and_read, text, {}, b"\xff"),
+            (viewline.OutOfBoundsError, Transaction.add, number, {"number": -5, "lower": 0}, b"-2"),
+            (viewline.OutOfBoundsError, add_and_read, number, {"lower": 0}, b"-2"),
+        ]:
+            with self.assertRaises(kind) as caught:
+                self.db.transact(function, key, **options)
+            error = pickle.loads(pickle.dumps(caught.exception))
+            self.assertEqual((type(error), error.key, error.value, error.truncated), (kind, key, value, False))
+
+        db = self.client(self.proxy(Exchange.drop_response).url)
+        with self.assertRaises(viewline.ConditionFailedError) as caught:
+            db.transact(Transaction.expect, large, None)
+        self.assertEqual((caught.exception.value, caught.exception.truncated), (bytes(1024), True))
+
+    def test_failed_condition_precedes_a_failed_operation(self):
+        def buy(tx, expected, read):
+            tx.expect(order, expected)
+            tx.put(order, "placed again")
+            tx.add(self.key, -1, lower=0)
+            if read:
+                tx.get(self.key)
+
+        for stock, error in (("0", viewline.OutOfBoundsError), ("text", viewline.OperationFailedError)):
+            for order, read in itertools.product([self.key + b"%d" % i for i in range(4)], (False, True)):
+                self.db.transact(put_all, {self.key: stock, order: "placed"})
+                self.assertRaises(error, self.db.transact, buy, "placed", read)
+                with self.assertRaises(viewline.ConditionFailedError) as caught:
+                    self.db.transact(buy, None, read)
+                self.assertEqual((caught.exception.key, caught.exception.value), (order, b"placed"))
 
     def test_empty_watch_names_the_argument(self):
         self.assertRaisesRegex(viewline.InvalidRequestError, 'prefix=""', self.db.watch)

@@ -35,6 +35,8 @@ class TLSTest(StoreTest):
             admin,
             "--key-format=text",
         )
+        secure.run("user", "add", "bob", "read:account/", admin)
+        cls.reader_token = secure.run("user", "token", "bob", admin)
         cls.token = secure.run("user", "token", "alice", admin)
         cls.https = secure.start_gateway(admin, "--tls-cert=node/tls/tls.crt", "--tls-key=node/tls/tls.key")
         cls.authority = str(secure.directory / "node/tls/ca.crt")
@@ -55,6 +57,19 @@ class TLSTest(StoreTest):
         self.assertRaises(viewline.DeniedError, db.put, "other", "")
         self.assertRaises(viewline.DeniedError, db.watch, "other")
         self.assertRaises(viewline.UnauthenticatedError, self.client(self.https, ssl_context=self.context).delete, "a")
+
+    def test_refused_credentials_leave_no_outcome_unknown(self):
+        wrong = self.token.strip()[:-4] + "0000"
+        for token, error in ((wrong, viewline.UnauthenticatedError), (self.reader_token, viewline.DeniedError)):
+            self.assertRaises(error, self.client(self.https, token=token, ssl_context=self.context).delete, "account/a")
+
+    def test_poll(self):
+        db = self.client(self.https, token=self.token, ssl_context=self.context)
+        with db.watch("account/polled") as watch:
+            self.assertIsNone(watch.poll(0))
+            db.put("account/polled", bytes(100_000))
+            self.assertEqual(eventually(lambda: watch.poll(0)).changes[0].value, bytes(100_000))
+        db.delete("account/polled")
 
     def test_grant_of_a_table(self):
         db = self.client(self.https, token=self.token, ssl_context=self.context)

@@ -3,7 +3,6 @@
 import functools
 import json
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
@@ -111,32 +110,14 @@ class TurnTest(StoreTest):
                 stopped.set()
         self.assertEqual(int(self.db.get(self.key)), writer.result() + 1)
 
-    def test_a_refused_commit_is_not_sent_again_just_before_the_deadline(self):
-        def refuse_late(exchange):
-            copies.append(exchange.path)
-            clock.return_value += 0.9 * PATIENCE
-            if len(copies) > 1:
-                return exchange.refuse(504, "outcome_unknown", "too little time")
-            return exchange.refuse(429, "overloaded", "the key is hot")
-
-        copies = []
-        self.recorder.fault = refuse_late
-        self.stack.enter_context(mock.patch("viewline._transport.attempts", return_value=[None, None]))
-        clock = self.stack.enter_context(mock.patch("viewline._commit.time", wraps=time)).monotonic
-        clock.return_value = time.monotonic()
-        with self.assertRaisesRegex(viewline.UnavailableError, "the key is hot") as caught:
-            self.recorded.add(self.key, 1)
-        self.assertEqual((caught.exception.code, len(copies)), ("overloaded", 1))
-
-    def test_overload_is_definite_and_the_gateway_learns_the_timeout(self):
+    def test_overload_is_definite_although_the_last_copy_has_too_little_time(self):
         def refuse(exchange):
             timeouts.append(float(exchange.headers["Viewline-Timeout"].removesuffix("s")))
-            exchange.refuse(429, "overloaded", "the key is hot")
+            exchange.refuse(*next(refusals))
 
-        timeouts = []
-        self.recorder.fault = refuse
+        timeouts, refusals = [], iter([(429, "overloaded", "the key is hot"), (504, "outcome_unknown")])
         self.stack.enter_context(mock.patch("viewline._transport.attempts", return_value=[None, None]))
         with self.assertRaisesRegex(viewline.UnavailableError, "the key is hot") as caught:
-            self.recorded.add(self.key, 1)
+            self.client(self.proxy(refuse, refuse).url).add(self.key, 1)
         self.assertEqual(caught.exception.code, "overloaded")
         self.assertTrue(0 < timeouts[1] <= timeouts[0] < PATIENCE, timeouts)

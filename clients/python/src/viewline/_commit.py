@@ -1,4 +1,8 @@
-"""A commit that takes effect at most once, however often it is sent."""
+"""A commit that takes effect at most once, however often it is sent.
+
+A proxy may repeat a request, before or after the copy whose response arrives here. So a refusal says nothing about the
+commit. Only the record of its idempotency key does: either it has a result, or the client cancels the key.
+"""
 
 import functools
 import re
@@ -7,59 +11,125 @@ import time
 
 from ._connection import Endpoint, WrongProtocolError
 from ._encoding import JSON
-from ._errors import Error, OutcomeUnknownError, UnavailableError
+from ._errors import DeniedError, Error, LimitExceededError, OutcomeUnknownError, UnavailableError
 from ._signals import reraise_from_handler
 from ._transport import Pinned, Transport, encode_request
 
-# The gateway ensures that these results hold for every copy of a request.
-_REJECTIONS = {"conflict", "condition_failed", "operation_failed", "out_of_bounds", "limit_exceeded"}
-# These only show that one copy had no effect. None is for the refusal of a reverse proxy.
-_REFUSALS = {
-    "denied",
-    "foreign_origin",
-    "invalid",
-    "out_of_memory",
-    "disk_full",
-    "unauthenticated",
-    "unknown_path",
-    "upgrade_required",
-    None,
-}
+_KEY_REUSED = "idempotency_key_reused"
+# Every release of the gateway ensures that these results hold for all copies of a request.
+_REJECTIONS = {"conflict", "condition_failed", "operation_failed", "out_of_bounds", "limit_exceeded", _KEY_REUSED}
+# How long a cancellation may outlast the client's timeout.
+_CANCEL_SECONDS = 2
+# A commit that does nothing. Its seen is that of a read of no keys.
+_EMPTY_COMMIT = b'{"seen":["AeOwxEKY_BwUmvv0yJlvuSQnrkHkZJuTTKSVmRt4UrhV"]}'
+
+
+def _is_rejection(error: Error) -> bool:
+    return error.code in _REJECTIONS and error._outcome == "not_applied"
+
+
+def _new_key(idempotency_ttl: float) -> dict[str, str]:
+    return {"Idempotency-Key": secrets.token_hex(16), "Idempotency-TTL": f"{idempotency_ttl:.9f}s"}
+
+
+def _cancel(transport: Transport, headers: dict[str, str], endpoint: Endpoint, deadline: float) -> None:
+    """Ensure that no request with an idempotency key has committed, and that none will."""
+    try:
+        transport.post(transport.connect(endpoint, deadline), "/v1/cancel", b"", headers)
+    except Error as error:
+        reraise_from_handler(error)
+        if error.code != "unknown_path":
+            raise
+        # A gateway before 1.2.0 cannot cancel a key, but it can use it for another request.
+        transport.post(transport.connect(endpoint, deadline), "/v1/commit", _EMPTY_COMMIT, headers)
+
+
+def check_access(transport: Transport, idempotency_ttl: float) -> None:
+    """Raise the error of a client that may not write idempotency records, unless it is known that it may.
+
+    Such a client cannot cancel a key. If it sent a commit, the refusal would leave the outcome unknown.
+    """
+    if transport.has_access:
+        return
+    try:
+        transport.retry(functools.partial(_cancel, transport, _new_key(idempotency_ttl)))
+    except LimitExceededError as error:  # a shard is full, but the commit may need only others
+        reraise_from_handler(error)
+    transport.has_access = True
 
 
 class Commit:
     def __init__(self, request: JSON, idempotency_ttl: float) -> None:
         self._body = encode_request(request)
-        self._headers = {"Idempotency-Key": secrets.token_hex(16), "Idempotency-TTL": f"{idempotency_ttl:.9f}s"}
+        self._headers = _new_key(idempotency_ttl)
         self._copies_in_doubt = 0
-        self._overload: Error | None = None
         # A copy that arrives after the record has expired would apply again. Half the TTL is a margin for its delay.
         # Both clocks count: the monotonic one stops while the machine sleeps, and the wall clock can be set back.
         self._monotonic_limit = time.monotonic() + idempotency_ttl / 2
         self._wall_limit = time.time() + idempotency_ttl / 2
+        self._idempotency_ttl = idempotency_ttl
 
     def send(self, transport: Transport, pinned: Pinned = None) -> int:
         """Return the commit's timestamp. Raise OutcomeUnknownError, or an error that proves that it had no effect."""
+        deadline = time.monotonic() + transport.timeout
+        refusals: dict[Endpoint, Error] = {}  # the latest is last
         try:
-            return transport.retry(functools.partial(self._send_copy, transport, pinned), pinned=pinned)
+            return transport.retry(functools.partial(self._send_copy, transport, pinned, refusals), pinned=pinned)
         except Error as error:
             reraise_from_handler(error)
             if error.code == "invalid" and re.search('unknown field "(lower|upper)"', str(error)):
                 error.args = (f"an add with bounds needs a gateway that is newer than 1.0.0: {error}",)
-            if error.code in _REJECTIONS or not self._copies_in_doubt:
+            if _is_rejection(error) or not self._copies_in_doubt:
                 raise
-            unknown = OutcomeUnknownError(f"the commit may have taken effect: {error}")
-            unknown.code = error.code
-            unknown._commit = self
-            raise unknown from error
+            if not refusals:  # a cancellation would get no answer either
+                raise self._unknown(error) from error
+            endpoint, refusal = refusals.popitem()
+            failure = error if error.code == refusal.code else refusal
+        timestamp = self._settle(transport, endpoint, max(deadline, time.monotonic() + _CANCEL_SECONDS), failure)
+        if timestamp is None:
+            raise failure
+        return timestamp
 
-    def _send_copy(self, transport: Transport, pinned: Pinned, endpoint: Endpoint, deadline: float) -> int:
-        remaining = min(self._monotonic_limit - time.monotonic(), self._wall_limit - time.time())
+    def _settle(self, transport: Transport, first: Endpoint, deadline: float, failure: Error) -> int | None:
+        """Cancel the commit and return None. If a copy came first, return its timestamp or raise its rejection."""
+        try:
+            transport.retry_until(deadline, first, functools.partial(_cancel, transport, self._headers))
+        except Error as error:
+            reraise_from_handler(error)
+            if isinstance(error, DeniedError):
+                transport.has_access = False
+            if error.code != _KEY_REUSED:
+                raise self._unknown(failure) from error
+        else:
+            if self._seconds_left() < -self._idempotency_ttl / 4:  # the record of a copy may have expired
+                raise self._unknown(failure) from failure
+            return None
+        try:
+            return transport.retry_until(deadline, first, functools.partial(self._send_copy, transport, None, {}))
+        except Error as error:
+            reraise_from_handler(error)
+            if not _is_rejection(error):
+                raise self._unknown(failure) from error
+            if error.code != _KEY_REUSED:
+                raise
+            return None  # the record is that of another copy of the cancellation
+
+    def _unknown(self, failure: Error) -> OutcomeUnknownError:
+        unknown = OutcomeUnknownError(f"the commit may have taken effect: {failure}")
+        unknown.code = failure.code
+        unknown._commit = self
+        return unknown
+
+    def _seconds_left(self) -> float:
+        """Return how much longer a copy may be sent."""
+        return min(self._monotonic_limit - time.monotonic(), self._wall_limit - time.time())
+
+    def _send_copy(
+        self, transport: Transport, pinned: Pinned, refusals: dict[Endpoint, Error], endpoint: Endpoint, deadline: float
+    ) -> int:
+        remaining = self._seconds_left()
         if remaining <= 0:
             raise Error("half of idempotency_ttl has passed, so the commit cannot safely be sent again")
-        # A copy with so little time could turn a definite refusal into an unknown outcome.
-        if self._overload and not self._copies_in_doubt and deadline - time.monotonic() < transport.timeout / 4:
-            raise self._overload
         connection = transport.connect(endpoint, min(deadline, time.monotonic() + remaining), pinned)
         self._copies_in_doubt += 1
         try:
@@ -68,8 +138,7 @@ class Commit:
             self._copies_in_doubt -= 1
             raise
         except Error as error:
-            if error.code == "overloaded" or (error.code in _REFUSALS and not isinstance(error, UnavailableError)):
-                self._copies_in_doubt -= 1
-            if error.code == "overloaded":
-                self._overload = error
+            if error.code == "overloaded" or not isinstance(error, UnavailableError):
+                refusals.pop(endpoint, None)
+                refusals[endpoint] = error
             raise

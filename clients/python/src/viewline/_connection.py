@@ -87,6 +87,8 @@ class Connection:
         self.endpoint = endpoint
         self.timeout = timeout
         self.deadline = deadline
+        # While is_polled is set, is_drained reports that a read has consumed all that had arrived, and waits for more.
+        self.is_polled = self.is_drained = False
         self._pid = os.getpid()
         self._used_at = time.monotonic()
         self._answered = False
@@ -149,12 +151,24 @@ class Connection:
             raise ConnectionError(f"the server disconnected without a response; {_PORT_HINT}: {error}") from error
 
     def receive(self, buffer: memoryview) -> int:
-        count = self._timed_socket().recv_into(buffer)
+        count = self._receive_polled(buffer) if self.is_polled else self._timed_socket().recv_into(buffer)
         if count and not self._answered:
             self._answered = True
             if buffer[:count][3:9] == _HTTP2_SETTINGS:
                 raise WrongProtocolError(f"the server speaks only HTTP/2; {_PORT_HINT}")
         return count
+
+    def _receive_polled(self, buffer: memoryview) -> int:
+        try:
+            self._timed_socket().setblocking(False)
+            return self._socket.recv_into(buffer)
+        except (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError) as error:
+            reraise_from_handler(error)
+        try:
+            self.is_drained = True
+            return self._timed_socket().recv_into(buffer)
+        finally:
+            self.is_drained = False
 
     def send(self, data: memoryview) -> int:
         return self._timed_socket().send(data)

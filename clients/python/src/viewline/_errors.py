@@ -8,6 +8,7 @@ class Error(Exception):
     """
 
     code: str | None = None
+    _outcome: str | None = None
     _turn: str | None = None
 
 
@@ -25,16 +26,34 @@ class ConflictError(Error):
     """Other transactions kept changing what a transaction had read, until its timeout."""
 
 
-class ConditionFailedError(Error):
-    """A key did not have the value that Transaction.expect required."""
+class DataError(Error):
+    """The base of the errors that a key's value causes.
+
+    Attributes:
+        key: The key. A gateway before 1.2.0 does not report it, so key and value are then None.
+        value: The value that caused the error. Each subclass describes it.
+        truncated: The value has only its first 1,024 bytes, because the request was repeated or the gateway was busy.
+    """
+
+    key: bytes | None = None
+    value: bytes | None = None
+    truncated: bool = False
+
+    def _about(self, key: bytes, value: bytes | None) -> "DataError":
+        self.key, self.value = key, value
+        return self
 
 
-class OperationFailedError(Error):
-    """An atomic operation does not fit the key's value, for example an add to text."""
+class ConditionFailedError(DataError):
+    """A key did not have the value that Transaction.expect required. `value` is what it had, or None if absent."""
 
 
-class OutOfBoundsError(Error):
-    """The sum of an add would have been outside its bounds."""
+class OperationFailedError(DataError):
+    """An atomic operation does not fit `value`, for example an add to text."""
+
+
+class OutOfBoundsError(DataError):
+    """The sum of an add would have been outside its bounds. `value` is that sum, in decimal text."""
 
 
 class SnapshotTooOldError(Error):

@@ -8,9 +8,10 @@ from collections.abc import Callable, Iterator
 from datetime import timedelta
 from typing import NamedTuple
 
-from ._encoding import JSON, Range, encode, to_bytes
-from ._errors import OperationFailedError, OutOfBoundsError
+from ._encoding import JSON, Range, decode, decode_optional, encode, to_bytes
+from ._errors import ConditionFailedError, DataError, OperationFailedError, OutOfBoundsError
 from ._read import Reader, Scan, Source, read_keys, read_range
+from ._signals import reraise_from_handler
 
 _INT64 = range(-(1 << 63), 1 << 63)
 
@@ -23,7 +24,7 @@ class _Write(NamedTuple):
     def overwrites(self) -> bool:
         return self.op in ("put", "delete")
 
-    def apply(self, value: bytes | None) -> bytes | None:
+    def apply(self, key: bytes, value: bytes | None) -> bytes | None:
         """Return the new value, as a shard computes it in txn/write.go."""
         if self.op == "delete":
             return None
@@ -37,13 +38,14 @@ class _Write(NamedTuple):
             return value + self.argument
         match = re.fullmatch(rb"([+-]?)0*([0-9]{1,19})", value)
         if not match or (current := int(match[1] + match[2])) not in _INT64:
-            raise OperationFailedError(f"{self.op}: the value is not a 64-bit integer")
+            raise OperationFailedError(f"{self.op}: the value is not a 64-bit integer")._about(key, value)
         number = int(self.argument)
         result = {"add": current + number, "min": min(current, number), "max": max(current, number)}[self.op]
         if result not in _INT64:
-            raise OperationFailedError("add: the sum overflows a 64-bit integer")
+            raise OperationFailedError("add: the sum overflows a 64-bit integer")._about(key, value)
         if result not in self.sums:
-            raise OutOfBoundsError(f"add: the sum {result} is outside the range {self.sums[0]} to {self.sums[-1]}")
+            message = f"add: the sum {result} is outside the range {self.sums[0]} to {self.sums[-1]}"
+            raise OutOfBoundsError(message)._about(key, b"%d" % result)
         return b"%d" % result
 
 
@@ -159,9 +161,25 @@ class Transaction(Reader):
 
     def _get(self, keys: list[bytes]) -> list[bytes | None]:
         self._check_active()
-        missing = [key for key in dict.fromkeys(keys) if key not in self._fetched and not self._is_overwritten(key)]
+        self._fetch([key for key in keys if not self._is_overwritten(key)])
+        try:
+            return [self._value(key) for key in keys]
+        except DataError as error:
+            reraise_from_handler(error)
+            self._check_conditions()  # as in a commit, a failed condition precedes a failed operation
+            raise
+
+    def _fetch(self, keys: list[bytes]) -> None:
+        missing = [key for key in dict.fromkeys(keys) if key not in self._fetched]
         self._fetched.update(zip(missing, read_keys(self._read, missing), strict=True))
-        return [self._value(key) for key in keys]
+
+    def _check_conditions(self) -> None:
+        conditions = [(decode(each["key"]), decode_optional(each["value"])) for each in self._request["expect"]]
+        self._fetch([key for key, _ in conditions])
+        for key, expected in sorted(conditions, key=operator.itemgetter(0)):
+            if (found := self._fetched[key]) != expected:
+                state = "absent" if found is None else repr(found[:100])
+                raise ConditionFailedError(f"condition failed: {key!r} is {state}")._about(key, found) from None
 
     def _read_key(self, key: bytes) -> JSON:
         if key in self._writes or self._is_overwritten(key):
@@ -176,7 +194,7 @@ class Transaction(Reader):
     def _value(self, key: bytes) -> bytes | None:
         value = None if self._is_overwritten(key) else self._fetched[key]
         for write in self._writes.get(key, ()):
-            value = write.apply(value)
+            value = write.apply(key, value)
         return value
 
     def _scan(self, scan: Scan) -> Source:

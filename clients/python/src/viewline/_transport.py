@@ -14,8 +14,8 @@ from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
 from ._connection import TRANSIENT_ERRORS, Connection, Endpoint, WrongProtocolError
-from ._encoding import JSON
-from ._errors import Error, LimitExceededError, UnavailableError, from_code
+from ._encoding import JSON, decode, decode_optional
+from ._errors import DataError, Error, LimitExceededError, UnavailableError, from_code
 from ._signals import HandlerInterrupt, reraise_from_handler
 
 T = TypeVar("T")
@@ -91,6 +91,7 @@ class Transport:
         self.endpoints = endpoints
         self.timeout = timeout
         self.closed = False
+        self.has_access = not token and not endpoints[0].tls  # see _commit.check_access
         self.headers = {"Authorization": f"Bearer {token}"} if token else {}
         self._token = token
         self._context_source = context
@@ -107,15 +108,17 @@ class Transport:
                 "such as functools.partial(ssl.create_default_context, cafile=...)"
             )
         settings = (self.endpoints, self._token, self._context_source, self.timeout, self._socket_timeout)
-        return Transport, settings, {"closed": self.closed}
+        return Transport, settings, {"closed": self.closed, "has_access": self.has_access}
 
     def first_endpoint(self, pinned: Pinned) -> Endpoint:
         return pinned[0].endpoint if pinned else self.endpoints[self._preferred]
 
     def retry(self, attempt: Callable[[Endpoint, float], T], timeout_min: float = 0, pinned: Pinned = None) -> T:
         """Call attempt with a gateway and the deadline. After a transient failure, continue with the next gateway."""
-        deadline = time.monotonic() + max(self.timeout, timeout_min)
-        index = self.endpoints.index(self.first_endpoint(pinned))
+        return self.retry_until(time.monotonic() + max(self.timeout, timeout_min), self.first_endpoint(pinned), attempt)
+
+    def retry_until(self, deadline: float, first: Endpoint, attempt: Callable[[Endpoint, float], T]) -> T:
+        index = self.endpoints.index(first)
         failures: dict[str, str] = {}
         unusable: Counter[Endpoint] = Counter()  # failures that a retry at the same address would repeat
         code = None
@@ -189,7 +192,7 @@ class Transport:
     def post(
         self, connection: Connection, path: str, body: bytes, headers: dict[str, str], pinned: Pinned = None
     ) -> JSON:
-        """Exchange a read or a commit, and raise its error."""
+        """Exchange a read, a commit or a cancellation, and raise its error."""
         status, result = self.exchange(connection, path, body, headers, pinned)
         if status != 200 or "at" not in result:
             error = self.error(status, result)
@@ -208,7 +211,10 @@ class Transport:
         """Return the exception for an unsuccessful response, which may come from a reverse proxy."""
         if body.keys() >= {"code", "message", "outcome"}:
             error = from_code(str(body["code"]), self._redact(str(body["message"])))
-            error._turn = body.get("turn")
+            error._turn, error._outcome = body.get("turn"), body["outcome"]
+            if isinstance(error, DataError) and "key" in body:
+                error.key, error.value = decode(body["key"]), decode_optional(body["value"])
+                error.truncated = body.get("truncated", False)
             return error
         message = f"the response, with HTTP status {status}, is not from a viewline gateway"
         if 300 <= status < 400:

@@ -4,7 +4,7 @@ import http.client
 import time
 from collections import deque
 
-from ._commit import Commit
+from ._commit import Commit, check_access
 from ._connection import Connection
 from ._encoding import JSON
 from ._errors import ConflictError, from_code
@@ -43,6 +43,7 @@ class Turn:
         if reads > _SEEN_MAX:
             message = f"the transaction made {reads} read requests; the limit is {_SEEN_MAX}"
             raise from_code("limit_exceeded", f"{message}, so read several keys at once with get_many or scan")
+        check_access(self._transport, idempotency_ttl)
         if self._token and reads < _SEEN_MAX:
             commit = Commit({**request, "seen": [*request["seen"], self._token]}, idempotency_ttl)
             self._token = None  # the commit ends the turn

@@ -16,6 +16,8 @@ from ._transport import Transport, parse_object, read_object
 
 # A healthy stream has an event about every two seconds.
 _TIMEOUT_MIN = 5
+# How often a poll that has timed out checks whether its thread has read all that had arrived.
+_DRAIN_SECONDS = 0.0005
 
 
 @dataclass(frozen=True)
@@ -96,6 +98,7 @@ class Watch:
     def poll(self, timeout: float) -> Event | None:
         """Return the next event, or None if none arrives within timeout seconds. Raise Error if the watch is closed.
 
+        Even poll(0) returns an event that has already arrived.
         After a timeout, a background thread keeps waiting, and the next call returns its event.
         """
         if not timeout >= 0:
@@ -141,12 +144,19 @@ class Watch:
             if timeout == math.inf and not self._pending:
                 return self._read_exclusively(None)
             pending = self._pending or self._start_pending()
-            if not pending.wait(timeout):
-                return None
+            while not pending.wait(timeout):
+                if self._is_drained():
+                    return None
+                timeout = _DRAIN_SECONDS
             self._pending = None
             if pending.error:
                 raise pending.error
             return pending.event
+
+    def _is_drained(self) -> bool:
+        """Report whether the pending read waits for the network, and not just for its turn to run."""
+        stream = self._stream
+        return stream is None or stream[0].is_drained
 
     def _start_pending(self) -> _PendingRead:
         def run() -> None:
@@ -234,6 +244,7 @@ class Watch:
         path = self._path if self._after is None else f"{self._path}&after={self._after:d}"
         connection = self._transport.connect(endpoint, deadline)
         connection.timeout = max(connection.timeout, _TIMEOUT_MIN)
+        connection.is_polled = True
         try:
             response = connection.request("GET", path, self._transport.headers)
             if response.status != 200:
