@@ -123,8 +123,8 @@ func (m *Member) call(ctx context.Context, w core.Write, start func(core.Write) 
 	}
 	// When the member stops, the calls in flight return, which in turn admits and ends those that wait here.
 	size := int64(callBytes + writeBytes(w))
-	if err := m.inFlight.Acquire(ctx, size); err != nil {
-		return core.Write{}, err
+	if m.inFlight.Acquire(ctx, size) != nil {
+		return core.Write{}, ctxerr.Cause(ctx)
 	}
 	defer m.inFlight.Release(size)
 	var id core.RequestID
