@@ -65,7 +65,7 @@ full: ## the tests that have more seeds and larger sizes, at full size, and thos
 	VIEWLINE_PORTABLE_IO=1 go test -vet=off ./replication/raft -run 'WAL|Prefix|Damaged'
 
 all-calls: ## inject every fault at every call of the operations of many steps; the other tiers inject a sample
-	VIEWLINE_TEST_ALL_CALLS=1 go test -vet=off -timeout 1h $$(grep -rl --include='*_test.go' 'failcall\.Run' . | xargs -n1 dirname | sort -u)
+	VIEWLINE_TEST_ALL_CALLS=1 go test -vet=off -timeout 1h $$(grep -rl --include='*_test.go' 'failcall\.Run\|VIEWLINE_TEST_ALL_CALLS' . | xargs -n1 dirname | sort -u)
 
 mutants: ## disable each safety rule, and check that a test detects it; MUTANTS="./sim/group -v" selects packages and flags
 	go run ./internal/mutants $(TOOLS)/mutants
