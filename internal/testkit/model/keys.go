@@ -3,6 +3,7 @@ package model
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -50,6 +51,8 @@ func (r *run) get(ctx context.Context) error {
 	read := r.reader.GetMulti
 	if r.tx != nil && r.w.below(8) == 0 {
 		read = r.tx.GetMultiForUpdate
+	} else if len(keys) == 1 && r.w.below(2) == 0 {
+		read = r.getOne
 	}
 	values, err := read(ctx, keys...)
 	for i, v := range values {
@@ -59,6 +62,15 @@ func (r *run) get(ctx context.Context) error {
 		})
 	}
 	return err
+}
+
+// getOne is GetMulti for one key, by way of Get and ErrNotFound.
+func (r *run) getOne(ctx context.Context, keys ...string) ([]clerk.Value, error) {
+	value, err := r.reader.Get(ctx, keys[0])
+	if err != nil && !errors.Is(err, clerk.ErrNotFound) {
+		return nil, err
+	}
+	return []clerk.Value{{Present: err == nil, Bytes: value}}, nil
 }
 
 func (r *run) scan(ctx context.Context) error {

@@ -34,7 +34,9 @@ func (w *Workload) holdLease(ctx context.Context, c *client) {
 	lock, err := lease.New(c.Clerk, leaseName, lease.Options{Owner: owner, Lasts: ttl})
 	var term *lease.Term
 	if err == nil {
-		term, err = pick(w, lock.Acquire, lock.TryAcquire)(ctx)
+		acquiring, stop := w.cancelSometimes(ctx)
+		term, err = pick(w, lock.Acquire, lock.TryAcquire)(acquiring)
+		stop()
 	}
 	if err != nil {
 		if !errors.Is(err, lease.ErrHeld) {

@@ -78,7 +78,7 @@ func (r *record) addResult(kind string, arguments, got any, err error, replay fu
 
 // finish stores a record, unless the error of its call means that it had no effect.
 func (w *Workload) finish(r *record, err error) {
-	if unknown, ok := errors.AsType[*clerk.UnknownError](err); ok {
+	if unknown := unknownOutcome(err); unknown != nil {
 		r.ts, r.unknown = 0, unknown.Attempt
 	} else if err != nil {
 		return
@@ -162,6 +162,8 @@ func (w *Workload) transact(ctx context.Context, c *client, caller int) {
 	timeoutMax := pick(w, 300*time.Millisecond, 3*time.Second, 3*time.Second)
 	ctx, cancel := context.WithTimeout(ctx, w.between(time.Millisecond, timeoutMax))
 	defer cancel()
+	ctx, stop := w.cancelSometimes(ctx)
+	defer stop()
 	var err error
 	switch choice := w.below(10); {
 	case choice == 0 && !r.blind:
@@ -181,6 +183,9 @@ func (w *Workload) transact(ctx context.Context, c *client, caller int) {
 	}
 	if r.kind == view && r.ts < w.began {
 		return // the table did not exist yet
+	}
+	if err != nil && !errors.Is(ctx.Err(), context.Canceled) {
+		w.lastError.Store(&err)
 	}
 	w.Tolerate("a transaction", err)
 	w.finish(&r.record, err)

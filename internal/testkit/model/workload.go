@@ -45,6 +45,8 @@ type Workload struct {
 	clients []*client
 	ledger  ledger
 	mix     atomic.Pointer[mix] // of the current phase
+	// lastError is that of the latest transaction that has failed without being cancelled.
+	lastError atomic.Pointer[error]
 
 	began  txn.Timestamp // the table exists from then on
 	stop   context.CancelFunc
