@@ -80,6 +80,9 @@
 //		... // if err is nil, outcome.Committed is the final answer
 //	}
 //
+// An error describes only its own call. If the context has ended, it matches the context's error and the program's own
+// causes. An error of this module in the cause, such as that of another call in an errgroup, appears only in the text.
+//
 // # Concurrency and dependencies
 //
 // A Clerk is safe for concurrent use. A Txn or a Snapshot must be used by one goroutine.

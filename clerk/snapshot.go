@@ -30,7 +30,8 @@ type Snapshot struct {
 }
 
 // View runs a read-only function on a snapshot that contains every commit acknowledged before the call. View never
-// conflicts with other transactions. The function runs once, and its error is returned unchanged.
+// conflicts with other transactions. The function runs once, and its error is returned unchanged, except that no
+// error of this module matches through the cause of ctx.
 func (c *Clerk) View(ctx context.Context, read func(*Snapshot) error) error {
 	began, watch := c.beginView()
 	defer c.reportTiming(watch)
