@@ -259,7 +259,7 @@ bench-postgres: build ## compare with replicated PostgreSQL in interleaved runs:
 	cd bench/peers && go test -tags e2e -run Postgres ./internal/compare && go build -o $(TOOLS)/bench-postgres ./postgres
 	$(TOOLS)/bench-postgres --viewline $(TOOLS)/viewline $(PEERS)
 
-bench-release: ## compare this tree with the latest release: about 15 minutes, resumable; ROWS=txn1,shards8 selects loads, RELEASE="3b84b0c5 6 --shards 2" sets the release, pairs and flags, NEW another commit or program, and NEW_ENV its environment
+bench-release: ## compare this tree with the latest release: about 15 minutes, resumable; ROWS=txn1,shards8 selects loads, RELEASE="c8f2caf8 6 --shards 2" sets the release, pairs and flags, NEW another commit or program, and NEW_ENV its environment
 	scripts/bench-release.sh $(RELEASE)
 
 bench-protocols: ## compare VR with Raft, one difference at a time, and rewrite docs/guide/VR-OR-RAFT.md: twelve minutes, resumable; PROTOCOLS="--help" lists flags

@@ -16,7 +16,7 @@
 #   backup   Both versions add to one backup destination, and each restores it into nodes of the other.
 #   python   The release's Python client passes its own tests against the gateway and the nodes of this tree.
 #   tables   Programs built with the release and with this tree write one table with different structs, while nodes restart. Its indexes stay
-#            correct, and the release's program is refused once the table has a version.
+#            correct. Each respects a version that the other has given the table; 1.0.0, which has no versions, is refused.
 # Without a RELEASE, checks that mostly repeat others are left out: api runs only for the latest release, which is compatible with the earlier
 # ones, and wire and upgrade each run on one backend, which alternates between releases. The Python client's failover
 # test is left out too, and tables runs on one backend.
@@ -31,7 +31,7 @@ jobs=${JOBS:-$(($(getconf _NPROCESSORS_ONLN) + 1))}
 ports_each=9 # the most that a scenario needs
 
 known=$(basename -s .tar.gz cluster/testdata/releases/*.tar.gz | xargs)
-latest=3b84b0c5
+latest=c8f2caf8
 all_steps="api joined wire rolling upgrade moves backup python tables"
 releases=() steps=() thorough=true
 for argument in "$@"; do
@@ -152,7 +152,7 @@ wire() { # wire RELEASE OLD-BINARY NEW-BINARY BACKEND
   "$2" put --timeout 30s first value
   "$3" put --timeout 30s second value
   for replica in 2 3; do
-    for group in 0 1 2; do moved "$3" "$group" "$replica"; done | sale "$1"
+    for group in 0 1 2; do moved "$3" "$group" "$replica"; done | sale "$1" "$2" "$replica"
     for client in "$2" "$3"; do
       test "$("$client" get first)" = value
       printf 'get first\nput "by %s" 1\nput second value\n' "$replica" | "$client" txn >/dev/null
@@ -164,8 +164,12 @@ wire() { # wire RELEASE OLD-BINARY NEW-BINARY BACKEND
   echo "nodes and clients of $1 and of today work together on $4"
 }
 
-sale() { # sale RELEASE: for the latest release, sells a stock with bounded adds; the last items when the input ends
-  if [ "$1" = "$latest" ]; then "$work/today-load" buy; else cat; fi
+sale() { # sale RELEASE OLD-BINARY NEXT-PRIMARY: sells a stock with bounded adds; the last items when the input ends
+  case $1-$3 in
+  "$latest"-2) "$2-load" buy ;; # replica 2 is today's
+  "$latest"-3 | 3b84b0c5-*) "$work/today-load" buy ;; # 3b84b0c5 is the last release whose nodes refuse bounded adds
+  *) cat ;;
+  esac
 }
 
 load() { # load CLIENT-BINARY...: begins a load by a client of each, and adds to $histories
@@ -336,11 +340,27 @@ tables() { # tables RELEASE OLD-BINARY NEW-BINARY BACKEND
   for writer in "${loads[@]}"; do kill "$writer"; wait "$writer"; done
   if "$new" retagged put; then exit 1; fi
   "$old" first check
-  "$new" versioned put
-  if "$old" first put 2>"$directory/refused"; then exit 1; fi
-  grep 'has format 2' "$directory/refused"
+  if [ "$1" = 3b84b0c5 ]; then
+    "$new" version1 put
+    put_refused 'has format 2' "$old" first
+  else
+    "$old" version1 put
+    put_refused 'has version 1' "$new" second
+    "$new" version1 put
+    "$old" version1 put
+    "$new" version2 put
+    put_refused 'has version 2' "$old" version1
+    "$old" version2 put
+    "$old" first check
+  fi
   "$new" second check
   echo "programs of $1 and of today shared a table on $4"
+}
+
+put_refused() { # put_refused TEXT PROGRAM ROWS: the program's write to the table must fail with this text
+  if "$2" "$3" put 2>"$directory/refused"; then return 1; fi
+  cat "$directory/refused"
+  grep -q "$1" "$directory/refused"
 }
 
 refused() { # refused TEXT COMMAND...: the command must fail before its timeout, with this text and no result
@@ -377,6 +397,7 @@ python_client() { # python_client RELEASE
   local modules=(test_store test_network test_tls)
   if $thorough; then modules+=(test_failover); fi
   cd "$work/$1/clients/python/tests"
+  if [ -e test_turns.py ]; then modules+=(test_turns); fi
   VIEWLINE_TEST_BINARY=$work/today PYTHONPATH=../src python3 -B -S -m unittest "${modules[@]}"
   echo "the Python client of $1 passes its tests with today's gateway"
 }

@@ -25,7 +25,7 @@ import (
 // nodes also have 40 keys late/N, which with VR are only in the journals.
 func TestReleasedJoinedClusters(t *testing.T) {
 	defer network.PinToMemory()()
-	for _, release := range []string{"aac153e8", "3b84b0c5"} {
+	for _, release := range []string{"aac153e8", "3b84b0c5", "c8f2caf8"} {
 		t.Run(release, func(t *testing.T) {
 			testReleasedJoinedClusters(t, testutil.Unpack(t, filepath.Join("testdata", release+"-joined.tar.gz")))
 		})

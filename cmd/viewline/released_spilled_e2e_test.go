@@ -21,12 +21,19 @@ import (
 	"github.com/viewline/viewline/table"
 )
 
-// TestReleasedSpilledClusters reads what 3b84b0c5 wrote on each backend: three joined nodes with the wal, hash tags and
-// 32 MiB for each shard, which were killed after shards 1 and 2 had spilled. They hold the table items, and 40 keys
+// TestReleasedSpilledClusters reads what each release wrote on each backend: three joined nodes with the wal, hash tags
+// and 32 MiB for each shard, which were killed after shards 1 and 2 had spilled. They hold the table items, and 40 keys
 // late/N. The archive's client.go.txt wrote the data, and printed the file expected.
 func TestReleasedSpilledClusters(t *testing.T) {
 	defer network.PinToMemory()()
-	archive := testutil.Unpack(t, filepath.Join("testdata", "3b84b0c5-spilled.tar.gz"))
+	for _, release := range []string{"3b84b0c5", "c8f2caf8"} {
+		t.Run(release, func(t *testing.T) {
+			testReleasedSpilledClusters(t, testutil.Unpack(t, filepath.Join("testdata", release+"-spilled.tar.gz")))
+		})
+	}
+}
+
+func testReleasedSpilledClusters(t *testing.T, archive string) {
 	for backend, firstPort := range map[string]int{"vr": 28101, "raft": 28201} {
 		runReleased(t, backend, func(t *testing.T) {
 			directory := filepath.Join(archive, backend)

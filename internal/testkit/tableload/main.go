@@ -1,11 +1,11 @@
 // Command tableload uses one table as different releases of an application would. scripts/promises.sh builds it with
-// release 1.0.0 and with this tree, so it uses only the API of that release.
+// each release from 1.0.0 on and with this tree, so it uses only the API of 1.0.0.
 //
 //	tableload ROWS write    change random rows until SIGTERM
 //	tableload ROWS put      change one row
 //	tableload ROWS check    compare each index with the rows
 //
-// ROWS selects the struct: first, second, retagged, or versioned, which is second with a version.
+// ROWS selects the struct: first, second, or retagged. version1 and version2 are second with that version.
 // VIEWLINE_COORDINATORS and VIEWLINE_IDENTITY select the cluster.
 package main
 
@@ -46,7 +46,7 @@ type retagged struct {
 
 const rowCount = 20
 
-var errUsage = errors.New("usage: tableload first|second|retagged|versioned write|put|check")
+var errUsage = errors.New("usage: tableload first|second|retagged|version1|version2 write|put|check")
 
 func main() {
 	if err := run(os.Args[1:]); err != nil {
@@ -68,8 +68,9 @@ func run(arguments []string) error {
 		return use(definition, arguments[1], func(id, code int) first { return first{id, code, group()} })
 	case "retagged":
 		return use(definition, arguments[1], func(id, code int) retagged { return retagged{id, code, group()} })
-	case "versioned":
-		reflect.ValueOf(&definition).Elem().FieldByName("Version").SetInt(1) // 1.0.0 lacks the field
+	case "version1", "version2":
+		version := map[string]int64{"version1": 1, "version2": 2}[arguments[0]]
+		reflect.ValueOf(&definition).Elem().FieldByName("Version").SetInt(version) // 1.0.0 lacks the field
 		fallthrough
 	case "second":
 		return use(definition, arguments[1], func(id, code int) second {
