@@ -36,7 +36,7 @@ func (t *Table[R]) Watch(
 	changes := t.clerk.Watch(ctx, after, options, tuplesUnder(packed)) // a watch from 0 starts here, not in the loop
 	return func(yield func(Event[R], error) bool) {
 		w := &rowWatch[R]{table: t, marks: options.Marks, yield: func(event Event[R], err error) bool {
-			if err == nil && ctx.Err() != nil { // the clerk is about to report the end of ctx
+			if event.Mark != 0 && ctx.Err() != nil { // only the clerk's error follows, so no Mark passes a dropped row
 				return true
 			}
 			return yield(event, err) && err == nil
