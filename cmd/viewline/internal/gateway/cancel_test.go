@@ -106,7 +106,8 @@ func TestCancelWorksAtABusyShard(t *testing.T) {
 	onBackends(t, 1, func(t *testing.T, f *fixture) {
 		options := f.options
 		options.Clerk.DialOptions = append(f.cluster.ClerkOptions().DialOptions, grpc.WithChainStreamInterceptor(func(
-			ctx context.Context, d *grpc.StreamDesc, c *grpc.ClientConn, method string, open grpc.Streamer, o ...grpc.CallOption,
+			ctx context.Context, d *grpc.StreamDesc, c *grpc.ClientConn, method string, open grpc.Streamer,
+			o ...grpc.CallOption,
 		) (grpc.ClientStream, error) {
 			stream, err := open(ctx, d, c, method, o...)
 			return narrowStream{stream}, err
@@ -151,8 +152,8 @@ func checkCopies(t *testing.T, seed uint64, gateways []*fixture) (placed bool) {
 	random, f := rand.New(rand.NewPCG(seed, 0)), gateways[0]
 	stock, order := fmt.Sprint("stock", seed), fmt.Sprint("order", seed)
 	f.put(stock, fmt.Sprint(random.IntN(3)))
-	writes := fmt.Sprintf(`{"op": "append", "key": %q, "value": "x"}, {"op": "add", "key": %q, "number": -1, "lower": 0}`,
-		order, stock)
+	writes := fmt.Sprintf(`{"op": "append", "key": %q, "value": "x"},
+		{"op": "add", "key": %q, "number": -1, "lower": 0}`, order, stock)
 	body := `{"writes": [` + writes + `]}`
 	switch c := f.newTurn(); random.IntN(4) {
 	case 0:
@@ -194,6 +195,7 @@ func checkCopies(t *testing.T, seed uint64, gateways []*fixture) (placed bool) {
 	send(f, "/v1/commit", body, DefaultTimeout)
 	r := f.try("GET", "/v1/keys/"+order, "")
 	placed = r.status == http.StatusOK
-	require.Equal(t, []bool{placed, !placed, placed}, []bool{applied.Load(), notApplied.Load(), r.body == "x"}, "seed %d", seed)
+	require.Equal(t, placed, r.body == "x", "seed %d: placed more than once", seed)
+	require.Equal(t, []bool{placed, !placed}, []bool{applied.Load(), notApplied.Load()}, "seed %d", seed)
 	return placed
 }

@@ -25,7 +25,10 @@ func TestAFailureNamesItsKeyAndValue(t *testing.T) {
 		f.put("empty", "")
 		f.put("n", "3")
 		for i, row := range []struct{ body, want string }{
-			{`{"expect": [{"key": {"base64": "/w=="}, "value": ""}]}`, `"condition_failed" {"base64":"/w=="} {"base64":"/g=="}`},
+			{
+				`{"expect": [{"key": {"base64": "/w=="}, "value": ""}]}`,
+				`"condition_failed" {"base64":"/w=="} {"base64":"/g=="}`,
+			},
 			{`{"expect": [{"key": "absent", "value": ""}]}`, `"condition_failed" "absent" null`},
 			{`{"expect": [{"key": "empty", "value": null}]}`, `"condition_failed" "empty" ""`},
 			{`{"expect": [{"key": "n", "value": "3"}, {"key": "n", "value": "4"}]}`, `"condition_failed" "n" "3"`},
