@@ -305,6 +305,7 @@ func headerMessage(header history.Header) *pb.CheckpointHeader {
 			ImportHorizon: uint64(header.ImportHorizon), Enabled: header.MovesEnabled,
 		}
 	}
+	message.Lineage, message.CopyLineage = lineageMessage(header.Lineage), lineageMessage(header.CopyLineage)
 	return message
 }
 
@@ -382,6 +383,7 @@ func parseHeader(message *pb.CheckpointHeader) (history.Record, error) {
 		VersionHorizon: txn.Timestamp(message.GetVersionHorizon()), RecordHorizon: txn.Timestamp(message.GetRecordHorizon()),
 		ReadStampLow: txn.Timestamp(message.GetReadStampLow()), Owned: message.GetOwns(), MapVersion: message.GetMapVersion(),
 		Slots: slots, Plan: plan, InvariantBreaks: message.GetInvariantBreaks(),
+		Lineage: parseLineage(message.GetLineage()), CopyLineage: parseLineage(message.GetCopyLineage()),
 	}, err
 }
 

@@ -220,7 +220,7 @@ func TestOptionsAreChecked(t *testing.T) {
 		"shard":         func(o *Options) { o.Shard = 0 },
 		"replica":       func(o *Options) { o.Replica = 0 },
 		"router":        func(o *Options) { o.Router = nil },
-		"format":        func(o *Options) { o.Format = history.FormatSpill + 1 },
+		"format":        func(o *Options) { o.Format = history.FormatNewest + 1 },
 		"version lag":   func(o *Options) { o.VersionHorizonLag = time.Second },
 		"record lag":    func(o *Options) { o.RecordHorizonLag = time.Second },
 		"in-doubt age":  func(o *Options) { o.InDoubtAge = -1 },

@@ -3,6 +3,7 @@ package shardserver
 import (
 	"math"
 
+	"github.com/viewline/viewline/internal/lineage"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"
@@ -22,6 +23,7 @@ func dropOperation(drop history.Drop) *pb.ShardOperation {
 
 func importMessage(page *history.Import) *pb.ImportOperation {
 	message := &pb.ImportOperation{Move: page.Move, From: positionMessage(page.From), To: positionMessage(page.To), Horizon: uint64(page.Horizon)}
+	message.Lineage = lineageMessage(page.Lineage)
 	for _, object := range page.Objects {
 		one := objectMessage(object)
 		for _, version := range one.GetVersions() {
@@ -40,6 +42,20 @@ func parsePosition(message *pb.CopyPosition) history.CopyPosition {
 	return history.CopyPosition{
 		UpTo: txn.Timestamp(message.GetUpTo()), Key: string(message.GetKey()), KeyUpTo: txn.Timestamp(message.GetKeyUpTo()), AllKeys: message.GetAllKeys(),
 	}
+}
+
+func lineageMessage(spans lineage.Lineage) (messages []*pb.TermSpan) {
+	for _, span := range spans {
+		messages = append(messages, &pb.TermSpan{Id: span.Term, After: uint64(span.After), UpTo: uint64(span.UpTo)})
+	}
+	return messages
+}
+
+func parseLineage(messages []*pb.TermSpan) (spans lineage.Lineage) {
+	for _, m := range messages {
+		spans = append(spans, lineage.Span{Term: m.GetId(), After: txn.Timestamp(m.GetAfter()), UpTo: txn.Timestamp(m.GetUpTo())})
+	}
+	return spans
 }
 
 // parsePhase keeps an invalid phase invalid.
@@ -75,7 +91,7 @@ func reassignment(move uint64, final bool, own *history.AssignSlots) *history.Re
 func parseImport(message *pb.ImportOperation) (page history.Import, err error) {
 	page = history.Import{
 		Move: message.GetMove(), From: parsePosition(message.GetFrom()), To: parsePosition(message.GetTo()), Horizon: txn.Timestamp(message.GetHorizon()),
-		Objects: make([]history.Object, len(message.GetObjects())),
+		Objects: make([]history.Object, len(message.GetObjects())), Lineage: parseLineage(message.GetLineage()),
 	}
 	for i, object := range message.GetObjects() {
 		if page.Objects[i], err = parseObject(object); err != nil {

@@ -69,7 +69,7 @@ func endOperation(end *pb.EndTxnRequest) *pb.ShardOperation {
 func beginTermOperation(term history.BeginTerm) *pb.ShardOperation {
 	body := &pb.LeadOperation{
 		Number: term.Number, View: term.View, Floor: uint64(term.Floor),
-		Format: term.Format, EnableMoves: term.EnableMoves,
+		Format: term.Format, EnableMoves: term.EnableMoves, Id: term.ID,
 	}
 	message := &pb.ShardOperation{Body: &pb.ShardOperation_LeadOperation{LeadOperation: body}}
 	if r := term.Reassign; r != nil {
@@ -382,7 +382,7 @@ func parseOperation(message *pb.ShardOperation) (history.Operation, error) {
 func parseBeginTerm(term *pb.LeadOperation) history.BeginTerm {
 	return history.BeginTerm{
 		Number: term.GetNumber(), View: term.GetView(), Floor: txn.Timestamp(term.GetFloor()),
-		Format: term.GetFormat(), EnableMoves: term.GetEnableMoves(),
+		Format: term.GetFormat(), EnableMoves: term.GetEnableMoves(), ID: term.GetId(),
 	}
 }
 

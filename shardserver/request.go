@@ -53,7 +53,8 @@ func (s *Server) HandleFrom(
 	})
 }
 
-// handler serves a parsed request. It is a readCall, watchCall, prepareCall, decisionCall, reserveCall or moveCall.
+// handler serves a parsed request. It is a readCall, watchCall, termsCall, prepareCall, decisionCall, reserveCall or
+// moveCall.
 type handler interface{ begin() }
 
 // parse decodes and checks a request. It runs outside the event loop.
@@ -67,6 +68,8 @@ func (c *call) parse(request *pb.Request) (handler, error) {
 		return c.parseScan(body.Scan)
 	case *pb.Request_Watch:
 		return c.parseWatch(body.Watch)
+	case *pb.Request_Terms:
+		return &termsCall{call: c, request: body.Terms}, nil
 	case *pb.Request_PrepareTxn:
 		return c.parsePrepare(body.PrepareTxn, false)
 	case *pb.Request_PrepareNow: // with a shard-assigned timestamp

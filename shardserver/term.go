@@ -144,6 +144,9 @@ func (s *Server) proposeTerm(v *view, floor txn.Timestamp) {
 		next.Format = s.options.Format
 		next.EnableMoves = s.options.MovesEnabled && next.Format > history.FormatMoves
 	}
+	if max(next.Format, s.state.Format()) >= history.FormatLineage {
+		next.ID = max(s.options.Env.Uint64(), 1)
+	}
 	s.proposeInternal(v.number, beginTermOperation(next), next, func(tookEffect bool, err error) {
 		switch {
 		case err != nil:

@@ -58,7 +58,7 @@ func TestUpgradeFromFormat1(t *testing.T) {
 
 		require.ErrorIs(t, upgrade(t, servers[0], 2, 2), ErrNotServing, "of another view")
 		require.ErrorIs(t, upgrade(t, servers[1], 1, 2), ErrNotServing, "a backup")
-		require.ErrorIs(t, upgrade(t, servers[0], 1, history.FormatSpill+1), ErrFormat)
+		require.ErrorIs(t, upgrade(t, servers[0], 1, history.FormatNewest+1), ErrFormat)
 		require.NoError(t, upgrade(t, servers[0], 1, 1), "the shard already has format 1")
 
 		c.setCoordinatorErr(errUnreachable) // the new term cannot get a floor

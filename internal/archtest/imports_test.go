@@ -59,7 +59,7 @@ var pure = []string{
 	"txn", "txn/commit", "txn/terminate", "txn/history", "txn/internal/delivery", "check", "keys",
 	"replication/vr/core", "replication/vr/transfer", "replication/vr/force", "coordinator/state",
 	"replication/sessions/table", "replication/register/internal/core", "internal/access/grants",
-	"internal/omit", "internal/placement", "internal/rows", "internal/spec", "internal/roster", "internal/plan", "internal/health",
+	"internal/lineage", "internal/omit", "internal/placement", "internal/rows", "internal/spec", "internal/roster", "internal/plan", "internal/health",
 }
 
 // impure lists what a pure package may not import, with the reason for the error message.

@@ -32,6 +32,7 @@ type cluster struct {
 	params      Params
 	world       *virtual.World
 	random      *virtual.Random
+	termIDs     virtual.Random   // see shardEnv
 	operator    *virtual.Process // drives the test; it never fails and is not part of the cluster
 	machines    []*virtual.Machine
 	layout      *pb.ShardMap

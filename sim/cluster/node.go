@@ -190,11 +190,20 @@ func (n *node) runCoordinator(p *virtual.Process) error {
 	return n.serve(p, replica, s)
 }
 
+// shardEnv gives a shard server its own random numbers. They are only IDs of terms, and must not change a schedule.
+type shardEnv struct {
+	*virtual.Process
+	termIDs *virtual.Random
+}
+
+func (e shardEnv) Uint64() uint64 { return e.termIDs.Uint64() }
+
 func (n *node) runShard(p *virtual.Process) error {
 	router := n.connect(p)
 	params := &n.cluster.params
 	s, err := shardserver.New(shardserver.Options{
-		Shard: txn.ShardID(n.group.id), Replica: replication.ReplicaID(n.id), Router: shardserver.OverRoute(router), Env: p,
+		Shard: txn.ShardID(n.group.id), Replica: replication.ReplicaID(n.id), Router: shardserver.OverRoute(router),
+		Env:    shardEnv{Process: p, termIDs: &n.cluster.termIDs},
 		Format: params.Format, MovesEnabled: params.MoveEvery > 0, Trace: n.probe, Disk: n.spillDisk(p),
 		AddressOf:  n.addressOf,
 		InDoubtAge: params.InDoubtAge, RedriveAge: params.RedriveAge,
@@ -227,7 +236,11 @@ func (n *node) serve(p *virtual.Process, replica *vr.Replica, handler rpc.Handle
 	n.hosted.Settled = func() bool { return true } // as with VR
 	n.hosted.StreamHandler, _ = handler.(rpc.StreamHandler)
 	if n.host != nil {
-		n.hosted.Formats = fixedFormat{replica, n.cluster.params.Format}
+		format := n.cluster.params.Format
+		if n.group.id == 0 {
+			format = min(format, state.FormatNewest)
+		}
+		n.hosted.Formats = fixedFormat{replica, format}
 		n.hosted.Handover, _ = handler.(rpc.HandoverPreparer)
 		return n.host.sessions.AddReplica(*n.hosted)
 	}

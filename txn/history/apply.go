@@ -79,6 +79,7 @@ func (s *State) applyBeginTerm(o BeginTerm) {
 	if o.Number != s.term+1 { // rule: TermSuccession
 		return
 	}
+	before := s.termStart()
 	s.changed = true
 	s.term, s.termView = o.Number, o.View
 	s.floor, s.commits = max(s.floor, o.Floor), 0
@@ -94,6 +95,7 @@ func (s *State) applyBeginTerm(o BeginTerm) {
 	if o.Reassign != nil {
 		s.reassign(o.Reassign)
 	}
+	s.beginSpan(o.ID, before)
 }
 
 func (s *State) applyAssignSlots(o AssignSlots) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidwall/btree"
 
+	"github.com/viewline/viewline/internal/lineage"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/txn"
 )
@@ -49,6 +50,8 @@ type Header struct {
 	ImportHorizon txn.Timestamp
 	// MovesEnabled is set only above FormatMoves, which implies it.
 	MovesEnabled bool
+	// Lineage and CopyLineage, that of the keys being imported, are empty before FormatLineage.
+	Lineage, CopyLineage []lineage.Span
 }
 
 // Object holds some or all versions of one key, newest first.
@@ -125,6 +128,7 @@ func (s *State) snapshotData() snapshotData {
 			RecordHorizon: s.records.horizon, ReadStampLow: s.keyReads.lowWater, Owned: s.hasSlots,
 			MapVersion: s.mapVersion, Slots: s.slots, Plan: s.plan, InvariantBreaks: s.invariantBreaks, Format: s.format, Commits: s.commits,
 			Move: s.move, ImportHorizon: s.importHorizon, MovesEnabled: s.movesEnabled && s.format > FormatMoves,
+			Lineage: s.lineage, CopyLineage: s.copyLineage,
 		},
 		objects: s.objects.pages, archive: s.versions.archive, line: s.line.byTS, records: s.records.view(),
 		base: s.versions.base,
@@ -412,6 +416,9 @@ func (r *restorer) header(h Header) error {
 	case h.Move.Phase > MoveDropping || h.Format < FormatMoves && (h.Move != Move{} || h.ImportHorizon != 0),
 		h.Format <= FormatMoves && h.MovesEnabled:
 		return checkpointError("an invalid move for format %d", h.Format)
+	case !lineage.IsValid(h.Lineage) || !lineage.IsValid(h.CopyLineage),
+		h.Format < FormatLineage && len(h.Lineage)+len(h.CopyLineage) > 0:
+		return checkpointError("an invalid lineage for format %d", h.Format)
 	case h.Format == formatFirst && h.Commits > 0 || h.Format > formatFirst && h.ReadStampLow > 0:
 		return checkpointError("commit count %d or read timestamp %d is invalid in format %d", h.Commits, h.ReadStampLow, h.Format)
 	case max(h.VersionHorizon, h.RecordHorizon) > h.Threshold:
@@ -422,6 +429,7 @@ func (r *restorer) header(h Header) error {
 	s.versions.horizon, s.records.horizon, s.keyReads.lowWater = h.VersionHorizon, h.RecordHorizon, h.ReadStampLow
 	s.invariantBreaks, s.format, s.commits = h.InvariantBreaks, h.Format, h.Commits
 	s.move, s.importHorizon = h.Move, h.ImportHorizon
+	s.lineage, s.copyLineage = h.Lineage, h.CopyLineage
 	s.movesEnabled = h.MovesEnabled || h.Format == FormatMoves
 	s.versions.setFormat(s.format)
 	if h.Owned {

@@ -57,6 +57,7 @@ func (s *State) Export(request Export) (Import, error) {
 	if !from.AllKeys && e.page.To.UpTo == upTo {
 		e.addKeys()
 	}
+	e.page.Lineage = s.lineage.Between(from.UpTo, e.page.To.UpTo)
 	return e.page, nil
 }
 

@@ -18,7 +18,7 @@ import (
 // term (After), and has no effect unless exactly that many have committed.
 //
 // The constants below name what each later format adds.
-const FormatNewest = 8
+const FormatNewest = 9
 
 const (
 	formatFirst = 1
@@ -46,6 +46,8 @@ const (
 	FormatMoves = 7
 	// FormatSpill is the first format in which a replica may keep its compacted keys on disk.
 	FormatSpill = 8
+	// FormatLineage is the first format in which terms have IDs; see State.TermsAt.
+	FormatLineage = 9
 )
 
 // FormatForPlan returns the first format in which AssignSlots may have the given plan.

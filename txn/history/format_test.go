@@ -180,7 +180,7 @@ func TestUpgrade(t *testing.T) {
 	require.Equal(t, s.Hash(), restored.Hash())
 
 	breaks := s.Counters().InvariantBreaks
-	s.apply(BeginTerm{Number: s.Term() + 1, Format: FormatSpill + 1})
+	s.apply(BeginTerm{Number: s.Term() + 1, Format: FormatNewest + 1})
 	s.apply(PrepareTxn{Lead: s.Term(), Txn: s.txn(25, 70).read("a").Transaction, Decided: true, After: 2})
 	require.Equal(t, breaks+2, s.Counters().InvariantBreaks)
 	require.Equal(t, uint32(FormatNewest), s.Format())
@@ -261,7 +261,7 @@ func TestRestoreRefusesAnotherFormat(t *testing.T) {
 		return append([]Record{h}, all[1:]...)
 	}
 	for name, damaged := range map[string][]Record{
-		"a future format":                        header(func(h *Header) { h.Format = FormatSpill + 1 }),
+		"a future format":                        header(func(h *Header) { h.Format = FormatNewest + 1 }),
 		"commits in format 1":                    header(func(h *Header) { h.Format, h.Commits = 0, 1 }),
 		"read timestamps":                        append(all[:len(all):len(all)], ReadStamp{OID: "a", TS: 100}),
 		"a low-water mark":                       header(func(h *Header) { h.ReadStampLow = 1 }),

@@ -6,6 +6,7 @@ import (
 	"hash"
 	"slices"
 
+	"github.com/viewline/viewline/internal/lineage"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -72,6 +73,10 @@ func (d *digest) header(h Header) {
 	if h.Format > FormatMoves {
 		d.numbers(flag(h.MovesEnabled))
 	}
+	if h.Format >= FormatLineage {
+		d.lineage(h.Lineage)
+		d.lineage(h.CopyLineage)
+	}
 	d.buffer = slices.Grow(d.buffer, 8*len(h.Slots))
 	for _, slot := range h.Slots {
 		d.numbers(uint64(slot))
@@ -89,6 +94,13 @@ func (d *digest) header(h Header) {
 	for _, pin := range h.Plan.Pins {
 		d.numbers(uint64(pin.Slot))
 		d.text(pin.OID)
+	}
+}
+
+func (d *digest) lineage(spans lineage.Lineage) {
+	d.numbers(uint64(len(spans)))
+	for _, span := range spans {
+		d.numbers(span.Term, uint64(span.After), uint64(span.UpTo))
 	}
 }
 

@@ -3,6 +3,7 @@ package history
 import (
 	"slices"
 
+	"github.com/viewline/viewline/internal/lineage"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/txn"
 )
@@ -78,6 +79,8 @@ type Import struct {
 	Horizon txn.Timestamp
 	// Objects are installed in this order. Their Installed fields are ignored.
 	Objects []Object
+	// Lineage is the source's, from From.UpTo to To.UpTo. It is ignored before FormatLineage.
+	Lineage []lineage.Span
 }
 
 // Drop deletes keys that the shard does not serve after a move was decided. It exists from FormatMoves on, and must
@@ -189,6 +192,7 @@ func (s *State) applyImport(op txn.OpNumber, o *Import) {
 	}
 	s.changed = true
 	s.move = Move{Number: o.Move, Phase: MoveImporting, Position: o.To, Horizon: max(s.move.Horizon, o.Horizon)}
+	s.importLineage(o)
 	for _, object := range o.Objects {
 		s.versions.importVersions(op, object)
 	}
@@ -281,7 +285,7 @@ func (s *State) applyDrop(op txn.OpNumber, o *Drop) {
 			s.versions.drop(oid, op)
 		}
 	}
-	s.changed, s.move = true, Move{Number: o.Move}
+	s.changed, s.move, s.copyLineage = true, Move{Number: o.Move}, nil
 	if !o.Last {
 		s.move.Phase, s.move.Position.Key = MoveDropping, o.Next
 	}

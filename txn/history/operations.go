@@ -25,6 +25,8 @@ type BeginTerm struct {
 	EnableMoves bool
 	// Reassign, if set, changes the shard's slots for a move. The term begins even if that has no effect.
 	Reassign *Reassignment
+	// ID is a random number that identifies the term from FormatLineage on; see State.TermsAt.
+	ID uint64
 }
 
 // PrepareTxn puts an attempt on the history line if it passes validation. Lead is the term in which it was admitted.

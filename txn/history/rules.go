@@ -269,6 +269,17 @@ const (
 	// RulePrefetchedBounds: a bounded add with a prefetched timestamp precedes other adds only if it could follow them.
 	RulePrefetchedBounds
 
+	// RuleTermsResolved: a shard names the terms of a timestamp only once it has resolved that timestamp.
+	RuleTermsResolved
+	// RuleSpanEndsAtResolved: a term has not resolved the timestamps of the transactions that it leaves prepared.
+	RuleSpanEndsAtResolved
+	// RuleInheritLineage: the target of a move names the source's terms for the timestamps that it has copied.
+	RuleInheritLineage
+	// RuleTakeResolvesAboveCopy: the term that takes a part resolves all timestamps above its copy.
+	RuleTakeResolvesAboveCopy
+	// RuleCopyOfOneHistory: the terms of a copy are unknown if the source has lost writes between two pages.
+	RuleCopyOfOneHistory
+
 	ruleCount
 )
 

@@ -62,7 +62,7 @@ func TestRules(t *testing.T) {
 		)),
 		formatRules(), scanRules(), readableRules(), watchRules(), atomicOpRules(), boundRules(), fileRules(),
 		shardAssignedRules(), dependencyRules(), cascadeRules(), dependencyTimeoutRules(), exportRules(), importRules(),
-		handoverRules(), dropRules(), spillRules(), spillLimitRules(), boundedAddRules(), lateWriteRules(),
+		handoverRules(), dropRules(), spillRules(), spillLimitRules(), boundedAddRules(), lateWriteRules(), lineageRules(),
 	)
 	for _, test := range tests {
 		covered[test.rule] = true

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"github.com/viewline/viewline/internal/lineage"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/txn"
@@ -39,6 +40,9 @@ type State struct {
 
 	move          Move
 	importHorizon txn.Timestamp // see OldestReadable
+
+	lineage     lineage.Lineage
+	copyLineage lineage.Lineage // of the keys that are being imported
 
 	line         line // the history line
 	records      recordTable

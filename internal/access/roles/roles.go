@@ -88,7 +88,7 @@ func OfRequest(request *pb.Request) Role {
 		*pb.Request_CommitOnePhase, *pb.Request_CommitNow, *pb.Request_CommitTxn, *pb.Request_AbortTxn, *pb.Request_Fence, *pb.Request_EndTxn,
 		*pb.Request_Reserve:
 		return Granted
-	case *pb.Request_Timestamps, *pb.Request_Bound, *pb.Request_WhoServes, *pb.Request_Settings, *pb.Request_Moves:
+	case *pb.Request_Timestamps, *pb.Request_Bound, *pb.Request_WhoServes, *pb.Request_Settings, *pb.Request_Moves, *pb.Request_Terms:
 		return Known
 	case *pb.Request_Users, *pb.Request_ChangeUser, *pb.Request_Nodes, *pb.Request_ManageNodes, *pb.Request_ChangeSlots, *pb.Request_JoinTokens:
 		return Administrator

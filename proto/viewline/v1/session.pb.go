@@ -182,6 +182,7 @@ type Request struct {
 	//	*Request_CommitNow
 	//	*Request_PrepareNow
 	//	*Request_Reserve
+	//	*Request_Terms
 	//	*Request_Timestamps
 	//	*Request_WhoServes
 	//	*Request_ReportPrimary
@@ -414,6 +415,15 @@ func (x *Request) GetReserve() *ReserveRequest {
 	return nil
 }
 
+func (x *Request) GetTerms() *TermsRequest {
+	if x != nil {
+		if x, ok := x.Body.(*Request_Terms); ok {
+			return x.Terms
+		}
+	}
+	return nil
+}
+
 func (x *Request) GetTimestamps() *TimestampsRequest {
 	if x != nil {
 		if x, ok := x.Body.(*Request_Timestamps); ok {
@@ -626,6 +636,10 @@ type Request_Reserve struct {
 	Reserve *ReserveRequest `protobuf:"bytes,22,opt,name=reserve,proto3,oneof"`
 }
 
+type Request_Terms struct {
+	Terms *TermsRequest `protobuf:"bytes,23,opt,name=terms,proto3,oneof"`
+}
+
 type Request_Timestamps struct {
 	Timestamps *TimestampsRequest `protobuf:"bytes,30,opt,name=timestamps,proto3,oneof"`
 }
@@ -720,6 +734,8 @@ func (*Request_PrepareNow) isRequest_Body() {}
 
 func (*Request_Reserve) isRequest_Body() {}
 
+func (*Request_Terms) isRequest_Body() {}
+
 func (*Request_Timestamps) isRequest_Body() {}
 
 func (*Request_WhoServes) isRequest_Body() {}
@@ -775,6 +791,7 @@ type Response struct {
 	//	*Response_Scan
 	//	*Response_Watch
 	//	*Response_Reserve
+	//	*Response_Terms
 	//	*Response_Timestamps
 	//	*Response_WhoServes
 	//	*Response_ReportPrimary
@@ -950,6 +967,15 @@ func (x *Response) GetReserve() *ReserveResponse {
 	return nil
 }
 
+func (x *Response) GetTerms() *TermsResponse {
+	if x != nil {
+		if x, ok := x.Body.(*Response_Terms); ok {
+			return x.Terms
+		}
+	}
+	return nil
+}
+
 func (x *Response) GetTimestamps() *TimestampsResponse {
 	if x != nil {
 		if x, ok := x.Body.(*Response_Timestamps); ok {
@@ -1094,6 +1120,10 @@ type Response_Reserve struct {
 	Reserve *ReserveResponse `protobuf:"bytes,22,opt,name=reserve,proto3,oneof"`
 }
 
+type Response_Terms struct {
+	Terms *TermsResponse `protobuf:"bytes,23,opt,name=terms,proto3,oneof"`
+}
+
 type Response_Timestamps struct {
 	Timestamps *TimestampsResponse `protobuf:"bytes,30,opt,name=timestamps,proto3,oneof"`
 }
@@ -1158,6 +1188,8 @@ func (*Response_Watch) isResponse_Body() {}
 
 func (*Response_Reserve) isResponse_Body() {}
 
+func (*Response_Terms) isResponse_Body() {}
+
 func (*Response_Timestamps) isResponse_Body() {}
 
 func (*Response_WhoServes) isResponse_Body() {}
@@ -1196,7 +1228,7 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x123\n" +
 	"\tresponses\x18\x03 \x03(\v2\x15.viewline.v1.ResponseR\tresponses\x12\x1f\n" +
 	"\vwatches_max\x18\x04 \x01(\rR\n" +
-	"watchesMax\"\xbe\x10\n" +
+	"watchesMax\"\xf1\x10\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12)\n" +
@@ -1224,7 +1256,8 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"commit_now\x18\x14 \x01(\v2\".viewline.v1.CommitOnePhaseRequestH\x00R\tcommitNow\x12A\n" +
 	"\vprepare_now\x18\x15 \x01(\v2\x1e.viewline.v1.PrepareTxnRequestH\x00R\n" +
 	"prepareNow\x127\n" +
-	"\areserve\x18\x16 \x01(\v2\x1b.viewline.v1.ReserveRequestH\x00R\areserve\x12@\n" +
+	"\areserve\x18\x16 \x01(\v2\x1b.viewline.v1.ReserveRequestH\x00R\areserve\x121\n" +
+	"\x05terms\x18\x17 \x01(\v2\x19.viewline.v1.TermsRequestH\x00R\x05terms\x12@\n" +
 	"\n" +
 	"timestamps\x18\x1e \x01(\v2\x1e.viewline.v1.TimestampsRequestH\x00R\n" +
 	"timestamps\x12>\n" +
@@ -1247,8 +1280,7 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\vjoin_tokens\x18+ \x01(\v2\x1e.viewline.v1.JoinTokensRequestH\x00R\n" +
 	"joinTokens\x128\n" +
 	"\bjoin_key\x18, \x01(\v2\x1b.viewline.v1.JoinKeyRequestH\x00R\ajoinKeyB\x06\n" +
-	"\x04body\"\xee\n" +
-	"\n" +
+	"\x04body\"\xa2\v\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x121\n" +
 	"\x06newest\x18\x03 \x01(\v2\x19.viewline.v1.ReadResponseR\x06newest\x12\x1a\n" +
@@ -1265,7 +1297,8 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\aend_txn\x18\x11 \x01(\v2\x1b.viewline.v1.EndTxnResponseH\x00R\x06endTxn\x12/\n" +
 	"\x04scan\x18\x12 \x01(\v2\x19.viewline.v1.ScanResponseH\x00R\x04scan\x122\n" +
 	"\x05watch\x18\x13 \x01(\v2\x1a.viewline.v1.WatchResponseH\x00R\x05watch\x128\n" +
-	"\areserve\x18\x16 \x01(\v2\x1c.viewline.v1.ReserveResponseH\x00R\areserve\x12A\n" +
+	"\areserve\x18\x16 \x01(\v2\x1c.viewline.v1.ReserveResponseH\x00R\areserve\x122\n" +
+	"\x05terms\x18\x17 \x01(\v2\x1a.viewline.v1.TermsResponseH\x00R\x05terms\x12A\n" +
 	"\n" +
 	"timestamps\x18\x1e \x01(\v2\x1f.viewline.v1.TimestampsResponseH\x00R\n" +
 	"timestamps\x12?\n" +
@@ -1316,43 +1349,45 @@ var file_viewline_v1_session_proto_goTypes = []any{
 	(*ScanRequest)(nil),            // 12: viewline.v1.ScanRequest
 	(*WatchRequest)(nil),           // 13: viewline.v1.WatchRequest
 	(*ReserveRequest)(nil),         // 14: viewline.v1.ReserveRequest
-	(*TimestampsRequest)(nil),      // 15: viewline.v1.TimestampsRequest
-	(*WhoServesRequest)(nil),       // 16: viewline.v1.WhoServesRequest
-	(*ReportPrimaryRequest)(nil),   // 17: viewline.v1.ReportPrimaryRequest
-	(*BoundRequest)(nil),           // 18: viewline.v1.BoundRequest
-	(*UsersRequest)(nil),           // 19: viewline.v1.UsersRequest
-	(*ChangeUserRequest)(nil),      // 20: viewline.v1.ChangeUserRequest
-	(*CommonTimestampRequest)(nil), // 21: viewline.v1.CommonTimestampRequest
-	(*SettingsRequest)(nil),        // 22: viewline.v1.SettingsRequest
-	(*GroupSettings)(nil),          // 23: viewline.v1.GroupSettings
-	(*HeartbeatRequest)(nil),       // 24: viewline.v1.HeartbeatRequest
-	(*NodesRequest)(nil),           // 25: viewline.v1.NodesRequest
-	(*ManageNodesRequest)(nil),     // 26: viewline.v1.ManageNodesRequest
-	(*MoveRequest)(nil),            // 27: viewline.v1.MoveRequest
-	(*MovesRequest)(nil),           // 28: viewline.v1.MovesRequest
-	(*ChangeSlotsRequest)(nil),     // 29: viewline.v1.ChangeSlotsRequest
-	(*JoinTokensRequest)(nil),      // 30: viewline.v1.JoinTokensRequest
-	(*JoinKeyRequest)(nil),         // 31: viewline.v1.JoinKeyRequest
-	(*ReadResponse)(nil),           // 32: viewline.v1.ReadResponse
-	(*Error)(nil),                  // 33: viewline.v1.Error
-	(*SnapshotResponse)(nil),       // 34: viewline.v1.SnapshotResponse
-	(*Verdict)(nil),                // 35: viewline.v1.Verdict
-	(*EndTxnResponse)(nil),         // 36: viewline.v1.EndTxnResponse
-	(*ScanResponse)(nil),           // 37: viewline.v1.ScanResponse
-	(*WatchResponse)(nil),          // 38: viewline.v1.WatchResponse
-	(*ReserveResponse)(nil),        // 39: viewline.v1.ReserveResponse
-	(*TimestampsResponse)(nil),     // 40: viewline.v1.TimestampsResponse
-	(*WhoServesResponse)(nil),      // 41: viewline.v1.WhoServesResponse
-	(*ReportPrimaryResponse)(nil),  // 42: viewline.v1.ReportPrimaryResponse
-	(*BoundResponse)(nil),          // 43: viewline.v1.BoundResponse
-	(*UsersResponse)(nil),          // 44: viewline.v1.UsersResponse
-	(*ChangeUserResponse)(nil),     // 45: viewline.v1.ChangeUserResponse
-	(*SettingsResponse)(nil),       // 46: viewline.v1.SettingsResponse
-	(*HeartbeatResponse)(nil),      // 47: viewline.v1.HeartbeatResponse
-	(*NodesResponse)(nil),          // 48: viewline.v1.NodesResponse
-	(*MoveResponse)(nil),           // 49: viewline.v1.MoveResponse
-	(*MovesResponse)(nil),          // 50: viewline.v1.MovesResponse
-	(*JoinTokensResponse)(nil),     // 51: viewline.v1.JoinTokensResponse
+	(*TermsRequest)(nil),           // 15: viewline.v1.TermsRequest
+	(*TimestampsRequest)(nil),      // 16: viewline.v1.TimestampsRequest
+	(*WhoServesRequest)(nil),       // 17: viewline.v1.WhoServesRequest
+	(*ReportPrimaryRequest)(nil),   // 18: viewline.v1.ReportPrimaryRequest
+	(*BoundRequest)(nil),           // 19: viewline.v1.BoundRequest
+	(*UsersRequest)(nil),           // 20: viewline.v1.UsersRequest
+	(*ChangeUserRequest)(nil),      // 21: viewline.v1.ChangeUserRequest
+	(*CommonTimestampRequest)(nil), // 22: viewline.v1.CommonTimestampRequest
+	(*SettingsRequest)(nil),        // 23: viewline.v1.SettingsRequest
+	(*GroupSettings)(nil),          // 24: viewline.v1.GroupSettings
+	(*HeartbeatRequest)(nil),       // 25: viewline.v1.HeartbeatRequest
+	(*NodesRequest)(nil),           // 26: viewline.v1.NodesRequest
+	(*ManageNodesRequest)(nil),     // 27: viewline.v1.ManageNodesRequest
+	(*MoveRequest)(nil),            // 28: viewline.v1.MoveRequest
+	(*MovesRequest)(nil),           // 29: viewline.v1.MovesRequest
+	(*ChangeSlotsRequest)(nil),     // 30: viewline.v1.ChangeSlotsRequest
+	(*JoinTokensRequest)(nil),      // 31: viewline.v1.JoinTokensRequest
+	(*JoinKeyRequest)(nil),         // 32: viewline.v1.JoinKeyRequest
+	(*ReadResponse)(nil),           // 33: viewline.v1.ReadResponse
+	(*Error)(nil),                  // 34: viewline.v1.Error
+	(*SnapshotResponse)(nil),       // 35: viewline.v1.SnapshotResponse
+	(*Verdict)(nil),                // 36: viewline.v1.Verdict
+	(*EndTxnResponse)(nil),         // 37: viewline.v1.EndTxnResponse
+	(*ScanResponse)(nil),           // 38: viewline.v1.ScanResponse
+	(*WatchResponse)(nil),          // 39: viewline.v1.WatchResponse
+	(*ReserveResponse)(nil),        // 40: viewline.v1.ReserveResponse
+	(*TermsResponse)(nil),          // 41: viewline.v1.TermsResponse
+	(*TimestampsResponse)(nil),     // 42: viewline.v1.TimestampsResponse
+	(*WhoServesResponse)(nil),      // 43: viewline.v1.WhoServesResponse
+	(*ReportPrimaryResponse)(nil),  // 44: viewline.v1.ReportPrimaryResponse
+	(*BoundResponse)(nil),          // 45: viewline.v1.BoundResponse
+	(*UsersResponse)(nil),          // 46: viewline.v1.UsersResponse
+	(*ChangeUserResponse)(nil),     // 47: viewline.v1.ChangeUserResponse
+	(*SettingsResponse)(nil),       // 48: viewline.v1.SettingsResponse
+	(*HeartbeatResponse)(nil),      // 49: viewline.v1.HeartbeatResponse
+	(*NodesResponse)(nil),          // 50: viewline.v1.NodesResponse
+	(*MoveResponse)(nil),           // 51: viewline.v1.MoveResponse
+	(*MovesResponse)(nil),          // 52: viewline.v1.MovesResponse
+	(*JoinTokensResponse)(nil),     // 53: viewline.v1.JoinTokensResponse
 }
 var file_viewline_v1_session_proto_depIdxs = []int32{
 	2,  // 0: viewline.v1.SessionRequest.requests:type_name -> viewline.v1.Request
@@ -1370,51 +1405,53 @@ var file_viewline_v1_session_proto_depIdxs = []int32{
 	7,  // 12: viewline.v1.Request.commit_now:type_name -> viewline.v1.CommitOnePhaseRequest
 	6,  // 13: viewline.v1.Request.prepare_now:type_name -> viewline.v1.PrepareTxnRequest
 	14, // 14: viewline.v1.Request.reserve:type_name -> viewline.v1.ReserveRequest
-	15, // 15: viewline.v1.Request.timestamps:type_name -> viewline.v1.TimestampsRequest
-	16, // 16: viewline.v1.Request.who_serves:type_name -> viewline.v1.WhoServesRequest
-	17, // 17: viewline.v1.Request.report_primary:type_name -> viewline.v1.ReportPrimaryRequest
-	18, // 18: viewline.v1.Request.bound:type_name -> viewline.v1.BoundRequest
-	19, // 19: viewline.v1.Request.users:type_name -> viewline.v1.UsersRequest
-	20, // 20: viewline.v1.Request.change_user:type_name -> viewline.v1.ChangeUserRequest
-	21, // 21: viewline.v1.Request.common_timestamp:type_name -> viewline.v1.CommonTimestampRequest
-	22, // 22: viewline.v1.Request.settings:type_name -> viewline.v1.SettingsRequest
-	23, // 23: viewline.v1.Request.record_settings:type_name -> viewline.v1.GroupSettings
-	24, // 24: viewline.v1.Request.heartbeat:type_name -> viewline.v1.HeartbeatRequest
-	25, // 25: viewline.v1.Request.nodes:type_name -> viewline.v1.NodesRequest
-	26, // 26: viewline.v1.Request.manage_nodes:type_name -> viewline.v1.ManageNodesRequest
-	27, // 27: viewline.v1.Request.move:type_name -> viewline.v1.MoveRequest
-	28, // 28: viewline.v1.Request.moves:type_name -> viewline.v1.MovesRequest
-	29, // 29: viewline.v1.Request.change_slots:type_name -> viewline.v1.ChangeSlotsRequest
-	30, // 30: viewline.v1.Request.join_tokens:type_name -> viewline.v1.JoinTokensRequest
-	31, // 31: viewline.v1.Request.join_key:type_name -> viewline.v1.JoinKeyRequest
-	32, // 32: viewline.v1.Response.newest:type_name -> viewline.v1.ReadResponse
-	33, // 33: viewline.v1.Response.error:type_name -> viewline.v1.Error
-	32, // 34: viewline.v1.Response.read:type_name -> viewline.v1.ReadResponse
-	34, // 35: viewline.v1.Response.snapshot:type_name -> viewline.v1.SnapshotResponse
-	35, // 36: viewline.v1.Response.verdict:type_name -> viewline.v1.Verdict
-	36, // 37: viewline.v1.Response.end_txn:type_name -> viewline.v1.EndTxnResponse
-	37, // 38: viewline.v1.Response.scan:type_name -> viewline.v1.ScanResponse
-	38, // 39: viewline.v1.Response.watch:type_name -> viewline.v1.WatchResponse
-	39, // 40: viewline.v1.Response.reserve:type_name -> viewline.v1.ReserveResponse
-	40, // 41: viewline.v1.Response.timestamps:type_name -> viewline.v1.TimestampsResponse
-	41, // 42: viewline.v1.Response.who_serves:type_name -> viewline.v1.WhoServesResponse
-	42, // 43: viewline.v1.Response.report_primary:type_name -> viewline.v1.ReportPrimaryResponse
-	43, // 44: viewline.v1.Response.bound:type_name -> viewline.v1.BoundResponse
-	44, // 45: viewline.v1.Response.users:type_name -> viewline.v1.UsersResponse
-	45, // 46: viewline.v1.Response.change_user:type_name -> viewline.v1.ChangeUserResponse
-	46, // 47: viewline.v1.Response.settings:type_name -> viewline.v1.SettingsResponse
-	47, // 48: viewline.v1.Response.heartbeat:type_name -> viewline.v1.HeartbeatResponse
-	48, // 49: viewline.v1.Response.nodes:type_name -> viewline.v1.NodesResponse
-	49, // 50: viewline.v1.Response.move:type_name -> viewline.v1.MoveResponse
-	50, // 51: viewline.v1.Response.moves:type_name -> viewline.v1.MovesResponse
-	51, // 52: viewline.v1.Response.join_tokens:type_name -> viewline.v1.JoinTokensResponse
-	0,  // 53: viewline.v1.SessionService.Session:input_type -> viewline.v1.SessionRequest
-	1,  // 54: viewline.v1.SessionService.Session:output_type -> viewline.v1.SessionResponse
-	54, // [54:55] is the sub-list for method output_type
-	53, // [53:54] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	15, // 15: viewline.v1.Request.terms:type_name -> viewline.v1.TermsRequest
+	16, // 16: viewline.v1.Request.timestamps:type_name -> viewline.v1.TimestampsRequest
+	17, // 17: viewline.v1.Request.who_serves:type_name -> viewline.v1.WhoServesRequest
+	18, // 18: viewline.v1.Request.report_primary:type_name -> viewline.v1.ReportPrimaryRequest
+	19, // 19: viewline.v1.Request.bound:type_name -> viewline.v1.BoundRequest
+	20, // 20: viewline.v1.Request.users:type_name -> viewline.v1.UsersRequest
+	21, // 21: viewline.v1.Request.change_user:type_name -> viewline.v1.ChangeUserRequest
+	22, // 22: viewline.v1.Request.common_timestamp:type_name -> viewline.v1.CommonTimestampRequest
+	23, // 23: viewline.v1.Request.settings:type_name -> viewline.v1.SettingsRequest
+	24, // 24: viewline.v1.Request.record_settings:type_name -> viewline.v1.GroupSettings
+	25, // 25: viewline.v1.Request.heartbeat:type_name -> viewline.v1.HeartbeatRequest
+	26, // 26: viewline.v1.Request.nodes:type_name -> viewline.v1.NodesRequest
+	27, // 27: viewline.v1.Request.manage_nodes:type_name -> viewline.v1.ManageNodesRequest
+	28, // 28: viewline.v1.Request.move:type_name -> viewline.v1.MoveRequest
+	29, // 29: viewline.v1.Request.moves:type_name -> viewline.v1.MovesRequest
+	30, // 30: viewline.v1.Request.change_slots:type_name -> viewline.v1.ChangeSlotsRequest
+	31, // 31: viewline.v1.Request.join_tokens:type_name -> viewline.v1.JoinTokensRequest
+	32, // 32: viewline.v1.Request.join_key:type_name -> viewline.v1.JoinKeyRequest
+	33, // 33: viewline.v1.Response.newest:type_name -> viewline.v1.ReadResponse
+	34, // 34: viewline.v1.Response.error:type_name -> viewline.v1.Error
+	33, // 35: viewline.v1.Response.read:type_name -> viewline.v1.ReadResponse
+	35, // 36: viewline.v1.Response.snapshot:type_name -> viewline.v1.SnapshotResponse
+	36, // 37: viewline.v1.Response.verdict:type_name -> viewline.v1.Verdict
+	37, // 38: viewline.v1.Response.end_txn:type_name -> viewline.v1.EndTxnResponse
+	38, // 39: viewline.v1.Response.scan:type_name -> viewline.v1.ScanResponse
+	39, // 40: viewline.v1.Response.watch:type_name -> viewline.v1.WatchResponse
+	40, // 41: viewline.v1.Response.reserve:type_name -> viewline.v1.ReserveResponse
+	41, // 42: viewline.v1.Response.terms:type_name -> viewline.v1.TermsResponse
+	42, // 43: viewline.v1.Response.timestamps:type_name -> viewline.v1.TimestampsResponse
+	43, // 44: viewline.v1.Response.who_serves:type_name -> viewline.v1.WhoServesResponse
+	44, // 45: viewline.v1.Response.report_primary:type_name -> viewline.v1.ReportPrimaryResponse
+	45, // 46: viewline.v1.Response.bound:type_name -> viewline.v1.BoundResponse
+	46, // 47: viewline.v1.Response.users:type_name -> viewline.v1.UsersResponse
+	47, // 48: viewline.v1.Response.change_user:type_name -> viewline.v1.ChangeUserResponse
+	48, // 49: viewline.v1.Response.settings:type_name -> viewline.v1.SettingsResponse
+	49, // 50: viewline.v1.Response.heartbeat:type_name -> viewline.v1.HeartbeatResponse
+	50, // 51: viewline.v1.Response.nodes:type_name -> viewline.v1.NodesResponse
+	51, // 52: viewline.v1.Response.move:type_name -> viewline.v1.MoveResponse
+	52, // 53: viewline.v1.Response.moves:type_name -> viewline.v1.MovesResponse
+	53, // 54: viewline.v1.Response.join_tokens:type_name -> viewline.v1.JoinTokensResponse
+	0,  // 55: viewline.v1.SessionService.Session:input_type -> viewline.v1.SessionRequest
+	1,  // 56: viewline.v1.SessionService.Session:output_type -> viewline.v1.SessionResponse
+	56, // [56:57] is the sub-list for method output_type
+	55, // [55:56] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_session_proto_init() }
@@ -1441,6 +1478,7 @@ func file_viewline_v1_session_proto_init() {
 		(*Request_CommitNow)(nil),
 		(*Request_PrepareNow)(nil),
 		(*Request_Reserve)(nil),
+		(*Request_Terms)(nil),
 		(*Request_Timestamps)(nil),
 		(*Request_WhoServes)(nil),
 		(*Request_ReportPrimary)(nil),
@@ -1468,6 +1506,7 @@ func file_viewline_v1_session_proto_init() {
 		(*Response_Scan)(nil),
 		(*Response_Watch)(nil),
 		(*Response_Reserve)(nil),
+		(*Response_Terms)(nil),
 		(*Response_Timestamps)(nil),
 		(*Response_WhoServes)(nil),
 		(*Response_ReportPrimary)(nil),

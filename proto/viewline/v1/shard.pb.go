@@ -969,6 +969,173 @@ func (x *Change) GetExpired() bool {
 	return false
 }
 
+// TermsRequest asks a primary which terms have resolved a timestamp for the keys that it serves. The terms of all serving
+// shards together change only if writes up to that timestamp may have been lost. It requires log format 9 or later.
+type TermsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Timestamp     uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
+	Share         uint64                 `protobuf:"fixed64,2,opt,name=share,proto3" json:"share,omitempty"` // as in ScanRequest
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TermsRequest) Reset() {
+	*x = TermsRequest{}
+	mi := &file_viewline_v1_shard_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TermsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TermsRequest) ProtoMessage() {}
+
+func (x *TermsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_shard_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TermsRequest.ProtoReflect.Descriptor instead.
+func (*TermsRequest) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *TermsRequest) GetTimestamp() uint64 {
+	if x != nil {
+		return x.Timestamp
+	}
+	return 0
+}
+
+func (x *TermsRequest) GetShare() uint64 {
+	if x != nil {
+		return x.Share
+	}
+	return 0
+}
+
+type TermsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Resolved      bool                   `protobuf:"varint,1,opt,name=resolved,proto3" json:"resolved,omitempty"` // if false, there are no ids yet, and the client asks again
+	Ids           []uint64               `protobuf:"fixed64,2,rep,packed,name=ids,proto3" json:"ids,omitempty"`   // as in LeadOperation; 0 stands for terms that are not known
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TermsResponse) Reset() {
+	*x = TermsResponse{}
+	mi := &file_viewline_v1_shard_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TermsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TermsResponse) ProtoMessage() {}
+
+func (x *TermsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_shard_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TermsResponse.ProtoReflect.Descriptor instead.
+func (*TermsResponse) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *TermsResponse) GetResolved() bool {
+	if x != nil {
+		return x.Resolved
+	}
+	return false
+}
+
+func (x *TermsResponse) GetIds() []uint64 {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+// TermSpan says that a term has resolved the timestamps above after, and up to up_to.
+type TermSpan struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"` // as in TermsResponse
+	After         uint64                 `protobuf:"varint,2,opt,name=after,proto3" json:"after,omitempty"`
+	UpTo          uint64                 `protobuf:"varint,3,opt,name=up_to,json=upTo,proto3" json:"up_to,omitempty"` // 2^64 - 1 until the term ends
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TermSpan) Reset() {
+	*x = TermSpan{}
+	mi := &file_viewline_v1_shard_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TermSpan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TermSpan) ProtoMessage() {}
+
+func (x *TermSpan) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_shard_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TermSpan.ProtoReflect.Descriptor instead.
+func (*TermSpan) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *TermSpan) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *TermSpan) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+func (x *TermSpan) GetUpTo() uint64 {
+	if x != nil {
+		return x.UpTo
+	}
+	return 0
+}
+
 type PrepareTxnRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Transaction *Transaction           `protobuf:"bytes,1,opt,name=transaction,proto3" json:"transaction,omitempty"`
@@ -988,7 +1155,7 @@ type PrepareTxnRequest struct {
 
 func (x *PrepareTxnRequest) Reset() {
 	*x = PrepareTxnRequest{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[10]
+	mi := &file_viewline_v1_shard_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1000,7 +1167,7 @@ func (x *PrepareTxnRequest) String() string {
 func (*PrepareTxnRequest) ProtoMessage() {}
 
 func (x *PrepareTxnRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[10]
+	mi := &file_viewline_v1_shard_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1013,7 +1180,7 @@ func (x *PrepareTxnRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareTxnRequest.ProtoReflect.Descriptor instead.
 func (*PrepareTxnRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{10}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PrepareTxnRequest) GetTransaction() *Transaction {
@@ -1080,7 +1247,7 @@ type CommitOnePhaseRequest struct {
 
 func (x *CommitOnePhaseRequest) Reset() {
 	*x = CommitOnePhaseRequest{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[11]
+	mi := &file_viewline_v1_shard_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1092,7 +1259,7 @@ func (x *CommitOnePhaseRequest) String() string {
 func (*CommitOnePhaseRequest) ProtoMessage() {}
 
 func (x *CommitOnePhaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[11]
+	mi := &file_viewline_v1_shard_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1105,7 +1272,7 @@ func (x *CommitOnePhaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitOnePhaseRequest.ProtoReflect.Descriptor instead.
 func (*CommitOnePhaseRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{11}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CommitOnePhaseRequest) GetTransaction() *Transaction {
@@ -1140,7 +1307,7 @@ type ReserveRequest struct {
 
 func (x *ReserveRequest) Reset() {
 	*x = ReserveRequest{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[12]
+	mi := &file_viewline_v1_shard_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1152,7 +1319,7 @@ func (x *ReserveRequest) String() string {
 func (*ReserveRequest) ProtoMessage() {}
 
 func (x *ReserveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[12]
+	mi := &file_viewline_v1_shard_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1165,7 +1332,7 @@ func (x *ReserveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveRequest.ProtoReflect.Descriptor instead.
 func (*ReserveRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{12}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReserveRequest) GetClaim() uint64 {
@@ -1190,7 +1357,7 @@ type ReserveResponse struct {
 
 func (x *ReserveResponse) Reset() {
 	*x = ReserveResponse{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[13]
+	mi := &file_viewline_v1_shard_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1202,7 +1369,7 @@ func (x *ReserveResponse) String() string {
 func (*ReserveResponse) ProtoMessage() {}
 
 func (x *ReserveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[13]
+	mi := &file_viewline_v1_shard_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1215,7 +1382,7 @@ func (x *ReserveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveResponse.ProtoReflect.Descriptor instead.
 func (*ReserveResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{13}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{16}
 }
 
 type CommitTxnRequest struct {
@@ -1230,7 +1397,7 @@ type CommitTxnRequest struct {
 
 func (x *CommitTxnRequest) Reset() {
 	*x = CommitTxnRequest{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[14]
+	mi := &file_viewline_v1_shard_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1242,7 +1409,7 @@ func (x *CommitTxnRequest) String() string {
 func (*CommitTxnRequest) ProtoMessage() {}
 
 func (x *CommitTxnRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[14]
+	mi := &file_viewline_v1_shard_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1255,7 +1422,7 @@ func (x *CommitTxnRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitTxnRequest.ProtoReflect.Descriptor instead.
 func (*CommitTxnRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{14}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CommitTxnRequest) GetAttempt() *Attempt {
@@ -1282,7 +1449,7 @@ type CommitManyRequest struct {
 
 func (x *CommitManyRequest) Reset() {
 	*x = CommitManyRequest{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[15]
+	mi := &file_viewline_v1_shard_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1294,7 +1461,7 @@ func (x *CommitManyRequest) String() string {
 func (*CommitManyRequest) ProtoMessage() {}
 
 func (x *CommitManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[15]
+	mi := &file_viewline_v1_shard_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1307,7 +1474,7 @@ func (x *CommitManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitManyRequest.ProtoReflect.Descriptor instead.
 func (*CommitManyRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{15}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CommitManyRequest) GetAttempts() []*Attempt {
@@ -1326,7 +1493,7 @@ type AbortTxnRequest struct {
 
 func (x *AbortTxnRequest) Reset() {
 	*x = AbortTxnRequest{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[16]
+	mi := &file_viewline_v1_shard_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1338,7 +1505,7 @@ func (x *AbortTxnRequest) String() string {
 func (*AbortTxnRequest) ProtoMessage() {}
 
 func (x *AbortTxnRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[16]
+	mi := &file_viewline_v1_shard_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1351,7 +1518,7 @@ func (x *AbortTxnRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortTxnRequest.ProtoReflect.Descriptor instead.
 func (*AbortTxnRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{16}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AbortTxnRequest) GetAttempt() *Attempt {
@@ -1372,7 +1539,7 @@ type FenceRequest struct {
 
 func (x *FenceRequest) Reset() {
 	*x = FenceRequest{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[17]
+	mi := &file_viewline_v1_shard_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1384,7 +1551,7 @@ func (x *FenceRequest) String() string {
 func (*FenceRequest) ProtoMessage() {}
 
 func (x *FenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[17]
+	mi := &file_viewline_v1_shard_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1397,7 +1564,7 @@ func (x *FenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRequest.ProtoReflect.Descriptor instead.
 func (*FenceRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{17}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FenceRequest) GetAttempt() *Attempt {
@@ -1425,7 +1592,7 @@ type EndTxnRequest struct {
 
 func (x *EndTxnRequest) Reset() {
 	*x = EndTxnRequest{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[18]
+	mi := &file_viewline_v1_shard_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1437,7 +1604,7 @@ func (x *EndTxnRequest) String() string {
 func (*EndTxnRequest) ProtoMessage() {}
 
 func (x *EndTxnRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[18]
+	mi := &file_viewline_v1_shard_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1450,7 +1617,7 @@ func (x *EndTxnRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTxnRequest.ProtoReflect.Descriptor instead.
 func (*EndTxnRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{18}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *EndTxnRequest) GetIds() []*TxnID {
@@ -1475,7 +1642,7 @@ type EndTxnResponse struct {
 
 func (x *EndTxnResponse) Reset() {
 	*x = EndTxnResponse{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[19]
+	mi := &file_viewline_v1_shard_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1487,7 +1654,7 @@ func (x *EndTxnResponse) String() string {
 func (*EndTxnResponse) ProtoMessage() {}
 
 func (x *EndTxnResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[19]
+	mi := &file_viewline_v1_shard_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1500,7 +1667,7 @@ func (x *EndTxnResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTxnResponse.ProtoReflect.Descriptor instead.
 func (*EndTxnResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{19}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{22}
 }
 
 // ShardOperation is an entry of a shard's log: the request, encoded once, and the term in which the primary validated
@@ -1540,7 +1707,7 @@ type ShardOperation struct {
 
 func (x *ShardOperation) Reset() {
 	*x = ShardOperation{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[20]
+	mi := &file_viewline_v1_shard_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1552,7 +1719,7 @@ func (x *ShardOperation) String() string {
 func (*ShardOperation) ProtoMessage() {}
 
 func (x *ShardOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[20]
+	mi := &file_viewline_v1_shard_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1565,7 +1732,7 @@ func (x *ShardOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardOperation.ProtoReflect.Descriptor instead.
 func (*ShardOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{20}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ShardOperation) GetVersion() uint32 {
@@ -1804,13 +1971,14 @@ type LeadOperation struct {
 	Format        uint32                 `protobuf:"varint,4,opt,name=format,proto3" json:"format,omitempty"`                              // the new log format, unless the log has a later one; 0 means 1
 	Reassignment  *Reassignment          `protobuf:"bytes,5,opt,name=reassignment,proto3" json:"reassignment,omitempty"`                   // only in version 7
 	EnableMoves   bool                   `protobuf:"varint,6,opt,name=enable_moves,json=enableMoves,proto3" json:"enable_moves,omitempty"` // only with a format above 7; format 7 has the same effect, also in a log with a later one
+	Id            uint64                 `protobuf:"fixed64,7,opt,name=id,proto3" json:"id,omitempty"`                                     // random, and not 0; since log format 9
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LeadOperation) Reset() {
 	*x = LeadOperation{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[21]
+	mi := &file_viewline_v1_shard_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1822,7 +1990,7 @@ func (x *LeadOperation) String() string {
 func (*LeadOperation) ProtoMessage() {}
 
 func (x *LeadOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[21]
+	mi := &file_viewline_v1_shard_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1835,7 +2003,7 @@ func (x *LeadOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeadOperation.ProtoReflect.Descriptor instead.
 func (*LeadOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{21}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LeadOperation) GetNumber() uint64 {
@@ -1880,6 +2048,13 @@ func (x *LeadOperation) GetEnableMoves() bool {
 	return false
 }
 
+func (x *LeadOperation) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
 // Reassignment changes the slots of a shard for a move.
 type Reassignment struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1892,7 +2067,7 @@ type Reassignment struct {
 
 func (x *Reassignment) Reset() {
 	*x = Reassignment{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[22]
+	mi := &file_viewline_v1_shard_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1904,7 +2079,7 @@ func (x *Reassignment) String() string {
 func (*Reassignment) ProtoMessage() {}
 
 func (x *Reassignment) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[22]
+	mi := &file_viewline_v1_shard_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1917,7 +2092,7 @@ func (x *Reassignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reassignment.ProtoReflect.Descriptor instead.
 func (*Reassignment) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{22}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Reassignment) GetMove() uint64 {
@@ -1955,7 +2130,7 @@ type CopyPosition struct {
 
 func (x *CopyPosition) Reset() {
 	*x = CopyPosition{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[23]
+	mi := &file_viewline_v1_shard_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1967,7 +2142,7 @@ func (x *CopyPosition) String() string {
 func (*CopyPosition) ProtoMessage() {}
 
 func (x *CopyPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[23]
+	mi := &file_viewline_v1_shard_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1980,7 +2155,7 @@ func (x *CopyPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyPosition.ProtoReflect.Descriptor instead.
 func (*CopyPosition) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{23}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CopyPosition) GetUpTo() uint64 {
@@ -2019,13 +2194,14 @@ type ImportOperation struct {
 	To            *CopyPosition          `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
 	Horizon       uint64                 `protobuf:"varint,4,opt,name=horizon,proto3" json:"horizon,omitempty"` // the oldest timestamp at which the source could be read
 	Objects       []*CheckpointObject    `protobuf:"bytes,5,rep,name=objects,proto3" json:"objects,omitempty"`  // without installed
+	Lineage       []*TermSpan            `protobuf:"bytes,6,rep,name=lineage,proto3" json:"lineage,omitempty"`  // the source's, from from.up_to to to.up_to; since log format 9
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ImportOperation) Reset() {
 	*x = ImportOperation{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[24]
+	mi := &file_viewline_v1_shard_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2037,7 +2213,7 @@ func (x *ImportOperation) String() string {
 func (*ImportOperation) ProtoMessage() {}
 
 func (x *ImportOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[24]
+	mi := &file_viewline_v1_shard_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2050,7 +2226,7 @@ func (x *ImportOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportOperation.ProtoReflect.Descriptor instead.
 func (*ImportOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{24}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ImportOperation) GetMove() uint64 {
@@ -2088,6 +2264,13 @@ func (x *ImportOperation) GetObjects() []*CheckpointObject {
 	return nil
 }
 
+func (x *ImportOperation) GetLineage() []*TermSpan {
+	if x != nil {
+		return x.Lineage
+	}
+	return nil
+}
+
 // DropOperation deletes keys that the shard does not serve after a move was decided.
 type DropOperation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2102,7 +2285,7 @@ type DropOperation struct {
 
 func (x *DropOperation) Reset() {
 	*x = DropOperation{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[25]
+	mi := &file_viewline_v1_shard_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2114,7 +2297,7 @@ func (x *DropOperation) String() string {
 func (*DropOperation) ProtoMessage() {}
 
 func (x *DropOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[25]
+	mi := &file_viewline_v1_shard_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2127,7 +2310,7 @@ func (x *DropOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropOperation.ProtoReflect.Descriptor instead.
 func (*DropOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{25}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DropOperation) GetMove() uint64 {
@@ -2182,7 +2365,7 @@ type MoveRequest struct {
 
 func (x *MoveRequest) Reset() {
 	*x = MoveRequest{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[26]
+	mi := &file_viewline_v1_shard_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2194,7 +2377,7 @@ func (x *MoveRequest) String() string {
 func (*MoveRequest) ProtoMessage() {}
 
 func (x *MoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[26]
+	mi := &file_viewline_v1_shard_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2207,7 +2390,7 @@ func (x *MoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveRequest.ProtoReflect.Descriptor instead.
 func (*MoveRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{26}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *MoveRequest) GetMove() uint64 {
@@ -2267,7 +2450,7 @@ type MoveResponse struct {
 
 func (x *MoveResponse) Reset() {
 	*x = MoveResponse{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[27]
+	mi := &file_viewline_v1_shard_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2279,7 +2462,7 @@ func (x *MoveResponse) String() string {
 func (*MoveResponse) ProtoMessage() {}
 
 func (x *MoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[27]
+	mi := &file_viewline_v1_shard_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2292,7 +2475,7 @@ func (x *MoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveResponse.ProtoReflect.Descriptor instead.
 func (*MoveResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{27}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *MoveResponse) GetDone() bool {
@@ -2356,7 +2539,7 @@ type AdvanceOperation struct {
 
 func (x *AdvanceOperation) Reset() {
 	*x = AdvanceOperation{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[28]
+	mi := &file_viewline_v1_shard_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2368,7 +2551,7 @@ func (x *AdvanceOperation) String() string {
 func (*AdvanceOperation) ProtoMessage() {}
 
 func (x *AdvanceOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[28]
+	mi := &file_viewline_v1_shard_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2381,7 +2564,7 @@ func (x *AdvanceOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceOperation.ProtoReflect.Descriptor instead.
 func (*AdvanceOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{28}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AdvanceOperation) GetThreshold() uint64 {
@@ -2418,7 +2601,7 @@ type OwnOperation struct {
 
 func (x *OwnOperation) Reset() {
 	*x = OwnOperation{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[29]
+	mi := &file_viewline_v1_shard_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2430,7 +2613,7 @@ func (x *OwnOperation) String() string {
 func (*OwnOperation) ProtoMessage() {}
 
 func (x *OwnOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[29]
+	mi := &file_viewline_v1_shard_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2443,7 +2626,7 @@ func (x *OwnOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnOperation.ProtoReflect.Descriptor instead.
 func (*OwnOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{29}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *OwnOperation) GetMapVersion() uint64 {
@@ -2486,7 +2669,7 @@ type OperationResult struct {
 
 func (x *OperationResult) Reset() {
 	*x = OperationResult{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[30]
+	mi := &file_viewline_v1_shard_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2498,7 +2681,7 @@ func (x *OperationResult) String() string {
 func (*OperationResult) ProtoMessage() {}
 
 func (x *OperationResult) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[30]
+	mi := &file_viewline_v1_shard_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2511,7 +2694,7 @@ func (x *OperationResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationResult.ProtoReflect.Descriptor instead.
 func (*OperationResult) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{30}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *OperationResult) GetVerdict() *Verdict {
@@ -2555,7 +2738,7 @@ type CheckpointRecord struct {
 
 func (x *CheckpointRecord) Reset() {
 	*x = CheckpointRecord{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[31]
+	mi := &file_viewline_v1_shard_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2567,7 +2750,7 @@ func (x *CheckpointRecord) String() string {
 func (*CheckpointRecord) ProtoMessage() {}
 
 func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[31]
+	mi := &file_viewline_v1_shard_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2580,7 +2763,7 @@ func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointRecord.ProtoReflect.Descriptor instead.
 func (*CheckpointRecord) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{31}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CheckpointRecord) GetBody() isCheckpointRecord_Body {
@@ -2730,17 +2913,19 @@ type CheckpointHeader struct {
 	MapVersion      uint64                 `protobuf:"varint,12,opt,name=map_version,json=mapVersion,proto3" json:"map_version,omitempty"`
 	Slots           []uint32               `protobuf:"varint,13,rep,packed,name=slots,proto3" json:"slots,omitempty"`
 	InvariantBreaks uint64                 `protobuf:"varint,14,opt,name=invariant_breaks,json=invariantBreaks,proto3" json:"invariant_breaks,omitempty"`
-	Format          uint32                 `protobuf:"varint,15,opt,name=format,proto3" json:"format,omitempty"`      // of the log; in version 2
-	Commits         uint64                 `protobuf:"varint,16,opt,name=commits,proto3" json:"commits,omitempty"`    // in version 2: the number of version 2 commit_one_phase operations committed in the last term
-	Placement       *Placement             `protobuf:"bytes,17,opt,name=placement,proto3" json:"placement,omitempty"` // from the OwnOperation; since log format 4
-	Move            *CheckpointMove        `protobuf:"bytes,18,opt,name=move,proto3" json:"move,omitempty"`           // since log format 7
+	Format          uint32                 `protobuf:"varint,15,opt,name=format,proto3" json:"format,omitempty"`                             // of the log; in version 2
+	Commits         uint64                 `protobuf:"varint,16,opt,name=commits,proto3" json:"commits,omitempty"`                           // in version 2: the number of version 2 commit_one_phase operations committed in the last term
+	Placement       *Placement             `protobuf:"bytes,17,opt,name=placement,proto3" json:"placement,omitempty"`                        // from the OwnOperation; since log format 4
+	Move            *CheckpointMove        `protobuf:"bytes,18,opt,name=move,proto3" json:"move,omitempty"`                                  // since log format 7
+	Lineage         []*TermSpan            `protobuf:"bytes,19,rep,name=lineage,proto3" json:"lineage,omitempty"`                            // ascending by id; since log format 9
+	CopyLineage     []*TermSpan            `protobuf:"bytes,20,rep,name=copy_lineage,json=copyLineage,proto3" json:"copy_lineage,omitempty"` // likewise, of the copy that the shard imports
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *CheckpointHeader) Reset() {
 	*x = CheckpointHeader{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[32]
+	mi := &file_viewline_v1_shard_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2752,7 +2937,7 @@ func (x *CheckpointHeader) String() string {
 func (*CheckpointHeader) ProtoMessage() {}
 
 func (x *CheckpointHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[32]
+	mi := &file_viewline_v1_shard_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2765,7 +2950,7 @@ func (x *CheckpointHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointHeader.ProtoReflect.Descriptor instead.
 func (*CheckpointHeader) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{32}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CheckpointHeader) GetVersion() uint32 {
@@ -2894,6 +3079,20 @@ func (x *CheckpointHeader) GetMove() *CheckpointMove {
 	return nil
 }
 
+func (x *CheckpointHeader) GetLineage() []*TermSpan {
+	if x != nil {
+		return x.Lineage
+	}
+	return nil
+}
+
+func (x *CheckpointHeader) GetCopyLineage() []*TermSpan {
+	if x != nil {
+		return x.CopyLineage
+	}
+	return nil
+}
+
 // CheckpointMove is the state of the last move that involved the shard.
 type CheckpointMove struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2910,7 +3109,7 @@ type CheckpointMove struct {
 
 func (x *CheckpointMove) Reset() {
 	*x = CheckpointMove{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[33]
+	mi := &file_viewline_v1_shard_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2922,7 +3121,7 @@ func (x *CheckpointMove) String() string {
 func (*CheckpointMove) ProtoMessage() {}
 
 func (x *CheckpointMove) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[33]
+	mi := &file_viewline_v1_shard_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2935,7 +3134,7 @@ func (x *CheckpointMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointMove.ProtoReflect.Descriptor instead.
 func (*CheckpointMove) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{33}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CheckpointMove) GetNumber() uint64 {
@@ -3001,7 +3200,7 @@ type CheckpointVersion struct {
 
 func (x *CheckpointVersion) Reset() {
 	*x = CheckpointVersion{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[34]
+	mi := &file_viewline_v1_shard_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3013,7 +3212,7 @@ func (x *CheckpointVersion) String() string {
 func (*CheckpointVersion) ProtoMessage() {}
 
 func (x *CheckpointVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[34]
+	mi := &file_viewline_v1_shard_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3026,7 +3225,7 @@ func (x *CheckpointVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointVersion.ProtoReflect.Descriptor instead.
 func (*CheckpointVersion) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{34}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CheckpointVersion) GetTimestamp() uint64 {
@@ -3081,7 +3280,7 @@ type CheckpointObject struct {
 
 func (x *CheckpointObject) Reset() {
 	*x = CheckpointObject{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[35]
+	mi := &file_viewline_v1_shard_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3093,7 +3292,7 @@ func (x *CheckpointObject) String() string {
 func (*CheckpointObject) ProtoMessage() {}
 
 func (x *CheckpointObject) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[35]
+	mi := &file_viewline_v1_shard_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3106,7 +3305,7 @@ func (x *CheckpointObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointObject.ProtoReflect.Descriptor instead.
 func (*CheckpointObject) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{35}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CheckpointObject) GetOid() []byte {
@@ -3133,7 +3332,7 @@ type CheckpointPrepared struct {
 
 func (x *CheckpointPrepared) Reset() {
 	*x = CheckpointPrepared{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[36]
+	mi := &file_viewline_v1_shard_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3145,7 +3344,7 @@ func (x *CheckpointPrepared) String() string {
 func (*CheckpointPrepared) ProtoMessage() {}
 
 func (x *CheckpointPrepared) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[36]
+	mi := &file_viewline_v1_shard_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3158,7 +3357,7 @@ func (x *CheckpointPrepared) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointPrepared.ProtoReflect.Descriptor instead.
 func (*CheckpointPrepared) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{36}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CheckpointPrepared) GetTransaction() *Transaction {
@@ -3190,7 +3389,7 @@ type CheckpointDecision struct {
 
 func (x *CheckpointDecision) Reset() {
 	*x = CheckpointDecision{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[37]
+	mi := &file_viewline_v1_shard_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3202,7 +3401,7 @@ func (x *CheckpointDecision) String() string {
 func (*CheckpointDecision) ProtoMessage() {}
 
 func (x *CheckpointDecision) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[37]
+	mi := &file_viewline_v1_shard_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3215,7 +3414,7 @@ func (x *CheckpointDecision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointDecision.ProtoReflect.Descriptor instead.
 func (*CheckpointDecision) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{37}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CheckpointDecision) GetAttempt() *Attempt {
@@ -3277,7 +3476,7 @@ type CheckpointReadStamp struct {
 
 func (x *CheckpointReadStamp) Reset() {
 	*x = CheckpointReadStamp{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[38]
+	mi := &file_viewline_v1_shard_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3289,7 +3488,7 @@ func (x *CheckpointReadStamp) String() string {
 func (*CheckpointReadStamp) ProtoMessage() {}
 
 func (x *CheckpointReadStamp) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[38]
+	mi := &file_viewline_v1_shard_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3302,7 +3501,7 @@ func (x *CheckpointReadStamp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointReadStamp.ProtoReflect.Descriptor instead.
 func (*CheckpointReadStamp) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{38}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CheckpointReadStamp) GetOid() []byte {
@@ -3330,7 +3529,7 @@ type CheckpointFile struct {
 
 func (x *CheckpointFile) Reset() {
 	*x = CheckpointFile{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[39]
+	mi := &file_viewline_v1_shard_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3342,7 +3541,7 @@ func (x *CheckpointFile) String() string {
 func (*CheckpointFile) ProtoMessage() {}
 
 func (x *CheckpointFile) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[39]
+	mi := &file_viewline_v1_shard_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3355,7 +3554,7 @@ func (x *CheckpointFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointFile.ProtoReflect.Descriptor instead.
 func (*CheckpointFile) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{39}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CheckpointFile) GetId() []byte {
@@ -3382,7 +3581,7 @@ type CheckpointEnd struct {
 
 func (x *CheckpointEnd) Reset() {
 	*x = CheckpointEnd{}
-	mi := &file_viewline_v1_shard_proto_msgTypes[40]
+	mi := &file_viewline_v1_shard_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3394,7 +3593,7 @@ func (x *CheckpointEnd) String() string {
 func (*CheckpointEnd) ProtoMessage() {}
 
 func (x *CheckpointEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_shard_proto_msgTypes[40]
+	mi := &file_viewline_v1_shard_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3407,7 +3606,7 @@ func (x *CheckpointEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointEnd.ProtoReflect.Descriptor instead.
 func (*CheckpointEnd) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{40}
+	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CheckpointEnd) GetRecords() uint64 {
@@ -3484,7 +3683,17 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x03oid\x18\x02 \x01(\fR\x03oid\x12\x18\n" +
 	"\apresent\x18\x03 \x01(\bR\apresent\x12\x14\n" +
 	"\x05value\x18\x04 \x01(\fR\x05value\x12\x18\n" +
-	"\aexpired\x18\x05 \x01(\bR\aexpired\"\x92\x02\n" +
+	"\aexpired\x18\x05 \x01(\bR\aexpired\"B\n" +
+	"\fTermsRequest\x12\x1c\n" +
+	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12\x14\n" +
+	"\x05share\x18\x02 \x01(\x06R\x05share\"=\n" +
+	"\rTermsResponse\x12\x1a\n" +
+	"\bresolved\x18\x01 \x01(\bR\bresolved\x12\x10\n" +
+	"\x03ids\x18\x02 \x03(\x06R\x03ids\"E\n" +
+	"\bTermSpan\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x14\n" +
+	"\x05after\x18\x02 \x01(\x04R\x05after\x12\x13\n" +
+	"\x05up_to\x18\x03 \x01(\x04R\x04upTo\"\x92\x02\n" +
 	"\x11PrepareTxnRequest\x12:\n" +
 	"\vtransaction\x18\x01 \x01(\v2\x18.viewline.v1.TransactionR\vtransaction\x12\x1f\n" +
 	"\vwhole_bytes\x18\x02 \x01(\x04R\n" +
@@ -3547,14 +3756,15 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\vimport_page\x18\x14 \x01(\v2\x1c.viewline.v1.ImportOperationH\x00R\n" +
 	"importPage\x129\n" +
 	"\tdrop_keys\x18\x15 \x01(\v2\x1a.viewline.v1.DropOperationH\x00R\bdropKeysB\x06\n" +
-	"\x04body\"\xcb\x01\n" +
+	"\x04body\"\xdb\x01\n" +
 	"\rLeadOperation\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04view\x18\x02 \x01(\x04R\x04view\x12\x14\n" +
 	"\x05floor\x18\x03 \x01(\x04R\x05floor\x12\x16\n" +
 	"\x06format\x18\x04 \x01(\rR\x06format\x12=\n" +
 	"\freassignment\x18\x05 \x01(\v2\x19.viewline.v1.ReassignmentR\freassignment\x12!\n" +
-	"\fenable_moves\x18\x06 \x01(\bR\venableMoves\"e\n" +
+	"\fenable_moves\x18\x06 \x01(\bR\venableMoves\x12\x0e\n" +
+	"\x02id\x18\a \x01(\x06R\x02id\"e\n" +
 	"\fReassignment\x12\x12\n" +
 	"\x04move\x18\x01 \x01(\x04R\x04move\x12\x14\n" +
 	"\x05final\x18\x02 \x01(\bR\x05final\x12+\n" +
@@ -3563,13 +3773,14 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x05up_to\x18\x01 \x01(\x04R\x04upTo\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x1a\n" +
 	"\tkey_up_to\x18\x03 \x01(\x04R\akeyUpTo\x12\x19\n" +
-	"\ball_keys\x18\x04 \x01(\bR\aallKeys\"\xd2\x01\n" +
+	"\ball_keys\x18\x04 \x01(\bR\aallKeys\"\x83\x02\n" +
 	"\x0fImportOperation\x12\x12\n" +
 	"\x04move\x18\x01 \x01(\x04R\x04move\x12-\n" +
 	"\x04from\x18\x02 \x01(\v2\x19.viewline.v1.CopyPositionR\x04from\x12)\n" +
 	"\x02to\x18\x03 \x01(\v2\x19.viewline.v1.CopyPositionR\x02to\x12\x18\n" +
 	"\ahorizon\x18\x04 \x01(\x04R\ahorizon\x127\n" +
-	"\aobjects\x18\x05 \x03(\v2\x1d.viewline.v1.CheckpointObjectR\aobjects\"u\n" +
+	"\aobjects\x18\x05 \x03(\v2\x1d.viewline.v1.CheckpointObjectR\aobjects\x12/\n" +
+	"\alineage\x18\x06 \x03(\v2\x15.viewline.v1.TermSpanR\alineage\"u\n" +
 	"\rDropOperation\x12\x12\n" +
 	"\x04move\x18\x01 \x01(\x04R\x04move\x12\x14\n" +
 	"\x05phase\x18\x02 \x01(\rR\x05phase\x12\x12\n" +
@@ -3616,7 +3827,7 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x03end\x18\x06 \x01(\v2\x1a.viewline.v1.CheckpointEndH\x00R\x03end\x12@\n" +
 	"\fversion_file\x18\a \x01(\v2\x1b.viewline.v1.CheckpointFileH\x00R\vversionFile\x12@\n" +
 	"\fdecision_run\x18\b \x01(\v2\x1b.viewline.v1.CheckpointFileH\x00R\vdecisionRunB\x06\n" +
-	"\x04body\"\xd3\x04\n" +
+	"\x04body\"\xbe\x05\n" +
 	"\x10CheckpointHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x1f\n" +
@@ -3638,7 +3849,9 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x06format\x18\x0f \x01(\rR\x06format\x12\x18\n" +
 	"\acommits\x18\x10 \x01(\x04R\acommits\x124\n" +
 	"\tplacement\x18\x11 \x01(\v2\x16.viewline.v1.PlacementR\tplacement\x12/\n" +
-	"\x04move\x18\x12 \x01(\v2\x1b.viewline.v1.CheckpointMoveR\x04move\"\xe2\x01\n" +
+	"\x04move\x18\x12 \x01(\v2\x1b.viewline.v1.CheckpointMoveR\x04move\x12/\n" +
+	"\alineage\x18\x13 \x03(\v2\x15.viewline.v1.TermSpanR\alineage\x128\n" +
+	"\fcopy_lineage\x18\x14 \x03(\v2\x15.viewline.v1.TermSpanR\vcopyLineage\"\xe2\x01\n" +
 	"\x0eCheckpointMove\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x14\n" +
 	"\x05phase\x18\x02 \x01(\rR\x05phase\x125\n" +
@@ -3708,7 +3921,7 @@ func file_viewline_v1_shard_proto_rawDescGZIP() []byte {
 }
 
 var file_viewline_v1_shard_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_viewline_v1_shard_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_viewline_v1_shard_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_viewline_v1_shard_proto_goTypes = []any{
 	(ReadMode)(0),                 // 0: viewline.v1.ReadMode
 	(ReserveAction)(0),            // 1: viewline.v1.ReserveAction
@@ -3723,112 +3936,118 @@ var file_viewline_v1_shard_proto_goTypes = []any{
 	(*WatchRequest)(nil),          // 10: viewline.v1.WatchRequest
 	(*WatchResponse)(nil),         // 11: viewline.v1.WatchResponse
 	(*Change)(nil),                // 12: viewline.v1.Change
-	(*PrepareTxnRequest)(nil),     // 13: viewline.v1.PrepareTxnRequest
-	(*CommitOnePhaseRequest)(nil), // 14: viewline.v1.CommitOnePhaseRequest
-	(*ReserveRequest)(nil),        // 15: viewline.v1.ReserveRequest
-	(*ReserveResponse)(nil),       // 16: viewline.v1.ReserveResponse
-	(*CommitTxnRequest)(nil),      // 17: viewline.v1.CommitTxnRequest
-	(*CommitManyRequest)(nil),     // 18: viewline.v1.CommitManyRequest
-	(*AbortTxnRequest)(nil),       // 19: viewline.v1.AbortTxnRequest
-	(*FenceRequest)(nil),          // 20: viewline.v1.FenceRequest
-	(*EndTxnRequest)(nil),         // 21: viewline.v1.EndTxnRequest
-	(*EndTxnResponse)(nil),        // 22: viewline.v1.EndTxnResponse
-	(*ShardOperation)(nil),        // 23: viewline.v1.ShardOperation
-	(*LeadOperation)(nil),         // 24: viewline.v1.LeadOperation
-	(*Reassignment)(nil),          // 25: viewline.v1.Reassignment
-	(*CopyPosition)(nil),          // 26: viewline.v1.CopyPosition
-	(*ImportOperation)(nil),       // 27: viewline.v1.ImportOperation
-	(*DropOperation)(nil),         // 28: viewline.v1.DropOperation
-	(*MoveRequest)(nil),           // 29: viewline.v1.MoveRequest
-	(*MoveResponse)(nil),          // 30: viewline.v1.MoveResponse
-	(*AdvanceOperation)(nil),      // 31: viewline.v1.AdvanceOperation
-	(*OwnOperation)(nil),          // 32: viewline.v1.OwnOperation
-	(*OperationResult)(nil),       // 33: viewline.v1.OperationResult
-	(*CheckpointRecord)(nil),      // 34: viewline.v1.CheckpointRecord
-	(*CheckpointHeader)(nil),      // 35: viewline.v1.CheckpointHeader
-	(*CheckpointMove)(nil),        // 36: viewline.v1.CheckpointMove
-	(*CheckpointVersion)(nil),     // 37: viewline.v1.CheckpointVersion
-	(*CheckpointObject)(nil),      // 38: viewline.v1.CheckpointObject
-	(*CheckpointPrepared)(nil),    // 39: viewline.v1.CheckpointPrepared
-	(*CheckpointDecision)(nil),    // 40: viewline.v1.CheckpointDecision
-	(*CheckpointReadStamp)(nil),   // 41: viewline.v1.CheckpointReadStamp
-	(*CheckpointFile)(nil),        // 42: viewline.v1.CheckpointFile
-	(*CheckpointEnd)(nil),         // 43: viewline.v1.CheckpointEnd
-	(*NameRange)(nil),             // 44: viewline.v1.NameRange
-	(*Attempt)(nil),               // 45: viewline.v1.Attempt
-	(*Transaction)(nil),           // 46: viewline.v1.Transaction
-	(*TxnID)(nil),                 // 47: viewline.v1.TxnID
-	(*Placement)(nil),             // 48: viewline.v1.Placement
-	(*Verdict)(nil),               // 49: viewline.v1.Verdict
-	(WriteKind)(0),                // 50: viewline.v1.WriteKind
-	(Status)(0),                   // 51: viewline.v1.Status
-	(Reason)(0),                   // 52: viewline.v1.Reason
+	(*TermsRequest)(nil),          // 13: viewline.v1.TermsRequest
+	(*TermsResponse)(nil),         // 14: viewline.v1.TermsResponse
+	(*TermSpan)(nil),              // 15: viewline.v1.TermSpan
+	(*PrepareTxnRequest)(nil),     // 16: viewline.v1.PrepareTxnRequest
+	(*CommitOnePhaseRequest)(nil), // 17: viewline.v1.CommitOnePhaseRequest
+	(*ReserveRequest)(nil),        // 18: viewline.v1.ReserveRequest
+	(*ReserveResponse)(nil),       // 19: viewline.v1.ReserveResponse
+	(*CommitTxnRequest)(nil),      // 20: viewline.v1.CommitTxnRequest
+	(*CommitManyRequest)(nil),     // 21: viewline.v1.CommitManyRequest
+	(*AbortTxnRequest)(nil),       // 22: viewline.v1.AbortTxnRequest
+	(*FenceRequest)(nil),          // 23: viewline.v1.FenceRequest
+	(*EndTxnRequest)(nil),         // 24: viewline.v1.EndTxnRequest
+	(*EndTxnResponse)(nil),        // 25: viewline.v1.EndTxnResponse
+	(*ShardOperation)(nil),        // 26: viewline.v1.ShardOperation
+	(*LeadOperation)(nil),         // 27: viewline.v1.LeadOperation
+	(*Reassignment)(nil),          // 28: viewline.v1.Reassignment
+	(*CopyPosition)(nil),          // 29: viewline.v1.CopyPosition
+	(*ImportOperation)(nil),       // 30: viewline.v1.ImportOperation
+	(*DropOperation)(nil),         // 31: viewline.v1.DropOperation
+	(*MoveRequest)(nil),           // 32: viewline.v1.MoveRequest
+	(*MoveResponse)(nil),          // 33: viewline.v1.MoveResponse
+	(*AdvanceOperation)(nil),      // 34: viewline.v1.AdvanceOperation
+	(*OwnOperation)(nil),          // 35: viewline.v1.OwnOperation
+	(*OperationResult)(nil),       // 36: viewline.v1.OperationResult
+	(*CheckpointRecord)(nil),      // 37: viewline.v1.CheckpointRecord
+	(*CheckpointHeader)(nil),      // 38: viewline.v1.CheckpointHeader
+	(*CheckpointMove)(nil),        // 39: viewline.v1.CheckpointMove
+	(*CheckpointVersion)(nil),     // 40: viewline.v1.CheckpointVersion
+	(*CheckpointObject)(nil),      // 41: viewline.v1.CheckpointObject
+	(*CheckpointPrepared)(nil),    // 42: viewline.v1.CheckpointPrepared
+	(*CheckpointDecision)(nil),    // 43: viewline.v1.CheckpointDecision
+	(*CheckpointReadStamp)(nil),   // 44: viewline.v1.CheckpointReadStamp
+	(*CheckpointFile)(nil),        // 45: viewline.v1.CheckpointFile
+	(*CheckpointEnd)(nil),         // 46: viewline.v1.CheckpointEnd
+	(*NameRange)(nil),             // 47: viewline.v1.NameRange
+	(*Attempt)(nil),               // 48: viewline.v1.Attempt
+	(*Transaction)(nil),           // 49: viewline.v1.Transaction
+	(*TxnID)(nil),                 // 50: viewline.v1.TxnID
+	(*Placement)(nil),             // 51: viewline.v1.Placement
+	(*Verdict)(nil),               // 52: viewline.v1.Verdict
+	(WriteKind)(0),                // 53: viewline.v1.WriteKind
+	(Status)(0),                   // 54: viewline.v1.Status
+	(Reason)(0),                   // 55: viewline.v1.Reason
 }
 var file_viewline_v1_shard_proto_depIdxs = []int32{
 	0,  // 0: viewline.v1.ReadRequest.mode:type_name -> viewline.v1.ReadMode
 	4,  // 1: viewline.v1.ReadResponse.values:type_name -> viewline.v1.Value
 	4,  // 2: viewline.v1.SnapshotResponse.values:type_name -> viewline.v1.Value
 	4,  // 3: viewline.v1.ScanResponse.values:type_name -> viewline.v1.Value
-	44, // 4: viewline.v1.WatchRequest.ranges:type_name -> viewline.v1.NameRange
+	47, // 4: viewline.v1.WatchRequest.ranges:type_name -> viewline.v1.NameRange
 	12, // 5: viewline.v1.WatchRequest.last:type_name -> viewline.v1.Change
 	12, // 6: viewline.v1.WatchResponse.changes:type_name -> viewline.v1.Change
-	45, // 7: viewline.v1.WatchResponse.undecided:type_name -> viewline.v1.Attempt
-	46, // 8: viewline.v1.PrepareTxnRequest.transaction:type_name -> viewline.v1.Transaction
-	46, // 9: viewline.v1.CommitOnePhaseRequest.transaction:type_name -> viewline.v1.Transaction
+	48, // 7: viewline.v1.WatchResponse.undecided:type_name -> viewline.v1.Attempt
+	49, // 8: viewline.v1.PrepareTxnRequest.transaction:type_name -> viewline.v1.Transaction
+	49, // 9: viewline.v1.CommitOnePhaseRequest.transaction:type_name -> viewline.v1.Transaction
 	1,  // 10: viewline.v1.ReserveRequest.action:type_name -> viewline.v1.ReserveAction
-	45, // 11: viewline.v1.CommitTxnRequest.attempt:type_name -> viewline.v1.Attempt
-	45, // 12: viewline.v1.CommitManyRequest.attempts:type_name -> viewline.v1.Attempt
-	45, // 13: viewline.v1.AbortTxnRequest.attempt:type_name -> viewline.v1.Attempt
-	45, // 14: viewline.v1.FenceRequest.attempt:type_name -> viewline.v1.Attempt
-	47, // 15: viewline.v1.EndTxnRequest.ids:type_name -> viewline.v1.TxnID
-	18, // 16: viewline.v1.ShardOperation.commit_many:type_name -> viewline.v1.CommitManyRequest
-	24, // 17: viewline.v1.ShardOperation.lead_operation:type_name -> viewline.v1.LeadOperation
-	46, // 18: viewline.v1.ShardOperation.prepare_txn:type_name -> viewline.v1.Transaction
-	46, // 19: viewline.v1.ShardOperation.commit_one_phase:type_name -> viewline.v1.Transaction
-	45, // 20: viewline.v1.ShardOperation.commit_txn:type_name -> viewline.v1.Attempt
-	45, // 21: viewline.v1.ShardOperation.abort_txn:type_name -> viewline.v1.Attempt
-	20, // 22: viewline.v1.ShardOperation.fence:type_name -> viewline.v1.FenceRequest
-	21, // 23: viewline.v1.ShardOperation.end_txn:type_name -> viewline.v1.EndTxnRequest
-	31, // 24: viewline.v1.ShardOperation.advance:type_name -> viewline.v1.AdvanceOperation
-	32, // 25: viewline.v1.ShardOperation.own:type_name -> viewline.v1.OwnOperation
-	45, // 26: viewline.v1.ShardOperation.abort_dependent:type_name -> viewline.v1.Attempt
-	27, // 27: viewline.v1.ShardOperation.import_page:type_name -> viewline.v1.ImportOperation
-	28, // 28: viewline.v1.ShardOperation.drop_keys:type_name -> viewline.v1.DropOperation
-	25, // 29: viewline.v1.LeadOperation.reassignment:type_name -> viewline.v1.Reassignment
-	32, // 30: viewline.v1.Reassignment.own:type_name -> viewline.v1.OwnOperation
-	26, // 31: viewline.v1.ImportOperation.from:type_name -> viewline.v1.CopyPosition
-	26, // 32: viewline.v1.ImportOperation.to:type_name -> viewline.v1.CopyPosition
-	38, // 33: viewline.v1.ImportOperation.objects:type_name -> viewline.v1.CheckpointObject
-	2,  // 34: viewline.v1.MoveRequest.step:type_name -> viewline.v1.MoveStep
-	32, // 35: viewline.v1.MoveRequest.own:type_name -> viewline.v1.OwnOperation
-	26, // 36: viewline.v1.MoveRequest.from:type_name -> viewline.v1.CopyPosition
-	27, // 37: viewline.v1.MoveResponse.page:type_name -> viewline.v1.ImportOperation
-	26, // 38: viewline.v1.MoveResponse.position:type_name -> viewline.v1.CopyPosition
-	48, // 39: viewline.v1.OwnOperation.placement:type_name -> viewline.v1.Placement
-	49, // 40: viewline.v1.OperationResult.verdict:type_name -> viewline.v1.Verdict
-	33, // 41: viewline.v1.OperationResult.each:type_name -> viewline.v1.OperationResult
-	35, // 42: viewline.v1.CheckpointRecord.header:type_name -> viewline.v1.CheckpointHeader
-	38, // 43: viewline.v1.CheckpointRecord.object:type_name -> viewline.v1.CheckpointObject
-	39, // 44: viewline.v1.CheckpointRecord.prepared:type_name -> viewline.v1.CheckpointPrepared
-	40, // 45: viewline.v1.CheckpointRecord.decision:type_name -> viewline.v1.CheckpointDecision
-	41, // 46: viewline.v1.CheckpointRecord.read_stamp:type_name -> viewline.v1.CheckpointReadStamp
-	43, // 47: viewline.v1.CheckpointRecord.end:type_name -> viewline.v1.CheckpointEnd
-	42, // 48: viewline.v1.CheckpointRecord.version_file:type_name -> viewline.v1.CheckpointFile
-	42, // 49: viewline.v1.CheckpointRecord.decision_run:type_name -> viewline.v1.CheckpointFile
-	48, // 50: viewline.v1.CheckpointHeader.placement:type_name -> viewline.v1.Placement
-	36, // 51: viewline.v1.CheckpointHeader.move:type_name -> viewline.v1.CheckpointMove
-	26, // 52: viewline.v1.CheckpointMove.position:type_name -> viewline.v1.CopyPosition
-	50, // 53: viewline.v1.CheckpointVersion.kind:type_name -> viewline.v1.WriteKind
-	37, // 54: viewline.v1.CheckpointObject.versions:type_name -> viewline.v1.CheckpointVersion
-	46, // 55: viewline.v1.CheckpointPrepared.transaction:type_name -> viewline.v1.Transaction
-	45, // 56: viewline.v1.CheckpointDecision.attempt:type_name -> viewline.v1.Attempt
-	51, // 57: viewline.v1.CheckpointDecision.status:type_name -> viewline.v1.Status
-	52, // 58: viewline.v1.CheckpointDecision.reason:type_name -> viewline.v1.Reason
-	59, // [59:59] is the sub-list for method output_type
-	59, // [59:59] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	48, // 11: viewline.v1.CommitTxnRequest.attempt:type_name -> viewline.v1.Attempt
+	48, // 12: viewline.v1.CommitManyRequest.attempts:type_name -> viewline.v1.Attempt
+	48, // 13: viewline.v1.AbortTxnRequest.attempt:type_name -> viewline.v1.Attempt
+	48, // 14: viewline.v1.FenceRequest.attempt:type_name -> viewline.v1.Attempt
+	50, // 15: viewline.v1.EndTxnRequest.ids:type_name -> viewline.v1.TxnID
+	21, // 16: viewline.v1.ShardOperation.commit_many:type_name -> viewline.v1.CommitManyRequest
+	27, // 17: viewline.v1.ShardOperation.lead_operation:type_name -> viewline.v1.LeadOperation
+	49, // 18: viewline.v1.ShardOperation.prepare_txn:type_name -> viewline.v1.Transaction
+	49, // 19: viewline.v1.ShardOperation.commit_one_phase:type_name -> viewline.v1.Transaction
+	48, // 20: viewline.v1.ShardOperation.commit_txn:type_name -> viewline.v1.Attempt
+	48, // 21: viewline.v1.ShardOperation.abort_txn:type_name -> viewline.v1.Attempt
+	23, // 22: viewline.v1.ShardOperation.fence:type_name -> viewline.v1.FenceRequest
+	24, // 23: viewline.v1.ShardOperation.end_txn:type_name -> viewline.v1.EndTxnRequest
+	34, // 24: viewline.v1.ShardOperation.advance:type_name -> viewline.v1.AdvanceOperation
+	35, // 25: viewline.v1.ShardOperation.own:type_name -> viewline.v1.OwnOperation
+	48, // 26: viewline.v1.ShardOperation.abort_dependent:type_name -> viewline.v1.Attempt
+	30, // 27: viewline.v1.ShardOperation.import_page:type_name -> viewline.v1.ImportOperation
+	31, // 28: viewline.v1.ShardOperation.drop_keys:type_name -> viewline.v1.DropOperation
+	28, // 29: viewline.v1.LeadOperation.reassignment:type_name -> viewline.v1.Reassignment
+	35, // 30: viewline.v1.Reassignment.own:type_name -> viewline.v1.OwnOperation
+	29, // 31: viewline.v1.ImportOperation.from:type_name -> viewline.v1.CopyPosition
+	29, // 32: viewline.v1.ImportOperation.to:type_name -> viewline.v1.CopyPosition
+	41, // 33: viewline.v1.ImportOperation.objects:type_name -> viewline.v1.CheckpointObject
+	15, // 34: viewline.v1.ImportOperation.lineage:type_name -> viewline.v1.TermSpan
+	2,  // 35: viewline.v1.MoveRequest.step:type_name -> viewline.v1.MoveStep
+	35, // 36: viewline.v1.MoveRequest.own:type_name -> viewline.v1.OwnOperation
+	29, // 37: viewline.v1.MoveRequest.from:type_name -> viewline.v1.CopyPosition
+	30, // 38: viewline.v1.MoveResponse.page:type_name -> viewline.v1.ImportOperation
+	29, // 39: viewline.v1.MoveResponse.position:type_name -> viewline.v1.CopyPosition
+	51, // 40: viewline.v1.OwnOperation.placement:type_name -> viewline.v1.Placement
+	52, // 41: viewline.v1.OperationResult.verdict:type_name -> viewline.v1.Verdict
+	36, // 42: viewline.v1.OperationResult.each:type_name -> viewline.v1.OperationResult
+	38, // 43: viewline.v1.CheckpointRecord.header:type_name -> viewline.v1.CheckpointHeader
+	41, // 44: viewline.v1.CheckpointRecord.object:type_name -> viewline.v1.CheckpointObject
+	42, // 45: viewline.v1.CheckpointRecord.prepared:type_name -> viewline.v1.CheckpointPrepared
+	43, // 46: viewline.v1.CheckpointRecord.decision:type_name -> viewline.v1.CheckpointDecision
+	44, // 47: viewline.v1.CheckpointRecord.read_stamp:type_name -> viewline.v1.CheckpointReadStamp
+	46, // 48: viewline.v1.CheckpointRecord.end:type_name -> viewline.v1.CheckpointEnd
+	45, // 49: viewline.v1.CheckpointRecord.version_file:type_name -> viewline.v1.CheckpointFile
+	45, // 50: viewline.v1.CheckpointRecord.decision_run:type_name -> viewline.v1.CheckpointFile
+	51, // 51: viewline.v1.CheckpointHeader.placement:type_name -> viewline.v1.Placement
+	39, // 52: viewline.v1.CheckpointHeader.move:type_name -> viewline.v1.CheckpointMove
+	15, // 53: viewline.v1.CheckpointHeader.lineage:type_name -> viewline.v1.TermSpan
+	15, // 54: viewline.v1.CheckpointHeader.copy_lineage:type_name -> viewline.v1.TermSpan
+	29, // 55: viewline.v1.CheckpointMove.position:type_name -> viewline.v1.CopyPosition
+	53, // 56: viewline.v1.CheckpointVersion.kind:type_name -> viewline.v1.WriteKind
+	40, // 57: viewline.v1.CheckpointObject.versions:type_name -> viewline.v1.CheckpointVersion
+	49, // 58: viewline.v1.CheckpointPrepared.transaction:type_name -> viewline.v1.Transaction
+	48, // 59: viewline.v1.CheckpointDecision.attempt:type_name -> viewline.v1.Attempt
+	54, // 60: viewline.v1.CheckpointDecision.status:type_name -> viewline.v1.Status
+	55, // 61: viewline.v1.CheckpointDecision.reason:type_name -> viewline.v1.Reason
+	62, // [62:62] is the sub-list for method output_type
+	62, // [62:62] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_shard_proto_init() }
@@ -3838,7 +4057,7 @@ func file_viewline_v1_shard_proto_init() {
 	}
 	file_viewline_v1_types_proto_init()
 	file_viewline_v1_shard_proto_msgTypes[1].OneofWrappers = []any{}
-	file_viewline_v1_shard_proto_msgTypes[20].OneofWrappers = []any{
+	file_viewline_v1_shard_proto_msgTypes[23].OneofWrappers = []any{
 		(*ShardOperation_CommitMany)(nil),
 		(*ShardOperation_LeadOperation)(nil),
 		(*ShardOperation_PrepareTxn)(nil),
@@ -3853,7 +4072,7 @@ func file_viewline_v1_shard_proto_init() {
 		(*ShardOperation_ImportPage)(nil),
 		(*ShardOperation_DropKeys)(nil),
 	}
-	file_viewline_v1_shard_proto_msgTypes[31].OneofWrappers = []any{
+	file_viewline_v1_shard_proto_msgTypes[34].OneofWrappers = []any{
 		(*CheckpointRecord_Header)(nil),
 		(*CheckpointRecord_Object)(nil),
 		(*CheckpointRecord_Prepared)(nil),
@@ -3869,7 +4088,7 @@ func file_viewline_v1_shard_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_viewline_v1_shard_proto_rawDesc), len(file_viewline_v1_shard_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   41,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
