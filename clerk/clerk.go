@@ -19,6 +19,7 @@ import (
 
 // Clerk is a client of one cluster. Create it with Dial and release it with Close.
 type Clerk struct {
+	routerHolder
 	options          Options
 	router           *route.Router
 	env              env.Env
@@ -37,6 +38,9 @@ type Clerk struct {
 	watches          watchCounts
 	closed           atomic.Bool
 }
+
+// routerHolder gives the other packages of this module the clerk's router; see route.Of.
+type routerHolder = route.Holder
 
 // Dial connects to a cluster and returns once it has the shard map. ctx bounds only Dial, not the lifetime of the
 // Clerk, and should have a deadline.
@@ -79,7 +83,7 @@ func Over(router *route.Router, options Options, _, _ omit.Set) *Clerk {
 	c := &Clerk{
 		options: options, router: router, env: router.Env(), limiter: newAdmissionLimiter(options.BackgroundMax, router),
 		ends: newEndBatcher(router), id: env.ID(router.Env()), cache: newCache(options.CacheBytes), // the id must be unique
-		turnTimers: make(chan *turnTimer, idleTurnTimersMax),
+		turnTimers: make(chan *turnTimer, idleTurnTimersMax), routerHolder: route.Hold(router),
 	}
 	if user := options.user(); user != "" {
 		mark := grants.Owner(user) // a user may commit or abort only transactions whose id has this prefix

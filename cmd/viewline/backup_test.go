@@ -219,13 +219,17 @@ func testSuspectBackupWarnings(t *testing.T) {
 	old := backup.Options{Program: "1.0.0+3b84b0c5a1b2"}
 	_, err := backup.Run(t.Context(), clustertest.Clerk(t, source), backup.NewDirectory(location), old)
 	require.NoError(t, err)
+	manifest := filepath.Join(location, backup.ManifestFile)
+	data, err := os.ReadFile(manifest)
+	require.NoError(t, err)
+	data = bytes.ReplaceAll(data, []byte(`"terms"`), []byte(`"ignored"`)) // those releases recorded none
+	require.NoError(t, os.WriteFile(manifest, data, 0o600))
 	want("^warning: the location has"+suspect, "backup", "verify", location)
-	want("^warning: this increment builds on"+suspect, "backup", location, "--incremental")
 	restore("^warning: this restore uses" + suspect)
 	want("^warning: a restore would use"+suspect, "backup", "list", location, "--max-age", "1h")
 	want("^warning: the location keeps"+suspect, "backup", "prune", location, "--keep-full", "1")
 
-	want(none, "backup", location)
+	want("^warning: making a full backup", "backup", location, "--incremental")
 	want(none, "backup", location, "--incremental")
 	restore(none)
 	want(none, "backup", "list", location)

@@ -51,6 +51,7 @@ type copier struct {
 	tracker *tracker
 	out     *writer
 	began   txn.Timestamp
+	anchor  anchor      // of the current snapshot
 	stall   *time.Timer // ends the run; reset by any progress
 
 	scanPeriod time.Duration
@@ -68,11 +69,13 @@ type copier struct {
 	lostWatches   int
 }
 
-func newCopier(c *clerk.Clerk, within clerk.Range, state *order.Copy, out *writer, options Options) *copier {
+func newCopier(
+	c *clerk.Clerk, within clerk.Range, state *order.Copy, start anchor, out *writer, options Options,
+) *copier {
 	r := &copier{
 		options: options, clerk: c, within: within, out: out, batchKeys: batchKeysFirst,
-		began: state.Snapshot(), sampled: time.Now(),
-		tracker:    newTracker(state, cmp.Or(options.pendingBytes, pendingBytesMax)),
+		began: state.Snapshot(), anchor: start, sampled: time.Now(),
+		tracker:    newTracker(state, start, cmp.Or(options.pendingBytes, pendingBytesMax)),
 		scanPeriod: cmp.Or(options.scanPeriod, scanPeriodFirst),
 	}
 	r.scanUntil = time.Now().Add(r.scanPeriod)
@@ -98,7 +101,7 @@ func (r *copier) copyAll(ctx context.Context) (txn.Timestamp, error) {
 	for {
 		if at := query(r.tracker, (*order.Copy).Complete); at != 0 {
 			r.stall.Stop()
-			return at, r.out.flush(ctx)
+			return at, r.finish(ctx)
 		}
 		err := r.choosePhase(ctx)
 		if err == nil {
@@ -111,6 +114,17 @@ func (r *copier) copyAll(ctx context.Context) (txn.Timestamp, error) {
 			return 0, err
 		}
 	}
+}
+
+// finish checks that all that was read belongs to one history, and writes the last file.
+func (r *copier) finish(ctx context.Context) error {
+	r.tracker.stop()
+	for _, a := range []anchor{r.anchor, r.tracker.anchor} {
+		if err := a.verify(ctx, r.clerk); err != nil { // rule: VerifyAtEnd
+			return err
+		}
+	}
+	return r.out.flush(ctx)
 }
 
 // choosePhase starts to catch up if the scan has ended or must pause.
@@ -150,11 +164,14 @@ func (r *copier) backlog(ctx context.Context) (order.Backlog, error) {
 }
 
 // round reads from one snapshot.
-func (r *copier) round(ctx context.Context, s *clerk.Snapshot) error {
+func (r *copier) round(ctx context.Context, s *clerk.Snapshot) (err error) {
 	var begun bool
 	r.tracker.update(func(state *order.Copy) { begun = state.Begin(s.Timestamp()) })
 	if !begun {
 		return awaitNewerSnapshot(ctx)
+	}
+	if r.anchor, err = r.anchor.advance(ctx, r.clerk, s.Timestamp()); err != nil {
+		return err
 	}
 	r.snapshots++
 	if r.pace != nil {

@@ -276,17 +276,6 @@ func TestShardIsLostDuringABackup(t *testing.T) {
 	})
 }
 
-func TestRollbackDuringABackup(t *testing.T) {
-	clustertest.Run(t, small(), func(t *testing.T, source *cluster.Cluster) {
-		c, store := clustertest.Clerk(t, source), newMemoryStore()
-		newLedger(t, c, 1, 1)
-		rolledBack := func(context.Context, time.Time) error { return ErrRolledBack }
-		_, err := Run(t.Context(), c, store, Options{CheckRollback: rolledBack})
-		require.ErrorIs(t, err, ErrRolledBack)
-		require.Equal(t, []string{ManifestFile}, names(t, store))
-	})
-}
-
 // An incremental backup has more changes to read than may be pending, so its watch pauses.
 func TestIncrementWithManyChanges(t *testing.T) {
 	forEachBackend(t, small(), func(t *testing.T, source *cluster.Cluster) {
@@ -341,7 +330,7 @@ func TestRecordEndsWithTheRepeatedRange(t *testing.T) {
 		state.Lost(l.commits[0].at)
 
 		out := newWriter(newMemoryStore(), began)
-		_, err = newCopier(c, clerk.Range{}, state, out, Options{}).run(ctx)
+		_, err = newCopier(c, clerk.Range{}, state, anchor{}, out, Options{}).run(ctx)
 		require.NoError(t, err)
 		require.EqualValues(t, 3, out.objects)
 		require.NoError(t, each(ctx, out.store, out.files[0], func(p *pb.BackupPart) error {

@@ -7,6 +7,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/backup/order"
 	"github.com/viewline/viewline/internal/ctxerr"
+	"github.com/viewline/viewline/internal/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -22,7 +23,14 @@ func Export(ctx context.Context, c *clerk.Clerk, within clerk.Range, scratch *Di
 	if err != nil {
 		return 0, err
 	}
-	r := newCopier(c, within, order.New(now), newWriter(scratch, now), options)
+	start := anchor{at: now}
+	// An anchor needs all shards, and an export must not wait for one that has none of its keys.
+	if m := route.Of(c).Map(); len(m.Holding(within.From, within.To)) == len(m.Serving()) {
+		if start, err = firstAnchor(ctx, c, now); err != nil {
+			return 0, err
+		}
+	}
+	r := newCopier(c, within, order.New(now), start, newWriter(scratch, now), options)
 	at, err := r.run(ctx)
 	if err != nil {
 		return 0, err

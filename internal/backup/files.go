@@ -54,8 +54,10 @@ type writer struct {
 }
 
 func newWriter(store Store, began txn.Timestamp) *writer {
-	return &writer{store: store, stem: fmt.Sprintf("%s%d-", filePrefix, began), fileBytes: fileBytes}
+	return &writer{store: store, stem: fileStem(began), fileBytes: fileBytes}
 }
+
+func fileStem(began txn.Timestamp) string { return fmt.Sprintf("%s%d-", filePrefix, began) }
 
 func (w *writer) write(ctx context.Context, p *part) error {
 	if len(p.Objects) == 0 && !p.Covers {

@@ -42,9 +42,10 @@ var (
 type Manifest struct {
 	Format  int    `json:"format"`
 	Cluster string `json:"cluster"`
-	// Backups are in timestamp order. An incremental backup needs its predecessors back to the last full one.
+	// Backups are in the order in which they were made. An incremental backup needs its predecessors back to the last
+	// full one. Timestamps ascend, except that a full backup may follow a return of the cluster to earlier ones.
 	Backups []Backup `json:"backups"`
-	// Sum is the SHA-256 of this file with an empty Sum and no Lease.
+	// Sum is the SHA-256 of this file with an empty Sum, no Lease and no Terms, which older releases do not read.
 	Sum string `json:"sha256"`
 	// Lease is set while a command changes the store.
 	Lease *Lease `json:"lease,omitempty"`
@@ -59,6 +60,8 @@ type Backup struct {
 	Objects     int64         `json:"objects"` // values; a key that changed during the backup may count several times
 	Bytes       int64         `json:"bytes"`   // of all Files
 	Files       []File        `json:"files"`
+	// Terms identify the cluster's history up to the Timestamp; see anchor. Only the next incremental backup needs them.
+	Terms []string `json:"terms,omitempty"`
 }
 
 // IsSuspect reports whether the backup was written by a release before 1.1.0. Such a backup can lack writes although
@@ -133,7 +136,10 @@ func decodeManifest(data []byte, store Store) (*Manifest, error) {
 // sum computes the value of Sum.
 func (m *Manifest) sum() (string, error) {
 	bare := *m
-	bare.Sum, bare.Lease = "", nil
+	bare.Sum, bare.Lease, bare.Backups = "", nil, slices.Clone(m.Backups)
+	for i := range bare.Backups {
+		bare.Backups[i].Terms = nil
+	}
 	data, err := json.Marshal(&bare)
 	if err != nil {
 		return "", fmt.Errorf("backup: %w", err)
@@ -162,15 +168,13 @@ const TimeLayout = "2006-01-02T15:04:05.000Z07:00"
 
 // Until returns the chain of backups needed to restore the newest one at or before a timestamp.
 func (m *Manifest) Until(at txn.Timestamp) ([]Backup, error) {
-	first, end := -1, 0
-	for i := range m.Backups {
-		if m.Backups[i].Timestamp > at {
-			break
-		}
-		end = i + 1
-		if !m.Backups[i].Incremental {
-			first = i
-		}
+	end := len(m.Backups)
+	for end > 0 && m.Backups[end-1].Timestamp > at {
+		end--
+	}
+	first := end - 1
+	for first >= 0 && m.Backups[first].Incremental {
+		first--
 	}
 	switch {
 	case len(m.Backups) == 0:

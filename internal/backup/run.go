@@ -8,29 +8,24 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/backup/order"
-	"github.com/viewline/viewline/internal/sentinel"
 	"github.com/viewline/viewline/txn"
 )
 
 // RateMin is the minimum Options.Rate.
 const RateMin = 100_000
 
-// ErrRolledBack means that a shard has returned to an earlier state.
-var ErrRolledBack = sentinel.New("backup: a shard may have lost writes")
-
 // Options configure Run.
 type Options struct {
-	// Incremental reads only what has changed since the last backup in the store. If a file that this backup needs is missing or
-	// truncated, Run makes a full backup instead, and calls BrokenChain, if set, with the reason.
+	// Incremental reads only what has changed since the last backup in the store. If a file that this backup needs is
+	// missing or truncated, or the cluster may have lost writes that it contains, Run makes a full backup instead. It
+	// then calls BrokenChain, if set, with an ErrDamaged or an ErrRolledBack.
 	Incremental bool
 	BrokenChain func(error)
-	// CheckRollback, if set, returns ErrRolledBack if a shard may have lost writes since a time. A watch does not report
-	// that, so an increment becomes a full backup, as with a broken chain, and a backup in progress fails.
-	CheckRollback func(ctx context.Context, since time.Time) error
 	// Rate limits the bytes of keys and values read per second, with an extra 1,000 per key. It is 0 for no limit, or
 	// at least RateMin.
 	Rate int64
@@ -38,18 +33,9 @@ type Options struct {
 	Program string
 	// Progress, if set, is called about once a second. It must not block.
 	Progress func(Progress)
-	// Suspect, if set, is called if an incremental backup builds on a backup for which Backup.IsSuspect is true.
-	Suspect func([]Backup)
 	// These replace scanPeriodFirst, pendingBytesMax and fileBytes in tests.
 	scanPeriod              time.Duration
 	pendingBytes, fileBytes int
-}
-
-func (o *Options) checkRollback(ctx context.Context, since txn.Timestamp) error {
-	if o.CheckRollback == nil {
-		return nil
-	}
-	return o.CheckRollback(ctx, time.UnixMilli(int64(since.Millis())))
 }
 
 // Progress describes how far a backup has come.
@@ -76,12 +62,15 @@ func Run(ctx context.Context, c *clerk.Clerk, store Store, options Options) (don
 		}
 	}
 	err = editManifest(ctx, store, admit, func(ctx context.Context, m Manifest) ([]Backup, error) {
-		base, err := baseOf(ctx, store, &m, &options)
+		start, err := begin(ctx, c, &m)
 		if err != nil {
 			return nil, err
 		}
-		ReportSuspect(base, options.Suspect)
-		if done, err = save(ctx, c, store, base, options); err != nil {
+		base, err := options.baseOf(ctx, c, store, &m, start)
+		if err != nil {
+			return nil, err
+		}
+		if done, err = save(ctx, c, store, base, start, options); err != nil {
 			return nil, err
 		}
 		return append(slices.Clip(m.Backups), *done), nil
@@ -92,52 +81,74 @@ func Run(ctx context.Context, c *clerk.Clerk, store Store, options Options) (don
 	return done, nil
 }
 
+// begin returns the anchor of a new timestamp. That also names the backup's files, and a cluster that has returned to an
+// earlier state may issue it a second time.
+func begin(ctx context.Context, c *clerk.Clerk, m *Manifest) (anchor, error) {
+	for {
+		now, err := timestamp(ctx, c)
+		if err != nil {
+			return anchor{}, err
+		}
+		if !slices.ContainsFunc(filesOf(m.Backups), func(f File) bool { return strings.HasPrefix(f.Name, fileStem(now)) }) {
+			return firstAnchor(ctx, c, now)
+		}
+	}
+}
+
 // baseOf returns the chain of backups that the new one builds on, or none for a full backup.
-func baseOf(ctx context.Context, store Store, m *Manifest, options *Options) ([]Backup, error) {
-	if !options.Incremental {
+func (o *Options) baseOf(ctx context.Context, c *clerk.Clerk, store Store, m *Manifest, start anchor) ([]Backup, error) {
+	if !o.Incremental {
 		return nil, nil
 	}
 	chain, err := m.Until(math.MaxUint64)
 	if err == nil {
 		err = CheckListed(ctx, store, chain)
 	}
-	if err == nil {
-		err = options.checkRollback(ctx, chain[len(chain)-1].Timestamp)
+	if err == nil { // rule: VerifyBase
+		err = verifyBase(ctx, c, &chain[len(chain)-1], start)
 	}
 	if !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrRolledBack) {
 		return chain, err
 	}
-	if options.BrokenChain != nil {
-		options.BrokenChain(err)
+	if o.BrokenChain != nil {
+		o.BrokenChain(err)
 	}
 	return nil, nil
 }
 
-// save writes the files of a backup. If it fails, it removes them.
-func save(ctx context.Context, c *clerk.Clerk, store Store, base []Backup, options Options) (done *Backup, err error) {
-	now, err := timestamp(ctx, c)
-	if err != nil {
-		return nil, err
+// verifyBase returns an ErrRolledBack unless the cluster has the history that a backup has saved, and the anchor
+// of the new backup protects it from now on.
+func verifyBase(ctx context.Context, c *clerk.Clerk, base *Backup, start anchor) error {
+	if len(base.Terms) > 0 && len(start.terms) > 0 && base.Timestamp < start.at {
+		return anchor{at: base.Timestamp, terms: base.Terms}.verify(ctx, c)
 	}
-	state, out := order.New(now), newWriter(store, now)
+	if _, err := awaitTerms(ctx, c, base.Timestamp, base.Timestamp); err != nil {
+		return err // a more precise reason
+	}
+	return fmt.Errorf("%w: the history since the last backup is not identified", ErrRolledBack)
+}
+
+// save writes the files of a backup. If it fails, it removes them.
+func save(
+	ctx context.Context, c *clerk.Clerk, store Store, base []Backup, start anchor, options Options,
+) (done *Backup, err error) {
+	state, out := order.New(start.at), newWriter(store, start.at)
 	out.fileBytes = cmp.Or(options.fileBytes, out.fileBytes)
 	if len(base) > 0 {
-		state = order.Since(base[len(base)-1].Timestamp, now)
+		state = order.Since(base[len(base)-1].Timestamp, start.at)
 	}
 	defer func() {
 		if err != nil {
 			out.discard(ctx)
 		}
 	}()
-	at, err := newCopier(c, clerk.Range{}, state, out, options).run(ctx)
+	r := newCopier(c, clerk.Range{}, state, start, out, options)
+	at, err := r.run(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if err := options.checkRollback(ctx, now); err != nil {
-		return nil, err
-	}
 	done = &Backup{
-		Timestamp: at, Time: time.UnixMilli(int64(at.Millis())).UTC(), Incremental: len(base) > 0, Program: options.Program,
+		Timestamp: at, Time: timeOf(at), Incremental: len(base) > 0, Program: options.Program, Terms: r.anchor.terms,
 		Objects: out.objects, Bytes: out.bytes, Files: append([]File{}, out.files...), // never null in JSON
 	}
 	// A lifecycle rule, or a release without leases, may have removed files meanwhile.

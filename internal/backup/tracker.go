@@ -2,11 +2,13 @@ package backup
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/backup/order"
 	"github.com/viewline/viewline/internal/ctxerr"
+	"github.com/viewline/viewline/txn"
 )
 
 // pendingBytesMax limits the memory of the keys that wait to be read again. At the limit the watch pauses. At half of
@@ -18,6 +20,7 @@ const pendingBytesMax = 64 << 20
 type tracker struct {
 	bytesMax int
 	stop     func() // ends the watch and waits for it
+	anchor   anchor // covers all recorded events; it belongs to the watch while that runs
 
 	mu       sync.Mutex // guards the fields below
 	changed  sync.Cond
@@ -26,8 +29,8 @@ type tracker struct {
 	watchErr error // why the watch has ended
 }
 
-func newTracker(state *order.Copy, bytesMax int) *tracker {
-	t := &tracker{copy: state, bytesMax: bytesMax}
+func newTracker(state *order.Copy, start anchor, bytesMax int) *tracker {
+	t := &tracker{copy: state, anchor: start, bytesMax: bytesMax}
 	t.changed.L = &t.mu
 	return t
 }
@@ -71,29 +74,59 @@ func (t *tracker) await(ctx context.Context, holds func(*order.Copy) bool) error
 func (t *tracker) watch(ctx context.Context, c *clerk.Clerk, within clerk.Range) {
 	ctx, cancel := context.WithCancel(ctx)
 	t.update(func(*order.Copy) { t.watchErr = nil })
-	after := query(t, (*order.Copy).WatchAfter)
 	var running sync.WaitGroup
 	running.Go(func() {
-		for event, err := range c.Watch(ctx, after, clerk.WatchOptions{KeysOnly: true, Marks: true}, within) {
-			if err == nil {
-				err = t.await(ctx, t.hasRoom)
-			}
-			if err != nil {
-				t.update(func(*order.Copy) { t.watchErr = &watchError{err} })
-				return
-			}
-			t.update(func(state *order.Copy) {
-				if event.Present && state.IsNewAhead(event.OID) { // a hot key counts once for each snapshot
-					t.chase.Written()
-				}
-				state.Take(event.OID, event.Timestamp, event.Mark)
-			})
+		var err error
+		for err == nil {
+			err = t.follow(ctx, c, within)
 		}
+		t.update(func(*order.Copy) { t.watchErr = &watchError{err} })
 	})
 	t.stop = func() {
 		cancel()
 		running.Wait()
 	}
+}
+
+// follow records the events of one watch. It returns nil if another must continue.
+//
+// An event arrives before an anchor for it can be taken. If that anchor has the same terms as one from before the
+// watch began, no shard has lost anything in between. Otherwise the next watch fetches the event again.
+func (t *tracker) follow(ctx context.Context, c *clerk.Clerk, within clerk.Range) error {
+	after, terms := query(t, (*order.Copy).WatchAfter), t.anchor.terms
+	for event, err := range c.Watch(ctx, after, clerk.WatchOptions{KeysOnly: true, Marks: true}, within) {
+		if err == nil {
+			err = t.anchorAbove(ctx, c, max(event.Timestamp, event.Mark))
+		}
+		if err == nil {
+			err = t.await(ctx, t.hasRoom)
+		}
+		if err != nil {
+			return err
+		}
+		if !slices.Equal(terms, t.anchor.terms) { // rule: WatchAgain
+			return nil
+		}
+		t.update(func(state *order.Copy) {
+			if event.Present && state.IsNewAhead(event.OID) { // a hot key counts once for each snapshot
+				t.chase.Written()
+			}
+			state.Take(event.OID, event.Timestamp, event.Mark)
+		})
+	}
+	return nil
+}
+
+// anchorAbove advances the anchor to the present, unless it covers a timestamp already.
+func (t *tracker) anchorAbove(ctx context.Context, c *clerk.Clerk, ts txn.Timestamp) error {
+	if ts <= t.anchor.at || len(t.anchor.terms) == 0 {
+		return nil
+	}
+	now, err := timestampAbove(ctx, c, ts)
+	if err == nil {
+		t.anchor, err = t.anchor.advance(ctx, c, now)
+	}
+	return err
 }
 
 // checkWatch returns the error that has ended the watch, if the current snapshot needs more of its events.

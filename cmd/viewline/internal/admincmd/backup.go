@@ -17,8 +17,6 @@ import (
 	"github.com/viewline/viewline/internal/backup"
 	"github.com/viewline/viewline/internal/backup/bucket"
 	"github.com/viewline/viewline/internal/buildinfo"
-	"github.com/viewline/viewline/internal/counters"
-	"github.com/viewline/viewline/internal/operator"
 )
 
 // locationHelp is the help text for the LOCATION argument.
@@ -40,9 +38,10 @@ func (a *app) backupCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use: "backup LOCATION", Short: "Back up a running cluster at one timestamp",
 		Long: `Back up all keys as of one timestamp while the cluster keeps serving, however long the backup takes.
---incremental saves only the changes since the last backup in LOCATION; if a file of that backup is
-missing or truncated, a full backup is made instead. An interrupted backup leaves the existing
-backups intact. A concurrent backup to the same location is refused.
+--incremental saves only the changes since the last backup in LOCATION. A full backup is made instead
+if a file of that backup is missing or truncated, or if the cluster may have lost writes that it
+contains. An interrupted backup leaves the existing backups intact. A concurrent backup to the same
+location is refused.
 
 ` + locationHelp + `
 
@@ -104,8 +103,6 @@ func (a *app) backup(ctx context.Context, store backup.Store, options backup.Opt
 		}
 		fmt.Fprintf(a.Err, "warning: making a full backup, because %s: %v\n", why, err)
 	}
-	options.CheckRollback = a.checkRollback
-	options.Suspect = a.suspectWarning("this increment builds on", "make a new full backup, without --incremental")
 	options.Progress = func(p backup.Progress) {
 		where := "catching up with recent changes"
 		if p.Name != "" {
@@ -128,24 +125,6 @@ func (a *app) backup(ctx context.Context, store backup.Store, options backup.Opt
 	}
 	_, err = fmt.Fprintf(a.Out, "saved the state as of %s, timestamp %d: %d keys, %s\n", formatTime(result.Time), result.Timestamp, result.Objects, cli.FormatBytes(result.Bytes))
 	return err
-}
-
-// checkRollback returns backup.ErrRolledBack if `viewline force` may have restarted a shard since a time. A replica
-// reports only that it was forced at some time before its last start.
-func (a *app) checkRollback(ctx context.Context, since time.Time) error {
-	ctx, cancel := a.WithTimeout(ctx)
-	defer cancel()
-	groups, _, err := a.Topology(ctx)
-	if err != nil {
-		return err
-	}
-	for _, r := range operator.Survey(ctx, groups, a.DialOptions...) {
-		started := counters.OfShard(r.Counters).Started
-		if counters.OfReplication(r.Counters).WasForced && started.After(since) {
-			return fmt.Errorf("%w: shard %d was forced, and started at %s", backup.ErrRolledBack, r.Group, formatTime(started))
-		}
-	}
-	return nil
 }
 
 const reliableAdvice = "rely only on a full backup by 1.1.0 or later"

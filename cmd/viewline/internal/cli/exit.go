@@ -222,7 +222,7 @@ func refusedErrors() []errorClass {
 		{[]error{operator.ErrNotForRestore}, ExitRefused, "nothing was changed; restore into a new store: viewline start --for-restore --dir NEW, or viewline init --for-restore CLUSTER.toml"},
 		{[]error{backup.ErrClock}, ExitRefused, "upgrade all nodes to this release, or correct their clocks, and retry"},
 		{[]error{backup.ErrTooSlow}, ExitRefused, "use a faster destination, or retry when there are fewer writes"},
-		{[]error{backup.ErrRolledBack}, ExitRefused, "run the backup again"},
+		{[]error{backup.ErrRolledBack}, ExitRefused, "run the command again"},
 		{[]error{backup.ErrFormat}, ExitRefused, "use the release that created the backup, or a later one"},
 		{[]error{backup.ErrOther}, ExitRefused, "nothing was changed; choose another location"},
 		{[]error{backup.ErrCluster}, ExitRefused, "use a separate location for each cluster"},
