@@ -382,6 +382,7 @@ backup() { # backup RELEASE NODE-BINARY CLIENT-BINARY
   "$2" backup "$destination"
   "$2" put second 2
   "$3" backup --incremental "$destination"
+  if [[ $1 = "$latest" && $2 = "$work/today" ]]; then mixed_chain "$3" "$destination"; fi
   "$2" backup verify "$destination"
   stop
   directory+=/restored
@@ -391,6 +392,18 @@ backup() { # backup RELEASE NODE-BINARY CLIENT-BINARY
   "$3" restore --timeout 30s "$destination"
   test "$("$2" get first) $("$2" get second)" = "1 2"
   echo "$(basename "$3") restored a backup that both versions wrote into nodes of $(basename "$2")"
+}
+
+mixed_chain() { # mixed_chain OLD-BINARY DESTINATION: upgrades the cluster, and adds a chain with an increment by each version
+  "$work/today" upgrade
+  "$1" put first 0
+  "$1" put second 0
+  "$work/today" backup --incremental "$2" # a full one, because its base does not identify the shards' history
+  "$1" put first 1
+  "$work/today" backup --incremental "$2"
+  "$1" put second 2
+  "$1" backup --incremental "$2"
+  test "$(grep '"incremental"' "$2/manifest.json" | grep -oE 'true|false' | tail -n 3 | xargs)" = "false true true"
 }
 
 python_client() { # python_client RELEASE
