@@ -50,9 +50,16 @@ const documentText = `{"ID":1,"Promoted":#,"Pointed":#,"tagged":{"Tagged":#},"Na
 
 func documentOf(value any) document {
 	return document{
-		1, promoted{value}, &PromotedPointer{value}, tagged{value}, value, new(&value),
+		1,
+		promoted{value},
+		&PromotedPointer{value},
+		tagged{value},
+		value, new(&value),
 		map[string]any{"a": []any{value, map[string]any{"b": value}, "1e400", nil, true}},
-		map[int]struct{ Value any }{7: {value}}, [][]any{{value}, nil}, [1]any{value}, chain{Next: &chain{Value: value}},
+		map[int]struct{ Value any }{7: {value}},
+		[][]any{{value}, nil},
+		[1]any{value},
+		chain{Next: &chain{Value: value}},
 	}
 }
 
@@ -264,8 +271,12 @@ func TestWhatJSONChanges(t *testing.T) {
 	run(t, func(f *fixture) {
 		rows := open[row](f, f.definition())
 		require.NoError(f, put(f, rows, row{
-			1, "a\xff", []any{7, []byte("a"), noon(time.UTC), tagged{}}, noon(time.FixedZone("LMT", 53*60+28)),
-			json.RawMessage(`[ "<" ]`), []int{}, new([]int(nil)), 1,
+			1, "a\xff",
+			[]any{7, []byte("a"), noon(time.UTC), tagged{}},
+			noon(time.FixedZone("LMT", 53*60+28)),
+			json.RawMessage(`[ "<" ]`),
+			[]int{},
+			new([]int(nil)), 1,
 		}))
 		got, err := get(f, rows, 1)
 		require.NoError(f, err)

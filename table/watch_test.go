@@ -39,7 +39,14 @@ func TestWatchEndsEachTransaction(t *testing.T) {
 			pattern string
 			padding int
 		}{
-			{"o", 0}, {"oo", 0}, {"ox", 0}, {"xo", 0}, {"oxo", 0}, {"ooxx", 0}, {"xoxox", 0}, {"xx", 0},
+			{"o", 0},
+			{"oo", 0},
+			{"ox", 0},
+			{"xo", 0},
+			{"oxo", 0},
+			{"ooxx", 0},
+			{"xoxox", 0},
+			{"xx", 0},
 			{"oxooxx", 600_000}, // more than a page
 		} {
 			for _, marks := range []bool{false, true} {
