@@ -73,6 +73,11 @@ func testCommandsUseTheIdentityForAllConnections(t *testing.T) {
 		require.Equal(t, cli.ExitRefused, got.code, "%s: the token applies, not the administrator's certificate", line)
 		require.Contains(t, got.err, "ann", line)
 	}
+	location := t.TempDir()
+	time.Sleep(10 * time.Second) // until all nodes know the token
+	succeed(t, "", "backup", location, "--token", token)
+	require.Contains(t, succeed(t, "", "backup", location, "--token", token, "--incremental", "-o", "json"),
+		`"incremental": true`, "a grant to read suffices")
 	t.Setenv("VIEWLINE_IDENTITY", "")
 	for _, line := range []string{"get a", "status", "user list"} {
 		got := execute(t, "", strings.Fields(line)...)

@@ -60,6 +60,7 @@ func (f *fleet) reshard(arguments ...string) (slots []int) {
 	last := decode[backup.Backup](f, "backup", location)
 	testutil.Eventually(f, "the moves are done", func() bool {
 		last = decode[backup.Backup](f, "backup", location, "--incremental")
+		require.True(f, last.Incremental, "a move loses no writes")
 		layout = decode[manage.Layout](f, "shard")
 		return !layout.Moving()
 	})

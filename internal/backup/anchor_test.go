@@ -143,6 +143,7 @@ func TestWatchRecordsOnlyTheAnchoredHistory(t *testing.T) {
 			require.NoError(t, err)
 			rollBack, lost := copyShard(t, source), false
 			require.NoError(t, c.Put(t.Context(), "lost", nil))
+			time.Sleep(3 * time.Second) // so that the first response of the watch has the write
 			watching := clustertest.ClerkWith(t, source, clerk.Options{DialOptions: []grpc.DialOption{
 				model.BeforeRequests(func(request *pb.Request) {
 					if request.GetTerms() != nil && !lost {
